@@ -225,6 +225,16 @@ tried_has(const struct tried *t, const struct endpoint *e)
     }
     return false;
 }
+/* Should this request avoid the endpoint now? Whoever draws such an endpoint lets ejected_pick()
+ * decide, which also starts the trials that re-admit endpoints. */
+static inline bool
+balance_avoids(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    const struct slot *s = worker_slot(w, e);
+
+    (void)request;
+    return outlier_is_ejected(s) || slot_is_unreachable(s);
+}
 /* Pick an endpoint of the subset: if possible, one that was not tried and is not ejected. NULL: the
  * subset is empty. trial: set if the endpoint is ejected and this request tests it. */
 const struct endpoint *balance_pick(struct worker *w, const struct subset *s,

@@ -166,7 +166,8 @@ draw_two(struct worker *w, const struct subset *s, const struct endpoint *two[2]
 /* Draw two usable endpoints. False: there was always an ejected or unreachable one among them, or
  * one whose ejection time is over and that needs a trial. */
 static bool
-draw_usable(struct worker *w, const struct subset *s, const struct endpoint *two[2])
+draw_usable(struct worker *w, const struct subset *s, const struct tried *tried,
+            const struct endpoint *two[2])
 {
     for (int i = 0; i < (s->count > LARGE_SUBSET ? REDRAWS : 1); i++) {
         const struct slot *a, *b;
@@ -177,7 +178,7 @@ draw_usable(struct worker *w, const struct subset *s, const struct endpoint *two
         b = worker_slot(w, two[1]);
         ejected_a = atomic_load_explicit(&a->ejection, memory_order_relaxed);
         ejected_b = atomic_load_explicit(&b->ejection, memory_order_relaxed);
-        if ((ejected_a | ejected_b) == 0 && !slot_is_unreachable(a) && !slot_is_unreachable(b))
+        if (!balance_avoids(w, two[0], tried) && !balance_avoids(w, two[1], tried))
             return true;
         if ((ejected_a && ejection_until_ms(ejected_a) <= w->loop->now_ms) ||
             (ejected_b && ejection_until_ms(ejected_b) <= w->loop->now_ms))
@@ -199,7 +200,7 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
         e = ejected_pick(w, s, tried, trial);
     else if (s->count == 1 && !outlier_is_ejected(worker_slot(w, s->endpoints[0])))
         e = s->endpoints[0];
-    else if (s->count > 1 && draw_usable(w, s, two))
+    else if (s->count > 1 && draw_usable(w, s, tried, two))
         e = balance_better(w, s, two[0], two[1]);
     else
         e = ejected_pick(w, s, tried, trial);
