@@ -295,7 +295,7 @@ struct snapshot_settings { /* from the node's configuration; a time of 0: none *
     uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms;
     enum access_format access_format;
     uint32_t access_percent; /* of the requests that are logged, besides failed ones */
-    bool egress_denied; /* applications cannot leave the mesh through this node */
+    bool egress_denied;      /* applications cannot leave the mesh through this node */
 };
 
 struct snapshot_pin {

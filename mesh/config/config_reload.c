@@ -77,8 +77,7 @@ config_same_service(const struct config_service *a, const struct config_service 
 bool
 config_same_settings(const struct config *a, const struct config *b)
 {
-    return a->egress == b->egress &&
-           memcmp(&a->timeouts, &b->timeouts, sizeof(a->timeouts)) == 0 &&
+    return a->egress == b->egress && memcmp(&a->timeouts, &b->timeouts, sizeof(a->timeouts)) == 0 &&
            a->access_log.format == b->access_log.format &&
            a->access_log.percent == b->access_log.percent;
 }
