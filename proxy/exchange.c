@@ -19,6 +19,7 @@
 #include <gossamer/alloc.h>
 
 #include "proxy/access.h"
+#include "proxy/mirror.h"
 #include "proxy/rule.h"
 
 static const char *const state_names[] = { "waiting",    "sent",   "paused",
@@ -124,6 +125,8 @@ exchange_done(struct exchange *x)
     struct worker *w = x->worker;
 
     gs_fsm_move(&x->fsm, X_DONE);
+    if (x->mirrors)
+        mirror_cancel(x);
     attempt_cancel(x, x->reason); /* if the upstream still waits for the rest of the request */
     gs_loop_disarm(w->loop, &x->timer);
     exchange_release_root(x);
@@ -241,6 +244,7 @@ void
 exchange_fail(struct exchange *x, enum reason r, const char *details)
 {
     const char *outcome = outcome_of(x, r);
+    struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
 
     begin_response(x, r);
     x->details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
@@ -251,6 +255,7 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
                                                            .via = "gossamer",
                                                            .outcome = outcome,
                                                            .id = id_of(x),
+                                                           .grpc = grpc,
                                                            .retries_used = x->retries_used,
                                                            .to_head = x->head.is_head });
     end_response(x);
@@ -286,6 +291,8 @@ request_data(struct side *to, struct gs_slice bytes)
     struct side *up = x->attempt.upstream;
 
     x->received += bytes.len;
+    if (x->mirrors)
+        mirror_data(x, bytes);
     switch ((enum exchange_state)x->fsm.state) {
     case X_WAITING:
     case X_PAUSED:
@@ -325,6 +332,8 @@ request_end(struct side *to)
     struct exchange *x = of_request(to);
     struct side *up = x->attempt.upstream;
 
+    if (x->mirrors)
+        mirror_end(x);
     x->request_ended = true;
     if (x->response_ended)
         x->attempt.upstream = NULL; /* its connection returns to the pool */
@@ -611,6 +620,8 @@ exchange_start(struct exchange *x)
     }
     if (x->route.rule && x->route.rule->timeout_ms > 0)
         gs_loop_arm(x->worker->loop, &x->timer, x->route.rule->timeout_ms);
+    if (x->route.rule && x->route.rule->actions)
+        mirror_start(x);
     attempt_start(x);
 }
 
@@ -629,8 +640,10 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     copy_head(x);
     if (!route->inbound) /* otherwise the other node limits retries */
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
-    if (route->rule)
-        rule_edit_request(route, &x->head, &x->arena);
+    if (route->rule && !rule_edit_request(route, &x->head, &x->arena)) {
+        exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
+        return &x->request;
+    }
     fault = rule_fault(route->rule, &w->loop->rng);
     x->fault = fault.status;
     if (fault.delay_ms > 0) {

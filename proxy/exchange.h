@@ -38,6 +38,7 @@ struct exchange {
     struct snapshot *rule_root;  /* pinned: that of the rule, if it is an older one; else NULL */
     struct exchange_route route; /* its pointers are valid while the root is pinned */
     struct attempt attempt;
+    struct mirror *mirrors; /* that wait for the rest of the request */
     struct stat_cell *cell; /* of (service, subset, direction); NULL: none */
     struct head head;       /* of the request */
     char request_id[36];    /* a UUID, if the client sent none */

@@ -51,6 +51,7 @@ proxy_sources = files(
     'inbound.c',
     'mesh_call.c',
     'mesh_in.c',
+    'mirror.c',
     'outbound.c',
     'proxy.c',
     'route.c',

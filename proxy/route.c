@@ -49,6 +49,7 @@ route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_sl
         return query_value(h->path, gs_slice_from(name, 1), at, value);
     if (gs_slice_starts(name, GS_SLICE(":"))) {
         *value = gs_slice_eq(name, GS_SLICE(":method"))   ? h->method
+                 : gs_slice_eq(name, GS_SLICE(":path"))   ? h->path
                  : gs_slice_eq(name, GS_SLICE(":scheme")) ? GS_SLICE("http") /* no TLS */
                                                           : h->authority;
         return (*at)++ == 0;

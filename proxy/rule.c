@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 
+#include <gossamer/buf.h>
+
 /* ---- headers ---- */
 
 static bool
@@ -20,40 +22,93 @@ is_replaced(const struct header_edits *e, struct gs_slice name)
     return false;
 }
 
+/* names: "a?b" is header a, or else b. */
+static struct gs_slice
+first_header(const struct head *h, struct gs_slice names)
+{
+    struct gs_slice name, value;
+
+    for (size_t at = 0; gs_slice_cut(&names, '?', &name); at = 0) {
+        if (route_value(h, name, &at, &value))
+            return value;
+    }
+    return GS_SLICE("");
+}
+
+struct editing {
+    const struct head *request, *response; /* before the edits; response: may be NULL */
+    struct gs_arena *arena;
+    size_t room_bytes; /* for values with variables, whose size the client controls */
+};
+
+/* Empty if it is too long. */
+static struct gs_slice
+expand(struct editing *e, const struct header_value *v)
+{
+    struct gs_slice value = GS_SLICE_NONE;
+    struct gs_buf b;
+
+    gs_buf_init(&b, HEAD_BYTES_MAX);
+    for (const struct value_part *p = v->parts; p < v->parts + v->part_count; p++) {
+        if (p->source == VALUE_LITERAL)
+            (void)gs_buf_put_slice(&b, p->text);
+        else if (p->source == VALUE_OF_REQUEST)
+            (void)gs_buf_put_slice(&b, first_header(e->request, p->text));
+        else if (p->source == VALUE_OF_PROTOCOL)
+            (void)gs_buf_printf(&b, "HTTP/1.%u", e->request->minor);
+        else if (p->source == VALUE_OF_RESPONSE && e->response)
+            (void)gs_buf_put_slice(&b, first_header(e->response, p->text));
+        else if (e->response)
+            (void)gs_buf_printf(&b, "%u", e->response->status);
+    }
+    if (!b.failed && b.len > 0 && b.len <= e->room_bytes)
+        value = gs_arena_copy(e->arena, gs_buf_slice(&b));
+    e->room_bytes -= value.len;
+    gs_buf_fini(&b);
+    return value;
+}
+
 /* The texts are copied, because a response may outlive the snapshot. */
 static void
-put_headers(struct head *h, const struct header_value *values, uint32_t count,
-            struct gs_arena *arena)
+put_headers(struct head *h, const struct header_value *values, uint32_t count, struct editing *e)
 {
     for (uint32_t i = 0; i < count; i++) {
-        struct gs_slice value = gs_arena_copy(arena, values[i].value);
+        const struct header_value *v = &values[i];
+        struct gs_slice value = v->parts ? expand(e, v) : gs_arena_copy(e->arena, v->value);
 
-        if (h->is_request && gs_slice_eq(values[i].name, GS_SLICE("host")))
+        if (v->parts && value.len == 0)
+            continue; /* as in Envoy */
+        if (h->is_request && gs_slice_eq(v->name, GS_SLICE("host")))
             h->authority = value;
         else
-            h->fields[h->count++] = (struct field){ .name = gs_arena_copy(arena, values[i].name),
+            h->fields[h->count++] = (struct field){ .name = gs_arena_copy(e->arena, v->name),
                                                     .value = value,
-                                                    .id = field_id_of(values[i].name) };
+                                                    .id = field_id_of(v->name) };
     }
 }
 
+/* request: the one that h responds to, or h itself. */
 static void
-edit_headers(struct head *h, const struct header_edits *e, struct gs_arena *arena)
+edit_headers(struct head *h, const struct head *request, const struct header_edits *e,
+             struct gs_arena *arena)
 {
-    const struct field *before = h->fields;
-    size_t count = h->count;
+    struct editing editing;
+    struct head before;
 
     if (!e)
         return;
-    h->fields =
-        gs_arena_alloc(arena, (count + e->set_count + e->added_count + 1) * sizeof(*h->fields));
+    before = *h;
+    editing = (struct editing){ h == request ? &before : request, h == request ? NULL : &before,
+                                arena, HEAD_BYTES_MAX };
+    h->fields = gs_arena_alloc(arena, (before.count + e->set_count + e->added_count + 1) *
+                                          sizeof(*h->fields));
     h->count = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (!is_replaced(e, before[i].name))
-            h->fields[h->count++] = before[i];
+    for (size_t i = 0; i < before.count; i++) {
+        if (!is_replaced(e, before.fields[i].name))
+            h->fields[h->count++] = before.fields[i];
     }
-    put_headers(h, e->set, e->set_count, arena);
-    put_headers(h, e->added, e->added_count, arena);
+    put_headers(h, e->set, e->set_count, &editing);
+    put_headers(h, e->added, e->added_count, &editing);
 }
 
 /* ---- requests ---- */
@@ -74,33 +129,57 @@ matched_bytes(const struct route_match *m, struct gs_slice path)
 }
 
 static struct gs_slice
-replace_path(struct gs_slice path, struct gs_slice by, const struct route_match *m,
-             struct gs_arena *arena)
+join_path(struct gs_slice first, struct gs_slice rest, struct gs_arena *arena)
 {
-    struct gs_slice rest = gs_slice_from(path, matched_bytes(m, path));
-    bool rooted = by.ptr[0] == '/';
+    bool rooted = gs_slice_starts(first.len > 0 ? first : rest, GS_SLICE("/"));
 
-    GS_ASSERT(by.len > 0);
-    if (by.ptr[by.len - 1] == '/' && gs_slice_starts(rest, GS_SLICE("/")))
+    if (gs_slice_ends(first, GS_SLICE("/")) && gs_slice_starts(rest, GS_SLICE("/")))
         rest = gs_slice_from(rest, 1); /* "/api" replaced by "/" in "/api/x" */
-    return gs_slice_str(gs_arena_printf(arena, "%s%.*s%.*s", rooted ? "" : "/", GS_SLICE_FMT(by),
+    return gs_slice_str(gs_arena_printf(arena, "%s%.*s%.*s", rooted ? "" : "/", GS_SLICE_FMT(first),
                                         GS_SLICE_FMT(rest)));
 }
 
-void
+/* Empty: a regex makes it too long. */
+static struct gs_slice
+changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_arena *arena)
+{
+    const struct route_actions *a = r->rule->actions;
+    ptrdiff_t mark = gs_slice_find(path, '?');
+    struct gs_slice query = gs_slice_from(path, mark < 0 ? path.len : (size_t)mark);
+    struct gs_buf b;
+
+    if (a->path_change == PATH_KEPT)
+        return path;
+    if (a->path_change == PATH_MATCHED)
+        return join_path(a->path, gs_slice_from(path, matched_bytes(r->match, path)), arena);
+    if (a->path_change == PATH_WHOLE)
+        return join_path(a->path, gs_slice_find(a->path, '?') < 0 ? query : GS_SLICE(""), arena);
+    gs_buf_init(&b, HEAD_LINE_MAX);
+    (void)gs_replace_all(a->replace,
+                         mark == 0 ? GS_SLICE("/") : gs_slice_head(path, path.len - query.len), &b);
+    path = b.failed ? GS_SLICE_NONE
+                    : join_path(b.len > 0 ? gs_buf_slice(&b) : GS_SLICE("/"), query, arena);
+    gs_buf_fini(&b);
+    return path;
+}
+
+bool
 rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_arena *arena)
 {
     const struct route_actions *a = r->rule ? r->rule->actions : NULL;
+    struct gs_slice path;
 
     if (r->backend)
-        edit_headers(h, r->backend->edits[EDIT_REQUEST], arena);
+        edit_headers(h, h, r->backend->edits[EDIT_REQUEST], arena);
     if (!a)
-        return;
-    edit_headers(h, a->edits[EDIT_REQUEST], arena);
-    if (a->rewrites_path)
-        h->path = replace_path(h->path, a->path, r->match, arena);
+        return true;
+    edit_headers(h, h, a->edits[EDIT_REQUEST], arena);
     if (a->authority.len > 0)
-        h->authority = a->authority;
+        h->authority = gs_arena_copy(arena, a->authority); /* the access log outlives the rule */
+    path = changed_path(r, h->path, arena);
+    if (path.len > 0)
+        h->path = path;
+    return path.len > 0;
 }
 
 /* ---- CORS ---- */
@@ -132,7 +211,7 @@ static uint32_t
 cors_headers(const struct cors_policy *p, const struct head *request, bool preflight,
              struct header_value out[6])
 {
-    const struct header_value all[] = {
+    const struct label all[] = {
         { GS_SLICE("access-control-allow-origin"), allowed_origin(p, request) },
         { GS_SLICE("access-control-allow-credentials"),
           p->credentials ? GS_SLICE("true") : GS_SLICE_NONE },
@@ -145,7 +224,7 @@ cors_headers(const struct cors_policy *p, const struct head *request, bool prefl
 
     for (size_t i = 0; i < GS_COUNT(all) && all[0].value.len > 0; i++) {
         if (all[i].value.len > 0)
-            out[count++] = all[i];
+            out[count++] = (struct header_value){ .name = all[i].name, .value = all[i].value };
     }
     return count;
 }
@@ -161,14 +240,14 @@ rule_edit_response(const struct exchange_route *r, const struct head *request, s
     struct header_edits e = { .set = cors };
 
     if (r->backend)
-        edit_headers(h, r->backend->edits[EDIT_RESPONSE], arena);
+        edit_headers(h, request, r->backend->edits[EDIT_RESPONSE], arena);
     if (!a)
         return;
-    edit_headers(h, a->edits[EDIT_RESPONSE], arena);
+    edit_headers(h, request, a->edits[EDIT_RESPONSE], arena);
     if (a->cors)
         e.set_count = cors_headers(a->cors, request, false, cors);
     if (e.set_count > 0)
-        edit_headers(h, &e, arena);
+        edit_headers(h, request, &e, arena);
 }
 
 bool
@@ -191,12 +270,12 @@ without_port(struct gs_slice authority)
 /* The parts that the rule does not name are those of the request. The default port of a scheme is
  * not written, and not kept for another scheme. */
 static struct gs_slice
-redirect_target(const struct route_actions *a, const struct head *request, struct gs_arena *arena)
+redirect_target(const struct exchange_route *r, const struct head *request, struct gs_arena *arena)
 {
+    const struct route_actions *a = r->rule->actions;
     struct gs_slice scheme = a->to_scheme.len > 0 ? a->to_scheme : GS_SLICE("http");
     struct gs_slice host = a->to_authority.len > 0 ? a->to_authority : request->authority;
-    struct gs_slice path = a->to_path.len > 0 ? a->to_path : request->path, query = GS_SLICE_NONE;
-    ptrdiff_t mark = gs_slice_find(request->path, '?');
+    struct gs_slice path = changed_path(r, request->path, arena);
     bool secure = gs_slice_eq(scheme, GS_SLICE("https"));
     char port[8] = "";
 
@@ -204,11 +283,9 @@ redirect_target(const struct route_actions *a, const struct head *request, struc
         host = without_port(host);
     if (a->to_port > 0 && a->to_port != (secure ? 443 : 80))
         (void)snprintf(port, sizeof(port), ":%u", a->to_port);
-    if (a->to_path.len > 0 && mark >= 0 && gs_slice_find(path, '?') < 0)
-        query = gs_slice_from(request->path, (size_t)mark);
-    return gs_slice_str(gs_arena_printf(arena, "%.*s://%.*s%s%s%.*s%.*s", GS_SLICE_FMT(scheme),
+    return gs_slice_str(gs_arena_printf(arena, "%.*s://%.*s%s%s%.*s", GS_SLICE_FMT(scheme),
                                         GS_SLICE_FMT(host), port, path.ptr[0] == '/' ? "" : "/",
-                                        GS_SLICE_FMT(path), GS_SLICE_FMT(query)));
+                                        GS_SLICE_FMT(path)));
 }
 
 unsigned
@@ -229,16 +306,17 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
         e.set_count = cors_headers(a->cors, request, true, headers);
     else if (a->redirects)
         headers[e.set_count++] =
-            (struct header_value){ GS_SLICE("location"), redirect_target(a, request, arena) };
+            (struct header_value){ .name = GS_SLICE("location"),
+                                   .value = redirect_target(r, request, arena) };
     else if (a->body.len > 0)
-        headers[e.set_count++] =
-            (struct header_value){ GS_SLICE("content-type"), GS_SLICE("text/plain") };
+        headers[e.set_count++] = (struct header_value){ .name = GS_SLICE("content-type"),
+                                                        .value = GS_SLICE("text/plain") };
     if (h.status == 204 || h.status == 304) {
         h.framing = FRAMING_NONE;
         h.has_length = false;
     }
     h.phrase = gs_slice_str(status_phrase(h.status));
-    edit_headers(&h, &e, arena);
+    edit_headers(&h, request, &e, arena);
     if (!preflight)
         rule_edit_response(r, request, &h, arena);
     side_head(to, &h);
@@ -250,8 +328,8 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
 
 /* ---- faults ---- */
 
-static bool
-is_hit(struct gs_rng *rng, uint32_t share)
+bool
+rule_is_hit(struct gs_rng *rng, uint32_t share)
 {
     return share > 0 && gs_rng_below(rng, SHARE_ALL) < share;
 }
@@ -264,9 +342,9 @@ rule_fault(const struct route_rule *r, struct gs_rng *rng)
 
     if (!a)
         return f;
-    if (is_hit(rng, a->delay_share))
+    if (rule_is_hit(rng, a->delay_share))
         f.delay_ms = a->delay_ms;
-    if (is_hit(rng, a->abort_share))
+    if (rule_is_hit(rng, a->abort_share))
         f.status = a->abort_status;
     return f;
 }

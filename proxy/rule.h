@@ -5,8 +5,9 @@
 
 #include "proxy/worker.h"
 
-/* Apply the rule's changes. Both heads may then refer to the arena. */
-void rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_arena *arena);
+/* Apply the rule's changes. Both heads may then refer to the arena. False: the path would be
+ * longer than HEAD_LINE_MAX. */
+bool rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_arena *arena);
 void rule_edit_response(const struct exchange_route *r, const struct head *request, struct head *h,
                         struct gs_arena *arena);
 
@@ -15,6 +16,8 @@ bool rule_responds(const struct route_rule *r, const struct head *request);
 /* Send that response. Returns its status. */
 unsigned rule_respond(const struct exchange_route *r, const struct head *request, struct side *to,
                       struct gs_arena *arena);
+
+bool rule_is_hit(struct gs_rng *rng, uint32_t share); /* true for that share of the calls */
 
 struct rule_fault {
     uint64_t delay_ms; /* before the request is sent; 0: none */

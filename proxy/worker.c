@@ -14,6 +14,7 @@
 
 #include "proxy/access.h"
 #include "proxy/mesh.h"
+#include "proxy/mirror.h"
 #include "proxy/upstream/pool.h"
 
 /* ---- per-slot and per-service state ---- */
@@ -240,6 +241,7 @@ drain_start(struct worker *w)
     if (w->draining)
         return;
     GS_ASSERT(!w->stopped);
+    mirror_drop_all(w);
     w->draining = true;
     reach_stop(w->reach);
     close_listeners(w);
@@ -403,6 +405,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     w->h1 = h1_pool_new();
     gs_list_init(&w->conns);
     gs_list_init(&w->stream_conns);
+    gs_list_init(&w->mirrors);
     w->pool = pool_new(w);
     w->mesh_out = mesh_out_new(w);
     w->reach = reach_new(w);

@@ -16,6 +16,7 @@ struct exchange;
 struct mesh_calls;
 struct mesh_in;
 struct mesh_out;
+struct mirror;
 struct pool;
 struct reach;
 struct subset_usage;
@@ -94,6 +95,8 @@ struct worker {
     struct outbound_port *ports; /* one per caller */
     struct gs_list conns;        /* of clients */
     struct gs_list stream_conns; /* streams of other nodes to local instances */
+    struct gs_list mirrors;      /* copies of requests, in flight */
+    size_t mirror_backlog_bytes;
     struct pool *pool;
     struct mesh_out *mesh_out;
     struct reach *reach;

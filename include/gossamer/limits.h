@@ -39,7 +39,8 @@
 #define CHUNK_EXT_BYTES_MAX 4096 /* per message; unlimited extensions are CVE-2024-22019 */
 #define CHUNK_SIZE_DIGITS_MAX 16
 #define HEAD_BLANK_LINES_MAX 1
-#define INTERIM_MAX 16 /* 1xx responses before the final one */
+#define HEAD_WRITTEN_MAX (8 * HEAD_BYTES_MAX) /* after rules have added headers and variables */
+#define INTERIM_MAX 16                        /* 1xx responses before the final one */
 #define HOST_BYTES_MAX 255
 #define RESOLVED_MAX 8 /* addresses of a name that are tried */
 
@@ -62,6 +63,12 @@
 #define EXCHANGE_ARENA_BYTES 2048 /* inside the exchange itself */
 #define EXCHANGES_KEPT_MAX 256    /* free exchanges per worker */
 #define CONNECTIONS_MAX 16384     /* client connections per worker; further ones are closed */
+
+/* ---- mirrors: beyond these limits, copies of requests are dropped ---- */
+#define MIRRORS_MAX 1024                /* in flight per worker; each holds a connection */
+#define MIRROR_BACKLOG_BYTES (1u << 20) /* of a body that a mirror has not read yet, as in Envoy */
+#define MIRRORS_BACKLOG_BYTES (16u << 20) /* the same per worker */
+#define MIRROR_TIMEOUT_MS 300000 /* without a timeout of the rule; no client would end it */
 
 /* ---- upstream pools ---- */
 #define POOL_IDLE_MAX 1024     /* idle connections per endpoint and worker */
@@ -119,6 +126,7 @@
 #define STAT_KEPT_MS (3600 * UINT64_C(1000))
 #define ROUTE_RULES_MAX 256   /* per service */
 #define ROUTE_MATCHES_MAX 64  /* per rule */
+#define ROUTE_MIRRORS_MAX 16  /* per rule */
 #define ROUTE_BACKENDS_MAX 64 /* per rule */
 #define SUBSETS_MAX 128       /* per service */
 

@@ -127,6 +127,7 @@ struct vs_match { /* all conditions must match */
     POLICY_LIST(struct policy_text) gateways;            /* empty: those of the object */
     POLICY_LIST(struct policy_pair) source_labels;       /* the calling instance has all of them */
     struct policy_text source_ns;
+    struct policy_text stat_prefix; /* only names the match */
 };
 
 struct vs_target {
@@ -164,7 +165,7 @@ struct vs_redirect { /* parts that are not given are those of the request */
 
 struct vs_body {
     struct policy_place place;
-    struct policy_text string;
+    struct policy_text string, base64;
 };
 
 struct vs_response {
@@ -173,9 +174,15 @@ struct vs_response {
     struct vs_body body;
 };
 
+struct vs_replace {
+    struct policy_place place;
+    struct policy_text regex, by;
+};
+
 struct vs_rewrite {
     struct policy_place place;
     struct policy_text uri, authority;
+    struct vs_replace replace; /* in the path */
 };
 
 struct vs_percent {
@@ -193,7 +200,14 @@ struct vs_delay {
 struct vs_abort {
     struct policy_place place;
     struct policy_int status;
+    struct policy_text grpc; /* instead: "UNAVAILABLE" */
     struct vs_percent percentage;
+};
+
+struct vs_mirror {
+    struct policy_place place;
+    struct vs_target to;
+    struct vs_percent percentage; /* not given: all requests */
 };
 
 struct vs_fault {
@@ -235,7 +249,19 @@ struct vs_rule {
     struct vs_headers headers;
     struct vs_cors cors;
     struct vs_fault fault;
+    POLICY_LIST(struct vs_mirror) mirrors;
+    struct vs_mirror mirror;                              /* instead of the list */
+    struct policy_int mirror_percent, mirror_percent_old; /* older than mirror.percentage */
 };
+
+/* The mirrors of a rule by number, in either spelling; then NULL. */
+static inline const struct vs_mirror *
+vs_mirror_at(const struct vs_rule *r, size_t i)
+{
+    if (r->mirror.to.place.given)
+        return i == 0 ? &r->mirror : NULL;
+    return i < r->mirrors.count ? &r->mirrors.items[i] : NULL;
+}
 
 struct virtual_service {
     struct policy_place place;

@@ -23,3 +23,18 @@ size_t gs_regex_states(const struct gs_regex *re);
 
 /* steps: the cost of the match is added to it; may be NULL. */
 bool gs_regex_match(const struct gs_regex *re, struct gs_slice value, uint64_t *steps);
+
+/* ---- search and replace, as RE2's GlobalReplace() ---- */
+
+struct gs_buf;
+struct gs_replace;
+
+/* by        the replacement: \0 is the match, \1 to \9 are its groups, \\ is a backslash
+ * out       in `arena`; unchanged on failure
+ * returns   as gs_regex_compile(); GS_E_MALFORMED: `by` is not valid */
+gs_err gs_replace_compile(struct gs_slice pattern, struct gs_slice by, struct gs_arena *arena,
+                          const struct gs_replace **out, struct gs_why *why) GS_MUST_CHECK;
+/* Appends the value to `out`, with every match replaced; out->failed: it did not fit. Returns the
+ * number of steps, at most 3 x (length + 1) x instructions. Long values need temporary memory: one
+ * bit for each byte and instruction. */
+uint64_t gs_replace_all(const struct gs_replace *re, struct gs_slice value, struct gs_buf *out);

@@ -172,8 +172,23 @@ struct route_match {
     uint32_t source_label_count;
 };
 
+enum value_source {
+    VALUE_LITERAL,
+    VALUE_OF_REQUEST,
+    VALUE_OF_RESPONSE,
+    VALUE_OF_PROTOCOL,
+    VALUE_OF_STATUS
+};
+
+struct value_part {
+    enum value_source source;
+    struct gs_slice text; /* the literal, or names of headers in lower case: "a?b" is a, else b */
+};
+
 struct header_value {
-    struct gs_slice name, value; /* name in lower case */
+    struct gs_slice name, value;    /* name in lower case */
+    const struct value_part *parts; /* instead of `value`, if that has a percent sign */
+    uint32_t part_count;
 };
 
 struct header_edits { /* of a request or a response, in this order */
@@ -194,23 +209,40 @@ struct cors_policy {
 
 #define SHARE_ALL 1000000 /* shares of the requests are in millionths */
 
+struct route_mirror {         /* gets copies of requests; its responses are discarded */
+    uint32_t service, subset; /* as in struct route_backend */
+    uint32_t share;
+    struct gs_slice host, subset_name; /* shown to users */
+};
+
+enum path_change {
+    PATH_KEPT,
+    PATH_MATCHED, /* `path` replaces the part that the match has compared */
+    PATH_WHOLE,   /* `path` replaces all but the query */
+    PATH_REGEX,   /* `replace` applies to all but the query */
+};
+
 /* What a rule does with requests, besides choosing a destination. Empty or 0: nothing. */
 struct route_actions {
     const struct header_edits *edits[EDITS]; /* may be NULL */
-    bool rewrites_path;
-    struct gs_slice path;      /* instead of the part that the match has compared */
+    enum path_change path_change;            /* of the request, or of the redirect */
+    struct gs_slice path;
+    const struct gs_replace *replace;
     struct gs_slice authority; /* instead of the host */
     const struct cors_policy *cors;
+    const struct route_mirror *mirrors;
+    uint32_t mirror_count;
     /* The proxy responds itself. */
     unsigned status;
     struct gs_slice body;
     bool redirects; /* to these; an empty one is that of the request */
-    struct gs_slice to_scheme, to_authority, to_path;
+    struct gs_slice to_scheme, to_authority;
     uint16_t to_port; /* 0: that of to_authority, or of the request */
     /* Faults, injected to test clients. */
     uint32_t delay_share, abort_share;
     uint64_t delay_ms;
     unsigned abort_status;
+    struct gs_slice abort_grpc; /* grpc-status of that response */
 };
 
 struct route_backend {

@@ -19,6 +19,7 @@ base_sources = files(
     'reason.c',
     'regex/parse.c',
     'regex/regex.c',
+    'regex/replace.c',
     'ring.c',
     'rng.c',
     'scalar.c',

@@ -80,7 +80,7 @@ h1_pool_new(void)
 {
     struct h1_pool *p = gs_zalloc(sizeof(*p));
 
-    gs_buf_init(&p->buf, HEAD_BYTES_MAX * 4);
+    gs_buf_init(&p->buf, HEAD_WRITTEN_MAX);
     return p;
 }
 
@@ -89,7 +89,7 @@ h1_pool_buf(struct h1_pool *p)
 {
     if (p->buf.cap > POOL_BUF_KEPT) { /* release the memory of an unusually large head */
         gs_buf_fini(&p->buf);
-        gs_buf_init(&p->buf, HEAD_BYTES_MAX * 4);
+        gs_buf_init(&p->buf, HEAD_WRITTEN_MAX);
     }
     gs_buf_clear(&p->buf);
     return &p->buf;

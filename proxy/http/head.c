@@ -75,7 +75,6 @@ head_keep(struct head *h, struct gs_arena *arena)
     size_t count = 0;
     char *text;
 
-    GS_ASSERT(h->count <= HEAD_FIELDS_MAX);
     for (size_t i = 0; i < h->count; i++) {
         if (!h->fields[i].dropped)
             fields[count++] = h->fields[i];

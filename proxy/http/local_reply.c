@@ -3,6 +3,8 @@
  * whether the request was processed. */
 #include <gossamer/http.h>
 
+#include <stdio.h>
+
 #include <gossamer/buf.h>
 
 static void
@@ -42,12 +44,13 @@ void
 local_reply_send(struct side *response, const struct local_reply *r)
 {
     const struct reason_info *info = reason_info(r->reason);
-    struct field fields[4] = { 0 };
+    struct field fields[6] = { 0 };
     struct head h = { .status = r->status > 0 ? r->status : info->status,
                       .framing = FRAMING_LENGTH,
                       .has_length = true };
     struct gs_buf status;
     struct gs_buf text;
+    char seconds[12];
 
     GS_ASSERT(info->status > 0);
     GS_ASSERT(info->error);
@@ -66,12 +69,22 @@ local_reply_send(struct side *response, const struct local_reply *r)
     if (r->outcome)
         fields[h.count++] = (struct field){ .name = GS_SLICE("gossamer-outcome"),
                                             .value = gs_slice_str(r->outcome) };
+    if (r->retry_after_s > 0) {
+        (void)snprintf(seconds, sizeof(seconds), "%u", r->retry_after_s);
+        fields[h.count++] =
+            (struct field){ .name = GS_SLICE("retry-after"), .value = gs_slice_str(seconds) };
+    }
+    if (r->grpc.len > 0) { /* "Trailers-Only" */
+        fields[1].value = GS_SLICE("application/grpc");
+        fields[h.count++] = (struct field){ .name = GS_SLICE("grpc-status"), .value = r->grpc };
+        gs_buf_clear(&text);
+    }
     h.length = text.len;
     h.phrase = gs_slice_str(status_phrase(h.status));
     if (r->to_head)
         h.framing = FRAMING_NONE;
     side_head(response, &h);
-    if (!r->to_head)
+    if (!r->to_head && text.len > 0)
         side_data(response, gs_buf_slice(&text));
     side_end(response);
     gs_buf_fini(&status);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <gossamer/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/regex.h>
 
@@ -52,6 +53,24 @@ matches(const struct input *in, struct gs_arena *arena, bool large)
     return gs_regex_match(re, gs_slice_str(in->value), NULL);
 }
 
+/* Does replacing the matches change the value? */
+static bool
+is_changed(struct gs_slice pattern, struct gs_slice by, struct gs_slice value,
+           struct gs_arena *arena, bool otherwise)
+{
+    const struct gs_replace *re;
+    struct gs_buf out;
+    bool changed;
+
+    if (gs_replace_compile(pattern, by, arena, &re, NULL) != GS_E_OK)
+        return otherwise;
+    gs_buf_init(&out, 1 << 20);
+    (void)gs_replace_all(re, value, &out);
+    changed = !gs_slice_eq(gs_buf_slice(&out), value);
+    gs_buf_fini(&out);
+    return changed;
+}
+
 static void
 compare(const struct input *in, struct gs_arena *arena)
 {
@@ -70,6 +89,8 @@ compare(const struct input *in, struct gs_arena *arena)
     regfree(&posix);
     GS_ASSERT(matches(in, arena, false) == yes);
     GS_ASSERT(matches(in, arena, true) == yes);
+    GS_ASSERT(is_changed(gs_slice_str(anchored), GS_SLICE("!\\1"), gs_slice_str(in->value), arena,
+                         yes) == yes);
 }
 
 int
@@ -84,6 +105,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     gs_arena_init(&arena, NULL, 0, 4096);
     translate(data, size, &in);
     compare(&in, &arena);
+    GS_ASSERT(
+        !is_changed(gs_slice(data, size), GS_SLICE("\\0"), gs_slice(data, size), &arena, false));
     if (gs_regex_compile(gs_slice(data, size), &arena, &re, NULL) == GS_E_OK) {
         uint64_t steps = 0;
 

@@ -30,6 +30,14 @@ static const struct row requests[] = {
     { MATCHES("{ method: { exact: GET } }") "rewrite: { uri: /b/ }", "GET /a", "GET web /b/a" },
     { TO_WEB ", rewrite: { uri: /b/ }", "GET /a", "GET web /b/a" },
     { TO_WEB ", rewrite: { authority: 'x:81' }", "GET /a", "GET x:81 /a" },
+    { TO_WEB ", rewrite: { uriRegexRewrite: { match: '^/(.)/(.*)$', rewrite: '\\2/\\1' } }",
+      "GET /a/bc?d/e", "GET web /bc/a?d/e" },
+    { MATCHES("{ headers: { ':path': { exact: '/a?b' } } }") "name: a", "GET /a?b",
+      "GET web /a?b" },
+    /* variables have the values before the change */
+    { TO_WEB ", headers: { request: { remove: [a], set: { b: '<%REQ(z?A)%%REQ(:PATH)%>' } } }",
+      "GET /p a:1", "GET web /p b:<1/p>" },
+    { TO_WEB ", headers: { request: { set: { b: '%REQ(z)%' } } }", "GET / b:forged", "GET web /" },
     /* headers: names in any case; all of the same name are removed */
     { TO_WEB ", headers: { request: { remove: [A] } }", "GET / a:1 b:2 A:3", "GET web / b:2" },
     { TO_WEB ", headers: { request: { set: { A: '100%%' } } }", "GET / a:1 b:2 a:3",
@@ -46,6 +54,8 @@ static const struct row requests[] = {
 /* Responses of the instance with the header "a: 1", to a request. */
 static const struct row responses[] = {
     { TO_WEB, "GET /", "200 a:1" },
+    { TO_WEB ", headers: { response: { set: { a: '%RESP(a)%,%REQ(a)%,%RESPONSE_CODE%' } } }",
+      "GET / a:2", "200 a:1,2,200" },
     { TO_WEB ", headers: { response: { remove: [a], add: { b: '2' } } }", "GET /", "200 b:2" },
     { TO_WEB ", headers: { request: { set: { a: '2' } } }", "GET /", "200 a:1" },
     { "route: [{ destination: { host: web }, headers: { response: { set: { a: '2' } } } }]",
@@ -70,6 +80,8 @@ static const struct row own[] = {
       "301 location:https://web:80/" },
     { "redirect: { derivePort: FROM_PROTOCOL_DEFAULT, authority: x }", "GET /",
       "301 location:http://x/" },
+    { "directResponse: { status: 200, body: { bytes: aGk/Pw== } }", "GET /",
+      "200 content-type:text/plain [4] hi??" },
     { "directResponse: { status: 403 }", "GET /", "403" },
     { "directResponse: { status: 200, body: { string: hi } }", "GET /",
       "200 content-type:text/plain [2] hi" },

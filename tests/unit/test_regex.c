@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include <gossamer/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/regex.h>
 
@@ -196,12 +197,57 @@ a_match_takes_at_most_bytes_times_states_steps(void **state)
     gs_arena_fini(&arena);
 }
 
+static void
+all_matches_are_replaced(void **state)
+{
+    static const char *const rows[][4] = {
+        /* pattern, replacement, value, result */
+        { "^/s/([^/]+)(/.*)$", "\\2/i/\\1", "/s/foo/v1/api", "/v1/api/i/foo" },
+        { "one", "two", "/one/x/one", "/two/x/two" },
+        { "^(.*?)one(.*)$", "\\1two\\2", "/one/x/one", "/two/x/one" },
+        { "(?U)^(.*)one", "\\1two", "/one/x/one", "/two/x/one" },
+        { "^(.*)one", "\\1two", "/one/x/one", "/one/x/two" },
+        { "(?i)/X/", "/y/", "/a/x/b", "/a/y/b" },
+        { "a|ab", "-", "ab", "-b" },
+        { "b*", "-", "abbc", "-a-c-" },
+        { "(a)|(?P<n>b)", "[\\1\\\\\\2]", "ab", "[a\\][\\b]" },
+        { "(?:x)(.){2,3}", "\\0\\1", "xabcd", "xabccd" },
+        { "(a*)*b", "<\\1>", "aab", "<aa>" },
+        { "^a", "", "aaa", "aa" },
+        { "z", "-", "abc", "abc" },
+    };
+    static char many[8000];
+    const struct gs_replace *re;
+    struct gs_arena arena;
+    struct gs_buf out;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_buf_init(&out, 1 << 16);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        assert_int_equal(gs_replace_compile(gs_slice_str(rows[i][0]), gs_slice_str(rows[i][1]),
+                                            &arena, &re, NULL),
+                         GS_E_OK);
+        (void)gs_replace_all(re, gs_slice_str(rows[i][2]), &out);
+        assert_string_equal(gs_buf_cstr(&out), rows[i][3]);
+        gs_buf_clear(&out);
+    }
+    memset(many, 'a', sizeof(many)); /* quadratic, if each search starts anew */
+    assert_int_equal(gs_replace_compile(GS_SLICE("a.*b|a"), GS_SLICE("c"), &arena, &re, NULL),
+                     GS_E_OK);
+    assert_true(gs_replace_all(re, gs_slice(many, sizeof(many)), &out) < 30 * sizeof(many));
+    assert_int_equal(out.len, sizeof(many));
+    gs_buf_fini(&out);
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(expressions_match_whole_values),
         cmocka_unit_test(invalid_expressions_are_rejected_with_a_reason),
+        cmocka_unit_test(all_matches_are_replaced),
         cmocka_unit_test(length_and_depth_are_limited),
         cmocka_unit_test(a_match_takes_at_most_bytes_times_states_steps),
     };

@@ -74,7 +74,7 @@ struct parser {
     size_t at;
     struct gs_why *why;
     unsigned depth;
-    bool ignore_case, dot_all; /* flags i and s; m and U do not change the result */
+    bool ignore_case, dot_all, ungreedy; /* flags i, s and U; m does not change the result */
     struct regex_program *out;
 };
 
@@ -360,7 +360,9 @@ flags(struct parser *p, bool *group)
             p->ignore_case = on;
         else if (c == 's')
             p->dot_all = on;
-        else if (c != 'm' && c != 'U')
+        else if (c == 'U')
+            p->ungreedy = on;
+        else if (c != 'm')
             return refuse(p, GS_E_INVALID, "unknown kind of group after \"(?\"");
     }
     *group = take(p, ":");
@@ -378,27 +380,48 @@ group_name(struct parser *p)
     return p->at > start && take(p, ">") ? GS_E_OK : refuse(p, GS_E_INVALID, "invalid group name");
 }
 
+/* Marks the beginning (side 0) or the end (1) of a group. number 0: it does not capture. */
+static gs_err
+put_save(struct parser *p, unsigned number, unsigned side)
+{
+    gs_err e;
+
+    if (!p->out->captures || number == 0 || number >= REGEX_GROUPS)
+        return GS_E_OK;
+    e = put(p, OP_SAVE);
+    if (e == GS_E_OK)
+        p->out->insts[p->out->count - 1].set = (uint16_t)(2 * number + side);
+    return e;
+}
+
 /* After "(". *atom: false if it only set flags. */
 static gs_err
 group(struct parser *p, bool *atom)
 {
     static const char *const looks[] = { "?=", "?!", "?<=", "?<!" };
-    bool ignore_case = p->ignore_case, dot_all = p->dot_all;
+    bool ignore_case = p->ignore_case, dot_all = p->dot_all, ungreedy = p->ungreedy;
+    unsigned number = 0;
     gs_err e = GS_E_OK;
 
     for (size_t i = 0; i < GS_COUNT(looks); i++) {
         if (starts_with(p, looks[i]))
             return refuse(p, GS_E_INVALID, "RE2 has no look-ahead and no look-behind");
     }
-    if (take(p, "?P<") || take(p, "?<"))
+    if (take(p, "?P<") || take(p, "?<")) {
         e = group_name(p);
-    else if (take(p, "?"))
+        number = ++p->out->groups;
+    } else if (take(p, "?")) {
         e = flags(p, atom);
+    } else {
+        number = ++p->out->groups;
+    }
     if (e != GS_E_OK || !*atom)
         return e;
     if (++p->depth > DEPTH_MAX)
         return refuse(p, GS_E_LIMIT, "groups are nested too deeply");
-    e = expression(p);
+    e = put_save(p, number, 0);
+    if (e == GS_E_OK)
+        e = expression(p);
     if (e != GS_E_OK)
         return e;
     if (!take(p, ")"))
@@ -406,7 +429,8 @@ group(struct parser *p, bool *atom)
     p->depth--;
     p->ignore_case = ignore_case;
     p->dot_all = dot_all;
-    return GS_E_OK;
+    p->ungreedy = ungreedy;
+    return put_save(p, number, 1);
 }
 
 /* UTF-8: a character outside ASCII takes several instructions. */
@@ -514,6 +538,7 @@ atom(struct parser *p, size_t *start, bool *repeatable)
 struct repeat {
     unsigned min, max; /* max UINT32_MAX: unlimited */
     size_t len;        /* of the operator */
+    bool lazy;         /* prefers fewer repetitions */
 };
 
 static bool
@@ -568,18 +593,24 @@ copy(struct parser *p, size_t start, size_t len)
     return e;
 }
 
+static gs_err
+put_choice(struct parser *p, size_t at, const struct repeat *r, ptrdiff_t again, ptrdiff_t done)
+{
+    return put_at(p, at, OP_SPLIT, r->lazy ? done : again, r->lazy ? again : done);
+}
+
 /* Make the instructions from `start` on optional. */
 static gs_err
-make_optional(struct parser *p, size_t start)
+make_optional(struct parser *p, size_t start, const struct repeat *r)
 {
-    return put_at(p, start, OP_SPLIT, 1, (ptrdiff_t)(p->out->count - start) + 1);
+    return put_choice(p, start, r, 1, (ptrdiff_t)(p->out->count - start) + 1);
 }
 
 /* Make the instructions from `start` on repeat. */
 static gs_err
-make_loop(struct parser *p, size_t start)
+make_loop(struct parser *p, size_t start, const struct repeat *r)
 {
-    return put_at(p, p->out->count, OP_SPLIT, 1, (ptrdiff_t)start - (ptrdiff_t)p->out->count);
+    return put_choice(p, p->out->count, r, (ptrdiff_t)start - (ptrdiff_t)p->out->count, 1);
 }
 
 /* Repeat the instructions from `start` on r->min to r->max times. */
@@ -598,9 +629,9 @@ repeat(struct parser *p, size_t start, const struct repeat *r)
         e = copy(p, start, len);
     }
     if (e == GS_E_OK && r->max == UINT32_MAX)
-        e = make_loop(p, last);
+        e = make_loop(p, last, r);
     if (e == GS_E_OK && r->min == 0)
-        e = make_optional(p, start);
+        e = make_optional(p, start, r);
     /* Copy it with the OP_SPLIT that makes it optional. */
     len += r->min == 0 && r->max != UINT32_MAX;
     for (unsigned i = r->min > 0 ? r->min : 1; r->max != UINT32_MAX && i < r->max; i++) {
@@ -608,12 +639,12 @@ repeat(struct parser *p, size_t start, const struct repeat *r)
         if (e == GS_E_OK)
             e = copy(p, start, len);
         if (e == GS_E_OK && r->min > 0)
-            e = make_optional(p, last);
+            e = make_optional(p, last, r);
     }
     return e;
 }
 
-/* An optional repetition operator after an atom. A following '?' (not greedy) is ignored. */
+/* An optional repetition operator after an atom. */
 static gs_err
 repetition(struct parser *p, size_t start, bool repeatable)
 {
@@ -627,7 +658,7 @@ repetition(struct parser *p, size_t start, bool repeatable)
         return refuse(p, GS_E_INVALID,
                       "invalid repetition count: at most 1000, the smaller number first");
     p->at += r.len;
-    (void)take(p, "?");
+    r.lazy = take(p, "?") != p->ungreedy;
     if (more(p) && peek_repeat(p, &again))
         return refuse(p, GS_E_INVALID, "two repetition operators in a row");
     return repeat(p, start, &r);
@@ -647,7 +678,7 @@ expression(struct parser *p)
         size_t start;
 
         if (take(p, "|")) {
-            e = make_optional(p, branch);
+            e = make_optional(p, branch, &(struct repeat){ .lazy = false });
             if (e == GS_E_OK)
                 e = put_at(p, p->out->count, OP_JUMP, 0, (ptrdiff_t)ends);
             if (e != GS_E_OK)
@@ -678,8 +709,12 @@ gs_err
 regex_parse(struct gs_slice pattern, struct regex_program *out, struct gs_why *why)
 {
     struct parser p = { .in = pattern.len > 0 ? pattern : GS_SLICE(""), .why = why, .out = out };
-    gs_err e = expression(&p);
+    gs_err e;
 
+    if (pattern.len > REGEX_BYTES_MAX)
+        return gs_refuse(why, GS_E_LIMIT, "a regex has at most %d bytes, this one has %zu",
+                         REGEX_BYTES_MAX, pattern.len);
+    e = expression(&p);
     if (e != GS_E_OK)
         return e;
     if (more(&p))

@@ -7,12 +7,15 @@
 #include <gossamer/limits.h>
 #include <gossamer/slice.h>
 
+#define REGEX_GROUPS 10 /* \0 to \9 */
+
 enum regex_op {
     OP_SET,   /* match one byte of a set, continue at next */
-    OP_SPLIT, /* continue at next and at other */
+    OP_SPLIT, /* continue at next or, with lower priority, at other */
     OP_JUMP,  /* continue at next */
     OP_BEGIN, /* continue at next, at the beginning of the value only */
     OP_END,   /* continue at next, at the end of the value only */
+    OP_SAVE,  /* continue at next; group set / 2 begins here, or ends if `set` is odd */
     OP_MATCH,
 };
 
@@ -27,12 +30,14 @@ struct regex_set { /* of bytes */
 };
 
 struct regex_program {
+    bool captures;   /* input: groups get OP_SAVE */
+    unsigned groups; /* that capture */
     size_t count, set_count;
     struct regex_inst insts[REGEX_STATES_MAX]; /* the last one is OP_MATCH */
     struct regex_set sets[REGEX_STATES_MAX];
 };
 
-/* out: zeroed. Errors as gs_regex_compile(). */
+/* out: zeroed, except for `captures`. Errors as gs_regex_compile(). */
 gs_err regex_parse(struct gs_slice pattern, struct regex_program *out, struct gs_why *why)
     GS_MUST_CHECK;
 

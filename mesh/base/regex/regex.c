@@ -128,14 +128,9 @@ gs_err
 gs_regex_compile(struct gs_slice pattern, struct gs_arena *arena, const struct gs_regex **out,
                  struct gs_why *why)
 {
-    struct regex_program *p;
-    gs_err e;
+    struct regex_program *p = gs_zalloc(sizeof(*p));
+    gs_err e = regex_parse(pattern, p, why);
 
-    if (pattern.len > REGEX_BYTES_MAX)
-        return gs_refuse(why, GS_E_LIMIT, "a regex has at most %d bytes, this one has %zu",
-                         REGEX_BYTES_MAX, pattern.len);
-    p = gs_zalloc(sizeof(*p));
-    e = regex_parse(pattern, p, why);
     if (e == GS_E_OK)
         *out = link_program(p, arena);
     gs_free(p);

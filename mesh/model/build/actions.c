@@ -5,31 +5,37 @@
 
 #include <gossamer/buf.h>
 
+#include "mesh/model/records/texts.h"
+
 /* ---- headers ---- */
 
-/* "%%" stands for a percent sign. */
-static struct gs_slice
-copy_value(struct gs_arena *a, struct gs_slice s)
+static void
+build_parts(struct gs_arena *a, struct header_value *v)
 {
-    char *out = gs_arena_bytes(a, s.len + 1);
-    size_t len = 0;
+    struct value_part *parts;
+    size_t signs = 0;
 
-    for (size_t i = 0; i < s.len; i++) {
-        out[len++] = s.ptr[i];
-        i += s.ptr[i] == '%';
+    for (size_t i = 0; i < v->value.len; i++)
+        signs += v->value.ptr[i] == '%';
+    if (signs == 0)
+        return;
+    v->parts = parts = gs_arena_alloc(a, (signs + 1) * sizeof(*parts));
+    for (struct gs_slice rest = v->value; rest.len > 0; parts++, v->part_count++) {
+        GS_ASSERT(texts_value_part(&rest, parts) == GS_E_OK); /* it was validated */
+        if (parts->source != VALUE_LITERAL)
+            parts->text = build_lower(a, parts->text);
     }
-    out[len] = '\0';
-    return gs_slice(out, len);
 }
 
 static const struct header_value *
 build_values(struct gs_arena *a, const struct policy_pair *from, size_t count)
 {
-    struct header_value *out = gs_arena_alloc(a, (count + 1) * sizeof(*out));
+    struct header_value *out = gs_arena_zalloc(a, (count + 1) * sizeof(*out));
 
     for (size_t i = 0; i < count; i++) {
         out[i].name = build_lower(a, from[i].name);
-        out[i].value = copy_value(a, from[i].value);
+        out[i].value = gs_arena_copy(a, from[i].value);
+        build_parts(a, &out[i]);
         if (gs_slice_eq(out[i].name, GS_SLICE(":authority")))
             out[i].name = GS_SLICE("host");
     }
@@ -132,7 +138,8 @@ build_redirect(struct gs_arena *a, uint16_t port, const struct vs_redirect *from
     out->status = from->code.n > 0 ? from->code.n : REDIRECT_STATUS;
     out->to_scheme = build_lower(a, from->scheme.text);
     out->to_authority = gs_arena_copy(a, from->authority.text);
-    out->to_path = gs_arena_copy(a, from->uri.text);
+    out->path_change = from->uri.text.len > 0 ? PATH_WHOLE : PATH_KEPT;
+    out->path = gs_arena_copy(a, from->uri.text);
     out->to_port = from->port.n;
     if (gs_slice_eq_nocase(from->derive_port.text, GS_SLICE("FROM_REQUEST_PORT")))
         out->to_port = port;
@@ -150,29 +157,93 @@ share_of(const struct vs_percent *p, const struct policy_int *percent)
     return (uint32_t)share;
 }
 
+static struct gs_slice
+build_body(struct gs_arena *a, const struct vs_body *from)
+{
+    char *bytes;
+
+    if (from->base64.text.len == 0)
+        return gs_arena_copy(a, from->string.text);
+    bytes = gs_arena_bytes(a, from->base64.text.len);
+    return gs_slice(bytes, (size_t)texts_base64(from->base64.text, bytes));
+}
+
+static void
+build_rewrite(struct gs_arena *a, const struct vs_rewrite *from, struct route_actions *out)
+{
+    out->authority = gs_arena_copy(a, from->authority.text);
+    if (from->uri.text.len > 0) {
+        out->path_change = PATH_MATCHED;
+        out->path = gs_arena_copy(a, from->uri.text);
+    } else if (from->replace.place.given) {
+        out->path_change = PATH_REGEX;
+        out->path = gs_arena_copy(a, from->replace.by.text);
+        GS_ASSERT(gs_replace_compile(from->replace.regex.text, out->path, a, &out->replace, NULL) ==
+                  GS_E_OK);
+    }
+}
+
+static uint32_t
+mirror_share(const struct vs_rule *r, const struct vs_mirror *m)
+{
+    const struct policy_int *old =
+        r->mirror_percent.place.given ? &r->mirror_percent : &r->mirror_percent_old;
+
+    if (m->percentage.place.given || (m == &r->mirror && old->place.given))
+        return share_of(&m->percentage, old);
+    return SHARE_ALL;
+}
+
+static void
+build_mirrors(const struct model *m, struct gs_slice ns, uint16_t port, const struct vs_rule *from,
+              struct gs_arena *a, struct route_actions *out)
+{
+    struct route_mirror *list = gs_arena_alloc(a, (from->mirrors.count + 1) * sizeof(*list));
+    const struct vs_mirror *mirror;
+
+    while ((mirror = vs_mirror_at(from, out->mirror_count))) {
+        struct resolved r = resolve_target(m, &mirror->to, ns, port);
+
+        list[out->mirror_count++] = (struct route_mirror){
+            .service = r.service ? r.service->id : NO_ID,
+            .subset = r.subset,
+            .share = mirror_share(from, mirror),
+            .host = gs_arena_copy(a, mirror->to.host.text),
+            .subset_name = gs_arena_copy(a, mirror->to.subset.text),
+        };
+    }
+    out->mirrors = list;
+}
+
 const struct route_actions *
-build_actions(struct gs_arena *a, uint16_t port, const struct vs_rule *from)
+build_actions(const struct model *m, struct gs_slice ns, struct gs_arena *a, uint16_t port,
+              const struct vs_rule *from)
 {
     struct route_actions *out;
 
     if (!from->redirect.place.given && !from->response.place.given && !from->rewrite.place.given &&
-        !from->headers.place.given && !from->cors.place.given && !from->fault.place.given)
+        !from->headers.place.given && !from->cors.place.given && !from->fault.place.given &&
+        !vs_mirror_at(from, 0))
         return NULL;
     out = gs_arena_zalloc(a, sizeof(*out));
     build_edits(a, &from->headers, out->edits);
-    out->rewrites_path = from->rewrite.uri.text.len > 0;
-    out->path = gs_arena_copy(a, from->rewrite.uri.text);
-    out->authority = gs_arena_copy(a, from->rewrite.authority.text);
+    build_rewrite(a, &from->rewrite, out);
+    build_mirrors(m, ns, port, from, a, out);
     out->cors = build_cors(a, &from->cors);
     if (from->redirect.place.given) {
         build_redirect(a, port, &from->redirect, out);
     } else if (from->response.place.given) {
         out->status = from->response.status.n;
-        out->body = gs_arena_copy(a, from->response.body.string.text);
+        out->body = build_body(a, &from->response.body);
     }
     out->delay_share = share_of(&from->fault.delay.percentage, &from->fault.delay.percent);
     out->delay_ms = from->fault.delay.time.ms;
     out->abort_share = share_of(&from->fault.abort.percentage, NULL);
     out->abort_status = from->fault.abort.status.n;
+    if (from->fault.abort.grpc.place.given) {
+        out->abort_status = 200;
+        out->abort_grpc =
+            gs_slice_str(gs_arena_printf(a, "%d", texts_grpc_status(from->fault.abort.grpc.text)));
+    }
     return out;
 }

@@ -33,6 +33,9 @@ struct resolved {
 struct resolved resolve_destination(const struct model *m, const struct vs_destination *d,
                                     struct gs_slice host, struct gs_slice ns,
                                     uint16_t request_port);
+/* The same, for a host as it is written. */
+struct resolved resolve_target(const struct model *m, const struct vs_target *t, struct gs_slice ns,
+                               uint16_t request_port);
 
 /* How a value is compared, and with which text. MATCH_PRESENT: any value matches. */
 enum match_kind resolve_text(const struct vs_text_match *m, struct gs_slice *text);
@@ -71,7 +74,8 @@ struct route_table build_routes(const struct model *m, const struct object *o, u
 struct gs_slice build_lower(struct gs_arena *a, struct gs_slice s); /* a copy in lower case */
 struct text_match build_text_match(struct gs_arena *a, const struct vs_text_match *from);
 /* NULL: the rule only chooses a destination. */
-const struct route_actions *build_actions(struct gs_arena *a, uint16_t port,
+const struct route_actions *build_actions(const struct model *m, struct gs_slice ns,
+                                          struct gs_arena *a, uint16_t port,
                                           const struct vs_rule *from);
 void build_edits(struct gs_arena *a, const struct vs_headers *from,
                  const struct header_edits *out[EDITS]);

@@ -152,26 +152,36 @@ put_u64(struct gs_buf *b, uint64_t v)
     (void)gs_buf_put(b, &v, sizeof(v));
 }
 
+static void
+put_resolved(struct gs_buf *b, struct resolved r)
+{
+    put_u64(b, r.service ? r.service->id : NO_ID);
+    put_u64(b, r.subset);
+}
+
+static void
+put_destinations(struct gs_buf *b, const struct model *m, const struct object *o, uint16_t port)
+{
+    const struct virtual_service *vs = &o->active->object->vs;
+
+    for (size_t i = 0; i < vs->rules.count; i++) {
+        const struct vs_rule *rule = &vs->rules.items[i];
+
+        for (size_t k = 0; k < rule->destinations.count; k++)
+            put_resolved(b, resolve_target(m, &rule->destinations.items[k].to, o->ns, port));
+        for (size_t k = 0; vs_mirror_at(rule, k); k++)
+            put_resolved(b, resolve_target(m, &vs_mirror_at(rule, k)->to, o->ns, port));
+    }
+}
+
 /* The object, and where its destinations lead. */
 static void
 put_object(struct gs_buf *b, const struct model *m, const struct object *o, uint16_t port)
 {
-    const struct virtual_service *vs = &o->active->object->vs;
-    size_t at = vs->hosts.count;
-
     put_u64(b, o->key.len);
     (void)gs_buf_put_slice(b, o->key);
     (void)gs_buf_put(b, &o->active->hash, sizeof(o->active->hash));
-    for (size_t i = 0; i < vs->rules.count; i++) {
-        for (size_t k = 0; k < vs->rules.items[i].destinations.count; k++) {
-            struct resolved r = resolve_destination(m, &vs->rules.items[i].destinations.items[k],
-                                                    o->active->hosts[at++], o->ns, port);
-
-            put_u64(b, r.service ? r.service->id : NO_ID);
-            put_u64(b, r.subset);
-        }
-    }
-    GS_ASSERT(at == o->active->host_count);
+    put_destinations(b, m, o, port);
 }
 
 /* Did the input change? */

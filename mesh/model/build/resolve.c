@@ -372,6 +372,16 @@ resolve_destination(const struct model *m, const struct vs_destination *d, struc
     return r;
 }
 
+struct resolved
+resolve_target(const struct model *m, const struct vs_target *t, struct gs_slice ns,
+               uint16_t request_port)
+{
+    char text[HOST_TEXT];
+
+    return resolve_destination(m, &(struct vs_destination){ .to = *t },
+                               host_canonical(t->host.text, ns, text), ns, request_port);
+}
+
 /* ---- matches ---- */
 
 enum match_kind

@@ -58,6 +58,8 @@ build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
                                 .uri = build_text_match(a, &from->uri),
                                 .fields = fields,
                                 .field_count = (uint32_t)count };
+    if (out.name.len == 0)
+        out.name = gs_arena_copy(a, from->stat_prefix.text);
     out.uri.ignore_case = from->ignore_uri_case.yes;
     out.source_ns = gs_arena_copy(a, from->source_ns.text);
     out.source_labels = build_labels(a, from->source_labels.items, from->source_labels.count);
@@ -163,7 +165,7 @@ build_routes(const struct model *m, const struct object *o, uint16_t port, struc
         rules[i].match_count = (uint32_t)from->matches.count;
         rules[i].timeout_ms = from->timeout.ms;
         rules[i].retries = build_retries(a, &from->retries);
-        rules[i].actions = build_actions(a, port, from);
+        rules[i].actions = build_actions(m, o->ns, a, port, from);
         build_backends(m, port, o, from, hosts, a, &rules[i]);
         hosts += from->destinations.count;
     }

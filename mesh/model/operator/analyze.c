@@ -330,6 +330,33 @@ check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_o
     reader_leave(r, mark);
 }
 
+/* A mirror that leads nowhere fails no request, so the object becomes active all the same. */
+static void
+check_mirrors(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
+              const struct vs_rule *rule)
+{
+    const struct vs_mirror *m;
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; (m = vs_mirror_at(rule, i)); i++) {
+        struct gs_slice host = host_canonical(m->to.host.text, a->o->ns, text);
+        size_t mark = reader_enter(r, gs_slice_str(m == &rule->mirror ? "mirror" : "mirrors"));
+
+        if (m != &rule->mirror)
+            (void)reader_enter_index(r, i);
+        check_host_known(s, r, a->o, &m->to.host, host, ": nothing is mirrored", true);
+        if (s->m)
+            check_port(s, r, a, &(struct vs_destination){ .to = m->to }, host);
+        if (m->to.subset.text.len > 0 && !analyze_defines(s, host, m->to.subset.text))
+            analyze_hint_subset(
+                s, r->problems,
+                reader_warning(r, NULL, CODE_POLICY_SUBSET, m->to.subset.place,
+                               "no DestinationRule defines this subset: nothing is mirrored"),
+                host, m->to.subset.text);
+        reader_leave(r, mark);
+    }
+}
+
 static void
 check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
 {
@@ -351,6 +378,7 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
         size_t inner = reader_enter_index(r, i);
 
         check_rule(s, r, a, &vs->rules.items[i], hosts);
+        check_mirrors(s, r, a, &vs->rules.items[i]);
         hosts += vs->rules.items[i].destinations.count;
         reader_leave(r, inner);
     }

@@ -68,14 +68,17 @@ explain_edits(const struct header_edits *const edits[EDITS], struct json_out *j)
 void
 explain_actions(const struct route_actions *a, struct json_out *j)
 {
+    static const char *const parts[] = { [PATH_MATCHED] = "the matched path",
+                                         [PATH_WHOLE] = "the path",
+                                         [PATH_REGEX] = "matches of a regex in the path" };
     struct changes c = { .j = j };
 
     if (a->redirects)
         add(&c, "redirects with status %u", a->status);
     else if (a->status > 0)
         add(&c, "responds with status %u and %zu bytes", a->status, a->body.len);
-    if (a->rewrites_path)
-        add(&c, "replaces the matched path by %.*s", GS_SLICE_FMT(a->path));
+    if (a->path_change != PATH_KEPT)
+        add(&c, "replaces %s by %s", parts[a->path_change], a->path.len > 0 ? a->path.ptr : "/");
     if (a->authority.len > 0)
         add(&c, "replaces the host by %.*s", GS_SLICE_FMT(a->authority));
     add_edits(&c, a->edits);
@@ -85,7 +88,17 @@ explain_actions(const struct route_actions *a, struct json_out *j)
     if (a->delay_share > 0)
         add(&c, "delays %g %% of the requests by %" PRIu64 " ms",
             100.0 * a->delay_share / SHARE_ALL, a->delay_ms);
-    if (a->abort_share > 0)
+    for (uint32_t i = 0; i < a->mirror_count; i++) {
+        const struct route_mirror *m = &a->mirrors[i];
+
+        add(&c, "mirrors %g %% of the requests to %.*s%s%.*s%s", 100.0 * m->share / SHARE_ALL,
+            GS_SLICE_FMT(m->host), m->subset_name.len > 0 ? " subset " : "",
+            GS_SLICE_FMT(m->subset_name), m->subset == NO_ID ? ", which does not exist" : "");
+    }
+    if (a->abort_share > 0 && a->abort_grpc.len > 0)
+        add(&c, "responds to %g %% of the requests with gRPC status %.*s",
+            100.0 * a->abort_share / SHARE_ALL, GS_SLICE_FMT(a->abort_grpc));
+    else if (a->abort_share > 0)
         add(&c, "responds to %g %% of the requests with status %u",
             100.0 * a->abort_share / SHARE_ALL, a->abort_status);
     end(&c);

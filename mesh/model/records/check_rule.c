@@ -3,6 +3,7 @@
  * of it. */
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/texts.h"
 
 static bool
 is_one_of(struct gs_slice s, const char *const *names)
@@ -57,23 +58,37 @@ check_name(struct reader *r, struct gs_slice name, struct policy_place at, bool 
     }
 }
 
-/* Envoy replaces variables such as %REQ(X-USER)% in the values of headers. */
-static bool
-has_variable(struct gs_slice value)
+static void
+check_variables(struct reader *r, const struct policy_pair *p)
 {
-    for (size_t i = 0; i < value.len; i++) {
-        if (value.ptr[i] != '%')
-            continue;
-        if (i + 1 == value.len || value.ptr[++i] != '%')
-            return true;
+    struct gs_slice rest = p->value;
+    struct gs_problem *item;
+    struct value_part part;
+    gs_err e = GS_E_OK;
+
+    while (e == GS_E_OK && rest.len > 0) {
+        e = texts_value_part(&rest, &part);
+        if (e == GS_E_OK && part.source != VALUE_LITERAL && is_host_header(p->name)) {
+            (void)reader_error(r, NULL, CODE_POLICY_VALUE, p->place,
+                               "the host cannot have variables");
+            return;
+        }
     }
-    return false;
+    if (e == GS_E_INVALID) {
+        item = reader_error(r, NULL, CODE_POLICY_VALUE, p->place, "a single % is not allowed");
+        gs_problem_hint(r->problems, item, "write %%%% for a percent sign");
+    } else if (e != GS_E_OK) {
+        item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, p->place,
+                              "the variable %.*s is not supported in this version",
+                              GS_SLICE_FMT(part.text));
+        gs_problem_hint(r->problems, item,
+                        "supported: REQ(NAME), RESP(NAME), PROTOCOL, RESPONSE_CODE");
+    }
 }
 
 static void
 check_value(struct reader *r, const struct policy_pair *p, bool host)
 {
-    struct gs_problem *item;
     bool good = !host || p->value.len > 0;
 
     for (size_t i = 0; i < p->value.len; i++) {
@@ -84,11 +99,6 @@ check_value(struct reader *r, const struct policy_pair *p, bool host)
     if (!good)
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, p->place,
                            host ? "not a valid host" : "a header value has no control characters");
-    if (!has_variable(p->value))
-        return;
-    item = reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, p->place,
-                        "variables such as %REQ(NAME)% are not supported in this version");
-    gs_problem_hint(r->problems, item, "write %%%% for a percent sign");
 }
 
 static void
@@ -103,6 +113,7 @@ check_pairs_of(struct reader *r, const char *field, const struct policy_pair *pa
         check_name(r, pairs[i].name, pairs[i].name_place, host_allowed);
         if (!pairs[i].place.reported)
             check_value(r, &pairs[i], is_host_header(pairs[i].name));
+        check_variables(r, &pairs[i]);
         reader_leave(r, inner);
     }
     reader_leave(r, mark);
@@ -195,11 +206,48 @@ check_status(struct reader *r, const char *field, const struct policy_int *statu
 }
 
 static void
+check_body(struct reader *r, const struct vs_body *b)
+{
+    if (b->string.place.given && b->base64.place.given)
+        (void)reader_error(r, "body", CODE_POLICY_VALUE, b->place,
+                           "string and bytes exclude each other");
+    if (texts_base64(b->base64.text, NULL) < 0)
+        (void)reader_error(r, "body.bytes", CODE_POLICY_VALUE, b->base64.place, "must be base64");
+}
+
+static void
+check_replace(struct reader *r, const struct vs_replace *p)
+{
+    size_t mark = reader_enter(r, GS_SLICE("uriRegexRewrite"));
+    const struct gs_replace *compiled;
+    struct gs_arena arena;
+    struct gs_why why;
+    gs_err e;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    e = gs_replace_compile(p->regex.text, p->by.text, &arena, &compiled, &why);
+    if (p->regex.text.len == 0 || p->by.text.len == 0)
+        (void)reader_error(r, NULL, CODE_POLICY_MISSING, p->place, "must have match and rewrite");
+    else if (e == GS_E_MALFORMED)
+        (void)reader_error(r, "rewrite", CODE_POLICY_VALUE, p->by.place, why.text);
+    else if (e != GS_E_OK)
+        (void)reader_error(r, "match", CODE_POLICY_REGEX, p->regex.place, why.text);
+    check_url(r, "rewrite", &p->by);
+    gs_arena_fini(&arena);
+    reader_leave(r, mark);
+}
+
+static void
 check_rewrite(struct reader *r, const struct vs_rewrite *to)
 {
     size_t mark = reader_enter(r, GS_SLICE("rewrite"));
 
-    if (to->uri.text.len == 0 && to->authority.text.len == 0 && !to->place.reported)
+    if (to->replace.place.given && to->uri.text.len > 0)
+        (void)reader_error(r, NULL, CODE_POLICY_VALUE, to->place,
+                           "uri and uriRegexRewrite exclude each other");
+    else if (to->replace.place.given)
+        check_replace(r, &to->replace);
+    else if (to->uri.text.len == 0 && to->authority.text.len == 0 && !to->place.reported)
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, to->place, "must have uri or authority");
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
@@ -238,7 +286,14 @@ check_fault(struct reader *r, const struct vs_fault *f)
     }
     if (f->abort.place.given && !f->abort.place.reported) {
         inner = reader_enter(r, GS_SLICE("abort"));
-        check_status(r, "httpStatus", &f->abort.status);
+        if (!f->abort.grpc.place.given)
+            check_status(r, "httpStatus", &f->abort.status);
+        else if (f->abort.status.place.given)
+            (void)reader_error(r, NULL, CODE_POLICY_VALUE, f->abort.place,
+                               "httpStatus and grpcStatus exclude each other");
+        else if (texts_grpc_status(f->abort.grpc.text) < 0)
+            (void)reader_error(r, "grpcStatus", CODE_POLICY_VALUE, f->abort.grpc.place,
+                               "must be the name of a gRPC status, such as UNAVAILABLE");
         check_share(r, f->abort.place, f->abort.percentage.place.given);
         reader_leave(r, inner);
     }
@@ -333,6 +388,7 @@ check_actions(struct reader *r, const struct vs_rule *rule, size_t *states)
     } else if (rule->response.place.given) {
         mark = reader_enter(r, GS_SLICE("directResponse"));
         check_status(r, "status", &rule->response.status);
+        check_body(r, &rule->response.body);
         reader_leave(r, mark);
         check_alone(r, rule, "directResponse", rule->response.place);
     }

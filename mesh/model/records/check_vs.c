@@ -198,6 +198,18 @@ check_text_match(struct reader *r, const char *field, const struct vs_text_match
 }
 
 bool
+is_among(struct gs_slice s, const char *words)
+{
+    struct gs_slice rest = gs_slice_str(words), word;
+
+    while (gs_slice_cut(&rest, ' ', &word)) {
+        if (gs_slice_eq(word, s))
+            return true;
+    }
+    return false;
+}
+
+bool
 is_header_name(struct gs_slice s)
 {
     for (size_t i = 0; i < s.len; i++) {
@@ -217,10 +229,7 @@ check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
     struct gs_problem *item;
     size_t mark = reader_enter(r, h->name);
 
-    if (h->name.len > 0 && h->name.ptr[0] == ':')
-        (void)reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, h->name_place,
-                           "matching pseudo-headers is not supported in this version");
-    else if (!is_header_name(h->name))
+    if (!is_header_name(h->name) && !is_among(h->name, ":method :scheme :authority :path"))
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place, "not a valid header name");
     for (size_t i = 0; i < GS_COUNT(ignored); i++) {
         if (!gs_slice_eq(h->name, gs_slice_str(ignored[i])))
@@ -239,6 +248,10 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
 {
     struct fields fields = fields_of(TYPE_vs_match);
 
+    if (m->stat_prefix.place.given)
+        (void)reader_warning(
+            r, "statPrefix", CODE_POLICY_NO_EFFECT, m->stat_prefix.place,
+            "only names the match: metrics are by service and subset, not by route");
     for (size_t i = 0; i < fields.count; i++) {
         const struct field *f = &fields.items[i];
         const struct field_list *list;
@@ -265,9 +278,9 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
 }
 
 static void
-check_target(struct reader *r, const struct vs_target *t)
+check_target(struct reader *r, const char *field, const struct vs_target *t)
 {
-    size_t mark = reader_enter(r, GS_SLICE("destination"));
+    size_t mark = reader_enter(r, gs_slice_str(field));
 
     check_host(r, "host", &t->host);
     if (t->subset.text.len > 0 && !is_subset_name(t->subset.text))
@@ -296,7 +309,7 @@ check_route(struct reader *r, const struct vs_rule *rule)
         size_t inner = reader_enter_index(r, i);
 
         if (!d->place.reported && !d->to.place.reported)
-            check_target(r, &d->to);
+            check_target(r, "destination", &d->to);
         check_headers(r, &d->headers);
         total += d->weight.n;
         reported = reported || d->place.reported || d->weight.place.reported;
@@ -307,6 +320,36 @@ check_route(struct reader *r, const struct vs_rule *rule)
                             "total destination weight = 0");
         gs_problem_hint(r->problems, item,
                         "a destination without a weight gets no requests: give each one a weight");
+    }
+    reader_leave(r, mark);
+}
+
+static void
+check_mirrors(struct reader *r, const struct vs_rule *rule)
+{
+    static const char old[] = "is deprecated: write mirrorPercentage: { value: N }";
+    size_t mark;
+
+    if (rule->mirror_percent.place.given)
+        (void)reader_warning(r, "mirrorPercent", CODE_POLICY_OLD, rule->mirror_percent.place, old);
+    if (rule->mirror_percent_old.place.given)
+        (void)reader_warning(r, "mirror_percent", CODE_POLICY_OLD, rule->mirror_percent_old.place,
+                             old);
+    if (rule->mirror.to.place.given)
+        check_target(r, "mirror", &rule->mirror.to);
+    else if (rule->mirror.percentage.place.given)
+        (void)reader_warning(r, "mirrorPercentage", CODE_POLICY_NO_EFFECT,
+                             rule->mirror.percentage.place, "has no effect without `mirror`");
+    mark = reader_enter(r, GS_SLICE("mirrors"));
+    if (rule->mirror.to.place.given && rule->mirrors.count > 0)
+        (void)reader_error(r, NULL, CODE_POLICY_VALUE, rule->mirrors.place,
+                           "a rule cannot have both mirror and mirrors");
+    for (size_t i = 0; i < rule->mirrors.count; i++) {
+        size_t inner = reader_enter_index(r, i);
+
+        if (!rule->mirrors.items[i].place.reported && !rule->mirrors.items[i].to.place.reported)
+            check_target(r, "destination", &rule->mirrors.items[i].to);
+        reader_leave(r, inner);
     }
     reader_leave(r, mark);
 }
@@ -348,6 +391,7 @@ check_rule(struct reader *r, const struct vs_rule *rule, size_t *states)
     }
     reader_leave(r, mark);
     check_route(r, rule);
+    check_mirrors(r, rule);
     check_retries(r, &rule->retries);
     check_actions(r, rule, states);
 }

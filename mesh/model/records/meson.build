@@ -14,6 +14,7 @@ model_records_lib = static_library('model_records', files(
     'manifest.c',
     'reader.c',
     'retry_on.c',
+    'texts.c',
 ),
     implicit_include_directories: false,
     include_directories: inc,

@@ -79,6 +79,17 @@ reader_error(struct reader *r, const char *field, const char *code, struct polic
 }
 
 struct gs_problem *
+reader_warning(struct reader *r, const char *field, const char *code, struct policy_place at,
+               const char *text)
+{
+    size_t mark = field ? reader_enter(r, gs_slice_str(field)) : r->path_len;
+    struct gs_problem *item = reader_problem(r, GS_SEV_WARNING, code, at, "%s", text);
+
+    reader_leave(r, mark);
+    return item;
+}
+
+struct gs_problem *
 reader_missing(struct reader *r, const char *field, struct policy_place at, const char *text)
 {
     return at.given || at.reported ? NULL : reader_error(r, field, CODE_POLICY_MISSING, at, text);

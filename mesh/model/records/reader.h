@@ -25,7 +25,9 @@ struct gs_problem *reader_problem(struct reader *r, enum gs_severity sev, const 
 /* An error at a field below the current path; field NULL: at the path itself. */
 struct gs_problem *reader_error(struct reader *r, const char *field, const char *code,
                                 struct policy_place at, const char *text);
-/* The same, if the field is not given and no error was reported about it; else returns NULL. */
+struct gs_problem *reader_warning(struct reader *r, const char *field, const char *code,
+                                  struct policy_place at, const char *text);
+/* An error, if the field is not given and no error was reported about it; else returns NULL. */
 struct gs_problem *reader_missing(struct reader *r, const char *field, struct policy_place at,
                                   const char *text);
 

@@ -65,12 +65,30 @@ chaos(struct mesh *m)
     calls_start(&l, 30);
     troubles_strike(m, troubles, GS_COUNT(troubles), SECONDS * SECOND);
     calls_wait(&l);
+    m->setup.actions = NULL; /* no more injected faults */
+    mesh_publish(m);
     mesh_run(m, 10 * SECOND);
     troubles_are_over(m);
 }
 
+static const struct route_mirror mirrors[] = { { .subset = 1, .share = SHARE_ALL / 2 },
+                                               { .subset = NO_ID, .share = SHARE_ALL / 10 } };
+static const struct route_actions mirrors_and_faults = {
+    .mirrors = mirrors,
+    .mirror_count = GS_COUNT(mirrors),
+    .delay_share = SHARE_ALL / 5,
+    .delay_ms = 200,
+    .abort_share = SHARE_ALL / 20,
+    .abort_status = 503,
+};
+
 const struct scenario_of_path chaos_scenarios[] = {
     { "path.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 6,
       .setup = { .nodes = 5, .instances = 10, .timeouts = { .response_ms = 2000 } } },
+    { "path.chaos_with_rules", chaos, .where = ONLY_EVERYWHERE, .seeds = 2,
+      .setup = { .nodes = 5,
+                 .instances = 10,
+                 .timeouts = { .response_ms = 2000 },
+                 .actions = &mirrors_and_faults } },
     { NULL },
 };

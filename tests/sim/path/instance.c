@@ -459,16 +459,17 @@ arrive(struct visit *v)
 {
     struct instance *i = v->at;
     struct call *c = call_find(i->mesh, message_number(&v->request, "x-call"));
+    bool copy = message_field(&v->request, "x-gossamer-mirror").len > 0;
 
-    if (!c || c->arrived == ARRIVALS_MAX) {
+    if (!c || (copy ? c->copied : c->arrived) == ARRIVALS_MAX) {
         mesh_fail(i->mesh, PATH_CROSSED, "%s got a request that nobody sent, or often", i->name);
         return;
     }
     v->call = c;
-    v->arrival = &c->arrivals[c->arrived++];
+    v->arrival = copy ? &c->copies[c->copied++] : &c->arrivals[c->arrived++];
     *v->arrival = (struct arrival){ .at = i, .at_ns = machines.now_ns };
     v->deed = c->arrived == 1 ? c->first : c->then;
-    if (!v->deed.kind)
+    if (!v->deed.kind || copy)
         v->deed = i->mood;
     if (v->deed.kind->has_body && is_head(v))
         v->deed = deed_parse("ok");

@@ -103,6 +103,8 @@ struct call {
     struct load *load; /* that sent it; NULL: none */
     struct arrival arrivals[ARRIVALS_MAX];
     uint32_t arrived;
+    struct arrival copies[ARRIVALS_MAX]; /* for a mirror; instances treat them by their mood */
+    uint32_t copied;
 };
 
 struct ask {

@@ -224,7 +224,7 @@ mesh_judge_rest(struct mesh *m, struct node *n)
     struct proxy_counters c = node_counters(n);
 
     snapshot_reap(n->hub);
-    if (c.exchanges_open + c.connections_open + c.upstream_open + c.mesh_open > 0)
+    if (c.exchanges_open + c.mirrors_open + c.connections_open + c.upstream_open + c.mesh_open > 0)
         mesh_fail(m, PATH_REST,
                   "node %u is drained, with %llu exchanges, %llu clients, %llu connections",
                   n->machine->index, (unsigned long long)c.exchanges_open,

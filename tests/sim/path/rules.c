@@ -180,6 +180,84 @@ the_rule_responds(struct mesh *m)
     expect(m, node_stat(&m->nodes[0]).requests == 3);
 }
 
+/* ---- mirrors: instance a gets the requests, b the copies ---- */
+
+static const struct route_mirror to_v2 = { .subset = 2, .share = SHARE_ALL };
+static const struct route_mirror fifth_to_v2 = { .subset = 2, .share = SHARE_ALL / 5 };
+static const struct route_actions mirrored = { .mirrors = &to_v2, .mirror_count = 1 };
+static const struct route_actions sampled = { .mirrors = &fifth_to_v2, .mirror_count = 1 };
+static const struct route_actions mirrored_late = {
+    .mirrors = &to_v2, .mirror_count = 1, .delay_share = SHARE_ALL, .delay_ms = 50
+};
+
+static void
+all_to_v1(struct mesh *m)
+{
+    m->weights[0] = 1;
+    mesh_publish(m);
+    mesh_run(m, MS);
+}
+
+/* The instance checks every byte of the body, and the trailers. */
+static void
+a_mirror_gets_one_whole_copy(struct mesh *m)
+{
+    static const uint64_t sizes[] = { 0, 10, 64 * KIB + 1, 900 * KIB };
+
+    all_to_v1(m);
+    for (size_t i = 0; i < 2 * GS_COUNT(sizes); i++) {
+        struct call *c = ask(m, &(struct ask){ .method = "POST",
+                                               .how = i < 4 ? "503" : "ok",
+                                               .body = sizes[i / 2],
+                                               .chunked = i % 2 });
+
+        mesh_until(m, node_counters(&m->nodes[0]).mirrors_open == 0);
+        expect(m, c->status == 200 && c->copied == 1);
+        expect(m, c->copies[0].complete && c->copies[0].at == &m->instances[1]);
+    }
+}
+
+static void
+a_mirror_gets_its_share(struct mesh *m)
+{
+    all_to_v1(m);
+    expect(m, count_of(m, 500, 200) == 500);
+    expect(m, m->instances[1].asked > 60 && m->instances[1].asked < 140);
+}
+
+static void
+a_bad_mirror_affects_no_client(struct mesh *m)
+{
+    static const char *const moods[] = { "503", "reset", "head_cut", "hang" };
+
+    all_to_v1(m);
+    for (size_t i = 0; i < GS_COUNT(moods); i++) {
+        struct call *c;
+
+        instance_mood(&m->instances[1], moods[i]);
+        c = get(m);
+        expect(m, c->status == 200 && c->over_ns - c->asked_ns < 20 * MS);
+        mesh_until(m, c->copied > 0);
+    }
+    mesh_run(m, SECOND);
+    expect(m, node_counters(&m->nodes[0]).mirrors_open == 1);
+    mesh_until(m, node_counters(&m->nodes[0]).mirrors_open == 0); /* the rule's timeout */
+    (void)get(m);
+    node_drain(&m->nodes[0]);
+    mesh_run(m, 2 * SECOND);
+    expect(m, m->nodes[0].drained);
+}
+
+static void
+a_slow_mirror_is_dropped(struct mesh *m)
+{
+    all_to_v1(m);
+    loop_freeze(m->instances[1].loop, true);
+    expect(m, ask(m, &(struct ask){ .method = "POST", .body = 6000 * KIB })->status == 200);
+    expect(m, node_counters(&m->nodes[0]).mirrors_dropped == 1);
+    loop_freeze(m->instances[1].loop, false);
+}
+
 const struct scenario_of_path rule_scenarios[] = {
     { "rule.rows", NULL, rows, .setup = { .retries = &some, NO_EJECTION } },
     { "rule.rows_without_retries", NULL, rows_of_none, .setup = { .retries = &none, NO_EJECTION } },
@@ -196,6 +274,15 @@ const struct scenario_of_path rule_scenarios[] = {
     { "rule.a_delay_is_no_part_of_the_timeout", a_delay_is_no_part_of_the_timeout,
       .setup = { .rule_timeout_ms = 200, .actions = &delayed } },
     { "rule.it_ends_in_a_delay", it_ends_in_a_delay, .setup = { .actions = &delayed } },
+    { "mirror.one_whole_copy", a_mirror_gets_one_whole_copy,
+      .setup = { .retries = &some, .actions = &mirrored } },
+    { "mirror.after_a_delay", a_mirror_gets_one_whole_copy,
+      .setup = { .retries = &some, .actions = &mirrored_late } },
+    { "mirror.its_share", a_mirror_gets_its_share, .setup = { .actions = &sampled } },
+    { "mirror.affects_no_client", a_bad_mirror_affects_no_client,
+      .setup = { .rule_timeout_ms = 9000, .actions = &mirrored } },
+    { "mirror.too_slow", a_slow_mirror_is_dropped, .where = ONLY_THERE,
+      .setup = { .actions = &mirrored } },
     { "rule.the_rule_responds", the_rule_responds, .setup = { .actions = &moved } },
     { NULL },
 };

@@ -1,0 +1,287 @@
+/* mirror.c - sends copies of a request to other destinations, and discards their responses. Each
+ * copy is an exchange of its own, whose client is a struct mirror.
+ *
+ *     client ─▶ exchange ─▶ destination
+ *                  └─▶ mirror: backlog ─▶ exchange ─▶ mirror's destination
+ *
+ * The original request never waits for a copy. A copy that falls too far behind is dropped. */
+#include "proxy/mirror.h"
+
+#include <gossamer/alloc.h>
+
+#include "proxy/rule.h"
+
+struct mirror {
+    struct side response;
+    struct side *request; /* of the copy's exchange */
+    struct worker *worker;
+    struct gs_list link;     /* worker.mirrors; not linked: closed */
+    struct exchange *source; /* NULL: all of the request has arrived */
+    struct mirror *next;     /* of the same source */
+    struct gs_buf backlog;
+    struct head trailers; /* in `arena`; no fields: none */
+    struct gs_arena arena;
+    struct gs_timer timer;
+    struct gs_defer later; /* send_backlog(), or the free */
+    bool request_ended, response_ended;
+};
+
+static struct mirror *
+of_response(struct side *s)
+{
+    return GS_CONTAINER(s, struct mirror, response);
+}
+
+/* ---- the end ---- */
+
+static void
+detach(struct mirror *m)
+{
+    struct mirror **at;
+
+    if (!m->source)
+        return;
+    for (at = &m->source->mirrors; *at != m;)
+        at = &(*at)->next;
+    *at = m->next;
+    m->source = NULL;
+}
+
+static void
+do_free(struct gs_defer *d)
+{
+    struct mirror *m = GS_CONTAINER(d, struct mirror, later);
+
+    gs_buf_fini(&m->backlog);
+    gs_arena_fini(&m->arena);
+    gs_free(m);
+}
+
+static void
+close_if_done(struct mirror *m)
+{
+    struct worker *w = m->worker;
+
+    if (!m->request_ended || !m->response_ended || !gs_list_linked(&m->link))
+        return;
+    detach(m);
+    gs_list_remove(&m->link);
+    GS_ASSERT(w->mirror_backlog_bytes >= m->backlog.len);
+    w->mirror_backlog_bytes -= m->backlog.len;
+    counter_sub(&w->counters.mirrors_open, 1);
+    gs_loop_disarm(w->loop, &m->timer);
+    gs_defer_cancel(&m->later);
+    gs_loop_free_later(w->loop, &m->later, do_free);
+}
+
+static void
+drop(struct mirror *m, enum reason why)
+{
+    counter_add(&m->worker->counters.mirrors_dropped, 1);
+    m->request_ended = m->response_ended = true;
+    close_if_done(m);
+    side_reset(m->request, why);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    drop(GS_CONTAINER(t, struct mirror, timer), REASON_RESPONSE_TIMEOUT);
+}
+
+void
+mirror_cancel(struct exchange *x)
+{
+    while (x->mirrors)
+        drop(x->mirrors, REASON_CLIENT_LEFT);
+}
+
+void
+mirror_drop_all(struct worker *w)
+{
+    while (!gs_list_empty(&w->mirrors))
+        drop(GS_LIST_ENTRY(w->mirrors.next, struct mirror, link), REASON_DRAINING);
+}
+
+/* ---- the request ---- */
+
+static void
+send_backlog(struct gs_defer *d)
+{
+    struct mirror *m = GS_CONTAINER(d, struct mirror, later);
+    size_t len;
+
+    while (!m->request_ended && m->backlog.len > 0 && (len = side_room(m->request)) > 0) {
+        len = len < m->backlog.len ? len : m->backlog.len;
+        side_data(m->request, gs_slice(m->backlog.ptr, len));
+        gs_buf_consume(&m->backlog, len);
+        m->worker->mirror_backlog_bytes -= len;
+    }
+    if (m->backlog.len > 0)
+        return;
+    gs_buf_fini(&m->backlog);
+    if (m->request_ended || m->source)
+        return;
+    m->request_ended = true;
+    if (m->trailers.count > 0)
+        side_trailers(m->request, &m->trailers);
+    side_end(m->request);
+    close_if_done(m);
+}
+
+void
+mirror_data(struct exchange *x, struct gs_slice bytes)
+{
+    struct worker *w = x->worker;
+
+    for (struct mirror *m = x->mirrors; m; m = m->next) { /* a dropped one is freed later */
+        if (w->mirror_backlog_bytes + bytes.len > MIRRORS_BACKLOG_BYTES ||
+            gs_buf_put_slice(&m->backlog, bytes) != GS_E_OK) {
+            drop(m, REASON_LIMIT);
+            continue;
+        }
+        w->mirror_backlog_bytes += bytes.len;
+        gs_loop_defer(w->loop, &m->later);
+    }
+}
+
+void
+mirror_end(struct exchange *x)
+{
+    struct mirror *m;
+
+    while ((m = x->mirrors)) {
+        detach(m);
+        if (x->trailers) {
+            m->trailers = *x->trailers;
+            head_keep(&m->trailers, &m->arena);
+        }
+        gs_loop_defer(x->worker->loop, &m->later);
+    }
+}
+
+/* ---- the response ---- */
+
+static void
+response_head(struct side *to, struct head *h)
+{
+    (void)to;
+    (void)h;
+}
+
+static void
+response_end(struct side *to)
+{
+    of_response(to)->response_ended = true;
+    close_if_done(of_response(to));
+}
+
+/* REASON_NONE: only the rest of the request is not wanted. */
+static void
+response_reset(struct side *to, enum reason why)
+{
+    struct mirror *m = of_response(to);
+
+    m->request_ended = true;
+    m->response_ended = m->response_ended || why != REASON_NONE;
+    close_if_done(m);
+}
+
+static void
+response_resume(struct side *to)
+{
+    struct mirror *m = of_response(to);
+
+    if (!m->request_ended)
+        gs_loop_defer(m->worker->loop, &m->later);
+}
+
+static const struct side_ops response_ops = {
+    .head = response_head,
+    .data = side_ignore_data,
+    .end = response_end,
+    .reset = response_reset,
+    .room = side_always_room,
+    .resume = response_resume,
+};
+
+/* ---- the start ---- */
+
+static void
+start_copy(struct exchange *x, const struct exchange_route *route)
+{
+    struct mirror *m = gs_zalloc(sizeof(*m));
+    uint64_t timeout_ms = x->route.rule->timeout_ms;
+    struct worker *w = x->worker;
+    struct head h = x->head;
+
+    m->response.ops = &response_ops;
+    m->worker = w;
+    m->source = x;
+    m->next = x->mirrors;
+    x->mirrors = m;
+    gs_list_init(&m->link);
+    gs_list_push_back(&w->mirrors, &m->link);
+    gs_buf_init(&m->backlog, MIRROR_BACKLOG_BYTES);
+    gs_arena_init(&m->arena, NULL, 0, 1024);
+    gs_defer_init(&m->later, send_backlog);
+    gs_timer_init(&m->timer, on_timer);
+    gs_loop_arm(w->loop, &m->timer, timeout_ms > 0 ? timeout_ms : MIRROR_TIMEOUT_MS);
+    counter_add(&w->counters.mirrors_total, 1);
+    counter_add(&w->counters.mirrors_open, 1);
+    h.fields = gs_arena_alloc(&m->arena, (h.count + 1) * sizeof(*h.fields));
+    h.count = 0;
+    for (size_t i = 0; i < x->head.count; i++) {
+        if (x->head.fields[i].id != FIELD_HOPS) /* the new exchange adds it */
+            h.fields[h.count++] = x->head.fields[i];
+    }
+    h.fields[h.count++] =
+        (struct field){ .name = GS_SLICE("x-gossamer-mirror"), .value = GS_SLICE("true") };
+    m->request = exchange_begin(w, &m->response, &h, route);
+}
+
+/* After an injected delay, the ids in the rule may be those of an older snapshot. */
+static bool
+find_destination(const struct exchange *x, const struct route_mirror *to,
+                 struct exchange_route *out)
+{
+    const struct service *then = snapshot_service(x->root, to->service);
+    const struct service *now = snapshot_service(x->worker->root, to->service);
+    uint32_t subset;
+
+    if (!then || !now || to->subset >= then->subset_count || now->port != then->port ||
+        !gs_slice_eq(now->name, then->name) || !gs_slice_eq(now->ns, then->ns))
+        return false;
+    subset = service_subset(now, then->subsets[to->subset].name);
+    if (subset >= now->subset_count)
+        return false;
+    *out = (struct exchange_route){ .service = now,
+                                    .subset = &now->subsets[subset],
+                                    .caller = x->route.caller };
+    return true;
+}
+
+void
+mirror_start(struct exchange *x)
+{
+    const struct route_actions *a = x->route.rule->actions;
+    struct worker *w = x->worker;
+    struct exchange_route route;
+
+    if (x->head.upgrade.len > 0)
+        return;
+    for (uint32_t i = 0; i < a->mirror_count; i++) {
+        if (!rule_is_hit(&w->loop->rng, a->mirrors[i].share))
+            continue;
+        if (!w->draining &&
+            atomic_load_explicit(&w->counters.mirrors_open, memory_order_relaxed) < MIRRORS_MAX &&
+            find_destination(x, &a->mirrors[i], &route))
+            start_copy(x, &route);
+        else
+            counter_add(&w->counters.mirrors_dropped, 1);
+    }
+    if (x->body.len > 0) /* it arrived during an injected delay */
+        mirror_data(x, gs_buf_slice(&x->body));
+    if (x->request_ended)
+        mirror_end(x);
+}
