@@ -12,6 +12,8 @@ mesh_sources = files(
     'host/port_owner.c',
     'host/state.c',
     'telemetry/ejections.c',
+    'telemetry/evidence.c',
+    'telemetry/evidence_wire.c',
     'telemetry/journal.c',
     'telemetry/stat_window.c',
     'peers/confirm.c',

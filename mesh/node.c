@@ -31,6 +31,7 @@
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
 #include "mesh/telemetry/ejections.h"
+#include "mesh/telemetry/evidence.h"
 #include "mesh/node/faults.h"
 #include "mesh/node/health.h"
 #include "mesh/telemetry/journal.h"
@@ -181,6 +182,16 @@ on_sample(struct gs_timer *t)
 
 /* ---- start ---- */
 
+/* Without the mesh key, a hash in a record does not help to guess a credential. */
+static uint64_t
+credential_key(const struct crypto_keyring *keys)
+{
+    uint8_t derived[CRYPTO_KEY_BYTES];
+
+    crypto_hkdf(keys->keys[0].bytes, GS_SLICE("gossamer credentials 1"), derived);
+    return gs_hash(derived, sizeof(derived), 0);
+}
+
 static gs_err
 start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why *why)
 {
@@ -193,6 +204,9 @@ start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why 
     r->ejections = ejections_new(
         &(struct ejections_options){ r->node.loop, r->node.slots, r->node.hub, r->node.journal });
     o.ejections = ejections_wake(r->ejections);
+    r->node.evidence = evidence_new(&(struct evidence_options){
+        r->node.loop, r->node.hub, &r->node.proxy, node_records_put_evidence, &r->node });
+    o.credential_key = credential_key(&r->keys);
     r->suspect_hints = suspect_hints_new(&r->node);
     o.suspect_hints = suspect_hints_wake(r->suspect_hints);
     return node_proxy_start(&o, &r->proxy, why);
@@ -370,6 +384,7 @@ running_free(struct running *r)
     stat_window_free(n->window);
     node_proxy_free(r->proxy);
     ejections_free(r->ejections);
+    evidence_free(n->evidence);
     suspect_hints_free(r->suspect_hints);
     h1_pool_free(r->h1);
     if (r->lock_fd >= 0)
@@ -486,6 +501,7 @@ static gs_err
 abort_start(struct running *r, gs_err e)
 {
     ejections_close(r->ejections);
+    evidence_close(r->node.evidence);
     suspect_hints_close(r->suspect_hints);
     if (r->node.records)
         node_records_stop(r->node.records);

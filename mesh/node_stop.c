@@ -20,6 +20,7 @@
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
 #include "mesh/telemetry/ejections.h"
+#include "mesh/telemetry/evidence.h"
 #include "mesh/node/health.h"
 #include "mesh/host/log_level.h"
 #include "mesh/peers/meshcall.h"
@@ -184,6 +185,7 @@ on_drained(void *arg)
              r->node.loop->now_ms - r->stop.begun_ms);
     meshcalls_close(r->node.peers.calls);
     ejections_close(r->ejections);
+    evidence_close(r->node.evidence);
     suspect_hints_close(r->suspect_hints);
     node_records_workers_gone(r->node.records);
     if (r->stop.leaving) {

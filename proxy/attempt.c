@@ -37,19 +37,16 @@ static void
 count_readmission(struct exchange *x)
 {
     counter_add(&x->worker->counters.readmissions, 1);
+    observe_put(x->worker, x->attempt.endpoint, (struct observation){ .kind = OBSERVED_RECOVERY });
     proxy_ejections_changed(x->worker->proxy);
 }
 
-/* Only requests of this node's applications count: other nodes count the failures of theirs. */
 static void
-record_fault(struct exchange *x, enum outlier_fault f)
+count_fault(struct exchange *x, enum outlier_fault f)
 {
     struct attempt *a = &x->attempt;
-    struct outlier_context pool;
+    struct outlier_context pool = worker_outlier_context(x->worker, x->route.subset);
 
-    if (x->route.inbound)
-        return;
-    pool = worker_outlier_context(x->worker, x->route.subset);
     if (a->trial.token != 0) {
         if (outlier_trial_failed(&pool, slot_of(x), &a->trial, f))
             count_ejection(x, f);
@@ -69,6 +66,19 @@ record_fault(struct exchange *x, enum outlier_fault f)
     }
 }
 
+/* Only requests of this node's applications count: other nodes count the failures of theirs. */
+static void
+record_fault(struct exchange *x, enum outlier_fault f)
+{
+    struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->route.subset->stat_out };
+
+    if (x->route.inbound)
+        return;
+    outlier_counts(x->route.subset, slot_of(x), f, o.failures);
+    count_fault(x, f);
+    observe_put(x->worker, x->attempt.endpoint, o);
+}
+
 static void
 record_success(struct exchange *x)
 {
@@ -77,9 +87,10 @@ record_success(struct exchange *x)
     balance_succeeded(x->worker, a->endpoint);
     if (x->route.inbound)
         return;
-    if (a->trial.token == 0)
-        outlier_success(slot_of(x));
-    else if (outlier_trial_succeeded(slot_of(x), &a->trial, x->worker->loop->now_ms))
+    if (a->trial.token == 0 && outlier_success(slot_of(x)))
+        observe_put(x->worker, a->endpoint, (struct observation){ .kind = OBSERVED_SUCCESS });
+    else if (a->trial.token != 0 &&
+             outlier_trial_succeeded(slot_of(x), &a->trial, x->worker->loop->now_ms))
         count_readmission(x);
 }
 
@@ -100,13 +111,15 @@ forgive_stale(struct exchange *x)
 static void
 record_response(struct exchange *x, unsigned status)
 {
+    enum outlier_fault fault = outlier_fault_of(x->route.subset, status);
+
     worker_endpoint(x->worker, x->attempt.endpoint)->stale_forgiven = false;
     balance_observe(x->worker, x->attempt.endpoint,
                     x->worker->loop->now_ns - x->attempt.started_ns);
-    if (status < 500)
+    if (fault == OUTLIER_FAULTS)
         record_success(x);
     else
-        record_fault(x, status >= 502 && status <= 504 ? OUTLIER_GATEWAY : OUTLIER_5XX);
+        record_fault(x, fault);
 }
 
 /* No response, or an invalid one. */
@@ -380,6 +393,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->tried.slots[x->attempts++ % TRIED_MAX] = e->slot;
     x->tried.count = x->attempts < TRIED_MAX ? x->attempts : TRIED_MAX;
     a->endpoint = e;
+    x->tried.limited = false;
     x->to.addr = e->addr;
     copy_text(x->to.node, sizeof(x->to.node), e->node);
     copy_text(x->to.service, sizeof(x->to.service), e->service);
@@ -396,7 +410,6 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
 void
 attempt_start(struct exchange *x)
 {
-    static const struct tried none;
     struct attempt *a = &x->attempt;
     const struct endpoint *e = x->route.only;
     enum reason r = REASON_NONE;
@@ -404,7 +417,8 @@ attempt_start(struct exchange *x)
 
     GS_ASSERT(a->trial.token == 0);
     if (!e)
-        e = balance_pick(x->worker, x->route.subset, again ? &none : &x->tried, &a->trial);
+        e = balance_pick(x->worker, x->route.subset,
+                         again ? &(struct tried){ .head = &x->head } : &x->tried, &a->trial);
     if (!e) {
         exchange_fail(x, REASON_NO_ENDPOINT, NULL);
         return;
@@ -638,8 +652,15 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
 static bool
 instance_responded(struct exchange *x, const struct head *h)
 {
+    const struct retry_policy *policy = exchange_retries(x);
+
     record_response(x, h->status);
-    if (!retry_lists_response(exchange_retries(x), h))
+    x->tried.limited = h->status == 429;
+    if ((h->status == 429 || h->status == 503) && !x->route.inbound)
+        cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
+    if (!retry_lists_response(policy, h) &&
+        !(h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&
+          ejected_has_usable(x->worker, x->route.subset, &x->tried)))
         return false;
     x->status = h->status;
     return retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false });
@@ -679,6 +700,7 @@ void
 attempt_init(struct exchange *x)
 {
     gs_list_init(&x->attempt.link);
+    x->tried.head = &x->head;
     gs_list_init(&x->attempt.waiter.link);
     x->attempt.waiter.ready = on_ready;
     gs_timer_init(&x->attempt.timer, on_timer);

@@ -32,6 +32,7 @@ struct proxy {
     void (*done)(void *arg);
     void *done_arg;
     bool joined;
+    struct coolings coolings;
 };
 
 /* Open one listening socket per worker. First bind without SO_REUSEPORT to check that the port is
@@ -227,6 +228,12 @@ _Atomic bool *
 proxy_outlier_lock(struct proxy *p)
 {
     return &p->outlier_lock;
+}
+
+struct coolings *
+proxy_coolings(struct proxy *p)
+{
+    return &p->coolings;
 }
 
 void

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <gossamer/alloc.h>
 #include <gossamer/log.h>
+#include <gossamer/ring.h>
 
 #include "proxy/access.h"
 #include "proxy/mesh.h"
@@ -410,6 +411,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     w->mesh_out = mesh_out_new(w);
     w->reach = reach_new(w);
     w->access = access_log_new(w);
+    w->observations = gs_ring_new(OBSERVATIONS_MAX, sizeof(struct observation));
     w->mesh_in = mesh_in_new(w);
     w->retry_floors = proxy_retry_floors(p);
     w->usages = proxy_usages(p);
@@ -448,6 +450,7 @@ worker_free(struct worker *w)
     mesh_in_free(w->mesh_in);
     mesh_calls_free(w->mesh_calls);
     access_log_free(w->access);
+    gs_ring_free(w->observations);
     exchange_pool_free(w);
     h1_pool_free(w->h1);
     stat_table_free(w->stats);

@@ -8,6 +8,7 @@
 #include <gossamer/listener.h>
 #include <gossamer/proxy.h>
 
+#include "proxy/upstream/cooling.h"
 #include "proxy/upstream/outlier.h"
 #include "proxy/upstream/retry.h"
 
@@ -103,6 +104,8 @@ struct worker {
     struct mesh_in *mesh_in;
     struct mesh_calls *mesh_calls;
     struct access_log *access;
+    struct gs_ring *observations;                /* for the control thread: observe.h */
+    _Atomic bool observed;                       /* it was woken for them */
     _Atomic(struct endpoint_state *) *endpoints; /* SLOTS_MAX; allocated on first use */
     struct service_state **services;             /* SERVICES_MAX; allocated on first use */
     struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX; the same */
@@ -169,6 +172,7 @@ struct worker *proxy_worker(const struct proxy *p, uint32_t index);
 struct retry_floor *proxy_retry_floors(struct proxy *p); /* SERVICES_MAX */
 struct subset_usage *proxy_usages(struct proxy *p);      /* STAT_CELLS_MAX */
 _Atomic bool *proxy_outlier_lock(struct proxy *p);
+struct coolings *proxy_coolings(struct proxy *p);
 void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */
 /* Make gossip probe this node. */
 void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);
@@ -218,6 +222,8 @@ const struct route_backend *route_pick_backend(struct worker *w, const struct vi
 struct tried { /* slots of the endpoints that were tried last for a request */
     uint32_t slots[TRIED_MAX];
     uint32_t count;
+    bool limited;            /* the last response was 429 */
+    const struct head *head; /* of the request, for its credential; may be NULL */
 };
 static inline bool
 tried_has(const struct tried *t, const struct endpoint *e)
@@ -235,8 +241,9 @@ balance_avoids(const struct worker *w, const struct endpoint *e, const struct tr
 {
     const struct slot *s = worker_slot(w, e);
 
-    (void)request;
-    return outlier_is_ejected(s) || slot_is_unreachable(s);
+    return outlier_is_ejected(s) || slot_is_unreachable(s) ||
+           (atomic_load_explicit(&s->cooling, memory_order_relaxed) &&
+            cooling_until_ms(w, e, request->head) > 0);
 }
 /* Pick an endpoint of the subset: if possible, one that was not tried and is not ejected. NULL: the
  * subset is empty. trial: set if the endpoint is ejected and this request tests it. */
@@ -256,6 +263,11 @@ void balance_succeeded(struct worker *w, const struct endpoint *e);
 /* ejected.c: like balance_pick(), if some endpoints are ejected or were tried */
 const struct endpoint *ejected_pick(struct worker *w, const struct subset *s,
                                     const struct tried *tried, struct outlier_trial *trial);
+/* Does the subset have an endpoint that this request need not avoid? */
+bool ejected_has_usable(const struct worker *w, const struct subset *s, const struct tried *tried);
+
+/* observe.c: report to the control thread. Fills in the endpoint and the time. */
+void observe_put(struct worker *w, const struct endpoint *e, struct observation o);
 
 /* attempt.c */
 /* After a change of the snapshot from `previous` to w->root: retry the requests that wait for a

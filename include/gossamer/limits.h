@@ -58,11 +58,23 @@
 #define OUTLIER_MAX_MS 300000        /* longest ejection; as in Envoy */
 /* Between failed tests of an ejected endpoint, for example while its node is starting. */
 #define OUTLIER_RETRY_MS 1000
-/* Envoy's 10 would allow no ejections in subsets of fewer than ten. */
-#define OUTLIER_MAX_PERCENT 30
-#define EXCHANGE_ARENA_BYTES 2048 /* inside the exchange itself */
-#define EXCHANGES_KEPT_MAX 256    /* free exchanges per worker */
-#define CONNECTIONS_MAX 16384     /* client connections per worker; further ones are closed */
+#define OUTLIER_MAX_PERCENT 30     /* without outlierDetection */
+#define OUTLIER_WRITTEN_PERCENT 10 /* with it; as in Istio */
+#define EXCHANGE_ARENA_BYTES 2048  /* inside the exchange itself */
+#define EXCHANGES_KEPT_MAX 256     /* free exchanges per worker */
+#define CONNECTIONS_MAX 16384      /* client connections per worker; further ones are closed */
+
+/* ---- evidence that nodes share ---- */
+#define EVIDENCE_FAILURES 2 /* in a row before they are published; more of one node do not count */
+#define EVIDENCE_TTL_MS 30000 /* after the last failure; a node without traffic has no evidence */
+#define EVIDENCE_REFRESH_MS 5000   /* limits the error of times in a record that arrives late */
+#define EVIDENCE_BURST 10          /* records that a node writes without a pause */
+#define EVIDENCE_PAUSE_MS 500      /* between further ones */
+#define EVIDENCE_ITEMS_MAX 256     /* per node: 7 KiB */
+#define EVIDENCE_REPORTS_MAX 16384 /* items of all other nodes */
+#define OBSERVATIONS_MAX 256       /* per worker that the control thread has not read yet */
+#define COOLING_MAX_MS 300000      /* whatever Retry-After asks for */
+#define COOLINGS_MAX 4096 /* endpoints and credentials; those that end first are replaced */
 
 /* ---- mirrors: beyond these limits, copies of requests are dropped ---- */
 #define MIRRORS_MAX 1024                /* in flight per worker; each holds a connection */

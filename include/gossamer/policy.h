@@ -283,6 +283,8 @@ struct dr_outliers {
     struct policy_bool split;
     struct policy_time interval, base;
     struct policy_int max_percent, min_health_percent;
+    struct policy_int errors_deprecated; /* without effect, as in Istio */
+    POLICY_LIST(struct policy_int) statuses;
 };
 
 struct dr_pool_tcp {

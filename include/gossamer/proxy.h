@@ -37,6 +37,8 @@ struct proxy_options {
     struct snapshot_hub *hub;      /* its snapshots include the timeouts */
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted; or NULL */
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
+    struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */
+    uint64_t credential_key;       /* secret, and the same on all nodes */
     const char *node;
     const char *access_file; /* of the access log; NULL: standard error */
     struct gs_id id;         /* of this node, sent with each connection to another node */

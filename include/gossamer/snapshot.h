@@ -41,8 +41,15 @@ struct slot {                    /* one cache line; relaxed atomics, any worker 
     uint8_t listed;           /* control thread: it has a key */
     _Atomic bool unreachable; /* its node cannot be reached (proxy/upstream/reach.c) */
     _Atomic bool watched;     /* report the next request that ends: snapshot_drain_active() */
+    _Atomic bool cooling;     /* for some credential, maybe (proxy/upstream/cooling.c) */
 } __attribute__((aligned(64)));
 _Static_assert(sizeof(struct slot) == 64, "a slot is one cache line");
+
+struct slot_evidence {                 /* the part of a slot that successful requests do not need */
+    uint64_t id;                       /* hash of its key; the same on all nodes */
+    _Atomic uint64_t cooling_until_ms; /* end of the last cool-down */
+    uint64_t next_trial_ms; /* control thread: until then, other nodes cannot cause a trial */
+};
 
 /* slot.ejection: the end of the ejection in ms, x 4, plus a state: ejected, or tested by one
  * request. */
@@ -76,6 +83,7 @@ void slots_unref(struct slots *s, uint32_t slot); /* that blob was freed */
 void slots_reap(struct slots *s); /* releases slots without blob, exchange and pooled connection */
 size_t slots_used(const struct slots *s);
 struct slot *slots_at(const struct slots *s, uint32_t slot);
+struct slot_evidence *slots_evidence(const struct slots *s, uint32_t slot);
 /* End the ejection now, so that the next request tests the endpoint. */
 void slots_allow_trial(const struct slots *s, uint32_t slot, uint64_t now_ms);
 
@@ -117,6 +125,8 @@ struct outlier_policy {
     uint64_t base_ms;     /* ejection time, multiplied by the number of consecutive ejections */
     uint32_t max_percent; /* of a subset ejected at once, or one endpoint; never all */
     uint32_t min_health_percent; /* with fewer healthy endpoints, ejections are ignored; 0: off */
+    bool has_statuses;           /* only these are errors, instead of 5xx */
+    uint64_t statuses[10];       /* one bit per HTTP status */
 };
 extern const struct outlier_policy outlier_policy_default; /* if none is configured */
 
@@ -258,6 +268,8 @@ enum retry_failure {                           /* a request without a valid resp
                      RETRY_ON_REFUSED = 2,     /* it was certainly not processed */
                      RETRY_ON_RESET = 4,       /* the connection ended, or the time was over */
                      RETRY_ON_RATELIMITED = 8, /* a response with the header x-envoy-ratelimited */
+                     RETRY_ON_429_ELSEWHERE =
+                         16, /* 429, if an endpoint is left that is not cooling */
 };
 
 struct retry_on {          /* what is retried */

@@ -15,6 +15,7 @@
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
+#include "mesh/telemetry/evidence.h"
 
 /* in seconds: those that OpenTelemetry recommends, and three smaller ones */
 static const double bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1,
@@ -227,6 +228,12 @@ put_proxy(struct node *n, struct gs_buf *o)
 #include <gossamer/metrics.def>
 #undef X
     put_causes(o, &c);
+    metrics_value(o, "gossamer_endpoint_ejections_shared_total", "counter",
+                  "Ejections of endpoints because of failures that other nodes reported.",
+                  (double)evidence_counters(n->evidence).ejections);
+    metrics_value(o, "gossamer_evidence_refused_total", "counter",
+                  "Reports of other nodes that were malformed or beyond a limit.",
+                  (double)evidence_counters(n->evidence).refused);
     metrics_value(o, "gossamer_endpoints_ejected", "gauge", "Endpoints that are ejected now.",
                   (double)count_ejected(n));
 }

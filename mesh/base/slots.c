@@ -7,7 +7,8 @@
 #include <gossamer/rng.h>
 #include <gossamer/snapshot.h>
 
-struct slot_key { /* the control thread's part of a slot */
+struct slot_key { /* the rest of a slot */
+    struct slot_evidence evidence;
     struct gs_slice key;
     uint32_t next_free; /* +1; 0: end of the list */
 };
@@ -58,6 +59,13 @@ slots_at(const struct slots *s, uint32_t slot)
     return &s->cell[slot];
 }
 
+struct slot_evidence *
+slots_evidence(const struct slots *s, uint32_t slot)
+{
+    GS_ASSERT(slot < SLOTS_MAX);
+    return &s->keys[slot].evidence;
+}
+
 gs_err
 slots_get(struct slots *s, struct gs_slice key, uint32_t *slot)
 {
@@ -80,6 +88,7 @@ slots_get(struct slots *s, struct gs_slice key, uint32_t *slot)
     k = &s->keys[n];
     k->key = gs_slice(gs_slice_dup(key), key.len);
     k->next_free = 0;
+    k->evidence = (struct slot_evidence){ .id = gs_hash(key.ptr, key.len, 0) };
     gs_map_put(&s->by_key, k->key, (void *)(uintptr_t)(n + 1));
     s->cell[n].listed = 1;
     atomic_fetch_add_explicit(&s->cell[n].generation, 1, memory_order_relaxed);
@@ -121,6 +130,7 @@ slot_release(struct slots *s, uint32_t n)
     atomic_store_explicit(&c->ejections, 0, memory_order_relaxed);
     atomic_store_explicit(&c->unreachable, false, memory_order_relaxed);
     atomic_store_explicit(&c->watched, false, memory_order_relaxed);
+    atomic_store_explicit(&c->cooling, false, memory_order_relaxed);
     s->keys[n].next_free = s->free_first;
     s->free_first = n + 1;
     GS_ASSERT(s->used > 0);

@@ -64,6 +64,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     case LIST_ITEMS:
         break;
     case LIST_STATE:
+        if (ask_text(row, "cooling_s"))
+            text = gs_arena_printf(arena, "%s, cooling for %ss", text, ask_text(row, "cooling_s"));
         if (!ask_text(row, "why"))
             break;
         return gs_arena_printf(arena, "%s: %s", text, ask_text(row, "why"));

@@ -8,6 +8,7 @@
 #include "mesh/config/config.h"
 #include "mesh/peers/meshcall.h"
 #include "mesh/host/port_owner.h"
+#include "mesh/telemetry/evidence.h"
 
 struct known_caller {
     struct known_caller *next;
@@ -205,6 +206,8 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .hub = n->hub,
                                .ejections = options->ejections,
                                .suspect_hints = options->suspect_hints,
+                               .observations = evidence_wake(n->evidence),
+                               .credential_key = options->credential_key,
                                .node = c->node,
                                .access_file = c->access_log.file,
                                .id = n->id,

@@ -39,6 +39,7 @@ struct node {
     struct proxy *proxy;   /* NULL: proxy.mode is off */
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
+    struct evidence *evidence; /* NULL: proxy.mode is off */
     struct gs_id id;
     struct gs_addr gossip_addr;         /* as published to other nodes */
     uint64_t started_ms;                /* monotonic */
@@ -99,6 +100,8 @@ void node_when_adopted(struct node *n, struct node_commit *c);
 void node_when_drained(struct node *n, const struct gs_id *owner, struct node_commit *c);
 /* A worker has adopted a newer snapshot, or ended a request to a draining instance. Any thread. */
 void node_records_adopted(void *records);
+/* Write the evidence record of this node: see evidence_options.publish. */
+void node_records_put_evidence(void *node, struct gs_slice value);
 /* Remove w->link from its list to stop this. */
 void node_records_watch_own(struct node_records *r, struct own_watch *w);
 /* The workers have stopped: from now on, commits wait only for the disk. */

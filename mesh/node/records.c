@@ -19,6 +19,7 @@
 #include "mesh/peers/record_log.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/roster.h"
+#include "mesh/telemetry/evidence.h"
 
 #define FLUSHES_PER_S 20
 #define FLUSH_MS (1000 / FLUSHES_PER_S)
@@ -102,10 +103,28 @@ own_done(struct gossip_call *c)
     GS_LIST_EACH_SAFE(l, &p->records->watches) {
         struct own_watch *w = GS_LIST_ENTRY(l, struct own_watch, link);
 
-        if (p->e == GS_E_OK)
+        if (p->e == GS_E_OK && p->op.kind == MODEL_KIND_ENDPOINTS)
             w->written(w, p->op.key, &p->result.version, p->op.remove);
     }
     gs_free(p);
+}
+
+static void
+put_own(struct node *n, uint16_t kind, const struct model_own *own)
+{
+    struct own_put *p = gs_zalloc(sizeof(*p) + own->key.len + own->value.len);
+
+    p->records = n->records;
+    memcpy(p->bytes, own->key.ptr, own->key.len);
+    if (own->value.len > 0)
+        memcpy(p->bytes + own->key.len, own->value.ptr, own->value.len);
+    p->op = (struct gossip_op){ .kind = kind,
+                                .key = gs_slice(p->bytes, own->key.len),
+                                .value = gs_slice(p->bytes + own->key.len, own->value.len),
+                                .remove = own->removed };
+    p->call.run = own_run;
+    p->call.done = own_done;
+    gossip_loop_call(n->peers.gossip, &p->call);
 }
 
 static void
@@ -115,21 +134,16 @@ publish_own(struct node *n)
 
     if (!n->peers.gossip) /* starting, or stopping */
         return;
-    while (model_next_own(n->model, &own)) {
-        struct own_put *p = gs_zalloc(sizeof(*p) + own.key.len + own.value.len);
+    while (model_next_own(n->model, &own))
+        put_own(n, MODEL_KIND_ENDPOINTS, &own);
+}
 
-        p->records = n->records;
-        memcpy(p->bytes, own.key.ptr, own.key.len);
-        if (own.value.len > 0)
-            memcpy(p->bytes + own.key.len, own.value.ptr, own.value.len);
-        p->op = (struct gossip_op){ .kind = MODEL_KIND_ENDPOINTS,
-                                    .key = gs_slice(p->bytes, own.key.len),
-                                    .value = gs_slice(p->bytes + own.key.len, own.value.len),
-                                    .remove = own.removed };
-        p->call.run = own_run;
-        p->call.done = own_done;
-        gossip_loop_call(n->peers.gossip, &p->call);
-    }
+void
+node_records_put_evidence(void *node, struct gs_slice value)
+{
+    put_own(node, MODEL_KIND_EVIDENCE,
+            &(struct model_own){
+                .key = GS_SLICE(EVIDENCE_KEY), .value = value, .removed = value.len == 0 });
 }
 
 uint64_t
@@ -241,6 +255,8 @@ on_node(struct node *n, const struct gossip_node *g)
         if (meta.inbound.len > 0 && gs_addr_parse(&m.mesh, meta.inbound, NULL) != GS_E_OK)
             m.mesh = (struct gs_addr){ 0 };
     }
+    if (m.state != MODEL_NODE_UP)
+        evidence_put(n->evidence, &g->id, GS_SLICE_NONE);
     model_set_node(n->model, n->loop->now_ms, &m);
     gs_arena_fini(&arena);
 }
@@ -297,12 +313,28 @@ changes_state_file(const struct gossip_event *e)
     }
 }
 
+/* Its times are relative, so a record counts only while its writer refreshes it. It changes
+ * too often for the journal and the state file. */
+static void
+on_evidence(struct node *n, const struct gossip_record *r)
+{
+    const struct roster_node *from = roster_find(n->peers.members, &r->version.writer);
+
+    if (from && model_state_of(from->state) == MODEL_NODE_UP && r->version.generation >= from->boot)
+        evidence_put(n->evidence, &from->id, r->value);
+}
+
 void
 node_records_on_event(struct node_records *r, const struct gossip_event *e)
 {
     struct node *n = r->node;
     uint64_t wall_ms = gs_clock_wall_ms();
 
+    if (e->type == GOSSIP_EVENT_RECORD && e->record.class == GOSSIP_OWNER &&
+        e->record.kind == MODEL_KIND_EVIDENCE) {
+        on_evidence(n, &e->record);
+        return;
+    }
     if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN) {
         roster_on_event(n->peers.members, e, wall_ms);
         confirm_on_member(&n->peers, &e->node);

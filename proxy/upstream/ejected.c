@@ -6,7 +6,9 @@
  *      usable endpoints fail too, and are used only because of the ejection limit, also one whose
  *      time is not over, once per OUTLIER_RETRY_MS.
  *   2. The better one of two usable endpoints.
- *   3. The endpoint whose ejection ends next, because a bad endpoint is better than none. */
+ *   3. The endpoint whose cool-down ends next (cooling.h). After a 429, a usable endpoint that was
+ *      tried already comes first.
+ *   4. The endpoint whose ejection ends next, because a bad endpoint is better than none. */
 #include <math.h>
 
 #include "proxy/worker.h"
@@ -24,6 +26,8 @@ struct candidates {      /* the endpoints of a subset that were not tried yet */
     struct best_two unreachable;
     const struct endpoint *next_ejected; /* the ejected one whose time ends first */
     uint64_t next_until_ms;
+    const struct endpoint *next_cooling; /* the same of those that are only cooling */
+    uint64_t cooling_until_ms;
     uint32_t usable_count; /* includes those that were tried */
 };
 
@@ -50,20 +54,30 @@ add_candidate(struct worker *w, const struct subset *s, struct best_two *t,
 }
 
 static void
-classify(struct worker *w, const struct subset *s, const struct endpoint *e, bool was_tried,
-         struct candidates *c)
+classify(struct worker *w, const struct subset *s, const struct endpoint *e,
+         const struct tried *tried, struct candidates *c)
 {
     const struct slot *slot = worker_slot(w, e);
     uint64_t ejection = atomic_load_explicit(&slot->ejection, memory_order_relaxed);
     bool unreachable = slot_is_unreachable(slot);
+    uint64_t cooling_ms = cooling_until_ms(w, e, tried->head);
 
     c->usable_count += ejection == 0 && !unreachable;
-    if (was_tried)
+    if (tried_has(tried, e))
         return;
     if (unreachable) {
         add_candidate(w, s, &c->unreachable, e);
         return;
     }
+    if (cooling_ms > 0 && ejection == 0) {
+        if (!c->next_cooling || cooling_ms < c->cooling_until_ms) {
+            c->next_cooling = e;
+            c->cooling_until_ms = cooling_ms;
+        }
+        return;
+    }
+    if (cooling_ms > ejection_until_ms(ejection)) /* no trial before the cool-down ends */
+        ejection = ejection_word(cooling_ms, EJECTION_OUT);
     add_candidate(w, s, &c->all, e);
     if (ejection == 0) {
         add_candidate(w, s, &c->usable, e);
@@ -81,7 +95,7 @@ find_candidates(struct worker *w, const struct subset *s, const struct tried *tr
     struct candidates c = { .usable_count = 0 };
 
     for (uint32_t i = 0; i < s->count; i++)
-        classify(w, s, s->endpoints[i], tried_has(tried, s->endpoints[i]), &c);
+        classify(w, s, s->endpoints[i], tried, &c);
     GS_ASSERT(c.usable_count <= s->count);
     GS_ASSERT(c.usable.count <= c.all.count);
     return c;
@@ -130,6 +144,35 @@ panic_pick(struct worker *w, const struct endpoint *e)
     return e;
 }
 
+/* The first one from index `from` on, in a circle, whether it was tried or not; NULL: none. */
+static const struct endpoint *
+find_usable(const struct worker *w, const struct subset *s, const struct tried *tried,
+            uint32_t from)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[(from + i) % s->count];
+
+        if (!balance_avoids(w, e, tried))
+            return e;
+    }
+    return NULL;
+}
+
+bool
+ejected_has_usable(const struct worker *w, const struct subset *s, const struct tried *tried)
+{
+    return find_usable(w, s, tried, 0) != NULL;
+}
+
+static const struct endpoint *
+pick_again(struct worker *w, const struct subset *s, const struct tried *tried)
+{
+    uint32_t from = gs_rng_below(&w->loop->rng, s->count);
+    const struct endpoint *e = find_usable(w, s, tried, from);
+
+    return e ? e : s->endpoints[from];
+}
+
 const struct endpoint *
 ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried,
              struct outlier_trial *trial)
@@ -141,25 +184,30 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
 
     GS_ASSERT(s->count > 0);
     GS_ASSERT(trial->token == 0);
+    if (c.usable.count == 0 && tried->limited && ejected_has_usable(w, s, tried))
+        return pick_again(w, s, tried);
+    if (c.all.count == 0 && c.next_cooling)
+        return c.next_cooling;
     if (c.all.count == 0 && c.unreachable.count > 0)
         return panic_pick(w, better(w, s, &c.unreachable));
     if (c.all.count == 0) /* all were tried */
-        return s->endpoints[gs_rng_below(&w->loop->rng, s->count)];
+        return pick_again(w, s, tried);
     if (outlier_is_disabled(policy))
         return better(w, s, &c.all);
     if ((uint64_t)c.usable_count * 100 < (uint64_t)policy->min_health_percent * s->count) {
         e = better(w, s, &c.all);
         return outlier_is_ejected(worker_slot(w, e)) ? panic_pick(w, e) : e;
     }
-    if (c.usable.count == 0) {
+    if (c.usable.count == 0 && !c.next_cooling) {
         if (outlier_trial_start(&context, worker_slot(w, c.next_ejected), true, trial))
             return c.next_ejected;
         return panic_pick(w, c.next_ejected);
     }
     if (c.local.count > 0 && tried_unreachable_node(w, tried))
         return better(w, s, &c.local);
-    e = better(w, s, &c.usable);
+    e = c.usable.count > 0 ? better(w, s, &c.usable) : c.next_cooling;
     if (c.next_ejected && tried->count == 0 &&
+        cooling_until_ms(w, c.next_ejected, tried->head) == 0 &&
         outlier_trial_start(&context, worker_slot(w, c.next_ejected),
                             may_try_early(w, policy, e, c.next_ejected), trial))
         return c.next_ejected;

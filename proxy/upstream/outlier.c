@@ -189,6 +189,43 @@ outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum ou
     return eject(p, policy, s);
 }
 
+/* ---- reports of other nodes ---- */
+
+void
+outlier_counts(const struct subset *subset, const struct slot *s, enum outlier_fault f,
+               uint8_t out[OUTLIER_FAULTS])
+{
+    uint64_t faults = count_fault(atomic_load_explicit(&s->faults, memory_order_relaxed), f,
+                                  outlier_policy_of(subset)->split);
+
+    for (enum outlier_fault k = 0; k < OUTLIER_FAULTS; k++)
+        out[k] = count_of(faults, k) < EVIDENCE_FAILURES ? (uint8_t)count_of(faults, k)
+                                                         : EVIDENCE_FAILURES;
+}
+
+bool
+outlier_agrees(const struct outlier_context *p, const struct slot *s, const struct reported *r)
+{
+    const struct outlier_policy *policy = outlier_policy_of(p->subset);
+    uint64_t own = atomic_load_explicit(&s->faults, memory_order_relaxed);
+    uint64_t all = 0;
+
+    for (enum outlier_fault f = 0; f < OUTLIER_FAULTS; f++) {
+        uint64_t n = count_of(own, f);
+
+        if (n > 0 || r->observers[f] >= 2)
+            n += r->failures[f];
+        all |= (n < COUNT_MAX ? n : COUNT_MAX) << (COUNT_BITS * f);
+    }
+    return exceeds_threshold(policy, all) && may_eject(p, policy);
+}
+
+enum outlier_result
+outlier_eject(const struct outlier_context *p, struct slot *s)
+{
+    return eject(p, outlier_policy_of(p->subset), s);
+}
+
 /* ---- trials ---- */
 
 bool

@@ -1,4 +1,4 @@
-/* outlier.h - ejects endpoints that fail, based on what this node's own requests find. The state of
+/* outlier.h - ejects endpoints that fail here, or that other nodes report as failing. The state of
  * an endpoint is in its slot, so all workers of the node count together.
  *
  *     usable ──consecutive faults──▶ ejected ──time is over──▶ trial: one request is sent
@@ -10,7 +10,7 @@
  * successful request they read two words of a cache line that is in use anyway. */
 #pragma once
 
-#include <gossamer/snapshot.h>
+#include <gossamer/observe.h>
 
 enum outlier_fault {
     OUTLIER_5XX,     /* a response with a status of 500 or more, except 502 to 504 */
@@ -37,12 +37,14 @@ enum outlier_result {
 enum outlier_result outlier_fault(const struct outlier_context *p, const struct endpoint *e,
                                   enum outlier_fault f);
 
-/* A response that is not a fault resets the counts. */
-static inline void
+/* A response that is not a fault resets the counts. True: there were faults. */
+static inline bool
 outlier_success(struct slot *s)
 {
-    if (atomic_load_explicit(&s->faults, memory_order_relaxed) != 0)
-        atomic_store_explicit(&s->faults, 0, memory_order_relaxed);
+    if (atomic_load_explicit(&s->faults, memory_order_relaxed) == 0)
+        return false;
+    atomic_store_explicit(&s->faults, 0, memory_order_relaxed);
+    return true;
 }
 
 static inline bool
@@ -61,6 +63,30 @@ outlier_policy_of(const struct subset *s)
 {
     return s->outliers ? s->outliers : &outlier_policy_default;
 }
+
+/* Which fault a response is; OUTLIER_FAULTS: none. A listed status counts for both thresholds. */
+static inline enum outlier_fault
+outlier_fault_of(const struct subset *s, unsigned status)
+{
+    const struct outlier_policy *p = s->outliers;
+
+    if (p && p->has_statuses)
+        return status < 600 && (p->statuses[status / 64] >> status % 64 & 1) ? OUTLIER_GATEWAY
+                                                                             : OUTLIER_FAULTS;
+    if (status < 500)
+        return OUTLIER_FAULTS;
+    return status >= 502 && status <= 504 ? OUTLIER_GATEWAY : OUTLIER_5XX;
+}
+
+/* ---- reports of other nodes ---- */
+
+/* The consecutive faults by kind once `f` is counted, each at most EVIDENCE_FAILURES. */
+void outlier_counts(const struct subset *subset, const struct slot *s, enum outlier_fault f,
+                    uint8_t out[OUTLIER_FAULTS]);
+/* Do this node's faults and the reported ones call for an ejection that the limit allows? */
+bool outlier_agrees(const struct outlier_context *p, const struct slot *s,
+                    const struct reported *r);
+enum outlier_result outlier_eject(const struct outlier_context *p, struct slot *s);
 
 /* ---- trials: one request to an ejected endpoint ---- */
 

@@ -8,6 +8,7 @@ fuzz_targets = {
     'codec': model_dep,
     'confirm': mesh_dep,
     'endpoints': model_dep,
+    'evidence': mesh_dep,
     'manifest': [config_dep, model_dep],
     'packet': gossip_dep,
     'record': gossip_dep,

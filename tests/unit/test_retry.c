@@ -6,6 +6,7 @@
 #include <cmocka.h>
 #include <pthread.h>
 
+#include "proxy/upstream/cooling.h"
 #include "proxy/upstream/retry.h"
 
 #define FLOOR_MS (1000 / RETRY_BUDGET_FLOOR_PER_S)
@@ -253,6 +254,37 @@ test_truth_table(void **state)
     }
 }
 
+static void
+test_retry_after(void **state)
+{
+    static const struct {
+        const char *value, *other, *other_value;
+        uint64_t ms;
+    } rows[] = {
+        { "7", "x", "", 7000 },
+        { "18446744073709551615", "x", "", COOLING_MAX_MS },
+        { "-1", "x", "", 0 },
+        { "", "x", "", 0 },
+        { "1", "retry-after-ms", "250", 250 },
+        { "Thu, 01 Jan 1970 00:02:00 GMT", "x", "", 60000 },
+        { "Thursday, 01-Jan-70 00:02:00 GMT", "x", "", 60000 },
+        { "Thu Jan  1 00:02:00 1970", "x", "", 60000 },
+        { "Thu, 01 Jan 1970 00:00:30 GMT", "x", "", 0 },
+        { "Fri, 01 Jan 2027 00:00:09 GMT", "Date", "Fri, 01 Jan 2027 00:00:00 GMT", 9000 },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct field fields[] = {
+            { .name = GS_SLICE("Retry-After"), .value = gs_slice_str(rows[i].value) },
+            { .name = gs_slice_str(rows[i].other), .value = gs_slice_str(rows[i].other_value) },
+        };
+
+        assert_int_equal(cooling_delay_ms(&(struct head){ .fields = fields, .count = 2 }, 60000),
+                         rows[i].ms);
+    }
+}
+
 int
 main(void)
 {
@@ -260,6 +292,7 @@ main(void)
         cmocka_unit_test(test_truth_table),  cmocka_unit_test(test_share_and_minimum),
         cmocka_unit_test(test_saved_budget), cmocka_unit_test(test_saved_budget_expires),
         cmocka_unit_test(test_minimum),      cmocka_unit_test(test_minimum_is_per_node),
+        cmocka_unit_test(test_retry_after),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

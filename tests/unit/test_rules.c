@@ -35,7 +35,7 @@ static const struct {
     { ON("connect-failure"), "refused", "503 closed timeout" },
     { ON("reset-before-request"), "refused unread", "closed" },
     { ON("refused-stream"), "unread", "closed refused" },
-    { ON("retriable-4xx"), "409 429", "404 closed" },
+    { ON("retriable-4xx"), "409", "404 closed" }, /* 429: evidence.all_are_cooling */
     { ON("503,reset,404"), "503 404 closed", "500" },
     { ON("unavailable"), "grpc14", "503 grpc13" },
     { ON("retriable-status-codes,cancelled,internal"), "grpc1 grpc13", "503" },

@@ -41,6 +41,7 @@ without_a_rule_the_default_applies(void **state)
 static void
 missing_fields_have_defaults(void **state)
 {
+    struct outlier_policy written = outlier_policy_default;
     struct world *w = *state;
     const struct outlier_policy *p;
 
@@ -49,7 +50,8 @@ missing_fields_have_defaults(void **state)
     (void)model_flush(w->model, 1000);
     p = find_service(w, "web", 80)->subsets[SUBSET_ALL].outliers;
     assert_non_null(p);
-    assert_memory_equal(p, &outlier_policy_default, sizeof(*p));
+    written.max_percent = 10; /* as in Istio */
+    assert_memory_equal(p, &written, sizeof(*p));
     put_text(w,
              TRAFFIC("a", "default",
                      "  trafficPolicy: " OUTLIERS("consecutive5xxErrors: 0, "

@@ -316,8 +316,14 @@ resolve_outliers(const struct model *m, const struct catalog_service *s,
         out->interval_ms = o->interval.ms;
     if (o->base.ms > 0)
         out->base_ms = o->base.ms;
-    if (o->max_percent.n > 0)
-        out->max_percent = o->max_percent.n;
+    out->max_percent = o->max_percent.n > 0 ? o->max_percent.n : OUTLIER_WRITTEN_PERCENT;
+    out->has_statuses = o->statuses.count > 0;
+    for (size_t i = 0; i < o->statuses.count; i++) {
+        uint32_t status = o->statuses.items[i].n;
+
+        if (status / 64 < GS_COUNT(out->statuses))
+            out->statuses[status / 64] |= UINT64_C(1) << status % 64;
+    }
     out->min_health_percent = o->min_health_percent.n;
     GS_ASSERT(out->max_percent <= 100);
     GS_ASSERT(out->min_health_percent <= 100);

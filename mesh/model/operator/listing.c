@@ -108,6 +108,16 @@ write_why(const struct catalog_offer *offer, const struct catalog_instance *i,
         json_kstr(j, "why", why);
 }
 
+/* How long requests with at least one credential still avoid the endpoint. */
+static void
+write_cooling(const struct slot_evidence *e, const struct model_runtime *r, struct json_out *j)
+{
+    uint64_t until_ms = atomic_load(&e->cooling_until_ms);
+
+    if (until_ms > r->now_ms)
+        json_ku64(j, "cooling_s", (until_ms - r->now_ms + 999) / 1000);
+}
+
 /* ejected_until: seconds since 1970, or null. It may be in the past: the endpoint is used again
  * after one request to it has succeeded. */
 static void
@@ -196,6 +206,8 @@ write_endpoint(const struct model *m, const struct subsets *subsets,
     json_kslice(j, "node", offer->owner->name);
     json_kslice(j, "zone", offer->owner->zone);
     write_slot(slot, maint_tier(&w, i->tier), r, j);
+    if (slot)
+        write_cooling(slots_evidence(m->o.slots, i->slot), r, j);
     write_why(offer, i, maint_tier(&w, i->tier), r, j);
     json_kdouble(j, "ewma_ms", slot && r->ewma_us ? (double)r->ewma_us(r->arg, i->slot) / 1000 : 0);
     json_key(j, "labels");

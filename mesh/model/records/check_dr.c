@@ -15,6 +15,22 @@ check_outliers(struct reader *r, const struct dr_outliers *o)
                             "has no effect without splitExternalLocalOriginErrors");
         gs_problem_hint(r->problems, item, "add splitExternalLocalOriginErrors: true");
     }
+    for (size_t i = 0; i < o->statuses.count; i++) {
+        const struct policy_int *s = &o->statuses.items[i];
+
+        if (s->place.given && (s->n < 100 || s->n > 599))
+            (void)reader_error(r, "outlierDetectionHttpErrorCodes", CODE_POLICY_VALUE, s->place,
+                               "an HTTP status is between 100 and 599");
+    }
+    if (o->errors_deprecated.n > 0) {
+        size_t field = reader_enter(r, GS_SLICE("consecutiveErrors"));
+
+        item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->errors_deprecated.place,
+                              "is deprecated and has no effect, as in Istio");
+        gs_problem_hint(r->problems, item,
+                        "write consecutive5xxErrors or consecutiveGatewayErrors");
+        reader_leave(r, field);
+    }
     if (o->max_percent.n == 100) {
         (void)reader_enter(r, GS_SLICE("maxEjectionPercent"));
         (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_EJECTION, o->max_percent.place,

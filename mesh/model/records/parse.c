@@ -37,8 +37,6 @@ static const struct {
     { TYPE_maintenance, "port", "write `port` inside `service`: that which callers use" },
     { TYPE_maintenance, "name", "write `name` inside `service`, or `node`" },
     { TYPE_maintenance, "namespace", "write `namespace` inside `service`" },
-    { TYPE_dr_outliers, "consecutiveErrors",
-      "write consecutive5xxErrors or consecutiveGatewayErrors" },
     { TYPE_dr_outliers, "consecutive5xxErrors", "0 is off" },
     { TYPE_dr_outliers, "consecutiveGatewayErrors", "0 is off" },
     { TYPE_dr_outliers, "consecutiveLocalOriginFailures", "0 is off" },

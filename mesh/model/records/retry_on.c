@@ -19,8 +19,7 @@ static const struct condition {
     { "reset-before-request", RETRY_ON_CONNECT | RETRY_ON_REFUSED, 0, 0, 0 },
     { "connect-failure", RETRY_ON_CONNECT, 0, 0, 0 },
     { "refused-stream", RETRY_ON_REFUSED, 0, 0, 0 },
-    { "retriable-4xx", 0, 409, 409, 0 },
-    { "retriable-4xx", 0, 429, 429, 0 }, /* Envoy: 409 only */
+    { "retriable-4xx", RETRY_ON_429_ELSEWHERE, 409, 409, 0 }, /* Envoy: 409 only */
     { "envoy-ratelimited", RETRY_ON_RATELIMITED, 0, 0, 0 },
     /* These need settings that a VirtualService does not have. */
     { "retriable-status-codes", 0, 0, 0, 0 },

@@ -225,3 +225,9 @@ process_conflicts(const struct process *p, const char *key)
         count += former[i].conflict;
     return count;
 }
+
+void
+process_lie(struct process *p, struct gs_slice evidence)
+{
+    node_records_put_evidence(&p->running->node, evidence);
+}

@@ -25,6 +25,8 @@ void process_signal(struct process *p, int signum);
 /* SIGKILL: from now on the process has no effect on its disk or on the network. Its memory is freed
  * by an orderly stop. */
 void process_kill(struct process *p);
+/* Publish this as its evidence, whatever its requests have found. */
+void process_lie(struct process *p, struct gs_slice evidence);
 
 /* ---- state ---- */
 

@@ -23,5 +23,5 @@ void whole_leave(struct node *n); /* the same with `gossamer leave` */
 void whole_signal(struct node *n, int signum);
 
 extern const struct scenario_of_path basic_scenarios[], fault_scenarios[], regression_scenarios[],
-    whole_chaos_scenarios[];
+    evidence_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

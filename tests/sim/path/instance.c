@@ -349,6 +349,29 @@ do_last(struct visit *v)
 }
 
 static void
+answer_retry_after(struct visit *v, unsigned status)
+{
+    char field[64];
+
+    (void)snprintf(field, sizeof(field), "\r\nretry-after: %llu",
+                   (unsigned long long)v->deed.number);
+    answer_with(v, status, field);
+    next_request(v);
+}
+
+static void
+do_limited(struct visit *v)
+{
+    answer_retry_after(v, 429);
+}
+
+static void
+do_busy(struct visit *v)
+{
+    answer_retry_after(v, 503);
+}
+
+static void
 do_chatty(struct visit *v)
 {
     answer_with(v, 200, "");
@@ -398,6 +421,8 @@ static const struct deed_kind kinds[] = {
     { "bytes", do_bytes, false, true, true }, /* so many bytes, as fast as possible */
     { "chunked_cut", do_chunked_cut, false, true, true },
     { "until_close", do_until_close, false, true, true },
+    { "limited", do_limited, false, true }, /* 429, retry after so many seconds */
+    { "busy", do_busy, false, true },       /* the same with 503 */
     { "goodbye", do_goodbye, false, true },
     { "last", do_last, false, true },     /* connection: close */
     { "chatty", do_chatty, false, true }, /* sends bytes after the response */

@@ -115,6 +115,7 @@ struct ask {
     struct node *node;  /* NULL: the first one */
     uint64_t leaves_ms; /* the client resets its connection after that; 0: it does not */
     uint64_t pauses_ms; /* in the middle of the body */
+    const char *fields; /* further header lines, each with its CRLF; NULL: none */
     bool expects;       /* 100-continue, before it sends the body */
 };
 

@@ -68,9 +68,9 @@ trouble_black_hole(struct mesh *m, uint32_t node, bool on)
 void
 trouble_bad_mood(struct mesh *m, uint32_t node, bool on)
 {
-    static const char *const moods[] = { "503",  "500",      "reset",     "close",
-                                         "hang", "late:300", "junk",      "chatty",
-                                         "last", "goodbye",  "dribble:10" };
+    static const char *const moods[] = { "503",        "500",       "reset",  "close", "hang",
+                                         "late:300",   "junk",      "chatty", "last",  "goodbye",
+                                         "dribble:10", "limited:2", "busy:2" };
 
     instance_mood(&m->instances[node + m->node_count],
                   on ? moods[gs_rng_below(&m->rng, GS_COUNT(moods))] : "ok");

@@ -1,0 +1,18 @@
+/* evidence_wire.h - the value of an evidence record: a sequence of items, big endian.
+ *
+ *     kind u8 | failures 3 x u8 | endpoint u64 | credential u64 | age in ms u32 | ms left u32
+ *
+ * Times are relative, so the clocks of nodes need not agree. Items of unknown kinds are skipped. */
+#pragma once
+
+#include <gossamer/buf.h>
+#include <gossamer/observe.h>
+
+#define EVIDENCE_ITEM_BYTES 28
+
+/* Append an item that has not expired. */
+void evidence_wire_put(struct gs_buf *out, const struct observation *o, int64_t now_ms);
+/* Counts and times are reduced to what one node may claim. GS_E_MALFORMED, GS_E_LIMIT. */
+gs_err evidence_wire_read(struct gs_slice value, int64_t now_ms,
+                          struct observation out[static EVIDENCE_ITEMS_MAX], size_t *count)
+    GS_MUST_CHECK;

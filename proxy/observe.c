@@ -1,0 +1,76 @@
+/* observe.c - passes observations from the workers to the control thread, and applies reports of
+ * other nodes. An observation that finds its ring full is not shared. */
+#include <gossamer/observe.h>
+
+#include <gossamer/ring.h>
+
+#include "proxy/worker.h"
+
+void
+observe_put(struct worker *w, const struct endpoint *e, struct observation o)
+{
+    if (!w->opts->observations)
+        return;
+    o.slot = e->slot;
+    o.endpoint = slots_evidence(w->root->slots, e->slot)->id;
+    o.at_ms = (int64_t)w->loop->now_ms;
+    if (gs_ring_put(w->observations, &o) && !atomic_exchange(&w->observed, true))
+        gs_wake_send(w->opts->observations);
+}
+
+bool
+observe_next(struct proxy *p, uint32_t worker, struct observation *out)
+{
+    return gs_ring_take(proxy_worker(p, worker)->observations, out);
+}
+
+void
+observe_listen(struct proxy *p)
+{
+    for (uint32_t i = 0; i < proxy_worker(p, 0)->opts->workers; i++)
+        (void)atomic_exchange(&proxy_worker(p, i)->observed, false);
+}
+
+static struct slots *
+slots_of(const struct proxy *p)
+{
+    return snapshot_current(proxy_worker(p, 0)->opts->hub)->slots;
+}
+
+static bool
+subset_has(const struct subset *s, const struct endpoint *e)
+{
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (s->endpoints[i]->slot == e->slot)
+            return true;
+    }
+    return false;
+}
+
+bool
+observe_failures(struct proxy *p, const struct service *s, const struct endpoint *e,
+                 uint32_t subset, const struct reported *r, uint64_t now_ms)
+{
+    struct outlier_context c = { slots_of(p), NULL, proxy_outlier_lock(p), now_ms };
+    struct slot *slot = slots_at(c.slots, e->slot);
+
+    if (outlier_is_ejected(slot) || slot_is_unreachable(slot))
+        return false;
+    for (uint32_t i = 0; i < s->subset_count; i++) {
+        if ((subset != NO_ID && s->subsets[i].stat_out != subset) || !subset_has(&s->subsets[i], e))
+            continue;
+        c.subset = &s->subsets[i];
+        if (!outlier_agrees(&c, slot, r))
+            return false;
+    }
+    if (!c.subset || outlier_eject(&c, slot) != OUTLIER_EJECTED)
+        return false;
+    proxy_ejections_changed(p);
+    return true;
+}
+
+void
+observe_cooling(struct proxy *p, uint32_t slot, uint64_t credential, uint64_t until_ms)
+{
+    (void)cooling_put(proxy_coolings(p), slots_of(p), slot, credential, until_ms);
+}

@@ -1,0 +1,163 @@
+/* cooling.c - see cooling.h. The table is a set-associative cache. Each word has a part of the hash
+ * of (endpoint, credential) and the end of the cool-down, so it needs no lock. A lost entry costs
+ * one more 429. */
+#include "proxy/upstream/cooling.h"
+
+#include <time.h>
+
+#include <gossamer/clock.h>
+
+#include "proxy/worker.h"
+
+#define WAYS 8
+#define TIME_MASK ((UINT64_C(1) << 42) - 1) /* milliseconds of 139 years */
+
+static uint64_t
+key_of(const struct slot_evidence *e, uint64_t credential)
+{
+    return gs_hash(&credential, sizeof(credential), e->id);
+}
+
+/* The word that has the key, or else the one of its set that ends first. */
+static _Atomic uint64_t *
+word_of(struct coolings *c, uint64_t key)
+{
+    _Atomic uint64_t *set = &c->words[key % (COOLINGS_MAX / WAYS) * WAYS], *first = set;
+
+    for (size_t i = 0; i < WAYS; i++) {
+        uint64_t word = atomic_load(&set[i]);
+
+        if ((word ^ key) <= TIME_MASK)
+            return &set[i];
+        if ((word & TIME_MASK) < (atomic_load(first) & TIME_MASK))
+            first = &set[i];
+    }
+    return first;
+}
+
+static uint64_t
+end_of(struct coolings *c, uint64_t key)
+{
+    uint64_t word = atomic_load(word_of(c, key));
+
+    return (word ^ key) <= TIME_MASK ? word & TIME_MASK : 0;
+}
+
+bool
+cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64_t credential,
+            uint64_t until_ms)
+{
+    struct slot_evidence *e = slots_evidence(slots, slot);
+    uint64_t key = key_of(e, credential), last = atomic_load(&e->cooling_until_ms);
+    bool longer = end_of(c, key) < until_ms;
+
+    GS_ASSERT(until_ms <= TIME_MASK);
+    if (longer)
+        atomic_store(word_of(c, key), (key & ~TIME_MASK) | until_ms);
+    while (last < until_ms && !atomic_compare_exchange_weak(&e->cooling_until_ms, &last, until_ms))
+        ;
+    atomic_store(&slots_at(slots, slot)->cooling, true);
+    return longer;
+}
+
+/* Cookies count only without an API key, because providers change them with each response. */
+static uint64_t
+credential_of(const struct worker *w, const struct head *request)
+{
+    static const char *const names[] = { "authorization", "x-api-key", "api-key",
+                                         "x-goog-api-key" };
+    const struct field *f;
+    uint64_t hash = 0;
+
+    if (!request)
+        return 0;
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        if ((f = head_find(request, gs_slice_str(names[i]))))
+            hash = gs_hash(f->value.ptr, f->value.len, w->opts->credential_key ^ hash);
+    }
+    if (hash == 0 && (f = head_find(request, GS_SLICE("cookie"))))
+        hash = gs_hash(f->value.ptr, f->value.len, w->opts->credential_key);
+    return hash;
+}
+
+uint64_t
+cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct head *request)
+{
+    struct slot *slot = worker_slot(w, e);
+    const struct slot_evidence *evidence = slots_evidence(w->root->slots, e->slot);
+    uint64_t until_ms;
+
+    if (!atomic_load(&slot->cooling))
+        return 0;
+    if (atomic_load(&evidence->cooling_until_ms) <= w->loop->now_ms) {
+        atomic_store(&slot->cooling, false);
+        if (atomic_load(&evidence->cooling_until_ms) <= w->loop->now_ms)
+            return 0;
+        atomic_store(&slot->cooling, true); /* another thread has just started one */
+    }
+    until_ms = end_of(proxy_coolings(w->proxy), key_of(evidence, credential_of(w, request)));
+    return until_ms > w->loop->now_ms ? until_ms : 0;
+}
+
+/* Milliseconds since 1970; 0: not an HTTP date (RFC 9110 5.6.7). */
+static uint64_t
+date_ms(const struct field *f)
+{
+    static const char *const formats[] = { "%a, %d %b %Y %T GMT", "%a, %d-%b-%y %T GMT",
+                                           "%a %b %d %T %Y" };
+    char text[40] = "";
+
+    if (!f || f->value.len == 0 || f->value.len >= sizeof(text))
+        return 0;
+    memcpy(text, f->value.ptr, f->value.len);
+    for (size_t i = 0; i < GS_COUNT(formats); i++) {
+        struct tm tm = { 0 };
+        const char *end = strptime(text, formats[i], &tm);
+
+        if (end && *end == '\0' && timegm(&tm) > 0)
+            return (uint64_t)timegm(&tm) * 1000;
+    }
+    return 0;
+}
+
+static uint64_t
+capped(uint64_t ms)
+{
+    return ms < COOLING_MAX_MS ? ms : COOLING_MAX_MS;
+}
+
+uint64_t
+cooling_delay_ms(const struct head *response, uint64_t wall_ms)
+{
+    const struct field *f = head_find(response, GS_SLICE("retry-after-ms")); /* OpenAI, Azure */
+    uint64_t n, sent_ms;
+
+    if (f && gs_slice_to_u64(f->value, &n))
+        return capped(n);
+    f = head_find(response, GS_SLICE("retry-after"));
+    if (!f)
+        return 0;
+    if (gs_slice_to_u64(f->value, &n))
+        return capped(capped(n) * 1000);
+    n = date_ms(f);
+    sent_ms = date_ms(head_find(response, GS_SLICE("date")));
+    if (sent_ms == 0)
+        sent_ms = wall_ms;
+    return n > sent_ms ? capped(n - sent_ms) : 0;
+}
+
+void
+cooling_on_response(struct worker *w, const struct endpoint *e, const struct head *request,
+                    const struct head *response)
+{
+    uint64_t until_ms = w->loop->now_ms + cooling_delay_ms(response, gs_clock_wall_ms());
+    struct observation o = { .kind = OBSERVED_COOLING, .until_ms = (int64_t)until_ms };
+
+    if (until_ms == w->loop->now_ms)
+        return;
+    o.credential = credential_of(w, request);
+    if (!cooling_put(proxy_coolings(w->proxy), w->root->slots, e->slot, o.credential, until_ms))
+        return;
+    counter_add(&w->counters.coolings, 1);
+    observe_put(w, e, o);
+}

@@ -1,0 +1,25 @@
+/* cooling.h - cool-downs. After 429 or 503 with Retry-After, requests with that credential avoid
+ * that endpoint until then. Providers limit each API key, so other keys are not affected. */
+#pragma once
+
+#include <gossamer/head.h>
+#include <gossamer/snapshot.h>
+
+struct worker;
+
+struct coolings { /* of a node; any thread; initially all zero */
+    _Atomic uint64_t words[COOLINGS_MAX];
+};
+
+/* until_ms: monotonic. False: a cool-down that lasts as long is known already. */
+bool cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64_t credential,
+                 uint64_t until_ms);
+/* When the endpoint's cool-down ends for this request; 0: it has none. request: may be NULL. */
+uint64_t cooling_until_ms(const struct worker *w, const struct endpoint *e,
+                          const struct head *request);
+/* The endpoint has responded with 429 or 503. */
+void cooling_on_response(struct worker *w, const struct endpoint *e, const struct head *request,
+                         const struct head *response);
+/* The delay that a response asks for, at most COOLING_MAX_MS; 0: none, or it is malformed.
+ * wall_ms: since 1970, for a response without Date. Source: RFC 9110 10.2.3. */
+uint64_t cooling_delay_ms(const struct head *response, uint64_t wall_ms);
