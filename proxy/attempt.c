@@ -407,6 +407,21 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
         gs_loop_arm(w->loop, &a->timer, attempt_limit_ms(x));
 }
 
+static const struct endpoint *
+choose_endpoint(struct exchange *x, const struct tried *tried)
+{
+    const struct subset *s = x->route.subset;
+    const struct retry_policy *retries = exchange_retries(x);
+    const struct endpoint *e =
+        x->affinity.session ? affinity_endpoint(s, x->affinity.session) : NULL;
+    struct pick_hints hints = { x->affinity.key, retries && retries->other_groups };
+
+    if (e)
+        return e;
+    return s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
+                      : balance_pick(x->worker, s, tried, &x->attempt.trial);
+}
+
 void
 attempt_start(struct exchange *x)
 {
@@ -417,8 +432,7 @@ attempt_start(struct exchange *x)
 
     GS_ASSERT(a->trial.token == 0);
     if (!e)
-        e = balance_pick(x->worker, x->route.subset,
-                         again ? &(struct tried){ .head = &x->head } : &x->tried, &a->trial);
+        e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->tried);
     if (!e) {
         exchange_fail(x, REASON_NO_ENDPOINT, NULL);
         return;
@@ -549,6 +563,8 @@ retry(struct exchange *x, const struct failure *why)
         counter_add(&w->counters.retries[cause_of(r)], 1);
         if (x->cell)
             stat_add(&x->cell->retries[cause_of(r)], 1);
+        if (r != REASON_NONE) /* the endpoint of the session may be gone */
+            x->affinity.session = 0;
         use_newest_snapshot(x);
         attempt_cancel(x, r);
         pause_or_start(x);

@@ -412,6 +412,8 @@ response_head(struct side *to, struct head *h)
     x->status = h->status;
     x->responded_ns = w->loop->now_ns;
     exchange_drop_body(x, BODY_GONE);
+    if (h->has_mcp_session || x->affinity.cookie)
+        affinity_on_response(x, h);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);
@@ -640,6 +642,8 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     copy_head(x);
     if (!route->inbound) /* otherwise the other node limits retries */
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
+    if (h->has_mcp_session || route->subset->balance)
+        affinity_on_request(x);
     if (route->rule && !rule_edit_request(route, &x->head, &x->arena)) {
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
         return &x->request;

@@ -4,6 +4,7 @@
 
 #include <gossamer/fsm.h>
 
+#include "proxy/affinity.h"
 #include "proxy/mesh.h"
 #include "proxy/upstream/pool.h"
 
@@ -39,6 +40,7 @@ struct exchange {
     struct exchange_route route; /* its pointers are valid while the root is pinned */
     struct attempt attempt;
     struct mirror *mirrors; /* that wait for the rest of the request */
+    struct affinity affinity;
     struct stat_cell *cell; /* of (service, subset, direction); NULL: none */
     struct head head;       /* of the request */
     char request_id[36];    /* a UUID, if the client sent none */

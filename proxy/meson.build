@@ -45,6 +45,7 @@ endif
 
 proxy_sources = files(
     'access.c',
+    'affinity.c',
     'attempt.c',
     'egress.c',
     'exchange.c',
@@ -77,6 +78,7 @@ proxy_sources = files(
     'upstream/ejected.c',
     'upstream/mesh_out.c',
     'upstream/outlier.c',
+    'upstream/pick.c',
     'upstream/pool.c',
     'upstream/reach.c',
     'upstream/retry.c',

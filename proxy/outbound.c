@@ -2,6 +2,7 @@
  * that matches, and the subset of endpoints. */
 #include <stdio.h>
 
+#include "proxy/affinity.h"
 #include "proxy/rule.h"
 
 #define HTTP_PORT 80 /* of a host without a port */
@@ -72,10 +73,13 @@ check_loop(const struct head *h, struct decision *d)
 }
 
 static void
-follow_rule(struct worker *w, uint32_t rule, struct decision *d)
+follow_rule(struct worker *w, const struct head *h, uint32_t rule, struct decision *d)
 {
-    const struct route_backend *b = route_pick_backend(w, d->to.vhost, d->to.routes, rule);
+    const struct route_backend *b =
+        h->has_mcp_session ? affinity_backend(w->root, d->route.rule, h) : NULL;
 
+    if (!b)
+        b = route_pick_backend(w, d->to.vhost, d->to.routes, rule);
     d->route.backend = b;
     if (!b) {
         refuse(d, REASON_NO_ENDPOINT, "the rule has no destination");
@@ -117,7 +121,7 @@ follow_policy(struct worker *w, const struct head *h, struct decision *d)
     d->route.match = match < 0 ? NULL : &t->rules[rule].matches[match];
     d->responds = rule_responds(d->route.rule, h);
     if (!d->responds)
-        follow_rule(w, (uint32_t)rule, d);
+        follow_rule(w, h, (uint32_t)rule, d);
 }
 
 struct side *

@@ -260,6 +260,15 @@ void balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_n
  * nodes. */
 void balance_succeeded(struct worker *w, const struct endpoint *e);
 
+/* pick.c: like balance_pick(), for a subset with a balancing policy */
+struct pick_hints {
+    uint64_t key;      /* for the consistent hash; 0: none */
+    bool other_groups; /* avoid the groups of endpoints that were tried */
+};
+const struct endpoint *pick_endpoint(struct worker *w, const struct subset *s,
+                                     const struct tried *tried, const struct pick_hints *hints,
+                                     struct outlier_trial *trial);
+
 /* ejected.c: like balance_pick(), if some endpoints are ejected or were tried */
 const struct endpoint *ejected_pick(struct worker *w, const struct subset *s,
                                     const struct tried *tried, struct outlier_trial *trial);

@@ -26,6 +26,7 @@ enum field_id {
     FIELD_HTTP2_SETTINGS,
     FIELD_EXPECT,
     FIELD_X_REQUEST_ID,
+    FIELD_MCP_SESSION,
     FIELD_HOPS,            /* x-gossamer-hops: see head.hops */
     FIELD_FRAMING_VARIANT, /* "content_length": a lenient server might treat it as framing */
     FIELD_GOSSAMER,        /* gossamer-*: only between nodes, never from or to applications */
@@ -73,6 +74,7 @@ struct head {
     bool close_after; /* responses: close the client's connection afterwards */
     bool expects_100;
     bool te_trailers;
+    bool has_mcp_session;
     bool has_length; /* `length` is known; with HEAD and 304 there is no body */
     enum framing framing;
     uint64_t length;

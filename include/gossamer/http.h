@@ -129,6 +129,7 @@ void server_conn_abort(struct gs_list *link);
 
 /* Is the client that gets this response on this host? */
 bool server_client_is_here(const struct side *response);
+struct gs_addr server_client_addr(const struct side *response); /* family 0: unknown */
 
 struct local_reply {
     enum reason reason;

@@ -130,6 +130,8 @@
 #define SERVICES_MAX 16384
 #define VIRTUAL_HOSTS_MAX 32768 /* hosts and ports with rules */
 #define SERVICE_ENDPOINTS_MAX 4096
+#define GROUPS_MAX 100       /* priorities or localities of a subset; a request may look at each */
+#define HASH_TABLE_MAX 65537 /* entries for consistent hashing, rebuilt at each change; a prime */
 #define LOST_KEPT_MS (600 * UINT64_C(1000)) /* endpoints of a dead node; it may be a partition */
 /* After a successful request, ignore reports that the endpoint is unhealthy. */
 #define TRUSTED_MS 5000
@@ -224,7 +226,7 @@
 #define BOOT_MAX (UINT64_C(1) << 48) /* boots are milliseconds since 1970, or slightly more */
 
 /* ---- record values (mesh/model/records/fields.def) ---- */
-#define PACK_DEPTH_MAX 12      /* nesting of a record's value */
+#define PACK_DEPTH_MAX 14      /* nesting of a record's value */
 #define PACK_OBJECTS_MAX 65536 /* msgpack-c needs 24 bytes for each */
 #define POLICY_HOSTS_MAX 64    /* per VirtualService */
 #define POLICY_PORTS_MAX 64    /* portLevelSettings per policy; Istio allows 4096 */

@@ -73,6 +73,12 @@ struct policy_pair { /* a label or annotation */
     struct policy_place place; /* of the value */
 };
 
+struct policy_named_int {
+    struct gs_slice name;
+    struct policy_place name_place;
+    _Alignas(8) struct policy_int value; /* follows a struct field_key */
+};
+
 /* Values that do not come from a file. An empty text and port 0 count as not given. */
 static inline struct policy_text
 policy_text(struct gs_slice text)
@@ -233,6 +239,7 @@ struct vs_retries {
     struct policy_text on;          /* conditions and status codes, separated by commas */
     struct policy_bool avoid_tried; /* not given: true */
     struct policy_time backoff;
+    struct policy_bool other_localities;
 };
 
 struct vs_rule {
@@ -305,17 +312,85 @@ struct dr_pool { /* 0: no limit */
     struct dr_pool_http http;
 };
 
+struct dr_cookie_attribute {
+    struct policy_place place;
+    struct policy_text name, value;
+};
+
+struct dr_cookie {
+    struct policy_place place;
+    struct policy_text name, path;
+    struct policy_time ttl; /* may be 0; not given: the proxy sets no cookie */
+    POLICY_LIST(struct dr_cookie_attribute) attributes;
+};
+
+struct dr_ring {
+    struct policy_place place;
+    struct policy_int size;
+};
+
+struct dr_maglev {
+    struct policy_place place;
+    struct policy_int size;
+};
+
+struct dr_hash {
+    struct policy_place place;
+    struct policy_text header, parameter;
+    struct dr_cookie cookie;
+    struct policy_bool source;
+    struct dr_ring ring;
+    struct dr_maglev maglev;
+    struct policy_int old_ring_size;
+};
+
+struct dr_distribute {
+    struct policy_place place;
+    struct policy_text from;
+    POLICY_LIST(struct policy_named_int) to; /* percent, by locality */
+};
+
+struct dr_failover {
+    struct policy_place place;
+    struct policy_text from, to; /* regions */
+};
+
+struct dr_locality {
+    struct policy_place place;
+    POLICY_LIST(struct dr_distribute) distributes;
+    POLICY_LIST(struct dr_failover) failovers;
+    POLICY_LIST(struct policy_text) priorities; /* LABEL or LABEL=VALUE */
+    struct policy_bool enabled;
+};
+
+struct dr_warmup {
+    struct policy_place place;
+    struct policy_time duration;
+    struct policy_number minimum, aggression;
+};
+
+struct dr_balancer {
+    struct policy_place place;
+    struct policy_text simple;
+    struct dr_hash hash;
+    struct dr_locality locality;
+    struct policy_time old_warmup;
+    struct dr_warmup warmup;
+};
+
 struct dr_port { /* fields that are not given have defaults; nothing is inherited */
     struct policy_place place;
     struct port_selector port;
     struct dr_outliers outliers;
     struct dr_pool pool;
+    struct dr_balancer balancer;
 };
 
 struct dr_traffic {
     struct policy_place place;
     struct dr_outliers outliers;
     struct dr_pool pool;
+    struct dr_balancer balancer;
     POLICY_LIST(struct dr_port) ports;
 };
 

@@ -101,8 +101,11 @@ struct endpoint {
     uint32_t slot;
     uint32_t generation; /* generation of the slot when the blob was built */
     enum endpoint_tier tier;
-    bool local;      /* an instance of this node; reached without another node */
-    uint16_t weight; /* percent of the normal weight; 0: no new requests */
+    bool local;       /* an instance of this node; reached without another node */
+    uint16_t weight;  /* percent of the normal weight; 0: no new requests */
+    uint8_t priority; /* those with a lower one are preferred */
+    uint64_t hash;    /* slot_evidence.id */
+    uint64_t healthy_since_ms;
     const struct endpoint_maintenance *maintenance; /* shown to users; NULL: none */
     /* Address of a remote endpoint. The slot's key must include the owner, because two nodes may
      * publish the same address. */
@@ -137,6 +140,47 @@ struct connection_policy {
     uint64_t connect_ms; /* 0: as configured for the node */
 };
 
+enum balance_kind {
+    BALANCE_LATENCY, /* the default: proxy/upstream/balance.c */
+    BALANCE_LEAST_REQUEST,
+    BALANCE_ROUND_ROBIN,
+    BALANCE_RANDOM,
+    BALANCE_RING_HASH,
+    BALANCE_MAGLEV,
+};
+
+struct hash_policy { /* where a request has its key */
+    enum { HASH_NONE, HASH_FIELD, HASH_COOKIE, HASH_SOURCE } source;
+    struct gs_slice name;          /* of the cookie, or as in struct field_match */
+    const char *cookie_attributes; /* "; Path=/"; NULL: a missing cookie is not set */
+};
+
+struct warmup_policy {    /* weight x max(minimum, (age / duration) ^ (1 / aggression)) */
+    uint64_t duration_ms; /* 0: none */
+    double minimum, aggression;
+};
+
+struct endpoint_group { /* the endpoints of a subset with one priority or locality */
+    const struct endpoint *const *endpoints;
+    uint32_t count;
+    uint32_t members;                  /* includes unhealthy ones */
+    uint32_t weight;                   /* if the policy distributes */
+    const uint32_t *cumulative_weight; /* as in struct subset */
+    _Atomic uint64_t *turn;            /* of round robin; any worker */
+    const uint16_t *table;             /* of consistent hashing: indexes of endpoints */
+    const uint32_t *ring;              /* the position of each entry, sorted; NULL: Maglev */
+    uint32_t table_size;
+};
+
+struct balance_policy { /* loadBalancer of a DestinationRule */
+    enum balance_kind kind;
+    struct hash_policy hash;
+    struct warmup_policy warmup;
+    const struct endpoint_group *groups; /* the preferred one first */
+    uint32_t group_count;
+    bool distributes; /* by the weights of the groups, instead of their order */
+};
+
 #define SUBSET_ALL 0 /* subsets[0] has all endpoints and an empty name */
 
 struct subset {
@@ -151,6 +195,7 @@ struct subset {
     uint32_t other_count;
     const struct outlier_policy *outliers;       /* NULL: outlier_policy_default */
     const struct connection_policy *connections; /* NULL: no limits */
+    const struct balance_policy *balance;        /* NULL: by latency, all endpoints alike */
     uint32_t stat_out, stat_in;                  /* counter cells */
 };
 
@@ -285,6 +330,7 @@ struct retry_policy {        /* `retries` of a rule */
     uint64_t attempt_ms; /* limit of one attempt, until the response headers; 0: none */
     uint64_t backoff_ms; /* before the first retry, at most; later ones wait longer */
     bool same_endpoints; /* do not prefer endpoints that were not tried */
+    bool other_groups;   /* prefer localities that were not tried */
 };
 
 struct route_rule {

@@ -46,9 +46,10 @@ struct stream_ops {
     bool (*stale)(struct stream *s);
     /* See stream_was_unread(); NULL: unknown. */
     bool (*unread)(const struct stream *s, uint64_t since);
-    bool (*left)(const struct stream *s); /* see stream_peer_left(); NULL: unknown */
-    bool (*here)(const struct stream *s); /* see stream_peer_is_here(); NULL: no */
-    void (*keep_alive)(struct stream *s); /* see stream_keep_alive(); NULL: not needed */
+    bool (*left)(const struct stream *s);     /* see stream_peer_left(); NULL: unknown */
+    bool (*here)(const struct stream *s);     /* see stream_peer_is_here(); NULL: no */
+    void (*keep_alive)(struct stream *s);     /* see stream_keep_alive(); NULL: not needed */
+    struct gs_addr (*peer)(struct stream *s); /* NULL: unknown */
 };
 
 struct stream {
@@ -81,6 +82,7 @@ bool stream_was_unread(const struct stream *s, uint64_t since);
 bool stream_peer_left(const struct stream *s);
 /* Is the peer on this host? False if that is unknown. */
 bool stream_peer_is_here(const struct stream *s);
+struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
 /* The stream may be idle for hours: detect a peer that vanishes without a reset. */
 void stream_keep_alive(struct stream *s);
 /* Set the receiver of events. */

@@ -182,26 +182,18 @@ put_limits(struct check_lines *l, const struct node *n)
 
 /* ---- who can reach it ---- */
 
-static bool
-is_loopback(const struct gs_addr *a)
-{
-    static const uint8_t v6[16] = { [15] = 1 };
-
-    return a->family == 4 ? a->ip[0] == 127 : memcmp(a->ip, v6, sizeof(v6)) == 0;
-}
-
 static void
 put_security(struct check_lines *l, const struct config *c)
 {
     char addr[GS_ADDR_TEXT], hint[128];
 
     (void)snprintf(hint, sizeof(hint), "ss -Htln sport = :%u", c->proxy.inbound.port);
-    if (c->identity.mode == CONFIG_IDENTITY_OFF && !is_loopback(&c->proxy.inbound))
+    if (c->identity.mode == CONFIG_IDENTITY_OFF && !gs_addr_is_loopback(&c->proxy.inbound))
         check_put(l, "security", "identity", CHECK_WARNING, hint,
                   "identity is off: anyone who reaches %s can call the services of this node. Let "
                   "only your nodes reach it",
                   gs_addr_text(&c->proxy.inbound, addr));
-    if (!is_loopback(&c->proxy.outbound))
+    if (!gs_addr_is_loopback(&c->proxy.outbound))
         check_put(l, "security", "outbound", CHECK_WARNING,
                   "gossamer run --set proxy.outbound=127.0.0.1:4140",
                   "anyone who reaches %s can call every service of the mesh",

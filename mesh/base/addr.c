@@ -91,6 +91,14 @@ gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b)
     return a->family == b->family && a->port == b->port && memcmp(a->ip, b->ip, ip_bytes(a)) == 0;
 }
 
+bool
+gs_addr_is_loopback(const struct gs_addr *a)
+{
+    static const uint8_t one[16] = { [15] = 1 };
+
+    return a->family == 4 ? a->ip[0] == 127 : memcmp(a->ip, one, sizeof(one)) == 0;
+}
+
 socklen_t
 gs_addr_to_sockaddr(const struct gs_addr *a, struct sockaddr_storage *out)
 {

@@ -87,6 +87,12 @@ stream_peer_is_here(const struct stream *s)
     return !s->closing && s->ops->here && s->ops->here(s);
 }
 
+struct gs_addr
+stream_peer_addr(struct stream *s)
+{
+    return !s->closing && s->ops->peer ? s->ops->peer(s) : (struct gs_addr){ 0 };
+}
+
 void
 stream_keep_alive(struct stream *s)
 {

@@ -84,14 +84,6 @@ check_supported(const struct schema_row *row, const void *object, const char *fi
 
 /* ---- addresses ---- */
 
-static bool
-is_loopback(const struct gs_addr *a)
-{
-    static const uint8_t v6[16] = { [15] = 1 };
-
-    return a->family == 4 ? a->ip[0] == 127 : memcmp(a->ip, v6, 16) == 0;
-}
-
 /* Can the two addresses not both be bound? [::] includes IPv4. */
 static bool
 collide(const struct gs_addr *a, const struct gs_addr *b)
@@ -140,7 +132,8 @@ own_listener(const struct config *c, const struct gs_addr *to)
     for (size_t i = first_listener(c); i < GS_COUNT(listener_paths); i++) {
         const struct gs_addr *l = config_member_const(c, row_of(listener_paths[i]));
 
-        if (l->port == to->port && (gs_addr_eq(l, to) || (gs_addr_is_any(l) && is_loopback(to))))
+        if (l->port == to->port &&
+            (gs_addr_eq(l, to) || (gs_addr_is_any(l) && gs_addr_is_loopback(to))))
             return listener_paths[i];
     }
     return NULL;
@@ -175,7 +168,7 @@ check_join(const struct rules *r)
                          "no node can be reached at %s", gs_addr_text(to, text));
             return;
         }
-        if (is_loopback(self) && !is_loopback(to)) {
+        if (gs_addr_is_loopback(self) && !gs_addr_is_loopback(to)) {
             item = report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, own, own->path,
                           "the node at %s cannot reach this node at a loopback address",
                           gs_addr_text(to, text));

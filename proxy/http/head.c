@@ -22,6 +22,7 @@ static const struct {
     { { "content-length", 14 }, FIELD_CONTENT_LENGTH },
     { { "content_length", 14 }, FIELD_FRAMING_VARIANT },
     { { "http2-settings", 14 }, FIELD_HTTP2_SETTINGS },
+    { { "mcp-session-id", 14 }, FIELD_MCP_SESSION },
     { { "proxy-connection", 16 }, FIELD_PROXY_CONNECTION },
     { { "x-gossamer-hops", 15 }, FIELD_HOPS },
     { { "transfer-encoding", 17 }, FIELD_TRANSFER_ENCODING },
@@ -276,6 +277,9 @@ read_field(struct head *h, struct field *f, struct facts *facts)
         break;
     case FIELD_EXPECT:
         h->expects_100 = token_is(f->value, "100-continue");
+        break;
+    case FIELD_MCP_SESSION:
+        h->has_mcp_session = true;
         break;
     case FIELD_HOPS:
         h->hops = read_hops(f->value);
@@ -564,6 +568,7 @@ head_check_trailers(struct head *t)
     for (size_t i = 0; i < t->count; i++) {
         switch (t->fields[i].id) {
         case FIELD_OTHER:
+        case FIELD_MCP_SESSION:
         case FIELD_X_REQUEST_ID:
             break;
         default:

@@ -428,6 +428,13 @@ server_client_is_here(const struct side *response)
     return response->ops == &response_ops && stream_peer_is_here(conn_of(response)->stream);
 }
 
+struct gs_addr
+server_client_addr(const struct side *response)
+{
+    return response->ops == &response_ops ? stream_peer_addr(conn_of(response)->stream)
+                                          : (struct gs_addr){ 0 };
+}
+
 /* ---- the stream ---- */
 
 static size_t

@@ -82,17 +82,17 @@ static const struct bad bads[] = {
       "6:33 GS0104 spec.subsets[0].labels\n", "must be a map" },
     { "all that is not supported",
       HEAD "  host: web\n  exportTo: ['.']\n  workloadSelector: { matchLabels: { a: b } }\n"
-           "  trafficPolicy:\n    loadBalancer: { simple: LEAST_REQUEST }\n"
-           "  subsets:\n  - name: v1\n    trafficPolicy: { tls: { mode: DISABLE } }\n",
+           "  trafficPolicy:\n    tunnel: { targetHost: a }\n"
+           "  subsets:\n  - name: v1\n    trafficPolicy: { proxyProtocol: {} }\n",
       "7:3 GS0103 spec.workloadSelector\n"
-      "9:5 GS0103 spec.trafficPolicy.loadBalancer\n"
-      "12:22 GS0103 spec.subsets[0].trafficPolicy.tls\n",
+      "9:5 GS0103 spec.trafficPolicy.tunnel\n"
+      "12:22 GS0103 spec.subsets[0].trafficPolicy.proxyProtocol\n",
       "not supported in this version" },
     { "unknown below what is not supported",
-      HEAD "  host: web\n  trafficPolicy:\n    loadBalancer: { simpel: RANDOM }\n",
-      "7:5 GS0103 spec.trafficPolicy.loadBalancer\n"
-      "7:21 GS0102 spec.trafficPolicy.loadBalancer.simpel\n",
-      "did you mean \"simple\"?" },
+      HEAD "  host: web\n  trafficPolicy:\n    tunnel: { protocl: POST }\n",
+      "7:5 GS0103 spec.trafficPolicy.tunnel\n"
+      "7:15 GS0102 spec.trafficPolicy.tunnel.protocl\n",
+      "did you mean \"protocol\"?" },
     { "unknown", HEAD "  host: web\n  subset: []\n", "6:3 GS0102 spec.subset\n",
       "did you mean \"subsets\"?" },
 };
@@ -157,6 +157,7 @@ traffic_policy_is_parsed(void **state)
 }
 
 #define OUTLIERS "  host: web\n  trafficPolicy:\n    outlierDetection: "
+#define BALANCER "  host: web\n  trafficPolicy:\n    loadBalancer: "
 #define PLACE " spec.trafficPolicy.outlierDetection."
 
 static const struct bad bad_policies[] = {
@@ -206,11 +207,25 @@ static const struct bad bad_policies[] = {
            "    - port: { number: 81 }\n      loadBalancer: {}\n    - port: { number: 82 }\n",
       "13:23 GS0106 spec.trafficPolicy.portLevelSettings[3].port.number\n"
       "15:7 GS0104 spec.trafficPolicy.portLevelSettings[4]\n"
-      "17:7 GS0103 spec.trafficPolicy.portLevelSettings[5].loadBalancer\n"
       "8:7 GS0105 spec.trafficPolicy.portLevelSettings[0].port\n"
       "11:23 GS0112 spec.trafficPolicy.portLevelSettings[2].port\n"
       "18:23 GS0105 spec.trafficPolicy.portLevelSettings[6]\n",
       "a port is required" },
+    { "an unknown algorithm", HEAD BALANCER "{ simple: random }\n",
+      "7:29 GS0106 spec.trafficPolicy.loadBalancer.simple\n", "must be one of" },
+    { "two algorithms", HEAD BALANCER "{ simple: RANDOM, consistentHash: {} }\n",
+      "7:19 GS0106 spec.trafficPolicy.loadBalancer\n", "only one of" },
+    { "a table that is no prime",
+      HEAD BALANCER "{ consistentHash: { maglev: { tableSize: 9 } } }\n",
+      "7:60 GS0106 spec.trafficPolicy.loadBalancer.consistentHash.maglev.tableSize\n", "prime" },
+    { "a cookie that injects",
+      HEAD BALANCER "{ consistentHash: { httpCookie: { name: a, path: /;b } } }\n",
+      "7:68 GS0106 spec.trafficPolicy.loadBalancer.consistentHash.httpCookie.path\n",
+      "must not contain" },
+    { "weights of localities",
+      HEAD BALANCER "{ localityLbSetting: { distribute: [{ from: a, to: { b: 9 } }] } }\n",
+      "7:70 GS0106 spec.trafficPolicy.loadBalancer.localityLbSetting.distribute[0].to\n",
+      "add up to 100" },
     { "of a subset",
       HEAD "  host: web\n  subsets:\n  - name: v1\n    trafficPolicy:\n"
            "      outlierDetection: { maxEjectionPercent: 200 }\n",

@@ -37,14 +37,6 @@ addresses_of(int fd, struct gs_addr *here, struct gs_addr *there)
            gs_addr_from_sockaddr(there, (struct sockaddr *)&sa) == GS_E_OK;
 }
 
-static bool
-is_loopback(const struct gs_addr *a)
-{
-    static const uint8_t one[16] = { [15] = 1 };
-
-    return a->family == 4 ? a->ip[0] == 127 : memcmp(a->ip, one, sizeof(one)) == 0;
-}
-
 /* Ask for the socket whose own address is `there`: see sock_diag(7). */
 static bool
 ask(int netlink, const struct gs_addr *here, const struct gs_addr *there, union answer *a)
@@ -96,7 +88,7 @@ peer_has_closed(int fd)
         a.header.nlmsg_len >= NLMSG_LENGTH(sizeof(struct nlmsgerr))) {
         const struct nlmsgerr *e = NLMSG_DATA(&a.header);
 
-        return e->error == -ENOENT && is_loopback(&there); /* else it is on another host */
+        return e->error == -ENOENT && gs_addr_is_loopback(&there); /* else it is on another host */
     }
     return false;
 }
@@ -130,5 +122,5 @@ peer_is_here(int fd)
     struct gs_addr here, there;
 
     return addresses_of(fd, &here, &there) &&
-           (is_loopback(&there) || same_host(&here, &there) || is_own_address(&there));
+           (gs_addr_is_loopback(&there) || same_host(&here, &there) || is_own_address(&there));
 }

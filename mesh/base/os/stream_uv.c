@@ -314,6 +314,19 @@ tcp_here(const struct stream *s)
     return peer_is_here(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
 }
 
+static struct gs_addr
+tcp_peer(struct stream *s)
+{
+    struct sockaddr_storage sa;
+    socklen_t len = sizeof(sa);
+    struct gs_addr a;
+
+    if (getpeername(tcp_of(s)->fd, (struct sockaddr *)&sa, &len) != 0 ||
+        gs_addr_from_sockaddr(&a, (struct sockaddr *)&sa) != GS_E_OK)
+        return (struct gs_addr){ 0 };
+    return a;
+}
+
 static void
 keep_alive(int fd, int idle_s, int every_s, int probes)
 {
@@ -344,6 +357,7 @@ static const struct stream_ops tcp_ops = {
     .left = tcp_left,
     .here = tcp_here,
     .keep_alive = tcp_keep_alive,
+    .peer = tcp_peer,
 };
 
 static void

@@ -213,6 +213,8 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
             atomic_load_explicit(&slots_at(m->o.slots, i->slot)->generation, memory_order_relaxed),
         .tier = maint_tier(&w, i->tier),
         .local = offer->owner->self,
+        .hash = slots_evidence(m->o.slots, i->slot)->id,
+        .healthy_since_ms = i->healthy_since_ms,
         .weight = maint_is_open(&w) ? w.weight : 0,
         .maintenance = build_maintenance(sources, &w),
         .owner = offer->owner->id,
@@ -299,24 +301,23 @@ best_tier(const struct service *s, const struct dr_subset *subset, uint32_t *cou
     return best;
 }
 
-/* Sets cumulative weights, unless all weights are equal. */
-static void
-build_weights(struct subset *s, struct gs_arena *a)
+const uint32_t *
+build_weights(const struct endpoint *const *list, uint32_t count, struct gs_arena *a)
 {
     bool alike = true;
     uint32_t sum = 0;
     uint32_t *cumulative_weight;
 
-    for (uint32_t i = 0; i < s->count; i++)
-        alike = alike && s->endpoints[i]->weight == s->endpoints[0]->weight;
+    for (uint32_t i = 0; i < count; i++)
+        alike = alike && list[i]->weight == list[0]->weight;
     if (alike)
-        return;
-    cumulative_weight = gs_arena_alloc(a, s->count * sizeof(*cumulative_weight));
-    for (uint32_t i = 0; i < s->count; i++) {
-        GS_ASSERT(s->endpoints[i]->weight > 0);
-        cumulative_weight[i] = sum += s->endpoints[i]->weight;
+        return NULL;
+    cumulative_weight = gs_arena_alloc(a, count * sizeof(*cumulative_weight));
+    for (uint32_t i = 0; i < count; i++) {
+        GS_ASSERT(list[i]->weight > 0);
+        cumulative_weight[i] = sum += list[i]->weight;
     }
-    s->cumulative_weight = cumulative_weight;
+    return cumulative_weight;
 }
 
 static uint32_t
@@ -361,6 +362,7 @@ build_subset(struct model *m, const struct catalog_service *s, const struct dr_s
              struct service_blob *b, struct subset *out)
 {
     const struct service *built = &b->service;
+    struct traffic traffic = resolve_traffic(m, s, from);
     uint32_t count, members;
     enum endpoint_tier best = best_tier(built, from, &count, &members);
     const struct endpoint **list =
@@ -385,7 +387,8 @@ build_subset(struct model *m, const struct catalog_service *s, const struct dr_s
     GS_ASSERT(out->count == count);
     GS_ASSERT(out->count + out->other_count == members);
     GS_ASSERT(!out->panic || out->count > 0);
-    build_weights(out, &b->arena);
+    out->cumulative_weight = build_weights(list, count, &b->arena);
+    out->balance = build_balance(m, &traffic, out, &b->arena);
     out->stat_out = stat_cell(m, s, out->name, STAT_OUTBOUND);
     out->stat_in = stat_cell(m, s, out->name, STAT_INBOUND);
 }

@@ -17,6 +17,14 @@ void resolve_rules(const struct model *m, const struct catalog_service *s, struc
 /* The subsets of a service. Returns how many. */
 size_t resolve_subsets(const struct model *m, const struct catalog_service *s,
                        const struct dr_subset *out[SUBSETS_MAX]);
+struct traffic { /* the sections of trafficPolicy that apply; NULL: defaults */
+    const struct dr_outliers *outliers;
+    const struct dr_pool *pool;
+    const struct dr_balancer *balancer;
+};
+/* subset NULL: of the whole service. */
+struct traffic resolve_traffic(const struct model *m, const struct catalog_service *s,
+                               const struct dr_subset *subset);
 /* Outlier detection of a subset; subset NULL: of the whole service. False: defaults apply. */
 bool resolve_outliers(const struct model *m, const struct catalog_service *s,
                       const struct dr_subset *subset, struct outlier_policy *out);
@@ -59,6 +67,18 @@ void build_input_hash(const struct model *m, const struct catalog_service *s, ui
 /* Builds and seals the blob, and sets the slots of its instances. */
 struct service_blob *build_blob(struct model *m, struct catalog_service *s);
 struct names *build_names(const struct model *m);
+/* Cumulative weights. NULL: all weights are equal. */
+const uint32_t *build_weights(const struct endpoint *const *list, uint32_t count,
+                              struct gs_arena *a);
+
+/* ---- load balancing (balancing.c, hash_table.c) ---- */
+
+/* For a subset that has its endpoints. NULL: the default applies. */
+const struct balance_policy *build_balance(const struct model *m, const struct traffic *t,
+                                           const struct subset *s, struct gs_arena *a);
+/* Both set the table of a group that is not empty. */
+void hash_table_ring(struct endpoint_group *g, uint32_t min_size, struct gs_arena *a);
+void hash_table_maglev(struct endpoint_group *g, uint32_t prime, struct gs_arena *a);
 
 /* ---- virtual hosts (hosts.c) ---- */
 

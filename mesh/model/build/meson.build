@@ -1,8 +1,10 @@
 # Builds snapshots. Uses catalog and records.
 model_build_lib = static_library('model_build', files(
     'actions.c',
+    'balancing.c',
     'build.c',
     'build_names.c',
+    'hash_table.c',
     'hosts.c',
     'model.c',
     'resolve.c',

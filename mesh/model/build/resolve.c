@@ -257,14 +257,9 @@ service_traffic(const struct model *m, const struct catalog_service *s)
     return NULL;
 }
 
-struct sections { /* NULL: defaults */
-    const struct dr_outliers *outliers;
-    const struct dr_pool *pool;
-};
-
 /* A section replaces the inherited one. Settings for a port inherit nothing. */
-static struct sections
-sections_of(const struct dr_traffic *t, uint16_t port, struct sections inherited)
+static struct traffic
+sections_of(const struct dr_traffic *t, uint16_t port, struct traffic inherited)
 {
     if (!t)
         return inherited;
@@ -272,23 +267,25 @@ sections_of(const struct dr_traffic *t, uint16_t port, struct sections inherited
         const struct dr_port *p = &t->ports.items[i];
 
         if (p->port.number.n == port)
-            return (struct sections){ p->outliers.place.given ? &p->outliers : NULL,
-                                      p->pool.place.given ? &p->pool : NULL };
+            return (struct traffic){ p->outliers.place.given ? &p->outliers : NULL,
+                                     p->pool.place.given ? &p->pool : NULL,
+                                     p->balancer.place.given ? &p->balancer : NULL };
     }
     if (t->outliers.place.given)
         inherited.outliers = &t->outliers;
     if (t->pool.place.given)
         inherited.pool = &t->pool;
+    if (t->balancer.place.given)
+        inherited.balancer = &t->balancer;
     return inherited;
 }
 
-/* subset NULL: of the whole service. */
-static struct sections
-resolve_sections(const struct model *m, const struct catalog_service *s,
-                 const struct dr_subset *subset)
+struct traffic
+resolve_traffic(const struct model *m, const struct catalog_service *s,
+                const struct dr_subset *subset)
 {
-    struct sections of_service =
-        sections_of(service_traffic(m, s), s->port, (struct sections){ NULL, NULL });
+    struct traffic of_service =
+        sections_of(service_traffic(m, s), s->port, (struct traffic){ NULL });
 
     return subset ? sections_of(&subset->traffic, s->port, of_service) : of_service;
 }
@@ -303,7 +300,7 @@ bool
 resolve_outliers(const struct model *m, const struct catalog_service *s,
                  const struct dr_subset *subset, struct outlier_policy *out)
 {
-    const struct dr_outliers *o = resolve_sections(m, s, subset).outliers;
+    const struct dr_outliers *o = resolve_traffic(m, s, subset).outliers;
 
     *out = outlier_policy_default;
     if (!o)
@@ -334,7 +331,7 @@ bool
 resolve_connections(const struct model *m, const struct catalog_service *s,
                     const struct dr_subset *subset, struct connection_policy *out)
 {
-    const struct dr_pool *p = resolve_sections(m, s, subset).pool;
+    const struct dr_pool *p = resolve_traffic(m, s, subset).pool;
 
     if (!p)
         return false;

@@ -96,6 +96,7 @@ build_retries(struct gs_arena *a, const struct vs_retries *from)
     out->attempt_ms = from->attempt.ms;
     out->backoff_ms = from->backoff.ms > 0 ? from->backoff.ms : RETRY_BACKOFF_MS;
     out->same_endpoints = from->avoid_tried.place.given && !from->avoid_tried.yes;
+    out->other_groups = from->other_localities.yes;
     return out;
 }
 

@@ -46,6 +46,7 @@ struct catalog_instance {
     bool shown;                  /* it is an endpoint of the service */
     bool overridden;             /* successful traffic overrides a worse report */
     bool recovered;              /* its node has just reported it healthy */
+    uint64_t healthy_since_ms;
     /* Only for instances of this node */
     bool checked; /* a health check has ended */
     bool passed;  /* one succeeded */

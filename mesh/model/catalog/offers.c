@@ -92,6 +92,7 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
                 to->reported = from->reported; /* by its health checks */
             to->slot = from->slot;
             to->tier = from->tier;
+            to->healthy_since_ms = from->healthy_since_ms;
             to->shown = from->shown;
             to->overridden = from->overridden;
             to->recovered = to->reported == TIER_HEALTHY;
@@ -360,6 +361,8 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
     if (t.tier == TIER_HEALTHY && (i->tier != TIER_HEALTHY || i->recovered) &&
         i->slot != CATALOG_NO_SLOT)
         slots_allow_trial(slots, i->slot, now_ms); /* an ejection was for earlier failures */
+    if (t.tier == TIER_HEALTHY && i->tier != TIER_HEALTHY)
+        i->healthy_since_ms = now_ms;
     i->recovered = false;
     i->tier = t.tier;
     i->shown = t.shown;

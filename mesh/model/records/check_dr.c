@@ -58,6 +58,12 @@ check_pool(struct reader *r, const struct dr_pool *p)
     reader_leave(r, mark);
 }
 
+static bool
+is_written(struct policy_place at)
+{
+    return at.given || at.reported;
+}
+
 static void
 check_port(struct reader *r, const struct dr_traffic *t, size_t index)
 {
@@ -74,12 +80,13 @@ check_port(struct reader *r, const struct dr_traffic *t, size_t index)
             break;
         }
     }
-    if (number->place.given && !p->outliers.place.given && !p->outliers.place.reported &&
-        !p->pool.place.given && !p->pool.place.reported)
+    if (number->place.given && !is_written(p->outliers.place) && !is_written(p->pool.place) &&
+        !is_written(p->balancer.place))
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, number->place,
                            "at least one field beside port is required");
     check_outliers(r, &p->outliers);
     check_pool(r, &p->pool);
+    check_balancer(r, &p->balancer);
 }
 
 static void
@@ -88,10 +95,11 @@ check_traffic(struct reader *r, const struct dr_traffic *t)
     size_t mark = reader_enter(r, GS_SLICE("trafficPolicy"));
 
     if (t->place.given && !t->place.reported && !t->ports.place.reported && t->ports.count == 0 &&
-        !t->pool.place.given && !t->pool.place.reported)
+        !is_written(t->pool.place) && !is_written(t->balancer.place))
         (void)reader_missing(r, NULL, t->outliers.place, "at least one field is required");
     check_outliers(r, &t->outliers);
     check_pool(r, &t->pool);
+    check_balancer(r, &t->balancer);
     (void)reader_enter(r, GS_SLICE("portLevelSettings"));
     for (size_t i = 0; i < t->ports.count; i++) {
         size_t inner = reader_enter_index(r, i);

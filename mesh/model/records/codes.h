@@ -39,5 +39,6 @@
 #define CODE_POLICY_NO_FAULT "GS0212"   /* a fault that affects no request */
 #define CODE_POLICY_OLD "GS0220"        /* a deprecated spelling */
 #define CODE_POLICY_NO_EFFECT "GS0221"  /* a field that has no effect here */
+#define CODE_POLICY_PARTLY "GS0229"     /* a setting that is applied only in part */
 #define CODE_POLICY_TWICE "GS0230"      /* several Maintenances have the same target */
 #define CODE_POLICY_IDLE "GS0231"       /* a Maintenance without any effect */

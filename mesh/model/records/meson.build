@@ -1,5 +1,6 @@
 # Manifests, policy objects, and the values of records. Uses only mesh/base.
 model_records_lib = static_library('model_records', files(
+    'check_balancer.c',
     'check_dr.c',
     'check_maintenance.c',
     'check_rule.c',

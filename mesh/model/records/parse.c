@@ -174,9 +174,9 @@ is_written_as(const struct tree *t, enum field_type type)
     }
 }
 
-/* At least 1 ms and whole milliseconds, as Istio demands. */
+/* Whole milliseconds, as Istio demands. Only the ttl of a cookie may be 0. */
 static bool
-read_time(struct reader *r, const struct tree *t, uint64_t *ms)
+read_time(struct reader *r, const struct field *f, const struct tree *t, uint64_t *ms)
 {
     bool negative = gs_slice_starts(t->text, GS_SLICE("-"));
     bool sign = negative || gs_slice_starts(t->text, GS_SLICE("+"));
@@ -186,7 +186,7 @@ read_time(struct reader *r, const struct tree *t, uint64_t *ms)
 
     if (!scalar_duration_ns(gs_slice_from(t->text, sign), &ns))
         wrong = "not a duration:";
-    else if (negative || ns < 1000 * 1000)
+    else if (negative || (ns < 1000 * 1000 && f != field_find(TYPE_dr_cookie, GS_SLICE("ttl"))))
         wrong = "a duration must be at least 1ms, not";
     else if (ns % (1000 * 1000) != 0)
         wrong = "a duration must be whole milliseconds, not";
@@ -241,7 +241,7 @@ read_scalar(struct reader *r, const struct tree *t, const struct field *f, void 
             ((struct policy_bool *)out)->yes = scalar_read(t).yes;
         return true;
     case TYPE_policy_time:
-        if (!read_time(r, t, &ms))
+        if (!read_time(r, f, t, &ms))
             return false;
         if (out)
             ((struct policy_time *)out)->ms = ms;

@@ -94,3 +94,25 @@ reader_missing(struct reader *r, const char *field, struct policy_place at, cons
 {
     return at.given || at.reported ? NULL : reader_error(r, field, CODE_POLICY_MISSING, at, text);
 }
+
+void
+reader_require(struct reader *r, bool valid, const char *field, struct policy_place at,
+               const char *text)
+{
+    if (!valid && !at.reported)
+        (void)reader_error(r, field, CODE_POLICY_VALUE, at, text);
+}
+
+void
+reader_require_word(struct reader *r, const char *field, const struct policy_text *t,
+                    const char *words)
+{
+    struct gs_slice rest = gs_slice_str(words), word;
+    bool valid = !t->place.given;
+    char text[256];
+
+    while (!valid && gs_slice_cut(&rest, ',', &word))
+        valid = gs_slice_eq(gs_slice_trim(word), t->text);
+    (void)snprintf(text, sizeof(text), "must be one of %s", words);
+    reader_require(r, valid, field, t->place, text);
+}

@@ -30,6 +30,12 @@ struct gs_problem *reader_warning(struct reader *r, const char *field, const cha
 /* An error, if the field is not given and no error was reported about it; else returns NULL. */
 struct gs_problem *reader_missing(struct reader *r, const char *field, struct policy_place at,
                                   const char *text);
+/* An error about the value, unless `valid` is true or one was reported already. */
+void reader_require(struct reader *r, bool valid, const char *field, struct policy_place at,
+                    const char *text);
+/* The same, if the text is given and is not one of `words`: "A, B, C". */
+void reader_require_word(struct reader *r, const char *field, const struct policy_text *t,
+                         const char *words);
 
 static inline struct policy_place
 reader_place(const struct tree *t)

@@ -76,6 +76,8 @@ write_config(const struct node *n)
                   at_port(n, 4190, text[3]));
     for (uint32_t i = 0; i < n->mesh->node_count; i++)
         gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
+    if (n->mesh->setup.zones)
+        gs_buf_printf(&out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
     if (hosts_any(n)) {
         gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  instances:\n");
         put_instances(n, &out);

@@ -25,6 +25,7 @@ note_response(struct client *k)
     struct gs_slice why = message_field(&k->response, "proxy-status");
 
     c->status = k->response.status;
+    k->mesh->last_response = k->response;
     if (message_number(&k->response, "x-call") > 0)
         return; /* the header may also be from an instance: ignore it */
     (void)snprintf(c->proxy_status, sizeof(c->proxy_status), "%.*s", GS_SLICE_FMT(why));

@@ -51,12 +51,14 @@ write_text(struct visit *v, const char *text)
 static void
 write_head(struct visit *v, unsigned status, const char *framing)
 {
+    const char *more = v->at->mesh->response_headers;
     char head[512];
 
     v->arrival->status = status;
-    (void)snprintf(
-        head, sizeof(head), "HTTP/1.1 %u S\r\nx-call: %llu\r\nx-arrival: %u\r\n%s\r\n\r\n", status,
-        (unsigned long long)v->call->id, (unsigned)(v->arrival - v->call->arrivals) + 1, framing);
+    (void)snprintf(head, sizeof(head),
+                   "HTTP/1.1 %u S\r\nx-call: %llu\r\nx-arrival: %u\r\n%s%s\r\n\r\n", status,
+                   (unsigned long long)v->call->id, (unsigned)(v->arrival - v->call->arrivals) + 1,
+                   more ? more : "", framing);
     write_text(v, head);
 }
 
@@ -498,6 +500,7 @@ arrive(struct visit *v)
         v->deed = i->mood;
     if (v->deed.kind->has_body && is_head(v))
         v->deed = deed_parse("ok");
+    i->mesh->last_request = v->request;
     i->asked++;
     i->asked_ns = machines.now_ns;
     machine_trace(i->machine, NULL, v->deed.kind->name, c->id, c->arrived);

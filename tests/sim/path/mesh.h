@@ -139,6 +139,7 @@ struct setup {
     uint64_t rule_timeout_ms;            /* of that rule */
     const struct route_actions *actions; /* of that rule */
     const struct program *program;       /* NULL: only the proxy */
+    const char *const *zones;            /* of whole nodes; NULL: none */
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };
@@ -168,10 +169,12 @@ struct mesh {
     struct gs_loop *outside[MACHINES_MAX]; /* of clients and instances, by machine */
     struct gs_list calls;                  /* all, the newest last */
     uint64_t call_count, calls_open;
-    struct gs_rng rng;   /* the scenario's */
-    uint64_t changed_ns; /* last change of the usable instances */
-    bool only_kills;     /* no other faults: GETs to living nodes must succeed */
-    uint32_t dying;      /* killed processes that are not freed yet */
+    struct gs_rng rng;            /* the scenario's */
+    uint64_t changed_ns;          /* last change of the usable instances */
+    bool only_kills;              /* no other faults: GETs to living nodes must succeed */
+    uint32_t dying;               /* killed processes that are not freed yet */
+    const char *response_headers; /* that all instances add; may be NULL */
+    struct message last_request, last_response; /* as an instance and a client got them */
     bool failed;
     enum path_oracle oracle; /* the first one that failed */
     char why[512];

@@ -304,6 +304,12 @@ tcp_stream_here(const struct stream *s)
     return e->peer->machine == e->machine;
 }
 
+static struct gs_addr
+tcp_stream_peer(struct stream *s)
+{
+    return tcp_of(s)->end->peer->machine->address;
+}
+
 static void
 tcp_stream_keep_alive(struct stream *s)
 {
@@ -322,6 +328,7 @@ static const struct stream_ops tcp_ops = {
     .left = tcp_stream_left,
     .here = tcp_stream_here,
     .keep_alive = tcp_stream_keep_alive,
+    .peer = tcp_stream_peer,
 };
 
 static struct tcp_stream *

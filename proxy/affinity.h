@@ -1,0 +1,22 @@
+/* affinity.h - sends related requests to the same endpoint, from any node and without shared state:
+ * by a consistent hash, or by a tag in the session id of the Model Context Protocol (MCP,
+ * "Transports", "Session Management"). */
+#pragma once
+
+#include "proxy/worker.h"
+
+struct affinity {       /* of one request; all zero: none */
+    uint64_t key;       /* for the consistent hash; 0: none */
+    uint64_t session;   /* endpoint.hash of the endpoint that has the MCP session; 0: none */
+    const char *cookie; /* Set-Cookie for the response, in the arena of the exchange; NULL: none */
+};
+
+/* The backend of the rule that has the request's MCP session. NULL: none has. */
+const struct route_backend *affinity_backend(const struct snapshot *s, const struct route_rule *r,
+                                             const struct head *h);
+/* Sets x->affinity, and removes the tag from the session id. */
+void affinity_on_request(struct exchange *x);
+/* The endpoint that has the session, also if it drains. NULL: it is gone. */
+const struct endpoint *affinity_endpoint(const struct subset *s, uint64_t session);
+/* Adds the tag and the cookie. Call it while the snapshot is pinned. */
+void affinity_on_response(struct exchange *x, struct head *h);

@@ -1,0 +1,252 @@
+/* pick.c - picks an endpoint of a subset that has a balancing policy. Start reading at
+ * pick_endpoint().
+ *
+ *     group (by priority or weight) ─▶ endpoint (by the policy's algorithm)
+ *        └─ no endpoint is available ─▶ balance_pick(), which uses the least bad one */
+#include <math.h>
+
+#include <gossamer/vec.h>
+
+#include "proxy/worker.h"
+
+#define DRAWS_MAX 16        /* before the endpoints of a group are searched in order */
+#define SAMPLES_MAX 64      /* endpoints of a large group that its health is estimated from */
+#define OVERPROVISIONED 1.4 /* Envoy's factor: a group that is 72 % healthy keeps all requests */
+#define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
+
+struct picking {
+    struct worker *worker;
+    const struct subset *subset;
+    const struct tried *tried;
+    const struct pick_hints *hints;
+};
+
+/* An ejected endpoint is available when it is due for a trial. */
+static bool
+is_available(const struct picking *p, const struct endpoint *e)
+{
+    const struct slot *s = worker_slot(p->worker, e);
+    uint64_t ejection = atomic_load_explicit(&s->ejection, memory_order_relaxed);
+
+    if (tried_has(p->tried, e))
+        return false;
+    return !balance_avoids(p->worker, e, p->tried) ||
+           (ejection != 0 && ejection_until_ms(ejection) <= p->worker->loop->now_ms &&
+            p->tried->count == 0 && !slot_is_unreachable(s) &&
+            cooling_until_ms(p->worker, e, p->tried->head) == 0);
+}
+
+static double
+fraction_of(uint64_t bits)
+{
+    return (double)(bits >> 11) * 0x1p-53;
+}
+
+/* ---- groups ---- */
+
+static bool
+was_tried(const struct picking *p, const struct endpoint_group *g)
+{
+    for (uint32_t i = 0; i < g->count; i++) {
+        if (tried_has(p->tried, g->endpoints[i]))
+            return true;
+    }
+    return false;
+}
+
+/* The part of its requests that a group can take, from 0 to 1. */
+static double
+health_of(const struct picking *p, const struct endpoint_group *g)
+{
+    uint32_t step = g->count / SAMPLES_MAX + 1, available = 0;
+
+    if (p->hints->other_groups && p->tried->count > 0 && was_tried(p, g))
+        return 0;
+    for (uint32_t i = 0; i < g->count; i += step)
+        available += is_available(p, g->endpoints[i]) ? step : 0;
+    if (p->tried->count > 0) /* a retry stays as near as it can */
+        return available > 0;
+    return fmin(OVERPROVISIONED * available / g->members, 1);
+}
+
+/* NULL: no group has an available endpoint. */
+static const struct endpoint_group *
+pick_group(const struct picking *p)
+{
+    const struct balance_policy *b = p->subset->balance;
+    double up_to[GROUPS_MAX], total = 0, at;
+    uint32_t count = 0;
+
+    GS_ASSERT(b->group_count <= GROUPS_MAX);
+    if (b->group_count == 1)
+        return &b->groups[0];
+    for (; count < b->group_count && (b->distributes || total < 1); count++) {
+        double health = health_of(p, &b->groups[count]);
+
+        total = b->distributes ? total + health * b->groups[count].weight : fmin(total + health, 1);
+        up_to[count] = total;
+    }
+    at = total * fraction_of(p->hints->key ? p->hints->key * GOLDEN_RATIO
+                                           : gs_rng_next(&p->worker->loop->rng));
+    for (uint32_t i = 0; i < count; i++) {
+        if (at < up_to[i])
+            return &b->groups[i];
+    }
+    return NULL;
+}
+
+/* ---- endpoints of a group ---- */
+
+/* The part of its weight that an endpoint has while it warms up (Envoy's slow start). */
+static double
+warmth_of(const struct picking *p, const struct endpoint *e)
+{
+    const struct warmup_policy *u = &p->subset->balance->warmup;
+    uint64_t now_ms = p->worker->loop->now_ms;
+    uint64_t age_ms = now_ms > e->healthy_since_ms ? now_ms - e->healthy_since_ms : 0;
+
+    if (age_ms >= u->duration_ms)
+        return 1;
+    return fmax(pow((double)age_ms / (double)u->duration_ms, 1 / u->aggression), u->minimum);
+}
+
+static uint32_t
+index_by_weight(const struct endpoint_group *g, uint64_t bits)
+{
+    const struct {
+        const uint32_t *items;
+        size_t count;
+    } weights = { g->cumulative_weight, g->count };
+    uint32_t total = weights.items ? weights.items[g->count - 1] : g->count;
+    uint32_t at = (uint32_t)((bits >> 32) * total >> 32);
+
+    return weights.items ? (uint32_t)GS_VEC_LOWER_BOUND(&weights, weight, *weight <= at) : at;
+}
+
+static uint32_t
+next_index(const struct picking *p, const struct endpoint_group *g)
+{
+    uint64_t turn;
+
+    if (p->subset->balance->kind != BALANCE_ROUND_ROBIN)
+        return index_by_weight(g, gs_rng_next(&p->worker->loop->rng));
+    turn = atomic_fetch_add_explicit(g->turn, 1, memory_order_relaxed);
+    return g->cumulative_weight ? index_by_weight(g, turn * GOLDEN_RATIO)
+                                : (uint32_t)(turn % g->count);
+}
+
+static const struct endpoint *
+find_available(const struct picking *p, const struct endpoint_group *g, uint32_t from,
+               const struct endpoint *except)
+{
+    for (uint32_t i = 0; i < g->count; i++) {
+        const struct endpoint *e = g->endpoints[(from + i) % g->count];
+
+        if (e != except && is_available(p, e))
+            return e;
+    }
+    return NULL;
+}
+
+/* NULL: none is available. */
+static const struct endpoint *
+draw(const struct picking *p, const struct endpoint_group *g, const struct endpoint *except)
+{
+    struct gs_rng *rng = &p->worker->loop->rng;
+
+    for (int i = 0; i < DRAWS_MAX && g->count > 1; i++) {
+        const struct endpoint *e = g->endpoints[next_index(p, g)];
+
+        if (e != except && is_available(p, e) && fraction_of(gs_rng_next(rng)) < warmth_of(p, e))
+            return e;
+    }
+    return find_available(p, g, gs_rng_below(rng, g->count), except);
+}
+
+static uint32_t
+active_on(const struct picking *p, const struct endpoint *e)
+{
+    return atomic_load_explicit(&worker_slot(p->worker, e)->active, memory_order_relaxed);
+}
+
+/* An endpoint that warms up has few requests, so it must not win by that. */
+static const struct endpoint *
+better_of_two(const struct picking *p, const struct endpoint_group *g)
+{
+    const struct endpoint *first = draw(p, g, NULL);
+    const struct endpoint *other = first ? draw(p, g, first) : NULL;
+
+    if (!other || warmth_of(p, other) < warmth_of(p, first) ||
+        outlier_is_ejected(worker_slot(p->worker, first)))
+        return first;
+    if (p->subset->balance->kind == BALANCE_LATENCY || first->weight != other->weight)
+        return balance_better(p->worker, p->subset, first, other);
+    return active_on(p, other) < active_on(p, first) ? other : first;
+}
+
+/* The keys of an endpoint that is not available go to its successors in the table. */
+static const struct endpoint *
+by_hash(const struct picking *p, const struct endpoint_group *g)
+{
+    const struct {
+        const uint32_t *items;
+        size_t count;
+    } ring = { g->ring, g->table_size };
+    uint64_t key = p->hints->key;
+    size_t at = g->ring ? GS_VEC_LOWER_BOUND(&ring, point, *point < key >> 32) : key % ring.count;
+
+    for (int i = 0; i < SAMPLES_MAX; i++) {
+        const struct endpoint *e = g->endpoints[g->table[at++ % ring.count]];
+
+        if (is_available(p, e))
+            return e;
+    }
+    return find_available(p, g, (uint32_t)(key % g->count), NULL);
+}
+
+static const struct endpoint *
+pick_in_group(const struct picking *p, const struct endpoint_group *g)
+{
+    GS_ASSERT(g->count > 0);
+    switch (p->subset->balance->kind) {
+    case BALANCE_LATENCY:
+    case BALANCE_LEAST_REQUEST:
+        return better_of_two(p, g);
+    case BALANCE_RING_HASH:
+    case BALANCE_MAGLEV:
+        return p->hints->key ? by_hash(p, g) : draw(p, g, NULL);
+    case BALANCE_ROUND_ROBIN:
+    case BALANCE_RANDOM:
+        return draw(p, g, NULL);
+    }
+    GS_UNREACHABLE("kind of balancing");
+}
+
+/* Below minHealthPercent, all endpoints are used. */
+static bool
+is_below_min_health(const struct picking *p)
+{
+    const struct subset *s = p->subset;
+    uint32_t percent = outlier_policy_of(s)->min_health_percent, usable = 0;
+
+    for (uint32_t i = 0; percent > 0 && i < s->count; i++)
+        usable += !outlier_is_ejected(worker_slot(p->worker, s->endpoints[i]));
+    return usable * 100 < percent * s->count;
+}
+
+const struct endpoint *
+pick_endpoint(struct worker *w, const struct subset *s, const struct tried *tried,
+              const struct pick_hints *hints, struct outlier_trial *trial)
+{
+    const struct picking p = { w, s, tried, hints };
+    const struct endpoint_group *g = is_below_min_health(&p) ? NULL : pick_group(&p);
+    const struct endpoint *e = g ? pick_in_group(&p, g) : NULL;
+    struct outlier_context context = worker_outlier_context(w, s);
+
+    if (!e || (outlier_is_ejected(worker_slot(w, e)) &&
+               !outlier_trial_start(&context, worker_slot(w, e), false, trial)))
+        return balance_pick(w, s, tried, trial);
+    if (s->panic)
+        balance_count_panic(w, e);
+    return e;
+}
