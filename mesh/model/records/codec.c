@@ -222,7 +222,8 @@ field(const msgpack_object *map, unsigned number)
 static bool
 copy_text(const msgpack_object *o, struct gs_arena *arena, struct gs_slice *out)
 {
-    if (o->type != MSGPACK_OBJECT_STR || memchr(o->via.str.ptr, '\0', o->via.str.size))
+    if (o->type != MSGPACK_OBJECT_STR ||
+        (o->via.str.size > 0 && memchr(o->via.str.ptr, '\0', o->via.str.size)))
         return false;
     *out = gs_arena_copy(arena, gs_slice(o->via.str.ptr, o->via.str.size));
     return true;
