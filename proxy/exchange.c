@@ -256,6 +256,7 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
                                                            .outcome = outcome,
                                                            .id = id_of(x),
                                                            .grpc = grpc,
+                                                           .retry_after_s = x->route.retry_after_s,
                                                            .retries_used = x->retries_used,
                                                            .to_head = x->head.is_head });
     end_response(x);
@@ -667,6 +668,7 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     struct exchange *x = exchange_new(w, downstream, h);
 
     x->route.inbound = route->inbound;
+    x->route.retry_after_s = route->retry_after_s;
     count_request(x, route->stat);
     exchange_fail(x, r, details);
     return &x->request;

@@ -56,6 +56,7 @@ proxy_sources = files(
     'observe.c',
     'outbound.c',
     'proxy.c',
+    'rate.c',
     'route.c',
     'rule.c',
     'worker.c',

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "proxy/affinity.h"
+#include "proxy/rate.h"
 #include "proxy/rule.h"
 
 #define HTTP_PORT 80 /* of a host without a port */
@@ -77,18 +78,19 @@ follow_rule(struct worker *w, const struct head *h, uint32_t rule, struct decisi
 {
     const struct route_backend *b =
         h->has_mcp_session ? affinity_backend(w->root, d->route.rule, h) : NULL;
+    enum reason invalid = d->to.routes->gateway_api ? REASON_NO_BACKEND : REASON_NO_ENDPOINT;
 
     if (!b)
         b = route_pick_backend(w, d->to.vhost, d->to.routes, rule);
     d->route.backend = b;
     if (!b) {
-        refuse(d, REASON_NO_ENDPOINT, "the rule has no destination");
+        refuse(d, invalid, "the rule has no destination");
         return;
     }
     d->route.service = snapshot_service(w->root, b->service);
     if (!d->route.service) {
-        refuse(d, REASON_NO_ENDPOINT, "no service %.*s",
-               (int)(b->host.len > 100 ? 100 : b->host.len), b->host.ptr);
+        refuse(d, invalid, "no service %.*s", (int)(b->host.len > 100 ? 100 : b->host.len),
+               b->host.ptr);
         return;
     }
     if (b->subset >= d->route.service->subset_count) {
@@ -124,6 +126,18 @@ follow_policy(struct worker *w, const struct head *h, struct decision *d)
         follow_rule(w, h, (uint32_t)rule, d);
 }
 
+static void
+check_rate(struct worker *w, const struct head *h, struct decision *d)
+{
+    struct rate_request q = { proxy_caller(w->proxy, d->route.caller), d->route.rule, h,
+                              w->loop->now_ns };
+    const struct rate_limit *l =
+        rate_take(proxy_rates(w->proxy), d->to.vhost, &q, &d->route.retry_after_s);
+
+    if (l)
+        refuse(d, REASON_RATE_LIMITED, "%.*s", GS_SLICE_FMT(l->text));
+}
+
 struct side *
 outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h)
 {
@@ -144,6 +158,8 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
         return exchange_connect(w, downstream, h);
     if (d.refused == REASON_NONE)
         follow_policy(w, h, &d);
+    if (d.to.vhost && d.to.vhost->limit_count > 0 && d.refused == REASON_NONE)
+        check_rate(w, h, &d);
     if (d.refused != REASON_NONE)
         return exchange_refuse(w, downstream, h, &d.route, d.refused, d.details);
     if (d.responds)

@@ -9,6 +9,7 @@
 
 #include "proxy/access.h"
 #include "proxy/mesh.h"
+#include "proxy/rate.h"
 #include "proxy/upstream/usage.h"
 #include "proxy/worker.h"
 
@@ -24,7 +25,8 @@ struct proxy {
     _Atomic uint32_t mesh_connections;
     _Atomic bool outlier_lock;
     struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
-    struct subset_usage *usages;      /* STAT_CELLS_MAX */
+    struct rates *rates;
+    struct subset_usage *usages; /* STAT_CELLS_MAX */
     struct worker *workers[WORKERS_MAX];
     pthread_t threads[WORKERS_MAX];
     _Atomic uint32_t running;
@@ -110,6 +112,7 @@ free_parts(struct proxy *p)
 {
     gs_free(p->retry_floors);
     gs_free(p->usages);
+    rate_free(p->rates);
     gs_free(p->outbound);
     gs_free(p->fds);
     (void)pthread_mutex_destroy(&p->hints_lock);
@@ -151,6 +154,7 @@ proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *wh
     p->outbound = gs_calloc(o->caller_count, sizeof(*p->outbound));
     p->fds = gs_calloc(fd_count(p), sizeof(*p->fds));
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));
+    p->rates = rate_new(o->seed);
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);
     e = bind_all(p, why);
@@ -216,6 +220,12 @@ struct retry_floor *
 proxy_retry_floors(struct proxy *p)
 {
     return p->retry_floors;
+}
+
+struct rates *
+proxy_rates(struct proxy *p)
+{
+    return p->rates;
 }
 
 struct subset_usage *

@@ -18,6 +18,9 @@ route_text_matches(const struct text_match *m, struct gs_slice value)
             return false;
         value = gs_slice_head(value, m->text.len);
         return m->ignore_case ? gs_slice_eq_nocase(m->text, value) : gs_slice_eq(m->text, value);
+    case MATCH_SEGMENTS:
+        return gs_slice_starts(value, m->text) &&
+               (value.len == m->text.len || value.ptr[m->text.len] == '/');
     case MATCH_REGEX:
         return gs_regex_match(m->regex, value, NULL);
     }

@@ -121,7 +121,7 @@ matched_bytes(const struct route_match *m, struct gs_slice path)
     ptrdiff_t query = gs_slice_find(path, '?');
     size_t whole = query < 0 ? path.len : (size_t)query;
 
-    if (m && m->uri.kind == MATCH_PREFIX)
+    if (m && (m->uri.kind == MATCH_PREFIX || m->uri.kind == MATCH_SEGMENTS))
         return m->uri.text.len < whole ? m->uri.text.len : whole;
     if (m && (m->uri.kind == MATCH_EXACT || m->uri.kind == MATCH_REGEX))
         return whole;
@@ -206,6 +206,13 @@ is_preflight(const struct cors_policy *p, const struct head *request)
             (p->answers_all && head_find(request, GS_SLICE("origin"))));
 }
 
+/* Browsers take "*" literally in requests with credentials, so it becomes what they ask for. */
+static struct gs_slice
+allowed(struct gs_slice list, const struct head *request, const char *asked)
+{
+    return gs_slice_eq(list, GS_SLICE("*")) ? first_header(request, gs_slice_str(asked)) : list;
+}
+
 /* Returns how many headers there are. None: the origin is not allowed. */
 static uint32_t
 cors_headers(const struct cors_policy *p, const struct head *request, bool preflight,
@@ -215,9 +222,13 @@ cors_headers(const struct cors_policy *p, const struct head *request, bool prefl
         { GS_SLICE("access-control-allow-origin"), allowed_origin(p, request) },
         { GS_SLICE("access-control-allow-credentials"),
           p->credentials ? GS_SLICE("true") : GS_SLICE_NONE },
-        { GS_SLICE("access-control-expose-headers"), preflight ? GS_SLICE_NONE : p->exposed },
-        { GS_SLICE("access-control-allow-methods"), preflight ? p->methods : GS_SLICE_NONE },
-        { GS_SLICE("access-control-allow-headers"), preflight ? p->headers : GS_SLICE_NONE },
+        { GS_SLICE("access-control-expose-headers"), p->exposed },
+        { GS_SLICE("access-control-allow-methods"),
+          preflight ? allowed(p->methods, request, "access-control-request-method")
+                    : GS_SLICE_NONE },
+        { GS_SLICE("access-control-allow-headers"),
+          preflight ? allowed(p->headers, request, "access-control-request-headers")
+                    : GS_SLICE_NONE },
         { GS_SLICE("access-control-max-age"), preflight ? p->max_age : GS_SLICE_NONE },
     };
     uint32_t count = 0;

@@ -169,6 +169,7 @@ void proxy_worker_stopped(struct proxy *p);
 void proxy_drain_others(struct proxy *p); /* after the first worker has stopped listening */
 bool proxy_is_ready(const struct proxy *p);
 struct worker *proxy_worker(const struct proxy *p, uint32_t index);
+struct rates *proxy_rates(struct proxy *p);
 struct retry_floor *proxy_retry_floors(struct proxy *p); /* SERVICES_MAX */
 struct subset_usage *proxy_usages(struct proxy *p);      /* STAT_CELLS_MAX */
 _Atomic bool *proxy_outlier_lock(struct proxy *p);
@@ -197,6 +198,7 @@ struct exchange_route { /* destination of a request */
     const struct route_rule *rule;       /* NULL: none */
     const struct route_match *match;     /* of the rule; NULL: it has none */
     const struct route_backend *backend; /* of the rule */
+    uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
     bool inbound;                        /* from another node, which applies the rules */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,

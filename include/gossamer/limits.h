@@ -76,6 +76,12 @@
 #define COOLING_MAX_MS 300000      /* whatever Retry-After asks for */
 #define COOLINGS_MAX 4096 /* endpoints and credentials; those that end first are replaced */
 
+/* ---- rate limits ---- */
+#define POLICY_RATES_MAX 64       /* per RateLimit */
+#define RATE_REQUESTS_MAX 1000000 /* per period, so that one request is at least 1 ns */
+#define RATE_REFILL_DAYS_MAX 366  /* to earn a whole burst; keeps times in ns from overflowing */
+#define RATE_BUCKETS 65536        /* per node, and as many for values of headers; 16 bytes each */
+
 /* ---- mirrors: beyond these limits, copies of requests are dropped ---- */
 #define MIRRORS_MAX 1024                /* in flight per worker; each holds a connection */
 #define MIRROR_BACKLOG_BYTES (1u << 20) /* of a body that a mirror has not read yet, as in Envoy */

@@ -18,6 +18,8 @@ enum policy_kind {
     POLICY_DESTINATION_RULE = 17,
     POLICY_NOTE = 18,
     POLICY_MAINTENANCE = 20,
+    POLICY_HTTP_ROUTE = 24,
+    POLICY_RATE_LIMIT = 25,
 };
 
 /* ---- values: the types of fields.def ---- */
@@ -282,6 +284,156 @@ struct virtual_service {
  * exist here, and has no effect. */
 bool vs_is_for_mesh(const struct virtual_service *vs);
 
+/* ---- HTTPRoute (Gateway API) ---- */
+
+struct hr_ref { /* to another object */
+    struct policy_place place;
+    struct policy_text group, kind, name;
+    struct policy_text ns; /* empty: that of the route */
+    struct policy_port port;
+};
+
+struct hr_parent {
+    struct policy_place place;
+    struct hr_ref to; /* without a port: all ports */
+    struct policy_text section;
+};
+
+struct hr_path {
+    struct policy_place place;
+    struct policy_text type, value; /* not given: PathPrefix, "/" */
+};
+
+struct hr_condition {
+    struct policy_place place;
+    struct policy_text type, name, value; /* type not given: Exact */
+};
+
+struct hr_match {
+    struct policy_place place;
+    struct hr_path path;
+    POLICY_LIST(struct hr_condition) headers, query;
+    struct policy_text method;
+};
+
+struct hr_header {
+    struct policy_place place;
+    struct policy_text name, value;
+};
+
+struct hr_edits {
+    struct policy_place place;
+    POLICY_LIST(struct hr_header) set, add;
+    POLICY_LIST(struct policy_text) remove;
+};
+
+struct hr_fraction {
+    struct policy_place place;
+    struct policy_int numerator, denominator; /* not given: of 100 */
+};
+
+struct hr_mirror {
+    struct policy_place place;
+    struct hr_ref to;
+    struct policy_int percent;
+    struct hr_fraction fraction;
+};
+
+struct hr_new_path {
+    struct policy_place place;
+    struct policy_text type, whole, prefix;
+};
+
+struct hr_redirect {
+    struct policy_place place;
+    struct policy_text scheme, hostname;
+    struct hr_new_path path;
+    struct policy_port port;
+    struct policy_int status;
+};
+
+struct hr_rewrite {
+    struct policy_place place;
+    struct policy_text hostname;
+    struct hr_new_path path;
+};
+
+struct hr_cors {
+    struct policy_place place;
+    POLICY_LIST(struct policy_text) origins, methods, headers, exposed;
+    struct policy_bool credentials;
+    struct policy_int max_age_s;
+};
+
+struct hr_extension { /* only in routes for gateways */
+    struct policy_place place;
+    struct policy_text group, kind, name;
+};
+
+struct hr_filter { /* has the one member that `type` names */
+    struct policy_place place;
+    struct policy_text type;
+    struct hr_edits request, response;
+    struct hr_mirror mirror;
+    struct hr_redirect redirect;
+    struct hr_rewrite rewrite;
+    struct hr_cors cors;
+    struct hr_extension extension;
+};
+
+struct hr_backend {
+    struct policy_place place;
+    struct hr_ref to;
+    struct policy_int weight; /* not given: 1 */
+    POLICY_LIST(struct hr_filter) filters;
+};
+
+struct hr_timeouts {
+    struct policy_place place;
+    struct policy_text request, backend; /* "0s": none */
+};
+
+struct hr_rule {
+    struct policy_place place;
+    struct policy_text name;
+    POLICY_LIST(struct hr_match) matches; /* one must match; none: every request matches */
+    POLICY_LIST(struct hr_filter) filters;
+    POLICY_LIST(struct hr_backend) backends;
+    struct hr_timeouts timeouts;
+};
+
+struct http_route {
+    struct policy_place place;
+    POLICY_LIST(struct hr_parent) parents;
+    POLICY_LIST(struct policy_text) hostnames; /* only for gateways */
+    POLICY_LIST(struct hr_rule) rules;
+};
+
+/* ---- RateLimit ---- */
+
+struct rl_per { /* who gets an allowance of their own */
+    struct policy_place place;
+    struct policy_bool caller;
+    struct policy_text header;
+};
+
+struct rl_limit {
+    struct policy_place place;
+    struct policy_text name;
+    struct policy_int requests, burst; /* burst not given: as requests */
+    struct policy_time period;         /* not given: 1 s */
+    struct policy_text route, caller;  /* name of a rule; NAME or NAMESPACE/NAME; empty: any */
+    POLICY_LIST(struct vs_match) matches;
+    struct rl_per per;
+};
+
+struct rate_limits {
+    struct policy_place place;
+    struct policy_text host, scope;
+    struct policy_port port; /* 0: all */
+    POLICY_LIST(struct rl_limit) limits;
+};
+
 /* ---- DestinationRule ---- */
 
 struct dr_outliers {
@@ -448,6 +600,8 @@ struct policy_object {
     union {           /* the spec */
         struct policy_place place;
         struct virtual_service vs;
+        struct http_route route;
+        struct rate_limits rate;
         struct destination_rule dr;
         struct note note;
         struct maintenance maint;

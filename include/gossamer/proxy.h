@@ -100,3 +100,6 @@ int route_match(const struct route_table *t, const struct caller *from, const st
                 int *match);
 /* The next value in the request for the name of a condition. *at starts at 0. */
 bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
+/* Does the limit count this request? rule: the one that matches; NULL: none. */
+bool rate_applies(const struct rate_limit *l, const struct caller *from,
+                  const struct route_rule *rule, const struct head *h);

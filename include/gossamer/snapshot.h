@@ -199,7 +199,14 @@ struct subset {
     uint32_t stat_out, stat_in;                  /* counter cells */
 };
 
-enum match_kind { MATCH_ANY, MATCH_EXACT, MATCH_PREFIX, MATCH_REGEX, MATCH_PRESENT };
+enum match_kind {
+    MATCH_ANY,
+    MATCH_EXACT,
+    MATCH_PREFIX,
+    MATCH_REGEX,
+    MATCH_PRESENT,
+    MATCH_SEGMENTS, /* a prefix of whole segments of a path; the text does not end in a slash */
+};
 
 struct text_match {
     enum match_kind kind;
@@ -335,6 +342,7 @@ struct retry_policy {        /* `retries` of a rule */
 
 struct route_rule {
     struct gs_slice name;
+    struct gs_slice origin;            /* "ai/tools rules[1]" of an HTTPRoute; else empty */
     const struct route_match *matches; /* one must match; none: matches every request */
     uint32_t match_count;
     const struct route_backend *backends;
@@ -354,9 +362,23 @@ struct route_table {        /* the rules of one policy object */
     /* Only callers of these namespaces use it; none: all callers do. */
     const struct gs_slice *namespaces;
     uint32_t namespace_count;
+    bool gateway_api; /* from HTTPRoutes: without a valid backend the response is 500, not 503 */
 };
 
-/* A host and port for which there are rules. */
+struct rate_limit {       /* for all workers of a node together */
+    struct gs_slice text; /* "RateLimit ai/tools search: 10 requests in 1s", shown to users */
+    uint64_t id;          /* the same in all snapshots */
+    uint64_t interval_ns; /* to earn one request */
+    uint32_t burst;
+    /* It applies to requests that meet all of these conditions; empty: any. */
+    struct gs_slice route, caller;
+    const struct route_match *matches;
+    uint32_t match_count;
+    bool per_caller;
+    struct gs_slice per_header; /* each value has its own allowance; may be empty */
+};
+
+/* A host and port for which there are rules or rate limits. */
 struct virtual_host {
     uint32_t id;
     struct gs_slice name; /* "web.default"; "api.example.com" without a service */
@@ -365,6 +387,8 @@ struct virtual_host {
     uint32_t stat_out;                /* counter cell of requests without a destination */
     const struct route_table *tables; /* the first one that the caller may use applies */
     uint32_t table_count;
+    const struct rate_limit *limits;
+    uint32_t limit_count;
 };
 
 struct service { /* one namespace, name and port */

@@ -36,7 +36,7 @@ can_split(const struct host_target *t)
 {
     const struct route_rule *r;
 
-    if (!t->service || !t->routes || t->routes->rule_count != 1)
+    if (!t->service || !t->routes || t->routes->gateway_api || t->routes->rule_count != 1)
         return false;
     r = &t->routes->rules[0];
     if (r->backend_count == 0 || (r->backend_count == 1 && r->match_count > 0))

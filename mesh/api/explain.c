@@ -4,7 +4,7 @@
  *     GET /api/v1/explain?method=GET&url=http://tools/x&header=x-experiment:%20promptv2
  *
  *     {"request": {...},
- *      "explain": [{"step": "host" | "rule" | "problem" | "try", "text": ...}, ...],
+ *      "explain": [{"step": "host" | "rule" | "limit" | "problem" | "try", "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
@@ -235,6 +235,8 @@ condition(const struct text_match *m)
     switch (m->kind) {
     case MATCH_PREFIX:
         return "does not begin with";
+    case MATCH_SEGMENTS:
+        return "is not at or below";
     case MATCH_REGEX:
         return "does not match";
     case MATCH_ANY:
@@ -304,9 +306,12 @@ match_reason(struct told *t, const struct route_match *m)
 static const char *
 rule_name(struct told *t, const struct route_rule *r, uint32_t index)
 {
+    const char *place =
+        r->origin.len > 0 ? r->origin.ptr : gs_arena_printf(t->a->arena, "rule %u", index);
+
     if (r->name.len == 0)
-        return gs_arena_printf(t->a->arena, "rule %u", index);
-    return gs_arena_printf(t->a->arena, "rule %u \"%.*s\"", index, GS_SLICE_FMT(r->name));
+        return place;
+    return gs_arena_printf(t->a->arena, "%s \"%.*s\"", place, GS_SLICE_FMT(r->name));
 }
 
 static void
@@ -333,6 +338,10 @@ tell_rules(struct told *t, int rule, int match)
         tell_unmatched(t, &r->rules[i], i);
     if (rule < 0)
         step(t, "rule", r->rule_count > 0 ? "no rule matches" : "the VirtualService has no rules");
+    else if (r->gateway_api)
+        step(t, "rule",
+             gs_arena_printf(t->a->arena, "%s is the most specific match",
+                             rule_name(t, &r->rules[rule], (uint32_t)rule)));
     else if (match < 0)
         step(t, "rule",
              gs_arena_printf(t->a->arena, "%s matches every request",
@@ -341,6 +350,19 @@ tell_rules(struct told *t, int rule, int match)
         step(t, "rule",
              gs_arena_printf(t->a->arena, "%s matches (match %d)",
                              rule_name(t, &r->rules[rule], (uint32_t)rule), match));
+}
+
+static void
+tell_limits(struct told *t, const struct route_rule *rule)
+{
+    for (uint32_t i = 0; t->to.vhost && i < t->to.vhost->limit_count; i++) {
+        const struct rate_limit *l = &t->to.vhost->limits[i];
+
+        if (rate_applies(l, t->from, rule, &t->a->head))
+            step(t, "limit",
+                 gs_arena_printf(t->a->arena, "%s, on each node; further ones get 429",
+                                 l->text.ptr));
+    }
 }
 
 /* Shares of the requests that have no healthy endpoint, and what to do. */
@@ -394,7 +416,7 @@ shares_json(struct told *t, const struct route_rule *r)
 {
     const struct route_actions *a = r->actions;
     double aborted = a ? (double)a->abort_share / SHARE_ALL : 0, left = 1 - aborted;
-    double forwarded = 0, refused = 0;
+    double forwarded = 0, refused = 0, invalid = r->backend_count == 0 ? 100 : 0;
 
     if (a && a->status > 0) {
         answer_json(t, 100, REASON_NONE, a->status);
@@ -405,11 +427,14 @@ shares_json(struct told *t, const struct route_rule *r)
 
         if (usable(t, &r->backends[i]))
             forwarded += share;
+        else if (t->to.routes->gateway_api && r->backends[i].service == NO_ID)
+            invalid += share;
         else
             refused += share;
     }
     answer_json(t, left * forwarded, REASON_NONE, 0);
     answer_json(t, left * refused, REASON_NO_ENDPOINT, 0);
+    answer_json(t, invalid, REASON_NO_BACKEND, 0);
     answer_json(t, 100 * aborted, REASON_FAULT, a ? a->abort_status : 0);
 }
 
@@ -455,6 +480,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     tell_host(&t);
     if (t.to.routes)
         tell_rules(&t, rule, match);
+    tell_limits(&t, rule < 0 ? NULL : &t.to.routes->rules[rule]);
     if (t.to.service || t.to.routes)
         tell_problems(&t, rule);
     json_arr_end(&t.j);

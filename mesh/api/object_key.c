@@ -5,7 +5,9 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
-#define KINDS_HINT "use VirtualService (vs), DestinationRule (dr), Maintenance (mt) or Note"
+#define KINDS_HINT                                                                                 \
+    "use VirtualService (vs), DestinationRule (dr), HTTPRoute (hr), RateLimit (rl), Maintenance "  \
+    "(mt) or Note"
 
 struct gs_slice
 object_in_namespace(const struct node *n, struct gs_slice ns)

@@ -83,8 +83,8 @@ cmd_rollback(int argc, char **argv)
         .operands = "KIND NAME",
         .help = "Restore the previous version of an object, as a new version. A second rollback "
                 "undoes\n"
-                "the first. This also restores a deleted object. KIND is vs (VirtualService), dr\n"
-                "(DestinationRule) or Maintenance. gossamer get KIND NAME --history lists the "
+                "the first. This also restores a deleted object. KIND is as for gossamer get.\n"
+                "gossamer get KIND NAME --history lists the "
                 "versions.",
         .options = table,
         .option_count = GS_COUNT(table),

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from lib.gossamer import documents, note, route, routes, service, subsets
+from lib.wait import wait_for
 
 RULE = subsets("tools", "v1", "v2")
 EXPERIMENT = {"match": [{"headers": {"x-experiment": {"exact": "promptv2"}}}],
@@ -216,3 +217,40 @@ def test_limits(node):
     for s in fat["spec"]["subsets"]:
         s["labels"] = {f"l{k}": "x" * 60 for k in range(20)}
     assert "65536" in json.dumps(node.api("POST", "apply", documents(fat), 422))
+
+
+def test_mirror_and_grpc_fault(node, one):
+    abort = {"match": [{"uri": {"exact": "/abort"}}], **route("tools", v1=100),
+             "fault": {"abort": {"grpcStatus": "UNAVAILABLE", "percentage": {"value": 100}}}}
+    one.apply(node, RULE, routes("tools", abort, {**EVERYBODY, "mirror": {"host": "tools", "subset": "v2"}}))
+    assert versions(node, 1, target="/mirrored") == {"v1"}
+    wait_for("the copy", lambda: "/mirrored" in one.apps[1].targets())
+    assert "mirrors 100 %" in node.cli("explain", "GET", "http://tools/")[0]
+    assert node.ask("POST", "/abort").get("grpc-status") == "14"
+
+
+def test_http_route(routed, one):
+    rules = [{"matches": [{"path": {"value": path}}], "backendRefs": [{"name": name, "port": 80}]}
+             for path, name in (("/a", "tools"), ("/a/b", "nowhere"))]
+    one.apply(routed, {"apiVersion": "gateway.networking.k8s.io/v1beta1", "kind": "HTTPRoute", "metadata": {"name": "r"},
+                       "spec": {"parentRefs": [{"group": "", "kind": "Service", "name": "tools"}], "rules": rules}})
+    assert [routed.ask("GET", path).status for path in ("/a", "/a/b", "/ab")] == [200, 500, 404]
+    doc = routed.json("explain", "GET", "http://tools/a/b")
+    assert (doc["route"]["rule"]["origin"], doc["answers"][0]["status"]) == ("default/r rules[1]", 500)
+    assert {w["code"] for w in routed.json("analyze")["warnings"]} == {"GS0108", "GS0202"}
+    assert "HTTPRoute default/r" in routed.cli("split", "tools", "v2=100", code=1)[1]
+    assert "unchanged" in routed.cli("apply", "-", stdin=routed.cli("get", "httproute", "r", "-o", "yaml")[0])[0]
+    routed.cli("delete", "httproute", "r")
+    assert versions(routed) == {"v1"}
+    routed.cli("rollback", "httproute", "r")
+    assert routed.ask().status == 404
+
+
+def test_rate_limit(node, one):
+    one.apply(node, {"apiVersion": "gossamer.dev/v1", "kind": "RateLimit", "metadata": {"name": "r"},
+                     "spec": {"host": "tools", "limits": [{"requests": 3, "period": "3h"}]}})
+    responses = [node.ask() for _ in range(8)]  # a connection each, so on any worker
+    assert [r.status for r in responses] == [200] * 3 + [429] * 5
+    assert 0 < int(responses[-1].get("retry-after")) <= 3600
+    assert "RateLimit default/r" in node.cli("why", responses[-1].get("x-request-id"))[0]
+    assert "3 requests in 3h" in node.cli("explain", "GET", "http://tools/")[0]

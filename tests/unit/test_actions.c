@@ -1,10 +1,6 @@
 /* test_actions.c - what a rule of a VirtualService changes in a request and its response, from the
  * manifest to the messages. */
-#include "tests/unit/models.h"
-
-#include <gossamer/buf.h>
-
-#include "proxy/rule.h"
+#include "tests/unit/messages.h"
 
 #define TO_WEB "route: [{ destination: { host: web } }]"
 #define MATCHES(match) "match: [" match "], " TO_WEB ", "
@@ -106,68 +102,6 @@ static const struct row own[] = {
     { CORS("maxAge: 1s"), "PUT / origin:http://a access-control-request-method:PUT", NULL },
     { TO_WEB, FROM_A, NULL },
 };
-
-/* ---- messages ---- */
-
-static void
-read_message(const char *text, struct head *h, struct field fields[8])
-{
-    struct gs_slice rest = gs_slice_str(text), item;
-
-    *h = (struct head){ .is_request = true, .authority = GS_SLICE("web"), .fields = fields };
-    assert_true(gs_slice_cut(&rest, ' ', &h->method));
-    assert_true(gs_slice_cut(&rest, ' ', &h->path));
-    h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));
-    while (gs_slice_cut(&rest, ' ', &item)) {
-        size_t colon = (size_t)gs_slice_find(item, ':');
-
-        fields[h->count++] = (struct field){ .name = gs_slice_head(item, colon),
-                                             .value = gs_slice_from(item, colon + 1) };
-    }
-}
-
-static void
-write_message(struct gs_buf *out, const struct head *h)
-{
-    if (h->is_request)
-        (void)gs_buf_printf(out, "%.*s %.*s %.*s", GS_SLICE_FMT(h->method),
-                            GS_SLICE_FMT(h->authority), GS_SLICE_FMT(h->path));
-    else
-        (void)gs_buf_printf(out, "%u", h->status);
-    for (size_t i = 0; i < h->count; i++)
-        (void)gs_buf_printf(out, " %.*s:%.*s", GS_SLICE_FMT(h->fields[i].name),
-                            GS_SLICE_FMT(h->fields[i].value));
-}
-
-struct client { /* receives a response */
-    struct side side;
-    struct gs_buf *got;
-    bool ended;
-};
-
-static void
-on_head(struct side *to, struct head *h)
-{
-    struct client *c = GS_CONTAINER(to, struct client, side);
-
-    write_message(c->got, h);
-    if (h->has_length && h->length > 0)
-        (void)gs_buf_printf(c->got, " [%u]", (unsigned)h->length);
-}
-
-static void
-on_data(struct side *to, struct gs_slice bytes)
-{
-    struct client *c = GS_CONTAINER(to, struct client, side);
-
-    (void)gs_buf_printf(c->got, " %.*s", GS_SLICE_FMT(bytes));
-}
-
-static void
-on_end(struct side *to)
-{
-    GS_CONTAINER(to, struct client, side)->ended = true;
-}
 
 /* ---- the three tables ---- */
 

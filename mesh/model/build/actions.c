@@ -73,8 +73,8 @@ build_edits(struct gs_arena *a, const struct vs_headers *from,
 
 /* ---- CORS ---- */
 
-static struct gs_slice
-join(struct gs_arena *a, const struct policy_text *items, size_t count)
+struct gs_slice
+build_join(struct gs_arena *a, const struct policy_text *items, size_t count)
 {
     struct gs_slice out = GS_SLICE("");
 
@@ -117,9 +117,9 @@ build_cors(struct gs_arena *a, const struct vs_cors *from)
         .origin_count = (uint32_t)count,
         .credentials = from->credentials.yes,
         .answers_all = gs_slice_eq_nocase(from->unmatched.text, GS_SLICE("IGNORE")),
-        .methods = join(a, from->methods.items, from->methods.count),
-        .headers = join(a, from->headers.items, from->headers.count),
-        .exposed = join(a, from->exposed.items, from->exposed.count),
+        .methods = build_join(a, from->methods.items, from->methods.count),
+        .headers = build_join(a, from->headers.items, from->headers.count),
+        .exposed = build_join(a, from->exposed.items, from->exposed.count),
     };
     if (from->max_age.place.given)
         out->max_age = gs_slice_str(gs_arena_printf(a, "%" PRIu64, from->max_age.ms / 1000));

@@ -5,12 +5,20 @@
 
 /* ---- how policy applies to a service (resolve.c) ---- */
 
-/* The VirtualServices for a service, or else for a host without one, by precedence. Only the last one
- * is for the callers of all namespaces, if any. Returns how many. */
+/* The VirtualServices for a service, or else for a host without one, by precedence. Only the last
+ * one is for the callers of all namespaces, if any. Returns how many. */
 #define ROUTE_TABLES_MAX 64
 size_t resolve_policies(const struct model *m, const struct catalog_service *s,
                         struct gs_slice host, const struct object *out[ROUTE_TABLES_MAX]);
-/* The one that this node's namespace uses; NULL: none. */
+struct object_list { /* vec.h */
+    const struct object **items;
+    size_t count, cap;
+};
+/* Appends all objects of an index for a service, or else for a host without one, oldest first. */
+void resolve_objects(const struct model *m, const struct object_index *index,
+                     const struct catalog_service *s, struct gs_slice host,
+                     struct object_list *out);
+/* The route that this node's namespace uses, or the first of its HTTPRoutes; NULL: none. */
 const struct object *resolve_policy(const struct model *m, const struct catalog_service *s);
 /* Appends the keys and hashes of the DestinationRules that apply to a service. */
 void resolve_rules(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
@@ -91,6 +99,7 @@ void hosts_fini(struct hosts *h); /* the snapshot hub frees the blobs */
 /* The rules of a VirtualService for a port. */
 struct route_table build_routes(const struct model *m, const struct object *o, uint16_t port,
                                 struct gs_arena *a);
+struct route_match build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from);
 struct gs_slice build_lower(struct gs_arena *a, struct gs_slice s); /* a copy in lower case */
 struct text_match build_text_match(struct gs_arena *a, const struct vs_text_match *from);
 /* NULL: the rule only chooses a destination. */
@@ -99,3 +108,28 @@ const struct route_actions *build_actions(const struct model *m, struct gs_slice
                                           const struct vs_rule *from);
 void build_edits(struct gs_arena *a, const struct vs_headers *from,
                  const struct header_edits *out[EDITS]);
+struct gs_slice build_join(struct gs_arena *a, const struct policy_text *items,
+                           size_t count); /* "a,b" */
+
+/* ---- HTTPRoutes (http_routes.c, http_filters.c) and RateLimits (rates.c) ---- */
+
+void http_routes_find(const struct model *m, const struct catalog_service *s,
+                      struct object_list *out);
+/* One table for each namespace of the routes; that of the service is the last one. out: room for
+ * routes->count. Returns how many. */
+uint32_t http_routes_build(const struct model *m, const struct catalog_service *s,
+                           const struct object_list *routes, struct gs_arena *a,
+                           struct route_table *out);
+struct http_building {
+    const struct model *m;
+    struct gs_slice ns; /* of the route */
+    uint16_t port;      /* of the service */
+    struct gs_arena *arena;
+};
+struct resolved http_routes_resolve(const struct http_building *b, const struct hr_ref *to);
+/* NULL: there are none. */
+const struct route_actions *http_filters_build(const struct http_building *b,
+                                               const struct hr_filter *items, size_t count);
+
+/* Sets the limits of a virtual host. */
+void rates_build(const struct object_list *objects, struct gs_arena *a, struct virtual_host *out);

@@ -1,6 +1,6 @@
-/* hosts.c - virtual hosts: the hosts and ports that have rules. There is one for each service that a
- * VirtualService applies to, and one on port 80 for each other host of a VirtualService. As for
- * services, a blob is rebuilt if the hash of its input changed. */
+/* hosts.c - virtual hosts: the hosts and ports that have rules. There is one for each service that
+ * a route or a RateLimit applies to, and one on port 80 for each other host of a VirtualService. As
+ * for services, a blob is rebuilt if the hash of its input changed. */
 #include "mesh/model/build/build.h"
 
 #include <stdio.h>
@@ -9,7 +9,7 @@
 #include <gossamer/log.h>
 #include <gossamer/stats.h>
 
-#include "mesh/model/records/host.h"
+#include "mesh/model/records/http_route.h"
 
 #define HTTP_PORT 80 /* of hosts that are no service, as in Istio */
 #define INPUT_BYTES_MAX (16u << 20)
@@ -97,15 +97,46 @@ hosts_fini(struct hosts *h)
 
 /* ---- which hosts have rules ---- */
 
+struct host_policy { /* the objects for one host and port */
+    struct object_list http_routes, rate_limits;
+    const struct object *virtual_services[ROUTE_TABLES_MAX];
+    size_t virtual_service_count;
+};
+
+/* False: there is none. */
+static bool
+policy_init(struct host_policy *p, const struct model *m, const struct catalog_service *s,
+            struct gs_slice name, uint16_t port)
+{
+    p->http_routes = p->rate_limits = (struct object_list){ 0 };
+    p->virtual_service_count = resolve_policies(m, s, name, p->virtual_services);
+    if (s)
+        http_routes_find(m, s, &p->http_routes);
+    resolve_objects(m, &m->objects.rate_limits, s, name, &p->rate_limits);
+    for (size_t i = p->rate_limits.count; i-- > 0;) {
+        uint16_t only = p->rate_limits.items[i]->active->object->rate.port.n;
+
+        if (only != 0 && only != port)
+            GS_VEC_REMOVE(&p->rate_limits, i);
+    }
+    return p->virtual_service_count + p->http_routes.count + p->rate_limits.count > 0;
+}
+
+static void
+policy_fini(struct host_policy *p)
+{
+    gs_free(p->http_routes.items);
+    gs_free(p->rate_limits.items);
+}
+
 static void
 use_host(struct model *m, struct catalog_service *s, struct gs_slice name, uint16_t port)
 {
-    const struct object *objects[ROUTE_TABLES_MAX];
-    struct ruled_host *host;
+    struct host_policy p;
+    struct ruled_host *host =
+        policy_init(&p, m, s, name, port) ? get_host(&m->hosts, name, port) : NULL;
 
-    if (resolve_policies(m, s, name, objects) == 0)
-        return;
-    host = get_host(&m->hosts, name, port);
+    policy_fini(&p);
     if (!host)
         return;
     host->used = true;
@@ -129,7 +160,7 @@ find_hosts(struct model *m)
         uint32_t before = s->vhost;
 
         s->vhost = NO_ID;
-        if (len > 0 && (size_t)len < sizeof(text) && index->count > 0)
+        if (len > 0 && (size_t)len < sizeof(text) && m->objects.count > 0)
             use_host(m, s, gs_slice(text, (size_t)len), s->port);
         m->hosts.changed = m->hosts.changed || s->vhost != before;
     }
@@ -174,6 +205,22 @@ put_destinations(struct gs_buf *b, const struct model *m, const struct object *o
     }
 }
 
+struct backend_input {
+    struct http_building building;
+    struct gs_buf *out;
+};
+
+static void
+put_backend(struct reader *r, enum field_type type, const void *message, void *arg)
+{
+    const struct hr_ref *to = http_route_backend(type, message);
+    struct backend_input *in = arg;
+
+    (void)r;
+    if (to)
+        put_resolved(in->out, http_routes_resolve(&in->building, to));
+}
+
 /* The object, and where its destinations lead. */
 static void
 put_object(struct gs_buf *b, const struct model *m, const struct object *o, uint16_t port)
@@ -181,13 +228,16 @@ put_object(struct gs_buf *b, const struct model *m, const struct object *o, uint
     put_u64(b, o->key.len);
     (void)gs_buf_put_slice(b, o->key);
     (void)gs_buf_put(b, &o->active->hash, sizeof(o->active->hash));
-    put_destinations(b, m, o, port);
+    if (o->kind == POLICY_VIRTUAL_SERVICE)
+        put_destinations(b, m, o, port);
+    else if (o->kind == POLICY_HTTP_ROUTE)
+        field_visit(&(struct reader){ 0 }, TYPE_http_route, &o->active->object->route, put_backend,
+                    &(struct backend_input){ { m, o->ns, port, NULL }, b });
 }
 
 /* Did the input change? */
 static bool
-hash_input(const struct model *m, struct ruled_host *h, const struct object *const *objects,
-           size_t count)
+hash_input(const struct model *m, struct ruled_host *h, const struct host_policy *p)
 {
     uint64_t hash[2];
     struct gs_buf b;
@@ -195,8 +245,12 @@ hash_input(const struct model *m, struct ruled_host *h, const struct object *con
     gs_buf_init(&b, INPUT_BYTES_MAX);
     put_u64(&b, h->id);
     put_u64(&b, h->service);
-    for (size_t i = 0; i < count; i++)
-        put_object(&b, m, objects[i], h->port);
+    for (size_t i = 0; i < p->virtual_service_count; i++)
+        put_object(&b, m, p->virtual_services[i], h->port);
+    for (size_t i = 0; i < p->http_routes.count; i++)
+        put_object(&b, m, p->http_routes.items[i], h->port);
+    for (size_t i = 0; i < p->rate_limits.count; i++)
+        put_object(&b, m, p->rate_limits.items[i], h->port);
     GS_ASSERT(!b.failed);
     hash[0] = gs_hash(b.ptr, b.len, 1);
     hash[1] = gs_hash(b.ptr, b.len, 2);
@@ -217,25 +271,29 @@ stat_cell(const struct model *m, const struct ruled_host *h, const struct object
                                 .direction = STAT_OUTBOUND,
                                 .subset = GS_SLICE("") };
 
-    return h->service == NO_ID ? stat_names_get(m->o.stat_names, &label) : NO_ID;
+    return stat_names_get(m->o.stat_names, &label);
 }
 
 static struct vhost_blob *
-build_vhost(const struct model *m, const struct ruled_host *h, const struct object *const *objects,
-            size_t count)
+build_vhost(const struct model *m, const struct ruled_host *h, const struct catalog_service *s,
+            const struct host_policy *p)
 {
     struct vhost_blob *b = vhost_blob_new(m->o.stat_names);
-    struct route_table *tables = gs_arena_alloc(&b->arena, count * sizeof(*tables));
+    struct route_table *tables = gs_arena_alloc(
+        &b->arena, (p->http_routes.count + p->virtual_service_count + 1) * sizeof(*tables));
+    uint32_t count = s ? http_routes_build(m, s, &p->http_routes, &b->arena, tables) : 0;
 
-    for (size_t i = 0; i < count; i++)
-        tables[i] = build_routes(m, objects[i], h->port, &b->arena);
-    b->vhost = (struct virtual_host){ .id = h->id,
-                                      .name = gs_arena_copy(&b->arena, h->name),
-                                      .port = h->port,
-                                      .service = h->service,
-                                      .stat_out = stat_cell(m, h, objects[0]),
-                                      .tables = tables,
-                                      .table_count = (uint32_t)count };
+    for (size_t i = 0; i < p->virtual_service_count; i++)
+        tables[count++] = build_routes(m, p->virtual_services[i], h->port, &b->arena);
+    b->vhost =
+        (struct virtual_host){ .id = h->id,
+                               .name = gs_arena_copy(&b->arena, h->name),
+                               .port = h->port,
+                               .service = h->service,
+                               .stat_out = s ? NO_ID : stat_cell(m, h, p->virtual_services[0]),
+                               .tables = tables,
+                               .table_count = count };
+    rates_build(&p->rate_limits, &b->arena, &b->vhost);
     vhost_blob_seal(b);
     return b;
 }
@@ -243,20 +301,20 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct obje
 uint32_t
 hosts_update(struct model *m)
 {
-    const struct object *objects[ROUTE_TABLES_MAX];
     uint32_t rebuilt = 0;
 
     find_hosts(m);
     for (size_t i = 0; i < m->hosts.count; i++) {
         struct ruled_host *h = m->hosts.items[i];
         const struct catalog_service *s = h->service != NO_ID ? m->catalog.by_id[h->service] : NULL;
-        size_t count = resolve_policies(m, s, h->name, objects);
+        struct host_policy p;
 
-        GS_ASSERT(count > 0);
-        if (!hash_input(m, h, objects, count))
-            continue;
-        h->blob = build_vhost(m, h, objects, count); /* the hub frees the former one */
-        rebuilt++;
+        GS_ASSERT(policy_init(&p, m, s, h->name, h->port));
+        if (hash_input(m, h, &p)) {
+            h->blob = build_vhost(m, h, s, &p); /* the hub frees the former one */
+            rebuilt++;
+        }
+        policy_fini(&p);
     }
     return rebuilt;
 }

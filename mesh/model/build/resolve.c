@@ -6,6 +6,8 @@
 
 #include <stdio.h>
 
+#include <gossamer/alloc.h>
+
 #include "mesh/model/records/host.h"
 
 /* Does a canonical host, written in an object of namespace ns, name the service? */
@@ -118,6 +120,34 @@ walk_next(struct walk *w)
     return which == 0 ? a : b;
 }
 
+/* s NULL: for a host without a service. */
+static void
+walk_host(struct walk *w, const struct model *m, const struct object_index *index,
+          const struct catalog_service *s, struct gs_slice host)
+{
+    if (s) {
+        walk_init(w, m, index, s);
+        return;
+    }
+    *w = (struct walk){ .m = m, .index = index };
+    w->hosts[0] = w->full[0] = host;
+    walk_start(w);
+}
+
+void
+resolve_objects(const struct model *m, const struct object_index *index,
+                const struct catalog_service *s, struct gs_slice host, struct object_list *out)
+{
+    const struct object *o;
+    struct walk w;
+
+    if (index->count == 0)
+        return;
+    walk_host(&w, m, index, s, host);
+    while ((o = walk_next(&w)))
+        *GS_VEC_PUSH(out) = o;
+}
+
 size_t
 resolve_policies(const struct model *m, const struct catalog_service *s, struct gs_slice host,
                  const struct object *out[ROUTE_TABLES_MAX])
@@ -126,13 +156,7 @@ resolve_policies(const struct model *m, const struct catalog_service *s, struct 
     size_t count = 0;
     struct walk w;
 
-    if (s) {
-        walk_init(&w, m, &m->objects.virtual_services, s);
-    } else {
-        w = (struct walk){ .m = m, .index = &m->objects.virtual_services };
-        w.hosts[0] = w.full[0] = host;
-        walk_start(&w);
-    }
+    walk_host(&w, m, &m->objects.virtual_services, s, host);
     while (count < ROUTE_TABLES_MAX && (o = walk_next(&w))) {
         GS_ASSERT(o->kind == POLICY_VIRTUAL_SERVICE);
         out[count++] = o;
@@ -145,14 +169,20 @@ resolve_policies(const struct model *m, const struct catalog_service *s, struct 
 const struct object *
 resolve_policy(const struct model *m, const struct catalog_service *s)
 {
-    const struct object *objects[ROUTE_TABLES_MAX];
+    const struct object *objects[ROUTE_TABLES_MAX], *found = NULL;
     size_t count = resolve_policies(m, s, GS_SLICE_NONE, objects);
+    const struct gs_slice order[] = { m->o.ns, s->ns };
+    struct object_list routes = { 0 };
 
-    for (size_t i = 0; i < count; i++) {
-        if (object_is_for(objects[i], m->o.ns))
-            return objects[i];
+    http_routes_find(m, s, &routes);
+    for (size_t k = 0; k < GS_COUNT(order); k++) {
+        for (size_t i = 0; i < routes.count && !found; i++)
+            found = gs_slice_eq(routes.items[i]->ns, order[k]) ? routes.items[i] : NULL;
     }
-    return NULL;
+    gs_free(routes.items);
+    for (size_t i = 0; i < count && !found; i++)
+        found = object_is_for(objects[i], m->o.ns) ? objects[i] : NULL;
+    return found;
 }
 
 /* ---- DestinationRules ---- */

@@ -37,7 +37,7 @@ build_labels(struct gs_arena *a, const struct policy_pair *from, size_t count)
     return out;
 }
 
-static struct route_match
+struct route_match
 build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
 {
     struct condition conditions[CONDITIONS_MAX];

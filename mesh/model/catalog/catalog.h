@@ -204,7 +204,7 @@ struct object_version { /* immutable; shared by `latest` and `active` */
     bool deleted;
     const char *rejected; /* the reason; NULL: it can be used */
     /* Canonical hosts. VirtualService: its hosts, then those of all destinations, in order.
-     * DestinationRule: its host. */
+     * DestinationRule, RateLimit: its host. HTTPRoute: of its Service parents, each once. */
     struct gs_slice *hosts;
     size_t host_count;
 };
@@ -242,9 +242,10 @@ struct objects {
     size_t count, cap;
     GS_VEC(struct transaction) transactions;
     struct object_index virtual_services, destination_rules; /* active ones */
-    struct maint_set maintenances;                           /* active ones */
-    bool changed;  /* records arrived since the last objects_activate() */
-    bool activity; /* the set of active objects changed since the last flush */
+    struct object_index http_routes, rate_limits;
+    struct maint_set maintenances; /* active ones */
+    bool changed;                  /* records arrived since the last objects_activate() */
+    bool activity;                 /* the set of active objects changed since the last flush */
 };
 
 void objects_fini(struct objects *s);

@@ -21,6 +21,7 @@
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/host.h"
+#include "mesh/model/records/http_route.h"
 
 #define DELETED_KEPT_MAX 1024 /* transactions that arrive late refer to deleted objects */
 
@@ -47,6 +48,26 @@ version_ref(struct object_version *v)
     return v;
 }
 
+static struct gs_slice *
+parent_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
+{
+    struct gs_slice *out = gs_arena_alloc(arena, (o->route.parents.count + 1) * sizeof(*out));
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; i < o->route.parents.count; i++) {
+        size_t first = 0;
+
+        if (!http_route_is_service(&o->route.parents.items[i]))
+            continue;
+        out[*count] =
+            gs_arena_copy(arena, http_route_host(&o->route.parents.items[i].to, o->ns, text));
+        while (!gs_slice_eq(out[first], out[*count]))
+            first++;
+        *count += first == *count;
+    }
+    return out;
+}
+
 struct gs_slice *
 object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
 {
@@ -55,9 +76,13 @@ object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     size_t n = 0, room = 1;
 
     *count = 0;
-    if (o->kind == POLICY_DESTINATION_RULE) {
+    if (o->kind == POLICY_HTTP_ROUTE)
+        return parent_hosts(o, arena, count);
+    if (o->kind == POLICY_DESTINATION_RULE || o->kind == POLICY_RATE_LIMIT) {
+        const struct policy_text *host = o->kind == POLICY_RATE_LIMIT ? &o->rate.host : &o->dr.host;
+
         out = gs_arena_alloc(arena, sizeof(*out));
-        *out = gs_arena_copy(arena, host_canonical(o->dr.host.text, o->ns, text));
+        *out = gs_arena_copy(arena, host_canonical(host->text, o->ns, text));
         *count = 1;
         return out;
     }
@@ -246,6 +271,8 @@ objects_fini(struct objects *s)
     gs_free(s->items);
     gs_free(s->transactions.items);
     gs_free(s->virtual_services.items);
+    gs_free(s->http_routes.items);
+    gs_free(s->rate_limits.items);
     gs_free(s->destination_rules.items);
     maint_fini(&s->maintenances);
     *s = (struct objects){ 0 };
@@ -375,9 +402,26 @@ index_add(struct object_index *i, struct gs_slice host, const struct object *o)
     *GS_VEC_PUSH(i) = (struct object_host){ host, o };
 }
 
+/* By all of their hosts. */
+static void
+index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
+{
+    index->count = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        const struct object *o = s->items[i];
+
+        for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
+            index_add(index, o->active->hosts[h], o);
+    }
+    if (index->count > 0)
+        qsort(index->items, index->count, sizeof(struct object_host), compare_hosts);
+}
+
 static void
 index_all(struct objects *s)
 {
+    index_kind(s, POLICY_HTTP_ROUTE, &s->http_routes);
+    index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
     s->virtual_services.count = s->destination_rules.count = s->maintenances.count = 0;
     for (size_t i = 0; i < s->count; i++) {
         const struct object *o = s->items[i];
@@ -608,6 +652,8 @@ objects_activate(struct objects *s)
     if (changed > 0)
         index_all(s);
     changed += activate_kind(s, POLICY_VIRTUAL_SERVICE);
+    changed += activate_kind(s, POLICY_HTTP_ROUTE);
+    changed += activate_kind(s, POLICY_RATE_LIMIT);
     changed += activate_kind(s, POLICY_MAINTENANCE);
     if (changed > 0) {
         index_all(s);

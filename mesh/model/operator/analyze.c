@@ -117,11 +117,10 @@ nearest_service(const struct catalog *c, struct gs_slice canonical)
     return found;
 }
 
-/* needed: there must be a service. Otherwise only a probable typo is reported. */
-static void
-check_host_known(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
-                 const struct policy_text *host, struct gs_slice canonical, const char *effect,
-                 bool needed)
+void
+analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
+             const struct policy_text *host, struct gs_slice canonical, const char *effect,
+             bool needed)
 {
     const struct catalog_service *near;
     struct gs_problem *item;
@@ -145,15 +144,44 @@ check_host_known(const struct analyze_set *s, struct reader *r, const struct pol
 
 /* ---- VirtualService ---- */
 
+static struct gs_slice
+exported_at(const struct policy_object *o, size_t i)
+{
+    struct gs_slice ns = o->vs.exported.count > 0 ? o->vs.exported.items[i].text : GS_SLICE("*");
+
+    return gs_slice_eq(ns, GS_SLICE(".")) ? o->ns : ns;
+}
+
+/* Is `wide` exported to all namespaces that `o` is exported to? */
+static bool
+has_all_callers(const struct policy_object *wide, const struct policy_object *o)
+{
+    for (size_t i = 0; i == 0 || i < o->vs.exported.count; i++) {
+        bool found = gs_slice_eq(exported_at(wide, 0), GS_SLICE("*"));
+
+        for (size_t k = 0; k < wide->vs.exported.count; k++)
+            found = found || gs_slice_eq(exported_at(wide, k), exported_at(o, i));
+        if (!found)
+            return false;
+    }
+    return true;
+}
+
 /* Another VirtualService that has the host and precedes this one. */
 static void
 check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
             size_t host)
 {
+    const struct policy_object *route = analyze_find_http_route(s, a->hosts[host]);
+
+    if (route)
+        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, a->o->vs.hosts.items[host].place,
+                             "HTTPRoute %.*s/%.*s takes precedence over these routes",
+                             GS_SLICE_FMT(route->ns), GS_SLICE_FMT(route->name));
     for (size_t i = 0; i < s->count; i++) {
         const struct analyze_object *b = &s->items[i];
 
-        if (b == a || b->o->kind != POLICY_VIRTUAL_SERVICE ||
+        if (b == a || b->o->kind != POLICY_VIRTUAL_SERVICE || !has_all_callers(b->o, a->o) ||
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0)
             continue;
         for (size_t h = 0; h < b->o->vs.hosts.count; h++) {
@@ -296,7 +324,7 @@ check_destination(const struct analyze_set *s, struct reader *r, const struct an
     size_t mark = reader_enter(r, GS_SLICE("destination"));
     size_t inner = reader_enter(r, GS_SLICE("host"));
 
-    check_host_known(s, r, a->o, &d->to.host, host, ": requests for it get 503", true);
+    analyze_host(s, r, a->o, &d->to.host, host, ": requests for it get 503", true);
     reader_leave(r, inner);
     inner = reader_enter(r, GS_SLICE("subset"));
     check_subset(s, r, d, host);
@@ -344,7 +372,7 @@ check_mirrors(const struct analyze_set *s, struct reader *r, const struct analyz
 
         if (m != &rule->mirror)
             (void)reader_enter_index(r, i);
-        check_host_known(s, r, a->o, &m->to.host, host, ": nothing is mirrored", true);
+        analyze_host(s, r, a->o, &m->to.host, host, ": nothing is mirrored", true);
         if (s->m)
             check_port(s, r, a, &(struct vs_destination){ .to = m->to }, host);
         if (m->to.subset.text.len > 0 && !analyze_defines(s, host, m->to.subset.text))
@@ -367,8 +395,8 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
     for (size_t i = 0; i < vs->hosts.count; i++) {
         size_t inner = reader_enter_index(r, i);
 
-        check_host_known(s, r, a->o, &vs->hosts.items[i], a->hosts[i],
-                         ": the routes are for requests to this name on port 80", false);
+        analyze_host(s, r, a->o, &vs->hosts.items[i], a->hosts[i],
+                     ": the routes are for requests to this name on port 80", false);
         check_taken(s, r, a, i);
         reader_leave(r, inner);
     }
@@ -469,7 +497,7 @@ check_dr(const struct analyze_set *s, struct reader *r, const struct analyze_obj
     const struct destination_rule *dr = &a->o->dr;
     size_t mark = reader_enter(r, GS_SLICE("host"));
 
-    check_host_known(s, r, a->o, &dr->host, a->hosts[0], ": the subsets are empty", true);
+    analyze_host(s, r, a->o, &dr->host, a->hosts[0], ": the subsets are empty", true);
     reader_leave(r, mark);
     mark = reader_enter(r, GS_SLICE("subsets"));
     for (size_t i = 0; i < dr->subsets.count; i++) {
@@ -495,6 +523,10 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
         analyze_reader(&r, a->o, problems);
         if (a->o->kind == POLICY_VIRTUAL_SERVICE)
             check_vs(s, &r, a);
+        else if (a->o->kind == POLICY_HTTP_ROUTE)
+            analyze_http_route(s, &r, a);
+        else if (a->o->kind == POLICY_RATE_LIMIT)
+            analyze_rate_limits(s, &r, a);
         else
             check_dr(s, &r, a);
     }

@@ -46,6 +46,19 @@ void analyze_run(const struct analyze_set *s, struct gs_problems *problems);
 void analyze_reader(struct reader *r, const struct policy_object *o, struct gs_problems *problems);
 /* analyze_match.c: rules of a VirtualService that no request reaches. The path of r is "spec". */
 void analyze_matches(struct reader *r, const struct virtual_service *vs);
+/* Warns if no service has the host. effect: ends the message. needed false: only if it looks like a
+ * typo. */
+void analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
+                  const struct policy_text *host, struct gs_slice canonical, const char *effect,
+                  bool needed);
+/* analyze_routes.c: HTTPRoutes and RateLimits */
+void analyze_http_route(const struct analyze_set *s, struct reader *r,
+                        const struct analyze_object *a);
+void analyze_rate_limits(const struct analyze_set *s, struct reader *r,
+                         const struct analyze_object *a);
+/* One that applies to all callers of a canonical host; NULL: none. */
+const struct policy_object *analyze_find_http_route(const struct analyze_set *s,
+                                                    struct gs_slice host);
 /* analyze_maint.c: findings about Maintenances */
 void analyze_maintenances(const struct analyze_set *s, struct gs_problems *problems);
 /* analyze_services.c: nodes that report different things about a service */

@@ -8,7 +8,7 @@
 static void
 write_match_text(const char *key, const struct text_match *m, struct json_out *j)
 {
-    static const char *const kinds[] = { "any", "exact", "prefix", "regex", "present" };
+    static const char *const kinds[] = { "any", "exact", "prefix", "regex", "present", "segments" };
 
     GS_ASSERT((size_t)m->kind < GS_COUNT(kinds));
     json_key(j, key);
@@ -220,7 +220,7 @@ write_target(const struct snapshot *s, uint32_t service, uint32_t subset,
     const char *problem = NULL;
 
     if (!to)
-        problem = "no service has this host and port: 503";
+        problem = "no service has this host and port";
     else if (subset >= to->subset_count)
         problem = "the subset is not defined: 503";
     else if (to->subsets[subset].count == 0)
@@ -283,6 +283,8 @@ write_rule(const struct snapshot *s, const struct route_rule *r, uint32_t index,
     json_ku64(j, "index", index);
     if (r->name.len > 0)
         json_kslice(j, "name", r->name);
+    if (r->origin.len > 0)
+        json_kslice(j, "origin", r->origin);
     write_matches(r, j);
     if (r->timeout_ms > 0)
         json_ku64(j, "timeout_ms", r->timeout_ms);

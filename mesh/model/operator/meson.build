@@ -3,6 +3,7 @@ model_operator_lib = static_library('model_operator', files(
     'analyze.c',
     'analyze_maint.c',
     'analyze_match.c',
+    'analyze_routes.c',
     'analyze_services.c',
     'change.c',
     'explain.c',

@@ -430,6 +430,21 @@ make(struct splitting *s)
     return o;
 }
 
+/* An HTTPRoute takes precedence, so a split would have no effect. */
+static void
+check_http_routes(struct splitting *s)
+{
+    const struct policy_object *o = analyze_find_http_route(&s->stored, s->host);
+
+    if (o)
+        gs_problem_hint(s->problems,
+                        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT,
+                                   "HTTPRoute %.*s/%.*s routes this service", GS_SLICE_FMT(o->ns),
+                                   GS_SLICE_FMT(o->name)),
+                        "edit its weights: gossamer get HTTPRoute %.*s -n %.*s -o yaml",
+                        GS_SLICE_FMT(o->name), GS_SLICE_FMT(o->ns));
+}
+
 gs_err
 model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
             const struct split_weight *weights, size_t count, struct gs_arena *arena,
@@ -450,6 +465,7 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
     analyze_add_stored(&s.stored);
     check_host(&s);
     check_weights(&s);
+    check_http_routes(&s);
     if (problems->errors == errors && check_service(&s))
         check_subsets(&s);
     if (problems->errors == errors) {

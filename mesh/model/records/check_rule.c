@@ -101,6 +101,14 @@ check_value(struct reader *r, const struct policy_pair *p, bool host)
                            host ? "not a valid host" : "a header value has no control characters");
 }
 
+void
+check_edit(struct reader *r, const struct policy_pair *p, bool host_allowed)
+{
+    check_name(r, p->name, p->name_place, host_allowed);
+    if (p->place.given)
+        check_value(r, p, is_host_header(p->name));
+}
+
 static void
 check_pairs_of(struct reader *r, const char *field, const struct policy_pair *pairs, size_t count,
                bool host_allowed)
@@ -110,9 +118,7 @@ check_pairs_of(struct reader *r, const char *field, const struct policy_pair *pa
     for (size_t i = 0; i < count; i++) {
         size_t inner = reader_enter(r, pairs[i].name);
 
-        check_name(r, pairs[i].name, pairs[i].name_place, host_allowed);
-        if (!pairs[i].place.reported)
-            check_value(r, &pairs[i], is_host_header(pairs[i].name));
+        check_edit(r, &pairs[i], host_allowed);
         check_variables(r, &pairs[i]);
         reader_leave(r, inner);
     }
@@ -152,7 +158,7 @@ check_headers(struct reader *r, const struct vs_headers *h)
 /* ---- redirect, directResponse and rewrite ---- */
 
 /* A part of a URL. An empty one counts as not given. */
-static void
+void
 check_url(struct reader *r, const char *field, const struct policy_text *t)
 {
     for (size_t i = 0; i < t->text.len; i++) {

@@ -158,8 +158,8 @@ check_gateways(struct reader *r, const struct virtual_service *vs)
 
 /* *states: the sum over all regular expressions of the object, because a request may have to be
  * matched against each of them. */
-static void
-check_regex(struct reader *r, const struct policy_text *regex, size_t *states)
+void
+check_regex(struct reader *r, const char *field, const struct policy_text *regex, size_t *states)
 {
     const struct gs_regex *compiled = NULL;
     struct gs_problem *item = NULL;
@@ -173,9 +173,9 @@ check_regex(struct reader *r, const struct policy_text *regex, size_t *states)
     e = gs_regex_compile(regex->text, &arena, &compiled, &why);
     *states += compiled ? gs_regex_states(compiled) : 0;
     if (e != GS_E_OK)
-        item = reader_error(r, "regex", CODE_POLICY_REGEX, regex->place, why.text);
+        item = reader_error(r, field, CODE_POLICY_REGEX, regex->place, why.text);
     else if (*states > POLICY_REGEX_STATES_MAX)
-        item = reader_error(r, "regex", CODE_POLICY_LIMIT, regex->place,
+        item = reader_error(r, field, CODE_POLICY_LIMIT, regex->place,
                             "the regexes of this object are too complex in total");
     if (item && gs_slice_eq(regex->text, GS_SLICE("*")))
         gs_problem_hint(r->problems, item, "write {} for any value, or regex: \".*\"");
@@ -193,7 +193,7 @@ check_text_match(struct reader *r, const char *field, const struct vs_text_match
     if (forms > 1)
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, m->place,
                              "must have one of exact, prefix, regex, has %d", forms);
-    check_regex(r, &m->regex, states);
+    check_regex(r, "regex", &m->regex, states);
     reader_leave(r, mark);
 }
 
@@ -243,7 +243,7 @@ check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
 }
 
 /* Checks every field of type vs_text_match, and every map of them. */
-static void
+void
 check_match(struct reader *r, const struct vs_match *m, size_t *states)
 {
     struct fields fields = fields_of(TYPE_vs_match);

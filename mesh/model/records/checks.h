@@ -16,6 +16,12 @@ bool is_header_name(struct gs_slice s); /* RFC 9110 5.6.2 */
 /* *states: the states of all regular expressions of the object. field may be NULL. */
 void check_text_match(struct reader *r, const char *field, const struct vs_text_match *m,
                       size_t *states);
+void check_regex(struct reader *r, const char *field, const struct policy_text *regex,
+                 size_t *states);
+void check_match(struct reader *r, const struct vs_match *m, size_t *states);
+/* A header that a rule changes, and a part of a URL that it sets (check_rule.c). */
+void check_edit(struct reader *r, const struct policy_pair *p, bool host_allowed);
+void check_url(struct reader *r, const char *field, const struct policy_text *t);
 /* What the rule does besides choosing a destination (check_rule.c). */
 void check_actions(struct reader *r, const struct vs_rule *rule, size_t *states);
 void check_headers(struct reader *r, const struct vs_headers *h);

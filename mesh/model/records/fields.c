@@ -196,6 +196,38 @@ field_number(const struct field *f, const void *value)
     return ((const struct policy_int *)value)->n;
 }
 
+void
+field_visit(struct reader *r, enum field_type type, const void *message, field_visitor visit,
+            void *arg)
+{
+    struct fields fields = fields_of(type);
+
+    if (!((const struct policy_place *)message)->given)
+        return;
+    visit(r, type, message, arg);
+    for (const struct field *f = fields.items; f < fields.items + fields.count; f++) {
+        const void *member;
+        size_t mark, count;
+
+        if (f->status != FIELD_USED || !field_is_message(f->type))
+            continue;
+        member = field_member(f, message);
+        count = f->shape == SHAPE_ONE ? 0 : ((const struct field_list *)member)->count;
+        mark = reader_enter(r, gs_slice_str(f->name));
+        if (f->shape == SHAPE_ONE)
+            field_visit(r, f->type, member, visit, arg);
+        for (size_t i = 0; i < count; i++) {
+            const struct field_key *key = field_item(f, member, i);
+            size_t inner =
+                f->shape == SHAPE_DICT ? reader_enter(r, key->name) : reader_enter_index(r, i);
+
+            field_visit(r, f->type, field_item_value(f, key), visit, arg);
+            reader_leave(r, inner);
+        }
+        reader_leave(r, mark);
+    }
+}
+
 bool
 field_check_count(struct reader *r, const struct field *f, struct policy_place at, size_t count)
 {

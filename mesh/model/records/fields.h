@@ -78,6 +78,13 @@ void *field_item_value(const struct field *f, const void *item);
 bool field_set_number(const struct field *f, void *value, int64_t n);
 uint64_t field_number(const struct field *f, const void *value);
 
+/* Calls visit() for a message, and for every message that is given below it. During each call, the
+ * path of r is that of the message. */
+typedef void (*field_visitor)(struct reader *r, enum field_type type, const void *message,
+                              void *arg);
+void field_visit(struct reader *r, enum field_type type, const void *message, field_visitor visit,
+                 void *arg);
+
 /* ---- limits; false: an error was reported at the current path ---- */
 
 /* Call this before you allocate memory for the items. */

@@ -19,6 +19,8 @@ const struct kind *kind_find(struct gs_slice group, struct gs_slice name); /* NU
 bool kind_has_version(const struct kind *k, struct gs_slice version);
 
 void check_virtual_service(struct reader *r, const struct policy_object *o);
+void check_http_route(struct reader *r, const struct policy_object *o);
+void check_rate_limits(struct reader *r, const struct policy_object *o);
 void check_destination_rule(struct reader *r, const struct policy_object *o);
 void check_note(struct reader *r, const struct policy_object *o);
 void check_maintenance(struct reader *r, const struct policy_object *o);

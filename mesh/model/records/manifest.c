@@ -283,7 +283,7 @@ is_one_of(struct gs_slice s, const char *const *words, size_t count)
 static void
 refuse_kind(struct loading *l, const struct head *h)
 {
-    static const char *const own_kinds[] = { "Maintenance", "Note" };
+    static const char *const own_kinds[] = { "Maintenance", "Note", "RateLimit" };
     bool own = in_group(h->group, OWN_GROUP);
     struct gs_problem *item;
 
@@ -298,7 +298,7 @@ refuse_kind(struct loading *l, const struct head *h)
     item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
                           "there is no kind %.*s in %.*s", GS_SLICE_FMT(h->kind),
                           GS_SLICE_FMT(h->api_version));
-    (void)gs_problem_suggest(l->r.problems, item, h->kind, own ? own_kinds : mesh_kinds, 2,
+    (void)gs_problem_suggest(l->r.problems, item, h->kind, own ? own_kinds : mesh_kinds, 3,
                              "kinds");
 }
 
@@ -309,8 +309,7 @@ refuse_version(struct loading *l, const struct head *h, const struct kind *k)
                                              "%.*s has no version \"%.*s\"", GS_SLICE_FMT(h->group),
                                              GS_SLICE_FMT(h->version));
 
-    gs_problem_hint(l->r.problems, item, "write %s%s", k->api,
-                    k->older[0] ? " (v1beta1 and v1alpha3 are accepted, too)" : "");
+    gs_problem_hint(l->r.problems, item, "write %s", k->api);
 }
 
 static void
@@ -331,6 +330,37 @@ skip(struct loading *l, const struct tree *doc, const struct head *h)
         .file = l->o->file ? gs_arena_strdup(&m->arena, gs_slice_str(l->o->file)) : NULL,
         .line = doc->line,
     };
+}
+
+/* Gateways, and what only they need. */
+static bool
+is_for_gateways(const struct tree *doc, const struct head *h)
+{
+    const struct tree *parents = tree_at(doc, "spec.parentRefs");
+
+    if (gs_slice_eq(h->group, GS_SLICE(ISTIO_GROUP)))
+        return is_among(h->kind, "Gateway");
+    if (!is_among(h->group, "gateway.networking.k8s.io"))
+        return false;
+    for (size_t i = 0; parents && parents->kind == TREE_SEQ && i < parents->count; i++) {
+        const struct tree *kind = tree_find(parents->items[i], "kind");
+
+        if (kind && is_among(kind->text, "Service ServiceEntry"))
+            return false;
+    }
+    return is_among(
+        h->kind,
+        "Gateway GatewayClass ListenerSet ReferenceGrant GRPCRoute TCPRoute TLSRoute UDPRoute");
+}
+
+static void
+skip_gateway(struct loading *l, const struct tree *doc, const struct head *h)
+{
+    (void)reader_problem(
+        &l->r, GS_SEV_WARNING, CODE_POLICY_GATEWAY, h->kind_place,
+        "no effect in the mesh: this %.*s is skipped, because gossamer has no gateways",
+        GS_SLICE_FMT(h->kind));
+    skip(l, doc, h);
 }
 
 static void
@@ -442,7 +472,8 @@ refuse_group(struct loading *l, const struct head *h)
                        GS_SLICE_FMT(h->api_version), GS_SLICE_FMT(h->kind));
 
     if (policy_kind_find(h->kind) != POLICY_NONE)
-        gs_problem_hint(l->r.problems, item, "write apiVersion: " ISTIO_GROUP "/v1");
+        gs_problem_hint(l->r.problems, item, "write apiVersion: %s",
+                        policy_kind_api(policy_kind_find(h->kind)));
 }
 
 static bool
@@ -474,6 +505,8 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
         refuse_version(l, &h, k);
     else if (k)
         read_object(l, doc, k->kind);
+    else if (is_for_gateways(doc, &h))
+        skip_gateway(l, doc, &h);
     else if (is_mesh_group(h.group))
         refuse_kind(l, &h);
     else if (is_one_of(h.kind, mesh_kinds, DISTINCT_KINDS))

@@ -2,7 +2,9 @@
 model_records_lib = static_library('model_records', files(
     'check_balancer.c',
     'check_dr.c',
+    'check_http_route.c',
     'check_maintenance.c',
+    'check_rate.c',
     'check_rule.c',
     'check_vs.c',
     'codec.c',
@@ -11,6 +13,7 @@ model_records_lib = static_library('model_records', files(
     'fields.c',
     'parse.c',
     'host.c',
+    'http_route.c',
     'kinds.c',
     'manifest.c',
     'reader.c',

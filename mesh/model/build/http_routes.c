@@ -1,0 +1,258 @@
+/* http_routes.c - from HTTPRoutes to the rules of a snapshot. The routes of one namespace for a
+ * service are merged. Each match becomes a rule of its own, and the most specific ones come first.
+ * So the data path can take the first match, as for a VirtualService. */
+#include "mesh/model/build/build.h"
+
+#include <stdlib.h>
+
+#include <gossamer/alloc.h>
+
+#include "mesh/model/records/http_route.h"
+
+static bool
+is_attached(const struct object *o, const struct catalog_service *s)
+{
+    const struct http_route *route = &o->active->object->route;
+
+    for (size_t i = 0; i < route->parents.count; i++) {
+        const struct hr_ref *to = &route->parents.items[i].to;
+
+        if (http_route_is_service(&route->parents.items[i]) &&
+            gs_slice_eq(to->name.text, s->name) &&
+            gs_slice_eq(to->ns.text.len > 0 ? to->ns.text : o->ns, s->ns) &&
+            (to->port.n == 0 || to->port.n == s->port))
+            return true;
+    }
+    return false;
+}
+
+void
+http_routes_find(const struct model *m, const struct catalog_service *s, struct object_list *out)
+{
+    resolve_objects(m, &m->objects.http_routes, s, GS_SLICE_NONE, out);
+    for (size_t i = out->count; i-- > 0;) {
+        if (!is_attached(out->items[i], s))
+            GS_VEC_REMOVE(out, i);
+    }
+}
+
+struct resolved
+http_routes_resolve(const struct http_building *b, const struct hr_ref *to)
+{
+    char text[HOST_TEXT];
+
+    return resolve_destination(b->m, &(struct vs_destination){ .to.port.number = to->port },
+                               http_route_host(to, b->ns, text), b->ns, b->port);
+}
+
+/* ---- matches ---- */
+
+static struct text_match
+build_value(struct gs_arena *a, struct gs_slice type, struct gs_slice value)
+{
+    struct vs_text_match m = { 0 };
+
+    *(gs_slice_eq(type, GS_SLICE("RegularExpression")) ? &m.regex : &m.exact) =
+        (struct policy_text){ value, { .given = true } };
+    return build_text_match(a, &m);
+}
+
+static struct text_match
+build_path(struct gs_arena *a, const struct hr_path *from)
+{
+    struct gs_slice value = from->value.place.given ? from->value.text : GS_SLICE("/");
+
+    if (from->type.place.given && !gs_slice_eq(from->type.text, GS_SLICE("PathPrefix")))
+        return build_value(a, from->type.text, value);
+    value.len -= gs_slice_ends(value, GS_SLICE("/"));
+    return (struct text_match){ .kind = MATCH_SEGMENTS, .text = gs_arena_copy(a, value) };
+}
+
+static const struct route_match *
+build_conditions(struct gs_arena *a, const struct hr_match *from)
+{
+    struct field_match *fields =
+        gs_arena_zalloc(a, (from->headers.count + from->query.count + 1) * sizeof(*fields));
+    struct route_match *out = gs_arena_zalloc(a, sizeof(*out));
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < from->headers.count; i++) {
+        const struct hr_condition *c = &from->headers.items[i];
+        uint32_t first = 0;
+
+        fields[count].name = build_lower(a, c->name.text);
+        while (!gs_slice_eq(fields[first].name, fields[count].name))
+            first++;
+        if (first == count) /* of names that differ only in case, the first one counts */
+            fields[count++].value = build_value(a, c->type.text, c->value.text);
+    }
+    for (size_t i = 0; i < from->query.count; i++) {
+        const struct hr_condition *c = &from->query.items[i];
+
+        fields[count].name = gs_slice_str(gs_arena_printf(a, "?%.*s", GS_SLICE_FMT(c->name.text)));
+        fields[count++].value = build_value(a, c->type.text, c->value.text);
+    }
+    if (from->method.place.given) {
+        fields[count].name = GS_SLICE(":method");
+        fields[count++].value = build_value(a, GS_SLICE("Exact"), from->method.text);
+    }
+    out->uri = build_path(a, &from->path);
+    out->fields = fields;
+    out->field_count = count;
+    return out;
+}
+
+/* ---- rules ---- */
+
+static struct route_rule
+build_rule(const struct http_building *b, const struct hr_rule *from)
+{
+    struct route_backend *backends =
+        gs_arena_zalloc(b->arena, (from->backends.count + 1) * sizeof(*backends));
+    struct route_rule out = { .name = gs_arena_copy(b->arena, from->name.text),
+                              .backends = backends,
+                              .timeout_ms = http_route_ms(&from->timeouts.backend),
+                              .actions =
+                                  http_filters_build(b, from->filters.items, from->filters.count) };
+
+    if (out.timeout_ms == 0) /* a timeout is not retried, so the shorter one decides */
+        out.timeout_ms = http_route_ms(&from->timeouts.request);
+    for (size_t i = 0; i < from->backends.count; i++) {
+        const struct hr_backend *to = &from->backends.items[i];
+        const struct route_actions *filters =
+            http_filters_build(b, to->filters.items, to->filters.count);
+        struct resolved r = http_routes_resolve(b, &to->to);
+
+        backends[i] = (struct route_backend){ .service = r.service ? r.service->id : NO_ID,
+                                              .subset = r.subset,
+                                              .weight = to->weight.place.given ? to->weight.n : 1,
+                                              .host = gs_arena_copy(b->arena, to->to.name.text),
+                                              .subset_name = GS_SLICE("") };
+        if (filters)
+            memcpy(backends[i].edits, filters->edits, sizeof(filters->edits));
+        out.weight_total += backends[i].weight;
+    }
+    out.backend_count = out.weight_total > 0 ? (uint32_t)from->backends.count : 0;
+    return out;
+}
+
+struct ranked {
+    struct route_rule rule;
+    size_t ranks[6]; /* the first one that differs decides; the higher one comes first */
+};
+
+struct ranking { /* vec.h */
+    struct ranked *items;
+    size_t count, cap;
+};
+
+static int
+compare_ranks(const void *a, const void *b)
+{
+    const struct ranked *x = a, *y = b;
+
+    for (size_t i = 0; i < GS_COUNT(x->ranks); i++) {
+        if (x->ranks[i] != y->ranks[i])
+            return x->ranks[i] > y->ranks[i] ? -1 : 1;
+    }
+    return 0;
+}
+
+/* The specification leaves the rank of a regex open. After the prefixes, a rule for "/" would hide
+ * it. */
+static void
+add_match(struct gs_arena *a, struct route_rule rule, const struct hr_match *from,
+          struct ranking *out)
+{
+    size_t age = SIZE_MAX - out->count;
+    const struct text_match *path;
+
+    rule.matches = build_conditions(a, from);
+    rule.match_count = 1;
+    path = &rule.matches->uri;
+    *GS_VEC_PUSH(out) =
+        (struct ranked){ rule,
+                         { path->kind == MATCH_EXACT ? 2 : path->kind == MATCH_REGEX,
+                           path->text.len, from->method.place.given, from->headers.count,
+                           from->query.count, age } };
+}
+
+/* A route without rules has an empty one, and a rule without matches, too. */
+static void
+add_route(const struct http_building *b, const struct object *o, struct ranking *out)
+{
+    static const struct hr_rule empty_rule;
+    static const struct hr_match empty_match;
+    const struct http_route *route = &o->active->object->route;
+
+    for (size_t i = 0; i == 0 || i < route->rules.count; i++) {
+        const struct hr_rule *from = route->rules.count > 0 ? &route->rules.items[i] : &empty_rule;
+        struct route_rule rule = build_rule(b, from);
+
+        rule.origin = gs_slice_str(gs_arena_printf(b->arena, "%.*s/%.*s rules[%zu]",
+                                                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name), i));
+        for (size_t k = 0; k == 0 || k < from->matches.count; k++)
+            add_match(b->arena, rule,
+                      from->matches.count > 0 ? &from->matches.items[k] : &empty_match, out);
+    }
+}
+
+/* From the routes in the namespace of `first`. */
+static struct route_table
+build_table(const struct model *m, const struct catalog_service *s,
+            const struct object_list *routes, const struct object *first, struct gs_arena *a)
+{
+    struct http_building b = { m, first->ns, s->port, a };
+    struct gs_slice *ns = gs_arena_alloc(a, sizeof(*ns));
+    struct ranking all = { 0 };
+    char version[GS_VERSION_TEXT];
+    struct route_rule *rules;
+    size_t merged = 0;
+
+    for (size_t i = 0; i < routes->count; i++) {
+        if (!gs_slice_eq(routes->items[i]->ns, first->ns))
+            continue;
+        add_route(&b, routes->items[i], &all);
+        merged++;
+    }
+    GS_ASSERT(all.count > 0);
+    qsort(all.items, all.count, sizeof(*all.items), compare_ranks);
+    rules = gs_arena_alloc(a, all.count * sizeof(*rules));
+    for (size_t i = 0; i < all.count; i++)
+        rules[i] = all.items[i].rule;
+    gs_free(all.items);
+    *ns = gs_arena_copy(a, first->ns);
+    return (struct route_table){
+        .policy = gs_slice_str(gs_arena_printf(
+            a, "HTTPRoute %.*s/%.*s%s %s", GS_SLICE_FMT(first->ns), GS_SLICE_FMT(first->name),
+            merged > 1 ? " and others" : "", gs_version_text(&first->active->version, version))),
+        .rules = rules,
+        .rule_count = (uint32_t)all.count,
+        .namespaces = ns,
+        .namespace_count = !gs_slice_eq(first->ns, s->ns), /* a consumer's routes */
+        .gateway_api = true,
+    };
+}
+
+uint32_t
+http_routes_build(const struct model *m, const struct catalog_service *s,
+                  const struct object_list *routes, struct gs_arena *a, struct route_table *out)
+{
+    const struct object *producer = NULL;
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < routes->count; i++) {
+        const struct object *o = routes->items[i];
+        size_t first = 0;
+
+        while (!gs_slice_eq(routes->items[first]->ns, o->ns))
+            first++;
+        if (first == i && gs_slice_eq(o->ns, s->ns))
+            producer = o;
+        else if (first == i)
+            out[count++] = build_table(m, s, routes, o, a);
+    }
+    if (producer)
+        out[count++] = build_table(m, s, routes, producer, a);
+    return count;
+}

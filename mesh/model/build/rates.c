@@ -1,0 +1,65 @@
+/* rates.c - from RateLimits to the limits of a virtual host. */
+#include "mesh/model/build/build.h"
+
+#include <gossamer/scalar.h>
+
+#define PERIOD_MS 1000
+
+static struct gs_slice
+describe(struct gs_arena *a, const struct object *o, size_t index, uint64_t period_ms)
+{
+    const struct rl_limit *l = &o->active->object->rate.limits.items[index];
+    char period[32];
+
+    return gs_slice_str(gs_arena_printf(
+        a, "RateLimit %.*s/%.*s %s: %u request%s in %s%s%s%s%s", GS_SLICE_FMT(o->ns),
+        GS_SLICE_FMT(o->name),
+        l->name.place.given ? l->name.text.ptr : gs_arena_printf(a, "limits[%zu]", index),
+        l->requests.n, l->requests.n == 1 ? "" : "s", scalar_duration_text(period_ms, period),
+        l->burst.place.given ? gs_arena_printf(a, ", burst %u", l->burst.n) : "",
+        l->per.caller.yes ? ", per caller" : "", l->per.header.place.given ? ", per " : "",
+        l->per.header.text.ptr));
+}
+
+static struct rate_limit
+build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t port)
+{
+    const struct rl_limit *from = &o->active->object->rate.limits.items[index];
+    struct route_match *matches = gs_arena_alloc(a, (from->matches.count + 1) * sizeof(*matches));
+    uint64_t period_ms = from->period.ms > 0 ? from->period.ms : PERIOD_MS;
+    struct rate_limit out = { .text = describe(a, o, index, period_ms),
+                              .interval_ns = period_ms * 1000000 / from->requests.n,
+                              .burst = from->burst.place.given ? from->burst.n : from->requests.n,
+                              .route = gs_arena_copy(a, from->route.text),
+                              .caller = gs_arena_copy(a, from->caller.text),
+                              .matches = matches,
+                              .match_count = (uint32_t)from->matches.count,
+                              .per_caller = from->per.caller.yes,
+                              .per_header = build_lower(a, from->per.header.text) };
+
+    /* So a limit keeps its state until its name or its numbers change. */
+    out.id = gs_hash(out.text.ptr, out.text.len, 0);
+    if (out.caller.len > 0 && gs_slice_find(out.caller, '/') < 0)
+        out.caller =
+            gs_slice_str(gs_arena_printf(a, "%.*s/%s", GS_SLICE_FMT(o->ns), out.caller.ptr));
+    for (size_t i = 0; i < from->matches.count; i++)
+        matches[i] = build_match(a, port, &from->matches.items[i]);
+    return out;
+}
+
+void
+rates_build(const struct object_list *objects, struct gs_arena *a, struct virtual_host *out)
+{
+    struct rate_limit *limits;
+    size_t count = 0;
+
+    for (size_t i = 0; i < objects->count; i++)
+        count += objects->items[i]->active->object->rate.limits.count;
+    if (count == 0)
+        return;
+    out->limits = limits = gs_arena_alloc(a, count * sizeof(*limits));
+    for (size_t i = 0; i < objects->count; i++) {
+        for (size_t k = 0; k < objects->items[i]->active->object->rate.limits.count; k++)
+            limits[out->limit_count++] = build_limit(a, objects->items[i], k, out->port);
+    }
+}

@@ -1,0 +1,62 @@
+/* http_route.c - references and durations of an HTTPRoute. */
+#include "mesh/model/records/http_route.h"
+
+#include <stdio.h>
+
+#include <gossamer/scalar.h>
+
+/* For a parent without a group, the CRD fills in its own, which has no Service. Users mean the core
+ * group. */
+static bool
+is_service(const struct hr_ref *to)
+{
+    return (!to->kind.place.given || gs_slice_eq(to->kind.text, GS_SLICE("Service"))) &&
+           (to->group.text.len == 0 || gs_slice_eq(to->group.text, GS_SLICE("core")) ||
+            gs_slice_eq(to->group.text, GS_SLICE("gateway.networking.k8s.io")));
+}
+
+bool
+http_route_is_service(const struct hr_parent *p)
+{
+    return p->to.kind.place.given && is_service(&p->to); /* the default is Gateway */
+}
+
+bool
+http_route_is_for_mesh(const struct http_route *route)
+{
+    for (size_t i = 0; i < route->parents.count; i++) {
+        if (http_route_is_service(&route->parents.items[i]))
+            return true;
+    }
+    return false;
+}
+
+struct gs_slice
+http_route_host(const struct hr_ref *to, struct gs_slice ns, char out[HOST_TEXT])
+{
+    if (gs_slice_eq(to->kind.text, GS_SLICE("Hostname")) &&
+        gs_slice_eq(to->group.text, GS_SLICE("networking.istio.io")))
+        return host_canonical(to->name.text, ns, out);
+    if (!is_service(to))
+        return GS_SLICE("");
+    if (to->ns.text.len > 0)
+        ns = to->ns.text;
+    (void)snprintf(out, HOST_TEXT, "%.*s.%.*s", GS_SLICE_FMT(to->name.text), GS_SLICE_FMT(ns));
+    return gs_slice_str(out);
+}
+
+const struct hr_ref *
+http_route_backend(enum field_type type, const void *message)
+{
+    if (type == TYPE_hr_backend)
+        return &((const struct hr_backend *)message)->to;
+    return type == TYPE_hr_ref ? message : NULL;
+}
+
+uint64_t
+http_route_ms(const struct policy_text *duration)
+{
+    uint64_t ns;
+
+    return duration->place.given && scalar_duration_ns(duration->text, &ns) ? ns / 1000000 : 0;
+}

@@ -1,0 +1,136 @@
+/* rate.c - rate limits by the generic cell rate algorithm (ITU-T I.371): a token bucket whose whole
+ * state is the time at which it is full again. So a request costs one compare-and-swap, and a full
+ * bucket can be given to another key without losing anything.
+ *
+ * Clients choose the values of headers, so those have a table of their own. A value that finds no
+ * bucket there shares the one for requests without the header. No flood resets an allowance. */
+#include "proxy/rate.h"
+
+#include <gossamer/alloc.h>
+
+#define WAYS 16 /* buckets that one key may use */
+#define NS_PER_S UINT64_C(1000000000)
+
+struct bucket {
+    _Atomic uint64_t key, full_ns;
+};
+
+struct rates {
+    uint64_t secret;
+    struct bucket configured[RATE_BUCKETS], by_header[RATE_BUCKETS]; /* unused pages cost nothing */
+};
+
+struct rates *
+rate_new(uint64_t secret)
+{
+    struct rates *r = gs_calloc(1, sizeof(*r));
+
+    r->secret = secret;
+    return r;
+}
+
+void
+rate_free(struct rates *r)
+{
+    gs_free(r);
+}
+
+bool
+rate_applies(const struct rate_limit *l, const struct caller *from, const struct route_rule *rule,
+             const struct head *h)
+{
+    const struct route_rule conditions = { .matches = l->matches, .match_count = l->match_count };
+    int which;
+
+    return (l->route.len == 0 || (rule && gs_slice_eq(rule->name, l->route))) &&
+           (l->caller.len == 0 || gs_slice_eq(gs_slice_str(from->name), l->caller)) &&
+           route_match(&(struct route_table){ .rules = &conditions, .rule_count = 1 }, from, h,
+                       &which) == 0;
+}
+
+/* NULL: other keys use all of its buckets. If two workers claim one bucket for different keys at
+ * the same moment, one request is counted for the wrong key. */
+static struct bucket *
+find_bucket(struct bucket *table, uint64_t key, uint64_t now_ns)
+{
+    struct bucket *set = &table[key % (RATE_BUCKETS / WAYS) * WAYS];
+
+    for (struct bucket *b = set; b < set + WAYS; b++) {
+        if (atomic_load(&b->key) == key)
+            return b;
+    }
+    for (struct bucket *b = set; b < set + WAYS; b++) {
+        uint64_t owner = atomic_load(&b->key);
+
+        if ((atomic_load(&b->full_ns) <= now_ns &&
+             atomic_compare_exchange_strong(&b->key, &owner, key)) ||
+            atomic_load(&b->key) == key)
+            return b;
+    }
+    return NULL;
+}
+
+/* NULL: the limit does not apply. */
+static struct bucket *
+bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
+{
+    const struct field *header;
+    struct bucket *b = NULL;
+    uint64_t key = l->id;
+
+    if (!rate_applies(l, q->from, q->rule, q->head))
+        return NULL;
+    if (l->per_caller)
+        key = gs_hash(q->from->name, strlen(q->from->name), key);
+    header = l->per_header.len > 0 ? head_find(q->head, l->per_header) : NULL;
+    if (header)
+        b = find_bucket(r->by_header,
+                        gs_hash(header->value.ptr, header->value.len, key ^ r->secret), q->now_ns);
+    if (!b)
+        b = find_bucket(r->configured, key, q->now_ns);
+    return b ? b : &r->configured[key % RATE_BUCKETS];
+}
+
+/* Returns 0, or how long the request is too early. */
+static uint64_t
+take(struct bucket *b, const struct rate_limit *l, uint64_t now_ns)
+{
+    uint64_t latest_ns = now_ns + l->burst * l->interval_ns;
+    uint64_t full_ns = atomic_load(&b->full_ns), next_ns;
+
+    do {
+        next_ns = (full_ns > now_ns ? full_ns : now_ns) + l->interval_ns;
+        if (next_ns > latest_ns)
+            return next_ns - latest_ns;
+    } while (!atomic_compare_exchange_weak(&b->full_ns, &full_ns, next_ns));
+    return 0;
+}
+
+static void
+give_back(struct bucket *b, const struct rate_limit *l)
+{
+    uint64_t full_ns = b ? atomic_load(&b->full_ns) : 0;
+
+    while (full_ns >= l->interval_ns &&
+           !atomic_compare_exchange_weak(&b->full_ns, &full_ns, full_ns - l->interval_ns))
+        ;
+}
+
+const struct rate_limit *
+rate_take(struct rates *r, const struct virtual_host *host, const struct rate_request *q,
+          uint32_t *wait_s)
+{
+    for (uint32_t i = 0; i < host->limit_count; i++) {
+        struct bucket *b = bucket_of(r, &host->limits[i], q);
+        uint64_t wait_ns = b ? take(b, &host->limits[i], q->now_ns) : 0;
+
+        GS_ASSERT(host->limits[i].interval_ns > 0);
+        if (wait_ns == 0)
+            continue;
+        for (uint32_t k = 0; k < i; k++)
+            give_back(bucket_of(r, &host->limits[k], q), &host->limits[k]);
+        *wait_s = (uint32_t)((wait_ns + NS_PER_S - 1) / NS_PER_S);
+        return &host->limits[i];
+    }
+    return NULL;
+}

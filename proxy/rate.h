@@ -1,0 +1,21 @@
+/* rate.h - the state of rate limits. All workers share it without a lock, and it survives changes
+ * of the snapshot. */
+#pragma once
+
+#include <gossamer/head.h>
+#include <gossamer/proxy.h>
+
+struct rates;
+struct rates *rate_new(uint64_t secret); /* keys the hash of header values */
+void rate_free(struct rates *r);
+
+struct rate_request {
+    const struct caller *from;
+    const struct route_rule *rule; /* NULL: none */
+    const struct head *head;
+    uint64_t now_ns;
+};
+/* Counts a request for all limits of the host that apply to it, and returns NULL. If one of them is
+ * reached, it counts for none: returns that limit, and sets *wait_s (at least 1). */
+const struct rate_limit *rate_take(struct rates *r, const struct virtual_host *host,
+                                   const struct rate_request *q, uint32_t *wait_s);

@@ -1,0 +1,144 @@
+/* test_rate.c - RateLimits, from the manifest to the decision. */
+#include "tests/unit/messages.h"
+
+#include "proxy/rate.h"
+
+#define LIMITS(text) RATE_LIMIT("host: web, limits: [" text "]")
+
+static struct rates *rates;
+static const struct virtual_host *host;
+static uint64_t now_s;
+
+static void
+apply(struct world *w, const char *manifest)
+{
+    set_web(w);
+    put_text(w, manifest, (struct deed){ .generation = w->hlc });
+    (void)model_flush(w->model, 1000);
+    host = find_target(w, "web", 80).vhost;
+}
+
+/* Retry-After; 0: it passes. `who` is the caller, the name of the rule, and the header k. */
+static uint32_t
+ask(const char *who)
+{
+    struct field key = { .name = GS_SLICE("K"), .value = gs_slice_str(who) };
+    struct head h = { .path = GS_SLICE("/"), .fields = &key, .count = 1 };
+    struct route_rule rule = { .name = key.value };
+    uint32_t wait_s = 0;
+    char name[32];
+
+    (void)snprintf(name, sizeof(name), "default/%s", who);
+    (void)rate_take(
+        rates, host,
+        &(struct rate_request){ &(struct caller){ .name = name }, &rule, &h, now_s * 1000000000 },
+        &wait_s);
+    return wait_s;
+}
+
+static void
+requests_are_limited(void **state)
+{
+    /* A letter is a request, "." one second, "!" a new version of the object. */
+    static const char *const rows[][3] = {
+        { LIMITS("{ requests: 2 }"), "aba!a...aaa", "001!1...001" },
+        { LIMITS("{ requests: 20, period: 1m, burst: 1 }"), "aa.a..aa", "03.2..03" },
+        { LIMITS("{ requests: 1, per: { caller: true } }"), "aabb", "0101" },
+        { LIMITS("{ requests: 1, per: { header: k } }"), "aabb", "0101" },
+        { LIMITS("{ requests: 1, per: { header: missing } }"), "ab", "01" },
+        { LIMITS("{ requests: 1, caller: a }"), "bbaa", "0001" },
+        { LIMITS("{ requests: 1, route: a }"), "bbaa", "0001" },
+        { LIMITS("{ requests: 1, match: [{ headers: { k: { exact: a } } }] }"), "bbaa", "0001" },
+        /* refused requests use up no other limit */
+        { LIMITS("{ requests: 2 }, { requests: 1, per: { caller: true } }"), "aaabc", "01101" },
+    };
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        char got[16];
+
+        rates = rate_new(1);
+        apply(*state, rows[i][0]);
+        (void)snprintf(got, sizeof(got), "%s", rows[i][1]);
+        for (char *c = got; *c; c++) {
+            if (*c == '.')
+                now_s++;
+            else if (*c == '!')
+                apply(*state, rows[i][0]);
+            else
+                *c = (char)('0' + ask((char[]){ *c, '\0' }));
+        }
+        assert_string_equal(got, rows[i][2]);
+        rate_free(rates);
+    }
+}
+
+static void
+a_flood_of_values_resets_no_allowance(void **state)
+{
+    unsigned passed = 0;
+
+    rates = rate_new(1);
+    apply(*state, LIMITS("{ requests: 1, per: { header: k } }"));
+    assert_int_equal(ask("a"), 0);
+    for (unsigned i = 0; i < 2 * RATE_BUCKETS; i++) {
+        char value[16];
+
+        (void)snprintf(value, sizeof(value), "%u", i);
+        passed += ask(value) == 0;
+    }
+    assert_in_range(passed, RATE_BUCKETS - 100, RATE_BUCKETS);
+    assert_int_equal(ask("a"), 1);
+    now_s++;
+    assert_int_equal(ask("b") + ask("c"), 0);
+    rate_free(rates);
+}
+
+static void *
+ask_often(void *passed)
+{
+    for (int i = 0; i < 20000; i++)
+        atomic_fetch_add((_Atomic unsigned *)passed, ask("a") == 0);
+    return NULL;
+}
+
+static void
+workers_share_one_allowance(void **state)
+{
+    _Atomic unsigned passed = 0;
+    pthread_t threads[4];
+
+    rates = rate_new(1);
+    apply(*state, LIMITS("{ requests: 50000 }"));
+    for (size_t i = 0; i < GS_COUNT(threads); i++)
+        assert_int_equal(pthread_create(&threads[i], NULL, ask_often, &passed), 0);
+    for (size_t i = 0; i < GS_COUNT(threads); i++)
+        assert_int_equal(pthread_join(threads[i], NULL), 0);
+    assert_int_equal(atomic_load(&passed), 50000);
+    rate_free(rates);
+}
+
+static void
+mistakes_are_reported(void **state)
+{
+    (void)state;
+    assert_findings("mesh", RATE_LIMIT("scope: mesh, host: web, limits: [{ requests: 1 }]"),
+                    "3:16 GS0103 spec.scope\n", "scope: mesh is not supported");
+    assert_findings("zero", LIMITS("{ requests: 0 }"), "3:41 GS0106 spec.limits[0].requests\n",
+                    NULL);
+    assert_findings("overflow", LIMITS("{ period: 24h, requests: 1, burst: 1000000 }"),
+                    "3:39 GS0115 spec.limits[0].period\n", NULL);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(requests_are_limited, world_setup, world_teardown),
+        cmocka_unit_test_setup_teardown(a_flood_of_values_resets_no_allowance, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(workers_share_one_allowance, world_setup, world_teardown),
+        cmocka_unit_test(mistakes_are_reported),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
