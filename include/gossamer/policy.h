@@ -166,6 +166,7 @@ struct vs_destination {
 struct vs_redirect { /* parts that are not given are those of the request */
     struct policy_place place;
     struct policy_text uri, authority, scheme;
+    struct policy_text prefix; /* instead of uri: replaces the matched prefix */
     struct policy_port port;
     struct policy_text derive_port; /* FROM_REQUEST_PORT, FROM_PROTOCOL_DEFAULT */
     struct policy_int code;
@@ -281,7 +282,7 @@ struct virtual_service {
 };
 
 /* Does it apply to requests between services? If not, it is bound to gateways only, which do not
- * exist here, and has no effect. */
+ * exist here, or it is a delegate. Then it has no effect. */
 bool vs_is_for_mesh(const struct virtual_service *vs);
 
 /* ---- HTTPRoute (Gateway API) ---- */
@@ -644,6 +645,8 @@ struct manifest {
 struct manifest_options {
     const char *file;   /* for findings; may be NULL */
     struct gs_slice ns; /* default for metadata.namespace (`-n`) */
+    /* Skip unsupported fields, objects and kinds with a warning, unless they are about security. */
+    bool allow_unsupported;
 };
 
 void manifest_init(struct manifest *m);

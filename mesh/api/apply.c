@@ -48,8 +48,9 @@ read_if_version(struct edit *e, struct admin_call *c, const struct admin_request
 struct edit *
 edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r, bool files)
 {
-    static const char *const names[] = { "wait",   "if_version", "force", "dry_run",
-                                         "settle", "namespace",  "name",  "files" };
+    static const char *const names[] = { "wait",    "if_version", "force",
+                                         "dry_run", "settle",     "namespace",
+                                         "name",    "files",      "allow_unsupported" };
     static const struct value_type time = { .kind = VALUE_DURATION, .max = WAIT_MS_MAX };
     const char *hint;
     const char *why = node_refuses(n, &hint);
@@ -63,6 +64,7 @@ edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r, 
     e->wait_ms = WAIT_MS;
     if (params_known(c, r, names, files ? GS_COUNT(names) : 5) &&
         params_switch(c, r, "force", &e->force) && params_switch(c, r, "dry_run", &e->dry_run) &&
+        params_switch(c, r, "allow_unsupported", &e->allow_unsupported) &&
         params_switch(c, r, "settle", &e->settle) &&
         params_value(c, r, "wait", &time, &e->wait_ms) && read_if_version(e, c, r))
         return e;
@@ -75,7 +77,7 @@ edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r, 
 static void
 read_file(struct edit *e, struct gs_slice name, struct gs_slice bytes, struct gs_slice ns)
 {
-    struct manifest_options o = { .ns = ns };
+    struct manifest_options o = { .ns = ns, .allow_unsupported = e->allow_unsupported };
     struct tree_docs docs;
     struct gs_arena arena;
 

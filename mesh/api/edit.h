@@ -36,6 +36,7 @@ struct edit {
     enum edit_state state;
     struct admin_call *call; /* NULL after the response */
     struct gs_arena arena;
+    bool allow_unsupported;   /* see struct manifest_options */
     struct manifest manifest; /* objects of files, and skipped documents */
     struct gs_problems problems;
 

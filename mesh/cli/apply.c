@@ -20,6 +20,7 @@ send_files(struct change *c, const char *command, const struct cli_texts *names,
     files_init(&files);
     path = ask_param(&c->ask, gs_arena_printf(&c->ask.arena, "/api/v1/%s", command), "namespace",
                      c->ns);
+    path = ask_param(&c->ask, path, "allow_unsupported", c->allow_unsupported ? "true" : NULL);
     code = files_add_all(&files, command, names, operands, operand_count);
     if (code == CLI_GO_ON)
         code = files_request(&files, command, &c->ask, &path, &body);
@@ -35,13 +36,16 @@ cmd_apply(int argc, char **argv)
 {
     struct change c = CHANGE_DEFAULTS;
     struct cli_texts names = { .count = 0 };
-    const struct cli_option table[] = { FILE_OPTION(names), CHANGE_OPTIONS(c) };
+    const struct cli_option table[] = { FILE_OPTION(names),
+                                        FILES_UNSUPPORTED_OPTION(c.allow_unsupported),
+                                        CHANGE_OPTIONS(c) };
     const struct cli_command cmd = {
         .name = "apply",
         .operands = "[FILE...]",
         .help = "Apply the routing policy of these files, in YAML or JSON: VirtualServices,\n"
-                "DestinationRules and Maintenances. All objects take effect together, or none.\n"
-                "Other kinds are skipped. The command returns when every node uses the change.\n\n"
+                "DestinationRules, ServiceEntries, HTTPRoutes, RateLimits and Maintenances. All\n"
+                "objects take effect together, or none. Kubernetes' own kinds are skipped.\n"
+                "The command returns when every node uses the change.\n\n"
                 "A change that sends all requests of a service to a subset without instances is\n"
                 "only made with --force.",
         .options = table,
@@ -62,7 +66,9 @@ cmd_delete(int argc, char **argv)
 {
     struct change c = CHANGE_DEFAULTS;
     struct cli_texts names = { .count = 0 };
-    const struct cli_option table[] = { FILE_OPTION(names), CHANGE_OPTIONS(c) };
+    const struct cli_option table[] = { FILE_OPTION(names),
+                                        FILES_UNSUPPORTED_OPTION(c.allow_unsupported),
+                                        CHANGE_OPTIONS(c) };
     const struct cli_command cmd = {
         .name = "delete",
         .operands = "KIND NAME | -f FILE",

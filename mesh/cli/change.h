@@ -5,6 +5,7 @@
 
 struct change {
     struct ask ask;
+    bool allow_unsupported; /* only with files */
     const char *ns, *if_version;
     bool force, dry_run, no_wait;
     uint64_t timeout_ms;

@@ -83,7 +83,7 @@ int cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operand
 
 /* ---- output ---- */
 
-enum cli_format { CLI_TABLE, CLI_WIDE, CLI_JSON, CLI_YAML };
+enum cli_format { CLI_TABLE, CLI_WIDE, CLI_JSON, CLI_YAML, CLI_SARIF /* only analyze */ };
 
 /* A row of a table, not code. */
 /* clang-format off */

@@ -5,6 +5,12 @@
 
 #include "mesh/cli/ask.h"
 
+/* clang-format off */
+#define FILES_UNSUPPORTED_OPTION(allowed) \
+    { 0, "allow-unsupported", CLI_SWITCH, &(allowed), NULL, \
+      "skip what is not supported, except for security", { 0 } }
+/* clang-format on */
+
 struct files_item {
     const char *name; /* as typed; "<stdin>" */
     struct gs_slice bytes;

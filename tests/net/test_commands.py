@@ -137,7 +137,7 @@ def test_analyze_files(tmp_path):
                                                                  "spec.http[0].route[0].weigth")]
 
 
-@pytest.mark.parametrize("field", ["mirror", "fault", "rewrite"])
+@pytest.mark.parametrize("field", ["delegate", "fault", "rewrite"])
 def test_what_has_no_effect_is_refused_by_name(tmp_path, field):
     vs = routes("tools", v1=1)
     vs["spec"]["http"][0][field] = {}

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from lib.gossamer import documents, note, route, routes, service, subsets
+from lib.gossamer import cli, documents, note, route, routes, service, subsets
 from lib.wait import wait_for
 
 RULE = subsets("tools", "v1", "v2")
@@ -254,3 +254,27 @@ def test_rate_limit(node, one):
     assert 0 < int(responses[-1].get("retry-after")) <= 3600
     assert "RateLimit default/r" in node.cli("why", responses[-1].get("x-request-id"))[0]
     assert "3 requests in 3h" in node.cli("explain", "GET", "http://tools/")[0]
+
+
+def test_allow_unsupported(node):
+    vs = routes("tools", EVERYBODY)
+    vs["spec"]["tcp"] = [route("tools", v1=100)]
+    only_tcp = {**vs, "metadata": {"name": "db"}, "spec": {"hosts": ["db"], "tcp": vs["spec"]["tcp"]}}
+    text = documents(RULE, vs, only_tcp, {**vs, "kind": "Sidecar"}).decode()
+    assert "spec.tcp" in node.cli("apply", "-", stdin=text, code=1)[1]
+    warnings = node.cli("apply", "--allow-unsupported", "-", stdin=text)[1]
+    assert all(f"warning {code}" in warnings for code in ("GS0103", "GS0109", "GS0222"))
+    assert versions(node) == {"v1"} and len(node.api("GET", "objects")["objects"]) == 2
+    for refused in ({**vs, "apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy"},
+                    subsets("tools", "v1", "v2", tls={"mode": "MUTUAL", "credentialName": "a"}),
+                    {**vs, "metadata": {"name": "n" * 400, "namespace": "n" * 400}}):
+        node.cli("apply", "--allow-unsupported", "-", stdin=documents(refused).decode(), code=1)
+
+
+def test_sarif_without_a_node(tmp_path):
+    file = tmp_path / "a b.yaml"
+    file.write_text("apiVersion: gossamer.dev/v1\nkind: Note\nmetadata: { name: a }\nspec: { text: a, txet: b }\n")
+    result, = json.loads(cli("analyze", "-o", "sarif", str(file), code=1)[0])["runs"][0]["results"]
+    assert (result["ruleId"], result["level"]) == ("GS0102", "error")
+    assert result["locations"][0]["physicalLocation"] == {"artifactLocation": {"uri": file.as_uri()},
+                                                          "region": {"startLine": 4, "startColumn": 18}}

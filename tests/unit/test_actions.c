@@ -69,6 +69,8 @@ static const struct row own[] = {
     { "redirect: { uri: /b }", "GET /a?c", "301 location:http://web/b?c" },
     { "redirect: { uri: '/b?d' }", "GET /a?c", "301 location:http://web/b?d" },
     { "redirect: { authority: x, redirectCode: 307 }", "GET /a?c", "307 location:http://x/a?c" },
+    { "match: [{ uri: { prefix: /a } }], redirect: { prefixRewrite: /b }", "GET /a/c?d",
+      "301 location:http://web/b/c?d" },
     { "redirect: { scheme: https }", "GET /a", "301 location:https://web/a" },
     { "redirect: { scheme: https, port: 8443 }", "GET /", "301 location:https://web:8443/" },
     { "redirect: { port: 80 }", "GET /", "301 location:http://web/" },

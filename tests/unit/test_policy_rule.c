@@ -72,12 +72,14 @@ static const struct {
     { "two spellings of mirrors",
       IN(TO_WEB "mirrors: [{ destination: { host: a } }], mirror: { host: a }"),
       "7:57 GS0106 spec.http[0].mirrors\n", "both mirror and mirrors" },
+    { "an empty prefix", IN(TO_WEB "match: [{ method: { prefix: '' } }]"),
+      "7:66 GS0106 spec.http[0].match[0].method\n", "must not be empty" },
     { "no base64", IN("directResponse: { status: 200, body: { bytes: a=b= } }"),
       "7:53 GS0106 spec.http[0].directResponse.body.bytes\n", NULL },
     { "headers of a destination",
       IN("route: [{ destination: { host: web }, headers: { request: { remove: [host] } } }]"),
       "7:76 GS0106 spec.http[0].route[0].headers.request.remove[0]\n", "can only be set" },
-    { "CORS", IN(TO_WEB "corsPolicy: { allowMethods: ['*'], maxAge: 1.5s, allowHeaders: ['a b'] }"),
+    { "CORS", IN(TO_WEB "corsPolicy: { allowMethods: ['?'], maxAge: 1.5s, allowHeaders: ['a b'] }"),
       "7:77 GS0106 spec.http[0].corsPolicy.allowMethods[0]\n"
       "7:112 GS0106 spec.http[0].corsPolicy.allowHeaders[0]\n"
       "7:91 GS0106 spec.http[0].corsPolicy.maxAge\n",

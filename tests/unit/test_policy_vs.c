@@ -346,7 +346,7 @@ static const struct bad bads[] = {
     { "no hosts",
       "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: web }\nspec:\n"
       "  http:\n" ROUTE,
-      "5:3 GS0105 spec.hosts\n", "at least one host" },
+      "w 5:3 GS0105 spec.hosts\n", "at least one host" },
     { "hosts no list", HEAD ROUTE "  gateways: mesh\n", "8:13 GS0104 spec.gateways\n",
       "must be a list, is text" },
     { "no http, tcp or tls",
@@ -445,7 +445,7 @@ static const struct bad bads[] = {
     { "a host twice, in two spellings",
       "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: web }\nspec:\n"
       "  hosts: [web, web.default.svc.cluster.local]\n  http:\n" ROUTE,
-      "5:16 GS0112 spec.hosts[1]\n", "already" },
+      "w 5:16 GS0112 spec.hosts[1]\n", "already" },
     { "a subset with a dot", HEAD "  - route: [{ destination: { host: web, subset: v1.0 } }]\n",
       "7:49 GS0106 spec.http[0].route[0].destination.subset\n", "valid subset name" },
     { "a gateway only", HEAD ROUTE "  gateways: [ingress]\n", "w 8:14 GS0204 spec.gateways\n",
@@ -500,7 +500,10 @@ unsupported_fields_are_all_reported_at_once(void **state)
     static const char expected[] = "7:3 GS0103 spec.tls\n"
                                    "8:3 GS0103 spec.tcp\n"
                                    "13:23 GS0103 spec.http[0].fault.delay.exponentialDelay\n"
-                                   "19:5 GS0103 spec.http[3].delegate\n";
+                                   "19:5 GS0103 spec.http[3].delegate\n"
+                                   "7:32 GS0106 spec.tls[0].match[0].sniHosts\n"
+                                   "7:9 GS0105 spec.tls[0].route\n"
+                                   "8:9 GS0105 spec.tcp[0].route\n";
 
     (void)state;
     assert_findings("unsupported", text, expected, "is not supported in this version");

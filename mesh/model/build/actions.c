@@ -140,6 +140,10 @@ build_redirect(struct gs_arena *a, uint16_t port, const struct vs_redirect *from
     out->to_authority = gs_arena_copy(a, from->authority.text);
     out->path_change = from->uri.text.len > 0 ? PATH_WHOLE : PATH_KEPT;
     out->path = gs_arena_copy(a, from->uri.text);
+    if (from->prefix.text.len > 0) {
+        out->path_change = PATH_MATCHED;
+        out->path = gs_arena_copy(a, from->prefix.text);
+    }
     out->to_port = from->port.n;
     if (gs_slice_eq_nocase(from->derive_port.text, GS_SLICE("FROM_REQUEST_PORT")))
         out->to_port = port;

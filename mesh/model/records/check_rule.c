@@ -173,20 +173,33 @@ check_url(struct reader *r, const char *field, const struct policy_text *t)
 }
 
 static void
-check_redirect(struct reader *r, const struct vs_redirect *to)
+check_redirect(struct reader *r, const struct vs_rule *rule)
 {
     static const char *const schemes[] = { "http", "https", NULL };
     static const char *const ports[] = { "FROM_REQUEST_PORT", "FROM_PROTOCOL_DEFAULT", NULL };
+    const struct vs_redirect *to = &rule->redirect;
     size_t mark = reader_enter(r, GS_SLICE("redirect"));
     uint32_t code = to->code.n;
 
     if (to->uri.text.len == 0 && to->authority.text.len == 0 && to->scheme.text.len == 0 &&
-        !to->port.place.given && !to->derive_port.place.given && !to->place.reported)
+        to->prefix.text.len == 0 && !to->port.place.given && !to->derive_port.place.given &&
+        !to->place.reported)
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, to->place,
                            "must have uri, authority, scheme, port or derivePort");
     if (to->port.place.given && to->derive_port.place.given)
         (void)reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
                            "port and derivePort exclude each other");
+    if (to->prefix.text.len > 0 && to->uri.text.len > 0)
+        (void)reader_error(r, "prefixRewrite", CODE_POLICY_VALUE, to->prefix.place,
+                           "uri and prefixRewrite exclude each other");
+    for (size_t i = 0; to->prefix.text.len > 0 && i < rule->matches.count; i++) {
+        const struct vs_text_match *uri = &rule->matches.items[i].uri;
+
+        if (uri->place.given && !uri->prefix.place.given)
+            (void)reader_error(r, "prefixRewrite", CODE_POLICY_VALUE, uri->place,
+                               "needs matches of the uri by prefix");
+    }
+    check_url(r, "prefixRewrite", &to->prefix);
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
     if (to->scheme.text.len > 0 && !is_one_of(to->scheme.text, schemes))
@@ -328,8 +341,8 @@ check_list(struct reader *r, const char *field, const struct policy_text *items,
 static void
 check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
 {
-    static const char *const methods[] = { "GET",    "HEAD",    "POST",    "PUT",   "PATCH",
-                                           "DELETE", "CONNECT", "OPTIONS", "TRACE", NULL };
+    static const char *const methods[] = { "GET",     "HEAD",    "POST",  "PUT", "PATCH", "DELETE",
+                                           "CONNECT", "OPTIONS", "TRACE", "*",   NULL };
     static const char *const unmatched[] = { "UNSPECIFIED", "FORWARD", "IGNORE", NULL };
     size_t mark = reader_enter(r, GS_SLICE("corsPolicy")), inner;
 
@@ -338,6 +351,10 @@ check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
         size_t item = reader_enter_index(r, i);
 
         check_text_match(r, NULL, &c->origins.items[i], states);
+        if (c->origins.items[i].exact.text.len == 0 && !c->origins.items[i].prefix.place.given &&
+            !c->origins.items[i].regex.place.given && !c->origins.items[i].place.reported)
+            (void)reader_error(r, NULL, CODE_POLICY_MISSING, c->origins.items[i].place,
+                               "must have exact, prefix or regex");
         reader_leave(r, item);
     }
     reader_leave(r, inner);
@@ -389,7 +406,7 @@ check_actions(struct reader *r, const struct vs_rule *rule, size_t *states)
     size_t mark;
 
     if (rule->redirect.place.given) {
-        check_redirect(r, &rule->redirect);
+        check_redirect(r, rule);
         check_alone(r, rule, "redirect", rule->redirect.place);
     } else if (rule->response.place.given) {
         mark = reader_enter(r, GS_SLICE("directResponse"));

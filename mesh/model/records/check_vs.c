@@ -44,6 +44,11 @@ check_exported(struct reader *r, const struct policy_text *items, size_t count)
 
         if (items[i].place.reported)
             ns = GS_SLICE(".");
+        for (size_t k = 0; k < i; k++) {
+            if (items[i].place.given && gs_slice_eq(items[k].text, ns))
+                (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, items[i].place,
+                                   "this namespace is already in the list");
+        }
         if (gs_slice_eq(ns, GS_SLICE("*")) && count > 1)
             (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place,
                                "\"*\" stands for all namespaces, so it must be the only item");
@@ -92,8 +97,10 @@ check_hosts(struct reader *r, const struct policy_object *o)
     size_t mark = reader_enter(r, GS_SLICE("hosts"));
 
     if (vs->hosts.count == 0 && !vs->hosts.place.reported)
-        (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_MISSING, vs->hosts.place,
-                             "at least one host is required");
+        (void)reader_problem(
+            r, vs->gateways.count > 0 ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_POLICY_MISSING,
+            vs->hosts.place,
+            "at least one host is required; without one, this is a delegate and has no effect");
     for (size_t i = 0; i < vs->hosts.count; i++) {
         size_t inner = reader_enter_index(r, i);
         struct gs_slice host = host_canonical(vs->hosts.items[i].text, o->ns, a);
@@ -105,8 +112,11 @@ check_hosts(struct reader *r, const struct policy_object *o)
                                "the wildcard * is only allowed for gateways, not in the mesh");
         for (size_t k = 0; k < i && vs->hosts.items[i].place.given; k++) {
             if (gs_slice_eq(host, host_canonical(vs->hosts.items[k].text, o->ns, b))) {
-                (void)reader_error(r, NULL, CODE_POLICY_DUPLICATE, vs->hosts.items[i].place,
-                                   "this host is already in the list");
+                /* Istio accepts two names of one service. */
+                bool same = gs_slice_eq(vs->hosts.items[i].text, vs->hosts.items[k].text);
+
+                (void)reader_problem(r, same ? GS_SEV_ERROR : GS_SEV_WARNING, CODE_POLICY_DUPLICATE,
+                                     vs->hosts.items[i].place, "this host is already in the list");
                 break;
             }
         }
@@ -125,7 +135,23 @@ vs_is_for_mesh(const struct virtual_service *vs)
             gs_slice_eq(vs->gateways.items[i].text, GS_SLICE("mesh")))
             return true;
     }
-    return vs->gateways.count == 0;
+    return vs->gateways.count == 0 && vs->hosts.count > 0;
+}
+
+static void
+check_gateway_names(struct reader *r, const struct policy_text *items, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct gs_slice name = items[i].text, ns;
+
+        (void)gs_slice_cut(&name, '/', &ns);
+        if (items[i].place.given &&
+            (name.ptr ? ns.len == 0 || name.len == 0 || !is_subset_name(name) ||
+                            !(is_subset_name(ns) || is_among(ns, "."))
+                      : host_check(ns, NULL) != GS_E_OK))
+            (void)reader_error(r, "gateways", CODE_POLICY_VALUE, items[i].place,
+                               "must be mesh, NAME or NAMESPACE/NAME");
+    }
 }
 
 static void
@@ -193,6 +219,10 @@ check_text_match(struct reader *r, const char *field, const struct vs_text_match
     if (forms > 1)
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, m->place,
                              "must have one of exact, prefix, regex, has %d", forms);
+    if ((m->regex.place.given && m->regex.text.len == 0) ||
+        (m->prefix.place.given && m->prefix.text.len == 0 && !(field && strcmp(field, "uri") == 0)))
+        (void)reader_error(r, NULL, CODE_POLICY_VALUE, m->place,
+                           "a prefix or regex must not be empty: write {} for any value");
     check_regex(r, "regex", &m->regex, states);
     reader_leave(r, mark);
 }
@@ -229,7 +259,10 @@ check_header(struct reader *r, const struct vs_named_match *h, size_t *states)
     struct gs_problem *item;
     size_t mark = reader_enter(r, h->name);
 
-    if (!is_header_name(h->name) && !is_among(h->name, ":method :scheme :authority :path"))
+    if (gs_slice_starts(h->name, GS_SLICE("@request.auth.claims")))
+        (void)reader_error(r, NULL, CODE_POLICY_UNSUPPORTED, h->name_place,
+                           "only gateways can match claims of a JWT");
+    else if (!is_header_name(h->name) && !is_among(h->name, ":method :scheme :authority :path"))
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, h->name_place, "not a valid header name");
     for (size_t i = 0; i < GS_COUNT(ignored); i++) {
         if (!gs_slice_eq(h->name, gs_slice_str(ignored[i])))
@@ -248,6 +281,12 @@ check_match(struct reader *r, const struct vs_match *m, size_t *states)
 {
     struct fields fields = fields_of(TYPE_vs_match);
 
+    check_gateway_names(r, m->gateways.items, m->gateways.count);
+    check_pairs(r, "sourceLabels", m->source_labels.items, m->source_labels.count,
+                label_check_value);
+    if (!is_subset_name(m->source_ns.text))
+        (void)reader_error(r, "sourceNamespace", CODE_POLICY_VALUE, m->source_ns.place,
+                           "not a valid namespace");
     if (m->stat_prefix.place.given)
         (void)reader_warning(
             r, "statPrefix", CODE_POLICY_NO_EFFECT, m->stat_prefix.place,
@@ -404,6 +443,7 @@ check_virtual_service(struct reader *r, const struct policy_object *o)
     size_t mark;
 
     check_hosts(r, o);
+    check_gateway_names(r, vs->gateways.items, vs->gateways.count);
     check_gateways(r, vs);
     check_exported(r, vs->exported.items, vs->exported.count);
     if (vs->rules.count == 0 && !vs->place.reported && !vs->rules.place.reported)

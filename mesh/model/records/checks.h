@@ -24,6 +24,7 @@ void check_edit(struct reader *r, const struct policy_pair *p, bool host_allowed
 void check_url(struct reader *r, const char *field, const struct policy_text *t);
 /* What the rule does besides choosing a destination (check_rule.c). */
 void check_actions(struct reader *r, const struct vs_rule *rule, size_t *states);
+void check_l4(struct reader *r, const struct tree *spec, const struct virtual_service *vs);
 void check_headers(struct reader *r, const struct vs_headers *h);
 /* Checks names and, unless `check` is NULL, values of labels or annotations. */
 void check_pairs(struct reader *r, const char *field, const struct policy_pair *pairs, size_t count,

@@ -40,5 +40,7 @@
 #define CODE_POLICY_OLD "GS0220"        /* a deprecated spelling */
 #define CODE_POLICY_NO_EFFECT "GS0221"  /* a field that has no effect here */
 #define CODE_POLICY_PARTLY "GS0229"     /* a setting that is applied only in part */
-#define CODE_POLICY_TWICE "GS0230"      /* several Maintenances have the same target */
-#define CODE_POLICY_IDLE "GS0231"       /* a Maintenance without any effect */
+#define CODE_POLICY_SKIPPED                                                                        \
+    "GS0222" /* an object is not applied, because it needs what is unsupported */
+#define CODE_POLICY_TWICE "GS0230" /* several Maintenances have the same target */
+#define CODE_POLICY_IDLE "GS0231"  /* a Maintenance without any effect */

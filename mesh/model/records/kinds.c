@@ -179,8 +179,6 @@ policy_validate(const struct policy_object *o, struct gs_problems *problems)
     struct reader r = { .file = o->file, .problems = problems };
     size_t before = problems->errors;
 
-    GS_ASSERT(o->ns.len <= 63);
-    GS_ASSERT(o->name.len <= 253);
     (void)reader_enter(&r, GS_SLICE("spec"));
     field_check_limits(&r, kind_get(o->kind)->spec, &o->place);
     kind_get(o->kind)->check(&r, o);

@@ -67,6 +67,11 @@ static const char *const mesh_kinds[] = {
 };
 #define DISTINCT_KINDS 7 /* the first ones, whose names mean a mesh in any group */
 
+/* Unsupported kinds that are known not to be about security. */
+#define SKIPPABLE_KINDS                                                                            \
+    "Sidecar EnvoyFilter WasmPlugin WorkloadEntry WorkloadGroup ProxyConfig Telemetry GRPCRoute "  \
+    "TCPRoute TLSRoute UDPRoute TrafficSplit ServiceProfile"
+
 struct loading {
     struct manifest *m;
     const struct manifest_options *o;
@@ -82,6 +87,7 @@ struct head { /* apiVersion and kind of a document */
 };
 
 static void read_document(struct loading *l, const struct tree *doc, const struct head *implied);
+static void skip(struct loading *l, const struct tree *doc, const struct head *h);
 
 void
 manifest_init(struct manifest *m)
@@ -188,6 +194,8 @@ read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
         return;
     mark = reader_enter(&l->r, GS_SLICE("spec"));
     parse_message(&l->r, spec, kind_get(o->kind)->spec, &o->place);
+    if (o->kind == POLICY_VIRTUAL_SERVICE)
+        check_l4(&l->r, spec, &o->vs);
     reader_leave(&l->r, mark);
     if (policy_validate(o, l->r.problems) != GS_E_OK)
         GS_ASSERT(l->r.problems->errors > 0);
@@ -223,17 +231,66 @@ check_size(struct loading *l, const struct policy_object *o, const struct tree *
     gs_buf_fini(&bytes);
 }
 
+static bool
+is_skippable(const struct gs_problem *p)
+{
+    static const char *const security[] = { "trafficPolicy.tls", "].tls", "subjectAltNames",
+                                            "externalAuth" };
+    bool skippable = strcmp(p->code, CODE_POLICY_UNSUPPORTED) == 0;
+
+    for (size_t i = 0; i < GS_COUNT(security) && p->field; i++)
+        skippable = skippable && !strstr(p->field, security[i]);
+    return skippable;
+}
+
+/* Turns the errors from number `first` on into warnings, if all of them can be skipped. */
+static bool
+skip_errors(struct gs_problems *all, size_t first, size_t error_count)
+{
+    size_t skippable = 0;
+
+    for (size_t i = first; i < all->count; i++)
+        skippable += all->items[i].severity == GS_SEV_ERROR && is_skippable(&all->items[i]);
+    if (error_count == 0 || skippable < error_count)
+        return false;
+    for (size_t i = first; i < all->count; i++) {
+        if (all->items[i].severity == GS_SEV_ERROR)
+            all->items[i].hint = "it is skipped";
+        all->items[i].severity = GS_SEV_WARNING;
+    }
+    all->errors -= error_count;
+    all->warnings += error_count;
+    return true;
+}
+
+/* Would other nodes accept the object? Its record lacks the fields that fields.def marks LATER. */
+static bool
+is_valid_as_record(struct loading *l, const struct policy_object *o)
+{
+    struct gs_problems problems;
+    bool valid;
+
+    gs_problems_init(&problems);
+    valid = policy_validate(policy_copy(o, &l->m->arena), &problems) == GS_E_OK;
+    gs_problems_fini(&problems);
+    return valid;
+}
+
 static void
-read_object(struct loading *l, const struct tree *doc, enum policy_kind kind)
+read_object(struct loading *l, const struct tree *doc, const struct head *h, enum policy_kind kind)
 {
     struct policy_object *o = gs_arena_zalloc(&l->m->arena, sizeof(*o));
-    size_t errors = l->r.problems->errors;
+    size_t errors = l->r.problems->errors, first = l->r.problems->count;
+    bool partial;
 
     o->kind = kind;
     o->file = l->o->file ? gs_arena_strdup(&l->m->arena, gs_slice_str(l->o->file)) : NULL;
     parse_message(&l->r, doc, TYPE_policy_object, NULL);
     read_metadata(l, doc, o);
     read_spec(l, doc, o);
+    partial = (l->o->allow_unsupported || (kind == POLICY_VIRTUAL_SERVICE &&
+                                           o->vs.gateways.count > 0 && !vs_is_for_mesh(&o->vs))) &&
+              skip_errors(l->r.problems, first, l->r.problems->errors - errors);
     if (l->m->count >= APPLY_OBJECTS_MAX) {
         (void)reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
                              "one apply takes at most %d objects", APPLY_OBJECTS_MAX);
@@ -241,7 +298,12 @@ read_object(struct loading *l, const struct tree *doc, enum policy_kind kind)
     }
     if (l->r.problems->errors == errors)
         check_size(l, o, doc);
-    if (!is_twice(l, o, doc)) {
+    if (partial && l->r.problems->errors == errors && !is_valid_as_record(l, o)) {
+        (void)reader_warning(&l->r, NULL, CODE_POLICY_SKIPPED, reader_place(doc),
+                             "the whole object is skipped, because it needs what is not supported; "
+                             "an earlier version stays in effect");
+        skip(l, doc, h);
+    } else if (!is_twice(l, o, doc)) {
         if (!l->m->objects)
             l->m->objects = gs_arena_alloc(&l->m->arena, APPLY_OBJECTS_MAX * sizeof(o));
         l->m->objects[l->m->count++] = o;
@@ -292,7 +354,9 @@ refuse_kind(struct loading *l, const struct head *h)
         item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
                               "kind %.*s (%.*s) is not supported in this version",
                               GS_SLICE_FMT(h->kind), GS_SLICE_FMT(h->api_version));
-        gs_problem_hint(l->r.problems, item, "remove it from the file");
+        gs_problem_hint(l->r.problems, item, "remove it from the file%s",
+                        is_among(h->kind, SKIPPABLE_KINDS) ? ", or skip it with --allow-unsupported"
+                                                           : "");
         return;
     }
     item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
@@ -354,12 +418,11 @@ is_for_gateways(const struct tree *doc, const struct head *h)
 }
 
 static void
-skip_gateway(struct loading *l, const struct tree *doc, const struct head *h)
+skip_kind(struct loading *l, const struct tree *doc, const struct head *h, const char *code,
+          const char *why)
 {
-    (void)reader_problem(
-        &l->r, GS_SEV_WARNING, CODE_POLICY_GATEWAY, h->kind_place,
-        "no effect in the mesh: this %.*s is skipped, because gossamer has no gateways",
-        GS_SLICE_FMT(h->kind));
+    (void)reader_problem(&l->r, GS_SEV_WARNING, code, h->kind_place, "%s: this %.*s is skipped",
+                         why, GS_SLICE_FMT(h->kind));
     skip(l, doc, h);
 }
 
@@ -504,9 +567,11 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
     else if (k && !kind_has_version(k, h.version))
         refuse_version(l, &h, k);
     else if (k)
-        read_object(l, doc, k->kind);
+        read_object(l, doc, &h, k->kind);
     else if (is_for_gateways(doc, &h))
-        skip_gateway(l, doc, &h);
+        skip_kind(l, doc, &h, CODE_POLICY_GATEWAY, "no effect in the mesh");
+    else if (l->o->allow_unsupported && is_mesh_group(h.group) && is_among(h.kind, SKIPPABLE_KINDS))
+        skip_kind(l, doc, &h, CODE_POLICY_KIND, "not supported in this version");
     else if (is_mesh_group(h.group))
         refuse_kind(l, &h);
     else if (is_one_of(h.kind, mesh_kinds, DISTINCT_KINDS))
