@@ -77,6 +77,7 @@ proxy_sources = files(
     'upstream/client.c',
     'upstream/cooling.c',
     'upstream/ejected.c',
+    'upstream/fair.c',
     'upstream/mesh_out.c',
     'upstream/outlier.c',
     'upstream/pick.c',

@@ -10,7 +10,7 @@
 #include "proxy/access.h"
 #include "proxy/mesh.h"
 #include "proxy/rate.h"
-#include "proxy/upstream/usage.h"
+#include "proxy/upstream/fair.h"
 #include "proxy/worker.h"
 
 struct proxy {
@@ -111,6 +111,7 @@ static void
 free_parts(struct proxy *p)
 {
     gs_free(p->retry_floors);
+    fair_free(p->usages, STAT_CELLS_MAX);
     gs_free(p->usages);
     rate_free(p->rates);
     gs_free(p->outbound);

@@ -7,13 +7,15 @@
  *
  * connectionPool of a DestinationRule limits the connections, waiters and active requests of a
  * subset over all workers. As in Envoy, each endpoint may have one connection per worker beyond
- * that.
+ * that. Callers get fair shares of these limits (fair.h).
  *
  * One timer closes all connections that were idle for too long: those to instances soon, before the
  * instance closes them; streams between nodes later. */
 #include "proxy/upstream/pool.h"
 
 #include <gossamer/alloc.h>
+
+#include "proxy/upstream/fair.h"
 
 enum pool_kind { POOL_INSTANCES, POOL_MESH, POOL_KINDS };
 
@@ -217,8 +219,8 @@ static bool
 take_request(struct pool_waiter *w)
 {
     GS_ASSERT(!w->active);
-    w->active =
-        w->limits.usage && usage_take(&w->limits.usage->requests, w->limits.policy->max_requests);
+    w->active = w->limits.usage && fair_take(w->limits.usage, FAIR_REQUESTS,
+                                             w->limits.policy->max_requests, w->caller);
     return w->active || !w->limits.usage;
 }
 
@@ -226,8 +228,19 @@ static void
 release_request(struct pool_waiter *w)
 {
     if (w->active)
-        usage_release(&w->limits.usage->requests);
+        fair_release(w->limits.usage, FAIR_REQUESTS, w->caller);
     w->active = false;
+}
+
+/* May this request wait for a connection? Not for a new one that it would not be allowed to use. */
+static bool
+take_pending(const struct pool_limits *l, uint32_t caller)
+{
+    const struct connection_policy *p = l->policy;
+    bool connects = p->max_connections == 0 || l->usage->connections < p->max_connections;
+
+    return (!connects || fair_allows(l->usage, FAIR_REQUESTS, p->max_requests, caller)) &&
+           fair_take(l->usage, FAIR_PENDING, p->max_pending, caller);
 }
 
 /* May the subset have one more connection to this endpoint? */
@@ -338,6 +351,9 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
     GS_ASSERT(!waiter->queue);
     at->mesh = e->mesh; /* the node's address may have changed */
     *out = NULL;
+    waiter->caller = caller;
+    if (l->usage)
+        fair_arrive(l->usage, caller, p->worker->loop->now_ms);
     if (want != POOL_NEW && !gs_list_empty(&q->idle)) {
         if (!take_request(waiter))
             return REASON_OVERFLOW;
@@ -350,12 +366,12 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
     }
     if (p->waiting >= POOL_WAITERS_MAX)
         return REASON_LIMIT;
-    if (l->usage && !usage_take(&l->usage->pending, l->policy->max_pending))
+    if (l->usage && !take_pending(l, caller))
         return REASON_OVERFLOW;
     if (q->connecting < POOL_CONNECTS_MAX && start_connect(p, q, l) == CONNECT_FAILED &&
         q->connecting == 0) { /* no descriptors, and no other connect is in progress */
         if (l->usage)
-            usage_release(&l->usage->pending);
+            fair_release(l->usage, FAIR_PENDING, caller);
         return REASON_LIMIT;
     }
     waiter->queue = q;
@@ -377,7 +393,7 @@ waiter_remove(struct pool *p, struct pool_waiter *w)
     gs_list_remove(&w->link);
     w->queue = NULL;
     if (w->limits.usage)
-        usage_release(&w->limits.usage->pending);
+        fair_release(w->limits.usage, FAIR_PENDING, w->caller);
     q->waiting--;
     p->waiting--;
     atomic_fetch_sub_explicit(&slot_of(p, q)->pending, 1, memory_order_release);
@@ -391,19 +407,26 @@ pool_cancel(struct pool *p, struct pool_waiter *waiter)
     release_request(waiter);
 }
 
-/* The first waiter that accepts the connection: POOL_NEW does not accept a reused one. */
+/* The first waiter of the caller whose turn it is. POOL_NEW does not accept a reused connection. */
 static struct pool_waiter *
 find_waiter(struct pool_queue *q, bool reused)
 {
+    struct pool_waiter *best = NULL;
+
     GS_LIST_EACH(n, &q->waiters) {
         struct pool_waiter *w = GS_LIST_ENTRY(n, struct pool_waiter, link);
+        const struct subset_usage *u = w->limits.usage;
 
         GS_ASSERT(w->queue == q);
         if (reused && w->want == POOL_NEW)
             continue;
-        return w;
+        if (!best && (!u || q->at->remote || !fair_others_wait(u, w->caller)))
+            return w;
+        if (!best || (w->caller != best->caller && u == best->limits.usage &&
+                      fair_rank(u, w->caller) < fair_rank(u, best->caller)))
+            best = w;
     }
-    return NULL;
+    return best;
 }
 
 static struct pool_waiter *
@@ -434,6 +457,23 @@ serve_waiters(struct pool *p, struct pool_queue *q)
         w->ready(w, NULL, REASON_LIMIT);
 }
 
+/* Each caller has its own streams to a remote endpoint. Returns the queue of another one that waits
+ * because of maxConnections, and has fewer than `open`; NULL: none. */
+static struct pool_queue *
+find_starved(struct pool_queue *q, const struct subset_usage *usage, uint32_t open)
+{
+    struct pool_queue *found = NULL;
+
+    GS_LIST_EACH(n, &q->more) { /* a ring of all queues of the endpoint */
+        struct pool_queue *other = GS_LIST_ENTRY(n, struct pool_queue, more);
+
+        if (other->waiting > other->connecting && other->open < (found ? found->open : open) &&
+            GS_LIST_ENTRY(other->waiters.next, struct pool_waiter, link)->limits.usage == usage)
+            found = other;
+    }
+    return found;
+}
+
 /* Give a free connection to the first waiter. If there is none, keep it as idle. */
 void
 pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q)
@@ -445,6 +485,10 @@ pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q)
     if ((checked || client_needs_check(c)) && client_is_stale(c)) {
         client_close(c);
         serve_waiters(p, q);
+        return;
+    }
+    if (w && reused && w->limits.usage && find_starved(q, w->limits.usage, q->open - 1)) {
+        client_close(c); /* pool_conn_closed() passes its place on */
         return;
     }
     for (; w; w = find_waiter(q, reused)) {
@@ -495,6 +539,7 @@ void
 pool_conn_closed(struct pool *p, struct client_conn *c, struct pool_queue *q)
 {
     struct subset_usage *usage = *client_usage(c);
+    struct pool_queue *starved;
 
     GS_ASSERT(p->open > 0);
     if (usage)
@@ -505,6 +550,9 @@ pool_conn_closed(struct pool *p, struct client_conn *c, struct pool_queue *q)
         GS_ASSERT(q->open > 0);
         q->open--;
         atomic_fetch_sub_explicit(&slot_of(p, q)->pooled, 1, memory_order_release);
+        starved = usage ? find_starved(q, usage, q->open) : NULL;
+        if (starved)
+            serve_waiters(p, starved);
         serve_waiters(p, q);
     }
     worker_conn_closed(p->worker);

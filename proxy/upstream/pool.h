@@ -25,6 +25,7 @@ struct pool_waiter {
     struct gs_list link;
     struct pool_queue *queue; /* NULL: not waiting */
     enum pool_want want;
+    uint32_t caller;
     struct pool_limits limits; /* of its subset; set before pool_acquire() */
     bool active;               /* it is counted in limits.usage->requests */
     void (*ready)(struct pool_waiter *w, struct client_conn *conn, enum reason why);

@@ -7,11 +7,14 @@
 
 #include <stdatomic.h>
 
+struct fair;
+
 struct subset_usage {
     _Atomic uint32_t connections; /* also idle ones and streams to other nodes */
     _Atomic uint32_t pending;     /* requests that wait for a connection */
     _Atomic uint32_t requests;    /* that have one */
     _Atomic uint32_t retries;     /* requests between a failure and the next response headers */
+    struct fair *_Atomic fair;    /* the same by caller (fair.h); allocated on first use */
 };
 
 /* Count one more. False: there are already `max`; 0: there is no limit. */

@@ -55,9 +55,17 @@ static const struct trouble troubles[] = {
 };
 
 static void
+ask_as_any_caller(struct mesh *m, struct ask *a)
+{
+    ask_anything(m, a);
+    if (m->setup.two_callers)
+        a->caller = (uint32_t)gs_rng_below(&m->rng, 2);
+}
+
+static void
 chaos(struct mesh *m)
 {
-    struct load l = { m, ask_anything, REQUESTS, SECOND };
+    struct load l = { m, ask_as_any_caller, REQUESTS, SECOND };
 
     machines.split_ppm = 100000;
     machines.jitter_ns = MS;
@@ -65,6 +73,7 @@ chaos(struct mesh *m)
     calls_start(&l, 30);
     troubles_strike(m, troubles, GS_COUNT(troubles), SECONDS * SECOND);
     calls_wait(&l);
+    m->setup.rate = NULL;
     m->setup.actions = NULL; /* no more injected faults */
     mesh_publish(m);
     mesh_run(m, 10 * SECOND);
@@ -82,6 +91,13 @@ static const struct route_actions mirrors_and_faults = {
     .abort_status = 503,
 };
 
+static const struct connection_policy tight = { .max_connections = 3,
+                                                .max_pending = 3,
+                                                .max_requests = 4 };
+static const struct rate_limit rate = {
+    .text = GS_SLICE("rate"), .interval_ns = 200 * MS, .burst = 5, .per_caller = true
+};
+
 const struct scenario_of_path chaos_scenarios[] = {
     { "path.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 6,
       .setup = { .nodes = 5, .instances = 10, .timeouts = { .response_ms = 2000 } } },
@@ -90,5 +106,12 @@ const struct scenario_of_path chaos_scenarios[] = {
                  .instances = 10,
                  .timeouts = { .response_ms = 2000 },
                  .actions = &mirrors_and_faults } },
+    { "path.chaos_with_limits", chaos, .where = ONLY_EVERYWHERE, .seeds = 2,
+      .setup = { .nodes = 5,
+                 .instances = 10,
+                 .timeouts = { .response_ms = 2000 },
+                 .connections = &tight,
+                 .rate = &rate,
+                 .two_callers = true } },
     { NULL },
 };

@@ -115,6 +115,78 @@ connecting_is_limited(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).upstream_connect_failures > 0);
 }
 
+/* ---- two callers ---- */
+
+static void
+ask_greedily(struct mesh *m, struct ask *a)
+{
+    (void)m;
+    a->how = "late:100";
+}
+
+/* One caller has 40 clients. The other has 3, which is less than its share. Once it is known, none
+ * of its requests fails, and none takes more than twice its usual time. */
+static void
+a_greedy_caller_harms_only_itself(struct mesh *m)
+{
+    struct load greedy = { m, ask_greedily, UINT32_MAX, 100 * MS };
+    struct call *polite[3] = { NULL };
+    uint32_t served = 0;
+
+    calls_start(&greedy, 40);
+    mesh_run(m, 500 * MS);
+    for (int ms = 0; ms < 4000; ms++) {
+        struct call *c = polite[ms % 3];
+
+        mesh_run(m, MS);
+        if (c && !c->over)
+            continue;
+        if (ms > 1500) {
+            expect(m,
+                   c->status == 200 && c->over_ns - c->asked_ns <= 2 * (100 + LOOP_TICK_MS) * MS);
+            served++;
+        }
+        polite[ms % 3] = ask_start(m, &(struct ask){ .how = "late:100", .caller = 1 });
+    }
+    greedy.left = 0;
+    calls_wait(&greedy);
+    expect(m, served >= 30 && m->instances[0].asked >= 270); /* of at most 8 x 45 */
+}
+
+static void
+a_share_expires(struct mesh *m)
+{
+    (void)ask(m, &(struct ask){ .caller = 1 });
+    expect(m, refused_of_many(m) == MANY - 4);
+    mesh_run(m, FAIR_ACTIVE_MS * MS);
+    expect(m, refused_of_many(m) == MANY - 5);
+    expect(m, node_counters(&m->nodes[0]).upstream_connects <= 10); /* none for a refused request */
+}
+
+static const struct rate_limit ten_a_second = {
+    .text = GS_SLICE("ten"), .interval_ns = 100 * MS, .burst = 5, .per_caller = true
+};
+
+static void
+rates_are_limited(struct mesh *m)
+{
+    uint64_t end_ns = machines.now_ns + 3050 * MS;
+    uint32_t passed = 0;
+
+    while (machines.now_ns < end_ns) {
+        struct call *c = ask(m, &(struct ask){ .method = "POST", .body = 2000 });
+
+        passed += c->status == 200;
+        expect(m, c->status == 200 ||
+                      (c->status == 429 && c->arrived == 0 && strstr(c->proxy_status, "RL ten")));
+        mesh_publish(m);
+        mesh_run(m, 10 * MS);
+    }
+    expect(m, passed == 5 + 30);
+    expect(m, ask(m, &(struct ask){ .caller = 1 })->status == 200);
+}
+
+#define TWO_CALLERS .two_callers = true, .instances = 1
 #define LIMITS(...) .connections = &(const struct connection_policy){ __VA_ARGS__ }, NO_EJECTION
 
 const struct scenario_of_path connection_scenarios[] = {
@@ -123,6 +195,15 @@ const struct scenario_of_path connection_scenarios[] = {
     { "pool.waiting_is_limited", waiting_is_limited,
       .setup = { LIMITS(.max_connections = 4, .max_pending = 3) } },
     { "pool.requests_are_limited", requests_are_limited, .setup = { LIMITS(.max_requests = 5) } },
+    { "fair.connections", a_greedy_caller_harms_only_itself,
+      .setup = { TWO_CALLERS, LIMITS(.max_connections = 8) } },
+    { "fair.waiting", a_greedy_caller_harms_only_itself,
+      .setup = { TWO_CALLERS, LIMITS(.max_connections = 8, .max_pending = 16) } },
+    { "fair.requests", a_greedy_caller_harms_only_itself,
+      .setup = { TWO_CALLERS, LIMITS(.max_requests = 8) } },
+    { "fair.a_share_expires", a_share_expires,
+      .setup = { TWO_CALLERS, LIMITS(.max_requests = 5) } },
+    { "rate.per_caller", rates_are_limited, .setup = { TWO_CALLERS, .rate = &ten_a_second } },
     { "pool.retries_are_limited", retries_are_limited, .setup = { LIMITS(.max_retries = 1) } },
     { "pool.connections_are_replaced", connections_are_replaced,
       .setup = { LIMITS(.requests_per_connection = 3) } },

@@ -72,7 +72,7 @@ line_open(struct mesh *m, struct node *n)
     l->loop = m->outside[n->machine->index];
     message_init(&l->answer, true, false);
     loop_touch(l->loop);
-    l->stream = stream_tcp_connect(l->loop, &n->caller.outbound, &line_ops, l);
+    l->stream = stream_tcp_connect(l->loop, &n->callers[0].outbound, &line_ops, l);
     mesh_until(m, l->open);
     return l;
 }

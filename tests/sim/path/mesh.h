@@ -69,8 +69,8 @@ struct node {
     struct gs_loop *loop;
     struct slots *slots;
     struct snapshot_hub *hub;
-    struct proxy *proxy; /* NULL: it does not run */
-    struct proxy_caller caller;
+    struct proxy *proxy;            /* NULL: it does not run */
+    struct proxy_caller callers[2]; /* the second one: see setup.two_callers */
     bool drains, drained;
     uint32_t starts;
 };
@@ -116,7 +116,8 @@ struct ask {
     uint64_t leaves_ms; /* the client resets its connection after that; 0: it does not */
     uint64_t pauses_ms; /* in the middle of the body */
     const char *fields; /* further header lines, each with its CRLF; NULL: none */
-    bool expects;       /* 100-continue, before it sends the body */
+    uint32_t caller;
+    bool expects; /* 100-continue, before it sends the body */
 };
 
 /* Clients that each send one request after the other. */
@@ -138,8 +139,10 @@ struct setup {
     const struct retry_policy *retries;  /* of the rule for all requests */
     uint64_t rule_timeout_ms;            /* of that rule */
     const struct route_actions *actions; /* of that rule */
-    const struct program *program;       /* NULL: only the proxy */
-    const char *const *zones;            /* of whole nodes; NULL: none */
+    const struct rate_limit *rate;       /* NULL: none */
+    bool two_callers;
+    const struct program *program; /* NULL: only the proxy */
+    const char *const *zones;      /* of whole nodes; NULL: none */
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };

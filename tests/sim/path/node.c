@@ -96,7 +96,7 @@ build_rule(const struct mesh *m)
     struct route_backend *backends;
 
     if (m->weights[0] + m->weights[1] == 0 && !m->setup.retries && m->setup.rule_timeout_ms == 0 &&
-        !m->setup.actions)
+        !m->setup.actions && !m->setup.rate)
         return NULL;
     b = vhost_blob_new(NULL);
     table = gs_arena_zalloc(&b->arena, sizeof(*table));
@@ -118,6 +118,8 @@ build_rule(const struct mesh *m)
     table->rule_count = 1;
     b->vhost.tables = table;
     b->vhost.table_count = 1;
+    b->vhost.limits = m->setup.rate;
+    b->vhost.limit_count = m->setup.rate != NULL;
     vhost_blob_seal(b);
     return b;
 }
@@ -183,20 +185,23 @@ void
 node_init(struct mesh *m, uint32_t index)
 {
     static const struct caller caller = { .name = "node/sim", .ns = GS_SLICE("default") };
+    static const struct caller other = { .name = "default/other", .ns = GS_SLICE("default") };
     struct node *n = &m->nodes[index];
 
     n->mesh = m;
     n->machine = &machines.at[index];
-    n->caller.outbound = at_port(n->machine, OUTBOUND_PORT);
-    atomic_store(&n->caller.who, &caller);
+    n->callers[0].outbound = at_port(n->machine, OUTBOUND_PORT);
+    atomic_store(&n->callers[0].who, &caller);
+    n->callers[1].outbound = at_port(n->machine, OUTBOUND_PORT + 1);
+    atomic_store(&n->callers[1].who, &other);
 }
 
 static void
 start(struct node *n)
 {
     struct gs_why why = { "" };
-    struct proxy_options o = { .callers = &n->caller,
-                               .caller_count = 1,
+    struct proxy_options o = { .callers = n->callers,
+                               .caller_count = n->mesh->setup.two_callers ? 2 : 1,
                                .inbound = at_port(n->machine, INBOUND_PORT),
                                .ready = true,
                                .workers = 1,
