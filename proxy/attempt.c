@@ -16,6 +16,8 @@
 
 #include <stdio.h>
 
+#include "proxy/telemetry/details.h"
+
 /* ---- recording the result for the endpoint ---- */
 
 static struct slot *
@@ -162,7 +164,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
-    inbound_close(&a->inbound, x->worker, x->status, r);
+    inbound_close(&a->inbound, x->worker, x->status, r, x->responded_ns);
     if (a->slot) {
         if (a->trial.token != 0)
             outlier_trial_cancelled(a->slot, &a->trial);
@@ -176,7 +178,7 @@ attempt_cancel(struct exchange *x, enum reason r)
 static void
 fail_exchange(struct exchange *x, enum reason r)
 {
-    char details[160];
+    char details[400];
     char addr[GS_ADDR_TEXT];
     const struct endpoint *e = x->attempt.endpoint;
 
@@ -185,8 +187,8 @@ fail_exchange(struct exchange *x, enum reason r)
         return;
     }
     snprintf(details, sizeof(details), "%s, endpoint %s node %.*s, attempt %u/%u",
-             reason_info(r)->text, gs_addr_text(&e->addr, addr), GS_SLICE_FMT(e->node), x->attempts,
-             exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
+             details_of_reason(x, r), gs_addr_text(&e->addr, addr), GS_SLICE_FMT(e->node),
+             x->attempts, exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
     exchange_fail(x, r, details);
 }
 
@@ -434,14 +436,14 @@ attempt_start(struct exchange *x)
     if (!e)
         e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->tried);
     if (!e) {
-        exchange_fail(x, REASON_NO_ENDPOINT, NULL);
+        exchange_fail(x, REASON_NO_ENDPOINT, details_of_subset(x));
         return;
     }
     if (a->trial.token != 0)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
     if (e->local && !x->route.inbound)
-        r = inbound_open(&a->inbound, x->worker, x->route.service, x->route.subset, e);
+        r = inbound_open(&a->inbound, x->worker, x->caller, x->route.subset, e);
     if (r != REASON_NONE)
         fail_exchange(x, r);
     else
@@ -556,6 +558,7 @@ retry(struct exchange *x, const struct failure *why)
         if (upstream)
             side_reset(upstream, r);
         x->resent++;
+        x->details = NULL;
         counter_add(&w->counters.stale, 1);
         get_connection(x, POOL_NEW);
         return true;
@@ -565,8 +568,10 @@ retry(struct exchange *x, const struct failure *why)
             stat_add(&x->cell->retries[cause_of(r)], 1);
         if (r != REASON_NONE) /* the endpoint of the session may be gone */
             x->affinity.session = 0;
+        details_on_retry(x, r);
         use_newest_snapshot(x);
         attempt_cancel(x, r);
+        x->status = 0;
         pause_or_start(x);
         return true;
     }
@@ -647,6 +652,7 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
 {
     bool stale = outcome == OUTCOME_STALE;
 
+    x->details = details_of_node(x, h);
     switch (outcome) {
     case OUTCOME_NOT_PROCESSED:
         record_failure(x, reports_unreachable(h) ? REASON_CONNECT_REFUSED : REASON_PEER_REFUSED);

@@ -12,6 +12,7 @@
 #include <gossamer/alloc.h>
 #include <gossamer/resolve.h>
 
+#include "proxy/telemetry/access.h"
 #include "proxy/upstream/pool.h"
 #include "proxy/worker.h"
 
@@ -32,6 +33,8 @@ struct egress {
     struct gs_buf body;    /* what arrives before there is a connection */
     uint32_t next;         /* address to try */
     enum reason failure;   /* of the last address */
+    struct access_entry log;
+    char id[REQUEST_ID_BYTES]; /* if the client sent none; not passed on */
     bool resolving;
     bool responding; /* the final response headers were sent to the client */
     bool request_ended, response_ended;
@@ -49,6 +52,17 @@ do_free(struct gs_defer *d)
 }
 
 static void
+log_request(struct egress *e)
+{
+    struct access_target to = { .addr = e->name.addrs[e->next > 0 ? e->next - 1 : 0] };
+    struct access_entry entry = e->log;
+
+    entry.attempts = e->next > 0;
+    entry.to = e->next > 0 ? &to : NULL;
+    access_log_put(e->worker->access, &entry);
+}
+
+static void
 check_done(struct egress *e)
 {
     struct worker *w = e->worker;
@@ -56,6 +70,7 @@ check_done(struct egress *e)
     if (e->done || e->resolving || !e->request_ended || !e->response_ended)
         return;
     e->done = true;
+    log_request(e);
     gs_loop_disarm(w->loop, &e->timer);
     counter_sub(&w->counters.egress_open, 1);
     GS_ASSERT(w->egress_count > 0);
@@ -82,6 +97,8 @@ cancel(struct egress *e, enum reason why)
 static void
 abandon(struct egress *e, enum reason why)
 {
+    if (!e->response_ended)
+        e->log.reason = why;
     cancel(e, why);
     e->responding = e->request_ended = e->response_ended = true;
     check_done(e);
@@ -90,7 +107,7 @@ abandon(struct egress *e, enum reason why)
 static void
 fail(struct egress *e, enum reason r)
 {
-    char details[HOST_BYTES_MAX + 100];
+    char details[HOST_BYTES_MAX + 200];
 
     GS_ASSERT(!e->responding);
     cancel(e, r);
@@ -104,8 +121,14 @@ fail(struct egress *e, enum reason r)
                    r == REASON_NO_ROUTE ? "%s: no service or host %s on port %u"
                                         : "%s, host %s port %u, outside the mesh",
                    reason_info(r)->text, e->name.host, e->name.port);
+    e->log.details = e->worker->malformed
+                         ? gs_arena_printf(&e->arena, "%s: %.160s", details, e->worker->malformed)
+                         : gs_arena_strdup(&e->arena, gs_slice_str(details));
+    e->log.reason = r;
+    e->log.status = reason_info(r)->status;
     local_reply_send(e->downstream, &(struct local_reply){ .reason = r,
-                                                           .details = details,
+                                                           .details = e->log.details,
+                                                           .id = e->log.id,
                                                            .via = "gossamer",
                                                            .to_head = e->head.is_head });
     e->response_ended = true;
@@ -125,6 +148,7 @@ request_data(struct side *to, struct gs_slice bytes)
 {
     struct egress *e = of_request(to);
 
+    e->log.received += bytes.len;
     if (e->upstream)
         side_data(e->upstream, bytes);
     else if (!e->responding)
@@ -217,6 +241,8 @@ response_head(struct side *to, struct head *h)
     if (!head_is_interim(h)) {
         gs_loop_disarm(e->worker->loop, &e->timer);
         e->responding = true;
+        e->log.status = h->status;
+        e->log.responded_ns = e->worker->loop->now_ns;
         if (h->tunnel == TUNNEL_BYTES)
             e->request_ended = false; /* it continues, as bytes */
         h->close_after = !e->request_ended && !h->keep_alive;
@@ -227,6 +253,7 @@ response_head(struct side *to, struct head *h)
 static void
 response_data(struct side *to, struct gs_slice bytes)
 {
+    of_response(to)->log.sent += bytes.len;
     side_data(of_response(to)->downstream, bytes);
 }
 
@@ -457,9 +484,11 @@ egress_is_wanted(const struct head *h)
 }
 
 struct side *
-egress_begin(struct worker *w, struct side *downstream, struct head *h, const char *why)
+egress_begin(struct worker *w, uint32_t caller, struct side *downstream, struct head *h,
+             const char *why)
 {
-    static const struct exchange_route nowhere;
+    const struct exchange_route nowhere = { .caller = caller, .stat = NO_ID };
+    const struct field *id;
     bool here = server_client_is_here(downstream);
     char details[256];
     struct egress *e;
@@ -471,6 +500,13 @@ egress_begin(struct worker *w, struct side *downstream, struct head *h, const ch
         return exchange_refuse(w, downstream, h, &nowhere, REASON_EGRESS, details);
     }
     e = egress_new(w, downstream, h);
+    id = head_find(&e->head, GS_SLICE("x-request-id"));
+    local_reply_make_id(&w->loop->rng, e->id);
+    e->log = (struct access_entry){ .started_ns = w->loop->now_ns,
+                                    .head = &e->head,
+                                    .id = id ? id->value : gs_slice(e->id, sizeof(e->id)),
+                                    .caller = proxy_caller(w->proxy, caller)->name,
+                                    .direction = "egress" };
     find_addresses(e);
     return &e->request;
 }

@@ -18,9 +18,10 @@
 
 #include <gossamer/alloc.h>
 
-#include "proxy/access.h"
 #include "proxy/mirror.h"
 #include "proxy/rule.h"
+#include "proxy/telemetry/details.h"
+#include "proxy/telemetry/llm.h"
 
 static const char *const state_names[] = { "waiting",    "sent",   "paused",
                                            "responding", "failed", "done" };
@@ -132,11 +133,14 @@ exchange_done(struct exchange *x)
     exchange_release_root(x);
     attempt_end_retry(x);
     counter_sub(&w->counters.exchanges_open, 1);
+    if (x->llm)
+        llm_end(x);
     access_log_add(w->access, x);
     if (x->cell) {
         uint64_t until = x->responded_ns ? x->responded_ns : w->loop->now_ns;
 
-        stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000);
+        stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000,
+                           (w->loop->now_ns - x->started_ns) / 1000);
         if (x->retries_used) /* in addition to x->reason */
             stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
         stat_active(x->cell, -1);
@@ -182,29 +186,6 @@ outcome_of(const struct exchange *x, enum reason r)
     return mux_outcome_text(OUTCOME_UNKNOWN);
 }
 
-/* A random UUID (RFC 9562 5.4). */
-static void
-make_request_id(struct gs_rng *rng, char out[36])
-{
-    static const char hex[] = "0123456789abcdef";
-    static const char shape[] = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx";
-    uint64_t bits = 0;
-    unsigned left = 0;
-
-    for (size_t i = 0; i < sizeof(shape) - 1; i++) {
-        out[i] = shape[i];
-        if (shape[i] != 'x')
-            continue;
-        if (left == 0) {
-            bits = gs_rng_next(rng);
-            left = 16;
-        }
-        out[i] = hex[bits & 15];
-        bits >>= 4;
-        left--;
-    }
-}
-
 /* The request id, which is made now if there is none. */
 static struct gs_slice
 id_of(struct exchange *x)
@@ -213,7 +194,7 @@ id_of(struct exchange *x)
 
     if (id.len > 0)
         return id;
-    make_request_id(&x->worker->loop->rng, x->request_id);
+    local_reply_make_id(&x->worker->loop->rng, x->request_id);
     return gs_slice(x->request_id, sizeof(x->request_id));
 }
 
@@ -415,6 +396,8 @@ response_head(struct side *to, struct head *h)
     exchange_drop_body(x, BODY_GONE);
     if (h->has_mcp_session || x->affinity.cookie)
         affinity_on_response(x, h);
+    if (x->llm || h->framing >= FRAMING_CHUNKED)
+        llm_on_response(x, h);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);
@@ -431,6 +414,8 @@ response_data(struct side *to, struct gs_slice bytes)
     struct exchange *x = of_response(to);
 
     x->sent += bytes.len;
+    if (x->llm)
+        llm_on_data(x, bytes);
     side_data(x->downstream, bytes);
 }
 
@@ -466,6 +451,7 @@ response_reset(struct side *to, enum reason why)
         side_reset(x->downstream, REASON_NONE);
         check_done(x);
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
+        x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
         side_reset(x->downstream, REASON_UPSTREAM_CUT);
         exchange_abandon(x, REASON_UPSTREAM_CUT);
     } else {
@@ -544,9 +530,11 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
 }
 
 static void
-count_request(struct exchange *x, uint32_t cell)
+count_request(struct exchange *x, const struct exchange_route *route, uint32_t cell)
 {
-    x->cell = stat_table_get(x->worker->stats, cell);
+    x->caller =
+        route->inbound ? route->remote_caller : proxy_caller(x->worker->proxy, route->caller)->name;
+    x->cell = stat_table_get(x->worker->stats, cell, x->caller);
     if (x->cell)
         stat_active(x->cell, 1);
 }
@@ -608,7 +596,7 @@ copy_head(struct exchange *x)
         count_hops(x);
         return;
     }
-    make_request_id(&x->worker->loop->rng, x->request_id);
+    local_reply_make_id(&x->worker->loop->rng, x->request_id);
     h->fields[h->count++] = (struct field){ .name = GS_SLICE("x-request-id"),
                                             .value = gs_slice(x->request_id, 36),
                                             .id = FIELD_X_REQUEST_ID };
@@ -639,7 +627,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     x->service_id = route->service->id;
     x->root = w->root;
     snapshot_pin(x->root, w->index);
-    count_request(x, route->inbound ? route->subset->stat_in : route->subset->stat_out);
+    count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
     copy_head(x);
     if (!route->inbound) /* otherwise the other node limits retries */
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
@@ -649,6 +637,8 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
         return &x->request;
     }
+    if (!h->idempotent)
+        llm_on_request(x);
     fault = rule_fault(route->rule, &w->loop->rng);
     x->fault = fault.status;
     if (fault.delay_ms > 0) {
@@ -669,19 +659,21 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
 
     x->route.inbound = route->inbound;
     x->route.retry_after_s = route->retry_after_s;
-    count_request(x, route->stat);
+    count_request(x, route, route->stat);
     exchange_fail(x, r, details);
     return &x->request;
 }
 
 struct side *
-exchange_connect(struct worker *w, struct side *downstream, struct head *h)
+exchange_connect(struct worker *w, struct side *downstream, struct head *h,
+                 const struct exchange_route *route)
 {
     struct exchange *x = exchange_new(w, downstream, h);
     struct head ok = { .status = 200,
                        .phrase = GS_SLICE("Connection established"),
                        .tunnel = TUNNEL_HTTP };
 
+    count_request(x, route, NO_ID);
     begin_response(x, REASON_NONE);
     x->status = ok.status;
     side_head(downstream, &ok);
@@ -696,9 +688,9 @@ exchange_respond(struct worker *w, struct side *downstream, struct head *h,
 {
     struct exchange *x = exchange_new(w, downstream, h);
 
-    count_request(x, route->stat);
+    count_request(x, route, route->stat);
     begin_response(x, REASON_NONE);
-    x->status = rule_respond(route, h, downstream, &x->arena);
+    x->status = rule_respond(route, h, id_of(x), downstream, &x->arena);
     end_response(x);
     return &x->request;
 }

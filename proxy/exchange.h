@@ -6,12 +6,8 @@
 
 #include "proxy/affinity.h"
 #include "proxy/mesh.h"
+#include "proxy/telemetry/access.h"
 #include "proxy/upstream/pool.h"
-
-struct access_target { /* an endpoint, for the access log; texts may be cut off */
-    struct gs_addr addr;
-    char node[40], service[96];
-};
 
 enum exchange_state { X_WAITING, X_SENT, X_PAUSED, X_RESPONDING, X_FAILED, X_DONE, X_STATES };
 
@@ -51,6 +47,9 @@ struct exchange {
     struct gs_defer deferred_free;
     uint64_t started_ns;
     uint64_t responded_ns; /* response headers; 0: none */
+    const char *caller;    /* its name */
+    struct llm_watch *llm; /* reads the response; NULL: nothing does */
+    const char *retried;   /* why the first attempt failed; NULL: there was no other */
     uint32_t service_id;
     uint32_t attempts;                /* started so far */
     struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */

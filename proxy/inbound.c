@@ -4,14 +4,13 @@
 #include "proxy/worker.h"
 
 enum reason
-inbound_open(struct inbound_call *call, struct worker *w, const struct service *s,
+inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
              const struct subset *sub, const struct endpoint *e)
 {
-    (void)s;
     GS_ASSERT(!call->cell);
     if (!e->local) /* it belongs to another node */
         return REASON_MISDIRECTED;
-    call->cell = stat_table_get(w->stats, sub->stat_in);
+    call->cell = stat_table_get(w->stats, sub->stat_in, caller);
     call->started_ns = w->loop->now_ns;
     if (call->cell)
         stat_active(call->cell, 1);
@@ -19,11 +18,14 @@ inbound_open(struct inbound_call *call, struct worker *w, const struct service *
 }
 
 void
-inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r)
+inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r,
+              uint64_t responded_ns)
 {
     if (!call->cell)
         return;
-    stat_cell_response(call->cell, status, r, (w->loop->now_ns - call->started_ns) / 1000);
+    stat_cell_response(call->cell, status, r,
+                       ((responded_ns ? responded_ns : w->loop->now_ns) - call->started_ns) / 1000,
+                       (w->loop->now_ns - call->started_ns) / 1000);
     stat_active(call->cell, -1);
     call->cell = NULL;
 }

@@ -9,7 +9,7 @@
  * and are counted, limited and authorized for that service. Their Host header has no effect: the
  * sending node has already applied the policy, and a route may send one host's requests to another
  * service. */
-#include "proxy/access.h"
+#include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 
 #include <gossamer/alloc.h>
@@ -43,6 +43,7 @@ struct in_stream {
     struct mesh_in *in;
     struct gs_defer deferred_free;
     struct gs_addr addr;
+    const char *caller;
     uint16_t port;
     /* Looked up in the snapshot with this number. */
     uint64_t seq;
@@ -151,7 +152,7 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
 {
     struct in_stream *is = GS_CONTAINER(handler, struct in_stream, handler);
     struct worker *w = is->in->worker;
-    struct exchange_route route = { .inbound = true, .stat = NO_ID };
+    struct exchange_route route = { .inbound = true, .remote_caller = is->caller, .stat = NO_ID };
 
     if (!proxy_is_ready(w->proxy))
         return exchange_refuse(w, downstream, h, &route, REASON_NO_POLICY, NULL);
@@ -166,12 +167,13 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
 }
 
 static void
-request_refused(struct http_handler *handler, enum reason r, const char *details)
+request_refused(struct http_handler *handler, enum reason r, const char *details,
+                struct gs_slice id)
 {
     struct in_stream *is = GS_CONTAINER(handler, struct in_stream, handler);
 
     counter_add(&is->in->worker->counters.refused[r], 1);
-    access_log_refused(is->in->worker->access, r, details);
+    access_log_refused(is->in->worker->access, r, details, id);
 }
 
 static void
@@ -253,6 +255,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
         return;
     }
+    is->caller = callers_label(w, r->caller);
     streams_changed(in, 1);
     mux_accept(s);
     server_serve(s, &is->opts, &w->stream_conns);

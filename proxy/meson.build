@@ -44,9 +44,9 @@ else
 endif
 
 proxy_sources = files(
-    'access.c',
     'affinity.c',
     'attempt.c',
+    'callers.c',
     'egress.c',
     'exchange.c',
     'inbound.c',
@@ -73,6 +73,12 @@ proxy_sources = files(
     'mux/mux_head.c',
     'mux/mux_life.c',
     'mux/mux_stream.c',
+    'telemetry/access.c',
+    'telemetry/access_format.c',
+    'telemetry/details.c',
+    'telemetry/llm.c',
+    'telemetry/tap.c',
+    'telemetry/tokens.c',
     'upstream/balance.c',
     'upstream/client.c',
     'upstream/cooling.c',

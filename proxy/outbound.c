@@ -11,6 +11,7 @@
 struct decision {
     struct host_target to;
     struct exchange_route route;
+    uint32_t port; /* on which the request arrived: index of proxy_options.callers */
     bool responds; /* the rule does */
     enum reason refused;
     char details[192];
@@ -34,12 +35,12 @@ refuse(struct decision *d, enum reason r, const char *fmt, ...)
 /* Clients that cannot set Host may have the port of this node in it, which does not refer to a port
  * of the service. A service that has that port is still found. */
 static struct host_target
-find_host(const struct worker *w, uint32_t caller, struct gs_slice host, uint16_t port)
+find_host(const struct worker *w, const struct decision *d, struct gs_slice host, uint16_t port)
 {
-    struct gs_slice ns = proxy_caller(w->proxy, caller)->ns;
+    struct gs_slice ns = proxy_caller(w->proxy, d->route.caller)->ns;
     struct host_target t = snapshot_find(w->root, host, port, ns);
 
-    if (!t.service && !t.routes && port == proxy_outbound_addr(w->proxy, caller).port)
+    if (!t.service && !t.routes && port == proxy_outbound_addr(w->proxy, d->port).port)
         t = snapshot_find(w->root, host, HTTP_PORT, ns);
     return t;
 }
@@ -55,7 +56,7 @@ find_target(const struct worker *w, const struct head *h, struct decision *d)
         refuse(d, REASON_NO_ROUTE, "the request has no host");
         return;
     }
-    d->to = find_host(w, d->route.caller, gs_slice(host, len), port);
+    d->to = find_host(w, d, gs_slice(host, len), port);
     if (!d->to.service && !d->to.routes)
         refuse(d, REASON_NO_ROUTE, "no service %.*s on port %u", (int)(len > 100 ? 100 : len), host,
                port);
@@ -143,7 +144,9 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
 {
     struct outbound_port *port = GS_CONTAINER(handler, struct outbound_port, handler);
     struct worker *w = port->worker;
-    struct decision d = { .route = { .caller = port->caller, .stat = NO_ID },
+    struct decision d = { .route = { .caller = callers_identify(w, port->caller, downstream),
+                                     .stat = NO_ID },
+                          .port = port->caller,
                           .refused = REASON_NONE };
 
     if (!proxy_is_ready(w->proxy))
@@ -151,11 +154,11 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
     else
         find_target(w, h, &d);
     if (d.refused == REASON_NO_ROUTE && egress_is_wanted(h))
-        return egress_begin(w, downstream, h, d.details);
+        return egress_begin(w, d.route.caller, downstream, h, d.details);
     if (d.refused == REASON_NONE)
         check_loop(h, &d);
     if (d.refused == REASON_NONE && h->is_connect)
-        return exchange_connect(w, downstream, h);
+        return exchange_connect(w, downstream, h, &d.route);
     if (d.refused == REASON_NONE)
         follow_policy(w, h, &d);
     if (d.to.vhost && d.to.vhost->limit_count > 0 && d.refused == REASON_NONE)

@@ -7,7 +7,7 @@
 #include <gossamer/alloc.h>
 #include <gossamer/thread.h>
 
-#include "proxy/access.h"
+#include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/rate.h"
 #include "proxy/upstream/fair.h"
@@ -35,6 +35,8 @@ struct proxy {
     void *done_arg;
     bool joined;
     struct coolings coolings;
+    struct caller_users users;
+    struct taps taps;
 };
 
 /* Open one listening socket per worker. First bind without SO_REUSEPORT to check that the port is
@@ -116,6 +118,7 @@ free_parts(struct proxy *p)
     rate_free(p->rates);
     gs_free(p->outbound);
     gs_free(p->fds);
+    taps_fini(&p->taps);
     (void)pthread_mutex_destroy(&p->hints_lock);
     gs_free(p);
 }
@@ -151,6 +154,7 @@ proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *wh
     GS_ASSERT(o->workers <= WORKERS_MAX);
     GS_ASSERT(!o->shared || o->workers == 1);
     p->opts = *o;
+    taps_init(&p->taps);
     (void)pthread_mutex_init(&p->hints_lock, NULL);
     p->outbound = gs_calloc(o->caller_count, sizeof(*p->outbound));
     p->fds = gs_calloc(fd_count(p), sizeof(*p->fds));
@@ -179,7 +183,8 @@ proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *wh
 const struct caller *
 proxy_caller(const struct proxy *p, uint32_t caller)
 {
-    GS_ASSERT(caller < p->opts.caller_count);
+    if (caller >= p->opts.caller_count)
+        return atomic_load(&p->users.items[caller - p->opts.caller_count].who);
     return atomic_load(&p->opts.callers[caller].who);
 }
 
@@ -239,6 +244,18 @@ _Atomic bool *
 proxy_outlier_lock(struct proxy *p)
 {
     return &p->outlier_lock;
+}
+
+struct caller_users *
+proxy_users(struct proxy *p)
+{
+    return &p->users;
+}
+
+struct taps *
+proxy_taps(struct proxy *p)
+{
+    return &p->taps;
 }
 
 struct coolings *
@@ -392,9 +409,21 @@ proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
         const struct stat_cell *c = stat_table_peek(p->workers[i]->stats, cell);
 
-        if (c)
+        for (; c; c = atomic_load(&c->next))
             stat_sum_add(sum, c);
     }
+}
+
+void
+proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
+{
+    const struct stat_cell *first[WORKERS_MAX];
+
+    if (!p)
+        return;
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        first[i] = stat_table_peek(p->workers[i]->stats, cell);
+    stat_each_caller(first, p->opts.workers, each, arg);
 }
 
 void

@@ -300,12 +300,12 @@ redirect_target(const struct exchange_route *r, const struct head *request, stru
 }
 
 unsigned
-rule_respond(const struct exchange_route *r, const struct head *request, struct side *to,
-             struct gs_arena *arena)
+rule_respond(const struct exchange_route *r, const struct head *request, struct gs_slice id,
+             struct side *to, struct gs_arena *arena)
 {
     const struct route_actions *a = r->rule->actions;
     bool preflight = is_preflight(a->cors, request);
-    struct header_value headers[6];
+    struct header_value headers[7];
     struct header_edits e = { .set = headers };
     struct head h = { .status = preflight ? 200 : a->status,
                       .framing = request->is_head ? FRAMING_NONE : FRAMING_LENGTH,
@@ -322,6 +322,9 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
     else if (a->body.len > 0)
         headers[e.set_count++] = (struct header_value){ .name = GS_SLICE("content-type"),
                                                         .value = GS_SLICE("text/plain") };
+    if (id.len > 0)
+        headers[e.set_count++] =
+            (struct header_value){ .name = GS_SLICE("x-request-id"), .value = id };
     if (h.status == 204 || h.status == 304) {
         h.framing = FRAMING_NONE;
         h.has_length = false;

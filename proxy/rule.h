@@ -14,8 +14,8 @@ void rule_edit_response(const struct exchange_route *r, const struct head *reque
 /* Is there no destination, because the rule redirects or responds itself? */
 bool rule_responds(const struct route_rule *r, const struct head *request);
 /* Send that response. Returns its status. */
-unsigned rule_respond(const struct exchange_route *r, const struct head *request, struct side *to,
-                      struct gs_arena *arena);
+unsigned rule_respond(const struct exchange_route *r, const struct head *request,
+                      struct gs_slice id, struct side *to, struct gs_arena *arena);
 
 bool rule_is_hit(struct gs_rng *rng, uint32_t share); /* true for that share of the calls */
 

@@ -13,7 +13,7 @@
 #include <gossamer/log.h>
 #include <gossamer/ring.h>
 
-#include "proxy/access.h"
+#include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/mirror.h"
 #include "proxy/upstream/pool.h"
@@ -332,12 +332,12 @@ on_wake(void *arg)
 /* ---- the handler of client connections ---- */
 
 static void
-on_refused(struct http_handler *h, enum reason r, const char *details)
+on_refused(struct http_handler *h, enum reason r, const char *details, struct gs_slice id)
 {
     struct worker *w = GS_CONTAINER(h, struct outbound_port, handler)->worker;
 
     counter_add(&w->counters.refused[r], 1);
-    access_log_refused(w->access, r, details);
+    access_log_refused(w->access, r, details, id);
 }
 
 static void
@@ -411,6 +411,10 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     w->mesh_out = mesh_out_new(w);
     w->reach = reach_new(w);
     w->access = access_log_new(w);
+    w->taps = proxy_taps(p);
+    w->users = proxy_users(p);
+    gs_map_init(&w->caller_names, o->seed);
+    gs_arena_init(&w->caller_arena, NULL, 0, 1024);
     w->observations = gs_ring_new(OBSERVATIONS_MAX, sizeof(struct observation));
     w->mesh_in = mesh_in_new(w);
     w->retry_floors = proxy_retry_floors(p);
@@ -450,6 +454,8 @@ worker_free(struct worker *w)
     mesh_in_free(w->mesh_in);
     mesh_calls_free(w->mesh_calls);
     access_log_free(w->access);
+    gs_map_fini(&w->caller_names);
+    gs_arena_fini(&w->caller_arena);
     gs_ring_free(w->observations);
     exchange_pool_free(w);
     h1_pool_free(w->h1);

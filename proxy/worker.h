@@ -6,8 +6,11 @@
 #include <gossamer/h1.h>
 #include <gossamer/http.h>
 #include <gossamer/listener.h>
+#include <gossamer/map.h>
 #include <gossamer/proxy.h>
 
+#include "proxy/callers.h"
+#include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 #include "proxy/upstream/outlier.h"
 #include "proxy/upstream/retry.h"
@@ -29,7 +32,7 @@ struct pool_queue {
     struct gs_list more;    /* the endpoint's queues of other callers */
     struct gs_list idle;    /* client_conn.by_endpoint, most recently used first */
     struct gs_list waiters; /* pool_waiter.link, first come first served */
-    uint32_t caller;        /* index of proxy_options.callers */
+    uint32_t caller;        /* callers.h */
     uint32_t idle_count, connecting, waiting;
     uint32_t open; /* connections in any state */
 };
@@ -104,8 +107,13 @@ struct worker {
     struct mesh_in *mesh_in;
     struct mesh_calls *mesh_calls;
     struct access_log *access;
-    struct gs_ring *observations;                /* for the control thread: observe.h */
-    _Atomic bool observed;                       /* it was woken for them */
+    struct taps *taps;          /* shared by all workers */
+    struct caller_users *users; /* the same */
+    struct gs_map caller_names; /* on other nodes; in caller_arena */
+    struct gs_arena caller_arena;
+    const char *malformed;        /* while a response is being refused: what is wrong; else NULL */
+    struct gs_ring *observations; /* for the control thread: observe.h */
+    _Atomic bool observed;        /* it was woken for them */
     _Atomic(struct endpoint_state *) *endpoints; /* SLOTS_MAX; allocated on first use */
     struct service_state **services;             /* SERVICES_MAX; allocated on first use */
     struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX; the same */
@@ -174,6 +182,8 @@ struct retry_floor *proxy_retry_floors(struct proxy *p); /* SERVICES_MAX */
 struct subset_usage *proxy_usages(struct proxy *p);      /* STAT_CELLS_MAX */
 _Atomic bool *proxy_outlier_lock(struct proxy *p);
 struct coolings *proxy_coolings(struct proxy *p);
+struct caller_users *proxy_users(struct proxy *p);
+struct taps *proxy_taps(struct proxy *p);
 void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */
 /* Make gossip probe this node. */
 void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);
@@ -185,14 +195,15 @@ struct side *outbound_begin(struct http_handler *handler, struct side *downstrea
 /* Does the request name its destination like one to a proxy, and may that be outside the mesh? */
 bool egress_is_wanted(const struct head *h);
 /* Send it there, or an error response. why: why it is not for a service. */
-struct side *egress_begin(struct worker *w, struct side *downstream, struct head *h,
-                          const char *why);
+struct side *egress_begin(struct worker *w, uint32_t caller, struct side *downstream,
+                          struct head *h, const char *why);
 
 /* exchange.c */
 struct exchange_route { /* destination of a request */
     const struct service *service;
     const struct subset *subset;
     const struct endpoint *only; /* the instance that another node has chosen; else NULL */
+    const char *remote_caller;   /* if it is from another node: callers_label() */
     uint32_t caller;
     uint32_t stat;                       /* counter cell, if there is no subset; NO_ID: none */
     const struct route_rule *rule;       /* NULL: none */
@@ -208,7 +219,8 @@ struct side *exchange_refuse(struct worker *w, struct side *downstream, struct h
                              const struct exchange_route *route, enum reason r,
                              const char *details);
 /* CONNECT to a service: requests follow on the same connection. */
-struct side *exchange_connect(struct worker *w, struct side *downstream, struct head *h);
+struct side *exchange_connect(struct worker *w, struct side *downstream, struct head *h,
+                              const struct exchange_route *route);
 /* Send the response of the rule. */
 struct side *exchange_respond(struct worker *w, struct side *downstream, struct head *h,
                               const struct exchange_route *route);
@@ -290,6 +302,8 @@ struct inbound_call {
     struct stat_cell *cell; /* NULL: not open */
     uint64_t started_ns;
 };
-enum reason inbound_open(struct inbound_call *call, struct worker *w, const struct service *s,
+enum reason inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
                          const struct subset *sub, const struct endpoint *e);
-void inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r);
+/* responded_ns: when the response headers arrived; 0: now, or never. */
+void inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r,
+                   uint64_t responded_ns);

@@ -9,7 +9,8 @@
 #include <gossamer/err.h>
 #include <gossamer/slice.h>
 
-#define GS_ADDR_TEXT 64 /* enough for any "address:port" and the NUL */
+#define GS_ADDR_TEXT 64        /* enough for any "address:port" and the NUL */
+#define GS_UID_NONE UINT32_MAX /* the owner of a socket is not known */
 
 struct gs_addr {
     uint8_t family; /* 0 none, 4, 6 */

@@ -17,8 +17,9 @@ gs_err gs_file_read(const char *path, enum gs_file kind, struct gs_buf *out, str
 gs_err gs_file_write(const char *path, struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
 /* Appends to a file, which is created with mode 0640; path NULL: standard error. GS_E_IO. */
 gs_err gs_file_append(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
-unsigned gs_file_mode(const char *path); /* permission bits; 0: not a regular file */
-bool gs_file_exists(const char *path);   /* of any type; true if that cannot be determined */
+unsigned gs_file_mode(const char *path);  /* permission bits; 0: not a regular file */
+uint64_t gs_file_bytes(const char *path); /* 0: not a regular file; links are not followed */
+bool gs_file_exists(const char *path);    /* of any type; true if that cannot be determined */
 gs_err gs_file_rename(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
 gs_err gs_file_link(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
 void gs_file_remove(const char *path); /* also an empty directory */

@@ -26,6 +26,8 @@ void json_double(struct json_out *j, double v);
 void json_bool(struct json_out *j, bool v);
 void json_nil(struct json_out *j);
 void json_raw(struct json_out *j, struct gs_slice text); /* must be valid JSON */
+struct tree;
+void json_tree(struct json_out *j, const struct tree *t); /* one that was parsed from JSON */
 /* key and value in one call */
 void json_kstr(struct json_out *j, const char *key, const char *v);
 void json_kslice(struct json_out *j, const char *key, struct gs_slice v);

@@ -16,11 +16,12 @@
 #define STREAM_HIGH_BYTES (64 * 1024) /* queued for a slow reader: pause reading the source */
 #define STREAM_LOW_BYTES (16 * 1024)  /* queue has drained: continue reading */
 #define STREAM_JOIN_BYTES 4096        /* smaller writes wait for the end of the event */
-#define ACCEPT_BATCH_MAX 32           /* accepted per event, so that other events get their turn */
-#define LISTEN_BACKLOG 4096           /* limited by somaxconn */
-#define DRAIN_IDLE_MS 300             /* enough for the next request of a busy client */
-#define DESCRIPTORS_KEPT 16 /* not for clients: reserved for operators, instances and files */
-#define DRAIN_PEER_MS 1000  /* time for a node to close its idle streams after a drain notice */
+#define STREAM_ACK_BYTES 4096 /* after a larger read, the sender is not waiting for an ACK */
+#define ACCEPT_BATCH_MAX 32   /* accepted per event, so that other events get their turn */
+#define LISTEN_BACKLOG 4096   /* limited by somaxconn */
+#define DRAIN_IDLE_MS 300     /* enough for the next request of a busy client */
+#define DESCRIPTORS_KEPT 16   /* not for clients: reserved for operators, instances and files */
+#define DRAIN_PEER_MS 1000    /* time for a node to close its idle streams after a drain notice */
 /* How often to check whether a half-closed client has left. The first check is early, because the
  * FIN of a closing client may arrive before its kernel has released the socket. */
 #define LEFT_CHECK_MS 1000
@@ -151,6 +152,19 @@
 #define ROUTE_MIRRORS_MAX 16  /* per rule */
 #define ROUTE_BACKENDS_MAX 64 /* per rule */
 #define SUBSETS_MAX 128       /* per service */
+
+/* ---- callers, and labels that come from traffic; further ones are counted as "other" ---- */
+#define CALLER_USERS_MAX 1024 /* pairs of user id and service in the life of a process */
+#define CALLER_NAMES_MAX 1024 /* callers on other nodes, per worker */
+#define CALLER_NAME_MAX 320   /* namespace and name */
+#define STAT_CALLERS_MAX 32   /* per subset, direction and worker */
+#define STAT_MODELS_MAX 32    /* for each of those callers */
+#define STAT_MODEL_BYTES 96
+#define STAT_LABELS_MAX 4096       /* callers and models of a worker together: 11 MiB */
+#define TRAFFIC_ROWS_MAX 16384     /* of one `gossamer stat`: 60 MiB while it runs */
+#define TAPS_MAX 16                /* `gossamer tap` at the same time */
+#define TAP_LEASE_MS 5000          /* a tap that is not read for this long ends */
+#define TAP_BYTES_MAX (128 * 1024) /* requests between two reads; further ones are counted */
 
 /* ---- regular expressions ---- */
 #define REGEX_BYTES_MAX 1024  /* same as Istio */

@@ -18,6 +18,8 @@ struct gs_listener_events {
 int gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why);
 int gs_listen_unix(const char *path, unsigned mode, struct gs_why *why);
 gs_err gs_listen_addr(int fd, struct gs_addr *out) GS_MUST_CHECK; /* what was bound */
+/* The user whose socket accepts connections to this address; GS_UID_NONE: none on this host. */
+uint32_t gs_listen_uid(const struct gs_addr *addr);
 /* The two ends of a local connection, for stream_tcp_accept(). */
 gs_err gs_socket_pair(int fds[2], struct gs_why *why) GS_MUST_CHECK;
 /* Close a descriptor that no stream or listener has taken over. */

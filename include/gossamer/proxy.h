@@ -19,7 +19,13 @@ struct caller {
 struct proxy_caller {
     /* May be replaced at any time; new requests use the new one. Each must outlive the proxy. */
     const struct caller *_Atomic who;
-    struct gs_addr outbound; /* the address that this application uses as its HTTP proxy */
+    struct gs_addr outbound;   /* the address that this application uses as its HTTP proxy */
+    _Atomic bool user_unknown; /* so the address decides, even if the client's user is known */
+};
+
+struct proxy_user { /* the processes of this user are that caller */
+    uint32_t uid;
+    const struct caller *who; /* must outlive the proxy */
 };
 
 struct proxy_options {
@@ -58,6 +64,9 @@ void proxy_free(struct proxy *p); /* after done; joins the threads */
 /* The bound addresses (for port 0). */
 struct gs_addr proxy_outbound_addr(const struct proxy *p, uint32_t caller);
 const struct caller *proxy_caller(const struct proxy *p, uint32_t caller); /* the present one */
+/* Replace the users, from the next request on. users: copied. Control thread. GS_E_LIMIT: some were
+ * left out because of CALLER_USERS_MAX. */
+gs_err proxy_set_users(struct proxy *p, const struct proxy_user *users, size_t count) GS_MUST_CHECK;
 struct gs_addr proxy_inbound_addr(const struct proxy *p);
 /* Does this node have the mesh's policy? If not, requests of other nodes get the response 503
  * not-processed. Applies from the next request on. Any thread. */
@@ -68,6 +77,9 @@ size_t proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINT
 
 /* ---- reading, from the control thread; with NULL (proxy.mode: off), all values are 0 ---- */
 void proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* adds all workers */
+/* Calls each() once for every caller that the cell has. Its arguments are borrowed, but the name of
+ * the caller lives as long as the proxy. */
+void proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg);
 /* Clear a cell before it is reused for another label. No snapshot and no request uses it. */
 void proxy_stat_clear(struct proxy *p, uint32_t cell);
 
@@ -91,6 +103,17 @@ uint64_t proxy_ewma_us(const struct proxy *p, uint32_t slot);
  * id, or empty. */
 struct json_out;
 void proxy_requests_json(const struct proxy *p, struct gs_slice id, struct json_out *j);
+
+struct tap_filter { /* empty: any */
+    char service[256], caller[CALLER_NAME_MAX + 1], method[32];
+    char path[256]; /* prefix */
+    char status[4]; /* "503", "5xx" */
+    bool headers;   /* include those of the request */
+};
+/* Start a tap or keep it for another TAP_LEASE_MS, and write the requests that ended since the last
+ * call as JSON objects. id: chosen by the reader. GS_E_LIMIT: there are TAPS_MAX others. */
+gs_err proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint64_t now_ms,
+                 struct json_out *j) GS_MUST_CHECK;
 
 /* ---- routing decisions, for explain ---- */
 struct head;

@@ -408,8 +408,10 @@ enum access_format { ACCESS_OFF, ACCESS_TEXT, ACCESS_JSON, ACCESS_ENVOY };
 struct snapshot_settings { /* from the node's configuration; a time of 0: none */
     uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms;
     enum access_format access_format;
-    uint32_t access_percent; /* of the requests that are logged, besides failed ones */
-    bool egress_denied;      /* applications cannot leave the mesh through this node */
+    uint32_t access_percent;             /* of the requests that are logged, besides failed ones */
+    uint32_t access_max_mb, access_keep; /* size of a file, 0: any; number of older files */
+    bool llm_ignored;                    /* responses are not read for metrics */
+    bool egress_denied;                  /* applications cannot leave the mesh through this node */
 };
 
 struct snapshot_pin {

@@ -1,12 +1,14 @@
 /* stats.h - counters per service, subset and direction. Each worker has its own cell for each
  * combination, and readers sum them. The number of a cell is the same in all workers and snapshots.
- * Label values come only from configuration, never from traffic. */
+ * Each caller has a cell of its own under that number. The names of callers and models come from
+ * traffic, so limits.h caps them. */
 #pragma once
 
 #include <gossamer/hist.h>
 #include <gossamer/limits.h>
 #include <gossamer/reason.h>
 #include <gossamer/slice.h>
+#include <gossamer/vec.h>
 
 enum stat_direction { STAT_OUTBOUND, STAT_INBOUND };
 
@@ -24,7 +26,22 @@ const char *retry_cause_text(enum retry_cause c);
 
 #define STAT_CODES 24 /* distinct status codes; others are counted by class, as x00 */
 
+#define STAT_OTHER "other" /* callers and models beyond a limit */
+
+enum stat_tokens { TOKENS_INPUT, TOKENS_OUTPUT, TOKENS_CACHED /* a part of the input */, TOKENS };
+enum stat_timing { TIME_FIRST_TOKEN, TIME_GAP, TIME_TOTAL, TIMINGS };
+
+struct stat_model { /* responses of one language model */
+    struct stat_model *next;
+    char name[STAT_MODEL_BYTES]; /* empty: an event stream without a model */
+    _Atomic uint64_t tokens[TOKENS];
+    struct gs_hist times[TIMINGS];
+};
+
 struct stat_cell { /* one worker writes with relaxed stores */
+    const char *caller;
+    struct stat_cell *_Atomic next; /* of another caller */
+    struct stat_model *_Atomic models;
     _Atomic uint64_t requests;
     _Atomic uint64_t failed; /* 5xx, or no complete response */
     _Atomic uint64_t retries[RETRY_CAUSES];
@@ -35,7 +52,8 @@ struct stat_cell { /* one worker writes with relaxed stores */
         _Atomic uint64_t count;
     } codes[STAT_CODES];
     _Atomic uint64_t reasons[REASON_COUNT];
-    struct gs_hist latency; /* until the response head is complete */
+    /* In both directions: from the request headers to the response headers, and to the end. */
+    struct gs_hist latency, total;
 };
 
 struct stat_label {
@@ -66,13 +84,17 @@ size_t stat_names_used(const struct stat_names *n);
 struct stat_table;
 struct stat_table *stat_table_new(void);
 void stat_table_free(struct stat_table *t);
-/* For the worker; NULL if there is no id. */
-struct stat_cell *stat_table_get(struct stat_table *t, uint32_t id);
+/* For the worker; NULL if there is no id. caller: compared by address; must outlive the table. */
+struct stat_cell *stat_table_get(struct stat_table *t, uint32_t id, const char *caller);
+/* For the worker. name: copied; shorter than STAT_MODEL_BYTES. */
+struct stat_model *stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name);
+bool stat_is_label(struct gs_slice s); /* printable ASCII that needs no escapes */
 const struct stat_cell *stat_table_peek(const struct stat_table *t, uint32_t id); /* may be NULL */
-/* Set all counters to zero. Control thread, for a cell that no request and no root uses. */
+/* Remove its cells. Control thread, for a number that no request and no root uses. */
 void stat_table_clear(struct stat_table *t, uint32_t id);
 
-void stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us);
+void stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us,
+                        uint64_t total_us);
 
 static inline void
 stat_add(_Atomic uint64_t *c, uint64_t n)
@@ -87,7 +109,7 @@ stat_active(struct stat_cell *c, int by)
 {
     atomic_store_explicit(&c->active,
                           atomic_load_explicit(&c->active, memory_order_relaxed) + (uint32_t)by,
-                          memory_order_relaxed);
+                          memory_order_release);
 }
 
 struct stat_sum {
@@ -98,8 +120,25 @@ struct stat_sum {
         uint64_t count;
     } codes[STAT_CODES];
     uint64_t reasons[REASON_COUNT];
-    struct gs_hist_sum latency;
+    struct gs_hist_sum latency, total;
 };
 
 void stat_sum_add(struct stat_sum *s, const struct stat_cell *c);
 uint64_t stat_sum_retries(const struct stat_sum *s); /* sum of all causes */
+
+struct stat_model_sum {
+    const char *name;
+    uint64_t tokens[TOKENS];
+    struct gs_hist_sum times[TIMINGS];
+};
+
+struct stat_caller { /* over all workers */
+    const char *name;
+    struct stat_sum sum;
+    GS_VEC(struct stat_model_sum) models;
+};
+
+typedef void (*stat_caller_cb)(void *arg, const struct stat_caller *c);
+/* first: what stat_table_peek() returns for one number in the table of each worker. */
+void stat_each_caller(const struct stat_cell *const *first, size_t count, stat_caller_cb each,
+                      void *arg);

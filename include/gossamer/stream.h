@@ -50,6 +50,8 @@ struct stream_ops {
     bool (*here)(const struct stream *s);     /* see stream_peer_is_here(); NULL: no */
     void (*keep_alive)(struct stream *s);     /* see stream_keep_alive(); NULL: not needed */
     struct gs_addr (*peer)(struct stream *s); /* NULL: unknown */
+    uint32_t (*uid)(const struct stream *s);  /* see stream_peer_uid(); NULL: unknown */
+    void (*ack)(struct stream *s);            /* see stream_ack(); NULL: not needed */
 };
 
 struct stream {
@@ -85,6 +87,11 @@ bool stream_peer_is_here(const struct stream *s);
 struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
 /* The stream may be idle for hours: detect a peer that vanishes without a reset. */
 void stream_keep_alive(struct stream *s);
+/* The user who owns the peer's socket; GS_UID_NONE: unknown, or not on this host. System calls. */
+uint32_t stream_peer_uid(const struct stream *s);
+/* Acknowledge the input now. A peer without TCP_NODELAY holds back the rest of its message until
+ * then, and the kernel would wait 40 ms. */
+void stream_ack(struct stream *s);
 /* Set the receiver of events. */
 static inline void
 stream_attach(struct stream *s, const struct stream_sink_ops *ops, void *sink)

@@ -7,6 +7,7 @@
 #include <gossamer/json_out.h>
 #include <gossamer/vec.h>
 
+#include "mesh/config/config.h"
 #include "mesh/config/json.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
@@ -18,34 +19,11 @@ struct gathering {
     struct node *node;
     struct admin_call *admin;
     struct gs_arena arena;
-    const char *list;
+    struct gather o;
     struct gs_buf local;
     struct survey *survey;
     GS_VEC(const struct tree *) items;
 };
-
-/* Strings are the only scalars that are not plain. */
-static void
-write_tree(struct json_out *j, const struct tree *t)
-{
-    if (t->kind == TREE_SCALAR && t->plain) {
-        json_raw(j, t->text);
-    } else if (t->kind == TREE_SCALAR) {
-        json_slice(j, t->text);
-    } else if (t->kind == TREE_SEQ) {
-        json_arr(j);
-        for (size_t i = 0; i < t->count; i++)
-            write_tree(j, t->items[i]);
-        json_arr_end(j);
-    } else {
-        json_obj(j);
-        for (size_t i = 0; i < t->count; i++) {
-            json_key(j, t->pairs[i].key.ptr);
-            write_tree(j, t->pairs[i].value);
-        }
-        json_obj_end(j);
-    }
-}
 
 /* False: it is not valid. */
 static bool
@@ -59,11 +37,19 @@ add_items(struct gathering *g, struct gs_slice body)
     gs_problems_init(&problems);
     good = tree_parse_json(body, NULL, &g->arena, &root, &problems) == GS_E_OK;
     gs_problems_fini(&problems);
-    list = good ? tree_find(root, g->list) : NULL;
+    list = good ? tree_find(root, g->o.list) : NULL;
     if (!list || list->kind != TREE_SEQ)
         return false;
-    for (size_t i = 0; i < list->count; i++)
-        *GS_VEC_PUSH(&g->items) = list->items[i];
+    for (size_t i = 0; i < list->count; i++) {
+        if (g->o.merge)
+            g->o.merge(g->o.arg, list->items[i]);
+        else
+            *GS_VEC_PUSH(&g->items) = list->items[i];
+    }
+    if (g->o.merge) { /* the tree is not needed any more */
+        gs_arena_fini(&g->arena);
+        gs_arena_init(&g->arena, NULL, 0, 4096);
+    }
     return true;
 }
 
@@ -83,6 +69,12 @@ write_missing(struct gathering *g, struct json_out *j)
 
     json_key(j, "missing");
     json_arr(j);
+    if (g->o.local && !add_items(g, gs_buf_slice(&g->local))) {
+        json_obj(j);
+        json_kstr(j, "node", g->node->config->node);
+        json_kstr(j, "why", "has too many items");
+        json_obj_end(j);
+    }
     for (size_t at = 0; survey_next(g->survey, &at, &a);) {
         const char *why = a.status != 200 ? a.why : "has sent an invalid response";
 
@@ -96,6 +88,42 @@ write_missing(struct gathering *g, struct json_out *j)
     json_arr_end(j);
 }
 
+/* The first of the newest items that the command line can parse together. */
+static size_t
+first_that_fits(const struct gathering *g)
+{
+    size_t first = g->items.count;
+    struct gs_buf text;
+    struct json_out j;
+
+    gs_buf_init(&text, TREE_TEXT_MAX / 4 * 3);
+    for (; first > 0; first--) {
+        json_init(&j, &text);
+        json_tree(&j, g->items.items[first - 1]);
+        if (text.failed)
+            break;
+    }
+    gs_buf_fini(&text);
+    return first;
+}
+
+static void
+write_items(struct gathering *g, struct json_out *j)
+{
+    size_t first;
+
+    if (g->items.count > 0)
+        qsort(g->items.items, g->items.count, sizeof(const struct tree *), compare_times);
+    first = first_that_fits(g);
+    if (first > 0)
+        json_ku64(j, "left_out", first);
+    json_key(j, g->o.list);
+    json_arr(j);
+    for (size_t i = first; i < g->items.count; i++)
+        json_tree(j, g->items.items[i]);
+    json_arr_end(j);
+}
+
 static void
 on_answers(void *arg)
 {
@@ -106,15 +134,11 @@ on_answers(void *arg)
     gs_buf_init(&out, LIST_BYTES_MAX);
     json_init(&j, &out);
     json_obj(&j);
-    GS_ASSERT(add_items(g, gs_buf_slice(&g->local)));
     write_missing(g, &j);
-    if (g->items.count > 0)
-        qsort(g->items.items, g->items.count, sizeof(const struct tree *), compare_times);
-    json_key(&j, g->list);
-    json_arr(&j);
-    for (size_t i = 0; i < g->items.count; i++)
-        write_tree(&j, g->items.items[i]);
-    json_arr_end(&j);
+    if (g->o.finish)
+        g->o.finish(g->o.arg, &j);
+    else
+        write_items(g, &j);
     json_obj_end(&j);
     admin_reply_json(g->admin, 200, &out);
     survey_free(g->survey);
@@ -124,25 +148,49 @@ on_answers(void *arg)
     gs_free(g);
 }
 
-void
-gather_start(struct node *n, struct admin_call *c, const struct gather *o)
+static void
+write_local(struct node *n, const struct gather *o, struct gs_buf *out)
 {
-    struct gathering *g = gs_zalloc(sizeof(*g));
     struct json_out j;
 
-    g->node = n;
-    g->admin = c;
-    g->list = o->list;
-    gs_arena_init(&g->arena, NULL, 0, 4096);
-    gs_buf_init(&g->local, LIST_BYTES_MAX);
-    json_init(&j, &g->local);
+    gs_buf_init(out, LIST_BYTES_MAX);
+    json_init(&j, out);
     json_obj(&j);
     json_key(&j, o->list);
     json_arr(&j);
     o->local(n, o->arg, &j);
     json_arr_end(&j);
     json_obj_end(&j);
+}
+
+void
+gather_reply(struct node *n, struct admin_call *c, const struct gather *o)
+{
+    struct gs_buf out;
+
+    write_local(n, o, &out);
+    admin_reply_json(c, 200, &out);
+}
+
+void
+gather_start(struct node *n, struct admin_call *c, const struct gather *o)
+{
+    struct gathering *g = gs_zalloc(sizeof(*g));
+
+    g->node = n;
+    g->admin = c;
+    g->o = *o;
+    gs_arena_init(&g->arena, NULL, 0, 4096);
+    if (o->local)
+        write_local(n, o, &g->local);
     g->survey = survey_start(
         &n->peers, &(struct survey_options){
                        .path = o->path, .wait_ms = WAIT_MS, .done = on_answers, .arg = g });
+}
+
+const char *
+gather_path(const struct admin_request *r, const char *prefix)
+{
+    return gs_arena_printf(r->arena, "/api/v1/%s%.*s", prefix, (int)r->query.len,
+                           r->query.len > 0 ? r->query.ptr : "");
 }

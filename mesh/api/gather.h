@@ -3,14 +3,25 @@
 
 #include "mesh/api/server.h"
 
+struct tree;
+
 struct gather {
     const char *list; /* name of the list in the response, and in those of the nodes */
     const char *path; /* of the request to the other nodes; a route for PEERs; copied */
     /* Writes the items of this node. */
     void (*local)(struct node *n, void *arg, struct json_out *j);
+    /* Instead of `local`, for items that are added up: merge() gets each item of the other nodes.
+     * Then finish() writes the list into the open object, and frees arg. */
+    void (*merge)(void *arg, const struct tree *item);
+    void (*finish)(void *arg, struct json_out *j);
     void *arg;
 };
 
 /* Responds with {LIST: [...], "missing": [{"node", "why"}]}. Items are sorted by "time", if they
- * have it. `local` is called before this returns. */
+ * have it. "left_out" counts the oldest ones that do not fit.
+ * `local` is called before this returns. */
 void gather_start(struct node *n, struct admin_call *c, const struct gather *g);
+/* Responds with {LIST: [...]} of this node alone, for another node that gathers. */
+void gather_reply(struct node *n, struct admin_call *c, const struct gather *g);
+/* "/api/v1/", the prefix and the query of the request; in its arena. */
+const char *gather_path(const struct admin_request *r, const char *prefix);

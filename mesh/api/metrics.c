@@ -1,5 +1,5 @@
-/* metrics.c - GET /metrics, from the counters of stat. Labels come from the configuration, so
- * that nobody else can create series. */
+/* metrics.c - GET /metrics, from the counters of stat. Labels come from the configuration,
+ * except callers and models, whose numbers are capped. */
 #include "mesh/api/metrics.h"
 
 #include <inttypes.h>
@@ -17,9 +17,10 @@
 #include "mesh/node/reload.h"
 #include "mesh/telemetry/evidence.h"
 
-/* in seconds: those that OpenTelemetry recommends, and three smaller ones */
-static const double bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1,
-                                 0.25,   0.5,   0.75,   1,     2.5,  5,     7.5,  10 };
+/* in seconds: those that OpenTelemetry recommends, and some smaller and larger ones */
+static const double bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05,
+                                 0.075,  0.1,   0.25,   0.5,   0.75, 1,     2.5,
+                                 5,      7.5,   10,     30,    60,   120,   240 };
 
 void
 metrics_family(struct gs_buf *o, const char *name, const char *type, const char *help)
@@ -56,42 +57,62 @@ put_label(struct gs_buf *o, const char *name, struct gs_slice value)
     gs_buf_put_str(o, "\"");
 }
 
+struct series;
+typedef void (*cell_writer)(struct gs_buf *o, const struct series *l, const struct stat_sum *s);
+
+struct series {
+    const struct stat_label *label;
+    const struct stat_caller *caller;
+    const char *model; /* NULL: no such label */
+    struct gs_buf *out;
+    cell_writer write;
+};
+
 static void
-put_labels(struct gs_buf *o, const char *name, const struct stat_label *l)
+put_labels(struct gs_buf *o, const char *name, const struct series *s)
 {
+    const struct stat_label *l = s->label;
+
     gs_buf_printf(o, "%s{direction=\"%s\",", name,
                   l->direction == STAT_OUTBOUND ? "outbound" : "inbound");
     put_label(o, "service", l->service);
-    gs_buf_put_str(o, ",");
-    put_label(o, "namespace", l->ns);
+    put_label(o, ",namespace", l->ns);
     gs_buf_printf(o, ",port=\"%u\",", l->port);
     put_label(o, "subset", l->subset);
+    put_label(o, ",caller", gs_slice_str(s->caller->name));
+    if (s->model)
+        put_label(o, ",model", gs_slice_str(s->model));
 }
 
-typedef void (*cell_writer)(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s);
+static void
+write_caller(void *arg, const struct stat_caller *c)
+{
+    struct series *s = arg;
+
+    s->caller = c;
+    s->write(s->out, s, &c->sum);
+}
 
 static void
 each_cell(struct node *n, struct gs_buf *o, cell_writer write)
 {
     for (uint32_t id = 0; id < stat_names_end(n->stat_names); id++) {
-        const struct stat_label *l = stat_names_at(n->stat_names, id);
-        struct stat_sum s = { 0 };
+        struct series s = { .label = stat_names_at(n->stat_names, id), .out = o, .write = write };
 
-        proxy_stat(n->proxy, id, &s);
-        if (l && s.requests > 0)
-            write(o, l, &s);
+        if (s.label)
+            proxy_stat_callers(n->proxy, id, write_caller, &s);
     }
 }
 
 static void
-write_requests(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s)
+write_requests(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     put_labels(o, "gossamer_requests_total", l);
     gs_buf_printf(o, "} %" PRIu64 "\n", s->requests);
 }
 
 static void
-write_responses(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s)
+write_responses(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     for (unsigned i = 0; i < STAT_CODES; i++) {
         bool seen = false;
@@ -107,7 +128,7 @@ write_responses(struct gs_buf *o, const struct stat_label *l, const struct stat_
 }
 
 static void
-write_reasons(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s)
+write_reasons(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     for (unsigned i = 1; i < REASON_COUNT; i++) {
         const struct reason_info *info = reason_info((enum reason)i);
@@ -121,7 +142,7 @@ write_reasons(struct gs_buf *o, const struct stat_label *l, const struct stat_su
 }
 
 static void
-write_retries(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s)
+write_retries(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     for (unsigned i = 0; i < RETRY_CAUSES; i++) {
         if (s->retries[i] == 0)
@@ -133,14 +154,15 @@ write_retries(struct gs_buf *o, const struct stat_label *l, const struct stat_su
 }
 
 static void
-write_denied(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s)
+write_denied(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     put_labels(o, "gossamer_service_retries_denied_total", l);
     gs_buf_printf(o, "} %" PRIu64 "\n", s->retries_denied);
 }
 
 static void
-write_durations(struct gs_buf *o, const struct stat_label *l, const struct stat_sum *s)
+put_histogram(struct gs_buf *o, const char *name, const struct series *l,
+              const struct gs_hist_sum *h)
 {
     uint64_t below = 0;
     unsigned at = 0;
@@ -150,16 +172,81 @@ write_durations(struct gs_buf *o, const struct stat_label *l, const struct stat_
 
         /* A bucket that contains the bound counts above it. */
         while (at < HIST_BUCKETS && gs_hist_upper_us(at) <= us)
-            below += s->latency.bucket[at++];
-        put_labels(o, "gossamer_response_duration_seconds_bucket", l);
+            below += h->bucket[at++];
+        gs_buf_put_str(o, name);
+        put_labels(o, "_bucket", l);
         gs_buf_printf(o, ",le=\"%g\"} %" PRIu64 "\n", bounds[b], below);
     }
-    put_labels(o, "gossamer_response_duration_seconds_bucket", l);
-    gs_buf_printf(o, ",le=\"+Inf\"} %" PRIu64 "\n", s->latency.count);
-    put_labels(o, "gossamer_response_duration_seconds_sum", l);
-    gs_buf_printf(o, "} %.6f\n", (double)s->latency.sum_us / 1e6);
-    put_labels(o, "gossamer_response_duration_seconds_count", l);
-    gs_buf_printf(o, "} %" PRIu64 "\n", s->latency.count);
+    gs_buf_put_str(o, name);
+    put_labels(o, "_bucket", l);
+    gs_buf_printf(o, ",le=\"+Inf\"} %" PRIu64 "\n%s", h->count, name);
+    put_labels(o, "_sum", l);
+    gs_buf_printf(o, "} %.6f\n%s", (double)h->sum_us / 1e6, name);
+    put_labels(o, "_count", l);
+    gs_buf_printf(o, "} %" PRIu64 "\n", h->count);
+}
+
+static void
+write_durations(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_histogram(o, "gossamer_response_duration_seconds", l, &s->latency);
+}
+
+static void
+write_totals(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_histogram(o, "gossamer_request_duration_seconds", l, &s->total);
+}
+
+static void
+write_tokens(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    static const char *const types[TOKENS] = { "input", "output", "cached" };
+    struct series of = *l;
+
+    (void)s;
+    for (size_t i = 0; i < l->caller->models.count; i++) {
+        const struct stat_model_sum *m = &l->caller->models.items[i];
+
+        of.model = m->name;
+        for (unsigned k = 0; k < TOKENS; k++) {
+            put_labels(o, "gossamer_llm_tokens_total", &of);
+            gs_buf_printf(o, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
+        }
+    }
+}
+
+static void
+put_timings(struct gs_buf *o, const char *name, struct series l, enum stat_timing which)
+{
+    for (size_t i = 0; i < l.caller->models.count; i++) {
+        const struct stat_model_sum *m = &l.caller->models.items[i];
+
+        l.model = m->name;
+        if (m->times[which].count > 0)
+            put_histogram(o, name, &l, &m->times[which]);
+    }
+}
+
+static void
+write_first_token(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    (void)s;
+    put_timings(o, "gossamer_llm_time_to_first_token_seconds", *l, TIME_FIRST_TOKEN);
+}
+
+static void
+write_gaps(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    (void)s;
+    put_timings(o, "gossamer_llm_token_gap_seconds", *l, TIME_GAP);
+}
+
+static void
+write_generation(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    (void)s;
+    put_timings(o, "gossamer_llm_duration_seconds", *l, TIME_TOTAL);
 }
 
 static void
@@ -181,6 +268,21 @@ put_services(struct node *n, struct gs_buf *o)
     metrics_family(o, "gossamer_response_duration_seconds", "histogram",
                    "Time to the response headers.");
     each_cell(n, o, write_durations);
+    metrics_family(o, "gossamer_request_duration_seconds", "histogram",
+                   "Time to the end of the response.");
+    each_cell(n, o, write_totals);
+    metrics_family(o, "gossamer_llm_tokens_total", "counter",
+                   "Tokens that language models reported. Cached ones are a part of the input.");
+    each_cell(n, o, write_tokens);
+    metrics_family(o, "gossamer_llm_time_to_first_token_seconds", "histogram",
+                   "Time from the request to the first event with generated text.");
+    each_cell(n, o, write_first_token);
+    metrics_family(o, "gossamer_llm_token_gap_seconds", "histogram",
+                   "Time between two events with generated text.");
+    each_cell(n, o, write_gaps);
+    metrics_family(o, "gossamer_llm_duration_seconds", "histogram",
+                   "Time to the end of a response of a language model, or of an event stream.");
+    each_cell(n, o, write_generation);
 }
 
 static void

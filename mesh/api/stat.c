@@ -1,9 +1,11 @@
 /* stat.c - services, endpoints, and requests with their latency. */
+#include <gossamer/alloc.h>
 #include <gossamer/json_out.h>
 #include <gossamer/proxy.h>
 
-#include "mesh/api/server.h"
-#include "mesh/telemetry/stat_window.h"
+#include "mesh/api/gather.h"
+#include "mesh/api/params.h"
+#include "mesh/telemetry/traffic.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/node/services.h"
@@ -49,92 +51,32 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
     admin_reply_json(c, 200, &out);
 }
 
-/* ---- stat ---- */
+/* ---- stat, edges and top ----
+ *
+ *     GET /api/v1/stat[?mesh=true&by=service|node|caller]   of this node, or of all
+ *     GET /api/v1/edges, /api/v1/top[?mesh=false]           of all nodes
+ *     GET /api/v1/traffic/VIEW                              for the node that adds them up
+ *
+ * Counts are from the start of each node. Rates and quantiles cover window_s. */
 
-static double
-quantile_ms(const struct stat_sum *s, double q)
-{
-    return (double)gs_hist_quantile_us(&s->latency, q) / 1000.0;
-}
+static const struct view {
+    const char *name;
+    unsigned options; /* enum traffic_option */
+    enum stat_span span;
+    bool edges; /* only outbound, and of all nodes by default */
+} views[] = {
+    { "stat", TRAFFIC_BY_SUBSET, STAT_MINUTE, false },
+    { "edges", TRAFFIC_BY_CALLER, STAT_MINUTE, true },
+    { "top", TRAFFIC_BY_CALLER | TRAFFIC_BY_SUBSET | TRAFFIC_BUSIEST_FIRST, STAT_SECONDS, true },
+};
 
-static void
-codes_json(struct json_out *j, const struct stat_sum *s)
-{
-    json_key(j, "codes");
-    json_obj(j);
-    for (unsigned i = 0; i < STAT_CODES; i++) {
-        char code[16];
-
-        if (s->codes[i].status == 0 || s->codes[i].count == 0)
-            continue;
-        snprintf(code, sizeof(code), "%u", s->codes[i].status);
-        json_ku64(j, code, s->codes[i].count);
-    }
-    json_obj_end(j);
-}
-
-static void
-flags_json(struct json_out *j, const struct stat_sum *s)
-{
-    json_key(j, "flags");
-    json_obj(j);
-    for (unsigned a = 1; a < REASON_COUNT; a++) {
-        const char *flag = reason_info((enum reason)a)->flag;
-        uint64_t total = 0;
-        bool first = true;
-
-        for (unsigned b = 1; b < REASON_COUNT; b++) { /* several reasons have the same flag */
-            if (strcmp(reason_info((enum reason)b)->flag, flag) != 0)
-                continue;
-            first = first && b >= a;
-            total += s->reasons[b];
-        }
-        if (first && total > 0 && strcmp(flag, "-") != 0)
-            json_ku64(j, flag, total);
-    }
-    json_obj_end(j);
-}
-
-static void
-retries_json(struct json_out *j, const struct stat_sum *s)
-{
-    json_ku64(j, "retries", stat_sum_retries(s));
-    json_key(j, "retries_by");
-    json_obj(j);
-    for (unsigned i = 0; i < RETRY_CAUSES; i++) {
-        if (s->retries[i] > 0)
-            json_ku64(j, retry_cause_text((enum retry_cause)i), s->retries[i]);
-    }
-    json_obj_end(j);
-    json_ku64(j, "retries_denied", s->retries_denied);
-}
-
-static void
-row_json(struct json_out *j, const struct node *n, const struct stat_label *l,
-         const struct stat_sum *total, const struct stat_sum *recent, double window_s)
-{
-    double rate = recent->requests == 0 ? 1 : 1 - (double)recent->failed / (double)recent->requests;
-
-    json_obj(j);
-    json_kslice(j, "service", l->service);
-    json_kslice(j, "namespace", l->ns);
-    json_ku64(j, "port", l->port);
-    json_kslice(j, "subset", l->subset);
-    json_kstr(j, "node", n->config->node);
-    json_kstr(j, "direction", l->direction == STAT_OUTBOUND ? "outbound" : "inbound");
-    json_ku64(j, "requests", total->requests);
-    json_ku64(j, "failed", total->failed);
-    retries_json(j, total);
-    json_ku64(j, "active", total->active);
-    json_kdouble(j, "rps", window_s > 0 ? (double)recent->requests / window_s : 0);
-    json_kdouble(j, "success_rate", rate);
-    json_kdouble(j, "p50_ms", quantile_ms(recent, 0.5));
-    json_kdouble(j, "p95_ms", quantile_ms(recent, 0.95));
-    json_kdouble(j, "p99_ms", quantile_ms(recent, 0.99));
-    codes_json(j, total);
-    flags_json(j, total);
-    json_obj_end(j);
-}
+struct counting {
+    const struct node *node;
+    const struct view *view;
+    struct traffic *traffic;
+    double seconds;
+    uint32_t cell; /* for add_caller() */
+};
 
 static bool
 wanted(const struct filter *f, const struct stat_label *l)
@@ -143,37 +85,122 @@ wanted(const struct filter *f, const struct stat_label *l)
            (f->service.len == 0 || gs_slice_eq(f->service, l->service));
 }
 
-/* requests, failed, codes and flags count from the start; rates and quantiles cover window_s. */
-void
-api_stat(struct node *n, struct admin_call *c, const struct admin_request *r)
+static void
+add_caller(void *arg, const struct stat_caller *c)
 {
+    const struct counting *k = arg;
+    const struct node *n = k->node;
+    struct stat_recent recent;
+
+    stat_window_delta(n->window, k->view->span, k->cell, c, &recent);
+    traffic_add(k->traffic, n->config->node, stat_names_at(n->stat_names, k->cell), c, &recent,
+                k->seconds);
+}
+
+/* With the requests of this node. NULL: an error was sent. */
+static struct counting *
+count_here(struct node *n, struct admin_call *c, const struct admin_request *r,
+           const struct view *v, unsigned options)
+{
+    static const struct value_type words = { .kind = VALUE_WORD, .words = "service|node|caller" };
+    static const unsigned by_word[] = { 0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER };
     struct filter f = filter_of(r);
-    double window_s = 0;
+    uint32_t by = v->edges ? 0 : 1;
+    struct counting *k;
+
+    if (!params_value(c, r, "by", &words, &by))
+        return NULL;
+    k = gs_alloc(sizeof(*k));
+    *k = (struct counting){ n, v, traffic_new(v->options | options | by_word[by]),
+                            stat_window_seconds(n->window, v->span), 0 };
+    for (; k->cell < stat_names_end(n->stat_names); k->cell++) {
+        const struct stat_label *l = stat_names_at(n->stat_names, k->cell);
+
+        if (l && wanted(&f, l) && (!v->edges || l->direction == STAT_OUTBOUND))
+            proxy_stat_callers(n->proxy, k->cell, add_caller, k);
+    }
+    return k;
+}
+
+static void
+merge(void *arg, const struct tree *row)
+{
+    traffic_merge(((struct counting *)arg)->traffic, row);
+}
+
+static void
+finish(void *arg, struct json_out *j)
+{
+    struct counting *k = arg;
+
+    json_key(j, k->view->name);
+    json_arr(j);
+    traffic_write(k->traffic, j);
+    json_arr_end(j);
+    json_kdouble(j, "window_s", k->seconds);
+    traffic_free(k->traffic);
+    gs_free(k);
+}
+
+static void
+reply_here(struct admin_call *c, struct counting *k)
+{
     struct gs_buf out;
     struct json_out j;
 
     gs_buf_init(&out, 16u << 20);
     json_init(&j, &out);
     json_obj(&j);
-    json_key(&j, "stat");
-    json_arr(&j);
-    for (uint32_t id = 0; id < stat_names_end(n->stat_names); id++) {
-        const struct stat_label *l = stat_names_at(n->stat_names, id);
-        struct stat_sum total = { 0 };
-        struct stat_sum recent;
-
-        if (!l)
-            continue;
-        proxy_stat(n->proxy, id, &total);
-        stat_window_delta(n->window, id, &recent, &window_s);
-        if (wanted(&f, l) && (total.requests > 0 || total.active > 0))
-            row_json(&j, n, l, &total, &recent, window_s);
-    }
-    json_arr_end(&j);
-    json_kdouble(&j, "window_s", window_s);
+    finish(k, &j);
     json_key(&j, "missing");
     json_arr(&j);
     json_arr_end(&j);
     json_obj_end(&j);
     admin_reply_json(c, 200, &out);
+}
+
+static void
+reply(struct node *n, struct admin_call *c, const struct admin_request *r, const struct view *v)
+{
+    const char *path = gather_path(r, gs_arena_printf(r->arena, "traffic/%s?", v->name));
+    bool mesh = v->edges;
+    struct counting *k = params_switch(c, r, "mesh", &mesh) ? count_here(n, c, r, v, 0) : NULL;
+
+    if (k && mesh)
+        gather_start(n, c, &(struct gather){ v->name, path, NULL, merge, finish, k });
+    else if (k)
+        reply_here(c, k);
+}
+
+void
+api_stat(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    reply(n, c, r, &views[0]);
+}
+
+void
+api_edges(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    reply(n, c, r, &views[1]);
+}
+
+void
+api_top(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    reply(n, c, r, &views[2]);
+}
+
+void
+api_traffic(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct counting *k;
+
+    for (size_t i = 0; i < GS_COUNT(views); i++) {
+        if (!gs_slice_eq(r->rest, gs_slice_str(views[i].name)))
+            continue;
+        if ((k = count_here(n, c, r, &views[i], TRAFFIC_FOR_NODE)))
+            reply_here(c, k);
+        return;
+    }
+    admin_error(c, 400, "GS0400", "ask for stat, edges or top", "no such view");
 }

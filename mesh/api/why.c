@@ -3,14 +3,18 @@
  *     GET /api/v1/why[?id=]        {"why": [...], "missing"}: of all nodes
  *     GET /api/v1/requests[?id=]   {"why": [...]}: of this node
  *
- * id: a request id, or its beginning. */
+ * id: a request id, or its beginning.
+ *
+ *     GET /api/v1/tap?id=N[&service=&caller=&method=&path=&status=&headers=]
+ *                                  {"tap": [...], "missing"}: all requests since the last call
+ *     GET /api/v1/tapped?...       the same of this node */
 #include <gossamer/json_out.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/gather.h"
+#include "mesh/api/params.h"
+#include "mesh/config/config.h"
 #include "mesh/node/node.h"
-
-#define RESPONSE_BYTES_MAX (16u << 20)
 
 static struct gs_slice
 asked_id(const struct admin_request *r)
@@ -31,32 +35,8 @@ void
 api_requests(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct gs_slice id = asked_id(r);
-    struct gs_buf out;
-    struct json_out j;
 
-    gs_buf_init(&out, RESPONSE_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "why");
-    json_arr(&j);
-    write_requests(n, &id, &j);
-    json_arr_end(&j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
-}
-
-/* A request id may have any bytes, so only a plain one is put into the path. */
-static bool
-is_plain(struct gs_slice s)
-{
-    for (size_t i = 0; i < s.len; i++) {
-        char c = s.ptr[i];
-
-        if (!(c >= '0' && c <= '9') && !(c >= 'a' && c <= 'z') && !(c >= 'A' && c <= 'Z') &&
-            (c == '\0' || !strchr("-._~", c)))
-            return false;
-    }
-    return true;
+    gather_reply(n, c, &(struct gather){ .list = "why", .local = write_requests, .arg = &id });
 }
 
 void
@@ -64,14 +44,87 @@ api_why(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct gs_slice id = asked_id(r);
 
-    if (!is_plain(id)) {
-        admin_error(c, 400, "GS0400", "copy it from the header x-request-id", "not a request id");
-        return;
-    }
     gather_start(n, c,
                  &(struct gather){ .list = "why",
-                                   .path = gs_arena_printf(r->arena, "/api/v1/requests?id=%.*s",
-                                                           GS_SLICE_FMT(id)),
+                                   .path = gather_path(r, "requests?"),
                                    .local = write_requests,
                                    .arg = &id });
+}
+
+/* ---- tap ---- */
+
+struct tap_request {
+    uint64_t id;
+    struct tap_filter filter;
+};
+
+/* False: it is too long. */
+static bool
+read_text(const struct admin_request *r, const char *name, char *out, size_t size)
+{
+    struct gs_slice value;
+
+    return !admin_query(r, name, &value) ||
+           (size_t)snprintf(out, size, "%.*s", GS_SLICE_FMT(value)) < size;
+}
+
+/* False: an error was sent. */
+static bool
+read_tap(struct admin_call *c, const struct admin_request *r, struct tap_request *t)
+{
+    struct tap_filter *f = &t->filter;
+
+    if (!gs_slice_to_u64(asked_id(r), &t->id)) {
+        admin_error(c, 400, "GS0400", "choose a number, and use it for each read",
+                    "a tap needs ?id=");
+        return false;
+    }
+    if (!read_text(r, "status", f->status, sizeof(f->status)) ||
+        (f->status[0] && strspn(f->status, "0123456789x") != 3)) {
+        admin_error(c, 400, "GS0400", "write 503 or 5xx", "not a status");
+        return false;
+    }
+    if (!read_text(r, "service", f->service, sizeof(f->service)) ||
+        !read_text(r, "caller", f->caller, sizeof(f->caller)) ||
+        !read_text(r, "method", f->method, sizeof(f->method)) ||
+        !read_text(r, "path", f->path, sizeof(f->path))) {
+        admin_error(c, 400, "GS0400", NULL, "a filter is too long");
+        return false;
+    }
+    return params_switch(c, r, "headers", &f->headers);
+}
+
+static void
+write_tapped(struct node *n, void *arg, struct json_out *j)
+{
+    const struct tap_request *t = arg;
+
+    if (!n->proxy || proxy_tap(n->proxy, t->id, &t->filter, n->loop->now_ms, j) == GS_E_OK)
+        return;
+    json_obj(j);
+    json_kstr(j, "at", n->config->node);
+    json_kstr(j, "refused", "has too many taps");
+    json_obj_end(j);
+}
+
+void
+api_tapped(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct tap_request t = { 0 };
+
+    if (read_tap(c, r, &t))
+        gather_reply(n, c, &(struct gather){ .list = "tap", .local = write_tapped, .arg = &t });
+}
+
+void
+api_tap(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct tap_request t = { 0 };
+
+    if (read_tap(c, r, &t))
+        gather_start(n, c,
+                     &(struct gather){ .list = "tap",
+                                       .path = gather_path(r, "tapped?"),
+                                       .local = write_tapped,
+                                       .arg = &t });
 }

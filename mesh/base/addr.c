@@ -62,6 +62,15 @@ gs_addr_parse(struct gs_addr *a, struct gs_slice text, struct gs_why *why)
     return GS_E_OK;
 }
 
+static char *
+put_decimal(char *at, unsigned n)
+{
+    if (n >= 10)
+        at = put_decimal(at, n / 10);
+    *at = (char)('0' + n % 10);
+    return at + 1;
+}
+
 const char *
 gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT])
 {
@@ -71,8 +80,18 @@ gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT])
         (void)snprintf(out, GS_ADDR_TEXT, "-");
         return out;
     }
-    GS_ASSERT(inet_ntop(a->family == 4 ? AF_INET : AF_INET6, a->ip, ip, sizeof(ip)));
-    (void)snprintf(out, GS_ADDR_TEXT, a->family == 4 ? "%s:%u" : "[%s]:%u", ip, a->port);
+    if (a->family == 4) { /* without printf(), for the access log */
+        char *at = out;
+
+        for (int i = 0; i < 4; i++) {
+            at = put_decimal(at, a->ip[i]);
+            *at++ = i < 3 ? '.' : ':';
+        }
+        *put_decimal(at, a->port) = '\0';
+        return out;
+    }
+    GS_ASSERT(inet_ntop(AF_INET6, a->ip, ip, sizeof(ip)));
+    (void)snprintf(out, GS_ADDR_TEXT, "[%s]:%u", ip, a->port);
     return out;
 }
 

@@ -5,6 +5,8 @@
 #include <math.h>
 #include <stdio.h>
 
+#include <gossamer/tree.h>
+
 #define JSON_DEPTH_MAX 64 /* one bit per level in has_items */
 
 void
@@ -277,4 +279,27 @@ json_kbool(struct json_out *j, const char *key, bool v)
 {
     json_key(j, key);
     json_bool(j, v);
+}
+
+/* Strings are the only scalars that are not plain. */
+void
+json_tree(struct json_out *j, const struct tree *t)
+{
+    if (t->kind == TREE_SCALAR && t->plain) {
+        json_raw(j, t->text);
+    } else if (t->kind == TREE_SCALAR) {
+        json_slice(j, t->text);
+    } else if (t->kind == TREE_SEQ) {
+        json_arr(j);
+        for (size_t i = 0; i < t->count; i++)
+            json_tree(j, t->items[i]);
+        json_arr_end(j);
+    } else {
+        json_obj(j);
+        for (size_t i = 0; i < t->count; i++) {
+            json_key(j, t->pairs[i].key.ptr);
+            json_tree(j, t->pairs[i].value);
+        }
+        json_obj_end(j);
+    }
 }

@@ -185,6 +185,7 @@ stat_names_reap(struct stat_names *n, uint64_t now_ms, stat_gone_cb gone, void *
 #define PAGE_CELLS 64
 
 struct stat_table {
+    _Atomic uint32_t labels; /* cells and models, without the first cell of each number */
     _Atomic(struct stat_cell *) page[STAT_CELLS_MAX / PAGE_CELLS][PAGE_CELLS];
 };
 
@@ -200,23 +201,61 @@ stat_table_free(struct stat_table *t)
     if (!t)
         return;
     for (uint32_t i = 0; i < STAT_CELLS_MAX; i++)
-        gs_free(atomic_load(&t->page[i / PAGE_CELLS][i % PAGE_CELLS]));
+        stat_table_clear(t, i);
     gs_free(t);
 }
 
 struct stat_cell *
-stat_table_get(struct stat_table *t, uint32_t id)
+stat_table_get(struct stat_table *t, uint32_t id, const char *caller)
 {
+    static const char overflow[] = STAT_OTHER;
+    struct stat_cell *_Atomic *link;
     struct stat_cell *c;
+    uint32_t count = 0;
 
     if (id >= STAT_CELLS_MAX)
         return NULL;
-    c = atomic_load_explicit(&t->page[id / PAGE_CELLS][id % PAGE_CELLS], memory_order_relaxed);
-    if (c)
-        return c;
+    link = &t->page[id / PAGE_CELLS][id % PAGE_CELLS];
+    for (; (c = atomic_load_explicit(link, memory_order_relaxed)); link = &c->next, count++) {
+        if (c->caller == caller || c->caller == overflow) /* that is the last one */
+            return c;
+    }
     c = gs_zalloc(sizeof(*c));
-    atomic_store_explicit(&t->page[id / PAGE_CELLS][id % PAGE_CELLS], c, memory_order_release);
+    c->caller = caller;
+    if (count > 0 && (t->labels++ >= STAT_LABELS_MAX || count >= STAT_CALLERS_MAX))
+        c->caller = overflow;
+    atomic_store_explicit(link, c, memory_order_release);
     return c;
+}
+
+struct stat_model *
+stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name)
+{
+    struct stat_model *m;
+    uint32_t count = 0;
+
+    for (m = c->models; m; m = m->next, count++) {
+        if (strcmp(m->name, name) == 0)
+            return m;
+    }
+    if ((count >= STAT_MODELS_MAX || t->labels >= STAT_LABELS_MAX) && strcmp(name, STAT_OTHER) != 0)
+        return stat_table_model(t, c, STAT_OTHER);
+    t->labels++;
+    m = gs_zalloc(sizeof(*m));
+    (void)snprintf(m->name, sizeof(m->name), "%s", name);
+    m->next = c->models;
+    atomic_store(&c->models, m);
+    return m;
+}
+
+bool
+stat_is_label(struct gs_slice s)
+{
+    for (size_t i = 0; i < s.len; i++) {
+        if (s.ptr[i] <= ' ' || s.ptr[i] > '~' || s.ptr[i] == '"' || s.ptr[i] == '\\')
+            return false;
+    }
+    return true;
 }
 
 const struct stat_cell *
@@ -236,9 +275,18 @@ stat_table_clear(struct stat_table *t, uint32_t id)
     GS_ASSERT(id < STAT_CELLS_MAX);
     if (!c)
         return;
-    GS_ASSERT(atomic_load_explicit(&c->active, memory_order_relaxed) == 0);
-    /* Workers see the zeros before they adopt a root that uses the cell for another label. */
-    memset((void *)c, 0, sizeof(*c));
+    /* Workers see this before they adopt a root that uses the number for another label. */
+    atomic_store(&t->page[id / PAGE_CELLS][id % PAGE_CELLS], NULL);
+    for (struct stat_cell *next; c; c = next) {
+        GS_ASSERT(c->active == 0);
+        for (struct stat_model *m; (m = c->models); t->labels--) {
+            c->models = m->next;
+            gs_free(m);
+        }
+        next = c->next;
+        t->labels -= next != NULL;
+        gs_free(c);
+    }
 }
 
 static void
@@ -260,7 +308,8 @@ count_code(struct stat_cell *c, unsigned status)
 }
 
 void
-stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us)
+stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us,
+                   uint64_t total_us)
 {
     GS_ASSERT(r < REASON_COUNT);
     stat_add(&c->requests, 1);
@@ -273,8 +322,10 @@ stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t
         count_code(c, status);
     if (r != REASON_NONE)
         stat_add(&c->reasons[r], 1);
-    if (status > 0)
+    if (status > 0) {
         gs_hist_add(&c->latency, latency_us);
+        gs_hist_add(&c->total, total_us);
+    }
 }
 
 static void
@@ -307,6 +358,43 @@ stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
     for (unsigned i = 0; i < REASON_COUNT; i++)
         s->reasons[i] += atomic_load_explicit(&c->reasons[i], memory_order_relaxed);
     gs_hist_sum_add(&s->latency, &c->latency);
+    gs_hist_sum_add(&s->total, &c->total);
+}
+
+static void
+sum_model(struct stat_caller *to, const struct stat_model *m)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&to->models, s, strcmp(s->name, m->name) < 0);
+
+    if (at == to->models.count || strcmp(to->models.items[at].name, m->name) != 0)
+        *GS_VEC_INSERT(&to->models, at) = (struct stat_model_sum){ .name = m->name };
+    for (unsigned i = 0; i < TOKENS; i++)
+        to->models.items[at].tokens[i] += m->tokens[i];
+    for (unsigned i = 0; i < TIMINGS; i++)
+        gs_hist_sum_add(&to->models.items[at].times[i], &m->times[i]);
+}
+
+void
+stat_each_caller(const struct stat_cell *const *first, size_t count, stat_caller_cb each, void *arg)
+{
+    GS_VEC(struct stat_caller) all = { 0 };
+
+    for (size_t i = 0; i < count; i++) {
+        for (const struct stat_cell *c = first[i]; c; c = c->next) {
+            size_t at = GS_VEC_LOWER_BOUND(&all, s, strcmp(s->name, c->caller) < 0);
+
+            if (at == all.count || strcmp(all.items[at].name, c->caller) != 0)
+                *GS_VEC_INSERT(&all, at) = (struct stat_caller){ .name = c->caller };
+            stat_sum_add(&all.items[at].sum, c);
+            for (const struct stat_model *m = c->models; m; m = m->next)
+                sum_model(&all.items[at], m);
+        }
+    }
+    for (size_t i = 0; i < all.count; i++) {
+        each(arg, &all.items[i]);
+        gs_free(all.items[i].models.items);
+    }
+    gs_free(all.items);
 }
 
 uint64_t

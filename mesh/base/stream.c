@@ -100,6 +100,19 @@ stream_keep_alive(struct stream *s)
         s->ops->keep_alive(s);
 }
 
+uint32_t
+stream_peer_uid(const struct stream *s)
+{
+    return !s->closing && s->ops->uid ? s->ops->uid(s) : GS_UID_NONE;
+}
+
+void
+stream_ack(struct stream *s)
+{
+    if (!s->closing && s->ops->ack)
+        s->ops->ack(s);
+}
+
 size_t
 stream_room(const struct stream *s)
 {

@@ -55,11 +55,11 @@ cli_hint_socket(const char *path)
 static bool
 asks_a_node(struct gs_slice command)
 {
-    static const char *const commands[] = { "analyze",  "apply",   "check",     "debug",
-                                            "delete",   "drain",   "endpoints", "events",
-                                            "explain",  "get",     "leave",     "members",
-                                            "rollback", "rtt",     "services",  "split",
-                                            "stat",     "undrain", "weight",    "why" };
+    static const char *const commands[] = {
+        "analyze", "apply",   "check",  "debug",   "delete",   "drain", "endpoints", "events",
+        "explain", "get",     "leave",  "members", "rollback", "rtt",   "services",  "split",
+        "stat",    "undrain", "weight", "why",     "edges",    "tap",   "top"
+    };
 
     for (size_t i = 0; i < GS_COUNT(commands); i++) {
         if (gs_slice_eq(command, gs_slice_str(commands[i])))

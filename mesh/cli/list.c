@@ -116,3 +116,15 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
     gs_buf_fini(&out);
     cli_table_fini(&t);
 }
+
+void
+list_print_missing(const struct tree *root)
+{
+    const struct tree *missing = ask_list(root, "missing");
+
+    if (ask_text(root, "left_out"))
+        (void)fprintf(stderr, "%s requests were left out\n", ask_text(root, "left_out"));
+    for (size_t i = 0; i < missing->count; i++)
+        (void)fprintf(stderr, "node %s %s\n", ask_text_or(missing->items[i], "node", "?"),
+                      ask_text_or(missing->items[i], "why", "?"));
+}

@@ -25,3 +25,5 @@ void list_print(const struct list_column *columns, size_t count, struct tree *co
                 size_t row_count, enum cli_format format);
 /* "45s", "3m20s", "5h10m", "12d3h" */
 const char *list_age_text(struct gs_arena *arena, double seconds);
+/* Prints the nodes under "missing" to standard error. */
+void list_print_missing(const struct tree *root);

@@ -1,7 +1,13 @@
 /* lists.c - the commands that print a list of the node: each is a table of columns. */
 #include "mesh/cli/list.h"
 
+#include <sys/ioctl.h>
+#include <unistd.h>
+
 #define NAMES_MAX 1024
+#define COLUMNS_MAX 24
+
+enum list_kind { LIST_PLAIN, LIST_STAT, LIST_EDGES, LIST_TOP }; /* the last three ask all nodes */
 
 struct list_command {
     const char *name;    /* also of the request and the list in its response */
@@ -10,12 +16,15 @@ struct list_command {
     const struct list_column *columns;
     size_t column_count;
     const char *empty; /* what an empty list means */
+    enum list_kind kind;
 };
 
 struct listing {
     const struct list_command *command;
     struct ask ask;
     const char *ns, *operand;
+    uint32_t by; /* service, node or caller; UINT32_MAX: not given */
+    bool local, once;
 };
 
 static int
@@ -26,6 +35,12 @@ fetch(struct listing *l, const char *what, const char *ns, const char *operand)
 
     path = ask_param(&l->ask, path, "namespace", ns);
     path = ask_param(&l->ask, path, node ? "node" : "service", operand);
+    if (l->command->kind != LIST_PLAIN) {
+        static const char *const words[] = { "service", "node", "caller" };
+
+        path = ask_param(&l->ask, path, "mesh", l->local ? "false" : "true");
+        path = ask_param(&l->ask, path, "by", words[l->by]);
+    }
     return ask_node(&l->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
 }
 
@@ -84,14 +99,70 @@ fetch_list(struct listing *l)
     return code == CLI_GO_ON && l->operand && count(l) == 0 ? check_service(l) : code;
 }
 
+/* Rows of traffic have a node or a caller only if they are grouped by it. */
+static void
+print_table(const struct listing *l, size_t rows_max)
+{
+    const struct list_command *command = l->command;
+    const struct tree *list = ask_list(l->ask.root, command->name);
+    struct list_column columns[COLUMNS_MAX];
+    size_t n = 0;
+
+    GS_ASSERT(command->column_count <= COLUMNS_MAX);
+    list_print_missing(l->ask.root);
+    if (list->count == 0) {
+        (void)fprintf(stderr, "%s\n", command->empty);
+        return;
+    }
+    for (size_t i = 0; i < command->column_count; i++) {
+        if (command->kind == LIST_PLAIN || tree_find(list->items[0], command->columns[i].key))
+            columns[n++] = command->columns[i];
+    }
+    list_print(columns, n, list->items, list->count < rows_max ? list->count : rows_max,
+               l->ask.format);
+}
+
+/* Redraws the terminal every second, until a signal or an error ends it. */
+static int
+watch(const struct listing *first)
+{
+    int code = CLI_GOOD;
+
+    while (code == CLI_GOOD && fflush(stdout) == 0) {
+        struct listing l = *first;
+        struct winsize size = { 0 };
+
+        ask_open(&l.ask);
+        code = fetch_list(&l);
+        if (code == CLI_GO_ON) {
+            (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
+            (void)printf("\033[H\033[JThe last %.0f seconds. Ctrl-C quits.\n",
+                         ask_number(l.ask.root, "window_s"));
+            print_table(&l, size.ws_row > 4 ? size.ws_row - 4u : SIZE_MAX);
+            (void)sleep(1);
+        }
+        code = ask_close(&l.ask, code);
+    }
+    return code;
+}
+
 static int
 run(const struct list_command *command, int argc, char **argv)
 {
-    struct listing l = { .command = command };
+    struct listing l = { .command = command, .by = UINT32_MAX };
     bool has_service = command->operand && strcmp(command->operand, "SERVICE") == 0;
     const struct cli_option table[] = {
         ASK_OPTIONS(l.ask),
         { 'n', "namespace", CLI_TEXT, &l.ns, "NS", "only this namespace", { 0 } },
+        { 0,
+          "by",
+          CLI_VALUE,
+          &l.by,
+          "WHAT",
+          "a row for each service, node or caller",
+          { .kind = VALUE_WORD, .words = "service|node|caller" } },
+        { 0, "local", CLI_SWITCH, &l.local, NULL, "only this node", { 0 } },
+        { 0, "once", CLI_SWITCH, &l.once, NULL, "print one table, also on a terminal", { 0 } },
     };
     char operands_text[32] = "";
     const struct cli_command cmd = {
@@ -99,10 +170,10 @@ run(const struct list_command *command, int argc, char **argv)
         .operands = operands_text,
         .help = command->help,
         .options = table,
-        .option_count = GS_COUNT(table) - !has_service,
+        .option_count = GS_COUNT(table) - (command->kind != LIST_TOP) -
+                        (command->kind == LIST_PLAIN ? 2 : 0) - !has_service,
         .operands_max = command->operand != NULL,
     };
-    const struct tree *list;
     int operands;
     int code;
 
@@ -112,16 +183,14 @@ run(const struct list_command *command, int argc, char **argv)
     if (code != CLI_GO_ON)
         return code;
     l.operand = operands > 0 ? argv[1] : NULL;
+    if (l.by == UINT32_MAX)
+        l.by = command->kind == LIST_STAT && l.ask.format != CLI_TABLE ? 1 : 0;
+    if (command->kind == LIST_TOP && !l.once && l.ask.format <= CLI_WIDE && isatty(STDOUT_FILENO))
+        return watch(&l);
     ask_open(&l.ask);
     code = has_service ? fetch_list(&l) : fetch(&l, command->name, NULL, l.operand);
-    if (code == CLI_GO_ON && !ask_print_json(&l.ask)) {
-        list = ask_list(l.ask.root, command->name);
-        if (list->count == 0)
-            (void)fprintf(stderr, "%s\n", command->empty);
-        else
-            list_print(command->columns, command->column_count, list->items, list->count,
-                       l.ask.format);
-    }
+    if (code == CLI_GO_ON && !ask_print_json(&l.ask))
+        print_table(&l, SIZE_MAX);
     return ask_close(&l.ask, code);
 }
 
@@ -189,6 +258,8 @@ cmd_stat(int argc, char **argv)
         { "NAMESPACE", "namespace", LIST_TEXT, false },
         { "SUBSET", "subset", LIST_TEXT, false },
         { "DIRECTION", "direction", LIST_TEXT, false },
+        { "CALLER", "caller", LIST_TEXT, false },
+        { "NODE", "node", LIST_TEXT, false },
         { "REQUESTS", "requests", LIST_TEXT, false },
         { "FAILED", "failed", LIST_TEXT, false },
         { "SUCCESS", "success_rate", LIST_PERCENT, false },
@@ -196,21 +267,79 @@ cmd_stat(int argc, char **argv)
         { "P50", "p50_ms", LIST_MS, false },
         { "P95", "p95_ms", LIST_MS, false },
         { "P99", "p99_ms", LIST_MS, false },
-        { "NODE", "node", LIST_TEXT, true },
+        { "TOTAL P99", "total_p99_ms", LIST_MS, true },
         { "PORT", "port", LIST_TEXT, true },
         { "ACTIVE", "active", LIST_TEXT, true },
         { "RETRIES", "retries", LIST_TEXT, true },
         { "CODES", "codes", LIST_ITEMS, true },
         { "FLAGS", "flags", LIST_ITEMS, true },
+        { "CALLERS", "callers", LIST_ITEMS, true },
     };
     static const struct list_command command = {
         "stat",
         "SERVICE",
-        "Show requests, failures and latency of each service and subset on this node. REQUESTS\n"
-        "and FAILED count from the start of the node, the rest covers the last minute.",
+        "Show requests, failures and latency of each service and subset in the whole mesh. "
+        "Latency\n"
+        "ends with the response headers, TOTAL with the last byte. Counts are from the start of\n"
+        "each node, the rest covers the last minute. With -o, there is a row for each node.",
         columns,
         GS_COUNT(columns),
         "there were no requests yet",
+        LIST_STAT,
+    };
+
+    return run(&command, argc, argv);
+}
+
+static const struct list_column edge_columns[] = {
+    { "CALLER", "caller", LIST_TEXT, false },
+    { "SERVICE", "service", LIST_TEXT, false },
+    { "NAMESPACE", "namespace", LIST_TEXT, false },
+    { "SUBSET", "subset", LIST_TEXT, false },
+    { "NODE", "node", LIST_TEXT, false },
+    { "RPS", "rps", LIST_RATE, false },
+    { "SUCCESS", "success_rate", LIST_PERCENT, false },
+    { "ACTIVE", "active", LIST_TEXT, false },
+    { "REQUESTS", "requests", LIST_TEXT, false },
+    { "P50", "p50_ms", LIST_MS, false },
+    { "P99", "p99_ms", LIST_MS, false },
+    { "TOTAL P99", "total_p99_ms", LIST_MS, true },
+    { "PORT", "port", LIST_TEXT, true },
+    { "RETRIES", "retries", LIST_TEXT, true },
+    { "CODES", "codes", LIST_ITEMS, true },
+    { "FLAGS", "flags", LIST_ITEMS, true },
+    { "TOKENS", "tokens_by_model", LIST_ITEMS, true },
+};
+
+int
+cmd_edges(int argc, char **argv)
+{
+    static const struct list_command command = {
+        "edges",
+        "SERVICE",
+        "Show who calls which service in the whole mesh. Counts are from the start of each node,\n"
+        "the rest covers the last minute.",
+        edge_columns,
+        GS_COUNT(edge_columns),
+        "there were no requests yet",
+        LIST_EDGES,
+    };
+
+    return run(&command, argc, argv);
+}
+
+int
+cmd_top(int argc, char **argv)
+{
+    static const struct list_command command = {
+        "top",
+        "SERVICE",
+        "Show the busiest callers and services of the whole mesh in the last 10 to 20 seconds. On\n"
+        "a terminal, the table is updated every second.",
+        edge_columns,
+        GS_COUNT(edge_columns),
+        "there were no requests yet",
+        LIST_TOP,
     };
 
     return run(&command, argc, argv);

@@ -11,14 +11,19 @@ print_request(struct ask *a, const struct tree *r)
                  ask_text_or(r, "host", "?"), ask_text_or(r, "path", ""),
                  ask_text_or(r, "status", "?"), ask_text_or(r, "flag", ""));
     (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
-    if (endpoint)
+    if (ask_text(r, "retried"))
+        (void)printf("    retried after: %s\n", ask_text(r, "retried"));
+    if (endpoint && !ask_text(r, "node"))
+        (void)printf("    attempts %s, the last one to %s outside the mesh\n",
+                     ask_text_or(r, "attempts", "?"), endpoint);
+    else if (endpoint)
         (void)printf("    attempts %s, the last one to %s of %s on node %s\n",
                      ask_text_or(r, "attempts", "?"), endpoint, ask_text_or(r, "service", "?"),
                      ask_text_or(r, "node", "?"));
-    (void)printf("    took %s ms%s%s%s%s\n", ask_text_or(r, "ms", "?"),
+    (void)printf("    took %.1f ms%s%s%s%s\n", ask_number(r, "ms"),
                  ask_text(r, "caller") ? ", from " : "", ask_text_or(r, "caller", ""),
                  ask_text(r, "trace") ? ", trace " : "", ask_text_or(r, "trace", ""));
-    if (ask_text(r, "caller") && ask_text(r, "host"))
+    if (ask_is(r, "direction", "outbound") && ask_text(r, "host"))
         (void)printf(
             "    try: %s\n",
             cli_hint(&a->arena, gs_arena_printf(&a->arena, "gossamer explain %s http://%s%s",
@@ -30,17 +35,12 @@ static void
 print_table(const struct tree *list, enum cli_format format)
 {
     static const struct list_column columns[] = {
-        { "TIME", "time", LIST_TEXT, false },
-        { "AT", "at", LIST_TEXT, false },
-        { "METHOD", "method", LIST_TEXT, false },
-        { "HOST", "host", LIST_TEXT, false },
-        { "PATH", "path", LIST_TEXT, false },
-        { "STATUS", "status", LIST_TEXT, false },
-        { "FLAG", "flag", LIST_TEXT, false },
-        { "ATTEMPTS", "attempts", LIST_TEXT, true },
-        { "ENDPOINT", "endpoint", LIST_TEXT, true },
-        { "WHY", "why", LIST_TEXT, false },
-        { "ID", "id", LIST_TEXT, false },
+        { "TIME", "time", LIST_TEXT, false },        { "AT", "at", LIST_TEXT, false },
+        { "CALLER", "caller", LIST_TEXT, true },     { "METHOD", "method", LIST_TEXT, false },
+        { "HOST", "host", LIST_TEXT, false },        { "PATH", "path", LIST_TEXT, false },
+        { "STATUS", "status", LIST_TEXT, false },    { "FLAG", "flag", LIST_TEXT, false },
+        { "ATTEMPTS", "attempts", LIST_TEXT, true }, { "ENDPOINT", "endpoint", LIST_TEXT, true },
+        { "WHY", "why", LIST_TEXT, false },          { "ID", "id", LIST_TEXT, false },
     };
 
     list_print(columns, GS_COUNT(columns), list->items, list->count, format);
@@ -49,11 +49,9 @@ print_table(const struct tree *list, enum cli_format format)
 static int
 print(struct ask *a, const char *id)
 {
-    const struct tree *list = ask_list(a->root, "why"), *missing = ask_list(a->root, "missing");
+    const struct tree *list = ask_list(a->root, "why");
 
-    for (size_t i = 0; i < missing->count; i++)
-        (void)fprintf(stderr, "node %s %s\n", ask_text_or(missing->items[i], "node", "?"),
-                      ask_text_or(missing->items[i], "why", "?"));
+    list_print_missing(a->root);
     if (list->count == 0 && id)
         return cli_fail(CLI_REFUSED,
                         "only failed and retried requests are kept, 256 for each worker thread",

@@ -152,8 +152,11 @@ struct config {
     struct {
         enum access_format format;
         const char *file; /* NULL: standard error */
-        uint32_t percent;
+        uint32_t percent, max_mb, keep;
     } access_log;
+    struct {
+        bool llm;
+    } metrics;
     struct {
         uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms;
     } timeouts;

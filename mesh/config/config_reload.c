@@ -79,7 +79,9 @@ config_same_settings(const struct config *a, const struct config *b)
 {
     return a->egress == b->egress && memcmp(&a->timeouts, &b->timeouts, sizeof(a->timeouts)) == 0 &&
            a->access_log.format == b->access_log.format &&
-           a->access_log.percent == b->access_log.percent;
+           a->access_log.percent == b->access_log.percent &&
+           a->access_log.max_mb == b->access_log.max_mb &&
+           a->access_log.keep == b->access_log.keep && a->metrics.llm == b->metrics.llm;
 }
 
 const struct config_service *

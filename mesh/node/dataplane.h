@@ -23,8 +23,6 @@ struct node_proxy_options {
 /* *out is set even if this fails. */
 gs_err node_proxy_start(const struct node_proxy_options *o, struct node_proxy **out,
                         struct gs_why *why) GS_MUST_CHECK;
-/* The names of callers depend on the services of the node. Call after a reload. Accepts NULL. */
-void node_proxy_update_callers(struct node_proxy *p);
 /* Apply timeouts.* of the configuration. Allowed before the proxy starts. */
 void node_proxy_configure(struct node *n);
 /* Let requests finish, then done(arg). */

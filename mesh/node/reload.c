@@ -21,6 +21,7 @@
 #include "mesh/node/health.h"
 #include "mesh/telemetry/journal.h"
 #include "mesh/host/log_level.h"
+#include "mesh/node/attribution.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
@@ -275,7 +276,7 @@ take_over(struct node_reload *l)
         take_over_log(&r->node);
     if (settings)
         node_proxy_configure(&r->node);
-    node_proxy_update_callers(r->proxy);
+    node_callers_reload(r->node.callers);
     if (change.added + change.removed > 0)
         publish_meta(&r->node);
     if (!settings && !logging && change.added + change.removed + change.changed == 0) {

@@ -12,6 +12,7 @@
 #include <gossamer/proxy.h>
 
 #include "mesh/config/codes.h"
+#include "mesh/node/attribution.h"
 #include "mesh/node/health.h"
 #include "mesh/node/node.h"
 
@@ -32,6 +33,8 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
     LOG_INFO(verdict == HEALTH_UP ? "instance.up" : "instance.down",
              "service=%s.%s:%u endpoint=%s check=\"%s\"", check->service, check->ns, check->port,
              gs_addr_text(&check->address, addr), why);
+    if (verdict == HEALTH_UP)
+        node_callers_learn(n->callers, &check->address);
     if (model_set_health(n->model, gs_slice_str(check->ns), gs_slice_str(check->service),
                          check->port, &check->address, tier) == GS_E_OK)
         (void)node_records_flush(n->records);

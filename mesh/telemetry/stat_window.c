@@ -7,8 +7,15 @@
 
 #define SAMPLES 7 /* 10 s each, so the window is 60 to 70 s */
 
+struct sample {
+    uint64_t requests, failed;
+    uint32_t latency[HIST_BUCKETS], total[HIST_BUCKETS]; /* modulo 2^32 */
+};
+
 struct cell_samples {
-    struct stat_sum at[SAMPLES];
+    struct cell_samples *next; /* of another caller */
+    const char *caller;
+    struct sample at[SAMPLES];
 };
 
 struct stat_window {
@@ -18,6 +25,7 @@ struct stat_window {
     struct proxy_counters counters[SAMPLES];
     uint64_t taken_ms[SAMPLES];
     uint32_t next, have;
+    uint32_t sampling; /* the cell, for sample_caller() */
 };
 
 struct stat_window *
@@ -29,13 +37,24 @@ stat_window_new(const struct stat_source *from)
     return w;
 }
 
+static void
+forget(struct stat_window *w, uint32_t id)
+{
+    while (id < w->cell_count && w->cells[id]) {
+        struct cell_samples *s = w->cells[id];
+
+        w->cells[id] = s->next;
+        gs_free(s);
+    }
+}
+
 void
 stat_window_free(struct stat_window *w)
 {
     if (!w)
         return;
     for (uint32_t i = 0; i < w->cell_count; i++)
-        gs_free(w->cells[i]);
+        forget(w, i);
     gs_free(w->cells);
     gs_free(w);
 }
@@ -62,11 +81,38 @@ on_gone(void *arg, uint32_t id)
     if (sum.active > 0)
         return false;
     proxy_stat_clear(w->from.proxy, id);
-    if (id < w->cell_count) {
-        gs_free(w->cells[id]);
-        w->cells[id] = NULL;
-    }
+    forget(w, id);
     return true;
+}
+
+static struct cell_samples *
+find_samples(const struct stat_window *w, uint32_t id, const char *caller)
+{
+    struct cell_samples *s = id < w->cell_count ? w->cells[id] : NULL;
+
+    while (s && strcmp(s->caller, caller) != 0)
+        s = s->next;
+    return s;
+}
+
+static void
+sample_caller(void *arg, const struct stat_caller *c)
+{
+    struct stat_window *w = arg;
+    struct cell_samples *s = find_samples(w, w->sampling, c->name);
+
+    if (!s) {
+        s = gs_zalloc(sizeof(*s));
+        s->caller = c->name;
+        s->next = w->cells[w->sampling];
+        w->cells[w->sampling] = s;
+    }
+    s->at[w->next].requests = c->sum.requests;
+    s->at[w->next].failed = c->sum.failed;
+    for (unsigned i = 0; i < HIST_BUCKETS; i++) {
+        s->at[w->next].latency[i] = (uint32_t)c->sum.latency.bucket[i];
+        s->at[w->next].total[i] = (uint32_t)c->sum.total.bucket[i];
+    }
 }
 
 void
@@ -76,16 +122,8 @@ stat_window_sample(struct stat_window *w)
 
     stat_names_reap(w->from.names, w->from.loop->now_ms, on_gone, w);
     grow(w, count);
-    for (uint32_t i = 0; i < count; i++) {
-        struct stat_sum sum = { 0 };
-
-        proxy_stat(w->from.proxy, i, &sum);
-        if (sum.requests == 0)
-            continue;
-        if (!w->cells[i])
-            w->cells[i] = gs_zalloc(sizeof(struct cell_samples));
-        w->cells[i]->at[w->next] = sum;
-    }
+    for (w->sampling = 0; w->sampling < count; w->sampling++)
+        proxy_stat_callers(w->from.proxy, w->sampling, sample_caller, w);
     proxy_counters(w->from.proxy, &w->counters[w->next]);
     w->taken_ms[w->next] = w->from.loop->now_ms;
     w->next = (w->next + 1) % SAMPLES;
@@ -93,39 +131,42 @@ stat_window_sample(struct stat_window *w)
         w->have++;
 }
 
-static void
-subtract(struct stat_sum *now, const struct stat_sum *then)
+static uint32_t
+first_sample(const struct stat_window *w, enum stat_span span)
 {
-    now->requests -= then->requests;
-    now->failed -= then->failed;
-    for (unsigned i = 0; i < RETRY_CAUSES; i++)
-        now->retries[i] -= then->retries[i];
-    now->retries_denied -= then->retries_denied;
-    for (unsigned i = 0; i < STAT_CODES; i++) {
-        for (unsigned k = 0; k < STAT_CODES; k++) {
-            if (then->codes[k].status == now->codes[i].status)
-                now->codes[i].count -= then->codes[k].count;
-        }
+    uint32_t back = span == STAT_SECONDS && w->have > 2 ? 2 : w->have;
+
+    GS_ASSERT(w->have > 0);
+    return (w->next + SAMPLES - back) % SAMPLES;
+}
+
+double
+stat_window_seconds(const struct stat_window *w, enum stat_span span)
+{
+    return (double)(w->from.loop->now_ms - w->taken_ms[first_sample(w, span)]) / 1000.0;
+}
+
+static void
+subtract(struct gs_hist_sum *out, const struct gs_hist_sum *now, const uint32_t *then)
+{
+    for (unsigned i = 0; i < HIST_BUCKETS; i++) {
+        out->bucket[i] = (uint32_t)now->bucket[i] - then[i];
+        out->count += out->bucket[i];
     }
-    for (unsigned i = 0; i < REASON_COUNT; i++)
-        now->reasons[i] -= then->reasons[i];
-    for (unsigned i = 0; i < HIST_BUCKETS; i++)
-        now->latency.bucket[i] -= then->latency.bucket[i];
-    now->latency.count -= then->latency.count;
-    now->latency.sum_us -= then->latency.sum_us;
 }
 
 void
-stat_window_delta(struct stat_window *w, uint32_t cell, struct stat_sum *out, double *window_s)
+stat_window_delta(const struct stat_window *w, enum stat_span span, uint32_t cell,
+                  const struct stat_caller *now, struct stat_recent *out)
 {
-    uint32_t oldest = w->have < SAMPLES ? 0 : w->next;
+    static const struct sample none;
+    const struct cell_samples *s = find_samples(w, cell, now->name);
+    const struct sample *then = s ? &s->at[first_sample(w, span)] : &none;
 
-    GS_ASSERT(w->have > 0);
-    *out = (struct stat_sum){ 0 };
-    proxy_stat(w->from.proxy, cell, out);
-    if (cell < w->cell_count && w->cells[cell])
-        subtract(out, &w->cells[cell]->at[oldest]);
-    *window_s = (double)(w->from.loop->now_ms - w->taken_ms[oldest]) / 1000.0;
+    *out = (struct stat_recent){ .requests = now->sum.requests - then->requests,
+                                 .failed = now->sum.failed - then->failed };
+    subtract(&out->latency, &now->sum.latency, then->latency);
+    subtract(&out->total, &now->sum.total, then->total);
 }
 
 void

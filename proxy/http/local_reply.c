@@ -90,3 +90,26 @@ local_reply_send(struct side *response, const struct local_reply *r)
     gs_buf_fini(&status);
     gs_buf_fini(&text);
 }
+
+/* A random UUID (RFC 9562 5.4). */
+void
+local_reply_make_id(struct gs_rng *rng, char out[REQUEST_ID_BYTES])
+{
+    static const char hex[] = "0123456789abcdef";
+    static const char shape[] = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx";
+    uint64_t bits = 0;
+    unsigned left = 0;
+
+    for (size_t i = 0; i < sizeof(shape) - 1; i++) {
+        out[i] = shape[i];
+        if (shape[i] != 'x')
+            continue;
+        if (left == 0) {
+            bits = gs_rng_next(rng);
+            left = 16;
+        }
+        out[i] = hex[bits & 15];
+        bits >>= 4;
+        left--;
+    }
+}

@@ -263,8 +263,11 @@ static const struct h1_sink_ops codec_ops = { on_head, on_data, on_trailers, on_
 void
 server_refuse(struct server_conn *c, enum reason r, const char *details)
 {
+    char id[REQUEST_ID_BYTES];
+
+    local_reply_make_id(&c->loop->rng, id);
     if (c->opts->handler->refused)
-        c->opts->handler->refused(c->opts->handler, r, details);
+        c->opts->handler->refused(c->opts->handler, r, details, gs_slice(id, sizeof(id)));
     if (gs_fsm_is(&c->fsm, CONN_IDLE))
         gs_fsm_move(&c->fsm, CONN_HEAD);
     c->keep_alive = false;
@@ -273,6 +276,7 @@ server_refuse(struct server_conn *c, enum reason r, const char *details)
     local_reply_send(&c->response, &(struct local_reply){ .reason = r,
                                                           .details = details,
                                                           .via = c->opts->via,
+                                                          .id = gs_slice(id, sizeof(id)),
                                                           .outcome = c->opts->refused_outcome });
     server_linger(c);
 }
@@ -435,6 +439,18 @@ server_client_addr(const struct side *response)
                                           : (struct gs_addr){ 0 };
 }
 
+uint32_t
+server_client_uid(struct side *response)
+{
+    struct server_conn *c = conn_of(response);
+
+    GS_ASSERT(response->ops == &response_ops);
+    if (!c->uid_asked)
+        c->uid = stream_peer_uid(c->stream);
+    c->uid_asked = true;
+    return c->uid;
+}
+
 /* ---- the stream ---- */
 
 static size_t
@@ -480,7 +496,7 @@ static void
 count_incomplete(struct server_conn *c)
 {
     if (gs_fsm_is(&c->fsm, CONN_HEAD) && c->opts->handler->refused)
-        c->opts->handler->refused(c->opts->handler, REASON_CLIENT_LEFT, NULL);
+        c->opts->handler->refused(c->opts->handler, REASON_CLIENT_LEFT, NULL, GS_SLICE_NONE);
 }
 
 static void
@@ -555,6 +571,9 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
             server_close(c, r, true);
         return;
     }
+    if (first && (gs_fsm_is(&c->fsm, CONN_HEAD) || c->request_state == REQUEST_RECEIVING) &&
+        bytes.len < STREAM_ACK_BYTES)
+        stream_ack(c->stream);
     if (gs_fsm_is(&c->fsm,
                   CONN_HEAD)) { /* incomplete; most heads arrive in one read and need no timer */
         if (c->eof)

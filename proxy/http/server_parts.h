@@ -30,12 +30,14 @@ struct server_conn {
     uint64_t input_ms;       /* when the client last sent input */
     uint64_t sent_before;    /* stream->sent when the timer was armed */
     uint32_t linger_bytes;
+    uint32_t uid; /* of the client, if uid_asked */
     struct gs_fsm fsm;
     uint8_t request_state;
     uint8_t response_state;
     uint8_t minor;   /* of the request */
     bool keep_alive; /* after this response */
     bool draining;
+    bool uid_asked;
     bool expects_100;        /* the client sends the body after an interim response */
     bool feeding;            /* inside h1_feed */
     bool shut;               /* the client has sent FIN, and waits for responses */

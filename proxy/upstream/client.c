@@ -383,6 +383,7 @@ sink_data(void *sink, struct gs_slice bytes)
 {
     struct client_conn *c = sink;
     struct gs_why why = { "" };
+    bool first = c->progress < RESPONSE_HEADERS;
     size_t used = 0;
     enum reason r;
 
@@ -402,9 +403,13 @@ sink_data(void *sink, struct gs_slice bytes)
     if (gs_fsm_is(&c->fsm, CLIENT_CLOSING))
         return;
     if (r != REASON_NONE) {
+        pool_worker(c->pool)->malformed = why.text;
         client_fail(c, r);
+        pool_worker(c->pool)->malformed = NULL;
         return;
     }
+    if (c->progress != RESPONSE_ENDED && first && bytes.len < STREAM_ACK_BYTES)
+        stream_ack(c->stream);
     if (used < bytes.len)
         c->keep_alive = false;
     on_direction_ended(c);

@@ -296,7 +296,6 @@ mux_to(struct mesh_out *o, const struct mesh_target *to)
     struct peer *p;
     struct mux *m;
 
-    GS_ASSERT(to->caller < o->worker->opts->caller_count);
     if (to->mesh.family == 0)
         return NULL;
     p = peer_of(o, to);

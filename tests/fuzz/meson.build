@@ -14,6 +14,8 @@ fuzz_targets = {
     'record': gossip_dep,
     'regex': base_dep,
     'state': mesh_dep,
+    'tokens': proxy_dep,
+    'traffic': mesh_dep,
 }
 
 foreach name, dependencies : fuzz_targets

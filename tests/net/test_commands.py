@@ -19,7 +19,8 @@ from lib.wait import BIN, DEADLINE_S, environment
 NEEDS_NODE = [
     "get", "services", "endpoints", "stat", "members", "rtt", "events", "leave", "analyze",
     "explain GET http://tools/", "split tools v1=1", "drain tools", "undrain tools",
-    "weight tools/n1 1", "rollback vs tools", "delete vs tools", "debug log", "debug blocks"
+    "weight tools/n1 1", "rollback vs tools", "delete vs tools", "debug log", "debug blocks",
+    "edges", "top", "tap"
 ]
 
 

@@ -105,6 +105,7 @@ unit_tests = {
     'state': mesh_dep,
     'sync': gossip_dep,
     'timers': base_dep,
+    'tokens': proxy_dep,
     'traffic': [config_dep, model_dep],
     'wire': gossip_dep,
     'yaml': config_dep,

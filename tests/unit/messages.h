@@ -96,7 +96,7 @@ write_outcome(struct gs_buf *out, const struct route_table *t, const struct call
     r.match = match < 0 ? NULL : &r.rule->matches[match];
     gs_arena_init(&arena, NULL, 0, 4096);
     if (rule_responds(r.rule, &h)) {
-        (void)rule_respond(&r, &h, &c.side, &arena);
+        (void)rule_respond(&r, &h, GS_SLICE_NONE, &c.side, &arena);
     } else {
         r.backend = r.rule->backend_count > 0 ? r.rule->backends : NULL;
         for (const struct route_backend *b = r.backend; b && b < r.backend + r.rule->backend_count;

@@ -66,6 +66,9 @@ static const struct refusal refusals[] = {
     { "access_log.format", "access_log: { format: xml }\n", 1, 23, "access_log.format", "GS0013" },
     { "access_log.file", "access_log: { file: [a] }\n", 1, 21, "access_log.file", "GS0012" },
     { "access_log.percent", "access_log: {percent: 101}\n", 1, 23, "access_log.percent", "GS0014" },
+    { "access_log.max_mb", "access_log: {max_mb: 1G}\n", 1, 22, "access_log.max_mb", "GS0013" },
+    { "access_log.keep", "access_log: {keep: 0}\n", 1, 20, "access_log.keep", "GS0014" },
+    { "metrics.llm", "metrics: {llm: maybe}\n", 1, 16, "metrics.llm", "GS0013" },
     { "timeouts.connect", "timeouts: { connect: 1 }\n", 1, 22, "timeouts.connect", "GS0013" },
     { "timeouts.connect", "timeouts: { connect: 11m }\n", 1, 22, "timeouts.connect", "GS0014" },
     { "timeouts.head", "timeouts: { head: 1d }\n", 1, 19, "timeouts.head", "GS0013" },
@@ -106,8 +109,6 @@ static const struct refusal refusals[] = {
       "GS0013" },
     { "services[].outbound", SERVICE "  outbound: 127.0.0.1:4140\n", 3, 13, "services[0].outbound",
       "GS0017" },
-    { "services[].identity.uid", SERVICE "  identity: { uid: 1000 }\n", 3, 20,
-      "services[0].identity.uid", "GS0018" },
     { "services[].identity.uid", SERVICE "  identity: { uid: root }\n", 3, 20,
       "services[0].identity.uid", "GS0013" },
     { "services[].instances", SERVICE "  instances: 127.0.0.1:9001\n", 3, 14,
@@ -590,12 +591,7 @@ static void
 test_unsupported_keys_are_reported(void **state)
 {
     static const char *const fields[] = {
-        "identity.mode",
-        "names.listen",
-        "capture.mode",
-        "services[0].protocol",
-        "services[0].identity.uid",
-        "external",
+        "identity.mode", "names.listen", "capture.mode", "services[0].protocol", "external",
     };
     size_t at = 0;
 

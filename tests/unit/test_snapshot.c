@@ -253,12 +253,12 @@ static void
 test_reused_cell_is_cleared(void **state)
 {
     struct stat_table *t = stat_table_new();
-    struct stat_cell *c = stat_table_get(t, 7);
+    struct stat_cell *c = stat_table_get(t, 7, "a");
     struct stat_sum sum = { 0 };
 
     (void)state;
     stat_active(c, 1);
-    stat_cell_response(c, 503, REASON_NONE, 1000);
+    stat_cell_response(c, 503, REASON_NONE, 1000, 1000);
     stat_active(c, -1);
     stat_sum_add(&sum, c);
     assert_int_equal(sum.requests, 1);
@@ -267,11 +267,30 @@ test_reused_cell_is_cleared(void **state)
     stat_table_clear(t, 7);
     stat_table_clear(t, 8); /* never used */
     sum = (struct stat_sum){ 0 };
-    stat_sum_add(&sum, stat_table_peek(t, 7));
+    stat_sum_add(&sum, stat_table_get(t, 7, "a"));
     assert_int_equal(sum.requests + sum.failed + sum.latency.count, 0);
     assert_int_equal(sum.codes[0].status, 0);
-    assert_ptr_equal(stat_table_get(t, 7), c);
     assert_null(stat_table_peek(t, 8));
+    stat_table_free(t);
+}
+
+static void
+test_labels_are_capped(void **state)
+{
+    struct stat_table *t = stat_table_new();
+    char names[100][16];
+
+    (void)state;
+    for (int i = 0; i < 100; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "n%d", i);
+        assert_string_equal(stat_table_get(t, 0, names[i])->caller,
+                            i < STAT_CALLERS_MAX ? names[i] : "other");
+        assert_string_equal(stat_table_model(t, stat_table_get(t, 0, names[0]), names[i])->name,
+                            i < STAT_MODELS_MAX ? names[i] : "other");
+    }
+    for (uint32_t i = 0; i < 2 * STAT_LABELS_MAX; i++)
+        (void)stat_table_get(t, 1 + i / 2, names[i % 2]);
+    assert_string_equal(stat_table_get(t, 1, names[2])->caller, "other");
     stat_table_free(t);
 }
 
@@ -279,9 +298,13 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_pins),    cmocka_unit_test(test_slow_worker),
-        cmocka_unit_test(test_slots),   cmocka_unit_test(test_names),
-        cmocka_unit_test(test_threads), cmocka_unit_test(test_reused_cell_is_cleared),
+        cmocka_unit_test(test_pins),
+        cmocka_unit_test(test_slow_worker),
+        cmocka_unit_test(test_slots),
+        cmocka_unit_test(test_names),
+        cmocka_unit_test(test_threads),
+        cmocka_unit_test(test_reused_cell_is_cleared),
+        cmocka_unit_test(test_labels_are_capped),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

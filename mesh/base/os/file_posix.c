@@ -249,3 +249,11 @@ gs_file_lock(const char *path, int *out, struct gs_why *why)
     *out = fd;
     return GS_E_OK;
 }
+
+uint64_t
+gs_file_bytes(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) == 0 && S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
+}

@@ -7,11 +7,12 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <gossamer/addr.h>
+#include <gossamer/listener.h>
 
 struct question {
     struct nlmsghdr header;
@@ -39,8 +40,9 @@ addresses_of(int fd, struct gs_addr *here, struct gs_addr *there)
 
 /* Ask for the socket whose own address is `there`: see sock_diag(7). */
 static bool
-ask(int netlink, const struct gs_addr *here, const struct gs_addr *there, union answer *a)
+ask(const struct gs_addr *here, const struct gs_addr *there, union answer *a)
 {
+    static _Thread_local int netlink = -1; /* kept: opening it costs more than the question */
     struct question q = { .header = { .nlmsg_len = sizeof(q),
                                       .nlmsg_type = SOCK_DIAG_BY_FAMILY,
                                       .nlmsg_flags = NLM_F_REQUEST },
@@ -50,6 +52,10 @@ ask(int netlink, const struct gs_addr *here, const struct gs_addr *there, union 
     struct inet_diag_sockid *id = &q.request.id;
     ssize_t n;
 
+    if (netlink < 0)
+        netlink = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
+    if (netlink < 0)
+        return false;
     id->idiag_sport = htons(there->port);
     id->idiag_dport = htons(here->port);
     memcpy(id->idiag_src, there->ip, sizeof(there->ip));
@@ -61,29 +67,26 @@ ask(int netlink, const struct gs_addr *here, const struct gs_addr *there, union 
     return n >= (ssize_t)sizeof(a->header) && a->header.nlmsg_len <= (size_t)n;
 }
 
+/* NULL: the kernel has found none. */
+static const struct inet_diag_msg *
+socket_of(union answer *a)
+{
+    return a->header.nlmsg_type == SOCK_DIAG_BY_FAMILY &&
+                   a->header.nlmsg_len >= NLMSG_LENGTH(sizeof(struct inet_diag_msg))
+               ? NLMSG_DATA(&a->header)
+               : NULL;
+}
+
 bool
 peer_has_closed(int fd)
 {
     struct gs_addr here, there;
     union answer a;
-    int netlink;
-    bool known;
 
-    if (!addresses_of(fd, &here, &there))
+    if (!addresses_of(fd, &here, &there) || !ask(&here, &there, &a))
         return false;
-    netlink = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
-    if (netlink < 0)
-        return false;
-    known = ask(netlink, &here, &there, &a);
-    close(netlink);
-    if (!known)
-        return false;
-    if (a.header.nlmsg_type == SOCK_DIAG_BY_FAMILY &&
-        a.header.nlmsg_len >= NLMSG_LENGTH(sizeof(struct inet_diag_msg))) {
-        const struct inet_diag_msg *m = NLMSG_DATA(&a.header);
-
-        return m->idiag_inode == 0; /* no process has the socket open */
-    }
+    if (socket_of(&a))
+        return socket_of(&a)->idiag_inode == 0; /* no process has the socket open */
     if (a.header.nlmsg_type == NLMSG_ERROR &&
         a.header.nlmsg_len >= NLMSG_LENGTH(sizeof(struct nlmsgerr))) {
         const struct nlmsgerr *e = NLMSG_DATA(&a.header);
@@ -123,4 +126,29 @@ peer_is_here(int fd)
 
     return addresses_of(fd, &here, &there) &&
            (gs_addr_is_loopback(&there) || same_host(&here, &there) || is_own_address(&there));
+}
+
+uint32_t
+peer_uid(int fd)
+{
+    struct gs_addr here, there;
+    union answer a;
+    const struct inet_diag_msg *m =
+        addresses_of(fd, &here, &there) && ask(&here, &there, &a) ? socket_of(&a) : NULL;
+
+    /* For a client on another host, the kernel finds a listener that has the client's port. It
+     * reports closed sockets as root's. */
+    return m && m->idiag_state != TCP_LISTEN && m->idiag_inode != 0 ? m->idiag_uid : GS_UID_NONE;
+}
+
+uint32_t
+gs_listen_uid(const struct gs_addr *addr)
+{
+    union answer a;
+    const struct inet_diag_msg *m = ask(&(struct gs_addr){ 0 }, addr, &a) ? socket_of(&a) : NULL;
+
+    /* A listener on 0.0.0.0 is found for the addresses of other hosts, too. */
+    return m && m->idiag_state == TCP_LISTEN && (gs_addr_is_loopback(addr) || is_own_address(addr))
+               ? m->idiag_uid
+               : GS_UID_NONE;
 }

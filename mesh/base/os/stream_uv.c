@@ -345,6 +345,18 @@ tcp_keep_alive(struct stream *s)
     keep_alive(tcp_of(s)->fd, KEEP_ALIVE_S, KEEP_ALIVE_S / 4, 4);
 }
 
+static uint32_t
+tcp_uid(const struct stream *s)
+{
+    return peer_uid(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
+}
+
+static void
+tcp_ack(struct stream *s)
+{
+    setsockopt(tcp_of(s)->fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 1 }, sizeof(int));
+}
+
 static const struct stream_ops tcp_ops = {
     .write = tcp_write,
     .flush = tcp_flush,
@@ -357,6 +369,8 @@ static const struct stream_ops tcp_ops = {
     .left = tcp_left,
     .here = tcp_here,
     .keep_alive = tcp_keep_alive,
+    .uid = tcp_uid,
+    .ack = tcp_ack,
     .peer = tcp_peer,
 };
 

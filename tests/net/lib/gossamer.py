@@ -299,7 +299,7 @@ def documents(*objects):
 
 
 def manifest(kind, name, spec, namespace="default"):
-    group = "gossamer.dev" if kind in ("Note", "Maintenance") else "networking.istio.io"
+    group = "gossamer.dev" if kind in ("Note", "Maintenance", "RateLimit") else "networking.istio.io"
     return {"apiVersion": f"{group}/v1", "kind": kind,
             "metadata": {"name": name, "namespace": namespace}, "spec": spec}
 

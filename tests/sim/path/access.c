@@ -73,6 +73,100 @@ failures_are_kept(struct mesh *m)
     gs_buf_fini(&out);
 }
 
+static void
+the_file_is_rotated(struct mesh *m)
+{
+    struct machine *at = m->nodes[0].machine;
+    char request[2048];
+    struct line *l = line_open(m, &m->nodes[0]);
+
+    (void)snprintf(request, sizeof(request),
+                   "GET /%0500d HTTP/1.1\r\nhost: nobody\r\nx-request-id: %0500d\r\n\r\n", 0, 0);
+    for (uint32_t i = 1; i <= 3000; i++) { /* almost 4 MiB of lines */
+        line_say(l, request);
+        mesh_until(m, l->answers == i);
+    }
+    line_close(l);
+    mesh_run(m, SECOND);
+    expect(m, disk_get(at, ACCESS_FILE).len > 0 && disk_get(at, ACCESS_FILE ".3").len == 0);
+    expect(m, disk_get(at, ACCESS_FILE ".2").len > 1u << 19);
+    expect(m, disk_get(at, ACCESS_FILE ".1").len <= 1u << 20);
+    expect(m, gs_slice_ends(disk_get(at, ACCESS_FILE ".1"), GS_SLICE("}\n")));
+}
+
+/* The headers come at once, and the body takes a second. */
+static void
+both_sides_measure_alike(struct mesh *m)
+{
+    const struct node *owner = &m->nodes[m->instances[0].machine->index];
+    struct stat_sum sums[2] = { { 0 } };
+
+    (void)ask(m, &(struct ask){ .how = "dribble:10" });
+    sums[0] = node_stat(&m->nodes[0]);
+    for (uint32_t i = 0; i < snapshot_current(owner->hub)->services[0]->subset_count; i++)
+        proxy_stat(owner->proxy, snapshot_current(owner->hub)->services[0]->subsets[i].stat_in,
+                   &sums[1]);
+    for (size_t i = 0; i < GS_COUNT(sums); i++)
+        expect(m, sums[i].latency.sum_us < 50000 && sums[i].total.sum_us >= 990000);
+}
+
+/* The client has the whole event before the next one is sent. */
+static void
+send_event(struct mesh *m, struct line *l, const char *event, uint64_t pause_ns)
+{
+    uint64_t length = l->answer.length + strlen(event);
+    char chunk[256];
+
+    (void)snprintf(chunk, sizeof(chunk), "%zx\r\n%s\r\n", strlen(event), event);
+    instance_say(&m->instances[0], chunk);
+    mesh_run(m, 5 * MS);
+    expect(m, l->answer.length == length);
+    mesh_run(m, pause_ns - 5 * MS);
+}
+
+static void
+copy_model(void *out, const struct stat_caller *c)
+{
+    if (c->models.count == 1)
+        *(struct stat_model_sum *)out = c->models.items[0];
+}
+
+/* Six hours, with pauses longer than all timeouts, while the snapshot changes. */
+static void
+events_for_hours(struct mesh *m)
+{
+    struct call *c = call_new(m, &(struct ask){ .how = "hold" });
+    struct line *l = line_open(m, &m->nodes[0]);
+    struct stat_model_sum got = { .name = "" };
+    char request[128];
+
+    (void)snprintf(request, sizeof(request),
+                   "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)c->id);
+    line_say(l, request);
+    mesh_until(m, m->instances[0].held == 1);
+    instance_say(
+        &m->instances[0],
+        "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n");
+    send_event(m, l, "data: {\"model\":\"m\",\"delta\":{\"role\":\"assistant\"}}\n\n", 3 * SECOND);
+    for (int i = 0; i < 36; i++) {
+        send_event(m, l, "data: {\"delta\":{\"content\":\"a\"}}\n\n", 600 * SECOND);
+        mesh_publish(m);
+    }
+    send_event(m, l, "data: {\"usage\":{\"completion_tokens\":36}}\n\n", SECOND);
+    instance_say(&m->instances[0], "0\r\n\r\n");
+    mesh_until(m, l->answers == 1);
+    line_close(l);
+    proxy_stat_callers(m->nodes[0].proxy,
+                       snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
+                       copy_model, &got);
+    expect(m, strcmp(got.name, "m") == 0 && got.tokens[TOKENS_OUTPUT] == 36);
+    expect(m, got.times[TIME_FIRST_TOKEN].sum_us / 100000 == 30);
+    expect(m, got.times[TIME_GAP].count == 35);
+    expect(m, (got.times[TIME_GAP].sum_us / 35 + 500000) / 1000000 == 600);
+    expect(m, got.times[TIME_TOTAL].sum_us / 60000000 == 360);
+}
+
 const struct scenario_of_path access_scenarios[] = {
     { "access.every_request_has_a_line", every_request_has_a_line,
       .setup = { .timeouts = { .response_ms = 1000,
@@ -80,5 +174,12 @@ const struct scenario_of_path access_scenarios[] = {
                                .access_percent = 100 },
                  NO_EJECTION } },
     { "access.failures_are_kept", failures_are_kept, .setup = { NO_EJECTION } },
+    { "access.the_file_is_rotated", the_file_is_rotated, .where = ONLY_HERE,
+      .setup = { .timeouts = { .access_format = ACCESS_JSON,
+                               .access_max_mb = 1,
+                               .access_keep = 2 } } },
+    { "access.both_sides_measure_alike", both_sides_measure_alike, .setup = { .instances = 1 } },
+    { "access.events_for_hours", events_for_hours,
+      .setup = { .instances = 1, .timeouts = { .response_ms = 1000 } } },
     { NULL },
 };

@@ -224,3 +224,9 @@ disk_unlock(struct machine *m)
         f->lock = NULL;
     }
 }
+
+uint64_t
+gs_file_bytes(const char *path)
+{
+    return disk_get(machines.here, path).len;
+}

@@ -646,6 +646,18 @@ instance_mood(struct instance *i, const char *deed)
 }
 
 void
+instance_say(struct instance *i, const char *text)
+{
+    loop_touch(i->loop);
+    GS_LIST_EACH(n, &i->conns) {
+        struct visit *v = GS_LIST_ENTRY(n, struct visit, link);
+
+        if (v->holds && !v->stream->closing)
+            write_text(v, text);
+    }
+}
+
+void
 instance_release(struct instance *i)
 {
     i->held = 0;

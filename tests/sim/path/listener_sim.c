@@ -276,3 +276,10 @@ gs_listener_close(struct gs_listener *l)
     l->socket = NULL;
     loop_news(l->loop, &l->news);
 }
+
+uint32_t
+gs_listen_uid(const struct gs_addr *addr)
+{
+    (void)addr;
+    return GS_UID_NONE; /* simulated machines have no users */
+}

@@ -60,6 +60,8 @@ mesh_new(const struct setup *s)
         m->setup.timeouts.response_ms = s->timeouts.response_ms;
         m->setup.timeouts.access_format = s->timeouts.access_format;
         m->setup.timeouts.access_percent = s->timeouts.access_percent;
+        m->setup.timeouts.access_max_mb = s->timeouts.access_max_mb;
+        m->setup.timeouts.access_keep = s->timeouts.access_keep;
     }
     m->node_count = s->place == EVERYWHERE ? s->nodes : node_of(s, instances - 1) + 1;
     gs_list_init(&m->calls);

@@ -1,0 +1,161 @@
+/* tap.c - `gossamer tap`: the requests of the whole mesh, as they end. */
+#include <inttypes.h>
+#include <unistd.h>
+
+#include <gossamer/clock.h>
+#include <gossamer/json_out.h>
+#include <gossamer/rng.h>
+
+#include "mesh/cli/list.h"
+
+#define READ_EVERY_US 200000 /* each read also renews the lease on all nodes */
+
+struct tap {
+    struct ask options;
+    const char *service, *caller, *method, *path, *status;
+    bool headers, started;
+    uint32_t count, printed;
+    uint64_t id, for_ms;
+    size_t missing; /* nodes, at the last read */
+};
+
+static void
+print_text(const struct tree *r)
+{
+    static const char *const more[] = { "endpoint",     "node",          "model",
+                                        "input_tokens", "output_tokens", "id" };
+    const struct tree *headers = ask_list(r, "headers");
+
+    (void)printf("%s  %s  %s http://%s%s  %s %s  %.1f ms ", ask_text_or(r, "time", "?"),
+                 ask_text_or(r, "caller", "-"), ask_text_or(r, "method", "?"),
+                 ask_text_or(r, "host", "?"), ask_text_or(r, "path", ""),
+                 ask_text_or(r, "status", "?"), ask_text_or(r, "flag", "-"), ask_number(r, "ms"));
+    for (size_t i = 0; i < GS_COUNT(more); i++) {
+        if (ask_text(r, more[i]))
+            (void)printf(" %s=%s", more[i], ask_text(r, more[i]));
+    }
+    (void)printf("%s%s\n", ask_text(r, "why") ? "  " : "", ask_text_or(r, "why", ""));
+    for (size_t i = 0; i < headers->count; i++) {
+        if (headers->items[i]->kind == TREE_SCALAR)
+            (void)printf("    %s\n", headers->items[i]->text.ptr);
+    }
+}
+
+static void
+print_request(const struct tree *r, enum cli_format format)
+{
+    struct gs_buf out;
+    struct json_out j;
+
+    if (format == CLI_TABLE || format == CLI_WIDE) {
+        print_text(r);
+        return;
+    }
+    gs_buf_init(&out, 1u << 20);
+    json_init(&j, &out);
+    json_tree(&j, r);
+    (void)printf("%s%s\n", format == CLI_YAML ? "- " : "", gs_buf_cstr(&out));
+    gs_buf_fini(&out);
+}
+
+static int
+print(struct tap *t, const struct tree *root)
+{
+    const struct tree *list = ask_list(root, "tap");
+
+    if (!t->started)
+        (void)fprintf(stderr, "waiting for requests; Ctrl-C quits\n");
+    if (ask_list(root, "missing")->count != t->missing || ask_text(root, "left_out"))
+        list_print_missing(root);
+    t->started = true;
+    t->missing = ask_list(root, "missing")->count;
+    for (size_t i = 0; i < list->count; i++) {
+        const struct tree *r = list->items[i];
+        const char *node = ask_text_or(r, "at", "?");
+
+        if (ask_text(r, "refused"))
+            return cli_fail(CLI_REFUSED, "end another one, and wait 5 seconds", "tap: node %s %s",
+                            node, ask_text(r, "refused"));
+        if (ask_text(r, "dropped")) {
+            (void)fprintf(stderr, "node %s left out %s requests; add a filter\n", node,
+                          ask_text(r, "dropped"));
+            continue;
+        }
+        print_request(r, t->options.format);
+        if (++t->printed == t->count)
+            return CLI_GOOD;
+    }
+    return fflush(stdout) == 0 ? CLI_GO_ON : CLI_REFUSED;
+}
+
+static int
+read_once(struct tap *t)
+{
+    struct ask a = { .socket = t->options.socket };
+    const char *path;
+    int code;
+
+    ask_open(&a);
+    path = gs_arena_printf(&a.arena, "/api/v1/tap?id=%" PRIu64, t->id);
+    path = ask_param(&a, path, "service", t->service);
+    path = ask_param(&a, path, "caller", t->caller);
+    path = ask_param(&a, path, "method", t->method);
+    path = ask_param(&a, path, "path", t->path);
+    path = ask_param(&a, path, "status", t->status);
+    path = ask_param(&a, path, "headers", t->headers ? "true" : NULL);
+    code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON)
+        code = print(t, a.root);
+    (void)ask_close(&a, code);
+    return code;
+}
+
+int
+cmd_tap(int argc, char **argv)
+{
+    struct tap t = { .id = gs_rng_seed_from_system() };
+    const struct cli_option table[] = {
+        { 0, "from", CLI_TEXT, &t.caller, "CALLER", "only from this service or node", { 0 } },
+        { 0, "method", CLI_TEXT, &t.method, "METHOD", "only this method", { 0 } },
+        { 0, "path", CLI_TEXT, &t.path, "PREFIX", "only paths that begin with this", { 0 } },
+        { 0, "status", CLI_TEXT, &t.status, "STATUS", "only this status: 503 or 5xx", { 0 } },
+        { 0, "headers", CLI_SWITCH, &t.headers, NULL, "show the request headers", { 0 } },
+        { 0,
+          "count",
+          CLI_VALUE,
+          &t.count,
+          "N",
+          "stop after so many requests",
+          { .kind = VALUE_UINT, .min = 1, .max = INT32_MAX } },
+        { 0,
+          "for",
+          CLI_VALUE,
+          &t.for_ms,
+          "DURATION",
+          "stop after this time",
+          { .kind = VALUE_DURATION, .min = 1, .max = 86400000 } },
+        ASK_OPTIONS(t.options),
+    };
+    const struct cli_command cmd = {
+        .name = "tap",
+        .operands = "[SERVICE]",
+        .help = "Print the requests of the whole mesh as they end. Headers and query parameters\n"
+                "whose names suggest a secret are masked. With -o json, each line is an object.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+        .operands_max = 1,
+    };
+    uint64_t started_ms = gs_clock_ns() / 1000000;
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    t.service = operands > 0 ? argv[1] : NULL;
+    while ((code = read_once(&t)) == CLI_GO_ON) {
+        if (t.for_ms > 0 && gs_clock_ns() / 1000000 - started_ms >= t.for_ms)
+            return CLI_GOOD;
+        (void)usleep(READ_EVERY_US);
+    }
+    return code;
+}

@@ -1,0 +1,74 @@
+/* callers.c - see callers.h. */
+#include "proxy/callers.h"
+
+#include "proxy/worker.h"
+
+uint32_t
+callers_identify(const struct worker *w, uint32_t port, struct side *downstream)
+{
+    uint32_t count = atomic_load(&w->users->count);
+
+    if (count == 0 || atomic_load(&w->opts->callers[port].user_unknown))
+        return port;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t uid = atomic_load(&w->users->items[i].uid);
+
+        if (uid != GS_UID_NONE && uid == server_client_uid(downstream))
+            return w->opts->caller_count + i;
+    }
+    return port;
+}
+
+/* A number keeps its name, because idle streams to other nodes were opened with it. */
+static bool
+fits(const struct caller_users *all, uint32_t i, const struct proxy_user *u)
+{
+    return (all->items[i].uid == u->uid || all->items[i].uid == GS_UID_NONE) &&
+           strcmp(atomic_load(&all->items[i].who)->name, u->who->name) == 0;
+}
+
+gs_err
+proxy_set_users(struct proxy *p, const struct proxy_user *users, size_t count)
+{
+    struct caller_users *all = proxy_users(p);
+    bool used[CALLER_USERS_MAX] = { false };
+    gs_err e = GS_E_OK;
+
+    for (size_t k = 0; k < count; k++) {
+        uint32_t i = 0;
+
+        while (i < all->count && !fits(all, i, &users[k]))
+            i++;
+        if (i == CALLER_USERS_MAX) {
+            e = GS_E_LIMIT;
+            continue;
+        }
+        used[i] = true;
+        atomic_store(&all->items[i].who, users[k].who);
+        atomic_store(&all->items[i].uid, users[k].uid);
+        if (i == all->count)
+            atomic_store(&all->count, i + 1);
+    }
+    for (uint32_t i = 0; i < all->count; i++) {
+        if (!used[i])
+            atomic_store(&all->items[i].uid, GS_UID_NONE);
+    }
+    return e;
+}
+
+const char *
+callers_label(struct worker *w, struct gs_slice name)
+{
+    const char *label;
+
+    if (name.len == 0 || name.len > CALLER_NAME_MAX || !stat_is_label(name))
+        return STAT_OTHER;
+    label = gs_map_find(&w->caller_names, name);
+    if (label)
+        return label;
+    if (w->caller_names.count == CALLER_NAMES_MAX)
+        return STAT_OTHER;
+    label = gs_arena_strdup(&w->caller_arena, name);
+    (void)gs_map_put(&w->caller_names, gs_slice(label, name.len), (void *)(uintptr_t)label);
+    return label;
+}

@@ -1,0 +1,306 @@
+/* access.c - see access.h. A worker formats lines into a buffer. A thread of the pool appends the
+ * buffer to the file, so a slow disk or reader never delays requests. If it is so slow that the
+ * next buffer is full as well, lines are lost and counted. */
+#include "proxy/telemetry/access.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <time.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/clock.h>
+#include <gossamer/file.h>
+#include <gossamer/work.h>
+
+#include "proxy/exchange.h"
+#include "proxy/telemetry/llm.h"
+
+#define FLUSH_MS 200
+#define FLUSH_BYTES (64u << 10)
+#define LINES_BYTES_MAX (1u << 20) /* of one buffer */
+#define KEPT_MAX 256               /* requests for operators, per worker */
+
+struct kept {
+    char id[48];
+    char *json;
+};
+
+struct access_log {
+    struct worker *worker;
+    struct gs_buf lines, writing;
+    struct gs_buf json;    /* the current entry */
+    uint32_t max_mb, keep; /* the settings, for `work` */
+    time_t second;         /* of `time` */
+    char time[32];
+    struct gs_work work; /* appends `writing` */
+    struct gs_timer timer;
+    bool busy, closing;
+    pthread_mutex_t lock; /* for `kept`, which the control thread reads */
+    struct kept kept[KEPT_MAX];
+    uint64_t kept_count; /* so far */
+};
+
+/* ---- writing ---- */
+
+static void flush(struct access_log *l);
+
+/* FILE becomes FILE.1, FILE.1 becomes FILE.2, and so on. False: FILE could not be renamed. */
+static bool
+rotate(const char *path, uint32_t keep)
+{
+    char from[PATH_MAX + 16], to[PATH_MAX + 16];
+    struct gs_why why;
+
+    for (uint32_t i = keep; i > 1; i--) {
+        (void)snprintf(from, sizeof(from), "%s.%u", path, i - 1);
+        (void)snprintf(to, sizeof(to), "%s.%u", path, i);
+        if (gs_file_exists(from) && gs_file_rename(from, to, &why) != GS_E_OK)
+            return false;
+    }
+    (void)snprintf(to, sizeof(to), "%s.1", path);
+    return gs_file_rename(path, to, &why) == GS_E_OK;
+}
+
+static void
+run_work(struct gs_work *w)
+{
+    static pthread_mutex_t file_lock = PTHREAD_MUTEX_INITIALIZER; /* all workers share the file */
+    struct access_log *l = GS_CONTAINER(w, struct access_log, work);
+    const char *path = l->worker->opts->access_file;
+
+    pthread_mutex_lock(&file_lock);
+    if (path && l->max_mb > 0 && gs_file_bytes(path) + l->writing.len > (uint64_t)l->max_mb << 20)
+        l->writing.failed = !rotate(path, l->keep);
+    if (gs_file_append(path, gs_buf_slice(&l->writing)) != GS_E_OK)
+        l->writing.failed = true;
+    pthread_mutex_unlock(&file_lock);
+}
+
+static void
+work_done(struct gs_work *w)
+{
+    struct access_log *l = GS_CONTAINER(w, struct access_log, work);
+
+    l->busy = false;
+    if (l->writing.failed)
+        counter_add(&l->worker->counters.access_failures, 1);
+    gs_buf_clear(&l->writing);
+    if (l->lines.len >= FLUSH_BYTES || l->closing || !gs_timer_armed(&l->timer))
+        flush(l);
+    if (l->closing && !l->busy)
+        worker_conn_closed(l->worker);
+}
+
+static void
+flush(struct access_log *l)
+{
+    struct gs_buf empty = l->writing;
+
+    if (l->busy || l->lines.len == 0)
+        return;
+    l->writing = l->lines;
+    l->lines = empty;
+    l->max_mb = l->worker->root->settings.access_max_mb;
+    l->keep = l->worker->root->settings.access_keep;
+    l->busy = true;
+    l->work = (struct gs_work){ run_work, work_done, NULL };
+    gs_loop_disarm(l->worker->loop, &l->timer);
+    gs_work_start(l->worker->loop, &l->work);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    flush(GS_CONTAINER(t, struct access_log, timer));
+}
+
+static void
+put_line(struct access_log *l, enum access_format f, const struct access_entry *e)
+{
+    if (l->lines.len + ACCESS_LINE_MAX > LINES_BYTES_MAX) {
+        counter_add(&l->worker->counters.access_lost, 1);
+        return;
+    }
+    access_format_line(&l->lines, f, e);
+    (void)gs_buf_put(&l->lines, "\n", 1);
+    if (l->lines.len >= FLUSH_BYTES)
+        flush(l);
+    else if (!gs_timer_armed(&l->timer))
+        gs_loop_arm(l->worker->loop, &l->timer, FLUSH_MS);
+}
+
+/* ---- requests that are kept ---- */
+
+static void
+keep(struct access_log *l, struct gs_slice id, const char *json)
+{
+    struct kept *k;
+
+    pthread_mutex_lock(&l->lock);
+    k = &l->kept[l->kept_count++ % KEPT_MAX];
+    gs_free(k->json);
+    k->json = gs_strdup(json);
+    (void)snprintf(k->id, sizeof(k->id), "%.*s", (int)id.len, id.len > 0 ? id.ptr : "");
+    pthread_mutex_unlock(&l->lock);
+}
+
+void
+access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j)
+{
+    size_t end = j->out->len + MESHCALL_BYTES_MAX / 2 / l->worker->opts->workers;
+
+    if (id.len >= sizeof(l->kept[0].id))
+        id.len = sizeof(l->kept[0].id) - 1;
+    pthread_mutex_lock(&l->lock);
+    for (uint64_t i = 1; i <= l->kept_count && i <= KEPT_MAX && j->out->len < end; i++) {
+        const struct kept *k = &l->kept[(l->kept_count - i) % KEPT_MAX];
+
+        if (gs_slice_starts(gs_slice_str(k->id), id))
+            json_raw(j, gs_slice_str(k->json));
+    }
+    pthread_mutex_unlock(&l->lock);
+}
+
+/* ---- adding ---- */
+
+/* Requests that failed, were retried, or got an error from the service. */
+static bool
+is_notable(enum reason r, unsigned status, uint32_t attempts)
+{
+    return r != REASON_NONE || status >= 500 || status == 429 || attempts > 1;
+}
+
+static const char *
+time_text(struct access_log *l, uint64_t wall_ms)
+{
+    time_t second = (time_t)(wall_ms / 1000);
+    struct tm tm;
+
+    if (second != l->second && gmtime_r(&second, &tm))
+        (void)strftime(l->time, sizeof(l->time), "%Y-%m-%dT%H:%M:%S.000Z", &tm);
+    l->second = second;
+    for (size_t i = 22; i >= 20; i--, wall_ms /= 10)
+        l->time[i] = (char)('0' + wall_ms % 10);
+    return l->time;
+}
+
+/* Sets the flag and the details of a notable request. */
+static void
+explain(struct access_entry *e)
+{
+    struct gs_slice flag = gs_slice_str(reason_info(e->reason)->flag);
+    const char *blank = e->details ? strchr(e->details, ' ') : NULL;
+
+    if (e->reason == REASON_NONE && blank) { /* details_of_node() */
+        flag = gs_slice(e->details, (size_t)(blank - e->details));
+        e->details = blank + 1;
+    } else if (e->reason != REASON_NONE && !e->details) {
+        e->details = reason_info(e->reason)->text;
+    } else if (!e->details && e->status >= 400) {
+        e->details = e->attempts > 0 ? "the service sent this status" : "a rule sent this status";
+    }
+    if (e->retries_used && gs_slice_eq(flag, GS_SLICE("-")))
+        (void)snprintf(e->flag, sizeof(e->flag), "URX");
+    else
+        (void)snprintf(e->flag, sizeof(e->flag), "%.*s%s", flag.len < 8 ? (int)flag.len : 8,
+                       flag.ptr, e->retries_used ? ",URX" : "");
+}
+
+void
+access_log_put(struct access_log *l, struct access_entry *e)
+{
+    struct worker *w = l->worker;
+    const struct snapshot_settings *s = &w->root->settings;
+    bool notable = is_notable(e->reason, e->status, e->attempts);
+
+    e->total_us = (w->loop->now_ns - e->started_ns) / 1000;
+    e->first_us = e->responded_ns > 0 ? (e->responded_ns - e->started_ns) / 1000 : 0;
+    e->time = time_text(l, gs_clock_wall_ms() - e->total_us / 1000);
+    e->node = w->opts->node;
+    e->flag[0] = '-';
+    if (notable) {
+        explain(e);
+        gs_buf_clear(&l->json);
+        access_format_line(&l->json, ACCESS_JSON, e);
+        keep(l, e->id, gs_buf_cstr(&l->json));
+    }
+    if (s->access_format != ACCESS_OFF && (notable || s->access_percent >= 100 ||
+                                           gs_rng_below(&w->loop->rng, 100) < s->access_percent))
+        put_line(l, s->access_format, e);
+    if (taps_are_open(w->taps, w->loop->now_ms))
+        taps_put(w->taps, e, w->loop->now_ms);
+}
+
+void
+access_log_add(struct access_log *l, const struct exchange *x)
+{
+    const struct worker *w = x->worker;
+
+    if (w->root->settings.access_format == ACCESS_OFF &&
+        !is_notable(x->reason, x->status, x->attempts) && !taps_are_open(w->taps, w->loop->now_ms))
+        return;
+    access_log_put(l,
+                   &(struct access_entry){ .started_ns = x->started_ns,
+                                           .responded_ns = x->responded_ns,
+                                           .received = x->received,
+                                           .sent = x->sent,
+                                           .head = &x->head,
+                                           .id = exchange_id(x),
+                                           .caller = x->caller,
+                                           .direction = x->route.inbound ? "inbound" : "outbound",
+                                           .status = x->status,
+                                           .reason = x->reason,
+                                           .details = x->details,
+                                           .retried = x->retried,
+                                           .retries_used = x->retries_used,
+                                           .attempts = x->attempts,
+                                           .to = x->attempts > 0 ? &x->to : NULL,
+                                           .tokens = llm_tokens(x) });
+}
+
+void
+access_log_refused(struct access_log *l, enum reason r, const char *details, struct gs_slice id)
+{
+    access_log_put(l, &(struct access_entry){ .started_ns = l->worker->loop->now_ns,
+                                              .id = id,
+                                              .status = reason_info(r)->status,
+                                              .reason = r,
+                                              .details = details });
+}
+
+/* ---- begin and end ---- */
+
+struct access_log *
+access_log_new(struct worker *w)
+{
+    struct access_log *l = gs_zalloc(sizeof(*l));
+
+    l->worker = w;
+    gs_buf_init(&l->lines, LINES_BYTES_MAX);
+    gs_buf_init(&l->json, ACCESS_LINE_MAX);
+    gs_buf_init(&l->writing, LINES_BYTES_MAX);
+    gs_timer_init(&l->timer, on_timer);
+    pthread_mutex_init(&l->lock, NULL);
+    return l;
+}
+
+bool
+access_log_close(struct access_log *l)
+{
+    l->closing = true;
+    flush(l);
+    return !l->busy;
+}
+
+void
+access_log_free(struct access_log *l)
+{
+    GS_ASSERT(!l->busy);
+    gs_buf_fini(&l->lines);
+    gs_buf_fini(&l->json);
+    gs_buf_fini(&l->writing);
+    for (size_t i = 0; i < KEPT_MAX; i++)
+        gs_free(l->kept[i].json);
+    pthread_mutex_destroy(&l->lock);
+    gs_free(l);
+}

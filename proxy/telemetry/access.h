@@ -1,0 +1,60 @@
+/* access.h - describes requests that have ended: for the access log, and for operators who ask what
+ * happened to one. Only requests that failed or were retried are kept for them. */
+#pragma once
+
+#include <gossamer/json_out.h>
+
+#include "proxy/worker.h"
+
+struct access_log; /* of one worker */
+
+struct access_target { /* an endpoint; texts may be cut off */
+    struct gs_addr addr;
+    char node[40], service[96];
+};
+
+struct access_entry {                  /* all borrowed */
+    uint64_t started_ns, responded_ns; /* the request headers; the response headers, or 0 */
+    uint64_t received, sent;           /* bytes of the bodies */
+    const struct head *head;           /* of the request; NULL: it was malformed */
+    struct gs_slice id;
+    const char *caller;    /* NULL: unknown */
+    const char *direction; /* "outbound", "inbound", "egress"; NULL: unknown */
+    unsigned status;       /* 0: no response */
+    enum reason reason;
+    const char *details, *retried; /* see struct exchange */
+    bool retries_used;
+    uint32_t attempts;
+    const struct access_target *to; /* of the last attempt; NULL: none */
+    const struct tokens *tokens;    /* NULL: the response had none */
+    /* Set by access_log_put(). */
+    const char *time, *node;
+    char flag[16];
+    uint64_t total_us, first_us;
+};
+
+struct access_log *access_log_new(struct worker *w);
+/* Writes what is left. False: it is not finished yet, and will call worker_conn_closed(). */
+bool access_log_close(struct access_log *l);
+void access_log_free(struct access_log *l);
+
+/* The exchange has ended. */
+void access_log_add(struct access_log *l, const struct exchange *x);
+/* The same for a request without an exchange. */
+void access_log_put(struct access_log *l, struct access_entry *e);
+/* The same for input that was refused before it became an exchange. */
+void access_log_refused(struct access_log *l, enum reason r, const char *details,
+                        struct gs_slice id);
+
+/* Writes the kept requests as JSON objects: the newest first, and as many as another node accepts.
+ * id: the beginning of their request id, or empty. Control thread. */
+void access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j);
+
+/* ---- access_format.c ---- */
+
+#define ACCESS_TEXT_MAX 512   /* bytes of a path or other text from a client */
+#define ACCESS_LINE_MAX 32768 /* enough for all texts, even if each byte is escaped */
+
+void access_format_line(struct gs_buf *out, enum access_format f, const struct access_entry *e);
+void access_format_members(struct json_out *j,
+                           const struct access_entry *e); /* of an open object */

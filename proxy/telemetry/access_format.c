@@ -1,0 +1,230 @@
+/* access_format.c - the formats of the access log. They avoid printf(), which would cost more than
+ * the rest of a request in user space. */
+#include "proxy/telemetry/access.h"
+#include "proxy/telemetry/tokens.h"
+
+#define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)
+
+static struct gs_slice
+shortened(struct gs_slice s)
+{
+    return gs_slice_head(s, s.len < ACCESS_TEXT_MAX ? s.len : ACCESS_TEXT_MAX);
+}
+
+static struct gs_slice
+header_of(const struct head *h, struct gs_slice name)
+{
+    const struct field *f = head_find(h, name);
+
+    return f ? f->value : GS_SLICE_NONE;
+}
+
+static const struct head *
+head_of(const struct access_entry *e)
+{
+    static const struct head none;
+
+    return e->head ? e->head : &none;
+}
+
+/* The trace id of a traceparent header: VERSION-TRACE-SPAN-FLAGS (W3C Trace Context). */
+static struct gs_slice
+trace_of(const struct head *h)
+{
+    struct gs_slice value = header_of(h, GS_SLICE("traceparent"));
+
+    return value.len >= 36 && value.ptr[2] == '-' ? gs_slice(value.ptr + 3, 32) : GS_SLICE_NONE;
+}
+
+/* n / 10^decimals */
+static struct gs_slice
+number_text(char out[static 24], uint64_t n, unsigned decimals)
+{
+    char *at = out + 24;
+
+    for (unsigned i = 0; n > 0 || i <= decimals; i++, n /= 10) {
+        if (i == decimals && i > 0)
+            *--at = '.';
+        *--at = (char)('0' + n % 10);
+    }
+    return gs_slice(at, (size_t)(out + 24 - at));
+}
+
+static void
+put_number(struct gs_buf *out, const char *before, uint64_t n, unsigned decimals)
+{
+    char text[24];
+
+    (void)gs_buf_put_str(out, before);
+    (void)gs_buf_put_slice(out, number_text(text, n, decimals));
+}
+
+/* A text from a client, shortened, without what could end the line or the quotes around it. */
+static void
+put_text(struct gs_buf *out, const char *before, struct gs_slice s)
+{
+    size_t from = 0;
+
+    (void)gs_buf_put_str(out, before);
+    s = s.len > 0 ? shortened(s) : GS_SLICE("-");
+    for (size_t i = 0; i < s.len; i++) {
+        unsigned char c = (unsigned char)s.ptr[i];
+
+        if (c >= 0x20 && c != 0x7f && c != '"' && c != '\\')
+            continue;
+        (void)gs_buf_printf(out, "%.*s\\x%02x", (int)(i - from), s.ptr + from, c);
+        from = i + 1;
+    }
+    (void)gs_buf_put_slice(out, gs_slice_from(s, from));
+}
+
+static struct gs_slice
+endpoint_text(const struct access_entry *e, char out[GS_ADDR_TEXT])
+{
+    return e->to ? gs_slice_str(gs_addr_text(&e->to->addr, out)) : GS_SLICE_NONE;
+}
+
+static void
+write_text(struct gs_buf *out, const struct access_entry *e)
+{
+    const struct head *h = head_of(e);
+    char addr[GS_ADDR_TEXT];
+
+    (void)gs_buf_put_str(out, e->time);
+    put_text(out, " ", h->method);
+    put_text(out, " http://", h->authority);
+    put_text(out, "", h->path);
+    put_number(out, " ", e->status, 0);
+    put_text(out, " ", gs_slice_str(e->flag));
+    put_number(out, " ", e->total_us / 100, 1);
+    put_number(out, "ms attempts=", e->attempts, 0);
+    put_text(out, " to=", endpoint_text(e, addr));
+    put_text(out, " node=", gs_slice_str(e->to ? e->to->node : NULL));
+    put_text(out, " from=", gs_slice_str(e->caller));
+    put_text(out, " id=", e->id);
+    put_text(out, " trace=", trace_of(h));
+    put_text(out, " service=", gs_slice_str(e->to ? e->to->service : NULL));
+    put_text(out, " direction=", gs_slice_str(e->direction));
+    if (e->responded_ns > 0)
+        put_number(out, " first_ms=", e->first_us / 100, 1);
+    if (e->tokens) {
+        put_text(out, " model=", gs_slice_str(e->tokens->model));
+        put_number(out, " input_tokens=", tokens_count(e->tokens, TOKENS_INPUT), 0);
+        put_number(out, " output_tokens=", tokens_count(e->tokens, TOKENS_OUTPUT), 0);
+    }
+    if (e->details) {
+        put_text(out, " why=\"", gs_slice_str(e->details));
+        PUT(out, "\"");
+    }
+}
+
+/* The default format of Envoy. */
+static void
+write_envoy(struct gs_buf *out, const struct access_entry *e)
+{
+    const struct head *h = head_of(e);
+    char addr[GS_ADDR_TEXT];
+
+    put_text(out, "[", gs_slice_str(e->time));
+    put_text(out, "] \"", h->method);
+    put_text(out, " ", h->path);
+    put_number(out, " HTTP/1.1\" ", e->status, 0);
+    put_text(out, " ", gs_slice_str(e->flag));
+    put_number(out, " ", e->received, 0);
+    put_number(out, " ", e->sent, 0);
+    put_number(out, " ", e->total_us / 1000, 0);
+    if (e->responded_ns > 0)
+        put_number(out, " ", e->first_us / 1000, 0);
+    else
+        PUT(out, " -");
+    put_text(out, " \"", header_of(h, GS_SLICE("x-forwarded-for")));
+    put_text(out, "\" \"", header_of(h, GS_SLICE("user-agent")));
+    put_text(out, "\" \"", e->id);
+    put_text(out, "\" \"", h->authority);
+    put_text(out, "\" \"", endpoint_text(e, addr));
+    PUT(out, "\"");
+}
+
+/* Further members of an object. Their keys need no escapes, and most values do not either. */
+#define KEY(name) ",\"" name "\":"
+
+static void
+put_member(struct gs_buf *out, const char *key, struct gs_slice s)
+{
+    size_t key_len = strlen(key);
+    struct json_out value;
+    unsigned char special = 0;
+    char *at;
+
+    s = shortened(s);
+    if (s.len == 0 || !(at = gs_buf_reserve(out, key_len + s.len + 2)))
+        return;
+    at = mempcpy(at, key, key_len);
+    for (size_t i = 0; i < s.len; i++) {
+        unsigned char c = (unsigned char)s.ptr[i];
+
+        special |= (unsigned char)((c < 0x20) | (c > 0x7e) | (c == '"') | (c == '\\'));
+    }
+    memcpy(at + 1, s.ptr, s.len);
+    at[0] = at[s.len + 1] = '"';
+    gs_buf_commit(out, special ? key_len : key_len + s.len + 2);
+    if (special) {
+        json_init(&value, out);
+        json_slice(&value, s);
+    }
+}
+
+void
+access_format_members(struct json_out *j, const struct access_entry *e)
+{
+    const struct head *h = head_of(e);
+    struct gs_buf *out = j->out;
+    char addr[GS_ADDR_TEXT];
+
+    json_kstr(j, "time", e->time);
+    put_member(out, KEY("at"), gs_slice_str(e->node));
+    put_member(out, KEY("direction"), gs_slice_str(e->direction));
+    put_member(out, KEY("id"), e->id);
+    put_member(out, KEY("trace"), trace_of(h));
+    put_member(out, KEY("caller"), gs_slice_str(e->caller));
+    put_member(out, KEY("method"), h->method);
+    put_member(out, KEY("host"), h->authority);
+    put_member(out, KEY("path"), h->path);
+    put_number(out, KEY("status"), e->status, 0);
+    put_member(out, KEY("flag"), gs_slice_str(e->flag));
+    put_member(out, KEY("why"), gs_slice_str(e->details));
+    put_member(out, KEY("retried"), gs_slice_str(e->retried));
+    put_number(out, KEY("attempts"), e->attempts, 0);
+    if (e->to) {
+        put_member(out, KEY("endpoint"), endpoint_text(e, addr));
+        put_member(out, KEY("node"), gs_slice_str(e->to->node));
+        put_member(out, KEY("service"), gs_slice_str(e->to->service));
+    }
+    put_number(out, KEY("ms"), e->total_us, 3);
+    if (e->responded_ns > 0)
+        put_number(out, KEY("first_ms"), e->first_us, 3);
+    put_number(out, KEY("received"), e->received, 0);
+    put_number(out, KEY("sent"), e->sent, 0);
+    if (e->tokens) {
+        put_member(out, KEY("model"), gs_slice_str(e->tokens->model));
+        put_number(out, KEY("input_tokens"), tokens_count(e->tokens, TOKENS_INPUT), 0);
+        put_number(out, KEY("output_tokens"), tokens_count(e->tokens, TOKENS_OUTPUT), 0);
+    }
+}
+
+void
+access_format_line(struct gs_buf *out, enum access_format f, const struct access_entry *e)
+{
+    struct json_out j;
+
+    if (f == ACCESS_TEXT) {
+        write_text(out, e);
+    } else if (f == ACCESS_ENVOY) {
+        write_envoy(out, e);
+    } else {
+        json_init(&j, out);
+        json_obj(&j);
+        access_format_members(&j, e);
+        json_obj_end(&j);
+    }
+}

@@ -1,0 +1,73 @@
+/* details.c - see details.h. */
+#include "proxy/telemetry/details.h"
+
+#define NODE_TEXT_MAX 400
+
+const char *
+details_of_reason(struct exchange *x, enum reason r)
+{
+    const char *malformed = x->worker->malformed;
+
+    if (!malformed || !malformed[0] || reason_info(r)->status != 502)
+        return reason_info(r)->text;
+    return gs_arena_printf(&x->arena, "%s: %.160s", reason_info(r)->text, malformed);
+}
+
+const char *
+details_of_subset(struct exchange *x)
+{
+    static const char *const states[] = { [TIER_HEALTHY] = "with weight 0",
+                                          [TIER_UNHEALTHY] = "unhealthy",
+                                          [TIER_DRAINING] = "drained",
+                                          [TIER_LOST] = "on a lost node",
+                                          [TIER_PENDING] =
+                                              "waiting for a successful health check" };
+    const struct subset *s = x->route.subset;
+    const char *text = gs_arena_printf(
+        &x->arena, "%s: %.*s%s%.*s has %u instance%s", reason_info(REASON_NO_ENDPOINT)->text,
+        GS_SLICE_FMT(x->route.service->name), s->name.len > 0 ? " subset " : "", (int)s->name.len,
+        s->name.len > 0 ? s->name.ptr : "", s->other_count, s->other_count == 1 ? "" : "s");
+    uint32_t counts[GS_COUNT(states)] = { 0 };
+
+    for (uint32_t i = 0; i < s->other_count; i++)
+        counts[s->others[i]->tier]++;
+    for (size_t i = 0; i < GS_COUNT(states); i++) {
+        if (counts[i] > 0)
+            text = gs_arena_printf(&x->arena, "%s, %u %s", text, counts[i], states[i]);
+    }
+    return text;
+}
+
+const char *
+details_of_node(struct exchange *x, const struct head *response)
+{
+    const struct field *f = head_find(response, GS_SLICE("proxy-status"));
+    ptrdiff_t quote = f ? gs_slice_find(f->value, '"') : -1;
+    char text[NODE_TEXT_MAX];
+    size_t len = 0;
+
+    if (quote < 0)
+        return NULL;
+    for (size_t i = (size_t)quote + 1; i + 1 < f->value.len && len < sizeof(text); i++) {
+        i += f->value.ptr[i] == '\\';
+        text[len++] = f->value.ptr[i];
+    }
+    return len > 0 ? gs_arena_strdup(&x->arena, gs_slice(text, len)) : NULL;
+}
+
+void
+details_on_retry(struct exchange *x, enum reason r)
+{
+    char addr[GS_ADDR_TEXT];
+
+    if (!x->retried)
+        x->retried = x->details;
+    x->details = NULL;
+    if (x->retried)
+        return;
+    x->retried =
+        gs_arena_printf(&x->arena, "%s, endpoint %s",
+                        r == REASON_NONE ? gs_arena_printf(&x->arena, "status %u", x->status)
+                                         : details_of_reason(x, r),
+                        gs_addr_text(&x->to.addr, addr));
+}

@@ -1,0 +1,13 @@
+/* details.h - texts that explain why a request failed. All live as long as the exchange. */
+#pragma once
+
+#include "proxy/exchange.h"
+
+/* The text of the reason, and what was wrong with a response that is being refused. */
+const char *details_of_reason(struct exchange *x, enum reason r);
+/* Why its subset has no endpoint to choose from. */
+const char *details_of_subset(struct exchange *x);
+/* "FLAG text" from an error response that another node has made; NULL: it has none. */
+const char *details_of_node(struct exchange *x, const struct head *response);
+/* The attempt is retried. r: REASON_NONE if that is because of its status. */
+void details_on_retry(struct exchange *x, enum reason r);

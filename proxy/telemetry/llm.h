@@ -1,0 +1,13 @@
+/* llm.h - metrics of language models and other event streams: tokens, time to the first token, gaps
+ * and total time. The caller's node counts them. Responses are neither changed nor delayed. */
+#pragma once
+
+#include "proxy/exchange.h"
+
+/* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
+void llm_on_request(struct exchange *x);
+/* Sets x->llm for an event stream, and clears it for a response that cannot be read. */
+void llm_on_response(struct exchange *x, const struct head *h);
+void llm_on_data(struct exchange *x, struct gs_slice bytes); /* only with x->llm */
+void llm_end(struct exchange *x);                            /* the same */
+const struct tokens *llm_tokens(const struct exchange *x);   /* NULL: no usage was found */

@@ -1,0 +1,214 @@
+/* tap.c - see tap.h. A request is shown once, by the node of its caller. */
+#include "proxy/telemetry/tap.h"
+
+#include <stdio.h>
+
+#include "proxy/telemetry/access.h"
+
+#define HEADERS_BYTES_MAX 8192 /* of one request; further headers are left out */
+
+/* ---- filters ---- */
+
+/* Is `name` the host of "HOST:PORT", or its first labels? */
+static bool
+is_host(struct gs_slice authority, struct gs_slice name)
+{
+    return gs_slice_starts(authority, name) &&
+           (authority.len == name.len || authority.ptr[name.len] == '.' ||
+            authority.ptr[name.len] == ':');
+}
+
+/* Is `name` NAME, NAME.NS or NS/NAME of "NS/NAME[:PORT]"? */
+static bool
+is_service(const char *service, const char *name)
+{
+    struct gs_slice rest = gs_slice_str(service), ns, own;
+    char host[CALLER_NAME_MAX + 1];
+
+    if (!gs_slice_cut(&rest, '/', &ns) || !gs_slice_cut(&rest, ':', &own))
+        return false;
+    (void)snprintf(host, sizeof(host), "%.*s.%.*s", GS_SLICE_FMT(own), GS_SLICE_FMT(ns));
+    return is_host(gs_slice_str(host), gs_slice_str(name)) ||
+           is_host(gs_slice_str(service), gs_slice_str(name));
+}
+
+static bool
+has_status(unsigned status, const char *pattern)
+{
+    for (int i = 2; i >= 0; i--, status /= 10) {
+        if (pattern[i] != 'x' && pattern[i] != (char)('0' + status % 10))
+            return false;
+    }
+    return true;
+}
+
+static bool
+matches(const struct tap_filter *f, const struct access_entry *e)
+{
+    const struct head *h = e->head;
+
+    return (!f->status[0] || has_status(e->status, f->status)) &&
+           (!f->method[0] || gs_slice_eq_nocase(h->method, gs_slice_str(f->method))) &&
+           (!f->path[0] || gs_slice_starts(h->path, gs_slice_str(f->path))) &&
+           (!f->caller[0] || is_service(e->caller, f->caller)) &&
+           (!f->service[0] || is_host(h->authority, gs_slice_str(f->service)) ||
+            (e->to && is_service(e->to->service, f->service)));
+}
+
+/* ---- secrets ---- */
+
+static bool
+is_secret(struct gs_slice name)
+{
+    static const char *const words[] = { "auth", "cookie", "credential", "jwt", "key",
+                                         "pass", "secret", "session",    "sig", "token" };
+
+    for (size_t w = 0; w < GS_COUNT(words); w++) {
+        struct gs_slice word = gs_slice_str(words[w]);
+
+        for (size_t i = 0; i + word.len <= name.len; i++) {
+            if (gs_slice_eq_nocase(gs_slice(name.ptr + i, word.len), word))
+                return true;
+        }
+    }
+    return false;
+}
+
+static struct gs_slice
+masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
+{
+    size_t len = path.len < ACCESS_TEXT_MAX ? path.len : ACCESS_TEXT_MAX;
+    size_t name = 0; /* start of the current parameter; 0: not in a name */
+    bool secret = false;
+
+    for (size_t i = 0; i < len; i++) {
+        char c = path.ptr[i];
+
+        if (c == '&' || (c == '?' && !secret)) {
+            name = i + 1;
+            secret = false;
+        }
+        out[i] = secret ? '*' : c;
+        if (c == '=' && name > 0) {
+            secret = is_secret(gs_slice(path.ptr + name, i - name));
+            name = 0;
+        }
+    }
+    return gs_slice(out, len);
+}
+
+static void
+write_headers(struct json_out *j, const struct head *h)
+{
+    size_t end = j->out->len + HEADERS_BYTES_MAX;
+    char line[ACCESS_TEXT_MAX];
+
+    json_key(j, "headers");
+    json_arr(j);
+    for (size_t i = 0; i < h->count && j->out->len < end; i++) {
+        const struct field *f = &h->fields[i];
+        struct gs_slice value = is_secret(f->name) ? GS_SLICE("***") : f->value;
+
+        (void)snprintf(line, sizeof(line), "%.*s: %.*s", GS_SLICE_FMT(f->name),
+                       GS_SLICE_FMT(value));
+        json_str(j, line);
+    }
+    json_arr_end(j);
+}
+
+/* ---- writing and reading ---- */
+
+static void
+add(struct tap *t, const struct access_entry *e)
+{
+    struct json_out j;
+
+    if (t->json.len >= TAP_BYTES_MAX) {
+        t->dropped++;
+        return;
+    }
+    if (t->json.len > 0)
+        (void)gs_buf_put(&t->json, ",", 1);
+    json_init(&j, &t->json);
+    json_obj(&j);
+    access_format_members(&j, e);
+    if (t->filter.headers)
+        write_headers(&j, e->head);
+    json_obj_end(&j);
+}
+
+void
+taps_put(struct taps *t, const struct access_entry *e, uint64_t now_ms)
+{
+    struct head h = e->head ? *e->head : (struct head){ 0 };
+    struct access_entry masked = *e;
+    char path[ACCESS_TEXT_MAX];
+
+    if (e->direction && strcmp(e->direction, "inbound") == 0)
+        return;
+    h.path = masked_path(h.path, path);
+    masked.head = &h;
+    pthread_mutex_lock(&t->lock);
+    for (size_t i = 0; i < TAPS_MAX; i++) {
+        if (t->items[i].until_ms > now_ms && matches(&t->items[i].filter, &masked))
+            add(&t->items[i], &masked);
+    }
+    pthread_mutex_unlock(&t->lock);
+}
+
+/* The tap with this id, else an expired one, else NULL. */
+static struct tap *
+find_tap(struct taps *t, uint64_t id, uint64_t now_ms)
+{
+    struct tap *expired = NULL;
+
+    for (size_t i = 0; i < TAPS_MAX; i++) {
+        if (t->items[i].id == id)
+            return &t->items[i];
+        if (t->items[i].until_ms <= now_ms)
+            expired = &t->items[i];
+    }
+    return expired;
+}
+
+gs_err
+proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint64_t now_ms,
+          struct json_out *j)
+{
+    struct taps *all = proxy_taps(p);
+    struct tap *t = find_tap(all, id, now_ms); /* only this thread writes what it reads */
+    struct tap read;
+
+    if (!t)
+        return GS_E_LIMIT;
+    pthread_mutex_lock(&all->lock);
+    read = *t;
+    *t = (struct tap){ .id = id, .until_ms = now_ms + TAP_LEASE_MS, .filter = *f };
+    gs_buf_init(&t->json, TAP_BYTES_MAX + 2 * ACCESS_LINE_MAX);
+    pthread_mutex_unlock(&all->lock);
+    atomic_store(&all->until_ms, now_ms + TAP_LEASE_MS);
+    if (read.id == id && read.json.len > 0)
+        json_raw(j, gs_buf_slice(&read.json));
+    if (read.id == id && read.dropped > 0) {
+        json_obj(j);
+        json_kstr(j, "at", proxy_worker(p, 0)->opts->node);
+        json_ku64(j, "dropped", read.dropped);
+        json_obj_end(j);
+    }
+    gs_buf_fini(&read.json);
+    return GS_E_OK;
+}
+
+void
+taps_init(struct taps *t)
+{
+    pthread_mutex_init(&t->lock, NULL);
+}
+
+void
+taps_fini(struct taps *t)
+{
+    for (size_t i = 0; i < TAPS_MAX; i++)
+        gs_buf_fini(&t->items[i].json);
+    pthread_mutex_destroy(&t->lock);
+}

@@ -1,0 +1,30 @@
+/* tap.h - collects requests for operators who watch them (proxy_tap). Workers take a lock only
+ * while a tap is open. */
+#pragma once
+
+#include <pthread.h>
+
+#include <gossamer/buf.h>
+#include <gossamer/proxy.h>
+
+struct access_entry;
+
+struct taps {                  /* of a node */
+    _Atomic uint64_t until_ms; /* end of the last lease; monotonic */
+    pthread_mutex_t lock;
+    struct tap {
+        uint64_t id, until_ms, dropped;
+        struct tap_filter filter;
+        struct gs_buf json; /* objects with commas between them */
+    } items[TAPS_MAX];
+};
+
+void taps_init(struct taps *t); /* t: all zero */
+void taps_fini(struct taps *t);
+void taps_put(struct taps *t, const struct access_entry *e, uint64_t now_ms);
+
+static inline bool
+taps_are_open(const struct taps *t, uint64_t now_ms)
+{
+    return atomic_load_explicit(&t->until_ms, memory_order_relaxed) > now_ms;
+}

@@ -1,0 +1,236 @@
+/* tokens.c - see tokens.h. A JSON lexer that tracks nesting, so that "usage" in generated text or
+ * in the arguments of a tool does not count. It does not validate. jansson would need the whole
+ * document in memory. */
+#include "proxy/telemetry/tokens.h"
+
+#include <gossamer/check.h>
+
+#define LINE_DATA 5
+#define LINE_OTHER 6
+
+enum state { IN_SPACE, IN_STRING, IN_ESCAPE, IN_NUMBER };
+enum scope { SCOPE_OTHER, SCOPE_ROOT, SCOPE_MESSAGE, SCOPE_USAGE, SCOPE_DETAILS };
+enum key { KEY_NONE, KEY_MODEL, KEY_MESSAGE, KEY_USAGE, KEY_DETAILS, KEY_TEXT, KEY_COUNT };
+
+#define NAME(literal)                                                                              \
+    {                                                                                              \
+        literal, sizeof(literal) - 1                                                               \
+    }
+
+static const struct {
+    struct gs_slice name;
+    uint8_t key;
+} keys[] = {
+    { NAME("model"), KEY_MODEL },
+    { NAME("message"), KEY_MESSAGE },
+    { NAME("response"), KEY_MESSAGE },
+    { NAME("usage"), KEY_USAGE },
+    { NAME("prompt_tokens_details"), KEY_DETAILS },
+    { NAME("input_tokens_details"), KEY_DETAILS },
+    { NAME("content"), KEY_TEXT },
+    { NAME("text"), KEY_TEXT },
+    { NAME("delta"), KEY_TEXT },
+    { NAME("arguments"), KEY_TEXT },
+    { NAME("partial_json"), KEY_TEXT },
+    { NAME("thinking"), KEY_TEXT },
+    { NAME("reasoning"), KEY_TEXT },
+    { NAME("reasoning_content"), KEY_TEXT },
+    { NAME("prompt_tokens"), KEY_COUNT + USAGE_INPUT },
+    { NAME("input_tokens"), KEY_COUNT + USAGE_INPUT },
+    { NAME("completion_tokens"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("output_tokens"), KEY_COUNT + USAGE_OUTPUT },
+    { NAME("cached_tokens"), KEY_COUNT + USAGE_CACHED },
+    { NAME("cache_read_input_tokens"), KEY_COUNT + USAGE_CACHE_READ },
+    { NAME("cache_creation_input_tokens"), KEY_COUNT + USAGE_CACHE_WRITE },
+};
+
+/* ---- JSON ---- */
+
+static uint8_t
+key_of(struct gs_slice name)
+{
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        if (gs_slice_eq(keys[i].name, name))
+            return keys[i].key;
+    }
+    return KEY_NONE;
+}
+
+static enum scope
+scope_of(const struct tokens_document *d)
+{
+    return d->depth < GS_COUNT(d->scopes) ? d->scopes[d->depth] : SCOPE_OTHER;
+}
+
+static bool
+is_at_top(const struct tokens_document *d)
+{
+    return scope_of(d) == SCOPE_ROOT || scope_of(d) == SCOPE_MESSAGE;
+}
+
+static void
+enter(struct tokens_document *d)
+{
+    enum scope inner = SCOPE_OTHER;
+
+    if (d->depth == 0)
+        inner = SCOPE_ROOT;
+    else if (d->key == KEY_MESSAGE && scope_of(d) == SCOPE_ROOT)
+        inner = SCOPE_MESSAGE;
+    else if (d->key == KEY_USAGE && is_at_top(d))
+        inner = SCOPE_USAGE;
+    else if (d->key == KEY_DETAILS && scope_of(d) == SCOPE_USAGE)
+        inner = SCOPE_DETAILS;
+    if (++d->depth < GS_COUNT(d->scopes))
+        d->scopes[d->depth] = (uint8_t)inner;
+}
+
+/* Events report the totals so far, and may leave out some of them. */
+static void
+leave(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+
+    for (size_t i = 0; scope_of(d) == SCOPE_USAGE && d->has_number && i < USAGE_FIELDS; i++) {
+        if (d->usage[i] > 0)
+            t->usage[i] = d->usage[i];
+        t->has_usage = true;
+    }
+    d->depth -= d->depth > 0;
+}
+
+static void
+end_string(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+    struct gs_slice text = gs_slice(t->text, d->len);
+
+    d->state = IN_SPACE;
+    if (d->key == KEY_TEXT && d->len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
+        d->has_text = true;
+    if (d->key != KEY_MODEL || !is_at_top(d))
+        return;
+    t->has_model = true;
+    if (text.len == sizeof(t->text) || !stat_is_label(text))
+        text = GS_SLICE(STAT_OTHER);
+    if (!t->model[0])
+        memcpy(t->model, text.ptr, text.len);
+}
+
+static void
+end_number(struct tokens_document *d)
+{
+    int field = d->key - KEY_COUNT;
+
+    GS_ASSERT(field >= 0);
+    d->state = IN_SPACE;
+    if (d->number > UINT32_MAX ||
+        scope_of(d) != (field == USAGE_CACHED ? SCOPE_DETAILS : SCOPE_USAGE))
+        return;
+    d->usage[field] = (uint32_t)d->number;
+    d->has_number = true;
+}
+
+static void
+feed_string(struct tokens *t, char c)
+{
+    struct tokens_document *d = &t->doc;
+
+    if (d->state == IN_STRING && c == '"') {
+        end_string(t);
+    } else if (d->state == IN_STRING && c == '\\') {
+        d->state = IN_ESCAPE;
+    } else {
+        if (d->len < sizeof(t->text))
+            t->text[d->len++] = d->state == IN_ESCAPE && c != '/' ? '\\' : c;
+        d->state = IN_STRING;
+    }
+}
+
+static void
+feed_json(struct tokens *t, char c)
+{
+    struct tokens_document *d = &t->doc;
+
+    if (d->state == IN_STRING || d->state == IN_ESCAPE) {
+        feed_string(t, c);
+        return;
+    }
+    if (d->key >= KEY_COUNT && c >= '0' && c <= '9') {
+        if (d->state != IN_NUMBER)
+            d->number = 0;
+        if (d->number <= UINT32_MAX)
+            d->number = d->number * 10 + (uint64_t)(c - '0');
+        d->state = IN_NUMBER;
+        return;
+    }
+    if (d->state == IN_NUMBER)
+        end_number(d);
+    if (c == '"') {
+        d->state = IN_STRING;
+        d->len = 0;
+    } else if (c == ':') {
+        d->key = key_of(gs_slice(t->text, d->len));
+    } else if ((unsigned char)c > ' ') {
+        if (c == '{' || c == '[')
+            enter(d);
+        else if (c == '}' || c == ']')
+            leave(t);
+        d->key = KEY_NONE;
+    }
+}
+
+/* ---- events ---- */
+
+/* True: an event that counts has ended. */
+static bool
+feed_event(struct tokens *t, char c)
+{
+    bool crlf = t->after_cr && c == '\n';
+    bool counts = false;
+
+    t->after_cr = c == '\r';
+    if (crlf)
+        return false;
+    if (c == '\r' || c == '\n') {
+        if (t->column == 0) {
+            counts = t->has_model ? t->doc.has_text : t->doc.has_data;
+            memset(&t->doc, 0, sizeof(t->doc));
+        }
+        t->column = 0;
+    } else if (t->column == LINE_DATA) {
+        t->doc.has_data = true;
+        feed_json(t, c);
+    } else if (t->column < LINE_DATA) {
+        t->column = c == "data:"[t->column] ? (uint8_t)(t->column + 1) : LINE_OTHER;
+    }
+    return counts;
+}
+
+size_t
+tokens_feed(struct tokens *t, struct gs_slice bytes)
+{
+    size_t events = 0;
+
+    for (size_t i = 0; i < bytes.len; i++) {
+        if (t->events)
+            events += feed_event(t, bytes.ptr[i]);
+        else
+            feed_json(t, bytes.ptr[i]);
+    }
+    return events;
+}
+
+uint64_t
+tokens_count(const struct tokens *t, enum stat_tokens kind)
+{
+    const uint32_t *u = t->usage;
+
+    if (kind == TOKENS_OUTPUT)
+        return u[USAGE_OUTPUT];
+    if (u[USAGE_CACHED] > 0) /* OpenAI's shape; gateways may add Anthropic's fields to it */
+        return kind == TOKENS_CACHED ? u[USAGE_CACHED] : u[USAGE_INPUT];
+    return kind == TOKENS_CACHED
+               ? u[USAGE_CACHE_READ]
+               : (uint64_t)u[USAGE_INPUT] + u[USAGE_CACHE_READ] + u[USAGE_CACHE_WRITE];
+}

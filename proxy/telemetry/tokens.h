@@ -1,0 +1,41 @@
+/* tokens.h - finds model and token usage in a response of a language model while it passes. Keeps
+ * no more than one short string, and accepts any bytes in any pieces.
+ *
+ * Shapes: OpenAI (chat, completions, embeddings, responses) and Anthropic (messages), as one JSON
+ * document or as server-sent events (WHATWG HTML 9.2). */
+#pragma once
+
+#include <gossamer/stats.h>
+
+enum tokens_field {
+    USAGE_INPUT,
+    USAGE_OUTPUT,
+    USAGE_CACHED,
+    USAGE_CACHE_READ,
+    USAGE_CACHE_WRITE,
+    USAGE_FIELDS
+};
+
+struct tokens {  /* initially all zero, except `events` */
+    bool events; /* the input is an event stream */
+    bool has_model, has_usage;
+    char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
+    /* Private to tokens.c. */
+    uint32_t usage[USAGE_FIELDS];
+    uint8_t column; /* bytes of "data:" that the line begins with, or LINE_OTHER */
+    bool after_cr;
+    struct tokens_document {
+        uint32_t usage[USAGE_FIELDS]; /* counted when their object is complete */
+        uint64_t depth, number;
+        uint8_t scopes[5]; /* by depth */
+        uint8_t state, key, len;
+        bool has_data, has_text, has_number;
+    } doc;
+    char text[STAT_MODEL_BYTES]; /* beginning of the last string */
+};
+
+/* Returns how many events with generated text have ended in these bytes. In a stream that names no
+ * model, every event with data counts. */
+size_t tokens_feed(struct tokens *t, struct gs_slice bytes);
+/* So far. The input includes cached tokens, which Anthropic reports separately. */
+uint64_t tokens_count(const struct tokens *t, enum stat_tokens kind);

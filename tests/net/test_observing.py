@@ -1,0 +1,150 @@
+"""Who called, what happened, and why: asked at a node that had no part in it."""
+import contextlib
+import json
+import os
+import subprocess
+
+import pytest
+
+from lib.gossamer import manifest, route, routes, service, subsets
+from lib.http1 import Client, Cut, request
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
+
+
+def edges(n):
+    return {(e["caller"], e["service"]): e["requests"] for e in n.json("edges")["edges"]}
+
+
+def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
+    tools = mesh.node([service("tools", v1=mesh.app("tools"))])
+    agent, bare = mesh.node([service("agent", v1=mesh.app("agent"))]), mesh.node()
+    mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
+    args = "tap tools --status 5xx --from agent --headers --count 1 --for 1m -o json --socket"
+    with subprocess.Popen([BIN, *args.split(), tools.socket], text=True, env=environment(),
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
+        assert "waiting" in tap.stderr.readline()
+        bare.ask(target="/status/500"), agent.ask()
+        agent.ask(target="/status/502?q=1&api_key=hush", fields=[("Authorization", "hush")])
+        seen = json.loads(tap.communicate(timeout=DEADLINE_S)[0])
+    assert seen["path"] == "/status/502?q=1&api_key=****" and "Authorization: ***" in seen["headers"]
+    wait_for("the edges", lambda: edges(tools) == {("default/agent", "tools"): 2, ("node/n3", "tools"): 1})
+    tools.wait_counter(2, "gossamer_requests_total", direction="inbound", caller="default/agent")
+    rows = bare.json("stat", "--by", "service")["stat"]
+    assert [(r["requests"], r["failed"], r["p50_ms"] > 0) for r in rows] == [(3, 2, True)] * 2
+    assert {r["node"] for r in bare.json("stat")["stat"]} == {"n1", "n2", "n3"}
+    assert {r["node"] for r in bare.json("stat", "--local")["stat"]} == {"n3"}
+    assert "default/agent" in bare.cli("top")[0]
+
+
+@contextlib.contextmanager
+def user(uid):
+    """Sockets that are created meanwhile belong to this user."""
+    os.seteuid(uid)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="other users need root: callers by uid were not tested")
+def test_callers_by_user_then_port_then_node(mesh):
+    def app(name, uid):
+        with user(uid):
+            return mesh.app(name)
+
+    one, two = app("one", 1), app("two", 1)
+    port = (two.host, 5141)
+    n = mesh.node([service("tools", v1=one), {**service("two", v1=two), "outbound": "%s:%d" % port},
+                   service("agent", v1=app("old", 2), v2=app("new", 3)),
+                   {**service("cron"), "identity": {"uid": 4}}])
+    mesh.apply(n, routes("tools", {"match": [{"sourceLabels": {"version": "v2"}}],
+                                   "directResponse": {"status": 418}},
+                         {"route": [{"destination": {"host": "tools"}}]}))
+    for uid, address, status in [(1, n.outbound, 200), (9, n.outbound, 200), (1, port, 200), (2, port, 200),
+                                 (2, n.outbound, 200), (3, n.outbound, 418), (4, n.outbound, 200)]:
+        with user(uid), Client(address) as c:
+            assert c.ask().status == status
+    want = {"node/n1": 2, "default/two": 1, "default/agent": 3, "default/cron": 1}
+    wait_for("the edges", lambda: edges(n) == {(k, "tools"): v for k, v in want.items()})
+
+
+def test_tokens_by_caller_and_model(mesh):
+    app = mesh.app("llm")
+    n1, n2 = mesh.node([service("tools", v1=app)]), mesh.node()
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    usage = b'{"model": "m", "usage": {"prompt_tokens": 3, "completion_tokens": 5}}'
+    for kind, body in (b"application/json", usage), (b"text/event-stream", b"data: %b\n\n" % usage):
+        app.raw = b"HTTP/1.1 200 S\r\nContent-Type: %b\r\n\r\n%b" % (kind, body)
+        r = n2.ask("POST", "/raw/v1/chat/completions", fields=[("Accept-Encoding", "gzip")], body=b"{}")
+        assert r.body == body and app.requests[-1].get("Accept-Encoding") == "identity"
+    n2.wait_counter(10, "gossamer_llm_tokens_total", caller="node/n2", model="m", type="output")
+    assert n1.json("edges")["edges"][0]["tokens_by_model"] == {"m": 16}
+    n2.ask("POST", "/messages", fields=[("Accept-Encoding", "gzip")], body=b"{}")
+    assert app.requests[-1].get("Accept-Encoding") == "gzip"
+
+
+def test_why_explains_twenty_ways_to_fail(mesh):
+    app, gone, sick = mesh.app("app"), mesh.app("gone"), mesh.app("sick")
+    sick.healthy = False
+    owner = mesh.node([*(service(s, v1=app) for s in ("tools", "ruled", "drained", "limited", "full")),
+                       service("gone", {"interval": "1h"}, v1=gone)])
+    caller = mesh.node([service("sick", v1=sick), service("empty")], start=False).start()
+    other = mesh.node()
+    mesh.wait_endpoints("gone", {gone.address: "healthy"})
+    gone.stop()
+    owner.cli("drain", "drained/n1", "--force")
+
+    def rule(path, **more):
+        return {"match": [{"uri": {"prefix": path}}], **more}
+
+    v1 = route("ruled", v1=1)
+    mesh.apply(owner, subsets("ruled", "v1", "v2"),
+               subsets("full", "v1", trafficPolicy={"connectionPool": {"http": {"http2MaxRequests": 1}}}),
+               manifest("RateLimit", "limited", {"host": "limited", "limits": [{"requests": 1, "period": "1h"}]}),
+               routes("ruled", rule("/silent", timeout="0.05s", **v1), rule("/v2", **route("ruled", v2=1)),
+                      rule("/fault", fault={"abort": {"httpStatus": 500, "percentage": {"value": 100}}}, **v1),
+                      rule("/status", retries={"attempts": 1, "retryOn": "5xx"}, **v1),
+                      rule("/closed", directResponse={"status": 503})))
+
+    def why(data, raw=b""):
+        """By the id in the response, or else the one that the service got."""
+        app.raw, given = raw, None
+        with contextlib.suppress(Cut, ConnectionError), caller.client() as c:
+            given = c.send(data).response().get("X-Request-Id")
+        return explained(given or app.requests[-1].get("X-Request-Id"))
+
+    def explained(given):
+        wait_for("the request", lambda: any(r["at"] == "n2" for r in other.json("why", given)["why"]))
+        out = other.cli("why", given[:8])[0]
+        print(out)
+        return out
+
+    ok, raw = b"HTTP/1.1 200 S\r\n", request("POST", "/raw", body=b"")
+    assert "no service nobody" in why(request(host="nobody"))
+    assert "no rule of ruled" in why(request(host="ruled"))
+    assert "empty has 0 instances" in why(request(host="empty"))
+    assert "subset v2 has 0 instances" in why(request("GET", "/v2", "ruled"))
+    assert "health check" in why(request(host="sick"))
+    assert "1 drained" in why(request(host="drained"))
+    assert "UF: connection refused" in why(request(host="gone"))
+    assert "UT: response timed out" in why(request("GET", "/silent", "ruled"))
+    assert "FI: a fault injected" in why(request("GET", "/fault", "ruled"))
+    assert "a rule sent this status" in why(request("GET", "/closed", "ruled"))
+    assert "retried after: status 502" in why(request("GET", "/status/502", "ruled"))
+    assert "429 -: the service sent" in why(request("GET", "/status/429"))
+    assert "closed before responding" in why(request("POST", "/reset", body=b""))
+    assert "truncated its response" in why(request("GET", "/cut"))
+    assert "within its response head" in why(raw, ok)
+    assert "content-length" in why(raw, ok + b"Content-Length: x\r\n\r\n").lower()
+    assert "chunk" in why(raw, ok + b"Transfer-Encoding: chunked\r\n\r\nz\r\n")
+    assert "Host" in why(request(fields=[("Host", "again")]))
+    assert "431 DPE" in why(request(fields=[("A", "b")] * 200))
+    assert "came back" in why(request(fields=[("X-Gossamer-Hops", "16")]))
+    assert "outside the mesh" in why(request("GET", f"http://{gone.address}/", gone.address))
+    caller.ask(host="limited")
+    assert "429 RL" in why(request(host="limited"))
+    with caller.client() as c:
+        c.send(request("GET", "/hold", "full", [("X-Request-Id", "a/b c")]))
+        wait_for("the request", lambda: "/hold" in app.targets())
+        assert "pool of the subset is full" in why(request(host="full"))
+    assert "DC: client disconnected" in explained("a/b c")

@@ -1,0 +1,89 @@
+/* test_tokens.c - usage and events in responses of language models, in pieces of all sizes. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <gossamer/check.h>
+
+#include "proxy/telemetry/tokens.h"
+
+static const struct row {
+    const char *name;
+    bool stream;
+    const char *body, *model;
+    uint64_t input, output, cached, events;
+} rows[] = {
+    { "OpenAI", false,
+      "{\n \"model\": \"m\",\n \"usage\": {\n  \"prompt_tokens\": 12,\n  \"completio"
+      "n_tokens\": 34,\n  \"prompt_tokens_details\": {\n   \"cached_tokens\": "
+      "5\n  }\n }\n}",
+      "m", 12, 34, 5, 0 },
+    { "Anthropic", false,
+      "{\"usage\": {\"input_tokens\": 1, \"cache_read_input_tokens\": 20, \"ca"
+      "che_creation_input_tokens\": 300, \"output_tokens\": 7}, \"model\": \""
+      "m\"}",
+      "m", 321, 7, 20, 0 },
+    { "usage in text and in a tool call", false,
+      "{\"content\": [{\"text\": \"\\\"}],\\\"usage\\\":{\\\"input_tokens\\\":9}\\\\\"}, "
+      "{\"input\": {\"model\": \"x\", \"usage\": {\"input_tokens\": 9}}}], \"model"
+      "\": \"m\", \"usage\": {\"output_tokens\": 2}}",
+      "m", 0, 2, 0, 0 },
+    { "OpenAI stream", true,
+      "data: {\"model\":\"m\",\"choices\":[{\"delta\":{\"role\":\"assistant\",\"cont"
+      "ent\":\"\"}}],\"usage\":null}\n\n: ping\n\ndata: {\"model\":\"m\",\"choices\":["
+      "{\"delta\":{\"content\":\"a\"}}],\"usage\":null}\n\ndata: {\"model\":\"m\",\"ch"
+      "oices\":[{\"delta\":{\"content\":\"\\n\"}}],\"usage\":null}\n\ndata: {\"usage"
+      "\":{\"prompt_tokens\":3,\"completion_tokens\":2}}\n\ndata: [DONE]\n\n",
+      "m", 3, 2, 0, 2 },
+    { "Anthropic stream", true,
+      "event: message_start\r\ndata: {\"message\": {\"model\": \"m\", \"usage\": "
+      "{\"input_tokens\": 25, \"output_tokens\": 1}}}\r\n\r\ndata: {\"type\":\"pin"
+      "g\"}\r\n\r\ndata: {\"delta\":{\"text\":\"a\"}}\r\n\r\ndata: {\"usage\":{\"output_t"
+      "okens\":15}}\r\n\r\n",
+      "m", 25, 15, 0, 1 },
+    { "Responses stream", true,
+      "data: {\"response\":{\"model\":\"m\"}}\n\ndata: {\"delta\":\"a\"}\n\ndata: {\"r"
+      "esponse\":{\"output\":[{\"text\":\"a\"}],\"usage\":{\"input_tokens\":4,\"out"
+      "put_tokens\":1}}}\n\n",
+      "m", 4, 1, 0, 1 },
+    { "other events", true, "data: \"{\n\nid: 1\n\ndata: a\ndata: b\n\n", "", 0, 0, 0, 2 },
+    { "cut off", false, "{\"model\":\"a\\/b\",\"usage\":{\"input_tokens\":5,", "a/b", 0, 0, 0, 0 },
+    { "hostile", false,
+      "{\"model\": \"a\\\"\\n\", \"usage\": {\"input_tokens\": -5, \"output_tokens\""
+      ": 10000000000000000000000}}",
+      "other", 0, 0, 0, 0 },
+};
+
+static void
+test_rows(void **state)
+{
+    (void)state;
+    for (const struct row *r = rows; r < rows + GS_COUNT(rows); r++) {
+        size_t len = strlen(r->body);
+
+        for (size_t piece = 1; piece <= len; piece++) {
+            struct tokens t = { .events = r->stream };
+            size_t events = 0;
+
+            for (size_t at = 0; at < len; at += piece)
+                events +=
+                    tokens_feed(&t, gs_slice(r->body + at, len - at < piece ? len - at : piece));
+            if (strcmp(t.model, r->model) != 0 || events != r->events ||
+                tokens_count(&t, TOKENS_INPUT) != r->input ||
+                tokens_count(&t, TOKENS_OUTPUT) != r->output ||
+                tokens_count(&t, TOKENS_CACHED) != r->cached)
+                fail_msg("%s, in pieces of %zu", r->name, piece);
+        }
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows) };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
