@@ -79,7 +79,8 @@ put_labels(struct gs_buf *o, const char *name, const struct series *s)
     put_label(o, ",namespace", l->ns);
     gs_buf_printf(o, ",port=\"%u\",", l->port);
     put_label(o, "subset", l->subset);
-    put_label(o, ",caller", gs_slice_str(s->caller->name));
+    if (s->caller)
+        put_label(o, ",caller", gs_slice_str(s->caller->name));
     if (s->model)
         put_label(o, ",model", gs_slice_str(s->model));
 }
@@ -104,11 +105,20 @@ each_cell(struct node *n, struct gs_buf *o, cell_writer write)
     }
 }
 
+/* One series for all callers; scripts read it without adding. */
 static void
-write_requests(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+put_requests(struct node *n, struct gs_buf *o)
 {
-    put_labels(o, "gossamer_requests_total", l);
-    gs_buf_printf(o, "} %" PRIu64 "\n", s->requests);
+    for (uint32_t id = 0; id < stat_names_end(n->stat_names); id++) {
+        struct series l = { .label = stat_names_at(n->stat_names, id) };
+        struct stat_sum s = { 0 };
+
+        proxy_stat(n->proxy, id, &s);
+        if (!l.label || s.requests == 0)
+            continue;
+        put_labels(o, "gossamer_requests_total", &l);
+        gs_buf_printf(o, "} %" PRIu64 "\n", s.requests);
+    }
 }
 
 static void
@@ -254,7 +264,7 @@ put_services(struct node *n, struct gs_buf *o)
 {
     metrics_family(o, "gossamer_requests_total", "counter",
                    "Completed requests, by service and subset.");
-    each_cell(n, o, write_requests);
+    put_requests(n, o);
     metrics_family(o, "gossamer_responses_total", "counter", "Responses, by status code.");
     each_cell(n, o, write_responses);
     metrics_family(o, "gossamer_ended_total", "counter", "Failed requests, by reason.");

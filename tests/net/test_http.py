@@ -278,6 +278,18 @@ def test_node_js(node):
     assert p.stdout == b"tools", p.stderr
 
 
+def test_fetch_of_node_js_by_the_port_of_the_node(mesh):
+    """fetch cannot set Host, so it sends the port of the node."""
+    if not shutil.which("node"):
+        pytest.skip("node is not installed: it was not tested")
+    n = mesh.node([service("tools", v1=mesh.app("tools"))])
+    script = ("const dns = require('dns'), lookup = dns.lookup;"  # instead of a line in /etc/hosts
+              "dns.lookup = (name, ...rest) => lookup('%s', ...rest);"
+              "fetch('http://tools:%d/').then(r => r.text()).then(console.log)") % n.outbound
+    p = subprocess.run(["node", "-e", script], capture_output=True, timeout=DEADLINE_S)
+    assert p.stdout == b"tools\n", p.stderr
+
+
 # ---- the reader that judges all this ----
 
 

@@ -28,7 +28,7 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
         seen = json.loads(tap.communicate(timeout=DEADLINE_S)[0])
     assert seen["path"] == "/status/502?q=1&api_key=****" and "Authorization: ***" in seen["headers"]
     wait_for("the edges", lambda: edges(tools) == {("default/agent", "tools"): 2, ("node/n3", "tools"): 1})
-    tools.wait_counter(2, "gossamer_requests_total", direction="inbound", caller="default/agent")
+    tools.wait_counter(2, "gossamer_responses_total", direction="inbound", caller="default/agent")
     rows = bare.json("stat", "--by", "service")["stat"]
     assert [(r["requests"], r["failed"], r["p50_ms"] > 0) for r in rows] == [(3, 2, True)] * 2
     assert {r["node"] for r in bare.json("stat")["stat"]} == {"n1", "n2", "n3"}
@@ -92,7 +92,6 @@ def test_why_explains_twenty_ways_to_fail(mesh):
     other = mesh.node()
     mesh.wait_endpoints("gone", {gone.address: "healthy"})
     gone.stop()
-    owner.cli("drain", "drained/n1", "--force")
 
     def rule(path, **more):
         return {"match": [{"uri": {"prefix": path}}], **more}
@@ -100,6 +99,7 @@ def test_why_explains_twenty_ways_to_fail(mesh):
     v1 = route("ruled", v1=1)
     mesh.apply(owner, subsets("ruled", "v1", "v2"),
                subsets("full", "v1", trafficPolicy={"connectionPool": {"http": {"http2MaxRequests": 1}}}),
+               manifest("Maintenance", "drained", {"service": {"name": "drained"}, "drain": True}),
                manifest("RateLimit", "limited", {"host": "limited", "limits": [{"requests": 1, "period": "1h"}]}),
                routes("ruled", rule("/silent", timeout="0.05s", **v1), rule("/v2", **route("ruled", v2=1)),
                       rule("/fault", fault={"abort": {"httpStatus": 500, "percentage": {"value": 100}}}, **v1),

@@ -189,6 +189,20 @@ rates_are_limited(struct mesh *m)
 #define TWO_CALLERS .two_callers = true, .instances = 1
 #define LIMITS(...) .connections = &(const struct connection_policy){ __VA_ARGS__ }, NO_EJECTION
 
+/* Once for each message whose body follows later. Complete ones cost no system call. */
+static void
+headers_are_acknowledged(struct mesh *m)
+{
+    uint64_t before = stream_sim_acks;
+
+    (void)get(m);
+    expect(m, stream_sim_acks == before);
+    (void)ask(m, &(struct ask){ .method = "POST", .body = 10, .pauses_ms = 50 });
+    expect(m, stream_sim_acks == before + 1);
+    (void)ask(m, &(struct ask){ .how = "dribble:10" });
+    expect(m, stream_sim_acks == before + 2);
+}
+
 const struct scenario_of_path connection_scenarios[] = {
     { "pool.connections_are_limited", connections_are_limited,
       .setup = { LIMITS(.max_connections = 4) } },
@@ -209,5 +223,6 @@ const struct scenario_of_path connection_scenarios[] = {
       .setup = { LIMITS(.requests_per_connection = 3) } },
     { "pool.connecting_is_limited", connecting_is_limited, .where = ONLY_HERE,
       .setup = { LIMITS(.connect_ms = 200) } },
+    { "connections.headers_are_acknowledged", headers_are_acknowledged },
     { NULL },
 };

@@ -316,7 +316,17 @@ tcp_stream_keep_alive(struct stream *s)
     end_watch(tcp_of(s)->end);
 }
 
+uint64_t stream_sim_acks;
+
+static void
+tcp_ack(struct stream *s)
+{
+    (void)s;
+    stream_sim_acks++;
+}
+
 static const struct stream_ops tcp_ops = {
+    .ack = tcp_ack,
     .write = tcp_stream_write,
     .flush = tcp_flush,
     .shutdown = tcp_stream_shutdown,
