@@ -28,6 +28,7 @@ mesh_sources = files(
     'node/attribution.c',
     'node/dataplane.c',
     'node/suspect_hints.c',
+    'node/external.c',
     'node/faults.c',
     'node/health.c',
     'node/persist.c',

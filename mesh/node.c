@@ -32,6 +32,7 @@
 #include "mesh/node/suspect_hints.h"
 #include "mesh/telemetry/ejections.h"
 #include "mesh/telemetry/evidence.h"
+#include "mesh/node/external.h"
 #include "mesh/node/faults.h"
 #include "mesh/node/health.h"
 #include "mesh/telemetry/journal.h"
@@ -253,6 +254,7 @@ start_model(struct running *r, uint32_t workers, struct gs_why *why)
         adopt_here(n->hub, 0);
         snapshot_hub_on_publish(n->hub, adopt_here, n->hub);
     }
+    external_configure(n);
     return node_services_set(n, why);
 }
 

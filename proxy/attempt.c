@@ -16,6 +16,7 @@
 
 #include <stdio.h>
 
+#include "proxy/origin.h"
 #include "proxy/telemetry/details.h"
 
 /* ---- recording the result for the endpoint ---- */
@@ -140,6 +141,8 @@ record_failure(struct exchange *x, enum reason r)
         break;
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:
+    case REASON_DNS:
+    case REASON_TLS:
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
     case REASON_RESPONSE_TIMEOUT:
@@ -161,6 +164,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     struct side *upstream = a->upstream;
 
     a->upstream = NULL;
+    a->waiter.details = NULL;
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
@@ -178,6 +182,7 @@ attempt_cancel(struct exchange *x, enum reason r)
 static void
 fail_exchange(struct exchange *x, enum reason r)
 {
+    const char *more = x->attempt.waiter.details;
     char details[400];
     char addr[GS_ADDR_TEXT];
     const struct endpoint *e = x->attempt.endpoint;
@@ -186,9 +191,10 @@ fail_exchange(struct exchange *x, enum reason r)
         exchange_fail(x, r, NULL);
         return;
     }
-    snprintf(details, sizeof(details), "%s, endpoint %s node %.*s, attempt %u/%u",
-             details_of_reason(x, r), gs_addr_text(&e->addr, addr), GS_SLICE_FMT(e->node),
-             x->attempts, exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
+    snprintf(details, sizeof(details), "%s%s%s, endpoint %s node %.*s, attempt %u/%u",
+             details_of_reason(x, r), more ? ": " : "", more ? more : "", endpoint_address(e, addr),
+             GS_SLICE_FMT(e->node), x->attempts,
+             exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
     exchange_fail(x, r, details);
 }
 
@@ -276,7 +282,7 @@ begin_retry(struct exchange *x)
     GS_ASSERT(!x->retry_usage);
     if (!l->usage)
         return true;
-    if (!usage_take(&l->usage->retries, l->policy->max_retries))
+    if (!usage_take_retry(l->usage, l->policy))
         return false;
     x->retry_usage = l->usage;
     return true;
@@ -332,7 +338,12 @@ attempt_send(struct exchange *x, struct client_conn *conn)
     gs_fsm_move(&x->fsm, X_SENT);
     x->attempt.reused = client_is_reused(conn);
     x->attempt.mesh = client_is_mesh(conn);
-    x->attempt.upstream = client_send(conn, &x->head, &x->response);
+    if (x->head.is_connect) {
+        origin_tunnel(x, conn);
+        return;
+    }
+    x->attempt.upstream =
+        client_send(conn, x->attempt.endpoint->origin ? origin_head(x) : &x->head, &x->response);
     send_body(x);
     /* Reading from the client may have stopped while there was no connection. */
     if (!x->request_ended)
@@ -353,6 +364,7 @@ get_connection(struct exchange *x, enum pool_want want)
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->pool, &a->waiter);
     a->waiter.limits.policy = s->connections;
+    a->waiter.limits.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
     a->waiter.limits.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
                                  ? &x->worker->usages[s->stat_out]
                                  : NULL;
@@ -397,7 +409,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     a->endpoint = e;
     x->tried.limited = false;
     x->to.addr = e->addr;
-    copy_text(x->to.node, sizeof(x->to.node), e->node);
+    copy_text(x->to.node, sizeof(x->to.node), e->origin ? e->origin->text : e->node);
     copy_text(x->to.service, sizeof(x->to.service), e->service);
     a->started_ns = w->loop->now_ns;
     a->slot = slots_at(x->root->slots, e->slot);
@@ -446,6 +458,8 @@ attempt_start(struct exchange *x)
         r = inbound_open(&a->inbound, x->worker, x->caller, x->route.subset, e);
     if (r != REASON_NONE)
         fail_exchange(x, r);
+    else if (x->head.is_connect)
+        get_connection(x, POOL_NEW);
     else
         get_connection(x, x->head.idempotent ? POOL_ANY : POOL_CHECKED);
 }
@@ -458,6 +472,8 @@ cause_of(enum reason r)
     switch (r) {
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:
+    case REASON_DNS:
+    case REASON_TLS:
     case REASON_LIMIT:
         return RETRY_CONNECT;
     case REASON_PEER_REFUSED:

@@ -387,7 +387,7 @@ response_head(struct side *to, struct head *h)
         return;
     }
     gs_fsm_move(&x->fsm, X_RESPONDING);
-    if (h->status == 101) { /* the request continues, in another protocol and without a timeout */
+    if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes, without a timeout */
         x->request_ended = false;
         gs_loop_disarm(w->loop, &x->timer);
     }

@@ -70,11 +70,13 @@ struct exchange {
     _Alignas(16) char arena_bytes[EXCHANGE_ARENA_BYTES];
 };
 
-/* `retries` of the rule; NULL: the default. */
+/* `retries` of the rule, or the failover between targets; NULL: the default. */
 static inline const struct retry_policy *
 exchange_retries(const struct exchange *x)
 {
-    return x->route.rule ? x->route.rule->retries : NULL;
+    if (x->route.rule && x->route.rule->retries)
+        return x->route.rule->retries;
+    return x->root ? x->route.subset->failover : NULL;
 }
 
 /* Empty: it has none. */

@@ -157,8 +157,11 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
         return egress_begin(w, d.route.caller, downstream, h, d.details);
     if (d.refused == REASON_NONE)
         check_loop(h, &d);
-    if (d.refused == REASON_NONE && h->is_connect)
-        return exchange_connect(w, downstream, h, &d.route);
+    if (d.refused == REASON_NONE && h->is_connect) {
+        if (!d.to.service || !d.to.service->opaque)
+            return exchange_connect(w, downstream, h, &d.route);
+        d.to.routes = NULL; /* they are for HTTP */
+    }
     if (d.refused == REASON_NONE)
         follow_policy(w, h, &d);
     if (d.to.vhost && d.to.vhost->limit_count > 0 && d.refused == REASON_NONE)

@@ -88,9 +88,9 @@ put_headers(struct head *h, const struct header_value *values, uint32_t count, s
 }
 
 /* request: the one that h responds to, or h itself. */
-static void
-edit_headers(struct head *h, const struct head *request, const struct header_edits *e,
-             struct gs_arena *arena)
+void
+rule_edit_headers(struct head *h, const struct head *request, const struct header_edits *e,
+                  struct gs_arena *arena)
 {
     struct editing editing;
     struct head before;
@@ -170,10 +170,10 @@ rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_aren
     struct gs_slice path;
 
     if (r->backend)
-        edit_headers(h, h, r->backend->edits[EDIT_REQUEST], arena);
+        rule_edit_headers(h, h, r->backend->edits[EDIT_REQUEST], arena);
     if (!a)
         return true;
-    edit_headers(h, h, a->edits[EDIT_REQUEST], arena);
+    rule_edit_headers(h, h, a->edits[EDIT_REQUEST], arena);
     if (a->authority.len > 0)
         h->authority = gs_arena_copy(arena, a->authority); /* the access log outlives the rule */
     path = changed_path(r, h->path, arena);
@@ -251,14 +251,14 @@ rule_edit_response(const struct exchange_route *r, const struct head *request, s
     struct header_edits e = { .set = cors };
 
     if (r->backend)
-        edit_headers(h, request, r->backend->edits[EDIT_RESPONSE], arena);
+        rule_edit_headers(h, request, r->backend->edits[EDIT_RESPONSE], arena);
     if (!a)
         return;
-    edit_headers(h, request, a->edits[EDIT_RESPONSE], arena);
+    rule_edit_headers(h, request, a->edits[EDIT_RESPONSE], arena);
     if (a->cors)
         e.set_count = cors_headers(a->cors, request, false, cors);
     if (e.set_count > 0)
-        edit_headers(h, request, &e, arena);
+        rule_edit_headers(h, request, &e, arena);
 }
 
 bool
@@ -330,7 +330,7 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
         h.has_length = false;
     }
     h.phrase = gs_slice_str(status_phrase(h.status));
-    edit_headers(&h, request, &e, arena);
+    rule_edit_headers(&h, request, &e, arena);
     if (!preflight)
         rule_edit_response(r, request, &h, arena);
     side_head(to, &h);

@@ -25,3 +25,7 @@ struct rule_fault {
 };
 /* The faults for one request. r may be NULL. */
 struct rule_fault rule_fault(const struct route_rule *r, struct gs_rng *rng);
+
+/* request: for variables in values. e may be NULL. */
+void rule_edit_headers(struct head *h, const struct head *request, const struct header_edits *e,
+                       struct gs_arena *arena);

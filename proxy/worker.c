@@ -16,6 +16,7 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/mirror.h"
+#include "proxy/upstream/dial_cache.h"
 #include "proxy/upstream/pool.h"
 
 /* ---- per-slot and per-service state ---- */
@@ -53,7 +54,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
     at->slot = e->slot;
     at->addr = e->addr;
-    at->remote = !e->local;
+    at->remote = !e->local && !e->origin;
     at->owner = e->owner;
     at->mesh = e->mesh;
     if (at->remote) {
@@ -163,7 +164,7 @@ worker_conn_closed(struct worker *w)
     if (!w->draining || w->stopped || !gs_list_empty(&w->conns) || !gs_list_empty(&w->stream_conns))
         return;
     pool_close(w->pool);
-    if (!pool_empty(w->pool) || w->egress_count > 0)
+    if (!pool_empty(w->pool) || w->egress_count > 0 || !dial_cache_close(w->dial_cache))
         return;
     mesh_out_close(w->mesh_out);
     if (!mesh_out_empty(w->mesh_out) || !mesh_in_empty(w->mesh_in))
@@ -408,6 +409,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     gs_list_init(&w->stream_conns);
     gs_list_init(&w->mirrors);
     w->pool = pool_new(w);
+    w->dial_cache = dial_cache_new(w);
     w->mesh_out = mesh_out_new(w);
     w->reach = reach_new(w);
     w->access = access_log_new(w);
@@ -449,6 +451,7 @@ worker_free(struct worker *w)
     if (!w->opts->shared)
         gs_loop_free(w->loop);
     pool_free(w->pool);
+    dial_cache_free(w->dial_cache);
     mesh_out_free(w->mesh_out);
     reach_free(w->reach);
     mesh_in_free(w->mesh_in);

@@ -33,6 +33,7 @@ struct pool_queue {
     struct gs_list idle;    /* client_conn.by_endpoint, most recently used first */
     struct gs_list waiters; /* pool_waiter.link, first come first served */
     uint32_t caller;        /* callers.h */
+    uint64_t dial_key;      /* dial_target.key of its connections; 0: none */
     uint32_t idle_count, connecting, waiting;
     uint32_t open; /* connections in any state */
 };
@@ -102,6 +103,7 @@ struct worker {
     struct gs_list mirrors;      /* copies of requests, in flight */
     size_t mirror_backlog_bytes;
     struct pool *pool;
+    struct dial_cache *dial_cache;
     struct mesh_out *mesh_out;
     struct reach *reach;
     struct mesh_in *mesh_in;

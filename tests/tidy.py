@@ -80,7 +80,7 @@ LIBRARIES = (
     ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire.c', 'mesh/model/records/codec.c')),
     ('libyaml', r'yaml\.h', ('mesh/config/yaml.c',)),
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),
-    ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/dns*.c',)),
+    ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
     ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h', ('mesh/identity/spiffe.c', 'mesh/otlp.c')),
 )
 # Everything else in angle brackets must come with the C library or the kernel, so that a new

@@ -43,7 +43,15 @@
 #define HEAD_WRITTEN_MAX (8 * HEAD_BYTES_MAX) /* after rules have added headers and variables */
 #define INTERIM_MAX 16                        /* 1xx responses before the final one */
 #define HOST_BYTES_MAX 255
-#define RESOLVED_MAX 8 /* addresses of a name that are tried */
+#define RESOLVED_MAX 32         /* addresses of a name that are used */
+#define RESOLVE_TTL_MIN_MS 1000 /* /etc/hosts has no TTL */
+#define RESOLVE_TTL_MAX_MS 300000
+#define RESOLVE_RETRY_MS 2000 /* after a lookup without a result */
+#define LOOKUPS_MAX 32        /* at a time by the control thread; each has a socket */
+#define DIAL_CACHE_MAX 256    /* names and TLS contexts that a worker keeps without using them */
+#define DIAL_MS 10000         /* for lookup and handshake, in addition to timeouts.connect */
+#define PEM_FILE_BYTES_MAX (4u << 20) /* all public roots take 0.2 MiB */
+#define PEM_FILE_CHECK_MS 2000        /* a later connection reads the files again */
 
 /* ---- exchanges ---- */
 #define REPLAY_BYTES_MAX (64 * 1024) /* request bodies up to this size are kept for retries */
@@ -92,6 +100,7 @@
 /* ---- upstream pools ---- */
 #define POOL_IDLE_MAX 1024     /* idle connections per endpoint and worker */
 #define POOL_IDLE_MS 1500      /* shorter than the keep-alive timeout of common servers */
+#define POOL_TLS_IDLE_MS 20000 /* a handshake with a distant server is slow */
 #define POOL_CHECK_AFTER_MS 2  /* after a longer idle time, look for a FIN before reuse */
 #define FAIR_CALLERS 64        /* with a share of their own in a connectionPool; bits of a word */
 #define FAIR_ACTIVE_MS 10000   /* a caller has a share for this time after its last request */
@@ -251,6 +260,7 @@
 #define PACK_DEPTH_MAX 14      /* nesting of a record's value */
 #define PACK_OBJECTS_MAX 65536 /* msgpack-c needs 24 bytes for each */
 #define POLICY_HOSTS_MAX 64    /* per VirtualService */
+#define POLICY_ENTRY_MAX 256   /* hosts, addresses or endpoints of a ServiceEntry */
 #define POLICY_PORTS_MAX 64    /* portLevelSettings per policy; Istio allows 4096 */
 #define POLICY_LABELS_MAX 64   /* per subset or object */
 #define POLICY_HEADERS_MAX 32  /* conditions per match, headers that a rule sets */

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <gossamer/policy.h>
+#include <gossamer/resolve.h>
 #include <gossamer/snapshot.h>
 
 struct stat_names;
@@ -73,6 +74,25 @@ struct model_own { /* a record of kind MODEL_KIND_ENDPOINTS; borrowed until the 
 /* while (model_next_own(m, &own)) - the records of this node that changed since they were last
  * returned. Call it after every change of services; it is cheap if nothing changed. */
 bool model_next_own(struct model *m, struct model_own *out);
+
+/* ---- services outside the mesh ---- */
+
+struct model_target_origin {  /* one target of `external` in the configuration */
+    struct gs_slice ns, name; /* of the service */
+    uint16_t port;
+    struct origin origin;
+    uint16_t origin_port;
+    uint8_t priority; /* 0: the first target */
+};
+/* Replaces all of them (copied). Other nodes do not learn about them. */
+void model_set_targets(struct model *m, const struct model_target_origin *targets, size_t count);
+
+/* When the next name of a ServiceEntry must be looked up; UINT64_MAX: none. */
+uint64_t model_lookup_due_ms(const struct model *m);
+/* That name, borrowed until the next flush. It is not due again before model_on_lookup(). */
+const char *model_take_lookup(struct model *m);
+/* After a failure, the last addresses stay in use. True: the model needs a flush. */
+bool model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r);
 
 /* ---- other nodes ---- */
 

@@ -18,6 +18,7 @@ enum policy_kind {
     POLICY_DESTINATION_RULE = 17,
     POLICY_NOTE = 18,
     POLICY_MAINTENANCE = 20,
+    POLICY_SERVICE_ENTRY = 21,
     POLICY_HTTP_ROUTE = 24,
     POLICY_RATE_LIMIT = 25,
 };
@@ -435,6 +436,40 @@ struct rate_limits {
     POLICY_LIST(struct rl_limit) limits;
 };
 
+/* ---- ServiceEntry ---- */
+
+struct se_named_port {
+    struct gs_slice name;
+    struct policy_place name_place;
+    _Alignas(8) struct policy_port value; /* follows a struct field_key */
+};
+
+struct se_port {
+    struct policy_place place;
+    struct policy_port number, target;
+    struct policy_text protocol, name;
+};
+
+struct se_endpoint {
+    struct policy_place place;
+    struct policy_text address, locality;
+    POLICY_LIST(struct se_named_port) ports;
+    POLICY_LIST(struct policy_pair) labels;
+    struct policy_int weight;
+};
+
+struct service_entry {
+    struct policy_place place;
+    POLICY_LIST(struct policy_text) hosts, addresses, exported;
+    POLICY_LIST(struct se_port) ports;
+    struct policy_text location, resolution;
+    POLICY_LIST(struct se_endpoint) endpoints;
+    POLICY_LIST(struct policy_text) names; /* subjectAltNames */
+};
+
+enum se_resolution { SE_NONE, SE_STATIC, SE_DNS, SE_DNS_ROUND_ROBIN };
+enum se_resolution se_resolution(const struct service_entry *se); /* DYNAMIC_DNS is NONE here */
+
 /* ---- DestinationRule ---- */
 
 struct dr_outliers {
@@ -447,16 +482,40 @@ struct dr_outliers {
     POLICY_LIST(struct policy_int) statuses;
 };
 
+struct dr_tls {
+    struct policy_place place;
+    struct policy_text mode, sni;
+    struct policy_text certificate, key, roots, revoked; /* paths */
+    POLICY_LIST(struct policy_text) names;               /* subjectAltNames */
+    struct policy_bool insecure;
+};
+
+struct dr_budget {
+    struct policy_place place;
+    struct policy_number percent;
+    struct policy_int minimum;
+};
+
+struct dr_keep_alive {
+    struct policy_place place;
+    struct policy_int probes;
+    struct policy_time idle, interval;
+};
+
 struct dr_pool_tcp {
     struct policy_place place;
     struct policy_int max_connections;
-    struct policy_time connect;
+    struct policy_time connect, lifetime, idle;
+    struct dr_keep_alive keep_alive;
 };
 
 struct dr_pool_http {
     struct policy_place place;
     struct policy_int max_pending, max_requests, max_retries, requests_per_connection;
     struct policy_text h2_upgrade;
+    struct policy_time idle;
+    struct policy_bool client_protocol; /* these two only affect HTTP/2 clients */
+    struct policy_int max_streams;
 };
 
 struct dr_pool { /* 0: no limit */
@@ -537,6 +596,7 @@ struct dr_port { /* fields that are not given have defaults; nothing is inherite
     struct dr_outliers outliers;
     struct dr_pool pool;
     struct dr_balancer balancer;
+    struct dr_tls tls;
 };
 
 struct dr_traffic {
@@ -544,6 +604,8 @@ struct dr_traffic {
     struct dr_outliers outliers;
     struct dr_pool pool;
     struct dr_balancer balancer;
+    struct dr_tls tls;
+    struct dr_budget budget;
     POLICY_LIST(struct dr_port) ports;
 };
 
@@ -604,6 +666,7 @@ struct policy_object {
         struct http_route route;
         struct rate_limits rate;
         struct destination_rule dr;
+        struct service_entry entry;
         struct note note;
         struct maintenance maint;
     };

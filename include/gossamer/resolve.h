@@ -7,15 +7,17 @@
 
 enum gs_resolved { GS_RESOLVED, GS_RESOLVE_UNKNOWN, GS_RESOLVE_FAILED };
 
-/* Embedded by the caller; must stay valid until done was called. A lookup cannot be cancelled. */
+/* Embedded by the caller; zeroed at first. Must stay valid until it is done or cancelled. */
 struct gs_resolve {
     void (*done)(struct gs_resolve *r); /* on the loop's thread, never from inside the start */
     char host[HOST_BYTES_MAX + 1];
     uint16_t port; /* copied to the addresses */
     /* The result. UNKNOWN: the name does not exist, or has no address. */
     enum gs_resolved result;
-    struct gs_addr addrs[RESOLVED_MAX];
+    struct gs_addr addrs[RESOLVED_MAX]; /* IPv4 first */
     uint32_t count;
-    struct gs_defer later; /* used by resolve_uv.c */
+    uint64_t ttl_ms;          /* until it should be looked up again, also after a failure */
+    struct gs_lookup *lookup; /* NULL: none is running */
 };
 void gs_resolve_start(struct gs_loop *l, struct gs_resolve *r);
+void gs_resolve_cancel(struct gs_resolve *r); /* done is not called; allowed at any time */

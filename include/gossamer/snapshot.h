@@ -20,6 +20,7 @@
 #include <gossamer/limits.h>
 #include <gossamer/regex.h>
 #include <gossamer/slice.h>
+#include <gossamer/tls.h>
 #include <gossamer/version.h>
 
 /* ---- slots: state of an endpoint that outlives snapshots ---- */
@@ -96,6 +97,26 @@ struct endpoint_maintenance { /* set by operators; empty strings: not set */
     struct gs_slice drained_by, weighted_by;
 };
 
+struct tls_policy {                   /* TLS to an endpoint; texts end with a NUL */
+    struct gs_slice files[TLS_FILES]; /* paths; empty: none */
+    struct gs_slice sni;              /* empty: the host of the target, or else of the request */
+    struct gs_slice names;            /* as in struct tls_server; empty: the SNI */
+    bool insecure;                    /* accept any certificate */
+};
+
+struct origin {           /* a server outside the mesh, to which each node connects itself */
+    struct gs_slice text; /* "api.example.com:443", shown to users */
+    /* Looked up if the endpoint's address has only a port; empty: the host of the request. */
+    struct gs_slice host;
+    /* The rest is for targets of `external` in the configuration. */
+    bool is_target;
+    bool is_foreign; /* not the first target's origin: it must not get the caller's credentials */
+    struct gs_slice authority;          /* sent as Host; empty: that of the request */
+    const struct tls_policy *tls;       /* NULL: none */
+    const struct header_value *headers; /* set in each request; secret */
+    uint32_t header_count;
+};
+
 struct endpoint {
     struct gs_addr addr;
     uint32_t slot;
@@ -106,6 +127,7 @@ struct endpoint {
     uint8_t priority; /* those with a lower one are preferred */
     uint64_t hash;    /* slot_evidence.id */
     uint64_t healthy_since_ms;
+    const struct origin *origin;                    /* NULL: a node hosts it */
     const struct endpoint_maintenance *maintenance; /* shown to users; NULL: none */
     /* Address of a remote endpoint. The slot's key must include the owner, because two nodes may
      * publish the same address. */
@@ -118,6 +140,13 @@ struct endpoint {
     } * labels;
     uint32_t label_count;
 };
+
+/* For users: the address, or the name. The result is `out` or part of the snapshot. */
+static inline const char *
+endpoint_address(const struct endpoint *e, char out[GS_ADDR_TEXT])
+{
+    return e->origin ? e->origin->text.ptr : gs_addr_text(&e->addr, out);
+}
 
 /* When to eject a failing endpoint (outlierDetection of a DestinationRule). */
 struct outlier_policy {
@@ -137,7 +166,15 @@ extern const struct outlier_policy outlier_policy_default; /* if none is configu
 struct connection_policy {
     uint32_t max_connections, max_pending, max_requests, max_retries;
     uint32_t requests_per_connection;
-    uint64_t connect_ms; /* 0: as configured for the node */
+    uint64_t connect_ms;  /* 0: as configured for the node */
+    uint64_t idle_ms;     /* 0: the default */
+    uint64_t lifetime_ms; /* after that, a connection is not used again */
+    bool keeps_alive;
+    struct keep_alive keep_alive;
+    /* retryBudget: max_retries is only the minimum, and this share of the requests may be
+     * retries. */
+    bool has_budget;
+    uint32_t budget_share; /* of SHARE_ALL */
 };
 
 enum balance_kind {
@@ -196,6 +233,8 @@ struct subset {
     const struct outlier_policy *outliers;       /* NULL: outlier_policy_default */
     const struct connection_policy *connections; /* NULL: no limits */
     const struct balance_policy *balance;        /* NULL: by latency, all endpoints alike */
+    const struct tls_policy *tls;                /* NULL: none, or that of an origin */
+    const struct retry_policy *failover;         /* if the rule has no retries; may be NULL */
     uint32_t stat_out, stat_in;                  /* counter cells */
 };
 
@@ -399,6 +438,9 @@ struct service { /* one namespace, name and port */
     uint32_t subset_count;
     const struct endpoint *endpoints;
     uint32_t endpoint_count;
+    const struct gs_slice *namespaces; /* of the callers that can find it; none: all */
+    uint32_t namespace_count;
+    bool opaque; /* not HTTP: after CONNECT, bytes are relayed */
 };
 
 struct names; /* host and port -> ids of a service and a virtual host */

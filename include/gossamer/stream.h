@@ -35,6 +35,10 @@ struct stream_sink_ops {
     void (*closed)(void *sink);    /* after stream_close(): last call, the stream is freed next */
 };
 
+struct keep_alive { /* TCP keep-alive; 0: the default of the system */
+    uint32_t idle_s, interval_s, probes;
+};
+
 struct stream_ops {
     void (*write)(struct stream *s, const struct iovec *iov, int count);
     void (*flush)(struct stream *s);
@@ -46,12 +50,13 @@ struct stream_ops {
     bool (*stale)(struct stream *s);
     /* See stream_was_unread(); NULL: unknown. */
     bool (*unread)(const struct stream *s, uint64_t since);
-    bool (*left)(const struct stream *s);     /* see stream_peer_left(); NULL: unknown */
-    bool (*here)(const struct stream *s);     /* see stream_peer_is_here(); NULL: no */
-    void (*keep_alive)(struct stream *s);     /* see stream_keep_alive(); NULL: not needed */
-    struct gs_addr (*peer)(struct stream *s); /* NULL: unknown */
-    uint32_t (*uid)(const struct stream *s);  /* see stream_peer_uid(); NULL: unknown */
-    void (*ack)(struct stream *s);            /* see stream_ack(); NULL: not needed */
+    bool (*left)(const struct stream *s); /* see stream_peer_left(); NULL: unknown */
+    bool (*here)(const struct stream *s); /* see stream_peer_is_here(); NULL: no */
+    void (*keep_alive)(struct stream *s, const struct keep_alive *k); /* NULL: not needed */
+    struct stream *(*lower)(struct stream *s); /* the one that it wraps; NULL: none */
+    struct gs_addr (*peer)(struct stream *s);  /* NULL: unknown */
+    uint32_t (*uid)(const struct stream *s);   /* see stream_peer_uid(); NULL: unknown */
+    void (*ack)(struct stream *s);             /* see stream_ack(); NULL: not needed */
 };
 
 struct stream {
@@ -85,8 +90,10 @@ bool stream_peer_left(const struct stream *s);
 /* Is the peer on this host? False if that is unknown. */
 bool stream_peer_is_here(const struct stream *s);
 struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
-/* The stream may be idle for hours: detect a peer that vanishes without a reset. */
-void stream_keep_alive(struct stream *s);
+/* The stream may be idle for hours: detect a peer that vanishes without a reset. k may be NULL. */
+void stream_keep_alive(struct stream *s, const struct keep_alive *k);
+/* Is there output that closing would lose? */
+bool stream_has_unsent(struct stream *s);
 /* The user who owns the peer's socket; GS_UID_NONE: unknown, or not on this host. System calls. */
 uint32_t stream_peer_uid(const struct stream *s);
 /* Acknowledge the input now. A peer without TCP_NODELAY holds back the rest of its message until

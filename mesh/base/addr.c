@@ -71,6 +71,21 @@ put_decimal(char *at, unsigned n)
     return at + 1;
 }
 
+bool
+gs_addr_parse_ip(struct gs_addr *a, struct gs_slice text)
+{
+    struct gs_addr ip = { .family = gs_slice_find(text, ':') < 0 ? 4 : 6 };
+    char copy[ADDR_IP_TEXT] = "";
+
+    if (text.len == 0 || text.len >= sizeof(copy) || gs_slice_find(text, '\0') >= 0)
+        return false;
+    memcpy(copy, text.ptr, text.len);
+    if (inet_pton(ip.family == 4 ? AF_INET : AF_INET6, copy, ip.ip) != 1)
+        return false;
+    *a = ip;
+    return true;
+}
+
 const char *
 gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT])
 {

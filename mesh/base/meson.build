@@ -30,6 +30,7 @@ base_sources = files(
     'stream.c',
     'thread.c',
     'timers.c',
+    'tls.c',
     'tree.c',
     'trim.c',
     'vec.c',
@@ -65,7 +66,7 @@ base_portable_dep = declare_dependency(
 base_os_lib = static_library('base_os', base_os_sources,
     implicit_include_directories: false,
     include_directories: inc,
-    dependencies: [base_portable_dep, libuv_dep])
+    dependencies: [base_portable_dep, cares_dep, libuv_dep])
 
 # Includes libuv because the *_uv.c files of all folders use base's loop.
 base_dep = declare_dependency(

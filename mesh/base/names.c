@@ -1,6 +1,8 @@
 /* names.c - maps host and port to the ids of a service and a virtual host. The table is immutable
  * once it is published. It changes only when services or hosts with rules appear or disappear, so
  * snapshots share it. */
+#include <stdio.h>
+
 #include <gossamer/alloc.h>
 #include <gossamer/map.h>
 #include <gossamer/rng.h>
@@ -86,17 +88,17 @@ find_wildcard(const struct names *n, struct gs_slice key)
 }
 
 static bool
-may_use(const struct route_table *t, struct gs_slice ns)
+may_use(const struct gs_slice *namespaces, uint32_t count, struct gs_slice ns)
 {
-    for (uint32_t i = 0; i < t->namespace_count; i++) {
-        if (gs_slice_eq(t->namespaces[i], ns))
+    for (uint32_t i = 0; i < count; i++) {
+        if (gs_slice_eq(namespaces[i], ns))
             return true;
     }
-    return t->namespace_count == 0;
+    return count == 0;
 }
 
-struct host_target
-snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
+static struct host_target
+find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
 {
     char bytes[HOST_BYTES_MAX + sizeof(port)];
     struct host_target t = { NULL };
@@ -114,8 +116,28 @@ snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, str
     if (ids >> 32 != 0 && (ids >> 32) - 1 < s->vhost_count)
         t.vhost = s->vhosts[(ids >> 32) - 1];
     for (uint32_t i = 0; t.vhost && i < t.vhost->table_count && !t.routes; i++) {
-        if (may_use(&t.vhost->tables[i], ns))
+        if (may_use(t.vhost->tables[i].namespaces, t.vhost->tables[i].namespace_count, ns))
             t.routes = &t.vhost->tables[i];
     }
     return t;
+}
+
+static bool
+is_visible(const struct service *s, struct gs_slice ns)
+{
+    return !s || may_use(s->namespaces, s->namespace_count, ns);
+}
+
+struct host_target
+snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
+{
+    struct host_target t = find(s, host, port, ns);
+    char own[HOST_BYTES_MAX + 2];
+
+    if (is_visible(t.service, ns))
+        return t;
+    /* The caller's namespace may have a ServiceEntry of its own for the host. */
+    (void)snprintf(own, sizeof(own), "%.*s.%.*s", GS_SLICE_FMT(host), GS_SLICE_FMT(ns));
+    t = find(s, gs_slice_str(own), port, ns);
+    return is_visible(t.service, ns) ? t : (struct host_target){ NULL };
 }

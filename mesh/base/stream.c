@@ -94,10 +94,20 @@ stream_peer_addr(struct stream *s)
 }
 
 void
-stream_keep_alive(struct stream *s)
+stream_keep_alive(struct stream *s, const struct keep_alive *k)
 {
+    static const struct keep_alive usual = { KEEP_ALIVE_S, KEEP_ALIVE_S / 4, 4 };
+
+    if (s->ops->lower)
+        s = s->ops->lower(s);
     if (!s->closing && s->ops->keep_alive)
-        s->ops->keep_alive(s);
+        s->ops->keep_alive(s, k ? k : &usual);
+}
+
+bool
+stream_has_unsent(struct stream *s)
+{
+    return s->queue.bytes > 0 || (s->ops->lower && s->ops->lower(s)->queue.bytes > 0);
 }
 
 uint32_t
@@ -109,6 +119,8 @@ stream_peer_uid(const struct stream *s)
 void
 stream_ack(struct stream *s)
 {
+    if (s->ops->lower)
+        s = s->ops->lower(s);
     if (!s->closing && s->ops->ack)
         s->ops->ack(s);
 }

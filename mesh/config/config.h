@@ -58,10 +58,13 @@ struct config_target {
     bool tls;
     const char *host; /* a name or an address without brackets */
     uint16_t port;
+    const char *headers_file;           /* NULL: none */
+    const struct header_value *headers; /* its content; secret */
+    uint32_t header_count;
 };
 
 struct config_targets {
-    const struct config_target *items;
+    struct config_target *items;
     size_t count;
 };
 

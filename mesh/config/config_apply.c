@@ -219,6 +219,48 @@ apply_texts(const struct config_apply *a, const struct place *at, const struct s
         report(a, at->field, t->items[error.item], &error);
 }
 
+/* A target is a URL, or a map with one. NULL: an error was reported. */
+static struct tree *
+url_of(const struct config_apply *a, const struct place *at, struct tree *target)
+{
+    struct tree *url = tree_find(target, "url");
+
+    if (target->kind != TREE_MAP)
+        return target;
+    if (url && target->count == 1u + (tree_find(target, "headers_file") != NULL))
+        return url;
+    (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line,
+                          target->column, at->field,
+                          "a target must have url, and may have headers_file");
+    return NULL;
+}
+
+static void
+apply_targets(const struct config_apply *a, const struct place *at, const struct schema_row *row,
+              const struct tree *t)
+{
+    static const struct value_type path_type = { VALUE_PATH, NULL, 1, 4095 };
+    const struct config_targets *out = config_member(at->object, row);
+    struct tree urls = *t;
+    struct value_error error;
+
+    urls.items = gs_arena_alloc(a->arena, (t->count + 1) * sizeof(struct tree *));
+    for (size_t i = 0; t->kind == TREE_SEQ && i < t->count; i++) {
+        if (!(urls.items[i] = url_of(a, at, t->items[i])))
+            return;
+    }
+    apply_texts(a, at, row, &urls);
+    for (size_t i = 0; i < out->count; i++) {
+        const struct tree *path = tree_find(t->items[i], "headers_file");
+
+        if (path && value_parse(&path_type, path->text, a->arena, &out->items[i].headers_file,
+                                &error) == GS_E_OK)
+            config_read_headers(a, at->field, path, &out->items[i]);
+        else if (path)
+            report(a, at->field, path, &error);
+    }
+}
+
 static int
 compare_labels(const void *left, const void *right)
 {
@@ -333,8 +375,10 @@ apply_row(const struct config_apply *a, const struct place *at, const struct sch
         if (!tree_is_null(t))
             apply_labels(a, at, row, t);
         return;
-    case VALUE_ADDRESSES:
     case VALUE_TARGETS:
+        apply_targets(a, at, row, t);
+        return;
+    case VALUE_ADDRESSES:
         if (!tree_is_null(t))
             apply_texts(a, at, row, t);
         return;

@@ -28,6 +28,10 @@ void config_apply_tree(const struct config_apply *a, struct config *c, const str
 void config_apply_text(const struct config_apply *a, struct config *c, const struct schema_row *row,
                        const struct config_origin *origin, struct gs_slice text);
 
+/* config_headers.c: reads t->headers_file. path: where that is written. */
+void config_read_headers(const struct config_apply *a, const char *field, const struct tree *path,
+                         struct config_target *t);
+
 /* config_rules.c: checks that involve several values. Skips objects whose values were refused
  * before. */
 void config_rules_check(const struct config *c, struct gs_problems *problems);

@@ -74,10 +74,35 @@ config_same_service(const struct config_service *a, const struct config_service 
     return true;
 }
 
+static bool
+same_headers(const struct config_target *a, const struct config_target *b)
+{
+    bool same = a->header_count == b->header_count;
+
+    for (uint32_t i = 0; same && i < a->header_count; i++)
+        same = gs_slice_eq(a->headers[i].name, b->headers[i].name) &&
+               gs_slice_eq(a->headers[i].value, b->headers[i].value);
+    return same;
+}
+
+static bool
+same_externals(const struct config_externals *a, const struct config_externals *b)
+{
+    bool same = a->count == b->count;
+
+    for (size_t i = 0; same && i < a->count; i++) {
+        same = same_object(SCHEMA_EXTERNAL, &a->items[i], &b->items[i]);
+        for (size_t k = 0; same && k < a->items[i].targets.count; k++)
+            same = same_headers(&a->items[i].targets.items[k], &b->items[i].targets.items[k]);
+    }
+    return same;
+}
+
 bool
 config_same_settings(const struct config *a, const struct config *b)
 {
-    return a->egress == b->egress && memcmp(&a->timeouts, &b->timeouts, sizeof(a->timeouts)) == 0 &&
+    return same_externals(&a->external, &b->external) && a->egress == b->egress &&
+           memcmp(&a->timeouts, &b->timeouts, sizeof(a->timeouts)) == 0 &&
            a->access_log.format == b->access_log.format &&
            a->access_log.percent == b->access_log.percent &&
            a->access_log.max_mb == b->access_log.max_mb &&

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include <gossamer/buf.h>
+#include <gossamer/file.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"
@@ -296,6 +297,33 @@ check_services(const struct rules *r)
     }
 }
 
+static struct config_service
+name_of(const struct config_external *e)
+{
+    return (struct config_service){ .name = e->name, .ns = e->ns, .port = e->port };
+}
+
+static void
+check_external(const struct rules *r, size_t n)
+{
+    const struct config_external *e = &r->c->external.items[n];
+    struct config_service name = name_of(e), other;
+    char field[CONFIG_FIELD_MAX];
+    bool taken = false;
+
+    (void)snprintf(field, sizeof(field), "external[%zu]", n);
+    for (size_t i = 0; i < n + r->c->services.count && !taken; i++) {
+        other = i < n ? name_of(&r->c->external.items[i]) : r->c->services.items[i - n];
+        taken = same_service(&name, &other);
+    }
+    if (taken)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_DUPLICATE, e, row_of("external[].name"), field,
+                     "service %s.%s:%u is already defined", e->name, e->ns, e->port);
+    if (e->ca_file && !gs_file_exists(e->ca_file))
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, row_of("external[].ca_file"), field,
+                     "%s does not exist", e->ca_file);
+}
+
 /* ---- the node ---- */
 
 static void
@@ -366,5 +394,7 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
     check_join(&r);
     check_proxy(&r);
     check_services(&r);
+    for (size_t i = 0; i < c->external.count; i++)
+        check_external(&r, i);
     check_identity(&r);
 }

@@ -2,6 +2,7 @@
 config_sources = files(
     'config.c',
     'config_apply.c',
+    'config_headers.c',
     'config_keys.c',
     'config_paths.c',
     'config_reload.c',

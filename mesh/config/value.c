@@ -366,6 +366,7 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
                     "\"%.*s\" is not a target, expected http://HOST[:PORT] or https://HOST[:PORT]",
                     GS_SLICE_FMT(text));
     host = gs_slice_from(host, t.tls ? 8 : 7);
+    host.len -= gs_slice_ends(host, GS_SLICE("/"));
     if (gs_slice_find(host, '/') >= 0)
         return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has a path, which a target cannot have",
                     GS_SLICE_FMT(text));

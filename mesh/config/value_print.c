@@ -84,8 +84,14 @@ print_targets(const struct config_targets *list, struct gs_buf *out)
         const struct config_target *t = &list->items[i];
         bool v6 = strchr(t->host, ':') != NULL;
 
-        (void)gs_buf_printf(out, "%s\"http%s://%s%s%s:%u\"", i ? ", " : "", t->tls ? "s" : "",
-                            v6 ? "[" : "", t->host, v6 ? "]" : "", t->port);
+        (void)gs_buf_printf(out, "%s%s\"http%s://%s%s%s:%u\"", i ? ", " : "",
+                            t->headers_file ? "{\"url\": " : "", t->tls ? "s" : "", v6 ? "[" : "",
+                            t->host, v6 ? "]" : "", t->port);
+        if (t->headers_file) {
+            (void)gs_buf_put_str(out, ", \"headers_file\": ");
+            print_quoted(t->headers_file, out);
+            (void)gs_buf_put_str(out, "}");
+        }
     }
     (void)gs_buf_put_str(out, "]");
 }

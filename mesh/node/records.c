@@ -15,6 +15,7 @@
 #include <gossamer/log.h>
 #include <gossamer/loop.h>
 
+#include "mesh/node/external.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/peers/record_log.h"
 #include "mesh/model/records/codec.h"
@@ -35,6 +36,7 @@ struct node_records {
     struct gs_timer flush;      /* a change waits because of FLUSHES_PER_S */
     struct gs_timer due;        /* the next flush that is due without a change: model_due_ms() */
     struct gs_defer flush_soon; /* a change is flushed after all waiting events */
+    struct external_lookups lookups;
     uint64_t flushed_ms;
     bool unflushed; /* `flush` or `flush_soon` is armed */
     bool workers_gone;
@@ -158,6 +160,7 @@ node_records_flush(struct node_records *r)
     f = model_flush(n->model, n->loop->now_ms);
     r->flushed_ms = n->loop->now_ms;
     arm_due(r);
+    external_lookups_tick(&r->lookups);
     publish_own(n);
     if (f.seq > 0)
         reap_later(r);
@@ -196,6 +199,12 @@ flush_later(struct node_records *r)
         gs_loop_defer(loop, &r->flush_soon);
     else
         gs_loop_arm(loop, &r->flush, r->flushed_ms + FLUSH_MS - loop->now_ms);
+}
+
+static void
+on_addresses(struct external_lookups *l)
+{
+    flush_later(GS_CONTAINER(l, struct node_records, lookups));
 }
 
 /* ---- events ---- */
@@ -464,6 +473,7 @@ node_records_new(struct node *n)
     gs_list_init(&r->drains);
     gs_list_init(&r->watches);
     r->adopted = gs_wake_new(n->loop, on_worker, r);
+    external_lookups_init(&r->lookups, n, on_addresses);
     gs_timer_init(&r->reap, on_reap);
     gs_timer_init(&r->flush, on_flush);
     gs_timer_init(&r->due, on_due);
@@ -478,6 +488,7 @@ node_records_stop(struct node_records *r)
 
     GS_ASSERT(gs_list_empty(&r->commits));
     gs_wake_close(r->adopted);
+    external_lookups_stop(&r->lookups);
     gs_loop_disarm(loop, &r->reap);
     gs_loop_disarm(loop, &r->flush);
     gs_loop_disarm(loop, &r->due);

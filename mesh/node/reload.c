@@ -23,6 +23,7 @@
 #include "mesh/host/log_level.h"
 #include "mesh/node/attribution.h"
 #include "mesh/node/dataplane.h"
+#include "mesh/node/external.h"
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
 #include "mesh/host/notify.h"
@@ -274,8 +275,10 @@ take_over(struct node_reload *l)
     change = node_services_change(&r->node, r->node.health, &l->former);
     if (logging)
         take_over_log(&r->node);
-    if (settings)
+    if (settings) {
         node_proxy_configure(&r->node);
+        external_configure(&r->node);
+    }
     node_callers_reload(r->node.callers);
     if (change.added + change.removed > 0)
         publish_meta(&r->node);

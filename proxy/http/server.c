@@ -293,7 +293,7 @@ switch_protocol(struct server_conn *c)
     c->request_state = REQUEST_RECEIVING;
     c->response_state = RESPONSE_STREAMING;
     h1_switch(&c->codec);
-    stream_keep_alive(c->stream);
+    stream_keep_alive(c->stream, NULL);
     gs_loop_disarm(c->loop, &c->timer);
     gs_loop_defer(c->loop, &c->next); /* input or its end may have arrived before */
 }

@@ -19,6 +19,7 @@
 
 #include "proxy/http/body_writer.h"
 #include "proxy/mesh.h"
+#include "proxy/upstream/dial.h"
 #include "proxy/upstream/pool.h"
 
 enum client_state {
@@ -51,21 +52,26 @@ enum response_progress {
 struct client_conn {
     struct side request;   /* the exchange sends the request here */
     struct side *response; /* of the exchange; NULL: discard the response */
-    struct stream *stream;
+    struct stream *stream; /* NULL while `dial` connects */
+    struct dial *dial;     /* NULL: none was needed */
+    struct dial_owner dial_owner;
+    struct keep_alive probing; /* if `probes` is set */
     struct pool *pool;
     struct pool_queue *queue; /* NULL: it belongs to `owner` */
     struct client_owner *owner;
     struct subset_usage *usage;         /* where it is counted; NULL: nowhere */
     uint32_t requests;                  /* that were sent on it */
     struct gs_list by_endpoint, by_age; /* lists of pool.c, while idle */
-    struct gs_timer timer;              /* connect timeout; for BUSY, see close_when_sent() */
+    struct gs_timer timer;              /* connect or idle timeout; BUSY: close_when_sent() */
     struct gs_defer deferred_free;
-    uint64_t idle_since_ms;  /* CONNECTING: since the connect started */
-    uint64_t written_before; /* bytes written before the current request */
+    uint64_t idle_since_ms;       /* CONNECTING: since the connect started */
+    uint64_t written_before;      /* bytes written before the current request */
+    uint64_t idle_ms, expires_ms; /* of connectionPool; 0: none */
     struct gs_fsm fsm;
     struct body_writer body; /* of the request */
     enum response_progress progress;
     bool request_ended;
+    bool probes;
     bool last;       /* close it after the current response */
     bool reused;     /* it has carried another exchange */
     bool keep_alive; /* of the last response */
@@ -90,18 +96,27 @@ loop_of(const struct client_conn *c)
     return pool_worker(c->pool)->loop;
 }
 
+static void on_dial_closed(struct gs_defer *d);
+
 void
 client_close(struct client_conn *c)
 {
     bool busy =
         gs_fsm_is(&c->fsm, CLIENT_BUSY) && !(c->request_ended && c->progress == RESPONSE_ENDED);
-    bool unsent = c->switched && !c->mesh && c->stream->queue.bytes > 0;
+    bool unsent = c->switched && !c->mesh && stream_has_unsent(c->stream);
 
     if (gs_fsm_is(&c->fsm, CLIENT_CLOSING))
         return;
     gs_fsm_move(&c->fsm, CLIENT_CLOSING);
     gs_loop_disarm(loop_of(c), &c->timer);
     c->response = NULL;
+    dial_free(c->dial);
+    c->dial = NULL;
+    if (!c->stream) {
+        gs_defer_init(&c->deferred_free, on_dial_closed);
+        gs_loop_defer(loop_of(c), &c->deferred_free);
+        return;
+    }
     /* The peer must not mistake a cancelled request for a complete one. HTTP/1.1 prevents that. */
     if (unsent || (busy && (c->mesh || c->switched)))
         stream_abort(c->stream);
@@ -128,7 +143,7 @@ static void
 close_when_sent(struct client_conn *c)
 {
     stream_flush(c->stream);
-    if (c->mesh || c->stream->queue.bytes == 0) {
+    if (c->mesh || !stream_has_unsent(c->stream)) {
         client_close(c);
         return;
     }
@@ -145,7 +160,7 @@ on_unsent_timer(struct client_conn *c)
 
     if (c->stream->sent != c->written_before)
         c->idle_since_ms = w->loop->now_ms;
-    if (over || c->stream->queue.bytes == 0 ||
+    if (over || !stream_has_unsent(c->stream) ||
         w->loop->now_ms - c->idle_since_ms >= STREAM_DEAD_MS) {
         client_close(c);
         return;
@@ -191,7 +206,7 @@ switch_protocol(struct client_conn *c)
     c->switched = true;
     c->request_ended = false;
     c->body = (struct body_writer){ 0 };
-    stream_keep_alive(c->stream);
+    stream_keep_alive(c->stream, NULL);
 }
 
 static void
@@ -416,7 +431,7 @@ sink_data(void *sink, struct gs_slice bytes)
 }
 
 static void
-connect_failed(struct client_conn *c, enum reason why)
+connect_failed(struct client_conn *c, enum reason why, const char *details)
 {
     struct pool *p = c->pool;
     struct pool_queue *q = c->queue;
@@ -425,7 +440,7 @@ connect_failed(struct client_conn *c, enum reason why)
     if (c->owner)
         c->owner->failed(c->owner, why);
     else
-        pool_connect_failed(p, q, why);
+        pool_connect_failed(p, q, why, details);
 }
 
 /* Why the connect failed. Another node reports a more precise reason than the kernel. */
@@ -460,7 +475,7 @@ sink_ended(void *sink, enum stream_end how)
 
     switch ((enum client_state)c->fsm.state) {
     case CLIENT_CONNECTING:
-        connect_failed(c, connect_failure(c));
+        connect_failed(c, connect_failure(c), NULL);
         return;
     case CLIENT_IDLE:
         pool_idle_remove(c->pool, c, c->queue);
@@ -499,6 +514,8 @@ sink_connected(void *sink)
     gs_loop_disarm(loop_of(c), &c->timer);
     gs_fsm_move(&c->fsm, CLIENT_TAKEN);
     c->idle_since_ms = loop_of(c)->now_ms;
+    if (c->probes)
+        stream_keep_alive(c->stream, &c->probing);
     if (c->owner)
         c->owner->connected(c->owner, c);
     else
@@ -529,6 +546,30 @@ static const struct stream_sink_ops sink_ops = { sink_room,    sink_data,      s
                                                  sink_drained, sink_connected, sink_closed };
 
 static void
+on_dialed(struct dial_owner *o, struct stream *s)
+{
+    struct client_conn *c = GS_CONTAINER(o, struct client_conn, dial_owner);
+
+    c->stream = s;
+    stream_attach(s, &sink_ops, c);
+    if (!c->probes) /* routers on the way forget silent connections */
+        stream_keep_alive(s, NULL);
+    sink_connected(c);
+}
+
+static void
+on_dial_failed(struct dial_owner *o, enum reason why, const char *details)
+{
+    connect_failed(GS_CONTAINER(o, struct client_conn, dial_owner), why, details);
+}
+
+static void
+on_dial_closed(struct gs_defer *d)
+{
+    sink_closed(GS_CONTAINER(d, struct client_conn, deferred_free));
+}
+
+static void
 on_timer(struct gs_timer *t)
 {
     struct client_conn *c = GS_CONTAINER(t, struct client_conn, timer);
@@ -537,9 +578,13 @@ on_timer(struct gs_timer *t)
         on_unsent_timer(c);
         return;
     }
+    if (gs_fsm_is(&c->fsm, CLIENT_IDLE)) {
+        sink_ended(c, STREAM_EOF);
+        return;
+    }
     if (c->mesh)
         mesh_out_timed_out(pool_worker(c->pool)->mesh_out, &c->queue->at->owner, c->idle_since_ms);
-    connect_failed(c, REASON_CONNECT_TIMEOUT);
+    connect_failed(c, REASON_CONNECT_TIMEOUT, NULL);
 }
 
 static struct stream *
@@ -581,7 +626,7 @@ conn_new(struct pool *p)
 static struct client_conn *
 conn_started(struct client_conn *c, uint64_t connect_ms)
 {
-    if (!c->stream) {
+    if (!c->stream && !c->dial) {
         h1_fini(&c->codec);
         gs_free(c);
         return NULL;
@@ -594,17 +639,30 @@ conn_started(struct client_conn *c, uint64_t connect_ms)
 struct client_conn *
 client_connect(struct pool *p, struct pool_queue *q, const struct pool_limits *limits)
 {
+    static const struct connection_policy defaults;
+    const struct connection_policy *policy = limits->policy ? limits->policy : &defaults;
+    struct worker *w = pool_worker(p);
     struct client_conn *c = conn_new(p);
-    uint64_t connect_ms = pool_worker(p)->root->settings.connect_ms;
+    uint64_t connect_ms =
+        policy->connect_ms > 0 ? policy->connect_ms : w->root->settings.connect_ms;
 
     GS_ASSERT(q->at->remote || q->caller == 0);
     c->queue = q;
     c->mesh = q->at->remote;
     c->usage = limits->usage;
-    c->stream = open_stream(c);
-    if (limits->policy && limits->policy->connect_ms > 0)
-        connect_ms = limits->policy->connect_ms;
-    return conn_started(c, connect_ms);
+    c->idle_ms = policy->idle_ms;
+    c->expires_ms = policy->lifetime_ms > 0 ? w->loop->now_ms + policy->lifetime_ms : 0;
+    c->probes = policy->keeps_alive;
+    c->probing = policy->keep_alive;
+    if (!limits->dial) {
+        c->stream = open_stream(c);
+        return conn_started(c, connect_ms);
+    }
+    if (c->idle_ms == 0 && limits->dial->tls)
+        c->idle_ms = POOL_TLS_IDLE_MS;
+    c->dial_owner = (struct dial_owner){ on_dialed, on_dial_failed };
+    c->dial = dial_start(w, limits->dial, connect_ms, &c->dial_owner);
+    return conn_started(c, policy->connect_ms > 0 ? connect_ms : connect_ms + DIAL_MS);
 }
 
 struct client_conn *
@@ -670,18 +728,27 @@ client_idle_since_ms(const struct client_conn *c)
 bool
 client_is_stale(struct client_conn *c)
 {
-    return stream_stale(c->stream);
+    return (c->expires_ms > 0 && loop_of(c)->now_ms >= c->expires_ms) ||
+           (c->dial && dial_has_moved(c->dial)) || stream_stale(c->stream);
+}
+
+bool
+client_has_idle_limit(const struct client_conn *c)
+{
+    return c->idle_ms > 0;
 }
 
 bool
 client_needs_check(const struct client_conn *c)
 {
-    return c->check_before_reuse;
+    return c->check_before_reuse || ((c->dial || c->expires_ms > 0) && c->reused);
 }
 
 void
 client_set_taken(struct client_conn *c)
 {
+    if (c->idle_ms > 0)
+        gs_loop_disarm(loop_of(c), &c->timer);
     gs_fsm_move(&c->fsm, CLIENT_TAKEN);
 }
 
@@ -691,6 +758,8 @@ client_set_idle(struct client_conn *c)
     GS_ASSERT(!c->response);
     GS_ASSERT(!c->stream->closing);
     gs_fsm_move(&c->fsm, CLIENT_IDLE);
+    if (c->idle_ms > 0)
+        gs_loop_arm(loop_of(c), &c->timer, c->idle_ms);
 }
 
 struct pool_queue *

@@ -15,9 +15,10 @@
 
 #include <gossamer/alloc.h>
 
+#include "proxy/upstream/dial.h"
 #include "proxy/upstream/fair.h"
 
-enum pool_kind { POOL_INSTANCES, POOL_MESH, POOL_KINDS };
+enum pool_kind { POOL_INSTANCES, POOL_MESH, POOL_OWN_LIMIT, POOL_KINDS };
 
 static const uint64_t idle_max_ms[] = { POOL_IDLE_MS, MUX_STREAM_IDLE_MS };
 
@@ -43,25 +44,32 @@ pool_worker(const struct pool *p)
     return p->worker;
 }
 
-/* The caller's queue. All callers share the connections to local instances. */
+/* The caller's queue. All callers share the connections that do not go through another node.
+ * Clients choose the dial keys, so empty queues are used again. */
 static struct pool_queue *
-queue_of(struct endpoint_state *at, uint32_t caller)
+queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
 {
-    struct pool_queue *q;
+    struct pool_queue *empty = NULL;
 
     if (!at->remote)
         caller = 0;
-    if (at->queue.caller == caller)
+    if (at->queue.caller == caller && dial_key == 0)
         return &at->queue;
     GS_LIST_EACH(n, &at->queue.more) {
-        q = GS_LIST_ENTRY(n, struct pool_queue, more);
-        if (q->caller == caller)
+        struct pool_queue *q = GS_LIST_ENTRY(n, struct pool_queue, more);
+
+        if (q->caller == caller && q->dial_key == dial_key)
             return q;
+        if (q->caller == caller && q->open == 0 && q->waiting == 0)
+            empty = q;
     }
-    q = gs_zalloc(sizeof(*q));
-    pool_queue_init(q, at, caller);
-    gs_list_push_back(&at->queue.more, &q->more);
-    return q;
+    if (!empty) {
+        empty = gs_zalloc(sizeof(*empty));
+        pool_queue_init(empty, at, caller);
+        gs_list_push_back(&at->queue.more, &empty->more);
+    }
+    empty->dial_key = dial_key;
+    return empty;
 }
 
 void
@@ -74,6 +82,14 @@ pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller
     gs_list_init(&q->waiters);
 }
 
+static enum pool_kind
+kind_of(const struct client_conn *c)
+{
+    if (client_is_mesh(c))
+        return POOL_MESH;
+    return client_has_idle_limit(c) ? POOL_OWN_LIMIT : POOL_INSTANCES;
+}
+
 static void
 sweep_arm(struct pool *p)
 {
@@ -82,7 +98,7 @@ sweep_arm(struct pool *p)
 
     if (gs_timer_armed(&p->sweep))
         return;
-    for (int kind = 0; kind < POOL_KINDS; kind++) {
+    for (size_t kind = 0; kind < GS_COUNT(idle_max_ms); kind++) {
         uint64_t age;
 
         if (gs_list_empty(&p->by_age[kind]))
@@ -113,7 +129,8 @@ sweep_kind(struct pool *p, int kind)
     while (!gs_list_empty(&p->by_age[kind])) {
         struct client_conn *c = client_from_age(p->by_age[kind].next);
 
-        if (!p->closing && now - client_idle_since_ms(c) < idle_max_ms[kind])
+        if (!p->closing && kind != POOL_OWN_LIMIT &&
+            now - client_idle_since_ms(c) < idle_max_ms[kind])
             break;
         pool_idle_remove(p, c, client_queue(c));
         client_close(c);
@@ -167,7 +184,8 @@ check_idle(const struct pool *p, int kind)
 void
 pool_check(struct pool *p)
 {
-    uint32_t idle = check_idle(p, POOL_INSTANCES) + check_idle(p, POOL_MESH);
+    uint32_t idle =
+        check_idle(p, POOL_INSTANCES) + check_idle(p, POOL_MESH) + check_idle(p, POOL_OWN_LIMIT);
 
     GS_ASSERT(idle <= p->open);
     GS_ASSERT(atomic_load_explicit(&p->worker->counters.upstream_idle, memory_order_relaxed) ==
@@ -209,6 +227,7 @@ pool_close(struct pool *p)
 {
     p->closing = true;
     gs_loop_disarm(p->worker->loop, &p->sweep);
+    sweep_kind(p, POOL_OWN_LIMIT);
     on_sweep(&p->sweep);
 }
 
@@ -345,8 +364,8 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
              struct pool_waiter *waiter, struct client_conn **out)
 {
     struct endpoint_state *at = worker_endpoint(p->worker, e);
-    struct pool_queue *q = queue_of(at, caller);
     const struct pool_limits *l = &waiter->limits;
+    struct pool_queue *q = queue_of(at, caller, l->dial ? l->dial->key : 0);
 
     GS_ASSERT(!waiter->queue);
     at->mesh = e->mesh; /* the node's address may have changed */
@@ -507,7 +526,7 @@ pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q)
     }
     client_set_idle(c);
     gs_list_push_front(&q->idle, client_by_endpoint(c));
-    gs_list_push_back(&p->by_age[client_is_mesh(c) ? POOL_MESH : POOL_INSTANCES], client_by_age(c));
+    gs_list_push_back(&p->by_age[kind_of(c)], client_by_age(c));
     q->idle_count++;
     counter_add(&p->worker->counters.upstream_idle, 1);
     sweep_arm(p);
@@ -523,15 +542,17 @@ pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q)
 }
 
 void
-pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
+pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why, const char *details)
 {
     struct pool_waiter *w = first_waiter(p, q, false);
 
     GS_ASSERT(q->connecting > 0);
     q->connecting--;
     counter_add(&p->worker->counters.upstream_connect_failures, 1);
-    if (w)
+    if (w) {
+        w->details = details;
         w->ready(w, NULL, why);
+    }
     serve_waiters(p, q);
 }
 

@@ -17,6 +17,7 @@ enum pool_want {
 struct pool_limits {
     const struct connection_policy *policy; /* NULL: none */
     struct subset_usage *usage;             /* NULL: not counted */
+    const struct dial_target *dial;         /* NULL: plain TCP to the address, or another node */
 };
 
 /* A request that waits for a connection. ready() is called once, from the loop, with a connection
@@ -28,6 +29,7 @@ struct pool_waiter {
     uint32_t caller;
     struct pool_limits limits; /* of its subset; set before pool_acquire() */
     bool active;               /* it is counted in limits.usage->requests */
+    const char *details;       /* of the failure, during ready(); may be NULL */
     void (*ready)(struct pool_waiter *w, struct client_conn *conn, enum reason why);
 };
 
@@ -83,6 +85,7 @@ struct client_conn *client_from_age(struct gs_list *link);
 struct pool_queue *client_queue(const struct client_conn *c);
 uint64_t client_idle_since_ms(const struct client_conn *c);
 bool client_is_stale(struct client_conn *c);
+bool client_has_idle_limit(const struct client_conn *c); /* it closes itself when idle */
 /* Call client_is_stale() before reuse, even if the connection was just released. */
 bool client_needs_check(const struct client_conn *c);
 void client_set_taken(struct client_conn *c); /* idle -> taken */
@@ -92,7 +95,8 @@ void client_set_idle(struct client_conn *c);  /* taken -> idle */
 struct worker *pool_worker(const struct pool *p);
 void pool_conn_opened(struct pool *p);
 void pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q);
-void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why);
+void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why,
+                         const char *details);
 void pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q);
 void pool_idle_remove(struct pool *p, struct client_conn *c, struct pool_queue *q);
 /* q: NULL if it has an owner */

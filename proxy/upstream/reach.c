@@ -46,7 +46,7 @@ mark_endpoints(const struct reach *r, const struct gs_id *node, bool unreachable
         for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
 
-            if (e->local || !gs_id_eq(&e->owner, node))
+            if (e->local || e->origin || !gs_id_eq(&e->owner, node))
                 continue;
             atomic_store_explicit(&slots_at(root->slots, e->slot)->unreachable, unreachable,
                                   memory_order_relaxed);

@@ -31,6 +31,18 @@ usage_take(_Atomic uint32_t *count, uint32_t max)
     return true;
 }
 
+/* Count one more retry, if maxRetries or retryBudget allows it. */
+static inline bool
+usage_take_retry(struct subset_usage *u, const struct connection_policy *p)
+{
+    uint64_t requests = (uint64_t)atomic_load_explicit(&u->requests, memory_order_relaxed) +
+                        atomic_load_explicit(&u->pending, memory_order_relaxed);
+    uint32_t share = (uint32_t)(requests * p->budget_share / SHARE_ALL);
+    uint32_t max = share > p->max_retries ? share : p->max_retries;
+
+    return (max > 0 || !p->has_budget) && usage_take(&u->retries, max);
+}
+
 static inline void
 usage_release(_Atomic uint32_t *count)
 {

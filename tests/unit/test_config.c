@@ -147,16 +147,14 @@ static const struct refusal refusals[] = {
       "services[0].instances[0].health.rise", "GS0014" },
     { "services[].instances[].health.fall", INSTANCE "    health: { fall: 1.5 }\n", 5, 21,
       "services[0].instances[0].health.fall", "GS0013" },
-    { "external", EXTERNAL, 2, 1, "external", "GS0018" },
     { "external", "external: a\n", 1, 11, "external", "GS0012" },
-};
-/* clang-format on */
-
-/* These rows are in a list that this version does not support. So each document with them has one
- * more problem, for the list. */
-/* One row per line. */
-/* clang-format off */
-static const struct refusal external_refusals[] = {
+    { "external[].targets", "external:\n- name: a\n  targets: [{ url: 'http://b', headers: /a }]\n",
+      3, 13, "external[0].targets", "GS0011" },
+    { "external[].targets",
+      "external:\n- name: a\n  targets: [{ url: 'http://b', headers_file: /none }]\n",
+      3, 46, "external[0].targets", "GS0010" },
+    { "external[].name", EXTERNAL "- { name: a, targets: [http://c] }\n",
+      4, 11, "external[1]", "GS0016" },
     { "external[].name", "external:\n- targets: [http://b]\n", 2, 3, "external[0]", "GS0015" },
     { "external[].namespace", EXTERNAL "  namespace: A\n", 4, 14, "external[0].namespace",
       "GS0013" },
@@ -198,19 +196,6 @@ test_refusals(void **state)
         assert_null(config);
         assert_found(only_error(), &refusals[i]);
     }
-    for (size_t i = 0; i < GS_COUNT(external_refusals); i++) {
-        const struct refusal *r = &external_refusals[i];
-        const struct gs_problem *p = NULL;
-
-        assert_int_equal(load(r->text), GS_E_INVALID);
-        assert_int_equal(problems.errors, 2);
-        for (size_t k = 0; k < problems.count; k++) {
-            if (strcmp(problems.items[k].field, r->field) == 0)
-                p = &problems.items[k];
-        }
-        assert_non_null(p);
-        assert_found(p, r);
-    }
 }
 
 static bool
@@ -218,10 +203,6 @@ has_refusal(const char *path)
 {
     for (size_t i = 0; i < GS_COUNT(refusals); i++) {
         if (strcmp(refusals[i].path, path) == 0)
-            return true;
-    }
-    for (size_t i = 0; i < GS_COUNT(external_refusals); i++) {
-        if (strcmp(external_refusals[i].path, path) == 0)
             return true;
     }
     return false;
@@ -591,7 +572,10 @@ static void
 test_unsupported_keys_are_reported(void **state)
 {
     static const char *const fields[] = {
-        "identity.mode", "names.listen", "capture.mode", "services[0].protocol", "external",
+        "identity.mode",
+        "names.listen",
+        "capture.mode",
+        "services[0].protocol",
     };
     size_t at = 0;
 
@@ -599,7 +583,7 @@ test_unsupported_keys_are_reported(void **state)
     assert_int_equal(load("identity: { mode: files }\n"
                           "names: { listen: 127.0.0.1:53 }\ncapture: { mode: nft }\n" SERVICE
                           "  protocol: auto\n"
-                          "  identity: { uid: 0 }\n" EXTERNAL),
+                          "  identity: { uid: 0 }\n"),
                      GS_E_INVALID);
     for (size_t i = 0; i < problems.count; i++) {
         if (problems.items[i].severity != GS_SEV_ERROR)

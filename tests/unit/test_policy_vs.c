@@ -602,7 +602,7 @@ kinds_are_recognised(void **state)
           "write apiVersion: networking.istio.io/v1" },
         { "a slip of the pen", "apiVersion: networking.istio.io/v1\nkind: VirtualServices\n",
           "2:7 GS0109 -\n", "did you mean \"VirtualService\"?" },
-        { "ServiceEntry", "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\n",
+        { "WorkloadGroup", "apiVersion: networking.istio.io/v1\nkind: WorkloadGroup\n",
           "2:7 GS0109 -\n", "not supported in this version" },
         { "AuthorizationPolicy", "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n",
           "2:7 GS0109 -\n", "not supported in this version" },

@@ -1,64 +1,200 @@
-/* resolve_uv.c - names are looked up by the C library, on libuv's thread pool. */
+/* resolve_uv.c - looks up names in /etc/hosts and the DNS (home of c-ares). The C library would
+ * block a thread and hide the TTL. Each lookup has its own channel, so it can be cancelled, and a
+ * change of /etc/resolv.conf applies at once. */
 #include <gossamer/resolve.h>
+
+#include <ares.h>
 
 #include <gossamer/alloc.h>
 
 #include "mesh/base/os/loop_uv.h"
 
-struct request {
-    uv_getaddrinfo_t uv;
-    struct gs_resolve *lookup;
+#define TIMEOUT_MS 1000 /* of the first try; the second one waits twice as long */
+#define TRIES 2
+
+struct gs_lookup {
+    struct gs_resolve *owner;
     struct gs_loop *loop;
+    ares_channel channel; /* NULL: it could not be made */
+    struct gs_list sockets;
+    struct gs_timer timer;
+    struct gs_defer finish; /* a channel cannot be destroyed in its own callback */
 };
 
-static enum gs_resolved
-result_of(int status, uint32_t count)
+struct lookup_socket {
+    struct gs_list link;
+    struct gs_lookup *lookup;
+    uv_poll_t poll;
+    int fd;
+};
+
+static void
+process(struct gs_lookup *q, int readable, int writable)
 {
-    if (status == 0 && count > 0)
-        return GS_RESOLVED;
-    return status == 0 || status == UV_EAI_NONAME || status == UV_EAI_NODATA ? GS_RESOLVE_UNKNOWN
-                                                                             : GS_RESOLVE_FAILED;
+    struct timeval next;
+
+    ares_process_fd(q->channel, readable, writable);
+    gs_loop_disarm(q->loop, &q->timer);
+    if (ares_timeout(q->channel, NULL, &next))
+        gs_loop_arm(q->loop, &q->timer, (uint64_t)(next.tv_sec * 1000 + next.tv_usec / 1000 + 1));
 }
 
 static void
-on_resolved(uv_getaddrinfo_t *uv, int status, struct addrinfo *found)
+on_timer(struct gs_timer *t)
 {
-    struct request *q = uv->data;
-    struct gs_resolve *r = q->lookup;
+    process(GS_CONTAINER(t, struct gs_lookup, timer), ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+}
 
-    for (const struct addrinfo *a = found; a && r->count < RESOLVED_MAX; a = a->ai_next) {
-        if (gs_addr_from_sockaddr(&r->addrs[r->count], a->ai_addr) == GS_E_OK)
-            r->addrs[r->count++].port = r->port;
+static void
+on_poll(uv_poll_t *p, int status, int events)
+{
+    struct lookup_socket *s = p->data;
+
+    gs_loop_clock(s->lookup->loop);
+    process(s->lookup, status < 0 || (events & UV_READABLE) ? s->fd : ARES_SOCKET_BAD,
+            events & UV_WRITABLE ? s->fd : ARES_SOCKET_BAD);
+}
+
+static void
+on_poll_closed(uv_handle_t *h)
+{
+    gs_free(h->data);
+}
+
+/* Finds or adds one. NULL: it cannot be polled, so its query will time out. */
+static struct lookup_socket *
+socket_of(struct gs_lookup *q, int fd)
+{
+    struct lookup_socket *s;
+
+    GS_LIST_EACH(n, &q->sockets) {
+        s = GS_LIST_ENTRY(n, struct lookup_socket, link);
+        if (s->fd == fd)
+            return s;
     }
-    uv_freeaddrinfo(found);
-    r->result = result_of(status, r->count);
-    gs_loop_clock(q->loop);
-    gs_free(q);
-    r->done(r); /* last access: the owner may free it */
+    s = gs_zalloc(sizeof(*s));
+    if (uv_poll_init(gs_loop_uv(q->loop), &s->poll, fd) != 0) {
+        gs_free(s);
+        return NULL;
+    }
+    s->poll.data = s;
+    s->lookup = q;
+    s->fd = fd;
+    gs_list_init(&s->link);
+    gs_list_push_back(&q->sockets, &s->link);
+    return s;
 }
 
 static void
-not_a_name(struct gs_defer *d)
+on_socket(void *arg, ares_socket_t fd, int readable, int writable)
 {
-    struct gs_resolve *r = GS_CONTAINER(d, struct gs_resolve, later);
+    struct lookup_socket *s = socket_of(arg, fd);
 
-    r->result = GS_RESOLVE_UNKNOWN;
-    r->done(r);
+    if (s && (readable || writable)) {
+        uv_poll_start(&s->poll, (readable ? UV_READABLE : 0) | (writable ? UV_WRITABLE : 0),
+                      on_poll);
+    } else if (s) {
+        gs_list_remove(&s->link);
+        uv_close((uv_handle_t *)&s->poll, on_poll_closed);
+    }
+}
+
+static void
+limit_ttl(struct gs_resolve *r, int ttl_s)
+{
+    uint64_t ms = ttl_s > 0 ? (uint64_t)ttl_s * 1000 : 0;
+
+    if (ms < r->ttl_ms)
+        r->ttl_ms = ms > RESOLVE_TTL_MIN_MS ? ms : RESOLVE_TTL_MIN_MS;
+}
+
+static void
+copy_addresses(struct gs_resolve *r, const struct ares_addrinfo *found, int family)
+{
+    for (const struct ares_addrinfo_node *a = found->nodes; a && r->count < RESOLVED_MAX;
+         a = a->ai_next) {
+        if (a->ai_family != family ||
+            gs_addr_from_sockaddr(&r->addrs[r->count], a->ai_addr) != GS_E_OK)
+            continue;
+        r->addrs[r->count++].port = r->port;
+        limit_ttl(r, a->ai_ttl);
+    }
+}
+
+static void
+on_result(void *arg, int status, int timeouts, struct ares_addrinfo *found)
+{
+    struct gs_lookup *q = arg;
+    struct gs_resolve *r = q->owner;
+
+    (void)timeouts;
+    if (status == ARES_SUCCESS && found->nodes) {
+        r->ttl_ms = RESOLVE_TTL_MAX_MS;
+        copy_addresses(r, found, AF_INET);
+        copy_addresses(r, found, AF_INET6);
+        for (const struct ares_addrinfo_cname *c = found->cnames; c; c = c->next)
+            limit_ttl(r, c->ttl);
+    }
+    if (r->count > 0)
+        r->result = GS_RESOLVED;
+    else if (status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA ||
+             status == ARES_EBADNAME)
+        r->result = GS_RESOLVE_UNKNOWN;
+    if (found)
+        ares_freeaddrinfo(found);
+    gs_loop_defer(q->loop, &q->finish);
+}
+
+void
+gs_resolve_cancel(struct gs_resolve *r)
+{
+    struct gs_lookup *q = r->lookup;
+
+    if (!q)
+        return;
+    if (q->channel)
+        ares_destroy(q->channel);
+    GS_ASSERT(gs_list_empty(&q->sockets));
+    gs_loop_disarm(q->loop, &q->timer);
+    gs_defer_cancel(&q->finish);
+    gs_free(q);
+    r->lookup = NULL;
+}
+
+static void
+on_finish(struct gs_defer *d)
+{
+    struct gs_resolve *r = GS_CONTAINER(d, struct gs_lookup, finish)->owner;
+
+    gs_resolve_cancel(r);
+    r->done(r); /* last access: the owner may free it */
 }
 
 void
 gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
 {
-    struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_ADDRCONFIG };
-    struct request *q = gs_zalloc(sizeof(*q));
+    struct gs_lookup *q = gs_zalloc(sizeof(*q));
+    struct ares_options options = {
+        .timeout = TIMEOUT_MS, .tries = TRIES, .sock_state_cb = on_socket, .sock_state_cb_data = q
+    };
+    struct ares_addrinfo_hints hints = { .ai_flags = ARES_AI_NOSORT, .ai_socktype = SOCK_STREAM };
 
-    q->uv.data = q;
-    q->lookup = r;
-    q->loop = l;
+    GS_ASSERT(!r->lookup);
+    r->lookup = q;
     r->count = 0;
-    if (uv_getaddrinfo(gs_loop_uv(l), &q->uv, on_resolved, r->host, NULL, &hints) == 0)
+    r->result = GS_RESOLVE_FAILED;
+    r->ttl_ms = RESOLVE_RETRY_MS;
+    q->owner = r;
+    q->loop = l;
+    gs_list_init(&q->sockets);
+    gs_timer_init(&q->timer, on_timer);
+    gs_defer_init(&q->finish, on_finish);
+    if (ares_init_options(&q->channel, &options,
+                          ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB) !=
+        ARES_SUCCESS) {
+        gs_loop_defer(l, &q->finish);
         return;
-    gs_free(q);
-    gs_defer_init(&r->later, not_a_name);
-    gs_loop_defer(l, &r->later);
+    }
+    ares_getaddrinfo(q->channel, r->host, NULL, &hints, on_result, q);
+    process(q, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
 }

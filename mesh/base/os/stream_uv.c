@@ -332,7 +332,7 @@ keep_alive(int fd, int idle_s, int every_s, int probes)
 {
     int on = 1;
 
-    /* These are hints; they fail on other kinds of sockets, which is fine. */
+    /* These are hints; they fail for 0 and on other kinds of sockets, which is fine. */
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &every_s, sizeof(every_s));
@@ -340,9 +340,9 @@ keep_alive(int fd, int idle_s, int every_s, int probes)
 }
 
 static void
-tcp_keep_alive(struct stream *s)
+tcp_keep_alive(struct stream *s, const struct keep_alive *k)
 {
-    keep_alive(tcp_of(s)->fd, KEEP_ALIVE_S, KEEP_ALIVE_S / 4, 4);
+    keep_alive(tcp_of(s)->fd, (int)k->idle_s, (int)k->interval_s, (int)k->probes);
 }
 
 static uint32_t

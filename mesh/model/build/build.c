@@ -1,8 +1,9 @@
-/* build.c - from the catalog to the blobs that the data path reads. A blob is rebuilt if, and only
- * if, the hash of its input changed. So no dependencies have to be tracked, and if the health of
- * one service changes, all other blobs stay the same memory.
+/* build.c - from the catalog to the blobs that the data path reads. A blob is rebuilt if, and
+ * only if, the hash of its input changed. So no dependencies have to be tracked, and if the
+ * health of one service changes, all other blobs stay the same memory.
  *
- * The input consists of the hashes of records, not of their fields, so no field can be forgotten. */
+ * The input consists of the hashes of records, not of their fields, so no field can be
+ * forgotten. */
 #include "mesh/model/build/build.h"
 
 #include <stdio.h>
@@ -144,6 +145,8 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
     (void)gs_buf_put(&key, &offer->owner->id, sizeof(offer->owner->id));
     (void)gs_buf_put(&key, i->addr.ip, ip);
     (void)gs_buf_put(&key, &i->addr.port, sizeof(i->addr.port));
+    if (i->external)
+        (void)gs_buf_put_str(&key, i->external->key);
     GS_ASSERT(!key.failed);
     e = slots_get(m->o.slots, gs_buf_slice(&key), slot);
     gs_buf_fini(&key);
@@ -259,6 +262,8 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         out[count].service = service;
         out[count].node = texts.node;
         out[count].zone = texts.zone;
+        if (i->external)
+            outside_endpoint(i->external, &out[count], a);
         out[count++].labels = share_labels(&sets, i);
     }
     GS_ASSERT(count <= s->shown);
@@ -389,6 +394,7 @@ build_subset(struct model *m, const struct catalog_service *s, const struct dr_s
     GS_ASSERT(!out->panic || out->count > 0);
     out->cumulative_weight = build_weights(list, count, &b->arena);
     out->balance = build_balance(m, &traffic, out, &b->arena);
+    outside_subset(s, &traffic, out, &b->arena);
     out->stat_out = stat_cell(m, s, out->name, STAT_OUTBOUND);
     out->stat_in = stat_cell(m, s, out->name, STAT_INBOUND);
 }
@@ -417,6 +423,7 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.ns = gs_arena_copy(&b->arena, s->ns);
     b->service.name = gs_arena_copy(&b->arena, s->name);
     b->service.port = s->port;
+    outside_service(s, &b->service, &b->arena);
     build_endpoints(m, s, b);
     build_subsets(m, s, b);
     GS_ASSERT(b->service.subset_count > 0);

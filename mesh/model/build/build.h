@@ -29,6 +29,8 @@ struct traffic { /* the sections of trafficPolicy that apply; NULL: defaults */
     const struct dr_outliers *outliers;
     const struct dr_pool *pool;
     const struct dr_balancer *balancer;
+    const struct dr_tls *tls;
+    const struct dr_budget *budget;
 };
 /* subset NULL: of the whole service. */
 struct traffic resolve_traffic(const struct model *m, const struct catalog_service *s,
@@ -78,6 +80,19 @@ struct names *build_names(const struct model *m);
 /* Cumulative weights. NULL: all weights are equal. */
 const uint32_t *build_weights(const struct endpoint *const *list, uint32_t count,
                               struct gs_arena *a);
+
+/* The namespaces whose callers may use the object; none: all. */
+const struct gs_slice *build_namespaces(struct gs_arena *a, const struct object *o,
+                                        uint32_t *count);
+
+/* ---- services outside the mesh, and TLS (outside.c) ---- */
+
+const struct service_entry *outside_entry(const struct catalog_service *s); /* NULL: none */
+/* Each completes what build.c has made. */
+void outside_endpoint(const struct external_instance *from, struct endpoint *e, struct gs_arena *a);
+void outside_subset(const struct catalog_service *s, const struct traffic *t, struct subset *out,
+                    struct gs_arena *a);
+void outside_service(const struct catalog_service *s, struct service *out, struct gs_arena *a);
 
 /* ---- load balancing (balancing.c, hash_table.c) ---- */
 

@@ -5,7 +5,7 @@
  *     2  svc.ns  svc.ns.svc  svc.ns.svc.cluster.local  svc.ns.mesh
  *     3  svc  svc.mesh                           of this node's namespace
  *     4  svc.mesh                                of another namespace, if only one has the name
- *     5  virtual hosts without a service */
+ *     5  virtual hosts without a service, and addresses of ServiceEntries */
 #include "mesh/model/build/build.h"
 
 #include <stdlib.h>
@@ -104,6 +104,25 @@ add_virtual(struct naming *n, const struct ruled_host *h)
         (void)names_put(n->out, gs_slice_head(h->name, (size_t)dot), h->port, NO_ID, h->id);
 }
 
+static void
+add_addresses(struct naming *n, const struct catalog_service *s)
+{
+    const struct service_entry *se = outside_entry(s);
+    char text[GS_ADDR_TEXT];
+
+    for (size_t i = 0; se && i < se->addresses.count; i++) {
+        struct gs_slice bits = se->addresses.items[i].text, ip = bits;
+        struct gs_addr a;
+
+        (void)gs_slice_cut(&bits, '/', &ip);
+        if (!gs_addr_parse_ip(&a, ip) ||
+            (bits.ptr && !gs_slice_eq(bits, gs_slice_str(a.family == 4 ? "32" : "128"))))
+            continue;
+        ip = gs_slice_str(gs_addr_text(&a, text));
+        (void)names_put(n->out, gs_slice_head(ip, ip.len - strlen(":0")), s->port, s->id, s->vhost);
+    }
+}
+
 struct names *
 build_names(const struct model *m)
 {
@@ -128,6 +147,8 @@ build_names(const struct model *m)
         if (m->hosts.items[i]->service == NO_ID)
             add_virtual(&n, m->hosts.items[i]);
     }
+    for (size_t i = 0; i < m->catalog.count; i++)
+        add_addresses(&n, m->catalog.items[i]);
     gs_buf_fini(&n.text);
     return n.out;
 }

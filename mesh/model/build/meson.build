@@ -10,6 +10,7 @@ model_build_lib = static_library('model_build', files(
     'http_routes.c',
     'rates.c',
     'model.c',
+    'outside.c',
     'resolve.c',
     'rules.c',
 ),

@@ -19,6 +19,7 @@ model_new(const struct model_options *o)
     m->o.ns = gs_arena_copy(&m->arena, o->ns);
     m->o.root_ns = gs_arena_copy(&m->arena, o->root_ns);
     catalog_init(&m->catalog, o);
+    external_init(&m->external);
     return m;
 }
 
@@ -30,6 +31,7 @@ model_free(struct model *m)
     catalog_fini(&m->catalog);
     objects_fini(&m->objects);
     hosts_fini(&m->hosts);
+    external_fini(&m->external);
     gs_arena_fini(&m->arena);
     gs_free(m);
 }
@@ -122,6 +124,8 @@ model_flush(struct model *m, uint64_t now_ms)
 
     m->now_ms = now_ms;
     tick(&m->catalog, now_ms);
+    if (m->objects.activity || m->external.changed)
+        external_update(m);
     if (!m->objects.activity && !m->catalog.changed && !m->catalog.dirty)
         return f;
     f.rebuilt = rebuild(m, now_ms);

@@ -293,13 +293,16 @@ sections_of(const struct dr_traffic *t, uint16_t port, struct traffic inherited)
 {
     if (!t)
         return inherited;
+    if (t->budget.place.given)
+        inherited.budget = &t->budget;
     for (size_t i = 0; i < t->ports.count; i++) {
         const struct dr_port *p = &t->ports.items[i];
 
         if (p->port.number.n == port)
             return (struct traffic){ p->outliers.place.given ? &p->outliers : NULL,
                                      p->pool.place.given ? &p->pool : NULL,
-                                     p->balancer.place.given ? &p->balancer : NULL };
+                                     p->balancer.place.given ? &p->balancer : NULL,
+                                     p->tls.place.given ? &p->tls : NULL, inherited.budget };
     }
     if (t->outliers.place.given)
         inherited.outliers = &t->outliers;
@@ -307,6 +310,8 @@ sections_of(const struct dr_traffic *t, uint16_t port, struct traffic inherited)
         inherited.pool = &t->pool;
     if (t->balancer.place.given)
         inherited.balancer = &t->balancer;
+    if (t->tls.place.given)
+        inherited.tls = &t->tls;
     return inherited;
 }
 
@@ -361,9 +366,12 @@ bool
 resolve_connections(const struct model *m, const struct catalog_service *s,
                     const struct dr_subset *subset, struct connection_policy *out)
 {
-    const struct dr_pool *p = resolve_traffic(m, s, subset).pool;
+    static const struct dr_pool unlimited;
+    struct traffic t = resolve_traffic(m, s, subset);
+    const struct dr_pool *p = t.pool ? t.pool : &unlimited;
+    const struct dr_keep_alive *k = &p->tcp.keep_alive;
 
-    if (!p)
+    if (!t.pool && !t.budget)
         return false;
     *out = (struct connection_policy){
         .max_connections = p->tcp.max_connections.n,
@@ -372,7 +380,19 @@ resolve_connections(const struct model *m, const struct catalog_service *s,
         .max_retries = p->http.max_retries.n,
         .requests_per_connection = p->http.requests_per_connection.n,
         .connect_ms = p->tcp.connect.ms,
+        .idle_ms = p->http.idle.ms > 0 ? p->http.idle.ms : p->tcp.idle.ms,
+        .lifetime_ms = p->tcp.lifetime.ms,
+        .keeps_alive = k->place.given,
+        .keep_alive = { (uint32_t)((k->idle.ms + 999) / 1000),
+                        (uint32_t)((k->interval.ms + 999) / 1000), k->probes.n },
     };
+    if (t.budget) { /* with Istio's defaults */
+        out->has_budget = true;
+        out->max_retries = count_or(&t.budget->minimum, 3);
+        out->budget_share = t.budget->percent.place.given
+                                ? (uint32_t)(t.budget->percent.millionths / 100)
+                                : SHARE_ALL / 5;
+    }
     return true;
 }
 

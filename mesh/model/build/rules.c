@@ -129,20 +129,20 @@ build_backends(const struct model *m, uint16_t port, const struct object *o,
     out->backend_count = (uint32_t)from->destinations.count;
 }
 
-/* The namespaces whose callers may use the rules; none: all. */
-static const struct gs_slice *
+const struct gs_slice *
 build_namespaces(struct gs_arena *a, const struct object *o, uint32_t *count)
 {
-    const struct virtual_service *vs = &o->active->object->vs;
+    size_t exported;
+    const struct policy_text *to = object_exported(o, &exported);
     struct gs_slice *out;
 
     *count = 0;
     if (object_is_for(o, GS_SLICE_NONE))
         return NULL;
-    *count = (uint32_t)vs->exported.count;
+    *count = (uint32_t)exported;
     out = gs_arena_alloc(a, *count * sizeof(*out));
     for (uint32_t i = 0; i < *count; i++) {
-        struct gs_slice ns = vs->exported.items[i].text;
+        struct gs_slice ns = to[i].text;
 
         out[i] = gs_arena_copy(a, gs_slice_eq(ns, GS_SLICE(".")) ? o->ns : ns);
     }

@@ -13,6 +13,9 @@ catalog_init(struct catalog *c, const struct model_options *o)
     owners_set_name(c->self, o->node, o->zone);
     c->self->state = MODEL_NODE_UP;
     c->self->self = c->self->known = true;
+    c->outside = owners_new(c, &(struct gs_id){ { 0 } });
+    owners_set_name(c->outside, GS_SLICE("(external)"), GS_SLICE_NONE);
+    c->outside->outside = c->outside->known = true;
     gs_buf_init(&c->local.key, RECORD_KEY_MAX);
     gs_buf_init(&c->local.value, OBJECT_BYTES_MAX);
 }
@@ -41,8 +44,10 @@ catalog_fini(struct catalog *c)
         service_free(c->items[i]);
     for (size_t i = 0; i < c->owners.count; i++)
         fini_owner(c->owners.items[i]);
-    if (c->self)
+    if (c->self) {
         fini_owner(c->self);
+        fini_owner(c->outside);
+    }
     local_fini(&c->local);
     gs_free(c->items);
     gs_free(c->by_id);

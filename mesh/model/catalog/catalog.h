@@ -30,6 +30,7 @@ struct catalog_owner { /* a node */
     bool withdrawn;       /* they are withdrawn */
     bool known;           /* by model_set_node(); otherwise only its records arrived */
     bool self;            /* this node */
+    bool outside;         /* no node: see external.c */
     struct gs_list offers;
     char *texts;
 };
@@ -47,6 +48,7 @@ struct catalog_instance {
     bool overridden;             /* successful traffic overrides a worse report */
     bool recovered;              /* its node has just reported it healthy */
     uint64_t healthy_since_ms;
+    const struct external_instance *external; /* NULL: a node hosts it */
     /* Only for instances of this node */
     bool checked; /* a health check has ended */
     bool passed;  /* one succeeded */
@@ -57,6 +59,7 @@ struct catalog_offer {
     struct gs_list link; /* in owner->offers */
     struct catalog_owner *owner;
     struct catalog_service *service;
+    const struct object *entry; /* the first ServiceEntry that it comes from; NULL: none */
     struct gs_slice protocol;
     uint64_t hash[2];   /* of the record's value */
     uint64_t boot, seq; /* version of the record; 0 for this node's offers */
@@ -104,7 +107,7 @@ struct catalog {
     uint32_t id_cap;
     uint32_t id_free;                        /* no lower id is free */
     GS_VEC(struct catalog_service *) dotted; /* names with a dot; sorted by name, namespace, port */
-    struct catalog_owner *self;
+    struct catalog_owner *self, *outside;
     GS_VEC(struct catalog_owner *) owners; /* the other nodes, sorted by id */
     struct local local;
     uint64_t revision;             /* the last one used */
@@ -274,6 +277,7 @@ struct gs_slice *object_hosts(const struct policy_object *o, struct gs_arena *ar
 /* Do the rules of an object apply to callers of the namespace (exportTo)? An empty one: to those of
  * all namespaces. */
 bool object_is_for(const struct object *o, struct gs_slice ns);
+const struct policy_text *object_exported(const struct object *o, size_t *count);
 
 /* ---- virtual hosts (../build/hosts.c) ---- */
 
@@ -297,6 +301,42 @@ struct hosts { /* sorted by name and port */
     bool full;        /* some are left out, because there are VIRTUAL_HOSTS_MAX */
 };
 
+/* ---- services outside the mesh (external.c) ---- */
+
+struct external_instance {
+    const char *key; /* unique in its service, and the same on all nodes */
+    struct origin origin;
+    struct gs_slice zone;
+    uint16_t weight; /* percent */
+    uint8_t priority;
+};
+
+struct external_name { /* of a ServiceEntry with resolution DNS */
+    char *host;
+    struct gs_addr addrs[RESOLVED_MAX]; /* sorted */
+    uint32_t count;
+    uint64_t due_ms; /* of the next lookup; UINT64_MAX: one is running */
+    bool used;
+};
+
+struct external {
+    struct gs_arena config_arena, arena; /* of the targets; of what offers point to */
+    struct model_target_origin *targets;
+    size_t target_count;
+    GS_VEC(struct external_name) names; /* sorted */
+    uint64_t config_revision, revision;
+    bool changed; /* targets or addresses, since the last update */
+};
+
+void external_init(struct external *x);
+void external_fini(struct external *x);
+/* Replaces the offers of catalog.outside. Call it after the active objects have changed, too. */
+void external_update(struct model *m);
+/* NULL: nodes offer the service. */
+const struct catalog_offer *external_offer(const struct catalog_service *s);
+struct origin external_copy_origin(const struct origin *from, struct gs_arena *a);
+const struct tls_policy *external_copy_tls(const struct tls_policy *from, struct gs_arena *a);
+
 /* ---- the model ---- */
 
 struct model {
@@ -305,6 +345,7 @@ struct model {
     struct catalog catalog;
     struct objects objects;
     struct hosts hosts;
+    struct external external;
     uint64_t seq;
     uint64_t now_ms; /* of the current flush */
 };

@@ -1,6 +1,7 @@
 # Services, nodes and policy objects in memory. Uses records.
 model_catalog_lib = static_library('model_catalog', files(
     'catalog.c',
+    'external.c',
     'maint.c',
     'objects.c',
     'offers.c',

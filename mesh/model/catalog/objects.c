@@ -479,13 +479,24 @@ objects_define(const struct objects *s, struct gs_slice host, struct gs_slice su
     return false;
 }
 
+const struct policy_text *
+object_exported(const struct object *o, size_t *count)
+{
+    const struct policy_object *p = o->active->object;
+
+    if (p->kind == POLICY_SERVICE_ENTRY) {
+        *count = p->entry.exported.count;
+        return p->entry.exported.items;
+    }
+    *count = p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.count : p->dr.exported.count;
+    return p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.items : p->dr.exported.items;
+}
+
 bool
 object_is_for(const struct object *o, struct gs_slice ns)
 {
-    const struct policy_object *p = o->active->object;
-    const struct policy_text *to =
-        p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.items : p->dr.exported.items;
-    size_t count = p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.count : p->dr.exported.count;
+    size_t count;
+    const struct policy_text *to = object_exported(o, &count);
 
     for (size_t i = 0; i < count; i++) {
         if (gs_slice_eq(to[i].text, GS_SLICE("*")) ||
@@ -655,6 +666,7 @@ objects_activate(struct objects *s)
     changed += activate_kind(s, POLICY_HTTP_ROUTE);
     changed += activate_kind(s, POLICY_RATE_LIMIT);
     changed += activate_kind(s, POLICY_MAINTENANCE);
+    changed += activate_kind(s, POLICY_SERVICE_ENTRY);
     if (changed > 0) {
         index_all(s);
         s->activity = true;

@@ -42,6 +42,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
                                      .label_count = (uint32_t)from->label_count,
                                      .slot = CATALOG_NO_SLOT,
                                      .reported = from->tier,
+                                     .external = from->external,
                                      .tier = TIER_PENDING };
     for (size_t l = 0; l < from->label_count; l++) {
         p->labels->name = pack_text(p, from->labels[l].name);
@@ -86,7 +87,8 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
         for (size_t tried = 0; tried < former->count; tried++, at++) {
             const struct catalog_instance *from = &former->instances[at % former->count];
 
-            if (!gs_addr_eq(&from->addr, &to->addr))
+            if (to->external ? strcmp(from->external->key, to->external->key) != 0
+                             : !gs_addr_eq(&from->addr, &to->addr))
                 continue;
             if (o->owner->self)
                 to->reported = from->reported; /* by its health checks */
@@ -95,7 +97,7 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
             to->healthy_since_ms = from->healthy_since_ms;
             to->shown = from->shown;
             to->overridden = from->overridden;
-            to->recovered = to->reported == TIER_HEALTHY;
+            to->recovered = to->reported == TIER_HEALTHY && !to->external;
             to->checked = from->checked;
             to->passed = from->passed;
             break;
@@ -105,13 +107,19 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
 
 /* ---- the offers of a service ---- */
 
-/* This node's offer is first; the others are sorted by node id. */
+/* This node's offer is first, and that from outside the mesh last. The others are sorted by id. */
+static bool
+precedes(const struct catalog_owner *a, const struct catalog_owner *b)
+{
+    if (b->self || a->outside)
+        return false;
+    return a->self || b->outside || memcmp(&a->id, &b->id, sizeof(a->id)) < 0;
+}
+
 static size_t
 lower_bound(const struct catalog_service *s, const struct catalog_owner *o)
 {
-    return GS_VEC_LOWER_BOUND(
-        &s->offers, x,
-        !o->self && ((*x)->owner->self || memcmp(&(*x)->owner->id, &o->id, sizeof(o->id)) < 0));
+    return GS_VEC_LOWER_BOUND(&s->offers, x, precedes((*x)->owner, o));
 }
 
 struct catalog_offer *
@@ -307,7 +315,7 @@ target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
 {
     const struct catalog_owner *o = offer->owner;
 
-    if (o->self)
+    if (o->self || o->outside)
         return (struct target){ i->leaving ? TIER_DRAINING : i->reported, true, false };
     if (o->state == MODEL_NODE_GONE)
         return (struct target){ TIER_LOST, false, false };

@@ -117,6 +117,23 @@ nearest_service(const struct catalog *c, struct gs_slice canonical)
     return found;
 }
 
+/* A ServiceEntry that is applied at the same time is not in the catalog yet. */
+static bool
+has_entry(const struct analyze_set *s, struct gs_slice canonical)
+{
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; i < s->count; i++) {
+        const struct policy_object *o = s->items[i].o;
+
+        for (size_t h = 0; o->kind == POLICY_SERVICE_ENTRY && h < o->entry.hosts.count; h++) {
+            if (gs_slice_eq(host_canonical(o->entry.hosts.items[h].text, o->ns, text), canonical))
+                return true;
+        }
+    }
+    return false;
+}
+
 void
 analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
              const struct policy_text *host, struct gs_slice canonical, const char *effect,
@@ -126,7 +143,7 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     struct gs_problem *item;
 
     if (!s->m || canonical.ptr[0] == '*' ||
-        catalog_host(&s->m->catalog, canonical, o->ns).count > 0)
+        catalog_host(&s->m->catalog, canonical, o->ns).count > 0 || has_entry(s, canonical))
         return;
     near = nearest_service(&s->m->catalog, canonical);
     if (!near && !needed)
@@ -527,7 +544,7 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
             analyze_http_route(s, &r, a);
         else if (a->o->kind == POLICY_RATE_LIMIT)
             analyze_rate_limits(s, &r, a);
-        else
+        else if (a->o->kind == POLICY_DESTINATION_RULE)
             check_dr(s, &r, a);
     }
     analyze_maintenances(s, problems);

@@ -45,7 +45,7 @@ write_endpoint(const struct endpoint *e, const char *state, struct json_out *j)
 {
     char text[GS_ADDR_TEXT];
 
-    json_kstr(j, "address", gs_addr_text(&e->addr, text));
+    json_kstr(j, "address", endpoint_address(e, text));
     json_kslice(j, "node", e->node);
     json_kstr(j, "state", state);
 }

@@ -202,9 +202,10 @@ write_endpoint(const struct model *m, const struct subsets *subsets,
     json_obj(j);
     write_identity(s, j);
     write_membership(subsets, i, j);
-    json_kstr(j, "address", gs_addr_text(&i->addr, text));
+    json_kstr(j, "address",
+              i->external ? i->external->origin.text.ptr : gs_addr_text(&i->addr, text));
     json_kslice(j, "node", offer->owner->name);
-    json_kslice(j, "zone", offer->owner->zone);
+    json_kslice(j, "zone", i->external ? i->external->zone : offer->owner->zone);
     write_slot(slot, maint_tier(&w, i->tier), r, j);
     if (slot)
         write_cooling(slots_evidence(m->o.slots, i->slot), r, j);
@@ -250,6 +251,8 @@ write_hosts(const struct policy_object *o, struct json_out *j)
     json_arr(j);
     if (o->kind == POLICY_DESTINATION_RULE)
         json_slice(j, o->dr.host.text);
+    for (size_t i = 0; o->kind == POLICY_SERVICE_ENTRY && i < o->entry.hosts.count; i++)
+        json_slice(j, o->entry.hosts.items[i].text);
     for (size_t i = 0; o->kind == POLICY_VIRTUAL_SERVICE && i < o->vs.hosts.count; i++)
         json_slice(j, o->vs.hosts.items[i].text);
     if (o->kind == POLICY_RATE_LIMIT)

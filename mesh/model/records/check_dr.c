@@ -58,6 +58,31 @@ check_pool(struct reader *r, const struct dr_pool *p)
     reader_leave(r, mark);
 }
 
+void
+check_alt_names(struct reader *r, const struct policy_text *names, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        reader_require(r, names[i].text.len > 0 && gs_slice_find(names[i].text, ' ') < 0,
+                       "subjectAltNames", names[i].place,
+                       "a name must not be empty or have a blank");
+}
+
+static void
+check_tls(struct reader *r, const struct dr_tls *t)
+{
+    size_t mark = reader_enter(r, GS_SLICE("tls"));
+
+    reader_require_word(r, "mode", &t->mode, "DISABLE, SIMPLE, MUTUAL, ISTIO_MUTUAL");
+    if (gs_slice_eq(t->mode.text, GS_SLICE("MUTUAL")))
+        reader_require(r, t->certificate.text.len > 0 && t->key.text.len > 0, NULL, t->place,
+                       "MUTUAL needs clientCertificate and privateKey");
+    reader_require(r, !t->insecure.yes || (t->roots.text.len == 0 && t->names.count == 0),
+                   "insecureSkipVerify", t->insecure.place,
+                   "cannot be combined with caCertificates or subjectAltNames");
+    check_alt_names(r, t->names.items, t->names.count);
+    reader_leave(r, mark);
+}
+
 static bool
 is_written(struct policy_place at)
 {
@@ -81,11 +106,12 @@ check_port(struct reader *r, const struct dr_traffic *t, size_t index)
         }
     }
     if (number->place.given && !is_written(p->outliers.place) && !is_written(p->pool.place) &&
-        !is_written(p->balancer.place))
+        !is_written(p->balancer.place) && !is_written(p->tls.place))
         (void)reader_error(r, NULL, CODE_POLICY_MISSING, number->place,
                            "at least one field beside port is required");
     check_outliers(r, &p->outliers);
     check_pool(r, &p->pool);
+    check_tls(r, &p->tls);
     check_balancer(r, &p->balancer);
 }
 
@@ -95,10 +121,12 @@ check_traffic(struct reader *r, const struct dr_traffic *t)
     size_t mark = reader_enter(r, GS_SLICE("trafficPolicy"));
 
     if (t->place.given && !t->place.reported && !t->ports.place.reported && t->ports.count == 0 &&
-        !is_written(t->pool.place) && !is_written(t->balancer.place))
+        !is_written(t->pool.place) && !is_written(t->balancer.place) && !is_written(t->tls.place) &&
+        !is_written(t->budget.place))
         (void)reader_missing(r, NULL, t->outliers.place, "at least one field is required");
     check_outliers(r, &t->outliers);
     check_pool(r, &t->pool);
+    check_tls(r, &t->tls);
     check_balancer(r, &t->balancer);
     (void)reader_enter(r, GS_SLICE("portLevelSettings"));
     for (size_t i = 0; i < t->ports.count; i++) {

@@ -9,6 +9,7 @@ struct endpoints_instance {
     enum endpoint_tier tier; /* healthy, unhealthy, draining or pending */
     struct policy_pair *labels;
     size_t label_count;
+    const struct external_instance *external; /* never in a record: see catalog/external.c */
 };
 
 struct endpoints {

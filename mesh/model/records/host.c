@@ -1,7 +1,7 @@
 /* host.c - the hosts of VirtualServices, DestinationRules and requests. */
 #include "mesh/model/records/host.h"
 
-#include <arpa/inet.h>
+#include <gossamer/addr.h>
 
 #define HOST_MAX 255
 #define LABEL_MAX 63
@@ -41,20 +41,6 @@ is_dns_label(struct gs_slice s)
     return true;
 }
 
-static bool
-is_ip(struct gs_slice host)
-{
-    char text[64];
-    struct in6_addr any;
-
-    if (host.len >= sizeof(text))
-        return false;
-    memcpy(text, host.ptr, host.len);
-    text[host.len] = '\0';
-    return strlen(text) == host.len &&
-           (inet_pton(AF_INET, text, &any) == 1 || inet_pton(AF_INET6, text, &any) == 1);
-}
-
 gs_err
 host_check(struct gs_slice host, struct gs_why *why)
 {
@@ -67,7 +53,7 @@ host_check(struct gs_slice host, struct gs_why *why)
         return gs_refuse(why, GS_E_INVALID, "a host has at most %d bytes", HOST_MAX);
     if (host.ptr[0] == '*')
         return gs_refuse(why, GS_E_INVALID, "a wildcard is not allowed here");
-    if (is_ip(host))
+    if (gs_addr_parse_ip(&(struct gs_addr){ 0 }, host))
         return gs_refuse(why, GS_E_UNSUPPORTED,
                          "an IP address as host is not supported in this version");
     if (host.ptr[host.len - 1] == '.')

@@ -48,8 +48,8 @@ static const char *const mesh_groups[] = {
 static const char *const mesh_kinds[] = {
     "VirtualService", /* supported */
     "DestinationRule",
-    /* planned */
     "ServiceEntry",
+    /* planned */
     "HTTPRoute",
     "GRPCRoute",
     "AuthorizationPolicy",

@@ -27,6 +27,7 @@ def pattern(length):
 
 class App:
     resets = set()  # IDs of /reset-once that were reset
+    tls = None  # an ssl.SSLContext
 
     def __init__(self, name):
         self.name, self.host, self.port = name, new_address(), 5180
@@ -73,8 +74,8 @@ class App:
             threading.Thread(target=self._serve, args=(s, ), daemon=True).start()
 
     def _serve(self, s):
-        stream = http1.Stream(s)
         try:
+            stream = http1.Stream(self.tls.wrap_socket(s.dup(), server_side=True) if self.tls else s)
             while m := stream.request_head():
                 if m.target == "/healthz":
                     self.health_checks += 1

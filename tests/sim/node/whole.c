@@ -78,6 +78,8 @@ write_config(const struct node *n)
         gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
     if (n->mesh->setup.zones)
         gs_buf_printf(&out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
+    if (n->mesh->more_config)
+        gs_buf_put_str(&out, n->mesh->more_config);
     if (hosts_any(n)) {
         gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  instances:\n");
         put_instances(n, &out);

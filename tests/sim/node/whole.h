@@ -22,6 +22,6 @@ void whole_restart(struct node *n);
 void whole_leave(struct node *n); /* the same with `gossamer leave` */
 void whole_signal(struct node *n, int signum);
 
-extern const struct scenario_of_path basic_scenarios[], balancing_scenarios[], fault_scenarios[],
-    regression_scenarios[], evidence_scenarios[], whole_chaos_scenarios[];
+extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
+    fault_scenarios[], regression_scenarios[], evidence_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

@@ -186,6 +186,44 @@ rates_are_limited(struct mesh *m)
     expect(m, ask(m, &(struct ask){ .caller = 1 })->status == 200);
 }
 
+/* ---- times and budgets ---- */
+
+/* With a pause that is longer than the default allows. */
+static void
+idle_time_is_limited(struct mesh *m)
+{
+    expect(m, get(m)->status == 200);
+    mesh_run(m, 4 * SECOND);
+    expect(m, conns_of_all(m) == 1);
+    mesh_run(m, 2 * SECOND);
+    expect(m, conns_of_all(m) == 0 && node_counters(&m->nodes[0]).upstream_open == 0);
+}
+
+static void
+age_is_limited(struct mesh *m)
+{
+    for (int i = 0; i < 9; i++)
+        expect(m, ask(m, &(struct ask){ .how = "late:400" })->status == 200);
+    expect(m, m->instances[0].accepted == 3);
+}
+
+/* With 20 other requests in flight, a tenth is two retries. */
+static void
+retries_have_a_budget(struct mesh *m)
+{
+    uint32_t before;
+
+    expect(m, ask(m, &(struct ask){ .how = "reset" })->status == 503);
+    for (int i = 0; i < 20; i++)
+        (void)ask_start(m, &(struct ask){ .how = "late:500" });
+    mesh_run(m, 100 * MS);
+    before = m->instances[0].asked + m->instances[1].asked;
+    for (int i = 0; i < 5; i++)
+        (void)ask_start(m, &(struct ask){ .how = "reset", .then = "late:100" });
+    mesh_until(m, m->calls_open == 0);
+    expect(m, m->instances[0].asked + m->instances[1].asked == before + 5 + 2);
+}
+
 #define TWO_CALLERS .two_callers = true, .instances = 1
 #define LIMITS(...) .connections = &(const struct connection_policy){ __VA_ARGS__ }, NO_EJECTION
 
@@ -221,6 +259,11 @@ const struct scenario_of_path connection_scenarios[] = {
     { "pool.retries_are_limited", retries_are_limited, .setup = { LIMITS(.max_retries = 1) } },
     { "pool.connections_are_replaced", connections_are_replaced,
       .setup = { LIMITS(.requests_per_connection = 3) } },
+    { "pool.idle_time_is_limited", idle_time_is_limited, .setup = { LIMITS(.idle_ms = 5000) } },
+    { "pool.age_is_limited", age_is_limited,
+      .setup = { LIMITS(.lifetime_ms = 1000), .instances = 1 } },
+    { "pool.retries_have_a_budget", retries_have_a_budget,
+      .setup = { LIMITS(.has_budget = true, .budget_share = SHARE_ALL / 10) } },
     { "pool.connecting_is_limited", connecting_is_limited, .where = ONLY_HERE,
       .setup = { LIMITS(.connect_ms = 200) } },
     { "connections.headers_are_acknowledged", headers_are_acknowledged },

@@ -18,6 +18,7 @@
 #include "tests/sim/queue.h"
 #include "tests/sim/trace.h"
 
+#define SIM_TTL_MS 5000 /* of all names */
 #define MACHINES_MAX 64
 
 struct machine {
@@ -46,6 +47,7 @@ struct machines {
     uint32_t count;
     struct gs_list connections, loops, listeners, sockets;
     /* The machine whose code is running now; its files and clock are used. */
+    const char *moving_name; /* see resolve_sim.c */
     struct machine *here;
     bool killed; /* the running process was killed: it has no effect on disks or the network */
 };

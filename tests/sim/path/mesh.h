@@ -176,6 +176,7 @@ struct mesh {
     uint64_t changed_ns;          /* last change of the usable instances */
     bool only_kills;              /* no other faults: GETs to living nodes must succeed */
     uint32_t dying;               /* killed processes that are not freed yet */
+    const char *more_config;      /* of whole nodes; may be NULL */
     const char *response_headers; /* that all instances add; may be NULL */
     struct message last_request, last_response; /* as an instance and a client got them */
     bool failed;

@@ -1,6 +1,6 @@
 /* resolve_sim.c - names for scenarios: "1.test" is machine 1, and "2-1.test" has the addresses of
  * machines 2 and 1. "x.test" and names without a dot do not exist. For all others there is no name
- * server. */
+ * server. "moving.test" stands for machines.moving_name. */
 #include <string.h>
 
 #include <gossamer/alloc.h>
@@ -10,7 +10,7 @@
 
 #define LOOKUP_NS 500000
 
-struct lookup {
+struct gs_lookup {
     struct news news;
     struct gs_loop *loop;
     struct gs_resolve *of;
@@ -19,13 +19,14 @@ struct lookup {
 static void
 find(struct gs_resolve *r)
 {
-    struct gs_slice host = gs_slice_str(r->host);
+    const char *name = strcmp(r->host, "moving.test") == 0 ? machines.moving_name : r->host;
+    struct gs_slice host = gs_slice_str(name);
     struct gs_slice part;
     uint64_t index;
 
     r->count = 0;
     r->result = strchr(r->host, '.') ? GS_RESOLVE_FAILED : GS_RESOLVE_UNKNOWN;
-    if (host.len < 6 || strcmp(r->host + host.len - 5, ".test") != 0)
+    if (host.len < 6 || strcmp(name + host.len - 5, ".test") != 0)
         return;
     host.len -= 5;
     while (gs_slice_cut(&host, '-', &part)) {
@@ -40,19 +41,23 @@ find(struct gs_resolve *r)
 static void
 on_done(struct news *n)
 {
-    struct lookup *l = GS_CONTAINER(n, struct lookup, news);
+    struct gs_lookup *l = GS_CONTAINER(n, struct gs_lookup, news);
     struct gs_resolve *r = l->of;
 
     loop_hold(l->loop, -1);
     gs_free(l);
+    if (!r)
+        return;
+    r->lookup = NULL;
     find(r);
+    r->ttl_ms = r->count > 0 ? SIM_TTL_MS : RESOLVE_RETRY_MS;
     r->done(r);
 }
 
 static void
 on_found(void *subject, uint64_t unused)
 {
-    struct lookup *l = subject;
+    struct gs_lookup *l = subject;
 
     (void)unused;
     loop_news(l->loop, &l->news);
@@ -61,10 +66,19 @@ on_found(void *subject, uint64_t unused)
 void
 gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
 {
-    struct lookup *lookup = gs_zalloc(sizeof(*lookup));
+    struct gs_lookup *lookup = gs_zalloc(sizeof(*lookup));
 
-    *lookup = (struct lookup){ .news.look = on_done, .loop = l, .of = r };
+    *lookup = (struct gs_lookup){ .news.look = on_done, .loop = l, .of = r };
     gs_list_init(&lookup->news.link);
+    r->lookup = lookup;
     loop_hold(l, 1);
     machines_at(machines.now_ns + LOOKUP_NS, on_found, lookup, 0);
+}
+
+void
+gs_resolve_cancel(struct gs_resolve *r)
+{
+    if (r->lookup)
+        r->lookup->of = NULL;
+    r->lookup = NULL;
 }

@@ -311,8 +311,9 @@ tcp_stream_peer(struct stream *s)
 }
 
 static void
-tcp_stream_keep_alive(struct stream *s)
+tcp_stream_keep_alive(struct stream *s, const struct keep_alive *k)
 {
+    (void)k;
     end_watch(tcp_of(s)->end);
 }
 

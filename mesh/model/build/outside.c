@@ -1,0 +1,104 @@
+/* outside.c - the parts of a blob for services outside the mesh, and for TLS to endpoints. */
+#include "mesh/model/build/build.h"
+#include "mesh/model/records/retry_on.h"
+
+#define FAILOVER_ON "5xx,429,reset,connect-failure"
+
+const struct service_entry *
+outside_entry(const struct catalog_service *s)
+{
+    const struct catalog_offer *offer = external_offer(s);
+
+    return offer && offer->entry ? &offer->entry->active->object->entry : NULL;
+}
+
+void
+outside_endpoint(const struct external_instance *from, struct endpoint *e, struct gs_arena *a)
+{
+    struct origin *origin = gs_arena_alloc(a, sizeof(*origin));
+
+    *origin = external_copy_origin(&from->origin, a);
+    e->origin = origin;
+    e->zone = gs_arena_copy(a, from->zone);
+    e->priority = from->priority;
+    e->weight = (uint16_t)((e->weight * from->weight + 99) / 100);
+}
+
+void
+outside_service(const struct catalog_service *s, struct service *out, struct gs_arena *a)
+{
+    const struct catalog_offer *offer = external_offer(s);
+
+    if (!offer || !offer->entry)
+        return;
+    out->opaque = !gs_slice_eq(offer->protocol, GS_SLICE("http"));
+    out->namespaces = build_namespaces(a, offer->entry, &out->namespace_count);
+}
+
+static void
+join_names(const struct policy_text *names, size_t count, struct gs_buf *out)
+{
+    for (size_t i = 0; i < count; i++)
+        (void)gs_buf_printf(out, "%s%.*s", i > 0 ? " " : "", GS_SLICE_FMT(names[i].text));
+}
+
+/* ISTIO_MUTUAL means the transport between nodes, so it adds nothing here. */
+static const struct tls_policy *
+build_tls(const struct dr_tls *from, const struct service_entry *se, struct gs_arena *a)
+{
+    bool mutual = gs_slice_eq(from->mode.text, GS_SLICE("MUTUAL"));
+    struct tls_policy p = { .sni = from->sni.text, .insecure = from->insecure.yes };
+    const struct tls_policy *out;
+    struct gs_buf names;
+
+    if (!mutual && !gs_slice_eq(from->mode.text, GS_SLICE("SIMPLE")))
+        return NULL;
+    if (!gs_slice_eq(from->roots.text, GS_SLICE("system")))
+        p.files[TLS_ROOTS] = from->roots.text;
+    p.files[TLS_REVOKED] = from->revoked.text;
+    if (mutual) {
+        p.files[TLS_CERTIFICATE] = from->certificate.text;
+        p.files[TLS_KEY] = from->key.text;
+    }
+    gs_buf_init(&names, OBJECT_BYTES_MAX);
+    join_names(from->names.items, from->names.count, &names);
+    if (se && names.len == 0)
+        join_names(se->names.items, se->names.count, &names);
+    p.names = gs_buf_slice(&names);
+    out = external_copy_tls(&p, a);
+    gs_buf_fini(&names);
+    return out;
+}
+
+/* Each target is tried once, without a pause and whatever the method: calls to providers of
+ * language models are POSTs. */
+static const struct retry_policy *
+build_failover(uint32_t targets, struct gs_arena *a)
+{
+    struct retry_policy *p = gs_arena_zalloc(a, sizeof(*p));
+    struct gs_slice wrong;
+
+    p->on_text = GS_SLICE(FAILOVER_ON);
+    GS_ASSERT(retry_on_parse(p->on_text, &p->on, &wrong) == GS_E_OK);
+    p->count = (targets < TRIED_MAX ? targets : TRIED_MAX) - 1;
+    return p;
+}
+
+void
+outside_subset(const struct catalog_service *s, const struct traffic *t, struct subset *out,
+               struct gs_arena *a)
+{
+    const struct catalog_offer *offer = external_offer(s);
+    struct outlier_policy *outliers;
+
+    if (t->tls)
+        out->tls = build_tls(t->tls, outside_entry(s), a);
+    if (!offer || offer->entry || out->count < 2)
+        return;
+    out->failover = build_failover(out->count, a);
+    if (out->outliers)
+        return;
+    out->outliers = outliers = gs_arena_alloc(a, sizeof(*outliers));
+    *outliers = outlier_policy_default;
+    outliers->max_percent = 100; /* each target can take all requests */
+}

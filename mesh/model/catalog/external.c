@@ -1,0 +1,450 @@
+/* external.c - services that no node hosts: those of ServiceEntries and of `external` in the
+ * configuration. They are the offers of one owner that is no node. Start reading at
+ * external_update().
+ *
+ * An endpoint with a name needs no address here, because workers look the name up when they
+ * connect. With resolution DNS it becomes one endpoint per address, once these are known. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/log.h>
+
+#include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/host.h"
+
+#define NORMAL_WEIGHT 100
+
+struct draft { /* one endpoint of a service, or with a NULL detail only the service */
+    struct endpoints_key key;
+    const struct object *entry; /* NULL: from the configuration */
+    struct gs_slice protocol;
+    struct endpoints_instance instance;
+    struct external_instance *detail;
+    size_t order;
+};
+
+struct drafts {
+    struct draft *items;
+    size_t count, cap;
+    struct external *external;
+};
+
+/* ---- the configuration ---- */
+
+struct origin
+external_copy_origin(const struct origin *from, struct gs_arena *a)
+{
+    struct origin o = *from;
+    struct header_value *headers = gs_arena_zalloc(a, (o.header_count + 1) * sizeof(*headers));
+
+    o.text = gs_arena_copy(a, o.text);
+    o.host = gs_arena_copy(a, o.host);
+    o.authority = gs_arena_copy(a, o.authority);
+    for (uint32_t i = 0; i < o.header_count; i++) {
+        headers[i].name = gs_arena_copy(a, o.headers[i].name);
+        headers[i].value = gs_arena_copy(a, o.headers[i].value);
+    }
+    o.headers = headers;
+    o.tls = o.tls ? external_copy_tls(o.tls, a) : NULL;
+    return o;
+}
+
+const struct tls_policy *
+external_copy_tls(const struct tls_policy *from, struct gs_arena *a)
+{
+    struct tls_policy *p = gs_arena_alloc(a, sizeof(*p));
+
+    *p = *from;
+    for (enum tls_file i = 0; i < TLS_FILES; i++)
+        p->files[i] = gs_arena_copy(a, p->files[i]);
+    p->sni = gs_arena_copy(a, p->sni);
+    p->names = gs_arena_copy(a, p->names);
+    return p;
+}
+
+void
+model_set_targets(struct model *m, const struct model_target_origin *targets, size_t count)
+{
+    struct external *x = &m->external;
+    struct gs_arena *a = &x->config_arena;
+
+    gs_arena_reset(a);
+    x->targets = gs_arena_alloc(a, (count + 1) * sizeof(*targets));
+    x->target_count = count;
+    for (size_t i = 0; i < count; i++) {
+        x->targets[i] = targets[i];
+        x->targets[i].ns = gs_arena_copy(a, targets[i].ns);
+        x->targets[i].name = gs_arena_copy(a, targets[i].name);
+        x->targets[i].origin = external_copy_origin(&targets[i].origin, a);
+    }
+    x->config_revision++;
+    x->changed = true;
+}
+
+/* ---- names with resolution DNS ---- */
+
+static struct external_name *
+use_name(struct external *x, struct gs_slice host)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&x->names, n, gs_slice_cmp(gs_slice_str(n->host), host) < 0);
+
+    if (at == x->names.count || !gs_slice_eq(gs_slice_str(x->names.items[at].host), host))
+        *GS_VEC_INSERT(&x->names, at) = (struct external_name){ .host = gs_slice_dup(host) };
+    x->names.items[at].used = true;
+    return &x->names.items[at];
+}
+
+static void
+drop_unused_names(struct external *x)
+{
+    for (size_t i = x->names.count; i-- > 0;) {
+        if (x->names.items[i].used) {
+            x->names.items[i].used = false;
+            continue;
+        }
+        gs_free(x->names.items[i].host);
+        GS_VEC_REMOVE(&x->names, i);
+    }
+}
+
+/* NULL: there is none. */
+static struct external_name *
+next_due(const struct external *x)
+{
+    struct external_name *next = NULL;
+
+    for (size_t i = 0; i < x->names.count; i++) {
+        if (!next || x->names.items[i].due_ms < next->due_ms)
+            next = &x->names.items[i];
+    }
+    return next;
+}
+
+uint64_t
+model_lookup_due_ms(const struct model *m)
+{
+    const struct external_name *n = next_due(&m->external);
+
+    return n ? n->due_ms : UINT64_MAX;
+}
+
+const char *
+model_take_lookup(struct model *m)
+{
+    struct external_name *n = next_due(&m->external);
+
+    GS_ASSERT(n);
+    n->due_ms = UINT64_MAX;
+    return n->host;
+}
+
+static int
+compare_addrs(const void *a, const void *b)
+{
+    return endpoints_compare(a, b);
+}
+
+/* IPv6 addresses are used only if there are no others, because many machines cannot reach them. */
+static bool
+set_addresses(struct external_name *n, const struct gs_resolve *r)
+{
+    struct external_name former = *n;
+    bool changed;
+
+    for (n->count = 0; n->count < r->count && r->addrs[n->count].family == r->addrs[0].family;
+         n->count++)
+        n->addrs[n->count] = r->addrs[n->count];
+    qsort(n->addrs, n->count, sizeof(*n->addrs), compare_addrs);
+    changed = n->count != former.count;
+    for (uint32_t i = 0; i < n->count && !changed; i++)
+        changed = !gs_addr_eq(&n->addrs[i], &former.addrs[i]);
+    return changed;
+}
+
+bool
+model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r)
+{
+    struct external *x = &m->external;
+
+    for (size_t i = 0; i < x->names.count; i++) {
+        struct external_name *n = &x->names.items[i];
+
+        if (strcmp(n->host, r->host) != 0)
+            continue;
+        n->due_ms = now_ms + r->ttl_ms;
+        if (r->result != GS_RESOLVE_FAILED && set_addresses(n, r))
+            x->changed = true;
+    }
+    return x->changed;
+}
+
+/* ---- drafts ---- */
+
+static void
+add_service(struct drafts *all, struct draft d)
+{
+    d.order = all->count;
+    *GS_VEC_PUSH(all) = d;
+}
+
+static void
+add_endpoint(struct drafts *all, struct draft d, struct external_instance detail,
+             struct gs_addr addr, uint16_t port)
+{
+    struct gs_arena *a = &all->external->arena;
+    struct gs_slice host = detail.origin.host.len > 0 ? detail.origin.host : d.key.name;
+    char text[GS_ADDR_TEXT];
+
+    addr.port = port;
+    detail.origin.text =
+        gs_slice_str(addr.family != 0 ? gs_addr_text(&addr, text)
+                                      : gs_arena_printf(a, "%.*s:%u", GS_SLICE_FMT(host), port));
+    detail.origin = external_copy_origin(&detail.origin, a);
+    d.instance.addr = addr;
+    d.detail = gs_arena_alloc(a, sizeof(detail));
+    *d.detail = detail;
+    add_service(all, d);
+}
+
+static void
+add_target(struct drafts *all, const struct model_target_origin *t)
+{
+    struct draft d = { .key = { t->ns, t->name, t->port }, .protocol = GS_SLICE("http") };
+    struct gs_addr addr = { 0 };
+
+    (void)gs_addr_parse_ip(&addr, t->origin.host);
+    add_endpoint(all, d,
+                 (struct external_instance){
+                     .origin = t->origin, .priority = t->priority, .weight = NORMAL_WEIGHT },
+                 addr, t->origin_port);
+}
+
+/* Relative to the heaviest endpoint, which gets the normal weight. */
+static uint16_t
+weight_of(const struct service_entry *se, const struct se_endpoint *e)
+{
+    uint64_t heaviest = 1, weight = e->weight.n > 0 ? e->weight.n : 1;
+
+    for (size_t i = 0; i < se->endpoints.count; i++) {
+        if (se->endpoints.items[i].weight.n > heaviest)
+            heaviest = se->endpoints.items[i].weight.n;
+    }
+    weight = (weight * NORMAL_WEIGHT + heaviest / 2) / heaviest;
+    return weight > 0 ? (uint16_t)weight : 1;
+}
+
+static void
+add_entry_endpoint(struct drafts *all, struct draft d, const struct se_port *p,
+                   const struct se_endpoint *e)
+{
+    const struct service_entry *se = &d.entry->active->object->entry;
+    struct external_instance detail = { .origin.host = e->address.text,
+                                        .zone = e->locality.text,
+                                        .weight = weight_of(se, e) };
+    uint16_t port = p->target.n > 0 ? p->target.n : p->number.n;
+    const struct external_name *n = NULL;
+    struct gs_addr addr = { 0 };
+
+    for (size_t i = 0; i < e->ports.count; i++) {
+        if (gs_slice_eq(e->ports.items[i].name, p->name.text))
+            port = e->ports.items[i].value.n;
+    }
+    d.instance.labels = e->labels.items;
+    d.instance.label_count = e->labels.count;
+    if (!gs_addr_parse_ip(&addr, e->address.text) && se_resolution(se) == SE_DNS)
+        n = use_name(all->external, e->address.text);
+    for (uint32_t i = 0; n && i < n->count; i++)
+        add_endpoint(all, d, detail, n->addrs[i], port);
+    if (!n || n->count == 0)
+        add_endpoint(all, d, detail, addr, port);
+}
+
+/* "db" and "db.shop.svc.cluster.local" are named like services of the mesh. */
+static struct endpoints_key
+key_of_host(struct gs_slice written, struct gs_slice ns, struct gs_arena *a)
+{
+    char text[HOST_TEXT];
+    struct gs_slice host = gs_arena_copy(a, host_canonical(written, ns, text));
+    ptrdiff_t dot = gs_slice_rfind(host, '.');
+
+    if (host.len + gs_slice_ends(written, GS_SLICE(".")) == written.len || dot <= 0)
+        return (struct endpoints_key){ ns, host };
+    return (struct endpoints_key){ gs_slice_from(host, (size_t)dot + 1),
+                                   gs_slice_head(host, (size_t)dot) };
+}
+
+static void
+add_entry_service(struct drafts *all, const struct object *o, struct gs_slice host,
+                  const struct se_port *p)
+{
+    const struct service_entry *se = &o->active->object->entry;
+    bool is_http = gs_slice_eq_nocase(p->protocol.text, GS_SLICE("http"));
+    struct draft d = { .key = key_of_host(host, o->ns, &all->external->arena),
+                       .entry = o,
+                       .protocol = is_http ? GS_SLICE("http") : GS_SLICE("tcp") };
+    /* With NONE, a request to a wildcard or to one of the addresses goes where it says. */
+    bool by_request =
+        se_resolution(se) == SE_NONE && (host.ptr[0] == '*' || se->addresses.count > 0);
+
+    if (gs_slice_eq_nocase(p->protocol.text, GS_SLICE("udp")))
+        return;
+    d.key.port = p->number.n;
+    add_service(all, d);
+    for (size_t i = 0; i < se->endpoints.count; i++)
+        add_entry_endpoint(all, d, p, &se->endpoints.items[i]);
+    if (se->endpoints.count == 0 && se_resolution(se) != SE_STATIC)
+        add_entry_endpoint(
+            all, d, p, &(struct se_endpoint){ .address.text = by_request ? GS_SLICE("") : host });
+}
+
+static void
+add_entry(struct drafts *all, const struct object *o)
+{
+    const struct service_entry *se = &o->active->object->entry;
+
+    for (size_t h = 0; h < se->hosts.count && all->count < SLOTS_MAX; h++) {
+        for (size_t p = 0; p < se->ports.count; p++)
+            add_entry_service(all, o, se->hosts.items[h].text, &se->ports.items[p]);
+    }
+}
+
+/* ---- offers ---- */
+
+static int
+compare_keys(const struct endpoints_key *a, const struct endpoints_key *b)
+{
+    int order = gs_slice_cmp(a->ns, b->ns);
+
+    if (order == 0)
+        order = gs_slice_cmp(a->name, b->name);
+    return order != 0 ? order : (int)a->port - (int)b->port;
+}
+
+/* Within a service: the configuration first, then the older ServiceEntry. */
+static int
+compare_drafts(const void *left, const void *right)
+{
+    const struct draft *a = left, *b = right;
+    int order = compare_keys(&a->key, &b->key);
+
+    if (order == 0 && a->entry && b->entry)
+        order = object_precedence(a->entry->active->object, a->entry->active->born_hlc,
+                                  b->entry->active->object, b->entry->active->born_hlc);
+    return order != 0 ? order : (a->order > b->order) - (a->order < b->order);
+}
+
+/* Sets detail->key. Targets may repeat an origin with other credentials; ServiceEntries that repeat
+ * an endpoint mean the same one. False: it is such a repetition. */
+static bool
+identify(const struct draft *d, size_t index, struct gs_arena *a)
+{
+    struct external_instance *e = d[index].detail;
+    unsigned before = 0;
+
+    for (size_t i = 0; i < index; i++) {
+        if (!d[i].detail || !gs_slice_eq(d[i].detail->origin.text, e->origin.text))
+            continue;
+        if (d[i].entry && (d[i].entry != d[index].entry || d[i].instance.label_count == 0))
+            return false;
+        before++;
+    }
+    e->key = gs_arena_printf(a, "%s#%u", e->origin.text.ptr, before);
+    return true;
+}
+
+static void
+put_offer(struct model *m, struct catalog_service *s, const struct draft *d, size_t count)
+{
+    struct endpoints e = { d->protocol, gs_calloc(count, sizeof(*e.instances)), 0 };
+    uint64_t hash = d->entry ? 0 : m->external.config_revision;
+    struct catalog_offer *offer;
+
+    for (size_t i = 0; i < count && (d->entry || !d[i].entry); i++) {
+        if (d[i].entry)
+            hash = gs_hash(&d[i].entry->active->hash, sizeof(struct gs_digest), hash);
+        if (!d[i].detail || e.count == SERVICE_ENDPOINTS_MAX || !identify(d, i, &m->external.arena))
+            continue;
+        hash = gs_hash(d[i].detail->key, strlen(d[i].detail->key), hash);
+        e.instances[e.count] = d[i].instance;
+        e.instances[e.count++].external = d[i].detail;
+    }
+    offer = offers_put(&m->catalog, m->catalog.outside, s, &e, gs_slice(&hash, sizeof(hash)));
+    offer->entry = d->entry;
+    if (m->objects.activity && d->entry)
+        m->catalog.changed = true; /* its addresses are names of the service */
+    offer->seq = m->external.revision;
+    gs_free(e.instances);
+}
+
+static void
+put_offers(struct model *m, const struct drafts *all)
+{
+    for (size_t i = 0, end; i < all->count; i = end) {
+        const struct draft *d = &all->items[i];
+        struct catalog_service *s = catalog_get(&m->catalog, &d->key);
+
+        for (end = i; end < all->count && compare_keys(&all->items[end].key, &d->key) == 0;)
+            end++;
+        if (s)
+            put_offer(m, s, d, end - i);
+        else
+            LOG_ERROR("service.left_out", "service=%.*s why=\"there are %d services already\"",
+                      GS_SLICE_FMT(d->key.name), SERVICES_MAX);
+    }
+}
+
+void
+external_update(struct model *m)
+{
+    struct external *x = &m->external;
+    struct drafts all = { .external = x };
+    struct gs_arena former = x->arena; /* the present offers point into it */
+
+    gs_arena_init(&x->arena, NULL, 0, 4096);
+    x->changed = false;
+    x->revision++;
+    for (size_t i = 0; i < x->target_count; i++)
+        add_target(&all, &x->targets[i]);
+    for (size_t i = 0; i < m->objects.count; i++) {
+        if (m->objects.items[i]->kind == POLICY_SERVICE_ENTRY && m->objects.items[i]->active)
+            add_entry(&all, m->objects.items[i]);
+    }
+    if (all.count >= SLOTS_MAX)
+        LOG_ERROR("service.left_out", "why=\"ServiceEntries have more than %d endpoints\"",
+                  SLOTS_MAX);
+    if (all.count > 0)
+        qsort(all.items, all.count, sizeof(*all.items), compare_drafts);
+    put_offers(m, &all);
+    GS_LIST_EACH_SAFE(l, &m->catalog.outside->offers) {
+        struct catalog_offer *offer = GS_LIST_ENTRY(l, struct catalog_offer, link);
+
+        if (offer->seq != x->revision)
+            offers_remove(&m->catalog, offer);
+    }
+    drop_unused_names(x);
+    gs_arena_fini(&former);
+    gs_free(all.items);
+}
+
+const struct catalog_offer *
+external_offer(const struct catalog_service *s)
+{
+    return s->offers.count == 1 && s->offers.items[0]->owner->outside ? s->offers.items[0] : NULL;
+}
+
+void
+external_init(struct external *x)
+{
+    gs_arena_init(&x->arena, NULL, 0, 4096);
+    gs_arena_init(&x->config_arena, NULL, 0, 512);
+}
+
+void
+external_fini(struct external *x)
+{
+    drop_unused_names(x);
+    gs_free(x->names.items);
+    gs_arena_fini(&x->arena);
+    gs_arena_fini(&x->config_arena);
+}

@@ -1,0 +1,150 @@
+/* external.c - see external.h. */
+#include "mesh/node/external.h"
+
+#include <gossamer/alloc.h>
+#include <gossamer/vec.h>
+
+#include "mesh/config/config.h"
+#include "mesh/node/node.h"
+
+/* ---- the configuration ---- */
+
+/* The default port is left out, because some servers and signatures depend on that. */
+static struct gs_slice
+authority_of(const struct config_target *t, struct gs_arena *a)
+{
+    const char *host = strchr(t->host, ':') ? gs_arena_printf(a, "[%s]", t->host) : t->host;
+
+    return gs_slice_str(
+        t->port == (t->tls ? 443 : 80) ? host : gs_arena_printf(a, "%s:%u", host, t->port));
+}
+
+static struct origin
+origin_of(const struct config_external *e, const struct config_target *t, struct gs_arena *a)
+{
+    const struct config_target *first = &e->targets.items[0];
+    struct tls_policy *tls = t->tls ? gs_arena_zalloc(a, sizeof(*tls)) : NULL;
+
+    if (tls)
+        tls->files[TLS_ROOTS] = gs_slice_str(e->ca_file);
+    return (struct origin){
+        .host = gs_slice_str(t->host),
+        .authority = e->preserve_host ? GS_SLICE_NONE : authority_of(t, a),
+        .tls = tls,
+        .headers = t->headers,
+        .header_count = t->header_count,
+        .is_target = true,
+        .is_foreign =
+            t->tls != first->tls || t->port != first->port || strcmp(t->host, first->host) != 0,
+    };
+}
+
+void
+external_configure(struct node *n)
+{
+    GS_VEC(struct model_target_origin) all = { NULL };
+    struct gs_arena a;
+
+    gs_arena_init(&a, NULL, 0, 1024);
+    for (size_t i = 0; i < n->config->external.count; i++) {
+        const struct config_external *e = &n->config->external.items[i];
+
+        for (size_t k = 0; k < e->targets.count; k++)
+            *GS_VEC_PUSH(&all) = (struct model_target_origin){
+                .ns = gs_slice_str(e->ns),
+                .name = gs_slice_str(e->name),
+                .port = (uint16_t)e->port,
+                .origin = origin_of(e, &e->targets.items[k], &a),
+                .origin_port = e->targets.items[k].port,
+                .priority = (uint8_t)k,
+            };
+    }
+    model_set_targets(n->model, all.items, all.count);
+    gs_free(all.items);
+    gs_arena_fini(&a);
+}
+
+/* ---- lookups ---- */
+
+struct lookup {
+    struct gs_list link;
+    struct external_lookups *all;
+    struct gs_resolve name;
+};
+
+static void
+lookup_free(struct lookup *q)
+{
+    gs_resolve_cancel(&q->name);
+    gs_list_remove(&q->link);
+    q->all->running_count--;
+    gs_free(q);
+}
+
+static void
+on_resolved(struct gs_resolve *r)
+{
+    struct lookup *q = GS_CONTAINER(r, struct lookup, name);
+    struct external_lookups *l = q->all;
+
+    if (model_on_lookup(l->node->model, l->node->loop->now_ms, r))
+        l->changed(l);
+    lookup_free(q);
+    external_lookups_tick(l);
+}
+
+static void
+lookup_start(struct external_lookups *l, const char *host)
+{
+    struct lookup *q = gs_zalloc(sizeof(*q));
+
+    q->all = l;
+    q->name.done = on_resolved;
+    (void)snprintf(q->name.host, sizeof(q->name.host), "%s", host);
+    gs_list_init(&q->link);
+    gs_list_push_back(&l->running, &q->link);
+    l->running_count++;
+    gs_resolve_start(l->node->loop, &q->name);
+}
+
+void
+external_lookups_tick(struct external_lookups *l)
+{
+    struct node *n = l->node;
+
+    gs_loop_disarm(n->loop, &l->timer);
+    while (!l->stopped && l->running_count < LOOKUPS_MAX) {
+        uint64_t due_ms = model_lookup_due_ms(n->model);
+
+        if (due_ms > n->loop->now_ms) {
+            if (due_ms != UINT64_MAX)
+                gs_loop_arm(n->loop, &l->timer, due_ms - n->loop->now_ms);
+            return;
+        }
+        lookup_start(l, model_take_lookup(n->model));
+    }
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    external_lookups_tick(GS_CONTAINER(t, struct external_lookups, timer));
+}
+
+void
+external_lookups_init(struct external_lookups *l, struct node *n,
+                      void (*changed)(struct external_lookups *l))
+{
+    *l = (struct external_lookups){ .node = n, .changed = changed };
+    gs_list_init(&l->running);
+    gs_timer_init(&l->timer, on_timer);
+}
+
+void
+external_lookups_stop(struct external_lookups *l)
+{
+    l->stopped = true;
+    gs_loop_disarm(l->node->loop, &l->timer);
+    GS_LIST_EACH_SAFE(n, &l->running)
+        lookup_free(GS_LIST_ENTRY(n, struct lookup, link));
+}

@@ -1,0 +1,181 @@
+/* dial.c - see dial.h.
+ *
+ *     files of TLS, addresses (dial_cache.c) ─▶ connect ─▶ handshake ─▶ the owner gets the stream
+ *                                                ▲  │
+ *                                                └──┘ next address */
+#include "proxy/upstream/dial.h"
+
+#include <gossamer/alloc.h>
+
+#include "proxy/upstream/dial_cache.h"
+
+struct dial {
+    struct worker *worker;
+    struct dial_owner *owner;
+    struct cached_name *name; /* NULL: there is only `addr` */
+    struct cached_tls *tls;   /* NULL: plain TCP */
+    char *sni, *names;        /* for struct tls_server */
+    struct stream *stream;    /* NULL: none yet, or the owner has it */
+    struct gs_defer prepare;
+    struct gs_timer timer; /* of one address */
+    uint64_t connect_ms;
+    struct gs_addr addr;   /* the current one */
+    uint32_t first, tried; /* of the name's addresses */
+};
+
+static void connect_next(struct dial *d, enum reason last);
+
+static void
+ignore(void *sink)
+{
+    (void)sink;
+}
+
+static void
+drop_stream(struct dial *d)
+{
+    gs_loop_disarm(d->worker->loop, &d->timer);
+    if (d->stream)
+        stream_close(d->stream);
+    d->stream = NULL;
+}
+
+static void
+hand_over(void *sink)
+{
+    struct dial *d = sink;
+    struct stream *s = d->stream;
+
+    d->stream = NULL;
+    d->owner->connected(d->owner, s);
+}
+
+static void
+on_handshake_failed(void *sink, enum stream_end how)
+{
+    struct dial *d = sink;
+
+    (void)how;
+    d->owner->failed(d->owner, REASON_TLS, tls_failure(d->stream));
+}
+
+static void
+on_connected(void *sink)
+{
+    static const struct stream_sink_ops ops = { .connected = hand_over,
+                                                .ended = on_handshake_failed,
+                                                .closed = ignore };
+    struct dial *d = sink;
+
+    gs_loop_disarm(d->worker->loop, &d->timer);
+    if (d->name) {
+        d->name->working = d->addr;
+        d->name->working.port = 0;
+    }
+    if (d->tls)
+        d->stream = tls_connect(d->stream, d->tls->context,
+                                &(struct tls_server){ d->sni, d->names }, &ops, d);
+    else
+        hand_over(d);
+}
+
+static void
+on_refused(void *sink, enum stream_end how)
+{
+    (void)how;
+    connect_next(sink, REASON_CONNECT_REFUSED);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    connect_next(GS_CONTAINER(t, struct dial, timer), REASON_CONNECT_TIMEOUT);
+}
+
+static void
+connect_next(struct dial *d, enum reason last)
+{
+    static const struct stream_sink_ops ops = { .connected = on_connected,
+                                                .ended = on_refused,
+                                                .closed = ignore };
+    uint32_t count = d->name ? d->name->count : 1;
+    uint16_t port = d->addr.port;
+
+    drop_stream(d);
+    for (; !d->stream && d->tried < count; d->tried++) {
+        if (d->name)
+            d->addr = d->name->addrs[(d->first + d->tried) % count];
+        d->addr.port = port;
+        d->stream = stream_tcp_connect(d->worker->loop, &d->addr, &ops, d);
+    }
+    if (!d->stream)
+        d->owner->failed(d->owner, last, NULL);
+    else if (d->connect_ms > 0)
+        gs_loop_arm(d->worker->loop, &d->timer, d->connect_ms);
+}
+
+static void
+prepare(struct gs_defer *defer)
+{
+    struct dial *d = GS_CONTAINER(defer, struct dial, prepare);
+    struct cached_name *n = d->name;
+
+    if ((n && dial_cache_wait(&n->entry, defer)) ||
+        (d->tls && dial_cache_wait(&d->tls->entry, defer)))
+        return;
+    for (uint32_t i = 0; n && i < n->count; i++) {
+        if (gs_addr_eq(&n->addrs[i], &n->working))
+            d->first = i;
+    }
+    if (n && n->count == 0)
+        d->owner->failed(d->owner, REASON_DNS,
+                         n->lookup.result == GS_RESOLVE_UNKNOWN ? "no such name"
+                                                                : "no name server responds");
+    else if (d->tls && !d->tls->context)
+        d->owner->failed(d->owner, REASON_TLS, d->tls->why.text);
+    else
+        connect_next(d, REASON_LIMIT); /* if no socket can be made */
+}
+
+struct dial *
+dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
+           struct dial_owner *owner)
+{
+    struct dial *d = gs_alloc(sizeof(*d));
+
+    *d = (struct dial){ .worker = w, .owner = owner, .connect_ms = connect_ms, .addr = to->addr };
+    if (to->host)
+        d->name = dial_cache_name(w->dial_cache, to->host);
+    if (to->tls) {
+        d->tls = dial_cache_tls(w->dial_cache, to->tls);
+        d->sni = gs_strdup(to->sni);
+    }
+    if (to->tls && !to->tls->insecure)
+        d->names = to->tls->names.len > 0 ? gs_slice_dup(to->tls->names) : gs_strdup(to->sni);
+    gs_timer_init(&d->timer, on_timer);
+    gs_defer_init(&d->prepare, prepare);
+    gs_loop_defer(w->loop, &d->prepare);
+    return d;
+}
+
+bool
+dial_has_moved(struct dial *d)
+{
+    return d->name && dial_cache_has_moved(d->name, d->addr);
+}
+
+void
+dial_free(struct dial *d)
+{
+    if (!d)
+        return;
+    drop_stream(d);
+    gs_defer_cancel(&d->prepare);
+    if (d->name)
+        dial_cache_unref(&d->name->entry);
+    if (d->tls)
+        dial_cache_unref(&d->tls->entry);
+    gs_free(d->sni);
+    gs_free(d->names);
+    gs_free(d);
+}

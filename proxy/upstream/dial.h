@@ -1,0 +1,26 @@
+/* dial.h - opens a connection that takes more than connect(2): to a name, or with TLS. */
+#pragma once
+
+#include "proxy/worker.h"
+
+struct dial_target {              /* borrowed during dial_start() */
+    const char *host;             /* a name; NULL: addr has the address */
+    struct gs_addr addr;          /* with a host, only its port counts */
+    const struct tls_policy *tls; /* NULL: plain TCP */
+    const char *sni;
+    uint64_t key; /* targets with the same key may share connections; never 0 */
+};
+
+/* Embedded by the caller. It gets one call, from the loop, unless it frees the dial before. */
+struct dial_owner {
+    void (*connected)(struct dial_owner *o, struct stream *s); /* must attach to the stream */
+    void (*failed)(struct dial_owner *o, enum reason why, const char *details); /* may be NULL */
+};
+
+/* Each address of a name gets connect_ms; 0: no limit. The caller limits the whole time. */
+struct dial *dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
+                        struct dial_owner *owner);
+/* After it has connected: does the name have other addresses now? */
+bool dial_has_moved(struct dial *d);
+/* In any state, also in a callback. Accepts NULL. */
+void dial_free(struct dial *d);

@@ -1,0 +1,54 @@
+/* dial_cache.h - what a worker needs to dial, and takes time to get: the addresses of names, and
+ * TLS contexts from files. An entry is refreshed when it is used after its time. If that fails,
+ * its last value stays in use. */
+#pragma once
+
+#include <gossamer/resolve.h>
+#include <gossamer/work.h>
+
+#include "proxy/worker.h"
+
+struct cache_entry {
+    struct gs_list link; /* the least recently used first */
+    struct dial_cache *cache;
+    const struct cache_kind *kind;
+    struct gs_slice key;
+    struct gs_list waiters; /* struct gs_defer; they run after the refresh */
+    uint64_t expires_ms;
+    uint32_t refs;
+    bool refreshing;
+    bool outdated; /* it has a value, but the last refresh has failed */
+};
+
+struct cached_name {
+    struct cache_entry entry;
+    struct gs_resolve lookup;
+    struct gs_addr addrs[RESOLVED_MAX]; /* with port 0 */
+    uint32_t count;
+    struct gs_addr working; /* the last one that accepted a connection */
+};
+
+struct cached_tls {
+    struct cache_entry entry;
+    struct tls_context *context; /* NULL: see why */
+    /* While it is refreshing, the thread pool owns the rest. */
+    struct gs_work work;
+    char *paths[TLS_FILES];
+    uint64_t content_hash;
+    struct tls_context *fresh;
+    struct gs_why why;
+};
+
+struct dial_cache *dial_cache_new(struct worker *w);
+/* Call when no entry is in use. False: it is not finished, and will call worker_conn_closed(). */
+bool dial_cache_close(struct dial_cache *c);
+void dial_cache_free(struct dial_cache *c);
+
+/* Both return a new reference. */
+struct cached_name *dial_cache_name(struct dial_cache *c, const char *host);
+struct cached_tls *dial_cache_tls(struct dial_cache *c, const struct tls_policy *p);
+void dial_cache_unref(struct cache_entry *e);
+/* True: the entry is not ready, and `waiter` will run when it is, unless it is cancelled. */
+bool dial_cache_wait(struct cache_entry *e, struct gs_defer *waiter);
+/* Has the name moved away from this address? Ignores the port, and does not wait for a refresh. */
+bool dial_cache_has_moved(struct cached_name *n, struct gs_addr addr);

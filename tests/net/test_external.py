@@ -1,0 +1,124 @@
+"""Services outside the mesh, and TLS to endpoints. Failover and DNS are in tests/sim/node."""
+import json
+import ssl
+import subprocess
+
+import pytest
+
+from lib.app import pattern
+from lib.gossamer import manifest, service
+from lib.wait import wait_for
+
+
+def certificate(folder, name, names):
+    """Self-signed. Returns the paths of certificate and key."""
+    paths = str(folder / f"{name}.pem"), str(folder / f"{name}.key")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-out", paths[0],
+                    "-keyout", paths[1], "-subj", f"/CN={name}", "-addext",
+                    f"subjectAltName={names}"], check=True, capture_output=True)
+    return paths
+
+
+def tls_app(mesh, name, client_ca=None):
+    app = mesh.app(name)
+    app.ca, key = certificate(mesh.folder, name, f"DNS:{name}.test,IP:{app.host},URI:spiffe://a/b")
+    app.tls, app.snis = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
+    app.tls.load_cert_chain(app.ca, key)
+    app.tls.sni_callback = lambda sock, sni, context: app.snis.append(sni)
+    if client_ca:
+        app.tls.load_verify_locations(client_ca)
+        app.tls.verify_mode = ssl.CERT_REQUIRED
+    return app
+
+
+def entry(host, app, port=80, protocol="HTTP", namespace="default", **more):
+    return manifest("ServiceEntry", host, {
+        "hosts": [host], "resolution": "STATIC",
+        "ports": [{"name": "a", "number": port, "protocol": protocol}],
+        "endpoints": [{"address": app.host, "ports": {"a": app.port}}], **more}, namespace)
+
+
+def with_tls(host, **tls):
+    return manifest("DestinationRule", host, {"host": host, "trafficPolicy": {"tls": tls}})
+
+
+@pytest.fixture(scope="module")
+def api(shared):
+    app = tls_app(shared, "api")
+    shared.apply(shared.node(egress="deny"), entry("api.test", app))
+    return app
+
+
+def test_a_provider_fails_over_with_its_own_key(mesh):
+    a, b, headers = mesh.app("a"), tls_app(mesh, "b"), mesh.folder / "b.headers"
+    headers.write_text("X-Api-Key: secret-1\n")
+    targets = [f"http://{a.address}", {"url": f"https://{b.address}", "headers_file": str(headers)}]
+    n = mesh.node(external=[{"name": "llm", "targets": targets, "ca_file": b.ca}])
+    a.status = 429
+    assert n.ask("POST", host="llm", body=b"{}", fields=[("Authorization", "a")]).body == b"b"
+    assert [(r.get("Authorization"), r.get("X-Api-Key"), r.get("Host"))
+            for r in a.requests + b.requests] == [("a", None, a.address),
+                                                  (None, "secret-1", b.address)]
+    headers.write_text("X-Api-Key: secret-2\n")
+    n.signal("HUP")
+    wait_for("the new key",
+             lambda: n.ask(host="llm") and b.requests[-1].get("X-Api-Key") == "secret-2")
+    assert "secret" not in json.dumps(n.api("GET", "config")) + n.tail()
+
+
+@pytest.mark.parametrize("tls, error", [
+    ({}, None),
+    ({"sni": "other.test"}, "hostname mismatch"),
+    ({"sni": "other.test", "subjectAltNames": ["x.test", "spiffe://a/b"]}, None),
+    ({"subjectAltNames": ["spiffe://a", ".test"]}, "hostname mismatch"),
+    ({"caCertificates": "", "insecureSkipVerify": True}, None),
+    ({"caCertificates": ""}, "self-signed"),
+    ({"caCertificates": "/none.pem"}, "cannot use /none.pem"),
+    ({"caCrl": __file__}, "no usable PEM"),
+])
+def test_the_certificate_is_verified(shared, api, tls, error):
+    n = shared.nodes[0]
+    shared.apply(n, with_tls("api.test", **{"mode": "SIMPLE", "caCertificates": api.ca, **tls}))
+    r = n.ask(host="api.test")
+    if error:
+        assert r.status == 503 and error in r.get("Proxy-Status")
+    else:
+        assert (r.body, api.snis[-1]) == (b"api", tls.get("sni", "api.test"))
+
+
+def test_large_bodies_pass_through_tls(shared, api):
+    n, body = shared.nodes[0], pattern(8_000_000)
+    shared.apply(n, with_tls("api.test", mode="SIMPLE", caCertificates=api.ca))
+    assert json.loads(n.ask("POST", "/echo", host="api.test", body=body).body)["body"] == body.decode()
+
+
+def test_an_entry_allows_a_tunnel_despite_egress_deny(shared, api):
+    n = shared.nodes[0]
+    shared.apply(n, entry("secure.test", api, 443, "TLS"))
+    with n.client() as c:
+        c.sock.sendall(b"CONNECT secure.test:443 HTTP/1.1\r\nHost: secure.test:443\r\n\r\n")
+        assert c.sock.recv(1000).startswith(b"HTTP/1.1 200")
+        context = ssl.create_default_context(cafile=api.ca)
+        with context.wrap_socket(c.sock.dup(), server_hostname="api.test") as s:
+            s.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert s.recv(1000).endswith(b"api")
+
+
+def test_addresses_and_export_of_an_entry(shared, api):
+    n, app = shared.nodes[0], shared.app("plain")
+    shared.apply(n, entry("hidden.test", app, namespace="other", exportTo=["."]),
+                 entry("none.test", app, app.port, addresses=[app.host], resolution="NONE",
+                       endpoints=[]))
+    assert n.ask(host="hidden.test").status == 404
+    assert n.ask(host=app.address).body == b"plain"
+
+
+def test_mutual_tls_to_an_instance_of_another_node(mesh):
+    pem, key = certificate(mesh.folder, "client", "DNS:client")
+    app, n = tls_app(mesh, "tools", client_ca=pem), mesh.node()
+    mesh.node([service("tools", health={"tcp": True}, v1=app)])
+    trust = {"caCertificates": app.ca, "sni": "tools.test"}
+    mesh.apply(n, with_tls("tools", mode="MUTUAL", clientCertificate=pem, privateKey=key, **trust))
+    assert n.ask().body == b"tools"
+    mesh.apply(n, with_tls("tools", mode="SIMPLE", **trust))
+    assert n.ask().status == 503

@@ -1,0 +1,214 @@
+/* external.c - services outside the mesh: `external` of the configuration, and ServiceEntries. No
+ * node lists the instances. Instance N is at N.test, and "moving.test" can change its addresses. */
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/whole.h"
+
+#define CREDENTIALS "Authorization: a\r\nX-Api-Key: a\r\napi-key: a\r\nCookie: a\r\n"
+
+/* Three providers. The first one has a name whose first address refuses. */
+static void
+use_targets(struct mesh *m)
+{
+    static const struct retry_policy any_method; /* for the oracles */
+    static char text[512];
+
+    (void)snprintf(text, sizeof(text),
+                   "external:\n- name: tools\n  targets:\n  - http://moving.test:%u\n"
+                   "  - { url: 'http://1.test:%u', headers_file: /b }\n  - http://2.test:%u\n",
+                   m->instances[0].address.port, m->instances[1].address.port,
+                   m->instances[2].address.port);
+    converge_within(m, 10 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        m->instances[i].listed = false;
+        disk_put(m->nodes[i].machine, "/b", GS_SLICE("# provider B\r\nX-API-Key:  b \r\n"));
+    }
+    machines.moving_name = "2-0.test";
+    m->more_config = text;
+    m->setup.retries = &any_method;
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+}
+
+/* The index of the instance that got the request last. */
+static uint32_t
+last_of(const struct call *c)
+{
+    return c->arrived > 0 ? c->arrivals[c->arrived - 1].at->index : UINT32_MAX;
+}
+
+static struct call *
+post(struct mesh *m, uint32_t node, const char *how)
+{
+    return ask(m, &(struct ask){ .method = "POST",
+                                 .body = 3000,
+                                 .how = how,
+                                 .node = &m->nodes[node],
+                                 .fields = CREDENTIALS });
+}
+
+static bool
+got(const struct mesh *m, const char *name, const char *value)
+{
+    return gs_slice_eq(message_field(&m->last_request, name), gs_slice_str(value));
+}
+
+static void
+what_fails_over(struct mesh *m)
+{
+    static const struct {
+        const char *how;
+        unsigned status;
+        uint32_t last;
+    } rows[] = { { "500", 200, 1 },   { "400", 400, 0 },      { "529", 200, 1 },
+                 { "401", 401, 0 },   { "429", 200, 1 },      { "403", 403, 0 },
+                 { "reset", 200, 1 }, { "body_cut", 200, 0 }, { "ok", 200, 0 } };
+
+    use_targets(m);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct call *c = post(m, 0, rows[i].how);
+
+        expect(m, c->status == rows[i].status && last_of(c) == rows[i].last);
+        expect(m, c->arrived == rows[i].last + 1);
+    }
+}
+
+static void
+credentials_stay_with_their_provider(struct mesh *m)
+{
+    use_targets(m);
+    expect(m, last_of(post(m, 0, NULL)) == 0 && got(m, "authorization", "a") &&
+                  got(m, "x-api-key", "a"));
+    for (uint32_t i = 1; i < 3; i++) {
+        instance_mood(&m->instances[i - 1], "503");
+        expect(m, last_of(post(m, 0, NULL)) == i && got(m, "x-api-key", i == 1 ? "b" : ""));
+        expect(m, got(m, "authorization", "") && got(m, "api-key", "") && got(m, "cookie", ""));
+    }
+    expect(m, gs_slice_starts(message_field(&m->last_request, "host"), GS_SLICE("2.test:")));
+}
+
+static void
+one_429_steers_all_nodes(struct mesh *m)
+{
+    use_targets(m);
+    m->response_headers = "Retry-After: 20\r\n";
+    expect(m, post(m, 0, "429")->status == 200);
+    mesh_run(m, SECOND);
+    for (uint32_t i = 0; i < 9; i++)
+        expect(m, last_of(post(m, i % 3, NULL)) == 1);
+    expect(m, m->instances[0].asked == 1);
+    mesh_run(m, 21 * SECOND);
+    expect(m, last_of(post(m, 2, NULL)) == 0);
+}
+
+/* The first two providers and the name server fail at random. The last one works. */
+static void
+no_request_fails_while_one_provider_works(struct mesh *m)
+{
+    static const char *const moods[] = { "ok", "503", "429", "reset", "close", "junk", "late:40" };
+    static const char *const names[] = { "0.test", "2-0.test", "x.test", "no.server" };
+
+    use_targets(m);
+    for (int round = 0; round < 40; round++) {
+        struct instance *i = &m->instances[gs_rng_below(&m->rng, 2)];
+
+        instance_mood(i, moods[gs_rng_below(&m->rng, GS_COUNT(moods))]);
+        if (gs_rng_below(&m->rng, 4) == 0)
+            instance_listen(i, !i->listener);
+        machines.moving_name = names[gs_rng_below(&m->rng, GS_COUNT(names))];
+        for (uint32_t k = 0; k < 6; k++) {
+            (void)ask_start(m, &(struct ask){ .node = &m->nodes[k % 3], .leaves_ms = 1 });
+            expect(m, post(m, k % 3, NULL)->status == 200);
+        }
+        mesh_run(m, gs_rng_below(&m->rng, 4000) * MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+}
+
+/* All instances get port 8000, so that they can share a name. */
+static void
+use_entry(struct mesh *m, const char *resolution)
+{
+    char yaml[512];
+
+    converge_within(m, 10 * SECOND);
+    for (uint32_t i = 0; i < m->instance_count; i++) {
+        m->instances[i].listed = false;
+        instance_listen(&m->instances[i], false);
+        m->instances[i].address.port = 8000;
+        instance_listen(&m->instances[i], true);
+    }
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+    (void)snprintf(
+        yaml, sizeof(yaml),
+        "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\nmetadata: { name: a }\n"
+        "spec:\n  hosts: [tools]\n  resolution: %s\n  endpoints: [{ address: moving.test }]\n"
+        "  ports: [{ name: web, number: 80, protocol: HTTP, targetPort: 8000 }]\n",
+        resolution);
+    expect(m, apply(&m->nodes[1], yaml) == 200);
+}
+
+/* One bit for each instance that gets requests during more than a TTL. Connections stay busy. */
+static uint32_t
+instances_used(struct mesh *m)
+{
+    uint32_t used = 0;
+
+    for (int i = 0; i < 60; i++) {
+        struct call *c = get(m);
+
+        expect(m, c->status == 200);
+        used |= 1u << (last_of(c) % 32);
+        mesh_run(m, SIM_TTL_MS * MS / 50);
+    }
+    return used;
+}
+
+static void
+follow_a_name(struct mesh *m, const char *resolution, uint32_t at_first)
+{
+    machines.moving_name = "1-2.test";
+    use_entry(m, resolution);
+    expect(m, instances_used(m) == at_first);
+    machines.moving_name = "0.test";
+    (void)instances_used(m);
+    expect(m, instances_used(m) == 1);
+    machines.moving_name = "no.server";
+    expect(m, instances_used(m) == 1);
+    machines.moving_name = "x.test";
+    mesh_run(m, 2 * SIM_TTL_MS * MS);
+    (void)get(m); /* after a failed lookup, it does not wait for the next one */
+    mesh_run(m, 10 * MS);
+    expect(m, strstr(get(m)->proxy_status, "no such name"));
+}
+
+static void
+dns_uses_all_addresses(struct mesh *m)
+{
+    follow_a_name(m, "DNS", 1 << 1 | 1 << 2);
+}
+
+static void
+dns_round_robin_uses_one_address(struct mesh *m)
+{
+    follow_a_name(m, "DNS_ROUND_ROBIN", 1 << 1);
+}
+
+#define SCENARIO(run)                                                                              \
+    {                                                                                              \
+        "external." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
+            WHOLE,                                                                                 \
+            .nodes = 3,                                                                            \
+            .instances = 3                                                                         \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path external_scenarios[] = {
+    SCENARIO(what_fails_over),
+    SCENARIO(credentials_stay_with_their_provider),
+    SCENARIO(one_429_steers_all_nodes),
+    SCENARIO(no_request_fails_while_one_provider_works),
+    SCENARIO(dns_uses_all_addresses),
+    SCENARIO(dns_round_robin_uses_one_address),
+    { NULL },
+};
