@@ -651,11 +651,21 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     return &x->request;
 }
 
+/* For a request that is not forwarded. The access log reads its head when the request has ended. */
+static struct exchange *
+exchange_new_local(struct worker *w, struct side *downstream, const struct head *h)
+{
+    struct exchange *x = exchange_new(w, downstream, h);
+
+    head_keep(&x->head, &x->arena);
+    return x;
+}
+
 struct side *
 exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
                 const struct exchange_route *route, enum reason r, const char *details)
 {
-    struct exchange *x = exchange_new(w, downstream, h);
+    struct exchange *x = exchange_new_local(w, downstream, h);
 
     x->route.inbound = route->inbound;
     x->route.retry_after_s = route->retry_after_s;
@@ -668,7 +678,7 @@ struct side *
 exchange_connect(struct worker *w, struct side *downstream, struct head *h,
                  const struct exchange_route *route)
 {
-    struct exchange *x = exchange_new(w, downstream, h);
+    struct exchange *x = exchange_new_local(w, downstream, h);
     struct head ok = { .status = 200,
                        .phrase = GS_SLICE("Connection established"),
                        .tunnel = TUNNEL_HTTP };
@@ -686,7 +696,7 @@ struct side *
 exchange_respond(struct worker *w, struct side *downstream, struct head *h,
                  const struct exchange_route *route)
 {
-    struct exchange *x = exchange_new(w, downstream, h);
+    struct exchange *x = exchange_new_local(w, downstream, h);
 
     count_request(x, route, route->stat);
     begin_response(x, REASON_NONE);
