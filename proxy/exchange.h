@@ -112,3 +112,8 @@ bool attempt_response(struct exchange *x, const struct head *h);
 /* Could the request be sent again after a failure? Any request could, if another node reports that
  * it was not processed, or if a reused connection was closed before the request arrived. */
 bool attempt_may_repeat(const struct exchange *x);
+
+/* result.c, for attempt.c */
+void result_response(struct exchange *x, unsigned status);
+void result_failure(struct exchange *x, enum reason r);
+bool result_forgive_stale(struct exchange *x); /* false: the lost connection is a failure */

@@ -58,6 +58,7 @@ proxy_sources = files(
     'outbound.c',
     'proxy.c',
     'rate.c',
+    'result.c',
     'route.c',
     'rule.c',
     'worker.c',

@@ -1,0 +1,136 @@
+/* result.c - records the result of an attempt for its endpoint: latency, failures, ejection. */
+#include "proxy/exchange.h"
+
+static struct slot *
+slot_of(const struct exchange *x)
+{
+    GS_ASSERT(x->root);
+    GS_ASSERT(x->attempt.slot);
+    return x->attempt.slot;
+}
+
+static void
+count_ejection(struct exchange *x, enum outlier_fault f)
+{
+    counter_add(&x->worker->counters.ejections[f], 1);
+    proxy_ejections_changed(x->worker->proxy);
+}
+
+static void
+count_readmission(struct exchange *x)
+{
+    counter_add(&x->worker->counters.readmissions, 1);
+    observe_put(x->worker, x->attempt.endpoint, (struct observation){ .kind = OBSERVED_RECOVERY });
+    proxy_ejections_changed(x->worker->proxy);
+}
+
+static void
+count_fault(struct exchange *x, enum outlier_fault f)
+{
+    struct attempt *a = &x->attempt;
+    struct outlier_context pool = worker_outlier_context(x->worker, x->route.subset);
+
+    if (a->trial.token != 0) {
+        if (outlier_trial_failed(&pool, slot_of(x), &a->trial, f))
+            count_ejection(x, f);
+        else if (!outlier_is_ejected(slot_of(x)))
+            count_readmission(x);
+        return;
+    }
+    switch (outlier_fault(&pool, a->endpoint, f)) {
+    case OUTLIER_COUNTED:
+        break;
+    case OUTLIER_EJECTED:
+        count_ejection(x, f);
+        break;
+    case OUTLIER_AT_LIMIT:
+        counter_add(&x->worker->counters.ejections_held, 1);
+        break;
+    }
+}
+
+/* Only requests of this node's applications count: other nodes count the failures of theirs. */
+static void
+record_fault(struct exchange *x, enum outlier_fault f)
+{
+    struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->route.subset->stat_out };
+
+    if (x->route.inbound)
+        return;
+    outlier_counts(x->route.subset, slot_of(x), f, o.failures);
+    count_fault(x, f);
+    observe_put(x->worker, x->attempt.endpoint, o);
+}
+
+static void
+record_success(struct exchange *x)
+{
+    struct attempt *a = &x->attempt;
+
+    balance_succeeded(x->worker, a->endpoint);
+    if (x->route.inbound)
+        return;
+    if (a->trial.token == 0 && outlier_success(slot_of(x)))
+        observe_put(x->worker, a->endpoint, (struct observation){ .kind = OBSERVED_SUCCESS });
+    else if (a->trial.token != 0 &&
+             outlier_trial_succeeded(slot_of(x), &a->trial, x->worker->loop->now_ms))
+        count_readmission(x);
+}
+
+/* A kept connection that ends before a response was probably stale, which is not a failure of the
+ * endpoint. An instance that closes every connection looks the same, so only the first one since
+ * the last response is forgiven. */
+bool
+result_forgive_stale(struct exchange *x)
+{
+    struct endpoint_state *at = worker_endpoint(x->worker, x->attempt.endpoint);
+    bool first = !at->stale_forgiven;
+
+    at->stale_forgiven = true;
+    return first;
+}
+
+/* The instance itself has responded. */
+void
+result_response(struct exchange *x, unsigned status)
+{
+    enum outlier_fault fault = outlier_fault_of(x->route.subset, status);
+
+    worker_endpoint(x->worker, x->attempt.endpoint)->stale_forgiven = false;
+    balance_observe(x->worker, x->attempt.endpoint,
+                    x->worker->loop->now_ns - x->attempt.started_ns);
+    if (fault == OUTLIER_FAULTS)
+        record_success(x);
+    else
+        record_fault(x, fault);
+}
+
+/* No response, or an invalid one. */
+void
+result_failure(struct exchange *x, enum reason r)
+{
+    if (slot_is_unreachable(slot_of(x)))
+        return; /* a failure of the node or the network, not of the endpoint: see reach.c */
+    switch (r) {
+    case REASON_LIMIT: /* of this node */
+        return;
+    case REASON_PEER_REFUSED: /* the other node is starting or stopping */
+    case REASON_MISDIRECTED:
+        if (x->attempt.trial.token != 0)
+            outlier_trial_postponed(slot_of(x), &x->attempt.trial, x->worker->loop->now_ms);
+        break;
+    case REASON_CONNECT_REFUSED:
+    case REASON_CONNECT_TIMEOUT:
+    case REASON_DNS:
+    case REASON_TLS:
+    case REASON_UPSTREAM_CLOSED:
+    case REASON_UPSTREAM_UNREAD:
+    case REASON_RESPONSE_TIMEOUT:
+        record_fault(x, OUTLIER_LOCAL);
+        break;
+    default:
+        record_fault(x, OUTLIER_GATEWAY);
+        break;
+    }
+    balance_failed(x->worker, x->attempt.endpoint, x->attempt.started_ns);
+}
