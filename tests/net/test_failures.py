@@ -167,12 +167,16 @@ def test_the_timeout_of_a_route(mesh):
     assert n.ask("POST", "/silent", body=b"x").status == 504
 
 
-def test_a_cool_down_holds_on_all_nodes_for_that_key(mesh):
+@pytest.mark.parametrize("kind", ["services", "external"])
+def test_a_cool_down_holds_on_all_nodes_for_that_key(mesh, kind):
     limited, other = mesh.app("limited"), mesh.app("other")
     limited.raw = b"HTTP/1.1 429 S\r\nRetry-After: 300\r\nContent-Length: 0\r\n\r\n"
     other.raw = b"HTTP/1.1 200 S\r\nContent-Length: 0\r\n\r\n"
-    n1, n2 = mesh.node(), mesh.node([service("tools", v1=[limited, other])])
-    wait_for("a 429", lambda: n1.ask(target="/raw", fields=[("X-Api-Key", "a")]).status == 429)
+    tools = {"services": service("tools", v1=[limited, other]),
+             "external": {"name": "tools", "targets": [f"http://{a.address}" for a in (limited, other)]}}
+    n1, n2 = mesh.node(**{kind: [tools[kind]]}), mesh.node(external=[tools[kind]] * (kind == "external"))
+    mesh.wait_endpoints("tools", {limited.address: "healthy", other.address: "healthy"})
+    wait_for("a 429", lambda: n1.ask(target="/raw", fields=[("X-Api-Key", "a")]) and limited.requests)
     wait_for("n2 to list it", lambda: "cooling for" in n2.cli("endpoints")[0])
     assert {n2.ask(fields=[("X-Api-Key", "a")]).body for _ in range(20)} == {b"other"}
     wait_for("another key to get there", lambda: n2.ask(fields=[("X-Api-Key", "b")]).body == b"limited")
