@@ -145,6 +145,57 @@ step(struct told *t, const char *what, const char *text)
     json_obj_end(&t->j);
 }
 
+/* ---- the caller ---- */
+
+static bool
+has_label(const struct endpoint *e, const struct label *l)
+{
+    for (uint32_t i = 0; i < e->label_count; i++) {
+        if (gs_slice_eq(e->labels[i].name, l->name))
+            return gs_slice_eq(e->labels[i].value, l->value);
+    }
+    return false;
+}
+
+/* Removes the labels that the endpoint lacks; the first endpoint gives all of its own. */
+static void
+keep_labels(struct caller *c, const struct endpoint *e, struct gs_arena *arena)
+{
+    struct label *kept = gs_arena_alloc(arena, (e->label_count + 1) * sizeof(*kept));
+    struct endpoint before = { .labels = c->labels, .label_count = c->label_count };
+
+    c->label_count = 0;
+    for (uint32_t i = 0; i < e->label_count; i++) {
+        if (!before.labels || has_label(&before, &e->labels[i]))
+            kept[c->label_count++] = e->labels[i];
+    }
+    c->labels = kept;
+}
+
+/* ?from=[NS/]SERVICE. It has the labels that all of its instances on this node have. */
+static const struct caller *
+read_caller(const struct told *t, const struct admin_request *r)
+{
+    struct caller *c = gs_arena_zalloc(r->arena, sizeof(*c));
+    struct gs_slice name;
+
+    if (!admin_query(r, "from", &name))
+        return t->from;
+    c->ns = t->from->ns;
+    if (gs_slice_find(name, '/') >= 0)
+        (void)gs_slice_cut(&name, '/', &c->ns);
+    c->name = gs_arena_printf(r->arena, "%.*s/%.*s", GS_SLICE_FMT(c->ns), GS_SLICE_FMT(name));
+    for (uint32_t i = 0; i < t->root->service_count; i++) {
+        const struct service *s = t->root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            if (s->endpoints[k].local && gs_slice_eq(s->name, name) && gs_slice_eq(s->ns, c->ns))
+                keep_labels(c, &s->endpoints[k], r->arena);
+        }
+    }
+    return c;
+}
+
 /* ---- the host ---- */
 
 /* A service with this host on another port, or one with a similar name. */
@@ -300,7 +351,7 @@ match_reason(struct told *t, const struct route_match *m)
         if (!holds(t, &field))
             return field_reason(t, &m->fields[i]);
     }
-    return "it is for other callers (sourceNamespace, sourceLabels)";
+    return "it is for other callers (sourceNamespace, sourceLabels): see --from";
 }
 
 static const char *
@@ -468,6 +519,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     if (!read_asked(c, r, &a))
         return;
+    t.from = read_caller(&t, r);
     t.to = snapshot_find(t.root, a.host_text, a.port, t.from->ns);
     if (t.to.routes)
         rule = route_match(t.to.routes, t.from, &a.head, &match);

@@ -40,9 +40,9 @@ print_limits(const struct tree *limits)
 }
 
 static void
-print_changes(const struct tree *of, const char *label)
+print_changes(const struct tree *of, const char *key, const char *label)
 {
-    const struct tree *list = ask_list(of, "changes");
+    const struct tree *list = ask_list(of, key);
 
     for (size_t i = 0; i < list->count; i++)
         (void)printf("%-8s %s\n", label, list->items[i]->text.ptr);
@@ -62,7 +62,8 @@ print_backends(const struct tree *list)
                      subset, problem ? ": " : "", problem ? problem : "");
         if (tree_find(b, "limits") && tree_find(b, "limits")->count > 0)
             print_limits(tree_find(b, "limits"));
-        print_changes(b, "");
+        print_changes(b, "changes", "");
+        print_changes(b, "traffic", "          ");
         print_endpoints(b);
     }
 }
@@ -98,7 +99,7 @@ print_text(const struct tree *root)
     if (rule && tree_find(rule, "retries"))
         print_retries(tree_find(rule, "retries"));
     if (rule)
-        print_changes(rule, "change");
+        print_changes(rule, "changes", "change");
     print_backends(ask_list(rule ? rule : route, "backends"));
     for (size_t i = 0; i < answers->count; i++) {
         const struct tree *a = answers->items[i];
@@ -117,7 +118,9 @@ cmd_explain(int argc, char **argv)
 {
     struct ask a = { .format = CLI_TABLE };
     struct cli_texts headers = { .count = 0 };
+    const char *from = NULL;
     const struct cli_option table[] = {
+        { 0, "from", CLI_TEXT, &from, "[NS/]SERVICE", "the caller (this node)", { 0 } },
         { 'H', "header", CLI_TEXTS, &headers, "'NAME: VALUE'", "a header of the request", { 0 } },
         ASK_OPTIONS(a),
     };
@@ -141,6 +144,7 @@ cmd_explain(int argc, char **argv)
     ask_open(&a);
     path = ask_param(&a, "/api/v1/explain", "method", argv[1]);
     path = ask_param(&a, path, "url", argv[2]);
+    path = ask_param(&a, path, "from", from);
     for (size_t i = 0; i < headers.count; i++)
         path = ask_param(&a, path, "header", headers.items[i]);
     code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);

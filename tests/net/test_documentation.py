@@ -91,7 +91,7 @@ def test_the_systemd_unit(tmp_path):
 
 
 def test_the_example_manifests():
-    assert not cli("analyze", str(EXAMPLES / "manifests" / "web.yaml"))[1]
+    assert " 0 warnings" in cli("analyze", str(EXAMPLES / "manifests"), str(EXAMPLES / "limits"))[0]
 
 
 # ---- guides ----

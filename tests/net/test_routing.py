@@ -278,3 +278,11 @@ def test_sarif_without_a_node(tmp_path):
     assert (result["ruleId"], result["level"]) == ("GS0102", "error")
     assert result["locations"][0]["physicalLocation"] == {"artifactLocation": {"uri": file.as_uri()},
                                                           "region": {"startLine": 4, "startColumn": 18}}
+
+
+def test_explain_for_a_caller(node, one):
+    one.apply(node, subsets("tools", "v1", "v2", loadBalancer={"simple": "ROUND_ROBIN"}),
+              routes("tools", {**EXPERIMENT, "match": [{"sourceNamespace": "shop"}]}, EVERYBODY))
+    assert "other callers" in node.cli("explain", "GET", "http://tools/", "--from", "tools")[0]
+    out, _ = node.cli("explain", "GET", "http://tools.default/", "--from", "shop/cart")
+    assert '"experiment" matches' in out and "round robin" in out

@@ -45,6 +45,7 @@ unit_tests = {
     'config_load': config_dep,
     'config_reload': config_dep,
     'edit': mesh_dep,
+    'fields': [config_dep, model_dep, proxy_dep],
     'forget': [gossip_dep, live_memory_dep],
     'forgotten': gossip_dep,
     'frames': base_dep,

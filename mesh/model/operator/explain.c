@@ -28,6 +28,8 @@ write_matches(const struct route_rule *r, struct json_out *j)
         const struct route_match *m = &r->matches[i];
 
         json_obj(j);
+        if (m->name.len > 0)
+            json_kslice(j, "name", m->name);
         if (m->uri.kind != MATCH_ANY && m->uri.kind != MATCH_PRESENT)
             write_match_text("uri", &m->uri, j);
         json_key(j, "headers");
@@ -236,6 +238,7 @@ write_target(const struct snapshot *s, uint32_t service, uint32_t subset,
         return;
     if (to->subsets[subset].connections)
         write_limits(to->subsets[subset].connections, j);
+    explain_traffic(&to->subsets[subset], j);
     write_picked(s, &to->subsets[subset], run, j);
     write_unused(s, &to->subsets[subset], run, j);
 }
@@ -269,6 +272,9 @@ write_retries(const struct retry_policy *p, struct json_out *j)
     json_obj(j);
     json_ku64(j, "attempts", p->count);
     json_kslice(j, "on", p->on_text);
+    json_ku64(j, "backoff_ms", p->backoff_ms);
+    json_kbool(j, "same_endpoints", p->same_endpoints);
+    json_kbool(j, "other_localities", p->other_groups);
     if (p->attempt_ms > 0)
         json_ku64(j, "attempt_timeout_ms", p->attempt_ms);
     json_obj_end(j);

@@ -1,13 +1,16 @@
-/* explain_rule.c - describes what a rule changes. */
+/* explain_rule.c - describes what a rule changes, and the traffic policy of a subset. */
 #include "mesh/model/operator/explain_rule.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include <gossamer/scalar.h>
+
 #define CHANGE_BYTES_MAX 256 /* longer texts are cut off */
 
 struct changes {
     struct json_out *j;
+    const char *key;
     bool any;
 };
 
@@ -23,7 +26,7 @@ add(struct changes *c, const char *fmt, ...)
     (void)vsnprintf(text, sizeof(text), fmt, ap);
     va_end(ap);
     if (!c->any) {
-        json_key(c->j, "changes");
+        json_key(c->j, c->key);
         json_arr(c->j);
     }
     c->any = true;
@@ -59,7 +62,7 @@ add_edits(struct changes *c, const struct header_edits *const edits[EDITS])
 void
 explain_edits(const struct header_edits *const edits[EDITS], struct json_out *j)
 {
-    struct changes c = { .j = j };
+    struct changes c = { .j = j, .key = "changes" };
 
     add_edits(&c, edits);
     end(&c);
@@ -71,10 +74,13 @@ explain_actions(const struct route_actions *a, struct json_out *j)
     static const char *const parts[] = { [PATH_MATCHED] = "the matched path",
                                          [PATH_WHOLE] = "the path",
                                          [PATH_REGEX] = "matches of a regex in the path" };
-    struct changes c = { .j = j };
+    struct changes c = { .j = j, .key = "changes" };
 
     if (a->redirects)
-        add(&c, "redirects with status %u", a->status);
+        add(&c, "redirects with status %u to %s://%s%s%.0u", a->status,
+            a->to_scheme.len > 0 ? a->to_scheme.ptr : "http",
+            a->to_authority.len > 0 ? a->to_authority.ptr : "HOST", a->to_port > 0 ? ":" : "",
+            a->to_port);
     else if (a->status > 0)
         add(&c, "responds with status %u and %zu bytes", a->status, a->body.len);
     if (a->path_change != PATH_KEPT)
@@ -101,5 +107,116 @@ explain_actions(const struct route_actions *a, struct json_out *j)
     else if (a->abort_share > 0)
         add(&c, "responds to %g %% of the requests with status %u",
             100.0 * a->abort_share / SHARE_ALL, a->abort_status);
+    end(&c);
+}
+
+/* ---- traffic policy ---- */
+
+static void
+add_time(struct changes *c, const char *text, uint64_t ms)
+{
+    char time[32];
+
+    if (ms > 0)
+        add(c, "%s %s", text, scalar_duration_text(ms, time));
+}
+
+static void
+add_balance(struct changes *c, const struct balance_policy *p)
+{
+    static const char *const kinds[] = {
+        [BALANCE_LATENCY] = "latency and load", [BALANCE_LEAST_REQUEST] = "fewest requests",
+        [BALANCE_ROUND_ROBIN] = "round robin",  [BALANCE_RANDOM] = "random choice",
+        [BALANCE_RING_HASH] = "ring hash",      [BALANCE_MAGLEV] = "Maglev hash",
+    };
+    char text[GS_ADDR_TEXT];
+
+    add(c, "balances by %s", kinds[p->kind]);
+    if (p->hash.source != HASH_NONE)
+        add(c, "hashes %s%s into %u entries", p->hash.source == HASH_COOKIE ? "the cookie " : "",
+            p->hash.source == HASH_SOURCE ? "the client's address" : p->hash.name.ptr,
+            p->group_count > 0 ? p->groups[0].table_size : 0);
+    if (p->hash.cookie_attributes)
+        add(c, "sets a missing cookie%s", p->hash.cookie_attributes);
+    if (p->warmup.duration_ms > 0)
+        add(c, "warms up new endpoints for %s, from %g %%, aggression %g",
+            scalar_duration_text(p->warmup.duration_ms, text), 100 * p->warmup.minimum,
+            p->warmup.aggression);
+    for (uint32_t i = 0; p->group_count > 1 && i < p->group_count; i++) {
+        const struct endpoint_group *g = &p->groups[i];
+
+        add(c, "%s %u: %s%s (%u of %u usable)", p->distributes ? "weight" : "priority",
+            p->distributes ? g->weight : i + 1,
+            g->count > 0 ? endpoint_address(g->endpoints[0], text) : "none",
+            g->count > 1 ? " and others" : "", g->count, g->members);
+    }
+}
+
+static void
+add_outliers(struct changes *c, const struct outlier_policy *p)
+{
+    char base[32], interval[32];
+
+    if (p->errors_5xx > 0)
+        add(c, "ejects after %u errors in a row%s%s", p->errors_5xx,
+            p->has_statuses ? ", by the listed statuses" : "",
+            p->split ? ", counting only responses" : "");
+    if (p->errors_gateway > 0)
+        add(c, "ejects after %u gateway errors in a row", p->errors_gateway);
+    if (p->errors_local > 0)
+        add(c, "ejects after %u failed connections in a row", p->errors_local);
+    if (p->errors_5xx > 0 || p->errors_gateway > 0 || p->errors_local > 0)
+        add(c, "ejects up to %u %% of the endpoints, first for %s (interval %s)", p->max_percent,
+            scalar_duration_text(p->base_ms, base), scalar_duration_text(p->interval_ms, interval));
+    else
+        add(c, "ejects no endpoint");
+    if (p->min_health_percent > 0)
+        add(c, "ignores ejections if less than %u %% are healthy", p->min_health_percent);
+}
+
+static void
+add_connections(struct changes *c, const struct connection_policy *p)
+{
+    add_time(c, "waits for a new connection for", p->connect_ms);
+    add_time(c, "closes idle connections after", p->idle_ms);
+    add_time(c, "replaces connections after", p->lifetime_ms);
+    if (p->requests_per_connection > 0)
+        add(c, "replaces connections after %u requests", p->requests_per_connection);
+    if (p->keeps_alive)
+        add(c, "uses TCP keep-alive: after %u s, every %u s, %u probes (0: the system's default)",
+            p->keep_alive.idle_s, p->keep_alive.interval_s, p->keep_alive.probes);
+    if (p->has_budget)
+        add(c, "allows more retries, up to %g %% of the requests",
+            100.0 * p->budget_share / SHARE_ALL);
+}
+
+static void
+add_tls(struct changes *c, const struct tls_policy *p)
+{
+    add(c, "connects with TLS%s%s", p->sni.len > 0 ? ", SNI " : "",
+        p->sni.len > 0 ? p->sni.ptr : "");
+    if (p->insecure)
+        add(c, "accepts any certificate");
+    else if (p->names.len > 0)
+        add(c, "expects a certificate for %.*s", GS_SLICE_FMT(p->names));
+    for (size_t i = 0; i < TLS_FILES; i++) {
+        if (p->files[i].len > 0)
+            add(c, "reads %.*s for TLS", GS_SLICE_FMT(p->files[i]));
+    }
+}
+
+void
+explain_traffic(const struct subset *s, struct json_out *j)
+{
+    struct changes c = { .j = j, .key = "traffic" };
+
+    if (s->balance)
+        add_balance(&c, s->balance);
+    if (s->outliers)
+        add_outliers(&c, s->outliers);
+    if (s->connections)
+        add_connections(&c, s->connections);
+    if (s->tls)
+        add_tls(&c, s->tls);
     end(&c);
 }

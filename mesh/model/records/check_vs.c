@@ -321,7 +321,7 @@ check_target(struct reader *r, const char *field, const struct vs_target *t)
 {
     size_t mark = reader_enter(r, gs_slice_str(field));
 
-    check_host(r, "host", &t->host);
+    check_hosts_of(r, "host", &t->host);
     if (t->subset.text.len > 0 && !is_subset_name(t->subset.text))
         (void)reader_error(r, "subset", CODE_POLICY_VALUE, t->subset.place, SUBSET_NAME_WRONG);
     if (t->port.place.given)

@@ -1,0 +1,342 @@
+# The cases of test_fields.c. Services: web (v1, v2, v3) and other/api. The node is n1 in zone z.
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualServiceList
+items:
+- metadata: { name: base }
+  spec:
+    hosts: [b.example]
+    http: [{ route: [{ destination: { host: web, subset: v1 } }] }]
+- metadata: { name: plain }
+  spec:
+    hosts: [web]
+    exportTo: ['.']
+    http:
+    - route: &web [{ destination: { host: web } }]
+      name: a
+      timeout: 1s
+      retries: { attempts: 2 }
+- metadata: { name: gateway }
+  spec:
+    hosts: [web]
+    gateways: [edge]
+    http:
+    - route: *web
+- metadata: { name: elsewhere, namespace: other }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+- metadata: { name: split }
+  spec:
+    hosts: [web]
+    http:
+    - route:
+      - { destination: { host: web, subset: v1 }, weight: 1, headers: { request: { set: { a: b } } } }
+      - { destination: { host: web, port: { number: 81 } }, weight: 2 }
+- metadata: { name: retries }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      retries: { attempts: 2, perTryTimeout: 1s, retryOn: 5xx, backoff: 1s,
+                 retryIgnorePreviousHosts: false, retryRemoteLocalities: true }
+- metadata: { name: matches }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      match:
+      - { name: a, uri: { prefix: /a }, ignoreUriCase: true }
+      - { statPrefix: a, scheme: { exact: https } }
+      - method: { regex: P.T }
+      - authority: { exact: a }
+      - headers: { z: {} }
+      - withoutHeaders: { origin: {} }
+        uri: { exact: / }
+      - queryParams: { z: {} }
+      - port: 81
+      - gateways: [edge]
+      - sourceLabels: { a: b }
+      - sourceNamespace: nobody
+- metadata: { name: redirect }
+  spec:
+    hosts: [web]
+    http:
+    - redirect: { uri: /b, authority: b, scheme: https, port: 81, redirectCode: 307 }
+- metadata: { name: redirect-prefix }
+  spec:
+    hosts: [web]
+    http:
+    - redirect: { prefixRewrite: /b/, scheme: https, derivePort: FROM_REQUEST_PORT }
+- metadata: { name: string }
+  spec:
+    hosts: [web]
+    http:
+    - directResponse: { status: 200, body: { string: a } }
+- metadata: { name: bytes }
+  spec:
+    hosts: [web]
+    http:
+    - directResponse: { status: 200, body: { bytes: YQ== } }
+- metadata: { name: rewrite }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      rewrite: { uri: /b, authority: b }
+      headers: { request: { remove: [h] }, response: { add: { a: b } } }
+      mirror: { host: web }
+      mirrorPercentage: { value: 5 }
+- metadata: { name: regex }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      rewrite: { uriRegexRewrite: { match: a, rewrite: b }, authority: b }
+      mirrors: [{ destination: { host: web }, percentage: { value: 5 } }]
+- metadata: { name: fault }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      fault: { delay: { fixedDelay: 1s, percent: 5 }, abort: { httpStatus: 500, percentage: { value: 5 } } }
+      mirror: { host: web }
+      mirrorPercent: 5
+- metadata: { name: grpc }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      fault: { delay: { fixedDelay: 1s, percentage: { value: 5 } }, abort: { grpcStatus: INTERNAL } }
+      mirror: { host: web }
+      mirror_percent: 5
+- metadata: { name: cors }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      corsPolicy: { allowOrigins: [{ exact: 'http://a' }], allowMethods: [PUT], allowHeaders: [a], exposeHeaders: [a],
+                    maxAge: 1s, allowCredentials: true, unmatchedPreflights: IGNORE }
+- metadata: { name: old-cors }
+  spec:
+    hosts: [web]
+    http:
+    - route: *web
+      corsPolicy: { allowOrigin: ['http://a'] }
+---
+apiVersion: networking.istio.io/v1
+kind: DestinationRuleList
+items:
+- metadata: { name: base }
+  spec:
+    host: web
+    subsets: [{ name: v1, labels: { version: v1 }, trafficPolicy: { loadBalancer: { simple: RANDOM } } }]
+- metadata: { name: hidden }
+  spec:
+    host: web
+    exportTo: [other]
+    subsets: [{ name: v1 }]
+- metadata: { name: sections }
+  spec:
+    host: web
+    trafficPolicy:
+      loadBalancer: { simple: RANDOM, warmup: { duration: 1s, minimumPercent: 5, aggression: 2 } }
+      retryBudget: { percent: 5, minRetryConcurrency: 7 }
+      outlierDetection: { consecutive5xxErrors: 2, consecutiveGatewayErrors: 1, interval: 1s, baseEjectionTime: 1s,
+                          maxEjectionPercent: 5, minHealthPercent: 5, splitExternalLocalOriginErrors: true,
+                          outlierDetectionHttpErrorCodes: [500] }
+- metadata: { name: pool }
+  spec:
+    host: web
+    trafficPolicy:
+      outlierDetection: { splitExternalLocalOriginErrors: true, consecutiveLocalOriginFailures: 2 }
+      connectionPool:
+        tcp: { maxConnections: 1, connectTimeout: 2s, maxConnectionDuration: 1s,
+               tcpKeepalive: { probes: 1, time: 1s, interval: 1s } }
+        http: { http1MaxPendingRequests: 1, http2MaxRequests: 1, maxRequestsPerConnection: 1, maxRetries: 1,
+                idleTimeout: 1s, h2UpgradePolicy: DO_NOT_UPGRADE, useClientProtocol: true, maxConcurrentStreams: 1 }
+- metadata: { name: port }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      portLevelSettings:
+      - port: { number: 80 }
+        outlierDetection: { consecutiveErrors: 2 }
+        loadBalancer: { simple: ROUND_ROBIN, warmupDurationSecs: 1s }
+        connectionPool: { tcp: { idleTimeout: 1s } }
+        tls: { mode: SIMPLE, insecureSkipVerify: true }
+- metadata: { name: tls }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      tls: { mode: MUTUAL, clientCertificate: /a, privateKey: /b, caCertificates: /c, caCrl: /d, sni: a,
+             subjectAltNames: [b] }
+- metadata: { name: header }
+  spec:
+    host: web
+    trafficPolicy:
+      loadBalancer: { consistentHash: { httpHeaderName: h, ringHash: { minimumRingSize: 9 } } }
+- metadata: { name: query }
+  spec:
+    host: web
+    trafficPolicy:
+      loadBalancer: { consistentHash: { httpQueryParameterName: q, maglev: { tableSize: 7 } } }
+- metadata: { name: source }
+  spec:
+    host: web
+    trafficPolicy:
+      loadBalancer: { consistentHash: { useSourceIp: true, minimumRingSize: 9 } }
+- metadata: { name: cookie }
+  spec:
+    host: web
+    trafficPolicy:
+      loadBalancer: { consistentHash: { httpCookie: { name: c, path: /a, ttl: 1s, attributes: [{ name: a, value: b }] } } }
+- metadata: { name: distribute }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      loadBalancer: { localityLbSetting: { distribute: [{ from: z, to: { z: 10, east: 90 } }] } }
+- metadata: { name: failover }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      loadBalancer: { localityLbSetting: { failover: [{ from: z, to: west }] } }
+- metadata: { name: priority }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      loadBalancer: { localityLbSetting: { failoverPriority: [tier=gold] } }
+- metadata: { name: no-locality }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      loadBalancer: { localityLbSetting: { enabled: false } }
+---
+apiVersion: networking.istio.io/v1
+kind: ServiceEntryList
+items:
+- metadata: { name: base }
+  spec:
+    hosts: [a.example]
+    addresses: [192.0.2.9]
+    exportTo: ['.']
+    location: MESH_INTERNAL
+    resolution: STATIC
+    subjectAltNames: [a]
+    ports: [{ number: 80, name: web, protocol: HTTP, targetPort: 81 }]
+    endpoints:
+    - { address: 192.0.2.1, locality: z, weight: 3, ports: { web: 82 } }
+    - { address: 192.0.2.2, locality: east, labels: { tier: gold } }
+    - { address: 192.0.2.3, locality: west }
+- metadata: { name: dns }
+  spec:
+    hosts: [a.example]
+    resolution: DNS
+    ports: [{ number: 80, name: web, protocol: HTTP }]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRouteList
+items:
+- metadata: { name: matches }
+  spec:
+    parentRefs: &parent [{ kind: Service, name: web, port: 80, sectionName: http }]
+    hostnames: [a]
+    rules:
+    - name: a
+      timeouts: { request: 2s }
+      matches:
+      - { path: { type: Exact, value: /a }, method: PUT, queryParams: [{ name: q, value: a }] }
+      - headers: [{ type: RegularExpression, name: h, value: . }]
+- metadata: { name: parents }
+  spec:
+    parentRefs:
+    - { kind: Service, name: web, group: other }
+    - { kind: Service, name: web, namespace: other }
+    - { kind: Service, name: web, port: 81 }
+    rules: [{}]
+- metadata: { name: gateway }
+  spec:
+    rules: [{ filters: [{ type: ExtensionRef, extensionRef: { group: a, kind: B, name: c } }] }]
+- metadata: { name: backends }
+  spec:
+    parentRefs: *parent
+    rules:
+    - timeouts: { backendRequest: 1s }
+      backendRefs:
+      - name: api
+        namespace: other
+        port: 80
+        weight: 2
+        filters: [{ type: ResponseHeaderModifier, responseHeaderModifier: { add: [{ name: a, value: b }] } }]
+      - &hostname { group: networking.istio.io, kind: Hostname, name: a.example }
+      - &no-port { group: core, name: web, port: 81 }
+- metadata: { name: filters }
+  spec:
+    parentRefs: *parent
+    rules:
+    - filters:
+      - { type: RequestHeaderModifier, requestHeaderModifier: { set: [{ name: a, value: b }], remove: [h] } }
+      - { type: URLRewrite, urlRewrite: { hostname: b, path: { type: ReplaceFullPath, replaceFullPath: /b } } }
+      - { type: RequestMirror, requestMirror: { backendRef: { name: api, namespace: other, port: 80 } } }
+      - { type: RequestMirror, requestMirror: { backendRef: *no-port, percent: 5 } }
+      - { type: RequestMirror, requestMirror: { backendRef: *hostname, fraction: { numerator: 1, denominator: 3 } } }
+      - type: CORS
+        cors: { allowOrigins: ['*'], allowMethods: [PUT], allowHeaders: [a], exposeHeaders: [a],
+                allowCredentials: true, maxAge: 1 }
+- metadata: { name: redirect }
+  spec:
+    parentRefs: *parent
+    rules:
+    - filters:
+      - type: RequestRedirect
+        requestRedirect: { scheme: https, hostname: b, port: 81, statusCode: 301,
+                           path: { type: ReplacePrefixMatch, replacePrefixMatch: /b } }
+---
+apiVersion: gossamer.dev/v1
+kind: RateLimitList
+items:
+- metadata: { name: limits }
+  spec:
+    host: web
+    scope: node
+    limits:
+    - { name: a, requests: 1, period: 2s, burst: 3, per: { caller: true, header: h }, route: a }
+    - { requests: 1, caller: a, match: [{ method: { exact: GET } }] }
+- metadata: { name: port }
+  spec:
+    host: web
+    port: 81
+    limits: [{ requests: 1 }]
+---
+apiVersion: gossamer.dev/v1
+kind: MaintenanceList
+items:
+- metadata: { name: instance }
+  spec:
+    { node: n1, service: { name: web }, instance: '127.0.0.1:9001', drain: true, reason: a, by: b }
+- metadata: { name: weight }
+  spec:
+    { node: n1, service: { name: web }, instance: '127.0.0.1:9001', drain: false, weight: 5 }
+- metadata: { name: node }
+  spec:
+    { node: n2, service: { name: web }, drain: true }
+- metadata: { name: namespace }
+  spec:
+    { node: n1, service: { name: web, namespace: other }, drain: true }
+- metadata: { name: port }
+  spec:
+    { service: { name: web, port: 81 }, drain: true }
+---
+apiVersion: gossamer.dev/v1
+kind: NoteList
+items:
+- metadata: { name: note, labels: { a: b }, annotations: { a: b } }
+  spec:
+    text: a
