@@ -532,6 +532,9 @@ struct names *names_new(void);
  * GS_E_EXISTS if the (host, port) leads to others. */
 gs_err names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service,
                  uint32_t vhost);
+/* The names without a dot are those of this namespace; callers of others try their own first. Not
+ * needed if all hosts are in it. */
+void names_set_namespace(struct names *n, struct gs_slice ns);
 void names_free(struct names *n); /* if it was not published */
 
 struct snapshot_hub; /* the current root, older live ones, and which root each worker uses */

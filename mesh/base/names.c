@@ -1,8 +1,6 @@
 /* names.c - maps host and port to the ids of a service and a virtual host. The table is immutable
  * once it is published. It changes only when services or hosts with rules appear or disappear, so
  * snapshots share it. */
-#include <stdio.h>
-
 #include <gossamer/alloc.h>
 #include <gossamer/map.h>
 #include <gossamer/rng.h>
@@ -11,6 +9,7 @@
 struct names {
     struct gs_map ids;     /* host in lower case and 2 bytes of the port -> see pack_ids() */
     struct gs_arena arena; /* owns the keys */
+    struct gs_slice ns;    /* see names_set_namespace(); may be empty */
     bool wildcards;        /* there are some */
 };
 
@@ -55,6 +54,13 @@ names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service
     (void)gs_map_put(&n->ids, key, (void *)pack_ids(service, vhost));
     n->wildcards = n->wildcards || host.ptr[0] == '*';
     return GS_E_OK;
+}
+
+void
+names_set_namespace(struct names *n, struct gs_slice ns)
+{
+    if (n->ns.len == 0)
+        n->ns = gs_arena_copy(&n->arena, ns);
 }
 
 void
@@ -128,16 +134,35 @@ is_visible(const struct service *s, struct gs_slice ns)
     return !s || may_use(s->namespaces, s->namespace_count, ns);
 }
 
+/* "HOST.NS" */
+static struct host_target
+find_own(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
+{
+    struct host_target t = { NULL };
+    char own[HOST_BYTES_MAX];
+
+    if (host.len == 0 || ns.len == 0 || host.len + 1 + ns.len > sizeof(own))
+        return t;
+    memcpy(own, host.ptr, host.len);
+    own[host.len] = '.';
+    memcpy(own + host.len + 1, ns.ptr, ns.len);
+    t = find(s, gs_slice(own, host.len + 1 + ns.len), port, ns);
+    return is_visible(t.service, ns) ? t : (struct host_target){ NULL };
+}
+
 struct host_target
 snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
 {
-    struct host_target t = find(s, host, port, ns);
-    char own[HOST_BYTES_MAX + 2];
+    struct host_target t;
 
-    if (is_visible(t.service, ns))
-        return t;
+    if (s->names && s->names->ns.len > 0 && !gs_slice_eq(ns, s->names->ns) &&
+        gs_slice_find(host, '.') < 0) {
+        t = find_own(s, host, port, ns);
+        /* Not a wildcard: "*.ai" is a domain, even if there is a namespace "ai". */
+        if (t.service ? t.service->name.ptr[0] != '*' : t.routes && t.vhost->name.ptr[0] != '*')
+            return t;
+    }
+    t = find(s, host, port, ns);
     /* The caller's namespace may have a ServiceEntry of its own for the host. */
-    (void)snprintf(own, sizeof(own), "%.*s.%.*s", GS_SLICE_FMT(host), GS_SLICE_FMT(ns));
-    t = find(s, gs_slice_str(own), port, ns);
-    return is_visible(t.service, ns) ? t : (struct host_target){ NULL };
+    return is_visible(t.service, ns) ? t : find_own(s, host, port, ns);
 }

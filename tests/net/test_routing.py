@@ -266,7 +266,7 @@ def test_allow_unsupported(node):
     assert all(f"warning {code}" in warnings for code in ("GS0103", "GS0109", "GS0222"))
     assert versions(node) == {"v1"} and len(node.api("GET", "objects")["objects"]) == 2
     for refused in ({**vs, "apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy"},
-                    subsets("tools", "v1", "v2", tls={"mode": "MUTUAL", "credentialName": "a"}),
+                    subsets("tools", "v1", "v2", trafficPolicy={"tls": {"mode": "SIMPLE", "credentialName": "a"}}),
                     {**vs, "metadata": {"name": "n" * 400, "namespace": "n" * 400}}):
         node.cli("apply", "--allow-unsupported", "-", stdin=documents(refused).decode(), code=1)
 
@@ -281,7 +281,7 @@ def test_sarif_without_a_node(tmp_path):
 
 
 def test_explain_for_a_caller(node, one):
-    one.apply(node, subsets("tools", "v1", "v2", loadBalancer={"simple": "ROUND_ROBIN"}),
+    one.apply(node, subsets("tools", "v1", "v2", trafficPolicy={"loadBalancer": {"simple": "ROUND_ROBIN"}}),
               routes("tools", {**EXPERIMENT, "match": [{"sourceNamespace": "shop"}]}, EVERYBODY))
     assert "other callers" in node.cli("explain", "GET", "http://tools/", "--from", "tools")[0]
     out, _ = node.cli("explain", "GET", "http://tools.default/", "--from", "shop/cart")

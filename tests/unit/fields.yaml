@@ -132,6 +132,13 @@ items:
   spec:
     host: web
     subsets: [{ name: v1, labels: { version: v1 }, trafficPolicy: { loadBalancer: { simple: RANDOM } } }]
+- metadata: { name: base-of-entries }
+  spec:
+    host: a.example
+    trafficPolicy:
+      outlierDetection: {}
+      loadBalancer: { localityLbSetting: { failoverPriority: [tier=gold], failover: [{ from: z, to: west }] } }
+      tls: { mode: SIMPLE }
 - metadata: { name: hidden }
   spec:
     host: web
@@ -238,6 +245,7 @@ items:
 - metadata: { name: dns }
   spec:
     hosts: [a.example]
+    addresses: [192.0.2.9]
     resolution: DNS
     ports: [{ number: 80, name: web, protocol: HTTP }]
 ---
@@ -323,7 +331,7 @@ items:
     { node: n1, service: { name: web }, instance: '127.0.0.1:9001', drain: true, reason: a, by: b }
 - metadata: { name: weight }
   spec:
-    { node: n1, service: { name: web }, instance: '127.0.0.1:9001', drain: false, weight: 5 }
+    { node: n1, service: { name: web }, instance: '127.0.0.1:9001', drain: true, weight: 5 }
 - metadata: { name: node }
   spec:
     { node: n2, service: { name: web }, drain: true }

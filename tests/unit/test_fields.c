@@ -23,9 +23,22 @@ static const struct {
 
 /* These must make no difference to any request. */
 static const char *const without_effect[] = {
-    "policy_metadata.labels", "policy_metadata.annotations", "note.text", /* for people */
-    "http_route.hostnames",   "hr_parent.sectionName",                    /* for gateways */
-    "rate_limits.scope", /* only the default is supported */
+    /* for people */
+    "policy_metadata.labels",
+    "policy_metadata.annotations",
+    /* ignored by Istio, too; there is a warning */
+    "dr_outliers.consecutiveErrors",
+    /* for gateways */
+    "http_route.hostnames",
+    "hr_parent.sectionName",
+    /* only values that mean the default are supported */
+    "rate_limits.scope",
+    "dr_pool_http.h2UpgradePolicy",
+    /* for HTTP/2 to instances, and for mutual TLS with workloads outside the mesh: neither exists
+     * yet */
+    "dr_pool_http.useClientProtocol",
+    "dr_pool_http.maxConcurrentStreams",
+    "service_entry.location",
 };
 
 static const char *const requests[] = {
@@ -61,10 +74,12 @@ describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_
             (void)gs_buf_printf(out, "%s %d", l->text.ptr, rate_applies(l, from, NULL, &h));
         }
     }
+    if (t->service && t->service->endpoint_count > 0 && t->service->endpoints[0].origin)
+        (void)gs_buf_put_slice(out, t->service->endpoints[0].origin->host);
     (void)gs_buf_printf(out, "%d\n", t->service && t->service->opaque);
 }
 
-/* The objects named "base" are applied first, unless `o` is of the same kind. */
+/* The objects named "base..." are applied first, unless `o` is of the same kind. */
 static void
 describe(struct gs_buf *out, const struct manifest *all, const struct policy_object *o)
 {
@@ -76,7 +91,7 @@ describe(struct gs_buf *out, const struct manifest *all, const struct policy_obj
     set_web(&w);
     set_service(&w, "other", "api", 80, &version, 1);
     for (size_t i = 0; i < all->count; i++) {
-        if (gs_slice_eq(all->objects[i]->name, GS_SLICE("base")) &&
+        if (gs_slice_starts(all->objects[i]->name, GS_SLICE("base")) &&
             all->objects[i]->kind != o->kind)
             (void)put_object(&w, all->objects[i], (struct deed){ 0 });
     }

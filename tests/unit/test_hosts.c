@@ -20,6 +20,11 @@ static const struct {
     { { VS("default", "a", "hosts: [canary]") }, "canary.default.svc.cluster.local", .rules = "a" },
     { { VS("ai", "a", "hosts: [canary]") }, "canary" },
     { { VS("ai", "a", "hosts: [canary]") }, "canary.ai", .rules = "a" },
+    /* a short name is first looked up in the caller's namespace */
+    { { VS("default", "a", "hosts: [web]"), VS("ai", "b", "hosts: [web]") },
+      "web",
+      .ns = "ai",
+      .rules = "b" },
     /* wildcards: an exact host comes first, then the longest */
     { { VS("default", "a", "hosts: ['*.b.c']") }, "x.y.b.c", .rules = "a" },
     { { VS("default", "a", "hosts: ['*.b.c']") }, "b.c" },
@@ -122,10 +127,30 @@ destination_rules_may_have_wildcards(void **state)
              (struct deed){ .generation = 1 });
     (void)model_flush(w->model, 1000);
     assert_int_equal(find_service(w, "web", 80)->subset_count, 3);
+    put_text(w, WEB_VS("1", "1"), (struct deed){ 0 });
+    (void)model_flush(w->model, 1000);
+    assert_non_null(find_routes(w, "web", 80));
     put_text(w, DR_HEAD("b") "  host: web\n  subsets:\n" SUBSET("v1"),
              (struct deed){ .generation = 1 });
     (void)model_flush(w->model, 1000);
     assert_int_equal(find_service(w, "web", 80)->subset_count, 2);
+}
+
+static void
+a_destination_may_be_a_wildcard_entry(void **state)
+{
+    struct world *w = *state;
+
+    put_text(
+        w,
+        "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\nmetadata: { name: a }\n"
+        "spec: { hosts: ['*.b.c'], ports: [{ number: 80, name: a, protocol: HTTP }] "
+        "}\n---\n" VS_HEAD(
+            "a") "  hosts: ['*.b.c']\n  http: [{ route: [{ destination: { host: '*.b.c' } }] }]\n",
+        (struct deed){ 0 });
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(find_routes(w, "a.b.c", 80)->rules[0].backends[0].service,
+                     find_service(w, "a.b.c", 80)->id);
 }
 
 int
@@ -133,6 +158,8 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_right_rules_apply),
+        cmocka_unit_test_setup_teardown(a_destination_may_be_a_wildcard_entry, world_setup,
+                                        world_teardown),
         cmocka_unit_test_setup_teardown(a_service_takes_over_its_host, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(destination_rules_may_have_wildcards, world_setup,
                                         world_teardown),

@@ -102,6 +102,8 @@ add_virtual(struct naming *n, const struct ruled_host *h)
     }
     if (near)
         (void)names_put(n->out, gs_slice_head(h->name, (size_t)dot), h->port, NO_ID, h->id);
+    else if (qualified)
+        names_set_namespace(n->out, n->m->o.ns);
 }
 
 static void
@@ -137,8 +139,10 @@ build_names(const struct model *m)
             add_name(&n, m->catalog.items[i], ".", m->catalog.items[i]->ns, suffixes[k]);
     }
     for (size_t i = 0; i < m->catalog.count; i++) {
-        if (!is_near(&n, m->catalog.items[i]))
+        if (!is_near(&n, m->catalog.items[i])) {
+            names_set_namespace(n.out, m->o.ns);
             continue;
+        }
         add_name(&n, m->catalog.items[i], "", GS_SLICE_NONE, "");
         add_name(&n, m->catalog.items[i], "", GS_SLICE_NONE, ".mesh");
     }

@@ -472,6 +472,15 @@ objects_define(const struct objects *s, struct gs_slice host, struct gs_slice su
 {
     struct object_range range = objects_of_host(&s->destination_rules, host);
 
+    /* Wildcards sort first. They apply only without a rule for the host itself. */
+    for (size_t i = 0; range.count == 0 && i < s->destination_rules.count; i++) {
+        const struct object_host *h = &s->destination_rules.items[i];
+
+        if (h->host.ptr[0] != '*')
+            break;
+        if (host_includes(h->host, host) && object_has_subset(&h->o->active->object->dr, subset))
+            return true;
+    }
     for (size_t i = 0; i < range.count; i++) {
         if (object_has_subset(&range.items[i].o->active->object->dr, subset))
             return true;

@@ -72,10 +72,17 @@ is_rule_of(const struct analyze_object *a, struct gs_slice host)
 const struct dr_subset *
 analyze_next_subset(const struct analyze_set *s, struct gs_slice host, struct analyze_cursor *at)
 {
+    bool exact = false; /* then wildcards do not apply */
+
+    for (size_t i = 0; i < s->count && !exact; i++)
+        exact = is_rule_of(&s->items[i], host);
     for (; at->object < s->count; at->object++, at->subset = 0) {
         const struct analyze_object *a = &s->items[at->object];
+        bool applies =
+            exact ? is_rule_of(a, host)
+                  : a->o->kind == POLICY_DESTINATION_RULE && host_includes(a->hosts[0], host);
 
-        if (is_rule_of(a, host) && at->subset < a->o->dr.subsets.count)
+        if (applies && at->subset < a->o->dr.subsets.count)
             return &a->o->dr.subsets.items[at->subset++];
     }
     return NULL;

@@ -45,6 +45,10 @@ check_cookie(struct reader *r, const struct dr_cookie *c)
 
         check_cookie_name(r, &c->attributes.items[i].name);
         check_cookie_text(r, "value", &c->attributes.items[i].value);
+        for (size_t k = 0; k < i; k++)
+            reader_require(
+                r, !gs_slice_eq(c->attributes.items[k].name.text, c->attributes.items[i].name.text),
+                "name", c->attributes.items[i].name.place, "this attribute is already in the list");
         reader_leave(r, inner);
     }
     reader_leave(r, mark);
@@ -63,7 +67,7 @@ check_hash(struct reader *r, const struct dr_hash *h)
                    "httpQueryParameterName is allowed");
     reader_require(r, tables <= 1, NULL, h->place,
                    "only one of ringHash, maglev and minimumRingSize is allowed");
-    reader_require(r, h->maglev.size.n == 0 || is_prime(h->maglev.size.n), "maglev.tableSize",
+    reader_require(r, !h->maglev.place.given || is_prime(h->maglev.size.n), "maglev.tableSize",
                    h->maglev.size.place, "must be a prime number, such as 65537");
     if (h->ring.size.n > HASH_TABLE_MAX || h->old_ring_size.n > HASH_TABLE_MAX ||
         h->maglev.size.n > HASH_TABLE_MAX)
@@ -98,6 +102,9 @@ check_distributes(struct reader *r, const struct dr_locality *l)
         uint64_t sum = 0;
 
         check_pattern(r, "from", d->from.text, d->from.place);
+        for (size_t k = 0; k < i; k++)
+            reader_require(r, !gs_slice_eq(l->distributes.items[k].from.text, d->from.text), "from",
+                           d->from.place, "this locality is already in the list");
         for (size_t k = 0; k < d->to.count; k++) {
             const struct policy_named_int *to = &d->to.items[k];
 

@@ -175,8 +175,8 @@ check_url(struct reader *r, const char *field, const struct policy_text *t)
 static void
 check_redirect(struct reader *r, const struct vs_rule *rule)
 {
-    static const char *const schemes[] = { "http", "https", NULL };
-    static const char *const ports[] = { "FROM_REQUEST_PORT", "FROM_PROTOCOL_DEFAULT", NULL };
+    static const char schemes[] = "http https";
+    static const char ports[] = "FROM_REQUEST_PORT FROM_PROTOCOL_DEFAULT";
     const struct vs_redirect *to = &rule->redirect;
     size_t mark = reader_enter(r, GS_SLICE("redirect"));
     uint32_t code = to->code.n;
@@ -202,10 +202,10 @@ check_redirect(struct reader *r, const struct vs_rule *rule)
     check_url(r, "prefixRewrite", &to->prefix);
     check_url(r, "uri", &to->uri);
     check_url(r, "authority", &to->authority);
-    if (to->scheme.text.len > 0 && !is_one_of(to->scheme.text, schemes))
+    if (to->scheme.text.len > 0 && !is_among(to->scheme.text, schemes))
         (void)reader_error(r, "scheme", CODE_POLICY_VALUE, to->scheme.place,
                            "must be http or https");
-    if (to->derive_port.place.given && !is_one_of(to->derive_port.text, ports))
+    if (to->derive_port.place.given && !is_among(to->derive_port.text, ports))
         (void)reader_error(r, "derivePort", CODE_POLICY_VALUE, to->derive_port.place,
                            "must be FROM_REQUEST_PORT or FROM_PROTOCOL_DEFAULT");
     if (code != 0 && code != 301 && code != 302 && code != 303 && code != 307 && code != 308)
@@ -230,7 +230,7 @@ check_body(struct reader *r, const struct vs_body *b)
     if (b->string.place.given && b->base64.place.given)
         (void)reader_error(r, "body", CODE_POLICY_VALUE, b->place,
                            "string and bytes exclude each other");
-    if (texts_base64(b->base64.text, NULL) < 0)
+    if (b->base64.place.given && texts_base64(b->base64.text, NULL) <= 0)
         (void)reader_error(r, "body.bytes", CODE_POLICY_VALUE, b->base64.place, "must be base64");
 }
 
@@ -323,7 +323,7 @@ check_fault(struct reader *r, const struct vs_fault *f)
 
 static void
 check_list(struct reader *r, const char *field, const struct policy_text *items, size_t count,
-           const char *const *allowed, const char *text)
+           const char *allowed, const char *text)
 {
     size_t mark = reader_enter(r, gs_slice_str(field));
 
@@ -331,7 +331,7 @@ check_list(struct reader *r, const char *field, const struct policy_text *items,
         size_t inner = reader_enter_index(r, i);
 
         if (items[i].place.given &&
-            (allowed ? !is_one_of(items[i].text, allowed) : !is_header_name(items[i].text)))
+            (allowed ? !is_among(items[i].text, allowed) : !is_header_name(items[i].text)))
             (void)reader_error(r, NULL, CODE_POLICY_VALUE, items[i].place, text);
         reader_leave(r, inner);
     }
@@ -341,9 +341,8 @@ check_list(struct reader *r, const char *field, const struct policy_text *items,
 static void
 check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
 {
-    static const char *const methods[] = { "GET",     "HEAD",    "POST",  "PUT", "PATCH", "DELETE",
-                                           "CONNECT", "OPTIONS", "TRACE", "*",   NULL };
-    static const char *const unmatched[] = { "UNSPECIFIED", "FORWARD", "IGNORE", NULL };
+    static const char methods[] = "GET HEAD POST PUT PATCH DELETE CONNECT OPTIONS TRACE *";
+    static const char unmatched[] = "UNSPECIFIED FORWARD IGNORE";
     size_t mark = reader_enter(r, GS_SLICE("corsPolicy")), inner;
 
     inner = reader_enter(r, GS_SLICE("allowOrigins"));
@@ -367,7 +366,7 @@ check_cors(struct reader *r, const struct vs_cors *c, size_t *states)
     if (c->max_age.ms % 1000 != 0)
         (void)reader_error(r, "maxAge", CODE_POLICY_VALUE, c->max_age.place,
                            "must be whole seconds");
-    if (c->unmatched.place.given && !is_one_of(c->unmatched.text, unmatched))
+    if (c->unmatched.place.given && !is_among(c->unmatched.text, unmatched))
         (void)reader_error(r, "unmatchedPreflights", CODE_POLICY_VALUE, c->unmatched.place,
                            "must be FORWARD or IGNORE");
     reader_leave(r, mark);

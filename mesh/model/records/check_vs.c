@@ -407,7 +407,7 @@ check_retries(struct reader *r, const struct vs_retries *retries)
                             "without attempts, the other fields have no effect");
         gs_problem_hint(r->problems, item, "add attempts: 2, or remove the other fields");
     }
-    if (retries->on.place.given && retry_on_parse(retries->on.text, &on, &wrong) != GS_E_OK) {
+    if (retries->on.text.len > 0 && retry_on_parse(retries->on.text, &on, &wrong) != GS_E_OK) {
         (void)reader_enter(r, GS_SLICE("retryOn"));
         item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_VALUE, retries->on.place,
                               "\"%.*s\" is not a condition", GS_SLICE_FMT(wrong));

@@ -1,6 +1,8 @@
 /* host.c - the hosts of VirtualServices, DestinationRules and requests. */
 #include "mesh/model/records/host.h"
 
+#include <stdio.h>
+
 #include <gossamer/addr.h>
 
 #define HOST_MAX 255
@@ -113,4 +115,16 @@ host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
     GS_ASSERT(name.len < HOST_TEXT);
     out[name.len] = '\0';
     return name;
+}
+
+bool
+host_includes(struct gs_slice pattern, struct gs_slice host)
+{
+    char full[HOST_TEXT + 32];
+
+    if (!gs_slice_starts(pattern, GS_SLICE("*")))
+        return gs_slice_eq(pattern, host);
+    pattern = gs_slice_from(pattern, 1);
+    (void)snprintf(full, sizeof(full), "%.*s.svc.cluster.local", GS_SLICE_FMT(host));
+    return gs_slice_ends(host, pattern) || gs_slice_ends(gs_slice_str(full), pattern);
 }

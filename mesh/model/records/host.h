@@ -18,3 +18,5 @@ gs_err host_check(struct gs_slice host, struct gs_why *why) GS_MUST_CHECK;
  * "a.b" can be service a in namespace b, or a service whose name is "a.b". catalog_host() prefers
  * the latter. */
 struct gs_slice host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT]);
+/* Is `pattern` this host, or a wildcard that includes it? Both are canonical. */
+bool host_includes(struct gs_slice pattern, struct gs_slice host);

@@ -116,9 +116,8 @@ ring_hash_is_consistent(struct mesh *m)
 static void
 maglev_is_consistent(struct mesh *m)
 {
-    expect(m,
-           moved_keys(
-               m, "loadBalancer: { consistentHash: { httpHeaderName: x-user, maglev: {} } }") < 5);
+    expect(m, moved_keys(m, "loadBalancer: { consistentHash: { httpHeaderName: x-user, maglev: { "
+                            "tableSize: 65537 } } }") < 5);
 }
 
 static void
