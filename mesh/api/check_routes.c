@@ -78,12 +78,15 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
            struct check_share *out)
 {
     struct gs_slice name = t->service ? t->service->name : t->vhost->name;
-    char share[32] = "all", rule[32] = "";
+    char share[32] = "all", rule[96] = "";
     bool subset = b->subset_name.len > 0;
 
     if (percent < 100)
         (void)snprintf(share, sizeof(share), "%.3g %% of the", percent);
-    if (t->routes && t->routes->rule_count > 1)
+    if (t->routes && t->routes->gateway_api)
+        (void)snprintf(rule, sizeof(rule), " that reach %.80s",
+                       t->routes->rules[out->rule].origin.ptr);
+    else if (t->routes && t->routes->rule_count > 1)
         (void)snprintf(rule, sizeof(rule), " that reach rule %u", out->rule);
     (void)snprintf(out->text, sizeof(out->text), "%s requests to %.*s%s %s: %s%.*s %s", share,
                    GS_SLICE_FMT(name), rule, out->certain ? "fail" : "are likely to fail",
