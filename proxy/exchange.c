@@ -14,8 +14,6 @@
  * cannot be sent yet, and while it may have to be sent again. */
 #include "proxy/exchange.h"
 
-#include <inttypes.h>
-
 #include <gossamer/alloc.h>
 
 #include "proxy/mirror.h"
@@ -570,18 +568,19 @@ count_hops(struct exchange *x)
 static void
 begin_trace(struct exchange *x)
 {
+    static const char shape[] = "00-tttttttttttttttttttttttttttttttt-pppppppppppppppp-00";
     struct gs_rng *rng = &x->worker->loop->rng;
     struct head *h = &x->head;
+    char *value;
 
     if (x->worker->root->settings.access_format == ACCESS_OFF || x->route.inbound ||
         head_find(h, GS_SLICE("traceparent")))
         return;
-    h->fields[h->count++] = (struct field){
-        .name = GS_SLICE("traceparent"),
-        .value = gs_slice_str(
-            gs_arena_printf(&x->arena, "00-%016" PRIx64 "%016" PRIx64 "-%016" PRIx64 "-00",
-                            gs_rng_next(rng) | 1, gs_rng_next(rng), gs_rng_next(rng) | 1)),
-    };
+    value = memcpy(gs_arena_bytes(&x->arena, sizeof(shape)), shape, sizeof(shape));
+    gs_rng_hex(rng, value + 3, 32);
+    gs_rng_hex(rng, value + 36, 16);
+    h->fields[h->count++] = (struct field){ .name = GS_SLICE("traceparent"),
+                                            .value = gs_slice(value, sizeof(shape) - 1) };
 }
 
 /* The codec reuses the head's memory, but the head may be sent later or again. */

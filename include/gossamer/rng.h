@@ -11,6 +11,7 @@ struct gs_rng {
 
 void gs_rng_init(struct gs_rng *r, uint64_t seed);
 uint64_t gs_rng_next(struct gs_rng *r);
-uint32_t gs_rng_below(struct gs_rng *r, uint32_t n); /* 0..n-1, unbiased; n > 0 */
-uint64_t gs_rng_seed_from_system(void);              /* getrandom(2); aborts if it fails */
-void gs_random_bytes(void *p, size_t len);           /* getrandom(2); suitable for keys */
+uint32_t gs_rng_below(struct gs_rng *r, uint32_t n);         /* 0..n-1, unbiased; n > 0 */
+void gs_rng_hex(struct gs_rng *r, char *out, size_t digits); /* in lower case, without a NUL */
+uint64_t gs_rng_seed_from_system(void);                      /* getrandom(2); aborts if it fails */
+void gs_random_bytes(void *p, size_t len);                   /* getrandom(2); suitable for keys */

@@ -60,3 +60,14 @@ gs_rng_seed_from_system(void)
     gs_random_bytes(&seed, sizeof(seed));
     return seed;
 }
+
+void
+gs_rng_hex(struct gs_rng *r, char *out, size_t digits)
+{
+    for (size_t i = 0; i < digits;) {
+        size_t end = digits - i < 16 ? digits : i + 16;
+
+        for (uint64_t bits = gs_rng_next(r); i < end; i++, bits >>= 4)
+            out[i] = "0123456789abcdef"[bits & 15];
+    }
+}

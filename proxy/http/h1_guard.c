@@ -5,7 +5,7 @@
  *   chunks    (SIZE [EXT] CR LF DATA CR LF)* 0 [EXT] CR LF (FIELD)* CR LF
  *
  * All state between two bytes is in the struct, so the result does not depend on how the input is
- * split. Values and data are skipped in runs; everything else is checked byte by byte. */
+ * split. Names, values and data are skipped in runs; the rest is checked byte by byte. */
 #include "proxy/http/h1_guard.h"
 
 #include <stdio.h>
@@ -88,6 +88,16 @@ text_run(const char *p, size_t len)
             break;
     }
     GS_ASSERT(i <= len);
+    return i;
+}
+
+static size_t
+token_run(const char *p, size_t len)
+{
+    size_t i = 0;
+
+    while (i < len && token_char[(unsigned char)p[i]])
+        i++;
     return i;
 }
 
@@ -314,6 +324,8 @@ h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *don
 
         if (in_run(g))
             i += text_run(bytes.ptr + i, bytes.len - i);
+        else if (g->state == G_NAME)
+            i += token_run(bytes.ptr + i, bytes.len - i);
         if (i < bytes.len) {
             r = head_byte(g, bytes.ptr[i], why);
             if (version && g->minor > 1)

@@ -95,21 +95,8 @@ local_reply_send(struct side *response, const struct local_reply *r)
 void
 local_reply_make_id(struct gs_rng *rng, char out[REQUEST_ID_BYTES])
 {
-    static const char hex[] = "0123456789abcdef";
-    static const char shape[] = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx";
-    uint64_t bits = 0;
-    unsigned left = 0;
-
-    for (size_t i = 0; i < sizeof(shape) - 1; i++) {
-        out[i] = shape[i];
-        if (shape[i] != 'x')
-            continue;
-        if (left == 0) {
-            bits = gs_rng_next(rng);
-            left = 16;
-        }
-        out[i] = hex[bits & 15];
-        bits >>= 4;
-        left--;
-    }
+    gs_rng_hex(rng, out, REQUEST_ID_BYTES);
+    out[8] = out[13] = out[18] = out[23] = '-';
+    out[14] = '4'; /* version */
+    out[19] = 'a'; /* variant */
 }

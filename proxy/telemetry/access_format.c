@@ -148,9 +148,12 @@ write_envoy(struct gs_buf *out, const struct access_entry *e)
 /* Further members of an object. Their keys need no escapes, and most values do not either. */
 #define KEY(name) ",\"" name "\":"
 
-static void
+static inline __attribute__((always_inline)) void /* so that the key's length is a constant */
 put_member(struct gs_buf *out, const char *key, struct gs_slice s)
 {
+    static const unsigned char needs_escape[256] = {
+        [0 ... 0x1f] = 1, ['"'] = 1, ['\\'] = 1, [0x7f ... 0xff] = 1
+    };
     size_t key_len = strlen(key);
     struct json_out value;
     unsigned char special = 0;
@@ -160,11 +163,8 @@ put_member(struct gs_buf *out, const char *key, struct gs_slice s)
     if (s.len == 0 || !(at = gs_buf_reserve(out, key_len + s.len + 2)))
         return;
     at = mempcpy(at, key, key_len);
-    for (size_t i = 0; i < s.len; i++) {
-        unsigned char c = (unsigned char)s.ptr[i];
-
-        special |= (unsigned char)((c < 0x20) | (c > 0x7e) | (c == '"') | (c == '\\'));
-    }
+    for (size_t i = 0; i < s.len; i++)
+        special |= needs_escape[(unsigned char)s.ptr[i]];
     memcpy(at + 1, s.ptr, s.len);
     at[0] = at[s.len + 1] = '"';
     gs_buf_commit(out, special ? key_len : key_len + s.len + 2);
