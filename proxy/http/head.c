@@ -485,7 +485,7 @@ check_host(struct head *h, const struct facts *f, struct gs_why *why)
 static struct gs_slice
 requested_protocol(const struct head *h, const struct facts *f)
 {
-    if (!f->upgrade || h->minor == 0 || !has_option(h, "upgrade") ||
+    if (!f->upgrade || h->minor == 0 || h->is_head || !has_option(h, "upgrade") ||
         has_token(f->upgrade->value, "h2c"))
         return GS_SLICE_NONE;
     return f->upgrade->value;
@@ -518,6 +518,10 @@ head_check_request(struct head *h, struct gs_why *why)
     GS_ASSERT(h->framing != FRAMING_LENGTH || h->has_length);
     if (h->is_connect && (h->framing == FRAMING_CHUNKED || h->length > 0))
         return refuse(why, REASON_BAD_HEAD, "CONNECT with a body");
+    if (h->is_connect) {
+        h->framing = FRAMING_NONE;
+        h->has_length = false;
+    }
     h->upgrade = requested_protocol(h, &f);
     return REASON_NONE;
 }
