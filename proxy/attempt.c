@@ -191,7 +191,7 @@ send_body(struct exchange *x)
         side_end(up);
     if (x->body.len > 0 && !attempt_may_repeat(x))
         exchange_drop_body(x, BODY_GONE);
-    else if (x->body.len > REPLAY_BYTES_MAX)
+    else if (x->body.len > REPLAY_BYTES_MAX + x->replay_extra_bytes)
         exchange_drop_body(x, BODY_TOO_LARGE);
 }
 

@@ -17,6 +17,7 @@
 #include <gossamer/alloc.h>
 
 #include "proxy/mirror.h"
+#include "proxy/origin.h"
 #include "proxy/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
@@ -79,7 +80,7 @@ do_free(struct gs_defer *g)
     struct worker *w = x->worker;
 
     gs_arena_fini(&x->arena);
-    gs_buf_fini(&x->body);
+    exchange_drop_body(x, BODY_GONE);
     if (w->free_exchange_count >= EXCHANGES_KEPT_MAX) {
         gs_free(x);
         return;
@@ -248,6 +249,8 @@ exchange_drop_body(struct exchange *x, enum request_body why)
 {
     gs_buf_fini(&x->body);
     x->body_state = why;
+    x->worker->replay_extra_bytes -= x->replay_extra_bytes;
+    x->replay_extra_bytes = 0;
 }
 
 /* Keep body bytes to send them later or again. While there is no connection, the last read may
@@ -257,7 +260,8 @@ keep_body(struct exchange *x, struct gs_slice bytes)
 {
     if (x->body_state != BODY_KEPT)
         return;
-    if (!gs_fsm_is(&x->fsm, X_SENT) || x->body.len + bytes.len <= REPLAY_BYTES_MAX) {
+    if (!gs_fsm_is(&x->fsm, X_SENT) ||
+        x->body.len + bytes.len <= REPLAY_BYTES_MAX + x->replay_extra_bytes) {
         GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
         return;
     }
@@ -630,6 +634,8 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     copy_head(x);
     if (!route->inbound) /* otherwise the other node limits retries */
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
+    if (route->subset->failover)
+        origin_reserve_replay(x);
     if (h->has_mcp_session || route->subset->balance)
         affinity_on_request(x);
     if (route->rule && !rule_edit_request(route, &x->head, &x->arena)) {

@@ -46,10 +46,11 @@ struct exchange {
     struct gs_timer timer;  /* timeout of the rule: for all attempts, to the end of the response */
     struct gs_defer deferred_free;
     uint64_t started_ns;
-    uint64_t responded_ns; /* response headers; 0: none */
-    const char *caller;    /* its name */
-    struct llm_watch *llm; /* reads the response; NULL: nothing does */
-    const char *retried;   /* why the first attempt failed; NULL: there was no other */
+    uint64_t responded_ns;       /* response headers; 0: none */
+    const char *caller;          /* its name */
+    struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    const char *retried;         /* why the first attempt failed; NULL: there was no other */
+    uint32_t replay_extra_bytes; /* that `body` may keep beyond REPLAY_BYTES_MAX */
     uint32_t service_id;
     uint32_t attempts;                /* started so far */
     struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */
@@ -76,7 +77,7 @@ exchange_retries(const struct exchange *x)
 {
     if (x->route.rule && x->route.rule->retries)
         return x->route.rule->retries;
-    return x->root ? x->route.subset->failover : NULL;
+    return x->root && !x->affinity.session ? x->route.subset->failover : NULL;
 }
 
 /* Empty: it has none. */

@@ -257,7 +257,8 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
         return false;
     *out = (struct exchange_route){ .service = now,
                                     .subset = &now->subsets[subset],
-                                    .caller = x->route.caller };
+                                    .caller = x->route.caller,
+                                    .foreign = to->service != x->service_id };
     return true;
 }
 

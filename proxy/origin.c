@@ -35,6 +35,20 @@ key_of(const struct dial_target *t, uint64_t seed)
     return (t->tls ? hash_text(key + t->tls->insecure, t->tls->names) : key) | 1;
 }
 
+/* A DestinationRule without caCertificates keeps the ca_file of a target. */
+static const struct tls_policy *
+merge_tls(const struct tls_policy *rule, const struct tls_policy *target, struct gs_arena *a)
+{
+    struct tls_policy *both;
+
+    if (!rule || !target || rule->files[TLS_ROOTS].len > 0)
+        return rule ? rule : target;
+    both = gs_arena_alloc(a, sizeof(*both));
+    *both = *rule;
+    both->files[TLS_ROOTS] = target->files[TLS_ROOTS];
+    return both;
+}
+
 const struct dial_target *
 origin_target(struct exchange *x)
 {
@@ -47,15 +61,43 @@ origin_target(struct exchange *x)
         return NULL;
     t = gs_arena_zalloc(&x->arena, sizeof(*t));
     t->addr = e->addr;
-    t->tls = x->route.subset->tls ? x->route.subset->tls : own;
+    t->tls = merge_tls(x->route.subset->tls, own, &x->arena);
     if (o && e->addr.family == 0)
         t->host = o->host.len > 0 ? o->host.ptr : host_of_request(x);
+    if (o && o->follows_address &&
+        gs_addr_parse_ip(&(struct gs_addr){ 0 }, gs_slice_str(host_of_request(x))))
+        t->host = host_of_request(x);
     if (t->tls && t->tls->sni.len > 0)
         t->sni = t->tls->sni.ptr;
     else if (t->tls)
         t->sni = o && o->is_target ? o->host.ptr : host_of_request(x);
     t->key = key_of(t, x->worker->opts->seed);
     return t;
+}
+
+/* Some providers take their key as a query parameter. */
+static struct gs_slice
+without_keys(struct gs_slice rest, struct gs_arena *a)
+{
+    static const char *const keys[] = { "key=", "api_key=", "api-key=", "access_token=" };
+    char *out = gs_arena_bytes(a, rest.len), *end;
+    struct gs_slice part = rest;
+    char separator = '?';
+
+    (void)gs_slice_cut(&rest, '?', &part);
+    end = mempcpy(out, part.ptr, part.len);
+    while (gs_slice_cut(&rest, '&', &part)) {
+        bool is_key = false;
+
+        for (size_t i = 0; i < GS_COUNT(keys); i++)
+            is_key = is_key || gs_slice_starts(part, gs_slice_str(keys[i]));
+        if (is_key)
+            continue;
+        *end++ = separator;
+        end = mempcpy(end, part.ptr, part.len);
+        separator = '&';
+    }
+    return gs_slice(out, (size_t)(end - out));
 }
 
 const struct head *
@@ -68,17 +110,19 @@ origin_head(struct exchange *x)
                                                    { "cookie", 6 } };
     const struct origin *o = x->attempt.endpoint->origin;
     struct head *h = gs_arena_alloc(&x->arena, sizeof(*h));
+    bool foreign = o->is_foreign || (o->is_target && x->route.foreign);
 
     *h = x->head;
+    if (foreign)
+        h->path = without_keys(h->path, &x->arena);
     if (o->authority.len > 0)
         h->authority = o->authority;
-    rule_edit_headers(
-        h, &x->head,
-        &(struct header_edits){ .removed = credentials,
-                                .removed_count = o->is_foreign ? GS_COUNT(credentials) : 0,
-                                .set = o->headers,
-                                .set_count = o->header_count },
-        &x->arena);
+    rule_edit_headers(h, &x->head,
+                      &(struct header_edits){ .removed = credentials,
+                                              .removed_count = foreign ? GS_COUNT(credentials) : 0,
+                                              .set = o->headers,
+                                              .set_count = o->header_count },
+                      &x->arena);
     return h;
 }
 
@@ -91,4 +135,18 @@ origin_tunnel(struct exchange *x, struct client_conn *conn)
 
     x->attempt.upstream = client_tunnel(conn, &x->response);
     side_head(&x->response, &ok);
+}
+
+void
+origin_reserve_replay(struct exchange *x)
+{
+    uint64_t bytes = x->head.framing == FRAMING_CHUNKED ? FAILOVER_CHUNKED_BYTES : x->head.length;
+    struct worker *w = x->worker;
+
+    if (bytes <= REPLAY_BYTES_MAX || bytes > FAILOVER_BYTES_MAX ||
+        w->replay_extra_bytes + bytes > FAILOVER_BUDGET_BYTES)
+        return;
+    x->replay_extra_bytes = (uint32_t)bytes - REPLAY_BYTES_MAX;
+    w->replay_extra_bytes += x->replay_extra_bytes;
+    gs_buf_init(&x->body, bytes + LOOP_SCRATCH_BYTES);
 }

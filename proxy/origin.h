@@ -10,3 +10,5 @@ const struct dial_target *origin_target(struct exchange *x);
 const struct head *origin_head(struct exchange *x);
 /* Sends nothing, but accepts the client's CONNECT and relays bytes from now on. */
 void origin_tunnel(struct exchange *x, struct client_conn *conn);
+/* Before the body arrives: allow a large one to be kept for a failover, if the budget has room. */
+void origin_reserve_replay(struct exchange *x);

@@ -102,6 +102,7 @@ struct worker {
     struct gs_list stream_conns; /* streams of other nodes to local instances */
     struct gs_list mirrors;      /* copies of requests, in flight */
     size_t mirror_backlog_bytes;
+    size_t replay_extra_bytes; /* the sum over its exchanges */
     struct pool *pool;
     struct dial_cache *dial_cache;
     struct mesh_out *mesh_out;
@@ -213,6 +214,7 @@ struct exchange_route { /* destination of a request */
     const struct route_backend *backend; /* of the rule */
     uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
     bool inbound;                        /* from another node, which applies the rules */
+    bool foreign; /* a copy of a request that has the credentials for another service */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,
                             const struct exchange_route *route);

@@ -47,6 +47,7 @@
 #define RESOLVE_TTL_MIN_MS 1000 /* /etc/hosts has no TTL */
 #define RESOLVE_TTL_MAX_MS 300000
 #define RESOLVE_RETRY_MS 2000 /* after a lookup without a result */
+#define RESOLVE_WAIT_MS 100   /* for new addresses, if there are old ones */
 #define LOOKUPS_MAX 32        /* at a time by the control thread; each has a socket */
 #define DIAL_CACHE_MAX 256    /* names and TLS contexts that a worker keeps without using them */
 #define DIAL_MS 10000         /* for lookup and handshake, in addition to timeouts.connect */
@@ -55,16 +56,20 @@
 
 /* ---- exchanges ---- */
 #define REPLAY_BYTES_MAX (64 * 1024) /* request bodies up to this size are kept for retries */
-#define ATTEMPTS_MAX 3               /* the first attempt and two retries, if no rule says more */
-#define HOPS_MAX 16                  /* times that a request may pass the mesh; see count_hops() */
-#define TRIED_MAX 8                  /* endpoints that a retry avoids */
-#define RETRY_BUDGET_PERCENT 20      /* of a service's requests in about the last 10 s */
-#define RETRY_BUDGET_FLOOR_PER_S 10  /* per node, so that services with few requests can retry */
-#define RETRY_BUDGET_FLOOR_MAX 100   /* how much of it a service can accumulate */
-#define OUTLIER_ERRORS 5             /* consecutive errors before an ejection; as in Envoy */
-#define OUTLIER_INTERVAL_MS 10000    /* as in Envoy */
-#define OUTLIER_BASE_MS 30000        /* as in Envoy */
-#define OUTLIER_MAX_MS 300000        /* longest ejection; as in Envoy */
+/* Bodies that are kept to fail over between external targets: prompts are often long. */
+#define FAILOVER_BYTES_MAX (4u << 20)
+#define FAILOVER_CHUNKED_BYTES (1u << 20) /* if the length is unknown */
+#define FAILOVER_BUDGET_BYTES (32u << 20) /* all of them, per worker */
+#define ATTEMPTS_MAX 3              /* the first attempt and two retries, if no rule says more */
+#define HOPS_MAX 16                 /* times that a request may pass the mesh; see count_hops() */
+#define TRIED_MAX 8                 /* endpoints that a retry avoids */
+#define RETRY_BUDGET_PERCENT 20     /* of a service's requests in about the last 10 s */
+#define RETRY_BUDGET_FLOOR_PER_S 10 /* per node, so that services with few requests can retry */
+#define RETRY_BUDGET_FLOOR_MAX 100  /* how much of it a service can accumulate */
+#define OUTLIER_ERRORS 5            /* consecutive errors before an ejection; as in Envoy */
+#define OUTLIER_INTERVAL_MS 10000   /* as in Envoy */
+#define OUTLIER_BASE_MS 30000       /* as in Envoy */
+#define OUTLIER_MAX_MS 300000       /* longest ejection; as in Envoy */
 /* Between failed tests of an ejected endpoint, for example while its node is starting. */
 #define OUTLIER_RETRY_MS 1000
 #define OUTLIER_MAX_PERCENT 30     /* without outlierDetection */
@@ -146,7 +151,8 @@
 #define WORKERS_MAX 64
 #define SLOTS_MAX 65536 /* endpoints that this node can route to at the same time */
 #define SERVICES_MAX 16384
-#define VIRTUAL_HOSTS_MAX 32768 /* hosts and ports with rules */
+#define EXTERNAL_SERVICES_MAX (SERVICES_MAX / 2) /* so that those of nodes find room */
+#define VIRTUAL_HOSTS_MAX 32768                  /* hosts and ports with rules */
 #define SERVICE_ENDPOINTS_MAX 4096
 #define GROUPS_MAX 100       /* priorities or localities of a subset; a request may look at each */
 #define HASH_TABLE_MAX 65537 /* entries for consistent hashing, rebuilt at each change; a prime */

@@ -108,6 +108,7 @@ struct origin {           /* a server outside the mesh, to which each node conne
     struct gs_slice text; /* "api.example.com:443", shown to users */
     /* Looked up if the endpoint's address has only a port; empty: the host of the request. */
     struct gs_slice host;
+    bool follows_address; /* a request to an IP address goes there instead */
     /* The rest is for targets of `external` in the configuration. */
     bool is_target;
     bool is_foreign; /* not the first target's origin: it must not get the caller's credentials */
@@ -438,8 +439,6 @@ struct service { /* one namespace, name and port */
     uint32_t subset_count;
     const struct endpoint *endpoints;
     uint32_t endpoint_count;
-    const struct gs_slice *namespaces; /* of the callers that can find it; none: all */
-    uint32_t namespace_count;
     bool opaque; /* not HTTP: after CONNECT, bytes are relayed */
 };
 
@@ -529,7 +528,8 @@ void vhost_blob_free(struct vhost_blob *b);
 
 struct names *names_new(void);
 /* Add a host and the ids that it leads to; NO_ID: none. "*.b.c" stands for all longer names.
- * GS_E_EXISTS if the (host, port) leads to others. */
+ * "HOST/NS" is only for callers of that namespace. GS_E_EXISTS if the (host, port) leads to
+ * others. */
 gs_err names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service,
                  uint32_t vhost);
 /* The names without a dot are those of this namespace; callers of others try their own first. Not

@@ -11,6 +11,7 @@ struct names {
     struct gs_arena arena; /* owns the keys */
     struct gs_slice ns;    /* see names_set_namespace(); may be empty */
     bool wildcards;        /* there are some */
+    bool scoped;           /* some hosts are for one namespace */
 };
 
 _Static_assert(sizeof(uintptr_t) == 8, "two ids fit into a pointer");
@@ -52,6 +53,7 @@ names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service
     if (ids != 0)
         return ids == pack_ids(service, vhost) ? GS_E_OK : GS_E_EXISTS;
     (void)gs_map_put(&n->ids, key, (void *)pack_ids(service, vhost));
+    n->scoped = n->scoped || gs_slice_find(host, '/') >= 0;
     n->wildcards = n->wildcards || host.ptr[0] == '*';
     return GS_E_OK;
 }
@@ -103,20 +105,37 @@ may_use(const struct gs_slice *namespaces, uint32_t count, struct gs_slice ns)
     return count == 0;
 }
 
+/* An exact host comes before a wildcard, and then one for the namespace before one for all. */
+static uintptr_t
+find_ids(const struct names *n, struct gs_slice host, uint16_t port, struct gs_slice ns)
+{
+    char bytes[HOST_BYTES_MAX + sizeof(port)], scoped_bytes[2 * sizeof(bytes)];
+    struct gs_slice key = make_key(bytes, host, port), scoped = GS_SLICE_NONE;
+    uintptr_t ids = 0;
+
+    if (n->scoped && ns.len <= HOST_BYTES_MAX) {
+        memcpy(scoped_bytes, bytes, host.len);
+        scoped_bytes[host.len] = '/';
+        scoped = gs_slice(scoped_bytes,
+                          host.len + 1 + make_key(scoped_bytes + host.len + 1, ns, port).len);
+        ids = (uintptr_t)gs_map_find(&n->ids, scoped);
+    }
+    if (ids == 0)
+        ids = (uintptr_t)gs_map_find(&n->ids, key);
+    if (ids == 0 && scoped.len > 0)
+        ids = find_wildcard(n, scoped);
+    return ids != 0 ? ids : find_wildcard(n, key);
+}
+
 static struct host_target
 find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)
 {
-    char bytes[HOST_BYTES_MAX + sizeof(port)];
     struct host_target t = { NULL };
-    struct gs_slice key;
     uintptr_t ids;
 
     if (!s->names || host.len == 0 || host.len > HOST_BYTES_MAX)
         return t;
-    key = make_key(bytes, host, port);
-    ids = (uintptr_t)gs_map_find(&s->names->ids, key);
-    if (ids == 0)
-        ids = find_wildcard(s->names, key);
+    ids = find_ids(s->names, host, port, ns);
     if ((uint32_t)ids != 0)
         t.service = snapshot_service(s, (uint32_t)ids - 1);
     if (ids >> 32 != 0 && (ids >> 32) - 1 < s->vhost_count)
@@ -126,12 +145,6 @@ find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_sl
             t.routes = &t.vhost->tables[i];
     }
     return t;
-}
-
-static bool
-is_visible(const struct service *s, struct gs_slice ns)
-{
-    return !s || may_use(s->namespaces, s->namespace_count, ns);
 }
 
 /* "HOST.NS" */
@@ -146,8 +159,7 @@ find_own(const struct snapshot *s, struct gs_slice host, uint16_t port, struct g
     memcpy(own, host.ptr, host.len);
     own[host.len] = '.';
     memcpy(own + host.len + 1, ns.ptr, ns.len);
-    t = find(s, gs_slice(own, host.len + 1 + ns.len), port, ns);
-    return is_visible(t.service, ns) ? t : (struct host_target){ NULL };
+    return find(s, gs_slice(own, host.len + 1 + ns.len), port, ns);
 }
 
 struct host_target
@@ -162,7 +174,5 @@ snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, str
         if (t.service ? t.service->name.ptr[0] != '*' : t.routes && t.vhost->name.ptr[0] != '*')
             return t;
     }
-    t = find(s, host, port, ns);
-    /* The caller's namespace may have a ServiceEntry of its own for the host. */
-    return is_visible(t.service, ns) ? t : find_own(s, host, port, ns);
+    return find(s, host, port, ns);
 }

@@ -60,24 +60,33 @@ cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64
     return longer;
 }
 
+/* Adds a header to the hash, as the endpoint gets it: a target may have its own (origin.c). */
+static uint64_t
+hash_header(const struct worker *w, const struct origin *o, const struct head *request,
+            const char *name, uint64_t hash)
+{
+    const struct field *f =
+        request && !(o && o->is_foreign) ? head_find(request, gs_slice_str(name)) : NULL;
+    const struct gs_slice *value = f ? &f->value : NULL;
+
+    for (uint32_t i = 0; o && i < o->header_count; i++) {
+        if (gs_slice_eq(o->headers[i].name, gs_slice_str(name)))
+            value = &o->headers[i].value;
+    }
+    return value ? gs_hash(value->ptr, value->len, w->opts->credential_key ^ hash) : hash;
+}
+
 /* Cookies count only without an API key, because providers change them with each response. */
 static uint64_t
-credential_of(const struct worker *w, const struct head *request)
+credential_of(const struct worker *w, const struct endpoint *e, const struct head *request)
 {
     static const char *const names[] = { "authorization", "x-api-key", "api-key",
                                          "x-goog-api-key" };
-    const struct field *f;
     uint64_t hash = 0;
 
-    if (!request)
-        return 0;
-    for (size_t i = 0; i < GS_COUNT(names); i++) {
-        if ((f = head_find(request, gs_slice_str(names[i]))))
-            hash = gs_hash(f->value.ptr, f->value.len, w->opts->credential_key ^ hash);
-    }
-    if (hash == 0 && (f = head_find(request, GS_SLICE("cookie"))))
-        hash = gs_hash(f->value.ptr, f->value.len, w->opts->credential_key);
-    return hash;
+    for (size_t i = 0; i < GS_COUNT(names); i++)
+        hash = hash_header(w, e->origin, request, names[i], hash);
+    return hash != 0 ? hash : hash_header(w, e->origin, request, "cookie", 0);
 }
 
 uint64_t
@@ -95,7 +104,7 @@ cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct 
             return 0;
         atomic_store(&slot->cooling, true); /* another thread has just started one */
     }
-    until_ms = end_of(proxy_coolings(w->proxy), key_of(evidence, credential_of(w, request)));
+    until_ms = end_of(proxy_coolings(w->proxy), key_of(evidence, credential_of(w, e, request)));
     return until_ms > w->loop->now_ms ? until_ms : 0;
 }
 
@@ -126,19 +135,33 @@ capped(uint64_t ms)
     return ms < COOLING_MAX_MS ? ms : COOLING_MAX_MS;
 }
 
+/* Some providers send a fraction. It is rounded up. */
+static bool
+read_delay(struct gs_slice rest, uint64_t *n)
+{
+    struct gs_slice whole;
+    uint64_t fraction = 0;
+
+    if (!gs_slice_cut(&rest, '.', &whole) || !gs_slice_to_u64(whole, n) ||
+        (rest.ptr && !gs_slice_to_u64(rest, &fraction)))
+        return false;
+    *n = capped(*n) + (fraction > 0);
+    return true;
+}
+
 uint64_t
 cooling_delay_ms(const struct head *response, uint64_t wall_ms)
 {
     const struct field *f = head_find(response, GS_SLICE("retry-after-ms")); /* OpenAI, Azure */
     uint64_t n, sent_ms;
 
-    if (f && gs_slice_to_u64(f->value, &n))
+    if (f && read_delay(f->value, &n))
         return capped(n);
     f = head_find(response, GS_SLICE("retry-after"));
     if (!f)
         return 0;
-    if (gs_slice_to_u64(f->value, &n))
-        return capped(capped(n) * 1000);
+    if (read_delay(f->value, &n))
+        return capped(n * 1000);
     n = date_ms(f);
     sent_ms = date_ms(head_find(response, GS_SLICE("date")));
     if (sent_ms == 0)
@@ -155,7 +178,7 @@ cooling_on_response(struct worker *w, const struct endpoint *e, const struct hea
 
     if (until_ms == w->loop->now_ms)
         return;
-    o.credential = credential_of(w, request);
+    o.credential = credential_of(w, e, request);
     if (!cooling_put(proxy_coolings(w->proxy), w->root->slots, e->slot, o.credential, until_ms))
         return;
     counter_add(&w->counters.coolings, 1);

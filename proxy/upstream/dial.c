@@ -9,6 +9,8 @@
 
 #include "proxy/upstream/dial_cache.h"
 
+#define HANDSHAKE_FACTOR 3 /* of the connect timeout: two round trips, and computing */
+
 struct dial {
     struct worker *worker;
     struct dial_owner *owner;
@@ -17,7 +19,7 @@ struct dial {
     char *sni, *names;        /* for struct tls_server */
     struct stream *stream;    /* NULL: none yet, or the owner has it */
     struct gs_defer prepare;
-    struct gs_timer timer; /* of one address */
+    struct gs_timer timer; /* of one address, or of a lookup */
     uint64_t connect_ms;
     struct gs_addr addr;   /* the current one */
     uint32_t first, tried; /* of the name's addresses */
@@ -46,6 +48,11 @@ hand_over(void *sink)
     struct dial *d = sink;
     struct stream *s = d->stream;
 
+    gs_loop_disarm(d->worker->loop, &d->timer);
+    if (d->name) {
+        d->name->working = d->addr;
+        d->name->working.port = 0;
+    }
     d->stream = NULL;
     d->owner->connected(d->owner, s);
 }
@@ -56,7 +63,7 @@ on_handshake_failed(void *sink, enum stream_end how)
     struct dial *d = sink;
 
     (void)how;
-    d->owner->failed(d->owner, REASON_TLS, tls_failure(d->stream));
+    connect_next(d, REASON_TLS);
 }
 
 static void
@@ -68,10 +75,8 @@ on_connected(void *sink)
     struct dial *d = sink;
 
     gs_loop_disarm(d->worker->loop, &d->timer);
-    if (d->name) {
-        d->name->working = d->addr;
-        d->name->working.port = 0;
-    }
+    if (d->tls && d->connect_ms > 0)
+        gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
     if (d->tls)
         d->stream = tls_connect(d->stream, d->tls->context,
                                 &(struct tls_server){ d->sni, d->names }, &ops, d);
@@ -89,7 +94,15 @@ on_refused(void *sink, enum stream_end how)
 static void
 on_timer(struct gs_timer *t)
 {
-    connect_next(GS_CONTAINER(t, struct dial, timer), REASON_CONNECT_TIMEOUT);
+    struct dial *d = GS_CONTAINER(t, struct dial, timer);
+
+    if (d->stream) {
+        connect_next(d, REASON_CONNECT_TIMEOUT);
+        return;
+    }
+    d->name->entry.outdated = d->name->entry.refreshing; /* the lookup is slow */
+    gs_defer_cancel(&d->prepare);
+    gs_loop_defer(d->worker->loop, &d->prepare);
 }
 
 static void
@@ -98,6 +111,7 @@ connect_next(struct dial *d, enum reason last)
     static const struct stream_sink_ops ops = { .connected = on_connected,
                                                 .ended = on_refused,
                                                 .closed = ignore };
+    const char *details = d->stream ? tls_failure(d->stream) : NULL;
     uint32_t count = d->name ? d->name->count : 1;
     uint16_t port = d->addr.port;
 
@@ -109,7 +123,7 @@ connect_next(struct dial *d, enum reason last)
         d->stream = stream_tcp_connect(d->worker->loop, &d->addr, &ops, d);
     }
     if (!d->stream)
-        d->owner->failed(d->owner, last, NULL);
+        d->owner->failed(d->owner, last, details);
     else if (d->connect_ms > 0)
         gs_loop_arm(d->worker->loop, &d->timer, d->connect_ms);
 }
@@ -120,8 +134,13 @@ prepare(struct gs_defer *defer)
     struct dial *d = GS_CONTAINER(defer, struct dial, prepare);
     struct cached_name *n = d->name;
 
-    if ((n && dial_cache_wait(&n->entry, defer)) ||
-        (d->tls && dial_cache_wait(&d->tls->entry, defer)))
+    gs_loop_disarm(d->worker->loop, &d->timer);
+    if (n && dial_cache_wait(&n->entry, defer)) {
+        if (n->count > 0)
+            gs_loop_arm(d->worker->loop, &d->timer, RESOLVE_WAIT_MS);
+        return;
+    }
+    if (d->tls && dial_cache_wait(&d->tls->entry, defer))
         return;
     for (uint32_t i = 0; n && i < n->count; i++) {
         if (gs_addr_eq(&n->addrs[i], &n->working))

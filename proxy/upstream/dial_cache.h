@@ -17,7 +17,7 @@ struct cache_entry {
     uint64_t expires_ms;
     uint32_t refs;
     bool refreshing;
-    bool outdated; /* it has a value, but the last refresh has failed */
+    bool outdated; /* it has a value, but its refresh has failed or is slow */
 };
 
 struct cached_name {

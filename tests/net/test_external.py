@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from lib.app import pattern
-from lib.gossamer import manifest, service
+from lib.gossamer import manifest, routes, service
 from lib.wait import wait_for
 
 
@@ -55,7 +55,8 @@ def test_a_provider_fails_over_with_its_own_key(mesh):
     targets = [f"http://{a.address}", {"url": f"https://{b.address}", "headers_file": str(headers)}]
     n = mesh.node(external=[{"name": "llm", "targets": targets, "ca_file": b.ca}])
     a.status = 429
-    assert n.ask("POST", host="llm", body=b"{}", fields=[("Authorization", "a")]).body == b"b"
+    assert n.ask("POST", "/?key=a&monkey=1", host="llm", fields=[("Authorization", "a")]).body == b"b"
+    assert a.targets() + b.targets() == ["/?key=a&monkey=1", "/?monkey=1"]
     assert [(r.get("Authorization"), r.get("X-Api-Key"), r.get("Host"))
             for r in a.requests + b.requests] == [("a", None, a.address),
                                                   (None, "secret-1", b.address)]
@@ -64,6 +65,15 @@ def test_a_provider_fails_over_with_its_own_key(mesh):
     wait_for("the new key",
              lambda: n.ask(host="llm") and b.requests[-1].get("X-Api-Key") == "secret-2")
     assert "secret" not in json.dumps(n.api("GET", "config")) + n.tail()
+
+
+def test_a_mirror_gets_no_key_of_another_provider(mesh):
+    a, b = mesh.app("a"), mesh.app("b")
+    n = mesh.node(external=[{"name": x.name, "targets": [f"http://{x.address}"]} for x in (a, b)])
+    mesh.apply(n, routes("a", {"route": [{"destination": {"host": "a"}}], "mirror": {"host": "b"}}))
+    n.ask(host="a", fields=[("Authorization", "a")])
+    wait_for("the copy", lambda: b.requests)
+    assert [r.get("Authorization") for r in a.requests + b.requests] == ["a", None]
 
 
 @pytest.mark.parametrize("tls, error", [

@@ -242,11 +242,11 @@ items:
     - { address: 192.0.2.1, locality: z, weight: 3, ports: { web: 82 } }
     - { address: 192.0.2.2, locality: east, labels: { tier: gold } }
     - { address: 192.0.2.3, locality: west }
-- metadata: { name: dns }
+- metadata: { name: empty }
   spec:
     hosts: [a.example]
     addresses: [192.0.2.9]
-    resolution: DNS
+    resolution: STATIC
     ports: [{ number: 80, name: web, protocol: HTTP }]
 ---
 apiVersion: gateway.networking.k8s.io/v1

@@ -265,15 +265,17 @@ build_hash(const struct dr_hash *h, struct gs_arena *a)
     return (struct hash_policy){ h->source.yes ? HASH_SOURCE : HASH_NONE };
 }
 
+/* A service with many tables gets smaller ones, because each change rebuilds them all. */
 static void
-build_table(const struct dr_hash *h, struct endpoint_group *g, struct gs_arena *a)
+build_table(const struct dr_hash *h, struct endpoint_group *g, uint32_t tables, struct gs_arena *a)
 {
+    uint32_t max = tables <= 4 ? HASH_TABLE_MAX : tables <= 32 ? 8191 : tables <= 256 ? 1021 : 127;
     uint32_t ring_size = h->ring.place.given ? h->ring.size.n : h->old_ring_size.n;
 
     if (h->maglev.place.given)
-        hash_table_maglev(g, h->maglev.size.n > 0 ? h->maglev.size.n : MAGLEV_SIZE, a);
+        hash_table_maglev(g, h->maglev.size.n > 0 ? h->maglev.size.n : MAGLEV_SIZE, max, a);
     else if (h->place.given)
-        hash_table_ring(g, ring_size > 0 ? ring_size : RING_SIZE, a);
+        hash_table_ring(g, ring_size > 0 ? ring_size : RING_SIZE, max, a);
 }
 
 static struct warmup_policy
@@ -290,7 +292,7 @@ build_warmup(const struct dr_balancer *b)
 
 const struct balance_policy *
 build_balance(const struct model *m, const struct traffic *t, const struct subset *s,
-              struct gs_arena *a)
+              uint32_t subsets, struct gs_arena *a)
 {
     static const struct dr_balancer defaults;
     const struct dr_balancer *from = t->balancer ? t->balancer : &defaults;
@@ -308,7 +310,7 @@ build_balance(const struct model *m, const struct traffic *t, const struct subse
                                     .distributes = g.distribute != NULL };
     out->group_count = build_groups(&g, s, groups, a);
     for (uint32_t i = 0; i < out->group_count; i++)
-        build_table(&from->hash, &groups[i], a);
+        build_table(&from->hash, &groups[i], subsets * out->group_count, a);
     bytes = out->group_count * sizeof(*groups);
     out->groups = memcpy(gs_arena_alloc(a, bytes + 1), groups, bytes);
     return out;

@@ -393,7 +393,7 @@ build_subset(struct model *m, const struct catalog_service *s, const struct dr_s
     GS_ASSERT(out->count + out->other_count == members);
     GS_ASSERT(!out->panic || out->count > 0);
     out->cumulative_weight = build_weights(list, count, &b->arena);
-    out->balance = build_balance(m, &traffic, out, &b->arena);
+    out->balance = build_balance(m, &traffic, out, built->subset_count, &b->arena);
     outside_subset(s, &traffic, out, &b->arena);
     out->stat_out = stat_cell(m, s, out->name, STAT_OUTBOUND);
     out->stat_in = stat_cell(m, s, out->name, STAT_INBOUND);
@@ -407,11 +407,11 @@ build_subsets(struct model *m, const struct catalog_service *s, struct service_b
     struct subset *out = gs_arena_alloc(&b->arena, (count + 1) * sizeof(*out));
 
     GS_ASSERT(count < SUBSETS_MAX);
+    b->service.subset_count = (uint32_t)count + 1;
     build_subset(m, s, NULL, b, &out[SUBSET_ALL]);
     for (size_t i = 0; i < count; i++)
         build_subset(m, s, from[i], b, &out[i + 1]);
     b->service.subsets = out;
-    b->service.subset_count = (uint32_t)count + 1;
 }
 
 struct service_blob *
@@ -423,7 +423,8 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.ns = gs_arena_copy(&b->arena, s->ns);
     b->service.name = gs_arena_copy(&b->arena, s->name);
     b->service.port = s->port;
-    outside_service(s, &b->service, &b->arena);
+    b->service.opaque =
+        outside_entry(s) && !gs_slice_eq(external_offer(s)->protocol, GS_SLICE("http"));
     build_endpoints(m, s, b);
     build_subsets(m, s, b);
     GS_ASSERT(b->service.subset_count > 0);

@@ -81,10 +81,6 @@ struct names *build_names(const struct model *m);
 const uint32_t *build_weights(const struct endpoint *const *list, uint32_t count,
                               struct gs_arena *a);
 
-/* The namespaces whose callers may use the object; none: all. */
-const struct gs_slice *build_namespaces(struct gs_arena *a, const struct object *o,
-                                        uint32_t *count);
-
 /* ---- services outside the mesh, and TLS (outside.c) ---- */
 
 const struct service_entry *outside_entry(const struct catalog_service *s); /* NULL: none */
@@ -92,16 +88,16 @@ const struct service_entry *outside_entry(const struct catalog_service *s); /* N
 void outside_endpoint(const struct external_instance *from, struct endpoint *e, struct gs_arena *a);
 void outside_subset(const struct catalog_service *s, const struct traffic *t, struct subset *out,
                     struct gs_arena *a);
-void outside_service(const struct catalog_service *s, struct service *out, struct gs_arena *a);
 
 /* ---- load balancing (balancing.c, hash_table.c) ---- */
 
-/* For a subset that has its endpoints. NULL: the default applies. */
+/* For a subset that has its endpoints. subsets: of its service. NULL: the default applies. */
 const struct balance_policy *build_balance(const struct model *m, const struct traffic *t,
-                                           const struct subset *s, struct gs_arena *a);
-/* Both set the table of a group that is not empty. */
-void hash_table_ring(struct endpoint_group *g, uint32_t min_size, struct gs_arena *a);
-void hash_table_maglev(struct endpoint_group *g, uint32_t prime, struct gs_arena *a);
+                                           const struct subset *s, uint32_t subsets,
+                                           struct gs_arena *a);
+/* Both set the table of a group that is not empty. max: entries, a prime. */
+void hash_table_ring(struct endpoint_group *g, uint32_t min_size, uint32_t max, struct gs_arena *a);
+void hash_table_maglev(struct endpoint_group *g, uint32_t prime, uint32_t max, struct gs_arena *a);
 
 /* ---- virtual hosts (hosts.c) ---- */
 

@@ -8,6 +8,7 @@
  *     5  virtual hosts without a service, and addresses of ServiceEntries */
 #include "mesh/model/build/build.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <gossamer/alloc.h>
@@ -22,15 +23,47 @@ struct naming {
 };
 
 static void
+put_scoped(struct naming *n, const struct catalog_service *s, struct gs_slice host,
+           struct gs_slice ns)
+{
+    char text[2 * NAME_BYTES_MAX];
+
+    (void)snprintf(text, sizeof(text), "%.*s/%.*s", GS_SLICE_FMT(host), GS_SLICE_FMT(ns));
+    (void)names_put(n->out, gs_slice_str(text), s->port, s->id, s->vhost);
+}
+
+/* A ServiceEntry is only for the namespaces of its exportTo. If an earlier service has the host,
+ * the callers in its own namespace still find it. */
+static void
+put_host(struct naming *n, const struct catalog_service *s, struct gs_slice host)
+{
+    const struct object *entry = outside_entry(s) ? external_offer(s)->entry : NULL;
+    const struct policy_text *to;
+    size_t count;
+
+    if (!entry || object_is_for(entry, GS_SLICE_NONE)) {
+        if (names_put(n->out, host, s->port, s->id, s->vhost) == GS_E_EXISTS &&
+            external_is_domain(s))
+            put_scoped(n, s, host, s->ns);
+        return;
+    }
+    to = object_exported(entry, &count);
+    for (size_t i = 0; i < count; i++)
+        put_scoped(n, s, host, gs_slice_eq(to[i].text, GS_SLICE(".")) ? entry->ns : to[i].text);
+}
+
+static void
 add_name(struct naming *n, const struct catalog_service *s, const char *between, struct gs_slice ns,
          const char *suffix)
 {
     GS_ASSERT(s->blob); /* it can be routed to */
+    if (external_is_domain(s) && (between[0] || suffix[0]))
+        return; /* example.com.dev belongs to somebody else */
     gs_buf_clear(&n->text);
     (void)gs_buf_printf(&n->text, "%.*s%s%.*s%s", GS_SLICE_FMT(s->name), between, (int)ns.len,
                         ns.len > 0 ? ns.ptr : "", suffix);
-    if (!n->text.failed) /* GS_E_EXISTS: an earlier service has the name */
-        (void)names_put(n->out, gs_buf_slice(&n->text), s->port, s->id, s->vhost);
+    if (!n->text.failed)
+        put_host(n, s, gs_buf_slice(&n->text));
     n->text.failed = false; /* too long for a request, too */
 }
 
@@ -121,7 +154,7 @@ add_addresses(struct naming *n, const struct catalog_service *s)
             (bits.ptr && !gs_slice_eq(bits, gs_slice_str(a.family == 4 ? "32" : "128"))))
             continue;
         ip = gs_slice_str(gs_addr_text(&a, text));
-        (void)names_put(n->out, gs_slice_head(ip, ip.len - strlen(":0")), s->port, s->id, s->vhost);
+        put_host(n, s, gs_slice_head(ip, ip.len - strlen(":0")));
     }
 }
 

@@ -1,5 +1,5 @@
-/* hash_table.c - the tables of consistent hashing. They depend only on the hashes and weights of the
- * endpoints, so all nodes send a key to the same endpoint. */
+/* hash_table.c - the tables of consistent hashing. They depend only on the hashes and weights of
+ * the endpoints, so all nodes send a key to the same endpoint. */
 #include <stdlib.h>
 
 #include <gossamer/alloc.h>
@@ -43,13 +43,13 @@ ring_size(const struct endpoint_group *g, uint64_t each)
 /* Karger et al., 1997. Each endpoint gets the minimum size for itself while there is room. So its
  * points do not depend on the others, and only the keys of an endpoint that comes or goes move. */
 void
-hash_table_ring(struct endpoint_group *g, uint32_t min_size, struct gs_arena *a)
+hash_table_ring(struct endpoint_group *g, uint32_t min_size, uint32_t max, struct gs_arena *a)
 {
     uint64_t each = min_size, *points;
     uint32_t size = 0, *ring;
     uint16_t *table;
 
-    while (each > 1 && ring_size(g, each) > HASH_TABLE_MAX)
+    while (each > 1 && (ring_size(g, each) > max || ring_size(g, each) / 16 > min_size))
         each /= 2;
     points = gs_calloc(ring_size(g, each), sizeof(*points));
     for (uint32_t i = 0; i < g->count; i++) {
@@ -70,9 +70,9 @@ hash_table_ring(struct endpoint_group *g, uint32_t min_size, struct gs_arena *a)
 
 /* Eisenbud et al., "Maglev", 2016, 3.4: the endpoints take turns to claim their next free entry. */
 void
-hash_table_maglev(struct endpoint_group *g, uint32_t prime, struct gs_arena *a)
+hash_table_maglev(struct endpoint_group *g, uint32_t prime, uint32_t max, struct gs_arena *a)
 {
-    uint32_t size = prime < HASH_TABLE_MAX ? prime : HASH_TABLE_MAX, heaviest = 0;
+    uint32_t size = prime < max ? prime : max, heaviest = 0;
     uint16_t *table = gs_arena_alloc(a, size * sizeof(*table));
     struct claim {
         uint32_t at, skip, credit;

@@ -24,17 +24,6 @@ outside_endpoint(const struct external_instance *from, struct endpoint *e, struc
     e->weight = (uint16_t)((e->weight * from->weight + 99) / 100);
 }
 
-void
-outside_service(const struct catalog_service *s, struct service *out, struct gs_arena *a)
-{
-    const struct catalog_offer *offer = external_offer(s);
-
-    if (!offer || !offer->entry)
-        return;
-    out->opaque = !gs_slice_eq(offer->protocol, GS_SLICE("http"));
-    out->namespaces = build_namespaces(a, offer->entry, &out->namespace_count);
-}
-
 static void
 join_names(const struct policy_text *names, size_t count, struct gs_buf *out)
 {

@@ -49,7 +49,7 @@ walk_init(struct walk *w, const struct model *m, const struct object_index *inde
           const struct catalog_service *s)
 {
     *w = (struct walk){ .m = m, .index = index, .s = s };
-    if (s->ns.len + s->name.len + 2 <= HOST_TEXT) {
+    if (s->ns.len + s->name.len + 2 <= HOST_TEXT && !external_is_domain(s)) {
         int len = snprintf(w->text, sizeof(w->text), "%.*s.%.*s.svc.cluster.local",
                            GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
 
@@ -59,6 +59,8 @@ walk_init(struct walk *w, const struct model *m, const struct object_index *inde
     }
     if (gs_slice_find(s->name, '.') >= 0)
         w->hosts[1] = w->full[1] = s->name;
+    if (index == &m->objects.destination_rules && external_offer(s) && !outside_entry(s))
+        w->full[0] = w->full[1] = GS_SLICE_NONE; /* no wildcard changes how providers are called */
     walk_start(w);
 }
 

@@ -129,7 +129,8 @@ build_backends(const struct model *m, uint16_t port, const struct object *o,
     out->backend_count = (uint32_t)from->destinations.count;
 }
 
-const struct gs_slice *
+/* The namespaces whose callers may use the rules; none: all. */
+static const struct gs_slice *
 build_namespaces(struct gs_arena *a, const struct object *o, uint32_t *count)
 {
     size_t exported;

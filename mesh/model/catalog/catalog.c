@@ -228,7 +228,10 @@ dotted_host(const struct catalog *c, struct gs_slice host, struct gs_slice near_
     for (size_t i = dotted_lower_bound(c, &(struct endpoints_key){ .name = host });
          i < c->dotted.count && gs_slice_eq(c->dotted.items[i]->name, host); i++) {
         bool near = gs_slice_eq(c->dotted.items[i]->ns, near_ns);
+        const struct catalog_offer *outside = external_offer(c->dotted.items[i]);
 
+        if (!near && outside && outside->entry && !object_is_for(outside->entry, near_ns))
+            continue;
         if (found.count == 0 || near)
             found = range_at(&c->dotted.items[i], c->dotted.count - i);
         if (near)

@@ -332,7 +332,9 @@ void external_init(struct external *x);
 void external_fini(struct external *x);
 /* Replaces the offers of catalog.outside. Call it after the active objects have changed, too. */
 void external_update(struct model *m);
-/* NULL: nodes offer the service. */
+/* Is its name a domain of a ServiceEntry, without the forms of a service in the mesh? */
+bool external_is_domain(const struct catalog_service *s);
+/* NULL: the instances of nodes are used. They replace a ServiceEntry, but not the configuration. */
 const struct catalog_offer *external_offer(const struct catalog_service *s);
 struct origin external_copy_origin(const struct origin *from, struct gs_arena *a);
 const struct tls_policy *external_copy_tls(const struct tls_policy *from, struct gs_arena *a);

@@ -21,6 +21,7 @@ struct draft { /* one endpoint of a service, or with a NULL detail only the serv
     struct gs_slice protocol;
     struct endpoints_instance instance;
     struct external_instance *detail;
+    bool hidden; /* not exported to this node's namespace */
     size_t order;
 };
 
@@ -28,6 +29,7 @@ struct drafts {
     struct draft *items;
     size_t count, cap;
     struct external *external;
+    struct gs_slice ns; /* of this node */
 };
 
 /* ---- the configuration ---- */
@@ -251,6 +253,7 @@ add_entry_endpoint(struct drafts *all, struct draft d, const struct se_port *p,
             port = e->ports.items[i].value.n;
     }
     d.instance.labels = e->labels.items;
+    detail.origin.follows_address = se_resolution(se) == SE_NONE && se->addresses.count > 0;
     d.instance.label_count = e->labels.count;
     if (!gs_addr_parse_ip(&addr, e->address.text) && se_resolution(se) == SE_DNS)
         n = use_name(all->external, e->address.text);
@@ -268,7 +271,8 @@ key_of_host(struct gs_slice written, struct gs_slice ns, struct gs_arena *a)
     struct gs_slice host = gs_arena_copy(a, host_canonical(written, ns, text));
     ptrdiff_t dot = gs_slice_rfind(host, '.');
 
-    if (host.len + gs_slice_ends(written, GS_SLICE(".")) == written.len || dot <= 0)
+    written.len -= gs_slice_ends(written, GS_SLICE("."));
+    if (gs_slice_eq_nocase(host, written) || dot <= 0)
         return (struct endpoints_key){ ns, host };
     return (struct endpoints_key){ gs_slice_from(host, (size_t)dot + 1),
                                    gs_slice_head(host, (size_t)dot) };
@@ -283,13 +287,12 @@ add_entry_service(struct drafts *all, const struct object *o, struct gs_slice ho
     struct draft d = { .key = key_of_host(host, o->ns, &all->external->arena),
                        .entry = o,
                        .protocol = is_http ? GS_SLICE("http") : GS_SLICE("tcp") };
-    /* With NONE, a request to a wildcard or to one of the addresses goes where it says. */
-    bool by_request =
-        se_resolution(se) == SE_NONE && (host.ptr[0] == '*' || se->addresses.count > 0);
+    bool by_request = host.ptr[0] == '*';
 
     if (gs_slice_eq_nocase(p->protocol.text, GS_SLICE("udp")))
         return;
     d.key.port = p->number.n;
+    d.hidden = !object_is_for(o, all->ns);
     add_service(all, d);
     for (size_t i = 0; i < se->endpoints.count; i++)
         add_entry_endpoint(all, d, p, &se->endpoints.items[i]);
@@ -303,7 +306,7 @@ add_entry(struct drafts *all, const struct object *o)
 {
     const struct service_entry *se = &o->active->object->entry;
 
-    for (size_t h = 0; h < se->hosts.count && all->count < SLOTS_MAX; h++) {
+    for (size_t h = 0; h < se->hosts.count && all->count < SLOTS_MAX / 2; h++) {
         for (size_t p = 0; p < se->ports.count; p++)
             add_entry_service(all, o, se->hosts.items[h].text, &se->ports.items[p]);
     }
@@ -321,13 +324,15 @@ compare_keys(const struct endpoints_key *a, const struct endpoints_key *b)
     return order != 0 ? order : (int)a->port - (int)b->port;
 }
 
-/* Within a service: the configuration first, then the older ServiceEntry. */
+/* Within a service: the configuration first, then visible ServiceEntries, the older one first. */
 static int
 compare_drafts(const void *left, const void *right)
 {
     const struct draft *a = left, *b = right;
     int order = compare_keys(&a->key, &b->key);
 
+    if (order == 0)
+        order = a->hidden - b->hidden;
     if (order == 0 && a->entry && b->entry)
         order = object_precedence(a->entry->active->object, a->entry->active->born_hlc,
                                   b->entry->active->object, b->entry->active->born_hlc);
@@ -353,6 +358,20 @@ identify(const struct draft *d, size_t index, struct gs_arena *a)
     return true;
 }
 
+/* Do all callers that may use the first entry also see the other one? */
+static bool
+may_merge(const struct object *first, const struct object *other)
+{
+    size_t count;
+    const struct policy_text *to = object_exported(first, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (!object_is_for(other, gs_slice_eq(to[i].text, GS_SLICE(".")) ? first->ns : to[i].text))
+            return false;
+    }
+    return count > 0 || object_is_for(other, GS_SLICE_NONE);
+}
+
 static void
 put_offer(struct model *m, struct catalog_service *s, const struct draft *d, size_t count)
 {
@@ -361,6 +380,8 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
     struct catalog_offer *offer;
 
     for (size_t i = 0; i < count && (d->entry || !d[i].entry); i++) {
+        if (d[i].entry && !may_merge(d->entry, d[i].entry))
+            continue;
         if (d[i].entry)
             hash = gs_hash(&d[i].entry->active->hash, sizeof(struct gs_digest), hash);
         if (!d[i].detail || e.count == SERVICE_ENDPOINTS_MAX || !identify(d, i, &m->external.arena))
@@ -380,17 +401,18 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
 static void
 put_offers(struct model *m, const struct drafts *all)
 {
-    for (size_t i = 0, end; i < all->count; i = end) {
+    for (size_t i = 0, count = 0, end; i < all->count; i = end) {
         const struct draft *d = &all->items[i];
-        struct catalog_service *s = catalog_get(&m->catalog, &d->key);
+        struct catalog_service *s =
+            count++ < EXTERNAL_SERVICES_MAX ? catalog_get(&m->catalog, &d->key) : NULL;
 
         for (end = i; end < all->count && compare_keys(&all->items[end].key, &d->key) == 0;)
             end++;
         if (s)
             put_offer(m, s, d, end - i);
         else
-            LOG_ERROR("service.left_out", "service=%.*s why=\"there are %d services already\"",
-                      GS_SLICE_FMT(d->key.name), SERVICES_MAX);
+            LOG_ERROR("service.left_out", "service=%.*s why=\"there are too many services\"",
+                      GS_SLICE_FMT(d->key.name));
     }
 }
 
@@ -398,7 +420,7 @@ void
 external_update(struct model *m)
 {
     struct external *x = &m->external;
-    struct drafts all = { .external = x };
+    struct drafts all = { .external = x, .ns = m->o.ns };
     struct gs_arena former = x->arena; /* the present offers point into it */
 
     gs_arena_init(&x->arena, NULL, 0, 4096);
@@ -410,9 +432,9 @@ external_update(struct model *m)
         if (m->objects.items[i]->kind == POLICY_SERVICE_ENTRY && m->objects.items[i]->active)
             add_entry(&all, m->objects.items[i]);
     }
-    if (all.count >= SLOTS_MAX)
+    if (all.count >= SLOTS_MAX / 2)
         LOG_ERROR("service.left_out", "why=\"ServiceEntries have more than %d endpoints\"",
-                  SLOTS_MAX);
+                  SLOTS_MAX / 2);
     if (all.count > 0)
         qsort(all.items, all.count, sizeof(*all.items), compare_drafts);
     put_offers(m, &all);
@@ -430,7 +452,16 @@ external_update(struct model *m)
 const struct catalog_offer *
 external_offer(const struct catalog_service *s)
 {
-    return s->offers.count == 1 && s->offers.items[0]->owner->outside ? s->offers.items[0] : NULL;
+    const struct catalog_offer *last =
+        s->offers.count > 0 ? s->offers.items[s->offers.count - 1] : NULL;
+
+    return last && last->owner->outside && (s->offers.count == 1 || !last->entry) ? last : NULL;
+}
+
+bool
+external_is_domain(const struct catalog_service *s)
+{
+    return external_offer(s) && external_offer(s)->entry && gs_slice_find(s->name, '.') >= 0;
 }
 
 void

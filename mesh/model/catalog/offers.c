@@ -130,6 +130,13 @@ offers_find(const struct catalog_service *s, const struct catalog_owner *o)
     return at < s->offers.count && s->offers.items[at]->owner == o ? s->offers.items[at] : NULL;
 }
 
+/* The names of a service depend on whether an offer from outside the mesh is in use. */
+static void
+note_outside(struct catalog *c, const struct catalog_service *s)
+{
+    c->changed = c->changed || s->offers.items[s->offers.count - 1]->owner->outside;
+}
+
 struct catalog_offer *
 offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s,
            const struct endpoints *e, struct gs_slice value)
@@ -149,6 +156,7 @@ offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s
         gs_free(former);
     } else {
         *GS_VEC_INSERT(&s->offers, at) = made;
+        note_outside(c, s);
     }
     gs_list_push_back(&o->offers, &made->link);
     GS_ASSERT(offers_find(s, o) == made);
@@ -164,6 +172,7 @@ offers_remove(struct catalog *c, struct catalog_offer *offer)
     size_t at = lower_bound(s, o);
 
     GS_ASSERT(s->offers.items[at] == offer);
+    note_outside(c, s);
     GS_VEC_REMOVE(&s->offers, at);
     gs_list_remove(&offer->link);
     gs_free(offer);
@@ -315,6 +324,8 @@ target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
 {
     const struct catalog_owner *o = offer->owner;
 
+    if (o->outside != (external_offer(offer->service) != NULL))
+        return (struct target){ TIER_PENDING, false, false };
     if (o->self || o->outside)
         return (struct target){ i->leaving ? TIER_DRAINING : i->reported, true, false };
     if (o->state == MODEL_NODE_GONE)

@@ -160,7 +160,8 @@ check_service_entry(struct reader *r, const struct policy_object *o)
     reader_require(r, se_resolution(se) != SE_DNS_ROUND_ROBIN || se->endpoints.count <= 1,
                    "endpoints", se->endpoints.place,
                    "DNS_ROUND_ROBIN allows only one endpoint; use resolution DNS");
-    if (se->hosts.count * se->ports.count * se->endpoints.count > SERVICE_ENDPOINTS_MAX)
+    if (se->hosts.count * se->ports.count * (se->endpoints.count > 0 ? se->endpoints.count : 1) >
+        SERVICE_ENDPOINTS_MAX)
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, se->place,
                              "hosts times ports times endpoints must be at most %d",
                              SERVICE_ENDPOINTS_MAX);

@@ -100,6 +100,47 @@ one_429_steers_all_nodes(struct mesh *m)
     expect(m, last_of(post(m, 2, NULL)) == 0);
 }
 
+/* The second provider sees the same key from all callers. */
+static void
+a_cool_down_is_for_the_key_that_is_sent(struct mesh *m)
+{
+    use_targets(m);
+    instance_listen(&m->instances[0], false);
+    m->response_headers = "Retry-After: 19.5\r\n";
+    expect(m, last_of(post(m, 0, "429")) == 2);
+    expect(m, last_of(ask(m, &(struct ask){ .fields = "x-api-key: other\r\n" })) == 2);
+}
+
+/* More of them than the budget holds at once. */
+static void
+long_prompts_fail_over(struct mesh *m)
+{
+    struct ask a = { .method = "POST", .how = "429", .body = 200000, .chunked = true };
+
+    use_targets(m);
+    for (unsigned i = 0; i < FAILOVER_BUDGET_BYTES / FAILOVER_CHUNKED_BYTES + 2; i++)
+        expect(m, ask(m, &a)->status == 200);
+    a.chunked = false;
+    expect(m, ask(m, &a)->status == 200);
+    a.body = FAILOVER_BYTES_MAX + 1;
+    expect(m, ask(m, &a)->status == 429);
+}
+
+static void
+an_mcp_session_does_not_fail_over(struct mesh *m)
+{
+    char header[128];
+    struct call *c;
+
+    use_targets(m);
+    m->response_headers = "mcp-session-id: a\r\n";
+    (void)get(m);
+    (void)snprintf(header, sizeof(header), "mcp-session-id: %.*s\r\n",
+                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
+    c = ask(m, &(struct ask){ .method = "POST", .how = "500", .fields = header });
+    expect(m, c->status == 500 && c->arrived == 1);
+}
+
 /* The first two providers and the name server fail at random. The last one works. */
 static void
 no_request_fails_while_one_provider_works(struct mesh *m)
@@ -207,6 +248,9 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(what_fails_over),
     SCENARIO(credentials_stay_with_their_provider),
     SCENARIO(one_429_steers_all_nodes),
+    SCENARIO(a_cool_down_is_for_the_key_that_is_sent),
+    SCENARIO(long_prompts_fail_over),
+    SCENARIO(an_mcp_session_does_not_fail_over),
     SCENARIO(no_request_fails_while_one_provider_works),
     SCENARIO(dns_uses_all_addresses),
     SCENARIO(dns_round_robin_uses_one_address),
