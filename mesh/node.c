@@ -271,7 +271,7 @@ start_identity(struct running *r, struct state_node *former, struct gs_why *why)
         (e = keys_load(c, &r->keys, &created, why)) != GS_E_OK)
         return e;
     if (created)
-        LOG_INFO("mesh.founded", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
+        LOG_INFO("mesh.created", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
     node_dir_boot(c->state_dir, gs_clock_wall_ms(), former);
     return GS_E_OK;
 }
@@ -340,7 +340,7 @@ start_store(struct running *r, uint32_t workers, struct gs_why *why)
     gossip_join(r->core, n->loop->now_ms, c->gossip.join.items, c->gossip.join.count);
     drain_restored(r); /* a node that creates a mesh is ready now */
     if (gs_fsm_is(&n->phase, NODE_NOT_READY))
-        LOG_INFO("node.closed", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
+        LOG_INFO("node.not_ready", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
     (void)node_records_flush(n->records);
     return GS_E_OK;
 }

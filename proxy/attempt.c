@@ -28,7 +28,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     struct side *upstream = a->upstream;
 
     a->upstream = NULL;
-    a->waiter.details = NULL;
+    x->worker->failure = NULL; /* it does not apply to the next attempt */
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
@@ -46,7 +46,6 @@ attempt_cancel(struct exchange *x, enum reason r)
 static void
 fail_exchange(struct exchange *x, enum reason r)
 {
-    const char *more = x->attempt.waiter.details;
     char details[400];
     char addr[GS_ADDR_TEXT];
     const struct endpoint *e = x->attempt.endpoint;
@@ -55,9 +54,9 @@ fail_exchange(struct exchange *x, enum reason r)
         exchange_fail(x, r, NULL);
         return;
     }
-    snprintf(details, sizeof(details), "%s%s%s, endpoint %s node %.*s, attempt %u/%u",
-             details_of_reason(x, r), more ? ": " : "", more ? more : "", endpoint_address(e, addr),
-             GS_SLICE_FMT(e->node), x->attempts,
+    snprintf(details, sizeof(details), "%s, endpoint %s%s%.*s, attempt %u/%u",
+             details_of_reason(x, r), endpoint_address(e, addr), e->origin ? "" : " node ",
+             e->origin ? 0 : (int)e->node.len, e->node.ptr, x->attempts,
              exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
     exchange_fail(x, r, details);
 }
@@ -273,7 +272,8 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     a->endpoint = e;
     x->tried.limited = false;
     x->to.addr = e->addr;
-    copy_text(x->to.node, sizeof(x->to.node), e->origin ? e->origin->text : e->node);
+    copy_text(x->to.node, sizeof(x->to.node), e->origin ? GS_SLICE_NONE : e->node);
+    copy_text(x->to.origin, sizeof(x->to.origin), e->origin ? e->origin->text : GS_SLICE_NONE);
     copy_text(x->to.service, sizeof(x->to.service), e->service);
     a->started_ns = w->loop->now_ns;
     a->slot = slots_at(x->root->slots, e->slot);
@@ -428,6 +428,7 @@ retry(struct exchange *x, const struct failure *why)
     x->retries_used = d.exhausted && r != REASON_MOVED;
     if (d.too_large) {
         counter_add(&w->counters.retries_too_large, 1);
+        x->too_large = true;
         x->body_state = BODY_GONE; /* counted once */
     }
     switch (d.action) {

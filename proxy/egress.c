@@ -121,8 +121,8 @@ fail(struct egress *e, enum reason r)
                    r == REASON_NO_ROUTE ? "%s: no service or host %s on port %u"
                                         : "%s, host %s port %u, outside the mesh",
                    reason_info(r)->text, e->name.host, e->name.port);
-    e->log.details = e->worker->malformed
-                         ? gs_arena_printf(&e->arena, "%s: %.160s", details, e->worker->malformed)
+    e->log.details = e->worker->failure
+                         ? gs_arena_printf(&e->arena, "%s: %.160s", details, e->worker->failure)
                          : gs_arena_strdup(&e->arena, gs_slice_str(details));
     e->log.reason = r;
     e->log.status = reason_info(r)->status;

@@ -66,6 +66,7 @@ struct exchange {
     bool request_ended, response_ended;
     bool interim_sent;       /* the client got a 1xx response: no retry is possible */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
+    bool too_large;          /* the size of the body prevented a retry */
     struct access_target to; /* of the last attempt, if there was one; not cleared */
     struct gs_arena arena;
     _Alignas(16) char arena_bytes[EXCHANGE_ARENA_BYTES];

@@ -90,6 +90,18 @@ result_forgive_stale(struct exchange *x)
     return first;
 }
 
+/* Servers outside the mesh have no health check, so operators see this instead. An endpoint that
+ * takes its host from the request stands for many servers, and is left out. */
+static void
+record_connection(struct exchange *x, enum reason r)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+
+    if (e->origin && (e->origin->host.len > 0 || e->addr.family != 0))
+        atomic_store_explicit(&slots_evidence(x->root->slots, e->slot)->connect_failure, (uint8_t)r,
+                              memory_order_relaxed);
+}
+
 /* The instance itself has responded. */
 void
 result_response(struct exchange *x, unsigned status)
@@ -97,6 +109,7 @@ result_response(struct exchange *x, unsigned status)
     enum outlier_fault fault = outlier_fault_of(x->route.subset, status);
 
     worker_endpoint(x->worker, x->attempt.endpoint)->stale_forgiven = false;
+    record_connection(x, REASON_NONE);
     balance_observe(x->worker, x->attempt.endpoint,
                     x->worker->loop->now_ns - x->attempt.started_ns);
     if (fault == OUTLIER_FAULTS)
@@ -123,6 +136,9 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_CONNECT_TIMEOUT:
     case REASON_DNS:
     case REASON_TLS:
+        record_connection(x, r);
+        record_fault(x, OUTLIER_LOCAL);
+        break;
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
     case REASON_RESPONSE_TIMEOUT:

@@ -114,7 +114,7 @@ struct worker {
     struct caller_users *users; /* the same */
     struct gs_map caller_names; /* on other nodes; in caller_arena */
     struct gs_arena caller_arena;
-    const char *malformed;        /* while a response is being refused: what is wrong; else NULL */
+    const char *failure;          /* details, while a connection reports its failure; else NULL */
     struct gs_ring *observations; /* for the control thread: observe.h */
     _Atomic bool observed;        /* it was woken for them */
     _Atomic(struct endpoint_state *) *endpoints; /* SLOTS_MAX; allocated on first use */
@@ -195,9 +195,7 @@ void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);
 struct side *outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h);
 
 /* egress.c */
-/* Does the request name its destination like one to a proxy, and may that be outside the mesh? */
-bool egress_is_wanted(const struct head *h);
-/* Send it there, or an error response. why: why it is not for a service. */
+/* Send it out of the mesh, or respond with an error. why: why it is not for a service. */
 struct side *egress_begin(struct worker *w, uint32_t caller, struct side *downstream,
                           struct head *h, const char *why);
 

@@ -1,4 +1,4 @@
-# What VirtualService and DestinationRule can do in this version. README.md lists the rest.
+# An example of a DestinationRule and a VirtualService. README.md lists all supported fields.
 apiVersion: networking.istio.io/v1
 kind: DestinationRule
 metadata:

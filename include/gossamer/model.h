@@ -307,6 +307,9 @@ struct model_runtime {                                   /* data that the model 
  * checked yet. Uses addr, tier, local, service and node. */
 const char *endpoint_why(const struct endpoint *e, const struct model_runtime *r,
                          char out[ENDPOINT_WHY_TEXT]);
+/* Why this node's last connection to an endpoint outside the mesh failed: a static text. NULL: it
+ * did not, or there was none yet. */
+const char *endpoint_connect_failure(const struct slots *slots, uint32_t slot);
 
 /* Each of these writes one JSON object: {"services": [...]}, {"endpoints": [...]}, {"objects":
  * [...]}. ns, name: empty means all. */

@@ -105,7 +105,7 @@ struct json_out;
 void proxy_requests_json(const struct proxy *p, struct gs_slice id, struct json_out *j);
 
 struct tap_filter { /* empty: any */
-    char service[256], caller[CALLER_NAME_MAX + 1], method[32];
+    char service[256], ns[64], caller[CALLER_NAME_MAX + 1], method[32];
     char path[256]; /* prefix */
     char status[4]; /* "503", "5xx" */
     bool headers;   /* include those of the request */
@@ -123,6 +123,8 @@ int route_match(const struct route_table *t, const struct caller *from, const st
                 int *match);
 /* The next value in the request for the name of a condition. *at starts at 0. */
 bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
+/* Does the request name its destination like one to a proxy, and may that be outside the mesh? */
+bool egress_is_wanted(const struct head *h);
 /* Does the limit count this request? rule: the one that matches; NULL: none. */
 bool rate_applies(const struct rate_limit *l, const struct caller *from,
                   const struct route_rule *rule, const struct head *h);

@@ -50,6 +50,8 @@ struct slot_evidence {                 /* the part of a slot that successful req
     uint64_t id;                       /* hash of its key; the same on all nodes */
     _Atomic uint64_t cooling_until_ms; /* end of the last cool-down */
     uint64_t next_trial_ms; /* control thread: until then, other nodes cannot cause a trial */
+    /* Outside the mesh: why the last connection failed (enum reason); 0 after a response. */
+    _Atomic uint8_t connect_failure;
 };
 
 /* slot.ejection: the end of the ejection in ms, x 4, plus a state: ejected, or tested by one

@@ -48,6 +48,7 @@ respond(struct checking *k)
     check_policy_put(&lines, n, k->digests);
     json_arr_end(&j);
     json_kstr(&j, "node", n->config->node);
+    json_kstr(&j, "file", n->config->file);
     json_kbool(&j, "ready", gs_fsm_is(&n->phase, NODE_READY));
     json_kstr(&j, "version", build_version());
     json_kstr(&j, "commit", build_commit());

@@ -135,12 +135,41 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
                   check_names_text(&names));
 }
 
+/* Endpoints outside the mesh. Returns how many have failed. any: whether there is one at all. */
+static size_t
+put_external(struct check_lines *l, const struct snapshot *root, bool *any)
+{
+    struct check_names names = { .count = 0 };
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+            const char *why = endpoint_connect_failure(root->slots, e->slot);
+            char addr[GS_ADDR_TEXT];
+
+            *any = *any || e->origin;
+            if (why)
+                check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
+                                endpoint_address(e, addr), why);
+        }
+    }
+    if (names.count > 0)
+        check_put(l, "data plane", "external", CHECK_WARNING, "gossamer why",
+                  "the last connection to these external endpoints failed: %s",
+                  check_names_text(&names));
+    return names.count;
+}
+
 static void
 put_services(struct check_lines *l, const struct node *n, const struct snapshot *root)
 {
     struct check_names names[2] = { { .count = 0 } }; /* [1]: the requests certainly fail */
     char hints[2][sizeof(((struct check_share *)0)->hint)];
     struct host_target t;
+    bool external = false;
+    size_t failed = put_external(l, root, &external);
 
     for (uint32_t i = 0; check_next_target(root, gs_slice_str(n->config->ns), &i, &t);) {
         struct check_share at = { .rule = 0 };
@@ -157,8 +186,11 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
     if (names[0].count > 0)
         check_put(l, "data plane", "panic", CHECK_WARNING, hints[0], "%s",
                   check_names_text(&names[0]));
-    if (names[0].count + names[1].count == 0)
-        check_put(l, "data plane", "services", CHECK_OK, NULL, "every service can be reached");
+    if (names[0].count + names[1].count + failed == 0)
+        check_put(l, "data plane", "services", CHECK_OK, NULL, "%s",
+                  external
+                      ? "every service in the mesh can be reached; external ones are not probed"
+                      : "every service can be reached");
 }
 
 static void

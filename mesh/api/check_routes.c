@@ -74,13 +74,20 @@ write_hint(const struct host_target *t, const struct service *to, struct gs_slic
 }
 
 static void
-write_text(const struct host_target *t, const struct route_backend *b, double percent, bool drained,
-           struct check_share *out)
+write_text(const struct host_target *t, const struct route_backend *b, double percent,
+           const struct service *to, struct check_share *out)
 {
     struct gs_slice name = t->service ? t->service->name : t->vhost->name;
     char share[32] = "all", rule[96] = "";
-    bool subset = b->subset_name.len > 0;
+    bool subset = to && b->subset_name.len > 0;
+    const char *problem = "has no healthy instance";
 
+    if (!to)
+        problem = "does not exist, or does not have that port";
+    else if (b->subset >= to->subset_count)
+        problem = "is not defined";
+    else if (is_drained(to, b->subset))
+        problem = "is drained or has weight 0";
     if (percent < 100)
         (void)snprintf(share, sizeof(share), "%.3g %% of the", percent);
     if (t->routes && t->routes->gateway_api)
@@ -90,8 +97,10 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
         (void)snprintf(rule, sizeof(rule), " that reach rule %u", out->rule);
     (void)snprintf(out->text, sizeof(out->text), "%s requests to %.*s%s %s: %s%.*s %s", share,
                    GS_SLICE_FMT(name), rule, out->certain ? "fail" : "are likely to fail",
-                   subset ? "subset " : "", GS_SLICE_FMT(subset ? b->subset_name : b->host),
-                   drained ? "is drained or has weight 0" : "has no healthy instance");
+                   subset ? "subset "
+                   : to   ? ""
+                          : "service ",
+                   GS_SLICE_FMT(subset ? b->subset_name : b->host), problem);
 }
 
 static bool
@@ -109,8 +118,7 @@ next_share(const struct snapshot *root, const struct host_target *t, const struc
             if (b->weight == 0 || o == GOOD)
                 continue;
             at->certain = o == FAILS;
-            write_text(t, b, 100.0 * b->weight / (double)r->weight_total, is_drained(to, b->subset),
-                       at);
+            write_text(t, b, 100.0 * b->weight / (double)r->weight_total, to, at);
             write_hint(t, to, ns, at);
             return true;
         }

@@ -4,7 +4,8 @@
  *     GET /api/v1/explain?method=GET&url=http://tools/x&header=x-experiment:%20promptv2
  *
  *     {"request": {...},
- *      "explain": [{"step": "host" | "rule" | "limit" | "problem" | "try", "text": ...}, ...],
+ *      "explain": [{"step": "host" | "egress" | "rule" | "limit" | "problem" | "try",
+ *                   "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
@@ -55,6 +56,7 @@ read_url(struct admin_call *c, const struct admin_request *r, struct asked *a)
 
     if (!admin_query(r, "url", &url))
         return bad(c, NULL, "url is missing: ?url=http://SERVICE/PATH");
+    a->head.target = url; /* as it is sent to a proxy */
     if (gs_slice_starts(url, GS_SLICE("https://")))
         return bad(c, "use http://", "the node cannot route https requests");
     if (gs_slice_starts(url, GS_SLICE("http://")))
@@ -67,7 +69,7 @@ read_url(struct admin_call *c, const struct admin_request *r, struct asked *a)
     url = gs_slice_head(url, end);
     if (url.len == 0 || url.ptr[0] != '/')
         url = gs_slice_str(gs_arena_printf(r->arena, "/%.*s", GS_SLICE_FMT(url)));
-    a->head.path = a->head.target = url;
+    a->head.path = url;
     if (!head_split_authority(a->head.authority, a->host, &len, &a->port))
         return bad(c, NULL, "url has no valid host: ?url=http://SERVICE[:PORT]/PATH");
     a->host_text = gs_slice(a->host, len);
@@ -240,6 +242,19 @@ policy_name(const struct route_table *t)
     return blank > 0 ? gs_slice_head(t->policy, (size_t)blank) : t->policy;
 }
 
+/* The result for a host that is no service. A name without a dot counts as a mistyped service. */
+static enum reason
+unknown_host_reason(const struct told *t)
+{
+    struct gs_slice host = t->a->host_text;
+
+    if (!egress_is_wanted(&t->a->head) ||
+        (gs_slice_find(host, '.') < 0 && gs_slice_find(host, ':') < 0 &&
+         !gs_slice_eq(host, GS_SLICE("localhost"))))
+        return REASON_NO_ROUTE;
+    return t->root->settings.egress_denied ? REASON_EGRESS : REASON_NONE;
+}
+
 static void
 tell_host(struct told *t)
 {
@@ -254,6 +269,12 @@ tell_host(struct told *t)
              gs_arena_printf(a->arena, "there is no service \"%.*s\" on port %u: %s",
                              GS_SLICE_FMT(a->host_text), a->port,
                              near ? near : "gossamer services lists them"));
+        if (egress_is_wanted(&a->head))
+            step(t, "egress",
+                 t->root->settings.egress_denied
+                     ? "deny: a proxy request gets 403; one with only a Host header gets 404"
+                     : "allow: a proxy request leaves the mesh; one with only a Host header gets "
+                       "404");
         return;
     }
     near = gs_arena_printf(a->arena, "%s%.*s", routes ? "routed by " : "without a VirtualService",
@@ -498,7 +519,9 @@ answers_json(struct told *t, int rule)
     json_arr(&t->j);
     if (rule >= 0)
         shares_json(t, &t->to.routes->rules[rule]);
-    else if (!s || t->to.routes)
+    else if (!s && !t->to.routes)
+        answer_json(t, 100, unknown_host_reason(t), 0);
+    else if (t->to.routes)
         answer_json(t, 100, REASON_NO_ROUTE, 0);
     else
         answer_json(t, 100, s->subsets[SUBSET_ALL].count > 0 ? REASON_NONE : REASON_NO_ENDPOINT, 0);

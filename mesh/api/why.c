@@ -5,7 +5,7 @@
  *
  * id: a request id, or its beginning.
  *
- *     GET /api/v1/tap?id=N[&service=&caller=&method=&path=&status=&headers=]
+ *     GET /api/v1/tap?id=N[&service=&namespace=&caller=&method=&path=&status=&headers=]
  *                                  {"tap": [...], "missing"}: all requests since the last call
  *     GET /api/v1/tapped?...       the same of this node */
 #include <gossamer/json_out.h>
@@ -85,6 +85,7 @@ read_tap(struct admin_call *c, const struct admin_request *r, struct tap_request
         return false;
     }
     if (!read_text(r, "service", f->service, sizeof(f->service)) ||
+        !read_text(r, "namespace", f->ns, sizeof(f->ns)) ||
         !read_text(r, "caller", f->caller, sizeof(f->caller)) ||
         !read_text(r, "method", f->method, sizeof(f->method)) ||
         !read_text(r, "path", f->path, sizeof(f->path))) {

@@ -91,7 +91,18 @@ check_config(struct check *c)
                   p->hint ? p->hint : "gossamer config --help", "%s%s%s%s", place,
                   p->field ? p->field : "", p->field ? ": " : "", p->message);
     }
-    if (c->problems.errors == 0)
+}
+
+/* running: the file that the node was started with; NULL: none, or unknown. */
+static void
+put_file(struct check *c, const char *running)
+{
+    const char *checked = c->config ? c->config->file : NULL;
+
+    if (running && !c->options.file && (!checked || strcmp(checked, running) != 0))
+        check_put(&c->lines, "configuration", "file", CHECK_OK, NULL,
+                  "the node runs with %s; pass it with -c to check the file", running);
+    else if (c->problems.errors == 0)
         check_put(&c->lines, "configuration", "file", CHECK_OK, NULL, "%s is valid",
                   c->config && c->config->file ? c->config->file : "the default configuration");
 }
@@ -148,6 +159,7 @@ check_node(struct check *c)
     gs_err e;
     const struct tree *list = get(c, "/api/v1/check", "check", &e);
 
+    put_file(c, e == GS_E_OK ? ask_text(c->ask.root, "file") : NULL);
     if (e != GS_E_OK) {
         put_unreachable(c, e);
         return false;
@@ -320,6 +332,8 @@ look(struct check *c)
     check_config(c);
     c->ask = (struct ask){ .socket = find_socket(c) };
     ask_open(&c->ask);
+    if (c->pre || !c->ask.socket)
+        put_file(c, NULL);
     if (c->pre) {
         if (c->config)
             check_machine(&c->lines, c->config);

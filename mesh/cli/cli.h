@@ -127,6 +127,8 @@ void cli_hint_socket(const char *path);
 /* "gossamer members" becomes "gossamer members --socket PATH". The same text if there is nothing to
  * add; NULL stays NULL. */
 const char *cli_hint(struct gs_arena *arena, const char *hint);
+/* As one word for a shell. */
+const char *cli_quote(struct gs_arena *arena, const char *word);
 /* The command that was typed, with sudo. NULL: that would not help. e, path: the error of cli_http
  * and its socket. */
 const char *cli_hint_sudo(struct gs_arena *arena, gs_err e, const char *path);

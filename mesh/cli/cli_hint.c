@@ -9,9 +9,8 @@
 static char typed[TYPED_BYTES];       /* "gossamer members -o wide"; empty: too long */
 static char socket_text[TYPED_BYTES]; /* " --socket PATH"; empty: the default */
 
-/* As a word for a shell. */
-static const char *
-quote(struct gs_arena *arena, const char *word)
+const char *
+cli_quote(struct gs_arena *arena, const char *word)
 {
     static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
                                 "_@%+=:,./-";
@@ -34,7 +33,7 @@ cli_hint_typed(int argc, char **argv)
     gs_arena_init(&arena, NULL, 0, 1024);
     for (int i = 0; i < argc && len < sizeof(typed); i++)
         len += (size_t)snprintf(typed + len, sizeof(typed) - len, "%s%s", i > 0 ? " " : "",
-                                quote(&arena, argv[i]));
+                                cli_quote(&arena, argv[i]));
     if (len >= sizeof(typed))
         typed[0] = '\0';
     gs_arena_fini(&arena);
@@ -47,7 +46,7 @@ cli_hint_socket(const char *path)
 
     gs_arena_init(&arena, NULL, 0, 1024);
     if (!path || (size_t)snprintf(socket_text, sizeof(socket_text), " --socket %s",
-                                  quote(&arena, path)) >= sizeof(socket_text))
+                                  cli_quote(&arena, path)) >= sizeof(socket_text))
         socket_text[0] = '\0';
     gs_arena_fini(&arena);
 }
@@ -99,7 +98,7 @@ cli_hint_sudo(struct gs_arena *arena, gs_err e, const char *path)
     if (e == GS_E_DENIED && (given || strcmp(path, root.socket) == 0))
         return gs_arena_printf(arena, "try `sudo %s`", typed);
     if (e == GS_E_DENIED) /* sudo removes GOSSAMER_SOCKET */
-        return gs_arena_printf(arena, "try `sudo %s --socket %s`", typed, quote(arena, path));
+        return gs_arena_printf(arena, "try `sudo %s --socket %s`", typed, cli_quote(arena, path));
     if (e == GS_E_NOT_FOUND && !given && !config_env(environ, "GOSSAMER_SOCKET") && own.socket &&
         strcmp(path, own.socket) == 0 && strcmp(path, root.socket) != 0 &&
         access(root.socket, F_OK) == 0)

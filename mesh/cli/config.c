@@ -1,4 +1,4 @@
-/* config.c - `gossamer config`: the values in effect and their origin; the help lists all keys. */
+/* config.c - `gossamer config`: the values and their origin; the help lists all keys. */
 #include "mesh/cli/cli.h"
 
 #define OUTPUT_BYTES_MAX (16u << 20)
@@ -18,8 +18,9 @@ show(int argc, char **argv)
         .name = "config show",
         .operands = "",
         .help =
-            "Print the configuration in effect, from defaults, file, environment and options. It\n"
-            "is a valid configuration file. With -o table or json, every value has its origin.",
+            "Print the configuration that gossamer run would use with the same options. It does\n"
+            "not ask a running node, so pass the same -c. The output is a valid configuration\n"
+            "file. With -o table or json, every value has its origin.",
         .options = table,
         .option_count = GS_COUNT(table),
     };
@@ -56,7 +57,7 @@ int
 cmd_config(int argc, char **argv)
 {
     static const struct cli_entry verbs[] = {
-        { "show", show, "print the configuration in effect" },
+        { "show", show, "print the configuration that gossamer run would use" },
     };
 
     return cli_dispatch("gossamer config", verbs, GS_COUNT(verbs), argc, argv, keys_help);

@@ -35,7 +35,8 @@ cmd_demo(int argc, char **argv)
             "Start a mesh of five nodes on this machine, release a new version of a service in\n"
             "steps, and then break an instance, a node and the network. The mesh keeps running\n"
             "until Ctrl-C, so that you can try it. The demo needs no root and no configuration,\n"
-            "and removes its files. It exits with 0 if every step kept its promises.",
+            "and removes its files. It exits with 0 if every step kept its promises.\n\n"
+            "gossamer demo serve runs only the sample service; see its --help.",
         .options = table,
         .option_count = GS_COUNT(table),
     };

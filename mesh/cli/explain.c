@@ -13,6 +13,9 @@ print_endpoints(const struct tree *backend)
                      ask_text_or(e, "node", "?"), ask_text_or(e, "state", "?"));
         if (ask_text(e, "why"))
             (void)printf(": %s", ask_text(e, "why"));
+        if (ask_text(e, "cooling_s"))
+            (void)printf(", cooling for some credentials for another %s s",
+                         ask_text(e, "cooling_s"));
         if (ask_text(e, "percent")) /* only where weights differ */
             (void)printf("  weight %.0f: %.1f %%", ask_number(e, "weight"),
                          ask_number(e, "percent"));
@@ -104,7 +107,7 @@ print_text(const struct tree *root)
     for (size_t i = 0; i < answers->count; i++) {
         const struct tree *a = answers->items[i];
 
-        (void)printf("answer   %5.1f %%  ", ask_number(a, "percent"));
+        (void)printf("response %5.1f %%  ", ask_number(a, "percent"));
         if (ask_text(a, "status"))
             (void)printf("%s %s%s%s\n", ask_text(a, "status"), ask_text_or(a, "flag", ""),
                          ask_text_or(a, "flag", "")[0] ? ": " : "", ask_text_or(a, "why", ""));

@@ -57,6 +57,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
 
     if (c->form == LIST_ITEMS)
         return t && t->kind != TREE_SCALAR ? items_text(arena, t) : text;
+    if (c->form == LIST_WHY && !text && ask_text(row, "retried"))
+        return gs_arena_printf(arena, "retried after: %s", ask_text(row, "retried"));
     if (!text || !text[0])
         return NULL;
     switch (c->form) {
@@ -69,6 +71,10 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         if (!ask_text(row, "why"))
             break;
         return gs_arena_printf(arena, "%s: %s", text, ask_text(row, "why"));
+    case LIST_WHY:
+        if (!ask_text(row, "not_retried"))
+            break;
+        return gs_arena_printf(arena, "%s; %s", text, ask_text(row, "not_retried"));
     case LIST_PERCENT:
         return gs_arena_printf(arena, "%.2f%%", number * 100);
     case LIST_MS:

@@ -6,6 +6,7 @@
 enum list_form {
     LIST_TEXT,
     LIST_STATE,   /* with the field `why`, if there is one: "unhealthy: GET /healthz: 404" */
+    LIST_WHY,     /* of a request, with the fields `retried` and `not_retried` */
     LIST_PERCENT, /* 0.998 is "99.80%" */
     LIST_MS,      /* 1.234 is "1.2 ms" */
     LIST_RATE,    /* one decimal */

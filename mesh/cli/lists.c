@@ -281,7 +281,8 @@ cmd_stat(int argc, char **argv)
         "Show requests, failures and latency of each service and subset in the whole mesh. "
         "Latency\n"
         "ends with the response headers, TOTAL with the last byte. Counts are from the start of\n"
-        "each node, the rest covers the last minute. With -o, there is a row for each node.",
+        "each node, the rest covers the last minute. The table adds up all nodes.\n"
+        "With -o wide, json or yaml, the default is --by node.",
         columns,
         GS_COUNT(columns),
         "there were no requests yet",

@@ -95,7 +95,7 @@ cmd_undrain(int argc, char **argv)
     struct cli_command cmd = {
         .name = "undrain",
         .operands = "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT",
-        .help = "Send requests again to what gossamer drain named in the same way.\n"
+        .help = "Undo gossamer drain. Pass the same argument that you passed to drain.\n"
                 "gossamer get Maintenance -A lists everything that is drained.",
         .operands_min = 1,
         .operands_max = 1,

@@ -12,7 +12,7 @@
 
 struct tap {
     struct ask options;
-    const char *service, *caller, *method, *path, *status;
+    const char *service, *ns, *caller, *method, *path, *status;
     bool headers, started;
     uint32_t count, printed;
     uint64_t id, for_ms;
@@ -98,6 +98,7 @@ read_once(struct tap *t)
     ask_open(&a);
     path = gs_arena_printf(&a.arena, "/api/v1/tap?id=%" PRIu64, t->id);
     path = ask_param(&a, path, "service", t->service);
+    path = ask_param(&a, path, "namespace", t->ns);
     path = ask_param(&a, path, "caller", t->caller);
     path = ask_param(&a, path, "method", t->method);
     path = ask_param(&a, path, "path", t->path);
@@ -110,11 +111,57 @@ read_once(struct tap *t)
     return code;
 }
 
+/* An unknown name is an error, unless it may be a host outside the mesh. */
+static int
+find_service(const struct tap *t, struct ask *a)
+{
+    const struct tree *list = ask_list(a->root, "services");
+    const char **names = gs_arena_alloc(&a->arena, (list->count + 1) * sizeof(*names));
+    const char *typed = gs_arena_strdup(&a->arena, gs_slice(t->service, strcspn(t->service, ":")));
+    const char *near;
+
+    for (size_t i = 0; i < list->count; i++) {
+        const char *ns = ask_text_or(list->items[i], "namespace", "");
+
+        names[i] = ask_text_or(list->items[i], "service", "");
+        if (strcmp(typed, names[i]) == 0 ||
+            strcmp(typed, gs_arena_printf(&a->arena, "%s.%s", names[i], ns)) == 0 ||
+            strcmp(typed, gs_arena_printf(&a->arena, "%s/%s", ns, names[i])) == 0)
+            return CLI_GO_ON;
+    }
+    if (strpbrk(t->service, ".:")) {
+        (void)fprintf(stderr, "%s is not a service; showing requests with that host\n", t->service);
+        return CLI_GO_ON;
+    }
+    near = gs_did_you_mean(typed, strlen(typed), names, list->count);
+    return cli_fail(CLI_REFUSED,
+                    near ? gs_arena_printf(&a->arena, "did you mean %s?", near)
+                         : "gossamer services lists them",
+                    "tap: there is no service %s%s%s", typed, t->ns ? " in namespace " : "",
+                    t->ns ? t->ns : "");
+}
+
+static int
+check_service(const struct tap *t)
+{
+    struct ask a = { .socket = t->options.socket };
+    int code;
+
+    ask_open(&a);
+    code = ask_node(&a, "GET", ask_param(&a, "/api/v1/services", "namespace", t->ns), GS_SLICE_NONE,
+                    ASK_MS);
+    if (code == CLI_GO_ON)
+        code = find_service(t, &a);
+    (void)ask_close(&a, code);
+    return code;
+}
+
 int
 cmd_tap(int argc, char **argv)
 {
     struct tap t = { .id = gs_rng_seed_from_system() };
     const struct cli_option table[] = {
+        { 'n', "namespace", CLI_TEXT, &t.ns, "NS", "only to this namespace", { 0 } },
         { 0, "from", CLI_TEXT, &t.caller, "CALLER", "only from this service or node", { 0 } },
         { 0, "method", CLI_TEXT, &t.method, "METHOD", "only this method", { 0 } },
         { 0, "path", CLI_TEXT, &t.path, "PREFIX", "only paths that begin with this", { 0 } },
@@ -138,7 +185,7 @@ cmd_tap(int argc, char **argv)
     };
     const struct cli_command cmd = {
         .name = "tap",
-        .operands = "[SERVICE]",
+        .operands = "[SERVICE|HOST]",
         .help = "Print the requests of the whole mesh as they end. Headers and query parameters\n"
                 "whose names suggest a secret are masked. With -o json, each line is an object.",
         .options = table,
@@ -152,6 +199,8 @@ cmd_tap(int argc, char **argv)
     if (code != CLI_GO_ON)
         return code;
     t.service = operands > 0 ? argv[1] : NULL;
+    if (t.service && (code = check_service(&t)) != CLI_GO_ON)
+        return code;
     while ((code = read_once(&t)) == CLI_GO_ON) {
         if (t.for_ms > 0 && gs_clock_ns() / 1000000 - started_ms >= t.for_ms)
             return CLI_GOOD;

@@ -2,6 +2,20 @@
 #include "mesh/cli/list.h"
 
 static void
+print_hint(struct gs_arena *a, const struct tree *r)
+{
+    const char *caller = ask_text(r, "caller");
+    const char *url =
+        gs_arena_printf(a, "http://%s%s", ask_text(r, "host"), ask_text_or(r, "path", "/"));
+
+    (void)printf("    try: %s %s %s", cli_hint(a, "gossamer explain"),
+                 cli_quote(a, ask_text_or(r, "method", "GET")), cli_quote(a, url));
+    if (caller && !gs_slice_starts(gs_slice_str(caller), GS_SLICE("node/")))
+        (void)printf(" --from %s", cli_quote(a, caller));
+    (void)printf("\n");
+}
+
+static void
 print_request(struct ask *a, const struct tree *r)
 {
     const char *why = ask_text(r, "why"), *endpoint = ask_text(r, "endpoint");
@@ -13,6 +27,8 @@ print_request(struct ask *a, const struct tree *r)
     (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (ask_text(r, "retried"))
         (void)printf("    retried after: %s\n", ask_text(r, "retried"));
+    if (ask_text(r, "not_retried"))
+        (void)printf("    not retried: %s\n", ask_text(r, "not_retried"));
     if (endpoint && !ask_text(r, "node"))
         (void)printf("    attempts %s, the last one to %s outside the mesh\n",
                      ask_text_or(r, "attempts", "?"), endpoint);
@@ -24,11 +40,7 @@ print_request(struct ask *a, const struct tree *r)
                  ask_text(r, "caller") ? ", from " : "", ask_text_or(r, "caller", ""),
                  ask_text(r, "trace") ? ", trace " : "", ask_text_or(r, "trace", ""));
     if (ask_is(r, "direction", "outbound") && ask_text(r, "host"))
-        (void)printf(
-            "    try: %s\n",
-            cli_hint(&a->arena, gs_arena_printf(&a->arena, "gossamer explain %s http://%s%s",
-                                                ask_text_or(r, "method", "GET"),
-                                                ask_text(r, "host"), ask_text_or(r, "path", "/"))));
+        print_hint(&a->arena, r);
 }
 
 static void
@@ -40,7 +52,7 @@ print_table(const struct tree *list, enum cli_format format)
         { "HOST", "host", LIST_TEXT, false },        { "PATH", "path", LIST_TEXT, false },
         { "STATUS", "status", LIST_TEXT, false },    { "FLAG", "flag", LIST_TEXT, false },
         { "ATTEMPTS", "attempts", LIST_TEXT, true }, { "ENDPOINT", "endpoint", LIST_TEXT, true },
-        { "WHY", "why", LIST_TEXT, false },          { "ID", "id", LIST_TEXT, false },
+        { "WHY", "why", LIST_WHY, false },           { "ID", "id", LIST_TEXT, false },
     };
 
     list_print(columns, GS_COUNT(columns), list->items, list->count, format);
@@ -74,10 +86,10 @@ cmd_why(int argc, char **argv)
         .name = "why",
         .operands = "[REQUEST-ID]",
         .help =
-            "Show what happened to a request, on all nodes that it passed. The id is in the "
-            "header\n"
-            "x-request-id of the response; its beginning is enough. Without an id, list the last\n"
-            "requests that failed or were retried.",
+            "Show what happened to a request, on all nodes that it passed. The id is in the\n"
+            "x-request-id header of requests to services, and of responses that the proxy makes\n"
+            "itself. Its beginning is enough. Without an id, list the last requests that failed\n"
+            "or were retried.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_max = 1,

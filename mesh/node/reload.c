@@ -111,7 +111,8 @@ log_problem(const struct gs_problem *p, struct journal *j, uint64_t wall_ms, siz
         journal_number("errors", errors),
     };
 
-    journal_add(j, wall_ms, GS_LOG_ERROR, j ? "config.rejected" : "config.problem", fields,
+    journal_add(j, wall_ms, p->severity == GS_SEV_ERROR ? GS_LOG_ERROR : GS_LOG_WARN,
+                j ? "config.rejected" : "config.problem", fields,
                 j ? GS_COUNT(fields) : GS_COUNT(fields) - 1);
 }
 
@@ -131,6 +132,17 @@ log_rejected(const struct node_reload *l)
         logged++;
     }
     GS_ASSERT(logged > 0);
+}
+
+static void
+log_warnings(const struct gs_problems *all)
+{
+    for (size_t i = 0, logged = 0; i < all->count && logged < PROBLEMS_LOGGED_MAX; i++) {
+        if (all->items[i].severity != GS_SEV_WARNING)
+            continue;
+        log_problem(&all->items[i], NULL, gs_clock_wall_ms(), 0);
+        logged++;
+    }
 }
 
 static void
@@ -269,6 +281,7 @@ take_over(struct node_reload *l)
     bool logging = c->log.level != l->fresh->log.level || c->log.format != l->fresh->log.format;
     struct services_change change;
 
+    log_warnings(&l->problems);
     l->former = c->services;
     l->former_owner = config_adopt(c, l->fresh);
     l->fresh = NULL;

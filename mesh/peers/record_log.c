@@ -131,7 +131,7 @@ record_log_event(struct journal *j, const struct gossip_event *e, const struct r
         log_notice(&t, e, "clock.ahead");
         break;
     case GOSSIP_EVENT_READY:
-        log_event(&t, GS_LOG_INFO, "mesh.opened");
+        log_event(&t, GS_LOG_INFO, "mesh.ready");
         break;
     case GOSSIP_EVENT_TRANSACTION: /* each object has its own event */
     case GOSSIP_EVENT_NODE:        /* see roster_on_event() */

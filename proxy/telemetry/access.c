@@ -206,8 +206,8 @@ explain(struct access_entry *e)
                        flag.ptr, e->retries_used ? ",URX" : "");
 }
 
-void
-access_log_put(struct access_log *l, struct access_entry *e)
+static void
+put_entry(struct access_log *l, struct access_entry *e)
 {
     struct worker *w = l->worker;
     const struct snapshot_settings *s = &w->root->settings;
@@ -227,8 +227,30 @@ access_log_put(struct access_log *l, struct access_entry *e)
     if (s->access_format != ACCESS_OFF && (notable || s->access_percent >= 100 ||
                                            gs_rng_below(&w->loop->rng, 100) < s->access_percent))
         put_line(l, s->access_format, e);
-    if (taps_are_open(w->taps, w->loop->now_ms))
+    if (taps_are_open(w->taps, w->loop->now_ms)) {
+        e->node_ns = proxy_caller(w->proxy, 0)->ns;
         taps_put(w->taps, e, w->loop->now_ms);
+    }
+}
+
+static void
+put_masked(struct access_log *l, struct access_entry e)
+{
+    struct head h = *e.head;
+    char path[ACCESS_TEXT_MAX];
+
+    h.path = access_masked_path(h.path, path);
+    e.head = &h;
+    put_entry(l, &e);
+}
+
+void
+access_log_put(struct access_log *l, struct access_entry *e)
+{
+    if (e->head && e->head->path.len > 0 && memchr(e->head->path.ptr, '?', e->head->path.len))
+        put_masked(l, *e);
+    else
+        put_entry(l, e);
 }
 
 void
@@ -253,6 +275,7 @@ access_log_add(struct access_log *l, const struct exchange *x)
                                            .details = x->details,
                                            .retried = x->retried,
                                            .retries_used = x->retries_used,
+                                           .too_large = x->too_large,
                                            .attempts = x->attempts,
                                            .to = x->attempts > 0 ? &x->to : NULL,
                                            .tokens = llm_tokens(x) });

@@ -11,7 +11,14 @@ struct access_log; /* of one worker */
 struct access_target { /* an endpoint; texts may be cut off */
     struct gs_addr addr;
     char node[40], service[96];
+    char origin[96]; /* "HOST:PORT" of a server outside the mesh, which has no node; else empty */
 };
+
+static inline const char *
+access_target_text(const struct access_target *t, char out[GS_ADDR_TEXT])
+{
+    return t->origin[0] ? t->origin : gs_addr_text(&t->addr, out);
+}
 
 struct access_entry {                  /* all borrowed */
     uint64_t started_ns, responded_ns; /* the request headers; the response headers, or 0 */
@@ -23,12 +30,13 @@ struct access_entry {                  /* all borrowed */
     unsigned status;       /* 0: no response */
     enum reason reason;
     const char *details, *retried; /* see struct exchange */
-    bool retries_used;
+    bool retries_used, too_large;
     uint32_t attempts;
     const struct access_target *to; /* of the last attempt; NULL: none */
     const struct tokens *tokens;    /* NULL: the response had none */
     /* Set by access_log_put(). */
     const char *time, *node;
+    struct gs_slice node_ns; /* only for taps */
     char flag[16];
     uint64_t total_us, first_us;
 };
@@ -55,6 +63,10 @@ void access_log_json(struct access_log *l, struct gs_slice id, struct json_out *
 #define ACCESS_TEXT_MAX 512   /* bytes of a path or other text from a client */
 #define ACCESS_LINE_MAX 32768 /* enough for all texts, even if each byte is escaped */
 
+/* Does the name of this header or query parameter suggest a secret? */
+bool access_is_secret(struct gs_slice name);
+/* A shortened copy of the path, with stars for the values of such parameters. */
+struct gs_slice access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX]);
 void access_format_line(struct gs_buf *out, enum access_format f, const struct access_entry *e);
 void access_format_members(struct json_out *j,
                            const struct access_entry *e); /* of an open object */

@@ -5,6 +5,47 @@
 
 #define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)
 
+bool
+access_is_secret(struct gs_slice name)
+{
+    static const char *const words[] = { "auth", "cookie", "credential", "jwt", "key",
+                                         "pass", "secret", "session",    "sig", "token" };
+
+    for (size_t w = 0; w < GS_COUNT(words); w++) {
+        struct gs_slice word = gs_slice_str(words[w]);
+
+        for (size_t i = 0; i + word.len <= name.len; i++) {
+            if ((name.ptr[i] | 0x20) == word.ptr[0] &&
+                gs_slice_eq_nocase(gs_slice(name.ptr + i, word.len), word))
+                return true;
+        }
+    }
+    return false;
+}
+
+struct gs_slice
+access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
+{
+    size_t len = path.len < ACCESS_TEXT_MAX ? path.len : ACCESS_TEXT_MAX;
+    size_t name = 0; /* start of the current parameter; 0: not in a name */
+    bool secret = false;
+
+    for (size_t i = 0; i < len; i++) {
+        char c = path.ptr[i];
+
+        if (c == '&' || (c == '?' && !secret)) {
+            name = i + 1;
+            secret = false;
+        }
+        out[i] = secret ? '*' : c;
+        if (c == '=' && name > 0) {
+            secret = access_is_secret(gs_slice(path.ptr + name, i - name));
+            name = 0;
+        }
+    }
+    return gs_slice(out, len);
+}
+
 static struct gs_slice
 shortened(struct gs_slice s)
 {
@@ -81,7 +122,7 @@ put_text(struct gs_buf *out, const char *before, struct gs_slice s)
 static struct gs_slice
 endpoint_text(const struct access_entry *e, char out[GS_ADDR_TEXT])
 {
-    return e->to ? gs_slice_str(gs_addr_text(&e->to->addr, out)) : GS_SLICE_NONE;
+    return e->to ? gs_slice_str(access_target_text(e->to, out)) : GS_SLICE_NONE;
 }
 
 static void
@@ -194,6 +235,8 @@ access_format_members(struct json_out *j, const struct access_entry *e)
     put_member(out, KEY("flag"), gs_slice_str(e->flag));
     put_member(out, KEY("why"), gs_slice_str(e->details));
     put_member(out, KEY("retried"), gs_slice_str(e->retried));
+    if (e->too_large)
+        PUT(out, KEY("not_retried") "\"the request body was too large to send again\"");
     put_number(out, KEY("attempts"), e->attempts, 0);
     if (e->to) {
         put_member(out, KEY("endpoint"), endpoint_text(e, addr));

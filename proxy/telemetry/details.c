@@ -6,11 +6,11 @@
 const char *
 details_of_reason(struct exchange *x, enum reason r)
 {
-    const char *malformed = x->worker->malformed;
+    const char *more = x->worker->failure;
 
-    if (!malformed || !malformed[0] || reason_info(r)->status != 502)
+    if (!more || !more[0])
         return reason_info(r)->text;
-    return gs_arena_printf(&x->arena, "%s: %.160s", reason_info(r)->text, malformed);
+    return gs_arena_printf(&x->arena, "%s: %.240s", reason_info(r)->text, more);
 }
 
 const char *
@@ -69,5 +69,5 @@ details_on_retry(struct exchange *x, enum reason r)
         gs_arena_printf(&x->arena, "%s, endpoint %s",
                         r == REASON_NONE ? gs_arena_printf(&x->arena, "status %u", x->status)
                                          : details_of_reason(x, r),
-                        gs_addr_text(&x->to.addr, addr));
+                        access_target_text(&x->to, addr));
 }

@@ -32,6 +32,20 @@ is_service(const char *service, const char *name)
            is_host(gs_slice_str(service), gs_slice_str(name));
 }
 
+/* The namespace of the endpoint, else the one in the host, else that of the caller. */
+static struct gs_slice
+namespace_of(const struct access_entry *e, struct gs_slice authority)
+{
+    struct gs_slice owner = gs_slice_str(e->to ? e->to->service : e->caller);
+    struct gs_slice host = GS_SLICE_NONE, ns = GS_SLICE_NONE;
+
+    if (!e->to && gs_slice_cut(&authority, ':', &host) && gs_slice_cut(&host, '.', &ns) &&
+        gs_slice_cut(&host, '.', &ns) && !gs_slice_eq(ns, GS_SLICE("mesh")))
+        return ns;
+    (void)gs_slice_cut(&owner, '/', &ns);
+    return !e->to && gs_slice_eq(ns, GS_SLICE("node")) ? e->node_ns : ns;
+}
+
 static bool
 has_status(unsigned status, const char *pattern)
 {
@@ -45,57 +59,19 @@ has_status(unsigned status, const char *pattern)
 static bool
 matches(const struct tap_filter *f, const struct access_entry *e)
 {
-    const struct head *h = e->head;
+    static const struct head none;
+    const struct head *h = e->head ? e->head : &none;
 
     return (!f->status[0] || has_status(e->status, f->status)) &&
            (!f->method[0] || gs_slice_eq_nocase(h->method, gs_slice_str(f->method))) &&
            (!f->path[0] || gs_slice_starts(h->path, gs_slice_str(f->path))) &&
+           (!f->ns[0] || gs_slice_eq(namespace_of(e, h->authority), gs_slice_str(f->ns))) &&
            (!f->caller[0] || is_service(e->caller, f->caller)) &&
            (!f->service[0] || is_host(h->authority, gs_slice_str(f->service)) ||
             (e->to && is_service(e->to->service, f->service)));
 }
 
-/* ---- secrets ---- */
-
-static bool
-is_secret(struct gs_slice name)
-{
-    static const char *const words[] = { "auth", "cookie", "credential", "jwt", "key",
-                                         "pass", "secret", "session",    "sig", "token" };
-
-    for (size_t w = 0; w < GS_COUNT(words); w++) {
-        struct gs_slice word = gs_slice_str(words[w]);
-
-        for (size_t i = 0; i + word.len <= name.len; i++) {
-            if (gs_slice_eq_nocase(gs_slice(name.ptr + i, word.len), word))
-                return true;
-        }
-    }
-    return false;
-}
-
-static struct gs_slice
-masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
-{
-    size_t len = path.len < ACCESS_TEXT_MAX ? path.len : ACCESS_TEXT_MAX;
-    size_t name = 0; /* start of the current parameter; 0: not in a name */
-    bool secret = false;
-
-    for (size_t i = 0; i < len; i++) {
-        char c = path.ptr[i];
-
-        if (c == '&' || (c == '?' && !secret)) {
-            name = i + 1;
-            secret = false;
-        }
-        out[i] = secret ? '*' : c;
-        if (c == '=' && name > 0) {
-            secret = is_secret(gs_slice(path.ptr + name, i - name));
-            name = 0;
-        }
-    }
-    return gs_slice(out, len);
-}
+/* ---- writing and reading ---- */
 
 static void
 write_headers(struct json_out *j, const struct head *h)
@@ -107,7 +83,7 @@ write_headers(struct json_out *j, const struct head *h)
     json_arr(j);
     for (size_t i = 0; i < h->count && j->out->len < end; i++) {
         const struct field *f = &h->fields[i];
-        struct gs_slice value = is_secret(f->name) ? GS_SLICE("***") : f->value;
+        struct gs_slice value = access_is_secret(f->name) ? GS_SLICE("***") : f->value;
 
         (void)snprintf(line, sizeof(line), "%.*s: %.*s", GS_SLICE_FMT(f->name),
                        GS_SLICE_FMT(value));
@@ -115,8 +91,6 @@ write_headers(struct json_out *j, const struct head *h)
     }
     json_arr_end(j);
 }
-
-/* ---- writing and reading ---- */
 
 static void
 add(struct tap *t, const struct access_entry *e)
@@ -132,7 +106,7 @@ add(struct tap *t, const struct access_entry *e)
     json_init(&j, &t->json);
     json_obj(&j);
     access_format_members(&j, e);
-    if (t->filter.headers)
+    if (t->filter.headers && e->head)
         write_headers(&j, e->head);
     json_obj_end(&j);
 }
@@ -140,18 +114,12 @@ add(struct tap *t, const struct access_entry *e)
 void
 taps_put(struct taps *t, const struct access_entry *e, uint64_t now_ms)
 {
-    struct head h = e->head ? *e->head : (struct head){ 0 };
-    struct access_entry masked = *e;
-    char path[ACCESS_TEXT_MAX];
-
     if (e->direction && strcmp(e->direction, "inbound") == 0)
         return;
-    h.path = masked_path(h.path, path);
-    masked.head = &h;
     pthread_mutex_lock(&t->lock);
     for (size_t i = 0; i < TAPS_MAX; i++) {
-        if (t->items[i].until_ms > now_ms && matches(&t->items[i].filter, &masked))
-            add(&t->items[i], &masked);
+        if (t->items[i].until_ms > now_ms && matches(&t->items[i].filter, e))
+            add(&t->items[i], e);
     }
     pthread_mutex_unlock(&t->lock);
 }

@@ -16,6 +16,7 @@
  * After 101 (Switching Protocols), both messages continue as bytes, and each ends with a FIN. */
 #include <gossamer/alloc.h>
 #include <gossamer/fsm.h>
+#include <gossamer/tls.h>
 
 #include "proxy/http/body_writer.h"
 #include "proxy/mesh.h"
@@ -394,6 +395,14 @@ sink_room(void *sink)
 }
 
 static void
+fail_with_details(struct client_conn *c, enum reason why, const char *details)
+{
+    pool_worker(c->pool)->failure = details;
+    client_fail(c, why);
+    pool_worker(c->pool)->failure = NULL;
+}
+
+static void
 sink_data(void *sink, struct gs_slice bytes)
 {
     struct client_conn *c = sink;
@@ -418,9 +427,7 @@ sink_data(void *sink, struct gs_slice bytes)
     if (gs_fsm_is(&c->fsm, CLIENT_CLOSING))
         return;
     if (r != REASON_NONE) {
-        pool_worker(c->pool)->malformed = why.text;
-        client_fail(c, r);
-        pool_worker(c->pool)->malformed = NULL;
+        fail_with_details(c, r, why.text);
         return;
     }
     if (c->progress != RESPONSE_ENDED && first && bytes.len < STREAM_ACK_BYTES)
@@ -437,10 +444,12 @@ connect_failed(struct client_conn *c, enum reason why, const char *details)
     struct pool_queue *q = c->queue;
 
     client_close(c);
+    pool_worker(p)->failure = details;
     if (c->owner)
         c->owner->failed(c->owner, why);
     else
         pool_connect_failed(p, q, why, details);
+    pool_worker(p)->failure = NULL;
 }
 
 /* Why the connect failed. Another node reports a more precise reason than the kernel. */
@@ -490,7 +499,7 @@ sink_ended(void *sink, enum stream_end how)
         if (c->progress == RESPONSE_ENDED && (how == STREAM_EOF || !c->switched))
             on_direction_ended(c);
         else
-            client_fail(c, close_reason(c));
+            fail_with_details(c, close_reason(c), tls_failure(c->stream));
         return;
     default:
         client_close(c);

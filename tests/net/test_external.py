@@ -92,8 +92,10 @@ def test_the_certificate_is_verified(shared, api, tls, error):
     r = n.ask(host="api.test")
     if error:
         assert r.status == 503 and error in r.get("Proxy-Status")
+        assert "TLS failed" in n.cli("endpoints", "api.test")[0]
     else:
         assert (r.body, api.snis[-1]) == (b"api", tls.get("sni", "api.test"))
+        assert "TLS failed" not in n.cli("endpoints", "api.test")[0]
 
 
 def test_large_bodies_pass_through_tls(shared, api):
@@ -132,3 +134,32 @@ def test_mutual_tls_to_an_instance_of_another_node(mesh):
     assert n.ask().body == b"tools"
     mesh.apply(n, with_tls("tools", mode="SIMPLE", **trust))
     assert n.ask().status == 503
+
+
+def test_a_tls_alert_after_the_handshake_is_reported(mesh):
+    app = tls_app(mesh, "a", client_ca=certificate(mesh.folder, "client", "DNS:client")[0])
+    n = mesh.node(external=[{"name": "llm", "targets": [f"https://{app.address}"], "ca_file": app.ca}])
+    # The server's reset can overtake its alert.
+    wait_for("the alert", lambda: "certificate required" in n.ask(host="llm").get("Proxy-Status"))
+
+
+def test_operators_see_a_target_that_cannot_be_reached(mesh):
+    app, closed = mesh.app("a"), "localhost:1"
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{closed}", f"http://{app.address}"]}])
+    assert "not probed" in n.cli("check")[0]
+    assert n.ask(host="llm").body == b"a"
+    assert n.states("llm") == {closed: "unreachable", app.address: "healthy"}
+    out = n.cli("check")[0]
+    assert f"llm at {closed} (connection refused" in out and "can be reached" not in out
+    wait_for("the retry", lambda: f"retried after: connection refused or unreachable, endpoint {closed}"
+             in n.cli("why")[0])
+    assert f"{app.address} outside the mesh" in n.cli("why", app.requests[-1].get("X-Request-Id"))[0]
+
+
+def test_a_reload_logs_warnings(mesh):
+    headers = mesh.folder / "headers"
+    headers.touch(0o600)
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": "https://localhost:1", "headers_file": str(headers)}]}])
+    headers.chmod(0o644)
+    n.signal("HUP")
+    wait_for("the warning", lambda: n.logged("config.problem", why=f"all users can read {headers}"))

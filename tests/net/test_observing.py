@@ -19,7 +19,7 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     tools = mesh.node([service("tools", v1=mesh.app("tools"))])
     agent, bare = mesh.node([service("agent", v1=mesh.app("agent"))]), mesh.node()
     mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
-    args = "tap tools --status 5xx --from agent --headers --count 1 --for 1m -o json --socket"
+    args = "tap tools -n default --status 5xx --from agent --headers --count 1 --for 1m -o json --socket"
     with subprocess.Popen([BIN, *args.split(), tools.socket], text=True, env=environment(),
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
         assert "waiting" in tap.stderr.readline()
@@ -148,3 +148,52 @@ def test_why_explains_twenty_ways_to_fail(mesh):
         wait_for("the request", lambda: "/hold" in app.targets())
         assert "pool of the subset is full" in why(request(host="full"))
     assert "DC: client disconnected" in explained("a/b c")
+
+
+def test_why_masks_secrets_and_reports_a_body_too_large_to_retry(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))], access_log={"format": "json"})
+    mesh.apply(n, subsets("tools", "v1"),
+               routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, **route("tools", v1=1)}))
+    n.ask("POST", "/status/502?key=hush", fields=[("X-Request-Id", "big")], body=b"x" * 200_000)
+    wait_for("the access log", lambda: "?key=****" in n.tail())
+    out = n.cli("why", "big")[0]
+    assert "hush" not in out + n.tail() and "not retried: the request body was too large" in out
+    assert "'http://tools/status/502?key=****' --from default/tools" in out
+
+
+@pytest.mark.parametrize("egress, status", [("allow", None), ("deny", 403)])
+def test_explain_agrees_with_egress(mesh, egress, status):
+    app, n = mesh.app("a"), mesh.node(egress=egress)
+    url = f"http://{app.address}/"
+    assert n.ask("GET", url, app.address).status == (status or 200)
+    assert n.json("explain", "GET", url)["answers"][0]["status"] == status
+    assert f"egress   {egress}" in n.cli("explain", "GET", url)[0]
+
+
+def test_explain_shows_a_cool_down(mesh):
+    app = mesh.app("a")
+    n = mesh.node([service("tools", v1=app)])
+    app.raw = b"HTTP/1.1 429 S\r\nRetry-After: 200\r\nContent-Length: 0\r\n\r\n"
+    n.ask(target="/raw")
+    assert "cooling for some credentials" in n.cli("explain", "GET", "http://tools/")[0]
+
+
+def test_commands_report_unknown_services(mesh):
+    n = mesh.node([service("agent", namespace="ai", v1=mesh.app("a"))])
+    assert "did you mean agent.ai?" in n.cli("split", "agent", "v1=100", code=1)[1]
+    assert "did you mean agent?" in n.cli("tap", "agnet", "--for", "1ms", code=1)[1]
+    assert "no service agent in namespace x" in n.cli("tap", "agent", "-n", "x", "--for", "1ms", code=1)[1]
+    mesh.apply(n, subsets("web", "v1"), routes("web", v1=1))
+    out = n.cli("check", code=1)[0]
+    assert "does not exist" in out and f"the node runs with {n.file}" in out
+
+
+def test_tap_by_namespace(mesh):
+    n = mesh.node([service("agent", namespace="ai", v1=mesh.app("a")), service("tools", v1=mesh.app("b"))])
+    with subprocess.Popen([BIN, *"tap -n ai --count 2 --for 1m -o json --socket".split(), n.socket], text=True,
+                          env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
+        assert "waiting" in tap.stderr.readline()
+        for host in "tools", "nobody", "nobody.ai", "agent.ai":
+            n.ask(host=host)
+        lines = tap.communicate(timeout=DEADLINE_S)[0].splitlines()
+    assert {json.loads(x)["host"] for x in lines} == {"nobody.ai", "agent.ai"}

@@ -172,7 +172,8 @@ shares_without_a_healthy_endpoint(void **state)
           "all requests to web that reach rule 1 fail: subset v2 has no healthy instance",
           "gossamer endpoints web" },
         { VS_OF("  - route: [{ destination: { host: nobody } }]\n"), TIER_HEALTHY, true,
-          "all requests to web fail: nobody has no healthy instance", "gossamer endpoints web" },
+          "all requests to web fail: service nobody does not exist, or does not have that port",
+          "gossamer endpoints web" },
     };
 
     (void)state;

@@ -192,10 +192,10 @@ notices_are_logged(void **state)
                 "\",\"origin\":\"" WRITER "\",\"ahead_ms\":90000}");
     e = (struct gossip_event){ .type = GOSSIP_EVENT_READY };
     record_log_event(journal, &e, NULL, 1000);
-    assert_last("{\"time\":1,\"event\":\"mesh.opened\"}");
+    assert_last("{\"time\":1,\"event\":\"mesh.ready\"}");
     e.type = GOSSIP_EVENT_TRANSACTION;
     record_log_event(journal, &e, NULL, 1000);
-    assert_last("{\"time\":1,\"event\":\"mesh.opened\"}");
+    assert_last("{\"time\":1,\"event\":\"mesh.ready\"}");
 }
 
 int

@@ -292,7 +292,7 @@ catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target
                 const char *otherwise, struct gs_problems *p, struct gs_problem *item)
 {
     const char **names = gs_calloc(c->owners.count + 2 * c->count + 1, sizeof(*names));
-    const char *near;
+    const char *near = NULL;
     struct gs_arena a;
     size_t count = 0;
 
@@ -309,8 +309,11 @@ catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target
         names[count++] = gs_arena_strdup(&a, s->name);
         names[count++] =
             gs_arena_printf(&a, "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
+        if (!near && gs_slice_eq(s->name, word)) /* it is in another namespace */
+            near = names[count - 1];
     }
-    near = gs_did_you_mean(word.ptr, word.len, names, count);
+    if (!near)
+        near = gs_did_you_mean(word.ptr, word.len, names, count);
     gs_problem_hint(p, item, near ? "did you mean %s?" : "%s", near ? near : otherwise);
     gs_arena_fini(&a);
     gs_free(names);

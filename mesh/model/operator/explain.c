@@ -74,12 +74,16 @@ write_picked(const struct snapshot *s, const struct subset *sub, const struct mo
     json_arr(j);
     for (uint32_t i = 0; i < sub->count; i++) {
         const struct endpoint *e = sub->endpoints[i];
-        const char *why = endpoint_why(e, run, text);
+        const char *failure = endpoint_connect_failure(s->slots, e->slot);
+        const char *why = failure ? failure : endpoint_why(e, run, text);
+        uint64_t cooling_ms = atomic_load(&slots_evidence(s->slots, e->slot)->cooling_until_ms);
 
         if (ejection_of(s, e) != 0 || is_away(s, e))
             continue;
         json_obj(j);
-        write_endpoint(e, endpoint_tier_text(e->tier), j);
+        write_endpoint(e, failure ? "unreachable" : endpoint_tier_text(e->tier), j);
+        if (cooling_ms > run->now_ms)
+            json_ku64(j, "cooling_s", (cooling_ms - run->now_ms + 999) / 1000);
         json_ku64(j, "weight", e->weight);
         if (sub->cumulative_weight)
             json_kdouble(j, "percent", 100.0 * e->weight / sub->cumulative_weight[sub->count - 1]);

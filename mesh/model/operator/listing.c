@@ -1,4 +1,5 @@
 /* listing.c - the JSON lists of services, endpoints and objects for the admin API. */
+#include <gossamer/reason.h>
 #include <gossamer/model.h>
 
 #include <inttypes.h>
@@ -90,6 +91,14 @@ endpoint_why(const struct endpoint *e, const struct model_runtime *r, char out[E
     return out;
 }
 
+const char *
+endpoint_connect_failure(const struct slots *slots, uint32_t slot)
+{
+    enum reason r = atomic_load(&slots_evidence(slots, slot)->connect_failure);
+
+    return r == REASON_NONE ? NULL : reason_info(r)->text;
+}
+
 static void
 write_why(const struct catalog_offer *offer, const struct catalog_instance *i,
           enum endpoint_tier tier, const struct model_runtime *r, struct json_out *j)
@@ -121,8 +130,8 @@ write_cooling(const struct slot_evidence *e, const struct model_runtime *r, stru
 /* ejected_until: seconds since 1970, or null. It may be in the past: the endpoint is used again
  * after one request to it has succeeded. */
 static void
-write_slot(const struct slot *slot, enum endpoint_tier tier, const struct model_runtime *r,
-           struct json_out *j)
+write_slot(const struct slot *slot, enum endpoint_tier tier, bool failed,
+           const struct model_runtime *r, struct json_out *j)
 {
     uint64_t out = slot ? atomic_load_explicit(&slot->ejection, memory_order_relaxed) : 0;
     uint64_t until = ejection_until_ms(out);
@@ -130,7 +139,7 @@ write_slot(const struct slot *slot, enum endpoint_tier tier, const struct model_
 
     if (tier == TIER_HEALTHY && out != 0)
         state = "ejected";
-    else if (tier == TIER_HEALTHY && slot && slot_is_unreachable(slot))
+    else if (tier == TIER_HEALTHY && slot && (failed || slot_is_unreachable(slot)))
         state = "unreachable";
     json_kstr(j, "state", state);
     json_key(j, "ejected_until");
@@ -197,6 +206,7 @@ write_endpoint(const struct model *m, const struct subsets *subsets,
     const struct catalog_service *s = offer->service;
     const struct slot *slot = i->slot != CATALOG_NO_SLOT ? slots_at(m->o.slots, i->slot) : NULL;
     struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
+    const char *failure = slot ? endpoint_connect_failure(m->o.slots, i->slot) : NULL;
     char text[GS_ADDR_TEXT];
 
     json_obj(j);
@@ -206,10 +216,13 @@ write_endpoint(const struct model *m, const struct subsets *subsets,
               i->external ? i->external->origin.text.ptr : gs_addr_text(&i->addr, text));
     json_kslice(j, "node", offer->owner->name);
     json_kslice(j, "zone", i->external ? i->external->zone : offer->owner->zone);
-    write_slot(slot, maint_tier(&w, i->tier), r, j);
+    write_slot(slot, maint_tier(&w, i->tier), failure != NULL, r, j);
     if (slot)
         write_cooling(slots_evidence(m->o.slots, i->slot), r, j);
-    write_why(offer, i, maint_tier(&w, i->tier), r, j);
+    if (failure)
+        json_kstr(j, "why", failure);
+    else
+        write_why(offer, i, maint_tier(&w, i->tier), r, j);
     json_kdouble(j, "ewma_ms", slot && r->ewma_us ? (double)r->ewma_us(r->arg, i->slot) / 1000 : 0);
     json_key(j, "labels");
     json_obj(j);
