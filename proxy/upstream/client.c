@@ -448,7 +448,7 @@ connect_failed(struct client_conn *c, enum reason why, const char *details)
     if (c->owner)
         c->owner->failed(c->owner, why);
     else
-        pool_connect_failed(p, q, why, details);
+        pool_connect_failed(p, q, why);
     pool_worker(p)->failure = NULL;
 }
 

@@ -542,17 +542,15 @@ pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q)
 }
 
 void
-pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why, const char *details)
+pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
     struct pool_waiter *w = first_waiter(p, q, false);
 
     GS_ASSERT(q->connecting > 0);
     q->connecting--;
     counter_add(&p->worker->counters.upstream_connect_failures, 1);
-    if (w) {
-        w->details = details;
+    if (w)
         w->ready(w, NULL, why);
-    }
     serve_waiters(p, q);
 }
 

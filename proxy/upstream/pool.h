@@ -29,7 +29,6 @@ struct pool_waiter {
     uint32_t caller;
     struct pool_limits limits; /* of its subset; set before pool_acquire() */
     bool active;               /* it is counted in limits.usage->requests */
-    const char *details;       /* of the failure, during ready(); may be NULL */
     void (*ready)(struct pool_waiter *w, struct client_conn *conn, enum reason why);
 };
 
@@ -95,8 +94,7 @@ void client_set_idle(struct client_conn *c);  /* taken -> idle */
 struct worker *pool_worker(const struct pool *p);
 void pool_conn_opened(struct pool *p);
 void pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q);
-void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why,
-                         const char *details);
+void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why);
 void pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q);
 void pool_idle_remove(struct pool *p, struct client_conn *c, struct pool_queue *q);
 /* q: NULL if it has an owner */
