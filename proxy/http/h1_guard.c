@@ -5,9 +5,10 @@
  *   chunks    (SIZE [EXT] CR LF DATA CR LF)* 0 [EXT] CR LF (FIELD)* CR LF
  *
  * All state between two bytes is in the struct, so the result does not depend on how the input is
- * split. Names, values and data are skipped in runs; the rest is checked byte by byte. */
+ * split. Whole fields, values and data are skipped in runs; the rest is checked byte by byte. */
 #include "proxy/http/h1_guard.h"
 
+#include <endian.h>
 #include <stdio.h>
 
 #include <gossamer/check.h>
@@ -75,11 +76,15 @@ text_run(const char *p, size_t len)
         uint64_t low, del;
 
         memcpy(&w, p + i, 8);
+        w = le64toh(w);
         low = (w - UINT64_C(0x2020202020202020)) & ~w; /* below 0x20 */
         del = w ^ UINT64_C(0x7f7f7f7f7f7f7f7f);        /* 0x7f */
         del = (del - UINT64_C(0x0101010101010101)) & ~del;
-        if ((low | del) & UINT64_C(0x8080808080808080))
+        low = (low | del) & UINT64_C(0x8080808080808080);
+        if (low) { /* the lowest bit is exact */
+            i += (size_t)__builtin_ctzll(low) / 8;
             break;
+        }
     }
     for (; i < len; i++) {
         unsigned char c = (unsigned char)p[i];
@@ -91,14 +96,19 @@ text_run(const char *p, size_t len)
     return i;
 }
 
+/* Number of bytes in complete, valid field lines. head_byte() decides about all others. */
 static size_t
-token_run(const char *p, size_t len)
+fields_run(const char *p, size_t len)
 {
-    size_t i = 0;
-
-    while (i < len && token_char[(unsigned char)p[i]])
-        i++;
-    return i;
+    for (size_t line = 0, i = 0;; line = i += 2) {
+        while (i < len && token_char[(unsigned char)p[i]])
+            i++;
+        if (i == line || i == len || p[i] != ':')
+            return line;
+        i += text_run(p + i, len - i);
+        if (len - i < 2 || p[i] != '\r' || p[i + 1] != '\n')
+            return line;
+    }
 }
 
 static bool
@@ -308,6 +318,19 @@ check_line(struct h1_guard *g, size_t bytes, struct gs_why *why)
     return REASON_NONE;
 }
 
+/* Skips the rest of "HTTP/1.1". Returns the number of bytes; 0: it is another version, or split. */
+static size_t
+version_run(struct h1_guard *g, const char *p, size_t len)
+{
+    size_t rest = 8 - (size_t)g->digits;
+
+    if (len < rest || memcmp(p, &"HTTP/1.1"[g->digits], rest) != 0)
+        return 0;
+    g->digits = 8;
+    g->minor = 1;
+    return rest;
+}
+
 enum reason
 h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *done, size_t *patch,
               struct gs_why *why)
@@ -324,8 +347,10 @@ h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *don
 
         if (in_run(g))
             i += text_run(bytes.ptr + i, bytes.len - i);
-        else if (g->state == G_NAME)
-            i += token_run(bytes.ptr + i, bytes.len - i);
+        else if (g->state == G_FIELD_START)
+            i += fields_run(bytes.ptr + i, bytes.len - i);
+        else if (g->state == G_VERSION && g->digits <= 1)
+            i += version_run(g, bytes.ptr + i, bytes.len - i);
         if (i < bytes.len) {
             r = head_byte(g, bytes.ptr[i], why);
             if (version && g->minor > 1)

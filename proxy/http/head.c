@@ -99,13 +99,10 @@ head_keep(struct head *h, struct gs_arena *arena)
 
 /* ---- authority ---- */
 
-static bool
-host_char(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' || c == '_' ||
-           c == '~' || c == '!' || c == '$' || c == '&' || c == '\'' || c == '(' || c == ')' ||
-           c == '*' || c == '+' || c == ';' || c == '=' || c == '%';
-}
+static const bool host_char[256] = {
+    ['a' ... 'z'] = 1, ['A' ... 'Z'] = 1, ['0' ... '9'] = 1, ['-'] = 1, ['.'] = 1, ['_'] = 1,
+    ['~'] = 1,         ['!'] = 1,         ['$' ... '+'] = 1, [';'] = 1, ['='] = 1,
+};
 
 /* The length of the host in "host:port". 0: malformed. */
 static size_t
@@ -127,14 +124,9 @@ host_end(struct gs_slice a)
         }
         return (size_t)close + 1;
     }
-    while (at < a.len && a.ptr[at] != ':') {
-        char c = a.ptr[at] >= 'A' && a.ptr[at] <= 'Z' ? (char)(a.ptr[at] | 32) : a.ptr[at];
-
-        if (!host_char(c))
-            return 0;
+    while (at < a.len && host_char[(unsigned char)a.ptr[at]])
         at++;
-    }
-    return at;
+    return at == a.len || a.ptr[at] == ':' ? at : 0;
 }
 
 bool
