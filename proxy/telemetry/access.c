@@ -16,7 +16,7 @@
 #include "proxy/telemetry/llm.h"
 
 #define FLUSH_MS 200
-#define FLUSH_BYTES (64u << 10)
+#define FLUSH_BYTES (256u << 10)   /* each flush costs two thread switches */
 #define LINES_BYTES_MAX (1u << 20) /* of one buffer */
 #define KEPT_MAX 256               /* requests for operators, per worker */
 

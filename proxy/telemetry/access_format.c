@@ -4,6 +4,8 @@
 #include "proxy/telemetry/tokens.h"
 
 #define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)
+/* So that the length of a literal argument is a constant. */
+#define INLINE inline __attribute__((always_inline))
 
 bool
 access_is_secret(struct gs_slice name)
@@ -91,23 +93,50 @@ number_text(char out[static 24], uint64_t n, unsigned decimals)
     return gs_slice(at, (size_t)(out + 24 - at));
 }
 
-static void
+static INLINE void
+put_both(struct gs_buf *out, const char *before, struct gs_slice s)
+{
+    size_t len = strlen(before) + s.len;
+    char *at = out->cap - out->len > len ? out->ptr + out->len : gs_buf_reserve(out, len);
+
+    if (!at)
+        return;
+    memcpy(mempcpy(at, before, strlen(before)), s.ptr, s.len);
+    out->len += len;
+}
+
+static INLINE void
 put_number(struct gs_buf *out, const char *before, uint64_t n, unsigned decimals)
 {
     char text[24];
 
-    (void)gs_buf_put_str(out, before);
-    (void)gs_buf_put_slice(out, number_text(text, n, decimals));
+    put_both(out, before, number_text(text, n, decimals));
 }
 
-/* A text from a client, shortened, without what could end the line or the quotes around it. */
+/* Printable ASCII without quotes and backslashes needs no escapes in any format. */
+static bool
+is_plain(struct gs_slice s)
+{
+    static const unsigned char special[256] = {
+        [0 ... 0x1f] = 1, ['"'] = 1, ['\\'] = 1, [0x7f ... 0xff] = 1
+    };
+    const unsigned char *p = (const unsigned char *)s.ptr;
+    unsigned any = 0;
+    size_t i = 0;
+
+    for (; i + 4 <= s.len; i += 4)
+        any |= special[p[i]] | special[p[i + 1]] | special[p[i + 2]] | special[p[i + 3]];
+    for (; i < s.len; i++)
+        any |= special[p[i]];
+    return !any;
+}
+
 static void
-put_text(struct gs_buf *out, const char *before, struct gs_slice s)
+put_escaped(struct gs_buf *out, const char *before, struct gs_slice s)
 {
     size_t from = 0;
 
     (void)gs_buf_put_str(out, before);
-    s = s.len > 0 ? shortened(s) : GS_SLICE("-");
     for (size_t i = 0; i < s.len; i++) {
         unsigned char c = (unsigned char)s.ptr[i];
 
@@ -117,6 +146,17 @@ put_text(struct gs_buf *out, const char *before, struct gs_slice s)
         from = i + 1;
     }
     (void)gs_buf_put_slice(out, gs_slice_from(s, from));
+}
+
+/* A text from a client, shortened, without what could end the line or the quotes around it. */
+static INLINE void
+put_text(struct gs_buf *out, const char *before, struct gs_slice s)
+{
+    s = s.len > 0 ? shortened(s) : GS_SLICE("-");
+    if (is_plain(s))
+        put_both(out, before, s);
+    else
+        put_escaped(out, before, s);
 }
 
 static struct gs_slice
@@ -189,40 +229,29 @@ write_envoy(struct gs_buf *out, const struct access_entry *e)
 /* Further members of an object. Their keys need no escapes, and most values do not either. */
 #define KEY(name) ",\"" name "\":"
 
-static inline __attribute__((always_inline)) void /* so that the key's length is a constant */
+static INLINE void
 put_member(struct gs_buf *out, const char *key, struct gs_slice s)
 {
-    static const unsigned char needs_escape[256] = {
-        [0 ... 0x1f] = 1, ['"'] = 1, ['\\'] = 1, [0x7f ... 0xff] = 1
-    };
-    size_t key_len = strlen(key);
     struct json_out value;
-    unsigned char special = 0;
-    char *at;
 
     s = shortened(s);
-    if (s.len == 0 || !(at = gs_buf_reserve(out, key_len + s.len + 2)))
-        return;
-    at = mempcpy(at, key, key_len);
-    for (size_t i = 0; i < s.len; i++)
-        special |= needs_escape[(unsigned char)s.ptr[i]];
-    memcpy(at + 1, s.ptr, s.len);
-    at[0] = at[s.len + 1] = '"';
-    gs_buf_commit(out, special ? key_len : key_len + s.len + 2);
-    if (special) {
+    if (!is_plain(s)) {
+        (void)gs_buf_put_str(out, key);
         json_init(&value, out);
         json_slice(&value, s);
+    } else if (s.len > 0) {
+        put_both(out, key, GS_SLICE("\""));
+        put_both(out, "", s);
+        put_both(out, "", GS_SLICE("\""));
     }
 }
 
-void
-access_format_members(struct json_out *j, const struct access_entry *e)
+static void
+put_members_after_time(struct gs_buf *out, const struct access_entry *e)
 {
     const struct head *h = head_of(e);
-    struct gs_buf *out = j->out;
     char addr[GS_ADDR_TEXT];
 
-    json_kstr(j, "time", e->time);
     put_member(out, KEY("at"), gs_slice_str(e->node));
     put_member(out, KEY("direction"), gs_slice_str(e->direction));
     put_member(out, KEY("id"), e->id);
@@ -256,18 +285,22 @@ access_format_members(struct json_out *j, const struct access_entry *e)
 }
 
 void
+access_format_members(struct json_out *j, const struct access_entry *e)
+{
+    json_kstr(j, "time", e->time);
+    put_members_after_time(j->out, e);
+}
+
+void
 access_format_line(struct gs_buf *out, enum access_format f, const struct access_entry *e)
 {
-    struct json_out j;
-
     if (f == ACCESS_TEXT) {
         write_text(out, e);
     } else if (f == ACCESS_ENVOY) {
         write_envoy(out, e);
     } else {
-        json_init(&j, out);
-        json_obj(&j);
-        access_format_members(&j, e);
-        json_obj_end(&j);
+        put_member(out, "{\"time\":", gs_slice_str(e->time));
+        put_members_after_time(out, e);
+        PUT(out, "}");
     }
 }
