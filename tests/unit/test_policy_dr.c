@@ -173,11 +173,11 @@ static const struct bad bad_policies[] = {
     { "HTTP/2 to instances",
       HEAD
       "  host: web\n  trafficPolicy:\n    connectionPool: { http: { h2UpgradePolicy: UPGRADE } }\n",
-      "7:48 GS0103 spec.trafficPolicy.connectionPool.http.h2UpgradePolicy\n", "not supported" },
+      "w 7:48 GS0229 spec.trafficPolicy.connectionPool.http.h2UpgradePolicy\n", "still get" },
     { "an unknown policy",
       HEAD
       "  host: web\n  trafficPolicy:\n    connectionPool: { http: { h2UpgradePolicy: never } }\n",
-      "7:48 GS0106 spec.trafficPolicy.connectionPool.http.h2UpgradePolicy\n", "must be DEFAULT" },
+      "7:48 GS0106 spec.trafficPolicy.connectionPool.http.h2UpgradePolicy\n", "one of DEFAULT" },
     { "codes of one's own", HEAD OUTLIERS "{ outlierDetectionHttpErrorCodes: [429, 600] }\n",
       "7:63 GS0106" PLACE "outlierDetectionHttpErrorCodes\n", "between 100 and 599" },
     { "below zero", HEAD OUTLIERS "{ consecutive5xxErrors: -1, consecutiveGatewayErrors: -2 }\n",

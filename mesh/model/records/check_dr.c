@@ -48,13 +48,11 @@ check_pool(struct reader *r, const struct dr_pool *p)
 
     if (p->place.given && !p->tcp.place.given && !p->http.place.given && !p->place.reported)
         (void)reader_missing(r, NULL, p->tcp.place, "tcp or http is required");
+    (void)reader_enter(r, GS_SLICE("http.h2UpgradePolicy"));
+    reader_require_word(r, NULL, upgrade, "DEFAULT, DO_NOT_UPGRADE, UPGRADE");
     if (is_upgrade)
-        (void)reader_error(r, "http.h2UpgradePolicy", CODE_POLICY_UNSUPPORTED, upgrade->place,
-                           "HTTP/2 to instances is not supported in this version");
-    else if (upgrade->place.given && !gs_slice_eq(upgrade->text, GS_SLICE("DEFAULT")) &&
-             !gs_slice_eq(upgrade->text, GS_SLICE("DO_NOT_UPGRADE")))
-        (void)reader_error(r, "http.h2UpgradePolicy", CODE_POLICY_VALUE, upgrade->place,
-                           "must be DEFAULT, DO_NOT_UPGRADE or UPGRADE");
+        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, upgrade->place,
+                             "HTTP/2 is used between nodes, but endpoints still get HTTP/1.1");
     reader_leave(r, mark);
 }
 
