@@ -25,6 +25,7 @@
 #include <gossamer/work.h>
 
 #include "mesh/api/confirm.h"
+#include "mesh/api/edit.h"
 #include "mesh/api/server.h"
 #include "mesh/host/advertise.h"
 #include "mesh/config/config.h"
@@ -107,6 +108,8 @@ on_event(void *arg, const struct gossip_event *e)
     struct running *r = arg;
 
     node_records_on_event(r->node.records, e);
+    if (e->type == GOSSIP_EVENT_CONFLICT)
+        edit_on_conflict(&r->node, e->key, &e->version);
     if (e->type == GOSSIP_EVENT_READY && gs_fsm_is(&r->node.phase, NODE_NOT_READY) &&
         !r->becoming_ready.done) {
         r->becoming_ready.done = on_ready;
@@ -472,6 +475,7 @@ running_new(struct config *c, const struct config_opts *source)
     r->node.log = log_level_new(r->node.loop, c->log.level);
     gs_fsm_init(&r->node.phase, &phase_def, NODE_NOT_READY);
     gs_list_init(&r->node.edits);
+    gs_list_init(&r->node.written_edits);
     gs_list_init(&r->node.peers.confirming);
     gs_list_init(&r->node.confirms);
     r->node.on_flushed = confirm_answer;

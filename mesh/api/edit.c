@@ -79,10 +79,48 @@ answer(struct edit *e, unsigned status, bool confirmed, const char *why)
     admin_reply_json(take_call(e), status, &out);
 }
 
+/* Does the newest version of object i have the content that the edit asked for? */
+static bool
+has_requested_content(const struct edit *e, size_t i)
+{
+    const struct model_key *k = &e->outcomes[i].key;
+    struct model_object newest;
+    struct gs_buf theirs;
+    bool same;
+
+    if (!model_find_object(e->node->model, k->kind, k->ns, k->name, &newest))
+        return i >= e->object_count;
+    if (i >= e->object_count || !newest.object)
+        return false;
+    gs_buf_init(&theirs, OBJECT_BYTES_MAX);
+    same = policy_encode(newest.object, &theirs) == GS_E_OK &&
+           gs_slice_eq(e->outcomes[i].value, gs_buf_slice(&theirs));
+    gs_buf_fini(&theirs);
+    return same;
+}
+
+/* Other nodes confirm any version that is at least ours, so they also confirm an edit that lost. */
+static const struct model_key *
+find_lost(const struct edit *e)
+{
+    for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
+        if (e->outcomes[i].lost && !has_requested_content(e, i))
+            return &e->outcomes[i].key;
+    }
+    return NULL;
+}
+
 static void
 answer_saved(struct edit *e, bool confirmed)
 {
-    if (e->commit.saved == GS_E_OK)
+    const struct model_key *lost = find_lost(e);
+
+    if (lost)
+        admin_error(take_call(e), 409, "GS0409",
+                    "gossamer get KIND NAME --history shows both; repeat the command to keep yours",
+                    "the change of %s %.*s/%.*s lost against a version from another node",
+                    policy_kind_name(lost->kind), GS_SLICE_FMT(lost->ns), GS_SLICE_FMT(lost->name));
+    else if (e->commit.saved == GS_E_OK)
         answer(e, 200, confirmed, confirmed ? NULL : "has workers that do not use the change yet");
     else
         answer(e, 500, confirmed, confirmed ? NULL : e->commit.why);
@@ -153,6 +191,7 @@ make_ops(struct edit *e)
         if (policy_encode(e->objects[i], &value) != GS_E_OK)
             too_large(e, e->objects[i]);
         ops[i].value = gs_arena_copy(&e->arena, gs_buf_slice(&value));
+        e->outcomes[i].value = ops[i].value;
     }
     gs_buf_fini(&value);
     return ops;
@@ -272,6 +311,7 @@ static void
 commit(struct edit *e)
 {
     gs_list_remove(&e->link);
+    gs_list_push_back(&e->node->written_edits, &e->link);
     e->state = EDIT_COMMITTING;
     e->commit.done = on_committed;
     gs_list_init(&e->commit.link);
@@ -280,6 +320,24 @@ commit(struct edit *e)
     (void)node_records_flush(e->node->records);
     ask_others(e);
     node_commit(e->node, &e->commit);
+}
+
+void
+edit_on_conflict(struct node *n, struct gs_slice key, const struct gs_version *lost)
+{
+    char text[POLICY_KEY_TEXT];
+
+    GS_LIST_EACH_SAFE(link, &n->written_edits) {
+        struct edit *e = GS_LIST_ENTRY(link, struct edit, link);
+
+        for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
+            struct edit_outcome *o = &e->outcomes[i];
+
+            (void)policy_key(o->key.kind, o->key.ns, o->key.name, text);
+            if (gs_version_cmp(&o->version, lost) == 0 && gs_slice_eq(key, gs_slice_str(text)))
+                o->lost = true;
+        }
+    }
 }
 
 static void

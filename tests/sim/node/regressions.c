@@ -156,6 +156,44 @@ no_lost_race_vanishes(struct mesh *m)
         expect(m, process_conflicts(m->nodes[i].process, "Note/default/raced") == RACES);
 }
 
+/* Two nodes write the same object at the same moment. Returns how many respond with 409. */
+static uint32_t
+race(struct mesh *m, const char *first, const char *second)
+{
+    struct apply applies[2] = { { NULL }, { NULL } };
+    uint32_t lost = 0;
+    char text[160];
+
+    for (uint32_t i = 0; i < 2; i++) {
+        (void)snprintf(text, sizeof(text),
+                       "apiVersion: gossamer.dev/v1\nkind: Note\nmetadata: { name: raced }\n"
+                       "spec: { text: %s }\n",
+                       i == 0 ? first : second);
+        apply_start(&applies[i], &m->nodes[i], text);
+    }
+    mesh_until(m, applies[0].over && applies[1].over);
+    for (uint32_t i = 0; i < 2; i++) {
+        expect(m, applies[i].status == 200 || applies[i].status == 409);
+        lost += applies[i].status == 409;
+    }
+    converge_within(m, 5 * SECOND);
+    return lost;
+}
+
+/* An edit that lost must not be reported as confirmed, unless the winner has the same content. */
+static void
+the_loser_of_a_race_is_told(struct mesh *m)
+{
+    uint32_t lost = 0;
+
+    converge_within(m, 5 * SECOND);
+    for (uint32_t i = 0; i < RACES; i++) {
+        expect(m, race(m, "same", "same") == 0);
+        lost += race(m, "left", "right");
+    }
+    expect(m, lost > 0 && lost <= RACES);
+}
+
 /* The only instance of a service has never been healthy. All nodes must respond with 503, not 404,
  * because the service exists. */
 static void
@@ -193,6 +231,7 @@ const struct scenario_of_path regression_scenarios[] = {
          4),
     PAST("a_refused_start_ends", a_refused_start_ends, 2, 2),
     PAST("no_lost_race_vanishes", no_lost_race_vanishes, 2, 2),
+    PAST("the_loser_of_a_race_is_told", the_loser_of_a_race_is_told, 3, 3),
     PAST("a_service_that_is_not_ready_is_known", a_service_that_is_not_ready_is_known, 3, 1),
     { NULL },
 };
