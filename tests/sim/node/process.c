@@ -213,6 +213,16 @@ process_note(const struct process *p, uint32_t writer)
     return strtoull(strchr(o.object->note.text.text.ptr, '.') + 1, NULL, 10);
 }
 
+bool
+process_has_higher(const struct process *p, const char *key, const struct gs_version *v)
+{
+    struct gossip_record r;
+
+    return gossip_find(gossip_sim_core(p->running->node.peers.gossip), GOSSIP_OPERATOR, NULL,
+                       gs_slice_str(key), &r) &&
+           gs_version_cmp(&r.version, v) > 0;
+}
+
 uint32_t
 process_conflicts(const struct process *p, const char *key)
 {

@@ -2,6 +2,8 @@
  * operating system is replaced. */
 #pragma once
 
+#include <gossamer/version.h>
+
 #include "tests/sim/path/machine.h"
 
 #define PROCESS_CONFIG "/etc/gossamer.yaml"
@@ -41,3 +43,5 @@ uint64_t process_policy(const struct process *p);
 uint32_t process_conflicts(const struct process *p, const char *key);
 /* The latest number of a writer (ledger.h) that this node has; 0: none. */
 uint64_t process_note(const struct process *p, uint32_t writer);
+/* Does this node have a version of the key that is higher than v? */
+bool process_has_higher(const struct process *p, const char *key, const struct gs_version *v);
