@@ -15,7 +15,6 @@
 #include <gossamer/rng.h>
 
 #define SEED_BYTES 32
-#define PUBLIC_KEY_BYTES 32
 #define PATH_BYTES 4096
 #define INFO_BYTES_MAX 128 /* longest `info` of a derived key */
 
@@ -35,24 +34,57 @@ crypto_digest(struct gs_slice bytes)
 
 /* ---- node.key ---- */
 
-/* The first bytes of SHA-256 of the public key. */
-static struct gs_id
-id_of_seed(const uint8_t seed[SEED_BYTES])
+struct gs_id
+crypto_key_id(const uint8_t public_key[CRYPTO_PUBLIC_BYTES])
 {
-    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, seed, SEED_BYTES);
-    uint8_t public_key[PUBLIC_KEY_BYTES];
-    size_t len = sizeof(public_key);
-    struct gs_digest d;
+    struct gs_digest d = crypto_digest(gs_slice(public_key, CRYPTO_PUBLIC_BYTES));
     struct gs_id id;
 
     _Static_assert(sizeof(id.bytes) == sizeof(d.bytes), "a node id is a truncated hash");
-    GS_ASSERT(key); /* any 32 bytes are a valid seed */
-    GS_ASSERT(EVP_PKEY_get_raw_public_key(key, public_key, &len) == 1);
-    GS_ASSERT(len == PUBLIC_KEY_BYTES);
-    EVP_PKEY_free(key);
-    d = crypto_digest(gs_slice(public_key, sizeof(public_key)));
     memcpy(id.bytes, d.bytes, sizeof(id.bytes));
     return id;
+}
+
+void
+crypto_node_key_derive(struct crypto_node_key *k)
+{
+    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, k->seed, SEED_BYTES);
+    size_t len = sizeof(k->public_key);
+
+    GS_ASSERT(key); /* any 32 bytes are a valid seed */
+    GS_ASSERT(EVP_PKEY_get_raw_public_key(key, k->public_key, &len) == 1);
+    EVP_PKEY_free(key);
+    k->id = crypto_key_id(k->public_key);
+}
+
+void
+crypto_sign(const struct crypto_node_key *k, struct gs_slice message,
+            uint8_t out[CRYPTO_SIGNATURE_BYTES])
+{
+    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, k->seed, SEED_BYTES);
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    size_t len = CRYPTO_SIGNATURE_BYTES;
+
+    GS_ASSERT(EVP_DigestSignInit(ctx, NULL, NULL, NULL, key) == 1);
+    GS_ASSERT(EVP_DigestSign(ctx, out, &len, (const uint8_t *)message.ptr, message.len) == 1);
+    EVP_MD_CTX_free(ctx);
+    EVP_PKEY_free(key);
+}
+
+bool
+crypto_verify(const uint8_t public_key[CRYPTO_PUBLIC_BYTES], struct gs_slice message,
+              const uint8_t signature[CRYPTO_SIGNATURE_BYTES])
+{
+    EVP_PKEY *key =
+        EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, public_key, CRYPTO_PUBLIC_BYTES);
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    bool valid = key && EVP_DigestVerifyInit(ctx, NULL, NULL, NULL, key) == 1 &&
+                 EVP_DigestVerify(ctx, signature, CRYPTO_SIGNATURE_BYTES,
+                                  (const uint8_t *)message.ptr, message.len) == 1;
+
+    EVP_MD_CTX_free(ctx);
+    EVP_PKEY_free(key);
+    return valid;
 }
 
 static gs_err
@@ -84,7 +116,7 @@ read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
 }
 
 gs_err
-crypto_node_id(const char *dir, struct gs_id *out, struct gs_why *why)
+crypto_node_key_load(const char *dir, struct crypto_node_key *out, struct gs_why *why)
 {
     char path[PATH_BYTES];
     uint8_t seed[SEED_BYTES];
@@ -99,8 +131,10 @@ crypto_node_id(const char *dir, struct gs_id *out, struct gs_why *why)
         gs_random_bytes(seed, sizeof(seed));
         e = gs_file_write(path, gs_slice(seed, sizeof(seed)), why);
     }
-    if (e == GS_E_OK)
-        *out = id_of_seed(seed);
+    if (e == GS_E_OK) {
+        memcpy(out->seed, seed, sizeof(seed));
+        crypto_node_key_derive(out);
+    }
     OPENSSL_cleanse(seed, sizeof(seed));
     return e;
 }

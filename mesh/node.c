@@ -270,9 +270,10 @@ start_identity(struct running *r, struct state_node *former, struct gs_why *why)
     gs_err e;
 
     if ((e = node_dir_open(c->state_dir, &r->lock_fd, why)) != GS_E_OK ||
-        (e = crypto_node_id(c->state_dir, &r->node.id, why)) != GS_E_OK ||
+        (e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
         (e = keys_load(c, &r->keys, &created, why)) != GS_E_OK)
         return e;
+    r->node.id = r->key.id;
     if (created)
         LOG_INFO("mesh.created", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
     node_dir_boot(c->state_dir, gs_clock_wall_ms(), former);
@@ -382,6 +383,7 @@ running_free(struct running *r)
     gossip_free(r->core);
     gossip_sockets_close(&r->sockets);
     crypto_keyring_wipe(&r->keys);
+    explicit_bzero(&r->key, sizeof(r->key));
     state_file_fini(&r->state);
     snapshot_hub_free(n->hub);
     slots_free(n->slots);

@@ -6,13 +6,33 @@
 
 struct gs_digest crypto_digest(struct gs_slice bytes); /* SHA-256, truncated to 16 bytes */
 
-/* Get the node id from the key in DIR/node.key (32 raw bytes, an Ed25519 seed). If the file does
+/* ---- the node's key: Ed25519 (RFC 8032) ---- */
+
+#define CRYPTO_PUBLIC_BYTES 32
+#define CRYPTO_SIGNATURE_BYTES 64
+
+struct crypto_node_key {
+    uint8_t seed[32]; /* secret */
+    uint8_t public_key[CRYPTO_PUBLIC_BYTES];
+    struct gs_id id;
+};
+
+struct gs_id crypto_key_id(const uint8_t public_key[CRYPTO_PUBLIC_BYTES]); /* its hash */
+void crypto_node_key_derive(struct crypto_node_key *k); /* sets the rest from the seed */
+/* Start each message with a label of its own, so that a signature has only one use. */
+void crypto_sign(const struct crypto_node_key *k, struct gs_slice message,
+                 uint8_t out[CRYPTO_SIGNATURE_BYTES]);
+bool crypto_verify(const uint8_t public_key[CRYPTO_PUBLIC_BYTES], struct gs_slice message,
+                   const uint8_t signature[CRYPTO_SIGNATURE_BYTES]) GS_MUST_CHECK;
+
+/* Read the key in DIR/node.key (32 raw bytes, an Ed25519 seed). If the file does
  * not exist, create a key and write it atomically with mode 0600. Blocks on disk I/O; any thread. A
  * damaged key is never replaced silently, because the node would get a new identity.
  * returns   GS_E_CORRUPT  the file is not a valid seed
  *           GS_E_DENIED   other users can read the file
  *           GS_E_IO       with the system's error in why */
-gs_err crypto_node_id(const char *dir, struct gs_id *out, struct gs_why *why) GS_MUST_CHECK;
+gs_err crypto_node_key_load(const char *dir, struct crypto_node_key *out, struct gs_why *why)
+    GS_MUST_CHECK;
 
 /* ---- packets ---- */
 

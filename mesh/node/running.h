@@ -51,6 +51,7 @@ struct running {
     struct config *config; /* node.config */
     struct h1_pool *h1;
     struct admin *admin;
+    struct crypto_node_key key;
     struct crypto_keyring keys; /* the core borrows it */
     struct gs_signal *term, *interrupt, *hangup;
     struct gs_timer sample;

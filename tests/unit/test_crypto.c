@@ -54,15 +54,15 @@ static void
 the_key_is_created_once(void **state)
 {
     struct fixture *f = *state;
-    struct gs_id first, second;
+    struct crypto_node_key first, second;
     struct stat st;
 
-    assert_int_equal(crypto_node_id(f->dir, &first, NULL), GS_E_OK);
+    assert_int_equal(crypto_node_key_load(f->dir, &first, NULL), GS_E_OK);
     assert_int_equal(stat(f->file, &st), 0);
     assert_int_equal(st.st_mode & 0777, 0600);
     assert_int_equal(st.st_size, 32);
-    assert_int_equal(crypto_node_id(f->dir, &second, NULL), GS_E_OK);
-    assert_true(gs_id_eq(&first, &second));
+    assert_int_equal(crypto_node_key_load(f->dir, &second, NULL), GS_E_OK);
+    assert_true(gs_id_eq(&first.id, &second.id));
 }
 
 /* The key pair of RFC 8032 7.1, test 1. */
@@ -77,11 +77,11 @@ the_id_is_the_hash_of_the_public_key(void **state)
     static const struct gs_id expected = { { 0x21, 0xfe, 0x31, 0xdf, 0xa1, 0x54, 0xa2, 0x61, 0x62,
                                              0x6b, 0xf8, 0x54, 0x04, 0x6f, 0xd2, 0x27 } };
     struct fixture *f = *state;
-    struct gs_id id;
+    struct crypto_node_key key;
 
     write_file(f->file, seed, sizeof(seed), 0600);
-    assert_int_equal(crypto_node_id(f->dir, &id, NULL), GS_E_OK);
-    assert_true(gs_id_eq(&id, &expected));
+    assert_int_equal(crypto_node_key_load(f->dir, &key, NULL), GS_E_OK);
+    assert_true(gs_id_eq(&key.id, &expected));
 }
 
 static void
@@ -89,16 +89,16 @@ a_damaged_or_readable_file_is_refused_and_kept(void **state)
 {
     struct fixture *f = *state;
     struct gs_why why;
-    struct gs_id id;
+    struct crypto_node_key key;
 
     write_file(f->file, "short", 5, 0600);
-    assert_int_equal(crypto_node_id(f->dir, &id, &why), GS_E_CORRUPT);
+    assert_int_equal(crypto_node_key_load(f->dir, &key, &why), GS_E_CORRUPT);
     assert_non_null(strstr(why.text, "node.key must have 32 bytes"));
     assert_int_equal(access(f->file, F_OK), 0);
     write_file(f->file, "0123456789abcdef0123456789abcdef", 32, 0644);
-    assert_int_equal(crypto_node_id(f->dir, &id, &why), GS_E_DENIED);
+    assert_int_equal(crypto_node_key_load(f->dir, &key, &why), GS_E_DENIED);
     assert_non_null(strstr(why.text, "chmod 600"));
-    assert_int_equal(crypto_node_id("/nonexistent/folder", &id, &why), GS_E_IO);
+    assert_int_equal(crypto_node_key_load("/nonexistent/folder", &key, &why), GS_E_IO);
 }
 
 static void
