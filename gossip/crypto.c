@@ -14,6 +14,8 @@
 #include <gossamer/file.h>
 #include <gossamer/rng.h>
 
+#include "gossip/wire.h"
+
 #define SEED_BYTES 32
 #define PATH_BYTES 4096
 #define INFO_BYTES_MAX 128 /* longest `info` of a derived key */
@@ -141,41 +143,42 @@ crypto_node_key_load(const char *dir, struct crypto_node_key *out, struct gs_why
 
 /* ---- key ring ---- */
 
-static uint8_t
-epoch_of(const uint8_t key[CRYPTO_KEY_BYTES])
+uint32_t
+crypto_keyring_id(const uint8_t key[CRYPTO_KEY_BYTES])
 {
-    return crypto_digest(gs_slice(key, CRYPTO_KEY_BYTES)).bytes[0];
+    struct gs_digest d = crypto_digest(gs_slice(key, CRYPTO_KEY_BYTES));
+
+    return wire_u32((const char *)d.bytes);
 }
 
 gs_err
 crypto_keyring_add(struct crypto_keyring *r, const uint8_t key[CRYPTO_KEY_BYTES],
                    struct gs_why *why)
 {
-    uint8_t epoch = epoch_of(key);
-    const uint8_t *known = crypto_keyring_find(r, epoch);
+    uint32_t id = crypto_keyring_id(key);
+    const uint8_t *known = crypto_keyring_find(r, id);
 
     GS_ASSERT(r->count <= GOSSIP_KEYS_MAX);
     if (known && CRYPTO_memcmp(known, key, CRYPTO_KEY_BYTES) == 0)
         return GS_E_OK;
     if (known)
-        return gs_refuse(
-            why, GS_E_CONFLICT,
-            "two gossip keys have the same first byte of their hash (0x%02x): replace the "
-            "newer one with the output of gossamer keys generate",
-            epoch);
+        return gs_refuse(why, GS_E_CONFLICT,
+                         "two gossip keys have hashes that both start with %08x: replace the "
+                         "newer one with the output of gossamer keys generate",
+                         id);
     if (r->count == GOSSIP_KEYS_MAX)
         return gs_refuse(why, GS_E_LIMIT, "more than %d gossip keys: remove the old ones",
                          GOSSIP_KEYS_MAX);
-    r->keys[r->count].epoch = epoch;
+    r->keys[r->count].id = id;
     memcpy(r->keys[r->count++].bytes, key, CRYPTO_KEY_BYTES);
     return GS_E_OK;
 }
 
 const uint8_t *
-crypto_keyring_find(const struct crypto_keyring *r, uint8_t epoch)
+crypto_keyring_find(const struct crypto_keyring *r, uint32_t id)
 {
     for (size_t i = 0; i < r->count; i++) {
-        if (r->keys[i].epoch == epoch)
+        if (r->keys[i].id == id)
             return r->keys[i].bytes;
     }
     return NULL;
@@ -219,6 +222,7 @@ crypto_hkdf(const uint8_t key[CRYPTO_KEY_BYTES], struct gs_slice info,
 
 struct crypto_aead {
     EVP_CIPHER *cipher;
+    EVP_MAC_CTX *siphash;
     EVP_CIPHER_CTX *lock, *unlock; /* reused; key and nonce are set for each packet */
 };
 
@@ -226,7 +230,12 @@ struct crypto_aead *
 crypto_aead_new(void)
 {
     struct crypto_aead *a = gs_zalloc(sizeof(*a));
+    EVP_MAC *siphash = EVP_MAC_fetch(NULL, "SIPHASH", NULL);
 
+    GS_ASSERT(siphash);
+    a->siphash = EVP_MAC_CTX_new(siphash);
+    EVP_MAC_free(siphash);
+    GS_ASSERT(a->siphash);
     a->cipher = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
     a->lock = EVP_CIPHER_CTX_new();
     a->unlock = EVP_CIPHER_CTX_new();
@@ -247,8 +256,21 @@ crypto_aead_free(struct crypto_aead *a)
         return;
     EVP_CIPHER_CTX_free(a->lock); /* wipes the last key */
     EVP_CIPHER_CTX_free(a->unlock);
+    EVP_MAC_CTX_free(a->siphash);
     EVP_CIPHER_free(a->cipher);
     gs_free(a);
+}
+
+void
+crypto_keyed_hash(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES], struct gs_slice head,
+                  struct gs_slice body, uint8_t out[CRYPTO_KEYED_HASH_BYTES])
+{
+    size_t len;
+
+    GS_ASSERT(EVP_MAC_init(a->siphash, key, 16, NULL) == 1);
+    GS_ASSERT(EVP_MAC_update(a->siphash, (const uint8_t *)head.ptr, head.len) == 1);
+    GS_ASSERT(EVP_MAC_update(a->siphash, (const uint8_t *)body.ptr, body.len) == 1);
+    GS_ASSERT(EVP_MAC_final(a->siphash, out, &len, CRYPTO_KEYED_HASH_BYTES) == 1);
 }
 
 void

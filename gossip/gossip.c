@@ -47,7 +47,9 @@ or_default(uint32_t given, uint32_t usual)
 static void
 write_node_record(struct gossip *g, uint64_t now_ms)
 {
-    struct wire_node n = { .name = g->name, .address = g->address, .meta = g->meta };
+    struct wire_node n = {
+        .name = g->name, .address = g->address, .meta = g->meta, .has_format_2 = true
+    };
     struct gossip_put_result ignored;
     struct gs_buf value;
     struct gs_why why;
@@ -108,6 +110,19 @@ gossip_free(struct gossip *g)
     gs_free((void *)(uintptr_t)g->name.ptr);
     gs_free((void *)(uintptr_t)g->meta.ptr);
     gs_free(g);
+}
+
+void
+gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyring *keys)
+{
+    sessions_set_keys(g->sessions, keys);
+    readiness_retry(g, now_ms); /* peers may have refused the former keys */
+}
+
+uint64_t
+gossip_key_used_ms(const struct gossip *g, const uint8_t *key)
+{
+    return sessions_key_used_ms(g->sessions, crypto_keyring_id(key));
 }
 
 void
@@ -317,18 +332,18 @@ refuse(struct gossip *g, enum gossip_refusal why)
 /* Respond to an unverified session with a challenge, and with an ack if it sent a ping. The
  * response is never longer than the request, so this node cannot be used to amplify an attack. */
 static void
-challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint64_t sender,
-          const struct wire_packet *p, size_t answered_bytes)
+challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+          const struct session_packet *o, const struct wire_packet *p, size_t answered_bytes)
 {
     struct packet_builder room;
     size_t before = g->outbox.count;
 
-    if (!session_may_challenge(g->sessions, now_ms, sender))
+    if (!session_may_challenge(g->sessions, now_ms, o->sender))
         return;
     packet_init(&room);
     if (p->probe.type == WIRE_PING && short_id(&p->probe.target) == short_id(&g->self))
         room.p.probe = (struct wire_probe){ .type = WIRE_ACK, .sequence = p->probe.sequence };
-    packet_send(g, now_ms, sender, from, &room);
+    packet_send_as(g, now_ms, o->sender, from, o->format, &room);
     outbox_limit_last(g, before, answered_bytes);
     g->n.challenges++;
 }
@@ -375,6 +390,8 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
     o = session_decrypt(g->sessions, bytes, NULL, plain);
     if (o.verdict == PACKET_REJECTED) {
         refuse(g, o.refusal);
+        if (o.refusal == GOSSIP_REFUSAL_KEY)
+            members_unknown_key(g, now_ms, from, o.sender);
         return;
     }
     if (g->members.leaving && o.verdict == PACKET_UNVERIFIED)
@@ -387,9 +404,10 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
     began = session_verify(g->sessions, now_ms, &o, &t);
     if (o.verdict == PACKET_UNVERIFIED && !began) {
         refuse(g, GOSSIP_REFUSAL_UNKNOWN);
-        challenge(g, now_ms, from, o.sender, &p, bytes.len);
+        challenge(g, now_ms, from, &o, &p, bytes.len);
         return;
     }
+    sessions_note_key(g->sessions, now_ms, o.key);
     process_datagram(g, now_ms, wall_ms, from, o.sender, &p);
     if (p.challenge != 0)
         outbox_resend(g, now_ms, o.sender);
@@ -537,8 +555,12 @@ gossip_hlc(const struct gossip *g)
 bool
 gossip_next_event(struct gossip *g, struct gossip_event *out)
 {
-    if (members_next_event(g, out) || records_next_event(&g->records, out))
+    if (members_next_event(g, out))
         return true;
+    while (records_next_event(&g->records, out)) {
+        if (out->type != GOSSIP_EVENT_UNKNOWN_KEY || gossip_find_node(g, &out->sender, &out->node))
+            return true;
+    }
     if (!g->readiness.ready || g->readiness.reported)
         return false;
     g->readiness.reported = true; /* after the policy events */

@@ -36,9 +36,11 @@ struct member {
     struct gs_slice name, meta;  /* point into *record */
     uint32_t srtt_us, rttvar_us; /* RFC 6298; 0: not measured */
     uint8_t reported_state;      /* state in the last event */
+    uint8_t format;              /* enum packet_format, according to its record */
     bool removing;               /* removed once its last event was delivered */
     bool failed_in_grace;        /* a probe failed during its grace period */
     uint64_t grace_ms;           /* end of the grace period of this boot; 0: not used yet */
+    uint64_t key_notice_ms;      /* no GOSSIP_EVENT_UNKNOWN_KEY before this time */
     struct suspicion *suspicion; /* while in state SUSPECT */
     struct gs_list suspect;      /* in members.suspects */
     struct gs_list restart;      /* in members.restarts during its grace period */
@@ -53,8 +55,9 @@ struct members {
     struct gs_list suspects, restarts, changed;
     uint64_t root; /* sum of member_digest() over all members and this node */
     struct forgotten forgotten;
-    uint64_t reap_ms;   /* when to look for members to remove */
-    uint64_t reaped_ms; /* when that was done last */
+    uint64_t reap_ms;       /* when to look for members to remove */
+    uint64_t reaped_ms;     /* when that was done last */
+    uint64_t key_search_ms; /* no search for the sender of an unknown key before this time */
     /* This node. */
     uint32_t incarnation;
     bool leaving;
@@ -136,6 +139,9 @@ void members_replace_self(struct gossip *g, uint64_t former_boot, uint32_t forme
 void members_tick(struct gossip *g, uint64_t now_ms);
 uint64_t members_deadline_ms(const struct gossip *g);
 void members_stalled(struct gossip *g, uint64_t late_ms); /* extends all deadlines */
+/* A packet under a key that this node lacks. `sender` is not authenticated. */
+void members_unknown_key(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+                         uint64_t sender);
 bool members_next_event(struct gossip *g, struct gossip_event *out);
 struct gossip_node member_node(const struct gossip *g, const struct member *m);
 void members_check(const struct gossip *g);

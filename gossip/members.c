@@ -14,6 +14,8 @@
 
 #include "gossip/core.h"
 
+#define KEY_NOTICE_MS 1000 /* per member */
+#define KEY_SEARCH_MS 100
 #define REAP_EVERY_MS 60000
 #define UNPLACED_MS 60000 /* for a member without a record, which cannot be probed */
 
@@ -319,6 +321,38 @@ members_enqueue(struct members *t, struct member *m)
 {
     if (member_hot(t, m)->has_record && !gs_list_linked(&m->changed))
         gs_list_push_back(&t->changed, &m->changed);
+}
+
+/* Anyone can send such packets, so the table is searched only now and then. */
+static struct member *
+unknown_key_sender(struct members *t, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
+{
+    struct member *m = members_find_short_id(t, sender);
+    struct gs_addr host = *from;
+
+    host.port = m ? m->address.port : 0; /* a stream comes from any port */
+    if (m && m->record && gs_addr_eq(&m->address, &host))
+        return m;
+    if (now_ms < t->key_search_ms)
+        return NULL;
+    t->key_search_ms = now_ms + KEY_SEARCH_MS;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].has_record && gs_addr_eq(&t->items[i].cold->address, from))
+            return t->items[i].cold;
+    }
+    return NULL;
+}
+
+void
+members_unknown_key(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
+{
+    struct member *m = unknown_key_sender(&g->members, now_ms, from, sender);
+
+    if (!m || now_ms < m->key_notice_ms)
+        return;
+    m->key_notice_ms = now_ms + KEY_NOTICE_MS;
+    notices_put(&g->records.notices, GOSSIP_EVENT_UNKNOWN_KEY, GS_SLICE(""), &m->record->r.version,
+                &m->id, 0);
 }
 
 /* The member's name is in a record that is removed with it, so the event has only the id. */

@@ -2,6 +2,7 @@
 gossip_sources = files(
     'session.c',
     'digest.c',
+    'envelope.c',
     'event_copy.c',
     'forgotten.c',
     'frozen.c',

@@ -69,16 +69,16 @@ gossip_next_action(struct gossip *g, struct gossip_action *out)
 }
 
 static char *
-encrypt(struct gossip *g, const struct wire_packet *p, size_t body_max, size_t *len)
+encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p, size_t body_max,
+        size_t *len)
 {
     struct gs_buf body;
     char *bytes;
 
     gs_buf_init(&body, body_max);
     GS_ASSERT(wire_put_packet(&body, p) == GS_E_OK); /* the caller has checked the size */
-    *len = gs_buf_slice(&body).len + PACKET_OVERHEAD;
-    bytes = gs_alloc(*len);
-    session_encrypt(g->sessions, gs_buf_slice(&body), bytes);
+    bytes = gs_alloc(gs_buf_slice(&body).len + PACKET_OVERHEAD);
+    *len = session_encrypt(g->sessions, format, gs_buf_slice(&body), bytes);
     gs_buf_fini(&body);
     return bytes;
 }
@@ -103,9 +103,10 @@ outbox_limit_last(struct gossip *g, size_t before, size_t max)
 }
 
 char *
-outbox_encrypt(struct gossip *g, const struct wire_packet *p, size_t *len)
+outbox_encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p,
+               size_t *len)
 {
-    return encrypt(g, p, FRAME_BYTES_MAX - PACKET_OVERHEAD, len);
+    return encrypt(g, format, p, FRAME_BYTES_MAX - PACKET_OVERHEAD, len);
 }
 
 void
@@ -249,8 +250,8 @@ keep(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
 }
 
 static void
-queue_packet(struct gossip *g, const struct gs_addr *to, const struct session_tokens *t,
-             struct wire_packet *p)
+queue_packet(struct gossip *g, const struct gs_addr *to, enum packet_format format,
+             const struct session_tokens *t, struct wire_packet *p)
 {
     struct gossip_action a = { .type = GOSSIP_SEND, .address = *to };
     size_t len;
@@ -263,7 +264,7 @@ queue_packet(struct gossip *g, const struct gs_addr *to, const struct session_to
     p->challenge = t->challenge;
     p->echo = t->echo;
     p->flags |= gossip_flags(g);
-    bytes = encrypt(g, p, PACKET_BODY_MAX, &len);
+    bytes = encrypt(g, format, p, PACKET_BODY_MAX, &len);
     a.bytes = gs_slice(bytes, len);
     g->n.sent[GOSSIP_DATAGRAM]++;
     g->n.sent_bytes[GOSSIP_DATAGRAM] += len;
@@ -271,14 +272,29 @@ queue_packet(struct gossip *g, const struct gs_addr *to, const struct session_to
 }
 
 void
-packet_send(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
-            struct packet_builder *r)
+packet_send_as(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+               enum packet_format format, struct packet_builder *r)
 {
     struct session_tokens t = session_tokens(g->sessions, now_ms, peer);
 
     if ((t.challenge != 0 || t.echo != 0) && !(packet_is_empty(r) && r->p.probe.type == 0))
         keep(g, now_ms, peer, to, &r->p);
-    queue_packet(g, to, &t, &r->p);
+    queue_packet(g, to, format, &t, &r->p);
+}
+
+enum packet_format
+packet_format_for(const struct gossip *g, uint64_t peer)
+{
+    const struct member *m = members_find_short_id(&g->members, peer);
+
+    return session_format(g->sessions, peer, m ? m->format : PACKET_FORMAT_2);
+}
+
+void
+packet_send(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+            struct packet_builder *r)
+{
+    packet_send_as(g, now_ms, peer, to, packet_format_for(g, peer), r);
 }
 
 /* A ping without other content is not repeated once the challenge has acknowledged it. */
@@ -306,7 +322,7 @@ outbox_resend(struct gossip *g, uint64_t now_ms, uint64_t peer)
         }
         GS_ASSERT(wire_read_packet(gs_buf_slice(&k->body), &p, records) == GS_E_OK);
         if (k->at_ms + OUTBOX_KEPT_MS > now_ms && is_still_wanted(g, &p))
-            queue_packet(g, &k->to, &t, &p);
+            queue_packet(g, &k->to, packet_format_for(g, peer), &t, &p);
         kept_remove(o, i);
     }
 }

@@ -4,6 +4,7 @@
 #include <gossamer/gossip.h>
 #include <gossamer/list.h>
 
+#include "gossip/envelope.h"
 #include "gossip/wire.h"
 
 #define OUTBOX_ACTIONS_MAX 8192 /* further datagrams are dropped and counted */
@@ -63,12 +64,18 @@ struct gossip;
 /* Add tokens, encrypt the packet and queue it as a datagram. peer is a short id. */
 void packet_send(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
                  struct packet_builder *r);
+/* The same in a given format, for a response to a session that is not verified. */
+void packet_send_as(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs_addr *to,
+                    enum packet_format format, struct packet_builder *r);
+/* The format that this peer reads. */
+enum packet_format packet_format_for(const struct gossip *g, uint64_t peer);
 /* The peer has sent a challenge: send it again what it could not accept before. */
 void outbox_resend(struct gossip *g, uint64_t now_ms, uint64_t peer);
 /* If a packet was queued since the queue had `before` items and is longer than `max`, drop it. */
 void outbox_limit_last(struct gossip *g, size_t before, size_t max);
 /* Encrypt a frame (the caller owns it), and queue one (takes ownership). */
-char *outbox_encrypt(struct gossip *g, const struct wire_packet *p, size_t *len);
+char *outbox_encrypt(struct gossip *g, enum packet_format format, const struct wire_packet *p,
+                     size_t *len);
 void outbox_frame(struct gossip *g, uint32_t stream, char *bytes, size_t len);
 void outbox_open(struct gossip *g, uint32_t stream, const struct gs_addr *to);
 void outbox_close(struct gossip *g, uint32_t stream);

@@ -8,7 +8,7 @@
 #include "gossip/core.h"
 
 #define PULL_AGAIN_MS 100
-#define PULL_PACKETS_MAX 4
+#define PULL_PACKETS_MAX 16 /* enough for a full request of small records */
 
 static bool
 was_pulled_recently(struct syncs *s, uint64_t now_ms, const char *note)

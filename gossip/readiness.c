@@ -97,6 +97,13 @@ readiness_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, s
     contact_peers(g, now_ms);
 }
 
+void
+readiness_retry(struct gossip *g, uint64_t now_ms)
+{
+    if (g->readiness.retry_ms != UINT64_MAX)
+        g->readiness.retry_ms = now_ms;
+}
+
 /* ---- deciding ---- */
 
 void

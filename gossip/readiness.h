@@ -23,6 +23,8 @@ struct readiness {
 
 void readiness_init(struct readiness *s);
 void readiness_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count);
+/* If this node is looking for peers, try again now. */
+void readiness_retry(struct gossip *g, uint64_t now_ms);
 /* A peer sent its flags and digest roots. */
 void readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_t *roots);
 /* A digest exchange with a peer has finished, so this node has everything that the peer had. Their

@@ -18,18 +18,6 @@
 
 #include "gossip/wire.h"
 
-#define PACKET_MAGIC 0xc1 /* major version 1; msgpack data never starts with this byte */
-#define SEQUENCE_BYTES 6
-#define SEQUENCE_MAX ((UINT64_C(1) << 48) - 1)
-#define KEY_PURPOSE "gossamer packet 1"
-#define KEY_INFO_BYTES (sizeof(KEY_PURPOSE) - 1 + 16)
-
-/* Offsets in the header. */
-#define HEADER_EPOCH 1
-#define HEADER_SENDER 2
-#define HEADER_SESSION 10
-#define HEADER_SEQUENCE 18
-
 #define CHALLENGE_LIFE_MS 10000 /* an echo that arrives later is ignored */
 /* Then a new challenge is drawn, so that an echo of the old one can still arrive in time. */
 #define CHALLENGE_REUSE_MS 5000
@@ -39,19 +27,14 @@
 
 #define WINDOW_WORDS (REPLAY_WINDOW_BITS / 64)
 
-_Static_assert(HEADER_SEQUENCE + SEQUENCE_BYTES == PACKET_HEADER_BYTES, "no gap in the header");
 _Static_assert(REPLAY_WINDOW_BITS % 64 == 0, "the window is an array of 64-bit words");
 _Static_assert((DERIVED_MAX & (DERIVED_MAX - 1)) == 0, "must be a power of two");
 
-struct header {
-    uint8_t epoch;
-    uint64_t sender, session, sequence;
-};
-
 struct derived {              /* the key derived for one session */
     uint64_t sender, session; /* session 0: none */
-    bool valid;               /* false: not derived yet, for any epoch */
-    uint8_t epoch;
+    bool valid;               /* false: not derived yet */
+    uint8_t format;           /* enum packet_format */
+    uint32_t from;            /* id of the mesh key */
     uint8_t key[CRYPTO_KEY_BYTES];
 };
 
@@ -74,6 +57,7 @@ struct peer {
     struct derived key;
     struct window window;
     uint64_t verified_at; /* value of sessions.events when the session was verified */
+    uint64_t received_at; /* the same when the window last changed */
     uint64_t pending;     /* a newer session that is not verified; 0: none */
     struct challenge ours;
     uint64_t echo; /* challenge to echo to the peer; 0: none */
@@ -85,10 +69,11 @@ struct peer {
 struct sessions {
     uint64_t short_id, session;
     uint64_t sequence; /* of the last packet encrypted */
-    const struct crypto_keyring *keys;
-    struct crypto_keyring
-        ring; /* copy of *keys from which all keys below and in peers were derived */
-    struct derived own;
+    uint32_t mesh;
+    struct crypto_keyring ring;
+    uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
+    struct derived own[PACKET_FORMATS];
+    uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
     struct gs_rng *rng;
     struct crypto_aead *aead;
     struct gs_map peers;
@@ -103,41 +88,68 @@ struct sessions {
 /* ---- keys ---- */
 
 static void
-derive(const uint8_t *group_key, uint8_t epoch, uint64_t sender, uint64_t session,
-       struct derived *out)
+derive(const struct sessions *ss, size_t key, const struct envelope *h, struct derived *out)
 {
-    char info[KEY_INFO_BYTES];
-
-    GS_ASSERT(session != 0);
-    memcpy(info, KEY_PURPOSE, sizeof(KEY_PURPOSE) - 1);
-    wire_put_u64(info + sizeof(KEY_PURPOSE) - 1, sender);
-    wire_put_u64(info + sizeof(KEY_PURPOSE) - 1 + 8, session);
-    crypto_hkdf(group_key, gs_slice(info, sizeof(info)), out->key);
-    out->sender = sender;
-    out->session = session;
-    out->epoch = epoch;
-    out->valid = true;
+    *out = (struct derived){ .sender = h->sender,
+                             .session = h->session,
+                             .valid = true,
+                             .format = (uint8_t)h->format,
+                             .from = ss->ring.keys[key].id };
+    envelope_derive(h, ss->ring.keys[key].bytes, out->key);
 }
 
-/* A changed key ring invalidates all derived keys, because an epoch may now mean another key. */
-static void
-update_keys(struct sessions *ss)
+uint64_t
+sessions_key_used_ms(const struct sessions *ss, uint32_t key)
 {
-    GS_ASSERT(ss->keys->count > 0);
-    if (memcmp(&ss->ring, ss->keys, sizeof(ss->ring)) == 0)
-        return;
-    ss->ring = *ss->keys;
-    explicit_bzero(ss->derived, sizeof(ss->derived));
-    GS_LIST_EACH(at, &ss->verified) {
-        GS_LIST_ENTRY(at, struct peer, link)->key.valid = false;
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (ss->ring.keys[i].id == key)
+            return ss->used_ms[i];
     }
-    derive(ss->ring.keys[0].bytes, ss->ring.keys[0].epoch, ss->short_id, ss->session, &ss->own);
+    return 0;
+}
+
+void
+sessions_note_key(struct sessions *ss, uint64_t now_ms, uint32_t key)
+{
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (ss->ring.keys[i].id == key)
+            ss->used_ms[i] = now_ms;
+    }
+}
+
+/* Drops all derived keys, so that none outlives its mesh key. */
+void
+sessions_set_keys(struct sessions *ss, const struct crypto_keyring *keys)
+{
+    uint64_t used_ms[GOSSIP_KEYS_MAX] = { 0 };
+
+    GS_ASSERT(keys->count > 0);
+    for (size_t i = 0; i < keys->count; i++)
+        used_ms[i] = sessions_key_used_ms(ss, keys->keys[i].id);
+    memcpy(ss->used_ms, used_ms, sizeof(used_ms));
+    ss->ring = *keys;
+    explicit_bzero(ss->derived, sizeof(ss->derived));
+    explicit_bzero(ss->own, sizeof(ss->own));
+    GS_LIST_EACH(at, &ss->verified) {
+        struct derived *d = &GS_LIST_ENTRY(at, struct peer, link)->key;
+
+        d->valid = false;
+        explicit_bzero(d->key, sizeof(d->key));
+    }
+    crypto_hkdf(keys->keys[0].bytes, GS_SLICE("gossamer nonce 1"), ss->hash_key);
+}
+
+void
+sessions_set_mesh(struct sessions *ss, uint32_t mesh)
+{
+    ss->mesh = mesh;
 }
 
 static bool
-is_key_of(const struct derived *d, const struct header *h)
+is_key_of(const struct derived *d, const struct envelope *h)
 {
-    return d->valid && d->session == h->session && d->sender == h->sender && d->epoch == h->epoch;
+    return d->valid && d->session == h->session && d->sender == h->sender && d->from == h->key &&
+           d->format == h->format;
 }
 
 static struct derived *
@@ -148,7 +160,7 @@ cache_slot(struct sessions *ss, uint64_t sender, uint64_t session)
 
 /* The cached key for this packet, or NULL. */
 static const struct derived *
-known_key(struct sessions *ss, const struct peer *p, const struct header *h)
+known_key(struct sessions *ss, const struct peer *p, const struct envelope *h)
 {
     const struct derived *cached = cache_slot(ss, h->sender, h->session);
 
@@ -161,7 +173,7 @@ known_key(struct sessions *ss, const struct peer *p, const struct header *h)
 static void
 keep_key(struct sessions *ss, struct peer *p, const struct derived *d)
 {
-    if (p && p->key.session == d->session)
+    if (p && p->key.session == d->session && p->key.format == d->format)
         p->key = *d; /* the sender switched to another key of the ring */
     else
         *cache_slot(ss, d->sender, d->session) = *d;
@@ -308,13 +320,12 @@ sessions_new(const struct gs_id *self, uint64_t session, const struct crypto_key
     GS_ASSERT(session != 0);
     ss->short_id = short_id(self);
     ss->session = session;
-    ss->keys = keys;
     ss->rng = rng;
     ss->aead = crypto_aead_new();
     gs_map_init(&ss->peers, gs_rng_next(rng));
     gs_list_init(&ss->verified);
     gs_list_init(&ss->unverified);
-    update_keys(ss);
+    sessions_set_keys(ss, keys);
     return ss;
 }
 
@@ -336,90 +347,53 @@ sessions_free(struct sessions *ss)
 
 /* ---- encryption and decryption ---- */
 
-static void
-put_header(char out[PACKET_HEADER_BYTES], const struct header *h)
-{
-    char sequence[8];
-
-    out[0] = (char)PACKET_MAGIC;
-    out[HEADER_EPOCH] = (char)h->epoch;
-    wire_put_u64(out + HEADER_SENDER, h->sender);
-    wire_put_u64(out + HEADER_SESSION, h->session);
-    wire_put_u64(sequence, h->sequence);
-    memcpy(out + HEADER_SEQUENCE, sequence + 8 - SEQUENCE_BYTES, SEQUENCE_BYTES);
-}
-
-static bool
-get_header(struct gs_slice bytes, size_t max, struct header *h)
-{
-    if (bytes.len < PACKET_OVERHEAD || bytes.len > max || (uint8_t)bytes.ptr[0] != PACKET_MAGIC)
-        return false;
-    h->epoch = (uint8_t)bytes.ptr[HEADER_EPOCH];
-    h->sender = wire_u64(bytes.ptr + HEADER_SENDER);
-    h->session = wire_u64(bytes.ptr + HEADER_SESSION);
-    /* Reads 8 bytes: the last two of the session, then the sequence number. */
-    h->sequence = wire_u64(bytes.ptr + PACKET_HEADER_BYTES - 8) & SEQUENCE_MAX;
-    return h->sender != 0 && h->session != 0 && h->sequence != 0;
-}
-
 bool
 session_sender(struct gs_slice bytes, uint64_t *sender)
 {
-    struct header h;
+    struct envelope h;
 
-    if (!get_header(bytes, SIZE_MAX, &h))
+    if (!envelope_read(bytes, &h))
         return false;
     *sender = h.sender;
     return true;
 }
 
-static void
-put_nonce(uint8_t out[CRYPTO_NONCE_BYTES], const char header[PACKET_HEADER_BYTES])
+enum packet_format
+session_format(const struct sessions *ss, uint64_t peer, enum packet_format otherwise)
 {
-    memset(out, 0, CRYPTO_NONCE_BYTES);
-    memcpy(out + CRYPTO_NONCE_BYTES - SEQUENCE_BYTES, header + HEADER_SEQUENCE, SEQUENCE_BYTES);
+    const struct peer *p = peer_find(ss, peer);
+
+    return p && peer_is_verified(p) ? p->key.format : otherwise;
 }
 
-void
-session_encrypt(struct sessions *ss, struct gs_slice body, char *out)
+size_t
+session_encrypt(struct sessions *ss, enum packet_format format, struct gs_slice body, char *out)
 {
-    struct header h = { .sender = ss->short_id, .session = ss->session };
-    uint8_t nonce[CRYPTO_NONCE_BYTES];
+    struct envelope h = { .format = format,
+                          .best = PACKET_FORMAT_2,
+                          .key = ss->ring.keys[0].id,
+                          .mesh = ss->mesh,
+                          .sender = ss->short_id,
+                          .session = ss->session,
+                          .sequence = ++ss->sequence };
 
-    GS_ASSERT(ss->sequence < SEQUENCE_MAX); /* a nonce would repeat */
-    update_keys(ss);
-    h.epoch = ss->own.epoch;
-    h.sequence = ++ss->sequence;
-    put_header(out, &h);
-    put_nonce(nonce, out);
-    crypto_encrypt(ss->aead, ss->own.key, nonce, gs_slice(out, PACKET_HEADER_BYTES), body,
-                   out + PACKET_HEADER_BYTES);
-}
-
-static bool
-decrypt_with(struct sessions *ss, const struct derived *d, struct gs_slice bytes, char *plain)
-{
-    uint8_t nonce[CRYPTO_NONCE_BYTES];
-
-    put_nonce(nonce, bytes.ptr);
-    return crypto_decrypt(ss->aead, d->key, nonce, gs_slice_head(bytes, PACKET_HEADER_BYTES),
-                          gs_slice_from(bytes, PACKET_HEADER_BYTES), plain);
+    if (!ss->own[format].valid)
+        derive(ss, 0, &h, &ss->own[format]);
+    return envelope_encrypt(ss->aead, &h, ss->own[format].key, ss->hash_key, body, out);
 }
 
 static bool
-authenticate(struct sessions *ss, struct peer *p, const struct header *h, struct gs_slice bytes,
-             char *plain)
+authenticate(struct sessions *ss, struct peer *p, size_t mesh_key, const struct envelope *h,
+             struct gs_slice bytes, char *plain)
 {
-    const uint8_t *group_key = crypto_keyring_find(&ss->ring, h->epoch);
     const struct derived *known = known_key(ss, p, h);
     struct derived key;
     bool good;
 
-    GS_ASSERT(group_key);
     if (known)
-        return decrypt_with(ss, known, bytes, plain);
-    derive(group_key, h->epoch, h->sender, h->session, &key);
-    good = decrypt_with(ss, &key, bytes, plain);
+        return envelope_decrypt(ss->aead, h, known->key, bytes, plain);
+    derive(ss, mesh_key, h, &key);
+    good = envelope_decrypt(ss->aead, h, key.key, bytes, plain);
     if (good)
         keep_key(ss, p, &key);
     explicit_bzero(&key, sizeof(key));
@@ -429,31 +403,38 @@ authenticate(struct sessions *ss, struct peer *p, const struct header *h, struct
 /* Was the packet received before? Checked before decryption, so replayed packets cost little
  * CPU. */
 static bool
-is_replay(const struct peer *p, const struct header *h, const struct session_stream *s)
+is_replay(const struct peer *p, const struct envelope *h, const struct session_stream *s)
 {
     if (s && s->sender != 0) /* a stream belongs to the session of its first frame */
         return h->sender != s->sender || h->session != s->session || h->sequence <= s->last;
     return !s && p && p->key.session == h->session && window_has(&p->window, h->sequence);
 }
 
-/* The reason to reject the packet, or GOSSIP_REFUSALS if it is valid. */
+/* The reason to reject the packet, or GOSSIP_REFUSALS if it is valid. Completes h->key: in
+ * format 1, several keys may fit. */
 static enum gossip_refusal
-decrypt_body(struct sessions *ss, struct peer *p, const struct header *h,
+decrypt_body(struct sessions *ss, struct peer *p, struct envelope *h,
              const struct session_stream *s, struct gs_slice bytes, char *plain)
 {
-    if (h->sender == ss->short_id)
-        return GOSSIP_REFUSAL_OWN;
-    update_keys(ss);
-    if (!crypto_keyring_find(&ss->ring, h->epoch))
-        return GOSSIP_REFUSAL_KEY;
-    if (is_replay(p, h, s))
-        return GOSSIP_REFUSAL_REPLAYED;
-    return authenticate(ss, p, h, bytes, plain) ? GOSSIP_REFUSALS : GOSSIP_REFUSAL_FORGED;
+    enum gossip_refusal refusal = GOSSIP_REFUSAL_KEY;
+
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (!envelope_names_key(h, ss->ring.keys[i].id))
+            continue;
+        if (is_replay(p, h, s))
+            return GOSSIP_REFUSAL_REPLAYED;
+        h->key = ss->ring.keys[i].id;
+        if (authenticate(ss, p, i, h, bytes, plain))
+            return GOSSIP_REFUSALS;
+        refusal = GOSSIP_REFUSAL_FORGED;
+    }
+    return refusal;
 }
 
 /* Frames count in the datagram window too, so that a frame cannot be replayed as a datagram. */
 static void
-mark_received(struct sessions *ss, struct peer *p, const struct header *h, struct session_stream *s)
+mark_received(struct sessions *ss, struct peer *p, const struct envelope *h,
+              struct session_stream *s)
 {
     if (s) {
         GS_ASSERT(h->sequence > s->last);
@@ -461,8 +442,10 @@ mark_received(struct sessions *ss, struct peer *p, const struct header *h, struc
     }
     if (!p || p->key.session != h->session)
         return;
-    if (!window_has(&p->window, h->sequence))
+    if (!window_has(&p->window, h->sequence)) {
         window_add(&p->window, h->sequence);
+        p->received_at = ss->events;
+    }
     peer_touch(ss, p);
 }
 
@@ -471,10 +454,10 @@ session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_strea
                 char *plain)
 {
     struct session_packet o = { .verdict = PACKET_REJECTED, .refusal = GOSSIP_REFUSAL_JUNK };
-    struct header h;
+    struct envelope h;
     struct peer *p;
 
-    if (!get_header(bytes, stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX, &h))
+    if (bytes.len > (stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) || !envelope_read(bytes, &h))
         return o;
     p = peer_find(ss, h.sender);
     o.sender = h.sender;
@@ -483,10 +466,18 @@ session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_strea
     o.refusal = decrypt_body(ss, p, &h, stream, bytes, plain);
     if (o.refusal != GOSSIP_REFUSALS)
         return o;
-    o.body = gs_slice(plain, bytes.len - PACKET_OVERHEAD);
+    o.body = gs_slice(plain, bytes.len - envelope_overhead(h.format));
+    o.key = h.key;
+    o.mesh = h.mesh;
+    o.format = h.best;
+    o.downgraded = h.format != h.best;
+    if (h.sender == ss->short_id) {
+        o.refusal = GOSSIP_REFUSAL_OWN;
+        return o;
+    }
     o.verdict = PACKET_UNVERIFIED;
     o.refusal = GOSSIP_REFUSAL_UNKNOWN;
-    if (stream ? stream->verified : p && p->key.session == h.session) {
+    if (!o.downgraded && (stream ? stream->verified : p && p->key.session == h.session)) {
         o.verdict = PACKET_ACCEPTED;
         mark_received(ss, p, &h, stream);
     }
@@ -557,13 +548,14 @@ start_session(struct sessions *ss, struct peer *p, const struct session_packet *
     struct derived *d = cache_slot(ss, o->sender, o->session);
 
     GS_ASSERT(p->short_id == o->sender);
-    GS_ASSERT(p->key.session != o->session);
-    if (d->sender == o->sender && d->session == o->session)
+    if (d->sender == o->sender && d->session == o->session && d->format == o->format)
         p->key = *d;
     else /* evicted from the cache; it will be derived again */
-        p->key = (struct derived){ .sender = o->sender, .session = o->session };
+        p->key = (struct derived){ .sender = o->sender,
+                                   .session = o->session,
+                                   .format = (uint8_t)o->format };
     window_start(&p->window, o->sequence);
-    p->verified_at = ++ss->events;
+    p->received_at = p->verified_at = ++ss->events;
     p->pending = 0;
     p->ours = (struct challenge){ 0 };
     peer_touch(ss, p);
@@ -589,7 +581,7 @@ handle_unverified(struct sessions *ss, struct peer *p, const struct session_pack
      * first session. */
     bool first = !peer_is_verified(p) && matches(ss, &ss->any_challenge, t->echo);
 
-    if (first || matches(ss, &p->ours, t->echo)) {
+    if (!o->downgraded && (first || matches(ss, &p->ours, t->echo))) {
         start_session(ss, p, o);
         keep_echo(ss, p, t->challenge);
         return true;
@@ -615,6 +607,8 @@ session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet
         return o->verdict == PACKET_UNVERIFIED && handle_unverified(ss, p, o, t);
     if (o->verdict == PACKET_ACCEPTED)
         handle_verified(ss, p, t);
+    else if (o->downgraded && t->challenge != 0)
+        keep_echo(ss, p, t->challenge);
     return false;
 }
 
@@ -656,18 +650,28 @@ session_stream_tokens(const struct session_stream *s)
     return (struct session_tokens){ .challenge = s->verified ? 0 : s->challenge, .echo = s->echo };
 }
 
+/* This frame was sent after all packets in the window, so its number must be higher. If not, a
+ * member has forged packets of this session, or a VM snapshot was restored. */
+static bool
+is_contradicted(const struct peer *p, const struct session_stream *s,
+                const struct session_packet *o)
+{
+    return (s->drawn_at > p->received_at && o->sequence <= p->window.top) ||
+           p->key.format != o->format;
+}
+
 /* A stream that verifies a session also verifies it for datagrams, unless another session was
  * verified after the stream drew its challenge. That one is newer. */
 static void
 verify_by_stream(struct sessions *ss, const struct session_stream *s,
                  const struct session_packet *o)
 {
-    struct header h = { .sender = o->sender, .session = o->session, .sequence = o->sequence };
+    struct envelope h = { .sender = o->sender, .session = o->session, .sequence = o->sequence };
     struct peer *p = peer_get(ss, o->sender);
 
     if (!p)
         return;
-    if (p->key.session == o->session)
+    if (p->key.session == o->session && !is_contradicted(p, s, o))
         mark_received(ss, p, &h, NULL);
     else if (!peer_is_verified(p) || s->drawn_at > p->verified_at)
         start_session(ss, p, o);
@@ -677,7 +681,7 @@ bool
 session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_stream *s,
                       const struct session_packet *o, const struct session_tokens *t)
 {
-    bool news = !s->verified && t->echo == s->challenge;
+    bool news = !s->verified && !o->downgraded && t->echo == s->challenge;
 
     GS_ASSERT(o->verdict != PACKET_REJECTED);
     GS_ASSERT(s->sender == 0 || s->sender == o->sender);
@@ -717,7 +721,7 @@ check_list(const struct sessions *ss, const struct gs_list *list, bool verified)
         GS_ASSERT(peer_is_verified(p) == verified);
         GS_ASSERT(p->short_id != ss->short_id);
         GS_ASSERT((p->window.top > 0) == verified);
-        GS_ASSERT(p->window.top <= SEQUENCE_MAX);
+        GS_ASSERT(p->window.top <= PACKET_SEQUENCE_MAX);
         GS_ASSERT(!verified || window_has(&p->window, p->window.top));
         GS_ASSERT(!verified || p->pending != p->key.session);
         GS_ASSERT(p->verified_at <= ss->events);
@@ -736,6 +740,5 @@ sessions_check(const struct sessions *ss)
 
     GS_ASSERT(count == ss->peers.count);
     GS_ASSERT(count <= SESSIONS_MAX);
-    GS_ASSERT(ss->sequence <= SEQUENCE_MAX);
-    GS_ASSERT(ss->own.valid);
+    GS_ASSERT(ss->sequence <= PACKET_SEQUENCE_MAX);
 }

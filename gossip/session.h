@@ -1,11 +1,6 @@
 /* session.h - encrypts packets, authenticates their senders and rejects replayed packets.
  *
- *     magic and major 1 | epoch 1 | sender 8 | session 8 | sequence 6 | AES-256-GCM(body) | tag 16
- *
- * All integers are big endian. `sender` is the first 8 bytes of the node id, also called its short
- * id. The 24 bytes of the header are associated data. Key = HKDF(group key of that epoch, "gossamer
- * packet 1" || sender || session), nonce = 6 zero bytes || sequence. Each process has its own
- * session, so no sequence number repeats under a key.
+ * Each process has its own session and numbers its packets. envelope.h has their layout.
  *
  * Packets from an unknown session have no effect until the session has echoed a random challenge.
  * Otherwise an attacker could replay recorded packets to a node that restarted with empty replay
@@ -23,23 +18,31 @@
 #include <gossamer/rng.h>
 #include <gossamer/crypto.h>
 
-#define PACKET_HEADER_BYTES 24
-#define PACKET_OVERHEAD (PACKET_HEADER_BYTES + CRYPTO_TAG_BYTES)
+#include "gossip/envelope.h"
 
 struct sessions;
 
-/* rng and keys are borrowed; rng is the core's generator. */
+/* Copies the keys. Borrows rng, the core's generator. */
 struct sessions *sessions_new(const struct gs_id *self, uint64_t session,
                               const struct crypto_keyring *keys, struct gs_rng *rng);
 void sessions_free(struct sessions *ss);
+/* As gossip_set_keys() and gossip_key_used_ms(). */
+void sessions_set_keys(struct sessions *ss, const struct crypto_keyring *keys);
+uint64_t sessions_key_used_ms(const struct sessions *ss, uint32_t key);
+void sessions_note_key(struct sessions *ss, uint64_t now_ms, uint32_t key);
+void sessions_set_mesh(struct sessions *ss, uint32_t mesh); /* for the headers of our packets */
 
 uint64_t short_id(const struct gs_id *id); /* the short id of a node, as in the packet header */
 
 /* The sender in the header, without authentication. False: not a valid packet. */
 bool session_sender(struct gs_slice bytes, uint64_t *sender);
 
-/* Encrypt a body. Writes body.len + PACKET_OVERHEAD bytes to out. */
-void session_encrypt(struct sessions *ss, struct gs_slice body, char *out);
+/* Encrypt a body. Writes at most body.len + PACKET_OVERHEAD bytes and returns their number. */
+size_t session_encrypt(struct sessions *ss, enum packet_format format, struct gs_slice body,
+                       char *out);
+/* The format of the peer's verified session, or `otherwise` if it has none. */
+enum packet_format session_format(const struct sessions *ss, uint64_t peer,
+                                  enum packet_format otherwise);
 
 enum packet_verdict {
     PACKET_ACCEPTED,   /* from a verified session, not seen before: process it */
@@ -51,7 +54,13 @@ struct session_packet {
     enum packet_verdict verdict;
     enum gossip_refusal refusal;
     uint64_t sender, session, sequence;
-    struct gs_slice body; /* points into `plain`; unset if refused */
+    uint32_t key;              /* id of the mesh key that decrypted it */
+    uint32_t mesh;             /* 0: the sender has no mesh id */
+    enum packet_format format; /* for responses */
+    /* In format 1, although both sides have format 2. It has no mesh id, so it only gets a
+     * challenge. */
+    bool downgraded;
+    struct gs_slice body; /* points into `plain`; unset unless it is authentic */
 };
 
 /* State of one stream. `sender`, `session` and `last` are 0 until the peer's first frame. */

@@ -67,6 +67,14 @@ count(const struct gossip *g, enum sync_purpose purpose)
     return n;
 }
 
+static uint32_t
+next_stream(struct syncs *s)
+{
+    if (s->next_stream == 0)
+        s->next_stream = 1;
+    return s->next_stream++;
+}
+
 static struct sync *
 take_slot(struct gossip *g, uint64_t now_ms, enum sync_purpose purpose)
 {
@@ -76,11 +84,9 @@ take_slot(struct gossip *g, uint64_t now_ms, enum sync_purpose purpose)
         if (s->used)
             continue;
         *s = (struct sync){ .used = true,
-                            .stream = g->syncs.next_stream++,
+                            .stream = next_stream(&g->syncs),
                             .purpose = purpose,
                             .deadline_ms = now_ms + SYNC_TIMEOUT_MS };
-        if (g->syncs.next_stream == 0)
-            g->syncs.next_stream = 1;
         session_stream_init(g->sessions, &s->session);
         return s;
     }
@@ -122,7 +128,7 @@ send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
     p->flags |= gossip_flags(g);
     p->has_roots = s->purpose != SYNC_PROBE;
     gossip_roots(g, p->roots);
-    bytes = outbox_encrypt(g, p, &len);
+    bytes = outbox_encrypt(g, s->format, p, &len);
     if (!s->sending) {
         s->sending = true;
         outbox_frame(g, s->stream, bytes, len);
@@ -545,8 +551,11 @@ verify_frame(struct gossip *g, uint64_t now_ms, struct sync *s, const struct ses
 
     if (!verified)
         verified = session_stream_verify(g->sessions, now_ms, &s->session, o, &t);
-    if (verified)
+    s->format = o->format;
+    if (verified) {
+        sessions_note_key(g->sessions, now_ms, o->key);
         return true;
+    }
     if (s->purpose == SYNC_SERVE && s->state == SYNC_HELLO) {
         on_unverified(g, s);
         return false;
@@ -575,6 +584,8 @@ gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_
     plain = gs_alloc(bytes.len + 1);
     o = session_decrypt(g->sessions, bytes, &s->session, plain);
     if (o.verdict == PACKET_REJECTED) {
+        if (o.refusal == GOSSIP_REFUSAL_KEY)
+            members_unknown_key(g, now_ms, &s->address, o.sender);
         (void)refuse_frame(g, now_ms, s, o.refusal);
         gs_free(plain);
         return;
@@ -611,6 +622,20 @@ gossip_stream_sent(struct gossip *g, uint64_t now_ms, uint32_t stream)
         on_end(g, now_ms, s);
 }
 
+/* A node of the previous version closes the stream when it gets a frame in format 2. */
+static bool
+retry_in_format_1(struct gossip *g, struct sync *s)
+{
+    if (s->purpose != SYNC_DIGEST || s->state != SYNC_HELLO || s->format == PACKET_FORMAT_1)
+        return false;
+    s->stream = next_stream(&g->syncs);
+    s->format = PACKET_FORMAT_1;
+    s->state = SYNC_CONNECTING;
+    s->sending = false;
+    outbox_open(g, s->stream, &s->address);
+    return true;
+}
+
 void
 gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool refused)
 {
@@ -618,7 +643,7 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
     struct gs_addr address;
     bool probe, join;
 
-    if (!s)
+    if (!s || retry_in_format_1(g, s))
         return;
     probe = s->purpose == SYNC_PROBE;
     join = s->join;
@@ -636,11 +661,13 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
 static struct sync *
 open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_purpose purpose)
 {
+    const struct member *m = members_at_address(&g->members, to);
     struct sync *s = take_slot(g, now_ms, purpose);
 
     if (!s)
         return NULL;
     s->address = *to;
+    s->format = m ? packet_format_for(g, short_id(&m->id)) : PACKET_FORMAT_2;
     s->state = SYNC_CONNECTING;
     outbox_open(g, s->stream, to);
     return s;

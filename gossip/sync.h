@@ -39,6 +39,7 @@ struct sync {
     enum sync_state state;
     struct gs_addr address;
     struct session_stream session;
+    enum packet_format format;
     uint64_t deadline_ms;
     bool sending; /* a frame is being sent */
     bool join;    /* opened to join the mesh */

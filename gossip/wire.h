@@ -34,6 +34,7 @@ struct wire_node {
     struct gs_slice name;   /* 1..GOSSIP_NAME_MAX */
     struct gs_addr address; /* as 4 + 2 or 16 + 2 bytes, network order */
     struct gs_slice meta;   /* 0..GOSSIP_META_MAX */
+    bool has_format_2;      /* of packets (envelope.h) */
 };
 
 gs_err wire_put_node(struct gs_buf *out, const struct wire_node *n) GS_MUST_CHECK;

@@ -42,18 +42,20 @@ gs_err crypto_node_key_load(const char *dir, struct crypto_node_key *out, struct
 
 struct crypto_keyring { /* the mesh's gossip keys; all decrypt, the first one encrypts */
     struct {
-        uint8_t epoch; /* first byte of the key's SHA-256; tells which key encrypted a packet */
+        uint32_t id; /* crypto_keyring_id() */
         uint8_t bytes[CRYPTO_KEY_BYTES];
     } keys[GOSSIP_KEYS_MAX];
     size_t count;
 };
 
+/* The first 4 bytes of the key's SHA-256, big endian. Packets name their key by it. */
+uint32_t crypto_keyring_id(const uint8_t key[CRYPTO_KEY_BYTES]);
 /* Does nothing if the key is there already. GS_E_LIMIT: more than GOSSIP_KEYS_MAX keys.
- * GS_E_CONFLICT: another key has the same epoch. */
+ * GS_E_CONFLICT: another key has the same id. */
 gs_err crypto_keyring_add(struct crypto_keyring *r, const uint8_t key[CRYPTO_KEY_BYTES],
                           struct gs_why *why) GS_MUST_CHECK;
 const uint8_t *crypto_keyring_find(const struct crypto_keyring *r,
-                                   uint8_t epoch); /* NULL when absent */
+                                   uint32_t id); /* NULL when absent */
 void crypto_keyring_wipe(struct crypto_keyring *r);
 
 /* HKDF-SHA256 (RFC 5869) without salt. */
@@ -63,6 +65,11 @@ void crypto_hkdf(const uint8_t key[CRYPTO_KEY_BYTES], struct gs_slice info,
 struct crypto_aead; /* AES-256-GCM state, reused between calls; one per core */
 struct crypto_aead *crypto_aead_new(void);
 void crypto_aead_free(struct crypto_aead *a);
+/* SipHash-2-4 of head || body, under the first 16 bytes of the key. */
+#define CRYPTO_KEYED_HASH_BYTES 16
+void crypto_keyed_hash(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES],
+                       struct gs_slice head, struct gs_slice body,
+                       uint8_t out[CRYPTO_KEYED_HASH_BYTES]);
 /* Writes plain.len + CRYPTO_TAG_BYTES bytes to out. A (key, nonce) pair must never repeat. */
 void crypto_encrypt(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES],
                     const uint8_t nonce[CRYPTO_NONCE_BYTES], struct gs_slice aad,

@@ -64,18 +64,24 @@ struct gossip_options {
     uint64_t hlc;  /* highest clock value ever issued (node.state); 0 for none */
     uint64_t boot; /* number of this start; part of the version of this node's own records */
     /* Membership. Without an address, the core is only a record store and sends nothing. */
-    struct gs_slice name;   /* 1..GOSSIP_NAME_MAX, copied */
-    struct gs_addr address; /* where other nodes reach this one, UDP and TCP */
-    struct gs_slice meta;   /* metadata of this node, up to GOSSIP_META_MAX bytes */
-    const struct crypto_keyring
-        *keys;        /* borrowed for the life of the core; the first key encrypts */
-    uint64_t session; /* random, new for each process */
-    uint64_t seed;    /* for the core's random numbers */
+    struct gs_slice name;              /* 1..GOSSIP_NAME_MAX, copied */
+    struct gs_addr address;            /* where other nodes reach this one, UDP and TCP */
+    struct gs_slice meta;              /* metadata of this node, up to GOSSIP_META_MAX bytes */
+    const struct crypto_keyring *keys; /* copied; see gossip_set_keys() */
+    uint64_t session;                  /* random, new for each process */
+    uint64_t seed;                     /* for the core's random numbers */
     struct gossip_tuning tuning;
 };
 
 struct gossip *gossip_new(const struct gossip_options *o);
 void gossip_free(struct gossip *g);
+
+/* Replace the mesh keys: all decrypt, the first one encrypts. Copies them. Sessions and open
+ * streams continue. */
+void gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyring *keys);
+/* When the last authentic, fresh packet arrived under this key (CRYPTO_KEY_BYTES). 0: never, or
+ * the key is not in the ring. */
+uint64_t gossip_key_used_ms(const struct gossip *g, const uint8_t *key);
 
 /* ---- members ---- */
 
@@ -233,6 +239,9 @@ enum gossip_event_type {
     GOSSIP_EVENT_NODE,        /* `node` changed its state or its own record */
     GOSSIP_EVENT_FORGOTTEN,   /* `node` was removed with its records; only its id is set */
     GOSSIP_EVENT_READY,       /* this node became ready; reported once */
+    /* A packet under a key that this node lacks came from the address of `node`, which may be
+     * dead. It is not authenticated. At most one per second and member. */
+    GOSSIP_EVENT_UNKNOWN_KEY,
 };
 
 struct gossip_member {

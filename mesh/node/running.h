@@ -52,7 +52,7 @@ struct running {
     struct h1_pool *h1;
     struct admin *admin;
     struct crypto_node_key key;
-    struct crypto_keyring keys; /* the core borrows it */
+    struct crypto_keyring keys;
     struct gs_signal *term, *interrupt, *hangup;
     struct gs_timer sample;
     struct state_file state; /* frames of mesh.state with unknown kinds */

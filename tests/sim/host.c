@@ -258,6 +258,7 @@ drain_events(struct world *w, struct host *h)
             break;
         case GOSSIP_EVENT_TRANSACTION:
         case GOSSIP_EVENT_REFUSED:
+        case GOSSIP_EVENT_UNKNOWN_KEY:
         case GOSSIP_EVENT_CLOCK_AHEAD:
         case GOSSIP_EVENT_BELOW_FLOOR:
             break; /* notices; the core counts them */

@@ -226,22 +226,22 @@ a_keyring_stores_each_key_once(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof(key); i++)
         key[i] = (uint8_t)i;
-    assert_null(crypto_keyring_find(&r, 0x63));
+    assert_null(crypto_keyring_find(&r, 0x630dcd29));
     assert_int_equal(crypto_keyring_add(&r, key, &why), GS_E_OK);
     assert_int_equal(crypto_keyring_add(&r, key, &why), GS_E_OK);
     assert_int_equal(r.count, 1);
-    assert_int_equal(r.keys[0].epoch, 0x63); /* of SHA-256(00 01 .. 1f) */
-    assert_memory_equal(crypto_keyring_find(&r, 0x63), key, sizeof(key));
-    assert_int_equal(crypto_keyring_add(&r, twin, &why), GS_E_CONFLICT);
-    assert_non_null(strstr(why.text, "0x63"));
+    assert_int_equal(r.keys[0].id, 0x630dcd29); /* of SHA-256(00 01 .. 1f) */
+    assert_memory_equal(crypto_keyring_find(&r, 0x630dcd29), key, sizeof(key));
+    assert_int_equal(crypto_keyring_add(&r, twin, &why), GS_E_OK);
+    assert_int_equal(r.keys[1].id >> 24, 0x63);
     for (int i = 0; i < 64 && r.count < GOSSIP_KEYS_MAX; i++) {
         key[0] = (uint8_t)(100 + i);
-        (void)!crypto_keyring_add(&r, key, NULL); /* some may have the same epoch */
+        assert_int_equal(crypto_keyring_add(&r, key, NULL), GS_E_OK);
     }
     assert_int_equal(r.count, GOSSIP_KEYS_MAX);
     key[0] = 0;
-    for (key[1] = 2; crypto_keyring_add(&r, key, &why) == GS_E_CONFLICT; key[1]++)
-        continue;
+    key[1] = 2;
+    assert_int_equal(crypto_keyring_add(&r, key, &why), GS_E_LIMIT);
     assert_non_null(strstr(why.text, "more than 16 gossip keys"));
     assert_int_equal(r.count, GOSSIP_KEYS_MAX);
     crypto_keyring_wipe(&r);

@@ -70,29 +70,30 @@ packets_below_the_window_are_rejected(void **state)
 
 /* ---- forged packets and keys ---- */
 
+/* The previous version wrote this packet. The first byte of its key's hash fits two keys. */
 static void
 golden_packet(void **state)
 {
-    static const char expected[] = "c163a0000000000000000102030405060708000000000001"
-                                   "a9e5e65d36a300c64a5add00d9fcaa460e3aaa7b";
+    static const char packet[] = "\xc1\x63\xa0\x00\x00\x00\x00\x00\x00\x00\x01\x02\x03\x04\x05"
+                                 "\x06\x07\x08\x00\x00\x00\x00\x00\x01\xa9\xe5\xe6\x5d\x36\xa3"
+                                 "\x00\xc6\x4a\x5a\xdd\x00\xd9\xfc\xaa\x46\x0e\x3a\xaa\x7b";
+    struct party *b = party_new(1);
     uint8_t key[CRYPTO_KEY_BYTES];
-    struct gs_id id = { { 0xa0 } };
-    struct crypto_keyring ring = { 0 };
-    char packet[4 + PACKET_OVERHEAD], hex[2 * sizeof(packet) + 1];
-    struct gs_rng rng;
-    struct sessions *b;
+    struct session_packet o;
+    char *plain;
 
     (void)state;
     for (size_t i = 0; i < sizeof(key); i++)
         key[i] = (uint8_t)i;
-    assert_int_equal(crypto_keyring_add(&ring, key, NULL), GS_E_OK);
-    gs_rng_init(&rng, 1);
-    b = sessions_new(&id, UINT64_C(0x0102030405060708), &ring, &rng);
-    session_encrypt(b, GS_SLICE("body"), packet);
-    for (size_t i = 0; i < sizeof(packet); i++)
-        (void)snprintf(hex + 2 * i, 3, "%02x", (uint8_t)packet[i]);
-    assert_string_equal(hex, expected);
-    sessions_free(b);
+    ring_add(&b->keys, 0x4b);
+    assert_int_equal(crypto_keyring_add(&b->keys, key, NULL), GS_E_OK);
+    sessions_set_keys(b->sessions, &b->keys);
+    o = open_exact(b, gs_slice(packet, sizeof(packet) - 1), NULL, &plain);
+    assert_true(gs_slice_eq(o.body, GS_SLICE("body")));
+    assert_int_equal(o.format, PACKET_FORMAT_1);
+    assert_int_equal(o.key, crypto_keyring_id(key));
+    gs_free(plain);
+    party_free(b);
 }
 
 static void
@@ -121,7 +122,7 @@ any_changed_byte_is_detected(void **state)
     p.bytes[PACKET_BYTES - 1] ^= 1;
     assert_refused(b, 0, &p, GOSSIP_REFUSAL_FORGED);
     p = good;
-    p.bytes[18] = 1; /* a much higher sequence number must not move the window */
+    p.bytes[25] = 1; /* a much higher sequence number must not move the window */
     assert_refused(b, 0, &p, GOSSIP_REFUSAL_FORGED);
     assert_given(b, 0, &good, PACKET_ACCEPTED);
     assert_int_equal(sessions_count(b->sessions), 1); /* no peer was created */
@@ -167,16 +168,17 @@ the_longest_and_an_empty_body_fit(void **state)
 
     (void)state;
     memset(body, 'b', sizeof(body));
-    session_encrypt(a->sessions, gs_slice(body, 0), packet);
+    session_encrypt(a->sessions, PACKET_FORMAT_2, gs_slice(body, 0), packet);
     o = open_exact(b, gs_slice(packet, PACKET_OVERHEAD), NULL, &plain);
     gs_free(plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
     assert_int_equal(o.body.len, 0);
-    session_encrypt(a->sessions, gs_slice(body, PACKET_BYTES_MAX - PACKET_OVERHEAD), packet);
+    session_encrypt(a->sessions, PACKET_FORMAT_2,
+                    gs_slice(body, PACKET_BYTES_MAX - PACKET_OVERHEAD), packet);
     o = open_exact(b, gs_slice(packet, PACKET_BYTES_MAX), NULL, &plain);
     gs_free(plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
-    session_encrypt(a->sessions, gs_slice(body, sizeof(body)), packet);
+    session_encrypt(a->sessions, PACKET_FORMAT_2, gs_slice(body, sizeof(body)), packet);
     session_stream_init(b->sessions, &s);
     o = open_exact(b, gs_slice(packet, FRAME_BYTES_MAX), &s, &plain);
     assert_int_equal(o.verdict, PACKET_UNVERIFIED);
@@ -197,15 +199,18 @@ all_keys_decrypt_and_the_first_one_encrypts(void **state)
     introduce(a, b, 0);
     crypto_keyring_wipe(&c->keys);
     ring_add(&c->keys, 2);
+    sessions_set_keys(c->sessions, &c->keys);
     p = say(c, 0, b);
     assert_refused(b, 0, &p, GOSSIP_REFUSAL_KEY);
     ring_add(&b->keys, 2);
+    sessions_set_keys(b->sessions, &b->keys);
     assert_given(b, 0, &p, PACKET_UNVERIFIED);
     p = say(b, 0, a); /* still encrypted with the first key */
     assert_given(a, 0, &p, PACKET_ACCEPTED);
     crypto_keyring_wipe(&a->keys); /* a switches keys within its session */
     ring_add(&a->keys, 2);
     ring_add(&a->keys, 1);
+    sessions_set_keys(a->sessions, &a->keys);
     p = say(a, 0, b);
     assert_given(b, 0, &p, PACKET_ACCEPTED);
     assert_refused(b, 0, &p, GOSSIP_REFUSAL_REPLAYED);
@@ -213,6 +218,7 @@ all_keys_decrypt_and_the_first_one_encrypts(void **state)
     assert_given(a, 0, &p, PACKET_ACCEPTED);
     crypto_keyring_wipe(&b->keys); /* a removed key is not used any more, not even from the cache */
     ring_add(&b->keys, 1);
+    sessions_set_keys(b->sessions, &b->keys);
     p = say(a, 0, b);
     assert_refused(b, 0, &p, GOSSIP_REFUSAL_KEY);
     party_free(a);
@@ -220,39 +226,22 @@ all_keys_decrypt_and_the_first_one_encrypts(void **state)
     party_free(c);
 }
 
-/* A new key may have the same epoch as a removed one. Keys derived from the old one must not be
- * used. */
 static void
-keys_with_the_same_epoch_are_told_apart(void **state)
+a_snapshot_that_runs_twice_repeats_no_nonce(void **state)
 {
-    struct party *a = party_new(0), *b = party_new(1);
-    uint8_t key[CRYPTO_KEY_BYTES] = { 0 };
-    struct crypto_keyring ring = { 0 };
-    struct packet old, p;
+    struct party *a = party_new(0), *twin = party_new(0);
+    struct packet p = seal(a, &(struct session_tokens){ 1, 0 });
+    struct packet q = seal(twin, &(struct session_tokens){ 2, 0 });
+    size_t hash = PACKET_HEADER_BYTES - 6;
 
     (void)state;
-    introduce(a, b, 0);
-    for (int i = 2; i < 65536; i++) {
-        key[0] = (uint8_t)i;
-        key[1] = (uint8_t)(i >> 8);
-        crypto_keyring_wipe(&ring);
-        assert_int_equal(crypto_keyring_add(&ring, key, NULL), GS_E_OK);
-        if (ring.keys[0].epoch == a->keys.keys[0].epoch)
-            break;
-    }
-    assert_int_equal(ring.keys[0].epoch, a->keys.keys[0].epoch);
-    old = say(a, 0, b);
-    a->keys = ring;
-    p = say(a, 0, b);
-    assert_refused(b, 0, &p, GOSSIP_REFUSAL_FORGED);
-    b->keys = ring;
-    assert_refused(b, 0, &old, GOSSIP_REFUSAL_FORGED);
-    p = say(a, 0, b);
-    assert_given(b, 0, &p, PACKET_ACCEPTED);
-    p = say(b, 0, a);
-    assert_given(a, 0, &p, PACKET_ACCEPTED);
+    assert_memory_equal(p.bytes, q.bytes, hash);
+    assert_memory_not_equal(p.bytes + hash, q.bytes + hash, 6);
+    /* Both bodies end with 8 zeros, so these bytes are the key stream. */
+    assert_memory_not_equal(p.bytes + PACKET_HEADER_BYTES + 8, q.bytes + PACKET_HEADER_BYTES + 8,
+                            8);
     party_free(a);
-    party_free(b);
+    party_free(twin);
 }
 
 static void
@@ -381,7 +370,7 @@ main(void)
         cmocka_unit_test(packets_of_invalid_length_are_rejected),
         cmocka_unit_test(the_longest_and_an_empty_body_fit),
         cmocka_unit_test(all_keys_decrypt_and_the_first_one_encrypts),
-        cmocka_unit_test(keys_with_the_same_epoch_are_told_apart),
+        cmocka_unit_test(a_snapshot_that_runs_twice_repeats_no_nonce),
         cmocka_unit_test(own_packets_are_rejected),
         cmocka_unit_test(verification_works_if_the_key_left_the_cache),
         cmocka_unit_test(the_least_recently_used_peer_is_evicted),

@@ -434,8 +434,8 @@ unknown_fields_are_skipped(void **state)
     struct gs_buf bytes;
 
     (void)state;
-    /* Flags, and fields 21, 22 and 300. */
-    assert_int_equal(read_hex("8407011507169201810190cd012cc0", &w), GS_E_OK);
+    /* Flags, and fields 41, 42 and 300. */
+    assert_int_equal(read_hex("84070129072a9201810190cd012cc0", &w), GS_E_OK);
     assert_int_equal(w.flags, 1);
     /* A probe of an unknown type with unknown parts. */
     assert_int_equal(read_hex("840306040105c40107"
@@ -452,7 +452,7 @@ unknown_fields_are_skipped(void **state)
                      GS_E_OK);
     assert_false(w.has_masks);
     assert_int_equal(w.flags, 1);
-    from_hex(&bytes, "8501c4017702c406c00002071f9003c40004c0050a");
+    from_hex(&bytes, "8501c4017702c406c00002071f9003c40014c0150a");
     assert_int_equal(wire_read_node(gs_buf_slice(&bytes), &n), GS_E_OK);
     assert_true(gs_slice_eq(n.name, GS_SLICE("w")));
     gs_buf_fini(&bytes);
@@ -671,7 +671,7 @@ truncated_and_changed_packets_are_safe(void **state)
         "840ec4180000000000000001800000000000000000000000000000000fc410000000000000000100000000000"
         "0000210c420000000000000000300000000000000040000000000000005000000000000000"
         "61201",
-        "8407011507169201810190cd012cc0",
+        "84070129072a9201810190cd012cc0",
     };
     struct gs_buf b;
 
