@@ -31,6 +31,8 @@ bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);
 /* The node did not accept a stream in time. Drain all connections to it on which nothing was
  * received since then. */
 void mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_ms);
+void
+mesh_out_on_trust(struct mesh_out *o);   /* end the connections that the worker's trust forbids */
 void mesh_out_close(struct mesh_out *o); /* each connection closes when it has no streams left */
 void mesh_out_abort(struct mesh_out *o);
 bool mesh_out_empty(const struct mesh_out *o);
@@ -43,6 +45,15 @@ void reach_stop(struct reach *r);
 bool reach_set_unreachable(struct reach *r, const struct gs_id *node); /* false: it already was */
 void reach_set_reachable(struct reach *r, const struct gs_id *node);
 
+/* ---- gate.c: connections that are not authenticated yet ---- */
+
+struct gate *gate_new(struct worker *w);
+void gate_free(struct gate *g); /* when it is closed and empty */
+/* Takes ownership of s. Later calls mesh_in_open() or mesh_in_lost(). */
+void gate_accept(struct gate *g, struct stream *s);
+void gate_close(struct gate *g); /* closes all its connections */
+bool gate_empty(const struct gate *g);
+
 /* ---- mesh_in.c: connections from other nodes ---- */
 
 struct mesh_in;
@@ -51,8 +62,12 @@ struct mesh_in *mesh_in_new(struct worker *w);
 void mesh_in_free(struct mesh_in *in);
 /* On the listening worker: pass an accepted connection to the worker with the fewest streams. */
 void mesh_in_accepted(struct mesh_in *in, int fd);
-void mesh_in_take(struct mesh_in *in);  /* start the connections that were passed to this worker */
-void mesh_in_drain(struct mesh_in *in); /* send GOAWAY; the peers finish their streams */
+void mesh_in_take(struct mesh_in *in); /* start the connections that were passed to this worker */
+/* Serve a connection that has passed the gate. Takes ownership of s. */
+void mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer);
+void mesh_in_lost(struct mesh_in *in);     /* a connection has ended at the gate */
+void mesh_in_on_trust(struct mesh_in *in); /* like mesh_out_on_trust() */
+void mesh_in_drain(struct mesh_in *in);    /* send GOAWAY; the peers finish their streams */
 void mesh_in_abort(struct mesh_in *in);
 bool mesh_in_empty(const struct mesh_in *in);
 /* For comparisons between workers: the number of streams, then of connections. Any thread. */
@@ -68,6 +83,7 @@ struct mesh_calls;
 struct mesh_calls *mesh_calls_new(struct worker *w, int incoming_fd, int outgoing_fd);
 void mesh_calls_free(struct mesh_calls *c);                    /* when it is empty; or NULL */
 struct http_handler *mesh_calls_handler(struct mesh_calls *c); /* for requests of other nodes */
+struct side *mesh_calls_refuse(struct mesh_calls *c, struct side *downstream, enum reason why);
 void mesh_calls_stop_outgoing(struct mesh_calls *c);
 void mesh_calls_close(struct mesh_calls *c);
 bool mesh_calls_empty(const struct mesh_calls *c);

@@ -196,6 +196,12 @@ relay_fail(struct relay *r, enum reason why)
     return &r->request;
 }
 
+struct side *
+mesh_calls_refuse(struct mesh_calls *c, struct side *downstream, enum reason why)
+{
+    return relay_fail(relay_new(c->worker->loop, downstream), why);
+}
+
 /* ---- forwarding ---- */
 
 static struct side *

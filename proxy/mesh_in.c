@@ -1,7 +1,7 @@
 /* mesh_in.c - connections from other nodes, and their streams to local instances. One worker
  * listens and passes each connection to the worker with the fewest streams.
  *
- *   listener (worker 0) ─▶ ring of the chosen worker ─▶ mesh_in_take ─▶ mux
+ *   listener (worker 0) ─▶ ring of the chosen worker ─▶ mesh_in_take ─▶ gate.c ─▶ mux
  *   mux.opened ─▶ is it a local instance? ─▶ mux_accept ─▶ server.c ─▶ request_begin ─▶ exchange
  *                    └ no: 421; not ready: 503; both with not-processed
  *
@@ -13,6 +13,7 @@
 #include "proxy/mesh.h"
 
 #include <gossamer/alloc.h>
+#include <gossamer/clock.h>
 
 /* Accepted connections that are passed to another worker. One producer, one consumer. */
 struct handoff {
@@ -22,6 +23,7 @@ struct handoff {
 
 struct mesh_in {
     struct worker *worker;
+    struct gate *gate;
     struct gs_list links;
     struct gs_timer sweep;
     _Atomic uint64_t connections; /* written by this worker and the one that listens */
@@ -34,6 +36,8 @@ struct in_link { /* one connection from another node */
     struct gs_list link;
     struct mesh_in *in;
     struct mux *mux;
+    struct trust_peer peer;
+    struct http_handler calls;
 };
 
 /* One stream to a local instance. */
@@ -275,20 +279,33 @@ on_closed(void *arg, enum reason why)
 
     (void)why;
     GS_ASSERT(gs_list_linked(&l->link));
-    GS_ASSERT(atomic_load_explicit(&in->connections, memory_order_relaxed) > 0);
     gs_list_remove(&l->link);
     gs_free(l);
-    atomic_fetch_sub_explicit(&in->connections, 1, memory_order_relaxed);
-    proxy_mesh_release(in->worker->proxy);
     counter_sub(&in->worker->counters.mesh_open, 1);
     if (gs_list_empty(&in->links))
         gs_loop_disarm(in->worker->loop, &in->sweep);
-    worker_conn_closed(in->worker);
+    mesh_in_lost(in);
 }
 
 static const struct mux_events link_events = { on_opened, NULL, on_refused, on_closed };
 
 /* ---- connections ---- */
+
+void
+mesh_in_on_trust(struct mesh_in *in)
+{
+    uint64_t wall_ms = gs_clock_wall_ms();
+
+    GS_LIST_EACH_SAFE(n, &in->links) {
+        struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
+        enum trust_verdict verdict = trust_judge(in->worker->trust, &l->peer, wall_ms);
+
+        if (verdict == TRUST_CLOSE)
+            mux_abort(l->mux, REASON_TLS_NOT_MEMBER);
+        else if (verdict == TRUST_DRAIN)
+            mux_drain(l->mux);
+    }
+}
 
 static void
 on_sweep(struct gs_timer *t)
@@ -302,52 +319,90 @@ on_sweep(struct gs_timer *t)
         GS_DEBUG_ASSERT((mux_check(l->mux), true));
         mux_sweep(l->mux, in->draining ? 0 : MUX_SERVER_IDLE_MS, head_ms);
     }
+    mesh_in_on_trust(in); /* certificates expire */
     if (!gs_list_empty(&in->links))
         gs_loop_arm(in->worker->loop, &in->sweep, MESH_SWEEP_MS);
+}
+
+static void
+release(struct mesh_in *in)
+{
+    GS_ASSERT(atomic_fetch_sub_explicit(&in->connections, 1, memory_order_relaxed) > 0);
+    proxy_mesh_release(in->worker->proxy);
 }
 
 static void
 discard(struct mesh_in *in, int fd)
 {
     gs_fd_close(fd);
-    atomic_fetch_sub_explicit(&in->connections, 1, memory_order_relaxed);
-    proxy_mesh_release(in->worker->proxy);
+    release(in);
+}
+
+void
+mesh_in_lost(struct mesh_in *in)
+{
+    release(in);
+    worker_conn_closed(in->worker);
+}
+
+/* Only nodes may read the admin API. */
+static struct side *
+call_begin(struct http_handler *handler, struct side *downstream, struct head *h)
+{
+    struct in_link *l = GS_CONTAINER(handler, struct in_link, calls);
+    struct worker *w = l->in->worker;
+    struct http_handler *calls = mesh_calls_handler(w->mesh_calls);
+
+    if (!trust_is_node(w->trust, &l->peer) ||
+        trust_judge(w->trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
+        return mesh_calls_refuse(w->mesh_calls, downstream, REASON_PEER_REFUSED);
+    return calls->begin(calls, downstream, h);
+}
+
+void
+mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer)
+{
+    struct worker *w = in->worker;
+    struct in_link *l = gs_zalloc(sizeof(*l));
+
+    GS_ASSERT(!in->draining);
+    l->in = in;
+    l->peer = *peer;
+    l->calls.begin = call_begin;
+    l->mux = mux_new(&(struct mux_options){ .loop = w->loop,
+                                            .role = MUX_SERVER,
+                                            .events = &link_events,
+                                            .arg = l,
+                                            .calls = &l->calls });
+    stream_attach(s, &mux_sink_ops, l->mux);
+    mux_start(l->mux, s);
+    gs_list_push_back(&in->links, &l->link);
+    counter_add(&w->counters.mesh_accepted, 1);
+    counter_add(&w->counters.mesh_open, 1);
+    if (!gs_timer_armed(&in->sweep))
+        gs_loop_arm(w->loop, &in->sweep, MESH_SWEEP_MS);
 }
 
 static void
 start_connection(struct mesh_in *in, int fd)
 {
-    struct worker *w = in->worker;
-    struct in_link *l;
-    struct stream *below;
+    struct stream *s;
 
     GS_ASSERT(fd >= 0);
     if (in->draining) {
         discard(in, fd);
         return;
     }
-    l = gs_zalloc(sizeof(*l));
-    l->in = in;
-    l->mux = mux_new(&(struct mux_options){ .loop = w->loop,
-                                            .role = MUX_SERVER,
-                                            .events = &link_events,
-                                            .arg = l,
-                                            .calls = mesh_calls_handler(w->mesh_calls) });
-    below = stream_tcp_accept(w->loop, fd, &mux_sink_ops, l->mux);
-    if (!below) { /* the descriptor is closed already */
-        mux_free(l->mux);
-        gs_free(l);
-        atomic_fetch_sub_explicit(&in->connections, 1, memory_order_relaxed);
-        proxy_mesh_release(w->proxy);
+    s = stream_tcp_accept(in->worker->loop, fd, NULL, NULL);
+    if (!s) { /* the descriptor is closed already */
+        release(in);
         return;
     }
-    stream_tcp_watch_peer(below);
-    mux_start(l->mux, below);
-    gs_list_push_back(&in->links, &l->link);
-    counter_add(&w->counters.mesh_accepted, 1);
-    counter_add(&w->counters.mesh_open, 1);
-    if (!gs_timer_armed(&in->sweep))
-        gs_loop_arm(w->loop, &in->sweep, MESH_SWEEP_MS);
+    stream_tcp_watch_peer(s);
+    if (in->worker->opts->on_offer)
+        gate_accept(in->gate, s);
+    else
+        mesh_in_open(in, s, &(struct trust_peer){ .address = stream_peer_addr(s) });
 }
 
 void
@@ -436,6 +491,7 @@ mesh_in_drain(struct mesh_in *in)
 {
     mesh_in_take(in);
     in->draining = true;
+    gate_close(in->gate);
     GS_LIST_EACH(n, &in->links)
         mux_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
 }
@@ -450,7 +506,7 @@ mesh_in_abort(struct mesh_in *in)
 bool
 mesh_in_empty(const struct mesh_in *in)
 {
-    return gs_list_empty(&in->links);
+    return gs_list_empty(&in->links) && gate_empty(in->gate);
 }
 
 struct mesh_in *
@@ -459,6 +515,7 @@ mesh_in_new(struct worker *w)
     struct mesh_in *in = gs_zalloc(sizeof(*in));
 
     in->worker = w;
+    in->gate = gate_new(w);
     gs_list_init(&in->links);
     gs_timer_init(&in->sweep, on_sweep);
     return in;
@@ -471,5 +528,6 @@ mesh_in_free(struct mesh_in *in)
         return;
     GS_ASSERT(gs_list_empty(&in->links));
     GS_ASSERT(atomic_load(&in->handoff.put) == atomic_load(&in->handoff.taken));
+    gate_free(in->gate);
     gs_free(in);
 }

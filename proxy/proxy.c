@@ -19,6 +19,8 @@ struct proxy {
     struct gs_addr inbound;
     int *fds; /* listening sockets: for each caller one per worker; then one for other nodes */
     _Atomic bool ready;
+    pthread_mutex_t trust_lock;
+    struct trust *trust;
     pthread_mutex_t hints_lock;
     struct gs_id suspect_hints[SUSPECT_HINTS_MAX];
     size_t hint_count;
@@ -119,6 +121,8 @@ free_parts(struct proxy *p)
     gs_free(p->outbound);
     gs_free(p->fds);
     taps_fini(&p->taps);
+    trust_unref(p->trust);
+    (void)pthread_mutex_destroy(&p->trust_lock);
     (void)pthread_mutex_destroy(&p->hints_lock);
     gs_free(p);
 }
@@ -155,6 +159,9 @@ proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *wh
     GS_ASSERT(!o->shared || o->workers == 1);
     p->opts = *o;
     taps_init(&p->taps);
+    GS_ASSERT(!o->trust || o->on_offer);
+    p->trust = o->trust ? trust_ref(o->trust) : trust_new(0);
+    (void)pthread_mutex_init(&p->trust_lock, NULL);
     (void)pthread_mutex_init(&p->hints_lock, NULL);
     p->outbound = gs_calloc(o->caller_count, sizeof(*p->outbound));
     p->fds = gs_calloc(fd_count(p), sizeof(*p->fds));
@@ -207,6 +214,30 @@ proxy_set_ready(struct proxy *p, bool ready)
     atomic_store_explicit(&p->ready, ready, memory_order_release);
     for (uint32_t i = 0; i < p->opts.workers; i++)
         wake_worker(p, i); /* they may have delayed accepting */
+}
+
+void
+proxy_set_trust(struct proxy *p, struct trust *t)
+{
+    struct trust *former = p->trust;
+
+    (void)pthread_mutex_lock(&p->trust_lock);
+    p->trust = trust_ref(t);
+    (void)pthread_mutex_unlock(&p->trust_lock);
+    trust_unref(former);
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        worker_wake(p->workers[i]);
+}
+
+struct trust *
+proxy_trust(struct proxy *p)
+{
+    struct trust *t;
+
+    (void)pthread_mutex_lock(&p->trust_lock);
+    t = trust_ref(p->trust);
+    (void)pthread_mutex_unlock(&p->trust_lock);
+    return t;
 }
 
 bool

@@ -16,6 +16,7 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/mirror.h"
+#include "proxy/secure.h"
 #include "proxy/upstream/dial_cache.h"
 #include "proxy/upstream/pool.h"
 
@@ -260,8 +261,8 @@ drain_start(struct worker *w)
 }
 
 /* Called by other threads. The worker may be stopping, which closes w->wake. */
-static void
-wake(struct worker *w)
+void
+worker_wake(struct worker *w)
 {
     pthread_mutex_lock(&w->wake_lock);
     if (w->wake)
@@ -273,14 +274,14 @@ void
 worker_drain(struct worker *w)
 {
     atomic_store(&w->drain_requested, true);
-    wake(w);
+    worker_wake(w);
 }
 
 void
 worker_force_stop(struct worker *w)
 {
     atomic_store(&w->force_stop_requested, true);
-    wake(w);
+    worker_wake(w);
 }
 
 /* Connections read their timeouts from the options of the port, not from the snapshot. */
@@ -290,6 +291,7 @@ adopt(struct worker *w)
     const struct snapshot_settings *t;
 
     w->root = snapshot_adopt(w->opts->hub, w->index);
+    secure_adopt(w); /* second, so that it has all nodes of the snapshot */
     t = &w->root->settings;
     for (uint32_t i = 0; i < w->opts->caller_count; i++) {
         struct http_server_options *o = &w->ports[i].opts;
@@ -456,6 +458,7 @@ worker_free(struct worker *w)
     reach_free(w->reach);
     mesh_in_free(w->mesh_in);
     mesh_calls_free(w->mesh_calls);
+    secure_fini(w);
     access_log_free(w->access);
     gs_map_fini(&w->caller_names);
     gs_arena_fini(&w->caller_arena);

@@ -8,6 +8,8 @@
 #include <gossamer/listener.h>
 #include <gossamer/map.h>
 #include <gossamer/proxy.h>
+#include <gossamer/trust.h>
+#include <gossamer/vec.h>
 
 #include "proxy/callers.h"
 #include "proxy/telemetry/tap.h"
@@ -134,6 +136,9 @@ struct worker {
     bool draining, stopped;
     pthread_mutex_t wake_lock; /* for `wake`: other threads may use it while this one closes it */
     _Atomic bool drain_requested, force_stop_requested;
+    struct trust *trust;                   /* changes only between two events: secure.h */
+    GS_VEC(char *) principals;             /* by caller; NULL: not needed yet */
+    uint64_t refusal_log_ms[REASON_COUNT]; /* when secure_refused() may log the reason again */
     struct worker_counters counters;
 };
 
@@ -157,6 +162,7 @@ struct worker_fds {          /* worker_new() takes ownership; -1: none */
 };
 struct worker *worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
                           const struct worker_fds *fds);
+void worker_wake(struct worker *w);       /* any thread */
 void worker_drain(struct worker *w);      /* any thread */
 void worker_force_stop(struct worker *w); /* any thread; while draining: close what is still open */
 void worker_free(struct worker *w);
@@ -177,7 +183,8 @@ worker_outlier_context(const struct worker *w, const struct subset *s)
 
 /* proxy.c */
 void proxy_worker_stopped(struct proxy *p);
-void proxy_drain_others(struct proxy *p); /* after the first worker has stopped listening */
+void proxy_drain_others(struct proxy *p);   /* after the first worker has stopped listening */
+struct trust *proxy_trust(struct proxy *p); /* a new reference */
 bool proxy_is_ready(const struct proxy *p);
 struct worker *proxy_worker(const struct proxy *p, uint32_t index);
 struct rates *proxy_rates(struct proxy *p);

@@ -74,7 +74,7 @@ BOTH_SIDES = ('mesh/node.c',)
 # Library, its headers, its homes. libuv's types may also stand in the private headers *_uv.h.
 LIBRARIES = (
     ('libuv', r'uv\.h|uv/.*', ('*_uv.c', '*_uv.h')),
-    ('OpenSSL', r'openssl/.*', ('mesh/base/tls.c', 'gossip/crypto.c', 'mesh/identity/*.c')),
+    ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*', 'gossip/crypto.c')),
     ('llhttp', r'llhttp\.h|llhttp/.*', ('proxy/http/h1.c',)),
     ('nghttp2', r'nghttp2/.*', ('proxy/http/h2.c', 'proxy/mux/mux.c', 'mesh/identity/spiffe.c')),
     ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire.c', 'mesh/model/records/codec.c')),

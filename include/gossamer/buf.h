@@ -18,6 +18,7 @@ struct gs_buf {
 void gs_buf_init(struct gs_buf *b, size_t max_bytes); /* allocates nothing */
 void gs_buf_fini(struct gs_buf *b);  /* accepts a zeroed buffer; it may be used again */
 void gs_buf_clear(struct gs_buf *b); /* keeps the memory */
+void gs_buf_wipe(struct gs_buf *b);  /* like fini, for secrets */
 /* Appending beyond the maximum returns GS_E_LIMIT and sets `failed`. So a writer can append a whole
  * document and check b->failed once. */
 gs_err gs_buf_put(struct gs_buf *b, const void *p, size_t len);

@@ -3,7 +3,7 @@
  *
  *     pool ─▶ mux_open ─▶ CONNECT stream ═╗                     ╔═ opened ─▶ mux_accept ─▶ server.c
  *     mux_get ─▶ request stream ══════════╬═ one struct stream ═╬═ begin ─▶ http_handler
- *                                         ╝  (TCP, later TLS)   ╚
+ *                                         ╝  (TLS or TCP)       ╚
  *
  * A CONNECT stream is an ordinary struct stream, so HTTP/1 runs on it unchanged. The stream's
  * window grows when its sink takes bytes, the connection's window when bytes arrive. So a stream
@@ -38,6 +38,7 @@ struct mux_request {
 struct mux_refusal {
     unsigned status; /* 0: not refused with a response */
     enum mux_outcome outcome;
+    const char *tls_failure; /* see mux_tls_failure() */
 };
 
 /* Called from the loop. */
@@ -95,7 +96,9 @@ uint32_t mux_streams(const struct mux *m);
 uint64_t mux_heard_ms(const struct mux *m); /* when the peer last sent something; 0: never */
 /* Why the connection failed. REASON_NONE: it is open, or ended normally. */
 enum reason mux_failure(const struct mux *m);
-bool mux_idle(const struct mux *m); /* it has no stream and is not closing */
+const char *mux_tls_failure(const struct mux *m); /* a static text; NULL: TLS was not refused */
+struct stream *mux_below(const struct mux *m);    /* NULL: closed */
+bool mux_idle(const struct mux *m);               /* it has no stream and is not closing */
 /* Output has been waiting for the peer for MUX_CONGESTED_MS. */
 bool mux_congested(const struct mux *m);
 void mux_check(const struct mux *m); /* checks invariants; aborts */

@@ -7,6 +7,7 @@
 #include <gossamer/stats.h>
 
 struct proxy;
+struct trust;
 
 /* An application that sends requests. It is not authenticated yet. */
 struct caller {
@@ -45,6 +46,11 @@ struct proxy_options {
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
     struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */
     uint64_t credential_key;       /* secret, and the same on all nodes */
+    struct trust *trust;           /* see proxy_set_trust(); NULL: plaintext for all */
+    /* A member has sent its offer to the key door. On a worker's thread; the arguments are
+     * borrowed. NULL: the inbound port has no TLS and no key door. */
+    void (*on_offer)(void *arg, const struct gs_id *from, struct gs_slice offer);
+    void *offer_arg;
     const char *node;
     const char *access_file; /* of the access log; NULL: standard error */
     struct gs_id id;         /* of this node, sent with each connection to another node */
@@ -71,6 +77,9 @@ struct gs_addr proxy_inbound_addr(const struct proxy *p);
 /* Does this node have the mesh's policy? If not, requests of other nodes get the response 503
  * not-processed. Applies from the next request on. Any thread. */
 void proxy_set_ready(struct proxy *p, bool ready);
+/* Replace what the workers present and trust. They close the connections that it forbids. Takes a
+ * reference of its own. Control thread. */
+void proxy_set_trust(struct proxy *p, struct trust *t);
 
 /* Nodes to which a connection failed or was lost since the last call, each once. Any thread. */
 size_t proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINTS_MAX]);

@@ -10,6 +10,7 @@
 
 #define GS_ID_BYTES 16
 #define GS_ID_TEXT (2 * GS_ID_BYTES + 1)
+#define GS_DIGEST_TEXT GS_ID_TEXT
 #define GS_VERSION_TEXT 71 /* 20 digits, 16 and 32 hex digits, two dots, NUL */
 
 struct gs_id { /* of a node: the first bytes of SHA-256 of its public key */
@@ -38,6 +39,7 @@ gs_err gs_version_parse(struct gs_version *v, struct gs_slice text) GS_MUST_CHEC
 const char *gs_id_text(const struct gs_id *id, char out[GS_ID_TEXT]); /* returns out */
 gs_err gs_id_parse(struct gs_id *id, struct gs_slice text) GS_MUST_CHECK;
 bool gs_id_eq(const struct gs_id *a, const struct gs_id *b);
+const char *gs_digest_text(const struct gs_digest *d, char out[GS_DIGEST_TEXT]); /* returns out */
 bool gs_digest_eq(const struct gs_digest *a, const struct gs_digest *b);
 bool gs_digest_is_zero(const struct gs_digest *d);
 

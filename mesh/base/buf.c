@@ -32,6 +32,14 @@ gs_buf_fini(struct gs_buf *b)
 }
 
 void
+gs_buf_wipe(struct gs_buf *b)
+{
+    if (b->ptr)
+        explicit_bzero(b->ptr, b->cap);
+    gs_buf_fini(b);
+}
+
+void
 gs_buf_clear(struct gs_buf *b)
 {
     b->len = 0;

@@ -90,6 +90,8 @@ stream_peer_is_here(const struct stream *s)
 struct gs_addr
 stream_peer_addr(struct stream *s)
 {
+    if (s->ops->lower)
+        s = s->ops->lower(s);
     return !s->closing && s->ops->peer ? s->ops->peer(s) : (struct gs_addr){ 0 };
 }
 

@@ -29,6 +29,15 @@ gs_id_eq(const struct gs_id *a, const struct gs_id *b)
     return memcmp(a->bytes, b->bytes, GS_ID_BYTES) == 0;
 }
 
+const char *
+gs_digest_text(const struct gs_digest *d, char out[GS_DIGEST_TEXT])
+{
+    struct gs_id same;
+
+    memcpy(same.bytes, d->bytes, sizeof(same.bytes));
+    return gs_id_text(&same, out);
+}
+
 bool
 gs_digest_eq(const struct gs_digest *a, const struct gs_digest *b)
 {

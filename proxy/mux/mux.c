@@ -470,7 +470,7 @@ on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
     if (!ms || !ms->in_session) /* the request was not sent: see on_not_sent() */
         return 0;
     if (gs_fsm_is(&ms->fsm, MS_OPENING) && code == NGHTTP2_REFUSED_STREAM)
-        ms->refusal = (struct mux_refusal){ 503, OUTCOME_NOT_PROCESSED };
+        ms->refusal = (struct mux_refusal){ 503, OUTCOME_NOT_PROCESSED, NULL };
     leave_session(ms);
     return 0;
 }

@@ -85,6 +85,9 @@ sink_ended(void *sink, enum stream_end how)
         side_end(peer);
     else if (c->ms->mux->role == MUX_SERVER)
         side_reset(peer, REASON_CLIENT_LEFT);
+    else if (c->ms->mux->tls_failure)
+        side_reset(peer,
+                   c->ms->mux->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS);
     else
         side_reset(peer, c->head_done ? REASON_UPSTREAM_CUT : REASON_UPSTREAM_CLOSED);
 }

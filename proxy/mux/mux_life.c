@@ -4,6 +4,9 @@
  */
 #include <gossamer/mux.h>
 
+#include <gossamer/tls.h>
+#include <gossamer/trust.h>
+
 #include "proxy/mux/mux_parts.h"
 
 enum mux_state { MUX_NEW, MUX_RUNNING, MUX_ENDING, MUX_ENDED, MUX_STATES };
@@ -88,6 +91,7 @@ mux_end(struct mux *m, enum reason why, void (*close)(struct stream *s))
             continue;
         GS_ASSERT(m->stream_count > 0);
         m->stream_count--;
+        ms->refusal.tls_failure = m->tls_failure;
         mux_stream_left_session(ms);
     }
     GS_ASSERT(m->stream_count == 0);
@@ -153,6 +157,11 @@ below_ended(void *sink, enum stream_end how)
 
     if (how == STREAM_EOF && m->stream_count == 0)
         why = m->settings_received ? REASON_NONE : REASON_MUX_PREFACE;
+    if (mutual_refusal(m->below) != REASON_NONE) {
+        why = mutual_refusal(m->below);
+        m->tls_failure = tls_failure(m->below);
+        mux_refused(m, why);
+    }
     mux_end(m, why, stream_close);
 }
 
@@ -234,6 +243,18 @@ enum reason
 mux_failure(const struct mux *m)
 {
     return mux_running(m) ? REASON_NONE : m->why;
+}
+
+const char *
+mux_tls_failure(const struct mux *m)
+{
+    return m->tls_failure;
+}
+
+struct stream *
+mux_below(const struct mux *m)
+{
+    return m->below;
 }
 
 bool

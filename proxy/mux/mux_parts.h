@@ -76,6 +76,7 @@ struct mux {
     struct gs_defer deferred_free;
     struct gs_fsm fsm;
     enum mux_role role;
+    const char *tls_failure;
     enum reason why;         /* why it ends */
     enum reason violation;   /* detected inside a callback of nghttp2 */
     uint32_t stream_count;   /* streams in the session */

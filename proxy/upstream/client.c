@@ -453,16 +453,17 @@ connect_failed(struct client_conn *c, enum reason why, const char *details)
 }
 
 /* Why the connect failed. Another node reports a more precise reason than the kernel. */
-static enum reason
-connect_failure(const struct client_conn *c)
+static void
+connect_refused(struct client_conn *c)
 {
     struct mux_refusal r = { 0 };
 
     if (c->mesh)
         r = mux_stream_refusal(c->stream);
-    if (r.status == 421)
-        return REASON_MISDIRECTED;
-    return r.status > 0 ? REASON_PEER_REFUSED : REASON_CONNECT_REFUSED;
+    if (r.status > 0)
+        connect_failed(c, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
+    else
+        connect_failed(c, r.tls_failure ? REASON_TLS : REASON_CONNECT_REFUSED, r.tls_failure);
 }
 
 static enum reason
@@ -484,7 +485,7 @@ sink_ended(void *sink, enum stream_end how)
 
     switch ((enum client_state)c->fsm.state) {
     case CLIENT_CONNECTING:
-        connect_failed(c, connect_failure(c), NULL);
+        connect_refused(c);
         return;
     case CLIENT_IDLE:
         pool_idle_remove(c->pool, c, c->queue);

@@ -3,14 +3,16 @@
  * only if the first one is full or congested.
  *
  *   mesh_out_open ─▶ peer of (caller, node, address) ─▶ a link with room ─▶ mux_open
- *                                                    └▶ a new link: TCP, mux
+ *                                                    └▶ a new link: TCP, TLS, mux
  *
  * One timer checks all links: it drains idle ones (GOAWAY) and aborts those without progress. */
 #include "proxy/mesh.h"
 
 #include <gossamer/alloc.h>
+#include <gossamer/clock.h>
 #include <gossamer/map.h>
 
+#include "proxy/secure.h"
 #include "proxy/upstream/pool.h"
 
 #define PEER_KEY_BYTES (4 + sizeof(struct gs_id) + 19)
@@ -18,6 +20,7 @@
 struct peer {
     struct gs_list links;
     uint32_t link_count;
+    uint32_t caller;
     struct gs_id node;
     struct gs_addr mesh;
     char key[PEER_KEY_BYTES];
@@ -28,6 +31,8 @@ struct link { /* one connection to another node */
     struct mesh_out *out;
     struct peer *peer;
     struct mux *mux;
+    enum trust_level level;
+    uint64_t principal; /* hash of the SPIFFE ID that it has presented */
 };
 
 struct mesh_out {
@@ -45,6 +50,46 @@ sweep_later(struct mesh_out *o)
         gs_loop_arm(o->worker->loop, &o->sweep, MESH_SWEEP_MS);
 }
 
+static uint64_t
+principal_of(const struct link *l)
+{
+    struct gs_slice id = secure_principal(l->out->worker, l->peer->caller);
+
+    return gs_hash(id.ptr, id.len, 0);
+}
+
+static enum trust_verdict
+judge(const struct link *l, uint64_t wall_ms)
+{
+    const struct trust *t = l->out->worker->trust;
+    const struct trust_member *m = trust_find(t, &l->peer->node);
+    struct stream *below = mux_below(l->mux);
+    const struct trust_peer *verified = below ? mutual_peer(below) : NULL;
+    enum trust_verdict verdict = verified ? trust_judge(t, verified, wall_ms) : TRUST_KEEP;
+
+    if (verdict == TRUST_CLOSE || (m && m->listing == TRUST_BANNED))
+        return TRUST_CLOSE;
+    if (l->level != trust_level_to(t, &l->peer->node) || l->principal != principal_of(l))
+        return TRUST_DRAIN;
+    return verdict;
+}
+
+void
+mesh_out_on_trust(struct mesh_out *o)
+{
+    uint64_t wall_ms = gs_clock_wall_ms();
+
+    GS_LIST_EACH_SAFE(n, &o->links) {
+        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+        enum trust_verdict verdict = judge(l, wall_ms);
+
+        if (verdict == TRUST_CLOSE)
+            mux_abort(l->mux, REASON_UPSTREAM_CLOSED);
+        else if (verdict == TRUST_DRAIN)
+            mux_drain(l->mux);
+    }
+}
+
 static void
 on_sweep(struct gs_timer *t)
 {
@@ -56,6 +101,7 @@ on_sweep(struct gs_timer *t)
         GS_DEBUG_ASSERT((mux_check(l->mux), true));
         mux_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, o->worker->root->settings.connect_ms);
     }
+    mesh_out_on_trust(o); /* certificates expire */
     sweep_later(o);
 }
 
@@ -133,6 +179,7 @@ peer_of(struct mesh_out *o, const struct mesh_target *to)
     p = gs_zalloc(sizeof(*p));
     memcpy(p->key, key, sizeof(key));
     p->node = to->node;
+    p->caller = to->caller;
     p->mesh = to->mesh;
     gs_list_init(&p->links);
     gs_map_put(&o->peers, gs_slice(p->key, sizeof(p->key)), p);
@@ -178,7 +225,13 @@ on_changed(void *arg)
 static void
 on_refused(void *arg, enum reason why)
 {
-    counter_add(&((struct link *)arg)->out->worker->counters.refused[why], 1);
+    struct link *l = arg;
+    const char *failure = mux_tls_failure(l->mux);
+
+    if (failure)
+        secure_refused(l->out->worker, &l->peer->mesh, why, failure);
+    else
+        counter_add(&l->out->worker->counters.refused[why], 1);
 }
 
 static void
@@ -251,6 +304,12 @@ link_new(struct mesh_out *o, struct peer *p)
         return NULL;
     }
     stream_tcp_watch_peer(below);
+    l->level = trust_level_to(w->trust, &p->node);
+    l->principal = principal_of(l);
+    if (l->level != TRUST_PLAINTEXT) {
+        below = mutual_connect(below, w->trust, &p->node, proxy_caller(w->proxy, p->caller)->name);
+        stream_attach(below, &mux_sink_ops, l->mux);
+    }
     mux_start(l->mux, below);
     GS_ASSERT(!o->closing || o->worker->draining);
     gs_list_push_back(&o->links, &l->in_all);

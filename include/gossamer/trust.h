@@ -1,0 +1,104 @@
+/* trust.h - who may talk to this node, and how (design.md 8). The control thread builds a new
+ * struct trust for each change, and shares it with the workers. It is immutable from then on. */
+#pragma once
+
+#include <gossamer/credentials.h>
+#include <gossamer/reason.h>
+#include <gossamer/stream.h>
+
+/* Two nodes use the lower of their levels, so a mesh can move up node by node. */
+enum trust_level {
+    TRUST_PLAINTEXT, /* identity.mode: off */
+    TRUST_MESH,      /* certificates derived from the mesh key */
+    TRUST_ISSUED,    /* certificates from files or the Workload API */
+    TRUST_LEVELS
+};
+
+struct trust_member {
+    struct gs_id id;
+    struct gs_addr inbound, gossip;
+    enum trust_level level;
+    uint64_t principal; /* TRUST_ISSUED: trust_principal_hash() of its SPIFFE ID */
+    bool live;
+    enum trust_listing {
+        TRUST_UNLISTED,
+        TRUST_LISTED, /* it may have the newest mesh key */
+        TRUST_BANNED,
+    } listing;
+};
+
+struct trust {
+    _Atomic uint32_t refs;
+    enum trust_level level, floor; /* of this node; the lowest that it accepts */
+    /* One reference each; NULL: none. Root 0 of TRUST_MESH belongs to the newest mesh key. */
+    struct credentials *credentials[TRUST_LEVELS];
+    bool revoking; /* a banned node has the older keys, so they count only for listed members */
+    uint8_t node_seed[CREDENTIALS_SEED_BYTES];
+    struct gs_buf offer;     /* secret: what listed members get at the key door */
+    uint64_t credential_key; /* secret, and the same on all nodes: hashes credentials in requests */
+    size_t count;
+    struct trust_member items[]; /* by id */
+};
+
+struct trust *trust_new(size_t members);  /* zeroed, with one reference */
+struct trust *trust_ref(struct trust *t); /* both accept NULL */
+void trust_unref(struct trust *t);
+
+struct trust_peer { /* the other end of a connection */
+    enum trust_level level;
+    struct gs_addr address;
+    struct gs_id node;         /* proven by its key, or the one that was called; zero: unknown */
+    struct gs_slice principal; /* verified SPIFFE ID; the stream owns it; empty for plaintext */
+    struct gs_digest root;     /* fingerprint */
+    uint64_t not_after_ms;     /* since 1970 */
+    bool door;                 /* it uses the key door, so only `node` is proven */
+};
+
+enum trust_verdict { TRUST_KEEP, TRUST_DRAIN, TRUST_CLOSE };
+
+const struct trust_member *trust_find(const struct trust *t,
+                                      const struct gs_id *node); /* or NULL */
+enum trust_level trust_level_to(const struct trust *t, const struct gs_id *node);
+/* Does a live member of this level or a lower one have the address? The port is ignored. */
+bool trust_has_address(const struct trust *t, const struct gs_addr *a, enum trust_level at_most);
+/* Is the peer a node? With TRUST_ISSUED, any workload may have a valid certificate. */
+bool trust_is_node(const struct trust *t, const struct trust_peer *p);
+/* What to do with a connection. A new one needs TRUST_KEEP. */
+enum trust_verdict trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms);
+uint64_t trust_principal_hash(struct gs_slice spiffe_id);
+
+/* ---- mutual TLS 1.3 (RFC 8446) ----
+ *
+ * These take ownership of the lower stream. Attach a sink to the result: it gets connected or
+ * ended(REFUSED). Writes wait for the handshake. The caller limits the time. */
+
+/* lower: is still connecting. caller: see credentials_principal(); copied. */
+struct stream *mutual_connect(struct stream *lower, struct trust *t, const struct gs_id *node,
+                              const char *caller);
+/* The same for the key door of any listed member. */
+struct stream *mutual_connect_door(struct stream *lower, struct trust *t);
+/* first: what was already read from lower; copied. */
+struct stream *mutual_accept(struct stream *lower, struct trust *t, struct gs_slice first);
+/* Valid as long as the stream. NULL: no peer is verified, or this is another kind of stream. */
+const struct trust_peer *mutual_peer(struct stream *s);
+/* Why TLS was refused. REASON_NONE: it was not, or this is another kind of stream. */
+enum reason mutual_refusal(struct stream *s);
+
+/* ---- the key door: each side sends its offer, and reads the other's ---- */
+
+#define DOOR_OFFER_MAX (512 * 1024) /* a key record that lists MEMBERS_MAX ids fits */
+
+struct door { /* embedded; must stay valid until `closed` */
+    /* Called before the offer is sent, because a ban may have come during the handshake. Returns
+     * the offer; empty: close instead. */
+    struct gs_slice (*offer)(struct door *d);
+    /* The last call. received: borrowed; empty if the exchange failed. */
+    void (*closed)(struct door *d, struct gs_slice received);
+    struct stream *stream; /* abort it to end the exchange */
+    struct gs_id peer;
+    struct gs_buf received;
+    bool complete;
+};
+
+/* Takes ownership of a stream of mutual_connect_door(), or a connected one of mutual_accept(). */
+void door_start(struct door *d, struct stream *s);

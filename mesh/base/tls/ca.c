@@ -1,0 +1,110 @@
+/* ca.c - makes the certificates of identity.mode: mesh. Nothing in them is random or depends on the
+ * clock, and Ed25519 signatures are deterministic. So all nodes compute the same root. */
+#include "mesh/base/tls/parts.h"
+
+EVP_PKEY *
+ca_key(const uint8_t seed[CREDENTIALS_SEED_BYTES])
+{
+    EVP_PKEY *key =
+        EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, seed, CREDENTIALS_SEED_BYTES);
+
+    GS_ASSERT(key);
+    return key;
+}
+
+static void
+add_name(X509 *x, const char *field, const char *value)
+{
+    GS_ASSERT(X509_NAME_add_entry_by_txt(X509_get_subject_name(x), field, MBSTRING_UTF8,
+                                         (const unsigned char *)value, -1, -1, 0));
+}
+
+static void
+add_extension(X509 *x, X509 *issuer, int nid, const char *value)
+{
+    X509V3_CTX context = { 0 };
+    X509_EXTENSION *e;
+
+    X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
+    e = X509V3_EXT_nconf_nid(NULL, &context, nid, value);
+    GS_ASSERT(e);
+    GS_ASSERT(X509_add_ext(x, e, -1));
+    X509_EXTENSION_free(e);
+}
+
+static X509 *
+begin(EVP_PKEY *key)
+{
+    size_t len = CREDENTIALS_SEED_BYTES;
+    unsigned char *raw = OPENSSL_malloc(len);
+    X509 *x = X509_new();
+
+    GS_ASSERT(x);
+    GS_ASSERT(X509_set_version(x, X509_VERSION_3));
+    GS_ASSERT(ASN1_INTEGER_set(X509_get_serialNumber(x), 1));
+    GS_ASSERT(ASN1_TIME_set_string_X509(X509_getm_notBefore(x), "19700101000000Z"));
+    GS_ASSERT(ASN1_TIME_set_string_X509(X509_getm_notAfter(x), "99991231235959Z"));
+    /* X509_set_pubkey() would load all of OpenSSL's encoders for these 32 bytes. */
+    GS_ASSERT(EVP_PKEY_get_raw_public_key(key, raw, &len));
+    GS_ASSERT(X509_PUBKEY_set0_param(X509_get_X509_PUBKEY(x), OBJ_nid2obj(NID_ED25519),
+                                     V_ASN1_UNDEF, NULL, raw, (int)len));
+    add_name(x, "O", "gossamer");
+    return x;
+}
+
+/* Frees x. The copy is parsed from its bytes, so it is exactly what a peer sees. */
+static X509 *
+finish(X509 *x, const X509 *issuer, EVP_PKEY *key)
+{
+    X509 *parsed;
+
+    GS_ASSERT(X509_set_issuer_name(x, X509_get_subject_name(issuer)));
+    GS_ASSERT(X509_sign(x, key, NULL) > 0);
+    parsed = X509_dup(x);
+    GS_ASSERT(parsed);
+    X509_free(x);
+    return parsed;
+}
+
+struct svid
+ca_root(const struct credentials_ca *ca)
+{
+    EVP_PKEY *key = ca_key(ca->seed);
+    X509 *x = begin(key);
+    char name[64], hash[GS_DIGEST_TEXT];
+
+    (void)snprintf(name, sizeof(name), "mesh CA %s", gs_digest_text(&ca->key, hash));
+    add_name(x, "CN", name);
+    add_extension(x, x, NID_basic_constraints, "critical,CA:TRUE,pathlen:0");
+    add_extension(x, x, NID_key_usage, "critical,keyCertSign");
+    add_extension(x, x, NID_subject_key_identifier, "hash");
+    return (struct svid){ .leaf = finish(x, x, key), .key = key };
+}
+
+X509 *
+ca_issue(const struct svid *root, EVP_PKEY *key, const char *spiffe_id)
+{
+    X509 *x = begin(key);
+    struct gs_id node = svid_node(x);
+    uint64_t serial = gs_hash(&node, sizeof(node), trust_principal_hash(gs_slice_str(spiffe_id)));
+    char name[SPIFFE_ID_MAX + 8];
+
+    GS_ASSERT(!strchr(spiffe_id, ',')); /* it would start a second name */
+    GS_ASSERT(ASN1_INTEGER_set_uint64(X509_get_serialNumber(x), serial | UINT64_C(1) << 63));
+    add_name(x, "CN", gs_id_text(&node, name));
+    (void)snprintf(name, sizeof(name), "URI:%s", spiffe_id);
+    add_extension(x, root->leaf, NID_subject_alt_name, name);
+    add_extension(x, root->leaf, NID_basic_constraints, "critical,CA:FALSE");
+    add_extension(x, root->leaf, NID_key_usage, "critical,digitalSignature");
+    add_extension(x, root->leaf, NID_ext_key_usage, "serverAuth,clientAuth");
+    add_extension(x, root->leaf, NID_authority_key_identifier, "keyid:always");
+    return finish(x, root->leaf, root->key);
+}
+
+X509 *
+ca_self_signed(EVP_PKEY *key)
+{
+    X509 *x = begin(key);
+
+    return finish(x, x, key);
+}

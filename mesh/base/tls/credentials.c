@@ -1,0 +1,342 @@
+/* credentials.c - see credentials.h. */
+#include <gossamer/credentials.h>
+
+#include <stdatomic.h>
+
+#include "mesh/base/tls/parts.h"
+
+static struct credentials *
+credentials_new(size_t count, const char *domain, const char *node)
+{
+    struct credentials *c = gs_zalloc(sizeof(*c) + count * sizeof(c->svids[0]));
+
+    c->refs = 1;
+    c->count = count;
+    c->domain = domain ? gs_strdup(domain) : NULL;
+    c->node = gs_strdup(node);
+    c->roots = sk_X509_new_null();
+    GS_ASSERT(c->roots);
+    return c;
+}
+
+struct credentials *
+credentials_ref(struct credentials *c)
+{
+    if (c)
+        atomic_fetch_add(&c->refs, 1);
+    return c;
+}
+
+void
+credentials_unref(struct credentials *c)
+{
+    if (!c || atomic_fetch_sub(&c->refs, 1) > 1)
+        return;
+    for (size_t i = 0; i < c->count; i++)
+        svid_fini(&c->svids[i]);
+    svid_fini(&c->issuer);
+    sk_X509_pop_free(c->roots, X509_free);
+    gs_free(c->fingerprints);
+    gs_free(c->domain);
+    gs_free(c->node);
+    gs_free(c);
+}
+
+/* ---- roots ---- */
+
+int
+credentials_find_root(const struct credentials *c, const struct gs_digest *fingerprint)
+{
+    for (int i = 0; i < sk_X509_num(c->roots); i++) {
+        if (gs_digest_eq(&c->fingerprints[i], fingerprint))
+            return i;
+    }
+    return -1;
+}
+
+static void
+add_root(struct credentials *c, X509 *root)
+{
+    struct gs_digest fingerprint = svid_fingerprint(root);
+    size_t count = (size_t)sk_X509_num(c->roots);
+
+    if (credentials_find_root(c, &fingerprint) >= 0)
+        return;
+    (void)X509_get_extension_flags(root); /* fills its cache before threads share it */
+    c->fingerprints = gs_realloc(c->fingerprints, (count + 1) * sizeof(fingerprint));
+    c->fingerprints[count] = fingerprint;
+    GS_ASSERT(X509_add_cert(c->roots, root, X509_ADD_FLAG_UP_REF));
+}
+
+void
+credentials_bundle(const struct credentials *c, struct gs_buf *out)
+{
+    BIO *pem = BIO_new(BIO_s_mem());
+    char *text;
+    long len;
+
+    GS_ASSERT(pem);
+    for (int i = 0; i < sk_X509_num(c->roots); i++)
+        (void)PEM_write_bio_X509(pem, sk_X509_value(c->roots, i));
+    len = BIO_get_mem_data(pem, &text);
+    gs_buf_put(out, text, (size_t)len);
+    BIO_free(pem);
+}
+
+/* ---- callers ---- */
+
+const char *
+credentials_domain(const struct credentials *c)
+{
+    return c->domain;
+}
+
+static const char *
+wanted_id(const struct credentials *c, const char *caller, char out[SPIFFE_ID_MAX + 1])
+{
+    struct gs_slice name = gs_slice_str(caller), ns;
+
+    if (!gs_slice_cut(&name, '/', &ns) ||
+        (gs_slice_eq(ns, GS_SLICE("node")) && gs_slice_eq(name, gs_slice_str(c->node))))
+        (void)snprintf(out, SPIFFE_ID_MAX + 1, "spiffe://%s/node/%s", c->domain, c->node);
+    else
+        (void)snprintf(out, SPIFFE_ID_MAX + 1, "spiffe://%s/ns/%.*s/sa/%.*s", c->domain,
+                       GS_SLICE_FMT(ns), GS_SLICE_FMT(name));
+    return out;
+}
+
+/* NULL: it is issued when a connection needs it. */
+static const struct svid *
+find_svid(const struct credentials *c, const char *id)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (strcmp(c->svids[i].id, id) == 0)
+            return &c->svids[i];
+    }
+    return c->issuer.key ? NULL : &c->svids[0];
+}
+
+const char *
+credentials_principal(const struct credentials *c, const char *caller, char out[SPIFFE_ID_MAX + 1])
+{
+    const struct svid *s = find_svid(c, wanted_id(c, caller, out));
+
+    if (s)
+        (void)snprintf(out, SPIFFE_ID_MAX + 1, "%s", s->id);
+    return out;
+}
+
+bool
+credentials_present(const struct credentials *c, const char *caller, SSL *ssl)
+{
+    char id[SPIFFE_ID_MAX + 1];
+    const struct svid *s = find_svid(c, wanted_id(c, caller, id));
+    X509 *leaf;
+    bool used;
+
+    if (s)
+        return SSL_use_cert_and_key(ssl, s->leaf, s->key, s->chain, 1) == 1;
+    leaf = ca_issue(&c->issuer, c->svids[0].key, id);
+    used = SSL_use_cert_and_key(ssl, leaf, c->svids[0].key, NULL, 1) == 1;
+    X509_free(leaf);
+    return used;
+}
+
+struct credentials *
+credentials_derive(const struct credentials_mesh *m)
+{
+    struct credentials *c = credentials_new(1, m->domain, m->node);
+    struct svid *node = &c->svids[0];
+    char id[SPIFFE_ID_MAX + 1];
+
+    GS_ASSERT(m->issuer < m->count);
+    for (size_t i = 0; i < m->count; i++) {
+        struct svid root = ca_root(&m->cas[i]);
+
+        add_root(c, root.leaf);
+        if (i == m->issuer)
+            c->issuer = root;
+        else
+            svid_fini(&root);
+    }
+    node->key = ca_key(m->node_seed);
+    node->leaf = ca_issue(&c->issuer, node->key, wanted_id(c, NULL, id));
+    GS_ASSERT(svid_check(node->leaf, &node->id) == REASON_NONE); /* schema.def limits the names */
+    return c;
+}
+
+/* ---- parsing ---- */
+
+static char no_password[] = ""; /* without one, OpenSSL would prompt on the terminal */
+
+static bool
+is_der(struct gs_slice bytes)
+{
+    return bytes.len > 0 && bytes.ptr[0] == (V_ASN1_SEQUENCE | V_ASN1_CONSTRUCTED);
+}
+
+static BIO *
+open_bytes(struct gs_slice bytes)
+{
+    BIO *in = BIO_new_mem_buf(bytes.len > 0 ? bytes.ptr : "", (int)bytes.len);
+
+    GS_ASSERT(in);
+    ERR_clear_error();
+    return in;
+}
+
+/* NULL: there is none, or one is damaged. */
+static struct stack_st_X509 *
+read_certificates(struct gs_slice bytes)
+{
+    STACK_OF(X509) *all = sk_X509_new_null();
+    BIO *in = open_bytes(bytes);
+    bool valid = true;
+
+    while (valid && !BIO_eof(in)) {
+        X509 *x =
+            is_der(bytes) ? d2i_X509_bio(in, NULL) : PEM_read_bio_X509(in, NULL, NULL, no_password);
+
+        if (!x && !is_der(bytes) && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE)
+            break;
+        valid = x && sk_X509_push(all, x) > 0;
+    }
+    BIO_free(in);
+    if (valid && sk_X509_num(all) > 0)
+        return all;
+    sk_X509_pop_free(all, X509_free);
+    return NULL;
+}
+
+static EVP_PKEY *
+read_key(struct gs_slice bytes)
+{
+    BIO *in = open_bytes(bytes);
+    EVP_PKEY *key = is_der(bytes) ? d2i_PrivateKey_bio(in, NULL)
+                                  : PEM_read_bio_PrivateKey(in, NULL, NULL, no_password);
+
+    BIO_free(in);
+    return key;
+}
+
+static bool
+read_bundle(struct credentials *c, struct gs_slice bytes)
+{
+    STACK_OF(X509) *roots = read_certificates(bytes);
+
+    if (!roots)
+        return false;
+    for (int i = 0; i < sk_X509_num(roots); i++)
+        add_root(c, sk_X509_value(roots, i));
+    sk_X509_pop_free(roots, X509_free);
+    return true;
+}
+
+static gs_err
+read_svid(struct credentials *c, const struct credentials_svid *from, struct svid *s,
+          struct gs_why *why)
+{
+    struct gs_digest root;
+    enum reason r;
+
+    s->chain = read_certificates(from->chain);
+    s->leaf = sk_X509_shift(s->chain);
+    s->key = read_key(from->key);
+    if (!s->leaf)
+        return gs_refuse(why, GS_E_INVALID, "the certificate is damaged, or is not PEM or DER");
+    if (!s->key)
+        return gs_refuse(why, GS_E_INVALID,
+                         "the key is damaged or encrypted, or is not PEM or DER");
+    if (!read_bundle(c, from->bundle))
+        return gs_refuse(why, GS_E_INVALID, "the bundle is damaged, or is not PEM or DER");
+    if (X509_check_private_key(s->leaf, s->key) != 1)
+        return gs_refuse(why, GS_E_INVALID, "the key does not belong to the certificate");
+    if ((r = svid_check(s->leaf, &s->id)) != REASON_NONE ||
+        (r = svid_verify(c, s, 0, &root)) != REASON_NONE)
+        return gs_refuse(why, GS_E_INVALID, "%s", reason_info(r)->text);
+    if (!c->domain)
+        c->domain = gs_slice_dup(svid_domain(s->id));
+    if (!gs_slice_eq(svid_domain(s->id), gs_slice_str(c->domain)))
+        return gs_refuse(why, GS_E_INVALID, "%.120s is not in the trust domain %.80s", s->id,
+                         c->domain);
+    return GS_E_OK;
+}
+
+static size_t
+pick_node_svid(const struct credentials *c)
+{
+    char id[SPIFFE_ID_MAX + 1];
+    const struct svid *own = find_svid(c, wanted_id(c, NULL, id));
+
+    if (strcmp(own->id, id) == 0)
+        return (size_t)(own - c->svids);
+    for (size_t i = 0; i < c->count; i++) {
+        if (!gs_slice_starts(gs_slice_str(svid_path(c->svids[i].id)), GS_SLICE("/ns/")))
+            return i;
+    }
+    return 0;
+}
+
+gs_err
+credentials_parse(const struct credentials_svid *svids, size_t count, const char *domain,
+                  const char *node, struct credentials **out, struct gs_why *why)
+{
+    struct credentials *c = credentials_new(count, domain, node);
+    gs_err e = count > 0 ? GS_E_OK : gs_refuse(why, GS_E_INVALID, "there is no certificate");
+    struct svid *own, first;
+
+    for (size_t i = 0; i < count && e == GS_E_OK; i++)
+        e = read_svid(c, &svids[i], &c->svids[i], why);
+    ERR_clear_error();
+    if (e != GS_E_OK) {
+        credentials_unref(c);
+        return e;
+    }
+    own = &c->svids[pick_node_svid(c)];
+    first = c->svids[0];
+    c->svids[0] = *own;
+    *own = first;
+    *out = c;
+    return GS_E_OK;
+}
+
+/* ---- for operators ---- */
+
+static void
+describe(const X509 *x, struct credentials_info *out)
+{
+    out->fingerprint = svid_fingerprint(x);
+    out->not_before_ms = svid_time_ms(X509_get0_notBefore(x));
+    out->not_after_ms = svid_time_ms(X509_get0_notAfter(x));
+}
+
+bool
+credentials_leaf(const struct credentials *c, size_t index, struct credentials_info *out)
+{
+    const struct svid *s = index < c->count ? &c->svids[index] : NULL;
+
+    if (!s)
+        return false;
+    describe(s->leaf, out);
+    (void)snprintf(out->name, sizeof(out->name), "%s", s->id);
+    for (int i = 0; i < sk_X509_num(s->chain); i++) {
+        uint64_t not_after_ms = svid_time_ms(X509_get0_notAfter(sk_X509_value(s->chain, i)));
+
+        if (not_after_ms < out->not_after_ms)
+            out->not_after_ms = not_after_ms;
+    }
+    return true;
+}
+
+bool
+credentials_root(const struct credentials *c, size_t index, struct credentials_info *out)
+{
+    const X509 *root = sk_X509_value(c->roots, (int)index);
+
+    if (!root)
+        return false;
+    describe(root, out);
+    if (!X509_NAME_oneline(X509_get_subject_name(root), out->name, sizeof(out->name)))
+        out->name[0] = '\0';
+    return true;
+}

@@ -1,0 +1,264 @@
+/* mutual.c - the handshake between nodes. Start reading at check_peer().
+ *
+ * There is one SSL_CTX, and it never changes. Each handshake takes its certificate and its roots
+ * from the struct trust that it started with. Sessions are never resumed. */
+#include <pthread.h>
+
+#include <gossamer/clock.h>
+
+#include "mesh/base/tls/parts.h"
+
+#define ALPN_MUX "\x02h2"
+#define ALPN_DOOR "\x0egossamer-key/1"
+/* Asks for TRUST_MESH. Without it, a server uses its own level. */
+#define SNI_MESH "mesh-ca.gossamer.internal"
+#define CHAIN_BYTES_MAX (16 * 1024)
+
+/* ---- the peer's certificate ---- */
+
+static enum reason
+check_name(const struct tls *t, const struct svid *s)
+{
+    const struct trust_peer *p = &t->peer;
+    const struct trust_member *called = trust_find(t->trust, &p->node);
+    struct gs_id proven = svid_node(s->leaf);
+
+    if (!gs_slice_eq(svid_domain(s->id), gs_slice_str(t->trust->credentials[p->level]->domain)))
+        return REASON_TLS_DOMAIN;
+    if (p->level == TRUST_MESH && !svid_has_mesh_path(s->id))
+        return REASON_TLS_NAME;
+    if (SSL_is_server(t->ssl))
+        return REASON_NONE;
+    if (p->level == TRUST_MESH)
+        return gs_id_eq(&proven, &p->node) ? REASON_NONE : REASON_TLS_OTHER_NODE;
+    return called && called->principal == trust_principal_hash(p->principal)
+               ? REASON_NONE
+               : REASON_TLS_OTHER_NODE;
+}
+
+static enum reason
+check_svid(struct tls *t, struct svid *s)
+{
+    const struct credentials *c = t->trust->credentials[t->peer.level];
+    enum reason why;
+
+    if (!c)
+        return REASON_TLS_NO_IDENTITY;
+    if ((why = svid_verify(c, s, gs_clock_wall_ms(), &t->peer.root)) != REASON_NONE ||
+        (why = svid_check(s->leaf, &s->id)) != REASON_NONE)
+        return why;
+    t->peer.principal = gs_slice_str(s->id);
+    t->peer.not_after_ms = svid_time_ms(X509_get0_notAfter(s->leaf));
+    return check_name(t, s);
+}
+
+static enum reason
+check_peer(struct tls *t, X509_STORE_CTX *chain)
+{
+    struct svid s = { .leaf = X509_STORE_CTX_get0_cert(chain),
+                      .chain = X509_STORE_CTX_get0_untrusted(chain) };
+    enum reason why = t->peer.door ? REASON_NONE : check_svid(t, &s);
+
+    if (why != REASON_NONE)
+        return why;
+    if (t->peer.door || t->peer.level == TRUST_MESH)
+        t->peer.node = svid_node(s.leaf);
+    return trust_judge(t->trust, &t->peer, gs_clock_wall_ms()) == TRUST_KEEP
+               ? REASON_NONE
+               : REASON_TLS_NOT_MEMBER;
+}
+
+/* The error selects the alert that the peer gets. */
+static int
+on_verify(X509_STORE_CTX *chain, void *unused)
+{
+    struct tls *t = tls_of_chain(chain);
+
+    (void)unused;
+    t->refusal = check_peer(t, chain);
+    if (t->refusal == REASON_TLS_UNKNOWN_CA)
+        X509_STORE_CTX_set_error(chain, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);
+    else if (t->refusal == REASON_TLS_EXPIRED)
+        X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_HAS_EXPIRED);
+    else if (t->refusal != REASON_NONE)
+        X509_STORE_CTX_set_error(chain, X509_V_ERR_CERT_REJECTED);
+    return t->refusal == REASON_NONE;
+}
+
+/* ---- our certificate ---- */
+
+static bool
+present_node_key(struct tls *t)
+{
+    EVP_PKEY *key = ca_key(t->trust->node_seed);
+    X509 *leaf = ca_self_signed(key);
+    bool used = SSL_use_cert_and_key(t->ssl, leaf, key, NULL, 1) == 1;
+
+    X509_free(leaf);
+    EVP_PKEY_free(key);
+    return used;
+}
+
+static int
+on_certificate(SSL *ssl, void *unused)
+{
+    struct tls *t = tls_of_ssl(ssl);
+    const struct credentials *c = t->trust->credentials[t->peer.level];
+
+    (void)unused;
+    if (t->peer.door ? present_node_key(t) : c && credentials_present(c, t->names, ssl))
+        return 1;
+    t->refusal = REASON_TLS_NO_IDENTITY;
+    return 0;
+}
+
+/* ---- what the client asks for ---- */
+
+static bool
+extension_ends(SSL *ssl, unsigned type, struct gs_slice last)
+{
+    const unsigned char *bytes;
+    size_t len;
+
+    return SSL_client_hello_get0_ext(ssl, type, &bytes, &len) &&
+           gs_slice_ends(gs_slice(bytes, len), last);
+}
+
+/* OpenSSL needs the certificate before it negotiates ALPN. */
+static int
+on_client_hello(SSL *ssl, int *alert, void *unused)
+{
+    struct tls *t = tls_of_ssl(ssl);
+
+    (void)alert;
+    (void)unused;
+    t->peer.door = extension_ends(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation,
+                                  GS_SLICE(ALPN_DOOR));
+    t->peer.level = extension_ends(ssl, TLSEXT_TYPE_server_name, GS_SLICE(SNI_MESH))
+                        ? TRUST_MESH
+                        : t->trust->level;
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+static const unsigned char *
+alpn_of(const struct tls *t)
+{
+    return (const unsigned char *)(t->peer.door ? ALPN_DOOR : ALPN_MUX);
+}
+
+static int
+on_alpn(SSL *ssl, const unsigned char **out, unsigned char *len, const unsigned char *offered,
+        unsigned offered_len, void *unused)
+{
+    const unsigned char *ours = alpn_of(tls_of_ssl(ssl));
+    unsigned char *chosen;
+
+    (void)unused;
+    if (SSL_select_next_proto(&chosen, len, ours, ours[0] + 1u, offered, offered_len) !=
+        OPENSSL_NPN_NEGOTIATED)
+        return SSL_TLSEXT_ERR_ALERT_FATAL;
+    *out = chosen;
+    return SSL_TLSEXT_ERR_OK;
+}
+
+/* ---- streams ---- */
+
+static SSL_CTX *context;
+
+static void
+make_context(void)
+{
+    context = SSL_CTX_new(TLS_method());
+    GS_ASSERT(context);
+    GS_ASSERT(SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION));
+    GS_ASSERT(SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
+                                                "TLS_CHACHA20_POLY1305_SHA256"));
+    /* The default groups include ffdhe8192, which would let a stranger block a worker. The first
+     * list needs OpenSSL 3.5. */
+    GS_ASSERT(SSL_CTX_set1_groups_list(context, "X25519MLKEM768:X25519:P-256") ||
+              SSL_CTX_set1_groups_list(context, "X25519:P-256"));
+    GS_ASSERT(SSL_CTX_set_num_tickets(context, 0));
+    GS_ASSERT(SSL_CTX_set_max_early_data(context, 0));
+    SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
+    SSL_CTX_set_options(context, SSL_OP_NO_TICKET | SSL_OP_CIPHER_SERVER_PREFERENCE);
+    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    SSL_CTX_set_max_cert_list(context, CHAIN_BYTES_MAX);
+    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    SSL_CTX_set_cert_verify_callback(context, on_verify, NULL);
+    SSL_CTX_set_client_hello_cb(context, on_client_hello, NULL);
+    SSL_CTX_set_cert_cb(context, on_certificate, NULL);
+    SSL_CTX_set_alpn_select_cb(context, on_alpn, NULL);
+}
+
+static struct tls *
+mutual_new(struct stream *lower, struct trust *trust)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    struct tls *t;
+
+    pthread_once(&once, make_context);
+    t = tls_new(lower, context);
+    t->mutual = true;
+    t->trust = trust_ref(trust);
+    return t;
+}
+
+static struct stream *
+start_client(struct tls *t)
+{
+    SSL_set_connect_state(t->ssl);
+    GS_ASSERT(SSL_set_alpn_protos(t->ssl, alpn_of(t), alpn_of(t)[0] + 1u) == 0);
+    return &t->base;
+}
+
+struct stream *
+mutual_connect(struct stream *lower, struct trust *trust, const struct gs_id *node,
+               const char *caller)
+{
+    struct tls *t = mutual_new(lower, trust);
+
+    t->names = caller ? gs_strdup(caller) : NULL;
+    t->peer.node = *node;
+    t->peer.level = trust_level_to(trust, node);
+    GS_ASSERT(t->peer.level != TRUST_PLAINTEXT);
+    if (t->peer.level == TRUST_MESH)
+        GS_ASSERT(SSL_set_tlsext_host_name(t->ssl, (uintptr_t)SNI_MESH));
+    return start_client(t);
+}
+
+struct stream *
+mutual_connect_door(struct stream *lower, struct trust *trust)
+{
+    struct tls *t = mutual_new(lower, trust);
+
+    t->peer.door = true;
+    return start_client(t);
+}
+
+struct stream *
+mutual_accept(struct stream *lower, struct trust *trust, struct gs_slice first)
+{
+    struct tls *t = mutual_new(lower, trust);
+
+    t->peer.address = stream_peer_addr(lower);
+    SSL_set_accept_state(t->ssl);
+    gs_blocks_put(&t->unread, &lower->loop->blocks, first.ptr, first.len);
+    stream_resume(&t->base);
+    return &t->base;
+}
+
+const struct trust_peer *
+mutual_peer(struct stream *s)
+{
+    const struct tls *t = tls_find(s);
+
+    return t && t->mutual && !t->trust ? &t->peer : NULL;
+}
+
+enum reason
+mutual_refusal(struct stream *s)
+{
+    const struct tls *t = tls_find(s);
+
+    return t ? t->refusal : REASON_NONE;
+}

@@ -1,0 +1,502 @@
+/* tls.c - TLS as a stream. Start reading at pump().
+ *
+ *     lower stream ──▶ input ──SSL_read──▶ sink, as far as it has room
+ *     lower stream ◀──SSL_write── queue ◀── stream_write
+ *
+ * OpenSSL reads and writes through a BIO of ours, because its memory BIOs grow without a limit. */
+#include <gossamer/tls.h>
+
+#include <pthread.h>
+
+#include "mesh/base/tls/parts.h"
+
+#define RECORD_BYTES 16384              /* RFC 8446 5.1 */
+#define HANDSHAKE_BYTES_MAX (64 * 1024) /* from another node */
+
+struct tls_batch { /* records that are sent with one system call */
+    size_t len;
+    char bytes[LOOP_SCRATCH_BYTES + 1024];
+};
+
+const char *
+tls_take_error(const char *otherwise)
+{
+    const char *text = ERR_reason_error_string(ERR_peek_error());
+
+    ERR_clear_error();
+    return text ? text : otherwise;
+}
+
+/* A stale error would fail the next call. Looking for one is cheaper than clearing. */
+static void
+clear_errors(void)
+{
+    if (ERR_peek_error() != 0)
+        ERR_clear_error();
+}
+
+/* ---- the BIO ---- */
+
+static BIO_METHOD *bio_method;
+
+static int
+bio_read(BIO *bio, char *out, size_t max, size_t *len)
+{
+    struct tls *t = BIO_get_data(bio);
+    struct iovec first;
+    bool queued = gs_blocks_iov(&t->unread, &first, 1) > 0;
+    struct gs_slice from = queued ? gs_slice(first.iov_base, first.iov_len) : t->arriving;
+
+    BIO_clear_retry_flags(bio);
+    *len = from.len < max ? from.len : max;
+    if (*len == 0) {
+        BIO_set_retry_read(bio);
+        return 0;
+    }
+    memcpy(out, from.ptr, *len);
+    if (queued)
+        gs_blocks_consume(&t->unread, &t->base.loop->blocks, *len);
+    else
+        t->arriving = gs_slice_from(t->arriving, *len);
+    return 1;
+}
+
+static void
+send_batch(struct tls *t)
+{
+    stream_write_slice(t->lower, gs_slice(t->batch->bytes, t->batch->len));
+    t->batch->len = 0;
+}
+
+/* Data waits for room before it is encrypted. So only a peer that provokes alerts and does not
+ * read them reaches the limit. */
+static int
+bio_write(BIO *bio, const char *bytes, size_t len, size_t *written)
+{
+    struct tls *t = BIO_get_data(bio);
+
+    if (t->batch) {
+        if (t->batch->len + len > sizeof(t->batch->bytes))
+            send_batch(t);
+        memcpy(t->batch->bytes + t->batch->len, bytes, len);
+        t->batch->len += len;
+    } else if (t->lower->queue.bytes > 2 * LOOP_SCRATCH_BYTES) {
+        return 0;
+    } else if (t->output != OUTPUT_ENDED) {
+        stream_write_slice(t->lower, gs_slice(bytes, len));
+    }
+    *written = len;
+    return 1;
+}
+
+static long
+bio_control(BIO *bio, int command, long number, void *pointer)
+{
+    (void)bio;
+    (void)number;
+    (void)pointer;
+    return command == BIO_CTRL_FLUSH;
+}
+
+static void
+make_bio_method(void)
+{
+    bio_method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "stream");
+    GS_ASSERT(bio_method);
+    BIO_meth_set_read_ex(bio_method, bio_read);
+    BIO_meth_set_write_ex(bio_method, bio_write);
+    BIO_meth_set_ctrl(bio_method, bio_control);
+}
+
+/* ---- input, and all events for the sink ---- */
+
+static bool
+has_input(const struct tls *t)
+{
+    return t->arriving.len > 0 || t->unread.bytes > 0 || SSL_pending(t->ssl) > 0;
+}
+
+static void
+report_failure(struct tls *t)
+{
+    enum stream_end how = t->input == INPUT_HANDSHAKE ? STREAM_REFUSED : STREAM_RESET;
+
+    t->input = INPUT_FAILED;
+    stream_flush(t->lower); /* the alert */
+    t->base.sink_ops->ended(t->base.sink, how);
+}
+
+/* REASON_NONE: the connection broke, or the peer left. */
+static enum reason
+refusal_of(unsigned long error)
+{
+    int code = ERR_GET_REASON(error);
+
+    if (error == 0)
+        return REASON_NONE;
+    if (code == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE)
+        return REASON_TLS_NO_CERTIFICATE;
+    return code > SSL_AD_REASON_OFFSET && code <= SSL_AD_REASON_OFFSET + UINT8_MAX
+               ? REASON_TLS_ALERT
+               : REASON_TLS_PROTOCOL;
+}
+
+/* A handshake or a read has made no progress. error: of SSL_get_error(). */
+static void
+on_stalled(struct tls *t, int error)
+{
+    long verified = SSL_get_verify_result(t->ssl);
+
+    if (error == SSL_ERROR_WANT_READ && t->lower_state == LOWER_OPEN) {
+        stream_resume(t->lower);
+    } else if (error == SSL_ERROR_ZERO_RETURN && t->input == INPUT_OPEN) {
+        t->input = INPUT_EOF;
+        t->base.sink_ops->ended(t->base.sink, STREAM_EOF);
+    } else if (t->refusal != REASON_NONE) {
+        t->failure = reason_info(t->refusal)->text;
+        report_failure(t);
+    } else {
+        if (t->mutual && error == SSL_ERROR_SSL)
+            t->refusal = refusal_of(ERR_peek_error());
+        t->failure = tls_take_error("the connection ended without close_notify");
+        if (verified != X509_V_OK)
+            t->failure = X509_verify_cert_error_string(verified);
+        report_failure(t);
+    }
+}
+
+static void
+handshake(struct tls *t)
+{
+    int result;
+
+    ERR_clear_error();
+    result = SSL_do_handshake(t->ssl);
+    if (result != 1 && t->mutual && BIO_number_read(SSL_get_rbio(t->ssl)) > HANDSHAKE_BYTES_MAX) {
+        t->refusal = REASON_TLS_PROTOCOL;
+        on_stalled(t, SSL_ERROR_SSL);
+    } else if (result != 1) {
+        on_stalled(t, SSL_get_error(t->ssl, result));
+    } else if (!SSL_get0_peer_certificate(t->ssl)) {
+        t->failure = "the peer has no certificate";
+        report_failure(t);
+    } else {
+        t->input = INPUT_OPEN;
+        trust_unref(t->trust);
+        t->trust = NULL;
+        stream_flush(&t->base);
+        t->base.sink_ops->connected(t->base.sink);
+    }
+}
+
+/* Decrypts all whole records that have arrived, and passes them on together. False: nothing more
+ * can be read now. */
+static bool
+read_records(struct tls *t)
+{
+    size_t room = t->base.sink_ops->room(t->base.sink), total = 0, len;
+    char plain[LOOP_SCRATCH_BYTES];
+
+    if (room == 0)
+        return false;
+    if (room > sizeof(plain))
+        room = sizeof(plain);
+    while (t->read_error == SSL_ERROR_NONE && total < room && has_input(t)) {
+        clear_errors();
+        if (SSL_read_ex(t->ssl, plain + total, room - total, &len))
+            total += len;
+        else if (SSL_get_error(t->ssl, 0) == SSL_ERROR_WANT_READ)
+            break;
+        else
+            t->read_error = SSL_get_error(t->ssl, 0);
+    }
+    if (total > 0) {
+        t->base.sink_ops->data(t->base.sink, gs_slice(plain, total));
+        return true;
+    }
+    on_stalled(t, t->read_error == SSL_ERROR_NONE ? SSL_ERROR_WANT_READ : t->read_error);
+    return false;
+}
+
+static void
+pump(struct tls *t)
+{
+    struct stream *s = &t->base;
+
+    if (t->input == INPUT_HANDSHAKE)
+        handshake(t);
+    while (!s->closing && !t->failure && t->input == INPUT_OPEN && read_records(t))
+        ;
+    if (s->closing || t->input == INPUT_FAILED)
+        return;
+    if (t->failure || (t->input == INPUT_EOF && t->lower_state == LOWER_RESET)) {
+        report_failure(t);
+    } else if (t->owes_drained && s->queue.bytes <= STREAM_LOW_BYTES) {
+        t->owes_drained = false;
+        s->sink_ops->drained(s->sink);
+    }
+}
+
+static void
+on_pump_soon(struct gs_defer *d)
+{
+    pump(GS_CONTAINER(d, struct tls, pump_soon));
+}
+
+static size_t
+on_room(void *sink)
+{
+    const struct tls *t = sink;
+
+    if (has_input(t))
+        return 0;
+    return t->mutual && t->input == INPUT_OPEN ? LOOP_SCRATCH_BYTES : STREAM_HIGH_BYTES;
+}
+
+static void
+on_data(void *sink, struct gs_slice bytes)
+{
+    struct tls *t = sink;
+
+    t->arriving = bytes;
+    pump(t);
+    gs_blocks_put(&t->unread, &t->base.loop->blocks, t->arriving.ptr, t->arriving.len);
+    t->arriving = GS_SLICE_NONE;
+}
+
+static void
+on_ended(void *sink, enum stream_end how)
+{
+    struct tls *t = sink;
+
+    if (how == STREAM_FIN)
+        return;
+    t->lower_state = how == STREAM_EOF ? LOWER_EOF : LOWER_RESET;
+    if (how == STREAM_REFUSED)
+        report_failure(t);
+    else
+        pump(t);
+}
+
+static void
+on_drained(void *sink)
+{
+    stream_flush(&((struct tls *)sink)->base);
+}
+
+static void
+on_connected(void *sink)
+{
+    pump(sink);
+}
+
+static void
+on_closed(void *sink)
+{
+    struct tls *t = sink;
+
+    gs_blocks_clear(&t->unread, &t->base.loop->blocks);
+    gs_blocks_clear(&t->base.queue, &t->base.loop->blocks);
+    SSL_free(t->ssl);
+    t->base.sink_ops->closed(t->base.sink);
+    gs_free(t->names);
+    gs_free((void *)(uintptr_t)t->peer.principal.ptr);
+    trust_unref(t->trust);
+    gs_free(t);
+}
+
+static const struct stream_sink_ops lower_ops = { on_room,    on_data,      on_ended,
+                                                  on_drained, on_connected, on_closed };
+
+/* ---- output ---- */
+
+static struct tls *
+tls_of(struct stream *s)
+{
+    return GS_CONTAINER(s, struct tls, base);
+}
+
+static bool
+can_encrypt(const struct tls *t)
+{
+    return !t->failure && (t->input == INPUT_OPEN || t->input == INPUT_EOF) &&
+           stream_room(t->lower) > 0;
+}
+
+static void
+encrypt_piece(struct tls *t, const struct iovec *plain)
+{
+    size_t len;
+
+    clear_errors();
+    if (SSL_write_ex(t->ssl, plain->iov_base, plain->iov_len, &len))
+        t->base.sent += len;
+    else
+        t->failure = tls_take_error("writing failed");
+}
+
+/* Not inlined, so that small writes do not pay for its stack frame. */
+__attribute__((noinline)) static void
+encrypt_batch(struct tls *t, const struct iovec *plain)
+{
+    struct tls_batch batch;
+
+    batch.len = 0;
+    t->batch = &batch;
+    encrypt_piece(t, plain);
+    send_batch(t);
+    t->batch = NULL;
+}
+
+/* The writes of one event become one record. A mux has joined them already. */
+static void
+tls_write(struct stream *s, const struct iovec *iov, int count)
+{
+    struct tls *t = tls_of(s);
+
+    GS_ASSERT(t->output == OUTPUT_OPEN);
+    for (int i = 0; i < count; i++) {
+        if (!t->mutual || s->queue.bytes > 0 || !can_encrypt(t))
+            gs_blocks_put(&s->queue, &s->loop->blocks, iov[i].iov_base, iov[i].iov_len);
+        else if (iov[i].iov_len > RECORD_BYTES)
+            encrypt_batch(t, &iov[i]);
+        else
+            encrypt_piece(t, &iov[i]);
+    }
+    t->owes_drained = t->owes_drained || s->queue.bytes > STREAM_LOW_BYTES;
+    if (!gs_list_linked(&s->dirty))
+        gs_list_push_back(&s->loop->dirty, &s->dirty);
+}
+
+static void
+send_close_notify(struct tls *t)
+{
+    if (t->output == OUTPUT_ENDED || t->failure || !SSL_is_init_finished(t->ssl) ||
+        t->base.queue.bytes > 0)
+        return;
+    (void)SSL_shutdown(t->ssl);
+    ERR_clear_error();
+    t->output = OUTPUT_ENDED;
+    stream_shutdown(t->lower);
+}
+
+static void
+tls_flush(struct stream *s)
+{
+    struct tls *t = tls_of(s);
+    struct iovec first;
+
+    while (gs_blocks_iov(&s->queue, &first, 1) > 0 && can_encrypt(t)) {
+        encrypt_piece(t, &first);
+        gs_blocks_consume(&s->queue, &s->loop->blocks, first.iov_len);
+    }
+    if (t->output == OUTPUT_ENDING)
+        send_close_notify(t);
+    stream_flush(t->lower);
+    if (t->failure || (t->owes_drained && s->queue.bytes <= STREAM_LOW_BYTES))
+        gs_loop_defer(s->loop, &t->pump_soon);
+}
+
+static void
+tls_shutdown(struct stream *s)
+{
+    if (tls_of(s)->output == OUTPUT_OPEN)
+        tls_of(s)->output = OUTPUT_ENDING;
+    stream_flush(s);
+}
+
+static void
+tls_resume(struct stream *s)
+{
+    gs_loop_defer(s->loop, &tls_of(s)->pump_soon);
+}
+
+static void
+tls_close(struct stream *s)
+{
+    struct tls *t = tls_of(s);
+
+    gs_defer_cancel(&t->pump_soon);
+    send_close_notify(t);
+    stream_flush(t->lower);
+    stream_close(t->lower);
+}
+
+static void
+tls_abort(struct stream *s)
+{
+    gs_defer_cancel(&tls_of(s)->pump_soon);
+    stream_abort(tls_of(s)->lower);
+}
+
+static bool
+tls_stale(struct stream *s)
+{
+    struct tls *t = tls_of(s);
+
+    return t->input != INPUT_OPEN || t->failure || t->read_error != SSL_ERROR_NONE ||
+           has_input(t) || stream_stale(t->lower);
+}
+
+static struct stream *
+tls_lower(struct stream *s)
+{
+    return tls_of(s)->lower;
+}
+
+static const struct stream_ops tls_ops = {
+    .write = tls_write,
+    .flush = tls_flush,
+    .shutdown = tls_shutdown,
+    .resume = tls_resume,
+    .close = tls_close,
+    .abort = tls_abort,
+    .stale = tls_stale,
+    .lower = tls_lower,
+};
+
+struct tls *
+tls_new(struct stream *lower, SSL_CTX *context)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    struct tls *t = gs_zalloc(sizeof(*t));
+    BIO *bio;
+
+    pthread_once(&once, make_bio_method);
+    bio = BIO_new(bio_method);
+    t->ssl = SSL_new(context);
+    GS_ASSERT(bio && t->ssl);
+    BIO_set_data(bio, t);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(t->ssl, bio, bio);
+    t->base = (struct stream){ .ops = &tls_ops, .loop = lower->loop };
+    t->lower = lower;
+    gs_list_init(&t->base.dirty);
+    gs_defer_init(&t->pump_soon, on_pump_soon);
+    stream_attach(lower, &lower_ops, t);
+    return t;
+}
+
+struct tls *
+tls_find(struct stream *s)
+{
+    return s->ops == &tls_ops ? tls_of(s) : NULL;
+}
+
+struct tls *
+tls_of_ssl(const SSL *ssl)
+{
+    return BIO_get_data(SSL_get_rbio(ssl));
+}
+
+struct tls *
+tls_of_chain(X509_STORE_CTX *chain)
+{
+    return tls_of_ssl(X509_STORE_CTX_get_ex_data(chain, SSL_get_ex_data_X509_STORE_CTX_idx()));
+}
+
+const char *
+tls_failure(struct stream *s)
+{
+    return s->ops == &tls_ops ? tls_of(s)->failure : NULL;
+}

@@ -1,0 +1,153 @@
+/* trust.c - decides which peers are trusted. Start reading at trust_judge(). */
+#include <gossamer/trust.h>
+
+#include <endian.h>
+#include <stdatomic.h>
+
+#include <openssl/evp.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/vec.h>
+
+/* A connection outlives its certificate by this time, so an outage of the issuer fails no
+ * request. */
+#define EXPIRED_GRACE_MS (3600 * 1000)
+
+struct trust *
+trust_new(size_t members)
+{
+    struct trust *t = gs_zalloc(sizeof(*t) + members * sizeof(t->items[0]));
+
+    t->refs = 1;
+    t->count = members;
+    gs_buf_init(&t->offer, DOOR_OFFER_MAX);
+    return t;
+}
+
+struct trust *
+trust_ref(struct trust *t)
+{
+    if (t)
+        atomic_fetch_add(&t->refs, 1);
+    return t;
+}
+
+void
+trust_unref(struct trust *t)
+{
+    if (!t || atomic_fetch_sub(&t->refs, 1) > 1)
+        return;
+    for (size_t i = 0; i < TRUST_LEVELS; i++)
+        credentials_unref(t->credentials[i]);
+    explicit_bzero(t->node_seed, sizeof(t->node_seed));
+    gs_buf_wipe(&t->offer);
+    gs_free(t);
+}
+
+uint64_t
+trust_principal_hash(struct gs_slice spiffe_id)
+{
+    unsigned char hash[EVP_MAX_MD_SIZE];
+    uint64_t first;
+
+    GS_ASSERT(EVP_Digest(spiffe_id.ptr, spiffe_id.len, hash, NULL, EVP_sha256(), NULL));
+    memcpy(&first, hash, sizeof(first));
+    return be64toh(first);
+}
+
+const struct trust_member *
+trust_find(const struct trust *t, const struct gs_id *node)
+{
+    size_t at = GS_VEC_LOWER_BOUND(t, m, memcmp(&m->id, node, sizeof(*node)) < 0);
+
+    return at < t->count && gs_id_eq(&t->items[at].id, node) ? &t->items[at] : NULL;
+}
+
+enum trust_level
+trust_level_to(const struct trust *t, const struct gs_id *node)
+{
+    const struct trust_member *m = trust_find(t, node);
+
+    if (!m || m->listing == TRUST_BANNED || m->level > t->level)
+        return t->level;
+    return m->level > t->floor ? m->level : t->floor;
+}
+
+/* All connections between loopback addresses come from 127.0.0.1. */
+static bool
+is_same_host(struct gs_addr a, const struct gs_addr *b)
+{
+    a.port = b->port;
+    return a.family != 0 &&
+           (gs_addr_eq(&a, b) || (gs_addr_is_loopback(&a) && gs_addr_is_loopback(b)));
+}
+
+bool
+trust_has_address(const struct trust *t, const struct gs_addr *a, enum trust_level at_most)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct trust_member *m = &t->items[i];
+
+        if (m->live && m->level <= at_most &&
+            (is_same_host(m->inbound, a) || is_same_host(m->gossip, a)))
+            return true;
+    }
+    return false;
+}
+
+bool
+trust_is_node(const struct trust *t, const struct trust_peer *p)
+{
+    uint64_t principal;
+
+    if (p->level != TRUST_ISSUED)
+        return true;
+    principal = trust_principal_hash(p->principal);
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].principal == principal && t->items[i].listing != TRUST_BANNED)
+            return true;
+    }
+    return false;
+}
+
+static enum trust_verdict
+judge_plaintext(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
+{
+    bool allowed =
+        m ? m->level == TRUST_PLAINTEXT : trust_has_address(t, &p->address, TRUST_PLAINTEXT);
+
+    return allowed || t->level == TRUST_PLAINTEXT ? TRUST_KEEP : TRUST_DRAIN;
+}
+
+/* The handshake has proven the node id. So a listed member keeps its connections and streams
+ * through any number of rotations. */
+static enum trust_verdict
+judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
+{
+    int root = credentials_find_root(t->credentials[TRUST_MESH], &p->root);
+
+    if (t->level != TRUST_MESH && (!m || m->level != TRUST_MESH))
+        return TRUST_CLOSE;
+    if (root == 0 || (root > 0 && !t->revoking))
+        return TRUST_KEEP;
+    return m && m->listing == TRUST_LISTED ? TRUST_KEEP : TRUST_CLOSE;
+}
+
+enum trust_verdict
+trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
+{
+    const struct trust_member *m = trust_find(t, &p->node);
+
+    if (p->door)
+        return m && m->listing == TRUST_LISTED ? TRUST_KEEP : TRUST_CLOSE;
+    if (p->level < t->floor || (m && m->listing == TRUST_BANNED))
+        return TRUST_CLOSE;
+    if (p->level == TRUST_PLAINTEXT)
+        return judge_plaintext(t, p, m);
+    if (p->level == TRUST_MESH)
+        return judge_mesh(t, p, m);
+    if (credentials_find_root(t->credentials[TRUST_ISSUED], &p->root) < 0 ||
+        wall_ms > p->not_after_ms + EXPIRED_GRACE_MS)
+        return TRUST_DRAIN;
+    return TRUST_KEEP;
+}

@@ -1,0 +1,351 @@
+/* gate.c - connections on the inbound port, until the peer is authenticated.
+ *
+ *   SILENT ──first byte──▶ QUEUED ──a free place──▶ HANDSHAKE ──▶ mesh_in_open
+ *      └──not TLS──▶ mesh_in_open, if plaintext is allowed    └──▶ DOOR
+ *
+ * A handshake costs memory and CPU, so only a few run at a time. Addresses of members go first,
+ * then the addresses with the fewest connections here. */
+#include <gossamer/alloc.h>
+#include <gossamer/clock.h>
+#include <gossamer/tls.h>
+
+#include "proxy/mesh.h"
+#include "proxy/secure.h"
+
+#define TLS_HANDSHAKE_RECORD "\x16" /* RFC 8446 5.1 */
+#define ARRIVALS_MAX 1024           /* of all workers */
+#define HANDSHAKES_MAX 128          /* of all workers; a hostile one holds up to 200 KiB */
+#define HANDSHAKES_MIN 8            /* of one worker */
+#define ARRIVAL_MS 5000             /* from accept to the end of the handshake */
+#define HANDSHAKE_SAFE_MS 1000      /* after this time, a handshake makes way for any other */
+#define TICK_MS 100
+#define FAILURES_PER_TICK 10 /* after so many, the handshakes of strangers wait for the next tick */
+#define BUCKETS 1024
+
+enum arrival_state { SILENT, QUEUED, HANDSHAKE, DOOR, CLOSING, ARRIVAL_STATES };
+
+struct gate {
+    struct worker *worker;
+    struct gs_list lists[ARRIVAL_STATES]; /* oldest first */
+    uint32_t counts[ARRIVAL_STATES];
+    uint32_t by_address[BUCKETS];
+    uint32_t failures; /* in this tick */
+    struct gs_timer tick;
+    struct gs_defer schedule;
+};
+
+struct arrival {
+    struct gs_list link;
+    struct gate *gate;
+    struct stream *stream;
+    enum arrival_state state;
+    struct gs_addr from;
+    uint32_t bucket;
+    bool stranger; /* no member has its address */
+    uint64_t accepted_ms, state_ms;
+    struct door door;
+};
+
+static const struct stream_sink_ops arrival_ops;
+
+static void
+enter(struct arrival *a, enum arrival_state state)
+{
+    a->state = state;
+    a->state_ms = a->gate->worker->loop->now_ms;
+    a->gate->counts[state]++;
+    gs_list_push_back(&a->gate->lists[state], &a->link);
+}
+
+static void
+leave(struct arrival *a)
+{
+    GS_ASSERT(a->gate->counts[a->state] > 0);
+    a->gate->counts[a->state]--;
+    gs_list_remove(&a->link);
+}
+
+static void
+move(struct arrival *a, enum arrival_state state)
+{
+    GS_ASSERT(state > a->state);
+    leave(a);
+    enter(a, state);
+}
+
+static uint32_t
+count_open(const struct gate *g)
+{
+    return g->counts[SILENT] + g->counts[QUEUED] + g->counts[HANDSHAKE] + g->counts[DOOR];
+}
+
+bool
+gate_empty(const struct gate *g)
+{
+    return count_open(g) + g->counts[CLOSING] == 0;
+}
+
+static void
+arrival_free(struct arrival *a)
+{
+    struct gate *g = a->gate;
+
+    leave(a);
+    g->by_address[a->bucket]--;
+    gs_free(a);
+    if (g->counts[QUEUED] > 0)
+        gs_loop_defer(g->worker->loop, &g->schedule);
+}
+
+static void
+refuse(struct arrival *a, enum reason why)
+{
+    if (why != REASON_NONE)
+        secure_refused(a->gate->worker, &a->from, why, tls_failure(a->stream));
+    a->gate->failures += a->state == HANDSHAKE;
+    move(a, CLOSING);
+    stream_close(a->stream);
+}
+
+/* ---- whose turn it is ---- */
+
+/* Lower ranks are served first. */
+static uint32_t
+rank(const struct arrival *a)
+{
+    return a->gate->by_address[a->bucket] + (a->stranger ? 4 * ARRIVALS_MAX : 0);
+}
+
+/* The oldest one of the highest rank in these states. */
+static struct arrival *
+pick_victim(struct gate *g, enum arrival_state from, enum arrival_state to)
+{
+    struct arrival *victim = NULL;
+
+    for (enum arrival_state s = from; s <= to; s++) {
+        GS_LIST_EACH(n, &g->lists[s]) {
+            struct arrival *a = GS_LIST_ENTRY(n, struct arrival, link);
+
+            if (!victim || rank(a) > rank(victim) ||
+                (rank(a) == rank(victim) && a->state_ms < victim->state_ms))
+                victim = a;
+        }
+    }
+    GS_ASSERT(victim);
+    return victim;
+}
+
+/* The newest one of the lowest rank: under overload, the older ones would time out anyway. */
+static struct arrival *
+pick_next(struct gate *g)
+{
+    struct arrival *next = NULL;
+
+    GS_LIST_EACH(n, &g->lists[QUEUED]) {
+        struct arrival *a = GS_LIST_ENTRY(n, struct arrival, link);
+
+        if (!next || rank(a) <= rank(next))
+            next = a;
+    }
+    return next;
+}
+
+static bool
+make_place(struct gate *g, const struct arrival *next)
+{
+    uint32_t running = g->counts[HANDSHAKE] + g->counts[DOOR];
+    struct arrival *victim;
+
+    if (next->stranger && g->failures >= FAILURES_PER_TICK)
+        return false;
+    if (running < HANDSHAKES_MIN || running < HANDSHAKES_MAX / g->worker->opts->workers)
+        return true;
+    victim = pick_victim(g, HANDSHAKE, DOOR);
+    if (rank(victim) < rank(next) + HANDSHAKES_MAX / 2 &&
+        g->worker->loop->now_ms - victim->state_ms < HANDSHAKE_SAFE_MS)
+        return false;
+    refuse(victim, REASON_TLS_BUSY);
+    return true;
+}
+
+static void
+on_schedule(struct gs_defer *d)
+{
+    struct gate *g = GS_CONTAINER(d, struct gate, schedule);
+    struct arrival *a;
+
+    while ((a = pick_next(g)) && make_place(g, a)) {
+        move(a, HANDSHAKE);
+        a->stream = mutual_accept(a->stream, g->worker->trust, GS_SLICE(TLS_HANDSHAKE_RECORD));
+        stream_attach(a->stream, &arrival_ops, a);
+    }
+}
+
+static void
+refuse_older(struct gate *g, uint64_t age_ms, enum reason why)
+{
+    for (enum arrival_state s = SILENT; s < CLOSING; s++) {
+        GS_LIST_EACH_SAFE(n, &g->lists[s]) {
+            struct arrival *a = GS_LIST_ENTRY(n, struct arrival, link);
+
+            if (g->worker->loop->now_ms - a->accepted_ms >= age_ms)
+                refuse(a, why);
+        }
+    }
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct gate *g = GS_CONTAINER(t, struct gate, tick);
+
+    refuse_older(g, ARRIVAL_MS, REASON_TLS_TIMEOUT);
+    g->failures = g->failures > FAILURES_PER_TICK ? g->failures - FAILURES_PER_TICK : 0;
+    if (g->failures > HANDSHAKES_MAX)
+        g->failures = HANDSHAKES_MAX;
+    on_schedule(&g->schedule);
+    if (count_open(g) > 0 || g->failures > 0)
+        gs_loop_arm(g->worker->loop, t, TICK_MS);
+}
+
+/* ---- one connection ---- */
+
+static bool
+is_trusted(const struct arrival *a, const struct trust_peer *peer)
+{
+    return trust_judge(a->gate->worker->trust, peer, gs_clock_wall_ms()) == TRUST_KEEP;
+}
+
+static void
+on_closed(void *sink)
+{
+    struct mesh_in *in = ((struct arrival *)sink)->gate->worker->mesh_in;
+
+    arrival_free(sink);
+    mesh_in_lost(in);
+}
+
+static struct gs_slice
+on_door_offer(struct door *d)
+{
+    return gs_buf_slice(&GS_CONTAINER(d, struct arrival, door)->gate->worker->trust->offer);
+}
+
+static void
+on_door_closed(struct door *d, struct gs_slice received)
+{
+    struct arrival *a = GS_CONTAINER(d, struct arrival, door);
+    const struct proxy_options *o = a->gate->worker->opts;
+
+    if (received.len > 0)
+        o->on_offer(o->offer_arg, &d->peer, received);
+    on_closed(a);
+}
+
+static void
+on_connected(void *sink)
+{
+    struct arrival *a = sink;
+    const struct trust_peer *peer = mutual_peer(a->stream);
+
+    counter_add(&a->gate->worker->counters.tls_handshakes, 1);
+    if (!is_trusted(a, peer)) { /* a ban came during the handshake */
+        refuse(a, REASON_TLS_NOT_MEMBER);
+    } else if (peer->door) {
+        move(a, DOOR);
+        a->door = (struct door){ .offer = on_door_offer, .closed = on_door_closed };
+        door_start(&a->door, a->stream);
+    } else {
+        mesh_in_open(a->gate->worker->mesh_in, a->stream, peer);
+        arrival_free(a);
+    }
+}
+
+static size_t
+on_room(void *sink)
+{
+    return ((struct arrival *)sink)->state == SILENT ? 1 : 0;
+}
+
+static void
+on_first_byte(void *sink, struct gs_slice first)
+{
+    struct arrival *a = sink;
+    struct worker *w = a->gate->worker;
+    struct trust_peer peer = { .level = TRUST_PLAINTEXT, .address = a->from };
+
+    if (gs_slice_eq(first, GS_SLICE(TLS_HANDSHAKE_RECORD))) {
+        move(a, QUEUED);
+        gs_loop_defer(w->loop, &a->gate->schedule);
+    } else if (is_trusted(a, &peer)) {
+        counter_add(&w->counters.mesh_plaintext, 1);
+        mesh_in_open(w->mesh_in, a->stream, &peer);
+        a->stream->sink_ops->data(a->stream->sink, first);
+        arrival_free(a);
+    } else {
+        refuse(a, REASON_TLS_PLAINTEXT);
+    }
+}
+
+static void
+on_ended(void *sink, enum stream_end how)
+{
+    struct arrival *a = sink;
+
+    (void)how;
+    refuse(a, mutual_refusal(a->stream));
+}
+
+/* Nothing is written, so nothing is drained. */
+static const struct stream_sink_ops arrival_ops = { on_room, on_first_byte, on_ended,
+                                                    NULL,    on_connected,  on_closed };
+
+void
+gate_accept(struct gate *g, struct stream *s)
+{
+    struct worker *w = g->worker;
+    struct arrival *a = gs_zalloc(sizeof(*a));
+
+    a->gate = g;
+    a->stream = s;
+    a->from = stream_peer_addr(s);
+    /* An IPv6 host can choose any address of its /64. */
+    a->bucket = (uint32_t)(gs_hash(a->from.ip, 8, w->opts->seed) % BUCKETS);
+    a->stranger = !trust_has_address(w->trust, &a->from, TRUST_ISSUED);
+    a->accepted_ms = w->loop->now_ms;
+    g->by_address[a->bucket]++;
+    stream_attach(s, &arrival_ops, a);
+    enter(a, SILENT);
+    if (count_open(g) > ARRIVALS_MAX / w->opts->workers)
+        refuse(pick_victim(g, SILENT, DOOR), REASON_TLS_BUSY);
+    if (!gs_timer_armed(&g->tick))
+        gs_loop_arm(w->loop, &g->tick, TICK_MS);
+}
+
+void
+gate_close(struct gate *g)
+{
+    refuse_older(g, 0, REASON_NONE);
+    gs_loop_disarm(g->worker->loop, &g->tick);
+    gs_defer_cancel(&g->schedule);
+}
+
+struct gate *
+gate_new(struct worker *w)
+{
+    struct gate *g = gs_zalloc(sizeof(*g));
+
+    g->worker = w;
+    for (size_t i = 0; i < ARRIVAL_STATES; i++)
+        gs_list_init(&g->lists[i]);
+    gs_timer_init(&g->tick, on_tick);
+    gs_defer_init(&g->schedule, on_schedule);
+    return g;
+}
+
+void
+gate_free(struct gate *g)
+{
+    GS_ASSERT(gate_empty(g));
+    gs_free(g);
+}

@@ -1,0 +1,78 @@
+/* secure.c - see secure.h. */
+#include "proxy/secure.h"
+
+#include <inttypes.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/log.h>
+
+#include "proxy/mesh.h"
+
+#define REFUSAL_LOG_MS 60000 /* between two lines for the same reason */
+
+static const struct credentials *
+credentials_of(const struct worker *w)
+{
+    return w->trust->credentials[w->trust->level];
+}
+
+void
+secure_fini(struct worker *w)
+{
+    for (size_t i = 0; i < w->principals.count; i++)
+        gs_free(w->principals.items[i]);
+    gs_free(w->principals.items);
+    memset(&w->principals, 0, sizeof(w->principals));
+    trust_unref(w->trust);
+}
+
+void
+secure_adopt(struct worker *w)
+{
+    struct trust *newest = proxy_trust(w->proxy);
+
+    if (newest == w->trust) {
+        trust_unref(newest);
+        return;
+    }
+    secure_fini(w);
+    w->trust = newest;
+    mesh_in_on_trust(w->mesh_in);
+    mesh_out_on_trust(w->mesh_out);
+}
+
+struct gs_slice
+secure_principal(struct worker *w, uint32_t caller)
+{
+    char id[SPIFFE_ID_MAX + 1];
+
+    if (!credentials_of(w))
+        return GS_SLICE("");
+    while (w->principals.count <= caller)
+        *GS_VEC_PUSH(&w->principals) = NULL;
+    if (!w->principals.items[caller]) /* a number keeps its name */
+        w->principals.items[caller] = gs_strdup(
+            credentials_principal(credentials_of(w), proxy_caller(w->proxy, caller)->name, id));
+    return gs_slice_str(w->principals.items[caller]);
+}
+
+struct gs_slice
+secure_trust_domain(struct worker *w)
+{
+    return gs_slice_str(credentials_of(w) ? credentials_domain(credentials_of(w)) : "");
+}
+
+void
+secure_refused(struct worker *w, const struct gs_addr *peer, enum reason why, const char *details)
+{
+    char address[GS_ADDR_TEXT];
+
+    counter_add(&w->counters.refused[why], 1);
+    if (w->loop->now_ms < w->refusal_log_ms[why])
+        return;
+    w->refusal_log_ms[why] = w->loop->now_ms + REFUSAL_LOG_MS;
+    GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_WARN, "tls.refused",
+                   "peer=%s reason=%s count=%" PRIu64 " why=\"%s\"", gs_addr_text(peer, address),
+                   reason_info(why)->name, atomic_load(&w->counters.refused[why]),
+                   details ? details : reason_info(why)->text);
+}

@@ -1,0 +1,16 @@
+/* secure.h - a worker's copy of the node's struct trust. */
+#pragma once
+
+#include <gossamer/trust.h>
+
+struct worker;
+
+/* Use the newest trust of the proxy, and close the connections that it forbids. */
+void secure_adopt(struct worker *w);
+void secure_fini(struct worker *w);
+/* The SPIFFE ID of a local caller; empty if the node has none. Valid until the end of the event. */
+struct gs_slice secure_principal(struct worker *w, uint32_t caller);
+struct gs_slice secure_trust_domain(struct worker *w); /* the same */
+/* Count and log a connection that was refused. peer: its address. details: may be NULL. */
+void secure_refused(struct worker *w, const struct gs_addr *peer, enum reason why,
+                    const char *details);
