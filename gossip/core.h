@@ -4,6 +4,11 @@
 #include <gossamer/gossip.h>
 #include <gossamer/rng.h>
 
+#include "gossip/admission.h"
+#include "gossip/clone.h"
+#include "gossip/mesh_id.h"
+#include "gossip/seeds.h"
+#include "gossip/self.h"
 #include "gossip/session.h"
 #include "gossip/member.h"
 #include "gossip/outbox.h"
@@ -26,6 +31,12 @@ struct gossip {
     struct rumors rumors;
     struct syncs syncs;
     struct readiness readiness;
+    struct seeds seeds;
+    struct mesh_id mesh;
+    struct self own;
+    struct clone clone;
+    struct admission admission;
+    struct quota_use quota; /* of this node */
     struct outbox outbox;
     uint64_t left_ms;         /* while leaving: when to stop sending; 0: done */
     uint64_t restart_ms;      /* while restarting: when to stop announcing it; 0: done */
@@ -33,11 +44,41 @@ struct gossip {
     struct gossip_counters n; /* counters that are not kept elsewhere */
 };
 
+enum source_kind {
+    SOURCE_DATAGRAM,
+    SOURCE_ACCEPTED, /* a stream that the peer opened */
+    SOURCE_OPENED,   /* a stream that this node opened */
+};
+
+struct source { /* where a packet of a verified session came from */
+    enum source_kind kind;
+    struct gs_addr address;
+    uint64_t sender; /* short id */
+    uint32_t key;    /* id of the mesh key that encrypted it */
+};
+
+static inline bool
+same_host(const struct gs_addr *a, const struct gs_addr *b)
+{
+    struct gs_addr host = *a;
+
+    host.port = b->port;
+    return gs_addr_eq(&host, b);
+}
+
+/* A node that is starting takes the whole mesh from the peer that it chose, without rates or
+ * quotas. */
+static inline bool
+source_is_initial(const struct gossip *g, const struct source *from)
+{
+    return from->kind == SOURCE_OPENED && !g->readiness.ready;
+}
+
 /* ---- gossip.c ---- */
 
 /* Process the claims and records of a packet from a verified session. */
-void gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *sender,
-                    const struct wire_packet *p, bool from_sync);
+void gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+                    const struct wire_packet *p);
 /* Digest roots of everything that this node has. */
 void gossip_roots(const struct gossip *g, uint64_t roots[WIRE_CLASSES]);
 uint32_t gossip_flags(const struct gossip *g); /* WIRE_READY, WIRE_POLICY */

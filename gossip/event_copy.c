@@ -7,11 +7,13 @@
 #include <string.h>
 
 #include <gossamer/alloc.h>
+#include <gossamer/crypto.h>
 
 static size_t
 bytes_needed(const struct gossip_event *e)
 {
     size_t bytes = e->key.len + e->node.name.len + e->node.meta.len +
+                   (e->node.public_key ? CRYPTO_PUBLIC_BYTES : 0) +
                    e->transaction.count * sizeof(struct gossip_member);
 
     for (size_t i = 0; i < e->transaction.count; i++)
@@ -50,6 +52,10 @@ event_copy_new(const struct gossip_event *e)
     move_text(&c->e.key, &at);
     move_text(&c->e.node.name, &at);
     move_text(&c->e.node.meta, &at);
+    if (e->node.public_key) {
+        c->e.node.public_key = memcpy(at, e->node.public_key, CRYPTO_PUBLIC_BYTES);
+        at += CRYPTO_PUBLIC_BYTES;
+    }
     GS_ASSERT(at == c->bytes + bytes);
     if (e->type == GOSSIP_EVENT_RECORD)
         gossip_record_keep(&e->record);

@@ -7,9 +7,9 @@
  *
  * Anyone who can reach the port can open a stream. So until its first complete frame, a stream
  * costs a descriptor and little memory: the buffer grows with the bytes received, not with the
- * announced length. A stream that sends no frame is closed after SILENT_MS, or earlier if its slot
- * is needed. FLUSHING and LINGERING avoid a TCP reset: closing a socket with unread input would
- * send one, and the peer could lose the last frame. */
+ * announced length. A stream that sends no frame is closed after SILENT_MS. The core decides who
+ * gets a place (streams.c). FLUSHING and LINGERING avoid a TCP reset: closing a socket with
+ * unread input would send one, and the peer could lose the last frame. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -32,10 +32,8 @@ enum {
     HEADER_BYTES = 4,
     READ_BYTES = 64 * 1024,
     CONNECT_MS = 2000,
-    SILENT_MS = 5000,    /* for the first complete frame of an accepted stream */
-    SILENT_MIN_MS = 500, /* a silent stream keeps its slot for at least this long */
-    /* Includes streams in FLUSHING and LINGERING. */
-    ACCEPTED_MAX = SYNC_IN_MAX + PROBE_STREAMS_MAX + 4,
+    SILENT_MS = 5000,                     /* for the first complete frame of an accepted stream */
+    ACCEPTED_MAX = 2 * SYNC_ACCEPTED_MAX, /* with more, closed streams do not linger */
 };
 
 enum frame_state { CONNECTING, OPEN, FLUSHING, LINGERING, CLOSED, STATES };
@@ -72,9 +70,8 @@ struct frame_stream {
     bool accepted;     /* false: opened by this node */
     bool heard;        /* a complete frame was received */
     struct gs_addr to; /* only if opened by this node */
-    uint64_t since_ms;
-    struct gs_buf in; /* frame header and body received so far */
-    char *out;        /* frame being sent; NULL: none */
+    struct gs_buf in;  /* frame header and body received so far */
+    char *out;         /* frame being sent; NULL: none */
     size_t out_len, out_at;
     size_t discarded; /* bytes received after the core closed the stream */
 };
@@ -241,7 +238,7 @@ on_bytes(struct frame_stream *s, struct gs_slice bytes)
         if (s->in.len < HEADER_BYTES && !buffer_bytes(s, HEADER_BYTES, &bytes))
             return;
         length = frame_length(&s->in);
-        if (length == 0 || length > FRAME_BYTES_MAX) {
+        if (length == 0 || length > gossip_stream_frame_max(s->io->core, s->number)) {
             gossip_io_count(&s->io->n.frames_refused);
             stream_ended(s, false);
             return;
@@ -335,7 +332,6 @@ stream_new(struct frames *f, int fd, enum frame_state state)
     s->frames = f;
     s->io = f->io;
     s->fd = fd;
-    s->since_ms = f->io->loop->now_ms;
     gs_fsm_init(&s->fsm, &stream_def, state);
     gs_timer_init(&s->timer, on_timer);
     gs_buf_init(&s->in, HEADER_BYTES);
@@ -398,31 +394,6 @@ frames_open(struct frames *f, uint32_t stream, const struct gs_addr *to)
 
 /* ---- accepting ---- */
 
-/* Close the oldest stream that has sent no frame yet. */
-static bool
-make_room(struct frames *f)
-{
-    GS_LIST_EACH(n, &f->streams) {
-        struct frame_stream *s = GS_LIST_ENTRY(n, struct frame_stream, link);
-
-        if (!s->accepted || s->heard || !gs_fsm_is(&s->fsm, OPEN))
-            continue;
-        if (f->io->loop->now_ms - s->since_ms < SILENT_MIN_MS)
-            return false; /* all others are newer */
-        stream_ended(s, false);
-        return true;
-    }
-    return false;
-}
-
-static uint32_t
-accept_stream(struct frames *f, const struct gs_addr *from)
-{
-    struct gossip_io *io = f->io;
-
-    return f->accepted < ACCEPTED_MAX ? gossip_stream_accept(io->core, io->loop->now_ms, from) : 0;
-}
-
 static void
 on_accepted(void *arg, int fd)
 {
@@ -438,9 +409,7 @@ on_accepted(void *arg, int fd)
         close(fd); /* it has left again */
         return;
     }
-    number = accept_stream(f, &from);
-    if (number == 0 && make_room(f))
-        number = accept_stream(f, &from);
+    number = gossip_stream_accept(f->io->core, f->io->loop->now_ms, &from);
     gossip_io_request_turn(f->io);
     if (number == 0) {
         gossip_io_count(&f->io->n.streams_refused);
@@ -503,7 +472,7 @@ frames_end(struct frames *f, uint32_t stream)
 
     if (!s)
         return;
-    if (gs_fsm_is(&s->fsm, CONNECTING)) {
+    if (gs_fsm_is(&s->fsm, CONNECTING) || (s->accepted && f->accepted > ACCEPTED_MAX)) {
         stream_close(s);
         return;
     }

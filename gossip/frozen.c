@@ -3,6 +3,7 @@
  *
  *     GOSSIP_FRAME_RECORD   the bytes of one version, of the current ones and of the history
  *     GOSSIP_FRAME_FLOOR    store.floor_hlc, 8 bytes little endian
+ *     GOSSIP_FRAME_MESH     the mesh id, 4 bytes big endian
  *     GOSSIP_FRAME_DEAD     id of a member, and since when it is dead: wall clock, big endian
  *
  * Without the last kind, a node that restarts often would never remove dead members. */
@@ -14,6 +15,7 @@
 #include "gossip/core.h"
 
 #define FLOOR_BYTES 8
+#define MESH_BYTES 4
 #define DEAD_BYTES (GS_ID_BYTES + 8)
 
 struct small_frame { /* all but records */
@@ -46,6 +48,15 @@ add_floor(struct gossip_frozen *f, uint64_t floor)
 }
 
 static void
+add_mesh(struct gossip_frozen *f, uint32_t id)
+{
+    struct small_frame *frame = GS_VEC_PUSH(&f->others);
+
+    *frame = (struct small_frame){ .kind = GOSSIP_FRAME_MESH, .len = MESH_BYTES };
+    wire_put_u64(frame->bytes, (uint64_t)id << 32);
+}
+
+static void
 add_dead(struct gossip_frozen *f, const struct gs_id *id, uint64_t since_wall_ms)
 {
     struct small_frame *frame = GS_VEC_PUSH(&f->others);
@@ -70,6 +81,8 @@ gossip_freeze(const struct gossip *g)
         for (unsigned k = 0; k < r->former_count; k++)
             add_version(f, r->former[k].v);
     }
+    if (g->mesh.id != 0)
+        add_mesh(f, g->mesh.id);
     if (s->floor_hlc > 0)
         add_floor(f, s->floor_hlc);
     for (size_t i = 0; s->wall_ahead_ms > 0 && i < g->members.count; i++) {
@@ -152,13 +165,19 @@ restore_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct gs_sl
 {
     uint64_t boot = g->records.boot;
     struct record *r;
+    struct gs_id owner;
     gs_err e = records_restore(&g->records, now_ms, wall_ms, bytes, &r, why);
 
     if (!g->sessions)
         return e;
     if (g->records.boot != boot)
         members_replace_self(g, boot, g->members.incarnation);
-    if (r && r->current->r.class == GOSSIP_OWNER && r->current->r.kind == GOSSIP_KIND_NODE)
+    if (!r || r->current->r.class != GOSSIP_OWNER)
+        return e;
+    owner = r->current->r.version.writer;
+    if (!members_find(&g->members, &owner) && !admission_add(g, now_ms, NULL, &owner))
+        records_forget(&g->records, &owner);
+    else if (r->current->r.kind == GOSSIP_KIND_NODE)
         member_on_record(g, now_ms, r);
     return e;
 }
@@ -176,7 +195,22 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
         return restore_floor(&g->records.store, bytes, why);
     case GOSSIP_FRAME_DEAD:
         return restore_dead(&g->members, now_ms, wall_ms, bytes, why);
+    case GOSSIP_FRAME_MESH:
+        if (bytes.len != MESH_BYTES)
+            return gs_refuse(why, GS_E_MALFORMED, "a mesh id must have %d bytes", MESH_BYTES);
+        mesh_id_set(g, wire_u32(bytes.ptr));
+        return GS_E_OK;
     default:
         return gs_refuse(why, GS_E_UNSUPPORTED, "unknown frame kind %u", kind);
     }
+}
+
+bool
+gossip_frame_is_of_member(uint16_t kind, struct gs_slice bytes)
+{
+    struct wire_record w;
+
+    return kind == GOSSIP_FRAME_DEAD ||
+           (kind == GOSSIP_FRAME_RECORD && wire_read_record(bytes, &w) == GS_E_OK &&
+            w.r.class == GOSSIP_OWNER);
 }

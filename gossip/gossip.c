@@ -22,7 +22,7 @@ gossip_refusal_name(enum gossip_refusal r)
         [GOSSIP_REFUSAL_JUNK] = "junk",       [GOSSIP_REFUSAL_KEY] = "key",
         [GOSSIP_REFUSAL_FORGED] = "forged",   [GOSSIP_REFUSAL_REPLAYED] = "replayed",
         [GOSSIP_REFUSAL_UNKNOWN] = "unknown", [GOSSIP_REFUSAL_MALFORMED] = "malformed",
-        [GOSSIP_REFUSAL_OWN] = "own",
+        [GOSSIP_REFUSAL_OWN] = "own",         [GOSSIP_REFUSAL_MESH] = "mesh",
     };
 
     GS_ASSERT(r < GOSSIP_REFUSALS);
@@ -41,27 +41,6 @@ static uint32_t
 or_default(uint32_t given, uint32_t usual)
 {
     return given ? given : usual;
-}
-
-/* Publish this node's own record. */
-static void
-write_node_record(struct gossip *g, uint64_t now_ms)
-{
-    struct wire_node n = {
-        .name = g->name, .address = g->address, .meta = g->meta, .has_format_2 = true
-    };
-    struct gossip_put_result ignored;
-    struct gs_buf value;
-    struct gs_why why;
-
-    gs_buf_init(&value, GOSSIP_NAME_MAX + GOSSIP_META_MAX + 64);
-    GS_ASSERT(wire_put_node(&value, &n) == GS_E_OK);
-    GS_ASSERT(records_put_own(&g->records, now_ms,
-                              &(struct gossip_op){ .kind = GOSSIP_KIND_NODE,
-                                                   .key = GS_SLICE("node"),
-                                                   .value = gs_buf_slice(&value) },
-                              &ignored, &why) == GS_E_OK);
-    gs_buf_fini(&value);
 }
 
 struct gossip *
@@ -83,6 +62,7 @@ gossip_new(const struct gossip_options *o)
     syncs_init(&g->syncs);
     readiness_init(&g->readiness);
     outbox_init(&g->outbox);
+    g->admission = (struct admission){ .seed = o->seed, .audit_ms = UINT64_MAX };
     if (o->address.family == 0)
         return g;
     GS_ASSERT(o->name.len > 0 && o->name.len <= GOSSIP_NAME_MAX);
@@ -90,7 +70,8 @@ gossip_new(const struct gossip_options *o)
     GS_ASSERT(o->keys && o->keys->count > 0);
     GS_ASSERT(o->boot > 0);
     g->sessions = sessions_new(&o->self, o->session, o->keys, &g->rng);
-    write_node_record(g, 0);
+    clone_init(&g->clone, o);
+    self_publish(g, 0);
     members_add_self(g);
     return g;
 }
@@ -109,6 +90,7 @@ gossip_free(struct gossip *g)
     sessions_free(g->sessions);
     gs_free((void *)(uintptr_t)g->name.ptr);
     gs_free((void *)(uintptr_t)g->meta.ptr);
+    explicit_bzero(&g->clone.key, sizeof(g->clone.key));
     gs_free(g);
 }
 
@@ -116,7 +98,7 @@ void
 gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyring *keys)
 {
     sessions_set_keys(g->sessions, keys);
-    readiness_retry(g, now_ms); /* peers may have refused the former keys */
+    seeds_retry(g, now_ms); /* peers may have refused the former keys */
 }
 
 uint64_t
@@ -136,7 +118,10 @@ gossip_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size
 {
     GS_ASSERT(g->sessions);
     probes_start(g, now_ms);
-    readiness_join(g, now_ms, seeds, count);
+    gossip_set_seeds(g, now_ms, seeds, count);
+    readiness_join(g, now_ms);
+    seeds_retry(g, now_ms);
+    seeds_tick(g, now_ms);
 }
 
 void
@@ -146,8 +131,7 @@ gossip_set_meta(struct gossip *g, uint64_t now_ms, struct gs_slice meta)
     GS_ASSERT(meta.len <= GOSSIP_META_MAX);
     gs_free((void *)(uintptr_t)g->meta.ptr);
     g->meta = copy(meta);
-    if (!g->members.leaving)
-        write_node_record(g, now_ms);
+    self_publish(g, now_ms);
 }
 
 static void
@@ -190,7 +174,8 @@ gossip_leave(struct gossip *g, uint64_t now_ms)
 bool
 gossip_has_left(const struct gossip *g)
 {
-    return g->members.leaving && (g->rumors.flush_ms == UINT64_MAX || g->left_ms == 0);
+    return g->members.leaving &&
+           (g->clone.state == CLONE_SILENT || g->rumors.flush_ms == UINT64_MAX || g->left_ms == 0);
 }
 
 /* A higher incarnation, as in gossip_leave(): it ends suspicions, and digests differ from those of
@@ -213,7 +198,8 @@ gossip_restart(struct gossip *g, uint64_t now_ms)
 bool
 gossip_restart_announced(const struct gossip *g)
 {
-    return g->members.restarting && (g->restart_ms == 0 || !gs_list_linked(&g->rumors.own.link));
+    return g->members.restarting && (g->clone.state == CLONE_SILENT || g->restart_ms == 0 ||
+                                     !gs_list_linked(&g->rumors.own.link));
 }
 
 bool
@@ -239,62 +225,61 @@ gossip_flags(const struct gossip *g)
            (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
 }
 
-/* A record about this node that comes from another node. Either this node withdrew it before a
- * restart, and it must be withdrawn again. Or this node lost its disk and has reused the version,
- * so it must raise its boot number. */
-static void
-merge_own_record(struct gossip *g, uint64_t now_ms, const struct wire_record *w,
-                 struct gs_slice bytes)
+/* A node has exactly one record of kind NODE, and never deletes it. *n: its value. */
+static bool
+is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, struct wire_node *n)
 {
-    struct gossip_record current;
-    struct gossip_put_result ignored;
-    struct gs_why why;
-    bool have = gossip_find(g, GOSSIP_OWNER, &g->self, w->r.key, &current);
+    bool is_node = gs_slice_eq(r->key, GS_SLICE("node"));
 
-    if (g->members.leaving || g->records.boot == BOOT_MAX)
-        return; /* this node cannot start a new boot */
-    if (w->r.version.generation > g->records.boot ||
-        (have && gs_version_cmp(&w->r.version, &current.version) >= 0 &&
-         !gs_slice_eq(bytes, current.bytes))) {
-        uint64_t boot = g->records.boot;
+    if (r->version.generation > records_ceiling(wall_ms))
+        return false;
+    if (!is_node)
+        return r->kind >= GOSSIP_KIND_USER;
+    return r->kind == GOSSIP_KIND_NODE && !r->tombstone && bytes <= NODE_RECORD_BYTES_MAX &&
+           wire_read_node(r->value, n) == GS_E_OK;
+}
 
-        records_reboot(&g->records, now_ms, w->r.version.generation);
-        members_replace_self(g, boot, g->members.incarnation);
-        rumor_own(g, now_ms);
-        have = gossip_find(g, GOSSIP_OWNER, &g->self, w->r.key, &current);
-    }
-    if (have || w->r.tombstone)
-        return;
-    (void)!records_put_own(
-        &g->records, now_ms,
-        &(struct gossip_op){ .kind = w->r.kind, .key = w->r.key, .remove = true }, &ignored, &why);
+/* Every record about a node belongs to a member, so that it is removed with the member. */
+static bool
+admit_owner(struct gossip *g, uint64_t now_ms, const struct source *from,
+            const struct gs_version *v, const struct wire_node *n)
+{
+    const struct member *m = members_find(&g->members, &v->writer);
+
+    if (forgotten_has(&g->members.forgotten, now_ms, &v->writer, v->generation))
+        return false;
+    if (m)
+        return !member_is_dismissed(member_hot(&g->members, m)) ||
+               v->generation > member_hot(&g->members, m)->boot;
+    if (member_key_matches(n, &v->writer))
+        admission_evict_impostor(g, now_ms, &v->writer);
+    return admission_add(g, now_ms, from, &v->writer) != NULL;
 }
 
 static void
-merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *sender,
-             struct gs_slice bytes)
+merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+             const struct gs_id *sender, struct gs_slice bytes)
 {
+    struct wire_node n = { .public_key = NULL };
     enum gossip_merged outcome;
     struct wire_record w;
     struct record *r;
     struct gs_why why;
 
-    if (wire_read_record(bytes, &w) != GS_E_OK) {
+    if (wire_read_record(bytes, &w) != GS_E_OK ||
+        (w.r.class == GOSSIP_OWNER && !is_valid_owned(&w.r, bytes.len, wall_ms, &n))) {
         g->records.malformed++;
         return;
     }
-    if (w.r.class == GOSSIP_OWNER) {
-        if (w.r.version.generation > BOOT_MAX) {
-            g->records.malformed++;
-            return;
-        }
-        if (gs_id_eq(&w.r.version.writer, &g->self)) {
-            merge_own_record(g, now_ms, &w, bytes);
-            return;
-        }
-        if (forgotten_has(&g->members.forgotten, now_ms, &w.r.version.writer,
-                          w.r.version.generation))
-            return;
+    if (records_is_own(&g->records, &w.r)) {
+        self_merge(g, now_ms, from, &w, bytes);
+        return;
+    }
+    if (w.r.class == GOSSIP_OWNER && !admit_owner(g, now_ms, from, &w.r.version, &n))
+        return;
+    if (!quota_admits(g, now_ms, from, &w.r, bytes)) {
+        g->n.refused++;
+        return;
     }
     if (records_merge(&g->records, now_ms, wall_ms, sender, bytes, &outcome, &r, &why) != GS_E_OK)
         return; /* already counted */
@@ -305,19 +290,26 @@ merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct g
 }
 
 void
-gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *sender,
-               const struct wire_packet *p, bool from_sync)
+gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
+               const struct wire_packet *p)
 {
     static const struct gs_id nobody;
+    struct member *m = members_find_short_id(&g->members, from->sender);
     struct wire_claim_at at = { 0 };
     struct wire_claim c;
 
+    if (m && (from->kind == SOURCE_OPENED || p->probe.type == WIRE_ACK))
+        admission_proven(g, m);
     for (size_t i = 0; i < p->record_count; i++)
-        merge_record(g, now_ms, wall_ms, sender ? sender : &nobody, p->records[i]);
+        merge_record(g, now_ms, wall_ms, from, m ? &m->id : &nobody, p->records[i]);
     while (wire_next_claim(p, &at, &c)) {
-        if (member_merge(g, now_ms, &c, from_sync) == MEMBER_LIMIT)
+        if (c.boot > records_ceiling(wall_ms))
             g->n.refused++;
+        else
+            (void)member_merge(g, now_ms, &c, from);
     }
+    if (m)
+        member_heard(m, now_ms);
 }
 
 /* ---- datagrams ---- */
@@ -343,6 +335,8 @@ challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
     packet_init(&room);
     if (p->probe.type == WIRE_PING && short_id(&p->probe.target) == short_id(&g->self))
         room.p.probe = (struct wire_probe){ .type = WIRE_ACK, .sequence = p->probe.sequence };
+    else if (gossip_flags(g) == 0 && p->echo == 0)
+        room.p.pad = GS_SLICE("-"); /* so that the peer may respond with its flags */
     packet_send_as(g, now_ms, o->sender, from, o->format, &room);
     outbox_limit_last(g, before, answered_bytes);
     g->n.challenges++;
@@ -350,13 +344,17 @@ challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
 
 static void
 process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs_addr *from,
-                 uint64_t sender, const struct wire_packet *p)
+                 const struct session_packet *o, const struct wire_packet *p)
 {
-    struct member *m = members_find_short_id(&g->members, sender);
+    struct source source = { SOURCE_DATAGRAM, *from, o->sender, o->key };
+    uint64_t sender = o->sender;
 
-    gossip_process(g, now_ms, wall_ms, m ? &m->id : NULL, p, false);
-    if (m)
-        member_heard(m, now_ms);
+    seeds_heard(g, now_ms, &source);
+    if (p->flags & WIRE_KNOCK)
+        challenge(g, now_ms, from, o, p, PACKET_BYTES_MAX);
+    if (!mesh_id_accepts(g, now_ms, from, o->mesh, p->flags) || (p->flags & WIRE_KNOCK))
+        return;
+    gossip_process(g, now_ms, wall_ms, &source, p);
     if (p->probe.type)
         probe_recv(g, now_ms, sender, from, &p->probe);
     if (p->announce.len > 0)
@@ -367,6 +365,20 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
         sync_roots(g, now_ms, from, p->roots);
         readiness_heard(g, now_ms, p->flags, p->roots);
     }
+}
+
+/* A seed is this node itself, or a clone sent the packet. */
+static void
+process_own(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+            const struct session_packet *o, struct gs_slice *records)
+{
+    struct wire_packet p;
+
+    if (wire_read_packet(o->body, &p, records) != GS_E_OK)
+        return;
+    if (session_is_own(g->sessions, o->session) && (p.flags & WIRE_KNOCK))
+        seeds_heard(g, now_ms, &(struct source){ SOURCE_DATAGRAM, *from, o->sender, o->key });
+    clone_on_packet(g, now_ms, &p);
 }
 
 void
@@ -381,9 +393,11 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
     bool began;
 
     GS_ASSERT(g->sessions);
+    if (g->clone.state == CLONE_SILENT)
+        return;
     g->n.received[GOSSIP_DATAGRAM]++;
     g->n.received_bytes[GOSSIP_DATAGRAM] += bytes.len;
-    if (bytes.len > PACKET_BYTES_MAX) {
+    if (bytes.len > PACKET_BYTES_MAX || from->port == 0) {
         refuse(g, GOSSIP_REFUSAL_JUNK);
         return;
     }
@@ -392,6 +406,8 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
         refuse(g, o.refusal);
         if (o.refusal == GOSSIP_REFUSAL_KEY)
             members_unknown_key(g, now_ms, from, o.sender);
+        if (o.refusal == GOSSIP_REFUSAL_OWN)
+            process_own(g, now_ms, from, &o, records);
         return;
     }
     if (g->members.leaving && o.verdict == PACKET_UNVERIFIED)
@@ -408,7 +424,7 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
         return;
     }
     sessions_note_key(g->sessions, now_ms, o.key);
-    process_datagram(g, now_ms, wall_ms, from, o.sender, &p);
+    process_datagram(g, now_ms, wall_ms, from, &o, &p);
     if (p.challenge != 0)
         outbox_resend(g, now_ms, o.sender);
 }
@@ -459,7 +475,7 @@ void
 gossip_tick(struct gossip *g, uint64_t now_ms)
 {
     records_tick(&g->records, now_ms);
-    if (!g->sessions || !g->readiness.started)
+    if (!g->sessions || !g->readiness.started || g->clone.state == CLONE_SILENT)
         return;
     if (g->members.leaving) {
         rumor_tick(g, now_ms);
@@ -473,7 +489,12 @@ gossip_tick(struct gossip *g, uint64_t now_ms)
     probes_tick(g, now_ms);
     members_tick(g, now_ms);
     syncs_tick(g, now_ms);
+    admission_tick(g, now_ms);
+    self_tick(g, now_ms);
+    seeds_tick(g, now_ms);
     readiness_tick(g, now_ms);
+    mesh_id_tick(g, now_ms);
+    clone_tick(g, now_ms);
     rumor_tick(g, now_ms);
 }
 
@@ -482,7 +503,7 @@ gossip_deadline_ms(const struct gossip *g)
 {
     uint64_t due = records_deadline_ms(&g->records);
 
-    if (!g->sessions || !g->readiness.started)
+    if (!g->sessions || !g->readiness.started || g->clone.state == CLONE_SILENT)
         return due;
     due = earlier(due, gs_list_empty(&g->records.unsent) ? g->rumors.flush_ms : 0);
     if (g->members.leaving)
@@ -491,6 +512,8 @@ gossip_deadline_ms(const struct gossip *g)
         due = earlier(due, g->restart_ms);
     due = earlier(due, accusation_deadline_ms(g));
     due = earlier(due, syncs_deadline_ms(g));
+    due = earlier(due, earlier(g->seeds.retry_ms, g->admission.audit_ms));
+    due = earlier(due, earlier(self_deadline_ms(g), clone_deadline_ms(g)));
     return earlier(due, readiness_deadline_ms(g));
 }
 
@@ -500,15 +523,9 @@ gs_err
 gossip_put(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gossip_op *ops,
            size_t n, struct gossip_put_result *results, struct gs_why *why)
 {
+    if (g->sessions && quota_check_put(g, ops, n, why) != GS_E_OK)
+        return GS_E_LIMIT;
     return records_put(&g->records, now_ms, wall_ms, ops, n, results, why);
-}
-
-gs_err
-gossip_put_own(struct gossip *g, uint64_t now_ms, const struct gossip_op *op,
-               struct gossip_put_result *result, struct gs_why *why)
-{
-    GS_ASSERT(op->kind >= GOSSIP_KIND_USER);
-    return records_put_own(&g->records, now_ms, op, result, why);
 }
 
 bool

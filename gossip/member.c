@@ -17,9 +17,6 @@
 
 #include "gossip/core.h"
 
-/* No node is suspected that often, so a higher value is forged. */
-#define INCARNATION_MAX (UINT32_MAX / 2)
-
 const char *
 gossip_state_name(enum gossip_state s)
 {
@@ -37,7 +34,7 @@ member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation, enum 
     uint64_t x = wire_u64((const char *)id->bytes);
     enum gossip_state counted = s == GOSSIP_SUSPECT ? GOSSIP_ALIVE : s;
 
-    if (s == GOSSIP_UNKNOWN)
+    if (s == GOSSIP_UNKNOWN || (s == GOSSIP_LEFT && incarnation == INCARNATION_MAX))
         return 0;
     /* the finaliser of splitmix64 */
     x ^= boot * UINT64_C(0x9e3779b97f4a7c15);
@@ -128,18 +125,38 @@ set_state(struct gossip *g, uint64_t now_ms, struct member *m, uint64_t boot, ui
         grace_end(m);
     if (s == GOSSIP_DEAD || s == GOSSIP_LEFT)
         members_schedule_reap(t, now_ms);
+    if (s != GOSSIP_SUSPECT && m->account == 0)
+        h->audits = 0;
     m->removing = false;
+    if (!h->has_record)
+        gs_list_remove(&m->changed); /* it may have been queued for removal */
     members_enqueue(t, m);
+    if (h->has_record && member_is_dismissed(h))
+        members_remove_soon(t, m);
 }
 
-/* Packets identify their sender by the first 8 bytes of its id. Two members with the same prefix
- * could not be told apart, so only the first one is accepted. */
-static bool
-has_same_short_id(const struct gossip *g, const struct gs_id *id)
+void
+member_evict(struct gossip *g, uint64_t now_ms, struct member *m)
 {
-    uint64_t prefix = short_id(id);
+    const struct member_hot *h = member_hot(&g->members, m);
 
-    return prefix == short_id(&g->self) || members_find_short_id(&g->members, prefix) != NULL;
+    set_state(g, now_ms, m, h->boot, h->incarnation, GOSSIP_DEAD);
+    members_remove_soon(&g->members, m);
+}
+
+gs_err
+gossip_forget(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    struct member *m = members_find(&g->members, id);
+
+    if (!m || !m->record)
+        return GS_E_NOT_FOUND;
+    if (member_is_live(&g->members, m))
+        return GS_E_CONFLICT;
+    set_state(g, now_ms, m, members_last_boot(member_hot(&g->members, m)), INCARNATION_MAX,
+              GOSSIP_LEFT);
+    rumor_claim(g, now_ms, m);
+    return GS_E_OK;
 }
 
 /* ---- suspicion (Lifeguard, LHA-Suspicion) ---- */
@@ -300,45 +317,27 @@ member_end_grace(struct gossip *g, uint64_t now_ms, struct member *m)
 
 /* ---- claims ---- */
 
-/* Raise this node's incarnation above that of the claim, within bounds, since other nodes ignore
- * values beyond them. Returns false if no higher value exists. */
-static bool
-raise_incarnation(struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
-{
-    struct members *t = &g->members;
-
-    if (c->boot > g->records.boot) { /* this node lost its disk and its clock went backwards */
-        records_reboot(&g->records, now_ms, c->boot);
-        t->incarnation = g->records.boot > c->boot ? 1 : c->incarnation + 1;
-    } else if (c->incarnation < INCARNATION_MAX) {
-        t->incarnation = c->incarnation + 1;
-    } else if (g->records.boot < BOOT_MAX) {
-        records_reboot(&g->records, now_ms, g->records.boot);
-        t->incarnation = 1;
-    } else {
-        return false;
-    }
-    return true;
-}
-
 /* A claim about this node. Refute it if it is wrong. */
 static enum member_merged
 refute(struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
 {
     struct members *t = &g->members;
-    uint64_t former_boot = g->records.boot;
     uint32_t former = t->incarnation;
 
-    if (t->leaving || c->boot < g->records.boot)
+    if (t->leaving || g->clone.state >= CLONE_YIELDING || c->boot < g->records.boot)
         return MEMBER_STALE;
     if (c->boot == g->records.boot &&
         (c->incarnation < t->incarnation ||
          (c->incarnation == t->incarnation && c->state == GOSSIP_ALIVE &&
           (t->restarting || !c->restarting))))
         return MEMBER_STALE;
-    if (!raise_incarnation(g, now_ms, c))
-        return MEMBER_STALE;
-    members_replace_self(g, former_boot, former);
+    /* A restart and a leave each need one more incarnation. */
+    if (c->boot > g->records.boot || c->incarnation >= INCARNATION_MAX - 3) {
+        self_exceed(g, now_ms, c->boot);
+    } else {
+        t->incarnation = c->incarnation + 1;
+        members_replace_self(g, g->records.boot, former);
+    }
     if (c->state != GOSSIP_ALIVE) {
         g->n.refutations++;
         probe_health(g, +1);
@@ -415,6 +414,8 @@ apply(struct gossip *g, uint64_t now_ms, struct member *m, const struct wire_cla
         (void)grace_begin(g, now_ms, m);
     if (!was_live && member_is_live(&g->members, m))
         probe_add(g, m);
+    if (c->state == GOSSIP_LEFT && was != GOSSIP_LEFT && was != GOSSIP_UNKNOWN)
+        probe_now(g, now_ms, m); /* no later packet would let it refute a lie */
     if (was == GOSSIP_UNKNOWN && c->state == GOSSIP_DEAD)
         return MEMBER_NEWS; /* other nodes know this already */
     rumor_claim(g, now_ms, m);
@@ -459,21 +460,22 @@ is_in_grace(const struct gossip *g, const struct member *m, const struct wire_cl
 static bool
 may_add(const struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
 {
-    if (c->state == GOSSIP_DEAD || c->state == GOSSIP_LEFT || has_same_short_id(g, &c->id))
+    if (c->state == GOSSIP_DEAD || c->state == GOSSIP_LEFT)
         return false;
     return c->state == GOSSIP_ALIVE ||
            !forgotten_has(&g->members.forgotten, now_ms, &c->id, c->boot);
 }
 
 enum member_merged
-member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim, bool from_sync)
+member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
+             const struct source *from)
 {
     struct members *t = &g->members;
     struct wire_claim c = *claim;
     struct member *m;
     int order;
 
-    if (c.incarnation > INCARNATION_MAX || c.boot > BOOT_MAX)
+    if (c.incarnation > INCARNATION_MAX)
         return MEMBER_STALE;
     if (gs_id_eq(&c.id, &g->self))
         return refute(g, now_ms, &c);
@@ -481,18 +483,21 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim, 
     if (!m) {
         if (!may_add(g, now_ms, &c))
             return MEMBER_STALE;
-        if (t->count >= MEMBERS_MAX)
+        m = admission_add(g, now_ms, from, &c.id);
+        if (!m)
             return MEMBER_LIMIT;
         forgotten_remove(&t->forgotten, &c.id);
-        m = members_add(g, now_ms, &c.id);
     }
+    if (c.state == GOSSIP_LEFT && c.incarnation == INCARNATION_MAX &&
+        member_hot(t, m)->state == GOSSIP_ALIVE)
+        c.state = GOSSIP_SUSPECT; /* the operator was on the other side of a partition */
     if (is_in_grace(g, m, &c))
         return MEMBER_STALE;
     if (is_late_restart(member_hot(t, m), &c))
         return merge_late_restart(g, now_ms, m, &c);
     order = compare(member_hot(t, m), &c);
-    if (from_sync && c.state == GOSSIP_DEAD && member_is_presumed_alive(member_hot(t, m)) &&
-        order < 0)
+    if (from->kind != SOURCE_DATAGRAM && c.state == GOSSIP_DEAD &&
+        member_is_presumed_alive(member_hot(t, m)) && order < 0)
         c.state = GOSSIP_SUSPECT; /* a digest exchange alone never declares a member dead */
     order = compare(member_hot(t, m), &c);
     if (order == 0)
@@ -532,6 +537,32 @@ member_own_claim(const struct gossip *g)
 
 /* ---- records ---- */
 
+bool
+member_key_matches(const struct wire_node *n, const struct gs_id *id)
+{
+    struct gs_id derived;
+
+    if (!n->public_key)
+        return false;
+    derived = crypto_key_id(n->public_key);
+    return gs_id_eq(&derived, id);
+}
+
+/* If the member is still at its former address, the new record is from a clone or a liar. Only
+ * the member can correct that, and it would get no more packets. */
+static void
+warn_former_address(struct gossip *g, uint64_t now_ms, const struct member *m,
+                    const struct version *v)
+{
+    struct packet_builder room;
+
+    packet_init(&room);
+    room.p.has_roots = true; /* they start an exchange if the record does not fit */
+    gossip_roots(g, room.p.roots);
+    (void)packet_record(&room, v->r.bytes);
+    packet_send(g, now_ms, short_id(&m->id), &m->address, &room);
+}
+
 void
 member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
 {
@@ -542,18 +573,13 @@ member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
     struct wire_node n;
 
     GS_ASSERT(v->r.class == GOSSIP_OWNER && v->r.kind == GOSSIP_KIND_NODE);
-    if (gs_id_eq(id, &g->self) || v->r.tombstone || wire_read_node(v->r.value, &n) != GS_E_OK)
+    if (!m || v->r.tombstone || wire_read_node(v->r.value, &n) != GS_E_OK)
         return;
-    if (!m) {
-        if (has_same_short_id(g, id) ||
-            forgotten_has(&g->members.forgotten, now_ms, id, v->r.version.generation))
-            return;
-        if (g->members.count >= MEMBERS_MAX) {
-            g->n.refused++;
-            return;
-        }
-        m = members_add(g, now_ms, id);
-    }
+    if (was_placed && g->readiness.started && !gs_addr_eq(&m->address, &n.address))
+        warn_former_address(g, now_ms, m, v);
+    m->public_key = member_key_matches(&n, id) ? n.public_key : NULL;
+    if (m->public_key && g->readiness.started)
+        clone_on_member(g, now_ms, id, &n);
     version_ref(v);
     version_free(m->record);
     m->record = v;
@@ -599,5 +625,6 @@ member_node(const struct gossip *g, const struct member *m)
                                  .restarting = is_restarting(m),
                                  .address = m->address,
                                  .name = m->name,
-                                 .meta = m->meta };
+                                 .meta = m->meta,
+                                 .public_key = m->public_key };
 }

@@ -8,8 +8,13 @@
 #include <gossamer/gossip.h>
 
 #include "gossip/forgotten.h"
+#include "gossip/quota.h"
 #include "gossip/record.h"
 #include "gossip/rumor.h"
+
+/* No node is suspected that often. LEFT at this incarnation means that an operator has removed
+ * the member. */
+#define INCARNATION_MAX (UINT32_MAX / 2)
 
 struct suspicion { /* of a member in state SUSPECT */
     uint64_t since_ms, deadline_ms;
@@ -23,7 +28,7 @@ struct member_hot { /* frequently used fields */
     uint32_t incarnation;
     uint8_t state;      /* enum gossip_state */
     uint8_t has_record; /* its record is known, so it has an address and a name */
-    uint16_t spare;
+    uint8_t audits;     /* pings of admission.c without a response */
     struct member *cold;
 };
 _Static_assert(sizeof(struct member_hot) <= 32, "keep it small: one per member, scanned often");
@@ -33,10 +38,15 @@ struct member {
     uint32_t at;            /* index in members.items */
     struct version *record; /* its own record, reference-counted; NULL if unknown */
     struct gs_addr address;
-    struct gs_slice name, meta;  /* point into *record */
+    struct gs_slice name, meta; /* point into *record */
+    const uint8_t *public_key;  /* the same; NULL unless it matches the id */
+    struct quota_use quota;
     uint32_t srtt_us, rttvar_us; /* RFC 6298; 0: not measured */
     uint8_t reported_state;      /* state in the last event */
     uint8_t format;              /* enum packet_format, according to its record */
+    uint8_t account;             /* that admitted it, + 1 (admission.c); 0: settled */
+    bool proven;                 /* it has responded to this process */
+    bool asked;                  /* quota.c has pinged it */
     bool removing;               /* removed once its last event was delivered */
     bool failed_in_grace;        /* a probe failed during its grace period */
     uint64_t grace_ms;           /* end of the grace period of this boot; 0: not used yet */
@@ -56,7 +66,7 @@ struct members {
     uint64_t root; /* sum of member_digest() over all members and this node */
     struct forgotten forgotten;
     uint64_t reap_ms;       /* when to look for members to remove */
-    uint64_t reaped_ms;     /* when that was done last */
+    uint64_t reaped_ms;     /* about when the last member was queued for removal */
     uint64_t key_search_ms; /* no search for the sender of an unknown key before this time */
     /* This node. */
     uint32_t incarnation;
@@ -91,10 +101,20 @@ member_is_presumed_alive(const struct member_hot *h)
     return h->state == GOSSIP_ALIVE || h->state == GOSSIP_SUSPECT;
 }
 
+/* By gossip_forget(). Its entry stays for a day without a record, for nodes that were away. */
+static inline bool
+member_is_dismissed(const struct member_hot *h)
+{
+    return h->state == GOSSIP_LEFT && h->incarnation == INCARNATION_MAX;
+}
+
 /* id must not be in the table yet. */
 struct member *members_add(struct gossip *g, uint64_t now_ms, const struct gs_id *id);
 /* Queues an event; does nothing if one is queued already. */
 void members_enqueue(struct members *t, struct member *m);
+/* Queues its FORGOTTEN event, after which it is removed. */
+void members_remove_soon(struct members *t, struct member *m);
+uint64_t members_last_boot(const struct member_hot *h); /* it must have a record */
 void members_schedule_reap(struct members *t, uint64_t now_ms);
 
 /* ---- member.c ---- */
@@ -102,16 +122,18 @@ void members_schedule_reap(struct members *t, uint64_t now_ms);
 enum member_merged {
     MEMBER_NEWS,  /* the claim is new: spread it */
     MEMBER_STALE, /* known or outdated */
-    MEMBER_LIMIT, /* MEMBERS_MAX */
+    MEMBER_LIMIT, /* a new member that was not admitted */
 };
 
-/* Merge a claim. from_sync: it comes from a digest exchange, where "dead" only causes a
+/* Merge a claim. On a stream, "dead" only causes a
  * suspicion. */
 enum member_merged member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *c,
-                                bool from_sync);
+                                const struct source *from);
 /* This node's own findings. */
 void member_suspect(struct gossip *g, uint64_t now_ms, struct member *m);
 void member_dead(struct gossip *g, uint64_t now_ms, struct member *m);
+/* Remove it here, without a rumor. */
+void member_evict(struct gossip *g, uint64_t now_ms, struct member *m);
 /* Another node failed to reach this suspect too, and reported it only to us. */
 void member_confirm(struct gossip *g, uint64_t now_ms, struct member *m,
                     const struct gs_id *accuser);
@@ -122,6 +144,8 @@ bool member_defer_failure(struct member *m);
 void member_heard(struct member *m, uint64_t now_ms);
 /* The grace period has ended. */
 void member_end_grace(struct gossip *g, uint64_t now_ms, struct member *m);
+/* Does the public key in a node record match the id? */
+bool member_key_matches(const struct wire_node *n, const struct gs_id *id);
 /* Its own record is new or changed. */
 void member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r);
 struct wire_claim member_claim(const struct gossip *g, const struct member *m);

@@ -14,6 +14,8 @@
 
 #include "gossip/core.h"
 
+/* With more dead members, those that never responded to this process are removed early. */
+#define GONE_MAX (MEMBERS_MAX / 4)
 #define KEY_NOTICE_MS 1000 /* per member */
 #define KEY_SEARCH_MS 100
 #define REAP_EVERY_MS 60000
@@ -122,7 +124,7 @@ pick_from_all(struct gossip *g, const struct member *other, struct member **out,
         struct member *m = t->items[i].cold;
         size_t at = seen;
 
-        if (m == other || !hot_is_live(&t->items[i]))
+        if (m == other || !hot_is_live(&t->items[i]) || t->items[i].audits > 0)
             continue;
         seen++;
         if (at >= max)
@@ -144,7 +146,7 @@ members_pick(struct gossip *g, const struct member *other, struct member **out, 
         return pick_from_all(g, other, out, max);
     for (size_t tries = 0; tries < 8 * max && count < max; tries++) {
         struct member *m = t->items[gs_rng_below(&g->rng, (uint32_t)t->count)].cold;
-        bool again = m == other || !member_is_live(t, m);
+        bool again = m == other || !member_is_live(t, m) || member_hot(t, m)->audits > 0;
 
         for (size_t i = 0; i < count; i++)
             again = again || out[i] == m;
@@ -187,8 +189,8 @@ members_add(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
 }
 
 /* The highest known boot of the member. If it was only restored from disk, its record has it. */
-static uint64_t
-last_boot(const struct member_hot *h)
+uint64_t
+members_last_boot(const struct member_hot *h)
 {
     uint64_t written = h->cold->record->r.version.generation;
 
@@ -205,12 +207,22 @@ remove_member(struct gossip *g, struct member *m)
     GS_ASSERT(h->cold == m);
     GS_ASSERT(t->by_state[h->state] > 0);
     if (h->has_record) /* a member without a record cannot come back */
-        forgotten_put(&t->forgotten, &m->id, last_boot(h), t->reaped_ms + DEAD_KEPT_MS);
+        forgotten_put(&t->forgotten, &m->id, members_last_boot(h), t->reaped_ms + DEAD_KEPT_MS);
+    records_forget(&g->records, &m->id);
+    session_forget(g->sessions, short_id(&m->id));
+    if (h->has_record && member_is_dismissed(h)) {
+        version_free(m->record);
+        m->record = NULL;
+        m->name = m->meta = GS_SLICE_NONE;
+        m->public_key = NULL;
+        m->reported_state = GOSSIP_UNKNOWN;
+        h->has_record = m->removing = false;
+        return;
+    }
     t->root -= member_digest(&m->id, h->boot, h->incarnation, h->state);
     t->by_state[h->state]--;
     GS_VEC_REMOVE(t, at);
     renumber(t, at);
-    records_forget(&g->records, &m->id);
     member_free(m);
 }
 
@@ -219,8 +231,13 @@ remove_member(struct gossip *g, struct member *m)
 /* How long the member stays in its present state; UINT64_MAX: no limit. Members that are only known
  * from disk are removed like dead ones. Otherwise this node would spread them again. */
 static uint64_t
-kept_ms(const struct member_hot *h)
+kept_ms(const struct members *t, const struct member_hot *h)
 {
+    if (!member_is_presumed_alive(h) && !h->cold->proven && t->count - members_live(t) > GONE_MAX &&
+        members_live(t) > 0)
+        return UNPLACED_MS;
+    if (member_is_dismissed(h))
+        return DEAD_KEPT_MS;
     if (!h->has_record)
         return UNPLACED_MS;
     if (member_is_presumed_alive(h))
@@ -231,6 +248,8 @@ kept_ms(const struct member_hot *h)
 void
 members_schedule_reap(struct members *t, uint64_t now_ms)
 {
+    if (now_ms > t->reaped_ms)
+        t->reaped_ms = now_ms;
     if (t->reap_ms == UINT64_MAX)
         t->reap_ms = now_ms + REAP_EVERY_MS;
 }
@@ -246,17 +265,15 @@ reap(struct gossip *g, uint64_t now_ms)
     for (size_t i = 0; i < t->count; i++) {
         struct member_hot *h = &t->items[i];
         struct member *m = h->cold;
-        uint64_t kept = kept_ms(h);
+        uint64_t kept = kept_ms(t, h);
 
         more = more || kept != UINT64_MAX;
         if (now_ms - h->since_ms < kept || gs_list_linked(&m->changed))
             continue;
-        if (member_is_presumed_alive(h)) {
+        if (member_is_presumed_alive(h))
             member_suspect(g, now_ms, m); /* if it is alive, it will refute that */
-        } else {
-            m->removing = true;
-            gs_list_push_back(&t->changed, &m->changed);
-        }
+        else
+            members_remove_soon(t, m);
     }
     t->reap_ms = more ? now_ms + REAP_EVERY_MS : UINT64_MAX;
 }
@@ -323,15 +340,21 @@ members_enqueue(struct members *t, struct member *m)
         gs_list_push_back(&t->changed, &m->changed);
 }
 
+void
+members_remove_soon(struct members *t, struct member *m)
+{
+    m->removing = true;
+    if (!gs_list_linked(&m->changed))
+        gs_list_push_back(&t->changed, &m->changed);
+}
+
 /* Anyone can send such packets, so the table is searched only now and then. */
 static struct member *
 unknown_key_sender(struct members *t, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
 {
     struct member *m = members_find_short_id(t, sender);
-    struct gs_addr host = *from;
 
-    host.port = m ? m->address.port : 0; /* a stream comes from any port */
-    if (m && m->record && gs_addr_eq(&m->address, &host))
+    if (m && m->record && same_host(&m->address, from)) /* a stream comes from any port */
         return m;
     if (now_ms < t->key_search_ms)
         return NULL;

@@ -42,11 +42,40 @@ notices_put(struct notices *n, enum gossip_event_type type, struct gs_slice key,
         at->sender = *sender;
 }
 
+void
+notices_report(struct notices *n, enum gossip_event_type type, const struct report *r)
+{
+    unsigned at = type - GOSSIP_EVENT_MESH;
+
+    GS_ASSERT(at < GS_COUNT(n->reports));
+    n->reports[at] = *r;
+    n->reports_due |= 1u << at;
+}
+
+static bool
+next_report(struct notices *n, struct gossip_event *out)
+{
+    for (unsigned at = 0; n->reports_due != 0; at++) {
+        const struct report *r = &n->reports[at];
+
+        if (!(n->reports_due >> at & 1))
+            continue;
+        n->reports_due &= ~(1u << at);
+        *out = (struct gossip_event){ .type = GOSSIP_EVENT_MESH + at,
+                                      .sender = r->id,
+                                      .address = r->address,
+                                      .clone = r->clone,
+                                      .mesh = r->mesh };
+        return true;
+    }
+    return false;
+}
+
 bool
 notices_next(struct notices *n, struct gossip_event *out)
 {
     if (n->count == 0)
-        return false;
+        return next_report(n, out);
     gs_free(n->out.key);
     n->out = n->ring[n->first];
     n->first = (n->first + 1) % GOSSIP_NOTICES_MAX;

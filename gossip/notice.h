@@ -12,15 +12,24 @@ struct notice {
     uint64_t ahead_ms;
 };
 
+struct report { /* the latest event of a type from GOSSIP_EVENT_MESH on */
+    struct gs_id id;
+    struct gs_addr address, clone;
+    uint32_t mesh;
+};
+
 struct notices {
     struct notice ring[GOSSIP_NOTICES_MAX];
     size_t first, count;
     uint64_t dropped;
-    struct notice out; /* returned last; its key is valid until the next call */
+    struct report reports[GOSSIP_EVENT_ID_LOST - GOSSIP_EVENT_MESH + 1];
+    unsigned reports_due; /* one bit for each */
+    struct notice out;    /* returned last; its key is valid until the next call */
 };
 
 void notices_fini(struct notices *n); /* a zeroed struct is empty */
 /* Copies all arguments. sender may be NULL. */
 void notices_put(struct notices *n, enum gossip_event_type type, struct gs_slice key,
                  const struct gs_version *version, const struct gs_id *sender, uint64_t ahead_ms);
+void notices_report(struct notices *n, enum gossip_event_type type, const struct report *r);
 bool notices_next(struct notices *n, struct gossip_event *out);

@@ -257,6 +257,8 @@ queue_packet(struct gossip *g, const struct gs_addr *to, enum packet_format form
     size_t len;
     char *bytes;
 
+    if (g->clone.state == CLONE_SILENT)
+        return;
     if (g->outbox.count >= OUTBOX_ACTIONS_MAX) {
         g->n.actions_dropped++;
         return;
@@ -277,7 +279,8 @@ packet_send_as(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs
 {
     struct session_tokens t = session_tokens(g->sessions, now_ms, peer);
 
-    if ((t.challenge != 0 || t.echo != 0) && !(packet_is_empty(r) && r->p.probe.type == 0))
+    if (peer != 0 && (t.challenge != 0 || t.echo != 0) &&
+        !(packet_is_empty(r) && r->p.probe.type == 0))
         keep(g, now_ms, peer, to, &r->p);
     queue_packet(g, to, format, &t, &r->p);
 }

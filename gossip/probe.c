@@ -77,7 +77,7 @@ add_claim_about(const struct gossip *g, const struct member *m, struct packet_bu
     if (!m)
         return;
     c = member_claim(g, m);
-    if (c.state == GOSSIP_SUSPECT || c.state == GOSSIP_DEAD || c.restarting)
+    if (c.state != GOSSIP_ALIVE || c.restarting)
         /* Lifeguard's buddy system: the member can refute the claim at once. */
         (void)packet_claim(room, &c);
 }
@@ -179,7 +179,7 @@ round_next(struct gossip *g)
         while (p->round_at < p->round.count) {
             struct member *m = members_find(&g->members, &p->round.items[p->round_at++]);
 
-            if (m && member_is_live(&g->members, m))
+            if (m && member_is_live(&g->members, m) && member_hot(&g->members, m)->audits == 0)
                 return m;
         }
         round_begin(g);
@@ -308,7 +308,6 @@ step_own(struct gossip *g, uint64_t now_ms)
 void
 probe_now(struct gossip *g, uint64_t now_ms, const struct member *m)
 {
-    GS_ASSERT(member_is_live(&g->members, m) || !m->record);
     if (m->record) /* otherwise its address is unknown */
         send_ping(g, now_ms, &m->id, &m->address, ++g->probes.sequence);
 }

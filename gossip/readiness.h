@@ -1,4 +1,4 @@
-/* readiness.h - joins the mesh through seeds and known members, and decides when this node has the
+/* readiness.h - decides when this node has the
  * mesh's policy (design.md 5). */
 #pragma once
 
@@ -9,22 +9,17 @@ struct readiness {
     bool started;           /* gossip_join() was called */
     bool reported;          /* the event was delivered */
     bool had_policy;        /* policy was restored from disk */
-    bool had_members;       /* members were restored from disk */
+    bool had_members;       /* members or a mesh id were restored from disk */
     unsigned timeouts;      /* how often READY_WAIT_MS passed without success */
     bool ready_peer_seen;   /* a ready peer responded; wait for its policy */
     bool policy_seen;       /* a peer has policy */
     bool peer_seen;         /* a peer responded */
     uint64_t wait_until_ms; /* when to stop waiting for a ready peer */
-    struct gs_addr seeds[GOSSIP_SEEDS_MAX];
-    size_t seed_count, seed_at;
-    uint64_t retry_ms; /* when to contact peers again */
-    uint64_t backoff_ms;
+    uint64_t create_ms;     /* until then, a new node waits for all seeds; UINT64_MAX: passed */
 };
 
 void readiness_init(struct readiness *s);
-void readiness_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count);
-/* If this node is looking for peers, try again now. */
-void readiness_retry(struct gossip *g, uint64_t now_ms);
+void readiness_join(struct gossip *g, uint64_t now_ms);
 /* A peer sent its flags and digest roots. */
 void readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_t *roots);
 /* A digest exchange with a peer has finished, so this node has everything that the peer had. Their

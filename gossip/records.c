@@ -117,6 +117,8 @@ sweep(struct records *g, uint64_t now_ms)
     size_t gone = store_sweep(&g->store, now_ms);
 
     g->dropped += gone;
+    if (store_over_budget(&g->store)) /* a flood: the rest cannot be dropped yet */
+        g->sweep_ms = now_ms + 1;
     if (gone > 0)
         drop_lists_later(g, now_ms);
 }
@@ -213,31 +215,18 @@ records_install(struct records *g, uint64_t now_ms, struct version *v, enum reco
         drop_list(g, former_transaction, r);
     if (r->current->r.class == GOSSIP_OPERATOR)
         drop_lists_later(g, now_ms);
-    if (store_over_budget(&g->store))
+    if (store_over_budget(&g->store) && now_ms >= g->sweep_ms)
         sweep(g, now_ms);
     return m;
 }
 
 /* ---- merging and restoring ---- */
 
-/* Reject impossible generations, because they would win over all later edits. */
-static bool
-is_out_of_range(const struct version *v, const struct record *r)
-{
-    uint64_t generation = v->r.version.generation;
-    uint64_t stored = r ? r->current->r.version.generation : 0;
-
-    if (v->r.class != GOSSIP_OPERATOR)
-        return false;
-    return generation > RECORD_GENERATION_MAX ||
-           (r && generation > stored && generation - stored > RECORD_GENERATION_JUMP);
-}
-
 /* Its tombstone was already dropped here, so accepting it would restore a deleted object. */
 static bool
 is_below_floor(const struct records *g, const struct version *v, const struct record *r)
 {
-    return !r && v->r.class == GOSSIP_OPERATOR && g->store.floor_hlc > 0 &&
+    return !r && !g->filling && v->r.class == GOSSIP_OPERATOR && g->store.floor_hlc > 0 &&
            v->r.version.hlc <= g->store.floor_hlc;
 }
 
@@ -273,7 +262,7 @@ merge_version(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct versi
     const struct record *r = store_find(&g->store, &k);
     enum gossip_merged outcome = GOSSIP_STALE;
 
-    if (is_out_of_range(v, r)) {
+    if (v->r.version.generation > records_ceiling(wall_ms)) {
         g->refused++;
         notices_put(&g->notices, GOSSIP_EVENT_REFUSED, v->r.key, &v->r.version, sender, 0);
         version_free(v);
@@ -351,6 +340,12 @@ records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct gs_
     *out = NULL;
     if (e != GS_E_OK)
         return gs_refuse(why, e, "malformed record of %zu bytes", bytes.len);
+    /* The previous version accepted these. The clock may not be set yet, so this limit is fixed. */
+    if (v->r.version.generation > 2 * GENERATION_AHEAD) {
+        e = gs_refuse(why, GS_E_MALFORMED, "the generation of a record is out of range");
+        version_free(v);
+        return e;
+    }
     if (records_is_own(g, &v->r)) {
         restore_own(g, now_ms, v);
         return GS_E_OK;
@@ -434,7 +429,7 @@ records_next_unsent(struct records *g)
 bool
 records_has_event(const struct records *g)
 {
-    return !gs_list_empty(&g->changed) || g->notices.count > 0;
+    return !gs_list_empty(&g->changed) || g->notices.count > 0 || g->notices.reports_due != 0;
 }
 
 /* ---- reading ---- */

@@ -6,10 +6,14 @@
 #include "gossip/notice.h"
 #include "gossip/store.h"
 
+#define OWN_TOMBSTONES_MAX 256 /* with more, a new boot drops them all */
+
 struct records {
     struct gs_id self;
     struct hlc clock;
-    bool standalone; /* no membership: nothing is sent */
+    bool standalone;   /* no membership: nothing is sent */
+    bool filling;      /* the first policy is arriving, in any order: the floor does not apply */
+    uint64_t sweep_ms; /* no search for surplus tombstones before this time */
     uint64_t boot;
     uint64_t seq; /* sequence number of this node's own records */
     struct store store;
@@ -35,6 +39,12 @@ gs_err records_put_own(struct records *g, uint64_t now_ms, const struct gossip_o
 struct record_merged records_install(struct records *g, uint64_t now_ms, struct version *v,
                                      enum record_origin origin, const struct gs_id *sender,
                                      struct record **out);
+/* The highest generation or boot that a peer may send now. */
+static inline uint64_t
+records_ceiling(uint64_t wall_ms)
+{
+    return wall_ms + GENERATION_AHEAD;
+}
 void records_note_wall(struct records *g, uint64_t now_ms, uint64_t wall_ms);
 /* Another node has records of this node from a boot above ours: another process forged them, or
  * this node lost its disk. Continue with a higher boot and write all own records again. */

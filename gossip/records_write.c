@@ -236,7 +236,8 @@ records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
 
     GS_ASSERT(g->boot > 0);
     if (op->key.len == 0 || op->key.len > RECORD_KEY_MAX || op->value.len > RECORD_VALUE_MAX ||
-        !store_make_room(&g->store, STORE_ROOM_RESERVED, !r, op->value.len + 512))
+        (op->kind != GOSSIP_KIND_NODE &&
+         !store_make_room(&g->store, STORE_ROOM_RESERVED, !r, op->value.len + 512)))
         return gs_refuse(why, GS_E_LIMIT, "there is no room for %.*s", GS_SLICE_FMT(op->key));
     if (r && r->current->r.version.generation == g->boot && r->current->r.tombstone == op->remove &&
         r->current->r.kind == op->kind &&
@@ -252,6 +253,7 @@ records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
 void
 records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot)
 {
+    bool sweep = store_use_of(&g->store, &g->self).tombstones > OWN_TOMBSTONES_MAX;
     struct gs_version ignored;
     struct version **kept;
     size_t count = 0;
@@ -264,7 +266,8 @@ records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot)
     for (size_t i = 0; i < g->store.count; i++) {
         struct version *v = g->store.items[i]->current;
 
-        if (!records_is_own(g, &v->r))
+        if (!records_is_own(g, &v->r) ||
+            (v->r.tombstone && (sweep || !g->store.items[i]->in_digests)))
             continue;
         version_ref(v); /* replacing the record would free it */
         kept[count++] = v;

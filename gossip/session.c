@@ -626,6 +626,21 @@ session_may_challenge(struct sessions *ss, uint64_t now_ms, uint64_t sender)
     return true;
 }
 
+void
+session_forget(struct sessions *ss, uint64_t peer)
+{
+    struct peer *p = peer_find(ss, peer);
+
+    if (p && !peer_is_verified(p))
+        peer_free(ss, p);
+}
+
+bool
+session_is_own(const struct sessions *ss, uint64_t session)
+{
+    return session == ss->session;
+}
+
 bool
 session_is_verified(const struct sessions *ss, uint64_t peer)
 {

@@ -34,6 +34,8 @@ void sessions_set_mesh(struct sessions *ss, uint32_t mesh); /* for the headers o
 
 uint64_t short_id(const struct gs_id *id); /* the short id of a node, as in the packet header */
 
+bool session_is_own(const struct sessions *ss, uint64_t session);
+
 /* The sender in the header, without authentication. False: not a valid packet. */
 bool session_sender(struct gs_slice bytes, uint64_t *sender);
 
@@ -97,6 +99,7 @@ bool session_verify(struct sessions *ss, uint64_t now_ms, const struct session_p
 /* May we respond to this unverified session now? At most once per sender in CHALLENGE_EVERY_MS. A
  * call that returns true uses up the permission. */
 bool session_may_challenge(struct sessions *ss, uint64_t now_ms, uint64_t sender) GS_MUST_CHECK;
+void session_forget(struct sessions *ss, uint64_t peer); /* unless it is verified */
 bool session_is_verified(const struct sessions *ss, uint64_t peer);
 
 /* The same for a stream. The first frame of each side carries a challenge, and frames are processed

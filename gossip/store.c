@@ -80,6 +80,20 @@ store_end_of(const struct store *s, const struct gs_id *owner)
     return place(s, &k);
 }
 
+struct store_use
+store_use_of(const struct store *s, const struct gs_id *owner)
+{
+    size_t at = place(s, &(struct store_key){ GOSSIP_OWNER, owner, GS_SLICE("") });
+    size_t end = store_end_of(s, owner);
+    struct store_use use = { .records = end - at };
+
+    for (; at < end; at++) {
+        use.tombstones += s->items[at]->current->r.tombstone;
+        use.bytes += s->items[at]->current->r.bytes.len;
+    }
+    return use;
+}
+
 /* ---- limits ---- */
 
 enum store_room
@@ -115,18 +129,22 @@ drop_history(struct store *s, size_t bytes)
                 s->bytes -= record_drop_oldest(s->items[i]);
         }
     }
+    s->has_history = s->bytes <= bytes;
+}
+
+bool
+store_make_bytes(struct store *s, size_t limit, size_t bytes)
+{
+    if (bytes <= limit && s->bytes + bytes > limit && s->has_history)
+        drop_history(s, limit - bytes);
+    return s->bytes + bytes <= limit;
 }
 
 bool
 store_make_room(struct store *s, enum store_room room, size_t records, size_t bytes)
 {
-    size_t limit = room_limit(RECORDS_BYTES_MAX, room);
-
-    if (bytes > limit || s->count + records > room_limit(RECORDS_MAX, room))
-        return false;
-    if (s->bytes + bytes > limit)
-        drop_history(s, limit - bytes);
-    return s->bytes + bytes <= limit;
+    return (records == 0 || s->count + records <= room_limit(RECORDS_MAX, room)) &&
+           store_make_bytes(s, room_limit(RECORDS_BYTES_MAX, room), bytes);
 }
 
 /* ---- index by key hash ---- */
@@ -152,7 +170,9 @@ insert(struct store *s, struct record *r)
     size_t at = place(s, &k);
 
     *GS_VEC_INSERT(s, at) = r;
-    (void)gs_map_put(&s->by_hash, hash_key(&r->key_hash), r);
+    /* A member can compute two keys with one hash. Only the first one can be requested. */
+    if (!store_find_hash(s, r->key_hash))
+        (void)gs_map_put(&s->by_hash, hash_key(&r->key_hash), r);
 }
 
 /* Only operators' tombstones expire by age. An owner's tombstone is removed when the owner has a
@@ -254,6 +274,7 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
     if (r) {
         digest_remove(s, r);
         m = record_merge(r, v, origin);
+        s->has_history = s->has_history || record_history(r) > 0;
     } else {
         r = record_new(v);
         insert(s, r);
@@ -287,7 +308,8 @@ remove_at(struct store *s, size_t at)
     s->bytes -= record_bytes(r);
     s->tombstones -= r->current->r.tombstone;
     digest_remove(s, r);
-    (void)gs_map_remove(&s->by_hash, hash_key(&r->key_hash));
+    if (store_find_hash(s, r->key_hash) == r)
+        (void)gs_map_remove(&s->by_hash, hash_key(&r->key_hash));
     GS_VEC_REMOVE(s, at);
     record_free(r);
 }

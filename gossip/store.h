@@ -10,6 +10,7 @@ struct store {
     size_t count, cap;
     size_t tombstones;
     size_t bytes;                     /* of all versions */
+    bool has_history;                 /* false: there is no former version to drop */
     uint64_t floor_hlc;               /* clock of the newest operator tombstone that was dropped */
     uint64_t oldest_tombstone_ms;     /* lower bound; UINT64_MAX if there are none */
     struct gs_map by_hash;            /* key_hash -> record */
@@ -31,6 +32,11 @@ struct record *store_find(const struct store *s, const struct store_key *k); /* 
 struct record *store_find_hash(const struct store *s, uint64_t key_hash);    /* NULL when absent */
 /* Index after the last record of this owner. */
 size_t store_end_of(const struct store *s, const struct gs_id *owner);
+struct store_use {
+    size_t records, tombstones; /* records include tombstones */
+    size_t bytes;               /* encoded */
+};
+struct store_use store_use_of(const struct store *s, const struct gs_id *owner);
 /* Remove a tombstone from the digests because it will be removed soon. */
 void store_leave_digests(struct store *s, struct record *r);
 /* How much of the store each kind of write may fill. Local edits leave room for concurrent edits on
@@ -44,6 +50,8 @@ enum store_room store_room_of(const struct gossip_record *r);
 /* Make room for `records` more keys and `bytes` more bytes. If necessary, drops former versions
  * that are not conflicts, longest histories first. Returns false if that is not enough. */
 bool store_make_room(struct store *s, enum store_room room, size_t records, size_t bytes);
+/* The same for bytes only, up to any limit. */
+bool store_make_bytes(struct store *s, size_t limit, size_t bytes);
 /* Merge a version into its record, which is created if necessary. Takes ownership of v. */
 struct record_merged store_merge(struct store *s, struct version *v, enum record_origin origin,
                                  uint64_t now_ms, struct record **out);

@@ -16,103 +16,15 @@
 #include "gossip/core.h"
 #include "gossip/digest.h"
 
-#define ROOT_PATIENCE_MS 1000   /* a difference that lasts this long is not just news in transit */
-#define ROOT_PAUSE_MS 250       /* between digest exchanges */
+#define SEEN_AS_EVERY_MS 1000
 #define ROOT_PAUSE_MAX_MS 60000 /* if exchanges repeatedly leave a difference */
 /* Versions of one key in a frame. All conflicts that are kept fit, even with the longest values. */
 #define VERSIONS_BYTES_MAX (FRAME_BYTES_MAX - FRAME_BYTES_MAX / 8)
 
-/* ---- the table ---- */
-
-void
-syncs_init(struct syncs *s)
-{
-    *s = (struct syncs){ .next_stream = 1, .pause_ms = ROOT_PAUSE_MS };
-}
-
-static void
-end(struct sync *s)
-{
-    for (size_t i = 0; i < s->held_count; i++)
-        gs_free(s->held[i].bytes);
-    gs_free(s->queued.items);
-    gs_free(s->pull);
-    *s = (struct sync){ 0 };
-}
-
-void
-syncs_fini(struct syncs *s)
-{
-    for (size_t i = 0; i < SYNCS_MAX; i++)
-        end(&s->all[i]);
-}
-
-static struct sync *
-find(struct gossip *g, uint32_t stream)
-{
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        if (g->syncs.all[i].used && g->syncs.all[i].stream == stream)
-            return &g->syncs.all[i];
-    }
-    return NULL;
-}
-
-static size_t
-count(const struct gossip *g, enum sync_purpose purpose)
-{
-    size_t n = 0;
-
-    for (size_t i = 0; i < SYNCS_MAX; i++)
-        n += g->syncs.all[i].used && g->syncs.all[i].purpose == purpose;
-    return n;
-}
-
-static uint32_t
-next_stream(struct syncs *s)
-{
-    if (s->next_stream == 0)
-        s->next_stream = 1;
-    return s->next_stream++;
-}
-
-static struct sync *
-take_slot(struct gossip *g, uint64_t now_ms, enum sync_purpose purpose)
-{
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        struct sync *s = &g->syncs.all[i];
-
-        if (s->used)
-            continue;
-        *s = (struct sync){ .used = true,
-                            .stream = next_stream(&g->syncs),
-                            .purpose = purpose,
-                            .deadline_ms = now_ms + SYNC_TIMEOUT_MS };
-        session_stream_init(g->sessions, &s->session);
-        return s;
-    }
-    return NULL;
-}
-
-/* Close the stream from our side. The caller reports nothing more about it. */
-static void
-finish(struct gossip *g, struct sync *s)
-{
-    GS_ASSERT(s->used);
-    outbox_close(g, s->stream);
-    end(s);
-}
-
-static void
-fail(struct gossip *g, uint64_t now_ms, struct sync *s)
-{
-    uint32_t stream = s->stream;
-    bool probe = s->purpose == SYNC_PROBE;
-
-    g->n.syncs_failed += s->purpose != SYNC_SERVE && !probe;
-    finish(g, s);
-    if (probe)
-        probe_stream_done(g, now_ms, stream, false, false);
-}
+_Static_assert((MEMBERS_MAX + 1) * (WIRE_CLAIM_BYTES + WIRE_AGE_BYTES) +
+                       RECORDS_MAX * WIRE_ENTRY_BYTES + 65536 <=
+                   FRAME_BYTES_MAX,
+               "all claims and all entries fit into one frame");
 
 /* ---- sending frames ---- */
 
@@ -126,6 +38,8 @@ send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
     p->challenge = t.challenge;
     p->echo = t.echo;
     p->flags |= gossip_flags(g);
+    if (s->state == SYNC_HELLO && t.echo != 0 && s->address.port != 0)
+        p->seen_as = s->address;
     p->has_roots = s->purpose != SYNC_PROBE;
     gossip_roots(g, p->roots);
     bytes = outbox_encrypt(g, s->format, p, &len);
@@ -151,7 +65,8 @@ put_claims(const struct gossip *g, uint64_t now_ms, uint64_t mask, struct wire_c
     for (size_t i = 0; i < g->members.count; i++) {
         const struct member_hot *h = &g->members.items[i];
 
-        if (h->state == GOSSIP_UNKNOWN || !(mask >> (h->cold->id.bytes[0] >> 2) & 1))
+        if (h->state == GOSSIP_UNKNOWN ||
+            !(mask >> (h->cold->id.bytes[0] >> 2) & 1 || member_is_dismissed(h)))
             continue;
         c = member_claim(g, h->cold);
         c.age_s = (uint32_t)((now_ms - h->since_ms) / 1000);
@@ -160,26 +75,14 @@ put_claims(const struct gossip *g, uint64_t now_ms, uint64_t mask, struct wire_c
     wire_claims_give(l, p);
 }
 
-/* This node's own record. The peer needs its address. */
-static size_t
-own_record(const struct gossip *g, struct gs_slice out[1])
-{
-    struct gossip_record r;
-
-    if (!gossip_find(g, GOSSIP_OWNER, &g->self, GS_SLICE("node"), &r))
-        return 0;
-    out[0] = r.bytes;
-    return 1;
-}
-
 static void
 send_buckets(struct gossip *g, uint64_t now_ms, struct sync *s)
 {
     uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS];
     char bytes[sizeof(sums)];
     struct wire_claims claims;
-    struct gs_slice record[1];
-    struct wire_packet p = { .records = record, .record_count = own_record(g, record) };
+    struct gs_slice record[1] = { self_record(g) };
+    struct wire_packet p = { .records = record, .record_count = 1 };
 
     digest_sums(g, sums);
     for (size_t i = 0; i < sizeof(bytes) / 8; i++)
@@ -223,10 +126,8 @@ send_masks(struct gossip *g, uint64_t now_ms, struct sync *s, struct gs_slice bu
 {
     uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS];
     struct gs_buf entries[WIRE_CLASSES];
-    struct gs_slice record[1];
-    struct wire_packet p = { .has_masks = true,
-                             .records = record,
-                             .record_count = own_record(g, record) };
+    struct gs_slice record[1] = { self_record(g) };
+    struct wire_packet p = { .has_masks = true, .records = record, .record_count = 1 };
     struct wire_claims claims;
 
     digest_sums(g, sums);
@@ -350,20 +251,6 @@ on_pull(struct gossip *g, struct sync *s, struct gs_slice notes)
     }
 }
 
-/* Leave the remaining streams for probes. */
-static bool
-is_busy(const struct gossip *g)
-{
-    size_t serving = 0;
-
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        const struct sync *s = &g->syncs.all[i];
-
-        serving += s->used && s->purpose == SYNC_SERVE && s->state == SYNC_SENDING;
-    }
-    return serving >= SYNC_IN_MAX;
-}
-
 static void
 send_busy(struct gossip *g, struct sync *s)
 {
@@ -387,13 +274,13 @@ serve(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packe
         send_frame(g, s, &out);
         return;
     }
-    if (s->state != SYNC_SENDING && is_busy(g)) {
+    if (s->state != SYNC_SENDING && !streams_may_serve(g, now_ms, s)) {
         send_busy(g, s);
         return;
     }
-    s->state = SYNC_SENDING;
-    if (p->buckets.len > 0)
+    if (p->buckets.len > 0 && s->held_count == 0) /* masks are large: queue at most one */
         send_masks(g, now_ms, s, p->buckets);
+    s->state = SYNC_SENDING;
     on_pull(g, s, p->pull);
     if (p->flags & WIRE_DONE)
         s->done_in = true;
@@ -406,7 +293,7 @@ on_end(struct gossip *g, uint64_t now_ms, struct sync *s)
     g->n.syncs += s->purpose == SYNC_DIGEST;
     if (s->purpose == SYNC_DIGEST)
         g->syncs.digest_due_ms = now_ms + g->syncs.pause_ms;
-    finish(g, s);
+    streams_finish(g, s);
 }
 
 /* Both sides now have all records of both. If digests still differ, exchanges cannot fix that (for
@@ -437,7 +324,7 @@ on_probe_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct w
     bool good = p->probe.type == WIRE_ACK;
 
     GS_ASSERT(s->purpose == SYNC_PROBE);
-    finish(g, s);
+    streams_finish(g, s);
     probe_stream_done(g, now_ms, stream, good, false);
     if (good && p->has_roots)
         sync_roots(g, now_ms, &address, p->roots);
@@ -452,7 +339,7 @@ on_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_pa
     }
     if (p->flags & WIRE_BUSY) {
         g->n.syncs_busy++;
-        finish(g, s);
+        streams_finish(g, s);
         return;
     }
     if (p->has_masks && s->state == SYNC_REQUESTED && s->purpose == SYNC_DIGEST) {
@@ -479,23 +366,47 @@ on_unverified(struct gossip *g, struct sync *s)
 }
 
 static void
-on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
-         const struct wire_packet *p)
+on_seen_as(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
 {
-    uint32_t stream = s->stream;
-    struct member *m = members_find_short_id(&g->members, s->session.sender);
+    if (address->family == 0 || same_host(address, &g->address) || now_ms < g->syncs.seen_as_ms)
+        return;
+    g->syncs.seen_as_ms = now_ms + SEEN_AS_EVERY_MS;
+    notices_report(&g->records.notices, GOSSIP_EVENT_SEEN_AS,
+                   &(struct report){ .address = *address });
+}
 
-    s->deadline_ms = now_ms + SYNC_TIMEOUT_MS;
+/* The client completes the handshake, so that the server reports the other mesh too. */
+static void
+on_other_mesh(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
+    if (s->state == SYNC_HELLO)
+        send_frame(g, s, &(struct wire_packet){ .flags = WIRE_DONE });
+    streams_fail(g, now_ms, s);
+}
+
+static void
+on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
+         const struct session_packet *o, const struct wire_packet *p)
+{
+    struct source from = { s->purpose == SYNC_SERVE ? SOURCE_ACCEPTED : SOURCE_OPENED, s->address,
+                           o->sender, o->key };
+    uint32_t stream = s->stream;
+
+    if (!mesh_id_accepts(g, now_ms, &s->address, o->mesh, p->flags)) {
+        on_other_mesh(g, now_ms, s);
+        return;
+    }
+    streams_progress(s, now_ms);
+    seeds_heard(g, now_ms, &from);
+    on_seen_as(g, now_ms, &p->seen_as);
     if (s->state == SYNC_HELLO && s->purpose != SYNC_SERVE) {
         send_request(g, now_ms, s);
         return;
     }
-    gossip_process(g, now_ms, wall_ms, m ? &m->id : NULL, p, true);
-    if (m)
-        member_heard(m, now_ms);
+    gossip_process(g, now_ms, wall_ms, &from, p);
     if (p->has_roots)
         readiness_heard(g, now_ms, p->flags, p->roots);
-    s = find(g, stream);
+    s = streams_find(g, stream);
     GS_ASSERT(s); /* processing a packet closes no stream */
     if (s->purpose == SYNC_SERVE)
         serve(g, now_ms, s, p);
@@ -505,30 +416,16 @@ on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
 
 /* ---- called by the event loop ---- */
 
-uint32_t
-gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *from)
-{
-    struct sync *s;
-
-    if (!g->sessions || g->members.leaving ||
-        count(g, SYNC_SERVE) >= SYNC_IN_MAX + PROBE_STREAMS_MAX / 2 ||
-        !(s = take_slot(g, now_ms, SYNC_SERVE)))
-        return 0;
-    s->address = *from;
-    s->state = SYNC_HELLO;
-    return s->stream;
-}
-
 void
 gossip_stream_opened(struct gossip *g, uint64_t now_ms, uint32_t stream)
 {
-    struct sync *s = find(g, stream);
+    struct sync *s = streams_find(g, stream);
     struct wire_packet hello = { 0 };
 
     if (!s)
         return; /* closed by us in the meantime */
     GS_ASSERT(s->state == SYNC_CONNECTING);
-    s->deadline_ms = now_ms + SYNC_TIMEOUT_MS;
+    streams_progress(s, now_ms);
     s->state = SYNC_HELLO;
     send_frame(g, s, &hello);
 }
@@ -537,7 +434,7 @@ static bool
 refuse_frame(struct gossip *g, uint64_t now_ms, struct sync *s, enum gossip_refusal why)
 {
     g->n.refused_packets[why]++;
-    fail(g, now_ms, s);
+    streams_fail(g, now_ms, s);
     return false;
 }
 
@@ -567,7 +464,7 @@ void
 gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_t stream,
                     struct gs_slice bytes)
 {
-    struct sync *s = find(g, stream);
+    struct sync *s = streams_find(g, stream);
     struct gs_slice *records;
     struct session_packet o;
     struct wire_packet p;
@@ -594,7 +491,7 @@ gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_
     if (wire_read_packet(o.body, &p, records) != GS_E_OK || s->held_count == SYNC_HELD_MAX)
         (void)refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_MALFORMED);
     else if (verify_frame(g, now_ms, s, &o, &p))
-        on_frame(g, now_ms, wall_ms, s, &p);
+        on_frame(g, now_ms, wall_ms, s, &o, &p);
     gs_free(records);
     gs_free(plain);
 }
@@ -602,13 +499,13 @@ gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_
 void
 gossip_stream_sent(struct gossip *g, uint64_t now_ms, uint32_t stream)
 {
-    struct sync *s = find(g, stream);
+    struct sync *s = streams_find(g, stream);
 
     if (!s)
         return;
     GS_ASSERT(s->sending);
     s->sending = false;
-    s->deadline_ms = now_ms + SYNC_TIMEOUT_MS;
+    streams_progress(s, now_ms);
     if (s->held_count > 0) {
         struct sync_frame f = s->held[0];
 
@@ -620,172 +517,4 @@ gossip_stream_sent(struct gossip *g, uint64_t now_ms, uint32_t stream)
     send_next(g, s);
     if (s->done_in && s->done_out && !s->sending && s->purpose != SYNC_SERVE)
         on_end(g, now_ms, s);
-}
-
-/* A node of the previous version closes the stream when it gets a frame in format 2. */
-static bool
-retry_in_format_1(struct gossip *g, struct sync *s)
-{
-    if (s->purpose != SYNC_DIGEST || s->state != SYNC_HELLO || s->format == PACKET_FORMAT_1)
-        return false;
-    s->stream = next_stream(&g->syncs);
-    s->format = PACKET_FORMAT_1;
-    s->state = SYNC_CONNECTING;
-    s->sending = false;
-    outbox_open(g, s->stream, &s->address);
-    return true;
-}
-
-void
-gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool refused)
-{
-    struct sync *s = find(g, stream);
-    struct gs_addr address;
-    bool probe, join;
-
-    if (!s || retry_in_format_1(g, s))
-        return;
-    probe = s->purpose == SYNC_PROBE;
-    join = s->join;
-    address = s->address;
-    g->n.syncs_failed += !probe && s->purpose != SYNC_SERVE;
-    end(s);
-    if (probe)
-        probe_stream_done(g, now_ms, stream, false, refused);
-    else if (refused && !join)
-        gossip_unreachable(g, now_ms, &address);
-}
-
-/* ---- opening streams ---- */
-
-static struct sync *
-open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_purpose purpose)
-{
-    const struct member *m = members_at_address(&g->members, to);
-    struct sync *s = take_slot(g, now_ms, purpose);
-
-    if (!s)
-        return NULL;
-    s->address = *to;
-    s->format = m ? packet_format_for(g, short_id(&m->id)) : PACKET_FORMAT_2;
-    s->state = SYNC_CONNECTING;
-    outbox_open(g, s->stream, to);
-    return s;
-}
-
-gs_err
-sync_start(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, bool join)
-{
-    size_t most = SYNC_OUT_MAX + (join ? 2 : 0);
-    struct sync *s;
-
-    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= most)
-        return GS_E_LIMIT;
-    for (size_t i = 0; i < SYNCS_MAX; i++) { /* one exchange per peer at a time */
-        s = &g->syncs.all[i];
-        if (s->used && s->purpose == SYNC_DIGEST && gs_addr_eq(&s->address, to))
-            return GS_E_LIMIT;
-    }
-    s = open_to(g, now_ms, to, SYNC_DIGEST);
-    if (!s)
-        return GS_E_LIMIT;
-    s->join = join;
-    g->syncs.digest_due_ms = now_ms + ROOT_PAUSE_MS;
-    return GS_E_OK;
-}
-
-void
-sync_contact(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
-{
-    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) == 0)
-        (void)!sync_start(g, now_ms, to, true);
-}
-
-void
-sync_pull(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, struct gs_slice notes)
-{
-    struct sync *s;
-
-    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= SYNC_OUT_MAX + 2 ||
-        !(s = open_to(g, now_ms, from, SYNC_PULL)))
-        return; /* a later digest exchange will fetch them */
-    s->pull = gs_slice_dup(notes);
-    s->pull_len = notes.len;
-}
-
-uint32_t
-sync_probe(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
-{
-    struct sync *s;
-
-    if (count(g, SYNC_PROBE) >= PROBE_STREAMS_MAX || !(s = open_to(g, now_ms, to, SYNC_PROBE)))
-        return 0;
-    return s->stream;
-}
-
-void
-sync_abandon(struct gossip *g, uint32_t stream)
-{
-    struct sync *s = find(g, stream);
-
-    if (s)
-        finish(g, s);
-}
-
-void
-sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer, const uint64_t *roots)
-{
-    struct syncs *s = &g->syncs;
-    uint64_t ours[WIRE_CLASSES];
-    bool moving = !gs_list_empty(&g->rumors.claims) || !gs_list_empty(&g->rumors.records);
-
-    gossip_roots(g, ours);
-    if (memcmp(ours, roots, sizeof(ours)) == 0) {
-        s->differ_ms = 0;
-        s->pause_ms = ROOT_PAUSE_MS;
-        return;
-    }
-    if (s->differ_ms == 0)
-        s->differ_ms = now_ms;
-    /* News in transit will probably arrive by itself. */
-    if (now_ms < s->digest_due_ms || (moving && now_ms - s->differ_ms < ROOT_PATIENCE_MS))
-        return;
-    if (sync_start(g, now_ms, peer, false) == GS_E_OK)
-        s->differ_ms = 0;
-}
-
-/* ---- time ---- */
-
-void
-syncs_tick(struct gossip *g, uint64_t now_ms)
-{
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        if (g->syncs.all[i].used && now_ms >= g->syncs.all[i].deadline_ms)
-            fail(g, now_ms, &g->syncs.all[i]);
-    }
-}
-
-uint64_t
-syncs_deadline_ms(const struct gossip *g)
-{
-    uint64_t due = UINT64_MAX;
-
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        if (g->syncs.all[i].used && g->syncs.all[i].deadline_ms < due)
-            due = g->syncs.all[i].deadline_ms;
-    }
-    return due;
-}
-
-void
-syncs_check(const struct gossip *g)
-{
-    for (size_t i = 0; i < SYNCS_MAX; i++) {
-        const struct sync *s = &g->syncs.all[i];
-
-        GS_ASSERT(s->used == (s->stream != 0));
-        GS_ASSERT(s->queued_at <= s->queued.count);
-        GS_ASSERT(s->held_count <= SYNC_HELD_MAX);
-        GS_ASSERT(s->held_count == 0 || s->sending);
-    }
 }

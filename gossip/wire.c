@@ -4,6 +4,7 @@
 
 #include <msgpack.h>
 
+#include <gossamer/crypto.h>
 #include <gossamer/pack.h>
 
 #define WIRE_DEPTH_MAX 4 /* more than we write, for later versions */
@@ -132,12 +133,17 @@ wire_put_node(struct gs_buf *out, const struct wire_node *n)
     GS_ASSERT(n->name.len <= GOSSIP_NAME_MAX);
     GS_ASSERT(n->meta.len <= GOSSIP_META_MAX);
     msgpack_packer_init(&p, out, on_bytes);
-    (void)msgpack_pack_map(&p, 3 + (size_t)n->has_format_2);
+    (void)msgpack_pack_map(&p, 3 + (size_t)n->has_format_2 + (size_t)(n->public_key != NULL) +
+                                   (size_t)(n->proof.len > 0));
     put_bin(&p, WIRE_NODE_NAME, n->name.ptr, n->name.len);
     put_address(&p, WIRE_NODE_ADDRESS, &n->address);
     put_bin(&p, WIRE_NODE_META, n->meta.ptr, n->meta.len);
     if (n->has_format_2)
         put_uint(&p, WIRE_NODE_FORMAT, 2);
+    if (n->public_key)
+        put_bin(&p, WIRE_NODE_KEY, n->public_key, CRYPTO_PUBLIC_BYTES);
+    if (n->proof.len > 0)
+        put_bin(&p, WIRE_NODE_PROOF, n->proof.ptr, n->proof.len);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -167,7 +173,7 @@ packet_fields(const struct wire_packet *w)
            (size_t)(w->pull.len > 0) + (size_t)(w->buckets.len > 0) + (size_t)w->has_masks +
            (size_t)(w->entries[1].len > 0) + (size_t)(w->entries[2].len > 0) +
            (size_t)(w->pad.len > 0) + (size_t)has_digest(w) + (size_t)(w->marks.len > 0) +
-           (size_t)(w->ages.len > 0);
+           (size_t)(w->ages.len > 0) + (size_t)(w->seen_as.family != 0);
 }
 
 static void
@@ -258,6 +264,8 @@ wire_put_packet(struct gs_buf *out, const struct wire_packet *w)
         put_uint(&p, WIRE_PACKET_LEVEL, WIRE_LEVEL);
     put_list(&p, WIRE_PACKET_RESTARTING, w->marks, WIRE_MARK_BYTES);
     put_list(&p, WIRE_PACKET_AGES, w->ages, WIRE_AGE_BYTES);
+    if (w->seen_as.family != 0)
+        put_address(&p, WIRE_PACKET_SEEN_AS, &w->seen_as);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -526,6 +534,11 @@ wire_read_node(struct gs_slice bytes, struct wire_node *out)
     get_address(&c, WIRE_NODE_ADDRESS, &n.address);
     n.meta = get_bin(&c, WIRE_NODE_META, 0, GOSSIP_META_MAX);
     n.has_format_2 = field(&c, WIRE_NODE_FORMAT) && get_uint(&c, WIRE_NODE_FORMAT, 2, UINT8_MAX);
+    if (field(&c, WIRE_NODE_KEY))
+        n.public_key =
+            (const uint8_t *)get_bin(&c, WIRE_NODE_KEY, CRYPTO_PUBLIC_BYTES, CRYPTO_PUBLIC_BYTES)
+                .ptr;
+    n.proof = get_list(&c, WIRE_NODE_PROOF, 1);
     e = map_close(&u, &c);
     if (e == GS_E_OK)
         *out = n;
@@ -619,6 +632,8 @@ get_packet(struct cursor *c, struct wire_packet *w, struct gs_slice *records)
     w->pull = get_list(c, WIRE_PACKET_PULL, WIRE_NOTE_BYTES);
     get_digest(c, w);
     w->pad = get_list(c, WIRE_PACKET_PAD, 1);
+    if (field(c, WIRE_PACKET_SEEN_AS))
+        get_address(c, WIRE_PACKET_SEEN_AS, &w->seen_as);
 }
 
 gs_err

@@ -31,10 +31,12 @@ gs_err wire_read_members(struct gs_slice bytes, struct gossip_member *out, size_
 /* ---- the value of a node's record ---- */
 
 struct wire_node {
-    struct gs_slice name;   /* 1..GOSSIP_NAME_MAX */
-    struct gs_addr address; /* as 4 + 2 or 16 + 2 bytes, network order */
-    struct gs_slice meta;   /* 0..GOSSIP_META_MAX */
-    bool has_format_2;      /* of packets (envelope.h) */
+    struct gs_slice name;      /* 1..GOSSIP_NAME_MAX */
+    struct gs_addr address;    /* as 4 + 2 or 16 + 2 bytes, network order */
+    struct gs_slice meta;      /* 0..GOSSIP_META_MAX */
+    bool has_format_2;         /* of packets (envelope.h) */
+    const uint8_t *public_key; /* NULL: absent */
+    struct gs_slice proof;     /* empty: absent */
 };
 
 gs_err wire_put_node(struct gs_buf *out, const struct wire_node *n) GS_MUST_CHECK;
@@ -89,6 +91,7 @@ enum {                  /* wire_packet.flags */
        WIRE_BUSY = 8,   /* stream: too many exchanges, try again later */
        /* Some announced records do not fit into a datagram: pull them over a stream. */
        WIRE_LARGE = 16,
+       WIRE_KNOCK = 32, /* to a seed: any node at this address should respond */
 };
 
 /* Lists are binary strings; the functions below decode them. */
@@ -107,6 +110,7 @@ struct wire_packet {
     const struct gs_slice *records;
     size_t record_count;
     /* streams only */
+    struct gs_addr seen_as;       /* family 0: absent */
     struct gs_slice buckets;      /* WIRE_CLASSES x DIGEST_BUCKETS x 8, or none */
     uint64_t masks[WIRE_CLASSES]; /* buckets that `entries` lists completely; valid if has_masks */
     bool has_masks;

@@ -27,7 +27,7 @@
 #include "mesh/api/confirm.h"
 #include "mesh/api/edit.h"
 #include "mesh/api/server.h"
-#include "mesh/host/advertise.h"
+#include "mesh/node/location.h"
 #include "mesh/config/config.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
@@ -64,7 +64,8 @@ node_refuses(const struct node *n, const char **hint)
 {
     switch ((enum node_phase)n->phase.state) {
     case NODE_READY:
-        return NULL;
+        *hint = "apply it at another node";
+        return n->collisions.id_lost ? "accepts no changes because it is a clone" : NULL;
     case NODE_NOT_READY:
         *hint = "apply it at a node that is ready, or wait until `gossamer check` reports that "
                 "this one is";
@@ -110,6 +111,8 @@ on_event(void *arg, const struct gossip_event *e)
     node_records_on_event(r->node.records, e);
     if (e->type == GOSSIP_EVENT_CONFLICT)
         edit_on_conflict(&r->node, e->key, &e->version);
+    location_on_event(r->node.location, e);
+    collisions_on_event(&r->node, e);
     if (e->type == GOSSIP_EVENT_READY && gs_fsm_is(&r->node.phase, NODE_NOT_READY) &&
         !r->becoming_ready.done) {
         r->becoming_ready.done = on_ready;
@@ -284,19 +287,13 @@ static gs_err
 start_sockets(struct running *r, struct gs_why *why)
 {
     const struct config *c = r->node.config;
-    char address[GS_ADDR_TEXT];
-    const char *how;
     gs_err e = gossip_sockets_open(&c->gossip.bind, &r->sockets, why);
 
     if (e == GS_E_IN_USE)
         port_owner_explain(&c->gossip.bind, "gossip.bind", why);
     if (e != GS_E_OK)
         return e;
-    r->node.gossip_addr = advertise_find(c, &how);
-    if (r->node.gossip_addr.port == 0)
-        r->node.gossip_addr.port = r->sockets.bound.port;
-    LOG_INFO("gossip.address", "address=%s how=%s keys=%zu",
-             gs_addr_text(&r->node.gossip_addr, address), how, r->keys.count);
+    r->node.location = location_new(&r->node, r->sockets.bound.port);
     return GS_E_OK;
 }
 
@@ -309,6 +306,7 @@ make_core(struct running *r, const struct state_node *former)
     gs_buf_init(&meta, GOSSIP_META_MAX);
     roster_meta(c, &r->node.gossip_addr, &meta);
     r->core = gossip_new(&(struct gossip_options){ .self = r->node.id,
+                                                   .key = &r->key,
                                                    .hlc = former->hlc,
                                                    .boot = former->boot,
                                                    .name = gs_slice_str(c->node),
@@ -341,7 +339,7 @@ start_store(struct running *r, uint32_t workers, struct gs_why *why)
         return e;
     restore(r);
     n->persist = persist_new(&(struct persist_options){ n, 0, r->state.frames, r->state.count });
-    gossip_join(r->core, n->loop->now_ms, c->gossip.join.items, c->gossip.join.count);
+    location_join(n->location, r->core);
     drain_restored(r); /* a node that creates a mesh is ready now */
     if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         LOG_INFO("node.not_ready", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
@@ -377,6 +375,7 @@ running_free(struct running *r)
     node_reload_free(n->reload);
     model_free(n->model);
     roster_free(n->peers.members);
+    location_free(n->location);
     faults_free(n->faults);
     log_level_free(n->log);
     journal_free(n->journal);
@@ -456,6 +455,7 @@ start_watching(struct running *r)
     r->term = gs_signal_watch(n->loop, SIGTERM, node_stop_on_signal, r);
     r->interrupt = gs_signal_watch(n->loop, SIGINT, node_stop_on_signal, r);
     r->hangup = gs_signal_watch(n->loop, SIGHUP, node_reload_ask, r);
+    location_start(n->location);
     n->health = node_services_watch(n, r->h1);
     gs_loop_arm(n->loop, &r->sample, STAT_SAMPLE_MS);
     n->window = stat_window_new(&(struct stat_source){ n->loop, n->stat_names, n->proxy });
@@ -554,16 +554,16 @@ node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
 {
     struct running *r;
     gs_err e = check_descriptors(why);
+    bool again = e == GS_E_OK;
 
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* above a file size limit, write() fails instead */
-    if (e == GS_E_OK)
-        e = running_start(c, o, &r, why);
-    if (e != GS_E_OK)
-        return e;
-    gs_trim();
-    gs_loop_run(r->node.loop);
-    LOG_INFO("node.stopped", "node=%s", c->node);
-    running_free(r);
-    return GS_E_OK;
+    while (again && (e = running_start(c, o, &r, why)) == GS_E_OK) {
+        gs_trim();
+        gs_loop_run(r->node.loop);
+        LOG_INFO("node.stopped", "node=%s", c->node);
+        again = r->stop.again;
+        running_free(r);
+    }
+    return e;
 }

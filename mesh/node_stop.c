@@ -22,6 +22,7 @@
 #include "mesh/telemetry/ejections.h"
 #include "mesh/telemetry/evidence.h"
 #include "mesh/node/health.h"
+#include "mesh/node/location.h"
 #include "mesh/host/log_level.h"
 #include "mesh/peers/meshcall.h"
 #include "mesh/node/dataplane.h"
@@ -30,6 +31,7 @@
 #include "mesh/host/notify.h"
 
 #define NOTICE_POLL_MS 20
+#define AGAIN_DRAIN_MS 1000 /* new connections are refused meanwhile */
 
 static const char *const stop_names[] = { "NOT",     "ANNOUNCING", "DRAINING", "LEAVING", "SAVING",
                                           "CLOSING", "RESTARTING", "ENDING",   "ENDED" };
@@ -183,6 +185,7 @@ on_drained(void *arg)
     LOG_INFO("node.drained", "node=%s refused=%" PRIu64 " ms=%" PRIu64, r->node.config->node,
              node_proxy_refused(r->proxy) - r->stop.refused_before,
              r->node.loop->now_ms - r->stop.begun_ms);
+    gs_loop_disarm(r->node.loop, &r->stop.cut);
     meshcalls_close(r->node.peers.calls);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
@@ -228,10 +231,17 @@ begin(struct running *r)
     gs_fsm_move(&r->stop.fsm, STOP_ANNOUNCING);
     r->stop.begun_ms = n->loop->now_ms;
     r->stop.refused_before = node_proxy_refused(r->proxy);
-    notify_send("STOPPING=1\nSTATUS=draining: waiting for requests in flight");
+    if (!r->stop.again)
+        notify_send("STOPPING=1\nSTATUS=draining: waiting for requests in flight");
+    location_stop(n->location);
+    collisions_stop(n);
     node_reload_stop(n->reload);
     confirm_answer(n); /* requests that wait get the state "stopping" */
     model_set_draining(n->model);
+    if (n->collisions.id_lost) { /* other nodes do not hear this one */
+        drain(r);
+        return;
+    }
     r->stop.announce =
         announce_start(n, &(struct announce_options){ "drain", ANNOUNCE_ROUTED, on_announced, r });
 }
@@ -247,6 +257,23 @@ node_leave(struct node *n, void (*left)(void *arg), void *arg)
     r->stop.leaving = true;
     r->stop.on_left = left;
     r->stop.on_left_arg = arg;
+    begin(r);
+}
+
+static void
+on_cut(struct gs_timer *t)
+{
+    node_proxy_force_stop(GS_CONTAINER(t, struct running, stop.cut)->proxy);
+}
+
+void
+node_start_again(struct node *n)
+{
+    struct running *r = running_of(n);
+
+    LOG_WARN("node.restarting", "node=%s why=\"it needs a new id\"", n->config->node);
+    r->stop.again = true;
+    gs_loop_arm(n->loop, &r->stop.cut, AGAIN_DRAIN_MS);
     begin(r);
 }
 
@@ -270,6 +297,7 @@ node_stop_on_signal(void *arg, int signum)
     struct running *r = arg;
 
     r->stop.signals++;
+    r->stop.again = false;
     if (r->stop.signals == 1 && gs_fsm_is(&r->stop.fsm, STOP_NOT)) {
         LOG_INFO("node.draining", "signal=%d", signum);
         begin(r);
@@ -286,4 +314,5 @@ node_stop_init(struct running *r)
 {
     gs_fsm_init(&r->stop.fsm, &stop_def, STOP_NOT);
     gs_timer_init(&r->stop.notice_timer, poll_notice);
+    gs_timer_init(&r->stop.cut, on_cut);
 }

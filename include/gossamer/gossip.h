@@ -19,6 +19,7 @@
 
 struct gossip;
 struct crypto_keyring;
+struct crypto_node_key;
 struct version;
 
 enum gossip_class {
@@ -68,8 +69,10 @@ struct gossip_options {
     struct gs_addr address;            /* where other nodes reach this one, UDP and TCP */
     struct gs_slice meta;              /* metadata of this node, up to GOSSIP_META_MAX bytes */
     const struct crypto_keyring *keys; /* copied; see gossip_set_keys() */
-    uint64_t session;                  /* random, new for each process */
-    uint64_t seed;                     /* for the core's random numbers */
+    /* The key whose id is `self`; copied. NULL: clones of this node are not detected. */
+    const struct crypto_node_key *key;
+    uint64_t session; /* random, new for each process */
+    uint64_t seed;    /* for the core's random numbers */
     struct gossip_tuning tuning;
 };
 
@@ -104,6 +107,7 @@ struct gossip_node { /* one member; borrowed until the next call that takes a no
     struct gs_addr address;
     struct gs_slice name;
     struct gs_slice meta;
+    const uint8_t *public_key; /* CRYPTO_PUBLIC_BYTES, matches the id; NULL: not published */
 };
 
 const char *gossip_state_name(enum gossip_state s); /* "alive" */
@@ -113,9 +117,17 @@ bool gossip_find_node(const struct gossip *g, const struct gs_id *id, struct gos
 struct gossip_node gossip_self(const struct gossip *g);
 
 /* Start contacting other nodes: these seeds and the members restored from disk. Call once, after
- * restoring. Retries until a node responds, and again whenever this node has no live peer. Copies
- * the seeds. */
+ * restoring. Retries until a node responds, and again whenever this node has no live peer.
+ * Copies the seeds. A seed of family 0 stands for a name that is not resolved yet. */
 void gossip_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count);
+void gossip_set_seeds(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count);
+/* How many seeds are not this node itself. */
+size_t gossip_other_seeds(const struct gossip *g);
+/* Announce a new address of this node. */
+void gossip_set_address(struct gossip *g, uint64_t now_ms, const struct gs_addr *address);
+/* Remove a member and its records on all nodes. It can join again. GS_E_NOT_FOUND.
+ * GS_E_CONFLICT: it is alive or suspected. */
+gs_err gossip_forget(struct gossip *g, uint64_t now_ms, const struct gs_id *id) GS_MUST_CHECK;
 /* Replace this node's metadata. Copied. */
 void gossip_set_meta(struct gossip *g, uint64_t now_ms, struct gs_slice meta);
 /* Leave the mesh: tell all nodes and withdraw this node's records. Keep driving the core until
@@ -135,8 +147,11 @@ bool gossip_restart_announced(const struct gossip *g);
 /* Does this node have the mesh's current policy (design.md 5)? It becomes ready when
  *     - its policy digest equals that of a ready peer
  *     - no ready peer responds for READY_WAIT_MS, and it has policy from disk or no peer has any
- *     - it has no seeds but itself and remembers no members: it creates a new mesh */
+ *     - it has no seeds and remembers no members: it creates a mesh
+ *     - it reaches only new nodes and has the lowest id, or is its only seed: it creates a mesh */
 bool gossip_is_ready(const struct gossip *g);
+void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
+uint32_t gossip_mesh(const struct gossip *g);        /* the id of the mesh; 0: none yet */
 
 /* ---- packets and streams ----
  *
@@ -155,6 +170,8 @@ void gossip_suspect_hint(struct gossip *g, uint64_t now_ms, const struct gs_id *
 
 /* A peer opened a stream. Returns its number, or 0 if there are too many streams: close it. */
 uint32_t gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *from);
+/* The longest frame that the stream may send next. Close it if it announces more. */
+size_t gossip_stream_frame_max(struct gossip *g, uint32_t stream);
 /* A stream that the core requested is connected. */
 void gossip_stream_opened(struct gossip *g, uint64_t now_ms, uint32_t stream);
 void gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_t stream,
@@ -242,6 +259,14 @@ enum gossip_event_type {
     /* A packet under a key that this node lacks came from the address of `node`, which may be
      * dead. It is not authenticated. At most one per second and member. */
     GOSSIP_EVENT_UNKNOWN_KEY,
+    /* Of each of the following types, the latest event is never lost. */
+    GOSSIP_EVENT_MESH,       /* the mesh id is now `mesh` */
+    GOSSIP_EVENT_OTHER_MESH, /* the node at `address` belongs to another `mesh`; repeated */
+    GOSSIP_EVENT_SEEN_AS,    /* a peer sees this node at `address`, which it does not announce */
+    /* The processes at `address` and `clone` both have the id `sender`. The first one keeps it. */
+    GOSSIP_EVENT_CLONE,
+    /* This process is that clone. The core is silent from now on: start again with a new id. */
+    GOSSIP_EVENT_ID_LOST,
 };
 
 struct gossip_member {
@@ -266,6 +291,8 @@ struct gossip_event { /* pointers are valid until the next call on the gossip */
     uint64_t ahead_ms;
     struct gossip_node node;
     enum gossip_state former; /* former state of the node; UNKNOWN for a new one */
+    struct gs_addr address, clone;
+    uint32_t mesh;
 };
 
 /* Events about records, transactions and nodes are never lost. Each changed item is queued once and
@@ -304,6 +331,7 @@ enum gossip_refusal {
     GOSSIP_REFUSAL_UNKNOWN,   /* authentic, from a session that is not verified yet */
     GOSSIP_REFUSAL_MALFORMED, /* authentic, but with invalid content */
     GOSSIP_REFUSAL_OWN,       /* sent by this node */
+    GOSSIP_REFUSAL_MESH,      /* from another mesh with the same key */
     GOSSIP_REFUSALS,
 };
 const char *gossip_refusal_name(enum gossip_refusal r);
@@ -330,6 +358,7 @@ enum gossip_frame_kind { /* frame kinds of mesh.state that the store uses */
                          GOSSIP_FRAME_RECORD = 1, /* one version, current or former */
                          GOSSIP_FRAME_FLOOR = 2,
                          GOSSIP_FRAME_DEAD = 3, /* when a member died or left */
+                         GOSSIP_FRAME_MESH = 4, /* the mesh id, 4 bytes big endian */
 };
 
 struct gossip_frame {
@@ -348,5 +377,8 @@ void gossip_frozen_free(struct gossip_frozen *f); /* any thread; NULL is fine */
  * reported. GS_E_UNSUPPORTED: unknown kind, keep the frame. GS_E_MALFORMED: not a valid record. */
 gs_err gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kind,
                       struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
+
+/* Is the frame about a member, and not about policy or the mesh as a whole? */
+bool gossip_frame_is_of_member(uint16_t kind, struct gs_slice bytes);
 
 void gossip_check(const struct gossip *g); /* checks all invariants; aborts on failure */

@@ -209,9 +209,16 @@
 #define RECORD_LIST_MAX (256 * 1024) /* members of one transaction with the longest keys */
 #define RECORD_HISTORY_MAX 8         /* former versions per key */
 #define RECORD_LINEAGE_MAX 32        /* ancestors listed in a version, 4 bytes each */
-#define RECORD_GENERATION_MAX (UINT64_C(1) << 48)
-/* Above the stored generation; no object is edited that often. */
-#define RECORD_GENERATION_JUMP 1000000
+/* Generations and boots may be this far above the wall clock in ms. So the limit rises, and
+ * every accepted value can be exceeded. It is wide enough for a clock that shows 1970. */
+#define GENERATION_AHEAD (UINT64_C(1) << 46)
+#define OWNER_RECORDS_MAX 2048 /* about one node: twice the services that it can have */
+#define OWNER_BYTES_MAX (4u << 20)
+/* The part of the store that any writer may fill. Beyond it, each live member has a quota. */
+#define RECORDS_SHARED_MAX (RECORDS_MAX / 4 * 3)
+#define RECORDS_SHARED_BYTES (16u << 20)
+#define WRITER_RECORDS_MAX 512
+#define WRITER_BYTES_MAX (1u << 20)
 #define TOMBSTONE_KEPT_MS (24 * 3600 * UINT64_C(1000)) /* longer than a typical partition */
 #define TOMBSTONE_DIGEST_MS (TOMBSTONE_KEPT_MS / 2)    /* older ones are not part of digests */
 #define TOMBSTONES_MIN 1024                            /* kept even if there are fewer records */
@@ -223,7 +230,9 @@
 #define GOSSIP_META_MAX 512
 #define GOSSIP_SEEDS_MAX 64
 #define GOSSIP_KEYS_MAX 16         /* in a key ring; a key rotation needs two */
-#define MEMBERS_MAX 16384          /* further members are rejected and counted */
+#define MEMBERS_MAX 14336          /* further members are rejected and counted */
+#define ADMIT_BURST 64             /* new members per source address that have not responded yet */
+#define ADMIT_EVERY_MS 1000        /* between further ones */
 #define FORGOTTEN_MAX MEMBERS_MAX  /* all members may be removed at once */
 #define PACKET_BYTES_MAX 1200      /* UDP payload that no tunnel fragments */
 #define FRAME_BYTES_MAX (1u << 20) /* of a stream; claims about MEMBERS_MAX members fit */
@@ -244,10 +253,13 @@
 #define DIGEST_BUCKETS 64
 #define SYNC_OUT_MAX 2
 #define SYNC_IN_MAX 4
-#define SYNC_TIMEOUT_MS 5000           /* without a frame in either direction */
+#define SYNC_ACCEPTED_MAX 16 /* with handshakes and probes; each buffers at most one frame */
+#define SYNC_LIFE_MS 30000   /* of a stream; the next exchange continues where it ended */
+#define SYNC_TIMEOUT_MS 5000 /* without a frame in either direction */
 #define STREAM_CHUNK_BYTES (64 * 1024) /* approximate size of records per frame */
 #define PROBE_STREAMS_MAX 8            /* concurrent TCP probes */
 #define READY_WAIT_MS 2000
+#define CREATE_WAIT_MS 3000  /* for an existing mesh, before new nodes create one */
 #define DEAD_CONTACT_MS 2000 /* between attempts to contact a dead member, by all nodes together */
 #define DEAD_KEPT_MS (24 * 3600 * UINT64_C(1000))
 #define LEFT_KEPT_MS (3600 * UINT64_C(1000))

@@ -44,6 +44,7 @@ respond(struct checking *k)
     json_arr(&j);
     lines = (struct check_lines){ .j = &j };
     check_node_put(&lines, n);
+    check_membership_put(&lines, n, &k->view);
     check_mesh_put(&lines, n, &k->view);
     check_policy_put(&lines, n, k->digests);
     json_arr_end(&j);

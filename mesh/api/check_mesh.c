@@ -10,6 +10,7 @@
 #include <gossamer/crypto.h>
 
 #include "mesh/host/keys.h"
+#include "mesh/node/location.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/survey.h"
@@ -51,6 +52,64 @@ put_keys(struct check_lines *l, const struct node *n, uint64_t packets)
               "another node has a different gossip key: %" PRIu64
               " of its packets since the start could not be decrypted",
               packets);
+}
+
+static void
+put_joining(struct check_lines *l, const struct node *n, const struct core_view *v)
+{
+    const uint32_t *nodes = v->counters.nodes;
+    const struct gs_addr *translated = location_translated(n->location);
+    const char *name = location_unresolved(n->location);
+    uint32_t known = nodes[GOSSIP_UNKNOWN] + nodes[GOSSIP_DEAD];
+    char own[GS_ADDR_TEXT], seen[GS_ADDR_TEXT];
+
+    if (nodes[GOSSIP_ALIVE] + nodes[GOSSIP_SUSPECT] == 0 &&
+        v->other_seeds + nodes[GOSSIP_UNKNOWN] > 0)
+        check_put(l, "mesh", "alone", CHECK_WARNING,
+                  v->ready
+                      ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
+                      : "start another node; if this is the first one: gossamer open",
+                  "this node is alone: no node of gossip.join%s responds",
+                  known > 0 ? " and no former member" : "");
+    if (name)
+        check_put(l, "mesh", "join", CHECK_WARNING,
+                  "correct the name, or the DNS settings of this machine",
+                  "cannot resolve %s of gossip.join", name);
+    if (translated)
+        check_put(l, "mesh", "address", CHECK_WARNING, "behind NAT, set gossip.advertise",
+                  "this node announces %s, but another node sees it at %s",
+                  gs_addr_text(&n->gossip_addr, own), gs_addr_text(translated, seen));
+}
+
+static void
+put_collisions(struct check_lines *l, const struct node *n, const struct core_view *v)
+{
+    const struct collisions *c = &n->collisions;
+    char one[GS_ADDR_TEXT], other[GS_ADDR_TEXT];
+
+    if (n->loop->now_ms < c->other_until_ms)
+        check_put(l, "mesh", "id", CHECK_ERROR,
+                  "correct gossip.join; to merge both meshes, see gossamer state new-mesh --help",
+                  "the node at %s belongs to another mesh: its mesh id is %08" PRIx32
+                  ", ours is %08" PRIx32,
+                  gs_addr_text(&c->other_node, other), c->other_mesh, v->mesh);
+    if (c->id_lost)
+        check_put(
+            l, "mesh", "clone", CHECK_ERROR,
+            "stop this node, delete node.key in its state_dir, and start it",
+            "this node is a clone of the one at %s, and is out of the mesh until it has a new id",
+            gs_addr_text(&c->original, one));
+    else if (n->loop->now_ms < c->clone_until_ms)
+        check_put(l, "mesh", "clone", CHECK_WARNING, "leave state_dir out of machine images",
+                  "the node at %s was a clone of the one at %s, and had to give up its id",
+                  gs_addr_text(&c->clone, other), gs_addr_text(&c->original, one));
+}
+
+void
+check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v)
+{
+    put_joining(l, n, v);
+    put_collisions(l, n, v);
 }
 
 void

@@ -119,11 +119,12 @@ identity_json(struct json_out *j, struct gs_slice name, const struct gs_id *id,
 
 /* Since when the node is drained, and by which Maintenance. */
 static void
-drain_json(struct json_out *j, const struct node *n, struct gs_slice name)
+drain_json(struct json_out *j, const struct node *n, struct gs_slice name, const struct gs_id *id)
 {
-    char object[POLICY_KEY_TEXT];
+    char object[POLICY_KEY_TEXT], text[GS_ID_TEXT];
     struct model_drain d;
-    bool drained = model_find_drain(n->model, name, &d);
+    bool drained = model_find_drain(n->model, name, &d) ||
+                   model_find_drain(n->model, gs_slice_str(gs_id_text(id, text)), &d);
 
     json_key(j, "drained_since");
     if (drained)
@@ -170,7 +171,7 @@ self_json(struct json_out *j, const struct asking *a)
     json_kstr(j, "zone", n->config->zone ? n->config->zone : "");
     json_kstr(j, "inbound", n->proxy ? gs_addr_text(&n->config->proxy.inbound, inbound) : NULL);
     json_kbool(j, "restarting", a->view.restarting);
-    drain_json(j, n, gs_slice_str(n->config->node));
+    drain_json(j, n, gs_slice_str(n->config->node), &n->id);
     json_kbool(j, "twin", has_twin(n));
     json_kbool(j, "self", true);
     json_obj_end(j);
@@ -193,7 +194,7 @@ member_json(struct json_out *j, const struct node *node, const struct row *r)
             json_kslice(j, "inbound", n->inbound);
     }
     json_kbool(j, "restarting", r->v ? r->v->restarting : n->restarting);
-    drain_json(j, node, n->name);
+    drain_json(j, node, n->name, &n->id);
     json_kbool(j, "twin", n->shares_name);
     json_kbool(j, "self", false);
     json_obj_end(j);
@@ -205,6 +206,7 @@ on_members(struct core_view *v)
     struct asking *a = GS_CONTAINER(v, struct asking, view);
     struct gs_slice self = gs_slice_str(a->node->config->node);
     bool told = false;
+    char mesh[9];
     struct gs_buf out;
     struct json_out j;
     struct row *rows;
@@ -226,6 +228,8 @@ on_members(struct core_view *v)
     }
     json_arr_end(&j);
     json_kstr(&j, "standing", v->ready ? "open" : "closed");
+    (void)snprintf(mesh, sizeof(mesh), "%08x", v->mesh);
+    json_kstr(&j, "mesh", v->mesh ? mesh : NULL);
     json_key(&j, "missing");
     json_arr(&j);
     json_arr_end(&j);

@@ -37,6 +37,8 @@ api_ready(struct node *n, struct admin_call *c, const struct admin_request *r)
         reply_text(c, 503, "draining\n");
     else if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         reply_text(c, 503, "closed: the routing policy was not received yet\n");
+    else if (n->collisions.id_lost)
+        reply_text(c, 503, "closed: this node is a clone and needs a new id\n");
     else
         reply_text(c, 200, "ready\n");
 }

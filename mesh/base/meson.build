@@ -49,6 +49,7 @@ base_os_sources = files(
     'os/blocked.c',
     'os/clock.c',
     'os/file_posix.c',
+    'os/interfaces_uv.c',
     'os/listener_uv.c',
     'os/log.c',
     'os/loop_uv.c',

@@ -1,4 +1,4 @@
-/* leave.c - `gossamer leave`. */
+/* leave.c - `gossamer leave`, `forget` and `open`. */
 #include "mesh/cli/ask.h"
 
 /* Requests in flight end first: timeouts.drain is at most an hour (schema.def). */
@@ -26,5 +26,60 @@ cmd_leave(int argc, char **argv)
     code = ask_node(&a, "POST", "/api/v1/leave", GS_SLICE_NONE, LEAVE_WAIT_MS);
     if (code == CLI_GO_ON && !ask_print_json(&a))
         (void)printf("%s has left the mesh and stops\n", ask_text_or(a.root, "node", "the node"));
+    return ask_close(&a, code);
+}
+
+int
+cmd_forget(int argc, char **argv)
+{
+    struct ask a = { .format = CLI_TABLE };
+    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    const struct cli_command cmd = {
+        .name = "forget",
+        .operands = "NODE",
+        .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
+                "NODE is a name or an id. The node can join again if it still has the key.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+        .operands_min = 1,
+        .operands_max = 1,
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    ask_open(&a);
+    code = ask_node(&a, "POST", ask_param(&a, "/api/v1/forget", "node", argv[1]), GS_SLICE_NONE,
+                    ASK_MS);
+    if (code == CLI_GO_ON && !ask_print_json(&a))
+        (void)printf("removed %s from the mesh\n", argv[1]);
+    return ask_close(&a, code);
+}
+
+int
+cmd_open(int argc, char **argv)
+{
+    struct ask a = { .format = CLI_TABLE };
+    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    const struct cli_command cmd = {
+        .name = "open",
+        .operands = "",
+        .help =
+            "Make this node ready although no node of gossip.join responds. A new node creates\n"
+            "a mesh without policy. It still joins an existing mesh later, unless you apply\n"
+            "policy first: two meshes that both have policy never merge.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    ask_open(&a);
+    code = ask_node(&a, "POST", "/api/v1/open", GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && !ask_print_json(&a))
+        (void)printf("%s is ready\n", ask_text_or(a.root, "node", "the node"));
     return ask_close(&a, code);
 }

@@ -40,8 +40,13 @@ enum config_egress { CONFIG_EGRESS_ALLOW, CONFIG_EGRESS_DENY };
 enum config_capture { CONFIG_CAPTURE_OFF, CONFIG_CAPTURE_NFT };
 enum config_protocol { CONFIG_HTTP, CONFIG_HTTP2, CONFIG_GRPC, CONFIG_TCP, CONFIG_AUTO };
 
+struct config_addr {        /* an item of gossip.join */
+    const char *name;       /* NULL: an address; otherwise only the port is set */
+    struct gs_addr address; /* port 0: that of gossip.bind */
+};
+
 struct config_addrs {
-    const struct gs_addr *items;
+    const struct config_addr *items;
     size_t count;
 };
 

@@ -162,8 +162,10 @@ check_join(const struct rules *r)
     struct gs_problem *item;
 
     for (size_t i = 0; i < r->c->gossip.join.count; i++) {
-        const struct gs_addr *to = &r->c->gossip.join.items[i];
+        const struct gs_addr *to = &r->c->gossip.join.items[i].address;
 
+        if (r->c->gossip.join.items[i].name)
+            continue;
         if (gs_addr_is_any(to)) {
             (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
                          "no node can be reached at %s", gs_addr_text(to, text));

@@ -392,21 +392,50 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
 
 /* ---- lists ---- */
 
+/* A name or an address; the port is optional. */
+static gs_err
+parse_peer(struct gs_slice text, struct gs_arena *arena, struct config_addr *out,
+           struct value_error *error)
+{
+    const struct value_type one = { .kind = VALUE_ADDRESS, .min = 1, .max = UINT16_MAX };
+    ptrdiff_t colon = gs_slice_rfind(text, ':');
+    struct gs_slice name = colon < 0 ? text : gs_slice_head(text, (size_t)colon), labels = name;
+    bool bracketed = gs_slice_starts(text, GS_SLICE("[")) && gs_slice_ends(text, GS_SLICE("]"));
+    uint64_t port = 0, number;
+
+    *out = (struct config_addr){ .name = NULL };
+    if (gs_addr_parse_ip(&out->address, bracketed ? gs_slice(text.ptr + 1, text.len - 2) : text))
+        return GS_E_OK;
+    labels.len -= gs_slice_ends(name, GS_SLICE("."));
+    /* No name ends with a number: that is an address, or a mistyped one. */
+    if (gs_slice_starts(text, GS_SLICE("[")) ||
+        gs_slice_to_u64(gs_slice_from(labels, (size_t)(gs_slice_rfind(labels, '.') + 1)), &number))
+        return parse_address(&one, text, arena, &out->address, error);
+    if (labels.len > 253 || !is_host(labels))
+        return fail(error, CODE_CONFIG_VALUE,
+                    "\"%.*s\" is not an address or a host name in lower case", GS_SLICE_FMT(text));
+    if (colon >= 0 && (!gs_slice_to_u64(gs_slice_from(text, (size_t)colon + 1), &port) ||
+                       port < 1 || port > UINT16_MAX))
+        return fail(error, CODE_CONFIG_RANGE, "\"%.*s\" has no valid port", GS_SLICE_FMT(text));
+    *out = (struct config_addr){ gs_arena_strdup(arena, name), { .port = (uint16_t)port } };
+    return GS_E_OK;
+}
+
 static gs_err
 parse_addresses(const struct value_type *type, const struct gs_slice *texts, size_t count,
                 struct gs_arena *arena, void *out, struct value_error *error)
 {
-    struct gs_addr *items = gs_arena_alloc(arena, count * sizeof(*items));
-    const struct value_type one = { .kind = VALUE_ADDRESS, .min = 1, .max = UINT16_MAX };
+    struct config_addr *items = gs_arena_alloc(arena, count * sizeof(*items));
     struct config_addrs list = { items, count };
 
     (void)type;
     for (size_t i = 0; i < count; i++) {
         error->item = i;
-        if (parse_address(&one, texts[i], arena, &items[i], error) != GS_E_OK)
+        if (parse_peer(texts[i], arena, &items[i], error) != GS_E_OK)
             return GS_E_INVALID;
         for (size_t k = 0; k < i; k++) {
-            if (gs_addr_eq(&items[i], &items[k]))
+            if (items[i].name ? gs_slice_eq(texts[i], texts[k])
+                              : gs_addr_eq(&items[i].address, &items[k].address))
                 return fail(error, CODE_CONFIG_DUPLICATE, "\"%.*s\" is already in this list",
                             GS_SLICE_FMT(texts[i]));
         }

@@ -71,8 +71,16 @@ print_addresses(const struct config_addrs *list, struct gs_buf *out)
     char text[GS_ADDR_TEXT];
 
     (void)gs_buf_put_str(out, "[");
-    for (size_t i = 0; i < list->count; i++)
-        (void)gs_buf_printf(out, "%s\"%s\"", i ? ", " : "", gs_addr_text(&list->items[i], text));
+    for (size_t i = 0; i < list->count; i++) {
+        const struct config_addr *a = &list->items[i];
+
+        if (!a->name)
+            text[gs_slice_rfind(gs_slice_str(gs_addr_text(&a->address, text)), ':')] = '\0';
+        (void)gs_buf_printf(out, "%s\"%s", i ? ", " : "", a->name ? a->name : text);
+        if (a->address.port != 0)
+            (void)gs_buf_printf(out, ":%u", a->address.port);
+        (void)gs_buf_put_str(out, "\"");
+    }
     (void)gs_buf_put_str(out, "]");
 }
 
@@ -199,7 +207,7 @@ value_describe(const struct value_type *type, struct gs_buf *out)
         [VALUE_URLPATH] = "/path",
         [VALUE_BOOL] = "true|false",
         [VALUE_ADDRESS] = "ADDRESS:PORT",
-        [VALUE_ADDRESSES] = "[ADDRESS:PORT, ...]",
+        [VALUE_ADDRESSES] = "[HOST[:PORT], ...]",
         [VALUE_RANGE] = "ADDRESS/BITS",
         [VALUE_TARGETS] = "[http[s]://HOST[:PORT], ...]",
         [VALUE_LABELS] = "{NAME: \"VALUE\", ...}",

@@ -1,56 +1,63 @@
 /* advertise.c - finds the address under which other nodes can reach this machine. */
 #include "mesh/host/advertise.h"
 
-#include <ifaddrs.h>
-#include <net/if.h>
 #include <string.h>
-#include <unistd.h>
+
+#include <gossamer/interfaces.h>
 
 #include "mesh/config/config.h"
 
-/* The source address for packets to `to`. Connecting a datagram socket sends no packets. */
-static bool
-by_route(const struct gs_addr *to, struct gs_addr *out)
-{
-    struct sockaddr_storage sa;
-    socklen_t len = gs_addr_to_sockaddr(to, &sa);
-    int fd = socket(sa.ss_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    bool found = false;
+#define INTERFACES_MAX 256
 
-    if (fd < 0)
-        return false;
-    if (connect(fd, (struct sockaddr *)&sa, len) == 0) {
-        len = sizeof(sa);
-        found = getsockname(fd, (struct sockaddr *)&sa, &len) == 0 &&
-                gs_addr_from_sockaddr(out, (struct sockaddr *)&sa) == GS_E_OK;
+struct interfaces {
+    struct gs_interface items[INTERFACES_MAX];
+    size_t count;
+};
+
+/* Docker names its networks "br-" and 12 hex digits. A bridge such as br0 or br-lan is a real
+ * network. */
+static bool
+is_for_containers(const char *name)
+{
+    static const char *const prefixes[] = { "docker", "podman",  "cni",     "virbr",  "lxcbr",
+                                            "lxdbr",  "incusbr", "flannel", "cilium", "kube-" };
+
+    for (size_t i = 0; i < GS_COUNT(prefixes); i++) {
+        if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0)
+            return true;
     }
-    (void)close(fd);
-    return found && !gs_addr_is_any(out);
+    return strncmp(name, "br-", 3) == 0 && strspn(name + 3, "0123456789abcdef") == 12;
 }
 
-/* Link-local IPv6 addresses only work together with an interface, which other nodes do not know. */
-static bool
-is_usable(const struct ifaddrs *i, uint8_t family, struct gs_addr *out)
+static const struct gs_interface *
+find(const struct interfaces *all, struct gs_addr a)
 {
-    if (!i->ifa_addr || (i->ifa_flags & IFF_LOOPBACK) || !(i->ifa_flags & IFF_UP) ||
-        i->ifa_addr->sa_family != (family == 4 ? AF_INET : AF_INET6) ||
-        gs_addr_from_sockaddr(out, i->ifa_addr) != GS_E_OK)
-        return false;
-    return out->family == 4 || out->ip[0] != 0xfe || (out->ip[1] & 0xc0) != 0x80;
+    a.port = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        if (gs_addr_eq(&all->items[i].address, &a))
+            return &all->items[i];
+    }
+    return NULL;
+}
+
+/* An IPv6 wildcard accepts IPv4 too. */
+static bool
+is_usable(const struct interfaces *all, uint8_t family, const struct gs_addr *a)
+{
+    const struct gs_interface *i = find(all, *a);
+
+    return a->family <= family && !gs_addr_is_loopback(a) && !(i && is_for_containers(i->name));
 }
 
 static bool
-by_interface(uint8_t family, struct gs_addr *out)
+by_route(const struct interfaces *all, uint8_t family, const struct gs_addr *to, size_t count,
+         struct gs_addr *out)
 {
-    struct ifaddrs *list;
-    bool found = false;
-
-    if (getifaddrs(&list) != 0)
-        return false;
-    for (const struct ifaddrs *i = list; i && !found; i = i->ifa_next)
-        found = is_usable(i, family, out);
-    freeifaddrs(list);
-    return found;
+    for (size_t i = 0; i < count; i++) {
+        if (to[i].family != 0 && gs_interfaces_route(&to[i], out) && is_usable(all, family, out))
+            return true;
+    }
+    return false;
 }
 
 static struct gs_addr
@@ -65,28 +72,54 @@ loopback(uint8_t family)
     return a;
 }
 
-struct gs_addr
-advertise_find(const struct config *c, const char **how)
+static const char *
+choose(uint8_t family, const struct advertise_hints *h, struct gs_addr *out)
 {
-    struct gs_addr a = c->gossip.advertise;
-    uint8_t family = c->gossip.bind.family;
+    /* Addresses for documentation (RFC 5737, RFC 3849) take the default route. */
+    static const struct gs_addr far[] = { { 4, 1, { 203, 0, 113, 1 } },
+                                          { 6, 1, { 0x20, 0x01, 0x0d, 0xb8, 1 } } };
+    struct interfaces all;
+
+    all.count = gs_interfaces_list(all.items, INTERFACES_MAX);
+    *out = h->seen;
+    if (find(&all, *out) && is_usable(&all, family, out))
+        return "peer";
+    if (by_route(&all, family, h->peers, h->peer_count, out) ||
+        by_route(&all, family, far, GS_COUNT(far), out))
+        return "route";
+    for (size_t i = 0; i < all.count; i++) {
+        *out = all.items[i].address;
+        if (is_usable(&all, family, out))
+            return "interface";
+    }
+    *out = loopback(family);
+    return "loopback";
+}
+
+bool
+advertise_is_fixed(const struct config *c)
+{
+    return c->gossip.advertise.family != 0 || !gs_addr_is_any(&c->gossip.bind);
+}
+
+bool
+advertise_is_local(const struct gs_addr *a)
+{
+    struct interfaces all;
+
+    all.count = gs_interfaces_list(all.items, INTERFACES_MAX);
+    return gs_addr_is_loopback(a) || find(&all, *a);
+}
+
+struct gs_addr
+advertise_find(const struct config *c, const struct advertise_hints *h, const char **how)
+{
+    struct gs_addr a = c->gossip.bind;
 
     *how = "given";
-    if (a.family != 0)
-        return a;
-    *how = "bind";
-    a = c->gossip.bind;
-    if (!gs_addr_is_any(&a))
-        return a;
-    *how = "route";
-    if (c->gossip.join.count == 0 || !by_route(&c->gossip.join.items[0], &a)) {
-        *how = "interface";
-        /* an IPv6 wildcard accepts IPv4 too, and most machines have only IPv4 */
-        if (!by_interface(family, &a) && (family == 4 || !by_interface(4, &a))) {
-            *how = "loopback";
-            a = loopback(family);
-        }
-    }
+    if (c->gossip.advertise.family != 0)
+        return c->gossip.advertise;
+    *how = gs_addr_is_any(&a) ? choose(a.family, h, &a) : "bind";
     a.port = c->gossip.bind.port;
     return a;
 }

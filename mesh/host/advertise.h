@@ -1,15 +1,27 @@
+/* advertise.h - chooses the address that this node announces. */
 #pragma once
 
 #include <gossamer/addr.h>
 
 struct config;
 
+struct advertise_hints {
+    struct gs_addr seen;         /* where a peer sees this node; family 0: unknown */
+    const struct gs_addr *peers; /* those of family 0 are skipped */
+    size_t peer_count;
+};
+
+bool advertise_is_fixed(const struct config *c);  /* by one of the first two rules below */
+bool advertise_is_local(const struct gs_addr *a); /* an interface has it, whatever the port */
 /* The address under which other nodes reach this one. The first that applies:
- *     - gossip.advertise
- *     - gossip.bind, if it is not a wildcard
- *     - the source address for packets to the first gossip.join
- *     - the first address of an interface that is up and not loopback
- *     - 127.0.0.1 or ::1
+ *     given       gossip.advertise
+ *     bind        gossip.bind, if it is not a wildcard
+ *     peer        where a peer sees this node, if an interface has that address
+ *     route       the source address for packets to a peer, or by the default route
+ *     interface   the first address of an interface
+ *     loopback    127.0.0.1 or ::1
+ * Container bridges are skipped, because other hosts have the same address.
  * The port is that of gossip.bind, unless gossip.advertise has one.
- * how   for the log: "given", "bind", "route", "interface", "loopback" */
-struct gs_addr advertise_find(const struct config *c, const char **how);
+ * how   the name of the rule, for the log */
+struct gs_addr advertise_find(const struct config *c, const struct advertise_hints *h,
+                              const char **how);

@@ -1,13 +1,20 @@
-/* dir.c - creates and locks the state directory, and increments the boot number. */
+/* dir.c - creates and locks the state directory, increments the boot number, and resets ids. */
 #include "mesh/host/dir.h"
 
+#include <arpa/inet.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <gossamer/crypto.h>
 #include <gossamer/file.h>
+#include <gossamer/gossip.h>
+#include <gossamer/listener.h>
 #include <gossamer/log.h>
 
 #define DIR_PATH_MAX 4096
+#define FILE_PATH_MAX (DIR_PATH_MAX + 16)
+#define NEW_ID_EVERY_MS 3600000
 
 static gs_err
 make_dir(const char *path, unsigned mode, const char *key, struct gs_why *why)
@@ -92,4 +99,108 @@ node_dir_boot(const char *dir, uint64_t wall_ms, struct state_node *out)
     }
     state_file_fini(&file);
     out->boot = out->boot + 1 > wall_ms ? out->boot + 1 : wall_ms;
+}
+
+/* ---- new ids ---- */
+
+static const char *
+path_of(const char *dir, const char *name, char out[FILE_PATH_MAX])
+{
+    (void)snprintf(out, FILE_PATH_MAX, "%s/%s", dir, name);
+    return out;
+}
+
+static gs_err
+remove_file(const char *dir, const char *name, struct gs_why *why)
+{
+    char path[FILE_PATH_MAX];
+
+    gs_file_remove(path_of(dir, name, path));
+    return gs_file_exists(path) ? gs_refuse(why, GS_E_IO, "cannot delete %s", path) : GS_E_OK;
+}
+
+/* node.renewed has the wall clock time of the last call, in decimal. */
+gs_err
+node_dir_drop_id(const char *dir, uint64_t wall_ms, struct gs_why *why)
+{
+    char path[FILE_PATH_MAX], now[24];
+    struct gs_buf text;
+    uint64_t last_ms;
+    bool recent;
+    gs_err e;
+
+    gs_buf_init(&text, sizeof(now));
+    recent =
+        gs_file_read(path_of(dir, "node.renewed", path), GS_FILE_REGULAR, &text, why) == GS_E_OK &&
+        gs_slice_to_u64(gs_buf_slice(&text), &last_ms) && last_ms <= wall_ms &&
+        wall_ms - last_ms < NEW_ID_EVERY_MS;
+    gs_buf_fini(&text);
+    if (recent)
+        return gs_refuse(why, GS_E_LIMIT,
+                         "this clone got a new id less than an hour ago: wait, or stop it and "
+                         "delete %s/node.key",
+                         dir);
+    (void)snprintf(now, sizeof(now), "%" PRIu64, wall_ms);
+    e = gs_file_write(path, gs_slice_str(now), why);
+    return e == GS_E_OK ? remove_file(dir, "node.key", why) : e;
+}
+
+static gs_err
+write_new_mesh(const char *dir, const struct state_file *file, uint32_t *mesh, struct gs_why *why)
+{
+    struct gs_slice former = GS_SLICE(""), bytes;
+    struct state_writer w;
+    struct gs_digest next;
+    uint32_t id;
+    gs_err e;
+
+    state_writer_init(&w, STATE_MESH);
+    for (size_t i = 0; i < file->count; i++) {
+        const struct state_frame *f = &file->frames[i];
+
+        if (f->kind == GOSSIP_FRAME_MESH)
+            former = f->bytes;
+        else if (!gossip_frame_is_of_member(f->kind, f->bytes))
+            state_put(&w, f->kind, f->bytes);
+    }
+    next = crypto_digest(former);
+    memcpy(&id, next.bytes, sizeof(id));
+    *mesh = *mesh ? *mesh : ntohl(id) | 2; /* 0 and 1 are reserved */
+    id = htonl(*mesh);
+    state_put(&w, GOSSIP_FRAME_MESH, gs_slice(&id, sizeof(id)));
+    e = state_end(&w, &bytes);
+    if (e == GS_E_OK)
+        e = state_save(dir, "mesh.state", bytes, why);
+    state_writer_fini(&w);
+    return e;
+}
+
+/* mesh.state is written last, so that the command can be repeated after a failure. */
+gs_err
+node_dir_new_mesh(const char *dir, uint32_t *mesh, struct gs_why *why)
+{
+    static const char *const removed[] = { "node.key", "node.renewed", "keys.state" };
+    struct state_file file = { 0 };
+    char path[FILE_PATH_MAX];
+    struct gs_buf bytes;
+    int lock;
+    gs_err e;
+
+    if (!gs_file_exists(path_of(dir, "mesh.state", path)))
+        return gs_refuse(why, GS_E_NOT_FOUND, "%s is not a state directory: it has no mesh.state",
+                         dir);
+    if ((e = node_dir_open(dir, &lock, why)) != GS_E_OK)
+        return e;
+    gs_buf_init(&bytes, STATE_BYTES_MAX);
+    e = gs_file_read(path, GS_FILE_REGULAR, &bytes, why);
+    if (e == GS_E_OK)
+        e = state_parse(gs_buf_slice(&bytes), STATE_MESH, &file, why);
+    for (size_t i = 0; e == GS_E_OK && i < GS_COUNT(removed); i++)
+        e = remove_file(dir, removed[i], why);
+    if (e == GS_E_OK)
+        e = write_new_mesh(dir, &file, mesh, why);
+    state_file_fini(&file);
+    gs_buf_fini(&bytes);
+    gs_fd_close(lock);
+    return e;
 }

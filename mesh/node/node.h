@@ -6,6 +6,7 @@
 #include <gossamer/fsm.h>
 #include <gossamer/model.h>
 
+#include "mesh/node/collisions.h"
 #include "mesh/node/persist.h"
 #include "mesh/peers/peers.h"
 
@@ -42,7 +43,9 @@ struct node {
     struct node_callers *callers; /* NULL: proxy.mode is off */
     struct evidence *evidence;    /* NULL: proxy.mode is off */
     struct gs_id id;
-    struct gs_addr gossip_addr;         /* as published to other nodes */
+    struct gs_addr gossip_addr; /* as published to other nodes */
+    struct location *location;
+    struct collisions collisions;
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */
     struct gs_list edits;               /* queue of edit.c; the first one is being applied */
@@ -60,6 +63,8 @@ const char *node_refuses(const struct node *n, const char **hint);
 /* Leave the mesh: withdraw all records of this node, and stop as after SIGTERM. Calls left(arg)
  * when other nodes have received this, at most one second later. Not allowed in NODE_DRAINING. */
 void node_leave(struct node *n, void (*left)(void *arg), void *arg);
+/* Stop without announcing it, and start again in this process. Not allowed in NODE_DRAINING. */
+void node_start_again(struct node *n);
 
 /* ---- records.c ---- */
 

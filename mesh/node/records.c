@@ -224,7 +224,10 @@ on_record(struct node *n, const struct gossip_record *r)
                               .hash = r->hash };
 
     if (r->class == GOSSIP_OWNER) {
-        if (r->kind == MODEL_KIND_ENDPOINTS && model_on_endpoints(n->model, &m, &why) != GS_E_OK)
+        /* A record of another kind under the key of a service replaces its endpoints. */
+        m.deleted = m.deleted || r->kind != MODEL_KIND_ENDPOINTS;
+        m.kind = MODEL_KIND_ENDPOINTS;
+        if (model_on_endpoints(n->model, &m, &why) != GS_E_OK)
             LOG_WARN("endpoints.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);
     } else if (model_on_record(n->model, &m, &why) != GS_E_OK) {
         LOG_WARN("policy.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);
@@ -312,6 +315,7 @@ changes_state_file(const struct gossip_event *e)
     case GOSSIP_EVENT_RECORD:
     case GOSSIP_EVENT_TRANSACTION:
     case GOSSIP_EVENT_FORGOTTEN:
+    case GOSSIP_EVENT_MESH:
         return true;
     case GOSSIP_EVENT_NODE:
         return e->former == e->node.state || e->former == GOSSIP_UNKNOWN ||
@@ -340,7 +344,8 @@ node_records_on_event(struct node_records *r, const struct gossip_event *e)
     uint64_t wall_ms = gs_clock_wall_ms();
 
     if (e->type == GOSSIP_EVENT_RECORD && e->record.class == GOSSIP_OWNER &&
-        e->record.kind == MODEL_KIND_EVIDENCE) {
+        e->record.kind == MODEL_KIND_EVIDENCE &&
+        gs_slice_eq(e->record.key, GS_SLICE(EVIDENCE_KEY))) {
         on_evidence(n, &e->record);
         return;
     }

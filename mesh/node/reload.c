@@ -231,8 +231,8 @@ on_meta_done(struct gossip_call *c)
 }
 
 /* The metadata has the number of services. */
-static void
-publish_meta(struct node *n)
+void
+node_publish_meta(struct node *n)
 {
     struct meta_call *t = gs_zalloc(sizeof(*t));
 
@@ -294,7 +294,7 @@ take_over(struct node_reload *l)
     }
     node_callers_reload(r->node.callers);
     if (change.added + change.removed > 0)
-        publish_meta(&r->node);
+        node_publish_meta(&r->node);
     if (!settings && !logging && change.added + change.removed + change.changed == 0) {
         record_result(l, RELOAD_UNCHANGED);
         LOG_INFO("config.unchanged", "file=%s", c->file ? c->file : "-");

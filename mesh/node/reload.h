@@ -36,3 +36,5 @@ uint64_t node_reload_count(const struct node_reload *l, enum reload_result r);
 /* {"result": "rejected", "time": ..., "errors": [...]} of the last reload; null if there was
  * none. */
 void node_reload_json(const struct node_reload *l, struct json_out *j);
+struct node;
+void node_publish_meta(struct node *n); /* passes the current metadata to gossip */

@@ -19,6 +19,8 @@ struct core_view {
     /* Valid when `done` is called, unless `stopped`. */
     struct gossip_counters counters;
     bool ready;
+    uint32_t mesh; /* its id; 0: none */
+    size_t other_seeds;
     uint32_t incarnation;         /* of this node */
     bool restarting;              /* it has announced a restart */
     struct core_view_node *nodes; /* other nodes, by id */

@@ -134,6 +134,11 @@ record_log_event(struct journal *j, const struct gossip_event *e, const struct r
         log_event(&t, GS_LOG_INFO, "mesh.ready");
         break;
     case GOSSIP_EVENT_UNKNOWN_KEY:
+    case GOSSIP_EVENT_MESH:
+    case GOSSIP_EVENT_OTHER_MESH:
+    case GOSSIP_EVENT_SEEN_AS:
+    case GOSSIP_EVENT_CLONE:
+    case GOSSIP_EVENT_ID_LOST:
     case GOSSIP_EVENT_TRANSACTION: /* each object has its own event */
     case GOSSIP_EVENT_NODE:        /* see roster_on_event() */
     case GOSSIP_EVENT_FORGOTTEN:   /* likewise */

@@ -64,7 +64,7 @@ def test_the_canary_example(copy, tmp_path):
 
 
 def test_the_systemd_example(copy, tmp_path):
-    """On the first of its machines. Alone, it cannot find the others: it creates the mesh."""
+    """On the first of its machines. Alone, it cannot find the others, so the operator opens it."""
     folder, host = copy("systemd")
     sock = str(tmp_path / "s")
     run = ["run", "-c", str(folder / "gossamer.yaml")]
@@ -74,6 +74,7 @@ def test_the_systemd_example(copy, tmp_path):
         run += ["--set", f"{key}={value}"]
     with running("demo", "serve", "--name", "web", "--listen", f"{host}:8080"), running(*run):
         wait_for("the socket", lambda: os.path.exists(sock))
+        cli("open", "--socket", sock)
         wait_for("web to be healthy", lambda: "healthy" in cli("endpoints", "--socket", sock)[0])
         with Client((host, 4140)) as c:
             assert c.ask(host="web").status == 200

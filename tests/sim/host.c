@@ -249,6 +249,9 @@ drain_events(struct world *w, struct host *h)
             oracle_on_record(w, h, &e);
             flush_soon(w, h);
             break;
+        case GOSSIP_EVENT_MESH:
+            flush_soon(w, h);
+            break;
         case GOSSIP_EVENT_READY:
             opened = true;
             trace(w, h, "opens", 0, 0);
@@ -259,6 +262,10 @@ drain_events(struct world *w, struct host *h)
         case GOSSIP_EVENT_TRANSACTION:
         case GOSSIP_EVENT_REFUSED:
         case GOSSIP_EVENT_UNKNOWN_KEY:
+        case GOSSIP_EVENT_OTHER_MESH:
+        case GOSSIP_EVENT_SEEN_AS:
+        case GOSSIP_EVENT_CLONE:
+        case GOSSIP_EVENT_ID_LOST:
         case GOSSIP_EVENT_CLOCK_AHEAD:
         case GOSSIP_EVENT_BELOW_FLOOR:
             break; /* notices; the core counts them */

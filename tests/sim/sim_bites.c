@@ -36,7 +36,7 @@ static enum mutation mutation;
 WRAP(struct record_merged, record_merge, struct record *r, struct version *v,
      enum record_origin origin);
 WRAP(enum member_merged, member_merge, struct gossip *g, uint64_t now_ms,
-     const struct wire_claim *c, bool from_sync);
+     const struct wire_claim *c, const struct source *from);
 WRAP(size_t, digest_entries, const struct gossip *g, enum gossip_class class, uint64_t mask,
      struct gs_buf *out);
 WRAP(void, digest_queue_records, const struct gossip *g, const struct wire_packet *p,
@@ -75,11 +75,12 @@ __wrap_record_merge(struct record *r, struct version *v, enum record_origin orig
 }
 
 enum member_merged
-__wrap_member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *c, bool from_sync)
+__wrap_member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *c,
+                    const struct source *from)
 {
     if (mutation == NEVER_REFUTES && gs_id_eq(&c->id, &g->self))
         return MEMBER_STALE;
-    return __real_member_merge(g, now_ms, c, from_sync);
+    return __real_member_merge(g, now_ms, c, from);
 }
 
 size_t

@@ -113,7 +113,8 @@ tell(struct world *w, struct host *h, const struct hearsay *all, uint32_t from, 
         .record_count = to - from,
     };
 
-    gossip_process(h->core, host_now_ms(w, h), host_wall_ms(w, h), &w->hosts[0].id, &p, false);
+    gossip_process(h->core, host_now_ms(w, h), host_wall_ms(w, h),
+                   &(struct source){ .kind = SOURCE_OPENED }, &p);
 }
 
 static void

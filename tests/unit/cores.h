@@ -21,6 +21,9 @@
 #define CORES_WALL UINT64_C(1732000000000) /* wall clock at time 0 */
 #define CORES_KIND GOSSIP_KIND_USER
 
+#define BY_DATAGRAM (&(struct source){ .kind = SOURCE_DATAGRAM })
+#define BY_STREAM (&(struct source){ .kind = SOURCE_OPENED })
+
 enum { CUT_UDP = 1, CUT_TCP = 2, CUT_ALL = 3 };
 
 struct letter { /* in transit */
@@ -288,7 +291,8 @@ core_new(struct cores *c, unsigned i, uint64_t boot)
 static inline void
 core_join(struct cores *c, unsigned i, unsigned seed)
 {
-    gossip_join(c->at[i].g, c->now_ms, &c->at[seed < CORES_MAX ? seed : i].address, 1);
+    gossip_join(c->at[i].g, c->now_ms, &c->at[seed < CORES_MAX ? seed : i].address,
+                seed < CORES_MAX && seed != i);
     core_drain(c, i);
 }
 

@@ -146,6 +146,14 @@ gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *fr
     return g->next_stream;
 }
 
+size_t
+gossip_stream_frame_max(struct gossip *g, uint32_t stream)
+{
+    (void)g;
+    (void)stream;
+    return FRAME_BYTES_MAX;
+}
+
 void
 gossip_stream_opened(struct gossip *g, uint64_t now_ms, uint32_t stream)
 {

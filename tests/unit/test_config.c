@@ -32,7 +32,9 @@ static const struct refusal refusals[] = {
     { "gossip.advertise", "gossip: { advertise: host:1 }\n", 1, 22, "gossip.advertise", "GS0013" },
     { "gossip.advertise", "gossip: { advertise: 0.0.0.0:1 }\n", 1, 22, "gossip.advertise",
       "GS0013" },
-    { "gossip.join", "gossip: { join: [10.0.0.1:1, 10.0.0.2] }\n", 1, 30, "gossip.join", "GS0013" },
+    { "gossip.join", "gossip: { join: [10.0.0.1:1, 10.0.2] }\n", 1, 30, "gossip.join", "GS0013" },
+    { "gossip.join", "gossip: { join: [a.example, a/b] }\n", 1, 29, "gossip.join", "GS0013" },
+    { "gossip.join", "gossip: { join: [a.example:0] }\n", 1, 17, "gossip.join", "GS0014" },
     { "gossip.join", "gossip: { join: 10.0.0.1:1 }\n", 1, 17, "gossip.join", "GS0012" },
     { "gossip.join", "gossip: { join: [10.0.0.1:1, [x]] }\n", 1, 30, "gossip.join", "GS0012" },
     { "gossip.join", "gossip: { join: [10.0.0.1:1, 10.0.0.1:1] }\n", 1, 30, "gossip.join",
@@ -621,7 +623,8 @@ test_several_nodes(void **state)
     (void)state;
     assert_loads("gossip: { bind: 10.0.0.2:4190, join: [10.0.0.1:4190, \"[fd00::1]:4190\"] }\n");
     assert_int_equal(config->gossip.join.count, 2);
-    assert_string_equal(gs_addr_text(&config->gossip.join.items[1], text), "[fd00::1]:4190");
+    assert_string_equal(gs_addr_text(&config->gossip.join.items[1].address, text),
+                        "[fd00::1]:4190");
     assert_int_equal(config->proxy.mode, CONFIG_PROXY_ON);
     /* Several nodes on one machine, and one that other machines reach at another address. */
     assert_loads("gossip: { bind: 127.0.0.2:4190, join: [127.0.0.1:4190] }\n");

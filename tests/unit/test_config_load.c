@@ -109,7 +109,7 @@ test_bad_overrides(void **state)
     const struct config_flag flags[] = { { "--set", "log.levle", "warn" },
                                          { "--set", "services", "[]" },
                                          { "--set", "services[].name", "a" },
-                                         { "--set", "gossip.join", "10.0.0.1:1, 10.0.0.2" },
+                                         { "--set", "gossip.join", "10.0.0.1:1, 10.0.2" },
                                          { "--set", "some.thing", "else" } };
     static const char *const files[] = {
         "GOSSAMER_GOSSIP_BIND",  "--set", "--set", "--set", "--set", "--set",

@@ -86,7 +86,7 @@ test_member_returns_before_its_removal(void **state)
         gossip_tick(me->g, c->now_ms); /* without draining events */
     assert_int_equal(state_at(c, 0, 2), GOSSIP_DEAD);
     assert_true(gossip_has_event(me->g));
-    assert_int_equal(member_merge(me->g, c->now_ms, &alive, false), MEMBER_NEWS);
+    assert_int_equal(member_merge(me->g, c->now_ms, &alive, BY_DATAGRAM), MEMBER_NEWS);
     e = next_event(me);
     while (e.type != GOSSIP_EVENT_NODE || !gs_id_eq(&e.node.id, &c->at[2].id)) {
         assert_int_not_equal(e.type, GOSSIP_EVENT_FORGOTTEN);
@@ -110,7 +110,7 @@ test_removal_of_member_without_node_record(void **state)
     };
 
     (void)state;
-    assert_int_equal(member_merge(me->g, c->now_ms, &claim, false), MEMBER_NEWS);
+    assert_int_equal(member_merge(me->g, c->now_ms, &claim, BY_DATAGRAM), MEMBER_NEWS);
     core_drain(c, 0);
     cores_run(c, 600000);
     assert_int_equal(me->forgotten, 1);
@@ -221,8 +221,8 @@ give_record(struct gossip *g, uint64_t now_ms, const struct gs_id *id, uint16_t 
     struct version *v;
 
     assert_int_equal(version_make(&w, &v), GS_E_OK);
-    gossip_process(g, now_ms, CORES_WALL + now_ms, NULL,
-                   &(struct wire_packet){ .records = &v->r.bytes, .record_count = 1 }, false);
+    gossip_process(g, now_ms, CORES_WALL + now_ms, BY_DATAGRAM,
+                   &(struct wire_packet){ .records = &v->r.bytes, .record_count = 1 });
     version_free(v);
 }
 
@@ -236,12 +236,13 @@ come_and_go(struct gossip *g, uint64_t now_ms, unsigned n)
 
     gs_buf_init(&value, 1024);
     assert_int_equal(wire_put_node(&value, &node), GS_E_OK);
+    assert_non_null(admission_add(g, now_ms, NULL, &c.id)); /* at any rate, like real ones */
     give_record(g, now_ms, &c.id, GOSSIP_KIND_NODE, GS_SLICE("node"), gs_buf_slice(&value));
     give_record(g, now_ms, &c.id, CORES_KIND, GS_SLICE("ep"), GS_SLICE("127.0.0.1:1"));
     gs_buf_fini(&value);
-    assert_int_equal(member_merge(g, now_ms, &c, false), MEMBER_NEWS);
+    assert_int_equal(member_merge(g, now_ms, &c, BY_DATAGRAM), MEMBER_NEWS);
     c.state = GOSSIP_LEFT;
-    assert_int_equal(member_merge(g, now_ms, &c, false), MEMBER_NEWS);
+    assert_int_equal(member_merge(g, now_ms, &c, BY_DATAGRAM), MEMBER_NEWS);
 }
 
 static size_t
@@ -316,9 +317,11 @@ test_removed_members_are_not_added_again(void **state)
 
     (void)state;
     records = c->at[0].g->records.store.count;
-    for (unsigned n = 0; n < 2000; n++)
-        come_and_go(c->at[0].g, c->now_ms, n);
-    core_drain(c, 0);
+    for (unsigned i = 0; i < 3; i++) {
+        for (unsigned n = 0; n < 2000; n++)
+            come_and_go(c->at[i].g, c->now_ms, n);
+        core_drain(c, i);
+    }
     assert_until(c, roots_equal, 0, 600000);
     for (unsigned i = 0; i < 3; i++) {
         assert_int_equal(c->at[i].g->members.count, 2 + 2000);

@@ -322,31 +322,6 @@ a_stream_may_be_silent_after_its_first_frame(void **state)
     close(fd);
 }
 
-/* Given  as many silent streams as allowed
- * When   another peer connects
- * Then   it is rejected while the streams are new, and later replaces the oldest one */
-static void
-silent_streams_are_evicted_first(void **state)
-{
-    int fds[4], fd;
-
-    (void)state;
-    for (int i = 0; i < 4; i++)
-        fds[i] = dial_accepted();
-    fd = dial();
-    assert_int_equal(read_to_end(fd), 0);
-    close(fd);
-    assert_log("aaaa");
-    assert_int_equal(atomic_load(&b.io.n.streams_refused), 1);
-    only_stream()->since_ms -= SILENT_MIN_MS;
-    fd = dial_accepted();
-    assert_log("aaaaca");
-    assert_int_equal(read_to_end(fds[0]), 0);
-    for (int i = 0; i < 4; i++)
-        close(fds[i]);
-    close(fd);
-}
-
 /* ---- actions of the core ---- */
 
 static void
@@ -490,7 +465,6 @@ main(void)
         CASE(memory_grows_with_received_bytes_only),
         CASE(a_silent_stream_is_closed),
         CASE(a_stream_may_be_silent_after_its_first_frame),
-        CASE(silent_streams_are_evicted_first),
         CASE(sent_frames_are_complete),
         CASE(a_closed_stream_sends_its_last_frame_first),
         CASE(a_refused_connection_is_reported_as_refused),

@@ -221,7 +221,7 @@ notices_may_be_dropped_but_not_records(void **state)
     for (int i = 0; i < 500; i++) {
         (void)snprintf(key, sizeof(key), "key%d", i);
         (void)put(g, WALL, key, "v");
-        offer(g, forge(RECORD_GENERATION_MAX + 1, 1), GOSSIP_REFUSED);
+        offer(g, forge(BOOT_MAX, 1), GOSSIP_REFUSED);
     }
     gossip_counters(g, &c);
     assert_int_equal(c.refused, 500);

@@ -362,7 +362,7 @@ test_state_file_of_another_node(void **state)
 static void
 test_forged_records_of_a_live_node(void **state)
 {
-    static const uint64_t boots[] = { 50, 100, 101, 5000, BOOT_MAX - 1, BOOT_MAX };
+    static const uint64_t boots[] = { 50, 100, 101, 5000, CORES_WALL + GENERATION_AHEAD, BOOT_MAX };
     struct cores *c = cores_with_intruder(3);
 
     (void)state;

@@ -108,10 +108,12 @@ the_advertised_address_is_chosen(void **state)
     } rows[] = {
         { "bind: 10.0.0.2:1", "10.0.0.2:1", "bind" },
         { "bind: 0.0.0.0:1, advertise: 192.0.2.1:9", "192.0.2.1:9", "given" },
-        { "bind: 0.0.0.0:7, join: [127.0.0.9:1]", "127.0.0.1:7", "route" },
-        { "bind: \"[::]:7\", join: [127.0.0.9:1]", "127.0.0.1:7", "route" },
+        { "bind: 0.0.0.0:7, join: [127.0.0.9:1]", NULL, NULL },
         { "bind: 0.0.0.0:7", NULL, NULL },
     };
+    /* Debian resolves the name of the machine to this address. */
+    const struct gs_addr own = { 4, 1, { 127, 0, 1, 1 } };
+    const struct advertise_hints hints = { { 4, 1, { 198, 51, 100, 7 } }, &own, 1 };
     char text[GS_ADDR_TEXT];
 
     (void)state;
@@ -120,7 +122,7 @@ the_advertised_address_is_chosen(void **state)
         struct gs_addr a;
 
         load_in_dir(rows[i].gossip);
-        a = advertise_find(config, &how);
+        a = advertise_find(config, &hints, &how);
         assert_non_null(how);
         assert_int_equal(a.family, 4);
         if (rows[i].address) {
@@ -129,6 +131,8 @@ the_advertised_address_is_chosen(void **state)
         } else {
             assert_int_equal(a.port, 7);
             assert_int_not_equal(a.ip[0], 0);
+            assert_true(advertise_is_local(&a));
+            assert_true(!gs_addr_is_loopback(&a) || strcmp(how, "loopback") == 0);
         }
     }
 }

@@ -150,7 +150,7 @@ test_synced_death_is_only_a_suspicion(void **state)
                                 .incarnation = gossip_self(c->at[2].g).incarnation };
 
     (void)state;
-    assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, true), MEMBER_NEWS);
+    assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, BY_STREAM), MEMBER_NEWS);
     assert_int_equal(state_at(c, 0, 2), GOSSIP_SUSPECT);
     core_drain(c, 0);
     assert_until(c, all_say_alive, 2, 500);
@@ -171,9 +171,9 @@ test_synced_death_of_member_without_record(void **state)
     };
 
     (void)state;
-    assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, false), MEMBER_NEWS);
+    assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, BY_DATAGRAM), MEMBER_NEWS);
     claim.state = GOSSIP_DEAD;
-    assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, true), MEMBER_NEWS);
+    assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, BY_STREAM), MEMBER_NEWS);
     assert_int_equal(counters(c, 0).nodes[GOSSIP_SUSPECT], 1);
     assert_int_equal(counters(c, 0).nodes[GOSSIP_DEAD], 0);
     core_drain(c, 0);
@@ -239,10 +239,10 @@ test_dead_members_are_removed_after_a_day(void **state)
     assert_true(nobody_lists(c, 2));
     assert_int_equal(owned(c, 0, 2), 0);
 
-    merged = member_merge(c->at[0].g, c->now_ms, &claim, true);
+    merged = member_merge(c->at[0].g, c->now_ms, &claim, BY_STREAM);
     assert_int_equal(merged, MEMBER_STALE);
-    gossip_process(c->at[0].g, c->now_ms, cores_wall(c), &c->at[1].id,
-                   &(struct wire_packet){ .records = &r.bytes, .record_count = 1 }, true);
+    gossip_process(c->at[0].g, c->now_ms, cores_wall(c), BY_STREAM,
+                   &(struct wire_packet){ .records = &r.bytes, .record_count = 1 });
     core_drain(c, 0);
     assert_true(nobody_lists(c, 2));
     assert_int_equal(owned(c, 0, 2), 0);
@@ -307,7 +307,7 @@ test_members_without_record_are_removed(void **state)
             .id = core_id(i), .state = GOSSIP_ALIVE, .boot = 5, .incarnation = 1
         };
 
-        assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, false), MEMBER_NEWS);
+        assert_int_equal(member_merge(c->at[0].g, c->now_ms, &claim, BY_DATAGRAM), MEMBER_NEWS);
     }
     core_drain(c, 0);
     cores_run(c, 600000);
@@ -410,7 +410,7 @@ test_refutation_stays_in_bounds(void **state)
 {
     const struct wire_claim last[] = {
         { .state = GOSSIP_SUSPECT, .boot = 100, .incarnation = UINT32_MAX / 2 },
-        { .state = GOSSIP_SUSPECT, .boot = BOOT_MAX - 1, .incarnation = 1 },
+        { .state = GOSSIP_SUSPECT, .boot = records_ceiling(CORES_WALL), .incarnation = 1 },
         { .state = GOSSIP_SUSPECT, .boot = BOOT_MAX, .incarnation = 1 },
         { .state = GOSSIP_SUSPECT, .boot = BOOT_MAX, .incarnation = 90 },
     };

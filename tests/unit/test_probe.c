@@ -390,10 +390,10 @@ test_flapping_member_is_in_the_round_once(void **state)
             .id = c->at[1].id, .state = GOSSIP_DEAD, .boot = 100, .incarnation = i
         };
 
-        (void)!member_merge(g, c->now_ms, &claim, false);
+        (void)!member_merge(g, c->now_ms, &claim, BY_DATAGRAM);
         claim.state = GOSSIP_ALIVE;
         claim.incarnation++;
-        (void)!member_merge(g, c->now_ms, &claim, false);
+        (void)!member_merge(g, c->now_ms, &claim, BY_DATAGRAM);
     }
     core_drain(c, 0);
     assert_true(g->probes.round.count - g->probes.round_at <= 2);

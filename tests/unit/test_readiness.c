@@ -7,7 +7,7 @@ is_open(const struct cores *c, unsigned i)
     return gossip_is_ready(c->at[i].g);
 }
 
-/* Given  a node with no seed but itself, and an empty disk
+/* Given  a node without seeds, and an empty disk
  * When   it joins
  * Then   it creates a mesh: it is ready at once, and reports it once */
 static void
@@ -194,7 +194,7 @@ test_restart_without_policy(void **state)
 
 /* Given  two nodes with empty disks, each the other's seed
  * When   they start at once
- * Then   there is no ready node and no policy, so they become ready after READY_WAIT_MS */
+ * Then   there is no ready node and no policy, so the lower id creates the mesh at once */
 static void
 test_two_joiners_at_once(void **state)
 {
@@ -205,7 +205,8 @@ test_two_joiners_at_once(void **state)
         core_new(c, i, 100);
         core_join(c, i, 1 - i);
     }
-    assert_true(cores_until(c, is_open, 0, 10000) >= READY_WAIT_MS - 10);
+    assert_until(c, is_open, 0, 100);
+    assert_false(is_open(c, 1));
     assert_until(c, is_open, 1, 100);
     assert_until(c, is_settled, 0, 5000);
     cores_free(c);

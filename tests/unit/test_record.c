@@ -378,15 +378,15 @@ impossible_generations_are_rejected_and_reported(void **state)
     struct gossip_event ev;
 
     (void)state;
-    offer(g, forge(RECORD_GENERATION_MAX + 1, WALL << 16), GOSSIP_REFUSED);
+    offer(g, forge(WALL + GENERATION_AHEAD + 1, WALL << 16), GOSSIP_REFUSED);
     assert_true(gossip_next_event(g, &ev));
     assert_int_equal(ev.type, GOSSIP_EVENT_REFUSED);
     assert_int_equal(ev.sender.bytes[0], 0xa9);
-    assert_int_equal(ev.version.generation, RECORD_GENERATION_MAX + 1);
+    assert_int_equal(ev.version.generation, WALL + GENERATION_AHEAD + 1);
     assert_memory_equal(ev.key.ptr, "k", 1);
     offer(g, forge(5, WALL << 16), GOSSIP_NEWS);
-    offer(g, forge(5 + RECORD_GENERATION_JUMP + 1, WALL << 16), GOSSIP_REFUSED);
-    offer(g, forge(5 + RECORD_GENERATION_JUMP, WALL << 16), GOSSIP_NEWS);
+    offer(g, forge(WALL + GENERATION_AHEAD + 1, WALL << 16), GOSSIP_REFUSED);
+    offer(g, forge(WALL + GENERATION_AHEAD, WALL << 16), GOSSIP_NEWS);
     gossip_free(g);
 }
 

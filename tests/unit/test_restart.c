@@ -315,7 +315,7 @@ hear(struct cores *c, enum gossip_state s, uint32_t incarnation, bool restarting
                                 .accuser =
                                     s == GOSSIP_ALIVE ? (struct gs_id){ { 0 } } : c->at[1].id,
                                 .restarting = restarting };
-    enum member_merged m = member_merge(c->at[0].g, c->now_ms, &claim, false);
+    enum member_merged m = member_merge(c->at[0].g, c->now_ms, &claim, BY_DATAGRAM);
 
     gossip_check(c->at[0].g);
     return m;

@@ -16,18 +16,25 @@ all_have_k(const struct cores *c, unsigned unused)
 
 /* Given  sixteen idle nodes
  * When   one writes a record
- * Then   all have it after a few hops of RUMOR_COALESCE_MS and a millisecond each */
+ * Then   all have it after a few hops on average; by chance, a node misses a round */
 static void
 test_record_reaches_all_nodes_quickly(void **state)
 {
     struct cores *c = cores_settled(16);
-    size_t sent = c->datagrams;
+    uint64_t total_ms = 0;
 
     (void)state;
-    wanted = core_put(c, 5, "k", GS_SLICE("value"), false);
-    assert_until(c, all_have_k, 0, 8 * (RUMOR_COALESCE_MS + 2));
-    cores_run(c, 1000);
-    assert_true(c->datagrams - sent <= 16 * 24); /* copies, announcements, and a second of probes */
+    for (unsigned i = 0; i < 8; i++) {
+        size_t sent = c->datagrams;
+        uint64_t began_ms = c->now_ms;
+
+        wanted = core_put(c, 5, "k", gs_slice(&i, sizeof(i)), false);
+        assert_until(c, all_have_k, 0, 3 * RUMOR_REPEAT_MS);
+        total_ms += c->now_ms - began_ms;
+        cores_run(c, 1000);
+        assert_true(c->datagrams - sent <= 16 * 24); /* copies, announcements, and probes */
+    }
+    assert_true(total_ms / 8 <= 6 * (RUMOR_COALESCE_MS + 2));
     assert_until(c, is_settled, 0, 1000);
     cores_free(c);
 }
@@ -184,8 +191,8 @@ test_missed_conflict_is_synced(void **state)
     write_at_two(c, 10);
     cores_run(c, 300);
     assert_true(gossip_find(c->at[0].g, GOSSIP_OPERATOR, NULL, GS_SLICE("k"), &winner));
-    gossip_process(c->at[1].g, c->now_ms, cores_wall(c), &c->at[0].id,
-                   &(struct wire_packet){ .records = &winner.bytes, .record_count = 1 }, true);
+    gossip_process(c->at[1].g, c->now_ms, cores_wall(c), BY_STREAM,
+                   &(struct wire_packet){ .records = &winner.bytes, .record_count = 1 });
     core_drain(c, 1);
     cores_run(c, 500); /* the rumors have ended */
     isolate(c, 1, 0);

@@ -399,7 +399,7 @@ static void
 test_silent_stream_times_out(void **state)
 {
     struct cores *c = cores_with_intruder(2);
-    struct caller k[SYNC_IN_MAX + PROBE_STREAMS_MAX / 2];
+    struct caller k[SYNC_ACCEPTED_MAX + 1];
     unsigned i;
 
     (void)state;
@@ -407,7 +407,8 @@ test_silent_stream_times_out(void **state)
         k[i] = call(c, 0);
         assert_int_not_equal(k[i].stream, 0);
     }
-    assert_int_equal(call(c, 0).stream, 0);
+    assert_null(streams_find(c->at[0].g, k[0].stream));
+    assert_non_null(streams_find(c->at[0].g, k[1].stream));
     for (i = 0; i < SYNC_TIMEOUT_MS / 10; i++)
         cores_run(c, 10);
     cores_run(c, 10);

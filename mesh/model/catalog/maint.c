@@ -106,7 +106,7 @@ maint_matches(const struct maint_entry *e, const struct catalog_offer *offer,
     const struct catalog_service *s = offer->service;
     uint16_t port = e->o->maint.service.port.n;
 
-    if (e->node.len > 0 && !gs_slice_eq(e->node, offer->owner->name))
+    if (e->node.len > 0 && !owners_is_called(offer->owner, e->node))
         return false;
     if (e->service.len == 0)
         return true;
@@ -139,11 +139,14 @@ maint_find_effect(const struct maint_set *s, const struct catalog_offer *offer,
     struct maint_effect w = { .weight = MAINT_WEIGHT_MAX + 1 };
     const struct catalog_service *svc = offer->service;
     const struct maint_entry *node;
+    char id[GS_ID_TEXT];
     size_t at;
 
     if (s->count > 0) {
         GS_ASSERT(s->sorted);
         node = maint_node(s, offer->owner->name);
+        if (!node)
+            node = maint_node(s, gs_slice_str(gs_id_text(&offer->owner->id, id)));
         if (node)
             add_effect(&w, node);
         at = lower_bound(s, svc->ns, svc->name, GS_SLICE(""));

@@ -74,10 +74,19 @@ owners_get(struct catalog *c, const struct gs_id *id)
     return o;
 }
 
+bool
+owners_is_called(const struct catalog_owner *o, struct gs_slice name)
+{
+    struct gs_id id;
+
+    return gs_slice_eq(o->name, name) ||
+           (gs_id_parse(&id, name) == GS_E_OK && gs_id_eq(&id, &o->id));
+}
+
 static bool
 has_name(const struct catalog_owner *o, struct gs_slice name)
 {
-    return o->known && gs_slice_eq(o->name, name);
+    return o->known && owners_is_called(o, name);
 }
 
 const struct catalog_owner *
@@ -92,6 +101,16 @@ owners_find_name(const struct catalog *c, struct gs_slice name)
             found = o;
     }
     return found;
+}
+
+size_t
+owners_count_up(const struct catalog *c, struct gs_slice name)
+{
+    size_t count = has_name(c->self, name);
+
+    for (size_t i = 0; i < c->owners.count; i++)
+        count += c->owners.items[i]->state == MODEL_NODE_UP && has_name(c->owners.items[i], name);
+    return count;
 }
 
 static void

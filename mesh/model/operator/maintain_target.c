@@ -1,7 +1,7 @@
 /* maintain_target.c - finds the node or the instances that a typed target means. Start reading at
  * maintain_find().
  *
- *     n3                         a node
+ *     n3                         a node; its id works wherever its name does
  *     web/n3                     all instances of the service on that node
  *     web/10.0.0.3:9001          the instance with that address
  *     web/127.0.0.1:9001@n3      the same, if several nodes have an instance with that address
@@ -121,6 +121,40 @@ may_be_unknown(const struct maintaining *t)
     return t->w->command == MODEL_UNDRAIN ? is_stored(t) : t->w->force;
 }
 
+/* Its name, which survives the loss of its disk; its id if the name would mean another node too. */
+static struct gs_slice
+label_of(const struct maintaining *t, const struct catalog_owner *o)
+{
+    char id[GS_ID_TEXT];
+
+    if (owners_count_up(&t->m->catalog, o->name) <= (size_t)(o->self || o->state == MODEL_NODE_UP))
+        return o->name;
+    return gs_arena_copy(t->arena, gs_slice_str(gs_id_text(&o->id, id)));
+}
+
+/* Chooses between the name and the id of the target's node. False: its name fits several nodes. */
+static bool
+pin_node(struct maintaining *t)
+{
+    struct gs_slice typed = t->wanted->maint.node.text;
+    const struct catalog_owner *o = typed.len > 0 ? owners_find_name(&t->m->catalog, typed) : NULL;
+    size_t count = owners_count_up(&t->m->catalog, typed);
+    struct gs_problem *item;
+    char id[GS_ID_TEXT];
+
+    if (!o || (is_stored(t) && (count <= 1 || t->w->command == MODEL_UNDRAIN)))
+        return true;
+    if (count > 1) {
+        item = REPORT(t, "%zu nodes have the name %.*s", count, GS_SLICE_FMT(typed));
+        gs_problem_hint(t->problems, item, "use its id from gossamer members -o wide");
+        return false;
+    }
+    set_node(t, gs_slice_str(gs_id_text(&o->id, id)));
+    if (!is_stored(t))
+        set_node(t, label_of(t, o));
+    return true;
+}
+
 /* ---- instances ---- */
 
 struct owners { /* nodes with a matching instance */
@@ -166,7 +200,7 @@ refuse_several(struct maintaining *t, const struct owners *o)
     GS_ASSERT(o->count > 1);
     for (size_t i = 0; i < o->count && i < SHOWN_MAX; i++)
         all = gs_arena_printf(t->arena, "%s%s%.*s@%.*s", all, i > 0 ? ", " : "",
-                              GS_SLICE_FMT(address), GS_SLICE_FMT(o->found[i]->name));
+                              GS_SLICE_FMT(address), GS_SLICE_FMT(label_of(t, o->found[i])));
     item = REPORT(t, "several nodes have an instance %.*s of %.*s", GS_SLICE_FMT(address),
                   GS_SLICE_FMT(t->wanted->maint.service.name.text));
     gs_problem_hint(t->problems, item, "specify which one: %s%s", all,
@@ -233,8 +267,8 @@ pin_instance(struct maintaining *t, struct service_range range)
         refuse_several(t, &o);
         return false;
     }
-    if (o.count == 1)
-        set_node(t, o.found[0]->name);
+    if (o.count == 1 && t->wanted->maint.node.text.len == 0)
+        set_node(t, label_of(t, o.found[0]));
     return true;
 }
 
@@ -313,6 +347,7 @@ maintain_find(struct maintaining *t)
     else
         found = gs_slice_cut(&rest, '/', &typed.service) && read_instance(t, rest, &typed) &&
                 find_instances(t, &typed);
+    found = found && pin_node(t);
     GS_ASSERT(found == (t->problems->errors == errors));
     if (found)
         t->target = maint_entry(t->wanted, NULL);

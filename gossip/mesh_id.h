@@ -1,0 +1,19 @@
+/* mesh_id.h - keeps meshes apart that have the same key (design.md 5, "Which mesh"). */
+#pragma once
+
+#include <gossamer/gossip.h>
+
+struct mesh_id {
+    uint32_t id;         /* 0: none */
+    uint64_t inherit_ms; /* when a mesh without an id gets one; 0: not planned */
+    uint64_t report_ms;  /* no GOSSIP_EVENT_OTHER_MESH before this time */
+};
+
+void mesh_id_set(struct gossip *g, uint32_t id);
+void mesh_id_create(struct gossip *g); /* draws a random one */
+/* Call for each packet of a verified session; may adopt the sender's id. False: ignore the
+ * packet. */
+bool mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint32_t theirs,
+                     uint32_t flags) GS_MUST_CHECK;
+/* Gives an upgraded mesh its id. Has no deadline: probes cause a tick every period. */
+void mesh_id_tick(struct gossip *g, uint64_t now_ms);

@@ -1,0 +1,28 @@
+/* seeds.h - finds peers: at the seeds, at the addresses of known members, and where packets come
+ * from. */
+#pragma once
+
+#include <gossamer/gossip.h>
+
+struct source;
+
+struct seed {
+    struct gs_addr address; /* family 0: a name that is not resolved */
+    uint64_t node;          /* short id of the node that last responded there; 0: none has */
+};
+
+struct seeds {
+    struct seed items[GOSSIP_SEEDS_MAX];
+    size_t count;
+    size_t stream_at, knock_at; /* the next ones to try */
+    uint64_t retry_ms;          /* when to contact peers again */
+    uint64_t backoff_ms;
+    uint64_t follow_ms; /* no exchange with the sender of a datagram before this time */
+};
+
+/* Contact peers at the next tick, and often after that. */
+void seeds_retry(struct gossip *g, uint64_t now_ms);
+/* A packet of a verified session arrived, or one that this process sent. */
+void seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from);
+bool seeds_all_responded(const struct gossip *g);
+void seeds_tick(struct gossip *g, uint64_t now_ms); /* due at retry_ms */

@@ -1,0 +1,21 @@
+/* interfaces.h - the addresses and routes of this machine, and changes of them. */
+#pragma once
+
+#include <gossamer/addr.h>
+#include <gossamer/loop.h>
+
+struct gs_interface { /* one address of an interface that is up */
+    char name[16];
+    struct gs_addr address; /* port 0 */
+};
+
+/* Writes at most `max` and returns their number. Omits the loopback interface and link-local
+ * addresses. */
+size_t gs_interfaces_list(struct gs_interface *out, size_t max);
+/* The source address for packets to `to`, with port 0. Sends nothing. False: there is no route. */
+bool gs_interfaces_route(const struct gs_addr *to, struct gs_addr *out);
+
+/* Calls changed(arg) on the loop after addresses, links or routes have changed. NULL: a sandbox
+ * forbids netlink. */
+struct gs_interfaces *gs_interfaces_watch(struct gs_loop *l, void (*changed)(void *arg), void *arg);
+void gs_interfaces_close(struct gs_interfaces *w); /* accepts NULL */

@@ -1,0 +1,147 @@
+/* membership.c - operators' changes of the membership.
+ *
+ *     POST /api/v1/open           {"node": NAME, "id": ID} when this node is ready
+ *     POST /api/v1/forget?node=   the same about the node that was removed */
+#include <gossamer/alloc.h>
+#include <gossamer/gossip_loop.h>
+#include <gossamer/json_out.h>
+
+#include "mesh/api/params.h"
+#include "mesh/config/config.h"
+#include "mesh/node/node.h"
+
+struct change {
+    struct gossip_call call;
+    struct node_commit commit;
+    struct node *node;
+    struct admin_call *admin;
+    struct gs_slice name; /* valid as long as the call */
+    struct gs_id id;
+    size_t gone, live; /* nodes that the name fits */
+};
+
+static void
+on_adopted(struct node_commit *commit)
+{
+    struct change *c = GS_CONTAINER(commit, struct change, commit);
+    char id[GS_ID_TEXT];
+    struct gs_buf out;
+    struct json_out j;
+
+    gs_buf_init(&out, 4096);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_kslice(&j, "node", c->name);
+    json_kstr(&j, "id", gs_id_text(&c->id, id));
+    json_obj_end(&j);
+    admin_reply_json(c->admin, 200, &out);
+    gs_free(c);
+}
+
+static void
+on_changed(struct gossip_call *call)
+{
+    struct change *c = GS_CONTAINER(call, struct change, call);
+
+    c->commit.done = on_adopted;
+    node_commit(c->node, &c->commit);
+}
+
+static void
+start(struct node *n, struct admin_call *admin, struct gs_slice name, struct gossip_call call)
+{
+    struct change *c;
+
+    if (gs_fsm_is(&n->phase, NODE_DRAINING)) {
+        admin_error(admin, 503, "GS0503", NULL, "node %s is stopping", n->config->node);
+        return;
+    }
+    c = gs_alloc(sizeof(*c));
+    *c = (struct change){ .call = call, .node = n, .admin = admin, .name = name, .id = n->id };
+    gossip_loop_call(n->peers.gossip, &c->call);
+}
+
+static void
+run_open(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    (void)call;
+    (void)wall_ms;
+    gossip_open(g, now_ms);
+}
+
+void
+api_open(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    start(n, c, gs_arena_copy(r->arena, gs_slice_str(n->config->node)),
+          (struct gossip_call){ .run = run_open, .done = on_changed });
+}
+
+/* ---- forget ---- */
+
+static void
+count_match(struct change *c, const struct gossip_node *n)
+{
+    char id[GS_ID_TEXT];
+
+    if (!gs_slice_eq(n->name, c->name) &&
+        !gs_slice_eq(gs_slice_str(gs_id_text(&n->id, id)), c->name))
+        return;
+    if (n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT) {
+        c->live++;
+    } else {
+        c->gone++;
+        c->id = n->id;
+    }
+}
+
+/* A rebuilt machine has the name of its dead predecessor, so live nodes do not make a name
+ * ambiguous. */
+static void
+run_forget(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct change *c = GS_CONTAINER(call, struct change, call);
+    struct gossip_node n = gossip_self(g);
+
+    (void)wall_ms;
+    count_match(c, &n);
+    for (size_t at = 0; gossip_next_node(g, &at, &n);)
+        count_match(c, &n);
+    if (c->gone == 1 && gossip_forget(g, now_ms, &c->id) != GS_E_OK)
+        c->gone = 0;
+}
+
+static void
+on_forgotten(struct gossip_call *call)
+{
+    struct change *c = GS_CONTAINER(call, struct change, call);
+
+    if (c->gone == 1) {
+        on_changed(call);
+        return;
+    }
+    if (c->gone > 1)
+        admin_error(c->admin, 400, "GS0400", "use its id from gossamer members -o wide",
+                    "%zu dead nodes have the name %.*s", c->gone, GS_SLICE_FMT(c->name));
+    else if (c->live > 0)
+        admin_error(c->admin, 400, "GS0400",
+                    "run `gossamer leave` on its machine, or wait until it is listed as dead",
+                    "node %.*s is not dead", GS_SLICE_FMT(c->name));
+    else
+        admin_error(c->admin, 404, "GS0404", "gossamer members lists them", "there is no node %.*s",
+                    GS_SLICE_FMT(c->name));
+    gs_free(c);
+}
+
+void
+api_forget(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const known[] = { "node" };
+    struct gs_slice name;
+
+    if (!params_known(c, r, known, GS_COUNT(known)))
+        return;
+    if (!admin_query(r, "node", &name))
+        admin_error(c, 400, "GS0400", "?node=NAME, or its id", "the node is missing");
+    else
+        start(n, c, name, (struct gossip_call){ .run = run_forget, .done = on_forgotten });
+}

@@ -1,0 +1,68 @@
+/* state.c - `gossamer state`: changes the state directory of a stopped node. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "mesh/cli/cli.h"
+#include "mesh/host/dir.h"
+
+/* The node could not read files that root creates. */
+static gs_err
+give_to_owner(const char *dir, const char *name, struct gs_why *why)
+{
+    char path[4200];
+    struct stat st;
+
+    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
+    if (geteuid() == 0 && (stat(dir, &st) != 0 || lchown(path, st.st_uid, st.st_gid) != 0))
+        return gs_refuse(why, GS_E_IO, "cannot change the owner of %s", path);
+    return GS_E_OK;
+}
+
+static int
+new_mesh(int argc, char **argv)
+{
+    const char *id = NULL;
+    const struct cli_option table[] = {
+        { 0, "id", CLI_TEXT, &id, "HEX", "the new mesh id: 8 hex digits", { 0 } },
+    };
+    const struct cli_command cmd = {
+        .name = "state new-mesh",
+        .operands = "DIR",
+        .help = "Turn a copied state directory into a mesh of its own, before its node starts.\n"
+                "It keeps the policy. It drops the node id, the members and rotated keys, so the\n"
+                "key file applies again. All directories of one mesh get the same new id, and can\n"
+                "join each other. Use --id to keep several copies apart, or to merge two meshes.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+        .operands_min = 1,
+        .operands_max = 1,
+    };
+    struct gs_why why = { "" };
+    uint32_t mesh;
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    mesh = id ? (uint32_t)strtoul(id, NULL, 16) : 0;
+    if (id && (mesh == 0 || strspn(id, "0123456789abcdef") != 8 || id[8] != '\0'))
+        return cli_fail(CLI_USAGE, NULL, "--id: expected 8 hex digits such as 5a17c0de, not all 0");
+    if (node_dir_new_mesh(argv[1], &mesh, &why) != GS_E_OK ||
+        give_to_owner(argv[1], "mesh.state", &why) != GS_E_OK ||
+        give_to_owner(argv[1], "lock", &why) != GS_E_OK)
+        return cli_fail(CLI_REFUSED, NULL, "%s", why.text);
+    (void)printf("%s now belongs to mesh %08" PRIx32 "\n", argv[1], mesh);
+    return CLI_GOOD;
+}
+
+int
+cmd_state(int argc, char **argv)
+{
+    static const struct cli_entry commands[] = {
+        { "new-mesh", new_mesh, "turn a copied state directory into a mesh of its own" },
+    };
+
+    return cli_dispatch("gossamer state", commands, GS_COUNT(commands), argc, argv, NULL);
+}

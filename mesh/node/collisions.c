@@ -1,0 +1,92 @@
+/* collisions.c - acts on what gossip/clone.c and gossip/mesh_id.c detect. */
+#include "mesh/node/collisions.h"
+
+#include <inttypes.h>
+
+#include <gossamer/clock.h>
+#include <gossamer/gossip.h>
+
+#include "mesh/config/config.h"
+#include "mesh/host/dir.h"
+#include "mesh/node/node.h"
+#include "mesh/telemetry/journal.h"
+
+#define CLONE_FINDING_MS 3600000
+#define OTHER_FINDING_MS 30000 /* gossip repeats its event while the contact lasts */
+#define RENEW_RETRY_MS 60000
+
+static void
+on_clone(struct node *n, const struct gossip_event *e)
+{
+    char id[GS_ID_TEXT], original[GS_ADDR_TEXT], clone[GS_ADDR_TEXT];
+    const struct journal_field fields[] = {
+        journal_text("id", gs_slice_str(gs_id_text(&e->sender, id))),
+        journal_text("address", gs_slice_str(gs_addr_text(&e->address, original))),
+        journal_text("clone", gs_slice_str(gs_addr_text(&e->clone, clone))),
+        journal_text("why",
+                     GS_SLICE("two machines have the same node.key; the clone gets a new id")),
+    };
+
+    journal_add(n->journal, gs_clock_wall_ms(), GS_LOG_ERROR, "member.cloned", fields,
+                GS_COUNT(fields));
+    n->collisions.original = e->address;
+    n->collisions.clone = e->clone;
+    n->collisions.clone_until_ms = n->loop->now_ms + CLONE_FINDING_MS;
+}
+
+static void
+on_other_mesh(struct node *n, const struct gossip_event *e)
+{
+    struct collisions *c = &n->collisions;
+    char address[GS_ADDR_TEXT], mesh[9];
+    const struct journal_field fields[] = {
+        journal_text("address", gs_slice_str(gs_addr_text(&e->address, address))),
+        journal_text("mesh", gs_slice(mesh, 8)),
+        journal_text("why", GS_SLICE("it has the same key, but belongs to another mesh")),
+    };
+
+    (void)snprintf(mesh, sizeof(mesh), "%08" PRIx32, e->mesh);
+    if (c->other_mesh != e->mesh || n->loop->now_ms >= c->other_until_ms)
+        journal_add(n->journal, gs_clock_wall_ms(), GS_LOG_ERROR, "mesh.other", fields,
+                    GS_COUNT(fields));
+    c->other_node = e->address;
+    c->other_mesh = e->mesh;
+    c->other_until_ms = n->loop->now_ms + OTHER_FINDING_MS;
+}
+
+static void
+renew(struct gs_timer *t)
+{
+    struct node *n = GS_CONTAINER(t, struct node, collisions.renew);
+    struct gs_why why = { "" };
+
+    if (node_dir_drop_id(n->config->state_dir, gs_clock_wall_ms(), &why) == GS_E_OK) {
+        node_start_again(n);
+        return;
+    }
+    LOG_ERROR("node.id_lost", "node=%s why=\"%s\"", n->config->node, why.text);
+    gs_loop_arm(n->loop, t, RENEW_RETRY_MS);
+}
+
+void
+collisions_on_event(struct node *n, const struct gossip_event *e)
+{
+    if (e->type == GOSSIP_EVENT_MESH && e->mesh != 0)
+        LOG_INFO("mesh.id", "mesh=%08" PRIx32, e->mesh);
+    if (e->type == GOSSIP_EVENT_OTHER_MESH)
+        on_other_mesh(n, e);
+    if (e->type == GOSSIP_EVENT_CLONE)
+        on_clone(n, e);
+    if (e->type == GOSSIP_EVENT_ID_LOST && !gs_fsm_is(&n->phase, NODE_DRAINING)) {
+        n->collisions.id_lost = true;
+        gs_timer_init(&n->collisions.renew, renew);
+        gs_loop_arm(n->loop, &n->collisions.renew, 1);
+    }
+}
+
+void
+collisions_stop(struct node *n)
+{
+    if (n->collisions.id_lost)
+        gs_loop_disarm(n->loop, &n->collisions.renew);
+}

@@ -1,0 +1,22 @@
+/* collisions.h - reports clones and other meshes, and gives a cloned node a new id. Control
+ * thread. */
+#pragma once
+
+#include <gossamer/addr.h>
+#include <gossamer/timers.h>
+
+struct gossip_event;
+struct node;
+
+struct collisions {                 /* zeroed at first; times are monotonic */
+    struct gs_addr original, clone; /* the last two processes with one id */
+    uint64_t clone_until_ms;        /* how long that is a finding */
+    struct gs_addr other_node;      /* the last node of another mesh */
+    uint32_t other_mesh;
+    uint64_t other_until_ms;
+    bool id_lost;          /* this node is a clone, and is out of the mesh until it has a new id */
+    struct gs_timer renew; /* initialized if id_lost */
+};
+
+void collisions_on_event(struct node *n, const struct gossip_event *e);
+void collisions_stop(struct node *n);

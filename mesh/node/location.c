@@ -1,0 +1,321 @@
+/* location.c - follows addresses. Start reading at update().
+ *
+ *     netlink, or a peer sees another address ─┐            ┌─▶ gossip_set_address, metadata
+ *     a name of gossip.join was looked up ─────┴─▶ update ──┴─▶ gossip_set_seeds */
+#include "mesh/node/location.h"
+
+#include <gossamer/alloc.h>
+#include <gossamer/clock.h>
+#include <gossamer/gossip_loop.h>
+#include <gossamer/interfaces.h>
+#include <gossamer/resolve.h>
+
+#include "mesh/config/config.h"
+#include "mesh/host/advertise.h"
+#include "mesh/node/dataplane.h"
+#include "mesh/node/node.h"
+#include "mesh/node/reload.h"
+#include "mesh/peers/roster.h"
+#include "mesh/telemetry/journal.h"
+
+#define SETTLE_MS 100 /* an address and its routes arrive one after the other */
+#define TICK_MS 1000
+#define LOOKUP_MS 30000 /* every tick while this node is alone, and during UNREST_MS */
+#define UNREST_MS 30000 /* other machines may still be adding their addresses to the name */
+#define TRANSLATED_MS 600000
+
+struct name {
+    struct gs_resolve resolve;
+    struct location *of;
+    /* A failure of the name server keeps the last result. */
+    struct gs_addr found[RESOLVED_MAX];
+    size_t count;
+    bool failed;
+};
+
+struct location {
+    struct node *node;
+    uint16_t port;
+    bool running;
+    bool settled; /* a peer has confirmed the address; other peers do not change it */
+    struct gs_interfaces *watch;
+    struct gs_timer settle, tick;
+    uint64_t lookup_ms;              /* of the last lookups */
+    uint64_t unrest_ms;              /* when this node started or a member died */
+    struct gs_addr seen, translated; /* family 0: none */
+    uint64_t translated_ms;
+    size_t name_count;
+    struct name names[];
+};
+
+struct update {
+    struct gossip_call call;
+    struct gs_addr address, seeds[GOSSIP_SEEDS_MAX + 1]; /* one more for find_address() */
+    size_t count;
+};
+
+static void
+add_seed(struct update *u, struct gs_addr a, uint16_t port)
+{
+    a.port = a.port ? a.port : port;
+    if (u->count < GOSSIP_SEEDS_MAX)
+        u->seeds[u->count++] = a;
+}
+
+/* If there are too many, every name gets its share. */
+static void
+list_seeds(const struct location *l, struct update *u)
+{
+    const struct config_addrs *join = &l->node->config->gossip.join;
+
+    for (size_t i = 0; i < join->count; i++) {
+        if (!join->items[i].name)
+            add_seed(u, join->items[i].address, l->port);
+    }
+    for (size_t k = 0; k < RESOLVED_MAX; k++) {
+        for (size_t i = 0; i < l->name_count; i++) {
+            if (k < l->names[i].count)
+                add_seed(u, l->names[i].found[k], l->port);
+            else if (k == 0)
+                add_seed(u, (struct gs_addr){ 0 }, 0);
+        }
+    }
+}
+
+static const struct roster_node *
+any_live_peer(const struct node *n)
+{
+    const struct roster_node *peer;
+
+    for (size_t at = 0; n->peers.members && roster_next(n->peers.members, &at, &peer);) {
+        if (peer->state == GOSSIP_ALIVE)
+            return peer;
+    }
+    return NULL;
+}
+
+/* Returns whether it has changed. */
+static bool
+find_address(struct location *l, struct update *u)
+{
+    struct node *n = l->node;
+    const struct roster_node *peer = any_live_peer(n);
+    struct advertise_hints hints = { l->seen, u->seeds, u->count };
+    char address[GS_ADDR_TEXT];
+    const char *how;
+
+    if (peer)
+        u->seeds[hints.peer_count++] = peer->address;
+    u->address = advertise_find(n->config, &hints, &how);
+    u->address.port = u->address.port ? u->address.port : l->port;
+    l->seen.port = u->address.port;
+    l->settled = gs_addr_eq(&l->seen, &u->address);
+    /* Between two addresses, keep the former one: other hosts cannot use a loopback address. */
+    if (n->gossip_addr.family != 0 && gs_addr_is_loopback(&u->address))
+        u->address = n->gossip_addr;
+    if (gs_addr_eq(&u->address, &n->gossip_addr))
+        return false;
+    n->gossip_addr = u->address;
+    journal_add(n->journal, gs_clock_wall_ms(), GS_LOG_INFO, "gossip.address",
+                (struct journal_field[]){
+                    journal_text("address", gs_slice_str(gs_addr_text(&u->address, address))),
+                    journal_text("how", gs_slice_str(how)) },
+                2);
+    return true;
+}
+
+static void
+run_update(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    const struct update *u = GS_CONTAINER(c, struct update, call);
+
+    (void)wall_ms;
+    gossip_set_address(g, now_ms, &u->address);
+    gossip_set_seeds(g, now_ms, u->seeds, u->count);
+}
+
+static void
+on_updated(struct gossip_call *c)
+{
+    gs_free(GS_CONTAINER(c, struct update, call));
+}
+
+static void
+update(struct location *l)
+{
+    struct update *u = gs_zalloc(sizeof(*u));
+    struct node *n = l->node;
+
+    u->call = (struct gossip_call){ .run = run_update, .done = on_updated };
+    list_seeds(l, u);
+    if (find_address(l, u)) {
+        l->unrest_ms = n->loop->now_ms;
+        l->translated.family = 0;
+        node_publish_meta(n); /* it has the inbound address */
+        node_proxy_configure(n);
+        (void)node_records_flush(n->records);
+    }
+    gossip_loop_call(n->peers.gossip, &u->call);
+}
+
+/* ---- causes ---- */
+
+static void
+on_settled(struct gs_timer *t)
+{
+    update(GS_CONTAINER(t, struct location, settle));
+}
+
+static void
+on_interfaces(void *arg)
+{
+    struct location *l = arg;
+
+    if (!gs_timer_armed(&l->settle))
+        gs_loop_arm(l->node->loop, &l->settle, SETTLE_MS);
+}
+
+static void
+on_resolved(struct gs_resolve *r)
+{
+    struct name *name = GS_CONTAINER(r, struct name, resolve);
+
+    if (r->result != GS_RESOLVED && !name->failed)
+        LOG_WARN("join.unresolved", "name=%s why=\"%s\"", r->host,
+                 r->result == GS_RESOLVE_UNKNOWN ? "it has no address"
+                                                 : "the name server does not respond");
+    name->failed = r->result != GS_RESOLVED;
+    if (r->result == GS_RESOLVE_FAILED)
+        return;
+    name->count = r->count;
+    memcpy(name->found, r->addrs, sizeof(name->found));
+    update(name->of);
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct location *l = GS_CONTAINER(t, struct location, tick);
+    struct gs_loop *loop = l->node->loop;
+    bool blind = !l->watch && !advertise_is_fixed(l->node->config);
+
+    if (blind)
+        update(l);
+    if (blind || l->name_count > 0)
+        gs_loop_arm(loop, t, TICK_MS);
+    if (any_live_peer(l->node) && loop->now_ms > l->unrest_ms + UNREST_MS &&
+        loop->now_ms < l->lookup_ms + LOOKUP_MS)
+        return;
+    l->lookup_ms = loop->now_ms;
+    for (size_t i = 0; i < l->name_count; i++) {
+        if (!l->names[i].resolve.lookup)
+            gs_resolve_start(loop, &l->names[i].resolve);
+    }
+}
+
+/* A peer may lie, so it can only choose among the addresses of this machine. */
+void
+location_on_event(struct location *l, const struct gossip_event *e)
+{
+    if (e->type == GOSSIP_EVENT_NODE && e->node.state == GOSSIP_DEAD)
+        l->unrest_ms = l->node->loop->now_ms;
+    if (e->type == GOSSIP_EVENT_NODE && e->node.state == GOSSIP_SUSPECT)
+        l->settled = false;
+    if (e->type != GOSSIP_EVENT_SEEN_AS || !l->running || advertise_is_fixed(l->node->config))
+        return;
+    if (!advertise_is_local(&e->address)) {
+        l->translated = e->address;
+        l->translated.port = l->port;
+        l->translated_ms = l->node->loop->now_ms;
+    } else if (!l->settled) {
+        l->seen = e->address;
+        update(l);
+    }
+}
+
+/* ---- findings ---- */
+
+const char *
+location_unresolved(const struct location *l)
+{
+    for (size_t i = 0; i < l->name_count; i++) {
+        if (l->names[i].failed)
+            return l->names[i].resolve.host;
+    }
+    return NULL;
+}
+
+const struct gs_addr *
+location_translated(const struct location *l)
+{
+    bool recent = l->node->loop->now_ms < l->translated_ms + TRANSLATED_MS;
+
+    return l->translated.family != 0 && recent ? &l->translated : NULL;
+}
+
+/* ---- start and end ---- */
+
+struct location *
+location_new(struct node *n, uint16_t port)
+{
+    const struct config_addrs *join = &n->config->gossip.join;
+    struct location *l = gs_zalloc(sizeof(*l) + join->count * sizeof(struct name));
+    struct update u = { .count = 0 };
+
+    l->node = n;
+    l->port = port;
+    gs_timer_init(&l->settle, on_settled);
+    gs_timer_init(&l->tick, on_tick);
+    for (size_t i = 0; i < join->count; i++) {
+        struct name *name = &l->names[l->name_count];
+
+        if (!join->items[i].name)
+            continue;
+        name->of = l;
+        name->resolve.done = on_resolved;
+        name->resolve.port = join->items[i].address.port;
+        (void)snprintf(name->resolve.host, sizeof(name->resolve.host), "%s", join->items[i].name);
+        l->name_count++;
+    }
+    list_seeds(l, &u);
+    (void)find_address(l, &u);
+    return l;
+}
+
+void
+location_join(struct location *l, struct gossip *core)
+{
+    struct update u = { .count = 0 };
+
+    list_seeds(l, &u);
+    gossip_join(core, l->node->loop->now_ms, u.seeds, u.count);
+}
+
+void
+location_start(struct location *l)
+{
+    l->running = true;
+    l->unrest_ms = l->node->loop->now_ms;
+    if (!advertise_is_fixed(l->node->config)) {
+        l->watch = gs_interfaces_watch(l->node->loop, on_interfaces, l);
+        on_interfaces(l); /* they may have changed since location_new() */
+    }
+    on_tick(&l->tick);
+}
+
+void
+location_stop(struct location *l)
+{
+    l->running = false;
+    gs_interfaces_close(l->watch);
+    gs_loop_disarm(l->node->loop, &l->settle);
+    gs_loop_disarm(l->node->loop, &l->tick);
+    for (size_t i = 0; i < l->name_count; i++)
+        gs_resolve_cancel(&l->names[i].resolve);
+}
+
+void
+location_free(struct location *l)
+{
+    gs_free(l);
+}

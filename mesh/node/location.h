@@ -1,0 +1,21 @@
+/* location.h - keeps this node's address and the addresses of gossip.join current. Control
+ * thread. */
+#pragma once
+
+#include <gossamer/gossip.h>
+
+struct node;
+
+/* Sets n->gossip_addr. port: the one that gossip is bound to. */
+struct location *location_new(struct node *n, uint16_t port);
+void location_free(struct location *l); /* accepts NULL */
+/* Calls gossip_join(), before the gossip thread starts. */
+void location_join(struct location *l, struct gossip *core);
+void location_start(struct location *l); /* after the gossip thread has started */
+void location_stop(struct location *l);
+void location_on_event(struct location *l, const struct gossip_event *e);
+
+/* A name of gossip.join whose last lookup found no address; NULL: none. */
+const char *location_unresolved(const struct location *l);
+/* Where a peer saw this node recently, if no interface has that address; NULL: nowhere. */
+const struct gs_addr *location_translated(const struct location *l);

@@ -1,0 +1,35 @@
+/* interfaces_sim.c - a simulated machine has one address, and no netlink. */
+#include <gossamer/interfaces.h>
+
+#include "tests/sim/path/machine.h"
+
+size_t
+gs_interfaces_list(struct gs_interface *out, size_t max)
+{
+    GS_ASSERT(max > 0);
+    *out = (struct gs_interface){ "eth0", machines.here->address };
+    return 1;
+}
+
+bool
+gs_interfaces_route(const struct gs_addr *to, struct gs_addr *out)
+{
+    (void)to;
+    *out = machines.here->address;
+    return true;
+}
+
+struct gs_interfaces *
+gs_interfaces_watch(struct gs_loop *l, void (*changed)(void *arg), void *arg)
+{
+    (void)l;
+    (void)changed;
+    (void)arg;
+    return NULL;
+}
+
+void
+gs_interfaces_close(struct gs_interfaces *w)
+{
+    GS_ASSERT(!w);
+}
