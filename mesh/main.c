@@ -9,6 +9,7 @@ static const struct cli_entry commands[] = {
     { "endpoints", cmd_endpoints, "list the instances of services, and their states" },
     { "stat", cmd_stat, "show requests, failures and latency" },
     { "edges", cmd_edges, "show who calls which service" },
+    { "authz", cmd_authz, "show what each authorization rule allowed and denied" },
     { "top", cmd_top, "watch the busiest callers and services" },
     { "tap", cmd_tap, "watch requests as they happen" },
     { "explain", cmd_explain, "show where a request would go, and why" },

@@ -38,6 +38,7 @@ mesh_sources = files(
     'node/reload.c',
     'node/services.c',
     'api/apply.c',
+    'api/decisions.c',
     'api/check.c',
     'api/check_lines.c',
     'api/check_mesh.c',

@@ -16,6 +16,7 @@
 
 #include <stdio.h>
 
+#include "proxy/authz/enforce.h"
 #include "proxy/origin.h"
 #include "proxy/telemetry/details.h"
 
@@ -32,6 +33,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
+    gs_list_remove(&a->admitted);
     inbound_close(&a->inbound, x->worker, x->status, r, x->responded_ns);
     if (a->slot) {
         if (a->trial.token != 0)
@@ -197,6 +199,8 @@ send_body(struct exchange *x)
 static void
 attempt_send(struct exchange *x, struct client_conn *conn)
 {
+    char line[ENFORCE_LINE_MAX];
+
     GS_ASSERT(x->body_state == BODY_KEPT);
     gs_fsm_move(&x->fsm, X_SENT);
     x->attempt.reused = client_is_reused(conn);
@@ -205,8 +209,8 @@ attempt_send(struct exchange *x, struct client_conn *conn)
         origin_tunnel(x, conn);
         return;
     }
-    x->attempt.upstream =
-        client_send(conn, x->attempt.endpoint->origin ? origin_head(x) : &x->head, &x->response);
+    x->attempt.upstream = client_send(conn, x->attempt.endpoint->origin ? origin_head(x) : &x->head,
+                                      enforce_identity_line(x, line), &x->response);
     send_body(x);
     /* Reading from the client may have stopped while there was no connection. */
     if (!x->request_ended)
@@ -305,7 +309,6 @@ attempt_start(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
     const struct endpoint *e = x->route.only;
-    enum reason r = REASON_NONE;
     bool again = exchange_retries(x) && exchange_retries(x)->same_endpoints;
 
     GS_ASSERT(a->trial.token == 0);
@@ -319,10 +322,10 @@ attempt_start(struct exchange *x)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
     if (e->local && !x->route.inbound)
-        r = inbound_open(&a->inbound, x->worker, x->caller, x->route.subset, e);
-    if (r != REASON_NONE)
-        fail_exchange(x, r);
-    else if (x->head.is_connect)
+        inbound_open(&a->inbound, x->worker, x->caller, x->route.subset);
+    if (e->local && !enforce_admit(x))
+        return;
+    if (x->head.is_connect)
         get_connection(x, POOL_NEW);
     else
         get_connection(x, x->head.idempotent ? POOL_ANY : POOL_CHECKED);
@@ -603,6 +606,7 @@ void
 attempt_init(struct exchange *x)
 {
     gs_list_init(&x->attempt.link);
+    gs_list_init(&x->attempt.admitted);
     x->tried.head = &x->head;
     gs_list_init(&x->attempt.waiter.link);
     x->attempt.waiter.ready = on_ready;

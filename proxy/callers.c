@@ -3,20 +3,47 @@
 
 #include "proxy/worker.h"
 
-uint32_t
-callers_identify(const struct worker *w, uint32_t port, struct side *downstream)
+/* False: the client's user matters, but the kernel does not report it. A client can cause that by
+ * closing its socket early. */
+static bool
+identify_user(const struct outbound_port *port, struct side *downstream, uint32_t *caller)
 {
+    const struct worker *w = port->worker;
+    const struct proxy_caller *owner = &w->opts->callers[port->caller];
     uint32_t count = atomic_load(&w->users->count);
+    uint64_t only = atomic_load(&owner->only_user);
 
-    if (count == 0 || atomic_load(&w->opts->callers[port].user_unknown))
-        return port;
+    if (only > 0 && server_client_uid(downstream) != only - 1)
+        *caller = 0;
+    if (count == 0 || atomic_load(&owner->user_unknown))
+        return true;
     for (uint32_t i = 0; i < count; i++) {
         uint32_t uid = atomic_load(&w->users->items[i].uid);
 
-        if (uid != GS_UID_NONE && uid == server_client_uid(downstream))
-            return w->opts->caller_count + i;
+        if (uid == GS_UID_NONE)
+            continue;
+        if (server_client_uid(downstream) == GS_UID_NONE)
+            return false;
+        if (server_client_uid(downstream) == uid) {
+            *caller = w->opts->caller_count + i;
+            break;
+        }
     }
-    return port;
+    return true;
+}
+
+void
+callers_identify(const struct outbound_port *port, struct side *downstream,
+                 struct exchange_route *route)
+{
+    route->caller = port->caller;
+    if (port->exposed && !server_client_is_here(downstream)) {
+        route->source.anonymous = true;
+        route->source.client = server_client_addr(downstream);
+    } else if (!identify_user(port, downstream, &route->caller)) {
+        route->source.anonymous = true;
+        route->source.client = port->worker->root->settings.address;
+    }
 }
 
 /* A number keeps its name, because idle streams to other nodes were opened with it. */

@@ -4,6 +4,8 @@
 
 #include <gossamer/proxy.h>
 
+struct exchange_route;
+struct outbound_port;
 struct side;
 struct worker;
 
@@ -15,8 +17,10 @@ struct caller_users { /* only grows, because connections refer to the numbers */
     } items[CALLER_USERS_MAX];
 };
 
-/* The number of the caller that sends on this connection. port: index of proxy_options.callers. */
-uint32_t callers_identify(const struct worker *w, uint32_t port, struct side *downstream);
+/* Sets route->caller and route->source. A client on another host is routed and counted like the
+ * owner of the port, but does not get its principal. */
+void callers_identify(const struct outbound_port *port, struct side *downstream,
+                      struct exchange_route *route);
 /* The name that another node has sent, as a label that lives as long as the worker. STAT_OTHER if
  * it is not valid, or beyond CALLER_NAMES_MAX. */
 const char *callers_label(struct worker *w, struct gs_slice name);

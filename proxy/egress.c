@@ -12,6 +12,7 @@
 #include <gossamer/alloc.h>
 #include <gossamer/resolve.h>
 
+#include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/upstream/pool.h"
 #include "proxy/worker.h"
@@ -31,6 +32,7 @@ struct egress {
     struct head head;
     struct head *trailers; /* of the request; NULL: none */
     struct gs_buf body;    /* what arrives before there is a connection */
+    uint32_t charged;      /* to the budget */
     uint32_t next;         /* address to try */
     enum reason failure;   /* of the last address */
     struct access_entry log;
@@ -46,6 +48,7 @@ do_free(struct gs_defer *d)
 {
     struct egress *e = GS_CONTAINER(d, struct egress, deferred_free);
 
+    gs_block_pool_charge(&e->worker->loop->blocks, &e->charged, 0);
     gs_arena_fini(&e->arena);
     gs_buf_fini(&e->body);
     gs_free(e);
@@ -105,6 +108,12 @@ abandon(struct egress *e, enum reason why)
 }
 
 static void
+charge(struct egress *e)
+{
+    gs_block_pool_charge(&e->worker->loop->blocks, &e->charged, e->arena.total + e->body.cap);
+}
+
+static void
 fail(struct egress *e, enum reason r)
 {
     char details[HOST_BYTES_MAX + 200];
@@ -153,6 +162,7 @@ request_data(struct side *to, struct gs_slice bytes)
         side_data(e->upstream, bytes);
     else if (!e->responding)
         GS_ASSERT(gs_buf_put_slice(&e->body, bytes) == GS_E_OK);
+    charge(e);
 }
 
 static void
@@ -167,6 +177,7 @@ request_trailers(struct side *to, struct head *t)
     e->trailers = gs_arena_alloc(&e->arena, sizeof(*t));
     *e->trailers = *t;
     head_keep(e->trailers, &e->arena);
+    charge(e);
 }
 
 static void
@@ -216,6 +227,14 @@ request_resume(struct side *to)
         side_resume(e->upstream);
 }
 
+static size_t
+request_held(struct side *to)
+{
+    struct egress *e = GS_CONTAINER(to, struct egress, request);
+
+    return e->charged + side_held(e->upstream);
+}
+
 static const struct side_ops request_ops = {
     .data = request_data,
     .trailers = request_trailers,
@@ -223,6 +242,7 @@ static const struct side_ops request_ops = {
     .reset = request_reset,
     .room = request_room,
     .resume = request_resume,
+    .held = request_held,
 };
 
 /* ---- the response, from the other connection ---- */
@@ -342,13 +362,14 @@ static void
 send_request(struct egress *e, struct client_conn *c)
 {
     uint64_t response_ms = e->worker->root->settings.response_ms;
-    struct side *up = e->upstream = client_send(c, &e->head, &e->response);
+    struct side *up = e->upstream = client_send(c, &e->head, GS_SLICE_NONE, &e->response);
 
     if (response_ms > 0)
         gs_loop_arm(e->worker->loop, &e->timer, response_ms);
     if (e->body.len > 0)
         side_data(up, gs_buf_slice(&e->body));
     gs_buf_fini(&e->body);
+    charge(e);
     if (e->trailers)
         side_trailers(up, e->trailers);
     if (e->request_ended)
@@ -386,6 +407,14 @@ on_connected(struct client_owner *o, struct client_conn *c)
 
     if (is_own_port(e->worker, e->name.port) && client_peer_is_here(c)) {
         fail(e, REASON_LOOP);
+        return;
+    }
+    if (enforce_is_bypass(e->worker, c, e->name.port)) {
+        struct worker *w = e->worker;
+
+        w->failure = "this is a protected instance: call it by the name of its service";
+        fail(e, REASON_DENIED);
+        w->failure = NULL;
         return;
     }
     e->connecting = NULL;
@@ -434,6 +463,7 @@ egress_new(struct worker *w, struct side *downstream, const struct head *h)
     gs_buf_init(&e->body, STREAM_HIGH_BYTES + LOOP_SCRATCH_BYTES);
     e->head = *h;
     head_keep(&e->head, &e->arena);
+    charge(e);
     w->egress_count++;
     counter_add(&w->counters.egress_total, 1);
     counter_add(&w->counters.egress_open, 1);

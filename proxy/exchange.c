@@ -74,6 +74,23 @@ exchange_check(const struct exchange *x)
 /* ---- life ---- */
 
 static void
+charge(struct exchange *x)
+{
+    size_t bytes = x->body.cap + (x->arena.total > EXCHANGE_ARENA_BYTES ? x->arena.total : 0);
+
+    if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
+        bytes = 0; /* it is being freed */
+    if (bytes != x->charged)
+        gs_block_pool_charge(&x->worker->loop->blocks, &x->charged, bytes);
+}
+
+static bool
+is_tight(const struct exchange *x)
+{
+    return x->worker->loop->blocks.pressure != GS_PRESSURE_NONE;
+}
+
+static void
 do_free(struct gs_defer *g)
 {
     struct exchange *x = GS_CONTAINER(g, struct exchange, deferred_free);
@@ -242,6 +259,19 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
     end_response(x);
 }
 
+void
+exchange_cut(struct exchange *x, enum reason r, const char *details)
+{
+    if (!gs_fsm_is(&x->fsm, X_RESPONDING)) {
+        exchange_fail(x, r, details);
+        return;
+    }
+    if (details)
+        x->details = gs_arena_strdup(&x->arena, gs_slice_str(details));
+    side_reset(x->downstream, r);
+    exchange_abandon(x, r);
+}
+
 /* ---- the request, from the server connection ---- */
 
 void
@@ -251,6 +281,7 @@ exchange_drop_body(struct exchange *x, enum request_body why)
     x->body_state = why;
     x->worker->replay_extra_bytes -= x->replay_extra_bytes;
     x->replay_extra_bytes = 0;
+    charge(x);
 }
 
 /* Keep body bytes to send them later or again. While there is no connection, the last read may
@@ -261,8 +292,10 @@ keep_body(struct exchange *x, struct gs_slice bytes)
     if (x->body_state != BODY_KEPT)
         return;
     if (!gs_fsm_is(&x->fsm, X_SENT) ||
-        x->body.len + bytes.len <= REPLAY_BYTES_MAX + x->replay_extra_bytes) {
+        x->body.len + bytes.len <=
+            (is_tight(x) ? BUDGET_SMALL_BYTES : REPLAY_BYTES_MAX + x->replay_extra_bytes)) {
         GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
+        charge(x);
         return;
     }
     exchange_drop_body(x, BODY_TOO_LARGE);
@@ -306,6 +339,7 @@ request_trailers(struct side *to, struct head *t)
     x->trailers = gs_arena_alloc(&x->arena, sizeof(*t));
     *x->trailers = *t;
     head_keep(x->trailers, &x->arena);
+    charge(x);
     if (up)
         side_trailers(up, t);
 }
@@ -350,7 +384,7 @@ request_room(struct side *to)
     struct side *up = x->attempt.upstream;
 
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED))
-        return x->body.len < REPLAY_BYTES_MAX ? REPLAY_BYTES_MAX - x->body.len : 0;
+        return x->body.len < REPLAY_BYTES_MAX && !is_tight(x) ? REPLAY_BYTES_MAX - x->body.len : 0;
     return up ? side_room(up) : 0;
 }
 
@@ -363,6 +397,18 @@ request_resume(struct side *to)
         side_resume(up);
 }
 
+/* A large body that is kept only for a retry is no reason to end the request. Such bodies stop
+ * growing when memory is tight. */
+static size_t
+request_held(struct side *to)
+{
+    struct exchange *x = of_request(to);
+    size_t optional =
+        gs_fsm_is(&x->fsm, X_SENT) && x->body.len > BUDGET_SMALL_BYTES ? x->body.cap : 0;
+
+    return x->charged - optional + side_held(x->attempt.upstream);
+}
+
 static const struct side_ops request_ops = {
     .data = request_data,
     .trailers = request_trailers,
@@ -370,6 +416,7 @@ static const struct side_ops request_ops = {
     .reset = request_reset,
     .room = request_room,
     .resume = request_resume,
+    .held = request_held,
 };
 
 /* ---- the response, from the upstream connection ---- */
@@ -493,12 +540,10 @@ on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, timer);
 
-    if (!gs_fsm_is(&x->fsm, X_RESPONDING)) {
+    if (gs_fsm_is(&x->fsm, X_RESPONDING))
+        exchange_cut(x, REASON_RESPONSE_TIMEOUT, NULL);
+    else
         attempt_timed_out(x);
-        return;
-    }
-    side_reset(x->downstream, REASON_RESPONSE_TIMEOUT);
-    exchange_abandon(x, REASON_RESPONSE_TIMEOUT);
 }
 
 /* ---- begin ---- */
@@ -642,6 +687,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
         return &x->request;
     }
+    charge(x);
     if (!h->idempotent)
         llm_on_request(x);
     fault = rule_fault(route->rule, &w->loop->rng);
@@ -663,6 +709,7 @@ exchange_new_local(struct worker *w, struct side *downstream, const struct head 
     struct exchange *x = exchange_new(w, downstream, h);
 
     head_keep(&x->head, &x->arena);
+    charge(x);
     return x;
 }
 

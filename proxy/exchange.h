@@ -17,6 +17,7 @@ struct attempt {
     const struct endpoint *endpoint; /* valid while exchange.root is pinned */
     struct slot *slot;               /* the exchange is counted there as active; NULL: it is not */
     struct gs_list link;             /* endpoint_state.awaiting, until the response headers */
+    struct gs_list admitted;         /* worker.admitted, if the endpoint is local */
     struct outlier_trial trial;      /* set if this attempt tests an ejected endpoint */
     struct gs_timer timer;           /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
@@ -51,6 +52,7 @@ struct exchange {
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
     uint32_t replay_extra_bytes; /* that `body` may keep beyond REPLAY_BYTES_MAX */
+    uint32_t charged;            /* to the budget: `body`, and what does not fit into arena_bytes */
     uint32_t service_id;
     uint32_t attempts;                /* started so far */
     struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */
@@ -97,6 +99,8 @@ exchange_id(const struct exchange *x)
 void exchange_start(struct exchange *x); /* after an injected delay */
 /* End the exchange with an error response from the proxy. details: NULL for the reason's text. */
 void exchange_fail(struct exchange *x, enum reason r, const char *details);
+/* The same in any state: a response that has begun is reset. */
+void exchange_cut(struct exchange *x, enum reason r, const char *details);
 void exchange_drop_body(struct exchange *x, enum request_body why); /* it is not sent again */
 void exchange_release_root(struct exchange *x); /* no retry is possible any more */
 

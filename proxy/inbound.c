@@ -1,20 +1,16 @@
 /* inbound.c - counts a request to a local instance as an inbound request of that instance's
- * service, in addition to the outbound one. Other nodes' requests are counted by their exchange.
- * Authorization will be checked here, too. */
+ * service, in addition to the outbound one. Other nodes' requests are counted by their exchange. */
 #include "proxy/worker.h"
 
-enum reason
+void
 inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
-             const struct subset *sub, const struct endpoint *e)
+             const struct subset *sub)
 {
     GS_ASSERT(!call->cell);
-    if (!e->local) /* it belongs to another node */
-        return REASON_MISDIRECTED;
     call->cell = stat_table_get(w->stats, sub->stat_in, caller);
     call->started_ns = w->loop->now_ns;
     if (call->cell)
         stat_active(call->cell, 1);
-    return REASON_NONE;
 }
 
 void

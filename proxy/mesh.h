@@ -69,6 +69,7 @@ void mesh_in_lost(struct mesh_in *in);     /* a connection has ended at the gate
 void mesh_in_on_trust(struct mesh_in *in); /* like mesh_out_on_trust() */
 void mesh_in_drain(struct mesh_in *in);    /* send GOAWAY; the peers finish their streams */
 void mesh_in_abort(struct mesh_in *in);
+void mesh_in_list_holders(struct mesh_in *in); /* calls budget_add_holder() */
 bool mesh_in_empty(const struct mesh_in *in);
 /* For comparisons between workers: the number of streams, then of connections. Any thread. */
 uint64_t mesh_in_load(const struct mesh_in *in);
@@ -81,8 +82,15 @@ struct mesh_calls;
  * They are closed with the connections. incoming: for requests of other nodes. outgoing: for
  * requests to other nodes. */
 struct mesh_calls *mesh_calls_new(struct worker *w, int incoming_fd, int outgoing_fd);
-void mesh_calls_free(struct mesh_calls *c);                    /* when it is empty; or NULL */
-struct http_handler *mesh_calls_handler(struct mesh_calls *c); /* for requests of other nodes */
+void mesh_calls_free(struct mesh_calls *c); /* when it is empty; or NULL */
+struct call_places {                        /* of one connection; zeroed to start */
+    uint32_t open;
+    uint32_t cancelled; /* they keep their places until the owner clears this, once a second */
+    bool member;        /* its requests displace those of others */
+};
+/* http_handler.begin for requests of other nodes. places: must outlive the request. */
+struct side *mesh_calls_begin(struct mesh_calls *c, struct call_places *places,
+                              struct side *downstream, struct head *h);
 struct side *mesh_calls_refuse(struct mesh_calls *c, struct side *downstream, enum reason why);
 void mesh_calls_stop_outgoing(struct mesh_calls *c);
 void mesh_calls_close(struct mesh_calls *c);

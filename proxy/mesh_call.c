@@ -1,7 +1,7 @@
 /* mesh_call.c - forwards requests between the control threads of nodes. In both directions, a
  * worker and its control thread are connected by HTTP/2 over a socket pair.
  *
- *   another node ─▶ mesh_in ─▶ begin_incoming ─▶ to_control ─▶ admin API on the control thread
+ *   another node ─▶ mesh_in ─▶ mesh_calls_begin ─▶ to_control ─▶ admin API on the control thread
  *   control thread ─▶ from_control ─▶ begin_outgoing ─▶ mesh_out ─▶ another node
  *
  * The authority of an outgoing request is ID+ADDRESS of the other node. Each request has a relay,
@@ -12,7 +12,7 @@
 
 struct mesh_calls {
     struct worker *worker;
-    struct http_handler incoming; /* requests of other nodes */
+    struct gs_list incoming;      /* relays for requests of other nodes, the oldest first */
     struct http_handler outgoing; /* requests of the control thread */
     struct mux *to_control;       /* NULL: closed */
     struct mux *from_control;     /* only one worker has it; NULL: none, or closed */
@@ -25,6 +25,9 @@ struct relay {
     struct side *upstream;   /* to cancel the request; NULL: the response has ended */
     struct gs_loop *loop;
     struct gs_defer deferred_free;
+    struct gs_list link;        /* mesh_calls.incoming */
+    struct call_places *places; /* NULL: it has no place */
+    struct gs_timer unread;     /* a response that waits holds memory of the control thread */
     bool response_started;
     bool request_ended;
 };
@@ -39,6 +42,12 @@ static void
 check_done(struct relay *r)
 {
     GS_ASSERT(r->loop);
+    if (r->places && !r->upstream) {
+        r->places->open--;
+        r->places = NULL;
+        gs_list_remove(&r->link);
+        gs_loop_disarm(r->loop, &r->unread);
+    }
     if (r->request_ended && !r->downstream && !r->upstream)
         gs_loop_free_later(r->loop, &r->deferred_free, do_free);
 }
@@ -64,6 +73,8 @@ request_reset(struct side *to, enum reason why)
     r->downstream = NULL;
     r->upstream = NULL;
     r->request_ended = true;
+    if (r->places)
+        r->places->cancelled++;
     if (upstream)
         side_reset(upstream, why);
     check_done(r);
@@ -97,6 +108,8 @@ response_head(struct side *to, struct head *h)
         return;
     GS_ASSERT(!r->response_started);
     r->response_started = true;
+    if (r->places)
+        gs_loop_arm(r->loop, &r->unread, CALL_READ_MS);
     side_head(r->downstream, h);
 }
 
@@ -148,6 +161,8 @@ response_reset(struct side *to, enum reason why)
     bool response_started = r->response_started;
     struct side *downstream = take_downstream(r);
 
+    if (response_started)
+        r->request_ended = true; /* no event follows a reset */
     if (downstream && response_started)
         side_reset(downstream, why);
     else if (downstream)
@@ -171,6 +186,20 @@ static const struct side_ops response_ops = {
     .room = response_room,
 };
 
+static void
+cancel(struct relay *r)
+{
+    r->places->cancelled++;
+    side_reset(r->upstream, REASON_LIMIT);
+    response_reset(&r->response, REASON_LIMIT);
+}
+
+static void
+on_unread(struct gs_timer *t)
+{
+    cancel(GS_CONTAINER(t, struct relay, unread));
+}
+
 static struct relay *
 relay_new(struct gs_loop *loop, struct side *downstream)
 {
@@ -180,6 +209,8 @@ relay_new(struct gs_loop *loop, struct side *downstream)
     r->response.ops = &response_ops;
     r->downstream = downstream;
     r->loop = loop;
+    gs_list_init(&r->link);
+    gs_timer_init(&r->unread, on_unread);
     gs_list_init(&r->deferred_free.link);
     return r;
 }
@@ -204,15 +235,56 @@ mesh_calls_refuse(struct mesh_calls *c, struct side *downstream, enum reason why
 
 /* ---- forwarding ---- */
 
-static struct side *
-begin_incoming(struct http_handler *handler, struct side *downstream, struct head *h)
+static uint32_t
+rank_of(const struct call_places *p)
 {
-    struct mesh_calls *c = GS_CONTAINER(handler, struct mesh_calls, incoming);
+    return p->open + (p->member ? 0 : CALLS_MAX);
+}
+
+/* If all places are taken, a member gets one from a stranger, or else from the connection that has
+ * the most. Nodes repeat a request that was cancelled. */
+static bool
+find_place(struct mesh_calls *c, const struct call_places *places)
+{
+    struct relay *victim = NULL;
+    uint32_t count = 0;
+
+    if (places->open + places->cancelled >= CALLS_PER_LINK_MAX ||
+        c->worker->loop->blocks.pressure >= (places->member ? GS_PRESSURE_FULL : GS_PRESSURE_TIGHT))
+        return false;
+    if (!places->member) /* cancelled streams count until the end of the turn */
+        return mux_streams(c->to_control) < CALLS_MAX / 2;
+    GS_LIST_EACH(n, &c->incoming) {
+        struct relay *r = GS_LIST_ENTRY(n, struct relay, link);
+
+        if (count++ == 0 || rank_of(r->places) > rank_of(victim->places))
+            victim = r;
+    }
+    if (count >= CALLS_MAX) {
+        counter_add(&c->worker->counters.calls_refused, 1);
+        cancel(victim);
+    }
+    return true;
+}
+
+struct side *
+mesh_calls_begin(struct mesh_calls *c, struct call_places *places, struct side *downstream,
+                 struct head *h)
+{
     struct relay *r = relay_new(c->worker->loop, downstream);
 
-    if (c->to_control)
+    if (h->authority.len == 0)
+        return relay_fail(r, REASON_BAD_HEAD);
+    if (c->to_control && find_place(c, places))
         r->upstream = mux_get(c->to_control, h->authority, h->path, &r->response);
-    return r->upstream ? &r->request : relay_fail(r, REASON_LIMIT);
+    if (!r->upstream) {
+        counter_add(&c->worker->counters.calls_refused, 1);
+        return relay_fail(r, REASON_LIMIT);
+    }
+    r->places = places;
+    places->open++;
+    gs_list_push_back(&c->incoming, &r->link);
+    return &r->request;
 }
 
 /* "ID+ADDRESS" */
@@ -274,6 +346,7 @@ open_mux(struct mesh_calls *c, int fd, enum mux_role role, const struct mux_even
                                        .role = role,
                                        .events = events,
                                        .arg = c,
+                                       .internal = true,
                                        .calls = role == MUX_SERVER ? &c->outgoing : NULL });
     struct stream *below = stream_tcp_accept(loop, fd, &mux_sink_ops, m);
 
@@ -291,19 +364,13 @@ mesh_calls_new(struct worker *w, int incoming_fd, int outgoing_fd)
     struct mesh_calls *c = gs_zalloc(sizeof(*c));
 
     c->worker = w;
-    c->incoming.begin = begin_incoming;
+    gs_list_init(&c->incoming);
     c->outgoing.begin = begin_outgoing;
     if (incoming_fd >= 0)
         c->to_control = open_mux(c, incoming_fd, MUX_CLIENT, &to_control_events);
     if (outgoing_fd >= 0)
         c->from_control = open_mux(c, outgoing_fd, MUX_SERVER, &from_control_events);
     return c;
-}
-
-struct http_handler *
-mesh_calls_handler(struct mesh_calls *c)
-{
-    return &c->incoming;
 }
 
 void

@@ -9,6 +9,7 @@
  * and are counted, limited and authorized for that service. Their Host header has no effect: the
  * sending node has already applied the policy, and a route may send one host's requests to another
  * service. */
+#include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 
@@ -38,6 +39,12 @@ struct in_link { /* one connection from another node */
     struct mux *mux;
     struct trust_peer peer;
     struct http_handler calls;
+    struct authz_source source;
+    bool member;            /* a node by its certificate, or without one by its address */
+    uint64_t distrusted_ms; /* since when trust_judge() lets it only drain; 0: it is trusted */
+    struct call_places places;
+    uint32_t charged; /* to the budget */
+    char principal[]; /* a copy, because the TLS stream may close before the streams in it */
 };
 
 /* One stream to a local instance. */
@@ -45,9 +52,11 @@ struct in_stream {
     struct http_handler handler;
     struct http_server_options opts;
     struct mesh_in *in;
+    const struct in_link *link; /* outlives its streams */
     struct gs_defer deferred_free;
     struct gs_addr addr;
     const char *caller;
+    uint32_t charged; /* to the budget, if it is of a stranger */
     uint16_t port;
     /* Looked up in the snapshot with this number. */
     uint64_t seq;
@@ -60,6 +69,7 @@ struct in_stream {
 
 /* Added to timeouts, so that the other node times out first: only it knows the client. */
 #define NODE_MARGIN_MS 5000
+#define DISTRUST_GRACE_MS 5000 /* for requests in transit when a connection begins to drain */
 
 /* ---- which instance ---- */
 
@@ -151,6 +161,14 @@ resolve(struct in_stream *is)
 
 /* ---- requests inside a stream ---- */
 
+/* A peer that ignores GOAWAY must not go on with an expired certificate. */
+static bool
+is_expired(const struct in_link *l)
+{
+    return l->distrusted_ms > 0 &&
+           l->in->worker->loop->now_ms - l->distrusted_ms >= DISTRUST_GRACE_MS;
+}
+
 static struct side *
 request_begin(struct http_handler *handler, struct side *downstream, struct head *h)
 {
@@ -160,6 +178,8 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
 
     if (!proxy_is_ready(w->proxy))
         return exchange_refuse(w, downstream, h, &route, REASON_NO_POLICY, NULL);
+    if (is_expired(is->link))
+        return exchange_refuse(w, downstream, h, &route, REASON_PEER_REFUSED, NULL);
     if (!resolve(is))
         return exchange_refuse(w, downstream, h, &route, REASON_MISDIRECTED, NULL);
     GS_ASSERT(is->endpoint->local);
@@ -167,6 +187,12 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     route.service = is->service;
     route.subset = is->subset;
     route.only = is->endpoint;
+    route.source.node = &is->link->source;
+    if (h->has_own_field) {
+        enforce_read_client(h, &route.source);
+        if (!is->link->member) /* it must not choose the address that policies see */
+            route.source.client = (struct gs_addr){ 0 };
+    }
     return exchange_begin(w, downstream, h, &route);
 }
 
@@ -202,6 +228,7 @@ stream_closed(struct http_handler *handler)
 {
     struct in_stream *is = GS_CONTAINER(handler, struct in_stream, handler);
 
+    gs_block_pool_charge(&is->in->worker->loop->blocks, &is->charged, 0);
     streams_changed(is->in, -1);
     gs_loop_free_later(is->in->worker->loop, &is->deferred_free, free_stream);
     worker_conn_closed(is->in->worker);
@@ -247,8 +274,13 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     struct worker *w = in->worker;
     struct in_stream *is;
 
-    if (in->draining || !proxy_is_ready(w->proxy)) {
+    if (in->draining || !proxy_is_ready(w->proxy) || is_expired(l)) {
         counter_add(&w->counters.mesh_not_ready, 1);
+        mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
+        return;
+    }
+    if (w->loop->blocks.pressure >= (l->member ? GS_PRESSURE_FULL : GS_PRESSURE_TIGHT)) {
+        counter_add(&w->counters.refused[REASON_MEMORY], 1);
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
         return;
     }
@@ -259,6 +291,8 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
         return;
     }
+    is->link = l;
+    gs_block_pool_charge(&w->loop->blocks, &is->charged, l->member ? 0 : BUDGET_STRANGER_BYTES);
     is->caller = callers_label(w, r->caller);
     streams_changed(in, 1);
     mux_accept(s);
@@ -280,6 +314,7 @@ on_closed(void *arg, enum reason why)
     (void)why;
     GS_ASSERT(gs_list_linked(&l->link));
     gs_list_remove(&l->link);
+    gs_block_pool_charge(&in->worker->loop->blocks, &l->charged, 0);
     gs_free(l);
     counter_sub(&in->worker->counters.mesh_open, 1);
     if (gs_list_empty(&in->links))
@@ -289,7 +324,70 @@ on_closed(void *arg, enum reason why)
 
 static const struct mux_events link_events = { on_opened, NULL, on_refused, on_closed };
 
+/* ---- budgets ---- */
+
+static void
+shed_link(struct gs_list *link)
+{
+    mux_abort(GS_LIST_ENTRY(link, struct in_link, link)->mux, REASON_MEMORY);
+}
+
+void
+mesh_in_list_holders(struct mesh_in *in)
+{
+    struct worker *w = in->worker;
+
+    GS_LIST_EACH(n, &w->stream_conns) {
+        const struct in_stream *is =
+            GS_CONTAINER(server_conn_handler(n), struct in_stream, handler);
+        struct conn_usage u = server_conn_usage(n);
+
+        u.bytes += is->charged + (u.idle ? BUDGET_STREAM_BYTES : 0);
+        budget_add_holder(w, u, is->link->member ? HOLDER_USUAL : HOLDER_STRANGER, n,
+                          server_conn_shed);
+    }
+    GS_LIST_EACH(n, &in->links) {
+        const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
+
+        budget_add_holder(w, mux_usage(l->mux), l->member ? HOLDER_SHARED : HOLDER_STRANGER, n,
+                          shed_link);
+    }
+}
+
+/* Each address of a member has places for connections, and all strangers share some. At the limit,
+ * the oldest one with the fewest streams goes; that may be the new one. */
+static void
+limit_links(struct mesh_in *in, struct in_link *added)
+{
+    uint32_t count = 0, max = added->member ? LINKS_PER_ADDRESS_MAX
+                                            : STRANGER_LINKS_MAX / in->worker->opts->workers;
+    struct in_link *victim = NULL;
+
+    GS_LIST_EACH(n, &in->links) {
+        struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
+
+        if (l->member != added->member || mux_failure(l->mux) != REASON_NONE ||
+            (l->member &&
+             memcmp(l->peer.address.ip, added->peer.address.ip, sizeof(l->peer.address.ip)) != 0))
+            continue;
+        count++;
+        if (!victim || mux_streams(l->mux) < mux_streams(victim->mux))
+            victim = l;
+    }
+    if (count > max) {
+        counter_add(&in->worker->counters.mesh_refused, 1);
+        mux_abort(victim->mux, REASON_LIMIT);
+    }
+}
+
 /* ---- connections ---- */
+
+static bool
+is_member(const struct trust *t, const struct trust_peer *p)
+{
+    return p->level == TRUST_PLAINTEXT ? trust_has_address(t, &p->address, TRUST_ISSUED)
+                                       : trust_is_node(t, p);
+}
 
 void
 mesh_in_on_trust(struct mesh_in *in)
@@ -300,6 +398,9 @@ mesh_in_on_trust(struct mesh_in *in)
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
         enum trust_verdict verdict = trust_judge(in->worker->trust, &l->peer, wall_ms);
 
+        l->member = l->member || is_member(in->worker->trust, &l->peer); /* it may have joined */
+        if (verdict == TRUST_DRAIN && l->distrusted_ms == 0)
+            l->distrusted_ms = in->worker->loop->now_ms;
         if (verdict == TRUST_CLOSE)
             mux_abort(l->mux, REASON_TLS_NOT_MEMBER);
         else if (verdict == TRUST_DRAIN)
@@ -317,6 +418,7 @@ on_sweep(struct gs_timer *t)
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
         GS_DEBUG_ASSERT((mux_check(l->mux), true));
+        l->places.cancelled = 0;
         mux_sweep(l->mux, in->draining ? 0 : MUX_SERVER_IDLE_MS, head_ms);
     }
     mesh_in_on_trust(in); /* certificates expire */
@@ -351,23 +453,27 @@ call_begin(struct http_handler *handler, struct side *downstream, struct head *h
 {
     struct in_link *l = GS_CONTAINER(handler, struct in_link, calls);
     struct worker *w = l->in->worker;
-    struct http_handler *calls = mesh_calls_handler(w->mesh_calls);
 
     if (!trust_is_node(w->trust, &l->peer) ||
         trust_judge(w->trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
         return mesh_calls_refuse(w->mesh_calls, downstream, REASON_PEER_REFUSED);
-    return calls->begin(calls, downstream, h);
+    l->places.member = l->member;
+    return mesh_calls_begin(w->mesh_calls, &l->places, downstream, h);
 }
 
 void
 mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer)
 {
     struct worker *w = in->worker;
-    struct in_link *l = gs_zalloc(sizeof(*l));
+    struct in_link *l = gs_zalloc(sizeof(*l) + peer->principal.len);
 
     GS_ASSERT(!in->draining);
     l->in = in;
     l->peer = *peer;
+    if (peer->principal.len > 0)
+        l->peer.principal.ptr = memcpy(l->principal, peer->principal.ptr, peer->principal.len);
+    l->source = (struct authz_source){ l->peer.principal, peer->address };
+    l->member = !w->opts->trust || is_member(w->trust, peer);
     l->calls.begin = call_begin;
     l->mux = mux_new(&(struct mux_options){ .loop = w->loop,
                                             .role = MUX_SERVER,
@@ -379,6 +485,8 @@ mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer
     gs_list_push_back(&in->links, &l->link);
     counter_add(&w->counters.mesh_accepted, 1);
     counter_add(&w->counters.mesh_open, 1);
+    gs_block_pool_charge(&w->loop->blocks, &l->charged, l->member ? 0 : BUDGET_LINK_BYTES);
+    limit_links(in, l);
     if (!gs_timer_armed(&in->sweep))
         gs_loop_arm(w->loop, &in->sweep, MESH_SWEEP_MS);
 }

@@ -46,6 +46,7 @@ endif
 proxy_sources = files(
     'affinity.c',
     'attempt.c',
+    'budget.c',
     'callers.c',
     'egress.c',
     'exchange.c',
@@ -64,6 +65,9 @@ proxy_sources = files(
     'rule.c',
     'secure.c',
     'worker.c',
+    'authz/counts.c',
+    'authz/decide.c',
+    'authz/enforce.c',
     'http/local_reply.c',
     'http/body_writer.c',
     'http/h1.c',

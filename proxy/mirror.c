@@ -19,6 +19,7 @@ struct mirror {
     struct exchange *source; /* NULL: all of the request has arrived */
     struct mirror *next;     /* of the same source */
     struct gs_buf backlog;
+    uint32_t charged;     /* to the budget */
     struct head trailers; /* in `arena`; no fields: none */
     struct gs_arena arena;
     struct gs_timer timer;
@@ -53,6 +54,7 @@ do_free(struct gs_defer *d)
     struct mirror *m = GS_CONTAINER(d, struct mirror, later);
 
     gs_buf_fini(&m->backlog);
+    gs_block_pool_charge(&m->worker->loop->blocks, &m->charged, 0);
     gs_arena_fini(&m->arena);
     gs_free(m);
 }
@@ -97,10 +99,10 @@ mirror_cancel(struct exchange *x)
 }
 
 void
-mirror_drop_all(struct worker *w)
+mirror_drop_all(struct worker *w, enum reason why)
 {
     while (!gs_list_empty(&w->mirrors))
-        drop(GS_LIST_ENTRY(w->mirrors.next, struct mirror, link), REASON_DRAINING);
+        drop(GS_LIST_ENTRY(w->mirrors.next, struct mirror, link), why);
 }
 
 /* ---- the request ---- */
@@ -120,6 +122,7 @@ send_backlog(struct gs_defer *d)
     if (m->backlog.len > 0)
         return;
     gs_buf_fini(&m->backlog);
+    gs_block_pool_charge(&m->worker->loop->blocks, &m->charged, 0);
     if (m->request_ended || m->source)
         return;
     m->request_ended = true;
@@ -135,12 +138,14 @@ mirror_data(struct exchange *x, struct gs_slice bytes)
     struct worker *w = x->worker;
 
     for (struct mirror *m = x->mirrors; m; m = m->next) { /* a dropped one is freed later */
-        if (w->mirror_backlog_bytes + bytes.len > MIRRORS_BACKLOG_BYTES ||
+        if (w->loop->blocks.pressure != GS_PRESSURE_NONE ||
+            w->mirror_backlog_bytes + bytes.len > MIRRORS_BACKLOG_BYTES ||
             gs_buf_put_slice(&m->backlog, bytes) != GS_E_OK) {
             drop(m, REASON_LIMIT);
             continue;
         }
         w->mirror_backlog_bytes += bytes.len;
+        gs_block_pool_charge(&w->loop->blocks, &m->charged, m->backlog.cap);
         gs_loop_defer(w->loop, &m->later);
     }
 }
@@ -258,6 +263,7 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
     *out = (struct exchange_route){ .service = now,
                                     .subset = &now->subsets[subset],
                                     .caller = x->route.caller,
+                                    .source = x->route.source,
                                     .foreign = to->service != x->service_id };
     return true;
 }
@@ -274,7 +280,7 @@ mirror_start(struct exchange *x)
     for (uint32_t i = 0; i < a->mirror_count; i++) {
         if (!rule_is_hit(&w->loop->rng, a->mirrors[i].share))
             continue;
-        if (!w->draining &&
+        if (!w->draining && w->loop->blocks.pressure == GS_PRESSURE_NONE &&
             atomic_load_explicit(&w->counters.mirrors_open, memory_order_relaxed) < MIRRORS_MAX &&
             find_destination(x, &a->mirrors[i], &route))
             start_copy(x, &route);

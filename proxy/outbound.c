@@ -144,11 +144,11 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
 {
     struct outbound_port *port = GS_CONTAINER(handler, struct outbound_port, handler);
     struct worker *w = port->worker;
-    struct decision d = { .route = { .caller = callers_identify(w, port->caller, downstream),
-                                     .stat = NO_ID },
+    struct decision d = { .route = { .stat = NO_ID },
                           .port = port->caller,
                           .refused = REASON_NONE };
 
+    callers_identify(port, downstream, &d.route);
     if (!proxy_is_ready(w->proxy))
         refuse(&d, REASON_NO_POLICY, "this node has not received the policy of the mesh yet");
     else

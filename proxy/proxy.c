@@ -26,6 +26,7 @@ struct proxy {
     size_t hint_count;
     _Atomic uint32_t mesh_connections;
     _Atomic bool outlier_lock;
+    _Atomic size_t held_bytes;
     struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
     struct rates *rates;
     struct subset_usage *usages; /* STAT_CELLS_MAX */
@@ -269,6 +270,12 @@ struct subset_usage *
 proxy_usages(struct proxy *p)
 {
     return p->usages;
+}
+
+_Atomic size_t *
+proxy_held(struct proxy *p)
+{
+    return &p->held_bytes;
 }
 
 _Atomic bool *

@@ -182,6 +182,18 @@ rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_aren
     return path.len > 0;
 }
 
+void
+rule_preview(const struct route_rule *rule, int match, const struct route_backend *backend,
+             struct head *h, struct gs_arena *arena)
+{
+    struct exchange_route r = { .rule = rule,
+                                .match = match < 0 ? NULL : &rule->matches[match],
+                                .backend = backend };
+
+    head_keep(h, arena);
+    (void)rule_edit_request(&r, h, arena);
+}
+
 /* ---- CORS ---- */
 
 /* The value of Origin, if the policy allows it. */

@@ -13,6 +13,7 @@
 #include <gossamer/log.h>
 #include <gossamer/ring.h>
 
+#include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/mirror.h"
@@ -107,7 +108,8 @@ on_accepted(void *arg, int fd)
     struct worker *w = outbound_port->worker;
 
     if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) >=
-        CONNECTIONS_MAX) {
+            CONNECTIONS_MAX &&
+        !server_evict(&w->conns, NULL)) {
         counter_add(&w->counters.connections_refused, 1);
         gs_fd_close(fd);
         return;
@@ -123,7 +125,10 @@ on_accepted(void *arg, int fd)
 static void
 on_out_of_descriptors(void *arg)
 {
-    counter_add(&((struct outbound_port *)arg)->worker->counters.connections_refused, 1);
+    struct worker *w = ((struct outbound_port *)arg)->worker;
+
+    counter_add(&w->counters.connections_refused, 1);
+    (void)server_evict(&w->conns, NULL); /* for the next client */
 }
 
 static void
@@ -135,7 +140,10 @@ on_mesh_accepted(void *arg, int fd)
 static void
 on_mesh_out_of_descriptors(void *arg)
 {
-    counter_add(&((struct worker *)arg)->counters.mesh_refused, 1);
+    struct worker *w = arg;
+
+    counter_add(&w->counters.mesh_refused, 1);
+    (void)server_evict(&w->conns, NULL);
 }
 
 /* ---- drain ---- */
@@ -148,6 +156,7 @@ worker_stop(struct worker *w)
     GS_ASSERT(w->draining);
     GS_ASSERT(gs_list_empty(&w->conns));
     w->stopped = true;
+    budget_stop(w);
     gs_loop_disarm(w->loop, &w->drain_timer);
     gs_loop_disarm(w->loop, &w->sample_timer);
     pthread_mutex_lock(&w->wake_lock);
@@ -244,7 +253,7 @@ drain_start(struct worker *w)
     if (w->draining)
         return;
     GS_ASSERT(!w->stopped);
-    mirror_drop_all(w);
+    mirror_drop_all(w, REASON_DRAINING);
     w->draining = true;
     reach_stop(w->reach);
     close_listeners(w);
@@ -310,8 +319,10 @@ adopt_newer(struct worker *w)
 
     snapshot_pin(previous, w->index);
     adopt(w);
-    if (w->root != previous)
+    if (w->root != previous) {
         attempt_on_snapshot(w, previous);
+        enforce_on_snapshot(w, previous);
+    }
     snapshot_unpin(previous, w->index);
 }
 
@@ -323,6 +334,7 @@ on_wake(void *arg)
     if (w->stopped)
         return;
     adopt_newer(w);
+    budget_update(w);
     mesh_in_take(w->mesh_in);
     if (gs_timer_armed(&w->accept_timer) && proxy_is_ready(w->proxy))
         accept_callers(w);
@@ -363,6 +375,7 @@ on_sample(struct gs_timer *t)
                           memory_order_relaxed);
     atomic_store_explicit(&w->counters.loop_lag_us, w->loop->lag_max_us, memory_order_relaxed);
     w->loop->lag_max_us = 0;
+    budget_update(w);
     if (!gs_list_empty(&w->conns))
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
 }
@@ -379,6 +392,7 @@ init_ports(struct worker *w, const int *fds)
         port->handler = (struct http_handler){ outbound_begin, on_refused, on_conn_closed };
         port->worker = w;
         port->caller = i;
+        port->exposed = !gs_addr_is_loopback(&o->callers[i].outbound);
         port->opts = (struct http_server_options){ .handler = &port->handler,
                                                    .pool = w->h1,
                                                    .drain_idle_ms = DRAIN_IDLE_MS,
@@ -410,6 +424,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     gs_list_init(&w->conns);
     gs_list_init(&w->stream_conns);
     gs_list_init(&w->mirrors);
+    gs_list_init(&w->admitted);
     w->pool = pool_new(w);
     w->dial_cache = dial_cache_new(w);
     w->mesh_out = mesh_out_new(w);
@@ -435,6 +450,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     w->mesh_calls = mesh_calls_new(w, fds->calls_in, fds->calls_out);
     init_ports(w, fds->callers);
     adopt(w);
+    budget_start(w);
     if (fds->mesh >= 0)
         w->mesh_listener = gs_listener_new(w->loop, fds->mesh,
                                            &(struct gs_listener_events){ on_mesh_accepted,
@@ -460,6 +476,7 @@ worker_free(struct worker *w)
     mesh_calls_free(w->mesh_calls);
     secure_fini(w);
     access_log_free(w->access);
+    counts_fini(&w->counts);
     gs_map_fini(&w->caller_names);
     gs_arena_fini(&w->caller_arena);
     gs_ring_free(w->observations);

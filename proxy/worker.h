@@ -11,6 +11,8 @@
 #include <gossamer/trust.h>
 #include <gossamer/vec.h>
 
+#include "proxy/authz/counts.h"
+#include "proxy/budget.h"
 #include "proxy/callers.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
@@ -86,6 +88,7 @@ struct outbound_port {
     struct http_handler handler;
     struct worker *worker;
     uint32_t caller;
+    bool exposed; /* other hosts may reach it */
     struct http_server_options opts;
     int fd;                       /* owned by the listener, once there is one */
     struct gs_listener *listener; /* NULL: not accepting yet, or closed */
@@ -103,6 +106,9 @@ struct worker {
     struct gs_list conns;        /* of clients */
     struct gs_list stream_conns; /* streams of other nodes to local instances */
     struct gs_list mirrors;      /* copies of requests, in flight */
+    struct gs_list admitted;     /* attempt.admitted: requests in flight to local instances */
+    struct counts counts;
+    struct budget budget;
     size_t mirror_backlog_bytes;
     size_t replay_extra_bytes; /* the sum over its exchanges */
     struct pool *pool;
@@ -183,13 +189,13 @@ worker_outlier_context(const struct worker *w, const struct subset *s)
 
 /* proxy.c */
 void proxy_worker_stopped(struct proxy *p);
-void proxy_drain_others(struct proxy *p);   /* after the first worker has stopped listening */
-struct trust *proxy_trust(struct proxy *p); /* a new reference */
+void proxy_drain_others(struct proxy *p); /* after the first worker has stopped listening */
 bool proxy_is_ready(const struct proxy *p);
 struct worker *proxy_worker(const struct proxy *p, uint32_t index);
 struct rates *proxy_rates(struct proxy *p);
 struct retry_floor *proxy_retry_floors(struct proxy *p); /* SERVICES_MAX */
 struct subset_usage *proxy_usages(struct proxy *p);      /* STAT_CELLS_MAX */
+_Atomic size_t *proxy_held(struct proxy *p);             /* bytes of all workers: budget.h */
 _Atomic bool *proxy_outlier_lock(struct proxy *p);
 struct coolings *proxy_coolings(struct proxy *p);
 struct caller_users *proxy_users(struct proxy *p);
@@ -207,12 +213,18 @@ struct side *egress_begin(struct worker *w, uint32_t caller, struct side *downst
                           struct head *h, const char *why);
 
 /* exchange.c */
+struct exchange_source {             /* who has sent a request */
+    const struct authz_source *node; /* the connection of another node; NULL: route.caller */
+    bool anonymous;                  /* it has no principal, whoever forwards the request */
+    struct gs_addr client;           /* of an anonymous one */
+};
 struct exchange_route { /* destination of a request */
     const struct service *service;
     const struct subset *subset;
     const struct endpoint *only; /* the instance that another node has chosen; else NULL */
     const char *remote_caller;   /* if it is from another node: callers_label() */
     uint32_t caller;
+    struct exchange_source source;
     uint32_t stat;                       /* counter cell, if there is no subset; NO_ID: none */
     const struct route_rule *rule;       /* NULL: none */
     const struct route_match *match;     /* of the rule; NULL: it has none */
@@ -311,8 +323,8 @@ struct inbound_call {
     struct stat_cell *cell; /* NULL: not open */
     uint64_t started_ns;
 };
-enum reason inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
-                         const struct subset *sub, const struct endpoint *e);
+void inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
+                  const struct subset *sub);
 /* responded_ns: when the response headers arrived; 0: now, or never. */
 void inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r,
                    uint64_t responded_ns);

@@ -21,7 +21,8 @@ struct gs_addr {
 /* "1.2.3.4:80", "[::1]:80", "*:80" (any IPv4). Port 0 is allowed. */
 gs_err gs_addr_parse(struct gs_addr *a, struct gs_slice text, struct gs_why *why) GS_MUST_CHECK;
 bool gs_addr_parse_ip(struct gs_addr *a, struct gs_slice text); /* "1.2.3.4", "::1"; port 0 */
-const char *gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /* returns out */
+const char *gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]);    /* returns out */
+const char *gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /* no port */
 bool gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b);
 bool gs_addr_is_any(const struct gs_addr *a); /* 0.0.0.0 or ::, whatever the port */
 bool gs_addr_is_loopback(const struct gs_addr *a);

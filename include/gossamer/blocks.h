@@ -14,10 +14,26 @@ struct gs_block {
     char bytes[];
 };
 
+enum gs_pressure {
+    GS_PRESSURE_NONE,
+    GS_PRESSURE_TIGHT, /* buffer as little as possible */
+    GS_PRESSURE_FULL,  /* refuse what needs more memory */
+};
+
+/* Also the account of all memory that a loop holds for traffic: see proxy/budget.h. */
 struct gs_block_pool {
     struct gs_block *free;
     size_t free_count;
     size_t used_bytes; /* in all queues of this pool */
+    size_t held_bytes; /* their whole blocks, and what gs_block_pool_charge() has added */
+    size_t promised_bytes, promised_max; /* receive windows beyond their initial size */
+    enum gs_pressure pressure;           /* set by the owner of on_change */
+    bool overrun; /* the same: read no more in this turn, because only its end frees memory */
+    /* Called when held_bytes is BUDGET_STEP_BYTES away from reported_bytes, which it updates. It
+     * must not change any queue. May be NULL. */
+    void (*on_change)(void *arg);
+    void *arg;
+    size_t reported_bytes;
 };
 
 struct gs_blocks {
@@ -27,6 +43,9 @@ struct gs_blocks {
 
 void gs_block_pool_init(struct gs_block_pool *p);
 void gs_block_pool_fini(struct gs_block_pool *p);
+/* An object holds this much now. *charged: its former amount, initially 0; it is updated. */
+void gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes);
+size_t gs_blocks_held(const struct gs_blocks *q); /* the memory of its blocks */
 
 void gs_blocks_init(struct gs_blocks *q);
 void gs_blocks_clear(struct gs_blocks *q, struct gs_block_pool *p);

@@ -33,11 +33,14 @@ struct h1 {
 struct h1_pool;
 struct h1_pool *h1_pool_new(void);
 void h1_pool_free(struct h1_pool *p);
+struct gs_block_pool;
+void h1_pool_charge_to(struct h1_pool *p, struct gs_block_pool *account); /* incomplete heads */
 struct gs_buf *h1_pool_buf(struct h1_pool *p); /* empty; borrowed until the next call */
 
 void h1_init(struct h1 *c, enum h1_role role, struct h1_pool *pool, const struct h1_sink_ops *ops,
              void *sink);
-void h1_fini(struct h1 *c);
+void h1_fini(struct h1 *c);          /* may be called twice */
+size_t h1_held(struct h1 *c);        /* bytes charged for an incomplete head */
 void h1_allow_connect(struct h1 *c); /* for requests; otherwise CONNECT is rejected */
 /* For responses: describes the request before its response is fed. */
 void h1_expect(struct h1 *c, bool request_is_head);

@@ -29,7 +29,7 @@ enum field_id {
     FIELD_MCP_SESSION,
     FIELD_HOPS,            /* x-gossamer-hops: see head.hops */
     FIELD_FRAMING_VARIANT, /* "content_length": a lenient server might treat it as framing */
-    FIELD_GOSSAMER,        /* gossamer-*: only between nodes, never from or to applications */
+    FIELD_GOSSAMER,        /* gossamer-* and x-forwarded-client-cert: only nodes write them */
 };
 
 struct field {
@@ -74,6 +74,7 @@ struct head {
     bool close_after; /* responses: close the client's connection afterwards */
     bool expects_100;
     bool te_trailers;
+    bool has_own_field; /* a FIELD_GOSSAMER was dropped */
     bool has_mcp_session;
     bool has_length; /* `length` is known; with HEAD and 304 there is no body */
     enum framing framing;

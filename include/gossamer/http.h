@@ -21,6 +21,7 @@ struct side_ops {
     size_t (*room)(struct side *to);                   /* how many bytes of data it accepts now */
     /* The other side has room again: send more. NULL: it never waits for room. */
     void (*resume)(struct side *to);
+    size_t (*held)(struct side *to); /* bytes that a reset would free; NULL: none */
 };
 
 /* Embedded in the receiver. */
@@ -70,6 +71,12 @@ side_resume(struct side *to)
 {
     if (to->ops->resume)
         to->ops->resume(to);
+}
+
+static inline size_t
+side_held(struct side *to)
+{
+    return to && to->ops->held ? to->ops->held(to) : 0;
 }
 
 /* For `data` of a side that ignores the body. */
@@ -128,7 +135,19 @@ struct server_conn *server_serve(struct stream *s, const struct http_server_opti
 void server_conn_drain(struct gs_list *link);
 void server_conn_abort(struct gs_list *link);
 
-/* Is the client that gets this response on this host? */
+struct conn_usage {
+    size_t bytes; /* that closing it would free */
+    bool stalled; /* it has sent nothing for BUDGET_CHECK_MS, as far as these calls have seen */
+    bool idle;    /* no request is in flight */
+};
+struct conn_usage server_conn_usage(struct gs_list *link);
+struct http_handler *server_conn_handler(struct gs_list *link);
+void server_conn_shed(struct gs_list *link); /* close it, because memory is needed */
+/* Make room for a new connection: close one that keeps us waiting, of the address that has the
+ * most of those. only: NULL for those of any handler. False: none was found. */
+bool server_evict(struct gs_list *conns, const struct http_handler *only);
+
+/* Is the client that gets this response on this host? The kernel is asked once per connection. */
 bool server_client_is_here(const struct side *response);
 struct gs_addr server_client_addr(const struct side *response); /* family 0: unknown */
 /* Its user; GS_UID_NONE: unknown. The kernel is asked once per connection. */

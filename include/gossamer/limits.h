@@ -7,15 +7,14 @@
 #define LOOP_SCRATCH_BYTES (256 * 1024)
 #define LOOP_TICK_MS 10       /* resolution of the timer wheel; no timeout needs a finer one */
 #define LOOP_WHEEL_SLOTS 1024 /* one round takes 10.24 s; longer timers wait for later rounds */
-/* Queued bytes per process; above half of it, streams accept less. */
-#define LOOP_BUDGET_BYTES (64u << 20)
-#define BLOCK_BYTES 16384  /* one block of a queue */
-#define BLOCKS_KEPT_MAX 64 /* free blocks per loop: 1 MiB */
+#define BLOCK_BYTES 16384     /* one block of a queue */
+#define BLOCKS_KEPT_MAX 64    /* free blocks per loop: 1 MiB */
 
 /* ---- streams ---- */
-#define STREAM_HIGH_BYTES (64 * 1024) /* queued for a slow reader: pause reading the source */
-#define STREAM_LOW_BYTES (16 * 1024)  /* queue has drained: continue reading */
-#define STREAM_JOIN_BYTES 4096        /* smaller writes wait for the end of the event */
+#define STREAM_HIGH_BYTES (64 * 1024)  /* queued for a slow reader: pause reading the source */
+#define STREAM_TIGHT_BYTES (14 * 1024) /* the same while memory is tight: one block */
+#define STREAM_LOW_BYTES (12 * 1024)   /* queue has drained: continue reading */
+#define STREAM_JOIN_BYTES 4096         /* smaller writes wait for the end of the event */
 #define STREAM_ACK_BYTES 4096 /* after a larger read, the sender is not waiting for an ACK */
 #define ACCEPT_BATCH_MAX 32   /* accepted per event, so that other events get their turn */
 #define LISTEN_BACKLOG 4096   /* limited by somaxconn */
@@ -96,6 +95,32 @@
 #define RATE_REFILL_DAYS_MAX 366  /* to earn a whole burst; keeps times in ns from overflowing */
 #define RATE_BUCKETS 65536        /* per node, and as many for values of headers; 16 bytes each */
 
+/* ---- authorization ---- */
+#define AUTHZ_RULES_MAX 512   /* per policy, and sources, operations or conditions per rule */
+#define AUTHZ_VALUES_MAX 4096 /* per field; lists of addresses are long */
+#define AUTHZ_TARGETS_MAX 16  /* as in Istio */
+#define AUTHZ_PATH_MAX (HEAD_LINE_MAX + POLICY_URL_MAX) /* after a rewrite */
+#define AUTHZ_JOINED_MAX 8192 /* all lines of a repeated header; more count against the request */
+#define AUTHZ_COUNTS_MAX 4096 /* rules, services and results per worker; further ones: "other" */
+#define AUTHZ_CLIENTS_MAX 64  /* plaintext clients that a worker names; further ones: "other" */
+
+/* ---- memory for traffic (proxy/budget.h), and places on the inbound port ---- */
+#define BUDGET_MB 44 /* default of proxy.buffer_mb; the process then stays below 64 MiB */
+#define BUDGET_STEP_BYTES (128 * 1024) /* a worker reports changes of this size to the others */
+#define BUDGET_CHECK_MS 500            /* a connection without progress for this long is stalled */
+#define BUDGET_BURST_BYTES (2u << 20)  /* after a larger peak, free memory returns to the system */
+#define BUDGET_SMALL_BYTES                                                                         \
+    4096 /* requests and bodies up to this size are accepted and kept anyway */
+#define BUDGET_STRANGER_BYTES (24 * 1024) /* reserved for each stream of a peer that is no member */
+#define BUDGET_STREAM_BYTES 1536          /* the state of a stream that a peer has opened */
+#define BUDGET_LINK_BYTES (32 * 1024)     /* the state of a connection of such a peer */
+#define LINKS_PER_ADDRESS_MAX 512         /* per worker; a member needs one per worker and caller */
+#define STRANGER_LINKS_MAX 256            /* from addresses of no member, per process */
+#define CALLS_MAX 128                     /* requests of other nodes to the admin API, per worker */
+#define CALLS_PER_LINK_MAX 64
+#define CALL_READ_MS 3000           /* for the other node to read the response */
+#define ADMIN_HELD_BYTES (8u << 20) /* unread responses; as much again for request bodies */
+
 /* ---- mirrors: beyond these limits, copies of requests are dropped ---- */
 #define MIRRORS_MAX 1024                /* in flight per worker; each holds a connection */
 #define MIRROR_BACKLOG_BYTES (1u << 20) /* of a body that a mirror has not read yet, as in Envoy */
@@ -144,7 +169,6 @@
 #define CONFIRM_RETRY_MS 200          /* a member that does not respond may be restarting */
 #define ANNOUNCE_MS 2000              /* for members to use a new state of our services */
 #define CONFIRM_RESTART_MS 1500       /* how long to wait for a restarting node */
-#define CONFIRMS_MAX 256              /* requests of other nodes that wait here */
 #define SURVEY_NODES_MAX 256 /* nodes queried for one response to an operator; others are counted */
 
 /* ---- snapshot ---- */

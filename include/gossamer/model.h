@@ -338,3 +338,7 @@ bool model_next_frame(const struct model *m, size_t *at, struct gs_buf *out);
 gs_err model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
 
 void model_check(const struct model *m); /* checks all invariants; aborts */
+
+/* The guard that the node of an instance builds for it (authz.h), in the arena. NULL: none. */
+const struct authz_guard *model_guard(const struct model *m, const struct service *s,
+                                      const struct endpoint *e, struct gs_arena *a);

@@ -59,6 +59,7 @@ struct mux_options {
     const struct mux_events *events;
     void *arg;
     struct http_handler *calls; /* handles ordinary requests; NULL: 501 */
+    bool internal;              /* between threads: what others send through it must never end it */
 };
 
 /* Create a mux, then the stream below it with mux_sink_ops and the mux as its sink, then start it.
@@ -92,6 +93,8 @@ void mux_abort(struct mux *m, enum reason why); /* closes at once; streams are r
 /* Call about once a second. Ends streams that the peer keeps half closed, and connections that are
  * stalled, silent, or without a stream for idle_ms. */
 void mux_sweep(struct mux *m, uint64_t idle_ms, uint64_t hello_ms);
+/* What the connection holds besides its open CONNECT streams. */
+struct conn_usage mux_usage(const struct mux *m);
 uint32_t mux_streams(const struct mux *m);
 uint64_t mux_heard_ms(const struct mux *m); /* when the peer last sent something; 0: never */
 /* Why the connection failed. REASON_NONE: it is open, or ended normally. */

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <gossamer/json_out.h>
+#include <gossamer/policy_values.h>
 #include <gossamer/problem.h>
 #include <gossamer/tree.h>
 #include <gossamer/version.h>
@@ -21,83 +22,9 @@ enum policy_kind {
     POLICY_SERVICE_ENTRY = 21,
     POLICY_HTTP_ROUTE = 24,
     POLICY_RATE_LIMIT = 25,
+    POLICY_AUTHORIZATION = 28,
+    POLICY_PEER_AUTHENTICATION = 29,
 };
-
-/* ---- values: the types of fields.def ---- */
-
-/* Position of a value in its file (line 0: it came from a record), and what is known about it. */
-struct policy_place {
-    unsigned line, column; /* of a missing field: those of the map that should have it */
-    bool given;            /* the value exists and has the right type */
-    bool reported;         /* an error was reported; do not report another one */
-};
-
-struct policy_text {
-    struct gs_slice text; /* NUL-terminated; empty if not given */
-    struct policy_place place;
-};
-
-struct policy_int {
-    struct policy_place place;
-    uint32_t n;
-};
-
-struct policy_port {
-    struct policy_place place;
-    uint16_t n; /* 0: not given */
-};
-
-struct policy_number {
-    struct policy_place place;
-    uint64_t millionths;
-};
-
-struct policy_bool {
-    struct policy_place place;
-    bool yes;
-};
-
-struct policy_time {
-    struct policy_place place;
-    uint64_t ms; /* 0: not given */
-};
-
-#define POLICY_LIST(type)                                                                          \
-    struct {                                                                                       \
-        struct policy_place place;                                                                 \
-        type *items;                                                                               \
-        size_t count;                                                                              \
-    }
-
-struct policy_pair { /* a label or annotation */
-    struct gs_slice name;
-    struct policy_place name_place;
-    struct gs_slice value;
-    struct policy_place place; /* of the value */
-};
-
-struct policy_named_int {
-    struct gs_slice name;
-    struct policy_place name_place;
-    _Alignas(8) struct policy_int value; /* follows a struct field_key */
-};
-
-/* Values that do not come from a file. An empty text and port 0 count as not given. */
-static inline struct policy_text
-policy_text(struct gs_slice text)
-{
-    return (struct policy_text){ text, { .given = text.len > 0 } };
-}
-static inline struct policy_int
-policy_int(uint32_t n)
-{
-    return (struct policy_int){ { .given = true }, n };
-}
-static inline struct policy_port
-policy_port(uint16_t n)
-{
-    return (struct policy_port){ { .given = n > 0 }, n };
-}
 
 /* ---- messages: each begins with its place, where `given` is true even for {} ---- */
 
@@ -436,6 +363,82 @@ struct rate_limits {
     POLICY_LIST(struct rl_limit) limits;
 };
 
+/* ---- AuthorizationPolicy and PeerAuthentication ---- */
+
+struct az_selector {
+    struct policy_place place;
+    POLICY_LIST(struct policy_pair) labels;
+};
+
+struct az_target {
+    struct policy_place place;
+    struct policy_text group, kind, name, ns;
+};
+
+struct az_values { /* two fields, such as `paths` and `notPaths` */
+    POLICY_LIST(struct policy_text) any, none;
+};
+
+struct az_source {
+    struct policy_place place;
+    struct az_values principals, namespaces, accounts, domains, ips, remote_ips;
+};
+
+struct az_operation {
+    struct policy_place place;
+    struct az_values hosts, ports, methods, paths;
+};
+
+struct az_from {
+    struct policy_place place;
+    struct az_source source;
+};
+
+struct az_to {
+    struct policy_place place;
+    struct az_operation operation;
+};
+
+struct az_when {
+    struct policy_place place;
+    struct policy_text key;
+    struct az_values values;
+};
+
+struct az_rule {
+    struct policy_place place;
+    POLICY_LIST(struct az_from) from;
+    POLICY_LIST(struct az_to) to;
+    POLICY_LIST(struct az_when) when;
+};
+
+struct authorization {
+    struct policy_place place;
+    struct az_selector selector;
+    struct az_target target; /* the older spelling of one item of `targets` */
+    POLICY_LIST(struct az_target) targets;
+    struct policy_text action; /* empty: ALLOW */
+    POLICY_LIST(struct az_rule) rules;
+};
+
+struct pa_mtls {
+    struct policy_place place;
+    struct policy_text mode; /* empty or UNSET: inherited */
+};
+
+struct pa_port {
+    struct gs_slice name; /* the port of the instance */
+    struct policy_place name_place;
+    struct pa_mtls value;
+};
+
+struct peer_authentication {
+    struct policy_place place;
+    struct az_selector selector;
+    struct pa_mtls mtls;
+    POLICY_LIST(struct pa_port) ports;
+};
+
 /* ---- ServiceEntry ---- */
 
 struct se_named_port {
@@ -665,6 +668,8 @@ struct policy_object {
         struct virtual_service vs;
         struct http_route route;
         struct rate_limits rate;
+        struct authorization authz;
+        struct peer_authentication peer;
         struct destination_rule dr;
         struct service_entry entry;
         struct note note;
@@ -675,6 +680,7 @@ struct policy_object {
 const char *policy_kind_name(enum policy_kind k); /* "VirtualService"; "?" for an unknown number */
 const char *policy_kind_api(enum policy_kind k);  /* "networking.istio.io/v1" */
 bool policy_kind_routes(enum policy_kind k);      /* objects of this kind can affect requests */
+bool policy_kind_guards(enum policy_kind k); /* they control access, so no part may be skipped */
 /* By name, plural, lower case or short name: "VirtualService", "virtualservices", "vs". */
 enum policy_kind policy_kind_find(struct gs_slice text); /* POLICY_NONE: unknown */
 

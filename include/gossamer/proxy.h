@@ -9,7 +9,7 @@
 struct proxy;
 struct trust;
 
-/* An application that sends requests. It is not authenticated yet. */
+/* An application that sends requests. */
 struct caller {
     const char *name;           /* for other nodes: NS/NAME or node/NAME */
     struct gs_slice ns;         /* rules may depend on its namespace and labels */
@@ -20,8 +20,9 @@ struct caller {
 struct proxy_caller {
     /* May be replaced at any time; new requests use the new one. Each must outlive the proxy. */
     const struct caller *_Atomic who;
-    struct gs_addr outbound;   /* the address that this application uses as its HTTP proxy */
-    _Atomic bool user_unknown; /* so the address decides, even if the client's user is known */
+    struct gs_addr outbound;    /* the address that this application uses as its HTTP proxy */
+    _Atomic bool user_unknown;  /* so the address decides, even if the client's user is known */
+    _Atomic uint64_t only_user; /* uid + 1: other users do not become this caller; 0: all do */
 };
 
 struct proxy_user { /* the processes of this user are that caller */
@@ -80,6 +81,7 @@ void proxy_set_ready(struct proxy *p, bool ready);
 /* Replace what the workers present and trust. They close the connections that it forbids. Takes a
  * reference of its own. Control thread. */
 void proxy_set_trust(struct proxy *p, struct trust *t);
+struct trust *proxy_trust(struct proxy *p); /* a new reference to the current one; any thread */
 
 /* Nodes to which a connection failed or was lost since the last call, each once. Any thread. */
 size_t proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINTS_MAX]);
@@ -132,6 +134,9 @@ int route_match(const struct route_table *t, const struct caller *from, const st
                 int *match);
 /* The next value in the request for the name of a condition. *at starts at 0. */
 bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
+/* Change a request as the rule and its backend would. match: as from route_match(). */
+void rule_preview(const struct route_rule *rule, int match, const struct route_backend *backend,
+                  struct head *h, struct gs_arena *arena);
 /* Does the request name its destination like one to a proxy, and may that be outside the mesh? */
 bool egress_is_wanted(const struct head *h);
 /* Does the limit count this request? rule: the one that matches; NULL: none. */

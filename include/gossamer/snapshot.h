@@ -130,7 +130,8 @@ struct endpoint {
     uint8_t priority; /* those with a lower one are preferred */
     uint64_t hash;    /* slot_evidence.id */
     uint64_t healthy_since_ms;
-    const struct origin *origin;                    /* NULL: a node hosts it */
+    const struct authz_guard *guard; /* of a local instance; NULL: everybody may call it */
+    const struct origin *origin;     /* NULL: a node hosts it */
     const struct endpoint_maintenance *maintenance; /* shown to users; NULL: none */
     /* Address of a remote endpoint. The slot's key must include the owner, because two nodes may
      * publish the same address. */
@@ -441,7 +442,8 @@ struct service { /* one namespace, name and port */
     uint32_t subset_count;
     const struct endpoint *endpoints;
     uint32_t endpoint_count;
-    bool opaque; /* not HTTP: after CONNECT, bytes are relayed */
+    bool guarded; /* an endpoint has a guard */
+    bool opaque;  /* not HTTP: after CONNECT, bytes are relayed */
 };
 
 struct names; /* host and port -> ids of a service and a virtual host */
@@ -453,8 +455,10 @@ struct snapshot_settings { /* from the node's configuration; a time of 0: none *
     enum access_format access_format;
     uint32_t access_percent;             /* of the requests that are logged, besides failed ones */
     uint32_t access_max_mb, access_keep; /* size of a file, 0: any; number of older files */
-    bool llm_ignored;                    /* responses are not read for metrics */
-    bool egress_denied;                  /* applications cannot leave the mesh through this node */
+    uint32_t buffer_mb;                  /* see proxy/budget.h; 0: BUDGET_MB */
+    struct gs_addr address; /* of this node: the source of requests of its applications */
+    bool llm_ignored;       /* responses are not read for metrics */
+    bool egress_denied;     /* applications cannot leave the mesh through this node */
 };
 
 struct snapshot_pin {

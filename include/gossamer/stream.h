@@ -57,6 +57,7 @@ struct stream_ops {
     struct gs_addr (*peer)(struct stream *s);  /* NULL: unknown */
     uint32_t (*uid)(const struct stream *s);   /* see stream_peer_uid(); NULL: unknown */
     void (*ack)(struct stream *s);             /* see stream_ack(); NULL: not needed */
+    size_t (*held)(const struct stream *s);    /* memory besides `queue`; NULL: none */
 };
 
 struct stream {
@@ -92,6 +93,7 @@ bool stream_peer_is_here(const struct stream *s);
 struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
 /* The stream may be idle for hours: detect a peer that vanishes without a reset. k may be NULL. */
 void stream_keep_alive(struct stream *s, const struct keep_alive *k);
+size_t stream_held(struct stream *s); /* the memory of its queues, in bytes */
 /* Is there output that closing would lose? */
 bool stream_has_unsent(struct stream *s);
 /* The user who owns the peer's socket; GS_UID_NONE: unknown, or not on this host. System calls. */
@@ -107,8 +109,7 @@ stream_attach(struct stream *s, const struct stream_sink_ops *ops, void *sink)
     s->sink = sink;
 }
 /* Bytes that may be written now; 0: pause until sink.drained(). This is LOOP_SCRATCH_BYTES if
- * nothing is queued and the loop has used less than half its budget, else at most
- * STREAM_HIGH_BYTES. */
+ * nothing is queued, else at most STREAM_HIGH_BYTES. It is less while memory is tight. */
 size_t stream_room(const struct stream *s);
 
 /* ---- TCP and unix sockets (stream_uv.c) ---- */

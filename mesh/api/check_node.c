@@ -11,6 +11,7 @@
 #include <gossamer/problem.h>
 #include <gossamer/proxy.h>
 
+#include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
 #include "mesh/host/log_level.h"
 #include "mesh/node/faults.h"
@@ -245,4 +246,5 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_services(l, n, snapshot_current(n->hub));
     put_limits(l, n);
     put_security(l, n->config);
+    decisions_put_checks(l, n);
 }

@@ -13,7 +13,9 @@
  *      +--rejected, stopping, time is up-------------------------------------------------^
  *
  * FINISHING, with until=answered: requests that went to draining instances of the owner are
- * still in flight. If the time is up then, the state is active all the same. */
+ * still in flight. If the time is up then, the state is active all the same.
+ *
+ * The workers limit the number of these requests (proxy/mesh_call.c). */
 #include "mesh/api/confirm.h"
 
 #include <gossamer/alloc.h>
@@ -69,7 +71,6 @@ reply(struct waiting *w, const char *state, const char *why)
 static void
 waiting_free(struct waiting *w)
 {
-    w->node->confirm_count--;
     gs_list_remove(&w->link);
     gs_list_remove(&w->commit.link);
     gs_free(w);
@@ -270,6 +271,16 @@ on_deadline(struct gs_timer *t)
         answer(w, "lacking", w->why[0] ? w->why : why);
 }
 
+static void
+on_left(void *arg)
+{
+    struct waiting *w = arg;
+
+    reply(w, "lacking", NULL);
+    if (w->state != WAIT_ADOPTING) /* otherwise on_adopted() frees it */
+        waiting_free(w);
+}
+
 /* ---- the request ---- */
 
 /* False: a parameter is wrong. */
@@ -293,11 +304,6 @@ api_confirm(struct node *n, struct admin_call *c, const struct admin_request *r)
     struct waiting *w;
     uint64_t wait_ms;
 
-    if (n->confirm_count == CONFIRMS_MAX) {
-        admin_error(c, 503, "GS0503", NULL, "%d requests wait for a confirmation already",
-                    CONFIRMS_MAX);
-        return;
-    }
     w = gs_zalloc(sizeof(*w));
     if (!read_request(r, w, &wait_ms)) {
         gs_free(w);
@@ -307,10 +313,10 @@ api_confirm(struct node *n, struct admin_call *c, const struct admin_request *r)
     }
     w->node = n;
     w->call = c;
+    admin_on_left(c, on_left, w);
     gs_list_init(&w->link);
     gs_list_init(&w->commit.link);
     gs_list_push_back(&n->confirms, &w->link);
-    n->confirm_count++;
     gs_timer_init(&w->deadline, on_deadline);
     gs_loop_arm(n->loop, &w->deadline, wait_ms > 0 ? wait_ms : 1);
     (void)node_records_flush(n->records); /* calls confirm_answer() */

@@ -1,5 +1,6 @@
 /* edit.c - an edit from its checks to the response: written as one transaction, and confirmed. */
 #include "mesh/api/edit.h"
+#include "mesh/api/decisions.h"
 
 #include <gossamer/alloc.h>
 #include <gossamer/gossip_loop.h>
@@ -222,6 +223,7 @@ check_change(struct edit *e)
                                    .delete_count = e->delete_count,
                                    .force = e->force };
 
+    decisions_warn(e);
     return model_check_change(e->node->model, &change, &e->problems);
 }
 

@@ -4,14 +4,16 @@
  *     GET /api/v1/explain?method=GET&url=http://tools/x&header=x-experiment:%20promptv2
  *
  *     {"request": {...},
- *      "explain": [{"step": "host" | "egress" | "rule" | "limit" | "problem" | "try",
+ *      "explain": [{"step": "host" | "egress" | "rule" | "limit" | "authz" | "problem" | "try",
  *                   "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
+#include <gossamer/authz.h>
 #include <gossamer/head.h>
 #include <gossamer/json_out.h>
 #include <gossamer/proxy.h>
+#include <gossamer/trust.h>
 
 #include "mesh/api/check_parts.h"
 #include "mesh/api/server.h"
@@ -37,6 +39,11 @@ struct told { /* the response */
     const struct caller *from;
     const struct asked *a;
     struct host_target to;
+    const struct node *node;
+    struct authz_source source;
+    struct gs_slice domain;
+    double denied;                  /* percent of the requests */
+    char last_authz[3][AUTHZ_TEXT]; /* most instances decide alike, which is shown once */
 };
 
 /* ---- the request ---- */
@@ -451,6 +458,74 @@ tell_problems(struct told *t, int rule)
     }
 }
 
+/* ---- authorization ---- */
+
+#define GUARDS_MAX 64 /* instances of a subset that are examined */
+
+static void
+read_source(struct told *t)
+{
+    struct trust *trust = t->node->proxy ? proxy_trust(t->node->proxy) : NULL;
+    const struct credentials *own = trust ? trust->credentials[trust->level] : NULL;
+
+    t->source.addr = t->root->settings.address;
+    if (own) {
+        t->source.principal = gs_slice_str(credentials_principal(
+            own, t->from->name, gs_arena_bytes(t->a->arena, SPIFFE_ID_MAX + 1)));
+        t->domain = gs_arena_copy(t->a->arena, gs_slice_str(credentials_domain(own)));
+    }
+    trust_unref(trust);
+}
+
+/* Returns the share of the instances that deny the request. */
+static double
+explain_guards(struct told *t, const struct service *s, const struct subset *of,
+               const struct head *h)
+{
+    uint32_t count = of->count < GUARDS_MAX ? of->count : GUARDS_MAX, denied = 0;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    for (uint32_t i = 0; i < count; i++, gs_arena_reset(&arena)) {
+        const struct authz_guard *g = model_guard(t->node->model, s, of->endpoints[i], &arena);
+        struct authz_decision d = g ? authz_decide(g, &t->source, t->domain, h)
+                                    : (struct authz_decision){ .audit = NULL };
+        const struct authz_verdict all[] = { d.enforced, d.dry_run, { AUTHZ_AUDITED, d.audit } };
+        char text[AUTHZ_TEXT];
+
+        denied += d.enforced.result != AUTHZ_ALLOWED;
+        for (size_t k = 0; k < GS_COUNT(all); k++) {
+            if (all[k].by &&
+                strcmp(authz_describe(g, all[k], &t->source, text), t->last_authz[k]) != 0)
+                step(t, "authz", memcpy(t->last_authz[k], text, sizeof(text)));
+        }
+    }
+    gs_arena_fini(&arena);
+    return count > 0 ? (double)denied / count : 0;
+}
+
+static void
+explain_authorization(struct told *t, int rule, int match)
+{
+    const struct route_rule *r = rule < 0 ? NULL : &t->to.routes->rules[rule];
+
+    read_source(t);
+    if (t->to.service && !t->to.routes)
+        t->denied = 100 * explain_guards(t, t->to.service, &t->to.service->subsets[SUBSET_ALL],
+                                         &t->a->head);
+    for (uint32_t i = 0; r && i < r->backend_count; i++) {
+        const struct route_backend *b = &r->backends[i];
+        const struct service *s = snapshot_service(t->root, b->service);
+        struct head h = t->a->head;
+
+        if (!s || b->subset >= s->subset_count || b->weight == 0)
+            continue;
+        rule_preview(r, match, b, &h, t->a->arena);
+        t->denied += 100.0 * (double)b->weight / (double)r->weight_total *
+                     explain_guards(t, s, &s->subsets[b->subset], &h);
+    }
+}
+
 /* ---- the responses ---- */
 
 /* status 0: that of the reason. */
@@ -504,7 +579,8 @@ shares_json(struct told *t, const struct route_rule *r)
         else
             refused += share;
     }
-    answer_json(t, left * forwarded, REASON_NONE, 0);
+    answer_json(t, left * (forwarded - t->denied), REASON_NONE, 0);
+    answer_json(t, left * t->denied, REASON_DENIED, 0);
     answer_json(t, left * refused, REASON_NO_ENDPOINT, 0);
     answer_json(t, invalid, REASON_NO_BACKEND, 0);
     answer_json(t, 100 * aborted, REASON_FAULT, a ? a->abort_status : 0);
@@ -524,7 +600,10 @@ answers_json(struct told *t, int rule)
     else if (t->to.routes)
         answer_json(t, 100, REASON_NO_ROUTE, 0);
     else
-        answer_json(t, 100, s->subsets[SUBSET_ALL].count > 0 ? REASON_NONE : REASON_NO_ENDPOINT, 0);
+        answer_json(t, 100 - t->denied,
+                    s->subsets[SUBSET_ALL].count > 0 ? REASON_NONE : REASON_NO_ENDPOINT, 0);
+    if (rule < 0)
+        answer_json(t, t->denied, REASON_DENIED, 0);
     json_arr_end(&t->j);
 }
 
@@ -535,6 +614,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     struct asked a;
     struct told t = { .root = snapshot_current(n->hub),
                       .from = n->proxy ? proxy_caller(n->proxy, 0) : &nobody,
+                      .node = n,
                       .a = &a };
     struct model_runtime runtime = node_runtime(n);
     int rule = -1, match = -1;
@@ -556,6 +636,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     if (t.to.routes)
         tell_rules(&t, rule, match);
     tell_limits(&t, rule < 0 ? NULL : &t.to.routes->rules[rule]);
+    explain_authorization(&t, rule, match);
     if (t.to.service || t.to.routes)
         tell_problems(&t, rule);
     json_arr_end(&t.j);

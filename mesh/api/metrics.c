@@ -12,6 +12,7 @@
 
 #include "mesh/api/server.h"
 #include "mesh/host/build_text.h"
+#include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
@@ -60,7 +61,13 @@ put_label(struct gs_buf *o, const char *name, struct gs_slice value)
 struct series;
 typedef void (*cell_writer)(struct gs_buf *o, const struct series *l, const struct stat_sum *s);
 
+struct family { /* with series for each subset and caller */
+    const char *name, *type, *help;
+    cell_writer write;
+};
+
 struct series {
+    const char *name;
     const struct stat_label *label;
     const struct stat_caller *caller;
     const char *model; /* NULL: no such label */
@@ -95,10 +102,13 @@ write_caller(void *arg, const struct stat_caller *c)
 }
 
 static void
-each_cell(struct node *n, struct gs_buf *o, cell_writer write)
+put_family(struct node *n, struct gs_buf *o, const struct family *f)
 {
+    metrics_family(o, f->name, f->type, f->help);
     for (uint32_t id = 0; id < stat_names_end(n->stat_names); id++) {
-        struct series s = { .label = stat_names_at(n->stat_names, id), .out = o, .write = write };
+        struct series s = {
+            .label = stat_names_at(n->stat_names, id), .out = o, .name = f->name, .write = f->write
+        };
 
         if (s.label)
             proxy_stat_callers(n->proxy, id, write_caller, &s);
@@ -131,7 +141,7 @@ write_responses(struct gs_buf *o, const struct series *l, const struct stat_sum 
             seen = seen || s->codes[k].status == s->codes[i].status;
         if (s->codes[i].status == 0 || seen)
             continue;
-        put_labels(o, "gossamer_responses_total", l);
+        put_labels(o, l->name, l);
         gs_buf_printf(o, ",status_code=\"%u\"} %" PRIu64 "\n", s->codes[i].status,
                       s->codes[i].count);
     }
@@ -145,7 +155,7 @@ write_reasons(struct gs_buf *o, const struct series *l, const struct stat_sum *s
 
         if (s->reasons[i] == 0)
             continue;
-        put_labels(o, "gossamer_ended_total", l);
+        put_labels(o, l->name, l);
         gs_buf_printf(o, ",reason=\"%s\",flag=\"%s\"} %" PRIu64 "\n", info->name, info->flag,
                       s->reasons[i]);
     }
@@ -157,7 +167,7 @@ write_retries(struct gs_buf *o, const struct series *l, const struct stat_sum *s
     for (unsigned i = 0; i < RETRY_CAUSES; i++) {
         if (s->retries[i] == 0)
             continue;
-        put_labels(o, "gossamer_service_retries_total", l);
+        put_labels(o, l->name, l);
         gs_buf_printf(o, ",cause=\"%s\"} %" PRIu64 "\n", retry_cause_text((enum retry_cause)i),
                       s->retries[i]);
     }
@@ -166,7 +176,7 @@ write_retries(struct gs_buf *o, const struct series *l, const struct stat_sum *s
 static void
 write_denied(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
-    put_labels(o, "gossamer_service_retries_denied_total", l);
+    put_labels(o, l->name, l);
     gs_buf_printf(o, "} %" PRIu64 "\n", s->retries_denied);
 }
 
@@ -199,13 +209,13 @@ put_histogram(struct gs_buf *o, const char *name, const struct series *l,
 static void
 write_durations(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
-    put_histogram(o, "gossamer_response_duration_seconds", l, &s->latency);
+    put_histogram(o, l->name, l, &s->latency);
 }
 
 static void
 write_totals(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
-    put_histogram(o, "gossamer_request_duration_seconds", l, &s->total);
+    put_histogram(o, l->name, l, &s->total);
 }
 
 static void
@@ -220,7 +230,7 @@ write_tokens(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 
         of.model = m->name;
         for (unsigned k = 0; k < TOKENS; k++) {
-            put_labels(o, "gossamer_llm_tokens_total", &of);
+            put_labels(o, l->name, &of);
             gs_buf_printf(o, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
         }
     }
@@ -242,22 +252,44 @@ static void
 write_first_token(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     (void)s;
-    put_timings(o, "gossamer_llm_time_to_first_token_seconds", *l, TIME_FIRST_TOKEN);
+    put_timings(o, l->name, *l, TIME_FIRST_TOKEN);
 }
 
 static void
 write_gaps(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     (void)s;
-    put_timings(o, "gossamer_llm_token_gap_seconds", *l, TIME_GAP);
+    put_timings(o, l->name, *l, TIME_GAP);
 }
 
 static void
 write_generation(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     (void)s;
-    put_timings(o, "gossamer_llm_duration_seconds", *l, TIME_TOTAL);
+    put_timings(o, l->name, *l, TIME_TOTAL);
 }
+
+static const struct family families[] = {
+    { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
+    { "gossamer_ended_total", "counter", "Failed requests, by reason.", write_reasons },
+    { "gossamer_service_retries_total", "counter", "Retries, by service and cause.",
+      write_retries },
+    { "gossamer_service_retries_denied_total", "counter",
+      "Retries that the retry budget prevented, by service.", write_denied },
+    { "gossamer_response_duration_seconds", "histogram", "Time to the response headers.",
+      write_durations },
+    { "gossamer_request_duration_seconds", "histogram", "Time to the end of the response.",
+      write_totals },
+    { "gossamer_llm_tokens_total", "counter",
+      "Tokens that language models reported. Cached ones are a part of the input.", write_tokens },
+    { "gossamer_llm_time_to_first_token_seconds", "histogram",
+      "Time from the request to the first event with generated text.", write_first_token },
+    { "gossamer_llm_token_gap_seconds", "histogram", "Time between two events with generated text.",
+      write_gaps },
+    { "gossamer_llm_duration_seconds", "histogram",
+      "Time to the end of a response of a language model, or of an event stream.",
+      write_generation },
+};
 
 static void
 put_services(struct node *n, struct gs_buf *o)
@@ -265,34 +297,8 @@ put_services(struct node *n, struct gs_buf *o)
     metrics_family(o, "gossamer_requests_total", "counter",
                    "Completed requests, by service and subset.");
     put_requests(n, o);
-    metrics_family(o, "gossamer_responses_total", "counter", "Responses, by status code.");
-    each_cell(n, o, write_responses);
-    metrics_family(o, "gossamer_ended_total", "counter", "Failed requests, by reason.");
-    each_cell(n, o, write_reasons);
-    metrics_family(o, "gossamer_service_retries_total", "counter",
-                   "Retries, by service and cause.");
-    each_cell(n, o, write_retries);
-    metrics_family(o, "gossamer_service_retries_denied_total", "counter",
-                   "Retries that the retry budget prevented, by service.");
-    each_cell(n, o, write_denied);
-    metrics_family(o, "gossamer_response_duration_seconds", "histogram",
-                   "Time to the response headers.");
-    each_cell(n, o, write_durations);
-    metrics_family(o, "gossamer_request_duration_seconds", "histogram",
-                   "Time to the end of the response.");
-    each_cell(n, o, write_totals);
-    metrics_family(o, "gossamer_llm_tokens_total", "counter",
-                   "Tokens that language models reported. Cached ones are a part of the input.");
-    each_cell(n, o, write_tokens);
-    metrics_family(o, "gossamer_llm_time_to_first_token_seconds", "histogram",
-                   "Time from the request to the first event with generated text.");
-    each_cell(n, o, write_first_token);
-    metrics_family(o, "gossamer_llm_token_gap_seconds", "histogram",
-                   "Time between two events with generated text.");
-    each_cell(n, o, write_gaps);
-    metrics_family(o, "gossamer_llm_duration_seconds", "histogram",
-                   "Time to the end of a response of a language model, or of an event stream.");
-    each_cell(n, o, write_generation);
+    for (size_t i = 0; i < GS_COUNT(families); i++)
+        put_family(n, o, &families[i]);
 }
 
 static void
@@ -461,6 +467,7 @@ api_metrics(struct node *n, struct admin_call *c, const struct admin_request *r)
     if (n->proxy) {
         put_services(n, &s->out);
         put_proxy(n, &s->out);
+        decisions_put_metrics(n, &s->out);
     }
     put_lag(n, &s->out);
     put_node(n, &s->out);

@@ -7,7 +7,7 @@
 
 #define KINDS_HINT                                                                                 \
     "use VirtualService (vs), DestinationRule (dr), HTTPRoute (hr), RateLimit (rl), Maintenance "  \
-    "(mt) or Note"
+    "(mt), AuthorizationPolicy (ap), PeerAuthentication (pa) or Note"
 
 struct gs_slice
 object_in_namespace(const struct node *n, struct gs_slice ns)

@@ -33,6 +33,9 @@ struct admin {
     struct gs_list conns;
     struct gs_list streams; /* streamed responses */
     uint32_t calls;         /* open; some have outlived their connection */
+    size_t body_bytes;      /* of all requests */
+    uint32_t stream_count;
+    uint32_t scrapes; /* requests for /metrics on TCP */
     struct admin_peers peers;
     char *socket;
     struct gs_addr addr;
@@ -42,6 +45,7 @@ struct admin {
     struct gs_timer cut; /* ends the remaining connections */
 };
 
+#define SCRAPES_MAX 8 /* at a time; each builds its whole response in memory */
 #define CLOSE_MS 1000 /* for responses in flight */
 
 struct admin_call {
@@ -53,7 +57,9 @@ struct admin_call {
     struct gs_defer deferred_free;
     struct head head;
     struct admin_stream *stream; /* a streamed response; NULL: none */
-    bool request_over, replied, early;
+    void (*left)(void *arg);     /* see admin_on_left() */
+    void *left_arg;
+    bool request_over, replied, early, scrapes;
 };
 
 static const struct {
@@ -124,6 +130,8 @@ do_free(struct gs_defer *g)
     struct admin *a = c->door->admin;
 
     a->calls--;
+    a->body_bytes -= c->body.len;
+    a->scrapes -= c->scrapes;
     if (a->closed)
         gs_loop_defer(a->loop, &a->finish);
     gs_buf_fini(&c->body);
@@ -142,6 +150,13 @@ static struct admin_call *
 call_of(struct side *s)
 {
     return GS_CONTAINER(s, struct admin_call, side);
+}
+
+void
+admin_on_left(struct admin_call *c, void (*left)(void *arg), void *arg)
+{
+    c->left = left;
+    c->left_arg = arg;
 }
 
 /* ---- responses ---- */
@@ -190,6 +205,7 @@ admin_reply(struct admin_call *c, unsigned status, const char *content_type, str
                       .count = GS_COUNT(fields),
                       .framing = c->head.is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true,
+                      .close_after = status >= 400 && c->door->kind == DOOR_TCP,
                       .length = body->len };
 
     GS_ASSERT(!c->replied);
@@ -228,6 +244,10 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
 
     GS_ASSERT(!c->replied);
     GS_ASSERT(!c->stream);
+    if (c->door->admin->stream_count >= ADMIN_CONNECTIONS_MAX / 2) { /* commands need places, too */
+        admin_error(c, 503, "GS0503", "end one of them", "too many clients follow this node");
+        return false;
+    }
     if (c->answer)
         side_head(c->answer, &h);
     if (c->answer && c->head.is_head)
@@ -239,6 +259,7 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     }
     c->stream = s;
     s->call = c;
+    c->door->admin->stream_count++;
     gs_list_init(&s->link);
     gs_list_push_back(&c->door->admin->streams, &s->link);
     return true;
@@ -270,6 +291,7 @@ stream_over(struct admin_stream *s)
 
     GS_ASSERT(c->stream == s);
     gs_list_remove(&s->link);
+    c->door->admin->stream_count--;
     c->stream = NULL;
     c->replied = true;
 }
@@ -372,6 +394,43 @@ is_for_another_node(const struct admin_call *c)
            !gs_id_eq(&id, &c->door->admin->node->id);
 }
 
+/* Closes TCP clients that leave large responses unread. Returns what the others hold. */
+static size_t
+shed_readers(struct admin *a)
+{
+    size_t held = 0;
+
+    GS_LIST_EACH_SAFE(n, &a->conns) {
+        struct conn_usage u = server_conn_usage(n);
+
+        if (server_conn_handler(n) != &a->tcp_door.handler)
+            continue;
+        if (u.stalled && u.idle && held + u.bytes > ADMIN_HELD_BYTES / 2)
+            server_conn_shed(n);
+        else
+            held += u.bytes;
+    }
+    return held;
+}
+
+/* A response may be thousands of times larger than its request. Probes and confirmations are small,
+ * and operators are trusted. */
+static bool
+can_afford(struct admin_call *c, admin_fn fn)
+{
+    struct admin *a = c->door->admin;
+
+    if (c->door->kind == DOOR_UNIX || fn == api_live || fn == api_ready || fn == api_confirm)
+        return true;
+    if (c->door->kind == DOOR_PEERS)
+        return admin_peers_held(&a->peers) < ADMIN_HELD_BYTES;
+    if (a->scrapes == SCRAPES_MAX || shed_readers(a) >= ADMIN_HELD_BYTES)
+        return false;
+    a->scrapes++;
+    c->scrapes = true;
+    return true;
+}
+
 static void
 dispatch(struct admin_call *c)
 {
@@ -407,6 +466,10 @@ dispatch(struct admin_call *c)
             admin_error(c, 403, "GS0403", NULL, "requests from web pages are refused");
             return;
         }
+        if (!can_afford(c, routes[i].fn)) {
+            admin_error(c, 503, "GS0503", NULL, "too many responses are in flight; try again");
+            return;
+        }
         r.rest = gs_slice_from(r.path, routes[i].path.len);
         routes[i].fn(c->door->admin->node, c, &r);
         return;
@@ -420,17 +483,32 @@ dispatch(struct admin_call *c)
 
 /* ---- the request side ---- */
 
+/* Responds before the request has ended. */
+static void
+refuse_body(struct admin_call *c, unsigned status, const char *code, const char *text)
+{
+    c->early = true;
+    c->request_over = true;
+    side_reset(c->answer, REASON_NONE); /* stop reading */
+    admin_error(c, status, code, NULL, "%s", text);
+}
+
 static void
 on_data(struct side *to, struct gs_slice bytes)
 {
     struct admin_call *c = call_of(to);
+    struct admin *a = c->door->admin;
 
-    if (c->early || gs_buf_put_slice(&c->body, bytes) == GS_E_OK)
+    if (c->early)
         return;
-    c->early = true;
-    c->request_over = true;
-    side_reset(c->answer, REASON_NONE); /* stop reading */
-    admin_error(c, 413, "GS0413", NULL, "the body is larger than %u bytes", ADMIN_BODY_MAX);
+    if (c->body.len + bytes.len > BUDGET_SMALL_BYTES &&
+        a->body_bytes + bytes.len > ADMIN_HELD_BYTES)
+        refuse_body(c, 503, "GS0503", "too many large requests are in flight; try again");
+    else if (gs_buf_put_slice(&c->body, bytes) == GS_E_OK)
+        a->body_bytes += bytes.len;
+    else
+        refuse_body(c, 413, "GS0413",
+                    gs_arena_printf(&c->arena, "the body is larger than %u bytes", ADMIN_BODY_MAX));
 }
 
 static void
@@ -451,7 +529,9 @@ on_reset(struct side *to, enum reason why)
     struct admin_call *c = call_of(to);
     bool dispatched = c->request_over;
 
-    (void)why;
+    if (!dispatched &&
+        reason_info(why)->status / 100 == 4) /* without a response, it would stay open */
+        admin_error(c, reason_info(why)->status, "GS0400", NULL, "%s", reason_info(why)->text);
     c->answer = NULL;
     c->request_over = true;
     if (c->stream) {
@@ -462,6 +542,8 @@ on_reset(struct side *to, enum reason why)
     }
     if (!dispatched)
         c->replied = true;
+    if (!c->replied && c->left)
+        c->left(c->left_arg);
     call_maybe_over(c);
 }
 
@@ -496,6 +578,14 @@ begin(struct http_handler *handler, struct side *answer, struct head *h)
     gs_list_init(&c->deferred_free.link);
     c->head = *h;
     head_keep(&c->head, &c->arena);
+    if (c->door->kind == DOOR_TCP && (h->framing == FRAMING_CHUNKED || h->length > 0)) {
+        c->early = c->request_over = true; /* no route of this port reads a body */
+        side_reset(answer, REASON_NONE);
+        if (gs_slice_eq(h->method, GS_SLICE("GET")) || h->is_head)
+            admin_error(c, 400, "GS0400", NULL, "this request must not have a body");
+        else
+            dispatch(c); /* refuses it */
+    }
     return &c->side;
 }
 
@@ -544,7 +634,7 @@ on_accepted(void *arg, int fd)
     struct door *d = arg;
     struct admin *a = d->admin;
 
-    if (d->conn_count >= ADMIN_CONNECTIONS_MAX) {
+    if (d->conn_count >= ADMIN_CONNECTIONS_MAX && !server_evict(&a->conns, &d->handler)) {
         gs_fd_close(fd);
         return;
     }

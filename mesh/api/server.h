@@ -47,6 +47,9 @@ void admin_close(struct admin *a, void (*closed)(void *arg), void *arg);
 /* The decoded value of ?name=..., in the arena of the request. False: absent. */
 bool admin_query(const struct admin_request *r, const char *name, struct gs_slice *value);
 struct gs_slice admin_percent_decode(struct gs_arena *arena, struct gs_slice s);
+/* For a handler that responds later: left(arg) is called if the client leaves before that. The call
+ * still needs its response, which may be sent from there. */
+void admin_on_left(struct admin_call *c, void (*left)(void *arg), void *arg);
 /* Sends the response, once for each call. Empties body. */
 void admin_reply(struct admin_call *c, unsigned status, const char *content_type,
                  struct gs_buf *body);
@@ -63,7 +66,8 @@ struct admin_stream {
     struct gs_list link;
 };
 
-/* False: the client has left, or it was a HEAD request. The call has ended then. */
+/* False: the client has left, it was a HEAD request, or there are too many. The call has ended
+ * then. */
 bool admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_stream *s)
     GS_MUST_CHECK;
 /* If there is no room, resume follows. What is written without room is kept. */

@@ -38,8 +38,12 @@ admin_peers_serve(struct admin_peers *p, int fd)
     struct stream *below;
 
     c->peers = p;
-    c->mux = mux_new(&(struct mux_options){
-        .loop = p->loop, .role = MUX_SERVER, .events = &events, .arg = c, .calls = p->handler });
+    c->mux = mux_new(&(struct mux_options){ .loop = p->loop,
+                                            .role = MUX_SERVER,
+                                            .events = &events,
+                                            .arg = c,
+                                            .calls = p->handler,
+                                            .internal = true });
     below = stream_tcp_accept(p->loop, fd, &mux_sink_ops, c->mux);
     if (!below) {
         mux_free(c->mux);
@@ -55,4 +59,14 @@ admin_peers_abort(struct admin_peers *p)
 {
     GS_LIST_EACH_SAFE(n, &p->conns)
         mux_abort(GS_LIST_ENTRY(n, struct peer_conn, link)->mux, REASON_DRAINING);
+}
+
+size_t
+admin_peers_held(struct admin_peers *p)
+{
+    size_t bytes = 0;
+
+    GS_LIST_EACH(n, &p->conns)
+        bytes += mux_usage(GS_LIST_ENTRY(n, struct peer_conn, link)->mux).bytes;
+    return bytes;
 }

@@ -17,3 +17,4 @@ void admin_peers_init(struct admin_peers *p);
 void admin_peers_serve(struct admin_peers *p, int fd);
 /* All connections end now; `ended` follows for each. */
 void admin_peers_abort(struct admin_peers *p);
+size_t admin_peers_held(struct admin_peers *p); /* bytes of responses that wait */

@@ -119,6 +119,14 @@ gs_addr_is_any(const struct gs_addr *a)
            (a->family == 6 && memcmp(a->ip, zero, 16) == 0);
 }
 
+const char *
+gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT])
+{
+    if (ip_bytes(a) == 0)
+        return gs_addr_text(a, out);
+    return inet_ntop(a->family == 4 ? AF_INET : AF_INET6, a->ip, out, GS_ADDR_TEXT);
+}
+
 bool
 gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b)
 {

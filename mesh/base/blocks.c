@@ -10,13 +10,14 @@
 void
 gs_block_pool_init(struct gs_block_pool *p)
 {
-    *p = (struct gs_block_pool){ 0 };
+    *p = (struct gs_block_pool){ .promised_max = BUDGET_MB << 18 };
 }
 
 void
 gs_block_pool_fini(struct gs_block_pool *p)
 {
     GS_ASSERT(p->used_bytes == 0);
+    GS_ASSERT(p->held_bytes == 0);
     while (p->free) {
         struct gs_block *b = p->free;
 
@@ -24,6 +25,30 @@ gs_block_pool_fini(struct gs_block_pool *p)
         gs_free(b);
     }
     p->free_count = 0;
+}
+
+static void
+set_held(struct gs_block_pool *p, size_t bytes)
+{
+    p->held_bytes = bytes;
+    if ((bytes >= p->reported_bytes + BUDGET_STEP_BYTES ||
+         bytes + BUDGET_STEP_BYTES <= p->reported_bytes) &&
+        p->on_change)
+        p->on_change(p->arg);
+}
+
+void
+gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes)
+{
+    GS_ASSERT(*charged <= p->held_bytes);
+    set_held(p, p->held_bytes - *charged + bytes);
+    *charged = (uint32_t)bytes;
+}
+
+size_t
+gs_blocks_held(const struct gs_blocks *q)
+{
+    return q->head ? (q->head->start + q->bytes + BLOCK_ROOM - 1) / BLOCK_ROOM * BLOCK_BYTES : 0;
 }
 
 static struct gs_block *
@@ -39,12 +64,14 @@ block_take(struct gs_block_pool *p)
     }
     b->next = NULL;
     b->start = b->end = 0;
+    set_held(p, p->held_bytes + BLOCK_BYTES);
     return b;
 }
 
 static void
 block_give(struct gs_block_pool *p, struct gs_block *b)
 {
+    set_held(p, p->held_bytes - BLOCK_BYTES);
     if (p->free_count >= BLOCKS_KEPT_MAX) {
         gs_free(b);
         return;

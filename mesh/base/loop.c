@@ -62,8 +62,8 @@ run_frees(struct gs_loop *l)
         run_all(&l->frees);
 }
 
-void
-gs_loop_settle(struct gs_loop *l)
+static void
+settle_once(struct gs_loop *l)
 {
     do {
         do {
@@ -74,6 +74,14 @@ gs_loop_settle(struct gs_loop *l)
     } while (!gs_list_empty(&l->defers) || !gs_list_empty(&l->dirty) ||
              !gs_list_empty(&l->turn_ends));
     run_frees(l);
+}
+
+void
+gs_loop_settle(struct gs_loop *l)
+{
+    do
+        settle_once(l);
+    while (!gs_list_empty(&l->defers)); /* some calls wait until memory is free */
 }
 
 void

@@ -15,6 +15,7 @@ base_sources = files(
     'map.c',
     'names.c',
     'pack.c',
+    'path.c',
     'problem.c',
     'reason.c',
     'regex/parse.c',

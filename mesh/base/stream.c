@@ -130,9 +130,20 @@ stream_ack(struct stream *s)
 size_t
 stream_room(const struct stream *s)
 {
-    bool tight = s->loop->blocks.used_bytes > LOOP_BUDGET_BYTES / 2;
+    bool tight = s->loop->blocks.pressure != GS_PRESSURE_NONE;
+    size_t high = tight ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
 
+    _Static_assert(STREAM_TIGHT_BYTES > STREAM_LOW_BYTES, "without room, drained() must follow");
     if (s->queue.bytes == 0 && !tight)
         return LOOP_SCRATCH_BYTES;
-    return s->queue.bytes >= STREAM_HIGH_BYTES ? 0 : STREAM_HIGH_BYTES - s->queue.bytes;
+    return s->queue.bytes >= high ? 0 : high - s->queue.bytes;
+}
+
+size_t
+stream_held(struct stream *s)
+{
+    if (s->closing)
+        return 0;
+    return gs_blocks_held(&s->queue) + (s->ops->held ? s->ops->held(s) : 0) +
+           (s->ops->lower ? stream_held(s->ops->lower(s)) : 0);
 }

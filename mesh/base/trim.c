@@ -8,6 +8,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <gossamer/alloc.h>
+
 static int
 drop_object(struct dl_phdr_info *o, size_t size, void *arg)
 {
@@ -33,5 +35,15 @@ void
 gs_trim(void)
 {
     dl_iterate_phdr(drop_object, NULL);
+    gs_trim_heap();
+}
+
+void
+gs_trim_heap(void)
+{
+    void *volatile large;
+
     malloc_trim(0);
+    large = gs_alloc(96 * 1024);
+    gs_free(large); /* only a large free shrinks the heap of a thread in glibc */
 }

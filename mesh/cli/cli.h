@@ -198,6 +198,7 @@ int cmd_debug(int argc, char **argv);
 int cmd_delete(int argc, char **argv);
 int cmd_demo(int argc, char **argv);
 int cmd_drain(int argc, char **argv);
+int cmd_authz(int argc, char **argv);
 int cmd_edges(int argc, char **argv);
 int cmd_endpoints(int argc, char **argv);
 int cmd_events(int argc, char **argv);

@@ -133,8 +133,9 @@ cmd_get(int argc, char **argv)
         .help =
             "List the objects of the routing policy. With -o yaml or -o json they are manifests\n"
             "for gossamer apply. Kinds: VirtualService (vs), DestinationRule (dr), Maintenance\n"
-            "(mt), HTTPRoute (hr), RateLimit (rl), ServiceEntry (se), Note. A Note is a text\n"
-            "that all nodes store. It has no effect on requests.",
+            "(mt), HTTPRoute (hr), RateLimit (rl), ServiceEntry (se), AuthorizationPolicy (ap),\n"
+            "PeerAuthentication (pa), Note. A Note is a text that all nodes store.\n"
+            "It has no effect on requests.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_max = 2,

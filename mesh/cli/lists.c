@@ -330,6 +330,34 @@ cmd_edges(int argc, char **argv)
 }
 
 int
+cmd_authz(int argc, char **argv)
+{
+    static const struct list_column columns[] = {
+        { "SERVICE", "service", LIST_TEXT, false },
+        { "NAMESPACE", "namespace", LIST_TEXT, false },
+        { "PORT", "port", LIST_TEXT, false },
+        { "POLICY", "policy", LIST_TEXT, false },
+        { "RULE", "rule", LIST_TEXT, false },
+        { "RESULT", "result", LIST_TEXT, false },
+        { "REQUESTS", "requests", LIST_TEXT, false },
+        { "CLIENT", "client", LIST_TEXT, false },
+    };
+    static const struct list_command command = {
+        "authz",
+        "SERVICE",
+        "Show how many requests each rule of an AuthorizationPolicy has decided in the whole\n"
+        "mesh, and which clients call without mutual TLS. The rule \"default\" counts requests\n"
+        "that no rule matches. Counts are from the start of each node.",
+        columns,
+        GS_COUNT(columns),
+        "there are no rules and no decisions yet",
+        LIST_PLAIN,
+    };
+
+    return run(&command, argc, argv);
+}
+
+int
 cmd_top(int argc, char **argv)
 {
     static const struct list_command command = {

@@ -148,6 +148,7 @@ struct config {
         enum config_proxy mode;
         struct gs_addr outbound, inbound;
         uint32_t workers; /* 0: auto */
+        uint32_t buffer_mb;
     } proxy;
     struct {
         struct gs_addr listen;

@@ -183,6 +183,8 @@ add_service(struct node_callers *p, const struct config_service *s)
             continue;
         atomic_store(&p->ports[i].who, service_caller(p, s, GS_UID_NONE));
         atomic_store(&p->ports[i].user_unknown, !known);
+        atomic_store(&p->ports[i].only_user,
+                     s->identity.uid != CONFIG_UINT_NONE ? (uint64_t)s->identity.uid + 1 : 0);
     }
 }
 

@@ -128,6 +128,8 @@ node_proxy_configure(struct node *n)
                                              .access_percent = c->access_log.percent,
                                              .access_max_mb = c->access_log.max_mb,
                                              .access_keep = c->access_log.keep,
+                                             .address = n->gossip_addr,
+                                             .buffer_mb = c->proxy.buffer_mb,
                                              .llm_ignored = !c->metrics.llm,
                                              .egress_denied = c->egress == CONFIG_EGRESS_DENY });
 }

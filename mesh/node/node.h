@@ -52,7 +52,6 @@ struct node {
     struct gs_list written_edits;       /* edit.c: edits that wait for confirmation */
     struct gs_list confirms;            /* api/confirm.c: requests of other nodes that wait */
     void (*on_flushed)(struct node *n); /* called after each flush of the model */
-    uint32_t confirm_count;
     struct log_level *log;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };

@@ -33,8 +33,8 @@ meshcalls_new(struct gs_loop *loop, int fd)
 
     m->loop = loop;
     gs_list_init(&m->calls);
-    m->mux = mux_new(
-        &(struct mux_options){ .loop = loop, .role = MUX_CLIENT, .events = &mux_events, .arg = m });
+    m->mux = mux_new(&(struct mux_options){
+        .loop = loop, .role = MUX_CLIENT, .internal = true, .events = &mux_events, .arg = m });
     below = stream_tcp_accept(loop, fd, &mux_sink_ops, m->mux);
     if (below) {
         mux_start(m->mux, below);

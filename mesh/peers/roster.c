@@ -159,6 +159,7 @@ read_meta(struct entry *e, const struct gossip_node *g)
     e->n.address = g->address;
     e->n.has_meta = codec_read_meta(e->meta, &e->arena, &a) == GS_E_OK;
     e->n.version = a.version;
+    e->n.authorizes = a.authorizes;
     e->n.zone = a.zone;
     e->n.inbound = a.inbound;
     e->n.services = a.services;
@@ -170,6 +171,7 @@ roster_meta(const struct config *c, const struct gs_addr *reached, struct gs_buf
     struct gs_addr mesh = c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
     struct codec_meta a = { .version = gs_slice_str(build_version()),
+                            .authorizes = true,
                             .zone = gs_slice_str(c->zone ? c->zone : ""),
                             .services = (uint32_t)c->services.count };
 

@@ -14,6 +14,7 @@
 #include <llhttp.h>
 
 #include <gossamer/alloc.h>
+#include <gossamer/blocks.h>
 #include <gossamer/check.h>
 
 #include "proxy/http/h1_guard.h"
@@ -28,6 +29,7 @@ struct h1_store {
     size_t span_cap;       /* size of its memory in the arena; 0: it points into the input */
     size_t copied;         /* fields before this index are in the arena */
     size_t names_copied;   /* as well as names before this index */
+    uint32_t charged;
     bool line_copied;
     bool too_many_fields;
     struct gs_slice line;     /* the request line, while it is being received */
@@ -37,11 +39,13 @@ struct h1_store {
 };
 
 #define STORES_KEPT_MAX 16
+#define STORE_CHUNK_BYTES 2048
 
 struct h1_pool {
     struct h1_store *free;
     unsigned free_count;
-    struct gs_buf buf; /* see h1_pool_buf() */
+    struct gs_block_pool *account; /* NULL: none */
+    struct gs_buf buf;             /* see h1_pool_buf() */
 };
 
 #define POOL_BUF_KEPT 16384
@@ -84,6 +88,18 @@ h1_pool_new(void)
     return p;
 }
 
+void
+h1_pool_charge_to(struct h1_pool *p, struct gs_block_pool *account)
+{
+    p->account = account;
+}
+
+size_t
+h1_held(struct h1 *c)
+{
+    return codec_of(c)->store ? codec_of(c)->store->charged : 0;
+}
+
 struct gs_buf *
 h1_pool_buf(struct h1_pool *p)
 {
@@ -124,8 +140,9 @@ store_take(struct codec *c)
     } else {
         s = gs_alloc(sizeof(*s));
     }
-    gs_arena_init(&s->arena, NULL, 0, 2048);
+    gs_arena_init(&s->arena, NULL, 0, STORE_CHUNK_BYTES);
     s->span = NULL;
+    s->charged = 0;
     s->span_cap = 0;
     s->copied = s->names_copied = 0;
     s->line_copied = s->too_many_fields = false;
@@ -144,6 +161,8 @@ store_release(struct codec *c)
 
     if (!s)
         return;
+    if (s->charged > 0)
+        gs_block_pool_charge(p->account, &s->charged, 0);
     gs_arena_fini(&s->arena);
     c->store = NULL;
     if (p->free_count >= STORES_KEPT_MAX) {
@@ -709,6 +728,9 @@ h1_feed(struct h1 *h, struct gs_slice bytes, size_t *used, struct gs_why *why)
     }
     if (r != REASON_NONE)
         store_release(c);
+    else if (c->store && c->pool->account)
+        gs_block_pool_charge(c->pool->account, &c->store->charged,
+                             sizeof(*c->store) + STORE_CHUNK_BYTES + c->store->arena.total);
     return r;
 }
 

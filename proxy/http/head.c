@@ -31,6 +31,21 @@ static const struct {
     { { "proxy-authorization", 19 }, FIELD_PROXY_AUTHORIZATION },
 };
 
+/* CGI and its heirs turn punctuation into '_', so they take other spellings for the same name. */
+static bool
+is_client_cert(struct gs_slice name)
+{
+    static const char usual[] = "x-forwarded-client-cert";
+
+    if (name.len != sizeof(usual) - 1)
+        return false;
+    for (size_t i = 0; i < name.len; i++) {
+        if (usual[i] != '-' && usual[i] != (name.ptr[i] | 32))
+            return false;
+    }
+    return true;
+}
+
 enum field_id
 field_id_of(struct gs_slice name)
 {
@@ -43,7 +58,7 @@ field_id_of(struct gs_slice name)
     if (name.len > 9 && (name.ptr[0] | 32) == 'g' &&
         gs_slice_eq_nocase(gs_slice_head(name, 9), GS_SLICE("gossamer-")))
         return FIELD_GOSSAMER;
-    return FIELD_OTHER;
+    return is_client_cert(name) ? FIELD_GOSSAMER : FIELD_OTHER;
 }
 
 const struct field *
@@ -282,8 +297,10 @@ read_field(struct head *h, struct field *f, struct facts *facts)
     case FIELD_PROXY_CONNECTION:
     case FIELD_PROXY_AUTHORIZATION:
     case FIELD_HTTP2_SETTINGS:
-    case FIELD_GOSSAMER:
         f->dropped = true;
+        break;
+    case FIELD_GOSSAMER:
+        h->has_own_field = f->dropped = true;
         break;
     case FIELD_TRAILER:
     case FIELD_PROXY_AUTHENTICATE:

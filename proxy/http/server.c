@@ -36,6 +36,7 @@ static const uint32_t conn_moves[] = {
 static const struct gs_fsm_def conn_fsm = { "server_conn", conn_names, conn_moves, CONN_STATES };
 
 static void conn_feed(struct server_conn *c, struct gs_slice bytes);
+static void feed_pipelined(struct gs_defer *d);
 static void watch_client(struct server_conn *c);
 
 static struct server_conn *
@@ -88,9 +89,9 @@ server_close(struct server_conn *c, enum reason why, bool abort)
     if (gs_fsm_is(&c->fsm, CONN_CLOSING))
         return;
     gs_fsm_move(&c->fsm, CONN_CLOSING);
+    server_reset_request(c, why); /* first: an error response may arm the timer */
     gs_loop_disarm(c->loop, &c->timer);
     gs_defer_cancel(&c->next);
-    server_reset_request(c, why);
     if (abort)
         stream_abort(c->stream);
     else
@@ -127,16 +128,24 @@ server_linger(struct server_conn *c)
     server_arm(c, LINGER_MS);
 }
 
+/* Without this wait, thousands of pipelined requests would all hold their memory in one turn. */
+static void
+on_previous_freed(struct gs_defer *d)
+{
+    gs_defer_init(d, feed_pipelined);
+    gs_loop_defer(GS_CONTAINER(d, struct server_conn, next)->loop, d);
+}
+
 /* Read the next request if there is room for its response. */
 static void
 read_next(struct server_conn *c)
 {
     if (stream_room(c->stream) == 0)
         return; /* sink_drained() calls this again */
-    if (c->pipelined.len > 0)
-        gs_loop_defer(c->loop, &c->next);
-    else
+    if (c->pipelined.len == 0)
         stream_resume(c->stream);
+    else if (!gs_list_linked(&c->next.link))
+        gs_loop_free_later(c->loop, &c->next, on_previous_freed);
 }
 
 /* The request or the response has ended: is the connection free for the next request? */
@@ -265,6 +274,7 @@ server_refuse(struct server_conn *c, enum reason r, const char *details)
 {
     char id[REQUEST_ID_BYTES];
 
+    h1_fini(&c->codec);
     local_reply_make_id(&c->loop->rng, id);
     if (c->opts->handler->refused)
         c->opts->handler->refused(c->opts->handler, r, details, gs_slice(id, sizeof(id)));
@@ -429,14 +439,26 @@ static const struct side_ops response_ops = {
 bool
 server_client_is_here(const struct side *response)
 {
-    return response->ops == &response_ops && stream_peer_is_here(conn_of(response)->stream);
+    struct server_conn *c = conn_of(response);
+
+    if (response->ops != &response_ops)
+        return false;
+    if (!c->here_asked)
+        c->here = stream_peer_is_here(c->stream);
+    c->here_asked = true;
+    return c->here;
 }
 
 struct gs_addr
 server_client_addr(const struct side *response)
 {
-    return response->ops == &response_ops ? stream_peer_addr(conn_of(response)->stream)
-                                          : (struct gs_addr){ 0 };
+    struct server_conn *c = conn_of(response);
+
+    if (response->ops != &response_ops)
+        return (struct gs_addr){ 0 };
+    if (c->client.family == 0)
+        c->client = stream_peer_addr(c->stream);
+    return c->client;
 }
 
 uint32_t
@@ -462,7 +484,10 @@ sink_room(void *sink)
     case CONN_IDLE:
     case CONN_HEAD:
         /* Otherwise, a client that reads no responses could cause any number of them. */
-        return c->pipelined.len > 0 || stream_room(c->stream) == 0 ? 0 : STREAM_HIGH_BYTES;
+        if (c->pipelined.len > 0 || stream_room(c->stream) == 0)
+            return 0;
+        return c->loop->blocks.pressure == GS_PRESSURE_NONE ? STREAM_HIGH_BYTES
+                                                            : BUDGET_SMALL_BYTES;
     case CONN_BUSY:
         if (c->request_state == REQUEST_ENDED || !c->request || c->pipelined.len > 0)
             return 0;
@@ -490,6 +515,7 @@ keep_pipelined(struct server_conn *c, struct gs_slice rest)
     gs_buf_init(&c->pipelined, LOOP_SCRATCH_BYTES);
     if (rest.len > 0)
         GS_ASSERT(gs_buf_put_slice(&c->pipelined, rest) == GS_E_OK);
+    gs_block_pool_charge(&c->loop->blocks, &c->charged, c->pipelined.cap);
 }
 
 static void
@@ -600,6 +626,7 @@ feed_pipelined(struct gs_defer *d)
         return;
     GS_ASSERT(rest.len > 0 || c->switched);
     c->pipelined = (struct gs_buf){ 0 };
+    gs_block_pool_charge(&c->loop->blocks, &c->charged, 0);
     if (rest.len > 0)
         conn_feed(c, gs_buf_slice(&rest));
     else if (c->eof)
@@ -615,6 +642,9 @@ sink_data(void *sink, struct gs_slice bytes)
 
     if (gs_fsm_is(&c->fsm, CONN_LINGER))
         linger_input(c, bytes.len);
+    else if (c->loop->blocks.pressure == GS_PRESSURE_FULL && !gs_fsm_is(&c->fsm, CONN_BUSY) &&
+             bytes.len + h1_held(&c->codec) > BUDGET_SMALL_BYTES)
+        server_refuse(c, REASON_MEMORY, NULL);
     else
         conn_feed(c, bytes);
 }
@@ -655,9 +685,11 @@ do_free(struct gs_defer *g)
 {
     struct server_conn *c = GS_CONTAINER(g, struct server_conn, deferred_free);
 
+    GS_ASSERT(!gs_timer_armed(&c->timer));
     h1_fini(&c->codec);
     gs_free(c->connected);
     gs_buf_fini(&c->pipelined);
+    gs_block_pool_charge(&c->loop->blocks, &c->charged, 0);
     gs_free(c);
 }
 

@@ -26,9 +26,11 @@ struct server_conn {
     struct gs_timer timer; /* its meaning depends on the state */
     struct gs_defer next;  /* reads from `pipelined` */
     struct gs_defer deferred_free;
-    struct gs_buf pipelined; /* start of the next request, received with this one */
-    uint64_t input_ms;       /* when the client last sent input */
-    uint64_t sent_before;    /* stream->sent when the timer was armed */
+    struct gs_buf pipelined;        /* start of the next request, received with this one */
+    uint64_t input_ms;              /* when the client last sent input */
+    uint64_t sent_before;           /* stream->sent when the timer was armed */
+    uint64_t progress, progress_ms; /* as server_conn_usage() saw it last */
+    uint32_t charged;               /* for `pipelined` */
     uint32_t linger_bytes;
     uint32_t uid; /* of the client, if uid_asked */
     struct gs_fsm fsm;
@@ -37,7 +39,9 @@ struct server_conn {
     uint8_t minor;   /* of the request */
     bool keep_alive; /* after this response */
     bool draining;
-    bool uid_asked;
+    bool uid_asked, here_asked;
+    bool here;               /* the client is on this host, if here_asked */
+    struct gs_addr client;   /* family 0: not asked yet */
     bool expects_100;        /* the client sends the body after an interim response */
     bool feeding;            /* inside h1_feed */
     bool shut;               /* the client has sent FIN, and waits for responses */

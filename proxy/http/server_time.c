@@ -1,4 +1,4 @@
-/* server_time.c - timeouts of a client's connection, and its part in a drain. */
+/* server_time.c - timeouts of a client's connection, and its part in a drain and in budgets. */
 #include "proxy/http/server_parts.h"
 
 /* The request has ended, and the client should be reading the response. */
@@ -115,4 +115,112 @@ void
 server_conn_abort(struct gs_list *link)
 {
     server_close(GS_LIST_ENTRY(link, struct server_conn, link), REASON_DRAINING, true);
+}
+
+/* ---- budgets ---- */
+
+#define EVICT_SAMPLE 64    /* connections that are compared */
+#define EVICT_SCAN_MAX 512 /* and looked at to find them */
+
+struct conn_usage
+server_conn_usage(struct gs_list *link)
+{
+    struct server_conn *c = GS_LIST_ENTRY(link, struct server_conn, link);
+    uint64_t progress;
+
+    if (gs_fsm_is(&c->fsm, CONN_CLOSING))
+        return (struct conn_usage){ 0 };
+    progress = c->stream->sent + c->input_ms;
+    if (progress != c->progress || c->progress_ms == 0)
+        c->progress_ms = c->loop->now_ms;
+    c->progress = progress;
+    return (struct conn_usage){ .bytes = c->charged + h1_held(&c->codec) + stream_held(c->stream) +
+                                         side_held(c->request),
+                                .stalled = gs_fsm_is(&c->fsm, CONN_HEAD) ||
+                                           c->loop->now_ms - c->progress_ms >= BUDGET_CHECK_MS,
+                                .idle = !gs_fsm_is(&c->fsm, CONN_BUSY) };
+}
+
+struct http_handler *
+server_conn_handler(struct gs_list *link)
+{
+    return GS_LIST_ENTRY(link, struct server_conn, link)->opts->handler;
+}
+
+void
+server_conn_shed(struct gs_list *link)
+{
+    struct server_conn *c = GS_LIST_ENTRY(link, struct server_conn, link);
+    bool can_respond = c->charged == 0 && stream_held(c->stream) == 0 && !c->opts->client_drains;
+
+    if (can_respond && gs_fsm_is(&c->fsm, CONN_HEAD))
+        server_refuse(c, REASON_MEMORY, NULL);
+    else if (can_respond && c->request && c->response_state == RESPONSE_AWAITED)
+        server_reset_request(c, REASON_MEMORY);
+    else
+        server_close(c, REASON_MEMORY, true);
+}
+
+/* Does it wait for its client, and not for a response? */
+static bool
+waits_for_client(struct server_conn *c)
+{
+    if (gs_fsm_is(&c->fsm, CONN_CLOSING))
+        return false;
+    if (c->stream->queue.bytes > 0)
+        return server_conn_usage(&c->link).stalled;
+    return !gs_fsm_is(&c->fsm, CONN_BUSY) ||
+           (c->request_state == REQUEST_RECEIVING && !c->switched &&
+            c->loop->now_ms - c->input_ms >= BUDGET_CHECK_MS);
+}
+
+/* Of equal ones, the first. One that has never got a response goes before one that has. */
+static struct server_conn *
+pick_victim(struct server_conn *const *sample, size_t count)
+{
+    size_t best = 0, best_rank = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        size_t rank = sample[i]->stream->sent == 0 && i < count / 2;
+
+        for (size_t k = 0; k < count; k++)
+            rank += memcmp(sample[i]->client.ip, sample[k]->client.ip,
+                           sizeof(sample[i]->client.ip)) == 0
+                        ? 2
+                        : 0;
+        if (rank > best_rank) {
+            best = i;
+            best_rank = rank;
+        }
+    }
+    return sample[best];
+}
+
+bool
+server_evict(struct gs_list *conns, const struct http_handler *only)
+{
+    struct server_conn *sample[EVICT_SAMPLE], *victim;
+    size_t count = 0, scanned = 0;
+    struct gs_list busy; /* they go to the end, so that the next call looks at others */
+
+    gs_list_init(&busy);
+    GS_LIST_EACH_SAFE(n, conns) {
+        struct server_conn *c = GS_LIST_ENTRY(n, struct server_conn, link);
+
+        if (count == EVICT_SAMPLE || scanned++ == EVICT_SCAN_MAX)
+            break;
+        if ((!only || c->opts->handler == only) && waits_for_client(c)) {
+            (void)server_client_addr(&c->response);
+            sample[count++] = c;
+        } else {
+            gs_list_remove(n);
+            gs_list_push_back(&busy, n);
+        }
+    }
+    gs_list_splice(conns, &busy);
+    victim = count > 0 ? pick_victim(sample, count) : NULL;
+    if (!victim || (victim->stream->sent > 0 && count < EVICT_SAMPLE / 4))
+        return false; /* so few regular clients are not the problem */
+    server_close(victim, REASON_LIMIT, true);
+    return true;
 }

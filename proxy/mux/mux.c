@@ -167,27 +167,40 @@ mux_wire_resume(struct mux_stream *ms)
     mux_flush_later(ms->mux);
 }
 
-/* The sink has consumed bytes, so the peer may send as many more. The window grows while the sink
- * keeps up with the peer and the loop has used less than half its budget. */
+/* The window grows while the sink keeps up. The peer may fill all windows at any time, so their sum
+ * is limited. */
+static void
+grow_window(struct mux_stream *ms, struct gs_block_pool *memory)
+{
+    if (ms->consumed < 2 * (uint64_t)ms->window || ms->window >= MUX_WINDOW_MAX ||
+        ms->in.bytes > 0 || memory->promised_bytes + ms->window > memory->promised_max)
+        return;
+    memory->promised_bytes += ms->window;
+    ms->window *= 2;
+    ms->consumed = 0;
+}
+
+/* The sink has consumed bytes, so the peer may send more. We count the credit ourselves, because
+ * nghttp2 cannot grant less than a whole window, as we do while memory is tight. */
 void
 mux_wire_consumed(struct mux_stream *ms, size_t bytes)
 {
     struct mux *m = ms->mux;
-    bool tight = m->loop->blocks.used_bytes > LOOP_BUDGET_BYTES / 2;
+    uint32_t wanted = STREAM_TIGHT_BYTES;
 
     if (!ms->in_session || !mux_running(m))
         return;
-    GS_ASSERT(bytes > 0);
-    (void)nghttp2_session_consume_stream(m->session, ms->id, bytes);
+    ms->credit -= bytes < ms->credit ? (uint32_t)bytes : ms->credit;
     ms->consumed += bytes;
-    if (ms->consumed >= 2 * (uint64_t)ms->window && ms->window < MUX_WINDOW_MAX && !tight &&
-        ms->in.bytes == 0) {
-        ms->window *= 2;
-        GS_ASSERT(ms->window <= MUX_WINDOW_MAX);
-        ms->consumed = 0;
-        (void)nghttp2_session_set_local_window_size(m->session, NGHTTP2_FLAG_NONE, ms->id,
-                                                    (int32_t)ms->window);
+    if (m->loop->blocks.pressure == GS_PRESSURE_NONE) {
+        grow_window(ms, &m->loop->blocks);
+        wanted = ms->window;
     }
+    if (ms->credit > wanted / 2)
+        return;
+    (void)nghttp2_submit_window_update(m->session, NGHTTP2_FLAG_NONE, ms->id,
+                                       (int32_t)(wanted - ms->credit));
+    ms->credit = wanted;
     mux_flush_later(m);
 }
 
@@ -401,7 +414,7 @@ on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
     default:
         break;
     }
-    if (mux_spend_idle_frame(m))
+    if (m->internal || mux_spend_idle_frame(m))
         return 0;
     m->violation = REASON_MUX_FLOOD;
     return NGHTTP2_ERR_CALLBACK_FAILURE;
@@ -551,8 +564,8 @@ mux_wire_feed(struct mux *m, struct gs_slice bytes)
         return REASON_MUX_PREFACE;
     if (n == NGHTTP2_ERR_CALLBACK_FAILURE && m->violation != REASON_NONE)
         return m->violation;
-    if (n == NGHTTP2_ERR_FLOODED ||
-        nghttp2_session_get_outbound_queue_size(m->session) > MUX_FRAMES_QUEUED_MAX)
+    if (n == NGHTTP2_ERR_FLOODED || (!m->internal && nghttp2_session_get_outbound_queue_size(
+                                                         m->session) > MUX_FRAMES_QUEUED_MAX))
         return REASON_MUX_FLOOD;
     return n < 0 ? REASON_MUX_PROTOCOL : REASON_NONE;
 }
@@ -627,7 +640,7 @@ callbacks_new(void)
 }
 
 static nghttp2_option *
-options_new(void)
+options_new(const struct mux_options *of)
 {
     nghttp2_option *o;
 
@@ -641,8 +654,11 @@ options_new(void)
     for (unsigned type = NGHTTP2_ALTSVC; type <= UINT8_MAX; type++)  /* so that they are counted */
         nghttp2_option_set_user_recv_extension_type(o, (uint8_t)type);
 #ifdef GS_NGHTTP2_LIMITS /* since 1.61, and in Debian 12's security update of 1.52 */
-    nghttp2_option_set_stream_reset_rate_limit(o, MUX_RESETS_BURST, MUX_RESETS_PER_S);
+    nghttp2_option_set_stream_reset_rate_limit(o, of->internal ? UINT32_MAX : MUX_RESETS_BURST,
+                                               of->internal ? UINT32_MAX : MUX_RESETS_PER_S);
     nghttp2_option_set_max_continuations(o, MUX_CONTINUATIONS_MAX);
+#else
+    (void)of;
 #endif
     return o;
 }
@@ -652,7 +668,7 @@ mux_new(const struct mux_options *o)
 {
     struct mux *m = gs_zalloc(sizeof(*m));
     nghttp2_session_callbacks *callbacks = callbacks_new();
-    nghttp2_option *options = options_new();
+    nghttp2_option *options = options_new(o);
     nghttp2_mem mem = { NULL, mem_alloc, mem_free, mem_calloc, mem_realloc };
     int (*make)(nghttp2_session **, const nghttp2_session_callbacks *, void *,
                 const nghttp2_option *, nghttp2_mem *) =

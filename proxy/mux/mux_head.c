@@ -22,6 +22,7 @@ mux_head_free(struct mux_stream *ms)
 {
     if (!ms->head)
         return;
+    gs_block_pool_charge(&ms->mux->loop->blocks, &ms->head->charged, 0);
     gs_arena_fini(&ms->head->arena);
     gs_free(ms->head);
     ms->head = NULL;
@@ -58,13 +59,15 @@ mux_head_put(struct mux_stream *ms, struct gs_slice name, struct gs_slice value)
 
     GS_ASSERT(h);
     h->bytes += name.len + value.len;
-    if (name.len == 0 || h->bytes > MUX_HEADER_BYTES_MAX || h->count == MUX_HEADER_FIELDS_MAX) {
+    if (name.len == 0 || h->bytes > MUX_HEADER_BYTES_MAX || h->count == MUX_HEADER_FIELDS_MAX ||
+        (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)) {
         if (!h->too_large)
             mux_refused(m, REASON_MUX_HEADERS);
         h->too_large = true;
         return false;
     }
     keep_field(h, name, value);
+    gs_block_pool_charge(&m->loop->blocks, &h->charged, sizeof(*h) + h->bytes);
     return true;
 }
 

@@ -200,6 +200,7 @@ mux_life_init(struct mux *m, const struct mux_options *o)
     m->arg = o->arg;
     m->calls = o->calls;
     m->role = o->role;
+    m->internal = o->internal;
     m->idle_frames = MUX_IDLE_FRAMES_BURST;
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
     gs_list_init(&m->streams);
@@ -225,6 +226,26 @@ mux_start(struct mux *m, struct stream *below)
     gs_fsm_move(&m->fsm, MUX_RUNNING);
     m->below = below;
     mux_wire_start(m);
+}
+
+struct conn_usage
+mux_usage(const struct mux *m)
+{
+    struct conn_usage u = { .idle = mux_idle(m) };
+
+    if (!mux_running(m))
+        return u;
+    u.stalled = m->below->queue.bytes > 0 && m->below->sent == m->stalled_sent &&
+                m->loop->now_ms - m->stalled_ms >= BUDGET_CHECK_MS;
+    u.bytes = stream_held(m->below);
+    GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&m->streams) {
+        const struct mux_stream *ms = GS_LIST_ENTRY(n, struct mux_stream, link);
+
+        if (ms->call || !gs_fsm_is(&ms->fsm, MS_OPEN))
+            u.bytes +=
+                ms->charged + (ms->head ? ms->head->charged : 0) + gs_blocks_held(&ms->base.queue);
+    }
+    return u;
 }
 
 uint32_t

@@ -34,6 +34,7 @@ struct mux_head { /* headers that are being received */
     size_t count;
     size_t bytes;
     unsigned status;
+    uint32_t charged; /* to the budget */
     bool too_large;
 };
 
@@ -50,6 +51,8 @@ struct mux_stream {
     struct mux_refusal refusal;
     int32_t id;
     uint32_t window;      /* receive window in bytes */
+    uint32_t credit;      /* of the window: what the peer may still send, and what waits in `in` */
+    uint32_t charged;     /* to the budget */
     uint64_t consumed;    /* bytes since the window last grew */
     uint64_t closed_ms;   /* when the sink closed it */
     enum stream_end lost; /* MS_LOST: how */
@@ -91,6 +94,7 @@ struct mux {
     uint64_t stalled_ms;   /* since when the peer has accepted none of the waiting output */
     uint64_t stalled_sent; /* below->sent at that time */
     size_t output_bytes;   /* output of this turn, in the loop's scratch buffer */
+    bool internal;         /* see mux_options */
     bool settings_received;
     bool draining; /* no new streams */
 };

@@ -44,6 +44,8 @@ maybe_free(struct mux_stream *ms)
     gs_list_remove(&ms->link);
     gs_blocks_clear(&ms->in, pool_of(ms));
     gs_blocks_clear(&ms->base.queue, pool_of(ms));
+    gs_block_pool_charge(pool_of(ms), &ms->charged, 0);
+    pool_of(ms)->promised_bytes -= ms->window - MUX_WINDOW_BYTES;
     gs_loop_free_later(m->loop, &ms->deferred_free, do_free);
     mux_maybe_ended(m);
 }
@@ -128,7 +130,7 @@ buffer(struct mux_stream *ms, struct gs_slice bytes)
 {
     struct mux *m = ms->mux;
 
-    if (m->loop->blocks.used_bytes + bytes.len > LOOP_BUDGET_BYTES) {
+    if (m->loop->blocks.pressure == GS_PRESSURE_FULL) {
         mux_refused(m, REASON_MUX_OVERLOAD);
         mux_wire_reset(ms, MUX_CODE_ENHANCE_YOUR_CALM);
         gs_blocks_clear(&ms->in, pool_of(ms));
@@ -145,15 +147,14 @@ mux_stream_data(struct mux_stream *ms, struct gs_slice bytes)
 {
     size_t n = 0;
 
-    if (ms->refused)
-        return; /* the response and a reset were submitted */
+    if (ms->refused || gs_fsm_is(&ms->fsm, MS_HEADERS) || gs_fsm_is(&ms->fsm, MS_OPENING) ||
+        ms->input != INPUT_OPEN)
+        return; /* a reset was submitted, by us or by nghttp2 */
     if (gs_fsm_is(&ms->fsm, MS_CLOSING) || gs_fsm_is(&ms->fsm, MS_LOST)) {
         mux_wire_consumed(ms, bytes.len);
         mux_wire_reset(ms, MUX_CODE_CANCEL); /* the sink had ended it normally */
         return;
     }
-    GS_ASSERT(gs_fsm_is(&ms->fsm, MS_OPEN));
-    GS_ASSERT(ms->input == INPUT_OPEN);
     if (ms->in.bytes == 0)
         n = pass_on(ms, bytes);
     if (n < bytes.len && gs_fsm_is(&ms->fsm, MS_OPEN))
@@ -314,8 +315,14 @@ ms_stale(struct stream *s)
            ms->in.bytes > 0 || ms->mux->draining;
 }
 
+static size_t
+ms_held(const struct stream *s)
+{
+    return gs_blocks_held(&mux_stream_of((struct stream *)(uintptr_t)s)->in);
+}
+
 static const struct stream_ops ms_ops = { ms_write, ms_flush, ms_shutdown, ms_resume,
-                                          ms_close, ms_abort, ms_stale };
+                                          ms_close, ms_abort, ms_stale,    .held = ms_held };
 
 /* ---- events ---- */
 
@@ -384,7 +391,9 @@ mux_stream_new(struct mux *m, enum mux_stream_state state)
     gs_defer_init(&ms->work, on_work);
     gs_fsm_init(&ms->fsm, &ms_fsm, state);
     ms->mux = m;
-    ms->window = MUX_WINDOW_BYTES;
+    ms->window = ms->credit = MUX_WINDOW_BYTES;
+    if (m->role == MUX_SERVER)
+        gs_block_pool_charge(pool_of(ms), &ms->charged, BUDGET_STREAM_BYTES);
     gs_list_init(&ms->link);
     gs_list_push_back(&m->streams, &ms->link);
     return ms;

@@ -316,6 +316,12 @@ request_resume(struct side *to)
     stream_resume(conn_of(to)->stream);
 }
 
+static size_t
+request_held(struct side *to)
+{
+    return stream_held(conn_of(to)->stream) + h1_held(&conn_of(to)->codec);
+}
+
 static const struct side_ops request_ops = {
     .data = request_data,
     .trailers = request_trailers,
@@ -323,10 +329,12 @@ static const struct side_ops request_ops = {
     .reset = request_reset,
     .room = request_room,
     .resume = request_resume,
+    .held = request_held,
 };
 
 struct side *
-client_send(struct client_conn *c, const struct head *h, struct side *response)
+client_send(struct client_conn *c, const struct head *h, struct gs_slice extra,
+            struct side *response)
 {
     struct gs_buf *out = h1_pool_buf(pool_worker(c->pool)->h1);
 
@@ -339,7 +347,7 @@ client_send(struct client_conn *c, const struct head *h, struct side *response)
     c->request_ended = c->keep_alive = false;
     c->upgrade = h->upgrade.len > 0;
     h1_expect(&c->codec, h->is_head);
-    h1_write_request(out, h, h->authority, GS_SLICE_NONE);
+    h1_write_request(out, h, h->authority, extra);
     GS_ASSERT(!out->failed);
     stream_write_slice(c->stream, gs_buf_slice(out));
     return &c->request;
@@ -355,6 +363,12 @@ client_tunnel(struct client_conn *c, struct side *response)
     switch_protocol(c);
     h1_switch(&c->codec);
     return &c->request;
+}
+
+struct gs_addr
+client_peer_addr(struct client_conn *c)
+{
+    return stream_peer_addr(c->stream);
 }
 
 bool

@@ -60,12 +60,14 @@ struct client_conn *client_connect_to(struct pool *p, const struct gs_addr *to,
                                       struct client_owner *owner);
 /* Carry bytes of any protocol instead of a request. Otherwise like client_send(). */
 struct side *client_tunnel(struct client_conn *c, struct side *response);
+struct gs_addr client_peer_addr(struct client_conn *c);
 bool client_peer_is_here(const struct client_conn *c); /* on this host */
 
 /* client.c, for exchanges */
 /* Send a request's head. Returns the side that receives the rest of the request. response: receives
- * the response. h: borrowed during the call. */
-struct side *client_send(struct client_conn *c, const struct head *h, struct side *response);
+ * the response. h and extra, which has further header lines: borrowed during the call. */
+struct side *client_send(struct client_conn *c, const struct head *h, struct gs_slice extra,
+                         struct side *response);
 bool client_response_started(struct side *request); /* at least one byte */
 bool client_is_reused(const struct client_conn *c);
 bool client_is_mesh(const struct client_conn *c); /* the peer is another node */

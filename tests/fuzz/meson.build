@@ -11,6 +11,7 @@ fuzz_targets = {
     'evidence': mesh_dep,
     'manifest': [config_dep, model_dep],
     'packet': gossip_dep,
+    'path': base_dep,
     'record': gossip_dep,
     'regex': base_dep,
     'state': mesh_dep,

@@ -92,7 +92,8 @@ def test_the_systemd_unit(tmp_path):
 
 
 def test_the_example_manifests():
-    assert " 0 warnings" in cli("analyze", str(EXAMPLES / "manifests"), str(EXAMPLES / "limits"))[0]
+    assert " 0 warnings" in cli("analyze", str(EXAMPLES / "manifests"), str(EXAMPLES / "limits"),
+                                str(EXAMPLES / "authorization"))[0]
 
 
 # ---- guides ----

@@ -348,3 +348,49 @@ items:
 - metadata: { name: note, labels: { a: b }, annotations: { a: b } }
   spec:
     text: a
+---
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicyList
+items:
+- metadata: { name: selected }
+  spec: { selector: { matchLabels: { version: v1 } }, action: DENY, rules: [{}] }
+- metadata: { name: target }
+  spec: { targetRef: { group: core, kind: Service, name: db, namespace: default } }
+- metadata: { name: targets }
+  spec: { targetRefs: [{ kind: Service, name: db }] }
+- metadata: { name: all }
+  spec: { rules: [{}] }
+- metadata: { name: conditions } # in each line, only one field keeps the request from matching
+  spec:
+    rules:
+    - from:
+      - source: { principals: [td/ns/a/sa/a], notPrincipals: [td/ns/a/sa/a] }
+      - source: { principals: [x/y], notPrincipals: [x/y] }
+      - source: { namespaces: [a], notNamespaces: [a] }
+      - source: { namespaces: [x], notNamespaces: [x] }
+      - source: { serviceAccounts: [a/a], notServiceAccounts: [a/a] }
+      - source: { serviceAccounts: [x], notServiceAccounts: [x] }
+      - source: { trustDomains: [td], notTrustDomains: [td] }
+      - source: { trustDomains: [x], notTrustDomains: [x] }
+      - source: { ipBlocks: [10.0.0.0], notIpBlocks: [10.0.0.0] }
+      - source: { ipBlocks: [10.0.0.1], notIpBlocks: [10.0.0.1] }
+      - source: { remoteIpBlocks: [10.0.0.0], notRemoteIpBlocks: [10.0.0.0] }
+      - source: { remoteIpBlocks: [10.0.0.1], notRemoteIpBlocks: [10.0.0.1] }
+    - to:
+      - operation: { hosts: [web], notHosts: [web] }
+      - operation: { hosts: [x], notHosts: [x] }
+      - operation: { ports: ["9001"], notPorts: ["9001"] }
+      - operation: { ports: ["1"], notPorts: ["1"] }
+      - operation: { methods: [GET], notMethods: [GET] }
+      - operation: { methods: [X], notMethods: [X] }
+      - operation: { paths: [/A], notPaths: [/A] }
+      - operation: { paths: [/x], notPaths: [/x] }
+    - when: [{ key: "request.headers[h]", values: ["1"], notValues: ["1"] }]
+---
+apiVersion: security.istio.io/v1
+kind: PeerAuthenticationList
+items:
+- metadata: { name: strict }
+  spec: { selector: { matchLabels: { version: v1 } }, mtls: { mode: STRICT } }
+- metadata: { name: port }
+  spec: { selector: { matchLabels: { version: v1 } }, portLevelMtls: { 9001: { mode: STRICT } } }

@@ -89,6 +89,7 @@ unit_tests = {
     'policy_vs': [config_dep, model_dep],
     'probe': gossip_dep,
     'problem': base_dep,
+    'authz': [config_dep, model_dep, proxy_dep],
     'rate': [config_dep, model_dep, proxy_dep, threads_dep],
     'record': gossip_dep,
     'regex': base_dep,

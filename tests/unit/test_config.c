@@ -52,6 +52,7 @@ static const struct refusal refusals[] = {
     { "proxy.outbound", "proxy: { outbound: 4140 }\n", 1, 20, "proxy.outbound", "GS0013" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:4140 }\n", 1, 19, "proxy.inbound", "GS0017" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:70000 }\n", 1, 19, "proxy.inbound", "GS0013" },
+    { "proxy.buffer_mb", "proxy: { buffer_mb: 1 }\n", 1, 21, "proxy.buffer_mb", "GS0014" },
     { "proxy.workers", "proxy: { workers: 0 }\n", 1, 19, "proxy.workers", "GS0014" },
     { "proxy.workers", "proxy: { workers: 65 }\n", 1, 19, "proxy.workers", "GS0014" },
     { "proxy.workers", "proxy: { workers: many }\n", 1, 19, "proxy.workers", "GS0013" },

@@ -13,6 +13,8 @@
 
 #include "tests/unit/messages.h"
 
+#include <gossamer/authz.h>
+
 static const struct {
     enum field_type message;
     const char *name, *row;
@@ -33,6 +35,8 @@ static const char *const without_effect[] = {
     "hr_parent.sectionName",
     /* only values that mean the default are supported */
     "rate_limits.scope",
+    "az_target.group",
+    "az_target.namespace",
     "dr_pool_http.h2UpgradePolicy",
     /* for HTTP/2 to instances, and for mutual TLS with workloads outside the mesh: neither exists
      * yet */
@@ -54,6 +58,22 @@ static const struct caller callers[] = { { .name = "default/a", .ns = GS_SLICE("
 /* ---- results ---- */
 
 static void
+describe_decisions(struct gs_buf *out, const struct service *s, const struct head *h)
+{
+    const struct authz_source sources[] = { { GS_SLICE("spiffe://td/ns/a/sa/a"), { 4, 0, { 10 } } },
+                                            { GS_SLICE("") } };
+
+    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
+        const struct authz_guard *g = s->endpoints[i].guard;
+
+        for (size_t k = 0; k < GS_COUNT(sources); k++)
+            (void)gs_buf_printf(
+                out, "%d",
+                g ? (int)authz_decide(g, &sources[k], GS_SLICE("td"), h).enforced.result : 0);
+    }
+}
+
+static void
 describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_target *t,
                 const struct caller *from)
 {
@@ -68,6 +88,7 @@ describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_
     for (size_t i = 0; i < GS_COUNT(requests); i++) {
         write_outcome(out, t->routes, from, requests[i]);
         read_message(requests[i], &h, fields);
+        describe_decisions(out, t->service, &h);
         for (uint32_t k = 0; t->vhost && k < t->vhost->limit_count; k++) {
             const struct rate_limit *l = &t->vhost->limits[k];
 

@@ -162,7 +162,7 @@ test_window_grows(void **state)
         pair_open(p, &t);
         pair_run(p);
         if (tight)
-            p->loop.blocks.used_bytes += LOOP_BUDGET_BYTES / 2;
+            p->loop.blocks.pressure = GS_PRESSURE_TIGHT;
         stream_write_slice(t.s, gs_buf_slice(&all));
         pair_run(p);
         assert_int_equal(p->taps[0].got.len, all.len);
@@ -171,9 +171,7 @@ test_window_grows(void **state)
         pair_run(p);
         /* as much as the window allows now */
         assert_in_range(t.s->sent - all.len, tight ? 1 : MUX_WINDOW_MAX / 2 + 1,
-                        tight ? MUX_WINDOW_BYTES : MUX_WINDOW_MAX);
-        if (tight)
-            p->loop.blocks.used_bytes -= LOOP_BUDGET_BYTES / 2;
+                        tight ? STREAM_TIGHT_BYTES : MUX_WINDOW_MAX);
         tap_end(p, &t);
         gs_buf_fini(&all);
         pair_free(p);
@@ -198,7 +196,7 @@ test_overload(void **state)
     pair_run(p);
     tap_write(&a, "hello");
     mem_loop_turn(&p->loop);
-    p->loop.blocks.used_bytes += LOOP_BUDGET_BYTES;
+    p->loop.blocks.pressure = GS_PRESSURE_FULL;
     pair_run(p);
     assert_int_equal(p->server.refused[REASON_MUX_OVERLOAD], 1);
     assert_int_equal(p->taps[0].reset, 1);
@@ -206,7 +204,6 @@ test_overload(void **state)
     tap_write(&b, "still here");
     pair_run(p);
     assert_string_equal(gs_buf_cstr(&p->taps[1].got), "still here");
-    p->loop.blocks.used_bytes -= LOOP_BUDGET_BYTES;
     tap_end(p, &a);
     tap_end(p, &b);
     pair_free(p);

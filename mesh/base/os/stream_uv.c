@@ -452,6 +452,8 @@ on_readable(struct tcp *t)
         pause_reading(t);
         return;
     }
+    if (s->loop->blocks.overrun)
+        return; /* the next poll reports it again */
     if (room > LOOP_SCRATCH_BYTES)
         room = LOOP_SCRATCH_BYTES;
     do {

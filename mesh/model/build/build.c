@@ -80,6 +80,7 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
     put_u64(&b, s->id);
     put_endpoints(&b, m, s);
     resolve_rules(m, s, &b);
+    guards_input(m, s, &b);
     GS_ASSERT(!b.failed);
     hash[0] = gs_hash(b.ptr, b.len, 1);
     hash[1] = gs_hash(b.ptr, b.len, 2);
@@ -274,6 +275,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
     s->without_slot = s->shown - count;
     b->service.endpoints = out;
     b->service.endpoint_count = (uint32_t)count;
+    guards_build(m, b, out);
 }
 
 /* Can it get new requests? Pending endpoints were never healthy, or their address is unknown. */

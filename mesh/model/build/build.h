@@ -144,3 +144,13 @@ const struct route_actions *http_filters_build(const struct http_building *b,
 
 /* Sets the limits of a virtual host. */
 void rates_build(const struct object_list *objects, struct gs_arena *a, struct virtual_host *out);
+
+/* ---- AuthorizationPolicies and PeerAuthentications (guards.c) ---- */
+
+/* Appends the hashes of the objects that may apply to the local instances of a service. */
+void guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
+/* Sets the guards of the local ones among the endpoints of the blob. */
+void guards_build(const struct model *m, struct service_blob *b, struct endpoint *endpoints);
+/* Does the object apply to this instance? */
+bool guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
+                   const struct endpoint *e);

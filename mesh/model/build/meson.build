@@ -4,6 +4,7 @@ model_build_lib = static_library('model_build', files(
     'balancing.c',
     'build.c',
     'build_names.c',
+    'guards.c',
     'hash_table.c',
     'hosts.c',
     'http_filters.c',

@@ -246,6 +246,8 @@ model_on_record(struct model *m, const struct model_record *r, struct gs_why *wh
     if (o->latest && gs_version_cmp(&o->latest->version, &r->version) == 0 &&
         gs_digest_eq(&o->latest->hash, &r->hash))
         return GS_E_OK;
+    if (policy_kind_guards(o->kind))
+        s->activity = true; /* even a rejected version has an effect: see ../build/guards.c */
     version_unref(o->latest);
     if (o->active && gs_digest_eq(&o->active->hash, &r->hash)) {
         o->latest = version_ref(o->active); /* restored before its record arrived */
@@ -674,6 +676,8 @@ objects_activate(struct objects *s)
     changed += activate_kind(s, POLICY_VIRTUAL_SERVICE);
     changed += activate_kind(s, POLICY_HTTP_ROUTE);
     changed += activate_kind(s, POLICY_RATE_LIMIT);
+    changed += activate_kind(s, POLICY_AUTHORIZATION);
+    changed += activate_kind(s, POLICY_PEER_AUTHENTICATION);
     changed += activate_kind(s, POLICY_MAINTENANCE);
     changed += activate_kind(s, POLICY_SERVICE_ENTRY);
     if (changed > 0) {

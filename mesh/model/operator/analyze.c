@@ -553,6 +553,8 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
             analyze_rate_limits(s, &r, a);
         else if (a->o->kind == POLICY_DESTINATION_RULE)
             check_dr(s, &r, a);
+        else if (policy_kind_guards(a->o->kind))
+            analyze_security(s, &r, a);
     }
     analyze_maintenances(s, problems);
 }

@@ -63,3 +63,6 @@ const struct policy_object *analyze_find_http_route(const struct analyze_set *s,
 void analyze_maintenances(const struct analyze_set *s, struct gs_problems *problems);
 /* analyze_services.c: nodes that report different things about a service */
 void analyze_services(const struct model *m, struct gs_problems *problems);
+/* analyze_security.c: an AuthorizationPolicy or PeerAuthentication */
+void analyze_security(const struct analyze_set *s, struct reader *r,
+                      const struct analyze_object *a);

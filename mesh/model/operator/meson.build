@@ -4,6 +4,7 @@ model_operator_lib = static_library('model_operator', files(
     'analyze_maint.c',
     'analyze_match.c',
     'analyze_routes.c',
+    'analyze_security.c',
     'analyze_services.c',
     'change.c',
     'explain.c',

@@ -23,9 +23,8 @@ is_host_header(struct gs_slice name)
     return is_one_of(name, names);
 }
 
-/* The proxy writes them itself. */
-static bool
-is_controlled(struct gs_slice name)
+bool
+is_proxy_header(struct gs_slice name)
 {
     static const char *const names[] = { "connection",
                                          "content-length",
@@ -52,7 +51,7 @@ check_name(struct reader *r, struct gs_slice name, struct policy_place at, bool 
                                "the host can only be set, and only in a request");
     } else if (!is_header_name(name)) {
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, at, "not a valid header name");
-    } else if (is_controlled(name)) {
+    } else if (is_proxy_header(name)) {
         (void)reader_error(r, NULL, CODE_POLICY_VALUE, at,
                            "the proxy controls this header, so it cannot be changed");
     }
@@ -105,6 +104,8 @@ void
 check_edit(struct reader *r, const struct policy_pair *p, bool host_allowed)
 {
     check_name(r, p->name, p->name_place, host_allowed);
+    reader_require(r, !gs_slice_eq_nocase(p->name, GS_SLICE("x-forwarded-client-cert")), NULL,
+                   p->name_place, "only the node of the instance sets this header");
     if (p->place.given)
         check_value(r, p, is_host_header(p->name));
 }

@@ -13,7 +13,8 @@ bool is_among(struct gs_slice s, const char *words); /* separated by blanks */
 void check_balancer(struct reader *r, const struct dr_balancer *b);
 void check_alt_names(struct reader *r, const struct policy_text *names, size_t count);
 bool is_subset_name(struct gs_slice s);
-bool is_header_name(struct gs_slice s); /* RFC 9110 5.6.2 */
+bool is_proxy_header(struct gs_slice name); /* the proxy writes it itself */
+bool is_header_name(struct gs_slice s);     /* RFC 9110 5.6.2 */
 /* *states: the states of all regular expressions of the object. field may be NULL. */
 void check_text_match(struct reader *r, const char *field, const struct vs_text_match *m,
                       size_t *states);

@@ -30,6 +30,7 @@ enum {
     CODEC_ABOUT_ZONE = 2,
     CODEC_ABOUT_INBOUND = 3,  /* "10.0.0.1:4143", where its services are called; absent: no proxy */
     CODEC_ABOUT_SERVICES = 4, /* number of services that it hosts */
+    CODEC_ABOUT_AUTHORIZES = 15, /* 1: it enforces security policy */
 
     /* In mesh.state: the active version of a policy object. */
     CODEC_ACTIVE_KEY = 1,
@@ -401,6 +402,7 @@ static bool
 get_message(struct reader *r, const msgpack_object *map, enum field_type m, void *out)
 {
     struct fields fields = fields_of(m);
+    uint32_t known = 0;
 
     if (map->type != MSGPACK_OBJECT_MAP)
         return refuse_type(r);
@@ -418,8 +420,13 @@ get_message(struct reader *r, const msgpack_object *map, enum field_type m, void
                                     : get_items(r, f, o, field_member(f, out))))
             return false;
         reader_leave(r, mark);
+        known++;
     }
-    return true;
+    if (!r->strict || known == map->via.map.size)
+        return true;
+    (void)reader_error(r, NULL, CODE_POLICY_UNKNOWN, (struct policy_place){ .line = 0 },
+                       "has a field that this version does not know");
+    return false;
 }
 
 static bool
@@ -437,6 +444,7 @@ get_object(struct reader *r, const msgpack_object *map, struct policy_object *ou
     if (!get_message(r, metadata, TYPE_policy_metadata, &out->metadata))
         return false;
     (void)reader_enter(r, GS_SLICE("spec"));
+    r->strict = policy_kind_guards(out->kind); /* a skipped condition could grant access */
     if (!get_message(r, spec, kind_get(out->kind)->spec, &out->place))
         return false;
     out->metadata.place.given = out->place.given = true;
@@ -496,12 +504,14 @@ codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
 
     msgpack_packer_init(&p, out, on_bytes);
     (void)msgpack_pack_map(&p, (size_t)(a->version.len > 0) + (a->zone.len > 0) +
-                                   (a->inbound.len > 0) + (a->services > 0));
+                                   (a->inbound.len > 0) + (a->services > 0) + a->authorizes);
     put_text_field(&p, CODEC_ABOUT_VERSION, a->version);
     put_text_field(&p, CODEC_ABOUT_ZONE, a->zone);
     put_text_field(&p, CODEC_ABOUT_INBOUND, a->inbound);
     if (a->services > 0)
         put_uint_field(&p, CODEC_ABOUT_SERVICES, a->services);
+    if (a->authorizes)
+        put_uint_field(&p, CODEC_ABOUT_AUTHORIZES, 1);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -526,6 +536,7 @@ codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta
 
     if (e == GS_E_OK) {
         a.version = get_word_field(&d, &u.data, CODEC_ABOUT_VERSION);
+        a.authorizes = get_uint_field(&d, &u.data, CODEC_ABOUT_AUTHORIZES, UINT32_MAX) > 0;
         a.zone = get_word_field(&d, &u.data, CODEC_ABOUT_ZONE);
         a.inbound = get_word_field(&d, &u.data, CODEC_ABOUT_INBOUND);
         a.services = (uint32_t)get_uint_field(&d, &u.data, CODEC_ABOUT_SERVICES, UINT32_MAX);

@@ -26,6 +26,7 @@ gs_err codec_read_active(struct gs_slice bytes, struct codec_active *out) GS_MUS
 struct codec_meta {
     struct gs_slice version, zone, inbound; /* empty: not said */
     uint32_t services;
+    bool authorizes;
 };
 
 gs_err codec_put_meta(const struct codec_meta *a, struct gs_buf *out) GS_MUST_CHECK;

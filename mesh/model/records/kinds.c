@@ -46,6 +46,22 @@ static const struct kind kinds[] = {
       TYPE_service_entry,
       true,
       check_service_entry },
+    { POLICY_AUTHORIZATION,
+      "AuthorizationPolicy",
+      "security.istio.io/v1",
+      { "v1beta1" },
+      { "authorizationpolicies", "authorizationpolicy", "ap" },
+      TYPE_authorization,
+      true,
+      check_authorization },
+    { POLICY_PEER_AUTHENTICATION,
+      "PeerAuthentication",
+      "security.istio.io/v1",
+      { "v1beta1" },
+      { "peerauthentications", "peerauthentication", "pa" },
+      TYPE_peer_authentication,
+      true,
+      check_peer_authentication },
     { POLICY_NOTE,
       "Note",
       "gossamer.dev/v1",
@@ -131,6 +147,12 @@ bool
 policy_kind_routes(enum policy_kind k)
 {
     return kind_get(k)->routes;
+}
+
+bool
+policy_kind_guards(enum policy_kind k)
+{
+    return k == POLICY_AUTHORIZATION || k == POLICY_PEER_AUTHENTICATION;
 }
 
 enum policy_kind

@@ -23,5 +23,7 @@ void check_http_route(struct reader *r, const struct policy_object *o);
 void check_rate_limits(struct reader *r, const struct policy_object *o);
 void check_destination_rule(struct reader *r, const struct policy_object *o);
 void check_service_entry(struct reader *r, const struct policy_object *o);
+void check_authorization(struct reader *r, const struct policy_object *o);
+void check_peer_authentication(struct reader *r, const struct policy_object *o);
 void check_note(struct reader *r, const struct policy_object *o);
 void check_maintenance(struct reader *r, const struct policy_object *o);

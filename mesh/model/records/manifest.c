@@ -49,11 +49,10 @@ static const char *const mesh_kinds[] = {
     "VirtualService", /* supported */
     "DestinationRule",
     "ServiceEntry",
-    /* planned */
     "HTTPRoute",
-    "GRPCRoute",
     "AuthorizationPolicy",
     "PeerAuthentication",
+    "GRPCRoute", /* planned */
     /* Istio's other kinds. Other projects use some of these names, too. */
     "Gateway",
     "Sidecar",
@@ -288,7 +287,8 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
     parse_message(&l->r, doc, TYPE_policy_object, NULL);
     read_metadata(l, doc, o);
     read_spec(l, doc, o);
-    partial = (l->o->allow_unsupported || (kind == POLICY_VIRTUAL_SERVICE &&
+    partial = !policy_kind_guards(kind) &&
+              (l->o->allow_unsupported || (kind == POLICY_VIRTUAL_SERVICE &&
                                            o->vs.gateways.count > 0 && !vs_is_for_mesh(&o->vs))) &&
               skip_errors(l->r.problems, first, l->r.problems->errors - errors);
     if (l->m->count >= APPLY_OBJECTS_MAX) {

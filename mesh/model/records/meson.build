@@ -20,6 +20,7 @@ model_records_lib = static_library('model_records', files(
     'manifest.c',
     'reader.c',
     'retry_on.c',
+    'security.c',
     'texts.c',
 ),
     implicit_include_directories: false,

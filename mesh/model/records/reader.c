@@ -67,26 +67,29 @@ reader_problem(struct reader *r, enum gs_severity sev, const char *code, struct 
                            r->path_len > 0 ? r->path : NULL, "%s", text);
 }
 
-struct gs_problem *
-reader_error(struct reader *r, const char *field, const char *code, struct policy_place at,
-             const char *text)
+static struct gs_problem *
+report(struct reader *r, enum gs_severity sev, const char *field, const char *code,
+       struct policy_place at, const char *text)
 {
     size_t mark = field ? reader_enter(r, gs_slice_str(field)) : r->path_len;
-    struct gs_problem *item = reader_problem(r, GS_SEV_ERROR, code, at, "%s", text);
+    struct gs_problem *item = reader_problem(r, sev, code, at, "%s", text);
 
     reader_leave(r, mark);
     return item;
 }
 
 struct gs_problem *
+reader_error(struct reader *r, const char *field, const char *code, struct policy_place at,
+             const char *text)
+{
+    return report(r, GS_SEV_ERROR, field, code, at, text);
+}
+
+struct gs_problem *
 reader_warning(struct reader *r, const char *field, const char *code, struct policy_place at,
                const char *text)
 {
-    size_t mark = field ? reader_enter(r, gs_slice_str(field)) : r->path_len;
-    struct gs_problem *item = reader_problem(r, GS_SEV_WARNING, code, at, "%s", text);
-
-    reader_leave(r, mark);
-    return item;
+    return report(r, GS_SEV_WARNING, field, code, at, text);
 }
 
 struct gs_problem *

@@ -11,6 +11,7 @@ struct reader {
     struct gs_arena *arena;     /* for what is read; NULL: only checks are made */
     char path[READER_PATH_MAX]; /* "spec.http[0].route[1]" */
     size_t path_len;
+    bool strict; /* an unknown field in a record is an error */
 };
 
 /* Both return the mark for reader_leave(). A path that is too long is cut off. */

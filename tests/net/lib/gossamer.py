@@ -300,6 +300,8 @@ def documents(*objects):
 
 def manifest(kind, name, spec, namespace="default"):
     group = "gossamer.dev" if kind in ("Note", "Maintenance", "RateLimit") else "networking.istio.io"
+    if kind in ("AuthorizationPolicy", "PeerAuthentication"):
+        group = "security.istio.io"
     return {"apiVersion": f"{group}/v1", "kind": kind,
             "metadata": {"name": name, "namespace": namespace}, "spec": spec}
 

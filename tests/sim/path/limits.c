@@ -222,7 +222,61 @@ a_head_that_came_while_the_node_hung(struct mesh *m)
     line_close(l);
 }
 
+#define HOARDERS 100
+#define SMALL_BUDGET .timeouts = { .buffer_mb = 2 }
+
+/* Clients that never finish a large head, or never read a large response. Other requests succeed
+ * meanwhile, and one that holds no memory outlasts them. */
+static void
+hoarders_are_closed(struct mesh *m)
+{
+    struct call *waiting = ask_start(m, &(struct ask){ .how = "late:20000" });
+    struct line *lines[HOARDERS];
+    static char text[60000];
+
+    for (size_t i = 0; i < HOARDERS; i++) {
+        lines[i] = line_open(m, &m->nodes[0]);
+        if (gs_rng_below(&m->rng, 4) > 0) {
+            (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nx: %030000d", 0);
+        } else if (i % 2 == 0) { /* and behind a request that hangs */
+            (void)snprintf(text, sizeof(text),
+                           "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n%050000d",
+                           (unsigned long long)call_new(m, &(struct ask){ .how = "hang" })->id, 0);
+        } else {
+            line_stops_reading(lines[i]);
+            (void)snprintf(
+                text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                (unsigned long long)call_new(m, &(struct ask){ .how = "bytes:300000" })->id);
+        }
+        line_say(lines[i], text);
+        expect(m, get(m)->status == 200);
+        for (uint32_t k = 0; k < m->node_count; k++)
+            expect(m, m->nodes[k].loop->blocks.held_bytes <= 2 << 20);
+    }
+    mesh_until(m, waiting->over);
+    expect(m, waiting->status == 200 && node_counters(&m->nodes[0]).shed > 0);
+    for (size_t i = 0; i < HOARDERS; i++)
+        line_close(lines[i]);
+}
+
+/* Together they are much larger than the budget, but their clients read. */
+static void
+large_transfers_share_the_budget(struct mesh *m)
+{
+    struct call *calls[8];
+
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] =
+            ask_start(m, &(struct ask){ .method = "PUT", .body = 300000, .how = "bytes:500000" });
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == 200 && !calls[i]->cut);
+}
+
 const struct scenario_of_path limit_scenarios[] = {
+    { "budget.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_BUDGET } },
+    { "budget.large_transfers_share_it", large_transfers_share_the_budget,
+      .setup = { SMALL_BUDGET } },
     { "limit.a_slow_head", a_slow_head, .setup = { LIMITED } },
     { "limit.a_trickle_does_not_stretch_the_head", a_trickle_does_not_stretch_the_head,
       .setup = { LIMITED } },

@@ -66,13 +66,19 @@ static const struct stream_sink_ops line_ops = { on_room,    on_data,      on_en
 struct line *
 line_open(struct mesh *m, struct node *n)
 {
+    return line_open_from(m, n, &n->callers[0].outbound);
+}
+
+struct line *
+line_open_from(struct mesh *m, struct node *n, const struct gs_addr *to)
+{
     struct line *l = gs_zalloc(sizeof(*l));
 
     l->mesh = m;
     l->loop = m->outside[n->machine->index];
     message_init(&l->answer, true, false);
     loop_touch(l->loop);
-    l->stream = stream_tcp_connect(l->loop, &n->callers[0].outbound, &line_ops, l);
+    l->stream = stream_tcp_connect(l->loop, to, &line_ops, l);
     mesh_until(m, l->open);
     return l;
 }

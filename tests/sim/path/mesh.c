@@ -61,6 +61,7 @@ mesh_new(const struct setup *s)
         m->setup.timeouts.access_format = s->timeouts.access_format;
         m->setup.timeouts.access_percent = s->timeouts.access_percent;
         m->setup.timeouts.access_max_mb = s->timeouts.access_max_mb;
+        m->setup.timeouts.buffer_mb = s->timeouts.buffer_mb;
         m->setup.timeouts.access_keep = s->timeouts.access_keep;
     }
     m->node_count = s->place == EVERYWHERE ? s->nodes : node_of(s, instances - 1) + 1;

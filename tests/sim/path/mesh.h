@@ -232,6 +232,8 @@ struct line {
 };
 
 struct line *line_open(struct mesh *m, struct node *n);
+/* From the machine of that node. */
+struct line *line_open_from(struct mesh *m, struct node *n, const struct gs_addr *to);
 void line_say(struct line *l, const char *text);
 void line_stops_reading(struct line *l);
 void line_close(struct line *l);

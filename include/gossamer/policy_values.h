@@ -1,0 +1,79 @@
+/* policy_values.h - the values that the messages of policy.h consist of: the types of
+ * fields.def. */
+#pragma once
+
+#include <gossamer/slice.h>
+
+/* Position of a value in its file (line 0: it came from a record), and what is known about it. */
+struct policy_place {
+    unsigned line, column; /* of a missing field: those of the map that should have it */
+    bool given;            /* the value exists and has the right type */
+    bool reported;         /* an error was reported; do not report another one */
+};
+
+struct policy_text {
+    struct gs_slice text; /* NUL-terminated; empty if not given */
+    struct policy_place place;
+};
+
+struct policy_int {
+    struct policy_place place;
+    uint32_t n;
+};
+
+struct policy_port {
+    struct policy_place place;
+    uint16_t n; /* 0: not given */
+};
+
+struct policy_number {
+    struct policy_place place;
+    uint64_t millionths;
+};
+
+struct policy_bool {
+    struct policy_place place;
+    bool yes;
+};
+
+struct policy_time {
+    struct policy_place place;
+    uint64_t ms; /* 0: not given */
+};
+
+#define POLICY_LIST(type)                                                                          \
+    struct {                                                                                       \
+        struct policy_place place;                                                                 \
+        type *items;                                                                               \
+        size_t count;                                                                              \
+    }
+
+struct policy_pair { /* a label or annotation */
+    struct gs_slice name;
+    struct policy_place name_place;
+    struct gs_slice value;
+    struct policy_place place; /* of the value */
+};
+
+struct policy_named_int {
+    struct gs_slice name;
+    struct policy_place name_place;
+    _Alignas(8) struct policy_int value; /* follows a struct field_key */
+};
+
+/* Values that do not come from a file. An empty text and port 0 count as not given. */
+static inline struct policy_text
+policy_text(struct gs_slice text)
+{
+    return (struct policy_text){ text, { .given = text.len > 0 } };
+}
+static inline struct policy_int
+policy_int(uint32_t n)
+{
+    return (struct policy_int){ { .given = true }, n };
+}
+static inline struct policy_port
+policy_port(uint16_t n)
+{
+    return (struct policy_port){ { .given = n > 0 }, n };
+}

@@ -1,0 +1,279 @@
+/* decisions.c - counts of decisions about requests; see also decisions.h.
+ *
+ *     GET /api/v1/authz[?service=&namespace=]   {"authz": [...], "missing"}: sums over all nodes
+ *     GET /api/v1/decisions?...                 {"authz": [...]}: of this node */
+#include "mesh/api/decisions.h"
+
+#include <inttypes.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/authz.h>
+#include <gossamer/json_out.h>
+#include <gossamer/stats.h>
+#include <gossamer/vec.h>
+
+#include "mesh/api/check_lines.h"
+#include "mesh/api/edit.h"
+#include "mesh/api/gather.h"
+#include "mesh/api/metrics.h"
+#include "mesh/config/config.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/peers/roster.h"
+
+#define ROWS_MAX 4096    /* the command line parses 1 MiB */
+#define RECENT_MS 600000 /* `check` reports plaintext for this long */
+
+enum { NAMESPACE, SERVICE, PORT, POLICY, RULE, RESULT, CLIENT, LABELS };
+static const char *const label_names[LABELS] = { "namespace", "service", "port",  "policy",
+                                                 "rule",      "result",  "client" };
+
+struct row {
+    struct gs_slice labels[LABELS];
+    uint64_t requests;
+};
+
+struct table {
+    struct gs_arena arena;
+    struct gs_slice ns, service; /* only these; empty: all */
+    GS_VEC(struct row) rows;     /* sorted */
+    uint64_t left_out;
+};
+
+static struct row
+row_of(const struct authz_count *c)
+{
+    struct row r = { { [PORT] = gs_slice_str(c->service),
+                       gs_slice_str(c->policy),
+                       gs_slice_str(c->rule),
+                       gs_slice_str(authz_result_text(c->result)),
+                       gs_slice_str(c->client) },
+                     c->requests };
+
+    (void)gs_slice_cut(&r.labels[PORT], '/', &r.labels[NAMESPACE]);
+    (void)gs_slice_cut(&r.labels[PORT], ':', &r.labels[SERVICE]);
+    return r;
+}
+
+static int
+compare_rows(const struct row *a, const struct row *b)
+{
+    int order = 0;
+
+    for (size_t i = 0; i < LABELS && order == 0; i++)
+        order = gs_slice_cmp(a->labels[i], b->labels[i]);
+    return order;
+}
+
+static void
+add_row(struct table *t, struct row r)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&t->rows, other, compare_rows(other, &r) < 0);
+
+    if ((t->ns.len > 0 && !gs_slice_eq(t->ns, r.labels[NAMESPACE])) ||
+        (t->service.len > 0 && !gs_slice_eq(t->service, r.labels[SERVICE])))
+        return;
+    if (at < t->rows.count && compare_rows(&t->rows.items[at], &r) == 0) {
+        t->rows.items[at].requests += r.requests;
+    } else if (t->rows.count == ROWS_MAX) {
+        t->left_out++;
+    } else {
+        for (size_t i = 0; i < LABELS; i++)
+            r.labels[i] = gs_arena_copy(&t->arena, r.labels[i]);
+        *GS_VEC_INSERT(&t->rows, at) = r;
+    }
+}
+
+static void
+add_count(void *table, const struct authz_count *c)
+{
+    add_row(table, row_of(c));
+}
+
+static void
+merge_item(void *table, const struct tree *item)
+{
+    const struct tree *requests = tree_find(item, "requests");
+    struct row r;
+
+    for (size_t i = 0; i < LABELS; i++) {
+        const struct tree *t = tree_find(item, label_names[i]);
+
+        r.labels[i] = t && t->kind == TREE_SCALAR && !tree_is_null(t) ? t->text : GS_SLICE("");
+        if (r.labels[i].len > CALLER_NAME_MAX ||
+            (r.labels[i].len > 0 && !stat_is_label(r.labels[i])))
+            return;
+    }
+    if (requests && gs_slice_to_u64(requests->text, &r.requests))
+        add_row(table, r);
+}
+
+static struct table *
+table_new(const struct node *n, const struct admin_request *r)
+{
+    struct table *t = gs_zalloc(sizeof(*t));
+
+    gs_arena_init(&t->arena, NULL, 0, 4096);
+    (void)admin_query(r, "namespace", &t->ns);
+    (void)admin_query(r, "service", &t->service);
+    authz_each_count(n->proxy, add_count, t);
+    return t;
+}
+
+/* Frees the table. */
+static void
+write_rows(struct node *unused, void *table, struct json_out *j)
+{
+    struct table *t = table;
+
+    (void)unused;
+    for (size_t i = 0; i < t->rows.count; i++) {
+        const struct row *r = &t->rows.items[i];
+        uint64_t port;
+
+        json_obj(j);
+        for (size_t k = 0; k < LABELS; k++) {
+            if (k == PORT && gs_slice_to_u64(r->labels[k], &port))
+                json_ku64(j, label_names[k], port);
+            else
+                json_kstr(j, label_names[k], r->labels[k].len > 0 ? r->labels[k].ptr : NULL);
+        }
+        json_ku64(j, "requests", r->requests);
+        json_obj_end(j);
+    }
+    gs_arena_fini(&t->arena);
+    gs_free(t->rows.items);
+    gs_free(t);
+}
+
+static void
+finish(void *table, struct json_out *j)
+{
+    const struct table *t = table;
+
+    if (t->left_out > 0)
+        json_ku64(j, "left_out", t->left_out);
+    json_key(j, "authz");
+    json_arr(j);
+    write_rows(NULL, table, j);
+    json_arr_end(j);
+}
+
+void
+api_decisions(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    gather_reply(n, c,
+                 &(struct gather){ .list = "authz", .local = write_rows, .arg = table_new(n, r) });
+}
+
+void
+api_authz(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    gather_start(n, c,
+                 &(struct gather){ .list = "authz",
+                                   .path = gather_path(r, "decisions?"),
+                                   .merge = merge_item,
+                                   .finish = finish,
+                                   .arg = table_new(n, r) });
+}
+
+/* ---- metrics ---- */
+
+/* Names of objects and addresses need no escapes. */
+static void
+put_series(void *out, const struct authz_count *c)
+{
+    struct row r = row_of(c);
+
+    (void)gs_buf_put_str(out, "gossamer_authz_total");
+    for (size_t i = 0; i < LABELS; i++)
+        (void)gs_buf_printf(out, "%c%s=\"%.*s\"", i == 0 ? '{' : ',', label_names[i],
+                            GS_SLICE_FMT(r.labels[i]));
+    (void)gs_buf_printf(out, "} %" PRIu64 "\n", r.requests);
+}
+
+void
+decisions_put_metrics(const struct node *n, struct gs_buf *out)
+{
+    metrics_family(out, "gossamer_authz_total", "counter",
+                   "Decisions about requests to local instances, by rule and result.");
+    authz_each_count(n->proxy, put_series, out);
+}
+
+/* ---- warnings ---- */
+
+#define OLD_TEXT "security policy is NOT enforced for instances on nodes with an older version: %s"
+#define OLD_HINT "upgrade these nodes; until then, everybody can call their instances"
+
+static struct check_names
+old_members(const struct node *n)
+{
+    struct check_names names = { .count = 0 };
+    const struct roster_node *r;
+
+    for (size_t at = 0; roster_next(n->peers.members, &at, &r);) {
+        if ((r->state == GOSSIP_ALIVE || r->state == GOSSIP_SUSPECT) && r->inbound.len > 0 &&
+            !r->authorizes)
+            check_names_add(&names, "%.*s", GS_SLICE_FMT(r->name));
+    }
+    return names;
+}
+
+void
+decisions_warn(struct edit *e)
+{
+    struct gs_problems *p = &e->problems;
+    struct check_names old;
+    bool guards = false;
+
+    for (size_t i = 0; i < e->object_count; i++)
+        guards = guards || policy_kind_guards(e->objects[i]->kind);
+    if (!guards)
+        return;
+    old = old_members(e->node);
+    if (old.count > 0)
+        gs_problem_hint(p,
+                        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
+                                        OLD_TEXT, check_names_text(&old)),
+                        OLD_HINT);
+    if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF)
+        gs_problem_hint(p,
+                        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
+                                        "identity.mode is off: no caller has a principal or a "
+                                        "namespace, and STRICT refuses all requests"),
+                        "set identity.mode: mesh on all nodes");
+}
+
+struct recent {
+    uint64_t now_ms;
+    struct check_names clients;
+};
+
+static void
+add_plaintext(void *arg, const struct authz_count *c)
+{
+    struct recent *r = arg;
+
+    if (c->result == AUTHZ_PLAINTEXT && c->last_ms + RECENT_MS > r->now_ms)
+        check_names_add(&r->clients, "%s to %s", c->client, c->service);
+}
+
+void
+decisions_put_checks(struct check_lines *l, const struct node *n)
+{
+    struct recent r = { .now_ms = n->loop->now_ms };
+    struct check_names old = old_members(n);
+    struct model_object o;
+    bool guards = false;
+
+    for (size_t at = 0; !guards && model_next_object(n->model, &at, &o);)
+        guards = policy_kind_guards(o.kind);
+    if (guards && old.count > 0)
+        check_put(l, "security", "authorization", CHECK_ERROR, OLD_HINT, OLD_TEXT,
+                  check_names_text(&old));
+    authz_each_count(n->proxy, add_plaintext, &r);
+    if (r.clients.count > 0)
+        check_put(l, "security", "plaintext_clients", CHECK_WARNING,
+                  "gossamer authz lists them; a PeerAuthentication with mode STRICT refuses them",
+                  "requests without mutual TLS in the last 10 minutes: %s",
+                  check_names_text(&r.clients));
+}

@@ -1,0 +1,370 @@
+/* guards.c - from AuthorizationPolicies and PeerAuthentications to the guard of an instance.
+ *
+ * If this node cannot read the newest version of an object, only its namespace is known. Then an
+ * AuthorizationPolicy denies all requests there, and a PeerAuthentication is STRICT. */
+#include <gossamer/alloc.h>
+#include <gossamer/path.h>
+
+#include "mesh/model/build/build.h"
+#include "mesh/model/records/security.h"
+
+#define NAMES_SHOWN 3
+
+struct candidate {
+    const struct object *o;
+    const struct authz_policy *built; /* shared by the instances; NULL: not needed yet */
+};
+
+struct building {
+    const struct model *m;
+    const struct service *service;
+    struct gs_arena *arena;
+    GS_VEC(struct candidate) candidates;
+};
+
+/* ---- which objects apply ---- */
+
+static bool
+is_unreadable(const struct object *o)
+{
+    return o->latest && o->latest->rejected;
+}
+
+static bool
+may_apply(const struct model *m, const struct object *o, struct gs_slice ns)
+{
+    return policy_kind_guards(o->kind) && (o->active || is_unreadable(o)) &&
+           (gs_slice_eq(o->ns, ns) || gs_slice_eq(o->ns, m->o.root_ns));
+}
+
+void
+guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
+{
+    if (!offers_find(s, m->catalog.self))
+        return;
+    for (size_t i = 0; i < m->objects.count; i++) {
+        const struct object *o = m->objects.items[i];
+        const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
+
+        if (!may_apply(m, o, s->ns))
+            continue;
+        (void)gs_buf_put_slice(out, o->key);
+        (void)gs_buf_put(out, &v->hash, sizeof(v->hash));
+    }
+}
+
+bool
+guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
+              const struct endpoint *e)
+{
+    const struct az_selector *selector = security_selector(o);
+    struct dr_subset subset = { .labels = { .items = selector->labels.items,
+                                            .count = selector->labels.count } };
+    bool authorizes = o->kind == POLICY_AUTHORIZATION, same_ns = gs_slice_eq(o->ns, s->ns);
+    bool mesh_wide =
+        gs_slice_eq(o->ns, m->o.root_ns) && (authorizes || selector->labels.count == 0);
+    size_t count = 0;
+    const struct az_target *targets = authorizes ? security_targets(&o->authz, &count) : NULL;
+
+    if (e->origin)
+        return false;
+    for (size_t i = 0; same_ns && i < count; i++) {
+        if (gs_slice_eq(targets[i].name.text, s->name))
+            return true;
+    }
+    return count == 0 && (same_ns || mesh_wide) &&
+           catalog_selects(&subset, e->labels, e->label_count);
+}
+
+/* ---- AuthorizationPolicy ---- */
+
+static struct authz_name
+name_of(const struct building *b, const struct object *o, const char *rule)
+{
+    const struct service *s = b->service;
+    struct authz_name n = { "", rule, gs_hash(rule, strlen(rule), s->port) };
+
+    n.id = gs_hash(s->name.ptr, s->name.len, gs_hash(s->ns.ptr, s->ns.len, n.id));
+    if (o) {
+        n.policy =
+            gs_arena_printf(b->arena, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+        n.id = gs_hash(o->key.ptr, o->key.len, n.id);
+    }
+    return n;
+}
+
+struct compiling { /* one policy */
+    struct gs_arena *arena;
+    struct gs_slice ns;
+    bool reads_path;
+    GS_VEC(struct authz_condition) conditions; /* of the current clause */
+};
+
+static struct authz_value
+build_value(const struct compiling *c, enum authz_key key, struct gs_slice text)
+{
+    struct gs_slice ns = c->ns;
+    struct authz_value v;
+
+    GS_ASSERT(!security_value(key, text, &v)); /* active objects are valid */
+    if (key == AUTHZ_PATH) {
+        v.text = path_decode(v.text, gs_arena_bytes(c->arena, v.text.len + 1));
+    } else if (key == AUTHZ_ACCOUNT) {
+        if (gs_slice_find(text, '/') >= 0)
+            (void)gs_slice_cut(&text, '/', &ns);
+        v.text = gs_slice_str(
+            gs_arena_printf(c->arena, "%.*s/sa/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(text)));
+    } else {
+        v.text = gs_arena_copy(c->arena, v.text);
+    }
+    return v;
+}
+
+static void
+add_condition(struct compiling *c, struct authz_condition condition,
+              const struct policy_text *items, size_t count)
+{
+    struct authz_value *values;
+
+    if (count == 0)
+        return;
+    condition.values = values = gs_arena_alloc(c->arena, count * sizeof(*values));
+    for (size_t i = 0; i < count; i++)
+        values[condition.count++] = build_value(c, condition.key, items[i].text);
+    if (condition.key == AUTHZ_HEADER)
+        condition.header = build_lower(c->arena, condition.header);
+    c->reads_path = c->reads_path || condition.key == AUTHZ_PATH;
+    *GS_VEC_PUSH(&c->conditions) = condition;
+}
+
+static void
+add_fields(struct compiling *c, enum field_type type, const void *message)
+{
+    struct security_field fields[SECURITY_FIELDS_MAX];
+    size_t count = security_fields(type, message, fields);
+
+    GS_ASSERT(count > 0);
+    for (const struct security_field *f = fields; f < fields + count; f++) {
+        struct authz_condition condition = { .key = f->key, .header = f->header };
+
+        add_condition(c, condition, f->values->any.items, f->values->any.count);
+        condition.negated = true;
+        add_condition(c, condition, f->values->none.items, f->values->none.count);
+    }
+}
+
+static struct authz_clause
+end_clause(struct compiling *c)
+{
+    size_t bytes = c->conditions.count * sizeof(struct authz_condition);
+    struct authz_clause out = { .count = (uint32_t)c->conditions.count };
+
+    if (bytes > 0)
+        out.conditions = memcpy(gs_arena_alloc(c->arena, bytes), c->conditions.items, bytes);
+    c->conditions.count = 0;
+    return out;
+}
+
+static struct authz_rule
+build_rule(struct compiling *c, const struct az_rule *r)
+{
+    struct authz_clause *next =
+        gs_arena_alloc(c->arena, (r->from.count + r->to.count + 1) * sizeof(*next));
+    struct authz_rule out = { .from = next, .to = next + r->from.count };
+
+    while (out.from_count < r->from.count) {
+        add_fields(c, TYPE_az_source, &r->from.items[out.from_count++].source);
+        *next++ = end_clause(c);
+    }
+    while (out.to_count < r->to.count) {
+        add_fields(c, TYPE_az_operation, &r->to.items[out.to_count++].operation);
+        *next++ = end_clause(c);
+    }
+    for (size_t i = 0; i < r->when.count; i++)
+        add_fields(c, TYPE_az_when, &r->when.items[i]);
+    out.when = end_clause(c);
+    return out;
+}
+
+static const struct authz_policy *
+build_deny_all(const struct building *b, const struct object *o)
+{
+    struct authz_policy *p = gs_arena_alloc(b->arena, sizeof(*p));
+    struct authz_rule *rule = gs_arena_zalloc(b->arena, sizeof(*rule));
+
+    rule->name = name_of(b, o, "unreadable");
+    *p = (struct authz_policy){ .action = AUTHZ_DENY, .rules = rule, .rule_count = 1 };
+    return p;
+}
+
+static const struct authz_policy *
+build_policy(const struct building *b, const struct object *o)
+{
+    const struct authorization *a = &o->active->object->authz;
+    struct authz_policy *p = gs_arena_alloc(b->arena, sizeof(*p));
+    struct authz_rule *rules = gs_arena_alloc(b->arena, (a->rules.count + 1) * sizeof(*rules));
+    struct compiling c = { .arena = b->arena, .ns = o->ns };
+    size_t targets;
+
+    for (size_t i = 0; i < a->rules.count; i++) {
+        rules[i] = build_rule(&c, &a->rules.items[i]);
+        rules[i].name = name_of(b, o, gs_arena_printf(b->arena, "rules[%zu]", i));
+    }
+    gs_free(c.conditions.items);
+    (void)security_targets(a, &targets);
+    *p = (struct authz_policy){
+        .action = gs_slice_eq(a->action.text, GS_SLICE("DENY"))    ? AUTHZ_DENY
+                  : gs_slice_eq(a->action.text, GS_SLICE("AUDIT")) ? AUTHZ_AUDIT
+                                                                   : AUTHZ_ALLOW,
+        .dry_run = security_is_dry_run(o->active->object),
+        .reads_path = c.reads_path,
+        .port = targets > 0 ? b->service->port : 0,
+        .rules = rules,
+        .rule_count = (uint32_t)a->rules.count,
+    };
+    return p;
+}
+
+static void
+add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g)
+{
+    const struct authz_policy **all =
+        gs_arena_alloc(b->arena, b->candidates.count * sizeof(const struct authz_policy *));
+    unsigned allowing = 0;
+
+    g->policies = all;
+    for (size_t i = 0; i < b->candidates.count; i++) {
+        struct candidate *c = &b->candidates.items[i];
+
+        if (c->o->kind != POLICY_AUTHORIZATION ||
+            (!is_unreadable(c->o) && !guards_select(b->m, c->o->active->object, b->service, e)))
+            continue;
+        if (!c->built)
+            c->built = is_unreadable(c->o) ? build_deny_all(b, c->o) : build_policy(b, c->o);
+        all[g->policy_count++] = c->built;
+        g->reads_path = g->reads_path || c->built->reads_path;
+        g->has_dry_run = g->has_dry_run || c->built->dry_run;
+        if (c->built->action == AUTHZ_ALLOW && allowing++ <= NAMES_SHOWN)
+            g->allowing =
+                gs_arena_printf(b->arena, "%s%s%s%s", g->allowing, allowing > 1 ? ", " : "",
+                                allowing > NAMES_SHOWN ? "..." : name_of(b, c->o, "").policy,
+                                c->built->dry_run ? " (dry run)" : "");
+    }
+}
+
+/* ---- PeerAuthentication ---- */
+
+static bool
+is_set(const struct pa_mtls *m)
+{
+    return m->mode.place.given && !gs_slice_eq(m->mode.text, GS_SLICE("UNSET"));
+}
+
+static const struct pa_mtls *
+mtls_of(const struct peer_authentication *p, uint16_t port)
+{
+    for (size_t i = 0; i < p->ports.count; i++) {
+        uint64_t n;
+
+        if (gs_slice_to_u64(p->ports.items[i].name, &n) && n == port &&
+            is_set(&p->ports.items[i].value))
+            return &p->ports.items[i].value;
+    }
+    return &p->mtls;
+}
+
+/* The narrowest scope that sets a mode decides. Within a scope, only the oldest object counts. */
+static const struct object *
+find_strict(const struct building *b, const struct endpoint *e)
+{
+    enum { WORKLOAD, NAMESPACE, MESH, SCOPES };
+    const struct object *oldest[SCOPES] = { NULL };
+
+    for (size_t i = 0; i < b->candidates.count; i++) {
+        const struct object *o = b->candidates.items[i].o, **at;
+
+        if (o->kind != POLICY_PEER_AUTHENTICATION)
+            continue;
+        if (is_unreadable(o))
+            return o;
+        if (!guards_select(b->m, o->active->object, b->service, e))
+            continue;
+        at = &oldest[o->active->object->peer.selector.labels.count > 0 ? WORKLOAD
+                     : gs_slice_eq(o->ns, b->service->ns)              ? NAMESPACE
+                                                                       : MESH];
+        if (!*at || object_precedence(o->active->object, o->active->born_hlc, (*at)->active->object,
+                                      (*at)->active->born_hlc) < 0)
+            *at = o;
+    }
+    for (size_t i = 0; i < SCOPES; i++) {
+        const struct pa_mtls *m =
+            oldest[i] ? mtls_of(&oldest[i]->active->object->peer, e->addr.port) : NULL;
+
+        if (m && is_set(m))
+            return gs_slice_eq(m->mode.text, GS_SLICE("STRICT")) ? oldest[i] : NULL;
+    }
+    return NULL;
+}
+
+/* ---- guards ---- */
+
+static void
+find_candidates(struct building *b)
+{
+    for (size_t i = 0; i < b->m->objects.count; i++) {
+        if (may_apply(b->m, b->m->objects.items[i], b->service->ns))
+            *GS_VEC_PUSH(&b->candidates) = (struct candidate){ b->m->objects.items[i], NULL };
+    }
+}
+
+static const struct authz_guard *
+build_guard(struct building *b, const struct endpoint *e)
+{
+    struct authz_guard g = { .instance = e->addr, .allowing = "" };
+    const struct object *strict;
+
+    if (b->candidates.count == 0 || e->origin)
+        return NULL;
+    add_policies(b, e, &g);
+    strict = find_strict(b, e);
+    if (strict) {
+        struct authz_name *name = gs_arena_alloc(b->arena, sizeof(*name));
+
+        *name = name_of(b, strict, is_unreadable(strict) ? "unreadable" : "STRICT");
+        g.strict = name;
+    } else if (g.policy_count == 0) {
+        return NULL;
+    }
+    g.fallback = name_of(b, NULL, "default");
+    return memcpy(gs_arena_alloc(b->arena, sizeof(g)), &g, sizeof(g));
+}
+
+void
+guards_build(const struct model *m, struct service_blob *blob, struct endpoint *endpoints)
+{
+    struct building b = { m, &blob->service, &blob->arena };
+    uint32_t local = 0;
+
+    for (uint32_t i = 0; i < blob->service.endpoint_count; i++) {
+        if (!endpoints[i].local)
+            continue;
+        if (local++ == 0)
+            find_candidates(&b);
+        endpoints[i].guard = build_guard(&b, &endpoints[i]);
+        blob->service.guarded = blob->service.guarded || endpoints[i].guard;
+    }
+    gs_free(b.candidates.items);
+}
+
+const struct authz_guard *
+model_guard(const struct model *m, const struct service *s, const struct endpoint *e,
+            struct gs_arena *a)
+{
+    struct building b = { m, s, a };
+    const struct authz_guard *g;
+
+    find_candidates(&b);
+    g = build_guard(&b, e);
+    gs_free(b.candidates.items);
+    return g;
+}

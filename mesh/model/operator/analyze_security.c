@@ -1,0 +1,117 @@
+/* analyze_security.c - AuthorizationPolicies and PeerAuthentications that protect less than they
+ * seem to. */
+#include "mesh/model/build/build.h"
+#include "mesh/model/operator/analyze.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/model/records/security.h"
+
+struct selected {                        /* the instances that an object applies to */
+    uint8_t ports[(UINT16_MAX + 1) / 8]; /* one bit for each */
+    uint16_t example;                    /* one of these ports; 0: there is no instance */
+    size_t targets;                      /* if there are any, the ports of the services count */
+};
+
+static void
+find_selected(const struct model *m, const struct policy_object *o, struct selected *out)
+{
+    const struct snapshot *root = snapshot_current(m->o.hub);
+
+    if (o->kind == POLICY_AUTHORIZATION)
+        (void)security_targets(&o->authz, &out->targets);
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            if (!guards_select(m, o, s, &s->endpoints[k]))
+                continue;
+            out->example = out->targets > 0 ? s->port : s->endpoints[k].addr.port;
+            out->ports[out->example / 8] |= (uint8_t)(1U << out->example % 8);
+        }
+    }
+}
+
+static void
+check_port(struct reader *r, const struct selected *s, const char *field, struct gs_slice text,
+           struct policy_place at)
+{
+    struct authz_value v;
+
+    if (security_value(AUTHZ_PORT, text, &v) || (s->ports[v.addr.port / 8] >> v.addr.port % 8 & 1))
+        return;
+    gs_problem_hint(r->problems,
+                    reader_warning(r, field, CODE_POLICY_UNREACHED, at,
+                                   "nothing that this object applies to has this port"),
+                    "write the port %s, such as %u",
+                    s->targets > 0 ? "of the service" : "that the instance listens on", s->example);
+}
+
+static void
+check_ports(struct reader *r, enum field_type type, const void *message, void *selected)
+{
+    struct security_field fields[SECURITY_FIELDS_MAX];
+    size_t count = security_fields(type, message, fields);
+
+    for (const struct security_field *f = fields; f < fields + count; f++) {
+        const struct az_values *v = f->values;
+
+        for (size_t i = 0; f->key == AUTHZ_PORT && i < v->any.count; i++)
+            check_port(r, selected, f->name, v->any.items[i].text, v->any.items[i].place);
+        for (size_t i = 0; f->key == AUTHZ_PORT && i < v->none.count; i++)
+            check_port(r, selected, f->not_name, v->none.items[i].text, v->none.items[i].place);
+    }
+}
+
+/* Does `wide` select every instance that `narrow` selects, in the same scope? */
+static bool
+covers(const struct az_selector *wide, const struct az_selector *narrow)
+{
+    size_t shared = 0;
+
+    for (size_t i = 0; i < wide->labels.count; i++) {
+        for (size_t k = 0; k < narrow->labels.count; k++)
+            shared += gs_slice_eq(wide->labels.items[i].name, narrow->labels.items[k].name) &&
+                      gs_slice_eq(wide->labels.items[i].value, narrow->labels.items[k].value);
+    }
+    return shared == wide->labels.count && (shared > 0 || narrow->labels.count == 0);
+}
+
+static void
+check_shadowed(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
+{
+    for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
+        if (b->o->kind == a->o->kind && gs_slice_eq(b->o->ns, a->o->ns) &&
+            !gs_slice_eq(b->o->name, a->o->name) &&
+            object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) < 0 &&
+            covers(&b->o->peer.selector, &a->o->peer.selector))
+            (void)reader_problem(
+                r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, a->o->place,
+                "no effect: the older PeerAuthentication %.*s applies to the same instances",
+                GS_SLICE_FMT(b->o->name));
+    }
+}
+
+void
+analyze_security(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
+{
+    const struct policy_object *o = a->o;
+    struct selected selected = { .example = 0 };
+
+    if (o->kind == POLICY_PEER_AUTHENTICATION)
+        check_shadowed(s, r, a);
+    if (!s->m)
+        return;
+    find_selected(s->m, o, &selected);
+    if (selected.example == 0) {
+        gs_problem_hint(r->problems,
+                        reader_warning(r, NULL, CODE_POLICY_EMPTY, o->place,
+                                       "it applies to no instance, so it protects nothing yet"),
+                        "compare its namespace and %s with: gossamer endpoints -o wide",
+                        selected.targets > 0 ? "targets" : "labels");
+    } else if (o->kind == POLICY_AUTHORIZATION) {
+        field_visit(r, TYPE_authorization, &o->authz, check_ports, &selected);
+    } else {
+        for (size_t i = 0; i < o->peer.ports.count; i++)
+            check_port(r, &selected, "portLevelMtls", o->peer.ports.items[i].name,
+                       o->peer.ports.items[i].name_place);
+    }
+}

@@ -1,0 +1,410 @@
+/* security.c - see security.h. Also the checks of both kinds. */
+#include "mesh/model/records/security.h"
+
+#include <gossamer/label.h>
+
+#include "mesh/model/records/checks.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
+
+#define DRY_RUN "istio.io/dry-run"
+#define TRUE_WORDS "true True TRUE t T 1" /* as Istio reads the annotation */
+#define FALSE_WORDS "false False FALSE f F 0"
+
+/* ---- fields ---- */
+
+static const char *const when_names[] = {
+    "source.principal",   "source.namespace", "source.serviceAccount",
+    "source.trustDomain", "source.ip",        "remote.ip",
+    "destination.ip",     "destination.port", "request.headers[NAME]"
+};
+static const enum authz_key when_keys[] = { AUTHZ_PRINCIPAL,   AUTHZ_NAMESPACE, AUTHZ_ACCOUNT,
+                                            AUTHZ_DOMAIN,      AUTHZ_SOURCE_IP, AUTHZ_SOURCE_IP,
+                                            AUTHZ_INSTANCE_IP, AUTHZ_PORT };
+
+static bool
+read_key(struct gs_slice key, struct security_field *out)
+{
+    const struct gs_slice start = GS_SLICE("request.headers[");
+
+    for (size_t i = 0; i < GS_COUNT(when_keys); i++) {
+        out->key = when_keys[i];
+        if (gs_slice_eq(key, gs_slice_str(when_names[i])))
+            return true;
+    }
+    if (!gs_slice_starts(key, start) || !gs_slice_ends(key, GS_SLICE("]")))
+        return false;
+    out->header = gs_slice(key.ptr + start.len, key.len - start.len - 1);
+    if (gs_slice_eq_nocase(out->header, GS_SLICE("host")) || is_among(out->header, ":authority"))
+        out->key = AUTHZ_HOST;
+    else
+        out->key = is_among(out->header, ":method") ? AUTHZ_METHOD : AUTHZ_HEADER;
+    return true;
+}
+
+size_t
+security_fields(enum field_type type, const void *message,
+                struct security_field out[SECURITY_FIELDS_MAX])
+{
+    if (type == TYPE_az_source) {
+        const struct az_source *s = message;
+        const struct security_field all[] = {
+            { "principals", "notPrincipals", AUTHZ_PRINCIPAL, &s->principals },
+            { "namespaces", "notNamespaces", AUTHZ_NAMESPACE, &s->namespaces },
+            { "serviceAccounts", "notServiceAccounts", AUTHZ_ACCOUNT, &s->accounts },
+            { "trustDomains", "notTrustDomains", AUTHZ_DOMAIN, &s->domains },
+            { "ipBlocks", "notIpBlocks", AUTHZ_SOURCE_IP, &s->ips },
+            { "remoteIpBlocks", "notRemoteIpBlocks", AUTHZ_SOURCE_IP, &s->remote_ips },
+        };
+
+        memcpy(out, all, sizeof(all));
+        return GS_COUNT(all);
+    }
+    if (type == TYPE_az_operation) {
+        const struct az_operation *o = message;
+        const struct security_field all[] = {
+            { "hosts", "notHosts", AUTHZ_HOST, &o->hosts },
+            { "ports", "notPorts", AUTHZ_PORT, &o->ports },
+            { "methods", "notMethods", AUTHZ_METHOD, &o->methods },
+            { "paths", "notPaths", AUTHZ_PATH, &o->paths },
+        };
+
+        memcpy(out, all, sizeof(all));
+        return GS_COUNT(all);
+    }
+    if (type == TYPE_az_when) {
+        const struct az_when *w = message;
+
+        *out = (struct security_field){ "values", "notValues", .values = &w->values };
+        return read_key(w->key.text, out);
+    }
+    return 0;
+}
+
+static const struct policy_pair *
+find_dry_run(const struct policy_object *o)
+{
+    for (size_t i = 0; i < o->metadata.annotations.count; i++) {
+        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(DRY_RUN)))
+            return &o->metadata.annotations.items[i];
+    }
+    return NULL;
+}
+
+bool
+security_is_dry_run(const struct policy_object *o)
+{
+    const struct policy_pair *p = find_dry_run(o);
+
+    return p && is_among(p->value, TRUE_WORDS);
+}
+
+const struct az_target *
+security_targets(const struct authorization *a, size_t *count)
+{
+    *count = a->target.place.given ? 1 : a->targets.count;
+    return a->target.place.given ? &a->target : a->targets.items;
+}
+
+const struct az_selector *
+security_selector(const struct policy_object *o)
+{
+    return o->kind == POLICY_AUTHORIZATION ? &o->authz.selector : &o->peer.selector;
+}
+
+/* ---- values ---- */
+
+static bool
+contains(struct gs_slice s, const char *part)
+{
+    return memmem(s.ptr, s.len, part, strlen(part)) != NULL;
+}
+
+static const char *
+read_network(struct gs_slice rest, struct authz_value *out)
+{
+    struct gs_slice first = rest;
+    bool valid = gs_slice_cut(&rest, '/', &first) && gs_addr_parse_ip(&out->addr, first);
+    uint64_t all = out->addr.family == 4 ? 32 : 128, bits = all;
+
+    if (!valid || (rest.ptr && !gs_slice_to_u64(rest, &bits)) || bits > all)
+        return "must be an IP address, or a range such as 10.0.0.0/8";
+    out->bits = (uint8_t)bits;
+    return NULL;
+}
+
+static const char *
+read_port(struct gs_slice text, struct authz_value *out)
+{
+    uint64_t n;
+
+    if (!gs_slice_to_u64(text, &n) || n == 0 || n > UINT16_MAX)
+        return "must be a port from 1 to 65535";
+    out->addr.port = (uint16_t)n;
+    return NULL;
+}
+
+static const char *
+read_template(struct gs_slice rest, struct authz_value *out)
+{
+    struct gs_slice part;
+    bool ended = false;
+
+    out->form = AUTHZ_TEMPLATE;
+    while (gs_slice_cut(&rest, '/', &part)) {
+        if (!contains(part, "*") && !contains(part, "{") && !contains(part, "}"))
+            continue;
+        if (!is_among(part, "{*} {**}"))
+            return "in a path template, '*', '{' and '}' may only form a whole segment {*} or {**}";
+        if (ended)
+            return "{**} must be the last operator of a path template";
+        ended = is_among(part, "{**}");
+    }
+    return NULL;
+}
+
+static void
+read_pattern(enum authz_key key, struct authz_value *v)
+{
+    const struct gs_slice scheme = GS_SLICE("spiffe://"), alias = GS_SLICE("cluster.local");
+
+    if (key == AUTHZ_PRINCIPAL && gs_slice_starts(v->text, scheme))
+        v->text = gs_slice_from(v->text, scheme.len);
+    v->own_domain = key == AUTHZ_PRINCIPAL ? gs_slice_starts(v->text, GS_SLICE("cluster.local/"))
+                                           : key == AUTHZ_DOMAIN && gs_slice_eq(v->text, alias);
+    if (v->own_domain)
+        v->text = gs_slice_from(v->text, alias.len);
+    if (gs_slice_starts(v->text, GS_SLICE("*"))) {
+        v->form = AUTHZ_SUFFIX;
+        v->text = gs_slice_from(v->text, 1);
+    } else if (gs_slice_ends(v->text, GS_SLICE("*"))) {
+        v->form = AUTHZ_PREFIX;
+        v->text.len--;
+    }
+}
+
+const char *
+security_value(enum authz_key key, struct gs_slice text, struct authz_value *out)
+{
+    *out = (struct authz_value){ .form = AUTHZ_EXACT, .text = text };
+    if (text.len == 0)
+        return "must not be empty";
+    if (key == AUTHZ_SOURCE_IP || key == AUTHZ_INSTANCE_IP)
+        return read_network(text, out);
+    if (key == AUTHZ_PORT)
+        return read_port(text, out);
+    if (key == AUTHZ_PATH && (contains(text, "{*}") || contains(text, "{**}")))
+        return read_template(text, out);
+    if (key == AUTHZ_ACCOUNT &&
+        (contains(text, "*") || text.ptr[0] == '/' || text.ptr[text.len - 1] == '/' ||
+         gs_slice_find(text, '/') != gs_slice_rfind(text, '/')))
+        return "must be NAME or NAMESPACE/NAME, without '*'";
+    read_pattern(key, out);
+    if ((key == AUTHZ_NAMESPACE || key == AUTHZ_DOMAIN) && contains(out->text, "*"))
+        return "may have one '*', at the beginning or at the end";
+    return NULL;
+}
+
+/* ---- checks ---- */
+
+/* Why a valid value will not match what its author expects; NULL: no reason. */
+static const char *
+find_mistake(enum authz_key key, const struct authz_value *v)
+{
+    static const char *const removed[] = { "//", "/./", "/../", ";", "?", "%2F", "%2f" };
+
+    if (key != AUTHZ_HEADER && v->form != AUTHZ_TEMPLATE && contains(v->text, "*"))
+        return "only one '*' at the beginning or at the end is a wildcard; others are plain text";
+    if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !contains(v->text, "/"))
+        return "no caller has this principal: write cluster.local/ns/NAMESPACE/sa/SERVICE";
+    if (key == AUTHZ_PATH && v->form != AUTHZ_SUFFIX && !gs_slice_starts(v->text, GS_SLICE("/")))
+        return "no path matches this, because every path begins with '/'";
+    for (size_t i = 0; key == AUTHZ_PATH && i < GS_COUNT(removed); i++) {
+        if (contains(v->text, removed[i]))
+            return "paths are compared in normal form: write it without a query, ';', '//', dot "
+                   "segments and %2F";
+    }
+    return NULL;
+}
+
+static void
+check_values(struct reader *r, const char *field, enum authz_key key,
+             const struct policy_text *items, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct authz_value v;
+        const char *wrong = security_value(key, items[i].text, &v);
+        const char *mistake = wrong ? NULL : find_mistake(key, &v);
+        size_t mark = reader_enter(r, gs_slice_str(field));
+
+        (void)reader_enter_index(r, i);
+        reader_require(r, !wrong, NULL, items[i].place, wrong);
+        if (mistake)
+            (void)reader_warning(r, NULL, CODE_POLICY_UNREACHED, items[i].place, mistake);
+        reader_leave(r, mark);
+    }
+}
+
+static void
+check_fields(struct reader *r, enum field_type type, const void *message)
+{
+    struct security_field fields[SECURITY_FIELDS_MAX];
+    size_t count = security_fields(type, message, fields);
+    bool empty = count > 0;
+
+    for (const struct security_field *f = fields; f < fields + count; f++) {
+        const struct az_values *v = f->values;
+
+        check_values(r, f->name, f->key, v->any.items, v->any.count);
+        check_values(r, f->not_name, f->key, v->none.items, v->none.count);
+        if (v->any.count + v->none.count > 0 || v->any.place.reported || v->none.place.reported)
+            empty = false;
+    }
+    reader_require(r, !empty, NULL, *(const struct policy_place *)message,
+                   "needs at least one value; leave it out to match all requests");
+}
+
+/* Headers that the proxy removes or writes itself cannot be compared. */
+static bool
+is_visible(struct gs_slice name)
+{
+    return gs_slice_eq_nocase(name, GS_SLICE("upgrade")) ||
+           (is_header_name(name) && !is_proxy_header(name) &&
+            !gs_slice_eq_nocase(name, GS_SLICE("proxy-authorization")) &&
+            !gs_slice_eq_nocase(name, GS_SLICE("x-forwarded-client-cert")));
+}
+
+static void
+check_key(struct reader *r, const struct policy_text *key)
+{
+    struct security_field f;
+    struct gs_problem *item;
+    size_t mark;
+
+    (void)reader_missing(r, "key", key->place, "a key is required");
+    if (!key->place.given ||
+        (read_key(key->text, &f) && (f.key != AUTHZ_HEADER || is_visible(f.header))))
+        return;
+    mark = reader_enter(r, GS_SLICE("key"));
+    item = reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, key->place,
+                          "the key %.*s is not supported in this version", GS_SLICE_FMT(key->text));
+    (void)gs_problem_suggest(r->problems, item, key->text, when_names, GS_COUNT(when_names),
+                             "keys");
+    reader_leave(r, mark);
+}
+
+static void
+check_target(struct reader *r, const struct az_target *t, struct gs_slice ns)
+{
+    if (!is_among(t->kind.text, "Service") ||
+        (t->group.text.len > 0 && !is_among(t->group.text, "core")))
+        gs_problem_hint(
+            r->problems,
+            reader_error(r, "kind", CODE_POLICY_UNSUPPORTED, t->kind.place,
+                         "a target other than a Service is not supported in this version"),
+            "write { kind: Service, name: NAME }, or use `selector`");
+    reader_require(r, name_is_subdomain(t->name.text), "name", t->name.place,
+                   "must be the name of a service");
+    reader_require(r, t->ns.text.len == 0 || gs_slice_eq(t->ns.text, ns), "namespace", t->ns.place,
+                   "the service must be in the namespace of the policy");
+}
+
+static void
+check_rule(struct reader *r, const struct az_rule *rule)
+{
+    static const char empty[] = "must not be empty; leave it out to match all requests";
+
+    reader_require(r, !rule->from.place.given || rule->from.count > 0, "from", rule->from.place,
+                   empty);
+    reader_require(r, !rule->to.place.given || rule->to.count > 0, "to", rule->to.place, empty);
+}
+
+static void
+check_mtls(struct reader *r, const struct pa_mtls *m)
+{
+    reader_require_word(r, "mode", &m->mode, "STRICT, PERMISSIVE, DISABLE, UNSET");
+    if (is_among(m->mode.text, "DISABLE"))
+        (void)reader_warning(r, "mode", CODE_POLICY_PARTLY, m->mode.place,
+                             "DISABLE acts like PERMISSIVE: traffic between nodes stays encrypted");
+}
+
+static void
+check_selector(struct reader *r, const struct az_selector *s)
+{
+    check_pairs(r, "matchLabels", s->labels.items, s->labels.count, label_check_value);
+}
+
+static void
+check_part(struct reader *r, enum field_type type, const void *message, void *ns)
+{
+    if (type == TYPE_az_selector)
+        check_selector(r, message);
+    else if (type == TYPE_az_target)
+        check_target(r, message, *(const struct gs_slice *)ns);
+    else if (type == TYPE_az_rule)
+        check_rule(r, message);
+    else if (type == TYPE_az_from)
+        (void)reader_missing(r, "source", ((const struct az_from *)message)->source.place,
+                             "a source is required");
+    else if (type == TYPE_az_to)
+        (void)reader_missing(r, "operation", ((const struct az_to *)message)->operation.place,
+                             "an operation is required");
+    else if (type == TYPE_az_when)
+        check_key(r, &((const struct az_when *)message)->key);
+    else if (type == TYPE_pa_mtls)
+        check_mtls(r, message);
+    check_fields(r, type, message);
+}
+
+static void
+check_dry_run(const struct reader *spec, const struct policy_object *o)
+{
+    struct reader r = { .file = spec->file, .problems = spec->problems };
+    const struct policy_pair *p = find_dry_run(o);
+
+    if (!p)
+        return;
+    (void)reader_enter(&r, GS_SLICE("metadata.annotations." DRY_RUN));
+    reader_require(&r, is_among(p->value, TRUE_WORDS " " FALSE_WORDS), NULL, p->place,
+                   "must be \"true\" or \"false\"");
+    reader_require(&r, o->kind == POLICY_AUTHORIZATION && !is_among(o->authz.action.text, "AUDIT"),
+                   NULL, p->place,
+                   "only the actions ALLOW and DENY of an AuthorizationPolicy have a dry run");
+}
+
+void
+check_authorization(struct reader *r, const struct policy_object *o)
+{
+    const struct authorization *a = &o->authz;
+    struct gs_slice ns = o->ns;
+
+    check_dry_run(r, o);
+    if (is_among(a->action.text, "CUSTOM"))
+        (void)reader_error(r, "action", CODE_POLICY_UNSUPPORTED, a->action.place,
+                           "the action CUSTOM is not supported in this version");
+    else
+        reader_require_word(r, "action", &a->action, "ALLOW, DENY, AUDIT");
+    reader_require(r, a->selector.place.given + a->target.place.given + (a->targets.count > 0) <= 1,
+                   NULL, a->place, "only one of selector, targetRef and targetRefs may be given");
+    reader_require(r, a->rules.count > 0 || !is_among(a->action.text, "DENY"), "rules",
+                   a->rules.place,
+                   "DENY without rules denies nothing; `rules: [{}]` denies everything");
+    field_visit(r, TYPE_authorization, a, check_part, &ns);
+}
+
+void
+check_peer_authentication(struct reader *r, const struct policy_object *o)
+{
+    const struct peer_authentication *p = &o->peer;
+    struct gs_slice ns = o->ns;
+
+    check_dry_run(r, o);
+    reader_require(r, !p->ports.place.given || (p->ports.count > 0 && p->selector.labels.count > 0),
+                   "portLevelMtls", p->ports.place, "needs a selector and at least one port");
+    for (size_t i = 0; i < p->ports.count; i++) {
+        const char *wrong = read_port(p->ports.items[i].name, &(struct authz_value){ 0 });
+
+        reader_require(r, !wrong, "portLevelMtls", p->ports.items[i].name_place, wrong);
+    }
+    field_visit(r, TYPE_peer_authentication, p, check_part, &ns);
+}

@@ -1,0 +1,26 @@
+/* security.h - the meaning of the texts in an AuthorizationPolicy or PeerAuthentication. */
+#pragma once
+
+#include <gossamer/authz.h>
+
+#include "mesh/model/records/fields.h"
+
+struct security_field {
+    const char *name, *not_name;
+    enum authz_key key;
+    const struct az_values *values;
+    struct gs_slice header;
+};
+
+/* The fields of an az_source, az_operation or az_when. Returns how many; 0 for other messages and
+ * for an unknown key. */
+#define SECURITY_FIELDS_MAX 6
+size_t security_fields(enum field_type type, const void *message,
+                       struct security_field out[SECURITY_FIELDS_MAX]);
+
+/* Parses one value. out->text points into text. Returns NULL, or why it is not valid. */
+const char *security_value(enum authz_key key, struct gs_slice text, struct authz_value *out);
+
+bool security_is_dry_run(const struct policy_object *o);
+const struct az_target *security_targets(const struct authorization *a, size_t *count);
+const struct az_selector *security_selector(const struct policy_object *o);

@@ -1,0 +1,379 @@
+/* decide.c - the decision about one request. Start reading at authz_decide().
+ *
+ * The request is forwarded unchanged, so the instance may read it differently than we do. If a path
+ * or a repeated header has several readings, the request must be allowed in all of them. */
+#include <gossamer/authz.h>
+
+#include <stdio.h>
+
+#include <gossamer/head.h>
+#include <gossamer/limits.h>
+#include <gossamer/path.h>
+
+struct request {
+    const struct authz_guard *guard;
+    const struct authz_source *from;
+    const struct head *head;
+    struct gs_slice principal, domain, ns, account; /* empty: the caller has none */
+    bool in_own_domain;
+    struct gs_slice path;       /* in the current reading; empty: it cannot be read safely */
+    struct gs_slice unresolved; /* the same with its ".." segments; empty: it has none */
+};
+
+/* ---- values ---- */
+
+static bool
+template_matches(struct gs_slice pattern, struct gs_slice path)
+{
+    while (pattern.len > 0) {
+        size_t used = 0, skipped = 1;
+
+        if (pattern.ptr[0] == '{' && gs_slice_starts(pattern, GS_SLICE("{**}")))
+            return gs_slice_ends(path, gs_slice_from(pattern, 4));
+        if (pattern.ptr[0] == '{' && gs_slice_starts(pattern, GS_SLICE("{*}"))) {
+            ptrdiff_t slash = gs_slice_find(path, '/');
+
+            used = slash < 0 ? path.len : (size_t)slash;
+            skipped = 3;
+        } else if (path.len > 0 && path.ptr[0] == pattern.ptr[0]) {
+            used = 1;
+        }
+        if (used == 0)
+            return false;
+        path = gs_slice_from(path, used);
+        pattern = gs_slice_from(pattern, skipped);
+    }
+    return path.len == 0;
+}
+
+typedef bool (*equal_fn)(struct gs_slice a, struct gs_slice b);
+
+static bool
+text_matches(const struct authz_value *v, struct gs_slice text, equal_fn equal)
+{
+    if (v->form == AUTHZ_TEMPLATE)
+        return template_matches(v->text, text);
+    if (text.len > v->text.len && v->form == AUTHZ_PREFIX)
+        text.len = v->text.len;
+    else if (text.len > v->text.len && v->form == AUTHZ_SUFFIX)
+        text = gs_slice_from(text, text.len - v->text.len);
+    return equal(v->text, text);
+}
+
+static bool
+lists_text(const struct authz_condition *c, struct gs_slice text, equal_fn equal)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (text_matches(&c->values[i], text, equal))
+            return true;
+    }
+    return false;
+}
+
+static bool
+lists_identity(const struct authz_condition *c, const struct request *r, struct gs_slice text)
+{
+    for (uint32_t i = 0; text.len > 0 && i < c->count; i++) {
+        const struct authz_value *v = &c->values[i];
+
+        if ((!v->own_domain || r->in_own_domain) &&
+            text_matches(v, gs_slice_from(text, v->own_domain ? r->domain.len : 0), gs_slice_eq))
+            return true;
+    }
+    return false;
+}
+
+static bool
+lists_address(const struct authz_condition *c, const struct gs_addr *a)
+{
+    for (const struct authz_value *v = c->values; v < c->values + c->count; v++) {
+        unsigned bytes = v->bits / 8, rest = v->bits % 8;
+
+        if (v->addr.family == a->family && memcmp(v->addr.ip, a->ip, bytes) == 0 &&
+            (rest == 0 || (v->addr.ip[bytes] ^ a->ip[bytes]) >> (8 - rest) == 0))
+            return true;
+    }
+    return false;
+}
+
+static bool
+lists_port(const struct authz_condition *c, uint16_t port)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        if (c->values[i].addr.port == port)
+            return true;
+    }
+    return false;
+}
+
+/* "Web.:080" is both "web" and "web:80". */
+static bool
+lists_host(const struct authz_condition *c, struct gs_slice authority)
+{
+    char host[HOST_BYTES_MAX + 8];
+    uint16_t port;
+    size_t len;
+
+    if (lists_text(c, authority, gs_slice_eq_nocase))
+        return true;
+    if (!head_split_authority(authority, host, &len, &port))
+        return false;
+    (void)snprintf(host + len, sizeof(host) - len, ":%u", port);
+    return lists_text(c, gs_slice(host, len), gs_slice_eq_nocase) ||
+           lists_text(c, gs_slice_str(host), gs_slice_eq_nocase);
+}
+
+/* ---- conditions ---- */
+
+/* Does it count against a request if the condition lists its value? */
+static bool
+is_blocklist(const struct authz_policy *p, const struct authz_condition *c)
+{
+    return (p->action == AUTHZ_ALLOW) == c->negated;
+}
+
+/* Servers use the first line of a repeated header, the last one, or all of them joined. */
+static bool
+lists_header(const struct authz_policy *p, const struct authz_condition *c, const struct head *h)
+{
+    bool blocks = is_blocklist(p, c);
+    char joined[AUTHZ_JOINED_MAX];
+    size_t lines = 0, len = 0;
+
+    if (gs_slice_eq(c->header, GS_SLICE("upgrade")))
+        return h->upgrade.len > 0 && lists_text(c, h->upgrade, gs_slice_eq_nocase);
+    for (size_t i = 0; i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
+        if (f->dropped || !gs_slice_eq_nocase(f->name, c->header))
+            continue;
+        if (lists_text(c, f->value, gs_slice_eq) == blocks)
+            return blocks;
+        if (lines++ > 0 && len < sizeof(joined))
+            joined[len++] = ',';
+        if (f->value.len > 0 && len + f->value.len < sizeof(joined))
+            memcpy(joined + len, f->value.ptr, f->value.len);
+        len += f->value.len;
+    }
+    if (lines < 2)
+        return lines == 1 && !blocks;
+    return len < sizeof(joined) ? lists_text(c, gs_slice(joined, len), gs_slice_eq) : blocks;
+}
+
+static bool
+lists_request(const struct authz_policy *p, const struct authz_condition *c,
+              const struct request *r)
+{
+    bool blocks = is_blocklist(p, c);
+
+    switch (c->key) {
+    case AUTHZ_PRINCIPAL:
+        return lists_identity(c, r, r->principal);
+    case AUTHZ_NAMESPACE:
+        return lists_identity(c, r, r->ns);
+    case AUTHZ_ACCOUNT:
+        return lists_identity(c, r, r->account);
+    case AUTHZ_DOMAIN:
+        return lists_identity(c, r, r->domain);
+    case AUTHZ_SOURCE_IP:
+        return r->from->addr.family == 0 ? blocks : lists_address(c, &r->from->addr);
+    case AUTHZ_INSTANCE_IP:
+        return lists_address(c, &r->guard->instance);
+    case AUTHZ_PORT:
+        return lists_port(c, p->port > 0 ? p->port : r->guard->instance.port);
+    case AUTHZ_HOST:
+        return lists_host(c, r->head->authority);
+    case AUTHZ_METHOD:
+        return lists_text(c, r->head->method, blocks ? gs_slice_eq_nocase : gs_slice_eq);
+    case AUTHZ_PATH:
+        if (r->path.len == 0)
+            return blocks;
+        return lists_text(c, r->path, gs_slice_eq) ||
+               (blocks && r->unresolved.len > 0 && lists_text(c, r->unresolved, gs_slice_eq));
+    case AUTHZ_HEADER:
+        return lists_header(p, c, r->head);
+    }
+    GS_UNREACHABLE("authz key");
+}
+
+/* ---- rules ---- */
+
+static bool
+one_holds(const struct authz_policy *p, const struct authz_clause *clauses, uint32_t count,
+          const struct request *r)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct authz_condition *c = clauses[i].conditions;
+        uint32_t held = 0;
+
+        while (held < clauses[i].count && lists_request(p, &c[held], r) != c[held].negated)
+            held++;
+        if (held == clauses[i].count)
+            return true;
+    }
+    return count == 0;
+}
+
+enum scope { ENFORCED, WITH_DRY_RUN };
+
+/* The first rule with this action that matches. If none does: the guard's fallback, or NULL if no
+ * policy has this action. */
+static const struct authz_name *
+find_rule(const struct request *r, enum authz_action action, enum scope scope)
+{
+    const struct authz_name *none = NULL;
+
+    for (uint32_t i = 0; i < r->guard->policy_count; i++) {
+        const struct authz_policy *p = r->guard->policies[i];
+
+        if (p->action != action || (p->dry_run && scope == ENFORCED))
+            continue;
+        none = &r->guard->fallback;
+        for (const struct authz_rule *u = p->rules; u < p->rules + p->rule_count; u++) {
+            if (one_holds(p, u->from, u->from_count, r) && one_holds(p, u->to, u->to_count, r) &&
+                one_holds(p, &u->when, 1, r))
+                return &u->name;
+        }
+    }
+    return none;
+}
+
+/* The first denial stands. Without one, the first reading names the rule. */
+static void
+update_verdict(struct authz_verdict *v, const struct request *r, enum scope scope)
+{
+    const struct authz_name *fallback = &r->guard->fallback, *by;
+
+    if (v->result == AUTHZ_DENIED)
+        return;
+    by = find_rule(r, AUTHZ_DENY, scope);
+    if (by && by != fallback) {
+        *v = (struct authz_verdict){ AUTHZ_DENIED, by };
+        return;
+    }
+    by = find_rule(r, AUTHZ_ALLOW, scope);
+    if (by == fallback)
+        *v = (struct authz_verdict){ AUTHZ_DENIED, by };
+    else if (!v->by)
+        v->by = by ? by : fallback;
+}
+
+static void
+decide_reading(const struct request *r, struct authz_decision *d)
+{
+    const struct authz_name *audit = find_rule(r, AUTHZ_AUDIT, ENFORCED);
+
+    update_verdict(&d->enforced, r, ENFORCED);
+    if (r->guard->has_dry_run)
+        update_verdict(&d->dry_run, r, WITH_DRY_RUN);
+    if (!d->audit && audit != &r->guard->fallback)
+        d->audit = audit;
+}
+
+static void
+decide_all_readings(struct request r, struct authz_decision *d)
+{
+    char path[AUTHZ_PATH_MAX + 1], unresolved[AUTHZ_PATH_MAX + 1];
+    unsigned matters = 0;
+
+    for (unsigned reading = 0; reading <= matters % PATH_KEEP_PARENTS; reading++) {
+        if (reading & ~matters)
+            continue;
+        r.path = path_normalize(r.head->path, reading, path, &matters);
+        if (matters & PATH_KEEP_PARENTS)
+            r.unresolved =
+                path_normalize(r.head->path, reading | PATH_KEEP_PARENTS, unresolved, &matters);
+        if (gs_slice_find(r.unresolved.len > 0 ? r.unresolved : r.path, '\0') >= 0)
+            r.path.len = 0; /* some servers end the path there */
+        decide_reading(&r, d);
+    }
+}
+
+static struct gs_slice
+without_scheme(struct gs_slice id)
+{
+    const struct gs_slice scheme = GS_SLICE("spiffe://");
+
+    return gs_slice_starts(id, scheme) ? gs_slice_from(id, scheme.len) : GS_SLICE("");
+}
+
+/* Only DOMAIN/ns/NS/sa/NAME has a namespace and an account. */
+static void
+read_principal(struct request *r, struct gs_slice own_domain)
+{
+    struct gs_slice rest = without_scheme(r->from->principal), account, ns;
+
+    r->principal = rest;
+    (void)gs_slice_cut(&rest, '/', &r->domain);
+    r->in_own_domain = gs_slice_eq(r->domain, own_domain);
+    if (!gs_slice_starts(rest, GS_SLICE("ns/")))
+        return;
+    account = rest = gs_slice_from(rest, 3);
+    if (gs_slice_cut(&rest, '/', &ns) && gs_slice_starts(rest, GS_SLICE("sa/"))) {
+        r->ns = ns;
+        r->account = account;
+    }
+}
+
+struct authz_decision
+authz_decide(const struct authz_guard *g, const struct authz_source *from, struct gs_slice domain,
+             const struct head *h)
+{
+    struct request r = { .guard = g, .from = from, .head = h };
+    struct authz_decision d = { .audit = NULL };
+
+    if (g->strict && from->principal.len == 0)
+        return (struct authz_decision){ .enforced = { AUTHZ_PLAINTEXT_REFUSED, g->strict } };
+    read_principal(&r, domain);
+    if (g->reads_path && h->path.len <= AUTHZ_PATH_MAX)
+        decide_all_readings(r, &d);
+    else
+        decide_reading(&r, &d);
+    GS_ASSERT(d.enforced.by);
+    if (d.dry_run.result == d.enforced.result && d.dry_run.by == d.enforced.by)
+        d.dry_run.by = NULL;
+    d.dry_run.result = d.dry_run.result == AUTHZ_DENIED ? AUTHZ_WOULD_DENY : AUTHZ_WOULD_ALLOW;
+    return d;
+}
+
+/* ---- texts ---- */
+
+static const struct {
+    const char *label, *words;
+} results[] = {
+    [AUTHZ_ALLOWED] = { "allowed", "allowed" },
+    [AUTHZ_DENIED] = { "denied", "denied" },
+    [AUTHZ_AUDITED] = { "audited", "audited" },
+    [AUTHZ_WOULD_ALLOW] = { "would_allow", "dry run: would be allowed" },
+    [AUTHZ_WOULD_DENY] = { "would_deny", "dry run: would be denied" },
+    [AUTHZ_PLAINTEXT] = { "plaintext", "plaintext is accepted" },
+    [AUTHZ_PLAINTEXT_REFUSED] = { "plaintext_refused", "mutual TLS is required" },
+};
+
+const char *
+authz_result_text(enum authz_result r)
+{
+    return results[r].label;
+}
+
+const char *
+authz_describe(const struct authz_guard *g, struct authz_verdict v, const struct authz_source *from,
+               char out[AUTHZ_TEXT])
+{
+    struct gs_slice who = from->principal.len > 0 ? without_scheme(from->principal)
+                                                  : GS_SLICE("without a certificate");
+    char why[AUTHZ_TEXT / 2], ip[GS_ADDR_TEXT];
+
+    if (v.by != &g->fallback)
+        (void)snprintf(why, sizeof(why), " by %s %.140s %s",
+                       v.by == g->strict ? "PeerAuthentication" : "AuthorizationPolicy",
+                       v.by->policy, v.by->rule);
+    else if (v.result == AUTHZ_DENIED || v.result == AUTHZ_WOULD_DENY)
+        (void)snprintf(why, sizeof(why), ": no rule of AuthorizationPolicy %.140s allows it",
+                       g->allowing);
+    else
+        (void)snprintf(why, sizeof(why), ": no rule denies it");
+    (void)snprintf(out, AUTHZ_TEXT, "%s%s; caller %.*s at %s", results[v.result].words, why,
+                   (int)(who.len < 110 ? who.len : 110), who.ptr, gs_addr_ip_text(&from->addr, ip));
+    return out;
+}

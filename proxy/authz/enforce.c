@@ -1,0 +1,233 @@
+/* enforce.c - see enforce.h. */
+#include "proxy/authz/enforce.h"
+
+#include <stdio.h>
+
+#include <gossamer/log.h>
+
+#include "proxy/secure.h"
+
+#define LOGGED_BYTES 120 /* of each text that a client chooses */
+
+/* ---- who has called ---- */
+
+static struct gs_slice
+principal_of(const struct exchange *x)
+{
+    const struct exchange_source *s = &x->route.source;
+
+    if (s->anonymous)
+        return GS_SLICE_NONE;
+    return s->node ? s->node->principal : secure_principal(x->worker, x->route.caller);
+}
+
+static struct authz_source
+source_of(const struct exchange *x)
+{
+    const struct exchange_source *s = &x->route.source;
+
+    return (struct authz_source){ principal_of(x), s->anonymous ? s->client
+                                                   : s->node    ? s->node->addr
+                                                             : x->worker->root->settings.address };
+}
+
+static char *
+append(char *to, struct gs_slice text)
+{
+    return text.len > 0 ? mempcpy(to, text.ptr, text.len) : to;
+}
+
+struct gs_slice
+enforce_identity_line(struct exchange *x, char out[ENFORCE_LINE_MAX])
+{
+    struct gs_slice caller = x->attempt.endpoint->local ? principal_of(x) : GS_SLICE_NONE;
+    char ip[GS_ADDR_TEXT];
+    char *end;
+
+    if (caller.len > 0) {
+        struct gs_slice node = secure_principal(x->worker, 0);
+
+        if (node.len + caller.len > 2 * SPIFFE_ID_MAX)
+            return GS_SLICE_NONE;
+        end = append(append(out, GS_SLICE("x-forwarded-client-cert: By=")), node);
+        end = append(append(end, GS_SLICE(";URI=")), caller);
+    } else if (x->route.source.anonymous && x->attempt.mesh) {
+        end = append(out, GS_SLICE("gossamer-client: "));
+        end = append(end, gs_slice_str(gs_addr_ip_text(&x->route.source.client, ip)));
+    } else {
+        return GS_SLICE_NONE;
+    }
+    return gs_slice(out, (size_t)(append(end, GS_SLICE("\r\n")) - out));
+}
+
+void
+enforce_read_client(const struct head *h, struct exchange_source *source)
+{
+    const struct field *f = head_find(h, GS_SLICE("gossamer-client"));
+
+    source->anonymous = f != NULL;
+    if (f && !gs_addr_parse_ip(&source->client, f->value))
+        source->client = (struct gs_addr){ 0 };
+}
+
+/* ---- decisions ---- */
+
+/* Without the query, which may hold secrets, and without what could forge a part of the line. */
+static const char *
+for_log(struct gs_slice text, char out[LOGGED_BYTES])
+{
+    size_t len = 0;
+
+    for (; len < text.len && len < LOGGED_BYTES - 1 && text.ptr[len] != '?'; len++) {
+        char c = text.ptr[len];
+
+        out[len] = c > ' ' && c < 0x7f && c != '"' && c != '\\' ? c : '_';
+    }
+    out[len] = '\0';
+    return out;
+}
+
+/* Each result has its own limit of lines, so that denials cannot displace the audit log. */
+static void
+log_verdict(const struct exchange *x, enum authz_result result, const char *why)
+{
+    char method[LOGGED_BYTES], path[LOGGED_BYTES], id[LOGGED_BYTES], line[1200];
+
+    (void)snprintf(line, sizeof(line), "service=%s method=%s path=\"%s\" id=%s why=\"%s\"",
+                   x->to.service, for_log(x->head.method, method), for_log(x->head.path, path),
+                   for_log(exchange_id(x), id), why);
+    if (result == AUTHZ_AUDITED)
+        GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "authz.audit", "%s", line);
+    else if (result == AUTHZ_WOULD_DENY)
+        LOG_INFO("authz.would_deny", "%s", line);
+    else
+        LOG_INFO("authz.denied", "%s", line);
+}
+
+/* Counts and logs a verdict, and ends the exchange if it forbids it. */
+static void
+apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_source *from,
+              struct authz_verdict v)
+{
+    char why[AUTHZ_TEXT];
+
+    counts_add(x->worker, e->service, v, &from->addr);
+    if (v.result == AUTHZ_ALLOWED || v.result == AUTHZ_WOULD_ALLOW)
+        return;
+    log_verdict(x, v.result, authz_describe(e->guard, v, from, why));
+    if (v.result == AUTHZ_DENIED || v.result == AUTHZ_PLAINTEXT_REFUSED)
+        exchange_cut(x, v.result == AUTHZ_DENIED ? REASON_DENIED : REASON_PLAINTEXT, why);
+}
+
+/* The endpoint of the attempt in the current snapshot. NULL: it was removed. */
+static const struct endpoint *
+current_endpoint(const struct exchange *x)
+{
+    const struct service *s = snapshot_service(x->worker->root, x->service_id);
+
+    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].local && worker_slot(x->worker, &s->endpoints[i]) == x->attempt.slot)
+            return &s->endpoints[i];
+    }
+    return NULL;
+}
+
+/* In a mesh without TLS, requests of nodes are not worth counting. */
+static bool
+is_plaintext(const struct exchange *x)
+{
+    const struct exchange_source *s = &x->route.source;
+
+    return s->anonymous ||
+           (s->node && s->node->principal.len == 0 && secure_principal(x->worker, 0).len > 0);
+}
+
+static void
+count_plaintext(struct exchange *x, const struct endpoint *e)
+{
+    const struct authz_name name = { "", "PERMISSIVE", gs_hash(e->service.ptr, e->service.len, 0) };
+    struct authz_source from = source_of(x);
+
+    counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_PLAINTEXT, &name }, &from.addr);
+}
+
+static bool
+passes_guard(struct exchange *x, const struct endpoint *e)
+{
+    struct authz_source from = source_of(x);
+    struct authz_decision d =
+        authz_decide(e->guard, &from, secure_trust_domain(x->worker), &x->head);
+
+    if (d.audit)
+        apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
+    if (d.dry_run.by)
+        apply_verdict(x, e, &from, d.dry_run);
+    apply_verdict(x, e, &from, d.enforced);
+    return d.enforced.result == AUTHZ_ALLOWED;
+}
+
+bool
+enforce_admit(struct exchange *x)
+{
+    /* A delayed request was routed by an older snapshot, but the newest policy decides. */
+    const struct endpoint *e = x->root == x->worker->root ? NULL : current_endpoint(x);
+
+    if (!e)
+        e = x->attempt.endpoint;
+    gs_list_push_back(&x->worker->admitted, &x->attempt.admitted);
+    if (is_plaintext(x) && !(e->guard && e->guard->strict))
+        count_plaintext(x, e);
+    return !e->guard || passes_guard(x, e);
+}
+
+static void
+decide_again(struct exchange *x)
+{
+    const struct endpoint *e = current_endpoint(x);
+    struct authz_source from = source_of(x);
+    struct authz_verdict v;
+
+    if (!e || !e->guard)
+        return;
+    v = authz_decide(e->guard, &from, secure_trust_domain(x->worker), &x->head).enforced;
+    if (v.result != AUTHZ_ALLOWED)
+        apply_verdict(x, e, &from, v);
+}
+
+void
+enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
+{
+    struct gs_list open; /* ending one exchange may end others: its mirrors */
+    struct gs_list *n;
+
+    gs_list_init(&open);
+    gs_list_splice(&open, &w->admitted);
+    while ((n = gs_list_pop_front(&open))) {
+        struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
+        const struct service *s = snapshot_service(w->root, x->service_id);
+
+        gs_list_push_back(&w->admitted, n);
+        if (s && s->guarded && s != snapshot_service(previous, x->service_id))
+            decide_again(x);
+    }
+}
+
+/* An instance on this host may listen on all addresses. */
+bool
+enforce_is_bypass(const struct worker *w, struct client_conn *c, uint16_t port)
+{
+    for (uint32_t i = 0; i < w->root->service_count; i++) {
+        const struct service *s = w->root->services[i];
+
+        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++) {
+            struct gs_addr peer;
+
+            if (!s->endpoints[k].guard || s->endpoints[k].addr.port != port)
+                continue;
+            peer = client_peer_addr(c);
+            if (gs_addr_eq(&peer, &s->endpoints[k].addr) || client_peer_is_here(c))
+                return true;
+        }
+    }
+    return false;
+}

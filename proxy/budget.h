@@ -1,0 +1,43 @@
+/* budget.h - one limit, proxy.buffer_mb, for the memory that traffic holds in all workers: queues,
+ * incomplete and large heads, kept bodies, and the streams that peers have opened.
+ *
+ *     above 1/2   tight: small reads and windows; no mirrors, no large bodies kept for retries, no
+ *                 new streams of strangers
+ *     above 7/8   connections are closed until 3/4 is left
+ *     at 1        full: new streams and large heads are refused
+ *
+ * Each loop counts in its gs_block_pool. Workers share their sums only in steps. */
+#pragma once
+
+#include <gossamer/http.h>
+#include <gossamer/vec.h>
+
+struct worker;
+
+struct holder {
+    uint64_t rank; /* the highest one is closed first */
+    size_t bytes, order;
+    struct gs_list *link;
+    void (*shed)(struct gs_list *link);
+};
+
+struct budget {
+    struct gs_defer shed;
+    struct gs_timer timer; /* armed from the start of a burst until its memory is given back */
+    size_t peak_bytes, recent_bytes; /* the highest use in this burst, and since the last timer */
+    GS_VEC(struct holder) holders;   /* while shedding */
+};
+
+enum holder_class {                    /* multiplies the bytes to give the rank */
+                    HOLDER_SHARED = 1, /* a member's connection, which carries many requests */
+                    HOLDER_USUAL = 64,
+                    HOLDER_STRANGER = 64 * 1024,
+};
+
+void budget_start(struct worker *w);
+void budget_stop(struct worker *w);
+/* Call when the limit, or the use by other workers, may have changed. Closes nothing at once. */
+void budget_update(struct worker *w);
+/* For mesh_in_list_holders(): shed(link) would free this much. */
+void budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
+                       struct gs_list *link, void (*shed)(struct gs_list *link));
