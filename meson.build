@@ -70,6 +70,7 @@ msgpack_dep = dependency('msgpack-c', 'msgpack', version: '>=4.0')
 nghttp2_dep = dependency('libnghttp2', version: '>=1.43')
 yaml_dep = dependency('yaml-0.1')
 cares_dep = dependency('libcares', version: '>=1.18')
+protobuf_dep = dependency('libprotobuf-c', version: '>=1.3')
 jansson_dep = dependency('jansson', version: '>=2.13')
 
 # The order is the architecture: each folder makes one library of the files it lists, linked with

@@ -14,6 +14,7 @@
 #include "gossip/outbox.h"
 #include "gossip/probe.h"
 #include "gossip/records.h"
+#include "gossip/revocation.h"
 #include "gossip/rumor.h"
 #include "gossip/readiness.h"
 #include "gossip/sync.h"
@@ -29,6 +30,7 @@ struct gossip {
     struct members members;
     struct probes probes;
     struct rumors rumors;
+    struct revocation revocation;
     struct syncs syncs;
     struct readiness readiness;
     struct seeds seeds;

@@ -82,6 +82,7 @@ gossip_free(struct gossip *g)
     if (!g)
         return;
     rumors_fini(&g->rumors);
+    gs_free(g->revocation.senders);
     members_fini(&g->members);
     records_fini(&g->records);
     probes_fini(&g->probes);
@@ -414,6 +415,10 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
         return;
     if (wire_read_packet(o.body, &p, records) != GS_E_OK) {
         refuse(g, GOSSIP_REFUSAL_MALFORMED);
+        return;
+    }
+    if (revocation_refuses(&g->revocation, &o, &p)) {
+        refuse(g, GOSSIP_REFUSAL_KEY);
         return;
     }
     t = (struct session_tokens){ p.challenge, p.echo };

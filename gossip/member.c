@@ -159,6 +159,18 @@ gossip_forget(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
     return GS_E_OK;
 }
 
+void
+gossip_expel(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    struct member *m = members_find(&g->members, id);
+    const struct member_hot *h = m ? member_hot(&g->members, m) : NULL;
+
+    if (!h || !m->record || h->state == GOSSIP_LEFT)
+        return;
+    set_state(g, now_ms, m, members_last_boot(h), h->incarnation, GOSSIP_LEFT);
+    rumor_claim(g, now_ms, m);
+}
+
 /* ---- suspicion (Lifeguard, LHA-Suspicion) ---- */
 
 /* How long a suspicion lasts: at least 4 x log10(n) probe periods. The time is longer if this node

@@ -371,6 +371,7 @@ members_unknown_key(struct gossip *g, uint64_t now_ms, const struct gs_addr *fro
 {
     struct member *m = unknown_key_sender(&g->members, now_ms, from, sender);
 
+    g->n.unknown_key_ms = now_ms;
     if (!m || now_ms < m->key_notice_ms)
         return;
     m->key_notice_ms = now_ms + KEY_NOTICE_MS;

@@ -5,7 +5,7 @@ gossip_sources = files(
     'clone.c',
     'digest.c',
     'envelope.c',
-    'event_copy.c',
+    'loop/event_copy.c',
     'forgotten.c',
     'frozen.c',
     'gossip.c',
@@ -21,6 +21,7 @@ gossip_sources = files(
     'record.c',
     'records.c',
     'records_write.c',
+    'revocation.c',
     'rumor.c',
     'crypto.c',
     'readiness.c',
@@ -36,9 +37,9 @@ gossip_sources = files(
 
 # Threads and sockets.
 gossip_uv_sources = files(
-    'datagrams_uv.c',
-    'frames_uv.c',
-    'gossip_uv.c',
+    'loop/datagrams_uv.c',
+    'loop/frames_uv.c',
+    'loop/gossip_uv.c',
 )
 
 gossip_lib = static_library('gossip', gossip_sources,

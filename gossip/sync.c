@@ -490,6 +490,8 @@ gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_
     records = gs_calloc(WIRE_PACKET_RECORDS_MAX, sizeof(*records));
     if (wire_read_packet(o.body, &p, records) != GS_E_OK || s->held_count == SYNC_HELD_MAX)
         (void)refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_MALFORMED);
+    else if (revocation_refuses(&g->revocation, &o, &p))
+        (void)refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_KEY);
     else if (verify_frame(g, now_ms, s, &o, &p))
         on_frame(g, now_ms, wall_ms, s, &o, &p);
     gs_free(records);

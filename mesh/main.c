@@ -31,7 +31,9 @@ static const struct cli_entry commands[] = {
     { "state", cmd_state, "turn a copied state directory into a new mesh" },
     { "leave", cmd_leave, "remove this node from the mesh, and stop it" },
     { "config", cmd_config, "show the configuration; its help lists every key" },
-    { "keys", cmd_keys, "generate a gossip key" },
+    { "identity", cmd_identity, "show the certificates of this node, and what it trusts" },
+    { "keys", cmd_keys, "generate, export or rotate the mesh key" },
+    { "ban", cmd_ban, "cut off a compromised node" },
     { "debug", cmd_debug, "change the log level; test network failures" },
     { "version", cmd_version, "print the version" },
 };

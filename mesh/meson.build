@@ -24,6 +24,17 @@ mesh_sources = files(
     'peers/record_log.c',
     'peers/roster.c',
     'peers/survey.c',
+    'identity/doors.c',
+    'identity/files.c',
+    'identity/holders.c',
+    'identity/identity.c',
+    'identity/issued.c',
+    'identity/key_files.c',
+    'identity/key_record.c',
+    'identity/keychain.c',
+    'identity/keychain_state.c',
+    'identity/rotation.c',
+    'identity/spiffe.c',
     'node/announce.c',
     'node/attribution.c',
     'node/dataplane.c',
@@ -39,6 +50,7 @@ mesh_sources = files(
     'node/services.c',
     'api/apply.c',
     'api/decisions.c',
+    'api/certificates.c',
     'api/check.c',
     'api/check_lines.c',
     'api/check_mesh.c',
@@ -52,6 +64,7 @@ mesh_sources = files(
     'api/explain.c',
     'api/gather.c',
     'api/history.c',
+    'api/keys.c',
     'api/maintenance.c',
     'api/members.c',
     'api/membership.c',
@@ -85,6 +98,7 @@ mesh_sources = files(
     'cli/explain.c',
     'cli/files.c',
     'cli/get.c',
+    'cli/identity.c',
     'cli/keys.c',
     'cli/leave.c',
     'cli/list.c',
@@ -132,13 +146,25 @@ else
         configuration: build_info)
 endif
 
-mesh_lib = static_library('mesh', mesh_sources, build_info_h,
+workload = custom_target('workload',
+    input: 'identity/workload.proto',
+    output: ['workload.pb-c.c', 'workload.pb-c.h'],
+    command: [find_program('protoc-c'), '--proto_path=@CURRENT_SOURCE_DIR@/identity',
+              '--c_out=@OUTDIR@', '@PLAINNAME@'])
+workload_lib = static_library('workload', workload,
+    c_args: '-w', # generated code
+    dependencies: protobuf_dep)
+
+mesh_lib = static_library('mesh', mesh_sources, build_info_h, workload[1],
+    link_with: workload_lib,
     implicit_include_directories: false,
     include_directories: inc,
     dependencies: [
         config_portable_dep,
         gossip_portable_dep,
         model_portable_dep,
+        nghttp2_dep,
+        protobuf_dep,
         proxy_portable_dep,
     ])
 

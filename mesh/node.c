@@ -37,7 +37,7 @@
 #include "mesh/node/faults.h"
 #include "mesh/node/health.h"
 #include "mesh/telemetry/journal.h"
-#include "mesh/host/keys.h"
+#include "mesh/identity/identity.h"
 #include "mesh/host/log_level.h"
 #include "mesh/peers/meshcall.h"
 #include "mesh/host/dir.h"
@@ -103,22 +103,52 @@ on_ready(struct node_commit *c)
     report_ready(n);
 }
 
+static bool
+can_become_ready(const struct running *r)
+{
+    return r->has_policy && identity_is_ready(r->node.identity) &&
+           gs_fsm_is(&r->node.phase, NODE_NOT_READY);
+}
+
+static void
+check_ready(struct running *r)
+{
+    if (!can_become_ready(r) || r->becoming_ready.done)
+        return;
+    r->becoming_ready.done = on_ready;
+    (void)node_records_flush(r->node.records);
+    node_when_adopted(&r->node, &r->becoming_ready);
+}
+
+static void
+on_trust(void *node)
+{
+    struct node *n = node;
+
+    if (n->proxy)
+        proxy_set_trust(n->proxy, n->identity->trust);
+}
+
+static void
+on_identity_meta(void *node)
+{
+    node_publish_meta(node);
+    check_ready(running_of(node));
+}
+
 static void
 on_event(void *arg, const struct gossip_event *e)
 {
     struct running *r = arg;
 
+    identity_on_event(r->node.identity, e);
     node_records_on_event(r->node.records, e);
     if (e->type == GOSSIP_EVENT_CONFLICT)
         edit_on_conflict(&r->node, e->key, &e->version);
     location_on_event(r->node.location, e);
     collisions_on_event(&r->node, e);
-    if (e->type == GOSSIP_EVENT_READY && gs_fsm_is(&r->node.phase, NODE_NOT_READY) &&
-        !r->becoming_ready.done) {
-        r->becoming_ready.done = on_ready;
-        (void)node_records_flush(r->node.records);
-        node_when_adopted(&r->node, &r->becoming_ready);
-    }
+    r->has_policy = r->has_policy || e->type == GOSSIP_EVENT_READY;
+    check_ready(r);
 }
 
 /* Apply the events of restored records, before the workers start. */
@@ -128,7 +158,9 @@ drain_restored(struct running *r)
     struct gossip_event e;
 
     while (gossip_next_event(r->core, &e)) {
-        if (e.type == GOSSIP_EVENT_READY && gs_fsm_is(&r->node.phase, NODE_NOT_READY)) {
+        identity_on_event(r->node.identity, &e);
+        r->has_policy = r->has_policy || e.type == GOSSIP_EVENT_READY;
+        if (can_become_ready(r)) {
             gs_fsm_move(&r->node.phase, NODE_READY);
             model_set_published(r->node.model, true);
         }
@@ -189,16 +221,6 @@ on_sample(struct gs_timer *t)
 
 /* ---- start ---- */
 
-/* Without the mesh key, a hash in a record does not help to guess a credential. */
-static uint64_t
-credential_key(const struct crypto_keyring *keys)
-{
-    uint8_t derived[CRYPTO_KEY_BYTES];
-
-    crypto_hkdf(keys->keys[0].bytes, GS_SLICE("gossamer credentials 1"), derived);
-    return gs_hash(derived, sizeof(derived), 0);
-}
-
 static gs_err
 start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why *why)
 {
@@ -213,7 +235,7 @@ start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why 
     o.ejections = ejections_wake(r->ejections);
     r->node.evidence = evidence_new(&(struct evidence_options){
         r->node.loop, r->node.hub, &r->node.proxy, node_records_put_evidence, &r->node });
-    o.credential_key = credential_key(&r->keys);
+    identity_update(r->node.identity); /* with the restored members */
     r->suspect_hints = suspect_hints_new(&r->node);
     o.suspect_hints = suspect_hints_wake(r->suspect_hints);
     return node_proxy_start(&o, &r->proxy, why);
@@ -269,16 +291,15 @@ static gs_err
 start_identity(struct running *r, struct state_node *former, struct gs_why *why)
 {
     const struct config *c = r->node.config;
-    bool created = false;
+    struct identity_options o = { &r->node.peers,   c,       &r->key, r->node.journal, on_trust,
+                                  on_identity_meta, &r->node };
     gs_err e;
 
     if ((e = node_dir_open(c->state_dir, &r->lock_fd, why)) != GS_E_OK ||
         (e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
-        (e = keys_load(c, &r->keys, &created, why)) != GS_E_OK)
+        (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
-    if (created)
-        LOG_INFO("mesh.created", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
     node_dir_boot(c->state_dir, gs_clock_wall_ms(), former);
     return GS_E_OK;
 }
@@ -301,10 +322,12 @@ static void
 make_core(struct running *r, const struct state_node *former)
 {
     const struct config *c = r->node.config;
+    struct crypto_keyring keys;
     struct gs_buf meta;
 
+    keychain_ring(&r->node.identity->keychain, &keys);
     gs_buf_init(&meta, GOSSIP_META_MAX);
-    roster_meta(c, &r->node.gossip_addr, &meta);
+    node_meta(&r->node, &meta);
     r->core = gossip_new(&(struct gossip_options){ .self = r->node.id,
                                                    .key = &r->key,
                                                    .hlc = former->hlc,
@@ -312,10 +335,11 @@ make_core(struct running *r, const struct state_node *former)
                                                    .name = gs_slice_str(c->node),
                                                    .address = r->node.gossip_addr,
                                                    .meta = gs_buf_slice(&meta),
-                                                   .keys = &r->keys,
+                                                   .keys = &keys,
                                                    .session = gs_rng_seed_from_system(),
                                                    .seed = gs_rng_seed_from_system() });
     gs_buf_fini(&meta);
+    crypto_keyring_wipe(&keys);
 }
 
 /* Create the core and the model, and restore mesh.state. */
@@ -331,7 +355,6 @@ start_store(struct running *r, uint32_t workers, struct gs_why *why)
         return e;
     gs_loop_clock(n->loop); /* reading the disk took time */
     make_core(r, &former);
-    n->journal = journal_new();
     n->peers.members =
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);
@@ -381,7 +404,6 @@ running_free(struct running *r)
     journal_free(n->journal);
     gossip_free(r->core);
     gossip_sockets_close(&r->sockets);
-    crypto_keyring_wipe(&r->keys);
     explicit_bzero(&r->key, sizeof(r->key));
     state_file_fini(&r->state);
     snapshot_hub_free(n->hub);
@@ -389,6 +411,7 @@ running_free(struct running *r)
     stat_names_free(n->stat_names);
     stat_window_free(n->window);
     node_proxy_free(r->proxy);
+    identity_free(n->identity);
     ejections_free(r->ejections);
     evidence_free(n->evidence);
     suspect_hints_free(r->suspect_hints);
@@ -482,6 +505,7 @@ running_new(struct config *c, const struct config_opts *source)
     gs_list_init(&r->node.confirms);
     r->node.on_flushed = confirm_answer;
     r->node.peers.loop = r->node.loop;
+    r->node.journal = journal_new();
     r->h1 = h1_pool_new();
     gs_timer_init(&r->sample, on_sample);
     node_stop_init(r);
@@ -508,6 +532,7 @@ check_descriptors(struct gs_why *why)
 static gs_err
 abort_start(struct running *r, gs_err e)
 {
+    identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
     suspect_hints_close(r->suspect_hints);
@@ -537,6 +562,7 @@ running_start(struct config *c, const struct node_run_options *o, struct running
     if (o->faults)
         allow_faults(r);
     start_gossip(r, o->one_thread);
+    identity_start(r->node.identity);
     /* Save the new boot number. Gossip need not wait for that. If the number is lost, the next one
      * is still higher: it comes from the clock, and peers report this one if the clock was set
      * back. */

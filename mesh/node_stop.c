@@ -17,6 +17,7 @@
 #include "mesh/api/server.h"
 #include "mesh/node/announce.h"
 #include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
 #include "mesh/telemetry/ejections.h"
@@ -187,6 +188,7 @@ on_drained(void *arg)
              r->node.loop->now_ms - r->stop.begun_ms);
     gs_loop_disarm(r->node.loop, &r->stop.cut);
     meshcalls_close(r->node.peers.calls);
+    identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
     suspect_hints_close(r->suspect_hints);

@@ -211,6 +211,9 @@ attempt_send(struct exchange *x, struct client_conn *conn)
     }
     x->attempt.upstream = client_send(conn, x->attempt.endpoint->origin ? origin_head(x) : &x->head,
                                       enforce_identity_line(x, line), &x->response);
+    if (x->cell &&
+        (x->route.source.anonymous || (!x->attempt.endpoint->local && !client_is_encrypted(conn))))
+        stat_add(&x->cell->plaintext, 1);
     send_body(x);
     /* Reading from the client may have stopped while there was no connection. */
     if (!x->request_ended)

@@ -41,6 +41,12 @@ secure_adopt(struct worker *w)
     mesh_out_on_trust(w->mesh_out);
 }
 
+const char *
+secure_service(const struct worker *w, uint32_t caller)
+{
+    return caller == 0 ? NULL : proxy_caller(w->proxy, caller)->name;
+}
+
 struct gs_slice
 secure_principal(struct worker *w, uint32_t caller)
 {
@@ -51,8 +57,8 @@ secure_principal(struct worker *w, uint32_t caller)
     while (w->principals.count <= caller)
         *GS_VEC_PUSH(&w->principals) = NULL;
     if (!w->principals.items[caller]) /* a number keeps its name */
-        w->principals.items[caller] = gs_strdup(
-            credentials_principal(credentials_of(w), proxy_caller(w->proxy, caller)->name, id));
+        w->principals.items[caller] =
+            gs_strdup(credentials_principal(credentials_of(w), secure_service(w, caller), id));
     return gs_slice_str(w->principals.items[caller]);
 }
 

@@ -13,8 +13,8 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 
 # Files of tests/net in two groups that take equally long and run beside each other.
 net_groups = {
-    'net_verbs': ['admin', 'commands', 'documentation', 'external', 'routing'],
-    'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'members'],
+    'net_verbs': ['admin', 'commands', 'documentation', 'external', 'identity', 'routing'],
+    'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'members', 'observing'],
 }
 
 if is_variable('gossamer')

@@ -30,13 +30,14 @@ LAYERS = {
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (mesh/*.c, cli/, demo/) starts or uses them.
-MESH_LAYERS = ('host', 'telemetry', 'peers', 'node', 'api')
+MESH_LAYERS = ('host', 'telemetry', 'peers', 'identity', 'node', 'api')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 # Single headers a layer may include although their layer is not on its list: the proxy sees the
 # mesh as one immutable snapshot and nothing else of the model.
 EXTRA = {
     'proxy': ('include/gossamer/snapshot.h',),
     'host': ('mesh/build_info.h',),  # made by the build
+    'identity': ('mesh/workload.pb-c.h',),  # the same
 }
 
 FOLDERS = (  # first match wins

@@ -7,7 +7,6 @@ proxy:
   outbound: 127.0.0.1:4140            # applications call the mesh here
   inbound: 127.0.0.1:4143             # other nodes would call this one here
 admin: { listen: 127.0.0.1:4191 }     # /live, /ready and /metrics
-identity: { mode: off }               # no encryption or authentication between nodes yet
 services:
 - name: tools
   port: 80                            # the port that callers use

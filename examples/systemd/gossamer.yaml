@@ -17,4 +17,3 @@ admin:
   socket: /run/gossamer/admin.sock       # the command line finds the node here
 state_dir: /var/lib/gossamer
 timeouts: { drain: 30s }                 # must be shorter than TimeoutStopSec in gossamer.service
-identity: { mode: off }                  # no encryption or authentication between nodes yet

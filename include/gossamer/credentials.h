@@ -42,7 +42,7 @@ struct credentials *credentials_ref(struct credentials *c); /* both accept NULL 
 void credentials_unref(struct credentials *c);
 
 const char *credentials_domain(const struct credentials *c);
-/* The SPIFFE ID of a caller. caller: NS/NAME; node/NAME of this node or NULL for the node.
+/* The SPIFFE ID of a caller. caller: NS/NAME, or NULL for the node.
  * Returns out. */
 const char *credentials_principal(const struct credentials *c, const char *caller,
                                   char out[SPIFFE_ID_MAX + 1]);

@@ -85,6 +85,12 @@ void gossip_set_keys(struct gossip *g, uint64_t now_ms, const struct crypto_keyr
 /* When the last authentic, fresh packet arrived under this key (CRYPTO_KEY_BYTES). 0: never, or
  * the key is not in the ring. */
 uint64_t gossip_key_used_ms(const struct gossip *g, const uint8_t *key);
+/* Under all keys but `newest` (crypto_keyring_id), accept no policy, and only packets of these
+ * senders. Copies them. senders NULL: all keys count again. */
+void gossip_revoke_keys(struct gossip *g, uint32_t newest, const struct gs_id *senders,
+                        size_t count);
+/* Treat a banned member as if it had left. Does nothing if it is unknown. */
+void gossip_expel(struct gossip *g, uint64_t now_ms, const struct gs_id *id);
 
 /* ---- members ---- */
 
@@ -343,6 +349,7 @@ struct gossip_counters {
     uint64_t sent[GOSSIP_VIAS], sent_bytes[GOSSIP_VIAS], received[GOSSIP_VIAS];
     uint64_t received_bytes[GOSSIP_VIAS]; /* encrypted bytes, without IP headers */
     uint64_t refused_packets[GOSSIP_REFUSALS];
+    uint64_t unknown_key_ms; /* when the last packet came under an unknown key; 0: never */
     uint64_t probes, probes_failed, suspicions, refutations, deaths, stalls;
     uint64_t syncs, syncs_failed, syncs_busy, actions_dropped, challenges;
     uint32_t health;                 /* Lifeguard's local health score: 0 is healthy */

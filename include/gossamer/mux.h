@@ -74,6 +74,7 @@ void mux_start(struct mux *m, struct stream *below);
 struct stream *mux_open(struct mux *m, const struct mux_request *r,
                         const struct stream_sink_ops *ops, void *sink);
 struct mux_refusal mux_stream_refusal(const struct stream *s);
+struct stream *mux_stream_below(struct stream *s); /* see mux_below() */
 /* How many more streams can be opened; 0 while closing. */
 uint32_t mux_open_room(const struct mux *m);
 /* Servers, inside `opened`. Attach a sink to an accepted stream there as well. */

@@ -46,7 +46,6 @@ struct proxy_options {
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted; or NULL */
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
     struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */
-    uint64_t credential_key;       /* secret, and the same on all nodes */
     struct trust *trust;           /* see proxy_set_trust(); NULL: plaintext for all */
     /* A member has sent its offer to the key door. On a worker's thread; the arguments are
      * borrowed. NULL: the inbound port has no TLS and no key door. */

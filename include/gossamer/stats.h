@@ -43,7 +43,8 @@ struct stat_cell { /* one worker writes with relaxed stores */
     struct stat_cell *_Atomic next; /* of another caller */
     struct stat_model *_Atomic models;
     _Atomic uint64_t requests;
-    _Atomic uint64_t failed; /* 5xx, or no complete response */
+    _Atomic uint64_t failed;    /* 5xx, or no complete response */
+    _Atomic uint64_t plaintext; /* attempts that crossed the network without TLS */
     _Atomic uint64_t retries[RETRY_CAUSES];
     _Atomic uint64_t retries_denied; /* because of the retry budget */
     _Atomic uint32_t active;
@@ -113,7 +114,7 @@ stat_active(struct stat_cell *c, int by)
 }
 
 struct stat_sum {
-    uint64_t requests, failed, active;
+    uint64_t requests, failed, plaintext, active;
     uint64_t retries[RETRY_CAUSES], retries_denied;
     struct {
         uint32_t status;

@@ -121,6 +121,9 @@ struct stream *stream_tcp_accept(struct gs_loop *loop, int fd, const struct stre
  * errno. */
 struct stream *stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
                                   const struct stream_sink_ops *ops, void *sink);
+/* Connect to a unix socket. NULL: that failed; see errno. */
+struct stream *stream_unix_connect(struct gs_loop *loop, const char *path,
+                                   const struct stream_sink_ops *ops, void *sink);
 /* Detect within STREAM_DEAD_MS that the peer's host is gone, even if nothing is being sent. For
  * long-lived connections. */
 void stream_tcp_watch_peer(struct stream *s);

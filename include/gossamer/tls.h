@@ -28,3 +28,4 @@ struct stream *tls_connect(struct stream *lower, const struct tls_context *c,
                            void *sink);
 /* Why TLS has failed: a static text. NULL: it has not, or this is another kind of stream. */
 const char *tls_failure(struct stream *s);
+bool tls_is_used(const struct stream *s); /* is it a TLS stream? Accepts NULL */

@@ -96,6 +96,7 @@ struct door { /* embedded; must stay valid until `closed` */
     void (*closed)(struct door *d, struct gs_slice received);
     struct stream *stream; /* abort it to end the exchange */
     struct gs_id peer;
+    enum reason refusal; /* mutual_refusal() */
     struct gs_buf received;
     bool complete;
 };

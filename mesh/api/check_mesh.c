@@ -9,7 +9,6 @@
 #include <gossamer/clock.h>
 #include <gossamer/crypto.h>
 
-#include "mesh/host/keys.h"
 #include "mesh/node/location.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
@@ -41,18 +40,7 @@ clock_is_ahead(const struct journal *j)
     return false;
 }
 
-static void
-put_keys(struct check_lines *l, const struct node *n, uint64_t packets)
-{
-    char path[KEYS_PATH_MAX], hint[KEYS_PATH_MAX + 64];
-
-    (void)keys_find(n->config, path);
-    (void)snprintf(hint, sizeof(hint), "compare on both machines: sha256sum %s", path);
-    check_put(l, "mesh", "packets", CHECK_WARNING, hint,
-              "another node has a different gossip key: %" PRIu64
-              " of its packets since the start could not be decrypted",
-              packets);
-}
+#define UNKNOWN_KEY_MS 30000
 
 static void
 put_joining(struct check_lines *l, const struct node *n, const struct core_view *v)
@@ -115,10 +103,13 @@ check_membership_put(struct check_lines *l, const struct node *n, const struct c
 void
 check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
-    const uint64_t *refused = v->counters.refused_packets;
+    uint64_t unknown_ms = v->counters.unknown_key_ms;
 
-    if (refused[GOSSIP_REFUSAL_KEY] > 0)
-        put_keys(l, n, refused[GOSSIP_REFUSAL_KEY]);
+    if (unknown_ms > 0 && n->loop->now_ms < unknown_ms + UNKNOWN_KEY_MS)
+        check_put(l, "mesh", "packets", CHECK_WARNING,
+                  "compare the mesh key on both machines: gossamer identity",
+                  "another node has a different gossip key. Its key file is wrong or outdated, or "
+                  "it is banned");
     if (clock_is_ahead(n->journal))
         check_put(l, "mesh", "clocks", CHECK_WARNING, "gossamer events",
                   "the clock of a node is wrong: the event clock.ahead names the node");

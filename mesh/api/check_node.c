@@ -15,6 +15,7 @@
 #include "mesh/config/config.h"
 #include "mesh/host/log_level.h"
 #include "mesh/node/faults.h"
+#include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/services.h"
@@ -34,6 +35,8 @@ put_ready(struct check_lines *l, const struct node *n)
         check_put(l, "node", "ready", CHECK_OK, NULL, "node %s is ready", name);
         break;
     case NODE_NOT_READY:
+        if (!identity_is_ready(n->identity)) /* certificates.c reports it */
+            break;
         check_put(l, "node", "ready", CHECK_ERROR, "gossamer members",
                   "node %s is not ready: it has not received the routing policy from another node",
                   name);
@@ -240,6 +243,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_reload(l, n);
     put_process(l, n);
     put_state(l, n);
+    check_identity_put(l, n);
     if (!n->proxy)
         return;
     put_instances(l, n, snapshot_current(n->hub));

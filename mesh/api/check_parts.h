@@ -14,6 +14,7 @@ struct survey;
 
 void check_node_put(struct check_lines *l, const struct node *n);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
+void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 /* digests: the responses of the other nodes to GET /api/v1/digest */
 void check_policy_put(struct check_lines *l, const struct node *n, const struct survey *digests);

@@ -471,6 +471,7 @@ api_metrics(struct node *n, struct admin_call *c, const struct admin_request *r)
     }
     put_lag(n, &s->out);
     put_node(n, &s->out);
+    metrics_identity_put(n, &s->out);
     put_process(n, &s->out);
     metrics_gossip_put(n, &s->out, on_gossip_put, s);
 }

@@ -13,6 +13,8 @@ void metrics_value(struct gs_buf *o, const char *name, const char *type, const c
 void metrics_series(struct gs_buf *o, const char *name, const char *label, const char *value,
                     uint64_t count);
 
+void metrics_identity_put(const struct node *n, struct gs_buf *o); /* certificates.c */
+
 /* ---- metrics_gossip.c ---- */
 
 /* The core runs on another thread, so it is asked: then(arg) is called when the families are in

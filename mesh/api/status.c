@@ -6,6 +6,7 @@
 #include "mesh/api/server.h"
 #include "mesh/host/build_text.h"
 #include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 
@@ -35,6 +36,8 @@ api_ready(struct node *n, struct admin_call *c, const struct admin_request *r)
     (void)r;
     if (gs_fsm_is(&n->phase, NODE_DRAINING))
         reply_text(c, 503, "draining\n");
+    else if (!identity_is_ready(n->identity))
+        reply_text(c, 503, "not ready: the Workload API has issued no certificate yet\n");
     else if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         reply_text(c, 503, "closed: the routing policy was not received yet\n");
     else if (n->collisions.id_lost)

@@ -344,6 +344,7 @@ void
 stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
 {
     s->requests += atomic_load_explicit(&c->requests, memory_order_relaxed);
+    s->plaintext += atomic_load_explicit(&c->plaintext, memory_order_relaxed);
     s->failed += atomic_load_explicit(&c->failed, memory_order_relaxed);
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         s->retries[i] += atomic_load_explicit(&c->retries[i], memory_order_relaxed);

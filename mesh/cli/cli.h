@@ -204,6 +204,8 @@ int cmd_endpoints(int argc, char **argv);
 int cmd_events(int argc, char **argv);
 int cmd_explain(int argc, char **argv);
 int cmd_get(int argc, char **argv);
+int cmd_ban(int argc, char **argv);
+int cmd_identity(int argc, char **argv);
 int cmd_keys(int argc, char **argv);
 int cmd_leave(int argc, char **argv);
 int cmd_forget(int argc, char **argv);

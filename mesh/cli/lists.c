@@ -304,6 +304,7 @@ static const struct list_column edge_columns[] = {
     { "REQUESTS", "requests", LIST_TEXT, false },
     { "P50", "p50_ms", LIST_MS, false },
     { "P99", "p99_ms", LIST_MS, false },
+    { "SECURED", "secured", LIST_TEXT, false },
     { "TOTAL P99", "total_p99_ms", LIST_MS, true },
     { "PORT", "port", LIST_TEXT, true },
     { "RETRIES", "retries", LIST_TEXT, true },
@@ -319,7 +320,7 @@ cmd_edges(int argc, char **argv)
         "edges",
         "SERVICE",
         "Show who calls which service in the whole mesh. Counts are from the start of each node,\n"
-        "the rest covers the last minute.",
+        "the rest covers the last minute. SECURED: no request crossed the network without TLS.",
         edge_columns,
         GS_COUNT(edge_columns),
         "there were no requests yet",

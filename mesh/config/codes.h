@@ -19,7 +19,7 @@
 #define CODE_CONFIG_DUPLICATE "GS0016"   /* the same service or instance twice */
 #define CODE_CONFIG_CLASH "GS0017"       /* two listeners on one address */
 #define CODE_CONFIG_UNSUPPORTED "GS0018" /* not supported in this version */
-#define CODE_CONFIG_NO_IDENTITY "GS0019" /* warning: nodes are not authenticated */
+#define CODE_CONFIG_NO_IDENTITY "GS0019" /* note: nodes are not authenticated */
 #define CODE_CONFIG_EITHER "GS0020"      /* two keys that exclude each other */
 #define CODE_CONFIG_KEYS "GS0021"        /* a problem with gossip.key_file */
 #define CODE_CONFIG_RESTART "GS0022"     /* a change that needs a restart */

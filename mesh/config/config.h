@@ -171,7 +171,10 @@ struct config {
     } timeouts;
     struct {
         enum config_identity mode;
-        const char *trust_domain; /* NULL: none */
+        uint64_t rotate_every_ms;               /* 0: never */
+        const char *certificate, *key, *bundle; /* mode files */
+        const char *socket;                     /* mode spiffe; may be NULL */
+        const char *trust_domain;               /* NULL: none */
     } identity;
     struct {
         struct gs_addr listen; /* family 0: off */
@@ -263,6 +266,8 @@ void config_keys_fini(struct config_keys *k); /* wipes the keys */
 void config_key_text(const uint8_t key[CONFIG_KEY_BYTES], char out[CONFIG_KEY_TEXT]);
 
 /* ---- showing ---- */
+
+const char *config_identity_name(enum config_identity mode);
 
 enum config_show {
     CONFIG_SHOW_YAML,   /* as a configuration file */

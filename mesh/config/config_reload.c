@@ -106,7 +106,8 @@ config_same_settings(const struct config *a, const struct config *b)
            a->access_log.format == b->access_log.format &&
            a->access_log.percent == b->access_log.percent &&
            a->access_log.max_mb == b->access_log.max_mb &&
-           a->access_log.keep == b->access_log.keep && a->metrics.llm == b->metrics.llm;
+           a->access_log.keep == b->access_log.keep && a->metrics.llm == b->metrics.llm &&
+           a->identity.rotate_every_ms == b->identity.rotate_every_ms;
 }
 
 const struct config_service *

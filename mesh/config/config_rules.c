@@ -360,23 +360,50 @@ check_machine_defaults(const struct rules *r)
     }
 }
 
+const char *
+config_identity_name(enum config_identity mode)
+{
+    static const char *const names[] = { "off", "mesh", "files", "spiffe" };
+
+    return names[mode];
+}
+
+/* A key of another mode would be ignored, and the operator would rely on certificates that are
+ * not used. */
+static void
+check_identity_key(const struct rules *r, const char *path, const char *value,
+                   enum config_identity mode)
+{
+    bool applies = r->c->identity.mode == mode;
+
+    if (value && !applies)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, row_of(path), path,
+                     "needs identity.mode: %s", config_identity_name(mode));
+    else if (!value && applies && mode == CONFIG_IDENTITY_FILES)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_MISSING, r->c, row_of("identity.mode"), path,
+                     "must be set, because identity.mode is files");
+}
+
 static void
 check_identity(const struct rules *r)
 {
     const struct schema_row *row = row_of("identity.mode");
-    bool chosen = config_is_given(r->c, row);
-    enum gs_severity severity = chosen ? GS_SEV_NOTE : GS_SEV_WARNING;
     char outbound[GS_ADDR_TEXT], inbound[GS_ADDR_TEXT];
 
+    check_identity_key(r, "identity.certificate", r->c->identity.certificate,
+                       CONFIG_IDENTITY_FILES);
+    check_identity_key(r, "identity.key", r->c->identity.key, CONFIG_IDENTITY_FILES);
+    check_identity_key(r, "identity.bundle", r->c->identity.bundle, CONFIG_IDENTITY_FILES);
+    check_identity_key(r, "identity.socket", r->c->identity.socket, CONFIG_IDENTITY_SPIFFE);
     if (r->c->identity.mode != CONFIG_IDENTITY_OFF)
         return;
     if (r->c->proxy.mode == CONFIG_PROXY_OFF)
-        (void)report(r, severity, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
+        (void)report(r, GS_SEV_NOTE, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
                      "identity is off: anyone with the gossip key can act as any node, and change "
                      "policy");
     else
         (void)report(
-            r, severity, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
+            r, GS_SEV_NOTE, CODE_CONFIG_NO_IDENTITY, r->c, row, row->path,
             "identity is off: requests between nodes are neither authenticated nor "
             "encrypted. Whoever can reach %s can call every service of the mesh. Whoever can "
             "reach %s can call the services of this node, and read its view of the mesh",

@@ -188,6 +188,17 @@ parse_uint(const struct value_type *type, struct gs_slice text, struct gs_arena 
     return GS_E_OK;
 }
 
+/* "30d". Manifests have no such unit. */
+static bool
+parse_days(struct gs_slice text, uint64_t *ns)
+{
+    uint64_t days;
+
+    return gs_slice_ends(text, GS_SLICE("d")) &&
+           gs_slice_to_u64(gs_slice_head(text, text.len - 1), &days) &&
+           !__builtin_mul_overflow(days, UINT64_C(86400000000000), ns);
+}
+
 static gs_err
 parse_duration(const struct value_type *type, struct gs_slice text, struct gs_arena *arena,
                void *out, struct value_error *error)
@@ -195,7 +206,7 @@ parse_duration(const struct value_type *type, struct gs_slice text, struct gs_ar
     uint64_t ns, number;
 
     (void)arena;
-    if (!scalar_duration_ns(text, &ns) || ns % 1000000 != 0) {
+    if (!(parse_days(text, &ns) || scalar_duration_ns(text, &ns)) || ns % 1000000 != 0) {
         (void)fail(error, CODE_CONFIG_VALUE, "\"%.*s\" is not a duration", GS_SLICE_FMT(text));
         if (gs_slice_to_u64(text, &number))
             hint(error, "add a unit: %.*ss or %.*sms", GS_SLICE_FMT(text), GS_SLICE_FMT(text));

@@ -160,8 +160,7 @@ write_config(const struct cluster *c, unsigned node, struct gs_why *why)
         (void)gs_buf_put_str(&out, "]\n");
     }
     put_address(c, &out, "admin:\n  listen: ", node, PORT_ADMIN);
-    (void)gs_buf_printf(&out,
-                        "\n  socket: \"%s\"\nidentity: { mode: off }\ntimeouts: { drain: 1s }\n",
+    (void)gs_buf_printf(&out, "\n  socket: \"%s\"\ntimeouts: { drain: 1s }\n",
                         cluster_socket(c, node).text);
     put_services(c, node, &out);
     GS_ASSERT(!out.failed);

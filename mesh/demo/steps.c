@@ -22,6 +22,7 @@
 #define RETURN_MS 5000
 #define CUT_MS 30000
 #define HEAL_MS 15000
+#define ROTATE_MS 3000
 #define LIMIT_MS 20000 /* for all else */
 
 /* ---- conditions ---- */
@@ -509,6 +510,28 @@ partition(struct tour *t, struct result *r, unsigned unused)
     add_load(t, r, &c);
 }
 
+/* ---- rotation ---- */
+
+static void
+rotate(struct tour *t, struct result *r, unsigned unused)
+{
+    struct change change;
+    struct load_count c;
+
+    (void)unused;
+    load_start(&t->load, RATE_COUNTED);
+    tour_sleep(t, AROUND_MS);
+    tour_command(t, EDITOR, "keys rotate");
+    post(t, EDITOR, "/api/v1/keys/rotate", "", r, &change);
+    tour_sleep(t, AROUND_MS);
+    load_stop(&t->load, &c);
+    report_add(r, "rotate_ms", change.ms, BELOW, ROTATE_MS);
+    report_add(r, "confirmed", change.confirmed, IS, t->cluster.nodes);
+    tour_print(t, "  %u nodes had the new key after %.0f ms, without a restart.\n",
+               change.confirmed, change.ms);
+    add_load(t, r, &c);
+}
+
 const struct step steps[TOUR_STEPS] = {
     { "meet", "The nodes find each other", meet, 0 },
     { "canary-0", "Define two versions of tools, and send all requests to v1", canary, 0 },
@@ -519,4 +542,5 @@ const struct step steps[TOUR_STEPS] = {
     { "kill", "A node is killed under load", kill_node, 0 },
     { "return", "The node returns", return_node, 0 },
     { "partition", "The network splits the mesh in two, and heals", partition, 0 },
+    { "rotate", "The mesh key and all certificates are replaced under load", rotate, 0 },
 };

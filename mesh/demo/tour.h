@@ -6,7 +6,7 @@
 #include "mesh/demo/load.h"
 #include "mesh/demo/report.h"
 
-#define TOUR_STEPS 9
+#define TOUR_STEPS 10
 
 struct tour_options {
     unsigned nodes;

@@ -28,8 +28,8 @@ tell(const struct gs_problems *p, const char *path, struct gs_why *why)
     return GS_E_OK;
 }
 
-static gs_err
-read_ring(const char *path, struct crypto_keyring *out, struct gs_why *why)
+gs_err
+keys_read(const char *path, struct crypto_keyring *out, struct gs_why *why)
 {
     struct config_keys keys = { 0 };
     struct gs_problems problems;
@@ -51,22 +51,31 @@ read_ring(const char *path, struct crypto_keyring *out, struct gs_why *why)
 
 /* ---- creating a key ---- */
 
-static gs_err
-make_key(const char *path, struct crypto_keyring *out, struct gs_why *why)
+gs_err
+keys_write(const char *path, const uint8_t key[CRYPTO_KEY_BYTES], struct gs_why *why)
 {
-    uint8_t key[CONFIG_KEY_BYTES];
     char text[CONFIG_KEY_TEXT + 1];
     gs_err e;
 
-    gs_random_bytes(key, sizeof(key));
     config_key_text(key, text);
     text[CONFIG_KEY_TEXT - 1] = '\n';
     text[CONFIG_KEY_TEXT] = '\0';
     e = gs_file_write(path, gs_slice_str(text), why);
+    explicit_bzero(text, sizeof(text));
+    return e;
+}
+
+static gs_err
+make_key(const char *path, struct crypto_keyring *out, struct gs_why *why)
+{
+    uint8_t key[CONFIG_KEY_BYTES];
+    gs_err e;
+
+    gs_random_bytes(key, sizeof(key));
+    e = keys_write(path, key, why);
     if (e == GS_E_OK)
         e = crypto_keyring_add(out, key, why);
     explicit_bzero(key, sizeof(key));
-    explicit_bzero(text, sizeof(text));
     return e;
 }
 
@@ -112,7 +121,7 @@ keys_load(const struct config *c, struct crypto_keyring *out, bool *founded, str
     switch (source) {
     case KEYS_GIVEN:
     case KEYS_KEPT:
-        e = read_ring(path, &ring, why);
+        e = keys_read(path, &ring, why);
         break;
     case KEYS_MADE:
         e = make_key(path, &ring, why);

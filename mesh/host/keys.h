@@ -30,3 +30,7 @@ const char *keys_missing_text(const char *path, char out[256]);
  *           GS_E_IO       with the system's error in why */
 gs_err keys_load(const struct config *c, struct crypto_keyring *out, bool *founded,
                  struct gs_why *why) GS_MUST_CHECK;
+/* The same for any file. Adds to *out. */
+gs_err keys_read(const char *path, struct crypto_keyring *out, struct gs_why *why) GS_MUST_CHECK;
+gs_err keys_write(const char *path, const uint8_t key[CRYPTO_KEY_BYTES], struct gs_why *why)
+    GS_MUST_CHECK;

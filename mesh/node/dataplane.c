@@ -6,6 +6,8 @@
 #include <gossamer/proxy.h>
 
 #include "mesh/config/config.h"
+#include "mesh/identity/doors.h"
+#include "mesh/identity/identity.h"
 #include "mesh/node/attribution.h"
 #include "mesh/peers/meshcall.h"
 #include "mesh/host/port_owner.h"
@@ -83,7 +85,9 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .ejections = options->ejections,
                                .suspect_hints = options->suspect_hints,
                                .observations = evidence_wake(n->evidence),
-                               .credential_key = options->credential_key,
+                               .trust = n->identity->trust,
+                               .on_offer = doors_on_offer,
+                               .offer_arg = n->identity->doors,
                                .node = c->node,
                                .access_file = c->access_log.file,
                                .id = n->id,

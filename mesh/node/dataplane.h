@@ -15,7 +15,6 @@ struct node_proxy_options {
     struct admin *admin;
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted */
     struct gs_wake *suspect_hints; /* sent when there are suspect hints */
-    uint64_t credential_key;       /* see proxy_options */
     uint32_t workers;
     bool one_thread; /* run on the node's loop */
 };

@@ -34,6 +34,7 @@ struct node {
     struct model *model;
     struct peers peers;
     struct journal *journal;
+    struct identity *identity;
     struct node_records *records;
     struct persist *persist;
     struct node_reload *reload;
@@ -106,6 +107,8 @@ void node_when_adopted(struct node *n, struct node_commit *c);
 void node_when_drained(struct node *n, const struct gs_id *owner, struct node_commit *c);
 /* A worker has adopted a newer snapshot, or ended a request to a draining instance. Any thread. */
 void node_records_adopted(void *records);
+void node_meta(const struct node *n, struct gs_buf *out); /* appends this node's metadata */
+void node_publish_meta(struct node *n);                   /* after a change of it */
 /* Write the evidence record of this node: see evidence_options.publish. */
 void node_records_put_evidence(void *node, struct gs_slice value);
 /* Remove w->link from its list to stop this. */

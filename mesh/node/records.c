@@ -15,6 +15,7 @@
 #include <gossamer/log.h>
 #include <gossamer/loop.h>
 
+#include "mesh/identity/identity.h"
 #include "mesh/node/external.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/peers/record_log.h"
@@ -205,6 +206,50 @@ static void
 on_addresses(struct external_lookups *l)
 {
     flush_later(GS_CONTAINER(l, struct node_records, lookups));
+}
+
+/* ---- this node's metadata ---- */
+
+struct meta_call { /* passes new metadata of this node to the gossip core */
+    struct gossip_call call;
+    struct gs_buf meta;
+};
+
+static void
+run_meta(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    (void)wall_ms;
+    gossip_set_meta(g, now_ms, gs_buf_slice(&GS_CONTAINER(c, struct meta_call, call)->meta));
+}
+
+static void
+on_meta_done(struct gossip_call *c)
+{
+    struct meta_call *t = GS_CONTAINER(c, struct meta_call, call);
+
+    gs_buf_fini(&t->meta);
+    gs_free(t);
+}
+
+void
+node_meta(const struct node *n, struct gs_buf *out)
+{
+    struct codec_meta meta = { .services = 0 };
+
+    identity_meta(n->identity, &meta);
+    roster_meta(n->config, &n->gossip_addr, meta.identity, out);
+}
+
+void
+node_publish_meta(struct node *n)
+{
+    struct meta_call *t = gs_zalloc(sizeof(*t));
+
+    gs_buf_init(&t->meta, GOSSIP_META_MAX);
+    node_meta(n, &t->meta);
+    t->call.run = run_meta;
+    t->call.done = on_meta_done;
+    gossip_loop_call(n->peers.gossip, &t->call);
 }
 
 /* ---- events ---- */

@@ -18,6 +18,7 @@
 
 #include "mesh/node/announce.h"
 #include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
 #include "mesh/node/health.h"
 #include "mesh/telemetry/journal.h"
 #include "mesh/host/log_level.h"
@@ -209,40 +210,6 @@ reject(struct node_reload *l)
 
 /* ---- applying ---- */
 
-struct meta_call { /* passes new metadata of this node to the gossip core */
-    struct gossip_call call;
-    struct gs_buf meta;
-};
-
-static void
-run_meta(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
-{
-    (void)wall_ms;
-    gossip_set_meta(g, now_ms, gs_buf_slice(&GS_CONTAINER(c, struct meta_call, call)->meta));
-}
-
-static void
-on_meta_done(struct gossip_call *c)
-{
-    struct meta_call *t = GS_CONTAINER(c, struct meta_call, call);
-
-    gs_buf_fini(&t->meta);
-    gs_free(t);
-}
-
-/* The metadata has the number of services. */
-void
-node_publish_meta(struct node *n)
-{
-    struct meta_call *t = gs_zalloc(sizeof(*t));
-
-    gs_buf_init(&t->meta, GOSSIP_META_MAX);
-    roster_meta(n->config, &n->gossip_addr, &t->meta);
-    t->call.run = run_meta;
-    t->call.done = on_meta_done;
-    gossip_loop_call(n->peers.gossip, &t->call);
-}
-
 static void
 on_announced(void *arg)
 {
@@ -293,6 +260,7 @@ take_over(struct node_reload *l)
         external_configure(&r->node);
     }
     node_callers_reload(r->node.callers);
+    key_files_reload(r->node.identity);
     if (change.added + change.removed > 0)
         node_publish_meta(&r->node);
     if (!settings && !logging && change.added + change.removed + change.changed == 0) {

@@ -37,4 +37,3 @@ uint64_t node_reload_count(const struct node_reload *l, enum reload_result r);
  * none. */
 void node_reload_json(const struct node_reload *l, struct json_out *j);
 struct node;
-void node_publish_meta(struct node *n); /* passes the current metadata to gossip */

@@ -54,14 +54,14 @@ struct running {
     struct h1_pool *h1;
     struct admin *admin;
     struct crypto_node_key key;
-    struct crypto_keyring keys;
     struct gs_signal *term, *interrupt, *hangup;
     struct gs_timer sample;
     struct state_file state; /* frames of mesh.state with unknown kinds */
     struct gossip *core;     /* NULL once the gossip thread owns it */
     struct gossip_sockets sockets;
     struct gossip_loop *stopped;       /* node.peers.gossip after its stop */
-    struct node_commit becoming_ready; /* done is set once the core is ready */
+    bool has_policy;                   /* the core is ready */
+    struct node_commit becoming_ready; /* done is set once it has policy and certificates */
     struct node_proxy *proxy;
     struct ejections *ejections;         /* NULL: proxy.mode is off */
     struct suspect_hints *suspect_hints; /* the same */

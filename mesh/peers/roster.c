@@ -166,7 +166,8 @@ read_meta(struct entry *e, const struct gossip_node *g)
 }
 
 void
-roster_meta(const struct config *c, const struct gs_addr *reached, struct gs_buf *out)
+roster_meta(const struct config *c, const struct gs_addr *reached, const uint64_t *identity,
+            struct gs_buf *out)
 {
     struct gs_addr mesh = c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
@@ -175,6 +176,7 @@ roster_meta(const struct config *c, const struct gs_addr *reached, struct gs_buf
                             .zone = gs_slice_str(c->zone ? c->zone : ""),
                             .services = (uint32_t)c->services.count };
 
+    memcpy(a.identity, identity, sizeof(a.identity));
     if (gs_addr_is_any(&mesh)) { /* a wildcard: use an address that others can reach */
         mesh = *reached;
         mesh.port = c->proxy.inbound.port;

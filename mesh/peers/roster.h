@@ -55,6 +55,7 @@ struct gs_slice roster_name(const struct gossip_node *g, char out[GS_ID_TEXT]);
  * id. The string belongs to the roster or is in out. r: may be NULL. */
 struct gs_slice roster_label(const struct roster *r, const struct gs_id *id, char out[GS_ID_TEXT]);
 
-/* Append this node's metadata to out, at most GOSSIP_META_MAX bytes. It depends only on the
- * configuration. reached: an address under which other nodes reach this host. */
-void roster_meta(const struct config *c, const struct gs_addr *reached, struct gs_buf *out);
+/* Append this node's metadata to out, at most GOSSIP_META_MAX bytes.
+ * reached: an address under which other nodes reach this host. identity: see struct codec_meta. */
+void roster_meta(const struct config *c, const struct gs_addr *reached, const uint64_t *identity,
+                 struct gs_buf *out);

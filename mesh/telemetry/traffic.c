@@ -24,12 +24,13 @@ enum count {
     RECENT,
     RECENT_FAILED,
     MILLI_RPS,
+    SECURED, /* REQUESTS, unless there was plaintext; older nodes leave it out */
     COUNTS
 };
-static const char *const count_names[] = { "requests",       "failed", "retries",
-                                           "retries_denied", "active", "input_tokens",
-                                           "output_tokens",  "recent", "recent_failed",
-                                           "milli_rps" };
+static const char *const count_names[] = { "requests",       "failed",          "retries",
+                                           "retries_denied", "active",          "input_tokens",
+                                           "output_tokens",  "recent",          "recent_failed",
+                                           "milli_rps",      "secured_requests" };
 
 enum tally { RETRIES_BY, CODES, FLAGS, CALLERS, MODELS, TALLIES };
 static const char *const tally_names[] = { "retries_by", "codes", "flags", "callers",
@@ -176,6 +177,8 @@ traffic_add(struct traffic *t, const char *node, const struct stat_label *l,
     r->counts[ACTIVE] += s->active;
     r->counts[RECENT] += recent->requests;
     r->counts[RECENT_FAILED] += recent->failed;
+    if ((recent->requests > 0 ? recent->plaintext : s->plaintext) == 0)
+        r->counts[SECURED] += s->requests;
     r->counts[MILLI_RPS] += seconds > 0 ? (uint64_t)((double)recent->requests * 1000 / seconds) : 0;
     tally(t, r, CALLERS, c->name, s->requests);
     for (enum retry_cause i = 0; i < RETRY_CAUSES; i++)
@@ -268,6 +271,8 @@ write_rates(const struct row *r, struct json_out *j)
     char name[32];
 
     json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
+    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")))
+        json_kbool(j, "secured", r->counts[SECURED] == r->counts[REQUESTS]);
     json_kdouble(j, "success_rate", recent > 0 ? 1 - (double)r->counts[RECENT_FAILED] / recent : 1);
     for (unsigned k = 0; k < TIMES; k++) {
         for (size_t i = 0; i < GS_COUNT(percents); i++) {

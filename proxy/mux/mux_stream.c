@@ -428,3 +428,9 @@ mux_stream_refusal(const struct stream *s)
 {
     return GS_CONTAINER((struct stream *)(uintptr_t)s, struct mux_stream, base)->refusal;
 }
+
+struct stream *
+mux_stream_below(struct stream *s)
+{
+    return GS_CONTAINER(s, struct mux_stream, base)->mux->below;
+}

@@ -791,3 +791,9 @@ client_queue(const struct client_conn *c)
 {
     return c->queue;
 }
+
+bool
+client_is_encrypted(const struct client_conn *c)
+{
+    return tls_is_used(c->mesh ? mux_stream_below(c->stream) : c->stream);
+}

@@ -307,7 +307,7 @@ link_new(struct mesh_out *o, struct peer *p)
     l->level = trust_level_to(w->trust, &p->node);
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {
-        below = mutual_connect(below, w->trust, &p->node, proxy_caller(w->proxy, p->caller)->name);
+        below = mutual_connect(below, w->trust, &p->node, secure_service(w, p->caller));
         stream_attach(below, &mux_sink_ops, l->mux);
     }
     mux_start(l->mux, below);

@@ -101,3 +101,4 @@ void pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q);
 void pool_idle_remove(struct pool *p, struct client_conn *c, struct pool_queue *q);
 /* q: NULL if it has an owner */
 void pool_conn_closed(struct pool *p, struct client_conn *c, struct pool_queue *q);
+bool client_is_encrypted(const struct client_conn *c);

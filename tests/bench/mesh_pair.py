@@ -4,10 +4,7 @@
     run.py compare --scenarios pair-c32,pair-c256 --proxies haproxy,haproxy:h2 --base haproxy --rounds 3 \\
         --cmd "gossamer=python3 tests/bench/mesh_pair.py build/gossamer {role} {port} {up} {node} {gossip} {peer_gossip} {admin} {dir}"
 
-    load ─▶ n2 :port ══ plain HTTP/2 ══▶ n1 :port ─▶ origin :up        echo.default is n1's
-
-The transport is plain until there are certificates: the figure stands beside, not against, those of
-pairs that speak mutual TLS.
+    load ─▶ n2 :port ══ mutual TLS ══▶ n1 :port ─▶ origin :up        echo.default is n1's
 """
 import base64
 import json
@@ -35,7 +32,6 @@ def config(role, port, up, node, gossip, peer_gossip, admin, dir):
         },
         "admin": {"listen": f"{HOST}:{admin}", "socket": f"{dir}/admin-{role}.sock"},
         "state_dir": f"{dir}/state-{role}",
-        "identity": {"mode": "off"},
         "timeouts": {"idle": "600s"},
     }
     if role == "in":

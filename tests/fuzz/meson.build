@@ -9,14 +9,17 @@ fuzz_targets = {
     'confirm': mesh_dep,
     'endpoints': model_dep,
     'evidence': mesh_dep,
+    'keys': mesh_dep,
     'manifest': [config_dep, model_dep],
     'packet': gossip_dep,
     'path': base_dep,
     'record': gossip_dep,
     'regex': base_dep,
     'state': mesh_dep,
+    'svid': [base_dep, ssl_dep, crypto_dep],
     'tokens': proxy_dep,
     'traffic': mesh_dep,
+    'workload': mesh_dep,
 }
 
 foreach name, dependencies : fuzz_targets

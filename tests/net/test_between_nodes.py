@@ -11,6 +11,7 @@ import pytest
 
 from lib.gossamer import manifest, route, routes, service, subsets
 from lib.http1 import Client, Cut, request
+from lib.issuer import Issuer, secure
 from lib.wait import wait_for
 
 RULE = subsets("tools", "v1", "v2")
@@ -243,11 +244,19 @@ def frame(kind, flags, stream, payload=b""):
                                                                                   stream) + payload
 
 
+def as_member(n):
+    """A connection to the inbound port, with a certificate of the mesh."""
+    issuer = Issuer.of_mesh(n.config["gossip"]["key_file"], n.cli("identity", "bundle")[0])
+    c = Client(n.inbound)
+    c.sock = secure(c.sock, issuer.write(n.folder / "svid", "spiffe://cluster.local/node/stranger"))
+    return c
+
+
 def answer(node, **fields):
     """One HTTP/2 request, as nodes send them. Returns the header block of the response."""
     block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode())
                      for k, v in fields.items())
-    with Client(node.inbound) as c:
+    with as_member(node) as c:
         c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(1, 5, 1, block))
         while True:
             header = c.take(9)
@@ -288,6 +297,6 @@ def test_other_nodes_may_not_use_the_admin_api(nodes):
 def test_it_speaks_nothing_but_http_2(nodes):
     n1 = nodes[0]
     for junk in (request(), b"\x16\x03\x01\x00\x05hello"):
-        with Client(n1.inbound) as c:
+        with as_member(n1) as c:
             c.send(junk).until_closed()
     n1.wait_counter(2, "gossamer_refused_total", reason="mux_preface")

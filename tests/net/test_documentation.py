@@ -151,7 +151,7 @@ def test_the_demo_keeps_its_promises(demo):
     """All but how long things take."""
     p = demo("--auto", "--json")
     doc = json.loads(p.communicate()[0])
-    assert len(doc["demo"]) == 9
+    assert len(doc["demo"]) == 10
     broken = {}
     for step in doc["demo"]:
         for name, promise in step["promised"].items():
@@ -164,7 +164,7 @@ def test_the_demo_keeps_its_promises(demo):
 
 def test_the_demo_ends_cleanly(demo):
     p = demo("--auto", "--nodes", "3")
-    assert any("[2/9]" in line for line in p.stdout)
+    assert any("[2/10]" in line for line in p.stdout)
     p.send_signal(signal.SIGINT)
     p.communicate()
     assert p.returncode == 1

@@ -17,7 +17,7 @@ endforeach
 
 # What carries the gossip, without the core: its test brings one of its own.
 gossip_uv_dep = declare_dependency(
-    sources: [gossip_uv_sources, files('../../gossip/event_copy.c')],
+    sources: [gossip_uv_sources, files('../../gossip/loop/event_copy.c')],
     dependencies: base_dep)
 
 # How much of the heap is in use, to the byte: live_memory.h.
@@ -100,6 +100,7 @@ unit_tests = {
     'route': proxy_dep,
     'rules': [config_dep, model_dep, proxy_dep],
     'rumor': gossip_dep,
+    'credentials': [base_dep, crypto_dep],
     'crypto': gossip_dep,
     'slice': base_dep,
     'snapshot': base_dep,

@@ -132,10 +132,11 @@ packets_with_another_key(void **state)
 
     b->view.counters.refused_packets[GOSSIP_REFUSAL_JUNK] = 7; /* anybody may send them */
     assert_string_equal(look(b), "[]");
-    b->view.counters.refused_packets[GOSSIP_REFUSAL_KEY] = 3;
-    b->config.gossip.key_file = "/etc/gossip.key";
-    assert_non_null(strstr(look(b), "3 of its packets"));
-    assert_non_null(strstr(look(b), "\"compare on both machines: sha256sum /etc/gossip.key\""));
+    b->node.loop = &(struct gs_loop){ .now_ms = 2000 };
+    b->view.counters.unknown_key_ms = 1000;
+    assert_non_null(strstr(look(b), "a different gossip key"));
+    b->node.loop->now_ms = 60000; /* it has fetched the key meanwhile */
+    assert_string_equal(look(b), "[]");
 }
 
 /* ---- requests without a healthy endpoint ---- */

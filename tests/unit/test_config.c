@@ -74,7 +74,7 @@ static const struct refusal refusals[] = {
     { "metrics.llm", "metrics: {llm: maybe}\n", 1, 16, "metrics.llm", "GS0013" },
     { "timeouts.connect", "timeouts: { connect: 1 }\n", 1, 22, "timeouts.connect", "GS0013" },
     { "timeouts.connect", "timeouts: { connect: 11m }\n", 1, 22, "timeouts.connect", "GS0014" },
-    { "timeouts.head", "timeouts: { head: 1d }\n", 1, 19, "timeouts.head", "GS0013" },
+    { "timeouts.head", "timeouts: { head: 1w }\n", 1, 19, "timeouts.head", "GS0013" },
     { "timeouts.body_idle", "timeouts: { body_idle: 5 s }\n", 1, 24, "timeouts.body_idle",
       "GS0013" },
     { "timeouts.response", "timeouts: { response: -1s }\n", 1, 23, "timeouts.response", "GS0013" },
@@ -82,7 +82,13 @@ static const struct refusal refusals[] = {
       "GS0013" },
     { "timeouts.idle", "timeouts: { idle: \"\" }\n", 1, 19, "timeouts.idle", "GS0013" },
     { "timeouts.drain", "timeouts: { drain: 25h }\n", 1, 20, "timeouts.drain", "GS0014" },
-    { "identity.mode", "identity: { mode: mesh }\n", 1, 19, "identity.mode", "GS0018" },
+    { "identity.rotate_every", "identity: { rotate_every: 1w }\n", 1, 27,
+      "identity.rotate_every", "GS0013" },
+    { "identity.certificate", "identity: { certificate: /a }\n", 1, 26,
+      "identity.certificate", "GS0015" },
+    { "identity.key", "identity: { key: /a }\n", 1, 18, "identity.key", "GS0015" },
+    { "identity.bundle", "identity: { bundle: /a }\n", 1, 21, "identity.bundle", "GS0015" },
+    { "identity.socket", "identity: { socket: /a }\n", 1, 21, "identity.socket", "GS0015" },
     { "identity.mode", "identity: { mode: offf }\n", 1, 19, "identity.mode", "GS0013" },
     { "identity.trust_domain", "identity: { trust_domain: \"a/b\" }\n", 1, 27,
       "identity.trust_domain", "GS0013" },
@@ -295,7 +301,7 @@ test_defaults(void **state)
     assert_int_equal(config->timeouts.response_ms, 0);
     assert_int_equal(config->timeouts.idle_ms, 60000);
     assert_int_equal(config->timeouts.drain_ms, 30000);
-    assert_int_equal(config->identity.mode, CONFIG_IDENTITY_OFF);
+    assert_int_equal(config->identity.mode, CONFIG_IDENTITY_MESH);
     assert_int_equal(config->names.listen.family, 0);
     assert_int_equal(config->names.range.bits, 16);
     assert_int_equal(config->capture.mode, CONFIG_CAPTURE_OFF);
@@ -575,7 +581,6 @@ static void
 test_unsupported_keys_are_reported(void **state)
 {
     static const char *const fields[] = {
-        "identity.mode",
         "names.listen",
         "capture.mode",
         "services[0].protocol",
@@ -583,8 +588,7 @@ test_unsupported_keys_are_reported(void **state)
     size_t at = 0;
 
     (void)state;
-    assert_int_equal(load("identity: { mode: files }\n"
-                          "names: { listen: 127.0.0.1:53 }\ncapture: { mode: nft }\n" SERVICE
+    assert_int_equal(load("names: { listen: 127.0.0.1:53 }\ncapture: { mode: nft }\n" SERVICE
                           "  protocol: auto\n"
                           "  identity: { uid: 0 }\n"),
                      GS_E_INVALID);
@@ -599,18 +603,18 @@ test_unsupported_keys_are_reported(void **state)
 }
 
 static void
-test_identity_off_is_a_warning(void **state)
+test_identity_off_is_a_note(void **state)
 {
     (void)state;
     assert_loads("");
-    assert_int_equal(problems.warnings, 1);
+    assert_int_equal(problems.count, 0);
+    assert_loads("identity: { mode: off }\n");
     assert_string_equal(problems.items[0].code, "GS0019");
     assert_non_null(strstr(problems.items[0].message, "identity is off: "));
-    assert_loads("identity: { mode: off }\n"); /* chosen explicitly: a note, not a warning */
     assert_int_equal(problems.warnings, 0);
     assert_int_equal(problems.count, 1);
     assert_int_equal(problems.items[0].severity, GS_SEV_NOTE);
-    assert_loads("proxy: { mode: off }\n"); /* with another consequence */
+    assert_loads("proxy: { mode: off }\nidentity: { mode: off }\n"); /* with another consequence */
     assert_non_null(strstr(problems.items[0].message, "gossip key"));
 }
 
@@ -690,7 +694,7 @@ main(void)
         TEST(test_all_errors_at_once),
         TEST(test_off_is_in_this_version),
         TEST(test_unsupported_keys_are_reported),
-        TEST(test_identity_off_is_a_warning),
+        TEST(test_identity_off_is_a_note),
         TEST(test_several_nodes),
         TEST(test_conflicts),
     };

@@ -97,7 +97,7 @@ test_precedence(void **state)
     assert_int_equal(origin("timeouts.head")->source, CONFIG_DEFAULT);
     assert_int_equal(config->log.level, GS_LOG_WARN);
     assert_int_equal(config->gossip.join.count, 0); /* an override replaced the invalid value */
-    assert_int_equal(problems.warnings, 1);         /* only about identity */
+    assert_int_equal(problems.warnings, 0);
     assert_true(config_is_given(config, schema_find("proxy.workers")));
 }
 
@@ -105,15 +105,14 @@ static void
 test_bad_overrides(void **state)
 {
     char *env[] = { (char[]){ "GOSSAMER_GOSSIP_BIND=nowhere" },
-                    (char[]){ "GOSSAMER_IDENTITY_MODE=spiffe" }, NULL };
+                    (char[]){ "GOSSAMER_CAPTURE_MODE=nft" }, NULL };
     const struct config_flag flags[] = { { "--set", "log.levle", "warn" },
                                          { "--set", "services", "[]" },
                                          { "--set", "services[].name", "a" },
                                          { "--set", "gossip.join", "10.0.0.1:1, 10.0.2" },
                                          { "--set", "some.thing", "else" } };
     static const char *const files[] = {
-        "GOSSAMER_GOSSIP_BIND",  "--set", "--set", "--set", "--set", "--set",
-        "GOSSAMER_IDENTITY_MODE"
+        "GOSSAMER_GOSSIP_BIND", "--set", "--set", "--set", "--set", "--set", "GOSSAMER_CAPTURE_MODE"
     };
     size_t at = 0;
 
@@ -134,7 +133,7 @@ test_bad_overrides(void **state)
     assert_non_null(strstr(problems.items[2].message, "in the file only"));
     assert_string_equal(problems.items[4].field, "gossip.join");
     assert_non_null(strstr(problems.items[5].hint, "config --help"));
-    assert_string_equal(problems.items[6].field, "identity.mode");
+    assert_string_equal(problems.items[6].field, "capture.mode");
 }
 
 static void

@@ -72,18 +72,36 @@ static const struct {
     { "admin.listen", "admin: { listen: 127.0.0.1:1 }\n" },
     { "admin.socket", "admin: { socket: /tmp/s }\n" },
     { "access_log.file", "access_log: { file: /tmp/l }\n" },
+    { "identity.mode", "identity: { mode: off }\n" },
     { "identity.trust_domain", "identity: { trust_domain: example.org }\n" },
     { "names.range", "names: { range: 127.67.0.0/16 }\n" },
 };
 
+#define FILES(certificate, key, bundle)                                                            \
+    "identity: { mode: files, certificate: " certificate ", key: " key ", bundle: " bundle " }"
+
+/* These are only valid together with their mode. */
+static const struct {
+    const char *path, *before, *after;
+} of_modes[] = {
+    { "identity.certificate", FILES("/a", "/a", "/a"), FILES("/b", "/a", "/a") },
+    { "identity.key", FILES("/a", "/a", "/a"), FILES("/a", "/b", "/a") },
+    { "identity.bundle", FILES("/a", "/a", "/a"), FILES("/a", "/a", "/b") },
+    { "identity.socket", "identity: { mode: spiffe }", "identity: { mode: spiffe, socket: /a }" },
+};
+
 /* These cannot differ, because only one of their values is supported. */
-static const char *const fixed[] = { "identity.mode", "names.listen", "capture.mode" };
+static const char *const fixed[] = { "names.listen", "capture.mode" };
 
 static bool
 has_case(const char *path)
 {
     for (size_t i = 0; i < GS_COUNT(restarts); i++) {
         if (strcmp(restarts[i].path, path) == 0)
+            return true;
+    }
+    for (size_t i = 0; i < GS_COUNT(of_modes); i++) {
+        if (strcmp(of_modes[i].path, path) == 0)
             return true;
     }
     for (size_t i = 0; i < GS_COUNT(fixed); i++) {
@@ -117,6 +135,11 @@ keys_that_need_a_restart_are_rejected(void **state)
         assert_int_equal(check("node: a\n"), GS_E_INVALID);
         assert_string_equal(only_error()->field, restarts[i].path);
         assert_int_equal(check(text), GS_E_OK);
+    }
+    for (size_t i = 0; i < GS_COUNT(of_modes); i++) {
+        run_by(of_modes[i].before);
+        assert_int_equal(check(of_modes[i].after), GS_E_INVALID);
+        assert_string_equal(only_error()->field, of_modes[i].path);
     }
 }
 

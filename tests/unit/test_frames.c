@@ -3,7 +3,7 @@
  *     client (this test, plain sockets) ─▶ frames_uv.c ─▶ fake_core.h
  *
  * This file includes frames_uv.c, to see how much memory a stream uses. */
-#include "gossip/frames_uv.c"
+#include "gossip/loop/frames_uv.c"
 
 #include "fake_core.h"
 

@@ -47,6 +47,7 @@ assert_same(struct picture *before, struct picture *after)
     memcpy(before->n.received, after->n.received, sizeof(before->n.received));
     memcpy(before->n.received_bytes, after->n.received_bytes, sizeof(before->n.received_bytes));
     memcpy(before->n.refused_packets, after->n.refused_packets, sizeof(before->n.refused_packets));
+    before->n.unknown_key_ms = after->n.unknown_key_ms;
     assert_memory_equal(&before->n, &after->n, sizeof(before->n));
     assert_memory_equal(before->roots, after->roots, sizeof(before->roots));
     assert_memory_equal(&before->nodes, &after->nodes, sizeof(before->nodes));

@@ -16,6 +16,7 @@
 #include <netinet/tcp.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <gossamer/alloc.h>
@@ -627,6 +628,23 @@ stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
     else
         refuse_later(t);
     return &t->base;
+}
+
+struct stream *
+stream_unix_connect(struct gs_loop *loop, const char *path, const struct stream_sink_ops *ops,
+                    void *sink)
+{
+    struct sockaddr_un sa = { .sun_family = AF_UNIX };
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+
+    if (fd < 0)
+        return NULL;
+    if ((size_t)snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= sizeof(sa.sun_path))
+        errno = ENAMETOOLONG;
+    else if (connect(fd, (struct sockaddr *)&sa, sizeof(sa)) == 0)
+        return stream_tcp_accept(loop, fd, ops, sink);
+    close(fd);
+    return NULL;
 }
 
 void

@@ -96,8 +96,7 @@ wanted_id(const struct credentials *c, const char *caller, char out[SPIFFE_ID_MA
 {
     struct gs_slice name = gs_slice_str(caller), ns;
 
-    if (!gs_slice_cut(&name, '/', &ns) ||
-        (gs_slice_eq(ns, GS_SLICE("node")) && gs_slice_eq(name, gs_slice_str(c->node))))
+    if (!gs_slice_cut(&name, '/', &ns))
         (void)snprintf(out, SPIFFE_ID_MAX + 1, "spiffe://%s/node/%s", c->domain, c->node);
     else
         (void)snprintf(out, SPIFFE_ID_MAX + 1, "spiffe://%s/ns/%.*s/sa/%.*s", c->domain,

@@ -33,6 +33,7 @@ on_ended(void *sink, enum stream_end how)
     struct door *d = sink;
 
     if (how != STREAM_EOF) {
+        d->refusal = mutual_refusal(d->stream);
         stream_close(d->stream);
         return;
     }

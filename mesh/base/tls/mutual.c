@@ -33,7 +33,7 @@ check_name(const struct tls *t, const struct svid *s)
         return gs_id_eq(&proven, &p->node) ? REASON_NONE : REASON_TLS_OTHER_NODE;
     return called && called->principal == trust_principal_hash(p->principal)
                ? REASON_NONE
-               : REASON_TLS_OTHER_NODE;
+               : REASON_TLS_OTHER_NAME;
 }
 
 static enum reason

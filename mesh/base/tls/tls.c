@@ -500,3 +500,9 @@ tls_failure(struct stream *s)
 {
     return s->ops == &tls_ops ? tls_of(s)->failure : NULL;
 }
+
+bool
+tls_is_used(const struct stream *s)
+{
+    return s && s->ops == &tls_ops;
+}

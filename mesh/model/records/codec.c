@@ -30,6 +30,7 @@ enum {
     CODEC_ABOUT_ZONE = 2,
     CODEC_ABOUT_INBOUND = 3,  /* "10.0.0.1:4143", where its services are called; absent: no proxy */
     CODEC_ABOUT_SERVICES = 4, /* number of services that it hosts */
+    CODEC_ABOUT_IDENTITY = 5, /* to 9: enum meta_identity */
     CODEC_ABOUT_AUTHORIZES = 15, /* 1: it enforces security policy */
 
     /* In mesh.state: the active version of a policy object. */
@@ -501,15 +502,22 @@ gs_err
 codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
 {
     msgpack_packer p;
+    size_t count = 0;
 
+    for (unsigned i = 0; i < META_IDENTITY_FIELDS; i++)
+        count += a->identity[i] > 0;
     msgpack_packer_init(&p, out, on_bytes);
-    (void)msgpack_pack_map(&p, (size_t)(a->version.len > 0) + (a->zone.len > 0) +
+    (void)msgpack_pack_map(&p, count + (a->version.len > 0) + (a->zone.len > 0) +
                                    (a->inbound.len > 0) + (a->services > 0) + a->authorizes);
     put_text_field(&p, CODEC_ABOUT_VERSION, a->version);
     put_text_field(&p, CODEC_ABOUT_ZONE, a->zone);
     put_text_field(&p, CODEC_ABOUT_INBOUND, a->inbound);
     if (a->services > 0)
         put_uint_field(&p, CODEC_ABOUT_SERVICES, a->services);
+    for (unsigned i = 0; i < META_IDENTITY_FIELDS; i++) {
+        if (a->identity[i] > 0)
+            put_uint_field(&p, CODEC_ABOUT_IDENTITY + i, a->identity[i]);
+    }
     if (a->authorizes)
         put_uint_field(&p, CODEC_ABOUT_AUTHORIZES, 1);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
@@ -540,6 +548,8 @@ codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta
         a.zone = get_word_field(&d, &u.data, CODEC_ABOUT_ZONE);
         a.inbound = get_word_field(&d, &u.data, CODEC_ABOUT_INBOUND);
         a.services = (uint32_t)get_uint_field(&d, &u.data, CODEC_ABOUT_SERVICES, UINT32_MAX);
+        for (unsigned i = 0; i < META_IDENTITY_FIELDS; i++)
+            a.identity[i] = get_uint_field(&d, &u.data, CODEC_ABOUT_IDENTITY + i, UINT64_MAX);
     }
     msgpack_unpacked_destroy(&u);
     if (e != GS_E_OK || d.bad)

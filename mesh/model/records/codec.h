@@ -23,10 +23,20 @@ gs_err codec_put_active(const struct codec_active *a, struct gs_buf *out) GS_MUS
 /* Slices point into bytes. */
 gs_err codec_read_active(struct gs_slice bytes, struct codec_active *out) GS_MUST_CHECK;
 
+enum meta_identity {                 /* mesh/identity; all are 0 for a node that has none of it */
+                     META_LEVEL,     /* enum trust_level */
+                     META_PRINCIPAL, /* trust_principal_hash() of an issued SPIFFE ID */
+                     META_KEY_NUMBER,
+                     META_KEY_PROOF,  /* keychain_proof() of its newest key */
+                     META_NEXT_PROOF, /* of the unused key in its key file */
+                     META_IDENTITY_FIELDS,
+};
+
 struct codec_meta {
     struct gs_slice version, zone, inbound; /* empty: not said */
     uint32_t services;
     bool authorizes;
+    uint64_t identity[META_IDENTITY_FIELDS];
 };
 
 gs_err codec_put_meta(const struct codec_meta *a, struct gs_buf *out) GS_MUST_CHECK;

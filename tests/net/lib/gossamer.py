@@ -84,7 +84,6 @@ class Node:
             "proxy": {"outbound": "%s:%d" % self.outbound, "inbound": "%s:%d" % self.inbound},
             "admin": {"listen": "%s:%d" % self.admin, "socket": self.socket},
             "state_dir": str(self.state),
-            "identity": {"mode": "off"},
             "log": {"format": "json"},
             "timeouts": dict(PATIENT),
             "services": list(services),

@@ -11,7 +11,7 @@
 #include <gossamer/clock.h>
 #include <gossamer/listener.h>
 
-#include "gossip/event_copy.h"
+#include "gossip/loop/event_copy.h"
 #include "tests/sim/node/frames_sim.h"
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/udp.h"

@@ -15,6 +15,7 @@ node_lib = static_library('node',
         'operator.c',
         'process.c',
         'regressions.c',
+        'trust.c',
         'whole.c',
     ),
     dependencies: [mesh_portable_dep, path_dep])

@@ -148,6 +148,12 @@ process_kill(struct process *p)
 
 /* ---- state ---- */
 
+const struct identity *
+process_identity(const struct process *p)
+{
+    return p->running->node.identity;
+}
+
 bool
 process_is_ready(const struct process *p)
 {

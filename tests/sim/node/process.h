@@ -33,6 +33,7 @@ void process_lie(struct process *p, struct gs_slice evidence);
 /* ---- state ---- */
 
 bool process_is_ready(const struct process *p);
+const struct identity *process_identity(const struct process *p);
 /* How many other nodes it lists as alive, and the boot number of the one with this name. */
 uint32_t process_members(const struct process *p);
 uint64_t process_boot_of(const struct process *p, const char *name); /* 0: not alive */

@@ -10,8 +10,6 @@
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 
-#define KEY "/etc/gossip.key"
-
 struct killed { /* a killed node whose memory is not freed yet */
     struct node node;
     struct process *process;
@@ -55,6 +53,16 @@ hosts_any(const struct node *n)
     return false;
 }
 
+static const char *
+identity_of(const struct node *n)
+{
+    const struct setup *s = &n->mesh->setup;
+
+    if (n->identity || s->identity)
+        return n->identity ? n->identity : s->identity;
+    return s->seed % 4 == 1 ? "mode: mesh" : "mode: off";
+}
+
 static void
 write_config(const struct node *n)
 {
@@ -68,14 +76,14 @@ write_config(const struct node *n)
                   "state_dir: /var/lib/gossamer\n"
                   "proxy: { outbound: '%s', inbound: '%s' }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
-                  "identity: { mode: off }\n"
                   "timeouts: { response: %llums }\n"
-                  "gossip:\n  key_file: " KEY "\n  bind: '%s'\n  join:\n",
+                  "gossip:\n  key_file: " WHOLE_KEY_FILE "\n  bind: '%s'\n  join:\n",
                   n->machine->index, at_port(n, 4140, text[0]), at_port(n, 4143, text[1]),
                   at_port(n, 4191, text[2]), (unsigned long long)t->response_ms,
                   at_port(n, 4190, text[3]));
     for (uint32_t i = 0; i < n->mesh->node_count; i++)
         gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
+    gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)
         gs_buf_printf(&out, "zone: %s\n", n->mesh->setup.zones[n->machine->index]);
     if (n->mesh->more_config)
@@ -85,7 +93,9 @@ write_config(const struct node *n)
         put_instances(n, &out);
     }
     disk_put(n->machine, PROCESS_CONFIG, gs_buf_slice(&out));
-    disk_put(n->machine, KEY, GS_SLICE("MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"));
+    if (disk_get(n->machine, WHOLE_KEY_FILE).len == 0)
+        disk_put(n->machine, WHOLE_KEY_FILE,
+                 GS_SLICE("MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"));
     gs_buf_fini(&out);
 }
 

@@ -6,6 +6,7 @@
 
 extern const struct program whole_program;
 #define WHOLE .program = &whole_program
+#define WHOLE_KEY_FILE "/etc/gossip.key"
 
 /* ---- converge.c ---- */
 
@@ -23,5 +24,6 @@ void whole_leave(struct node *n); /* the same with `gossamer leave` */
 void whole_signal(struct node *n, int signum);
 
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
-    fault_scenarios[], regression_scenarios[], evidence_scenarios[], whole_chaos_scenarios[];
+    fault_scenarios[], trust_scenarios[], regression_scenarios[], evidence_scenarios[],
+    whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

@@ -72,6 +72,7 @@ struct node {
     struct proxy *proxy;            /* NULL: it does not run */
     struct proxy_caller callers[2]; /* the second one: see setup.two_callers */
     bool drains, drained;
+    const char *identity; /* replaces setup.identity; may be NULL */
     uint32_t starts;
 };
 
@@ -143,6 +144,7 @@ struct setup {
     bool two_callers;
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
+    const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };

@@ -383,6 +383,15 @@ stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
     return &t->base;
 }
 
+struct stream *
+stream_unix_connect(struct gs_loop *loop, const char *path, const struct stream_sink_ops *ops,
+                    void *sink)
+{
+    struct gs_addr to = unix_address(loop_machine(loop), path);
+
+    return stream_tcp_connect(loop, &to, ops, sink);
+}
+
 void
 stream_tcp_watch_peer(struct stream *s)
 {

@@ -1,6 +1,6 @@
 /* event_copy.c - copies an event into one allocation: first the array of members, because of its
  * alignment, then all strings. */
-#include "gossip/event_copy.h"
+#include "gossip/loop/event_copy.h"
 
 #include <assert.h>
 #include <stddef.h>

@@ -11,7 +11,7 @@
  *
  * A call is reported as done only when the core has no events left. So the control thread gets the
  * events that a call caused before its result. */
-#include "gossip/gossip_uv.h"
+#include "gossip/loop/gossip_uv.h"
 
 #include <unistd.h>
 
@@ -21,7 +21,7 @@
 #include <gossamer/ring.h>
 #include <gossamer/thread.h>
 
-#include "gossip/event_copy.h"
+#include "gossip/loop/event_copy.h"
 
 enum {
     DOWN_ITEMS = 256,

@@ -23,7 +23,7 @@
 #include <gossamer/alloc.h>
 #include <gossamer/blocked.h>
 
-#include "gossip/gossip_uv.h"
+#include "gossip/loop/gossip_uv.h"
 
 enum {
     BATCH = 64,

@@ -26,7 +26,7 @@
 #include <gossamer/listener.h>
 
 #include "gossip/session.h"
-#include "gossip/gossip_uv.h"
+#include "gossip/loop/gossip_uv.h"
 
 enum {
     HEADER_BYTES = 4,

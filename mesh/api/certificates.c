@@ -1,0 +1,268 @@
+/* certificates.c - what this node is and trusts: GET /api/v1/identity, its metrics, and the
+ * findings of `check`. */
+#include <inttypes.h>
+
+#include <gossamer/clock.h>
+#include <gossamer/json_out.h>
+
+#include "mesh/api/check_parts.h"
+#include "mesh/api/metrics.h"
+#include "mesh/api/server.h"
+#include "mesh/config/config.h"
+#include "mesh/identity/doors.h"
+#include "mesh/identity/identity.h"
+#include "mesh/node/node.h"
+
+/* ---- GET /api/v1/identity ---- */
+
+static void
+put_certificate(struct json_out *j, const char *use, const struct credentials_info *c)
+{
+    json_obj(j);
+    json_kstr(j, "use", use);
+    json_kstr(j, "name", c->name);
+    json_key(j, "not_after");
+    if (c->not_after_ms < CREDENTIALS_NEVER_MS)
+        json_u64(j, c->not_after_ms / 1000);
+    else
+        json_nil(j);
+    json_obj_end(j);
+}
+
+static void
+put_service(struct json_out *j, const struct credentials *c, const char *caller)
+{
+    struct credentials_info used = { .not_after_ms = CREDENTIALS_NEVER_MS }, one;
+
+    (void)credentials_principal(c, caller, used.name);
+    for (size_t k = 0; credentials_leaf(c, k, &one); k++) {
+        if (strcmp(one.name, used.name) == 0)
+            used = one;
+    }
+    put_certificate(j, caller, &used);
+}
+
+static void
+put_certificates(struct json_out *j, const struct config *config, const struct credentials *c,
+                 struct gs_arena *a)
+{
+    struct credentials_info one;
+
+    GS_ASSERT(credentials_leaf(c, 0, &one));
+    put_certificate(j, "node", &one);
+    for (size_t k = 0; k < config->services.count; k++) {
+        const struct config_service *s = &config->services.items[k];
+
+        put_service(j, c, gs_arena_printf(a, "%s/%s", s->ns, s->name));
+    }
+    for (size_t k = 0; credentials_root(c, k, &one); k++)
+        put_certificate(j, "root", &one);
+}
+
+static void
+put_key(struct json_out *j, const struct keychain *k)
+{
+    char hash[GS_DIGEST_TEXT];
+
+    json_kstr(j, "key_hash", gs_digest_text(&k->keys[0].hash, hash));
+    json_ku64(j, "key_number", keychain_number(k));
+    json_ku64(j, "key_since", k->since_wall_ms / 1000);
+    json_ku64(j, "keys_accepted", k->key_count);
+    json_key(j, "banned");
+    json_arr(j);
+    for (size_t i = 0; i < k->holders.count; i++) {
+        if (k->holders.items[i].member.listing == TRUST_BANNED)
+            json_str(j, k->holders.items[i].name);
+    }
+    json_arr_end(j);
+}
+
+static const char *
+plaintext_text(const struct trust *t)
+{
+    if (t->level == TRUST_PLAINTEXT)
+        return "accepted";
+    return t->floor == TRUST_PLAINTEXT ? "accepted only from members without TLS" : "refused";
+}
+
+void
+api_identity(struct node *n, struct admin_call *call, const struct admin_request *r)
+{
+    const struct identity *i = n->identity;
+    const struct credentials *c = identity_credentials(i);
+    struct gs_buf out, bundle;
+    char id[GS_ID_TEXT];
+    struct json_out j;
+
+    gs_buf_init(&out, 16u << 20);
+    gs_buf_init(&bundle, 8u << 20);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_key(&j, "identity");
+    json_arr(&j);
+    if (c) {
+        put_certificates(&j, n->config, c, r->arena);
+        credentials_bundle(c, &bundle);
+    }
+    json_arr_end(&j);
+    json_kstr(&j, "node", n->config->node);
+    json_kstr(&j, "id", gs_id_text(&n->id, id));
+    json_kstr(&j, "mode", config_identity_name(n->config->identity.mode));
+    json_kstr(&j, "trust_domain", c ? credentials_domain(c) : NULL);
+    json_kstr(&j, "plaintext", plaintext_text(i->trust));
+    json_kstr(&j, "error", i->source_error.text[0] ? i->source_error.text : NULL);
+    put_key(&j, &i->keychain);
+    json_kstr(&j, "bundle", c ? gs_buf_cstr(&bundle) : NULL);
+    json_obj_end(&j);
+    gs_buf_fini(&bundle);
+    admin_reply_json(call, 200, &out);
+}
+
+/* ---- metrics ---- */
+
+void
+metrics_identity_put(const struct node *n, struct gs_buf *o)
+{
+    static const char expiry[] = "gossamer_identity_expiry_timestamp_seconds";
+    const struct identity *i = n->identity;
+    uint64_t leaf_ms = UINT64_MAX, root_ms = 0;
+    struct credentials_info one;
+
+    metrics_value(o, "gossamer_key_number", "gauge", "Rotations of the mesh key.",
+                  (double)keychain_number(&i->keychain));
+    metrics_value(o, "gossamer_key_offers_malformed_total", "counter",
+                  "Invalid messages of members at the key door.",
+                  (double)doors_malformed(i->doors));
+    if (i->level == TRUST_ISSUED)
+        metrics_value(o, "gossamer_identity_source_up", "gauge",
+                      "1 if the last attempt to load certificates succeeded.",
+                      i->issued && !i->source_error.text[0]);
+    if (!i->issued)
+        return;
+    for (size_t k = 0; credentials_leaf(i->issued, k, &one); k++)
+        leaf_ms = one.not_after_ms < leaf_ms ? one.not_after_ms : leaf_ms;
+    for (size_t k = 0; credentials_root(i->issued, k, &one); k++)
+        root_ms = one.not_after_ms > root_ms ? one.not_after_ms : root_ms;
+    metrics_family(o, expiry, "gauge", "When the first SVID and the last root expire, since 1970.");
+    metrics_series(o, expiry, "certificate", "svid", leaf_ms / 1000);
+    metrics_series(o, expiry, "certificate", "root", root_ms / 1000);
+}
+
+/* ---- check ---- */
+
+#define GROUP "security"
+
+static void
+check_issued(struct check_lines *l, const struct identity *i)
+{
+    uint64_t wall_ms = gs_clock_wall_ms();
+    struct credentials_info which;
+    enum expiry expiry;
+
+    if (!i->issued) {
+        check_put(l, GROUP, "identity", CHECK_ERROR, "spire-server entry show",
+                  "this node is not ready, because it has no certificate yet. %s",
+                  i->source_error.text);
+        return;
+    }
+    if (i->source_error.text[0])
+        check_put(l, GROUP, "identity-source", CHECK_WARNING, "gossamer identity",
+                  "certificates are not being renewed: %s", i->source_error.text);
+    expiry = issued_expiry(i->issued, wall_ms, &which);
+    if (expiry == EXPIRY_PAST)
+        check_put(l, GROUP, "identity", CHECK_ERROR, "gossamer identity",
+                  "the certificate of %s has expired, so new connections fail", which.name);
+    else if (expiry == EXPIRY_NEAR)
+        check_put(l, GROUP, "identity", CHECK_WARNING, "gossamer identity",
+                  "the certificate of %s expires in %" PRIu64 " s", which.name,
+                  (which.not_after_ms - wall_ms) / 1000);
+    else if (which.not_before_ms > wall_ms)
+        check_put(l, GROUP, "identity", CHECK_ERROR, "timedatectl",
+                  "the certificate of %s is not valid yet", which.name);
+    else
+        check_put(l, GROUP, "identity", CHECK_OK, NULL,
+                  "mutual TLS is on, with certificates of %s. Whoever has the mesh key can still "
+                  "change policy",
+                  credentials_domain(i->issued));
+}
+
+static void
+check_members(struct check_lines *l, const struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    struct check_names refused = { 0 }, weaker = { 0 }, stronger = { 0 }, keyless = { 0 };
+
+    for (size_t n = 0; n < k->holders.count; n++) {
+        const struct holder *h = &k->holders.items[n];
+
+        if (holder_is_up(h) && h->proofs[0] != 0 && !h->differs && !holder_has(h, KEY_NEWEST))
+            check_names_add(&keyless, "%s", h->name);
+        if (!holder_has_proxy(h) || h->member.level == i->level)
+            continue;
+        if (h->member.level > i->level)
+            check_names_add(&stronger, "%s", h->name);
+        else if (h->member.level >= k->floor)
+            check_names_add(&weaker, "%s", h->name);
+        else if (holder_is_up(h))
+            check_names_add(&refused, "%s", h->name);
+    }
+    if (refused.count > 0)
+        check_put(l, GROUP, "modes", CHECK_ERROR, "gossamer identity",
+                  "requests to and from %s fail, because the mesh no longer accepts their "
+                  "identity.mode. Set it to %s there",
+                  check_names_text(&refused), config_identity_name(i->o.config->identity.mode));
+    if (weaker.count > 0)
+        check_put(l, GROUP, "modes", CHECK_WARNING, "gossamer edges",
+                  "a weaker identity.mode is still accepted from %s. Change it there, or forget "
+                  "nodes that are gone",
+                  check_names_text(&weaker));
+    if (stronger.count > 0)
+        check_put(
+            l, GROUP, "modes", CHECK_WARNING, "gossamer identity",
+            "identity.mode is stronger on %s. A mesh that has moved to that mode refuses this node",
+            check_names_text(&stronger));
+    if (keyless.count > 0)
+        check_put(l, GROUP, "keys", CHECK_WARNING, "gossamer keys rotate --dry-run",
+                  "the newest mesh key has not reached %s", check_names_text(&keyless));
+}
+
+static void
+check_keys(struct check_lines *l, const struct identity *i)
+{
+    const struct holder *rival = identity_rival(i);
+
+    if (key_files_is_outdated(i))
+        check_put(l, GROUP, "key-file", CHECK_WARNING, "gossamer keys export",
+                  "%s has a retired key. This node does not need it, but new nodes cannot join "
+                  "with it. Replace it, and reload",
+                  i->o.config->gossip.key_file);
+    if (i->save_error.text[0])
+        check_put(l, GROUP, "keys-state", CHECK_ERROR, "df -h", "the mesh key cannot be saved: %s",
+                  i->save_error.text);
+    if (rival)
+        check_put(l, GROUP, "key-conflict", CHECK_ERROR, "gossamer state new-mesh --help",
+                  "two nodes have banned each other, and %s follows the other one. Give the nodes "
+                  "that you trust a new key file, and make them a new mesh",
+                  rival->name);
+    if (doors_locked_out(i->doors) && holders_alive(&i->keychain) == 0)
+        check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer keys export --help",
+                  "the other nodes have banned this node or do not know it. To let it back in, "
+                  "export the key on one of them into this node's key file, and restart");
+}
+
+void
+check_identity_put(struct check_lines *l, const struct node *n)
+{
+    const struct identity *i = n->identity;
+
+    if (i->level == TRUST_MESH)
+        check_put(l, GROUP, "identity", CHECK_OK, NULL,
+                  "mutual TLS is on, with one shared key. A compromised node can act as any "
+                  "service and change policy until it is banned. "
+                  "Whoever gets the key can read recorded gossip. To limit nodes to their own "
+                  "services, use SPIRE (identity.mode: spiffe)");
+    else if (i->level == TRUST_ISSUED)
+        check_issued(l, i);
+    check_members(l, i);
+    check_keys(l, i);
+}

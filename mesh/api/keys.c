@@ -1,0 +1,244 @@
+/* keys.c - the mesh key.
+ *
+ *     GET  /api/v1/keys/export                            {"key"}
+ *     POST /api/v1/keys/rotate[?without=A,B&dry_run=true]  {"keys": [...], "missing", ...}
+ *
+ * The body of a rotation is empty, or the 32 bytes of the new key. The response waits until the key
+ * is on this node's disk and all live members have it. */
+#include <gossamer/alloc.h>
+#include <gossamer/gossip.h>
+#include <gossamer/json_out.h>
+
+#include "mesh/api/params.h"
+#include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
+#include "mesh/node/node.h"
+
+#define WAIT_MS 4000
+#define ID_PREFIX_MIN 8
+
+void
+api_keys_export(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    char text[CONFIG_KEY_TEXT];
+    struct gs_buf out;
+
+    (void)r;
+    config_key_text(n->identity->keychain.keys[0].bytes, text);
+    gs_buf_init(&out, 256);
+    gs_buf_printf(&out, "{\"key\":\"%s\"}", text);
+    explicit_bzero(text, sizeof(text));
+    admin_reply_json(c, 200, &out);
+}
+
+/* ---- the request ---- */
+
+static bool
+is_named(struct gs_slice word, const char *name, const struct gs_id *id)
+{
+    char text[GS_ID_TEXT];
+
+    return gs_slice_eq(word, gs_slice_str(name)) ||
+           (word.len >= ID_PREFIX_MIN && gs_slice_starts(gs_slice_str(gs_id_text(id, text)), word));
+}
+
+/* False: an error was sent. */
+static bool
+find_member(const struct node *n, struct admin_call *c, struct gs_slice word, struct gs_id *out)
+{
+    const struct keychain *k = &n->identity->keychain;
+    size_t self = is_named(word, n->config->node, &n->id), found = 0, banned = 0;
+
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        if (!is_named(word, h->name, &h->member.id))
+            continue;
+        if (found == 0)
+            *out = h->member.id;
+        found += h->member.listing != TRUST_BANNED;
+        banned += h->member.listing == TRUST_BANNED;
+    }
+    if (found + self > 1)
+        admin_error(c, 400, "GS0400", "gossamer keys rotate --dry-run",
+                    "%zu nodes are called %.*s; use the id", found + self, GS_SLICE_FMT(word));
+    else if (self)
+        admin_error(c, 400, "GS0400", "run the command on another node",
+                    "a node cannot ban itself");
+    else if (found + banned == 0)
+        admin_error(c, 404, "GS0404", "gossamer keys rotate --dry-run", "there is no node %.*s",
+                    GS_SLICE_FMT(word));
+    else
+        return true;
+    return false;
+}
+
+static bool
+read_rotation(const struct node *n, struct admin_call *c, const struct admin_request *r,
+              struct identity_rotation *out)
+{
+    struct gs_slice rest = GS_SLICE_NONE, word;
+    struct gs_id *ids;
+
+    if (r->body.len != 0 && r->body.len != CRYPTO_KEY_BYTES) {
+        admin_error(c, 400, "GS0400", "gossamer keys rotate --to FILE", "a key has 32 bytes");
+        return false;
+    }
+    (void)admin_query(r, "without", &rest);
+    ids = gs_arena_alloc(r->arena, (rest.len + 1) * sizeof(*ids));
+    *out =
+        (struct identity_rotation){ r->body.len > 0 ? (const uint8_t *)r->body.ptr : NULL, ids, 0 };
+    while (gs_slice_cut(&rest, ',', &word)) {
+        if (!find_member(n, c, word, &ids[out->without_count++]))
+            return false;
+    }
+    return true;
+}
+
+/* ---- the response ---- */
+
+static void
+put_row(struct json_out *j, const char *name, const struct gs_id *id, const char *state,
+        const char *key)
+{
+    char text[GS_ID_TEXT];
+
+    json_obj(j);
+    json_kstr(j, "node", name);
+    json_kstr(j, "id", gs_id_text(id, text));
+    json_kstr(j, "state", state);
+    json_kstr(j, "new_key", key);
+    json_obj_end(j);
+}
+
+static void
+put_members(struct json_out *j, const struct node *n, const struct identity_rotation *r)
+{
+    static const char *const listings[] = {
+        [TRUST_UNLISTED] = "no", [TRUST_LISTED] = "yes", [TRUST_BANNED] = "banned"
+    };
+    const struct keychain *k = &n->identity->keychain;
+
+    json_key(j, "keys");
+    json_arr(j);
+    put_row(j, n->config->node, &n->id, "alive", "yes");
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        put_row(j, h->name, &h->member.id, h->in_gossip ? gossip_state_name(h->state) : "absent",
+                listings[identity_rotation_bans(r, h) ? TRUST_BANNED : h->member.listing]);
+    }
+    json_arr_end(j);
+}
+
+static void
+put_missing(struct json_out *j, const struct keychain *k)
+{
+    size_t confirmed = 1;
+
+    json_key(j, "missing");
+    json_arr(j);
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        if (h->member.listing != TRUST_LISTED || !h->in_gossip)
+            continue;
+        if (holder_has(h, KEY_NEWEST)) {
+            confirmed++;
+            continue;
+        }
+        json_obj(j);
+        json_kstr(j, "node", h->name);
+        json_kstr(j, "why", "does not have the key yet; it will fetch it when it is reachable");
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+    json_ku64(j, "confirmed", confirmed);
+}
+
+static void
+reply(const struct node *n, struct admin_call *c, const struct identity_rotation *r)
+{
+    const struct keychain *k = &n->identity->keychain;
+    char hash[GS_DIGEST_TEXT];
+    struct gs_buf out;
+    struct json_out j;
+
+    gs_buf_init(&out, 16u << 20);
+    json_init(&j, &out);
+    json_obj(&j);
+    put_members(&j, n, r);
+    put_missing(&j, k);
+    json_ku64(&j, "number", keychain_number(k));
+    json_kstr(&j, "hash", gs_digest_text(&k->keys[0].hash, hash));
+    json_kstr(&j, "mode", config_identity_name(n->config->identity.mode));
+    json_obj_end(&j);
+    admin_reply_json(c, 200, &out);
+}
+
+struct waiting {
+    struct identity_watch watch;
+    struct gs_timer deadline;
+    struct node *node;
+    struct admin_call *call;
+};
+
+static void
+finish(struct gs_timer *t)
+{
+    struct waiting *w = GS_CONTAINER(t, struct waiting, deadline);
+    const char *error = w->node->identity->save_error.text;
+
+    gs_loop_disarm(w->node->loop, t);
+    gs_list_remove(&w->watch.link);
+    if (error[0])
+        admin_error(w->call, 500, "GS0500", "gossamer check",
+                    "the key was rotated, but this node could not save it: %s", error);
+    else
+        reply(w->node, w->call, &(struct identity_rotation){ 0 });
+    gs_free(w);
+}
+
+static void
+on_changed(struct identity_watch *watch)
+{
+    struct waiting *w = GS_CONTAINER(watch, struct waiting, watch);
+    const struct identity *i = w->node->identity;
+
+    if (i->phase == IDENTITY_CLOSED || (!i->saving && holders_waiting(&i->keychain) == 0))
+        finish(&w->deadline);
+}
+
+static void
+rotate(struct node *n, struct admin_call *c, const struct identity_rotation *rotation)
+{
+    struct waiting *w = gs_alloc(sizeof(*w));
+
+    *w = (struct waiting){ .watch.changed = on_changed, .node = n, .call = c };
+    gs_timer_init(&w->deadline, finish);
+    gs_loop_arm(n->loop, &w->deadline, WAIT_MS);
+    gs_list_push_back(&n->identity->watches, &w->watch.link);
+    identity_rotate(n->identity, rotation);
+}
+
+void
+api_keys_rotate(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const known[] = { "without", "dry_run" };
+    const char *hint, *refusal = node_refuses(n, &hint);
+    struct identity_rotation rotation;
+    bool dry_run = false;
+    struct gs_why why;
+
+    if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "dry_run", &dry_run) ||
+        !read_rotation(n, c, r, &rotation))
+        return;
+    if (dry_run)
+        reply(n, c, &rotation);
+    else if (refusal)
+        admin_error(c, 503, "GS0503", hint, "%s %s", n->config->node, refusal);
+    else if (identity_may_rotate(n->identity, &rotation, &why) != GS_E_OK)
+        admin_error(c, 400, "GS0400", NULL, "%s", why.text);
+    else
+        rotate(n, c, &rotation);
+}

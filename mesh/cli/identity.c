@@ -1,0 +1,99 @@
+/* identity.c - `gossamer identity`. */
+#include <gossamer/clock.h>
+
+#include "mesh/cli/list.h"
+
+static const char *
+expiry_text(struct gs_arena *arena, double not_after_s)
+{
+    double left_s = not_after_s - (double)gs_clock_wall_ms() / 1000;
+
+    if (not_after_s <= 0)
+        return "never";
+    return left_s > 0 ? gs_arena_printf(arena, "in %s", list_age_text(arena, left_s))
+                      : gs_arena_printf(arena, "%s ago", list_age_text(arena, -left_s));
+}
+
+static void
+print_certificates(struct gs_arena *arena, const struct tree *list)
+{
+    static const char *const headers[] = { "CERTIFICATE", "NAME", "EXPIRES" };
+    struct cli_table table;
+    struct gs_buf out;
+
+    cli_table_init(&table, headers, GS_COUNT(headers));
+    for (size_t i = 0; i < list->count; i++) {
+        const struct tree *c = list->items[i];
+        const char *cells[] = { ask_text(c, "use"), ask_text(c, "name"),
+                                expiry_text(arena, ask_number(c, "not_after")) };
+
+        cli_table_row(&table, cells);
+    }
+    gs_buf_init(&out, 16u << 20);
+    gs_buf_put_str(&out, "\n");
+    cli_table_render(&table, cli_colour(stdout), &out);
+    cli_print(gs_buf_slice(&out));
+    gs_buf_fini(&out);
+    cli_table_fini(&table);
+}
+
+static int
+print_identity(struct ask *a)
+{
+    const struct tree *r = a->root, *banned = ask_list(r, "banned");
+    double age_s = (double)gs_clock_wall_ms() / 1000 - ask_number(r, "key_since");
+
+    (void)printf("node          %s (%s)\n", ask_text_or(r, "node", "?"), ask_text_or(r, "id", "?"));
+    (void)printf("mode          %s\n", ask_text_or(r, "mode", "?"));
+    (void)printf("trust domain  %s\n", ask_text_or(r, "trust_domain", "-"));
+    (void)printf("plaintext     %s\n", ask_text_or(r, "plaintext", "?"));
+    (void)printf("mesh key      number %s, hash %.8s, on this node for %s\n",
+                 ask_text_or(r, "key_number", "?"), ask_text_or(r, "key_hash", "?"),
+                 list_age_text(&a->arena, age_s));
+    for (size_t i = 0; i < banned->count; i++)
+        (void)printf("banned        %.*s\n", GS_SLICE_FMT(banned->items[i]->text));
+    if (ask_text(r, "error"))
+        (void)printf("error         %s\n", ask_text(r, "error"));
+    if (ask_list(r, "identity")->count > 0)
+        print_certificates(&a->arena, ask_list(r, "identity"));
+    return CLI_GOOD;
+}
+
+static int
+print_bundle(struct ask *a)
+{
+    const char *pem = ask_text(a->root, "bundle");
+
+    if (!pem)
+        return cli_fail(CLI_REFUSED, "gossamer identity", "this node has no certificates");
+    cli_print(gs_slice_str(pem));
+    return CLI_GOOD;
+}
+
+int
+cmd_identity(int argc, char **argv)
+{
+    struct ask a = { .format = CLI_TABLE };
+    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    const struct cli_command cmd = {
+        .name = "identity",
+        .operands = "[bundle]",
+        .help = "Show the SPIFFE IDs of this node and its services, and the roots that it trusts.\n"
+                "With `bundle`, print these roots as PEM.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+        .operands_max = 1,
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    if (operands > 0 && strcmp(argv[1], "bundle") != 0)
+        return cli_fail(CLI_USAGE, "gossamer identity bundle", "unknown command \"%s\"", argv[1]);
+    ask_open(&a);
+    code = ask_node(&a, "GET", "/api/v1/identity", GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && !ask_print_json(&a))
+        code = operands > 0 ? print_bundle(&a) : print_identity(&a);
+    return ask_close(&a, code);
+}

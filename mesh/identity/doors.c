@@ -1,0 +1,390 @@
+/* doors.c - see doors.h. Start reading at on_offer().
+ *
+ * A node that was away does not know who was banned meanwhile. So it takes a key only if more than
+ * half of the members that have a newer one name the same. */
+#include "mesh/identity/doors.h"
+
+#include <pthread.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/clock.h>
+#include <gossamer/log.h>
+
+#define VISIT_MS 3000
+#define VISITS_MAX 64    /* at a time */
+#define ASKED_MAX 9      /* members in one round */
+#define ASK_DELAY_MS 300 /* the writer of a new key usually brings it by then */
+#define ASK_EVERY_MS 10000
+#define INBOX_MAX 32
+
+struct letter { /* an offer that waits */
+    struct gs_id from;
+    struct gs_buf bytes;
+    struct gs_digest key; /* of a vote */
+};
+
+struct visit {
+    struct door door;
+    struct gs_list link;
+    struct doors *doors;
+    struct gs_timer deadline;
+    struct gs_buf offer;
+    enum purpose { ANNOUNCE, ASK } purpose;
+};
+
+struct doors {
+    struct doors_options o;
+    struct gs_list visits;
+    size_t visit_count;
+    GS_VEC(struct gs_id) unannounced;
+    struct gs_timer ask;
+    uint64_t may_ask_ms;
+    struct gs_id ask_first;
+    struct round {
+        size_t open, responses, refusals, vote_count;
+        struct letter votes[ASKED_MAX];
+    } round;
+    bool locked_out;
+    uint64_t malformed;
+    struct gs_wake *wake; /* NULL: closed */
+    pthread_mutex_t inbox_lock;
+    struct letter inbox[INBOX_MAX];
+    size_t inbox_count;
+};
+
+static bool
+is_listed(const struct doors *d, const struct gs_id *id)
+{
+    const struct holder *h = holders_find(d->o.keychain, id);
+
+    return h && h->member.listing == TRUST_LISTED;
+}
+
+static void
+letter_init(struct letter *l, const struct gs_id *from, struct gs_slice bytes)
+{
+    l->from = *from;
+    gs_buf_init(&l->bytes, DOOR_OFFER_MAX);
+    gs_buf_put_slice(&l->bytes, bytes);
+}
+
+/* ---- offers ---- */
+
+static void
+take(struct doors *d, const struct gs_id *from, const struct key_offer *o)
+{
+    struct keychain *k = d->o.keychain;
+    struct gs_digest before = k->record.key;
+
+    rotation_take(k, d->o.loop->now_ms, gs_clock_wall_ms(), from, o);
+    if (!gs_digest_eq(&before, &k->record.key)) {
+        d->may_ask_ms = 0; /* the next rotation may follow at once */
+        gs_loop_disarm(d->o.loop, &d->ask);
+    }
+    d->o.changed(d->o.arg);
+}
+
+/* True: it has a newer key, which counts only with a majority. */
+static bool
+on_offer(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struct key_offer *o)
+{
+    if (!is_listed(d, from))
+        return false;
+    if (key_offer_read(bytes, o) != GS_E_OK) {
+        d->malformed++;
+        return false;
+    }
+    if (rotation_relation(d->o.keychain, &o->record) == ROTATION_SUCCESSOR &&
+        !((o->flags & KEY_OFFER_NEW) && gs_id_eq(from, &o->record.writer)))
+        return true;
+    take(d, from, o);
+    return false;
+}
+
+static void
+add_vote(struct round *r, const struct gs_id *from, struct gs_slice bytes,
+         const struct key_offer *o)
+{
+    for (size_t i = 0; i < r->vote_count; i++) {
+        if (gs_id_eq(&r->votes[i].from, from)) /* it has the addresses of two members */
+            return;
+    }
+    GS_ASSERT(r->vote_count < ASKED_MAX);
+    r->votes[r->vote_count].key = o->record.key;
+    letter_init(&r->votes[r->vote_count++], from, bytes);
+}
+
+/* The members that have yet to respond count against each key. */
+static void
+count_votes(struct doors *d)
+{
+    const struct round *r = &d->round;
+
+    for (size_t i = 0; i < r->vote_count; i++) {
+        const struct letter *vote = &r->votes[i];
+        struct key_offer o;
+        size_t same = 0;
+
+        for (size_t k = 0; k < r->vote_count; k++)
+            same += gs_digest_eq(&r->votes[k].key, &vote->key);
+        if (2 * same > r->vote_count + r->open && is_listed(d, &vote->from)) {
+            GS_ASSERT(key_offer_read(gs_buf_slice(&vote->bytes), &o) == GS_E_OK);
+            take(d, &vote->from, &o);
+            return;
+        }
+    }
+}
+
+static void
+clear_round(struct round *r)
+{
+    for (size_t i = 0; i < r->vote_count; i++)
+        gs_buf_wipe(&r->votes[i].bytes);
+    memset(r, 0, sizeof(*r));
+}
+
+static void
+on_response(struct doors *d, const struct door *door, struct gs_slice received)
+{
+    struct round *r = &d->round;
+    bool was_locked_out = d->locked_out;
+    struct key_offer o;
+
+    r->open--;
+    r->responses += received.len > 0;
+    r->refusals += door->refusal == REASON_TLS_ALERT;
+    if (received.len > 0 && on_offer(d, &door->peer, received, &o))
+        add_vote(r, &door->peer, received, &o);
+    count_votes(d);
+    if (r->open > 0)
+        return;
+    d->locked_out = r->refusals > 0 && r->responses == 0;
+    if (d->locked_out && !was_locked_out)
+        LOG_WARN("keys.refused",
+                 "members=%zu why=\"they have banned this node or do not know it\" hint=\"gossamer "
+                 "check\"",
+                 r->refusals);
+    clear_round(r);
+}
+
+/* ---- visits ---- */
+
+static void announce_more(struct doors *d);
+
+static struct gs_slice
+on_visit_offer(struct door *door)
+{
+    struct visit *v = GS_CONTAINER(door, struct visit, door);
+
+    if (is_listed(v->doors, &door->peer))
+        rotation_offer(v->doors->o.keychain, v->purpose == ANNOUNCE ? KEY_OFFER_NEW : 0, &v->offer);
+    return gs_buf_slice(&v->offer);
+}
+
+static void
+on_visit_closed(struct door *door, struct gs_slice received)
+{
+    struct visit *v = GS_CONTAINER(door, struct visit, door);
+    struct doors *d = v->doors;
+    struct key_offer o;
+
+    gs_loop_disarm(d->o.loop, &v->deadline);
+    gs_list_remove(&v->link);
+    d->visit_count--;
+    if (d->wake && v->purpose == ASK)
+        on_response(d, door, received);
+    else if (d->wake && received.len > 0 && on_offer(d, &door->peer, received, &o))
+        doors_ask(d, &door->peer);
+    gs_buf_wipe(&v->offer);
+    gs_free(v);
+    announce_more(d);
+}
+
+static void
+on_deadline(struct gs_timer *t)
+{
+    stream_close(GS_CONTAINER(t, struct visit, deadline)->door.stream);
+}
+
+/* h may be NULL. False: it was not visited. */
+static bool
+visit(struct doors *d, const struct holder *h, enum purpose purpose)
+{
+    struct stream *s;
+    struct visit *v;
+
+    if (!h || h->member.listing != TRUST_LISTED || h->member.inbound.family == 0)
+        return false;
+    s = stream_tcp_connect(d->o.loop, &h->member.inbound, NULL, NULL);
+    if (!s)
+        return false;
+    v = gs_alloc(sizeof(*v));
+    *v = (struct visit){ .door = { .offer = on_visit_offer, .closed = on_visit_closed },
+                         .doors = d,
+                         .purpose = purpose };
+    gs_buf_init(&v->offer, DOOR_OFFER_MAX);
+    gs_timer_init(&v->deadline, on_deadline);
+    gs_loop_arm(d->o.loop, &v->deadline, VISIT_MS);
+    gs_list_push_back(&d->visits, &v->link);
+    d->visit_count++;
+    door_start(&v->door, mutual_connect_door(s, *d->o.trust));
+    return true;
+}
+
+static void
+announce_more(struct doors *d)
+{
+    while (d->wake && d->unannounced.count > 0 && d->visit_count < VISITS_MAX)
+        (void)visit(d, holders_find(d->o.keychain, &d->unannounced.items[--d->unannounced.count]),
+                    ANNOUNCE);
+}
+
+/* Dead members come last. They are visited because a hostile node can report anyone as dead. */
+void
+doors_announce(struct doors *d)
+{
+    const struct keychain *k = d->o.keychain;
+
+    d->unannounced.count = 0;
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+        size_t at = holder_is_up(h) ? d->unannounced.count : 0;
+
+        if (h->in_gossip)
+            *GS_VEC_INSERT(&d->unannounced, at) = h->member.id;
+    }
+    announce_more(d);
+}
+
+/* Members of a lower rank are asked first. */
+static unsigned
+rank(const struct doors *d, const struct holder *h)
+{
+    if (gs_id_eq(&h->member.id, &d->ask_first))
+        return 0;
+    return holder_is_up(h) ? 1 : h->in_gossip ? 2 : 3;
+}
+
+static void
+on_ask(struct gs_timer *t)
+{
+    struct doors *d = GS_CONTAINER(t, struct doors, ask);
+    const struct keychain *k = d->o.keychain;
+    size_t start = gs_rng_below(&d->o.loop->rng, MEMBERS_MAX);
+
+    if (d->round.open > 0) {
+        gs_loop_arm(d->o.loop, &d->ask, ASK_DELAY_MS);
+        return;
+    }
+    d->may_ask_ms = d->o.loop->now_ms + ASK_EVERY_MS;
+    for (unsigned wanted = 0; wanted <= 3; wanted++) {
+        for (size_t i = 0; i < k->holders.count && d->round.open < ASKED_MAX; i++) {
+            const struct holder *h = &k->holders.items[(start + i) % k->holders.count];
+
+            if (rank(d, h) == wanted)
+                d->round.open += visit(d, h, ASK);
+        }
+    }
+}
+
+void
+doors_ask(struct doors *d, const struct gs_id *first)
+{
+    uint64_t now_ms = d->o.loop->now_ms;
+
+    if (!d->wake || (first && !is_listed(d, first)))
+        return;
+    if (first)
+        d->ask_first = *first;
+    if (!gs_timer_armed(&d->ask))
+        gs_loop_arm(d->o.loop, &d->ask,
+                    ASK_DELAY_MS + (d->may_ask_ms > now_ms ? d->may_ask_ms - now_ms : 0));
+}
+
+/* ---- offers that came to our door ---- */
+
+/* Each member has two places, so that one of them cannot crowd out its own ban. */
+void
+doors_on_offer(void *doors, const struct gs_id *from, struct gs_slice offer)
+{
+    struct doors *d = doors;
+    size_t waiting = 0;
+
+    (void)pthread_mutex_lock(&d->inbox_lock);
+    for (size_t i = 0; i < d->inbox_count; i++)
+        waiting += gs_id_eq(&d->inbox[i].from, from);
+    if (d->inbox_count < INBOX_MAX && waiting < 2)
+        letter_init(&d->inbox[d->inbox_count++], from, offer);
+    (void)pthread_mutex_unlock(&d->inbox_lock);
+    gs_wake_send(d->wake);
+}
+
+static void
+on_inbox(void *arg)
+{
+    struct doors *d = arg;
+    struct letter letters[INBOX_MAX];
+    struct key_offer o;
+    size_t count;
+
+    (void)pthread_mutex_lock(&d->inbox_lock);
+    count = d->inbox_count;
+    memcpy(letters, d->inbox, sizeof(letters));
+    d->inbox_count = 0;
+    (void)pthread_mutex_unlock(&d->inbox_lock);
+    for (size_t i = 0; i < count; i++) {
+        if (on_offer(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
+            doors_ask(d, &letters[i].from);
+        gs_buf_wipe(&letters[i].bytes);
+    }
+}
+
+/* ---- start and end ---- */
+
+struct doors *
+doors_new(const struct doors_options *o)
+{
+    struct doors *d = gs_zalloc(sizeof(*d));
+
+    d->o = *o;
+    d->wake = gs_wake_new(o->loop, on_inbox, d);
+    gs_list_init(&d->visits);
+    gs_timer_init(&d->ask, on_ask);
+    (void)pthread_mutex_init(&d->inbox_lock, NULL);
+    return d;
+}
+
+void
+doors_close(struct doors *d)
+{
+    on_inbox(d);
+    gs_wake_close(d->wake);
+    d->wake = NULL;
+    gs_loop_disarm(d->o.loop, &d->ask);
+    GS_LIST_EACH(n, &d->visits)
+        stream_abort(GS_LIST_ENTRY(n, struct visit, link)->door.stream);
+}
+
+void
+doors_free(struct doors *d)
+{
+    if (!d)
+        return;
+    GS_ASSERT(d->visit_count == 0);
+    clear_round(&d->round);
+    gs_free(d->unannounced.items);
+    (void)pthread_mutex_destroy(&d->inbox_lock);
+    gs_free(d);
+}
+
+bool
+doors_locked_out(const struct doors *d)
+{
+    return d->locked_out;
+}
+
+uint64_t
+doors_malformed(const struct doors *d)
+{
+    return d->malformed;
+}

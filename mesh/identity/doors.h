@@ -1,0 +1,26 @@
+/* doors.h - sends a new key to the key doors of all members, and asks there for a key that this
+ * node lacks. Control thread. */
+#pragma once
+
+#include "mesh/identity/keychain.h"
+
+struct doors_options {
+    struct gs_loop *loop;
+    struct keychain *keychain;
+    struct trust *const *trust; /* the current one */
+    void (*changed)(void *arg); /* an offer may have changed the keychain */
+    void *arg;
+};
+
+struct doors *doors_new(const struct doors_options *o);
+void doors_close(struct doors *d); /* after the workers have stopped */
+void doors_free(struct doors *d);  /* after the loop has ended; accepts NULL */
+
+void doors_announce(struct doors *d); /* this node has written a record */
+/* This node may lack a key: ask some members soon, but at most every 10 s. first: may be NULL. */
+void doors_ask(struct doors *d, const struct gs_id *first);
+/* proxy_options.on_offer; any thread. */
+void doors_on_offer(void *doors, const struct gs_id *from, struct gs_slice offer);
+bool doors_locked_out(
+    const struct doors *d); /* all members that responded last time refused this node */
+uint64_t doors_malformed(const struct doors *d); /* offers so far */

@@ -1,0 +1,283 @@
+/* holders.c - which members have which keys.
+ *
+ * A member is listed by a key record, or by its proof of the newest key. Gossip alone lists nobody,
+ * because gossip still has the records of banned nodes. */
+#include <gossamer/alloc.h>
+
+#include "mesh/identity/keychain.h"
+#include "mesh/model/records/codec.h"
+#include "mesh/peers/roster.h"
+
+static size_t
+place(const struct keychain *k, const struct gs_id *id)
+{
+    return GS_VEC_LOWER_BOUND(&k->holders, h, memcmp(&h->member.id, id, sizeof(*id)) < 0);
+}
+
+struct holder *
+holders_find(const struct keychain *k, const struct gs_id *id)
+{
+    size_t at = place(k, id);
+
+    return at < k->holders.count && gs_id_eq(&k->holders.items[at].member.id, id)
+               ? &k->holders.items[at]
+               : NULL;
+}
+
+static void
+remove_holder(struct keychain *k, size_t at)
+{
+    gs_free(k->holders.items[at].name);
+    GS_VEC_REMOVE(&k->holders, at);
+    k->changed |= KEYCHAIN_MEMBERS | KEYCHAIN_STATE;
+}
+
+struct holder *
+holders_put(struct keychain *k, const struct gs_id *id)
+{
+    struct holder *h = holders_find(k, id);
+    size_t at = place(k, id);
+    char text[GS_ID_TEXT];
+
+    if (h || gs_id_eq(id, &k->self->id) || k->holders.count == MEMBERS_MAX)
+        return h;
+    h = GS_VEC_INSERT(&k->holders, at);
+    *h = (struct holder){ .member = { .id = *id, .level = TRUST_ISSUED },
+                          .name = gs_strdup(gs_id_text(id, text)) };
+    return h;
+}
+
+/* Former members must not keep a present one out. */
+static void
+remove_longest_absent(struct keychain *k)
+{
+    const struct holder *oldest = NULL;
+
+    for (size_t i = 0; i < k->holders.count; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        if (!h->in_gossip && (!oldest || h->absent_hours > oldest->absent_hours))
+            oldest = h;
+    }
+    if (oldest)
+        remove_holder(k, (size_t)(oldest - k->holders.items));
+}
+
+/* ---- what members announce ---- */
+
+bool
+holder_is_up(const struct holder *h)
+{
+    return h->in_gossip && (h->state == GOSSIP_ALIVE || h->state == GOSSIP_SUSPECT) &&
+           h->member.listing != TRUST_BANNED;
+}
+
+bool
+holder_has(const struct holder *h, enum key_role role)
+{
+    return h->roles & 1u << role;
+}
+
+static void
+check_proofs(const struct keychain *k, struct holder *h)
+{
+    h->roles = 0;
+    h->differs = h->proofs[0] != 0;
+    for (size_t i = 0; i < k->key_count && h->proofs[0] != 0; i++) {
+        uint64_t proof = keychain_proof(k->keys[i].bytes, &h->member.id);
+
+        if (proof == h->proofs[0] || proof == h->proofs[1])
+            h->roles |= 1u << k->keys[i].role;
+        h->differs = h->differs && proof != h->proofs[0];
+    }
+}
+
+/* A banned node that proves the newest key got it from an operator, unless the record lists it. */
+static void
+update_listing(struct keychain *k, struct holder *h)
+{
+    enum trust_listing was = h->member.listing;
+    bool left = h->in_gossip && h->state == GOSSIP_LEFT;
+
+    if (left && was == TRUST_LISTED)
+        h->member.listing = TRUST_UNLISTED;
+    else if (!left && holder_has(h, KEY_NEWEST) &&
+             (was != TRUST_BANNED || !key_record_lists(k->record.members, &h->member.id)))
+        h->member.listing = TRUST_LISTED;
+    /* After a restart, members from the disk count as live until gossip reports otherwise. */
+    h->member.live =
+        h->in_gossip && h->state <= GOSSIP_SUSPECT && h->member.listing != TRUST_BANNED;
+    k->changed |= KEYCHAIN_MEMBERS | (h->member.listing != was ? KEYCHAIN_STATE : 0);
+}
+
+void
+holders_on_keys(struct keychain *k)
+{
+    for (size_t i = 0; i < k->holders.count; i++) {
+        check_proofs(k, &k->holders.items[i]);
+        update_listing(k, &k->holders.items[i]);
+    }
+}
+
+static void
+read_meta(struct keychain *k, struct holder *h, const struct codec_meta *meta)
+{
+    const uint64_t *announced = meta->identity;
+    struct gs_addr inbound;
+
+    if (meta->inbound.len == 0 || gs_addr_parse(&inbound, meta->inbound, NULL) != GS_E_OK)
+        inbound = (struct gs_addr){ 0 };
+    if (!gs_addr_eq(&inbound, &h->member.inbound))
+        k->changed |= KEYCHAIN_STATE;
+    h->member.inbound = inbound;
+    h->member.level = announced[META_LEVEL] < TRUST_ISSUED ? (enum trust_level)announced[META_LEVEL]
+                                                           : TRUST_ISSUED;
+    h->member.principal = announced[META_PRINCIPAL];
+    h->number = announced[META_KEY_NUMBER];
+    if (h->proofs[0] == announced[META_KEY_PROOF] && h->proofs[1] == announced[META_NEXT_PROOF])
+        return;
+    h->proofs[0] = announced[META_KEY_PROOF];
+    h->proofs[1] = announced[META_NEXT_PROOF];
+    check_proofs(k, h);
+}
+
+void
+holders_on_node(struct keychain *k, const struct gossip_node *n)
+{
+    struct codec_meta meta;
+    struct gs_arena arena;
+    char id[GS_ID_TEXT];
+    struct holder *h;
+
+    if (k->holders.count == MEMBERS_MAX && !holders_find(k, &n->id))
+        remove_longest_absent(k);
+    h = holders_put(k, &n->id);
+    if (!h)
+        return;
+    gs_free(h->name);
+    h->name = gs_slice_dup(roster_name(n, id));
+    h->in_gossip = true;
+    h->state = (uint8_t)n->state;
+    h->member.gossip = n->address;
+    gs_arena_init(&arena, NULL, 0, 512);
+    if (codec_read_meta(n->meta, &arena, &meta) == GS_E_OK)
+        read_meta(k, h, &meta);
+    gs_arena_fini(&arena);
+    update_listing(k, h);
+    if (holder_is_up(h))
+        h->absent_hours = 0;
+}
+
+void
+holders_on_forgotten(struct keychain *k, const struct gs_id *id)
+{
+    struct holder *h = holders_find(k, id);
+
+    if (!h)
+        return;
+    if (h->member.listing == TRUST_UNLISTED) {
+        remove_holder(k, (size_t)(h - k->holders.items));
+        return;
+    }
+    h->in_gossip = false;
+    h->member.principal = 0;
+    update_listing(k, h);
+}
+
+void
+holders_on_hour(struct keychain *k)
+{
+    for (size_t i = k->holders.count; i-- > 0;) {
+        struct holder *h = &k->holders.items[i];
+
+        if (h->in_gossip)
+            continue;
+        k->changed |= KEYCHAIN_STATE;
+        if (++h->absent_hours > HOLDER_KEPT_HOURS || h->member.listing == TRUST_UNLISTED)
+            remove_holder(k, i);
+    }
+}
+
+bool
+holder_has_proxy(const struct holder *h)
+{
+    return h->in_gossip && h->state != GOSSIP_LEFT && h->member.listing != TRUST_BANNED &&
+           h->member.inbound.family != 0;
+}
+
+void
+holders_raise_floor(struct keychain *k, enum trust_level own)
+{
+    enum trust_level lowest = own;
+
+    for (size_t i = 0; i < k->holders.count && lowest > k->floor; i++) {
+        const struct holder *h = &k->holders.items[i];
+
+        if (holder_has_proxy(h) && h->member.level < lowest)
+            lowest = h->member.level;
+    }
+    if (lowest <= k->floor)
+        return;
+    k->floor = lowest;
+    k->changed |= KEYCHAIN_MEMBERS | KEYCHAIN_STATE;
+}
+
+/* ---- counting ---- */
+
+static bool
+is_listed(const struct holder *h)
+{
+    return h->member.listing == TRUST_LISTED;
+}
+
+static bool
+is_alive(const struct holder *h)
+{
+    return holder_is_up(h) && h->state == GOSSIP_ALIVE;
+}
+
+static bool
+lacks_next(const struct holder *h)
+{
+    return is_alive(h) && !holder_has(h, KEY_NEXT);
+}
+
+static bool
+is_waiting(const struct holder *h)
+{
+    return holder_is_up(h) && is_listed(h) && !holder_has(h, KEY_NEWEST);
+}
+
+static size_t
+count(const struct keychain *k, bool (*counts)(const struct holder *h))
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < k->holders.count; i++)
+        n += counts(&k->holders.items[i]);
+    return n;
+}
+
+size_t
+holders_alive(const struct keychain *k)
+{
+    return count(k, is_alive);
+}
+
+size_t
+holders_without_next(const struct keychain *k)
+{
+    return count(k, lacks_next);
+}
+
+size_t
+holders_listed(const struct keychain *k)
+{
+    return count(k, is_listed);
+}
+
+size_t
+holders_waiting(const struct keychain *k)
+{
+    return count(k, is_waiting);
+}

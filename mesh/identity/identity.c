@@ -1,0 +1,515 @@
+/* identity.c - passes changes of the keychain on. Start reading at identity_update(). */
+#include "mesh/identity/identity.h"
+
+#include <gossamer/alloc.h>
+#include <gossamer/clock.h>
+#include <gossamer/gossip_loop.h>
+
+#include "mesh/config/config.h"
+#include "mesh/identity/doors.h"
+#include "mesh/identity/source.h"
+#include "mesh/model/records/codec.h"
+#include "mesh/peers/peers.h"
+#include "mesh/telemetry/journal.h"
+
+#define DEFAULT_DOMAIN "cluster.local" /* as in Istio */
+#define TICK_MS 1000
+#define BUSY_TICK_MS 100 /* during a ban */
+#define HOUR_MS (3600 * 1000)
+#define FLOOR_DELAY_MS                                                                             \
+    2000             /* after becoming ready, until the records of all members have arrived */
+#define TURN_MS 1000 /* nodes that would rotate the key by themselves take turns, by id */
+
+static struct gs_loop *
+loop_of(const struct identity *i)
+{
+    return i->o.peers->loop;
+}
+
+/* ---- for the workers ---- */
+
+static struct credentials *
+derive_credentials(const struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    const char *domain = i->o.config->identity.trust_domain;
+    struct credentials_ca cas[GOSSIP_KEYS_MAX];
+    struct credentials_mesh m = { i->o.key->seed,    domain ? domain : DEFAULT_DOMAIN,
+                                  i->o.config->node, cas,
+                                  k->key_count,      0 };
+    struct credentials *c;
+
+    for (size_t n = 0; n < k->key_count; n++) {
+        crypto_hkdf(k->keys[n].bytes, GS_SLICE("gossamer ca 1"), cas[n].seed);
+        cas[n].key = k->keys[n].hash;
+        if (gs_digest_eq(&k->keys[n].hash, &k->sending))
+            m.issuer = n;
+    }
+    c = credentials_derive(&m);
+    explicit_bzero(cas, sizeof(cas));
+    return c;
+}
+
+static void
+replace_trust(struct identity *i, unsigned changed)
+{
+    const struct keychain *k = &i->keychain;
+    struct trust *t = trust_new(k->holders.count);
+    uint8_t derived[CRYPTO_KEY_BYTES];
+
+    t->level = i->level;
+    t->floor = k->floor;
+    t->revoking = k->revoking;
+    t->credentials[TRUST_ISSUED] = credentials_ref(i->issued);
+    if (t->level >= TRUST_MESH && t->floor <= TRUST_MESH)
+        t->credentials[TRUST_MESH] = changed & KEYCHAIN_KEYS
+                                         ? derive_credentials(i)
+                                         : credentials_ref(i->trust->credentials[TRUST_MESH]);
+    memcpy(t->node_seed, i->o.key->seed, sizeof(t->node_seed));
+    rotation_offer(k, 0, &t->offer);
+    crypto_hkdf(k->keys[0].bytes, GS_SLICE("gossamer credentials 1"), derived);
+    t->credential_key = gs_hash(derived, sizeof(derived), 0);
+    for (size_t n = 0; n < t->count; n++)
+        t->items[n] = k->holders.items[n].member;
+    trust_unref(i->trust);
+    i->trust = t;
+}
+
+/* ---- for gossip ---- */
+
+struct keys_call {
+    struct gossip_call call;
+    struct identity *identity;
+    struct crypto_keyring ring;
+    uint32_t newest;     /* id of that key */
+    struct trust *trust; /* NULL: only read used_ms */
+    uint64_t used_ms[GOSSIP_KEYS_MAX];
+};
+
+static void
+set_keys(const struct keys_call *c, struct gossip *g, uint64_t now_ms)
+{
+    const struct trust *t = c->trust;
+    struct gs_id *listed = gs_calloc(t->count + 1, sizeof(*listed));
+    size_t count = 0;
+
+    gossip_set_keys(g, now_ms, &c->ring);
+    for (size_t n = 0; n < t->count; n++) {
+        if (t->items[n].listing == TRUST_LISTED)
+            listed[count++] = t->items[n].id;
+        else if (t->items[n].listing == TRUST_BANNED)
+            gossip_expel(g, now_ms, &t->items[n].id);
+    }
+    gossip_revoke_keys(g, c->newest, t->revoking ? listed : NULL, count);
+    gs_free(listed);
+}
+
+static void
+run_keys_call(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct keys_call *c = GS_CONTAINER(call, struct keys_call, call);
+
+    (void)wall_ms;
+    if (c->trust)
+        set_keys(c, g, now_ms);
+    for (size_t n = 0; n < c->ring.count; n++)
+        c->used_ms[n] = gossip_key_used_ms(g, c->ring.keys[n].bytes);
+}
+
+static void
+on_keys_call(struct gossip_call *call)
+{
+    struct keys_call *c = GS_CONTAINER(call, struct keys_call, call);
+    struct keychain *k = &c->identity->keychain;
+
+    for (struct mesh_key *key = k->keys; key < k->keys + k->key_count; key++) {
+        for (size_t n = 0; n < c->ring.count; n++) {
+            if (memcmp(key->bytes, c->ring.keys[n].bytes, CRYPTO_KEY_BYTES) == 0 &&
+                c->used_ms[n] > key->used_ms)
+                key->used_ms = c->used_ms[n];
+        }
+    }
+    crypto_keyring_wipe(&c->ring);
+    trust_unref(c->trust);
+    gs_free(c);
+}
+
+static void
+call_gossip(struct identity *i, struct trust *trust)
+{
+    struct keys_call *c = gs_zalloc(sizeof(*c));
+
+    c->call = (struct gossip_call){ .run = run_keys_call, .done = on_keys_call };
+    c->identity = i;
+    c->newest = crypto_keyring_id(i->keychain.keys[0].bytes);
+    c->trust = trust_ref(trust);
+    keychain_ring(&i->keychain, &c->ring);
+    gossip_loop_call(i->o.peers->gossip, &c->call);
+}
+
+void
+identity_meta(const struct identity *i, struct codec_meta *out)
+{
+    char id[SPIFFE_ID_MAX + 1];
+
+    keychain_meta(&i->keychain, out);
+    out->identity[META_LEVEL] = i->level;
+    if (i->issued)
+        out->identity[META_PRINCIPAL] =
+            trust_principal_hash(gs_slice_str(credentials_principal(i->issued, NULL, id)));
+}
+
+/* ---- for operators ---- */
+
+static void
+log_text(const struct identity *i, enum gs_log_level level, const char *event, const char *key,
+         const char *text)
+{
+    const struct journal_field field = journal_text(key, gs_slice_str(text));
+
+    journal_add(i->o.journal, gs_clock_wall_ms(), level, event, &field, 1);
+}
+
+static void
+log_new_key(const struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    const struct holder *writer = holders_find(k, &k->record.writer);
+    const char *by = writer ? writer->name : i->o.config->node;
+    char hash[GS_DIGEST_TEXT];
+    const struct journal_field fields[] = {
+        journal_text("key", gs_slice_str(gs_digest_text(&k->keys[0].hash, hash))),
+        journal_number("number", keychain_number(k)),
+        journal_text("by", gs_slice_str(keychain_number(k) > 0 ? by : "gossip.key_file")),
+    };
+
+    journal_add(i->o.journal, gs_clock_wall_ms(), GS_LOG_INFO, "keys.rotated", fields,
+                GS_COUNT(fields));
+}
+
+/* Call before the trust is replaced. */
+static void
+log_changes(struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    const struct holder *rival = identity_rival(i);
+
+    if (!gs_digest_eq(&i->logged_key, &k->keys[0].hash))
+        log_new_key(i);
+    if (rival && !gs_id_eq(&i->logged_rival, &k->rival))
+        log_text(i, GS_LOG_ERROR, "keys.conflict", "with", rival->name);
+    i->logged_key = k->keys[0].hash;
+    i->logged_rival = k->rival;
+    if (k->floor > i->trust->floor)
+        log_text(i, GS_LOG_INFO, "identity.enforced", "refused",
+                 k->floor == TRUST_MESH ? "plaintext" : "plaintext,mesh");
+    for (size_t n = 0; n < k->holders.count; n++) {
+        const struct holder *h = &k->holders.items[n];
+        const struct trust_member *was =
+            h->member.listing == TRUST_BANNED ? trust_find(i->trust, &h->member.id) : NULL;
+
+        if (was && was->listing != TRUST_BANNED)
+            log_text(i, GS_LOG_WARN, "member.banned", "name", h->name);
+    }
+}
+
+const struct holder *
+identity_rival(const struct identity *i)
+{
+    const struct holder *h = holders_find(&i->keychain, &i->keychain.rival);
+
+    return h && h->member.listing == TRUST_LISTED && !holder_has(h, KEY_NEWEST) ? h : NULL;
+}
+
+const struct credentials *
+identity_credentials(const struct identity *i)
+{
+    return i->trust->credentials[i->level];
+}
+
+bool
+identity_is_ready(const struct identity *i)
+{
+    return i->level != TRUST_ISSUED || i->issued;
+}
+
+/* ---- changes ---- */
+
+static void
+ask_if_behind(struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+
+    for (size_t n = 0; n < k->holders.count; n++) {
+        const struct holder *h = &k->holders.items[n];
+
+        if (holder_is_up(h) && (h->differs || h->number > keychain_number(k)))
+            doors_ask(i->doors, &h->member.id);
+    }
+}
+
+void
+identity_update(struct identity *i)
+{
+    struct keychain *k = &i->keychain;
+    bool reissued = i->issued != i->trust->credentials[TRUST_ISSUED];
+    uint64_t now_ms = loop_of(i)->now_ms;
+    unsigned changed;
+
+    gs_defer_cancel(&i->update);
+    keychain_tick(k, now_ms, gs_clock_wall_ms());
+    if (i->floor_ms != 0 && now_ms >= i->floor_ms && identity_is_ready(i))
+        holders_raise_floor(k, i->level);
+    changed = k->changed;
+    k->changed = 0;
+    log_changes(i);
+    if (changed || reissued)
+        replace_trust(i, changed);
+    if (changed & KEYCHAIN_STATE)
+        i->save_ms = 1;
+    if (i->phase != IDENTITY_NEW)
+        key_files_save(i);
+    if (i->phase == IDENTITY_RUNNING) {
+        /* Accept a key before announcing it: others use it as soon as all have announced it. */
+        if (changed || reissued)
+            i->o.on_trust(i->o.arg);
+        if (changed & KEYCHAIN_KEYS) {
+            call_gossip(i, i->trust);
+            gs_loop_arm(loop_of(i), &i->tick, BUSY_TICK_MS);
+        }
+        if ((changed & KEYCHAIN_KEYS) || reissued)
+            i->o.on_meta(i->o.arg);
+        ask_if_behind(i);
+    }
+    GS_LIST_EACH_SAFE(n, &i->watches) {
+        struct identity_watch *w = GS_LIST_ENTRY(n, struct identity_watch, link);
+
+        w->changed(w);
+    }
+}
+
+static void
+on_update(struct gs_defer *d)
+{
+    identity_update(GS_CONTAINER(d, struct identity, update));
+}
+
+static void
+on_doors(void *arg)
+{
+    identity_update(arg);
+}
+
+void
+identity_on_event(struct identity *i, const struct gossip_event *e)
+{
+    if (e->type == GOSSIP_EVENT_NODE)
+        holders_on_node(&i->keychain, &e->node);
+    else if (e->type == GOSSIP_EVENT_FORGOTTEN)
+        holders_on_forgotten(&i->keychain, &e->node.id);
+    else if (e->type == GOSSIP_EVENT_UNKNOWN_KEY)
+        doors_ask(i->doors, &e->node.id);
+    else if (e->type == GOSSIP_EVENT_READY)
+        i->floor_ms = loop_of(i)->now_ms + FLOOR_DELAY_MS;
+    if (i->keychain.changed && i->phase == IDENTITY_RUNNING)
+        gs_loop_defer(loop_of(i), &i->update);
+}
+
+/* ---- rotating ---- */
+
+bool
+identity_rotation_bans(const struct identity_rotation *r, const struct holder *h)
+{
+    for (size_t n = 0; n < r->without_count; n++) {
+        if (gs_id_eq(&r->without[n], &h->member.id))
+            return true;
+    }
+    return false;
+}
+
+static gs_err
+check_key(const struct keychain *k, const struct identity_rotation *r, struct gs_why *why)
+{
+    struct gs_digest hash = crypto_digest(gs_slice(r->key, CRYPTO_KEY_BYTES));
+
+    if (gs_digest_eq(&hash, &k->keys[0].hash) || keychain_is_retired(k, &hash))
+        return gs_refuse(
+            why, GS_E_INVALID,
+            "the mesh has already used this key; make a new one with gossamer keys generate");
+    for (size_t n = 0; n < r->without_count; n++) {
+        const struct holder *h = holders_find(k, &r->without[n]);
+
+        if (h->proofs[1] == keychain_proof(r->key, &h->member.id))
+            return gs_refuse(why, GS_E_INVALID, "%.64s already has this key; leave out --to",
+                             h->name);
+    }
+    return GS_E_OK;
+}
+
+gs_err
+identity_may_rotate(const struct identity *i, const struct identity_rotation *r, struct gs_why *why)
+{
+    const struct keychain *k = &i->keychain;
+    bool has_door = i->o.config->proxy.mode == CONFIG_PROXY_ON || holders_alive(k) == 0;
+
+    for (size_t n = 0; n < k->holders.count; n++) {
+        const struct holder *h = &k->holders.items[n];
+
+        if (!holder_is_up(h) || identity_rotation_bans(r, h))
+            continue;
+        if (h->proofs[0] == 0)
+            return gs_refuse(
+                why, GS_E_INVALID,
+                "%.64s runs a version that cannot follow a rotation; upgrade it, or ban it too",
+                h->name);
+        has_door = has_door || h->member.inbound.family != 0;
+    }
+    if (!has_door)
+        return gs_refuse(why, GS_E_INVALID,
+                         "no node has a proxy that could pass the key on; replace gossip.key_file "
+                         "on all nodes, and reload them");
+    return r->key ? check_key(k, r, why) : GS_E_OK;
+}
+
+void
+identity_rotate(struct identity *i, const struct identity_rotation *r)
+{
+    uint8_t random[CRYPTO_KEY_BYTES];
+
+    GS_ASSERT(i->phase == IDENTITY_RUNNING);
+    for (size_t n = 0; n < r->without_count; n++)
+        holders_find(&i->keychain, &r->without[n])->member.listing = TRUST_BANNED;
+    gs_random_bytes(random, sizeof(random));
+    rotation_write(&i->keychain, loop_of(i)->now_ms, gs_clock_wall_ms(), r->key ? r->key : random);
+    explicit_bzero(random, sizeof(random));
+    identity_update(i);
+    doors_announce(i->doors);
+}
+
+/* Only the larger side of a partition rotates by itself. */
+static bool
+is_rotation_due(const struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    uint64_t every_ms = i->o.config->identity.rotate_every_ms;
+    size_t members = 1;
+
+    if (every_ms == 0 || i->floor_ms == 0 || gs_clock_wall_ms() < k->since_wall_ms + every_ms)
+        return false;
+    for (size_t n = 0; n < k->holders.count; n++)
+        members +=
+            k->holders.items[n].in_gossip && k->holders.items[n].member.listing == TRUST_LISTED;
+    return 2 * (holders_alive(k) + 1) > members && holders_waiting(k) == 0 &&
+           identity_may_rotate(i, &(struct identity_rotation){ 0 }, NULL) == GS_E_OK;
+}
+
+static void
+rotate_in_turn(struct identity *i, uint64_t now_ms)
+{
+    const struct keychain *k = &i->keychain;
+
+    if (!rotation_is_needed(k) && !is_rotation_due(i)) {
+        i->rotate_ms = 0;
+        return;
+    }
+    if (i->rotate_ms == 0) {
+        i->rotate_ms = now_ms;
+        for (size_t n = 0; n < k->holders.count; n++) {
+            const struct holder *h = &k->holders.items[n];
+
+            if (holder_is_up(h) && memcmp(&h->member.id, &k->self->id, sizeof(struct gs_id)) < 0)
+                i->rotate_ms += TURN_MS;
+        }
+    }
+    if (now_ms >= i->rotate_ms)
+        identity_rotate(i, &(struct identity_rotation){ 0 });
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct identity *i = GS_CONTAINER(t, struct identity, tick);
+    struct keychain *k = &i->keychain;
+    uint64_t now_ms = loop_of(i)->now_ms;
+
+    gs_loop_arm(loop_of(i), t, k->revoking ? BUSY_TICK_MS : TICK_MS);
+    if (now_ms >= i->hour_ms) {
+        i->hour_ms = now_ms + HOUR_MS;
+        holders_on_hour(k);
+    }
+    if (k->key_count > 1)
+        call_gossip(i, NULL);
+    if (holders_alive(k) == 0 && holders_listed(k) > 0)
+        doors_ask(i->doors, NULL);
+    identity_update(i);
+    issued_tick(i);
+    rotate_in_turn(i, now_ms);
+}
+
+/* ---- start and end ---- */
+
+gs_err
+identity_new(const struct identity_options *o, struct identity **out, struct gs_why *why)
+{
+    static const enum trust_level levels[] = { [CONFIG_IDENTITY_OFF] = TRUST_PLAINTEXT,
+                                               [CONFIG_IDENTITY_MESH] = TRUST_MESH,
+                                               [CONFIG_IDENTITY_FILES] = TRUST_ISSUED,
+                                               [CONFIG_IDENTITY_SPIFFE] = TRUST_ISSUED };
+    struct identity *i = *out = gs_zalloc(sizeof(*i));
+    struct keychain *k = &i->keychain;
+    gs_err e;
+
+    i->o = *o;
+    i->level = levels[o->config->identity.mode];
+    k->self = o->key;
+    i->doors = doors_new(&(struct doors_options){ loop_of(i), k, &i->trust, on_doors, i });
+    gs_list_init(&i->watches);
+    gs_timer_init(&i->tick, on_tick);
+    gs_defer_init(&i->update, on_update);
+    if ((e = key_files_load(i, why)) != GS_E_OK)
+        return e;
+    if (k->floor > i->level) /* the operator has chosen a lower mode */
+        k->floor = i->level;
+    i->logged_key = k->keys[0].hash;
+    replace_trust(i, KEYCHAIN_KEYS);
+    k->changed = KEYCHAIN_STATE;
+    return i->level == TRUST_ISSUED ? issued_start(i, why) : GS_E_OK;
+}
+
+void
+identity_start(struct identity *i)
+{
+    i->phase = IDENTITY_RUNNING;
+    i->hour_ms = loop_of(i)->now_ms + HOUR_MS;
+    /* Soon, so that a node that missed a rotation has the key before it becomes ready alone. */
+    gs_loop_arm(loop_of(i), &i->tick, 3 * BUSY_TICK_MS);
+    identity_update(i);
+}
+
+void
+identity_close(struct identity *i)
+{
+    if (!i)
+        return;
+    doors_close(i->doors);
+    if (i->source)
+        i->source->close(i->source);
+    i->phase = IDENTITY_CLOSED;
+    gs_loop_disarm(loop_of(i), &i->tick);
+    if (!gs_list_empty(&i->watches))
+        identity_update(i);
+}
+
+void
+identity_free(struct identity *i)
+{
+    if (!i)
+        return;
+    GS_ASSERT(!i->saving);
+    doors_free(i->doors);
+    gs_free(i->source);
+    credentials_unref(i->issued);
+    trust_unref(i->trust);
+    keychain_fini(&i->keychain);
+    gs_free(i);
+}

@@ -1,0 +1,101 @@
+/* identity.h - what this node is, and whom it trusts (design.md 8). Control thread.
+ *
+ *     gossip events, key doors, operators ─▶ keychain ─┬─▶ the keys of gossip, keys.state
+ *     files, the Workload API ─────────────────────────┴─▶ struct trust ─▶ workers */
+#pragma once
+
+#include <gossamer/work.h>
+
+#include "mesh/identity/keychain.h"
+
+struct config;
+struct gossip_event;
+struct journal;
+struct peers;
+
+struct identity_options { /* all of them outlive the identity */
+    struct peers *peers;
+    const struct config *config;
+    const struct crypto_node_key *key;
+    struct journal *journal;
+    /* These are called after identity_start(). */
+    void (*on_trust)(void *arg); /* identity.trust was replaced */
+    void (*on_meta)(void *arg);  /* the result of identity_meta() may have changed */
+    void *arg;
+};
+
+struct identity_watch { /* embedded; remove `link` from its list to stop */
+    struct gs_list link;
+    void (*changed)(struct identity_watch *w);
+};
+
+struct identity { /* read-only outside this folder, except `watches` */
+    struct identity_options o;
+    enum { IDENTITY_NEW, IDENTITY_RUNNING, IDENTITY_CLOSED } phase;
+    enum trust_level level;
+    struct keychain keychain;
+    struct trust *trust;
+    struct doors *doors;
+    struct gs_list watches;
+    struct gs_timer tick;
+    struct gs_defer update;
+    uint64_t hour_ms;   /* when holders_on_hour() is due */
+    uint64_t floor_ms;  /* from when the floor may rise; 0: the node is not ready */
+    uint64_t rotate_ms; /* when this node rotates the key by itself; 0: not planned */
+    struct gs_digest logged_key;
+    struct gs_id logged_rival;
+    /* issued.c */
+    struct source *source;      /* NULL unless TRUST_ISSUED */
+    struct credentials *issued; /* NULL: none yet */
+    struct gs_why source_error; /* empty: the source works */
+    enum expiry { EXPIRY_FAR, EXPIRY_NEAR, EXPIRY_PAST } logged_expiry;
+    /* key_files.c */
+    struct key_save *saving;  /* NULL: no write is in progress */
+    uint64_t save_ms;         /* when the next one is due; 0: nothing has changed */
+    struct gs_why save_error; /* of the last one; empty: none */
+};
+
+/* Loads the keys, or creates the first one. Blocks on disk I/O. Close and free *out even after
+ * an error.
+ * returns  GS_E_INVALID, GS_E_IO: why has the file and a hint */
+gs_err identity_new(const struct identity_options *o, struct identity **out, struct gs_why *why)
+    GS_MUST_CHECK;
+void identity_start(struct identity *i); /* once gossip runs */
+void identity_close(struct identity *i); /* after the workers have stopped; accepts NULL */
+void identity_free(struct identity *i);  /* after the loop has ended; accepts NULL */
+
+void identity_on_event(struct identity *i, const struct gossip_event *e); /* also restored ones */
+void identity_update(struct identity *i); /* passes all changes on now, not after this event */
+void identity_meta(const struct identity *i, struct codec_meta *out); /* sets out->identity */
+/* Its own certificates; NULL: identity is off, or the Workload API has issued none yet. */
+const struct credentials *identity_credentials(const struct identity *i);
+bool identity_is_ready(const struct identity *i); /* it has the certificates that it needs */
+const struct holder *identity_rival(const struct identity *i); /* see keychain.rival; NULL: none */
+
+struct identity_rotation {
+    const uint8_t *key;          /* CRYPTO_KEY_BYTES; NULL: a random one */
+    const struct gs_id *without; /* members to ban */
+    size_t without_count;
+};
+
+bool identity_rotation_bans(const struct identity_rotation *r, const struct holder *h);
+/* GS_E_INVALID: it would cut off other members, or the key cannot be used. why has the reason
+ * and a hint. */
+gs_err identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
+                           struct gs_why *why) GS_MUST_CHECK;
+void identity_rotate(struct identity *i, const struct identity_rotation *r);
+
+/* ---- issued.c ---- */
+
+gs_err issued_start(struct identity *i, struct gs_why *why) GS_MUST_CHECK;
+void issued_tick(struct identity *i);
+/* The state of the certificate that is closest to its end; *which describes it. */
+enum expiry issued_expiry(const struct credentials *c, uint64_t wall_ms,
+                          struct credentials_info *which);
+
+/* ---- key_files.c ---- */
+
+gs_err key_files_load(struct identity *i, struct gs_why *why) GS_MUST_CHECK;
+void key_files_reload(struct identity *i); /* reads the key file again, in the background */
+void key_files_save(struct identity *i);   /* in the background, if save_ms has come */
+bool key_files_is_outdated(const struct identity *i); /* gossip.key_file has a retired key */

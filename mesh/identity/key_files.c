@@ -1,0 +1,175 @@
+/* key_files.c - reads the key file, and reads and writes keys.state. */
+#include <gossamer/alloc.h>
+#include <gossamer/clock.h>
+#include <gossamer/log.h>
+
+#include "mesh/config/config.h"
+#include "mesh/host/keys.h"
+#include "mesh/host/state.h"
+#include "mesh/identity/identity.h"
+#include "mesh/peers/peers.h"
+
+#define STATE_FILE "keys.state"
+#define SAVE_AGAIN_MS 5000
+
+/* ---- reading ---- */
+
+bool
+key_files_is_outdated(const struct identity *i)
+{
+    return i->o.config->gossip.key_file && keychain_is_retired(&i->keychain, &i->keychain.file_key);
+}
+
+static void
+use_file(struct identity *i, struct crypto_keyring *file)
+{
+    keychain_set_file(&i->keychain, i->o.peers->loop->now_ms, gs_clock_wall_ms(), file);
+    crypto_keyring_wipe(file);
+    if (key_files_is_outdated(i))
+        LOG_WARN("keys.file_retired",
+                 "file=%s why=\"its key is retired, so the key in state_dir is used\" "
+                 "hint=\"gossamer keys export\"",
+                 i->o.config->gossip.key_file);
+}
+
+static void
+restore(struct identity *i)
+{
+    const char *dir = i->o.config->state_dir;
+    struct state_file f = { 0 };
+    struct gs_why why = { "" };
+    gs_err e = state_load(dir, STATE_FILE, STATE_KEYS, gs_clock_wall_ms(), &f, &why);
+
+    if (e == GS_E_OK &&
+        (e = keychain_restore(&i->keychain, i->o.peers->loop->now_ms, &f)) != GS_E_OK)
+        state_keep(dir, STATE_FILE, gs_clock_wall_ms(), &why);
+    if (e != GS_E_OK && e != GS_E_NOT_FOUND)
+        LOG_WARN("state.set_aside", "file=" STATE_FILE " why=\"%s\"", why.text);
+    for (size_t k = 0; k < f.count; k++)
+        explicit_bzero((void *)(uintptr_t)f.frames[k].bytes.ptr, f.frames[k].bytes.len);
+    state_file_fini(&f);
+}
+
+gs_err
+key_files_load(struct identity *i, struct gs_why *why)
+{
+    const struct config *c = i->o.config;
+    struct crypto_keyring file;
+    bool created;
+    gs_err e = keys_load(c, &file, &created, why);
+
+    if (e != GS_E_OK)
+        return e;
+    if (created)
+        LOG_INFO("mesh.created", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
+    restore(i);
+    use_file(i, &file);
+    return GS_E_OK;
+}
+
+struct key_read {
+    struct gs_work work;
+    struct identity *identity;
+    struct crypto_keyring file;
+    struct gs_why why;
+    gs_err e;
+};
+
+static void
+run_read(struct gs_work *w)
+{
+    struct key_read *r = GS_CONTAINER(w, struct key_read, work);
+    bool created;
+
+    r->e = keys_load(r->identity->o.config, &r->file, &created, &r->why);
+}
+
+static void
+on_read(struct gs_work *w)
+{
+    struct key_read *r = GS_CONTAINER(w, struct key_read, work);
+
+    if (r->e == GS_E_OK)
+        use_file(r->identity, &r->file);
+    else
+        LOG_WARN("keys.not_reloaded", "why=\"%s\"", r->why.text);
+    identity_update(r->identity);
+    gs_free(r);
+}
+
+void
+key_files_reload(struct identity *i)
+{
+    struct key_read *r;
+
+    if (!i->o.config->gossip.key_file)
+        return;
+    r = gs_alloc(sizeof(*r));
+    *r = (struct key_read){ .work = { .run = run_read, .done = on_read }, .identity = i };
+    gs_work_start(i->o.peers->loop, &r->work);
+}
+
+/* ---- writing ---- */
+
+struct key_save {
+    struct gs_work work;
+    struct identity *identity;
+    struct state_writer writer;
+    struct gs_slice bytes;
+    /* state_dir/gossip.key follows rotations, because operators copy it to new nodes. */
+    bool replaces_file;
+    struct mesh_key newest;
+    struct gs_why why;
+};
+
+static void
+run_save(struct gs_work *w)
+{
+    struct key_save *s = GS_CONTAINER(w, struct key_save, work);
+    const struct config *c = s->identity->o.config;
+    char path[KEYS_PATH_MAX];
+
+    if (state_save(c->state_dir, STATE_FILE, s->bytes, &s->why) == GS_E_OK && s->replaces_file &&
+        keys_find(c, path) == KEYS_KEPT)
+        (void)!keys_write(path, s->newest.bytes, &s->why);
+}
+
+static void
+on_saved(struct gs_work *w)
+{
+    struct key_save *s = GS_CONTAINER(w, struct key_save, work);
+    struct identity *i = s->identity;
+
+    if (s->why.text[0] && !i->save_error.text[0])
+        LOG_ERROR("keys.not_saved", "why=\"%s\"", s->why.text);
+    if (s->why.text[0])
+        i->save_ms = i->o.peers->loop->now_ms + SAVE_AGAIN_MS;
+    else if (s->replaces_file)
+        i->keychain.file_key = s->newest.hash;
+    i->save_error = s->why;
+    i->saving = NULL;
+    gs_buf_wipe(&s->writer.out);
+    explicit_bzero(s, sizeof(*s));
+    gs_free(s);
+    identity_update(i);
+}
+
+void
+key_files_save(struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    struct key_save *s;
+
+    if (i->saving || i->save_ms == 0 || i->o.peers->loop->now_ms < i->save_ms)
+        return;
+    i->save_ms = 0;
+    i->saving = s = gs_zalloc(sizeof(*s));
+    s->work = (struct gs_work){ .run = run_save, .done = on_saved };
+    s->identity = i;
+    s->replaces_file = !i->o.config->gossip.key_file && keychain_is_retired(k, &k->file_key);
+    s->newest = k->keys[0];
+    state_writer_init(&s->writer, STATE_KEYS);
+    keychain_save(k, &s->writer);
+    GS_ASSERT(state_end(&s->writer, &s->bytes) == GS_E_OK); /* MEMBERS_MAX holders take 7 MiB */
+    gs_work_start(i->o.peers->loop, &s->work);
+}

@@ -1,0 +1,47 @@
+/* key_record.h - the signed record of a key rotation, and the offer that carries it with its key
+ * through the key door (design.md 8). Readers skip bytes after the fields that they know. */
+#pragma once
+
+#include <gossamer/buf.h>
+#include <gossamer/crypto.h>
+
+#define KEY_ANCESTORS_MAX 256
+#define KEY_NUMBER_MAX (UINT64_C(1) << 62)
+
+struct key_record {   /* zeroed: the key was never rotated */
+    uint64_t number;  /* rotations so far */
+    uint64_t bans;    /* those among them that left a node out */
+    uint64_t time_ms; /* since 1970, by the writer's clock */
+    struct gs_digest key;
+    struct gs_id writer;
+    /* Lists of 16-byte items. */
+    struct gs_slice ancestors; /* hashes of former keys; the parent comes last */
+    struct gs_slice members;   /* ids that may have the key, ascending */
+    struct gs_slice banned;    /* ids, ascending */
+    struct gs_slice bytes;     /* as signed */
+};
+
+/* Appends the record, signed by `writer`. Ignores r->writer and r->bytes. */
+void key_record_write(const struct key_record *r, const struct crypto_node_key *writer,
+                      struct gs_buf *out);
+/* *out borrows bytes. GS_E_MALFORMED, also for a wrong signature. */
+gs_err key_record_read(struct gs_slice bytes, struct key_record *out) GS_MUST_CHECK;
+bool key_record_lists(struct gs_slice ids, const struct gs_id *id); /* in members or banned */
+bool key_record_follows(const struct key_record *r, const struct gs_digest *ancestor);
+/* Orders competing records: more bans win, then more rotations, then the later one. */
+int key_record_cmp(const struct key_record *a, const struct key_record *b);
+
+enum key_offer_flag {
+    KEY_OFFER_NEW = 1,    /* the sender has just written the record */
+    KEY_OFFER_IN_USE = 2, /* the sender encrypts with the key */
+};
+
+struct key_offer {
+    uint64_t flags;
+    struct key_record record; /* zeroed: the sender has none */
+    const uint8_t *key;       /* CRYPTO_KEY_BYTES; NULL without a record */
+};
+
+void key_offer_write(const struct key_offer *o, struct gs_buf *out);
+/* *out borrows bytes. GS_E_MALFORMED, also if the key is not that of the record. */
+gs_err key_offer_read(struct gs_slice bytes, struct key_offer *out) GS_MUST_CHECK;

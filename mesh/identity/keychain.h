@@ -1,0 +1,133 @@
+/* keychain.h - the mesh keys of a node, and the members that may have them (design.md 8). A
+ * core: it does no I/O and reads no clock. now_ms is monotonic, wall_ms counts since 1970.
+ *
+ *     rotation_write, rotation_take ────▶ NEWEST ──replaced──▶ FORMER ──unused──▶ retired
+ *     the key file ──▶ NEXT ──all have it──▲ */
+#pragma once
+
+#include <gossamer/trust.h>
+#include <gossamer/vec.h>
+
+#include "mesh/identity/key_record.h"
+
+#define KEYS_RETIRED_MAX 1024
+#define HOLDER_KEPT_HOURS (90 * 24)
+
+struct codec_meta;
+struct gossip_node;
+struct state_file;
+struct state_writer;
+
+struct mesh_key {
+    uint8_t bytes[CRYPTO_KEY_BYTES];
+    struct gs_digest hash;
+    enum key_role {
+        KEY_NEWEST,
+        KEY_FORMER,
+        KEY_NEXT,  /* first in the key file, and never used */
+        KEY_SPARE, /* further down in the key file: only accepted */
+    } role;
+    uint64_t used_ms, forget_ms; /* of a FORMER key: its last packet; its latest end */
+};
+
+struct holder { /* another node */
+    struct trust_member member;
+    char *name;
+    bool in_gossip;             /* else `state` and the proofs are not known */
+    uint8_t state;              /* enum gossip_state */
+    uint64_t proofs[2], number; /* see struct codec_meta */
+    uint32_t roles;             /* bit set: those of our keys that it has */
+    bool differs;               /* its newest key is none of ours */
+    uint32_t absent_hours;      /* of this node's running time, so a clock jump expires nobody */
+};
+
+enum keychain_change {                       /* bits of keychain.changed */
+                       KEYCHAIN_KEYS = 1,    /* the keys, or which one encrypts */
+                       KEYCHAIN_MEMBERS = 2, /* what struct trust has about members */
+                       KEYCHAIN_STATE = 4,   /* what keys.state has */
+};
+
+struct keychain {
+    const struct crypto_node_key *self;
+    struct mesh_key keys[GOSSIP_KEYS_MAX]; /* the newest comes first */
+    size_t key_count;
+    struct gs_digest sending;         /* the key that encrypts */
+    uint64_t switch_ms;               /* when another one does, at the latest */
+    uint64_t since_wall_ms;           /* when this node got the newest key */
+    bool revoking;                    /* a banned node has the FORMER keys */
+    struct key_record record;         /* the last one; it owns its bytes */
+    struct gs_id rival;               /* has a record that ours cannot be merged with; zero: none */
+    struct gs_digest file_key;        /* the first key of the key file */
+    GS_VEC(struct gs_digest) retired; /* oldest first */
+    GS_VEC(struct holder) holders;    /* by id */
+    enum trust_level floor;
+    unsigned changed; /* the caller clears it */
+};
+
+void keychain_fini(struct keychain *k); /* to start, zero it and set `self` */
+/* Call at the start, after keychain_restore(), and whenever the file was read again. */
+void keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
+                       const struct crypto_keyring *file);
+void keychain_tick(struct keychain *k, uint64_t now_ms, uint64_t wall_ms);
+bool keychain_is_retired(const struct keychain *k, const struct gs_digest *key);
+bool keychain_uses_newest(const struct keychain *k);
+uint64_t keychain_number(const struct keychain *k); /* 0: the newest key has no record */
+void keychain_ring(const struct keychain *k, struct crypto_keyring *out); /* wipe it after use */
+/* Shows that the node has the key. Nobody can compute it without the key. */
+uint64_t keychain_proof(const uint8_t key[CRYPTO_KEY_BYTES], const struct gs_id *node);
+void keychain_meta(const struct keychain *k, struct codec_meta *out); /* sets the key fields */
+/* Makes it the newest key. All others become FORMER keys. */
+void keychain_install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key);
+void keychain_revoke_former(struct keychain *k, uint64_t now_ms);
+void keychain_retire(struct keychain *k, const struct gs_digest *key);
+
+/* ---- holders.c ---- */
+
+struct holder *holders_find(const struct keychain *k, const struct gs_id *id); /* or NULL */
+/* Adds it if needed, which moves the others. NULL: it is this node, or there are too many. */
+struct holder *holders_put(struct keychain *k, const struct gs_id *id);
+void holders_on_node(struct keychain *k, const struct gossip_node *n);
+void holders_on_forgotten(struct keychain *k, const struct gs_id *id);
+void holders_on_keys(struct keychain *k); /* checks all proofs again */
+void holders_on_hour(struct keychain *k);
+/* Raises the floor to the lowest level of all members. */
+void holders_raise_floor(struct keychain *k, enum trust_level own);
+bool holder_is_up(const struct holder *h);     /* alive or suspect, and not banned */
+bool holder_has_proxy(const struct holder *h); /* also if it is dead, because it may be rebooting */
+bool holder_has(const struct holder *h, enum key_role role);
+size_t holders_alive(const struct keychain *k);        /* not even suspected */
+size_t holders_without_next(const struct keychain *k); /* alive, but without the NEXT key */
+size_t holders_listed(const struct keychain *k);
+size_t holders_waiting(const struct keychain *k); /* up and listed, but without the newest key */
+
+/* ---- rotation.c ---- */
+
+/* Writes a record for a key that was never used, for all listed members. Mark members as banned
+ * first. */
+void rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key);
+void rotation_offer(const struct keychain *k, uint64_t flags, struct gs_buf *out);
+
+enum rotation_relation {
+    ROTATION_STALE,      /* nothing new, or void */
+    ROTATION_SAME_KEY,   /* a better record for our newest key */
+    ROTATION_SUCCESSOR,  /* it follows our newest key */
+    ROTATION_FORK,       /* it competes with our record */
+    ROTATION_VOIDS_OURS, /* the same, and it does not list the writer of ours */
+    ROTATION_CONFLICT,   /* neither record lists the other's writer */
+};
+enum rotation_relation rotation_relation(const struct keychain *k, const struct key_record *theirs);
+/* Acts on an offer of a listed member. */
+void rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
+                   const struct key_offer *o);
+/* Does a banned member have the newest key? That happens if two bans cross, and needs another
+ * record. */
+bool rotation_is_needed(const struct keychain *k);
+/* Copies the bytes of a valid record. */
+void rotation_set_record(struct keychain *k, struct gs_slice bytes);
+
+/* ---- keychain_state.c ---- */
+
+void keychain_save(const struct keychain *k, struct state_writer *w);
+/* k: empty, and still empty after GS_E_CORRUPT. */
+gs_err keychain_restore(struct keychain *k, uint64_t now_ms, const struct state_file *f)
+    GS_MUST_CHECK;

@@ -1,0 +1,120 @@
+/* keychain_state.c - the content of keys.state. It is one frame; later versions may append to
+ * it. */
+#include <gossamer/alloc.h>
+
+#include "mesh/host/state.h"
+#include "mesh/identity/cursor.h"
+#include "mesh/identity/keychain.h"
+
+static void
+put_holder(const struct holder *h, struct gs_buf *out)
+{
+    char address[GS_ADDR_TEXT] = "";
+
+    if (h->member.inbound.family != 0)
+        (void)gs_addr_text(&h->member.inbound, address);
+    gs_buf_put(out, &h->member.id, sizeof(h->member.id));
+    cursor_put_number(out, h->member.listing);
+    cursor_put_number(out, h->absent_hours);
+    cursor_put_bytes(out, gs_slice_str(h->name));
+    cursor_put_bytes(out, gs_slice_str(address));
+}
+
+/* The key file has the other keys. Revoked ones must not come back with a restart. */
+static size_t
+count_saved_keys(const struct keychain *k)
+{
+    size_t count = 1;
+
+    while (!k->revoking && count < k->key_count && k->keys[count].role == KEY_FORMER)
+        count++;
+    return count;
+}
+
+void
+keychain_save(const struct keychain *k, struct state_writer *w)
+{
+    struct gs_buf out;
+
+    gs_buf_init(&out, STATE_BYTES_MAX);
+    cursor_put_number(&out, k->floor);
+    cursor_put_number(&out, k->since_wall_ms);
+    cursor_put_bytes(&out, k->record.bytes);
+    cursor_put_number(&out, k->retired.count);
+    for (size_t i = 0; i < k->retired.count; i++)
+        gs_buf_put(&out, &k->retired.items[i], sizeof(struct gs_digest));
+    cursor_put_number(&out, k->holders.count);
+    for (size_t i = 0; i < k->holders.count; i++)
+        put_holder(&k->holders.items[i], &out);
+    cursor_put_number(&out, count_saved_keys(k));
+    for (size_t i = count_saved_keys(k); i-- > 0;)
+        gs_buf_put(&out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
+    state_put(w, STATE_FRAME_KEYS, gs_buf_slice(&out));
+    gs_buf_wipe(&out);
+}
+
+static void
+read_holder(struct keychain *k, struct cursor *c)
+{
+    struct trust_member m = { .level = TRUST_ISSUED };
+    struct gs_slice name, address;
+    uint64_t absent_hours;
+    struct holder *h;
+
+    cursor_copy(c, &m.id, sizeof(m.id));
+    m.listing = (enum trust_listing)cursor_number(c, TRUST_BANNED);
+    absent_hours = cursor_number(c, HOLDER_KEPT_HOURS);
+    name = cursor_bytes(c, GOSSIP_NAME_MAX);
+    address = cursor_bytes(c, GS_ADDR_TEXT);
+    if (address.len > 0 && gs_addr_parse(&m.inbound, address, NULL) != GS_E_OK)
+        c->failed = true;
+    h = holders_put(k, &m.id);
+    if (!h)
+        return;
+    gs_free(h->name);
+    *h = (struct holder){ .member = m,
+                          .name = gs_slice_dup(name),
+                          .absent_hours = (uint32_t)absent_hours };
+}
+
+static bool
+read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
+{
+    struct gs_slice record;
+    struct key_record valid;
+    uint64_t since_wall_ms;
+
+    k->floor = (enum trust_level)cursor_number(c, TRUST_ISSUED);
+    since_wall_ms = cursor_number(c, UINT64_MAX);
+    record = cursor_bytes(c, DOOR_OFFER_MAX);
+    if (record.len > 0 && key_record_read(record, &valid) != GS_E_OK)
+        return false;
+    if (record.len > 0)
+        rotation_set_record(k, record);
+    for (uint64_t n = cursor_number(c, KEYS_RETIRED_MAX); n > 0; n--) {
+        struct gs_digest hash;
+
+        cursor_copy(c, &hash, sizeof(hash));
+        keychain_retire(k, &hash);
+    }
+    for (uint64_t n = cursor_number(c, MEMBERS_MAX); n > 0 && !c->failed; n--)
+        read_holder(k, c);
+    for (uint64_t n = cursor_number(c, GOSSIP_KEYS_MAX); n > 0; n--) {
+        struct gs_slice key = cursor_take(c, CRYPTO_KEY_BYTES);
+
+        if (!c->failed)
+            keychain_install(k, now_ms, since_wall_ms, (const uint8_t *)key.ptr);
+    }
+    k->sending = k->keys[0].hash;
+    return !c->failed && k->key_count > 0;
+}
+
+gs_err
+keychain_restore(struct keychain *k, uint64_t now_ms, const struct state_file *f)
+{
+    if (f->count > 0 && f->frames[0].kind == STATE_FRAME_KEYS &&
+        read_frame(k, now_ms, &(struct cursor){ .rest = f->frames[0].bytes }))
+        return GS_E_OK;
+    keychain_fini(k);
+    return GS_E_CORRUPT;
+}

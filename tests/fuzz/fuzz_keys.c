@@ -1,0 +1,61 @@
+/* fuzz_keys.c - offers at the key door, and keys.state. A member can sign any bytes, so the
+ * input is also tried as a record with a valid signature. */
+#include "mesh/host/state.h"
+#include "mesh/identity/keychain.h"
+#include "tests/fuzz/fuzz.h"
+
+#define HASH_AT 45 /* in a record; the writer's public key follows */
+
+static struct crypto_node_key self = { .seed = { 1 } }, writer = { .seed = { 2 } };
+
+static void
+take_signed(struct keychain *k, struct gs_slice body)
+{
+    static const uint8_t key[CRYPTO_KEY_BYTES] = { 3 };
+    struct gs_digest hash = crypto_digest(gs_slice(key, sizeof(key)));
+    uint8_t signature[CRYPTO_SIGNATURE_BYTES];
+    struct key_offer o = { .key = key };
+    struct gs_buf bytes;
+
+    if (body.len < HASH_AT + sizeof(hash) + CRYPTO_PUBLIC_BYTES)
+        return;
+    gs_buf_init(&bytes, body.len + sizeof(signature));
+    gs_buf_put_slice(&bytes, body);
+    memcpy(bytes.ptr + HASH_AT, &hash, sizeof(hash));
+    memcpy(bytes.ptr + HASH_AT + sizeof(hash), writer.public_key, CRYPTO_PUBLIC_BYTES);
+    crypto_sign(&writer, gs_buf_slice(&bytes), signature);
+    gs_buf_put(&bytes, signature, sizeof(signature));
+    if (key_record_read(gs_buf_slice(&bytes), &o.record) == GS_E_OK) {
+        rotation_take(k, 1, 1, &writer.id, &o);
+        GS_ASSERT(keychain_number(k) == 0 || rotation_relation(k, &o.record) == ROTATION_STALE);
+        rotation_write(k, 1, 1, (uint8_t[CRYPTO_KEY_BYTES]){ 4 }); /* it can still be replaced */
+        rotation_take(k, 1, 1, &writer.id, &o);
+    }
+    gs_buf_fini(&bytes);
+}
+
+int
+LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct state_frame frame = { STATE_FRAME_KEYS, gs_slice(data, size) };
+    struct crypto_keyring ring = { .count = 1 };
+    struct keychain k = { .self = &self };
+    struct key_offer o;
+    bool restored;
+
+    if (gs_id_eq(&self.id, &writer.id)) {
+        crypto_node_key_derive(&self);
+        crypto_node_key_derive(&writer);
+    }
+    restored =
+        keychain_restore(&k, 1, &(struct state_file){ .frames = &frame, .count = 1 }) == GS_E_OK;
+    keychain_set_file(&k, 1, 1, &ring);
+    if (key_offer_read(frame.bytes, &o) == GS_E_OK)
+        rotation_take(&k, 1, 1, &writer.id, &o);
+    else if (!restored)
+        take_signed(&k, frame.bytes);
+    keychain_tick(&k, 100000, 1);
+    keychain_ring(&k, &ring);
+    keychain_fini(&k);
+    return 0;
+}

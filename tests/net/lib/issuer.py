@@ -1,0 +1,108 @@
+"""Certificates made without gossamer's code, and a Workload API that hands them out."""
+import base64
+import datetime
+import pathlib
+import socket
+import ssl
+import struct
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from .wait import DEADLINE_S
+
+PEM, DER = serialization.Encoding.PEM, serialization.Encoding.DER
+BOTH = [x509.OID_SERVER_AUTH, x509.OID_CLIENT_AUTH]
+
+
+def name(text):
+    return x509.Name([x509.NameAttribute(x509.OID_COMMON_NAME, text)])
+
+
+class Issuer:
+
+    def __init__(self, key=None, root=None):
+        self.key, self.subject = key or ec.generate_private_key(ec.SECP256R1()), name("root")
+        self.root = root or self.sign(self.subject, self.key, 86400, x509.BasicConstraints(True, None))
+        self.subject = self.root.subject
+
+    @classmethod
+    def of_mesh(cls, key_file, bundle):
+        """The CA of identity.mode: mesh, as any holder of the key can derive it."""
+        secret = base64.b64decode(pathlib.Path(key_file).read_text())
+        seed = HKDF(hashes.SHA256(), 32, None, b"gossamer ca 1").derive(secret)
+        return cls(ed25519.Ed25519PrivateKey.from_private_bytes(seed),
+                   x509.load_pem_x509_certificate(bundle.encode()))
+
+    def sign(self, subject, key, life_s, *extensions):
+        now = datetime.datetime.now(datetime.timezone.utc)
+        b = x509.CertificateBuilder(self.subject, subject, key.public_key(), x509.random_serial_number())
+        b = b.not_valid_before(now + datetime.timedelta(seconds=min(life_s, 0) - 10))
+        b = b.not_valid_after(now + datetime.timedelta(seconds=life_s))
+        for e in extensions:
+            b = b.add_extension(e, isinstance(e, (x509.BasicConstraints, x509.KeyUsage)))
+        return b.sign(self.key, None if isinstance(self.key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
+
+    def svid(self, *uris, life_s=3600, usages=BOTH, encoding=PEM):
+        """(certificate, key, bundle)"""
+        key = ec.generate_private_key(ec.SECP256R1())
+        leaf = self.sign(name("leaf"), key, life_s, x509.KeyUsage(True, *[False] * 8), x509.ExtendedKeyUsage(usages),
+                         x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris)))
+        secret = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+        return leaf.public_bytes(encoding), secret, self.root.public_bytes(encoding)
+
+    def write(self, folder, *uris, **kw):
+        """Returns the section `identity` for these files."""
+        folder.mkdir(exist_ok=True)
+        paths = {k: folder / k for k in ("certificate", "key", "bundle")}
+        for path, data in zip(paths.values(), self.svid(*uris, **kw)):
+            path.write_bytes(data)
+        return {"mode": "files", **{k: str(v) for k, v in paths.items()}}
+
+    def response(self, *uris):
+        """An X509SVIDResponse."""
+        def field(number, data):
+            return bytes([number << 3 | 2, len(data) & 127 | 128, len(data) >> 7]) + data
+
+        return b"".join(field(1, b"".join(map(field, (1, 2, 3, 4), (u.encode(), *self.svid(u, encoding=DER)))))
+                        for u in uris)
+
+
+def secure(sock, files=None, bundle=None, alpn="h2"):
+    """TLS 1.3 on a connected socket. files: of Issuer.write(). Without a bundle, any server will do."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.minimum_version = False, ssl.TLSVersion.TLSv1_3
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    context.verify_mode = ssl.CERT_REQUIRED if bundle else ssl.CERT_NONE
+    context.set_alpn_protocols([alpn])
+    if bundle:
+        context.load_verify_locations(cadata=bundle)
+    if files:
+        context.load_cert_chain(files["certificate"], files["key"])
+    return context.wrap_socket(sock)
+
+
+class Agent(socket.socket):
+    """Serves one call at a time. tests/outside has the real SPIRE."""
+
+    def __init__(self, path):
+        super().__init__(socket.AF_UNIX)
+        self.settimeout(DEADLINE_S)
+        self.bind(str(path))
+        self.listen()
+
+    def frame(self, kind, flags, stream, data):
+        self.call.sendall(struct.pack(">IBI", len(data) << 8 | kind, flags, stream) + data)
+
+    def next_call(self):
+        self.call = self.accept()[0]
+        self.frame(4, 0, 0, b"")  # SETTINGS
+        self.frame(1, 4, 1, b"\x88")  # HEADERS with status 200
+        return self.call
+
+    def push(self, message):
+        data = struct.pack(">BI", 0, len(message)) + message
+        for part in data[:3], data[3:]:
+            self.frame(0, 0, 1, part)

@@ -1,0 +1,440 @@
+/* trust.c - key rotation, bans, certificates that expire, and changes of identity.mode. */
+#include <signal.h>
+
+#include <gossamer/clock.h>
+
+#include "mesh/config/config.h"
+#include "mesh/identity/identity.h"
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/trouble.h"
+#include "tests/unit/certs.h"
+
+#define OFF "mode: off"
+#define MESH "mode: mesh"
+#define FILES "mode: files, certificate: /etc/svid, key: /etc/key, bundle: /etc/bundle"
+#define DAY (24 * 3600 * (int64_t)SECOND)
+#define ROTATE "/api/v1/keys/rotate"
+#define BAN ROTATE "?without="
+
+static const struct keychain *
+keys_of(const struct mesh *m, uint32_t node)
+{
+    return &process_identity(m->nodes[node].process)->keychain;
+}
+
+static bool
+has_same_key(const struct mesh *m, uint32_t a, uint32_t b)
+{
+    return gs_digest_eq(&keys_of(m, a)->keys[0].hash, &keys_of(m, b)->keys[0].hash);
+}
+
+/* Do exactly the first `count` nodes use one key? */
+static bool
+share_key(const struct mesh *m, uint32_t count)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        if (m->nodes[i].process &&
+            (has_same_key(m, 0, i) != (i < count) || !keychain_uses_newest(keys_of(m, i))))
+            return false;
+    }
+    return true;
+}
+
+static void
+post(struct mesh *m, uint32_t node, const char *path)
+{
+    struct apply a = { NULL };
+
+    operator_post(&a, &m->nodes[node], path, "");
+    mesh_until(m, a.over);
+    expect(m, a.status == 200);
+}
+
+static void
+run_a_while(struct mesh *m, uint32_t most_ms)
+{
+    mesh_run(m, gs_rng_below(&m->rng, most_ms) * MS);
+}
+
+static void
+restart(struct mesh *m, uint32_t node)
+{
+    uint32_t starts = m->nodes[node].starts;
+
+    whole_restart(&m->nodes[node]);
+    mesh_until(m, m->nodes[node].starts > starts);
+}
+
+/* ---- load ---- */
+
+static void
+post_anywhere(struct mesh *m, struct ask *a)
+{
+    do {
+        a->node = &m->nodes[gs_rng_below(&m->rng, m->node_count)];
+    } while (!a->node->process || !process_is_ready(a->node->process));
+    a->method = "POST";
+    a->body = 100;
+    a->how = "late:50";
+}
+
+static void
+get_at_first(struct mesh *m, struct ask *a)
+{
+    a->node = &m->nodes[0];
+}
+
+static void
+start_load(struct mesh *m, struct load *l, void (*pick)(struct mesh *m, struct ask *a))
+{
+    converge_within(m, 10 * SECOND);
+    *l = (struct load){ m, pick, UINT64_MAX, 400 * MS };
+    calls_start(l, 3);
+}
+
+/* Only the clients of a node that restarts may find its port closed. */
+static void
+expect_no_failure(struct mesh *m, struct load *l)
+{
+    l->left = 0;
+    calls_wait(l);
+    expect(m, m->call_count > 20);
+    GS_LIST_EACH(n, &m->calls) {
+        const struct call *c = GS_LIST_ENTRY(n, struct call, link);
+
+        if (c->load == l)
+            expect(m, (c->status == 200 && !c->cut) ||
+                          (c->status == 0 && c->arrived == 0 && c->starts != c->node->starts));
+    }
+}
+
+/* Retries would hide a refused connection. */
+static void
+expect_no_refusal(struct mesh *m)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        struct proxy_counters c = node_counters(&m->nodes[i]);
+
+        for (enum reason r = REASON_TLS_PLAINTEXT; r <= REASON_TLS_BUSY; r++)
+            expect(m, c.refused[r] == 0);
+    }
+}
+
+/* Does one of many requests at this node arrive at the instance of the other? */
+static bool
+reaches(struct mesh *m, uint32_t from, uint32_t to)
+{
+    for (int i = 0; i < 100; i++) {
+        const struct call *c = ask(m, &(struct ask){ .node = &m->nodes[from], .how = "late:50" });
+
+        if (c->arrived > 0 && c->arrivals[c->arrived - 1].at->machine->index == to)
+            return true;
+    }
+    return false;
+}
+
+/* ---- rotation ---- */
+
+static void
+rotation_under_load(struct mesh *m)
+{
+    struct call *streams[6];
+    struct load l;
+
+    start_load(m, &l, post_anywhere);
+    for (size_t i = 0; i < GS_COUNT(streams); i++)
+        streams[i] = ask_start(m, &(struct ask){ .method = "POST", .how = "late:70000" });
+    for (int i = 0; i < 3; i++) {
+        post(m, gs_rng_below(&m->rng, m->node_count), ROTATE);
+        run_a_while(m, 1000);
+    }
+    mesh_run(m, 70 * SECOND);
+    expect(m, share_key(m, m->node_count) && keychain_number(keys_of(m, 0)) == 3);
+    expect(m, keys_of(m, 0)->key_count == 1);
+    expect_no_refusal(m);
+    for (uint32_t i = 0; i < m->node_count; i++) { /* with the first key in their files */
+        restart(m, i);
+        converge_within(m, 5 * SECOND);
+        expect(m, key_files_is_outdated(process_identity(m->nodes[i].process)));
+    }
+    expect_no_failure(m, &l);
+    for (size_t i = 0; i < GS_COUNT(streams); i++)
+        expect(m, streams[i]->status == 200);
+}
+
+static void
+a_node_misses_two_rotations(struct mesh *m)
+{
+    static void (*const absences[])(struct mesh *, uint32_t, bool) = { trouble_cut_off,
+                                                                       trouble_kill, trouble_hang };
+    void (*absent)(struct mesh *, uint32_t, bool) = absences[m->setup.seed % GS_COUNT(absences)];
+
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, SECOND);
+    absent(m, 4, true);
+    run_a_while(m, 2000);
+    post(m, 0, ROTATE);
+    post(m, 1, ROTATE);
+    run_a_while(m, 120000);
+    absent(m, 4, false);
+    converge_within(m, 30 * SECOND);
+    mesh_until(m, share_key(m, 5));
+    expect(m, reaches(m, 4, 0) && reaches(m, 0, 4));
+}
+
+static void
+both_sides_of_a_partition_rotate(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    trouble_cut_off(m, 2, true);
+    post(m, 0, ROTATE);
+    post(m, 2, ROTATE);
+    post(m, gs_rng_below(&m->rng, 3), ROTATE);
+    run_a_while(m, 100000);
+    trouble_cut_off(m, 2, false);
+    mesh_until(m, share_key(m, 3));
+    converge_within(m, 30 * SECOND);
+}
+
+static void
+the_key_file_is_replaced(struct mesh *m)
+{
+    struct gs_digest first = keys_of(m, 0)->sending;
+    struct load l;
+
+    start_load(m, &l, post_anywhere);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        expect(m, gs_digest_eq(&keys_of(m, 0)->sending, &first));
+        disk_put(&machines.at[i], WHOLE_KEY_FILE,
+                 GS_SLICE("QUFBQTQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n"));
+        if (gs_rng_below(&m->rng, 2))
+            whole_signal(&m->nodes[i], SIGHUP);
+        else
+            restart(m, i);
+        mesh_run(m, 3 * SECOND);
+    }
+    expect(m, share_key(m, m->node_count) && keychain_is_retired(keys_of(m, 0), &first));
+    post(m, 1, ROTATE);
+    mesh_until(m, share_key(m, m->node_count));
+    expect_no_refusal(m);
+    expect_no_failure(m, &l);
+}
+
+/* A clock that jumps ahead causes one early rotation, and nothing else. */
+static void
+clocks_jump(struct mesh *m)
+{
+    uint32_t ahead = gs_rng_below(&m->rng, 3);
+    struct load l;
+
+    converge_within(m, 10 * SECOND);
+    machines.at[ahead].clock_ns = 3650 * DAY;
+    machines.at[(ahead + 1) % 3].clock_ns = -3650 * DAY;
+    start_load(m, &l, post_anywhere);
+    mesh_run(m, 10 * SECOND);
+    expect(m, share_key(m, 3) && keychain_number(keys_of(m, 0)) == 1);
+    for (uint32_t i = 0; i < 3; i++)
+        machines.at[i].clock_ns += 31 * DAY;
+    mesh_run(m, 10 * SECOND);
+    expect(m, share_key(m, 3) && keychain_number(keys_of(m, 0)) == 2);
+    expect_no_refusal(m);
+    expect_no_failure(m, &l);
+}
+
+/* ---- bans ---- */
+
+static void
+expect_cut_off(struct mesh *m, uint32_t members)
+{
+    expect(m, share_key(m, members));
+    for (uint32_t i = 0; i < members; i++) {
+        expect(m, keys_of(m, i)->key_count == 1);
+        expect(m, process_members(m->nodes[i].process) == members - 1);
+        expect(m, !identity_rival(process_identity(m->nodes[i].process)));
+    }
+    expect(m, !reaches(m, 0, members) && !reaches(m, members, 0) && reaches(m, 0, 1));
+}
+
+static void
+a_banned_node_fights_back(struct mesh *m)
+{
+    struct apply write = { NULL }, revenge = { NULL };
+    char key[CONFIG_KEY_TEXT];
+    uint64_t policy;
+    struct load l;
+
+    start_load(m, &l, get_at_first);
+    expect(m, reaches(m, 3, 0));
+    mesh_run(m, SECOND);
+    policy = process_policy(m->nodes[0].process);
+    post(m, 1, BAN "n3");
+    apply_start(&write, &m->nodes[3], whole_split(50, 50));
+    mesh_run(m, 100 * MS);
+    operator_post(&revenge, &m->nodes[3], m->setup.seed % 2 ? BAN "n0,n1,n2" : BAN "n1", "");
+    mesh_run(m, 4500 * MS);
+    expect_cut_off(m, 3);
+    mesh_until(m, write.over && revenge.over);
+    restart(m, 3);
+    restart(m, 2);
+    mesh_run(m, 12 * SECOND);
+    expect_cut_off(m, 3);
+    expect(m, process_policy(m->nodes[0].process) == policy);
+    expect_no_failure(m, &l);
+
+    config_key_text(keys_of(m, 0)->keys[0].bytes, key); /* the operator lets it back in */
+    disk_put(&machines.at[3], WHOLE_KEY_FILE, gs_slice_str(key));
+    restart(m, 3);
+    converge_within(m, 30 * SECOND);
+    mesh_until(m, share_key(m, 4));
+    post(m, 0, ROTATE);
+    mesh_until(m, share_key(m, 4));
+}
+
+/* A node that was away hears of two keys, and one is the banned node's. */
+static void
+a_node_misses_a_ban(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, SECOND);
+    node_kill(&m->nodes[2]);
+    post(m, 0, BAN "n3");
+    post(m, 3, BAN "n0,n1");
+    run_a_while(m, 10000);
+    node_start(&m->nodes[2]);
+    mesh_run(m, 15 * SECOND);
+    expect_cut_off(m, 3);
+}
+
+static void
+two_bans_cross(struct mesh *m)
+{
+    struct apply first = { NULL }, second = { NULL };
+
+    converge_within(m, 10 * SECOND);
+    operator_post(&first, &m->nodes[0], BAN "n3", "");
+    operator_post(&second, &m->nodes[1], BAN "n4", "");
+    mesh_run(m, 10 * SECOND);
+    expect(m, first.status == 200 && second.status == 200);
+    expect_cut_off(m, 3);
+}
+
+static void
+two_nodes_ban_each_other(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    for (int cut = 1; cut >= 0; cut--) {
+        for (uint32_t i = 0; i < 4; i++) {
+            machines_cut(&machines.at[i / 2], &machines.at[2 + i % 2], cut);
+            machines_cut(&machines.at[2 + i % 2], &machines.at[i / 2], cut);
+        }
+        if (cut) {
+            post(m, 0, BAN "n3");
+            post(m, 3, BAN "n0");
+        }
+    }
+    mesh_until(m, identity_rival(process_identity(m->nodes[1].process)) &&
+                      identity_rival(process_identity(m->nodes[2].process)));
+    expect(m, share_key(m, 2));
+}
+
+/* ---- modes ---- */
+
+static void
+issue(uint32_t node, uint8_t key, uint64_t life_ms)
+{
+    char name[64];
+    struct cert leaf = { .key = key,
+                         .issuer = 1,
+                         .names = name,
+                         .not_after_ms = life_ms ? gs_clock_wall_ms() + life_ms : 0 };
+
+    (void)snprintf(name, sizeof(name), "URI:spiffe://example.org/node/n%u", node);
+    disk_put(&machines.at[node], "/etc/svid", gs_slice_str(cert_pem(&leaf).text));
+    disk_put(&machines.at[node], "/etc/key", gs_slice_str(key_pem(key).text));
+    if (disk_get(&machines.at[node], "/etc/bundle").len == 0)
+        disk_put(&machines.at[node], "/etc/bundle",
+                 gs_slice_str(cert_pem(&(struct cert){ .key = 1, .issuer = 1 }).text));
+}
+
+static void
+move_all(struct mesh *m, const char *mode, enum trust_level level)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        expect(m, keys_of(m, 0)->floor < level);
+        m->nodes[i].identity = mode;
+        restart(m, i);
+        converge_within(m, 5 * SECOND);
+        mesh_run(m, 3 * SECOND);
+        expect(m, reaches(m, 0, 2) && reaches(m, 2, 0));
+    }
+    for (uint32_t i = 0; i < m->node_count; i++)
+        expect(m, keys_of(m, i)->floor == level);
+}
+
+static void
+modes_are_mixed(struct mesh *m)
+{
+    struct load l;
+
+    for (uint32_t i = 0; i < m->node_count; i++)
+        issue(i, 2, 0);
+    start_load(m, &l, post_anywhere);
+    move_all(m, MESH, TRUST_MESH);
+    if (m->setup.seed % 2)
+        move_all(m, FILES, TRUST_ISSUED);
+    expect_no_failure(m, &l);
+    m->nodes[2].identity = m->setup.seed % 2 ? MESH : OFF; /* there is no way back for one node */
+    restart(m, 2);
+    restart(m, 0);
+    converge_within(m, 5 * SECOND);
+    expect(m, !reaches(m, 0, 2) && !reaches(m, 2, 0));
+}
+
+static void
+a_certificate_expires_during_a_pause(struct mesh *m)
+{
+    struct load l;
+
+    for (uint32_t i = 0; i < 2; i++)
+        issue(i, 2, 20000);
+    mesh_run(m, 2 * SECOND); /* they had refused to start without certificates */
+    start_load(m, &l, get_at_first);
+    mesh_run(m, 25 * SECOND);
+    expect(m, reaches(m, 0, 1)); /* on the open connection */
+    trouble_hang(m, 1, true);
+    mesh_run(m, 40 * SECOND);
+    run_a_while(m, 10000);
+    issue(0, 3, 60000);
+    trouble_hang(m, 1, false);
+    converge_within(m, 20 * SECOND);
+    mesh_run(m, 2 * SECOND);
+    expect(m, !reaches(m, 1, 0) && node_counters(&m->nodes[0]).refused[REASON_TLS_EXPIRED] > 0);
+    expect(m, process_identity(m->nodes[1].process)->logged_expiry == EXPIRY_PAST);
+    issue(1, 3, 60000);
+    mesh_run(m, 10 * SECOND);
+    expect(m, reaches(m, 1, 0));
+    expect_no_failure(m, &l);
+}
+
+/* clang-format off */
+#define SCENARIO(run, count, mode, in_tests)                                                       \
+    { "trust." #run, run, .where = ONLY_EVERYWHERE, .seeds = in_tests,                             \
+      .setup = { WHOLE, .nodes = count, .instances = count, .identity = mode } }
+/* clang-format on */
+
+const struct scenario_of_path trust_scenarios[] = {
+    SCENARIO(rotation_under_load, 3, MESH, 1),
+    SCENARIO(a_node_misses_two_rotations, 5, MESH, 3),
+    SCENARIO(both_sides_of_a_partition_rotate, 3, MESH, 1),
+    SCENARIO(the_key_file_is_replaced, 3, MESH, 1),
+    SCENARIO(clocks_jump, 3, MESH ", rotate_every: 30d", 1),
+    SCENARIO(a_banned_node_fights_back, 4, MESH, 2),
+    SCENARIO(a_node_misses_a_ban, 4, MESH, 1),
+    SCENARIO(two_bans_cross, 5, MESH, 1),
+    SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
+    SCENARIO(modes_are_mixed, 3, OFF, 2),
+    SCENARIO(a_certificate_expires_during_a_pause, 2, FILES, 1),
+    { NULL },
+};
