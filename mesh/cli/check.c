@@ -3,6 +3,7 @@
  *
  *     configuration, keys, machine (--pre) ┐
  *     GET /api/v1/check, members, analyze  ┴─> lines of JSON ─> text, if that is wanted */
+#include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -268,31 +269,67 @@ write_json(struct check *c, struct gs_buf *out)
     json_obj_end(&j);
 }
 
+static bool
+is_utf8(void)
+{
+    static const char *const names[] = { "LC_ALL", "LC_CTYPE", "LANG" };
+
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        const char *locale = getenv(names[i]);
+
+        if (locale && locale[0])
+            return strcasestr(locale, "utf-8") || strcasestr(locale, "utf8");
+    }
+    return false;
+}
+
+static void
+write_line(struct check *c, const struct tree *line, struct gs_buf *out)
+{
+    const char *hint = cli_hint(&c->ask.arena, ask_text(line, "hint"));
+    bool ok = ask_is(line, "result", "ok"), error = ask_is(line, "result", "error");
+    const char *mark = ok ? "√" : error ? "×" : "‼";
+
+    if (!is_utf8())
+        mark = ok ? "[ok]" : error ? "[XX]" : "[!!]";
+    if (cli_colour(stdout))
+        (void)gs_buf_printf(out, "\033[%dm%s\033[0m", ok ? 32 : error ? 31 : 33, mark);
+    else
+        (void)gs_buf_put_str(out, mark);
+    (void)gs_buf_printf(out, " %s\n", ask_text(line, "message"));
+    if (hint)
+        (void)gs_buf_printf(out, "    hint: %s\n", hint);
+}
+
+static void
+write_group(struct check *c, const struct tree *list, const char *group, struct gs_buf *out)
+{
+    (void)gs_buf_printf(out, "%s\n%.*s\n", group, (int)strlen(group), "--------------------");
+    for (size_t i = 0; i < list->count; i++) {
+        if (ask_is(list->items[i], "group", group))
+            write_line(c, list->items[i], out);
+    }
+    (void)gs_buf_put_str(out, "\n");
+}
+
 static void
 write_text(struct check *c, struct gs_buf *out)
 {
-    bool colour = cli_colour(stdout);
     struct tree *list = NULL;
 
     if (tree_parse_json(gs_buf_slice(&c->list), NULL, &c->ask.arena, &list, &c->problems) !=
         GS_E_OK)
         GS_UNREACHABLE("our own JSON");
     for (size_t i = 0; i < list->count; i++) {
-        const char *result = ask_text(list->items[i], "result");
-        const char *hint = cli_hint(&c->ask.arena, ask_text(list->items[i], "hint"));
-        const char *code = strcmp(result, "ok") == 0      ? "32"
-                           : strcmp(result, "error") == 0 ? "31"
-                                                          : "33";
+        const char *group = ask_text(list->items[i], "group");
+        size_t first = 0;
 
-        if (colour)
-            (void)gs_buf_printf(out, "\033[%sm%-7s\033[0m  ", code, result);
-        else
-            (void)gs_buf_printf(out, "%-7s  ", result);
-        (void)gs_buf_printf(out, "%s\n", ask_text(list->items[i], "message"));
-        if (hint)
-            (void)gs_buf_printf(out, "         hint: %s\n", hint);
+        while (!ask_is(list->items[first], "group", group))
+            first++;
+        if (first == i)
+            write_group(c, list, group, out);
     }
-    (void)gs_buf_printf(out, "\n%zu error%s, %zu warning%s\n", c->lines.errors,
+    (void)gs_buf_printf(out, "%zu error%s, %zu warning%s\n", c->lines.errors,
                         c->lines.errors == 1 ? "" : "s", c->lines.warnings,
                         c->lines.warnings == 1 ? "" : "s");
 }
