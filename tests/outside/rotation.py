@@ -1,0 +1,216 @@
+#!/usr/bin/python3
+"""Three nodes under load while their certificates change. Fails if any request does.
+
+    mesh     `keys rotate` every 10 s
+    files    certificates that live 20 s, and a new root halfway
+    spiffe   a real SPIRE with SVIDs of 20 s and a CA of 90 s; its server stops for a sixth of the time
+    upgrade  nodes of --previous without TLS are replaced one after the other
+
+Every 15 s a node restarts if it can, because open connections would hide a bad certificate.
+"""
+import argparse
+import collections
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import threading
+import time
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "net"))
+
+from lib import gossamer  # noqa: E402
+from lib.addresses import new_address  # noqa: E402
+from lib.issuer import PEM, Issuer  # noqa: E402
+from lib.wait import wait_for  # noqa: E402
+
+RATE, CLIENTS, DOMAIN = 500, 10, "spiffe://example.org"
+
+
+class MeshKey:
+    """A scenario: identity() configures a node, and step() runs once a second."""
+    may_restart = True
+
+    def __init__(self, mesh, options, stack):
+        self.mesh, self.options, self.stack = mesh, options, stack
+        self.prepare()
+
+    def prepare(self):
+        pass
+
+    def identity(self, name):
+        return {}
+
+    def step(self, second):
+        if second % 10 == 0:
+            self.mesh.nodes[second % 3].cli("keys", "rotate")
+
+    def changes(self, node):
+        return len(node.logged("keys.rotated") + node.logged("identity.loaded"))
+
+
+class Files(MeshKey):
+
+    def prepare(self):
+        self.issuer, self.next = Issuer(), Issuer()
+        self.roots = [self.issuer, self.next]
+
+    def identity(self, name):
+        section = self.issuer.write(self.mesh.folder / f"{name}.tls", f"{DOMAIN}/node/{name}", life_s=20)
+        bundle = self.mesh.folder / f"{name}.bundle"
+        bundle.write_bytes(b"".join(i.root.public_bytes(PEM) for i in self.roots))
+        return {**section, "bundle": str(bundle)}
+
+    def step(self, second):
+        if second % 10 != 0:
+            return
+        if self.issuer is self.next:
+            self.roots = [self.next]
+        elif second >= self.options.seconds / 2:
+            self.issuer = self.next
+        for n in self.mesh.nodes:
+            self.identity(n.name)
+
+
+class Spire(MeshKey):
+
+    def build(self):
+        def go(*args):
+            subprocess.run(["go", *args], cwd=self.mesh.folder, check=True)
+
+        if (self.options.tools / "spire-agent").exists():
+            return
+        go("mod", "init", "spire")
+        for program in "spire-server", "spire-agent":
+            package = "github.com/spiffe/spire/cmd/" + program
+            go("get", "-tool", package + "@v1.13.3")
+            go("build", "-buildvcs=false", "-o", self.options.tools.absolute() / program, package)
+
+    def run(self, role, name, section, plugins, *args):
+        folder = self.mesh.folder
+        section |= {"trust_domain": "example.org", "data_dir": f"{folder}/{name}.data",
+                    "socket_path": f"{folder}/{name}.sock"}
+        plugins = {'NodeAttestor "join_token"': "", **plugins}
+        (folder / f"{name}.conf").write_text("\n".join([
+            role + " {", *(f"{k} = {json.dumps(v)}" for k, v in section.items()), "}", "plugins {",
+            *(f"{k} {{ plugin_data {{\n{v}\n}} }}" for k, v in plugins.items()), "}"]))
+        p = subprocess.Popen([self.options.tools / f"spire-{role}", "run", "-config", folder / f"{name}.conf", *args],
+                             stdout=subprocess.DEVNULL)
+        self.stack.callback(lambda: (p.kill(), p.wait()))
+        return p
+
+    def ask(self, *args):
+        return subprocess.run([self.options.tools / "spire-server", *args, "-socketPath",
+                               self.mesh.folder / "server.sock"], capture_output=True, text=True).stdout
+
+    def start_server(self):
+        data = self.mesh.folder / "server.data"
+        self.server = self.run(
+            "server", "server", {"bind_address": self.host, "bind_port": 8081, "ca_ttl": "90s",
+                                 "default_x509_svid_ttl": "20s", "agent_ttl": "90s"},
+            {'DataStore "sql"': f'database_type = "sqlite3"\nconnection_string = "{data}/db"',
+             'KeyManager "disk"': f'keys_path = "{data}/keys"'})
+        wait_for("the SPIRE server", lambda: "healthy" in self.ask("healthcheck"))
+
+    def prepare(self):
+        self.host = new_address()
+        self.build()
+        self.start_server()
+
+    def identity(self, name):
+        agent = f"{DOMAIN}/agent/{name}"
+        token = json.loads(self.ask("token", "generate", "-spiffeID", agent, "-output", "json"))["value"]
+        for path in f"node/{name}", "ns/default/sa/tools":
+            self.ask("entry", "create", "-parentID", agent, "-spiffeID", f"{DOMAIN}/{path}",
+                     "-selector", f"unix:uid:{os.getuid()}")
+        self.run("agent", name, {"server_address": self.host, "server_port": 8081, "insecure_bootstrap": True},
+                 {'KeyManager "memory"': "", 'WorkloadAttestor "unix"': ""}, "-joinToken", token)
+        return {"mode": "spiffe", "socket": f"unix://{self.mesh.folder}/{name}.sock"}
+
+    def step(self, second):
+        sixth = self.options.seconds // 6
+        self.may_restart = not sixth <= second < 4 * sixth
+        if second == sixth:
+            self.server.kill()
+        if second == 2 * sixth:
+            self.start_server()
+
+
+class Upgrade(MeshKey):
+    """The node of the clients is upgraded before the load starts, as it has no take-over yet."""
+
+    def prepare(self):
+        self.current, gossamer.BIN = gossamer.BIN, self.options.previous
+
+    def changes(self, node):
+        return len(node.logged("identity.enforced"))
+
+    def step(self, second):
+        if second == 0:
+            gossamer.BIN = self.current
+            restart(self.mesh, self.mesh.nodes[2])
+
+
+SCENARIOS = {"mesh": MeshKey, "files": Files, "spiffe": Spire, "upgrade": Upgrade}
+
+
+def restart(mesh, node):
+    node.stop()
+    node.start()
+    mesh.wait_endpoints("tools", {a.address: "healthy" for a in mesh.apps})
+
+
+def send(node, count, statuses):
+    began = time.monotonic()
+    with node.client() as c:
+        for i in range(count):
+            time.sleep(max(0, began + i * CLIENTS / RATE - time.monotonic()))
+            statuses.append(c.ask("POST", body=b"x").status)
+
+
+def measure(name, options, stack):
+    mesh = stack.enter_context(contextlib.closing(gossamer.Mesh()))
+    scenario, statuses, offered = SCENARIOS[name](mesh, options, stack), [], RATE * options.seconds
+    for node, identity in [(n, scenario.identity(n)) for n in ("n1", "n2", "n3")]:
+        mesh.node([gossamer.service("tools", v1=mesh.app(node))] if node != "n3" else [], identity=identity)
+    scenario.step(0)
+    clients = [threading.Thread(target=send, args=(mesh.nodes[2], offered // CLIENTS, statuses), daemon=True)
+               for _ in range(CLIENTS)]
+    for c in clients:
+        c.start()
+    began = time.monotonic()
+    for second in range(1, options.seconds):
+        time.sleep(max(0, began + second - time.monotonic()))
+        scenario.step(second)
+        if second % 15 == 7 and scenario.may_restart:
+            restart(mesh, mesh.nodes[second % 2])
+    for c in clients:
+        c.join()
+    failed, changes = offered - statuses.count(200), scenario.changes(mesh.nodes[2])
+    print(f"{name}: {offered} POSTs offered in {time.monotonic() - began:.0f} s, {failed} failed, "
+          f"statuses {dict(collections.Counter(statuses))}; at the caller's node: {changes} changes, "
+          f"{len(mesh.nodes[2].logged('identity.expired'))} expiries", flush=True)
+    return failed == 0 and changes > 0
+
+
+def main():
+    p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    p.add_argument("scenario", choices=SCENARIOS)
+    p.add_argument("--seconds", type=int, default=180)
+    p.add_argument("--previous", help="the binary to upgrade from")
+    p.add_argument("--tools", type=pathlib.Path, default=pathlib.Path(gossamer.BIN).parent,
+                   help="the folder in which SPIRE is built")
+    options = p.parse_args()
+    if options.scenario == "upgrade" and not options.previous:
+        p.error("upgrade needs --previous")
+    if options.scenario == "spiffe" and not shutil.which("go") and not (options.tools / "spire-agent").exists():
+        return print("spiffe: SKIPPED, Go is needed to build SPIRE")
+    with contextlib.ExitStack() as stack:
+        return 0 if measure(options.scenario, options, stack) else 1
+
+
+sys.exit(main())
