@@ -11,7 +11,8 @@
 #include "proxy/mirror.h"
 
 #define STALLED_FACTOR 32
-#define CONNECTION_BYTES 4096 /* about; only to notice the end of a burst */
+#define CONNECTION_BYTES 1280 /* about */
+#define REQUEST_BYTES 5120
 
 static void on_turn_ended(struct gs_defer *d);
 
@@ -22,10 +23,18 @@ limit_of(const struct worker *w)
            << 20;
 }
 
+/* Connections and requests have a fixed size. They leave less for buffers, but are not refused
+ * because of it: only a part of the limit is charged for them. Returns what the worker holds. */
 static size_t
-footprint(const struct worker *w)
+charge_fixed(struct worker *w)
 {
-    return w->loop->blocks.held_bytes + w->counters.connections_open * CONNECTION_BYTES;
+    size_t bytes = w->counters.connections_open * CONNECTION_BYTES +
+                   w->counters.exchanges_open * REQUEST_BYTES;
+    size_t max = limit_of(w) / 8 * 3 / w->opts->workers;
+
+    w->loop->blocks.held_bytes -= w->budget.fixed_bytes;
+    w->budget.fixed_bytes = bytes < max ? bytes : max;
+    return w->loop->blocks.held_bytes += w->budget.fixed_bytes;
 }
 
 /* How much this worker has to free. One that uses less than its share keeps all of it. */
@@ -45,7 +54,7 @@ budget_update(struct worker *w)
 {
     struct gs_block_pool *p = &w->loop->blocks;
     struct budget *b = &w->budget;
-    size_t change = p->held_bytes - p->reported_bytes, limit = limit_of(w); /* may wrap */
+    size_t change = charge_fixed(w) - p->reported_bytes, limit = limit_of(w); /* may wrap */
     size_t before = atomic_fetch_add(proxy_held(w->proxy), change), total = before + change;
 
     p->reported_bytes = p->held_bytes;
@@ -54,8 +63,8 @@ budget_update(struct worker *w)
                   : total > limit / 2 ? GS_PRESSURE_TIGHT
                                       : GS_PRESSURE_NONE;
     atomic_store_explicit(&w->counters.held_bytes, p->held_bytes, memory_order_relaxed);
-    if (footprint(w) > b->recent_bytes)
-        b->recent_bytes = footprint(w);
+    if (p->held_bytes > b->recent_bytes)
+        b->recent_bytes = p->held_bytes;
     if (b->recent_bytes > b->peak_bytes)
         b->peak_bytes = b->recent_bytes;
     if ((p->pressure != GS_PRESSURE_NONE || b->peak_bytes > BUDGET_BURST_BYTES) &&
@@ -195,6 +204,7 @@ budget_stop(struct worker *w)
     gs_defer_cancel(&w->budget.shed);
     gs_loop_disarm(w->loop, &w->budget.timer);
     atomic_fetch_sub(proxy_held(w->proxy), p->reported_bytes);
+    p->held_bytes -= w->budget.fixed_bytes;
     p->reported_bytes = 0;
     p->on_change = NULL;
     p->overrun = false;

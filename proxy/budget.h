@@ -25,6 +25,7 @@ struct budget {
     struct gs_defer shed;
     struct gs_timer timer; /* armed from the start of a burst until its memory is given back */
     size_t peak_bytes, recent_bytes; /* the highest use in this burst, and since the last timer */
+    size_t fixed_bytes;              /* charged for connections and requests */
     GS_VEC(struct holder) holders;   /* while shedding */
 };
 

@@ -382,9 +382,15 @@ limit_links(struct mesh_in *in, struct in_link *added)
 
 /* ---- connections ---- */
 
+/* Nodes on one host connect from 127.0.0.1, whatever loopback address they listen on. */
 static bool
 is_member(const struct trust *t, const struct trust_peer *p)
 {
+    static const uint8_t usual[] = { 127, 0, 0, 1 };
+
+    if (p->level == TRUST_PLAINTEXT && p->address.family == 4 && gs_addr_is_loopback(&p->address) &&
+        memcmp(p->address.ip, usual, sizeof(usual)) != 0)
+        return false;
     return p->level == TRUST_PLAINTEXT ? trust_has_address(t, &p->address, TRUST_ISSUED)
                                        : trust_is_node(t, p);
 }

@@ -1,6 +1,7 @@
 # Whole nodes: the program, linked with simulated machines instead of the operating system.
 node_lib = static_library('node',
     files(
+        'authorization.c',
         'balancing.c',
         'basic.c',
         'chaos.c',

@@ -24,6 +24,6 @@ void whole_leave(struct node *n); /* the same with `gossamer leave` */
 void whole_signal(struct node *n, int signum);
 
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
-    fault_scenarios[], trust_scenarios[], regression_scenarios[], evidence_scenarios[],
-    whole_chaos_scenarios[];
+    fault_scenarios[], trust_scenarios[], authorization_scenarios[], regression_scenarios[],
+    evidence_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

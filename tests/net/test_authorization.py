@@ -1,0 +1,71 @@
+"""AuthorizationPolicy, callers and places, with real users and sockets."""
+import contextlib
+import os
+import socket
+import struct
+
+from lib import http1
+from lib.addresses import new_address
+from lib.gossamer import documents, manifest, note, service
+from lib.wait import wait_for
+
+MESH = {"identity": {"mode": "mesh", "trust_domain": "example.org"}}
+CERT = "X-Forwarded-Client-Cert"
+
+
+def test_policy_decides_by_caller(mesh):
+    """This user is "agent" on b. On a it is no service, not even on the port of one."""
+    app, port = mesh.app("a"), (new_address(), 5141)
+    a = mesh.node([{**service("tools", v1=app), "identity": {"uid": os.getuid() + 1},
+                    "outbound": "%s:%d" % port}], **MESH)
+    b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
+    forged = [(CERT, "URI=spiffe://x"), ("x_forwarded_client_cert", "spiffe://x"),
+              ("gossamer-client", "10.0.0.1")]
+    with http1.Client(port) as c:
+        for client, caller in ((c, "node/n1"), (b, "ns/default/sa/agent")):
+            assert client.ask(fields=forged).status == 200
+            assert [v for _, v in app.requests[-1].fields if "spiffe" in v] == [
+                f"By=spiffe://example.org/node/n1;URI=spiffe://example.org/{caller}"]
+
+    rule = {"from": [{"source": {"principals": ["cluster.local/ns/default/sa/agent"]}}],
+            "to": [{"operation": {"notPaths": ["/admin"]}}]}
+    policy = manifest("AuthorizationPolicy", "p", {"rules": [rule]})
+    mesh.apply(b, policy)
+    assert b.ask(target="/x/..//%61").status == 200 and app.targets()[-1] == "/x/..//%61"
+    denied = b.ask(target="/x/../%61dmin")
+    assert denied.status == a.ask().status == a.ask(target=f"http://{app.address}/").status == 403
+    assert "default/p" in b.cli("why", denied.get("x-request-id"))[0] and a.logged("authz.denied")
+    assert {(r["rule"], r["result"], r["requests"]) for r in b.json("authz", "tools")["authz"]} == {
+        ("rules[0]", "allowed", 1), ("default", "denied", 2)}
+    assert a.counter("gossamer_authz_total", policy="default/p") == 1
+    assert "403" in b.cli("explain", "GET", "http://tools/")[0]
+    assert "allowed by" in b.cli("explain", "GET", "http://tools/", "--from", "agent")[0]
+
+    policy["spec"]["selector"] = {"matchLabels": {"app": "typo"}}
+    assert "no instance" in b.cli("apply", "-", stdin=documents(policy).decode())[1]
+    rule["from"][0]["source"]["requestPrincipals"] = ["*"]
+    b.cli("apply", "--allow-unsupported", "-", stdin=documents(policy).decode(), code=1)
+
+
+def test_silent_clients_do_not_block_the_admin_api(mesh):
+    n = mesh.node()
+    with contextlib.ExitStack() as stack:
+        for family, address in 70 * [(socket.AF_INET, n.admin), (socket.AF_UNIX, n.socket)]:
+            stack.enter_context(socket.socket(family)).connect(address)
+        assert n.request("GET", "/live", tcp=True)[0] == n.request("GET", "/live")[0] == 200
+    chunked = {"Transfer-Encoding": "chunked"}
+    assert n.request("POST", "/api/v1/apply", b"z\r\n", chunked)[0] == 400
+
+
+def test_questions_of_others_do_not_block_confirmations(mesh):
+    """Connections from a member's address ask for 1,500 confirmations that never come, and stay."""
+    a, b = mesh.node(identity={"mode": "off"}), mesh.node(identity={"mode": "off"})
+    path = b"/api/v1/confirm?wait=600000&list=bm9ib2R5AAAAAAABAAAAAAAAAAAAAAA"
+    head = b"\x82\x86\x01\x01x\x04%c%s" % (len(path), path)  # HPACK: GET http://x/PATH
+    frames = b"".join(struct.pack(">xHBBI", len(head), 1, 5, i) + head for i in range(1, 500, 2))
+    with contextlib.ExitStack() as stack:
+        for _ in range(6):
+            stack.enter_context(socket.create_connection(b.inbound)).sendall(
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + frames)
+        wait_for("refusals", lambda: b.counter("gossamer_mesh_calls_refused_total") > 1100)
+        assert mesh.apply(a, note("a", "b"))["confirmed"] == 2

@@ -1,0 +1,142 @@
+/* authorization.c - policies hold on every way to an instance.
+ * Node 0 has the instance v1, node 1 has v2. */
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/whole.h"
+
+#define OBJECT(group, kind, spec)                                                                  \
+    "---\n{ apiVersion: " group ".istio.io/v1, kind: " kind                                        \
+    ", metadata: { name: tools }, spec: { " spec " } }\n"
+#define POLICY(spec) OBJECT("security", "AuthorizationPolicy", spec)
+#define FROM(fields) POLICY("rules: [{ from: [{ source: { " fields " } }] }]")
+#define RULE(fields)                                                                               \
+    OBJECT("networking", "VirtualService", "hosts: [tools], http: [{ " fields " }]")
+#define TO(subset) "route: [{ destination: { host: tools, subset: " subset " } }]"
+#define UPGRADE "connection: upgrade\r\nupgrade: echo\r\n"
+
+/* To node 0, from the machine of a node. Returns when the response begins. */
+static struct line *
+request_from(struct mesh *m, uint32_t machine, const char *how, const char *fields)
+{
+    struct line *l = line_open_from(m, &m->nodes[machine], &m->nodes[0].callers[0].outbound);
+    char text[256];
+
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s\r\n",
+                   (unsigned long long)call_new(m, &(struct ask){ .how = how })->id, fields);
+    line_say(l, text);
+    mesh_until(m, l->heard > 0);
+    return l;
+}
+
+static unsigned
+status_from(struct mesh *m, uint32_t machine)
+{
+    struct line *l = request_from(m, machine, "ok", "gossamer-client: 192.0.2.1\r\n");
+    unsigned status;
+
+    mesh_until(m, l->answers == 1);
+    status = l->answer.status;
+    line_close(l);
+    return status;
+}
+
+static void
+put(struct mesh *m, const char *yaml)
+{
+    expect(m, apply(&m->nodes[gs_rng_below(&m->rng, 2)], yaml) == 200);
+}
+
+static void
+another_host_has_no_principal(struct mesh *m)
+{
+    char ip[GS_ADDR_TEXT], by_address[512];
+
+    converge_within(m, 10 * SECOND);
+    (void)snprintf(by_address, sizeof(by_address), FROM("ipBlocks: [%s]"),
+                   gs_addr_ip_text(&m->nodes[1].machine->address, ip));
+    for (uint32_t remote = 0; remote < 2; remote++) {
+        put(m, whole_split(100 - 100 * remote, 100 * remote));
+        put(m, OBJECT("security", "PeerAuthentication", "") FROM("principals: ['*']"));
+        expect(m, status_from(m, 1) == 403 && status_from(m, 0) == 200);
+        expect(m, message_field(&m->last_request, "x-forwarded-client-cert").len > 0);
+        put(m, by_address);
+        expect(m, status_from(m, 0) == 403 && status_from(m, 1) == 200);
+        expect(m, message_field(&m->last_request, "x-forwarded-client-cert").len == 0);
+        put(m, OBJECT("security", "PeerAuthentication", "mtls: { mode: STRICT }")
+                   POLICY("rules: [{}]"));
+        expect(m, status_from(m, 1) == 403 && status_from(m, 0) == 200);
+    }
+}
+
+static void
+no_rule_leads_around_it(struct mesh *m)
+{
+    static const char *const rules[] = {
+        RULE(TO("v2") ", rewrite: { uri: /admin/ }"),
+        RULE(TO("v1") ", rewrite: { uri: /admin/ }, mirror: { host: tools, subset: v2 }"),
+        RULE("route: [{ destination: { host: tools } }], rewrite: { uri: /admin/ }"),
+    };
+    struct call *delayed;
+
+    converge_within(m, 10 * SECOND);
+    put(m, whole_split(50, 50));
+    put(m, RULE(TO("v2") ", rewrite: { uri: /admin/ }, "
+                         "fault: { delay: { fixedDelay: 2s, percentage: { value: 100 } } }"));
+    delayed = ask_start(m, &(struct ask){ .node = &m->nodes[1] });
+    mesh_run(m, 100 * MS);
+    put(m, POLICY("selector: { matchLabels: { version: v2 } }, action: DENY, "
+                  "rules: [{ to: [{ operation: { paths: [/admin/call] } }] }]"));
+    mesh_until(m, delayed->over);
+    expect(m, delayed->status == 403);
+    for (size_t i = 0; i < GS_COUNT(rules); i++) {
+        put(m, rules[i]);
+        for (uint32_t k = 0; k < 6; k++) {
+            struct ask a = { .node = &m->nodes[k % 2], .how = i == 2 ? "reset" : "ok" };
+
+            expect(m, ask(m, &a)->status == (i == 1 ? 200 : 403));
+        }
+    }
+    expect(m, node_counters(&m->nodes[1]).mirrors_total > 0 && m->instances[1].asked == 0);
+    node_kill(&m->nodes[1]);
+    node_start(&m->nodes[1]);
+    converge_within(m, 30 * SECOND);
+    put(m, rules[0]);
+    expect(m, get(m)->status == 403);
+}
+
+static void
+a_new_policy_closes_what_it_forbids(struct mesh *m)
+{
+    struct line *good[2], *bad[4];
+    struct call *waiting[2];
+
+    converge_within(m, 10 * SECOND);
+    for (uint32_t i = 0; i < 2; i++) {
+        put(m, whole_split(100 - 100 * i, 100 * i));
+        good[i] = request_from(m, 0, "switch", UPGRADE);
+        bad[i] = request_from(m, 0, "switch", UPGRADE "bad: 1\r\n");
+        bad[2 + i] = request_from(m, 0, "dribble:400", "bad: 1\r\n");
+        waiting[i] = ask_start(m, &(struct ask){ .how = "hang", .fields = "bad: 1\r\n" });
+        mesh_until(m, waiting[i]->arrived == 1);
+    }
+    put(m, POLICY("rules: [{ when: [{ key: 'request.headers[bad]', notValues: ['*'] }] }]"));
+    mesh_run(m, 100 * MS);
+    for (size_t i = 0; i < GS_COUNT(bad); i++) {
+        expect(m, bad[i]->ended && bad[i]->how == STREAM_RESET);
+        line_close(bad[i]);
+    }
+    for (size_t i = 0; i < GS_COUNT(good); i++) {
+        expect(m, !good[i]->ended && waiting[i]->status == 403);
+        line_close(good[i]);
+    }
+}
+
+#define TWO                                                                                        \
+    .where = ONLY_EVERYWHERE,                                                                      \
+    .setup = { WHOLE, .nodes = 2, .instances = 2, .identity = "mode: mesh" }
+
+const struct scenario_of_path authorization_scenarios[] = {
+    { "authz.another_host_has_no_principal", another_host_has_no_principal, TWO },
+    { "authz.no_rule_leads_around_it", no_rule_leads_around_it, TWO },
+    { "authz.a_new_policy_closes_what_it_forbids", a_new_policy_closes_what_it_forbids, TWO },
+    { NULL },
+};
