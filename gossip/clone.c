@@ -142,9 +142,9 @@ report(struct gossip *g, const struct gs_id *id, const struct clone_proof *p)
 }
 
 static void
-send_to_rival(struct gossip *g, uint64_t now_ms)
+send_proof(struct gossip *g, uint64_t now_ms, const struct clone_process *rival)
 {
-    struct gs_addr to = address_of(&g->clone.proof.rival);
+    struct gs_addr to = address_of(rival);
     struct packet_builder room;
 
     packet_init(&room);
@@ -170,13 +170,18 @@ on_proof(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
     known = ours->mutual && compare(&theirs.writer, &ours->rival) == 0;
     if ((known && theirs.mutual) || !verify(c, now_ms, c->key.public_key, &theirs))
         return;
+    /* A further clone. Keep the proof that other nodes report; the clone will name this process. */
+    if (ours->mutual && !names_us && compare(&ours->writer, &theirs.writer) < 0) {
+        send_proof(g, now_ms, &theirs.writer);
+        return;
+    }
     ours->rival = theirs.writer;
     ours->mutual = names_us || known;
     c->state = CLONE_RIVAL;
     c->until_ms = now_ms + RIVAL_MS;
     sign(c);
     self_publish(g, now_ms);
-    send_to_rival(g, now_ms);
+    send_proof(g, now_ms, &theirs.writer);
     if (!ours->mutual)
         return;
     report(g, &g->self, ours);

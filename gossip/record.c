@@ -171,6 +171,18 @@ descends(const struct version *young, const struct version *old)
     return false;
 }
 
+bool
+gossip_record_includes(const struct gossip_record *r, uint32_t tag)
+{
+    struct gs_slice lineage = r->source->lineage;
+
+    for (size_t at = 0; at < lineage.len; at += WIRE_TAG_BYTES) {
+        if (wire_u32(lineage.ptr + at) == tag)
+            return true;
+    }
+    return version_tag(&r->hash) == tag || version_tag(&r->replaced) == tag;
+}
+
 /* A writer issues each version once. If a restored disk makes it issue one twice, the hash decides,
  * with the same result on every node. */
 static int

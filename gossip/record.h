@@ -14,6 +14,12 @@ struct version {            /* immutable; reference-counted and shared between t
     char bytes[];
 };
 
+static inline uint32_t
+version_tag(const struct gs_digest *hash)
+{
+    return wire_u32((const char *)hash->bytes);
+}
+
 /* From canonical bytes (copied). Errors as for wire_read_record(). */
 gs_err version_read(struct gs_slice bytes, struct version **out) GS_MUST_CHECK;
 /* From fields; fills in hash and bytes. Returns GS_E_LIMIT if it is too large. */

@@ -173,9 +173,11 @@ write_all(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct gos
         results[i] = (struct gossip_put_result){ .unchanged = drafts[i].unchanged };
         if (drafts[i].unchanged) {
             results[i].version = drafts[i].former->current->r.version;
+            results[i].tag = version_tag(&drafts[i].former->current->r.hash);
             continue;
         }
         write_op(g, now_ms, &ops[i], hlc, id, id != 0 ? changes : 0, &members[written]);
+        results[i].tag = version_tag(&members[written].hash);
         results[i].version = members[written++].version;
     }
     GS_ASSERT(written == changes);
@@ -242,7 +244,7 @@ records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
     if (r && r->current->r.version.generation == g->boot && r->current->r.tombstone == op->remove &&
         r->current->r.kind == op->kind &&
         (op->remove || gs_slice_eq(r->current->r.value, op->value))) {
-        *result = (struct gossip_put_result){ r->current->r.version, true };
+        *result = (struct gossip_put_result){ .version = r->current->r.version, .unchanged = true };
         return GS_E_OK;
     }
     result->unchanged = false;

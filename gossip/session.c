@@ -21,8 +21,6 @@
 #define CHALLENGE_LIFE_MS 10000 /* an echo that arrives later is ignored */
 /* Then a new challenge is drawn, so that an echo of the old one can still arrive in time. */
 #define CHALLENGE_REUSE_MS 5000
-/* A verified session that was silent for this long may be evicted. */
-#define VERIFIED_IDLE_MS (3600 * UINT64_C(1000))
 #define DERIVED_MAX 64 /* power of two */
 
 #define WINDOW_WORDS (REPLAY_WINDOW_BITS / 64)
@@ -253,28 +251,17 @@ peer_free(struct sessions *ss, struct peer *p)
     gs_free(p);
 }
 
-/* Make room for one more peer by evicting the least recently used one. Unverified peers go first,
- * and verified peers only after VERIFIED_IDLE_MS, so recordings of many senders cannot evict active
- * peers. An evicted peer must be verified again. */
-static bool
+/* Evict the least recently used peer if the table is full. Unverified peers go first, so
+ * recordings of many senders evict only each other. An evicted peer must be verified again. */
+static void
 make_room(struct sessions *ss)
 {
-    struct gs_list *first = ss->unverified.next;
-    struct peer *p;
+    struct gs_list *list = gs_list_empty(&ss->unverified) ? &ss->verified : &ss->unverified;
 
-    if (ss->peers.count < SESSIONS_MAX)
-        return true;
-    if (gs_list_empty(&ss->unverified))
-        first = ss->verified.next;
-    GS_ASSERT(first != &ss->verified);
-    p = GS_LIST_ENTRY(first, struct peer, link);
-    if (peer_is_verified(p) && ss->now_ms - p->heard_ms < VERIFIED_IDLE_MS)
-        return false;
-    peer_free(ss, p);
-    return true;
+    if (ss->peers.count == SESSIONS_MAX)
+        peer_free(ss, GS_LIST_ENTRY(list->next, struct peer, link));
 }
 
-/* NULL if there is no room. */
 static struct peer *
 peer_get(struct sessions *ss, uint64_t short_id)
 {
@@ -283,8 +270,7 @@ peer_get(struct sessions *ss, uint64_t short_id)
     GS_ASSERT(short_id != 0);
     GS_ASSERT(short_id != ss->short_id);
     if (!p) {
-        if (!make_room(ss))
-            return NULL;
+        make_room(ss);
         p = gs_zalloc(sizeof(*p));
         p->short_id = short_id;
         gs_list_init(&p->link);
@@ -525,8 +511,6 @@ session_tokens(struct sessions *ss, uint64_t now_ms, uint64_t peer)
     if (peer == 0)
         return (struct session_tokens){ .challenge = challenge_of(ss, &ss->any_challenge) };
     p = peer_get(ss, peer);
-    if (!p)
-        return t;
     if (p->echo != 0 && ss->now_ms - p->echo_ms <= CHALLENGE_LIFE_MS)
         t.echo = p->echo;
     if (!peer_is_verified(p) || p->pending != 0)
@@ -601,8 +585,6 @@ session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet
     GS_ASSERT(o->verdict != PACKET_REJECTED);
     update_time(ss, now_ms);
     p = peer_get(ss, o->sender);
-    if (!p)
-        return false;
     if (p->key.session != o->session)
         return o->verdict == PACKET_UNVERIFIED && handle_unverified(ss, p, o, t);
     if (o->verdict == PACKET_ACCEPTED)
@@ -619,7 +601,7 @@ session_may_challenge(struct sessions *ss, uint64_t now_ms, uint64_t sender)
 
     update_time(ss, now_ms);
     p = peer_get(ss, sender);
-    if (!p || (p->answered && ss->now_ms - p->answered_ms < CHALLENGE_EVERY_MS))
+    if (p->answered && ss->now_ms - p->answered_ms < CHALLENGE_EVERY_MS)
         return false;
     p->answered = true;
     p->answered_ms = ss->now_ms;
@@ -684,8 +666,6 @@ verify_by_stream(struct sessions *ss, const struct session_stream *s,
     struct envelope h = { .sender = o->sender, .session = o->session, .sequence = o->sequence };
     struct peer *p = peer_get(ss, o->sender);
 
-    if (!p)
-        return;
     if (p->key.session == o->session && !is_contradicted(p, s, o))
         mark_received(ss, p, &h, NULL);
     else if (!peer_is_verified(p) || s->drawn_at > p->verified_at)

@@ -93,7 +93,7 @@ struct session_tokens {
 struct session_tokens session_tokens(struct sessions *ss, uint64_t now_ms, uint64_t peer);
 /* Process the tokens of a decrypted datagram (PACKET_ACCEPTED or PACKET_UNVERIFIED). Returns true
  * if this packet verifies its session: treat it as PACKET_ACCEPTED. Returns false if the session
- * was verified before, or if SESSIONS_MAX peers are verified and were active in the last hour. */
+ * was verified before. */
 bool session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet *o,
                     const struct session_tokens *t) GS_MUST_CHECK;
 /* May we respond to this unverified session now? At most once per sender in CHALLENGE_EVERY_MS. A

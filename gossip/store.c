@@ -403,8 +403,16 @@ store_sweep(struct store *s, uint64_t now_ms)
         if (since_ms < s->oldest_tombstone_ms)
             s->oldest_tombstone_ms = since_ms;
     }
-    while (store_over_budget(s) && (at = oldest(s)) != SIZE_MAX)
-        drop_tombstone(s, at, now_ms);
+    while (store_over_budget(s) && (at = oldest(s)) != SIZE_MAX) {
+        uint64_t since_ms = s->items[at]->dead_since_ms;
+
+        while (at < s->count && store_over_budget(s)) { /* all of that age, without a new search */
+            if (droppable(s->items[at]) && s->items[at]->dead_since_ms == since_ms)
+                drop_tombstone(s, at, now_ms);
+            else
+                at++;
+        }
+    }
     GS_ASSERT(s->count <= before);
     return before - s->count;
 }

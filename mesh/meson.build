@@ -65,6 +65,7 @@ mesh_sources = files(
     'api/gather.c',
     'api/history.c',
     'api/keys.c',
+    'api/lost.c',
     'api/maintenance.c',
     'api/members.c',
     'api/membership.c',

@@ -25,7 +25,6 @@
 #include <gossamer/work.h>
 
 #include "mesh/api/confirm.h"
-#include "mesh/api/edit.h"
 #include "mesh/api/server.h"
 #include "mesh/node/location.h"
 #include "mesh/config/config.h"
@@ -143,8 +142,6 @@ on_event(void *arg, const struct gossip_event *e)
 
     identity_on_event(r->node.identity, e);
     node_records_on_event(r->node.records, e);
-    if (e->type == GOSSIP_EVENT_CONFLICT)
-        edit_on_conflict(&r->node, e->key, &e->version);
     location_on_event(r->node.location, e);
     collisions_on_event(&r->node, e);
     r->has_policy = r->has_policy || e->type == GOSSIP_EVENT_READY;
@@ -500,7 +497,6 @@ running_new(struct config *c, const struct config_opts *source)
     r->node.log = log_level_new(r->node.loop, c->log.level);
     gs_fsm_init(&r->node.phase, &phase_def, NODE_NOT_READY);
     gs_list_init(&r->node.edits);
-    gs_list_init(&r->node.written_edits);
     gs_list_init(&r->node.peers.confirming);
     gs_list_init(&r->node.confirms);
     r->node.on_flushed = confirm_answer;

@@ -52,6 +52,8 @@ struct gossip_record {
  * thread may read a record that is kept. */
 void gossip_record_keep(const struct gossip_record *r);
 void gossip_record_drop(const struct gossip_record *r);
+/* Is this the version with that tag, or had its writer seen that version? */
+bool gossip_record_includes(const struct gossip_record *r, uint32_t tag);
 
 /* Periods that tests change. Zero means the default (limits.h). */
 struct gossip_tuning {
@@ -223,6 +225,7 @@ struct gossip_op {
 struct gossip_put_result {
     struct gs_version version; /* the new version, or the current one if unchanged */
     bool unchanged;            /* the value is the same as before, so no new version was written */
+    uint32_t tag; /* of that version, for gossip_record_includes(); only for operators */
 };
 
 /* Write 1..APPLY_OBJECTS_MAX operator objects as one transaction: all or none.

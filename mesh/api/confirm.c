@@ -3,7 +3,7 @@
  *     GET /api/v1/confirm?wait=MS[&owner=ID[&until=answered]]&list=...
  *     {"state": STATE, "why": ...}
  *
- *   active    all workers use them, or later ones
+ *   active    all workers use them, or higher ones; then with "superseded": true
  *   pending   the same, except for objects that have to wait on the writer, too
  *   rejected  this node cannot use one of them
  *   lacking   the time is up
@@ -45,7 +45,7 @@ struct waiting {
     size_t count;
     /* result of the last comparison with the model */
     bool met[APPLY_OBJECTS_MAX];
-    bool pends, rejected;
+    bool pends, rejected, superseded;
     char why[400];
 };
 
@@ -62,6 +62,8 @@ reply(struct waiting *w, const char *state, const char *why)
     json_init(&j, &out);
     json_obj(&j);
     json_kstr(&j, "state", state);
+    if (w->superseded)
+        json_kbool(&j, "superseded", true);
     if (why)
         json_kstr(&j, "why", why);
     json_obj_end(&j);
@@ -98,6 +100,7 @@ judge(struct waiting *w, size_t i, const struct model_object_status *s)
 {
     const struct confirm_item *item = &w->items[i];
 
+    w->superseded = w->superseded || confirm_item_superseded(item, &s->version);
     w->met[i] = is_met(item, s);
     if (w->met[i] || s->deleted || !confirm_item_met(item, &s->version))
         return;

@@ -80,33 +80,17 @@ answer(struct edit *e, unsigned status, bool confirmed, const char *why)
     admin_reply_json(take_call(e), status, &out);
 }
 
-/* Does the newest version of object i have the content that the edit asked for? */
-static bool
-has_requested_content(const struct edit *e, size_t i)
-{
-    const struct model_key *k = &e->outcomes[i].key;
-    struct model_object newest;
-    struct gs_buf theirs;
-    bool same;
-
-    if (!model_find_object(e->node->model, k->kind, k->ns, k->name, &newest))
-        return i >= e->object_count;
-    if (i >= e->object_count || !newest.object)
-        return false;
-    gs_buf_init(&theirs, OBJECT_BYTES_MAX);
-    same = policy_encode(newest.object, &theirs) == GS_E_OK &&
-           gs_slice_eq(e->outcomes[i].value, gs_buf_slice(&theirs));
-    gs_buf_fini(&theirs);
-    return same;
-}
-
-/* Other nodes confirm any version that is at least ours, so they also confirm an edit that lost. */
 static const struct model_key *
 find_lost(const struct edit *e)
 {
+    char text[POLICY_KEY_TEXT];
+
     for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
-        if (e->outcomes[i].lost && !has_requested_content(e, i))
-            return &e->outcomes[i].key;
+        const struct model_key *k = &e->outcomes[i].key;
+
+        (void)policy_key(k->kind, k->ns, k->name, text);
+        if (confirm_is_lost(e->others, gs_slice_str(text)))
+            return k;
     }
     return NULL;
 }
@@ -292,7 +276,7 @@ flags_of(const struct edit *e, size_t i)
 static void
 ask_others(struct edit *e)
 {
-    struct confirm_item items[APPLY_OBJECTS_MAX];
+    struct confirm_item items[APPLY_OBJECTS_MAX], contents[APPLY_OBJECTS_MAX];
     size_t count = e->object_count + e->delete_count;
     char key[POLICY_KEY_TEXT];
 
@@ -302,18 +286,20 @@ ask_others(struct edit *e)
 
         (void)policy_key(o->key.kind, o->key.ns, o->key.name, key);
         items[i] = confirm_item(gs_slice_str(key), &o->version, flags_of(e, i));
+        contents[i] = confirm_content(gs_slice_str(key), o->tag, o->value, items[i].flags);
     }
-    e->others = confirm_start(
-        &e->node->peers,
-        &(struct confirm_options){
-            .items = items, .count = count, .wait_ms = e->wait_ms, .done = on_heard, .arg = e });
+    e->others = confirm_start(&e->node->peers, &(struct confirm_options){ .items = items,
+                                                                          .contents = contents,
+                                                                          .count = count,
+                                                                          .wait_ms = e->wait_ms,
+                                                                          .done = on_heard,
+                                                                          .arg = e });
 }
 
 static void
 commit(struct edit *e)
 {
     gs_list_remove(&e->link);
-    gs_list_push_back(&e->node->written_edits, &e->link);
     e->state = EDIT_COMMITTING;
     e->commit.done = on_committed;
     gs_list_init(&e->commit.link);
@@ -322,24 +308,6 @@ commit(struct edit *e)
     (void)node_records_flush(e->node->records);
     ask_others(e);
     node_commit(e->node, &e->commit);
-}
-
-void
-edit_on_conflict(struct node *n, struct gs_slice key, const struct gs_version *lost)
-{
-    char text[POLICY_KEY_TEXT];
-
-    GS_LIST_EACH_SAFE(link, &n->written_edits) {
-        struct edit *e = GS_LIST_ENTRY(link, struct edit, link);
-
-        for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
-            struct edit_outcome *o = &e->outcomes[i];
-
-            (void)policy_key(o->key.kind, o->key.ns, o->key.name, text);
-            if (gs_version_cmp(&o->version, lost) == 0 && gs_slice_eq(key, gs_slice_str(text)))
-                o->lost = true;
-        }
-    }
 }
 
 static void
@@ -409,6 +377,7 @@ on_asked(struct gossip_call *c)
     GS_ASSERT(e->state == EDIT_ASKING);
     for (size_t i = 0; i < a->count && a->error == GS_E_OK; i++) {
         e->outcomes[i].version = a->results[i].version;
+        e->outcomes[i].tag = a->results[i].tag;
         e->outcomes[i].unchanged = a->results[i].unchanged;
     }
     if (a->error != GS_E_OK) {

@@ -25,7 +25,7 @@ struct edit_outcome { /* of one object */
     struct gs_version version; /* generation 0: none */
     struct gs_slice value;     /* encoded, in the arena; empty for a deletion */
     bool unchanged;
-    bool lost; /* against a concurrent edit on another node */
+    uint32_t tag; /* of the version: see gossip_put_result */
 };
 
 /* NEW ──edit_run──▶ QUEUED ──its turn──▶ ASKING (the core) ──written──▶ COMMITTING ─▶ freed
@@ -34,7 +34,7 @@ enum edit_state { EDIT_NEW, EDIT_QUEUED, EDIT_ASKING, EDIT_COMMITTING };
 
 struct edit {
     struct node *node;
-    struct gs_list link; /* of node->edits; in COMMITTING, of node->written_edits */
+    struct gs_list link; /* of node->edits, up to COMMITTING */
     enum edit_state state;
     struct admin_call *call; /* NULL after the response */
     struct gs_arena arena;
@@ -74,8 +74,6 @@ void edit_free(struct edit *e);
 /* Checks, writes, waits and responds; then the edit frees itself. It is refused if e->problems
  * has errors already. */
 void edit_run(struct edit *e);
-/* This version lost a conflict. If its edit still waits for confirmation, it responds with 409. */
-void edit_on_conflict(struct node *n, struct gs_slice key, const struct gs_version *lost);
 
 /* ---- apply.c: parameters and bodies ---- */
 

@@ -50,7 +50,6 @@ struct node {
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */
     struct gs_list edits;               /* queue of edit.c; the first one is being applied */
-    struct gs_list written_edits;       /* edit.c: edits that wait for confirmation */
     struct gs_list confirms;            /* api/confirm.c: requests of other nodes that wait */
     void (*on_flushed)(struct node *n); /* called after each flush of the model */
     struct log_level *log;

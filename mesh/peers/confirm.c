@@ -2,6 +2,7 @@
  *
  * ASKED ──"active", "pending"──▶ CONFIRMED
  *     │ ▲──────────── unreachable: retry after CONFIRM_RETRY_MS
+ *     │ ▲──────────── "superseded": ask whether the write lost
  *     ├──any other response──▶ LAGGING
  *     ├──restarting, and not back after CONFIRM_RESTART_MS──▶ LAGGING
  *     └──dead or left──▶ LAGGING
@@ -31,13 +32,15 @@ struct member {
     char *name;
     char why[256]; /* reason for LAGGING */
     enum member_state state;
+    bool superseded; /* it gets the second question */
 };
 
 struct confirm {
     struct gs_list link; /* in node->peers.confirming */
     struct peers *peers;
     struct confirm_options o;
-    struct gs_buf path;
+    struct gs_buf path, lost_path; /* the latter may be empty */
+    uint64_t lost;                 /* confirm_key() of a write that lost; 0: none */
     struct member *members;
     size_t count, open; /* open: members still ASKED */
     bool owned;         /* the list is about this node's own records */
@@ -76,7 +79,8 @@ ask(struct member *m)
     uint64_t now_ms = c->peers->loop->now_ms;
     uint64_t left_ms = c->until_ms > now_ms ? c->until_ms - now_ms : 0;
 
-    meshcall_ask(c->peers->calls, &m->call, &m->id, &m->mesh, gs_buf_slice(&c->path),
+    meshcall_ask(c->peers->calls, &m->call, &m->id, &m->mesh,
+                 gs_buf_slice(m->superseded ? &c->lost_path : &c->path),
                  left_ms + MESHCALL_GRACE_MS);
 }
 
@@ -100,18 +104,26 @@ read_response(struct member *m)
     struct gs_problems problems;
     struct gs_arena arena;
     struct tree *root = NULL;
-    const char *state = NULL, *why = NULL;
+    const char *state = NULL, *why = NULL, *lost = NULL;
+    struct confirm *c = m->confirm;
 
     gs_arena_init(&arena, NULL, 0, 1024);
     gs_problems_init(&problems);
     if (tree_parse_json(gs_buf_slice(&m->call.body), NULL, &arena, &root, &problems) == GS_E_OK) {
         state = text_of(root, "state");
         why = text_of(root, "why");
+        lost = text_of(root, "key");
     }
-    if (state && (strcmp(state, "active") == 0 || strcmp(state, "pending") == 0))
-        settle(m, MEMBER_CONFIRMED, "");
-    else
+    if (lost)
+        c->lost = confirm_key(gs_slice_str(lost));
+    if (!state || (strcmp(state, "active") != 0 && strcmp(state, "pending") != 0)) {
         settle(m, MEMBER_LAGGING, why ? why : "sent an invalid response");
+    } else if (!m->superseded && c->lost_path.len > 0 && tree_find(root, "superseded")) {
+        m->superseded = true;
+        gs_loop_arm(c->peers->loop, &m->retry, 1);
+    } else {
+        settle(m, MEMBER_CONFIRMED, "");
+    }
     gs_problems_fini(&problems);
     gs_arena_fini(&arena);
 }
@@ -239,7 +251,12 @@ write_path(struct confirm *c)
         (void)gs_buf_put_str(&c->path, "&until=answered");
     (void)gs_buf_put_str(&c->path, "&list=");
     confirm_list_put(&c->path, c->o.items, c->o.count);
-    c->o.items = NULL; /* owned by the caller */
+    gs_buf_init(&c->lost_path, PATH_MAX_BYTES);
+    if (c->o.contents) {
+        (void)gs_buf_put_str(&c->lost_path, "/api/v1/lost?list=");
+        confirm_list_put(&c->lost_path, c->o.contents, c->o.count);
+    }
+    c->o.items = c->o.contents = NULL; /* owned by the caller */
     c->o.owner = NULL;
     GS_ASSERT(!c->path.failed);
 }
@@ -282,6 +299,7 @@ confirm_free(struct confirm *c)
     gs_defer_cancel(&c->report);
     gs_list_remove(&c->link);
     gs_buf_fini(&c->path);
+    gs_buf_fini(&c->lost_path);
     gs_free(c->members);
     gs_free(c);
 }
@@ -302,6 +320,12 @@ confirm_confirmed(const struct confirm *c)
     for (size_t i = 0; c && i < c->count; i++)
         count += c->members[i].state == MEMBER_CONFIRMED;
     return count;
+}
+
+bool
+confirm_is_lost(const struct confirm *c, struct gs_slice key)
+{
+    return c && c->lost != 0 && c->lost == confirm_key(key);
 }
 
 bool

@@ -1,12 +1,15 @@
-/* confirm.h - checks that all live members with a mesh address use a write, with one mesh call to
- * each (design.md 5). Control thread.
+/* confirm.h - checks that all live members with a mesh address use a write, with one mesh call
+ * to each (design.md 5). Control thread.
  *
  *     edit.c, announce.c ─▶ confirm_start ─▶ GET /api/v1/confirm?wait=&list= ─▶ api/confirm.c there
  *                  done ◀── {"state": "active" | ..., "why"} ◀── when its workers use the version
  *
- * The list has operators' objects, or with &owner= records of this node. It contains a hash of each
- * key and the lowest acceptable version. 256 of these must fit into a request line
- * (MUX_HEADER_BYTES_MAX). */
+ * The list has operators' objects, or with &owner= records of this node. It contains a hash of
+ * each key and the lowest acceptable version. 256 of these must fit into a request line
+ * (MUX_HEADER_BYTES_MAX).
+ *
+ * A member with a higher version adds "superseded". That may be a later edit or a concurrent
+ * one, so it gets a second question (api/lost.c). */
 #pragma once
 
 #include <gossamer/buf.h>
@@ -32,6 +35,11 @@ struct confirm_item {
 
 uint64_t confirm_key(struct gs_slice key);
 struct confirm_item confirm_item(struct gs_slice key, const struct gs_version *v, uint8_t flags);
+/* An item for /api/v1/lost: `generation` holds the tag of the version, `hlc` a hash of the
+ * value. */
+struct confirm_item confirm_content(struct gs_slice key, uint32_t tag, struct gs_slice value,
+                                    uint8_t flags);
+bool confirm_item_superseded(const struct confirm_item *wanted, const struct gs_version *v);
 /* Is this version the expected one or a later one? */
 bool confirm_item_met(const struct confirm_item *wanted, const struct gs_version *v);
 void confirm_list_put(struct gs_buf *out, const struct confirm_item *items, size_t count);
@@ -44,9 +52,10 @@ gs_err confirm_list_read(struct gs_slice text, struct confirm_item *items, size_
 struct confirm;
 
 struct confirm_options {
-    const struct confirm_item *items; /* copied */
-    size_t count;                     /* up to APPLY_OBJECTS_MAX */
-    const struct gs_id *owner;        /* owner of the records; NULL: operators' objects */
+    const struct confirm_item *items;    /* copied */
+    const struct confirm_item *contents; /* confirm_content() of each; copied; NULL: do not ask */
+    size_t count;                        /* up to APPLY_OBJECTS_MAX */
+    const struct gs_id *owner;           /* owner of the records; NULL: operators' objects */
     bool answered; /* also wait until requests to draining endpoints have ended, if time allows */
     uint64_t wait_ms;
     /* All members have responded; called once from the loop, may free the confirm. */
@@ -60,6 +69,8 @@ void confirm_free(struct confirm *c); /* at any time; accepts NULL */
 /* These return 0 for NULL. */
 size_t confirm_asked(const struct confirm *c);
 size_t confirm_confirmed(const struct confirm *c);
+/* Has a member reported that the write of this key lost against other content? */
+bool confirm_is_lost(const struct confirm *c, struct gs_slice key);
 /* for (size_t at = 0; confirm_next_lagging(c, &at, &name, &why);) */
 bool confirm_next_lagging(const struct confirm *c, size_t *at, struct gs_slice *name,
                           const char **why);

@@ -45,6 +45,25 @@ confirm_item_met(const struct confirm_item *wanted, const struct gs_version *v)
     return is.writer >= wanted->writer;
 }
 
+bool
+confirm_item_superseded(const struct confirm_item *wanted, const struct gs_version *v)
+{
+    struct confirm_item is = confirm_item(GS_SLICE(""), v, 0);
+
+    return confirm_item_met(wanted, v) && (is.generation != wanted->generation ||
+                                           is.hlc != wanted->hlc || is.writer != wanted->writer);
+}
+
+struct confirm_item
+confirm_content(struct gs_slice key, uint32_t tag, struct gs_slice value, uint8_t flags)
+{
+    return (struct confirm_item){ .key = confirm_key(key),
+                                  .generation = tag,
+                                  .hlc =
+                                      value.len > 0 ? gs_hash(value.ptr, value.len, KEY_SEED) : 0,
+                                  .flags = flags & CONFIRM_DELETED };
+}
+
 /* ---- writing ---- */
 
 static uint8_t *

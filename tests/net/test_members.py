@@ -5,6 +5,7 @@
 import json
 import os
 import pathlib
+import shutil
 import socket
 import subprocess
 
@@ -258,6 +259,43 @@ def test_a_node_waits_for_the_mesh_it_is_to_join(mesh):
     wait_for("n2 to be ready", n2.is_ready)
 
 
+def test_open_and_forget(mesh):
+    n1 = mesh.node(start=False, gossip={"join": ["localhost:1"]}).spawn()
+    wait_for("n1 to run", lambda: n1.logged("node.started"))
+    assert "gossamer open" in n1.cli("check", code=1)[0]
+    n1.cli("open")
+    assert n1.is_ready()
+    n2 = mesh.node()
+    assert "is not dead" in n1.cli("forget", "n2", code=1)[1]
+    n2.kill()
+    mesh.wait_members(n2="dead")
+    n1.cli("forget", "n2")
+    assert [m["name"] for m in n1.json("members")["members"]] == ["n1"]
+
+
+def test_copies_of_a_state_directory(mesh):
+    """A clone gets a new id. After `state new-mesh`, a copy keeps the policy and stays outside."""
+    n1 = mesh.node()
+    mesh.apply(n1, note("a", "b"))
+    clone, copy = mesh.node(start=False), mesh.node(start=False)
+    n1.stop()
+    for n in (clone, copy):
+        shutil.copytree(n1.state, n.state)
+    n1.start()
+    clone.spawn()
+    wait_for("its second start", lambda: len(clone.logged("node.started")) == 2)
+    mesh.wait_members()
+    assert n1.logged("member.cloned", address="%s:%d" % n1.gossip, clone="%s:%d" % clone.gossip)
+    assert "used by another" in cli("state", "new-mesh", str(n1.state), code=1)[1]
+    cli("state", "new-mesh", str(copy.state))
+    copy.spawn()
+    for n in (n1, copy):
+        wait_for("the error", lambda: n.logged("mesh.other"))
+        assert "another mesh" in n.cli("check", code=1)[0]
+        n.cli("get", "Note", "a")
+    assert len(n1.json("members")["members"]) == 2
+
+
 def test_equal_names_are_reported(mesh):
     n1 = mesh.node(name="same")
     mesh.node(name="other")
@@ -268,6 +306,9 @@ def test_equal_names_are_reported(mesh):
     wait_for("the warning", lambda: "same name: same" in cli("check", "--socket", n1.socket)[0])
     rows = [m for m in n1.json("members")["members"] if m["name"] == "same"]
     assert [m["twin"] for m in rows] == [True, True]
+    assert "2 nodes have the name" in n1.cli("drain", "same", code=1)[1]
+    n1.cli("drain", rows[0]["id"])
+    assert [m["id"] for m in n1.json("members")["members"] if m["maintenance"]] == [rows[0]["id"]]
 
 
 def test_a_wrong_clock_is_reported(mesh):

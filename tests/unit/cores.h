@@ -44,10 +44,12 @@ struct pipe_end {
 struct core {
     struct gossip *g; /* NULL: not running, or an attacker */
     struct gs_id id;
+    const struct crypto_node_key *key; /* of that id; NULL: none */
     struct gs_addr address;
     unsigned life;
     bool silent; /* the host is down: no response, not even "port unreachable" */
-    size_t opened, deaths, suspects, records, conflicts, forgotten; /* events */
+    size_t opened, deaths, suspects, records, conflicts, forgotten, unknown_keys,
+        clones; /* events */
     /* An attacker has the gossip key and can send any packet. */
     struct sessions *sessions;
     struct gs_rng rng;
@@ -250,6 +252,8 @@ core_drain(struct cores *c, unsigned i)
         n->suspects += ev.type == GOSSIP_EVENT_NODE && ev.node.state == GOSSIP_SUSPECT;
         n->records += ev.type == GOSSIP_EVENT_RECORD;
         n->conflicts += ev.type == GOSSIP_EVENT_CONFLICT;
+        n->unknown_keys += ev.type == GOSSIP_EVENT_UNKNOWN_KEY;
+        n->clones += ev.type == GOSSIP_EVENT_CLONE;
         n->forgotten += ev.type == GOSSIP_EVENT_FORGOTTEN;
     }
     if (!idle)
@@ -278,6 +282,7 @@ core_new(struct cores *c, unsigned i, uint64_t boot)
     n->silent = false;
     n->opened = n->deaths = n->suspects = n->records = n->conflicts = n->forgotten = 0;
     n->g = gossip_new(&(struct gossip_options){ .self = n->id,
+                                                .key = n->key,
                                                 .boot = boot,
                                                 .name = gs_slice(name, (size_t)len),
                                                 .address = n->address,

@@ -59,6 +59,7 @@ unit_tests = {
     'hlc': gossip_dep,
     'hosts': [config_dep, model_dep],
     'hostile': gossip_dep,
+    'liars': gossip_dep,
     'http_route': [config_dep, model_dep, proxy_dep],
     'journal': mesh_dep,
     'json': config_dep,

@@ -431,6 +431,26 @@ texts_are_limited(void **state)
                 "error GS0115\n", "has 257 bytes, at most 256 are allowed");
 }
 
+#define ID_1 "0001ee00000000000000000000000000"
+#define ID_2 "0002ee00000000000000000000000000"
+
+static void
+nodes_with_one_name_are_addressed_by_id(void **state)
+{
+    struct world *w = *state;
+    struct model_node twin = { .id = node_id(2), .name = GS_SLICE("b1"), .state = MODEL_NODE_UP };
+
+    set_mesh(w);
+    assert_wish(w, DRAIN(ID_1), "put default/node.b1 node b1 drain\n", NULL);
+    model_set_node(w->model, 1000, &twin);
+    assert_wish(w, DRAIN("b1"), "error GS0130\n", "2 nodes have the name b1");
+    assert_wish(w, WEIGHT("web/b1", 5), "error GS0130\n", "use its id");
+    assert_wish(w, DRAIN("web/127.0.0.1:9001@b1"), "error GS0130\n", "use its id");
+    commit(w, DRAIN(ID_2), "put default/node." ID_2 " node " ID_2 " drain\n");
+    set_node(w, 2, MODEL_NODE_UP, 1000);
+    commit(w, UNDRAIN("b2"), "delete default/node." ID_2 "\n");
+}
+
 int
 main(void)
 {
@@ -445,6 +465,7 @@ main(void)
         TEST(other_objects_that_still_apply_are_reported),
         TEST(draining_the_last_endpoint_gives_a_warning),
         TEST(problems_of_maintenance_objects_are_reported),
+        TEST(nodes_with_one_name_are_addressed_by_id),
         TEST(texts_are_limited),
     };
 

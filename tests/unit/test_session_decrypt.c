@@ -339,21 +339,15 @@ prove_to(struct party *a, uint64_t now_ms, unsigned n)
 }
 
 static void
-only_idle_verified_peers_are_evicted(void **state)
+invented_sessions_lock_nobody_out(void **state)
 {
     struct party *a = party_new(0), *b = party_new(1);
-    struct packet p;
 
     (void)state;
     for (unsigned i = 0; i < SESSIONS_MAX; i++)
         prove_to(a, 0, i);
     assert_int_equal(sessions_count(a->sessions), SESSIONS_MAX);
-    assert_int_equal(session_tokens(a->sessions, 1000, b->name).challenge, 0); /* no room for it */
-    assert_false(session_may_challenge(a->sessions, 1000, b->name));
-    p = say(b, 1000, a);
-    assert_given(a, 1000, &p, PACKET_UNVERIFIED);
-    assert_int_equal(sessions_count(a->sessions), SESSIONS_MAX);
-    introduce(a, b, 3600 * 1000); /* after an hour without packets, the others can be evicted */
+    introduce(a, b, 1000);
     assert_int_equal(sessions_count(a->sessions), SESSIONS_MAX);
     party_free(a);
     party_free(b);
@@ -374,7 +368,7 @@ main(void)
         cmocka_unit_test(own_packets_are_rejected),
         cmocka_unit_test(verification_works_if_the_key_left_the_cache),
         cmocka_unit_test(the_least_recently_used_peer_is_evicted),
-        cmocka_unit_test(only_idle_verified_peers_are_evicted),
+        cmocka_unit_test(invented_sessions_lock_nobody_out),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -32,6 +32,7 @@ struct catalog_owner { /* a node */
     bool self;            /* this node */
     bool outside;         /* no node: see external.c */
     struct gs_list offers;
+    size_t instances; /* in its offers */
     char *texts;
 };
 
@@ -113,6 +114,7 @@ struct catalog {
     uint64_t revision;             /* the last one used */
     uint64_t retry_ms;             /* the earliest one of all services */
     uint64_t withdraw_ms;          /* the earliest one of all nodes */
+    size_t instances;              /* in all offers */
     uint64_t overridden, unusable; /* see struct model_counters */
     bool changed;                  /* services were added or removed since the last flush */
     bool dirty;                    /* some service is */

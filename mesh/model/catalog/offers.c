@@ -13,6 +13,10 @@
 
 #include "mesh/model/records/codec.h"
 
+/* Any node may fill the shared slots. The rest is for nodes with few instances, so that one
+ * member cannot take them all. */
+#define SHARED_INSTANCES (SLOTS_MAX / 2)
+#define OWNER_INSTANCES 256
 #define KEY_SHOWN 96 /* bytes of a key in an error text, which is limited */
 
 /* ---- offers, allocated in one piece ---- */
@@ -137,6 +141,14 @@ note_outside(struct catalog *c, const struct catalog_service *s)
     c->changed = c->changed || s->offers.items[s->offers.count - 1]->owner->outside;
 }
 
+static void
+count_instances(struct catalog *c, struct catalog_owner *o, size_t added, size_t removed)
+{
+    GS_ASSERT(o->instances >= removed);
+    o->instances = o->instances + added - removed;
+    c->instances = c->instances + added - removed;
+}
+
 struct catalog_offer *
 offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s,
            const struct endpoints *e, struct gs_slice value)
@@ -145,6 +157,7 @@ offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s
     struct catalog_offer *made = offer_new(e);
     size_t at = lower_bound(s, o);
 
+    count_instances(c, o, e->count, former ? former->count : 0);
     made->owner = o;
     made->service = s;
     made->hash[0] = gs_hash(value.ptr, value.len, 1);
@@ -173,6 +186,7 @@ offers_remove(struct catalog *c, struct catalog_offer *offer)
 
     GS_ASSERT(s->offers.items[at] == offer);
     note_outside(c, s);
+    count_instances(c, o, 0, offer->count);
     GS_VEC_REMOVE(&s->offers, at);
     gs_list_remove(&offer->link);
     gs_free(offer);
@@ -182,6 +196,19 @@ offers_remove(struct catalog *c, struct catalog_offer *offer)
 }
 
 /* ---- records ---- */
+
+static bool
+has_room(const struct catalog *c, const struct gs_id *owner, const struct endpoints_key *k,
+         size_t count)
+{
+    const struct catalog_owner *o = owners_find(c, owner);
+    const struct catalog_service *s = catalog_find(c, k);
+    const struct catalog_offer *former = o && s ? offers_find(s, o) : NULL;
+    size_t had = former ? former->count : 0;
+
+    return count <= had || c->instances + count - had <= SHARED_INSTANCES ||
+           (o ? o->instances : 0) + count - had <= OWNER_INSTANCES;
+}
 
 static gs_err
 use_record(struct catalog *c, const struct model_record *r, const struct endpoints_key *k,
@@ -198,6 +225,9 @@ use_record(struct catalog *c, const struct model_record *r, const struct endpoin
         (void)gs_refuse(why, e, "its value cannot be read");
     else if (endpoints_check(&content, why) != GS_E_OK)
         e = GS_E_MALFORMED;
+    else if (!has_room(c, &r->version.writer, k, content.count))
+        e = gs_refuse(why, GS_E_LIMIT, "in a mesh with over %d instances, a node may have %d",
+                      SHARED_INSTANCES, OWNER_INSTANCES);
     if (e == GS_E_OK) {
         s = catalog_get(c, k);
         if (s) {

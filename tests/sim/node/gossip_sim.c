@@ -86,7 +86,7 @@ came(void *arg, const struct gs_addr *from, struct gs_slice bytes)
     struct gossip_loop *l = arg;
     struct trace_line line = { .at_ns = machines.now_ns,
                                .host = loop_machine(l->loop)->index,
-                               .subject = machine_at(from)->index,
+                               .subject = machine_at(from) ? machine_at(from)->index : TRACE_NOBODY,
                                .what = "packet",
                                .a = bytes.len };
 

@@ -47,8 +47,7 @@ rest(struct writer *w)
                     0);
 }
 
-/* The nodes that confirmed the change must have it, unless they were stopped since, or have the
- * winner of a conflict that the writer has not heard of yet. */
+/* The nodes that confirmed the change must have it, unless they were stopped since. */
 static void
 judge_confirmed(const struct writer *w)
 {
@@ -59,8 +58,7 @@ judge_confirmed(const struct writer *w)
         const struct node *n = &m->nodes[i];
 
         most += !n->process || n->starts != w->starts[i] ||
-                process_note(n->process, w->node) >= w->next ||
-                (w->forgot && process_has_higher(n->process, w->key, &w->apply.version));
+                process_note(n->process, w->node) >= w->next;
     }
     if (most < w->apply.confirmed)
         mesh_fail(m, PATH_LOST, "%llu of n%u was confirmed by %llu nodes, and %u have it",
@@ -78,7 +76,6 @@ on_written(struct apply *a)
         if (on_disk_of(w, w->node) < w->next)
             mesh_fail(w->ledger->mesh, PATH_LOST, "n%u acknowledged %llu, which is not on its disk",
                       w->node, (unsigned long long)w->next);
-        expect(w->ledger->mesh, a->version.generation > 0);
         judge_confirmed(w);
         w->acknowledged = w->next;
         w->on_disk = true;
@@ -113,7 +110,6 @@ ledger_start(struct ledger *l, struct mesh *m)
     l->mesh = m;
     for (uint32_t i = 0; i < m->node_count; i++) {
         l->writers[i] = (struct writer){ .ledger = l, .node = i };
-        (void)snprintf(l->writers[i].key, sizeof(l->writers[i].key), "Note/default/w%u", i);
         l->busy++;
         rest(&l->writers[i]);
     }
@@ -145,7 +141,6 @@ ledger_on_loss(struct ledger *l, uint32_t node, bool disk)
         uint64_t left = known_anywhere(w);
 
         w->on_disk = w->on_disk && !(disk && i == node);
-        w->forgot = w->forgot || (disk && i == node);
         if (left >= w->acknowledged)
             continue;
         if (w->on_disk)
@@ -165,12 +160,9 @@ ledger_end(struct ledger *l)
     converge_within(m, 10 * SECOND);
     for (uint32_t i = 0; i < m->node_count; i++) {
         uint64_t n = process_note(m->nodes[0].process, i);
-        const struct writer *w = &l->writers[i];
-        bool in_history = w->forgot && process_conflicts(m->nodes[0].process, w->key) > 0 &&
-                          known_anywhere(w) >= w->acknowledged;
 
-        if ((n < w->acknowledged && !in_history) || n > w->next)
+        if (n < l->writers[i].acknowledged || n > l->writers[i].next)
             mesh_fail(m, PATH_LOST, "n%u acknowledged %llu, and %llu is there", i,
-                      (unsigned long long)w->acknowledged, (unsigned long long)n);
+                      (unsigned long long)l->writers[i].acknowledged, (unsigned long long)n);
     }
 }

@@ -13,8 +13,6 @@ struct writer {
     uint64_t next;                 /* the last number that was sent */
     uint64_t acknowledged;         /* the highest one, unless the last copy was lost */
     bool on_disk;                  /* of the node that acknowledged it */
-    bool forgot; /* the node lost its disk, so it may conflict with its own earlier writes */
-    char key[32];
 };
 
 struct ledger {

@@ -1,7 +1,6 @@
 /* operator.c - one request per connection. */
 #include "tests/sim/node/operator.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include <gossamer/alloc.h>
@@ -26,19 +25,6 @@ number_of(struct apply *a, const char *name)
     return at ? strtoull(at + strlen(name), NULL, 10) : 0;
 }
 
-static struct gs_version
-version_of(struct apply *a)
-{
-    const char *at = strstr(gs_buf_cstr(&a->answer), "\"version\":");
-    char text[128];
-    struct gs_version v;
-
-    if (at && sscanf(at, "\"version\": \"%127[^\"]", text) == 1 &&
-        gs_version_parse(&v, gs_slice_str(text)) == GS_E_OK)
-        return v;
-    return (struct gs_version){ 0 };
-}
-
 static void
 on_data(void *sink, struct gs_slice bytes)
 {
@@ -51,7 +37,6 @@ on_data(void *sink, struct gs_slice bytes)
     a->status = a->response.status;
     a->asked = number_of(a, "\"asked\":");
     a->confirmed = number_of(a, "\"confirmed\":");
-    a->version = version_of(a);
     stream_close(a->stream);
 }
 

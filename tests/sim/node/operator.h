@@ -2,7 +2,6 @@
 #pragma once
 
 #include <gossamer/buf.h>
-#include <gossamer/version.h>
 
 #include "tests/sim/path/mesh.h"
 
@@ -15,7 +14,6 @@ struct apply { /* embedded by the caller; must stay valid until `over` */
     bool over;
     unsigned status;           /* 0: no response */
     uint64_t asked, confirmed; /* nodes */
-    struct gs_version version; /* of the first object; generation 0: none */
 };
 
 void apply_start(struct apply *a, struct node *n, const char *yaml);

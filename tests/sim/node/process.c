@@ -154,6 +154,30 @@ process_identity(const struct process *p)
     return p->running->node.identity;
 }
 
+struct gossip_loop *
+process_gossip(const struct process *p)
+{
+    return p->running->node.peers.gossip;
+}
+
+bool
+process_saw_clone(const struct process *p)
+{
+    return p->running->node.collisions.clone_until_ms != 0;
+}
+
+bool
+process_is_clone(const struct process *p)
+{
+    return p->running->node.collisions.id_lost;
+}
+
+bool
+process_saw_other_mesh(const struct process *p)
+{
+    return p->running->node.collisions.other_until_ms != 0;
+}
+
 bool
 process_is_ready(const struct process *p)
 {
@@ -217,16 +241,6 @@ process_note(const struct process *p, uint32_t writer)
         !o.object)
         return 0;
     return strtoull(strchr(o.object->note.text.text.ptr, '.') + 1, NULL, 10);
-}
-
-bool
-process_has_higher(const struct process *p, const char *key, const struct gs_version *v)
-{
-    struct gossip_record r;
-
-    return gossip_find(gossip_sim_core(p->running->node.peers.gossip), GOSSIP_OPERATOR, NULL,
-                       gs_slice_str(key), &r) &&
-           gs_version_cmp(&r.version, v) > 0;
 }
 
 uint32_t

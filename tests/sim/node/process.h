@@ -2,8 +2,6 @@
  * operating system is replaced. */
 #pragma once
 
-#include <gossamer/version.h>
-
 #include "tests/sim/path/machine.h"
 
 #define PROCESS_CONFIG "/etc/gossamer.yaml"
@@ -32,6 +30,10 @@ void process_lie(struct process *p, struct gs_slice evidence);
 
 /* ---- state ---- */
 
+struct gossip_loop *process_gossip(const struct process *p);
+bool process_saw_clone(const struct process *p);
+bool process_is_clone(const struct process *p); /* and has no new id yet */
+bool process_saw_other_mesh(const struct process *p);
 bool process_is_ready(const struct process *p);
 const struct identity *process_identity(const struct process *p);
 /* How many other nodes it lists as alive, and the boot number of the one with this name. */
@@ -44,5 +46,3 @@ uint64_t process_policy(const struct process *p);
 uint32_t process_conflicts(const struct process *p, const char *key);
 /* The latest number of a writer (ledger.h) that this node has; 0: none. */
 uint64_t process_note(const struct process *p, uint32_t writer);
-/* Does this node have a version of the key that is higher than v? */
-bool process_has_higher(const struct process *p, const char *key, const struct gs_version *v);

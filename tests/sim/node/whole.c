@@ -20,7 +20,7 @@ struct killed { /* a killed node whose memory is not freed yet */
 static const char *
 at_port(const struct node *n, uint16_t port, char out[GS_ADDR_TEXT])
 {
-    struct gs_addr a = n->machine->address;
+    struct gs_addr a = n->mesh->setup.join ? (struct gs_addr){ .family = 4 } : n->machine->address;
 
     a.port = port;
     return gs_addr_text(&a, out);
@@ -81,7 +81,9 @@ write_config(const struct node *n)
                   n->machine->index, at_port(n, 4140, text[0]), at_port(n, 4143, text[1]),
                   at_port(n, 4191, text[2]), (unsigned long long)t->response_ms,
                   at_port(n, 4190, text[3]));
-    for (uint32_t i = 0; i < n->mesh->node_count; i++)
+    if (n->mesh->setup.join)
+        gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
+    for (uint32_t i = 0; !n->mesh->setup.join && i < n->mesh->node_count; i++)
         gs_buf_printf(&out, "  - '%s'\n", at_port(&n->mesh->nodes[i], 4190, text[0]));
     gs_buf_printf(&out, "identity: { %s }\n", identity_of(n));
     if (n->mesh->setup.zones)
@@ -102,6 +104,7 @@ write_config(const struct node *n)
 /* ---- the program ---- */
 
 static void start(struct node *n);
+static void on_restart(void *arg);
 
 static void
 start_again(void *subject, uint64_t starts)
@@ -125,6 +128,7 @@ start(struct node *n)
         machines_at(machines.now_ns + SECOND, start_again, n, n->starts);
         return;
     }
+    process_on_end(n->process, on_restart, n); /* a clone stops by itself, to start again */
     n->loop = parts.loop;
     n->hub = parts.hub;
     n->slots = parts.slots;

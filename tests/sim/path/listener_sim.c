@@ -96,6 +96,17 @@ find(const struct gs_addr *a)
     return NULL;
 }
 
+void
+listeners_follow(const struct machine *m)
+{
+    GS_LIST_EACH(n, &machines.listeners) {
+        struct gs_addr *a = &GS_LIST_ENTRY(n, struct listening, link)->address;
+
+        if (a->ip[3] == m->address.ip[3])
+            memcpy(a->ip, m->address.ip, sizeof(a->ip));
+    }
+}
+
 int
 gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
 {
@@ -104,6 +115,8 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     char text[GS_ADDR_TEXT];
 
     (void)share;
+    if (gs_addr_is_any(addr))
+        memcpy(at.ip, machines.here->address.ip, sizeof(at.ip));
     while (at.port == 0 || (addr->port == 0 && find(&at)))
         at.port = at.port == 0 ? EPHEMERAL : (uint16_t)(at.port + 1);
     if (find(&at)) {

@@ -104,6 +104,15 @@ machines_at(uint64_t at_ns, act_cb act, void *subject, uint64_t a)
     queue_put(&machines.queue, e, at_ns);
 }
 
+void
+machine_move(struct machine *m)
+{
+    m->address.ip[2]++;
+    machine_trace(m, NULL, "moves", m->address.ip[2], 0);
+    udp_follow(m);
+    listeners_follow(m);
+}
+
 struct machine *
 machine_at(const struct gs_addr *address)
 {

@@ -62,6 +62,10 @@ double machines_seconds(void); /* since the start */
 typedef void (*act_cb)(void *subject, uint64_t a);
 void machines_at(uint64_t at_ns, act_cb act, void *subject, uint64_t a);
 struct machine *machine_at(const struct gs_addr *address); /* NULL: not found */
+/* Give it another address. Its sockets follow, as if they were bound to a wildcard. */
+void machine_move(struct machine *m);
+void udp_follow(const struct machine *m);
+void listeners_follow(const struct machine *m);
 void machine_trace(const struct machine *m, const struct machine *about, const char *what,
                    uint64_t a, uint64_t b);
 /* Hold back all packets from one machine to the other, or deliver them again. */

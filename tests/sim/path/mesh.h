@@ -145,6 +145,7 @@ struct setup {
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
+    const char *join; /* a name for gossip.join; such nodes bind wildcards. NULL: all addresses */
     uint64_t seed;
     FILE *trace; /* NULL: none */
 };

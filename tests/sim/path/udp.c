@@ -89,6 +89,10 @@ arrive(void *subject, uint64_t unused)
     struct udp *u = find(&d->to);
 
     (void)unused;
+    if (!from || !to) { /* it has moved */
+        datagram_free(d);
+        return;
+    }
     if (from->cut >> to->index & 1 || (u && u->count == UNREAD_MAX) ||
         (!u && (!d->bytes || to->silent))) {
         datagram_free(d);
@@ -144,6 +148,17 @@ udp_send(struct udp *u, const struct gs_addr *to, struct gs_slice bytes)
 
 /* ---- sockets ---- */
 
+void
+udp_follow(const struct machine *m)
+{
+    GS_LIST_EACH(n, &machines.sockets) {
+        struct gs_addr *a = &GS_LIST_ENTRY(n, struct udp, link)->address;
+
+        if (a->ip[3] == m->address.ip[3])
+            memcpy(a->ip, m->address.ip, sizeof(a->ip));
+    }
+}
+
 struct udp *
 udp_open(const struct gs_addr *address)
 {
@@ -153,6 +168,8 @@ udp_open(const struct gs_addr *address)
         return NULL;
     u = gs_zalloc(sizeof(*u));
     u->address = *address;
+    if (gs_addr_is_any(address))
+        memcpy(u->address.ip, machines.here->address.ip, sizeof(address->ip));
     u->news.look = look;
     gs_list_init(&u->news.link);
     gs_list_init(&u->unread);

@@ -1,0 +1,89 @@
+/* lost.c - reports to the writer of some versions whether one of them lost a conflict here.
+ *
+ *     GET /api/v1/lost?list=...
+ *     {"state": "active"}, or {"state": "lost", "key": KEY, "why": ...}
+ *
+ * The writer asks after confirm.c has reported a higher version. Its write has lost if that
+ * version does not descend from it and has other content. The write itself need not have
+ * arrived. */
+#include <gossamer/alloc.h>
+#include <gossamer/gossip_loop.h>
+#include <gossamer/json_out.h>
+
+#include "mesh/api/server.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/confirm.h"
+
+struct question {
+    struct gossip_call call;
+    struct admin_call *admin;
+    struct confirm_item items[APPLY_OBJECTS_MAX];
+    size_t count;
+    char *lost; /* the first such key; NULL: none */
+};
+
+static bool
+has_lost(const struct confirm_item *item, const struct gossip_record *r)
+{
+    struct confirm_item current =
+        confirm_content(r->key, 0, r->value, r->tombstone ? CONFIRM_DELETED : 0);
+
+    return !gossip_record_includes(r, (uint32_t)item->generation) &&
+           (current.hlc != item->hlc || current.flags != item->flags);
+}
+
+static void
+search(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct question *q = GS_CONTAINER(call, struct question, call);
+    struct gossip_record r;
+
+    (void)now_ms;
+    (void)wall_ms;
+    for (size_t at = 0; gossip_next_record(g, &at, &r) && r.class == GOSSIP_OPERATOR;) {
+        uint64_t key = confirm_key(r.key);
+
+        for (size_t i = 0; i < q->count && !q->lost; i++) {
+            if (q->items[i].key == key && has_lost(&q->items[i], &r))
+                q->lost = gs_slice_dup(r.key);
+        }
+    }
+}
+
+static void
+on_searched(struct gossip_call *call)
+{
+    struct question *q = GS_CONTAINER(call, struct question, call);
+    struct gs_buf out;
+    struct json_out j;
+
+    gs_buf_init(&out, 4096);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_kstr(&j, "state", q->lost ? "lost" : "active");
+    if (q->lost) {
+        json_kstr(&j, "key", q->lost);
+        json_kstr(&j, "why", "uses a concurrent edit");
+    }
+    json_obj_end(&j);
+    admin_reply_json(q->admin, 200, &out);
+    gs_free(q->lost);
+    gs_free(q);
+}
+
+void
+api_lost(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct question *q;
+    struct gs_slice list;
+
+    q = gs_zalloc(sizeof(*q));
+    if (!admin_query(r, "list", &list) || confirm_list_read(list, q->items, &q->count) != GS_E_OK) {
+        gs_free(q);
+        admin_error(c, 400, "GS0400", NULL, "the parameter is list=");
+        return;
+    }
+    q->call = (struct gossip_call){ .run = search, .done = on_searched };
+    q->admin = c;
+    gossip_loop_call(n->peers.gossip, &q->call);
+}
