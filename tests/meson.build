@@ -13,7 +13,8 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 
 # Files of tests/net in two groups that take equally long and run beside each other.
 net_groups = {
-    'net_verbs': ['admin', 'commands', 'documentation', 'external', 'identity', 'routing'],
+    'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity',
+                  'routing'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'members', 'observing'],
 }
 
