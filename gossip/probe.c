@@ -86,11 +86,16 @@ static void
 send_probe(struct gossip *g, uint64_t now_ms, uint64_t to, const struct gs_addr *address,
            const struct wire_probe *probe)
 {
+    const struct member *target =
+        probe->type == WIRE_UNREACHABLE ? members_find(&g->members, &probe->target) : NULL;
     struct packet_builder room;
 
     packet_init(&room);
     room.p.probe = *probe;
     add_claim_about(g, members_find_short_id(&g->members, to), &room);
+    if (target &&
+        gs_list_linked(&target->restart)) /* the asker may have missed that the target restarts */
+        add_claim_about(g, target, &room);
     if (probe->type == WIRE_PING) {
         room.p.has_roots = true;
         gossip_roots(g, room.p.roots);
@@ -410,7 +415,7 @@ death_check_confirm(struct gossip *g, uint64_t now_ms, struct death_check *check
 static void
 relay_reply(struct gossip *g, uint64_t now_ms, struct probe_relay *r, enum wire_probe_type type)
 {
-    struct wire_probe p = { .type = type, .sequence = r->their_sequence };
+    struct wire_probe p = { .type = type, .sequence = r->their_sequence, .target = r->target };
 
     GS_ASSERT(r->used);
     r->used = false;

@@ -371,10 +371,32 @@ test_own_stall_extends_the_grace_period(void **state)
     cores_free(c);
 }
 
+/* Given  a node that has missed all rumors of a restart
+ * When   it finds the port closed and asks two others
+ * Then   they report the restart, and it does not declare the node dead */
+static void
+test_helpers_report_a_restart(void **state)
+{
+    struct cores *c = cores_settled(4);
+
+    (void)state;
+    isolate(c, 0, CUT_ALL);
+    gossip_restart(c->at[1].g, c->now_ms);
+    cores_run(c, 150);
+    core_kill(c, 1, false);
+    isolate(c, 0, 0);
+    gossip_suspect_hint(c->at[0].g, c->now_ms, &c->at[1].id);
+    core_drain(c, 0);
+    cores_run(c, 100);
+    assert_int_equal(c->at[0].deaths, 0);
+    cores_free(c);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_helpers_report_a_restart),
         cmocka_unit_test(test_return_within_the_grace_period),
         cmocka_unit_test(test_restart_in_a_mesh_of_two),
         cmocka_unit_test(test_node_that_does_not_return_is_dead),
