@@ -71,7 +71,8 @@ def test_the_application_gets_the_request(node):
     fields = [(k.lower(), v) for k, v in seen["fields"]]
     assert (seen["method"], seen["target"], seen["body"]) == ("PUT", "/echo?a=b&c=%2F", "hello")
     assert [v for k, v in fields if k == "x-kept"] == ["a", "b"]
-    assert {k for k, _ in fields} == {"host", "x-kept", "x-request-id", "content-length"}
+    assert {k for k, _ in fields} == {"host", "x-kept", "x-request-id", "content-length",
+                                      "x-forwarded-client-cert"}
     assert not m.get("X-Private")
 
 
