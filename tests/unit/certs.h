@@ -12,7 +12,7 @@ struct pem {
 };
 
 struct cert {
-    uint8_t key, issuer; /* equal: a root */
+    uint8_t key, issuer; /* equal: a root. Numbers 1 and 101 have the same name */
     const char *names;   /* "URI:spiffe://..."; NULL: none */
     /* In the syntax of openssl.cnf. NULL: the usual value; "": none. */
     const char *constraints, *usage, *extended_usage;
@@ -64,7 +64,7 @@ cert_name(X509_NAME *name, uint8_t number)
 {
     char text[16];
 
-    (void)snprintf(text, sizeof(text), "key %u", number);
+    (void)snprintf(text, sizeof(text), "key %u", number % 100);
     GS_ASSERT(X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (uint8_t *)text, -1, -1, 0));
 }
 

@@ -99,6 +99,22 @@ files_must_match_each_other(void **state)
 }
 
 static void
+two_roots_may_have_the_same_name(void **state)
+{
+    struct pem leaf = cert_pem(&(struct cert){ .key = 2, .issuer = 101, .names = ID });
+    struct credentials *c;
+    char both[4096];
+
+    (void)state;
+    assert_null(parse(leaf.text, 2, cert_pem(&root).text));
+    (void)snprintf(both, sizeof(both), "%s%s", cert_pem(&root).text,
+                   cert_pem(&(struct cert){ .key = 101, .issuer = 101 }).text);
+    c = parse(leaf.text, 2, both);
+    assert_non_null(c);
+    credentials_unref(c);
+}
+
+static void
 a_service_without_an_svid_acts_as_the_node(void **state)
 {
     struct pem web =
@@ -189,6 +205,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_defect_of_a_leaf_has_its_reason),
         cmocka_unit_test(files_must_match_each_other),
+        cmocka_unit_test(two_roots_may_have_the_same_name),
         cmocka_unit_test(a_service_without_an_svid_acts_as_the_node),
         cmocka_unit_test(a_former_root_counts_only_for_listed_members_after_a_ban),
         cmocka_unit_test(an_issued_connection_ends_with_its_root_or_an_hour_after_expiry),

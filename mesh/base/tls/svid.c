@@ -158,17 +158,17 @@ allow_omissions(int valid, X509_STORE_CTX *chain)
            error == X509_V_ERR_CA_CERT_MISSING_KEY_USAGE;
 }
 
-enum reason
-svid_verify(const struct credentials *c, const struct svid *s, uint64_t wall_ms,
-            struct gs_digest *root)
+/* Returns an X509_V_ code. */
+static int
+verify(STACK_OF(X509) * roots, const struct svid *s, uint64_t wall_ms, struct gs_digest *root)
 {
     X509_STORE_CTX *chain = X509_STORE_CTX_new();
-    enum reason why = REASON_NONE;
+    int error = X509_V_OK;
 
     GS_ASSERT(chain);
     GS_ASSERT(X509_STORE_CTX_init(chain, NULL, s->leaf, s->chain));
     GS_ASSERT(X509_STORE_CTX_set_purpose(chain, X509_PURPOSE_SSL_CLIENT));
-    X509_STORE_CTX_set0_trusted_stack(chain, c->roots);
+    X509_STORE_CTX_set0_trusted_stack(chain, roots);
     X509_STORE_CTX_set_depth(chain, INTERMEDIATES_MAX);
     X509_STORE_CTX_set_verify_cb(chain, allow_omissions);
     X509_STORE_CTX_set_flags(chain, X509_V_FLAG_X509_STRICT | X509_V_FLAG_PARTIAL_CHAIN);
@@ -182,10 +182,33 @@ svid_verify(const struct credentials *c, const struct svid *s, uint64_t wall_ms,
 
         *root = svid_fingerprint(sk_X509_value(path, sk_X509_num(path) - 1));
     } else {
-        why = reason_of(X509_STORE_CTX_get_error(chain));
+        error = X509_STORE_CTX_get_error(chain);
+        error = error == X509_V_OK ? X509_V_ERR_UNSPECIFIED : error;
     }
     X509_STORE_CTX_free(chain);
-    return why;
+    return error;
+}
+
+/* The old and the new root often have the same name. Without key identifiers, OpenSSL tries only
+ * the first. */
+enum reason
+svid_verify(const struct credentials *c, const struct svid *s, uint64_t wall_ms,
+            struct gs_digest *root)
+{
+    int error;
+
+    ERR_set_mark();
+    error = verify(c->roots, s, wall_ms, root);
+    for (int i = 1; error == X509_V_ERR_CERT_SIGNATURE_FAILURE && i < sk_X509_num(c->roots); i++) {
+        STACK_OF(X509) *one = sk_X509_new_null();
+
+        GS_ASSERT(sk_X509_push(one, sk_X509_value(c->roots, i)) == 1);
+        if (verify(one, s, wall_ms, root) == X509_V_OK)
+            error = X509_V_OK;
+        sk_X509_free(one);
+    }
+    ERR_pop_to_mark();
+    return error == X509_V_OK ? REASON_NONE : reason_of(error);
 }
 
 /* ---- fields ---- */
