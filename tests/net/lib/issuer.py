@@ -45,9 +45,9 @@ class Issuer:
             b = b.add_extension(e, isinstance(e, (x509.BasicConstraints, x509.KeyUsage)))
         return b.sign(self.key, None if isinstance(self.key, ed25519.Ed25519PrivateKey) else hashes.SHA256())
 
-    def svid(self, *uris, life_s=3600, usages=BOTH, encoding=PEM):
+    def svid(self, *uris, life_s=3600, usages=BOTH, encoding=PEM, key=None):
         """(certificate, key, bundle)"""
-        key = ec.generate_private_key(ec.SECP256R1())
+        key = key or ec.generate_private_key(ec.SECP256R1())
         leaf = self.sign(name("leaf"), key, life_s, x509.KeyUsage(True, *[False] * 8), x509.ExtendedKeyUsage(usages),
                          x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris)))
         secret = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
