@@ -23,7 +23,7 @@ struct gs_loop {     /* embedded in the struct that drives it */
     struct gs_list defers;
     struct gs_list frees;
     struct gs_list dirty; /* streams whose output is flushed at the end of the event */
-    struct gs_list turn_ends;
+    struct gs_list event_ends, turn_ends;
     struct gs_rng rng;
     uint64_t lag_max_us; /* longest timer delay in this minute */
     const char *name;    /* "worker0": for metrics and logs */
@@ -61,6 +61,8 @@ void gs_defer_cancel(struct gs_defer *d);
 void gs_loop_defer(struct gs_loop *l, struct gs_defer *d);
 /* Run at the end of this turn. A mux uses this to send the output of one turn in one write. */
 void gs_loop_at_turn_end(struct gs_loop *l, struct gs_defer *d);
+/* Run at the end of this event instead, even if it already waits for the end of the turn. */
+void gs_loop_at_event_end(struct gs_loop *l, struct gs_defer *d);
 /* Run as the last call of this turn, to free an object that nothing can refer to any more. */
 void gs_loop_free_later(struct gs_loop *l, struct gs_defer *d, void (*run)(struct gs_defer *d));
 

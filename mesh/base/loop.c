@@ -19,6 +19,7 @@ gs_loop_init(struct gs_loop *l, const char *name, uint64_t seed)
     gs_list_init(&l->defers);
     gs_list_init(&l->frees);
     gs_list_init(&l->dirty);
+    gs_list_init(&l->event_ends);
     gs_list_init(&l->turn_ends);
     gs_rng_init(&l->rng, seed);
 }
@@ -51,6 +52,8 @@ gs_loop_flush(struct gs_loop *l)
 {
     struct gs_list *n;
 
+    while (!gs_list_empty(&l->event_ends))
+        run_all(&l->event_ends);
     while ((n = gs_list_pop_front(&l->dirty)))
         stream_flush(GS_LIST_ENTRY(n, struct stream, dirty));
 }
@@ -72,7 +75,7 @@ settle_once(struct gs_loop *l)
         } while (!gs_list_empty(&l->defers) || !gs_list_empty(&l->dirty));
         run_all(&l->turn_ends);
     } while (!gs_list_empty(&l->defers) || !gs_list_empty(&l->dirty) ||
-             !gs_list_empty(&l->turn_ends));
+             !gs_list_empty(&l->event_ends) || !gs_list_empty(&l->turn_ends));
     run_frees(l);
 }
 
@@ -117,6 +120,13 @@ gs_loop_at_turn_end(struct gs_loop *l, struct gs_defer *d)
 {
     if (!gs_list_linked(&d->link))
         gs_list_push_back(&l->turn_ends, &d->link);
+}
+
+void
+gs_loop_at_event_end(struct gs_loop *l, struct gs_defer *d)
+{
+    gs_list_remove(&d->link);
+    gs_list_push_back(&l->event_ends, &d->link);
 }
 
 void

@@ -19,6 +19,7 @@ gs_wheel_init(struct gs_wheel *w, uint64_t now_ms)
         w->occupied[i] = 0;
     w->now_tick = now_ms / LOOP_TICK_MS;
     w->count = 0;
+    w->next_tick = 0;
 }
 
 /* The first tick after the due time, so that the timer never fires early. */
@@ -44,12 +45,14 @@ slot_mark(struct gs_wheel *w, unsigned slot)
 void
 gs_wheel_arm(struct gs_wheel *w, struct gs_timer *t, uint64_t due_ms)
 {
-    unsigned slot;
+    uint64_t tick = tick_of(w, due_ms);
+    unsigned slot = (unsigned)(tick % LOOP_WHEEL_SLOTS);
 
     GS_ASSERT(due_ms > 0);
     GS_ASSERT(t->fire);
     gs_wheel_stop(w, t);
-    slot = (unsigned)(tick_of(w, due_ms) % LOOP_WHEEL_SLOTS);
+    if (w->count == 0 || tick < w->next_tick)
+        w->next_tick = tick;
     t->due_ms = due_ms;
     gs_list_push_back(&w->slot[slot], &t->link);
     w->occupied[slot / 64] |= UINT64_C(1) << (slot % 64);
@@ -90,6 +93,24 @@ slot_fire(struct gs_wheel *w, unsigned slot, uint64_t now_ms)
     slot_mark(w, slot);
 }
 
+/* Under load, the bit of every slot is set by timers that were stopped. Waking up for those would
+ * make the kernel program its timer for each request. */
+static uint64_t
+find_next_tick(const struct gs_wheel *w)
+{
+    for (unsigned ahead = 1; ahead <= LOOP_WHEEL_SLOTS; ahead++) {
+        unsigned slot = (unsigned)((w->now_tick + ahead) % LOOP_WHEEL_SLOTS);
+
+        if (slot % 64 == 0 && w->occupied[slot / 64] == 0) {
+            ahead += 63; /* skips 64 empty slots */
+            continue;
+        }
+        if (!gs_list_empty(&w->slot[slot]))
+            return w->now_tick + ahead;
+    }
+    GS_UNREACHABLE("a timer is armed but no slot is occupied");
+}
+
 void
 gs_wheel_advance(struct gs_wheel *w, uint64_t now_ms)
 {
@@ -110,22 +131,12 @@ gs_wheel_advance(struct gs_wheel *w, uint64_t now_ms)
         if (w->occupied[slot / 64] & (UINT64_C(1) << (slot % 64)))
             slot_fire(w, slot, now_ms);
     }
+    if (w->count > 0 && w->next_tick <= w->now_tick)
+        w->next_tick = find_next_tick(w);
 }
 
 uint64_t
 gs_wheel_next_ms(const struct gs_wheel *w)
 {
-    if (w->count == 0)
-        return UINT64_MAX;
-    for (unsigned ahead = 1; ahead <= LOOP_WHEEL_SLOTS; ahead++) {
-        unsigned slot = (unsigned)((w->now_tick + ahead) % LOOP_WHEEL_SLOTS);
-
-        if (slot % 64 == 0 && w->occupied[slot / 64] == 0) {
-            ahead += 63; /* skips 64 empty slots */
-            continue;
-        }
-        if (w->occupied[slot / 64] & (UINT64_C(1) << (slot % 64)))
-            return (w->now_tick + ahead) * LOOP_TICK_MS;
-    }
-    GS_UNREACHABLE("a timer is armed but no slot is occupied");
+    return w->count == 0 ? UINT64_MAX : w->next_tick * LOOP_TICK_MS;
 }

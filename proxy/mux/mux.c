@@ -11,6 +11,8 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include <gossamer/tls.h>
+
 #include "proxy/mux/mux_parts.h"
 
 static void
@@ -86,6 +88,26 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint3
 }
 
 #define FRAME_HEAD_BYTES 9
+#define FRAME_BYTES_USUAL 16384 /* RFC 9113 4.2 */
+/* The receiver makes one system call for each frame of a body. */
+#define FRAME_BYTES_LARGE (LOOP_SCRATCH_BYTES - FRAME_HEAD_BYTES)
+
+/* nghttp2 limits the result by the windows and by the peer's settings. */
+static ssize_t
+on_read_length(nghttp2_session *session, uint8_t type, int32_t id, int32_t session_window,
+               int32_t stream_window, uint32_t peer_max, void *arg)
+{
+    const struct mux_stream *ms = nghttp2_session_get_stream_user_data(session, id);
+
+    (void)type;
+    (void)session_window;
+    (void)stream_window;
+    (void)peer_max;
+    (void)arg;
+    return ms && ms->base.queue.bytes > FRAME_BYTES_USUAL && tls_is_used(ms->mux->below)
+               ? FRAME_BYTES_LARGE
+               : FRAME_BYTES_USUAL;
+}
 
 static int
 on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *framehd, size_t length,
@@ -401,6 +423,10 @@ on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
     struct mux *m = arg;
 
     (void)session;
+    if (hd->type != NGHTTP2_DATA && hd->length > FRAME_BYTES_USUAL && tls_is_used(m->below)) {
+        m->violation = REASON_MUX_PROTOCOL; /* nghttp2 would buffer some types whole */
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
+    }
     switch (hd->type) {
     case NGHTTP2_HEADERS:
     case NGHTTP2_CONTINUATION:  /* limited by nghttp2 */
@@ -627,6 +653,7 @@ callbacks_new(void)
 
     GS_ASSERT(nghttp2_session_callbacks_new(&c) == 0);
     nghttp2_session_callbacks_set_send_data_callback(c, on_send_data);
+    nghttp2_session_callbacks_set_data_source_read_length_callback(c, on_read_length);
     nghttp2_session_callbacks_set_on_begin_headers_callback(c, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(c, on_header);
     nghttp2_session_callbacks_set_on_begin_frame_callback(c, on_begin_frame);
@@ -688,6 +715,8 @@ mux_wire_start(struct mux *m)
         { NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, MUX_WINDOW_BYTES },
         { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, MUX_HEADER_BYTES_MAX },
         { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, m->role == MUX_SERVER ? MUX_STREAMS_MAX : 0 },
+        { NGHTTP2_SETTINGS_MAX_FRAME_SIZE,
+          tls_is_used(m->below) ? FRAME_BYTES_LARGE : FRAME_BYTES_USUAL },
         { NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1 },
         { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 }, /* last: clients only */
     };

@@ -239,6 +239,9 @@ ms_write(struct stream *s, const struct iovec *iov, int count)
         gs_blocks_put(&s->queue, pool_of(ms), iov[i].iov_base, iov[i].iov_len);
     ms->drained_due = ms->drained_due || s->queue.bytes > STREAM_LOW_BYTES;
     mux_wire_resume(ms);
+    /* Send a large body while it is in the CPU's cache. */
+    if (s->queue.bytes >= STREAM_HIGH_BYTES && mux_running(ms->mux))
+        gs_loop_at_event_end(s->loop, &ms->mux->flush);
 }
 
 static void

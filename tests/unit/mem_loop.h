@@ -20,6 +20,7 @@ mem_loop_init(struct gs_loop *l)
     gs_list_init(&l->defers);
     gs_list_init(&l->frees);
     gs_list_init(&l->dirty);
+    gs_list_init(&l->event_ends);
     gs_list_init(&l->turn_ends);
     gs_rng_init(&l->rng, 1);
     l->name = "test";

@@ -25,10 +25,12 @@ struct tls {
     enum { INPUT_HANDSHAKE, INPUT_OPEN, INPUT_EOF, INPUT_FAILED } input;
     enum { OUTPUT_OPEN, OUTPUT_ENDING, OUTPUT_ENDED } output;
     enum { LOWER_OPEN, LOWER_EOF, LOWER_RESET } lower_state;
-    int read_error; /* of SSL_get_error(); reported after the data before it */
+    int read_error; /* an SSL_ERROR_ code; reported after the data before it */
     const char *failure;
     bool mutual; /* between nodes */
     bool owes_drained;
+    bool starved;     /* the last read has used up the input */
+    bool fatal_alert; /* the last alert of the peer was not close_notify */
 };
 
 /* Takes ownership of lower. The handshake starts when it connects, or after stream_resume(). */

@@ -27,14 +27,6 @@ tls_take_error(const char *otherwise)
     return text ? text : otherwise;
 }
 
-/* A stale error would fail the next call. Looking for one is cheaper than clearing. */
-static void
-clear_errors(void)
-{
-    if (ERR_peek_error() != 0)
-        ERR_clear_error();
-}
-
 /* ---- the BIO ---- */
 
 static BIO_METHOD *bio_method;
@@ -50,6 +42,7 @@ bio_read(BIO *bio, char *out, size_t max, size_t *len)
     BIO_clear_retry_flags(bio);
     *len = from.len < max ? from.len : max;
     if (*len == 0) {
+        t->starved = true;
         BIO_set_retry_read(bio);
         return 0;
     }
@@ -189,6 +182,23 @@ handshake(struct tls *t)
     }
 }
 
+/* SSL_get_error() would need the thread's error queue cleared before each read, which costs 3 %
+ * of a request. A stale error can only change the text of a real failure. */
+static int
+read_error_of(const struct tls *t)
+{
+    bool closed = (SSL_get_shutdown(t->ssl) & SSL_RECEIVED_SHUTDOWN) && !t->fatal_alert;
+
+    return closed ? SSL_ERROR_ZERO_RETURN : SSL_ERROR_SSL;
+}
+
+static void
+on_info(const SSL *ssl, int where, int alert)
+{
+    if (where == SSL_CB_READ_ALERT)
+        tls_of_ssl(ssl)->fatal_alert = (alert & UINT8_MAX) != SSL_AD_CLOSE_NOTIFY;
+}
+
 /* Decrypts all whole records that have arrived, and passes them on together. False: nothing more
  * can be read now. */
 static bool
@@ -202,13 +212,13 @@ read_records(struct tls *t)
     if (room > sizeof(plain))
         room = sizeof(plain);
     while (t->read_error == SSL_ERROR_NONE && total < room && has_input(t)) {
-        clear_errors();
+        t->starved = false;
         if (SSL_read_ex(t->ssl, plain + total, room - total, &len))
             total += len;
-        else if (SSL_get_error(t->ssl, 0) == SSL_ERROR_WANT_READ)
+        else if (t->starved)
             break;
         else
-            t->read_error = SSL_get_error(t->ssl, 0);
+            t->read_error = read_error_of(t);
     }
     if (total > 0) {
         t->base.sink_ops->data(t->base.sink, gs_slice(plain, total));
@@ -328,7 +338,6 @@ encrypt_piece(struct tls *t, const struct iovec *plain)
 {
     size_t len;
 
-    clear_errors();
     if (SSL_write_ex(t->ssl, plain->iov_base, plain->iov_len, &len))
         t->base.sent += len;
     else
@@ -469,6 +478,7 @@ tls_new(struct stream *lower, SSL_CTX *context)
     BIO_set_data(bio, t);
     BIO_set_init(bio, 1);
     SSL_set_bio(t->ssl, bio, bio);
+    SSL_set_info_callback(t->ssl, on_info);
     t->base = (struct stream){ .ops = &tls_ops, .loop = lower->loop };
     t->lower = lower;
     gs_list_init(&t->base.dirty);
