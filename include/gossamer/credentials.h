@@ -53,7 +53,7 @@ void credentials_bundle(const struct credentials *c, struct gs_buf *out); /* app
 struct credentials_info {
     char name[SPIFFE_ID_MAX + 1]; /* SPIFFE ID of a leaf, subject of a root */
     struct gs_digest fingerprint;
-    uint64_t not_before_ms, not_after_ms; /* since 1970; of a leaf together with its chain */
+    uint64_t not_before_ms, not_after_ms; /* since 1970; a leaf ends with its chain and root */
 };
 
 /* False: there are no more. Leaf 0 is the node's. */

@@ -64,7 +64,7 @@ put_key(struct json_out *j, const struct keychain *k)
 {
     char hash[GS_DIGEST_TEXT];
 
-    json_kstr(j, "key_hash", gs_digest_text(&k->keys[0].hash, hash));
+    json_kstr(j, "key_hash", keychain_text(k, hash));
     json_ku64(j, "key_number", keychain_number(k));
     json_ku64(j, "key_since", k->since_wall_ms / 1000);
     json_ku64(j, "keys_accepted", k->key_count);

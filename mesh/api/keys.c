@@ -125,6 +125,8 @@ put_members(struct json_out *j, const struct node *n, const struct identity_rota
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct holder *h = &k->holders.items[i];
 
+        if (holder_is_unseen(h) && (r->without_count > 0 || h->member.listing != TRUST_LISTED))
+            continue; /* it does not get the key */
         put_row(j, h->name, &h->member.id, h->in_gossip ? gossip_state_name(h->state) : "absent",
                 listings[identity_rotation_bans(r, h) ? TRUST_BANNED : h->member.listing]);
     }
@@ -170,7 +172,7 @@ reply(const struct node *n, struct admin_call *c, const struct identity_rotation
     put_members(&j, n, r);
     put_missing(&j, k);
     json_ku64(&j, "number", keychain_number(k));
-    json_kstr(&j, "hash", gs_digest_text(&k->keys[0].hash, hash));
+    json_kstr(&j, "hash", keychain_text(k, hash));
     json_kstr(&j, "mode", config_identity_name(n->config->identity.mode));
     json_obj_end(&j);
     admin_reply_json(c, 200, &out);

@@ -15,12 +15,14 @@
 #define ASKED_MAX 9      /* members in one round */
 #define ASK_DELAY_MS 300 /* the writer of a new key usually brings it by then */
 #define ASK_EVERY_MS 10000
+#define PAUSE_MS                                                                                   \
+    4000 /* without a tick; a member that was paused this long may have missed a visit */
 #define INBOX_MAX 32
 
 struct letter { /* an offer that waits */
     struct gs_id from;
     struct gs_buf bytes;
-    struct gs_digest key; /* of a vote */
+    struct key_offer offer; /* of a vote; points into bytes */
 };
 
 struct visit {
@@ -38,13 +40,14 @@ struct doors {
     size_t visit_count;
     GS_VEC(struct gs_id) unannounced;
     struct gs_timer ask;
-    uint64_t may_ask_ms;
+    uint64_t may_ask_ms, ticked_ms;
     struct gs_id ask_first;
     struct round {
         size_t open, responses, refusals, vote_count;
         struct letter votes[ASKED_MAX];
     } round;
     bool locked_out;
+    bool away; /* it may have missed a ban, and no member has responded since */
     uint64_t malformed;
     struct gs_wake *wake; /* NULL: closed */
     pthread_mutex_t inbox_lock;
@@ -84,6 +87,19 @@ take(struct doors *d, const struct gs_id *from, const struct key_offer *o)
     d->o.changed(d->o.arg);
 }
 
+/* Normally a node takes a record from its writer, and decides between competing ones by itself. */
+static bool
+needs_majority(const struct doors *d, const struct gs_id *from, const struct key_offer *o)
+{
+    const struct keychain *k = d->o.keychain;
+    enum rotation_relation relation = rotation_relation(k, &o->record);
+    bool from_writer = (o->flags & KEY_OFFER_NEW) && gs_id_eq(from, &o->record.writer);
+
+    if (relation == ROTATION_STALE || relation == ROTATION_CONFLICT)
+        return false;
+    return d->away || (!from_writer && key_record_follows(&o->record, &k->keys[0].hash));
+}
+
 /* True: it has a newer key, which counts only with a majority. */
 static bool
 on_offer(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struct key_offer *o)
@@ -94,45 +110,73 @@ on_offer(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struc
         d->malformed++;
         return false;
     }
-    if (rotation_relation(d->o.keychain, &o->record) == ROTATION_SUCCESSOR &&
-        !((o->flags & KEY_OFFER_NEW) && gs_id_eq(from, &o->record.writer)))
+    if (needs_majority(d, from, o))
         return true;
     take(d, from, o);
     return false;
 }
 
 static void
-add_vote(struct round *r, const struct gs_id *from, struct gs_slice bytes,
-         const struct key_offer *o)
+add_vote(struct round *r, const struct gs_id *from, struct gs_slice bytes)
 {
+    struct letter *vote = &r->votes[r->vote_count];
+
     for (size_t i = 0; i < r->vote_count; i++) {
         if (gs_id_eq(&r->votes[i].from, from)) /* it has the addresses of two members */
             return;
     }
     GS_ASSERT(r->vote_count < ASKED_MAX);
-    r->votes[r->vote_count].key = o->record.key;
-    letter_init(&r->votes[r->vote_count++], from, bytes);
+    r->vote_count++;
+    letter_init(vote, from, bytes);
+    GS_ASSERT(key_offer_read(gs_buf_slice(&vote->bytes), &vote->offer) == GS_E_OK);
 }
 
-/* The members that have yet to respond count against each key. */
-static void
+static bool
+bans(const struct letter *vote, const struct letter *other)
+{
+    return key_record_lists(vote->offer.record.banned, &other->from);
+}
+
+static bool
+is_valid(const struct doors *d, const struct letter *vote)
+{
+    for (size_t i = 0; i < d->round.vote_count; i++) {
+        if (bans(&d->round.votes[i], vote) && !bans(vote, &d->round.votes[i]))
+            return false;
+    }
+    return is_listed(d, &vote->from);
+}
+
+/* Keys that follow the same ban count together. Members that have yet to respond count against. */
+static bool
+has_majority(const struct doors *d, const struct letter *vote)
+{
+    const struct round *r = &d->round;
+    size_t all = r->open, same = 0;
+
+    for (size_t i = 0; i < r->vote_count; i++) {
+        if (!is_valid(d, &r->votes[i]))
+            continue;
+        all++;
+        same += gs_digest_eq(&r->votes[i].offer.record.ban_key, &vote->offer.record.ban_key);
+    }
+    return is_valid(d, vote) && 2 * same > all;
+}
+
+/* False: there are votes, but no majority. */
+static bool
 count_votes(struct doors *d)
 {
     const struct round *r = &d->round;
+    bool decided = r->vote_count == 0;
 
-    for (size_t i = 0; i < r->vote_count; i++) {
-        const struct letter *vote = &r->votes[i];
-        struct key_offer o;
-        size_t same = 0;
-
-        for (size_t k = 0; k < r->vote_count; k++)
-            same += gs_digest_eq(&r->votes[k].key, &vote->key);
-        if (2 * same > r->vote_count + r->open && is_listed(d, &vote->from)) {
-            GS_ASSERT(key_offer_read(gs_buf_slice(&vote->bytes), &o) == GS_E_OK);
-            take(d, &vote->from, &o);
-            return;
+    for (const struct letter *vote = r->votes; vote < r->votes + r->vote_count; vote++) {
+        if (has_majority(d, vote)) {
+            take(d, &vote->from, &vote->offer);
+            decided = true;
         }
     }
+    return decided;
 }
 
 static void
@@ -147,17 +191,20 @@ static void
 on_response(struct doors *d, const struct door *door, struct gs_slice received)
 {
     struct round *r = &d->round;
-    bool was_locked_out = d->locked_out;
+    bool was_locked_out = d->locked_out, decided;
     struct key_offer o;
 
     r->open--;
     r->responses += received.len > 0;
     r->refusals += door->refusal == REASON_TLS_ALERT;
     if (received.len > 0 && on_offer(d, &door->peer, received, &o))
-        add_vote(r, &door->peer, received, &o);
-    count_votes(d);
+        add_vote(r, &door->peer, received);
+    decided = count_votes(d);
     if (r->open > 0)
         return;
+    if (!decided)
+        d->o.keychain->rival = r->votes[0].from;
+    d->away = d->away && (!decided || r->responses == 0);
     d->locked_out = r->refusals > 0 && r->responses == 0;
     if (d->locked_out && !was_locked_out)
         LOG_WARN("keys.refused",
@@ -301,6 +348,27 @@ doors_ask(struct doors *d, const struct gs_id *first)
                     ASK_DELAY_MS + (d->may_ask_ms > now_ms ? d->may_ask_ms - now_ms : 0));
 }
 
+/* The offer may be a ban, which must not wait. */
+static void
+ask_now(struct doors *d, const struct gs_id *first)
+{
+    d->ask_first = *first;
+    if (!gs_timer_armed(&d->ask) || d->ask.due_ms > d->o.loop->now_ms + ASK_DELAY_MS)
+        gs_loop_arm(d->o.loop, &d->ask, ASK_DELAY_MS);
+}
+
+void
+doors_tick(struct doors *d)
+{
+    bool paused = d->ticked_ms == 0 || d->o.loop->now_ms > d->ticked_ms + PAUSE_MS;
+
+    d->ticked_ms = d->o.loop->now_ms;
+    if (holders_listed(d->o.keychain) == 0 || (!paused && holders_alive(d->o.keychain) > 0))
+        return;
+    d->away = true;
+    doors_ask(d, NULL);
+}
+
 /* ---- offers that came to our door ---- */
 
 /* Each member has two places, so that one of them cannot crowd out its own ban. */
@@ -334,7 +402,7 @@ on_inbox(void *arg)
     (void)pthread_mutex_unlock(&d->inbox_lock);
     for (size_t i = 0; i < count; i++) {
         if (on_offer(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
-            doors_ask(d, &letters[i].from);
+            ask_now(d, &letters[i].from);
         gs_buf_wipe(&letters[i].bytes);
     }
 }

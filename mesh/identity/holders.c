@@ -39,7 +39,9 @@ holders_put(struct keychain *k, const struct gs_id *id)
     size_t at = place(k, id);
     char text[GS_ID_TEXT];
 
-    if (h || gs_id_eq(id, &k->self->id) || k->holders.count == MEMBERS_MAX)
+    /* The id zero stands for peers that have proven none. */
+    if (h || gs_id_eq(id, &k->self->id) || gs_id_eq(id, &(struct gs_id){ { 0 } }) ||
+        k->holders.count == MEMBERS_MAX)
         return h;
     h = GS_VEC_INSERT(&k->holders, at);
     *h = (struct holder){ .member = { .id = *id, .level = TRUST_ISSUED },
@@ -73,6 +75,14 @@ holder_is_up(const struct holder *h)
 }
 
 bool
+holder_is_unseen(const struct holder *h)
+{
+    char id[GS_ID_TEXT];
+
+    return !h->in_gossip && strcmp(h->name, gs_id_text(&h->member.id, id)) == 0;
+}
+
+bool
 holder_has(const struct holder *h, enum key_role role)
 {
     return h->roles & 1u << role;
@@ -102,7 +112,8 @@ update_listing(struct keychain *k, struct holder *h)
     if (left && was == TRUST_LISTED)
         h->member.listing = TRUST_UNLISTED;
     else if (!left && holder_has(h, KEY_NEWEST) &&
-             (was != TRUST_BANNED || !key_record_lists(k->record.members, &h->member.id)))
+             (was != TRUST_BANNED ||
+              (!k->merging && !key_record_lists(k->record.members, &h->member.id))))
         h->member.listing = TRUST_LISTED;
     /* After a restart, members from the disk count as live until gossip reports otherwise. */
     h->member.live =

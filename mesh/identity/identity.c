@@ -14,7 +14,7 @@
 
 #define DEFAULT_DOMAIN "cluster.local" /* as in Istio */
 #define TICK_MS 1000
-#define BUSY_TICK_MS 100 /* during a ban */
+#define BUSY_TICK_MS 100 /* during a ban, and before a rotation */
 #define HOUR_MS (3600 * 1000)
 #define FLOOR_DELAY_MS                                                                             \
     2000             /* after becoming ready, until the records of all members have arrived */
@@ -41,7 +41,7 @@ derive_credentials(const struct identity *i)
 
     for (size_t n = 0; n < k->key_count; n++) {
         crypto_hkdf(k->keys[n].bytes, GS_SLICE("gossamer ca 1"), cas[n].seed);
-        cas[n].key = k->keys[n].hash;
+        cas[n].key = keychain_public_hash(&k->keys[n]);
         if (gs_digest_eq(&k->keys[n].hash, &k->sending))
             m.issuer = n;
     }
@@ -178,7 +178,7 @@ log_new_key(const struct identity *i)
     const char *by = writer ? writer->name : i->o.config->node;
     char hash[GS_DIGEST_TEXT];
     const struct journal_field fields[] = {
-        journal_text("key", gs_slice_str(gs_digest_text(&k->keys[0].hash, hash))),
+        journal_text("key", gs_slice_str(keychain_text(k, hash))),
         journal_number("number", keychain_number(k)),
         journal_text("by", gs_slice_str(keychain_number(k) > 0 ? by : "gossip.key_file")),
     };
@@ -243,7 +243,7 @@ ask_if_behind(struct identity *i)
     for (size_t n = 0; n < k->holders.count; n++) {
         const struct holder *h = &k->holders.items[n];
 
-        if (holder_is_up(h) && (h->differs || h->number > keychain_number(k)))
+        if (holder_is_up(h) && (h->differs || (h->number > 0 && keychain_number(k) == 0)))
             doors_ask(i->doors, &h->member.id);
     }
 }
@@ -330,7 +330,7 @@ identity_rotation_bans(const struct identity_rotation *r, const struct holder *h
 static gs_err
 check_key(const struct keychain *k, const struct identity_rotation *r, struct gs_why *why)
 {
-    struct gs_digest hash = crypto_digest(gs_slice(r->key, CRYPTO_KEY_BYTES));
+    struct gs_digest hash = key_record_hash(r->key);
 
     if (gs_digest_eq(&hash, &k->keys[0].hash) || keychain_is_retired(k, &hash))
         return gs_refuse(
@@ -413,7 +413,7 @@ rotate_in_turn(struct identity *i, uint64_t now_ms)
         return;
     }
     if (i->rotate_ms == 0) {
-        i->rotate_ms = now_ms;
+        i->rotate_ms = now_ms + gs_rng_below(&loop_of(i)->rng, TURN_MS / 2);
         for (size_t n = 0; n < k->holders.count; n++) {
             const struct holder *h = &k->holders.items[n];
 
@@ -432,18 +432,17 @@ on_tick(struct gs_timer *t)
     struct keychain *k = &i->keychain;
     uint64_t now_ms = loop_of(i)->now_ms;
 
-    gs_loop_arm(loop_of(i), t, k->revoking ? BUSY_TICK_MS : TICK_MS);
     if (now_ms >= i->hour_ms) {
         i->hour_ms = now_ms + HOUR_MS;
         holders_on_hour(k);
     }
     if (k->key_count > 1)
         call_gossip(i, NULL);
-    if (holders_alive(k) == 0 && holders_listed(k) > 0)
-        doors_ask(i->doors, NULL);
+    doors_tick(i->doors);
     identity_update(i);
     issued_tick(i);
     rotate_in_turn(i, now_ms);
+    gs_loop_arm(loop_of(i), t, k->revoking || i->rotate_ms != 0 ? BUSY_TICK_MS : TICK_MS);
 }
 
 /* ---- start and end ---- */
@@ -481,8 +480,8 @@ identity_start(struct identity *i)
 {
     i->phase = IDENTITY_RUNNING;
     i->hour_ms = loop_of(i)->now_ms + HOUR_MS;
-    /* Soon, so that a node that missed a rotation has the key before it becomes ready alone. */
-    gs_loop_arm(loop_of(i), &i->tick, 3 * BUSY_TICK_MS);
+    gs_loop_arm(loop_of(i), &i->tick, TICK_MS);
+    doors_tick(i->doors);
     identity_update(i);
 }
 

@@ -27,14 +27,9 @@ issued_expiry(const struct credentials *c, uint64_t wall_ms, struct credentials_
 {
     struct credentials_info one;
 
-    which->not_after_ms = 0;
-    for (size_t k = 0; credentials_root(c, k, &one);
-         k++) { /* only the root that lasts longest matters */
-        if (one.not_after_ms >= which->not_after_ms)
-            *which = one;
-    }
-    for (size_t k = 0; credentials_leaf(c, k, &one); k++) {
-        if (expiry_of(&one, wall_ms) >= expiry_of(which, wall_ms))
+    GS_ASSERT(credentials_leaf(c, 0, which));
+    for (size_t k = 1; credentials_leaf(c, k, &one); k++) {
+        if (expiry_of(&one, wall_ms) > expiry_of(which, wall_ms))
             *which = one;
     }
     return expiry_of(which, wall_ms);

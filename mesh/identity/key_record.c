@@ -15,6 +15,17 @@
 _Static_assert(sizeof(struct gs_id) == ITEM_BYTES, "ids are items");
 _Static_assert(sizeof(struct gs_digest) == ITEM_BYTES, "hashes are items");
 
+struct gs_digest
+key_record_hash(const uint8_t key[CRYPTO_KEY_BYTES])
+{
+    uint8_t derived[CRYPTO_KEY_BYTES];
+    struct gs_digest hash;
+
+    crypto_hkdf(key, LABEL, derived);
+    memcpy(hash.bytes, derived, sizeof(hash.bytes));
+    return hash;
+}
+
 void
 key_record_write(const struct key_record *r, const struct crypto_node_key *writer,
                  struct gs_buf *out)
@@ -24,10 +35,10 @@ key_record_write(const struct key_record *r, const struct crypto_node_key *write
 
     gs_buf_put_slice(out, LABEL);
     cursor_put_number(out, r->number);
-    cursor_put_number(out, r->bans);
     cursor_put_number(out, r->time_ms);
     gs_buf_put(out, &r->key, sizeof(r->key));
     gs_buf_put(out, writer->public_key, sizeof(writer->public_key));
+    gs_buf_put(out, &r->ban_key, sizeof(r->ban_key));
     cursor_put_bytes(out, r->ancestors);
     cursor_put_bytes(out, r->members);
     cursor_put_bytes(out, r->banned);
@@ -61,12 +72,12 @@ key_record_read(struct gs_slice bytes, struct key_record *out)
     bool labelled = gs_slice_eq(cursor_take(&c, LABEL.len), LABEL);
     size_t signed_len;
 
-    r.number = cursor_number(&c, KEY_NUMBER_MAX);
-    r.bans = cursor_number(&c, r.number);
+    r.number = cursor_number(&c, UINT64_MAX);
     r.time_ms = cursor_number(&c, UINT64_MAX);
     cursor_copy(&c, &r.key, sizeof(r.key));
     cursor_copy(&c, public_key, sizeof(public_key));
     r.writer = crypto_key_id(public_key);
+    cursor_copy(&c, &r.ban_key, sizeof(r.ban_key));
     r.ancestors = cursor_bytes(&c, KEY_ANCESTORS_MAX * ITEM_BYTES);
     r.members = read_ids(&c);
     r.banned = read_ids(&c);
@@ -98,11 +109,16 @@ key_record_follows(const struct key_record *r, const struct gs_digest *ancestor)
     return false;
 }
 
+bool
+key_record_knows_ban(const struct key_record *r, const struct key_record *other)
+{
+    return gs_digest_is_zero(&other->ban_key) || gs_digest_eq(&r->ban_key, &other->ban_key) ||
+           key_record_follows(r, &other->ban_key);
+}
+
 int
 key_record_cmp(const struct key_record *a, const struct key_record *b)
 {
-    if (a->bans != b->bans)
-        return a->bans > b->bans ? 1 : -1;
     if (a->number != b->number)
         return a->number > b->number ? 1 : -1;
     if (a->time_ms != b->time_ms)
@@ -127,10 +143,12 @@ key_offer_read(struct gs_slice bytes, struct key_offer *out)
     struct gs_slice record = cursor_bytes(&c, RECORD_BYTES_MAX);
 
     if (record.len > 0) {
-        struct gs_slice key = cursor_take(&c, CRYPTO_KEY_BYTES);
-        struct gs_digest hash = crypto_digest(key);
+        struct gs_digest hash;
 
-        o.key = (const uint8_t *)key.ptr;
+        o.key = (const uint8_t *)cursor_take(&c, CRYPTO_KEY_BYTES).ptr;
+        if (c.failed)
+            return GS_E_MALFORMED;
+        hash = key_record_hash(o.key);
         if (key_record_read(record, &o.record) != GS_E_OK || !gs_digest_eq(&hash, &o.record.key))
             return GS_E_MALFORMED;
     }

@@ -5,14 +5,17 @@
 #include <gossamer/buf.h>
 #include <gossamer/crypto.h>
 
-#define KEY_ANCESTORS_MAX 256
-#define KEY_NUMBER_MAX (UINT64_C(1) << 62)
+#define KEY_ANCESTORS_MAX 1024
+
+/* Names a key in records. It is as secret as the records, so nobody can claim to follow a key that
+ * they were never given. Certificates and logs have the key's SHA-256 instead. */
+struct gs_digest key_record_hash(const uint8_t key[CRYPTO_KEY_BYTES]);
 
 struct key_record {   /* zeroed: the key was never rotated */
     uint64_t number;  /* rotations so far */
-    uint64_t bans;    /* those among them that left a node out */
     uint64_t time_ms; /* since 1970, by the writer's clock */
     struct gs_digest key;
+    struct gs_digest ban_key; /* of the last rotation that left a node out; zero: none */
     struct gs_id writer;
     /* Lists of 16-byte items. */
     struct gs_slice ancestors; /* hashes of former keys; the parent comes last */
@@ -28,7 +31,9 @@ void key_record_write(const struct key_record *r, const struct crypto_node_key *
 gs_err key_record_read(struct gs_slice bytes, struct key_record *out) GS_MUST_CHECK;
 bool key_record_lists(struct gs_slice ids, const struct gs_id *id); /* in members or banned */
 bool key_record_follows(const struct key_record *r, const struct gs_digest *ancestor);
-/* Orders competing records: more bans win, then more rotations, then the later one. */
+/* Was r written with knowledge of the last ban of `other`? */
+bool key_record_knows_ban(const struct key_record *r, const struct key_record *other);
+/* Orders competing records: more rotations win, then the later one. */
 int key_record_cmp(const struct key_record *a, const struct key_record *b);
 
 enum key_offer_flag {

@@ -30,10 +30,18 @@ keychain_fini(struct keychain *k)
 
 /* ---- the list of keys ---- */
 
-static struct gs_digest
-hash_of(const uint8_t *key)
+struct gs_digest
+keychain_public_hash(const struct mesh_key *key)
 {
-    return crypto_digest(gs_slice(key, CRYPTO_KEY_BYTES));
+    return crypto_digest(gs_slice(key->bytes, sizeof(key->bytes)));
+}
+
+const char *
+keychain_text(const struct keychain *k, char out[GS_DIGEST_TEXT])
+{
+    struct gs_digest hash = keychain_public_hash(&k->keys[0]);
+
+    return gs_digest_text(&hash, out);
 }
 
 static const struct mesh_key *
@@ -106,7 +114,7 @@ keychain_retire(struct keychain *k, const struct gs_digest *key)
     size_t at = find_retired(k, key);
 
     if (at ==
-        KEYS_RETIRED_MAX) /* the key in the file must stay retired for as long as it is there */
+        KEY_ANCESTORS_MAX) /* the key in the file must stay retired for as long as it is there */
         at = gs_digest_eq(&k->retired.items[0], &k->file_key) ? 1 : 0;
     if (at < k->retired.count)
         GS_VEC_REMOVE(&k->retired, at);
@@ -116,13 +124,13 @@ keychain_retire(struct keychain *k, const struct gs_digest *key)
 void
 keychain_install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key)
 {
-    struct mesh_key newest = { .hash = hash_of(key), .role = KEY_NEWEST };
+    struct mesh_key newest = { .hash = key_record_hash(key), .role = KEY_NEWEST };
     const struct mesh_key *known = find_key(k, &newest.hash);
 
     memcpy(newest.bytes, key, sizeof(newest.bytes));
     if (known)
         remove_key(k, (size_t)(known - k->keys));
-    if (keychain_is_retired(k, &newest.hash)) /* it had lost against a record that is void now */
+    if (keychain_is_retired(k, &newest.hash)) /* it was in the key file during a rotation */
         GS_VEC_REMOVE(&k->retired, find_retired(k, &newest.hash));
     for (size_t i = k->key_count; i-- > 0;) {
         struct mesh_key *former = &k->keys[i];
@@ -141,6 +149,7 @@ keychain_install(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const ui
     explicit_bzero(&newest, sizeof(newest));
     k->switch_ms = now_ms + SWITCH_MS;
     k->since_wall_ms = wall_ms;
+    k->merging = false;
     if (k->revoking)
         keychain_revoke_former(k, now_ms);
     keys_changed(k);
@@ -162,7 +171,7 @@ keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
                   const struct crypto_keyring *file)
 {
     GS_ASSERT(file->count > 0);
-    k->file_key = hash_of(file->keys[0].bytes);
+    k->file_key = key_record_hash(file->keys[0].bytes);
     for (size_t i = k->key_count; i-- > 0;) {
         if (k->keys[i].role == KEY_NEXT || k->keys[i].role == KEY_SPARE)
             remove_key(k, i);
@@ -175,7 +184,7 @@ keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
         keychain_install(k, now_ms, wall_ms, file->keys[0].bytes);
     }
     for (size_t i = 0; i < file->count && k->key_count < GOSSIP_KEYS_MAX; i++) {
-        struct gs_digest hash = hash_of(file->keys[i].bytes);
+        struct gs_digest hash = key_record_hash(file->keys[i].bytes);
 
         if (find_key(k, &hash) || keychain_is_retired(k, &hash))
             continue;

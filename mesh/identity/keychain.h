@@ -10,7 +10,6 @@
 
 #include "mesh/identity/key_record.h"
 
-#define KEYS_RETIRED_MAX 1024
 #define HOLDER_KEPT_HOURS (90 * 24)
 
 struct codec_meta;
@@ -20,7 +19,7 @@ struct state_writer;
 
 struct mesh_key {
     uint8_t bytes[CRYPTO_KEY_BYTES];
-    struct gs_digest hash;
+    struct gs_digest hash; /* key_record_hash() */
     enum key_role {
         KEY_NEWEST,
         KEY_FORMER,
@@ -51,13 +50,14 @@ struct keychain {
     const struct crypto_node_key *self;
     struct mesh_key keys[GOSSIP_KEYS_MAX]; /* the newest comes first */
     size_t key_count;
-    struct gs_digest sending;         /* the key that encrypts */
-    uint64_t switch_ms;               /* when another one does, at the latest */
-    uint64_t since_wall_ms;           /* when this node got the newest key */
-    bool revoking;                    /* a banned node has the FORMER keys */
-    struct key_record record;         /* the last one; it owns its bytes */
-    struct gs_id rival;               /* has a record that ours cannot be merged with; zero: none */
-    struct gs_digest file_key;        /* the first key of the key file */
+    struct gs_digest sending;  /* the key that encrypts */
+    uint64_t switch_ms;        /* when another one does, at the latest */
+    uint64_t since_wall_ms;    /* when this node got the newest key */
+    bool revoking;             /* a banned node has the FORMER keys */
+    bool merging;              /* two bans have crossed, and the next record must join them */
+    struct key_record record;  /* the last one; it owns its bytes */
+    struct gs_id rival;        /* has a record that ours cannot be merged with; zero: none */
+    struct gs_digest file_key; /* the first key of the key file */
     GS_VEC(struct gs_digest) retired; /* oldest first */
     GS_VEC(struct holder) holders;    /* by id */
     enum trust_level floor;
@@ -70,6 +70,8 @@ void keychain_set_file(struct keychain *k, uint64_t now_ms, uint64_t wall_ms,
                        const struct crypto_keyring *file);
 void keychain_tick(struct keychain *k, uint64_t now_ms, uint64_t wall_ms);
 bool keychain_is_retired(const struct keychain *k, const struct gs_digest *key);
+struct gs_digest keychain_public_hash(const struct mesh_key *key);
+const char *keychain_text(const struct keychain *k, char out[GS_DIGEST_TEXT]); /* of the newest */
 bool keychain_uses_newest(const struct keychain *k);
 uint64_t keychain_number(const struct keychain *k); /* 0: the newest key has no record */
 void keychain_ring(const struct keychain *k, struct crypto_keyring *out); /* wipe it after use */
@@ -94,6 +96,7 @@ void holders_on_hour(struct keychain *k);
 void holders_raise_floor(struct keychain *k, enum trust_level own);
 bool holder_is_up(const struct holder *h);     /* alive or suspect, and not banned */
 bool holder_has_proxy(const struct holder *h); /* also if it is dead, because it may be rebooting */
+bool holder_is_unseen(const struct holder *h); /* only a key record has named it */
 bool holder_has(const struct holder *h, enum key_role role);
 size_t holders_alive(const struct keychain *k);        /* not even suspected */
 size_t holders_without_next(const struct keychain *k); /* alive, but without the NEXT key */
@@ -108,19 +111,17 @@ void rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const
 void rotation_offer(const struct keychain *k, uint64_t flags, struct gs_buf *out);
 
 enum rotation_relation {
-    ROTATION_STALE,      /* nothing new, or void */
-    ROTATION_SAME_KEY,   /* a better record for our newest key */
-    ROTATION_SUCCESSOR,  /* it follows our newest key */
-    ROTATION_FORK,       /* it competes with our record */
-    ROTATION_VOIDS_OURS, /* the same, and it does not list the writer of ours */
-    ROTATION_CONFLICT,   /* neither record lists the other's writer */
+    ROTATION_STALE,     /* nothing new, or void */
+    ROTATION_SAME_KEY,  /* the record of our newest key, which had none */
+    ROTATION_SUCCESSOR, /* it follows our newest key, or wins against it */
+    ROTATION_CROSSED,   /* each record has a ban that the other lacks */
+    ROTATION_CONFLICT,  /* the same, and it bans the writer of ours */
 };
 enum rotation_relation rotation_relation(const struct keychain *k, const struct key_record *theirs);
 /* Acts on an offer of a listed member. */
 void rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
                    const struct key_offer *o);
-/* Does a banned member have the newest key? That happens if two bans cross, and needs another
- * record. */
+/* Have two bans crossed? Then a banned member has the newest key. */
 bool rotation_is_needed(const struct keychain *k);
 /* Copies the bytes of a valid record. */
 void rotation_set_record(struct keychain *k, struct gs_slice bytes);

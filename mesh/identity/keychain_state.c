@@ -91,7 +91,7 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
         return false;
     if (record.len > 0)
         rotation_set_record(k, record);
-    for (uint64_t n = cursor_number(c, KEYS_RETIRED_MAX); n > 0; n--) {
+    for (uint64_t n = cursor_number(c, KEY_ANCESTORS_MAX); n > 0; n--) {
         struct gs_digest hash;
 
         cursor_copy(c, &hash, sizeof(hash));

@@ -4,8 +4,6 @@
 
 #include "mesh/identity/keychain.h"
 
-#define NUMBER_JUMP_MAX 1000000 /* so that a broken member cannot use up the numbers */
-
 void
 rotation_set_record(struct keychain *k, struct gs_slice bytes)
 {
@@ -37,7 +35,7 @@ rotation_is_needed(const struct keychain *k)
         if (m->listing == TRUST_BANNED && key_record_lists(k->record.members, &m->id))
             return true;
     }
-    return false;
+    return k->merging;
 }
 
 /* A node that was let back in is still in the last record's list of banned ones. */
@@ -51,7 +49,19 @@ has_new_ban(const struct keychain *k)
             (holder_has(h, KEY_NEWEST) || !key_record_lists(k->record.banned, &h->member.id)))
             return true;
     }
-    return false;
+    return k->merging;
+}
+
+/* The banned node may have put ids of its own into an earlier record. */
+static void
+unlist_unseen(struct keychain *k)
+{
+    for (size_t i = 0; i < k->holders.count; i++) {
+        struct holder *h = &k->holders.items[i];
+
+        if (h->member.listing == TRUST_LISTED && holder_is_unseen(h))
+            h->member.listing = TRUST_UNLISTED;
+    }
 }
 
 static struct gs_slice
@@ -79,19 +89,18 @@ void
 rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key)
 {
     bool bans = has_new_ban(k);
-    struct key_record r = { .number = k->record.number + 1,
-                            .bans = k->record.bans + bans,
+    struct key_record r = { .number = k->record.number + (k->record.number < UINT64_MAX),
                             .time_ms = wall_ms };
     struct gs_buf members, banned, bytes;
-    size_t ancestors;
 
     keychain_install(k, now_ms, wall_ms, key);
-    if (bans)
+    if (bans) {
         keychain_revoke_former(k, now_ms);
-    ancestors = k->retired.count < KEY_ANCESTORS_MAX ? k->retired.count : KEY_ANCESTORS_MAX;
+        unlist_unseen(k);
+    }
     r.key = k->keys[0].hash;
-    r.ancestors =
-        gs_slice(&k->retired.items[k->retired.count - ancestors], ancestors * sizeof(r.key));
+    r.ban_key = bans ? r.key : k->record.ban_key;
+    r.ancestors = gs_slice(k->retired.items, k->retired.count * sizeof(r.key));
     r.members = put_ids(k, TRUST_LISTED, &members);
     r.banned = put_ids(k, TRUST_BANNED, &banned);
     gs_buf_init(&bytes, DOOR_OFFER_MAX);
@@ -104,33 +113,34 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
 
 /* ---- records of other nodes ---- */
 
+/* A key whose record lacks our last ban is never taken, because the banned node may have it. */
+static enum rotation_relation
+compete(const struct key_record *ours, const struct key_record *theirs)
+{
+    bool they_know = key_record_knows_ban(theirs, ours),
+         we_know = key_record_knows_ban(ours, theirs);
+
+    if (they_know)
+        return !we_know || key_record_cmp(theirs, ours) > 0 ? ROTATION_SUCCESSOR : ROTATION_STALE;
+    if (we_know)
+        return ROTATION_STALE;
+    if (!key_record_lists(theirs->members, &ours->writer))
+        return ROTATION_CONFLICT;
+    return key_record_lists(ours->members, &theirs->writer) ? ROTATION_CROSSED : ROTATION_STALE;
+}
+
 enum rotation_relation
 rotation_relation(const struct keychain *k, const struct key_record *theirs)
 {
-    const struct key_record *ours = &k->record;
-    bool theirs_counts, ours_counts;
+    bool from_file = keychain_number(k) == 0;
 
-    if (theirs->number == 0 || theirs->number > ours->number + NUMBER_JUMP_MAX)
+    if (theirs->number == 0 || key_record_follows(&k->record, &theirs->key))
         return ROTATION_STALE;
     if (gs_digest_eq(&theirs->key, &k->keys[0].hash))
-        return keychain_number(k) == 0 || key_record_cmp(theirs, ours) > 0 ? ROTATION_SAME_KEY
-                                                                           : ROTATION_STALE;
-    if (keychain_number(k) == 0) /* the key is from the file */
-        return key_record_follows(theirs, &k->keys[0].hash) ||
-                       (theirs->number > KEY_ANCESTORS_MAX && !keychain_is_retired(k, &theirs->key))
-                   ? ROTATION_SUCCESSOR
-                   : ROTATION_STALE;
-    if (key_record_follows(ours, &theirs->key))
-        return ROTATION_STALE;
-    if (key_record_follows(theirs, &ours->key) || theirs->number > ours->number + KEY_ANCESTORS_MAX)
+        return from_file ? ROTATION_SAME_KEY : ROTATION_STALE;
+    if (key_record_follows(theirs, &k->keys[0].hash))
         return ROTATION_SUCCESSOR;
-    if (ours->number > theirs->number + KEY_ANCESTORS_MAX)
-        return ROTATION_STALE;
-    theirs_counts = key_record_lists(ours->members, &theirs->writer);
-    ours_counts = key_record_lists(theirs->members, &ours->writer);
-    if (theirs_counts)
-        return ours_counts ? ROTATION_FORK : ROTATION_VOIDS_OURS;
-    return ours_counts ? ROTATION_STALE : ROTATION_CONFLICT;
+    return from_file ? ROTATION_STALE : compete(&k->record, theirs);
 }
 
 static void
@@ -140,58 +150,49 @@ add_holders(struct keychain *k, struct gs_slice ids)
         (void)holders_put(k, (const struct gs_id *)(ids.ptr + at));
 }
 
-/* A ban that the winner lacks still holds: the winner's list is cut down to that of the loser. */
+/* The next record follows both keys, and lists the members that both records list. */
 static void
-intersect(struct keychain *k, const struct key_record *winner, const struct key_record *loser)
+intersect(struct keychain *k, const struct key_record *theirs)
 {
-    bool lacks_ban = false;
-
-    for (size_t at = 0; at < loser->banned.len; at += sizeof(struct gs_id))
-        lacks_ban |=
-            key_record_lists(winner->members, (const struct gs_id *)(loser->banned.ptr + at));
-    for (size_t i = 0; lacks_ban && i < k->holders.count; i++) {
+    for (size_t i = 0; i < k->holders.count; i++) {
         struct trust_member *m = &k->holders.items[i].member;
 
-        if (key_record_lists(winner->members, &m->id) && !key_record_lists(loser->members, &m->id))
+        if (m->listing == TRUST_LISTED && !key_record_lists(theirs->members, &m->id))
             m->listing = TRUST_BANNED;
     }
+    keychain_retire(k, &theirs->ban_key);
+    keychain_retire(k, &theirs->key);
+    k->merging = true;
     k->changed |= KEYCHAIN_MEMBERS | KEYCHAIN_STATE;
 }
 
 static enum trust_listing
-listing_by(const struct keychain *k, const struct trust_member *m, const struct key_record *r,
-           enum rotation_relation relation)
+listing_by(const struct keychain *k, const struct trust_member *m, const struct key_record *r)
 {
-    bool lifted = relation == ROTATION_VOIDS_OURS ||
-                  (relation != ROTATION_FORK && key_record_lists(k->record.banned, &m->id));
+    bool ban_is_pending = m->listing == TRUST_BANNED && !key_record_lists(k->record.banned, &m->id);
 
     if (key_record_lists(r->members, &m->id))
-        return m->listing == TRUST_BANNED && !lifted ? TRUST_BANNED : TRUST_LISTED;
+        return ban_is_pending ? TRUST_BANNED : TRUST_LISTED;
     if (m->listing == TRUST_BANNED || key_record_lists(r->banned, &m->id))
         return TRUST_BANNED;
-    /* A node that joined on the losing side of a partition is not locked out by a plain
-     * rotation. */
-    return relation == ROTATION_FORK && r->bans == k->record.bans ? m->listing : TRUST_UNLISTED;
+    /* A plain rotation does not lock out a member that its writer had not heard of. */
+    return key_record_knows_ban(&k->record, r) ? m->listing : TRUST_UNLISTED;
 }
 
 static void
-adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_offer *o,
-      enum rotation_relation relation)
+adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_offer *o)
 {
     const struct key_record *r = &o->record;
-    bool bans = r->bans > k->record.bans;
+    bool bans = !key_record_knows_ban(&k->record, r);
 
-    for (size_t i = 0; i < k->holders.count; i++) {
-        struct trust_member *m = &k->holders.items[i].member;
-        enum trust_listing listing = listing_by(k, m, r, relation);
-
-        bans = bans || (listing == TRUST_BANNED && m->listing == TRUST_LISTED);
-        m->listing = listing;
-    }
+    add_holders(k, r->members);
+    add_holders(k, r->banned);
+    for (size_t i = 0; i < k->holders.count; i++)
+        k->holders.items[i].member.listing = listing_by(k, &k->holders.items[i].member, r);
     for (size_t at = 0; at < r->ancestors.len; at += sizeof(struct gs_digest))
         keychain_retire(k, (const struct gs_digest *)(r->ancestors.ptr + at));
     rotation_set_record(k, r->bytes);
-    if (relation == ROTATION_SAME_KEY)
+    if (gs_digest_eq(&r->key, &k->keys[0].hash))
         holders_on_keys(k);
     else
         keychain_install(k, now_ms, wall_ms, o->key);
@@ -205,19 +206,18 @@ void
 rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
               const struct key_offer *o)
 {
-    enum rotation_relation relation = rotation_relation(k, &o->record);
-
-    if (relation == ROTATION_CONFLICT)
+    switch (rotation_relation(k, &o->record)) {
+    case ROTATION_STALE:
+        break;
+    case ROTATION_SAME_KEY:
+    case ROTATION_SUCCESSOR:
+        adopt(k, now_ms, wall_ms, o);
+        break;
+    case ROTATION_CROSSED:
+        intersect(k, &o->record);
+        break;
+    case ROTATION_CONFLICT:
         k->rival = *from;
-    if (relation == ROTATION_CONFLICT || relation == ROTATION_STALE)
-        return;
-    if (relation == ROTATION_FORK && key_record_cmp(&o->record, &k->record) < 0) {
-        intersect(k, &k->record, &o->record);
-        return;
+        break;
     }
-    add_holders(k, o->record.members);
-    add_holders(k, o->record.banned);
-    if (relation == ROTATION_FORK)
-        intersect(k, &o->record, &k->record);
-    adopt(k, now_ms, wall_ms, o, relation);
 }

@@ -4,7 +4,7 @@
 #include "mesh/identity/keychain.h"
 #include "tests/fuzz/fuzz.h"
 
-#define HASH_AT 45 /* in a record; the writer's public key follows */
+#define HASH_AT 37 /* in a record; the writer's public key follows */
 
 static struct crypto_node_key self = { .seed = { 1 } }, writer = { .seed = { 2 } };
 
@@ -12,7 +12,7 @@ static void
 take_signed(struct keychain *k, struct gs_slice body)
 {
     static const uint8_t key[CRYPTO_KEY_BYTES] = { 3 };
-    struct gs_digest hash = crypto_digest(gs_slice(key, sizeof(key)));
+    struct gs_digest hash = key_record_hash(key);
     uint8_t signature[CRYPTO_SIGNATURE_BYTES];
     struct key_offer o = { .key = key };
     struct gs_buf bytes;

@@ -96,6 +96,11 @@ files_must_match_each_other(void **state)
     assert_true(credentials_leaf(c, 0, &info));
     assert_int_equal(info.not_after_ms, 5000);
     credentials_unref(c);
+    c = parse(chain, 2,
+              cert_pem(&(struct cert){ .key = 1, .issuer = 1, .not_after_ms = 3000 }).text);
+    assert_true(credentials_leaf(c, 0, &info));
+    assert_int_equal(info.not_after_ms, 3000);
+    credentials_unref(c);
 }
 
 static void

@@ -3,6 +3,8 @@
 
 #include <stdatomic.h>
 
+#include <gossamer/clock.h>
+
 #include "mesh/base/tls/parts.h"
 
 static struct credentials *
@@ -231,11 +233,25 @@ read_bundle(struct credentials *c, struct gs_slice bytes)
     return true;
 }
 
+/* A bundle may have an expired root and its renewed copy. */
+static enum reason
+find_root(const struct credentials *c, struct svid *s)
+{
+    struct credentials_info info;
+    struct gs_digest root;
+    enum reason r = svid_verify(c, s, gs_clock_wall_ms(), &root);
+
+    if (r != REASON_NONE)
+        r = svid_verify(c, s, 0, &root);
+    if (r == REASON_NONE && credentials_root(c, (size_t)credentials_find_root(c, &root), &info))
+        s->root_not_after_ms = info.not_after_ms;
+    return r;
+}
+
 static gs_err
 read_svid(struct credentials *c, const struct credentials_svid *from, struct svid *s,
           struct gs_why *why)
 {
-    struct gs_digest root;
     enum reason r;
 
     s->chain = read_certificates(from->chain);
@@ -250,8 +266,7 @@ read_svid(struct credentials *c, const struct credentials_svid *from, struct svi
         return gs_refuse(why, GS_E_INVALID, "the bundle is damaged, or is not PEM or DER");
     if (X509_check_private_key(s->leaf, s->key) != 1)
         return gs_refuse(why, GS_E_INVALID, "the key does not belong to the certificate");
-    if ((r = svid_check(s->leaf, &s->id)) != REASON_NONE ||
-        (r = svid_verify(c, s, 0, &root)) != REASON_NONE)
+    if ((r = svid_check(s->leaf, &s->id)) != REASON_NONE || (r = find_root(c, s)) != REASON_NONE)
         return gs_refuse(why, GS_E_INVALID, "%s", reason_info(r)->text);
     if (!c->domain)
         c->domain = gs_slice_dup(svid_domain(s->id));
@@ -317,6 +332,8 @@ credentials_leaf(const struct credentials *c, size_t index, struct credentials_i
     if (!s)
         return false;
     describe(s->leaf, out);
+    if (s->root_not_after_ms > 0 && s->root_not_after_ms < out->not_after_ms)
+        out->not_after_ms = s->root_not_after_ms;
     (void)snprintf(out->name, sizeof(out->name), "%s", s->id);
     for (int i = 0; i < sk_X509_num(s->chain); i++) {
         uint64_t not_after_ms = svid_time_ms(X509_get0_notAfter(sk_X509_value(s->chain, i)));

@@ -48,6 +48,7 @@ struct svid {
     STACK_OF(X509) * chain; /* intermediates; may be NULL */
     EVP_PKEY *key;
     char *id;
+    uint64_t root_not_after_ms; /* 0: not known */
 };
 
 void svid_fini(struct svid *s);

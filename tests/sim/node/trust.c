@@ -292,7 +292,7 @@ a_banned_node_fights_back(struct mesh *m)
     mesh_until(m, share_key(m, 4));
 }
 
-/* A node that was away hears of two keys, and one is the banned node's. */
+/* A node that was away hears of two keys, and the banned node's comes first. */
 static void
 a_node_misses_a_ban(struct mesh *m)
 {
@@ -300,9 +300,9 @@ a_node_misses_a_ban(struct mesh *m)
     mesh_run(m, SECOND);
     node_kill(&m->nodes[2]);
     post(m, 0, BAN "n3");
-    post(m, 3, BAN "n0,n1");
     run_a_while(m, 10000);
     node_start(&m->nodes[2]);
+    post(m, 3, m->setup.seed % 2 ? BAN "n0,n1" : ROTATE);
     mesh_run(m, 15 * SECOND);
     expect_cut_off(m, 3);
 }
