@@ -23,14 +23,43 @@ limit_of(const struct worker *w)
            << 20;
 }
 
-/* Connections and requests have a fixed size. They leave less for buffers, but are not refused
- * because of it: only a part of the limit is charged for them. Returns what the worker holds. */
+static size_t
+fixed_bytes_of(const struct worker *w)
+{
+    return w->counters.connections_open * CONNECTION_BYTES +
+           w->counters.exchanges_open * REQUEST_BYTES;
+}
+
+/* Connections and requests have a fixed size, and shedding buffers does not free it. So only a
+ * part of the limit is charged for them, and budget_admits() limits the rest. */
+static size_t
+charged_max(const struct worker *w)
+{
+    return limit_of(w) / 8 * 3 / w->opts->workers;
+}
+
+bool
+budget_admits(struct worker *w, uint32_t alike)
+{
+    size_t max = charged_max(w), limit = limit_of(w), total;
+
+    if (w->budget.fixed_bytes < max &&
+        fixed_bytes_of(w) > w->budget.fixed_bytes + BUDGET_STEP_BYTES)
+        budget_update(w);
+    total = atomic_load(proxy_held(w->proxy));
+    for (uint32_t i = 0; i < w->opts->workers; i++) {
+        size_t bytes = fixed_bytes_of(proxy_worker(w->proxy, i));
+
+        total += bytes > max ? bytes - max : 0;
+    }
+    return total < (alike > BUDGET_FEW_REQUESTS ? limit : limit + limit / 16);
+}
+
+/* Returns what the worker holds. */
 static size_t
 charge_fixed(struct worker *w)
 {
-    size_t bytes = w->counters.connections_open * CONNECTION_BYTES +
-                   w->counters.exchanges_open * REQUEST_BYTES;
-    size_t max = limit_of(w) / 8 * 3 / w->opts->workers;
+    size_t bytes = fixed_bytes_of(w), max = charged_max(w);
 
     w->loop->blocks.held_bytes -= w->budget.fixed_bytes;
     w->budget.fixed_bytes = bytes < max ? bytes : max;

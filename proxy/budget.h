@@ -4,7 +4,7 @@
  *     above 1/2   tight: small reads and windows; no mirrors, no large bodies kept for retries, no
  *                 new streams of strangers
  *     above 7/8   connections are closed until 3/4 is left
- *     at 1        full: new streams and large heads are refused
+ *     at 1        full: new streams, requests and large heads are refused
  *
  * Each loop counts in its gs_block_pool. Workers share their sums only in steps. */
 #pragma once
@@ -39,6 +39,10 @@ void budget_start(struct worker *w);
 void budget_stop(struct worker *w);
 /* Call when the limit, or the use by other workers, may have changed. Closes nothing at once. */
 void budget_update(struct worker *w);
+#define BUDGET_FEW_REQUESTS 256 /* in flight on one worker; these are always admitted */
+/* May one more request start? alike: those in flight of the same caller and subset. Others are
+ * refused later than the callers that fill the budget. */
+bool budget_admits(struct worker *w, uint32_t alike);
 /* For mesh_in_list_holders(): shed(link) would free this much. */
 void budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
                        struct gs_list *link, void (*shed)(struct gs_list *link));

@@ -688,6 +688,11 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         return &x->request;
     }
     charge(x);
+    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
+        !budget_admits(w, x->cell ? x->cell->active : 0)) {
+        exchange_fail(x, REASON_MEMORY, NULL);
+        return &x->request;
+    }
     if (!h->idempotent)
         llm_on_request(x);
     fault = rule_fault(route->rule, &w->loop->rng);

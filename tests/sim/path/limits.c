@@ -273,7 +273,24 @@ large_transfers_share_the_budget(struct mesh *m)
         expect(m, calls[i]->status == 200 && !calls[i]->cut);
 }
 
+static void
+hanging_requests_are_limited(struct mesh *m)
+{
+    const struct call *last = NULL;
+
+    for (int i = 0; i < 500; i++) {
+        last = ask_start(m, &(struct ask){ .method = "POST", .how = "late:2000" });
+        mesh_run(m, MS);
+    }
+    expect(m, last->status == 503 && strstr(last->proxy_status, "buffer_mb"));
+    expect(m, m->calls_open > 256 && m->calls_open < 400);
+    mesh_until(m, m->calls_open == 0);
+    expect(m, get(m)->status == 200);
+}
+
 const struct scenario_of_path limit_scenarios[] = {
+    { "budget.hanging_requests_are_limited", hanging_requests_are_limited, .where = ONLY_HERE,
+      .setup = { SMALL_BUDGET } },
     { "budget.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_BUDGET } },
     { "budget.large_transfers_share_it", large_transfers_share_the_budget,
       .setup = { SMALL_BUDGET } },
