@@ -30,31 +30,25 @@ gossip_revoke_keys(struct gossip *g, uint32_t newest, const struct gs_id *sender
     qsort(r->senders, count, sizeof(*r->senders), compare);
 }
 
-static bool
-is_listed(const struct revocation *r, uint64_t id)
+void
+gossip_hold_policy(struct gossip *g)
 {
-    return bsearch(&id, r->senders, r->count, sizeof(*r->senders), compare) != NULL;
+    g->revocation.holds_policy = true;
 }
 
-/* The banned node can use the name of any sender. So none may change policy, or report that a
- * member has left. */
+/* The banned node can use the name of any sender, so none may change policy. */
 bool
 revocation_refuses(const struct revocation *r, const struct session_packet *o,
                    const struct wire_packet *p)
 {
     struct wire_record w;
-    struct wire_claim_at at = { 0 };
-    struct wire_claim c;
 
-    if (!r->senders || o->key == r->newest)
+    if (!r->holds_policy && (!r->senders || o->key == r->newest))
         return false;
     for (size_t i = 0; i < p->record_count; i++) {
         if (wire_read_record(p->records[i], &w) != GS_E_OK || w.r.class == GOSSIP_OPERATOR)
             return true;
     }
-    while (wire_next_claim(p, &at, &c)) {
-        if (c.state == GOSSIP_LEFT && is_listed(r, short_id(&c.id)))
-            return true;
-    }
-    return !is_listed(r, o->sender);
+    return !r->holds_policy &&
+           !bsearch(&o->sender, r->senders, r->count, sizeof(*r->senders), compare);
 }

@@ -9,6 +9,7 @@ struct revocation {    /* zeroed: no key is revoked */
     uint32_t newest;   /* id of the only key that is not */
     uint64_t *senders; /* short ids that may use the others, ascending; owned */
     size_t count;
+    bool holds_policy; /* under all keys */
 };
 
 /* Must the packet be refused? Anti-entropy later repairs what an honest sender loses by that. */

@@ -378,6 +378,7 @@ start_gossip(struct running *r, bool one_thread)
                                      .arg = r,
                                      .seed = gs_rng_seed_from_system() };
 
+    identity_prepare(r->node.identity, r->core);
     r->core = NULL;
     r->sockets = (struct gossip_sockets){ -1, -1, { 0 } };
     r->node.peers.gossip = gossip_loop_start(&o);

@@ -91,6 +91,7 @@ uint64_t gossip_key_used_ms(const struct gossip *g, const uint8_t *key);
  * senders. Copies them. senders NULL: all keys count again. */
 void gossip_revoke_keys(struct gossip *g, uint32_t newest, const struct gs_id *senders,
                         size_t count);
+void gossip_hold_policy(struct gossip *g); /* accept none until gossip_revoke_keys() */
 /* Treat a banned member as if it had left. Does nothing if it is unknown. */
 void gossip_expel(struct gossip *g, uint64_t now_ms, const struct gs_id *id);
 

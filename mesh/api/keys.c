@@ -143,7 +143,7 @@ put_missing(struct json_out *j, const struct keychain *k)
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct holder *h = &k->holders.items[i];
 
-        if (h->member.listing != TRUST_LISTED || !h->in_gossip)
+        if (h->member.listing != TRUST_LISTED || !h->in_gossip || h->state == GOSSIP_LEFT)
             continue;
         if (holder_has(h, KEY_NEWEST)) {
             confirmed++;

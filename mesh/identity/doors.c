@@ -47,7 +47,8 @@ struct doors {
         struct letter votes[ASKED_MAX];
     } round;
     bool locked_out;
-    bool away; /* it may have missed a ban, and no member has responded since */
+    bool starting; /* see doors_is_starting() */
+    bool away;     /* it may have missed a ban, and no member has responded since */
     uint64_t malformed;
     struct gs_wake *wake; /* NULL: closed */
     pthread_mutex_t inbox_lock;
@@ -110,6 +111,7 @@ on_offer(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struc
         d->malformed++;
         return false;
     }
+    doors_tick(d); /* after a pause, input comes before timers */
     if (needs_majority(d, from, o))
         return true;
     take(d, from, o);
@@ -200,6 +202,11 @@ on_response(struct doors *d, const struct door *door, struct gs_slice received)
     if (received.len > 0 && on_offer(d, &door->peer, received, &o))
         add_vote(r, &door->peer, received);
     decided = count_votes(d);
+    /* Of two members, at most one is banned. */
+    if (d->starting && (r->open == 0 || (decided && r->responses > 1))) {
+        d->starting = false;
+        d->o.changed(d->o.arg);
+    }
     if (r->open > 0)
         return;
     if (!decided)
@@ -358,9 +365,24 @@ ask_now(struct doors *d, const struct gs_id *first)
 }
 
 void
+doors_start(struct doors *d)
+{
+    d->ticked_ms = d->o.loop->now_ms;
+    on_ask(&d->ask);
+    d->may_ask_ms = 0;
+    d->away = d->starting = d->round.open > 0;
+}
+
+bool
+doors_is_starting(const struct doors *d)
+{
+    return d->starting;
+}
+
+void
 doors_tick(struct doors *d)
 {
-    bool paused = d->ticked_ms == 0 || d->o.loop->now_ms > d->ticked_ms + PAUSE_MS;
+    bool paused = d->o.loop->now_ms > d->ticked_ms + PAUSE_MS;
 
     d->ticked_ms = d->o.loop->now_ms;
     if (holders_listed(d->o.keychain) == 0 || (!paused && holders_alive(d->o.keychain) > 0))

@@ -107,13 +107,10 @@ static void
 update_listing(struct keychain *k, struct holder *h)
 {
     enum trust_listing was = h->member.listing;
-    bool left = h->in_gossip && h->state == GOSSIP_LEFT;
 
-    if (left && was == TRUST_LISTED)
-        h->member.listing = TRUST_UNLISTED;
-    else if (!left && holder_has(h, KEY_NEWEST) &&
-             (was != TRUST_BANNED ||
-              (!k->merging && !key_record_lists(k->record.members, &h->member.id))))
+    if (holder_has(h, KEY_NEWEST) &&
+        (was != TRUST_BANNED ||
+         (!k->merging && !key_record_lists(k->record.members, &h->member.id))))
         h->member.listing = TRUST_LISTED;
     /* After a restart, members from the disk count as live until gossip reports otherwise. */
     h->member.live =
@@ -195,6 +192,8 @@ holders_on_forgotten(struct keychain *k, const struct gs_id *id)
     update_listing(k, h);
 }
 
+/* A member that has left stays listed for a while, because a banned node reports all others as
+ * left. */
 void
 holders_on_hour(struct keychain *k)
 {
@@ -204,7 +203,10 @@ holders_on_hour(struct keychain *k)
         if (h->in_gossip)
             continue;
         k->changed |= KEYCHAIN_STATE;
-        if (++h->absent_hours > HOLDER_KEPT_HOURS || h->member.listing == TRUST_UNLISTED)
+        if (++h->absent_hours > (h->state == GOSSIP_LEFT && h->member.listing == TRUST_LISTED
+                                     ? 1
+                                     : HOLDER_KEPT_HOURS) ||
+            h->member.listing == TRUST_UNLISTED)
             remove_holder(k, i);
     }
 }

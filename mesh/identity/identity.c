@@ -273,7 +273,8 @@ identity_update(struct identity *i)
         /* Accept a key before announcing it: others use it as soon as all have announced it. */
         if (changed || reissued)
             i->o.on_trust(i->o.arg);
-        if (changed & KEYCHAIN_KEYS) {
+        if ((changed & KEYCHAIN_KEYS) || (i->holds_policy && !doors_is_starting(i->doors))) {
+            i->holds_policy = false;
             call_gossip(i, i->trust);
             gs_loop_arm(loop_of(i), &i->tick, BUSY_TICK_MS);
         }
@@ -397,8 +398,7 @@ is_rotation_due(const struct identity *i)
     if (every_ms == 0 || i->floor_ms == 0 || gs_clock_wall_ms() < k->since_wall_ms + every_ms)
         return false;
     for (size_t n = 0; n < k->holders.count; n++)
-        members +=
-            k->holders.items[n].in_gossip && k->holders.items[n].member.listing == TRUST_LISTED;
+        members += k->holders.items[n].in_gossip && k->holders.items[n].state != GOSSIP_LEFT;
     return 2 * (holders_alive(k) + 1) > members && holders_waiting(k) == 0 &&
            identity_may_rotate(i, &(struct identity_rotation){ 0 }, NULL) == GS_E_OK;
 }
@@ -436,8 +436,10 @@ on_tick(struct gs_timer *t)
         i->hour_ms = now_ms + HOUR_MS;
         holders_on_hour(k);
     }
-    if (k->key_count > 1)
-        call_gossip(i, NULL);
+    if (k->key_count > 1 ||
+        i->holds_policy) /* members that hang delay the start by one tick at most */
+        call_gossip(i, i->holds_policy ? i->trust : NULL);
+    i->holds_policy = false;
     doors_tick(i->doors);
     identity_update(i);
     issued_tick(i);
@@ -475,13 +477,24 @@ identity_new(const struct identity_options *o, struct identity **out, struct gs_
     return i->level == TRUST_ISSUED ? issued_start(i, why) : GS_E_OK;
 }
 
+/* A node that was banned during this node's absence still shares its key. This node must not carry
+ * that node's policy into the mesh. */
+void
+identity_prepare(struct identity *i, struct gossip *core)
+{
+    identity_update(i);
+    doors_start(i->doors);
+    i->holds_policy = doors_is_starting(i->doors);
+    if (i->holds_policy)
+        gossip_hold_policy(core);
+}
+
 void
 identity_start(struct identity *i)
 {
     i->phase = IDENTITY_RUNNING;
     i->hour_ms = loop_of(i)->now_ms + HOUR_MS;
     gs_loop_arm(loop_of(i), &i->tick, TICK_MS);
-    doors_tick(i->doors);
     identity_update(i);
 }
 

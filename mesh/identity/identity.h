@@ -9,6 +9,7 @@
 #include "mesh/identity/keychain.h"
 
 struct config;
+struct gossip;
 struct gossip_event;
 struct journal;
 struct peers;
@@ -36,6 +37,7 @@ struct identity { /* read-only outside this folder, except `watches` */
     struct keychain keychain;
     struct trust *trust;
     struct doors *doors;
+    bool holds_policy; /* gossip accepts none yet, because the key may have been revoked */
     struct gs_list watches;
     struct gs_timer tick;
     struct gs_defer update;
@@ -60,7 +62,8 @@ struct identity { /* read-only outside this folder, except `watches` */
  * returns  GS_E_INVALID, GS_E_IO: why has the file and a hint */
 gs_err identity_new(const struct identity_options *o, struct identity **out, struct gs_why *why)
     GS_MUST_CHECK;
-void identity_start(struct identity *i); /* once gossip runs */
+void identity_prepare(struct identity *i, struct gossip *core); /* just before gossip runs */
+void identity_start(struct identity *i);                        /* once gossip runs */
 void identity_close(struct identity *i); /* after the workers have stopped; accepts NULL */
 void identity_free(struct identity *i);  /* after the loop has ended; accepts NULL */
 

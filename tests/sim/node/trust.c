@@ -35,8 +35,8 @@ static bool
 share_key(const struct mesh *m, uint32_t count)
 {
     for (uint32_t i = 0; i < m->node_count; i++) {
-        if (m->nodes[i].process &&
-            (has_same_key(m, 0, i) != (i < count) || !keychain_uses_newest(keys_of(m, i))))
+        if (m->nodes[i].process && (has_same_key(m, 0, i) != (i < count) ||
+                                    (i < count && !keychain_uses_newest(keys_of(m, i)))))
             return false;
     }
     return true;
@@ -296,14 +296,41 @@ a_banned_node_fights_back(struct mesh *m)
 static void
 a_node_misses_a_ban(struct mesh *m)
 {
+    struct apply write = { NULL }, revenge = { NULL };
+    uint64_t policy;
+
     converge_within(m, 10 * SECOND);
     mesh_run(m, SECOND);
     node_kill(&m->nodes[2]);
     post(m, 0, BAN "n3");
+    policy = process_policy(m->nodes[0].process);
+    apply_start(&write, &m->nodes[3], whole_split(50, 50));
     run_a_while(m, 10000);
+    trouble_hang(m, 0, true);
+    trouble_hang(m, 1, true);
     node_start(&m->nodes[2]);
-    post(m, 3, m->setup.seed % 2 ? BAN "n0,n1" : ROTATE);
+    mesh_run(m, 800 * MS);
+    operator_post(&revenge, &m->nodes[3], m->setup.seed % 2 ? BAN "n0,n1" : ROTATE, "");
+    mesh_run(m, 100 * MS);
+    trouble_hang(m, 0, false);
+    trouble_hang(m, 1, false);
     mesh_run(m, 15 * SECOND);
+    expect_cut_off(m, 3);
+    expect(m, write.over && process_policy(m->nodes[0].process) == policy);
+}
+
+/* It hears from the banned node that all others have left. */
+static void
+a_paused_node_misses_a_ban(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, SECOND);
+    trouble_hang(m, 2, true);
+    post(m, 0, BAN "n3");
+    post(m, 3, BAN "n0,n1");
+    run_a_while(m, 10000);
+    trouble_hang(m, 2, false);
+    mesh_run(m, 25 * SECOND);
     expect_cut_off(m, 3);
 }
 
@@ -431,7 +458,8 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(the_key_file_is_replaced, 3, MESH, 1),
     SCENARIO(clocks_jump, 3, MESH ", rotate_every: 30d", 1),
     SCENARIO(a_banned_node_fights_back, 4, MESH, 2),
-    SCENARIO(a_node_misses_a_ban, 4, MESH, 1),
+    SCENARIO(a_node_misses_a_ban, 4, MESH, 2),
+    SCENARIO(a_paused_node_misses_a_ban, 4, MESH, 1),
     SCENARIO(two_bans_cross, 5, MESH, 1),
     SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
     SCENARIO(modes_are_mixed, 3, OFF, 2),

@@ -60,7 +60,7 @@ identity_of(const struct node *n)
 
     if (n->identity || s->identity)
         return n->identity ? n->identity : s->identity;
-    return s->seed % 4 == 1 ? "mode: mesh" : "mode: off";
+    return s->seed % 4 == 2 ? "mode: mesh" : "mode: off"; /* --seed 1 has TLS */
 }
 
 static void
