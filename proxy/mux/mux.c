@@ -90,7 +90,7 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint3
 #define FRAME_HEAD_BYTES 9
 #define FRAME_BYTES_USUAL 16384 /* RFC 9113 4.2 */
 /* The receiver makes one system call for each frame of a body. */
-#define FRAME_BYTES_LARGE (LOOP_SCRATCH_BYTES - FRAME_HEAD_BYTES)
+#define FRAME_BYTES_LARGE LOOP_SCRATCH_BYTES
 
 /* nghttp2 limits the result by the windows and by the peer's settings. */
 static ssize_t
@@ -109,6 +109,24 @@ on_read_length(nghttp2_session *session, uint8_t type, int32_t id, int32_t sessi
                : FRAME_BYTES_USUAL;
 }
 
+/* TLS encrypts the blocks where they are, which saves a copy. */
+static void
+write_large_frame(struct mux *m, struct mux_stream *ms, size_t length)
+{
+    struct iovec iov[FRAME_BYTES_LARGE / BLOCK_BYTES + 4] = { { m->loop->scratch,
+                                                                m->output_bytes } };
+    int count = 1 + gs_blocks_iov(&ms->base.queue, iov + 1, GS_COUNT(iov) - 1), used = 1;
+
+    for (size_t left = length; left > 0; left -= iov[used++].iov_len) {
+        GS_ASSERT(used < count);
+        if (iov[used].iov_len > left)
+            iov[used].iov_len = left;
+    }
+    stream_write(m->below, iov, used);
+    m->output_bytes = 0;
+    mux_stream_sent(ms, length);
+}
+
 static int
 on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *framehd, size_t length,
              nghttp2_data_source *source, void *arg)
@@ -120,6 +138,13 @@ on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *fram
     (void)session;
     GS_ASSERT(frame->data.padlen == 0);
     GS_ASSERT(length <= ms->base.queue.bytes);
+    if (length > STREAM_HIGH_BYTES) {
+        if (below_full(m))
+            return NGHTTP2_ERR_WOULDBLOCK;
+        append_output(m, framehd, FRAME_HEAD_BYTES);
+        write_large_frame(m, ms, length);
+        return 0;
+    }
     if (m->output_bytes + FRAME_HEAD_BYTES + length > LOOP_SCRATCH_BYTES) {
         write_output(m);
         if (below_full(m))

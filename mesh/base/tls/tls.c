@@ -346,13 +346,14 @@ encrypt_piece(struct tls *t, const struct iovec *plain)
 
 /* Not inlined, so that small writes do not pay for its stack frame. */
 __attribute__((noinline)) static void
-encrypt_batch(struct tls *t, const struct iovec *plain)
+encrypt_batch(struct tls *t, const struct iovec *iov, int count)
 {
     struct tls_batch batch;
 
     batch.len = 0;
     t->batch = &batch;
-    encrypt_piece(t, plain);
+    for (int i = 0; i < count && !t->failure; i++)
+        encrypt_piece(t, &iov[i]);
     send_batch(t);
     t->batch = NULL;
 }
@@ -364,13 +365,13 @@ tls_write(struct stream *s, const struct iovec *iov, int count)
     struct tls *t = tls_of(s);
 
     GS_ASSERT(t->output == OUTPUT_OPEN);
-    for (int i = 0; i < count; i++) {
-        if (!t->mutual || s->queue.bytes > 0 || !can_encrypt(t))
+    if (!t->mutual || s->queue.bytes > 0 || !can_encrypt(t)) {
+        for (int i = 0; i < count; i++)
             gs_blocks_put(&s->queue, &s->loop->blocks, iov[i].iov_base, iov[i].iov_len);
-        else if (iov[i].iov_len > RECORD_BYTES)
-            encrypt_batch(t, &iov[i]);
-        else
-            encrypt_piece(t, &iov[i]);
+    } else if (count == 1 && iov->iov_len <= RECORD_BYTES) {
+        encrypt_piece(t, iov);
+    } else {
+        encrypt_batch(t, iov, count);
     }
     t->owes_drained = t->owes_drained || s->queue.bytes > STREAM_LOW_BYTES;
     if (!gs_list_linked(&s->dirty))
