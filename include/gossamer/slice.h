@@ -57,6 +57,15 @@ gs_slice_head(struct gs_slice s, size_t n) /* n <= s.len */
     return (struct gs_slice){ s.ptr, n };
 }
 
+static inline int
+gs_hex_value(char c) /* -1: not a hex digit */
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    c |= 32;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
 bool gs_slice_eq_nocase(struct gs_slice a, struct gs_slice b); /* ASCII letters only */
 bool gs_slice_starts(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_ends(struct gs_slice s, struct gs_slice suffix);

@@ -74,15 +74,6 @@ static const struct {
 
 /* ---- requests ---- */
 
-static int
-hex_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 32;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 struct gs_slice
 admin_percent_decode(struct gs_arena *arena, struct gs_slice s)
 {
@@ -90,8 +81,8 @@ admin_percent_decode(struct gs_arena *arena, struct gs_slice s)
     size_t n = 0;
 
     for (size_t i = 0; i < s.len; i++) {
-        int high = s.ptr[i] == '%' && i + 2 < s.len ? hex_value(s.ptr[i + 1]) : -1;
-        int low = high >= 0 ? hex_value(s.ptr[i + 2]) : -1;
+        int high = s.ptr[i] == '%' && i + 2 < s.len ? gs_hex_value(s.ptr[i + 1]) : -1;
+        int low = high >= 0 ? gs_hex_value(s.ptr[i + 2]) : -1;
 
         if (low >= 0) {
             out[n++] = (char)(high * 16 + low);

@@ -1,21 +1,12 @@
 /* path.c - see path.h. Decodes into the output, then removes segments in place. */
 #include <gossamer/path.h>
 
-static int
-hex_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 32;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* The byte that the escape at this position encodes; -1: there is no escape. */
 static int
 escaped(struct gs_slice s, size_t at)
 {
-    int high = s.ptr[at] == '%' && at + 2 < s.len ? hex_value(s.ptr[at + 1]) : -1;
-    int low = high >= 0 ? hex_value(s.ptr[at + 2]) : -1;
+    int high = s.ptr[at] == '%' && at + 2 < s.len ? gs_hex_value(s.ptr[at + 1]) : -1;
+    int low = high >= 0 ? gs_hex_value(s.ptr[at + 2]) : -1;
 
     return low >= 0 ? high * 16 + low : -1;
 }

@@ -243,3 +243,21 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
     gs_arena_fini(&arena);
     return list->count;
 }
+
+int
+ask_command_run(const struct ask_command *c, int argc, char **argv)
+{
+    struct ask a = { .format = CLI_TABLE };
+    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    const struct cli_command cmd = { c->name, "", c->help, table, GS_COUNT(table) };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    ask_open(&a);
+    code = ask_node(&a, c->method, c->path, GS_SLICE_NONE, c->timeout_ms);
+    if (code == CLI_GO_ON && !ask_print_json(&a))
+        (void)printf("%s%s\n", ask_text_or(a.root, c->field, "?"), c->suffix);
+    return ask_close(&a, code);
+}

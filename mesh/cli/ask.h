@@ -37,6 +37,14 @@ gs_err ask_try(struct ask *a, const char *method, const char *path, struct gs_sl
 /* Prints the response if JSON or YAML is wanted. False: text is wanted. */
 bool ask_print_json(const struct ask *a);
 
+struct ask_command { /* one request, and one line of output */
+    const char *name, *help;
+    const char *method, *path;
+    uint64_t timeout_ms;
+    const char *field, *suffix; /* the line: this field of the response, then the suffix */
+};
+int ask_command_run(const struct ask_command *c, int argc, char **argv); /* returns the exit code */
+
 /* ---- paths, in the arena ---- */
 
 /* PATH?name=value or PATH&name=value, encoded; the same path if the value is NULL. */

@@ -34,26 +34,18 @@ generate(int argc, char **argv)
 static int
 export_key(int argc, char **argv)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
+    static const struct ask_command command = {
         .name = "keys export",
-        .operands = "",
         .help = "Print the current mesh key. New nodes need it as their gossip.key_file.\n"
                 "Anyone with this key can join your mesh. Keep the file secret.",
-        .options = table,
-        .option_count = GS_COUNT(table),
+        .method = "GET",
+        .path = "/api/v1/keys/export",
+        .timeout_ms = ASK_MS,
+        .field = "key",
+        .suffix = "",
     };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, "GET", "/api/v1/keys/export", GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        (void)printf("%s\n", ask_text_or(a.root, "key", ""));
-    return ask_close(&a, code);
+    return ask_command_run(&command, argc, argv);
 }
 
 /* ---- rotate and ban ---- */

@@ -7,26 +7,18 @@
 int
 cmd_leave(int argc, char **argv)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
+    static const struct ask_command command = {
         .name = "leave",
-        .operands = "",
         .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
                 "others forget its services at once. To restart a node, send it SIGTERM instead.",
-        .options = table,
-        .option_count = GS_COUNT(table),
+        .method = "POST",
+        .path = "/api/v1/leave",
+        .timeout_ms = LEAVE_WAIT_MS,
+        .field = "node",
+        .suffix = " has left the mesh and stops",
     };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, "POST", "/api/v1/leave", GS_SLICE_NONE, LEAVE_WAIT_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        (void)printf("%s has left the mesh and stops\n", ask_text_or(a.root, "node", "the node"));
-    return ask_close(&a, code);
+    return ask_command_run(&command, argc, argv);
 }
 
 int
@@ -60,26 +52,18 @@ cmd_forget(int argc, char **argv)
 int
 cmd_open(int argc, char **argv)
 {
-    struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
-    const struct cli_command cmd = {
+    static const struct ask_command command = {
         .name = "open",
-        .operands = "",
         .help =
             "Make this node ready although no node of gossip.join responds. A new node creates\n"
             "a mesh without policy. It still joins an existing mesh later, unless you apply\n"
             "policy first: two meshes that both have policy never merge.",
-        .options = table,
-        .option_count = GS_COUNT(table),
+        .method = "POST",
+        .path = "/api/v1/open",
+        .timeout_ms = ASK_MS,
+        .field = "node",
+        .suffix = " is ready",
     };
-    int operands;
-    int code = cli_parse(&cmd, argc, argv, &operands);
 
-    if (code != CLI_GO_ON)
-        return code;
-    ask_open(&a);
-    code = ask_node(&a, "POST", "/api/v1/open", GS_SLICE_NONE, ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        (void)printf("%s is ready\n", ask_text_or(a.root, "node", "the node"));
-    return ask_close(&a, code);
+    return ask_command_run(&command, argc, argv);
 }

@@ -391,15 +391,6 @@ reject_chunk(const struct h1_guard *g, struct gs_why *why, const char *text)
     return g->responses ? REASON_UPSTREAM_FRAMING : REASON_BAD_FRAMING;
 }
 
-static int
-hex_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 32;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Only in responses. In requests, an application might read them differently from us. */
 static bool
 is_chunk_blank(const struct h1_guard *g, char c)
@@ -410,7 +401,7 @@ is_chunk_blank(const struct h1_guard *g, char c)
 static enum reason
 chunk_size_byte(struct h1_guard *g, char c, struct gs_why *why)
 {
-    int v = hex_value(c);
+    int v = gs_hex_value(c);
 
     if (v >= 0) {
         if (g->digits++ >= CHUNK_SIZE_DIGITS_MAX || g->left > (UINT64_MAX >> 5))
