@@ -3,6 +3,9 @@
  * was read if that held fields of a later version; it reads back as the same, then. */
 #include "tests/fuzz/fuzz.h"
 
+#include <gossamer/alloc.h>
+
+#include "gossip/envelope.h"
 #include "gossip/wire.h"
 
 static struct gs_slice records[WIRE_PACKET_RECORDS_MAX];
@@ -51,10 +54,28 @@ check_node(struct gs_slice bytes)
     gs_buf_fini(&out);
 }
 
+static void
+check_envelope(struct gs_slice bytes)
+{
+    static const uint8_t key[CRYPTO_KEY_BYTES] = { 1 };
+    static struct crypto_aead *aead;
+    struct envelope e;
+    char *plain;
+
+    if (!envelope_read(bytes, &e))
+        return;
+    GS_ASSERT(e.sequence <= PACKET_SEQUENCE_MAX);
+    aead = aead ? aead : crypto_aead_new();
+    plain = gs_alloc(bytes.len - envelope_overhead(e.format) + 1);
+    GS_ASSERT(!envelope_decrypt(aead, &e, key, bytes, plain));
+    gs_free(plain);
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     check_packet(gs_slice(data, size));
+    check_envelope(gs_slice(data, size));
     check_node(gs_slice(data, size));
     return 0;
 }

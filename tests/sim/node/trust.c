@@ -445,6 +445,48 @@ a_certificate_expires_during_a_pause(struct mesh *m)
     expect_no_failure(m, &l);
 }
 
+/* ---- the inbound port ---- */
+
+/* More connections than the gate has places: silent ones, and handshakes that never go on. */
+static void
+a_stranger_floods_the_port(struct mesh *m)
+{
+    struct gs_addr port = proxy_inbound_addr(m->nodes[0].proxy);
+    struct line *lines[1100];
+
+    node_kill(&m->nodes[2]); /* so its address is a stranger's */
+    converge_within(m, 10 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = line_open_from(m, &m->nodes[2], &port);
+        if (i % 2)
+            line_say(lines[i], "\x16\x03");
+    }
+    expect(m, reaches(m, 1, 0) && node_counters(&m->nodes[1]).upstream_connect_failures == 0);
+    expect(m, node_counters(&m->nodes[0]).refused[REASON_TLS_BUSY] > 0);
+    mesh_run(m, 6 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        expect(m, lines[i]->ended && lines[i]->heard == 0);
+        line_close(lines[i]);
+    }
+}
+
+static void
+large_bodies_arrive_in_pieces(struct mesh *m)
+{
+    const struct call *calls[6];
+
+    converge_within(m, 10 * SECOND);
+    machines.split_ppm = 500000;
+    machines.jitter_ns = MS;
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = ask_start(
+            m, &(struct ask){ .method = "POST", .body = 1000000, .how = "bytes:1500000" });
+    mesh_until(m, m->calls_open == 0);
+    expect(m, m->instances[1].asked > 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == 200 && !calls[i]->cut);
+}
+
 /* clang-format off */
 #define SCENARIO(run, count, mode, in_tests)                                                       \
     { "trust." #run, run, .where = ONLY_EVERYWHERE, .seeds = in_tests,                             \
@@ -464,5 +506,7 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
     SCENARIO(modes_are_mixed, 3, OFF, 2),
     SCENARIO(a_certificate_expires_during_a_pause, 2, FILES, 1),
+    SCENARIO(a_stranger_floods_the_port, 3, MESH, 1),
+    SCENARIO(large_bodies_arrive_in_pieces, 2, MESH, 1),
     { NULL },
 };
