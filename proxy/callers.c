@@ -15,6 +15,8 @@ identify_user(const struct outbound_port *port, struct side *downstream, uint32_
 
     if (only > 0 && server_client_uid(downstream) != only - 1)
         *caller = 0;
+    if (only > 0 && server_client_uid(downstream) == GS_UID_NONE)
+        return false;
     if (count == 0 || atomic_load(&owner->user_unknown))
         return true;
     for (uint32_t i = 0; i < count; i++) {
@@ -40,8 +42,9 @@ callers_identify(const struct outbound_port *port, struct side *downstream,
     if (port->exposed && !server_client_is_here(downstream)) {
         route->source.anonymous = true;
         route->source.client = server_client_addr(downstream);
+        route->source.unidentified = route->source.client.family == 0; /* after a reset */
     } else if (!identify_user(port, downstream, &route->caller)) {
-        route->source.anonymous = true;
+        route->source.anonymous = route->source.unidentified = true;
         route->source.client = port->worker->root->settings.address;
     }
 }

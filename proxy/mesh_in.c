@@ -190,8 +190,11 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     route.source.node = &is->link->source;
     if (h->has_own_field) {
         enforce_read_client(h, &route.source);
-        if (!is->link->member) /* it must not choose the address that policies see */
+        if (route.source.anonymous &&
+            !is->link->member) { /* it must not choose what policies see */
             route.source.client = (struct gs_addr){ 0 };
+            route.source.unidentified = true;
+        }
     }
     return exchange_begin(w, downstream, h, &route);
 }

@@ -216,6 +216,7 @@ struct side *egress_begin(struct worker *w, uint32_t caller, struct side *downst
 struct exchange_source {             /* who has sent a request */
     const struct authz_source *node; /* the connection of another node; NULL: route.caller */
     bool anonymous;                  /* it has no principal, whoever forwards the request */
+    bool unidentified;               /* anonymous, but it may have hidden its principal */
     struct gs_addr client;           /* of an anonymous one */
 };
 struct exchange_route { /* destination of a request */

@@ -23,9 +23,9 @@ enum authz_key {
 };
 
 struct authz_value {
-    enum { AUTHZ_EXACT, AUTHZ_PREFIX, AUTHZ_SUFFIX, AUTHZ_TEMPLATE } form; /* "*" is a suffix */
+    enum { AUTHZ_EXACT, AUTHZ_PREFIX, AUTHZ_SUFFIX, AUTHZ_TEMPLATE, AUTHZ_GLOB } form;
     bool own_domain;      /* it began with "cluster.local"; `text` is the rest */
-    struct gs_slice text; /* without the "*" */
+    struct gs_slice text; /* without the "*" of a prefix or suffix; "*" alone is a suffix */
     struct gs_addr addr;  /* a network, or only a port */
     uint8_t bits;         /* of the network */
 };
@@ -80,6 +80,7 @@ struct authz_guard { /* everything that applies to one instance */
 struct authz_source {
     struct gs_slice principal; /* a verified SPIFFE ID; empty: plaintext */
     struct gs_addr addr;       /* family 0: unknown */
+    bool unidentified;         /* it may have hidden its principal */
 };
 
 enum authz_result {

@@ -8,9 +8,10 @@
 enum path_reading {
     PATH_DECODE_SEPARATORS = 1, /* %2F, %5C and %3B act like the characters that they encode */
     PATH_KEEP_BACKSLASH = 2,    /* a backslash is not a slash */
-    PATH_EXACT_DOTS = 4,        /* "..;a" is not ".." */
-    PATH_COUNT_EMPTY = 8,       /* ".." removes the empty segment in "//" */
-    PATH_KEEP_PARENTS = 16,     /* ".." is an ordinary segment */
+    PATH_KEEP_PARAMETERS = 4,   /* ";" is an ordinary character */
+    PATH_EXACT_DOTS = 8,        /* "..;a" is not ".." */
+    PATH_COUNT_EMPTY = 16,      /* ".." removes the empty segment in "//" */
+    PATH_KEEP_PARENTS = 32,     /* ".." is an ordinary segment */
 };
 
 /* Removes the query, parameters (";a"), empty segments and dot segments, and decodes escapes once.

@@ -71,6 +71,10 @@ resolve(char *path, size_t total, unsigned reading, unsigned *matters)
             name.len++;
         while (end < total && path[end] != '/')
             end++;
+        if (at + name.len < end)
+            *matters |= PATH_KEEP_PARAMETERS;
+        if (reading & PATH_KEEP_PARAMETERS)
+            name.len = end - at;
         parent = gs_slice_eq(name, GS_SLICE("..")) && !(reading & PATH_KEEP_PARENTS);
         dots = parent || gs_slice_eq(name, GS_SLICE("."));
         if (dots && at + name.len < end) {

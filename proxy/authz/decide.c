@@ -46,6 +46,25 @@ template_matches(struct gs_slice pattern, struct gs_slice path)
     return path.len == 0;
 }
 
+/* Each '*' stands for any text. */
+static bool
+glob_matches(struct gs_slice pattern, struct gs_slice text)
+{
+    struct gs_slice part;
+
+    if (!gs_slice_cut(&pattern, '*', &part) || !gs_slice_starts(text, part))
+        return false;
+    text = gs_slice_from(text, part.len);
+    while (gs_slice_cut(&pattern, '*', &part) && pattern.ptr) {
+        const char *at = memmem(text.ptr, text.len, part.ptr, part.len);
+
+        if (!at)
+            return false;
+        text = gs_slice_from(text, (size_t)(at - text.ptr) + part.len);
+    }
+    return gs_slice_ends(text, part);
+}
+
 typedef bool (*equal_fn)(struct gs_slice a, struct gs_slice b);
 
 static bool
@@ -53,6 +72,8 @@ text_matches(const struct authz_value *v, struct gs_slice text, equal_fn equal)
 {
     if (v->form == AUTHZ_TEMPLATE)
         return template_matches(v->text, text);
+    if (v->form == AUTHZ_GLOB)
+        return glob_matches(v->text, text);
     if (text.len > v->text.len && v->form == AUTHZ_PREFIX)
         text.len = v->text.len;
     else if (text.len > v->text.len && v->form == AUTHZ_SUFFIX)
@@ -70,9 +91,24 @@ lists_text(const struct authz_condition *c, struct gs_slice text, equal_fn equal
     return false;
 }
 
+/* "/admin;a" is also "/admin" in a reading that keeps parameters. */
 static bool
-lists_identity(const struct authz_condition *c, const struct request *r, struct gs_slice text)
+lists_path(const struct authz_condition *c, struct gs_slice path)
 {
+    size_t last = (size_t)(gs_slice_rfind(path, '/') + 1);
+    ptrdiff_t name_len = gs_slice_find(gs_slice_from(path, last), ';');
+
+    return lists_text(c, path, gs_slice_eq) ||
+           (name_len >= 0 &&
+            lists_text(c, gs_slice_head(path, last + (size_t)name_len), gs_slice_eq));
+}
+
+static bool
+lists_identity(const struct authz_condition *c, bool blocks, const struct request *r,
+               struct gs_slice text)
+{
+    if (r->from->unidentified)
+        return blocks;
     for (uint32_t i = 0; text.len > 0 && i < c->count; i++) {
         const struct authz_value *v = &c->values[i];
 
@@ -132,22 +168,45 @@ is_blocklist(const struct authz_policy *p, const struct authz_condition *c)
     return (p->action == AUTHZ_ALLOW) == c->negated;
 }
 
+/* A list that blocks also sees each item of "a, b". */
+static bool
+lists_line(const struct authz_condition *c, bool blocks, struct gs_slice line, equal_fn equal)
+{
+    struct gs_slice rest = line, item;
+
+    while (blocks && gs_slice_cut(&rest, ',', &item) && item.len < line.len) {
+        if (lists_text(c, gs_slice_trim(item), equal))
+            return true;
+    }
+    return lists_text(c, line, equal);
+}
+
+/* CGI and WSGI servers do not tell '_' from '-'. */
+static bool
+is_same_in_cgi(struct gs_slice a, struct gs_slice b)
+{
+    for (size_t i = 0; a.len == b.len && i < a.len; i++) {
+        bool dashes = (a.ptr[i] == '-' || a.ptr[i] == '_') && (b.ptr[i] == '-' || b.ptr[i] == '_');
+
+        if (!dashes && !gs_slice_eq_nocase(gs_slice(a.ptr + i, 1), gs_slice(b.ptr + i, 1)))
+            return false;
+    }
+    return a.len == b.len;
+}
+
 /* Servers use the first line of a repeated header, the last one, or all of them joined. */
 static bool
-lists_header(const struct authz_policy *p, const struct authz_condition *c, const struct head *h)
+lists_lines(const struct authz_condition *c, bool blocks, const struct head *h, equal_fn same_name)
 {
-    bool blocks = is_blocklist(p, c);
     char joined[AUTHZ_JOINED_MAX];
     size_t lines = 0, len = 0;
 
-    if (gs_slice_eq(c->header, GS_SLICE("upgrade")))
-        return h->upgrade.len > 0 && lists_text(c, h->upgrade, gs_slice_eq_nocase);
     for (size_t i = 0; i < h->count; i++) {
         const struct field *f = &h->fields[i];
 
-        if (f->dropped || !gs_slice_eq_nocase(f->name, c->header))
+        if (f->dropped || !same_name(f->name, c->header))
             continue;
-        if (lists_text(c, f->value, gs_slice_eq) == blocks)
+        if (lists_line(c, blocks, f->value, gs_slice_eq) == blocks)
             return blocks;
         if (lines++ > 0 && len < sizeof(joined))
             joined[len++] = ',';
@@ -161,6 +220,16 @@ lists_header(const struct authz_policy *p, const struct authz_condition *c, cons
 }
 
 static bool
+lists_header(const struct authz_condition *c, bool blocks, const struct head *h)
+{
+    if (gs_slice_eq(c->header, GS_SLICE("upgrade")))
+        return h->upgrade.len > 0 && lists_line(c, blocks, h->upgrade, gs_slice_eq_nocase);
+    if (lists_lines(c, blocks, h, gs_slice_eq_nocase) == blocks)
+        return blocks;
+    return lists_lines(c, blocks, h, is_same_in_cgi);
+}
+
+static bool
 lists_request(const struct authz_policy *p, const struct authz_condition *c,
               const struct request *r)
 {
@@ -168,13 +237,13 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
 
     switch (c->key) {
     case AUTHZ_PRINCIPAL:
-        return lists_identity(c, r, r->principal);
+        return lists_identity(c, blocks, r, r->principal);
     case AUTHZ_NAMESPACE:
-        return lists_identity(c, r, r->ns);
+        return lists_identity(c, blocks, r, r->ns);
     case AUTHZ_ACCOUNT:
-        return lists_identity(c, r, r->account);
+        return lists_identity(c, blocks, r, r->account);
     case AUTHZ_DOMAIN:
-        return lists_identity(c, r, r->domain);
+        return lists_identity(c, blocks, r, r->domain);
     case AUTHZ_SOURCE_IP:
         return r->from->addr.family == 0 ? blocks : lists_address(c, &r->from->addr);
     case AUTHZ_INSTANCE_IP:
@@ -188,10 +257,10 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
     case AUTHZ_PATH:
         if (r->path.len == 0)
             return blocks;
-        return lists_text(c, r->path, gs_slice_eq) ||
-               (blocks && r->unresolved.len > 0 && lists_text(c, r->unresolved, gs_slice_eq));
+        return lists_path(c, r->path) ||
+               (blocks && r->unresolved.len > 0 && lists_path(c, r->unresolved));
     case AUTHZ_HEADER:
-        return lists_header(p, c, r->head);
+        return lists_header(c, blocks, r->head);
     }
     GS_UNREACHABLE("authz key");
 }
@@ -361,6 +430,7 @@ authz_describe(const struct authz_guard *g, struct authz_verdict v, const struct
                char out[AUTHZ_TEXT])
 {
     struct gs_slice who = from->principal.len > 0 ? without_scheme(from->principal)
+                          : from->unidentified    ? GS_SLICE("that could not be identified")
                                                   : GS_SLICE("without a certificate");
     char why[AUTHZ_TEXT / 2], ip[GS_ADDR_TEXT];
 

@@ -26,9 +26,10 @@ source_of(const struct exchange *x)
 {
     const struct exchange_source *s = &x->route.source;
 
-    return (struct authz_source){ principal_of(x), s->anonymous ? s->client
-                                                   : s->node    ? s->node->addr
-                                                             : x->worker->root->settings.address };
+    if (s->anonymous)
+        return (struct authz_source){ .addr = s->client, .unidentified = s->unidentified };
+    return (struct authz_source){ principal_of(x),
+                                  s->node ? s->node->addr : x->worker->root->settings.address };
 }
 
 static char *
@@ -54,6 +55,8 @@ enforce_identity_line(struct exchange *x, char out[ENFORCE_LINE_MAX])
     } else if (x->route.source.anonymous && x->attempt.mesh) {
         end = append(out, GS_SLICE("gossamer-client: "));
         end = append(end, gs_slice_str(gs_addr_ip_text(&x->route.source.client, ip)));
+        if (x->route.source.unidentified)
+            end = append(end, GS_SLICE(";unidentified"));
     } else {
         return GS_SLICE_NONE;
     }
@@ -64,9 +67,15 @@ void
 enforce_read_client(const struct head *h, struct exchange_source *source)
 {
     const struct field *f = head_find(h, GS_SLICE("gossamer-client"));
+    ptrdiff_t mark;
 
-    source->anonymous = f != NULL;
-    if (f && !gs_addr_parse_ip(&source->client, f->value))
+    if (!f)
+        return;
+    mark = gs_slice_find(f->value, ';');
+    source->anonymous = true;
+    source->unidentified = mark >= 0;
+    if (!gs_addr_parse_ip(&source->client,
+                          mark < 0 ? f->value : gs_slice_head(f->value, (size_t)mark)))
         source->client = (struct gs_addr){ 0 };
 }
 

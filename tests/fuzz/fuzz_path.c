@@ -24,7 +24,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
         GS_ASSERT(gs_slice_eq(path, path_normalize(in, reading & matters, b, &matters)));
         GS_ASSERT(path.len > 0 && path.ptr[0] == '/');
-        GS_ASSERT(!has(path, "//") && !has(path, ";"));
+        GS_ASSERT(!has(path, "//") && (!has(path, ";") || (reading & PATH_KEEP_PARAMETERS)));
         if (!(reading & (PATH_EXACT_DOTS | PATH_KEEP_PARENTS)))
             GS_ASSERT(!has(path, "/./") && !has(path, "/../") &&
                       !gs_slice_ends(path, GS_SLICE("/..")));

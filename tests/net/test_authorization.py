@@ -47,6 +47,18 @@ def test_policy_decides_by_caller(mesh):
     b.cli("apply", "--allow-unsupported", "-", stdin=documents(policy).decode(), code=1)
 
 
+def test_a_caller_cannot_hide_its_user(mesh):
+    b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
+    mesh.apply(b, manifest("AuthorizationPolicy", "p", {"action": "DENY", "rules": [
+        {"from": [{"source": {"namespaces": ["default"]}}]}]}))
+    with socket.socket() as s:
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
+        s.settimeout(http1.DEADLINE_S)
+        s.connect(b.outbound)
+        s.sendall(b"GET / HTTP/1.1\r\nHost: agent\r\n\r\n")
+        assert b"caller example.org/ns/default/sa/agent" in s.recv(4096)
+
+
 def test_silent_clients_do_not_block_the_admin_api(mesh):
     n = mesh.node()
     with contextlib.ExitStack() as stack:

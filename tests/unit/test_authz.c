@@ -5,6 +5,8 @@
 
 #define POLICY(metadata, spec) OBJECT("security.istio.io", "AuthorizationPolicy", metadata, spec)
 #define PEER(metadata, spec) OBJECT("security.istio.io", "PeerAuthentication", metadata, spec)
+#define BARE(kind, rest)                                                                           \
+    "apiVersion: security.istio.io/v1\nkind: " kind "\nmetadata: { name: a }\n" rest
 #define ALLOW(rule) POLICY("a", "rules: [{ " rule " }]")
 #define DENY(rule) POLICY("d", "action: DENY, rules: [{ " rule " }]")
 #define FROM(fields) "from: [{ source: { " fields " } }]"
@@ -35,6 +37,8 @@ decide(struct world *w, const char *request)
         from.addr.family = 0;
     if ((f = head_find(&h, GS_SLICE("host"))))
         h.authority = f->value;
+    if ((f = head_find(&h, GS_SLICE("upgrade"))))
+        h.upgrade = f->value;
     return g ? authz_decide(g, &from, GS_SLICE("td"), &h)
              : (struct authz_decision){ .audit = NULL };
 }
@@ -74,6 +78,9 @@ static const struct {
     { DENY(FROM("notPrincipals: [td/ns/ai/sa/bot]")), "GET /", "GET / as:|GET / as:td/node/a" },
     { ALLOW(FROM("namespaces: ['a*'], notNamespaces: [ab]")), "GET /",
       "GET / as:td/ns/ab/sa/x|GET / as:td/ns/x/sa/ns/ai/sa/y|GET / as:td/node/ai|GET / as:td" },
+    { ALLOW(FROM("namespaces: ['*-a-*', 'b*cd']")),
+      "GET / as:td/ns/x-a-y/sa/s|GET / as:td/ns/bcd/sa/s|GET / as:td/ns/bcdccd/sa/s",
+      "GET / as:td/ns/x-a/sa/s-a-s|GET / as:td/ns/bcde/sa/s|GET / as:td/ns/abcd/sa/s|GET / as:" },
     { ALLOW(FROM("serviceAccounts: [ai/bot, ui]")), "GET /|GET / as:td/ns/default/sa/ui",
       "GET / as:td/ns/ai/sa/ui" },
     { ALLOW(FROM("trustDomains: [cluster.local]")), "GET /", "GET / as:td2/a|GET / as:" },
@@ -100,6 +107,10 @@ static const struct {
     { ALLOW(TO("paths: ['/a/{*}', '/b/{*}/c/{**}', '/d/{**}/e']")),
       "GET /a/x|GET /b/x/c/|GET /b/x/c/y/z|GET /d/x/y/e",
       "GET /a/|GET /a/x/|GET /a/x%2Fy|GET /b/x/c|GET /d/e|GET /d/xe" },
+    { ALLOW(TO("paths: ['/public/*']")), "GET /public/x;a|GET /public/x;a/y",
+      "GET /;admin/public/x|GET /public;a/x|GET /.;a/public/x" },
+    { DENY(TO("paths: ['/u/{*}/secret', '*.env']")), "GET /u/;1/x|GET /a;b",
+      "GET /u/;1/secret|GET /u/;1/secret;a|GET /a;b.env|GET /a.env;b|GET /u%2F%3B1/secret" },
     /* hosts, ports, headers */
     { DENY(TO("hosts: [Web, '*.org:81']")), "GET / host:web2|GET / host:a.org",
       "GET / host:wEB|GET / host:web:80|GET / host:web.|GET / host:A.org.:081" },
@@ -111,6 +122,16 @@ static const struct {
       "GET / x:a x:a|GET / x:b x:a|GET / x:b x:c" },
     { DENY(WHEN("request.headers[x]", "notValues: [a]")), "GET / x:a", "GET /|GET / x:a x:b" },
     { ALLOW(WHEN("request.headers[x]", "notValues: ['*']")), "GET /", "GET / x:" },
+    { DENY(WHEN("request.headers[x-role]", "values: [admin]")), "GET / x-role:u,admins",
+      "GET / x-role:u,admin|GET / x-role:u,\tadmin,v|GET / X_role:admin" },
+    { ALLOW(WHEN("request.headers[x-role]", "values: [u, 'a,b']")), "GET / x-role:a,b",
+      "GET / x_role:u|GET / x-role:u x_role:admin|GET / x-role:u,admin" },
+    { DENY(WHEN("request.headers[upgrade]", "values: [websocket]")), "GET /|GET / upgrade:x",
+      "GET / upgrade:websocket,x|GET / upgrade:x,WebSocket" },
+    /* without a spec */
+    { BARE("AuthorizationPolicy", ""), NULL, "GET /" },
+    { BARE("AuthorizationPolicy", "spec:\n"), NULL, "GET /" },
+    { BARE("PeerAuthentication", "spec: null\n"), "GET / as:", NULL },
     /* PeerAuthentication */
     { PEER("m" ROOT, MODE("STRICT")) PEER("ns", MODE("UNSET")), "GET /", "GET / as:" },
     { PEER("m" ROOT, MODE("STRICT")) PEER("ns", MODE("PERMISSIVE")), "GET / as:", NULL },
@@ -203,6 +224,8 @@ mistakes_are_reported(void **state)
         { POLICY("a", "action: CUSTOM"), "GS0103 spec.action" },
         { POLICY("a", "targetRefs: [{ kind: Gateway, name: g }]"), "GS0103" },
         { POLICY("a", "action: DENY"), "GS0106 spec.rules" },
+        { BARE("AuthorizationPolicy", "spec: []\n"), "GS0104" },
+        { BARE("PeerAuthentication", "spec:\nmtls: { mode: STRICT }\n"), "mtls" },
         { ALLOW("from: []"), "GS0106" },
         { ALLOW("from: [{}]"), "GS0105" },
         { ALLOW(FROM("principals: []")), "GS0106" },

@@ -6,6 +6,7 @@
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
+#include <net/if.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <string.h>
@@ -13,6 +14,8 @@
 #include <unistd.h>
 
 #include <gossamer/listener.h>
+
+#define LOOPBACK_DEVICE 1 /* its index in every network namespace */
 
 struct question {
     struct nlmsghdr header;
@@ -38,9 +41,10 @@ addresses_of(int fd, struct gs_addr *here, struct gs_addr *there)
            gs_addr_from_sockaddr(there, (struct sockaddr *)&sa) == GS_E_OK;
 }
 
-/* Ask for the socket whose own address is `there`: see sock_diag(7). */
+/* Ask for the socket whose own address is `there`: see sock_diag(7). One that is bound to a device
+ * (SO_BINDTODEVICE) is found only with the index of that device. */
 static bool
-ask(const struct gs_addr *here, const struct gs_addr *there, union answer *a)
+ask(const struct gs_addr *here, const struct gs_addr *there, unsigned device, union answer *a)
 {
     static _Thread_local int netlink = -1; /* kept: opening it costs more than the question */
     struct question q = { .header = { .nlmsg_len = sizeof(q),
@@ -56,6 +60,7 @@ ask(const struct gs_addr *here, const struct gs_addr *there, union answer *a)
         netlink = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
     if (netlink < 0)
         return false;
+    id->idiag_if = device;
     id->idiag_sport = htons(there->port);
     id->idiag_dport = htons(here->port);
     memcpy(id->idiag_src, there->ip, sizeof(there->ip));
@@ -83,7 +88,7 @@ peer_has_closed(int fd)
     struct gs_addr here, there;
     union answer a;
 
-    if (!addresses_of(fd, &here, &there) || !ask(&here, &there, &a))
+    if (!addresses_of(fd, &here, &there) || !ask(&here, &there, LOOPBACK_DEVICE, &a))
         return false;
     if (socket_of(&a))
         return socket_of(&a)->idiag_inode == 0; /* no process has the socket open */
@@ -102,21 +107,24 @@ same_host(const struct gs_addr *a, const struct gs_addr *b)
     return a->family == b->family && memcmp(a->ip, b->ip, sizeof(a->ip)) == 0;
 }
 
-/* Binding to the address would be simpler, but succeeds for all with net.ipv4.ip_nonlocal_bind. */
-static bool
-is_own_address(const struct gs_addr *a)
+/* The index of the device that has this address; 0: it is not an address of this host.
+ * Binding to the address would be simpler, but succeeds for all with net.ipv4.ip_nonlocal_bind. */
+static unsigned
+device_of(const struct gs_addr *a)
 {
     struct ifaddrs *list;
     struct gs_addr own;
-    bool found = false;
+    unsigned device = 0;
 
     if (getifaddrs(&list) != 0)
-        return false;
-    for (const struct ifaddrs *i = list; i && !found; i = i->ifa_next)
-        found = i->ifa_addr && gs_addr_from_sockaddr(&own, i->ifa_addr) == GS_E_OK &&
-                same_host(&own, a);
+        return 0;
+    for (const struct ifaddrs *i = list; i && device == 0; i = i->ifa_next) {
+        if (i->ifa_addr && gs_addr_from_sockaddr(&own, i->ifa_addr) == GS_E_OK &&
+            same_host(&own, a))
+            device = if_nametoindex(i->ifa_name);
+    }
     freeifaddrs(list);
-    return found;
+    return device;
 }
 
 bool
@@ -125,7 +133,15 @@ peer_is_here(int fd)
     struct gs_addr here, there;
 
     return addresses_of(fd, &here, &there) &&
-           (gs_addr_is_loopback(&there) || same_host(&here, &there) || is_own_address(&there));
+           (gs_addr_is_loopback(&there) || same_host(&here, &there) || device_of(&there) > 0);
+}
+
+/* Without such a connection, the kernel finds a listener that has the client's port. */
+static bool
+find_client(const struct gs_addr *here, const struct gs_addr *there, unsigned device,
+            union answer *a)
+{
+    return ask(here, there, device, a) && socket_of(a) && socket_of(a)->idiag_state != TCP_LISTEN;
 }
 
 uint32_t
@@ -133,22 +149,23 @@ peer_uid(int fd)
 {
     struct gs_addr here, there;
     union answer a;
-    const struct inet_diag_msg *m =
-        addresses_of(fd, &here, &there) && ask(&here, &there, &a) ? socket_of(&a) : NULL;
+    const struct inet_diag_msg *m = NULL;
 
-    /* For a client on another host, the kernel finds a listener that has the client's port. It
-     * reports closed sockets as root's. */
-    return m && m->idiag_state != TCP_LISTEN && m->idiag_inode != 0 ? m->idiag_uid : GS_UID_NONE;
+    if (addresses_of(fd, &here, &there) && (find_client(&here, &there, LOOPBACK_DEVICE, &a) ||
+                                            find_client(&here, &there, device_of(&here), &a)))
+        m = socket_of(&a);
+    /* The kernel reports closed sockets as root's. */
+    return m && m->idiag_inode != 0 ? m->idiag_uid : GS_UID_NONE;
 }
 
 uint32_t
 gs_listen_uid(const struct gs_addr *addr)
 {
     union answer a;
-    const struct inet_diag_msg *m = ask(&(struct gs_addr){ 0 }, addr, &a) ? socket_of(&a) : NULL;
+    const struct inet_diag_msg *m = ask(&(struct gs_addr){ 0 }, addr, 0, &a) ? socket_of(&a) : NULL;
 
     /* A listener on 0.0.0.0 is found for the addresses of other hosts, too. */
-    return m && m->idiag_state == TCP_LISTEN && (gs_addr_is_loopback(addr) || is_own_address(addr))
+    return m && m->idiag_state == TCP_LISTEN && (gs_addr_is_loopback(addr) || device_of(addr) > 0)
                ? m->idiag_uid
                : GS_UID_NONE;
 }

@@ -180,6 +180,28 @@ read_metadata(struct loading *l, const struct tree *doc, struct policy_object *o
 
 /* ---- objects ---- */
 
+/* A copy of the document, in which an absent or null spec is {}. */
+static const struct tree *
+with_default_spec(struct gs_arena *arena, const struct tree *doc)
+{
+    const struct tree *spec = tree_find(doc, "spec");
+    struct tree *copy, *empty;
+
+    if (spec && !tree_is_null(spec))
+        return doc;
+    copy = gs_arena_alloc(arena, sizeof(*copy));
+    empty = gs_arena_alloc(arena, sizeof(*empty));
+    *copy = *empty = (struct tree){ .kind = TREE_MAP, .line = doc->line, .column = doc->column };
+    copy->pairs = gs_arena_alloc(arena, (doc->count + 1) * sizeof(*copy->pairs));
+    for (size_t i = 0; i < doc->count; i++) {
+        if (!gs_slice_eq(doc->pairs[i].key, GS_SLICE("spec")))
+            copy->pairs[copy->count++] = doc->pairs[i];
+    }
+    copy->pairs[copy->count++] =
+        (struct tree_pair){ GS_SLICE("spec"), doc->line, doc->column, empty };
+    return copy;
+}
+
 static void
 read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
 {
@@ -282,6 +304,8 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
     size_t errors = l->r.problems->errors, first = l->r.problems->count;
     bool partial;
 
+    if (policy_kind_guards(kind))
+        doc = with_default_spec(&l->m->arena, doc);
     o->kind = kind;
     o->file = l->o->file ? gs_arena_strdup(&l->m->arena, gs_slice_str(l->o->file)) : NULL;
     parse_message(&l->r, doc, TYPE_policy_object, NULL);

@@ -200,7 +200,9 @@ security_value(enum authz_key key, struct gs_slice text, struct authz_value *out
          gs_slice_find(text, '/') != gs_slice_rfind(text, '/')))
         return "must be NAME or NAMESPACE/NAME, without '*'";
     read_pattern(key, out);
-    if ((key == AUTHZ_NAMESPACE || key == AUTHZ_DOMAIN) && contains(out->text, "*"))
+    if (key == AUTHZ_NAMESPACE && contains(out->text, "*")) /* Istio allows it only here */
+        *out = (struct authz_value){ .form = AUTHZ_GLOB, .text = text };
+    if (key == AUTHZ_DOMAIN && contains(out->text, "*"))
         return "may have one '*', at the beginning or at the end";
     return NULL;
 }
@@ -213,7 +215,8 @@ find_mistake(enum authz_key key, const struct authz_value *v)
 {
     static const char *const removed[] = { "//", "/./", "/../", ";", "?", "%2F", "%2f" };
 
-    if (key != AUTHZ_HEADER && v->form != AUTHZ_TEMPLATE && contains(v->text, "*"))
+    if (key != AUTHZ_HEADER && v->form != AUTHZ_TEMPLATE && v->form != AUTHZ_GLOB &&
+        contains(v->text, "*"))
         return "only one '*' at the beginning or at the end is a wildcard; others are plain text";
     if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !contains(v->text, "/"))
         return "no caller has this principal: write cluster.local/ns/NAMESPACE/sa/SERVICE";

@@ -8,6 +8,7 @@
     ", metadata: { name: tools }, spec: { " spec " } }\n"
 #define POLICY(spec) OBJECT("security", "AuthorizationPolicy", spec)
 #define FROM(fields) POLICY("rules: [{ from: [{ source: { " fields " } }] }]")
+#define DENY(fields) POLICY("action: DENY, rules: [{ from: [{ source: { " fields " } }] }]")
 #define RULE(fields)                                                                               \
     OBJECT("networking", "VirtualService", "hosts: [tools], http: [{ " fields " }]")
 #define TO(subset) "route: [{ destination: { host: tools, subset: " subset " } }]"
@@ -64,6 +65,32 @@ another_host_has_no_principal(struct mesh *m)
         put(m, OBJECT("security", "PeerAuthentication", "mtls: { mode: STRICT }")
                    POLICY("rules: [{}]"));
         expect(m, status_from(m, 1) == 403 && status_from(m, 0) == 200);
+    }
+}
+
+/* Simulated machines never report the user of a socket. */
+static unsigned
+status_of_unknown_user(struct mesh *m, const char *policy)
+{
+    static const struct caller agent = { .name = "default/agent" };
+    const struct proxy_user user = { .uid = 1000, .who = &agent };
+
+    put(m, policy);
+    expect(m, proxy_set_users(m->nodes[0].proxy, &user, 1) == GS_E_OK);
+    return status_from(m, 0);
+}
+
+static void
+an_unknown_user_may_be_anyone(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    for (uint32_t remote = 0; remote < 2; remote++) {
+        put(m, whole_split(100 - 100 * remote, 100 * remote));
+        expect(m, status_of_unknown_user(m, DENY("namespaces: [default]")) == 403);
+        expect(m, status_from(m, 1) == 200);
+        expect(m, status_of_unknown_user(m, FROM("notPrincipals: ['*/agent']")) == 403);
+        expect(m, status_of_unknown_user(m, FROM("principals: ['*']")) == 403);
+        expect(m, status_of_unknown_user(m, DENY("ipBlocks: [192.0.2.1]")) == 200);
     }
 }
 
@@ -136,6 +163,7 @@ a_new_policy_closes_what_it_forbids(struct mesh *m)
 
 const struct scenario_of_path authorization_scenarios[] = {
     { "authz.another_host_has_no_principal", another_host_has_no_principal, TWO },
+    { "authz.an_unknown_user_may_be_anyone", an_unknown_user_may_be_anyone, TWO },
     { "authz.no_rule_leads_around_it", no_rule_leads_around_it, TWO },
     { "authz.a_new_policy_closes_what_it_forbids", a_new_policy_closes_what_it_forbids, TWO },
     { NULL },

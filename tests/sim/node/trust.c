@@ -447,6 +447,77 @@ a_certificate_expires_during_a_pause(struct mesh *m)
 
 /* ---- the inbound port ---- */
 
+enum frame_type { DATA, HEADERS, SETTINGS = 4 };
+
+static void
+send_frame(struct line *l, enum frame_type type, uint8_t stream, const char *text)
+{
+    const uint8_t head[9] = {
+        [2] = (uint8_t)strlen(text), (uint8_t)type, type == HEADERS ? 4 : 0, [8] = stream
+    };
+
+    expect(l->mesh, l->stream != NULL);
+    loop_touch(l->loop);
+    stream_write_slice(l->stream, gs_slice(head, sizeof(head)));
+    if (text[0] != '\0')
+        line_say(l, text);
+    mesh_run(l->mesh, 100 * MS);
+}
+
+/* To instance 0. The fields are HPACK literals. */
+static void
+open_stream(struct line *l, uint8_t stream)
+{
+    char text[200], to[GS_ADDR_TEXT];
+
+    (void)gs_addr_text(&l->mesh->instances[0].address, to);
+    (void)snprintf(text, sizeof(text),
+                   "\2\7CONNECT\1%c%s\20\20gossamer-service\20default/tools:80"
+                   "\20\17gossamer-stream\0011",
+                   (int)strlen(to), to);
+    send_frame(l, HEADERS, stream, text);
+}
+
+static bool
+request_arrives(struct line *l, uint8_t stream)
+{
+    const struct call *c = call_new(l->mesh, &(struct ask){ .how = "ok" });
+    char text[100];
+
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)c->id);
+    send_frame(l, DATA, stream, text);
+    return c->arrived > 0;
+}
+
+/* Node 2 stays without TLS, so plaintext from the machine of node 1 is drained and not closed. */
+static void
+a_peer_ignores_goaway(struct mesh *m)
+{
+    struct gs_addr port;
+    struct line *l;
+
+    converge_within(m, 10 * SECOND);
+    m->nodes[0].identity = MESH;
+    restart(m, 0);
+    converge_within(m, 10 * SECOND);
+    port = proxy_inbound_addr(m->nodes[0].proxy);
+    l = line_open_from(m, &m->nodes[1], &port);
+    line_say(l, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    send_frame(l, SETTINGS, 0, "");
+    open_stream(l, 1);
+    expect(m, request_arrives(l, 1));
+    m->nodes[1].identity = MESH;
+    restart(m, 1);
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, 6 * SECOND);
+    open_stream(l, 3);
+    expect(m, node_counters(&m->nodes[0]).mesh_not_ready == 1);
+    expect(m, !request_arrives(l, 1));
+    expect(m, node_counters(&m->nodes[0]).refused[REASON_PEER_REFUSED] == 1);
+    line_close(l);
+}
+
 /* More connections than the gate has places: silent ones, and handshakes that never go on. */
 static void
 a_stranger_floods_the_port(struct mesh *m)
@@ -506,6 +577,7 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(two_nodes_ban_each_other, 4, MESH, 1),
     SCENARIO(modes_are_mixed, 3, OFF, 2),
     SCENARIO(a_certificate_expires_during_a_pause, 2, FILES, 1),
+    SCENARIO(a_peer_ignores_goaway, 3, OFF, 1),
     SCENARIO(a_stranger_floods_the_port, 3, MESH, 1),
     SCENARIO(large_bodies_arrive_in_pieces, 2, MESH, 1),
     { NULL },
