@@ -60,9 +60,9 @@ put_certificates(struct json_out *j, const struct config *config, const struct c
 }
 
 static void
-put_key(struct json_out *j, const struct keychain *k)
+put_key(struct json_out *j, const struct keychain *k, struct gs_arena *a)
 {
-    char hash[GS_DIGEST_TEXT];
+    char hash[GS_DIGEST_TEXT], id[GS_ID_TEXT];
 
     json_kstr(j, "key_hash", keychain_text(k, hash));
     json_ku64(j, "key_number", keychain_number(k));
@@ -72,7 +72,8 @@ put_key(struct json_out *j, const struct keychain *k)
     json_arr(j);
     for (size_t i = 0; i < k->holders.count; i++) {
         if (k->holders.items[i].member.listing == TRUST_BANNED)
-            json_str(j, k->holders.items[i].name);
+            json_str(j, gs_arena_printf(a, "%s (%s)", k->holders.items[i].name,
+                                        gs_id_text(&k->holders.items[i].member.id, id)));
     }
     json_arr_end(j);
 }
@@ -111,7 +112,7 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     json_kstr(&j, "trust_domain", c ? credentials_domain(c) : NULL);
     json_kstr(&j, "plaintext", plaintext_text(i->trust));
     json_kstr(&j, "error", i->source_error.text[0] ? i->source_error.text : NULL);
-    put_key(&j, &i->keychain);
+    put_key(&j, &i->keychain, r->arena);
     json_kstr(&j, "bundle", c ? gs_buf_cstr(&bundle) : NULL);
     json_obj_end(&j);
     gs_buf_fini(&bundle);
@@ -246,7 +247,7 @@ check_keys(struct check_lines *l, const struct identity *i)
                   rival->name);
     if (doors_locked_out(i->doors) && holders_alive(&i->keychain) == 0)
         check_put(l, GROUP, "banned", CHECK_ERROR, "gossamer keys export --help",
-                  "the other nodes have banned this node or do not know it. To let it back in, "
+                  "the other nodes have banned this node or do not know it. If you trust it, "
                   "export the key on one of them into this node's key file, and restart");
 }
 

@@ -179,6 +179,8 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
         struct check_share at = { .rule = 0 };
 
         while (check_next_share(root, &t, gs_slice_str(n->config->ns), &at)) {
+            if (t.service && !t.routes && t.service->endpoint_count == 0)
+                at.certain = false; /* only a warning: it may exist just to call others */
             if (names[at.certain].count == 0)
                 memcpy(hints[at.certain], at.hint, sizeof(at.hint));
             check_names_add(&names[at.certain], "%s", at.text);

@@ -241,6 +241,12 @@ decisions_warn(struct edit *e)
                                         "identity.mode is off: no caller has a principal or a "
                                         "namespace, and STRICT refuses all requests"),
                         "set identity.mode: mesh on all nodes");
+    if (e->node->config->identity.mode == CONFIG_IDENTITY_FILES)
+        gs_problem_hint(p,
+                        gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,
+                                        "identity.mode is files: all callers on a node have the "
+                                        "principal of its one certificate"),
+                        "compare the principals of the policy with gossamer identity");
 }
 
 struct recent {

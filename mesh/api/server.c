@@ -35,7 +35,8 @@ struct admin {
     uint32_t calls;         /* open; some have outlived their connection */
     size_t body_bytes;      /* of all requests */
     uint32_t stream_count;
-    uint32_t scrapes; /* requests for /metrics on TCP */
+    uint32_t scrapes;    /* requests for /metrics on TCP */
+    size_t scrape_bytes; /* of the last one; each builds its whole response in memory */
     struct admin_peers peers;
     char *socket;
     struct gs_addr addr;
@@ -45,7 +46,6 @@ struct admin {
     struct gs_timer cut; /* ends the remaining connections */
 };
 
-#define SCRAPES_MAX 8 /* at a time; each builds its whole response in memory */
 #define CLOSE_MS 1000 /* for responses in flight */
 
 struct admin_call {
@@ -196,11 +196,14 @@ admin_reply(struct admin_call *c, unsigned status, const char *content_type, str
                       .count = GS_COUNT(fields),
                       .framing = c->head.is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true,
-                      .close_after = status >= 400 && c->door->kind == DOOR_TCP,
+                      /* Pipelined scrapes would keep this thread busy. */
+                      .close_after = c->scrapes || (status >= 400 && c->door->kind == DOOR_TCP),
                       .length = body->len };
 
     GS_ASSERT(!c->replied);
     c->replied = true;
+    if (c->scrapes)
+        c->door->admin->scrape_bytes = body->len;
     if (c->answer) {
         side_head(c->answer, &h);
         if (!c->head.is_head)
@@ -415,7 +418,9 @@ can_afford(struct admin_call *c, admin_fn fn)
         return true;
     if (c->door->kind == DOOR_PEERS)
         return admin_peers_held(&a->peers) < ADMIN_HELD_BYTES;
-    if (a->scrapes == SCRAPES_MAX || shed_readers(a) >= ADMIN_HELD_BYTES)
+    if (a->scrapes * (a->scrape_bytes > 0 ? a->scrape_bytes : ADMIN_HELD_BYTES / 8) +
+            shed_readers(a) >=
+        ADMIN_HELD_BYTES)
         return false;
     a->scrapes++;
     c->scrapes = true;

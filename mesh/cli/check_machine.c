@@ -15,6 +15,7 @@
 #include <gossamer/listener.h>
 
 #include "mesh/config/config.h"
+#include "mesh/identity/source.h"
 #include "mesh/host/port_owner.h"
 
 #define GROUP "machine"
@@ -149,6 +150,7 @@ void
 check_machine(struct check_lines *l, const struct config *c)
 {
     size_t errors = l->errors;
+    struct gs_why why;
     char dir[PATH_BYTES];
     char *slash;
 
@@ -163,6 +165,8 @@ check_machine(struct check_lines *l, const struct config *c)
     (void)check_folder(l, "admin.socket", slash ? dir : ".");
     check_limits(l, c->state_dir);
     check_ports(l, c);
+    if (c->identity.mode == CONFIG_IDENTITY_FILES && files_validate(c, &why) != GS_E_OK)
+        check_put(l, GROUP, "identity", CHECK_ERROR, "gossamer config --help", "%s", why.text);
     if (l->errors == errors)
         check_put(l, GROUP, "start", CHECK_OK, NULL, "a node can start here");
 }

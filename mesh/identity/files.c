@@ -117,3 +117,14 @@ files_start(const struct source_options *o, struct source **out, struct gs_why *
     *out = &f->source;
     return GS_E_OK;
 }
+
+gs_err
+files_validate(const struct config *c, struct gs_why *why)
+{
+    struct files f = { .source.o.config = c };
+
+    read_files(&f.work);
+    credentials_unref(f.fresh);
+    *why = f.why;
+    return why->text[0] ? GS_E_INVALID : GS_E_OK;
+}

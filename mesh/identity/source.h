@@ -24,6 +24,7 @@ struct source {
 /* Reads the files before it returns, and then watches them. GS_E_INVALID: they cannot be used. */
 gs_err files_start(const struct source_options *o, struct source **out, struct gs_why *why)
     GS_MUST_CHECK;
+gs_err files_validate(const struct config *c, struct gs_why *why) GS_MUST_CHECK; /* only reads */
 /* Follows the SPIFFE Workload API. GS_E_INVALID: its address is missing or malformed. */
 gs_err spiffe_start(const struct source_options *o, struct source **out, struct gs_why *why)
     GS_MUST_CHECK;

@@ -11,6 +11,7 @@ import pytest
 
 from lib import metrics
 from lib.gossamer import documents, note, routes, service, subsets
+from lib.http1 import Client, request
 from lib.wait import wait_for
 
 READS = ["version", "config", "members", "rtt", "events", "services", "endpoints", "stat", "objects",
@@ -156,3 +157,8 @@ def test_several_files_in_one_request(node, shared):
     body = b"".join(b"%d f%d\n%b" % (len(f), i, f) for i, f in enumerate(files))
     assert len(node.api("POST", "apply?files=2", body)["applied"]) == 2
     node.api("POST", "delete", documents(note("a", "1"), note("b", "2")))
+
+
+def test_pipelined_scrapes_get_one_response(mesh):
+    with Client(mesh.node().admin) as c:
+        assert not c.send(request(target="/metrics") * 3).response().keeps
