@@ -106,9 +106,10 @@ may_start_alone(const struct gossip *g)
 }
 
 /* Should this new node create the mesh? If it is its only seed, it may be the rebuilt first node
- * of a mesh. So it waits for the knocks of the members. */
+ * of a mesh. So it waits for the knocks of the members, even if it cannot read them because its
+ * key is retired. */
 static bool
-may_create(const struct gossip *g)
+may_create(const struct gossip *g, uint64_t now_ms)
 {
     const struct readiness *s = &g->readiness;
     bool waited = s->create_ms == UINT64_MAX;
@@ -121,7 +122,8 @@ may_create(const struct gossip *g)
         if (member_is_live(&g->members, lowest))
             return short_id(&g->self) < short_id(&lowest->id) && (waited || seeds_all_responded(g));
     }
-    return waited && gossip_other_seeds(g) == 0;
+    return waited && gossip_other_seeds(g) == 0 &&
+           (g->n.unknown_key_ms == 0 || now_ms > g->n.unknown_key_ms + CREATE_WAIT_MS);
 }
 
 void
@@ -131,7 +133,7 @@ readiness_tick(struct gossip *g, uint64_t now_ms)
 
     if (now_ms >= s->create_ms)
         s->create_ms = UINT64_MAX;
-    if (!s->ready && may_create(g))
+    if (!s->ready && may_create(g, now_ms))
         gossip_open(g, now_ms);
     if (s->ready || now_ms < s->wait_until_ms)
         return;

@@ -15,8 +15,10 @@
 #define ASKED_MAX 9      /* members in one round */
 #define ASK_DELAY_MS 300 /* the writer of a new key usually brings it by then */
 #define ASK_EVERY_MS 10000
-#define PAUSE_MS                                                                                   \
-    4000 /* without a tick; a member that was paused this long may have missed a visit */
+#define PAUSE_MS 4000    /* without a tick: the node may have missed a visit */
+#define STARTING_MS 1000 /* members that hang delay the start at most this long */
+#define SEEDS_MAX 4
+#define VOTES_MAX (2 * (ASKED_MAX + SEEDS_MAX)) /* half of them for members that visit us */
 #define INBOX_MAX 32
 
 struct letter { /* an offer that waits */
@@ -44,11 +46,14 @@ struct doors {
     struct gs_id ask_first;
     struct round {
         size_t open, responses, refusals, vote_count;
-        struct letter votes[ASKED_MAX];
+        struct letter votes[VOTES_MAX];
     } round;
     bool locked_out;
-    bool starting; /* see doors_is_starting() */
-    bool away;     /* it may have missed a ban, and no member has responded since */
+    uint64_t starting_ms; /* until then, it waits for two responses; 0: over */
+    bool tied;            /* the last round had votes, but no majority */
+    struct gs_addr seeds[SEEDS_MAX];
+    size_t seed_count;
+    bool away; /* it may have missed a ban, and no member has responded since */
     uint64_t malformed;
     struct gs_wake *wake; /* NULL: closed */
     pthread_mutex_t inbox_lock;
@@ -83,7 +88,9 @@ take(struct doors *d, const struct gs_id *from, const struct key_offer *o)
     rotation_take(k, d->o.loop->now_ms, gs_clock_wall_ms(), from, o);
     if (!gs_digest_eq(&before, &k->record.key)) {
         d->may_ask_ms = 0; /* the next rotation may follow at once */
-        gs_loop_disarm(d->o.loop, &d->ask);
+        if (d->round.vote_count == 0)
+            gs_loop_disarm(d->o.loop, &d->ask);
+        d->tied = false;
     }
     d->o.changed(d->o.arg);
 }
@@ -127,7 +134,7 @@ add_vote(struct round *r, const struct gs_id *from, struct gs_slice bytes)
         if (gs_id_eq(&r->votes[i].from, from)) /* it has the addresses of two members */
             return;
     }
-    GS_ASSERT(r->vote_count < ASKED_MAX);
+    GS_ASSERT(r->vote_count < VOTES_MAX);
     r->vote_count++;
     letter_init(vote, from, bytes);
     GS_ASSERT(key_offer_read(gs_buf_slice(&vote->bytes), &vote->offer) == GS_E_OK);
@@ -190,28 +197,32 @@ clear_round(struct round *r)
 }
 
 static void
-on_response(struct doors *d, const struct door *door, struct gs_slice received)
+update_unconfirmed(struct doors *d)
+{
+    struct keychain *k = d->o.keychain;
+    bool unconfirmed = d->starting_ms != 0 || d->tied;
+
+    for (const struct letter *v = d->round.votes; v < d->round.votes + d->round.vote_count; v++)
+        unconfirmed |=
+            is_listed(d, &v->from) && !key_record_knows_ban(&k->record, &v->offer.record);
+    if (unconfirmed == k->unconfirmed)
+        return;
+    k->unconfirmed = unconfirmed;
+    holders_on_keys(k);
+    d->o.changed(d->o.arg);
+}
+
+static void
+end_round(struct doors *d)
 {
     struct round *r = &d->round;
-    bool was_locked_out = d->locked_out, decided;
-    struct key_offer o;
+    bool was_locked_out = d->locked_out;
 
-    r->open--;
-    r->responses += received.len > 0;
-    r->refusals += door->refusal == REASON_TLS_ALERT;
-    if (received.len > 0 && on_offer(d, &door->peer, received, &o))
-        add_vote(r, &door->peer, received);
-    decided = count_votes(d);
-    /* Of two members, at most one is banned. */
-    if (d->starting && (r->open == 0 || (decided && r->responses > 1))) {
-        d->starting = false;
-        d->o.changed(d->o.arg);
-    }
-    if (r->open > 0)
-        return;
-    if (!decided)
+    d->starting_ms = 0;
+    d->tied = !count_votes(d);
+    if (d->tied)
         d->o.keychain->rival = r->votes[0].from;
-    d->away = d->away && (!decided || r->responses == 0);
+    d->away = d->away && (d->tied || r->responses == 0);
     d->locked_out = r->refusals > 0 && r->responses == 0;
     if (d->locked_out && !was_locked_out)
         LOG_WARN("keys.refused",
@@ -219,6 +230,29 @@ on_response(struct doors *d, const struct door *door, struct gs_slice received)
                  "check\"",
                  r->refusals);
     clear_round(r);
+    update_unconfirmed(d);
+    if (d->tied)
+        doors_ask(d, NULL);
+}
+
+static void
+on_response(struct doors *d, const struct door *door, struct gs_slice received)
+{
+    struct round *r = &d->round;
+    struct key_offer o;
+
+    r->open--;
+    r->responses += received.len > 0;
+    r->refusals += door->refusal == REASON_TLS_ALERT;
+    if (received.len > 0 && on_offer(d, &door->peer, received, &o))
+        add_vote(r, &door->peer, received);
+    if (r->open == 0) {
+        end_round(d);
+        return;
+    }
+    if (count_votes(d) && r->responses > 1) /* of two members, at most one is banned */
+        d->starting_ms = 0;
+    update_unconfirmed(d);
 }
 
 /* ---- visits ---- */
@@ -260,16 +294,13 @@ on_deadline(struct gs_timer *t)
     stream_close(GS_CONTAINER(t, struct visit, deadline)->door.stream);
 }
 
-/* h may be NULL. False: it was not visited. */
+/* False: there is no socket. */
 static bool
-visit(struct doors *d, const struct holder *h, enum purpose purpose)
+visit_address(struct doors *d, const struct gs_addr *to, enum purpose purpose)
 {
-    struct stream *s;
+    struct stream *s = stream_tcp_connect(d->o.loop, to, NULL, NULL);
     struct visit *v;
 
-    if (!h || h->member.listing != TRUST_LISTED || h->member.inbound.family == 0)
-        return false;
-    s = stream_tcp_connect(d->o.loop, &h->member.inbound, NULL, NULL);
     if (!s)
         return false;
     v = gs_alloc(sizeof(*v));
@@ -283,6 +314,14 @@ visit(struct doors *d, const struct holder *h, enum purpose purpose)
     d->visit_count++;
     door_start(&v->door, mutual_connect_door(s, *d->o.trust));
     return true;
+}
+
+/* h may be NULL. False: it was not visited. */
+static bool
+visit(struct doors *d, const struct holder *h, enum purpose purpose)
+{
+    return h && h->member.listing == TRUST_LISTED && h->member.inbound.family != 0 &&
+           visit_address(d, &h->member.inbound, purpose);
 }
 
 static void
@@ -319,6 +358,22 @@ rank(const struct doors *d, const struct holder *h)
     return holder_is_up(h) ? 1 : h->in_gossip ? 2 : 3;
 }
 
+void
+doors_set_seeds(struct doors *d, const struct gs_addr *seeds, size_t count)
+{
+    const struct keychain *k = d->o.keychain;
+
+    d->seed_count = 0;
+    for (size_t i = 0; i < count && d->seed_count < SEEDS_MAX; i++) {
+        bool known = false;
+
+        for (size_t n = 0; n < k->holders.count; n++)
+            known |= gs_addr_eq(&k->holders.items[n].member.inbound, &seeds[i]);
+        if (!known)
+            d->seeds[d->seed_count++] = seeds[i];
+    }
+}
+
 static void
 on_ask(struct gs_timer *t)
 {
@@ -339,6 +394,10 @@ on_ask(struct gs_timer *t)
                 d->round.open += visit(d, h, ASK);
         }
     }
+    for (size_t i = 0; d->away && i < d->seed_count; i++) /* the members may have moved */
+        d->round.open += visit_address(d, &d->seeds[i], ASK);
+    if (d->round.open == 0)
+        end_round(d);
 }
 
 void
@@ -355,11 +414,13 @@ doors_ask(struct doors *d, const struct gs_id *first)
                     ASK_DELAY_MS + (d->may_ask_ms > now_ms ? d->may_ask_ms - now_ms : 0));
 }
 
-/* The offer may be a ban, which must not wait. */
+/* The offer counts even if its sender cannot be visited. It may be a ban, which must not wait. */
 static void
-ask_now(struct doors *d, const struct gs_id *first)
+start_vote(struct doors *d, const struct letter *l)
 {
-    d->ask_first = *first;
+    if (d->round.vote_count < VOTES_MAX / 2)
+        add_vote(&d->round, &l->from, gs_buf_slice(&l->bytes));
+    update_unconfirmed(d);
     if (!gs_timer_armed(&d->ask) || d->ask.due_ms > d->o.loop->now_ms + ASK_DELAY_MS)
         gs_loop_arm(d->o.loop, &d->ask, ASK_DELAY_MS);
 }
@@ -370,13 +431,9 @@ doors_start(struct doors *d)
     d->ticked_ms = d->o.loop->now_ms;
     on_ask(&d->ask);
     d->may_ask_ms = 0;
-    d->away = d->starting = d->round.open > 0;
-}
-
-bool
-doors_is_starting(const struct doors *d)
-{
-    return d->starting;
+    d->away = d->round.open > 0;
+    d->starting_ms = d->away ? d->ticked_ms + STARTING_MS : 0;
+    update_unconfirmed(d);
 }
 
 void
@@ -385,6 +442,9 @@ doors_tick(struct doors *d)
     bool paused = d->o.loop->now_ms > d->ticked_ms + PAUSE_MS;
 
     d->ticked_ms = d->o.loop->now_ms;
+    if (d->ticked_ms >= d->starting_ms)
+        d->starting_ms = 0;
+    update_unconfirmed(d);
     if (holders_listed(d->o.keychain) == 0 || (!paused && holders_alive(d->o.keychain) > 0))
         return;
     d->away = true;
@@ -424,7 +484,7 @@ on_inbox(void *arg)
     (void)pthread_mutex_unlock(&d->inbox_lock);
     for (size_t i = 0; i < count; i++) {
         if (on_offer(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
-            ask_now(d, &letters[i].from);
+            start_vote(d, &letters[i]);
         gs_buf_wipe(&letters[i].bytes);
     }
 }

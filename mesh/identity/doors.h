@@ -19,8 +19,9 @@ void doors_free(struct doors *d);  /* after the loop has ended; accepts NULL */
 void doors_announce(struct doors *d); /* this node has written a record */
 /* This node may lack a key: ask some members soon, but at most every 10 s. first: may be NULL. */
 void doors_ask(struct doors *d, const struct gs_id *first);
-void doors_start(struct doors *d);             /* asks at once */
-bool doors_is_starting(const struct doors *d); /* too few members have responded to that */
+void doors_start(struct doors *d); /* asks at once */
+/* Further addresses at which members may have their inbound port. Copies some of them. */
+void doors_set_seeds(struct doors *d, const struct gs_addr *seeds, size_t count);
 /* Call every second. A node that has started, was paused or is alone may have
  * missed a ban. It takes no single member's offer until it has asked several. */
 void doors_tick(struct doors *d);

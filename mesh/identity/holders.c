@@ -108,7 +108,7 @@ update_listing(struct keychain *k, struct holder *h)
 {
     enum trust_listing was = h->member.listing;
 
-    if (holder_has(h, KEY_NEWEST) &&
+    if (holder_has(h, KEY_NEWEST) && !k->unconfirmed &&
         (was != TRUST_BANNED ||
          (!k->merging && !key_record_lists(k->record.members, &h->member.id))))
         h->member.listing = TRUST_LISTED;

@@ -83,6 +83,7 @@ struct keys_call {
     struct crypto_keyring ring;
     uint32_t newest;     /* id of that key */
     struct trust *trust; /* NULL: only read used_ms */
+    bool holds_policy;
     uint64_t used_ms[GOSSIP_KEYS_MAX];
 };
 
@@ -101,6 +102,8 @@ set_keys(const struct keys_call *c, struct gossip *g, uint64_t now_ms)
             gossip_expel(g, now_ms, &t->items[n].id);
     }
     gossip_revoke_keys(g, c->newest, t->revoking ? listed : NULL, count);
+    if (c->holds_policy)
+        gossip_hold_policy(g);
     gs_free(listed);
 }
 
@@ -141,6 +144,7 @@ call_gossip(struct identity *i, struct trust *trust)
 
     c->call = (struct gossip_call){ .run = run_keys_call, .done = on_keys_call };
     c->identity = i;
+    c->holds_policy = i->holds_policy;
     c->newest = crypto_keyring_id(i->keychain.keys[0].bytes);
     c->trust = trust_ref(trust);
     keychain_ring(&i->keychain, &c->ring);
@@ -273,8 +277,8 @@ identity_update(struct identity *i)
         /* Accept a key before announcing it: others use it as soon as all have announced it. */
         if (changed || reissued)
             i->o.on_trust(i->o.arg);
-        if ((changed & KEYCHAIN_KEYS) || (i->holds_policy && !doors_is_starting(i->doors))) {
-            i->holds_policy = false;
+        if ((changed & KEYCHAIN_KEYS) || i->holds_policy != k->unconfirmed) {
+            i->holds_policy = k->unconfirmed;
             call_gossip(i, i->trust);
             gs_loop_arm(loop_of(i), &i->tick, BUSY_TICK_MS);
         }
@@ -363,6 +367,10 @@ identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
                 why, GS_E_INVALID,
                 "%.64s runs a version that cannot follow a rotation; upgrade it, or ban it too",
                 h->name);
+        if (k->unconfirmed && h->member.listing != TRUST_LISTED)
+            return gs_refuse(why, GS_E_INVALID,
+                             "this node has not admitted %.64s yet; try again, or use another node",
+                             h->name);
         has_door = has_door || h->member.inbound.family != 0;
     }
     if (!has_door)
@@ -395,7 +403,8 @@ is_rotation_due(const struct identity *i)
     uint64_t every_ms = i->o.config->identity.rotate_every_ms;
     size_t members = 1;
 
-    if (every_ms == 0 || i->floor_ms == 0 || gs_clock_wall_ms() < k->since_wall_ms + every_ms)
+    if (every_ms == 0 || k->unconfirmed || i->floor_ms == 0 ||
+        gs_clock_wall_ms() < k->since_wall_ms + every_ms)
         return false;
     for (size_t n = 0; n < k->holders.count; n++)
         members += k->holders.items[n].in_gossip && k->holders.items[n].state != GOSSIP_LEFT;
@@ -436,10 +445,8 @@ on_tick(struct gs_timer *t)
         i->hour_ms = now_ms + HOUR_MS;
         holders_on_hour(k);
     }
-    if (k->key_count > 1 ||
-        i->holds_policy) /* members that hang delay the start by one tick at most */
-        call_gossip(i, i->holds_policy ? i->trust : NULL);
-    i->holds_policy = false;
+    if (k->key_count > 1)
+        call_gossip(i, NULL);
     doors_tick(i->doors);
     identity_update(i);
     issued_tick(i);
@@ -484,7 +491,7 @@ identity_prepare(struct identity *i, struct gossip *core)
 {
     identity_update(i);
     doors_start(i->doors);
-    i->holds_policy = doors_is_starting(i->doors);
+    i->holds_policy = i->keychain.unconfirmed;
     if (i->holds_policy)
         gossip_hold_policy(core);
 }

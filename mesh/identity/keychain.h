@@ -50,14 +50,15 @@ struct keychain {
     const struct crypto_node_key *self;
     struct mesh_key keys[GOSSIP_KEYS_MAX]; /* the newest comes first */
     size_t key_count;
-    struct gs_digest sending;  /* the key that encrypts */
-    uint64_t switch_ms;        /* when another one does, at the latest */
-    uint64_t since_wall_ms;    /* when this node got the newest key */
-    bool revoking;             /* a banned node has the FORMER keys */
-    bool merging;              /* two bans have crossed, and the next record must join them */
-    struct key_record record;  /* the last one; it owns its bytes */
-    struct gs_id rival;        /* has a record that ours cannot be merged with; zero: none */
-    struct gs_digest file_key; /* the first key of the key file */
+    struct gs_digest sending; /* the key that encrypts */
+    uint64_t switch_ms;       /* when another one does, at the latest */
+    uint64_t since_wall_ms;   /* when this node got the newest key */
+    bool revoking;            /* a banned node has the FORMER keys */
+    bool unconfirmed; /* a ban may have replaced the newest key: list nobody, take no policy */
+    bool merging;     /* two bans have crossed, and the next record must join them */
+    struct key_record record;         /* the last one; it owns its bytes */
+    struct gs_id rival;               /* has a record that ours cannot be merged with; zero: none */
+    struct gs_digest file_key;        /* the first key of the key file */
     GS_VEC(struct gs_digest) retired; /* oldest first */
     GS_VEC(struct holder) holders;    /* by id */
     enum trust_level floor;

@@ -124,7 +124,7 @@ compete(const struct key_record *ours, const struct key_record *theirs)
         return !we_know || key_record_cmp(theirs, ours) > 0 ? ROTATION_SUCCESSOR : ROTATION_STALE;
     if (we_know)
         return ROTATION_STALE;
-    if (!key_record_lists(theirs->members, &ours->writer))
+    if (key_record_lists(theirs->banned, &ours->writer))
         return ROTATION_CONFLICT;
     return key_record_lists(ours->members, &theirs->writer) ? ROTATION_CROSSED : ROTATION_STALE;
 }
@@ -138,9 +138,12 @@ rotation_relation(const struct keychain *k, const struct key_record *theirs)
         return ROTATION_STALE;
     if (gs_digest_eq(&theirs->key, &k->keys[0].hash))
         return from_file ? ROTATION_SAME_KEY : ROTATION_STALE;
-    if (key_record_follows(theirs, &k->keys[0].hash))
-        return ROTATION_SUCCESSOR;
-    return from_file ? ROTATION_STALE : compete(&k->record, theirs);
+    for (size_t i = 0; i < k->key_count; i++) {
+        if ((i == 0 || k->keys[i].role == KEY_NEXT) && key_record_follows(theirs, &k->keys[i].hash))
+            return ROTATION_SUCCESSOR;
+    }
+    return from_file || keychain_is_retired(k, &theirs->key) ? ROTATION_STALE
+                                                             : compete(&k->record, theirs);
 }
 
 static void
@@ -150,11 +153,17 @@ add_holders(struct keychain *k, struct gs_slice ids)
         (void)holders_put(k, (const struct gs_id *)(ids.ptr + at));
 }
 
-/* The next record follows both keys, and lists the members that both records list. */
+/* The next record follows both keys. If they ban different nodes, it lists only the members that
+ * both records list. */
 static void
 intersect(struct keychain *k, const struct key_record *theirs)
 {
-    for (size_t i = 0; i < k->holders.count; i++) {
+    bool bans_more = false;
+
+    for (size_t at = 0; at < theirs->banned.len; at += sizeof(struct gs_id))
+        bans_more |=
+            !key_record_lists(k->record.banned, (const struct gs_id *)(theirs->banned.ptr + at));
+    for (size_t i = 0; bans_more && i < k->holders.count; i++) {
         struct trust_member *m = &k->holders.items[i].member;
 
         if (m->listing == TRUST_LISTED && !key_record_lists(theirs->members, &m->id))

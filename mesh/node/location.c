@@ -12,6 +12,8 @@
 
 #include "mesh/config/config.h"
 #include "mesh/host/advertise.h"
+#include "mesh/identity/doors.h"
+#include "mesh/identity/identity.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
@@ -140,6 +142,40 @@ on_updated(struct gossip_call *c)
     gs_free(GS_CONTAINER(c, struct update, call));
 }
 
+/* Nodes with one configuration have the same inbound port. */
+static void
+pass_seeds_to_doors(const struct node *n, const struct update *u)
+{
+    struct gs_addr doors[GOSSIP_SEEDS_MAX];
+    size_t count = 0;
+
+    for (size_t i = 0; i < u->count; i++) {
+        struct gs_addr own = n->gossip_addr;
+
+        doors[count] = u->seeds[i];
+        doors[count].port = own.port = n->config->proxy.inbound.port;
+        count += doors[count].family != 0 && !gs_addr_eq(&doors[count], &own);
+    }
+    doors_set_seeds(n->identity->doors, doors, count);
+}
+
+/* A name may have an A and an AAAA record for this machine. Gossip never gets a response from
+ * one of them. */
+static void
+replace_own_seeds(const struct node *n, struct update *u)
+{
+    for (struct gs_addr *seed = u->seeds; seed < u->seeds + u->count; seed++) {
+        struct gs_addr source;
+
+        if (seed->family == 0 || seed->family == n->gossip_addr.family ||
+            !gs_interfaces_route(seed, &source))
+            continue;
+        source.port = n->gossip_addr.port;
+        if (gs_addr_eq(&source, seed))
+            *seed = n->gossip_addr;
+    }
+}
+
 static void
 update(struct location *l)
 {
@@ -155,6 +191,8 @@ update(struct location *l)
         node_proxy_configure(n);
         (void)node_records_flush(n->records);
     }
+    replace_own_seeds(n, u);
+    pass_seeds_to_doors(n, u);
     gossip_loop_call(n->peers.gossip, &u->call);
 }
 
@@ -288,6 +326,10 @@ location_join(struct location *l, struct gossip *core)
     struct update u = { .count = 0 };
 
     list_seeds(l, &u);
+    pass_seeds_to_doors(l->node, &u);
+    /* If mesh.state was lost, this makes a first node wait for the members of keys.state. */
+    if (u.count == 0 && holders_listed(&l->node->identity->keychain) > 0)
+        add_seed(&u, l->node->gossip_addr, l->port);
     gossip_join(core, l->node->loop->now_ms, u.seeds, u.count);
 }
 

@@ -200,7 +200,7 @@ bool
 server_evict(struct gs_list *conns, const struct http_handler *only)
 {
     struct server_conn *sample[EVICT_SAMPLE], *victim;
-    size_t count = 0, scanned = 0;
+    size_t count = 0, scanned = 0, closing = 0;
     struct gs_list busy; /* they go to the end, so that the next call looks at others */
 
     gs_list_init(&busy);
@@ -209,6 +209,7 @@ server_evict(struct gs_list *conns, const struct http_handler *only)
 
         if (count == EVICT_SAMPLE || scanned++ == EVICT_SCAN_MAX)
             break;
+        closing += (!only || c->opts->handler == only) && c->stream->closing;
         if ((!only || c->opts->handler == only) && waits_for_client(c)) {
             (void)server_client_addr(&c->response);
             sample[count++] = c;
@@ -219,8 +220,9 @@ server_evict(struct gs_list *conns, const struct http_handler *only)
     }
     gs_list_splice(conns, &busy);
     victim = count > 0 ? pick_victim(sample, count) : NULL;
+    /* So few regular clients are not the problem. */
     if (!victim || (victim->stream->sent > 0 && count < EVICT_SAMPLE / 4))
-        return false; /* so few regular clients are not the problem */
+        return closing >= EVICT_SAMPLE / 4; /* their places are free at the end of the turn */
     server_close(victim, REASON_LIMIT, true);
     return true;
 }

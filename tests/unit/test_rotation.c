@@ -129,6 +129,16 @@ a_ban_wins_against_a_rotation_that_does_not_list_its_writer(void **state)
 }
 
 static void
+a_retired_key_never_returns(void **state)
+{
+    (void)state;
+    keychain_install(&chain, 1, 1, KEY(9));
+    rotation_write(&chain, 1, 1, KEY(1));
+    chain.record.ancestors.len = 0; /* as if a node that joined later had written it */
+    assert_false(offer(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
+}
+
+static void
 an_absent_member_is_listed_for_90_days(void **state)
 {
     (void)state;
@@ -149,6 +159,7 @@ main(void)
         TEST(nothing_that_a_banned_node_knows_undoes_its_ban),
         TEST(a_member_cannot_prepare_for_its_ban),
         TEST(a_ban_wins_against_a_rotation_that_does_not_list_its_writer),
+        TEST(a_retired_key_never_returns),
         TEST(an_absent_member_is_listed_for_90_days),
     };
 
