@@ -9,7 +9,8 @@
 
 #include "gossip/core.h"
 
-#define TIMEOUTS_MAX 3 /* see may_start_alone() */
+#define UNKNOWN_KEY_MS 30000 /* see may_create(); longer than any pause between probes */
+#define TIMEOUTS_MAX 3       /* see may_start_alone() */
 
 void
 readiness_init(struct readiness *s)
@@ -123,7 +124,7 @@ may_create(const struct gossip *g, uint64_t now_ms)
             return short_id(&g->self) < short_id(&lowest->id) && (waited || seeds_all_responded(g));
     }
     return waited && gossip_other_seeds(g) == 0 &&
-           (g->n.unknown_key_ms == 0 || now_ms > g->n.unknown_key_ms + CREATE_WAIT_MS);
+           (g->n.unknown_key_ms == 0 || now_ms > g->n.unknown_key_ms + UNKNOWN_KEY_MS);
 }
 
 void
