@@ -24,6 +24,8 @@ struct credentials_mesh { /* borrowed */
 
 /* Credentials that issue an SVID for any caller. The same input gives the same bytes. */
 struct credentials *credentials_derive(const struct credentials_mesh *m);
+/* For the key door: they prove the node key, and nothing else. */
+struct credentials *credentials_self_signed(const uint8_t node_seed[CREDENTIALS_SEED_BYTES]);
 
 struct credentials_svid {  /* borrowed; each is PEM or concatenated DER */
     struct gs_slice chain; /* the leaf comes first */

@@ -33,8 +33,8 @@ struct trust {
     /* One reference each; NULL: none. Root 0 of TRUST_MESH belongs to the newest mesh key. */
     struct credentials *credentials[TRUST_LEVELS];
     bool revoking; /* a banned node has the older keys, so they count only for listed members */
-    uint8_t node_seed[CREDENTIALS_SEED_BYTES];
-    struct gs_buf offer;     /* secret: what listed members get at the key door */
+    struct credentials *door; /* one reference */
+    struct gs_buf offer;      /* secret: what listed members get at the key door */
     uint64_t credential_key; /* secret, and the same on all nodes: hashes credentials in requests */
     size_t count;
     struct trust_member items[]; /* by id */

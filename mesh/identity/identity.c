@@ -65,7 +65,7 @@ replace_trust(struct identity *i, unsigned changed)
         t->credentials[TRUST_MESH] = changed & KEYCHAIN_KEYS
                                          ? derive_credentials(i)
                                          : credentials_ref(i->trust->credentials[TRUST_MESH]);
-    memcpy(t->node_seed, i->o.key->seed, sizeof(t->node_seed));
+    t->door = i->trust ? credentials_ref(i->trust->door) : credentials_self_signed(i->o.key->seed);
     rotation_offer(k, 0, &t->offer);
     crypto_hkdf(k->keys[0].bytes, GS_SLICE("gossamer credentials 1"), derived);
     t->credential_key = gs_hash(derived, sizeof(derived), 0);

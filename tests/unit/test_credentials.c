@@ -163,7 +163,7 @@ a_former_root_counts_only_for_listed_members_after_a_ban(void **state)
     (void)state;
     t->level = t->floor = TRUST_MESH;
     t->credentials[TRUST_MESH] =
-        credentials_derive(&(struct credentials_mesh){ t->node_seed, "x", "a", cas, 2, 1 });
+        credentials_derive(&(struct credentials_mesh){ cas[0].seed, "x", "a", cas, 2, 1 });
     for (size_t i = 0; i < GS_COUNT(cases); i++) {
         struct trust_peer p = { .level = TRUST_MESH };
         struct credentials_info info;

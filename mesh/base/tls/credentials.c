@@ -166,6 +166,17 @@ credentials_derive(const struct credentials_mesh *m)
     return c;
 }
 
+struct credentials *
+credentials_self_signed(const uint8_t node_seed[CREDENTIALS_SEED_BYTES])
+{
+    struct credentials *c = credentials_new(1, "", "");
+    EVP_PKEY *key = ca_key(node_seed);
+
+    c->svids[0] = (struct svid){ .leaf = ca_self_signed(key), .key = key, .id = gs_strdup("") };
+    (void)X509_get_extension_flags(c->svids[0].leaf); /* see add_root() */
+    return c;
+}
+
 /* ---- parsing ---- */
 
 static char no_password[] = ""; /* without one, OpenSSL would prompt on the terminal */

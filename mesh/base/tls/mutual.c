@@ -87,26 +87,15 @@ on_verify(X509_STORE_CTX *chain, void *unused)
 
 /* ---- our certificate ---- */
 
-static bool
-present_node_key(struct tls *t)
-{
-    EVP_PKEY *key = ca_key(t->trust->node_seed);
-    X509 *leaf = ca_self_signed(key);
-    bool used = SSL_use_cert_and_key(t->ssl, leaf, key, NULL, 1) == 1;
-
-    X509_free(leaf);
-    EVP_PKEY_free(key);
-    return used;
-}
-
 static int
 on_certificate(SSL *ssl, void *unused)
 {
     struct tls *t = tls_of_ssl(ssl);
-    const struct credentials *c = t->trust->credentials[t->peer.level];
+    const struct credentials *c =
+        t->peer.door ? t->trust->door : t->trust->credentials[t->peer.level];
 
     (void)unused;
-    if (t->peer.door ? present_node_key(t) : c && credentials_present(c, t->names, ssl))
+    if (c && credentials_present(c, t->names, ssl))
         return 1;
     t->refusal = REASON_TLS_NO_IDENTITY;
     return 0;

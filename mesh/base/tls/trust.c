@@ -39,7 +39,7 @@ trust_unref(struct trust *t)
         return;
     for (size_t i = 0; i < TRUST_LEVELS; i++)
         credentials_unref(t->credentials[i]);
-    explicit_bzero(t->node_seed, sizeof(t->node_seed));
+    credentials_unref(t->door);
     gs_buf_wipe(&t->offer);
     gs_free(t);
 }
