@@ -644,6 +644,8 @@ count_rumors(const struct rumors *r)
 
     GS_LIST_EACH(at, &r->claims)
         n++;
+    GS_LIST_EACH(at, &r->backlog)
+        n++;
     GS_LIST_EACH(at, &r->records)
         n++;
     return n;

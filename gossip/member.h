@@ -38,17 +38,18 @@ struct member {
     uint32_t at;            /* index in members.items */
     struct version *record; /* its own record, reference-counted; NULL if unknown */
     struct gs_addr address;
-    struct gs_slice name, meta; /* point into *record */
-    const uint8_t *public_key;  /* the same; NULL unless it matches the id */
-    struct quota_use quota;
-    uint32_t srtt_us, rttvar_us; /* RFC 6298; 0: not measured */
-    uint8_t reported_state;      /* state in the last event */
-    uint8_t format;              /* enum packet_format, according to its record */
-    uint8_t account;             /* that admitted it, + 1 (admission.c); 0: settled */
-    bool proven;                 /* it has responded to this process */
-    bool asked;                  /* quota.c has pinged it */
-    bool removing;               /* removed once its last event was delivered */
-    bool failed_in_grace;        /* a probe failed during its grace period */
+    struct gs_slice name, meta;           /* point into *record */
+    const uint8_t *public_key;            /* the same; NULL unless it matches the id */
+    struct quota_use quota, direct_quota; /* direct: for what came from its own address */
+    uint64_t renew_ms;                    /* when direct_quota starts again */
+    uint32_t srtt_us, rttvar_us;          /* RFC 6298; 0: not measured */
+    uint8_t reported_state;               /* state in the last event */
+    uint8_t format;                       /* enum packet_format, according to its record */
+    uint8_t account;                      /* that admitted it, + 1 (admission.c); 0: settled */
+    bool proven;                          /* it has responded to this process */
+    bool asked;                           /* quota.c has pinged it */
+    bool removing;                        /* removed once its last event was delivered */
+    bool failed_in_grace;                 /* a probe failed during its grace period */
     uint64_t grace_ms;           /* end of the grace period of this boot; 0: not used yet */
     uint64_t key_notice_ms;      /* no GOSSIP_EVENT_UNKNOWN_KEY before this time */
     struct suspicion *suspicion; /* while in state SUSPECT */

@@ -4,6 +4,9 @@
  *     the shared part           any writer: all policy may come from one node that is gone
  *     beyond it                 WRITER_RECORDS_MAX, WRITER_BYTES_MAX for each proven member
  *
+ * Any key holder can send under a member's id. So records from the member's own address have a
+ * second quota, which such lies do not use up.
+ *
  * Writers can be invented, so a quota for each of them alone would not protect the store. After
  * a flood, members can still publish services, and operators can add, edit and delete objects. */
 #include "gossip/quota.h"
@@ -14,6 +17,7 @@
 #define EDITS_BYTES (RECORDS_SHARED_BYTES / 4 * 5) /* existing keys may grow up to here */
 #define UNPROVEN_DIV 64 /* of a quota, for a member that has not responded to this node yet */
 #define UNPROVEN_RECORDS_MAX (RECORDS_MAX / 8 * 7)
+#define RECENT_MS (UINT64_C(2) * HLC_AHEAD_MS)
 
 static bool
 fits_shared(struct store *s, size_t records, size_t bytes)
@@ -73,6 +77,24 @@ is_proven(const struct gossip *g, const struct source *from)
     return m && m->proven;
 }
 
+/* A member also passes on lies in its own name. So its direct quota is only for recent writes,
+ * and starts again after a while, unless the store is nearly full. */
+static struct quota_use *
+account_of(const struct store *s, uint64_t now_ms, const struct source *from,
+           const struct gossip_record *r, struct member *m)
+{
+    uint64_t wall_ms = now_ms + s->wall_ahead_ms, written_ms = r->version.hlc >> 16;
+    bool recent = written_ms + RECENT_MS > wall_ms && written_ms < wall_ms + RECENT_MS;
+
+    if (!gs_addr_eq(&from->address, &m->address) || (r->class == GOSSIP_OPERATOR && !recent))
+        return &m->quota;
+    if (now_ms >= m->renew_ms && s->count < UNPROVEN_RECORDS_MAX && s->bytes < EDITS_BYTES) {
+        m->direct_quota = (struct quota_use){ 0 };
+        m->renew_ms = now_ms + RECENT_MS;
+    }
+    return &m->direct_quota;
+}
+
 bool
 quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
              const struct gossip_record *r, struct gs_slice bytes)
@@ -88,15 +110,17 @@ quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
         !fits_owner(s, k.owner, former, bytes.len))
         return false;
     if (m && has_recovered(s))
-        m->quota = (struct quota_use){ 0 };
+        m->quota = m->direct_quota = (struct quota_use){ 0 };
     if (fits_shared(s, !former, bytes.len) || source_is_initial(g, from))
         return true;
     if (former && is_proven(g, from) && s->bytes + bytes.len <= EDITS_BYTES)
         return true;
+    if (!former && r->tombstone && r->class == GOSSIP_OPERATOR)
+        return false; /* it deletes nothing here */
     if (!m || (!is_proven(g, from) && from->sender != short_id(&m->id)))
         return false;
     if (m->proven)
-        return charge(&m->quota, 1, !former, bytes.len);
+        return charge(account_of(s, now_ms, from, r, m), 1, !former, bytes.len);
     if (!m->asked && member_is_live(&g->members, m)) {
         m->asked = true;
         probe_now(g, now_ms, m);

@@ -23,6 +23,7 @@ rumors_init(struct rumors *r)
 {
     gs_list_init(&r->claims);
     gs_list_init(&r->records);
+    gs_list_init(&r->backlog);
     rumor_init(&r->own);
     r->flush_ms = UINT64_MAX;
 }
@@ -32,7 +33,7 @@ rumors_fini(struct rumors *r)
 {
     while (gs_list_pop_front(&r->claims))
         ;
-    while (gs_list_pop_front(&r->records))
+    while (gs_list_pop_front(&r->records) || gs_list_pop_front(&r->backlog))
         ;
 }
 
@@ -167,14 +168,13 @@ is_burst(const struct gossip *g)
 
 /* Many records at once are announced instead of sent. Each receiver then pulls each record once. */
 static void
-fill_records(struct gossip *g, struct packet_builder *room)
+fill_records(struct gs_list *line, bool burst, struct packet_builder *room)
 {
-    struct gs_list *stop = g->rumors.records.prev;
-    bool last = gs_list_empty(&g->rumors.records);
-    bool burst = is_burst(g);
+    struct gs_list *stop = line->prev;
+    bool last = gs_list_empty(line);
 
     while (!last) {
-        struct gs_list *link = g->rumors.records.next;
+        struct gs_list *link = line->next;
         struct rumor *rumor = GS_CONTAINER(link, struct rumor, link);
         const struct record *r = GS_CONTAINER(rumor, struct record, rumor);
         bool whole =
@@ -185,7 +185,7 @@ fill_records(struct gossip *g, struct packet_builder *room)
         in = whole && put_record(room, r);
         if (!in && !put_note(room, r))
             return;
-        count_send(rumor, &g->rumors.records);
+        count_send(rumor, line);
     }
 }
 
@@ -193,7 +193,8 @@ void
 rumor_fill(struct gossip *g, struct packet_builder *room)
 {
     fill_claims(g, room);
-    fill_records(g, room);
+    fill_records(&g->rumors.records, is_burst(g), room);
+    fill_records(&g->rumors.backlog, true, room);
 }
 
 /* ---- sending ---- */
@@ -201,7 +202,19 @@ rumor_fill(struct gossip *g, struct packet_builder *room)
 static bool
 is_empty(const struct rumors *r)
 {
-    return gs_list_empty(&r->claims) && gs_list_empty(&r->records);
+    return gs_list_empty(&r->claims) && gs_list_empty(&r->records) && gs_list_empty(&r->backlog);
+}
+
+/* Keeps the queue short, so that news does not wait behind a flood. */
+static void
+move_to_backlog(struct rumors *r)
+{
+    size_t count = 0;
+
+    GS_LIST_EACH(at, &r->records)
+        count++;
+    for (; count > RUMOR_RECENT_MAX; count--)
+        gs_list_push_back(&r->backlog, gs_list_pop_front(&r->records));
 }
 
 static void
@@ -209,8 +222,11 @@ queue_unsent(struct gossip *g, uint64_t now_ms)
 {
     struct record *r;
 
+    if (gs_list_empty(&g->records.unsent))
+        return;
     while ((r = records_next_unsent(&g->records)))
         begin(g, now_ms, &r->rumor, &g->rumors.records);
+    move_to_backlog(&g->rumors);
 }
 
 /* If we believe that the receiver is suspect or dead, tell it, so that it can refute that. */
@@ -238,7 +254,8 @@ send_round_to(struct gossip *g, uint64_t now_ms, const struct member *to)
 static void
 drop_all(struct rumors *r)
 {
-    while (gs_list_pop_front(&r->claims) || gs_list_pop_front(&r->records))
+    while (gs_list_pop_front(&r->claims) || gs_list_pop_front(&r->records) ||
+           gs_list_pop_front(&r->backlog))
         ;
 }
 

@@ -20,8 +20,9 @@ struct rumor {
 
 struct rumors { /* initialise with rumors_init() */
     struct gs_list claims, records;
-    struct rumor own;  /* this node's own claim, in `claims` */
-    uint64_t flush_ms; /* when to send the next round; UINT64_MAX: nothing to send */
+    struct gs_list backlog; /* records beyond RUMOR_RECENT_MAX; sent if a packet has room */
+    struct rumor own;       /* this node's own claim, in `claims` */
+    uint64_t flush_ms;      /* when to send the next round; UINT64_MAX: nothing to send */
 };
 
 void rumors_init(struct rumors *r);

@@ -10,7 +10,9 @@
 void
 store_init(struct store *s)
 {
-    *s = (struct store){ .oldest_tombstone_ms = UINT64_MAX, .digest_due_ms = UINT64_MAX };
+    *s = (struct store){ .oldest_tombstone_ms = UINT64_MAX,
+                         .digest_due_ms = UINT64_MAX,
+                         .retry_ms = UINT64_MAX };
     gs_map_init(&s->by_hash, 0); /* the keys are SHA-256 hashes */
 }
 
@@ -335,8 +337,8 @@ droppable(const struct record *r)
            !gs_list_linked(&r->rumor.link);
 }
 
-/* Limit the floor to the present time. Otherwise a clock that was ahead would make every node
- * reject new keys for that long. */
+/* A tombstone from the future raises the floor only to the time of its arrival. Otherwise every
+ * node would reject keys that were created after it. */
 static void
 drop_tombstone(struct store *s, size_t at, uint64_t now_ms)
 {
@@ -344,7 +346,7 @@ drop_tombstone(struct store *s, size_t at, uint64_t now_ms)
     uint64_t now = (now_ms + s->wall_ahead_ms) << 16;
 
     if (hlc > now)
-        hlc = now;
+        hlc = (s->items[at]->dead_since_ms + s->wall_ahead_ms) << 16;
     if (hlc > s->floor_hlc)
         s->floor_hlc = hlc;
     remove_at(s, at);
@@ -413,6 +415,9 @@ store_sweep(struct store *s, uint64_t now_ms)
                 at++;
         }
     }
+    s->retry_ms = store_over_budget(s) && s->oldest_tombstone_ms != UINT64_MAX
+                      ? now_ms + SWEEP_AGAIN_MS
+                      : UINT64_MAX;
     GS_ASSERT(s->count <= before);
     return before - s->count;
 }
@@ -424,6 +429,7 @@ store_deadline_ms(const struct store *s)
                           ? UINT64_MAX
                           : s->oldest_tombstone_ms + TOMBSTONE_KEPT_MS;
 
+    due_ms = s->retry_ms < due_ms ? s->retry_ms : due_ms;
     return s->digest_due_ms < due_ms ? s->digest_due_ms : due_ms;
 }
 

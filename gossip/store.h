@@ -16,6 +16,7 @@ struct store {
     struct gs_map by_hash;            /* key_hash -> record */
     uint64_t roots[GOSSIP_OWNER + 1]; /* by class: sum of record_digest() of counted records */
     uint64_t digest_due_ms; /* when the next tombstone leaves the digests; UINT64_MAX: none */
+    uint64_t retry_ms;      /* of a sweep that left too many tombstones; UINT64_MAX: none */
     uint64_t wall_ahead_ms; /* wall clock minus now_ms, at the last call */
 };
 
@@ -60,9 +61,8 @@ void store_remove(struct store *s, struct record *r);
 /* Drop tombstones that are too old or too many, unless their event is undelivered. Raises the
  * floor. Returns how many were dropped. */
 size_t store_sweep(struct store *s, uint64_t now_ms);
-/* Are there too many tombstones? Checked when one is added; there is no deadline, because the
- * remaining ones may not be removable yet. */
+/* Are there too many tombstones? */
 bool store_over_budget(const struct store *s);
-/* When the next tombstone expires; UINT64_MAX: none. */
+/* When the next sweep is due; UINT64_MAX: none. */
 uint64_t store_deadline_ms(const struct store *s);
 void store_check(const struct store *s);

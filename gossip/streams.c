@@ -229,6 +229,7 @@ gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *fr
                         rank(g, &(struct sync){ .address = *from, .from_member = from_member }));
         if (!s)
             return 0;
+        g->n.streams_evicted++;
         streams_finish(g, s);
     }
     s = take_slot(g, now_ms, SYNC_SERVE);
@@ -390,8 +391,12 @@ void
 syncs_tick(struct gossip *g, uint64_t now_ms)
 {
     for (size_t i = 0; i < SYNCS_MAX; i++) {
-        if (g->syncs.all[i].used && now_ms >= g->syncs.all[i].deadline_ms)
-            streams_fail(g, now_ms, &g->syncs.all[i]);
+        struct sync *s = &g->syncs.all[i];
+
+        if (!s->used || now_ms < s->deadline_ms)
+            continue;
+        g->n.streams_timed_out += is_accepted(s);
+        streams_fail(g, now_ms, s);
     }
 }
 

@@ -356,9 +356,10 @@ struct gossip_counters {
     uint64_t unknown_key_ms; /* when the last packet came under an unknown key; 0: never */
     uint64_t probes, probes_failed, suspicions, refutations, deaths, stalls;
     uint64_t syncs, syncs_failed, syncs_busy, actions_dropped, challenges;
-    uint32_t health;                 /* Lifeguard's local health score: 0 is healthy */
-    uint32_t nodes[GOSSIP_LEFT + 1]; /* by state, without this one */
-    uint32_t rumors;                 /* still being sent */
+    uint64_t streams_evicted, streams_timed_out; /* accepted ones */
+    uint32_t health;                             /* Lifeguard's local health score: 0 is healthy */
+    uint32_t nodes[GOSSIP_LEFT + 1];             /* by state, without this one */
+    uint32_t rumors;                             /* still being sent */
 };
 void gossip_counters(const struct gossip *g, struct gossip_counters *out);
 uint64_t gossip_hlc(const struct gossip *g); /* highest clock given out or seen: for node.state */

@@ -272,8 +272,9 @@
 #define RUMOR_COALESCE_MS 4
 #define RUMOR_REPEAT_MS 30
 #define RUMOR_FANOUT 4
-#define RUMOR_BURST 8      /* with more records to send, announce them instead */
-#define RUMOR_DUPLICATES 3 /* after receiving a record this often, only announce it */
+#define RUMOR_RECENT_MAX 512 /* records that are sent before all older news; two full applies */
+#define RUMOR_BURST 8        /* with more records to send, announce them instead */
+#define RUMOR_DUPLICATES 3   /* after receiving a record this often, only announce it */
 #define DIGEST_BUCKETS 64
 #define SYNC_OUT_MAX 2
 #define SYNC_IN_MAX 4
@@ -308,8 +309,10 @@
 #define POLICY_HEADERS_MAX 32  /* conditions per match, headers that a rule sets */
 #define POLICY_CORS_HEADERS_MAX 128
 #define POLICY_URL_MAX 2048 /* bytes of a host or path that a rule sets */
-/* Per object, because a request may have to pass all of its expressions. */
+/* Per object and per service, because a request may have to pass all of these expressions. */
 #define POLICY_REGEX_STATES_MAX 4096
+#define POLICY_REGEX_MB 32  /* all compiled expressions; a usual one takes 2.4 KiB */
+#define POLICY_RULES_MB 192 /* all routes and rate limits; a usual rule takes 3 KiB */
 #define NOTE_BYTES_MAX 4096
 #define MAINT_TEXT_MAX 256    /* reason and author, one line each */
 #define MAINT_WEIGHT_MAX 1000 /* percent of the normal weight */

@@ -134,6 +134,95 @@ full_store(void **state)
     cores_free(c);
 }
 
+/* Fills the store of node 0. Node 1 seems to be both writer and sender. */
+static void
+flood(struct cores *c, bool deletions)
+{
+    struct source from = { SOURCE_ACCEPTED, c->at[2].address, short_id(&c->at[1].id), 0 };
+    uint64_t tomorrow = (cores_wall(c) + TOMBSTONE_KEPT_MS) << 16;
+    char key[16];
+
+    for (unsigned i = 0; i < RECORDS_SHARED_MAX + WRITER_RECORDS_MAX; i++) {
+        struct wire_record w = { .r = { .class = GOSSIP_OPERATOR,
+                                        .kind = CORES_KIND,
+                                        .tombstone = deletions,
+                                        .version = { 2, tomorrow, c->at[1].id } } };
+        struct version *v;
+
+        (void)snprintf(key, sizeof(key), "junk%05u", i);
+        w.r.key = gs_slice_str(key);
+        assert_int_equal(version_make(&w, &v), GS_E_OK);
+        gossip_process(c->at[0].g, c->now_ms, cores_wall(c), &from,
+                       &(struct wire_packet){ .records = &v->r.bytes, .record_count = 1 });
+        version_free(v);
+    }
+}
+
+/* Given  a flood that uses up the quota of an honest node
+ * Then   its objects still arrive, and news does not wait behind the flood */
+static void
+forged_sender(void **state)
+{
+    struct cores *c = cores_with_intruder(2);
+    struct gs_version v, w;
+
+    (void)state;
+    cores_run(c, 2000);
+    flood(c, false);
+    v = core_put(c, 1, "v", GS_SLICE("x"), false);
+    w = core_put(c, 0, "w", GS_SLICE("x"), false);
+    cores_run(c, 250);
+    assert_true(core_has(c, 0, "v", &v));
+    assert_true(core_has(c, 1, "w", &w));
+    cores_free(c);
+}
+
+/* Given  an honest node that passes on lies in its own name to a full store
+ * Then   deletions cost it no quota, and objects only for a while */
+static void
+relayed_lies(void **state)
+{
+    struct cores *c = cores_with_intruder(2);
+    struct source from = { SOURCE_DATAGRAM, c->at[1].address, short_id(&c->at[1].id), 0 };
+    struct gossip_record r = { .class = GOSSIP_OPERATOR,
+                               .key = GS_SLICE("k"),
+                               .tombstone = true,
+                               .version = { 1, cores_wall(c) << 16, c->at[1].id } };
+    struct gossip *g = c->at[0].g;
+
+    (void)state;
+    cores_run(c, 2000);
+    flood(c, false);
+    assert_false(quota_admits(g, c->now_ms, &from, &r, r.key));
+    r.tombstone = false;
+    for (unsigned i = 0; i <= WRITER_RECORDS_MAX; i++)
+        assert_int_equal(quota_admits(g, c->now_ms, &from, &r, r.key), i < WRITER_RECORDS_MAX);
+    c->now_ms += 3 * HLC_AHEAD_MS;
+    assert_false(quota_admits(g, c->now_ms, &from, &r, r.key));
+    r.version.hlc = cores_wall(c) << 16;
+    assert_true(quota_admits(g, c->now_ms, &from, &r, r.key));
+    cores_free(c);
+}
+
+/* Given  a flood of deletions from the future
+ * Then   they are dropped once they were sent, and the floor stays at the time of the flood */
+static void
+invented_deletions(void **state)
+{
+    struct cores *c = cores_with_intruder(2);
+    struct records *r = &c->at[0].g->records;
+    struct gossip_event e;
+
+    (void)state;
+    flood(c, true);
+    while (records_next_unsent(r) || records_next_event(r, &e))
+        ;
+    records_tick(r, c->now_ms + 2000);
+    assert_int_equal(r->store.tombstones, TOMBSTONES_MIN);
+    assert_int_equal(r->store.floor_hlc >> 16, cores_wall(c));
+    cores_free(c);
+}
+
 /* Given  forged records that fill the quota of a node
  * Then   that node removes them everywhere, and leaves no tombstones */
 static void
@@ -258,6 +347,9 @@ places_for_streams(void **state)
         (void)gossip_stream_accept(g, c->now_ms, &from);
     }
     assert_non_null(streams_find(g, member));
+    assert_true(counters(c, 0).streams_evicted >= 100);
+    syncs_tick(g, c->now_ms + SYNC_TIMEOUT_MS);
+    assert_int_equal(counters(c, 0).streams_timed_out, SYNC_ACCEPTED_MAX);
     cores_free(c);
 }
 
@@ -293,6 +385,8 @@ main(void)
         cmocka_unit_test(forged_services),    cmocka_unit_test(forged_sequence),
         cmocka_unit_test(forged_clone),       cmocka_unit_test(clone_behind_a_firewall),
         cmocka_unit_test(places_for_streams), cmocka_unit_test(a_new_key),
+        cmocka_unit_test(relayed_lies),       cmocka_unit_test(forged_sender),
+        cmocka_unit_test(invented_deletions),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
