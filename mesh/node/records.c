@@ -25,6 +25,7 @@
 
 #define FLUSHES_PER_S 20
 #define FLUSH_MS (1000 / FLUSHES_PER_S)
+#define SERVICES_PER_MS 32 /* a longer pause after the table of all names was rebuilt */
 #define REAP_MS 100
 
 struct node_records {
@@ -38,7 +39,7 @@ struct node_records {
     struct gs_timer due;        /* the next flush that is due without a change: model_due_ms() */
     struct gs_defer flush_soon; /* a change is flushed after all waiting events */
     struct external_lookups lookups;
-    uint64_t flushed_ms;
+    uint64_t next_flush_ms;
     bool unflushed; /* `flush` or `flush_soon` is armed */
     bool workers_gone;
 };
@@ -153,13 +154,17 @@ uint64_t
 node_records_flush(struct node_records *r)
 {
     struct node *n = r->node;
+    const struct names *names = snapshot_current(n->hub)->names;
     struct model_flush_result f;
 
     r->unflushed = false;
     gs_loop_disarm(n->loop, &r->flush);
     gs_defer_cancel(&r->flush_soon);
+    snapshot_reap(n->hub); /* each old snapshot may hold a table of all names */
     f = model_flush(n->model, n->loop->now_ms);
-    r->flushed_ms = n->loop->now_ms;
+    r->next_flush_ms = n->loop->now_ms + FLUSH_MS;
+    if (snapshot_current(n->hub)->names != names)
+        r->next_flush_ms += snapshot_current(n->hub)->service_count / SERVICES_PER_MS;
     arm_due(r);
     external_lookups_tick(&r->lookups);
     publish_own(n);
@@ -196,10 +201,10 @@ flush_later(struct node_records *r)
     if (r->unflushed)
         return;
     r->unflushed = true;
-    if (loop->now_ms - r->flushed_ms >= FLUSH_MS || !gs_list_empty(&r->node->confirms))
+    if (loop->now_ms >= r->next_flush_ms || !gs_list_empty(&r->node->confirms))
         gs_loop_defer(loop, &r->flush_soon);
     else
-        gs_loop_arm(loop, &r->flush, r->flushed_ms + FLUSH_MS - loop->now_ms);
+        gs_loop_arm(loop, &r->flush, r->next_flush_ms - loop->now_ms);
 }
 
 static void

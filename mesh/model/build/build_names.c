@@ -111,7 +111,7 @@ add_unambiguous(struct naming *n)
         while (end < c->count && gs_slice_eq(sorted[end]->name, sorted[i]->name))
             end++;
         GS_ASSERT(end > i);
-        if (!gs_slice_eq(sorted[i]->ns, sorted[end - 1]->ns))
+        if (is_near(n, sorted[i]) || !gs_slice_eq(sorted[i]->ns, sorted[end - 1]->ns))
             continue;
         for (size_t k = i; k < end; k++)
             add_name(n, sorted[k], "", GS_SLICE_NONE, ".mesh");
