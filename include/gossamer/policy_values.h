@@ -5,11 +5,13 @@
 #include <gossamer/slice.h>
 
 /* Position of a value in its file (line 0: it came from a record), and what is known about it. */
-struct policy_place {
-    unsigned line, column; /* of a missing field: those of the map that should have it */
-    bool given;            /* the value exists and has the right type */
-    bool reported;         /* an error was reported; do not report another one */
-};
+#define POLICY_COLUMN_MASK 0x3fffffffu
+
+struct policy_place {           /* 8 bytes: a rule has more than 100 of them */
+    unsigned line, column : 30; /* of a missing field: those of the map that should have it */
+    bool given : 1;             /* the value exists and has the right type */
+    bool reported : 1;          /* an error was reported; do not report another one */
+} __attribute__((aligned(8)));  /* so that the items of a dict need no padding */
 
 struct policy_text {
     struct gs_slice text; /* NUL-terminated; empty if not given */

@@ -34,6 +34,7 @@ unit_tests = {
     'session': gossip_dep,
     'session_decrypt': gossip_dep,
     'build': [config_dep, model_dep],
+    'capacity': [config_dep, model_dep, proxy_dep, live_memory_dep],
     'catalog': [config_dep, model_dep],
     'cli': mesh_dep,
     'cli_ask': mesh_dep,

@@ -30,7 +30,7 @@ build_text_match(struct gs_arena *a, const struct vs_text_match *from)
 static const struct label *
 build_labels(struct gs_arena *a, const struct policy_pair *from, size_t count)
 {
-    struct label *out = gs_arena_alloc(a, (count + 1) * sizeof(*out));
+    struct label *out = gs_arena_alloc(a, count * sizeof(*out));
 
     for (size_t i = 0; i < count; i++)
         out[i] = (struct label){ gs_arena_copy(a, from[i].name), gs_arena_copy(a, from[i].value) };
@@ -42,7 +42,7 @@ build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
 {
     struct condition conditions[CONDITIONS_MAX];
     size_t count = resolve_conditions(from, conditions);
-    struct field_match *fields = gs_arena_zalloc(a, (count + 1) * sizeof(*fields));
+    struct field_match *fields = count > 0 ? gs_arena_zalloc(a, count * sizeof(*fields)) : NULL;
     struct route_match out;
 
     for (size_t i = 0; i < count; i++) {
@@ -70,7 +70,7 @@ build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
 static const struct route_match *
 build_matches(struct gs_arena *a, uint16_t port, const struct vs_rule *r)
 {
-    struct route_match *out = gs_arena_alloc(a, (r->matches.count + 1) * sizeof(*out));
+    struct route_match *out = gs_arena_alloc(a, r->matches.count * sizeof(*out));
 
     for (size_t i = 0; i < r->matches.count; i++)
         out[i] = build_match(a, port, &r->matches.items[i]);
@@ -108,7 +108,7 @@ build_backends(const struct model *m, uint16_t port, const struct object *o,
                struct route_rule *out)
 {
     struct route_backend *backends =
-        gs_arena_alloc(a, (from->destinations.count + 1) * sizeof(*backends));
+        gs_arena_alloc(a, from->destinations.count * sizeof(*backends));
 
     for (size_t i = 0; i < from->destinations.count; i++) {
         const struct vs_destination *d = &from->destinations.items[i];

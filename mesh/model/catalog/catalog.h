@@ -7,6 +7,7 @@
 #include <gossamer/vec.h>
 
 #include "mesh/model/records/endpoints.h"
+#include "mesh/model/catalog/capacity.h"
 #include "mesh/model/catalog/maint.h"
 
 /* ---- services and nodes ----
@@ -199,8 +200,10 @@ void local_fini(struct local *w);
 
 /* ---- policy objects (objects.c) ---- */
 
-struct object_version { /* immutable; shared by `latest` and `active` */
+struct object_version { /* shared by `latest` and `active` */
     struct gs_arena arena;
+    struct gs_arena decoded; /* of `object` and `hosts`; empty while it is rejected */
+    struct policy_cost cost;
     unsigned refs;
     struct policy_object *object; /* NULL: deleted or rejected */
     struct gs_slice value;        /* as in the record */
@@ -252,9 +255,16 @@ struct objects {
     struct object_index virtual_services, destination_rules; /* active ones */
     struct object_index http_routes, rate_limits;
     struct maint_set maintenances; /* active ones */
-    bool changed;                  /* records arrived since the last objects_activate() */
-    bool activity;                 /* the set of active objects changed since the last flush */
+    size_t decoded_bytes; /* the cost of the versions that fit, and of those that arrived since */
+    bool changed;         /* records arrived since the last objects_activate() */
+    bool activity;        /* the set of active objects changed since the last flush */
 };
+
+/* versions.c. A new version has one reference. */
+struct object_version *object_version_new(const struct model_record *r);
+void object_version_unref(struct object_version *v); /* NULL is fine */
+/* Rejects a valid version and frees its decoded form; reason NULL: makes it usable again. */
+void object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason);
 
 void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */

@@ -1,5 +1,6 @@
 # Services, nodes and policy objects in memory. Uses records.
 model_catalog_lib = static_library('model_catalog', files(
+    'capacity.c',
     'catalog.c',
     'external.c',
     'maint.c',
@@ -7,6 +8,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'offers.c',
     'local.c',
     'owners.c',
+    'versions.c',
 ),
     implicit_include_directories: false,
     include_directories: inc,

@@ -3,6 +3,7 @@
  *
  *     record ──▶ latest ──┬─ its transaction is not complete yet ───────────────────▶ pending
  *                         ├─ it cannot be used by this version ─────────────────────▶ rejected
+ *                         ├─ it exceeds a limit together with older objects ────────▶ rejected
  *                         ├─ it names a subset that no DestinationRule defines ─────▶ pending
  *                         └─ otherwise ─────────────────────────────────────────────▶ active
  *
@@ -21,23 +22,10 @@
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/host.h"
-#include "mesh/model/records/http_route.h"
 
 #define DELETED_KEPT_MAX 1024 /* transactions that arrive late refer to deleted objects */
 
-/* ---- versions ---- */
-
-static void
-version_unref(struct object_version *v)
-{
-    if (!v)
-        return;
-    GS_ASSERT(v->refs > 0);
-    if (--v->refs > 0)
-        return;
-    gs_arena_fini(&v->arena);
-    gs_free(v);
-}
+/* ---- objects ---- */
 
 static struct object_version *
 version_ref(struct object_version *v)
@@ -48,119 +36,11 @@ version_ref(struct object_version *v)
     return v;
 }
 
-static struct gs_slice *
-parent_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
-{
-    struct gs_slice *out = gs_arena_alloc(arena, (o->route.parents.count + 1) * sizeof(*out));
-    char text[HOST_TEXT];
-
-    for (size_t i = 0; i < o->route.parents.count; i++) {
-        size_t first = 0;
-
-        if (!http_route_is_service(&o->route.parents.items[i]))
-            continue;
-        out[*count] =
-            gs_arena_copy(arena, http_route_host(&o->route.parents.items[i].to, o->ns, text));
-        while (!gs_slice_eq(out[first], out[*count]))
-            first++;
-        *count += first == *count;
-    }
-    return out;
-}
-
-struct gs_slice *
-object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
-{
-    char text[HOST_TEXT];
-    struct gs_slice *out;
-    size_t n = 0, room = 1;
-
-    *count = 0;
-    if (o->kind == POLICY_HTTP_ROUTE)
-        return parent_hosts(o, arena, count);
-    if (o->kind == POLICY_DESTINATION_RULE || o->kind == POLICY_RATE_LIMIT) {
-        const struct policy_text *host = o->kind == POLICY_RATE_LIMIT ? &o->rate.host : &o->dr.host;
-
-        out = gs_arena_alloc(arena, sizeof(*out));
-        *out = gs_arena_copy(arena, host_canonical(host->text, o->ns, text));
-        *count = 1;
-        return out;
-    }
-    if (o->kind != POLICY_VIRTUAL_SERVICE)
-        return NULL;
-    room += o->vs.hosts.count;
-    for (size_t i = 0; i < o->vs.rules.count; i++)
-        room += o->vs.rules.items[i].destinations.count;
-    out = gs_arena_alloc(arena, room * sizeof(*out));
-    for (size_t i = 0; i < o->vs.hosts.count; i++)
-        out[n++] = gs_arena_copy(arena, host_canonical(o->vs.hosts.items[i].text, o->ns, text));
-    for (size_t i = 0; i < o->vs.rules.count; i++) {
-        const struct vs_rule *r = &o->vs.rules.items[i];
-
-        for (size_t k = 0; k < r->destinations.count; k++)
-            out[n++] = gs_arena_copy(
-                arena, host_canonical(r->destinations.items[k].to.host.text, o->ns, text));
-    }
-    GS_ASSERT(n < room);
-    *count = n;
-    return out;
-}
-
-/* Decodes and validates the value. */
-static void
-version_decode(struct object_version *v, struct gs_slice key)
-{
-    struct gs_problems problems;
-    struct gs_why why;
-    gs_err e;
-
-    GS_ASSERT(!v->object);
-    if (v->deleted)
-        return;
-    e = policy_decode(key, v->value, &v->arena, &v->object, &why);
-    if (e != GS_E_OK) {
-        v->rejected = gs_arena_strdup(&v->arena, gs_slice_str(why.text));
-        return;
-    }
-    gs_problems_init(&problems);
-    if (policy_validate(v->object, &problems) != GS_E_OK) {
-        GS_ASSERT(problems.count > 0);
-        v->rejected = gs_arena_printf(&v->arena, "%s: %s",
-                                      problems.items[0].field ? problems.items[0].field : "spec",
-                                      problems.items[0].message);
-        v->object = NULL;
-    } else {
-        v->hosts = object_hosts(v->object, &v->arena, &v->host_count);
-    }
-    gs_problems_fini(&problems);
-}
-
-static struct object_version *
-version_new(const struct model_record *r)
-{
-    struct object_version *v = gs_zalloc(sizeof(*v));
-
-    gs_arena_init(&v->arena, NULL, 0, 1024);
-    v->refs = 1;
-    v->value = gs_arena_copy(&v->arena, r->value);
-    v->version = r->version;
-    v->born_hlc = r->born_hlc;
-    v->transaction = r->transaction;
-    v->transaction_count = r->transaction_count;
-    v->hash = r->hash;
-    v->deleted = r->deleted;
-    version_decode(v, r->key);
-    GS_ASSERT((v->object != NULL) == (!v->deleted && !v->rejected));
-    return v;
-}
-
-/* ---- objects ---- */
-
 static void
 object_free(struct object *o)
 {
-    version_unref(o->latest);
-    version_unref(o->active);
+    object_version_unref(o->latest);
+    object_version_unref(o->active);
     gs_free(o);
 }
 
@@ -248,18 +128,22 @@ model_on_record(struct model *m, const struct model_record *r, struct gs_why *wh
         return GS_E_OK;
     if (policy_kind_guards(o->kind))
         s->activity = true; /* even a rejected version has an effect: see ../build/guards.c */
-    version_unref(o->latest);
+    object_version_unref(o->latest);
     if (o->active && gs_digest_eq(&o->active->hash, &r->hash)) {
         o->latest = version_ref(o->active); /* restored before its record arrived */
         o->latest->transaction = r->transaction;
         o->latest->transaction_count = r->transaction_count;
     } else {
-        o->latest = version_new(r);
+        o->latest = object_version_new(r);
     }
     s->changed = true;
     if (o->latest->rejected)
         return gs_refuse(why, GS_E_MALFORMED, "%.*s: %.180s", GS_SLICE_FMT(r->key),
                          o->latest->rejected);
+    s->decoded_bytes += o->latest->cost.bytes;
+    if (s->decoded_bytes > (size_t)POLICY_RULES_MB << 20 && o->latest->cost.bytes > 0 &&
+        o->latest != o->active)
+        object_version_exclude(o->latest, o->key, "not checked yet"); /* until admit_latest() */
     return GS_E_OK;
 }
 
@@ -550,7 +434,7 @@ activate(struct object *o)
 
     GS_ASSERT(o->latest && !o->latest->rejected);
     GS_ASSERT(o->active != o->latest);
-    version_unref(o->active);
+    object_version_unref(o->active);
     o->active = o->latest->deleted ? NULL : version_ref(o->latest);
     o->state = MODEL_ACTIVE;
     o->why[0] = '\0';
@@ -642,6 +526,70 @@ activate_kind(struct objects *s, enum policy_kind kind)
     return changed;
 }
 
+/* ---- limits for all objects together ---- */
+
+static void
+deactivate(struct object *o, const char *why)
+{
+    LOG_WARN("policy.displaced", "object=%.*s why=\"%s\"", GS_SLICE_FMT(o->key), why);
+    object_version_unref(o->active);
+    o->active = NULL;
+}
+
+/* Rejects the newest versions that do not fit, and takes back those that fit again. Returns how
+ * many were active. */
+static uint32_t
+admit_latest(struct objects *s)
+{
+    struct capacity_claims claims = { 0 };
+    uint32_t changed = 0;
+    size_t arrived;
+
+    for (size_t i = 0; i < s->count; i++) {
+        struct object *o = s->items[i];
+
+        if (o->latest && o->latest->cost.bytes > 0)
+            capacity_add(&claims, o, o->latest,
+                         !is_current(o) && !is_complete(s, o->latest, &arrived));
+    }
+    s->decoded_bytes = capacity_decide(&claims);
+    for (size_t i = 0; i < claims.count; i++) {
+        struct object *o = claims.items[i].o;
+
+        if (claims.items[i].refused && o->active == o->latest) {
+            deactivate(o, claims.items[i].refused);
+            changed++;
+        }
+        object_version_exclude(o->latest, o->key, claims.items[i].refused);
+    }
+    gs_free(claims.items);
+    return changed;
+}
+
+/* A former version stays active only in the room that current ones leave. */
+static uint32_t
+admit_former(struct objects *s)
+{
+    struct capacity_claims claims = { 0 };
+    uint32_t changed = 0;
+
+    for (size_t i = 0; i < s->count; i++) {
+        struct object *o = s->items[i];
+
+        if (o->active && o->latest)
+            capacity_add(&claims, o, o->active, !is_current(o));
+    }
+    (void)capacity_decide(&claims);
+    for (size_t i = 0; i < claims.count; i++) {
+        if (!claims.items[i].refused)
+            continue;
+        deactivate(claims.items[i].o, claims.items[i].refused);
+        changed++;
+    }
+    gs_free(claims.items);
+    return changed;
+}
+
 /* Deleted objects are kept only for transactions that arrive late. */
 static void
 prune_deleted(struct objects *s)
@@ -670,7 +618,8 @@ objects_activate(struct objects *s)
     if (!s->changed)
         return 0;
     s->changed = false;
-    changed = activate_kind(s, POLICY_DESTINATION_RULE);
+    changed = admit_latest(s);
+    changed += activate_kind(s, POLICY_DESTINATION_RULE);
     if (changed > 0)
         index_all(s);
     changed += activate_kind(s, POLICY_VIRTUAL_SERVICE);
@@ -680,6 +629,7 @@ objects_activate(struct objects *s)
     changed += activate_kind(s, POLICY_PEER_AUTHENTICATION);
     changed += activate_kind(s, POLICY_MAINTENANCE);
     changed += activate_kind(s, POLICY_SERVICE_ENTRY);
+    changed += admit_former(s);
     if (changed > 0) {
         index_all(s);
         s->activity = true;
@@ -707,16 +657,16 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
     r = (struct model_record){
         .key = a.key, .value = a.value, .version = a.version, .born_hlc = a.born_hlc, .hash = a.hash
     };
-    v = version_new(&r);
+    v = object_version_new(&r);
     e = v->rejected
             ? gs_refuse(why, GS_E_MALFORMED, "%.*s: %.180s", GS_SLICE_FMT(a.key), v->rejected)
             : object_get(s, a.key, &o, why);
     if (e != GS_E_OK) {
-        version_unref(v);
+        object_version_unref(v);
         return e;
     }
     GS_ASSERT(v->object);
-    version_unref(o->active);
+    object_version_unref(o->active);
     o->active = v;
     set_pending(o, "its newest version has not arrived yet");
     index_all(s);

@@ -1,6 +1,8 @@
 /* change.c - checks a transaction by comparing all objects before and after it. */
 #include <stdio.h>
 
+#include <gossamer/alloc.h>
+
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/codes.h"
 
@@ -252,6 +254,89 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
     }
 }
 
+/* ---- limits for all objects together ---- */
+
+/* The object as other nodes would receive it. The caller releases `latest`. */
+static struct object
+preview(const struct model *m, const struct policy_object *p)
+{
+    struct model_record r = { .born_hlc = UINT64_MAX };
+    struct object o = { .kind = p->kind, .ns = p->ns, .name = p->name };
+    char key[POLICY_KEY_TEXT];
+    struct model_object stored;
+    struct gs_buf value;
+
+    if (model_find_object(m, p->kind, p->ns, p->name, &stored))
+        r.born_hlc = stored.born_hlc;
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    r.deleted = policy_encode(p, &value) != GS_E_OK; /* too large: reported when it is stored */
+    r.key = gs_slice_str(policy_key(p->kind, p->ns, p->name, key));
+    r.value = gs_buf_slice(&value);
+    o.latest = object_version_new(&r);
+    if (o.latest->cost.bytes > 0)
+        object_version_exclude(o.latest, r.key, "only its cost is needed");
+    gs_buf_fini(&value);
+    return o;
+}
+
+static struct model_object
+name_of(const struct object *o)
+{
+    return (struct model_object){ .kind = o->kind, .ns = o->ns, .name = o->name };
+}
+
+static void
+report_refused(const struct model_change *c, const struct capacity_claim *claim,
+               struct gs_problems *problems)
+{
+    struct model_object o = name_of(claim->o);
+    const struct policy_object *p = replacement(c, &o);
+    struct gs_problem *item;
+
+    if (!p && claim->v->rejected)
+        return; /* it did not fit before either */
+    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, p ? p->file : NULL,
+                           p ? p->place.line : 0, p ? p->place.column : 0, p ? "spec" : NULL,
+                           "no room for %s %.*s/%.*s: %s", policy_kind_name(o.kind),
+                           GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), claim->refused);
+    gs_problem_hint(problems, item, "delete unused rules, or use prefixes instead of regexes");
+}
+
+/* --force does not apply, because every node would reject the object. */
+static void
+check_capacity(const struct model *m, const struct model_change *c, struct gs_problems *problems)
+{
+    struct capacity_claims claims = { 0 };
+    struct object_version **previews = gs_calloc(c->object_count, sizeof(struct object_version *));
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    for (size_t i = 0; i < m->objects.count; i++) {
+        struct object *o = m->objects.items[i];
+        struct model_object name = name_of(o);
+
+        if (o->latest && !replacement(c, &name) && !is_deleted(c, &name))
+            capacity_add(&claims, o, o->latest, false);
+    }
+    for (size_t i = 0; i < c->object_count; i++) {
+        struct object *o = gs_arena_alloc(&arena, sizeof(*o));
+
+        *o = preview(m, c->objects[i]);
+        capacity_add(&claims, o, o->latest, false);
+        previews[i] = o->latest;
+    }
+    (void)capacity_decide(&claims);
+    for (size_t i = 0; i < claims.count; i++) {
+        if (claims.items[i].refused)
+            report_refused(c, &claims.items[i], problems);
+    }
+    for (size_t i = 0; i < c->object_count; i++)
+        object_version_unref(previews[i]);
+    gs_free(previews);
+    gs_free(claims.items);
+    gs_arena_fini(&arena);
+}
+
 gs_err
 model_check_change(const struct model *m, const struct model_change *c,
                    struct gs_problems *problems)
@@ -260,6 +345,8 @@ model_check_change(const struct model *m, const struct model_change *c,
     struct analyze_set before, after;
     size_t missing = check_deletes(m, c, problems);
 
+    if (c->object_count > 0) /* deleting is always possible */
+        check_capacity(m, c, problems);
     analyze_init(&before, m);
     analyze_init(&after, m);
     analyze_add_stored(&before);

@@ -41,5 +41,5 @@ void reader_require_word(struct reader *r, const char *field, const struct polic
 static inline struct policy_place
 reader_place(const struct tree *t)
 {
-    return (struct policy_place){ .line = t->line, .column = t->column };
+    return (struct policy_place){ .line = t->line, .column = t->column & POLICY_COLUMN_MASK };
 }

@@ -1,0 +1,192 @@
+/* capacity.c - decides which routes and RateLimits fit. Start reading at capacity_decide().
+ *
+ * The result depends on the objects alone, not on their order of arrival or on services. Other
+ * kinds have no cost here: without them, access control or TLS could be lost. */
+#include "mesh/model/catalog/capacity.h"
+
+#include <stdlib.h>
+
+#include <gossamer/map.h>
+#include <gossamer/regex.h>
+#include <gossamer/rng.h>
+
+#include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/kinds.h"
+
+#define BUILT_DIV 4       /* rules in a snapshot take about this part of their decoded size */
+#define ORIGIN_BYTES 2560 /* the regex for a CORS origin with a star */
+#define QUOTED(text) #text
+#define NUMBER(limit) QUOTED(limit)
+
+/* ---- the cost of one object ---- */
+
+static void
+add_regex(struct policy_cost *cost, const struct policy_text *pattern, const struct policy_text *by)
+{
+    const struct gs_replace *replace;
+    const struct gs_regex *re;
+    struct gs_arena arena;
+
+    if (!pattern->place.given)
+        return;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    if (by && gs_replace_compile(pattern->text, by->text, &arena, &replace, NULL) == GS_E_OK) {
+        cost->regex_bytes += arena.total; /* a request passes only one of them */
+    } else if (gs_regex_compile(pattern->text, &arena, &re, NULL) == GS_E_OK) {
+        cost->regex_bytes += arena.total;
+        cost->states += gs_regex_states(re);
+    }
+    gs_arena_fini(&arena);
+}
+
+static void
+add_part(struct reader *r, enum field_type type, const void *message, void *arg)
+{
+    const struct gs_slice regex = GS_SLICE("RegularExpression");
+    const struct hr_condition *condition = message;
+    const struct vs_text_match *match = message;
+    const struct vs_replace *replace = message;
+    const struct hr_path *path = message;
+    const struct hr_cors *cors = message;
+    struct policy_cost *cost = arg;
+
+    (void)r;
+    cost->rules += type == TYPE_vs_rule || type == TYPE_hr_rule || type == TYPE_rl_limit;
+    if (type == TYPE_vs_text_match)
+        add_regex(cost, &match->regex, NULL);
+    else if (type == TYPE_vs_replace)
+        add_regex(cost, &replace->regex, &replace->by);
+    else if (type == TYPE_hr_path && gs_slice_eq(path->type.text, regex))
+        add_regex(cost, &path->value, NULL);
+    else if (type == TYPE_hr_condition && gs_slice_eq(condition->type.text, regex))
+        add_regex(cost, &condition->value, NULL);
+    for (size_t i = 0; type == TYPE_hr_cors && i < cors->origins.count; i++)
+        cost->regex_bytes += gs_slice_find(cors->origins.items[i].text, '*') > 0 ? ORIGIN_BYTES : 0;
+}
+
+/* A request passes all RateLimits of its host, and the HTTPRoutes of one namespace. */
+static const struct gs_slice *
+make_groups(struct object_version *v)
+{
+    struct gs_slice ns = v->object->kind == POLICY_HTTP_ROUTE ? v->object->ns : GS_SLICE("");
+    struct gs_slice *out = gs_arena_alloc(&v->arena, v->host_count * sizeof(*out));
+
+    for (size_t i = 0; i < v->host_count; i++)
+        out[i] = gs_slice_str(
+            gs_arena_printf(&v->arena, "%.*s/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(v->hosts[i])));
+    return out;
+}
+
+struct policy_cost
+capacity_measure(struct object_version *v)
+{
+    const struct policy_object *o = v->object;
+    struct policy_cost cost = { 0 };
+    size_t hosts = v->host_count;
+
+    if (o->kind == POLICY_VIRTUAL_SERVICE) { /* they are never merged */
+        hosts = vs_is_for_mesh(&o->vs) ? o->vs.hosts.count : 0;
+    } else if (o->kind == POLICY_HTTP_ROUTE || o->kind == POLICY_RATE_LIMIT) {
+        cost.groups = make_groups(v);
+        cost.group_count = hosts;
+    } else {
+        return cost;
+    }
+    if (hosts > 0)
+        field_visit(&(struct reader){ 0 }, kind_get(o->kind)->spec, &o->place, add_part, &cost);
+    cost.rules += cost.rules == 0; /* a route without rules has an empty one */
+    cost.regex_bytes *= hosts;
+    cost.bytes = v->decoded.total + hosts * (v->decoded.total / BUILT_DIV);
+    return cost;
+}
+
+/* ---- all objects together ---- */
+
+struct usage {
+    struct policy_cost total;
+    struct gs_map groups; /* name -> struct policy_cost */
+    struct gs_arena arena;
+};
+
+static struct policy_cost *
+group_of(struct usage *u, struct gs_slice name)
+{
+    struct policy_cost *group = gs_map_find(&u->groups, name);
+
+    if (!group) {
+        group = gs_arena_zalloc(&u->arena, sizeof(*group));
+        (void)gs_map_put(&u->groups, name, group);
+    }
+    return group;
+}
+
+/* Returns why the cost does not fit, or else adds it and returns NULL. */
+static const char *
+charge(struct usage *u, const struct policy_cost *cost)
+{
+    if (u->total.bytes + cost->bytes > (size_t)POLICY_RULES_MB << 20)
+        return "the rules of the mesh would take more than " NUMBER(POLICY_RULES_MB) " MiB";
+    if (u->total.regex_bytes + cost->regex_bytes > (size_t)POLICY_REGEX_MB << 20)
+        return "the regexes of the mesh would be too complex in total: more than " NUMBER(
+            POLICY_REGEX_MB) " MiB";
+    for (size_t i = 0; i < cost->group_count; i++) {
+        const struct policy_cost *group = group_of(u, cost->groups[i]);
+
+        if (group->rules + cost->rules > ROUTE_RULES_MAX)
+            return "its service would have more than " NUMBER(ROUTE_RULES_MAX) " rules";
+        if (group->states + cost->states > POLICY_REGEX_STATES_MAX)
+            return "the regexes of its service would be too complex in total: more than " NUMBER(
+                POLICY_REGEX_STATES_MAX) " states";
+    }
+    for (size_t i = 0; i < cost->group_count; i++) {
+        struct policy_cost *group = group_of(u, cost->groups[i]);
+
+        group->rules += cost->rules;
+        group->states += cost->states;
+    }
+    u->total.bytes += cost->bytes;
+    u->total.regex_bytes += cost->regex_bytes;
+    return NULL;
+}
+
+/* RateLimits come first, so that no route displaces one. Then the older object comes first. */
+static int
+compare_claims(const void *a, const void *b)
+{
+    const struct capacity_claim *x = a, *y = b;
+    int order = x->last - y->last;
+
+    if (order == 0)
+        order = (y->o->kind == POLICY_RATE_LIMIT) - (x->o->kind == POLICY_RATE_LIMIT);
+    if (order == 0)
+        order = (x->v->born_hlc > y->v->born_hlc) - (x->v->born_hlc < y->v->born_hlc);
+    if (order == 0)
+        order = gs_slice_cmp(x->o->name, y->o->name);
+    if (order == 0)
+        order = gs_slice_cmp(x->o->ns, y->o->ns);
+    return order != 0 ? order : (int)x->o->kind - (int)y->o->kind;
+}
+
+void
+capacity_add(struct capacity_claims *c, struct object *o, const struct object_version *v, bool last)
+{
+    if (v->cost.bytes > 0)
+        *GS_VEC_PUSH(c) = (struct capacity_claim){ o, v, last, NULL };
+}
+
+size_t
+capacity_decide(struct capacity_claims *c)
+{
+    struct usage u = { 0 };
+
+    if (c->count == 0)
+        return 0;
+    qsort(c->items, c->count, sizeof(*c->items), compare_claims);
+    gs_map_init(&u.groups, gs_rng_seed_from_system());
+    gs_arena_init(&u.arena, NULL, 0, 4096);
+    for (size_t i = 0; i < c->count; i++)
+        c->items[i].refused = charge(&u, &c->items[i].v->cost);
+    gs_map_fini(&u.groups);
+    gs_arena_fini(&u.arena);
+    return u.total.bytes;
+}

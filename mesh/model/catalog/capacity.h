@@ -1,0 +1,35 @@
+/* capacity.h - limits for several policy objects together: the work of a request to one service,
+ * and the memory of a node. */
+#pragma once
+
+#include <gossamer/policy.h>
+
+struct object;
+struct object_version;
+
+struct policy_cost {               /* all zero: these limits do not apply to the object */
+    size_t rules, states;          /* for each of its hosts; states: of regexes */
+    size_t bytes, regex_bytes;     /* estimated, for all of its hosts */
+    const struct gs_slice *groups; /* a request passes all objects of a group */
+    size_t group_count;
+};
+
+struct capacity_claim {
+    struct object *o;
+    const struct object_version *v;
+    bool last;           /* it gets only the room that the others leave */
+    const char *refused; /* the reason, a static text; NULL: it fits */
+};
+
+struct capacity_claims { /* vec.h */
+    struct capacity_claim *items;
+    size_t count, cap;
+};
+
+/* Of a valid version. The groups are in its arena. */
+struct policy_cost capacity_measure(struct object_version *v);
+/* Ignores a version without a cost. */
+void capacity_add(struct capacity_claims *c, struct object *o, const struct object_version *v,
+                  bool last);
+/* Sorts the claims and sets `refused`. Returns the bytes of those that fit. */
+size_t capacity_decide(struct capacity_claims *c);

@@ -1,0 +1,145 @@
+/* versions.c - one version of a policy object: decodes, validates and measures its record. */
+#include "mesh/model/catalog/catalog.h"
+
+#include <gossamer/alloc.h>
+
+#include "mesh/model/records/http_route.h"
+
+void
+object_version_unref(struct object_version *v)
+{
+    if (!v)
+        return;
+    GS_ASSERT(v->refs > 0);
+    if (--v->refs > 0)
+        return;
+    gs_arena_fini(&v->arena);
+    gs_arena_fini(&v->decoded);
+    gs_free(v);
+}
+
+static struct gs_slice *
+parent_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
+{
+    struct gs_slice *out = gs_arena_alloc(arena, (o->route.parents.count + 1) * sizeof(*out));
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; i < o->route.parents.count; i++) {
+        size_t first = 0;
+
+        if (!http_route_is_service(&o->route.parents.items[i]))
+            continue;
+        out[*count] =
+            gs_arena_copy(arena, http_route_host(&o->route.parents.items[i].to, o->ns, text));
+        while (!gs_slice_eq(out[first], out[*count]))
+            first++;
+        *count += first == *count;
+    }
+    return out;
+}
+
+struct gs_slice *
+object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
+{
+    char text[HOST_TEXT];
+    struct gs_slice *out;
+    size_t n = 0, room = 1;
+
+    *count = 0;
+    if (o->kind == POLICY_HTTP_ROUTE)
+        return parent_hosts(o, arena, count);
+    if (o->kind == POLICY_DESTINATION_RULE || o->kind == POLICY_RATE_LIMIT) {
+        const struct policy_text *host = o->kind == POLICY_RATE_LIMIT ? &o->rate.host : &o->dr.host;
+
+        out = gs_arena_alloc(arena, sizeof(*out));
+        *out = gs_arena_copy(arena, host_canonical(host->text, o->ns, text));
+        *count = 1;
+        return out;
+    }
+    if (o->kind != POLICY_VIRTUAL_SERVICE)
+        return NULL;
+    room += o->vs.hosts.count;
+    for (size_t i = 0; i < o->vs.rules.count; i++)
+        room += o->vs.rules.items[i].destinations.count;
+    out = gs_arena_alloc(arena, room * sizeof(*out));
+    for (size_t i = 0; i < o->vs.hosts.count; i++)
+        out[n++] = gs_arena_copy(arena, host_canonical(o->vs.hosts.items[i].text, o->ns, text));
+    for (size_t i = 0; i < o->vs.rules.count; i++) {
+        const struct vs_rule *r = &o->vs.rules.items[i];
+
+        for (size_t k = 0; k < r->destinations.count; k++)
+            out[n++] = gs_arena_copy(
+                arena, host_canonical(r->destinations.items[k].to.host.text, o->ns, text));
+    }
+    GS_ASSERT(n < room);
+    *count = n;
+    return out;
+}
+
+/* Decodes and validates the value. */
+static void
+version_decode(struct object_version *v, struct gs_slice key)
+{
+    struct gs_problems problems;
+    struct gs_why why;
+    gs_err e;
+
+    GS_ASSERT(!v->object);
+    if (v->deleted)
+        return;
+    e = policy_decode(key, v->value, &v->decoded, &v->object, &why);
+    if (e != GS_E_OK) {
+        v->rejected = gs_arena_strdup(&v->arena, gs_slice_str(why.text));
+        return;
+    }
+    gs_problems_init(&problems);
+    if (policy_validate(v->object, &problems) != GS_E_OK) {
+        GS_ASSERT(problems.count > 0);
+        v->rejected = gs_arena_printf(&v->arena, "%s: %s",
+                                      problems.items[0].field ? problems.items[0].field : "spec",
+                                      problems.items[0].message);
+        v->object = NULL;
+    } else {
+        v->hosts = object_hosts(v->object, &v->decoded, &v->host_count);
+    }
+    gs_problems_fini(&problems);
+}
+
+struct object_version *
+object_version_new(const struct model_record *r)
+{
+    struct object_version *v = gs_zalloc(sizeof(*v));
+
+    gs_arena_init(&v->arena, NULL, 0, 256);
+    gs_arena_init(&v->decoded, NULL, 0, r->value.len > 4096 ? 16384 : 1024);
+    v->refs = 1;
+    v->value = gs_arena_copy(&v->arena, r->value);
+    v->version = r->version;
+    v->born_hlc = r->born_hlc;
+    v->transaction = r->transaction;
+    v->transaction_count = r->transaction_count;
+    v->hash = r->hash;
+    v->deleted = r->deleted;
+    version_decode(v, r->key);
+    if (v->object)
+        v->cost = capacity_measure(v);
+    else
+        gs_arena_reset(&v->decoded);
+    GS_ASSERT((v->object != NULL) == (!v->deleted && !v->rejected));
+    return v;
+}
+
+void
+object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason)
+{
+    GS_ASSERT(v->cost.bytes > 0);
+    v->rejected = reason;
+    if (reason) {
+        v->object = NULL;
+        v->hosts = NULL;
+        v->host_count = 0;
+        gs_arena_reset(&v->decoded);
+    } else if (!v->object) {
+        version_decode(v, key);
+    }
+}
