@@ -164,8 +164,8 @@ make_context(void)
                                                 "TLS_CHACHA20_POLY1305_SHA256"));
     /* The default groups include ffdhe8192, which would let a stranger block a worker. The first
      * list needs OpenSSL 3.5. */
-    GS_ASSERT(SSL_CTX_set1_groups_list(context, "X25519MLKEM768:X25519:P-256") ||
-              SSL_CTX_set1_groups_list(context, "X25519:P-256"));
+    GS_ASSERT(SSL_CTX_set1_groups_list(context, (uintptr_t) "X25519MLKEM768:X25519:P-256") ||
+              SSL_CTX_set1_groups_list(context, (uintptr_t) "X25519:P-256"));
     GS_ASSERT(SSL_CTX_set_num_tickets(context, 0));
     GS_ASSERT(SSL_CTX_set_max_early_data(context, 0));
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
