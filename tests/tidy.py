@@ -36,6 +36,8 @@ LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumer
 # mesh as one immutable snapshot and nothing else of the model.
 EXTRA = {
     'proxy': ('include/gossamer/snapshot.h',),
+    'records': ('include/gossamer/model.h',),  # for its types
+    'catalog': ('include/gossamer/model.h',),
     'host': ('mesh/build_info.h',),  # made by the build
     'identity': ('mesh/workload.pb-c.h',),  # the same
 }
@@ -270,7 +272,7 @@ class Tree:
             for folder, folders, names in os.walk(os.path.join(root, top)):
                 folders[:] = sorted(f for f in folders
                                     if f not in ('__pycache__', 'corpus', 'node_modules')
-                                    and not f.startswith(('.', 'build')))
+                                    and not f.startswith('.'))
                 for name in sorted(names):
                     path = os.path.relpath(os.path.join(folder, name), root)
                     self.paths.append(path.replace(os.sep, '/'))
