@@ -31,6 +31,8 @@ run_case(void **state)
         print_error("%s\nagain: ./run sim --scenario %s --seed %" PRIu64 " --trace\n", first.why,
                     path_name(r, name), r->seed);
     assert_false(first.failed);
+    if (getenv("GOSSAMER_ONCE")) /* for sanitizers, which find nothing new in the same run */
+        return;
     again = path_run(r, NULL);
     assert_int_equal(first.hash, again.hash);
     assert_int_equal(first.lines, again.lines);
