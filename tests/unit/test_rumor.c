@@ -34,7 +34,7 @@ test_record_reaches_all_nodes_quickly(void **state)
         cores_run(c, 1000);
         assert_true(c->datagrams - sent <= 16 * 24); /* copies, announcements, and probes */
     }
-    assert_true(total_ms / 8 <= 6 * (RUMOR_COALESCE_MS + 2));
+    assert_true(total_ms / 8 <= 5 * (RUMOR_COALESCE_MS + 2));
     assert_until(c, is_settled, 0, 1000);
     cores_free(c);
 }

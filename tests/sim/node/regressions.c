@@ -207,7 +207,7 @@ a_service_that_is_not_ready_is_known(struct mesh *m)
     for (uint32_t i = 0; i < m->node_count; i++)
         node_start(&m->nodes[i]);
     converge_within(m, 5 * SECOND);
-    mesh_run(m, 200 * MS); /* a node publishes its services after it has become ready */
+    mesh_run(m, 50 * MS); /* the pause between two snapshots */
     for (uint32_t i = 0; i < m->node_count; i++)
         expect(m, ask(m, &(struct ask){ .node = &m->nodes[i] })->status == 503);
     instance_listen(&m->instances[0], true);
