@@ -70,8 +70,9 @@ struct gossip_loop {
     struct gs_ring *down; /* struct gossip_call * */
     struct gs_ring *up;   /* struct up */
     struct gs_wake *down_wake, *up_wake, *ended_wake;
-    _Atomic bool starved; /* the gossip thread found no room in `up` */
-    _Atomic bool finish;  /* no more calls will come: the loop may end */
+    _Atomic bool starved;        /* the gossip thread found no room in `up` */
+    _Atomic bool finish;         /* no more calls will come: the loop may end */
+    pthread_mutex_t finish_lock; /* held from setting `finish` until down_wake has been sent */
 
     struct gs_fsm state;    /* control thread, from here on */
     struct gs_list waiting; /* calls that did not fit into `down` */
@@ -318,7 +319,9 @@ static void
 end_io(struct gossip_loop *l)
 {
     GS_ASSERT(gs_list_empty(&l->ran));
+    (void)pthread_mutex_lock(&l->finish_lock);
     gs_wake_close(l->down_wake); /* the control thread sends no more */
+    (void)pthread_mutex_unlock(&l->finish_lock);
     uv_close((uv_handle_t *)&l->timer, on_closed);
     uv_close((uv_handle_t *)&l->io.check, on_closed);
     uv_close((uv_handle_t *)&l->io.turn_due, on_closed);
@@ -422,8 +425,10 @@ on_last_done(struct gossip_call *c)
 
     GS_ASSERT(gs_list_empty(&l->waiting));
     gs_fsm_move(&l->state, ENDING);
+    (void)pthread_mutex_lock(&l->finish_lock);
     atomic_store(&l->finish, true);
     gs_wake_send(l->down_wake);
+    (void)pthread_mutex_unlock(&l->finish_lock);
 }
 
 void
@@ -473,6 +478,7 @@ gossip_loop_start(const struct gossip_loop_options *o)
     gs_fsm_init(&l->state, &loop_def, RUNNING);
     gs_list_init(&l->ran);
     gs_list_init(&l->waiting);
+    (void)pthread_mutex_init(&l->finish_lock, NULL);
     l->down = gs_ring_new(DOWN_ITEMS, sizeof(struct gossip_call *));
     l->up = gs_ring_new(UP_ITEMS, sizeof(struct up));
     l->down_wake = gs_wake_new(io->loop, on_down, l);
@@ -511,6 +517,7 @@ gossip_loop_free(struct gossip_loop *l)
     gs_ring_free(l->up);
     gs_ring_free(l->down);
     gossip_free(l->o.core);
+    (void)pthread_mutex_destroy(&l->finish_lock);
     gs_free(l);
 }
 

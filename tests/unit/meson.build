@@ -54,7 +54,10 @@ unit_tests = {
     'frozen': gossip_dep,
     'endpoints': [config_dep, model_dep],
     'gossip': gossip_dep,
-    'gossip_uv': gossip_uv_dep,
+    'gossip_uv': [
+        gossip_uv_dep,
+        declare_dependency(link_args: '-Wl,--wrap=gs_wake_send,--wrap=gs_wake_close'),
+    ],
     'h1': proxy_dep,
     'health': mesh_dep,
     'hlc': gossip_dep,

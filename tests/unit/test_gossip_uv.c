@@ -3,6 +3,7 @@
 #include "fake_core.h"
 
 #include <netinet/in.h>
+#include <poll.h>
 #include <sys/socket.h>
 
 #include <gossamer/blocked.h>
@@ -422,6 +423,51 @@ a_port_in_use_is_reported(void **state)
 
 static bool on_one_loop = true, on_two_threads = false;
 
+/* ---- a sender that loses the processor ---- */
+
+#define PREEMPTED_MS 10
+
+static _Thread_local bool is_preempted;
+static struct gs_wake *_Atomic sending;
+static _Atomic bool closed_while_sending;
+
+void __real_gs_wake_send(struct gs_wake *w);
+void __real_gs_wake_close(struct gs_wake *w);
+void __wrap_gs_wake_send(struct gs_wake *w);
+void __wrap_gs_wake_close(struct gs_wake *w);
+
+/* The other thread runs, as if something else had woken it, before the send has returned. */
+void
+__wrap_gs_wake_send(struct gs_wake *w)
+{
+    if (is_preempted)
+        sending = w;
+    __real_gs_wake_send(w);
+    if (!is_preempted)
+        return;
+    (void)poll(NULL, 0, PREEMPTED_MS);
+    sending = NULL;
+}
+
+void
+__wrap_gs_wake_close(struct gs_wake *w)
+{
+    if (w == sending)
+        closed_while_sending = true;
+    __real_gs_wake_close(w);
+}
+
+static void
+a_stop_frees_no_wake_that_is_being_sent(void **state)
+{
+    (void)state;
+    start(false);
+    is_preempted = true;
+    stop();
+    is_preempted = false;
+    assert_false(closed_while_sending);
+}
+
 #define BOTH(f)                                                                                    \
     cmocka_unit_test_prestate(f, &on_one_loop), cmocka_unit_test_prestate(f, &on_two_threads)
 
@@ -433,6 +479,7 @@ main(void)
         BOTH(events_come_before_done),
         BOTH(removed_members_are_reported),
         BOTH(a_stop_waits_for_pending_calls),
+        cmocka_unit_test(a_stop_frees_no_wake_that_is_being_sent),
         cmocka_unit_test(after_a_stall_input_is_processed_before_the_tick),
         cmocka_unit_test(the_core_is_ticked_at_its_deadline),
         cmocka_unit_test(all_datagrams_are_delivered_unchanged),
