@@ -37,7 +37,7 @@ add_project_link_arguments('-Wl,-z,relro', '-Wl,-z,now', language: 'c')
 
 sanitizers = '@0@'.format(get_option('b_sanitize')) # a list in newer versions of meson
 sanitized = sanitizers not in ['none', '[]']
-optimised = get_option('optimization') not in ['0', 'plain']
+optimization = get_option('optimization') # plain: a distribution passes its own flags
 
 if get_option('fuzz')
     if cc.get_id() != 'clang'
@@ -49,9 +49,9 @@ if sanitizers.contains('undefined')
     # Without this a test that hits undefined behaviour prints a line and passes.
     add_project_arguments('-fno-sanitize-recover=undefined', language: 'c')
 endif
-if sanitized or get_option('fuzz') or not optimised
+if sanitized or get_option('fuzz') or optimization == '0'
     add_project_arguments('-DGS_DEBUG', language: 'c') # GS_DEBUG_ASSERT: checks that walk something
-else
+elif optimization != 'plain'
     # Needs an optimiser, and would hide calls from the sanitizers' interceptors.
     add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', language: 'c')
 endif
@@ -60,18 +60,19 @@ endif
 # folder is on its own path (implicit_include_directories): our yaml.h must not hide libyaml's.
 inc = include_directories('include', '.')
 
+portable = get_option('portable')
 threads_dep = dependency('threads')
 libm_dep = cc.find_library('m', required: false)
-libuv_dep = dependency('libuv', version: '>=1.44')
-ssl_dep = dependency('libssl', version: '>=3.0')
-crypto_dep = dependency('libcrypto', version: '>=3.0')
+libuv_dep = dependency(portable ? 'libuv-static' : 'libuv', version: '>=1.44', static: portable)
+ssl_dep = dependency('libssl', version: '>=3.0', static: portable)
+crypto_dep = dependency('libcrypto', version: '>=3.0', static: portable)
 # Debian 12 calls it msgpack, Debian 13 msgpack-c.
-msgpack_dep = dependency('msgpack-c', 'msgpack', version: '>=4.0')
-nghttp2_dep = dependency('libnghttp2', version: '>=1.43')
-yaml_dep = dependency('yaml-0.1')
-cares_dep = dependency('libcares', version: '>=1.18')
-protobuf_dep = dependency('libprotobuf-c', version: '>=1.3')
-jansson_dep = dependency('jansson', version: '>=2.13')
+msgpack_dep = dependency('msgpack-c', 'msgpack', version: '>=4.0', static: portable)
+nghttp2_dep = dependency('libnghttp2', version: '>=1.43', static: portable)
+yaml_dep = dependency('yaml-0.1', static: portable)
+cares_dep = dependency('libcares', version: '>=1.18', static: portable)
+protobuf_dep = dependency('libprotobuf-c', version: '>=1.3', static: portable)
+jansson_dep = dependency('jansson', version: '>=2.13', static: portable)
 
 # The order is the architecture: each folder makes one library of the files it lists, linked with
 # nothing but what stands above it here and its own dependencies (tests/unit proves that each
@@ -86,6 +87,7 @@ subdir('mesh')
 if is_variable('mesh_dep')
     gossamer = executable('gossamer', 'mesh/main.c',
         implicit_include_directories: false,
+        c_args: portable ? ['-DGS_PORTABLE'] : [],
         dependencies: mesh_dep,
         install: true)
 

@@ -1,8 +1,11 @@
 /* main.c - the commands. A new one is a row here and a file in cli/. */
+#include <gossamer/tls.h>
+
 #include "mesh/cli/cli.h"
 
 static const struct cli_entry commands[] = {
     { "run", cmd_run, "run a node" },
+    { "install", cmd_install, "install this binary as a systemd service" },
     { "demo", cmd_demo, "run a mesh of five nodes on this machine, and break parts of it" },
     { "check", cmd_check, "find problems of the configuration, the node and the mesh" },
     { "services", cmd_services, "list the services of the mesh" },
@@ -41,6 +44,9 @@ static const struct cli_entry commands[] = {
 int
 main(int argc, char **argv)
 {
+#ifdef GS_PORTABLE
+    tls_ignore_host_config();
+#endif
     cli_hint_typed(argc, argv);
     return cli_finish(cli_dispatch("gossamer", commands, GS_COUNT(commands), argc, argv, NULL));
 }

@@ -112,6 +112,7 @@ mesh_sources = files(
     'cli/tap.c',
     'cli/version.c',
     'cli/why.c',
+    'install/install.c',
     'demo/addresses.c',
     'demo/cluster.c',
     'demo/load.c',
@@ -123,7 +124,7 @@ mesh_sources = files(
 )
 
 # GS_VERSION, GS_COMMIT and GS_LLHTTP_TEXT, for build_text.c only. The commit is read at every build, not
-# only when configuring. It is "unknown" in a tarball, even inside another repository.
+# only when configuring. A copy without .git uses the option `commit`.
 build_info = configuration_data({
     'GS_VERSION': meson.project_version(),
     'GS_LLHTTP_TEXT': llhttp_text,
@@ -140,7 +141,7 @@ if fs.exists(meson.project_source_root() / '.git')
         output: 'build_info.h',
         replace_string: '@GS_COMMIT@')
 else
-    build_info.set('GS_COMMIT', 'unknown')
+    build_info.set('GS_COMMIT', get_option('commit'))
     build_info_h = configure_file(
         input: 'host/build_info.h.in',
         output: 'build_info.h',
@@ -156,7 +157,13 @@ workload_lib = static_library('workload', workload,
     c_args: '-w', # generated code
     dependencies: protobuf_dep)
 
-mesh_lib = static_library('mesh', mesh_sources, build_info_h, workload[1],
+install_texts = custom_target('install_texts',
+    input: ['install/gossamer.service', 'install/gossamer.socket', 'install/gossamer.sysusers',
+            'install/gossamer.yaml', '../LICENSE'],
+    output: 'install_texts.c',
+    command: [find_program('python3'), files('install/embed.py'), '@OUTPUT@', '@INPUT@'])
+
+mesh_lib = static_library('mesh', mesh_sources, install_texts, build_info_h, workload[1],
     link_with: workload_lib,
     implicit_include_directories: false,
     include_directories: inc,

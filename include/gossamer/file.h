@@ -8,12 +8,12 @@ enum gs_file {
     GS_FILE_REGULAR, /* anything else is refused with GS_E_INVALID */
 };
 
-/* Reads at most out->max bytes. why: the reason, without the path.
+/* Reads at most out->max bytes. why: the reason, to follow the path in a message.
  * returns  GS_E_OK, GS_E_NOT_FOUND, GS_E_TOO_LARGE, GS_E_DENIED or GS_E_IO */
 gs_err gs_file_read(const char *path, enum gs_file kind, struct gs_buf *out, struct gs_why *why)
     GS_MUST_CHECK;
 /* Creates or replaces the file, with mode 0600. After a power failure the file has either the old
- * or the new content. GS_E_IO. */
+ * or the new content. If root writes it, it gets the owner of its directory. GS_E_IO. */
 gs_err gs_file_write(const char *path, struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
 /* Appends to a file, which is created with mode 0640; path NULL: standard error. GS_E_IO. */
 gs_err gs_file_append(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
@@ -23,6 +23,12 @@ bool gs_file_exists(const char *path);    /* of any type; true if that cannot be
 gs_err gs_file_rename(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
 gs_err gs_file_link(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
 void gs_file_remove(const char *path); /* also an empty directory */
+
+#define GS_SERVICE_USER "gossamer" /* User= of the systemd unit */
+enum gs_file_use { GS_FILE_READ, GS_FILE_CONNECT };
+/* GS_E_DENIED: the effective user lacks the permission, and hint has the command that grants it.
+ * Otherwise GS_E_OK, even if the file does not exist. */
+gs_err gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *hint) GS_MUST_CHECK;
 
 /* Creates the directory and its missing parents. GS_E_IO. */
 gs_err gs_dir_make(const char *path, unsigned mode, struct gs_why *why) GS_MUST_CHECK;

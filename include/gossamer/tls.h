@@ -5,6 +5,10 @@
 
 enum tls_file { TLS_ROOTS, TLS_CERTIFICATE, TLS_KEY, TLS_REVOKED, TLS_FILES };
 
+/* For a statically linked OpenSSL, before its first use. The host's openssl.cnf is written for
+ * another OpenSSL: it may have unknown options, or load modules of that version. */
+void tls_ignore_host_config(void);
+
 struct tls_context; /* what a client trusts and presents; immutable */
 
 /* pem: borrowed; one with a NULL ptr is not used. Without TLS_ROOTS, those of the system are

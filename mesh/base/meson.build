@@ -55,6 +55,7 @@ base_os_sources = files(
     'os/log.c',
     'os/loop_uv.c',
     'os/peer.c',
+    'os/permission.c',
     'os/random.c',
     'os/resolve_uv.c',
     'os/stream_uv.c',

@@ -114,7 +114,8 @@ put_file(struct check *c, const char *running)
 static const char *
 find_socket(const struct check *c)
 {
-    if (!c->socket && c->config && !config_env(environ, "GOSSAMER_SOCKET"))
+    if (!c->socket && c->config && !config_env(environ, "GOSSAMER_SOCKET") &&
+        config_is_given(c->config, schema_find("admin.socket")))
         return c->config->admin.socket;
     return c->socket;
 }

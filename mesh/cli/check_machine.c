@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -11,6 +13,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <gossamer/file.h>
 #include <gossamer/gossip_loop.h>
 #include <gossamer/listener.h>
 
@@ -100,6 +103,29 @@ check_node_key(struct check_lines *l, const char *dir)
         check_put(l, GROUP, "node-key", CHECK_ERROR, hint, "other users can read %s", path);
 }
 
+/* Root can read everything, so root checks the system's node as the user of the service. */
+static void
+check_owners(struct check_lines *l, const struct config *c)
+{
+    const char *paths[] = { c->file, c->gossip.key_file, c->identity.certificate, c->identity.key,
+                            c->identity.bundle };
+    const struct passwd *user = getpwnam(GS_SERVICE_USER);
+    gid_t own = getegid();
+    struct gs_why hint;
+
+    if (geteuid() != 0 || !user || !c->file || strcmp(c->file, CONFIG_SYSTEM_FILE) != 0 ||
+        initgroups(GS_SERVICE_USER, user->pw_gid) != 0 || setegid(user->pw_gid) != 0 ||
+        seteuid(user->pw_uid) != 0)
+        return;
+    for (size_t i = 0; i < GS_COUNT(paths); i++) {
+        if (paths[i] && gs_file_permitted(paths[i], GS_FILE_READ, &hint) != GS_E_OK)
+            check_put(l, GROUP, "owner", CHECK_ERROR, hint.text,
+                      "the user " GS_SERVICE_USER " cannot read %s", paths[i]);
+    }
+    GS_ASSERT(seteuid(0) == 0);
+    GS_ASSERT(setegid(own) == 0);
+}
+
 /* ---- ports ---- */
 
 static void
@@ -164,6 +190,7 @@ check_machine(struct check_lines *l, const struct config *c)
         *slash = '\0';
     (void)check_folder(l, "admin.socket", slash ? dir : ".");
     check_limits(l, c->state_dir);
+    check_owners(l, c);
     check_ports(l, c);
     if (c->identity.mode == CONFIG_IDENTITY_FILES && files_validate(c, &why) != GS_E_OK)
         check_put(l, GROUP, "identity", CHECK_ERROR, "gossamer config --help", "%s", why.text);

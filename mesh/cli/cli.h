@@ -129,8 +129,10 @@ void cli_hint_socket(const char *path);
 const char *cli_hint(struct gs_arena *arena, const char *hint);
 /* As one word for a shell. */
 const char *cli_quote(struct gs_arena *arena, const char *word);
-/* The command that was typed, with sudo. NULL: that would not help. e, path: the error of cli_http
- * and its socket. */
+/* The command that was typed, with sudo. */
+const char *cli_hint_root(struct gs_arena *arena);
+/* A command with sudo that helps to reach the node; NULL: there is none. e, path: the error of
+ * cli_http and its socket. */
 const char *cli_hint_sudo(struct gs_arena *arena, gs_err e, const char *path);
 
 /* ---- the configuration ---- */
@@ -164,7 +166,7 @@ int cli_config_need(const struct cli_config *o, struct config **out);
     { 0, "socket", CLI_TEXT, &(path), "PATH", "admin socket of the node", { 0 } }
 /* clang-format on */
 
-/* --socket, GOSSAMER_SOCKET, or the default. NULL: there is no home directory. */
+/* --socket, GOSSAMER_SOCKET, the user's own node, or the system's. NULL: there is no default. */
 const char *cli_socket(const char *option, struct gs_arena *arena);
 
 struct cli_answer {
@@ -206,6 +208,7 @@ int cmd_explain(int argc, char **argv);
 int cmd_get(int argc, char **argv);
 int cmd_ban(int argc, char **argv);
 int cmd_identity(int argc, char **argv);
+int cmd_install(int argc, char **argv);
 int cmd_keys(int argc, char **argv);
 int cmd_leave(int argc, char **argv);
 int cmd_forget(int argc, char **argv);

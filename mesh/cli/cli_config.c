@@ -1,7 +1,10 @@
-/* cli_config.c - the configuration that a command's options select. */
+/* cli_config.c - the configuration and the node that a command's options select. */
 #include "mesh/cli/cli.h"
 
 #include <unistd.h>
+
+#include <gossamer/file.h>
+#include <gossamer/limits.h>
 
 #include "mesh/config/codes.h"
 
@@ -85,4 +88,58 @@ cli_config_need(const struct cli_config *o, struct config **out)
         return CLI_REFUSED;
     *out = c;
     return CLI_GO_ON;
+}
+
+/* ---- finding the node ---- */
+
+/* admin.socket of a file; NULL: it has none. The rest of the file may have errors, or name secrets
+ * that this user cannot read. */
+static const char *
+socket_in(const char *file, struct gs_arena *arena)
+{
+    const struct tree *socket = NULL;
+    struct gs_problems ignored;
+    struct tree_docs docs;
+    struct gs_buf text;
+    const char *path;
+
+    gs_problems_init(&ignored);
+    gs_buf_init(&text, TREE_TEXT_MAX);
+    if (gs_file_read(file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK &&
+        tree_parse_yaml(gs_buf_slice(&text), file, arena, &docs, &ignored) == GS_E_OK &&
+        docs.count > 0)
+        socket = tree_at(docs.docs[0], "admin.socket");
+    path = socket && socket->text.len > 0 && socket->text.ptr[0] == '/'
+               ? gs_arena_strdup(arena, socket->text)
+               : NULL;
+    gs_buf_fini(&text);
+    gs_problems_fini(&ignored);
+    return path;
+}
+
+static bool
+exists(const char *path)
+{
+    return path && access(path, F_OK) == 0;
+}
+
+const char *
+cli_socket(const char *option, struct gs_arena *arena)
+{
+    const char *given = option ? option : config_env(environ, "GOSSAMER_SOCKET");
+    struct config_paths own;
+
+    if (given)
+        return given;
+    config_paths_get(geteuid(), environ, arena, &own);
+    if (exists(own.socket))
+        return own.socket;
+    /* A change that is meant for a user's stopped node must not reach the system's node. */
+    if (geteuid() != 0 && exists(own.file))
+        return (given = socket_in(own.file, arena)) ? given : own.socket;
+    if (exists(CONFIG_SYSTEM_SOCKET))
+        return CONFIG_SYSTEM_SOCKET;
+    if (exists(CONFIG_SYSTEM_FILE))
+        return (given = socket_in(CONFIG_SYSTEM_FILE, arena)) ? given : CONFIG_SYSTEM_SOCKET;
+    return own.socket;
 }

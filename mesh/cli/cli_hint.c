@@ -1,7 +1,11 @@
 /* cli_hint.c - commands in hints: they ask the same node as the command that was typed. */
 #include "mesh/cli/cli.h"
 
+#include <grp.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#include <gossamer/file.h>
 
 #define TYPED_BYTES 1024
 #define PROGRAM "gossamer "
@@ -86,17 +90,37 @@ cli_hint(struct gs_arena *arena, const char *hint)
 }
 
 const char *
+cli_hint_root(struct gs_arena *arena)
+{
+    return typed[0] ? gs_arena_printf(arena, "try `sudo %s`", typed) : "run the command with sudo";
+}
+
+static bool
+belongs_to_service(const char *path)
+{
+    const struct group *group = getgrnam(GS_SERVICE_USER);
+    struct stat st;
+
+    return group && stat(path, &st) == 0 && st.st_gid == group->gr_gid;
+}
+
+const char *
 cli_hint_sudo(struct gs_arena *arena, gs_err e, const char *path)
 {
     bool given = strstr(typed, " --socket") != NULL;
     struct config_paths own, root;
 
     config_paths_get(geteuid(), environ, arena, &own);
-    config_paths_get(0, environ, arena, &root);
+    config_paths_get(0, NULL, arena, &root);
     if (!typed[0])
         return NULL;
     if (e == GS_E_DENIED && (given || strcmp(path, root.socket) == 0))
-        return gs_arena_printf(arena, "try `sudo %s`", typed);
+        return gs_arena_printf(arena, "%s%s", cli_hint_root(arena),
+                               belongs_to_service(path)
+                                   ? ", or run `sudo usermod -aG gossamer $USER` and log in again"
+                                   : "");
+    if (e == GS_E_NOT_FOUND && strcmp(path, root.socket) == 0 && getgrnam(GS_SERVICE_USER))
+        return "sudo systemctl start gossamer; if that fails: sudo journalctl -u gossamer -e";
     if (e == GS_E_DENIED) /* sudo removes GOSSAMER_SOCKET */
         return gs_arena_printf(arena, "try `sudo %s --socket %s`", typed, cli_quote(arena, path));
     if (e == GS_E_NOT_FOUND && !given && !config_env(environ, "GOSSAMER_SOCKET") && own.socket &&

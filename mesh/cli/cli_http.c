@@ -31,20 +31,6 @@ now_ms(void)
     return gs_clock_ns() / 1000000;
 }
 
-const char *
-cli_socket(const char *option, struct gs_arena *arena)
-{
-    const char *variable = config_env(environ, "GOSSAMER_SOCKET");
-    struct config_paths paths;
-
-    if (option)
-        return option;
-    if (variable)
-        return variable;
-    config_paths_get(geteuid(), environ, arena, &paths);
-    return paths.socket;
-}
-
 /* ---- the response ---- */
 
 static void

@@ -50,7 +50,6 @@ new_mesh(int argc, char **argv)
     if (id && (mesh == 0 || strspn(id, "0123456789abcdef") != 8 || id[8] != '\0'))
         return cli_fail(CLI_USAGE, NULL, "--id: expected 8 hex digits such as 5a17c0de, not all 0");
     if (node_dir_new_mesh(argv[1], &mesh, &why) != GS_E_OK ||
-        give_to_owner(argv[1], "mesh.state", &why) != GS_E_OK ||
         give_to_owner(argv[1], "lock", &why) != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "%s", why.text);
     (void)printf("%s now belongs to mesh %08" PRIx32 "\n", argv[1], mesh);

@@ -3,13 +3,18 @@
 
 #include "mesh/host/build_text.h"
 #include "mesh/cli/cli.h"
+#include "mesh/install/texts.h"
 
 int
 cmd_version(int argc, char **argv)
 {
     static const char *const headers[] = { "PART", "VERSION" };
     enum cli_format format = CLI_TABLE;
-    const struct cli_option table[] = { CLI_FORMAT_OPTION(format) };
+    bool licenses = false;
+    const struct cli_option table[] = {
+        CLI_FORMAT_OPTION(format),
+        { 0, "licenses", CLI_SWITCH, &licenses, NULL, "print the licenses instead", { 0 } },
+    };
     const struct cli_command cmd = {
         .name = "version",
         .operands = "",
@@ -30,6 +35,10 @@ cmd_version(int argc, char **argv)
 
     if (code != CLI_GO_ON)
         return code;
+    if (licenses) {
+        cli_print(gs_slice_str(install_license));
+        return CLI_GOOD;
+    }
     gs_buf_init(&out, 4096);
     if (format == CLI_JSON || format == CLI_YAML) {
         json_init(&j, &out);

@@ -214,6 +214,9 @@ derive_defaults(struct config *c)
     const struct schema_row *tcp = schema_find("services[].instances[].health.tcp");
 
     GS_ASSERT(tcp);
+    if (!c->gossip.key_file && c->file && strcmp(c->file, CONFIG_SYSTEM_FILE) == 0 &&
+        gs_file_exists(CONFIG_SYSTEM_KEY))
+        c->gossip.key_file = CONFIG_SYSTEM_KEY;
     for (size_t i = 0; i < c->services.count; i++) {
         struct config_service *s = &c->services.items[i];
 

@@ -242,7 +242,15 @@ struct config_place {
 };
 struct config_place config_place_of(const struct config *c, const struct config_service *s);
 
-/* Default paths; texts in the arena, NULL if no home directory is known. */
+/* The paths of the system's node. */
+#define CONFIG_SYSTEM_FILE "/etc/gossamer/gossamer.yaml"
+#define CONFIG_SYSTEM_KEY "/etc/gossamer/gossip.key"
+#define CONFIG_SYSTEM_STATE "/var/lib/gossamer"
+#define CONFIG_SYSTEM_RUNTIME "/run/gossamer"
+#define CONFIG_SYSTEM_SOCKET CONFIG_SYSTEM_RUNTIME "/admin.sock"
+
+/* Default paths; texts in the arena, NULL if no home directory is known. $STATE_DIRECTORY and
+ * $RUNTIME_DIRECTORY come first. */
 struct config_paths {
     const char *file, *state_dir, *socket;
 };

@@ -83,7 +83,24 @@ refuse(struct gs_problems *problems, const char *path, unsigned line, const char
     struct gs_problem *item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, line,
                                               line ? 1 : 0, NULL, "%s", what);
 
-    gs_problem_hint(problems, item, "gossamer keys generate prints a key");
+    gs_problem_hint(problems, item,
+                    "gossamer keys export prints the key of a running mesh; for a new mesh, use "
+                    "gossamer keys generate");
+}
+
+static void
+refuse_unreadable(struct gs_problems *problems, const char *path, const char *what)
+{
+    struct gs_problem *item;
+    struct gs_why hint;
+
+    if (gs_file_permitted(path, GS_FILE_READ, &hint) == GS_E_OK) {
+        refuse(problems, path, 0, what);
+        return;
+    }
+    item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, 0, 0, NULL,
+                           "cannot be read: Permission denied");
+    gs_problem_hint(problems, item, "%s", hint.text);
 }
 
 static void
@@ -140,7 +157,7 @@ config_load_keys(const char *path, struct config_keys *out, struct gs_problems *
     /* Reserve all memory now, because growing the buffer would leave copies of keys behind. */
     GS_ASSERT(gs_buf_reserve(&text, CONFIG_KEY_FILE_BYTES_MAX));
     if (gs_file_read(path, GS_FILE_ANY, &text, &why) != GS_E_OK) {
-        refuse(problems, path, 0, why.text);
+        refuse_unreadable(problems, path, why.text);
     } else {
         check_mode(path, problems);
         rest = gs_buf_slice(&text);

@@ -1,4 +1,4 @@
-/* config_paths.c - default paths: those of the system for root, those of XDG for other users. */
+/* config_paths.c - default paths: systemd's, else the system's for root and XDG's for others. */
 #include "mesh/config/config.h"
 
 #include <pwd.h>
@@ -40,15 +40,15 @@ join(struct gs_arena *arena, const char *dir, const char *name)
     return dir ? gs_arena_printf(arena, "%s/%s", dir, name) : NULL;
 }
 
-void
-config_paths_get(uint32_t uid, char *const *env, struct gs_arena *arena, struct config_paths *out)
+static void
+paths_of_user(uint32_t uid, char *const *env, struct gs_arena *arena, struct config_paths *out)
 {
     const char *home = absolute(config_env(env, "HOME"));
     const char *runtime;
 
     if (uid == 0) {
-        *out = (struct config_paths){ "/etc/gossamer/gossamer.yaml", "/var/lib/gossamer",
-                                      "/run/gossamer/admin.sock" };
+        *out =
+            (struct config_paths){ CONFIG_SYSTEM_FILE, CONFIG_SYSTEM_STATE, CONFIG_SYSTEM_SOCKET };
         return;
     }
     if (!home) {
@@ -61,4 +61,26 @@ config_paths_get(uint32_t uid, char *const *env, struct gs_arena *arena, struct 
     out->state_dir = xdg_dir(env, "XDG_STATE_HOME", home, ".local/state", arena);
     runtime = xdg_dir(env, "XDG_RUNTIME_DIR", NULL, "", arena);
     out->socket = join(arena, runtime ? runtime : out->state_dir, "admin.sock");
+}
+
+/* systemd separates several directories by colons. */
+static const char *
+unit_dir(char *const *env, const char *variable, struct gs_arena *arena)
+{
+    const char *dirs = absolute(config_env(env, variable));
+
+    return dirs ? gs_arena_strdup(arena, gs_slice(dirs, strcspn(dirs, ":"))) : NULL;
+}
+
+void
+config_paths_get(uint32_t uid, char *const *env, struct gs_arena *arena, struct config_paths *out)
+{
+    const char *state = unit_dir(env, "STATE_DIRECTORY", arena);
+    const char *runtime = unit_dir(env, "RUNTIME_DIRECTORY", arena);
+
+    paths_of_user(uid, env, arena, out);
+    if (state)
+        out->state_dir = state;
+    if (runtime)
+        out->socket = join(arena, runtime, "admin.sock");
 }

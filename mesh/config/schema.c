@@ -183,14 +183,16 @@ schema_default_text(const struct schema_row *row)
 {
     if (schema_is_required(row))
         return "must be given";
+    if (strcmp(row->path, "gossip.key_file") == 0)
+        return CONFIG_SYSTEM_KEY " if it exists, for " CONFIG_SYSTEM_FILE " only";
     if (!row->fallback)
         return "none";
     if (strcmp(row->fallback, "@hostname") == 0)
         return "the host name";
     if (strcmp(row->fallback, "@state") == 0)
-        return "/var/lib/gossamer; for other users than root $XDG_STATE_HOME/gossamer";
+        return "$STATE_DIRECTORY, else /var/lib/gossamer for root, else $XDG_STATE_HOME/gossamer";
     if (strcmp(row->fallback, "@socket") == 0)
-        return "/run/gossamer/admin.sock; for other users than root "
+        return "$RUNTIME_DIRECTORY/admin.sock, else /run/gossamer/admin.sock for root, else "
                "$XDG_RUNTIME_DIR/gossamer/admin.sock";
     if (strcmp(row->fallback, "@namespace") == 0)
         return "the node's namespace";

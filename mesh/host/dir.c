@@ -4,7 +4,9 @@
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <gossamer/crypto.h>
 #include <gossamer/file.h>
@@ -16,16 +18,28 @@
 #define FILE_PATH_MAX (DIR_PATH_MAX + 16)
 #define NEW_ID_EVERY_MS 3600000
 
+/* Under systemd, other directories than those of the unit are read-only. */
+static gs_err
+refuse_dir(const char *dir, const char *key, const char *reason, struct gs_why *why)
+{
+    if (getenv("STATE_DIRECTORY"))
+        return gs_refuse(why, GS_E_IO,
+                         "%s; remove %s, or run sudo install -d -o %u %s and add it to "
+                         "ReadWritePaths= with sudo systemctl edit gossamer",
+                         reason, key, geteuid(), dir);
+    return gs_refuse(
+        why, GS_E_IO,
+        "%s; set %s to a directory that this user can write to, or run the command with sudo",
+        reason, key);
+}
+
 static gs_err
 make_dir(const char *path, unsigned mode, const char *key, struct gs_why *why)
 {
     struct gs_why reason;
-    gs_err e = gs_dir_make(path, mode, &reason);
 
-    return e == GS_E_OK
-               ? e
-               : gs_refuse(why, e, "%.180s; set %s to a directory that this user can write to",
-                           reason.text, key);
+    return gs_dir_make(path, mode, &reason) == GS_E_OK ? GS_E_OK
+                                                       : refuse_dir(path, key, reason.text, why);
 }
 
 gs_err
@@ -44,7 +58,7 @@ gs_err
 node_dir_open(const char *dir, int *fd, struct gs_why *why)
 {
     char path[DIR_PATH_MAX + 8];
-    struct gs_why reason;
+    struct gs_why reason, failure;
     gs_err e = make_dir(dir, 0700, "state_dir", why);
 
     if (e != GS_E_OK)
@@ -57,13 +71,13 @@ node_dir_open(const char *dir, int *fd, struct gs_why *why)
             "state_dir %s is used by another gossamer process (pid %.20s); stop it, or set "
             "another state_dir",
             dir, reason.text);
-    if (e != GS_E_OK)
-        return gs_refuse(
-            why, e,
-            "cannot open %s: %.50s; change its owner to the user that runs gossamer, or set "
-            "another state_dir",
-            path, reason.text);
-    return GS_E_OK;
+    if (e == GS_E_OK)
+        return e;
+    if (gs_file_permitted(path, GS_FILE_READ, NULL) != GS_E_OK && getenv("STATE_DIRECTORY"))
+        return gs_refuse(why, e, "cannot open %s: %s; sudo chown -R %u %s", path, reason.text,
+                         geteuid(), dir);
+    (void)gs_refuse(&failure, e, "cannot open %s: %s", path, reason.text);
+    return refuse_dir(dir, "state_dir", failure.text, why);
 }
 
 gs_err

@@ -20,6 +20,9 @@ tell(const struct gs_problems *p, const char *path, struct gs_why *why)
     for (size_t i = 0; i < p->count; i++) {
         const struct gs_problem *one = &p->items[i];
 
+        if (one->severity == GS_SEV_ERROR && one->line == 0)
+            return gs_refuse(why, GS_E_INVALID, "gossip keys: %s: %s; %s", path, one->message,
+                             one->hint ? one->hint : "");
         if (one->severity == GS_SEV_ERROR)
             return gs_refuse(why, GS_E_INVALID, "gossip keys: %s:%u: %s; %s", path, one->line,
                              one->message, one->hint ? one->hint : "");
@@ -100,11 +103,17 @@ keys_find(const struct config *c, char path[KEYS_PATH_MAX])
 const char *
 keys_missing_text(const char *path, char out[256])
 {
-    (void)snprintf(
-        out, 256,
-        "gossip.join needs the gossip key of the mesh: copy it from a member (gossip.key_file "
-        "or STATE_DIR/" KEYS_FILE ") to %.100s, with mode 0600",
-        path);
+    if (strcmp(path, CONFIG_SYSTEM_STATE "/" KEYS_FILE) == 0)
+        (void)snprintf(out, 256,
+                       "gossip.join needs the key of the mesh: run sudo gossamer install --key "
+                       "FILE. Get the key with gossamer keys export on a member, or with gossamer "
+                       "keys generate for a new mesh");
+    else
+        (void)snprintf(
+            out, 256,
+            "gossip.join needs the gossip key of the mesh: copy it from a member (gossip.key_file "
+            "or STATE_DIR/" KEYS_FILE ") to %.100s, with mode 0600",
+            path);
     return out;
 }
 

@@ -128,6 +128,12 @@ port_owner_explain(const struct gs_addr *addr, const char *key, struct gs_why *w
         (void)gs_refuse(why, GS_E_IN_USE,
                         "%.160s: the port is used by %s; stop that process, or change %s",
                         said.text, gs_buf_cstr(&owner), key);
+    else if (addr->port < 1024 && geteuid() != 0)
+        (void)gs_refuse(
+            why, GS_E_DENIED,
+            "%.100s; change %s to a port above 1023, or add "
+            "AmbientCapabilities=CAP_NET_BIND_SERVICE with sudo systemctl edit gossamer",
+            said.text, key);
     else
         (void)gs_refuse(why, GS_E_IN_USE, "%.160s; change %s to another port", said.text, key);
     gs_buf_fini(&owner);

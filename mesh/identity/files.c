@@ -40,7 +40,7 @@ read_files(struct gs_work *w)
     for (size_t i = 0; i < GS_COUNT(paths); i++) {
         gs_buf_init(&content[i], FILE_BYTES_MAX);
         if (gs_file_read(paths[i], GS_FILE_REGULAR, &content[i], &reason) != GS_E_OK)
-            (void)gs_refuse(&f->why, GS_E_INVALID, "identity.%s: %.150s %.60s", keys[i], paths[i],
+            (void)gs_refuse(&f->why, GS_E_INVALID, "identity.%s: %s %s", keys[i], paths[i],
                             reason.text);
         else if (content[i].len > 0)
             f->hash = gs_hash(content[i].ptr, content[i].len, f->hash);

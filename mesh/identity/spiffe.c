@@ -8,6 +8,7 @@
 #include <nghttp2/nghttp2.h>
 
 #include <gossamer/alloc.h>
+#include <gossamer/file.h>
 #include <gossamer/stream.h>
 
 #include "mesh/config/config.h"
@@ -211,9 +212,14 @@ static void
 retry_later(struct spiffe *s, const char *why)
 {
     const struct source_options *o = &s->source.o;
+    struct gs_why hint;
     char text[320];
 
-    (void)snprintf(text, sizeof(text), "%.110s: %.200s", s->address, why);
+    if (s->path && gs_file_permitted(s->path, GS_FILE_CONNECT, &hint) != GS_E_OK)
+        (void)snprintf(text, sizeof(text), "%.110s: Permission denied; %.180s", s->address,
+                       hint.text);
+    else
+        (void)snprintf(text, sizeof(text), "%.110s: %.200s", s->address, why);
     o->failed(o->arg, text);
     gs_loop_arm(o->loop, &s->timer, s->retry_ms);
     s->retry_ms = 2 * s->retry_ms < RETRY_MAX_MS ? 2 * s->retry_ms : RETRY_MAX_MS;

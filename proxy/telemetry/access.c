@@ -10,6 +10,7 @@
 #include <gossamer/alloc.h>
 #include <gossamer/clock.h>
 #include <gossamer/file.h>
+#include <gossamer/log.h>
 #include <gossamer/work.h>
 
 #include "proxy/exchange.h"
@@ -82,6 +83,11 @@ work_done(struct gs_work *w)
     struct access_log *l = GS_CONTAINER(w, struct access_log, work);
 
     l->busy = false;
+    if (l->writing.failed && l->worker->opts->access_file)
+        LOG_WARN("access_log.failed",
+                 "file=%s hint=\"check the disk with df; under systemd, use a file in "
+                 "/var/log/gossamer\"",
+                 l->worker->opts->access_file);
     if (l->writing.failed)
         counter_add(&l->worker->counters.access_failures, 1);
     gs_buf_clear(&l->writing);

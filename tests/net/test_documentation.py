@@ -83,10 +83,10 @@ def test_the_systemd_example(copy, tmp_path):
 def test_the_systemd_unit(tmp_path):
     if not shutil.which("systemd-analyze"):
         pytest.skip("systemd-analyze is not installed: the unit was not tested")
-    text = (EXAMPLES / "systemd" / "gossamer.service").read_text()
+    text = (ROOT / "mesh" / "install" / "gossamer.service").read_text()
     unit = tmp_path / "gossamer.service"
     unit.write_text(text.replace("/usr/bin/gossamer", BIN))
-    for command in (["verify"], ["security", "--offline=yes", "--threshold=20", "--no-pager"]):
+    for command in (["verify", "--man=no"], ["security", "--offline=yes", "--threshold=20", "--no-pager"]):
         p = subprocess.run(["systemd-analyze", *command, str(unit)], capture_output=True, text=True)
         assert p.returncode == 0 or "unrecognized option" in p.stderr, p.stdout + p.stderr
 

@@ -177,6 +177,8 @@ test_paths(void **state)
     char *xdg[] = { (char[]){ "HOME=/home/u" }, (char[]){ "XDG_CONFIG_HOME=/c" },
                     (char[]){ "XDG_STATE_HOME=/s" }, (char[]){ "XDG_RUNTIME_DIR=/r" }, NULL };
     char *relative[] = { (char[]){ "HOME=/home/u" }, (char[]){ "XDG_RUNTIME_DIR=r" }, NULL };
+    char *unit[] = { (char[]){ "XDG_RUNTIME_DIR=/r" }, (char[]){ "STATE_DIRECTORY=/var/a:/var/b" },
+                     (char[]){ "RUNTIME_DIRECTORY=/run/a" }, NULL };
     char *no_home[] = { NULL };
     struct config_paths p;
     struct gs_arena arena;
@@ -197,6 +199,11 @@ test_paths(void **state)
     assert_string_equal(p.socket, "/r/gossamer/admin.sock");
     config_paths_get(1000, relative, &arena, &p); /* XDG requires that it is ignored */
     assert_string_equal(p.socket, "/home/u/.local/state/gossamer/admin.sock");
+    for (uint32_t uid = 0; uid < 2; uid++) {
+        config_paths_get(uid, unit, &arena, &p);
+        assert_string_equal(p.state_dir, "/var/a");
+        assert_string_equal(p.socket, "/run/a/admin.sock");
+    }
     config_paths_get(4000000000u, no_home, &arena, &p); /* this user does not exist */
     assert_null(p.file);
     assert_null(p.socket);

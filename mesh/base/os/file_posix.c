@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -63,10 +64,14 @@ gs_file_read(const char *path, enum gs_file kind, struct gs_buf *out, struct gs_
 {
     int wait = kind == GS_FILE_REGULAR ? O_NONBLOCK : 0;
     int fd = open(path, O_RDONLY | O_CLOEXEC | wait);
+    int error = errno;
+    struct gs_why hint;
     gs_err e;
 
+    if (fd < 0 && error == EACCES && gs_file_permitted(path, GS_FILE_READ, &hint) != GS_E_OK)
+        return gs_refuse(why, GS_E_DENIED, "cannot be read: %s; %s", strerror(error), hint.text);
     if (fd < 0)
-        return refuse_read(why, errno);
+        return refuse_read(why, error);
     if (kind == GS_FILE_REGULAR && !is_regular(fd))
         e = gs_refuse(why, GS_E_INVALID, "cannot be read: it is not a regular file");
     else
@@ -119,6 +124,18 @@ close_synced(int fd)
     return good;
 }
 
+/* After root has run a node by hand, the service must still be able to read its state. */
+static void
+inherit_owner(int fd, const char *path)
+{
+    char dir[PATH_BYTES_MAX];
+    struct stat st;
+
+    (void)snprintf(dir, sizeof(dir), "%s", path);
+    if (geteuid() == 0 && stat(dirname(dir), &st) == 0 && st.st_uid != 0)
+        (void)!fchown(fd, st.st_uid, st.st_gid);
+}
+
 static bool
 write_new(const char *path, struct gs_slice bytes)
 {
@@ -127,8 +144,10 @@ write_new(const char *path, struct gs_slice bytes)
 
     if (fd < 0)
         return false;
-    if (fchmod(fd, 0600) == 0 && write_all(fd, bytes))
+    if (fchmod(fd, 0600) == 0 && write_all(fd, bytes)) {
+        inherit_owner(fd, path);
         return close_synced(fd);
+    }
     reason = errno;
     (void)close(fd);
     errno = reason;

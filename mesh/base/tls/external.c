@@ -2,6 +2,7 @@
 #include <gossamer/tls.h>
 
 #include <pthread.h>
+#include <stdlib.h>
 
 #include "mesh/base/tls/parts.h"
 
@@ -81,12 +82,42 @@ verify(X509_STORE_CTX *chain, void *unused)
 static X509_STORE *system_roots; /* shared, because they take more than 1 MiB */
 static char no_password[] = "";  /* without one, OpenSSL would prompt on the terminal */
 
+void
+tls_ignore_host_config(void)
+{
+    GS_ASSERT(OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL) == 1);
+}
+
+/* OpenSSL's default paths are those of the distribution that built it, which may be another one. */
+static void
+add_system_roots(X509_STORE *store)
+{
+    const char *const bundles[] = {
+        X509_get_default_cert_file(),
+        "/etc/ssl/certs/ca-certificates.crt",                /* Debian, Ubuntu */
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* RHEL, Fedora */
+        "/etc/pki/tls/certs/ca-bundle.crt",                  /* their older name */
+        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
+    };
+
+    if (getenv(X509_get_default_cert_file_env()) || getenv(X509_get_default_cert_dir_env())) {
+        (void)X509_STORE_set_default_paths(store);
+        return;
+    }
+    for (size_t i = 0; i < GS_COUNT(bundles); i++) {
+        if (X509_STORE_load_file(store, bundles[i]) == 1)
+            break;
+    }
+    (void)X509_STORE_load_path(store, X509_get_default_cert_dir());
+    ERR_clear_error();
+}
+
 static void
 load_system_roots(void)
 {
     system_roots = X509_STORE_new();
     GS_ASSERT(system_roots);
-    (void)X509_STORE_set_default_paths(system_roots);
+    add_system_roots(system_roots);
 }
 
 /* False: the item cannot be used. *used counts those of the wanted kind. */
@@ -160,7 +191,7 @@ tls_context_new(const struct gs_slice pem[TLS_FILES], struct tls_context **out,
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(c), X509_V_FLAG_PARTIAL_CHAIN);
     GS_ASSERT(SSL_CTX_set_alpn_protos(c, (const unsigned char *)ALPN, sizeof(ALPN) - 1) == 0);
     if (!pem[TLS_ROOTS].ptr && pem[TLS_REVOKED].ptr) { /* the shared store must not change */
-        (void)SSL_CTX_set_default_verify_paths(c);
+        add_system_roots(SSL_CTX_get_cert_store(c));
     } else if (!pem[TLS_ROOTS].ptr) {
         pthread_once(&once, load_system_roots);
         SSL_CTX_set1_cert_store(c, system_roots);

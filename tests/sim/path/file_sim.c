@@ -130,6 +130,13 @@ gs_file_exists(const char *path)
 }
 
 gs_err
+gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *hint)
+{
+    (void)path, (void)use, (void)hint; /* the simulated disk has no users */
+    return GS_E_OK;
+}
+
+gs_err
 gs_file_rename(const char *from, const char *to, struct gs_why *why)
 {
     gs_err e = gs_file_link(from, to, why);

@@ -1,0 +1,85 @@
+/* permission.c - finds the command that gives this user access to a file. */
+#include <gossamer/file.h>
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <libgen.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define ENTRY_BYTES 4096 /* of a user or a group */
+
+static bool
+is_service_user(void)
+{
+    struct passwd entry, *user = NULL;
+    char texts[ENTRY_BYTES];
+
+    (void)getpwuid_r(geteuid(), &entry, texts, sizeof(texts), &user);
+    return user && strcmp(user->pw_name, GS_SERVICE_USER) == 0;
+}
+
+/* The unit hides these, whatever their modes are. */
+static bool
+is_in_home(const char *path)
+{
+    return strncmp(path, "/home/", 6) == 0 || strncmp(path, "/root/", 6) == 0 ||
+           strncmp(path, "/run/user/", 10) == 0;
+}
+
+/* Other programs may use a file through its group, so joining the group is better than chown. */
+static gs_err
+hint_for(const char *path, const struct stat *st, int mode, struct gs_why *hint)
+{
+    struct group entry, *group = NULL;
+    char texts[ENTRY_BYTES];
+
+    if (st->st_uid == geteuid())
+        return gs_refuse(hint, GS_E_DENIED, "sudo chmod u+rwX %s", path);
+    if (st->st_gid != 0 && (st->st_mode >> 3 & (mode_t)mode))
+        (void)getgrgid_r(st->st_gid, &entry, texts, sizeof(texts), &group);
+    if (group)
+        return gs_refuse(hint, GS_E_DENIED,
+                         "sudo usermod -aG %s " GS_SERVICE_USER
+                         " && sudo systemctl reload-or-restart gossamer",
+                         group->gr_name);
+    if (S_ISDIR(st->st_mode))
+        return gs_refuse(hint, GS_E_DENIED, "sudo chmod o+x %s", path);
+    return gs_refuse(hint, GS_E_DENIED, "sudo chown " GS_SERVICE_USER " %s", path);
+}
+
+gs_err
+gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *hint)
+{
+    int mode = use == GS_FILE_CONNECT ? W_OK : R_OK;
+    char copy[PATH_MAX], *at = copy;
+    struct stat st;
+
+    if (faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0 || errno != EACCES)
+        return GS_E_OK;
+    if (!is_service_user())
+        return gs_refuse(hint, GS_E_DENIED, "run the command with sudo");
+    if (is_in_home(path) && use == GS_FILE_CONNECT)
+        return gs_refuse(hint, GS_E_DENIED,
+                         "add ProtectHome=read-only with sudo systemctl edit gossamer");
+    if (is_in_home(path))
+        return gs_refuse(hint, GS_E_DENIED,
+                         "use a copy outside home directories: sudo install -o " GS_SERVICE_USER
+                         " -m 600 %s /etc/gossamer/",
+                         path);
+    /* After a failure, glibc leaves the part that it has resolved in the copy. */
+    (void)snprintf(copy, sizeof(copy), "%s", path);
+    (void)!realpath(path, copy);
+    for (; stat(at, &st) != 0; mode = X_OK) {
+        if (strlen(at) == 1)
+            return gs_refuse(hint, GS_E_DENIED, "namei -l %s", path);
+        at = dirname(at);
+    }
+    return hint_for(at, &st, mode, hint);
+}

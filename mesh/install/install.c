@@ -1,0 +1,294 @@
+/* install.c - `gossamer install`: sets up the systemd service from the binary alone. It uses the
+ * paths of the Debian package, so the package can replace it later. */
+#include <errno.h>
+#include <libgen.h>
+#include <limits.h>
+#include <pwd.h>
+#include <spawn.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <gossamer/file.h>
+#include <gossamer/limits.h>
+
+#include "mesh/cli/cli.h"
+#include "mesh/host/keys.h"
+#include "mesh/install/texts.h"
+
+#define PROGRAM "/usr/bin/gossamer"
+#define UNITS "/usr/lib/systemd/system"
+#define OWN_UNIT "/etc/systemd/system/gossamer.service"
+#define SYSUSERS "/usr/lib/sysusers.d/gossamer.conf"
+#define PACKAGE "/usr/share/doc/gossamer/copyright" /* only the package has it */
+#define PROGRAM_BYTES_MAX (256u << 20)
+
+struct install {
+    struct gs_buf program;
+    struct config_keys keys; /* of --key; count 0: none */
+    uid_t uid;               /* of the service */
+    gid_t gid;
+    unsigned changes;
+};
+
+/* Functions that return false have printed why. */
+
+static bool
+fail(const char *action, const char *path)
+{
+    (void)cli_fail(CLI_REFUSED, NULL, "cannot %s %s: %s", action, path, strerror(errno));
+    return false;
+}
+
+static bool
+run(const char *program, const char *argument)
+{
+    char *const argv[] = { (char *)(uintptr_t)program, (char *)(uintptr_t)argument, NULL };
+    pid_t pid;
+    int status;
+
+    (void)fflush(stdout);
+    errno = posix_spawnp(&pid, program, NULL, NULL, argv, environ);
+    if (errno != 0 || waitpid(pid, &status, 0) < 0)
+        return fail("run", program);
+    if (status != 0)
+        (void)cli_fail(CLI_REFUSED, NULL, "%s %s failed", program, argument);
+    return status == 0;
+}
+
+/* ---- files ---- */
+
+static bool
+contains(const char *path, struct gs_slice bytes)
+{
+    struct gs_buf found;
+    bool same;
+
+    gs_buf_init(&found, bytes.len + 1);
+    same = gs_file_read(path, GS_FILE_REGULAR, &found, NULL) == GS_E_OK &&
+           gs_slice_eq(gs_buf_slice(&found), bytes);
+    gs_buf_wipe(&found);
+    return same;
+}
+
+/* The file appears complete and with its mode, because systemd may use it at any moment. */
+static bool
+put(struct install *in, const char *path, struct gs_slice bytes, mode_t mode)
+{
+    char dir[PATH_MAX], temp[PATH_MAX];
+    struct gs_why why;
+
+    if (gs_file_mode(path) == mode && contains(path, bytes))
+        return true;
+    (void)snprintf(dir, sizeof(dir), "%s", path);
+    (void)snprintf(temp, sizeof(temp), "%s.new", path);
+    if (gs_dir_make(dirname(dir), 0755, &why) != GS_E_OK ||
+        gs_file_write(temp, bytes, &why) != GS_E_OK) {
+        (void)cli_fail(CLI_REFUSED, NULL, "%s", why.text);
+        return false;
+    }
+    if (chmod(temp, mode) != 0 || rename(temp, path) != 0) {
+        (void)fail("write", path);
+        gs_file_remove(temp);
+        return false;
+    }
+    (void)printf("wrote %s\n", path);
+    in->changes++;
+    return true;
+}
+
+static bool
+put_files(struct install *in)
+{
+    return put(in, PROGRAM, gs_buf_slice(&in->program), 0755) &&
+           put(in, UNITS "/gossamer.service", gs_slice_str(install_service), 0644) &&
+           put(in, UNITS "/gossamer.socket", gs_slice_str(install_socket), 0644) &&
+           put(in, SYSUSERS, gs_slice_str(install_sysusers), 0644);
+}
+
+static bool
+put_user(struct install *in)
+{
+    const struct passwd *user;
+
+    if (!run("systemd-sysusers", "gossamer.conf"))
+        return false;
+    if (!(user = getpwnam(GS_SERVICE_USER)))
+        return fail("find the user", GS_SERVICE_USER);
+    in->uid = user->pw_uid;
+    in->gid = user->pw_gid;
+    return true;
+}
+
+/* ---- the key ---- */
+
+static bool
+read_keys(const char *path, struct config_keys *out)
+{
+    struct gs_problems problems;
+    struct gs_buf text;
+    gs_err e;
+
+    gs_problems_init(&problems);
+    gs_buf_init(&text, 65536);
+    e = config_load_keys(path, out, &problems);
+    if (e != GS_E_OK) {
+        cli_problems_print(&problems, &text);
+        (void)fputs(gs_buf_cstr(&text), stderr);
+    }
+    gs_buf_fini(&text);
+    gs_problems_fini(&problems);
+    return e == GS_E_OK;
+}
+
+/* The key of a mesh cannot be recovered, so another one never replaces it here. */
+static bool
+agrees_with(const struct install *in, const char *path, const char *hint)
+{
+    struct config_keys old = { 0 };
+    bool same;
+
+    if (!gs_file_exists(path))
+        return true;
+    if (!read_keys(path, &old))
+        return false;
+    same = memcmp(old.items[0], in->keys.items[0], CONFIG_KEY_BYTES) == 0;
+    config_keys_fini(&old);
+    if (!same)
+        (void)cli_fail(CLI_REFUSED, hint, "this machine already has another key, in %s", path);
+    return same;
+}
+
+static bool
+take_key(struct install *in, const char *path)
+{
+    if (!read_keys(strcmp(path, "-") == 0 ? "/dev/stdin" : path, &in->keys))
+        return false;
+    if (gs_file_exists(CONFIG_SYSTEM_KEY))
+        return agrees_with(in, CONFIG_SYSTEM_KEY,
+                           "to replace it, first run: sudo mv " CONFIG_SYSTEM_KEY
+                           " " CONFIG_SYSTEM_KEY ".old");
+    return agrees_with(
+        in, CONFIG_SYSTEM_STATE "/" KEYS_FILE,
+        "it has created a mesh of its own. To discard that mesh and its policy, "
+        "first run: sudo systemctl stop gossamer && sudo rm -r " CONFIG_SYSTEM_STATE);
+}
+
+static bool
+put_key(struct install *in)
+{
+    char text[GOSSIP_KEYS_MAX][CONFIG_KEY_TEXT];
+    bool good;
+
+    if (in->keys.count == 0 || gs_file_exists(CONFIG_SYSTEM_KEY))
+        return true;
+    for (size_t i = 0; i < in->keys.count; i++) {
+        config_key_text(in->keys.items[i], text[i]);
+        text[i][CONFIG_KEY_TEXT - 1] = '\n';
+    }
+    good = put(in, CONFIG_SYSTEM_KEY, gs_slice(text, in->keys.count * CONFIG_KEY_TEXT), 0600);
+    explicit_bzero(text, sizeof(text));
+    return good;
+}
+
+/* Also for a key that root has copied there. A link belongs to some other tool. */
+static bool
+give_key(struct install *in)
+{
+    struct stat st;
+
+    if (lstat(CONFIG_SYSTEM_KEY, &st) != 0 || !S_ISREG(st.st_mode) || st.st_uid == in->uid ||
+        (st.st_gid == in->gid && (st.st_mode & S_IRGRP)))
+        return true;
+    if (lchown(CONFIG_SYSTEM_KEY, in->uid, in->gid) != 0)
+        return fail("change the owner of", CONFIG_SYSTEM_KEY);
+    (void)puts("changed the owner of " CONFIG_SYSTEM_KEY " to " GS_SERVICE_USER);
+    in->changes++;
+    return true;
+}
+
+/* ---- the command ---- */
+
+static void
+print_next(const struct install *in)
+{
+    if (in->changes == 0)
+        (void)puts("nothing changed");
+    (void)fflush(stdout);
+    if (gs_file_bytes(OWN_UNIT) > 0)
+        (void)fputs("warning: " OWN_UNIT " hides the unit of this version\n"
+                    "  hint: sudo rm " OWN_UNIT " && sudo systemctl reenable gossamer\n",
+                    stderr);
+    if (!gs_file_exists(CONFIG_SYSTEM_RUNTIME))
+        (void)fputs("Next, edit " CONFIG_SYSTEM_FILE
+                    " and run: sudo systemctl enable --now gossamer\n",
+                    stderr);
+    else if (in->changes > 0)
+        (void)fputs("To update the running node, run: sudo systemctl reload gossamer\n", stderr);
+}
+
+static int
+install(struct install *in, const char *key)
+{
+    bool packaged = gs_file_exists(PACKAGE);
+    struct gs_why why;
+
+    if (gs_file_read("/proc/self/exe", GS_FILE_REGULAR, &in->program, &why) != GS_E_OK)
+        return cli_fail(CLI_REFUSED, NULL, "/proc/self/exe %s", why.text);
+    if (packaged && !contains(PROGRAM, gs_buf_slice(&in->program)))
+        return cli_fail(CLI_REFUSED, "upgrade the package, or first run: sudo apt remove gossamer",
+                        PROGRAM " belongs to the Debian package");
+    if (key && !take_key(in, key))
+        return CLI_REFUSED;
+    (void)umask(022);
+    if ((!packaged && !put_files(in)) || !put_user(in) || !put_key(in) || !give_key(in))
+        return CLI_REFUSED;
+    if (!gs_file_exists(CONFIG_SYSTEM_FILE) &&
+        !put(in, CONFIG_SYSTEM_FILE, gs_slice_str(install_yaml), 0644))
+        return CLI_REFUSED;
+    /* systemd does not run while an image is built. */
+    if (!packaged && gs_file_exists("/run/systemd/system") && !run("systemctl", "daemon-reload"))
+        return CLI_REFUSED;
+    print_next(in);
+    return CLI_GOOD;
+}
+
+int
+cmd_install(int argc, char **argv)
+{
+    const char *key = NULL;
+    const struct cli_option table[] = {
+        { 0,
+          "key",
+          CLI_TEXT,
+          &key,
+          "FILE",
+          "also install this mesh key; - is standard input",
+          { 0 } },
+    };
+    const struct cli_command cmd = {
+        .name = "install",
+        .operands = "",
+        .help = "Install this binary as " PROGRAM ", with its user, its systemd units and a\n"
+                "default configuration. It starts nothing, and never replaces a configuration or\n"
+                "a key. Run it from a newer binary to upgrade. With the Debian package, you only\n"
+                "need it for --key.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+    };
+    struct install in = { 0 };
+    struct gs_arena arena;
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    gs_buf_init(&in.program, PROGRAM_BYTES_MAX);
+    code = geteuid() == 0 ? install(&in, key)
+                          : cli_fail(CLI_REFUSED, cli_hint_root(&arena), "only root can install");
+    config_keys_fini(&in.keys);
+    gs_buf_fini(&in.program);
+    gs_arena_fini(&arena);
+    return code;
+}
