@@ -1,8 +1,8 @@
 # /etc/gossamer/gossamer.yaml: the same file on every machine of the mesh.
 # Each node is named after its host, so host names must differ.
 gossip:
-  join: [10.0.0.1:4190, 10.0.0.2:4190, 10.0.0.3:4190]   # your machines
-  key_file: /etc/gossamer/gossip.key     # the same key everywhere, readable by the user gossamer
+  join: [10.0.0.1, 10.0.0.2, 10.0.0.3]   # your machines
+  key_file: /etc/gossamer/gossip.key     # where `gossamer install --key` puts the key
 services:                                # what runs on these machines
 - name: web
   port: 80                               # the port that callers use
@@ -11,9 +11,6 @@ services:                                # what runs on these machines
     labels: { version: v1 }
     health: { http: /healthz }
 
+# These are the defaults.
 proxy: { outbound: 127.0.0.1:4140 }      # applications on this machine call the mesh here
-admin:
-  listen: 127.0.0.1:4191                 # /live, /ready and /metrics
-  socket: /run/gossamer/admin.sock       # the command line finds the node here
-state_dir: /var/lib/gossamer
-timeouts: { drain: 30s }                 # must be shorter than TimeoutStopSec in gossamer.service
+admin: { listen: 127.0.0.1:4191 }        # /live, /ready and /metrics

@@ -60,10 +60,10 @@ check_limits(struct check_lines *l, const char *state_dir)
     struct rlimit most;
     struct statvfs fs;
 
-    if (getrlimit(RLIMIT_NOFILE, &most) == 0 && most.rlim_cur < DESCRIPTORS_GOOD)
-        check_put(l, GROUP, "descriptors", CHECK_WARNING, "ulimit -n 65536",
+    if (getrlimit(RLIMIT_NOFILE, &most) == 0 && most.rlim_max < DESCRIPTORS_GOOD)
+        check_put(l, GROUP, "descriptors", CHECK_WARNING, "sudo prlimit --pid $$ --nofile=65536",
                   "a process may open only %llu files, and each connection is one",
-                  (unsigned long long)most.rlim_cur);
+                  (unsigned long long)most.rlim_max);
     nearest(state_dir, at);
     (void)snprintf(hint, sizeof(hint), "df -h %s", at);
     if (statvfs(at, &fs) == 0 && (unsigned long long)fs.f_bavail * fs.f_frsize < DISK_FREE_BYTES)

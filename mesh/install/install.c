@@ -212,6 +212,8 @@ give_key(struct install *in)
 static void
 print_next(const struct install *in)
 {
+    struct stat st;
+
     if (in->changes == 0)
         (void)puts("nothing changed");
     (void)fflush(stdout);
@@ -219,7 +221,7 @@ print_next(const struct install *in)
         (void)fputs("warning: " OWN_UNIT " hides the unit of this version\n"
                     "  hint: sudo rm " OWN_UNIT " && sudo systemctl reenable gossamer\n",
                     stderr);
-    if (!gs_file_exists(CONFIG_SYSTEM_RUNTIME))
+    if (stat(CONFIG_SYSTEM_RUNTIME, &st) != 0 || st.st_uid != in->uid) /* the unit is stopped */
         (void)fputs("Next, edit " CONFIG_SYSTEM_FILE
                     " and run: sudo systemctl enable --now gossamer\n",
                     stderr);

@@ -95,7 +95,10 @@ gs_listen_unix(const char *path, unsigned mode, struct gs_why *why)
     if (fd >= 0 && bind(fd, (struct sockaddr *)&sa, sizeof(sa)) == 0 &&
         chmod(path, (mode_t)mode) == 0 && listen(fd, LISTEN_BACKLOG) == 0)
         return fd;
-    (void)gs_refuse(why, GS_E_IO, "cannot listen on %s: %s", path, strerror(errno));
+    (void)gs_refuse(why, GS_E_IO, "cannot listen on %s: %s%s", path, strerror(errno),
+                    errno == EACCES || errno == EROFS
+                        ? "; remove admin.socket from the configuration to use the default"
+                        : "");
     if (fd >= 0)
         close(fd);
     return -1;
