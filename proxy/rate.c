@@ -2,8 +2,9 @@
  * state is the time at which it is full again. So a request costs one compare-and-swap, and a full
  * bucket can be given to another key without losing anything.
  *
- * Clients choose the values of headers, so those have a table of their own. A value that finds no
- * bucket there shares the one for requests without the header. No flood resets an allowance. */
+ * Clients choose the values of headers, so those have a table of their own. If it is full, a new
+ * value replaces the one that has used the least of its allowance, but never one that has used more
+ * than half. Failing that, it shares the bucket for requests without the header. */
 #include "proxy/rate.h"
 
 #include <gossamer/alloc.h>
@@ -13,6 +14,7 @@
 
 struct bucket {
     _Atomic uint64_t key, full_ns;
+    _Atomic uint64_t burst_ns; /* by header: the time to refill the whole bucket */
 };
 
 struct rates {
@@ -70,6 +72,39 @@ find_bucket(struct bucket *table, uint64_t key, uint64_t now_ns)
     return NULL;
 }
 
+/* NULL: all buckets of the key are more than half used. */
+static struct bucket *
+replace_least_used(struct bucket *table, uint64_t key, uint64_t now_ns)
+{
+    struct bucket *set = &table[key % (RATE_BUCKETS / WAYS) * WAYS], *found = NULL;
+    double least = 0.5;
+
+    for (struct bucket *b = set; b < set + WAYS; b++) {
+        int64_t used_ns = (int64_t)(atomic_load(&b->full_ns) - now_ns);
+        double used = (double)used_ns / (double)(atomic_load(&b->burst_ns) + 1);
+
+        if (used <= least) {
+            least = used;
+            found = b;
+        }
+    }
+    if (found && atomic_exchange(&found->key, key) != key)
+        atomic_store(&found->full_ns, now_ns);
+    return found;
+}
+
+static struct bucket *
+bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint64_t now_ns)
+{
+    struct bucket *b = find_bucket(r->by_header, key, now_ns);
+
+    if (!b)
+        b = replace_least_used(r->by_header, key, now_ns);
+    if (b)
+        atomic_store_explicit(&b->burst_ns, l->burst * l->interval_ns, memory_order_relaxed);
+    return b;
+}
+
 /* NULL: the limit does not apply. */
 static struct bucket *
 bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
@@ -84,8 +119,8 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         key = gs_hash(q->from->name, strlen(q->from->name), key);
     header = l->per_header.len > 0 ? head_find(q->head, l->per_header) : NULL;
     if (header)
-        b = find_bucket(r->by_header,
-                        gs_hash(header->value.ptr, header->value.len, key ^ r->secret), q->now_ns);
+        b = bucket_of_value(r, l, gs_hash(header->value.ptr, header->value.len, key ^ r->secret),
+                            q->now_ns);
     if (!b)
         b = find_bucket(r->configured, key, q->now_ns);
     return b ? b : &r->configured[key % RATE_BUCKETS];

@@ -93,6 +93,27 @@ a_flood_of_values_resets_no_allowance(void **state)
     rate_free(rates);
 }
 
+static void
+new_values_have_their_own_allowance_after_a_flood(void **state)
+{
+    unsigned refused = 0;
+
+    rates = rate_new(1);
+    apply(*state, LIMITS("{ requests: 2, period: 1h, per: { header: k } }"));
+    assert_int_equal(ask("a") + ask("a"), 0);
+    for (unsigned i = 0; i < 100000; i++) {
+        char value[16];
+
+        (void)snprintf(value, sizeof(value), "%u", i);
+        refused += ask(value) != 0;
+    }
+    assert_int_equal(refused, 0);
+    assert_int_equal(ask("b") + ask("b"), 0);
+    assert_int_equal(ask("b"), 1800);
+    assert_int_equal(ask("a"), 1800);
+    rate_free(rates);
+}
+
 static void *
 ask_often(void *passed)
 {
@@ -137,6 +158,8 @@ main(void)
         cmocka_unit_test_setup_teardown(a_flood_of_values_resets_no_allowance, world_setup,
                                         world_teardown),
         cmocka_unit_test_setup_teardown(workers_share_one_allowance, world_setup, world_teardown),
+        cmocka_unit_test_setup_teardown(new_values_have_their_own_allowance_after_a_flood,
+                                        world_setup, world_teardown),
         cmocka_unit_test(mistakes_are_reported),
     };
 
