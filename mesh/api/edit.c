@@ -8,6 +8,8 @@
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
 
+#define RECORD_HEAD_BYTES 2048 /* key, version, ancestors and the entry in the transaction */
+
 /* What the gossip thread does. While the edit is ASKING, it owns this and the outcomes. */
 struct gossip_ask {
     struct gossip_call call;
@@ -34,12 +36,21 @@ edit_new(struct node *n, struct admin_call *c)
     return e;
 }
 
+static void
+release_space(struct edit *e)
+{
+    if (e->holds_space)
+        persist_release(e->node->persist);
+    e->holds_space = false;
+}
+
 void
 edit_free(struct edit *e)
 {
     if (!e)
         return;
     GS_ASSERT(!gs_timer_armed(&e->deadline));
+    release_space(e);
     gs_list_remove(&e->link);
     confirm_free(e->others);
     manifest_fini(&e->manifest);
@@ -308,6 +319,7 @@ commit(struct edit *e)
     (void)node_records_flush(e->node->records);
     ask_others(e);
     node_commit(e->node, &e->commit);
+    release_space(e);
 }
 
 static void
@@ -386,8 +398,7 @@ on_asked(struct gossip_call *c)
         answer(e, 200, true, NULL);
         edit_free(e);
     } else {
-        /* Even if nothing changed: a previous edit may be in memory only, because the disk was
-         * full. */
+        /* Even if nothing changed: the current version may not be on this disk yet. */
         commit(e);
     }
     next_edit(n);
@@ -452,17 +463,64 @@ begin(struct edit *e)
         ask(e, ops);
 }
 
+static void
+reply_unwritable(const struct node *n, struct admin_call *c, const char *why)
+{
+    admin_error(c, 507, "GS0507",
+                "make that disk writable or free some space, or run the command on another node",
+                "nothing was changed, because node %s cannot save it: %s", n->config->node, why);
+}
+
+static void
+on_space(struct persist_waiter *w, gs_err error, const char *why)
+{
+    struct edit *e = GS_CONTAINER(w, struct edit, space);
+    struct node *n = e->node;
+
+    e->holds_space = error == GS_E_OK;
+    if (e->holds_space) {
+        begin(e);
+    } else {
+        reply_unwritable(n, take_call(e), why);
+        edit_free(e);
+    }
+    next_edit(n);
+}
+
+/* This comes before the plan and the checks, so that they see the newest model. mesh.state can
+ * hold an object twice: as a record, and as the active version. */
+static void
+reserve(struct edit *e)
+{
+    size_t bytes = (e->object_count + e->delete_count) * RECORD_HEAD_BYTES;
+    struct gs_buf value;
+
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    for (size_t i = 0; i < e->object_count; i++) {
+        if (policy_encode(e->objects[i], &value) == GS_E_OK)
+            bytes += value.len;
+        gs_buf_fini(&value);
+    }
+    e->space.growth_bytes = 2 * (bytes + (e->plan ? OBJECT_BYTES_MAX : 0));
+    e->space.done = on_space;
+    e->state = EDIT_RESERVING;
+    persist_reserve(e->node->persist, &e->space);
+}
+
 /* An edit stays in the list until it has ended or was written, so it is never begun twice. */
 static void
 next_edit(struct node *n)
 {
     while (!gs_list_empty(&n->edits)) {
         struct edit *e = GS_LIST_ENTRY(n->edits.next, struct edit, link);
+        const char *hint;
 
-        if (e->state == EDIT_ASKING)
+        if (e->state != EDIT_QUEUED)
             return;
-        GS_ASSERT(e->state == EDIT_QUEUED);
-        begin(e);
+        if (e->dry_run || e->problems.errors > 0 || node_refuses(n, &hint))
+            begin(e);
+        else
+            reserve(e);
     }
 }
 
@@ -477,4 +535,38 @@ edit_run(struct edit *e)
     gs_list_push_back(&n->edits, &e->link);
     if (alone)
         next_edit(n);
+}
+
+/* ---- other changes ---- */
+
+struct postponed {
+    struct persist_waiter space;
+    struct node *node;
+    struct admin_call *call;
+    struct admin_request request;
+    admin_fn handler;
+};
+
+static void
+on_writable(struct persist_waiter *w, gs_err error, const char *why)
+{
+    struct postponed *p = GS_CONTAINER(w, struct postponed, space);
+
+    if (error == GS_E_OK) {
+        p->handler(p->node, p->call, &p->request);
+        persist_release(p->node->persist);
+    } else {
+        reply_unwritable(p->node, p->call, why);
+    }
+    gs_free(p);
+}
+
+void
+edit_if_writable(struct node *n, struct admin_call *c, const struct admin_request *r,
+                 admin_fn handler)
+{
+    struct postponed *p = gs_alloc(sizeof(*p));
+
+    *p = (struct postponed){ { .done = on_writable }, n, c, *r, handler };
+    persist_reserve(n->persist, &p->space);
 }

@@ -5,6 +5,8 @@
  *                               | 422, 404          | 422          | 409, 404     | 500 not saved
  *                               +-------------------+--------------+  nothing was changed
  *
+ * Before all that, the disk space for the result is reserved. Without it, the response is 507.
+ *
  * Afterwards all other members are asked whether they use it (confirm.h). The response waits for
  * them and for this node, for at most wait_ms.
  *
@@ -28,9 +30,10 @@ struct edit_outcome { /* of one object */
     uint32_t tag; /* of the version: see gossip_put_result */
 };
 
-/* NEW ──edit_run──▶ QUEUED ──its turn──▶ ASKING (the core) ──written──▶ COMMITTING ─▶ freed
- *  └──▶ freed         └──▶ refused, freed  └──▶ refused or told, freed              */
-enum edit_state { EDIT_NEW, EDIT_QUEUED, EDIT_ASKING, EDIT_COMMITTING };
+/* NEW ─▶ QUEUED ──its turn──▶ RESERVING (disk) ─▶ ASKING (core) ─▶ COMMITTING ─▶ freed
+ *
+ * It can be refused and freed in each state before COMMITTING. A dry run reserves nothing. */
+enum edit_state { EDIT_NEW, EDIT_QUEUED, EDIT_RESERVING, EDIT_ASKING, EDIT_COMMITTING };
 
 struct edit {
     struct node *node;
@@ -62,6 +65,8 @@ struct edit {
     /* the result */
     struct edit_outcome *outcomes; /* objects, then deletes */
     uint64_t started_ns;
+    struct persist_waiter space;
+    bool holds_space;
     struct node_commit commit;
     struct confirm *others; /* NULL: nobody is asked, or no longer */
     bool committed;         /* on this node: in mesh.state, and all workers use it */
@@ -74,6 +79,10 @@ void edit_free(struct edit *e);
 /* Checks, writes, waits and responds; then the edit frees itself. It is refused if e->problems
  * has errors already. */
 void edit_run(struct edit *e);
+
+/* For changes other than policy: calls the handler if the disk has room, else responds with 507. */
+void edit_if_writable(struct node *n, struct admin_call *c, const struct admin_request *r,
+                      admin_fn handler);
 
 /* ---- apply.c: parameters and bodies ---- */
 

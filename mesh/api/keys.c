@@ -9,6 +9,7 @@
 #include <gossamer/gossip.h>
 #include <gossamer/json_out.h>
 
+#include "mesh/api/edit.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
@@ -223,24 +224,34 @@ rotate(struct node *n, struct admin_call *c, const struct identity_rotation *rot
     identity_rotate(n->identity, rotation);
 }
 
-void
-api_keys_rotate(struct node *n, struct admin_call *c, const struct admin_request *r)
+static void
+try_rotation(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    static const char *const known[] = { "without", "dry_run" };
     const char *hint, *refusal = node_refuses(n, &hint);
     struct identity_rotation rotation;
-    bool dry_run = false;
     struct gs_why why;
 
-    if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "dry_run", &dry_run) ||
-        !read_rotation(n, c, r, &rotation))
+    if (!read_rotation(n, c, r, &rotation))
         return;
-    if (dry_run)
-        reply(n, c, &rotation);
-    else if (refusal)
+    if (refusal)
         admin_error(c, 503, "GS0503", hint, "%s %s", n->config->node, refusal);
     else if (identity_may_rotate(n->identity, &rotation, &why) != GS_E_OK)
         admin_error(c, 400, "GS0400", NULL, "%s", why.text);
     else
         rotate(n, c, &rotation);
+}
+
+void
+api_keys_rotate(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const known[] = { "without", "dry_run" };
+    struct identity_rotation rotation;
+    bool dry_run = false;
+
+    if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "dry_run", &dry_run))
+        return;
+    if (!dry_run)
+        edit_if_writable(n, c, r, try_rotation);
+    else if (read_rotation(n, c, r, &rotation))
+        reply(n, c, &rotation);
 }

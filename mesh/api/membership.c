@@ -6,6 +6,7 @@
 #include <gossamer/gossip_loop.h>
 #include <gossamer/json_out.h>
 
+#include "mesh/api/edit.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
@@ -132,8 +133,8 @@ on_forgotten(struct gossip_call *call)
     gs_free(c);
 }
 
-void
-api_forget(struct node *n, struct admin_call *c, const struct admin_request *r)
+static void
+forget(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     static const char *const known[] = { "node" };
     struct gs_slice name;
@@ -144,4 +145,10 @@ api_forget(struct node *n, struct admin_call *c, const struct admin_request *r)
         admin_error(c, 400, "GS0400", "?node=NAME, or its id", "the node is missing");
     else
         start(n, c, name, (struct gossip_call){ .run = run_forget, .done = on_forgotten });
+}
+
+void
+api_forget(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    edit_if_writable(n, c, r, forget);
 }

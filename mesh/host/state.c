@@ -376,6 +376,15 @@ state_save(const char *dir, const char *name, struct gs_slice bytes, struct gs_w
     return e == GS_E_OK ? gs_file_write(path, bytes, why) : e;
 }
 
+gs_err
+state_reserve(const char *dir, const char *name, size_t bytes, struct gs_why *why)
+{
+    char path[STATE_PATH_MAX];
+    gs_err e = join(path, dir, name, why);
+
+    return e == GS_E_OK ? gs_file_reserve(path, bytes, why) : e;
+}
+
 /* ---- node.state ---- */
 
 void

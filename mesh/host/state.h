@@ -63,6 +63,9 @@ void state_keep(const char *dir, const char *name, uint64_t wall_ms, struct gs_w
 /* Write atomically and sync, with mode 0600. GS_E_IO. */
 gs_err state_save(const char *dir, const char *name, struct gs_slice bytes, struct gs_why *why)
     GS_MUST_CHECK;
+/* Allocates disk space for the next state_save() of that file. GS_E_IO. */
+gs_err state_reserve(const char *dir, const char *name, size_t bytes, struct gs_why *why)
+    GS_MUST_CHECK;
 
 /* ---- node.state ---- */
 

@@ -14,12 +14,16 @@
 #include "mesh/host/dir.h"
 #include "mesh/host/state.h"
 
-enum persist_state { IDLE, FREEZING, WRITING, CLOSED, STATES };
-static const char *const state_names[] = { "IDLE", "FREEZING", "WRITING", "CLOSED" };
+#define FRAME_HEAD_BYTES 16 /* at most */
+#define SPARE_BYTES 65536   /* for records that arrive while a change is made */
+
+enum persist_state { IDLE, FREEZING, WRITING, HELD, CLOSED, STATES };
+static const char *const state_names[] = { "IDLE", "FREEZING", "WRITING", "HELD", "CLOSED" };
 static const uint32_t state_moves[] = {
     [IDLE] = GS_FSM_BIT(FREEZING) | GS_FSM_BIT(CLOSED),
     [FREEZING] = GS_FSM_BIT(WRITING),
-    [WRITING] = GS_FSM_BIT(IDLE),
+    [WRITING] = GS_FSM_BIT(IDLE) | GS_FSM_BIT(HELD),
+    [HELD] = GS_FSM_BIT(IDLE),
     [CLOSED] = 0,
 };
 static const struct gs_fsm_def persist_def = { "persist", state_names, state_moves, STATES };
@@ -30,16 +34,18 @@ struct persist {
     struct gossip_call freeze;
     struct gs_work work;
     struct gs_timer soon;
-    struct gs_list waiting; /* for the next write */
-    struct gs_list writing; /* for the current write */
-    bool requested;         /* another write is needed */
-    uint64_t begun_ms;      /* start of the current or last write */
+    struct gs_list waiting;      /* for the next write */
+    struct gs_list writing;      /* for the current write */
+    struct gs_list reservations; /* that wait for their turn */
+    bool requested;              /* another write is needed */
+    uint64_t begun_ms;           /* start of the current or last write */
     uint64_t failures;
     char error[256];            /* of the last write; empty: it succeeded */
     void (*drained)(void *arg); /* set: the next write is the last one */
     void *drained_arg;
 
     /* the current write; used by the gossip thread, then by the thread pool */
+    struct persist_waiter *reserving; /* NULL: it is a write */
     struct gossip_frozen *frozen;
     struct state_node now;
     uint64_t saved_boot;
@@ -66,12 +72,23 @@ write_mesh(struct persist *p)
     return state_save(p->o.node->config->state_dir, "mesh.state", bytes, &p->why);
 }
 
+static gs_err
+reserve_mesh(struct persist *p)
+{
+    size_t bytes = p->writer.out.len + p->reserving->growth_bytes + SPARE_BYTES;
+    struct gossip_frame frame;
+
+    for (size_t at = 0; gossip_frozen_next(p->frozen, &at, &frame);)
+        bytes += FRAME_HEAD_BYTES + frame.bytes.len;
+    return state_reserve(p->o.node->config->state_dir, "mesh.state", bytes, &p->why);
+}
+
 static void
 run(struct gs_work *w)
 {
     struct persist *p = GS_CONTAINER(w, struct persist, work);
 
-    p->result = write_mesh(p);
+    p->result = p->reserving ? reserve_mesh(p) : write_mesh(p);
     gossip_frozen_free(p->frozen);
     p->frozen = NULL;
     state_writer_fini(&p->writer);
@@ -82,12 +99,15 @@ run(struct gs_work *w)
 /* ---- on the control thread ---- */
 
 static void begin(struct persist *p);
+static void begin_reservation(struct persist *p);
 
 static void
 next(struct persist *p)
 {
     GS_ASSERT(gs_fsm_is(&p->fsm, IDLE));
-    if (p->requested) {
+    if (!gs_list_empty(&p->reservations)) {
+        begin_reservation(p);
+    } else if (p->requested) {
         begin(p);
     } else if (p->drained) {
         gs_loop_disarm(p->o.node->loop, &p->soon);
@@ -96,6 +116,31 @@ next(struct persist *p)
     } else if (p->error[0] && !gs_timer_armed(&p->soon)) {
         gs_loop_arm(p->o.node->loop, &p->soon, PERSIST_RETRY_MS);
     }
+}
+
+static void
+record_failure(struct persist *p)
+{
+    p->failures++;
+    if (!p->error[0])
+        LOG_ERROR("state.not_saved", "dir=%s why=\"%s\"", p->o.node->config->state_dir,
+                  p->why.text);
+    (void)snprintf(p->error, sizeof(p->error), "%s", p->why.text);
+}
+
+static void
+on_reserved(struct gs_work *w)
+{
+    struct persist *p = GS_CONTAINER(w, struct persist, work);
+    struct persist_waiter *waiter = p->reserving;
+
+    p->reserving = NULL;
+    gs_fsm_move(&p->fsm, p->result == GS_E_OK ? HELD : IDLE);
+    if (p->result != GS_E_OK)
+        record_failure(p);
+    waiter->done(waiter, p->result, p->why.text);
+    if (gs_fsm_is(&p->fsm, IDLE))
+        next(p);
 }
 
 static void
@@ -110,10 +155,10 @@ on_done(struct gs_work *w)
     gs_list_splice(&done, &p->writing); /* `done` may start the next write */
     gs_fsm_move(&p->fsm, IDLE);
     if (p->result != GS_E_OK) {
-        p->failures++;
-        (void)snprintf(p->error, sizeof(p->error), "%s", p->why.text);
-        LOG_ERROR("state.not_saved", "dir=%s why=\"%s\"", dir, p->why.text);
+        record_failure(p);
     } else {
+        if (p->error[0])
+            LOG_INFO("state.saved", "dir=%s", dir);
         p->error[0] = '\0';
         if (p->write_node)
             p->saved_boot = p->now.boot;
@@ -141,10 +186,10 @@ on_frozen(struct gossip_call *c)
     gs_buf_fini(&buf);
     for (size_t i = 0; i < p->o.kept_count; i++)
         state_put(&p->writer, p->o.kept[i].kind, p->o.kept[i].bytes);
-    p->write_node = p->drained || p->now.boot != p->saved_boot;
+    p->write_node = !p->reserving && (p->drained || p->now.boot != p->saved_boot);
     p->why.text[0] = '\0';
     p->work.run = run;
-    p->work.done = on_done;
+    p->work.done = p->reserving ? on_reserved : on_done;
     gs_fsm_move(&p->fsm, WRITING);
     gs_work_start(p->o.node->loop, &p->work);
 }
@@ -166,16 +211,31 @@ freeze(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_m
 }
 
 static void
-begin(struct persist *p)
+start_freeze(struct persist *p)
 {
     gs_fsm_move(&p->fsm, FREEZING);
+    p->freeze.run = freeze;
+    p->freeze.done = on_frozen;
+    gossip_loop_call(p->o.node->peers.gossip, &p->freeze);
+}
+
+static void
+begin_reservation(struct persist *p)
+{
+    struct gs_list *first = gs_list_pop_front(&p->reservations);
+
+    p->reserving = GS_LIST_ENTRY(first, struct persist_waiter, link);
+    start_freeze(p);
+}
+
+static void
+begin(struct persist *p)
+{
     p->requested = false;
     p->begun_ms = p->o.node->loop->now_ms;
     gs_loop_disarm(p->o.node->loop, &p->soon); /* this write includes those changes */
     gs_list_splice(&p->writing, &p->waiting);
-    p->freeze.run = freeze;
-    p->freeze.done = on_frozen;
-    gossip_loop_call(p->o.node->peers.gossip, &p->freeze);
+    start_freeze(p);
 }
 
 static void
@@ -195,6 +255,7 @@ persist_new(const struct persist_options *o)
     gs_timer_init(&p->soon, on_soon);
     gs_list_init(&p->waiting);
     gs_list_init(&p->writing);
+    gs_list_init(&p->reservations);
     return p;
 }
 
@@ -220,6 +281,26 @@ persist_save(struct persist *p, struct persist_waiter *w)
     p->requested = true;
     if (gs_fsm_is(&p->fsm, IDLE))
         begin(p);
+}
+
+void
+persist_reserve(struct persist *p, struct persist_waiter *w)
+{
+    if (gs_fsm_is(&p->fsm, CLOSED)) {
+        w->done(w, GS_E_CLOSED, "the node is stopping");
+        return;
+    }
+    gs_list_push_back(&p->reservations, &w->link);
+    if (gs_fsm_is(&p->fsm, IDLE))
+        begin_reservation(p);
+}
+
+void
+persist_release(struct persist *p)
+{
+    GS_ASSERT(gs_fsm_is(&p->fsm, HELD));
+    gs_fsm_move(&p->fsm, IDLE);
+    begin(p);
 }
 
 void

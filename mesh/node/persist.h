@@ -3,6 +3,9 @@
  *     IDLE ──save──▶ FREEZING ──copy of the gossip store──▶ WRITING ──▶ IDLE ──drain──▶ CLOSED
  *                    (gossip thread)                        (thread pool)
  *
+ * A reservation takes the same steps, but only allocates space. It ends in HELD, where no other
+ * write can use up that space.
+ *
  * node.state is written as well if the boot number has changed, and with the last write. */
 #pragma once
 
@@ -20,6 +23,7 @@ struct persist_waiter {
     struct gs_list link;
     /* GS_E_OK: all changes made before persist_save() are on disk. Otherwise, writing failed. */
     void (*done)(struct persist_waiter *w, gs_err e, const char *why);
+    size_t growth_bytes; /* for persist_reserve(): how much the change adds, at most */
 };
 
 struct persist_options {
@@ -32,6 +36,10 @@ struct persist_options {
 struct persist *persist_new(const struct persist_options *o);
 void persist_free(struct persist *p); /* not during a write; accepts NULL */
 void persist_save(struct persist *p, struct persist_waiter *w); /* w may be NULL */
+/* Allocate the disk space for a change before it is made. If w->done reports GS_E_OK, nothing is
+ * written until persist_release(), which saves the state into that space. */
+void persist_reserve(struct persist *p, struct persist_waiter *w);
+void persist_release(struct persist *p);
 /* Save within PERSIST_SOON_MS, together with later changes. */
 void persist_soon(struct persist *p);
 /* Write both files a last time, then call drained(arg). Later requests fail. */

@@ -271,14 +271,15 @@ def test_a_key_that_others_can_read_is_refused(mesh):
 
 
 def test_a_full_disk(mesh):
-    """A change that cannot be saved is an error. The same again is saved when there is room."""
+    """A change that cannot be saved is refused. The same again is saved when there is room."""
     n = mesh.node()
 
     def limit(size):
         resource.prlimit(n.process.pid, resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
 
     limit(100)
-    assert n.api("POST", "apply", note("a", "b"), 500)["errors"][0]["code"] == "GS0500"
+    assert n.api("POST", "apply", note("a", "b"), 507)["errors"][0]["code"] == "GS0507"
+    n.cli("get", "Note", "a", code=1)
     cli("check", "-c", str(n.file), code=1)
     limit(resource.RLIM_INFINITY)
     mesh.apply(n, note("a", "b"))

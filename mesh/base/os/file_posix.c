@@ -136,15 +136,31 @@ inherit_owner(int fd, const char *path)
         (void)!fchown(fd, st.st_uid, st.st_gid);
 }
 
+/* A private file of this user is reused, because it may hold the space of gs_file_reserve(). */
+static int
+open_temporary(const char *path)
+{
+    int fd = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    struct stat st;
+
+    if (fd >= 0 && fstat(fd, &st) == 0 && st.st_mode == (S_IFREG | 0600) && st.st_nlink == 1 &&
+        st.st_uid == geteuid())
+        return fd;
+    if (fd >= 0)
+        (void)close(fd);
+    gs_file_remove(path);
+    return open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+}
+
 static bool
 write_new(const char *path, struct gs_slice bytes)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+    int fd = open_temporary(path);
     int reason;
 
     if (fd < 0)
         return false;
-    if (fchmod(fd, 0600) == 0 && write_all(fd, bytes)) {
+    if (fchmod(fd, 0600) == 0 && write_all(fd, bytes) && ftruncate(fd, (off_t)bytes.len) == 0) {
         inherit_owner(fd, path);
         return close_synced(fd);
     }
@@ -186,10 +202,29 @@ gs_file_write(const char *path, struct gs_slice bytes, struct gs_why *why)
 
     if (snprintf(temp, sizeof(temp), "%s.tmp", path) >= (int)sizeof(temp))
         return gs_refuse(why, GS_E_IO, "cannot write %s: the path is too long", path);
-    gs_file_remove(temp); /* left over from a crash */
     if (write_new(temp, bytes) && rename(temp, path) == 0 && sync_dir_of(path))
         return GS_E_OK;
     reason = errno;
+    (void)unlink(temp);
+    return gs_refuse(why, GS_E_IO, "cannot write %s: %s", path, strerror(reason));
+}
+
+gs_err
+gs_file_reserve(const char *path, size_t bytes, struct gs_why *why)
+{
+    char temp[PATH_BYTES_MAX];
+    int fd, reason;
+
+    if (snprintf(temp, sizeof(temp), "%s.tmp", path) >= (int)sizeof(temp))
+        return gs_refuse(why, GS_E_IO, "cannot write %s: the path is too long", path);
+    fd = open_temporary(temp);
+    reason = fd < 0 ? errno : EINTR;
+    while (fd >= 0 && reason == EINTR)
+        reason = posix_fallocate(fd, 0, (off_t)bytes);
+    if (fd >= 0)
+        (void)close(fd);
+    if (reason == 0)
+        return GS_E_OK;
     (void)unlink(temp);
     return gs_refuse(why, GS_E_IO, "cannot write %s: %s", path, strerror(reason));
 }

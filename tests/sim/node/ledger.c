@@ -72,6 +72,8 @@ on_written(struct apply *a)
     struct writer *w = GS_CONTAINER(a, struct writer, apply);
     const struct node *n = &w->ledger->mesh->nodes[w->node];
 
+    if (a->status == 500 && n->process && n->starts == w->starts[w->node])
+        mesh_fail(w->ledger->mesh, PATH_LOST, "n%u made a change that it could not save", w->node);
     if (a->status == 200 && n->process && n->starts == w->starts[w->node]) {
         if (on_disk_of(w, w->node) < w->next)
             mesh_fail(w->ledger->mesh, PATH_LOST, "n%u acknowledged %llu, which is not on its disk",

@@ -90,11 +90,32 @@ gs_file_read(const char *path, enum gs_file kind, struct gs_buf *out, struct gs_
 }
 
 gs_err
-gs_file_write(const char *path, struct gs_slice bytes, struct gs_why *why)
+gs_file_reserve(const char *path, size_t bytes, struct gs_why *why)
 {
     if (machines.killed)
         return GS_E_OK;
     if (machines.here->disk_full)
+        return gs_refuse(why, GS_E_IO, "%s cannot be written: the disk is full", path);
+    machines.here->reserved_path = gs_hash(path, strlen(path), 0);
+    machines.here->reserved_bytes = bytes;
+    return GS_E_OK;
+}
+
+static size_t
+take_reserved(struct machine *m, const char *path)
+{
+    if (m->reserved_path != gs_hash(path, strlen(path), 0))
+        return 0;
+    m->reserved_path = 0;
+    return m->reserved_bytes;
+}
+
+gs_err
+gs_file_write(const char *path, struct gs_slice bytes, struct gs_why *why)
+{
+    if (machines.killed)
+        return GS_E_OK;
+    if (take_reserved(machines.here, path) < bytes.len && machines.here->disk_full)
         return gs_refuse(why, GS_E_IO, "%s cannot be written: the disk is full", path);
     disk_put(machines.here, path, bytes);
     return GS_E_OK;

@@ -29,6 +29,9 @@ struct machine {
     int64_t clock_ns;       /* offset of its wall clock */
     struct gs_list files;   /* file_sim.c */
     bool disk_full;
+    uint64_t reserved_path; /* its hash; see gs_file_reserve() */
+    size_t reserved_bytes;
+    uint16_t dropped_tcp, dropped_udp; /* ports that its firewall blocks; 0: none */
 };
 
 struct machines {
