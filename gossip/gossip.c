@@ -301,6 +301,8 @@ gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct
 
     if (m && (from->kind == SOURCE_OPENED || p->probe.type == WIRE_ACK))
         admission_proven(g, m);
+    if (m && from->kind == SOURCE_DATAGRAM && p->probe.type == WIRE_ACK)
+        m->acked_ms = now_ms;
     for (size_t i = 0; i < p->record_count; i++)
         merge_record(g, now_ms, wall_ms, from, m ? &m->id : &nobody, p->records[i]);
     while (wire_next_claim(p, &at, &c)) {

@@ -51,6 +51,7 @@ struct member {
     bool removing;                        /* removed once its last event was delivered */
     bool failed_in_grace;                 /* a probe failed during its grace period */
     uint64_t grace_ms;           /* end of the grace period of this boot; 0: not used yet */
+    uint64_t acked_ms;           /* its last ack by UDP; 0: none */
     uint64_t key_notice_ms;      /* no GOSSIP_EVENT_UNKNOWN_KEY before this time */
     struct suspicion *suspicion; /* while in state SUSPECT */
     struct gs_list suspect;      /* in members.suspects */

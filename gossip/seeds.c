@@ -104,6 +104,8 @@ seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from)
 
     if (seed)
         seed->node = from->sender;
+    if (seed && from->kind == SOURCE_DATAGRAM)
+        seed->datagram_ms = now_ms;
     if (from->kind != SOURCE_DATAGRAM || (!seed && has_joined(g)) || now_ms < g->seeds.follow_ms ||
         from->sender == short_id(&g->self) || is_live(g, from->sender))
         return;
@@ -190,4 +192,43 @@ seeds_tick(struct gossip *g, uint64_t now_ms)
         knock_at_vacant(g, now_ms, GOSSIP_SEEDS_MAX);
     s->retry_ms = now_ms + s->backoff_ms + gs_rng_below(&g->rng, (uint32_t)s->backoff_ms);
     s->backoff_ms = s->backoff_ms * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : s->backoff_ms * 2;
+}
+
+/* ---- diagnosis ---- */
+
+bool
+gossip_next_vacant_seed(const struct gossip *g, size_t *at, struct gs_addr *out)
+{
+    while (*at < g->seeds.count) {
+        const struct seed *seed = &g->seeds.items[(*at)++];
+
+        if (seed->address.family != 0 && is_vacant(g, seed)) {
+            *out = seed->address;
+            return true;
+        }
+    }
+    return false;
+}
+
+void
+gossip_ping(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
+            const struct gs_addr *address)
+{
+    const struct member *m = id ? members_find(&g->members, id) : NULL;
+
+    if (g->clone.state == CLONE_SILENT || g->members.leaving)
+        return;
+    if (m)
+        probe_now(g, now_ms, m);
+    else if (!id)
+        knock(g, now_ms, address);
+}
+
+uint64_t
+gossip_responded_ms(struct gossip *g, const struct gs_id *id, const struct gs_addr *address)
+{
+    const struct member *m = id ? members_find(&g->members, id) : NULL;
+    const struct seed *seed = id ? NULL : find(&g->seeds, address);
+
+    return m ? m->acked_ms : seed ? seed->datagram_ms : 0;
 }

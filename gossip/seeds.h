@@ -9,6 +9,7 @@ struct source;
 struct seed {
     struct gs_addr address; /* family 0: a name that is not resolved */
     uint64_t node;          /* short id of the node that last responded there; 0: none has */
+    uint64_t datagram_ms;   /* when the last one came from there; 0: never */
 };
 
 struct seeds {

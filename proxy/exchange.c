@@ -159,6 +159,8 @@ exchange_done(struct exchange *x)
                            (w->loop->now_ns - x->started_ns) / 1000);
         if (x->retries_used) /* in addition to x->reason */
             stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
+        if (x->details && x->reason == REASON_NONE) /* another node made the response */
+            stat_add(&x->cell->reasons[details_node_reason(x->details)], 1);
         stat_active(x->cell, -1);
     } else if (x->reason != REASON_NONE) {
         counter_add(&w->counters.refused[x->reason], 1);

@@ -177,6 +177,16 @@ void gossip_unreachable(struct gossip *g, uint64_t now_ms, const struct gs_addr 
  * gone, its host reports "port unreachable". A missing response has no consequence. */
 void gossip_suspect_hint(struct gossip *g, uint64_t now_ms, const struct gs_id *id);
 
+/* For diagnosis: send a datagram that a node responds to. id: that member; NULL: the seed at
+ * `address`. A missing response has no consequence. */
+void gossip_ping(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
+                 const struct gs_addr *address);
+/* When it last responded by UDP; 0: never. */
+uint64_t gossip_responded_ms(struct gossip *g, const struct gs_id *id,
+                             const struct gs_addr *address);
+/* Seeds where no member is alive: for (size_t at = 0; gossip_next_vacant_seed(g, &at, &a);) */
+bool gossip_next_vacant_seed(const struct gossip *g, size_t *at, struct gs_addr *out);
+
 /* A peer opened a stream. Returns its number, or 0 if there are too many streams: close it. */
 uint32_t gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *from);
 /* The longest frame that the stream may send next. Close it if it announces more. */

@@ -1,7 +1,8 @@
 /* check.c - the node's part of `gossamer check`.
  *
  *     GET /api/v1/check    {"check": [lines], "node", "ready", "version", "commit"}
- *     GET /api/v1/digest   {"digest"}: a hash of what this node routes by, for other nodes
+ *     GET /api/v1/digest   for other nodes: {"digest"}, a hash of what this node routes by, and
+ *                          {"failing"}, the requests of its callers that fail
  *
  * If the digests differ, a change may be on its way to some node, so they are asked again. */
 #include <gossamer/alloc.h>
@@ -10,24 +11,46 @@
 #include "mesh/api/check_parts.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
+#include "mesh/config/json.h"
 #include "mesh/host/build_text.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
+#include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
 
 #define RESPONSE_BYTES_MAX (1u << 20)
 #define DIGEST_WAIT_MS 1000
 #define TRIES_MAX 3
 #define TRY_AGAIN_MS 200
+#define WAYS_BACK 3 /* if all nodes connected at once, they would displace gossip streams */
 
 struct checking {
     struct core_view view;
     struct node *node;
     struct admin_call *admin;
-    struct survey *digests;
+    struct check_answers found;
+    unsigned parts_open; /* of `found` */
     struct gs_timer again;
     unsigned tries;
 };
+
+void
+check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT])
+{
+    const struct tree *value = NULL;
+    struct gs_problems problems;
+    struct gs_arena arena;
+    struct tree *root;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    gs_problems_init(&problems);
+    if (a->status == 200 && tree_parse_json(a->body, NULL, &arena, &root, &problems) == GS_E_OK)
+        value = tree_find(root, key);
+    (void)snprintf(out, CHECK_FIELD_TEXT, "%s",
+                   value && value->kind == TREE_SCALAR ? value->text.ptr : "");
+    gs_problems_fini(&problems);
+    gs_arena_fini(&arena);
+}
 
 static void
 respond(struct checking *k)
@@ -43,21 +66,35 @@ respond(struct checking *k)
     json_key(&j, "check");
     json_arr(&j);
     lines = (struct check_lines){ .j = &j };
+    check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
+    check_traffic_put(&lines, n, k->found.digests);
     check_membership_put(&lines, n, &k->view);
     check_mesh_put(&lines, n, &k->view);
-    check_policy_put(&lines, n, k->digests);
+    check_policy_put(&lines, n, &k->found);
     json_arr_end(&j);
     json_kstr(&j, "node", n->config->node);
     json_kstr(&j, "file", n->config->file);
     json_kbool(&j, "ready", gs_fsm_is(&n->phase, NODE_READY));
+    json_kstr(&j, "identity", config_identity_name(n->config->identity.mode));
     json_kstr(&j, "version", build_version());
     json_kstr(&j, "commit", build_commit());
     json_obj_end(&j);
     admin_reply_json(k->admin, 200, &out);
     core_view_fini(&k->view);
-    survey_free(k->digests);
+    survey_free(k->found.digests);
+    survey_free(k->found.ways_back);
+    ports_free(k->found.ports);
     gs_free(k);
+}
+
+static void
+on_part(void *arg)
+{
+    struct checking *k = arg;
+
+    if (--k->parts_open == 0)
+        respond(k);
 }
 
 static void
@@ -66,10 +103,10 @@ on_digests(void *arg)
     struct checking *k = arg;
 
     if (++k->tries < TRIES_MAX && !gs_fsm_is(&k->node->phase, NODE_DRAINING) &&
-        check_differing(k->node, k->digests) > 0)
+        check_differing(k->node, k->found.digests) > 0)
         gs_loop_arm(k->node->loop, &k->again, TRY_AGAIN_MS);
     else
-        respond(k);
+        on_part(k);
 }
 
 static void
@@ -77,17 +114,33 @@ ask_digests(struct gs_timer *t)
 {
     struct checking *k = GS_CONTAINER(t, struct checking, again);
 
-    survey_free(k->digests);
-    k->digests = survey_start(&k->node->peers, &(struct survey_options){ .path = "/api/v1/digest",
-                                                                         .wait_ms = DIGEST_WAIT_MS,
-                                                                         .done = on_digests,
-                                                                         .arg = k });
+    survey_free(k->found.digests);
+    k->found.digests = survey_start(
+        &k->node->peers,
+        &(struct survey_options){
+            .path = "/api/v1/digest", .wait_ms = DIGEST_WAIT_MS, .done = on_digests, .arg = k });
 }
 
 static void
 on_view(struct core_view *v)
 {
-    ask_digests(&GS_CONTAINER(v, struct checking, view)->again);
+    struct checking *k = GS_CONTAINER(v, struct checking, view);
+    struct node *n = k->node;
+    char path[32 + GS_ID_TEXT], id[GS_ID_TEXT];
+    const struct survey_options back = { .path = path,
+                                         .wait_ms = PORTS_WAIT_MS + 500,
+                                         .nodes_max = WAYS_BACK,
+                                         .done = on_part,
+                                         .arg = k };
+    const struct ports_options ports = {
+        .inbound_port = n->proxy ? n->config->proxy.inbound.port : 0, .done = on_part, .arg = k
+    };
+
+    (void)snprintf(path, sizeof(path), "/api/v1/ports?node=%s", gs_id_text(&n->id, id));
+    k->parts_open = 3;
+    k->found.ports = ports_start(&n->peers, &ports);
+    k->found.ways_back = survey_start(&n->peers, &back);
+    ask_digests(&k->again);
 }
 
 void
@@ -105,16 +158,19 @@ api_check(struct node *n, struct admin_call *c, const struct admin_request *r)
 void
 api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
+    struct check_names failures[CHECK_RESULTS] = { 0 };
     char digest[CHECK_DIGEST_TEXT];
     struct gs_buf out;
     struct json_out j;
 
     (void)r;
     check_digest(n, digest);
+    check_find_failures(n, failures);
     gs_buf_init(&out, RESPONSE_BYTES_MAX);
     json_init(&j, &out);
     json_obj(&j);
     json_kstr(&j, "digest", digest);
+    json_kstr(&j, "failing", check_names_text(&failures[CHECK_ERROR]));
     json_obj_end(&j);
     admin_reply_json(c, 200, &out);
 }

@@ -8,7 +8,7 @@
 
 struct json_out;
 
-enum check_result { CHECK_OK, CHECK_WARNING, CHECK_ERROR };
+enum check_result { CHECK_OK, CHECK_WARNING, CHECK_ERROR, CHECK_RESULTS };
 
 struct check_lines {
     struct json_out *j; /* with an open list */

@@ -139,17 +139,14 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
 }
 
 static void
-differing(const struct node *n, const struct survey *digests, struct check_names *other,
-          struct check_names *silent)
+differing(const struct node *n, const struct survey *digests, struct check_names *other)
 {
     char digest[CHECK_DIGEST_TEXT];
     struct survey_answer a;
 
     check_digest(n, digest);
     for (size_t at = 0; survey_next(digests, &at, &a);) {
-        if (a.status != 200)
-            check_names_add(silent, "%.*s %s", GS_SLICE_FMT(a.node), a.why);
-        else if (!contains(a.body, digest))
+        if (a.status == 200 && !contains(a.body, digest))
             check_names_add(other, "%.*s", GS_SLICE_FMT(a.node));
     }
 }
@@ -157,9 +154,9 @@ differing(const struct node *n, const struct survey *digests, struct check_names
 size_t
 check_differing(const struct node *n, const struct survey *digests)
 {
-    struct check_names other = { .count = 0 }, silent = { .count = 0 };
+    struct check_names other = { .count = 0 };
 
-    differing(n, digests, &other, &silent);
+    differing(n, digests, &other);
     return other.count;
 }
 
@@ -181,24 +178,31 @@ put_objects(struct check_lines *l, const struct node *n, enum model_state state,
 }
 
 void
-check_policy_put(struct check_lines *l, const struct node *n, const struct survey *digests)
+check_policy_put(struct check_lines *l, const struct node *n, const struct check_answers *found)
 {
     struct check_names other = { .count = 0 }, silent = { .count = 0 };
+    struct survey_answer a;
+    size_t unknown = 0;
 
     put_objects(l, n, MODEL_PENDING, CHECK_WARNING, "gossamer analyze",
                 "not used yet, so the previous version applies");
     put_objects(l, n, MODEL_REJECTED, CHECK_ERROR, "gossamer version",
                 "this node cannot use them, but others may");
-    differing(n, digests, &other, &silent);
+    differing(n, found->digests, &other);
+    for (size_t at = 0; survey_next(found->digests, &at, &a);) {
+        unknown += a.status != 200;
+        if (a.status != 200 && !check_is_cut_off(found->ports, &a.id)) /* else it is reported */
+            check_names_add(&silent, "%.*s %s", GS_SLICE_FMT(a.node), a.why);
+    }
     if (other.count > 0)
         check_put(l, "policy", "agreement", CHECK_WARNING, "gossamer events -f",
                   "these nodes route by other versions than this one: %s",
                   check_names_text(&other));
     if (silent.count > 0)
         check_put(l, "policy", "answers", CHECK_WARNING, "gossamer members",
-                  "it is not known by which versions these nodes route: %s",
+                  "cannot check the policy and the requests of these nodes: %s",
                   check_names_text(&silent));
-    if (other.count + silent.count == 0)
+    if (other.count + unknown == 0)
         check_put(l, "policy", "agreement", CHECK_OK, NULL,
                   "all nodes use the same routing policy");
 }

@@ -14,6 +14,7 @@
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
 #include "mesh/host/log_level.h"
+#include "mesh/model/operator/effect.h"
 #include "mesh/node/faults.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
@@ -169,8 +170,8 @@ put_external(struct check_lines *l, const struct snapshot *root, bool *any)
 static void
 put_services(struct check_lines *l, const struct node *n, const struct snapshot *root)
 {
-    struct check_names names[2] = { { .count = 0 } }; /* [1]: the requests certainly fail */
-    char hints[2][sizeof(((struct check_share *)0)->hint)];
+    struct check_names names = { .count = 0 };
+    char hint[sizeof(((struct check_share *)0)->hint)];
     struct host_target t;
     bool external = false;
     size_t failed = put_external(l, root, &external);
@@ -178,21 +179,17 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
     for (uint32_t i = 0; check_next_target(root, gs_slice_str(n->config->ns), &i, &t);) {
         struct check_share at = { .rule = 0 };
 
+        if (!t.routes && effect_only_calls(n->model, t.service->id))
+            continue;
         while (check_next_share(root, &t, gs_slice_str(n->config->ns), &at)) {
-            if (t.service && !t.routes && t.service->endpoint_count == 0)
-                at.certain = false; /* only a warning: it may exist just to call others */
-            if (names[at.certain].count == 0)
-                memcpy(hints[at.certain], at.hint, sizeof(at.hint));
-            check_names_add(&names[at.certain], "%s", at.text);
+            if (names.count == 0)
+                memcpy(hint, at.hint, sizeof(at.hint));
+            check_names_add(&names, "%s", at.text);
         }
     }
-    if (names[1].count > 0)
-        check_put(l, "data plane", "services", CHECK_ERROR, hints[1], "%s",
-                  check_names_text(&names[1]));
-    if (names[0].count > 0)
-        check_put(l, "data plane", "panic", CHECK_WARNING, hints[0], "%s",
-                  check_names_text(&names[0]));
-    if (names[0].count + names[1].count + failed == 0)
+    if (names.count > 0)
+        check_put(l, "data plane", "services", CHECK_ERROR, hint, "%s", check_names_text(&names));
+    else if (failed == 0)
         check_put(l, "data plane", "services", CHECK_OK, NULL, "%s",
                   external
                       ? "every service in the mesh can be reached; external ones are not probed"
@@ -204,7 +201,7 @@ put_limits(struct check_lines *l, const struct node *n)
 {
     struct proxy_counters now, then;
 
-    stat_window_counters(n->window, &now, &then);
+    stat_window_counters(n->window, STAT_MINUTE, &now, &then);
     if (now.connections_refused + now.mesh_refused > then.connections_refused + then.mesh_refused)
         check_put(l, "data plane", "connections", CHECK_WARNING, "systemctl edit gossamer",
                   "%" PRIu64 " connections were refused in the last minute, because a limit was "

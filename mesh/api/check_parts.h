@@ -7,17 +7,41 @@
 #include "mesh/api/check_lines.h"
 
 struct core_view;
+struct gs_id;
 struct node;
 struct host_target;
 struct snapshot;
 struct survey;
+struct survey_answer;
+
+struct check_answers {
+    struct survey *digests;   /* of the other nodes: GET /api/v1/digest */
+    struct ports *ports;      /* of the other nodes, tested from here */
+    struct survey *ways_back; /* the ports of this node, tested by a few others */
+};
+
+/* A text in the JSON response of another node; empty: there is none. */
+#define CHECK_FIELD_TEXT 256
+void check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT]);
 
 void check_node_put(struct check_lines *l, const struct node *n);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
-/* digests: the responses of the other nodes to GET /api/v1/digest */
-void check_policy_put(struct check_lines *l, const struct node *n, const struct survey *digests);
+void check_policy_put(struct check_lines *l, const struct node *n,
+                      const struct check_answers *found);
+void check_network_put(struct check_lines *l, const struct node *n,
+                       const struct check_answers *found);
+bool check_is_cut_off(const struct ports *ports,
+                      const struct gs_id *id); /* from its inbound port */
+void check_traffic_put(struct check_lines *l, const struct node *n, const struct survey *digests);
+
+struct check_count {
+    uint64_t requests, failed;
+};
+enum check_result check_judge(struct check_count minute, struct check_count seconds);
+/* Adds each destination of this node's callers to the list of its result. */
+void check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
 
 /* A hash of the versions that this node routes by: equal on nodes that route alike. */
 #define CHECK_DIGEST_TEXT 33

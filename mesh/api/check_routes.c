@@ -4,17 +4,33 @@
 
 #include <stdio.h>
 
+#include <gossamer/clock.h>
 #include <gossamer/snapshot.h>
 
 enum outlook { GOOD, LIKELY_TO_FAIL, FAILS };
 
-static enum outlook
-outlook_of(const struct service *to, uint32_t subset)
+/* Is every endpoint ejected, or on a node that cannot be reached? */
+static bool
+are_all_avoided(const struct snapshot *root, const struct subset *s)
 {
-    if (!to || subset >= to->subset_count || to->subsets[subset].count == 0 ||
-        to->subsets[subset].endpoints[0]->tier == TIER_LOST)
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct slot *slot = slots_at(root->slots, s->endpoints[i]->slot);
+
+        if (!slot_is_unreachable(slot) &&
+            ejection_until_ms(atomic_load(&slot->ejection)) <= gs_clock_ns() / 1000000)
+            return false;
+    }
+    return s->count > 0;
+}
+
+static enum outlook
+outlook_of(const struct snapshot *root, const struct service *to, uint32_t subset)
+{
+    const struct subset *s = to && subset < to->subset_count ? &to->subsets[subset] : NULL;
+
+    if (!s || s->count == 0 || s->endpoints[0]->tier == TIER_LOST)
         return FAILS;
-    return to->subsets[subset].panic ? LIKELY_TO_FAIL : GOOD;
+    return s->panic || are_all_avoided(root, s) ? LIKELY_TO_FAIL : GOOD;
 }
 
 /* Would there be an endpoint without Maintenances? */
@@ -50,8 +66,8 @@ can_split(const struct host_target *t)
 
 /* to: the destination; NULL: there is no such service. */
 static void
-write_hint(const struct host_target *t, const struct service *to, struct gs_slice ns,
-           struct check_share *out)
+write_hint(const struct snapshot *root, const struct host_target *t, const struct service *to,
+           struct gs_slice ns, struct check_share *out)
 {
     const struct service *s = t->service ? t->service : to;
     char name[HOST_BYTES_MAX + 1];
@@ -65,7 +81,7 @@ write_hint(const struct host_target *t, const struct service *to, struct gs_slic
                    near ? 0 : (int)s->ns.len, s->ns.ptr);
     (void)snprintf(out->hint, sizeof(out->hint), "gossamer endpoints %s", name);
     for (uint32_t i = SUBSET_ALL + 1; can_split(t) && i < s->subset_count; i++) {
-        if (outlook_of(s, i) != GOOD)
+        if (outlook_of(root, s, i) != GOOD)
             continue;
         (void)snprintf(out->hint, sizeof(out->hint), "gossamer split %s %.*s=100", name,
                        GS_SLICE_FMT(s->subsets[i].name));
@@ -88,6 +104,10 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
         problem = "is not defined";
     else if (is_drained(to, b->subset))
         problem = "is drained or has weight 0";
+    else if (to->subsets[b->subset].count > 0 && out->certain)
+        problem = "has instances only on nodes that are down";
+    else if (to->subsets[b->subset].count > 0 && !to->subsets[b->subset].panic)
+        problem = "has only ejected or unreachable endpoints";
     if (percent < 100)
         (void)snprintf(share, sizeof(share), "%.3g %% of the", percent);
     if (t->routes && t->routes->gateway_api)
@@ -103,6 +123,17 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
                    GS_SLICE_FMT(subset ? b->subset_name : b->host), problem);
 }
 
+/* Its matches may all be for other ports, or for gateways. */
+static bool
+can_match(const struct route_rule *r)
+{
+    for (uint32_t i = 0; i < r->match_count; i++) {
+        if (r->matches[i].other.len == 0)
+            return true;
+    }
+    return r->match_count == 0;
+}
+
 static bool
 next_share(const struct snapshot *root, const struct host_target *t, const struct route_table *of,
            struct gs_slice ns, struct check_share *at)
@@ -110,18 +141,20 @@ next_share(const struct snapshot *root, const struct host_target *t, const struc
     for (; at->rule < of->rule_count; at->rule++, at->next = 0) {
         const struct route_rule *r = &of->rules[at->rule];
 
-        while (at->next < r->backend_count) {
+        while (can_match(r) && at->next < r->backend_count) {
             const struct route_backend *b = &r->backends[at->next++];
             const struct service *to = snapshot_service(root, b->service);
-            enum outlook o = outlook_of(to, b->subset);
+            enum outlook o = outlook_of(root, to, b->subset);
 
             if (b->weight == 0 || o == GOOD)
                 continue;
             at->certain = o == FAILS;
             write_text(t, b, 100.0 * b->weight / (double)r->weight_total, to, at);
-            write_hint(t, to, ns, at);
+            write_hint(root, t, to, ns, at);
             return true;
         }
+        if (r->match_count == 0)
+            break; /* no request reaches the later rules */
     }
     return false;
 }
@@ -146,8 +179,8 @@ check_next_target(const struct snapshot *root, struct gs_slice ns, uint32_t *at,
 {
     char host[HOST_BYTES_MAX + 1];
 
-    for (; *at < root->service_count + root->vhost_count; ++*at) {
-        uint32_t i = *at;
+    while (*at < root->service_count + root->vhost_count) {
+        uint32_t i = (*at)++;
         const struct service *s = i < root->service_count ? root->services[i] : NULL;
         const struct virtual_host *v =
             i >= root->service_count ? root->vhosts[i - root->service_count] : NULL;
@@ -159,7 +192,6 @@ check_next_target(const struct snapshot *root, struct gs_slice ns, uint32_t *at,
         *out = snapshot_find(root, gs_slice_str(host), s ? s->port : v->port, ns);
         if (s && out->service != s) /* another service has this host */
             *out = (struct host_target){ .service = s };
-        ++*at;
         if (out->service || out->routes)
             return true;
     }

@@ -2,6 +2,7 @@
 #include "mesh/api/edit.h"
 
 #include "mesh/config/config.h"
+#include "mesh/model/operator/effect.h"
 
 #define NOT_SAVED_HINT                                                                             \
     "free some space in state_dir, and repeat the change: a restart would lose it"
@@ -55,6 +56,7 @@ static void
 state_json(struct json_out *j, const struct edit *e, const struct edit_outcome *o)
 {
     struct model_object is;
+    struct effect effect;
 
     if (e->dry_run) {
         json_kstr(j, "state", o->unchanged ? "unchanged" : "changed");
@@ -64,9 +66,10 @@ state_json(struct json_out *j, const struct edit *e, const struct edit_outcome *
         json_kstr(j, "state", "deleted"); /* by another edit in the meantime */
         return;
     }
-    json_kstr(j, "state", o->unchanged ? "unchanged" : model_state_text(is.state));
-    if (is.why)
-        json_kstr(j, "why", is.why);
+    effect = effect_of(e->node->model, &is);
+    json_kstr(j, "state", o->unchanged ? "unchanged" : effect.state);
+    if (effect.why[0])
+        json_kstr(j, "why", effect.why);
 }
 
 static void

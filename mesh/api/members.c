@@ -181,9 +181,12 @@ static void
 member_json(struct json_out *j, const struct node *node, const struct row *r)
 {
     const struct roster_node *n = r->n;
+    /* The core keeps the time of a death across restarts of this node. */
+    bool gone = r->v && r->v->state >= GOSSIP_DEAD;
 
     json_obj(j);
-    identity_json(j, n->name, &n->id, &n->address, state_of(r), n->since_ms);
+    identity_json(j, n->name, &n->id, &n->address, state_of(r),
+                  gone ? r->v->since_ms : n->since_ms);
     rtt_json(j, r);
     json_ku64(j, "incarnation", r->v ? r->v->incarnation : n->incarnation);
     if (n->has_meta) {

@@ -14,6 +14,7 @@
 #include "mesh/host/build_text.h"
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
+#include "mesh/model/operator/effect.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/telemetry/evidence.h"
@@ -174,6 +175,13 @@ write_retries(struct gs_buf *o, const struct series *l, const struct stat_sum *s
 }
 
 static void
+write_failed(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_labels(o, l->name, l);
+    gs_buf_printf(o, "} %" PRIu64 "\n", s->failed);
+}
+
+static void
 write_denied(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
 {
     put_labels(o, l->name, l);
@@ -271,6 +279,8 @@ write_generation(struct gs_buf *o, const struct series *l, const struct stat_sum
 
 static const struct family families[] = {
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
+    { "gossamer_requests_failed_total", "counter",
+      "Requests that got a 5xx status or no complete response.", write_failed },
     { "gossamer_ended_total", "counter", "Failed requests, by reason.", write_reasons },
     { "gossamer_service_retries_total", "counter", "Retries, by service and cause.",
       write_retries },
@@ -337,6 +347,39 @@ count_ejected(const struct node *n)
 }
 
 static void
+put_usable(const struct node *n, struct gs_buf *o)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+    uint64_t unreachable = 0;
+
+    metrics_family(
+        o, "gossamer_service_endpoints_usable", "gauge",
+        "Endpoints that are healthy, and neither ejected nor unreachable from this node.");
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+        uint32_t usable = 0;
+
+        if (!s || effect_only_calls(n->model, i))
+            continue;
+        for (uint32_t k = 0; k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+            const struct slot *slot = slots_at(root->slots, e->slot);
+
+            if (e->tier == TIER_HEALTHY && slot_is_unreachable(slot))
+                unreachable++;
+            else if (e->tier == TIER_HEALTHY && e->weight > 0)
+                usable += ejection_until_ms(atomic_load(&slot->ejection)) <= n->loop->now_ms;
+        }
+        put_label(o, "gossamer_service_endpoints_usable{service", s->name);
+        put_label(o, ",namespace", s->ns);
+        gs_buf_printf(o, ",port=\"%u\"} %u\n", s->port, usable);
+    }
+    metrics_value(o, "gossamer_endpoints_unreachable", "gauge",
+                  "Healthy endpoints on nodes that this node cannot connect to.",
+                  (double)unreachable);
+}
+
+static void
 put_proxy(struct node *n, struct gs_buf *o)
 {
     struct proxy_counters c;
@@ -346,6 +389,7 @@ put_proxy(struct node *n, struct gs_buf *o)
 #include <gossamer/metrics.def>
 #undef X
     put_causes(o, &c);
+    put_usable(n, o);
     metrics_value(o, "gossamer_endpoint_ejections_shared_total", "counter",
                   "Ejections of endpoints because of failures that other nodes reported.",
                   (double)evidence_counters(n->evidence).ejections);
@@ -401,6 +445,8 @@ put_model(struct node *n, struct gs_buf *o)
 static void
 put_node(struct node *n, struct gs_buf *o)
 {
+    metrics_value(o, "gossamer_ready", "gauge", "1 if /ready returns 200.",
+                  !status_why_not_ready(n));
     put_model(n, o);
     metrics_family(o, "gossamer_config_reloads_total", "counter", "Reloads of the configuration.");
     for (int i = 0; i < RELOAD_RESULTS; i++)

@@ -22,3 +22,6 @@ void metrics_identity_put(const struct node *n, struct gs_buf *o); /* certificat
 void metrics_gossip_put(struct node *n, struct gs_buf *out, void (*then)(void *arg), void *arg);
 /* Longest delay of the gossip loop since the last call, in microseconds. */
 uint64_t metrics_gossip_lag_us(struct node *n);
+
+/* status.c: the body of a 503 of /ready; NULL: the node is ready. */
+const char *status_why_not_ready(const struct node *n);

@@ -9,22 +9,24 @@
 #include "mesh/api/object_key.h"
 
 #include "mesh/config/config.h"
+#include "mesh/model/operator/effect.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)
 
 static void
-status_json(struct json_out *j, const struct model_object *o)
+status_json(struct json_out *j, const struct model *m, const struct model_object *o)
 {
+    struct effect e = effect_of(m, o);
     char version[GS_VERSION_TEXT];
 
     json_obj(j);
-    json_kstr(j, "state", model_state_text(o->state));
+    json_kstr(j, "state", e.state);
     if (o->state != MODEL_ACTIVE && o->active_version.generation > 0)
         json_kstr(j, "activeVersion", gs_version_text(&o->active_version, version));
-    if (o->why)
-        json_kstr(j, "why", o->why);
+    if (e.why[0])
+        json_kstr(j, "why", e.why);
     json_obj_end(j);
 }
 
@@ -47,7 +49,7 @@ unreadable_json(struct json_out *j, const struct model_object *o)
 
 /* The manifest, with `status` as its last field. */
 static void
-manifest_json(struct gs_buf *out, const struct model_object *o)
+manifest_json(struct gs_buf *out, const struct model *m, const struct model_object *o)
 {
     struct json_out j;
 
@@ -62,7 +64,7 @@ manifest_json(struct gs_buf *out, const struct model_object *o)
     out->len--;
     (void)gs_buf_put_str(out, ",\"status\":");
     json_init(&j, out);
-    status_json(&j, o);
+    status_json(&j, m, o);
     (void)gs_buf_put_str(out, "}");
 }
 
@@ -76,7 +78,7 @@ api_object(struct node *n, struct admin_call *c, const struct admin_request *r)
     if (history_asked(n, c, r) || !object_find_or_refuse(n, c, r, &key, &o))
         return;
     gs_buf_init(&out, ANSWER_BYTES_MAX);
-    manifest_json(&out, &o);
+    manifest_json(&out, n->model, &o);
     admin_reply_json(c, 200, &out);
 }
 
@@ -94,7 +96,7 @@ list_manifests(const struct node *n, enum policy_kind kind, struct gs_slice ns, 
             (ns.len > 0 && !gs_slice_eq(o.ns, ns)))
             continue;
         (void)gs_buf_put_str(out, comma);
-        manifest_json(out, &o);
+        manifest_json(out, n->model, &o);
         comma = ",";
     }
     (void)gs_buf_put_str(out, "]}");

@@ -1,8 +1,10 @@
 /* status.c - liveness, readiness, version and configuration of the node. */
 #include <unistd.h>
 
+#include <gossamer/clock.h>
 #include <gossamer/json_out.h>
 
+#include "mesh/api/metrics.h"
 #include "mesh/api/server.h"
 #include "mesh/host/build_text.h"
 #include "mesh/config/config.h"
@@ -30,20 +32,37 @@ api_live(struct node *n, struct admin_call *c, const struct admin_request *r)
     reply_text(c, 200, "live\n");
 }
 
+/* Only the node's own certificate counts. That of one service does not affect the others. */
+static bool
+has_expired(const struct identity *i)
+{
+    struct credentials_info own;
+
+    return i->issued && credentials_leaf(i->issued, 0, &own) &&
+           own.not_after_ms <= gs_clock_wall_ms();
+}
+
+const char *
+status_why_not_ready(const struct node *n)
+{
+    if (gs_fsm_is(&n->phase, NODE_DRAINING))
+        return "draining\n";
+    if (!identity_is_ready(n->identity))
+        return "not ready: the Workload API has issued no certificate yet\n";
+    if (has_expired(n->identity))
+        return "not ready: the certificate of this node has expired\n";
+    if (gs_fsm_is(&n->phase, NODE_NOT_READY))
+        return "closed: the routing policy was not received yet\n";
+    return n->collisions.id_lost ? "closed: this node is a clone and needs a new id\n" : NULL;
+}
+
 void
 api_ready(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
+    const char *why = status_why_not_ready(n);
+
     (void)r;
-    if (gs_fsm_is(&n->phase, NODE_DRAINING))
-        reply_text(c, 503, "draining\n");
-    else if (!identity_is_ready(n->identity))
-        reply_text(c, 503, "not ready: the Workload API has issued no certificate yet\n");
-    else if (gs_fsm_is(&n->phase, NODE_NOT_READY))
-        reply_text(c, 503, "closed: the routing policy was not received yet\n");
-    else if (n->collisions.id_lost)
-        reply_text(c, 503, "closed: this node is a clone and needs a new id\n");
-    else
-        reply_text(c, 200, "ready\n");
+    reply_text(c, why ? 503 : 200, why ? why : "ready\n");
 }
 
 void

@@ -13,12 +13,14 @@ print_objects(struct change *c, const char *list_name)
         const struct tree *o = list->items[i];
         const char *version = ask_text(o, "version");
         const char *why = ask_text(o, "why");
+        const char *state = ask_text_or(o, "state", list_name);
+        bool would = c->dry_run && strcmp(state, "unchanged") != 0;
 
         if (c->ask.format != CLI_WIDE)
             version = ask_short_version(&c->ask.arena, version);
-        (void)printf("%s %s/%s: %s%s%s%s%s\n", ask_text_or(o, "kind", "?"),
+        (void)printf("%s %s/%s: %s%s%s%s%s%s\n", ask_text_or(o, "kind", "?"),
                      ask_text_or(o, "namespace", "-"), ask_text_or(o, "name", "?"),
-                     ask_text_or(o, "state", list_name), version ? ", version " : "",
+                     would ? "would be " : "", state, version ? ", version " : "",
                      version ? version : "", why ? ": " : "", why ? why : "");
     }
 }

@@ -21,6 +21,7 @@
 #include "mesh/host/keys.h"
 
 #define OUTPUT_BYTES_MAX (4u << 20)
+#define TIMEOUT_MS 5000 /* the node waits at most 3.4 s for other nodes */
 #define AGAIN_MS 200
 #define WAIT_MS_MAX 86400000
 
@@ -30,11 +31,14 @@ static const char *const states[STATES] = { "alive", "suspect", "dead", "left" }
 struct check {
     struct cli_config options;
     const char *socket;
-    bool pre;
+    bool pre, all, quiet;
     enum cli_format format;
-    uint64_t wait_ms;
+    uint64_t wait_ms, timeout_ms;
 
     /* of one look */
+    uint64_t deadline_ms;
+    const char *name;   /* of the node; NULL: it has not responded */
+    bool shares_key;    /* identity.mode is mesh */
     struct gs_buf list; /* the lines, as JSON */
     struct json_out j;
     struct check_lines lines;
@@ -124,7 +128,12 @@ find_socket(const struct check *c)
 static const struct tree *
 get(struct check *c, const char *path, const char *list, gs_err *e)
 {
-    *e = ask_try(&c->ask, "GET", path, GS_SLICE_NONE, ASK_MS, &c->why);
+    uint64_t now_ms = gs_clock_ns() / 1000000;
+
+    *e = ask_try(&c->ask, "GET", path, GS_SLICE_NONE,
+                 c->deadline_ms > now_ms ? c->deadline_ms - now_ms : 1, &c->why);
+    if (*e == GS_E_OK && c->ask.status != 200)
+        *e = gs_refuse(&c->why, GS_E_IO, "%s returned status %u", path, c->ask.status);
     return ask_list(*e == GS_E_OK ? c->ask.root : NULL, list);
 }
 
@@ -155,35 +164,39 @@ take_line(struct check *c, const struct tree *at)
               hint, "%s", ask_text_or(at, "message", "?"));
 }
 
-static bool
+static gs_err
 check_node(struct check *c)
 {
     gs_err e;
     const struct tree *list = get(c, "/api/v1/check", "check", &e);
 
     put_file(c, e == GS_E_OK ? ask_text(c->ask.root, "file") : NULL);
-    if (e != GS_E_OK) {
-        put_unreachable(c, e);
-        return false;
-    }
+    if (e == GS_E_OK && list->count == 0)
+        e = gs_refuse(&c->why, GS_E_MALFORMED, "its response is invalid");
+    if (e != GS_E_OK)
+        return e;
+    c->name = ask_text_or(c->ask.root, "node", "?");
+    c->shares_key = ask_is(c->ask.root, "identity", "mesh");
     c->node = ask_is(c->ask.root, "ready", "true") ? "ready" : "not ready";
     if (!ask_is(c->ask.root, "commit", build_commit()))
         check_put(&c->lines, "node", "version", CHECK_WARNING, "gossamer version",
                   "the node runs another version of gossamer than this command");
     for (size_t i = 0; i < list->count; i++)
         take_line(c, list->items[i]);
-    return true;
+    return GS_E_OK;
 }
 
 /* ---- the mesh ---- */
 
-static void
+static gs_err
 check_members(struct check *c)
 {
     struct check_names by_state[STATES] = { 0 }, twins = { 0 }, versions = { 0 };
     gs_err e;
     const struct tree *list = get(c, "/api/v1/members", "members", &e);
 
+    if (e != GS_E_OK)
+        return e;
     c->has_members = list->count > 0;
     c->open = ask_is(c->ask.root, "standing", "open");
     for (size_t i = 0; i < list->count; i++) {
@@ -218,9 +231,10 @@ check_members(struct check *c)
         check_put(&c->lines, "mesh", "versions", CHECK_WARNING, "gossamer members",
                   "nodes run another version than %s: %s", build_version(),
                   check_names_text(&versions));
+    return GS_E_OK;
 }
 
-static void
+static gs_err
 check_policy(struct check *c)
 {
     gs_err e;
@@ -230,17 +244,70 @@ check_policy(struct check *c)
     if (count > 0)
         check_put(&c->lines, "policy", "findings", CHECK_WARNING, "gossamer analyze",
                   "the routing policy has %zu problem%s", count, count == 1 ? "" : "s");
+    return e;
+}
+
+/* False: the node has not responded. */
+static bool
+ask_all(struct check *c)
+{
+    gs_err e;
+
+    c->deadline_ms = gs_clock_ns() / 1000000 + c->timeout_ms;
+    e = check_node(c);
+    if (e == GS_E_OK)
+        e = check_members(c);
+    if (e == GS_E_OK)
+        e = check_policy(c);
+    if (e != GS_E_OK)
+        put_unreachable(c, e);
+    return e == GS_E_OK;
 }
 
 /* ---- output ---- */
 
+static const char *
+result_of(const struct check *c)
+{
+    return c->lines.errors > 0 ? "error" : c->lines.warnings > 0 ? "warning" : "ok";
+}
+
+static const char *
+counts_text(struct check *c)
+{
+    return gs_arena_printf(&c->ask.arena, "%zu error%s, %zu warning%s", c->lines.errors,
+                           c->lines.errors == 1 ? "" : "s", c->lines.warnings,
+                           c->lines.warnings == 1 ? "" : "s");
+}
+
+/* One line: the first of the worst problems, or else the state of the node. */
+static const char *
+summary(struct check *c, const struct tree *list)
+{
+    for (size_t i = 0; i < list->count && c->lines.errors + c->lines.warnings > 0; i++) {
+        const char *message = ask_text(list->items[i], "message");
+
+        if (ask_is(list->items[i], "result", result_of(c)))
+            return gs_arena_printf(&c->ask.arena, "%s: %.*s", counts_text(c),
+                                   (int)strcspn(message, "\n"), message);
+    }
+    if (c->pre)
+        return "ok: a node can start here";
+    return gs_arena_printf(
+        &c->ask.arena, "ok: node %s is ready, %u node%s alive%s", c->name, c->members[ALIVE],
+        c->members[ALIVE] == 1 ? " is" : "s are",
+        c->shares_key ? " (shared key: a compromised node can act as any service; see --all)" : "");
+}
+
 static void
-write_json(struct check *c, struct gs_buf *out)
+write_json(struct check *c, const struct tree *list, struct gs_buf *out)
 {
     struct json_out j;
 
     json_init(&j, out);
     json_obj(&j);
+    json_kstr(&j, "result", result_of(c));
+    json_kstr(&j, "summary", summary(c, list));
     admin_problems_json(&j, &c->problems);
     json_kstr(&j, "file", c->config ? c->config->file : c->options.file);
     json_key(&j, "node");
@@ -302,50 +369,56 @@ write_line(struct check *c, const struct tree *line, struct gs_buf *out)
         (void)gs_buf_printf(out, "    hint: %s\n", hint);
 }
 
+static bool
+is_shown(const struct check *c, const struct tree *line, const char *group)
+{
+    return ask_is(line, "group", group) && (c->all || !ask_is(line, "result", "ok"));
+}
+
 static void
 write_group(struct check *c, const struct tree *list, const char *group, struct gs_buf *out)
 {
     (void)gs_buf_printf(out, "%s\n%.*s\n", group, (int)strlen(group), "--------------------");
     for (size_t i = 0; i < list->count; i++) {
-        if (ask_is(list->items[i], "group", group))
+        if (is_shown(c, list->items[i], group))
             write_line(c, list->items[i], out);
     }
     (void)gs_buf_put_str(out, "\n");
 }
 
 static void
-write_text(struct check *c, struct gs_buf *out)
+write_text(struct check *c, const struct tree *list, struct gs_buf *out)
 {
-    struct tree *list = NULL;
+    bool healthy = c->lines.errors + c->lines.warnings == 0;
 
-    if (tree_parse_json(gs_buf_slice(&c->list), NULL, &c->ask.arena, &list, &c->problems) !=
-        GS_E_OK)
-        GS_UNREACHABLE("our own JSON");
-    for (size_t i = 0; i < list->count; i++) {
+    for (size_t i = 0; i < list->count && !c->quiet; i++) {
         const char *group = ask_text(list->items[i], "group");
         size_t first = 0;
 
-        while (!ask_is(list->items[first], "group", group))
+        while (first <= i && !is_shown(c, list->items[first], group))
             first++;
         if (first == i)
             write_group(c, list, group, out);
     }
-    (void)gs_buf_printf(out, "%zu error%s, %zu warning%s\n", c->lines.errors,
-                        c->lines.errors == 1 ? "" : "s", c->lines.warnings,
-                        c->lines.warnings == 1 ? "" : "s");
+    (void)gs_buf_printf(out, "%s\n",
+                        c->quiet || (healthy && !c->all) ? summary(c, list) : counts_text(c));
 }
 
 static void
 print(struct check *c)
 {
+    struct tree *list = NULL;
     struct gs_buf out;
 
+    if (tree_parse_json(gs_buf_slice(&c->list), NULL, &c->ask.arena, &list, &c->problems) !=
+        GS_E_OK)
+        GS_UNREACHABLE("our own JSON");
     gs_buf_init(&out, OUTPUT_BYTES_MAX);
     if (c->format == CLI_JSON || c->format == CLI_YAML) {
-        write_json(c, &out);
+        write_json(c, list, &out);
         cli_print_json(c->format, gs_buf_slice(&out));
     } else {
-        write_text(c, &out);
+        write_text(c, list, &out);
         cli_print(gs_buf_slice(&out));
     }
     gs_buf_fini(&out);
@@ -381,11 +454,7 @@ look(struct check *c)
                   "there is no default socket, because no home directory is known");
         reached = false;
     } else {
-        reached = check_node(c);
-        if (reached) {
-            check_members(c);
-            check_policy(c);
-        }
+        reached = ask_all(c);
     }
     json_arr_end(&c->j);
     if (!reached && c->lines.errors == 1)
@@ -423,12 +492,16 @@ look_until_good(struct check *c)
 int
 cmd_check(int argc, char **argv)
 {
-    struct check c = { .format = CLI_TABLE };
+    struct check c = { .format = CLI_TABLE, .timeout_ms = TIMEOUT_MS };
     const struct value_type time_type = { .kind = VALUE_DURATION, .min = 1, .max = WAIT_MS_MAX };
     const struct cli_option table[] = {
         CLI_CONFIG_OPTIONS(c.options),
         { 0, "pre", CLI_SWITCH, &c.pre, NULL, "check whether a node can start here", { 0 } },
         { 0, "wait", CLI_VALUE, &c.wait_ms, "TIME", "wait until there is no error", time_type },
+        { 0, "timeout", CLI_VALUE, &c.timeout_ms, "TIME",
+          "limit for the node's response (default: 5s)", time_type },
+        { 'a', "all", CLI_SWITCH, &c.all, NULL, "also print the checks that passed", { 0 } },
+        { 'q', "quiet", CLI_SWITCH, &c.quiet, NULL, "print one line, for monitoring", { 0 } },
         CLI_SOCKET_OPTION(c.socket),
         CLI_FORMAT_OPTION(c.format),
     };
@@ -437,9 +510,11 @@ cmd_check(int argc, char **argv)
         .operands = "",
         .help =
             "Check the configuration, the node and the mesh. Each problem comes with a command\n"
-            "to type next.\n\n"
+            "to type next. Without problems, the output is one line.\n\n"
+            "It is an error if a route has no healthy endpoint, or if requests are failing on any\n"
+            "node: at least 3 in the last minute, and 5 % in the last 10 to 20 seconds.\n\n"
             "Exit status: 0 if there is no error, 1 if there is one, 3 if the only error is that\n"
-            "the node cannot be reached, 4 if errors remain after --wait.",
+            "the node cannot be reached, 4 if errors remain after --wait. Warnings exit with 0.",
         .options = table,
         .option_count = GS_COUNT(table),
     };

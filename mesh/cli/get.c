@@ -11,7 +11,7 @@ static const struct list_column columns[] = {
     { "HOSTS", "hosts", LIST_ITEMS, false },
     { "SUMMARY", "says", LIST_TEXT, false },
     { "ACTIVE", "active_version", LIST_VERSION, true },
-    { "WHY", "why", LIST_TEXT, true },
+    { "WHY", "why", LIST_TEXT, false },
 };
 
 static const struct list_column history_columns[] = {
@@ -135,7 +135,9 @@ cmd_get(int argc, char **argv)
             "for gossamer apply. Kinds: VirtualService (vs), DestinationRule (dr), Maintenance\n"
             "(mt), HTTPRoute (hr), RateLimit (rl), ServiceEntry (se), AuthorizationPolicy (ap),\n"
             "PeerAuthentication (pa), Note. A Note is a text that all nodes store.\n"
-            "It has no effect on requests.",
+            "It has no effect on requests.\n\n"
+            "States: active; inactive (valid, but it has no effect now); pending (it waits for\n"
+            "another object); rejected (this node cannot use it). WHY has the reason.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_max = 2,

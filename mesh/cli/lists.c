@@ -99,6 +99,18 @@ fetch_list(struct listing *l)
     return code == CLI_GO_ON && l->operand && count(l) == 0 ? check_service(l) : code;
 }
 
+static void
+print_without_effect(const struct tree *root)
+{
+    const struct tree *objects = tree_find(root, "without_effect");
+
+    if (!objects || objects->kind != TREE_MAP)
+        return;
+    (void)printf("\nThese objects have no effect:\n");
+    for (const struct tree_pair *p = objects->pairs; p < objects->pairs + objects->count; p++)
+        (void)printf("  %.*s is %.*s\n", GS_SLICE_FMT(p->key), GS_SLICE_FMT(p->value->text));
+}
+
 /* Rows of traffic have a node or a caller only if they are grouped by it. */
 static void
 print_table(const struct listing *l, size_t rows_max)
@@ -112,6 +124,7 @@ print_table(const struct listing *l, size_t rows_max)
     list_print_missing(l->ask.root);
     if (list->count == 0) {
         (void)fprintf(stderr, "%s\n", command->empty);
+        print_without_effect(l->ask.root);
         return;
     }
     for (size_t i = 0; i < command->column_count; i++) {
@@ -120,6 +133,7 @@ print_table(const struct listing *l, size_t rows_max)
     }
     list_print(columns, n, list->items, list->count < rows_max ? list->count : rows_max,
                l->ask.format);
+    print_without_effect(l->ask.root);
 }
 
 /* Redraws the terminal every second, until a signal or an error ends it. */

@@ -52,6 +52,7 @@ struct node {
     struct gs_list edits;               /* queue of edit.c; the first one is being applied */
     struct gs_list confirms;            /* api/confirm.c: requests of other nodes that wait */
     void (*on_flushed)(struct node *n); /* called after each flush of the model */
+    unsigned port_tests;                /* api/check_network.c: in progress for other nodes */
     struct log_level *log;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };

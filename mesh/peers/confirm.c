@@ -230,6 +230,7 @@ list_members(struct confirm *c, const struct confirm_options *o)
         m->confirm = c;
         m->id = r->id;
         m->mesh = mesh;
+        (void)snprintf(m->why, sizeof(m->why), "did not respond on port %u/tcp", mesh.port);
         m->name = gs_slice_dup(r->name);
         gs_timer_init(&m->retry, on_retry);
     }
@@ -337,7 +338,7 @@ confirm_next_lagging(const struct confirm *c, size_t *at, struct gs_slice *name,
         if (m->state == MEMBER_CONFIRMED)
             continue;
         *name = gs_slice_str(m->name);
-        *why = m->why[0] ? m->why : "did not respond";
+        *why = m->why;
         return true;
     }
     return false;

@@ -16,8 +16,6 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
     struct gossip_node n;
     size_t cap = 0;
 
-    (void)now_ms;
-    (void)wall_ms;
     gossip_counters(g, &v->counters);
     v->ready = gossip_is_ready(g);
     v->mesh = gossip_mesh(g);
@@ -30,6 +28,7 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
                                                         .state = n.state,
                                                         .restarting = n.restarting,
                                                         .incarnation = n.incarnation,
+                                                        .since_ms = wall_ms - (now_ms - n.since_ms),
                                                         .rtt_us = n.rtt_us };
     }
 }

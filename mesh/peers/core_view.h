@@ -11,7 +11,8 @@ struct core_view_node {
     enum gossip_state state;
     bool restarting;
     uint32_t incarnation;
-    uint32_t rtt_us; /* 0: not measured */
+    uint64_t since_ms; /* wall clock: when it entered the state */
+    uint32_t rtt_us;   /* 0: not measured */
 };
 
 struct core_view {

@@ -110,8 +110,10 @@ static void
 on_deadline(struct gs_timer *t)
 {
     struct meshcall *c = GS_CONTAINER(t, struct meshcall, deadline);
+    char why[48];
 
-    fail(c, "did not respond");
+    (void)snprintf(why, sizeof(why), "did not respond on port %u/tcp", c->port);
+    fail(c, why);
 }
 
 /* ---- receiving the response ---- */
@@ -147,7 +149,8 @@ explain(struct meshcall *c)
         text = gs_slice_from(text, prefix.len);
         text.len--;
         text.len = text.len < sizeof(c->why) ? text.len : sizeof(c->why) - 1;
-        (void)snprintf(c->why, sizeof(c->why), "could not be reached: %.*s", GS_SLICE_FMT(text));
+        (void)snprintf(c->why, sizeof(c->why), "could not be reached on port %u/tcp: %.*s", c->port,
+                       GS_SLICE_FMT(text));
     } else if (c->status == MESHCALL_REPLACED) {
         (void)snprintf(c->why, sizeof(c->why), "is gone: another node has its address");
     } else {
@@ -210,6 +213,7 @@ meshcall_ask(struct meshcalls *m, struct meshcall *c, const struct gs_id *node,
     GS_ASSERT(!c->request);
     start(c);
     c->calls = m;
+    c->port = mesh->port;
     gs_list_push_back(&m->calls, &c->link);
     (void)snprintf(authority, sizeof(authority), "%s+%s", gs_id_text(node, id),
                    gs_addr_text(mesh, addr));

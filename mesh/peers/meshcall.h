@@ -28,6 +28,7 @@ struct meshcall {
 
     /* private to meshcall.c */
     struct side reply;
+    uint16_t port;        /* of the other node */
     struct side *request; /* NULL: no request in progress */
     struct meshcalls *calls;
     struct gs_list link;

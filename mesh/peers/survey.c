@@ -11,6 +11,7 @@ struct asked {
     struct meshcall call;
     struct survey *survey;
     char *name;
+    struct gs_id id;
 };
 
 struct survey {
@@ -57,6 +58,7 @@ ask(struct survey *s, const struct roster_node *r, const struct gs_addr *mesh)
     struct asked *a = &s->nodes[s->count++];
 
     a->survey = s;
+    a->id = r->id;
     a->name = gs_slice_dup(r->name);
     a->call.done = on_response;
     s->open++;
@@ -67,14 +69,15 @@ struct survey *
 survey_start(struct peers *peers, const struct survey_options *o)
 {
     struct survey *s = gs_zalloc(sizeof(*s));
+    size_t most = o->nodes_max > 0 ? o->nodes_max : SURVEY_NODES_MAX;
     const struct roster_node *r;
     struct gs_addr mesh;
 
     s->peers = peers;
     s->o = *o;
     gs_defer_init(&s->report, on_report);
-    s->nodes = gs_calloc(SURVEY_NODES_MAX, sizeof(*s->nodes));
-    for (size_t at = 0; roster_next(peers->members, &at, &r) && s->count < SURVEY_NODES_MAX;) {
+    s->nodes = gs_calloc(most, sizeof(*s->nodes));
+    for (size_t at = 0; roster_next(peers->members, &at, &r) && s->count < most;) {
         if (is_live(r) && can_be_asked(peers, r, &mesh))
             ask(s, r, &mesh);
     }
@@ -106,6 +109,7 @@ survey_next(const struct survey *s, size_t *at, struct survey_answer *out)
         return false;
     a = &s->nodes[(*at)++];
     *out = (struct survey_answer){ .node = gs_slice_str(a->name),
+                                   .id = a->id,
                                    .status = a->call.status,
                                    .body = a->call.status == 200 ? gs_buf_slice(&a->call.body)
                                                                  : GS_SLICE_NONE,

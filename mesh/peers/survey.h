@@ -6,6 +6,7 @@
 #pragma once
 
 #include <gossamer/slice.h>
+#include <gossamer/version.h>
 
 struct peers;
 struct survey;
@@ -13,12 +14,14 @@ struct survey;
 struct survey_options {
     const char *path;        /* a route for PEERs in api/routes.def; copied */
     uint64_t wait_ms;        /* timeout for each node */
+    size_t nodes_max;        /* 0: SURVEY_NODES_MAX */
     void (*done)(void *arg); /* called once from the loop; may free the survey */
     void *arg;
 };
 
 struct survey_answer {
     struct gs_slice node;
+    struct gs_id id;
     unsigned status;      /* 0: no response */
     struct gs_slice body; /* if the status is 200 */
     const char *why;      /* otherwise: a sentence about that node, without its subject */

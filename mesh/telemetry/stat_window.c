@@ -172,10 +172,10 @@ stat_window_delta(const struct stat_window *w, enum stat_span span, uint32_t cel
 }
 
 void
-stat_window_counters(const struct stat_window *w, struct proxy_counters *now,
+stat_window_counters(const struct stat_window *w, enum stat_span span, struct proxy_counters *now,
                      struct proxy_counters *then)
 {
     GS_ASSERT(w->have > 0);
     proxy_counters(w->from.proxy, now);
-    *then = w->counters[w->have < SAMPLES ? 0 : w->next];
+    *then = w->counters[first_sample(w, span)];
 }

@@ -15,7 +15,7 @@ struct stat_window *stat_window_new(const struct stat_source *from);
 void stat_window_free(struct stat_window *w);
 void stat_window_sample(struct stat_window *w); /* every STAT_SAMPLE_MS */
 
-enum stat_span { STAT_MINUTE, STAT_SECONDS }; /* 60 to 70 s; 10 to 20 s */
+enum stat_span { STAT_MINUTE, STAT_SECONDS, STAT_SPANS }; /* 60 to 70 s; 10 to 20 s */
 
 struct stat_recent {
     uint64_t requests, failed, plaintext;
@@ -26,7 +26,7 @@ double stat_window_seconds(const struct stat_window *w, enum stat_span span);
 /* The change within the span. now: from proxy_stat_callers() for that cell. */
 void stat_window_delta(const struct stat_window *w, enum stat_span span, uint32_t cell,
                        const struct stat_caller *now, struct stat_recent *out);
-/* Process-wide counters, now and a minute ago. */
-void stat_window_counters(const struct stat_window *w, struct proxy_counters *now,
-                          struct proxy_counters *then);
+/* Process-wide counters, now and at the start of the span. */
+void stat_window_counters(const struct stat_window *w, enum stat_span span,
+                          struct proxy_counters *now, struct proxy_counters *then);
 #define STAT_SAMPLE_MS 10000

@@ -55,6 +55,24 @@ details_of_node(struct exchange *x, const struct head *response)
     return len > 0 ? gs_arena_strdup(&x->arena, gs_slice(text, len)) : NULL;
 }
 
+/* The details are a flag, a blank, and the text of the reason. */
+enum reason
+details_node_reason(const char *details)
+{
+    struct gs_slice rest = gs_slice_str(details), flag = GS_SLICE("");
+
+    (void)gs_slice_cut(&rest, ' ', &flag);
+    for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++) {
+        const struct reason_info *info = reason_info(r);
+
+        if (info->status == 0 || !gs_slice_eq(flag, gs_slice_str(info->flag)))
+            continue;
+        if (gs_slice_starts(rest, gs_slice_str(info->text)))
+            return r;
+    }
+    return REASON_NONE;
+}
+
 void
 details_on_retry(struct exchange *x, enum reason r)
 {

@@ -146,7 +146,7 @@ def test_a_tls_alert_after_the_handshake_is_reported(mesh):
 def test_operators_see_a_target_that_cannot_be_reached(mesh):
     app, closed = mesh.app("a"), "localhost:1"
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{closed}", f"http://{app.address}"]}])
-    assert "not probed" in n.cli("check")[0]
+    assert "not probed" in n.cli("check", "--all")[0]
     assert n.ask(host="llm").body == b"a"
     assert n.states("llm") == {closed: "unreachable", app.address: "healthy"}
     out = n.cli("check")[0]

@@ -61,7 +61,7 @@ def test_the_reason_of_a_failed_check_is_shown(mesh):
     b.healthy = False
     mesh.wait_endpoints("tools", {b.address: "unhealthy"})
     for command in (["endpoints"], ["check"], ["explain", "GET", "http://tools/"]):
-        text = n.cli(*command)[0]
+        text = n.cli(*command, code=int(command == ["check"]))[0]
         assert "GET /healthz: status 503" in text
         assert ("tools v1=100" in text) == (command != ["endpoints"])
 

@@ -4,7 +4,6 @@
 """
 import json
 import os
-import pathlib
 import shutil
 import socket
 import subprocess
@@ -12,10 +11,7 @@ import subprocess
 import pytest
 
 from lib.gossamer import cli, documents, note, service, write_key
-from lib.wait import BIN, environment, wait_for
-
-CLOCK_SHIFT = os.environ.get("CLOCK_SHIFT_LIB") or str(
-    pathlib.Path(BIN).parent / "tests" / "libclock_shift.so")
+from lib.wait import BIN, CLOCK_SHIFT, environment, wait_for
 
 
 @pytest.fixture(scope="module")

@@ -184,8 +184,12 @@ def test_commands_report_unknown_services(mesh):
     assert "did you mean agent?" in n.cli("tap", "agnet", "--for", "1ms", code=1)[1]
     assert "no service agent in namespace x" in n.cli("tap", "agent", "-n", "x", "--for", "1ms", code=1)[1]
     mesh.apply(n, subsets("web", "v1"), routes("web", v1=1))
-    out = n.cli("check", code=1)[0]
+    out = n.cli("check", "--all", code=1)[0]
     assert "does not exist" in out and f"the node runs with {n.file}" in out
+    for command in "get", "services":
+        assert n.cli(command)[0].count("inactive") == 2 and "no service web.default" in n.cli(command)[0]
+    assert "inactive" not in n.cli("services", "agent")[0]
+    assert "would be deleted" in n.cli("delete", "vs", "web", "--dry-run")[0]
 
 
 def test_tap_by_namespace(mesh):

@@ -1,11 +1,12 @@
 /* test_check.c - findings of `gossamer check` that are hard to cause from outside: clocks, foreign
  * packets, and the digest that tells whether nodes route alike. */
-#include "models.h"
+#include "tests/unit/messages.h"
 
 #include <gossamer/clock.h>
 
 #include "mesh/api/check_parts.h"
 #include "mesh/config/config.h"
+#include "mesh/model/operator/effect.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/record_log.h"
 #include "mesh/telemetry/journal.h"
@@ -172,6 +173,11 @@ shares_without_a_healthy_endpoint(void **state)
           TIER_PENDING, true,
           "all requests to web that reach rule 1 fail: subset v2 has no healthy instance",
           "gossamer endpoints web" },
+        { VS_OF("  - match: [{ port: 81 }]\n"
+                "    route: [{ destination: { host: nobody } }]\n"
+                "  - route: [{ destination: { host: web } }]\n"
+                "  - route: [{ destination: { host: nobody } }]\n"),
+          TIER_HEALTHY, false, NULL, NULL },
         { VS_OF("  - route: [{ destination: { host: nobody } }]\n"), TIER_HEALTHY, true,
           "all requests to web fail: service nobody does not exist, or does not have that port",
           "gossamer endpoints web" },
@@ -232,7 +238,99 @@ a_service_without_a_virtual_service(void **state)
     assert_string_equal(at.text, "all requests to web fail: web is drained or has weight 0");
 }
 
+static void
+recent_failures_are_judged(void **state)
+{
+    static const struct {
+        struct check_count minute, seconds;
+        enum check_result result;
+    } rows[] = {
+        { { 2, 2 }, { 2, 2 }, CHECK_OK },      { { 3, 3 }, { 1, 1 }, CHECK_ERROR },
+        { { 3, 3 }, { 0, 0 }, CHECK_WARNING }, { { 600, 5 }, { 100, 5 }, CHECK_ERROR },
+        { { 600, 5 }, { 100, 4 }, CHECK_OK },  { { 600, 6 }, { 100, 4 }, CHECK_WARNING },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++)
+        assert_int_equal(check_judge(rows[i].minute, rows[i].seconds), rows[i].result);
+}
+
 /* ---- policy ---- */
+
+#define ISTIO(kind, name, spec) OBJECT("networking.istio.io", kind, name, spec)
+#define SECURITY(kind, name, spec) OBJECT("security.istio.io", kind, name, spec)
+#define VS(name, host, to)                                                                         \
+    ISTIO("VirtualService", name,                                                                  \
+          "hosts: [" host "], http: [{ route: [{ destination: { host: " to " } }] }]")
+#define DR(name, host)                                                                             \
+    ISTIO("DestinationRule", name, "host: " host ", subsets: [{ name: v1, labels: { a: b } }]")
+#define HR(name, parent)                                                                           \
+    HTTP_ROUTE(name, "parentRefs: [{ group: '', kind: Service, name: " parent                      \
+                     " }], rules: [{ backendRefs: [{ name: web, port: 80 }] }]")
+#define SE(host)                                                                                   \
+    ISTIO("ServiceEntry", "r",                                                                     \
+          "hosts: [" host                                                                          \
+          "], resolution: DNS, ports: [{ number: 80, name: http, protocol: HTTP }]")
+#define MT(service)                                                                                \
+    OBJECT("gossamer.dev", "Maintenance", "r", "service: { name: " service " }, drain: true")
+
+static void
+objects_without_effect(void **state)
+{
+    /* The object r, why it is inactive, and an older object. */
+    static const char *const rows[][3] = {
+        { VS("r", "web", "web"), "" },
+        { VS("r", "alias", "web"), "" },
+        { VS("r", "wbe", "wbe"), "there is no service wbe.default" },
+        { VS("r", "web", "web"), "VirtualService default/a takes precedence",
+          VS("a", "web", "web") },
+        { VS("r", "web, alias", "web"), "", VS("a", "web", "web") },
+        { VS("r", "web", "web"), "HTTPRoute default/a takes precedence", HR("a", "web") },
+        { DR("r", "web"), "" },
+        { DR("r", "'*.local'"), "" },
+        { DR("r", "'*.com'"), "there is no service *.com" },
+        { DR("r", "web"), "DestinationRule default/a takes precedence", DR("a", "web") },
+        { DR("r, namespace: x", "web.default"), "it does not apply to the namespace of this node" },
+        { HR("r", "web"), "" },
+        { HR("r", "web, port: 81"), "the service does not have the port of parentRefs" },
+        { RATE_LIMIT("host: web, limits: [{ requests: 1 }]"), "" },
+        { RATE_LIMIT("host: alias, limits: [{ requests: 1 }]"), "", VS("a", "alias", "web") },
+        { RATE_LIMIT("host: web, port: 81, limits: [{ requests: 1 }]"),
+          "the service has no port 81" },
+        { RATE_LIMIT("host: web, limits: [{ requests: 1, route: x }]"),
+          "no rule for this host has the name in `route`" },
+        { SE("example.com"), "" },
+        { SE("web.default.svc.cluster.local"),
+          "a service of a node's configuration has the same name and port" },
+        { SECURITY("AuthorizationPolicy", "r", ""), "" },
+        { SECURITY("AuthorizationPolicy", "r, namespace: x", ""), "it selects no instance" },
+        { SECURITY("PeerAuthentication", "r", ""), "PeerAuthentication default/a takes precedence",
+          SECURITY("PeerAuthentication", "a", "") },
+        { MT("web"), "" },
+        { MT("wbe"), "wbe.default matches no endpoint" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct effect e = { .state = "missing" };
+        struct model_object o;
+        struct world w;
+
+        world_init(&w);
+        set_web(&w);
+        if (rows[i][2])
+            put_text(&w, rows[i][2], (struct deed){ .generation = 1 });
+        put_text(&w, rows[i][0], (struct deed){ .generation = 1 });
+        (void)model_flush(w.model, 1000);
+        for (size_t at = 0; model_next_object(w.model, &at, &o);) {
+            if (gs_slice_eq(o.name, GS_SLICE("r")))
+                e = effect_of(w.model, &o);
+        }
+        assert_string_equal(e.why, rows[i][1]);
+        assert_string_equal(e.state, e.why[0] ? "inactive" : "active");
+        world_fini(&w);
+    }
+}
 
 static void
 the_digest_covers_active_objects(void **state)
@@ -273,6 +371,8 @@ main(void)
         CASE(packets_with_another_key),
         CASE(shares_without_a_healthy_endpoint),
         CASE(a_service_without_a_virtual_service),
+        CASE(recent_failures_are_judged),
+        CASE(objects_without_effect),
         CASE(the_digest_covers_active_objects),
     };
 

@@ -319,7 +319,8 @@ a_failure_has_a_reason(void **state)
     ask(&a, PATIENCE_MS);
     until(&a.done, 1);
     assert_int_equal(a.call.status, 503);
-    assert_string_equal(a.call.why, "could not be reached: upstream refused the connection");
+    assert_string_equal(a.call.why,
+                        "could not be reached on port 4143/tcp: upstream refused the connection");
     meshcall_fini(&a.call);
     b.script = REFUSAL; /* not from a worker, so its text is not used */
     ask(&a, PATIENCE_MS);
@@ -348,7 +349,7 @@ slow_requests_time_out(void **state)
         until(&a.done, 1);
         assert_true(b.loop->now_ms - began >= DEADLINE_MS - LOOP_TICK_MS);
         assert_int_equal(a.call.status, 0);
-        assert_string_equal(a.call.why, "did not respond");
+        assert_string_equal(a.call.why, "did not respond on port 4143/tcp");
         until(&b.left, 1);
         assert_int_equal(a.done, 1);
         meshcall_fini(&a.call);

@@ -22,6 +22,10 @@ void resolve_objects(const struct model *m, const struct object_index *index,
 const struct object *resolve_policy(const struct model *m, const struct catalog_service *s);
 /* Appends the keys and hashes of the DestinationRules that apply to a service. */
 void resolve_rules(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
+/* The first of them, and the first trafficPolicy that they have; NULL: none. */
+const struct object *resolve_first_rule(const struct model *m, const struct catalog_service *s);
+const struct dr_traffic *resolve_service_traffic(const struct model *m,
+                                                 const struct catalog_service *s);
 /* The subsets of a service. Returns how many. */
 size_t resolve_subsets(const struct model *m, const struct catalog_service *s,
                        const struct dr_subset *out[SUBSETS_MAX]);

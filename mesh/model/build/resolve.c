@@ -229,6 +229,15 @@ first_rule(struct walk *w, const struct model *m, const struct catalog_service *
     return o;
 }
 
+const struct object *
+resolve_first_rule(const struct model *m, const struct catalog_service *s)
+{
+    struct gs_slice ns;
+    struct walk w;
+
+    return first_rule(&w, m, s, &ns);
+}
+
 void
 resolve_rules(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
@@ -275,9 +284,8 @@ resolve_subsets(const struct model *m, const struct catalog_service *s,
 
 /* ---- traffic policy ---- */
 
-/* That of the first rule with a trafficPolicy. */
-static const struct dr_traffic *
-service_traffic(const struct model *m, const struct catalog_service *s)
+const struct dr_traffic *
+resolve_service_traffic(const struct model *m, const struct catalog_service *s)
 {
     struct gs_slice ns;
     struct walk w;
@@ -322,7 +330,7 @@ resolve_traffic(const struct model *m, const struct catalog_service *s,
                 const struct dr_subset *subset)
 {
     struct traffic of_service =
-        sections_of(service_traffic(m, s), s->port, (struct traffic){ NULL });
+        sections_of(resolve_service_traffic(m, s), s->port, (struct traffic){ NULL });
 
     return subset ? sections_of(&subset->traffic, s->port, of_service) : of_service;
 }

@@ -66,3 +66,6 @@ void analyze_services(const struct model *m, struct gs_problems *problems);
 /* analyze_security.c: an AuthorizationPolicy or PeerAuthentication */
 void analyze_security(const struct analyze_set *s, struct reader *r,
                       const struct analyze_object *a);
+/* Is `a` an older PeerAuthentication that applies to all instances of `b`? */
+bool analyze_peer_precedes(const struct policy_object *a, uint64_t a_born_hlc,
+                           const struct policy_object *b, uint64_t b_born_hlc);

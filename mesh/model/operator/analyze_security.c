@@ -75,14 +75,20 @@ covers(const struct az_selector *wide, const struct az_selector *narrow)
     return shared == wide->labels.count && (shared > 0 || narrow->labels.count == 0);
 }
 
+bool
+analyze_peer_precedes(const struct policy_object *a, uint64_t a_born_hlc,
+                      const struct policy_object *b, uint64_t b_born_hlc)
+{
+    return a->kind == b->kind && gs_slice_eq(a->ns, b->ns) && !gs_slice_eq(a->name, b->name) &&
+           object_precedence(a, a_born_hlc, b, b_born_hlc) < 0 &&
+           covers(&a->peer.selector, &b->peer.selector);
+}
+
 static void
 check_shadowed(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
 {
     for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
-        if (b->o->kind == a->o->kind && gs_slice_eq(b->o->ns, a->o->ns) &&
-            !gs_slice_eq(b->o->name, a->o->name) &&
-            object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) < 0 &&
-            covers(&b->o->peer.selector, &a->o->peer.selector))
+        if (analyze_peer_precedes(b->o, b->born_hlc, a->o, a->born_hlc))
             (void)reader_problem(
                 r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, a->o->place,
                 "no effect: the older PeerAuthentication %.*s applies to the same instances",

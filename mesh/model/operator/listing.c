@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "mesh/model/build/build.h"
+#include "mesh/model/operator/effect.h"
 
 static bool
 wanted(const struct catalog_service *s, struct gs_slice ns, struct gs_slice name)
@@ -32,6 +33,45 @@ write_subset_names(const struct model *m, const struct catalog_service *s, struc
     for (size_t i = 0; i < count; i++)
         json_slice(j, subsets[i]->name.text);
     json_arr_end(j);
+}
+
+static bool
+names_wanted(const struct model *m, const struct object *o, struct gs_slice ns,
+             struct gs_slice name)
+{
+    for (size_t h = 0; o->latest && h < o->latest->host_count; h++) {
+        struct service_range range = catalog_host(&m->catalog, o->latest->hosts[h], o->ns);
+
+        if (range.count > 0 && wanted(range.items[0], ns, name))
+            return true;
+    }
+    return name.len == 0 && (ns.len == 0 || gs_slice_eq(o->ns, ns));
+}
+
+/* "without_effect": {"VirtualService/default/web": "inactive: ..."}, if there is any. */
+static void
+write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice name,
+                     struct json_out *j)
+{
+    struct model_object o;
+    size_t count = 0;
+
+    for (size_t at = 0; model_next_object(m, &at, &o);) {
+        struct effect e = effect_of(m, &o);
+        char key[POLICY_KEY_TEXT], text[sizeof(e.why) + 16];
+
+        (void)policy_key(o.kind, o.ns, o.name, key);
+        if (!e.why[0] || !names_wanted(m, objects_find(&m->objects, gs_slice_str(key)), ns, name))
+            continue;
+        if (count++ == 0) {
+            json_key(j, "without_effect");
+            json_obj(j);
+        }
+        (void)snprintf(text, sizeof(text), "%s: %s", e.state, e.why);
+        json_kstr(j, key, text);
+    }
+    if (count > 0)
+        json_obj_end(j);
 }
 
 void
@@ -67,6 +107,7 @@ model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice n
         json_obj_end(j);
     }
     json_arr_end(j);
+    write_without_effect(m, ns, name, j);
     json_obj_end(j);
 }
 
@@ -318,14 +359,16 @@ model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice
     json_arr(j);
     for (size_t at = 0; model_next_object(m, &at, &o);) {
         char version[GS_VERSION_TEXT];
+        struct effect e;
 
         if ((kind != POLICY_NONE && o.kind != kind) || (ns.len > 0 && !gs_slice_eq(o.ns, ns)))
             continue;
+        e = effect_of(m, &o);
         json_obj(j);
         json_kstr(j, "kind", policy_kind_name(o.kind));
         json_kslice(j, "namespace", o.ns);
         json_kslice(j, "name", o.name);
-        json_kstr(j, "state", model_state_text(o.state));
+        json_kstr(j, "state", e.state);
         json_kstr(j, "version", gs_version_text(&o.version, version));
         json_ku64(j, "created_ms", gs_hlc_ms(o.born_hlc));
         if (o.object)
@@ -334,8 +377,8 @@ model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice
             write_effect(o.object, j);
         if (o.state != MODEL_ACTIVE && o.active_version.generation > 0)
             json_kstr(j, "active_version", gs_version_text(&o.active_version, version));
-        if (o.why)
-            json_kstr(j, "why", o.why);
+        if (e.why[0])
+            json_kstr(j, "why", e.why);
         json_obj_end(j);
     }
     json_arr_end(j);

@@ -9,6 +9,8 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = str((ROOT / os.environ.get("GOSSAMER_BIN", "build/gossamer")).absolute())
+CLOCK_SHIFT = os.environ.get("CLOCK_SHIFT_LIB") or str(
+    pathlib.Path(BIN).parent / "tests" / "libclock_shift.so")
 DEADLINE_S = 60
 
 

@@ -1,6 +1,7 @@
 /* operator.c - one request per connection. */
 #include "tests/sim/node/operator.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <gossamer/alloc.h>
@@ -8,6 +9,8 @@
 
 #include "tests/sim/node/process.h"
 #include "tests/sim/path/listener_sim.h"
+
+static char last_response[16384];
 
 static size_t
 on_room(void *sink)
@@ -66,6 +69,7 @@ free_it(struct gs_defer *g)
 {
     struct apply *a = GS_CONTAINER(g, struct apply, deferred_free);
 
+    (void)snprintf(last_response, sizeof(last_response), "%s", gs_buf_cstr(&a->answer));
     gs_buf_fini(&a->body);
     gs_buf_fini(&a->answer);
     a->over = true;
@@ -84,8 +88,9 @@ on_closed(void *sink)
 static const struct stream_sink_ops ops = { on_room,    on_data,      on_ended,
                                             on_drained, on_connected, on_closed };
 
-void
-operator_post(struct apply *a, struct node *n, const char *path, const char *body)
+static void
+send_request(struct apply *a, struct node *n, const char *method, const char *path,
+             const char *body)
 {
     struct gs_loop *loop = n->mesh->outside[n->machine->index];
     struct gs_addr to = unix_address(n->machine, PROCESS_SOCKET);
@@ -95,11 +100,28 @@ operator_post(struct apply *a, struct node *n, const char *path, const char *bod
     message_init(&a->response, true, false);
     gs_buf_init(&a->body, 65536);
     gs_buf_init(&a->answer, 1 << 20);
-    gs_buf_printf(&a->body, "POST %s HTTP/1.1\r\nhost: x\r\ncontent-length: %zu\r\n\r\n%s", path,
-                  strlen(body), body);
+    gs_buf_printf(&a->body, "%s %s HTTP/1.1\r\nhost: x\r\ncontent-length: %zu\r\n\r\n%s", method,
+                  path, strlen(body), body);
     machine_trace(n->machine, NULL, strrchr(path, '/') + 1, strlen(body), 0);
     loop_touch(loop);
     a->stream = stream_tcp_connect(loop, &to, &ops, a);
+}
+
+void
+operator_post(struct apply *a, struct node *n, const char *path, const char *body)
+{
+    send_request(a, n, "POST", path, body);
+}
+
+const char *
+operator_get(struct node *n, const char *path)
+{
+    struct apply a = { NULL };
+
+    send_request(&a, n, "GET", path, "");
+    while (!a.over && machines_step())
+        ;
+    return last_response;
 }
 
 void

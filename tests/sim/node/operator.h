@@ -19,6 +19,8 @@ struct apply { /* embedded by the caller; must stay valid until `over` */
 void apply_start(struct apply *a, struct node *n, const char *yaml);
 /* POST to any path of the admin API. */
 void operator_post(struct apply *a, struct node *n, const char *path, const char *body);
+/* Runs time until there is a response, which is valid until the next call. */
+const char *operator_get(struct node *n, const char *path);
 void apply_cancel(struct apply *a); /* disconnect, like Ctrl-C */
 /* Run time until there is a response. Returns the status. */
 unsigned apply(struct node *n, const char *yaml);

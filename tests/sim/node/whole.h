@@ -25,5 +25,5 @@ void whole_signal(struct node *n, int signum);
 
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
     fault_scenarios[], trust_scenarios[], authorization_scenarios[], regression_scenarios[],
-    evidence_scenarios[], membership_scenarios[], whole_chaos_scenarios[];
+    evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

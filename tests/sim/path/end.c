@@ -187,6 +187,10 @@ on_syn(struct tcp_end *e)
         e->closed = true;
         return;
     }
+    if (e->machine->dropped_tcp != 0 && e->address.port == e->machine->dropped_tcp) {
+        syn_later(e->peer);
+        return;
+    }
     switch (listener_welcome(e)) {
     case WELCOME_ACCEPTED:
         e->state = END_OPEN;

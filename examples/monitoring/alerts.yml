@@ -1,0 +1,111 @@
+# Counters start at zero after each restart or reload, so the rules use only rate() and increase().
+# Each `for` is longer than the range of its rule, so a single burst does not fire.
+groups:
+  - name: gossamer
+    rules:
+      - alert: GossamerNodeDown
+        expr: up{job="gossamer"} == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
+          description: Run `systemctl status gossamer` there.
+
+      - alert: GossamerNotScraped
+        expr: absent(up{job="gossamer"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Prometheus has no gossamer targets.'
+          description: Add the scrape job `gossamer`.
+
+      - alert: GossamerNodeNotReady
+        expr: gossamer_ready == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} is not ready.'
+          description: Run `gossamer check` there.
+
+      - alert: GossamerRequestsFailing
+        expr: |
+          sum by (namespace, service) (rate(gossamer_requests_failed_total{direction="outbound"}[2m]))
+            / sum by (namespace, service) (rate(gossamer_requests_total{direction="outbound"}[2m])) > 0.05
+          and sum by (namespace, service) (increase(gossamer_requests_failed_total{direction="outbound"}[2m])) >= 3
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.service }} fail.'
+          description: Run `gossamer why` on any node.
+
+      - alert: GossamerNoUsableEndpoint
+        expr: max by (namespace, service, port) (gossamer_service_endpoints_usable) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.service }} has no usable endpoint.'
+          description: Run `gossamer endpoints` on any node.
+
+      - alert: GossamerUnknownHosts
+        expr: increase(gossamer_refused_total{reason="no_route"}[2m]) >= 3
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Applications on {{ $labels.instance }} call hosts that do not exist.'
+          description: Run `gossamer why` to see the hosts.
+
+      - alert: GossamerPeerUnreachable
+        expr: gossamer_endpoints_unreachable > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot connect to another node.'
+          description: Run `gossamer check` there. It names the node and the port.
+
+      - alert: GossamerMemberDead
+        expr: max(gossamer_gossip_members{state="dead"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A node is dead or cut off.'
+          description: Run `gossamer members`. If the machine is gone for good, run `gossamer forget NODE`.
+
+      - alert: GossamerEndpointsEjected
+        expr: sum(increase(gossamer_endpoint_ejections_total[10m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Endpoints keep failing and being ejected.'
+          description: Run `gossamer endpoints` on the nodes of the callers.
+
+      - alert: GossamerStateNotSaved
+        expr: increase(gossamer_state_save_failures_total[1m]) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot save its state, and refuses changes.'
+          description: Free some space on the disk of state_dir.
+
+      - alert: GossamerOverloaded
+        expr: increase(gossamer_connections_refused_total[2m]) + increase(gossamer_buffer_shed_total[2m]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} closes connections because it has reached a limit.'
+          description: Run `gossamer check` there, and see proxy.buffer_mb.
+
+      - alert: GossamerCertificateExpiring
+        expr: gossamer_identity_expiry_timestamp_seconds - time() < 15 * 60
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A certificate of {{ $labels.instance }} has less than 15 minutes left.'
+          description: Run `gossamer identity` there.
+
+      - alert: GossamerCertificatesNotRenewed
+        expr: gossamer_identity_source_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot load new certificates.'
+          description: Run `gossamer check` there.

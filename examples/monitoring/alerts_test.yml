@@ -1,0 +1,112 @@
+# promtool test rules alerts_test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 30s
+tests:
+  - name: a take-over resets the counters, and nothing fires
+    interval: 30s
+    input_series:
+      - series: up{job="gossamer"}
+        values: 1x19 0 1x29
+      - series: gossamer_ready
+        values: 1x19 stale 0 1x28
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="web"}
+        values: 90000+100x19 stale 0+100x29
+      - series: gossamer_requests_failed_total{direction="outbound", namespace="default", service="web"}
+        values: 9000+1x19 stale 0+1x29
+      - series: gossamer_service_endpoints_usable{namespace="default", service="web"}
+        values: 2x19 stale 0 2x28
+      - series: gossamer_endpoints_unreachable
+        values: 0x19 stale 1 0x28
+      - series: gossamer_gossip_members{state="dead"}
+        values: 0x19 stale 1 0x28
+      - series: gossamer_refused_total{reason="no_route"}
+        values: 70x19 stale 0x29
+      - series: gossamer_endpoint_ejections_total
+        values: 70x19 stale 0x29
+      - series: gossamer_state_save_failures_total
+        values: 70x19 stale 0x29
+      - series: gossamer_connections_refused_total
+        values: 70x19 stale 0x29
+      - series: gossamer_buffer_shed_total
+        values: 70x19 stale 0x29
+      - series: gossamer_identity_expiry_timestamp_seconds
+        values: 3600x19 stale 3600x29
+      - series: gossamer_identity_source_up
+        values: 1x19 stale 0 1x28
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[25m])
+        eval_time: 25m
+        exp_samples: []
+
+  - name: one burst of failures does not fire
+    interval: 30s
+    input_series:
+      - series: up{job="gossamer"}
+        values: 1x50
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="web"}
+        values: 0+100x50
+      - series: gossamer_requests_failed_total{direction="outbound", namespace="default", service="web"}
+        values: 0x19 100x30
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[25m])
+        eval_time: 25m
+        exp_samples: []
+
+  - name: lasting problems fire
+    interval: 30s
+    input_series:
+      - series: up{job="gossamer"}
+        values: 0x50
+      - series: gossamer_ready
+        values: 0x50
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="web"}
+        values: 0+100x19 stale 0+100x29
+      - series: gossamer_requests_failed_total{direction="outbound", namespace="default", service="web"}
+        values: 0+10x19 stale 0+10x29
+      - series: gossamer_service_endpoints_usable{namespace="default", service="web"}
+        values: 0x50
+      - series: gossamer_endpoints_unreachable
+        values: 1x50
+      - series: gossamer_gossip_members{state="dead"}
+        values: 1x50
+      - series: gossamer_refused_total{reason="no_route"}
+        values: 0+5x50
+      - series: gossamer_endpoint_ejections_total
+        values: 0+5x50
+      - series: gossamer_state_save_failures_total
+        values: 0+5x50
+      - series: gossamer_connections_refused_total
+        values: 0+5x50
+      - series: gossamer_buffer_shed_total
+        values: 0+5x50
+      - series: gossamer_identity_expiry_timestamp_seconds
+        values: 1800x50
+      - series: gossamer_identity_source_up
+        values: 0x50
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="GossamerNodeDown"}', value: 1 }
+          - { labels: '{alertname="GossamerNodeNotReady"}', value: 1 }
+          - { labels: '{alertname="GossamerRequestsFailing"}', value: 1 }
+          - { labels: '{alertname="GossamerNoUsableEndpoint"}', value: 1 }
+          - { labels: '{alertname="GossamerUnknownHosts"}', value: 1 }
+          - { labels: '{alertname="GossamerPeerUnreachable"}', value: 1 }
+          - { labels: '{alertname="GossamerMemberDead"}', value: 1 }
+          - { labels: '{alertname="GossamerEndpointsEjected"}', value: 1 }
+          - { labels: '{alertname="GossamerStateNotSaved"}', value: 1 }
+          - { labels: '{alertname="GossamerOverloaded"}', value: 1 }
+          - { labels: '{alertname="GossamerCertificateExpiring"}', value: 1 }
+          - { labels: '{alertname="GossamerCertificatesNotRenewed"}', value: 1 }
+
+  - name: the job is missing
+    interval: 30s
+    input_series:
+      - series: up{job="other"}
+        values: 1x50
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="GossamerNotScraped"}', value: 1 }

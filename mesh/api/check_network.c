@@ -1,0 +1,196 @@
+/* check_network.c - ports that a firewall blocks, from this node to others and back.
+ *
+ *     GET /api/v1/ports?node=ID   for that node: {"inbound", "gossip_tcp", "gossip_udp"}, each
+ *                                 "open", "refused", "timed out" or "not tested" */
+#include "mesh/api/check_parts.h"
+
+#include <gossamer/alloc.h>
+#include <gossamer/json_out.h>
+
+#include "mesh/api/server.h"
+#include "mesh/config/config.h"
+#include "mesh/node/node.h"
+#include "mesh/peers/ports.h"
+#include "mesh/peers/survey.h"
+
+#define GROUP "network"
+#define TESTS_MAX 64 /* for other nodes, at the same time */
+
+static const char *const kind_keys[PORT_KINDS] = { "inbound", "gossip_tcp", "gossip_udp" };
+static const char *const result_texts[PORT_RESULTS] = { "not tested", "open", "refused",
+                                                        "timed out" };
+
+/* ---- for another node ---- */
+
+struct test {
+    struct node *node;
+    struct admin_call *call;
+    struct ports *ports;
+};
+
+static void
+on_tested(void *arg)
+{
+    struct test *t = arg;
+    const struct ports_node *found = ports_at(t->ports, 0);
+    struct gs_buf out;
+    struct json_out j;
+
+    gs_buf_init(&out, 256);
+    json_init(&j, &out);
+    json_obj(&j);
+    for (size_t k = 0; k < PORT_KINDS; k++)
+        json_kstr(&j, kind_keys[k], result_texts[found ? found->results[k] : PORT_UNTESTED]);
+    json_obj_end(&j);
+    admin_reply_json(t->call, 200, &out);
+    t->node->port_tests--;
+    ports_free(t->ports);
+    gs_free(t);
+}
+
+void
+api_ports(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct gs_slice text;
+    struct gs_id id;
+    struct test *t;
+
+    if (!admin_query(r, "node", &text) || gs_id_parse(&id, text) != GS_E_OK) {
+        admin_error(c, 400, "GS0400", "?node=ID", "the id of the node is missing or invalid");
+        return;
+    }
+    if (n->port_tests == TESTS_MAX) {
+        admin_error(c, 503, "GS0503", NULL, "too many tests are in progress");
+        return;
+    }
+    n->port_tests++;
+    t = gs_alloc(sizeof(*t));
+    *t = (struct test){ .node = n, .call = c };
+    t->ports =
+        ports_start(&n->peers, &(struct ports_options){ .only = &id, .done = on_tested, .arg = t });
+}
+
+/* ---- findings ---- */
+
+/* Does the node expect requests? One that is stopping closes its port on purpose. */
+static bool
+has_healthy_instance(const struct node *n, const struct gs_id *id)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+
+            if (!e->origin && e->tier == TIER_HEALTHY &&
+                gs_id_eq(e->local ? &n->id : &e->owner, id))
+                return true;
+        }
+    }
+    return false;
+}
+
+struct path {
+    struct gs_slice from; /* the node that made the test */
+    const struct ports_node *to;
+    bool runs; /* the process of `to` is known to work */
+};
+
+static void
+put_path(struct check_lines *l, const struct node *n, const struct path *p)
+{
+    const struct ports_node *to = p->to;
+    const enum port_result *r = to->results;
+    bool runs = p->runs || r[PORT_GOSSIP_UDP] == PORT_OPEN;
+    bool fails = runs && r[PORT_INBOUND] > PORT_OPEN && has_healthy_instance(n, &to->id);
+    struct check_names found = { .count = 0 }, ports = { .count = 0 };
+    char host[GS_ADDR_TEXT], hint[256];
+    const char *cause = "";
+
+    for (size_t k = 0; k < PORT_KINDS; k++) {
+        const char *protocol = k == PORT_GOSSIP_UDP ? "udp" : "tcp";
+
+        if (r[k] <= PORT_OPEN)
+            continue;
+        check_names_add(&ports, "%u/%s", to->addresses[k].port, protocol);
+        check_names_add(&found, "%u/%s (%s)", to->addresses[k].port, protocol,
+                        k == PORT_GOSSIP_UDP ? "no response" : result_texts[r[k]]);
+    }
+    if (found.count == 0)
+        return;
+    if (fails)
+        cause = ". Requests cannot reach the instances there";
+    else if (!runs && r[PORT_GOSSIP_TCP] == PORT_OPEN)
+        cause = ". Either a firewall blocks that, or the node hangs or has another key";
+    else if (!runs && r[PORT_INBOUND] != PORT_OPEN)
+        cause = ". Either the node is down, or a firewall blocks it";
+    (void)gs_addr_text(&to->addresses[PORT_GOSSIP_UDP], host);
+    *strrchr(host, ':') = '\0';
+    (void)snprintf(hint, sizeof(hint), "%sallow %.40s between the nodes, in both directions",
+                   runs ? "" : "make sure that gossamer runs there, and ", ports.text);
+    check_put(l, GROUP, "ports", fails ? CHECK_ERROR : CHECK_WARNING, hint,
+              "%.*s cannot reach %s at %s on %s%s", GS_SLICE_FMT(p->from),
+              to->name[0] ? to->name : "the node of gossip.join", host, found.text, cause);
+}
+
+static void
+put_way_back(struct check_lines *l, const struct node *n, const struct survey_answer *a)
+{
+    struct ports_node self = {
+        .id = n->id, .addresses = { n->config->proxy.inbound, n->gossip_addr, n->gossip_addr }
+    };
+    char text[CHECK_FIELD_TEXT];
+
+    (void)snprintf(self.name, sizeof(self.name), "%s", n->config->node);
+    for (size_t k = 0; k < PORT_KINDS; k++) {
+        check_read_field(a, kind_keys[k], text);
+        for (unsigned r = 0; r < PORT_RESULTS; r++) {
+            if (strcmp(text, result_texts[r]) == 0)
+                self.results[k] = (enum port_result)r;
+        }
+    }
+    put_path(l, n, &(struct path){ a->node, &self, true });
+}
+
+static bool
+has_responded(const struct survey *digests, const struct gs_id *id)
+{
+    struct survey_answer a;
+
+    for (size_t at = 0; survey_next(digests, &at, &a);) {
+        if (gs_id_eq(&a.id, id))
+            return a.status == 200;
+    }
+    return false;
+}
+
+void
+check_network_put(struct check_lines *l, const struct node *n, const struct check_answers *found)
+{
+    size_t before = l->errors + l->warnings;
+    const struct ports_node *to;
+    struct survey_answer a;
+
+    for (size_t at = 0; survey_next(found->ways_back, &at, &a);)
+        put_way_back(l, n, &a);
+    for (size_t i = 0; (to = ports_at(found->ports, i)); i++)
+        put_path(l, n,
+                 &(struct path){ gs_slice_str(n->config->node), to,
+                                 has_responded(found->digests, &to->id) });
+    if (l->errors + l->warnings == before && ports_at(found->ports, 0))
+        check_put(l, GROUP, "ports", CHECK_OK, NULL, "the ports of the other nodes can be reached");
+}
+
+bool
+check_is_cut_off(const struct ports *ports, const struct gs_id *id)
+{
+    const struct ports_node *to;
+
+    for (size_t i = 0; (to = ports_at(ports, i)); i++) {
+        if (gs_id_eq(&to->id, id))
+            return to->results[PORT_INBOUND] > PORT_OPEN;
+    }
+    return false;
+}

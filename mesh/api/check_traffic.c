@@ -1,0 +1,125 @@
+/* check_traffic.c - judges the responses that callers got recently, after all retries.
+ *
+ * Each node judges the requests of its own callers, for each subset. Fewer than FAILURES_MIN in
+ * a minute are ignored, so a probe does not flap. An error also needs failures in the last 10 to
+ * 20 s, so it ends at most 20 s after its cause. */
+#include "mesh/api/check_parts.h"
+
+#include <inttypes.h>
+
+#include "mesh/node/node.h"
+#include "mesh/peers/survey.h"
+#include "mesh/telemetry/stat_window.h"
+
+#define GROUP "data plane"
+#define FAILURES_MIN 3
+#define ERROR_PERCENT 5   /* of the last seconds */
+#define WARNING_PERCENT 1 /* of the last minute */
+
+enum check_result
+check_judge(struct check_count minute, struct check_count seconds)
+{
+    if (minute.failed < FAILURES_MIN)
+        return CHECK_OK;
+    if (seconds.failed > 0 && seconds.failed * 100 >= seconds.requests * ERROR_PERCENT)
+        return CHECK_ERROR;
+    return minute.failed * 100 >= minute.requests * WARNING_PERCENT ? CHECK_WARNING : CHECK_OK;
+}
+
+struct tally {
+    const struct stat_window *window;
+    uint32_t id;
+    struct check_count cell[STAT_SPANS];
+    uint64_t all[STAT_SPANS]; /* requests of all cells so far */
+};
+
+static void
+add_caller(void *arg, const struct stat_caller *c)
+{
+    struct tally *t = arg;
+    struct stat_recent recent;
+
+    for (enum stat_span span = 0; span < STAT_SPANS; span++) {
+        stat_window_delta(t->window, span, t->id, c, &recent);
+        t->cell[span].requests += recent.requests;
+        t->cell[span].failed += recent.failed;
+        t->all[span] += recent.requests;
+    }
+}
+
+/* Requests to unknown hosts, and to hosts outside the mesh, belong to no service. */
+static struct check_count
+count_unrouted(const struct tally *t, enum stat_span span)
+{
+    static const enum reason reasons[] = { REASON_NO_ROUTE,
+                                           REASON_DNS,
+                                           REASON_LOOP,
+                                           REASON_CONNECT_REFUSED,
+                                           REASON_CONNECT_TIMEOUT,
+                                           REASON_RESPONSE_TIMEOUT,
+                                           REASON_NO_ENDPOINT,
+                                           REASON_NO_BACKEND };
+    struct proxy_counters now, then;
+    struct check_count c;
+
+    stat_window_counters(t->window, span, &now, &then);
+    c = (struct check_count){ .requests = t->all[span] + now.egress_total - then.egress_total };
+    for (size_t i = 0; i < GS_COUNT(reasons); i++)
+        c.failed += now.refused[reasons[i]] - then.refused[reasons[i]];
+    return c;
+}
+
+void
+check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS])
+{
+    struct tally t = { .window = n->window };
+    struct check_count minute;
+
+    if (!n->proxy)
+        return;
+    for (t.id = 0; t.id < stat_names_end(n->stat_names); t.id++) {
+        const struct stat_label *label = stat_names_at(n->stat_names, t.id);
+
+        if (!label || label->direction != STAT_OUTBOUND)
+            continue;
+        memset(t.cell, 0, sizeof(t.cell));
+        proxy_stat_callers(n->proxy, t.id, add_caller, &t);
+        minute = t.cell[STAT_MINUTE];
+        check_names_add(&by_result[check_judge(minute, t.cell[STAT_SECONDS])],
+                        "%" PRIu64 " of %" PRIu64 " to %.*s/%.*s%s%.*s", minute.failed,
+                        minute.requests, GS_SLICE_FMT(label->ns), GS_SLICE_FMT(label->service),
+                        label->subset.len > 0 ? " subset " : "", GS_SLICE_FMT(label->subset));
+    }
+    minute = count_unrouted(&t, STAT_MINUTE);
+    check_names_add(&by_result[check_judge(minute, count_unrouted(&t, STAT_SECONDS))],
+                    "%" PRIu64 " to unknown or unreachable hosts", minute.failed);
+}
+
+void
+check_traffic_put(struct check_lines *l, const struct node *n, const struct survey *digests)
+{
+    struct check_names here[CHECK_RESULTS] = { 0 }, elsewhere = { 0 };
+    char text[CHECK_FIELD_TEXT];
+    struct survey_answer a;
+
+    check_find_failures(n, here);
+    for (size_t at = 0; survey_next(digests, &at, &a);) {
+        check_read_field(&a, "failing", text);
+        if (text[0])
+            check_names_add(&elsewhere, "%.*s (%s)", GS_SLICE_FMT(a.node), text);
+    }
+    if (here[CHECK_ERROR].count > 0)
+        check_put(l, GROUP, "requests", CHECK_ERROR, "gossamer why",
+                  "requests from this node are failing. In the last minute: %s",
+                  check_names_text(&here[CHECK_ERROR]));
+    if (elsewhere.count > 0)
+        check_put(l, GROUP, "requests-elsewhere", CHECK_ERROR, "gossamer why",
+                  "requests from other nodes are failing. In the last minute: %s",
+                  check_names_text(&elsewhere));
+    if (here[CHECK_WARNING].count > 0)
+        check_put(l, GROUP, "requests", CHECK_WARNING, "gossamer why",
+                  "some requests from this node failed in the last minute: %s",
+                  check_names_text(&here[CHECK_WARNING]));
+    if (here[CHECK_ERROR].count + here[CHECK_WARNING].count + elsewhere.count == 0)
+        check_put(l, GROUP, "requests", CHECK_OK, NULL, "requests are not failing");
+}

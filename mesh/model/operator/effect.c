@@ -1,0 +1,321 @@
+/* effect.c - see effect.h. It asks the functions that build snapshots, so the two cannot disagree.
+ * Each why_*() returns why the object has no effect, or NULL if it has one. */
+#include "mesh/model/operator/effect.h"
+
+#include <stdio.h>
+
+#include <gossamer/alloc.h>
+
+#include "mesh/model/build/build.h"
+#include "mesh/model/operator/analyze.h"
+#include "mesh/model/records/host.h"
+
+#define HTTP_PORT 80
+
+struct subject {
+    const struct model *m;
+    const struct object *stored;
+    const struct policy_object *o;
+    struct gs_arena *arena;
+};
+
+static const char *
+no_service(const struct subject *j, struct gs_slice host)
+{
+    return gs_arena_printf(j->arena, "there is no service %.*s", GS_SLICE_FMT(host));
+}
+
+static const char *
+preceded_by(const struct subject *j, const struct object *other)
+{
+    return gs_arena_printf(j->arena, "%s %.*s/%.*s takes precedence", policy_kind_name(other->kind),
+                           GS_SLICE_FMT(other->ns), GS_SLICE_FMT(other->name));
+}
+
+/* Frees the list. */
+static bool
+is_in(const struct subject *j, struct object_list *list)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < list->count; i++)
+        found = found || list->items[i] == j->stored;
+    gs_free(list->items);
+    return found;
+}
+
+/* s NULL: no service has the host. */
+typedef const char *(*why_fn)(const struct subject *j, const struct catalog_service *s,
+                              struct gs_slice host);
+
+/* The object has an effect if it has one for any service of its first `count` hosts. */
+static const char *
+why_hosts(const struct subject *j, const struct object_index *index, size_t count, why_fn why_of)
+{
+    const struct catalog *c = &j->m->catalog;
+    const char *why = "it names no service";
+
+    for (size_t h = 0; h < count && why; h++) {
+        struct gs_slice host = j->stored->active->hosts[h];
+        struct service_range range = catalog_host(c, host, j->o->ns);
+
+        if (range.count == 0)
+            why = why_of(j, NULL, host);
+        if (host.ptr[0] == '*')
+            range = (struct service_range){ c->items, c->count };
+        for (size_t i = 0; i < range.count && why; i++) {
+            struct object_list list = { 0 };
+
+            resolve_objects(j->m, index, range.items[i], host, &list);
+            if (is_in(j, &list))
+                why = why_of(j, range.items[i], host);
+        }
+    }
+    return why;
+}
+
+/* ---- routes ---- */
+
+/* A host needs no service, if a rule sends its requests to one or responds itself. */
+static bool
+leads_anywhere(const struct subject *j)
+{
+    const struct object_version *v = j->stored->active;
+
+    for (size_t i = 0; i < j->o->vs.rules.count; i++) {
+        if (j->o->vs.rules.items[i].destinations.count == 0)
+            return true;
+    }
+    for (size_t h = j->o->vs.hosts.count; h < v->host_count; h++) {
+        if (catalog_host(&j->m->catalog, v->hosts[h], j->o->ns).count > 0)
+            return true;
+    }
+    return false;
+}
+
+static bool
+has_same_callers(const struct subject *j, const struct object *other)
+{
+    size_t count;
+    const struct policy_text *to = object_exported(j->stored, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (!object_is_for(other, gs_slice_eq(to[i].text, GS_SLICE(".")) ? j->o->ns : to[i].text))
+            return false;
+    }
+    return count > 0 || object_is_for(other, GS_SLICE_NONE);
+}
+
+static const char *
+why_virtual_service(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+{
+    const struct object *all[ROUTE_TABLES_MAX], *other = NULL;
+    size_t count = resolve_policies(j->m, s, host, all);
+    struct object_list routes = { 0 };
+
+    if (s)
+        http_routes_find(j->m, s, &routes);
+    for (size_t i = 0; s && i < routes.count && !other; i++)
+        other = gs_slice_eq(routes.items[i]->ns, s->ns) ? routes.items[i] : NULL;
+    gs_free(routes.items);
+    for (size_t i = 0; i < count && all[i] != j->stored && !other; i++)
+        other = has_same_callers(j, all[i]) ? all[i] : NULL;
+    if (other)
+        return preceded_by(j, other);
+    return s || leads_anywhere(j) ? NULL : no_service(j, host);
+}
+
+static const char *
+why_http_route(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+{
+    struct object_list routes = { 0 };
+
+    if (!s)
+        return no_service(j, host);
+    http_routes_find(j->m, s, &routes);
+    return is_in(j, &routes) ? NULL : "the service does not have the port of parentRefs";
+}
+
+static const char *
+why_destination_rule(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+{
+    const struct dr_subset *used[SUBSETS_MAX];
+    const struct destination_rule *dr = &j->o->dr;
+    const struct object *first;
+
+    if (!s)
+        return no_service(j, host);
+    if (dr->subsets.count == 0 && !dr->traffic.place.given)
+        return "it has neither subsets nor a trafficPolicy";
+    if (resolve_service_traffic(j->m, s) == &dr->traffic)
+        return NULL;
+    for (size_t i = resolve_subsets(j->m, s, used); i-- > 0;) {
+        for (size_t k = 0; k < dr->subsets.count; k++) {
+            if (used[i] == &dr->subsets.items[k])
+                return NULL;
+        }
+    }
+    first = resolve_first_rule(j->m, s);
+    if (first && gs_slice_eq(first->ns, j->o->ns))
+        return preceded_by(j, first);
+    return first ? gs_arena_printf(j->arena, "on this node, %s", preceded_by(j, first))
+                 : "it does not apply to the namespace of this node";
+}
+
+static bool
+has_rule(const struct virtual_host *v, struct gs_slice name)
+{
+    for (uint32_t t = 0; t < v->table_count; t++) {
+        for (uint32_t r = 0; r < v->tables[t].rule_count; r++) {
+            if (gs_slice_eq(v->tables[t].rules[r].name, name))
+                return true;
+        }
+    }
+    return false;
+}
+
+static const char *
+why_rate_limit(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+{
+    const struct snapshot *root = snapshot_current(j->m->o.hub);
+    const struct virtual_host *v = s ? NULL : snapshot_find(root, host, HTTP_PORT, j->o->ns).vhost;
+    const struct rate_limits *r = &j->o->rate;
+
+    if (s && s->vhost < root->vhost_count)
+        v = root->vhosts[s->vhost];
+    if (!s && !v)
+        return no_service(j, host);
+    if (r->port.n != 0 && r->port.n != (s ? s->port : HTTP_PORT))
+        return gs_arena_printf(j->arena, "the service has no port %u", r->port.n);
+    for (size_t i = 0; i < r->limits.count; i++) {
+        if (!r->limits.items[i].route.place.given ||
+            (v && has_rule(v, r->limits.items[i].route.text)))
+            return NULL;
+    }
+    return "no rule for this host has the name in `route`";
+}
+
+/* ---- services and instances ---- */
+
+static const char *
+why_service_entry(const struct subject *j)
+{
+    char text[HOST_TEXT];
+
+    for (size_t h = 0; h < j->o->entry.hosts.count; h++) {
+        struct gs_slice host = host_canonical(j->o->entry.hosts.items[h].text, j->o->ns, text);
+        struct service_range range = catalog_host(&j->m->catalog, host, j->o->ns);
+
+        for (size_t i = 0; i < range.count; i++) {
+            if (external_offer(range.items[i]) && external_offer(range.items[i])->entry)
+                return NULL;
+        }
+        if (range.count == 0)
+            return NULL;
+    }
+    return "a service of a node's configuration has the same name and port";
+}
+
+static const char *
+why_security(const struct subject *j)
+{
+    const struct snapshot *root = snapshot_current(j->m->o.hub);
+
+    for (size_t i = 0; j->o->kind == POLICY_PEER_AUTHENTICATION && i < j->m->objects.count; i++) {
+        const struct object *other = j->m->objects.items[i];
+
+        if (other->active && analyze_peer_precedes(other->active->object, other->active->born_hlc,
+                                                   j->o, j->stored->active->born_hlc))
+            return preceded_by(j, other);
+    }
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            if (guards_select(j->m, j->o, s, &s->endpoints[k]))
+                return NULL;
+        }
+    }
+    return "it selects no instance";
+}
+
+static const char *
+why_maintenance(const struct subject *j)
+{
+    const struct catalog *c = &j->m->catalog;
+    struct maint_entry e = maint_entry(j->o, NULL);
+
+    for (size_t i = 0; i < c->count; i++) {
+        const struct catalog_instance *instance;
+        const struct catalog_offer *offer;
+
+        for (struct catalog_cursor at = { 0 };
+             (instance = catalog_next(c->items[i], &at, &offer));) {
+            if (maint_matches(&e, offer, instance))
+                return NULL;
+        }
+    }
+    return gs_arena_printf(j->arena, "%s matches no endpoint", maint_target_text(&e, j->arena));
+}
+
+static const char *
+why_object(const struct subject *j)
+{
+    const struct objects *all = &j->m->objects;
+
+    switch (j->o->kind) {
+    case POLICY_VIRTUAL_SERVICE:
+        if (!vs_is_for_mesh(&j->o->vs))
+            return j->o->vs.hosts.count > 0 ? "it is only for gateways" : "it has no hosts";
+        return why_hosts(j, &all->virtual_services, j->o->vs.hosts.count, why_virtual_service);
+    case POLICY_HTTP_ROUTE:
+        return why_hosts(j, &all->http_routes, j->stored->active->host_count, why_http_route);
+    case POLICY_DESTINATION_RULE:
+        return why_hosts(j, &all->destination_rules, 1, why_destination_rule);
+    case POLICY_RATE_LIMIT:
+        return why_hosts(j, &all->rate_limits, 1, why_rate_limit);
+    case POLICY_SERVICE_ENTRY:
+        return why_service_entry(j);
+    case POLICY_AUTHORIZATION:
+    case POLICY_PEER_AUTHENTICATION:
+        return why_security(j);
+    case POLICY_MAINTENANCE:
+        return why_maintenance(j);
+    default: /* a Note is only meant to be stored */
+        return NULL;
+    }
+}
+
+struct effect
+effect_of(const struct model *m, const struct model_object *o)
+{
+    struct effect e = { .state = model_state_text(o->state) };
+    const char *why = o->why;
+    char key[POLICY_KEY_TEXT];
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 512);
+    if (o->state == MODEL_ACTIVE && o->active) {
+        const struct object *stored =
+            objects_find(&m->objects, gs_slice_str(policy_key(o->kind, o->ns, o->name, key)));
+
+        why = why_object(&(struct subject){ m, stored, o->active, &arena });
+        e.state = why ? "inactive" : e.state;
+    }
+    (void)snprintf(e.why, sizeof(e.why), "%s", why ? why : "");
+    gs_arena_fini(&arena);
+    return e;
+}
+
+bool
+effect_only_calls(const struct model *m, uint32_t service)
+{
+    const struct catalog_service *s =
+        service < m->catalog.id_cap ? m->catalog.by_id[service] : NULL;
+
+    for (size_t i = 0; s && i < s->offers.count; i++) {
+        if (s->offers.items[i]->count > 0 || s->offers.items[i]->owner->outside)
+            return false;
+    }
+    return true;
+}

@@ -1,0 +1,15 @@
+/* effect.h - finds objects that are valid and in use, but apply to no request. */
+#pragma once
+
+#include <gossamer/model.h>
+
+struct effect {
+    const char *state; /* model_state_text(), or "inactive" */
+    char why[400];     /* empty: it is active */
+};
+
+/* The state of an object as users see it. An inactive one becomes active by itself, for example
+ * when its service appears. */
+struct effect effect_of(const struct model *m, const struct model_object *o);
+/* Is the service with this id configured without any instance? Then it only names a caller. */
+bool effect_only_calls(const struct model *m, uint32_t service);

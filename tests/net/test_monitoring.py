@@ -1,0 +1,73 @@
+"""`check` as a probe, and the files of examples/monitoring."""
+import json
+import os
+import re
+
+from lib import metrics
+from lib.gossamer import service
+from lib.issuer import Issuer
+from lib.wait import CLOCK_SHIFT, ROOT, wait_for
+
+FOLDER = ROOT / "examples" / "monitoring"
+
+
+def test_check_is_a_probe(mesh):
+    a, b = mesh.node([service("tools", v1=mesh.app("v1"))]), mesh.node([service("only-calls")])
+    mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
+    out = wait_for("no problem", lambda: re.fullmatch(r"ok: .*\n", b.cli("check")[0]))[0]
+    assert "2 nodes" in out and "compromised node" in out and not a.logged("tls.refused")
+    mesh.apps[0].raw = b"HTTP/1.1 500 S\r\nContent-Length: 0\r\n\r\n"
+    assert [b.ask("GET", "/raw").status for _ in range(3)] == [500] * 3
+    b.wait_counter(3, "gossamer_requests_failed_total")
+    doc = b.json("check", code=1)
+    assert doc["result"] == "error" and "3 of 3 to default/tools" in doc["summary"]
+    assert re.fullmatch(r"1 error.*other nodes are failing.*\n", a.cli("check", "-q", code=1)[0])
+    b.freeze()
+    b.cli("check", "--timeout", "20ms", code=3)
+    b.kill()
+
+
+def test_a_node_with_an_expired_certificate_is_not_ready(mesh):
+    issuer, folder = Issuer(), mesh.folder / "a"
+    later = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "600000",
+             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    n = mesh.node(start=False, env=later, identity=issuer.write(folder, "spiffe://x/a", life_s=60)).spawn()
+    wait_for("the start", lambda: n.logged("node.ready"))
+    assert not n.is_ready() and "has expired" in n.cli("check", code=1)[0]
+    issuer.write(folder, "spiffe://x/a")
+    wait_for("the new certificate", n.is_ready)
+
+
+def queries():
+    """Each with its legend or annotations."""
+    yield from re.findall(r"expr:(.*?)description:", (FOLDER / "alerts.yml").read_text(), re.S)
+    dashboard = json.loads((FOLDER / "dashboard.json").read_text())
+    yield from (v["query"] for v in dashboard["templating"]["list"] if v["type"] == "query")
+    for panel in dashboard["panels"]:
+        yield from (t["expr"] + " " + t["legendFormat"] for t in panel.get("targets", ()))
+
+
+def test_rules_and_dashboard_use_metrics_that_exist(mesh):
+    app, issuer = mesh.app("llm"), Issuer()
+    mesh.node([service("tools", v1=app)], identity=issuer.write(mesh.folder / "a", "spiffe://x/a"))
+    n = mesh.node(identity=issuer.write(mesh.folder / "b", "spiffe://x/b"))
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    app.raw = (b'HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n'
+               b'data: {"model": "m", "choices": [{"delta": {"content": "a"}}]}\n\n')
+    assert n.ask("POST", "/raw", body=b"{}").status == 200
+    app.raw = b"not HTTP\r\n\r\n"
+    assert n.ask("POST", "/raw", body=b"{}").status == 502
+    n.wait_counter(1, "gossamer_ended_total", flag="UPE")  # the other node has detected it
+    n.wait_counter(2, "gossamer_requests_total")
+    samples = sum(metrics.parse(n.request("GET", "/metrics")[1].decode()).values(), [metrics.Sample("up", {}, 1)])
+    for query in queries():
+        used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query)
+        grouped = re.findall(r"by \(.*?\)|\$labels\.\w+|\{\{\w+\}\}|, \w+\)$", query)
+        labels = set(re.findall(r"\w+", " ".join(grouped))) - {"by", "labels"}
+        assert used, query
+        for name, selector in used:
+            have = {("job", "gossamer"), ("instance", "n2")}
+            assert any(s.name == name for s in samples), query
+            have.update(*(s.labels.items() for s in samples if s.name == name))
+            assert labels.union(re.findall(r"(\w+)=~", selector)) <= {k for k, _ in have}, query
+            assert set(re.findall(r'(\w+)!?="(.*?)"', selector)) <= have, query

@@ -1,0 +1,171 @@
+/* diagnosis.c - what operators see when something is wrong: `check`, and changes on a full disk. */
+#include <stdlib.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/trouble.h"
+
+#define ERROR "\"result\":\"error\""
+#define NOTE "apiVersion: gossamer.dev/v1\nkind: Note\nmetadata: { name: a }\nspec: { text: b }\n"
+#define PORTS_OK "\"ports\",\"result\":\"ok\""
+
+static bool
+reports(struct mesh *m, uint32_t node, const char *text)
+{
+    uint64_t began_ns = machines.now_ns;
+    const char *response = operator_get(&m->nodes[node], "/api/v1/check");
+
+    expect(m, strstr(response, "{\"check\":[") != NULL);
+    expect(m, machines.now_ns - began_ns < 2500 * MS);
+    return strstr(response, text) != NULL;
+}
+
+static void
+failing_requests(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    instance_mood(&m->instances[0], "503");
+    for (int i = 0; i < 3; i++) {
+        expect(m, !reports(m, 1, ERROR));
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 503);
+    }
+    mesh_run(m, 9 * SECOND);
+    expect(m, reports(m, 1, "this node are failing. In the last minute: 3 of 3 to default/tools"));
+    expect(m, reports(m, 2, "other nodes are failing. In the last minute: n1 (3 of 3"));
+    mesh_run(m, 11 * SECOND);
+    expect(m, !reports(m, 1, ERROR) && !reports(m, 2, ERROR));
+}
+
+static void
+unusable_instances(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    instance_listen(&m->instances[0], false);
+    mesh_run(m, 15 * SECOND);
+    expect(m, reports(m, 1, ERROR) && reports(m, 1, "has no healthy instance"));
+    instance_listen(&m->instances[0], true);
+    mesh_run(m, 15 * SECOND);
+    expect(m, !reports(m, 1, ERROR));
+    node_kill(&m->nodes[0]);
+    mesh_run(m, 5 * SECOND);
+    expect(m, reports(m, 1, ERROR));
+    node_start(&m->nodes[0]);
+    converge_within(m, 5 * SECOND);
+}
+
+/* The node behind the firewall reports the same as the one before it. */
+static void
+expect_blocked(struct mesh *m, uint16_t tcp, uint16_t udp, const char *text)
+{
+    machines.at[0].dropped_tcp = tcp;
+    machines.at[0].dropped_udp = udp;
+    mesh_run(m, 100 * MS);
+    expect(m, reports(m, 0, text) && reports(m, 1, text));
+    expect(m, reports(m, 1, ERROR) == (tcp == 4143));
+}
+
+static void
+blocked_ports(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    expect_blocked(m, 0, 0, PORTS_OK);
+    expect_blocked(m, 4143, 0, "n1 cannot reach n0 at 10.0.0.1 on 4143/tcp (timed out). Requests");
+    expect_blocked(m, 4190, 0, "n1 cannot reach n0 at 10.0.0.1 on 4190/tcp (timed out)\"");
+    expect_blocked(m, 0, 4190, "n1 cannot reach n0 at 10.0.0.1 on 4190/udp (no response)\"");
+    expect_blocked(m, 0, 0, PORTS_OK);
+}
+
+static void
+a_hung_peer(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    trouble_hang(m, 2, true);
+    mesh_run(m, 100 * MS);
+    expect(m, reports(m, 1, "the node hangs") && !reports(m, 1, ERROR));
+    trouble_hang(m, 2, false);
+    converge_within(m, 30 * SECOND);
+}
+
+static double
+last_death_s(struct mesh *m)
+{
+    const char *at = strstr(operator_get(&m->nodes[0], "/api/v1/members"), "\"state\":\"dead\"");
+
+    at = at ? strstr(at, "\"since\":") : NULL;
+    expect(m, at != NULL);
+    return at ? strtod(at + strlen("\"since\":"), NULL) : 0;
+}
+
+static void
+the_time_of_a_death_is_kept(struct mesh *m)
+{
+    double before_s;
+
+    converge_within(m, 5 * SECOND);
+    node_kill(&m->nodes[2]);
+    mesh_run(m, 30 * SECOND);
+    before_s = last_death_s(m);
+    node_kill(&m->nodes[0]);
+    node_start(&m->nodes[0]);
+    mesh_run(m, 3 * SECOND);
+    expect(m, abs((int)(last_death_s(m) - before_s)) < 2);
+    node_start(&m->nodes[2]);
+    converge_within(m, 10 * SECOND);
+}
+
+static void
+a_full_disk_changes_nothing(struct mesh *m)
+{
+    const char *const writes[][2] = {
+        { "/api/v1/apply", NOTE },
+        { "/api/v1/drain", "{\"target\":\"n1\"}" },
+        { "/api/v1/keys/rotate", "" },
+        { "/api/v1/forget?node=n2", "" },
+    };
+    struct apply a[GS_COUNT(writes)] = { { NULL } };
+    uint64_t before;
+
+    converge_within(m, 5 * SECOND);
+    before = process_policy(m->nodes[0].process);
+    machines.at[0].disk_full = true;
+    for (size_t i = 0; i < GS_COUNT(writes); i++)
+        operator_post(&a[i], &m->nodes[0], writes[i][0], writes[i][1]);
+    for (size_t i = 0; i < GS_COUNT(writes); i++)
+        mesh_until(m, a[i].over);
+    for (size_t i = 0; i < GS_COUNT(writes); i++)
+        expect(m, a[i].status == 507);
+    expect(m, reports(m, 0, "the disk is full"));
+    machines.at[0].disk_full = false;
+    mesh_run(m, 6 * SECOND);
+    expect(m, !reports(m, 0, ERROR));
+    for (uint32_t i = 0; i < m->node_count; i++)
+        expect(m, process_policy(m->nodes[i].process) == before);
+
+    /* A disk that fills up during a change cannot take its space any more. */
+    apply_start(&a[0], &m->nodes[0], NOTE);
+    mesh_until(m, machines.at[0].reserved_path != 0);
+    machines.at[0].disk_full = true;
+    mesh_until(m, a[0].over);
+    machines.at[0].disk_full = false;
+    expect(m, a[0].status == 200 && a[0].confirmed == 3);
+}
+
+#define CASE(run)                                                                                  \
+    {                                                                                              \
+        "diagnosis." #run, run, .where = ONLY_EVERYWHERE, .setup = {                               \
+            WHOLE,                                                                                 \
+            .nodes = 3,                                                                            \
+            .instances = 1                                                                         \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path diagnosis_scenarios[] = {
+    CASE(failing_requests),
+    CASE(unusable_instances),
+    CASE(blocked_ports),
+    CASE(a_hung_peer),
+    CASE(the_time_of_a_death_is_kept),
+    CASE(a_full_disk_changes_nothing),
+    { NULL },
+};
