@@ -101,6 +101,16 @@ clone_init(struct clone *c, const struct gossip_options *o)
 }
 
 void
+clone_renew(struct clone *c, uint64_t boot, uint64_t session)
+{
+    if (c->state != CLONE_UNIQUE && c->state != CLONE_RIVAL)
+        return;
+    wire_put_u64(c->proof.writer.boot, boot);
+    wire_put_u64(c->proof.writer.session, session);
+    forget_rival(c);
+}
+
+void
 clone_moved(struct clone *c, const struct gs_addr *address)
 {
     struct clone_process *p = &c->proof.writer;

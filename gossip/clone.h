@@ -46,3 +46,4 @@ void clone_on_member(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
                      const struct wire_node *n);
 void clone_tick(struct gossip *g, uint64_t now_ms);
 uint64_t clone_deadline_ms(const struct gossip *g);
+void clone_renew(struct clone *c, uint64_t boot, uint64_t session); /* gossip_resume() */

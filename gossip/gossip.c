@@ -203,6 +203,24 @@ gossip_restart_announced(const struct gossip *g)
                                      !gs_list_linked(&g->rumors.own.link));
 }
 
+void
+gossip_resume(struct gossip *g, uint64_t now_ms, uint64_t session)
+{
+    struct gossip_action ignored;
+
+    syncs_close(g);
+    while (gossip_next_action(g, &ignored))
+        ;
+    g->members.restarting = false;
+    g->restart_ms = g->own.boot_ms = 0;
+    sessions_renew(g->sessions, session);
+    self_exceed(g, now_ms, g->records.boot + 1);
+    clone_renew(&g->clone, g->records.boot, session);
+    self_publish(g, now_ms);
+    g->readiness.peer_seen = false; /* so it fetches what the other process has received */
+    seeds_retry(g, now_ms);
+}
+
 bool
 gossip_is_ready(const struct gossip *g)
 {

@@ -327,6 +327,24 @@ member_end_grace(struct gossip *g, uint64_t now_ms, struct member *m)
     probe_now(g, now_ms, m);
 }
 
+/* A suspect counts as alive, because the accusations are not passed on. */
+void
+gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node *n)
+{
+    struct member *m = members_find(&g->members, &n->id);
+
+    if (!m || member_hot(&g->members, m)->state != GOSSIP_UNKNOWN || n->state == GOSSIP_UNKNOWN ||
+        n->boot > BOOT_MAX || n->incarnation > INCARNATION_MAX)
+        return;
+    set_state(g, now_ms, m, n->boot, n->incarnation,
+              n->state == GOSSIP_SUSPECT ? GOSSIP_ALIVE : n->state);
+    member_hot(&g->members, m)->since_ms = n->since_ms;
+    if (n->rtt_us > 0)
+        member_rtt(m, n->rtt_us);
+    if (n->restarting && n->state == GOSSIP_ALIVE)
+        (void)grace_begin(g, now_ms, m);
+}
+
 /* ---- claims ---- */
 
 /* A claim about this node. Refute it if it is wrong. */

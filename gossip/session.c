@@ -138,6 +138,14 @@ sessions_set_keys(struct sessions *ss, const struct crypto_keyring *keys)
 }
 
 void
+sessions_renew(struct sessions *ss, uint64_t session)
+{
+    GS_ASSERT(session != 0);
+    ss->session = session;
+    explicit_bzero(ss->own, sizeof(ss->own));
+}
+
+void
 sessions_set_mesh(struct sessions *ss, uint32_t mesh)
 {
     ss->mesh = mesh;

@@ -113,3 +113,5 @@ bool session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_
 
 size_t sessions_count(const struct sessions *ss);
 void sessions_check(const struct sessions *ss);
+/* Send under another session from now on. Peers verify it again. */
+void sessions_renew(struct sessions *ss, uint64_t session);

@@ -1,7 +1,8 @@
 /* node.c - starts a node: creates the gossip core, the model and the proxy, and connects them.
  *
- *   start   config ─▶ lock ─▶ keys, node.state ─▶ sockets ─▶ core ◀─ mesh.state ─▶ model
- *           ─▶ snapshot ─▶ workers, admin ─▶ gossip thread ─▶ health checks
+ *   start   lock ─▶ prepare: sockets, certificates ─▶ go: state files ─▶ core ─▶ model ─▶ snapshot
+ *           ─▶ workers, admin ─▶ gossip thread ─▶ health checks ─▶ commit
+ *   upgrade takeover/ runs the same three steps
  *   change  core ──events──▶ node/records.c ─▶ model ─▶ snapshot ─▶ workers, mesh.state
  *   reload  node/reload.c
  *   stop    node_stop.c
@@ -18,10 +19,10 @@
 
 #include <gossamer/alloc.h>
 #include <gossamer/clock.h>
+#include <gossamer/file.h>
 #include <gossamer/listener.h>
 #include <gossamer/log.h>
 #include <gossamer/proxy.h>
-#include <gossamer/trim.h>
 #include <gossamer/work.h>
 
 #include "mesh/api/confirm.h"
@@ -46,7 +47,8 @@
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
 #include "mesh/host/notify.h"
-#include "mesh/host/port_owner.h"
+#include "mesh/takeover/message.h"
+#include "mesh/takeover/takeover.h"
 #include "mesh/peers/roster.h"
 
 static const char *const phase_names[] = { "NOT_READY", "READY", "DRAINING" };
@@ -61,6 +63,10 @@ static const struct gs_fsm_def phase_def = { "node", phase_names, phase_moves,
 const char *
 node_refuses(const struct node *n, const char **hint)
 {
+    if (n->duty != NODE_ACTIVE) {
+        *hint = "try again";
+        return "accepts no changes while a new process takes over";
+    }
     switch ((enum node_phase)n->phase.state) {
     case NODE_READY:
         *hint = "apply it at another node";
@@ -80,10 +86,11 @@ node_refuses(const struct node *n, const char **hint)
 /* ---- events of the core ---- */
 
 static void
-report_ready(const struct node *n)
+report_ready(struct node *n)
 {
     LOG_INFO("node.ready", "node=%s ms=%" PRIu64, n->config->node, n->loop->now_ms - n->started_ms);
-    notify_send("READY=1\nSTATUS=ready");
+    node_services_accept(n);
+    supervisor_update(&running_of(n)->supervisor);
 }
 
 /* The node has the policy of the mesh, and all workers use it: accept requests. */
@@ -126,6 +133,7 @@ on_trust(void *node)
 
     if (n->proxy)
         proxy_set_trust(n->proxy, n->identity->trust);
+    takeover_on_keys(running_of(n)->takeover);
 }
 
 static void
@@ -144,6 +152,7 @@ on_event(void *arg, const struct gossip_event *e)
     node_records_on_event(r->node.records, e);
     location_on_event(r->node.location, e);
     collisions_on_event(&r->node, e);
+    takeover_on_event(r->takeover, e);
     r->has_policy = r->has_policy || e->type == GOSSIP_EVENT_READY;
     check_ready(r);
 }
@@ -184,7 +193,8 @@ restore_frame(struct running *r, const struct state_frame *f, size_t *unknown)
     return e == GS_E_OK || e == GS_E_UNSUPPORTED;
 }
 
-static void
+/* False: the file is missing, or not all of it can be used. */
+static bool
 restore(struct running *r)
 {
     const char *dir = r->node.config->state_dir;
@@ -202,6 +212,7 @@ restore(struct running *r)
         LOG_WARN("state.kept", "file=mesh.state left_out=%zu why=\"%s\"", left_out, why.text);
     }
     drain_restored(r);
+    return e == GS_E_OK && left_out == 0;
 }
 
 /* ---- timers ---- */
@@ -224,6 +235,7 @@ start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why 
     struct node_proxy_options o = { .node = &r->node,
                                     .serve_peers = admin_serve_peers,
                                     .admin = r->admin,
+                                    .listeners = &r->listeners,
                                     .workers = workers,
                                     .one_thread = one_thread };
 
@@ -238,14 +250,18 @@ start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why 
     return node_proxy_start(&o, &r->proxy, why);
 }
 
-static gs_err
-start_admin(struct running *r, struct gs_why *why)
+static int
+take_socket(struct running *r, enum listener_role role)
 {
-    const struct config *c = r->node.config;
-    struct admin_options o = { &r->node, r->node.loop, r->h1, c->admin.listen, c->admin.socket };
-    gs_err e = node_dir_for_socket(c->admin.socket, why);
+    return listeners_take(listeners_get(&r->listeners, role));
+}
 
-    return e == GS_E_OK ? admin_start(&o, &r->admin, why) : e;
+static void
+start_admin(struct running *r)
+{
+    r->admin = admin_start(&(struct admin_options){ &r->node, r->node.loop, r->h1,
+                                                    take_socket(r, LISTENER_ADMIN_UNIX),
+                                                    take_socket(r, LISTENER_ADMIN_TCP) });
 }
 
 /* Without a proxy, new snapshots count as adopted at once. */
@@ -255,8 +271,8 @@ adopt_here(void *arg, uint32_t worker)
     (void)snapshot_adopt(arg, worker);
 }
 
-static gs_err
-start_model(struct running *r, uint32_t workers, struct gs_why *why)
+static void
+start_model(struct running *r, uint32_t workers)
 {
     const struct config *c = r->node.config;
     struct node *n = &r->node;
@@ -280,39 +296,21 @@ start_model(struct running *r, uint32_t workers, struct gs_why *why)
         snapshot_hub_on_publish(n->hub, adopt_here, n->hub);
     }
     external_configure(n);
-    return node_services_set(n, why);
 }
 
-/* Lock the state directory, and load the node id, the keys and node.state. */
-static gs_err
-start_identity(struct running *r, struct state_node *former, struct gs_why *why)
+gs_err
+running_prepare(struct running *r, struct gs_why *why)
 {
     const struct config *c = r->node.config;
     struct identity_options o = { &r->node.peers,   c,       &r->key, r->node.journal, on_trust,
                                   on_identity_meta, &r->node };
     gs_err e;
 
-    if ((e = node_dir_open(c->state_dir, &r->lock_fd, why)) != GS_E_OK ||
-        (e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
+    if ((e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
         (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
-    node_dir_boot(c->state_dir, gs_clock_wall_ms(), former);
-    return GS_E_OK;
-}
-
-static gs_err
-start_sockets(struct running *r, struct gs_why *why)
-{
-    const struct config *c = r->node.config;
-    gs_err e = gossip_sockets_open(&c->gossip.bind, &r->sockets, why);
-
-    if (e == GS_E_IN_USE)
-        port_owner_explain(&c->gossip.bind, "gossip.bind", why);
-    if (e != GS_E_OK)
-        return e;
-    r->node.location = location_new(&r->node, r->sockets.bound.port);
-    return GS_E_OK;
+    return listeners_bind(&r->listeners, c, why);
 }
 
 static void
@@ -341,29 +339,46 @@ make_core(struct running *r, const struct state_node *former)
 
 /* Create the core and the model, and restore mesh.state. */
 static gs_err
-start_store(struct running *r, uint32_t workers, struct gs_why *why)
+start_store(struct running *r, uint32_t workers, const struct handed_state *handed,
+            struct gs_why *why)
 {
     const struct config *c = r->node.config;
     struct node *n = &r->node;
     struct state_node former;
     gs_err e;
 
-    if ((e = start_identity(r, &former, why)) != GS_E_OK || (e = start_sockets(r, why)) != GS_E_OK)
+    if ((e = identity_load(n->identity, why)) != GS_E_OK)
         return e;
+    node_dir_boot(c->state_dir, gs_clock_wall_ms(), &former);
+    if (handed)
+        former.boot = handed->boot + 1;
+    n->location = location_new(n, listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr.port);
     gs_loop_clock(n->loop); /* reading the disk took time */
     make_core(r, &former);
     n->peers.members =
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);
-    if ((e = start_model(r, workers, why)) != GS_E_OK)
+    start_model(r, workers);
+    e = handed ? node_services_restore(n, &handed->former, why) : node_services_set(n, why);
+    if (e != GS_E_OK)
         return e;
-    restore(r);
+    if (!restore(r) && handed)
+        return gs_refuse(why, GS_E_CORRUPT,
+                         "the new process cannot read all of mesh.state; see the log");
+    for (size_t i = 0; handed && i < handed->members.count; i++)
+        gossip_inherit(r->core, n->loop->now_ms, &handed->members.items[i]);
     n->persist = persist_new(&(struct persist_options){ n, 0, r->state.frames, r->state.count });
     location_join(n->location, r->core);
+    if (handed && handed->has_policy)
+        gossip_open(r->core, n->loop->now_ms);
     drain_restored(r); /* a node that creates a mesh is ready now */
     if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         LOG_INFO("node.not_ready", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
     (void)node_records_flush(n->records);
+    if (handed) {
+        takeover_restore_ejections(n, handed);
+        node_records_seed(n->records, r->core);
+    }
     return GS_E_OK;
 }
 
@@ -371,7 +386,6 @@ static void
 start_gossip(struct running *r, bool one_thread)
 {
     struct gossip_loop_options o = { .core = r->core,
-                                     .sockets = r->sockets,
                                      .control = r->node.loop,
                                      .shared = one_thread ? r->node.loop : NULL,
                                      .on_event = on_event,
@@ -380,7 +394,9 @@ start_gossip(struct running *r, bool one_thread)
 
     identity_prepare(r->node.identity, r->core);
     r->core = NULL;
-    r->sockets = (struct gossip_sockets){ -1, -1, { 0 } };
+    o.sockets.bound = listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr;
+    o.sockets.udp = take_socket(r, LISTENER_GOSSIP_UDP);
+    o.sockets.tcp = take_socket(r, LISTENER_GOSSIP_TCP);
     r->node.peers.gossip = gossip_loop_start(&o);
 }
 
@@ -401,7 +417,8 @@ running_free(struct running *r)
     log_level_free(n->log);
     journal_free(n->journal);
     gossip_free(r->core);
-    gossip_sockets_close(&r->sockets);
+    takeover_free(r->takeover);
+    listeners_fini(&r->listeners);
     explicit_bzero(&r->key, sizeof(r->key));
     state_file_fini(&r->state);
     snapshot_hub_free(n->hub);
@@ -422,11 +439,11 @@ running_free(struct running *r)
 static void
 report_started(struct running *r, uint32_t workers)
 {
-    const struct node *n = &r->node;
+    struct node *n = &r->node;
     const struct config *c = n->config;
     char outbound[GS_ADDR_TEXT] = "off", inbound[GS_ADDR_TEXT] = "off";
     char admin[GS_ADDR_TEXT], gossip[GS_ADDR_TEXT], id[GS_ID_TEXT];
-    struct gs_addr a = admin_addr(r->admin);
+    struct gs_addr a = listeners_get(&r->listeners, LISTENER_ADMIN_TCP)->addr;
     struct gs_addr o;
 
     if (n->proxy) {
@@ -442,8 +459,6 @@ report_started(struct running *r, uint32_t workers)
              c->admin.socket, gs_addr_text(&n->gossip_addr, gossip), workers, c->services.count);
     if (gs_fsm_is(&n->phase, NODE_READY))
         report_ready(n);
-    else
-        notify_send("STATUS=not ready: waiting for the policy of the mesh");
 }
 
 static void
@@ -484,15 +499,23 @@ start_watching(struct running *r)
 }
 
 static struct running *
-running_new(struct config *c, const struct config_opts *source)
+running_new(struct config *c, const struct node_run_options *o)
 {
     struct running *r = gs_zalloc(sizeof(*r));
 
     r->lock_fd = -1;
-    r->sockets = (struct gossip_sockets){ -1, -1, { 0 } };
+    r->options = o;
+    r->node.duty = NODE_PAUSED;
+    if (o->sockets) {
+        r->listeners = *o->sockets;
+        *o->sockets = (struct listeners){ NULL };
+    }
+    r->takeover = takeover_new(r);
+    r->node.on_takeover = takeover_offer;
+    r->node.notify = o->notify;
     r->config = c;
     r->node.config = c;
-    r->node.reload = node_reload_new(r, source);
+    r->node.reload = node_reload_new(r, o->source);
     r->node.loop = gs_loop_new("control", gs_rng_seed_from_system());
     r->node.started_ms = r->node.loop->now_ms;
     r->node.log = log_level_new(r->node.loop, c->log.level);
@@ -509,14 +532,19 @@ running_new(struct config *c, const struct config_opts *source)
     return r;
 }
 
-#define DESCRIPTORS_MIN 48 /* for loops, listeners and state files, and some for connections */
+#define DESCRIPTORS_MIN 64 /* for loops, listeners and state files, and some for connections */
 
 static gs_err
-check_descriptors(struct gs_why *why)
+raise_descriptor_limit(struct gs_why *why)
 {
     struct rlimit l;
 
-    if (getrlimit(RLIMIT_NOFILE, &l) != 0 || l.rlim_cur >= DESCRIPTORS_MIN)
+    if (getrlimit(RLIMIT_NOFILE, &l) != 0)
+        return GS_E_OK;
+    if (l.rlim_cur < l.rlim_max &&
+        setrlimit(RLIMIT_NOFILE, &(struct rlimit){ l.rlim_max, l.rlim_max }) == 0)
+        l.rlim_cur = l.rlim_max;
+    if (l.rlim_cur >= DESCRIPTORS_MIN)
         return GS_E_OK;
     return gs_refuse(why, GS_E_IO,
                      "the limit of open files is %llu, but at least %d are needed; raise it "
@@ -526,9 +554,10 @@ check_descriptors(struct gs_why *why)
 
 /* Close the parts that were started, because their handles must leave the loop before it is
  * freed. */
-static gs_err
-abort_start(struct running *r, gs_err e)
+void
+running_fail(struct running *r, const char *why)
 {
+    (void)gs_refuse(&r->failure, GS_E_INVALID, "%s", why);
     identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
@@ -539,23 +568,23 @@ abort_start(struct running *r, gs_err e)
         admin_close(r->admin, (void (*)(void *))gs_loop_stop, r->node.loop);
     else
         gs_loop_stop(r->node.loop);
-    gs_loop_run(r->node.loop);
-    running_free(r);
-    return e;
 }
 
 gs_err
-running_start(struct config *c, const struct node_run_options *o, struct running **out,
-              struct gs_why *why)
+running_go(struct running *r, const struct handed_state *handed, struct gs_why *why)
 {
-    bool serves = c->proxy.mode == CONFIG_PROXY_ON;
+    const struct node_run_options *o = r->options;
+    bool serves = r->config->proxy.mode == CONFIG_PROXY_ON;
     uint32_t workers = serves ? o->workers : 1;
-    struct running *r = running_new(c, o->source);
     gs_err e;
 
-    if ((e = start_store(r, workers, why)) != GS_E_OK || (e = start_admin(r, why)) != GS_E_OK ||
-        (serves && (e = start_proxy(r, workers, o->one_thread, why)) != GS_E_OK))
-        return abort_start(r, e);
+    if ((e = start_store(r, workers, handed, why)) != GS_E_OK ||
+        (e = listeners_finish(&r->listeners, workers, why)) != GS_E_OK)
+        return e;
+    start_admin(r);
+    admin_pause(r->admin, NULL, NULL);
+    if (serves && (e = start_proxy(r, workers, o->one_thread, why)) != GS_E_OK)
+        return e;
     if (o->faults)
         allow_faults(r);
     start_gossip(r, o->one_thread);
@@ -565,26 +594,77 @@ running_start(struct config *c, const struct node_run_options *o, struct running
      * back. */
     persist_save(r->node.persist, NULL);
     start_watching(r);
+    if (handed)
+        node_reload_taken_over(r->node.reload, &handed->former);
     report_started(r, serves ? workers : 0);
     if (serves)
-        warn_identity_off(c);
-    *out = r;
+        warn_identity_off(r->config);
     return GS_E_OK;
+}
+
+void
+running_commit(struct running *r, enum supervisor_state state)
+{
+    if (!gs_fsm_is(&r->stop.fsm, STOP_NOT))
+        return;
+    r->node.duty = NODE_ACTIVE;
+    admin_resume(r->admin);
+    if (r->node.proxy)
+        proxy_accept(r->node.proxy,
+                     state == SUPERVISOR_RUNNING ? PROXY_ACCEPT_ALL : PROXY_ACCEPT_NODES);
+    node_services_accept(&r->node);
+    gs_file_lock_note(r->lock_fd, r->config->admin.socket);
+    listeners_commit(&r->listeners, r->node.notify);
+    supervisor_start(&r->supervisor, &r->node, state);
+    if (r->options->started)
+        r->options->started(r->options->arg);
+}
+
+static gs_err
+start_alone(struct running *r, struct gs_why *why)
+{
+    gs_err e;
+
+    if ((e = node_dir_open(r->config->state_dir, &r->lock_fd, why)) == GS_E_OK &&
+        (e = running_prepare(r, why)) == GS_E_OK && (e = running_go(r, NULL, why)) == GS_E_OK)
+        running_commit(r, SUPERVISOR_STARTING);
+    return e;
+}
+
+gs_err
+running_start(struct config *c, const struct node_run_options *o, struct running **out,
+              struct gs_why *why)
+{
+    struct running *r = running_new(c, o);
+    gs_err e = o->take_over ? takeover_ask(r->takeover, why) : GS_E_NOT_FOUND;
+
+    if (e == GS_E_NOT_FOUND)
+        e = start_alone(r, why);
+    if (e == GS_E_OK) {
+        *out = r;
+        return e;
+    }
+    running_fail(r, why->text);
+    gs_loop_run(r->node.loop);
+    running_free(r);
+    return e;
 }
 
 gs_err
 node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
 {
     struct running *r;
-    gs_err e = check_descriptors(why);
+    gs_err e = raise_descriptor_limit(why);
     bool again = e == GS_E_OK;
 
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN); /* above a file size limit, write() fails instead */
     while (again && (e = running_start(c, o, &r, why)) == GS_E_OK) {
-        gs_trim();
         gs_loop_run(r->node.loop);
-        LOG_INFO("node.stopped", "node=%s", c->node);
+        if (r->failure.text[0])
+            e = gs_refuse(why, GS_E_INVALID, "%s", r->failure.text);
+        else if (r->node.duty != NODE_RETIRED)
+            LOG_INFO("node.stopped", "node=%s", c->node);
         again = r->stop.again;
         running_free(r);
     }

@@ -14,6 +14,11 @@ struct node_run_options {
     bool one_thread;                  /* run everything on one loop; workers must be 1 */
     bool faults;                      /* allow `gossamer debug block` (mesh/node/faults.h) */
     const struct config_opts *source; /* how the configuration was read, for reloads */
+    bool take_over; /* replace the process that runs on state_dir, if there is one */
+    struct notify *notify;
+    struct listeners *sockets;  /* that exist already; the node takes them. NULL: none */
+    void (*started)(void *arg); /* the node runs, and no other process does; may be NULL */
+    void *arg;
 };
 
 /* Returns when the node has stopped. Reloads change *c. Returns GS_E_OK, or an error if the node

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include <gossamer/log.h>
+#include <gossamer/listener.h>
 #include <gossamer/work.h>
 
 #include "mesh/api/confirm.h"
@@ -30,16 +31,20 @@
 #include "mesh/node/reload.h"
 #include "mesh/node/running.h"
 #include "mesh/host/notify.h"
+#include "mesh/node/services.h"
+#include "mesh/node_run.h"
+#include "mesh/takeover/takeover.h"
 
 #define NOTICE_POLL_MS 20
-#define AGAIN_DRAIN_MS 1000 /* new connections are refused meanwhile */
+#define AGAIN_DRAIN_MS 1000  /* new connections wait meanwhile */
+#define STOP_MARGIN_MS 15000 /* for all steps but the drain */
 
 static const char *const stop_names[] = { "NOT",     "ANNOUNCING", "DRAINING", "LEAVING", "SAVING",
                                           "CLOSING", "RESTARTING", "ENDING",   "ENDED" };
 static const uint32_t stop_moves[] = {
-    [STOP_NOT] = GS_FSM_BIT(STOP_ANNOUNCING),
+    [STOP_NOT] = GS_FSM_BIT(STOP_ANNOUNCING) | GS_FSM_BIT(STOP_DRAINING),
     [STOP_ANNOUNCING] = GS_FSM_BIT(STOP_DRAINING),
-    [STOP_DRAINING] = GS_FSM_BIT(STOP_LEAVING) | GS_FSM_BIT(STOP_SAVING),
+    [STOP_DRAINING] = GS_FSM_BIT(STOP_LEAVING) | GS_FSM_BIT(STOP_SAVING) | GS_FSM_BIT(STOP_CLOSING),
     [STOP_LEAVING] = GS_FSM_BIT(STOP_SAVING),
     [STOP_SAVING] = GS_FSM_BIT(STOP_CLOSING),
     [STOP_CLOSING] = GS_FSM_BIT(STOP_RESTARTING) | GS_FSM_BIT(STOP_ENDING),
@@ -152,7 +157,7 @@ on_admin_closed(void *arg)
     struct running *r = arg;
 
     r->admin = NULL;
-    if (r->stop.leaving) {
+    if (r->stop.leaving || r->node.duty == NODE_RETIRED) {
         end(r);
         return;
     }
@@ -179,11 +184,10 @@ save(struct running *r)
 /* ---- requests ---- */
 
 static void
-on_drained(void *arg)
+on_all_drained(struct running *r)
 {
-    struct running *r = arg;
-
-    LOG_INFO("node.drained", "node=%s refused=%" PRIu64 " ms=%" PRIu64, r->node.config->node,
+    LOG_INFO(r->node.duty == NODE_RETIRED ? "takeover.drained" : "node.drained",
+             "node=%s refused=%" PRIu64 " ms=%" PRIu64, r->node.config->node,
              node_proxy_refused(r->proxy) - r->stop.refused_before,
              r->node.loop->now_ms - r->stop.begun_ms);
     gs_loop_disarm(r->node.loop, &r->stop.cut);
@@ -192,8 +196,9 @@ on_drained(void *arg)
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
     suspect_hints_close(r->suspect_hints);
-    node_records_workers_gone(r->node.records);
-    if (r->stop.leaving) {
+    if (r->node.duty == NODE_RETIRED) {
+        on_saved(r);
+    } else if (r->stop.leaving) {
         gs_fsm_move(&r->stop.fsm, STOP_LEAVING);
         announce_stop(r);
     } else {
@@ -201,14 +206,35 @@ on_drained(void *arg)
     }
 }
 
+/* A service manager kills the old processes when this one exits, so wait for them. */
+static void
+on_drained(void *arg)
+{
+    struct running *r = arg;
+
+    takeover_close(r->takeover, on_all_drained);
+}
+
+static void
+on_hand_over(void *arg, int fd, const char *tunnel)
+{
+    takeover_pass(((struct running *)arg)->takeover, fd, tunnel);
+}
+
 static void
 drain(struct running *r)
 {
+    struct proxy_drain_events events = { r->node.loop, on_drained, on_hand_over, r };
+    struct listeners *kept = r->stop.again ? r->options->sockets : NULL;
+    enum proxy_end how = PROXY_CLOSE;
+
+    if (r->node.duty == NODE_RETIRED)
+        how = PROXY_RETIRE;
+    else if (kept || listeners_are_stored(&r->listeners))
+        how = PROXY_RELEASE;
     gs_fsm_move(&r->stop.fsm, STOP_DRAINING);
-    if (r->proxy)
-        node_proxy_drain(r->proxy, on_drained, r);
-    else
-        on_drained(r);
+    listeners_close(&r->listeners, kept);
+    node_proxy_drain(&r->node, how, &events);
 }
 
 static void
@@ -225,20 +251,33 @@ on_announced(void *arg)
 }
 
 static void
+stop_watching(struct running *r)
+{
+    struct node *n = &r->node;
+
+    r->stop.begun_ms = n->loop->now_ms;
+    r->stop.refused_before = node_proxy_refused(r->proxy);
+    supervisor_stop(&r->supervisor);
+    location_stop(n->location);
+    collisions_stop(n);
+    node_reload_stop(n->reload);
+    confirm_answer(n); /* ends the requests that wait */
+}
+
+static void
 begin(struct running *r)
 {
     struct node *n = &r->node;
 
+    takeover_stop(r->takeover);
     gs_fsm_move(&n->phase, NODE_DRAINING); /* /ready reports this */
     gs_fsm_move(&r->stop.fsm, STOP_ANNOUNCING);
-    r->stop.begun_ms = n->loop->now_ms;
-    r->stop.refused_before = node_proxy_refused(r->proxy);
     if (!r->stop.again)
-        notify_send("STOPPING=1\nSTATUS=draining: waiting for requests in flight");
-    location_stop(n->location);
-    collisions_stop(n);
-    node_reload_stop(n->reload);
-    confirm_answer(n); /* requests that wait get the state "stopping" */
+        notify_send(n->notify,
+                    "STOPPING=1\nSTATUS=draining: waiting for requests in "
+                    "flight\nEXTEND_TIMEOUT_USEC=%" PRIu64,
+                    (n->config->timeouts.drain_ms + STOP_MARGIN_MS) * 1000);
+    stop_watching(r);
     model_set_draining(n->model);
     if (n->collisions.id_lost) { /* other nodes do not hear this one */
         drain(r);
@@ -262,10 +301,44 @@ node_leave(struct node *n, void (*left)(void *arg), void *arg)
     begin(r);
 }
 
+void
+node_stop_retire(struct running *r, uint64_t limit_ms)
+{
+    struct node *n = &r->node;
+
+    n->duty = NODE_RETIRED;
+    stop_watching(r);
+    node_services_unwatch(n);
+    identity_retire(n->identity);
+    model_set_published(n->model, false);
+    admin_release(r->admin);
+    listeners_get(&r->listeners, LISTENER_ADMIN_UNIX)->removes_path = false;
+    gs_fd_close(r->lock_fd);
+    r->lock_fd = -1;
+    if (limit_ms > 0)
+        gs_loop_arm(n->loop, &r->stop.cut, limit_ms);
+    drain(r);
+}
+
+void
+node_stop_limit(struct running *r)
+{
+    node_proxy_escalate(&r->node, PROXY_RELEASE);
+}
+
+static void
+cut_requests(struct running *r)
+{
+    if (gs_fsm_is(&r->stop.fsm, STOP_DRAINING))
+        node_proxy_escalate(&r->node, PROXY_ABORT);
+    if (r->node.duty != NODE_RETIRED) /* else connections may still be on their way */
+        takeover_abort(r->takeover);
+}
+
 static void
 on_cut(struct gs_timer *t)
 {
-    node_proxy_force_stop(GS_CONTAINER(t, struct running, stop.cut)->proxy);
+    cut_requests(GS_CONTAINER(t, struct running, stop.cut));
 }
 
 void
@@ -289,8 +362,7 @@ force_stop(struct running *r, int signum)
         r->stop.announce = NULL;
         drain(r);
     }
-    if (gs_fsm_is(&r->stop.fsm, STOP_DRAINING) && r->proxy)
-        node_proxy_force_stop(r->proxy);
+    cut_requests(r);
 }
 
 void
@@ -303,6 +375,8 @@ node_stop_on_signal(void *arg, int signum)
     if (r->stop.signals == 1 && gs_fsm_is(&r->stop.fsm, STOP_NOT)) {
         LOG_INFO("node.draining", "signal=%d", signum);
         begin(r);
+    } else if (r->stop.signals == 1 && r->node.duty == NODE_RETIRED) {
+        node_stop_limit(r);
     } else if (r->stop.signals == 2) {
         force_stop(r, signum);
     } else if (r->stop.signals > 2) {

@@ -68,6 +68,8 @@ void mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer 
 void mesh_in_lost(struct mesh_in *in);     /* a connection has ended at the gate */
 void mesh_in_on_trust(struct mesh_in *in); /* like mesh_out_on_trust() */
 void mesh_in_drain(struct mesh_in *in);    /* send GOAWAY; the peers finish their streams */
+/* The same, but finish handshakes, and serve streams that cross the GOAWAY. */
+void mesh_in_retire(struct mesh_in *in);
 void mesh_in_abort(struct mesh_in *in);
 void mesh_in_list_holders(struct mesh_in *in); /* calls budget_add_holder() */
 bool mesh_in_empty(const struct mesh_in *in);

@@ -29,7 +29,7 @@ struct mesh_in {
     struct gs_timer sweep;
     _Atomic uint64_t connections; /* written by this worker and the one that listens */
     _Atomic uint64_t streams;     /* written only by this worker */
-    bool draining;
+    enum { IN_OPEN, IN_RETIRING, IN_DRAINING } state;
     struct handoff handoff;
 };
 
@@ -277,7 +277,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     struct worker *w = in->worker;
     struct in_stream *is;
 
-    if (in->draining || !proxy_is_ready(w->proxy) || is_expired(l)) {
+    if (in->state == IN_DRAINING || !proxy_is_ready(w->proxy) || is_expired(l)) {
         counter_add(&w->counters.mesh_not_ready, 1);
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
         return;
@@ -428,7 +428,7 @@ on_sweep(struct gs_timer *t)
 
         GS_DEBUG_ASSERT((mux_check(l->mux), true));
         l->places.cancelled = 0;
-        mux_sweep(l->mux, in->draining ? 0 : MUX_SERVER_IDLE_MS, head_ms);
+        mux_sweep(l->mux, in->state == IN_DRAINING ? 0 : MUX_SERVER_IDLE_MS, head_ms);
     }
     mesh_in_on_trust(in); /* certificates expire */
     if (!gs_list_empty(&in->links))
@@ -476,7 +476,7 @@ mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer
     struct worker *w = in->worker;
     struct in_link *l = gs_zalloc(sizeof(*l) + peer->principal.len);
 
-    GS_ASSERT(!in->draining);
+    GS_ASSERT(in->state != IN_DRAINING);
     l->in = in;
     l->peer = *peer;
     if (peer->principal.len > 0)
@@ -496,6 +496,8 @@ mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer
     counter_add(&w->counters.mesh_open, 1);
     gs_block_pool_charge(&w->loop->blocks, &l->charged, l->member ? 0 : BUDGET_LINK_BYTES);
     limit_links(in, l);
+    if (in->state == IN_RETIRING)
+        mux_retire(l->mux);
     if (!gs_timer_armed(&in->sweep))
         gs_loop_arm(w->loop, &in->sweep, MESH_SWEEP_MS);
 }
@@ -506,7 +508,7 @@ start_connection(struct mesh_in *in, int fd)
     struct stream *s;
 
     GS_ASSERT(fd >= 0);
-    if (in->draining) {
+    if (in->state == IN_DRAINING) {
         discard(in, fd);
         return;
     }
@@ -607,10 +609,21 @@ void
 mesh_in_drain(struct mesh_in *in)
 {
     mesh_in_take(in);
-    in->draining = true;
+    in->state = IN_DRAINING;
     gate_close(in->gate);
     GS_LIST_EACH(n, &in->links)
         mux_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
+    GS_LIST_EACH_SAFE(n, &in->worker->stream_conns)
+        server_conn_drain(n);
+}
+
+void
+mesh_in_retire(struct mesh_in *in)
+{
+    mesh_in_take(in);
+    in->state = IN_RETIRING;
+    GS_LIST_EACH(n, &in->links)
+        mux_retire(GS_LIST_ENTRY(n, struct in_link, link)->mux);
 }
 
 void

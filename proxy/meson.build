@@ -52,6 +52,7 @@ proxy_sources = files(
     'exchange.c',
     'gate.c',
     'inbound.c',
+    'inbox.c',
     'mesh_call.c',
     'mesh_in.c',
     'mirror.c',

@@ -17,8 +17,8 @@ struct proxy {
     struct proxy_options opts;
     struct gs_addr *outbound; /* the bound addresses, by caller */
     struct gs_addr inbound;
-    int *fds; /* listening sockets: for each caller one per worker; then one for other nodes */
     _Atomic bool ready;
+    _Atomic enum proxy_accept accepting;
     pthread_mutex_t trust_lock;
     struct trust *trust;
     pthread_mutex_t hints_lock;
@@ -34,83 +34,16 @@ struct proxy {
     pthread_t threads[WORKERS_MAX];
     _Atomic uint32_t running;
     struct gs_wake *done_wake;
-    void (*done)(void *arg);
-    void *done_arg;
-    bool joined;
+    struct proxy_drain_events drain;
+    enum proxy_end first_end;
+    _Atomic enum proxy_end end;
+    struct gs_wake *leaving_wake;
+    struct inbox leaving; /* connections for the next process */
+    uint32_t adopted;     /* connections of the last one */
     struct coolings coolings;
     struct caller_users users;
     struct taps taps;
 };
-
-/* Open one listening socket per worker. First bind without SO_REUSEPORT to check that the port is
- * free: otherwise a second process of the same user could share it unnoticed. On failure, some of
- * `fds` may be open; the others are -1. */
-static gs_err
-bind_shared(const struct gs_addr *addr, uint32_t n, int fds[], struct gs_addr *bound,
-            struct gs_why *why)
-{
-    gs_err e;
-
-    fds[0] = gs_listen_tcp(addr, false, why);
-    if (fds[0] < 0)
-        return GS_E_IN_USE;
-    e = gs_listen_addr(fds[0], bound);
-    if (e != GS_E_OK || n == 1)
-        return e;
-    gs_fd_close(fds[0]);
-    fds[0] = -1;
-    for (uint32_t i = 0; i < n; i++) {
-        fds[i] = gs_listen_tcp(bound, true, why);
-        if (fds[i] < 0)
-            return GS_E_IN_USE;
-    }
-    return GS_E_OK;
-}
-
-static uint32_t
-fd_count(const struct proxy *p)
-{
-    return p->opts.caller_count * p->opts.workers + 1;
-}
-
-static gs_err
-bind_all(struct proxy *p, struct gs_why *why)
-{
-    const struct proxy_options *o = &p->opts;
-    uint32_t last = fd_count(p) - 1;
-    gs_err e = GS_E_OK;
-
-    for (uint32_t i = 0; i <= last; i++)
-        p->fds[i] = -1;
-    for (uint32_t i = 0; i < o->caller_count && e == GS_E_OK; i++)
-        e = bind_shared(&o->callers[i].outbound, o->workers, &p->fds[i * o->workers],
-                        &p->outbound[i], why);
-    if (e == GS_E_OK && o->inbound.family != 0)
-        e = bind_shared(&o->inbound, 1, &p->fds[last], &p->inbound, why);
-    for (uint32_t i = 0; i <= last && e != GS_E_OK; i++) {
-        if (p->fds[i] >= 0)
-            gs_fd_close(p->fds[i]);
-    }
-    return e;
-}
-
-static void
-start_worker(struct proxy *p, uint32_t index)
-{
-    const struct proxy_options *o = &p->opts;
-    int *mine = gs_calloc(o->caller_count, sizeof(*mine));
-
-    for (uint32_t i = 0; i < o->caller_count; i++)
-        mine[i] = p->fds[i * o->workers + index];
-    p->workers[index] = worker_new(
-        p, o, index,
-        &(struct worker_fds){ .callers = mine,
-                              .mesh = index == 0 ? p->fds[fd_count(p) - 1] : -1,
-                              .calls_in = o->control_fds ? o->control_fds[index] : -1,
-                              .calls_out =
-                                  o->control_fds && index == 0 ? o->control_fds[o->workers] : -1 });
-    gs_free(mine);
-}
 
 static void
 free_parts(struct proxy *p)
@@ -120,7 +53,7 @@ free_parts(struct proxy *p)
     gs_free(p->usages);
     rate_free(p->rates);
     gs_free(p->outbound);
-    gs_free(p->fds);
+    inbox_fini(&p->leaving);
     taps_fini(&p->taps);
     trust_unref(p->trust);
     (void)pthread_mutex_destroy(&p->trust_lock);
@@ -141,18 +74,33 @@ thread_main(void *arg)
 static void
 wake_worker(void *arg, uint32_t index)
 {
-    struct proxy *p = arg;
-    struct worker *w = p->workers[index];
-
-    if (w && w->wake)
-        gs_wake_send(w->wake);
+    worker_wake(((struct proxy *)arg)->workers[index]);
 }
 
-gs_err
-proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *why)
+static void
+wake_workers(struct proxy *p)
+{
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        worker_wake(p->workers[i]);
+}
+
+static void
+read_addresses(struct proxy *p)
+{
+    const struct proxy_options *o = &p->opts;
+
+    GS_ASSERT(gs_listen_addr(o->inbound_fd, &p->inbound) == GS_E_OK);
+    for (const struct proxy_listener *l = o->listeners; l < o->listeners + o->listener_count; l++) {
+        p->outbound[l->caller] = o->callers[l->caller].outbound;
+        if (p->outbound[l->caller].port == 0)
+            GS_ASSERT(gs_listen_addr(l->fd, &p->outbound[l->caller]) == GS_E_OK);
+    }
+}
+
+struct proxy *
+proxy_new(const struct proxy_options *o)
 {
     struct proxy *p = gs_zalloc(sizeof(*p));
-    gs_err e;
 
     GS_ASSERT(o->caller_count > 0);
     GS_ASSERT(o->workers > 0);
@@ -165,27 +113,50 @@ proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *wh
     (void)pthread_mutex_init(&p->trust_lock, NULL);
     (void)pthread_mutex_init(&p->hints_lock, NULL);
     p->outbound = gs_calloc(o->caller_count, sizeof(*p->outbound));
-    p->fds = gs_calloc(fd_count(p), sizeof(*p->fds));
+    inbox_init(&p->leaving);
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));
     p->rates = rate_new(o->seed);
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);
-    e = bind_all(p, why);
-    if (e != GS_E_OK) {
-        for (uint32_t i = 0; o->control_fds && i <= o->workers; i++)
-            gs_fd_close(o->control_fds[i]);
-        free_parts(p);
-        return e;
-    }
+    read_addresses(p);
     for (uint32_t i = 0; i < o->workers; i++)
-        start_worker(p, i);
+        p->workers[i] = worker_new(p, &p->opts, i);
     p->opts.control_fds = NULL; /* owned by the workers now */
+    p->opts.listeners = NULL;
     atomic_store(&p->running, o->workers);
     snapshot_hub_on_publish(o->hub, wake_worker, p);
-    for (uint32_t i = 0; i < o->workers && !o->shared; i++)
+    return p;
+}
+
+void
+proxy_start(struct proxy *p)
+{
+    for (uint32_t i = 0; i < p->opts.workers && !p->opts.shared; i++)
         gs_thread_start(&p->threads[i], thread_main, p->workers[i]);
-    *out = p;
-    return GS_E_OK;
+}
+
+void
+proxy_accept(struct proxy *p, enum proxy_accept whose)
+{
+    if (atomic_exchange(&p->accepting, whose) != whose)
+        wake_workers(p);
+}
+
+enum proxy_accept
+proxy_accepting(const struct proxy *p)
+{
+    return atomic_load(&p->accepting);
+}
+
+bool
+proxy_is_alive(struct proxy *p)
+{
+    bool alive = true;
+
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        alive = !atomic_exchange(&p->workers[i]->pinged, true) && alive;
+    wake_workers(p);
+    return alive || p->drain.done; /* some have stopped */
 }
 
 const struct caller *
@@ -213,8 +184,6 @@ void
 proxy_set_ready(struct proxy *p, bool ready)
 {
     atomic_store_explicit(&p->ready, ready, memory_order_release);
-    for (uint32_t i = 0; i < p->opts.workers; i++)
-        wake_worker(p, i); /* they may have delayed accepting */
 }
 
 void
@@ -226,8 +195,7 @@ proxy_set_trust(struct proxy *p, struct trust *t)
     p->trust = trust_ref(t);
     (void)pthread_mutex_unlock(&p->trust_lock);
     trust_unref(former);
-    for (uint32_t i = 0; i < p->opts.workers; i++)
-        worker_wake(p->workers[i]);
+    wake_workers(p);
 }
 
 struct trust *
@@ -374,6 +342,44 @@ proxy_mesh_release(struct proxy *p)
     GS_ASSERT(before > 0);
 }
 
+/* ---- connections of other processes ---- */
+
+void
+proxy_adopt(struct proxy *p, int fd, const char *tunnel)
+{
+    struct worker *w = p->workers[p->adopted++ % p->opts.workers];
+    struct gs_addr to;
+    bool connected = gs_listen_addr(fd, &to) == GS_E_OK;
+
+    GS_ASSERT(!p->drain.done);
+    for (uint32_t i = 0; connected && i < p->opts.caller_count; i++) {
+        if (gs_addr_covers(&p->outbound[i], &to)) {
+            inbox_put(&w->adopted, fd, i, tunnel);
+            worker_wake(w);
+            return;
+        }
+    }
+    gs_fd_close(fd);
+}
+
+void
+proxy_hand_over(struct proxy *p, int fd, const char *tunnel)
+{
+    inbox_put(&p->leaving, fd, 0, tunnel);
+    gs_wake_send(p->leaving_wake);
+}
+
+static void
+on_leaving(void *arg)
+{
+    struct proxy *p = arg;
+
+    for (struct inbox_item *c; (c = inbox_take(&p->leaving)); gs_free(c))
+        p->drain.hand_over(p->drain.arg, c->fd, c->tunnel);
+}
+
+/* ---- ending ---- */
+
 void
 proxy_worker_stopped(struct proxy *p)
 {
@@ -386,19 +392,22 @@ on_all_stopped(void *arg)
 {
     struct proxy *p = arg;
 
+    on_leaving(p);
+    gs_wake_close(p->leaving_wake);
     gs_wake_close(p->done_wake);
-    p->done_wake = NULL;
-    p->done(p->done_arg);
+    snapshot_hub_on_publish(p->opts.hub, NULL, NULL);
+    p->drain.done(p->drain.arg);
 }
 
 void
-proxy_drain(struct proxy *p, struct gs_loop *loop, void (*done)(void *arg), void *arg)
+proxy_drain(struct proxy *p, enum proxy_end how, const struct proxy_drain_events *events)
 {
-    GS_ASSERT(!p->done);
-    p->done = done;
-    p->done_arg = arg;
-    p->done_wake = gs_wake_new(loop, on_all_stopped, p);
-    snapshot_hub_on_publish(p->opts.hub, NULL, NULL);
+    GS_ASSERT(!p->drain.done);
+    p->drain = *events;
+    p->done_wake = gs_wake_new(events->loop, on_all_stopped, p);
+    p->leaving_wake = gs_wake_new(events->loop, on_leaving, p);
+    p->first_end = how;
+    atomic_store(&p->end, how);
     worker_drain(p->workers[0]);
 }
 
@@ -411,11 +420,19 @@ proxy_drain_others(struct proxy *p)
 }
 
 void
-proxy_force_stop(struct proxy *p)
+proxy_escalate(struct proxy *p, enum proxy_end how)
 {
-    GS_ASSERT(p->done);
-    for (uint32_t i = 0; i < p->opts.workers; i++)
-        worker_force_stop(p->workers[i]);
+    GS_ASSERT(p->drain.done);
+    if (how <= atomic_load(&p->end))
+        return;
+    atomic_store(&p->end, how);
+    wake_workers(p);
+}
+
+enum proxy_end
+proxy_next_end(const struct proxy *p, enum proxy_end current)
+{
+    return current == PROXY_RUN ? p->first_end : atomic_load(&p->end);
 }
 
 void

@@ -4,7 +4,7 @@
  *   outbound port ─▶ server_accept ─▶ outbound_begin
  *   mesh listener ─▶ mesh_in of the worker with the fewest streams
  *
- *   drain: accept the waiting connections ─▶ close the listeners, send GOAWAY to other nodes
+ *   drain: close port 4143, send GOAWAY to other nodes ─▶ close the other listeners (see proxy_end)
  *          ─▶ exchanges finish ─▶ close idle connections ─▶ stop when nothing is open */
 #include "proxy/worker.h"
 
@@ -101,25 +101,51 @@ worker_host(struct worker *w, uint32_t id)
 
 /* ---- clients ---- */
 
-static void
-on_accepted(void *arg, int fd)
+/* NULL: the connection was closed. */
+static struct server_conn *
+serve(struct outbound_port *port, int fd)
 {
-    struct outbound_port *outbound_port = arg;
-    struct worker *w = outbound_port->worker;
+    struct worker *w = port->worker;
+    struct server_conn *c;
 
     if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) >=
             CONNECTIONS_MAX &&
         !server_evict(&w->conns, NULL)) {
         counter_add(&w->counters.connections_refused, 1);
         gs_fd_close(fd);
-        return;
+        return NULL;
     }
-    if (!server_accept(w->loop, fd, &outbound_port->opts, &w->conns))
-        return;
+    c = server_accept(w->loop, fd, &port->opts, &w->conns);
+    if (!c)
+        return NULL;
     counter_add(&w->counters.connections_total, 1);
     counter_add(&w->counters.connections_open, 1);
     if (!gs_timer_armed(&w->sample_timer))
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
+    return c;
+}
+
+static void
+on_accepted(void *port, int fd)
+{
+    (void)serve(port, fd);
+}
+
+static void
+take_adopted(struct worker *w)
+{
+    for (struct inbox_item *item; (item = inbox_take(&w->adopted)); gs_free(item)) {
+        struct server_conn *c = serve(&w->ports[item->caller], item->fd);
+
+        if (c)
+            server_conn_resume(c, item->tunnel);
+    }
+}
+
+static void
+on_hand_over(struct http_handler *h, int fd, const char *tunnel)
+{
+    proxy_hand_over(GS_CONTAINER(h, struct outbound_port, handler)->worker->proxy, fd, tunnel);
 }
 
 static void
@@ -146,7 +172,37 @@ on_mesh_out_of_descriptors(void *arg)
     (void)server_evict(&w->conns, NULL);
 }
 
+/* After this time, waiting connections are accepted anyway. A node that is not ready responds with
+ * the reason. */
+#define ACCEPT_DELAY_MAX_MS (READY_WAIT_MS + 500)
+
+static void
+start_accepting(struct worker *w, enum proxy_accept whose)
+{
+    if (whose >= PROXY_ACCEPT_NODES && w->mesh_listener)
+        gs_listener_resume(w->mesh_listener);
+    if (whose < PROXY_ACCEPT_ALL)
+        return;
+    gs_loop_disarm(w->loop, &w->accept_timer);
+    for (size_t i = 0; i < w->sockets.count; i++) {
+        struct outbound_socket *s = &w->sockets.items[i];
+        struct gs_listener_events events = { on_accepted, on_out_of_descriptors,
+                                             &w->ports[s->caller], DESCRIPTORS_KEPT };
+
+        if (!s->listener)
+            s->listener = gs_listener_new(w->loop, s->fd, &events);
+    }
+}
+
+static void
+on_accept_timer(struct gs_timer *t)
+{
+    start_accepting(GS_CONTAINER(t, struct worker, accept_timer), PROXY_ACCEPT_ALL);
+}
+
 /* ---- drain ---- */
+
+#define RETIRE_GRACE_MS 5000 /* for other nodes to move to the next process */
 
 static void
 worker_stop(struct worker *w)
@@ -157,6 +213,8 @@ worker_stop(struct worker *w)
     GS_ASSERT(gs_list_empty(&w->conns));
     w->stopped = true;
     budget_stop(w);
+    mesh_in_drain(w->mesh_in);
+    gs_loop_disarm(w->loop, &w->retire_timer);
     gs_loop_disarm(w->loop, &w->drain_timer);
     gs_loop_disarm(w->loop, &w->sample_timer);
     pthread_mutex_lock(&w->wake_lock);
@@ -165,14 +223,53 @@ worker_stop(struct worker *w)
     pthread_mutex_unlock(&w->wake_lock);
     if (!w->opts->shared)
         gs_loop_stop(w->loop);
+    snapshot_leave(w->opts->hub, w->index);
     proxy_worker_stopped(w->proxy);
+}
+
+static void
+close_callers(struct worker *w)
+{
+    if (w->draining)
+        return;
+    start_accepting(w, PROXY_ACCEPT_ALL);
+    for (size_t i = 0; i < w->sockets.count; i++) {
+        if (w->end == PROXY_CLOSE)
+            gs_listener_accept_waiting(w->sockets.items[i].listener);
+        gs_listener_close(w->sockets.items[i].listener);
+    }
+    w->sockets.count = 0;
+    w->draining = true;
+    reach_stop(w->reach);
+    GS_LIST_EACH_SAFE(n, &w->conns) {
+        if (w->end == PROXY_RETIRE)
+            server_conn_hand_over(n);
+        else
+            server_conn_drain(n);
+    }
+    mirror_drop_all(w, REASON_DRAINING);
+}
+
+/* Is a connection left that was open when the drain began? Those come first in the list. */
+static bool
+has_older_conns(struct worker *w)
+{
+    GS_LIST_EACH(n, &w->conns) {
+        if (server_conn_is_draining(n))
+            return true;
+    }
+    return !gs_list_empty(&w->stream_conns);
 }
 
 void
 worker_conn_closed(struct worker *w)
 {
+    if (w->end == PROXY_CLOSE && !w->draining && !has_older_conns(w))
+        close_callers(w);
     if (!w->draining || w->stopped || !gs_list_empty(&w->conns) || !gs_list_empty(&w->stream_conns))
         return;
+    if (gs_timer_armed(&w->retire_timer) && !mesh_in_empty(w->mesh_in))
+        return; /* more requests may arrive */
     pool_close(w->pool);
     if (!pool_empty(w->pool) || w->egress_count > 0 || !dial_cache_close(w->dial_cache))
         return;
@@ -189,7 +286,10 @@ abort_connections(struct worker *w)
 {
     LOG_WARN("drain.cut", "worker=%u connections=%" PRIu64, w->index,
              atomic_load(&w->counters.connections_open));
+    w->end = PROXY_ABORT;
     gs_loop_disarm(w->loop, &w->drain_timer);
+    mesh_in_drain(w->mesh_in);
+    close_callers(w);
     GS_LIST_EACH_SAFE(n, &w->conns)
         server_conn_abort(n);
     GS_LIST_EACH_SAFE(n, &w->stream_conns)
@@ -204,68 +304,48 @@ on_drain_timer(struct gs_timer *t)
     abort_connections(GS_CONTAINER(t, struct worker, drain_timer));
 }
 
-/* Until this node has the mesh's policy, connections wait in the listen backlog. After this time
- * they are accepted anyway, and get a response with the reason. */
-#define ACCEPT_DELAY_MAX_MS (READY_WAIT_MS + 500)
-
 static void
-accept_callers(struct worker *w)
+on_retire_timer(struct gs_timer *t)
 {
-    gs_loop_disarm(w->loop, &w->accept_timer);
-    for (uint32_t i = 0; i < w->opts->caller_count; i++) {
-        struct outbound_port *port = &w->ports[i];
+    struct worker *w = GS_CONTAINER(t, struct worker, retire_timer);
 
-        if (!port->listener)
-            port->listener =
-                gs_listener_new(w->loop, port->fd,
-                                &(struct gs_listener_events){ on_accepted, on_out_of_descriptors,
-                                                              port, DESCRIPTORS_KEPT });
-    }
+    mesh_in_drain(w->mesh_in);
+    worker_conn_closed(w);
 }
 
 static void
-on_accept_timer(struct gs_timer *t)
+close_inbound(struct worker *w)
 {
-    accept_callers(GS_CONTAINER(t, struct worker, accept_timer));
-}
-
-static void
-close_listeners(struct worker *w)
-{
-    accept_callers(w);
-    for (uint32_t i = 0; i < w->opts->caller_count; i++) {
-        gs_listener_accept_waiting(w->ports[i].listener); /* their handshake is complete */
-        gs_listener_close(w->ports[i].listener);
-        w->ports[i].listener = NULL;
-    }
     if (!w->mesh_listener)
         return;
-    gs_listener_accept_waiting(w->mesh_listener);
+    if (w->end != PROXY_RETIRE)
+        gs_listener_accept_waiting(w->mesh_listener);
     gs_listener_close(w->mesh_listener);
     w->mesh_listener = NULL;
+    proxy_drain_others(w->proxy); /* they get no more connections from this one */
+    mesh_calls_stop_outgoing(w->mesh_calls);
 }
 
 static void
-drain_start(struct worker *w)
+drain_start(struct worker *w, enum proxy_end how)
 {
     uint64_t drain_ms = w->root->settings.drain_ms;
 
-    if (w->draining)
-        return;
-    GS_ASSERT(!w->stopped);
-    mirror_drop_all(w, REASON_DRAINING);
-    w->draining = true;
-    reach_stop(w->reach);
-    close_listeners(w);
-    if (w->index == 0)
-        proxy_drain_others(w->proxy); /* they get no more connections from this one */
-    mesh_in_drain(w->mesh_in);
-    mesh_calls_stop_outgoing(w->mesh_calls);
-    GS_LIST_EACH_SAFE(n, &w->conns)
-        server_conn_drain(n);
-    GS_LIST_EACH_SAFE(n, &w->stream_conns)
-        server_conn_drain(n);
-    gs_loop_arm(w->loop, &w->drain_timer, drain_ms > 0 ? drain_ms : 1);
+    w->end = how;
+    close_inbound(w);
+    if (how == PROXY_ABORT) {
+        abort_connections(w);
+    } else if (how == PROXY_RETIRE) {
+        mesh_in_retire(w->mesh_in);
+        gs_loop_arm(w->loop, &w->retire_timer, RETIRE_GRACE_MS);
+    } else {
+        mesh_in_drain(w->mesh_in);
+        GS_LIST_EACH_SAFE(n, &w->conns)
+            server_conn_drain(n);
+        gs_loop_arm(w->loop, &w->drain_timer, drain_ms > 0 ? drain_ms : 1);
+    }
+    if (how != PROXY_CLOSE)
+        close_callers(w);
     worker_conn_closed(w);
 }
 
@@ -283,13 +363,6 @@ void
 worker_drain(struct worker *w)
 {
     atomic_store(&w->drain_requested, true);
-    worker_wake(w);
-}
-
-void
-worker_force_stop(struct worker *w)
-{
-    atomic_store(&w->force_stop_requested, true);
     worker_wake(w);
 }
 
@@ -330,18 +403,21 @@ static void
 on_wake(void *arg)
 {
     struct worker *w = arg;
+    /* Read first: all that the control thread did before must be visible below. */
+    enum proxy_accept whose = proxy_accepting(w->proxy);
+    bool drains = atomic_load(&w->drain_requested);
 
     if (w->stopped)
         return;
+    atomic_store(&w->pinged, false);
     adopt_newer(w);
     budget_update(w);
     mesh_in_take(w->mesh_in);
-    if (gs_timer_armed(&w->accept_timer) && proxy_is_ready(w->proxy))
-        accept_callers(w);
-    if (atomic_load(&w->drain_requested))
-        drain_start(w);
-    if (w->draining && !w->stopped && atomic_load(&w->force_stop_requested))
-        abort_connections(w);
+    take_adopted(w);
+    if (gs_timer_armed(&w->accept_timer))
+        start_accepting(w, whose);
+    while (drains && !w->stopped && proxy_next_end(w->proxy, w->end) > w->end)
+        drain_start(w, proxy_next_end(w->proxy, w->end));
 }
 
 /* ---- the handler of client connections ---- */
@@ -381,7 +457,7 @@ on_sample(struct gs_timer *t)
 }
 
 static void
-init_ports(struct worker *w, const int *fds)
+init_ports(struct worker *w)
 {
     const struct proxy_options *o = w->opts;
 
@@ -397,18 +473,17 @@ init_ports(struct worker *w, const int *fds)
                                                    .pool = w->h1,
                                                    .drain_idle_ms = DRAIN_IDLE_MS,
                                                    .via = "gossamer",
-                                                   .connect = true };
-        port->fd = fds[i];
+                                                   .connect = true,
+                                                   .hand_over = on_hand_over };
     }
-    if (!proxy_is_ready(w->proxy))
-        gs_loop_arm(w->loop, &w->accept_timer, ACCEPT_DELAY_MAX_MS);
-    else
-        accept_callers(w);
+    for (size_t i = w->index; i < o->listener_count; i += o->workers)
+        *GS_VEC_PUSH(&w->sockets) =
+            (struct outbound_socket){ o->listeners[i].caller, o->listeners[i].fd, NULL };
+    gs_loop_arm(w->loop, &w->accept_timer, ACCEPT_DELAY_MAX_MS);
 }
 
 struct worker *
-worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
-           const struct worker_fds *fds)
+worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
 {
     struct worker *w = gs_zalloc(sizeof(*w));
     static const char *const names[] = { "worker0", "worker1", "worker2", "worker3" };
@@ -447,15 +522,20 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
     gs_timer_init(&w->drain_timer, on_drain_timer);
     gs_timer_init(&w->sample_timer, on_sample);
     gs_timer_init(&w->accept_timer, on_accept_timer);
-    w->mesh_calls = mesh_calls_new(w, fds->calls_in, fds->calls_out);
-    init_ports(w, fds->callers);
+    gs_timer_init(&w->retire_timer, on_retire_timer);
+    inbox_init(&w->adopted);
+    w->mesh_calls = mesh_calls_new(w, o->control_fds ? o->control_fds[index] : -1,
+                                   o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
+    init_ports(w);
     adopt(w);
     budget_start(w);
-    if (fds->mesh >= 0)
-        w->mesh_listener = gs_listener_new(w->loop, fds->mesh,
-                                           &(struct gs_listener_events){ on_mesh_accepted,
-                                                                         on_mesh_out_of_descriptors,
-                                                                         w, DESCRIPTORS_KEPT });
+    if (index == 0) {
+        struct gs_listener_events events = { on_mesh_accepted, on_mesh_out_of_descriptors, w,
+                                             DESCRIPTORS_KEPT };
+
+        w->mesh_listener = gs_listener_new(w->loop, o->inbound_fd, &events);
+        gs_listener_pause(w->mesh_listener);
+    }
     return w;
 }
 
@@ -493,6 +573,8 @@ worker_free(struct worker *w)
     gs_free(w->endpoints);
     gs_free(w->services);
     gs_free(w->ports);
+    gs_free(w->sockets.items);
+    inbox_fini(&w->adopted);
     pthread_mutex_destroy(&w->wake_lock);
     gs_free(w);
 }

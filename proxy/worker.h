@@ -14,6 +14,7 @@
 #include "proxy/authz/counts.h"
 #include "proxy/budget.h"
 #include "proxy/callers.h"
+#include "proxy/inbox.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 #include "proxy/upstream/outlier.h"
@@ -90,8 +91,12 @@ struct outbound_port {
     uint32_t caller;
     bool exposed; /* other hosts may reach it */
     struct http_server_options opts;
+};
+
+struct outbound_socket {
+    uint32_t caller;
     int fd;                       /* owned by the listener, once there is one */
-    struct gs_listener *listener; /* NULL: not accepting yet, or closed */
+    struct gs_listener *listener; /* NULL: not accepting yet */
 };
 
 struct worker {
@@ -102,11 +107,12 @@ struct worker {
     struct snapshot *root; /* current snapshot; changes only between two events */
     struct stat_table *stats;
     struct h1_pool *h1;
-    struct outbound_port *ports; /* one per caller */
-    struct gs_list conns;        /* of clients */
-    struct gs_list stream_conns; /* streams of other nodes to local instances */
-    struct gs_list mirrors;      /* copies of requests, in flight */
-    struct gs_list admitted;     /* attempt.admitted: requests in flight to local instances */
+    struct outbound_port *ports;            /* one per caller */
+    GS_VEC(struct outbound_socket) sockets; /* empty once they are closed */
+    struct gs_list conns;                   /* of clients */
+    struct gs_list stream_conns;            /* streams of other nodes to local instances */
+    struct gs_list mirrors;                 /* copies of requests, in flight */
+    struct gs_list admitted; /* attempt.admitted: requests in flight to local instances */
     struct counts counts;
     struct budget budget;
     size_t mirror_backlog_bytes;
@@ -139,9 +145,12 @@ struct worker {
     struct gs_timer drain_timer;
     struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
     struct gs_timer sample_timer;
-    bool draining, stopped;
+    struct gs_timer retire_timer;
+    enum proxy_end end;
+    bool draining, stopped;    /* draining: the listeners of applications are closed */
     pthread_mutex_t wake_lock; /* for `wake`: other threads may use it while this one closes it */
-    _Atomic bool drain_requested, force_stop_requested;
+    _Atomic bool drain_requested, pinged;
+    struct inbox adopted;
     struct trust *trust;                   /* changes only between two events: secure.h */
     GS_VEC(char *) principals;             /* by caller; NULL: not needed yet */
     uint64_t refusal_log_ms[REASON_COUNT]; /* when secure_refused() may log the reason again */
@@ -161,16 +170,10 @@ counter_sub(_Atomic uint64_t *c, uint64_t n)
 }
 
 /* worker.c */
-struct worker_fds {          /* worker_new() takes ownership; -1: none */
-    const int *callers;      /* a listening socket for each caller */
-    int mesh;                /* listening socket for other nodes; only one worker has it */
-    int calls_in, calls_out; /* proxy_options.control_fds */
-};
-struct worker *worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index,
-                          const struct worker_fds *fds);
-void worker_wake(struct worker *w);       /* any thread */
-void worker_drain(struct worker *w);      /* any thread */
-void worker_force_stop(struct worker *w); /* any thread; while draining: close what is still open */
+/* Takes its share of the descriptors. */
+struct worker *worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index);
+void worker_wake(struct worker *w);  /* any thread */
+void worker_drain(struct worker *w); /* any thread */
 void worker_free(struct worker *w);
 struct endpoint_state *worker_endpoint(struct worker *w, const struct endpoint *e);
 struct service_state *worker_service(struct worker *w, uint32_t id);
@@ -191,6 +194,10 @@ worker_outlier_context(const struct worker *w, const struct subset *s)
 void proxy_worker_stopped(struct proxy *p);
 void proxy_drain_others(struct proxy *p); /* after the first worker has stopped listening */
 bool proxy_is_ready(const struct proxy *p);
+enum proxy_accept proxy_accepting(const struct proxy *p);
+/* How a worker should end. It never skips the value of proxy_drain(). */
+enum proxy_end proxy_next_end(const struct proxy *p, enum proxy_end current);
+void proxy_hand_over(struct proxy *p, int fd, const char *tunnel);
 struct worker *proxy_worker(const struct proxy *p, uint32_t index);
 struct rates *proxy_rates(struct proxy *p);
 struct retry_floor *proxy_retry_floors(struct proxy *p); /* SERVICES_MAX */

@@ -22,6 +22,7 @@
 
 #include <gossamer/alloc.h>
 #include <gossamer/blocked.h>
+#include <gossamer/listener.h>
 
 #include "gossip/loop/gossip_uv.h"
 
@@ -56,7 +57,7 @@ bind_error(int error)
 }
 
 gs_err
-datagrams_bind(const struct gs_addr *addr, int *out, struct gs_why *why)
+datagrams_bind(const struct gs_addr *addr, bool share, int *out, struct gs_why *why)
 {
     struct sockaddr_storage sa;
     socklen_t len = gs_addr_to_sockaddr(addr, &sa);
@@ -73,6 +74,8 @@ datagrams_bind(const struct gs_addr *addr, int *out, struct gs_why *why)
     (void)setsockopt(fd, IPPROTO_IPV6, IPV6_RECVERR, &one, sizeof(one));
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
+    if (share)
+        gs_listen_share(fd);
     if (bind(fd, (struct sockaddr *)&sa, len) == 0) {
         *out = fd;
         return GS_E_OK;

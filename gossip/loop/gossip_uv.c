@@ -34,7 +34,9 @@ enum {
 /* State of the sockets, on the gossip thread. */
 enum io_state { IO_OPEN, IO_CLOSED, IO_STATES };
 static const char *const io_names[] = { "OPEN", "CLOSED" };
-static const uint32_t io_moves[] = { [IO_OPEN] = GS_FSM_BIT(IO_CLOSED), [IO_CLOSED] = 0 };
+static const uint32_t io_moves[] = {
+    [IO_OPEN] = GS_FSM_BIT(IO_CLOSED), [IO_CLOSED] = GS_FSM_BIT(IO_OPEN)
+};
 static const struct gs_fsm_def io_def = { "gossip io", io_names, io_moves, IO_STATES };
 
 /* State of the loop, on the control thread:
@@ -84,16 +86,16 @@ struct gossip_loop {
 /* ---- sockets ---- */
 
 static gs_err
-open_both(const struct gs_addr *addr, struct gossip_sockets *out, struct gs_why *why)
+open_both(const struct gs_addr *addr, bool share, struct gossip_sockets *out, struct gs_why *why)
 {
     struct gs_addr bound = *addr;
     int udp = -1, tcp = -1;
-    gs_err e = datagrams_bind(addr, &udp, why);
+    gs_err e = datagrams_bind(addr, share, &udp, why);
 
     if (e == GS_E_OK)
         e = gs_listen_addr(udp, &bound);
     if (e == GS_E_OK) {
-        tcp = gs_listen_tcp(&bound, false, why);
+        tcp = gs_listen_tcp(&bound, share, why);
         e = tcp >= 0 ? GS_E_OK : GS_E_IN_USE;
     }
     if (e != GS_E_OK) {
@@ -108,12 +110,19 @@ open_both(const struct gs_addr *addr, struct gossip_sockets *out, struct gs_why 
 gs_err
 gossip_sockets_open(const struct gs_addr *bind, struct gossip_sockets *out, struct gs_why *why)
 {
-    gs_err e = open_both(bind, out, why);
+    gs_err e = open_both(bind, false, out, why);
 
     /* The kernel chose a port that is free for UDP, but it may be in use for TCP. */
     for (int i = 1; e == GS_E_IN_USE && bind->port == 0 && i < PORT_TRIES; i++)
-        e = open_both(bind, out, why);
+        e = open_both(bind, false, out, why);
     return e;
+}
+
+gs_err
+gossip_sockets_open_shared(const struct gs_addr *bind, struct gossip_sockets *out,
+                           struct gs_why *why)
+{
+    return open_both(bind, true, out, why);
 }
 
 void
@@ -147,7 +156,8 @@ run_calls(struct gossip_loop *l)
     struct gossip_call *c;
 
     for (int i = 0; i < CALLS_PER_TURN && gs_ring_take(l->down, &c); i++) {
-        c->run(c, l->io.core, l->io.loop->now_ms, wall_ms);
+        if (c->run)
+            c->run(c, l->io.core, l->io.loop->now_ms, wall_ms);
         gs_list_push_back(&l->ran, &c->link);
         if (i + 1 == CALLS_PER_TURN)
             gossip_io_request_turn(&l->io); /* there may be more calls */
@@ -327,22 +337,38 @@ end_io(struct gossip_loop *l)
     uv_close((uv_handle_t *)&l->io.turn_due, on_closed);
 }
 
-/* The last call. After it, no packets are received or sent. */
-static void
-run_last(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+void
+gossip_loop_pause(struct gossip_loop *l)
 {
-    struct gossip_loop *l = GS_CONTAINER(c, struct gossip_loop, last);
     struct gossip_action a;
 
-    (void)g;
-    (void)now_ms;
-    (void)wall_ms;
+    if (gs_fsm_is(&l->sockets, IO_CLOSED))
+        return;
     while (gossip_next_action(l->io.core, &a)) /* it may include a leave message */
         perform(l, &a);
     gs_fsm_move(&l->sockets, IO_CLOSED);
     uv_timer_stop(&l->timer);
     datagrams_close(l->datagrams);
     frames_close(l->frames);
+}
+
+void
+gossip_loop_resume(struct gossip_loop *l, const struct gossip_sockets *s)
+{
+    gs_fsm_move(&l->sockets, IO_OPEN);
+    l->armed_ms = UINT64_MAX;
+    l->datagrams = datagrams_new(&l->io, s->udp);
+    l->frames = frames_new(&l->io, s->tcp);
+}
+
+/* The last call. After it, no packets are received or sent. */
+static void
+run_last(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    (void)g;
+    (void)now_ms;
+    (void)wall_ms;
+    gossip_loop_pause(GS_CONTAINER(c, struct gossip_loop, last));
 }
 
 static void *
@@ -412,7 +438,6 @@ void
 gossip_loop_call(struct gossip_loop *l, struct gossip_call *c)
 {
     GS_ASSERT(gs_fsm_is(&l->state, RUNNING));
-    GS_ASSERT(c->run);
     GS_ASSERT(c->done);
     gs_list_push_back(&l->waiting, &c->link);
     send_waiting(l);
@@ -473,8 +498,7 @@ gossip_loop_start(const struct gossip_loop_options *o)
     l->timer.data = io->check.data = io->turn_due.data = l;
     io->handles = 3;
     uv_check_start(&io->check, on_check);
-    l->armed_ms = UINT64_MAX;
-    gs_fsm_init(&l->sockets, &io_def, IO_OPEN);
+    gs_fsm_init(&l->sockets, &io_def, IO_CLOSED);
     gs_fsm_init(&l->state, &loop_def, RUNNING);
     gs_list_init(&l->ran);
     gs_list_init(&l->waiting);
@@ -484,8 +508,7 @@ gossip_loop_start(const struct gossip_loop_options *o)
     l->down_wake = gs_wake_new(io->loop, on_down, l);
     l->up_wake = gs_wake_new(o->control, on_up, l);
     l->ended_wake = gs_wake_new(o->control, on_ended, l);
-    l->datagrams = datagrams_new(io, o->sockets.udp);
-    l->frames = frames_new(io, o->sockets.tcp);
+    gossip_loop_resume(l, &o->sockets);
     gossip_io_request_turn(io); /* the core may already have actions */
     if (!o->shared)
         gs_thread_start(&l->thread, thread_main, l);

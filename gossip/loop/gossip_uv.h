@@ -1,6 +1,5 @@
 /* gossip_uv.h - shared by the files that connect the core to libuv: gossip_uv.c (thread and loop),
- *  and frames_uv.c (TCP). All of them run on
- * the gossip thread. */
+ * datagrams_uv.c (UDP) and frames_uv.c (TCP). All of them run on the gossip thread. */
 #pragma once
 
 #include <stdatomic.h>
@@ -47,7 +46,8 @@ gossip_io_wall_ms(void)
 /* ---- datagrams_uv.c ---- */
 
 struct datagrams;
-gs_err datagrams_bind(const struct gs_addr *addr, int *fd, struct gs_why *why) GS_MUST_CHECK;
+gs_err datagrams_bind(const struct gs_addr *addr, bool share, int *fd, struct gs_why *why)
+    GS_MUST_CHECK;
 /* Takes ownership of the descriptor. */
 struct datagrams *datagrams_new(struct gossip_io *io, int fd);
 void datagrams_send(struct datagrams *d, const struct gs_addr *to, struct gs_slice bytes);

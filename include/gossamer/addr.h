@@ -26,6 +26,8 @@ const char *gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /*
 bool gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b);
 bool gs_addr_is_any(const struct gs_addr *a); /* 0.0.0.0 or ::, whatever the port */
 bool gs_addr_is_loopback(const struct gs_addr *a);
+/* Does a socket that is bound to `bound` receive what is sent to `to`? */
+bool gs_addr_covers(const struct gs_addr *bound, const struct gs_addr *to);
 socklen_t gs_addr_to_sockaddr(const struct gs_addr *a, struct sockaddr_storage *out);
 /* ::ffff:1.2.3.4 (IPv4 on an IPv6 socket) becomes 1.2.3.4, so that each host has one address. */
 gs_err gs_addr_from_sockaddr(struct gs_addr *a, const struct sockaddr *sa) GS_MUST_CHECK;

@@ -39,3 +39,5 @@ void gs_dir_list(const char *path, void (*name)(void *arg, const char *name), vo
 /* Locks the file until *fd is closed (gs_fd_close) or the process ends.
  * returns  GS_E_OK; GS_E_IN_USE: why has the pid of the process that holds the lock; GS_E_IO */
 gs_err gs_file_lock(const char *path, int *fd, struct gs_why *why) GS_MUST_CHECK;
+/* Replaces the content of a locked file with the pid of this process and a note, a line each. */
+void gs_file_lock_note(int fd, const char *note);

@@ -152,6 +152,12 @@ bool gossip_has_left(const struct gossip *g);
  * told (about 0.1 s), and after RESTART_ANNOUNCE_MS at the latest. */
 void gossip_restart(struct gossip *g, uint64_t now_ms);
 bool gossip_restart_announced(const struct gossip *g);
+/* The next process has failed: go on after gossip_restart(). Skips one boot number, which that
+ * process may have used. Ends all streams, and drops waiting actions. session: new and random. */
+void gossip_resume(struct gossip *g, uint64_t now_ms, uint64_t session);
+/* Continue with the state that a restored member had in the process that this one takes over. Call
+ * before gossip_join(). Ignores the address, name and metadata. */
+void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node *n);
 
 /* Does this node have the mesh's current policy (design.md 5)? It becomes ready when
  *     - its policy digest equals that of a ready peer

@@ -17,7 +17,7 @@ struct gossip_loop;
 
 struct gossip_call { /* embedded by the caller; must stay valid until done is called */
     struct gs_list link;
-    /* On the gossip thread, with exclusive access to the core. Must not block. */
+    /* On the gossip thread, with exclusive access to the core. Must not block. May be NULL. */
     void (*run)(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms);
     void (*done)(struct gossip_call *c); /* on the control thread, after run */
 };
@@ -32,6 +32,9 @@ struct gossip_sockets {
  * with the reason in *why. */
 gs_err gossip_sockets_open(const struct gs_addr *bind, struct gossip_sockets *out,
                            struct gs_why *why) GS_MUST_CHECK;
+/* The same, beside sockets on that port for which gs_listen_share() was called. */
+gs_err gossip_sockets_open_shared(const struct gs_addr *bind, struct gossip_sockets *out,
+                                  struct gs_why *why) GS_MUST_CHECK;
 void gossip_sockets_close(struct gossip_sockets *s); /* only if no loop was started with them */
 
 struct gossip_loop_options {
@@ -49,6 +52,10 @@ struct gossip_loop_options {
 struct gossip_loop *gossip_loop_start(const struct gossip_loop_options *o);
 /* Control thread. c->done is called after all events that c->run caused have been delivered. */
 void gossip_loop_call(struct gossip_loop *l, struct gossip_call *c);
+/* Only from the `run` of a call. A paused loop has closed its descriptors and does not tick the
+ * core, but calls still run. Resuming takes ownership of new descriptors. */
+void gossip_loop_pause(struct gossip_loop *l);
+void gossip_loop_resume(struct gossip_loop *l, const struct gossip_sockets *s);
 /* Finish pending calls, close all sockets, then call done(arg) on the control thread. No further
  * calls are allowed, and no events follow done. */
 void gossip_loop_stop(struct gossip_loop *l, void (*done)(void *arg), void *arg);

@@ -121,6 +121,8 @@ struct http_server_options {
     /* The client is informed about the drain, and has DRAIN_PEER_MS to close idle connections. */
     bool client_drains;
     bool connect; /* the handler accepts CONNECT */
+    /* After server_conn_hand_over(): takes the descriptor. tunnel: see server_conn_resume(). */
+    void (*hand_over)(struct http_handler *handler, int fd, const char *tunnel);
 };
 
 /* Serve HTTP/1.x on an accepted descriptor. Options are borrowed until the connection closes.
@@ -134,6 +136,14 @@ struct server_conn *server_serve(struct stream *s, const struct http_server_opti
 /* Close when idle, or after the next response, which announces it. */
 void server_conn_drain(struct gs_list *link);
 void server_conn_abort(struct gs_list *link);
+bool server_conn_is_draining(struct gs_list *link);
+/* Pass it to options.hand_over between two requests, when nothing of the next one was read. */
+void server_conn_hand_over(struct gs_list *link);
+/* The connection comes from another process. tunnel: the destination of its CONNECT, or "". */
+void server_conn_resume(struct server_conn *c, const char *tunnel);
+/* Take the descriptor of a connection instead of responding; its request is reset. -1: an earlier
+ * response is still being sent. */
+int server_detach(struct side *response);
 
 struct conn_usage {
     size_t bytes; /* that closing it would free */

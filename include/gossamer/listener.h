@@ -18,16 +18,24 @@ struct gs_listener_events {
 int gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why);
 int gs_listen_unix(const char *path, unsigned mode, struct gs_why *why);
 gs_err gs_listen_addr(int fd, struct gs_addr *out) GS_MUST_CHECK; /* what was bound */
+/* Let further sockets of this user bind the same port (SO_REUSEPORT). Also for UDP. */
+void gs_listen_share(int fd);
+/* Prepare a socket of the service manager. GS_E_INVALID: it is no TCP listener. */
+gs_err gs_listen_adopt(int fd, struct gs_addr *out) GS_MUST_CHECK;
 /* The user whose socket accepts connections to this address; GS_UID_NONE: none on this host. */
 uint32_t gs_listen_uid(const struct gs_addr *addr);
 /* The two ends of a local connection, for stream_tcp_accept(). */
 gs_err gs_socket_pair(int fds[2], struct gs_why *why) GS_MUST_CHECK;
 /* Close a descriptor that no stream or listener has taken over. */
 void gs_fd_close(int fd);
+int gs_fd_dup(int fd); /* -1: descriptors have run out */
 
 /* Takes ownership of the descriptor. */
 struct gs_listener *gs_listener_new(struct gs_loop *loop, int fd,
                                     const struct gs_listener_events *events);
-/* Before closing a TCP listener: accept all waiting connections, and let no new ones start. */
+void gs_listener_pause(struct gs_listener *l); /* connections wait in the backlog */
+void gs_listener_resume(struct gs_listener *l);
+/* Before closing a TCP listener: accept all waiting connections, and let no new ones start. That
+ * affects all processes that have the socket. */
 void gs_listener_accept_waiting(struct gs_listener *l);
 void gs_listener_close(struct gs_listener *l); /* frees it later; accepts NULL */

@@ -89,6 +89,9 @@ struct side *mux_get(struct mux *m, struct gs_slice authority, struct gs_slice p
 /* Stop accepting streams and tell the peer. Streams that it opens nevertheless still reach
  * `opened`. Closes after the last stream. */
 void mux_drain(struct mux *m);
+/* Like mux_drain(), for a server that serves those streams. It stays open for them for one round
+ * trip, or until mux_drain() (RFC 9113 6.8). */
+void mux_retire(struct mux *m);
 void mux_abort(struct mux *m, enum reason why); /* closes at once; streams are reset */
 
 /* Call about once a second. Ends streams that the peer keeps half closed, and connections that are

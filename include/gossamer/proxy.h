@@ -2,6 +2,7 @@
 #pragma once
 
 #include <gossamer/addr.h>
+#include <gossamer/drain.h>
 #include <gossamer/loop.h>
 #include <gossamer/snapshot.h>
 #include <gossamer/stats.h>
@@ -30,15 +31,21 @@ struct proxy_user { /* the processes of this user are that caller */
     const struct caller *who; /* must outlive the proxy */
 };
 
+struct proxy_listener { /* each caller needs one for every worker, and may have more */
+    uint32_t caller;
+    int fd;
+};
+
 struct proxy_options {
     const struct proxy_caller *callers; /* the first one is the default: port 4140 */
     uint32_t caller_count;
-    struct gs_addr inbound; /* port 4143, for other nodes; family 0: none */
-    bool ready;             /* see proxy_set_ready() */
+    const struct proxy_listener *listeners; /* by caller; the proxy takes all descriptors */
+    size_t listener_count;
+    int inbound_fd; /* port 4143, for other nodes */
+    bool ready;     /* see proxy_set_ready() */
     /* HTTP/2 connections (mux.h) to the control thread: one end of a socket pair for each worker,
      * through which it forwards requests of other nodes to the control thread, and one more for
-     * requests of the control thread to other nodes (`:authority ID+ADDRESS`). Closed even if
-     * proxy_start() fails. NULL: none. */
+     * requests of the control thread to other nodes (`:authority ID+ADDRESS`). NULL: none. */
     const int *control_fds;
     uint32_t workers;              /* 1..WORKERS_MAX */
     struct gs_loop *shared;        /* run on this loop, without threads (--threads 1); else NULL */
@@ -57,14 +64,22 @@ struct proxy_options {
     uint64_t seed;
 };
 
-/* Bind and start. If a port is in use, *why names the process if possible. */
-gs_err proxy_start(const struct proxy_options *o, struct proxy **out, struct gs_why *why)
-    GS_MUST_CHECK;
-/* Stop accepting, let exchanges finish (at most timeouts.drain), then call done on `loop`'s
- * thread. */
-void proxy_drain(struct proxy *p, struct gs_loop *loop, void (*done)(void *arg), void *arg);
-/* While draining: abort the remaining exchanges. Call from the loop that started the drain. */
-void proxy_force_stop(struct proxy *p);
+struct proxy *proxy_new(const struct proxy_options *o);
+void proxy_start(struct proxy *p); /* starts the threads */
+/* Connections wait in the backlog until this is called, or a little longer than READY_WAIT_MS. */
+enum proxy_accept { PROXY_ACCEPT_NONE, PROXY_ACCEPT_NODES, PROXY_ACCEPT_ALL };
+void proxy_accept(struct proxy *p, enum proxy_accept whose);
+/* Have all workers run since the last call? Wakes them. */
+bool proxy_is_alive(struct proxy *p);
+
+/* ---- ending; control thread ---- */
+
+/* Let exchanges finish. Except with PROXY_RETIRE, they have timeouts.drain for that. */
+void proxy_drain(struct proxy *p, enum proxy_end how, const struct proxy_drain_events *events);
+void proxy_escalate(struct proxy *p, enum proxy_end how); /* does nothing for an earlier value */
+/* Serve a connection of another process. Takes ownership of fd, and closes it if no listener has
+ * its address. Not after proxy_drain(). tunnel: the destination of its CONNECT, or "". */
+void proxy_adopt(struct proxy *p, int fd, const char *tunnel);
 void proxy_free(struct proxy *p); /* after done; joins the threads */
 
 /* The bound addresses (for port 0). */

@@ -588,6 +588,8 @@ snapshot_request_ended(struct snapshot_hub *h, struct slot *s)
 
 /* Call between two turns: returns the root to use from now on. */
 struct snapshot *snapshot_adopt(struct snapshot_hub *h, uint32_t worker);
+/* The worker has stopped. It counts as having adopted all later snapshots. */
+void snapshot_leave(struct snapshot_hub *h, uint32_t worker);
 static inline void
 snapshot_pin(struct snapshot *s, uint32_t worker)
 {

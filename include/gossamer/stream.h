@@ -58,6 +58,7 @@ struct stream_ops {
     uint32_t (*uid)(const struct stream *s);   /* see stream_peer_uid(); NULL: unknown */
     void (*ack)(struct stream *s);             /* see stream_ack(); NULL: not needed */
     size_t (*held)(const struct stream *s);    /* memory besides `queue`; NULL: none */
+    int (*detach)(struct stream *s);           /* see stream_detach(); NULL: it has no descriptor */
 };
 
 struct stream {
@@ -78,6 +79,9 @@ void stream_shutdown(struct stream *s);
 void stream_resume(struct stream *s);
 void stream_close(struct stream *s); /* allowed in any state and twice; ends with sink.closed */
 void stream_abort(struct stream *s);
+/* Like stream_close(), but the connection stays open, and the caller gets its descriptor. Only for
+ * streams of stream_tcp_accept() without queued output. */
+int stream_detach(struct stream *s);
 /* True if an idle stream must not be reused: the peer has closed it, sent data or caused an error
  * that was not reported yet, or the stream accepts no new requests. */
 bool stream_stale(struct stream *s);

@@ -219,6 +219,12 @@ on_adopted(struct node_commit *c)
 static bool
 refuse_stopping(struct waiting *w)
 {
+    if (w->node->duty == NODE_RETIRED) { /* the other node asks the new process */
+        gs_loop_disarm(w->node->loop, &w->deadline);
+        admin_error(w->call, 503, "GS0503", NULL, "a new process has taken over");
+        waiting_free(w);
+        return true;
+    }
     if (!gs_fsm_is(&w->node->phase, NODE_DRAINING))
         return false;
     answer(w, "stopping", "is shutting down");

@@ -369,7 +369,7 @@ api_leave(struct node *n, struct admin_call *c, const struct admin_request *r)
     struct leaving *l;
 
     (void)r;
-    if (gs_fsm_is(&n->phase, NODE_DRAINING)) {
+    if (gs_fsm_is(&n->phase, NODE_DRAINING) || n->duty != NODE_ACTIVE) {
         admin_error(c, 503, "GS0503", "wait until it has stopped", "node %s is stopping already",
                     n->config->node);
         return;

@@ -10,6 +10,7 @@
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
+#include "mesh/node/reload.h"
 
 struct change {
     struct gossip_call call;
@@ -53,7 +54,7 @@ start(struct node *n, struct admin_call *admin, struct gs_slice name, struct gos
 {
     struct change *c;
 
-    if (gs_fsm_is(&n->phase, NODE_DRAINING)) {
+    if (gs_fsm_is(&n->phase, NODE_DRAINING) || n->duty != NODE_ACTIVE) {
         admin_error(admin, 503, "GS0503", NULL, "node %s is stopping", n->config->node);
         return;
     }
@@ -151,4 +152,29 @@ void
 api_forget(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     edit_if_writable(n, c, r, forget);
+}
+
+/* ---- take-overs ---- */
+
+/* The connection continues with the protocol of mesh/takeover/message.h. */
+void
+api_takeover(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    int fd = admin_detach(c);
+
+    (void)r;
+    admin_error(c, 400, "GS0400", NULL, "a take-over needs a connection of its own");
+    if (fd >= 0)
+        n->on_takeover(n, fd);
+}
+
+/* The new process could not read its configuration. The body has the reason. */
+void
+api_takeover_failed(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct gs_why why;
+
+    (void)gs_refuse(&why, GS_E_INVALID, "%.*s", GS_SLICE_FMT(r->body));
+    node_reload_not_taken_over(n->reload, gs_slice_str(why.text));
+    admin_reply(c, 200, "text/plain", &(struct gs_buf){ NULL });
 }

@@ -453,6 +453,9 @@ put_node(struct node *n, struct gs_buf *o)
         metrics_series(o, "gossamer_config_reloads_total", "result",
                        node_reload_result_name((enum reload_result)i),
                        node_reload_count(n->reload, (enum reload_result)i));
+    metrics_value(o, "gossamer_old_processes", "gauge",
+                  "Processes that still finish their requests after a take-over.",
+                  n->old_processes);
     metrics_family(o, "gossamer_build_info", "gauge", "The version of this node.");
     gs_buf_printf(o, "gossamer_build_info{version=\"%s\",commit=\"%s\"} 1\n", build_version(),
                   build_commit());

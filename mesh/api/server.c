@@ -5,13 +5,11 @@
 #include <stdio.h>
 
 #include <gossamer/alloc.h>
-#include <gossamer/file.h>
 #include <gossamer/http.h>
 #include <gossamer/json_out.h>
 #include <gossamer/listener.h>
 
 #include "mesh/api/server_peers.h"
-#include "mesh/host/port_owner.h"
 #include "mesh/node/node.h"
 
 enum access { ACCESS_OPEN, ACCESS_LOCAL, ACCESS_PEER };
@@ -38,8 +36,8 @@ struct admin {
     uint32_t scrapes;    /* requests for /metrics on TCP */
     size_t scrape_bytes; /* of the last one; each builds its whole response in memory */
     struct admin_peers peers;
-    char *socket;
-    struct gs_addr addr;
+    void (*quiet)(void *arg); /* see admin_pause(); NULL: nobody waits */
+    void *quiet_arg;
     void (*closed)(void *arg); /* not NULL while closing */
     void *closed_arg;
     struct gs_defer finish;
@@ -148,6 +146,12 @@ admin_on_left(struct admin_call *c, void (*left)(void *arg), void *arg)
 {
     c->left = left;
     c->left_arg = arg;
+}
+
+int
+admin_detach(struct admin_call *c)
+{
+    return server_detach(c->answer);
 }
 
 /* ---- responses ---- */
@@ -597,8 +601,6 @@ finish(struct gs_defer *d)
     if (a->calls > 0 || !gs_list_empty(&a->conns) || !gs_list_empty(&a->peers.conns))
         return;
     gs_loop_disarm(a->loop, &a->cut);
-    gs_file_remove(a->socket);
-    gs_free(a->socket);
     gs_free(a);
     closed(arg);
 }
@@ -613,6 +615,17 @@ on_cut(struct gs_timer *t)
 }
 
 static void
+check_quiet(struct admin *a)
+{
+    void (*quiet)(void *arg) = a->quiet;
+
+    if (!quiet || a->unix_door.conn_count > a->stream_count)
+        return;
+    a->quiet = NULL;
+    quiet(a->quiet_arg);
+}
+
+static void
 on_conn_closed(struct http_handler *handler)
 {
     struct door *d = (struct door *)(void *)handler;
@@ -620,6 +633,7 @@ on_conn_closed(struct http_handler *handler)
 
     GS_ASSERT(d->conn_count > 0);
     d->conn_count--;
+    check_quiet(a);
     if (a->closed && gs_list_empty(&a->conns))
         gs_loop_defer(a->loop, &a->finish);
 }
@@ -672,25 +686,13 @@ door_open(struct admin *a, struct door *d, int fd, enum door_kind kind, struct h
     d->listener = gs_listener_new(a->loop, fd, &events);
 }
 
-gs_err
-admin_start(const struct admin_options *o, struct admin **out, struct gs_why *why)
+struct admin *
+admin_start(const struct admin_options *o)
 {
-    struct admin *a;
-    int tcp = -1;
-    int sock = gs_listen_unix(o->socket, 0660, why);
+    struct admin *a = gs_zalloc(sizeof(*a));
 
-    if (sock < 0)
-        return GS_E_IN_USE;
-    if (o->listen.family != 0 && (tcp = gs_listen_tcp(&o->listen, false, why)) < 0) {
-        port_owner_explain(&o->listen, "admin.listen", why);
-        gs_fd_close(sock);
-        gs_file_remove(o->socket);
-        return GS_E_IN_USE;
-    }
-    a = gs_zalloc(sizeof(*a));
     a->node = o->node;
     a->loop = o->loop;
-    a->socket = gs_strdup(o->socket);
     gs_list_init(&a->conns);
     gs_list_init(&a->streams);
     a->peer_door =
@@ -701,29 +703,40 @@ admin_start(const struct admin_options *o, struct admin **out, struct gs_why *wh
     admin_peers_init(&a->peers);
     gs_defer_init(&a->finish, finish);
     gs_timer_init(&a->cut, on_cut);
-    door_open(a, &a->unix_door, sock, DOOR_UNIX, o->pool);
-    if (tcp >= 0) {
-        if (gs_listen_addr(tcp, &a->addr) != GS_E_OK)
-            a->addr = o->listen;
-        door_open(a, &a->tcp_door, tcp, DOOR_TCP, o->pool);
-    }
-    *out = a;
-    return GS_E_OK;
-}
-
-struct gs_addr
-admin_addr(const struct admin *a)
-{
-    return a->addr;
+    door_open(a, &a->unix_door, o->unix_fd, DOOR_UNIX, o->pool);
+    door_open(a, &a->tcp_door, o->tcp_fd, DOOR_TCP, o->pool);
+    return a;
 }
 
 void
-admin_close(struct admin *a, void (*closed)(void *arg), void *arg)
+admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg)
 {
-    a->closed = closed;
-    a->closed_arg = arg;
+    gs_listener_pause(a->unix_door.listener);
+    a->unix_door.opts.drain_idle_ms = a->tcp_door.opts.drain_idle_ms = DRAIN_IDLE_MS;
+    GS_LIST_EACH_SAFE(n, &a->conns) {
+        if (server_conn_handler(n) == &a->unix_door.handler)
+            server_conn_drain(n);
+    }
+    a->quiet = quiet;
+    a->quiet_arg = arg;
+    check_quiet(a);
+}
+
+void
+admin_resume(struct admin *a)
+{
+    a->quiet = NULL;
+    gs_listener_resume(a->unix_door.listener);
+    a->unix_door.opts.drain_idle_ms = a->tcp_door.opts.drain_idle_ms = 0;
+}
+
+void
+admin_release(struct admin *a)
+{
+    a->quiet = NULL;
     gs_listener_close(a->unix_door.listener);
     gs_listener_close(a->tcp_door.listener);
+    a->unix_door.listener = a->tcp_door.listener = NULL;
     GS_LIST_EACH_SAFE(n, &a->streams) {
         struct admin_stream *s = GS_LIST_ENTRY(n, struct admin_stream, link);
 
@@ -731,6 +744,14 @@ admin_close(struct admin *a, void (*closed)(void *arg), void *arg)
     }
     GS_LIST_EACH_SAFE(n, &a->conns)
         server_conn_drain(n);
+}
+
+void
+admin_close(struct admin *a, void (*closed)(void *arg), void *arg)
+{
+    a->closed = closed;
+    a->closed_arg = arg;
+    admin_release(a);
     admin_peers_abort(&a->peers);
     gs_loop_arm(a->loop, &a->cut, CLOSE_MS);
     gs_loop_defer(a->loop, &a->finish);

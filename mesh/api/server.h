@@ -28,13 +28,15 @@ struct admin_options {
     struct node *node;
     struct gs_loop *loop;
     struct h1_pool *pool;
-    struct gs_addr listen; /* family 0: no TCP */
-    const char *socket;
+    int unix_fd, tcp_fd; /* listening sockets; it takes ownership */
 };
 
-gs_err admin_start(const struct admin_options *o, struct admin **out, struct gs_why *why)
-    GS_MUST_CHECK;
-struct gs_addr admin_addr(const struct admin *a); /* the TCP address */
+struct admin *admin_start(const struct admin_options *o);
+/* Let new commands wait in the backlog. Calls quiet(arg) once the others have their responses,
+ * unless quiet is NULL. */
+void admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg);
+void admin_resume(struct admin *a);
+void admin_release(struct admin *a); /* like admin_close(), but other nodes are still served */
 /* Serves other nodes on a socket whose other end a worker has. Takes the descriptor. HTTP/2, and
  * only routes for PEERs. */
 void admin_serve_peers(struct admin *a, int fd);
@@ -50,6 +52,8 @@ struct gs_slice admin_percent_decode(struct gs_arena *arena, struct gs_slice s);
 /* For a handler that responds later: left(arg) is called if the client leaves before that. The call
  * still needs its response, which may be sent from there. */
 void admin_on_left(struct admin_call *c, void (*left)(void *arg), void *arg);
+/* Takes the descriptor of the connection; the response is then dropped. -1: not possible. */
+int admin_detach(struct admin_call *c);
 /* Sends the response, once for each call. Empties body. */
 void admin_reply(struct admin_call *c, unsigned status, const char *content_type,
                  struct gs_buf *body);

@@ -187,3 +187,10 @@ gs_addr_from_sockaddr(struct gs_addr *a, const struct sockaddr *sa)
     *a = found;
     return GS_E_OK;
 }
+
+bool
+gs_addr_covers(const struct gs_addr *bound, const struct gs_addr *to)
+{
+    return gs_addr_eq(bound, to) ||
+           (gs_addr_is_any(bound) && bound->port == to->port && bound->family >= to->family);
+}

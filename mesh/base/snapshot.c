@@ -271,7 +271,7 @@ snapshot_configure(struct snapshot_hub *h, const struct snapshot_settings *t)
 uint64_t
 snapshot_adopted_by_all(const struct snapshot_hub *h)
 {
-    uint64_t least = UINT64_MAX;
+    uint64_t least = snapshot_current(h)->seq;
 
     for (uint32_t w = 0; w < h->workers; w++) {
         uint64_t seq = atomic_load_explicit(&h->adopted[w].seq, memory_order_acquire);
@@ -361,4 +361,12 @@ snapshot_adopt(struct snapshot_hub *h, uint32_t worker)
     if (h->on_adopt)
         h->on_adopt(h->on_adopt_arg);
     return s;
+}
+
+void
+snapshot_leave(struct snapshot_hub *h, uint32_t worker)
+{
+    atomic_store_explicit(&h->adopted[worker].seq, UINT64_MAX, memory_order_release);
+    if (h->on_adopt)
+        h->on_adopt(h->on_adopt_arg);
 }

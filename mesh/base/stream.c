@@ -61,6 +61,16 @@ stream_abort(struct stream *s)
     s->ops->abort(s);
 }
 
+int
+stream_detach(struct stream *s)
+{
+    GS_ASSERT(!s->closing);
+    GS_ASSERT(s->queue.bytes == 0);
+    s->closing = 1;
+    gs_list_remove(&s->dirty);
+    return s->ops->detach(s);
+}
+
 bool
 stream_stale(struct stream *s)
 {

@@ -1,13 +1,23 @@
 /* run.c - `gossamer run`. */
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <sched.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include <gossamer/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/log.h>
+#include <gossamer/trim.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"
+#include "mesh/host/dir.h"
+#include "mesh/host/listeners.h"
+#include "mesh/host/notify.h"
 #include "mesh/node_run.h"
 
 #define WORKERS_AUTO_MAX 4 /* only busy nodes need more: proxy.workers */
@@ -55,15 +65,120 @@ workers_auto(void)
     return n > 0 ? n : 1;
 }
 
+/* Forks twice, so that the node becomes a child of the service manager. Returns CLI_GO_ON in the
+ * node, which writes its exit code to *report. The caller gets that code. */
+static int
+detach(int *report)
+{
+    char code;
+    int ends[2];
+    pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
+
+    if (child < 0)
+        return cli_fail(CLI_REFUSED, NULL, "cannot start a process: %s", strerror(errno));
+    if (child == 0 && (setsid() < 0 || fork() != 0))
+        _exit(0);
+    close(ends[child == 0 ? 0 : 1]);
+    if (child == 0) {
+        *report = ends[1];
+        return CLI_GO_ON;
+    }
+    (void)waitpid(child, NULL, 0);
+    if (read(ends[0], &code, 1) == 1)
+        return code;
+    return cli_fail(CLI_REFUSED, "gossamer check", "the new process ended before it was ready");
+}
+
+static void
+report_code(int *report, char code)
+{
+    if (*report < 0)
+        return;
+    (void)!write(*report, &code, 1);
+    close(*report);
+    *report = -1;
+}
+
+static void
+on_started(void *report)
+{
+    report_code(report, CLI_GOOD);
+    gs_trim();
+}
+
+/* `systemctl status` and `check` should show why a reload failed. Without a configuration, only the
+ * unit's directory leads to the right node. */
+static void
+report_bad_config(const struct cli_config *options)
+{
+    const char *dir = getenv("STATE_DIRECTORY");
+    struct gs_problems problems;
+    struct cli_answer answer;
+    struct gs_slice rest, line;
+    struct gs_buf text;
+    struct gs_why why;
+    char path[128];
+
+    if (!dir || !node_dir_socket(dir, path, sizeof(path)))
+        return;
+    gs_problems_init(&problems);
+    gs_buf_init(&text, 8192);
+    config_free(cli_config_load(options, &problems));
+    for (size_t i = 0; i < problems.count && text.len == 0; i++) {
+        if (problems.items[i].severity == GS_SEV_ERROR)
+            gs_problem_print(&problems.items[i], &text);
+    }
+    rest = gs_buf_slice(&text);
+    if (gs_slice_cut(&rest, '\n', &line) &&
+        cli_http(path, "POST", "/api/v1/takeover/failed", line, 2000, &answer, &why) == GS_E_OK)
+        gs_buf_fini(&answer.body);
+    gs_buf_fini(&text);
+    gs_problems_fini(&problems);
+}
+
+static int
+run_node(struct config *c, const struct cli_config *options, struct node_run_options o)
+{
+    struct listeners sockets = { NULL };
+    struct gs_problems ignored;
+    struct config_opts source;
+    struct gs_why why = { "" };
+    struct gs_arena arena;
+    struct notify notify;
+    int code = CLI_GOOD;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    gs_problems_init(&ignored); /* cli_config_need() has printed them */
+    (void)cli_config_opts(options, &arena, &source, &ignored);
+    gs_problems_fini(&ignored);
+    gs_log_setup(c->log.level, c->log.format);
+    listeners_add_activated(&sockets, notify_init(&notify));
+    o.source = &source;
+    o.notify = &notify;
+    o.sockets = &sockets;
+    o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
+    signal(SIGHUP, SIG_IGN); /* until the node runs */
+    if (node_run(c, &o, &why) != GS_E_OK)
+        code = cli_fail(CLI_REFUSED, NULL, "cannot %s node %s: %s",
+                        o.take_over ? "take over" : "start", c->node, why.text);
+    listeners_fini(&sockets);
+    gs_arena_fini(&arena);
+    return code;
+}
+
 int
 cmd_run(int argc, char **argv)
 {
     struct cli_config options = { 0 };
-    struct node_run_options o = { 0 };
+    int report = -1;
+    struct node_run_options o = { .started = on_started, .arg = &report };
+    bool detaches = false;
     const struct value_type one = { .kind = VALUE_UINT, .min = 1, .max = 1 };
     uint32_t threads = 0;
     const struct cli_option table[] = {
         CLI_CONFIG_OPTIONS(options),
+        { 0, "take-over", CLI_SWITCH, &o.take_over, NULL, "replace the running process", { 0 } },
+        { 0, "detach", CLI_SWITCH, &detaches, NULL, "go to the background once started", { 0 } },
         { 0, "threads", CLI_VALUE, &threads, "N", "1: run everything on one thread", one },
         { 0, "allow-faults", CLI_SWITCH, &o.faults, NULL, "allow gossamer debug block", { 0 } },
     };
@@ -73,34 +188,29 @@ cmd_run(int argc, char **argv)
         .help = "Run a node in the foreground. SIGTERM or Ctrl-C stops it after the requests in\n"
                 "flight, which have timeouts.drain to end; a second one stops it at once. SIGHUP\n"
                 "reloads the configuration file. Without -c, that is /etc/gossamer/gossamer.yaml\n"
-                "for root, and ~/.config/gossamer/gossamer.yaml for other users, if it exists.",
+                "for root, and ~/.config/gossamer/gossamer.yaml for other users, if it exists.\n\n"
+                "--take-over changes the version or the settings of a running node. No request\n"
+                "fails: the old process finishes those in flight, and then exits. If the new one\n"
+                "cannot start, the old one goes on. With systemd, use systemctl reload gossamer.",
         .options = table,
         .option_count = GS_COUNT(table),
     };
-    struct gs_problems ignored;
-    struct config_opts source;
-    struct gs_arena arena;
-    struct gs_why why = { "" };
     struct config *c;
     int operands;
     int code = cli_parse(&cmd, argc, argv, &operands);
 
     if (code == CLI_GO_ON)
         code = cli_config_need(&options, &c);
+    if (code == CLI_REFUSED && o.take_over)
+        report_bad_config(&options);
     if (code != CLI_GO_ON)
         return code;
-    gs_arena_init(&arena, NULL, 0, 1024);
-    gs_problems_init(&ignored); /* cli_config_need() has printed them */
-    (void)cli_config_opts(&options, &arena, &source, &ignored);
-    gs_problems_fini(&ignored);
-    o.source = &source;
     o.one_thread = threads == 1;
-    o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
-    gs_log_setup(c->log.level, c->log.format);
-    code = CLI_GOOD;
-    if (node_run(c, &o, &why) != GS_E_OK)
-        code = cli_fail(CLI_REFUSED, NULL, "cannot start node %s: %s", c->node, why.text);
+    if (detaches || (o.take_over && getenv("MAINPID"))) /* ExecReload must exit */
+        code = detach(&report);
+    if (code == CLI_GO_ON)
+        code = run_node(c, &options, o);
+    report_code(&report, CLI_REFUSED);
     config_free(c);
-    gs_arena_fini(&arena);
     return code;
 }

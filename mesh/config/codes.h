@@ -23,3 +23,4 @@
 #define CODE_CONFIG_EITHER "GS0020"      /* two keys that exclude each other */
 #define CODE_CONFIG_KEYS "GS0021"        /* a problem with gossip.key_file */
 #define CODE_CONFIG_RESTART "GS0022"     /* a change that needs a restart */
+#define CODE_CONFIG_TAKEOVER "GS0029"    /* a new process did not take over */

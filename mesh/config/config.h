@@ -167,7 +167,7 @@ struct config {
         bool llm;
     } metrics;
     struct {
-        uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms;
+        uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms, takeover_ms;
     } timeouts;
     struct {
         enum config_identity mode;

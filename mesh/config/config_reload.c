@@ -172,10 +172,12 @@ refuse(const struct config *fresh, const struct schema_row *row, const void *for
                            field, "needs a restart: the node runs with %s, not with %s",
                            gs_buf_cstr(&was), gs_buf_cstr(&is));
     if (value_present(&row->value, config_member_const(former, row)))
-        gs_problem_hint(problems, item, "restart the node, or change it back to %s",
+        gs_problem_hint(problems, item,
+                        "use systemctl reload or run --take-over, or change it back to %s",
                         gs_buf_cstr(&was));
     else
-        gs_problem_hint(problems, item, "restart the node, or remove it again");
+        gs_problem_hint(problems, item,
+                        "use systemctl reload or run --take-over, or remove it again");
     gs_buf_fini(&was);
     gs_buf_fini(&is);
 }
@@ -242,7 +244,7 @@ check_service(const struct config *fresh, const struct config_service *former,
                             at.column, field, "needs a restart: service %s.%s has %s, and would %s",
                             (former ? former : present)->name, (former ? former : present)->ns, key,
                             former ? "be removed" : "be added");
-        gs_problem_hint(problems, item, "restart the node%s",
+        gs_problem_hint(problems, item, "use systemctl reload or run --take-over%s",
                         former ? ", or restore the service" : "");
     }
 }

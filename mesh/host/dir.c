@@ -80,6 +80,26 @@ node_dir_open(const char *dir, int *fd, struct gs_why *why)
     return refuse_dir(dir, "state_dir", failure.text, why);
 }
 
+bool
+node_dir_socket(const char *dir, char *out, size_t size)
+{
+    struct gs_slice rest, line = GS_SLICE("");
+    char path[FILE_PATH_MAX];
+    struct gs_buf text;
+    bool found;
+
+    (void)snprintf(path, sizeof(path), "%s/lock", dir);
+    gs_buf_init(&text, DIR_PATH_MAX);
+    found = gs_file_read(path, GS_FILE_REGULAR, &text, NULL) == GS_E_OK;
+    rest = gs_buf_slice(&text);
+    found = found && gs_slice_cut(&rest, '\n', &line) && gs_slice_cut(&rest, '\n', &line) &&
+            line.len > 0;
+    if (found)
+        (void)snprintf(out, size, "%.*s", GS_SLICE_FMT(line));
+    gs_buf_fini(&text);
+    return found;
+}
+
 gs_err
 node_dir_save(const char *dir, const struct state_node *n, struct gs_why *why)
 {

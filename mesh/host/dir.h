@@ -11,6 +11,8 @@
  * returns   GS_E_INVALID, GS_E_IO, or GS_E_IN_USE with the pid of the other process in why */
 gs_err node_dir_open(const char *dir, int *fd, struct gs_why *why)
     __attribute__((warn_unused_result));
+/* The admin socket that the last process has noted in the lock file. False: there is none. */
+bool node_dir_socket(const char *dir, char *out, size_t size);
 /* Create the directory for a socket. /run is empty after a reboot. */
 gs_err node_dir_for_socket(const char *path, struct gs_why *why)
     __attribute__((warn_unused_result));

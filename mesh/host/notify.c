@@ -9,55 +9,102 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
-#define NOTIFY_BYTES_MAX 512
+#include <gossamer/clock.h>
+#include <gossamer/slice.h>
 
-/* An address is a path, or a name in the abstract namespace, written with @ instead of NUL. */
-static socklen_t
-find_socket(struct sockaddr_un *to)
+#define NOTIFY_BYTES_MAX 1024
+
+static const char *
+text_of(const char *name)
 {
-    const char *path = getenv("NOTIFY_SOCKET");
-    size_t len = path ? strlen(path) : 0;
+    const char *text = getenv(name);
 
-    if (len < 2 || len >= sizeof(to->sun_path) || (path[0] != '/' && path[0] != '@'))
-        return 0;
-    *to = (struct sockaddr_un){ .sun_family = AF_UNIX };
-    memcpy(to->sun_path, path, len);
-    if (path[0] == '@')
-        to->sun_path[0] = '\0';
-    return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
+    return text ? text : "";
 }
 
-void
-notify_send(const char *fmt, ...)
+static uint64_t
+number_of(const char *name)
 {
-    char text[NOTIFY_BYTES_MAX];
-    struct sockaddr_un to;
-    socklen_t to_len = find_socket(&to);
-    va_list ap;
-    int fd, n;
+    uint64_t n;
 
-    if (to_len == 0)
-        return;
-    va_start(ap, fmt);
-    n = vsnprintf(text, sizeof(text), fmt, ap);
-    va_end(ap);
-    GS_ASSERT(n > 0 && (size_t)n < sizeof(text));
-    fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    return gs_slice_to_u64(gs_slice_str(text_of(name)), &n) ? n : 0;
+}
+
+unsigned
+notify_init(struct notify *n)
+{
+    uint64_t pid = (uint64_t)getpid(), watched = number_of("WATCHDOG_PID");
+    uint16_t sockets = number_of("LISTEN_PID") == pid ? (uint16_t)number_of("LISTEN_FDS") : 0;
+    const char *path = text_of("NOTIFY_SOCKET");
+
+    *n = (struct notify){ .has_store = number_of("FDSTORE") > 0 };
+    if (strlen(path) < sizeof(n->socket) && (path[0] == '/' || path[0] == '@'))
+        memcpy(n->socket, path, strlen(path));
+    (void)snprintf(n->invocation, sizeof(n->invocation), "%s", text_of("INVOCATION_ID"));
+    if (watched == 0 || watched == pid)
+        n->watchdog_ms = number_of("WATCHDOG_USEC") / 1000;
+    return sockets;
+}
+
+/* An address is a path, or a name in the abstract namespace, written with @ instead of NUL. */
+static void
+send_text(const struct notify *n, char *text, int stored)
+{
+    struct sockaddr_un to = { .sun_family = AF_UNIX };
+    union {
+        struct cmsghdr header;
+        char room[CMSG_SPACE(sizeof(int))];
+    } rights = { .room = "" };
+    struct msghdr m = { .msg_name = &to,
+                        .msg_namelen =
+                            (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(n->socket)),
+                        .msg_iov = &(struct iovec){ text, strlen(text) },
+                        .msg_iovlen = 1,
+                        .msg_control = &rights,
+                        .msg_controllen = stored >= 0 ? sizeof(rights) : 0 };
+    int fd = n->socket[0] ? socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
+
     if (fd < 0)
         return;
-    (void)!sendto(fd, text, (size_t)n, MSG_NOSIGNAL, (struct sockaddr *)&to, to_len);
+    memcpy(to.sun_path, n->socket, strlen(n->socket));
+    if (n->socket[0] == '@')
+        to.sun_path[0] = '\0';
+    rights.header = (struct cmsghdr){ CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS };
+    memcpy(rights.room + CMSG_LEN(0), &stored, sizeof(int));
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &(struct timeval){ .tv_sec = 1 },
+                     sizeof(struct timeval));
+    (void)!sendmsg(fd, &m, MSG_NOSIGNAL);
     close(fd);
 }
 
 void
-notify_reloading(void)
+notify_send(const struct notify *n, const char *fmt, ...)
 {
-    struct timespec ts;
+    char text[NOTIFY_BYTES_MAX];
+    va_list ap;
 
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    notify_send("RELOADING=1\nMONOTONIC_USEC=%" PRIu64,
-                (uint64_t)ts.tv_sec * 1000000u + (uint64_t)ts.tv_nsec / 1000u);
+    va_start(ap, fmt);
+    (void)vsnprintf(text, sizeof(text), fmt, ap);
+    va_end(ap);
+    send_text(n, text, -1);
+}
+
+void
+notify_store(const struct notify *n, const char *name, int fd)
+{
+    char text[NOTIFY_BYTES_MAX];
+
+    (void)snprintf(text, sizeof(text), "%s=1\nFDNAME=%s", fd >= 0 ? "FDSTORE" : "FDSTOREREMOVE",
+                   name);
+    for (char *colon; (colon = strchr(text, ':'));) /* names may not have one */
+        *colon = '_';
+    send_text(n, text, fd);
+}
+
+void
+notify_reloading(const struct notify *n)
+{
+    notify_send(n, "RELOADING=1\nMONOTONIC_USEC=%" PRIu64, gs_clock_ns() / 1000);
 }

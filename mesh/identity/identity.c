@@ -6,6 +6,8 @@
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/config/config.h"
+#include "mesh/host/keys.h"
+#include "mesh/host/state.h"
 #include "mesh/identity/doors.h"
 #include "mesh/identity/source.h"
 #include "mesh/model/records/codec.h"
@@ -252,8 +254,8 @@ ask_if_behind(struct identity *i)
     }
 }
 
-void
-identity_update(struct identity *i)
+static void
+pass_on(struct identity *i)
 {
     struct keychain *k = &i->keychain;
     bool reissued = i->issued != i->trust->credentials[TRUST_ISSUED];
@@ -266,13 +268,16 @@ identity_update(struct identity *i)
         holders_raise_floor(k, i->level);
     changed = k->changed;
     k->changed = 0;
-    log_changes(i);
+    if (i->phase != IDENTITY_RETIRED)
+        log_changes(i);
     if (changed || reissued)
         replace_trust(i, changed);
     if (changed & KEYCHAIN_STATE)
         i->save_ms = 1;
     if (i->phase != IDENTITY_NEW)
         key_files_save(i);
+    if (i->phase == IDENTITY_RETIRED && (changed || reissued))
+        i->o.on_trust(i->o.arg);
     if (i->phase == IDENTITY_RUNNING) {
         /* Accept a key before announcing it: others use it as soon as all have announced it. */
         if (changed || reissued)
@@ -286,6 +291,13 @@ identity_update(struct identity *i)
             i->o.on_meta(i->o.arg);
         ask_if_behind(i);
     }
+}
+
+void
+identity_update(struct identity *i)
+{
+    if (i->trust) /* a certificate may arrive before identity_load() */
+        pass_on(i);
     GS_LIST_EACH_SAFE(n, &i->watches) {
         struct identity_watch *w = GS_LIST_ENTRY(n, struct identity_watch, link);
 
@@ -417,7 +429,7 @@ rotate_in_turn(struct identity *i, uint64_t now_ms)
 {
     const struct keychain *k = &i->keychain;
 
-    if (!rotation_is_needed(k) && !is_rotation_due(i)) {
+    if (i->paused || (!rotation_is_needed(k) && !is_rotation_due(i))) {
         i->rotate_ms = 0;
         return;
     }
@@ -454,7 +466,78 @@ on_tick(struct gs_timer *t)
     gs_loop_arm(loop_of(i), t, k->revoking || i->rotate_ms != 0 ? BUSY_TICK_MS : TICK_MS);
 }
 
+/* ---- a take-over ---- */
+
+void
+identity_pause(struct identity *i)
+{
+    i->paused = true;
+}
+
+void
+identity_save(struct identity *i)
+{
+    if (i->paused || i->save_ms != 0)
+        i->save_ms = 1;
+    i->paused = false;
+    identity_update(i);
+}
+
+void
+identity_export(const struct identity *i, struct gs_buf *out)
+{
+    keychain_write(&i->keychain, out);
+}
+
+void
+identity_retire(struct identity *i)
+{
+    GS_ASSERT(i->paused);
+    i->phase = IDENTITY_RETIRED;
+    i->floor_ms = 0;
+    gs_loop_disarm(loop_of(i), &i->tick);
+}
+
+bool
+identity_follow(struct identity *i, struct gs_slice exported)
+{
+    struct state_file f = { .frames = &(struct state_frame){ STATE_FRAME_KEYS, exported },
+                            .count = 1 };
+    struct keychain fresh = { .self = i->o.key };
+
+    if (keychain_restore(&fresh, loop_of(i)->now_ms, &f) != GS_E_OK)
+        return false;
+    for (size_t n = 0; n < fresh.holders.count; n++) { /* keep what gossip has reported */
+        struct trust_member *m = &fresh.holders.items[n].member;
+        const struct trust_member *known = trust_find(i->trust, &m->id);
+        enum trust_listing listing = m->listing;
+
+        if (known)
+            *m = *known;
+        m->listing = listing;
+    }
+    if (fresh.floor > i->level)
+        fresh.floor = i->level;
+    keychain_fini(&i->keychain);
+    i->keychain = fresh;
+    explicit_bzero(&fresh, sizeof(fresh));
+    identity_update(i);
+    return true;
+}
+
 /* ---- start and end ---- */
+
+static gs_err
+check_key_file(const struct config *c, struct gs_why *why)
+{
+    struct crypto_keyring ring;
+    char path[KEYS_PATH_MAX];
+    bool created;
+    gs_err e = keys_find(c, path) == KEYS_MADE ? GS_E_OK : keys_load(c, &ring, &created, why);
+
+    crypto_keyring_wipe(&ring);
+    return e;
+}
 
 gs_err
 identity_new(const struct identity_options *o, struct identity **out, struct gs_why *why)
@@ -474,14 +557,24 @@ identity_new(const struct identity_options *o, struct identity **out, struct gs_
     gs_list_init(&i->watches);
     gs_timer_init(&i->tick, on_tick);
     gs_defer_init(&i->update, on_update);
-    if ((e = key_files_load(i, why)) != GS_E_OK)
+    e = check_key_file(o->config, why);
+    return e == GS_E_OK && i->level == TRUST_ISSUED ? issued_start(i, why) : e;
+}
+
+gs_err
+identity_load(struct identity *i, struct gs_why *why)
+{
+    struct keychain *k = &i->keychain;
+    gs_err e = key_files_load(i, why);
+
+    if (e != GS_E_OK)
         return e;
     if (k->floor > i->level) /* the operator has chosen a lower mode */
         k->floor = i->level;
     i->logged_key = k->keys[0].hash;
     replace_trust(i, KEYCHAIN_KEYS);
     k->changed = KEYCHAIN_STATE;
-    return i->level == TRUST_ISSUED ? issued_start(i, why) : GS_E_OK;
+    return GS_E_OK;
 }
 
 /* A node that was banned during this node's absence still shares its key. This node must not carry

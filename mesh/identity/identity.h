@@ -32,7 +32,8 @@ struct identity_watch { /* embedded; remove `link` from its list to stop */
 
 struct identity { /* read-only outside this folder, except `watches` */
     struct identity_options o;
-    enum { IDENTITY_NEW, IDENTITY_RUNNING, IDENTITY_CLOSED } phase;
+    enum { IDENTITY_NEW, IDENTITY_RUNNING, IDENTITY_RETIRED, IDENTITY_CLOSED } phase;
+    bool paused; /* another process may use state_dir: write no file, and start no rotation */
     enum trust_level level;
     struct keychain keychain;
     struct trust *trust;
@@ -57,15 +58,24 @@ struct identity { /* read-only outside this folder, except `watches` */
     struct gs_why save_error; /* of the last one; empty: none */
 };
 
-/* Loads the keys, or creates the first one. Blocks on disk I/O. Close and free *out even after
- * an error.
+/* Checks the key file, and starts the source of certificates. Writes no file. Close and free *out
+ * even after an error.
  * returns  GS_E_INVALID, GS_E_IO: why has the file and a hint */
 gs_err identity_new(const struct identity_options *o, struct identity **out, struct gs_why *why)
     GS_MUST_CHECK;
+/* Loads the keys, or creates the first one. Errors as above. Blocks on disk I/O. */
+gs_err identity_load(struct identity *i, struct gs_why *why) GS_MUST_CHECK;
 void identity_prepare(struct identity *i, struct gossip *core); /* just before gossip runs */
 void identity_start(struct identity *i);                        /* once gossip runs */
 void identity_close(struct identity *i); /* after the workers have stopped; accepts NULL */
 void identity_free(struct identity *i);  /* after the loop has ended; accepts NULL */
+
+void identity_pause(struct identity *i);
+void identity_save(struct identity *i); /* writes pending changes now, and ends a pause */
+/* After a take-over, the old process gets keys and bans from the new one. The bytes are secret. */
+void identity_export(const struct identity *i, struct gs_buf *out);
+void identity_retire(struct identity *i);
+bool identity_follow(struct identity *i, struct gs_slice exported); /* false: they are malformed */
 
 void identity_on_event(struct identity *i, const struct gossip_event *e); /* also restored ones */
 void identity_update(struct identity *i); /* passes all changes on now, not after this event */

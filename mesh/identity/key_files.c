@@ -160,7 +160,7 @@ key_files_save(struct identity *i)
     const struct keychain *k = &i->keychain;
     struct key_save *s;
 
-    if (i->saving || i->save_ms == 0 || i->o.peers->loop->now_ms < i->save_ms)
+    if (i->paused || i->saving || i->save_ms == 0 || i->o.peers->loop->now_ms < i->save_ms)
         return;
     i->save_ms = 0;
     i->saving = s = gs_zalloc(sizeof(*s));

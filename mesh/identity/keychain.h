@@ -129,6 +129,7 @@ void rotation_set_record(struct keychain *k, struct gs_slice bytes);
 
 /* ---- keychain_state.c ---- */
 
+void keychain_write(const struct keychain *k, struct gs_buf *out); /* only the frame */
 void keychain_save(const struct keychain *k, struct state_writer *w);
 /* k: empty, and still empty after GS_E_CORRUPT. */
 gs_err keychain_restore(struct keychain *k, uint64_t now_ms, const struct state_file *f)

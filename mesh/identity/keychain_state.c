@@ -32,23 +32,29 @@ count_saved_keys(const struct keychain *k)
 }
 
 void
+keychain_write(const struct keychain *k, struct gs_buf *out)
+{
+    cursor_put_number(out, k->floor);
+    cursor_put_number(out, k->since_wall_ms);
+    cursor_put_bytes(out, k->record.bytes);
+    cursor_put_number(out, k->retired.count);
+    for (size_t i = 0; i < k->retired.count; i++)
+        gs_buf_put(out, &k->retired.items[i], sizeof(struct gs_digest));
+    cursor_put_number(out, k->holders.count);
+    for (size_t i = 0; i < k->holders.count; i++)
+        put_holder(&k->holders.items[i], out);
+    cursor_put_number(out, count_saved_keys(k));
+    for (size_t i = count_saved_keys(k); i-- > 0;)
+        gs_buf_put(out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
+}
+
+void
 keychain_save(const struct keychain *k, struct state_writer *w)
 {
     struct gs_buf out;
 
     gs_buf_init(&out, STATE_BYTES_MAX);
-    cursor_put_number(&out, k->floor);
-    cursor_put_number(&out, k->since_wall_ms);
-    cursor_put_bytes(&out, k->record.bytes);
-    cursor_put_number(&out, k->retired.count);
-    for (size_t i = 0; i < k->retired.count; i++)
-        gs_buf_put(&out, &k->retired.items[i], sizeof(struct gs_digest));
-    cursor_put_number(&out, k->holders.count);
-    for (size_t i = 0; i < k->holders.count; i++)
-        put_holder(&k->holders.items[i], &out);
-    cursor_put_number(&out, count_saved_keys(k));
-    for (size_t i = count_saved_keys(k); i-- > 0;)
-        gs_buf_put(&out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
+    keychain_write(k, &out);
     state_put(w, STATE_FRAME_KEYS, gs_buf_slice(&out));
     gs_buf_wipe(&out);
 }

@@ -173,15 +173,6 @@ confirm_all(struct announce *a)
 /* ---- writing ---- */
 
 static void
-run_fence(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
-{
-    (void)c; /* all earlier calls have run */
-    (void)g;
-    (void)now_ms;
-    (void)wall_ms;
-}
-
-static void
 on_fence(struct gossip_call *c)
 {
     struct announce *a = GS_CONTAINER(c, struct announce, fence);
@@ -212,7 +203,7 @@ announce_start(struct node *n, const struct announce_options *o)
     gs_loop_arm(n->loop, &a->deadline, ANNOUNCE_MS);
     node_records_watch_own(n->records, &a->watch);
     (void)node_records_flush(n->records);
-    a->fence = (struct gossip_call){ .run = run_fence, .done = on_fence };
+    a->fence = (struct gossip_call){ .done = on_fence };
     gossip_loop_call(n->peers.gossip, &a->fence);
     return a;
 }

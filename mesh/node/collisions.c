@@ -60,6 +60,10 @@ renew(struct gs_timer *t)
     struct node *n = GS_CONTAINER(t, struct node, collisions.renew);
     struct gs_why why = { "" };
 
+    if (n->duty != NODE_ACTIVE) {
+        gs_loop_arm(n->loop, t, RENEW_RETRY_MS);
+        return;
+    }
     if (node_dir_drop_id(n->config->state_dir, gs_clock_wall_ms(), &why) == GS_E_OK) {
         node_start_again(n);
         return;

@@ -10,40 +10,12 @@
 #include "mesh/identity/identity.h"
 #include "mesh/node/attribution.h"
 #include "mesh/peers/meshcall.h"
-#include "mesh/host/port_owner.h"
+#include "mesh/host/listeners.h"
 #include "mesh/telemetry/evidence.h"
 
 struct node_proxy {
     struct node *node;
 };
-
-/* ---- ports ---- */
-
-static bool
-can_listen(const struct gs_addr *addr)
-{
-    struct gs_why ignored;
-    int fd = gs_listen_tcp(addr, false, &ignored);
-
-    if (fd >= 0)
-        gs_fd_close(fd);
-    return fd >= 0;
-}
-
-/* The proxy could not listen on one of its addresses, and has closed the others. */
-static void
-explain_proxy_port(const struct proxy_options *o, struct gs_why *why)
-{
-    uint32_t i = 0;
-
-    while (i < o->caller_count && can_listen(&o->callers[i].outbound))
-        i++;
-    if (i == o->caller_count)
-        port_owner_explain(&o->inbound, "proxy.inbound", why);
-    else
-        port_owner_explain(&o->callers[i].outbound,
-                           i == 0 ? "proxy.outbound" : "services[].outbound", why);
-}
 
 /* ---- sockets between the control thread and the workers ---- */
 
@@ -70,14 +42,28 @@ open_control_fds(const struct node_proxy_options *o, int *worker_fds, struct gs_
 
 /* ---- start ---- */
 
-static gs_err
-start(struct node_proxy *p, const struct node_proxy_options *options, const int *fds,
-      struct gs_why *why)
+static struct proxy_listener *
+take_listeners(struct listeners *all, struct proxy_options *o)
+{
+    struct proxy_listener *taken = gs_calloc(all->count, sizeof(*taken));
+
+    for (uint32_t caller = 0; caller < o->caller_count; caller++) {
+        for (struct listener *l = all->items; l < all->items + all->count; l++) {
+            if (l->used && l->role == LISTENER_OUTBOUND && l->caller == caller)
+                taken[o->listener_count++] = (struct proxy_listener){ caller, listeners_take(l) };
+        }
+    }
+    o->listeners = taken;
+    o->inbound_fd = listeners_take(listeners_get(all, LISTENER_INBOUND));
+    return taken;
+}
+
+static void
+start(struct node_proxy *p, const struct node_proxy_options *options, const int *fds)
 {
     struct node *n = p->node;
     const struct config *c = n->config;
-    struct proxy_options o = { .inbound = c->proxy.inbound,
-                               .ready = gs_fsm_is(&n->phase, NODE_READY),
+    struct proxy_options o = { .ready = gs_fsm_is(&n->phase, NODE_READY),
                                .control_fds = fds,
                                .workers = options->workers,
                                .shared = options->one_thread ? n->loop : NULL,
@@ -92,15 +78,14 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .access_file = c->access_log.file,
                                .id = n->id,
                                .seed = gs_rng_seed_from_system() };
-    gs_err e;
+    struct proxy_listener *listeners;
 
     n->callers = node_callers_new(n, &o);
-    e = proxy_start(&o, &n->proxy, why);
-    if (e == GS_E_IN_USE)
-        explain_proxy_port(&o, why);
-    if (e == GS_E_OK)
-        node_callers_reload(n->callers);
-    return e;
+    listeners = take_listeners(options->listeners, &o);
+    n->proxy = proxy_new(&o);
+    gs_free(listeners);
+    node_callers_reload(n->callers);
+    proxy_start(n->proxy);
 }
 
 gs_err
@@ -113,7 +98,9 @@ node_proxy_start(const struct node_proxy_options *o, struct node_proxy **out, st
     p->node = o->node;
     *out = p;
     e = open_control_fds(o, fds, why);
-    return e == GS_E_OK ? start(p, o, fds, why) : e;
+    if (e == GS_E_OK)
+        start(p, o, fds);
+    return e;
 }
 
 void
@@ -138,10 +125,35 @@ node_proxy_configure(struct node *n)
                                              .egress_denied = c->egress == CONFIG_EGRESS_DENY });
 }
 
-void
-node_proxy_drain(struct node_proxy *p, void (*done)(void *arg), void *arg)
+bool
+node_proxy_is_alive(const struct node *n)
 {
-    proxy_drain(p->node->proxy, p->node->loop, done, arg);
+    return !n->proxy || proxy_is_alive(n->proxy);
+}
+
+void
+node_proxy_adopt(struct node *n, int fd, const char *tunnel)
+{
+    if (n->proxy)
+        proxy_adopt(n->proxy, fd, tunnel);
+    else
+        gs_fd_close(fd);
+}
+
+void
+node_proxy_drain(struct node *n, enum proxy_end how, const struct proxy_drain_events *events)
+{
+    if (n->proxy)
+        proxy_drain(n->proxy, how, events);
+    else
+        events->done(events->arg);
+}
+
+void
+node_proxy_escalate(struct node *n, enum proxy_end how)
+{
+    if (n->proxy)
+        proxy_escalate(n->proxy, how);
 }
 
 uint64_t
@@ -151,12 +163,6 @@ node_proxy_refused(const struct node_proxy *p)
 
     proxy_counters(p ? p->node->proxy : NULL, &c);
     return c.mesh_not_ready;
-}
-
-void
-node_proxy_force_stop(struct node_proxy *p)
-{
-    proxy_force_stop(p->node->proxy);
 }
 
 void

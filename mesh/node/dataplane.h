@@ -2,6 +2,8 @@
  * control thread by sockets: workers forward requests between the admin APIs of nodes. */
 #pragma once
 
+#include <gossamer/drain.h>
+
 #include "mesh/node/node.h"
 
 struct admin;
@@ -13,6 +15,7 @@ struct node_proxy_options {
     void (*serve_peers)(struct admin *a,
                         int fd); /* serves requests of other nodes; takes ownership of fd */
     struct admin *admin;
+    struct listeners *listeners;
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted */
     struct gs_wake *suspect_hints; /* sent when there are suspect hints */
     uint32_t workers;
@@ -24,9 +27,12 @@ gs_err node_proxy_start(const struct node_proxy_options *o, struct node_proxy **
                         struct gs_why *why) GS_MUST_CHECK;
 /* Apply timeouts.* of the configuration. Allowed before the proxy starts. */
 void node_proxy_configure(struct node *n);
-/* Let requests finish, then done(arg). */
-void node_proxy_drain(struct node_proxy *p, void (*done)(void *arg), void *arg);
+/* These act like their counterparts in proxy.h, but also for a node without a proxy. */
+bool node_proxy_is_alive(const struct node *n);
+void node_proxy_adopt(struct node *n, int fd, const char *tunnel);
+void node_proxy_drain(struct node *n, enum proxy_end how, const struct proxy_drain_events *events);
+void node_proxy_escalate(struct node *n, enum proxy_end how);
+
 /* Number of streams of other nodes that got the response 503 not-processed. NULL: 0. */
 uint64_t node_proxy_refused(const struct node_proxy *p);
-void node_proxy_force_stop(struct node_proxy *p); /* aborts the remaining requests of a drain */
-void node_proxy_free(struct node_proxy *p);       /* after the loop has ended; accepts NULL */
+void node_proxy_free(struct node_proxy *p); /* after the loop has ended; accepts NULL */

@@ -120,19 +120,53 @@ find(const struct health *h, const struct health_check *check)
 
 /* ---- results ---- */
 
+static enum health_verdict
+verdict_of(const struct probe *p)
+{
+    if (!p || !p->known)
+        return HEALTH_UNKNOWN;
+    return p->healthy ? HEALTH_UP : p->was_healthy ? HEALTH_DOWN : HEALTH_NEVER;
+}
+
+enum health_verdict
+health_get(const struct health *h, const struct health_check *check)
+{
+    return verdict_of(find(h, check));
+}
+
+void
+health_restore(struct health *h, const struct health_check *check, enum health_verdict v)
+{
+    struct probe *p = find(h, check);
+
+    if (!p)
+        return;
+    p->known = v != HEALTH_UNKNOWN;
+    p->healthy = v == HEALTH_UP;
+    p->was_healthy = v == HEALTH_UP || v == HEALTH_DOWN;
+}
+
+bool
+health_is_known(const struct health *h)
+{
+    GS_LIST_EACH(n, &h->probes) {
+        if (!GS_LIST_ENTRY(n, struct probe, link)->known)
+            return false;
+    }
+    return true;
+}
+
 static void
 set_status(struct probe *p, bool healthy, const char *why)
 {
     struct health *h = p->health;
-    enum health_verdict v;
 
     if (p->known && p->healthy == healthy)
         return;
     p->known = true;
     p->healthy = healthy;
     p->was_healthy = p->was_healthy || healthy;
-    v = healthy ? HEALTH_UP : p->was_healthy ? HEALTH_DOWN : HEALTH_NEVER;
-    h->changed(h->arg, &p->check, v, why);
+    h->changed(h->arg, &p->check, verdict_of(p), why);
 }
 
 static void

@@ -20,8 +20,9 @@ struct health_check { /* texts are copied */
 
 enum health_verdict {
     HEALTH_UP,
-    HEALTH_DOWN,  /* it was healthy before */
-    HEALTH_NEVER, /* never healthy so far; not published */
+    HEALTH_DOWN,    /* it was healthy before */
+    HEALTH_NEVER,   /* never healthy so far; not published */
+    HEALTH_UNKNOWN, /* no check has decided yet */
 };
 /* Called for the first result and for each change. why: "GET /healthz: status 404" */
 typedef void (*health_changed_cb)(void *arg, const struct health_check *check,
@@ -32,6 +33,10 @@ struct health *health_new(struct gs_loop *loop, struct h1_pool *pool, health_cha
 /* Add an instance, or change the settings of one with the same (ns, service, port, address). A new
  * instance is checked at once; an existing one keeps its status. */
 void health_put(struct health *h, const struct health_check *check);
+/* Read and set the status of an instance, for a take-over. Setting it causes no callback. */
+enum health_verdict health_get(const struct health *h, const struct health_check *check);
+void health_restore(struct health *h, const struct health_check *check, enum health_verdict v);
+bool health_is_known(const struct health *h); /* of all instances */
 /* Stop checking an instance, if it exists. Uses only ns, service, port and address of `check`. */
 void health_remove(struct health *h, const struct health_check *check);
 /* The last failure of an instance that is not healthy: "connect: connection refused". NULL: it is

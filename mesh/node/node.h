@@ -12,6 +12,7 @@
 
 struct config;
 struct faults;
+struct gossip;
 struct gossip_event;
 struct health;
 struct journal;
@@ -22,6 +23,10 @@ struct proxy;
 /* NOT_READY ──policy received (GOSSIP_EVENT_READY)──▶ READY ──SIGTERM──▶ DRAINING
  *    └──────────────────────────SIGTERM───────────────────────────────────▲       */
 enum node_phase { NODE_NOT_READY, NODE_READY, NODE_DRAINING };
+
+/* PAUSED: it is not decided yet which process goes on, so changes could be lost. RETIRED: another
+ * one has taken over. */
+enum node_duty { NODE_ACTIVE, NODE_PAUSED, NODE_RETIRED };
 
 struct node {
     /* A reload changes values in place, except those that need a restart. Other threads may read
@@ -54,6 +59,10 @@ struct node {
     void (*on_flushed)(struct node *n); /* called after each flush of the model */
     unsigned port_tests;                /* api/check_network.c: in progress for other nodes */
     struct log_level *log;
+    enum node_duty duty;
+    uint32_t old_processes;                      /* that still finish their requests */
+    void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
+    struct notify *notify;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };
 
@@ -95,6 +104,11 @@ void node_records_free(struct node_records *r);
 void node_records_on_event(struct node_records *r, const struct gossip_event *e);
 /* The same for records restored from mesh.state: does not publish or save. */
 void node_records_on_restored(struct node_records *r, const struct gossip_event *e);
+/* The same for events that the next process passes on: does not log or save. */
+void node_records_follow(struct node_records *r, const struct gossip_event *e);
+/* Write the records of this node before gossip runs, or it would withdraw those of the last
+ * process. */
+void node_records_seed(struct node_records *r, struct gossip *core);
 /* Publish all changes of the model. Returns the seq of the snapshot that has them. */
 uint64_t node_records_flush(struct node_records *r);
 /* Call after the events of a change were applied. Publishes a snapshot, saves the state, and calls
@@ -113,6 +127,4 @@ void node_publish_meta(struct node *n);                   /* after a change of i
 void node_records_put_evidence(void *node, struct gs_slice value);
 /* Remove w->link from its list to stop this. */
 void node_records_watch_own(struct node_records *r, struct own_watch *w);
-/* The workers have stopped: from now on, commits wait only for the disk. */
-void node_records_workers_gone(struct node_records *r);
 void node_records_stop(struct node_records *r); /* disarms all timers */

@@ -24,7 +24,7 @@ static const uint32_t state_moves[] = {
     [FREEZING] = GS_FSM_BIT(WRITING),
     [WRITING] = GS_FSM_BIT(IDLE) | GS_FSM_BIT(HELD),
     [HELD] = GS_FSM_BIT(IDLE),
-    [CLOSED] = 0,
+    [CLOSED] = GS_FSM_BIT(IDLE),
 };
 static const struct gs_fsm_def persist_def = { "persist", state_names, state_moves, STATES };
 
@@ -320,6 +320,15 @@ persist_drain(struct persist *p, void (*drained)(void *arg), void *arg)
     GS_ASSERT(!p->drained);
     p->drained = drained;
     p->drained_arg = arg;
+    persist_save(p, NULL);
+}
+
+void
+persist_resume(struct persist *p)
+{
+    p->drained = NULL;
+    if (gs_fsm_is(&p->fsm, CLOSED))
+        gs_fsm_move(&p->fsm, IDLE);
     persist_save(p, NULL);
 }
 

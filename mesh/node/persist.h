@@ -44,6 +44,7 @@ void persist_release(struct persist *p);
 void persist_soon(struct persist *p);
 /* Write both files a last time, then call drained(arg). Later requests fail. */
 void persist_drain(struct persist *p, void (*drained)(void *arg), void *arg);
+void persist_resume(struct persist *p); /* undoes persist_drain(), also before it is done */
 uint64_t persist_failures(const struct persist *p);
 const char *
 persist_error(const struct persist *p); /* why the last write failed; NULL: it succeeded */

@@ -41,7 +41,6 @@ struct node_records {
     struct external_lookups lookups;
     uint64_t next_flush_ms;
     bool unflushed; /* `flush` or `flush_soon` is armed */
-    bool workers_gone;
 };
 
 /* ---- flush ---- */
@@ -140,6 +139,18 @@ publish_own(struct node *n)
         return;
     while (model_next_own(n->model, &own))
         put_own(n, MODEL_KIND_ENDPOINTS, &own);
+}
+
+void
+node_records_seed(struct node_records *r, struct gossip *core)
+{
+    struct model_own own;
+
+    while (model_next_own(r->node->model, &own)) {
+        struct own_put p = { .op = { MODEL_KIND_ENDPOINTS, own.key, own.value, own.removed } };
+
+        own_run(&p.call, core, r->node->loop->now_ms, 0);
+    }
 }
 
 void
@@ -354,7 +365,19 @@ update_model(struct node *n, const struct gossip_event *e)
 void
 node_records_on_restored(struct node_records *r, const struct gossip_event *e)
 {
-    (void)update_model(r->node, e);
+    struct node *n = r->node;
+
+    if (e->type == GOSSIP_EVENT_NODE && e->node.state != GOSSIP_UNKNOWN) /* gossip_inherit() */
+        roster_restore(n->peers.members, &e->node,
+                       gs_clock_wall_ms() - (n->loop->now_ms - e->node.since_ms));
+    (void)update_model(n, e);
+}
+
+void
+node_records_follow(struct node_records *r, const struct gossip_event *e)
+{
+    if (update_model(r->node, e))
+        flush_later(r);
 }
 
 /* Suspicion is temporary and not saved. */
@@ -416,7 +439,7 @@ node_records_on_event(struct node_records *r, const struct gossip_event *e)
 static void
 commits_check(struct node_records *r)
 {
-    uint64_t adopted = r->workers_gone ? UINT64_MAX : snapshot_adopted_by_all(r->node->hub);
+    uint64_t adopted = snapshot_adopted_by_all(r->node->hub);
 
     GS_LIST_EACH_SAFE(n, &r->commits) {
         struct node_commit *c = GS_LIST_ENTRY(n, struct node_commit, link);
@@ -507,13 +530,6 @@ void
 node_records_watch_own(struct node_records *r, struct own_watch *w)
 {
     gs_list_push_back(&r->watches, &w->link);
-}
-
-void
-node_records_workers_gone(struct node_records *r)
-{
-    r->workers_gone = true;
-    commits_check(r);
 }
 
 /* ---- start and end ---- */

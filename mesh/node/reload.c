@@ -17,6 +17,7 @@
 #include <gossamer/work.h>
 
 #include "mesh/node/announce.h"
+#include "mesh/config/codes.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/health.h"
@@ -27,7 +28,6 @@
 #include "mesh/node/external.h"
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
-#include "mesh/host/notify.h"
 #include "mesh/peers/roster.h"
 
 #define PROBLEMS_LOGGED_MAX 20 /* the API returns all */
@@ -36,7 +36,7 @@ enum reload_state { RELOAD_IDLE, RELOAD_READING, RELOAD_DRAINING };
 
 static const char *const reload_names[] = { "IDLE", "READING", "DRAINING" };
 static const uint32_t reload_moves[] = {
-    [RELOAD_IDLE] = GS_FSM_BIT(RELOAD_READING),
+    [RELOAD_IDLE] = GS_FSM_BIT(RELOAD_READING) | GS_FSM_BIT(RELOAD_DRAINING),
     [RELOAD_READING] = GS_FSM_BIT(RELOAD_DRAINING) | GS_FSM_BIT(RELOAD_IDLE),
     [RELOAD_DRAINING] = GS_FSM_BIT(RELOAD_IDLE),
 };
@@ -177,31 +177,27 @@ finish(struct node_reload *l)
     l->former_owner = NULL;
     if (l->stopped)
         return;
-    if (gs_fsm_is(&l->running->node.phase, NODE_READY))
-        notify_send("READY=1\nSTATUS=%s", l->result == RELOAD_REJECTED
-                                              ? "ready; the configuration was not reloaded: "
-                                                "see the log"
-                                              : "ready");
+    supervisor_reloaded(&l->running->supervisor);
     if (l->again)
         begin(l);
 }
 
 static void
-record_result(struct node_reload *l, enum reload_result result)
+record_result(struct node_reload *l, enum reload_result result, struct gs_problems *findings)
 {
     l->any = true;
     l->result = result;
     l->wall_ms = gs_clock_wall_ms();
     l->counts[result]++;
     gs_problems_fini(&l->findings);
-    l->findings = l->problems;
-    gs_problems_init(&l->problems);
+    l->findings = *findings;
+    gs_problems_init(findings);
 }
 
 static void
 reject(struct node_reload *l)
 {
-    record_result(l, RELOAD_REJECTED);
+    record_result(l, RELOAD_REJECTED, &l->problems);
     log_rejected(l);
     config_free(l->fresh);
     l->fresh = NULL;
@@ -228,9 +224,20 @@ on_announced(void *arg)
     finish(l);
 }
 
+static void
+drain_removed(struct node_reload *l)
+{
+    struct node *n = &l->running->node;
+
+    gs_fsm_move(&l->fsm, RELOAD_DRAINING);
+    l->draining_ms = n->loop->now_ms;
+    l->announce = announce_start(
+        n, &(struct announce_options){ "reload", ANNOUNCE_ANSWERED, on_announced, l });
+}
+
 /* A level set by `gossamer debug log` stays, unless the configured level has changed. */
 static void
-take_over_log(struct node *n)
+apply_log(struct node *n)
 {
     struct log_level_now now = log_level_now(n->log);
 
@@ -240,7 +247,7 @@ take_over_log(struct node *n)
 }
 
 static void
-take_over(struct node_reload *l)
+apply(struct node_reload *l)
 {
     struct running *r = l->running;
     struct config *c = r->config;
@@ -254,7 +261,7 @@ take_over(struct node_reload *l)
     l->fresh = NULL;
     change = node_services_change(&r->node, r->node.health, &l->former);
     if (logging)
-        take_over_log(&r->node);
+        apply_log(&r->node);
     if (settings) {
         node_proxy_configure(&r->node);
         external_configure(&r->node);
@@ -264,17 +271,14 @@ take_over(struct node_reload *l)
     if (change.added + change.removed > 0)
         node_publish_meta(&r->node);
     if (!settings && !logging && change.added + change.removed + change.changed == 0) {
-        record_result(l, RELOAD_UNCHANGED);
+        record_result(l, RELOAD_UNCHANGED, &l->problems);
         LOG_INFO("config.unchanged", "file=%s", c->file ? c->file : "-");
     } else {
-        record_result(l, RELOAD_APPLIED);
+        record_result(l, RELOAD_APPLIED, &l->problems);
         log_applied(l, &change, settings, logging);
     }
     if (change.leaving) {
-        gs_fsm_move(&l->fsm, RELOAD_DRAINING);
-        l->draining_ms = r->node.loop->now_ms;
-        l->announce = announce_start(
-            &r->node, &(struct announce_options){ "reload", ANNOUNCE_ANSWERED, on_announced, l });
+        drain_removed(l);
         return;
     }
     (void)node_records_flush(r->node.records);
@@ -305,7 +309,7 @@ on_read(struct gs_work *w)
         node_services_check(&r->node, l->fresh, &l->problems) != GS_E_OK)
         reject(l);
     else
-        take_over(l);
+        apply(l);
 }
 
 static void
@@ -314,8 +318,7 @@ begin(struct node_reload *l)
     gs_fsm_move(&l->fsm, RELOAD_READING);
     l->again = false;
     l->fresh = NULL;
-    if (gs_fsm_is(&l->running->node.phase, NODE_READY))
-        notify_reloading();
+    supervisor_reloading(&l->running->supervisor);
     l->work.run = run;
     l->work.done = on_read;
     gs_work_start(l->running->node.loop, &l->work);
@@ -334,6 +337,32 @@ node_reload_ask(void *arg, int signum)
         begin(l);
     else
         l->again = true;
+}
+
+/* ---- take-overs ---- */
+
+void
+node_reload_taken_over(struct node_reload *l, const struct former_services *former)
+{
+    record_result(l, RELOAD_APPLIED, &l->problems);
+    l->former = former->services;
+    if (node_services_replace(&l->running->node, former))
+        drain_removed(l);
+    else
+        (void)node_records_flush(l->running->node.records);
+}
+
+void
+node_reload_not_taken_over(struct node_reload *l, struct gs_slice why)
+{
+    const struct journal_field field = journal_text("why", why);
+    struct gs_problems findings;
+
+    gs_problems_init(&findings);
+    (void)GS_PROBLEM(&findings, GS_SEV_ERROR, CODE_CONFIG_TAKEOVER, "%.*s", GS_SLICE_FMT(why));
+    record_result(l, RELOAD_REJECTED, &findings);
+    journal_add(l->running->node.journal, l->wall_ms, GS_LOG_ERROR, "takeover.failed", &field, 1);
+    supervisor_update(&l->running->supervisor);
 }
 
 /* ---- start and end ---- */

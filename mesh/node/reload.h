@@ -6,7 +6,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <gossamer/slice.h>
+
 struct config_opts;
+struct former_services;
 struct gs_problem;
 struct json_out;
 struct node_reload;
@@ -22,6 +25,9 @@ struct node_reload *node_reload_new(struct running *r, const struct config_opts 
 void node_reload_free(struct node_reload *l); /* after the loop has ended; accepts NULL */
 /* Handles SIGHUP. Signals during a reload cause one more reload after it. */
 void node_reload_ask(void *arg, int signum);
+/* A take-over counts as a reload. former: borrowed as long as l lives. */
+void node_reload_taken_over(struct node_reload *l, const struct former_services *former);
+void node_reload_not_taken_over(struct node_reload *l, struct gs_slice why);
 /* The node is stopping: apply nothing more. */
 void node_reload_stop(struct node_reload *l);
 
@@ -36,4 +42,3 @@ uint64_t node_reload_count(const struct node_reload *l, enum reload_result r);
 /* {"result": "rejected", "time": ..., "errors": [...]} of the last reload; null if there was
  * none. */
 void node_reload_json(const struct node_reload *l, struct json_out *j);
-struct node;

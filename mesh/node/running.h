@@ -1,11 +1,13 @@
-/* running.h - the parts of a node that only node.c, node_stop.c and reload.c use. Control
- * thread. */
+/* running.h - the parts of a node that only node.c, node_stop.c, reload.c and takeover/ use.
+ * Control thread. */
 #pragma once
 
 #include <gossamer/gossip_loop.h>
 #include <gossamer/crypto.h>
 
 #include "mesh/node/node.h"
+#include "mesh/node/supervisor.h"
+#include "mesh/host/listeners.h"
 #include "mesh/host/state.h"
 
 struct admin;
@@ -14,16 +16,16 @@ struct suspect_hints;
 struct ejections;
 struct gs_signal;
 struct h1_pool;
+struct handed_state;
 struct node_proxy;
 
-/* ANNOUNCING ─▶ DRAINING ──leave──▶ LEAVING ─▶ SAVING ─▶ CLOSING ──restart──▶ RESTARTING ─▶ ENDING
- *                  └────────restart──────────────▲          └─────────leave───────────────────▲ │
- *                                                                                        ENDED
- * ◀┘ */
+/* restart  ANNOUNCING ─▶ DRAINING ────────────▶ SAVING ─▶ CLOSING ─▶ RESTARTING ─▶ ENDING ─▶ ENDED
+ * leave    ANNOUNCING ─▶ DRAINING ─▶ LEAVING ─▶ SAVING ─▶ CLOSING ───────────────▶ ENDING
+ * retire                 DRAINING ──────────────────────▶ CLOSING ───────────────▶ ENDING */
 enum stop_state {
     STOP_NOT,
     STOP_ANNOUNCING, /* waits until other nodes send no new requests */
-    STOP_DRAINING,   /* requests finish */
+    STOP_DRAINING,   /* requests finish, also those of old processes */
     STOP_LEAVING,    /* tells other nodes that this one leaves */
     STOP_SAVING,     /* writes the state files */
     STOP_CLOSING,    /* closes the admin API */
@@ -58,7 +60,11 @@ struct running {
     struct gs_timer sample;
     struct state_file state; /* frames of mesh.state with unknown kinds */
     struct gossip *core;     /* NULL once the gossip thread owns it */
-    struct gossip_sockets sockets;
+    const struct node_run_options *options;
+    struct listeners listeners;
+    struct takeover *takeover;
+    struct supervisor supervisor;
+    struct gs_why failure;             /* why it did not start; empty: it did */
     struct gossip_loop *stopped;       /* node.peers.gossip after its stop */
     bool has_policy;                   /* the core is ready */
     struct node_commit becoming_ready; /* done is set once it has policy and certificates */
@@ -80,10 +86,17 @@ running_of(struct node *n)
 struct node_run_options;
 
 /* Start a node on a loop of its own. The caller runs the loop, which ends after
- * node_stop_on_signal(). Frees everything if it fails. */
+ * node_stop_on_signal(). Frees everything if it fails. A take-over may also fail later: see
+ * running.failure. o: borrowed. */
 gs_err running_start(struct config *c, const struct node_run_options *o, struct running **out,
                      struct gs_why *why) GS_MUST_CHECK;
 void running_free(struct running *r); /* after its loop has ended */
+/* The steps of a start, once state_dir is locked. handed: NULL without a take-over. */
+gs_err running_prepare(struct running *r, struct gs_why *why) GS_MUST_CHECK;
+gs_err running_go(struct running *r, const struct handed_state *handed, struct gs_why *why)
+    GS_MUST_CHECK;
+void running_commit(struct running *r, enum supervisor_state state);
+void running_fail(struct running *r, const char *why); /* ends the loop */
 
 /* ---- node_stop.c ---- */
 
@@ -91,3 +104,6 @@ void node_stop_init(struct running *r);
 /* SIGTERM or SIGINT: drain. The second signal aborts the remaining requests, the third one exits at
  * once. */
 void node_stop_on_signal(void *arg, int signum);
+/* A new process has taken over: finish the requests in flight, within limit_ms unless that is 0. */
+void node_stop_retire(struct running *r, uint64_t limit_ms);
+void node_stop_limit(struct running *r); /* after that: timeouts.drain applies from now on */

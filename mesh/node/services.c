@@ -21,13 +21,29 @@ static const char *const protocols[] = {
     [CONFIG_TCP] = "tcp",   [CONFIG_AUTO] = "auto",
 };
 
+static gs_err
+set_health(struct node *n, const struct health_check *check, enum health_verdict verdict)
+{
+    static const enum endpoint_tier tiers[] = {
+        [HEALTH_UP] = TIER_HEALTHY, [HEALTH_DOWN] = TIER_UNHEALTHY, [HEALTH_NEVER] = TIER_PENDING
+    };
+
+    return model_set_health(n->model, gs_slice_str(check->ns), gs_slice_str(check->service),
+                            check->port, &check->address, tiers[verdict]);
+}
+
+void
+node_services_accept(struct node *n)
+{
+    if (n->proxy && n->duty == NODE_ACTIVE && gs_fsm_is(&n->phase, NODE_READY) &&
+        health_is_known(n->health))
+        proxy_accept(n->proxy, PROXY_ACCEPT_ALL);
+}
+
 static void
 on_health(void *arg, const struct health_check *check, enum health_verdict verdict, const char *why)
 {
     struct node *n = arg;
-    enum endpoint_tier tier = verdict == HEALTH_UP      ? TIER_HEALTHY
-                              : verdict == HEALTH_NEVER ? TIER_PENDING
-                                                        : TIER_UNHEALTHY;
     char addr[GS_ADDR_TEXT];
 
     LOG_INFO(verdict == HEALTH_UP ? "instance.up" : "instance.down",
@@ -35,9 +51,9 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
              gs_addr_text(&check->address, addr), why);
     if (verdict == HEALTH_UP)
         node_callers_learn(n->callers, &check->address);
-    if (model_set_health(n->model, gs_slice_str(check->ns), gs_slice_str(check->service),
-                         check->port, &check->address, tier) == GS_E_OK)
+    if (set_health(n, check, verdict) == GS_E_OK)
         (void)node_records_flush(n->records);
+    node_services_accept(n);
 }
 
 /* ---- conversion ---- */
@@ -305,4 +321,78 @@ node_services_settle(struct node *n, const struct config_services *former)
         else if (lost_any(s, was))
             put_service(n, s, NULL);
     }
+}
+
+/* ---- a take-over ---- */
+
+struct former_services
+node_services_export(const struct node *n, struct gs_arena *arena)
+{
+    const struct config_services *all = &n->config->services;
+    char *verdicts = gs_arena_bytes(arena, all->count * SERVICE_ENDPOINTS_MAX + 1);
+    size_t count = 0;
+
+    for (size_t i = 0; i < all->count; i++) {
+        for (size_t k = 0; k < all->items[i].instances.count; k++) {
+            struct health_check check = check_of(&all->items[i], &all->items[i].instances.items[k]);
+
+            verdicts[count++] = (char)health_get(n->health, &check);
+        }
+    }
+    return (struct former_services){ *all, gs_slice(verdicts, count) };
+}
+
+void
+node_services_unwatch(struct node *n)
+{
+    for (size_t i = 0; i < n->config->services.count; i++)
+        (void)stop_watching_gone(n->health, NULL, &n->config->services.items[i]);
+}
+
+/* For the model, and once there are health checks, for these. */
+static void
+restore_verdicts(struct node *n, const struct former_services *f)
+{
+    size_t at = 0;
+
+    for (size_t i = 0; i < f->services.count; i++) {
+        const struct config_service *s = &f->services.items[i];
+
+        for (size_t k = 0; k < s->instances.count && at < f->verdicts.len; k++) {
+            struct health_check check = check_of(s, &s->instances.items[k]);
+            enum health_verdict v = (uint8_t)f->verdicts.ptr[at++];
+
+            if (v >= HEALTH_UNKNOWN)
+                continue;
+            if (n->health)
+                health_restore(n->health, &check, v);
+            else if (v == HEALTH_DOWN) /* it was healthy before */
+                (void)set_health(n, &check, HEALTH_UP);
+            (void)set_health(n, &check, v);
+        }
+    }
+}
+
+gs_err
+node_services_restore(struct node *n, const struct former_services *f, struct gs_why *why)
+{
+    struct gs_problems problems;
+    gs_err e;
+
+    gs_problems_init(&problems);
+    e = node_services_check(n, n->config, &problems);
+    if (e != GS_E_OK)
+        (void)gs_refuse(why, e, "%s", problems.items[0].message);
+    gs_problems_fini(&problems);
+    for (size_t i = 0; i < f->services.count; i++)
+        put_service(n, &f->services.items[i], NULL);
+    restore_verdicts(n, f);
+    return e;
+}
+
+bool
+node_services_replace(struct node *n, const struct former_services *f)
+{
+    restore_verdicts(n, f);
+    return node_services_change(n, n->health, &f->services).leaving;
 }

@@ -15,6 +15,10 @@ gs_err node_services_set(struct node *n, struct gs_why *why) __attribute__((warn
 /* Start the health checks. End them with health_close(). */
 struct health *node_services_watch(struct node *n, struct h1_pool *pool);
 
+/* Accept connections of applications if the node is ready, and all instances have been checked.
+ * Otherwise the requests that have waited during a restart would find no endpoint. */
+void node_services_accept(struct node *n);
+
 /* What lists and explanations need besides the model. Borrows the node. */
 struct model_runtime node_runtime(const struct node *n);
 
@@ -35,3 +39,18 @@ struct services_change node_services_change(struct node *n, struct health *h,
                                             const struct config_services *former);
 /* Remove the draining instances, once all nodes have confirmed the change. */
 void node_services_settle(struct node *n, const struct config_services *former);
+
+/* ---- a take-over: start with the services of the old process, then reload ---- */
+
+struct former_services {
+    struct config_services services; /* only names, ports, protocols, addresses and labels */
+    struct gs_slice verdicts;        /* one byte, an enum health_verdict, for each instance */
+};
+
+struct former_services node_services_export(const struct node *n, struct gs_arena *arena);
+void node_services_unwatch(struct node *n); /* stops all health checks */
+/* Instead of node_services_set(). GS_E_INVALID: the model would refuse the new configuration. */
+gs_err node_services_restore(struct node *n, const struct former_services *f, struct gs_why *why)
+    GS_MUST_CHECK;
+/* Like node_services_change(), after node_services_watch(). True: some instances are draining. */
+bool node_services_replace(struct node *n, const struct former_services *f);

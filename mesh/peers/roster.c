@@ -324,6 +324,25 @@ on_forgotten(struct roster *r, const struct gossip_node *g, uint64_t wall_ms)
 }
 
 static void
+set_state(struct entry *e, const struct gossip_node *g)
+{
+    e->n.state = g->state;
+    e->n.boot = g->boot;
+    e->n.incarnation = g->incarnation;
+    e->n.restarting = g->restarting;
+}
+
+void
+roster_restore(struct roster *r, const struct gossip_node *g, uint64_t since_ms)
+{
+    struct entry *e = insert(r, &g->id, since_ms);
+
+    read_meta(e, g);
+    set_state(e, g);
+    check_duplicate_name(r, e, since_ms);
+}
+
+static void
 on_node(struct roster *r, const struct gossip_event *event, uint64_t wall_ms)
 {
     const struct gossip_node *g = &event->node;
@@ -338,10 +357,7 @@ on_node(struct roster *r, const struct gossip_event *event, uint64_t wall_ms)
         read_meta(e, g);
     if (e->n.state != g->state || e->n.boot != g->boot)
         e->n.since_ms = wall_ms;
-    e->n.state = g->state;
-    e->n.boot = g->boot;
-    e->n.incarnation = g->incarnation;
-    e->n.restarting = g->restarting;
+    set_state(e, g);
     log_node(r, e, &was, &event->sender, wall_ms);
     check_duplicate_name(r, e, wall_ms);
 }

@@ -44,6 +44,8 @@ void roster_free(struct roster *r);
 /* Handles GOSSIP_EVENT_NODE and _FORGOTTEN, and ignores other events. Do not call this for events
  * restored from disk. */
 void roster_on_event(struct roster *r, const struct gossip_event *e, uint64_t wall_ms);
+/* Adds a member that the last process knew, without logging it. since_ms: wall clock. */
+void roster_restore(struct roster *r, const struct gossip_node *g, uint64_t since_ms);
 
 /* By id: for (size_t at = 0; roster_next(r, &at, &n);). Borrowed until the next event. */
 bool roster_next(const struct roster *r, size_t *at, const struct roster_node **out);

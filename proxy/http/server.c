@@ -173,6 +173,8 @@ message_ended(struct server_conn *c)
     c->sent_before = c->stream->sent;
     server_arm(c, c->draining ? c->opts->drain_idle_ms : c->opts->idle_ms);
     read_next(c);
+    if (c->handing_over)
+        server_try_hand_over(c);
 }
 
 /* ---- the request, from the codec ---- */

@@ -39,6 +39,7 @@ struct server_conn {
     uint8_t minor;   /* of the request */
     bool keep_alive; /* after this response */
     bool draining;
+    bool handing_over;
     bool uid_asked, here_asked;
     bool here;               /* the client is on this host, if here_asked */
     struct gs_addr client;   /* family 0: not asked yet */
@@ -66,3 +67,4 @@ void server_arm_busy(struct server_conn *c, uint64_t ms);
 
 /* server_time.c */
 void server_on_timer(struct gs_timer *t);
+void server_try_hand_over(struct server_conn *c); /* in IDLE */

@@ -1,6 +1,8 @@
 /* server_time.c - timeouts of a client's connection, and its part in a drain and in budgets. */
 #include "proxy/http/server_parts.h"
 
+#include <gossamer/alloc.h>
+
 /* The request has ended, and the client should be reading the response. */
 static void
 slow_client_timer(struct server_conn *c)
@@ -53,6 +55,10 @@ body_timer(struct server_conn *c)
 static void
 idle_timer(struct server_conn *c)
 {
+    if (c->handing_over && gs_fsm_is(&c->fsm, CONN_IDLE) && c->stream->queue.bytes == 0) {
+        server_try_hand_over(c);
+        return;
+    }
     if (c->stream->queue.bytes == 0) {
         server_close(c, REASON_IDLE, false);
         return;
@@ -96,6 +102,7 @@ server_conn_drain(struct gs_list *link)
     struct server_conn *c = GS_LIST_ENTRY(link, struct server_conn, link);
 
     c->draining = true;
+    c->handing_over = false;
     if (c->opts->client_drains) {
         if (gs_fsm_is(&c->fsm, CONN_IDLE))
             server_arm(c, DRAIN_PEER_MS);
@@ -115,6 +122,61 @@ void
 server_conn_abort(struct gs_list *link)
 {
     server_close(GS_LIST_ENTRY(link, struct server_conn, link), REASON_DRAINING, true);
+}
+
+bool
+server_conn_is_draining(struct gs_list *link)
+{
+    return GS_LIST_ENTRY(link, struct server_conn, link)->draining;
+}
+
+/* ---- passing a connection on ---- */
+
+int
+server_detach(struct side *response)
+{
+    struct server_conn *c = GS_CONTAINER(response, struct server_conn, response);
+    int fd;
+
+    if (c->stream->queue.bytes > 0)
+        return -1;
+    fd = stream_detach(c->stream);
+    server_close(c, REASON_NONE, false);
+    return fd;
+}
+
+/* A client that pipelines may never be between two requests, so it drains instead. */
+void
+server_try_hand_over(struct server_conn *c)
+{
+    stream_flush(c->stream);
+    if (c->pipelined.len > 0) {
+        server_conn_drain(&c->link);
+    } else if (c->stream->queue.bytes > 0) {
+        c->input_ms = c->loop->now_ms;
+        server_arm(c, LINGER_MS);
+    } else {
+        c->opts->hand_over(c->opts->handler, server_detach(&c->response),
+                           c->tunnel ? c->connected : "");
+    }
+}
+
+void
+server_conn_hand_over(struct gs_list *link)
+{
+    struct server_conn *c = GS_LIST_ENTRY(link, struct server_conn, link);
+
+    c->handing_over = true;
+    if (gs_fsm_is(&c->fsm, CONN_IDLE))
+        server_try_hand_over(c);
+}
+
+void
+server_conn_resume(struct server_conn *c, const char *tunnel)
+{
+    c->tunnel = tunnel[0] != '\0';
+    c->connected = c->tunnel ? gs_strdup(tunnel) : NULL;
+    server_arm(c, c->opts->idle_ms);
 }
 
 /* ---- budgets ---- */

@@ -488,7 +488,6 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
     struct mux *m = arg;
     struct mux_stream *ms;
 
-    (void)session;
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
         return headers_complete(m, frame);
@@ -500,6 +499,14 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
     case NGHTTP2_SETTINGS:
         m->settings_received = true;
         gs_loop_defer(m->loop, &m->changed);
+        break;
+    case NGHTTP2_PING:
+        if (m->awaits_ping && (frame->hd.flags & NGHTTP2_FLAG_ACK)) {
+            (void)nghttp2_submit_goaway(session, NGHTTP2_FLAG_NONE,
+                                        nghttp2_session_get_last_proc_stream_id(session),
+                                        NGHTTP2_NO_ERROR, NULL, 0);
+            mux_drain(m);
+        }
         break;
     case NGHTTP2_GOAWAY:
         m->draining = true;
@@ -589,6 +596,8 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
         m->violation = reason_of_code(frame->goaway.error_code);
         if (m->violation != REASON_NONE)
             mux_refused(m, m->violation);
+        else if (m->awaits_ping) /* only now, because a PING overtakes queued frames */
+            (void)nghttp2_submit_ping(session, NGHTTP2_FLAG_NONE, NULL);
         break;
     case NGHTTP2_HEADERS:
         /* An error status was sent: the peer need not send the rest of its request. */

@@ -119,7 +119,7 @@ on_changed(struct gs_defer *d)
 {
     struct mux *m = GS_CONTAINER(d, struct mux, changed);
 
-    if (m->draining && m->stream_count == 0 && mux_running(m))
+    if (m->draining && !m->awaits_ping && m->stream_count == 0 && mux_running(m))
         mux_wire_terminate(m);
     if (m->events->changed)
         m->events->changed(m->arg);
@@ -293,15 +293,24 @@ mux_congested(const struct mux *m)
 void
 mux_drain(struct mux *m)
 {
-    if (!mux_running(m) || m->draining)
+    if (!mux_running(m) || (m->draining && !m->awaits_ping))
         return;
-    m->draining = true;
-    /* Streams that the client has opened meanwhile still reach the owner, which refuses them with a
-     * status. */
-    if (m->role == MUX_SERVER)
+    /* Streams that the client has opened meanwhile still reach the owner. */
+    if (m->role == MUX_SERVER && !m->draining)
         mux_wire_shutdown_notice(m);
+    m->draining = true;
+    m->awaits_ping = false;
     gs_loop_defer(m->loop, &m->changed);
     mux_flush_later(m);
+}
+
+void
+mux_retire(struct mux *m)
+{
+    if (m->draining)
+        return;
+    mux_drain(m);
+    m->awaits_ping = true;
 }
 
 void

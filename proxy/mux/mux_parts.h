@@ -96,7 +96,8 @@ struct mux {
     size_t output_bytes;   /* output of this turn, in the loop's scratch buffer */
     bool internal;         /* see mux_options */
     bool settings_received;
-    bool draining; /* no new streams */
+    bool draining;    /* no new streams */
+    bool awaits_ping; /* mux_retire(): the peer may not have seen the GOAWAY yet */
 };
 
 /* ---- mux_life.c ---- */

@@ -157,7 +157,7 @@ static void
 on_unsent_timer(struct client_conn *c)
 {
     const struct worker *w = pool_worker(c->pool);
-    bool over = w->draining && !gs_timer_armed(&w->drain_timer);
+    bool over = w->end == PROXY_ABORT;
 
     if (c->stream->sent != c->written_before)
         c->idle_since_ms = w->loop->now_ms;

@@ -17,6 +17,7 @@ fuzz_targets = {
     'regex': base_dep,
     'state': mesh_dep,
     'svid': [base_dep, ssl_dep, crypto_dep],
+    'takeover': mesh_dep,
     'tokens': proxy_dep,
     'traffic': mesh_dep,
     'workload': mesh_dep,

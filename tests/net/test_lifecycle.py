@@ -198,6 +198,7 @@ def test_sigterm_finishes_requests(mesh):
         assert n.request("GET", "/live", tcp=True)[0] == 200
         n.api("POST", "apply", note("a", "b"), 503)
         assert idle.until_closed() == b""
+        wait_for("new clients to be served", lambda: served(n))
         a.release()
         m = held.response()
         assert m.body == b"a" and not m.keeps
@@ -289,12 +290,18 @@ def test_a_full_disk(mesh):
     assert n.json("get", "Note", "a")["spec"] == {"text": "b"}
 
 
+def test_the_descriptor_limit_is_raised(mesh):
+    n = mesh.node(start=False).spawn(wrapper=["prlimit", "--nofile=32:500"])
+    wait_for("the start", n.is_ready)
+    assert resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE) == (500, 500)
+
+
 def test_no_descriptors_left(mesh):
     """Operators and clients with a connection are served all the same."""
     n = mesh.node([service("tools", v1=mesh.app("a"))])
     with n.client() as c:
         assert c.ask().status == 200
-        resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE, (64, 64))
+        resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE, (72, 72))
         others = [n.client() for _ in range(100)]
         assert n.api("GET", "members") and c.ask().status == 200
         for o in others:

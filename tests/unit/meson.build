@@ -114,6 +114,7 @@ unit_tests = {
     'readiness': gossip_dep,
     'state': mesh_dep,
     'sync': gossip_dep,
+    'takeover': mesh_dep,
     'timers': base_dep,
     'tokens': proxy_dep,
     'traffic': [config_dep, model_dep],

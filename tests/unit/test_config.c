@@ -82,6 +82,7 @@ static const struct refusal refusals[] = {
       "GS0013" },
     { "timeouts.idle", "timeouts: { idle: \"\" }\n", 1, 19, "timeouts.idle", "GS0013" },
     { "timeouts.drain", "timeouts: { drain: 25h }\n", 1, 20, "timeouts.drain", "GS0014" },
+    { "timeouts.takeover", "timeouts: { takeover: 366d }\n", 1, 23, "timeouts.takeover", "GS0014" },
     { "identity.rotate_every", "identity: { rotate_every: 1w }\n", 1, 27,
       "identity.rotate_every", "GS0013" },
     { "identity.certificate", "identity: { certificate: /a }\n", 1, 26,

@@ -282,6 +282,14 @@ gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *a
 }
 
 /* The file contains our pid, for the error message of a second process. */
+/* The lock also works if the disk is full and this fails. */
+void
+gs_file_lock_note(int fd, const char *note)
+{
+    if (ftruncate(fd, 0) == 0 && lseek(fd, 0, SEEK_SET) == 0)
+        (void)dprintf(fd, "%d\n%s\n", (int)getpid(), note);
+}
+
 gs_err
 gs_file_lock(const char *path, int *out, struct gs_why *why)
 {
@@ -291,15 +299,12 @@ gs_file_lock(const char *path, int *out, struct gs_why *why)
     if (fd < 0)
         return gs_refuse(why, GS_E_IO, "%s", strerror(errno));
     if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-        ssize_t n = read(fd, pid, sizeof(pid) - 1);
-
+        (void)!read(fd, pid, sizeof(pid) - 1);
+        pid[strcspn(pid, "\n")] = '\0';
         (void)close(fd);
-        return gs_refuse(why, GS_E_IN_USE, "%.*s", n > 1 ? (int)n - 1 : 7, n > 1 ? pid : "unknown");
+        return gs_refuse(why, GS_E_IN_USE, "%s", pid[0] ? pid : "unknown");
     }
-    /* The lock also works if the disk is full and the pid cannot be written. */
-    (void)snprintf(pid, sizeof(pid), "%d\n", (int)getpid());
-    if (ftruncate(fd, 0) == 0)
-        (void)!pwrite(fd, pid, strlen(pid), 0);
+    gs_file_lock_note(fd, "");
     *out = fd;
     return GS_E_OK;
 }

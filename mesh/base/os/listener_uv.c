@@ -46,7 +46,7 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     }
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
     if (share)
-        setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one));
+        gs_listen_share(fd);
     if (bind(fd, (struct sockaddr *)&sa, len) == 0 && listen(fd, LISTEN_BACKLOG) == 0)
         return fd;
     (void)gs_refuse(why, errno == EADDRINUSE ? GS_E_IN_USE : GS_E_IO, "cannot listen on %s: %s",
@@ -113,6 +113,33 @@ gs_listen_addr(int fd, struct gs_addr *out)
     if (getsockname(fd, (struct sockaddr *)&sa, &len) != 0)
         return GS_E_IO;
     return gs_addr_from_sockaddr(out, (struct sockaddr *)&sa);
+}
+
+void
+gs_listen_share(int fd)
+{
+    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &(int){ 1 }, sizeof(int));
+}
+
+gs_err
+gs_listen_adopt(int fd, struct gs_addr *out)
+{
+    int listens = 0;
+
+    if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &(socklen_t){ sizeof(listens) }) != 0 ||
+        !listens || gs_listen_addr(fd, out) != GS_E_OK)
+        return GS_E_INVALID;
+    (void)fcntl(fd, F_SETFD, FD_CLOEXEC);
+    (void)fcntl(fd, F_SETFL, O_NONBLOCK);
+    /* The last process may have called drop_syns(). */
+    (void)setsockopt(fd, SOL_SOCKET, SO_DETACH_FILTER, &(int){ 0 }, sizeof(int));
+    return GS_E_OK;
+}
+
+int
+gs_fd_dup(int fd)
+{
+    return fcntl(fd, F_DUPFD_CLOEXEC, 0);
 }
 
 gs_err
@@ -249,12 +276,23 @@ on_acceptable(uv_poll_t *p, int status, int events)
         ;
 }
 
+void
+gs_listener_pause(struct gs_listener *l)
+{
+    gs_loop_disarm(l->loop, &l->retry);
+    uv_poll_stop(&l->poll);
+}
+
+void
+gs_listener_resume(struct gs_listener *l)
+{
+    uv_poll_start(&l->poll, UV_READABLE, on_acceptable);
+}
+
 static void
 on_retry(struct gs_timer *t)
 {
-    struct gs_listener *l = GS_CONTAINER(t, struct gs_listener, retry);
-
-    uv_poll_start(&l->poll, UV_READABLE, on_acceptable);
+    gs_listener_resume(GS_CONTAINER(t, struct gs_listener, retry));
 }
 
 struct gs_listener *

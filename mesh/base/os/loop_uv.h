@@ -29,3 +29,6 @@ gs_loop_uv(struct gs_loop *l)
 {
     return &gs_loop_uv_of(l)->uv;
 }
+
+/* stream_uv.c: a connected, non-blocking descriptor. -1: that failed; see errno. */
+int gs_connect_unix(const char *path);

@@ -255,17 +255,24 @@ on_poll_closed(uv_handle_t *h)
     gs_free(t);
 }
 
+static int
+tcp_detach(struct stream *s)
+{
+    struct tcp *t = tcp_of(s);
+    int fd = t->fd;
+
+    GS_ASSERT(s->closing);
+    GS_ASSERT(fd >= 0);
+    uv_poll_stop(&t->poll);
+    uv_close((uv_handle_t *)&t->poll, on_poll_closed);
+    t->fd = -1;
+    return fd;
+}
+
 static void
 tcp_close(struct stream *s)
 {
-    struct tcp *t = tcp_of(s);
-
-    GS_ASSERT(s->closing);
-    GS_ASSERT(t->fd >= 0);
-    uv_poll_stop(&t->poll);
-    uv_close((uv_handle_t *)&t->poll, on_poll_closed);
-    close(t->fd);
-    t->fd = -1;
+    close(tcp_detach(s));
 }
 
 static void
@@ -366,6 +373,7 @@ static const struct stream_ops tcp_ops = {
     .shutdown = tcp_shutdown,
     .resume = tcp_resume,
     .close = tcp_close,
+    .detach = tcp_detach,
     .abort = tcp_abort,
     .stale = tcp_stale,
     .unread = tcp_unread,
@@ -630,21 +638,29 @@ stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
     return &t->base;
 }
 
-struct stream *
-stream_unix_connect(struct gs_loop *loop, const char *path, const struct stream_sink_ops *ops,
-                    void *sink)
+int
+gs_connect_unix(const char *path)
 {
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
     if (fd < 0)
-        return NULL;
+        return -1;
     if ((size_t)snprintf(sa.sun_path, sizeof(sa.sun_path), "%s", path) >= sizeof(sa.sun_path))
         errno = ENAMETOOLONG;
     else if (connect(fd, (struct sockaddr *)&sa, sizeof(sa)) == 0)
-        return stream_tcp_accept(loop, fd, ops, sink);
+        return fd;
     close(fd);
-    return NULL;
+    return -1;
+}
+
+struct stream *
+stream_unix_connect(struct gs_loop *loop, const char *path, const struct stream_sink_ops *ops,
+                    void *sink)
+{
+    int fd = gs_connect_unix(path);
+
+    return fd < 0 ? NULL : stream_tcp_accept(loop, fd, ops, sink);
 }
 
 void

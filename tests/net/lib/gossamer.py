@@ -73,7 +73,7 @@ class Node:
         """sections: of the configuration file, added to those that every node has."""
         self.folder, self.name, self.args, self.env = folder / name, name, list(args), env or {}
         self.folder.mkdir()
-        self.host, self.process = new_address(), None
+        self.host, self.process, self.retired = new_address(), None, []
         self.outbound, self.inbound, self.gossip, self.admin = ((self.host, p)
                                                                 for p in PORTS)
         self.socket, self.state = str(self.folder / "run" / "admin.sock"), self.folder / "state"
@@ -100,15 +100,25 @@ class Node:
         self.file.write_text(json.dumps(self.config, indent=1))
 
     # ---- life ----
-    def spawn(self):
+    def spawn(self, *args, wrapper=(), **popen):
         self.exit_code = 0
         with open(self.log_file, "ab") as log:
-            self.process = subprocess.Popen([BIN, "run", "-c", str(self.file), *self.args],
+            self.process = subprocess.Popen([*wrapper, BIN, "run", "-c", str(self.file), *self.args, *args],
                                             stdin=subprocess.DEVNULL,
                                             stdout=log,
                                             stderr=log,
-                                            env=environment(**self.env))
+                                            env=environment(**self.env),
+                                            **popen)
         return self
+
+    def take_over(self):
+        """Replace the process. The old one is in .retired."""
+        before = len(self.logged("takeover.done"))
+        self.write()
+        self.retired.append(self.process)
+        self.spawn("--take-over")
+        wait_for("the take-over", lambda: len(self.logged("takeover.done")) > before or not self.runs())
+        assert self.is_ready()
 
     def start(self):
         self.spawn()
@@ -283,6 +293,12 @@ class Mesh:
                 code = "not at all"
             if code != n.exit_code or n.complaints():
                 problems.append(f"{n.name} exited with {code}, not {n.exit_code}:\n{n.tail()}")
+        for old in (p for n in self.nodes for p in n.retired):
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                old.wait(DEADLINE_S)
+            old.kill()
+            if old.wait() != 0:
+                problems.append(f"an old process exited with {old.returncode}")
         for a in self.apps:
             a.release()
             problems += [f"{a.name} received {p}" for p in a.problems]

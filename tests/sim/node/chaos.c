@@ -1,6 +1,7 @@
 /* chaos.c - random faults in a mesh of five nodes, while clients and operators use all of them.
  * Afterwards all nodes must converge, and no acknowledged change may be lost. */
 #include "tests/sim/node/ledger.h"
+#include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/trouble.h"
 
@@ -85,6 +86,13 @@ leave(struct mesh *m, uint32_t node, bool on)
 }
 
 static void
+take_over(struct mesh *m, uint32_t node, bool on)
+{
+    if (on && m->nodes[node].process && !process_is_stopping(m->nodes[node].process))
+        (void)whole_take_over(&m->nodes[node]);
+}
+
+static void
 full_disk(struct mesh *m, uint32_t node, bool on)
 {
     (void)m;
@@ -116,6 +124,7 @@ static const struct trouble troubles[] = {
     { "split", split, 5000 },
     { "restart", restart, 5000 },
     { "leave", leave, 5000 },
+    { "take over", take_over, 1000 },
     { "full disk", full_disk, 5000 },
     { "clock", shift_clock, 20000 },
     { "loss", lossy_network, 5000 },

@@ -28,7 +28,9 @@ struct gossip_loop {
     struct news turn, heard;
     struct gs_timer timer;
     struct udp *udp; /* NULL: closed */
+    int udp_fd;
     struct frames *frames;
+    uint32_t open; /* frames, and one until the last call is done */
     struct gs_list calls, ran, ups;
     struct gossip_call last;
     void (*stopped)(void *arg);
@@ -58,6 +60,13 @@ gossip_sockets_open(const struct gs_addr *bind, struct gossip_sockets *out, stru
     }
     *out = (struct gossip_sockets){ fd_of(close_udp, udp), tcp, *bind };
     return GS_E_OK;
+}
+
+gs_err
+gossip_sockets_open_shared(const struct gs_addr *bind, struct gossip_sockets *out,
+                           struct gs_why *why)
+{
+    return gossip_sockets_open(bind, out, why);
 }
 
 void
@@ -113,7 +122,8 @@ run_calls(struct gossip_loop *l)
     while ((n = gs_list_pop_front(&l->calls))) {
         struct gossip_call *c = GS_LIST_ENTRY(n, struct gossip_call, link);
 
-        c->run(c, l->o.core, l->loop->now_ms, gs_clock_wall_ms());
+        if (c->run)
+            c->run(c, l->o.core, l->loop->now_ms, gs_clock_wall_ms());
         gs_list_push_back(&l->ran, &c->link);
     }
 }
@@ -229,33 +239,50 @@ gossip_loop_call(struct gossip_loop *l, struct gossip_call *c)
 /* ---- start and stop ---- */
 
 static void
-run_last(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
-{
-    struct gossip_loop *l = GS_CONTAINER(c, struct gossip_loop, last);
-
-    (void)g;
-    (void)now_ms;
-    (void)wall_ms;
-    act_all(l); /* it may include a leave message */
-    gs_loop_disarm(l->loop, &l->timer);
-    udp_close(l->udp);
-    l->udp = NULL;
-}
-
-static void
-on_frames_closed(void *arg)
+on_part_closed(void *arg)
 {
     struct gossip_loop *l = arg;
 
-    l->stopped(l->stopped_arg); /* may free l */
+    if (--l->open == 0)
+        l->stopped(l->stopped_arg);
+}
+
+void
+gossip_loop_pause(struct gossip_loop *l)
+{
+    if (!l->udp)
+        return;
+    act_all(l); /* it may include a leave message */
+    gs_loop_disarm(l->loop, &l->timer);
+    udp_stop_reading(l->udp, l->loop);
+    gs_fd_close(l->udp_fd);
+    l->udp = NULL;
+    frames_close(l->frames, on_part_closed, l);
+}
+
+void
+gossip_loop_resume(struct gossip_loop *l, const struct gossip_sockets *s)
+{
+    l->udp_fd = s->udp;
+    l->udp = fd_object(s->udp);
+    udp_read(l->udp, l->loop, &(struct udp_events){ came, unreachable, l });
+    l->frames = frames_new(l->loop, s->tcp, &(struct frames_events){ l->o.core, fed, l });
+    l->open++;
+}
+
+static void
+run_last(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    (void)g;
+    (void)now_ms;
+    (void)wall_ms;
+    gossip_loop_pause(GS_CONTAINER(c, struct gossip_loop, last));
 }
 
 static void
 on_last_done(struct gossip_call *c)
 {
-    struct gossip_loop *l = GS_CONTAINER(c, struct gossip_loop, last);
-
-    frames_close(l->frames, on_frames_closed, l);
+    on_part_closed(GS_CONTAINER(c, struct gossip_loop, last));
 }
 
 void
@@ -271,7 +298,6 @@ struct gossip_loop *
 gossip_loop_start(const struct gossip_loop_options *o)
 {
     struct gossip_loop *l = gs_zalloc(sizeof(*l));
-    struct frames_events frames = { o->core, fed, l };
 
     GS_ASSERT(o->shared); /* --threads 1 */
     l->o = *o;
@@ -284,9 +310,8 @@ gossip_loop_start(const struct gossip_loop_options *o)
     gs_list_init(&l->ran);
     gs_list_init(&l->ups);
     gs_timer_init(&l->timer, on_timer);
-    l->udp = fd_release(o->sockets.udp);
-    udp_read(l->udp, l->loop, &(struct udp_events){ came, unreachable, l });
-    l->frames = frames_new(l->loop, o->sockets.tcp, &frames);
+    l->open = 1;
+    gossip_loop_resume(l, &o->sockets);
     fed(l); /* the core may have output already */
     return l;
 }

@@ -13,12 +13,17 @@
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"
 #include "mesh/node_run.h"
+#include "mesh/node/reload.h"
+#include "mesh/takeover/parts.h"
 #include "tests/sim/node/gossip_sim.h"
 
 #define FORCE_NS 1000000
 
 struct process {
+    struct gs_list link;
     struct machine *machine;
+    struct node_run_options options;
+    struct notify notify;
     struct config_opts source;
     struct config *config;
     struct running *running;
@@ -29,6 +34,8 @@ struct process {
     bool over;
     bool force_pending; /* force_stop() is scheduled */
 };
+
+static struct gs_list processes = { &processes, &processes };
 
 static struct config *
 read_config(const struct config_opts *source, struct gs_why *why)
@@ -54,43 +61,80 @@ on_end(void *arg)
     struct process *p = arg;
 
     p->over = true;
+    gs_list_remove(&p->link);
     if (p->ended)
         p->ended(p->arg);
 }
 
 static struct process *
-start(struct process *p, struct gs_why *why)
-{
-    struct node_run_options o = { .workers = 1, .one_thread = true, .source = &p->source };
-
-    p->source = (struct config_opts){ .file = PROCESS_CONFIG };
-    p->config = read_config(&p->source, why);
-    if (p->config && running_start(p->config, &o, &p->running, why) == GS_E_OK)
-        return p;
-    config_free(p->config);
-    gs_free(p);
-    return NULL;
-}
-
-struct process *
-process_start(struct machine *m, struct process_parts *out, struct gs_why *why)
+start(struct machine *m, struct node_run_options o, struct gs_why *why)
 {
     struct process *p = gs_zalloc(sizeof(*p));
     struct machine *here = machines.here;
+    bool runs;
 
-    p->machine = m;
-    machines.here = m;
-    p = start(p, why);
+    o.workers = 1;
+    o.one_thread = true;
+    o.source = &p->source;
+    o.notify = &p->notify;
+    p->options = o;
+    p->machine = machines.here = m;
+    p->source = (struct config_opts){ .file = PROCESS_CONFIG };
+    p->config = read_config(&p->source, why);
+    runs = p->config && running_start(p->config, &p->options, &p->running, why) == GS_E_OK;
     machines.here = here;
-    if (!p)
+    if (!runs) {
+        config_free(p->config);
+        gs_free(p);
         return NULL;
+    }
     p->loop = p->running->node.loop;
     loop_on_end(p->loop, on_end, p);
-    *out = (struct process_parts){ .loop = p->loop,
-                                   .hub = p->running->node.hub,
-                                   .slots = p->running->node.slots,
-                                   .proxy = p->running->node.proxy };
+    gs_list_push_back(&processes, &p->link);
     return p;
+}
+
+struct process *
+process_start(struct machine *m, struct gs_why *why)
+{
+    return start(m, (struct node_run_options){ 0 }, why);
+}
+
+struct process *
+process_take_over(struct machine *m, void (*started)(void *arg), void *arg)
+{
+    struct gs_why why;
+
+    return start(m, (struct node_run_options){ .take_over = true, .started = started, .arg = arg },
+                 &why);
+}
+
+struct process_parts
+process_parts(const struct process *p)
+{
+    const struct node *n = &p->running->node;
+
+    return (struct process_parts){ n->loop, n->hub, n->slots, n->proxy };
+}
+
+struct process *
+process_of(const struct gs_loop *l)
+{
+    GS_LIST_EACH(n, &processes) {
+        if (GS_LIST_ENTRY(n, struct process, link)->loop == l)
+            return GS_LIST_ENTRY(n, struct process, link);
+    }
+    GS_UNREACHABLE("a loop without a process");
+}
+
+uint32_t
+process_count(const struct machine *m)
+{
+    uint32_t count = 0;
+
+    GS_LIST_EACH(n, &processes)
+        count += GS_LIST_ENTRY(n, struct process, link)->machine == m;
+    return count;
 }
 
 void
@@ -103,8 +147,12 @@ process_on_end(struct process *p, void (*ended)(void *arg), void *arg)
 void
 process_free(struct process *p)
 {
+    struct machine *here = machines.here;
+
     GS_ASSERT(p->over);
+    machines.here = p->machine;
     running_free(p->running);
+    machines.here = here;
     config_free(p->config);
     p->running = NULL;
     if (!p->force_pending)
@@ -138,12 +186,28 @@ force_stop(void *subject, uint64_t unused)
 }
 
 void
-process_kill(struct process *p)
+process_kill_alone(struct process *p)
 {
+    p->options.started = NULL;
     loop_freeze(p->loop, false);
-    loop_kill(p->loop);
-    disk_unlock(p->machine);
-    force_stop(p, 0);
+    loop_kill_alone(p->loop);
+    channels_on_kill();
+    if (!p->force_pending)
+        force_stop(p, 0);
+}
+
+void
+process_kill_all(struct machine *m)
+{
+    GS_LIST_EACH(n, &processes) {
+        struct process *p = GS_LIST_ENTRY(n, struct process, link);
+
+        if (p->machine != m)
+            continue;
+        loop_kill(p->loop);
+        process_kill_alone(p);
+    }
+    disk_unlock(m);
 }
 
 /* ---- state ---- */
@@ -182,6 +246,27 @@ bool
 process_is_ready(const struct process *p)
 {
     return gs_fsm_is(&p->running->node.phase, NODE_READY);
+}
+
+bool
+process_is_stopping(const struct process *p)
+{
+    return p->terms > 0 || !gs_fsm_is(&p->running->stop.fsm, STOP_NOT);
+}
+
+bool
+process_has_sent_go(const struct process *p)
+{
+    return gs_fsm_is(&p->running->takeover->fsm, TAKEOVER_WAITING);
+}
+
+const char *
+process_reload_error(const struct process *p)
+{
+    struct reload_last last;
+
+    return node_reload_last(p->running->node.reload, &last) && last.error ? last.error->message
+                                                                          : "";
 }
 
 uint32_t
@@ -260,4 +345,13 @@ void
 process_lie(struct process *p, struct gs_slice evidence)
 {
     node_records_put_evidence(&p->running->node, evidence);
+}
+
+uint64_t
+process_suspicions(const struct process *p)
+{
+    struct gossip_counters c;
+
+    gossip_counters(gossip_sim_core(process_gossip(p)), &c);
+    return c.suspicions + c.deaths;
 }

@@ -17,14 +17,21 @@ struct process_parts { /* of the data path, for oracles */
 };
 
 /* Start with the configuration file on the disk of the machine. NULL: it did not start; see why. */
-struct process *process_start(struct machine *m, struct process_parts *out, struct gs_why *why);
+struct process *process_start(struct machine *m, struct gs_why *why);
+/* The same with --take-over. Calls started(arg) if that succeeds. */
+struct process *process_take_over(struct machine *m, void (*started)(void *arg), void *arg);
+struct process_parts process_parts(const struct process *p);
+struct process *process_of(const struct gs_loop *l);
+uint32_t process_count(const struct machine *m);
 /* ended(arg) is called once, when the process has ended. */
 void process_on_end(struct process *p, void (*ended)(void *arg), void *arg);
 void process_free(struct process *p); /* after that */
 void process_signal(struct process *p, int signum);
 /* SIGKILL: from now on the process has no effect on its disk or on the network. Its memory is freed
  * by an orderly stop. */
-void process_kill(struct process *p);
+void process_kill_alone(struct process *p);
+void process_kill_all(struct machine *m);
+void channels_on_kill(void); /* channel_sim.c */
 /* Publish this as its evidence, whatever its requests have found. */
 void process_lie(struct process *p, struct gs_slice evidence);
 
@@ -35,6 +42,9 @@ bool process_saw_clone(const struct process *p);
 bool process_is_clone(const struct process *p); /* and has no new id yet */
 bool process_saw_other_mesh(const struct process *p);
 bool process_is_ready(const struct process *p);
+bool process_is_stopping(const struct process *p);
+bool process_has_sent_go(const struct process *p);         /* and waits for READY */
+const char *process_reload_error(const struct process *p); /* "": none */
 const struct identity *process_identity(const struct process *p);
 /* How many other nodes it lists as alive, and the boot number of the one with this name. */
 uint32_t process_members(const struct process *p);
@@ -46,3 +56,4 @@ uint64_t process_policy(const struct process *p);
 uint32_t process_conflicts(const struct process *p, const char *key);
 /* The latest number of a writer (ledger.h) that this node has; 0: none. */
 uint64_t process_note(const struct process *p, uint32_t writer);
+uint64_t process_suspicions(const struct process *p); /* of other nodes, so far */

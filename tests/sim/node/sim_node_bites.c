@@ -37,7 +37,7 @@ static enum mutation mutation;
     type __real_##name(__VA_ARGS__);                                                               \
     type __wrap_##name(__VA_ARGS__)
 
-struct node_records;
+struct identity;
 
 WRAP(void, attempt_failed, struct exchange *x, enum reason r);
 WRAP(gs_err, model_on_endpoints, struct model *m, const struct model_record *r, struct gs_why *why);
@@ -46,7 +46,7 @@ WRAP(gs_err, state_save, const char *dir, const char *name, struct gs_slice byte
 WRAP(bool, reach_set_unreachable, struct reach *r, const struct gs_id *node);
 WRAP(size_t, snapshot_drain_active, const struct snapshot_hub *h, const struct gs_id *self,
      const struct gs_id *owner);
-WRAP(void, node_records_stop, struct node_records *r);
+WRAP(void, identity_close, struct identity *i);
 WRAP(struct record_merged, record_merge, struct record *r, struct version *v,
      enum record_origin origin);
 WRAP(bool, model_next_own, struct model *m, struct model_own *out);
@@ -86,10 +86,10 @@ __wrap_snapshot_drain_active(const struct snapshot_hub *h, const struct gs_id *s
 }
 
 void
-__wrap_node_records_stop(struct node_records *r)
+__wrap_identity_close(struct identity *i)
 {
     if (mutation != KEEPS_WAKE)
-        __real_node_records_stop(r);
+        __real_identity_close(i);
 }
 
 struct record_merged

@@ -76,11 +76,11 @@ write_config(const struct node *n)
                   "state_dir: /var/lib/gossamer\n"
                   "proxy: { outbound: '%s', inbound: '%s' }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
-                  "timeouts: { response: %llums }\n"
+                  "timeouts: { response: %llums, takeover: %llums }\n"
                   "gossip:\n  key_file: " WHOLE_KEY_FILE "\n  bind: '%s'\n  join:\n",
                   n->machine->index, at_port(n, 4140, text[0]), at_port(n, 4143, text[1]),
                   at_port(n, 4191, text[2]), (unsigned long long)t->response_ms,
-                  at_port(n, 4190, text[3]));
+                  (unsigned long long)n->takeover_ms, at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
         gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
     for (uint32_t i = 0; !n->mesh->setup.join && i < n->mesh->node_count; i++)
@@ -116,23 +116,32 @@ start_again(void *subject, uint64_t starts)
 }
 
 static void
-start(struct node *n)
+use(struct node *n, struct process *p)
 {
-    struct gs_why why = { "" };
-    struct process_parts parts;
+    struct process_parts parts = process_parts(p);
 
-    write_config(n);
-    n->process = process_start(n->machine, &parts, &why);
-    if (!n->process) { /* start again, like systemd */
-        machine_trace(n->machine, NULL, "refuses", 0, 0);
-        machines_at(machines.now_ns + SECOND, start_again, n, n->starts);
-        return;
-    }
-    process_on_end(n->process, on_restart, n); /* a clone stops by itself, to start again */
+    n->process = p;
     n->loop = parts.loop;
     n->hub = parts.hub;
     n->slots = parts.slots;
     n->proxy = parts.proxy;
+}
+
+static void
+start(struct node *n)
+{
+    struct gs_why why = { "" };
+    struct process *p;
+
+    write_config(n);
+    p = process_start(n->machine, &why);
+    if (!p) { /* start again, like systemd */
+        machine_trace(n->machine, NULL, "refuses", 0, 0);
+        machines_at(machines.now_ns + SECOND, start_again, n, n->starts);
+        return;
+    }
+    use(n, p);
+    process_on_end(p, on_restart, n); /* a clone stops by itself, to start again */
 }
 
 static void
@@ -154,26 +163,11 @@ forget(struct node *n)
 }
 
 static void
-tell_nobody(void *arg)
-{
-    (void)arg;
-}
-
-/* The worker has ended without adopting the last snapshot, so adopt it here. */
-static void
-judge_rest(struct node *n)
-{
-    snapshot_hub_on_adopt(n->hub, tell_nobody, NULL);
-    (void)snapshot_adopt(n->hub, 0);
-    mesh_judge_rest(n->mesh, n);
-}
-
-static void
 killed_ended(void *arg)
 {
     struct killed *g = arg;
 
-    judge_rest(&g->node);
+    mesh_judge_rest(g->node.mesh, &g->node);
     process_free(g->process);
     g->node.mesh->dying--;
     gs_free(g);
@@ -188,8 +182,61 @@ kill_it(struct node *n)
     g->process = n->process;
     n->mesh->dying++;
     process_on_end(g->process, killed_ended, g);
-    process_kill(g->process);
+    process_kill_all(n->machine);
     forget(n);
+}
+
+/* ---- take-overs ---- */
+
+struct sibling { /* a process that is not the main one of its node, yet or any more */
+    struct node *node;
+    struct process *process;
+};
+
+/* It is not known which process has served the requests so far, so their number is not checked. */
+static void
+sibling_ended(void *arg)
+{
+    struct sibling *s = arg;
+    struct node copy = *s->node;
+
+    use(&copy, s->process);
+    copy.starts = 0;
+    if (copy.proxy)
+        mesh_judge_rest(copy.mesh, &copy);
+    process_free(s->process);
+    copy.mesh->dying--;
+    gs_free(s);
+}
+
+static void
+on_taken_over(void *arg)
+{
+    struct sibling *s = arg;
+    struct node *n = s->node;
+    struct process *old = n->process;
+
+    use(n, s->process);
+    process_on_end(n->process, on_restart, n);
+    n->counted_from_ns = machines.now_ns;
+    s->process = old;
+    process_on_end(old, sibling_ended, s);
+}
+
+struct process *
+whole_take_over(struct node *n)
+{
+    struct sibling *s = gs_zalloc(sizeof(*s));
+
+    machine_trace(n->machine, NULL, "take-over", 0, 0);
+    write_config(n);
+    n->counted_from_ns = UINT64_MAX;
+    n->mesh->dying++;
+    s->node = n;
+    s->process = process_take_over(n->machine, on_taken_over, s);
+    GS_ASSERT(s->process);
+    process_on_end(s->process, sibling_ended, s);
+    return s->process;
 }
 
 const char *
@@ -215,7 +262,7 @@ on_restart(void *arg)
 {
     struct node *n = arg;
 
-    judge_rest(n);
+    mesh_judge_rest(n->mesh, n);
     process_free(n->process);
     forget(n);
     node_start(n);
@@ -261,10 +308,9 @@ stop(struct node *n)
 {
     process_on_end(n->process, on_stopped, n);
     process_signal(n->process, SIGTERM);
-    while (!n->drained && machines_step())
-        ;
+    mesh_until(n->mesh, n->drained);
     GS_ASSERT(n->drained);
-    judge_rest(n);
+    mesh_judge_rest(n->mesh, n);
     process_free(n->process);
     forget(n);
 }

@@ -22,8 +22,11 @@ const char *whole_split(uint32_t v1, uint32_t v2);
 void whole_restart(struct node *n);
 void whole_leave(struct node *n); /* the same with `gossamer leave` */
 void whole_signal(struct node *n, int signum);
+/* Start `run --take-over`. The result becomes n->process if that succeeds, and is freed if not. */
+struct process *whole_take_over(struct node *n);
 
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
     fault_scenarios[], trust_scenarios[], authorization_scenarios[], regression_scenarios[],
-    evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[], whole_chaos_scenarios[];
+    evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[], takeover_scenarios[],
+    whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

@@ -242,6 +242,13 @@ gs_file_lock(const char *path, int *fd, struct gs_why *why)
 }
 
 void
+gs_file_lock_note(int fd, const char *note)
+{
+    (void)fd;
+    (void)note;
+}
+
+void
 disk_unlock(struct machine *m)
 {
     GS_LIST_EACH(n, &m->files) {

@@ -18,7 +18,7 @@ struct listening {       /* a listening socket */
     struct tcp_end *waiting[LISTEN_BACKLOG];
     uint32_t first, count;
     bool drops_openings;
-    struct gs_listener *listener; /* NULL: the process does not accept yet */
+    struct gs_list listeners; /* of the processes that accept */
 };
 
 struct gs_listener {
@@ -26,7 +26,8 @@ struct gs_listener {
     struct gs_loop *loop;
     struct listening *socket;
     struct gs_listener_events events;
-    bool closed;
+    struct gs_list link; /* socket->listeners */
+    bool closed, paused;
     int fd;
 };
 
@@ -35,6 +36,7 @@ static struct fd { /* a socket, a connection, or something else */
     struct tcp_end *end;
     void (*close)(void *arg); /* for something else */
     void *arg;
+    uint32_t *refs; /* shared with its copies; NULL: there are none */
 } fds[FDS_MAX];
 
 static int
@@ -56,13 +58,28 @@ fd_of(void (*close)(void *arg), void *arg)
 }
 
 void *
-fd_release(int fd)
+fd_object(int fd)
 {
-    void *arg = fds[fd].arg;
-
     GS_ASSERT(fds[fd].close);
-    fds[fd] = (struct fd){ NULL };
-    return arg;
+    return fds[fd].arg;
+}
+
+int
+gs_fd_dup(int fd)
+{
+    GS_ASSERT(!fds[fd].end);
+    if (!fds[fd].refs) {
+        fds[fd].refs = gs_alloc(sizeof(uint32_t));
+        *fds[fd].refs = 1;
+    }
+    ++*fds[fd].refs;
+    return fd_put(fds[fd]);
+}
+
+int
+fd_of_end(struct tcp_end *e)
+{
+    return fd_put((struct fd){ .end = e });
 }
 
 struct gs_addr
@@ -125,6 +142,7 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     }
     l = gs_zalloc(sizeof(*l));
     l->address = at;
+    gs_list_init(&l->listeners);
     gs_list_push_back(&machines.listeners, &l->link);
     return fd_put((struct fd){ .listening = l });
 }
@@ -162,8 +180,21 @@ gs_socket_pair(int out[2], struct gs_why *why)
 gs_err
 gs_listen_addr(int fd, struct gs_addr *out)
 {
-    *out = fds[fd].listening->address;
+    *out = fds[fd].end ? fds[fd].end->address : fds[fd].listening->address;
     return GS_E_OK;
+}
+
+/* A simulated port has one socket, and a simulated machine has no service manager. */
+void
+gs_listen_share(int fd)
+{
+    (void)fd;
+}
+
+gs_err
+gs_listen_adopt(int fd, struct gs_addr *out)
+{
+    return gs_listen_addr(fd, out);
 }
 
 static struct tcp_end *
@@ -185,6 +216,9 @@ gs_fd_close(int fd)
     struct tcp_end *e;
 
     fds[fd] = (struct fd){ NULL };
+    if (f.refs && --*f.refs > 0)
+        return;
+    gs_free(f.refs);
     if (f.close)
         f.close(f.arg);
     if (f.end)
@@ -197,6 +231,16 @@ gs_fd_close(int fd)
     gs_free(f.listening);
 }
 
+static bool
+accepts_from(const struct gs_loop *loop, struct listening *l)
+{
+    GS_LIST_EACH(n, &l->listeners) {
+        if (GS_LIST_ENTRY(n, struct gs_listener, link)->loop == loop)
+            return true;
+    }
+    return false;
+}
+
 void
 listener_sim_kill(struct gs_loop *loop)
 {
@@ -204,7 +248,7 @@ listener_sim_kill(struct gs_loop *loop)
         struct listening *l = GS_LIST_ENTRY(n, struct listening, link);
         struct tcp_end *e;
 
-        if (!l->listener || l->listener->loop != loop)
+        if (!accepts_from(loop, l))
             continue;
         while ((e = next_waiting(l)))
             end_close(e, true);
@@ -222,8 +266,11 @@ listener_welcome(struct tcp_end *e)
     if (l->drops_openings || l->count == LISTEN_BACKLOG)
         return WELCOME_DROPPED;
     l->waiting[(l->first + l->count++) % LISTEN_BACKLOG] = e;
-    if (l->listener)
-        loop_news(l->listener->loop, &l->listener->news);
+    GS_LIST_EACH(n, &l->listeners) {
+        struct gs_listener *one = GS_LIST_ENTRY(n, struct gs_listener, link);
+
+        loop_news(one->loop, &one->news);
+    }
     return WELCOME_ACCEPTED;
 }
 
@@ -249,6 +296,8 @@ look(struct news *n)
         gs_free(l);
         return;
     }
+    if (l->paused || loop_is_killed(l->loop))
+        return;
     for (int i = 0; i < ACCEPT_BATCH_MAX && !l->closed && accept_one(l); i++)
         ;
     if (!l->closed && l->socket->count > 0)
@@ -265,15 +314,30 @@ gs_listener_new(struct gs_loop *loop, int fd, const struct gs_listener_events *e
     gs_list_init(&l->news.link);
     l->news.look = look;
     l->socket = fds[fd].listening;
-    l->socket->listener = l;
+    gs_list_push_back(&l->socket->listeners, &l->link);
     loop_hold(loop, 1);
     loop_news(loop, &l->news);
     return l;
 }
 
 void
+gs_listener_pause(struct gs_listener *l)
+{
+    l->paused = true;
+}
+
+void
+gs_listener_resume(struct gs_listener *l)
+{
+    l->paused = false;
+    loop_news(l->loop, &l->news);
+}
+
+void
 gs_listener_accept_waiting(struct gs_listener *l)
 {
+    if (loop_is_killed(l->loop))
+        return;
     l->socket->drops_openings = true;
     while (accept_one(l))
         ;
@@ -285,6 +349,7 @@ gs_listener_close(struct gs_listener *l)
     if (!l || l->closed)
         return;
     l->closed = true;
+    gs_list_remove(&l->link);
     gs_fd_close(l->fd);
     l->socket = NULL;
     loop_news(l->loop, &l->news);

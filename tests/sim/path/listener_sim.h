@@ -10,7 +10,8 @@ struct tcp_end *fd_take(int fd); /* returns the connection and frees the descrip
 struct gs_addr fd_peer(int fd);  /* address of the machine at the other end */
 /* A descriptor for something else: gs_fd_close() calls close(arg). */
 int fd_of(void (*close)(void *arg), void *arg);
-void *fd_release(int fd); /* returns arg and frees the descriptor */
+void *fd_object(int fd); /* returns that arg */
+int fd_of_end(struct tcp_end *e);
 struct machine;
 struct gs_addr unix_address(const struct machine *m, const char *path); /* to connect to */
 /* Close all listening sockets of the loop. */

@@ -181,6 +181,13 @@ loop_kill(struct gs_loop *l)
     udp_kill(l);
 }
 
+void
+loop_kill_alone(struct gs_loop *l)
+{
+    sim_of(l)->killed = true;
+    stream_sim_kill(l);
+}
+
 bool
 loop_is_killed(struct gs_loop *l)
 {

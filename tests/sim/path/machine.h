@@ -98,6 +98,7 @@ bool loop_is_frozen(const struct gs_loop *l);
 /* Kill the process: its connections are closed, and its code has no effect outside any more. So its
  * objects can still be freed with the usual functions. */
 void loop_kill(struct gs_loop *l);
+void loop_kill_alone(struct gs_loop *l); /* another process keeps its listening sockets open */
 bool loop_is_killed(struct gs_loop *l);
 void loops_forget(void); /* free the memory of ended loops */
 void loop_signal(struct gs_loop *l, int signum);

@@ -72,7 +72,9 @@ struct node {
     struct proxy *proxy;            /* NULL: it does not run */
     struct proxy_caller callers[2]; /* the second one: see setup.two_callers */
     bool drains, drained;
-    const char *identity; /* replaces setup.identity; may be NULL */
+    const char *identity;     /* replaces setup.identity; may be NULL */
+    uint64_t takeover_ms;     /* timeouts.takeover */
+    uint64_t counted_from_ns; /* another process may have served earlier requests */
     uint32_t starts;
 };
 

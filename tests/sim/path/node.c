@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include <gossamer/alloc.h>
+#include <gossamer/listener.h>
 
 #include "tests/sim/path/mesh.h"
 
@@ -196,13 +197,23 @@ node_init(struct mesh *m, uint32_t index)
     atomic_store(&n->callers[1].who, &other);
 }
 
+static int
+listen_at(struct gs_addr a)
+{
+    int fd = gs_listen_tcp(&a, false, NULL);
+
+    GS_ASSERT(fd >= 0);
+    return fd;
+}
+
 static void
 start(struct node *n)
 {
-    struct gs_why why = { "" };
+    struct proxy_listener listeners[GS_COUNT(n->callers)];
     struct proxy_options o = { .callers = n->callers,
                                .caller_count = n->mesh->setup.two_callers ? 2 : 1,
-                               .inbound = at_port(n->machine, INBOUND_PORT),
+                               .listeners = listeners,
+                               .inbound_fd = listen_at(at_port(n->machine, INBOUND_PORT)),
                                .ready = true,
                                .workers = 1,
                                .node = "sim",
@@ -217,8 +228,11 @@ start(struct node *n)
     publish(n);
     o.shared = n->loop;
     o.hub = n->hub;
-    if (proxy_start(&o, &n->proxy, &why) != GS_E_OK)
-        gs_panic(__FILE__, __LINE__, why.text);
+    for (uint32_t i = 0; i < o.caller_count; i++)
+        listeners[o.listener_count++] =
+            (struct proxy_listener){ i, listen_at(n->callers[i].outbound) };
+    n->proxy = proxy_new(&o);
+    proxy_accept(n->proxy, PROXY_ACCEPT_ALL);
 }
 
 static void
@@ -252,7 +266,8 @@ node_drain(struct node *n)
         return;
     n->drains = true;
     machine_trace(n->machine, NULL, "drains", 0, 0);
-    proxy_drain(n->proxy, n->loop, on_drained, n);
+    proxy_drain(n->proxy, PROXY_CLOSE,
+                &(struct proxy_drain_events){ n->loop, on_drained, NULL, n });
 }
 
 /* Free the memory of a killed process with the usual functions, cut off from all other machines. */
@@ -262,7 +277,7 @@ kill(struct node *n)
     loop_freeze(n->loop, false);
     loop_kill(n->loop);
     node_drain(n);
-    proxy_force_stop(n->proxy);
+    proxy_escalate(n->proxy, PROXY_ABORT);
     node_free(n);
 }
 
@@ -286,6 +301,7 @@ node_start(struct node *n)
 {
     GS_ASSERT(!n->proxy);
     n->starts++;
+    n->counted_from_ns = 0;
     n->drains = n->drained = false;
     machine_trace(n->machine, NULL, "starts", n->starts, 0);
     program_of(n)->start(n);

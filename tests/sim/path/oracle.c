@@ -210,7 +210,7 @@ judge_counts(struct mesh *m, const struct node *n)
         const struct call *c = GS_LIST_ENTRY(l, struct call, link);
 
         answered += c->node->machine == n->machine && c->starts == n->starts && c->status > 0 &&
-                    c->arrived > 0 && !c->proxy_status[0];
+                    c->arrived > 0 && !c->proxy_status[0] && c->asked_ns >= n->counted_from_ns;
     }
     if (sum.requests < answered || sum.active > 0)
         mesh_fail(m, PATH_COUNTS, "n%u counted %llu requests; %llu were answered, %llu are active",

@@ -272,6 +272,23 @@ tcp_stream_abort(struct stream *s)
     close_end(tcp_of(s), true);
 }
 
+static int
+tcp_stream_detach(struct stream *s)
+{
+    struct tcp_stream *t = tcp_of(s);
+    struct tcp_end *e = t->end;
+
+    if (e->closed) { /* the process was killed, so it gets a dead connection */
+        e = end_pair(loop_machine(s->loop));
+        end_close(e->peer, true);
+    }
+    e->owner = NULL;
+    e->news = NULL;
+    t->end = NULL;
+    look_again(t);
+    return fd_of_end(e);
+}
+
 static bool
 tcp_stream_stale(struct stream *s)
 {
@@ -333,6 +350,7 @@ static const struct stream_ops tcp_ops = {
     .shutdown = tcp_stream_shutdown,
     .resume = tcp_stream_resume,
     .close = tcp_stream_close,
+    .detach = tcp_stream_detach,
     .abort = tcp_stream_abort,
     .stale = tcp_stream_stale,
     .unread = tcp_stream_unread,

@@ -17,9 +17,8 @@ struct udp {
     struct gs_addr address;
     struct gs_list unread;
     uint32_t count;
-    struct gs_loop *loop; /* NULL: not read yet */
+    struct gs_loop *loop; /* NULL: nobody reads */
     struct udp_events events;
-    bool closed;
 };
 
 static struct udp *
@@ -60,7 +59,7 @@ look(struct news *n)
     struct udp *u = GS_CONTAINER(n, struct udp, news);
     struct gs_list *first;
 
-    while (!u->closed && (first = gs_list_pop_front(&u->unread))) {
+    while (!loop_is_killed(u->loop) && (first = gs_list_pop_front(&u->unread))) {
         struct datagram *d = GS_LIST_ENTRY(first, struct datagram, link);
 
         u->count--;
@@ -70,11 +69,6 @@ look(struct news *n)
             u->events.unreachable(u->events.arg, &d->from);
         datagram_free(d);
     }
-    if (!u->closed)
-        return;
-    loop_hold(u->loop, -1);
-    forget(u);
-    gs_free(u);
 }
 
 /* ---- the network ---- */
@@ -130,7 +124,7 @@ chance(uint32_t ppm)
 void
 udp_send(struct udp *u, const struct gs_addr *to, struct gs_slice bytes)
 {
-    if (loop_is_killed(u->loop) || !machine_at(to))
+    if (machines.killed || !machine_at(to))
         return;
     for (int copies = 1 + chance(machines.twice_ppm); copies > 0; copies--) {
         struct datagram *d;
@@ -181,23 +175,31 @@ udp_open(const struct gs_addr *address)
 void
 udp_read(struct udp *u, struct gs_loop *l, const struct udp_events *events)
 {
+    if (loop_is_killed(l))
+        return;
+    GS_ASSERT(!u->loop || loop_is_killed(u->loop)); /* two processes must never gossip at once */
+    gs_list_remove(&u->news.link);
     u->loop = l;
     u->events = *events;
-    loop_hold(l, 1);
     loop_news(l, &u->news);
+}
+
+void
+udp_stop_reading(struct udp *u, struct gs_loop *l)
+{
+    if (u->loop != l)
+        return;
+    gs_list_remove(&u->news.link);
+    u->loop = NULL;
 }
 
 void
 udp_close(struct udp *u)
 {
+    GS_ASSERT(!u->loop);
     gs_list_remove(&u->link);
-    u->closed = true;
-    if (u->loop) {
-        loop_news(u->loop, &u->news);
-    } else {
-        forget(u);
-        gs_free(u);
-    }
+    forget(u);
+    gs_free(u);
 }
 
 void

@@ -14,6 +14,7 @@ struct udp_events {
 struct udp *udp_open(const struct gs_addr *address); /* NULL: in use */
 /* Deliver datagrams to this loop, including those that arrived before. */
 void udp_read(struct udp *u, struct gs_loop *l, const struct udp_events *events);
+void udp_stop_reading(struct udp *u, struct gs_loop *l);
 void udp_send(struct udp *u, const struct gs_addr *to, struct gs_slice bytes);
 void udp_close(struct udp *u);
 void udp_kill(struct gs_loop *l); /* close all of its sockets */

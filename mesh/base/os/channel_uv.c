@@ -1,0 +1,271 @@
+/* channel_uv.c - a message is a header and its bytes. Its descriptor travels with the first byte
+ * (unix(7), SCM_RIGHTS), so no read or write crosses the end of a message. */
+#include <gossamer/channel.h>
+
+#include <errno.h>
+#include <signal.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <gossamer/alloc.h>
+
+#include "mesh/base/os/loop_uv.h"
+
+#define READS_PER_TURN 256
+
+struct header { /* in host byte order */
+    uint32_t len, type;
+};
+
+struct frame {
+    struct gs_list link;
+    size_t done, len;
+    int fd;
+    char bytes[]; /* begin with the header */
+};
+
+union rights {
+    struct cmsghdr header;
+    char room[CMSG_SPACE(sizeof(int))];
+};
+
+struct gs_channel {
+    uv_poll_t poll;
+    struct gs_loop *loop;
+    struct gs_channel_events events;
+    int fd; /* -1: closed */
+    struct ucred peer;
+    int pidfd; /* -1: the kernel has none */
+    struct gs_list output;
+    size_t output_bytes;
+    struct frame *input;
+    gs_err end; /* to report */
+};
+
+static struct frame *
+frame_new(size_t len, int fd)
+{
+    struct frame *f = gs_alloc(sizeof(*f) + len);
+
+    *f = (struct frame){ .len = len, .fd = fd };
+    gs_list_init(&f->link);
+    return f;
+}
+
+static void
+frame_close_fd(struct frame *f)
+{
+    if (f->fd >= 0)
+        close(f->fd);
+    f->fd = -1;
+}
+
+static void
+frame_free(struct frame *f)
+{
+    gs_list_remove(&f->link);
+    frame_close_fd(f);
+    explicit_bzero(f->bytes, f->len); /* it may hold keys */
+    gs_free(f);
+}
+
+static void on_poll(uv_poll_t *p, int status, int events);
+
+/* ---- output ---- */
+
+static ssize_t
+write_some(int socket, struct frame *f)
+{
+    struct iovec iov = { f->bytes + f->done, f->len - f->done };
+    struct msghdr m = { .msg_iov = &iov, .msg_iovlen = 1 };
+    union rights rights = { .room = "" };
+
+    if (f->fd >= 0) {
+        rights.header = (struct cmsghdr){ CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS };
+        memcpy(rights.room + CMSG_LEN(0), &f->fd, sizeof(int));
+        m.msg_control = &rights;
+        m.msg_controllen = sizeof(rights);
+    }
+    return sendmsg(socket, &m, MSG_NOSIGNAL);
+}
+
+static void
+flush(struct gs_channel *c)
+{
+    while (!gs_list_empty(&c->output)) {
+        struct frame *f = GS_LIST_ENTRY(c->output.next, struct frame, link);
+        ssize_t n = write_some(c->fd, f);
+
+        if (n < 0 && errno == EAGAIN)
+            break;
+        if (n < 0) /* what the peer has sent is still read, and then the end is reported */
+            shutdown(c->fd, SHUT_RDWR);
+        frame_close_fd(f);
+        f->done = n < 0 ? f->len : f->done + (size_t)n;
+        if (f->done == f->len) {
+            c->output_bytes -= f->len;
+            frame_free(f);
+        }
+    }
+    uv_poll_start(&c->poll, UV_READABLE | (c->output_bytes > 0 ? UV_WRITABLE : 0), on_poll);
+}
+
+void
+gs_channel_send(struct gs_channel *c, const struct gs_message *m)
+{
+    struct header h = { (uint32_t)m->bytes.len, m->type };
+    struct frame *f = frame_new(sizeof(h) + m->bytes.len, m->fd);
+
+    memcpy(f->bytes, &h, sizeof(h));
+    if (m->bytes.len > 0)
+        memcpy(f->bytes + sizeof(h), m->bytes.ptr, m->bytes.len);
+    gs_list_push_back(&c->output, &f->link);
+    c->output_bytes += f->len;
+    if (c->output_bytes > CHANNEL_BYTES_MAX) {
+        c->end = GS_E_LIMIT;
+        shutdown(c->fd, SHUT_RDWR);
+    }
+    flush(c);
+}
+
+/* ---- input ---- */
+
+static ssize_t
+read_some(int socket, struct frame *f)
+{
+    struct iovec iov = { f->bytes + f->done, f->len - f->done };
+    union rights rights;
+    struct msghdr m = { .msg_iov = &iov,
+                        .msg_iovlen = 1,
+                        .msg_control = &rights,
+                        .msg_controllen = f->fd < 0 ? CMSG_LEN(sizeof(int)) : 0 };
+    ssize_t n = recvmsg(socket, &m, MSG_CMSG_CLOEXEC);
+
+    if (n > 0 && m.msg_controllen >= CMSG_LEN(sizeof(int)) && rights.header.cmsg_type == SCM_RIGHTS)
+        memcpy(&f->fd, rights.room + CMSG_LEN(0), sizeof(int));
+    return n;
+}
+
+/* The header or the whole message has arrived. False: the header is invalid. */
+static bool
+advance(struct gs_channel *c)
+{
+    struct frame *f = c->input;
+    struct header h;
+
+    memcpy(&h, f->bytes, sizeof(h));
+    if (h.len > CHANNEL_BYTES_MAX || h.type > UINT16_MAX) {
+        c->end = GS_E_MALFORMED;
+        return false;
+    }
+    if (f->len < sizeof(h) + h.len) {
+        c->input = frame_new(sizeof(h) + h.len, f->fd);
+        c->input->done = sizeof(h);
+        memcpy(c->input->bytes, &h, sizeof(h));
+    } else {
+        c->input = frame_new(sizeof(h), -1);
+        c->events.received(
+            c->events.arg,
+            &(struct gs_message){ (uint16_t)h.type, f->fd, gs_slice(f->bytes + sizeof(h), h.len) });
+    }
+    f->fd = -1;
+    frame_free(f);
+    return true;
+}
+
+static void
+on_poll(uv_poll_t *p, int status, int events)
+{
+    struct gs_channel *c = p->data;
+
+    (void)status; /* a read returns the error */
+    (void)events;
+    gs_loop_clock(c->loop);
+    flush(c);
+    for (int i = 0; i < READS_PER_TURN && c->fd >= 0; i++) {
+        ssize_t n = read_some(c->fd, c->input);
+
+        if (n < 0 && errno == EAGAIN)
+            return;
+        if (n > 0)
+            c->input->done += (size_t)n;
+        if (n <= 0 || (c->input->done == c->input->len && !advance(c))) {
+            c->events.ended(c->events.arg, c->end);
+            GS_ASSERT(c->fd < 0);
+        }
+    }
+}
+
+/* ---- the peer ---- */
+
+bool
+gs_channel_peer_is_owner(const struct gs_channel *c)
+{
+    return c->peer.uid == 0 || c->peer.uid == geteuid();
+}
+
+int
+gs_channel_peer_pid(const struct gs_channel *c)
+{
+    return c->peer.pid;
+}
+
+/* Without a pidfd, the pid may have been reused. glibc 2.34 has no wrappers for these calls. */
+void
+gs_channel_kill_peer(struct gs_channel *c)
+{
+    if (c->pidfd >= 0)
+        (void)syscall(SYS_pidfd_send_signal, c->pidfd, SIGKILL, NULL, 0);
+}
+
+/* ---- start and end ---- */
+
+struct gs_channel *
+gs_channel_new(struct gs_loop *l, int fd, const struct gs_channel_events *events)
+{
+    struct gs_channel *c = gs_alloc(sizeof(*c));
+
+    *c = (struct gs_channel){
+        .loop = l, .events = *events, .fd = fd, .peer.uid = (uid_t)-1, .end = GS_E_CLOSED
+    };
+    (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &c->peer, &(socklen_t){ sizeof(c->peer) });
+    c->pidfd = (int)syscall(SYS_pidfd_open, c->peer.pid, 0);
+    c->input = frame_new(sizeof(struct header), -1);
+    gs_list_init(&c->output);
+    GS_ASSERT(uv_poll_init(gs_loop_uv(l), &c->poll, fd) == 0);
+    c->poll.data = c;
+    flush(c);
+    return c;
+}
+
+struct gs_channel *
+gs_channel_connect(struct gs_loop *l, const char *path, struct gs_slice greeting,
+                   const struct gs_channel_events *events)
+{
+    int fd = gs_connect_unix(path);
+
+    if (fd < 0)
+        return NULL;
+    (void)!send(fd, greeting.ptr, greeting.len, MSG_NOSIGNAL); /* a read reports the failure */
+    return gs_channel_new(l, fd, events);
+}
+
+static void
+on_closed(uv_handle_t *h)
+{
+    gs_free(h->data);
+}
+
+void
+gs_channel_close(struct gs_channel *c)
+{
+    GS_LIST_EACH_SAFE(n, &c->output)
+        frame_free(GS_LIST_ENTRY(n, struct frame, link));
+    frame_free(c->input);
+    uv_close((uv_handle_t *)&c->poll, on_closed);
+    close(c->fd);
+    if (c->pidfd >= 0)
+        close(c->pidfd);
+    c->fd = -1;
+}

@@ -1,0 +1,314 @@
+/* listeners.c - see listeners.h. Start reading at open_tcp(). */
+#include "mesh/host/listeners.h"
+
+#include <stdio.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/file.h>
+#include <gossamer/gossip_loop.h>
+#include <gossamer/listener.h>
+#include <gossamer/log.h>
+#include <gossamer/vec.h>
+
+#include "mesh/config/config.h"
+#include "mesh/host/dir.h"
+#include "mesh/host/notify.h"
+#include "mesh/host/port_owner.h"
+
+void
+listeners_add(struct listeners *all, struct listener l)
+{
+    l.copy = -1;
+    *GS_VEC_PUSH(all) = l;
+}
+
+void
+listeners_add_activated(struct listeners *all, unsigned count)
+{
+    for (int fd = NOTIFY_FDS_START; count-- > 0; fd++) {
+        struct listener l = { .fd = fd, .stored = true, .activated = true };
+
+        if (gs_listen_adopt(fd, &l.addr) == GS_E_OK)
+            listeners_add(all, l);
+        else
+            LOG_WARN("socket.ignored", "fd=%d why=\"it is no TCP listener\"", fd);
+    }
+}
+
+static void
+close_fd(int *fd)
+{
+    if (*fd >= 0)
+        gs_fd_close(*fd);
+    *fd = -1;
+}
+
+/* ---- binding ---- */
+
+static bool
+is_inherited_for(const struct listener *l, const struct listener *want)
+{
+    return !l->used && (l->role == LISTENER_GOSSIP_UDP) == (want->role == LISTENER_GOSSIP_UDP);
+}
+
+/* Uses the inherited sockets with this address. False: there is none. If the address of a caller
+ * has become a wildcard, its former sockets still get connections, so they are used too. */
+static bool
+claim(struct listeners *all, const struct listener *want)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < all->count && (!found || want->role == LISTENER_OUTBOUND); i++) {
+        struct listener *l = &all->items[i];
+        struct gs_addr addr = want->addr;
+        bool same;
+
+        if (addr.port == 0 && l->role == want->role && l->caller == want->caller)
+            addr.port = l->addr.port;
+        same = gs_addr_eq(&addr, &l->addr) && strcmp(l->path, want->path) == 0;
+        if (!is_inherited_for(l, want) ||
+            !(same || (want->role == LISTENER_OUTBOUND && gs_addr_covers(&addr, &l->addr))))
+            continue;
+        l->used = true;
+        l->role = want->role;
+        l->caller = want->caller;
+        found = found || same;
+    }
+    return found;
+}
+
+/* Lets a socket be bound beside ours on the same port. False: there is none in its way. */
+static bool
+share_port(const struct listeners *all, const struct gs_addr *addr)
+{
+    bool any = false;
+
+    for (size_t i = 0; i < all->count; i++) {
+        const struct listener *l = &all->items[i];
+
+        if (gs_addr_covers(addr, &l->addr) || gs_addr_covers(&l->addr, addr)) {
+            gs_listen_share(l->fd);
+            any = true;
+        }
+    }
+    return any;
+}
+
+/* The first bind is without SO_REUSEPORT. Otherwise a second process of the same user could share
+ * the port unnoticed. */
+static gs_err
+open_tcp(struct listeners *all, struct listener want, const char *key, struct gs_why *why)
+{
+    bool shared;
+
+    if (claim(all, &want))
+        return GS_E_OK;
+    shared = share_port(all, &want.addr);
+    want.fd = gs_listen_tcp(&want.addr, shared, why);
+    if (want.fd >= 0 && want.addr.port == 0)
+        GS_ASSERT(gs_listen_addr(want.fd, &want.addr) == GS_E_OK);
+    if (want.fd >= 0 && want.role == LISTENER_OUTBOUND && !shared) {
+        gs_fd_close(want.fd);
+        want.fd = gs_listen_tcp(&want.addr, true, why);
+    }
+    if (want.fd < 0 && shared)
+        return gs_refuse(why, GS_E_IN_USE,
+                         "%s: another socket has port %u; if it is that of gossamer.socket, run: "
+                         "systemctl disable --now gossamer.socket && systemctl restart gossamer",
+                         key, want.addr.port);
+    if (want.fd < 0) {
+        port_owner_explain(&want.addr, key, why);
+        return GS_E_IN_USE;
+    }
+    want.used = true;
+    listeners_add(all, want);
+    return GS_E_OK;
+}
+
+static gs_err
+open_gossip(struct listeners *all, const struct gs_addr *bind, struct gs_why *why)
+{
+    struct gossip_sockets s;
+    gs_err e;
+
+    if (claim(all, &(struct listener){ LISTENER_GOSSIP_UDP, .addr = *bind }))
+        return open_tcp(all, (struct listener){ LISTENER_GOSSIP_TCP, .addr = *bind }, "gossip.bind",
+                        why);
+    e = share_port(all, bind) ? gossip_sockets_open_shared(bind, &s, why)
+                              : gossip_sockets_open(bind, &s, why);
+    if (e == GS_E_IN_USE)
+        port_owner_explain(bind, "gossip.bind", why);
+    if (e != GS_E_OK)
+        return e;
+    listeners_add(
+        all, (struct listener){ LISTENER_GOSSIP_UDP, .addr = s.bound, .fd = s.udp, .used = true });
+    listeners_add(
+        all, (struct listener){ LISTENER_GOSSIP_TCP, .addr = s.bound, .fd = s.tcp, .used = true });
+    return GS_E_OK;
+}
+
+static gs_err
+open_unix(struct listeners *all, const char *path, struct gs_why *why)
+{
+    struct listener want = { LISTENER_ADMIN_UNIX, .used = true, .removes_path = true };
+    gs_err e;
+
+    (void)snprintf(want.path, sizeof(want.path), "%s", path);
+    if (claim(all, &want))
+        return GS_E_OK;
+    if ((e = node_dir_for_socket(path, why)) != GS_E_OK)
+        return e;
+    want.fd = gs_listen_unix(path, 0660, why);
+    if (want.fd < 0)
+        return GS_E_IN_USE;
+    listeners_add(all, want);
+    return GS_E_OK;
+}
+
+gs_err
+listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why)
+{
+    struct listener admin = { LISTENER_ADMIN_TCP, .addr = c->admin.listen };
+    struct listener inbound = { LISTENER_INBOUND, .addr = c->proxy.inbound };
+    struct listener outbound = { LISTENER_OUTBOUND, .addr = c->proxy.outbound };
+    gs_err e;
+
+    if ((e = open_gossip(all, &c->gossip.bind, why)) != GS_E_OK ||
+        (e = open_unix(all, c->admin.socket, why)) != GS_E_OK ||
+        (e = open_tcp(all, admin, "admin.listen", why)) != GS_E_OK ||
+        c->proxy.mode == CONFIG_PROXY_OFF)
+        return e;
+    e = open_tcp(all, outbound, "proxy.outbound", why);
+    for (size_t i = 0; i < c->services.count && e == GS_E_OK; i++) {
+        outbound.addr = c->services.items[i].outbound;
+        if (outbound.addr.family == 0)
+            continue;
+        outbound.caller++;
+        e = open_tcp(all, outbound, "services[].outbound", why);
+    }
+    return e == GS_E_OK ? open_tcp(all, inbound, "proxy.inbound", why) : e;
+}
+
+/* ---- using ---- */
+
+/* If the socket of a service manager admits no second one, the workers share it. */
+static void
+spread(struct listeners *all, struct listener like, uint32_t workers)
+{
+    uint32_t count = 0;
+
+    for (size_t i = 0; i < all->count; i++)
+        count += all->items[i].used && gs_addr_eq(&all->items[i].addr, &like.addr);
+    for (; count < workers; count++) {
+        struct listener more = like;
+
+        more.fd = gs_listen_tcp(&like.addr, true, NULL);
+        more.stored = like.stored && more.fd < 0;
+        if (more.fd < 0)
+            more.fd = gs_fd_dup(like.fd);
+        listeners_add(all, more);
+    }
+}
+
+gs_err
+listeners_finish(struct listeners *all, uint32_t workers, struct gs_why *why)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        struct listener *l = &all->items[i];
+
+        if (!l->used)
+            close_fd(&l->fd);
+        else if ((l->copy = gs_fd_dup(l->fd)) < 0)
+            return gs_refuse(why, GS_E_LIMIT,
+                             "there are too many open files; raise their limit (ulimit -Hn, or "
+                             "LimitNOFILE= of the unit)");
+        else if (l->role == LISTENER_OUTBOUND)
+            spread(all, *l, workers);
+    }
+    return GS_E_OK;
+}
+
+struct listener *
+listeners_get(const struct listeners *all, enum listener_role role)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->items[i].used && all->items[i].role == role)
+            return &all->items[i];
+    }
+    GS_UNREACHABLE("role of a listener");
+}
+
+int
+listeners_take(struct listener *l)
+{
+    int copy = l->copy;
+
+    GS_ASSERT(copy >= 0);
+    l->copy = -1;
+    return copy;
+}
+
+/* Port 4143 is not stored: other nodes would wait for a restart instead of failing over. */
+void
+listeners_commit(struct listeners *all, const struct notify *n)
+{
+    for (size_t i = all->count; i-- > 0;) {
+        struct listener *l = &all->items[i];
+        char name[GS_ADDR_TEXT];
+
+        if (l->activated && !l->used)
+            LOG_WARN("socket.unused",
+                     "address=%s why=\"the configuration does not have it\" "
+                     "hint=\"if gossamer.socket listens there, change or disable it\"",
+                     gs_addr_text(&l->addr, name));
+        if (l->role == LISTENER_OUTBOUND && !(l->used && l->stored)) {
+            notify_store(n, gs_addr_text(&l->addr, name), l->fd);
+            l->stored = n->has_store;
+        }
+        l->removes_path = l->role == LISTENER_ADMIN_UNIX;
+        if (!l->used && l->removes_path)
+            gs_file_remove(l->path);
+        if (!l->used)
+            GS_VEC_REMOVE(all, i);
+    }
+}
+
+bool
+listeners_are_stored(const struct listeners *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->items[i].role == LISTENER_OUTBOUND && !all->items[i].stored)
+            return false;
+    }
+    return true;
+}
+
+/* ---- the end ---- */
+
+void
+listeners_close(struct listeners *all, struct listeners *kept)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        struct listener *l = &all->items[i];
+
+        if (kept && l->role == LISTENER_OUTBOUND && l->fd >= 0) {
+            l->used = false;
+            listeners_add(kept, *l);
+            l->fd = -1;
+        }
+        close_fd(&l->fd);
+        close_fd(&l->copy);
+    }
+}
+
+void
+listeners_fini(struct listeners *all)
+{
+    listeners_close(all, NULL);
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->items[i].removes_path)
+            gs_file_remove(all->items[i].path);
+    }
+    gs_free(all->items);
+    *all = (struct listeners){ NULL };
+}

@@ -1,0 +1,133 @@
+/* supervisor.c - see supervisor.h. */
+#include "mesh/node/supervisor.h"
+
+#include "mesh/config/config.h"
+#include "mesh/host/notify.h"
+#include "mesh/identity/identity.h"
+#include "mesh/node/dataplane.h"
+#include "mesh/node/reload.h"
+#include "mesh/peers/roster.h"
+
+#define TICK_MS 1000
+#define PINGS_PER_TIMEOUT 4
+/* The first machine of a mesh waits for the second one. `systemctl start` should not. */
+#define START_MS 5000
+
+static void
+describe_mesh(const struct node *n, struct gs_buf *out)
+{
+    const struct roster_node *peer;
+    size_t alive = 1, all = 1;
+
+    for (size_t at = 0; roster_next(n->peers.members, &at, &peer);) {
+        alive += peer->state == GOSSIP_ALIVE || peer->state == GOSSIP_SUSPECT;
+        all += peer->state != GOSSIP_LEFT;
+    }
+    gs_buf_printf(out, "ready; %zu of %zu nodes alive", alive, all);
+}
+
+static void
+describe(const struct node *n, struct gs_buf *out)
+{
+    struct reload_last last;
+
+    if (gs_fsm_is(&n->phase, NODE_READY))
+        describe_mesh(n, out);
+    else if (identity_is_ready(n->identity))
+        gs_buf_put_str(out, "not ready: waiting for another node; see gossamer check");
+    else
+        gs_buf_put_str(out, "not ready: waiting for a certificate; see gossamer check");
+    if (n->old_processes > 0)
+        gs_buf_printf(out, "; old processes with requests in flight: %u", n->old_processes);
+    if (!node_reload_last(n->reload, &last) || !last.error)
+        return;
+    gs_buf_put_str(out, "; the last reload failed: ");
+    for (const char *c = last.error->message; *c; c++) /* one line of valid UTF-8 */
+        gs_buf_put(out, *c >= ' ' && *c <= '~' ? c : "?", 1);
+}
+
+void
+supervisor_update(struct supervisor *s)
+{
+    const struct node *n = s->node;
+    struct gs_buf text;
+    bool started;
+
+    if (s->state == SUPERVISOR_OFF)
+        return;
+    started = s->state == SUPERVISOR_STARTING &&
+              (gs_fsm_is(&n->phase, NODE_READY) || n->loop->now_ms >= n->started_ms + START_MS);
+    if (started)
+        s->state = SUPERVISOR_RUNNING;
+    gs_buf_init(&text, sizeof(s->status) - 1);
+    describe(n, &text);
+    if (started || !gs_slice_eq(gs_buf_slice(&text), gs_slice_str(s->status))) {
+        (void)snprintf(s->status, sizeof(s->status), "%.*s", GS_SLICE_FMT(gs_buf_slice(&text)));
+        notify_send(n->notify, "%sSTATUS=%s", started ? "READY=1\n" : "", s->status);
+    }
+    gs_buf_fini(&text);
+}
+
+void
+supervisor_reloading(struct supervisor *s)
+{
+    if (s->state != SUPERVISOR_RUNNING)
+        return;
+    s->state = SUPERVISOR_RELOADING;
+    notify_reloading(s->node->notify);
+}
+
+void
+supervisor_reloaded(struct supervisor *s)
+{
+    if (s->state == SUPERVISOR_RELOADING)
+        s->state = SUPERVISOR_STARTING;
+    supervisor_update(s);
+}
+
+/* ---- the watchdog: all threads must run ---- */
+
+static void
+on_ping(struct gossip_call *c)
+{
+    struct supervisor *s = GS_CONTAINER(c, struct supervisor, ping);
+
+    c->done = NULL;
+    if (s->state != SUPERVISOR_OFF && node_proxy_is_alive(s->node))
+        notify_send(s->node->notify, "WATCHDOG=1");
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct supervisor *s = GS_CONTAINER(t, struct supervisor, tick);
+    struct node *n = s->node;
+    uint64_t every_ms = n->notify->watchdog_ms / PINGS_PER_TIMEOUT;
+
+    supervisor_update(s);
+    if (every_ms > 0 && !s->ping.done && n->loop->now_ms >= s->ping_ms) {
+        s->ping_ms = n->loop->now_ms + every_ms;
+        s->ping = (struct gossip_call){ .done = on_ping };
+        gossip_loop_call(n->peers.gossip, &s->ping);
+    }
+    gs_loop_arm(n->loop, t, every_ms > 0 && every_ms < TICK_MS ? every_ms : TICK_MS);
+}
+
+void
+supervisor_start(struct supervisor *s, struct node *n, enum supervisor_state state)
+{
+    if (!n->notify->socket[0])
+        return;
+    s->node = n;
+    s->state = state;
+    gs_timer_init(&s->tick, on_tick);
+    on_tick(&s->tick);
+}
+
+void
+supervisor_stop(struct supervisor *s)
+{
+    if (s->state != SUPERVISOR_OFF)
+        gs_loop_disarm(s->node->loop, &s->tick);
+    s->state = SUPERVISOR_OFF;
+}

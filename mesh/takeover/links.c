@@ -1,0 +1,338 @@
+/* links.c - connections between the processes of a node, and their use after a take-over.
+ *
+ *     newest ── EVENT, KEYS, STOP ──▶ each retired one
+ *            ◀── CONNECTION, BYE ────
+ *
+ * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
+#include <gossamer/alloc.h>
+#include <gossamer/listener.h>
+#include <gossamer/log.h>
+
+#include "mesh/node/dataplane.h"
+#include "mesh/takeover/parts.h"
+
+#define GREETING "POST /api/v1/takeover HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
+#define CLOSE_MS 2000 /* for another process to respond */
+
+#define TO(state) GS_FSM_BIT(TAKEOVER_##state)
+static const char *const state_names[] = { "IDLE",    "ASKING",  "PREPARING", "PREPARED",
+                                           "STARTED", "OFFERED", "QUIETING",  "PAUSING",
+                                           "SAVING",  "WAITING", "RESUMING",  "RETIRED" };
+static const uint32_t state_moves[] = {
+    [TAKEOVER_IDLE] = TO(ASKING) | TO(OFFERED),
+    [TAKEOVER_ASKING] = TO(PREPARING) | TO(IDLE),
+    [TAKEOVER_PREPARING] = TO(PREPARED) | TO(IDLE),
+    [TAKEOVER_PREPARED] = TO(STARTED) | TO(IDLE),
+    [TAKEOVER_STARTED] = TO(IDLE),
+    [TAKEOVER_OFFERED] = TO(QUIETING) | TO(IDLE),
+    [TAKEOVER_QUIETING] = TO(PAUSING) | TO(IDLE),
+    [TAKEOVER_PAUSING] = TO(SAVING) | TO(RESUMING),
+    [TAKEOVER_SAVING] = TO(WAITING) | TO(RESUMING),
+    [TAKEOVER_WAITING] = TO(RETIRED) | TO(RESUMING),
+    [TAKEOVER_RESUMING] = TO(IDLE),
+    [TAKEOVER_RETIRED] = 0,
+};
+static const struct gs_fsm_def state_def = { "takeover", state_names, state_moves,
+                                             TAKEOVER_STATES };
+
+void
+takeover_enter(struct takeover *t, enum takeover_state s, uint64_t limit_ms)
+{
+    gs_fsm_move(&t->fsm, s);
+    gs_list_remove(&t->identity.link);
+    gs_loop_disarm(t->node->loop, &t->poll);
+    gs_loop_disarm(t->node->loop, &t->deadline);
+    if (limit_ms > 0)
+        gs_loop_arm(t->node->loop, &t->deadline, limit_ms);
+}
+
+static void
+on_deadline(struct gs_timer *timer)
+{
+    struct takeover *t = GS_CONTAINER(timer, struct takeover, deadline);
+
+    if (t->fsm.state < TAKEOVER_OFFERED)
+        new_on_deadline(t);
+    else
+        old_on_deadline(t);
+}
+
+/* ---- one connection ---- */
+
+static void
+on_received(void *arg, const struct gs_message *raw)
+{
+    struct link *l = arg;
+    bool kept = raw->type == MESSAGE_GO && gs_fsm_is(&l->of->fsm, TAKEOVER_PREPARED);
+    struct gs_arena arena;
+    struct message m;
+    int fd = raw->fd;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    if (message_read(raw->type, raw->bytes, kept ? &l->of->arena : &arena, &m) == GS_E_OK)
+        l->ops->received(l, &m, &fd);
+    else
+        l->ops->ended(l, GS_E_MALFORMED);
+    if (fd >= 0)
+        gs_fd_close(fd);
+    gs_arena_fini(&arena);
+}
+
+static void
+on_ended(void *arg, gs_err e)
+{
+    struct link *l = arg;
+
+    l->ops->ended(l, e);
+}
+
+static struct link *
+add_link(struct takeover *t, const struct link_ops *ops)
+{
+    struct link *l = gs_alloc(sizeof(*l));
+
+    *l = (struct link){ .of = t, .ops = ops, .follow_fd = -1 };
+    gs_list_push_back(&t->links, &l->in_all);
+    return l;
+}
+
+struct link *
+link_new(struct takeover *t, int fd, const struct link_ops *ops)
+{
+    struct link *l = add_link(t, ops);
+
+    l->channel =
+        gs_channel_new(t->node->loop, fd, &(struct gs_channel_events){ on_received, on_ended, l });
+    return l;
+}
+
+struct link *
+link_connect(struct takeover *t, const char *path, const struct link_ops *ops)
+{
+    struct link *l = add_link(t, ops);
+
+    l->channel = gs_channel_connect(t->node->loop, path, GS_SLICE(GREETING),
+                                    &(struct gs_channel_events){ on_received, on_ended, l });
+    if (l->channel)
+        return l;
+    link_close(l);
+    return NULL;
+}
+
+void
+link_send(struct link *l, const struct message *m, int fd)
+{
+    struct gs_buf bytes;
+
+    gs_buf_init(&bytes, CHANNEL_BYTES_MAX);
+    message_write(m, &bytes);
+    gs_channel_send(l->channel, &(struct gs_message){ m->type, fd, gs_buf_slice(&bytes) });
+    gs_buf_wipe(&bytes);
+}
+
+void
+link_to_older(struct link *l)
+{
+    l->to_older = true;
+    l->of->node->old_processes++;
+}
+
+/* A retired process passes on what older ones still send, so its own BYE comes last. */
+static void
+check_closed(struct takeover *t)
+{
+    void (*closed)(struct running * r) = t->closed;
+
+    if (!closed || t->node->old_processes > 0)
+        return;
+    if (t->other)
+        link_send(t->other, &(struct message){ MESSAGE_BYE }, -1);
+    t->other = NULL;
+    if (!gs_list_empty(&t->links))
+        return;
+    t->closed = NULL;
+    gs_loop_disarm(t->node->loop, &t->closing);
+    closed(t->running);
+}
+
+void
+link_close(struct link *l)
+{
+    struct takeover *t = l->of;
+
+    if (l->channel)
+        gs_channel_close(l->channel);
+    if (l->follow_fd >= 0)
+        gs_fd_close(l->follow_fd);
+    if (t->other == l)
+        t->other = NULL;
+    t->node->old_processes -= l->to_older;
+    gs_list_remove(&l->in_all);
+    gs_free(l);
+    check_closed(t);
+}
+
+/* ---- in the newest process ---- */
+
+static void
+send_to_older(struct takeover *t, const struct message *m)
+{
+    GS_LIST_EACH(n, &t->links) {
+        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+
+        if (l->to_older)
+            link_send(l, m, -1);
+    }
+}
+
+void
+takeover_on_event(struct takeover *t, const struct gossip_event *e)
+{
+    if (e->type != GOSSIP_EVENT_RECORD || e->record.kind != MODEL_KIND_EVIDENCE)
+        send_to_older(t, &(struct message){ MESSAGE_EVENT, .event = *e });
+}
+
+void
+takeover_on_keys(struct takeover *t)
+{
+    uint64_t former = t->keys_hash;
+    struct gs_buf keys;
+
+    if (t->node->old_processes == 0)
+        return;
+    gs_buf_init(&keys, CHANNEL_BYTES_MAX);
+    identity_export(t->node->identity, &keys);
+    t->keys_hash = gs_hash(keys.ptr, keys.len, 0);
+    if (t->keys_hash != former)
+        send_to_older(t, &(struct message){ MESSAGE_KEYS, .keys = gs_buf_slice(&keys) });
+    gs_buf_wipe(&keys);
+}
+
+void
+takeover_pass(struct takeover *t, int fd, const char *tunnel)
+{
+    if (gs_fsm_is(&t->fsm, TAKEOVER_RETIRED) && t->other)
+        link_send(t->other, &(struct message){ MESSAGE_CONNECTION, .text = tunnel }, fd);
+    else if (t->running->stop.fsm.state < STOP_DRAINING)
+        node_proxy_adopt(t->node, fd, tunnel);
+    else
+        gs_fd_close(fd);
+}
+
+static void
+on_older_message(struct link *l, const struct message *m, int *fd)
+{
+    if (m->type == MESSAGE_CONNECTION && *fd >= 0) {
+        takeover_pass(l->of, *fd, m->text);
+        *fd = -1;
+    } else if (m->type == MESSAGE_BYE) {
+        link_close(l);
+    }
+}
+
+static void
+on_older_ended(struct link *l, gs_err e)
+{
+    (void)e;
+    link_close(l);
+}
+
+const struct link_ops older_ops = { on_older_message, on_older_ended };
+
+/* ---- in a retired process ---- */
+
+/* Without the newest process, bans and policy do not arrive. So requests get a time limit. */
+static void
+on_newer_ended(struct link *l, gs_err e)
+{
+    (void)e;
+    if (l == l->of->other) {
+        LOG_WARN("takeover.lost", "why=\"the new process is gone, so timeouts.drain applies\"");
+        node_stop_limit(l->of->running);
+    }
+    link_close(l);
+}
+
+static void
+on_newer_message(struct link *l, const struct message *m, int *fd)
+{
+    struct takeover *t = l->of;
+
+    if (l != t->other) /* it has got BYE */
+        return;
+    if (m->type == MESSAGE_EVENT) {
+        node_records_follow(t->node->records, &m->event);
+    } else if (m->type == MESSAGE_KEYS && !identity_follow(t->node->identity, m->keys)) {
+        on_newer_ended(l, GS_E_MALFORMED);
+    } else if (m->type == MESSAGE_STOP) {
+        node_stop_limit(t->running);
+    } else if (m->type == MESSAGE_FOLLOW && *fd < 0) {
+        on_newer_ended(l, GS_E_LIMIT);
+    } else if (m->type == MESSAGE_FOLLOW) {
+        link_send(l, &(struct message){ MESSAGE_BYE }, -1);
+        t->other = link_new(t, *fd, &newer_ops);
+        *fd = -1;
+    }
+}
+
+const struct link_ops newer_ops = { on_newer_message, on_newer_ended };
+
+/* ---- start and end ---- */
+
+void
+takeover_stop(struct takeover *t)
+{
+    if (t->fsm.state >= TAKEOVER_OFFERED && t->fsm.state <= TAKEOVER_WAITING)
+        old_fail(t, "the node is stopping");
+    send_to_older(t, &(struct message){ MESSAGE_STOP });
+    gs_loop_arm(t->node->loop, &t->closing, t->node->config->timeouts.drain_ms + CLOSE_MS);
+}
+
+void
+takeover_abort(struct takeover *t)
+{
+    while (!gs_list_empty(&t->links))
+        link_close(GS_LIST_ENTRY(t->links.next, struct link, in_all));
+}
+
+static void
+on_closing(struct gs_timer *timer)
+{
+    takeover_abort(GS_CONTAINER(timer, struct takeover, closing));
+}
+
+void
+takeover_close(struct takeover *t, void (*closed)(struct running *r))
+{
+    t->closed = closed;
+    if (!gs_timer_armed(&t->closing))
+        gs_loop_arm(t->node->loop, &t->closing, t->node->config->timeouts.drain_ms + CLOSE_MS);
+    check_closed(t);
+}
+
+struct takeover *
+takeover_new(struct running *r)
+{
+    struct takeover *t = gs_zalloc(sizeof(*t));
+
+    t->running = r;
+    t->node = &r->node;
+    t->sockets = (struct gossip_sockets){ -1, -1, { 0 } };
+    gs_fsm_init(&t->fsm, &state_def, TAKEOVER_IDLE);
+    gs_list_init(&t->links);
+    gs_list_init(&t->identity.link);
+    gs_timer_init(&t->deadline, on_deadline);
+    gs_timer_init(&t->poll, old_on_poll);
+    gs_timer_init(&t->closing, on_closing);
+    gs_arena_init(&t->arena, NULL, 0, 1024);
+    return t;
+}
+
+void
+takeover_free(struct takeover *t)
+{
+    GS_ASSERT(gs_list_empty(&t->links));
+    gs_free(t->state.members.items);
+    gs_arena_fini(&t->arena);
+    gs_free(t);
+}

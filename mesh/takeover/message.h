@@ -1,0 +1,73 @@
+/* message.h - what two processes of one node send each other. They may be of different versions,
+ * so add fields only at the end of a message. Unknown types and trailing bytes are ignored. */
+#pragma once
+
+#include <gossamer/gossip.h>
+
+#include "mesh/host/listeners.h"
+#include "mesh/host/notify.h"
+#include "mesh/node/services.h"
+
+#define MESSAGE_VERSION 1 /* processes that differ in this cannot work together */
+
+enum message_type {                     /* +: with a descriptor */
+                    MESSAGE_FAILED = 1, /* either way: the take-over is off; .text has the reason */
+                    MESSAGE_LISTENER = 2, /* + from the old process */
+                    MESSAGE_OFFER = 3,    /* + the lock of state_dir; follows the last listener */
+                    MESSAGE_PREPARED = 4, /* from the new process */
+                    MESSAGE_OLDER = 5,    /* + a connection to a still older process */
+                    MESSAGE_GO = 6,
+                    MESSAGE_READY = 7,
+                    MESSAGE_DONE = 8, /* the old process has retired */
+                    /* To a retired process: */
+                    MESSAGE_EVENT = 9,
+                    MESSAGE_KEYS = 10,
+                    MESSAGE_FOLLOW =
+                        11, /* + the other end of an OLDER, which replaces this connection */
+                    MESSAGE_STOP = 12,
+                    /* From a retired process: */
+                    MESSAGE_CONNECTION = 13, /* + of an application; .text has its tunnel */
+                    MESSAGE_BYE = 14,        /* nothing follows, so close the connection */
+};
+
+struct handed_ejection {
+    uint64_t endpoint; /* slot_evidence.id */
+    uint64_t until_ms; /* both processes have the same monotonic clock */
+    uint32_t times;
+};
+
+struct handed_state { /* what the state files do not have */
+    uint64_t boot;
+    bool has_policy;
+    struct {
+        struct gossip_node *items;
+        size_t count;
+    } members;
+    struct former_services former;
+    struct {
+        struct handed_ejection *items; /* by endpoint */
+        size_t count;
+    } ejections;
+};
+
+struct message {
+    enum message_type type;
+    union {
+        const char *text;
+        struct listener listener;
+        struct {
+            uint64_t version;
+            const char *state_dir;
+            struct notify notify;
+        } offer;
+        struct handed_state go;
+        uint64_t limit_ms; /* READY: timeouts.takeover */
+        struct gossip_event event;
+        struct gs_slice keys; /* identity_export() */
+    };
+};
+
+void message_write(const struct message *m, struct gs_buf *out);
+/* The result is in the arena, except .keys, which borrows the bytes. GS_E_MALFORMED. */
+gs_err message_read(unsigned type, struct gs_slice bytes, struct gs_arena *arena,
+                    struct message *out) GS_MUST_CHECK;

@@ -1,0 +1,222 @@
+/* new.c - the process that takes over. Until GO, it reads no socket and writes no state. */
+#include <errno.h>
+#include <unistd.h>
+
+#include <gossamer/clock.h>
+#include <gossamer/log.h>
+#include <gossamer/snapshot.h>
+
+#include "mesh/host/build_text.h"
+#include "mesh/host/dir.h"
+#include "mesh/takeover/parts.h"
+#include "mesh/telemetry/journal.h"
+
+#define STEP_MS 10000 /* for the old process, and for a certificate */
+#define CANNOT_HAND_OVER                                                                           \
+    "the running version cannot hand over to this one; restart the node instead: systemctl "       \
+    "restart gossamer"
+
+static void
+fail(struct takeover *t, const char *why)
+{
+    link_send(t->other, &(struct message){ MESSAGE_FAILED, .text = why }, -1);
+    takeover_enter(t, TAKEOVER_IDLE, 0);
+    takeover_abort(t);
+    running_fail(t->running, why);
+}
+
+void
+new_on_deadline(struct takeover *t)
+{
+    struct gs_why why = { "the running process does not respond" };
+
+    if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING))
+        (void)gs_refuse(&why, GS_E_TIMEOUT, "the new process got no valid certificate: %.200s",
+                        t->node->identity->issued ? "it has expired"
+                                                  : t->node->identity->source_error.text);
+    fail(t, why.text);
+}
+
+/* ---- preparing ---- */
+
+static void
+on_identity(struct identity_watch *w)
+{
+    struct takeover *t = GS_CONTAINER(w, struct takeover, identity);
+    const struct identity *i = t->node->identity;
+    struct credentials_info leaf;
+
+    if (!identity_is_ready(i) ||
+        (i->issued && issued_expiry(i->issued, gs_clock_wall_ms(), &leaf) == EXPIRY_PAST))
+        return;
+    takeover_enter(t, TAKEOVER_PREPARED, STEP_MS);
+    link_send(t->other, &(struct message){ MESSAGE_PREPARED }, -1);
+}
+
+static gs_err
+check_offer(const struct node *n, const struct message *m, struct gs_why *why)
+{
+    const struct notify *theirs = &m->offer.notify;
+
+    if (m->offer.version != MESSAGE_VERSION)
+        return gs_refuse(why, GS_E_UNSUPPORTED, CANNOT_HAND_OVER);
+    if (theirs->socket[0] && strcmp(theirs->invocation, n->notify->invocation) != 0)
+        return gs_refuse(why, GS_E_INVALID,
+                         "systemd runs this node, so use: systemctl reload gossamer");
+    if (strcmp(m->offer.state_dir, n->config->state_dir) != 0)
+        return gs_refuse(why, GS_E_INVALID,
+                         "state_dir is %.150s in the running process; to change it, stop the node "
+                         "and move the directory",
+                         m->offer.state_dir);
+    return GS_E_OK;
+}
+
+static void
+on_offer(struct takeover *t, const struct message *m)
+{
+    struct gs_why why;
+
+    if (check_offer(t->node, m, &why) != GS_E_OK || running_prepare(t->running, &why) != GS_E_OK) {
+        fail(t, why.text);
+        return;
+    }
+    *t->node->notify = m->offer.notify; /* ExecReload does not get all of these variables */
+    takeover_enter(t, TAKEOVER_PREPARING, STEP_MS);
+    t->identity.changed = on_identity;
+    gs_list_push_back(&t->node->identity->watches, &t->identity.link);
+    on_identity(&t->identity);
+}
+
+static void
+on_descriptor(struct takeover *t, const struct message *m, int fd)
+{
+    if (fd < 0) {
+        fail(t, "there are too many open files");
+    } else if (m->type == MESSAGE_LISTENER) {
+        struct listener l = m->listener;
+
+        l.fd = fd;
+        listeners_add(&t->running->listeners, l);
+    } else if (m->type == MESSAGE_OLDER) {
+        link_to_older(link_new(t, fd, &older_ops));
+    } else {
+        t->running->lock_fd = fd;
+        on_offer(t, m);
+    }
+}
+
+/* ---- starting ---- */
+
+void
+takeover_restore_ejections(struct node *n, const struct handed_state *s)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        for (uint32_t k = 0; root->services[i] && k < root->services[i]->endpoint_count; k++) {
+            uint32_t slot = root->services[i]->endpoints[k].slot;
+            uint64_t id = slots_evidence(n->slots, slot)->id;
+            size_t at = GS_VEC_LOWER_BOUND(&s->ejections, e, e->endpoint < id);
+
+            if (at == s->ejections.count || s->ejections.items[at].endpoint != id)
+                continue;
+            slots_at(n->slots, slot)->ejections = s->ejections.items[at].times;
+            slots_at(n->slots, slot)->ejection =
+                ejection_word(s->ejections.items[at].until_ms, EJECTION_OUT);
+        }
+    }
+}
+
+static void
+on_go(struct takeover *t, const struct handed_state *state)
+{
+    struct gs_why why;
+
+    if (running_go(t->running, state, &why) != GS_E_OK) {
+        fail(t, why.text);
+        return;
+    }
+    takeover_enter(t, TAKEOVER_STARTED, 0);
+    link_send(t->other,
+              &(struct message){ MESSAGE_READY, .limit_ms = t->node->config->timeouts.takeover_ms },
+              -1);
+    link_to_older(t->other);
+    t->keys_hash = 0;
+    takeover_on_keys(t);
+}
+
+static void
+finish(struct takeover *t)
+{
+    const struct journal_field fields[] = {
+        journal_text("version", gs_slice_str(build_version())),
+        journal_number("ms", t->node->loop->now_ms - t->node->started_ms),
+    };
+
+    journal_add(t->node->journal, gs_clock_wall_ms(), GS_LOG_INFO, "takeover.done", fields,
+                GS_COUNT(fields));
+    takeover_enter(t, TAKEOVER_IDLE, 0);
+    t->other->ops = &older_ops;
+    t->other = NULL;
+    running_commit(t->running, SUPERVISOR_RUNNING);
+}
+
+/* ---- the connection ---- */
+
+static void
+on_message(struct link *l, const struct message *m, int *fd)
+{
+    struct takeover *t = l->of;
+    enum takeover_state state = t->fsm.state;
+
+    if (m->type == MESSAGE_FAILED && state == TAKEOVER_STARTED) {
+        /* The old process has resumed, and could not kill this one. A stop would affect both. */
+        LOG_ERROR("takeover.failed", "why=\"%s\"", m->text);
+        _exit(1);
+    } else if (m->type == MESSAGE_FAILED) {
+        fail(t, m->text);
+    } else if (state == TAKEOVER_ASKING ? m->type == MESSAGE_LISTENER || m->type == MESSAGE_OFFER
+                                        : state == TAKEOVER_PREPARED && m->type == MESSAGE_OLDER) {
+        on_descriptor(t, m, *fd);
+        *fd = -1;
+    } else if (m->type == MESSAGE_GO && state == TAKEOVER_PREPARED) {
+        on_go(t, &m->go);
+    } else if (m->type == MESSAGE_DONE && state == TAKEOVER_STARTED) {
+        finish(t);
+    }
+}
+
+static void
+on_ended(struct link *l, gs_err e)
+{
+    if (!gs_fsm_is(&l->of->fsm, TAKEOVER_STARTED)) {
+        fail(l->of, e == GS_E_MALFORMED ? CANNOT_HAND_OVER : "the running process has exited");
+        return;
+    }
+    finish(l->of);
+    link_close(l);
+}
+
+static const struct link_ops asking_ops = { on_message, on_ended };
+
+/* admin.socket may be one of the changed settings. A copied state_dir has the socket of its
+ * original, which the offer reveals. */
+gs_err
+takeover_ask(struct takeover *t, struct gs_why *why)
+{
+    const struct config *c = t->node->config;
+    const char *path = c->admin.socket;
+    char noted[sizeof(((struct listener *)NULL)->path)];
+
+    t->other = link_connect(t, path, &asking_ops);
+    if (!t->other && errno != EACCES && node_dir_socket(c->state_dir, noted, sizeof(noted)))
+        t->other = link_connect(t, path = noted, &asking_ops);
+    if (!t->other && errno == EACCES)
+        return gs_refuse(why, GS_E_DENIED, "%s: %s; run this as the user of the node", path,
+                         strerror(errno));
+    if (!t->other)
+        return gs_refuse(why, errno == ENOENT || errno == ECONNREFUSED ? GS_E_NOT_FOUND : GS_E_IO,
+                         "cannot reach the running process at %s: %s", path, strerror(errno));
+    takeover_enter(t, TAKEOVER_ASKING, STEP_MS);
+    return GS_E_OK;
+}

@@ -1,0 +1,337 @@
+/* old.c - the process that hands over. Its workers serve requests all the time. Until READY,
+ * old_fail() undoes every step. */
+#include <stdlib.h>
+
+#include <gossamer/alloc.h>
+#include <gossamer/listener.h>
+#include <gossamer/log.h>
+#include <gossamer/snapshot.h>
+
+#include "mesh/api/server.h"
+#include "mesh/node/reload.h"
+#include "mesh/takeover/parts.h"
+
+#define PREPARE_MS 15000 /* longer than the new process waits for its certificate */
+#define QUIET_MS 2000
+#define SAVE_MS 2000
+#define READY_MS 3000 /* with SAVE_MS, at most RESTART_GRACE_MS */
+#define POLL_MS 10
+
+/* ---- going on after a failure ---- */
+
+static void
+run_resume(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct takeover *t = GS_CONTAINER(c, struct takeover, resume);
+
+    (void)wall_ms;
+    gossip_loop_pause(t->gossip); /* if it did not get that far */
+    gossip_resume(g, now_ms, gs_rng_seed_from_system());
+    gossip_loop_resume(t->gossip, &t->sockets);
+    t->sockets.udp = t->sockets.tcp = -1;
+}
+
+static void
+on_resumed(struct gossip_call *c)
+{
+    takeover_enter(GS_CONTAINER(c, struct takeover, resume), TAKEOVER_IDLE, 0);
+}
+
+/* The new process may have written the state files, so they are saved again. */
+static void
+resume(struct takeover *t)
+{
+    struct node *n = t->node;
+
+    takeover_enter(t, TAKEOVER_RESUMING, 0);
+    t->resume = (struct gossip_call){ .run = run_resume, .done = on_resumed };
+    gossip_loop_call(t->gossip, &t->resume);
+    n->duty = NODE_ACTIVE;
+    identity_save(n->identity);
+    persist_resume(n->persist);
+    GS_LIST_EACH(at, &t->links) {
+        struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
+
+        if (l->follow_fd >= 0)
+            gs_fd_close(l->follow_fd);
+        l->follow_fd = -1;
+    }
+}
+
+static void
+go_on(struct takeover *t, const char *why)
+{
+    link_close(t->other);
+    admin_resume(t->running->admin);
+    if (t->fsm.state >= TAKEOVER_PAUSING) {
+        resume(t);
+    } else {
+        gossip_sockets_close(&t->sockets);
+        takeover_enter(t, TAKEOVER_IDLE, 0);
+    }
+    node_reload_not_taken_over(t->node->reload, gs_slice_str(why));
+}
+
+void
+old_fail(struct takeover *t, const char *why)
+{
+    if (gs_fsm_is(&t->fsm, TAKEOVER_WAITING))
+        gs_channel_kill_peer(t->other->channel);
+    link_send(t->other, &(struct message){ MESSAGE_FAILED, .text = why }, -1);
+    go_on(t, why);
+}
+
+/* ---- READY ---- */
+
+static void
+retire(struct takeover *t, uint64_t limit_ms)
+{
+    int pid = gs_channel_peer_pid(t->other->channel);
+
+    takeover_enter(t, TAKEOVER_RETIRED, 0);
+    gossip_sockets_close(&t->sockets);
+    notify_send(t->node->notify, "MAINPID=%d", pid);
+    link_send(t->other, &(struct message){ MESSAGE_DONE }, -1);
+    t->other->ops = &newer_ops;
+    GS_LIST_EACH(at, &t->links) {
+        struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
+
+        if (l->to_older)
+            link_send(l, &(struct message){ MESSAGE_FOLLOW }, l->follow_fd);
+        l->follow_fd = -1;
+    }
+    LOG_INFO("node.retired", "node=%s new_pid=%d", t->node->config->node, pid);
+    node_stop_retire(t->running, limit_ms);
+}
+
+/* ---- GO ---- */
+
+static int
+compare_ejections(const void *left, const void *right)
+{
+    const struct handed_ejection *a = left, *b = right;
+
+    return (a->endpoint > b->endpoint) - (a->endpoint < b->endpoint);
+}
+
+static void
+list_ejections(const struct node *n, struct gs_arena *arena, struct handed_state *s)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+
+    s->ejections.items = gs_arena_alloc(arena, SLOTS_MAX * sizeof(struct handed_ejection));
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        for (uint32_t k = 0; root->services[i] && k < root->services[i]->endpoint_count; k++) {
+            uint32_t slot = root->services[i]->endpoints[k].slot;
+            uint64_t ejection = slots_at(n->slots, slot)->ejection;
+
+            if (ejection != 0 && s->ejections.count < SLOTS_MAX)
+                s->ejections.items[s->ejections.count++] =
+                    (struct handed_ejection){ slots_evidence(n->slots, slot)->id,
+                                              ejection_until_ms(ejection),
+                                              slots_at(n->slots, slot)->ejections };
+        }
+    }
+    qsort(s->ejections.items, s->ejections.count, sizeof(struct handed_ejection),
+          compare_ejections);
+}
+
+/* The new process writes its changes into these connections from its start. So the older
+ * processes miss none, although they get the other ends only after READY. */
+static gs_err
+connect_older(struct takeover *t, struct gs_why *why)
+{
+    GS_LIST_EACH(at, &t->links) {
+        struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
+        int ends[2];
+
+        if (!l->to_older)
+            continue;
+        if (gs_socket_pair(ends, why) != GS_E_OK)
+            return GS_E_IO;
+        l->follow_fd = ends[0];
+        link_send(t->other, &(struct message){ MESSAGE_OLDER }, ends[1]);
+    }
+    return GS_E_OK;
+}
+
+static void
+on_saved(void *arg)
+{
+    struct takeover *t = arg;
+    struct message m = { MESSAGE_GO, .go = t->state };
+    const char *error = persist_error(t->node->persist);
+    struct gs_arena arena;
+    struct gs_why why;
+
+    if (!error && t->node->identity->save_error.text[0])
+        error = t->node->identity->save_error.text;
+    if (error || connect_older(t, &why) != GS_E_OK) {
+        old_fail(t, error ? error : why.text);
+        return;
+    }
+    gs_arena_init(&arena, NULL, 0, 1024);
+    m.go.former = node_services_export(t->node, &arena);
+    list_ejections(t->node, &arena, &m.go);
+    link_send(t->other, &m, -1);
+    gs_arena_fini(&arena);
+    takeover_enter(t, TAKEOVER_WAITING, READY_MS);
+}
+
+static void
+on_identity(struct identity_watch *w)
+{
+    struct takeover *t = GS_CONTAINER(w, struct takeover, identity);
+    struct identity *i = t->node->identity;
+
+    if (i->saving)
+        return;
+    gs_list_remove(&w->link);
+    identity_pause(i);
+    persist_drain(t->node->persist, on_saved, t);
+}
+
+/* ---- pausing ---- */
+
+static void
+run_pause(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct takeover *t = GS_CONTAINER(c, struct takeover, pause);
+    GS_VEC(struct gossip_node) members = { NULL };
+    struct gossip_node n;
+
+    (void)wall_ms;
+    gossip_restart(g, now_ms);
+    t->paused = gossip_restart_announced(g);
+    if (!t->paused)
+        return;
+    gossip_loop_pause(t->gossip);
+    for (size_t at = 0; gossip_next_node(g, &at, &n);) {
+        n.name = n.meta = GS_SLICE(""); /* mesh.state has them */
+        *GS_VEC_PUSH(&members) = n;
+    }
+    gs_free(t->state.members.items);
+    t->state = (struct handed_state){ gossip_self(g).boot,
+                                      gossip_is_ready(g),
+                                      { members.items, members.count } };
+}
+
+static void
+on_paused(struct gossip_call *c)
+{
+    struct takeover *t = GS_CONTAINER(c, struct takeover, pause);
+
+    if (!gs_fsm_is(&t->fsm, TAKEOVER_PAUSING))
+        return;
+    if (!t->paused) {
+        gs_loop_arm(t->node->loop, &t->poll, POLL_MS);
+        return;
+    }
+    takeover_enter(t, TAKEOVER_SAVING, SAVE_MS);
+    t->identity.changed = on_identity;
+    gs_list_push_back(&t->node->identity->watches, &t->identity.link);
+    identity_save(t->node->identity);
+}
+
+void
+old_on_poll(struct gs_timer *poll)
+{
+    struct takeover *t = GS_CONTAINER(poll, struct takeover, poll);
+
+    t->pause = (struct gossip_call){ .run = run_pause, .done = on_paused };
+    gossip_loop_call(t->gossip, &t->pause);
+}
+
+static void
+on_quiet(void *arg)
+{
+    struct takeover *t = arg;
+
+    if (!gs_fsm_is(&t->fsm, TAKEOVER_QUIETING))
+        return;
+    t->node->duty = NODE_PAUSED;
+    takeover_enter(t, TAKEOVER_PAUSING, 0);
+    old_on_poll(&t->poll);
+}
+
+void
+old_on_deadline(struct takeover *t)
+{
+    if (gs_fsm_is(&t->fsm, TAKEOVER_QUIETING) && gs_list_empty(&t->node->edits)) {
+        on_quiet(t);
+    } else if (gs_fsm_is(&t->fsm, TAKEOVER_OFFERED) || gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
+        gs_channel_kill_peer(t->other->channel); /* it has the sockets and the lock */
+        old_fail(t, "the new process did not become ready in time, and was killed");
+    } else {
+        old_fail(t,
+                 "writing to state_dir takes more than 2 s; try again when the disk is less busy");
+    }
+}
+
+/* ---- the connection ---- */
+
+static void
+on_message(struct link *l, const struct message *m, int *fd)
+{
+    struct takeover *t = l->of;
+
+    (void)fd;
+    if (m->type == MESSAGE_FAILED) {
+        go_on(t, m->text);
+    } else if (m->type == MESSAGE_PREPARED && gs_fsm_is(&t->fsm, TAKEOVER_OFFERED)) {
+        takeover_enter(t, TAKEOVER_QUIETING, QUIET_MS);
+        admin_pause(t->running->admin, on_quiet, t);
+    } else if (m->type == MESSAGE_READY && gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
+        retire(t, m->limit_ms);
+    }
+}
+
+static void
+on_ended(struct link *l, gs_err e)
+{
+    old_fail(l->of, e == GS_E_MALFORMED ? "the new process sent an invalid message"
+                                        : "the new process has exited");
+}
+
+static const struct link_ops offering_ops = { on_message, on_ended };
+
+static const char *
+refusal(const struct takeover *t, const struct link *l)
+{
+    if (!gs_channel_peer_is_owner(l->channel))
+        return "only root and the user of the running process may take over";
+    if (!gs_fsm_is(&t->fsm, TAKEOVER_IDLE))
+        return "another take-over is in progress; try again";
+    return gs_fsm_is(&t->running->stop.fsm, STOP_NOT) ? NULL : "the running process is stopping";
+}
+
+void
+takeover_offer(struct node *n, int fd)
+{
+    struct running *r = running_of(n);
+    struct takeover *t = r->takeover;
+    struct link *l = link_new(t, fd, &offering_ops);
+    struct message offer = { MESSAGE_OFFER,
+                             .offer = { MESSAGE_VERSION, n->config->state_dir, *n->notify } };
+    const char *why = refusal(t, l);
+
+    if (why) {
+        LOG_WARN("takeover.refused", "why=\"%s\"", why);
+        link_send(l, &(struct message){ MESSAGE_FAILED, .text = why }, -1);
+        link_close(l);
+        return;
+    }
+    t->other = l;
+    t->gossip = n->peers.gossip;
+    takeover_enter(t, TAKEOVER_OFFERED, PREPARE_MS);
+    t->sockets.udp = gs_fd_dup(listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->fd);
+    t->sockets.tcp = gs_fd_dup(listeners_get(&r->listeners, LISTENER_GOSSIP_TCP)->fd);
+    if (t->sockets.udp < 0 || t->sockets.tcp < 0) {
+        old_fail(t, "there are too many open files");
+        return;
+    }
+    for (size_t i = 0; i < r->listeners.count; i++)
+        link_send(l, &(struct message){ MESSAGE_LISTENER, .listener = r->listeners.items[i] },
+                  gs_fd_dup(r->listeners.items[i].fd));
+    link_send(l, &offer, gs_fd_dup(r->lock_fd));
+}

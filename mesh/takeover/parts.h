@@ -1,0 +1,80 @@
+/* parts.h - shared by the files of this folder. */
+#pragma once
+
+#include <gossamer/channel.h>
+
+#include "mesh/identity/identity.h"
+#include "mesh/node/running.h"
+#include "mesh/takeover/message.h"
+#include "mesh/takeover/takeover.h"
+
+/* new.c:  ASKING ─▶ PREPARING ─▶ PREPARED ─▶ STARTED ─▶ IDLE
+ * old.c:  IDLE ─▶ OFFERED ─▶ QUIETING ─▶ PAUSING ─▶ SAVING ─▶ WAITING ─▶ RETIRED
+ *          ▲─────────┴──────────┘           └─────────┴──────────┴─▶ RESUMING ─▶ IDLE */
+enum takeover_state {
+    TAKEOVER_IDLE,
+    TAKEOVER_ASKING,
+    TAKEOVER_PREPARING, /* waits for its certificate */
+    TAKEOVER_PREPARED,
+    TAKEOVER_STARTED,
+    TAKEOVER_OFFERED,
+    TAKEOVER_QUIETING, /* commands of operators finish */
+    TAKEOVER_PAUSING,  /* announces the restart, then pauses gossip */
+    TAKEOVER_SAVING,
+    TAKEOVER_WAITING, /* for READY */
+    TAKEOVER_RESUMING,
+    TAKEOVER_RETIRED,
+    TAKEOVER_STATES
+};
+
+struct link;
+
+struct link_ops {
+    /* *fd: set it to -1 to take the descriptor. */
+    void (*received)(struct link *l, const struct message *m, int *fd);
+    void (*ended)(struct link *l, gs_err e); /* must close it */
+};
+
+struct link { /* a connection to another process of this node */
+    struct gs_list in_all;
+    struct takeover *of;
+    struct gs_channel *channel;
+    const struct link_ops *ops;
+    bool to_older;
+    int follow_fd; /* for its FOLLOW, if the take-over succeeds; -1: none */
+};
+
+struct takeover {
+    struct running *running;
+    struct node *node;
+    struct gs_fsm fsm;
+    struct gs_list links;
+    struct link *other; /* of a take-over in progress; once retired, the newest process; or NULL */
+    struct gs_timer deadline, poll, closing;
+    struct identity_watch identity;
+    struct gs_arena arena; /* has the GO that this process received */
+    uint64_t keys_hash;    /* of the last KEYS */
+    void (*closed)(struct running *r);
+    /* old.c; the gossip thread has these during a call */
+    struct gossip_call pause, resume;
+    struct gossip_loop *gossip;
+    struct gossip_sockets sockets; /* to resume with */
+    bool paused;
+    struct handed_state state;
+};
+
+extern const struct link_ops older_ops, newer_ops; /* after a take-over */
+
+struct link *link_new(struct takeover *t, int fd, const struct link_ops *ops); /* takes fd */
+struct link *link_connect(struct takeover *t, const char *path,
+                          const struct link_ops *ops);           /* NULL: see errno */
+void link_send(struct link *l, const struct message *m, int fd); /* takes fd; -1: none */
+void link_close(struct link *l);
+void link_to_older(struct link *l); /* it gets all changes from now on */
+
+/* Enter a state that may last for limit_ms; 0: no limit. */
+void takeover_enter(struct takeover *t, enum takeover_state s, uint64_t limit_ms);
+void new_on_deadline(struct takeover *t);
+void old_on_deadline(struct takeover *t);
+void old_on_poll(struct gs_timer *poll);
+void old_fail(struct takeover *t, const char *why);

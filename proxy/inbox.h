@@ -1,0 +1,24 @@
+/* inbox.h - passes connections of applications to another thread, during a take-over. */
+#pragma once
+
+#include <pthread.h>
+#include <stdint.h>
+
+#include <gossamer/list.h>
+
+struct inbox {
+    pthread_mutex_t lock;
+    struct gs_list items; /* limited by the descriptors of the process */
+};
+
+struct inbox_item {
+    struct gs_list link;
+    int fd;
+    uint32_t caller;
+    char tunnel[]; /* see proxy_adopt() */
+};
+
+void inbox_init(struct inbox *b);
+void inbox_fini(struct inbox *b); /* when it is empty */
+void inbox_put(struct inbox *b, int fd, uint32_t caller, const char *tunnel);
+struct inbox_item *inbox_take(struct inbox *b); /* gs_free() it. NULL: there is none */

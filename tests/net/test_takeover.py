@@ -1,0 +1,126 @@
+"""A new process takes over, and sockets come from a service manager. The logic is in the simulator."""
+import os
+import select
+import signal
+import socket
+
+import pytest
+
+from lib.gossamer import cli, service
+from lib.http1 import Client, request
+from lib.wait import DEADLINE_S, environment, wait_for
+
+
+def test_streams_and_connections_survive(mesh):
+    a = mesh.app("a")
+    n, peer = mesh.node([service("tools", port=81, v1=a)]), mesh.node()
+    with n.client() as local, peer.client() as remote, n.client() as tunnel:
+        idle = [n.client() for _ in range(400)]  # more than the socket between the processes holds
+        for c in (local, remote):
+            c.send(request(target="/half", host="tools:81")).response_head()
+        assert tunnel.send(request("CONNECT", "tools:81", "tools:81")).response_head().status == 200
+        n.take_over()
+        n.take_over()
+        n.wait_counter(1, "gossamer_old_processes")
+        a.release()
+        assert local.take(10) == remote.take(10) == b"0123456789"
+        assert [old.wait(DEADLINE_S) for old in n.retired] == [0, 0]
+        for c in (local, remote, *idle):
+            with c:
+                assert c.ask(host="tools:81").body == b"a"
+        assert tunnel.ask(host="tools").body == b"a"  # the port is that of the CONNECT
+    assert f"pid {n.process.pid}" in cli("run", "-c", str(n.file), code=1)[1]
+
+
+def test_any_setting_can_change(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))], proxy={"workers": 3})
+    n.config["proxy"]["workers"] = 1
+    n.take_over()
+    assert {n.ask().body for _ in range(30)} == {b"a"}  # the kernel still uses three sockets
+    former_socket, former_outbound = n.socket, n.outbound
+    n.socket = n.config["admin"]["socket"] = former_socket + "2"
+    n.outbound = (n.host, 5150)
+    n.config["proxy"].update(workers=2, outbound="%s:%d" % n.outbound)
+    n.take_over()
+    assert n.ask().body == b"a" and n.retired[-1].wait(DEADLINE_S) == 0
+    assert not os.path.exists(former_socket)
+    with pytest.raises(ConnectionRefusedError):
+        Client(former_outbound)
+
+
+@pytest.mark.parametrize("setting, why", [("proxy.outbound={}", "change proxy.outbound"),
+                                          ("state_dir=/nowhere", "state_dir is"),
+                                          ("log.level=loud", "log.level")])
+def test_the_old_process_reports_a_failure(mesh, setting, why):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    assert why in cli("run", "--take-over", "--detach", "-c", str(n.file), "--set", setting.format(mesh.app("b").address),
+                      env=environment(STATE_DIRECTORY=str(n.state)), code=1)[1]
+    assert why in wait_for("its report", lambda: n.logged("takeover.failed"))[0]["why"]
+    assert n.ask().body == b"a"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="it needs a second user")
+def test_another_user_gets_no_sockets(mesh):
+    n = mesh.node()
+    for path in (mesh.folder, n.folder, n.folder / "run", n.socket):
+        os.chmod(path, 0o777)
+    with socket.socket(socket.AF_UNIX) as s:
+        os.seteuid(65534)
+        try:
+            s.connect(n.socket)
+        finally:
+            os.seteuid(0)
+        s.sendall(request("POST", "/api/v1/takeover", body=b""))
+        data, fds, _, _ = socket.recv_fds(s, 4096, 16)
+        assert b"only root" in data and not fds and s.recv(1) == b""
+
+
+class Manager(socket.socket):
+    """The part of systemd that a node talks to."""
+
+    def __init__(self, path):
+        super().__init__(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.bind(str(path))
+        self.settimeout(DEADLINE_S)
+        self.env = {"NOTIFY_SOCKET": str(path), "INVOCATION_ID": "1", "FDSTORE": "9", "WATCHDOG_USEC": "600000000"}
+        self.stored = []
+
+    def wait(self, name):
+        while True:
+            text, fds, _, _ = socket.recv_fds(self, 4096, 1)
+            self.stored += [socket.socket(fileno=fd) for fd in fds]
+            if value := dict(line.split("=", 1) for line in text.decode().split("\n")).get(name):
+                return value
+
+
+def test_a_reload_under_systemd(mesh):
+    with Manager(mesh.folder / "notify") as manager:
+        n = mesh.node(env=manager.env, proxy={"workers": 1})
+        manager.wait("WATCHDOG")
+        assert "systemctl reload" in cli("run", "--take-over", "-c", str(n.file), code=1)[1]
+        old, n.env = n.process, {"INVOCATION_ID": "1", "WATCHDOG_PID": "1"}
+        n.retired.append(old)
+        n.spawn("--take-over", "--detach").wait()
+        new = os.pidfd_open(int(manager.wait("MAINPID")))
+        try:
+            manager.wait("WATCHDOG")
+            assert old.wait(DEADLINE_S) == 0 and n.request("GET", "/ready")[0] == 200
+        finally:
+            signal.pidfd_send_signal(new, signal.SIGTERM)
+        manager.wait("STOPPING")
+        assert select.select([new], [], [], DEADLINE_S)[0]
+
+
+def test_connections_wait_during_a_restart(mesh):
+    with Manager(mesh.folder / "notify") as manager:
+        n = mesh.node([service("tools", v1=mesh.app("a"))], env=manager.env, proxy={"workers": 1})
+        manager.wait("READY")
+        stored, = manager.stored
+        assert stored.getsockname() == n.outbound
+        n.stop()
+        manager.wait("STOPPING")
+        with n.client() as c:
+            c.send(request())
+            n.spawn(wrapper=["bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS=1 exec "$0" "$@" 3<&{stored.fileno()}'],
+                    pass_fds=[stored.fileno()])
+            assert c.response().body == b"a"

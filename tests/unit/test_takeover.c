@@ -1,0 +1,71 @@
+/* test_takeover.c - the messages of version 1 stay readable, because every later version must take
+ * over from it. The seeds of the fuzz target are such messages. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include <gossamer/file.h>
+
+#include "mesh/node/health.h"
+#include "mesh/takeover/message.h"
+
+static struct gs_arena arena;
+
+/* Also checks that it is written as before, that it may grow, and that no part of it is enough. */
+static struct message
+read_seed(const char *name)
+{
+    const char *path = gs_arena_printf(&arena, "%s/tests/fuzz/corpus/takeover/%s",
+                                       getenv("GOSSAMER_SOURCE_ROOT"), name);
+    struct gs_buf file, written;
+    struct message m;
+    size_t len;
+
+    gs_buf_init(&file, 4096);
+    gs_buf_init(&written, 4096);
+    assert_int_equal(gs_file_read(path, GS_FILE_REGULAR, &file, NULL), GS_E_OK);
+    len = file.len - 1;
+    gs_buf_put_str(&file, "more");
+    for (size_t n = 0; n < file.len; n++)
+        assert_int_equal(message_read((uint8_t)file.ptr[0], gs_slice(file.ptr + 1, n), &arena, &m),
+                         n < len ? GS_E_MALFORMED : GS_E_OK);
+    message_write(&m, &written);
+    assert_true(gs_slice_starts(gs_buf_slice(&written), gs_slice(file.ptr + 1, len)));
+    gs_buf_fini(&file);
+    gs_buf_fini(&written);
+    return m;
+}
+
+static void
+version_1_is_read(void **state)
+{
+    struct handed_state go;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    assert_int_equal(read_seed("listener").listener.addr.port, 4140);
+    assert_int_equal(read_seed("offer").offer.notify.watchdog_ms, 30000);
+    assert_int_equal(read_seed("ready").limit_ms, 60000);
+    assert_int_equal(read_seed("record").event.record.transaction_count, 5);
+    assert_int_equal(read_seed("transaction").event.transaction.members[0].version.hlc, 2);
+    assert_int_equal(read_seed("node").event.node.state, GOSSIP_ALIVE);
+    assert_string_equal(read_seed("connection").text, "tools:80");
+    go = read_seed("go").go;
+    assert_int_equal(go.members.items[0].boot, 7);
+    assert_string_equal(go.former.services.items[0].instances.items[0].labels.items[0].value, "v1");
+    assert_int_equal(go.former.verdicts.ptr[0], HEALTH_DOWN);
+    assert_int_equal(go.ejections.items[0].until_ms, 5000);
+    gs_arena_fini(&arena);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = { cmocka_unit_test(version_1_is_read) };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
