@@ -93,7 +93,7 @@
 #define POLICY_RATES_MAX 64       /* per RateLimit */
 #define RATE_REQUESTS_MAX 1000000 /* per period, so that one request is at least 1 ns */
 #define RATE_REFILL_DAYS_MAX 366  /* to earn a whole burst; keeps times in ns from overflowing */
-#define RATE_BUCKETS 65536        /* per node, and as many for values of headers; 16 bytes each */
+#define RATE_BUCKETS 65536        /* per node, and as many for values of headers; 24 bytes each */
 
 /* ---- authorization ---- */
 #define AUTHZ_RULES_MAX 512   /* per policy, and sources, operations or conditions per rule */
