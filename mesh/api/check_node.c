@@ -54,14 +54,19 @@ put_reload(struct check_lines *l, const struct node *n)
 {
     struct reload_last last;
     const struct gs_problem *p;
+    char place[300] = "";
 
     if (!node_reload_last(n->reload, &last) || last.result != RELOAD_REJECTED)
         return;
     p = last.error;
+    if (p->file && p->line > 0)
+        (void)snprintf(place, sizeof(place), "%.200s:%u:%u: ", p->file, p->line, p->column);
+    else if (p->file)
+        (void)snprintf(place, sizeof(place), "%.200s: ", p->file);
     check_put(l, "node", "reload", CHECK_ERROR,
               p->hint ? p->hint : "correct the file and send SIGHUP again",
-              "the last reload was rejected: %s:%u:%u: %s%s%s", p->file ? p->file : "configuration",
-              p->line, p->column, p->field ? p->field : "", p->field ? ": " : "", p->message);
+              "the last reload was rejected: %s%s%s%s", place, p->field ? p->field : "",
+              p->field ? ": " : "", p->message);
 }
 
 static void
