@@ -6,7 +6,7 @@
     spiffe   a real SPIRE with SVIDs of 20 s and a CA of 90 s; its server stops for a sixth of the time
     upgrade  nodes of --previous without TLS are replaced one after the other
 
-Every 15 s a node restarts if it can, because open connections would hide a bad certificate.
+Every 15 s one node restarts and one is taken over if they can, because open connections would hide a bad certificate.
 """
 import argparse
 import collections
@@ -141,7 +141,7 @@ class Spire(MeshKey):
 
 
 class Upgrade(MeshKey):
-    """The node of the clients is upgraded before the load starts, as it has no take-over yet."""
+    """The node of the clients is upgraded before the load starts, as that version cannot hand over."""
 
     def prepare(self):
         self.current, gossamer.BIN = gossamer.BIN, self.options.previous
@@ -188,6 +188,8 @@ def measure(name, options, stack):
         scenario.step(second)
         if second % 15 == 7 and scenario.may_restart:
             restart(mesh, mesh.nodes[second % 2])
+        if second % 15 == 12 and scenario.may_restart and name != "upgrade":
+            mesh.nodes[second // 15 % 3].take_over()
     for c in clients:
         c.join()
     failed, changes = offered - statuses.count(200), scenario.changes(mesh.nodes[2])
