@@ -4,7 +4,7 @@
  *     GET /api/v1/events?follow=1    one JSON object per line: the latest ones, then new ones
  *
  * If a reader falls behind the oldest stored event, its response ends with a line {"event":
- * "events.cut", "lost": N, ...}. */
+ * "events.cut", "lost": N, ...}. After "events.moved", ask again: a new process has taken over. */
 #include <inttypes.h>
 
 #include <gossamer/alloc.h>
@@ -20,6 +20,7 @@
 struct follower {
     struct admin_stream stream;
     struct journal_follower news;
+    const struct node *node;
     struct journal *journal;
     uint64_t at; /* number of the next event for it */
 };
@@ -87,7 +88,10 @@ on_stop(struct admin_stream *s)
 {
     struct follower *f = GS_CONTAINER(s, struct follower, stream);
 
-    end(f, "events.end", "the node stops");
+    if (f->node->duty == NODE_RETIRED)
+        end(f, "events.moved", "a new process has taken over");
+    else
+        end(f, "events.end", "the node stops");
 }
 
 static void
@@ -97,6 +101,7 @@ follow(struct node *n, struct admin_call *c)
 
     f->stream = (struct admin_stream){ .resume = on_room, .gone = on_gone, .stop = on_stop };
     f->news.on_line = on_told;
+    f->node = n;
     f->journal = n->journal;
     f->at = journal_oldest(n->journal);
     if (!admin_stream_begin(c, "application/x-ndjson", &f->stream)) {

@@ -13,7 +13,8 @@
 struct events {
     struct ask ask;
     bool follow;
-    int code; /* to exit with */
+    bool moved; /* to a new process */
+    int code;   /* to exit with */
 };
 
 /* ---- text ---- */
@@ -99,8 +100,9 @@ is_last(struct events *e, const struct tree *event)
                      ask_text(event, "lost") ? ask_text(event, "lost") : "some");
         return true;
     }
+    e->moved = strcmp(name, "events.moved") == 0;
     if (strcmp(name, "events.end") != 0)
-        return false;
+        return e->moved;
     (void)fprintf(stderr, "the node stops\n");
     return true;
 }
@@ -142,10 +144,13 @@ follow(struct events *e)
 
     if (!a->socket)
         return ask_node(a, "GET", "/", GS_SLICE_NONE, ASK_MS); /* prints the error */
-    error = cli_http_follow(a->socket, "/api/v1/events?follow=1", on_line, e, &answer, &why);
-    if (error != GS_E_OK)
-        return cli_unreachable(error, a->socket, &why);
-    gs_buf_fini(&answer.body);
+    do {
+        e->moved = false;
+        error = cli_http_follow(a->socket, "/api/v1/events?follow=1", on_line, e, &answer, &why);
+        if (error != GS_E_OK)
+            return cli_unreachable(error, a->socket, &why);
+        gs_buf_fini(&answer.body);
+    } while (e->moved);
     if (answer.status != 200)
         return cli_fail(CLI_REFUSED, NULL, "events: the node responded %u", answer.status);
     return e->code;

@@ -339,6 +339,7 @@ roster_restore(struct roster *r, const struct gossip_node *g, uint64_t since_ms)
 
     read_meta(e, g);
     set_state(e, g);
+    e->up = is_live(g->state);
     check_duplicate_name(r, e, since_ms);
 }
 

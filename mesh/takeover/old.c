@@ -13,8 +13,8 @@
 
 #define PREPARE_MS 15000 /* longer than the new process waits for its certificate */
 #define QUIET_MS 2000
-#define SAVE_MS 2000
-#define READY_MS 3000 /* with SAVE_MS, at most RESTART_GRACE_MS */
+#define SAVE_MS 4000 /* gossip is paused, so less than RESTART_GRACE_MS */
+#define READY_MS 3000
 #define POLL_MS 10
 
 /* ---- going on after a failure ---- */
@@ -263,8 +263,7 @@ old_on_deadline(struct takeover *t)
         gs_channel_kill_peer(t->other->channel); /* it has the sockets and the lock */
         old_fail(t, "the new process did not become ready in time, and was killed");
     } else {
-        old_fail(t,
-                 "writing to state_dir takes more than 2 s; try again when the disk is less busy");
+        old_fail(t, "writing to state_dir takes too long; try again when the disk is less busy");
     }
 }
 

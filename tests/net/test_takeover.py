@@ -1,14 +1,16 @@
 """A new process takes over, and sockets come from a service manager. The logic is in the simulator."""
+import json
 import os
 import select
 import signal
 import socket
+import subprocess
 
 import pytest
 
 from lib.gossamer import cli, service
 from lib.http1 import Client, request
-from lib.wait import DEADLINE_S, environment, wait_for
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
 
 
 def test_streams_and_connections_survive(mesh):
@@ -30,6 +32,20 @@ def test_streams_and_connections_survive(mesh):
                 assert c.ask(host="tools:81").body == b"a"
         assert tunnel.ask(host="tools").body == b"a"  # the port is that of the CONNECT
     assert f"pid {n.process.pid}" in cli("run", "-c", str(n.file), code=1)[1]
+
+
+def test_events_go_on(mesh):
+    n, peer = mesh.node(), mesh.node()
+    with subprocess.Popen([BIN, "events", "-f", "-o", "json", "--socket", n.socket], stdout=subprocess.PIPE) as follow:
+        try:
+            events = (json.loads(line)["event"] for line in follow.stdout)
+            assert "member.up" in events
+            n.take_over()
+            assert "takeover.done" in events
+            peer.stop()
+            assert next(e for e in events if e.startswith("member.")) == "member.restarting"
+        finally:
+            follow.kill()
 
 
 def test_any_setting_can_change(mesh):
