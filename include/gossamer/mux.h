@@ -39,6 +39,7 @@ struct mux_refusal {
     unsigned status; /* 0: not refused with a response */
     enum mux_outcome outcome;
     const char *tls_failure; /* see mux_tls_failure() */
+    bool unsent;             /* a GOAWAY came first, so another connection may accept the stream */
 };
 
 /* Called from the loop. */

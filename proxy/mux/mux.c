@@ -541,7 +541,7 @@ on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
     if (!ms || !ms->in_session) /* the request was not sent: see on_not_sent() */
         return 0;
     if (gs_fsm_is(&ms->fsm, MS_OPENING) && code == NGHTTP2_REFUSED_STREAM)
-        ms->refusal = (struct mux_refusal){ 503, OUTCOME_NOT_PROCESSED, NULL };
+        ms->refusal = (struct mux_refusal){ .status = 503, .outcome = OUTCOME_NOT_PROCESSED };
     leave_session(ms);
     return 0;
 }
@@ -560,6 +560,7 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
         struct mux_stream *ms = GS_LIST_ENTRY(n, struct mux_stream, link);
 
         if (ms->id == frame->hd.stream_id && ms->in_session) {
+            ms->refusal.unsent = m->draining;
             leave_session(ms);
             break;
         }

@@ -470,11 +470,11 @@ connect_failed(struct client_conn *c, enum reason why, const char *details)
 static void
 connect_refused(struct client_conn *c)
 {
-    struct mux_refusal r = { 0 };
+    struct mux_refusal r = c->mesh ? mux_stream_refusal(c->stream) : (struct mux_refusal){ 0 };
 
-    if (c->mesh)
-        r = mux_stream_refusal(c->stream);
-    if (r.status > 0)
+    if (r.unsent)
+        connect_failed(c, REASON_NONE, NULL);
+    else if (r.status > 0)
         connect_failed(c, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
     else
         connect_failed(c, r.tls_failure ? REASON_TLS : REASON_CONNECT_REFUSED, r.tls_failure);

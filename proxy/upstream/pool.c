@@ -544,11 +544,11 @@ pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q)
 void
 pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
-    struct pool_waiter *w = first_waiter(p, q, false);
+    struct pool_waiter *w = why != REASON_NONE ? first_waiter(p, q, false) : NULL;
 
     GS_ASSERT(q->connecting > 0);
     q->connecting--;
-    counter_add(&p->worker->counters.upstream_connect_failures, 1);
+    counter_add(&p->worker->counters.upstream_connect_failures, why != REASON_NONE);
     if (w)
         w->ready(w, NULL, why);
     serve_waiters(p, q);

@@ -96,6 +96,7 @@ void client_set_idle(struct client_conn *c);  /* taken -> idle */
 struct worker *pool_worker(const struct pool *p);
 void pool_conn_opened(struct pool *p);
 void pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q);
+/* REASON_NONE: it was not tried, so no request fails and the pool connects again. */
 void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why);
 void pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q);
 void pool_idle_remove(struct pool *p, struct client_conn *c, struct pool_queue *q);

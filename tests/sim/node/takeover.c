@@ -101,6 +101,33 @@ nobody_notices(struct mesh *m)
     expect_no_failure(m, &l);
 }
 
+/* A distant node sends a request just before it gets the GOAWAY: first on a connection without
+ * streams, then at various points of a handshake. */
+static void
+requests_cross_the_goaway(struct mesh *m)
+{
+    struct ask a = { .method = "POST", .how = "last", .node = &m->nodes[1] };
+    struct node *n = &m->nodes[0];
+
+    converge_within(m, 10 * SECOND);
+    machines.delay_ns = 10 * MS;
+    expect(m, apply(a.node, whole_split(0, 100)) == 200); /* opens the connection */
+    for (uint64_t early_ms = 0; early_ms <= 80; early_ms += 10) {
+        struct gs_loop *new = process_parts(whole_take_over(n)).loop;
+        struct call *c;
+
+        mesh_until(m, process_has_sent_go(n->process));
+        loop_freeze(new, true);
+        c = ask_start(m, &a);
+        mesh_run(m, early_ms * MS + 1);
+        loop_freeze(new, false);
+        mesh_until(m, c->over && m->dying == 0);
+        expect(m, c->status == 200);
+    }
+    for (unsigned cause = 0; cause < RETRY_CAUSES; cause++)
+        expect(m, node_counters(a.node).retries[cause] == 0);
+}
+
 static void
 say_get(struct line *l, const char *how)
 {
@@ -109,6 +136,26 @@ say_get(struct line *l, const char *how)
     (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
                    (unsigned long long)call_new(l->mesh, &(struct ask){ .how = how })->id);
     line_say(l, text);
+}
+
+/* The other node reads a request and the GOAWAY in one turn, so its new stream is never sent. */
+static void
+an_unsent_stream_is_opened_again(struct mesh *m)
+{
+    struct line *l;
+
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[1], whole_split(0, 100)) == 200);
+    l = line_open(m, &m->nodes[1]);
+    (void)whole_take_over(&m->nodes[0]);
+    mesh_until(m, process_has_sent_go(m->nodes[0].process));
+    trouble_hang(m, 1, true);
+    say_get(l, "ok");
+    mesh_run(m, 10 * MS);
+    trouble_hang(m, 1, false);
+    mesh_until(m, l->answers == 1 && m->dying == 0);
+    expect(m, l->answer.status == 200);
+    line_close(l);
 }
 
 /* One is idle, one sends all the time, and one waits for a response during three take-overs. */
@@ -357,6 +404,8 @@ of_two_at_once_one_wins(struct mesh *m)
 
 const struct scenario_of_path takeover_scenarios[] = {
     SCENARIO(nobody_notices, 2, .nodes = 3, .instances = 1),
+    SCENARIO(requests_cross_the_goaway, 1, .nodes = 2, .instances = 1, .identity = "mode: mesh"),
+    SCENARIO(an_unsent_stream_is_opened_again, 2, .nodes = 2, .instances = 1),
     SCENARIO(connections_move_on, 1, .nodes = 1, .instances = 1),
     SCENARIO(every_apply_is_confirmed, 2, .nodes = 3, .instances = 1),
     SCENARIO(it_remembers_what_is_broken, 1, .nodes = 2, .instances = 4),
