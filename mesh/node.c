@@ -490,7 +490,7 @@ start_watching(struct running *r)
 
     r->term = gs_signal_watch(n->loop, SIGTERM, node_stop_on_signal, r);
     r->interrupt = gs_signal_watch(n->loop, SIGINT, node_stop_on_signal, r);
-    r->hangup = gs_signal_watch(n->loop, SIGHUP, node_reload_ask, r);
+    r->hangup = gs_signal_watch(n->loop, SIGHUP, takeover_reload, r->takeover);
     location_start(n->location);
     n->health = node_services_watch(n, r->h1);
     gs_loop_arm(n->loop, &r->sample, STAT_SAMPLE_MS);

@@ -4,15 +4,19 @@
  *            ◀── CONNECTION, BYE ────
  *
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
+#include <signal.h>
+
 #include <gossamer/alloc.h>
 #include <gossamer/listener.h>
 #include <gossamer/log.h>
 
 #include "mesh/node/dataplane.h"
+#include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
 
 #define GREETING "POST /api/v1/takeover HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
-#define CLOSE_MS 2000 /* for another process to respond */
+#define CLOSE_MS 2000      /* for another process to respond */
+#define CONFIG_AGE_MS 1000 /* from reading the configuration to node.started_ms, at most */
 
 #define TO(state) GS_FSM_BIT(TAKEOVER_##state)
 static const char *const state_names[] = { "IDLE",    "ASKING",  "PREPARING", "PREPARED",
@@ -219,12 +223,27 @@ takeover_pass(struct takeover *t, int fd, const char *tunnel)
         gs_fd_close(fd);
 }
 
+void
+takeover_reload(void *takeover, int signum)
+{
+    struct takeover *t = takeover;
+
+    t->reload_ms = t->node->loop->now_ms;
+    if (gs_fsm_is(&t->fsm, TAKEOVER_RETIRED) && t->other)
+        link_send(t->other, &(struct message){ MESSAGE_RELOAD, .reload_ms = t->reload_ms }, -1);
+    else
+        node_reload_ask(t->running, signum);
+}
+
 static void
 on_older_message(struct link *l, const struct message *m, int *fd)
 {
     if (m->type == MESSAGE_CONNECTION && *fd >= 0) {
         takeover_pass(l->of, *fd, m->text);
         *fd = -1;
+    } else if (m->type == MESSAGE_RELOAD &&
+               m->reload_ms + CONFIG_AGE_MS >= l->of->node->started_ms) {
+        takeover_reload(l->of, SIGHUP);
     } else if (m->type == MESSAGE_BYE) {
         link_close(l);
     }

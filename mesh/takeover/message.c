@@ -236,6 +236,9 @@ code_message(struct coder *c, struct message *m)
     case MESSAGE_READY:
         CODE_NUMBER(c, m->limit_ms, INT64_MAX);
         break;
+    case MESSAGE_RELOAD:
+        CODE_NUMBER(c, m->reload_ms, INT64_MAX);
+        break;
     case MESSAGE_EVENT:
         code_event(c, &m->event);
         break;

@@ -28,6 +28,7 @@ enum message_type {                     /* +: with a descriptor */
                     /* From a retired process: */
                     MESSAGE_CONNECTION = 13, /* + of an application; .text has its tunnel */
                     MESSAGE_BYE = 14,        /* nothing follows, so close the connection */
+                    MESSAGE_RELOAD = 15,     /* it has got SIGHUP */
 };
 
 struct handed_ejection {
@@ -61,7 +62,8 @@ struct message {
             struct notify notify;
         } offer;
         struct handed_state go;
-        uint64_t limit_ms; /* READY: timeouts.takeover */
+        uint64_t limit_ms;  /* READY: timeouts.takeover */
+        uint64_t reload_ms; /* RELOAD: when */
         struct gossip_event event;
         struct gs_slice keys; /* identity_export() */
     };

@@ -92,6 +92,8 @@ retire(struct takeover *t, uint64_t limit_ms)
     gossip_sockets_close(&t->sockets);
     notify_send(t->node->notify, "MAINPID=%d", pid);
     link_send(t->other, &(struct message){ MESSAGE_DONE }, -1);
+    if (t->reload_ms != 0)
+        link_send(t->other, &(struct message){ MESSAGE_RELOAD, .reload_ms = t->reload_ms }, -1);
     t->other->ops = &newer_ops;
     GS_LIST_EACH(at, &t->links) {
         struct link *l = GS_LIST_ENTRY(at, struct link, in_all);

@@ -54,6 +54,7 @@ struct takeover {
     struct identity_watch identity;
     struct gs_arena arena; /* has the GO that this process received */
     uint64_t keys_hash;    /* of the last KEYS */
+    uint64_t reload_ms;    /* of the last SIGHUP; 0: none */
     void (*closed)(struct running *r);
     /* old.c; the gossip thread has these during a call */
     struct gossip_call pause, resume;

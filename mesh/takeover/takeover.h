@@ -25,6 +25,9 @@ void takeover_on_event(struct takeover *t, const struct gossip_event *e);
 void takeover_on_keys(struct takeover *t);
 /* Pass a connection of an application to the process that serves them now. Takes the descriptor. */
 void takeover_pass(struct takeover *t, int fd, const char *tunnel);
+/* Handles SIGHUP. A new process may have read the configuration too early, so it reloads as
+ * well. */
+void takeover_reload(void *takeover, int signum);
 
 /* The node stops: call off a take-over, and make the old processes stop too. */
 void takeover_stop(struct takeover *t);

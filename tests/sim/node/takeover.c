@@ -246,6 +246,18 @@ removed_instances_drain(struct mesh *m)
     expect(m, get(m)->arrivals[0].at == &m->instances[2]);
 }
 
+/* The file changes after the new process has read it, and the old one gets the SIGHUP. */
+static void
+a_reload_is_passed_on(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    (void)whole_take_over(&m->nodes[0]);
+    m->instances[0].listed = false;
+    node_publish(&m->nodes[0]);
+    mesh_until(m, m->dying == 0);
+    converge_within(m, SECOND);
+}
+
 /* ---- what old processes still obey ---- */
 
 static void
@@ -410,6 +422,7 @@ const struct scenario_of_path takeover_scenarios[] = {
     SCENARIO(every_apply_is_confirmed, 2, .nodes = 3, .instances = 1),
     SCENARIO(it_remembers_what_is_broken, 1, .nodes = 2, .instances = 4),
     SCENARIO(removed_instances_drain, 1, .nodes = 2, .instances = 3),
+    SCENARIO(a_reload_is_passed_on, 1, .nodes = 2, .instances = 2),
     SCENARIO(bans_and_policy_reach_old_processes, 1, .nodes = 3, .instances = 1,
              .identity = "mode: mesh"),
     SCENARIO(old_processes_get_a_limit, 1, .nodes = 1, .instances = 1),
