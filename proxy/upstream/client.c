@@ -765,7 +765,7 @@ client_has_idle_limit(const struct client_conn *c)
 bool
 client_needs_check(const struct client_conn *c)
 {
-    return c->check_before_reuse || ((c->dial || c->expires_ms > 0) && c->reused);
+    return c->check_before_reuse || ((c->mesh || c->dial || c->expires_ms > 0) && c->reused);
 }
 
 void

@@ -158,6 +158,23 @@ an_unsent_stream_is_opened_again(struct mesh *m)
     line_close(l);
 }
 
+/* Otherwise it would go on with the old settings, and race with the closing of the stream. */
+static void
+a_busy_stream_is_not_reused(struct mesh *m)
+{
+    struct node old = m->nodes[0];
+    struct call *c;
+
+    converge_within(m, 10 * SECOND);
+    (void)hold(m, 0);
+    c = ask_start(m, &(struct ask){ .how = "late:1000", .node = &m->nodes[1] });
+    take_over(m, 0);
+    mesh_until(m, c->over);
+    c = ask_start(m, &(struct ask){ .how = "hold", .node = &m->nodes[1] });
+    mesh_until(m, c->arrived > 0);
+    expect(m, node_counters(&old).exchanges_open == 1);
+}
+
 /* One is idle, one sends all the time, and one waits for a response during three take-overs. */
 static void
 connections_move_on(struct mesh *m)
@@ -418,6 +435,7 @@ const struct scenario_of_path takeover_scenarios[] = {
     SCENARIO(nobody_notices, 2, .nodes = 3, .instances = 1),
     SCENARIO(requests_cross_the_goaway, 1, .nodes = 2, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(an_unsent_stream_is_opened_again, 2, .nodes = 2, .instances = 1),
+    SCENARIO(a_busy_stream_is_not_reused, 1, .nodes = 2, .instances = 1),
     SCENARIO(connections_move_on, 1, .nodes = 1, .instances = 1),
     SCENARIO(every_apply_is_confirmed, 2, .nodes = 3, .instances = 1),
     SCENARIO(it_remembers_what_is_broken, 1, .nodes = 2, .instances = 4),
