@@ -66,6 +66,7 @@ respond(struct checking *k)
     json_key(&j, "check");
     json_arr(&j);
     lines = (struct check_lines){ .j = &j };
+    check_alone_put(&lines, n, &k->view, k->found.ports);
     check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
     check_traffic_put(&lines, n, k->found.digests);

@@ -12,6 +12,7 @@
 #include "mesh/node/location.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
+#include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
 #include "mesh/telemetry/journal.h"
 
@@ -42,23 +43,72 @@ clock_is_ahead(const struct journal *j)
 
 #define UNKNOWN_KEY_MS 30000
 
-static void
-put_joining(struct check_lines *l, const struct node *n, const struct core_view *v)
+static bool
+sees_another_key(const struct node *n, const struct core_view *v)
+{
+    uint64_t last_ms = v->counters.unknown_key_ms;
+
+    return last_ms > 0 && n->loop->now_ms < last_ms + UNKNOWN_KEY_MS;
+}
+
+static bool
+is_alone(const struct core_view *v)
 {
     const uint32_t *nodes = v->counters.nodes;
+
+    return nodes[GOSSIP_ALIVE] + nodes[GOSSIP_SUSPECT] == 0 &&
+           v->other_seeds + nodes[GOSSIP_UNKNOWN] > 0;
+}
+
+/* A node with another key accepts connections, but never responds. */
+static bool
+is_ignored(const struct ports *ports)
+{
+    const struct ports_node *to;
+
+    for (size_t i = 0; (to = ports_at(ports, i)); i++) {
+        if (to->results[PORT_GOSSIP_TCP] == PORT_OPEN &&
+            to->results[PORT_GOSSIP_UDP] == PORT_SILENT)
+            return true;
+    }
+    return false;
+}
+
+void
+check_alone_put(struct check_lines *l, const struct node *n, const struct core_view *v,
+                const struct ports *ports)
+{
+    const char *copy_key =
+        "run `gossamer keys export` on a member, and `sudo gossamer install --key FILE` here";
+    bool is_new = v->count == 0, ignored = is_ignored(ports);
+
+    if (!is_alone(v) || n->loop->now_ms < n->collisions.other_until_ms) /* see put_collisions() */
+        return;
+    if (sees_another_key(n, v))
+        check_put(l, "mesh", "key", is_new ? CHECK_ERROR : CHECK_WARNING, copy_key,
+                  "the key of this node %s wrong or retired: it is alone, and receives gossip with "
+                  "another key",
+                  is_new ? "is probably" : "may be");
+    else if (is_new && ignored)
+        check_put(l, "mesh", "key", CHECK_ERROR, copy_key,
+                  "the key of this node may be wrong or retired: it is alone, and a node of "
+                  "gossip.join accepts connections but does not respond");
+    else
+        check_put(l, "mesh", "alone", CHECK_WARNING,
+                  v->ready || ignored
+                      ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
+                      : "start another node; only if the mesh has no other node: gossamer open",
+                  "this node is alone: no node of gossip.join%s responds",
+                  is_new ? "" : " and no former member");
+}
+
+static void
+put_addresses(struct check_lines *l, const struct node *n)
+{
     const struct gs_addr *translated = location_translated(n->location);
     const char *name = location_unresolved(n->location);
-    uint32_t known = nodes[GOSSIP_UNKNOWN] + nodes[GOSSIP_DEAD];
     char own[GS_ADDR_TEXT], seen[GS_ADDR_TEXT];
 
-    if (nodes[GOSSIP_ALIVE] + nodes[GOSSIP_SUSPECT] == 0 &&
-        v->other_seeds + nodes[GOSSIP_UNKNOWN] > 0)
-        check_put(l, "mesh", "alone", CHECK_WARNING,
-                  v->ready
-                      ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
-                      : "start another node; if this is the first one: gossamer open",
-                  "this node is alone: no node of gossip.join%s responds",
-                  known > 0 ? " and no former member" : "");
     if (name)
         check_put(l, "mesh", "join", CHECK_WARNING,
                   "correct the name, or the DNS settings of this machine",
@@ -96,16 +146,14 @@ put_collisions(struct check_lines *l, const struct node *n, const struct core_vi
 void
 check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
-    put_joining(l, n, v);
+    put_addresses(l, n);
     put_collisions(l, n, v);
 }
 
 void
 check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
-    uint64_t unknown_ms = v->counters.unknown_key_ms;
-
-    if (unknown_ms > 0 && n->loop->now_ms < unknown_ms + UNKNOWN_KEY_MS)
+    if (sees_another_key(n, v) && !is_alone(v))
         check_put(l, "mesh", "packets", CHECK_WARNING,
                   "compare the mesh key on both machines: gossamer identity",
                   "another node has a different gossip key. Its key file is wrong or outdated, or "

@@ -128,8 +128,9 @@ put_path(struct check_lines *l, const struct node *n, const struct path *p)
         cause = ". Either the node is down, or a firewall blocks it";
     (void)gs_addr_text(&to->addresses[PORT_GOSSIP_UDP], host);
     *strrchr(host, ':') = '\0';
-    (void)snprintf(hint, sizeof(hint), "%sallow %.40s between the nodes, in both directions",
-                   runs ? "" : "make sure that gossamer runs there, and ", ports.text);
+    (void)snprintf(hint, sizeof(hint), "%sallow %.40s between the nodes, in both directions%s",
+                   runs ? "" : "make sure that gossamer runs there, and ", ports.text,
+                   runs || to->name[0] ? "" : "; or remove it from gossip.join");
     check_put(l, GROUP, "ports", fails ? CHECK_ERROR : CHECK_WARNING, hint,
               "%.*s cannot reach %s at %s on %s%s", GS_SLICE_FMT(p->from),
               to->name[0] ? to->name : "the node of gossip.join", host, found.text, cause);

@@ -46,6 +46,16 @@ is_drained(const struct service *to, uint32_t subset)
     return false;
 }
 
+static bool
+are_all_lost(const struct subset *s)
+{
+    for (uint32_t i = 0; i < s->other_count; i++) {
+        if (s->others[i]->tier != TIER_LOST)
+            return false;
+    }
+    return s->count > 0 && s->endpoints[0]->tier == TIER_LOST;
+}
+
 /* Can `gossamer split` change the route? */
 static bool
 can_split(const struct host_target *t)
@@ -104,9 +114,9 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
         problem = "is not defined";
     else if (is_drained(to, b->subset))
         problem = "is drained or has weight 0";
-    else if (to->subsets[b->subset].count > 0 && out->certain)
+    else if (are_all_lost(&to->subsets[b->subset]))
         problem = "has instances only on nodes that are down";
-    else if (to->subsets[b->subset].count > 0 && !to->subsets[b->subset].panic)
+    else if (!out->certain && !to->subsets[b->subset].panic)
         problem = "has only ejected or unreachable endpoints";
     if (percent < 100)
         (void)snprintf(share, sizeof(share), "%.3g %% of the", percent);

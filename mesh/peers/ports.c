@@ -186,6 +186,18 @@ has_member(const struct gossip *g, const struct gs_addr *address)
     return false;
 }
 
+/* Does a live node have its address now? That one ignores pings for the former id. */
+static bool
+is_replaced(const struct gossip *g, const struct gossip_node *old)
+{
+    struct gossip_node m = gossip_self(g);
+    bool found = gs_addr_eq(&m.address, &old->address);
+
+    for (size_t at = 0; !found && old->state != GOSSIP_ALIVE && gossip_next_node(g, &at, &m);)
+        found = m.state == GOSSIP_ALIVE && gs_addr_eq(&m.address, &old->address);
+    return found;
+}
+
 static void
 list_targets(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
@@ -194,7 +206,8 @@ list_targets(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t 
     struct gs_addr seed;
 
     for (size_t at = 0; gossip_next_node(g, &at, &m);) {
-        if (m.state != GOSSIP_LEFT && !m.restarting && (!p->o.only || gs_id_eq(&m.id, &p->only)))
+        if (m.state != GOSSIP_LEFT && !m.restarting && (!p->o.only || gs_id_eq(&m.id, &p->only)) &&
+            !is_replaced(g, &m))
             add_target(p, g, &m.address, &m);
     }
     for (size_t at = 0; !p->o.only && gossip_next_vacant_seed(g, &at, &seed);) {

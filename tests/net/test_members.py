@@ -232,7 +232,8 @@ def test_another_key_stays_outside(mesh):
     assert stranger.request("GET", "/ready")[0] == 503
     stranger.api("POST", "apply", note("a", "b"), 503)
     assert len(n1.api("GET", "members")["members"]) == 1
-    cli("check", "-c", str(stranger.file), code=1)
+    out = cli("check", "-c", str(stranger.file), code=1)[0]
+    assert "gossamer install --key" in out and "gossamer open" not in out
 
 
 def test_a_key_is_changed_node_by_node(mesh):

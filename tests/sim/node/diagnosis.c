@@ -87,6 +87,56 @@ a_hung_peer(struct mesh *m)
     converge_within(m, 30 * SECOND);
 }
 
+static void
+rebuild(struct mesh *m, uint32_t node, const char *key)
+{
+    node_kill(&m->nodes[node]);
+    disk_lose(&machines.at[node]);
+    if (key)
+        disk_put(&machines.at[node], WHOLE_KEY_FILE, gs_slice_str(key));
+    node_start(&m->nodes[node]);
+    mesh_run(m, 15 * SECOND);
+}
+
+static void
+a_wrong_key(struct mesh *m)
+{
+    const char *first = "[{\"group\":\"mesh\",\"name\":\"key\"," ERROR;
+    struct apply open = { NULL };
+
+    converge_within(m, 5 * SECOND);
+    rebuild(m, 2, "QUFBQTQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n");
+    expect(m, reports(m, 2, first) && !reports(m, 2, "gossamer open"));
+    operator_post(&open, &m->nodes[2], "/api/v1/open", "");
+    mesh_until(m, open.over);
+    expect(m, reports(m, 2, first) && !reports(m, 2, "Its key file"));
+    expect(m, !reports(m, 1, ERROR));
+    rebuild(m, 2, NULL);
+    converge_within(m, 30 * SECOND);
+}
+
+static void
+a_rebuilt_machine(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    rebuild(m, 2, NULL);
+    expect(m, reports(m, 1, PORTS_OK) && reports(m, 2, PORTS_OK));
+}
+
+static void
+a_dead_and_a_pending_instance(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    instance_listen(&m->instances[1], false);
+    rebuild(m, 1, NULL);
+    node_kill(&m->nodes[0]);
+    mesh_run(m, 15 * SECOND);
+    expect(m, reports(m, 1, "has no healthy instance"));
+    instance_listen(&m->instances[1], true);
+    node_start(&m->nodes[0]);
+    converge_within(m, 30 * SECOND);
+}
+
 static double
 last_death_s(struct mesh *m)
 {
@@ -165,6 +215,10 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(unusable_instances),
     CASE(blocked_ports),
     CASE(a_hung_peer),
+    CASE(a_wrong_key),
+    CASE(a_rebuilt_machine),
+    { "diagnosis.a_dead_and_a_pending_instance", a_dead_and_a_pending_instance,
+      .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     CASE(the_time_of_a_death_is_kept),
     CASE(a_full_disk_changes_nothing),
     { NULL },
