@@ -3,9 +3,13 @@
 #include "mesh/api/check_parts.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include <gossamer/clock.h>
 #include <gossamer/problem.h>
@@ -38,9 +42,10 @@ put_ready(struct check_lines *l, const struct node *n)
     case NODE_NOT_READY:
         if (!identity_is_ready(n->identity)) /* certificates.c reports it */
             break;
-        check_put(l, "node", "ready", CHECK_ERROR, "gossamer members",
-                  "node %s is not ready: it has not received the routing policy from another node",
-                  name);
+        check_put(
+            l, "node", "ready", CHECK_ERROR,
+            "make sure that a node of gossip.join is ready, can be reached, and has the same key",
+            "node %s is not ready: it has not received the routing policy from another node", name);
         break;
     case NODE_DRAINING:
         check_put(l, "node", "ready", CHECK_ERROR, "gossamer check --wait 30s",
@@ -67,6 +72,23 @@ put_reload(struct check_lines *l, const struct node *n)
               p->hint ? p->hint : "correct the file and send SIGHUP again",
               "the last reload was rejected: %s%s%s%s", place, p->field ? p->field : "",
               p->field ? ": " : "", p->message);
+}
+
+/* Linux appends " (deleted)" to the link when the file is replaced or removed. */
+static void
+put_outdated(struct check_lines *l, const struct config *c)
+{
+    const char *hint = "sudo systemctl reload gossamer", *end;
+    char path[PATH_MAX] = "";
+
+    if (readlink("/proc/self/exe", path, sizeof(path) - 1) > 0 &&
+        (end = strstr(path, " (deleted)")))
+        check_put(l, "node", "binary-changed", CHECK_WARNING, hint,
+                  "%.*s was replaced, but the node still runs the old binary", (int)(end - path),
+                  path);
+    if (config_file_changed(c))
+        check_put(l, "node", "file-changed", CHECK_WARNING, hint,
+                  "%s has changed since the node loaded it", c->file);
 }
 
 static void
@@ -116,6 +138,28 @@ put_state(struct check_lines *l, const struct node *n)
         check_put(l, "node", "state-set-aside", CHECK_WARNING, hint,
                   "state files were damaged, so the node started without them: %s",
                   check_names_text(&names));
+}
+
+/* Only the node can test this, because systemd makes most directories read-only for it. */
+static void
+put_access_log(struct check_lines *l, const struct node *n)
+{
+    const char *file = n->config->access_log.file;
+    struct proxy_counters now, then;
+    char dir[PATH_MAX];
+
+    if (!file || n->config->access_log.format == ACCESS_OFF)
+        return;
+    (void)snprintf(dir, sizeof(dir), "%s", file);
+    stat_window_counters(n->window, STAT_MINUTE, &now, &then);
+    if (access(file, W_OK) != 0 && (errno != ENOENT || access(dirname(dir), W_OK) != 0))
+        check_put(l, "node", "access-log", CHECK_WARNING,
+                  "change access_log.file; under systemd, use a file in /var/log/gossamer (the "
+                  "unit's LogsDirectory)",
+                  "cannot write the access log %s: %s", file, strerror(errno));
+    else if (now.access_failures > then.access_failures)
+        check_put(l, "node", "access-log", CHECK_WARNING, "df -h",
+                  "writing or rotating the access log %s failed in the last minute", file);
 }
 
 /* ---- services ---- */
@@ -245,6 +289,7 @@ check_node_put(struct check_lines *l, const struct node *n)
 {
     put_ready(l, n);
     put_reload(l, n);
+    put_outdated(l, n->config);
     put_process(l, n);
     put_state(l, n);
     check_identity_put(l, n);
@@ -253,6 +298,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_instances(l, n, snapshot_current(n->hub));
     put_services(l, n, snapshot_current(n->hub));
     put_limits(l, n);
+    put_access_log(l, n);
     put_security(l, n->config);
     decisions_put_checks(l, n);
 }

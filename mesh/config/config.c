@@ -46,6 +46,26 @@ out:
     gs_arena_fini(&arena);
 }
 
+static uint64_t
+hash_of(const struct gs_buf *text)
+{
+    return text->len > 0 ? gs_hash(gs_buf_slice(text).ptr, text->len, 0) : 0;
+}
+
+bool
+config_file_changed(const struct config *c)
+{
+    struct gs_buf text;
+    struct gs_why why;
+    bool changed;
+
+    gs_buf_init(&text, TREE_TEXT_MAX);
+    changed = c->file && gs_file_read(c->file, GS_FILE_REGULAR, &text, &why) == GS_E_OK &&
+              hash_of(&text) != c->file_hash;
+    gs_buf_fini(&text);
+    return changed;
+}
+
 /* named: the operator named the file, so it has to exist. */
 static void
 read_file(struct config_apply *a, struct config *c, const char *path, const char *named)
@@ -61,6 +81,7 @@ read_file(struct config_apply *a, struct config *c, const char *path, const char
     e = gs_file_read(path, a->reload ? GS_FILE_REGULAR : GS_FILE_ANY, &text, &why);
     if (e == GS_E_OK) {
         c->file = a->file;
+        c->file_hash = hash_of(&text);
         apply_file(a, c, gs_buf_slice(&text));
     } else if (e != GS_E_NOT_FOUND || named) {
         struct gs_problem *item = gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE,

@@ -134,6 +134,7 @@ struct config {
     struct config_origin *origin;
     struct gs_arena arena; /* for everything below */
     const char *file;      /* the file that was read; NULL: none */
+    uint64_t file_hash;    /* of its content */
     const char *node;
     const char *zone; /* NULL: none */
     const char *ns, *root_namespace;
@@ -212,6 +213,8 @@ gs_err config_flag_parse(const char *text, struct gs_arena *arena, struct config
 gs_err config_load(const struct config_opts *opts, struct config **out,
                    struct gs_problems *problems) GS_MUST_CHECK;
 void config_free(struct config *c);
+/* Does the file have another content now? False if it cannot be read. Blocks on disk I/O. */
+bool config_file_changed(const struct config *c);
 
 /* ---- reloading while a node runs (config_reload.c) ---- */
 

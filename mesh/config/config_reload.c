@@ -300,6 +300,7 @@ config_adopt(struct config *c, struct config *fresh)
     }
     c->origin = fresh->origin;
     c->file = fresh->file;
+    c->file_hash = fresh->file_hash;
     c->adopted = fresh;
     return former;
 }

@@ -2,11 +2,12 @@
 import json
 import os
 import re
+import shutil
 
 from lib import metrics
 from lib.gossamer import service
 from lib.issuer import Issuer
-from lib.wait import CLOCK_SHIFT, ROOT, wait_for
+from lib.wait import BIN, CLOCK_SHIFT, ROOT, wait_for
 
 FOLDER = ROOT / "examples" / "monitoring"
 
@@ -25,6 +26,24 @@ def test_check_is_a_probe(mesh):
     b.freeze()
     b.cli("check", "--timeout", "20ms", code=3)
     b.kill()
+
+
+def test_check_reports_files_that_are_not_in_effect(mesh, monkeypatch):
+    def warnings():
+        return {x["name"] for x in n.api("GET", "check")["check"] if x["result"] == "warning"}
+
+    program, log = shutil.copy(BIN, mesh.folder), mesh.folder / "logs" / "access"
+    monkeypatch.setattr("lib.gossamer.BIN", program)
+    n = mesh.node(access_log={"format": "json", "file": str(log)})
+    assert warnings() == {"access-log"}
+    log.parent.mkdir()
+    n.config["access_log"]["percent"] = 50
+    n.write()
+    assert warnings() == {"file-changed"} and not log.exists()
+    n.signal("HUP")
+    wait_for("the reload", lambda: n.logged("config.reloaded"))
+    os.unlink(program)
+    assert warnings() == {"binary-changed"}
 
 
 def test_a_node_with_an_expired_certificate_is_not_ready(mesh):
