@@ -4,6 +4,7 @@
  *     configuration, keys, machine (--pre) ┐
  *     GET /api/v1/check, members, analyze  ┴─> lines of JSON ─> text, if that is wanted */
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -186,7 +187,73 @@ check_node(struct check *c)
     return GS_E_OK;
 }
 
+/* The settings of the running node, if it is the one that the configuration describes. */
+static const struct tree *
+find_running(struct check *c)
+{
+    const struct tree *list;
+    gs_err e;
+
+    if (!c->ask.socket)
+        return NULL;
+    list = get(c, "/api/v1/config", "config", &e);
+    c->why.text[0] = '\0'; /* no node has to run */
+    if (strcmp(check_machine_setting(list, "state_dir"), c->config->state_dir) != 0)
+        return NULL;
+    c->name = check_machine_setting(list, "node");
+    return list;
+}
+
+static bool
+runs_as_root(const struct check *c)
+{
+    struct stat st;
+
+    return stat(c->ask.socket, &st) == 0 && st.st_uid == 0;
+}
+
 /* ---- the mesh ---- */
+
+/* The live member with the address or the name of a dead one; NULL: none. */
+static const struct tree *
+find_successor(const struct tree *members, const struct tree *dead)
+{
+    for (size_t i = 0; i < members->count; i++) {
+        const struct tree *m = members->items[i];
+
+        if (ask_is(m, "state", "alive") &&
+            (ask_is(m, "address", ask_text_or(dead, "address", "?")) ||
+             ask_is(m, "name", ask_text_or(dead, "name", "?"))))
+            return m;
+    }
+    return NULL;
+}
+
+static void
+put_dead(struct check *c, const struct tree *members)
+{
+    struct check_names dead = { 0 };
+
+    for (size_t i = 0; i < members->count; i++) {
+        const struct tree *m = members->items[i], *next;
+
+        if (!ask_is(m, "state", "dead"))
+            continue;
+        next = find_successor(members, m);
+        if (next)
+            check_put(
+                &c->lines, "mesh", "replaced", CHECK_WARNING,
+                gs_arena_printf(&c->ask.arena, "gossamer forget %s", ask_text_or(m, "id", "ID")),
+                "the dead node %s was replaced by a new one: %s at %s", ask_text_or(m, "name", "?"),
+                ask_text_or(next, "name", "?"), ask_text_or(next, "address", "?"));
+        else
+            check_names_add(&dead, "%s", ask_text_or(m, "name", "?"));
+    }
+    if (dead.count > 0)
+        check_put(&c->lines, "mesh", "dead", CHECK_WARNING,
+                  "start gossamer there; if a machine is gone for good: gossamer forget NAME",
+                  "nodes are dead: %s", check_names_text(&dead));
+}
 
 static gs_err
 check_members(struct check *c)
@@ -221,9 +288,7 @@ check_members(struct check *c)
     if (c->members[SUSPECT] > 0)
         check_put(&c->lines, "mesh", "suspect", CHECK_WARNING, "gossamer rtt",
                   "nodes do not respond: %s", check_names_text(&by_state[SUSPECT]));
-    if (c->members[DEAD] > 0)
-        check_put(&c->lines, "mesh", "dead", CHECK_WARNING, "gossamer members",
-                  "nodes are dead: %s", check_names_text(&by_state[DEAD]));
+    put_dead(c, list);
     if (c->twins)
         check_put(&c->lines, "mesh", "names", CHECK_WARNING, "gossamer run --node NAME",
                   "two nodes have the same name: %s", check_names_text(&twins));
@@ -251,10 +316,8 @@ check_policy(struct check *c)
 static bool
 ask_all(struct check *c)
 {
-    gs_err e;
+    gs_err e = check_node(c);
 
-    c->deadline_ms = gs_clock_ns() / 1000000 + c->timeout_ms;
-    e = check_node(c);
     if (e == GS_E_OK)
         e = check_members(c);
     if (e == GS_E_OK)
@@ -292,7 +355,8 @@ summary(struct check *c, const struct tree *list)
                                    (int)strcspn(message, "\n"), message);
     }
     if (c->pre)
-        return "ok: a node can start here";
+        return c->name ? "ok: the node is running, and this configuration is valid for it"
+                       : "ok: a node can start here";
     return gs_arena_printf(
         &c->ask.arena, "ok: node %s is ready, %u node%s alive%s", c->name, c->members[ALIVE],
         c->members[ALIVE] == 1 ? " is" : "s are",
@@ -437,23 +501,26 @@ look(struct check *c)
     json_arr(&c->j);
     c->lines = (struct check_lines){ .j = &c->j };
     c->node = "not asked";
-    c->keys = NULL;
+    c->name = c->keys = NULL;
     c->why.text[0] = '\0';
     c->has_members = false;
     check_config(c);
     c->ask = (struct ask){ .socket = find_socket(c) };
     ask_open(&c->ask);
+    c->deadline_ms = gs_clock_ns() / 1000000 + c->timeout_ms;
     if (c->pre || !c->ask.socket)
         put_file(c, NULL);
     if (c->pre) {
         if (c->config)
-            check_machine(&c->lines, c->config);
+            check_machine(&c->lines, c->config, find_running(c));
     } else if (!c->ask.socket) {
         c->node = "unknown";
         check_put(&c->lines, "node", "reachable", CHECK_ERROR, "gossamer check --socket PATH",
                   "there is no default socket, because no home directory is known");
         reached = false;
     } else {
+        if (c->config && !runs_as_root(c))
+            check_machine_owners(&c->lines, c->config);
         reached = ask_all(c);
     }
     json_arr_end(&c->j);

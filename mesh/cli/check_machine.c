@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <grp.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -17,7 +18,9 @@
 #include <gossamer/gossip_loop.h>
 #include <gossamer/listener.h>
 
+#include "mesh/cli/ask.h"
 #include "mesh/config/config.h"
+#include "mesh/host/keys.h"
 #include "mesh/identity/source.h"
 #include "mesh/host/port_owner.h"
 
@@ -103,11 +106,12 @@ check_node_key(struct check_lines *l, const char *dir)
         check_put(l, GROUP, "node-key", CHECK_ERROR, hint, "other users can read %s", path);
 }
 
-/* Root can read everything, so root checks the system's node as the user of the service. */
-static void
-check_owners(struct check_lines *l, const struct config *c)
+void
+check_machine_owners(struct check_lines *l, const struct config *c)
 {
-    const char *paths[] = { c->file, c->gossip.key_file, c->identity.certificate, c->identity.key,
+    char kept[KEYS_PATH_MAX];
+    const char *key = keys_find(c, kept) == KEYS_KEPT ? kept : c->gossip.key_file;
+    const char *paths[] = { c->file, key, c->identity.certificate, c->identity.key,
                             c->identity.bundle };
     const struct passwd *user = getpwnam(GS_SERVICE_USER);
     gid_t own = getegid();
@@ -128,6 +132,41 @@ check_owners(struct check_lines *l, const struct config *c)
 
 /* ---- ports ---- */
 
+const char *
+check_machine_setting(const struct tree *running, const char *key)
+{
+    for (size_t i = 0; i < running->count; i++) {
+        if (ask_is(running->items[i], "key", key))
+            return ask_text_or(running->items[i], "value", "");
+    }
+    return "";
+}
+
+static bool
+is_listener(const struct tree *running, const char *key)
+{
+    if (strcmp(key, "proxy.inbound") == 0 || fnmatch("*.outbound", key, 0) == 0)
+        return strcmp(check_machine_setting(running, "proxy.mode"), "off") != 0;
+    return strcmp(key, "gossip.bind") == 0 || strcmp(key, "admin.listen") == 0;
+}
+
+/* False for no port, for any free one, and for one that the running node has. */
+static bool
+must_be_free(const struct tree *running, const struct gs_addr *addr)
+{
+    for (size_t i = 0; running && i < running->count; i++) {
+        const struct tree *row = running->items[i];
+        struct gs_addr own;
+
+        if (is_listener(running, ask_text_or(row, "key", "")) &&
+            gs_addr_parse(&own, gs_slice_str(ask_text_or(row, "value", "")), NULL) == GS_E_OK &&
+            own.port == addr->port &&
+            (gs_addr_eq(&own, addr) || gs_addr_is_any(&own) || gs_addr_is_any(addr)))
+            return false;
+    }
+    return addr->family != 0 && addr->port != 0;
+}
+
 static void
 put_taken(struct check_lines *l, const char *key, const struct gs_addr *addr, struct gs_why *why)
 {
@@ -139,13 +178,14 @@ put_taken(struct check_lines *l, const char *key, const struct gs_addr *addr, st
 }
 
 static void
-check_tcp(struct check_lines *l, const char *key, const struct gs_addr *addr)
+check_tcp(struct check_lines *l, const struct tree *running, const char *key,
+          const struct gs_addr *addr)
 {
     struct gs_why why = { "" };
     int fd;
 
-    if (addr->family == 0 || addr->port == 0)
-        return; /* none, or any that is free */
+    if (!must_be_free(running, addr))
+        return;
     fd = gs_listen_tcp(addr, false, &why);
     if (fd >= 0)
         (void)close(fd);
@@ -154,26 +194,27 @@ check_tcp(struct check_lines *l, const char *key, const struct gs_addr *addr)
 }
 
 static void
-check_ports(struct check_lines *l, const struct config *c)
+check_ports(struct check_lines *l, const struct config *c, const struct tree *running)
 {
+    bool gossip = must_be_free(running, &c->gossip.bind);
     struct gossip_sockets sockets;
     struct gs_why why = { "" };
 
-    if (c->gossip.bind.port != 0 && gossip_sockets_open(&c->gossip.bind, &sockets, &why) == GS_E_OK)
+    if (gossip && gossip_sockets_open(&c->gossip.bind, &sockets, &why) == GS_E_OK)
         gossip_sockets_close(&sockets);
-    else if (c->gossip.bind.port != 0)
+    else if (gossip)
         put_taken(l, "gossip.bind", &c->gossip.bind, &why);
-    check_tcp(l, "admin.listen", &c->admin.listen);
+    check_tcp(l, running, "admin.listen", &c->admin.listen);
     if (c->proxy.mode == CONFIG_PROXY_OFF)
         return;
-    check_tcp(l, "proxy.outbound", &c->proxy.outbound);
-    check_tcp(l, "proxy.inbound", &c->proxy.inbound);
+    check_tcp(l, running, "proxy.outbound", &c->proxy.outbound);
+    check_tcp(l, running, "proxy.inbound", &c->proxy.inbound);
     for (size_t i = 0; i < c->services.count; i++)
-        check_tcp(l, "services[].outbound", &c->services.items[i].outbound);
+        check_tcp(l, running, "services[].outbound", &c->services.items[i].outbound);
 }
 
 void
-check_machine(struct check_lines *l, const struct config *c)
+check_machine(struct check_lines *l, const struct config *c, const struct tree *running)
 {
     size_t errors = l->errors;
     struct gs_why why;
@@ -181,7 +222,8 @@ check_machine(struct check_lines *l, const struct config *c)
     char *slash;
 
     if (check_folder(l, "state_dir", c->state_dir)) {
-        check_lock(l, c->state_dir);
+        if (!running)
+            check_lock(l, c->state_dir);
         check_node_key(l, c->state_dir);
     }
     (void)snprintf(dir, sizeof(dir), "%s", c->admin.socket);
@@ -190,8 +232,8 @@ check_machine(struct check_lines *l, const struct config *c)
         *slash = '\0';
     (void)check_folder(l, "admin.socket", slash ? dir : ".");
     check_limits(l, c->state_dir);
-    check_owners(l, c);
-    check_ports(l, c);
+    check_machine_owners(l, c);
+    check_ports(l, c, running);
     if (c->identity.mode == CONFIG_IDENTITY_FILES && files_validate(c, &why) != GS_E_OK)
         check_put(l, GROUP, "identity", CHECK_ERROR, "gossamer config --help", "%s", why.text);
     if (l->errors == errors)

@@ -80,6 +80,7 @@ cp own.yaml $config
 prints 1 'belongs to the Debian package' "$portable" install
 cp key $key
 prints 1 "sudo chown gossamer $key" gossamer check --pre
+prints 1 "sudo chown gossamer $key" gossamer check
 gossamer install
 node_works
 

@@ -47,6 +47,9 @@ def test_check_before_and_after_the_start(mesh):
     cli("check", "-c", str(n.file), "--wait", "60s")
     doc = json.loads(cli("check", "-c", str(n.file), "-o", "json")[0])
     assert doc["node"]["state"] == "ready" and "error" not in {x["result"] for x in doc["check"]}
+    assert "is running" in cli("check", "--pre", "-c", str(n.file))[0]
+    cli("check", "--pre", "-c", str(n.file), "--set", f"state_dir={n.state}2", code=1)  # another node
+    cli("check", "--pre", "-c", str(n.file), "--set", f"admin.listen={mesh.apps[0].address}", code=1)
 
 
 def test_an_ordinary_file_is_not_replaced_by_the_socket(mesh):
