@@ -412,8 +412,10 @@ mesh_in_on_trust(struct mesh_in *in)
             l->distrusted_ms = in->worker->loop->now_ms;
         if (verdict == TRUST_CLOSE)
             mux_abort(l->mux, REASON_TLS_NOT_MEMBER);
-        else if (verdict == TRUST_DRAIN)
+        else if (verdict == TRUST_DRAIN && is_expired(l))
             mux_drain(l->mux);
+        else if (verdict == TRUST_DRAIN)
+            mux_retire(l->mux);
     }
 }
 

@@ -27,9 +27,16 @@ struct trust_member {
     } listing;
 };
 
+struct trust_raise { /* of this node's level, by a take-over */
+    enum trust_level from;
+    uint64_t wall_ms; /* 0: there was none */
+};
+
 struct trust {
     _Atomic uint32_t refs;
     enum trust_level level, floor; /* of this node; the lowest that it accepts */
+    struct trust_raise raise;
+    uint64_t floor_wall_ms; /* when the floor rose; 0: before this process started */
     /* One reference each; NULL: none. Root 0 of TRUST_MESH belongs to the newest mesh key. */
     struct credentials *credentials[TRUST_LEVELS];
     bool revoking; /* a banned node has the older keys, so they count only for listed members */

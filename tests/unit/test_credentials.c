@@ -204,6 +204,33 @@ an_issued_connection_ends_with_its_root_or_an_hour_after_expiry(void **state)
     trust_unref(t);
 }
 
+/* The only member has TLS. The node has moved up at 1 s. */
+static void
+plaintext_ends_soon_after_tls_is_turned_on(void **state)
+{
+    struct trust_peer p = { .address = { .family = 4, .ip = { 10, 0, 0, 1 } } }, stranger = p;
+    struct trust *t = trust_new(1);
+
+    (void)state;
+    t->level = TRUST_MESH;
+    t->items[0] = (struct trust_member){ .inbound = p.address, .level = TRUST_MESH, .live = true };
+    memset(&t->items[0].id, 1, sizeof(t->items[0].id));
+    stranger.address.ip[3] = 2;
+    assert_int_equal(trust_judge(t, &p, 1000), TRUST_DRAIN);
+    t->raise = (struct trust_raise){ TRUST_PLAINTEXT, 1000 };
+    assert_int_equal(trust_judge(t, &stranger, 1000), TRUST_DRAIN);
+    assert_int_equal(trust_judge(t, &p, 2999), TRUST_KEEP);
+    assert_int_equal(trust_judge(t, &p, 3000), TRUST_DRAIN);
+    t->floor = TRUST_MESH;
+    assert_int_equal(trust_judge(t, &p, 1000), TRUST_CLOSE);
+    t->floor_wall_ms = 1000;
+    assert_int_equal(trust_judge(t, &p, 30999), TRUST_DRAIN);
+    assert_int_equal(trust_judge(t, &p, 31000), TRUST_CLOSE);
+    t->items[0].listing = TRUST_BANNED;
+    assert_int_equal(trust_judge(t, &p, 1000), TRUST_CLOSE);
+    trust_unref(t);
+}
+
 int
 main(void)
 {
@@ -214,6 +241,7 @@ main(void)
         cmocka_unit_test(a_service_without_an_svid_acts_as_the_node),
         cmocka_unit_test(a_former_root_counts_only_for_listed_members_after_a_ban),
         cmocka_unit_test(an_issued_connection_ends_with_its_root_or_an_hour_after_expiry),
+        cmocka_unit_test(plaintext_ends_soon_after_tls_is_turned_on),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,6 +12,8 @@
 /* A connection outlives its certificate by this time, so an outage of the issuer fails no
  * request. */
 #define EXPIRED_GRACE_MS (3600 * 1000)
+#define RAISE_GRACE_MS 2000  /* for members to learn that this node has moved up */
+#define FLOOR_GRACE_MS 30000 /* for requests in flight when the last node moves up */
 
 struct trust *
 trust_new(size_t members)
@@ -68,7 +70,7 @@ trust_level_to(const struct trust *t, const struct gs_id *node)
 {
     const struct trust_member *m = trust_find(t, node);
 
-    if (!m || m->listing == TRUST_BANNED || m->level > t->level)
+    if (!m || m->listing == TRUST_BANNED || m->level > t->level || t->floor > t->level)
         return t->level;
     return m->level > t->floor ? m->level : t->floor;
 }
@@ -110,11 +112,20 @@ trust_is_node(const struct trust *t, const struct trust_peer *p)
     return false;
 }
 
-static enum trust_verdict
-judge_plaintext(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
+/* Members up to this level have a reason to connect with the level of p. */
+static enum trust_level
+excused_level(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
 {
-    bool allowed =
-        m ? m->level == TRUST_PLAINTEXT : trust_has_address(t, &p->address, TRUST_PLAINTEXT);
+    bool recent = t->raise.wall_ms != 0 && wall_ms - t->raise.wall_ms < RAISE_GRACE_MS;
+
+    return recent && p->level == t->raise.from ? TRUST_ISSUED : p->level;
+}
+
+static enum trust_verdict
+judge_plaintext(const struct trust *t, const struct trust_peer *p, const struct trust_member *m,
+                enum trust_level excused)
+{
+    bool allowed = m ? m->level <= excused : trust_has_address(t, &p->address, excused);
 
     return allowed || t->level == TRUST_PLAINTEXT ? TRUST_KEEP : TRUST_DRAIN;
 }
@@ -122,15 +133,29 @@ judge_plaintext(const struct trust *t, const struct trust_peer *p, const struct 
 /* The handshake has proven the node id. So a listed member keeps its connections and streams
  * through any number of rotations. */
 static enum trust_verdict
-judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
+judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust_member *m,
+           enum trust_level excused)
 {
     int root = credentials_find_root(t->credentials[TRUST_MESH], &p->root);
 
-    if (t->level != TRUST_MESH && (!m || m->level != TRUST_MESH))
-        return TRUST_CLOSE;
+    if (t->level != TRUST_MESH && (!m || m->level < TRUST_MESH || m->level > excused))
+        return m && m->listing == TRUST_LISTED ? TRUST_DRAIN : TRUST_CLOSE;
     if (root == 0 || (root > 0 && !t->revoking))
         return TRUST_KEEP;
     return m && m->listing == TRUST_LISTED ? TRUST_KEEP : TRUST_CLOSE;
+}
+
+/* Such a peer cannot be verified any more, so any ban may be meant for it. */
+static enum trust_verdict
+judge_below_floor(const struct trust *t, uint64_t wall_ms)
+{
+    if (t->floor_wall_ms == 0 || wall_ms - t->floor_wall_ms >= FLOOR_GRACE_MS)
+        return TRUST_CLOSE;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].listing == TRUST_BANNED)
+            return TRUST_CLOSE;
+    }
+    return TRUST_DRAIN;
 }
 
 enum trust_verdict
@@ -140,12 +165,14 @@ trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
 
     if (p->door)
         return m && m->listing == TRUST_LISTED ? TRUST_KEEP : TRUST_CLOSE;
-    if (p->level < t->floor || (m && m->listing == TRUST_BANNED))
+    if (p->level < t->floor)
+        return judge_below_floor(t, wall_ms);
+    if (m && m->listing == TRUST_BANNED)
         return TRUST_CLOSE;
     if (p->level == TRUST_PLAINTEXT)
-        return judge_plaintext(t, p, m);
+        return judge_plaintext(t, p, m, excused_level(t, p, wall_ms));
     if (p->level == TRUST_MESH)
-        return judge_mesh(t, p, m);
+        return judge_mesh(t, p, m, excused_level(t, p, wall_ms));
     if (credentials_find_root(t->credentials[TRUST_ISSUED], &p->root) < 0 ||
         wall_ms > p->not_after_ms + EXPIRED_GRACE_MS)
         return TRUST_DRAIN;
