@@ -508,7 +508,8 @@ gossip_loop_start(const struct gossip_loop_options *o)
     l->down_wake = gs_wake_new(io->loop, on_down, l);
     l->up_wake = gs_wake_new(o->control, on_up, l);
     l->ended_wake = gs_wake_new(o->control, on_ended, l);
-    gossip_loop_resume(l, &o->sockets);
+    if (o->sockets.udp >= 0)
+        gossip_loop_resume(l, &o->sockets);
     gossip_io_request_turn(io); /* the core may already have actions */
     if (!o->shared)
         gs_thread_start(&l->thread, thread_main, l);

@@ -39,7 +39,7 @@ void gossip_sockets_close(struct gossip_sockets *s); /* only if no loop was star
 
 struct gossip_loop_options {
     struct gossip *core;           /* owned; freed by gossip_loop_free */
-    struct gossip_sockets sockets; /* owned */
+    struct gossip_sockets sockets; /* owned; .udp -1: start paused */
     struct gs_loop *control;
     struct gs_loop *shared; /* run on this loop, without a thread (--threads 1); else NULL */
     /* On the control thread. Pointers in the event are valid until the callback returns; see also

@@ -311,7 +311,8 @@ gossip_loop_start(const struct gossip_loop_options *o)
     gs_list_init(&l->ups);
     gs_timer_init(&l->timer, on_timer);
     l->open = 1;
-    gossip_loop_resume(l, &o->sockets);
+    if (o->sockets.udp >= 0)
+        gossip_loop_resume(l, &o->sockets);
     fed(l); /* the core may have output already */
     return l;
 }
