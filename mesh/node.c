@@ -1,8 +1,8 @@
 /* node.c - starts a node: creates the gossip core, the model and the proxy, and connects them.
  *
- *   start   lock ─▶ prepare: sockets, certificates ─▶ go: state files ─▶ core ─▶ model ─▶ snapshot
+ *   start   lock ─▶ prepare: certificates ─▶ bind ─▶ go: state files ─▶ core ─▶ model ─▶ snapshot
  *           ─▶ workers, admin ─▶ gossip thread ─▶ health checks ─▶ commit
- *   upgrade takeover/ runs the same three steps
+ *   upgrade takeover/ runs the same steps
  *   change  core ──events──▶ node/records.c ─▶ model ─▶ snapshot ─▶ workers, mesh.state
  *   reload  node/reload.c
  *   stop    node_stop.c
@@ -230,14 +230,15 @@ on_sample(struct gs_timer *t)
 /* ---- start ---- */
 
 static gs_err
-start_proxy(struct running *r, uint32_t workers, bool one_thread, struct gs_why *why)
+start_proxy(struct running *r, const struct handed_state *handed, struct gs_why *why)
 {
     struct node_proxy_options o = { .node = &r->node,
                                     .serve_peers = admin_serve_peers,
                                     .admin = r->admin,
                                     .listeners = &r->listeners,
-                                    .workers = workers,
-                                    .one_thread = one_thread };
+                                    .owners = handed ? &handed->owners : NULL,
+                                    .workers = r->options->workers,
+                                    .one_thread = r->options->one_thread };
 
     r->ejections = ejections_new(
         &(struct ejections_options){ r->node.loop, r->node.slots, r->node.hub, r->node.journal });
@@ -310,7 +311,7 @@ running_prepare(struct running *r, struct gs_why *why)
         (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
-    return listeners_bind(&r->listeners, c, why);
+    return GS_E_OK;
 }
 
 static void
@@ -347,7 +348,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     struct state_node former;
     gs_err e;
 
-    if ((e = identity_load(n->identity, why)) != GS_E_OK)
+    if ((e = identity_load(n->identity, handed ? &handed->identity : NULL, why)) != GS_E_OK)
         return e;
     node_dir_boot(c->state_dir, gs_clock_wall_ms(), &former);
     if (handed)
@@ -375,10 +376,8 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         LOG_INFO("node.not_ready", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
     (void)node_records_flush(n->records);
-    if (handed) {
+    if (handed)
         takeover_restore_ejections(n, handed);
-        node_records_seed(n->records, r->core);
-    }
     return GS_E_OK;
 }
 
@@ -394,10 +393,44 @@ start_gossip(struct running *r, bool one_thread)
 
     identity_prepare(r->node.identity, r->core);
     r->core = NULL;
-    o.sockets.bound = listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr;
-    o.sockets.udp = take_socket(r, LISTENER_GOSSIP_UDP);
-    o.sockets.tcp = take_socket(r, LISTENER_GOSSIP_TCP);
+    o.sockets =
+        (struct gossip_sockets){ -1, -1, listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr };
     r->node.peers.gossip = gossip_loop_start(&o);
+}
+
+struct opening { /* gives the gossip thread its sockets */
+    struct gossip_call call;
+    struct gossip_loop *loop;
+    struct gossip_sockets sockets;
+};
+
+static void
+run_opening(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    const struct opening *o = GS_CONTAINER(c, struct opening, call);
+
+    (void)g;
+    (void)now_ms;
+    (void)wall_ms;
+    gossip_loop_resume(o->loop, &o->sockets);
+}
+
+static void
+on_opened(struct gossip_call *c)
+{
+    gs_free(GS_CONTAINER(c, struct opening, call));
+}
+
+static void
+open_gossip(struct running *r)
+{
+    struct opening *o = gs_zalloc(sizeof(*o));
+
+    o->call = (struct gossip_call){ .run = run_opening, .done = on_opened };
+    o->loop = r->node.peers.gossip;
+    o->sockets.udp = take_socket(r, LISTENER_GOSSIP_UDP);
+    o->sockets.tcp = take_socket(r, LISTENER_GOSSIP_TCP);
+    gossip_loop_call(o->loop, &o->call);
 }
 
 void
@@ -488,9 +521,6 @@ start_watching(struct running *r)
 {
     struct node *n = &r->node;
 
-    r->term = gs_signal_watch(n->loop, SIGTERM, node_stop_on_signal, r);
-    r->interrupt = gs_signal_watch(n->loop, SIGINT, node_stop_on_signal, r);
-    r->hangup = gs_signal_watch(n->loop, SIGHUP, takeover_reload, r->takeover);
     location_start(n->location);
     n->health = node_services_watch(n, r->h1);
     gs_loop_arm(n->loop, &r->sample, STAT_SAMPLE_MS);
@@ -532,10 +562,11 @@ running_new(struct config *c, const struct node_run_options *o)
     return r;
 }
 
-#define DESCRIPTORS_MIN 64 /* for loops, listeners and state files, and some for connections */
+/* For loops, listeners and state files, and some for connections. */
+#define DESCRIPTORS_MIN(workers) (48 + 10 * (workers))
 
 static gs_err
-raise_descriptor_limit(struct gs_why *why)
+raise_descriptor_limit(uint32_t needed, struct gs_why *why)
 {
     struct rlimit l;
 
@@ -544,12 +575,12 @@ raise_descriptor_limit(struct gs_why *why)
     if (l.rlim_cur < l.rlim_max &&
         setrlimit(RLIMIT_NOFILE, &(struct rlimit){ l.rlim_max, l.rlim_max }) == 0)
         l.rlim_cur = l.rlim_max;
-    if (l.rlim_cur >= DESCRIPTORS_MIN)
+    if (l.rlim_cur >= needed)
         return GS_E_OK;
     return gs_refuse(why, GS_E_IO,
-                     "the limit of open files is %llu, but at least %d are needed; raise it "
+                     "the limit of open files is %llu, but at least %u are needed; raise it "
                      "(ulimit -n, or LimitNOFILE= of the unit)",
-                     (unsigned long long)l.rlim_cur, DESCRIPTORS_MIN);
+                     (unsigned long long)l.rlim_cur, needed);
 }
 
 /* Close the parts that were started, because their handles must leave the loop before it is
@@ -583,7 +614,7 @@ running_go(struct running *r, const struct handed_state *handed, struct gs_why *
         return e;
     start_admin(r);
     admin_pause(r->admin, NULL, NULL);
-    if (serves && (e = start_proxy(r, workers, o->one_thread, why)) != GS_E_OK)
+    if (serves && (e = start_proxy(r, handed, why)) != GS_E_OK)
         return e;
     if (o->faults)
         allow_faults(r);
@@ -596,26 +627,27 @@ running_go(struct running *r, const struct handed_state *handed, struct gs_why *
     start_watching(r);
     if (handed)
         node_reload_taken_over(r->node.reload, &handed->former);
-    report_started(r, serves ? workers : 0);
-    if (serves)
-        warn_identity_off(r->config);
     return GS_E_OK;
 }
 
 void
 running_commit(struct running *r, enum supervisor_state state)
 {
-    if (!gs_fsm_is(&r->stop.fsm, STOP_NOT))
-        return;
+    r->term = gs_signal_watch(r->node.loop, SIGTERM, node_stop_on_signal, r);
+    r->interrupt = gs_signal_watch(r->node.loop, SIGINT, node_stop_on_signal, r);
+    r->hangup = gs_signal_watch(r->node.loop, SIGHUP, takeover_reload, r->takeover);
+    open_gossip(r);
     r->node.duty = NODE_ACTIVE;
     admin_resume(r->admin);
     if (r->node.proxy)
         proxy_accept(r->node.proxy,
                      state == SUPERVISOR_RUNNING ? PROXY_ACCEPT_ALL : PROXY_ACCEPT_NODES);
-    node_services_accept(&r->node);
     gs_file_lock_note(r->lock_fd, r->config->admin.socket);
     listeners_commit(&r->listeners, r->node.notify);
     supervisor_start(&r->supervisor, &r->node, state);
+    report_started(r, r->node.proxy ? r->options->workers : 0);
+    if (r->node.proxy)
+        warn_identity_off(r->config);
     if (r->options->started)
         r->options->started(r->options->arg);
 }
@@ -626,7 +658,9 @@ start_alone(struct running *r, struct gs_why *why)
     gs_err e;
 
     if ((e = node_dir_open(r->config->state_dir, &r->lock_fd, why)) == GS_E_OK &&
-        (e = running_prepare(r, why)) == GS_E_OK && (e = running_go(r, NULL, why)) == GS_E_OK)
+        (e = running_prepare(r, why)) == GS_E_OK &&
+        (e = listeners_bind(&r->listeners, r->config, why)) == GS_E_OK &&
+        (e = running_go(r, NULL, why)) == GS_E_OK)
         running_commit(r, SUPERVISOR_STARTING);
     return e;
 }
@@ -654,7 +688,7 @@ gs_err
 node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
 {
     struct running *r;
-    gs_err e = raise_descriptor_limit(why);
+    gs_err e = raise_descriptor_limit(DESCRIPTORS_MIN(o->workers), why);
     bool again = e == GS_E_OK;
 
     signal(SIGPIPE, SIG_IGN);

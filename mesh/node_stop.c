@@ -302,7 +302,16 @@ node_leave(struct node *n, void (*left)(void *arg), void *arg)
 }
 
 void
-node_stop_retire(struct running *r, uint64_t limit_ms)
+node_stop_within(struct running *r, uint64_t limit_ms)
+{
+    struct gs_timer *cut = &r->stop.cut;
+
+    if (limit_ms > 0 && (!gs_timer_armed(cut) || r->node.loop->now_ms + limit_ms < cut->due_ms))
+        gs_loop_arm(r->node.loop, cut, limit_ms);
+}
+
+void
+node_stop_retire(struct running *r)
 {
     struct node *n = &r->node;
 
@@ -315,8 +324,6 @@ node_stop_retire(struct running *r, uint64_t limit_ms)
     listeners_get(&r->listeners, LISTENER_ADMIN_UNIX)->removes_path = false;
     gs_fd_close(r->lock_fd);
     r->lock_fd = -1;
-    if (limit_ms > 0)
-        gs_loop_arm(n->loop, &r->stop.cut, limit_ms);
     drain(r);
 }
 

@@ -181,6 +181,8 @@ start_accepting(struct worker *w, enum proxy_accept whose)
 {
     if (whose >= PROXY_ACCEPT_NODES && w->mesh_listener)
         gs_listener_resume(w->mesh_listener);
+    if (whose >= PROXY_ACCEPT_NODES && w->former_listener)
+        gs_listener_resume(w->former_listener);
     if (whose < PROXY_ACCEPT_ALL)
         return;
     gs_loop_disarm(w->loop, &w->accept_timer);
@@ -314,6 +316,16 @@ on_retire_timer(struct gs_timer *t)
 }
 
 static void
+close_former(struct gs_timer *t)
+{
+    struct worker *w = GS_CONTAINER(t, struct worker, former_timer);
+
+    gs_loop_disarm(w->loop, t);
+    gs_listener_close(w->former_listener);
+    w->former_listener = NULL;
+}
+
+static void
 close_inbound(struct worker *w)
 {
     if (!w->mesh_listener)
@@ -322,6 +334,7 @@ close_inbound(struct worker *w)
         gs_listener_accept_waiting(w->mesh_listener);
     gs_listener_close(w->mesh_listener);
     w->mesh_listener = NULL;
+    close_former(&w->former_timer);
     proxy_drain_others(w->proxy); /* they get no more connections from this one */
     mesh_calls_stop_outgoing(w->mesh_calls);
 }
@@ -482,6 +495,17 @@ init_ports(struct worker *w)
     gs_loop_arm(w->loop, &w->accept_timer, ACCEPT_DELAY_MAX_MS);
 }
 
+static struct gs_listener *
+paused_mesh_listener(struct worker *w, int fd)
+{
+    struct gs_listener_events events = { on_mesh_accepted, on_mesh_out_of_descriptors, w,
+                                         DESCRIPTORS_KEPT };
+    struct gs_listener *l = gs_listener_new(w->loop, fd, &events);
+
+    gs_listener_pause(l);
+    return l;
+}
+
 struct worker *
 worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
 {
@@ -523,18 +547,18 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_timer_init(&w->sample_timer, on_sample);
     gs_timer_init(&w->accept_timer, on_accept_timer);
     gs_timer_init(&w->retire_timer, on_retire_timer);
+    gs_timer_init(&w->former_timer, close_former);
     inbox_init(&w->adopted);
     w->mesh_calls = mesh_calls_new(w, o->control_fds ? o->control_fds[index] : -1,
                                    o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
     init_ports(w);
     adopt(w);
     budget_start(w);
-    if (index == 0) {
-        struct gs_listener_events events = { on_mesh_accepted, on_mesh_out_of_descriptors, w,
-                                             DESCRIPTORS_KEPT };
-
-        w->mesh_listener = gs_listener_new(w->loop, o->inbound_fd, &events);
-        gs_listener_pause(w->mesh_listener);
+    if (index == 0)
+        w->mesh_listener = paused_mesh_listener(w, o->inbound_fd);
+    if (index == 0 && o->former_inbound_fd >= 0) {
+        w->former_listener = paused_mesh_listener(w, o->former_inbound_fd);
+        gs_loop_arm(w->loop, &w->former_timer, RETIRE_GRACE_MS);
     }
     return w;
 }

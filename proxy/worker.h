@@ -136,16 +136,17 @@ struct worker {
     struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX; the same */
     struct exchange *free_exchanges;
     uint32_t free_exchange_count;
-    uint32_t egress_count;             /* requests to destinations outside the mesh */
-    struct retry_floor *retry_floors;  /* shared by all workers; by service id */
-    struct subset_usage *usages;       /* shared by all workers; by subset.stat_out */
-    _Atomic bool *outlier_lock;        /* shared by all workers */
-    struct gs_listener *mesh_listener; /* only one worker has it; else NULL */
+    uint32_t egress_count;               /* requests to destinations outside the mesh */
+    struct retry_floor *retry_floors;    /* shared by all workers; by service id */
+    struct subset_usage *usages;         /* shared by all workers; by subset.stat_out */
+    _Atomic bool *outlier_lock;          /* shared by all workers */
+    struct gs_listener *mesh_listener;   /* only one worker has it; else NULL */
+    struct gs_listener *former_listener; /* proxy_options.former_inbound_fd */
     struct gs_wake *wake;
     struct gs_timer drain_timer;
     struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
     struct gs_timer sample_timer;
-    struct gs_timer retire_timer;
+    struct gs_timer retire_timer, former_timer;
     enum proxy_end end;
     bool draining, stopped;    /* draining: the listeners of applications are closed */
     pthread_mutex_t wake_lock; /* for `wake`: other threads may use it while this one closes it */

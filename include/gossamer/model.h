@@ -154,6 +154,9 @@ void model_on_transaction(struct model *m, uint64_t id, const struct model_membe
  * returns   GS_E_OK, or GS_E_MALFORMED or GS_E_LIMIT with a reason that names record and owner */
 gs_err model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why *why);
 
+/* For a process that another has replaced: set a service of this node from that one's record. */
+void model_follow_own(struct model *m, const struct model_record *r);
+
 /* A record of another node that is in use; borrowed until the next change. */
 struct model_endpoints_record {
     struct gs_slice ns, name;

@@ -41,8 +41,9 @@ struct proxy_options {
     uint32_t caller_count;
     const struct proxy_listener *listeners; /* by caller; the proxy takes all descriptors */
     size_t listener_count;
-    int inbound_fd; /* port 4143, for other nodes */
-    bool ready;     /* see proxy_set_ready() */
+    int inbound_fd;        /* port 4143, for other nodes */
+    int former_inbound_fd; /* is served for a few seconds, until they know the new one; -1: none */
+    bool ready;            /* see proxy_set_ready() */
     /* HTTP/2 connections (mux.h) to the control thread: one end of a socket pair for each worker,
      * through which it forwards requests of other nodes to the control thread, and one more for
      * requests of the control thread to other nodes (`:authority ID+ADDRESS`). NULL: none. */

@@ -99,28 +99,25 @@ share_port(const struct listeners *all, const struct gs_addr *addr)
 static gs_err
 open_tcp(struct listeners *all, struct listener want, const char *key, struct gs_why *why)
 {
-    bool shared;
-
     if (claim(all, &want))
         return GS_E_OK;
-    shared = share_port(all, &want.addr);
-    want.fd = gs_listen_tcp(&want.addr, shared, why);
+    want.used = true;
+    want.fd = -1;
+    if (share_port(all, &want.addr)) { /* it would take connections away from the running process */
+        listeners_add(all, want);
+        return GS_E_OK;
+    }
+    want.fd = gs_listen_tcp(&want.addr, false, why);
     if (want.fd >= 0 && want.addr.port == 0)
         GS_ASSERT(gs_listen_addr(want.fd, &want.addr) == GS_E_OK);
-    if (want.fd >= 0 && want.role == LISTENER_OUTBOUND && !shared) {
+    if (want.fd >= 0 && want.role == LISTENER_OUTBOUND) {
         gs_fd_close(want.fd);
         want.fd = gs_listen_tcp(&want.addr, true, why);
     }
-    if (want.fd < 0 && shared)
-        return gs_refuse(why, GS_E_IN_USE,
-                         "%s: another socket has port %u; if it is that of gossamer.socket, run: "
-                         "systemctl disable --now gossamer.socket && systemctl restart gossamer",
-                         key, want.addr.port);
     if (want.fd < 0) {
         port_owner_explain(&want.addr, key, why);
         return GS_E_IN_USE;
     }
-    want.used = true;
     listeners_add(all, want);
     return GS_E_OK;
 }
@@ -215,9 +212,17 @@ listeners_finish(struct listeners *all, uint32_t workers, struct gs_why *why)
 {
     for (size_t i = 0; i < all->count; i++) {
         struct listener *l = &all->items[i];
+        struct gs_why reason;
 
+        if (!l->used && l->role == LISTENER_INBOUND)
+            l->copy = gs_fd_dup(l->fd);
         if (!l->used)
             close_fd(&l->fd);
+        else if (l->fd < 0 && (l->fd = gs_listen_tcp(&l->addr, true, &reason)) < 0)
+            return gs_refuse(why, GS_E_IN_USE,
+                             "%.120s; if gossamer.socket has the port, disable and stop it, and "
+                             "restart the node",
+                             reason.text);
         else if ((l->copy = gs_fd_dup(l->fd)) < 0)
             return gs_refuse(why, GS_E_LIMIT,
                              "there are too many open files; raise their limit (ulimit -Hn, or "
@@ -265,6 +270,11 @@ listeners_commit(struct listeners *all, const struct notify *n)
             notify_store(n, gs_addr_text(&l->addr, name), l->fd);
             l->stored = n->has_store;
         }
+        if (l->role != LISTENER_OUTBOUND && l->stored) { /* its port has another use now */
+            notify_store(n, gs_addr_text(&l->addr, name), -1);
+            l->stored = false;
+        }
+        close_fd(&l->copy);
         l->removes_path = l->role == LISTENER_ADMIN_UNIX;
         if (!l->used && l->removes_path)
             gs_file_remove(l->path);

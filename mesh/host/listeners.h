@@ -24,7 +24,7 @@ struct listener {
     uint32_t caller;     /* OUTBOUND: 0 is proxy.outbound; services[].outbound follow in order */
     struct gs_addr addr; /* as bound */
     char path[108];      /* ADMIN_UNIX */
-    int fd, copy;        /* -1: closed; taken */
+    int fd, copy;        /* -1: closed or not bound yet; taken */
     bool used;           /* the configuration wants it */
     bool stored;         /* the service manager has it */
     bool activated;      /* and gave it to this process */
@@ -43,7 +43,7 @@ void listeners_add_activated(struct listeners *all, unsigned count); /* see noti
 gs_err listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why)
     GS_MUST_CHECK;
 /* Call just before accepting. Gives each caller a socket for every worker, and closes unused ones.
- * GS_E_LIMIT: descriptors have run out. */
+ * An unused inbound one leaves its copy. GS_E_IN_USE; GS_E_LIMIT: descriptors have run out. */
 gs_err listeners_finish(struct listeners *all, uint32_t workers, struct gs_why *why) GS_MUST_CHECK;
 struct listener *listeners_get(const struct listeners *all, enum listener_role role);
 int listeners_take(struct listener *l); /* its copy, once */

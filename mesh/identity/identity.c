@@ -60,10 +60,14 @@ replace_trust(struct identity *i, unsigned changed)
     uint8_t derived[CRYPTO_KEY_BYTES];
 
     t->level = i->level;
+    t->raise = i->raise;
     t->floor = k->floor;
+    if (i->trust)
+        t->floor_wall_ms =
+            t->floor > i->trust->floor ? gs_clock_wall_ms() : i->trust->floor_wall_ms;
     t->revoking = k->revoking;
     t->credentials[TRUST_ISSUED] = credentials_ref(i->issued);
-    if (t->level >= TRUST_MESH && t->floor <= TRUST_MESH)
+    if (t->level == TRUST_MESH || (t->level > TRUST_MESH && t->floor <= TRUST_MESH))
         t->credentials[TRUST_MESH] = changed & KEYCHAIN_KEYS
                                          ? derive_credentials(i)
                                          : credentials_ref(i->trust->credentials[TRUST_MESH]);
@@ -516,8 +520,6 @@ identity_follow(struct identity *i, struct gs_slice exported)
             *m = *known;
         m->listing = listing;
     }
-    if (fresh.floor > i->level)
-        fresh.floor = i->level;
     keychain_fini(&i->keychain);
     i->keychain = fresh;
     explicit_bzero(&fresh, sizeof(fresh));
@@ -562,7 +564,7 @@ identity_new(const struct identity_options *o, struct identity **out, struct gs_
 }
 
 gs_err
-identity_load(struct identity *i, struct gs_why *why)
+identity_load(struct identity *i, const struct former_identity *former, struct gs_why *why)
 {
     struct keychain *k = &i->keychain;
     gs_err e = key_files_load(i, why);
@@ -571,6 +573,12 @@ identity_load(struct identity *i, struct gs_why *why)
         return e;
     if (k->floor > i->level) /* the operator has chosen a lower mode */
         k->floor = i->level;
+    for (size_t n = 0; former && n < k->key_count; n++) {
+        if (gs_digest_eq(&k->keys[n].hash, &former->sending))
+            k->sending = former->sending;
+    }
+    if (former && former->level < i->level)
+        i->raise = (struct trust_raise){ former->level, gs_clock_wall_ms() };
     i->logged_key = k->keys[0].hash;
     replace_trust(i, KEYCHAIN_KEYS);
     k->changed = KEYCHAIN_STATE;

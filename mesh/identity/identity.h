@@ -30,11 +30,17 @@ struct identity_watch { /* embedded; remove `link` from its list to stop */
     void (*changed)(struct identity_watch *w);
 };
 
+struct former_identity {      /* of the process that this one replaces */
+    struct gs_digest sending; /* its key; some members may lack a newer one */
+    enum trust_level level;
+};
+
 struct identity { /* read-only outside this folder, except `watches` */
     struct identity_options o;
     enum { IDENTITY_NEW, IDENTITY_RUNNING, IDENTITY_RETIRED, IDENTITY_CLOSED } phase;
     bool paused; /* another process may use state_dir: write no file, and start no rotation */
     enum trust_level level;
+    struct trust_raise raise;
     struct keychain keychain;
     struct trust *trust;
     struct doors *doors;
@@ -63,8 +69,10 @@ struct identity { /* read-only outside this folder, except `watches` */
  * returns  GS_E_INVALID, GS_E_IO: why has the file and a hint */
 gs_err identity_new(const struct identity_options *o, struct identity **out, struct gs_why *why)
     GS_MUST_CHECK;
-/* Loads the keys, or creates the first one. Errors as above. Blocks on disk I/O. */
-gs_err identity_load(struct identity *i, struct gs_why *why) GS_MUST_CHECK;
+/* Loads the keys, or creates the first one. Errors as above. Blocks on disk I/O.
+ * former: NULL unless this process takes over. */
+gs_err identity_load(struct identity *i, const struct former_identity *former, struct gs_why *why)
+    GS_MUST_CHECK;
 void identity_prepare(struct identity *i, struct gossip *core); /* just before gossip runs */
 void identity_start(struct identity *i);                        /* once gossip runs */
 void identity_close(struct identity *i); /* after the workers have stopped; accepts NULL */

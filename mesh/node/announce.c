@@ -8,6 +8,7 @@
 #include <gossamer/vec.h>
 
 #include "mesh/peers/confirm.h"
+#include "mesh/node/health.h"
 #include "mesh/node/node.h"
 
 /* WRITING ──records are in the store──▶ CONFIRMING ──all nodes have──▶ DRAINING ──▶ DONE
@@ -38,6 +39,7 @@ struct announce {
     struct own_watch watch;
     struct gossip_call fence; /* calls run in order: when it is done, all records are written */
     bool fence_done;
+    bool checked; /* the records before the fence have the first results of new instances */
     struct gs_timer deadline;
     struct node_commit workers; /* DRAINING: they use the change, and have ended their requests */
     struct gs_defer reported;
@@ -47,12 +49,16 @@ struct announce {
     uint64_t until_ms;
 };
 
+static void send_fence(struct announce *a);
+
 static void
 on_written(struct own_watch *w, struct gs_slice key, const struct gs_version *v, bool removed)
 {
     struct announce *a = GS_CONTAINER(w, struct announce, watch);
 
     *GS_VEC_PUSH(&a->items) = confirm_item(key, v, removed ? CONFIRM_DELETED : 0);
+    if (a->state == ANNOUNCE_WRITING && a->fence_done)
+        send_fence(a);
 }
 
 /* ---- the end ---- */
@@ -180,10 +186,22 @@ on_fence(struct gossip_call *c)
     GS_ASSERT(a->state != ANNOUNCE_CONFIRMING);
     GS_ASSERT(a->state != ANNOUNCE_DRAINING);
     a->fence_done = true;
-    if (a->state == ANNOUNCE_WRITING)
+    if (a->state == ANNOUNCE_WRITING && a->checked)
         confirm_all(a);
+    else if (a->state == ANNOUNCE_WRITING && health_is_known(a->node->health))
+        send_fence(a);
     else if (a->state == ANNOUNCE_FREED)
         gs_free(a);
+}
+
+/* A removed instance must stay until all nodes use the one that replaces it. */
+static void
+send_fence(struct announce *a)
+{
+    a->checked = a->o.until == ANNOUNCE_ROUTED || health_is_known(a->node->health);
+    a->fence_done = false;
+    a->fence = (struct gossip_call){ .done = on_fence };
+    gossip_loop_call(a->node->peers.gossip, &a->fence);
 }
 
 struct announce *
@@ -203,8 +221,7 @@ announce_start(struct node *n, const struct announce_options *o)
     gs_loop_arm(n->loop, &a->deadline, ANNOUNCE_MS);
     node_records_watch_own(n->records, &a->watch);
     (void)node_records_flush(n->records);
-    a->fence = (struct gossip_call){ .done = on_fence };
-    gossip_loop_call(n->peers.gossip, &a->fence);
+    send_fence(a);
     return a;
 }
 

@@ -13,12 +13,6 @@ struct known_caller {
     struct caller who;
 };
 
-/* Kept while the instance is down, so that a shared user does not identify the other service. */
-struct owner {
-    struct gs_addr instance;
-    uint32_t uid;
-};
-
 struct user {
     uint32_t uid;
     const struct config_service *service; /* NULL: it has several */
@@ -28,9 +22,9 @@ struct node_callers {
     struct node *node;
     struct proxy_caller *ports; /* in the arena */
     uint32_t port_count;
-    struct known_caller *known;  /* in the arena: all that were ever used, each once */
-    GS_VEC(struct owner) owners; /* by address */
-    GS_VEC(struct user) users;   /* during update() */
+    struct known_caller *known; /* in the arena: all that were ever used, each once */
+    struct instance_owners owners;
+    GS_VEC(struct user) users; /* during update() */
     struct gs_arena arena;
 };
 
@@ -65,7 +59,7 @@ put_owner(struct node_callers *p, const struct gs_addr *a, uint32_t uid)
         return false;
     if (owner_of(p, a) == GS_UID_NONE)
         (void)GS_VEC_INSERT(&p->owners, at);
-    p->owners.items[at] = (struct owner){ *a, uid };
+    p->owners.items[at] = (struct instance_owner){ *a, uid };
     return true;
 }
 
@@ -242,13 +236,15 @@ node_callers_reload(struct node_callers *p)
 }
 
 struct node_callers *
-node_callers_new(struct node *n, struct proxy_options *o)
+node_callers_new(struct node *n, const struct instance_owners *known, struct proxy_options *o)
 {
     struct node_callers *p = gs_zalloc(sizeof(*p));
     const struct config *c = n->config;
     struct caller node = { .ns = gs_slice_str(c->ns) };
 
     p->node = n;
+    for (size_t i = 0; known && i < known->count; i++)
+        (void)put_owner(p, &known->items[i].instance, known->items[i].uid);
     gs_arena_init(&p->arena, NULL, 0, 1024);
     node.name = gs_arena_printf(&p->arena, "node/%s", c->node);
     p->ports = gs_arena_zalloc(&p->arena, (c->services.count + 1) * sizeof(*p->ports));
@@ -264,6 +260,12 @@ node_callers_new(struct node *n, struct proxy_options *o)
     o->callers = p->ports;
     o->caller_count = p->port_count;
     return p;
+}
+
+struct instance_owners
+node_callers_owners(const struct node_callers *p)
+{
+    return p ? p->owners : (struct instance_owners){ NULL };
 }
 
 void

@@ -55,6 +55,11 @@ take_listeners(struct listeners *all, struct proxy_options *o)
     }
     o->listeners = taken;
     o->inbound_fd = listeners_take(listeners_get(all, LISTENER_INBOUND));
+    o->former_inbound_fd = -1;
+    for (struct listener *l = all->items; l < all->items + all->count; l++) {
+        if (l->role == LISTENER_INBOUND && l->copy >= 0)
+            o->former_inbound_fd = listeners_take(l);
+    }
     return taken;
 }
 
@@ -80,7 +85,7 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .seed = gs_rng_seed_from_system() };
     struct proxy_listener *listeners;
 
-    n->callers = node_callers_new(n, &o);
+    n->callers = node_callers_new(n, options->owners, &o);
     listeners = take_listeners(options->listeners, &o);
     n->proxy = proxy_new(&o);
     gs_free(listeners);

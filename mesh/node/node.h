@@ -12,7 +12,6 @@
 
 struct config;
 struct faults;
-struct gossip;
 struct gossip_event;
 struct health;
 struct journal;
@@ -106,9 +105,6 @@ void node_records_on_event(struct node_records *r, const struct gossip_event *e)
 void node_records_on_restored(struct node_records *r, const struct gossip_event *e);
 /* The same for events that the next process passes on: does not log or save. */
 void node_records_follow(struct node_records *r, const struct gossip_event *e);
-/* Write the records of this node before gossip runs, or it would withdraw those of the last
- * process. */
-void node_records_seed(struct node_records *r, struct gossip *core);
 /* Publish all changes of the model. Returns the seq of the snapshot that has them. */
 uint64_t node_records_flush(struct node_records *r);
 /* Call after the events of a change were applied. Publishes a snapshot, saves the state, and calls

@@ -142,18 +142,6 @@ publish_own(struct node *n)
 }
 
 void
-node_records_seed(struct node_records *r, struct gossip *core)
-{
-    struct model_own own;
-
-    while (model_next_own(r->node->model, &own)) {
-        struct own_put p = { .op = { MODEL_KIND_ENDPOINTS, own.key, own.value, own.removed } };
-
-        own_run(&p.call, core, r->node->loop->now_ms, 0);
-    }
-}
-
-void
 node_records_put_evidence(void *node, struct gs_slice value)
 {
     put_own(node, MODEL_KIND_EVIDENCE,
@@ -288,7 +276,9 @@ on_record(struct node *n, const struct gossip_record *r)
         /* A record of another kind under the key of a service replaces its endpoints. */
         m.deleted = m.deleted || r->kind != MODEL_KIND_ENDPOINTS;
         m.kind = MODEL_KIND_ENDPOINTS;
-        if (model_on_endpoints(n->model, &m, &why) != GS_E_OK)
+        if (n->duty == NODE_RETIRED && gs_id_eq(&r->version.writer, &n->id))
+            model_follow_own(n->model, &m);
+        else if (model_on_endpoints(n->model, &m, &why) != GS_E_OK)
             LOG_WARN("endpoints.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);
     } else if (model_on_record(n->model, &m, &why) != GS_E_OK) {
         LOG_WARN("policy.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);

@@ -104,6 +104,7 @@ void node_stop_init(struct running *r);
 /* SIGTERM or SIGINT: drain. The second signal aborts the remaining requests, the third one exits at
  * once. */
 void node_stop_on_signal(void *arg, int signum);
-/* A new process has taken over: finish the requests in flight, within limit_ms unless that is 0. */
-void node_stop_retire(struct running *r, uint64_t limit_ms);
-void node_stop_limit(struct running *r); /* after that: timeouts.drain applies from now on */
+/* Abort the remaining requests after limit_ms, unless that is 0 or an earlier limit applies. */
+void node_stop_within(struct running *r, uint64_t limit_ms);
+void node_stop_retire(struct running *r); /* a new process has taken over */
+void node_stop_limit(struct running *r);  /* after that: timeouts.drain applies from now on */

@@ -290,6 +290,7 @@ on_newer_message(struct link *l, const struct message *m, int *fd)
     } else if (m->type == MESSAGE_FOLLOW) {
         link_send(l, &(struct message){ MESSAGE_BYE }, -1);
         t->other = link_new(t, *fd, &newer_ops);
+        node_stop_within(t->running, m->limit_ms);
         *fd = -1;
     }
 }

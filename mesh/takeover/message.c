@@ -189,6 +189,13 @@ code_state(struct coder *c, struct handed_state *s)
         CODE_NUMBER(c, s->ejections.items[i].until_ms, UINT64_MAX);
         CODE_NUMBER(c, s->ejections.items[i].times, UINT32_MAX);
     }
+    code_fixed(c, &s->identity.sending, sizeof(s->identity.sending));
+    CODE_NUMBER(c, s->identity.level, TRUST_ISSUED);
+    CODE_COUNT(c, s->owners.items, s->owners.count, c->in.rest.len);
+    for (size_t i = 0; i < s->owners.count; i++) {
+        code_addr(c, &s->owners.items[i].instance);
+        CODE_NUMBER(c, s->owners.items[i].uid, UINT32_MAX);
+    }
 }
 
 /* ---- messages ---- */
@@ -234,6 +241,7 @@ code_message(struct coder *c, struct message *m)
         code_state(c, &m->go);
         break;
     case MESSAGE_READY:
+    case MESSAGE_FOLLOW:
         CODE_NUMBER(c, m->limit_ms, INT64_MAX);
         break;
     case MESSAGE_RELOAD:

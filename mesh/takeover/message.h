@@ -6,6 +6,8 @@
 
 #include "mesh/host/listeners.h"
 #include "mesh/host/notify.h"
+#include "mesh/identity/identity.h"
+#include "mesh/node/attribution.h"
 #include "mesh/node/services.h"
 
 #define MESSAGE_VERSION 1 /* processes that differ in this cannot work together */
@@ -49,6 +51,8 @@ struct handed_state { /* what the state files do not have */
         struct handed_ejection *items; /* by endpoint */
         size_t count;
     } ejections;
+    struct former_identity identity;
+    struct instance_owners owners;
 };
 
 struct message {
@@ -62,7 +66,7 @@ struct message {
             struct notify notify;
         } offer;
         struct handed_state go;
-        uint64_t limit_ms;  /* READY: timeouts.takeover */
+        uint64_t limit_ms;  /* READY, FOLLOW: timeouts.takeover */
         uint64_t reload_ms; /* RELOAD: when */
         struct gossip_event event;
         struct gs_slice keys; /* identity_export() */

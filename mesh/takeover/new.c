@@ -50,7 +50,21 @@ on_identity(struct identity_watch *w)
         (i->issued && issued_expiry(i->issued, gs_clock_wall_ms(), &leaf) == EXPIRY_PAST))
         return;
     takeover_enter(t, TAKEOVER_PREPARED, STEP_MS);
-    link_send(t->other, &(struct message){ MESSAGE_PREPARED }, -1);
+    gs_loop_defer(t->node->loop, &t->bind); /* a failure would close the source that is calling */
+}
+
+static void
+on_bind(struct gs_defer *d)
+{
+    struct takeover *t = GS_CONTAINER(d, struct takeover, bind);
+    struct gs_why why;
+
+    if (!gs_fsm_is(&t->fsm, TAKEOVER_PREPARED))
+        return;
+    if (listeners_bind(&t->running->listeners, t->node->config, &why) != GS_E_OK)
+        fail(t, why.text);
+    else
+        link_send(t->other, &(struct message){ MESSAGE_PREPARED }, -1);
 }
 
 static gs_err
@@ -82,6 +96,7 @@ on_offer(struct takeover *t, const struct message *m)
     }
     *t->node->notify = m->offer.notify; /* ExecReload does not get all of these variables */
     takeover_enter(t, TAKEOVER_PREPARING, STEP_MS);
+    gs_defer_init(&t->bind, on_bind);
     t->identity.changed = on_identity;
     gs_list_push_back(&t->node->identity->watches, &t->identity.link);
     on_identity(&t->identity);
@@ -190,7 +205,9 @@ static void
 on_ended(struct link *l, gs_err e)
 {
     if (!gs_fsm_is(&l->of->fsm, TAKEOVER_STARTED)) {
-        fail(l->of, e == GS_E_MALFORMED ? CANNOT_HAND_OVER : "the running process has exited");
+        fail(l->of, e == GS_E_MALFORMED
+                        ? CANNOT_HAND_OVER
+                        : "the running process has exited, or has too many open files");
         return;
     }
     finish(l->of);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include <gossamer/alloc.h>
+#include <gossamer/file.h>
 #include <gossamer/listener.h>
 #include <gossamer/log.h>
 #include <gossamer/snapshot.h>
@@ -15,6 +16,8 @@
 #define QUIET_MS 2000
 #define SAVE_MS 4000 /* gossip is paused, so less than RESTART_GRACE_MS */
 #define READY_MS 3000
+#define READY_MAX_MS 20000
+#define LOAD_BYTES_PER_MS 50 /* of regular expressions, on a busy machine */
 #define POLL_MS 10
 
 /* ---- going on after a failure ---- */
@@ -99,11 +102,12 @@ retire(struct takeover *t, uint64_t limit_ms)
         struct link *l = GS_LIST_ENTRY(at, struct link, in_all);
 
         if (l->to_older)
-            link_send(l, &(struct message){ MESSAGE_FOLLOW }, l->follow_fd);
+            link_send(l, &(struct message){ MESSAGE_FOLLOW, .limit_ms = limit_ms }, l->follow_fd);
         l->follow_fd = -1;
     }
     LOG_INFO("node.retired", "node=%s new_pid=%d", t->node->config->node, pid);
-    node_stop_retire(t->running, limit_ms);
+    node_stop_within(t->running, limit_ms);
+    node_stop_retire(t->running);
 }
 
 /* ---- GO ---- */
@@ -157,6 +161,16 @@ connect_older(struct takeover *t, struct gs_why *why)
     return GS_E_OK;
 }
 
+/* The new process must compile all policy first. */
+static uint64_t
+ready_limit_ms(const struct node *n, struct gs_arena *arena)
+{
+    uint64_t bytes = gs_file_bytes(gs_arena_printf(arena, "%s/mesh.state", n->config->state_dir));
+    uint64_t load_ms = bytes / LOAD_BYTES_PER_MS;
+
+    return load_ms < READY_MS ? READY_MS : load_ms < READY_MAX_MS ? load_ms : READY_MAX_MS;
+}
+
 static void
 on_saved(void *arg)
 {
@@ -175,9 +189,12 @@ on_saved(void *arg)
     gs_arena_init(&arena, NULL, 0, 1024);
     m.go.former = node_services_export(t->node, &arena);
     list_ejections(t->node, &arena, &m.go);
+    m.go.identity.sending = t->node->identity->keychain.sending;
+    m.go.identity.level = t->node->identity->level;
+    m.go.owners = node_callers_owners(t->node->callers);
     link_send(t->other, &m, -1);
+    takeover_enter(t, TAKEOVER_WAITING, ready_limit_ms(t->node, &arena));
     gs_arena_fini(&arena);
-    takeover_enter(t, TAKEOVER_WAITING, READY_MS);
 }
 
 static void

@@ -52,6 +52,7 @@ struct takeover {
     struct link *other; /* of a take-over in progress; once retired, the newest process; or NULL */
     struct gs_timer deadline, poll, closing;
     struct identity_watch identity;
+    struct gs_defer bind;
     struct gs_arena arena; /* has the GO that this process received */
     uint64_t keys_hash;    /* of the last KEYS */
     uint64_t reload_ms;    /* of the last SIGHUP; 0: none */

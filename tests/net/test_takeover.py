@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from lib.gossamer import cli, service
+from lib.gossamer import CHECK, cli, service
 from lib.http1 import Client, request
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
 
@@ -62,6 +62,23 @@ def test_any_setting_can_change(mesh):
     assert not os.path.exists(former_socket)
     with pytest.raises(ConnectionRefusedError):
         Client(former_outbound)
+
+
+def test_a_replaced_instance_serves_until_the_new_one_is_checked(mesh):
+    a, b = mesh.app("a"), mesh.app("b")
+    n, peer = mesh.node([service("tools", v1=a)]), mesh.node()
+    n.config["services"] = [service("tools", {**CHECK, "rise": 2}, v1=b)]
+    n.take_over()
+    assert wait_for("another response", lambda: (body := peer.ask().body) != b"a" and body) == b"b"
+
+
+def test_a_caller_keeps_its_identity_while_its_instance_restarts(mesh):
+    a = mesh.app("a")
+    n = mesh.node([service("web", {**CHECK, "fall": 100}, v1=a)])
+    mesh.node([service("tools", v1=mesh.app("b"))])
+    a.stop()
+    n.take_over()
+    assert b"/sa/web" in n.ask(target="/echo").body
 
 
 @pytest.mark.parametrize("setting, why", [("proxy.outbound={}", "change proxy.outbound"),

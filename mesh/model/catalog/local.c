@@ -224,6 +224,44 @@ model_set_health(struct model *m, struct gs_slice ns, struct gs_slice name, uint
     return GS_E_NOT_FOUND;
 }
 
+static void
+follow_service(struct model *m, const struct endpoints_key *k, const struct endpoints *e)
+{
+    struct model_instance *instances = gs_calloc(e->count + 1, sizeof(*instances));
+    struct model_service s = { k->ns, k->name, k->port, e->protocol, instances, e->count };
+
+    for (size_t i = 0; i < e->count; i++) {
+        const struct endpoints_instance *from = &e->instances[i];
+
+        instances[i] =
+            (struct model_instance){ from->addr, from->labels, from->label_count, false };
+    }
+    if (model_set_service(m, &s, NULL) == GS_E_OK) {
+        for (size_t i = 0; i < e->count; i++)
+            (void)model_set_health(m, k->ns, k->name, k->port, &instances[i].addr,
+                                   e->instances[i].tier);
+    }
+    gs_free(instances);
+}
+
+void
+model_follow_own(struct model *m, const struct model_record *r)
+{
+    struct endpoints e = { .count = 0 };
+    struct endpoints_key k;
+    struct gs_arena arena;
+
+    if (endpoints_key_parse(r->key, &k, NULL) != GS_E_OK)
+        return;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    if (r->deleted)
+        model_remove_service(m, k.ns, k.name, k.port);
+    else if (codec_read_endpoints(r->value, &arena, &e) == GS_E_OK &&
+             endpoints_check(&e, NULL) == GS_E_OK)
+        follow_service(m, &k, &e);
+    gs_arena_fini(&arena);
+}
+
 /* ---- publishing ---- */
 
 void

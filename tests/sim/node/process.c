@@ -181,7 +181,8 @@ force_stop(void *subject, uint64_t unused)
     p->force_pending = p->running->stop.signals < 2;
     if (!p->force_pending)
         return;
-    process_signal(p, SIGTERM);
+    if (p->running->term) /* it has started */
+        process_signal(p, SIGTERM);
     machines_at(machines.now_ns + FORCE_NS, force_stop, p, 0);
 }
 

@@ -1,5 +1,6 @@
 /* takeover.c - a new process replaces a running one, or fails to. Most meshes here have a single
  * instance, on node 0, so that no retry can hide a failure. */
+#include "mesh/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
@@ -7,9 +8,9 @@
 
 #define NOTE                                                                                       \
     "{ apiVersion: gossamer.dev/v1, kind: Note, metadata: { name: a }, spec: { text: '%u' } }"
-#define DENY_ALL                                                                                   \
+#define DENY(spec)                                                                                 \
     "{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, metadata: { name: a }, spec: " \
-    "{} }"
+    "{ " spec " } }"
 
 static void
 take_over(struct mesh *m, uint32_t node)
@@ -63,10 +64,11 @@ expect_no_failure(struct mesh *m, struct load *l)
     instance_release(&m->instances[0]);
     calls_wait(l);
     expect(m, m->call_count > 20);
+    expect(m, m->calls_open == 0); /* those of a line are never marked as over */
     GS_LIST_EACH(n, &m->calls) {
         const struct call *c = GS_LIST_ENTRY(n, struct call, link);
 
-        if (c->status != 200 || c->cut || c->arrived != 1)
+        if (c->over && (c->status != 200 || c->cut || c->arrived != 1))
             mesh_fail(m, PATH_EXPECTED, "request %llu: %u %s", (unsigned long long)c->id, c->status,
                       c->proxy_status);
     }
@@ -263,6 +265,63 @@ removed_instances_drain(struct mesh *m)
     expect(m, get(m)->arrivals[0].at == &m->instances[2]);
 }
 
+/* Plaintext requests in flight finish, but a stream does not stay unauthenticated for ever. */
+static void
+tls_is_turned_on(struct mesh *m)
+{
+    struct line *stream = line_open(m, &m->nodes[1]);
+    struct load l;
+
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, 3 * SECOND);
+    start_load(m, &l, 5 * MS);
+    say_get(stream, "hang");
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        uint32_t node = (i + (uint32_t)m->setup.seed) % m->node_count;
+
+        (void)ask_start(
+            m, &(struct ask){ .method = "POST", .how = "late:5000", .node = &m->nodes[1] });
+        m->nodes[node].identity = "mode: mesh";
+        take_over(m, node);
+        l.think_ns = SECOND;
+        mesh_run(m, 3 * SECOND);
+        l.think_ns = 5 * MS;
+    }
+    l.left = 0;
+    mesh_until(m, stream->answers == 1);
+    line_close(stream);
+    expect_no_failure(m, &l);
+}
+
+static void
+the_inbound_port_changes(struct mesh *m)
+{
+    struct load l;
+
+    start_load(m, &l, 5 * MS);
+    m->nodes[0].inbound_shift = 1;
+    take_over(m, 0);
+    mesh_run(m, 200 * MS);
+    expect_no_failure(m, &l);
+}
+
+/* Node 2 lacks the new key, so node 0 must go on using the former one. */
+static void
+a_rotation_goes_on(struct mesh *m)
+{
+    struct apply rotate = { NULL };
+
+    converge_within(m, 10 * SECOND);
+    trouble_hang(m, 2, true);
+    operator_post(&rotate, &m->nodes[1], "/api/v1/keys/rotate", "");
+    mesh_run(m, 10 * MS);
+    take_over(m, 0);
+    expect(m, !keychain_uses_newest(&process_identity(m->nodes[0].process)->keychain));
+    trouble_hang(m, 2, false);
+    mesh_until(m, rotate.over &&
+                      keychain_uses_newest(&process_identity(m->nodes[0].process)->keychain));
+}
+
 /* The file changes after the new process has read it, and the old one gets the SIGHUP. */
 static void
 a_reload_is_passed_on(struct mesh *m)
@@ -294,11 +353,24 @@ bans_and_policy_reach_old_processes(struct mesh *m)
     operator_post(&ban, &m->nodes[1], "/api/v1/keys/rotate?without=n2", "");
     mesh_run(m, 5 * SECOND);
     expect(m, ban.status == 200 && !allowed->over && node_counters(&oldest).exchanges_open == 1);
-    expect(m, apply(&m->nodes[1], DENY_ALL) == 200);
+    expect(m, apply(&m->nodes[1], DENY("")) == 200);
     mesh_run(m, 100 * MS);
     expect(m, allowed->status == 403);
     trouble_hang(m, 2, false);
     mesh_until(m, banned->over && processes(m, 0) == 1);
+}
+
+static void
+labels_reach_old_processes(struct mesh *m)
+{
+    struct call *c;
+
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], DENY("selector: { matchLabels: { version: v1 } }")) == 200);
+    c = hold(m, 0);
+    m->instances[0].version = 1;
+    take_over(m, 0);
+    mesh_until(m, c->status == 403);
 }
 
 static void
@@ -318,6 +390,7 @@ old_processes_get_a_limit(struct mesh *m)
 
     converge_within(m, 10 * SECOND);
     c = hold(m, 0);
+    take_over(m, 0);
     n->takeover_ms = 3000;
     take_over(m, 0);
     expect_cut_after(m, c, 3 * SECOND);
@@ -390,7 +463,7 @@ the_old_process_goes_on(struct mesh *m)
     expect_no_failure(m, &l);
 }
 
-/* The new process has gossiped, and has received a change, but its READY is never read. */
+/* The new process has sent READY, but the old one gets SIGTERM first. */
 static void
 a_stop_calls_it_off(struct mesh *m)
 {
@@ -402,7 +475,6 @@ a_stop_calls_it_off(struct mesh *m)
     loop_freeze(n->loop, true);
     whole_restart(n);
     mesh_run(m, 100 * MS);
-    expect(m, apply(&m->nodes[1], whole_split(0, 100)) == 200);
     loop_freeze(n->loop, false);
     mesh_until(m, n->starts == 2 && processes(m, 0) == 1);
     converge_within(m, 10 * SECOND);
@@ -440,6 +512,10 @@ const struct scenario_of_path takeover_scenarios[] = {
     SCENARIO(every_apply_is_confirmed, 2, .nodes = 3, .instances = 1),
     SCENARIO(it_remembers_what_is_broken, 1, .nodes = 2, .instances = 4),
     SCENARIO(removed_instances_drain, 1, .nodes = 2, .instances = 3),
+    SCENARIO(tls_is_turned_on, 2, .nodes = 2, .instances = 1, .identity = "mode: off"),
+    SCENARIO(the_inbound_port_changes, 1, .nodes = 2, .instances = 1),
+    SCENARIO(a_rotation_goes_on, 1, .nodes = 3, .instances = 1),
+    SCENARIO(labels_reach_old_processes, 1, .nodes = 1, .instances = 1),
     SCENARIO(a_reload_is_passed_on, 1, .nodes = 2, .instances = 2),
     SCENARIO(bans_and_policy_reach_old_processes, 1, .nodes = 3, .instances = 1,
              .identity = "mode: mesh"),

@@ -78,9 +78,10 @@ write_config(const struct node *n)
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
                   "timeouts: { response: %llums, takeover: %llums }\n"
                   "gossip:\n  key_file: " WHOLE_KEY_FILE "\n  bind: '%s'\n  join:\n",
-                  n->machine->index, at_port(n, 4140, text[0]), at_port(n, 4143, text[1]),
-                  at_port(n, 4191, text[2]), (unsigned long long)t->response_ms,
-                  (unsigned long long)n->takeover_ms, at_port(n, 4190, text[3]));
+                  n->machine->index, at_port(n, 4140, text[0]),
+                  at_port(n, 4143 + n->inbound_shift, text[1]), at_port(n, 4191, text[2]),
+                  (unsigned long long)t->response_ms, (unsigned long long)n->takeover_ms,
+                  at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
         gs_buf_printf(&out, "  - %s\n", n->mesh->setup.join);
     for (uint32_t i = 0; !n->mesh->setup.join && i < n->mesh->node_count; i++)

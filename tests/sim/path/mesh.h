@@ -73,6 +73,7 @@ struct node {
     struct proxy_caller callers[2]; /* the second one: see setup.two_callers */
     bool drains, drained;
     const char *identity;     /* replaces setup.identity; may be NULL */
+    uint16_t inbound_shift;   /* is added to port 4143 */
     uint64_t takeover_ms;     /* timeouts.takeover */
     uint64_t counted_from_ns; /* another process may have served earlier requests */
     uint32_t starts;

@@ -213,6 +213,7 @@ start(struct node *n)
     struct proxy_options o = { .callers = n->callers,
                                .caller_count = n->mesh->setup.two_callers ? 2 : 1,
                                .listeners = listeners,
+                               .former_inbound_fd = -1,
                                .inbound_fd = listen_at(at_port(n->machine, INBOUND_PORT)),
                                .ready = true,
                                .workers = 1,
