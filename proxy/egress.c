@@ -127,8 +127,9 @@ fail(struct egress *e, enum reason r)
     }
     counter_add(&e->worker->counters.refused[r], 1);
     (void)snprintf(details, sizeof(details),
-                   r == REASON_NO_ROUTE ? "%s: no service or host %s on port %u"
-                                        : "%s, host %s port %u, outside the mesh",
+                   r == REASON_NO_ROUTE || r == REASON_DNS
+                       ? "%s: no service or host %s on port %u"
+                       : "%s, host %s port %u, outside the mesh",
                    reason_info(r)->text, e->name.host, e->name.port);
     e->log.details = e->worker->failure
                          ? gs_arena_printf(&e->arena, "%s: %.160s", details, e->worker->failure)

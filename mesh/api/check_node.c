@@ -69,7 +69,7 @@ put_reload(struct check_lines *l, const struct node *n)
     else if (p->file)
         (void)snprintf(place, sizeof(place), "%.200s: ", p->file);
     check_put(l, "node", "reload", CHECK_ERROR,
-              p->hint ? p->hint : "correct the file and send SIGHUP again",
+              p->hint ? p->hint : "correct that, then run: systemctl reload gossamer",
               "the last reload was rejected: %s%s%s%s", place, p->field ? p->field : "",
               p->field ? ": " : "", p->message);
 }

@@ -79,6 +79,14 @@ find(const struct cli_entry *commands, size_t count, const char *name)
 static int
 unknown(const char *prefix, const struct cli_entry *commands, size_t count, const char *name)
 {
+    static const char *const elsewhere[][2] = {
+        { "status", "gossamer check" },
+        { "start", "systemctl start gossamer, or gossamer run" },
+        { "stop", "systemctl stop gossamer" },
+        { "restart", "systemctl reload gossamer, which fails no request" },
+        { "reload", "systemctl reload gossamer, or gossamer run --take-over" },
+        { "uninstall", "apt remove gossamer; for the single file, see examples/systemd" },
+    };
     const char *names[COMMANDS_MAX];
     const char *near;
     char next[128];
@@ -91,6 +99,10 @@ unknown(const char *prefix, const struct cli_entry *commands, size_t count, cons
         (void)snprintf(next, sizeof(next), "did you mean %s %s?", prefix, near);
     else
         (void)snprintf(next, sizeof(next), "%s --help lists the commands", prefix);
+    for (size_t i = 0; i < GS_COUNT(elsewhere) && strcmp(prefix, "gossamer") == 0; i++) {
+        if (strcmp(name, elsewhere[i][0]) == 0)
+            (void)snprintf(next, sizeof(next), "%s", elsewhere[i][1]);
+    }
     return cli_fail(CLI_USAGE, next, "there is no command \"%s\"", name);
 }
 

@@ -1,6 +1,8 @@
 /* config.c - `gossamer config`: the values and their origin; the help lists all keys. */
 #include "mesh/cli/cli.h"
 
+#include <gossamer/file.h>
+
 #define OUTPUT_BYTES_MAX (16u << 20)
 
 static int
@@ -33,6 +35,8 @@ show(int argc, char **argv)
         code = cli_config_need(&options, &c);
     if (code != CLI_GO_ON)
         return code;
+    if (!c->file && gs_file_exists(CONFIG_SYSTEM_FILE))
+        (void)fputs("note: these are your user's defaults; for the service, use sudo\n", stderr);
     gs_buf_init(&out, OUTPUT_BYTES_MAX);
     config_show(c,
                 format == CLI_JSON              ? CONFIG_SHOW_JSON
@@ -49,7 +53,8 @@ static void
 keys_help(struct gs_buf *out)
 {
     (void)gs_buf_put_str(out, "Keys of the configuration file. Environment variables override the "
-                              "file, and --set KEY=VALUE\noverrides both.\n\n");
+                              "file, and --set KEY=VALUE\noverrides both. systemctl reload "
+                              "gossamer applies any change, except to state_dir.\n\n");
     config_help(out);
 }
 

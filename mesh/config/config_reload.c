@@ -169,7 +169,7 @@ refuse(const struct config *fresh, const struct schema_row *row, const void *for
     print(row, former, &was);
     print(row, present, &is);
     item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, file, o->line, o->column,
-                           field, "needs a restart: the node runs with %s, not with %s",
+                           field, "SIGHUP cannot change it: the node runs with %s, not with %s",
                            gs_buf_cstr(&was), gs_buf_cstr(&is));
     if (value_present(&row->value, config_member_const(former, row)))
         gs_problem_hint(problems, item,
@@ -239,11 +239,11 @@ check_service(const struct config *fresh, const struct config_service *former,
             continue;
         (void)snprintf(field, sizeof(field), "%s%s%s", at.field, present ? "." : "",
                        present ? key : "");
-        item =
-            gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, at.file, at.line,
-                            at.column, field, "needs a restart: service %s.%s has %s, and would %s",
-                            (former ? former : present)->name, (former ? former : present)->ns, key,
-                            former ? "be removed" : "be added");
+        item = gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, at.file, at.line,
+                               at.column, field,
+                               "SIGHUP cannot change it: service %s.%s has %s, and would %s",
+                               (former ? former : present)->name, (former ? former : present)->ns,
+                               key, former ? "be removed" : "be added");
         gs_problem_hint(problems, item, "use systemctl reload or run --take-over%s",
                         former ? ", or restore the service" : "");
     }

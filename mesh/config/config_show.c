@@ -233,7 +233,7 @@ help_row(const struct schema_row *row, struct gs_buf *out)
     value_describe(&row->value, out);
     (void)gs_buf_printf(out, "\n    %s\n    default: %s", row->help, schema_default_text(row));
     if (row->restart)
-        (void)gs_buf_put_str(out, "; needs a restart");
+        (void)gs_buf_put_str(out, "; SIGHUP cannot change it");
     if (row->supported && row->supported[0])
         (void)gs_buf_printf(out, "; supported: %s", row->supported);
     else if (row->supported)

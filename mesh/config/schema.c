@@ -184,7 +184,7 @@ schema_default_text(const struct schema_row *row)
     if (schema_is_required(row))
         return "must be given";
     if (strcmp(row->path, "gossip.key_file") == 0)
-        return CONFIG_SYSTEM_KEY " if it exists, for " CONFIG_SYSTEM_FILE " only";
+        return "none, but " CONFIG_SYSTEM_FILE " uses " CONFIG_SYSTEM_KEY " if that exists";
     if (!row->fallback)
         return "none";
     if (strcmp(row->fallback, "@hostname") == 0)

@@ -36,7 +36,8 @@ def test_every_command_has_help():
 
 
 @pytest.mark.parametrize("args, hint", [(["chekc"], "check"), (["check", "--confg", "x"], "--config"),
-                                        (["version", "x"], "x"), ([], "gossamer")])
+                                        (["version", "x"], "x"), ([], "gossamer"),
+                                        (["reload"], "systemctl reload"), (["status"], "gossamer check")])
 def test_wrong_usage_exits_with_2(args, hint):
     out, err = cli(*args, code=2)
     assert out == "" and hint in err
