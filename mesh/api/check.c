@@ -59,6 +59,7 @@ respond(struct checking *k)
     struct check_lines lines;
     struct gs_buf out;
     struct json_out j;
+    bool wrong_key;
 
     gs_buf_init(&out, RESPONSE_BYTES_MAX);
     json_init(&j, &out);
@@ -66,10 +67,12 @@ respond(struct checking *k)
     json_key(&j, "check");
     json_arr(&j);
     lines = (struct check_lines){ .j = &j };
-    check_alone_put(&lines, n, &k->view, k->found.ports);
+    wrong_key = check_key_put(&lines, n, &k->view, k->found.ports);
     check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
     check_traffic_put(&lines, n, k->found.digests);
+    if (!wrong_key)
+        check_alone_put(&lines, n, &k->view, k->found.ports);
     check_membership_put(&lines, n, &k->view);
     check_mesh_put(&lines, n, &k->view);
     check_policy_put(&lines, n, &k->found);

@@ -74,32 +74,41 @@ is_ignored(const struct ports *ports)
     return false;
 }
 
+bool
+check_key_put(struct check_lines *l, const struct node *n, const struct core_view *v,
+              const struct ports *ports)
+{
+    const char *copy_key =
+        "run `gossamer keys export` on a member, and `sudo gossamer install --key FILE` here";
+    bool is_new = v->count == 0;
+
+    if (!is_alone(v) || n->loop->now_ms < n->collisions.other_until_ms) /* see put_collisions() */
+        return false;
+    if (sees_another_key(n, v))
+        check_put(l, "network", "key", is_new ? CHECK_ERROR : CHECK_WARNING, copy_key,
+                  "the key of this node %s wrong or retired: it is alone, and receives gossip with "
+                  "another key",
+                  is_new ? "is probably" : "may be");
+    else if (is_new && is_ignored(ports))
+        check_put(l, "network", "key", CHECK_ERROR, copy_key,
+                  "the key of this node may be wrong or retired: it is alone, and a node of "
+                  "gossip.join accepts connections but does not respond");
+    else
+        return false;
+    return true;
+}
+
 void
 check_alone_put(struct check_lines *l, const struct node *n, const struct core_view *v,
                 const struct ports *ports)
 {
-    const char *copy_key =
-        "run `gossamer keys export` on a member, and `sudo gossamer install --key FILE` here";
-    bool is_new = v->count == 0, ignored = is_ignored(ports);
-
-    if (!is_alone(v) || n->loop->now_ms < n->collisions.other_until_ms) /* see put_collisions() */
-        return;
-    if (sees_another_key(n, v))
-        check_put(l, "mesh", "key", is_new ? CHECK_ERROR : CHECK_WARNING, copy_key,
-                  "the key of this node %s wrong or retired: it is alone, and receives gossip with "
-                  "another key",
-                  is_new ? "is probably" : "may be");
-    else if (is_new && ignored)
-        check_put(l, "mesh", "key", CHECK_ERROR, copy_key,
-                  "the key of this node may be wrong or retired: it is alone, and a node of "
-                  "gossip.join accepts connections but does not respond");
-    else
+    if (is_alone(v) && n->loop->now_ms >= n->collisions.other_until_ms)
         check_put(l, "mesh", "alone", CHECK_WARNING,
-                  v->ready || ignored
+                  v->ready || is_ignored(ports)
                       ? "check gossip.join, and that the firewall allows its port for UDP and TCP"
                       : "start another node; only if the mesh has no other node: gossamer open",
                   "this node is alone: no node of gossip.join%s responds",
-                  is_new ? "" : " and no former member");
+                  v->count == 0 ? "" : " and no former member");
 }
 
 static void

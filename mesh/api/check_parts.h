@@ -25,7 +25,9 @@ struct check_answers {
 void check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT]);
 
 void check_node_put(struct check_lines *l, const struct node *n);
-/* Why this node has no peers. It comes first, because it causes other findings. */
+/* True if it reports a wrong key. That comes first, because it causes other findings. */
+bool check_key_put(struct check_lines *l, const struct node *n, const struct core_view *v,
+                   const struct ports *ports);
 void check_alone_put(struct check_lines *l, const struct node *n, const struct core_view *v,
                      const struct ports *ports);
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);

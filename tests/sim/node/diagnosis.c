@@ -101,7 +101,7 @@ rebuild(struct mesh *m, uint32_t node, const char *key)
 static void
 a_wrong_key(struct mesh *m)
 {
-    const char *first = "[{\"group\":\"mesh\",\"name\":\"key\"," ERROR;
+    const char *first = "[{\"group\":\"network\",\"name\":\"key\"," ERROR;
     struct apply open = { NULL };
 
     converge_within(m, 5 * SECOND);
