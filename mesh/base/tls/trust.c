@@ -112,9 +112,9 @@ trust_is_node(const struct trust *t, const struct trust_peer *p)
     return false;
 }
 
-/* Members up to this level have a reason to connect with the level of p. */
+/* The highest level of a member that may still connect with the level of p. */
 static enum trust_level
-excused_level(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
+highest_level(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
 {
     bool recent = t->raise.wall_ms != 0 && wall_ms - t->raise.wall_ms < RAISE_GRACE_MS;
 
@@ -123,9 +123,9 @@ excused_level(const struct trust *t, const struct trust_peer *p, uint64_t wall_m
 
 static enum trust_verdict
 judge_plaintext(const struct trust *t, const struct trust_peer *p, const struct trust_member *m,
-                enum trust_level excused)
+                enum trust_level at_most)
 {
-    bool allowed = m ? m->level <= excused : trust_has_address(t, &p->address, excused);
+    bool allowed = m ? m->level <= at_most : trust_has_address(t, &p->address, at_most);
 
     return allowed || t->level == TRUST_PLAINTEXT ? TRUST_KEEP : TRUST_DRAIN;
 }
@@ -134,11 +134,11 @@ judge_plaintext(const struct trust *t, const struct trust_peer *p, const struct 
  * through any number of rotations. */
 static enum trust_verdict
 judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust_member *m,
-           enum trust_level excused)
+           enum trust_level at_most)
 {
     int root = credentials_find_root(t->credentials[TRUST_MESH], &p->root);
 
-    if (t->level != TRUST_MESH && (!m || m->level < TRUST_MESH || m->level > excused))
+    if (t->level != TRUST_MESH && (!m || m->level < TRUST_MESH || m->level > at_most))
         return m && m->listing == TRUST_LISTED ? TRUST_DRAIN : TRUST_CLOSE;
     if (root == 0 || (root > 0 && !t->revoking))
         return TRUST_KEEP;
@@ -170,9 +170,9 @@ trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
     if (m && m->listing == TRUST_BANNED)
         return TRUST_CLOSE;
     if (p->level == TRUST_PLAINTEXT)
-        return judge_plaintext(t, p, m, excused_level(t, p, wall_ms));
+        return judge_plaintext(t, p, m, highest_level(t, p, wall_ms));
     if (p->level == TRUST_MESH)
-        return judge_mesh(t, p, m, excused_level(t, p, wall_ms));
+        return judge_mesh(t, p, m, highest_level(t, p, wall_ms));
     if (credentials_find_root(t->credentials[TRUST_ISSUED], &p->root) < 0 ||
         wall_ms > p->not_after_ms + EXPIRED_GRACE_MS)
         return TRUST_DRAIN;
