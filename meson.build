@@ -56,7 +56,7 @@ elif optimization != 'plain'
     add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', language: 'c')
 endif
 
-# <gossamer/slice.h> is vocabulary or a module's interface; "mesh/base/os/loop_uv.h" is private. No
+# <gossamer/base/slice.h> is vocabulary or a module's interface; "mesh/base/os/loop_uv.h" is private. No
 # folder is on its own path (implicit_include_directories): our yaml.h must not hide libyaml's.
 inc = include_directories('include', '.')
 

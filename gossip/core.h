@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #include "gossip/admission.h"
 #include "gossip/clone.h"

@@ -10,9 +10,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/rng.h>
 
 #include "gossip/wire.h"
 

@@ -3,8 +3,8 @@
  * different times would keep sending them to each other. */
 #include "gossip/forgotten.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 #include <gossamer/limits.h>
 
 struct entry {

@@ -3,8 +3,8 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/list.h>
-#include <gossamer/map.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
 
 struct forgotten {
     struct gs_map by_id;

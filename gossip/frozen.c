@@ -9,8 +9,8 @@
  * Without the last kind, a node that restarts often would never remove dead members. */
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 #include "gossip/core.h"
 

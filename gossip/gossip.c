@@ -10,7 +10,7 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "gossip/core.h"
 #include "gossip/pull.h"

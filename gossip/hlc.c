@@ -3,7 +3,7 @@
  * milliseconds. */
 #include "gossip/hlc.h"
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 #include <gossamer/limits.h>
 
 #define HLC_COUNTER_BITS 16

@@ -13,7 +13,7 @@
 #include <math.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "gossip/core.h"
 

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 void
 notices_fini(struct notices *n)

@@ -4,8 +4,8 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 #include "gossip/core.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/list.h>
+#include <gossamer/base/list.h>
 
 #include "gossip/envelope.h"
 #include "gossip/wire.h"

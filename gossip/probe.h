@@ -8,7 +8,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "gossip/wire.h"
 

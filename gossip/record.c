@@ -14,7 +14,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/crypto.h>
 
 /* Room for the longest value and its envelope. */

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/list.h>
+#include <gossamer/base/list.h>
 
 #include "gossip/rumor.h"
 #include "gossip/wire.h"

@@ -13,8 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 
 #include "gossip/transaction.h"
 

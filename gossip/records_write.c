@@ -6,7 +6,7 @@
  * records_install() then handles each version like one from another node. */
 #include "gossip/records.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "gossip/transaction.h"
 

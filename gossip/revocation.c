@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "gossip/core.h"
 

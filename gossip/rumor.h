@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include <gossamer/list.h>
+#include <gossamer/base/list.h>
 
 struct gossip;
 struct record;

@@ -12,9 +12,9 @@
  * it was verified counts as seen, so recordings from that time are rejected. */
 #include "gossip/session.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/list.h>
-#include <gossamer/map.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
 
 #include "gossip/wire.h"
 

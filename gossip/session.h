@@ -15,7 +15,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/crypto.h>
 
 #include "gossip/envelope.h"

@@ -1,7 +1,7 @@
 /* store.h - all records, sorted by class, owner and key. */
 #pragma once
 
-#include <gossamer/map.h>
+#include <gossamer/base/map.h>
 
 #include "gossip/record.h"
 

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 #include "gossip/core.h"
 #include "gossip/digest.h"

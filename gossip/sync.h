@@ -13,7 +13,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "gossip/session.h"
 #include "gossip/wire.h"

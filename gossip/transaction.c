@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/crypto.h>
 
 static const char prefix[] = "transaction/";

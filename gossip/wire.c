@@ -5,7 +5,7 @@
 #include <msgpack.h>
 
 #include <gossamer/crypto.h>
-#include <gossamer/pack.h>
+#include <gossamer/base/pack.h>
 
 #define WIRE_DEPTH_MAX 4 /* more than we write, for later versions */
 #define WIRE_RECORD_OBJECTS 256

@@ -1,7 +1,7 @@
 /* wire.h - the encoding of records and packets. The fields are in wire.def. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/gossip.h>
 
 /* Record kinds that are internal to gossip/. */

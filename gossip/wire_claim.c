@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 /* Offsets in a claim. */
 #define CLAIM_STATE 16

@@ -17,13 +17,13 @@
 #include <signal.h>
 #include <sys/resource.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/file.h>
-#include <gossamer/listener.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
 #include <gossamer/proxy.h>
-#include <gossamer/work.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"

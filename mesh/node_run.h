@@ -4,7 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <gossamer/err.h>
+#include <gossamer/base/err.h>
 
 struct config;
 struct config_opts;

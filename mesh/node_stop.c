@@ -10,9 +10,9 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include <gossamer/log.h>
-#include <gossamer/listener.h>
-#include <gossamer/work.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"

@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/log.h>
-#include <gossamer/trim.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/trim.h>
 
 #include "proxy/mesh.h"
 #include "proxy/mirror.h"

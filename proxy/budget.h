@@ -10,7 +10,7 @@
 #pragma once
 
 #include <gossamer/http.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 struct worker;
 

@@ -9,8 +9,8 @@
  * never a proxy to the outside. */
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/resolve.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/resolve.h>
 
 #include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"

@@ -14,7 +14,7 @@
  * cannot be sent yet, and while it may have to be sent again. */
 #include "proxy/exchange.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "proxy/mirror.h"
 #include "proxy/origin.h"

@@ -2,7 +2,7 @@
  * to an endpoint, and retries). */
 #pragma once
 
-#include <gossamer/fsm.h>
+#include <gossamer/base/fsm.h>
 
 #include "proxy/affinity.h"
 #include "proxy/mesh.h"

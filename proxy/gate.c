@@ -5,8 +5,8 @@
  *
  * A handshake costs memory and CPU, so only a few run at a time. Addresses of members go first,
  * then the addresses with the fewest connections here. */
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/tls.h>
 
 #include "proxy/mesh.h"

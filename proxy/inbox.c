@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 void
 inbox_init(struct inbox *b)

@@ -4,7 +4,7 @@
 #include <pthread.h>
 #include <stdint.h>
 
-#include <gossamer/list.h>
+#include <gossamer/base/list.h>
 
 struct inbox {
     pthread_mutex_t lock;

@@ -8,7 +8,7 @@
  * which is freed when the request and the response have ended. */
 #include "proxy/mesh.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 struct mesh_calls {
     struct worker *worker;

@@ -13,8 +13,8 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 
 /* Accepted connections that are passed to another worker. One producer, one consumer. */
 struct handoff {

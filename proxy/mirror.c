@@ -7,7 +7,7 @@
  * The original request never waits for a copy. A copy that falls too far behind is dropped. */
 #include "proxy/mirror.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "proxy/rule.h"
 

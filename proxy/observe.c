@@ -2,7 +2,7 @@
  * other nodes. An observation that finds its ring full is not shared. */
 #include <gossamer/observe.h>
 
-#include <gossamer/ring.h>
+#include <gossamer/base/ring.h>
 
 #include "proxy/worker.h"
 

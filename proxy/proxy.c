@@ -4,8 +4,8 @@
 
 #include <assert.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/thread.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/thread.h>
 
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"

@@ -7,7 +7,7 @@
  * than half. Failing that, it shares the bucket for requests without the header. */
 #include "proxy/rate.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define WAYS 16 /* buckets that one key may use */
 #define NS_PER_S UINT64_C(1000000000)

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 /* ---- headers ---- */
 

@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 
 #include "proxy/mesh.h"
 

@@ -9,9 +9,9 @@
 #include "proxy/worker.h"
 
 #include <inttypes.h>
-#include <gossamer/alloc.h>
-#include <gossamer/log.h>
-#include <gossamer/ring.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/ring.h>
 
 #include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"

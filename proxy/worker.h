@@ -5,11 +5,11 @@
 
 #include <gossamer/h1.h>
 #include <gossamer/http.h>
-#include <gossamer/listener.h>
-#include <gossamer/map.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/map.h>
 #include <gossamer/proxy.h>
 #include <gossamer/trust.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "proxy/authz/counts.h"
 #include "proxy/budget.h"

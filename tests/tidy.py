@@ -66,7 +66,6 @@ INTERFACES = {
     'mux.h': 'proxy',
     'head.h': 'proxy',
     'http.h': 'proxy',
-    'stream.h': 'proxy',
     'snapshot.h': 'records',
     'model.h': 'records',
     'policy.h': 'records',
@@ -297,6 +296,8 @@ class Tree:
 
     def owner(self, path):
         name = path[len('include/gossamer/'):]
+        if name.startswith('base/'):
+            return 'base'
         for folder, layer in FOLDERS:
             for source in (name[:-2] + '.c', name[:-2] + '_uv.c'):
                 if name.endswith('.h') and folder + source in self.all:

@@ -20,9 +20,9 @@
 
 #include <linux/errqueue.h> /* needs <time.h> before it */
 
-#include <gossamer/alloc.h>
-#include <gossamer/blocked.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/blocked.h>
+#include <gossamer/base/listener.h>
 
 #include "gossip/loop/gossip_uv.h"
 

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/crypto.h>
 
 static size_t

@@ -18,12 +18,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/blocked.h>
-#include <gossamer/buf.h>
-#include <gossamer/fsm.h>
-#include <gossamer/list.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/blocked.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/fsm.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/listener.h>
 
 #include "gossip/session.h"
 #include "gossip/loop/gossip_uv.h"

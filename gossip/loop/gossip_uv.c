@@ -15,11 +15,11 @@
 
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/fsm.h>
-#include <gossamer/listener.h>
-#include <gossamer/ring.h>
-#include <gossamer/thread.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/fsm.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/ring.h>
+#include <gossamer/base/thread.h>
 
 #include "gossip/loop/event_copy.h"
 

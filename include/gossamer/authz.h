@@ -3,7 +3,7 @@
  * uses them. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 
 struct head;
 struct proxy;

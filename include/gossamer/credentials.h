@@ -2,8 +2,8 @@
  * once shared; any thread. Sources: the SPIFFE ID and X.509-SVID standards, RFC 5280. */
 #pragma once
 
-#include <gossamer/buf.h>
-#include <gossamer/version.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/version.h>
 
 #define SPIFFE_ID_MAX 2048                             /* bytes; SPIFFE ID 2.3 */
 #define CREDENTIALS_SEED_BYTES 32                      /* of an Ed25519 key */

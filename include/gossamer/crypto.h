@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/limits.h>
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 struct gs_digest crypto_digest(struct gs_slice bytes); /* SHA-256, truncated to 16 bytes */
 

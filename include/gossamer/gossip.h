@@ -13,9 +13,9 @@
  * then events. A node's own writes are reported as events like those of other nodes. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/limits.h>
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 struct gossip;
 struct crypto_keyring;

@@ -11,7 +11,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct gossip_loop;
 

@@ -7,7 +7,7 @@
  * depends on its version. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/head.h>
 
 struct h1;

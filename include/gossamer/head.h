@@ -3,11 +3,11 @@
  * framing fields from `framing` and never copy them. */
 #pragma once
 
-#include <gossamer/arena.h>
-#include <gossamer/err.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/err.h>
 #include <gossamer/limits.h>
 #include <gossamer/reason.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 /* Fields that affect the proxy. */
 enum field_id {

@@ -7,7 +7,7 @@
 #pragma once
 
 #include <gossamer/head.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 struct side;
 

@@ -10,7 +10,7 @@
 #pragma once
 
 #include <gossamer/policy.h>
-#include <gossamer/resolve.h>
+#include <gossamer/base/resolve.h>
 #include <gossamer/snapshot.h>
 
 struct stat_names;

@@ -6,11 +6,11 @@
  *                                     policy_export ◀────────┴──────policy_decode◀────┘ */
 #pragma once
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/policy_values.h>
-#include <gossamer/problem.h>
-#include <gossamer/tree.h>
-#include <gossamer/version.h>
+#include <gossamer/base/problem.h>
+#include <gossamer/base/tree.h>
+#include <gossamer/base/version.h>
 
 /* Record kinds; numbers are never reused (mesh/model/records/kinds.c). */
 enum policy_kind {

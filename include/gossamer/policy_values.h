@@ -2,7 +2,7 @@
  * fields.def. */
 #pragma once
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 /* Position of a value in its file (line 0: it came from a record), and what is known about it. */
 #define POLICY_COLUMN_MASK 0x3fffffffu

@@ -1,9 +1,9 @@
 /* proxy.h - the data plane: worker threads that route requests by the current snapshot. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/drain.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 #include <gossamer/snapshot.h>
 #include <gossamer/stats.h>
 

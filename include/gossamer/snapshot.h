@@ -15,13 +15,13 @@
 
 #include <stdatomic.h>
 
-#include <gossamer/addr.h>
-#include <gossamer/arena.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/arena.h>
 #include <gossamer/limits.h>
-#include <gossamer/regex.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/regex.h>
+#include <gossamer/base/slice.h>
 #include <gossamer/tls.h>
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 /* ---- slots: state of an endpoint that outlives snapshots ---- */
 

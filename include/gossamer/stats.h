@@ -4,11 +4,11 @@
  * traffic, so limits.h caps them. */
 #pragma once
 
-#include <gossamer/hist.h>
+#include <gossamer/base/hist.h>
 #include <gossamer/limits.h>
 #include <gossamer/reason.h>
-#include <gossamer/slice.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/slice.h>
+#include <gossamer/base/vec.h>
 
 enum stat_direction { STAT_OUTBOUND, STAT_INBOUND };
 

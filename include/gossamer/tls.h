@@ -1,7 +1,7 @@
 /* tls.h - TLS 1.2 and 1.3 (RFC 8446) on top of any stream. */
 #pragma once
 
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 enum tls_file { TLS_ROOTS, TLS_CERTIFICATE, TLS_KEY, TLS_REVOKED, TLS_FILES };
 

@@ -4,7 +4,7 @@
 
 #include <gossamer/credentials.h>
 #include <gossamer/reason.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 /* Two nodes use the lower of their levels, so a mesh can move up node by node. */
 enum trust_level {

@@ -2,8 +2,8 @@
  * findings of `check`. */
 #include <inttypes.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/check_parts.h"
 #include "mesh/api/metrics.h"

@@ -5,8 +5,8 @@
  *                          {"failing"}, the requests of its callers that fail
  *
  * If the digests differ, a change may be on its way to some node, so they are asked again. */
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/check_parts.h"
 #include "mesh/api/server.h"

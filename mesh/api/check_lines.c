@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 void
 check_put(struct check_lines *l, const char *group, const char *name, enum check_result result,

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 struct json_out;
 

@@ -5,8 +5,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include <gossamer/buf.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/crypto.h>
 
 #include "mesh/node/location.h"

@@ -4,8 +4,8 @@
  *                                 "open", "refused", "timed out" or "not tested" */
 #include "mesh/api/check_parts.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"

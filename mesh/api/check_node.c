@@ -11,8 +11,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/problem.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/problem.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/decisions.h"

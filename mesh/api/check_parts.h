@@ -2,7 +2,7 @@
  * check_routes.c a snapshot. */
 #pragma once
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 #include "mesh/api/check_lines.h"
 

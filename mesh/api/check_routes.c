@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/snapshot.h>
 
 enum outlook { GOOD, LIKELY_TO_FAIL, FAILS };

@@ -18,8 +18,8 @@
  * The workers limit the number of these requests (proxy/mesh_call.c). */
 #include "mesh/api/confirm.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"

@@ -6,9 +6,9 @@
  *     POST /api/v1/debug/log?level=debug[&for=10m] or ?reset=true
  *                                                     {"log": [{level, configured, left_s}]}
  *     GET  /api/v1/debug/log                                  the same */
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
-#include <gossamer/problem.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/problem.h>
 
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"

@@ -6,11 +6,11 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/authz.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/stats.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/api/check_lines.h"
 #include "mesh/api/edit.h"

@@ -2,7 +2,7 @@
 #include "mesh/api/edit.h"
 #include "mesh/api/decisions.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/config/config.h"

@@ -15,7 +15,7 @@
  * before every worker uses the change, the edit responds and ends later. */
 #pragma once
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 #include <gossamer/policy.h>
 
 #include "mesh/api/server.h"

@@ -7,9 +7,9 @@
  * "events.cut", "lost": N, ...}. After "events.moved", ask again: a new process has taken over. */
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
 #include "mesh/telemetry/journal.h"

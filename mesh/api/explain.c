@@ -11,7 +11,7 @@
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
 #include <gossamer/authz.h>
 #include <gossamer/head.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/proxy.h>
 #include <gossamer/trust.h>
 

@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"

@@ -6,7 +6,7 @@
  *     GET /api/v1/analyze                      problems; GS0210 for each version that lost */
 #include "mesh/api/history.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/api/object_key.h"

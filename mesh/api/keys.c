@@ -5,9 +5,9 @@
  *
  * The body of a rotation is empty, or the 32 bytes of the new key. The response waits until the key
  * is on this node's disk and all live members have it. */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/edit.h"
 #include "mesh/api/params.h"

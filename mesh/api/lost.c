@@ -6,9 +6,9 @@
  * The writer asks after confirm.c has reported a higher version. Its write has lost if that
  * version does not descend from it and has other content. The write itself need not have
  * arrived. */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
 #include "mesh/node/node.h"

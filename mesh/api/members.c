@@ -8,9 +8,9 @@
  * core. */
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
 #include "mesh/host/build_text.h"

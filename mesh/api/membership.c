@@ -2,9 +2,9 @@
  *
  *     POST /api/v1/open           {"node": NAME, "id": ID} when this node is ready
  *     POST /api/v1/forget?node=   the same about the node that was removed */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/edit.h"
 #include "mesh/api/params.h"

@@ -6,8 +6,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/server.h"

@@ -1,7 +1,7 @@
 /* metrics.h - the Prometheus text format. Every family is complete: HELP, TYPE, then its series. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 struct node;
 

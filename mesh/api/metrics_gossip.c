@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/peers/core_view.h"
 #include "mesh/node/node.h"

@@ -6,8 +6,8 @@
  * Each file is preceded by its length in bytes, a blank, its name and a newline. */
 #pragma once
 
-#include <gossamer/buf.h>
-#include <gossamer/err.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/err.h>
 
 struct part {
     struct gs_slice name, bytes; /* borrowed */

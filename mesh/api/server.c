@@ -4,10 +4,10 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/http.h>
-#include <gossamer/json_out.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/listener.h>
 
 #include "mesh/api/server_peers.h"
 #include "mesh/node/node.h"

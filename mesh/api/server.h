@@ -3,11 +3,11 @@
  * streams its response. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/h1.h>
-#include <gossamer/loop.h>
-#include <gossamer/problem.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/base/problem.h>
 
 struct node;
 struct admin;

@@ -1,7 +1,7 @@
 /* server_peers.c - see server_peers.h. routes.def has the requests that are allowed. */
 #include "mesh/api/server_peers.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/mux.h>
 
 struct peer_conn {

@@ -1,6 +1,6 @@
 /* stat.c - services, endpoints, and requests with their latency. */
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/gather.h"

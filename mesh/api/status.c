@@ -1,8 +1,8 @@
 /* status.c - liveness, readiness, version and configuration of the node. */
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/metrics.h"
 #include "mesh/api/server.h"

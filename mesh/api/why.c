@@ -8,7 +8,7 @@
  *     GET /api/v1/tap?id=N[&service=&namespace=&caller=&method=&path=&status=&headers=]
  *                                  {"tap": [...], "missing"}: all requests since the last call
  *     GET /api/v1/tapped?...       the same of this node */
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/gather.h"

@@ -1,5 +1,5 @@
 /* addr.c - converts addresses from and to text and socket addresses. */
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 
 #include <arpa/inet.h>
 #include <netinet/in.h>

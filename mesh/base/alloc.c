@@ -1,11 +1,11 @@
 /* alloc.c - the only file that calls malloc, calloc, realloc and free. */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 /* No real allocation is this large; it is an arithmetic error. */
 #define ALLOC_BYTES_MAX (SIZE_MAX / 4)

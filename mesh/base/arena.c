@@ -1,11 +1,11 @@
 /* arena.c - cuts allocations from the front of a chunk. An allocation that is large compared to the
  * chunk size gets its own chunk, so the free space of the current one is not lost. */
-#include <gossamer/arena.h>
+#include <gossamer/base/arena.h>
 
 #include <stdint.h>
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define ARENA_ALIGN 16
 #define ARENA_CHUNK_MIN 256

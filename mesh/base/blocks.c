@@ -1,8 +1,8 @@
 /* blocks.c - queues of fixed-size blocks. A free list per loop avoids an allocation for each
  * block. */
-#include <gossamer/blocks.h>
+#include <gossamer/base/blocks.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
 #define BLOCK_ROOM (BLOCK_BYTES - sizeof(struct gs_block))

@@ -1,10 +1,10 @@
 /* buf.c - a growing buffer. It allocates one byte more than `cap`, so gs_buf_cstr() always has room
  * for the NUL. */
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define BUF_FIRST_BYTES 64
 

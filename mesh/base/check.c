@@ -2,14 +2,14 @@
  *
  * gs_panic() may run inside a signal handler, with any lock held and a corrupt heap. So it only
  * uses write(2), stack memory and backtrace_symbols_fd(). */
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #include <execinfo.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include <gossamer/fsm.h>
+#include <gossamer/base/fsm.h>
 
 #define PANIC_FRAMES_MAX 48
 

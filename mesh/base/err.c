@@ -1,10 +1,10 @@
 /* err.c - names of error codes, and formatted refusals. */
-#include <gossamer/err.h>
+#include <gossamer/base/err.h>
 
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 const char *
 gs_err_name(gs_err e)

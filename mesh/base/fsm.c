@@ -1,5 +1,5 @@
 /* fsm.c - changes states, and remembers the last transitions of each thread. */
-#include <gossamer/fsm.h>
+#include <gossamer/base/fsm.h>
 
 #include <stddef.h>
 #include <string.h>

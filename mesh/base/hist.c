@@ -6,9 +6,9 @@
  *
  * Values below 8 us need only one bucket per microsecond, so 26 groups of 8 buckets reach 2^28 us =
  * 268 s. */
-#include <gossamer/hist.h>
+#include <gossamer/base/hist.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #define HIST_SUB (1u << HIST_SUB_BITS)
 #define HIST_TOP_US (UINT64_C(1) << (HIST_BUCKETS / HIST_SUB + HIST_SUB_BITS - 1))

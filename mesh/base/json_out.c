@@ -1,11 +1,11 @@
 /* json_out.c - the JSON writer. It only keeps track of nesting and commas. */
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 #define JSON_DEPTH_MAX 64 /* one bit per level in has_items */
 

@@ -1,5 +1,5 @@
 /* label.c - names and labels. */
-#include <gossamer/label.h>
+#include <gossamer/base/label.h>
 
 #define LABEL_MAX 63
 #define SUBDOMAIN_MAX 253

@@ -1,13 +1,13 @@
 /* loop.c - what happens at the end of a loop's turn, with libuv or in the simulator: run deferred
  * calls and flush streams until there are none, then run the turn-end calls, and repeat until
  * nothing is left. Finally free the objects that ended. */
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/limits.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 void
 gs_loop_init(struct gs_loop *l, const char *name, uint64_t seed)

@@ -1,9 +1,9 @@
 /* map.c - open addressing with linear probing. At most 3/4 of the cells are used or deleted, so
  * each probe ends at an empty cell. */
-#include <gossamer/map.h>
+#include <gossamer/base/map.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 
 #define MAP_FIRST_CELLS 16
 

@@ -1,9 +1,9 @@
 /* names.c - maps host and port to the ids of a service and a virtual host. The table is immutable
  * once it is published. It changes only when services or hosts with rules appear or disappear, so
  * snapshots share it. */
-#include <gossamer/alloc.h>
-#include <gossamer/map.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/snapshot.h>
 
 struct names {

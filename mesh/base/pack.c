@@ -1,7 +1,7 @@
 /* pack.c - checks msgpack bytes in one pass, without recursion or allocation. For each open level
  * it counts the values still to come. A map of n pairs counts as 2n values, and the even ones are
  * keys. */
-#include <gossamer/pack.h>
+#include <gossamer/base/pack.h>
 
 #define PACK_LEVELS 32
 

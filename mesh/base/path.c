@@ -1,5 +1,5 @@
 /* path.c - see path.h. Decodes into the output, then removes segments in place. */
-#include <gossamer/path.h>
+#include <gossamer/base/path.h>
 
 /* The byte that the escape at this position encodes; -1: there is no escape. */
 static int

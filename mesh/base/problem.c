@@ -1,13 +1,13 @@
 /* problem.c - collects findings about an operator's documents, in the order found. */
-#include <gossamer/problem.h>
+#include <gossamer/base/problem.h>
 
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
-#include <gossamer/json_out.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 
 #define PROBLEM_TEXT_MAX 1024 /* longer messages and hints are truncated */

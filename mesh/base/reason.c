@@ -3,7 +3,7 @@
 
 #include <stddef.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 static const struct reason_info infos[REASON_COUNT] = {
 #define X(name, text, status, error, flag, help)                                                   \

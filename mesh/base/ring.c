@@ -1,13 +1,13 @@
 /* ring.c - positions only increase and are reduced to the ring's size on access, so a full ring
  * differs from an empty one. Each side caches the position of the other side. So in steady flow, a
  * cache line moves between the threads once per round, not once per item. */
-#include <gossamer/ring.h>
+#include <gossamer/base/ring.h>
 
 #include <stdatomic.h>
 #include <stdint.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define CACHE_LINE 64
 

@@ -1,7 +1,7 @@
 /* rng.c - xoshiro256** by Blackman and Vigna, seeded through splitmix64. */
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 static uint64_t
 rotl(uint64_t x, int k)

@@ -1,6 +1,6 @@
 /* scalar.c - the types of YAML 1.1 as go-yaml applies them, because kubectl and the Kubernetes API
  * server read manifests with it; and the durations of Go. */
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #include <errno.h>
 #include <inttypes.h>

@@ -1,8 +1,8 @@
 /* slice.c - comparing, cutting, parsing and hashing bytes. */
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>

@@ -2,9 +2,9 @@
  * The control thread owns everything except the atomics. */
 #include <sys/mman.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/map.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/snapshot.h>
 
 struct slot_key { /* the rest of a slot */

@@ -9,8 +9,8 @@
  * writer. */
 #include <gossamer/snapshot.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/list.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/list.h>
 #include <gossamer/stats.h>
 
 struct shared_names { /* a name table and the number of live roots that use it */

@@ -3,10 +3,10 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
-#include <gossamer/map.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/rng.h>
 
 #define STAT_KEY_BYTES 1024 /* three names of at most 253 bytes, and numbers */
 

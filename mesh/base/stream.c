@@ -1,5 +1,5 @@
 /* stream.c - shared by all kinds of streams. */
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 #include <gossamer/limits.h>
 

@@ -1,9 +1,9 @@
 /* thread.c - see thread.h. */
-#include <gossamer/thread.h>
+#include <gossamer/base/thread.h>
 
 #include <signal.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 void
 gs_thread_start(pthread_t *t, void *(*run)(void *arg), void *arg)

@@ -1,6 +1,6 @@
 /* timers.c - a hashed timer wheel. A timer is in slot (due tick mod slots) and is checked once per
  * round. */
-#include <gossamer/timers.h>
+#include <gossamer/base/timers.h>
 
 void
 gs_timer_init(struct gs_timer *t, gs_timer_cb fire)

@@ -1,7 +1,7 @@
 /* tree.c - access to a parsed document. mesh/config has the parser. */
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 static struct tree *
 find(const struct tree *map, struct gs_slice key)

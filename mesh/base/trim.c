@@ -1,6 +1,6 @@
 /* trim.c - drops only pages of segments that are mapped read-only, since they can be read from the
  * file again. */
-#include <gossamer/trim.h>
+#include <gossamer/base/trim.h>
 
 #include <link.h>
 #include <malloc.h>
@@ -8,7 +8,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 static int
 drop_object(struct dl_phdr_info *o, size_t size, void *arg)

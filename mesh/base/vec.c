@@ -1,10 +1,10 @@
 /* vec.c - growing arrays. */
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 
 #define FIRST_ITEMS 8
 

@@ -1,5 +1,5 @@
 /* version.c - versions and ids: order, text. */
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 #include <inttypes.h>
 #include <stdio.h>

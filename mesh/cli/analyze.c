@@ -2,7 +2,7 @@
  * that a node has. The findings are the data, so they go to standard output. */
 #include <ctype.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/model.h>
 #include <gossamer/policy.h>
 

@@ -3,7 +3,7 @@
  *     options -> ask_open -> ask_node -> ask_print_json, or text from a.root -> ask_close */
 #pragma once
 
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 #include "mesh/cli/cli.h"
 

@@ -8,8 +8,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/check_lines.h"
 #include "mesh/api/server.h"

@@ -14,9 +14,9 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/listener.h>
 
 #include "mesh/cli/ask.h"
 #include "mesh/config/config.h"

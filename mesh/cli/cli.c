@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdarg.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/server.h"
 

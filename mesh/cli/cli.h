@@ -10,8 +10,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 
-#include <gossamer/buf.h>
-#include <gossamer/problem.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/problem.h>
 
 #include "mesh/config/config.h"
 #include "mesh/config/value.h"

@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 #include <gossamer/limits.h>
 
 #include "mesh/config/codes.h"

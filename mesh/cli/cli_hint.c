@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 
 #define TYPED_BYTES 1024
 #define PROGRAM "gossamer "

@@ -8,7 +8,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/h1.h>
 
 #define ANSWER_BYTES_MAX (64u << 20)

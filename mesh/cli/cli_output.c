@@ -4,10 +4,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
-#include <gossamer/tree.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/tree.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/config/json.h"
 

@@ -1,7 +1,7 @@
 /* config.c - `gossamer config`: the values and their origin; the help lists all keys. */
 #include "mesh/cli/cli.h"
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 
 #define OUTPUT_BYTES_MAX (16u << 20)
 

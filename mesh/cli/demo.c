@@ -1,7 +1,7 @@
 /* demo.c - `gossamer demo`; mesh/demo/ does it. */
 #include <stdlib.h>
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/demo/serve.h"

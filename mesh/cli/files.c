@@ -8,9 +8,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/api/parts.h"
 

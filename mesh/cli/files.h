@@ -1,7 +1,7 @@
 /* files.h - manifests that a command is given: files, folders, standard input. */
 #pragma once
 
-#include <gossamer/arena.h>
+#include <gossamer/base/arena.h>
 
 #include "mesh/cli/ask.h"
 

@@ -1,5 +1,5 @@
 /* identity.c - `gossamer identity`. */
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/cli/list.h"
 

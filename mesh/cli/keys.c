@@ -1,7 +1,7 @@
 /* keys.c - `gossamer keys` and `gossamer ban`. */
 #include <unistd.h>
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/cli/list.h"
 #include "mesh/host/keys.h"

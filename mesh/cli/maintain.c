@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/limits.h>
 
 #include "mesh/cli/change.h"

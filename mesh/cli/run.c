@@ -8,10 +8,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
-#include <gossamer/log.h>
-#include <gossamer/trim.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/trim.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"

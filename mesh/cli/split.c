@@ -1,5 +1,5 @@
 /* split.c - `gossamer split`: the shares of the subsets of a service. */
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/limits.h>
 #include <gossamer/model.h>
 

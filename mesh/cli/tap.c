@@ -2,9 +2,9 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/cli/list.h"
 

@@ -1,5 +1,5 @@
 /* version.c - `gossamer version`. */
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/host/build_text.h"
 #include "mesh/cli/cli.h"

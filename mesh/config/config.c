@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
-#include <gossamer/file.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/file.h>
 #include <gossamer/limits.h>
 
 #include "mesh/config/codes.h"

@@ -7,10 +7,10 @@
 
 #include <stddef.h>
 
-#include <gossamer/addr.h>
-#include <gossamer/arena.h>
-#include <gossamer/log.h>
-#include <gossamer/problem.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/problem.h>
 #include <gossamer/snapshot.h>
 
 struct gs_buf;

@@ -3,7 +3,7 @@
 #include <ctype.h>
 #include <sys/stat.h>
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
 #include <gossamer/limits.h>
 
 #include "mesh/config/codes.h"

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"

@@ -3,8 +3,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <gossamer/buf.h>
-#include <gossamer/file.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/file.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"

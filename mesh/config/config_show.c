@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/config/config_apply.h"
 

@@ -2,7 +2,7 @@
  * files are parsed by tree_parse_yaml(), which accepts JSON, too, and reports positions. */
 #pragma once
 
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 /* Parses one JSON value of any type into the arena. Strings have plain = false; numbers, true,
  * false and null are plain scalars. Nodes have no position (line 0). text may be freed afterwards.

@@ -6,9 +6,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <gossamer/json_out.h>
-#include <gossamer/label.h>
-#include <gossamer/scalar.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/label.h>
+#include <gossamer/base/scalar.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config.h"

@@ -1,9 +1,9 @@
 /* value.h - the types of configuration values: parsing and printing. */
 #pragma once
 
-#include <gossamer/arena.h>
-#include <gossamer/err.h>
-#include <gossamer/tree.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/tree.h>
 
 struct gs_buf;
 

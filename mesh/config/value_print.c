@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include <gossamer/json_out.h>
-#include <gossamer/scalar.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/scalar.h>
 
 #include "mesh/config/config.h"
 

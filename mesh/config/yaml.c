@@ -9,17 +9,17 @@
  * node again for each alias. So each alias counts with the full size and depth of its node, and
  * nested aliases ("billion laughs") reach the limits. Syntax errors and limits end the parse. After
  * a duplicate key, a wrong key or a wrong merge it continues, to report all of them. */
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <yaml.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
-#include <gossamer/map.h>
-#include <gossamer/rng.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/rng.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/yaml_text.h"

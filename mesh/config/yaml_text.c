@@ -8,8 +8,8 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 
 #define PAIR_BYTES 12   /* \uD83D\uDE00 */
 #define ESCAPE_BYTES 10 /* \U0001F600 */

@@ -1,7 +1,7 @@
 /* yaml_text.h - prepares a text for libyaml. */
 #pragma once
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 /* Removes the byte order mark, and replaces escapes of JSON that libyaml refuses. Positions outside
  * of strings stay the same.

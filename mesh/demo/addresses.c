@@ -6,8 +6,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <gossamer/check.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/listener.h>
 
 #define FIRST 11
 #define LAST 241

@@ -2,8 +2,8 @@
  * each node has an address of its own and the standard ports, as on a real machine. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/err.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/err.h>
 
 #define ADDRESSES_MAX 10 /* one for each node, in a row */
 

@@ -10,8 +10,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <gossamer/buf.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"

@@ -7,8 +7,8 @@
 #include <signal.h>
 #include <stdio.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/slice.h>
 
 #include "mesh/demo/addresses.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/demo/cluster.h"

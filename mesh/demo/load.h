@@ -3,8 +3,8 @@
 
 #include <pthread.h>
 
-#include <gossamer/addr.h>
-#include <gossamer/hist.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/hist.h>
 
 #define LOAD_CLIENTS 8
 

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <unistd.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #define GET_MS 500
 #define POST_MS 8000

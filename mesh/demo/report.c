@@ -4,8 +4,8 @@
 #include <math.h>
 #include <stdio.h>
 
-#include <gossamer/check.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/json_out.h>
 
 static const char *const keys[] = { "", "below", "at_most", "at_least", "is" };
 static const char *const words[] = { "", "below ", "at most ", "at least ", "" };

@@ -9,12 +9,12 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/h1.h>
 #include <gossamer/http.h>
-#include <gossamer/json_out.h>
-#include <gossamer/listener.h>
-#include <gossamer/work.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/cli/cli.h"
 

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <time.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/demo/query.h"

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include <gossamer/interfaces.h>
+#include <gossamer/base/interfaces.h>
 
 #include "mesh/config/config.h"
 

@@ -1,7 +1,7 @@
 /* advertise.h - chooses the address that this node announces. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 
 struct config;
 

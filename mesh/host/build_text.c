@@ -1,7 +1,7 @@
 /* build_text.c - reads the generated build_info.h and build_date.h. */
 #include "mesh/host/build_text.h"
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "mesh/build_info.h"
 

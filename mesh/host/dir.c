@@ -9,10 +9,10 @@
 #include <unistd.h>
 
 #include <gossamer/crypto.h>
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 #include <gossamer/gossip.h>
-#include <gossamer/listener.h>
-#include <gossamer/log.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
 
 #define DIR_PATH_MAX 4096
 #define FILE_PATH_MAX (DIR_PATH_MAX + 16)

@@ -3,7 +3,7 @@
 
 #include <stdint.h>
 
-#include <gossamer/err.h>
+#include <gossamer/base/err.h>
 
 #include "mesh/host/state.h"
 

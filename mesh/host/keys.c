@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/buf.h>
-#include <gossamer/file.h>
-#include <gossamer/log.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/config/config.h"
 

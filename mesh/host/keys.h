@@ -2,7 +2,7 @@
  * which the first node creates. */
 #pragma once
 
-#include <gossamer/err.h>
+#include <gossamer/base/err.h>
 #include <gossamer/crypto.h>
 
 struct config;

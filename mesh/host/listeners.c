@@ -3,12 +3,12 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/listener.h>
-#include <gossamer/log.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
 #include "mesh/host/dir.h"

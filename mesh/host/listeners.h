@@ -4,7 +4,7 @@
  *     listeners_add (inherited) ─▶ listeners_bind ─▶ listeners_finish ─▶ listeners_take */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 
 struct config;
 struct notify;

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 struct log_level {
     struct gs_loop *loop;

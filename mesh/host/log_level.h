@@ -2,8 +2,8 @@
  * is restored after the given time, and by a restart. Control thread. */
 #pragma once
 
-#include <gossamer/log.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/loop.h>
 
 #define LOG_LEVELS "error|warn|info|debug" /* in the order of enum gs_log_level */
 

@@ -11,8 +11,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/slice.h>
 
 #define NOTIFY_BYTES_MAX 1024
 

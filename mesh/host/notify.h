@@ -4,7 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #define NOTIFY_FDS_START 3 /* the first descriptor of $LISTEN_FDS */
 

@@ -1,8 +1,8 @@
 /* port_owner.h - explains why a port is in use. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/buf.h>
 
 /* Append to "cannot listen on 127.0.0.1:4140: Address already in use" which process has the port,
  * if this can be found out, and which configuration key to change. */

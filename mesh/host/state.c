@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/vec.h>
 
 #define STATE_FORMAT 1
 #define STATE_PATH_MAX 4096

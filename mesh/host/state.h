@@ -9,7 +9,7 @@
  * of the header. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 
 enum state_type { STATE_MESH = 1, STATE_NODE = 2, STATE_KEYS = 3 };

@@ -3,7 +3,7 @@
 
 #include <endian.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 struct cursor {
     struct gs_slice rest;

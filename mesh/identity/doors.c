@@ -6,9 +6,9 @@
 
 #include <pthread.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 
 #define VISIT_MS 3000
 #define VISITS_MAX 64    /* at a time */

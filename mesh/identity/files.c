@@ -1,9 +1,9 @@
 /* files.c - identity.mode: files. The three files are read once a second, because inotify misses
  * swapped symbolic links and network file systems. They are used only if they match each other, so
  * they can be replaced in any order. */
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
-#include <gossamer/work.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/config/config.h"
 #include "mesh/identity/source.h"

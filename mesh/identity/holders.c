@@ -2,7 +2,7 @@
  *
  * A member is listed by a key record, or by its proof of the newest key. Gossip alone lists nobody,
  * because gossip still has the records of banned nodes. */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/identity/keychain.h"
 #include "mesh/model/records/codec.h"

@@ -1,8 +1,8 @@
 /* identity.c - passes changes of the keychain on. Start reading at identity_update(). */
 #include "mesh/identity/identity.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/config/config.h"

@@ -4,7 +4,7 @@
  *     files, the Workload API ─────────────────────────┴─▶ struct trust ─▶ workers */
 #pragma once
 
-#include <gossamer/work.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/identity/keychain.h"
 

@@ -1,5 +1,5 @@
 /* issued.c - takes certificates from their source, and warns before they expire. */
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"

@@ -1,7 +1,7 @@
 /* key_files.c - reads the key file, and reads and writes keys.state. */
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/config/config.h"
 #include "mesh/host/keys.h"

@@ -2,7 +2,7 @@
  * through the key door (design.md 8). Readers skip bytes after the fields that they know. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/crypto.h>
 
 #define KEY_ANCESTORS_MAX 1024

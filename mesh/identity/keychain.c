@@ -3,7 +3,7 @@
 
 #include <endian.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/records/codec.h"
 

@@ -6,7 +6,7 @@
 #pragma once
 
 #include <gossamer/trust.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/identity/key_record.h"
 

@@ -1,6 +1,6 @@
 /* keychain_state.c - the content of keys.state. It is one frame; later versions may append to
  * it. */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/host/state.h"
 #include "mesh/identity/cursor.h"

@@ -1,6 +1,6 @@
 /* rotation.c - writes key records, and decides between them. Start reading at
  * rotation_relation(). */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/identity/keychain.h"
 

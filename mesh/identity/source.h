@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/credentials.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct config;
 

@@ -7,9 +7,9 @@
 
 #include <nghttp2/nghttp2.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/stream.h>
 
 #include "mesh/config/config.h"
 #include "mesh/identity/source.h"

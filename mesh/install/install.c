@@ -9,7 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 #include <gossamer/limits.h>
 
 #include "mesh/cli/cli.h"

@@ -1,11 +1,11 @@
 /* announce.c - see announce.h. Nodes that have not confirmed in time are logged. */
 #include "mesh/node/announce.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 #include <gossamer/snapshot.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/peers/confirm.h"
 #include "mesh/node/health.h"

@@ -1,9 +1,9 @@
 /* attribution.c - see attribution.h. */
 #include "mesh/node/attribution.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/listener.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/config/config.h"

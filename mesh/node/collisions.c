@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/gossip.h>
 
 #include "mesh/config/config.h"

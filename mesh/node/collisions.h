@@ -2,8 +2,8 @@
  * thread. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/timers.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/timers.h>
 
 struct gossip_event;
 struct node;

@@ -1,8 +1,8 @@
 /* dataplane.c - see dataplane.h. */
 #include "mesh/node/dataplane.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/config/config.h"

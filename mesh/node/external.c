@@ -1,8 +1,8 @@
 /* external.c - see external.h. */
 #include "mesh/node/external.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"

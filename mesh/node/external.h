@@ -2,7 +2,7 @@
  * configuration, and the addresses of names. Control thread. */
 #pragma once
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct node;
 

@@ -3,10 +3,10 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/blocked.h>
-#include <gossamer/clock.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/blocked.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/peers/roster.h"
 

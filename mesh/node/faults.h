@@ -5,9 +5,9 @@
  * partition two nodes, block at both ends. Control thread. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/limits.h>
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 struct roster_node;
 

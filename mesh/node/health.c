@@ -11,10 +11,10 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/fsm.h>
-#include <gossamer/log.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/fsm.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/stream.h>
 
 #include "mesh/model/records/endpoints.h"
 

@@ -2,9 +2,9 @@
  * Control thread. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/h1.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct health;
 

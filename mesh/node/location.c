@@ -4,11 +4,11 @@
  *     a name of gossip.join was looked up ─────┴─▶ update ──┴─▶ gossip_set_seeds */
 #include "mesh/node/location.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/interfaces.h>
-#include <gossamer/resolve.h>
+#include <gossamer/base/interfaces.h>
+#include <gossamer/base/resolve.h>
 
 #include "mesh/config/config.h"
 #include "mesh/host/advertise.h"

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/fsm.h>
+#include <gossamer/base/fsm.h>
 #include <gossamer/model.h>
 
 #include "mesh/node/collisions.h"

@@ -3,11 +3,11 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/fsm.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/fsm.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/log.h>
-#include <gossamer/work.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"

@@ -9,8 +9,8 @@
  * node.state is written as well if the boot number has changed, and with the last write. */
 #pragma once
 
-#include <gossamer/err.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/loop.h>
 
 #define PERSIST_SOON_MS 500   /* between writes for persist_soon() */
 #define PERSIST_RETRY_MS 5000 /* after a failed write */

@@ -9,11 +9,11 @@
  * another node waits for a confirmation. */
 #include "mesh/node/node.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/log.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/loop.h>
 
 #include "mesh/identity/identity.h"
 #include "mesh/node/external.h"

@@ -10,11 +10,11 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
-#include <gossamer/log.h>
-#include <gossamer/work.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/work.h>
 
 #include "mesh/node/announce.h"
 #include "mesh/config/codes.h"

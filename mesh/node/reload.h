@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 struct config_opts;
 struct former_services;

@@ -6,9 +6,9 @@
  *              removed instances    ─▶ draining, removed by node_services_settle() */
 #include "mesh/node/services.h"
 
-#include <gossamer/arena.h>
-#include <gossamer/clock.h>
-#include <gossamer/log.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/config/codes.h"

@@ -1,7 +1,7 @@
 /* services.h - the services on this node. Control thread. */
 #pragma once
 
-#include <gossamer/err.h>
+#include <gossamer/base/err.h>
 #include <gossamer/model.h>
 
 #include "mesh/config/config.h"

@@ -1,7 +1,7 @@
 /* suspect_hints.c - passes hints from the workers to the gossip thread. */
 #include "mesh/node/suspect_hints.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
 #include <gossamer/proxy.h>
 

@@ -12,7 +12,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/config/json.h"
 #include "mesh/peers/meshcall.h"

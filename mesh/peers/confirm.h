@@ -12,9 +12,9 @@
  * one, so it gets a second question (api/lost.c). */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/gossip.h>
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 struct peers;
 

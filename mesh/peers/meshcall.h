@@ -7,11 +7,11 @@
  * Responses are untrusted: at most MESHCALL_BYTES_MAX of any bytes. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/http.h>
-#include <gossamer/loop.h>
-#include <gossamer/version.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/base/version.h>
 
 struct meshcalls;
 

@@ -1,7 +1,7 @@
 /* peers.h - access to the other nodes. Control thread. */
 #pragma once
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct gossip_loop;
 struct meshcalls;

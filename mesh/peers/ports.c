@@ -6,10 +6,10 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/stream.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/stream.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/peers/peers.h"
 #include "mesh/peers/roster.h"

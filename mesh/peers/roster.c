@@ -1,8 +1,8 @@
 /* roster.c - keeps the list of nodes. Start reading at roster_on_event(). */
 #include "mesh/peers/roster.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/host/build_text.h"
 #include "mesh/config/config.h"

@@ -8,7 +8,7 @@
  * decoded metadata of each node. It does not include this node. Control thread. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/gossip.h>
 
 struct config;

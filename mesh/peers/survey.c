@@ -1,7 +1,7 @@
 /* survey.c - asks all nodes, and waits until each has responded or timed out. */
 #include "mesh/peers/survey.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/peers/meshcall.h"
 #include "mesh/peers/peers.h"

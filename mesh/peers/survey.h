@@ -5,8 +5,8 @@
  * out */
 #pragma once
 
-#include <gossamer/slice.h>
-#include <gossamer/version.h>
+#include <gossamer/base/slice.h>
+#include <gossamer/base/version.h>
 
 struct peers;
 struct survey;

@@ -6,9 +6,9 @@
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
 #include <signal.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/listener.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/node/dataplane.h"
 #include "mesh/node/reload.h"

@@ -2,8 +2,8 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/log.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 #include <gossamer/snapshot.h>
 
 #include "mesh/host/build_text.h"

@@ -2,10 +2,10 @@
  * old_fail() undoes every step. */
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
-#include <gossamer/listener.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
 #include <gossamer/snapshot.h>
 
 #include "mesh/api/server.h"

@@ -1,7 +1,7 @@
 /* parts.h - shared by the files of this folder. */
 #pragma once
 
-#include <gossamer/channel.h>
+#include <gossamer/base/channel.h>
 
 #include "mesh/identity/identity.h"
 #include "mesh/node/running.h"

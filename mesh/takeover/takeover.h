@@ -1,8 +1,8 @@
 /* takeover.h - replaces the process of a running node (design.md 6). Control thread. */
 #pragma once
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
 
 struct gossip_event;
 struct handed_state;

@@ -1,9 +1,9 @@
 /* ejections.c - compares the slots with the last reported ejections. */
 #include "mesh/telemetry/ejections.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/telemetry/journal.h"
 

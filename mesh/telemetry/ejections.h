@@ -6,7 +6,7 @@
  * withdrawn in the meantime are not reported. Control thread. */
 #pragma once
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 #include <gossamer/snapshot.h>
 
 struct ejections;

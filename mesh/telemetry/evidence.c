@@ -1,8 +1,8 @@
 /* evidence.c - see evidence.h. Start reading at update(). */
 #include "mesh/telemetry/evidence.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/telemetry/evidence_wire.h"
 

@@ -7,7 +7,7 @@
  * Control thread. */
 #pragma once
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 #include <gossamer/snapshot.h>
 
 #define EVIDENCE_KEY "evidence"

@@ -5,7 +5,7 @@
  * Times are relative, so the clocks of nodes need not agree. Items of unknown kinds are skipped. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/observe.h>
 
 #define EVIDENCE_ITEM_BYTES 28

@@ -3,8 +3,8 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
 
 #define LINE_BYTES_MAX 8192
 #define LOGGED_TEXT_MAX 256 /* per value, so that all fields fit into a log line */

@@ -9,9 +9,9 @@
 #pragma once
 
 #include <gossamer/limits.h>
-#include <gossamer/list.h>
-#include <gossamer/log.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/slice.h>
 
 struct journal;
 

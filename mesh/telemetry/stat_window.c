@@ -2,7 +2,7 @@
  * between now and the oldest sample. Only cells that were used have samples. */
 #include "mesh/telemetry/stat_window.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/proxy.h>
 
 #define SAMPLES 7 /* 10 s each, so the window is 60 to 70 s */

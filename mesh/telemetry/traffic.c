@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define TALLY_MAX 256 /* names; further ones are counted as STAT_OTHER */
 

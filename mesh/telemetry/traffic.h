@@ -2,8 +2,8 @@
  * histograms, because quantiles cannot be added. Control thread. */
 #pragma once
 
-#include <gossamer/json_out.h>
-#include <gossamer/tree.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/tree.h>
 
 #include "mesh/telemetry/stat_window.h"
 

@@ -1,8 +1,8 @@
 /* counts.c - see counts.h. */
 #include "proxy/authz/counts.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 
 #include "proxy/worker.h"
 

@@ -8,7 +8,7 @@
 
 #include <gossamer/head.h>
 #include <gossamer/limits.h>
-#include <gossamer/path.h>
+#include <gossamer/base/path.h>
 
 struct request {
     const struct authz_guard *guard;

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 
 #include "proxy/secure.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/h1.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 struct body_writer {
     bool chunked;

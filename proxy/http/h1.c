@@ -13,9 +13,9 @@
 
 #include <llhttp.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/blocks.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/blocks.h>
+#include <gossamer/base/check.h>
 
 #include "proxy/http/h1_guard.h"
 

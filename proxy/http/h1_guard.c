@@ -11,7 +11,7 @@
 #include <endian.h>
 #include <stdio.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 enum guard_state {
     G_START,

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 static char *
 put(char *p, struct gs_slice s)

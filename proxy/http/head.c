@@ -4,8 +4,8 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 
 static const struct {
     struct gs_slice name;

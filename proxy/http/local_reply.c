@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 static void
 put_quoted(struct gs_buf *out, const char *s)

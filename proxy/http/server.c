@@ -21,7 +21,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "proxy/http/server_parts.h"
 

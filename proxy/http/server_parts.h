@@ -1,7 +1,7 @@
 /* server_parts.h - a client's connection, shared by server.c and server_time.c. */
 #pragma once
 
-#include <gossamer/fsm.h>
+#include <gossamer/base/fsm.h>
 #include <gossamer/h1.h>
 #include <gossamer/http.h>
 

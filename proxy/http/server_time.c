@@ -1,7 +1,7 @@
 /* server_time.c - timeouts of a client's connection, and its part in a drain and in budgets. */
 #include "proxy/http/server_parts.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 /* The request has ended, and the client should be reading the response. */
 static void

@@ -3,8 +3,8 @@
  * (ordinary requests as sides). */
 #pragma once
 
-#include <gossamer/alloc.h>
-#include <gossamer/fsm.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/fsm.h>
 #include <gossamer/mux.h>
 
 /* The state of a stream, as its sink sees it.

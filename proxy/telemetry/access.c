@@ -7,11 +7,11 @@
 #include <stdio.h>
 #include <time.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/file.h>
-#include <gossamer/log.h>
-#include <gossamer/work.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/work.h>
 
 #include "proxy/exchange.h"
 #include "proxy/telemetry/llm.h"

@@ -2,7 +2,7 @@
  * happened to one. Only requests that failed or were retried are kept for them. */
 #pragma once
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "proxy/worker.h"
 

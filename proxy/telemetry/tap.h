@@ -4,7 +4,7 @@
 
 #include <pthread.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/proxy.h>
 
 struct access_entry;

@@ -3,7 +3,7 @@
  * document in memory. */
 #include "proxy/telemetry/tokens.h"
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #define LINE_DATA 5
 #define LINE_OTHER 6

@@ -11,7 +11,7 @@
  *
  * If one of the two is ejected, unreachable or was tried already, ejected.c picks. */
 #include <math.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "proxy/worker.h"
 

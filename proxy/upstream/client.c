@@ -14,8 +14,8 @@
  * still sent. If not, reset(REASON_NONE) tells the exchange to stop sending it.
  *
  * After 101 (Switching Protocols), both messages continue as bytes, and each ends with a FIN. */
-#include <gossamer/alloc.h>
-#include <gossamer/fsm.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/fsm.h>
 #include <gossamer/tls.h>
 
 #include "proxy/http/body_writer.h"

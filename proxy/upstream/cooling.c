@@ -5,7 +5,7 @@
 
 #include <time.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "proxy/worker.h"
 

@@ -5,7 +5,7 @@
  *                                                └──┘ next address */
 #include "proxy/upstream/dial.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "proxy/upstream/dial_cache.h"
 

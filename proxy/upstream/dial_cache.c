@@ -4,10 +4,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
-#include <gossamer/log.h>
-#include <gossamer/map.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/map.h>
 
 struct cache_kind {
     size_t bytes; /* of the struct that begins with the entry */

@@ -3,8 +3,8 @@
  * its last value stays in use. */
 #pragma once
 
-#include <gossamer/resolve.h>
-#include <gossamer/work.h>
+#include <gossamer/base/resolve.h>
+#include <gossamer/base/work.h>
 
 #include "proxy/worker.h"
 

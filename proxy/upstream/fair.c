@@ -2,7 +2,7 @@
  * off by one for a moment. The limits themselves are exact. */
 #include "proxy/upstream/fair.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 struct share {
     _Atomic uint32_t held[FAIR_COUNTS];

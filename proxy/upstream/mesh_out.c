@@ -8,9 +8,9 @@
  * One timer checks all links: it drains idle ones (GOAWAY) and aborts those without progress. */
 #include "proxy/mesh.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/map.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
 
 #include "proxy/secure.h"
 #include "proxy/upstream/pool.h"

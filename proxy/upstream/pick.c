@@ -5,7 +5,7 @@
  *        └─ no endpoint is available ─▶ balance_pick(), which uses the least bad one */
 #include <math.h>
 
-#include <gossamer/vec.h>
+#include <gossamer/base/vec.h>
 
 #include "proxy/worker.h"
 

@@ -13,7 +13,7 @@
  * instance closes them; streams between nodes later. */
 #include "proxy/upstream/pool.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "proxy/upstream/dial.h"
 #include "proxy/upstream/fair.h"

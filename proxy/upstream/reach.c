@@ -6,7 +6,7 @@
  *        every REACH_PROBE_MS a new connection is tried ─▶ the node responds ─▶ usable again
  *
  * Unreachable endpoints are picked only if there is no other. */
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "proxy/mesh.h"
 

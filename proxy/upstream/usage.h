@@ -2,7 +2,7 @@
  * connectionPool (Envoy's circuit breakers). It survives changes of the snapshot. */
 #pragma once
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 #include <gossamer/snapshot.h>
 
 #include <stdatomic.h>

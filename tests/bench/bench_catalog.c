@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/stats.h>
 
 #include "mesh/model/records/codec.h"

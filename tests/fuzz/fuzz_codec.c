@@ -3,7 +3,7 @@
  * bytes as what a peer says of itself, too. */
 #include "tests/fuzz/fuzz.h"
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/policy.h>
 

@@ -2,7 +2,7 @@
  * left out, or encodes to what reads back as the same; a model that was told of it is whole. */
 #include "tests/fuzz/fuzz.h"
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/stats.h>
 

@@ -6,7 +6,7 @@
  * again with the same framing (what goes to an instance is never ambiguous). */
 #include "tests/fuzz/fuzz.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/h1.h>
 
 struct result {

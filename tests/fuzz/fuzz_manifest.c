@@ -2,7 +2,7 @@
  * the same object. */
 #include "tests/fuzz/fuzz.h"
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/model.h>
 

@@ -3,7 +3,7 @@
  * was read if that held fields of a later version; it reads back as the same, then. */
 #include "tests/fuzz/fuzz.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "gossip/envelope.h"
 #include "gossip/wire.h"

@@ -1,8 +1,8 @@
 /* fuzz_path.c - paths. Every reading is in normal form, and a bit that is not reported to matter
  * changes nothing, so authorization may skip that reading. */
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
-#include <gossamer/path.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/path.h>
 
 #include "tests/fuzz/fuzz.h"
 

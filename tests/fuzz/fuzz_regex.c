@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
-#include <gossamer/regex.h>
+#include <gossamer/base/regex.h>
 
 #define TOKENS_MAX 24 /* glibc takes the cube of what repetitions unfold to */
 

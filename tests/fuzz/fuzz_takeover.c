@@ -1,5 +1,5 @@
 /* fuzz_takeover.c - messages between two processes of a node. The first byte is the type. */
-#include <gossamer/channel.h>
+#include <gossamer/base/channel.h>
 
 #include "mesh/takeover/message.h"
 #include "tests/fuzz/fuzz.h"

@@ -1,6 +1,6 @@
 /* fuzz_tokens.c - responses of language models. The model is always a valid label, and the result
  * does not depend on the pieces. */
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #include "proxy/telemetry/tokens.h"
 #include "tests/fuzz/fuzz.h"

@@ -2,9 +2,9 @@
  * libyaml took is then read as a configuration, whose checks must survive any tree. */
 #include "tests/fuzz/fuzz.h"
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 #include <gossamer/limits.h>
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 #include "mesh/config/config_apply.h"
 

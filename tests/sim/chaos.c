@@ -3,7 +3,7 @@
  * while all others happen as before, which helps to reduce a failure. */
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "tests/sim/scenario.h"
 #include "tests/sim/world.h"

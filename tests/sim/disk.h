@@ -1,7 +1,7 @@
 /* disk.h - the state files that a process reads when it starts: mesh.state and node.state. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 struct host;
 struct world;

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "tests/sim/disk.h"
 #include "tests/sim/queue.h"

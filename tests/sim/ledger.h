@@ -3,7 +3,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/map.h>
+#include <gossamer/base/map.h>
 
 struct host;
 struct world;

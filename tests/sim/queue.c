@@ -4,8 +4,8 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 #include <gossamer/limits.h>
 
 #define EVENTS_PER_BLOCK 256

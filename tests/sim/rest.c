@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "tests/sim/world.h"
 

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "tests/sim/rest.h"
 #include "tests/sim/start.h"

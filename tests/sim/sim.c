@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/scenarios.h"

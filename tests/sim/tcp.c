@@ -11,7 +11,7 @@
  * handshake. */
 #include "tests/sim/tcp.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "tests/sim/world.h"
 

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 void
 trace_init(struct trace *t, enum trace_level level, FILE *out)

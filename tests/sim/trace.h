@@ -4,7 +4,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 enum trace_level { TRACE_NONE, TRACE_EVENTS, TRACE_PACKETS };
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "tests/sim/scenario.h"
 #include "tests/sim/start.h"

@@ -12,7 +12,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/crypto.h>
 
 #include "tests/sim/fault.h"

@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/config/config.h"
 #include "mesh/config/config_apply.h"

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/crypto.h>
 
 #include "gossip/core.h"

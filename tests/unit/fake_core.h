@@ -13,8 +13,8 @@
 
 #include <cmocka.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/gossip_loop.h>
 
 #include "gossip/session.h"

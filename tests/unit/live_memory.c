@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 /* The linker replaces malloc() by __wrap_malloc(), and so on. */
 void *__real_malloc(size_t bytes);

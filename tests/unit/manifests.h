@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/policy.h>
 
 struct reading {

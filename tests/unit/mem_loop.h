@@ -2,11 +2,11 @@
  * Streams are pairs of queues in memory; mem_carry() moves their data. */
 #pragma once
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
-#include <gossamer/loop.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/base/stream.h>
 
 static inline void
 mem_loop_init(struct gs_loop *l)

@@ -5,8 +5,8 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/model.h>
 #include <gossamer/stats.h>
 

@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/gossip.h>
 
 #include "gossip/core.h"

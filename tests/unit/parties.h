@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "gossip/session.h"
 #include "gossip/wire.h"

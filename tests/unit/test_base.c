@@ -3,14 +3,14 @@
 
 #include <netinet/in.h>
 
-#include <gossamer/addr.h>
-#include <gossamer/alloc.h>
-#include <gossamer/err.h>
-#include <gossamer/fsm.h>
-#include <gossamer/hist.h>
-#include <gossamer/list.h>
-#include <gossamer/rng.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/fsm.h>
+#include <gossamer/base/hist.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/rng.h>
+#include <gossamer/base/vec.h>
 
 static void
 test_err(void **state)

@@ -2,7 +2,7 @@
  * packets, and the digest that tells whether nodes route alike. */
 #include "tests/unit/messages.h"
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/api/check_parts.h"
 #include "mesh/config/config.h"

@@ -1,7 +1,7 @@
 /* test_codec.c - objects are encoded as record values and as manifests, and decoded again. */
 #include "tests/unit/models.h"
 
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/endpoints.h"

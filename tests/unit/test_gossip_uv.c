@@ -6,8 +6,8 @@
 #include <poll.h>
 #include <sys/socket.h>
 
-#include <gossamer/blocked.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/blocked.h>
+#include <gossamer/base/listener.h>
 
 #define EVENTS 5000 /* more than the ring can hold */
 #define CALLS 1000

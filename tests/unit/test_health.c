@@ -7,7 +7,7 @@
 
 #include <uv.h>
 
-#include <gossamer/listener.h>
+#include <gossamer/base/listener.h>
 
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/node/health.h"

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include <gossamer/limits.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #define WALL UINT64_C(1732000000000)
 

@@ -1,8 +1,8 @@
 /* test_json.c - JSON is parsed to the same tree as YAML, without positions. */
 #include "panics.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 
 #include "mesh/config/json.h"

@@ -3,7 +3,7 @@
 
 #include <math.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 static struct gs_buf out;
 static struct json_out j;

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/http.h>
 
 struct client {

@@ -5,7 +5,7 @@
 #include <regex.h>
 #include <time.h>
 
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 
 static char got[65536];
 static int saved_stderr;

@@ -8,8 +8,8 @@
 #include <cmocka.h>
 
 #include <gossamer/limits.h>
-#include <gossamer/loop.h>
-#include <gossamer/resolve.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/base/resolve.h>
 
 #define DEADLINE_MS 20
 #define STANDSTILL_MS 60

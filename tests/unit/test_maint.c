@@ -2,7 +2,7 @@
  * snapshot. */
 #include "tests/unit/owners.h"
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/model/catalog/maint.h"
 

@@ -3,11 +3,11 @@
 
 #include <inttypes.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
-#include <gossamer/arena.h>
-#include <gossamer/buf.h>
-#include <gossamer/map.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/map.h>
 
 static void
 overflowing_calloc(void)

@@ -7,7 +7,7 @@
 
 #include <sys/socket.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/mux.h>
 
 #include "mesh/base/os/loop_uv.h"

@@ -3,7 +3,7 @@
 #include "tests/unit/live_memory.h"
 #include "tests/unit/owners.h"
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #define WEB "default/web:80"
 

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 #include <pthread.h>
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #include "proxy/upstream/outlier.h"
 

@@ -1,12 +1,12 @@
 /* test_pack.c - versions as text, and the check that runs before each msgpack decoder. */
-#include <gossamer/pack.h>
+#include <gossamer/base/pack.h>
 
 #include <setjmp.h>
 #include <stdarg.h>
 
 #include <cmocka.h>
 
-#include <gossamer/version.h>
+#include <gossamer/base/version.h>
 
 #define BYTES(lit)                                                                                 \
     {                                                                                              \

@@ -2,10 +2,10 @@
  * parsed documents. */
 #include "panics.h"
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
-#include <gossamer/problem.h>
-#include <gossamer/tree.h>
+#include <gossamer/base/problem.h>
+#include <gossamer/base/tree.h>
 
 static void
 test_print(void **state)

@@ -2,8 +2,8 @@
  * invalid input. */
 #include "tests/unit/nodes.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/crypto.h>
 
 #include "gossip/wire.h"

@@ -6,9 +6,9 @@
 
 #include <cmocka.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
-#include <gossamer/regex.h>
+#include <gossamer/base/regex.h>
 
 static const struct gs_regex *
 compile(struct gs_arena *arena, const char *pattern)

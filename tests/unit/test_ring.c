@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/ring.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/ring.h>
 
 #define ITEMS 8
 #define MANY 300000

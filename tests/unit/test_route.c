@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/head.h>
 
 #include "proxy/worker.h"

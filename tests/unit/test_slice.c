@@ -2,8 +2,8 @@
  * hashes. */
 #include "panics.h"
 
-#include <gossamer/check.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/slice.h>
 
 static void
 test_compare(void **state)

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/snapshot.h>
 #include <gossamer/stats.h>
 

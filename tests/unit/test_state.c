@@ -16,7 +16,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/rng.h>
+#include <gossamer/base/rng.h>
 
 #define NOW UINT64_C(1732000000000)
 

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 
 #include "mesh/node/health.h"
 #include "mesh/takeover/message.h"

@@ -5,9 +5,9 @@
 
 #include <cmocka.h>
 
-#include <gossamer/blocks.h>
-#include <gossamer/rng.h>
-#include <gossamer/timers.h>
+#include <gossamer/base/blocks.h>
+#include <gossamer/base/rng.h>
+#include <gossamer/base/timers.h>
 
 #define TIMERS 200
 

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 #include "proxy/telemetry/tokens.h"
 

@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/pack.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/pack.h>
 
 #define BUCKETS_BYTES (8 * DIGEST_BUCKETS * WIRE_CLASSES)
 #define GOLDEN_MAX 2048

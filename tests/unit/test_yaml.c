@@ -4,10 +4,10 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 static struct gs_arena arena;
 static struct gs_problems problems;

@@ -1,11 +1,11 @@
 /* blocked.c - the list of blocked addresses, as hashes: readers need no lock. */
-#include <gossamer/blocked.h>
+#include <gossamer/base/blocked.h>
 
 #include <dirent.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 static _Atomic uint64_t hashes[BLOCKED_MAX];
 static _Atomic size_t hash_count; /* 0 except in tests and the demo */

@@ -1,6 +1,6 @@
 /* channel_uv.c - a message is a header and its bytes. Its descriptor travels with the first byte
  * (unix(7), SCM_RIGHTS), so no read or write crosses the end of a message. */
-#include <gossamer/channel.h>
+#include <gossamer/base/channel.h>
 
 #include <errno.h>
 #include <signal.h>
@@ -8,7 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/base/os/loop_uv.h"
 

@@ -1,4 +1,4 @@
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include <time.h>
 

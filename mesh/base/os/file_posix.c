@@ -1,6 +1,6 @@
 /* file_posix.c - small files, with POSIX calls. Writing is safe against power failures: write a
  * temporary file, fsync it, rename it, fsync the directory. */
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 
 #include <dirent.h>
 #include <errno.h>

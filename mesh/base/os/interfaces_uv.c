@@ -1,5 +1,5 @@
 /* interfaces_uv.c - asks the kernel for addresses and routes, and listens to rtnetlink(7). */
-#include <gossamer/interfaces.h>
+#include <gossamer/base/interfaces.h>
 
 #include <errno.h>
 #include <ifaddrs.h>
@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/base/os/loop_uv.h"
 

@@ -1,4 +1,4 @@
-#include <gossamer/listener.h>
+#include <gossamer/base/listener.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,7 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
 #include "mesh/base/os/loop_uv.h"

@@ -1,6 +1,6 @@
 /* log.c - writes each line with one write(2), so lines of several threads do not mix. Nothing is
  * buffered, so a crash loses no lines. */
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -8,8 +8,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/json_out.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
 /* Longer lines are truncated; equals PIPE_BUF, so writes to a pipe are atomic. */
 #define LOG_LINE_MAX 4096

@@ -12,8 +12,8 @@
 
 #include <stdatomic.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
 
 static void
 on_due(uv_idle_t *h)

@@ -3,7 +3,7 @@
 
 #include <uv.h>
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct gs_loop_uv {
     struct gs_loop loop;

@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <gossamer/listener.h>
+#include <gossamer/base/listener.h>
 
 #define LOOPBACK_DEVICE 1 /* its index in every network namespace */
 

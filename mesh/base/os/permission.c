@@ -1,5 +1,5 @@
 /* permission.c - finds the command that gives this user access to a file. */
-#include <gossamer/file.h>
+#include <gossamer/base/file.h>
 
 #include <errno.h>
 #include <fcntl.h>

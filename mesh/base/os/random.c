@@ -3,8 +3,8 @@
 #include <sys/random.h>
 #include <sys/types.h>
 
-#include <gossamer/check.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/rng.h>
 
 void
 gs_random_bytes(void *p, size_t len)

@@ -1,11 +1,11 @@
 /* resolve_uv.c - looks up names in /etc/hosts and the DNS (home of c-ares). The C library would
  * block a thread and hide the TTL. Each lookup has its own channel, so it can be cancelled, and a
  * change of /etc/resolv.conf applies at once. */
-#include <gossamer/resolve.h>
+#include <gossamer/base/resolve.h>
 
 #include <ares.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/base/os/loop_uv.h"
 

@@ -8,7 +8,7 @@
  *               one that makes the queue large, is sent at once together with the queue. POLLOUT is
  *               only polled after a partial write
  *     ended     EOF is reported once; a failed read or write is reported as RESET, from the loop */
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 #include <errno.h>
 #include <linux/sockios.h>
@@ -19,8 +19,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/blocked.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/blocked.h>
 #include <gossamer/limits.h>
 
 #include "mesh/base/os/loop_uv.h"

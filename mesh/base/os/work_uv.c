@@ -1,7 +1,7 @@
 /* work_uv.c - signals and blocking work. */
-#include <gossamer/work.h>
+#include <gossamer/base/work.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/base/os/loop_uv.h"
 

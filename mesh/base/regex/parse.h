@@ -2,10 +2,10 @@
  * of positions. */
 #pragma once
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
 #include <gossamer/limits.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 #define REGEX_GROUPS 10 /* \0 to \9 */
 

@@ -5,11 +5,11 @@
  *     "a(b|c)*"   first {a}   last {a, b, c}   follow(a) = follow(b) = follow(c) = {b, c}
  *
  * parse.c compiles the expression to a program. Its OP_SET instructions are the positions. */
-#include <gossamer/regex.h>
+#include <gossamer/base/regex.h>
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
 #include "mesh/base/regex/parse.h"

@@ -3,10 +3,10 @@
  *
  *     backwards  for each position: from which instructions can a match be completed?
  *     forwards   follow the preferred one of these, which never needs to backtrack over a byte */
-#include <gossamer/regex.h>
+#include <gossamer/base/regex.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/base/regex/parse.h"
 

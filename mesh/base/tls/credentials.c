@@ -3,7 +3,7 @@
 
 #include <stdatomic.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/base/tls/parts.h"
 

@@ -4,7 +4,7 @@
  * from the struct trust that it started with. Sessions are never resumed. */
 #include <pthread.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/base/tls/parts.h"
 

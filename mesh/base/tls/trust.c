@@ -6,8 +6,8 @@
 
 #include <openssl/evp.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
 
 /* A connection outlives its certificate by this time, so an outage of the issuer fails no
  * request. */

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/model/records/texts.h"
 

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/build/build.h"
 

@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/log.h>
 #include <gossamer/stats.h>
 
 #define INPUT_BYTES_MAX (16u << 20)

@@ -2,8 +2,8 @@
  *
  * If this node cannot read the newest version of an object, only its namespace is known. Then an
  * AuthorizationPolicy denies all requests there, and a PeerAuthentication is STRICT. */
-#include <gossamer/alloc.h>
-#include <gossamer/path.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/path.h>
 
 #include "mesh/model/build/build.h"
 #include "mesh/model/records/security.h"

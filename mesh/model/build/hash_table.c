@@ -2,7 +2,7 @@
  * the endpoints, so all nodes send a key to the same endpoint. */
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/build/build.h"
 

@@ -5,8 +5,8 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 #include <gossamer/stats.h>
 
 #include "mesh/model/records/http_route.h"

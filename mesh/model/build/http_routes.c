@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/records/http_route.h"
 

@@ -1,8 +1,8 @@
 /* model.c - the life of a struct model, model_flush(), and access to its objects. */
 #include <gossamer/model.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/model/build/build.h"
 

@@ -1,7 +1,7 @@
 /* rates.c - from RateLimits to the limits of a virtual host. */
 #include "mesh/model/build/build.h"
 
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #define PERIOD_MS 1000
 

@@ -6,7 +6,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/records/host.h"
 

@@ -6,9 +6,9 @@
 
 #include <stdlib.h>
 
-#include <gossamer/map.h>
-#include <gossamer/regex.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/regex.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/kinds.h"

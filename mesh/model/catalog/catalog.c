@@ -2,7 +2,7 @@
  * are in alphabetical order. */
 #include "mesh/model/catalog/catalog.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
 void

@@ -2,9 +2,9 @@
  * files of this folder also implement the functions of model.h that change this state. */
 #pragma once
 
-#include <gossamer/buf.h>
-#include <gossamer/list.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/model/records/endpoints.h"
 #include "mesh/model/catalog/capacity.h"

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/log.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/host.h"

@@ -3,7 +3,7 @@
  * once: those of a former run are withdrawn if their service is no longer configured. */
 #include "mesh/model/catalog/catalog.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
 #include "mesh/model/records/codec.h"

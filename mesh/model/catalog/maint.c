@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/catalog/catalog.h"
 

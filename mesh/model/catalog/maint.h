@@ -2,7 +2,7 @@
  * call maint_find_effect(). */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/model.h>
 
 struct catalog;

@@ -16,9 +16,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/host.h"

@@ -7,9 +7,9 @@
  * For instances of this node, health checks always decide. */
 #include "mesh/model/catalog/catalog.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 
 #include "mesh/model/records/codec.h"
 

@@ -5,7 +5,7 @@
  *      lost            lost                                    any ──▶ UP: as the node reports */
 #include "mesh/model/catalog/catalog.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
 struct catalog_owner *

@@ -1,7 +1,7 @@
 /* versions.c - one version of a policy object: decodes, validates and measures its record. */
 #include "mesh/model/catalog/catalog.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/records/http_route.h"
 

@@ -1,7 +1,7 @@
 /* change.c - checks a transaction by comparing all objects before and after it. */
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/codes.h"

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "mesh/model/build/build.h"
 #include "mesh/model/operator/analyze.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #define CHANGE_BYTES_MAX 256 /* longer texts are cut off */
 

@@ -1,7 +1,7 @@
 /* explain_rule.h - describes what a rule changes, as lists of sentences. */
 #pragma once
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/model.h>
 
 /* Both write the key "changes", unless there are none. */

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/codes.h"

@@ -1,5 +1,5 @@
 /* check_entry.c - checks of a ServiceEntry beyond the types and limits of fields.def. */
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/limits.h>
 
 #include "mesh/model/records/checks.h"

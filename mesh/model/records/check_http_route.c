@@ -1,6 +1,6 @@
 /* check_http_route.c - checks of an HTTPRoute: first what its CRD refuses, then what the mesh
  * cannot do. The latter does not concern routes that are only for gateways. */
-#include <gossamer/regex.h>
+#include <gossamer/base/regex.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"

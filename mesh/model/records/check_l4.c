@@ -1,6 +1,6 @@
 /* check_l4.c - checks of the tcp and tls routes of a VirtualService. They are not supported and
  * have no struct yet. But they are accepted for gateways, so what Istio refuses is refused here. */
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"

@@ -1,6 +1,6 @@
 /* check_maintenance.c - checks of Note and Maintenance beyond the types and limits of
  * fields.def. */
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"

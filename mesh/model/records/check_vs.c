@@ -2,7 +2,7 @@
  * check_*.c it runs on manifests and on records, so objects from other nodes obey the same
  * rules. */
 #include <gossamer/limits.h>
-#include <gossamer/regex.h>
+#include <gossamer/base/regex.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"

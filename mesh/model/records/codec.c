@@ -8,9 +8,9 @@
 #include <msgpack.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
-#include <gossamer/pack.h>
+#include <gossamer/base/pack.h>
 #include <gossamer/policy.h>
 
 #include "mesh/model/records/codes.h"

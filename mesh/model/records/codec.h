@@ -1,9 +1,9 @@
 /* codec.h - encoding of record values that are not manifests; for those see policy.h. */
 #pragma once
 
-#include <gossamer/arena.h>
-#include <gossamer/buf.h>
-#include <gossamer/version.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/version.h>
 
 struct codec_active {
     struct gs_slice key, value;

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/label.h>
+#include <gossamer/base/label.h>
 
 #define PROTOCOL_MAX 16 /* later versions may know more protocols */
 

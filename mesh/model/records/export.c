@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #include "mesh/model/records/kinds.h"
 

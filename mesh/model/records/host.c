@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 
 #define HOST_MAX 255
 #define LABEL_MAX 63

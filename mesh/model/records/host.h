@@ -1,7 +1,7 @@
 /* host.h - the hosts of VirtualServices, DestinationRules and requests. */
 #pragma once
 
-#include <gossamer/label.h>
+#include <gossamer/base/label.h>
 
 #define HOST_TEXT 336 /* a host of 255, a namespace of 63, dots, NUL */
 

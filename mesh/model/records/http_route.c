@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 /* For a parent without a group, the CRD fills in its own, which has no Service. Users mean the core
  * group. */

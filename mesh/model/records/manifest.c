@@ -11,8 +11,8 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 
 #include "mesh/model/records/checks.h"

@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <math.h>
 
-#include <gossamer/scalar.h>
+#include <gossamer/base/scalar.h>
 
 #include "mesh/model/records/codes.h"
 

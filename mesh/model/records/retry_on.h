@@ -2,7 +2,7 @@
  * x-envoy-retry-grpc-on, and status codes. */
 #pragma once
 
-#include <gossamer/err.h>
+#include <gossamer/base/err.h>
 #include <gossamer/snapshot.h>
 
 /* If `retries` does not have it (Istio's default). */

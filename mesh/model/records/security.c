@@ -1,7 +1,7 @@
 /* security.c - see security.h. Also the checks of both kinds. */
 #include "mesh/model/records/security.h"
 
-#include <gossamer/label.h>
+#include <gossamer/base/label.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"

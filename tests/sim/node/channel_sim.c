@@ -1,12 +1,12 @@
 /* channel_sim.c - channel.h on a simulated connection. All processes share one table of
  * descriptors, so a message carries just the number. */
-#include <gossamer/channel.h>
+#include <gossamer/base/channel.h>
 
 #include <errno.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
-#include <gossamer/vec.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/vec.h>
 
 #include "tests/sim/node/process.h"
 #include "tests/sim/path/end.h"

@@ -5,12 +5,12 @@
 #include <arpa/inet.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
-#include <gossamer/clock.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/limits.h>
-#include <gossamer/listener.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/stream.h>
 
 #include "tests/sim/path/listener_sim.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <gossamer/gossip.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct frames;
 

@@ -7,9 +7,9 @@
  * As in gossip_uv.c, done() of a call follows the events that came before it. */
 #include "tests/sim/node/gossip_sim.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/clock.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/listener.h>
 
 #include "gossip/loop/event_copy.h"
 #include "tests/sim/node/frames_sim.h"

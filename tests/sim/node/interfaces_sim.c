@@ -1,5 +1,5 @@
 /* interfaces_sim.c - a simulated machine has one address, and no netlink. */
-#include <gossamer/interfaces.h>
+#include <gossamer/base/interfaces.h>
 
 #include "tests/sim/path/machine.h"
 

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
 
 #include "gossip/core.h"

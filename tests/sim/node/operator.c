@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/stream.h>
 
 #include "tests/sim/node/process.h"
 #include "tests/sim/path/listener_sim.h"

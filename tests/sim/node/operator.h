@@ -1,7 +1,7 @@
 /* operator.h - requests to the admin API of a node, such as `gossamer apply -f`. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "tests/sim/path/mesh.h"
 

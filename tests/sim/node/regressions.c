@@ -2,7 +2,7 @@
  * sim_node_bites.c proves. */
 #include <stdio.h>
 
-#include <gossamer/listener.h>
+#include <gossamer/base/listener.h>
 
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"

@@ -1,7 +1,7 @@
 /* trust.c - key rotation, bans, certificates that expire, and changes of identity.mode. */
 #include <signal.h>
 
-#include <gossamer/clock.h>
+#include <gossamer/base/clock.h>
 
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"

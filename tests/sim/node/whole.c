@@ -4,8 +4,8 @@
 #include <signal.h>
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"

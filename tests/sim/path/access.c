@@ -1,7 +1,7 @@
 /* access.c - the access log, and what is kept about failed requests. */
 #include <string.h>
 
-#include <gossamer/json_out.h>
+#include <gossamer/base/json_out.h>
 
 #include "tests/sim/path/scenarios.h"
 

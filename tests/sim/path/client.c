@@ -1,8 +1,8 @@
 /* client.c - sends one request on its own connection, from the machine of the node. */
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/stream.h>
 
 #include "tests/sim/path/mesh.h"
 #include "tests/sim/path/message.h"

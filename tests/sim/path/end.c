@@ -8,7 +8,7 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define LOOPBACK_NS 15000
 #define SYN_AGAIN_NS UINT64_C(1000000000)

@@ -1,8 +1,8 @@
 /* file_sim.c - file.h in memory, one disk per machine. There are only paths, no directories. */
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/file.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
 
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/machine.h"

@@ -6,8 +6,8 @@
  * Deeds are rows of `kinds`, at the end of this file. */
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/stream.h>
 
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/mesh.h"

@@ -1,7 +1,7 @@
 /* line.c - a client connection on which a scenario sends arbitrary bytes. */
 #include "tests/sim/path/mesh.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 static size_t
 on_room(void *sink)

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/map.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/map.h>
 #include <gossamer/limits.h>
 
 #include "tests/sim/path/end.h"

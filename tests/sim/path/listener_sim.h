@@ -2,7 +2,7 @@
  * that belong to no stream yet. */
 #pragma once
 
-#include <gossamer/listener.h>
+#include <gossamer/base/listener.h>
 
 struct tcp_end;
 

@@ -2,7 +2,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include <gossamer/log.h>
+#include <gossamer/base/log.h>
 
 #include "tests/sim/path/machine.h"
 

@@ -6,9 +6,9 @@
  *
  * As in loop_uv.c, input is handled before timers, so that input that arrived in time does not
  * cause a timeout. */
-#include <gossamer/alloc.h>
-#include <gossamer/check.h>
-#include <gossamer/work.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/work.h>
 
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/machine.h"

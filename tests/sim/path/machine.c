@@ -3,8 +3,8 @@
 
 #include <string.h>
 
-#include <gossamer/clock.h>
-#include <gossamer/rng.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/rng.h>
 
 #include "tests/sim/path/end.h"
 

@@ -12,8 +12,8 @@
  * gs_clock_ns() has no argument to select another one. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/loop.h>
 
 #include "tests/sim/queue.h"
 #include "tests/sim/trace.h"

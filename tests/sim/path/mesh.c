@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #include "tests/sim/path/end.h"
 

@@ -1,7 +1,7 @@
 /* message.c - reads one message: lines byte by byte, bodies in larger pieces. */
 #include "tests/sim/path/message.h"
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 #include <stdlib.h>
 
 void

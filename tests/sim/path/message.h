@@ -2,7 +2,7 @@
  * the product's parser, which is under test. */
 #pragma once
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 #define MESSAGE_HEAD_MAX 8192
 

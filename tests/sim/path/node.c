@@ -1,8 +1,8 @@
 /* node.c - a node: one process with a proxy on one loop (--threads 1), and its snapshots. */
 #include <stdio.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/listener.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
 
 #include "tests/sim/path/mesh.h"
 

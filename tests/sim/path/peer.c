@@ -4,8 +4,8 @@
 
 #include <stdlib.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 
 #include "tests/sim/path/listener_sim.h"
 

@@ -3,8 +3,8 @@
  * server. "moving.test" stands for machines.moving_name. */
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/resolve.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/resolve.h>
 
 #include "tests/sim/path/machine.h"
 

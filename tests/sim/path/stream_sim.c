@@ -6,8 +6,8 @@
  *   ended     EOF once. A failed read or write is reported as RESET, from the loop */
 #include "tests/sim/path/stream_sim.h"
 
-#include <gossamer/alloc.h>
-#include <gossamer/blocked.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/blocked.h>
 #include <gossamer/limits.h>
 
 #include "tests/sim/path/listener_sim.h"

@@ -1,7 +1,7 @@
 /* stream_sim.h - additional functions for scenarios. */
 #pragma once
 
-#include <gossamer/stream.h>
+#include <gossamer/base/stream.h>
 
 void stream_sim_window(struct stream *s, size_t bytes); /* size of the receive buffer */
 /* The process was killed: close its connections, and report a reset to its streams. */

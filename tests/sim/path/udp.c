@@ -1,7 +1,7 @@
 /* udp.c - sockets with a receive buffer, which may overflow while a process hangs. */
 #include "tests/sim/path/udp.h"
 
-#include <gossamer/alloc.h>
+#include <gossamer/base/alloc.h>
 
 #define UNREAD_MAX 1000
 

@@ -24,9 +24,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <gossamer/alloc.h>
-#include <gossamer/buf.h>
-#include <gossamer/stream.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/stream.h>
 
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/message.h"

@@ -1,7 +1,7 @@
 /* wire.h - byte-exact dialogues between a client and an instance through a node; see wire.c. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 #include "tests/sim/path/mesh.h"
 

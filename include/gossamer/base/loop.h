@@ -2,10 +2,10 @@
  * deferred frees. One per thread, or one for all with --threads 1. */
 #pragma once
 
-#include <gossamer/blocks.h>
-#include <gossamer/list.h>
-#include <gossamer/rng.h>
-#include <gossamer/timers.h>
+#include <gossamer/base/blocks.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/rng.h>
+#include <gossamer/base/timers.h>
 
 /* A call that the loop makes later, once. Posting it again changes nothing. */
 struct gs_defer {

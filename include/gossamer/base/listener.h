@@ -2,8 +2,8 @@
  * closes one connection, then pauses, so that a full backlog does not cause a busy loop. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/loop.h>
 
 struct gs_listener;
 

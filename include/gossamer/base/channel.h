@@ -2,9 +2,9 @@
  * Messages arrive in order. Events come only from the loop. */
 #pragma once
 
-#include <gossamer/err.h>
-#include <gossamer/loop.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/base/slice.h>
 
 #define CHANNEL_BYTES_MAX (64u << 20) /* of one message, and of all that wait to be sent */
 

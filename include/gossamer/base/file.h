@@ -1,7 +1,7 @@
 /* file.h - reads and replaces small files. All functions block on disk I/O; any thread. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 enum gs_file {
     GS_FILE_ANY,     /* may also be a pipe, and block until it has data */

@@ -3,7 +3,7 @@
  * collide. */
 #pragma once
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 struct gs_map_cell {
     struct gs_slice key; /* ptr NULL: empty or deleted */

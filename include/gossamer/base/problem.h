@@ -2,9 +2,9 @@
  * together, each with its location and a hint. */
 #pragma once
 
-#include <gossamer/arena.h>
-#include <gossamer/check.h>
-#include <gossamer/err.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
 
 struct gs_buf;
 

@@ -4,9 +4,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
 
 #define GS_ID_BYTES 16
 #define GS_ID_TEXT (2 * GS_ID_BYTES + 1)

@@ -1,9 +1,9 @@
 /* label.h - names and labels, as Kubernetes defines them. */
 #pragma once
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
 
 /* RFC 1123 label: 1 to 63 lower-case letters, digits and '-'; begins and ends with one of the first
  * two. */

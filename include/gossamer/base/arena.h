@@ -4,8 +4,8 @@
 
 #include <stdarg.h>
 
-#include <gossamer/check.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/slice.h>
 
 struct gs_arena_chunk;
 

@@ -1,8 +1,8 @@
 /* interfaces.h - the addresses and routes of this machine, and changes of them. */
 #pragma once
 
-#include <gossamer/addr.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/loop.h>
 
 struct gs_interface { /* one address of an interface that is up */
     char name[16];

@@ -2,7 +2,7 @@
  * pool. */
 #pragma once
 
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 struct gs_signal;
 struct gs_signal *gs_signal_watch(struct gs_loop *l, int signum,

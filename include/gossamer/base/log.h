@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 enum gs_log_level { GS_LOG_ERROR, GS_LOG_WARN, GS_LOG_INFO, GS_LOG_DEBUG };
 enum gs_log_format { GS_LOG_TEXT, GS_LOG_JSON };

@@ -1,7 +1,7 @@
 /* path.h - the normal form of a request's path, for authorization (RFC 3986 5.2.4 and 6.2.2). */
 #pragma once
 
-#include <gossamer/slice.h>
+#include <gossamer/base/slice.h>
 
 /* Servers disagree about some paths. Each bit selects the less common reading. Whether a bit
  * matters for a path depends only on the lower bits. */

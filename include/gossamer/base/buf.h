@@ -3,9 +3,9 @@
 
 #include <stdarg.h>
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
 
 struct gs_buf {
     char *ptr;

@@ -5,9 +5,9 @@
 #include <stdint.h>
 #include <sys/socket.h>
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
 
 #define GS_ADDR_TEXT 64        /* enough for any "address:port" and the NUL */
 #define GS_UID_NONE UINT32_MAX /* the owner of a socket is not known */

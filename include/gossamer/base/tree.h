@@ -3,9 +3,9 @@
  * (mesh/config/yaml.c), and owned by the arena that it was parsed into. */
 #pragma once
 
-#include <gossamer/arena.h>
-#include <gossamer/problem.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/problem.h>
+#include <gossamer/base/slice.h>
 
 enum tree_kind { TREE_SCALAR, TREE_MAP, TREE_SEQ };
 

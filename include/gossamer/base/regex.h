@@ -3,10 +3,10 @@
  * expression or value can block a worker. */
 #pragma once
 
-#include <gossamer/arena.h>
-#include <gossamer/check.h>
-#include <gossamer/err.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
 
 struct gs_regex;
 

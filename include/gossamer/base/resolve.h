@@ -1,9 +1,9 @@
 /* resolve.h - finds the addresses of a host name without blocking the loop. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/limits.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/loop.h>
 
 enum gs_resolved { GS_RESOLVED, GS_RESOLVE_UNKNOWN, GS_RESOLVE_FAILED };
 

@@ -3,7 +3,7 @@
  * functions instead of its own. */
 #pragma once
 
-#include <gossamer/buf.h>
+#include <gossamer/base/buf.h>
 
 struct json_out {
     struct gs_buf *out;

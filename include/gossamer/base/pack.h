@@ -2,9 +2,9 @@
  * disks before msgpack-c: six malicious bytes can make its unpacker request 1.6 GB. */
 #pragma once
 
-#include <gossamer/check.h>
-#include <gossamer/err.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
 
 /* Canonical means that equal content has equal bytes and so the same hash: shortest encodings, map
  * keys are ascending unsigned integers, no floats, no extension types, no trailing bytes.

@@ -5,8 +5,8 @@
 #include <stddef.h>
 #include <sys/uio.h>
 
-#include <gossamer/check.h>
-#include <gossamer/slice.h>
+#include <gossamer/base/check.h>
+#include <gossamer/base/slice.h>
 
 struct gs_block {
     struct gs_block *next;

@@ -4,7 +4,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 struct gs_list {
     struct gs_list *next, *prev;

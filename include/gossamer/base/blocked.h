@@ -3,7 +3,7 @@
  * datagrams are sent. Any thread. */
 #pragma once
 
-#include <gossamer/addr.h>
+#include <gossamer/base/addr.h>
 #include <gossamer/limits.h>
 
 /* Replaces the list. Open TCP connections to these addresses are shut down.

@@ -2,7 +2,7 @@
  * them. */
 #pragma once
 
-#include <gossamer/tree.h>
+#include <gossamer/base/tree.h>
 
 enum scalar_type { SCALAR_NULL, SCALAR_BOOL, SCALAR_INT, SCALAR_FLOAT, SCALAR_TEXT };
 

@@ -12,8 +12,8 @@
 
 #include <sys/uio.h>
 
-#include <gossamer/addr.h>
-#include <gossamer/loop.h>
+#include <gossamer/base/addr.h>
+#include <gossamer/base/loop.h>
 
 struct stream;
 

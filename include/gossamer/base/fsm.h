@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 struct gs_fsm_def {
     const char *name;

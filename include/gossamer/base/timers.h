@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 #include <gossamer/limits.h>
-#include <gossamer/list.h>
+#include <gossamer/base/list.h>
 
 struct gs_timer;
 typedef void (*gs_timer_cb)(struct gs_timer *t);

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include <gossamer/check.h>
+#include <gossamer/base/check.h>
 
 struct gs_ring;
 
