@@ -24,8 +24,8 @@ LAYERS = {
     'proxy': ('base', 'proxy'),
     'records': ('base', 'records'),
     'catalog': ('base', 'records', 'catalog'),
-    'build': ('base', 'records', 'catalog', 'build'),
-    'operator': ('base', 'records', 'catalog', 'build', 'operator'),
+    'compile': ('base', 'records', 'catalog', 'compile'),
+    'operator': ('base', 'records', 'catalog', 'compile', 'operator'),
     'config': ('base', 'config'),
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
@@ -47,7 +47,7 @@ FOLDERS = (  # first match wins
     ('mesh/base/', 'base'),
     ('mesh/model/records/', 'records'),
     ('mesh/model/catalog/', 'catalog'),
-    ('mesh/model/build/', 'build'),
+    ('mesh/model/compile/', 'compile'),
     ('mesh/model/operator/', 'operator'),
     ('mesh/config/', 'config'),
     *(('mesh/%s/' % name, name) for name in MESH_LAYERS),

@@ -1,7 +1,7 @@
 # From records and configuration to snapshots: each folder uses only those before it.
 subdir('records')
 subdir('catalog')
-subdir('build')
+subdir('compile')
 subdir('operator')
 
 # Without the operating system: for the simulator.

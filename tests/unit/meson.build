@@ -4,7 +4,7 @@ foreach name, layer : {
     'base': base_lib,
     'config': config_lib,
     'gossip': gossip_lib,
-    'model_build': model_build_lib,
+    'model_compile': model_compile_lib,
     'model_catalog': model_catalog_lib,
     'model_operator': model_operator_lib,
     'model_records': model_records_lib,

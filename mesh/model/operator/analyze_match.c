@@ -2,7 +2,7 @@
  * requests. Only certain cases are reported: regular expressions are not compared. */
 #include "mesh/model/operator/analyze.h"
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/records/codes.h"
 
 static bool

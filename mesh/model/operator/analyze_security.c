@@ -1,6 +1,6 @@
 /* analyze_security.c - AuthorizationPolicies and PeerAuthentications that protect less than they
  * seem to. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/security.h"

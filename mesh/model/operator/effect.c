@@ -6,7 +6,7 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/host.h"
 

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/operator/effect.h"
 
 static bool

@@ -17,8 +17,8 @@ model_operator_lib = static_library('model_operator', files(
 ),
     implicit_include_directories: false,
     include_directories: inc,
-    dependencies: model_build_dep)
+    dependencies: model_compile_dep)
 
 model_operator_dep = declare_dependency(
     link_with: model_operator_lib,
-    dependencies: model_build_dep)
+    dependencies: model_compile_dep)

@@ -2,7 +2,7 @@
  * functions only read the catalog and the active objects.
  *
  * A service can be named "NAME.NS" and, if NAME contains a dot, "NAME" alone. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
 /* outside.c - the parts of a blob for services outside the mesh, and for TLS to endpoints. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/records/retry_on.h"
 
 #define FAILOVER_ON "5xx,429,reset,connect-failure"

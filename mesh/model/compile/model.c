@@ -4,7 +4,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 struct model *
 model_new(const struct model_options *o)

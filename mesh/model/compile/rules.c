@@ -1,5 +1,5 @@
 /* rules.c - from the rules of a VirtualService to those of a snapshot. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include "mesh/model/records/retry_on.h"
 

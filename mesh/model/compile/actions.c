@@ -1,5 +1,5 @@
 /* actions.c - what a rule does besides choosing a destination. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <inttypes.h>
 

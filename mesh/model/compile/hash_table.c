@@ -4,7 +4,7 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #define NORMAL_WEIGHT 100
 #define FREE UINT16_MAX

@@ -1,7 +1,7 @@
 /* hosts.c - virtual hosts: the hosts and ports that have rules. There is one for each service that
  * a route or a RateLimit applies to, and one on port 80 for each other host of a VirtualService. As
  * for services, a blob is rebuilt if the hash of its input changed. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
 # Builds snapshots. Uses catalog and records.
-model_build_lib = static_library('model_build', files(
+model_compile_lib = static_library('model_compile', files(
     'actions.c',
     'balancing.c',
     'build.c',
@@ -19,6 +19,6 @@ model_build_lib = static_library('model_build', files(
     include_directories: inc,
     dependencies: model_catalog_dep)
 
-model_build_dep = declare_dependency(
-    link_with: model_build_lib,
+model_compile_dep = declare_dependency(
+    link_with: model_compile_lib,
     dependencies: model_catalog_dep)

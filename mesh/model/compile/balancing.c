@@ -5,7 +5,7 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #define RING_SIZE 1024 /* these three are Istio's defaults */
 #define MAGLEV_SIZE 65537

@@ -4,7 +4,7 @@
  *
  * The input consists of the hashes of records, not of their fields, so no field can be
  * forgotten. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
  *     3  svc  svc.mesh                           of this node's namespace
  *     4  svc.mesh                                of another namespace, if only one has the name
  *     5  virtual hosts without a service, and addresses of ServiceEntries */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* rates.c - from RateLimits to the limits of a virtual host. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <gossamer/base/scalar.h>
 

@@ -1,5 +1,5 @@
 /* http_filters.c - from the filters of an HTTPRoute to the actions of a rule. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #define REDIRECT_STATUS 302
 #define CORS_MAX_AGE_S 5

@@ -5,7 +5,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/path.h>
 
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/records/security.h"
 
 #define NAMES_SHOWN 3

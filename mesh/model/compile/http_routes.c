@@ -1,7 +1,7 @@
 /* http_routes.c - from HTTPRoutes to the rules of a snapshot. The routes of one namespace for a
  * service are merged. Each match becomes a rule of its own, and the most specific ones come first.
  * So the data path can take the first match, as for a VirtualService. */
-#include "mesh/model/build/build.h"
+#include "mesh/model/compile/build.h"
 
 #include <stdlib.h>
 
