@@ -29,7 +29,7 @@ LAYERS = {
     'config': ('base', 'config'),
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
-# What is not named here (mesh/*.c, cli/, demo/) starts or uses them.
+# What is not named here (main.c, cli/, demo/) starts or uses them.
 MESH_LAYERS = ('host', 'telemetry', 'peers', 'identity', 'node', 'api')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 # Single headers a layer may include although their layer is not on its list: the proxy sees the
@@ -50,6 +50,8 @@ FOLDERS = (  # first match wins
     ('mesh/model/compile/', 'compile'),
     ('mesh/model/operator/', 'operator'),
     ('mesh/config/', 'config'),
+    ('mesh/node/node.c', 'mesh'),  # these start and stop everything else
+    ('mesh/node/node_', 'mesh'),
     *(('mesh/%s/' % name, name) for name in MESH_LAYERS),
     ('gossip/', 'gossip'),
     ('proxy/', 'proxy'),
@@ -71,7 +73,7 @@ INTERFACES = {
     'policy.h': 'records',
 }
 # The one file that holds both objects.
-BOTH_SIDES = ('mesh/node.c',)
+BOTH_SIDES = ('mesh/node/node.c',)
 
 # Library, its headers, its homes. libuv's types may also stand in the private headers *_uv.h.
 LIBRARIES = (
@@ -143,7 +145,7 @@ SOURCE_SUFFIXES = ('.c', '.h', '.def', '.py', '.sh')
 
 RULES = {
     'layer': 'a layer includes only what lies below it',
-    'both-sides': 'only mesh/node.c knows gossip and proxy at once',
+    'both-sides': 'only mesh/node/node.c knows gossip and proxy at once',
     'home': 'a library is used in its home files only',
     'library': 'no library without a home',
     'banned': 'functions with a better replacement',
@@ -363,7 +365,7 @@ def check_both_sides(tree, f):
                 sides.add('proxy')
         if len(sides) == 2:
             yield Finding(f.path, line, 'both-sides', '%s brings the second of gossip and proxy '
-                          'in here; let mesh/node.c join them' % include)
+                          'in here; let mesh/node/node.c join them' % include)
             return
 
 
@@ -567,8 +569,9 @@ GOOD = {
         '    char *at = strtok_r(p->text, " ", &p->rest);\n'
         '    if (p->ops->free && at) {\n        p->ops->free(p);\n        p->ops.free(p);\n    }\n'
         '    return p > 0 ? pool_free(p) : NULL;\n}\n',
-    'mesh/README.md': 'node.c then main.c\n',
-    'mesh/node.c': '#include <gossamer/gossip.h>\n#include <gossamer/proxy.h>\n',
+    'mesh/README.md': 'main.c\n',
+    'mesh/node/README.md': 'node.c\n',
+    'mesh/node/node.c': '#include <gossamer/gossip.h>\n#include <gossamer/proxy.h>\n',
     'mesh/main.c': '#include <gossamer/proxy.h>\n#include <gossamer/h1.h>\n',
     'mesh/members.h': '#pragma once\n#include <gossamer/gossip.h>\n',
     'mesh/base/README.md': '`alloc.c`, `slice.c`, `loop_uv.c`\n',

@@ -5,7 +5,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 #include "mesh/api/metrics.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"

@@ -12,7 +12,7 @@
 #include <gossamer/stats.h>
 #include <gossamer/base/vec.h>
 
-#include "mesh/api/check_lines.h"
+#include "mesh/api/check/check_lines.h"
 #include "mesh/api/edit.h"
 #include "mesh/api/gather.h"
 #include "mesh/api/metrics.h"

@@ -15,7 +15,7 @@
 #include <gossamer/proxy.h>
 #include <gossamer/trust.h>
 
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"

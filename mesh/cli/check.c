@@ -11,7 +11,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check_lines.h"
+#include "mesh/api/check/check_lines.h"
 #include "mesh/api/server.h"
 #include "mesh/cli/ask.h"
 #include "mesh/cli/check_machine.h"

@@ -1,7 +1,7 @@
 /* check_machine.h - `gossamer check --pre`: can a node with this configuration start here? */
 #pragma once
 
-#include "mesh/api/check_lines.h"
+#include "mesh/api/check/check_lines.h"
 
 struct config;
 struct tree;

@@ -18,7 +18,7 @@
 #include "mesh/host/dir.h"
 #include "mesh/host/listeners.h"
 #include "mesh/host/notify.h"
-#include "mesh/node_run.h"
+#include "mesh/node/node_run.h"
 
 #define WORKERS_AUTO_MAX 4 /* only busy nodes need more: proxy.workers */
 

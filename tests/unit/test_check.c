@@ -4,7 +4,7 @@
 
 #include <gossamer/base/clock.h>
 
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 #include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
 #include "mesh/peers/core_view.h"

@@ -12,7 +12,7 @@
 #include "mesh/config/config.h"
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"
-#include "mesh/node_run.h"
+#include "mesh/node/node_run.h"
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
 #include "tests/sim/node/gossip_sim.h"

@@ -1,6 +1,6 @@
 /* check_mesh.c - problems between the nodes: keys, clocks, and policy that differs. The command
  * line reports the members itself, from /api/v1/members. */
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* check_routes.c - finds shares of the requests to a service that have no healthy endpoint, for
  * `check` and `explain`. */
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 
 #include <stdio.h>
 

@@ -43,7 +43,7 @@
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/reload.h"
-#include "mesh/node_run.h"
+#include "mesh/node/node_run.h"
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
 #include "mesh/host/notify.h"

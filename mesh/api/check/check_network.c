@@ -2,7 +2,7 @@
  *
  *     GET /api/v1/ports?node=ID   for that node: {"inbound", "gossip_tcp", "gossip_udp"}, each
  *                                 "open", "refused", "timed out" or "not tested" */
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>

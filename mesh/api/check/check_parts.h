@@ -4,7 +4,7 @@
 
 #include <gossamer/base/slice.h>
 
-#include "mesh/api/check_lines.h"
+#include "mesh/api/check/check_lines.h"
 
 struct core_view;
 struct gs_id;

@@ -1,5 +1,5 @@
 /* check_lines.c - see check_lines.h. */
-#include "mesh/api/check_lines.h"
+#include "mesh/api/check/check_lines.h"
 
 #include <stdarg.h>
 #include <stdio.h>

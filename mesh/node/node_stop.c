@@ -32,7 +32,7 @@
 #include "mesh/node/running.h"
 #include "mesh/host/notify.h"
 #include "mesh/node/services.h"
-#include "mesh/node_run.h"
+#include "mesh/node/node_run.h"
 #include "mesh/takeover/takeover.h"
 
 #define NOTICE_POLL_MS 20

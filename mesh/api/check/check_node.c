@@ -1,6 +1,6 @@
 /* check_node.c - problems of the node itself: its process, its disk, its services, and who can
  * reach it. */
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -8,7 +8,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"

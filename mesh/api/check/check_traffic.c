@@ -3,7 +3,7 @@
  * Each node judges the requests of its own callers, for each subset. Fewer than FAILURES_MIN in
  * a minute are ignored, so a probe does not flap. An error also needs failures in the last 10 to
  * 20 s, so it ends at most 20 s after its cause. */
-#include "mesh/api/check_parts.h"
+#include "mesh/api/check/check_parts.h"
 
 #include <inttypes.h>
 
