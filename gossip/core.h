@@ -4,20 +4,20 @@
 #include <gossamer/gossip.h>
 #include <gossamer/base/rng.h>
 
-#include "gossip/admission.h"
-#include "gossip/clone.h"
-#include "gossip/mesh_id.h"
-#include "gossip/seeds.h"
-#include "gossip/self.h"
-#include "gossip/session.h"
-#include "gossip/member.h"
-#include "gossip/outbox.h"
-#include "gossip/probe.h"
-#include "gossip/records.h"
-#include "gossip/revocation.h"
-#include "gossip/rumor.h"
-#include "gossip/readiness.h"
-#include "gossip/sync.h"
+#include "gossip/members/admission.h"
+#include "gossip/members/clone.h"
+#include "gossip/sync/mesh_id.h"
+#include "gossip/sync/seeds.h"
+#include "gossip/members/self.h"
+#include "gossip/wire/session.h"
+#include "gossip/members/member.h"
+#include "gossip/wire/outbox.h"
+#include "gossip/members/probe.h"
+#include "gossip/records/records.h"
+#include "gossip/members/revocation.h"
+#include "gossip/sync/rumor.h"
+#include "gossip/sync/readiness.h"
+#include "gossip/sync/sync.h"
 
 struct gossip {
     struct gs_id self;

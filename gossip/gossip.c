@@ -13,7 +13,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "gossip/core.h"
-#include "gossip/pull.h"
+#include "gossip/sync/pull.h"
 
 const char *
 gossip_refusal_name(enum gossip_refusal r)

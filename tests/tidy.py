@@ -62,6 +62,7 @@ FOLDERS = (  # first match wins
 INTERFACES = {
     'gossip.h': 'gossip',
     'gossip_loop.h': 'gossip',
+    'crypto.h': 'gossip',
     'proxy.h': 'proxy',
     'h1.h': 'proxy',
     'h2.h': 'proxy',
@@ -78,10 +79,10 @@ BOTH_SIDES = ('mesh/node/node.c',)
 # Library, its headers, its homes. libuv's types may also stand in the private headers *_uv.h.
 LIBRARIES = (
     ('libuv', r'uv\.h|uv/.*', ('*_uv.c', '*_uv.h')),
-    ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*', 'gossip/crypto.c')),
+    ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*', 'gossip/wire/crypto.c')),
     ('llhttp', r'llhttp\.h|llhttp/.*', ('proxy/http/h1.c',)),
     ('nghttp2', r'nghttp2/.*', ('proxy/http/h2.c', 'proxy/mux/mux.c', 'mesh/identity/spiffe.c')),
-    ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire.c', 'mesh/model/records/codec.c')),
+    ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire/wire.c', 'mesh/model/records/codec.c')),
     ('libyaml', r'yaml\.h', ('mesh/config/yaml.c',)),
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),
     ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
@@ -548,7 +549,9 @@ GOOD = {
     'include/gossamer/reasons.def': 'REASON(NONE)\n',
     'gossip/README.md': 'gossip.c, then wire.c, then gossip_uv.c\n',
     'gossip/gossip.c': '#include <gossamer/gossip.h>\n\n#include <stdint.h>\n\n#include "wire.h"\n',
-    'gossip/wire.c': '#include "gossip/wire.h"\n\n#include <msgpack.h>\n',
+    'gossip/wire.c': '#include "gossip/wire.h"\n',
+    'gossip/wire/README.md': 'wire.c\n',
+    'gossip/wire/wire.c': '#include <msgpack.h>\n',
     'gossip/wire.h': '#pragma once\n#include "mesh/base/loop_uv.h"\n',
     'gossip/gossip_uv.c': '#include <uv.h>\n',
     'proxy/README.md': 'proxy.c pool.c\n',

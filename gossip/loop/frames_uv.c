@@ -25,7 +25,7 @@
 #include <gossamer/base/list.h>
 #include <gossamer/base/listener.h>
 
-#include "gossip/session.h"
+#include "gossip/wire/session.h"
 #include "gossip/loop/gossip_uv.h"
 
 enum {

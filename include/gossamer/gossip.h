@@ -44,7 +44,8 @@ struct gossip_record {
     uint32_t transaction_count; /* number of members; 0 when written on its own */
     struct gs_digest replaced;  /* hash of the version that it replaced; zero for none */
     struct gs_digest hash;      /* of `bytes` */
-    struct gs_slice bytes; /* canonical encoding, exactly as its writer made it (gossip/wire.def) */
+    struct gs_slice
+        bytes; /* canonical encoding, exactly as its writer made it (gossip/wire/wire.def) */
     struct version *source; /* owns the memory; see gossip_record_keep() */
 };
 

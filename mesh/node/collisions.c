@@ -1,4 +1,4 @@
-/* collisions.c - acts on what gossip/clone.c and gossip/mesh_id.c detect. */
+/* collisions.c - acts on what gossip/members/clone.c and gossip/sync/mesh_id.c detect. */
 #include "mesh/node/collisions.h"
 
 #include <inttypes.h>

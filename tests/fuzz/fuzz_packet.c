@@ -5,8 +5,8 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "gossip/envelope.h"
-#include "gossip/wire.h"
+#include "gossip/wire/envelope.h"
+#include "gossip/wire/wire.h"
 
 static struct gs_slice records[WIRE_PACKET_RECORDS_MAX];
 

@@ -2,7 +2,7 @@
  * something whose known fields can be written and read back as the same. */
 #include "tests/fuzz/fuzz.h"
 
-#include "gossip/wire.h"
+#include "gossip/wire/wire.h"
 
 static struct gossip_member members[APPLY_OBJECTS_MAX];
 

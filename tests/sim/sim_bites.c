@@ -6,7 +6,7 @@
 #include "tests/sim/cases.h"
 
 #include "gossip/core.h"
-#include "gossip/digest.h"
+#include "gossip/sync/digest.h"
 
 enum mutation {
     SOUND,

@@ -17,7 +17,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/gossip_loop.h>
 
-#include "gossip/session.h"
+#include "gossip/wire/session.h"
 #include "mesh/base/os/loop_uv.h"
 
 #define FAKE_MAX 8192
@@ -245,7 +245,7 @@ gossip_find_node(const struct gossip *g, const struct gs_id *id, struct gossip_n
     return gs_id_eq(&g->node.id, id);
 }
 
-/* Reads the packet header as in gossip/session.h. */
+/* Reads the packet header as in gossip/wire/session.h. */
 uint64_t
 short_id(const struct gs_id *id)
 {

@@ -11,8 +11,8 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "gossip/session.h"
-#include "gossip/wire.h"
+#include "gossip/wire/session.h"
+#include "gossip/wire/wire.h"
 
 #define BODY_BYTES 16 /* challenge and echo */
 #define PACKET_BYTES (BODY_BYTES + PACKET_OVERHEAD)

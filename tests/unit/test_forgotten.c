@@ -8,7 +8,7 @@
 
 #include <gossamer/limits.h>
 
-#include "gossip/forgotten.h"
+#include "gossip/members/forgotten.h"
 
 #define UNTIL_MS 1000
 

@@ -1,5 +1,5 @@
 /* test_hlc.c - the hybrid logical clock. */
-#include "gossip/hlc.h"
+#include "gossip/records/hlc.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

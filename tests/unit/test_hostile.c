@@ -2,7 +2,7 @@
  * lie about itself, but it cannot crash others. */
 #include "tests/unit/cores.h"
 
-#include "gossip/transaction.h"
+#include "gossip/records/transaction.h"
 
 /* ---- without the gossip key ---- */
 

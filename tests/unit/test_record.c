@@ -6,7 +6,7 @@
 #include <gossamer/base/rng.h>
 #include <gossamer/crypto.h>
 
-#include "gossip/wire.h"
+#include "gossip/wire/wire.h"
 
 /* ---- merging ---- */
 

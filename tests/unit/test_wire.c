@@ -1,6 +1,6 @@
 /* test_wire.c - the encoding of packets and nodes, and malformed input. test_record.c tests records
  * and members. */
-#include "gossip/wire.h"
+#include "gossip/wire/wire.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 #include <gossamer/model.h>
 
-#include "gossip/record.h"
+#include "gossip/records/record.h"
 #include "mesh/host/state.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/endpoints.h"

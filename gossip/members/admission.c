@@ -1,0 +1,112 @@
+/* admission.c - limits the rate of new members. Start reading at admission_add().
+ *
+ * Each source address has an account of ADMIT_BURST members. A member that responds to this node
+ * is refunded, so real nodes can join at any rate. When an account runs low, its members are
+ * audited: they are pinged, get no rumors until they respond, and are suspected if they do not.
+ * So invented members are few, and they do not slow down probing. */
+#include "gossip/members/admission.h"
+
+#include "gossip/core.h"
+
+#define AUDIT_FROM (ADMIT_BURST / 2)
+#define AUDIT_PINGS 8
+#define AUDIT_EVERY_MS 500
+
+static uint64_t
+owed_ms(const struct admission *a, size_t account, uint64_t now_ms)
+{
+    return a->full_ms[account] > now_ms ? a->full_ms[account] - now_ms : 0;
+}
+
+/* Returns the account + 1, or 0 if it is empty. */
+static uint8_t
+charge(struct admission *a, uint64_t now_ms, const struct source *from, const struct gs_id *id)
+{
+    size_t account =
+        gs_hash(from->address.ip, sizeof(from->address.ip), a->seed) % ADMISSION_HOSTS +
+        (from->sender == short_id(id) ? ADMISSION_HOSTS : 0);
+    uint64_t owed = owed_ms(a, account, now_ms) + ADMIT_EVERY_MS;
+
+    if (owed > ADMIT_BURST * ADMIT_EVERY_MS)
+        return 0;
+    a->full_ms[account] = now_ms + owed;
+    if (owed > AUDIT_FROM * ADMIT_EVERY_MS && a->audit_ms == UINT64_MAX)
+        a->audit_ms = now_ms;
+    return (uint8_t)(account + 1);
+}
+
+/* Packets name their sender by its short id, so that must be unique. */
+static bool
+has_room(const struct gossip *g, const struct gs_id *id)
+{
+    uint64_t prefix = wire_u64((const char *)id->bytes);
+
+    return g->members.count < MEMBERS_MAX && prefix != 0 && prefix != short_id(&g->self) &&
+           !members_find_short_id(&g->members, prefix);
+}
+
+struct member *
+admission_add(struct gossip *g, uint64_t now_ms, const struct source *from, const struct gs_id *id)
+{
+    bool exempt = !from || source_is_initial(g, from);
+    uint8_t account = 0;
+    struct member *m;
+
+    if (!has_room(g, id) || (!exempt && !(account = charge(&g->admission, now_ms, from, id)))) {
+        g->n.refused++;
+        return NULL;
+    }
+    m = members_add(g, now_ms, id);
+    m->account = account;
+    return m;
+}
+
+void
+admission_evict_impostor(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    struct member *m = members_find_short_id(&g->members, short_id(id));
+
+    if (m && !m->public_key)
+        member_evict(g, now_ms, m);
+}
+
+void
+admission_proven(struct gossip *g, struct member *m)
+{
+    uint64_t *full_ms = g->admission.full_ms;
+
+    if (m->account != 0 && full_ms[m->account - 1] >= ADMIT_EVERY_MS)
+        full_ms[m->account - 1] -= ADMIT_EVERY_MS;
+    m->account = 0;
+    m->proven = true;
+    member_hot(&g->members, m)->audits = 0;
+}
+
+void
+admission_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct admission *a = &g->admission;
+
+    if (now_ms < a->audit_ms)
+        return;
+    a->audit_ms = UINT64_MAX;
+    for (size_t i = 0; i < g->members.count; i++) {
+        struct member_hot *h = &g->members.items[i];
+        struct member *m = h->cold;
+
+        if (m->account == 0 ||
+            (h->audits == 0 && owed_ms(a, m->account - 1u, now_ms) < AUDIT_FROM * ADMIT_EVERY_MS))
+            continue;
+        a->audit_ms = now_ms + AUDIT_EVERY_MS;
+        if (!member_is_live(&g->members, m)) {
+            h->audits = 0;
+        } else if (h->audits++ < AUDIT_PINGS) {
+            probe_now(g, now_ms, m);
+        } else {
+            m->account = 0;
+            member_suspect(g, now_ms, m);
+            if (h->state != GOSSIP_SUSPECT) /* it is restarting */
+                h->audits = 0;
+        }
+    }
+}

@@ -1,0 +1,660 @@
+/* member.c - applies claims about members. Start reading at member_merge(). The member table is in
+ * members.c.
+ *
+ *              ┌─────────── higher boot or incarnation ────────────┐
+ *     UNKNOWN ─▶ ALIVE ──probe failed──▶ SUSPECT ──timeout──▶ DEAD ──a day──▶ removed
+ *                 │ ▲ └────── it leaves ───────▶ LEFT ──an hour──▶ removed
+ *                 └─┘ it restarts: not suspected for RESTART_GRACE_MS
+ *
+ * Within one (boot, incarnation), the state only moves to the right. This node refutes claims about
+ * itself with a higher incarnation. */
+#include "gossip/members/member.h"
+
+#include <math.h>
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "gossip/core.h"
+
+const char *
+gossip_state_name(enum gossip_state s)
+{
+    static const char *const names[] = { "unknown", "alive", "suspect", "dead", "left" };
+
+    GS_ASSERT((size_t)s < GS_COUNT(names));
+    return names[s];
+}
+
+/* ---- digest ---- */
+
+uint64_t
+member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation, enum gossip_state s)
+{
+    uint64_t x = wire_u64((const char *)id->bytes);
+    enum gossip_state counted = s == GOSSIP_SUSPECT ? GOSSIP_ALIVE : s;
+
+    if (s == GOSSIP_UNKNOWN || (s == GOSSIP_LEFT && incarnation == INCARNATION_MAX))
+        return 0;
+    /* the finaliser of splitmix64 */
+    x ^= boot * UINT64_C(0x9e3779b97f4a7c15);
+    x ^= ((uint64_t)incarnation << 8 | counted) * UINT64_C(0xd6e8feb86659fd93);
+    x = (x ^ (x >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
+    x = (x ^ (x >> 27)) * UINT64_C(0x94d049bb133111eb);
+    return x ^ (x >> 31);
+}
+
+static uint64_t
+digest_of(const struct member_hot *h)
+{
+    return member_digest(&h->cold->id, h->boot, h->incarnation, h->state);
+}
+
+static enum gossip_state
+own_state(const struct gossip *g)
+{
+    return g->members.leaving ? GOSSIP_LEFT : GOSSIP_ALIVE;
+}
+
+void
+members_add_self(struct gossip *g)
+{
+    g->members.root +=
+        member_digest(&g->self, g->records.boot, g->members.incarnation, own_state(g));
+}
+
+void
+members_replace_self(struct gossip *g, uint64_t former_boot, uint32_t former_incarnation)
+{
+    g->members.root -= member_digest(&g->self, former_boot, former_incarnation, GOSSIP_ALIVE);
+    members_add_self(g);
+}
+
+/* ---- changes ---- */
+
+static void
+suspicion_end(struct member *m)
+{
+    gs_list_remove(&m->suspect);
+    gs_free(m->suspicion);
+    m->suspicion = NULL;
+}
+
+static bool
+is_restarting(const struct member *m)
+{
+    return gs_list_linked(&m->restart);
+}
+
+static void
+grace_end(struct member *m)
+{
+    gs_list_remove(&m->restart);
+    m->failed_in_grace = false;
+}
+
+static void
+set_state(struct gossip *g, uint64_t now_ms, struct member *m, uint64_t boot, uint32_t incarnation,
+          enum gossip_state s)
+{
+    struct members *t = &g->members;
+    struct member_hot *h = member_hot(t, m);
+    bool same = h->state == s;
+    bool same_incarnation = h->boot == boot && h->incarnation == incarnation;
+
+    GS_ASSERT(t->by_state[h->state] > 0);
+    GS_ASSERT(s != GOSSIP_UNKNOWN);
+    GS_ASSERT(boot >= h->boot);
+    GS_ASSERT(boot > h->boot || incarnation >= h->incarnation);
+    t->root -= digest_of(h);
+    t->by_state[h->state]--;
+    t->by_state[s]++;
+    if (h->boot != boot) {
+        m->srtt_us = m->rttvar_us = 0;
+        m->grace_ms = 0;
+    }
+    h->boot = boot;
+    h->incarnation = incarnation;
+    h->state = (uint8_t)s;
+    if (!same)
+        h->since_ms = now_ms;
+    t->root += digest_of(h);
+    if (s != GOSSIP_SUSPECT)
+        suspicion_end(m);
+    if (s != GOSSIP_ALIVE || !same_incarnation)
+        grace_end(m);
+    if (s == GOSSIP_DEAD || s == GOSSIP_LEFT)
+        members_schedule_reap(t, now_ms);
+    if (s != GOSSIP_SUSPECT && m->account == 0)
+        h->audits = 0;
+    m->removing = false;
+    if (!h->has_record)
+        gs_list_remove(&m->changed); /* it may have been queued for removal */
+    members_enqueue(t, m);
+    if (h->has_record && member_is_dismissed(h))
+        members_remove_soon(t, m);
+}
+
+void
+member_evict(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    const struct member_hot *h = member_hot(&g->members, m);
+
+    set_state(g, now_ms, m, h->boot, h->incarnation, GOSSIP_DEAD);
+    members_remove_soon(&g->members, m);
+}
+
+gs_err
+gossip_forget(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    struct member *m = members_find(&g->members, id);
+
+    if (!m || !m->record)
+        return GS_E_NOT_FOUND;
+    if (member_is_live(&g->members, m))
+        return GS_E_CONFLICT;
+    set_state(g, now_ms, m, members_last_boot(member_hot(&g->members, m)), INCARNATION_MAX,
+              GOSSIP_LEFT);
+    rumor_claim(g, now_ms, m);
+    return GS_E_OK;
+}
+
+void
+gossip_expel(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    struct member *m = members_find(&g->members, id);
+    const struct member_hot *h = m ? member_hot(&g->members, m) : NULL;
+
+    if (!h || !m->record || h->state == GOSSIP_LEFT)
+        return;
+    set_state(g, now_ms, m, members_last_boot(h), h->incarnation, GOSSIP_LEFT);
+    rumor_claim(g, now_ms, m);
+}
+
+/* ---- suspicion (Lifeguard, LHA-Suspicion) ---- */
+
+/* How long a suspicion lasts: at least 4 x log10(n) probe periods. The time is longer if this node
+ * itself is unhealthy, and shorter the more nodes have confirmed the suspicion. */
+static uint64_t
+suspicion_ms(const struct gossip *g, unsigned confirmations)
+{
+    double nodes = (double)members_live(&g->members) + 1;
+    double alpha = g->probes.health > 0 ? 4 : confirmations >= SUSPECT_CONFIRMATIONS ? 1 : 2;
+    double shortest = alpha * fmax(1, log10(nodes)) * g->tuning.probe_ms;
+    double longest, share;
+
+    if (shortest < g->tuning.suspect_ms)
+        shortest = g->tuning.suspect_ms;
+    longest = shortest * SUSPECT_MAX_FACTOR;
+    share = log(confirmations + 1) / log(SUSPECT_CONFIRMATIONS + 1);
+    return (uint64_t)fmax(shortest, longest - (longest - shortest) * share);
+}
+
+/* Returns false if this node has accused it before. */
+static bool
+add_accuser(struct suspicion *s, const struct gs_id *accuser)
+{
+    for (unsigned i = 0; i < s->count; i++) {
+        if (gs_id_eq(&s->accusers[i], accuser))
+            return false;
+    }
+    if (s->count == GS_COUNT(s->accusers))
+        return false;
+    s->accusers[s->count++] = *accuser;
+    return true;
+}
+
+static void
+shorten(struct gossip *g, struct suspicion *s)
+{
+    uint64_t deadline = s->since_ms + suspicion_ms(g, s->count - 1);
+
+    GS_ASSERT(s->count > 0);
+    if (deadline < s->deadline_ms)
+        s->deadline_ms = deadline; /* confirmations only shorten the deadline */
+}
+
+static void
+suspicion_start(struct gossip *g, uint64_t now_ms, struct member *m, const struct gs_id *accuser)
+{
+    GS_ASSERT(!m->suspicion);
+    m->suspicion = gs_zalloc(sizeof(*m->suspicion));
+    m->suspicion->since_ms = now_ms;
+    m->suspicion->deadline_ms = UINT64_MAX;
+    (void)add_accuser(m->suspicion, accuser);
+    shorten(g, m->suspicion);
+    gs_list_push_back(&g->members.suspects, &m->suspect);
+    g->n.suspicions++;
+}
+
+void
+member_confirm(struct gossip *g, uint64_t now_ms, struct member *m, const struct gs_id *accuser)
+{
+    (void)now_ms;
+    GS_ASSERT(!m->suspicion || !is_restarting(m));
+    if (m->suspicion && add_accuser(m->suspicion, accuser))
+        shorten(g, m->suspicion);
+}
+
+bool
+member_defer_failure(struct member *m)
+{
+    m->failed_in_grace = is_restarting(m);
+    return m->failed_in_grace;
+}
+
+void
+member_suspect(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct member_hot *h = member_hot(&g->members, m);
+
+    if (member_defer_failure(m))
+        return;
+    if (h->state == GOSSIP_SUSPECT) {
+        member_confirm(g, now_ms, m, &g->self);
+        return;
+    }
+    if (h->state != GOSSIP_ALIVE)
+        return;
+    set_state(g, now_ms, m, h->boot, h->incarnation, GOSSIP_SUSPECT);
+    suspicion_start(g, now_ms, m, &g->self);
+    rumor_claim(g, now_ms, m);
+}
+
+void
+member_dead(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct member_hot *h = member_hot(&g->members, m);
+
+    if (!member_is_presumed_alive(h) || member_defer_failure(m))
+        return;
+    g->n.deaths++;
+    set_state(g, now_ms, m, h->boot, h->incarnation, GOSSIP_DEAD);
+    rumor_claim(g, now_ms, m);
+}
+
+/* ---- restarting ---- */
+
+/* Each boot gets one grace period. So a boot number must be backed by the member's own record, or
+ * an attacker could get more grace periods with made-up boots. (Members without a record are not
+ * probed.) */
+static bool
+has_record_of(const struct member *m, uint64_t boot)
+{
+    return !m->record || m->record->r.version.generation >= boot;
+}
+
+/* Starts the grace period for this boot, once, whoever reports the restart. Forwarded reports
+ * cannot be authenticated, so more of them must not keep a dead member alive. Returns false if the
+ * grace period is over. */
+static bool
+grace_begin(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    GS_ASSERT(member_hot(&g->members, m)->state == GOSSIP_ALIVE);
+    if (!has_record_of(m, member_hot(&g->members, m)->boot))
+        return false;
+    if (m->grace_ms == 0)
+        m->grace_ms = now_ms + RESTART_ANNOUNCE_MS + RESTART_GRACE_MS;
+    if (is_restarting(m) || now_ms >= m->grace_ms)
+        return false;
+    GS_ASSERT(!m->failed_in_grace);
+    gs_list_push_back(&g->members.restarts, &m->restart);
+    members_enqueue(&g->members, m);
+    return true;
+}
+
+void
+member_heard(struct member *m, uint64_t now_ms)
+{
+    if (is_restarting(m) && m->grace_ms < now_ms + RESTART_GRACE_MS)
+        m->grace_ms = now_ms + RESTART_GRACE_MS;
+}
+
+/* If the member did not respond to a probe meanwhile, it is suspected now and pinged again. A dead
+ * process is then found at once, and one that is back refutes the suspicion. */
+void
+member_end_grace(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    bool failed_in_grace = m->failed_in_grace;
+
+    GS_ASSERT(is_restarting(m));
+    GS_ASSERT(now_ms >= m->grace_ms);
+    grace_end(m);
+    members_enqueue(&g->members, m);
+    if (!failed_in_grace)
+        return;
+    member_suspect(g, now_ms, m);
+    probe_now(g, now_ms, m);
+}
+
+/* A suspect counts as alive, because the accusations are not passed on. */
+void
+gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node *n)
+{
+    struct member *m = members_find(&g->members, &n->id);
+
+    if (!m || member_hot(&g->members, m)->state != GOSSIP_UNKNOWN || n->state == GOSSIP_UNKNOWN ||
+        n->boot > BOOT_MAX || n->incarnation > INCARNATION_MAX)
+        return;
+    set_state(g, now_ms, m, n->boot, n->incarnation,
+              n->state == GOSSIP_SUSPECT ? GOSSIP_ALIVE : n->state);
+    member_hot(&g->members, m)->since_ms = n->since_ms;
+    if (n->rtt_us > 0)
+        member_rtt(m, n->rtt_us);
+    if (n->restarting && n->state == GOSSIP_ALIVE)
+        (void)grace_begin(g, now_ms, m);
+}
+
+/* ---- claims ---- */
+
+/* A claim about this node. Refute it if it is wrong. */
+static enum member_merged
+refute(struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
+{
+    struct members *t = &g->members;
+    uint32_t former = t->incarnation;
+
+    if (t->leaving || g->clone.state >= CLONE_YIELDING || c->boot < g->records.boot)
+        return MEMBER_STALE;
+    if (c->boot == g->records.boot &&
+        (c->incarnation < t->incarnation ||
+         (c->incarnation == t->incarnation && c->state == GOSSIP_ALIVE &&
+          (t->restarting || !c->restarting))))
+        return MEMBER_STALE;
+    /* A restart and a leave each need one more incarnation. */
+    if (c->boot > g->records.boot || c->incarnation >= INCARNATION_MAX - 3) {
+        self_exceed(g, now_ms, c->boot);
+    } else {
+        t->incarnation = c->incarnation + 1;
+        members_replace_self(g, g->records.boot, former);
+    }
+    if (c->state != GOSSIP_ALIVE) {
+        g->n.refutations++;
+        probe_health(g, +1);
+    }
+    rumor_own(g, now_ms);
+    return MEMBER_NEWS;
+}
+
+static int
+rank(enum gossip_state s)
+{
+    return (int)s;
+}
+
+static int
+compare(const struct member_hot *h, const struct wire_claim *c)
+{
+    if (h->state == GOSSIP_UNKNOWN)
+        return -1;
+    if (h->boot != c->boot)
+        return h->boot < c->boot ? -1 : 1;
+    if (h->incarnation != c->incarnation)
+        return h->incarnation < c->incarnation ? -1 : 1;
+    return rank(h->state) - rank(c->state);
+}
+
+/* The same claim again. A suspicion from another node confirms ours and is worth forwarding. */
+static enum member_merged
+confirm(struct gossip *g, uint64_t now_ms, struct member *m, const struct wire_claim *c)
+{
+    unsigned before;
+
+    if (c->state != GOSSIP_SUSPECT || !m->suspicion) {
+        rumor_heard(&m->rumor);
+        return MEMBER_STALE;
+    }
+    before = m->suspicion->count;
+    member_confirm(g, now_ms, m, &c->accuser);
+    if (m->suspicion->count == before) {
+        rumor_heard(&m->rumor);
+        return MEMBER_STALE;
+    }
+    rumor_claim(g, now_ms, m);
+    return MEMBER_NEWS;
+}
+
+/* A member that was already dead when we first heard of it. Use its time of death, so that all
+ * nodes remove it at about the same time. Otherwise new nodes would spread it again for ever. */
+static void
+backdate(struct gossip *g, uint64_t now_ms, struct member *m, const struct wire_claim *c)
+{
+    uint64_t age_ms = c->age_s * UINT64_C(1000);
+
+    if (c->state == GOSSIP_DEAD || c->state == GOSSIP_LEFT)
+        member_hot(&g->members, m)->since_ms =
+            now_ms - (age_ms < DEAD_KEPT_MS ? age_ms : DEAD_KEPT_MS);
+}
+
+static enum member_merged
+apply(struct gossip *g, uint64_t now_ms, struct member *m, const struct wire_claim *c)
+{
+    enum gossip_state was = member_hot(&g->members, m)->state;
+    bool fresh_suspect = c->state == GOSSIP_SUSPECT;
+    bool was_live = member_is_live(&g->members, m);
+
+    if (fresh_suspect)
+        suspicion_end(m); /* from an earlier incarnation */
+    set_state(g, now_ms, m, c->boot, c->incarnation, c->state);
+    if (was == GOSSIP_UNKNOWN)
+        backdate(g, now_ms, m, c);
+    if (fresh_suspect)
+        suspicion_start(g, now_ms, m, &c->accuser);
+    if (c->restarting)
+        (void)grace_begin(g, now_ms, m);
+    if (!was_live && member_is_live(&g->members, m))
+        probe_add(g, m);
+    if (c->state == GOSSIP_LEFT && was != GOSSIP_LEFT && was != GOSSIP_UNKNOWN)
+        probe_now(g, now_ms, m); /* no later packet would let it refute a lie */
+    if (was == GOSSIP_UNKNOWN && c->state == GOSSIP_DEAD)
+        return MEMBER_NEWS; /* other nodes know this already */
+    rumor_claim(g, now_ms, m);
+    return MEMBER_NEWS;
+}
+
+/* The member announced a restart, but we knew this incarnation without the announcement. An older
+ * node may have forwarded it without the mark, or a suspicion arrived first. */
+static bool
+is_late_restart(const struct member_hot *h, const struct wire_claim *c)
+{
+    return c->restarting && h->boot == c->boot && h->incarnation == c->incarnation &&
+           member_is_presumed_alive(h);
+}
+
+static enum member_merged
+merge_late_restart(struct gossip *g, uint64_t now_ms, struct member *m, const struct wire_claim *c)
+{
+    if (is_restarting(m) || !has_record_of(m, c->boot) ||
+        (m->grace_ms != 0 && now_ms >= m->grace_ms)) {
+        rumor_heard(&m->rumor);
+        return MEMBER_STALE;
+    }
+    if (m->suspicion)
+        set_state(g, now_ms, m, c->boot, c->incarnation, GOSSIP_ALIVE);
+    GS_ASSERT(!m->suspicion);
+    if (grace_begin(g, now_ms, m))
+        rumor_claim(g, now_ms, m);
+    return MEMBER_NEWS;
+}
+
+/* A suspicion from a node that has not heard of the restart. It is ignored; if the member is really
+ * dead, the end of the grace period shows it. */
+static bool
+is_in_grace(const struct gossip *g, const struct member *m, const struct wire_claim *c)
+{
+    return is_restarting(m) && c->boot == member_hot(&g->members, m)->boot &&
+           (c->state == GOSSIP_SUSPECT || c->state == GOSSIP_DEAD);
+}
+
+/* May a claim add a new member? */
+static bool
+may_add(const struct gossip *g, uint64_t now_ms, const struct wire_claim *c)
+{
+    if (c->state == GOSSIP_DEAD || c->state == GOSSIP_LEFT)
+        return false;
+    return c->state == GOSSIP_ALIVE ||
+           !forgotten_has(&g->members.forgotten, now_ms, &c->id, c->boot);
+}
+
+enum member_merged
+member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
+             const struct source *from)
+{
+    struct members *t = &g->members;
+    struct wire_claim c = *claim;
+    struct member *m;
+    int order;
+
+    if (c.incarnation > INCARNATION_MAX)
+        return MEMBER_STALE;
+    if (gs_id_eq(&c.id, &g->self))
+        return refute(g, now_ms, &c);
+    m = members_find(t, &c.id);
+    if (!m) {
+        if (!may_add(g, now_ms, &c))
+            return MEMBER_STALE;
+        m = admission_add(g, now_ms, from, &c.id);
+        if (!m)
+            return MEMBER_LIMIT;
+        forgotten_remove(&t->forgotten, &c.id);
+    }
+    if (c.state == GOSSIP_LEFT && c.incarnation == INCARNATION_MAX &&
+        member_hot(t, m)->state == GOSSIP_ALIVE)
+        c.state = GOSSIP_SUSPECT; /* the operator was on the other side of a partition */
+    if (is_in_grace(g, m, &c))
+        return MEMBER_STALE;
+    if (is_late_restart(member_hot(t, m), &c))
+        return merge_late_restart(g, now_ms, m, &c);
+    order = compare(member_hot(t, m), &c);
+    if (from->kind != SOURCE_DATAGRAM && c.state == GOSSIP_DEAD &&
+        member_is_presumed_alive(member_hot(t, m)) && order < 0)
+        c.state = GOSSIP_SUSPECT; /* a digest exchange alone never declares a member dead */
+    order = compare(member_hot(t, m), &c);
+    if (order == 0)
+        return confirm(g, now_ms, m, &c);
+    return order < 0 ? apply(g, now_ms, m, &c) : MEMBER_STALE;
+}
+
+struct wire_claim
+member_claim(const struct gossip *g, const struct member *m)
+{
+    const struct member_hot *h = member_hot(&g->members, m);
+    struct wire_claim c = { .id = m->id,
+                            .state = h->state == GOSSIP_UNKNOWN ? GOSSIP_ALIVE : h->state,
+                            .boot = h->boot ? h->boot : 1,
+                            .incarnation = h->incarnation,
+                            .restarting = is_restarting(m) };
+
+    if (m->suspicion) { /* name ourselves as accuser if we found it */
+        c.accuser = m->suspicion->accusers[m->suspicion->count - 1];
+        for (unsigned i = 0; i < m->suspicion->count; i++) {
+            if (gs_id_eq(&m->suspicion->accusers[i], &g->self))
+                c.accuser = g->self;
+        }
+    }
+    return c;
+}
+
+struct wire_claim
+member_own_claim(const struct gossip *g)
+{
+    return (struct wire_claim){ .id = g->self,
+                                .state = own_state(g),
+                                .boot = g->records.boot,
+                                .incarnation = g->members.incarnation,
+                                .restarting = g->members.restarting && !g->members.leaving };
+}
+
+/* ---- records ---- */
+
+bool
+member_key_matches(const struct wire_node *n, const struct gs_id *id)
+{
+    struct gs_id derived;
+
+    if (!n->public_key)
+        return false;
+    derived = crypto_key_id(n->public_key);
+    return gs_id_eq(&derived, id);
+}
+
+/* If the member is still at its former address, the new record is from a clone or a liar. Only
+ * the member can correct that, and it would get no more packets. */
+static void
+warn_former_address(struct gossip *g, uint64_t now_ms, const struct member *m,
+                    const struct version *v)
+{
+    struct packet_builder room;
+
+    packet_init(&room);
+    room.p.has_roots = true; /* they start an exchange if the record does not fit */
+    gossip_roots(g, room.p.roots);
+    (void)packet_record(&room, v->r.bytes);
+    packet_send(g, now_ms, short_id(&m->id), &m->address, &room);
+}
+
+void
+member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r)
+{
+    struct version *v = r->current;
+    const struct gs_id *id = &v->r.version.writer;
+    struct member *m = members_find(&g->members, id);
+    bool was_placed = m && m->record;
+    struct wire_node n;
+
+    GS_ASSERT(v->r.class == GOSSIP_OWNER && v->r.kind == GOSSIP_KIND_NODE);
+    if (!m || v->r.tombstone || wire_read_node(v->r.value, &n) != GS_E_OK)
+        return;
+    if (was_placed && g->readiness.started && !gs_addr_eq(&m->address, &n.address))
+        warn_former_address(g, now_ms, m, v);
+    m->public_key = member_key_matches(&n, id) ? n.public_key : NULL;
+    if (m->public_key && g->readiness.started)
+        clone_on_member(g, now_ms, id, &n);
+    version_ref(v);
+    version_free(m->record);
+    m->record = v;
+    m->address = n.address;
+    m->name = n.name;
+    m->meta = n.meta;
+    m->format = n.has_format_2 ? PACKET_FORMAT_2 : PACKET_FORMAT_1;
+    m->removing = false;
+    member_hot(&g->members, m)->has_record = true;
+    if (!was_placed && member_is_live(&g->members, m))
+        probe_add(g, m);
+    members_enqueue(&g->members, m);
+}
+
+void
+member_rtt(struct member *m, uint32_t sample_us)
+{
+    uint32_t sample = sample_us > 0 ? sample_us : 1;
+    uint32_t off = sample > m->srtt_us ? sample - m->srtt_us : m->srtt_us - sample;
+
+    if (m->srtt_us == 0) {
+        m->srtt_us = sample;
+        m->rttvar_us = sample / 2;
+        return;
+    }
+    m->rttvar_us = (3 * m->rttvar_us + off) / 4;
+    m->srtt_us = (7 * m->srtt_us + sample) / 8;
+}
+
+/* ---- reading ---- */
+
+struct gossip_node
+member_node(const struct gossip *g, const struct member *m)
+{
+    const struct member_hot *h = member_hot(&g->members, m);
+
+    return (struct gossip_node){ .id = m->id,
+                                 .state = h->state,
+                                 .boot = h->boot,
+                                 .incarnation = h->incarnation,
+                                 .since_ms = h->since_ms,
+                                 .rtt_us = m->srtt_us,
+                                 .restarting = is_restarting(m),
+                                 .address = m->address,
+                                 .name = m->name,
+                                 .meta = m->meta,
+                                 .public_key = m->public_key };
+}

@@ -1,0 +1,464 @@
+/* members.c - the member table. Start reading at members_tick(). Claims are merged in member.c.
+ *
+ *     members_add ─▶ [table, by id] ─▶ changed ─▶ members_next_event: NODE
+ *                        └─ dead a day, left an hour ─▶ forgetting ─▶ FORGOTTEN, then removed
+ *
+ * A member is removed only after its FORGOTTEN event was delivered, through the same queue as all
+ * other changes. So no event is lost, and a member that returns before that simply stays. */
+#include "gossip/members/member.h"
+
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+
+#include "gossip/core.h"
+
+/* With more dead members, those that never responded to this process are removed early. */
+#define GONE_MAX (MEMBERS_MAX / 4)
+#define KEY_NOTICE_MS 1000 /* per member */
+#define KEY_SEARCH_MS 100
+#define REAP_EVERY_MS 60000
+#define UNPLACED_MS 60000 /* for a member without a record, which cannot be probed */
+
+/* ---- the table ---- */
+
+void
+members_init(struct members *t, uint64_t seed)
+{
+    *t = (struct members){ .incarnation = 1, .reap_ms = UINT64_MAX };
+    gs_list_init(&t->suspects);
+    gs_list_init(&t->restarts);
+    gs_list_init(&t->changed);
+    forgotten_init(&t->forgotten, seed);
+}
+
+static void
+member_free(struct member *m)
+{
+    gs_list_remove(&m->suspect);
+    gs_list_remove(&m->restart);
+    gs_list_remove(&m->changed);
+    gs_list_remove(&m->rumor.link);
+    gs_free(m->suspicion);
+    version_free(m->record);
+    gs_free(m);
+}
+
+void
+members_fini(struct members *t)
+{
+    for (size_t i = 0; i < t->count; i++)
+        member_free(t->items[i].cold);
+    gs_free(t->items);
+    forgotten_fini(&t->forgotten);
+    t->items = NULL;
+    t->count = 0;
+}
+
+/* Index of the first member whose id is not less than `id`. */
+static size_t
+place(const struct members *t, const struct gs_id *id)
+{
+    return GS_VEC_LOWER_BOUND(t, h, memcmp(h->cold->id.bytes, id->bytes, GS_ID_BYTES) < 0);
+}
+
+struct member *
+members_find(const struct members *t, const struct gs_id *id)
+{
+    size_t at = place(t, id);
+
+    return at < t->count && gs_id_eq(&t->items[at].cold->id, id) ? t->items[at].cold : NULL;
+}
+
+struct member *
+members_find_short_id(const struct members *t, uint64_t prefix)
+{
+    struct gs_id first = { { 0 } }; /* the lowest id with this prefix */
+    size_t at;
+
+    wire_put_u64((char *)first.bytes, prefix);
+    at = place(t, &first);
+    if (at == t->count || memcmp(t->items[at].cold->id.bytes, first.bytes, sizeof(prefix)) != 0)
+        return NULL;
+    return t->items[at].cold;
+}
+
+static bool
+hot_is_live(const struct member_hot *h)
+{
+    return h->has_record && (h->state == GOSSIP_ALIVE || h->state == GOSSIP_SUSPECT);
+}
+
+struct member *
+members_at_address(const struct members *t, const struct gs_addr *address)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct member_hot *h = &t->items[i];
+
+        if (hot_is_live(h) && gs_addr_eq(&h->cold->address, address))
+            return h->cold;
+    }
+    return NULL;
+}
+
+bool
+member_is_live(const struct members *t, const struct member *m)
+{
+    return hot_is_live(member_hot(t, m));
+}
+
+size_t
+members_live(const struct members *t)
+{
+    return t->by_state[GOSSIP_ALIVE] + t->by_state[GOSSIP_SUSPECT];
+}
+
+static size_t
+pick_from_all(struct gossip *g, const struct member *other, struct member **out, size_t max)
+{
+    struct members *t = &g->members;
+    size_t seen = 0;
+
+    for (size_t i = 0; i < t->count; i++) { /* reservoir sampling */
+        struct member *m = t->items[i].cold;
+        size_t at = seen;
+
+        if (m == other || !hot_is_live(&t->items[i]) || t->items[i].audits > 0)
+            continue;
+        seen++;
+        if (at >= max)
+            at = gs_rng_below(&g->rng, (uint32_t)seen);
+        if (at < max)
+            out[at] = m;
+    }
+    return seen < max ? seen : max;
+}
+
+size_t
+members_pick(struct gossip *g, const struct member *other, struct member **out, size_t max)
+{
+    struct members *t = &g->members;
+    size_t count = 0;
+
+    GS_ASSERT(max <= PICK_MAX);
+    if (t->count < 8 * max || members_live(t) < t->count / 2)
+        return pick_from_all(g, other, out, max);
+    for (size_t tries = 0; tries < 8 * max && count < max; tries++) {
+        struct member *m = t->items[gs_rng_below(&g->rng, (uint32_t)t->count)].cold;
+        bool again = m == other || !member_is_live(t, m) || member_hot(t, m)->audits > 0;
+
+        for (size_t i = 0; i < count; i++)
+            again = again || out[i] == m;
+        if (!again)
+            out[count++] = m;
+    }
+    /* Random tries may miss live members. */
+    return count < max ? pick_from_all(g, other, out, max) : count;
+}
+
+/* ---- coming and going ---- */
+
+static void
+renumber(struct members *t, size_t from)
+{
+    for (size_t i = from; i < t->count; i++)
+        t->items[i].cold->at = (uint32_t)i;
+}
+
+struct member *
+members_add(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
+{
+    struct members *t = &g->members;
+    struct member *m = gs_zalloc(sizeof(*m));
+    size_t at = place(t, id);
+
+    GS_ASSERT(t->count < MEMBERS_MAX);
+    GS_ASSERT(!gs_id_eq(id, &g->self));
+    GS_ASSERT(at == t->count || !gs_id_eq(id, &t->items[at].cold->id));
+    m->id = *id;
+    gs_list_init(&m->suspect);
+    gs_list_init(&m->restart);
+    gs_list_init(&m->changed);
+    rumor_init(&m->rumor);
+    *GS_VEC_INSERT(t, at) = (struct member_hot){ .cold = m, .since_ms = now_ms };
+    renumber(t, at);
+    t->by_state[GOSSIP_UNKNOWN]++;
+    members_schedule_reap(t, now_ms);
+    return m;
+}
+
+/* The highest known boot of the member. If it was only restored from disk, its record has it. */
+uint64_t
+members_last_boot(const struct member_hot *h)
+{
+    uint64_t written = h->cold->record->r.version.generation;
+
+    return written > h->boot ? written : h->boot;
+}
+
+static void
+remove_member(struct gossip *g, struct member *m)
+{
+    struct members *t = &g->members;
+    struct member_hot *h = member_hot(t, m);
+    size_t at = m->at;
+
+    GS_ASSERT(h->cold == m);
+    GS_ASSERT(t->by_state[h->state] > 0);
+    if (h->has_record) /* a member without a record cannot come back */
+        forgotten_put(&t->forgotten, &m->id, members_last_boot(h), t->reaped_ms + DEAD_KEPT_MS);
+    records_forget(&g->records, &m->id);
+    session_forget(g->sessions, short_id(&m->id));
+    if (h->has_record && member_is_dismissed(h)) {
+        version_free(m->record);
+        m->record = NULL;
+        m->name = m->meta = GS_SLICE_NONE;
+        m->public_key = NULL;
+        m->reported_state = GOSSIP_UNKNOWN;
+        h->has_record = m->removing = false;
+        return;
+    }
+    t->root -= member_digest(&m->id, h->boot, h->incarnation, h->state);
+    t->by_state[h->state]--;
+    GS_VEC_REMOVE(t, at);
+    renumber(t, at);
+    member_free(m);
+}
+
+/* ---- time ---- */
+
+/* How long the member stays in its present state; UINT64_MAX: no limit. Members that are only known
+ * from disk are removed like dead ones. Otherwise this node would spread them again. */
+static uint64_t
+kept_ms(const struct members *t, const struct member_hot *h)
+{
+    if (!member_is_presumed_alive(h) && !h->cold->proven && t->count - members_live(t) > GONE_MAX &&
+        members_live(t) > 0)
+        return UNPLACED_MS;
+    if (member_is_dismissed(h))
+        return DEAD_KEPT_MS;
+    if (!h->has_record)
+        return UNPLACED_MS;
+    if (member_is_presumed_alive(h))
+        return UINT64_MAX;
+    return h->state == GOSSIP_LEFT ? LEFT_KEPT_MS : DEAD_KEPT_MS;
+}
+
+void
+members_schedule_reap(struct members *t, uint64_t now_ms)
+{
+    if (now_ms > t->reaped_ms)
+        t->reaped_ms = now_ms;
+    if (t->reap_ms == UINT64_MAX)
+        t->reap_ms = now_ms + REAP_EVERY_MS;
+}
+
+static void
+reap(struct gossip *g, uint64_t now_ms)
+{
+    struct members *t = &g->members;
+    bool more = false;
+
+    t->reaped_ms = now_ms;
+    forgotten_tick(&t->forgotten, now_ms);
+    for (size_t i = 0; i < t->count; i++) {
+        struct member_hot *h = &t->items[i];
+        struct member *m = h->cold;
+        uint64_t kept = kept_ms(t, h);
+
+        more = more || kept != UINT64_MAX;
+        if (now_ms - h->since_ms < kept || gs_list_linked(&m->changed))
+            continue;
+        if (member_is_presumed_alive(h))
+            member_suspect(g, now_ms, m); /* if it is alive, it will refute that */
+        else
+            members_remove_soon(t, m);
+    }
+    t->reap_ms = more ? now_ms + REAP_EVERY_MS : UINT64_MAX;
+}
+
+void
+members_tick(struct gossip *g, uint64_t now_ms)
+{
+    GS_LIST_EACH_SAFE(at, &g->members.suspects) {
+        struct member *m = GS_LIST_ENTRY(at, struct member, suspect);
+
+        GS_ASSERT(m->suspicion);
+        if (now_ms >= m->suspicion->deadline_ms)
+            member_dead(g, now_ms, m);
+    }
+    GS_LIST_EACH_SAFE(at, &g->members.restarts) {
+        struct member *m = GS_LIST_ENTRY(at, struct member, restart);
+
+        if (now_ms >= m->grace_ms)
+            member_end_grace(g, now_ms, m);
+    }
+    if (now_ms >= g->members.reap_ms)
+        reap(g, now_ms);
+}
+
+uint64_t
+members_deadline_ms(const struct gossip *g)
+{
+    uint64_t due = g->members.reap_ms;
+
+    GS_LIST_EACH(at, &g->members.suspects) {
+        const struct member *m = GS_LIST_ENTRY(at, struct member, suspect);
+
+        if (m->suspicion->deadline_ms < due)
+            due = m->suspicion->deadline_ms;
+    }
+    GS_LIST_EACH(at, &g->members.restarts) {
+        const struct member *m = GS_LIST_ENTRY(at, struct member, restart);
+
+        if (m->grace_ms < due)
+            due = m->grace_ms;
+    }
+    return due;
+}
+
+void
+members_stalled(struct gossip *g, uint64_t late_ms)
+{
+    GS_LIST_EACH(at, &g->members.suspects) {
+        struct suspicion *s = GS_LIST_ENTRY(at, struct member, suspect)->suspicion;
+
+        s->since_ms += late_ms;
+        s->deadline_ms += late_ms;
+    }
+    GS_LIST_EACH(at, &g->members.restarts)
+        GS_LIST_ENTRY(at, struct member, restart)->grace_ms += late_ms;
+}
+
+/* ---- events ---- */
+
+void
+members_enqueue(struct members *t, struct member *m)
+{
+    if (member_hot(t, m)->has_record && !gs_list_linked(&m->changed))
+        gs_list_push_back(&t->changed, &m->changed);
+}
+
+void
+members_remove_soon(struct members *t, struct member *m)
+{
+    m->removing = true;
+    if (!gs_list_linked(&m->changed))
+        gs_list_push_back(&t->changed, &m->changed);
+}
+
+/* Anyone can send such packets, so the table is searched only now and then. */
+static struct member *
+unknown_key_sender(struct members *t, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
+{
+    struct member *m = members_find_short_id(t, sender);
+
+    if (m && m->record && same_host(&m->address, from)) /* a stream comes from any port */
+        return m;
+    if (now_ms < t->key_search_ms)
+        return NULL;
+    t->key_search_ms = now_ms + KEY_SEARCH_MS;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].has_record && gs_addr_eq(&t->items[i].cold->address, from))
+            return t->items[i].cold;
+    }
+    return NULL;
+}
+
+void
+members_unknown_key(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
+{
+    struct member *m = unknown_key_sender(&g->members, now_ms, from, sender);
+
+    g->n.unknown_key_ms = now_ms;
+    if (!m || now_ms < m->key_notice_ms)
+        return;
+    m->key_notice_ms = now_ms + KEY_NOTICE_MS;
+    notices_put(&g->records.notices, GOSSIP_EVENT_UNKNOWN_KEY, GS_SLICE(""), &m->record->r.version,
+                &m->id, 0);
+}
+
+/* The member's name is in a record that is removed with it, so the event has only the id. */
+static struct gossip_event
+forgotten_event(const struct gossip *g, const struct member *m)
+{
+    const struct member_hot *h = member_hot(&g->members, m);
+
+    GS_ASSERT(!member_is_presumed_alive(h));
+    return (struct gossip_event){
+        .type = GOSSIP_EVENT_FORGOTTEN,
+        .node = { .id = m->id, .state = h->state, .boot = h->boot, .incarnation = h->incarnation },
+        .former = m->reported_state,
+    };
+}
+
+bool
+members_next_event(struct gossip *g, struct gossip_event *out)
+{
+    struct gs_list *link = gs_list_pop_front(&g->members.changed);
+    struct member *m;
+
+    if (!link)
+        return false;
+    m = GS_LIST_ENTRY(link, struct member, changed);
+    if (m->removing) {
+        *out = forgotten_event(g, m);
+        remove_member(g, m);
+        return true;
+    }
+    GS_ASSERT(m->record);
+    *out = (struct gossip_event){ .type = GOSSIP_EVENT_NODE,
+                                  .node = member_node(g, m),
+                                  .former = m->reported_state };
+    if (m->suspicion)
+        out->sender = m->suspicion->accusers[0];
+    m->reported_state = (uint8_t)out->node.state;
+    return true;
+}
+
+/* ---- invariants ---- */
+
+static void
+check_one(const struct members *t, size_t i)
+{
+    const struct member_hot *h = &t->items[i];
+    const struct member *m = h->cold;
+
+    GS_ASSERT(m->at == i);
+    GS_ASSERT(h->state <= GOSSIP_LEFT);
+    GS_ASSERT(h->boot <= BOOT_MAX);
+    GS_ASSERT(h->has_record == (m->record != NULL));
+    GS_ASSERT((h->state == GOSSIP_SUSPECT) == (m->suspicion != NULL));
+    GS_ASSERT((m->suspicion != NULL) == gs_list_linked(&m->suspect));
+    GS_ASSERT(!m->suspicion || m->suspicion->count > 0);
+    GS_ASSERT(!gs_list_linked(&m->restart) || h->state == GOSSIP_ALIVE);
+    GS_ASSERT(!gs_list_linked(&m->restart) || m->grace_ms > 0);
+    GS_ASSERT(!m->failed_in_grace || gs_list_linked(&m->restart));
+    GS_ASSERT(!m->removing || gs_list_linked(&m->changed));
+    GS_ASSERT(!m->removing || !member_is_presumed_alive(h));
+    GS_ASSERT(h->has_record || m->removing || !gs_list_linked(&m->changed));
+    GS_ASSERT(i == 0 || memcmp(t->items[i - 1].cold->id.bytes, m->id.bytes, GS_ID_BYTES) < 0);
+}
+
+void
+members_check(const struct gossip *g)
+{
+    const struct members *t = &g->members;
+    size_t by_state[GOSSIP_LEFT + 1] = { 0 };
+    struct wire_claim own = member_own_claim(g);
+    uint64_t root = member_digest(&g->self, own.boot, own.incarnation, own.state);
+
+    GS_ASSERT(t->count <= t->cap);
+    GS_ASSERT(t->count <= MEMBERS_MAX);
+    forgotten_check(&t->forgotten);
+    for (size_t i = 0; i < t->count; i++) {
+        const struct member_hot *h = &t->items[i];
+
+        check_one(t, i);
+        by_state[h->state]++;
+        root += member_digest(&h->cold->id, h->boot, h->incarnation, h->state);
+    }
+    GS_ASSERT(memcmp(by_state, t->by_state, sizeof(by_state)) == 0);
+    GS_ASSERT(!g->sessions || root == t->root);
+}

@@ -1,0 +1,700 @@
+/* probe.c - the failure detector. Start reading at probes_tick() and probe_recv().
+ *
+ * One member is probed per period, in a shuffled round (SWIM 4.3), so the time between two probes
+ * of a member is bounded. The timeout depends on the measured round trip times (RFC 6298) and on
+ * this node's own health (Lifeguard, LHA-Probe).
+ *
+ * "Port unreachable" is stronger evidence than a missing ack, because the member's own host reports
+ * it. This node then asks two others to ping the member. If they get the same error, the member is
+ * dead without a suspicion. If a whole host is down, there is no such error, and the suspicion has
+ * to time out. */
+#include "gossip/members/probe.h"
+
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "gossip/core.h"
+
+#define DEATH_CHECK_MS 500
+/* Of the timeout, so that the response arrives before the other node gives up. */
+#define RELAY_PERCENT 80
+#define DEAD_PER_PERIOD 3     /* dead members contacted per period */
+#define DEAD_STREAM_FACTOR 15 /* one in 15 contacts also uses TCP: every 30 s, as in serf */
+#define DEAD_LONG_MS 3600000
+/* Then only one contact in 15 is made: every 30 s instead of every 2 s. */
+#define DEAD_LONG_FACTOR 15
+
+void
+probes_fini(struct probes *p)
+{
+    gs_free(p->round.items);
+}
+
+static uint64_t
+clock_us(const struct gossip *g, uint64_t now_ms)
+{
+    return g->now_us ? g->now_us : now_ms * 1000;
+}
+
+static uint64_t
+period_ms(const struct gossip *g)
+{
+    return (uint64_t)g->tuning.probe_ms * (g->probes.health + 1);
+}
+
+static uint64_t
+timeout_ms(const struct gossip *g, const struct member *m)
+{
+    uint64_t ms = g->tuning.timeout_ms;
+
+    if (m && m->srtt_us > 0) {
+        uint64_t likely = (m->srtt_us + 4u * m->rttvar_us) / 1000 + 1;
+
+        if (likely < PROBE_TIMEOUT_MIN_MS)
+            likely = PROBE_TIMEOUT_MIN_MS;
+        if (likely < ms)
+            ms = likely;
+    }
+    return ms * (g->probes.health + 1);
+}
+
+void
+probe_health(struct gossip *g, int by)
+{
+    int health = (int)g->probes.health + by;
+
+    g->probes.health = health < 0 ? 0 : health > HEALTH_MAX ? HEALTH_MAX : (uint32_t)health;
+}
+
+/* ---- packets ---- */
+
+static void
+add_claim_about(const struct gossip *g, const struct member *m, struct packet_builder *room)
+{
+    struct wire_claim c;
+
+    if (!m)
+        return;
+    c = member_claim(g, m);
+    if (c.state != GOSSIP_ALIVE || c.restarting)
+        /* Lifeguard's buddy system: the member can refute the claim at once. */
+        (void)packet_claim(room, &c);
+}
+
+static void
+send_probe(struct gossip *g, uint64_t now_ms, uint64_t to, const struct gs_addr *address,
+           const struct wire_probe *probe)
+{
+    const struct member *target =
+        probe->type == WIRE_UNREACHABLE ? members_find(&g->members, &probe->target) : NULL;
+    struct packet_builder room;
+
+    packet_init(&room);
+    room.p.probe = *probe;
+    add_claim_about(g, members_find_short_id(&g->members, to), &room);
+    if (target &&
+        gs_list_linked(&target->restart)) /* the asker may have missed that the target restarts */
+        add_claim_about(g, target, &room);
+    if (probe->type == WIRE_PING) {
+        room.p.has_roots = true;
+        gossip_roots(g, room.p.roots);
+    }
+    rumor_fill(g, &room);
+    packet_send(g, now_ms, to, address, &room);
+}
+
+static void
+send_ping(struct gossip *g, uint64_t now_ms, const struct gs_id *target,
+          const struct gs_addr *address, uint32_t sequence)
+{
+    struct wire_probe p = { .type = WIRE_PING, .sequence = sequence, .target = *target };
+
+    send_probe(g, now_ms, short_id(target), address, &p);
+}
+
+static void
+send_ping_req(struct gossip *g, uint64_t now_ms, const struct member *helper,
+              const struct member *target, uint32_t sequence)
+{
+    struct wire_probe p = { .type = WIRE_PING_REQ,
+                            .sequence = sequence,
+                            .target = target->id,
+                            .address = target->address };
+
+    send_probe(g, now_ms, short_id(&helper->id), &helper->address, &p);
+}
+
+/* ---- the round ---- */
+
+static void
+shuffle(struct gossip *g, struct gs_id *ids, size_t count)
+{
+    for (size_t i = count; i > 1; i--) {
+        size_t other = gs_rng_below(&g->rng, (uint32_t)i);
+        struct gs_id id = ids[i - 1];
+
+        ids[i - 1] = ids[other];
+        ids[other] = id;
+    }
+}
+
+static void
+round_begin(struct gossip *g)
+{
+    struct probes *p = &g->probes;
+
+    p->round_at = p->round.count = 0;
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member *m = g->members.items[i].cold;
+
+        if (member_is_live(&g->members, m))
+            *GS_VEC_PUSH(&p->round) = m->id;
+    }
+    shuffle(g, p->round.items, p->round.count);
+}
+
+void
+probe_add(struct gossip *g, const struct member *m)
+{
+    struct probes *p = &g->probes;
+    size_t at;
+
+    if (!g->sessions)
+        return;
+    for (size_t i = p->round_at; i < p->round.count; i++) {
+        if (gs_id_eq(&p->round.items[i], &m->id))
+            return; /* so that a member which often returns does not delay the others */
+    }
+    p->round.count -= p->round_at;
+    if (p->round.count > 0)
+        memmove(p->round.items, &p->round.items[p->round_at],
+                p->round.count * sizeof(*p->round.items));
+    p->round_at = 0;
+    at = gs_rng_below(&g->rng, (uint32_t)p->round.count + 1);
+    *GS_VEC_INSERT(&p->round, at) = m->id;
+}
+
+static struct member *
+round_next(struct gossip *g)
+{
+    struct probes *p = &g->probes;
+
+    for (int rounds = 0; rounds < 2; rounds++) {
+        while (p->round_at < p->round.count) {
+            struct member *m = members_find(&g->members, &p->round.items[p->round_at++]);
+
+            if (m && member_is_live(&g->members, m) && member_hot(&g->members, m)->audits == 0)
+                return m;
+        }
+        round_begin(g);
+    }
+    return NULL;
+}
+
+/* ---- one probe ---- */
+
+static void
+end_own(struct gossip *g)
+{
+    struct probe_own *o = &g->probes.own;
+
+    if (o->stream)
+        sync_abandon(g, o->stream);
+    *o = (struct probe_own){ .phase = PROBE_IDLE };
+}
+
+static void
+begin_own(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct probe_own *o = &g->probes.own;
+
+    GS_ASSERT(o->phase == PROBE_IDLE);
+    GS_ASSERT(member_is_live(&g->members, m));
+    *o = (struct probe_own){ .phase = PROBE_DIRECT,
+                             .target = m->id,
+                             .sequence = ++g->probes.sequence,
+                             .sent_us = clock_us(g, now_ms),
+                             .begun_ms = now_ms,
+                             .deadline_ms = now_ms + timeout_ms(g, m) };
+    g->n.probes++;
+    send_ping(g, now_ms, &m->id, &m->address, o->sequence);
+}
+
+static void
+start_indirect(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct probe_own *o = &g->probes.own;
+    struct member *helpers[PROBE_HELPERS];
+    uint64_t end_ms = o->begun_ms + period_ms(g);
+
+    o->phase = PROBE_INDIRECT;
+    o->deadline_ms = now_ms + g->tuning.timeout_ms * (g->probes.health + 1);
+    if (o->deadline_ms > end_ms && end_ms > now_ms)
+        o->deadline_ms = end_ms;
+    o->asked = (unsigned)members_pick(g, m, helpers, PROBE_HELPERS);
+    for (unsigned i = 0; i < o->asked; i++) {
+        o->helpers[i] = helpers[i]->id;
+        send_ping_req(g, now_ms, helpers[i], m, o->sequence);
+    }
+    o->stream = sync_probe(g, now_ms, &m->address);
+    o->tcp_failed = o->stream == 0;
+}
+
+static void
+fail_own(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct probe_own o = g->probes.own;
+
+    end_own(g);
+    if (member_defer_failure(m))
+        return;
+    g->n.probes_failed++;
+    member_suspect(g, now_ms, m);
+    for (unsigned i = 0; i < o.asked; i++) {
+        if (o.nacked & (1u << i))
+            member_confirm(g, now_ms, m, &o.helpers[i]);
+    }
+    /* A healthy helper sends a NACK if the target does not respond. A missing NACK suggests that
+     * this node itself is not receiving packets. */
+    probe_health(g, o.asked > o.nacks ? 2 : 1);
+}
+
+static void
+succeed_own(struct gossip *g)
+{
+    end_own(g);
+    probe_health(g, -1);
+}
+
+/* The target of the current probe. Ends the probe and returns NULL if the target is no longer
+ * live. */
+static struct member *
+own_target(struct gossip *g)
+{
+    struct probe_own *o = &g->probes.own;
+    struct member *m;
+
+    if (o->phase == PROBE_IDLE)
+        return NULL;
+    m = members_find(&g->members, &o->target);
+    if (m && member_is_live(&g->members, m))
+        return m;
+    end_own(g);
+    return NULL;
+}
+
+/* Fail the probe early if all helpers and TCP have failed. Timeouts are checked only in
+ * probes_tick(), after stalls were compensated. */
+static void
+settle_own(struct gossip *g, uint64_t now_ms)
+{
+    struct probe_own *o = &g->probes.own;
+    struct member *m = own_target(g);
+
+    if (m && o->phase == PROBE_INDIRECT && o->asked > 0 && o->nacks == o->asked && o->tcp_failed)
+        fail_own(g, now_ms, m);
+}
+
+static void
+step_own(struct gossip *g, uint64_t now_ms)
+{
+    struct probe_own *o = &g->probes.own;
+    struct member *m = own_target(g);
+
+    if (!m || now_ms < o->deadline_ms)
+        return;
+    if (o->phase == PROBE_DIRECT)
+        start_indirect(g, now_ms, m);
+    else
+        fail_own(g, now_ms, m);
+}
+
+void
+probe_now(struct gossip *g, uint64_t now_ms, const struct member *m)
+{
+    if (m->record) /* otherwise its address is unknown */
+        send_ping(g, now_ms, &m->id, &m->address, ++g->probes.sequence);
+}
+
+/* ---- dead members ---- */
+
+static bool
+is_dead_or_unknown(const struct member_hot *h)
+{
+    return h->has_record && (h->state == GOSSIP_DEAD || h->state == GOSSIP_UNKNOWN);
+}
+
+/* All nodes together try to contact each dead member once per DEAD_CONTACT_MS. So a healed
+ * partition is noticed within seconds, whatever its size. Some contacts also use TCP, in case UDP
+ * is still blocked. */
+static void
+contact_dead(struct gossip *g, uint64_t now_ms)
+{
+    struct members *t = &g->members;
+    size_t gone = t->by_state[GOSSIP_DEAD] + t->by_state[GOSSIP_UNKNOWN];
+    uint64_t share = gone * period_ms(g) * 1000 / (DEAD_CONTACT_MS * (members_live(t) + 1));
+    size_t tries = share / 1000 + (gs_rng_below(&g->rng, 1000) < share % 1000);
+
+    for (size_t i = 0; i < tries && i < DEAD_PER_PERIOD; i++) {
+        size_t at = gs_rng_below(&g->rng, (uint32_t)t->count);
+        size_t looked = 0;
+        const struct member_hot *h;
+
+        while (looked++ < t->count && !is_dead_or_unknown(&t->items[at]))
+            at = (at + 1) % t->count;
+        h = &t->items[at];
+        if (!is_dead_or_unknown(h) ||
+            (now_ms - h->since_ms > DEAD_LONG_MS && gs_rng_below(&g->rng, DEAD_LONG_FACTOR) != 0))
+            continue;
+        send_ping(g, now_ms, &h->cold->id, &h->cold->address, ++g->probes.sequence);
+        if (gs_rng_below(&g->rng, DEAD_STREAM_FACTOR) == 0)
+            sync_contact(g, now_ms, &h->cold->address);
+    }
+}
+
+static struct death_check *
+death_check_of(struct probes *p, const struct gs_id *target)
+{
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        if (p->death_checks[i].used && gs_id_eq(&p->death_checks[i].target, target))
+            return &p->death_checks[i];
+    }
+    return NULL;
+}
+
+static void
+death_check_start(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct probes *p = &g->probes;
+    struct member *helpers[2];
+    struct death_check *check = NULL;
+
+    if (!member_is_live(&g->members, m) || death_check_of(p, &m->id) || member_defer_failure(m))
+        return;
+    for (size_t i = 0; i < DEATH_CHECKS_MAX && !check; i++)
+        check = p->death_checks[i].used ? NULL : &p->death_checks[i];
+    if (!check)
+        return; /* then the suspicion has to time out */
+    *check = (struct death_check){ .used = true,
+                                   .target = m->id,
+                                   .sequence = ++p->sequence,
+                                   .deadline_ms = now_ms + DEATH_CHECK_MS };
+    check->asked = (unsigned)members_pick(g, m, helpers, 2);
+    if (check->asked == 0) { /* no other node can confirm it */
+        check->used = false;
+        member_dead(g, now_ms, m);
+        return;
+    }
+    for (unsigned i = 0; i < check->asked; i++) {
+        check->helpers[i] = helpers[i]->id;
+        send_ping_req(g, now_ms, helpers[i], m, check->sequence);
+    }
+}
+
+static void
+death_check_confirm(struct gossip *g, uint64_t now_ms, struct death_check *check, uint64_t sender)
+{
+    struct member *m = members_find(&g->members, &check->target);
+
+    for (unsigned i = 0; i < check->asked; i++) {
+        if (short_id(&check->helpers[i]) == sender && !(check->agreed & (1u << i))) {
+            check->agreed |= (uint8_t)(1u << i);
+            check->count++;
+        }
+    }
+    if (check->count < check->asked)
+        return;
+    check->used = false;
+    if (m)
+        member_dead(g, now_ms, m);
+}
+
+/* ---- probes for other nodes ---- */
+
+static void
+relay_reply(struct gossip *g, uint64_t now_ms, struct probe_relay *r, enum wire_probe_type type)
+{
+    struct wire_probe p = { .type = type, .sequence = r->their_sequence, .target = r->target };
+
+    GS_ASSERT(r->used);
+    r->used = false;
+    send_probe(g, now_ms, r->asker, &r->reply_to, &p);
+}
+
+static void
+relay_begin(struct gossip *g, uint64_t now_ms, uint64_t asker, const struct gs_addr *from,
+            const struct wire_probe *p)
+{
+    struct probe_relay *r = NULL;
+
+    if (short_id(&p->target) == short_id(&g->self)) { /* the target is this node */
+        struct wire_probe ack = { .type = WIRE_ACK, .sequence = p->sequence };
+
+        send_probe(g, now_ms, asker, from, &ack);
+        return;
+    }
+    for (size_t i = 0; i < PROBE_RELAYS_MAX && !r; i++)
+        r = g->probes.relays[i].used ? NULL : &g->probes.relays[i];
+    if (!r)
+        return; /* too busy; the other node will notice the missing response */
+    *r = (struct probe_relay){ .used = true,
+                               .sequence = ++g->probes.sequence,
+                               .their_sequence = p->sequence,
+                               .target = p->target,
+                               .address = p->address,
+                               .reply_to = *from,
+                               .asker = asker,
+                               .deadline_ms = now_ms + g->tuning.timeout_ms * RELAY_PERCENT / 100 };
+    send_ping(g, now_ms, &r->target, &r->address, r->sequence);
+}
+
+/* ---- responses ---- */
+
+static bool
+contains(const struct gs_id *ids, unsigned count, uint64_t sender)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (short_id(&ids[i]) == sender)
+            return true;
+    }
+    return false;
+}
+
+static void
+on_own_ack(struct gossip *g, uint64_t now_ms, uint64_t sender)
+{
+    struct probe_own *o = &g->probes.own;
+    struct member *m = members_find(&g->members, &o->target);
+    bool direct = sender == short_id(&o->target);
+
+    if (!direct && !contains(o->helpers, o->asked, sender))
+        return; /* not one of the helpers */
+    if (m && direct && o->phase == PROBE_DIRECT)
+        member_rtt(m, (uint32_t)(clock_us(g, now_ms) - o->sent_us));
+    succeed_own(g);
+}
+
+static void
+on_ack(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t sequence)
+{
+    struct probes *p = &g->probes;
+
+    if (p->own.phase != PROBE_IDLE && p->own.sequence == sequence) {
+        on_own_ack(g, now_ms, sender);
+        return;
+    }
+    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+        if (p->relays[i].used && p->relays[i].sequence == sequence &&
+            sender == short_id(&p->relays[i].target))
+            relay_reply(g, now_ms, &p->relays[i], WIRE_ACK);
+    }
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        if (p->death_checks[i].used && p->death_checks[i].sequence == sequence &&
+            contains(p->death_checks[i].helpers, p->death_checks[i].asked, sender))
+            p->death_checks[i].used = false; /* another node can reach it */
+    }
+}
+
+static void
+on_nack(struct gossip *g, uint64_t sender, uint32_t sequence)
+{
+    struct probe_own *o = &g->probes.own;
+
+    if (o->phase != PROBE_INDIRECT || o->sequence != sequence)
+        return;
+    for (unsigned i = 0; i < o->asked; i++) {
+        if (short_id(&o->helpers[i]) == sender && !(o->nacked & (1u << i))) {
+            o->nacked |= (uint8_t)(1u << i);
+            o->nacks++;
+        }
+    }
+}
+
+static void
+on_unreachable(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t sequence)
+{
+    struct probes *p = &g->probes;
+
+    if (p->own.phase == PROBE_INDIRECT && p->own.sequence == sequence) {
+        struct member *m = members_find(&g->members, &p->own.target);
+
+        on_nack(g, sender, sequence);
+        if (m)
+            death_check_start(g, now_ms, m);
+        return;
+    }
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        if (p->death_checks[i].used && p->death_checks[i].sequence == sequence)
+            death_check_confirm(g, now_ms, &p->death_checks[i], sender);
+    }
+}
+
+void
+probe_recv(struct gossip *g, uint64_t now_ms, uint64_t sender, const struct gs_addr *from,
+           const struct wire_probe *p)
+{
+    struct wire_probe ack = { .type = WIRE_ACK, .sequence = p->sequence };
+
+    switch (p->type) {
+    case WIRE_PING:
+        /* Otherwise the ping was for a former owner of this address. */
+        if (short_id(&p->target) == short_id(&g->self))
+            send_probe(g, now_ms, sender, from, &ack);
+        break;
+    case WIRE_ACK:
+        on_ack(g, now_ms, sender, p->sequence);
+        break;
+    case WIRE_PING_REQ:
+        relay_begin(g, now_ms, sender, from, p);
+        break;
+    case WIRE_NACK:
+        on_nack(g, sender, p->sequence);
+        break;
+    case WIRE_UNREACHABLE:
+        on_unreachable(g, now_ms, sender, p->sequence);
+        break;
+    }
+    settle_own(g, now_ms);
+}
+
+void
+gossip_unreachable(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
+{
+    struct member *m = members_at_address(&g->members, address);
+
+    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+        struct probe_relay *r = &g->probes.relays[i];
+
+        if (r->used && gs_addr_eq(&r->address, address))
+            relay_reply(g, now_ms, r, WIRE_UNREACHABLE);
+    }
+    if (m)
+        death_check_start(g, now_ms, m);
+}
+
+bool
+probe_is_pending(const struct gossip *g, uint32_t sequence)
+{
+    const struct probes *p = &g->probes;
+    bool waits = p->own.phase != PROBE_IDLE && p->own.sequence == sequence;
+
+    for (size_t i = 0; i < PROBE_RELAYS_MAX && !waits; i++)
+        waits = p->relays[i].used && p->relays[i].sequence == sequence;
+    return waits;
+}
+
+void
+probe_stream_done(struct gossip *g, uint64_t now_ms, uint32_t stream, bool good, bool gone)
+{
+    struct probe_own *o = &g->probes.own;
+    struct member *m;
+
+    if (o->phase != PROBE_INDIRECT || o->stream != stream)
+        return;
+    o->stream = 0;
+    if (good) { /* only UDP fails; the member is alive */
+        succeed_own(g);
+        return;
+    }
+    o->tcp_failed = true;
+    m = members_find(&g->members, &o->target);
+    if (gone && m)
+        death_check_start(g, now_ms, m);
+    settle_own(g, now_ms);
+}
+
+/* ---- time ---- */
+
+void
+probes_start(struct gossip *g, uint64_t now_ms)
+{
+    g->probes.sequence = (uint32_t)gs_rng_next(&g->rng);
+    g->probes.next_ms = now_ms + gs_rng_below(&g->rng, g->tuning.probe_ms);
+}
+
+static void
+step_others(struct gossip *g, uint64_t now_ms)
+{
+    struct probes *p = &g->probes;
+
+    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+        if (p->relays[i].used && now_ms >= p->relays[i].deadline_ms)
+            relay_reply(g, now_ms, &p->relays[i], WIRE_NACK);
+    }
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        if (p->death_checks[i].used && now_ms >= p->death_checks[i].deadline_ms)
+            p->death_checks[i].used = false;
+    }
+}
+
+void
+probes_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct probes *p = &g->probes;
+    struct member *m;
+
+    step_others(g, now_ms);
+    step_own(g, now_ms);
+    if (now_ms < p->next_ms || p->own.phase != PROBE_IDLE)
+        return;
+    p->next_ms = now_ms + period_ms(g);
+    if (g->members.count == 0)
+        return;
+    contact_dead(g, now_ms);
+    m = round_next(g);
+    if (m)
+        begin_own(g, now_ms, m);
+}
+
+uint64_t
+probes_deadline_ms(const struct gossip *g)
+{
+    const struct probes *p = &g->probes;
+    uint64_t due = p->own.phase == PROBE_IDLE ? p->next_ms : p->own.deadline_ms;
+
+    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+        if (p->relays[i].used && p->relays[i].deadline_ms < due)
+            due = p->relays[i].deadline_ms;
+    }
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        if (p->death_checks[i].used && p->death_checks[i].deadline_ms < due)
+            due = p->death_checks[i].deadline_ms;
+    }
+    return due;
+}
+
+void
+probes_stalled(struct gossip *g, uint64_t now_ms)
+{
+    struct probes *p = &g->probes;
+
+    end_own(g);
+    p->next_ms = now_ms;
+    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++)
+        p->relays[i].used = false; /* the nodes that asked have given up */
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++)
+        p->death_checks[i].used = false;
+    probe_health(g, +1);
+}
+
+void
+probes_check(const struct probes *p)
+{
+    const struct probe_own *o = &p->own;
+
+    GS_ASSERT(p->health <= HEALTH_MAX);
+    GS_ASSERT(p->round_at <= p->round.count);
+    GS_ASSERT(o->asked <= PROBE_HELPERS);
+    GS_ASSERT(o->nacks <= o->asked);
+    GS_ASSERT(o->phase == PROBE_INDIRECT || o->asked == 0);
+    GS_ASSERT(o->phase == PROBE_INDIRECT || o->stream == 0);
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        const struct death_check *gone = &p->death_checks[i];
+
+        GS_ASSERT(gone->count <= gone->asked);
+        GS_ASSERT(gone->asked <= GS_COUNT(gone->helpers));
+        /* Otherwise the check would have ended. */
+        GS_ASSERT(!gone->used || gone->count < gone->asked);
+    }
+}

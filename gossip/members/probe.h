@@ -1,0 +1,84 @@
+/* probe.h - the failure detector: SWIM with Lifeguard's local health, and detection of dead
+ * processes by ICMP errors and TCP resets.
+ *
+ *     IDLE ──period──▶ DIRECT ──no ack──▶ INDIRECT: helpers and TCP ──no ack──▶ suspect
+ *                         └──── ack ──▶ IDLE ◀── ack ──┘
+ *     port unreachable or TCP reset ─▶ two other nodes ping at once ─▶ all get the same
+ *     error ─▶ dead */
+#pragma once
+
+#include <gossamer/gossip.h>
+#include <gossamer/base/vec.h>
+
+#include "gossip/wire/wire.h"
+
+#define PROBE_RELAYS_MAX 128 /* pings on behalf of other nodes */
+#define DEATH_CHECKS_MAX 16  /* concurrent checks whether a process is dead */
+
+struct member;
+
+enum probe_phase { PROBE_IDLE, PROBE_DIRECT, PROBE_INDIRECT };
+
+struct probe_own {
+    enum probe_phase phase;
+    struct gs_id target;
+    uint32_t sequence;
+    uint64_t sent_us, begun_ms;
+    uint64_t deadline_ms;
+    struct gs_id helpers[PROBE_HELPERS];
+    unsigned asked, nacks;
+    uint8_t nacked;  /* bit per helper */
+    uint32_t stream; /* TCP stream; 0: none */
+    bool tcp_failed;
+};
+
+struct probe_relay { /* a ping on behalf of another node */
+    bool used;
+    uint32_t sequence, their_sequence;
+    struct gs_id target;
+    struct gs_addr address, reply_to;
+    uint64_t asker; /* its short id */
+    uint64_t deadline_ms;
+};
+
+struct death_check { /* two other nodes check whether a process is dead */
+    bool used;
+    struct gs_id target;
+    uint32_t sequence;
+    uint64_t deadline_ms;
+    struct gs_id helpers[2];
+    unsigned asked, count;
+    uint8_t agreed; /* bit per helper */
+};
+
+struct probes {
+    struct probe_own own;
+    struct probe_relay relays[PROBE_RELAYS_MAX];
+    struct death_check death_checks[DEATH_CHECKS_MAX];
+    GS_VEC(struct gs_id) round; /* members to probe in this round, shuffled */
+    size_t round_at;            /* the next one */
+    uint32_t sequence;
+    uint32_t health; /* Lifeguard's local health score, 0..HEALTH_MAX; 0 is healthy */
+    uint64_t next_ms;
+};
+
+void probes_fini(struct probes *p);
+void probes_start(struct gossip *g, uint64_t now_ms);
+void probes_tick(struct gossip *g, uint64_t now_ms);
+uint64_t probes_deadline_ms(const struct gossip *g);
+void probes_stalled(struct gossip *g, uint64_t now_ms);
+void probe_health(struct gossip *g, int by);
+/* Adds m at a random position of the current round. */
+void probe_add(struct gossip *g, const struct member *m);
+/* Ping the member now, without a timeout. It can refute a suspicion, or its host reports that the
+ * process is gone. */
+void probe_now(struct gossip *g, uint64_t now_ms, const struct member *m);
+
+/* Process the probe part of a packet. Responses go to `from`. */
+void probe_recv(struct gossip *g, uint64_t now_ms, uint64_t sender, const struct gs_addr *from,
+                const struct wire_probe *p);
+/* Is this ping still unanswered? */
+bool probe_is_pending(const struct gossip *g, uint32_t sequence);
+/* The TCP side of an indirect probe (sync.c runs the stream). */
+void probe_stream_done(struct gossip *g, uint64_t now_ms, uint32_t stream, bool good, bool gone);
+void probes_check(const struct probes *p);

@@ -1,0 +1,153 @@
+/* self.c - keeps what the mesh knows about this node true. Start reading at self_merge().
+ *
+ * A record that this process did not write comes from an earlier run, a clone or a lying member.
+ * The remedy is the same: continue with a higher boot, write all records again, and withdraw the
+ * rest. */
+#include "gossip/members/self.h"
+
+#include "gossip/core.h"
+
+#define BOOT_EVERY_MS 20 /* each new boot writes all records again */
+#define SYNC_EVERY_MS 200
+#define SWEEP_AFTER_MS 5000 /* the tombstones have spread by then */
+
+void
+self_publish(struct gossip *g, uint64_t now_ms)
+{
+    struct wire_node n = {
+        .name = g->name, .address = g->address, .meta = g->meta, .has_format_2 = true
+    };
+    struct gossip_op op = { .kind = GOSSIP_KIND_NODE, .key = GS_SLICE("node") };
+    struct gossip_put_result ignored;
+    struct gs_buf value;
+
+    if (g->members.leaving)
+        return;
+    clone_describe(&g->clone, &n);
+    gs_buf_init(&value, NODE_RECORD_BYTES_MAX);
+    GS_ASSERT(wire_put_node(&value, &n) == GS_E_OK);
+    op.value = gs_buf_slice(&value);
+    /* There is room for this record even in a full store. */
+    GS_ASSERT(records_put_own(&g->records, now_ms, &op, &ignored, NULL) == GS_E_OK);
+    gs_buf_fini(&value);
+}
+
+struct gs_slice
+self_record(const struct gossip *g)
+{
+    struct gossip_record r;
+
+    GS_ASSERT(gossip_find(g, GOSSIP_OWNER, &g->self, GS_SLICE("node"), &r));
+    return r.bytes;
+}
+
+void
+gossip_set_address(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
+{
+    if (gs_addr_eq(address, &g->address))
+        return;
+    g->address = *address;
+    clone_moved(&g->clone, address);
+    self_publish(g, now_ms);
+    /* Peers may suspect the former address, and this node's own probes failed meanwhile. */
+    self_exceed(g, now_ms, g->records.boot);
+    probe_health(g, -HEALTH_MAX);
+    for (size_t i = 0; i < g->seeds.count; i++)
+        g->seeds.items[i].node = 0; /* another node may get the former address */
+    g->readiness.peer_seen = false;
+    seeds_retry(g, now_ms);
+}
+
+gs_err
+gossip_put_own(struct gossip *g, uint64_t now_ms, const struct gossip_op *op,
+               struct gossip_put_result *result, struct gs_why *why)
+{
+    GS_ASSERT(op->kind >= GOSSIP_KIND_USER);
+    if (g->sessions && !op->remove && quota_check_own(g, op, why) != GS_E_OK)
+        return GS_E_LIMIT;
+    if (op->remove && g->own.sweep_ms == 0)
+        g->own.sweep_ms = now_ms + SWEEP_AFTER_MS;
+    return records_put_own(&g->records, now_ms, op, result, why);
+}
+
+void
+self_exceed(struct gossip *g, uint64_t now_ms, uint64_t boot)
+{
+    struct self *s = &g->own;
+    uint64_t former_boot = g->records.boot;
+    uint32_t former = g->members.incarnation;
+
+    if (boot > s->exceed)
+        s->exceed = boot;
+    if (now_ms < s->boot_ms)
+        return;
+    boot = s->exceed;
+    s->exceed = 0;
+    if (boot < former_boot || former_boot >= BOOT_MAX || g->members.leaving ||
+        g->clone.state >= CLONE_YIELDING)
+        return;
+    s->boot_ms = now_ms + BOOT_EVERY_MS;
+    records_reboot(&g->records, now_ms, boot);
+    g->members.incarnation = 1;
+    members_replace_self(g, former_boot, former);
+    rumor_own(g, now_ms);
+}
+
+static void
+withdraw(struct gossip *g, uint64_t now_ms, const struct gossip_record *r)
+{
+    struct gossip_op op = { .kind = r->kind, .key = r->key, .remove = true };
+    struct gossip_put_result ignored;
+
+    if (g->own.sweep_ms == 0)
+        g->own.sweep_ms = now_ms + SWEEP_AFTER_MS;
+    if (store_use_of(&g->records.store, &g->self).records < OWNER_RECORDS_MAX)
+        (void)!records_put_own(&g->records, now_ms, &op, &ignored, NULL);
+}
+
+void
+self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
+           const struct wire_record *w, struct gs_slice bytes)
+{
+    const struct gs_version *v = &w->r.version;
+    struct gossip_record current;
+    bool have = gossip_find(g, GOSSIP_OWNER, &g->self, w->r.key, &current);
+
+    if (g->members.leaving || g->clone.state >= CLONE_YIELDING ||
+        (have && gs_slice_eq(bytes, current.bytes)))
+        return;
+    have = have && current.version.generation == g->records.boot;
+    if (have ? gs_version_cmp(v, &current.version) >= 0 : v->generation >= g->records.boot) {
+        self_exceed(g, now_ms, v->generation);
+        /* The sender may no longer have this node's address or session. */
+        if (from->kind == SOURCE_DATAGRAM && now_ms >= g->own.sync_ms) {
+            g->own.sync_ms = now_ms + SYNC_EVERY_MS;
+            sync_now(g, now_ms, &from->address);
+        }
+    }
+    if (w->r.kind == GOSSIP_KIND_NODE)
+        clone_on_record(g, now_ms, &w->r);
+    else if (!have && !w->r.tombstone)
+        withdraw(g, now_ms, &w->r);
+}
+
+void
+self_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct self *s = &g->own;
+
+    if (s->sweep_ms != 0 && now_ms >= s->sweep_ms) {
+        s->sweep_ms = 0;
+        if (store_use_of(&g->records.store, &g->self).tombstones > OWN_TOMBSTONES_MAX)
+            self_exceed(g, now_ms, g->records.boot);
+    }
+    if (s->exceed != 0)
+        self_exceed(g, now_ms, s->exceed);
+}
+
+/* The sweep needs no deadline: probes cause a tick every period. */
+uint64_t
+self_deadline_ms(const struct gossip *g)
+{
+    return g->own.exceed != 0 ? g->own.boot_ms : UINT64_MAX;
+}

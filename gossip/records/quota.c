@@ -1,0 +1,171 @@
+/* quota.c - quotas of records. Start reading at quota_admits().
+ *
+ *     records about one node    OWNER_RECORDS_MAX, OWNER_BYTES_MAX
+ *     the shared part           any writer: all policy may come from one node that is gone
+ *     beyond it                 WRITER_RECORDS_MAX, WRITER_BYTES_MAX for each proven member
+ *
+ * Any key holder can send under a member's id. So records from the member's own address have a
+ * second quota, which such lies do not use up.
+ *
+ * Writers can be invented, so a quota for each of them alone would not protect the store. After
+ * a flood, members can still publish services, and operators can add, edit and delete objects. */
+#include "gossip/records/quota.h"
+
+#include "gossip/core.h"
+
+#define ENVELOPE_BYTES 1024                        /* a record without its value is smaller */
+#define EDITS_BYTES (RECORDS_SHARED_BYTES / 4 * 5) /* existing keys may grow up to here */
+#define UNPROVEN_DIV 64 /* of a quota, for a member that has not responded to this node yet */
+#define UNPROVEN_RECORDS_MAX (RECORDS_MAX / 8 * 7)
+#define RECENT_MS (UINT64_C(2) * HLC_AHEAD_MS)
+
+static bool
+fits_shared(struct store *s, size_t records, size_t bytes)
+{
+    return (records == 0 || s->count + records <= RECORDS_SHARED_MAX) &&
+           store_make_bytes(s, RECORDS_SHARED_BYTES, bytes);
+}
+
+/* Quotas start again once the shared part has room. */
+static bool
+has_recovered(const struct store *s)
+{
+    return s->count < RECORDS_SHARED_MAX - WRITER_RECORDS_MAX &&
+           s->bytes < RECORDS_SHARED_BYTES - WRITER_BYTES_MAX;
+}
+
+static bool
+charge(struct quota_use *use, size_t div, size_t records, size_t bytes)
+{
+    if (use->records + records > WRITER_RECORDS_MAX / div ||
+        use->bytes + bytes > WRITER_BYTES_MAX / div)
+        return false;
+    use->records += (uint32_t)records;
+    use->bytes += (uint32_t)bytes;
+    return true;
+}
+
+static bool
+fits_owner(const struct store *s, const struct gs_id *owner, const struct record *former,
+           size_t bytes)
+{
+    struct store_use use = store_use_of(s, owner);
+
+    return (former || use.records < OWNER_RECORDS_MAX) &&
+           use.bytes + bytes <= OWNER_BYTES_MAX + (former ? former->current->r.bytes.len : 0);
+}
+
+static bool
+needs_no_room(const struct record *former, const struct gossip_record *r, struct gs_slice bytes)
+{
+    const struct gossip_record *current = former ? &former->current->r : NULL;
+
+    if (!current)
+        return false;
+    if (r->class == GOSSIP_OWNER)
+        return bytes.len <= current->bytes.len || r->kind == GOSSIP_KIND_NODE;
+    return gs_slice_eq(bytes, current->bytes) ||
+           (r->tombstone && !current->tombstone && bytes.len <= ENVELOPE_BYTES &&
+            gs_version_cmp(&r->version, &current->version) > 0);
+}
+
+static bool
+is_proven(const struct gossip *g, const struct source *from)
+{
+    const struct member *m = members_find_short_id(&g->members, from->sender);
+
+    return m && m->proven;
+}
+
+/* A member also passes on lies in its own name. So its direct quota is only for recent writes,
+ * and starts again after a while, unless the store is nearly full. */
+static struct quota_use *
+account_of(const struct store *s, uint64_t now_ms, const struct source *from,
+           const struct gossip_record *r, struct member *m)
+{
+    uint64_t wall_ms = now_ms + s->wall_ahead_ms, written_ms = r->version.hlc >> 16;
+    bool recent = written_ms + RECENT_MS > wall_ms && written_ms < wall_ms + RECENT_MS;
+
+    if (!gs_addr_eq(&from->address, &m->address) || (r->class == GOSSIP_OPERATOR && !recent))
+        return &m->quota;
+    if (now_ms >= m->renew_ms && s->count < UNPROVEN_RECORDS_MAX && s->bytes < EDITS_BYTES) {
+        m->direct_quota = (struct quota_use){ 0 };
+        m->renew_ms = now_ms + RECENT_MS;
+    }
+    return &m->direct_quota;
+}
+
+bool
+quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
+             const struct gossip_record *r, struct gs_slice bytes)
+{
+    struct store *s = &g->records.store;
+    struct store_key k = store_key_of(r);
+    const struct record *former = store_find(s, &k);
+    struct member *m = members_find(&g->members, &r->version.writer);
+
+    if (needs_no_room(former, r, bytes))
+        return true;
+    if (r->class == GOSSIP_OWNER && r->kind != GOSSIP_KIND_NODE &&
+        !fits_owner(s, k.owner, former, bytes.len))
+        return false;
+    if (m && has_recovered(s))
+        m->quota = m->direct_quota = (struct quota_use){ 0 };
+    if (fits_shared(s, !former, bytes.len) || source_is_initial(g, from))
+        return true;
+    if (former && is_proven(g, from) && s->bytes + bytes.len <= EDITS_BYTES)
+        return true;
+    if (!former && r->tombstone && r->class == GOSSIP_OPERATOR)
+        return false; /* it deletes nothing here */
+    if (!m || (!is_proven(g, from) && from->sender != short_id(&m->id)))
+        return false;
+    if (m->proven)
+        return charge(account_of(s, now_ms, from, r, m), 1, !former, bytes.len);
+    if (!m->asked && member_is_live(&g->members, m)) {
+        m->asked = true;
+        probe_now(g, now_ms, m);
+    }
+    return s->count < UNPROVEN_RECORDS_MAX && s->bytes < EDITS_BYTES &&
+           charge(&m->quota, UNPROVEN_DIV, !former, bytes.len);
+}
+
+/* This node uses half of its quota for policy, and leaves the rest for its services. */
+gs_err
+quota_check_put(struct gossip *g, const struct gossip_op *ops, size_t n, struct gs_why *why)
+{
+    struct store *s = &g->records.store;
+    size_t records = 0, bytes = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        if (ops[i].remove)
+            continue;
+        records +=
+            !store_find(s, &(struct store_key){ .class = GOSSIP_OPERATOR, .key = ops[i].key });
+        bytes += ops[i].value.len + ENVELOPE_BYTES;
+    }
+    if (has_recovered(s))
+        g->quota = (struct quota_use){ 0 };
+    if (fits_shared(s, records, bytes) || (records == 0 && s->bytes + bytes <= EDITS_BYTES) ||
+        charge(&g->quota, 2, records, bytes))
+        return GS_E_OK;
+    return gs_refuse(
+        why, GS_E_LIMIT,
+        "the record store is full (%zu of %d records, %zu of %u bytes): delete some objects",
+        s->count, RECORDS_SHARED_MAX, s->bytes, RECORDS_SHARED_BYTES);
+}
+
+/* The configuration limits the number of services, and self.c that of tombstones. */
+gs_err
+quota_check_own(const struct gossip *g, const struct gossip_op *op, struct gs_why *why)
+{
+    size_t bytes = store_use_of(&g->records.store, &g->self).bytes;
+    struct gossip_record former;
+
+    if (gossip_find(g, GOSSIP_OWNER, &g->self, op->key, &former))
+        bytes -= former.bytes.len;
+    if (bytes + op->value.len + ENVELOPE_BYTES <= OWNER_BYTES_MAX)
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_LIMIT,
+                     "the services of one node may take %u bytes: use fewer instances or labels",
+                     OWNER_BYTES_MAX);
+}

@@ -1,0 +1,80 @@
+/* record.h - all versions of one key: the current one and a history. */
+#pragma once
+
+#include <gossamer/gossip.h>
+#include <gossamer/base/list.h>
+
+#include "gossip/sync/rumor.h"
+#include "gossip/wire/wire.h"
+
+struct version {            /* immutable; reference-counted and shared between threads */
+    struct gossip_record r; /* slices point into `bytes` */
+    _Atomic uint32_t refs;
+    struct gs_slice lineage;
+    char bytes[];
+};
+
+static inline uint32_t
+version_tag(const struct gs_digest *hash)
+{
+    return wire_u32((const char *)hash->bytes);
+}
+
+/* From canonical bytes (copied). Errors as for wire_read_record(). */
+gs_err version_read(struct gs_slice bytes, struct version **out) GS_MUST_CHECK;
+/* From fields; fills in hash and bytes. Returns GS_E_LIMIT if it is too large. */
+gs_err version_make(const struct wire_record *w, struct version **out) GS_MUST_CHECK;
+void version_ref(struct version *v);           /* any thread */
+void version_free(struct version *v);          /* drops one reference; any thread */
+size_t version_bytes(const struct version *v); /* size in memory */
+/* The ancestors of a version that will replace v, newest first. Returns the length in bytes. */
+size_t version_lineage(const struct version *v, char out[WIRE_TAG_BYTES * RECORD_LINEAGE_MAX]);
+struct record;
+/* The same for a write that resolves conflicts: it also descends from the versions that lost. */
+size_t record_lineage(const struct record *r, char out[WIRE_TAG_BYTES * RECORD_LINEAGE_MAX]);
+
+struct record_former {
+    struct version *v;
+    bool conflict; /* no known version descends from it */
+};
+
+struct record {
+    struct version *current;                         /* never NULL in the store */
+    struct record_former former[RECORD_HISTORY_MAX]; /* highest version first */
+    unsigned former_count;
+    struct gs_list changed; /* in records.changed until its event is delivered */
+    struct gs_list unsent;  /* in records.unsent until it becomes a rumor */
+    struct rumor rumor;
+    uint64_t key_hash;      /* of class, owner and key; identifies the record in digests */
+    bool in_digests;        /* part of the digests; old tombstones are not (store.c) */
+    uint64_t dead_since_ms; /* when the current tombstone was stored here */
+};
+
+enum gossip_merged {
+    GOSSIP_NEWS,  /* it is now the current version: spread it */
+    GOSSIP_STALE, /* the current version is the same or descends from it */
+    /* It lost against a current version that does not descend from it; kept and listed. */
+    GOSSIP_CONFLICT,
+    GOSSIP_REFUSED, /* out of range, reported as an event with its sender; nothing changed */
+};
+
+enum record_origin { RECORD_FROM_HERE, RECORD_FROM_PEER, RECORD_FROM_DISK };
+
+struct record_merged {
+    enum gossip_merged outcome;
+    struct gs_version lost; /* the version that lost a concurrent write; generation 0: none */
+    size_t bytes_added, bytes_freed;
+};
+
+struct record *record_new(struct version *current); /* takes ownership */
+/* The record's part of the digest: the current version and all conflicts, so that conflicts reach
+ * every node. */
+uint64_t record_digest(const struct record *r);
+void record_free(struct record *r);
+/* Merge another version of the key; takes ownership. The current version and the set of conflicts
+ * do not depend on the order of arrival, unless there are more than RECORD_HISTORY_MAX versions. */
+struct record_merged record_merge(struct record *r, struct version *v, enum record_origin origin);
+/* Number of former versions that are not conflicts. Each node may drop its own. */
+unsigned record_history(const struct record *r);
+size_t record_drop_oldest(struct record *r); /* drops one of those; returns the bytes freed */
+void record_check(const struct record *r);

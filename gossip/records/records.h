@@ -1,0 +1,72 @@
+/* records.h - the records of a node: store, clock and change queue. Functions with the same name as
+ * in gossip.h have the same contract. */
+#pragma once
+
+#include "gossip/records/hlc.h"
+#include "gossip/notice.h"
+#include "gossip/records/store.h"
+
+#define OWN_TOMBSTONES_MAX 256 /* with more, a new boot drops them all */
+
+struct records {
+    struct gs_id self;
+    struct hlc clock;
+    bool standalone;   /* no membership: nothing is sent */
+    bool filling;      /* the first policy is arriving, in any order: the floor does not apply */
+    uint64_t sweep_ms; /* no search for surplus tombstones before this time */
+    uint64_t boot;
+    uint64_t seq; /* sequence number of this node's own records */
+    struct store store;
+    struct gs_list changed; /* records with an undelivered event, oldest change first */
+    struct gs_list unsent;  /* records to send to other nodes: record.unsent */
+    struct notices notices;
+    struct gossip_member *members; /* of the transaction event returned last */
+    size_t lists_at;               /* transaction lists below this index may be obsolete */
+    uint64_t lists_ms;             /* when to check them; UINT64_MAX: nothing changed since */
+    bool has_old_tombstones;       /* of former boots, to be removed after their event */
+    uint64_t news, stale, conflicts, refused, malformed, below_floor, clock_ahead, dropped;
+};
+
+void records_init(struct records *g, const struct gossip_options *o);
+void records_fini(struct records *g);
+
+gs_err records_put(struct records *g, uint64_t now_ms, uint64_t wall_ms,
+                   const struct gossip_op *ops, size_t n, struct gossip_put_result *results,
+                   struct gs_why *why) GS_MUST_CHECK;
+gs_err records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
+                       struct gossip_put_result *result, struct gs_why *why) GS_MUST_CHECK;
+/* All changes end here. Takes ownership of v. *out is its record; out may be NULL. */
+struct record_merged records_install(struct records *g, uint64_t now_ms, struct version *v,
+                                     enum record_origin origin, const struct gs_id *sender,
+                                     struct record **out);
+/* The highest generation or boot that a peer may send now. */
+static inline uint64_t
+records_ceiling(uint64_t wall_ms)
+{
+    return wall_ms + GENERATION_AHEAD;
+}
+void records_note_wall(struct records *g, uint64_t now_ms, uint64_t wall_ms);
+/* Another node has records of this node from a boot above ours: another process forged them, or
+ * this node lost its disk. Continue with a higher boot and write all own records again. */
+void records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot);
+/* Merge one record from another node. The result does not depend on the order of arrival.
+ * *record   the record that was merged into; NULL if none
+ * returns   GS_E_OK with *out, GS_E_MALFORMED (not canonical, or not a record), GS_E_LIMIT */
+gs_err records_merge(struct records *g, uint64_t now_ms, uint64_t wall_ms,
+                     const struct gs_id *sender, struct gs_slice bytes, enum gossip_merged *out,
+                     struct record **record, struct gs_why *why) GS_MUST_CHECK;
+void records_tick(struct records *g, uint64_t now_ms);
+uint64_t records_deadline_ms(const struct records *g);
+bool records_next_event(struct records *g, struct gossip_event *out);
+bool records_has_event(const struct records *g);
+/* The next record to send to other nodes, NULL if none. */
+struct record *records_next_unsent(struct records *g);
+void records_counters(const struct records *g, struct gossip_counters *out); /* fills in its part */
+/* *out: its record, or NULL. */
+gs_err records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct gs_slice bytes,
+                       struct record **out, struct gs_why *why) GS_MUST_CHECK;
+/* Did this node write it about itself? */
+bool records_is_own(const struct records *g, const struct gossip_record *r);
+/* Remove all records of an owner without tombstones or events. */
+void records_forget(struct records *g, const struct gs_id *owner);
+void records_check(const struct records *g);

@@ -1,0 +1,464 @@
+/* store.c - the table of records. It is a sorted array: iteration is in digest order, equal content
+ * produces equal files, and a lookup among RECORDS_MAX records takes fourteen comparisons. */
+#include "gossip/records/store.h"
+
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+
+void
+store_init(struct store *s)
+{
+    *s = (struct store){ .oldest_tombstone_ms = UINT64_MAX,
+                         .digest_due_ms = UINT64_MAX,
+                         .retry_ms = UINT64_MAX };
+    gs_map_init(&s->by_hash, 0); /* the keys are SHA-256 hashes */
+}
+
+void
+store_fini(struct store *s)
+{
+    if (!s)
+        return;
+    for (size_t i = 0; i < s->count; i++)
+        record_free(s->items[i]);
+    gs_free(s->items);
+    gs_map_fini(&s->by_hash);
+    *s = (struct store){ 0 };
+}
+
+struct store_key
+store_key_of(const struct gossip_record *r)
+{
+    return (struct store_key){
+        .class = r->class,
+        .owner = r->class == GOSSIP_OWNER ? &r->version.writer : NULL,
+        .key = r->key,
+    };
+}
+
+static int
+compare(const struct record *r, const struct store_key *k)
+{
+    const struct gossip_record *p = &r->current->r;
+
+    if (p->class != k->class)
+        return p->class < k->class ? -1 : 1;
+    if (k->class == GOSSIP_OWNER) {
+        int order = memcmp(p->version.writer.bytes, k->owner->bytes, GS_ID_BYTES);
+
+        if (order != 0)
+            return order;
+    }
+    return gs_slice_cmp(p->key, k->key);
+}
+
+/* Index of the first record that is not less than k. */
+static size_t
+place(const struct store *s, const struct store_key *k)
+{
+    GS_ASSERT((k->class == GOSSIP_OWNER) == (k->owner != NULL));
+    return GS_VEC_LOWER_BOUND(s, r, compare(*r, k) < 0);
+}
+
+struct record *
+store_find(const struct store *s, const struct store_key *k)
+{
+    size_t at = place(s, k);
+
+    return at < s->count && compare(s->items[at], k) == 0 ? s->items[at] : NULL;
+}
+
+size_t
+store_end_of(const struct store *s, const struct gs_id *owner)
+{
+    char last[RECORD_KEY_MAX + 1]; /* greater than every valid key */
+    struct store_key k = { .class = GOSSIP_OWNER,
+                           .owner = owner,
+                           .key = gs_slice(last, sizeof(last)) };
+
+    memset(last, 0xff, sizeof(last));
+    return place(s, &k);
+}
+
+struct store_use
+store_use_of(const struct store *s, const struct gs_id *owner)
+{
+    size_t at = place(s, &(struct store_key){ GOSSIP_OWNER, owner, GS_SLICE("") });
+    size_t end = store_end_of(s, owner);
+    struct store_use use = { .records = end - at };
+
+    for (; at < end; at++) {
+        use.tombstones += s->items[at]->current->r.tombstone;
+        use.bytes += s->items[at]->current->r.bytes.len;
+    }
+    return use;
+}
+
+/* ---- limits ---- */
+
+enum store_room
+store_room_of(const struct gossip_record *r)
+{
+    return r->class == GOSSIP_OWNER || r->tombstone ? STORE_ROOM_RESERVED : STORE_ROOM_PEER;
+}
+
+static size_t
+room_limit(size_t max, enum store_room room)
+{
+    size_t reserved = max / RECORDS_RESERVED_DIV;
+
+    switch (room) {
+    case STORE_ROOM_EDIT:
+        return max - reserved;
+    case STORE_ROOM_PEER:
+        return max - reserved / 2;
+    case STORE_ROOM_RESERVED:
+        return max;
+    }
+    GS_UNREACHABLE("store room");
+}
+
+/* Drops an eighth more than necessary, so that a full store is not scanned on every edit. */
+static void
+drop_history(struct store *s, size_t bytes)
+{
+    bytes = bytes > s->bytes / 8 ? bytes - s->bytes / 8 : 0;
+    for (unsigned longest = RECORD_HISTORY_MAX; longest > 0; longest--) {
+        for (size_t i = 0; i < s->count && s->bytes > bytes; i++) {
+            if (record_history(s->items[i]) >= longest)
+                s->bytes -= record_drop_oldest(s->items[i]);
+        }
+    }
+    s->has_history = s->bytes <= bytes;
+}
+
+bool
+store_make_bytes(struct store *s, size_t limit, size_t bytes)
+{
+    if (bytes <= limit && s->bytes + bytes > limit && s->has_history)
+        drop_history(s, limit - bytes);
+    return s->bytes + bytes <= limit;
+}
+
+bool
+store_make_room(struct store *s, enum store_room room, size_t records, size_t bytes)
+{
+    return (records == 0 || s->count + records <= room_limit(RECORDS_MAX, room)) &&
+           store_make_bytes(s, room_limit(RECORDS_BYTES_MAX, room), bytes);
+}
+
+/* ---- index by key hash ---- */
+
+static struct gs_slice
+hash_key(const uint64_t *key_hash)
+{
+    return gs_slice(key_hash, sizeof(*key_hash));
+}
+
+struct record *
+store_find_hash(const struct store *s, uint64_t key_hash)
+{
+    return gs_map_find(&s->by_hash, hash_key(&key_hash));
+}
+
+/* ---- the table ---- */
+
+static void
+insert(struct store *s, struct record *r)
+{
+    struct store_key k = store_key_of(&r->current->r);
+    size_t at = place(s, &k);
+
+    *GS_VEC_INSERT(s, at) = r;
+    /* A member can compute two keys with one hash. Only the first one can be requested. */
+    if (!store_find_hash(s, r->key_hash))
+        (void)gs_map_put(&s->by_hash, hash_key(&r->key_hash), r);
+}
+
+/* Only operators' tombstones expire by age. An owner's tombstone is removed when the owner has a
+ * new boot or leaves. Its sequence numbers cannot be compared with the floor. */
+static bool
+expires(const struct record *r)
+{
+    return r->current->r.tombstone && r->current->r.class == GOSSIP_OPERATOR;
+}
+
+/* Age of a tombstone since it was written. It is kept for a day after it arrived here, but it is
+ * part of the digests only for half a day after it was written. Otherwise nodes that received it at
+ * different times would have different digests for hours. If our clock is wrong, digests differ,
+ * but nothing else happens. */
+static uint64_t
+age_ms(const struct store *s, const struct record *r, uint64_t now_ms)
+{
+    uint64_t written_ms = r->current->r.version.hlc >> 16;
+    uint64_t wall_ms = now_ms + s->wall_ahead_ms;
+
+    return wall_ms > written_ms ? wall_ms - written_ms : 0;
+}
+
+static bool
+is_too_old(const struct store *s, const struct record *r, uint64_t now_ms)
+{
+    return expires(r) && age_ms(s, r, now_ms) >= TOMBSTONE_DIGEST_MS;
+}
+
+static void
+digest_add(struct store *s, struct record *r, uint64_t now_ms)
+{
+    GS_ASSERT(!r->in_digests);
+    if (is_too_old(s, r, now_ms))
+        return;
+    r->in_digests = true;
+    s->roots[r->current->r.class] += record_digest(r);
+    if (expires(r)) {
+        uint64_t due_ms = now_ms + TOMBSTONE_DIGEST_MS - age_ms(s, r, now_ms);
+
+        s->digest_due_ms = due_ms < s->digest_due_ms ? due_ms : s->digest_due_ms;
+    }
+}
+
+static void
+digest_remove(struct store *s, struct record *r)
+{
+    if (!r->in_digests)
+        return;
+    r->in_digests = false;
+    s->roots[r->current->r.class] -= record_digest(r);
+}
+
+void
+store_leave_digests(struct store *s, struct record *r)
+{
+    GS_ASSERT(r->current->r.tombstone);
+    digest_remove(s, r);
+}
+
+static void
+refresh_digests(struct store *s, uint64_t now_ms)
+{
+    s->digest_due_ms = UINT64_MAX;
+    for (size_t i = 0; i < s->count; i++) {
+        struct record *r = s->items[i];
+
+        if (!r->in_digests || !expires(r))
+            continue;
+        digest_remove(s, r);
+        digest_add(s, r, now_ms); /* unless it is too old now */
+    }
+}
+
+/* The current version has changed. was: it was a tombstone before. */
+static void
+note_tombstone(struct store *s, struct record *r, bool was, uint64_t now_ms)
+{
+    bool is = r->current->r.tombstone;
+
+    GS_ASSERT(!was || s->tombstones > 0);
+    s->tombstones += (size_t)is - (size_t)was;
+    if (!is || r->current->r.class != GOSSIP_OPERATOR)
+        return;
+    r->dead_since_ms = now_ms;
+    if (now_ms < s->oldest_tombstone_ms)
+        s->oldest_tombstone_ms = now_ms;
+}
+
+struct record_merged
+store_merge(struct store *s, struct version *v, enum record_origin origin, uint64_t now_ms,
+            struct record **out)
+{
+    struct store_key k = store_key_of(&v->r);
+    struct record *r = store_find(s, &k);
+    struct record_merged m = { .outcome = GOSSIP_NEWS, .bytes_added = version_bytes(v) };
+    bool was = r && r->current->r.tombstone;
+
+    if (r) {
+        digest_remove(s, r);
+        m = record_merge(r, v, origin);
+        s->has_history = s->has_history || record_history(r) > 0;
+    } else {
+        r = record_new(v);
+        insert(s, r);
+    }
+    digest_add(s, r, now_ms);
+    if (m.outcome == GOSSIP_NEWS)
+        note_tombstone(s, r, was, now_ms);
+    s->bytes += m.bytes_added;
+    GS_ASSERT(s->bytes >= m.bytes_freed);
+    s->bytes -= m.bytes_freed;
+    *out = r;
+    return m;
+}
+
+static size_t
+record_bytes(const struct record *r)
+{
+    size_t bytes = version_bytes(r->current);
+
+    for (unsigned i = 0; i < r->former_count; i++)
+        bytes += version_bytes(r->former[i].v);
+    return bytes;
+}
+
+static void
+remove_at(struct store *s, size_t at)
+{
+    struct record *r = s->items[at];
+
+    GS_ASSERT(at < s->count);
+    s->bytes -= record_bytes(r);
+    s->tombstones -= r->current->r.tombstone;
+    digest_remove(s, r);
+    if (store_find_hash(s, r->key_hash) == r)
+        (void)gs_map_remove(&s->by_hash, hash_key(&r->key_hash));
+    GS_VEC_REMOVE(s, at);
+    record_free(r);
+}
+
+void
+store_remove(struct store *s, struct record *r)
+{
+    struct store_key k = store_key_of(&r->current->r);
+    size_t at = place(s, &k);
+
+    GS_ASSERT(at < s->count && s->items[at] == r);
+    remove_at(s, at);
+}
+
+/* ---- tombstones ---- */
+
+#define SWEEP_AGAIN_MS 1000 /* for a tombstone that was not delivered yet */
+
+static bool
+droppable(const struct record *r)
+{
+    return expires(r) && !gs_list_linked(&r->changed) && !gs_list_linked(&r->unsent) &&
+           !gs_list_linked(&r->rumor.link);
+}
+
+/* A tombstone from the future raises the floor only to the time of its arrival. Otherwise every
+ * node would reject keys that were created after it. */
+static void
+drop_tombstone(struct store *s, size_t at, uint64_t now_ms)
+{
+    uint64_t hlc = s->items[at]->current->r.version.hlc;
+    uint64_t now = (now_ms + s->wall_ahead_ms) << 16;
+
+    if (hlc > now)
+        hlc = (s->items[at]->dead_since_ms + s->wall_ahead_ms) << 16;
+    if (hlc > s->floor_hlc)
+        s->floor_hlc = hlc;
+    remove_at(s, at);
+}
+
+static size_t
+tombstones_max(const struct store *s)
+{
+    size_t live = s->count - s->tombstones;
+
+    return live > TOMBSTONES_MIN ? live : TOMBSTONES_MIN;
+}
+
+bool
+store_over_budget(const struct store *s)
+{
+    return s->tombstones > tombstones_max(s);
+}
+
+/* The index of the oldest tombstone that can be dropped, SIZE_MAX if none. */
+static size_t
+oldest(const struct store *s)
+{
+    size_t found = SIZE_MAX;
+
+    for (size_t i = 0; i < s->count; i++) {
+        if (droppable(s->items[i]) &&
+            (found == SIZE_MAX || s->items[i]->dead_since_ms < s->items[found]->dead_since_ms))
+            found = i;
+    }
+    return found;
+}
+
+size_t
+store_sweep(struct store *s, uint64_t now_ms)
+{
+    size_t before = s->count;
+    size_t at;
+
+    refresh_digests(s, now_ms);
+    s->oldest_tombstone_ms = UINT64_MAX;
+    for (size_t i = s->count; i-- > 0;) {
+        const struct record *r = s->items[i];
+        uint64_t since_ms;
+
+        if (!expires(r))
+            continue;
+        since_ms = r->dead_since_ms;
+        if (now_ms - since_ms >= TOMBSTONE_KEPT_MS) {
+            if (droppable(r)) {
+                drop_tombstone(s, i, now_ms);
+                continue;
+            }
+            since_ms = now_ms - TOMBSTONE_KEPT_MS + SWEEP_AGAIN_MS;
+        }
+        if (since_ms < s->oldest_tombstone_ms)
+            s->oldest_tombstone_ms = since_ms;
+    }
+    while (store_over_budget(s) && (at = oldest(s)) != SIZE_MAX) {
+        uint64_t since_ms = s->items[at]->dead_since_ms;
+
+        while (at < s->count && store_over_budget(s)) { /* all of that age, without a new search */
+            if (droppable(s->items[at]) && s->items[at]->dead_since_ms == since_ms)
+                drop_tombstone(s, at, now_ms);
+            else
+                at++;
+        }
+    }
+    s->retry_ms = store_over_budget(s) && s->oldest_tombstone_ms != UINT64_MAX
+                      ? now_ms + SWEEP_AGAIN_MS
+                      : UINT64_MAX;
+    GS_ASSERT(s->count <= before);
+    return before - s->count;
+}
+
+uint64_t
+store_deadline_ms(const struct store *s)
+{
+    uint64_t due_ms = s->oldest_tombstone_ms == UINT64_MAX
+                          ? UINT64_MAX
+                          : s->oldest_tombstone_ms + TOMBSTONE_KEPT_MS;
+
+    due_ms = s->retry_ms < due_ms ? s->retry_ms : due_ms;
+    return s->digest_due_ms < due_ms ? s->digest_due_ms : due_ms;
+}
+
+void
+store_check(const struct store *s)
+{
+    uint64_t roots[GOSSIP_OWNER + 1] = { 0 };
+    size_t tombstones = 0;
+    size_t bytes = 0;
+
+    GS_ASSERT(s->count <= s->cap);
+    GS_ASSERT(s->count == s->by_hash.count);
+    for (size_t i = 0; i < s->count; i++) {
+        const struct record *r = s->items[i];
+
+        record_check(r);
+        tombstones += r->current->r.tombstone;
+        bytes += record_bytes(r);
+        roots[r->current->r.class] += r->in_digests ? record_digest(r) : 0;
+        GS_ASSERT(r->in_digests || r->current->r.tombstone);
+        GS_ASSERT(store_find_hash(s, r->key_hash) == r);
+        if (i > 0) {
+            struct store_key k = store_key_of(&r->current->r);
+
+            GS_ASSERT(compare(s->items[i - 1], &k) < 0);
+        }
+    }
+    GS_ASSERT(tombstones == s->tombstones);
+    GS_ASSERT(bytes == s->bytes);
+    GS_ASSERT(roots[GOSSIP_OPERATOR] == s->roots[GOSSIP_OPERATOR]);
+    GS_ASSERT(roots[GOSSIP_OWNER] == s->roots[GOSSIP_OWNER]);
+}

@@ -1,0 +1,18 @@
+/* transaction.h - a record that lists the members of a transaction. With it, a receiver can tell
+ * whether a missing member was superseded or has not arrived yet. */
+#pragma once
+
+#include "gossip/records/store.h"
+
+#define TRANSACTION_KEY_BYTES 28 /* "transaction/" and 16 hex digits */
+
+/* A unique id, derived from the writer and its clock. */
+uint64_t transaction_id(const struct gs_id *writer, uint64_t hlc);
+struct gs_slice transaction_key(uint64_t id, char out[TRANSACTION_KEY_BYTES + 1]);
+gs_err transaction_key_parse(struct gs_slice key, uint64_t *id) GS_MUST_CHECK;
+/* Build the first version of the list. when: the clock and writer of its members. */
+gs_err transaction_make(uint64_t id, const struct gs_version *when,
+                        const struct gossip_member *members, size_t count, struct version **out)
+    GS_MUST_CHECK;
+/* Is any member current or still expected? If not, the list is obsolete. */
+bool transaction_is_needed(const struct store *s, struct gs_slice list);

@@ -1,0 +1,120 @@
+/* digest.c - computes and compares digests. Digests are sums of hashes over the received bytes, not
+ * over the decoded fields, so nodes of different versions agree. The bucket
+ * of a record is the first 6 bits of the hash of its key. The bucket of a member is the first 6
+ * bits of its id. */
+#include "gossip/sync/digest.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "gossip/core.h"
+
+static uint64_t
+total(const uint64_t sums[DIGEST_BUCKETS])
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < DIGEST_BUCKETS; i++)
+        sum += sums[i];
+    return sum;
+}
+
+void
+digest_sums(const struct gossip *g, uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS])
+{
+    const struct members *t = &g->members;
+    const struct store *st = &g->records.store;
+    uint64_t roots[WIRE_CLASSES];
+
+    gossip_roots(g, roots);
+    memset(sums, 0, sizeof(uint64_t) * WIRE_CLASSES * DIGEST_BUCKETS);
+    sums[0][g->self.bytes[0] >> 2] += member_digest(&g->self, g->records.boot, t->incarnation,
+                                                    t->leaving ? GOSSIP_LEFT : GOSSIP_ALIVE);
+    for (size_t i = 0; i < t->count; i++)
+        sums[0][t->items[i].cold->id.bytes[0] >> 2] += member_digest(
+            &t->items[i].cold->id, t->items[i].boot, t->items[i].incarnation, t->items[i].state);
+    for (size_t i = 0; i < st->count; i++) {
+        const struct record *r = st->items[i];
+
+        if (r->in_digests)
+            sums[r->current->r.class][r->key_hash >> 58] += record_digest(r);
+    }
+    for (unsigned c = 0; c < WIRE_CLASSES; c++)
+        GS_ASSERT(total(sums[c]) == roots[c]); /* otherwise peers would always see a difference */
+}
+
+/* Old tombstones are not part of the sums, but they are listed if a bucket differs. Otherwise a
+ * peer that missed the deletion would keep the record. */
+size_t
+digest_entries(const struct gossip *g, enum gossip_class class, uint64_t mask, struct gs_buf *out)
+{
+    const struct store *st = &g->records.store;
+
+    for (size_t i = 0; i < st->count; i++) {
+        const struct record *r = st->items[i];
+        char entry[WIRE_ENTRY_BYTES];
+
+        if (r->current->r.class != class || !(mask >> (r->key_hash >> 58) & 1))
+            continue;
+        wire_put_u64(entry, r->key_hash);
+        wire_put_u64(entry + 8, record_digest(r));
+        (void)gs_buf_put(out, entry, sizeof(entry));
+    }
+    return gs_buf_slice(out).len;
+}
+
+void
+digest_request_records(const struct gossip *g, const struct wire_packet *p, enum gossip_class class,
+                       struct gs_buf *pull)
+{
+    struct gs_slice theirs = p->entries[class];
+    const struct store *st = &g->records.store;
+
+    GS_ASSERT(theirs.len % WIRE_ENTRY_BYTES == 0);
+    for (size_t i = 0; i < theirs.len / WIRE_ENTRY_BYTES; i++) {
+        uint64_t key = wire_u64(theirs.ptr + i * WIRE_ENTRY_BYTES);
+        uint64_t version = wire_u64(theirs.ptr + i * WIRE_ENTRY_BYTES + 8);
+        const struct record *r = store_find_hash(st, key);
+        char note[WIRE_NOTE_BYTES] = { 0 };
+
+        if (r && record_digest(r) == version)
+            continue;
+        wire_put_u64(note, key);
+        (void)gs_buf_put(pull, note, sizeof(note));
+    }
+}
+
+static int
+by_key(const void *a, const void *b)
+{
+    uint64_t x = wire_u64(a), y = wire_u64(b);
+
+    return x < y ? -1 : x > y;
+}
+
+void
+digest_queue_records(const struct gossip *g, const struct wire_packet *p, enum gossip_class class,
+                     struct sync *s)
+{
+    const struct store *st = &g->records.store;
+    size_t theirs = p->entries[class].len / WIRE_ENTRY_BYTES;
+    char *sorted = gs_slice_dup(p->entries[class]);
+
+    GS_ASSERT(class == GOSSIP_OPERATOR || class == GOSSIP_OWNER);
+    qsort(sorted, theirs, WIRE_ENTRY_BYTES, by_key);
+    for (size_t i = 0; i < st->count; i++) {
+        const struct record *r = st->items[i];
+        char key[8];
+        const char *at;
+
+        if (r->current->r.class != class || !(p->masks[class] >> (r->key_hash >> 58) & 1))
+            continue;
+        wire_put_u64(key, r->key_hash);
+        at = bsearch(key, sorted, theirs, WIRE_ENTRY_BYTES, by_key);
+        if (at ? wire_u64(at + 8) != record_digest(r) : r->in_digests)
+            sync_queue_record(s, r->key_hash);
+    }
+    gs_free(sorted);
+}

@@ -1,0 +1,164 @@
+/* readiness.c - decides when this node is ready.
+ *
+ *     NOT READY ──same policy digest as a ready peer, or exchanged digests with one──▶ READY
+ *        ├─ no ready peer after READY_WAIT_MS: see may_start_alone() ──▶
+ *        └─ no seeds and no known members, or see may_create(): it creates a mesh ──▶
+ *
+ * A node that was ready too early would use policy that was replaced while it was down. */
+#include "gossip/sync/readiness.h"
+
+#include "gossip/core.h"
+
+#define UNKNOWN_KEY_MS 30000 /* see may_create(); longer than any pause between probes */
+#define TIMEOUTS_MAX 3       /* see may_start_alone() */
+
+void
+readiness_init(struct readiness *s)
+{
+    *s = (struct readiness){ .wait_until_ms = UINT64_MAX, .create_ms = UINT64_MAX };
+}
+
+static void
+become_ready(struct gossip *g)
+{
+    g->readiness.ready = true;
+    g->records.filling = false;
+    g->readiness.create_ms = UINT64_MAX;
+    g->readiness.wait_until_ms = UINT64_MAX;
+}
+
+static bool
+has_policy(const struct gossip *g)
+{
+    return g->records.store.roots[GOSSIP_OPERATOR] != 0;
+}
+
+/* No ready peer was found. Peers that wait too learn from a ping that this node is ready. */
+void
+gossip_open(struct gossip *g, uint64_t now_ms)
+{
+    struct readiness *s = &g->readiness;
+    struct member *peers[PICK_MAX];
+
+    if (s->ready)
+        return;
+    become_ready(g);
+    if (g->mesh.id == 0 && !s->had_policy && !s->had_members && !s->policy_seen)
+        mesh_id_create(g);
+    for (size_t i = members_pick(g, NULL, peers, PICK_MAX); i-- > 0;)
+        probe_now(g, now_ms, peers[i]);
+}
+
+void
+readiness_join(struct gossip *g, uint64_t now_ms)
+{
+    struct readiness *s = &g->readiness;
+    bool has_state;
+
+    GS_ASSERT(!s->started);
+    s->started = true;
+    s->had_policy = has_policy(g);
+    s->had_members = g->members.count > 0 || g->mesh.id != 0;
+    has_state = s->had_policy || s->had_members;
+    s->wait_until_ms = now_ms + READY_WAIT_MS;
+    s->create_ms = now_ms + CREATE_WAIT_MS;
+    g->records.filling = !s->had_policy;
+    if (g->members.count == 0 && (has_state ? gossip_other_seeds(g) : g->seeds.count) == 0)
+        gossip_open(g, now_ms);
+}
+
+/* ---- deciding ---- */
+
+void
+readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_t *roots)
+{
+    struct readiness *s = &g->readiness;
+
+    s->peer_seen = true;
+    s->policy_seen = s->policy_seen || (flags & WIRE_POLICY);
+    if (s->ready || !s->started)
+        return;
+    if (!(flags & WIRE_READY)) {
+        readiness_tick(g, now_ms);
+        return;
+    }
+    s->ready_peer_seen = true;
+    if (roots[GOSSIP_OPERATOR] == g->records.store.roots[GOSSIP_OPERATOR])
+        become_ready(g);
+}
+
+void
+readiness_exchanged(struct gossip *g, uint32_t flags)
+{
+    if ((flags & WIRE_READY) && g->readiness.started && !g->readiness.ready)
+        become_ready(g);
+}
+
+/* May this node become ready without a ready peer? Yes, with policy from its own disk, or if it
+ * was a member and no peer has any policy. Peers that are not ready count only after some time,
+ * because a ready peer may still appear. */
+static bool
+may_start_alone(const struct gossip *g)
+{
+    const struct readiness *s = &g->readiness;
+
+    return s->had_policy || (!s->policy_seen && s->had_members) ||
+           ((has_policy(g) || !s->policy_seen) && s->timeouts >= TIMEOUTS_MAX);
+}
+
+/* Should this new node create the mesh? If it is its only seed, it may be the rebuilt first node
+ * of a mesh. So it waits for the knocks of the members, even if it cannot read them because its
+ * key is retired. */
+static bool
+may_create(const struct gossip *g, uint64_t now_ms)
+{
+    const struct readiness *s = &g->readiness;
+    bool waited = s->create_ms == UINT64_MAX;
+
+    if (s->had_policy || s->had_members || s->policy_seen || s->ready_peer_seen || g->mesh.id != 0)
+        return false;
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member *lowest = g->members.items[i].cold;
+
+        if (member_is_live(&g->members, lowest))
+            return short_id(&g->self) < short_id(&lowest->id) && (waited || seeds_all_responded(g));
+    }
+    return waited && gossip_other_seeds(g) == 0 &&
+           (g->n.unknown_key_ms == 0 || now_ms > g->n.unknown_key_ms + UNKNOWN_KEY_MS);
+}
+
+void
+readiness_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct readiness *s = &g->readiness;
+
+    if (now_ms >= s->create_ms)
+        s->create_ms = UINT64_MAX;
+    if (!s->ready && may_create(g, now_ms))
+        gossip_open(g, now_ms);
+    if (s->ready || now_ms < s->wait_until_ms)
+        return;
+    s->timeouts += s->peer_seen;
+    if (!s->ready_peer_seen && may_start_alone(g))
+        gossip_open(g, now_ms);
+    else
+        s->wait_until_ms = now_ms + READY_WAIT_MS;
+    s->ready_peer_seen = false; /* it may have failed since it responded */
+}
+
+uint64_t
+readiness_deadline_ms(const struct gossip *g)
+{
+    const struct readiness *s = &g->readiness;
+    uint64_t due = s->create_ms;
+
+    return !s->ready && s->wait_until_ms < due ? s->wait_until_ms : due;
+}
+
+void
+readiness_check(const struct readiness *s)
+{
+    GS_ASSERT(!s->ready || s->wait_until_ms == UINT64_MAX);
+    GS_ASSERT(!s->ready || s->started);
+    GS_ASSERT(!s->reported || s->ready);
+}

@@ -1,0 +1,292 @@
+/* rumor.c - spreads news by gossip. Start reading at rumor_tick().
+ *
+ *     NEWS ──▶ begin() ──▶ [queue] ──▶ rumor_fill ──▶ packets to a few peers
+ *                                               └─ removed after enough sends
+ *
+ * News is sent after RUMOR_COALESCE_MS, not at the next tick, and repeated every RUMOR_REPEAT_MS
+ * until it was sent 4 * ceil(log10(n + 1)) + 4 times. Once other nodes have sent a record back
+ * RUMOR_DUPLICATES times, it is only announced, and nodes that lack it pull it. Losing a rumor is
+ * safe, because sync.c repairs it. */
+#include "gossip/sync/rumor.h"
+
+#include "gossip/core.h"
+
+void
+rumor_init(struct rumor *r)
+{
+    *r = (struct rumor){ 0 };
+    gs_list_init(&r->link);
+}
+
+void
+rumors_init(struct rumors *r)
+{
+    gs_list_init(&r->claims);
+    gs_list_init(&r->records);
+    gs_list_init(&r->backlog);
+    rumor_init(&r->own);
+    r->flush_ms = UINT64_MAX;
+}
+
+void
+rumors_fini(struct rumors *r)
+{
+    while (gs_list_pop_front(&r->claims))
+        ;
+    while (gs_list_pop_front(&r->records) || gs_list_pop_front(&r->backlog))
+        ;
+}
+
+static uint8_t
+sends_for(size_t peers)
+{
+    unsigned sends = 4 * 2;
+
+    for (size_t n = peers + 1; n > 10; n = (n + 9) / 10)
+        sends += 4;
+    return (uint8_t)sends;
+}
+
+static void
+begin(struct gossip *g, uint64_t now_ms, struct rumor *r, struct gs_list *line)
+{
+    size_t peers = members_live(&g->members);
+
+    if (!g->sessions || peers == 0) {
+        gs_list_remove(&r->link); /* no peers; a digest exchange will send it later */
+        return;
+    }
+    r->sends = sends_for(peers);
+    GS_ASSERT(r->sends >= RUMOR_FANOUT);
+    r->duplicates = 0;
+    gs_list_remove(&r->link);
+    gs_list_push_back(line, &r->link);
+    if (g->rumors.flush_ms > now_ms + RUMOR_COALESCE_MS)
+        g->rumors.flush_ms = now_ms + RUMOR_COALESCE_MS;
+}
+
+void
+rumor_claim(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    begin(g, now_ms, &m->rumor, &g->rumors.claims);
+}
+
+void
+rumor_own(struct gossip *g, uint64_t now_ms)
+{
+    begin(g, now_ms, &g->rumors.own, &g->rumors.claims);
+}
+
+void
+rumor_heard(struct rumor *r)
+{
+    if (gs_list_linked(&r->link) && r->duplicates < RUMOR_DUPLICATES)
+        r->duplicates++;
+}
+
+/* ---- filling packets ---- */
+
+/* Move the rumor to the end of its queue, or remove it after its last send. */
+static void
+count_send(struct rumor *r, struct gs_list *line)
+{
+    GS_ASSERT(r->sends > 0);
+    gs_list_remove(&r->link);
+    if (--r->sends > 0)
+        gs_list_push_back(line, &r->link);
+}
+
+static struct wire_claim
+claim_of(struct gossip *g, struct rumor *r)
+{
+    return r == &g->rumors.own ? member_own_claim(g)
+                               : member_claim(g, GS_CONTAINER(r, struct member, rumor));
+}
+
+/* Claims use at most two thirds of a packet while records are waiting. */
+static void
+fill_claims(struct gossip *g, struct packet_builder *room)
+{
+    size_t keep = gs_list_empty(&g->rumors.records) ? 0 : room->left / 3;
+    struct gs_list *stop = g->rumors.claims.prev;
+    bool last = gs_list_empty(&g->rumors.claims);
+
+    while (!last && room->left > keep) {
+        struct gs_list *link = g->rumors.claims.next;
+        struct rumor *r = GS_CONTAINER(link, struct rumor, link);
+        struct wire_claim c = claim_of(g, r);
+
+        last = link == stop;
+        if (!packet_claim(room, &c))
+            return;
+        count_send(r, &g->rumors.claims);
+    }
+}
+
+/* The current version and its conflicts. */
+static bool
+put_record(struct packet_builder *room, const struct record *r)
+{
+    if (!packet_record(room, r->current->r.bytes))
+        return false;
+    for (unsigned i = 0; i < r->former_count; i++) {
+        if (r->former[i].conflict)
+            (void)packet_record(room, r->former[i].v->r.bytes); /* if there is room */
+    }
+    return true;
+}
+
+static bool
+is_large(const struct record *r)
+{
+    bool large = !packet_fits(r->current->r.bytes.len);
+
+    for (unsigned i = 0; i < r->former_count; i++)
+        large = large || (r->former[i].conflict && !packet_fits(r->former[i].v->r.bytes.len));
+    return large;
+}
+
+static bool
+put_note(struct packet_builder *room, const struct record *r)
+{
+    if (is_large(r))
+        room->p.flags |= WIRE_LARGE;
+    return packet_announce(room, r->key_hash, record_digest(r));
+}
+
+static bool
+is_burst(const struct gossip *g)
+{
+    size_t count = 0;
+
+    GS_LIST_EACH(at, &g->rumors.records) {
+        if (++count > RUMOR_BURST)
+            return true;
+    }
+    return false;
+}
+
+/* Many records at once are announced instead of sent. Each receiver then pulls each record once. */
+static void
+fill_records(struct gs_list *line, bool burst, struct packet_builder *room)
+{
+    struct gs_list *stop = line->prev;
+    bool last = gs_list_empty(line);
+
+    while (!last) {
+        struct gs_list *link = line->next;
+        struct rumor *rumor = GS_CONTAINER(link, struct rumor, link);
+        const struct record *r = GS_CONTAINER(rumor, struct record, rumor);
+        bool whole =
+            !burst && rumor->duplicates < RUMOR_DUPLICATES && packet_fits(r->current->r.bytes.len);
+        bool in;
+
+        last = link == stop;
+        in = whole && put_record(room, r);
+        if (!in && !put_note(room, r))
+            return;
+        count_send(rumor, line);
+    }
+}
+
+void
+rumor_fill(struct gossip *g, struct packet_builder *room)
+{
+    fill_claims(g, room);
+    fill_records(&g->rumors.records, is_burst(g), room);
+    fill_records(&g->rumors.backlog, true, room);
+}
+
+/* ---- sending ---- */
+
+static bool
+is_empty(const struct rumors *r)
+{
+    return gs_list_empty(&r->claims) && gs_list_empty(&r->records) && gs_list_empty(&r->backlog);
+}
+
+/* Keeps the queue short, so that news does not wait behind a flood. */
+static void
+move_to_backlog(struct rumors *r)
+{
+    size_t count = 0;
+
+    GS_LIST_EACH(at, &r->records)
+        count++;
+    for (; count > RUMOR_RECENT_MAX; count--)
+        gs_list_push_back(&r->backlog, gs_list_pop_front(&r->records));
+}
+
+static void
+queue_unsent(struct gossip *g, uint64_t now_ms)
+{
+    struct record *r;
+
+    if (gs_list_empty(&g->records.unsent))
+        return;
+    while ((r = records_next_unsent(&g->records)))
+        begin(g, now_ms, &r->rumor, &g->rumors.records);
+    move_to_backlog(&g->rumors);
+}
+
+/* If we believe that the receiver is suspect or dead, tell it, so that it can refute that. */
+static void
+add_claim_about(const struct gossip *g, const struct member *to, struct packet_builder *room)
+{
+    struct wire_claim c = member_claim(g, to);
+
+    if (c.state == GOSSIP_SUSPECT || c.state == GOSSIP_DEAD)
+        (void)packet_claim(room, &c);
+}
+
+static void
+send_round_to(struct gossip *g, uint64_t now_ms, const struct member *to)
+{
+    struct packet_builder room;
+
+    packet_init(&room);
+    add_claim_about(g, to, &room);
+    rumor_fill(g, &room);
+    packet_send(g, now_ms, short_id(&to->id), &to->address, &room);
+}
+
+/* There is no live peer left. */
+static void
+drop_all(struct rumors *r)
+{
+    while (gs_list_pop_front(&r->claims) || gs_list_pop_front(&r->records) ||
+           gs_list_pop_front(&r->backlog))
+        ;
+}
+
+void
+rumor_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct rumors *r = &g->rumors;
+    struct member *to[RUMOR_FANOUT];
+    size_t count;
+
+    queue_unsent(g, now_ms);
+    if (now_ms < r->flush_ms)
+        return;
+    count = members_pick(g, NULL, to, RUMOR_FANOUT);
+    for (size_t i = 0; i < count && !is_empty(r); i++)
+        send_round_to(g, now_ms, to[i]);
+    if (count == 0)
+        drop_all(r);
+    r->flush_ms = is_empty(r) ? UINT64_MAX : now_ms + RUMOR_REPEAT_MS;
+}
+
+void
+rumors_check(const struct rumors *r)
+{
+    GS_ASSERT(r->flush_ms != UINT64_MAX || is_empty(r));
+    for (int line = 0; line < 2; line++) {
+        GS_LIST_EACH(at, line ? &r->records : &r->claims) {
+            const struct rumor *one = GS_LIST_ENTRY(at, struct rumor, link);
+
+            GS_ASSERT(one->sends > 0);
+            GS_ASSERT(one->duplicates <= RUMOR_DUPLICATES);
+        }
+    }
+}

@@ -1,0 +1,234 @@
+/* seeds.c - contacts seeds and former peers. Start reading at seeds_tick().
+ *
+ * There are few streams, and one to an address that is gone takes seconds to fail. So all seeds
+ * also get a datagram, a knock, and a response to it starts an exchange at once.
+ *
+ * A node that has joined still knocks at seeds where no member is alive. That is how a rebuilt
+ * first node finds its mesh, and how two parts that do not know each other merge. */
+#include "gossip/sync/seeds.h"
+
+#include "gossip/core.h"
+
+#define RETRY_FIRST_MS 50
+#define RETRY_MAX_MS 1000
+#define CONTACTS_MAX 4
+#define FOLLOW_EVERY_MS 200
+#define KNOCKERS 8 /* about this many members knock at a vacant seed each second */
+
+static bool
+is_self(const struct gossip *g, const struct seed *s)
+{
+    return gs_addr_eq(&s->address, &g->address) || s->node == short_id(&g->self);
+}
+
+static bool
+is_live(const struct gossip *g, uint64_t node)
+{
+    const struct member *m = members_find_short_id(&g->members, node);
+
+    return m && member_is_live(&g->members, m);
+}
+
+static bool
+is_vacant(const struct gossip *g, const struct seed *s)
+{
+    return !is_self(g, s) && !is_live(g, s->node) && !members_at_address(&g->members, &s->address);
+}
+
+static struct seed *
+find(struct seeds *s, const struct gs_addr *address)
+{
+    for (size_t i = 0; i < s->count; i++) {
+        if (gs_addr_eq(&s->items[i].address, address))
+            return &s->items[i];
+    }
+    return NULL;
+}
+
+void
+seeds_retry(struct gossip *g, uint64_t now_ms)
+{
+    g->seeds.retry_ms = now_ms;
+    g->seeds.backoff_ms = RETRY_FIRST_MS;
+}
+
+void
+gossip_set_seeds(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count)
+{
+    struct seeds *s = &g->seeds, former = *s;
+
+    s->count = 0;
+    for (size_t i = 0; i < count && s->count < GOSSIP_SEEDS_MAX; i++) {
+        const struct seed *known = find(&former, &seeds[i]);
+
+        if (!find(s, &seeds[i]))
+            s->items[s->count++] = known ? *known : (struct seed){ .address = seeds[i] };
+        if (!known)
+            seeds_retry(g, now_ms);
+    }
+}
+
+size_t
+gossip_other_seeds(const struct gossip *g)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < g->seeds.count; i++)
+        count += !is_self(g, &g->seeds.items[i]);
+    return count;
+}
+
+bool
+seeds_all_responded(const struct gossip *g)
+{
+    for (size_t i = 0; i < g->seeds.count; i++) {
+        if (is_vacant(g, &g->seeds.items[i]))
+            return false;
+    }
+    return true;
+}
+
+/* A node that waits for a ready peer keeps looking, so that it finds the first one at once. */
+static bool
+has_joined(const struct gossip *g)
+{
+    const struct readiness *r = &g->readiness;
+
+    return r->peer_seen && members_live(&g->members) > 0 && (r->ready || r->timeouts == 0);
+}
+
+void
+seeds_heard(struct gossip *g, uint64_t now_ms, const struct source *from)
+{
+    struct seed *seed = find(&g->seeds, &from->address);
+
+    if (seed)
+        seed->node = from->sender;
+    if (seed && from->kind == SOURCE_DATAGRAM)
+        seed->datagram_ms = now_ms;
+    if (from->kind != SOURCE_DATAGRAM || (!seed && has_joined(g)) || now_ms < g->seeds.follow_ms ||
+        from->sender == short_id(&g->self) || is_live(g, from->sender))
+        return;
+    g->seeds.follow_ms = now_ms + FOLLOW_EVERY_MS;
+    sync_now(g, now_ms, &from->address);
+}
+
+/* It carries this node's record, because the seed may be the machine that it was cloned from. */
+static void
+knock(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
+{
+    static const char pad[32]; /* a response is never longer than the request */
+    struct packet_builder room;
+
+    packet_init(&room);
+    room.p.flags = WIRE_KNOCK;
+    if (!packet_record(&room, self_record(g)))
+        room.p.pad = gs_slice(pad, sizeof(pad));
+    packet_send(g, now_ms, 0, to, &room);
+}
+
+static void
+knock_at_vacant(struct gossip *g, uint64_t now_ms, size_t most)
+{
+    struct seeds *s = &g->seeds;
+
+    for (size_t i = 0; i < s->count && most > 0; i++) {
+        const struct seed *seed = &s->items[s->knock_at++ % s->count];
+
+        if (seed->address.family != 0 && is_vacant(g, seed)) {
+            knock(g, now_ms, &seed->address);
+            most--;
+        }
+    }
+}
+
+static void
+contact_seeds(struct gossip *g, uint64_t now_ms, size_t most)
+{
+    struct seeds *s = &g->seeds;
+
+    for (size_t i = 0; i < s->count && most > 0; i++) {
+        const struct seed *seed = &s->items[s->stream_at++ % s->count];
+
+        if (seed->address.family != 0 && !is_self(g, seed) &&
+            sync_start(g, now_ms, &seed->address, true) == GS_E_OK)
+            most--;
+    }
+}
+
+static void
+contact_members(struct gossip *g, uint64_t now_ms, size_t most)
+{
+    struct members *t = &g->members;
+    size_t start = t->count ? gs_rng_below(&g->rng, (uint32_t)t->count) : 0;
+    size_t contacted = 0;
+
+    for (size_t i = 0; i < t->count && contacted < most; i++) {
+        const struct member_hot *h = &t->items[(start + i) % t->count];
+
+        if (h->has_record && h->state != GOSSIP_LEFT &&
+            sync_start(g, now_ms, &h->cold->address, true) == GS_E_OK)
+            contacted++;
+    }
+}
+
+void
+seeds_tick(struct gossip *g, uint64_t now_ms)
+{
+    struct seeds *s = &g->seeds;
+
+    if (now_ms < s->retry_ms)
+        return;
+    if (has_joined(g)) {
+        if (gs_rng_below(&g->rng, (uint32_t)members_live(&g->members)) < KNOCKERS)
+            knock_at_vacant(g, now_ms, CONTACTS_MAX);
+        s->retry_ms = now_ms + RETRY_MAX_MS;
+        s->backoff_ms = RETRY_FIRST_MS;
+        return;
+    }
+    contact_seeds(g, now_ms, CONTACTS_MAX / 2);
+    contact_members(g, now_ms, CONTACTS_MAX);
+    if (s->backoff_ms > RETRY_FIRST_MS) /* the first streams were not enough */
+        knock_at_vacant(g, now_ms, GOSSIP_SEEDS_MAX);
+    s->retry_ms = now_ms + s->backoff_ms + gs_rng_below(&g->rng, (uint32_t)s->backoff_ms);
+    s->backoff_ms = s->backoff_ms * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : s->backoff_ms * 2;
+}
+
+/* ---- diagnosis ---- */
+
+bool
+gossip_next_vacant_seed(const struct gossip *g, size_t *at, struct gs_addr *out)
+{
+    while (*at < g->seeds.count) {
+        const struct seed *seed = &g->seeds.items[(*at)++];
+
+        if (seed->address.family != 0 && is_vacant(g, seed)) {
+            *out = seed->address;
+            return true;
+        }
+    }
+    return false;
+}
+
+void
+gossip_ping(struct gossip *g, uint64_t now_ms, const struct gs_id *id,
+            const struct gs_addr *address)
+{
+    const struct member *m = id ? members_find(&g->members, id) : NULL;
+
+    if (g->clone.state == CLONE_SILENT || g->members.leaving)
+        return;
+    if (m)
+        probe_now(g, now_ms, m);
+    else if (!id)
+        knock(g, now_ms, address);
+}
+
+uint64_t
+gossip_responded_ms(struct gossip *g, const struct gs_id *id, const struct gs_addr *address)
+{
+    const struct member *m = id ? members_find(&g->members, id) : NULL;
+    const struct seed *seed = id ? NULL : find(&g->seeds, address);
+
+    return m ? m->acked_ms : seed ? seed->datagram_ms : 0;
+}

@@ -1,0 +1,426 @@
+/* streams.c - the table of streams: who gets a place, and for how long. sync.c has their
+ * content. Start reading at gossip_stream_accept(). */
+#include "gossip/sync/sync.h"
+
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "gossip/core.h"
+
+#define ROOT_PATIENCE_MS 1000 /* a difference that lasts this long is not just news in transit */
+#define HANDSHAKE_MS 500 /* a stream with an authentic first frame has this long to be verified */
+
+/* ---- the table ---- */
+
+void
+syncs_init(struct syncs *s)
+{
+    *s = (struct syncs){ .next_stream = 1, .pause_ms = ROOT_PAUSE_MS };
+}
+
+static void
+end(struct sync *s)
+{
+    for (size_t i = 0; i < s->held_count; i++)
+        gs_free(s->held[i].bytes);
+    gs_free(s->queued.items);
+    gs_free(s->pull);
+    *s = (struct sync){ 0 };
+}
+
+void
+syncs_fini(struct syncs *s)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++)
+        end(&s->all[i]);
+}
+
+struct sync *
+streams_find(struct gossip *g, uint32_t stream)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        if (g->syncs.all[i].used && g->syncs.all[i].stream == stream)
+            return &g->syncs.all[i];
+    }
+    return NULL;
+}
+
+static size_t
+count(const struct gossip *g, enum sync_purpose purpose)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < SYNCS_MAX; i++)
+        n += g->syncs.all[i].used && g->syncs.all[i].purpose == purpose;
+    return n;
+}
+
+static uint32_t
+next_stream(struct syncs *s)
+{
+    if (s->next_stream == 0)
+        s->next_stream = 1;
+    return s->next_stream++;
+}
+
+static struct sync *
+take_slot(struct gossip *g, uint64_t now_ms, enum sync_purpose purpose)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *s = &g->syncs.all[i];
+
+        if (s->used)
+            continue;
+        *s = (struct sync){ .used = true,
+                            .stream = next_stream(&g->syncs),
+                            .purpose = purpose,
+                            .since_ms = now_ms,
+                            .deadline_ms = now_ms + SYNC_TIMEOUT_MS };
+        session_stream_init(g->sessions, &s->session);
+        return s;
+    }
+    return NULL;
+}
+
+void
+streams_finish(struct gossip *g, struct sync *s)
+{
+    GS_ASSERT(s->used);
+    outbox_close(g, s->stream);
+    end(s);
+}
+
+void
+streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
+    uint32_t stream = s->stream;
+    bool probe = s->purpose == SYNC_PROBE;
+
+    g->n.syncs_failed += s->purpose != SYNC_SERVE && !probe;
+    streams_finish(g, s);
+    if (probe)
+        probe_stream_done(g, now_ms, stream, false, false);
+}
+
+/* A node of the previous version closes the stream when it gets a frame in format 2. */
+static bool
+retry_in_format_1(struct gossip *g, struct sync *s)
+{
+    if (s->purpose != SYNC_DIGEST || s->state != SYNC_HELLO || s->format == PACKET_FORMAT_1)
+        return false;
+    s->stream = next_stream(&g->syncs);
+    s->format = PACKET_FORMAT_1;
+    s->state = SYNC_CONNECTING;
+    s->sending = false;
+    outbox_open(g, s->stream, &s->address);
+    return true;
+}
+
+void
+gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool refused)
+{
+    struct sync *s = streams_find(g, stream);
+    struct gs_addr address;
+    bool probe, join;
+
+    if (!s || retry_in_format_1(g, s))
+        return;
+    probe = s->purpose == SYNC_PROBE;
+    join = s->join;
+    address = s->address;
+    g->n.syncs_failed += !probe && s->purpose != SYNC_SERVE;
+    end(s);
+    if (probe)
+        probe_stream_done(g, now_ms, stream, false, refused);
+    else if (refused && !join)
+        gossip_unreachable(g, now_ms, &address);
+}
+
+void
+streams_progress(struct sync *s, uint64_t now_ms)
+{
+    if (now_ms + SYNC_TIMEOUT_MS <= s->since_ms + SYNC_LIFE_MS)
+        s->deadline_ms = now_ms + SYNC_TIMEOUT_MS;
+}
+
+void
+syncs_close(struct gossip *g)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        if (g->syncs.all[i].used)
+            streams_finish(g, &g->syncs.all[i]);
+    }
+}
+
+/* ---- accepting streams ---- */
+
+static bool
+is_accepted(const struct sync *s)
+{
+    return s->used && s->purpose == SYNC_SERVE;
+}
+
+static bool
+is_host_of_member(const struct members *t, const struct gs_addr *address)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].has_record && same_host(&t->items[i].cold->address, address))
+            return true;
+    }
+    return false;
+}
+
+static size_t
+places_of(const struct gossip *g, const struct gs_addr *host)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; i < SYNCS_MAX; i++)
+        n += is_accepted(&g->syncs.all[i]) && same_host(&g->syncs.all[i].address, host);
+    return n;
+}
+
+/* Higher ranks lose their place first: strangers, then hosts with many streams. */
+static size_t
+rank(const struct gossip *g, const struct sync *s)
+{
+    return (s->from_member || s->session.verified ? 0 : SYNCS_MAX) + places_of(g, &s->address);
+}
+
+static bool
+is_stalling(const struct sync *s, uint64_t now_ms)
+{
+    return s->state == SYNC_HELLO ||
+           (s->state == SYNC_VERIFYING && now_ms - s->since_ms >= HANDSHAKE_MS);
+}
+
+/* The oldest stream of the highest rank, if it must make way for a new one of this rank. */
+static struct sync *
+pick_victim(struct gossip *g, uint64_t now_ms, size_t newcomer)
+{
+    struct sync *victim = NULL;
+    size_t worst = 0;
+
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *s = &g->syncs.all[i];
+        size_t r = is_accepted(s) ? rank(g, s) : 0;
+
+        if (r == 0 || r < (is_stalling(s, now_ms) ? newcomer : newcomer + 2))
+            continue;
+        if (!victim || r > worst || (r == worst && (int32_t)(s->stream - victim->stream) < 0)) {
+            victim = s;
+            worst = r;
+        }
+    }
+    return victim;
+}
+
+uint32_t
+gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *from)
+{
+    bool from_member = is_host_of_member(&g->members, from);
+    struct sync *s;
+
+    if (!g->sessions || g->members.leaving || g->clone.state == CLONE_SILENT)
+        return 0;
+    if (count(g, SYNC_SERVE) >= SYNC_ACCEPTED_MAX) {
+        s = pick_victim(g, now_ms,
+                        rank(g, &(struct sync){ .address = *from, .from_member = from_member }));
+        if (!s)
+            return 0;
+        g->n.streams_evicted++;
+        streams_finish(g, s);
+    }
+    s = take_slot(g, now_ms, SYNC_SERVE);
+    GS_ASSERT(s); /* each purpose has its own share of the table */
+    s->address = *from;
+    s->from_member = from_member;
+    s->state = SYNC_HELLO;
+    return s->stream;
+}
+
+/* The first frame has only tokens, so a stranger cannot make this node buffer more. */
+size_t
+gossip_stream_frame_max(struct gossip *g, uint32_t stream)
+{
+    const struct sync *s = streams_find(g, stream);
+
+    return s && s->state != SYNC_HELLO ? FRAME_BYTES_MAX : PACKET_BYTES_MAX;
+}
+
+bool
+streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s)
+{
+    struct sync *victim = NULL;
+    size_t serving = 0;
+
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *other = &g->syncs.all[i];
+
+        if (!is_accepted(other) || other->state != SYNC_SENDING)
+            continue;
+        serving++;
+        if (now_ms - other->since_ms > SYNC_TIMEOUT_MS ||
+            places_of(g, &other->address) > places_of(g, &s->address) + 1)
+            victim = other;
+    }
+    if (serving >= SYNC_IN_MAX && victim)
+        streams_finish(g, victim);
+    return serving < SYNC_IN_MAX || victim;
+}
+
+/* ---- opening streams ---- */
+
+static struct sync *
+open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_purpose purpose)
+{
+    const struct member *m = members_at_address(&g->members, to);
+    struct sync *s = take_slot(g, now_ms, purpose);
+
+    if (!s)
+        return NULL;
+    s->address = *to;
+    s->format = m ? packet_format_for(g, short_id(&m->id)) : PACKET_FORMAT_2;
+    s->state = SYNC_CONNECTING;
+    outbox_open(g, s->stream, to);
+    return s;
+}
+
+gs_err
+sync_start(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, bool join)
+{
+    size_t most = SYNC_OUT_MAX + (join ? 2 : 0);
+    struct sync *s;
+
+    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= most)
+        return GS_E_LIMIT;
+    for (size_t i = 0; i < SYNCS_MAX; i++) { /* one exchange per peer at a time */
+        s = &g->syncs.all[i];
+        if (s->used && s->purpose == SYNC_DIGEST && gs_addr_eq(&s->address, to))
+            return GS_E_LIMIT;
+    }
+    s = open_to(g, now_ms, to, SYNC_DIGEST);
+    if (!s)
+        return GS_E_LIMIT;
+    s->join = join;
+    g->syncs.digest_due_ms = now_ms + ROOT_PAUSE_MS;
+    return GS_E_OK;
+}
+
+void
+sync_now(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
+{
+    if (g->members.leaving)
+        return;
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *s = &g->syncs.all[i];
+        bool full = count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= SYNC_OUT_MAX + 2;
+
+        if (!s->used || s->purpose != SYNC_DIGEST || s->state != SYNC_CONNECTING)
+            continue;
+        if (gs_addr_eq(&s->address, to) ? now_ms - s->since_ms >= HANDSHAKE_MS : full)
+            streams_finish(g, s);
+    }
+    (void)!sync_start(g, now_ms, to, true);
+}
+
+void
+sync_contact(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
+{
+    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) == 0)
+        (void)!sync_start(g, now_ms, to, true);
+}
+
+void
+sync_pull(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, struct gs_slice notes)
+{
+    struct sync *s;
+
+    if (count(g, SYNC_DIGEST) + count(g, SYNC_PULL) >= SYNC_OUT_MAX + 2 ||
+        !(s = open_to(g, now_ms, from, SYNC_PULL)))
+        return; /* a later digest exchange will fetch them */
+    s->pull = gs_slice_dup(notes);
+    s->pull_len = notes.len;
+}
+
+uint32_t
+sync_probe(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
+{
+    struct sync *s;
+
+    if (count(g, SYNC_PROBE) >= PROBE_STREAMS_MAX || !(s = open_to(g, now_ms, to, SYNC_PROBE)))
+        return 0;
+    return s->stream;
+}
+
+void
+sync_abandon(struct gossip *g, uint32_t stream)
+{
+    struct sync *s = streams_find(g, stream);
+
+    if (s)
+        streams_finish(g, s);
+}
+
+void
+sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer, const uint64_t *roots)
+{
+    struct syncs *s = &g->syncs;
+    uint64_t ours[WIRE_CLASSES];
+    bool moving = !gs_list_empty(&g->rumors.claims) || !gs_list_empty(&g->rumors.records);
+
+    gossip_roots(g, ours);
+    if (memcmp(ours, roots, sizeof(ours)) == 0) {
+        s->differ_ms = 0;
+        s->pause_ms = ROOT_PAUSE_MS;
+        return;
+    }
+    if (s->differ_ms == 0)
+        s->differ_ms = now_ms;
+    /* News in transit will probably arrive by itself. */
+    if (now_ms < s->digest_due_ms || (moving && now_ms - s->differ_ms < ROOT_PATIENCE_MS))
+        return;
+    if (sync_start(g, now_ms, peer, false) == GS_E_OK)
+        s->differ_ms = 0;
+}
+
+/* ---- time ---- */
+
+void
+syncs_tick(struct gossip *g, uint64_t now_ms)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        struct sync *s = &g->syncs.all[i];
+
+        if (!s->used || now_ms < s->deadline_ms)
+            continue;
+        g->n.streams_timed_out += is_accepted(s);
+        streams_fail(g, now_ms, s);
+    }
+}
+
+uint64_t
+syncs_deadline_ms(const struct gossip *g)
+{
+    uint64_t due = UINT64_MAX;
+
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        if (g->syncs.all[i].used && g->syncs.all[i].deadline_ms < due)
+            due = g->syncs.all[i].deadline_ms;
+    }
+    return due;
+}
+
+void
+syncs_check(const struct gossip *g)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        const struct sync *s = &g->syncs.all[i];
+
+        GS_ASSERT(s->used == (s->stream != 0));
+        GS_ASSERT(s->queued_at <= s->queued.count);
+        GS_ASSERT(s->held_count <= SYNC_HELD_MAX);
+        GS_ASSERT(s->held_count == 0 || s->sending);
+    }
+}

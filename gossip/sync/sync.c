@@ -1,0 +1,522 @@
+/* sync.c - anti-entropy: exchanges differences with another node over a stream. Start reading at
+ * on_frame().
+ *
+ * Digests are sums in 64 buckets over the received bytes, not over the decoded fields, so nodes of
+ * different versions agree. A record is identified by the hash of its key, and a version by the
+ * start of its own hash. After an exchange, both nodes have all records and
+ * versions of both. Which version wins is decided when they are merged. */
+#include "gossip/sync/sync.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/vec.h>
+
+#include "gossip/core.h"
+#include "gossip/sync/digest.h"
+
+#define SEEN_AS_EVERY_MS 1000
+#define ROOT_PAUSE_MAX_MS 60000 /* if exchanges repeatedly leave a difference */
+/* Versions of one key in a frame. All conflicts that are kept fit, even with the longest values. */
+#define VERSIONS_BYTES_MAX (FRAME_BYTES_MAX - FRAME_BYTES_MAX / 8)
+
+_Static_assert((MEMBERS_MAX + 1) * (WIRE_CLAIM_BYTES + WIRE_AGE_BYTES) +
+                       RECORDS_MAX * WIRE_ENTRY_BYTES + 65536 <=
+                   FRAME_BYTES_MAX,
+               "all claims and all entries fit into one frame");
+
+/* ---- sending frames ---- */
+
+static void
+send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
+{
+    struct session_tokens t = session_stream_tokens(&s->session);
+    size_t len;
+    char *bytes;
+
+    p->challenge = t.challenge;
+    p->echo = t.echo;
+    p->flags |= gossip_flags(g);
+    if (s->state == SYNC_HELLO && t.echo != 0 && s->address.port != 0)
+        p->seen_as = s->address;
+    p->has_roots = s->purpose != SYNC_PROBE;
+    gossip_roots(g, p->roots);
+    bytes = outbox_encrypt(g, s->format, p, &len);
+    if (!s->sending) {
+        s->sending = true;
+        outbox_frame(g, s->stream, bytes, len);
+        return;
+    }
+    GS_ASSERT(s->held_count < SYNC_HELD_MAX);
+    s->held[s->held_count++] = (struct sync_frame){ bytes, len };
+}
+
+/* This node's claim, and the claims about members in the buckets of the mask. Dead members are sent
+ * with their age, so that the peer removes them at the same time as we do. */
+static void
+put_claims(const struct gossip *g, uint64_t now_ms, uint64_t mask, struct wire_claims *l,
+           struct wire_packet *p)
+{
+    struct wire_claim c = member_own_claim(g);
+
+    wire_claims_init(l, g->members.count + 1);
+    wire_claims_put(l, &c);
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member_hot *h = &g->members.items[i];
+
+        if (h->state == GOSSIP_UNKNOWN ||
+            !(mask >> (h->cold->id.bytes[0] >> 2) & 1 || member_is_dismissed(h)))
+            continue;
+        c = member_claim(g, h->cold);
+        c.age_s = (uint32_t)((now_ms - h->since_ms) / 1000);
+        wire_claims_put(l, &c);
+    }
+    wire_claims_give(l, p);
+}
+
+static void
+send_buckets(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
+    uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS];
+    char bytes[sizeof(sums)];
+    struct wire_claims claims;
+    struct gs_slice record[1] = { self_record(g) };
+    struct wire_packet p = { .records = record, .record_count = 1 };
+
+    digest_sums(g, sums);
+    for (size_t i = 0; i < sizeof(bytes) / 8; i++)
+        wire_put_u64(bytes + 8 * i, (&sums[0][0])[i]);
+    put_claims(g, now_ms, 0, &claims, &p);
+    p.buckets = gs_slice(bytes, sizeof(bytes));
+    send_frame(g, s, &p);
+    wire_claims_fini(&claims);
+}
+
+static void
+send_request(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
+    struct wire_packet p = { 0 };
+
+    switch (s->purpose) {
+    case SYNC_DIGEST:
+        send_buckets(g, now_ms, s);
+        break;
+    case SYNC_PULL:
+        p.pull = gs_slice(s->pull, s->pull_len);
+        p.flags = WIRE_DONE;
+        s->done_out = true;
+        send_frame(g, s, &p);
+        break;
+    case SYNC_PROBE:
+        p.probe = (struct wire_probe){ .type = WIRE_PING, .target = g->probes.own.target };
+        p.flags = WIRE_DONE;
+        s->done_out = true;
+        send_frame(g, s, &p);
+        break;
+    case SYNC_SERVE:
+        break;
+    }
+    s->state = SYNC_REQUESTED;
+}
+
+/* The server's response to buckets: its entries in those that differ. */
+static void
+send_masks(struct gossip *g, uint64_t now_ms, struct sync *s, struct gs_slice buckets)
+{
+    uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS];
+    struct gs_buf entries[WIRE_CLASSES];
+    struct gs_slice record[1] = { self_record(g) };
+    struct wire_packet p = { .has_masks = true, .records = record, .record_count = 1 };
+    struct wire_claims claims;
+
+    digest_sums(g, sums);
+    for (unsigned c = 0; c < WIRE_CLASSES; c++) {
+        gs_buf_init(&entries[c], RECORDS_MAX * WIRE_ENTRY_BYTES);
+        for (unsigned b = 0; b < DIGEST_BUCKETS; b++) {
+            if (wire_u64(buckets.ptr + 8 * (c * DIGEST_BUCKETS + b)) != sums[c][b])
+                p.masks[c] |= UINT64_C(1) << b;
+        }
+        if (c > 0 && digest_entries(g, (enum gossip_class)c, p.masks[c], &entries[c]) > 0)
+            p.entries[c] = gs_buf_slice(&entries[c]);
+    }
+    put_claims(g, now_ms, p.masks[0], &claims, &p);
+    send_frame(g, s, &p);
+    for (unsigned c = 0; c < WIRE_CLASSES; c++)
+        gs_buf_fini(&entries[c]);
+    wire_claims_fini(&claims);
+}
+
+/* ---- records for the peer ---- */
+
+void
+sync_queue_record(struct sync *s, uint64_t key)
+{
+    if (s->queued.count >= RECORDS_MAX)
+        return;
+    *GS_VEC_PUSH(&s->queued) = key;
+}
+
+/* The current version and its conflicts, so that every node lists the same conflicts. */
+static void
+put_versions(const struct record *r, struct gs_slice *list, size_t *count_, size_t *bytes)
+{
+    list[(*count_)++] = r->current->r.bytes;
+    *bytes += r->current->r.bytes.len;
+    for (unsigned i = 0; i < r->former_count; i++) {
+        if (!r->former[i].conflict || *bytes + r->former[i].v->r.bytes.len > VERSIONS_BYTES_MAX)
+            continue;
+        list[(*count_)++] = r->former[i].v->r.bytes;
+        *bytes += r->former[i].v->r.bytes.len;
+    }
+}
+
+static bool
+fits_frame(const struct record *r, size_t bytes)
+{
+    size_t most = r->current->r.bytes.len;
+
+    for (unsigned i = 0; i < r->former_count; i++)
+        most += r->former[i].conflict ? r->former[i].v->r.bytes.len : 0;
+    return bytes == 0 || bytes + most <= STREAM_CHUNK_BYTES;
+}
+
+/* Send one frame of records. The last one is marked as such. */
+static void
+send_records(struct gossip *g, struct sync *s)
+{
+    struct gs_slice *list = gs_calloc(WIRE_PACKET_RECORDS_MAX, sizeof(*list));
+    struct wire_packet p = { .records = list };
+    size_t bytes = 0;
+    size_t spare = RECORD_HISTORY_MAX + 1;
+
+    while (s->queued_at < s->queued.count && p.record_count + spare <= WIRE_PACKET_RECORDS_MAX) {
+        const struct record *r = store_find_hash(&g->records.store, s->queued.items[s->queued_at]);
+
+        if (r && !fits_frame(r, bytes))
+            break;
+        s->queued_at++;
+        if (r)
+            put_versions(r, list, &p.record_count, &bytes);
+    }
+    if (s->queued_at == s->queued.count && (s->purpose != SYNC_SERVE || s->done_in)) {
+        p.flags = WIRE_DONE;
+        s->done_out = true;
+    }
+    send_frame(g, s, &p);
+    gs_free(list);
+}
+
+/* Send the next frame if there is something to send and no frame is being sent. */
+static void
+send_next(struct gossip *g, struct sync *s)
+{
+    if (s->sending || s->done_out || s->state != SYNC_SENDING)
+        return;
+    if (s->queued_at < s->queued.count || s->purpose != SYNC_SERVE || s->done_in)
+        send_records(g, s);
+}
+
+/* ---- receiving frames ---- */
+
+/* The client's response to masks. */
+static void
+on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+{
+    struct wire_claims claims;
+    struct wire_packet out = { 0 };
+    struct gs_buf pull;
+
+    put_claims(g, now_ms, p->masks[0], &claims, &out);
+    gs_buf_init(&pull, RECORDS_MAX * WIRE_NOTE_BYTES);
+    for (enum gossip_class c = GOSSIP_OPERATOR; c <= GOSSIP_OWNER; c++) {
+        digest_request_records(g, p, c, &pull);
+        digest_queue_records(g, p, c, s);
+    }
+    out.pull = gs_buf_slice(&pull);
+    send_frame(g, s, &out);
+    gs_buf_fini(&pull);
+    wire_claims_fini(&claims);
+    s->state = SYNC_SENDING;
+}
+
+static void
+on_pull(struct gossip *g, struct sync *s, struct gs_slice notes)
+{
+    for (size_t i = 0; i < notes.len / WIRE_NOTE_BYTES; i++) {
+        uint64_t key = wire_u64(notes.ptr + i * WIRE_NOTE_BYTES);
+
+        if (store_find_hash(&g->records.store, key))
+            sync_queue_record(s, key);
+    }
+}
+
+static void
+send_busy(struct gossip *g, struct sync *s)
+{
+    struct wire_packet out = { .flags = WIRE_BUSY | WIRE_DONE };
+
+    s->done_out = true;
+    send_frame(g, s, &out);
+}
+
+static void
+serve(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+{
+    struct wire_packet out = { 0 };
+
+    if (p->probe.type == WIRE_PING) {
+        out.probe = (struct wire_probe){ .type = WIRE_ACK, .sequence = p->probe.sequence };
+        out.flags = WIRE_DONE;
+        s->done_out = true;
+        if (short_id(&p->probe.target) != short_id(&g->self))
+            out.probe.type = 0; /* the ping was for a former owner of this address */
+        send_frame(g, s, &out);
+        return;
+    }
+    if (s->state != SYNC_SENDING && !streams_may_serve(g, now_ms, s)) {
+        send_busy(g, s);
+        return;
+    }
+    if (p->buckets.len > 0 && s->held_count == 0) /* masks are large: queue at most one */
+        send_masks(g, now_ms, s, p->buckets);
+    s->state = SYNC_SENDING;
+    on_pull(g, s, p->pull);
+    if (p->flags & WIRE_DONE)
+        s->done_in = true;
+    send_next(g, s);
+}
+
+static void
+on_end(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
+    g->n.syncs += s->purpose == SYNC_DIGEST;
+    if (s->purpose == SYNC_DIGEST)
+        g->syncs.digest_due_ms = now_ms + g->syncs.pause_ms;
+    streams_finish(g, s);
+}
+
+/* Both sides now have all records of both. If digests still differ, exchanges cannot fix that (for
+ * example a wrong clock, or a record that one side rejects), so do them less often. */
+static void
+adjust_pause(struct gossip *g, const struct sync *s, const struct wire_packet *p)
+{
+    uint64_t ours[WIRE_CLASSES];
+
+    if (s->purpose != SYNC_DIGEST || !p->has_roots)
+        return;
+    readiness_exchanged(g, p->flags);
+    gossip_roots(g, ours);
+    if (memcmp(ours, p->roots, sizeof(ours)) == 0)
+        g->syncs.pause_ms = ROOT_PAUSE_MS;
+    else if (g->syncs.pause_ms < ROOT_PAUSE_MAX_MS)
+        g->syncs.pause_ms *= 2;
+}
+
+/* The TCP part of an indirect probe got a response. If it is from the right node, UDP is blocked
+ * between us, and news can only pass by digest exchanges. One is started under the same conditions
+ * as after a ping. */
+static void
+on_probe_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+{
+    struct gs_addr address = s->address;
+    uint32_t stream = s->stream;
+    bool good = p->probe.type == WIRE_ACK;
+
+    GS_ASSERT(s->purpose == SYNC_PROBE);
+    streams_finish(g, s);
+    probe_stream_done(g, now_ms, stream, good, false);
+    if (good && p->has_roots)
+        sync_roots(g, now_ms, &address, p->roots);
+}
+
+static void
+on_reply(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
+{
+    if (s->purpose == SYNC_PROBE) {
+        on_probe_reply(g, now_ms, s, p);
+        return;
+    }
+    if (p->flags & WIRE_BUSY) {
+        g->n.syncs_busy++;
+        streams_finish(g, s);
+        return;
+    }
+    if (p->has_masks && s->state == SYNC_REQUESTED && s->purpose == SYNC_DIGEST) {
+        on_masks(g, now_ms, s, p);
+        send_next(g, s);
+    }
+    if (p->flags & WIRE_DONE) {
+        s->done_in = true;
+        adjust_pause(g, s, p);
+    }
+    if (s->done_in && s->done_out && !s->sending)
+        on_end(g, now_ms, s);
+}
+
+/* The first frames verify both sessions. Their other content is ignored. */
+static void
+on_unverified(struct gossip *g, struct sync *s)
+{
+    struct wire_packet hello = { 0 };
+
+    GS_ASSERT(s->purpose == SYNC_SERVE);
+    send_frame(g, s, &hello);
+    s->state = SYNC_VERIFYING;
+}
+
+static void
+on_seen_as(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
+{
+    if (address->family == 0 || same_host(address, &g->address) || now_ms < g->syncs.seen_as_ms)
+        return;
+    g->syncs.seen_as_ms = now_ms + SEEN_AS_EVERY_MS;
+    notices_report(&g->records.notices, GOSSIP_EVENT_SEEN_AS,
+                   &(struct report){ .address = *address });
+}
+
+/* The client completes the handshake, so that the server reports the other mesh too. */
+static void
+on_other_mesh(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
+    if (s->state == SYNC_HELLO)
+        send_frame(g, s, &(struct wire_packet){ .flags = WIRE_DONE });
+    streams_fail(g, now_ms, s);
+}
+
+static void
+on_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, struct sync *s,
+         const struct session_packet *o, const struct wire_packet *p)
+{
+    struct source from = { s->purpose == SYNC_SERVE ? SOURCE_ACCEPTED : SOURCE_OPENED, s->address,
+                           o->sender, o->key };
+    uint32_t stream = s->stream;
+
+    if (!mesh_id_accepts(g, now_ms, &s->address, o->mesh, p->flags)) {
+        on_other_mesh(g, now_ms, s);
+        return;
+    }
+    streams_progress(s, now_ms);
+    seeds_heard(g, now_ms, &from);
+    on_seen_as(g, now_ms, &p->seen_as);
+    if (s->state == SYNC_HELLO && s->purpose != SYNC_SERVE) {
+        send_request(g, now_ms, s);
+        return;
+    }
+    gossip_process(g, now_ms, wall_ms, &from, p);
+    if (p->has_roots)
+        readiness_heard(g, now_ms, p->flags, p->roots);
+    s = streams_find(g, stream);
+    GS_ASSERT(s); /* processing a packet closes no stream */
+    if (s->purpose == SYNC_SERVE)
+        serve(g, now_ms, s, p);
+    else
+        on_reply(g, now_ms, s, p);
+}
+
+/* ---- called by the event loop ---- */
+
+void
+gossip_stream_opened(struct gossip *g, uint64_t now_ms, uint32_t stream)
+{
+    struct sync *s = streams_find(g, stream);
+    struct wire_packet hello = { 0 };
+
+    if (!s)
+        return; /* closed by us in the meantime */
+    GS_ASSERT(s->state == SYNC_CONNECTING);
+    streams_progress(s, now_ms);
+    s->state = SYNC_HELLO;
+    send_frame(g, s, &hello);
+}
+
+static bool
+refuse_frame(struct gossip *g, uint64_t now_ms, struct sync *s, enum gossip_refusal why)
+{
+    g->n.refused_packets[why]++;
+    streams_fail(g, now_ms, s);
+    return false;
+}
+
+/* Verify the sender of a frame. If that fails, the stream is closed. */
+static bool
+verify_frame(struct gossip *g, uint64_t now_ms, struct sync *s, const struct session_packet *o,
+             const struct wire_packet *p)
+{
+    struct session_tokens t = { p->challenge, p->echo };
+    bool verified = o->verdict == PACKET_ACCEPTED;
+
+    if (!verified)
+        verified = session_stream_verify(g->sessions, now_ms, &s->session, o, &t);
+    s->format = o->format;
+    if (verified) {
+        sessions_note_key(g->sessions, now_ms, o->key);
+        return true;
+    }
+    if (s->purpose == SYNC_SERVE && s->state == SYNC_HELLO) {
+        on_unverified(g, s);
+        return false;
+    }
+    return refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_UNKNOWN);
+}
+
+void
+gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_t stream,
+                    struct gs_slice bytes)
+{
+    struct sync *s = streams_find(g, stream);
+    struct gs_slice *records;
+    struct session_packet o;
+    struct wire_packet p;
+    char *plain;
+
+    if (!s)
+        return;
+    g->n.received[GOSSIP_STREAM]++;
+    g->n.received_bytes[GOSSIP_STREAM] += bytes.len;
+    if (bytes.len > FRAME_BYTES_MAX || s->state == SYNC_CONNECTING) {
+        (void)refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_JUNK);
+        return;
+    }
+    plain = gs_alloc(bytes.len + 1);
+    o = session_decrypt(g->sessions, bytes, &s->session, plain);
+    if (o.verdict == PACKET_REJECTED) {
+        if (o.refusal == GOSSIP_REFUSAL_KEY)
+            members_unknown_key(g, now_ms, &s->address, o.sender);
+        (void)refuse_frame(g, now_ms, s, o.refusal);
+        gs_free(plain);
+        return;
+    }
+    records = gs_calloc(WIRE_PACKET_RECORDS_MAX, sizeof(*records));
+    if (wire_read_packet(o.body, &p, records) != GS_E_OK || s->held_count == SYNC_HELD_MAX)
+        (void)refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_MALFORMED);
+    else if (revocation_refuses(&g->revocation, &o, &p))
+        (void)refuse_frame(g, now_ms, s, GOSSIP_REFUSAL_KEY);
+    else if (verify_frame(g, now_ms, s, &o, &p))
+        on_frame(g, now_ms, wall_ms, s, &o, &p);
+    gs_free(records);
+    gs_free(plain);
+}
+
+void
+gossip_stream_sent(struct gossip *g, uint64_t now_ms, uint32_t stream)
+{
+    struct sync *s = streams_find(g, stream);
+
+    if (!s)
+        return;
+    GS_ASSERT(s->sending);
+    s->sending = false;
+    streams_progress(s, now_ms);
+    if (s->held_count > 0) {
+        struct sync_frame f = s->held[0];
+
+        memmove(&s->held[0], &s->held[1], --s->held_count * sizeof(f));
+        s->sending = true;
+        outbox_frame(g, stream, f.bytes, f.len);
+        return;
+    }
+    send_next(g, s);
+    if (s->done_in && s->done_out && !s->sending && s->purpose != SYNC_SERVE)
+        on_end(g, now_ms, s);
+}

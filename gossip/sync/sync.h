@@ -1,0 +1,111 @@
+/* sync.h - anti-entropy over streams: two nodes compare digests and exchange only the differences.
+ *
+ *     client                                              server
+ *       ── challenge ───────────────────────────────────▶
+ *       ◀─ echo, challenge ──────────────────────────────
+ *       ── echo, buckets, own claim and record ─────────▶   64 sums per class
+ *       ◀─ masks, entries and claims of buckets that differ, own claim and record
+ *       ── claims, pull, records ... done ──────────────▶   records that the server lacks, and
+ *       ◀─ records ... done ─────────────────────────────   those that it requests
+ *
+ * The same streams also fetch records that are too large for a datagram, and probe members by
+ * TCP. */
+#pragma once
+
+#include <gossamer/gossip.h>
+#include <gossamer/base/vec.h>
+
+#include "gossip/wire/session.h"
+#include "gossip/wire/wire.h"
+
+struct member;
+
+enum sync_purpose { SYNC_DIGEST, SYNC_PULL, SYNC_PROBE, SYNC_SERVE };
+
+enum sync_state {
+    SYNC_CONNECTING, /* client */
+    SYNC_HELLO,      /* server: waits for the first frame; client: for echo and challenge */
+    SYNC_VERIFYING,  /* server: waits for the echo */
+    SYNC_REQUESTED,  /* client: has sent its request */
+    SYNC_SENDING,    /* sends records */
+};
+
+#define ROOT_PAUSE_MS 250 /* between digest exchanges */
+#define SYNC_HELD_MAX 4   /* queued frames; a peer that causes more violates the protocol */
+
+struct sync {
+    bool used;
+    uint32_t stream;
+    enum sync_purpose purpose;
+    enum sync_state state;
+    struct gs_addr address;
+    struct session_stream session;
+    enum packet_format format;
+    uint64_t since_ms, deadline_ms;
+    bool from_member; /* accepted from the host of a member */
+    bool sending;     /* a frame is being sent */
+    bool join;        /* opened to join the mesh */
+    bool done_in;     /* the peer has sent everything */
+    bool done_out;
+    GS_VEC(uint64_t) queued; /* key hashes of records to send */
+    size_t queued_at;
+    char *pull; /* notes of records to request */
+    size_t pull_len;
+    struct sync_frame { /* encrypted; waits for the frame before it */
+        char *bytes;
+        size_t len;
+    } held[SYNC_HELD_MAX];
+    size_t held_count;
+};
+
+#define SYNCS_MAX (SYNC_OUT_MAX + 2 + SYNC_ACCEPTED_MAX + PROBE_STREAMS_MAX)
+
+struct syncs {
+    struct sync all[SYNCS_MAX];
+    uint32_t next_stream;
+    uint64_t differ_ms;     /* since when the roots of a peer differ; 0: they do not */
+    uint64_t digest_due_ms; /* no digest exchange starts before this time */
+    uint64_t seen_as_ms;    /* no GOSSIP_EVENT_SEEN_AS before this time */
+    uint64_t pause_ms;      /* between exchanges; longer while they leave a difference */
+    struct {
+        char note[WIRE_NOTE_BYTES];
+        uint64_t at_ms;
+    } pulled[64]; /* recent requests, so that a record is not requested from several peers */
+    size_t pulled_next;
+};
+
+void syncs_init(struct syncs *s);
+void syncs_fini(struct syncs *s);
+/* Start a digest exchange with the node at this address. GS_E_LIMIT: too many are in progress. */
+gs_err sync_start(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, bool join)
+    GS_MUST_CHECK;
+/* The same for a node that has just sent a packet. It replaces an attempt that is not connected
+ * yet. */
+void sync_now(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);
+/* The same for a member that is probably dead, if no other exchange is in progress. If its host is
+ * down, the stream is in use until SYNC_TIMEOUT_MS. */
+void sync_contact(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);
+/* A peer's digest roots from a probe: start an exchange if they differ and none is in progress. */
+void sync_roots(struct gossip *g, uint64_t now_ms, const struct gs_addr *peer,
+                const uint64_t *roots);
+/* Fetch records (notes) that are too large for a datagram. */
+void sync_pull(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
+               struct gs_slice notes);
+void sync_queue_record(struct sync *s, uint64_t key); /* queue one more record for the peer */
+/* 0: too many streams. */
+uint32_t sync_probe(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);
+void sync_abandon(struct gossip *g, uint32_t stream);
+void syncs_close(struct gossip *g); /* all streams */
+void syncs_tick(struct gossip *g, uint64_t now_ms);
+uint64_t syncs_deadline_ms(const struct gossip *g);
+void syncs_check(const struct gossip *g);
+
+/* ---- streams.c, for sync.c ---- */
+
+struct sync *streams_find(struct gossip *g, uint32_t stream); /* NULL: closed */
+/* Close the stream from our side. The caller reports nothing more about it. */
+void streams_finish(struct gossip *g, struct sync *s);
+void streams_fail(struct gossip *g, uint64_t now_ms, struct sync *s); /* the same after an error */
+void streams_progress(struct sync *s, uint64_t now_ms);               /* extends its deadline */
+/* May this accepted stream start an exchange? May close another one for it. */
+bool streams_may_serve(struct gossip *g, uint64_t now_ms, const struct sync *s);

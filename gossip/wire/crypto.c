@@ -1,0 +1,325 @@
+/* crypto.c - all cryptography of gossip/, using OpenSSL: hashes, the node's Ed25519 key and its
+ * file, and packet encryption. */
+#include <gossamer/crypto.h>
+
+#include <limits.h>
+#include <openssl/core_names.h>
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
+#include <openssl/kdf.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/rng.h>
+
+#include "gossip/wire/wire.h"
+
+#define SEED_BYTES 32
+#define PATH_BYTES 4096
+#define INFO_BYTES_MAX 128 /* longest `info` of a derived key */
+
+/* ---- hashes ---- */
+
+struct gs_digest
+crypto_digest(struct gs_slice bytes)
+{
+    uint8_t sha256[EVP_MAX_MD_SIZE];
+    struct gs_digest d;
+
+    /* Fails only without memory or without a provider, which the caller could not handle either. */
+    GS_ASSERT(EVP_Digest(bytes.ptr, bytes.len, sha256, NULL, EVP_sha256(), NULL) == 1);
+    memcpy(d.bytes, sha256, sizeof(d.bytes));
+    return d;
+}
+
+/* ---- node.key ---- */
+
+struct gs_id
+crypto_key_id(const uint8_t public_key[CRYPTO_PUBLIC_BYTES])
+{
+    struct gs_digest d = crypto_digest(gs_slice(public_key, CRYPTO_PUBLIC_BYTES));
+    struct gs_id id;
+
+    _Static_assert(sizeof(id.bytes) == sizeof(d.bytes), "a node id is a truncated hash");
+    memcpy(id.bytes, d.bytes, sizeof(id.bytes));
+    return id;
+}
+
+void
+crypto_node_key_derive(struct crypto_node_key *k)
+{
+    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, k->seed, SEED_BYTES);
+    size_t len = sizeof(k->public_key);
+
+    GS_ASSERT(key); /* any 32 bytes are a valid seed */
+    GS_ASSERT(EVP_PKEY_get_raw_public_key(key, k->public_key, &len) == 1);
+    EVP_PKEY_free(key);
+    k->id = crypto_key_id(k->public_key);
+}
+
+void
+crypto_sign(const struct crypto_node_key *k, struct gs_slice message,
+            uint8_t out[CRYPTO_SIGNATURE_BYTES])
+{
+    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, k->seed, SEED_BYTES);
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    size_t len = CRYPTO_SIGNATURE_BYTES;
+
+    GS_ASSERT(EVP_DigestSignInit(ctx, NULL, NULL, NULL, key) == 1);
+    GS_ASSERT(EVP_DigestSign(ctx, out, &len, (const uint8_t *)message.ptr, message.len) == 1);
+    EVP_MD_CTX_free(ctx);
+    EVP_PKEY_free(key);
+}
+
+bool
+crypto_verify(const uint8_t public_key[CRYPTO_PUBLIC_BYTES], struct gs_slice message,
+              const uint8_t signature[CRYPTO_SIGNATURE_BYTES])
+{
+    EVP_PKEY *key =
+        EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, public_key, CRYPTO_PUBLIC_BYTES);
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    bool valid = key && EVP_DigestVerifyInit(ctx, NULL, NULL, NULL, key) == 1 &&
+                 EVP_DigestVerify(ctx, signature, CRYPTO_SIGNATURE_BYTES,
+                                  (const uint8_t *)message.ptr, message.len) == 1;
+
+    EVP_MD_CTX_free(ctx);
+    EVP_PKEY_free(key);
+    return valid;
+}
+
+static gs_err
+read_seed(const char *path, uint8_t seed[SEED_BYTES], struct gs_why *why)
+{
+    struct gs_why reason;
+    struct gs_buf bytes;
+    gs_err e;
+
+    if (gs_file_mode(path) & 077)
+        return gs_refuse(why, GS_E_DENIED,
+                         "other users can access %s (mode %03o): run chmod 600 on it, or delete it "
+                         "to get a new identity if someone may have copied it",
+                         path, gs_file_mode(path));
+    gs_buf_init(&bytes, SEED_BYTES);
+    e = gs_file_read(path, GS_FILE_REGULAR, &bytes, &reason);
+    if (e == GS_E_TOO_LARGE || (e == GS_E_OK && bytes.len != SEED_BYTES))
+        e = gs_refuse(why, GS_E_CORRUPT,
+                      "%s must have %d bytes: restore it, or delete it to get a new identity", path,
+                      SEED_BYTES);
+    else if (e != GS_E_OK)
+        e = gs_refuse(why, GS_E_IO, "%s %.150s", path, reason.text);
+    else
+        memcpy(seed, bytes.ptr, SEED_BYTES);
+    if (bytes.ptr)
+        OPENSSL_cleanse(bytes.ptr, bytes.cap);
+    gs_buf_fini(&bytes);
+    return e;
+}
+
+gs_err
+crypto_node_key_load(const char *dir, struct crypto_node_key *out, struct gs_why *why)
+{
+    char path[PATH_BYTES];
+    uint8_t seed[SEED_BYTES];
+    int len = snprintf(path, sizeof(path), "%s/node.key", dir);
+    gs_err e;
+
+    if (len < 0 || (size_t)len >= sizeof(path))
+        return gs_refuse(why, GS_E_INVALID, "the path of the state directory is too long");
+    if (gs_file_exists(path)) {
+        e = read_seed(path, seed, why);
+    } else {
+        gs_random_bytes(seed, sizeof(seed));
+        e = gs_file_write(path, gs_slice(seed, sizeof(seed)), why);
+    }
+    if (e == GS_E_OK) {
+        memcpy(out->seed, seed, sizeof(seed));
+        crypto_node_key_derive(out);
+    }
+    OPENSSL_cleanse(seed, sizeof(seed));
+    return e;
+}
+
+/* ---- key ring ---- */
+
+uint32_t
+crypto_keyring_id(const uint8_t key[CRYPTO_KEY_BYTES])
+{
+    struct gs_digest d = crypto_digest(gs_slice(key, CRYPTO_KEY_BYTES));
+
+    return wire_u32((const char *)d.bytes);
+}
+
+gs_err
+crypto_keyring_add(struct crypto_keyring *r, const uint8_t key[CRYPTO_KEY_BYTES],
+                   struct gs_why *why)
+{
+    uint32_t id = crypto_keyring_id(key);
+    const uint8_t *known = crypto_keyring_find(r, id);
+
+    GS_ASSERT(r->count <= GOSSIP_KEYS_MAX);
+    if (known && CRYPTO_memcmp(known, key, CRYPTO_KEY_BYTES) == 0)
+        return GS_E_OK;
+    if (known)
+        return gs_refuse(why, GS_E_CONFLICT,
+                         "two gossip keys have hashes that both start with %08x: replace the "
+                         "newer one with the output of gossamer keys generate",
+                         id);
+    if (r->count == GOSSIP_KEYS_MAX)
+        return gs_refuse(why, GS_E_LIMIT, "more than %d gossip keys: remove the old ones",
+                         GOSSIP_KEYS_MAX);
+    r->keys[r->count].id = id;
+    memcpy(r->keys[r->count++].bytes, key, CRYPTO_KEY_BYTES);
+    return GS_E_OK;
+}
+
+const uint8_t *
+crypto_keyring_find(const struct crypto_keyring *r, uint32_t id)
+{
+    for (size_t i = 0; i < r->count; i++) {
+        if (r->keys[i].id == id)
+            return r->keys[i].bytes;
+    }
+    return NULL;
+}
+
+void
+crypto_keyring_wipe(struct crypto_keyring *r)
+{
+    OPENSSL_cleanse(r, sizeof(*r));
+}
+
+/* ---- packets ---- */
+
+/* As in crypto_digest(), failures mean missing memory or a missing provider. */
+void
+crypto_hkdf(const uint8_t key[CRYPTO_KEY_BYTES], struct gs_slice info,
+            uint8_t out[CRYPTO_KEY_BYTES])
+{
+    EVP_KDF *kdf = EVP_KDF_fetch(NULL, "HKDF", NULL);
+    EVP_KDF_CTX *ctx = EVP_KDF_CTX_new(kdf);
+    char digest[] = "SHA256";
+    uint8_t secret[CRYPTO_KEY_BYTES];
+    char text[INFO_BYTES_MAX];
+    OSSL_PARAM params[] = {
+        OSSL_PARAM_utf8_string(OSSL_KDF_PARAM_DIGEST, digest, sizeof(digest) - 1),
+        OSSL_PARAM_octet_string(OSSL_KDF_PARAM_KEY, secret, sizeof(secret)),
+        OSSL_PARAM_octet_string(OSSL_KDF_PARAM_INFO, text, info.len),
+        OSSL_PARAM_END,
+    };
+
+    GS_ASSERT(ctx);
+    GS_ASSERT(info.len > 0);
+    GS_ASSERT(info.len <= sizeof(text));
+    memcpy(secret, key, sizeof(secret)); /* OSSL_PARAM does not accept const pointers */
+    memcpy(text, info.ptr, info.len);
+    GS_ASSERT(EVP_KDF_derive(ctx, out, CRYPTO_KEY_BYTES, params) == 1);
+    OPENSSL_cleanse(secret, sizeof(secret));
+    EVP_KDF_CTX_free(ctx);
+    EVP_KDF_free(kdf);
+}
+
+struct crypto_aead {
+    EVP_CIPHER *cipher;
+    EVP_MAC_CTX *siphash;
+    EVP_CIPHER_CTX *lock, *unlock; /* reused; key and nonce are set for each packet */
+};
+
+struct crypto_aead *
+crypto_aead_new(void)
+{
+    struct crypto_aead *a = gs_zalloc(sizeof(*a));
+    EVP_MAC *siphash = EVP_MAC_fetch(NULL, "SIPHASH", NULL);
+
+    GS_ASSERT(siphash);
+    a->siphash = EVP_MAC_CTX_new(siphash);
+    EVP_MAC_free(siphash);
+    GS_ASSERT(a->siphash);
+    a->cipher = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
+    a->lock = EVP_CIPHER_CTX_new();
+    a->unlock = EVP_CIPHER_CTX_new();
+    GS_ASSERT(a->cipher);
+    GS_ASSERT(a->lock);
+    GS_ASSERT(a->unlock);
+    GS_ASSERT(EVP_CIPHER_get_key_length(a->cipher) == CRYPTO_KEY_BYTES);
+    GS_ASSERT(EVP_CIPHER_get_iv_length(a->cipher) == CRYPTO_NONCE_BYTES);
+    GS_ASSERT(EVP_EncryptInit_ex2(a->lock, a->cipher, NULL, NULL, NULL) == 1);
+    GS_ASSERT(EVP_DecryptInit_ex2(a->unlock, a->cipher, NULL, NULL, NULL) == 1);
+    return a;
+}
+
+void
+crypto_aead_free(struct crypto_aead *a)
+{
+    if (!a)
+        return;
+    EVP_CIPHER_CTX_free(a->lock); /* wipes the last key */
+    EVP_CIPHER_CTX_free(a->unlock);
+    EVP_MAC_CTX_free(a->siphash);
+    EVP_CIPHER_free(a->cipher);
+    gs_free(a);
+}
+
+void
+crypto_keyed_hash(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES], struct gs_slice head,
+                  struct gs_slice body, uint8_t out[CRYPTO_KEYED_HASH_BYTES])
+{
+    size_t len;
+
+    GS_ASSERT(EVP_MAC_init(a->siphash, key, 16, NULL) == 1);
+    GS_ASSERT(EVP_MAC_update(a->siphash, (const uint8_t *)head.ptr, head.len) == 1);
+    GS_ASSERT(EVP_MAC_update(a->siphash, (const uint8_t *)body.ptr, body.len) == 1);
+    GS_ASSERT(EVP_MAC_final(a->siphash, out, &len, CRYPTO_KEYED_HASH_BYTES) == 1);
+}
+
+void
+crypto_encrypt(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES],
+               const uint8_t nonce[CRYPTO_NONCE_BYTES], struct gs_slice aad, struct gs_slice plain,
+               char *out)
+{
+    uint8_t *to = (uint8_t *)out;
+    int len = 0;
+
+    GS_ASSERT(plain.len < INT_MAX);
+    GS_ASSERT(aad.len < INT_MAX);
+    GS_ASSERT(EVP_EncryptInit_ex2(a->lock, NULL, key, nonce, NULL) == 1);
+    GS_ASSERT(EVP_EncryptUpdate(a->lock, NULL, &len, (const uint8_t *)aad.ptr, (int)aad.len) == 1);
+    if (plain.len > 0)
+        GS_ASSERT(
+            EVP_EncryptUpdate(a->lock, to, &len, (const uint8_t *)plain.ptr, (int)plain.len) == 1);
+    GS_ASSERT(EVP_EncryptFinal_ex(a->lock, to + plain.len, &len) == 1);
+    GS_ASSERT(len == 0); /* GCM outputs all bytes at once */
+    GS_ASSERT(
+        EVP_CIPHER_CTX_ctrl(a->lock, EVP_CTRL_AEAD_GET_TAG, CRYPTO_TAG_BYTES, to + plain.len) == 1);
+}
+
+bool
+crypto_decrypt(struct crypto_aead *a, const uint8_t key[CRYPTO_KEY_BYTES],
+               const uint8_t nonce[CRYPTO_NONCE_BYTES], struct gs_slice aad, struct gs_slice sealed,
+               char *out)
+{
+    uint8_t tag[CRYPTO_TAG_BYTES];
+    uint8_t *to = (uint8_t *)out;
+    size_t plain_len;
+    bool good;
+    int len = 0;
+
+    if (sealed.len < CRYPTO_TAG_BYTES)
+        return false;
+    plain_len = sealed.len - CRYPTO_TAG_BYTES;
+    GS_ASSERT(plain_len < INT_MAX);
+    GS_ASSERT(aad.len < INT_MAX);
+    memcpy(tag, sealed.ptr + plain_len, sizeof(tag));
+    GS_ASSERT(EVP_DecryptInit_ex2(a->unlock, NULL, key, nonce, NULL) == 1);
+    GS_ASSERT(EVP_CIPHER_CTX_ctrl(a->unlock, EVP_CTRL_AEAD_SET_TAG, CRYPTO_TAG_BYTES, tag) == 1);
+    GS_ASSERT(EVP_DecryptUpdate(a->unlock, NULL, &len, (const uint8_t *)aad.ptr, (int)aad.len) ==
+              1);
+    if (plain_len > 0)
+        GS_ASSERT(EVP_DecryptUpdate(a->unlock, to, &len, (const uint8_t *)sealed.ptr,
+                                    (int)plain_len) == 1);
+    good = EVP_DecryptFinal_ex(a->unlock, to + plain_len, &len) == 1;
+    if (!good)
+        OPENSSL_cleanse(out, plain_len); /* unauthenticated plaintext must not be used */
+    return good;
+}

@@ -1,0 +1,747 @@
+/* session.c - packet encryption, replay windows and session verification. Start reading at
+ * session_decrypt(), then session_verify().
+ *
+ *     session_decrypt ─┬─ REJECTED: own packet, unknown key, forged or replayed
+ *                      ├─ ACCEPTED: from the sender's verified session; updates its replay window
+ *                      └─ UNVERIFIED ─▶ session_verify ─┬─ echoes our challenge: now verified
+ *                                                       └─ else only its challenge is kept
+ *
+ * A challenge is sent to a node, not to one of its sessions, since we do not know yet which session
+ * the node has. The first valid echo uses it up, and a new one is drawn only after that. So of two
+ * sessions, the one that is verified later is the newer one. Everything that a session sent before
+ * it was verified counts as seen, so recordings from that time are rejected. */
+#include "gossip/wire/session.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
+
+#include "gossip/wire/wire.h"
+
+#define CHALLENGE_LIFE_MS 10000 /* an echo that arrives later is ignored */
+/* Then a new challenge is drawn, so that an echo of the old one can still arrive in time. */
+#define CHALLENGE_REUSE_MS 5000
+#define DERIVED_MAX 64 /* power of two */
+
+#define WINDOW_WORDS (REPLAY_WINDOW_BITS / 64)
+
+_Static_assert(REPLAY_WINDOW_BITS % 64 == 0, "the window is an array of 64-bit words");
+_Static_assert((DERIVED_MAX & (DERIVED_MAX - 1)) == 0, "must be a power of two");
+
+struct derived {              /* the key derived for one session */
+    uint64_t sender, session; /* session 0: none */
+    bool valid;               /* false: not derived yet */
+    uint8_t format;           /* enum packet_format */
+    uint32_t from;            /* id of the mesh key */
+    uint8_t key[CRYPTO_KEY_BYTES];
+};
+
+struct window {
+    uint64_t top; /* highest sequence number seen */
+    /* Bit sequence % REPLAY_WINDOW_BITS; covers the last REPLAY_WINDOW_BITS numbers. */
+    uint64_t seen[WINDOW_WORDS];
+};
+
+struct challenge {
+    uint64_t value; /* 0: none */
+    uint64_t drawn_ms;
+};
+
+struct peer {
+    uint64_t short_id;
+    struct gs_list link; /* in `verified` or `unverified`, least recently used first */
+    uint64_t heard_ms;   /* last packet received or sent */
+    /* Of the verified session, whose number is key.session; 0: none is verified. */
+    struct derived key;
+    struct window window;
+    uint64_t verified_at; /* value of sessions.events when the session was verified */
+    uint64_t received_at; /* the same when the window last changed */
+    uint64_t pending;     /* a newer session that is not verified; 0: none */
+    struct challenge ours;
+    uint64_t echo; /* challenge to echo to the peer; 0: none */
+    uint64_t echo_ms;
+    uint64_t answered_ms; /* last response to an unverified session */
+    bool answered;        /* answered_ms is valid */
+};
+
+struct sessions {
+    uint64_t short_id, session;
+    uint64_t sequence; /* of the last packet encrypted */
+    uint32_t mesh;
+    struct crypto_keyring ring;
+    uint64_t used_ms[GOSSIP_KEYS_MAX]; /* last fresh packet under each key; 0: none */
+    struct derived own[PACKET_FORMATS];
+    uint8_t hash_key[CRYPTO_KEY_BYTES]; /* for nonces */
+    struct gs_rng *rng;
+    struct crypto_aead *aead;
+    struct gs_map peers;
+    struct gs_list verified, unverified;
+    uint64_t now_ms; /* latest time passed in; session_decrypt() takes none */
+    uint64_t events;
+    struct challenge any_challenge; /* for peers that are known only by address */
+    /* Cache of keys of unverified sessions. Only packets that authenticated add entries. */
+    struct derived derived[DERIVED_MAX];
+};
+
+/* ---- keys ---- */
+
+static void
+derive(const struct sessions *ss, size_t key, const struct envelope *h, struct derived *out)
+{
+    *out = (struct derived){ .sender = h->sender,
+                             .session = h->session,
+                             .valid = true,
+                             .format = (uint8_t)h->format,
+                             .from = ss->ring.keys[key].id };
+    envelope_derive(h, ss->ring.keys[key].bytes, out->key);
+}
+
+uint64_t
+sessions_key_used_ms(const struct sessions *ss, uint32_t key)
+{
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (ss->ring.keys[i].id == key)
+            return ss->used_ms[i];
+    }
+    return 0;
+}
+
+void
+sessions_note_key(struct sessions *ss, uint64_t now_ms, uint32_t key)
+{
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (ss->ring.keys[i].id == key)
+            ss->used_ms[i] = now_ms;
+    }
+}
+
+/* Drops all derived keys, so that none outlives its mesh key. */
+void
+sessions_set_keys(struct sessions *ss, const struct crypto_keyring *keys)
+{
+    uint64_t used_ms[GOSSIP_KEYS_MAX] = { 0 };
+
+    GS_ASSERT(keys->count > 0);
+    for (size_t i = 0; i < keys->count; i++)
+        used_ms[i] = sessions_key_used_ms(ss, keys->keys[i].id);
+    memcpy(ss->used_ms, used_ms, sizeof(used_ms));
+    ss->ring = *keys;
+    explicit_bzero(ss->derived, sizeof(ss->derived));
+    explicit_bzero(ss->own, sizeof(ss->own));
+    GS_LIST_EACH(at, &ss->verified) {
+        struct derived *d = &GS_LIST_ENTRY(at, struct peer, link)->key;
+
+        d->valid = false;
+        explicit_bzero(d->key, sizeof(d->key));
+    }
+    crypto_hkdf(keys->keys[0].bytes, GS_SLICE("gossamer nonce 1"), ss->hash_key);
+}
+
+void
+sessions_renew(struct sessions *ss, uint64_t session)
+{
+    GS_ASSERT(session != 0);
+    ss->session = session;
+    explicit_bzero(ss->own, sizeof(ss->own));
+}
+
+void
+sessions_set_mesh(struct sessions *ss, uint32_t mesh)
+{
+    ss->mesh = mesh;
+}
+
+static bool
+is_key_of(const struct derived *d, const struct envelope *h)
+{
+    return d->valid && d->session == h->session && d->sender == h->sender && d->from == h->key &&
+           d->format == h->format;
+}
+
+static struct derived *
+cache_slot(struct sessions *ss, uint64_t sender, uint64_t session)
+{
+    return &ss->derived[(sender ^ session) & (DERIVED_MAX - 1)];
+}
+
+/* The cached key for this packet, or NULL. */
+static const struct derived *
+known_key(struct sessions *ss, const struct peer *p, const struct envelope *h)
+{
+    const struct derived *cached = cache_slot(ss, h->sender, h->session);
+
+    if (p && is_key_of(&p->key, h))
+        return &p->key;
+    return is_key_of(cached, h) ? cached : NULL;
+}
+
+/* Called only after the packet was authenticated, so forged packets cannot fill the cache. */
+static void
+keep_key(struct sessions *ss, struct peer *p, const struct derived *d)
+{
+    if (p && p->key.session == d->session && p->key.format == d->format)
+        p->key = *d; /* the sender switched to another key of the ring */
+    else
+        *cache_slot(ss, d->sender, d->session) = *d;
+}
+
+/* ---- replay window of a verified session ---- */
+
+static bool
+window_has(const struct window *w, uint64_t sequence)
+{
+    uint64_t bit = sequence % REPLAY_WINDOW_BITS;
+
+    if (sequence > w->top)
+        return false;
+    if (w->top - sequence >= REPLAY_WINDOW_BITS)
+        return true; /* too old to know */
+    return w->seen[bit / 64] >> bit % 64 & 1;
+}
+
+static void
+window_add(struct window *w, uint64_t sequence)
+{
+    uint64_t bit = sequence % REPLAY_WINDOW_BITS;
+
+    GS_ASSERT(!window_has(w, sequence));
+    if (sequence > w->top && sequence - w->top >= REPLAY_WINDOW_BITS)
+        memset(w->seen, 0, sizeof(w->seen));
+    for (uint64_t s = w->top + 1; s < sequence && s - w->top < REPLAY_WINDOW_BITS; s++)
+        w->seen[s % REPLAY_WINDOW_BITS / 64] &= ~(UINT64_C(1) << s % 64);
+    w->seen[bit / 64] |= UINT64_C(1) << bit % 64;
+    if (sequence > w->top)
+        w->top = sequence;
+}
+
+/* A new session starts with this packet. All earlier sequence numbers count as seen. */
+static void
+window_start(struct window *w, uint64_t sequence)
+{
+    memset(w->seen, 0xff, sizeof(w->seen));
+    w->top = sequence;
+}
+
+/* ---- peers ---- */
+
+static struct gs_slice
+map_key(const uint64_t *short_id)
+{
+    return gs_slice(short_id, sizeof(*short_id));
+}
+
+static struct peer *
+peer_find(const struct sessions *ss, uint64_t short_id)
+{
+    return gs_map_find(&ss->peers, map_key(&short_id));
+}
+
+static bool
+peer_is_verified(const struct peer *p)
+{
+    return p->key.session != 0;
+}
+
+static void
+peer_touch(struct sessions *ss, struct peer *p)
+{
+    p->heard_ms = ss->now_ms;
+    gs_list_remove(&p->link);
+    gs_list_push_back(peer_is_verified(p) ? &ss->verified : &ss->unverified, &p->link);
+}
+
+static void
+peer_free(struct sessions *ss, struct peer *p)
+{
+    GS_ASSERT(gs_map_remove(&ss->peers, map_key(&p->short_id)) == p);
+    gs_list_remove(&p->link);
+    explicit_bzero(&p->key, sizeof(p->key));
+    gs_free(p);
+}
+
+/* Evict the least recently used peer if the table is full. Unverified peers go first, so
+ * recordings of many senders evict only each other. An evicted peer must be verified again. */
+static void
+make_room(struct sessions *ss)
+{
+    struct gs_list *list = gs_list_empty(&ss->unverified) ? &ss->verified : &ss->unverified;
+
+    if (ss->peers.count == SESSIONS_MAX)
+        peer_free(ss, GS_LIST_ENTRY(list->next, struct peer, link));
+}
+
+static struct peer *
+peer_get(struct sessions *ss, uint64_t short_id)
+{
+    struct peer *p = peer_find(ss, short_id);
+
+    GS_ASSERT(short_id != 0);
+    GS_ASSERT(short_id != ss->short_id);
+    if (!p) {
+        make_room(ss);
+        p = gs_zalloc(sizeof(*p));
+        p->short_id = short_id;
+        gs_list_init(&p->link);
+        GS_ASSERT(!gs_map_put(&ss->peers, map_key(&p->short_id), p));
+    }
+    peer_touch(ss, p);
+    return p;
+}
+
+static void
+update_time(struct sessions *ss, uint64_t now_ms)
+{
+    if (now_ms > ss->now_ms)
+        ss->now_ms = now_ms;
+}
+
+/* ---- the sessions ---- */
+
+uint64_t
+short_id(const struct gs_id *id)
+{
+    uint64_t short_id = wire_u64((const char *)id->bytes);
+
+    return short_id != 0 ? short_id : 1; /* 0 means no node */
+}
+
+struct sessions *
+sessions_new(const struct gs_id *self, uint64_t session, const struct crypto_keyring *keys,
+             struct gs_rng *rng)
+{
+    struct sessions *ss = gs_zalloc(sizeof(*ss));
+
+    GS_ASSERT(session != 0);
+    ss->short_id = short_id(self);
+    ss->session = session;
+    ss->rng = rng;
+    ss->aead = crypto_aead_new();
+    gs_map_init(&ss->peers, gs_rng_next(rng));
+    gs_list_init(&ss->verified);
+    gs_list_init(&ss->unverified);
+    sessions_set_keys(ss, keys);
+    return ss;
+}
+
+void
+sessions_free(struct sessions *ss)
+{
+    if (!ss)
+        return;
+    while (!gs_list_empty(&ss->unverified))
+        peer_free(ss, GS_LIST_ENTRY(ss->unverified.next, struct peer, link));
+    while (!gs_list_empty(&ss->verified))
+        peer_free(ss, GS_LIST_ENTRY(ss->verified.next, struct peer, link));
+    GS_ASSERT(ss->peers.count == 0);
+    gs_map_fini(&ss->peers);
+    crypto_aead_free(ss->aead);
+    explicit_bzero(ss, sizeof(*ss));
+    gs_free(ss);
+}
+
+/* ---- encryption and decryption ---- */
+
+bool
+session_sender(struct gs_slice bytes, uint64_t *sender)
+{
+    struct envelope h;
+
+    if (!envelope_read(bytes, &h))
+        return false;
+    *sender = h.sender;
+    return true;
+}
+
+enum packet_format
+session_format(const struct sessions *ss, uint64_t peer, enum packet_format otherwise)
+{
+    const struct peer *p = peer_find(ss, peer);
+
+    return p && peer_is_verified(p) ? p->key.format : otherwise;
+}
+
+size_t
+session_encrypt(struct sessions *ss, enum packet_format format, struct gs_slice body, char *out)
+{
+    struct envelope h = { .format = format,
+                          .best = PACKET_FORMAT_2,
+                          .key = ss->ring.keys[0].id,
+                          .mesh = ss->mesh,
+                          .sender = ss->short_id,
+                          .session = ss->session,
+                          .sequence = ++ss->sequence };
+
+    if (!ss->own[format].valid)
+        derive(ss, 0, &h, &ss->own[format]);
+    return envelope_encrypt(ss->aead, &h, ss->own[format].key, ss->hash_key, body, out);
+}
+
+static bool
+authenticate(struct sessions *ss, struct peer *p, size_t mesh_key, const struct envelope *h,
+             struct gs_slice bytes, char *plain)
+{
+    const struct derived *known = known_key(ss, p, h);
+    struct derived key;
+    bool good;
+
+    if (known)
+        return envelope_decrypt(ss->aead, h, known->key, bytes, plain);
+    derive(ss, mesh_key, h, &key);
+    good = envelope_decrypt(ss->aead, h, key.key, bytes, plain);
+    if (good)
+        keep_key(ss, p, &key);
+    explicit_bzero(&key, sizeof(key));
+    return good;
+}
+
+/* Was the packet received before? Checked before decryption, so replayed packets cost little
+ * CPU. */
+static bool
+is_replay(const struct peer *p, const struct envelope *h, const struct session_stream *s)
+{
+    if (s && s->sender != 0) /* a stream belongs to the session of its first frame */
+        return h->sender != s->sender || h->session != s->session || h->sequence <= s->last;
+    return !s && p && p->key.session == h->session && window_has(&p->window, h->sequence);
+}
+
+/* The reason to reject the packet, or GOSSIP_REFUSALS if it is valid. Completes h->key: in
+ * format 1, several keys may fit. */
+static enum gossip_refusal
+decrypt_body(struct sessions *ss, struct peer *p, struct envelope *h,
+             const struct session_stream *s, struct gs_slice bytes, char *plain)
+{
+    enum gossip_refusal refusal = GOSSIP_REFUSAL_KEY;
+
+    for (size_t i = 0; i < ss->ring.count; i++) {
+        if (!envelope_names_key(h, ss->ring.keys[i].id))
+            continue;
+        if (is_replay(p, h, s))
+            return GOSSIP_REFUSAL_REPLAYED;
+        h->key = ss->ring.keys[i].id;
+        if (authenticate(ss, p, i, h, bytes, plain))
+            return GOSSIP_REFUSALS;
+        refusal = GOSSIP_REFUSAL_FORGED;
+    }
+    return refusal;
+}
+
+/* Frames count in the datagram window too, so that a frame cannot be replayed as a datagram. */
+static void
+mark_received(struct sessions *ss, struct peer *p, const struct envelope *h,
+              struct session_stream *s)
+{
+    if (s) {
+        GS_ASSERT(h->sequence > s->last);
+        s->last = h->sequence;
+    }
+    if (!p || p->key.session != h->session)
+        return;
+    if (!window_has(&p->window, h->sequence)) {
+        window_add(&p->window, h->sequence);
+        p->received_at = ss->events;
+    }
+    peer_touch(ss, p);
+}
+
+struct session_packet
+session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_stream *stream,
+                char *plain)
+{
+    struct session_packet o = { .verdict = PACKET_REJECTED, .refusal = GOSSIP_REFUSAL_JUNK };
+    struct envelope h;
+    struct peer *p;
+
+    if (bytes.len > (stream ? FRAME_BYTES_MAX : PACKET_BYTES_MAX) || !envelope_read(bytes, &h))
+        return o;
+    p = peer_find(ss, h.sender);
+    o.sender = h.sender;
+    o.session = h.session;
+    o.sequence = h.sequence;
+    o.refusal = decrypt_body(ss, p, &h, stream, bytes, plain);
+    if (o.refusal != GOSSIP_REFUSALS)
+        return o;
+    o.body = gs_slice(plain, bytes.len - envelope_overhead(h.format));
+    o.key = h.key;
+    o.mesh = h.mesh;
+    o.format = h.best;
+    o.downgraded = h.format != h.best;
+    if (h.sender == ss->short_id) {
+        o.refusal = GOSSIP_REFUSAL_OWN;
+        return o;
+    }
+    o.verdict = PACKET_UNVERIFIED;
+    o.refusal = GOSSIP_REFUSAL_UNKNOWN;
+    if (!o.downgraded && (stream ? stream->verified : p && p->key.session == h.session)) {
+        o.verdict = PACKET_ACCEPTED;
+        mark_received(ss, p, &h, stream);
+    }
+    return o;
+}
+
+/* ---- tokens ---- */
+
+/* Mixed with the session number, because two runs of a node may have the same seed. */
+static uint64_t
+draw_challenge(struct sessions *ss)
+{
+    uint64_t v;
+
+    do {
+        v = gs_rng_next(ss->rng) ^ ss->session;
+    } while (v == 0);
+    ss->events++;
+    return v;
+}
+
+/* Reuses the last challenge for a while, so that an echo still matches if the packet is sent
+ * again. */
+static uint64_t
+challenge_of(struct sessions *ss, struct challenge *c)
+{
+    if (c->value == 0 || ss->now_ms - c->drawn_ms >= CHALLENGE_REUSE_MS)
+        *c = (struct challenge){ draw_challenge(ss), ss->now_ms };
+    return c->value;
+}
+
+static bool
+matches(const struct sessions *ss, const struct challenge *c, uint64_t echo)
+{
+    return c->value != 0 && c->value == echo && ss->now_ms - c->drawn_ms <= CHALLENGE_LIFE_MS;
+}
+
+struct session_tokens
+session_tokens(struct sessions *ss, uint64_t now_ms, uint64_t peer)
+{
+    struct session_tokens t = { 0 };
+    struct peer *p;
+
+    update_time(ss, now_ms);
+    if (peer == 0)
+        return (struct session_tokens){ .challenge = challenge_of(ss, &ss->any_challenge) };
+    p = peer_get(ss, peer);
+    if (p->echo != 0 && ss->now_ms - p->echo_ms <= CHALLENGE_LIFE_MS)
+        t.echo = p->echo;
+    if (!peer_is_verified(p) || p->pending != 0)
+        t.challenge = challenge_of(ss, &p->ours);
+    return t;
+}
+
+static void
+keep_echo(struct sessions *ss, struct peer *p, uint64_t challenge)
+{
+    p->echo = challenge;
+    p->echo_ms = ss->now_ms;
+}
+
+/* This packet verifies its session: it was sent after we drew our challenge. */
+static void
+start_session(struct sessions *ss, struct peer *p, const struct session_packet *o)
+{
+    struct derived *d = cache_slot(ss, o->sender, o->session);
+
+    GS_ASSERT(p->short_id == o->sender);
+    if (d->sender == o->sender && d->session == o->session && d->format == o->format)
+        p->key = *d;
+    else /* evicted from the cache; it will be derived again */
+        p->key = (struct derived){ .sender = o->sender,
+                                   .session = o->session,
+                                   .format = (uint8_t)o->format };
+    window_start(&p->window, o->sequence);
+    p->received_at = p->verified_at = ++ss->events;
+    p->pending = 0;
+    p->ours = (struct challenge){ 0 };
+    peer_touch(ss, p);
+}
+
+/* A packet from the verified session. Without a challenge, the peer has already verified us. If it
+ * echoes our challenge, it is alive, and the other session that we heard of was a recording. */
+static void
+handle_verified(struct sessions *ss, struct peer *p, const struct session_tokens *t)
+{
+    keep_echo(ss, p, t->challenge);
+    if (matches(ss, &p->ours, t->echo)) {
+        p->pending = 0;
+        p->ours = (struct challenge){ 0 };
+    }
+}
+
+static bool
+handle_unverified(struct sessions *ss, struct peer *p, const struct session_packet *o,
+                  const struct session_tokens *t)
+{
+    /* A challenge to an address stays valid after one node echoes it, so it only verifies a peer's
+     * first session. */
+    bool first = !peer_is_verified(p) && matches(ss, &ss->any_challenge, t->echo);
+
+    if (!o->downgraded && (first || matches(ss, &p->ours, t->echo))) {
+        start_session(ss, p, o);
+        keep_echo(ss, p, t->challenge);
+        return true;
+    }
+    p->pending = o->session;
+    if (t->challenge != 0)
+        keep_echo(ss, p, t->challenge);
+    return false;
+}
+
+bool
+session_verify(struct sessions *ss, uint64_t now_ms, const struct session_packet *o,
+               const struct session_tokens *t)
+{
+    struct peer *p;
+
+    GS_ASSERT(o->verdict != PACKET_REJECTED);
+    update_time(ss, now_ms);
+    p = peer_get(ss, o->sender);
+    if (p->key.session != o->session)
+        return o->verdict == PACKET_UNVERIFIED && handle_unverified(ss, p, o, t);
+    if (o->verdict == PACKET_ACCEPTED)
+        handle_verified(ss, p, t);
+    else if (o->downgraded && t->challenge != 0)
+        keep_echo(ss, p, t->challenge);
+    return false;
+}
+
+bool
+session_may_challenge(struct sessions *ss, uint64_t now_ms, uint64_t sender)
+{
+    struct peer *p;
+
+    update_time(ss, now_ms);
+    p = peer_get(ss, sender);
+    if (p->answered && ss->now_ms - p->answered_ms < CHALLENGE_EVERY_MS)
+        return false;
+    p->answered = true;
+    p->answered_ms = ss->now_ms;
+    return true;
+}
+
+void
+session_forget(struct sessions *ss, uint64_t peer)
+{
+    struct peer *p = peer_find(ss, peer);
+
+    if (p && !peer_is_verified(p))
+        peer_free(ss, p);
+}
+
+bool
+session_is_own(const struct sessions *ss, uint64_t session)
+{
+    return session == ss->session;
+}
+
+bool
+session_is_verified(const struct sessions *ss, uint64_t peer)
+{
+    const struct peer *p = peer_find(ss, peer);
+
+    return p && peer_is_verified(p);
+}
+
+/* ---- streams ---- */
+
+void
+session_stream_init(struct sessions *ss, struct session_stream *s)
+{
+    *s = (struct session_stream){ .challenge = draw_challenge(ss) };
+    s->drawn_at = ss->events;
+}
+
+struct session_tokens
+session_stream_tokens(const struct session_stream *s)
+{
+    GS_ASSERT(s->challenge != 0);
+    return (struct session_tokens){ .challenge = s->verified ? 0 : s->challenge, .echo = s->echo };
+}
+
+/* This frame was sent after all packets in the window, so its number must be higher. If not, a
+ * member has forged packets of this session, or a VM snapshot was restored. */
+static bool
+is_contradicted(const struct peer *p, const struct session_stream *s,
+                const struct session_packet *o)
+{
+    return (s->drawn_at > p->received_at && o->sequence <= p->window.top) ||
+           p->key.format != o->format;
+}
+
+/* A stream that verifies a session also verifies it for datagrams, unless another session was
+ * verified after the stream drew its challenge. That one is newer. */
+static void
+verify_by_stream(struct sessions *ss, const struct session_stream *s,
+                 const struct session_packet *o)
+{
+    struct envelope h = { .sender = o->sender, .session = o->session, .sequence = o->sequence };
+    struct peer *p = peer_get(ss, o->sender);
+
+    if (p->key.session == o->session && !is_contradicted(p, s, o))
+        mark_received(ss, p, &h, NULL);
+    else if (!peer_is_verified(p) || s->drawn_at > p->verified_at)
+        start_session(ss, p, o);
+}
+
+bool
+session_stream_verify(struct sessions *ss, uint64_t now_ms, struct session_stream *s,
+                      const struct session_packet *o, const struct session_tokens *t)
+{
+    bool news = !s->verified && !o->downgraded && t->echo == s->challenge;
+
+    GS_ASSERT(o->verdict != PACKET_REJECTED);
+    GS_ASSERT(s->sender == 0 || s->sender == o->sender);
+    GS_ASSERT(s->session == 0 || s->session == o->session);
+    GS_ASSERT(o->sequence >= s->last); /* session_decrypt() has already counted it if it was good */
+    update_time(ss, now_ms);
+    s->sender = o->sender;
+    s->session = o->session;
+    s->last = o->sequence;
+    if (t->challenge != 0)
+        s->echo = t->challenge;
+    if (news) {
+        s->verified = true;
+        verify_by_stream(ss, s, o);
+    }
+    return news;
+}
+
+/* ---- invariants ---- */
+
+size_t
+sessions_count(const struct sessions *ss)
+{
+    return ss->peers.count;
+}
+
+static size_t
+check_list(const struct sessions *ss, const struct gs_list *list, bool verified)
+{
+    size_t count = 0;
+    uint64_t heard_ms = 0;
+
+    GS_LIST_EACH(at, list) {
+        const struct peer *p = GS_LIST_ENTRY(at, struct peer, link);
+
+        GS_ASSERT(peer_find(ss, p->short_id) == p);
+        GS_ASSERT(peer_is_verified(p) == verified);
+        GS_ASSERT(p->short_id != ss->short_id);
+        GS_ASSERT((p->window.top > 0) == verified);
+        GS_ASSERT(p->window.top <= PACKET_SEQUENCE_MAX);
+        GS_ASSERT(!verified || window_has(&p->window, p->window.top));
+        GS_ASSERT(!verified || p->pending != p->key.session);
+        GS_ASSERT(p->verified_at <= ss->events);
+        GS_ASSERT(p->heard_ms >= heard_ms);
+        GS_ASSERT(p->heard_ms <= ss->now_ms);
+        heard_ms = p->heard_ms;
+        count++;
+    }
+    return count;
+}
+
+void
+sessions_check(const struct sessions *ss)
+{
+    size_t count = check_list(ss, &ss->verified, true) + check_list(ss, &ss->unverified, false);
+
+    GS_ASSERT(count == ss->peers.count);
+    GS_ASSERT(count <= SESSIONS_MAX);
+    GS_ASSERT(ss->sequence <= PACKET_SEQUENCE_MAX);
+}
