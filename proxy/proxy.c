@@ -9,7 +9,7 @@
 
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
-#include "proxy/rate.h"
+#include "proxy/route/rate.h"
 #include "proxy/upstream/fair.h"
 #include "proxy/worker.h"
 

@@ -16,8 +16,8 @@
 #include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
-#include "proxy/mirror.h"
-#include "proxy/secure.h"
+#include "proxy/exchange/mirror.h"
+#include "proxy/state/secure.h"
 #include "proxy/upstream/dial_cache.h"
 #include "proxy/upstream/pool.h"
 

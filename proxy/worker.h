@@ -12,9 +12,9 @@
 #include <gossamer/base/vec.h>
 
 #include "proxy/authz/counts.h"
-#include "proxy/budget.h"
-#include "proxy/callers.h"
-#include "proxy/inbox.h"
+#include "proxy/state/budget.h"
+#include "proxy/accept/callers.h"
+#include "proxy/state/inbox.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 #include "proxy/upstream/outlier.h"

@@ -104,7 +104,7 @@
 #define AUTHZ_COUNTS_MAX 4096 /* rules, services and results per worker; further ones: "other" */
 #define AUTHZ_CLIENTS_MAX 64  /* plaintext clients that a worker names; further ones: "other" */
 
-/* ---- memory for traffic (proxy/budget.h), and places on the inbound port ---- */
+/* ---- memory for traffic (proxy/state/budget.h), and places on the inbound port ---- */
 #define BUDGET_MB 44 /* default of proxy.buffer_mb; the process then stays below 64 MiB */
 #define BUDGET_STEP_BYTES (128 * 1024) /* a worker reports changes of this size to the others */
 #define BUDGET_CHECK_MS 500            /* a connection without progress for this long is stalled */

@@ -455,7 +455,7 @@ struct snapshot_settings { /* from the node's configuration; a time of 0: none *
     enum access_format access_format;
     uint32_t access_percent;             /* of the requests that are logged, besides failed ones */
     uint32_t access_max_mb, access_keep; /* size of a file, 0: any; number of older files */
-    uint32_t buffer_mb;                  /* see proxy/budget.h; 0: BUDGET_MB */
+    uint32_t buffer_mb;                  /* see proxy/state/budget.h; 0: BUDGET_MB */
     struct gs_addr address; /* of this node: the source of requests of its applications */
     bool llm_ignored;       /* responses are not read for metrics */
     bool egress_denied;     /* applications cannot leave the mesh through this node */

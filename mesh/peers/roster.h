@@ -4,7 +4,7 @@
  *     core ──NODE, FORGOTTEN──▶ roster_on_event ─┬─▶ the list
  *                                                └─▶ journal_add
  *
- * The core's member table (gossip/members/member.h) belongs to the gossip thread. This list also has the
+ * The core's member table (members/member.h) belongs to the gossip thread. This list also has the
  * decoded metadata of each node. It does not include this node. Control thread. */
 #pragma once
 

@@ -5,7 +5,7 @@
 
 #include <gossamer/base/log.h>
 
-#include "proxy/secure.h"
+#include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* of each text that a client chooses */
 

@@ -3,7 +3,7 @@
 
 #include <gossamer/credentials.h>
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 /* Every attempt at a local instance passes here. False: the exchange has failed with 403. */
 bool enforce_admit(struct exchange *x);

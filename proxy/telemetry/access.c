@@ -13,7 +13,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/work.h>
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 #include "proxy/telemetry/llm.h"
 
 #define FLUSH_MS 200

@@ -1,7 +1,7 @@
 /* details.h - texts that explain why a request failed. All live as long as the exchange. */
 #pragma once
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 /* The text of the reason, and what was wrong with a response that is being refused. */
 const char *details_of_reason(struct exchange *x, enum reason r);

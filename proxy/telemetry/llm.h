@@ -2,7 +2,7 @@
  * and total time. The caller's node counts them. Responses are neither changed nor delayed. */
 #pragma once
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);

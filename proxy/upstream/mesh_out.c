@@ -12,7 +12,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/map.h>
 
-#include "proxy/secure.h"
+#include "proxy/state/secure.h"
 #include "proxy/upstream/pool.h"
 
 #define PEER_KEY_BYTES (4 + sizeof(struct gs_id) + 19)

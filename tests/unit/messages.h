@@ -4,7 +4,7 @@
 
 #include "tests/unit/models.h"
 
-#include "proxy/rule.h"
+#include "proxy/route/rule.h"
 
 #define OBJECT(api, kind, metadata, spec)                                                          \
     "---\n{ apiVersion: " api "/v1, kind: " kind ", metadata: { name: " metadata                   \

@@ -1,7 +1,7 @@
 /* test_rate.c - RateLimits, from the manifest to the decision. */
 #include "tests/unit/messages.h"
 
-#include "proxy/rate.h"
+#include "proxy/route/rate.h"
 
 #define LIMITS(text) RATE_LIMIT("host: web, limits: [" text "]")
 

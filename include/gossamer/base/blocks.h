@@ -20,7 +20,7 @@ enum gs_pressure {
     GS_PRESSURE_FULL,  /* refuse what needs more memory */
 };
 
-/* Also the account of all memory that a loop holds for traffic: see proxy/budget.h. */
+/* Also the account of all memory that a loop holds for traffic: see proxy/state/budget.h. */
 struct gs_block_pool {
     struct gs_block *free;
     size_t free_count;

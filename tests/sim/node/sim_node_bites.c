@@ -16,7 +16,7 @@
 #include "mesh/host/state.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/endpoints.h"
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 #include "tests/sim/node/whole.h"
 
 enum mutation {

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 #include "proxy/http/body_writer.h"
 #include "tests/sim/path/scenarios.h"
 

@@ -12,13 +12,13 @@
  * is pinned from the beginning until no retry is possible. After that, only copies are used, so a
  * response that takes hours keeps no old snapshot in memory. The request's body is kept while it
  * cannot be sent yet, and while it may have to be sent again. */
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 #include <gossamer/base/alloc.h>
 
-#include "proxy/mirror.h"
-#include "proxy/origin.h"
-#include "proxy/rule.h"
+#include "proxy/exchange/mirror.h"
+#include "proxy/exchange/origin.h"
+#include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
 

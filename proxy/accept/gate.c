@@ -10,7 +10,7 @@
 #include <gossamer/tls.h>
 
 #include "proxy/mesh.h"
-#include "proxy/secure.h"
+#include "proxy/state/secure.h"
 
 #define TLS_HANDSHAKE_RECORD "\x16" /* RFC 8446 5.1 */
 #define ARRIVALS_MAX 1024           /* of all workers */

@@ -1,7 +1,7 @@
 /* origin.c - see origin.h. */
-#include "proxy/origin.h"
+#include "proxy/exchange/origin.h"
 
-#include "proxy/rule.h"
+#include "proxy/route/rule.h"
 #include "proxy/upstream/dial.h"
 
 /* Without the port and without brackets; empty if a rule has made it invalid. */

@@ -4,7 +4,7 @@
 
 #include <gossamer/base/fsm.h>
 
-#include "proxy/affinity.h"
+#include "proxy/route/affinity.h"
 #include "proxy/mesh.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/upstream/pool.h"

@@ -1,5 +1,5 @@
 /* secure.c - see secure.h. */
-#include "proxy/secure.h"
+#include "proxy/state/secure.h"
 
 #include <inttypes.h>
 

@@ -1,10 +1,10 @@
 /* affinity.c - see affinity.h. Clients see the session id "ID.gs0123456789abcdef", servers "ID".
  * The tag only chooses among endpoints that the rule allows, so it needs no signature. */
-#include "proxy/affinity.h"
+#include "proxy/route/affinity.h"
 
 #include <inttypes.h>
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 #define TAG_PREFIX ".gs"
 #define TAG_DIGITS 16

@@ -5,7 +5,7 @@
  * Clients choose the values of headers, so those have a table of their own. If it is full, a new
  * value replaces the one that has used the least of its allowance, but never one that has used more
  * than half. Failing that, it shares the bucket for requests without the header. */
-#include "proxy/rate.h"
+#include "proxy/route/rate.h"
 
 #include <gossamer/base/alloc.h>
 

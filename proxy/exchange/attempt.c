@@ -12,12 +12,12 @@
  *
  * A reused connection that the instance had already closed does not count as an attempt, nor as a
  * failure of the endpoint. The request is sent to the same endpoint again, on a new connection. */
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 #include <stdio.h>
 
 #include "proxy/authz/enforce.h"
-#include "proxy/origin.h"
+#include "proxy/exchange/origin.h"
 #include "proxy/telemetry/details.h"
 
 /* ---- the end of an attempt ---- */

@@ -1,6 +1,6 @@
 /* rule.c - what a rule does with a request and its response, besides choosing a destination: edits,
  * redirects, responses of its own, and CORS (the fetch standard, 3.2). */
-#include "proxy/rule.h"
+#include "proxy/route/rule.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
  * results are in the arena of the exchange. */
 #pragma once
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 /* How to connect to the endpoint of the attempt. NULL: as usual. */
 const struct dial_target *origin_target(struct exchange *x);

@@ -1,7 +1,7 @@
 /* mirror.h - copies of a request for the mirrors of its rule. */
 #pragma once
 
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 /* Call before the first attempt. x->mirrors gets the copies that need the rest of the request. */
 void mirror_start(struct exchange *x);

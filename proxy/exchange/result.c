@@ -1,5 +1,5 @@
 /* result.c - records the result of an attempt for its endpoint: latency, failures, ejection. */
-#include "proxy/exchange.h"
+#include "proxy/exchange/exchange.h"
 
 static struct slot *
 slot_of(const struct exchange *x)

@@ -5,11 +5,11 @@
  *                  └─▶ mirror: backlog ─▶ exchange ─▶ mirror's destination
  *
  * The original request never waits for a copy. A copy that falls too far behind is dropped. */
-#include "proxy/mirror.h"
+#include "proxy/exchange/mirror.h"
 
 #include <gossamer/base/alloc.h>
 
-#include "proxy/rule.h"
+#include "proxy/route/rule.h"
 
 struct mirror {
     struct side response;

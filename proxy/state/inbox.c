@@ -1,5 +1,5 @@
 /* inbox.c - see inbox.h. */
-#include "proxy/inbox.h"
+#include "proxy/state/inbox.h"
 
 #include <string.h>
 

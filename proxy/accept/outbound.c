@@ -2,9 +2,9 @@
  * that matches, and the subset of endpoints. */
 #include <stdio.h>
 
-#include "proxy/affinity.h"
-#include "proxy/rate.h"
-#include "proxy/rule.h"
+#include "proxy/route/affinity.h"
+#include "proxy/route/rate.h"
+#include "proxy/route/rule.h"
 
 #define HTTP_PORT 80 /* of a host without a port */
 

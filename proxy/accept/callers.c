@@ -1,5 +1,5 @@
 /* callers.c - see callers.h. */
-#include "proxy/callers.h"
+#include "proxy/accept/callers.h"
 
 #include "proxy/worker.h"
 

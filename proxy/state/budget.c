@@ -1,5 +1,5 @@
 /* budget.c - see budget.h. */
-#include "proxy/budget.h"
+#include "proxy/state/budget.h"
 
 #include <stdlib.h>
 
@@ -8,7 +8,7 @@
 #include <gossamer/base/trim.h>
 
 #include "proxy/mesh.h"
-#include "proxy/mirror.h"
+#include "proxy/exchange/mirror.h"
 
 #define STALLED_FACTOR 32
 #define CONNECTION_BYTES 1280 /* about */
