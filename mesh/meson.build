@@ -25,7 +25,7 @@ mesh_sources = files(
     'peers/confirm.c',
     'peers/confirm_list.c',
     'peers/core_view.c',
-    'peers/meshcall.c',
+    'peers/peer_query.c',
     'peers/ports.c',
     'peers/record_log.c',
     'peers/roster.c',

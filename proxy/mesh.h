@@ -49,54 +49,54 @@ void reach_set_reachable(struct reach *r, const struct gs_id *node);
 
 struct gate *gate_new(struct worker *w);
 void gate_free(struct gate *g); /* when it is closed and empty */
-/* Takes ownership of s. Later calls mesh_in_open() or mesh_in_lost(). */
+/* Takes ownership of s. Later calls inbound_open() or inbound_lost(). */
 void gate_accept(struct gate *g, struct stream *s);
 void gate_close(struct gate *g); /* closes all its connections */
 bool gate_empty(const struct gate *g);
 
-/* ---- mesh_in.c: connections from other nodes ---- */
+/* ---- inbound.c: connections from other nodes ---- */
 
-struct mesh_in;
+struct inbound;
 
-struct mesh_in *mesh_in_new(struct worker *w);
-void mesh_in_free(struct mesh_in *in);
+struct inbound *inbound_new(struct worker *w);
+void inbound_free(struct inbound *in);
 /* On the listening worker: pass an accepted connection to the worker with the fewest streams. */
-void mesh_in_accepted(struct mesh_in *in, int fd);
-void mesh_in_take(struct mesh_in *in); /* start the connections that were passed to this worker */
+void inbound_accepted(struct inbound *in, int fd);
+void inbound_take(struct inbound *in); /* start the connections that were passed to this worker */
 /* Serve a connection that has passed the gate. Takes ownership of s. */
-void mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer);
-void mesh_in_lost(struct mesh_in *in);     /* a connection has ended at the gate */
-void mesh_in_on_trust(struct mesh_in *in); /* like mesh_out_on_trust() */
-void mesh_in_drain(struct mesh_in *in);    /* send GOAWAY; the peers finish their streams */
+void inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer);
+void inbound_lost(struct inbound *in);     /* a connection has ended at the gate */
+void inbound_on_trust(struct inbound *in); /* like mesh_out_on_trust() */
+void inbound_drain(struct inbound *in);    /* send GOAWAY; the peers finish their streams */
 /* The same, but finish handshakes, and serve streams that cross the GOAWAY. */
-void mesh_in_retire(struct mesh_in *in);
-void mesh_in_abort(struct mesh_in *in);
-void mesh_in_list_holders(struct mesh_in *in); /* calls budget_add_holder() */
-bool mesh_in_empty(const struct mesh_in *in);
+void inbound_retire(struct inbound *in);
+void inbound_abort(struct inbound *in);
+void inbound_list_holders(struct inbound *in); /* calls budget_add_holder() */
+bool inbound_empty(const struct inbound *in);
 /* For comparisons between workers: the number of streams, then of connections. Any thread. */
-uint64_t mesh_in_load(const struct mesh_in *in);
+uint64_t inbound_load(const struct inbound *in);
 
-/* ---- mesh_call.c: requests between the control threads of nodes ---- */
+/* ---- api_relay.c: requests between the control threads of nodes ---- */
 
-struct mesh_calls;
+struct api_relay;
 
 /* The descriptors are this worker's ends of socket pairs (proxy_options.control_fds); -1: none.
  * They are closed with the connections. incoming: for requests of other nodes. outgoing: for
  * requests to other nodes. */
-struct mesh_calls *mesh_calls_new(struct worker *w, int incoming_fd, int outgoing_fd);
-void mesh_calls_free(struct mesh_calls *c); /* when it is empty; or NULL */
-struct call_places {                        /* of one connection; zeroed to start */
+struct api_relay *api_relay_new(struct worker *w, int incoming_fd, int outgoing_fd);
+void api_relay_free(struct api_relay *c); /* when it is empty; or NULL */
+struct call_places {                      /* of one connection; zeroed to start */
     uint32_t open;
     uint32_t cancelled; /* they keep their places until the owner clears this, once a second */
     bool member;        /* its requests displace those of others */
 };
 /* http_handler.begin for requests of other nodes. places: must outlive the request. */
-struct side *mesh_calls_begin(struct mesh_calls *c, struct call_places *places,
-                              struct side *downstream, struct head *h);
-struct side *mesh_calls_refuse(struct mesh_calls *c, struct side *downstream, enum reason why);
-void mesh_calls_stop_outgoing(struct mesh_calls *c);
-void mesh_calls_close(struct mesh_calls *c);
-bool mesh_calls_empty(const struct mesh_calls *c);
+struct side *api_relay_begin(struct api_relay *c, struct call_places *places,
+                             struct side *downstream, struct head *h);
+struct side *api_relay_refuse(struct api_relay *c, struct side *downstream, enum reason why);
+void api_relay_stop_outgoing(struct api_relay *c);
+void api_relay_close(struct api_relay *c);
+bool api_relay_empty(const struct api_relay *c);
 
 /* ---- proxy.c: the number of connections between nodes, of all workers ---- */
 

@@ -2,7 +2,7 @@
  *
  *   snapshot published ─▶ on_wake ─▶ adopt (between two events)
  *   outbound port ─▶ server_accept ─▶ outbound_begin
- *   mesh listener ─▶ mesh_in of the worker with the fewest streams
+ *   mesh listener ─▶ inbound of the worker with the fewest streams
  *
  *   drain: close port 4143, send GOAWAY to other nodes ─▶ close the other listeners (see proxy_end)
  *          ─▶ exchanges finish ─▶ close idle connections ─▶ stop when nothing is open */
@@ -160,7 +160,7 @@ on_out_of_descriptors(void *arg)
 static void
 on_mesh_accepted(void *arg, int fd)
 {
-    mesh_in_accepted(((struct worker *)arg)->mesh_in, fd);
+    inbound_accepted(((struct worker *)arg)->inbound, fd);
 }
 
 static void
@@ -215,7 +215,7 @@ worker_stop(struct worker *w)
     GS_ASSERT(gs_list_empty(&w->conns));
     w->stopped = true;
     budget_stop(w);
-    mesh_in_drain(w->mesh_in);
+    inbound_drain(w->inbound);
     gs_loop_disarm(w->loop, &w->retire_timer);
     gs_loop_disarm(w->loop, &w->drain_timer);
     gs_loop_disarm(w->loop, &w->sample_timer);
@@ -270,16 +270,16 @@ worker_conn_closed(struct worker *w)
         close_callers(w);
     if (!w->draining || w->stopped || !gs_list_empty(&w->conns) || !gs_list_empty(&w->stream_conns))
         return;
-    if (gs_timer_armed(&w->retire_timer) && !mesh_in_empty(w->mesh_in))
+    if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->inbound))
         return; /* more requests may arrive */
     pool_close(w->pool);
     if (!pool_empty(w->pool) || w->egress_count > 0 || !dial_cache_close(w->dial_cache))
         return;
     mesh_out_close(w->mesh_out);
-    if (!mesh_out_empty(w->mesh_out) || !mesh_in_empty(w->mesh_in))
+    if (!mesh_out_empty(w->mesh_out) || !inbound_empty(w->inbound))
         return;
-    mesh_calls_close(w->mesh_calls);
-    if (mesh_calls_empty(w->mesh_calls) && access_log_close(w->access))
+    api_relay_close(w->api_relay);
+    if (api_relay_empty(w->api_relay) && access_log_close(w->access))
         worker_stop(w);
 }
 
@@ -290,13 +290,13 @@ abort_connections(struct worker *w)
              atomic_load(&w->counters.connections_open));
     w->end = PROXY_ABORT;
     gs_loop_disarm(w->loop, &w->drain_timer);
-    mesh_in_drain(w->mesh_in);
+    inbound_drain(w->inbound);
     close_callers(w);
     GS_LIST_EACH_SAFE(n, &w->conns)
         server_conn_abort(n);
     GS_LIST_EACH_SAFE(n, &w->stream_conns)
         server_conn_abort(n);
-    mesh_in_abort(w->mesh_in);
+    inbound_abort(w->inbound);
     mesh_out_abort(w->mesh_out);
 }
 
@@ -311,7 +311,7 @@ on_retire_timer(struct gs_timer *t)
 {
     struct worker *w = GS_CONTAINER(t, struct worker, retire_timer);
 
-    mesh_in_drain(w->mesh_in);
+    inbound_drain(w->inbound);
     worker_conn_closed(w);
 }
 
@@ -336,7 +336,7 @@ close_inbound(struct worker *w)
     w->mesh_listener = NULL;
     close_former(&w->former_timer);
     proxy_drain_others(w->proxy); /* they get no more connections from this one */
-    mesh_calls_stop_outgoing(w->mesh_calls);
+    api_relay_stop_outgoing(w->api_relay);
 }
 
 static void
@@ -349,10 +349,10 @@ drain_start(struct worker *w, enum proxy_end how)
     if (how == PROXY_ABORT) {
         abort_connections(w);
     } else if (how == PROXY_RETIRE) {
-        mesh_in_retire(w->mesh_in);
+        inbound_retire(w->inbound);
         gs_loop_arm(w->loop, &w->retire_timer, RETIRE_GRACE_MS);
     } else {
-        mesh_in_drain(w->mesh_in);
+        inbound_drain(w->inbound);
         GS_LIST_EACH_SAFE(n, &w->conns)
             server_conn_drain(n);
         gs_loop_arm(w->loop, &w->drain_timer, drain_ms > 0 ? drain_ms : 1);
@@ -425,7 +425,7 @@ on_wake(void *arg)
     atomic_store(&w->pinged, false);
     adopt_newer(w);
     budget_update(w);
-    mesh_in_take(w->mesh_in);
+    inbound_take(w->inbound);
     take_adopted(w);
     if (gs_timer_armed(&w->accept_timer))
         start_accepting(w, whose);
@@ -534,7 +534,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_map_init(&w->caller_names, o->seed);
     gs_arena_init(&w->caller_arena, NULL, 0, 1024);
     w->observations = gs_ring_new(OBSERVATIONS_MAX, sizeof(struct observation));
-    w->mesh_in = mesh_in_new(w);
+    w->inbound = inbound_new(w);
     w->retry_floors = proxy_retry_floors(p);
     w->usages = proxy_usages(p);
     w->outlier_lock = proxy_outlier_lock(p);
@@ -549,8 +549,8 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_timer_init(&w->retire_timer, on_retire_timer);
     gs_timer_init(&w->former_timer, close_former);
     inbox_init(&w->adopted);
-    w->mesh_calls = mesh_calls_new(w, o->control_fds ? o->control_fds[index] : -1,
-                                   o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
+    w->api_relay = api_relay_new(w, o->control_fds ? o->control_fds[index] : -1,
+                                 o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
     init_ports(w);
     adopt(w);
     budget_start(w);
@@ -576,8 +576,8 @@ worker_free(struct worker *w)
     dial_cache_free(w->dial_cache);
     mesh_out_free(w->mesh_out);
     reach_free(w->reach);
-    mesh_in_free(w->mesh_in);
-    mesh_calls_free(w->mesh_calls);
+    inbound_free(w->inbound);
+    api_relay_free(w->api_relay);
     secure_fini(w);
     access_log_free(w->access);
     counts_fini(&w->counts);

@@ -22,8 +22,8 @@
 
 struct access_log;
 struct exchange;
-struct mesh_calls;
-struct mesh_in;
+struct api_relay;
+struct inbound;
 struct mesh_out;
 struct mirror;
 struct pool;
@@ -121,8 +121,8 @@ struct worker {
     struct dial_cache *dial_cache;
     struct mesh_out *mesh_out;
     struct reach *reach;
-    struct mesh_in *mesh_in;
-    struct mesh_calls *mesh_calls;
+    struct inbound *inbound;
+    struct api_relay *api_relay;
     struct access_log *access;
     struct taps *taps;          /* shared by all workers */
     struct caller_users *users; /* the same */
@@ -327,13 +327,13 @@ void observe_put(struct worker *w, const struct endpoint *e, struct observation 
  * response of an endpoint that became unhealthy or unreachable. */
 void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);
 
-/* inbound.c: a request to a local instance */
-struct inbound_call {
+/* served.c: a request to a local instance */
+struct served_call {
     struct stat_cell *cell; /* NULL: not open */
     uint64_t started_ns;
 };
-void inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
-                  const struct subset *sub);
+void served_open(struct served_call *call, struct worker *w, const char *caller,
+                 const struct subset *sub);
 /* responded_ns: when the response headers arrived; 0: now, or never. */
-void inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r,
-                   uint64_t responded_ns);
+void served_close(struct served_call *call, struct worker *w, unsigned status, enum reason r,
+                  uint64_t responded_ns);

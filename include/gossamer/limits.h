@@ -164,11 +164,11 @@
 #define REACH_PROBE_MS 500         /* between attempts to connect to an unreachable node */
 #define MESH_SWEEP_MS 1000         /* between checks for idle and stalled connections */
 #define MESH_HANDOFF_MAX 256 /* accepted connections that were not yet passed to another worker */
-#define MESHCALL_BYTES_MAX (1u << 20) /* response of another node */
-#define MESHCALL_GRACE_MS 300         /* for network latency, added to the timeout of a response */
-#define CONFIRM_RETRY_MS 200          /* a member that does not respond may be restarting */
-#define ANNOUNCE_MS 2000              /* for members to use a new state of our services */
-#define CONFIRM_RESTART_MS 1500       /* how long to wait for a restarting node */
+#define PEER_QUERY_BYTES_MAX (1u << 20) /* response of another node */
+#define PEER_QUERY_GRACE_MS 300 /* for network latency, added to the timeout of a response */
+#define CONFIRM_RETRY_MS 200    /* a member that does not respond may be restarting */
+#define ANNOUNCE_MS 2000        /* for members to use a new state of our services */
+#define CONFIRM_RESTART_MS 1500 /* how long to wait for a restarting node */
 #define SURVEY_NODES_MAX 256 /* nodes queried for one response to an operator; others are counted */
 
 /* ---- snapshot ---- */

@@ -15,7 +15,7 @@
  * FINISHING, with until=answered: requests that went to draining instances of the owner are
  * still in flight. If the time is up then, the state is active all the same.
  *
- * The workers limit the number of these requests (proxy/accept/mesh_call.c). */
+ * The workers limit the number of these requests (proxy/accept/api_relay.c). */
 #include "mesh/api/confirm.h"
 
 #include <gossamer/base/alloc.h>

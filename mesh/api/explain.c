@@ -33,7 +33,7 @@ struct asked {
     struct gs_arena *arena;
 };
 
-struct told { /* the response */
+struct report { /* the response */
     struct json_out j;
     const struct snapshot *root;
     const struct caller *from;
@@ -123,7 +123,7 @@ read_asked(struct admin_call *c, const struct admin_request *r, struct asked *a)
 }
 
 static void
-asked_json(struct told *t)
+asked_json(struct report *t)
 {
     const struct head *h = &t->a->head;
 
@@ -146,7 +146,7 @@ asked_json(struct told *t)
 }
 
 static void
-step(struct told *t, const char *what, const char *text)
+step(struct report *t, const char *what, const char *text)
 {
     json_obj(&t->j);
     json_kstr(&t->j, "step", what);
@@ -183,7 +183,7 @@ keep_labels(struct caller *c, const struct endpoint *e, struct gs_arena *arena)
 
 /* ?from=[NS/]SERVICE. It has the labels that all of its instances on this node have. */
 static const struct caller *
-read_caller(const struct told *t, const struct admin_request *r)
+read_caller(const struct report *t, const struct admin_request *r)
 {
     struct caller *c = gs_arena_zalloc(r->arena, sizeof(*c));
     struct gs_slice name;
@@ -209,7 +209,7 @@ read_caller(const struct told *t, const struct admin_request *r)
 
 /* A service with this host on another port, or one with a similar name. */
 static const char *
-near_service(const struct told *t)
+near_service(const struct report *t)
 {
     const struct asked *a = t->a;
     unsigned best = a->host_text.len <= 3 ? 2 : 3;
@@ -251,7 +251,7 @@ policy_name(const struct route_table *t)
 
 /* The result for a host that is no service. A name without a dot counts as a mistyped service. */
 static enum reason
-unknown_host_reason(const struct told *t)
+unknown_host_reason(const struct report *t)
 {
     struct gs_slice host = t->a->host_text;
 
@@ -263,7 +263,7 @@ unknown_host_reason(const struct told *t)
 }
 
 static void
-tell_host(struct told *t)
+tell_host(struct report *t)
 {
     const struct service *s = t->to.service;
     const struct route_table *routes = t->to.routes;
@@ -299,7 +299,7 @@ tell_host(struct told *t)
 
 /* Would the request match if this were the only condition? Calls the data path. */
 static bool
-holds(const struct told *t, const struct route_match *m)
+holds(const struct report *t, const struct route_match *m)
 {
     const struct route_rule rule = { .matches = m, .match_count = 1 };
     const struct route_table table = { .rules = &rule, .rule_count = 1 };
@@ -333,7 +333,7 @@ shown(struct gs_slice s)
 }
 
 static const char *
-uri_reason(struct told *t, const struct text_match *m)
+uri_reason(struct report *t, const struct text_match *m)
 {
     ptrdiff_t query = gs_slice_find(t->a->head.path, '?');
     struct gs_slice path =
@@ -344,7 +344,7 @@ uri_reason(struct told *t, const struct text_match *m)
 }
 
 static const char *
-field_reason(struct told *t, const struct field_match *m)
+field_reason(struct report *t, const struct field_match *m)
 {
     const char *what = m->name.ptr; /* snapshot.h: "?v", ":method" or a header */
     struct gs_slice value;
@@ -365,7 +365,7 @@ field_reason(struct told *t, const struct field_match *m)
 
 /* The first condition that the request does not meet. */
 static const char *
-match_reason(struct told *t, const struct route_match *m)
+match_reason(struct report *t, const struct route_match *m)
 {
     const struct route_match uri = { .uri = m->uri };
 
@@ -383,7 +383,7 @@ match_reason(struct told *t, const struct route_match *m)
 }
 
 static const char *
-rule_name(struct told *t, const struct route_rule *r, uint32_t index)
+rule_name(struct report *t, const struct route_rule *r, uint32_t index)
 {
     const char *place =
         r->origin.len > 0 ? r->origin.ptr : gs_arena_printf(t->a->arena, "rule %u", index);
@@ -394,7 +394,7 @@ rule_name(struct told *t, const struct route_rule *r, uint32_t index)
 }
 
 static void
-tell_unmatched(struct told *t, const struct route_rule *r, uint32_t index)
+tell_unmatched(struct report *t, const struct route_rule *r, uint32_t index)
 {
     for (uint32_t m = 0; m < r->match_count; m++) {
         const char *why = match_reason(t, &r->matches[m]);
@@ -408,7 +408,7 @@ tell_unmatched(struct told *t, const struct route_rule *r, uint32_t index)
 }
 
 static void
-tell_rules(struct told *t, int rule, int match)
+tell_rules(struct report *t, int rule, int match)
 {
     const struct route_table *r = t->to.routes;
     uint32_t earlier = rule < 0 ? r->rule_count : (uint32_t)rule;
@@ -432,7 +432,7 @@ tell_rules(struct told *t, int rule, int match)
 }
 
 static void
-tell_limits(struct told *t, const struct route_rule *rule)
+tell_limits(struct report *t, const struct route_rule *rule)
 {
     for (uint32_t i = 0; t->to.vhost && i < t->to.vhost->limit_count; i++) {
         const struct rate_limit *l = &t->to.vhost->limits[i];
@@ -446,7 +446,7 @@ tell_limits(struct told *t, const struct route_rule *rule)
 
 /* Shares of the requests that have no healthy endpoint, and what to do. */
 static void
-tell_problems(struct told *t, int rule)
+tell_problems(struct report *t, int rule)
 {
     struct check_share at = { .rule = 0 };
 
@@ -463,7 +463,7 @@ tell_problems(struct told *t, int rule)
 #define GUARDS_MAX 64 /* instances of a subset that are examined */
 
 static void
-read_source(struct told *t)
+read_source(struct report *t)
 {
     struct trust *trust = t->node->proxy ? proxy_trust(t->node->proxy) : NULL;
     const struct credentials *own = trust ? trust->credentials[trust->level] : NULL;
@@ -479,7 +479,7 @@ read_source(struct told *t)
 
 /* Returns the share of the instances that deny the request. */
 static double
-explain_guards(struct told *t, const struct service *s, const struct subset *of,
+explain_guards(struct report *t, const struct service *s, const struct subset *of,
                const struct head *h)
 {
     uint32_t count = of->count < GUARDS_MAX ? of->count : GUARDS_MAX, denied = 0;
@@ -505,7 +505,7 @@ explain_guards(struct told *t, const struct service *s, const struct subset *of,
 }
 
 static void
-explain_authorization(struct told *t, int rule, int match)
+explain_authorization(struct report *t, int rule, int match)
 {
     const struct route_rule *r = rule < 0 ? NULL : &t->to.routes->rules[rule];
 
@@ -530,7 +530,7 @@ explain_authorization(struct told *t, int rule, int match)
 
 /* status 0: that of the reason. */
 static void
-answer_json(struct told *t, double percent, enum reason r, unsigned status)
+answer_json(struct report *t, double percent, enum reason r, unsigned status)
 {
     const struct reason_info *info = reason_info(r);
 
@@ -551,7 +551,7 @@ answer_json(struct told *t, double percent, enum reason r, unsigned status)
 }
 
 static bool
-usable(const struct told *t, const struct route_backend *b)
+usable(const struct report *t, const struct route_backend *b)
 {
     const struct service *s = snapshot_service(t->root, b->service);
 
@@ -559,7 +559,7 @@ usable(const struct told *t, const struct route_backend *b)
 }
 
 static void
-shares_json(struct told *t, const struct route_rule *r)
+shares_json(struct report *t, const struct route_rule *r)
 {
     const struct route_actions *a = r->actions;
     double aborted = a ? (double)a->abort_share / SHARE_ALL : 0, left = 1 - aborted;
@@ -587,7 +587,7 @@ shares_json(struct told *t, const struct route_rule *r)
 }
 
 static void
-answers_json(struct told *t, int rule)
+answers_json(struct report *t, int rule)
 {
     const struct service *s = t->to.service;
 
@@ -612,10 +612,10 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     const struct caller nobody = { .name = "", .ns = gs_slice_str(n->config->ns) };
     struct asked a;
-    struct told t = { .root = snapshot_current(n->hub),
-                      .from = n->proxy ? proxy_caller(n->proxy, 0) : &nobody,
-                      .node = n,
-                      .a = &a };
+    struct report t = { .root = snapshot_current(n->hub),
+                        .from = n->proxy ? proxy_caller(n->proxy, 0) : &nobody,
+                        .node = n,
+                        .a = &a };
     struct model_runtime runtime = node_runtime(n);
     int rule = -1, match = -1;
     struct gs_buf out;

@@ -9,7 +9,7 @@
 #include "mesh/identity/doors.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/attribution.h"
-#include "mesh/peers/meshcall.h"
+#include "mesh/peers/peer_query.h"
 #include "mesh/host/listeners.h"
 #include "mesh/telemetry/evidence.h"
 
@@ -32,7 +32,7 @@ open_control_fds(const struct node_proxy_options *o, int *worker_fds, struct gs_
         if (n < o->workers)
             o->serve_peers(o->admin, pair[0]);
         else
-            o->node->peers.calls = meshcalls_new(o->node->loop, pair[0]);
+            o->node->peers.calls = peer_queries_new(o->node->loop, pair[0]);
         worker_fds[n++] = pair[1];
     }
     while (e != GS_E_OK && n > 0)
@@ -176,7 +176,7 @@ node_proxy_free(struct node_proxy *p)
     if (!p)
         return;
     proxy_free(p->node->proxy);
-    meshcalls_free(p->node->peers.calls);
+    peer_queries_free(p->node->peers.calls);
     node_callers_free(p->node->callers);
     gs_free(p);
 }

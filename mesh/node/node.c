@@ -39,7 +39,7 @@
 #include "mesh/telemetry/journal.h"
 #include "mesh/identity/identity.h"
 #include "mesh/host/log_level.h"
-#include "mesh/peers/meshcall.h"
+#include "mesh/peers/peer_query.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/reload.h"

@@ -26,7 +26,7 @@
 #include "mesh/node/health.h"
 #include "mesh/node/location.h"
 #include "mesh/host/log_level.h"
-#include "mesh/peers/meshcall.h"
+#include "mesh/peers/peer_query.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/running.h"
@@ -191,7 +191,7 @@ on_all_drained(struct running *r)
              node_proxy_refused(r->proxy) - r->stop.refused_before,
              r->node.loop->now_ms - r->stop.begun_ms);
     gs_loop_disarm(r->node.loop, &r->stop.cut);
-    meshcalls_close(r->node.peers.calls);
+    peer_queries_close(r->node.peers.calls);
     identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);

@@ -15,7 +15,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "mesh/config/json.h"
-#include "mesh/peers/meshcall.h"
+#include "mesh/peers/peer_query.h"
 #include "mesh/peers/peers.h"
 #include "mesh/peers/roster.h"
 
@@ -24,7 +24,7 @@
 enum member_state { MEMBER_ASKED, MEMBER_CONFIRMED, MEMBER_LAGGING };
 
 struct member {
-    struct meshcall call;
+    struct peer_query call;
     struct gs_timer retry;
     struct confirm *confirm;
     struct gs_id id;
@@ -79,9 +79,9 @@ ask(struct member *m)
     uint64_t now_ms = c->peers->loop->now_ms;
     uint64_t left_ms = c->until_ms > now_ms ? c->until_ms - now_ms : 0;
 
-    meshcall_ask(c->peers->calls, &m->call, &m->id, &m->mesh,
-                 gs_buf_slice(m->superseded ? &c->lost_path : &c->path),
-                 left_ms + MESHCALL_GRACE_MS);
+    peer_query_ask(c->peers->calls, &m->call, &m->id, &m->mesh,
+                   gs_buf_slice(m->superseded ? &c->lost_path : &c->path),
+                   left_ms + PEER_QUERY_GRACE_MS);
 }
 
 static void
@@ -139,7 +139,7 @@ restarts_too_long(const struct member *m)
 }
 
 static void
-on_response(struct meshcall *call)
+on_response(struct peer_query *call)
 {
     struct member *m = GS_CONTAINER(call, struct member, call);
     struct confirm *c = m->confirm;
@@ -154,9 +154,9 @@ on_response(struct meshcall *call)
     if (restarts_too_long(m))
         settle(m, MEMBER_LAGGING,
                "is restarting, and will apply the change before it accepts requests");
-    else if (call->status != MESHCALL_REPLACED &&
+    else if (call->status != PEER_QUERY_REPLACED &&
              c->peers->loop->now_ms + CONFIRM_RETRY_MS < c->until_ms &&
-             meshcalls_open(c->peers->calls))
+             peer_queries_open(c->peers->calls))
         gs_loop_arm(c->peers->loop, &m->retry, CONFIRM_RETRY_MS);
     else
         settle(m, MEMBER_LAGGING, call->why);
@@ -186,7 +186,7 @@ confirm_on_member(struct peers *peers, const struct gossip_node *g)
 
             if (m->state != MEMBER_ASKED || !gs_id_eq(&m->id, &g->id))
                 continue;
-            meshcall_cancel(&m->call);
+            peer_query_cancel(&m->call);
             settle(m, MEMBER_LAGGING, why);
         }
     }
@@ -243,7 +243,7 @@ write_path(struct confirm *c)
     uint64_t wait = c->o.wait_ms;
     char id[GS_ID_TEXT];
 
-    wait = wait > 4 * MESHCALL_GRACE_MS ? wait - MESHCALL_GRACE_MS : wait - wait / 4;
+    wait = wait > 4 * PEER_QUERY_GRACE_MS ? wait - PEER_QUERY_GRACE_MS : wait - wait / 4;
     gs_buf_init(&c->path, PATH_MAX_BYTES);
     (void)gs_buf_printf(&c->path, "/api/v1/confirm?wait=%llu", (unsigned long long)wait);
     if (c->o.owner)
@@ -293,7 +293,7 @@ confirm_free(struct confirm *c)
     if (!c)
         return;
     for (size_t i = 0; i < c->count; i++) {
-        meshcall_fini(&c->members[i].call);
+        peer_query_fini(&c->members[i].call);
         gs_loop_disarm(c->peers->loop, &c->members[i].retry);
         gs_free(c->members[i].name);
     }

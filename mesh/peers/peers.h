@@ -4,13 +4,13 @@
 #include <gossamer/base/loop.h>
 
 struct gossip_loop;
-struct meshcalls;
+struct peer_queries;
 struct roster;
 
 struct peers {
     struct gs_loop *loop;
     struct gossip_loop *gossip; /* NULL: not started yet, or stopped */
     struct roster *members;
-    struct meshcalls *calls;   /* requests to other nodes; NULL without a proxy */
-    struct gs_list confirming; /* running confirmations (confirm.c) */
+    struct peer_queries *calls; /* requests to other nodes; NULL without a proxy */
+    struct gs_list confirming;  /* running confirmations (confirm.c) */
 };

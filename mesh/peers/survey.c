@@ -3,12 +3,12 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "mesh/peers/meshcall.h"
+#include "mesh/peers/peer_query.h"
 #include "mesh/peers/peers.h"
 #include "mesh/peers/roster.h"
 
 struct asked {
-    struct meshcall call;
+    struct peer_query call;
     struct survey *survey;
     char *name;
     struct gs_id id;
@@ -31,7 +31,7 @@ on_report(struct gs_defer *d)
 }
 
 static void
-on_response(struct meshcall *c)
+on_response(struct peer_query *c)
 {
     struct survey *s = GS_CONTAINER(c, struct asked, call)->survey;
 
@@ -62,7 +62,7 @@ ask(struct survey *s, const struct roster_node *r, const struct gs_addr *mesh)
     a->name = gs_slice_dup(r->name);
     a->call.done = on_response;
     s->open++;
-    meshcall_ask(s->peers->calls, &a->call, &r->id, mesh, gs_slice_str(s->o.path), s->o.wait_ms);
+    peer_query_ask(s->peers->calls, &a->call, &r->id, mesh, gs_slice_str(s->o.path), s->o.wait_ms);
 }
 
 struct survey *
@@ -92,7 +92,7 @@ survey_free(struct survey *s)
     if (!s)
         return;
     for (size_t i = 0; i < s->count; i++) {
-        meshcall_fini(&s->nodes[i].call);
+        peer_query_fini(&s->nodes[i].call);
         gs_free(s->nodes[i].name);
     }
     gs_defer_cancel(&s->report);

@@ -1,7 +1,7 @@
 /* survey.h - sends the same request to all other live nodes, for responses about the whole mesh.
  * Control thread.
  *
- *     survey_start ─▶ meshcall_ask for each node ─▶ done(arg) when all have responded or timed
+ *     survey_start ─▶ peer_query_ask for each node ─▶ done(arg) when all have responded or timed
  * out */
 #pragma once
 

@@ -1,7 +1,7 @@
 /* gate.c - connections on the inbound port, until the peer is authenticated.
  *
- *   SILENT ──first byte──▶ QUEUED ──a free place──▶ HANDSHAKE ──▶ mesh_in_open
- *      └──not TLS──▶ mesh_in_open, if plaintext is allowed    └──▶ DOOR
+ *   SILENT ──first byte──▶ QUEUED ──a free place──▶ HANDSHAKE ──▶ inbound_open
+ *      └──not TLS──▶ inbound_open, if plaintext is allowed    └──▶ DOOR
  *
  * A handshake costs memory and CPU, so only a few run at a time. Addresses of members go first,
  * then the addresses with the fewest connections here. */
@@ -219,10 +219,10 @@ is_trusted(const struct arrival *a, const struct trust_peer *peer)
 static void
 on_closed(void *sink)
 {
-    struct mesh_in *in = ((struct arrival *)sink)->gate->worker->mesh_in;
+    struct inbound *in = ((struct arrival *)sink)->gate->worker->inbound;
 
     arrival_free(sink);
-    mesh_in_lost(in);
+    inbound_lost(in);
 }
 
 static struct gs_slice
@@ -256,7 +256,7 @@ on_connected(void *sink)
         a->door = (struct door){ .offer = on_door_offer, .closed = on_door_closed };
         door_start(&a->door, a->stream);
     } else {
-        mesh_in_open(a->gate->worker->mesh_in, a->stream, peer);
+        inbound_open(a->gate->worker->inbound, a->stream, peer);
         arrival_free(a);
     }
 }
@@ -279,7 +279,7 @@ on_first_byte(void *sink, struct gs_slice first)
         gs_loop_defer(w->loop, &a->gate->schedule);
     } else if (is_trusted(a, &peer)) {
         counter_add(&w->counters.mesh_plaintext, 1);
-        mesh_in_open(w->mesh_in, a->stream, &peer);
+        inbound_open(w->inbound, a->stream, &peer);
         a->stream->sink_ops->data(a->stream->sink, first);
         arrival_free(a);
     } else {

@@ -34,7 +34,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
     gs_list_remove(&a->admitted);
-    inbound_close(&a->inbound, x->worker, x->status, r, x->responded_ns);
+    served_close(&a->inbound, x->worker, x->status, r, x->responded_ns);
     if (a->slot) {
         if (a->trial.token != 0)
             outlier_trial_cancelled(a->slot, &a->trial);
@@ -325,7 +325,7 @@ attempt_start(struct exchange *x)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
     if (e->local && !x->route.inbound)
-        inbound_open(&a->inbound, x->worker, x->caller, x->route.subset);
+        served_open(&a->inbound, x->worker, x->caller, x->route.subset);
     if (e->local && !enforce_admit(x))
         return;
     if (x->head.is_connect)

@@ -21,7 +21,7 @@ struct attempt {
     struct outlier_trial trial;      /* set if this attempt tests an ejected endpoint */
     struct gs_timer timer;           /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
-    struct inbound_call inbound;
+    struct served_call inbound;
     bool reused; /* the connection has carried another exchange */
     bool mesh;   /* through another node, which reports whether the request was processed */
 };

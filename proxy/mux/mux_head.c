@@ -1,7 +1,7 @@
 /* mux_head.c - collects the headers of a stream, and handles them when they are complete.
  *
  *   mux_head_start ─▶ mux_head_put, each field ─▶ mux_head_complete ─┬▶ CONNECT: opened or accepted
- *                                                                └▶ other methods: mux_call.c
+ *                                                                └▶ other methods: mux_get.c
  */
 #include "proxy/mux/mux_parts.h"
 
@@ -91,7 +91,7 @@ request_complete(struct mux_stream *ms)
                              .caller = field_of(h, GS_SLICE("gossamer-caller")) };
 
     if (!gs_slice_eq(h->method, GS_SLICE("CONNECT"))) {
-        mux_call_begin(ms);
+        mux_get_begin(ms);
     } else if (!gs_slice_eq(field_of(h, GS_SLICE("gossamer-stream")), GS_SLICE("1")) ||
                r.service.len == 0 || r.authority.len == 0) {
         mux_refused(m, REASON_MUX_HEADERS);
@@ -113,7 +113,7 @@ response_complete(struct mux_stream *ms)
     if (response.status < 200)
         return;
     if (ms->call) {
-        mux_call_response(ms);
+        mux_get_response(ms);
         return;
     }
     response.outcome = mux_outcome_parse(field_of(ms->head, GS_SLICE("gossamer-outcome")));

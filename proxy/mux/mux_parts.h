@@ -1,5 +1,5 @@
 /* mux_parts.h - internal declarations of the mux: mux.c (HTTP/2), mux_life.c (start, end and
- * timeouts), mux_head.c (headers), mux_stream.c (CONNECT streams as struct stream), mux_call.c
+ * timeouts), mux_head.c (headers), mux_stream.c (CONNECT streams as struct stream), mux_get.c
  * (ordinary requests as sides). */
 #pragma once
 
@@ -46,7 +46,7 @@ struct mux_stream {
     struct gs_defer deferred_free;
     struct gs_blocks in;   /* received, but not yet accepted by the sink */
     struct mux_head *head; /* NULL: no headers are being received */
-    struct mux_call *call; /* NULL: a CONNECT stream */
+    struct mux_get *call;  /* NULL: a CONNECT stream */
     struct gs_fsm fsm;
     struct mux_refusal refusal;
     int32_t id;
@@ -159,7 +159,7 @@ bool mux_head_put(struct mux_stream *ms, struct gs_slice name, struct gs_slice v
 void mux_head_complete(struct mux_stream *ms);
 void mux_head_free(struct mux_stream *ms);
 
-/* ---- mux_call.c ---- */
+/* ---- mux_get.c ---- */
 
-void mux_call_begin(struct mux_stream *ms);    /* the headers of a request are complete */
-void mux_call_response(struct mux_stream *ms); /* the headers of its response are complete */
+void mux_get_begin(struct mux_stream *ms);    /* the headers of a request are complete */
+void mux_get_response(struct mux_stream *ms); /* the headers of its response are complete */

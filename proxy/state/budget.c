@@ -141,7 +141,7 @@ shed(struct worker *w, size_t bytes)
 
     GS_LIST_EACH(n, &w->conns)
         budget_add_holder(w, server_conn_usage(n), HOLDER_USUAL, n, server_conn_shed);
-    mesh_in_list_holders(w->mesh_in);
+    inbound_list_holders(w->inbound);
     if (bytes > 0 && b->holders.count > 0)
         qsort(b->holders.items, b->holders.count, sizeof(struct holder), compare_holders);
     for (size_t freed = 0; freed < bytes && closed < b->holders.count; closed++) {

@@ -43,6 +43,6 @@ void budget_update(struct worker *w);
 /* May one more request start? alike: those in flight of the same caller and subset. Others are
  * refused later than the callers that fill the budget. */
 bool budget_admits(struct worker *w, uint32_t alike);
-/* For mesh_in_list_holders(): shed(link) would free this much. */
+/* For inbound_list_holders(): shed(link) would free this much. */
 void budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
                        struct gs_list *link, void (*shed)(struct gs_list *link));

@@ -37,7 +37,7 @@ secure_adopt(struct worker *w)
     }
     secure_fini(w);
     w->trust = newest;
-    mesh_in_on_trust(w->mesh_in);
+    inbound_on_trust(w->inbound);
     mesh_out_on_trust(w->mesh_out);
 }
 

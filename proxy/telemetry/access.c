@@ -153,7 +153,7 @@ keep(struct access_log *l, struct gs_slice id, const char *json)
 void
 access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j)
 {
-    size_t end = j->out->len + MESHCALL_BYTES_MAX / 2 / l->worker->opts->workers;
+    size_t end = j->out->len + PEER_QUERY_BYTES_MAX / 2 / l->worker->opts->workers;
 
     if (id.len >= sizeof(l->kept[0].id))
         id.len = sizeof(l->kept[0].id) - 1;

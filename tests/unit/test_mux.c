@@ -1,5 +1,5 @@
 /* test_mux.c - the mux over a pair of memory streams: streams, windows, ends and limits. See also
- * test_mux_call.c (requests), test_mux_random.c (random use) and test_mux_hostile.c (hostile
+ * test_mux_get.c (requests), test_mux_random.c (random use) and test_mux_hostile.c (hostile
  * peers). */
 #include "tests/unit/mux_pair.h"
 

@@ -1,4 +1,4 @@
-/* test_mux_call.c - requests between nodes, over a pair of memory streams. */
+/* test_mux_get.c - requests between nodes, over a pair of memory streams. */
 #include "tests/unit/mux_pair.h"
 
 struct caller { /* receives a response */

@@ -1,7 +1,7 @@
-/* test_meshcall.c - requests to other nodes, and all possible results. The test plays the other end
+/* test_peer_query.c - requests to other nodes, and all results. The test plays the other end
  * of the socket pair, with a scripted mux or with raw bytes.
  *
- *     meshcall_ask ─▶ mux ═ socket pair ═ mux ─▶ play(): head, data, end; half of it; nothing
+ *     peer_query_ask ─▶ mux ═ socket pair ═ mux ─▶ play(): head, data, end; half of it; nothing
  *       done(c)    ◀─                   ═ bytes that are not HTTP/2 */
 #include "panics.h"
 
@@ -11,7 +11,7 @@
 #include <gossamer/mux.h>
 
 #include "mesh/base/os/loop_uv.h"
-#include "mesh/peers/meshcall.h"
+#include "mesh/peers/peer_query.h"
 
 #define DEADLINE_MS 50
 #define PATIENCE_MS 20000 /* of the test itself */
@@ -19,14 +19,14 @@
 enum script { WHOLE, TEXT, REFUSAL, SILENT, HEAD_ONLY, HALF, TOO_MUCH, JUST_ENOUGH };
 
 struct request {
-    struct meshcall call;
+    struct peer_query call;
     unsigned done;
     bool again; /* repeats the request from its callback */
 };
 
 static struct {
     struct gs_loop *loop;
-    struct meshcalls *calls;
+    struct peer_queries *calls;
     struct mux *far; /* NULL: closed, or raw bytes are used */
     struct http_handler handler;
     struct side taking; /* the request */
@@ -101,7 +101,7 @@ play(struct side *to)
     case TOO_MUCH:
     case JUST_ENOUGH:
         put_head(to, 200, GS_SLICE("application/json"));
-        put_body(to, MESHCALL_BYTES_MAX + (b.script == TOO_MUCH));
+        put_body(to, PEER_QUERY_BYTES_MAX + (b.script == TOO_MUCH));
         break;
     case SILENT:
         break;
@@ -142,7 +142,7 @@ taking_resume(struct side *to)
 {
     (void)to;
     if (b.answer && (b.script == TOO_MUCH || b.script == JUST_ENOUGH))
-        put_body(b.answer, MESHCALL_BYTES_MAX + (b.script == TOO_MUCH));
+        put_body(b.answer, PEER_QUERY_BYTES_MAX + (b.script == TOO_MUCH));
 }
 
 static void
@@ -197,7 +197,7 @@ begin(void)
     b.node.bytes[0] = 0xab;
     assert_int_equal(gs_addr_parse(&b.mesh, GS_SLICE("10.0.0.7:4143"), NULL), GS_E_OK);
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends), 0);
-    b.calls = meshcalls_new(b.loop, ends[0]);
+    b.calls = peer_queries_new(b.loop, ends[0]);
     assert_non_null(b.calls);
     return ends[1];
 }
@@ -251,24 +251,24 @@ until(const unsigned *what, unsigned least)
 static void
 end(void)
 {
-    meshcalls_close(b.calls);
+    peer_queries_close(b.calls);
     if (b.far)
         mux_abort(b.far, REASON_NONE);
     gs_loop_stop(b.loop);
     gs_loop_run(b.loop);
-    meshcalls_free(b.calls);
+    peer_queries_free(b.calls);
     gs_loop_free(b.loop);
 }
 
 static void
-on_done(struct meshcall *c)
+on_done(struct peer_query *c)
 {
     struct request *a = GS_CONTAINER(c, struct request, call);
 
     a->done++;
     if (a->again) {
         a->again = false;
-        meshcall_ask(b.calls, c, &b.node, &b.mesh, GS_SLICE("/again"), PATIENCE_MS);
+        peer_query_ask(b.calls, c, &b.node, &b.mesh, GS_SLICE("/again"), PATIENCE_MS);
     }
 }
 
@@ -277,7 +277,7 @@ ask(struct request *a, uint64_t wait_ms)
 {
     memset(a, 0, sizeof(*a));
     a->call.done = on_done;
-    meshcall_ask(b.calls, &a->call, &b.node, &b.mesh, GS_SLICE("/api/v1/x?y=1"), wait_ms);
+    peer_query_ask(b.calls, &a->call, &b.node, &b.mesh, GS_SLICE("/api/v1/x?y=1"), wait_ms);
 }
 
 /* ---- tests ---- */
@@ -290,7 +290,7 @@ a_response_is_reported_once(void **state)
     (void)state;
     begin_script(WHOLE);
     ask(&a, PATIENCE_MS);
-    assert_int_equal(a.done, 0); /* called from the loop, never from meshcall_ask() */
+    assert_int_equal(a.done, 0); /* called from the loop, never from peer_query_ask() */
     until(&a.done, 1);
     assert_int_equal(a.call.status, 200);
     assert_string_equal(gs_buf_cstr(&a.call.body), "{\"state\":\"active\"}");
@@ -300,12 +300,12 @@ a_response_is_reported_once(void **state)
     assert_int_equal(strncmp(b.authority, "ab0000", 6), 0);
     a.again = true;
     a.done = 0;
-    meshcall_ask(b.calls, &a.call, &b.node, &b.mesh, GS_SLICE("/"), PATIENCE_MS);
+    peer_query_ask(b.calls, &a.call, &b.node, &b.mesh, GS_SLICE("/"), PATIENCE_MS);
     until(&a.done, 2); /* the second request was made from the callback */
     assert_string_equal(b.path, "/again");
     assert_int_equal(b.requests, 3);
     assert_string_equal(gs_buf_cstr(&a.call.body), "{\"state\":\"active\"}");
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     end();
 }
 
@@ -321,13 +321,13 @@ a_failure_has_a_reason(void **state)
     assert_int_equal(a.call.status, 503);
     assert_string_equal(a.call.why,
                         "could not be reached on port 4143/tcp: upstream refused the connection");
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     b.script = REFUSAL; /* not from a worker, so its text is not used */
     ask(&a, PATIENCE_MS);
     until(&a.done, 1);
     assert_int_equal(a.call.status, 400);
     assert_string_equal(a.call.why, "responded with status 400");
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     end();
 }
 
@@ -352,7 +352,7 @@ slow_requests_time_out(void **state)
         assert_string_equal(a.call.why, "did not respond on port 4143/tcp");
         until(&b.left, 1);
         assert_int_equal(a.done, 1);
-        meshcall_fini(&a.call);
+        peer_query_fini(&a.call);
         end();
     }
 }
@@ -367,19 +367,19 @@ the_size_of_a_response_is_limited(void **state)
     ask(&a, PATIENCE_MS);
     until(&a.done, 1);
     assert_int_equal(a.call.status, 200);
-    assert_int_equal(a.call.body.len, MESHCALL_BYTES_MAX);
-    meshcall_fini(&a.call);
+    assert_int_equal(a.call.body.len, PEER_QUERY_BYTES_MAX);
+    peer_query_fini(&a.call);
     b.script = TOO_MUCH;
     ask(&a, PATIENCE_MS);
     until(&a.done, 1);
     assert_int_equal(a.call.status, 0);
     assert_string_equal(a.call.why, "sent a response of more than 1 MiB");
     b.script = WHOLE; /* the connection still works */
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     ask(&a, PATIENCE_MS);
     until(&a.done, 1);
     assert_int_equal(a.call.status, 200);
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     end();
 }
 
@@ -396,7 +396,7 @@ an_incomplete_response_is_a_failure(void **state)
     until(&a.done, 1);
     assert_int_equal(a.call.status, 0);
     assert_string_equal(a.call.why, "closed the connection before its response was complete");
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     end();
 }
 
@@ -409,15 +409,15 @@ a_cancelled_request_is_not_reported(void **state)
     begin_script(HALF);
     ask(&a, DEADLINE_MS);
     until(&b.requests, 1);
-    meshcall_cancel(&a.call);
-    meshcall_cancel(&a.call);
+    peer_query_cancel(&a.call);
+    peer_query_cancel(&a.call);
     until(&b.left, 1);
     assert_int_equal(a.done, 0);
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     b.script = WHOLE; /* cancelled after the response arrived and before it was reported */
     ask(&a, PATIENCE_MS);
     until(&a.call.status, 200);
-    meshcall_fini(&a.call);
+    peer_query_fini(&a.call);
     a.done = 7;
     end();
     assert_int_equal(a.done, 7);
@@ -445,12 +445,12 @@ invalid_data_ends_all_requests(void **state)
         until(&more.done, 1);
         assert_int_equal(a.call.status + more.call.status, 0);
         assert_true(a.call.why[0] != '\0');
-        meshcall_fini(&a.call);
+        peer_query_fini(&a.call);
         ask(&a, PATIENCE_MS);
         until(&a.done, 1);
         assert_string_equal(a.call.why, "was not asked because this node is stopping");
-        meshcall_fini(&a.call);
-        meshcall_fini(&more.call);
+        peer_query_fini(&a.call);
+        peer_query_fini(&more.call);
         end();
         if (garbage[i][0] != '\0')
             (void)close(fd);
@@ -477,11 +477,11 @@ the_number_of_requests_is_limited(void **state)
                                 "was not asked: too many requests are in progress");
     }
     assert_int_equal(refused, GS_COUNT(all) - MUX_STREAMS_MAX);
-    meshcalls_close(b.calls);
+    peer_queries_close(b.calls);
     for (size_t i = 0; i < GS_COUNT(all); i++)
         until(&all[i].done, 1);
     for (size_t i = 0; i < GS_COUNT(all); i++)
-        meshcall_fini(&all[i].call);
+        peer_query_fini(&all[i].call);
     end();
 }
 

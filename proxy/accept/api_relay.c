@@ -1,7 +1,7 @@
-/* mesh_call.c - forwards requests between the control threads of nodes. In both directions, a
+/* api_relay.c - forwards requests between the control threads of nodes. In both directions, a
  * worker and its control thread are connected by HTTP/2 over a socket pair.
  *
- *   another node ─▶ mesh_in ─▶ mesh_calls_begin ─▶ to_control ─▶ admin API on the control thread
+ *   another node ─▶ inbound ─▶ api_relay_begin ─▶ to_control ─▶ admin API on the control thread
  *   control thread ─▶ from_control ─▶ begin_outgoing ─▶ mesh_out ─▶ another node
  *
  * The authority of an outgoing request is ID+ADDRESS of the other node. Each request has a relay,
@@ -10,7 +10,7 @@
 
 #include <gossamer/base/alloc.h>
 
-struct mesh_calls {
+struct api_relay {
     struct worker *worker;
     struct gs_list incoming;      /* relays for requests of other nodes, the oldest first */
     struct http_handler outgoing; /* requests of the control thread */
@@ -25,7 +25,7 @@ struct relay {
     struct side *upstream;   /* to cancel the request; NULL: the response has ended */
     struct gs_loop *loop;
     struct gs_defer deferred_free;
-    struct gs_list link;        /* mesh_calls.incoming */
+    struct gs_list link;        /* api_relay.incoming */
     struct call_places *places; /* NULL: it has no place */
     struct gs_timer unread;     /* a response that waits holds memory of the control thread */
     bool response_started;
@@ -228,7 +228,7 @@ relay_fail(struct relay *r, enum reason why)
 }
 
 struct side *
-mesh_calls_refuse(struct mesh_calls *c, struct side *downstream, enum reason why)
+api_relay_refuse(struct api_relay *c, struct side *downstream, enum reason why)
 {
     return relay_fail(relay_new(c->worker->loop, downstream), why);
 }
@@ -244,7 +244,7 @@ rank_of(const struct call_places *p)
 /* If all places are taken, a member gets one from a stranger, or else from the connection that has
  * the most. Nodes repeat a request that was cancelled. */
 static bool
-find_place(struct mesh_calls *c, const struct call_places *places)
+find_place(struct api_relay *c, const struct call_places *places)
 {
     struct relay *victim = NULL;
     uint32_t count = 0;
@@ -268,8 +268,8 @@ find_place(struct mesh_calls *c, const struct call_places *places)
 }
 
 struct side *
-mesh_calls_begin(struct mesh_calls *c, struct call_places *places, struct side *downstream,
-                 struct head *h)
+api_relay_begin(struct api_relay *c, struct call_places *places, struct side *downstream,
+                struct head *h)
 {
     struct relay *r = relay_new(c->worker->loop, downstream);
 
@@ -300,7 +300,7 @@ read_target(struct gs_slice text, struct mesh_target *out)
 static struct side *
 begin_outgoing(struct http_handler *handler, struct side *downstream, struct head *h)
 {
-    struct mesh_calls *c = GS_CONTAINER(handler, struct mesh_calls, outgoing);
+    struct api_relay *c = GS_CONTAINER(handler, struct api_relay, outgoing);
     struct relay *r = relay_new(c->worker->loop, downstream);
     struct mesh_target to = { .caller = 0 };
 
@@ -316,7 +316,7 @@ begin_outgoing(struct http_handler *handler, struct side *downstream, struct hea
 static void
 on_to_control_closed(void *arg, enum reason why)
 {
-    struct mesh_calls *c = arg;
+    struct api_relay *c = arg;
 
     (void)why;
     c->to_control = NULL;
@@ -326,7 +326,7 @@ on_to_control_closed(void *arg, enum reason why)
 static void
 on_from_control_closed(void *arg, enum reason why)
 {
-    struct mesh_calls *c = arg;
+    struct api_relay *c = arg;
 
     (void)why;
     c->from_control = NULL;
@@ -338,7 +338,7 @@ static const struct mux_events to_control_events = { .closed = on_to_control_clo
 static const struct mux_events from_control_events = { .closed = on_from_control_closed };
 
 static struct mux *
-open_mux(struct mesh_calls *c, int fd, enum mux_role role, const struct mux_events *events)
+open_mux(struct api_relay *c, int fd, enum mux_role role, const struct mux_events *events)
 {
     struct gs_loop *loop = c->worker->loop;
     struct mux *m =
@@ -358,10 +358,10 @@ open_mux(struct mesh_calls *c, int fd, enum mux_role role, const struct mux_even
     return m;
 }
 
-struct mesh_calls *
-mesh_calls_new(struct worker *w, int incoming_fd, int outgoing_fd)
+struct api_relay *
+api_relay_new(struct worker *w, int incoming_fd, int outgoing_fd)
 {
-    struct mesh_calls *c = gs_zalloc(sizeof(*c));
+    struct api_relay *c = gs_zalloc(sizeof(*c));
 
     c->worker = w;
     gs_list_init(&c->incoming);
@@ -374,29 +374,29 @@ mesh_calls_new(struct worker *w, int incoming_fd, int outgoing_fd)
 }
 
 void
-mesh_calls_stop_outgoing(struct mesh_calls *c)
+api_relay_stop_outgoing(struct api_relay *c)
 {
     if (c->from_control)
         mux_abort(c->from_control, REASON_DRAINING);
 }
 
 void
-mesh_calls_close(struct mesh_calls *c)
+api_relay_close(struct api_relay *c)
 {
-    mesh_calls_stop_outgoing(c);
+    api_relay_stop_outgoing(c);
     if (c->to_control)
         mux_abort(c->to_control, REASON_DRAINING);
 }
 
 bool
-mesh_calls_empty(const struct mesh_calls *c)
+api_relay_empty(const struct api_relay *c)
 {
     return !c->to_control && !c->from_control;
 }
 
 void
-mesh_calls_free(struct mesh_calls *c)
+api_relay_free(struct api_relay *c)
 {
-    GS_ASSERT(!c || mesh_calls_empty(c));
+    GS_ASSERT(!c || api_relay_empty(c));
     gs_free(c);
 }

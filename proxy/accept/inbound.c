@@ -1,7 +1,7 @@
-/* mesh_in.c - connections from other nodes, and their streams to local instances. One worker
+/* inbound.c - connections from other nodes, and their streams to local instances. One worker
  * listens and passes each connection to the worker with the fewest streams.
  *
- *   listener (worker 0) ─▶ ring of the chosen worker ─▶ mesh_in_take ─▶ gate.c ─▶ mux
+ *   listener (worker 0) ─▶ ring of the chosen worker ─▶ inbound_take ─▶ gate.c ─▶ mux
  *   mux.opened ─▶ is it a local instance? ─▶ mux_accept ─▶ server.c ─▶ request_begin ─▶ exchange
  *                    └ no: 421; not ready: 503; both with not-processed
  *
@@ -22,7 +22,7 @@ struct handoff {
     _Atomic uint32_t put, taken;
 };
 
-struct mesh_in {
+struct inbound {
     struct worker *worker;
     struct gate *gate;
     struct gs_list links;
@@ -35,7 +35,7 @@ struct mesh_in {
 
 struct in_link { /* one connection from another node */
     struct gs_list link;
-    struct mesh_in *in;
+    struct inbound *in;
     struct mux *mux;
     struct trust_peer peer;
     struct http_handler calls;
@@ -51,7 +51,7 @@ struct in_link { /* one connection from another node */
 struct in_stream {
     struct http_handler handler;
     struct http_server_options opts;
-    struct mesh_in *in;
+    struct inbound *in;
     const struct in_link *link; /* outlives its streams */
     struct gs_defer deferred_free;
     struct gs_addr addr;
@@ -216,7 +216,7 @@ free_stream(struct gs_defer *g)
 }
 
 static void
-streams_changed(struct mesh_in *in, int by)
+streams_changed(struct inbound *in, int by)
 {
     uint64_t n = atomic_load_explicit(&in->streams, memory_order_relaxed);
 
@@ -238,7 +238,7 @@ stream_closed(struct http_handler *handler)
 }
 
 static struct in_stream *
-in_stream_new(struct mesh_in *in, const struct mux_request *r)
+in_stream_new(struct inbound *in, const struct mux_request *r)
 {
     struct worker *w = in->worker;
     struct in_stream *is = gs_zalloc(sizeof(*is) + r->service.len);
@@ -273,7 +273,7 @@ static void
 on_opened(void *arg, struct stream *s, const struct mux_request *r)
 {
     struct in_link *l = arg;
-    struct mesh_in *in = l->in;
+    struct inbound *in = l->in;
     struct worker *w = in->worker;
     struct in_stream *is;
 
@@ -312,7 +312,7 @@ static void
 on_closed(void *arg, enum reason why)
 {
     struct in_link *l = arg;
-    struct mesh_in *in = l->in;
+    struct inbound *in = l->in;
 
     (void)why;
     GS_ASSERT(gs_list_linked(&l->link));
@@ -322,7 +322,7 @@ on_closed(void *arg, enum reason why)
     counter_sub(&in->worker->counters.mesh_open, 1);
     if (gs_list_empty(&in->links))
         gs_loop_disarm(in->worker->loop, &in->sweep);
-    mesh_in_lost(in);
+    inbound_lost(in);
 }
 
 static const struct mux_events link_events = { on_opened, NULL, on_refused, on_closed };
@@ -336,7 +336,7 @@ shed_link(struct gs_list *link)
 }
 
 void
-mesh_in_list_holders(struct mesh_in *in)
+inbound_list_holders(struct inbound *in)
 {
     struct worker *w = in->worker;
 
@@ -360,7 +360,7 @@ mesh_in_list_holders(struct mesh_in *in)
 /* Each address of a member has places for connections, and all strangers share some. At the limit,
  * the oldest one with the fewest streams goes; that may be the new one. */
 static void
-limit_links(struct mesh_in *in, struct in_link *added)
+limit_links(struct inbound *in, struct in_link *added)
 {
     uint32_t count = 0, max = added->member ? LINKS_PER_ADDRESS_MAX
                                             : STRANGER_LINKS_MAX / in->worker->opts->workers;
@@ -399,7 +399,7 @@ is_member(const struct trust *t, const struct trust_peer *p)
 }
 
 void
-mesh_in_on_trust(struct mesh_in *in)
+inbound_on_trust(struct inbound *in)
 {
     uint64_t wall_ms = gs_clock_wall_ms();
 
@@ -422,7 +422,7 @@ mesh_in_on_trust(struct mesh_in *in)
 static void
 on_sweep(struct gs_timer *t)
 {
-    struct mesh_in *in = GS_CONTAINER(t, struct mesh_in, sweep);
+    struct inbound *in = GS_CONTAINER(t, struct inbound, sweep);
     uint64_t head_ms = in->worker->root->settings.head_ms;
 
     GS_LIST_EACH_SAFE(n, &in->links) {
@@ -432,27 +432,27 @@ on_sweep(struct gs_timer *t)
         l->places.cancelled = 0;
         mux_sweep(l->mux, in->state == IN_DRAINING ? 0 : MUX_SERVER_IDLE_MS, head_ms);
     }
-    mesh_in_on_trust(in); /* certificates expire */
+    inbound_on_trust(in); /* certificates expire */
     if (!gs_list_empty(&in->links))
         gs_loop_arm(in->worker->loop, &in->sweep, MESH_SWEEP_MS);
 }
 
 static void
-release(struct mesh_in *in)
+release(struct inbound *in)
 {
     GS_ASSERT(atomic_fetch_sub_explicit(&in->connections, 1, memory_order_relaxed) > 0);
     proxy_mesh_release(in->worker->proxy);
 }
 
 static void
-discard(struct mesh_in *in, int fd)
+discard(struct inbound *in, int fd)
 {
     gs_fd_close(fd);
     release(in);
 }
 
 void
-mesh_in_lost(struct mesh_in *in)
+inbound_lost(struct inbound *in)
 {
     release(in);
     worker_conn_closed(in->worker);
@@ -467,13 +467,13 @@ call_begin(struct http_handler *handler, struct side *downstream, struct head *h
 
     if (!trust_is_node(w->trust, &l->peer) ||
         trust_judge(w->trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
-        return mesh_calls_refuse(w->mesh_calls, downstream, REASON_PEER_REFUSED);
+        return api_relay_refuse(w->api_relay, downstream, REASON_PEER_REFUSED);
     l->places.member = l->member;
-    return mesh_calls_begin(w->mesh_calls, &l->places, downstream, h);
+    return api_relay_begin(w->api_relay, &l->places, downstream, h);
 }
 
 void
-mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer)
+inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer)
 {
     struct worker *w = in->worker;
     struct in_link *l = gs_zalloc(sizeof(*l) + peer->principal.len);
@@ -505,7 +505,7 @@ mesh_in_open(struct mesh_in *in, struct stream *s, const struct trust_peer *peer
 }
 
 static void
-start_connection(struct mesh_in *in, int fd)
+start_connection(struct inbound *in, int fd)
 {
     struct stream *s;
 
@@ -523,11 +523,11 @@ start_connection(struct mesh_in *in, int fd)
     if (in->worker->opts->on_offer)
         gate_accept(in->gate, s);
     else
-        mesh_in_open(in, s, &(struct trust_peer){ .address = stream_peer_addr(s) });
+        inbound_open(in, s, &(struct trust_peer){ .address = stream_peer_addr(s) });
 }
 
 void
-mesh_in_take(struct mesh_in *in)
+inbound_take(struct inbound *in)
 {
     struct handoff *h = &in->handoff;
     uint32_t put = atomic_load_explicit(&h->put, memory_order_acquire);
@@ -543,7 +543,7 @@ mesh_in_take(struct mesh_in *in)
 }
 
 static bool
-hand_off(struct mesh_in *to, int fd)
+hand_off(struct inbound *to, int fd)
 {
     struct handoff *h = &to->handoff;
     uint32_t put = atomic_load_explicit(&h->put, memory_order_relaxed);
@@ -557,7 +557,7 @@ hand_off(struct mesh_in *to, int fd)
 }
 
 uint64_t
-mesh_in_load(const struct mesh_in *in)
+inbound_load(const struct inbound *in)
 {
     /* Connections decide only between workers with equal numbers of streams. */
     return atomic_load_explicit(&in->streams, memory_order_relaxed) * MUX_CONNECTIONS_MAX +
@@ -565,7 +565,7 @@ mesh_in_load(const struct mesh_in *in)
 }
 
 static bool
-evict_idle(struct mesh_in *in)
+evict_idle(struct inbound *in)
 {
     GS_LIST_EACH(n, &in->links) {
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
@@ -579,10 +579,10 @@ evict_idle(struct mesh_in *in)
 }
 
 void
-mesh_in_accepted(struct mesh_in *in, int fd)
+inbound_accepted(struct inbound *in, int fd)
 {
     struct worker *w = in->worker;
-    struct mesh_in *best = in;
+    struct inbound *best = in;
 
     if (!proxy_mesh_reserve(w->proxy)) {
         if (!evict_idle(in)) {
@@ -593,9 +593,9 @@ mesh_in_accepted(struct mesh_in *in, int fd)
         proxy_mesh_add(w->proxy);
     }
     for (uint32_t i = 0; i < w->opts->workers; i++) {
-        struct mesh_in *other = proxy_worker(w->proxy, i)->mesh_in;
+        struct inbound *other = proxy_worker(w->proxy, i)->inbound;
 
-        if (mesh_in_load(other) < mesh_in_load(best))
+        if (inbound_load(other) < inbound_load(best))
             best = other;
     }
     atomic_fetch_add_explicit(&best->connections, 1, memory_order_relaxed);
@@ -608,9 +608,9 @@ mesh_in_accepted(struct mesh_in *in, int fd)
 }
 
 void
-mesh_in_drain(struct mesh_in *in)
+inbound_drain(struct inbound *in)
 {
-    mesh_in_take(in);
+    inbound_take(in);
     in->state = IN_DRAINING;
     gate_close(in->gate);
     GS_LIST_EACH(n, &in->links)
@@ -620,31 +620,31 @@ mesh_in_drain(struct mesh_in *in)
 }
 
 void
-mesh_in_retire(struct mesh_in *in)
+inbound_retire(struct inbound *in)
 {
-    mesh_in_take(in);
+    inbound_take(in);
     in->state = IN_RETIRING;
     GS_LIST_EACH(n, &in->links)
         mux_retire(GS_LIST_ENTRY(n, struct in_link, link)->mux);
 }
 
 void
-mesh_in_abort(struct mesh_in *in)
+inbound_abort(struct inbound *in)
 {
     GS_LIST_EACH_SAFE(n, &in->links)
         mux_abort(GS_LIST_ENTRY(n, struct in_link, link)->mux, REASON_DRAINING);
 }
 
 bool
-mesh_in_empty(const struct mesh_in *in)
+inbound_empty(const struct inbound *in)
 {
     return gs_list_empty(&in->links) && gate_empty(in->gate);
 }
 
-struct mesh_in *
-mesh_in_new(struct worker *w)
+struct inbound *
+inbound_new(struct worker *w)
 {
-    struct mesh_in *in = gs_zalloc(sizeof(*in));
+    struct inbound *in = gs_zalloc(sizeof(*in));
 
     in->worker = w;
     in->gate = gate_new(w);
@@ -654,7 +654,7 @@ mesh_in_new(struct worker *w)
 }
 
 void
-mesh_in_free(struct mesh_in *in)
+inbound_free(struct inbound *in)
 {
     if (!in)
         return;

@@ -1,10 +1,10 @@
-/* inbound.c - counts a request to a local instance as an inbound request of that instance's
+/* served.c - counts a request to a local instance as an inbound request of that instance's
  * service, in addition to the outbound one. Other nodes' requests are counted by their exchange. */
 #include "proxy/worker.h"
 
 void
-inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
-             const struct subset *sub)
+served_open(struct served_call *call, struct worker *w, const char *caller,
+            const struct subset *sub)
 {
     GS_ASSERT(!call->cell);
     call->cell = stat_table_get(w->stats, sub->stat_in, caller);
@@ -14,8 +14,8 @@ inbound_open(struct inbound_call *call, struct worker *w, const char *caller,
 }
 
 void
-inbound_close(struct inbound_call *call, struct worker *w, unsigned status, enum reason r,
-              uint64_t responded_ns)
+served_close(struct served_call *call, struct worker *w, unsigned status, enum reason r,
+             uint64_t responded_ns)
 {
     if (!call->cell)
         return;

@@ -1,12 +1,12 @@
-/* meshcall.c - sends a request to another node and reports the result once. */
-#include "mesh/peers/meshcall.h"
+/* peer_query.c - sends a request to another node and reports the result once. */
+#include "mesh/peers/peer_query.h"
 
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/mux.h>
 
-struct meshcalls {
+struct peer_queries {
     struct gs_loop *loop;
     struct mux *mux;      /* NULL: the worker has closed its end */
     struct gs_list calls; /* in progress, or with an unreported result */
@@ -17,7 +17,7 @@ struct meshcalls {
 static void
 on_closed(void *arg, enum reason why)
 {
-    struct meshcalls *m = arg;
+    struct peer_queries *m = arg;
 
     (void)why; /* pending calls were ended by a reset */
     m->mux = NULL;
@@ -25,10 +25,10 @@ on_closed(void *arg, enum reason why)
 
 static const struct mux_events mux_events = { .closed = on_closed };
 
-struct meshcalls *
-meshcalls_new(struct gs_loop *loop, int fd)
+struct peer_queries *
+peer_queries_new(struct gs_loop *loop, int fd)
 {
-    struct meshcalls *m = gs_zalloc(sizeof(*m));
+    struct peer_queries *m = gs_zalloc(sizeof(*m));
     struct stream *below;
 
     m->loop = loop;
@@ -46,20 +46,20 @@ meshcalls_new(struct gs_loop *loop, int fd)
 }
 
 void
-meshcalls_close(struct meshcalls *m)
+peer_queries_close(struct peer_queries *m)
 {
     if (m && m->mux)
         mux_abort(m->mux, REASON_DRAINING);
 }
 
 bool
-meshcalls_open(const struct meshcalls *m)
+peer_queries_open(const struct peer_queries *m)
 {
     return m->mux != NULL;
 }
 
 void
-meshcalls_free(struct meshcalls *m)
+peer_queries_free(struct peer_queries *m)
 {
     GS_ASSERT(!m || gs_list_empty(&m->calls));
     GS_ASSERT(!m || !m->mux);
@@ -68,16 +68,16 @@ meshcalls_free(struct meshcalls *m)
 
 /* ---- ending a call ---- */
 
-static struct meshcall *
+static struct peer_query *
 call_of(struct side *reply)
 {
-    return GS_CONTAINER(reply, struct meshcall, reply);
+    return GS_CONTAINER(reply, struct peer_query, reply);
 }
 
 static void
 report(struct gs_defer *d)
 {
-    struct meshcall *c = GS_CONTAINER(d, struct meshcall, report);
+    struct peer_query *c = GS_CONTAINER(d, struct peer_query, report);
 
     gs_list_remove(&c->link);
     c->done(c);
@@ -85,7 +85,7 @@ report(struct gs_defer *d)
 
 /* Report the result from the loop, because the caller may free or reuse the call. */
 static void
-finish(struct meshcall *c)
+finish(struct peer_query *c)
 {
     struct gs_loop *loop = c->calls->loop;
 
@@ -95,7 +95,7 @@ finish(struct meshcall *c)
 }
 
 static void
-fail(struct meshcall *c, const char *why)
+fail(struct peer_query *c, const char *why)
 {
     struct side *request = c->request;
 
@@ -109,7 +109,7 @@ fail(struct meshcall *c, const char *why)
 static void
 on_deadline(struct gs_timer *t)
 {
-    struct meshcall *c = GS_CONTAINER(t, struct meshcall, deadline);
+    struct peer_query *c = GS_CONTAINER(t, struct peer_query, deadline);
     char why[48];
 
     (void)snprintf(why, sizeof(why), "did not respond on port %u/tcp", c->port);
@@ -121,7 +121,7 @@ on_deadline(struct gs_timer *t)
 static void
 reply_head(struct side *to, struct head *h)
 {
-    struct meshcall *c = call_of(to);
+    struct peer_query *c = call_of(to);
     const struct field *type = head_find(h, GS_SLICE("content-type"));
 
     c->status = h->status;
@@ -131,7 +131,7 @@ reply_head(struct side *to, struct head *h)
 static void
 reply_data(struct side *to, struct gs_slice bytes)
 {
-    struct meshcall *c = call_of(to);
+    struct peer_query *c = call_of(to);
 
     if (gs_buf_put_slice(&c->body, bytes) != GS_E_OK)
         fail(c, "sent a response of more than 1 MiB");
@@ -140,7 +140,7 @@ reply_data(struct side *to, struct gs_slice bytes)
 /* If a worker could not forward the request, the body is a text such as "gossamer: upstream refused
  * the connection\n". Otherwise the status is from the other node. */
 static void
-explain(struct meshcall *c)
+explain(struct peer_query *c)
 {
     struct gs_slice text = gs_buf_slice(&c->body);
     struct gs_slice prefix = GS_SLICE("gossamer: ");
@@ -151,7 +151,7 @@ explain(struct meshcall *c)
         text.len = text.len < sizeof(c->why) ? text.len : sizeof(c->why) - 1;
         (void)snprintf(c->why, sizeof(c->why), "could not be reached on port %u/tcp: %.*s", c->port,
                        GS_SLICE_FMT(text));
-    } else if (c->status == MESHCALL_REPLACED) {
+    } else if (c->status == PEER_QUERY_REPLACED) {
         (void)snprintf(c->why, sizeof(c->why), "is gone: another node has its address");
     } else {
         (void)snprintf(c->why, sizeof(c->why), "responded with status %u", c->status);
@@ -161,7 +161,7 @@ explain(struct meshcall *c)
 static void
 reply_end(struct side *to)
 {
-    struct meshcall *c = call_of(to);
+    struct peer_query *c = call_of(to);
 
     if (c->status != 200)
         explain(c);
@@ -171,7 +171,7 @@ reply_end(struct side *to)
 static void
 reply_reset(struct side *to, enum reason why)
 {
-    struct meshcall *c = call_of(to);
+    struct peer_query *c = call_of(to);
 
     (void)why;
     c->request = NULL;
@@ -190,10 +190,10 @@ static const struct side_ops reply_ops = {
 /* ---- sending the request ---- */
 
 static void
-start(struct meshcall *c)
+start(struct peer_query *c)
 {
     gs_buf_fini(&c->body);
-    gs_buf_init(&c->body, MESHCALL_BYTES_MAX);
+    gs_buf_init(&c->body, PEER_QUERY_BYTES_MAX);
     c->why[0] = '\0';
     c->status = 0;
     c->plain = false;
@@ -204,8 +204,8 @@ start(struct meshcall *c)
 }
 
 void
-meshcall_ask(struct meshcalls *m, struct meshcall *c, const struct gs_id *node,
-             const struct gs_addr *mesh, struct gs_slice path, uint64_t wait_ms)
+peer_query_ask(struct peer_queries *m, struct peer_query *c, const struct gs_id *node,
+               const struct gs_addr *mesh, struct gs_slice path, uint64_t wait_ms)
 {
     char authority[GS_ID_TEXT + GS_ADDR_TEXT], id[GS_ID_TEXT], addr[GS_ADDR_TEXT];
 
@@ -227,7 +227,7 @@ meshcall_ask(struct meshcalls *m, struct meshcall *c, const struct gs_id *node,
 }
 
 void
-meshcall_cancel(struct meshcall *c)
+peer_query_cancel(struct peer_query *c)
 {
     struct side *request = c->request;
 
@@ -242,8 +242,8 @@ meshcall_cancel(struct meshcall *c)
 }
 
 void
-meshcall_fini(struct meshcall *c)
+peer_query_fini(struct peer_query *c)
 {
-    meshcall_cancel(c);
+    peer_query_cancel(c);
     gs_buf_fini(&c->body);
 }

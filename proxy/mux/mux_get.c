@@ -1,11 +1,11 @@
-/* mux_call.c - GET requests between the admin APIs of nodes, over the same connection as CONNECT
+/* mux_get.c - GET requests between the admin APIs of nodes, over the same connection as CONNECT
  * streams. Each call is the sink of its stream.
  *
  *   server:  headers ─▶ handler.begin ─▶ `peer` gets the end; the handler responds through `side`
  *   client:  mux_get ─▶ headers, data and end of the response ─▶ `peer` */
 #include "proxy/mux/mux_parts.h"
 
-struct mux_call {
+struct mux_get {
     struct side side;  /* server: receives the response; client: cancels or resumes the call */
     struct side *peer; /* server: the handler's; client: receives the response; NULL: none */
     struct mux_stream *ms;
@@ -15,14 +15,14 @@ struct mux_call {
     bool response_ended; /* server only */
 };
 
-static struct mux_call *
+static struct mux_get *
 call_of(struct side *s)
 {
-    return GS_CONTAINER(s, struct mux_call, side);
+    return GS_CONTAINER(s, struct mux_get, side);
 }
 
 static struct stream *
-stream_of(const struct mux_call *c)
+stream_of(const struct mux_get *c)
 {
     return &c->ms->base;
 }
@@ -30,11 +30,11 @@ stream_of(const struct mux_call *c)
 static void
 do_free(struct gs_defer *g)
 {
-    gs_free(GS_CONTAINER(g, struct mux_call, deferred_free));
+    gs_free(GS_CONTAINER(g, struct mux_get, deferred_free));
 }
 
 static void
-maybe_close(struct mux_call *c)
+maybe_close(struct mux_get *c)
 {
     if (c->response_ended && c->request_ended)
         stream_close(stream_of(c));
@@ -45,7 +45,7 @@ maybe_close(struct mux_call *c)
 static size_t
 sink_room(void *sink)
 {
-    struct mux_call *c = sink;
+    struct mux_get *c = sink;
 
     if (!c->head_done && c->ms->mux->role == MUX_CLIENT)
         return 0;
@@ -55,7 +55,7 @@ sink_room(void *sink)
 static void
 sink_data(void *sink, struct gs_slice bytes)
 {
-    struct mux_call *c = sink;
+    struct mux_get *c = sink;
 
     GS_ASSERT(c->head_done || c->ms->mux->role == MUX_SERVER);
     if (c->peer)
@@ -65,7 +65,7 @@ sink_data(void *sink, struct gs_slice bytes)
 static void
 sink_ended(void *sink, enum stream_end how)
 {
-    struct mux_call *c = sink;
+    struct mux_get *c = sink;
     struct side *peer = c->peer;
 
     c->peer = NULL;
@@ -95,7 +95,7 @@ sink_ended(void *sink, enum stream_end how)
 static void
 sink_drained(void *sink)
 {
-    struct mux_call *c = sink;
+    struct mux_get *c = sink;
 
     if (c->peer)
         side_resume(c->peer);
@@ -104,7 +104,7 @@ sink_drained(void *sink)
 static void
 sink_closed(void *sink)
 {
-    struct mux_call *c = sink;
+    struct mux_get *c = sink;
 
     GS_ASSERT(c->ms->call == c);
     c->ms->call = NULL;
@@ -114,10 +114,10 @@ sink_closed(void *sink)
 static const struct stream_sink_ops call_sink = { sink_room,    sink_data, sink_ended,
                                                   sink_drained, NULL,      sink_closed };
 
-static struct mux_call *
+static struct mux_get *
 call_new(struct mux_stream *ms, const struct side_ops *ops)
 {
-    struct mux_call *c = gs_zalloc(sizeof(*c));
+    struct mux_get *c = gs_zalloc(sizeof(*c));
 
     GS_ASSERT(!ms->call);
     c->side.ops = ops;
@@ -133,7 +133,7 @@ call_new(struct mux_stream *ms, const struct side_ops *ops)
 static void
 response_head(struct side *to, struct head *h)
 {
-    struct mux_call *c = call_of(to);
+    struct mux_get *c = call_of(to);
 
     if (h->status < 200)
         return;
@@ -152,7 +152,7 @@ response_data(struct side *to, struct gs_slice bytes)
 static void
 response_end(struct side *to)
 {
-    struct mux_call *c = call_of(to);
+    struct mux_get *c = call_of(to);
 
     GS_ASSERT(c->head_done);
     GS_ASSERT(!c->response_ended);
@@ -167,7 +167,7 @@ response_end(struct side *to)
 static void
 response_reset(struct side *to, enum reason why)
 {
-    struct mux_call *c = call_of(to);
+    struct mux_get *c = call_of(to);
 
     c->peer = NULL;
     if (why == REASON_NONE && !c->request_ended) /* the rest of the request is not wanted */
@@ -197,7 +197,7 @@ static const struct side_ops response_ops = {
 };
 
 void
-mux_call_begin(struct mux_stream *ms)
+mux_get_begin(struct mux_stream *ms)
 {
     struct mux *m = ms->mux;
     struct mux_head *from = ms->head;
@@ -211,7 +211,7 @@ mux_call_begin(struct mux_stream *ms)
                       .keep_alive = true,
                       .fields = from->fields,
                       .count = from->count };
-    struct mux_call *c;
+    struct mux_get *c;
     struct side *peer;
 
     if (!m->calls || !gs_slice_eq(from->method, GS_SLICE("GET")) || from->path.len == 0) {
@@ -232,7 +232,7 @@ mux_call_begin(struct mux_stream *ms)
 static void
 request_reset(struct side *to, enum reason why)
 {
-    struct mux_call *c = call_of(to);
+    struct mux_get *c = call_of(to);
 
     (void)why;
     c->peer = NULL;
@@ -248,7 +248,7 @@ struct side *
 mux_get(struct mux *m, struct gs_slice authority, struct gs_slice path, struct side *reply)
 {
     struct mux_stream *ms = mux_wire_get(m, authority, path);
-    struct mux_call *c;
+    struct mux_get *c;
 
     if (!ms)
         return NULL;
@@ -260,9 +260,9 @@ mux_get(struct mux *m, struct gs_slice authority, struct gs_slice path, struct s
 }
 
 void
-mux_call_response(struct mux_stream *ms)
+mux_get_response(struct mux_stream *ms)
 {
-    struct mux_call *c = ms->call;
+    struct mux_get *c = ms->call;
     struct mux_head *from = ms->head;
     struct head h = { .status = from->status,
                       .minor = 1,
