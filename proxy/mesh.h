@@ -16,7 +16,9 @@ struct mesh_target { /* destination of a stream; borrowed */
     struct gs_slice authority, service;
 };
 
-struct mesh_out *mesh_out_new(struct worker *w);
+/* The node of this endpoint has stopped responding. Should retry the requests that wait there. */
+typedef void (*mesh_silent_cb)(struct endpoint_state *at);
+struct mesh_out *mesh_out_new(struct worker *w, mesh_silent_cb on_silent);
 void mesh_out_free(struct mesh_out *o);
 /* Open a stream. Like stream_tcp_connect(): the sink gets connected(), or ended(REFUSED). NULL: a
  * limit is reached, or the node's address is not known. */
@@ -28,6 +30,9 @@ struct side *mesh_out_get(struct mesh_out *o, const struct mesh_target *to, stru
 /* Test whether a node can be reached: connect without a request, unless a connect is in progress.
  * False: a limit is reached, or the node's address is not known. */
 bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);
+/* A request waits for an endpoint of another node, and at->watched is not linked. Until none waits
+ * any more, the node counts as unreachable if it stops responding to PING frames. */
+void mesh_out_watch(struct mesh_out *o, struct endpoint_state *at);
 /* The node did not accept a stream in time. Drain all connections to it on which nothing was
  * received since then. */
 void mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_ms);
@@ -43,7 +48,9 @@ struct reach *reach_new(struct worker *w);
 void reach_free(struct reach *r);
 void reach_stop(struct reach *r);
 bool reach_set_unreachable(struct reach *r, const struct gs_id *node); /* false: it already was */
-void reach_set_reachable(struct reach *r, const struct gs_id *node);
+/* A connection to the node had its last input at heard_ms; 0: never. The node is reachable again
+ * unless that was before its failure. */
+void reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms);
 
 /* ---- gate.c: connections that are not authenticated yet ---- */
 

@@ -43,6 +43,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         at = gs_zalloc(sizeof(*at));
         pool_queue_init(&at->queue, at, 0);
         gs_list_init(&at->awaiting);
+        gs_list_init(&at->watched);
         atomic_store_explicit(&w->endpoints[e->slot], at, memory_order_release);
     }
     check_unused(&at->queue);
@@ -526,7 +527,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->admitted);
     w->pool = pool_new(w);
     w->dial_cache = dial_cache_new(w);
-    w->mesh_out = mesh_out_new(w);
+    w->mesh_out = mesh_out_new(w, attempt_on_silent_node);
     w->reach = reach_new(w);
     w->access = access_log_new(w);
     w->taps = proxy_taps(p);

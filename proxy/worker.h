@@ -51,6 +51,7 @@ struct endpoint_state {
     _Atomic uint64_t ewma_us;    /* ewma_ns, for other threads */
     struct pool_queue queue;     /* of caller 0; queue.more has the other callers' queues */
     struct gs_list awaiting;     /* attempt.link: attempts without response headers */
+    struct gs_list watched;      /* see mesh_out_watch() */
     /* All members from here on are reset when the slot gets another endpoint. */
     uint32_t slot;
     bool stale_forgiven; /* the last connection was stale; see attempt.c */
@@ -316,6 +317,10 @@ const struct endpoint *pick_endpoint(struct worker *w, const struct subset *s,
 /* ejected.c: like balance_pick(), if some endpoints are ejected or were tried */
 const struct endpoint *ejected_pick(struct worker *w, const struct subset *s,
                                     const struct tried *tried, struct outlier_trial *trial);
+/* True: an attempt failed because its node could not be reached, and the subset has a usable local
+ * endpoint. This node may be the one that is cut off, so ejected_pick() prefers that endpoint. */
+bool ejected_prefers_local(const struct worker *w, const struct subset *s,
+                           const struct tried *tried);
 /* Does the subset have an endpoint that this request need not avoid? */
 bool ejected_has_usable(const struct worker *w, const struct subset *s, const struct tried *tried);
 
@@ -326,6 +331,8 @@ void observe_put(struct worker *w, const struct endpoint *e, struct observation 
 /* After a change of the snapshot from `previous` to w->root: retry the requests that wait for a
  * response of an endpoint that became unhealthy or unreachable. */
 void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);
+/* The same for an endpoint whose node has stopped responding. */
+void attempt_on_silent_node(struct endpoint_state *at);
 
 /* served.c: a request to a local instance */
 struct served_call {

@@ -162,6 +162,8 @@
 #define MUX_RESETS_BURST 20000     /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
 #define MUX_RESETS_PER_S 5000      /* causes one, so a low limit would affect other clients */
 #define REACH_PROBE_MS 500         /* between attempts to connect to an unreachable node */
+#define REACH_WATCH_MS 250         /* a request waits this long before its node gets a PING */
+#define REACH_SILENT_MS 1000       /* for the response to it, or timeouts.connect if longer */
 #define MESH_SWEEP_MS 1000         /* between checks for idle and stalled connections */
 #define MESH_HANDOFF_MAX 256 /* accepted connections that were not yet passed to another worker */
 #define PEER_QUERY_BYTES_MAX (1u << 20) /* response of another node */

@@ -93,6 +93,8 @@ void mux_drain(struct mux *m);
 /* Like mux_drain(), for a server that serves those streams. It stays open for them for one round
  * trip, or until mux_drain() (RFC 9113 6.8). */
 void mux_retire(struct mux *m);
+/* Send a PING. The response, like all other input, advances mux_heard_ms(). */
+void mux_ping(struct mux *m);
 void mux_abort(struct mux *m, enum reason why); /* closes at once; streams are reset */
 
 /* Call about once a second. Ends streams that the peer keeps half closed, and connections that are

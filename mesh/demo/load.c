@@ -68,7 +68,7 @@ ask(const struct load *l, char *failure, size_t size)
     int version = 0;
 
     if (cli_http_tcp(&l->to, "gateway", "/?question=1", TIMEOUT_MS, &answer, &why) != GS_E_OK) {
-        (void)snprintf(failure, size, "%s", why.text);
+        (void)snprintf(failure, size, "%.190s", why.text);
         return 0;
     }
     body = gs_buf_cstr(&answer.body);

@@ -272,6 +272,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
 {
     struct attempt *a = &x->attempt;
     struct worker *w = x->worker;
+    struct endpoint_state *at;
 
     GS_ASSERT(!a->slot);
     x->tried.slots[x->attempts++ % TRIED_MAX] = e->slot;
@@ -287,7 +288,10 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
     if (x->route.inbound) /* the other node limits the time and detects failures */
         return;
-    gs_list_push_back(&worker_endpoint(w, e)->awaiting, &a->link);
+    at = worker_endpoint(w, e);
+    gs_list_push_back(&at->awaiting, &a->link);
+    if (at->remote && !gs_list_linked(&at->watched))
+        mesh_out_watch(w->mesh_out, at);
     if (attempt_limit_ms(x) > 0)
         gs_loop_arm(w->loop, &a->timer, attempt_limit_ms(x));
 }
@@ -630,26 +634,58 @@ subset_has(const struct service *s, const struct exchange *x, const struct endpo
     return false;
 }
 
+/* Move the next exchange from `waiting` back to at->awaiting, and return it. NULL: none. */
+static struct exchange *
+next_waiting(struct gs_list *waiting, struct endpoint_state *at)
+{
+    struct gs_list *n = gs_list_pop_front(waiting);
+
+    if (!n)
+        return NULL;
+    gs_list_push_back(&at->awaiting, n);
+    return GS_LIST_ENTRY(n, struct exchange, attempt.link);
+}
+
+/* If a retry is not possible, the endpoint may still respond. */
 static void
-retry_elsewhere(struct worker *w, const struct service *s, const struct endpoint *e)
+retry_elsewhere(struct exchange *x)
+{
+    (void)retry(x, &(struct failure){ REASON_MOVED, progress_of(x, REASON_MOVED), false });
+}
+
+static void
+leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint *e)
 {
     struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
     struct gs_list waiting;
-    struct gs_list *n;
+    struct exchange *x;
 
-    if (!at || at->generation != e->generation || gs_list_empty(&at->awaiting))
+    if (!at || at->generation != e->generation)
         return;
     gs_list_init(&waiting);
     gs_list_splice(&waiting, &at->awaiting);
-    while ((n = gs_list_pop_front(&waiting))) {
-        struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.link);
-
+    while ((x = next_waiting(&waiting, at))) {
         GS_ASSERT(x->attempt.slot == worker_slot(w, e));
-        gs_list_push_back(&at->awaiting, n);
-        /* If the subset still has this endpoint, all others are unhealthy too. If a retry is not
-         * possible, the endpoint may still respond. */
+        /* If the subset still has this endpoint, all others are unhealthy too. */
         if (same_service(s, x->route.service) && !subset_has(s, x, e))
-            (void)retry(x, &(struct failure){ REASON_MOVED, progress_of(x, REASON_MOVED), false });
+            retry_elsewhere(x);
+    }
+}
+
+void
+attempt_on_silent_node(struct endpoint_state *at)
+{
+    struct gs_list waiting;
+    struct exchange *x;
+
+    gs_list_init(&waiting);
+    gs_list_splice(&waiting, &at->awaiting);
+    while ((x = next_waiting(&waiting, at))) {
+        const struct service *service;
+        const struct subset *newest = newest_subset(x, &service);
+
+        if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->tried))
+            retry_elsewhere(x);
     }
 }
 
@@ -668,7 +704,7 @@ attempt_on_snapshot(struct worker *w, const struct snapshot *previous)
             const struct endpoint *e = &s->endpoints[k];
 
             if (e->tier == TIER_UNHEALTHY || e->tier == TIER_LOST)
-                retry_elsewhere(w, s, e);
+                leave_unhealthy(w, s, e);
         }
     }
 }

@@ -646,6 +646,15 @@ mux_wire_shutdown_notice(struct mux *m)
 }
 
 void
+mux_ping(struct mux *m)
+{
+    if (!mux_running(m))
+        return;
+    (void)nghttp2_submit_ping(m->session, NGHTTP2_FLAG_NONE, NULL);
+    mux_flush_later(m);
+}
+
+void
 mux_wire_free(struct mux *m)
 {
     nghttp2_session_del(m->session);

@@ -124,13 +124,25 @@ may_try_early(struct worker *w, const struct outlier_policy *policy, const struc
     return true;
 }
 
-/* True: an attempt failed because its node could not be reached. Then this node may be the one that
- * is cut off, and local endpoints are preferred. */
 static bool
 tried_unreachable_node(const struct worker *w, const struct tried *tried)
 {
     for (uint32_t i = 0; i < tried->count; i++) {
         if (slot_is_unreachable(slots_at(w->root->slots, tried->slots[i])))
+            return true;
+    }
+    return false;
+}
+
+bool
+ejected_prefers_local(const struct worker *w, const struct subset *s, const struct tried *tried)
+{
+    if (!tried_unreachable_node(w, tried))
+        return false;
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+
+        if (e->local && !tried_has(tried, e) && !balance_avoids(w, e, tried))
             return true;
     }
     return false;

@@ -5,7 +5,8 @@
  *   mesh_out_open ─▶ peer of (caller, node, address) ─▶ a link with room ─▶ mux_open
  *                                                    └▶ a new link: TCP, TLS, mux
  *
- * One timer checks all links: it drains idle ones (GOAWAY) and aborts those without progress. */
+ * One timer checks all links: it drains idle ones (GOAWAY) and aborts those without progress.
+ * Another one runs while requests wait for responses, and detects links whose packets vanish. */
 #include "proxy/mesh.h"
 
 #include <gossamer/base/alloc.h>
@@ -33,13 +34,17 @@ struct link { /* one connection to another node */
     struct mux *mux;
     enum trust_level level;
     uint64_t principal; /* hash of the SPIFFE ID that it has presented */
+    uint64_t pinged_ms; /* when the PING was sent that has no response yet; 0: there is none */
+    uint32_t missed;    /* runs of the watch timer since then */
 };
 
 struct mesh_out {
     struct worker *worker;
+    mesh_silent_cb on_silent;
     struct gs_map peers; /* key -> struct peer */
     struct gs_list links;
-    struct gs_timer sweep;
+    struct gs_list watched; /* endpoint_state.watched: requests may be waiting there */
+    struct gs_timer sweep, watch;
     bool closing;
 };
 
@@ -105,15 +110,125 @@ on_sweep(struct gs_timer *t)
     sweep_later(o);
 }
 
+/* The suspect hint makes gossip probe the node: once, not for each failed connection. */
+static void
+node_unreachable(struct mesh_out *o, const struct gs_id *node)
+{
+    if (reach_set_unreachable(o->worker->reach, node))
+        proxy_suspect_hint(o->worker->proxy, node);
+}
+
+/* ---- links whose packets vanish ----
+ *
+ * TCP needs STREAM_DEAD_MS to detect that, and never detects a process that hangs. A PING separates
+ * both from an instance that is only slow, because the other node responds to it itself. */
+
+static void
+ping(struct link *l)
+{
+    if (l->pinged_ms != 0 || mux_heard_ms(l->mux) == 0) /* a new link has the connect timeout */
+        return;
+    l->pinged_ms = l->out->worker->loop->now_ms;
+    l->missed = 0;
+    mux_ping(l->mux);
+}
+
+/* Fill the map with the ids of the nodes from which requests expect a response. */
+static void
+find_awaited_nodes(struct mesh_out *o, struct gs_map *nodes)
+{
+    GS_LIST_EACH_SAFE(n, &o->watched) {
+        struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
+
+        if (gs_list_empty(&at->awaiting))
+            gs_list_remove(n);
+        else
+            (void)gs_map_put(nodes, gs_slice((const char *)&at->owner, sizeof(at->owner)), at);
+    }
+}
+
+static void
+give_up(struct link *l)
+{
+    struct mesh_out *o = l->out;
+
+    mux_drain(l->mux); /* requests that cannot be retried may still get a response */
+    node_unreachable(o, &l->peer->node);
+    GS_LIST_EACH(n, &o->watched) {
+        struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
+
+        if (gs_id_eq(&at->owner, &l->peer->node))
+            o->on_silent(at);
+    }
+}
+
+/* Counts runs of the timer instead of time, so that a pause of this process blames no other. */
+static void
+on_watch(struct gs_timer *t)
+{
+    struct mesh_out *o = GS_CONTAINER(t, struct mesh_out, watch);
+    struct worker *w = o->worker;
+    uint64_t connect_ms = w->root->settings.connect_ms;
+    uint64_t limit = (connect_ms > REACH_SILENT_MS ? connect_ms : REACH_SILENT_MS) / REACH_WATCH_MS;
+    bool pending = false, overdue = false;
+    struct gs_map awaited;
+
+    gs_map_init(&awaited, o->peers.seed);
+    find_awaited_nodes(o, &awaited);
+    GS_LIST_EACH(n, &o->links) {
+        struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+        const struct gs_id *node = &l->peer->node;
+
+        if (mux_heard_ms(l->mux) >= l->pinged_ms)
+            l->pinged_ms = 0;
+        if (l->pinged_ms != 0 && l->missed < limit) {
+            pending = true;
+            overdue |= ++l->missed == limit / 2;
+            if (l->missed == limit)
+                give_up(l);
+        } else if (w->loop->now_ms - mux_heard_ms(l->mux) >= REACH_WATCH_MS &&
+                   gs_map_find(&awaited, gs_slice((const char *)node, sizeof(*node)))) {
+            ping(l);
+        }
+    }
+    gs_map_fini(&awaited);
+    /* This node may be the one that is cut off. Test all links before requests have to. */
+    for (struct gs_list *n = o->links.next; overdue && n != &o->links; n = n->next)
+        ping(GS_LIST_ENTRY(n, struct link, in_all));
+    if (!gs_list_empty(&o->links) && (pending || !gs_list_empty(&o->watched)))
+        gs_loop_arm(w->loop, t, REACH_WATCH_MS);
+}
+
+/* While there is no link, nothing can be tested, and no timer may keep the loop alive. */
+static void
+watch_later(struct mesh_out *o)
+{
+    if (!gs_list_empty(&o->links) && !gs_timer_armed(&o->watch))
+        gs_loop_arm(o->worker->loop, &o->watch, REACH_WATCH_MS);
+}
+
+void
+mesh_out_watch(struct mesh_out *o, struct endpoint_state *at)
+{
+    GS_ASSERT(at->remote);
+    gs_list_push_back(&o->watched, &at->watched);
+    watch_later(o);
+}
+
+/* ---- start and stop ---- */
+
 struct mesh_out *
-mesh_out_new(struct worker *w)
+mesh_out_new(struct worker *w, mesh_silent_cb on_silent)
 {
     struct mesh_out *o = gs_zalloc(sizeof(*o));
 
     o->worker = w;
+    o->on_silent = on_silent;
     gs_map_init(&o->peers, gs_rng_next(&w->loop->rng));
     gs_list_init(&o->links);
+    gs_list_init(&o->watched);
     gs_timer_init(&o->sweep, on_sweep);
+    gs_timer_init(&o->watch, on_watch);
     return o;
 }
 
@@ -198,16 +313,6 @@ peer_drop_empty(struct mesh_out *o, struct peer *p)
 
 /* ---- links ---- */
 
-/* The suspect hint makes gossip probe the node: once, not for each failed connection. */
-static void
-node_unreachable(struct link *l)
-{
-    struct worker *w = l->out->worker;
-
-    if (reach_set_unreachable(w->reach, &l->peer->node))
-        proxy_suspect_hint(w->proxy, &l->peer->node);
-}
-
 static void
 on_changed(void *arg)
 {
@@ -215,9 +320,9 @@ on_changed(void *arg)
     struct worker *w = l->out->worker;
 
     if (mux_failure(l->mux) != REASON_NONE)
-        node_unreachable(l);
-    else if (mux_heard_ms(l->mux) > 0)
-        reach_set_reachable(w->reach, &l->peer->node);
+        node_unreachable(l->out, &l->peer->node);
+    else
+        reach_on_input(w->reach, &l->peer->node, mux_heard_ms(l->mux));
     if (mux_open_room(l->mux) == 0)
         pool_drop_stale_streams(w->pool);
 }
@@ -245,7 +350,7 @@ on_closed(void *arg, enum reason why)
     GS_ASSERT(gs_list_linked(&l->in_all));
     GS_ASSERT(gs_list_linked(&l->in_peer));
     if (!o->closing && why != REASON_NONE)
-        node_unreachable(l);
+        node_unreachable(l->out, &l->peer->node);
     else if (!o->closing)
         proxy_suspect_hint(w->proxy, &l->peer->node);
     gs_list_remove(&l->in_all);
@@ -256,8 +361,10 @@ on_closed(void *arg, enum reason why)
     gs_free(l);
     proxy_mesh_release(w->proxy);
     counter_sub(&w->counters.mesh_open, 1);
-    if (gs_list_empty(&o->links))
+    if (gs_list_empty(&o->links)) {
         gs_loop_disarm(w->loop, &o->sweep);
+        gs_loop_disarm(w->loop, &o->watch);
+    }
     worker_conn_closed(w);
 }
 
@@ -318,6 +425,7 @@ link_new(struct mesh_out *o, struct peer *p)
     counter_add(&w->counters.mesh_connects, 1);
     counter_add(&w->counters.mesh_open, 1);
     sweep_later(o);
+    watch_later(o);
     return l;
 }
 
@@ -396,8 +504,8 @@ mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_
         if (mux_heard_ms(l->mux) > 0)
             mux_drain(l->mux); /* requests in flight may still get a response */
     }
-    if (silent && reach_set_unreachable(o->worker->reach, node))
-        proxy_suspect_hint(o->worker->proxy, node);
+    if (silent)
+        node_unreachable(o, node);
 }
 
 struct stream *

@@ -239,7 +239,8 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
               const struct pick_hints *hints, struct outlier_trial *trial)
 {
     const struct picking p = { w, s, tried, hints };
-    const struct endpoint_group *g = is_below_min_health(&p) ? NULL : pick_group(&p);
+    bool stays_local = tried->count > 0 && ejected_prefers_local(w, s, tried);
+    const struct endpoint_group *g = stays_local || is_below_min_health(&p) ? NULL : pick_group(&p);
     const struct endpoint *e = g ? pick_in_group(&p, g) : NULL;
     struct outlier_context context = worker_outlier_context(w, s);
 

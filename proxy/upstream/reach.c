@@ -13,6 +13,7 @@
 struct unreachable_node {
     struct gs_list link;
     struct gs_id node;
+    uint64_t since_ms;
 };
 
 struct reach {
@@ -127,6 +128,7 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
         return true;
     u = gs_zalloc(sizeof(*u));
     u->node = *node;
+    u->since_ms = r->worker->loop->now_ms;
     gs_list_push_back(&r->nodes, &u->link);
     if (!gs_timer_armed(&r->probe_timer))
         gs_loop_arm(r->worker->loop, &r->probe_timer, 1); /* the failure may have been brief */
@@ -134,11 +136,11 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
 }
 
 void
-reach_set_reachable(struct reach *r, const struct gs_id *node)
+reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms)
 {
     struct unreachable_node *u = find_node(r, node);
 
-    if (!u)
+    if (!u || heard_ms < u->since_ms)
         return;
     (void)mark_endpoints(r, node, false);
     remove_node(u);

@@ -5,19 +5,6 @@
 
 #define KEYS 200
 
-static void
-use_policy(struct mesh *m, const char *policy)
-{
-    char yaml[1024];
-
-    (void)snprintf(yaml, sizeof(yaml),
-                   "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
-                   "metadata: { name: tools }\nspec: { host: tools, trafficPolicy: { %s } }\n",
-                   policy);
-    converge_within(m, 10 * SECOND);
-    expect(m, apply(&m->nodes[0], yaml) == 200);
-}
-
 /* The instance that responds to a request with these headers. */
 static uint32_t
 instance_for(struct mesh *m, uint32_t node, const char *headers)
@@ -48,7 +35,7 @@ set_listening(struct mesh *m, uint32_t instance, bool listens)
 static void
 round_robin_ignores_latency(struct mesh *m)
 {
-    use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }");
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }");
     instance_mood(&m->instances[1], "late:50");
     send_many(m, 100);
     for (uint32_t i = 0; i < 5; i++)
@@ -60,7 +47,7 @@ held_by_one(struct mesh *m, const char *policy)
 {
     uint32_t held;
 
-    use_policy(m, policy);
+    whole_use_policy(m, policy);
     instance_mood(&m->instances[1], "hold");
     for (int i = 0; i < 150; i++) {
         (void)ask_start(m, &(struct ask){ NULL });
@@ -94,7 +81,7 @@ moved_keys(struct mesh *m, const char *policy)
 {
     uint32_t home[KEYS], moved = 0;
 
-    use_policy(m, policy);
+    whole_use_policy(m, policy);
     for (uint32_t k = 0; k < KEYS; k++) {
         home[k] = instance_of_user(m, k, k);
         expect(m, instance_of_user(m, k + 1, k) == home[k]);
@@ -125,7 +112,7 @@ a_source_stays(struct mesh *m)
 {
     uint32_t first;
 
-    use_policy(m, "loadBalancer: { consistentHash: { useSourceIp: true } }");
+    whole_use_policy(m, "loadBalancer: { consistentHash: { useSourceIp: true } }");
     first = instance_for(m, 0, NULL);
     send_many(m, 20);
     expect(m, m->instances[first].asked == 20);
@@ -138,8 +125,8 @@ a_cookie_is_set_once(struct mesh *m)
     char header[128];
     uint32_t first;
 
-    use_policy(m,
-               "loadBalancer: { consistentHash: { httpCookie: { name: u, ttl: 0s, path: / } } }");
+    whole_use_policy(
+        m, "loadBalancer: { consistentHash: { httpCookie: { name: u, ttl: 0s, path: / } } }");
     first = instance_for(m, 0, NULL);
     rest = message_field(&m->last_response, "set-cookie");
     expect(m, gs_slice_cut(&rest, ';', &pair) && gs_slice_eq(rest, GS_SLICE(" Path=/; HttpOnly")));
@@ -152,7 +139,7 @@ a_cookie_is_set_once(struct mesh *m)
 static void
 a_new_endpoint_warms_up(struct mesh *m)
 {
-    use_policy(m, "loadBalancer: { simple: LEAST_REQUEST, warmup: { duration: 100s } }");
+    whole_use_policy(m, "loadBalancer: { simple: LEAST_REQUEST, warmup: { duration: 100s } }");
     set_listening(m, 2, false);
     mesh_run(m, 100 * SECOND);
     set_listening(m, 2, true);
@@ -170,7 +157,8 @@ localities_fail_over_in_order(struct mesh *m)
 {
     static const uint32_t order[] = { 0, 1, 2, 4, 3 };
 
-    use_policy(m, "loadBalancer: { localityLbSetting: { failover: [{ from: eu, to: us }] } }");
+    whole_use_policy(m,
+                     "loadBalancer: { localityLbSetting: { failover: [{ from: eu, to: us }] } }");
     for (size_t i = 0; i < GS_COUNT(order); i++) {
         send_many(m, 20);
         expect(m, m->instances[order[i]].asked == 20);
@@ -181,7 +169,7 @@ localities_fail_over_in_order(struct mesh *m)
 static void
 an_ejected_locality_is_used_again(struct mesh *m)
 {
-    use_policy(m, "outlierDetection: { consecutive5xxErrors: 2, baseEjectionTime: 5s }");
+    whole_use_policy(m, "outlierDetection: { consecutive5xxErrors: 2, baseEjectionTime: 5s }");
     instance_mood(&m->instances[0], "503");
     expect(m, count_of(m, 20, 503) == 2 && m->instances[1].asked == 18);
     instance_mood(&m->instances[0], "ok");
@@ -193,13 +181,13 @@ an_ejected_locality_is_used_again(struct mesh *m)
 static void
 localities_by_weights_and_labels(struct mesh *m)
 {
-    use_policy(m, "loadBalancer: { localityLbSetting: "
-                  "{ distribute: [{ from: eu/a/*, to: { eu/b/*: 80, us/*: 20 } }] } }");
+    whole_use_policy(m, "loadBalancer: { localityLbSetting: "
+                        "{ distribute: [{ from: eu/a/*, to: { eu/b/*: 80, us/*: 20 } }] } }");
     send_many(m, 400);
     expect(m, m->instances[2].asked + m->instances[4].asked == 400);
     expect(m, m->instances[4].asked > 40 && m->instances[4].asked < 120);
-    use_policy(m, "loadBalancer: { localityLbSetting: "
-                  "{ failoverPriority: [topology.kubernetes.io/zone, version=v2] } }");
+    whole_use_policy(m, "loadBalancer: { localityLbSetting: "
+                        "{ failoverPriority: [topology.kubernetes.io/zone, version=v2] } }");
     send_many(m, 40);
     expect(m, m->instances[3].asked + m->instances[4].asked == 40);
 }

@@ -9,24 +9,6 @@
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/trouble.h"
 
-/* Send a GET to the node every 10 ms. Returns how many failed. */
-static uint32_t
-ask_for(struct mesh *m, struct node *n, uint64_t ns)
-{
-    uint64_t until_ns = machines.now_ns + ns;
-    uint64_t first = m->call_count;
-    uint32_t failed = 0;
-
-    while (machines.now_ns < until_ns) {
-        (void)ask_start(m, &(struct ask){ .node = n });
-        mesh_run(m, 10 * MS);
-    }
-    mesh_until(m, m->calls_open == 0);
-    while (first < m->call_count)
-        failed += call_find(m, ++first)->status != 200;
-    return failed;
-}
-
 /* Instances that are ejected or unreachable for this node. */
 static uint32_t
 count_avoided(const struct mesh *m, const struct node *n)

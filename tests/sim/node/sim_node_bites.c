@@ -25,6 +25,7 @@ enum mutation {
     HEARS_NOTHING,   /* ignores the endpoints of other nodes */
     SAVES_NOTHING,   /* but reports success */
     BLAMES_ALL,      /* an unreachable node counts as a failure of each endpoint */
+    NEVER_PINGS,     /* leaves it to TCP to detect that packets vanish */
     SETTLES_EARLY,   /* ignores open requests */
     KEEPS_WAKE,      /* leaves a handle open after a failed start */
     FORGETS_RACES,   /* drops a conflict with each edit */
@@ -44,6 +45,7 @@ WRAP(gs_err, model_on_endpoints, struct model *m, const struct model_record *r, 
 WRAP(gs_err, state_save, const char *dir, const char *name, struct gs_slice bytes,
      struct gs_why *why);
 WRAP(bool, reach_set_unreachable, struct reach *r, const struct gs_id *node);
+WRAP(void, mesh_out_watch, struct mesh_out *o, struct endpoint_state *at);
 WRAP(size_t, snapshot_drain_active, const struct snapshot_hub *h, const struct gs_id *self,
      const struct gs_id *owner);
 WRAP(void, identity_close, struct identity *i);
@@ -76,6 +78,13 @@ bool
 __wrap_reach_set_unreachable(struct reach *r, const struct gs_id *node)
 {
     return mutation != BLAMES_ALL && __real_reach_set_unreachable(r, node);
+}
+
+void
+__wrap_mesh_out_watch(struct mesh_out *o, struct endpoint_state *at)
+{
+    if (mutation != NEVER_PINGS)
+        __real_mesh_out_watch(o, at);
 }
 
 size_t
@@ -171,6 +180,7 @@ CASE(apart, "an_apply_is_for_all", HEARS_NOTHING, PATH_DIVERGED)
 CASE(lost, "chaos", SAVES_NOTHING, PATH_LOST)
 CASE(restarted, "a_restarted_node_is_used_at_once", BLAMES_ALL, PATH_EXPECTED)
 CASE(cut_off, "a_node_is_cut_off", BLAMES_ALL, PATH_EXPECTED)
+CASE(cable, "a_node_is_cut_off", NEVER_PINGS, PATH_EXPECTED)
 CASE(settled, "a_reload_is_settled_when_all_is_answered", SETTLES_EARLY, PATH_EXPECTED)
 CASE(races, "no_lost_race_vanishes", FORGETS_RACES, PATH_EXPECTED)
 CASE(unchecked, "a_service_that_is_not_ready_is_known", HIDES_UNCHECKED, PATH_EXPECTED)
@@ -201,6 +211,7 @@ main(void)
         cmocka_unit_test(killed),    cmocka_unit_test(apart),   cmocka_unit_test(lost),
         cmocka_unit_test(restarted), cmocka_unit_test(cut_off), cmocka_unit_test(settled),
         cmocka_unit_test(races),     cmocka_unit_test(refused), cmocka_unit_test(unchecked),
+        cmocka_unit_test(cable),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

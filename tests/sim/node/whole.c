@@ -258,6 +258,19 @@ whole_split(uint32_t v1, uint32_t v2)
     return text;
 }
 
+void
+whole_use_policy(struct mesh *m, const char *policy)
+{
+    char yaml[1024];
+
+    (void)snprintf(yaml, sizeof(yaml),
+                   "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
+                   "metadata: { name: tools }\nspec: { host: tools, trafficPolicy: { %s } }\n",
+                   policy);
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], yaml) == 200);
+}
+
 static void
 on_restart(void *arg)
 {

@@ -18,6 +18,9 @@ bool has_converged(const struct mesh *m, struct gs_why *why);
 /* The manifest that splits all requests between the versions. */
 const char *whole_split(uint32_t v1, uint32_t v2);
 
+/* Apply a DestinationRule with this content of trafficPolicy, once the nodes have converged. */
+void whole_use_policy(struct mesh *m, const char *policy);
+
 /* Stop the node with SIGTERM, and start it again. */
 void whole_restart(struct node *n);
 void whole_leave(struct node *n); /* the same with `gossamer leave` */
@@ -26,7 +29,7 @@ void whole_signal(struct node *n, int signum);
 struct process *whole_take_over(struct node *n);
 
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
-    fault_scenarios[], trust_scenarios[], authorization_scenarios[], regression_scenarios[],
-    evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[], takeover_scenarios[],
-    whole_chaos_scenarios[];
+    fault_scenarios[], partition_scenarios[], trust_scenarios[], authorization_scenarios[],
+    regression_scenarios[], evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[],
+    takeover_scenarios[], whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

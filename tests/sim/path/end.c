@@ -295,7 +295,7 @@ on_packet(void *subject, uint64_t unused)
     struct connection *c = connection_of(from);
 
     (void)unused;
-    if (is_cut(from->machine, p->to->machine) || from->held)
+    if (is_cut(from->machine, p->to->machine) || from->stranded || from->held)
         hold(from, p); /* keep the order */
     else
         deliver(p);
@@ -312,9 +312,31 @@ on_silence(void *subject, uint64_t unused)
 
     (void)unused;
     connection_of(e)->flying--;
-    if (!e->closed && is_cut(e->machine, e->peer->machine))
+    if (!e->closed && (e->stranded || is_cut(e->machine, e->peer->machine)))
         on_reset(e);
     maybe_free(connection_of(e));
+}
+
+static void
+time_out_later(struct tcp_end *e)
+{
+    if (!e->watched || e->closed)
+        return;
+    connection_of(e)->flying++;
+    machines_at(machines.now_ns + STREAM_DEAD_MS * UINT64_C(1000000), on_silence, e, 0);
+}
+
+void
+ends_strand(const struct machine *m)
+{
+    GS_LIST_EACH(n, &machines.connections) {
+        struct connection *c = GS_LIST_ENTRY(n, struct connection, link);
+
+        for (int i = 0; i < 2 && c->ends[0].machine == m && c->ends[1].machine != m; i++) {
+            c->ends[i].stranded = true;
+            time_out_later(&c->ends[i]);
+        }
+    }
 }
 
 void
@@ -326,10 +348,8 @@ ends_on_cut(struct machine *from, struct machine *to)
         for (int i = 0; i < 2; i++) {
             struct tcp_end *e = &c->ends[i];
 
-            if (e->machine != from || e->peer->machine != to || !e->watched || e->closed)
-                continue;
-            c->flying++;
-            machines_at(machines.now_ns + STREAM_DEAD_MS * UINT64_C(1000000), on_silence, e, 0);
+            if (e->machine == from && e->peer->machine == to)
+                time_out_later(e);
         }
     }
 }

@@ -30,6 +30,7 @@ struct tcp_end {
     struct packet *held, *held_last; /* packets that it sent, held back by a cut */
     uint32_t syn;                    /* number of SYNs sent */
     bool wants_window;               /* a write was limited by the window */
+    bool stranded;                   /* its packets vanish, although the machines are not cut */
     bool watched;                    /* keep-alive: detects a dead peer */
     bool fin_came, reset_came, fin_sent;
     bool closed; /* by the process; packets are answered with RST */
@@ -49,6 +50,9 @@ bool end_close(struct tcp_end *e, bool reset);
 struct tcp_end *end_at(struct gs_list *connection, int side); /* of machines.connections */
 void end_watch(struct tcp_end *e);
 
+/* From now on, the packets of all open connections from this machine to others vanish, as when a
+ * firewall has lost its state. New connections work. */
+void ends_strand(const struct machine *m);
 void ends_on_cut(struct machine *from, struct machine *to);
 void ends_on_joined(struct machine *from, struct machine *to);
 size_t ends_open(void); /* number of ends that processes have open */

@@ -2,26 +2,6 @@
 #include "proxy/mesh.h"
 #include "tests/sim/path/scenarios.h"
 
-/* Send a request to node 0 every 10 ms until that time, and count the failed ones. */
-static uint32_t
-ask_for(struct mesh *m, uint64_t ns)
-{
-    uint64_t until_ns = machines.now_ns + ns;
-    uint32_t failed = 0;
-    struct call *last = NULL;
-
-    while (machines.now_ns < until_ns) {
-        struct call *c = ask_start(m, &(struct ask){ .method = "GET" });
-
-        last = last ? last : c;
-        mesh_run(m, 10 * MS);
-    }
-    mesh_until(m, m->calls_open == 0);
-    for (struct gs_list *n = &last->link; n != &m->calls; n = n->next)
-        failed += GS_LIST_ENTRY(n, struct call, link)->status != 200;
-    return failed;
-}
-
 static void
 cut_off(struct mesh *m, uint32_t node, bool cut)
 {
@@ -55,9 +35,9 @@ it_is_cut_off(struct mesh *m)
     static const uint64_t seconds[] = { 6, 6, 60 };
 
     for (size_t i = 0; i < GS_COUNT(seconds); i++) {
-        expect(m, ask_for(m, SECOND) == 0);
+        expect(m, ask_for(m, &m->nodes[0], SECOND) == 0);
         cut_off(m, 0, true);
-        expect(m, ask_for(m, seconds[i] * SECOND) == 0);
+        expect(m, ask_for(m, &m->nodes[0], seconds[i] * SECOND) == 0);
         cut_off(m, 0, false);
         mesh_run(m, SECOND);
         expect(m, count_out(m) == 0);
@@ -68,10 +48,10 @@ it_is_cut_off(struct mesh *m)
 static void
 all_others_are_killed(struct mesh *m)
 {
-    expect(m, ask_for(m, SECOND) == 0);
+    expect(m, ask_for(m, &m->nodes[0], SECOND) == 0);
     for (uint32_t i = 1; i < m->node_count; i++)
         node_kill(&m->nodes[i]);
-    expect(m, ask_for(m, 60 * SECOND) == 0);
+    expect(m, ask_for(m, &m->nodes[0], 60 * SECOND) == 0);
     for (uint32_t i = 1; i < m->node_count; i++)
         node_start(&m->nodes[i]);
     mesh_run(m, SECOND);
@@ -103,7 +83,7 @@ it_is_killed_and_back(struct mesh *m)
     mesh_run(m, SECOND);
     expect(m, count_out(m) == 0);
     a->asked = 0;
-    expect(m, ask_for(m, 20 * SECOND) == 0);
+    expect(m, ask_for(m, &m->nodes[0], 20 * SECOND) == 0);
     expect(m, a->asked > 400); /* of 2000; its share is half of them */
 }
 

@@ -89,6 +89,26 @@ count_of(struct mesh *m, uint32_t requests, unsigned status)
     return count;
 }
 
+uint32_t
+ask_for(struct mesh *m, struct node *n, uint64_t ns)
+{
+    uint64_t until_ns = machines.now_ns + ns;
+    struct gs_list *before = m->calls.prev;
+    uint32_t bad = 0;
+
+    while (machines.now_ns < until_ns) {
+        (void)ask_start(m, &(struct ask){ .node = n });
+        mesh_run(m, 10 * MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+    for (struct gs_list *l = before->next; l != &m->calls; l = l->next) {
+        const struct call *c = GS_LIST_ENTRY(l, struct call, link);
+
+        bad += c->status != 200 || c->over_ns - c->asked_ns > STALL_MAX_NS;
+    }
+    return bad;
+}
+
 /* ---- rows ---- */
 
 static uint64_t

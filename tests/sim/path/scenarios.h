@@ -69,5 +69,10 @@ struct path_result path_run(const struct path_run *r, FILE *trace);
 /* Send so many requests, and count those with that status. */
 uint32_t count_of(struct mesh *m, uint32_t requests, unsigned status);
 
+/* Send a GET to the node every 10 ms for so long, and wait for the responses. Returns how many
+ * failed or took longer than STALL_MAX_NS, which is enough to detect a lost node and to retry. */
+uint32_t ask_for(struct mesh *m, struct node *n, uint64_t ns);
+#define STALL_MAX_NS (2500 * MS)
+
 /* No instance is ejected. */
 #define NO_EJECTION .outliers = { .interval_ms = 10000, .base_ms = 30000, .max_percent = 30 }
