@@ -9,8 +9,8 @@ its --junitxml) as its test cases; anything else is one case. Prints the output 
 reasons of what was skipped, and as the last line `N passed, N failed, N skipped`. Exits 1 if
 anything failed, 0 otherwise.
 
-With GOSSAMER_REPEAT=1 a failed case of pytest is run once more, alone. If it passes then, it counts as
-passed and a line `flaky: NAME` is printed. After more than REPEAT_MAX failures none is repeated: a
+With GOSSAMER_REPEAT=1 a failed case of pytest is run once more, alone. If it passes then, a line
+`flaky: NAME` is printed. It still counts as failed, because a race is a bug. After more than REPEAT_MAX failures none is repeated: a
 run like that is broken, not flaky.
 """
 
@@ -94,11 +94,7 @@ def cases(test, flaky):
         if counts:
             *counts, names = counts
             if flaky is not None and result == 'FAIL' and 0 < len(names) <= REPEAT_MAX:
-                again = ['%s.%s' % case for case in names if passes_alone(test, *case)]
-                flaky += again
-                counts[0] += len(again)
-                counts[1] -= len(again)
-                result = result if counts[1] else 'OK'
+                flaky += ['%s.%s' % case for case in names if passes_alone(test, *case)]
     elif CMOCKA.search(output):
         counts = cmocka_cases(output)
     passed, failed, skipped, reasons = counts or (0, 0, 0, [])
@@ -132,14 +128,14 @@ def summarise(build, status=0, write=print, repeat=False):
         *counts, reasons = cases(test, flaky)
         totals = [a + b for a, b in zip(totals, counts)]
         skips += ['%s: %s' % (test['name'], reason) for reason in reasons]
-        if counts[1] or (flaky and test['result'] == 'FAIL'):
+        if counts[1]:
             write('==== %s: %s' % (test['name'], test['result']))
             write(tail(output_of(test)))
     for skip in skips:
         write('skipped: ' + skip)
     for name in flaky or []:
         write('flaky: ' + name)
-    if not totals[1] and (status or not tests) and not flaky:
+    if not totals[1] and (status or not tests):
         write('no test ran' if not tests else 'meson test exited with %d' % status)
         totals[1] = 1
     write('%d passed, %d failed, %d skipped' % tuple(totals))
@@ -233,9 +229,9 @@ def self_test():
     again = [sys.executable, '-c', 'import sys; sys.exit("test_a.py::worse" in sys.argv)', 'test_a.py']
     failed = ('net', {'result': 'FAIL', 'report': REPORT, 'stdout': 'why', 'command': again})
     lines = ['flaky: test_a.bad', 'why', 'skipped: net: test_a.not: no nft']
-    expect([failed], '2 passed, 1 failed, 1 skipped', 1, 1, lines, repeat=True)
+    expect([failed], '1 passed, 2 failed, 1 skipped', 1, 1, lines, repeat=True)
     failed[1]['report'] = REPORT.replace('<error message="x">y</error>', '')
-    expect([failed], '3 passed, 0 failed, 1 skipped', 0, 1, lines, repeat=True)
+    expect([failed], '2 passed, 1 failed, 1 skipped', 1, 1, lines, repeat=True)
     expect([failed], '2 passed, 1 failed, 1 skipped', 1, 1)
     failed[1]['report'] = REPORT.replace('</testsuite>', REPEAT_MAX * (
         '<testcase classname="test_a" name="bad"><failure/></testcase>') + '</testsuite>')
