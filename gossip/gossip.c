@@ -385,6 +385,8 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
     if (p->has_roots) {
         sync_roots(g, now_ms, from, p->roots);
         readiness_heard(g, now_ms, p->flags, p->roots);
+        if (!g->readiness.ready && (p->flags & WIRE_READY))
+            sync_contact(g, now_ms, from);
     }
 }
 

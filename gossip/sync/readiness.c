@@ -1,10 +1,11 @@
 /* readiness.c - decides when this node is ready.
  *
- *     NOT READY ──same policy digest as a ready peer, or exchanged digests with one──▶ READY
+ *     NOT READY ──same records as a ready peer, or exchanged digests with one──▶ READY
  *        ├─ no ready peer after READY_WAIT_MS: see may_start_alone() ──▶
  *        └─ no seeds and no known members, or see may_create(): it creates a mesh ──▶
  *
- * A node that was ready too early would use policy that was replaced while it was down. */
+ * A node that was ready too early would use policy that was replaced while it was down, and respond
+ * with 404 for services that exist. */
 #include "gossip/sync/readiness.h"
 
 #include "gossip/core.h"
@@ -83,7 +84,8 @@ readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_
         return;
     }
     s->ready_peer_seen = true;
-    if (roots[GOSSIP_OPERATOR] == g->records.store.roots[GOSSIP_OPERATOR])
+    s->policy_matches = roots[GOSSIP_OPERATOR] == g->records.store.roots[GOSSIP_OPERATOR];
+    if (s->policy_matches && roots[GOSSIP_OWNER] == g->records.store.roots[GOSSIP_OWNER])
         become_ready(g);
 }
 
@@ -104,6 +106,14 @@ may_start_alone(const struct gossip *g)
 
     return s->had_policy || (!s->policy_seen && s->had_members) ||
            ((has_policy(g) || !s->policy_seen) && s->timeouts >= TIMEOUTS_MAX);
+}
+
+/* If only datagrams pass, no exchange ever finishes. A former member then uses the services on its
+ * disk, as it would without any peer. */
+static bool
+may_skip_exchange(const struct readiness *s)
+{
+    return s->policy_matches && s->had_members && s->timeouts >= TIMEOUTS_MAX;
 }
 
 /* Should this new node create the mesh? If it is its only seed, it may be the rebuilt first node
@@ -139,7 +149,7 @@ readiness_tick(struct gossip *g, uint64_t now_ms)
     if (s->ready || now_ms < s->wait_until_ms)
         return;
     s->timeouts += s->peer_seen;
-    if (!s->ready_peer_seen && may_start_alone(g))
+    if (s->ready_peer_seen ? may_skip_exchange(s) : may_start_alone(g))
         gossip_open(g, now_ms);
     else
         s->wait_until_ms = now_ms + READY_WAIT_MS;

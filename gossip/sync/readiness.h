@@ -1,5 +1,4 @@
-/* readiness.h - decides when this node has the
- * mesh's policy (design.md 5). */
+/* readiness.h - decides when this node has the policy and the services of the mesh. */
 #pragma once
 
 #include <gossamer/gossip.h>
@@ -11,7 +10,8 @@ struct readiness {
     bool had_policy;        /* policy was restored from disk */
     bool had_members;       /* members or a mesh id were restored from disk */
     unsigned timeouts;      /* how often READY_WAIT_MS passed without success */
-    bool ready_peer_seen;   /* a ready peer responded; wait for its policy */
+    bool ready_peer_seen;   /* a ready peer responded; wait for its records */
+    bool policy_matches;    /* the last ready peer that responded has the same policy */
     bool policy_seen;       /* a peer has policy */
     bool peer_seen;         /* a peer responded */
     uint64_t wait_until_ms; /* when to stop waiting for a ready peer */

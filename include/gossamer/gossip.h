@@ -160,8 +160,8 @@ void gossip_resume(struct gossip *g, uint64_t now_ms, uint64_t session);
  * before gossip_join(). Ignores the address, name and metadata. */
 void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node *n);
 
-/* Does this node have the mesh's current policy (design.md 5)? It becomes ready when
- *     - its policy digest equals that of a ready peer
+/* Does this node have the current policy and services of the mesh? It becomes ready when
+ *     - it has all records of a ready peer
  *     - no ready peer responds for READY_WAIT_MS, and it has policy from disk or no peer has any
  *     - it has no seeds and remembers no members: it creates a mesh
  *     - it reaches only new nodes and has the lowest id, or is its only seed: it creates a mesh */

@@ -63,6 +63,9 @@ gs_err model_set_health(struct model *m, struct gs_slice ns, struct gs_slice nam
 
 /* Publishing is off at first. While it is off, model_next_own() returns nothing. */
 void model_set_published(struct model *m, bool published);
+/* Publish the services before that, with all instances pending. Other nodes then respond with 503
+ * instead of 404. Only for a new node: it would replace the records of a former run. */
+void model_announce_services(struct model *m);
 /* Publishes all services as draining, also those that a former run of this node left behind, and
  * even if publishing was off. Does not change how this node itself uses them. */
 void model_set_draining(struct model *m);

@@ -204,6 +204,8 @@ restore(struct running *r)
 
     if (e != GS_E_OK && e != GS_E_NOT_FOUND)
         LOG_WARN("state.set_aside", "file=mesh.state why=\"%s\"", why.text);
+    if (e == GS_E_NOT_FOUND)
+        model_announce_services(r->node.model);
     for (size_t i = 0; e == GS_E_OK && i < r->state.count; i++)
         left_out += !restore_frame(r, &r->state.frames[i], &unknown);
     r->state.count = unknown;
@@ -619,6 +621,8 @@ running_go(struct running *r, const struct handed_state *handed, struct gs_why *
     if (o->faults)
         allow_faults(r);
     start_gossip(r, o->one_thread);
+    if (!handed) /* the first peer must get this node's services in its first exchange */
+        (void)node_records_flush(r->node.records);
     identity_start(r->node.identity);
     /* Save the new boot number. Gossip need not wait for that. If the number is lost, the next one
      * is still higher: it comes from the clock, and peers report this one if the clock was set

@@ -10,8 +10,8 @@
 
 #define TICK_MS 1000
 #define PINGS_PER_TIMEOUT 4
-/* The first machine of a mesh waits for the second one. `systemctl start` should not. */
-#define START_MS 5000
+#define START_ALONE_MS 5000 /* see has_started() */
+#define START_MAX_MS 60000  /* below the TimeoutStartSec= of systemd */
 
 static void
 describe_mesh(const struct node *n, struct gs_buf *out)
@@ -46,6 +46,29 @@ describe(const struct node *n, struct gs_buf *out)
         gs_buf_put(out, *c >= ' ' && *c <= '~' ? c : "?", 1);
 }
 
+static bool
+has_live_peer(const struct node *n)
+{
+    const struct roster_node *peer;
+
+    for (size_t at = 0; roster_next(n->peers.members, &at, &peer);) {
+        if (peer->state == GOSSIP_ALIVE)
+            return true;
+    }
+    return false;
+}
+
+/* READY=1 waits until calls work. The exception is a node that waits for an operator, such as the
+ * first machine of a mesh. It must not block the boot, and systemd must not kill it. */
+static bool
+has_started(const struct node *n)
+{
+    bool progresses = has_live_peer(n) || !identity_is_ready(n->identity);
+
+    return gs_fsm_is(&n->phase, NODE_READY) ||
+           n->loop->now_ms >= n->started_ms + (progresses ? START_MAX_MS : START_ALONE_MS);
+}
+
 void
 supervisor_update(struct supervisor *s)
 {
@@ -55,8 +78,7 @@ supervisor_update(struct supervisor *s)
 
     if (s->state == SUPERVISOR_OFF)
         return;
-    started = s->state == SUPERVISOR_STARTING &&
-              (gs_fsm_is(&n->phase, NODE_READY) || n->loop->now_ms >= n->started_ms + START_MS);
+    started = s->state == SUPERVISOR_STARTING && has_started(n);
     if (started)
         s->state = SUPERVISOR_RUNNING;
     gs_buf_init(&text, sizeof(s->status) - 1);

@@ -286,6 +286,55 @@ test_node_becomes_ready_while_policy_changes(void **state)
     cores_free(c);
 }
 
+/* Given  a mesh without policy, in which a node has many services
+ * When   a node joins, with an empty disk or with one that lacks these services
+ * Then   it has all of them when it becomes ready */
+static void
+test_node_is_ready_with_all_services(void **state)
+{
+    (void)state;
+    for (int has_disk = 0; has_disk < 2; has_disk++) {
+        struct cores *c = cores_settled(3);
+        struct gossip_record r;
+        char key[16];
+
+        core_kill(c, 2, false);
+        for (int i = 0; i < 200; i++) {
+            (void)snprintf(key, sizeof(key), "s%d", i);
+            (void)core_put_own(c, 1, key, "endpoints");
+        }
+        cores_run(c, 10000);
+        core_new(c, 2, 101);
+        if (has_disk)
+            core_restore(c, 2);
+        core_join(c, 2, 0);
+        assert_until(c, is_open, 2, 100);
+        assert_true(gossip_find(c->at[2].g, GOSSIP_OWNER, &c->at[1].id, gs_slice_str(key), &r));
+        cores_free(c);
+    }
+}
+
+/* Given  a member with the current policy on its disk, and a firewall that drops TCP
+ * When   it restarts
+ * Then   it waits for an exchange, but not for ever */
+static void
+test_restart_without_streams(void **state)
+{
+    struct cores *c = cores_settled(2);
+
+    (void)state;
+    core_kill(c, 1, false);
+    (void)core_put_own(c, 0, "missed", "endpoints");
+    cores_run(c, 2000);
+    cut(c, 0, 1, CUT_TCP);
+    cut(c, 1, 0, CUT_TCP);
+    core_new(c, 1, 101);
+    core_restore(c, 1);
+    core_join(c, 1, 0);
+    assert_until(c, is_open, 1, 5 * READY_WAIT_MS);
+    cores_free(c);
+}
+
 int
 main(void)
 {
@@ -295,6 +344,8 @@ main(void)
         cmocka_unit_test(test_joining_node_without_response_is_not_ready),
         cmocka_unit_test(test_joining_node_with_silent_seed),
         cmocka_unit_test(test_restart_alone),
+        cmocka_unit_test(test_node_is_ready_with_all_services),
+        cmocka_unit_test(test_restart_without_streams),
         cmocka_unit_test(test_restart_of_all),
         cmocka_unit_test(test_restart_of_all_with_policy_on_one_disk),
         cmocka_unit_test(test_restart_without_policy),

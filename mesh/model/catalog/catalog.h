@@ -96,8 +96,9 @@ struct local_record { /* a record of this node, as model_next_own() returned it 
 struct local {                  /* what this node publishes */
     struct local_record *items; /* sorted by key */
     size_t count, cap;
-    size_t next; /* where model_next_own() continues */
-    bool stale;  /* a record may have changed */
+    size_t next;    /* where model_next_own() continues */
+    bool stale;     /* a record may have changed */
+    bool announced; /* services are published before that, with all instances pending */
     bool published, draining;
     struct gs_buf key, value; /* returned by model_next_own() */
 };

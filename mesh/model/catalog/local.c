@@ -36,6 +36,13 @@ model_set_published(struct model *m, bool published)
 }
 
 void
+model_announce_services(struct model *m)
+{
+    m->catalog.local.announced = true;
+    mark_stale(&m->catalog.local);
+}
+
+void
 model_set_draining(struct model *m)
 {
     struct local *w = &m->catalog.local;
@@ -286,7 +293,7 @@ static enum endpoint_tier
 published_tier(const struct local *w, const struct local_record *r,
                const struct catalog_instance *i)
 {
-    if (!i->passed && !(w->draining && r->former && !i->checked))
+    if (!w->published || (!i->passed && !(w->draining && r->former && !i->checked)))
         return TIER_PENDING;
     return w->draining || i->leaving ? TIER_DRAINING : i->reported;
 }
@@ -362,7 +369,7 @@ model_next_own(struct model *m, struct model_own *out)
 {
     struct local *w = &m->catalog.local;
 
-    if (!w->published || !w->stale)
+    if (!(w->published || w->announced) || !w->stale)
         return false;
     while (w->next < w->count) {
         struct local_record *r = &w->items[w->next];

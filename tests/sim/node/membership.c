@@ -313,6 +313,32 @@ liars(struct mesh *m)
         expect(m, m->nodes[i].starts == 1 && !process_saw_clone(m->nodes[i].process));
 }
 
+/* Call the service at the first moment at which the node is ready. */
+static unsigned
+first_status(struct mesh *m, struct node *n)
+{
+    mesh_until(m, n->process && process_is_ready(n->process));
+    return ask(m, &(struct ask){ .node = n })->status;
+}
+
+/* One node has the only instance. */
+static void
+ready_means_that_calls_work(struct mesh *m)
+{
+    struct node *caller = &m->nodes[(m->instances[0].machine->index + 1) % m->node_count];
+
+    expect(m, first_status(m, caller) != 404); /* all start at once; 503 until the first check */
+    converge_within(m, 5 * SECOND);
+    mesh_run(m, SECOND);
+    for (int keeps_disk = 1; keeps_disk >= 0; keeps_disk--) {
+        node_kill(caller);
+        if (!keeps_disk)
+            disk_lose(caller->machine);
+        node_start(caller);
+        expect(m, first_status(m, caller) == 200);
+    }
+}
+
 #define SCENARIO(name, run, count, seed_name)                                                      \
     {                                                                                              \
         "node.members." name, run, .where = ONLY_EVERYWHERE, .setup = {                            \
@@ -324,6 +350,8 @@ liars(struct mesh *m)
     }
 
 const struct scenario_of_path membership_scenarios[] = {
+    { "node.members.ready", ready_means_that_calls_work, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .instances = 1 } },
     SCENARIO("any_order", any_order, 3, "0-1-2.test"),
     SCENARIO("any_order_one_seed", any_order, 3, "0.test"),
     SCENARIO("rebuilt", the_first_node_is_rebuilt, 3, "0.test"),
