@@ -240,7 +240,7 @@ gossip_roots(const struct gossip *g, uint64_t roots[WIRE_CLASSES])
 uint32_t
 gossip_flags(const struct gossip *g)
 {
-    return (g->readiness.ready ? WIRE_READY : 0u) |
+    return (g->readiness.ready ? WIRE_READY : 0u) | (g->readiness.lost ? WIRE_LOST : 0u) |
            (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
 }
 

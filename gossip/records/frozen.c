@@ -5,8 +5,9 @@
  *     GOSSIP_FRAME_FLOOR    store.floor_hlc, 8 bytes little endian
  *     GOSSIP_FRAME_MESH     the mesh id, 4 bytes big endian
  *     GOSSIP_FRAME_DEAD     id of a member, and since when it is dead: wall clock, big endian
+ *     GOSSIP_FRAME_LOST     empty: an earlier file was damaged, and no peer has replaced it yet
  *
- * Without the last kind, a node that restarts often would never remove dead members. */
+ * Without GOSSIP_FRAME_DEAD, a node that restarts often would never remove dead members. */
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
@@ -83,6 +84,8 @@ gossip_freeze(const struct gossip *g)
     }
     if (g->mesh.id != 0)
         add_mesh(f, g->mesh.id);
+    if (g->readiness.lost)
+        *GS_VEC_PUSH(&f->others) = (struct small_frame){ .kind = GOSSIP_FRAME_LOST };
     if (s->floor_hlc > 0)
         add_floor(f, s->floor_hlc);
     for (size_t i = 0; s->wall_ahead_ms > 0 && i < g->members.count; i++) {
@@ -195,6 +198,9 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
         return restore_floor(&g->records.store, bytes, why);
     case GOSSIP_FRAME_DEAD:
         return restore_dead(&g->members, now_ms, wall_ms, bytes, why);
+    case GOSSIP_FRAME_LOST:
+        gossip_set_policy_lost(g);
+        return GS_E_OK;
     case GOSSIP_FRAME_MESH:
         if (bytes.len != MESH_BYTES)
             return gs_refuse(why, GS_E_MALFORMED, "a mesh id must have %d bytes", MESH_BYTES);

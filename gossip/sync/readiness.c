@@ -23,6 +23,7 @@ static void
 become_ready(struct gossip *g)
 {
     g->readiness.ready = true;
+    g->readiness.lost = false;
     g->records.filling = false;
     g->readiness.create_ms = UINT64_MAX;
     g->readiness.wait_until_ms = UINT64_MAX;
@@ -51,6 +52,19 @@ gossip_open(struct gossip *g, uint64_t now_ms)
 }
 
 void
+gossip_set_policy_lost(struct gossip *g)
+{
+    GS_ASSERT(!g->readiness.started);
+    g->readiness.lost = true;
+}
+
+bool
+gossip_is_policy_lost(const struct gossip *g)
+{
+    return g->readiness.lost;
+}
+
+void
 readiness_join(struct gossip *g, uint64_t now_ms)
 {
     struct readiness *s = &g->readiness;
@@ -63,7 +77,9 @@ readiness_join(struct gossip *g, uint64_t now_ms)
     has_state = s->had_policy || s->had_members;
     s->wait_until_ms = now_ms + READY_WAIT_MS;
     s->create_ms = now_ms + CREATE_WAIT_MS;
-    g->records.filling = !s->had_policy;
+    g->records.filling = !s->had_policy || s->lost;
+    if (s->lost)
+        return;
     if (g->members.count == 0 && (has_state ? gossip_other_seeds(g) : g->seeds.count) == 0)
         gossip_open(g, now_ms);
 }
@@ -77,6 +93,7 @@ readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_
 
     s->peer_seen = true;
     s->policy_seen = s->policy_seen || (flags & WIRE_POLICY);
+    s->lost_seen = s->lost_seen || (flags & WIRE_LOST);
     if (s->ready || !s->started)
         return;
     if (!(flags & WIRE_READY)) {
@@ -104,8 +121,10 @@ may_start_alone(const struct gossip *g)
 {
     const struct readiness *s = &g->readiness;
 
+    if (s->lost)
+        return false;
     return s->had_policy || (!s->policy_seen && s->had_members) ||
-           ((has_policy(g) || !s->policy_seen) && s->timeouts >= TIMEOUTS_MAX);
+           (!s->lost_seen && (has_policy(g) || !s->policy_seen) && s->timeouts >= TIMEOUTS_MAX);
 }
 
 /* If only datagrams pass, no exchange ever finishes. A former member then uses the services on its
@@ -126,6 +145,8 @@ may_create(const struct gossip *g, uint64_t now_ms)
     bool waited = s->create_ms == UINT64_MAX;
 
     if (s->had_policy || s->had_members || s->policy_seen || s->ready_peer_seen || g->mesh.id != 0)
+        return false;
+    if (s->lost || s->lost_seen) /* a mesh exists, and an empty policy would open it */
         return false;
     for (size_t i = 0; i < g->members.count; i++) {
         const struct member *lowest = g->members.items[i].cold;
@@ -170,5 +191,6 @@ readiness_check(const struct readiness *s)
 {
     GS_ASSERT(!s->ready || s->wait_until_ms == UINT64_MAX);
     GS_ASSERT(!s->ready || s->started);
+    GS_ASSERT(!s->ready || !s->lost);
     GS_ASSERT(!s->reported || s->ready);
 }

@@ -9,6 +9,8 @@ struct readiness {
     bool reported;          /* the event was delivered */
     bool had_policy;        /* policy was restored from disk */
     bool had_members;       /* members or a mesh id were restored from disk */
+    bool lost;              /* see gossip_set_policy_lost(); false once it is ready */
+    bool lost_seen;         /* a peer has lost its policy */
     unsigned timeouts;      /* how often READY_WAIT_MS passed without success */
     bool ready_peer_seen;   /* a ready peer responded; wait for its records */
     bool policy_matches;    /* the last ready peer that responded has the same policy */

@@ -92,6 +92,7 @@ enum {                  /* wire_packet.flags */
        /* Some announced records do not fit into a datagram: pull them over a stream. */
        WIRE_LARGE = 16,
        WIRE_KNOCK = 32, /* to a seed: any node at this address should respond */
+       WIRE_LOST = 64,  /* the sender has lost its policy, and waits for a ready peer */
 };
 
 /* Lists are binary strings; the functions below decode them. */

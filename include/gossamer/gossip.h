@@ -167,7 +167,11 @@ void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node 
  *     - it reaches only new nodes and has the lowest id, or is its only seed: it creates a mesh */
 bool gossip_is_ready(const struct gossip *g);
 void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
-uint32_t gossip_mesh(const struct gossip *g);        /* the id of the mesh; 0: none yet */
+/* The disk has lost policy, or may have. Only a ready peer or gossip_open() then makes this node
+ * ready, also after further restarts. Call before gossip_join(). */
+void gossip_set_policy_lost(struct gossip *g);
+bool gossip_is_policy_lost(const struct gossip *g);
+uint32_t gossip_mesh(const struct gossip *g); /* the id of the mesh; 0: none yet */
 
 /* ---- packets and streams ----
  *
@@ -388,6 +392,7 @@ enum gossip_frame_kind { /* frame kinds of mesh.state that the store uses */
                          GOSSIP_FRAME_FLOOR = 2,
                          GOSSIP_FRAME_DEAD = 3, /* when a member died or left */
                          GOSSIP_FRAME_MESH = 4, /* the mesh id, 4 bytes big endian */
+                         GOSSIP_FRAME_LOST = 5, /* empty; see gossip_set_policy_lost() */
 };
 
 struct gossip_frame {

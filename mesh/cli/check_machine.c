@@ -20,6 +20,7 @@
 
 #include "mesh/cli/ask.h"
 #include "mesh/config/config.h"
+#include "mesh/host/dir.h"
 #include "mesh/host/keys.h"
 #include "mesh/identity/source.h"
 #include "mesh/host/port_owner.h"
@@ -226,6 +227,8 @@ check_machine(struct check_lines *l, const struct config *c, const struct tree *
             check_lock(l, c->state_dir);
         check_node_key(l, c->state_dir);
     }
+    if (!running && node_dir_check(c->state_dir, &why) != GS_E_OK)
+        check_put(l, GROUP, "state-owner", CHECK_ERROR, "gossamer config show", "%s", why.text);
     (void)snprintf(dir, sizeof(dir), "%s", c->admin.socket);
     slash = strrchr(dir, '/');
     if (slash && slash != dir)

@@ -30,7 +30,8 @@ cmd_forget(int argc, char **argv)
         .name = "forget",
         .operands = "NODE",
         .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
-                "NODE is a name or an id. The node can join again if it still has the key.",
+                "NODE is a name or an id. The node can join again if it still has the key.\n"
+                "It does not get the key of a later gossamer keys rotate.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_min = 1,
@@ -57,7 +58,8 @@ cmd_open(int argc, char **argv)
         .help =
             "Make this node ready although no node of gossip.join responds. A new node creates\n"
             "a mesh without policy. It still joins an existing mesh later, unless you apply\n"
-            "policy first: two meshes that both have policy never merge.",
+            "policy first: two meshes that both have policy never merge.\n\n"
+            "A node whose mesh.state was damaged then serves without the policy that it lost.",
         .method = "POST",
         .path = "/api/v1/open",
         .timeout_ms = ASK_MS,

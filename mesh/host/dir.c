@@ -55,6 +55,17 @@ node_dir_for_socket(const char *path, struct gs_why *why)
 }
 
 gs_err
+node_dir_check(const char *dir, struct gs_why *why)
+{
+    struct gs_why reason;
+
+    if (gs_dir_trusted(dir, &reason) == GS_E_OK)
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_DENIED, "state_dir is not safe: %.200s, or set another state_dir",
+                     reason.text);
+}
+
+gs_err
 node_dir_open(const char *dir, int *fd, struct gs_why *why)
 {
     char path[DIR_PATH_MAX + 8];
@@ -151,6 +162,16 @@ remove_file(const char *dir, const char *name, struct gs_why *why)
 
     gs_file_remove(path_of(dir, name, path));
     return gs_file_exists(path) ? gs_refuse(why, GS_E_IO, "cannot delete %s", path) : GS_E_OK;
+}
+
+/* node.state is written after mesh.state. */
+bool
+node_dir_had_state(const char *dir)
+{
+    char path[FILE_PATH_MAX];
+
+    return gs_file_exists(path_of(dir, "node.state", path)) ||
+           state_was_damaged(dir, "node.state") || state_was_damaged(dir, "mesh.state");
 }
 
 /* node.renewed has the wall clock time of the last call, in decimal. */

@@ -11,6 +11,11 @@
  * returns   GS_E_INVALID, GS_E_IO, or GS_E_IN_USE with the pid of the other process in why */
 gs_err node_dir_open(const char *dir, int *fd, struct gs_why *why)
     __attribute__((warn_unused_result));
+/* GS_E_DENIED: another user controls the directory, and so the policy and the keys of a node that
+ * uses it. A directory that does not exist yet is checked as far as it does. */
+gs_err node_dir_check(const char *dir, struct gs_why *why) GS_MUST_CHECK;
+/* Has a node saved mesh.state here before? */
+bool node_dir_had_state(const char *dir);
 /* The admin socket that the last process has noted in the lock file. False: there is none. */
 bool node_dir_socket(const char *dir, char *out, size_t size);
 /* Create the directory for a socket. /run is empty after a reboot. */

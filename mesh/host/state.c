@@ -349,6 +349,26 @@ state_keep(const char *dir, const char *name, uint64_t wall_ms, struct gs_why *w
     (void)snprintf(why->text, sizeof(why->text), "a copy was kept as %s", strrchr(bad, '/') + 1);
 }
 
+bool
+state_was_damaged(const char *dir, const char *name)
+{
+    return look_for_bad(dir, name, 0).count > 0;
+}
+
+gs_err
+state_read(const char *dir, const char *name, enum state_type type, struct state_file *out,
+           struct gs_why *why)
+{
+    char path[STATE_PATH_MAX];
+    gs_err e = join(path, dir, name, why);
+
+    if (e != GS_E_OK)
+        return e;
+    if (!gs_file_exists(path))
+        return gs_refuse(why, GS_E_NOT_FOUND, "%s does not exist", path);
+    return read_and_parse(path, type, out, why);
+}
+
 gs_err
 state_load(const char *dir, const char *name, enum state_type type, uint64_t wall_ms,
            struct state_file *out, struct gs_why *why)
@@ -359,12 +379,12 @@ state_load(const char *dir, const char *name, enum state_type type, uint64_t wal
 
     if (e != GS_E_OK)
         return e;
-    if (!gs_file_exists(path))
-        return gs_refuse(why, GS_E_NOT_FOUND, "%s does not exist", path);
-    e = read_and_parse(path, type, out, &found);
+    e = state_read(dir, name, type, out, &found);
     if (why)
         *why = found;
-    return e == GS_E_OK ? e : rename_bad(dir, name, path, wall_ms, e, why ? why : &found);
+    if (e == GS_E_OK || e == GS_E_NOT_FOUND)
+        return e;
+    return rename_bad(dir, name, path, wall_ms, e, why ? why : &found);
 }
 
 gs_err

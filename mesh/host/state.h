@@ -52,6 +52,9 @@ gs_err state_parse(struct gs_slice bytes, enum state_type type, struct state_fil
 
 /* ---- the disk ---- */
 
+/* Read DIR/NAME, and leave it in place. Errors as for state_load(). */
+gs_err state_read(const char *dir, const char *name, enum state_type type, struct state_file *out,
+                  struct gs_why *why) GS_MUST_CHECK;
 /* Read DIR/NAME. A file that cannot be used is renamed to NAME.bad.<wall_ms>, which why reports;
  * start without it. The last STATE_BAD_KEPT_MAX of these files are kept. returns  GS_E_OK,
  * GS_E_NOT_FOUND, GS_E_CORRUPT, GS_E_UNSUPPORTED, GS_E_TOO_LARGE, GS_E_IO */
@@ -60,6 +63,7 @@ gs_err state_load(const char *dir, const char *name, enum state_type type, uint6
 /* Keep a copy of a file with unusable content as NAME.bad.<wall_ms>, because the next save replaces
  * it. why has the name, or the error. */
 void state_keep(const char *dir, const char *name, uint64_t wall_ms, struct gs_why *why);
+bool state_was_damaged(const char *dir, const char *name); /* a NAME.bad.* exists */
 /* Write atomically and sync, with mode 0600. GS_E_IO. */
 gs_err state_save(const char *dir, const char *name, struct gs_slice bytes, struct gs_why *why)
     GS_MUST_CHECK;

@@ -32,22 +32,28 @@ use_file(struct identity *i, struct crypto_keyring *file)
                  i->o.config->gossip.key_file);
 }
 
-static void
-restore(struct identity *i)
+/* Without this file the node would return to a key that a banned node has, and accept plaintext
+ * again. So a damaged one stops the node. */
+static gs_err
+restore(struct identity *i, struct gs_why *why)
 {
     const char *dir = i->o.config->state_dir;
     struct state_file f = { 0 };
-    struct gs_why why = { "" };
-    gs_err e = state_load(dir, STATE_FILE, STATE_KEYS, gs_clock_wall_ms(), &f, &why);
+    struct gs_why reason = { "invalid content" };
+    gs_err e = state_read(dir, STATE_FILE, STATE_KEYS, &f, &reason);
 
-    if (e == GS_E_OK &&
-        (e = keychain_restore(&i->keychain, i->o.peers->loop->now_ms, &f)) != GS_E_OK)
-        state_keep(dir, STATE_FILE, gs_clock_wall_ms(), &why);
-    if (e != GS_E_OK && e != GS_E_NOT_FOUND)
-        LOG_WARN("state.set_aside", "file=" STATE_FILE " why=\"%s\"", why.text);
+    if (e == GS_E_OK)
+        e = keychain_restore(&i->keychain, i->o.peers->loop->now_ms, &f);
     for (size_t k = 0; k < f.count; k++)
         explicit_bzero((void *)(uintptr_t)f.frames[k].bytes.ptr, f.frames[k].bytes.len);
     state_file_fini(&f);
+    if (e == GS_E_OK || e == GS_E_NOT_FOUND)
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_INVALID,
+                     "%s/" STATE_FILE
+                     ": %.60s. It has the bans and the current key. Put the output "
+                     "of gossamer keys export on another node into the key file, then delete it",
+                     dir, reason.text);
 }
 
 gs_err
@@ -62,9 +68,11 @@ key_files_load(struct identity *i, struct gs_why *why)
         return e;
     if (created)
         LOG_INFO("mesh.created", "node=%s key=%s/%s", c->node, c->state_dir, KEYS_FILE);
-    restore(i);
-    use_file(i, &file);
-    return GS_E_OK;
+    e = restore(i, why);
+    if (e == GS_E_OK)
+        use_file(i, &file);
+    crypto_keyring_wipe(&file);
+    return e;
 }
 
 struct key_read {

@@ -193,7 +193,8 @@ restore_frame(struct running *r, const struct state_frame *f, size_t *unknown)
     return e == GS_E_OK || e == GS_E_UNSUPPORTED;
 }
 
-/* False: the file is missing, or not all of it can be used. */
+/* False: the file is missing, or not all of it can be used. Lost policy must not open what it had
+ * closed, so the node then waits for a ready peer. */
 static bool
 restore(struct running *r)
 {
@@ -204,8 +205,6 @@ restore(struct running *r)
 
     if (e != GS_E_OK && e != GS_E_NOT_FOUND)
         LOG_WARN("state.set_aside", "file=mesh.state why=\"%s\"", why.text);
-    if (e == GS_E_NOT_FOUND)
-        model_announce_services(r->node.model);
     for (size_t i = 0; e == GS_E_OK && i < r->state.count; i++)
         left_out += !restore_frame(r, &r->state.frames[i], &unknown);
     r->state.count = unknown;
@@ -213,6 +212,10 @@ restore(struct running *r)
         state_keep(dir, "mesh.state", gs_clock_wall_ms(), &why);
         LOG_WARN("state.kept", "file=mesh.state left_out=%zu why=\"%s\"", left_out, why.text);
     }
+    if (e == GS_E_NOT_FOUND && !node_dir_had_state(dir))
+        model_announce_services(r->node.model);
+    else if (e != GS_E_OK || left_out > 0)
+        gossip_set_policy_lost(r->core);
     drain_restored(r);
     return e == GS_E_OK && left_out == 0;
 }
@@ -309,7 +312,8 @@ running_prepare(struct running *r, struct gs_why *why)
                                   on_identity_meta, &r->node };
     gs_err e;
 
-    if ((e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
+    if ((e = node_dir_check(c->state_dir, why)) != GS_E_OK ||
+        (e = crypto_node_key_load(c->state_dir, &r->key, why)) != GS_E_OK ||
         (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
@@ -375,7 +379,13 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     if (handed && handed->has_policy)
         gossip_open(r->core, n->loop->now_ms);
     drain_restored(r); /* a node that creates a mesh is ready now */
-    if (gs_fsm_is(&n->phase, NODE_NOT_READY))
+    n->policy_lost = gossip_is_policy_lost(r->core);
+    if (n->policy_lost)
+        LOG_ERROR("node.not_ready",
+                  "node=%s why=\"mesh.state was damaged or deleted; waiting for the policy of "
+                  "another node\" hint=\"to serve without that policy: gossamer open\"",
+                  c->node);
+    else if (gs_fsm_is(&n->phase, NODE_NOT_READY))
         LOG_INFO("node.not_ready", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
     (void)node_records_flush(n->records);
     if (handed)
@@ -661,7 +671,9 @@ start_alone(struct running *r, struct gs_why *why)
 {
     gs_err e;
 
-    if ((e = node_dir_open(r->config->state_dir, &r->lock_fd, why)) == GS_E_OK &&
+    /* running_prepare() checks again, in case another user was quicker to create it. */
+    if ((e = node_dir_check(r->config->state_dir, why)) == GS_E_OK &&
+        (e = node_dir_open(r->config->state_dir, &r->lock_fd, why)) == GS_E_OK &&
         (e = running_prepare(r, why)) == GS_E_OK &&
         (e = listeners_bind(&r->listeners, r->config, why)) == GS_E_OK &&
         (e = running_go(r, NULL, why)) == GS_E_OK)

@@ -53,6 +53,7 @@ struct node {
     struct collisions collisions;
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */
+    bool policy_lost;                   /* why it is not ready: mesh.state was damaged */
     struct gs_list edits;               /* queue of edit.c; the first one is being applied */
     struct gs_list confirms;            /* api/confirm.c: requests of other nodes that wait */
     void (*on_flushed)(struct node *n); /* called after each flush of the model */

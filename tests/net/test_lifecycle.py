@@ -1,5 +1,6 @@
 """A node from its start to its end: what it refuses to start with, reload, stop, and its state on disk."""
 import json
+import os
 import pathlib
 import re
 import resource
@@ -246,20 +247,72 @@ def test_policy_survives_kill_9(mesh):
         assert {n.ask().body for _ in range(10)} == {body}
 
 
+def expect_closed(n):
+    """Start a lone node. With its policy, it would be ready as soon as it has started."""
+    before = len(n.logged("node.started"))
+    n.spawn()
+    wait_for("the start", lambda: len(n.logged("node.started")) > before)
+    assert not n.is_ready() and "gossamer open" in n.cli("check", code=1)[0]
+
+
+def test_a_node_that_lost_its_policy_stays_closed(mesh):
+    n = mesh.node()
+    n.stop()
+    n.state.joinpath("mesh.state").unlink()
+    expect_closed(n)
+    n.stop()  # which writes a valid file
+    expect_closed(n)
+    n.cli("open")
+    n.stop()
+    n.start()
+
+
+@pytest.mark.parametrize("link", [os.symlink, os.link])
+def test_a_link_in_the_state_directory_is_not_written_to(mesh, link):
+    n, victim = mesh.node(start=False), mesh.folder / "victim"
+    victim.write_text("precious")
+    n.state.mkdir()
+    link(victim, n.state / "lock")
+    n.spawn().wait(1)
+    assert "is a link" in n.tail() and victim.read_text() == "precious"
+
+
+@pytest.mark.parametrize("how", ["writable", "owner", "parent"])
+def test_a_state_directory_that_another_user_controls_is_refused(mesh, how):
+    shared = mesh.folder / "tmp"
+    state = shared / "parent" / "state"
+    state.mkdir(parents=True)
+    shared.chmod(0o1777)
+    if how == "writable":
+        state.chmod(0o777)
+    elif os.geteuid() == 0:
+        os.chown(state if how == "owner" else state.parent, 65534, -1)
+    else:
+        pytest.skip("only root can give a directory away")
+    n = mesh.node(start=False, state_dir=str(state))
+    n.spawn().wait(1)
+    assert "state_dir is not safe" in n.tail() and not (state / "node.key").exists()
+    assert "state_dir is not safe" in cli("check", "--pre", "-c", str(n.file), code=1)[0]
+
+
 @pytest.mark.parametrize("name", ["mesh.state", "node.state"])
 def test_a_damaged_state_file_is_renamed(mesh, name):
     n = mesh.node()
     mesh.apply(n, note("a", "b"))
     n.stop()
     n.state.joinpath(name).write_bytes(b"damaged")
-    n.start()
+    if name == "mesh.state":
+        expect_closed(n)
+        n.cli("open")
+    else:
+        n.start()
     bad, = n.state.glob(f"{name}.bad.*")
     assert bad.read_bytes() == b"damaged" and bad.name in n.tail()
     assert bad.name in cli("check", "-c", str(n.file))[0]
     mesh.apply(n, note("c", "d"))
 
 
-@pytest.mark.parametrize("name", ["node.key", "gossip.key"])
+@pytest.mark.parametrize("name", ["node.key", "gossip.key", "keys.state"])
 def test_a_damaged_key_is_never_replaced(mesh, name):
     n = mesh.node(gossip={"key_file": None})
     n.stop()

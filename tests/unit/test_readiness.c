@@ -335,6 +335,63 @@ test_restart_without_streams(void **state)
     cores_free(c);
 }
 
+/* Given  a node that has lost its policy, and a new node that joins it
+ * When   minutes pass, and the first node restarts
+ * Then   neither becomes ready, until an operator opens one */
+static void
+test_lost_policy_opens_nothing(void **state)
+{
+    (void)state;
+    for (unsigned lost = 0; lost < 2; lost++) { /* with the lower id, and with the higher */
+        struct cores *c = cores_new(2);
+
+        core_new(c, lost, 100);
+        gossip_set_policy_lost(c->at[lost].g);
+        core_join(c, lost, CORES_MAX);
+        cores_run(c, 60000);
+        core_kill(c, lost, false);
+        core_new(c, lost, 101);
+        core_restore(c, lost);
+        core_join(c, lost, CORES_MAX);
+        core_new(c, !lost, 100);
+        core_join(c, !lost, lost);
+        cores_run(c, 120000);
+        assert_false(is_open(c, 0) || is_open(c, 1));
+        gossip_open(c->at[lost].g, c->now_ms);
+        assert_until(c, is_open, !lost, 3000);
+        assert_false(gossip_is_policy_lost(c->at[lost].g));
+        cores_free(c);
+    }
+}
+
+/* Given  a mesh whose nodes have all stopped, and one of which has lost its disk's content
+ * When   both restart
+ * Then   that one becomes ready with the policy of the other, also if the policy is empty */
+static void
+test_a_peer_replaces_lost_policy(void **state)
+{
+    (void)state;
+    for (int has_policy = 0; has_policy < 2; has_policy++) {
+        struct cores *c = cores_settled(2);
+        struct gs_version v;
+
+        if (has_policy)
+            v = core_put(c, 0, "k", GS_SLICE("v"), false);
+        cores_run(c, 1000);
+        core_kill(c, 0, false);
+        core_kill(c, 1, false);
+        core_new(c, 0, 101);
+        gossip_set_policy_lost(c->at[0].g);
+        core_join(c, 0, CORES_MAX);
+        core_new(c, 1, 101);
+        core_restore(c, 1);
+        core_join(c, 1, 0);
+        assert_until(c, is_open, 0, READY_WAIT_MS + 1000);
+        assert_true(!has_policy || core_has(c, 0, "k", &v));
+        cores_free(c);
+    }
+}
+
 int
 main(void)
 {
@@ -344,6 +401,8 @@ main(void)
         cmocka_unit_test(test_joining_node_without_response_is_not_ready),
         cmocka_unit_test(test_joining_node_with_silent_seed),
         cmocka_unit_test(test_restart_alone),
+        cmocka_unit_test(test_lost_policy_opens_nothing),
+        cmocka_unit_test(test_a_peer_replaces_lost_policy),
         cmocka_unit_test(test_node_is_ready_with_all_services),
         cmocka_unit_test(test_restart_without_streams),
         cmocka_unit_test(test_restart_of_all),

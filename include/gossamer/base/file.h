@@ -34,9 +34,12 @@ gs_err gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *
 
 /* Creates the directory and its missing parents. GS_E_IO. */
 gs_err gs_dir_make(const char *path, unsigned mode, struct gs_why *why) GS_MUST_CHECK;
+/* GS_E_DENIED: a user other than this one, root or GS_SERVICE_USER can change what is in the
+ * directory, or put another one in its place. why has the command that changes this. */
+gs_err gs_dir_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
 /* Calls name() for each entry, in no order. */
 void gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *arg);
-/* Locks the file until *fd is closed (gs_fd_close) or the process ends.
+/* Locks the file until *fd is closed (gs_fd_close) or the process ends. Refuses links.
  * returns  GS_E_OK; GS_E_IN_USE: why has the pid of the process that holds the lock; GS_E_IO */
 gs_err gs_file_lock(const char *path, int *fd, struct gs_why *why) GS_MUST_CHECK;
 /* Replaces the content of a locked file with the pid of this process and a note, a line each. */

@@ -42,6 +42,13 @@ put_ready(struct check_lines *l, const struct node *n)
     case NODE_NOT_READY:
         if (!identity_is_ready(n->identity)) /* certificates.c reports it */
             break;
+        if (n->policy_lost) {
+            check_put(l, "node", "ready", CHECK_ERROR,
+                      "start another node, or restore mesh.state; gossamer open serves without "
+                      "the lost policy, also what it denied",
+                      "node %s is not ready: its mesh.state was damaged or deleted", name);
+            break;
+        }
         check_put(
             l, "node", "ready", CHECK_ERROR,
             "make sure that a node of gossip.join is ready, can be reached, and has the same key",

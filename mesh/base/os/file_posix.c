@@ -293,11 +293,16 @@ gs_file_lock_note(int fd, const char *note)
 gs_err
 gs_file_lock(const char *path, int *out, struct gs_why *why)
 {
-    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
     char pid[32] = "";
+    struct stat st;
 
     if (fd < 0)
-        return gs_refuse(why, GS_E_IO, "%s", strerror(errno));
+        return gs_refuse(why, GS_E_IO, "%s", errno == ELOOP ? "it is a link" : strerror(errno));
+    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink != 1) {
+        (void)close(fd);
+        return gs_refuse(why, GS_E_IO, "it is a link, or not a regular file");
+    }
     if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
         (void)!read(fd, pid, sizeof(pid) - 1);
         pid[strcspn(pid, "\n")] = '\0';

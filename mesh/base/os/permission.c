@@ -1,4 +1,4 @@
-/* permission.c - finds the command that gives this user access to a file. */
+/* permission.c - checks who has access to a file, and finds the command that changes it. */
 #include <gossamer/base/file.h>
 
 #include <errno.h>
@@ -16,12 +16,12 @@
 #define ENTRY_BYTES 4096 /* of a user or a group */
 
 static bool
-is_service_user(void)
+is_service_user(uid_t uid)
 {
     struct passwd entry, *user = NULL;
     char texts[ENTRY_BYTES];
 
-    (void)getpwuid_r(geteuid(), &entry, texts, sizeof(texts), &user);
+    (void)getpwuid_r(uid, &entry, texts, sizeof(texts), &user);
     return user && strcmp(user->pw_name, GS_SERVICE_USER) == 0;
 }
 
@@ -63,7 +63,7 @@ gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *hint)
 
     if (faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0 || errno != EACCES)
         return GS_E_OK;
-    if (!is_service_user())
+    if (!is_service_user(geteuid()))
         return gs_refuse(hint, GS_E_DENIED, "run the command with sudo");
     if (is_in_home(path) && use == GS_FILE_CONNECT)
         return gs_refuse(hint, GS_E_DENIED,
@@ -82,4 +82,40 @@ gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *hint)
         at = dirname(at);
     }
     return hint_for(at, &st, mode, hint);
+}
+
+static gs_err
+check_owner(const char *path, const struct stat *st, struct gs_why *why)
+{
+    if (st->st_uid == 0 || st->st_uid == geteuid() || is_service_user(st->st_uid))
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_DENIED,
+                     "%s belongs to user %u; run the node as that user, or chown -R %u it", path,
+                     st->st_uid, geteuid());
+}
+
+/* In a directory such as /tmp, any user may have created the next part of the path. */
+gs_err
+gs_dir_trusted(const char *path, struct gs_why *why)
+{
+    char part[PATH_MAX] = "";
+    size_t len = strnlen(path, sizeof(part) - 1);
+    struct stat st;
+
+    if (stat(path[0] == '/' ? "/" : ".", &st) != 0)
+        return GS_E_OK;
+    for (size_t i = 1; i <= len; i++) {
+        bool in_shared = st.st_mode & S_IWOTH;
+
+        if (i < len && path[i] != '/')
+            continue;
+        memcpy(part, path, i);
+        if (in_shared && lstat(part, &st) == 0 && check_owner(part, &st, why) != GS_E_OK)
+            return GS_E_DENIED;
+        if (stat(part, &st) != 0)
+            return GS_E_OK;
+    }
+    if (st.st_mode & S_IWOTH)
+        return gs_refuse(why, GS_E_DENIED, "every user can write to %s; chmod 700 it", path);
+    return check_owner(path, &st, why);
 }

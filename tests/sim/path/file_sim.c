@@ -190,6 +190,14 @@ gs_file_remove(const char *path)
 }
 
 gs_err
+gs_dir_trusted(const char *path, struct gs_why *why)
+{
+    (void)path;
+    (void)why;
+    return GS_E_OK;
+}
+
+gs_err
 gs_dir_make(const char *path, unsigned mode, struct gs_why *why)
 {
     (void)path;
