@@ -1,7 +1,9 @@
 /* keys.c - the mesh key.
  *
  *     GET  /api/v1/keys/export                            {"key"}
- *     POST /api/v1/keys/rotate[?without=A,B&dry_run=true]  {"keys": [...], "missing", ...}
+ *     POST /api/v1/keys/rotate[?without=A,B&dry_run=true]  {"keys": [...], "plan", "missing", ...}
+ *
+ * With ?plan= from a dry run, the response is 409 if the list of nodes has changed since.
  *
  * The body of a rotation is empty, or the 32 bytes of the new key. The response waits until the key
  * is on this node's disk and all live members have it. */
@@ -55,7 +57,7 @@ find_member(const struct node *n, struct admin_call *c, struct gs_slice word, st
 
         if (!is_named(word, h->name, &h->member.id))
             continue;
-        if (found == 0)
+        if (found == 0) /* so a node that is not banned yet wins over one that is */
             *out = h->member.id;
         found += h->member.listing != TRUST_BANNED;
         banned += h->member.listing == TRUST_BANNED;
@@ -125,11 +127,12 @@ put_members(struct json_out *j, const struct node *n, const struct identity_rota
     put_row(j, n->config->node, &n->id, "alive", "yes");
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct holder *h = &k->holders.items[i];
+        enum trust_listing listing = identity_rotation_listing(n->identity, r, h);
 
-        if (holder_is_unseen(h) && (r->without_count > 0 || h->member.listing != TRUST_LISTED))
+        if (holder_is_unseen(h) && listing != TRUST_LISTED)
             continue; /* it does not get the key */
         put_row(j, h->name, &h->member.id, h->in_gossip ? gossip_state_name(h->state) : "absent",
-                listings[identity_rotation_bans(r, h) ? TRUST_BANNED : h->member.listing]);
+                listings[listing]);
     }
     json_arr_end(j);
 }
@@ -163,6 +166,7 @@ static void
 reply(const struct node *n, struct admin_call *c, const struct identity_rotation *r)
 {
     const struct keychain *k = &n->identity->keychain;
+    struct gs_digest plan = identity_rotation_plan(n->identity, r);
     char hash[GS_DIGEST_TEXT];
     struct gs_buf out;
     struct json_out j;
@@ -171,6 +175,7 @@ reply(const struct node *n, struct admin_call *c, const struct identity_rotation
     json_init(&j, &out);
     json_obj(&j);
     put_members(&j, n, r);
+    json_kstr(&j, "plan", gs_digest_text(&plan, hash));
     put_missing(&j, k);
     json_ku64(&j, "number", keychain_number(k));
     json_kstr(&j, "hash", keychain_text(k, hash));
@@ -224,6 +229,18 @@ rotate(struct node *n, struct admin_call *c, const struct identity_rotation *rot
     identity_rotate(n->identity, rotation);
 }
 
+static bool
+has_plan_changed(const struct node *n, const struct admin_request *r,
+                 const struct identity_rotation *rotation)
+{
+    struct gs_digest plan = identity_rotation_plan(n->identity, rotation);
+    char text[GS_DIGEST_TEXT];
+    struct gs_slice confirmed;
+
+    return admin_query(r, "plan", &confirmed) &&
+           !gs_slice_eq(confirmed, gs_slice_str(gs_digest_text(&plan, text)));
+}
+
 static void
 try_rotation(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
@@ -235,6 +252,9 @@ try_rotation(struct node *n, struct admin_call *c, const struct admin_request *r
         return;
     if (refusal)
         admin_error(c, 503, "GS0503", hint, "%s %s", n->config->node, refusal);
+    else if (has_plan_changed(n, r, &rotation))
+        admin_error(c, 409, "GS0409", "run the command again, and read the new list",
+                    "the list of nodes has changed since it was shown; the key was not rotated");
     else if (identity_may_rotate(n->identity, &rotation, &why) != GS_E_OK)
         admin_error(c, 400, "GS0400", NULL, "%s", why.text);
     else
@@ -244,7 +264,7 @@ try_rotation(struct node *n, struct admin_call *c, const struct admin_request *r
 void
 api_keys_rotate(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    static const char *const known[] = { "without", "dry_run" };
+    static const char *const known[] = { "without", "dry_run", "plan" };
     struct identity_rotation rotation;
     bool dry_run = false;
 

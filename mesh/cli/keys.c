@@ -138,6 +138,7 @@ run_rotation(struct rotation *r)
     if (r->dry_run || a->format == CLI_TABLE || a->format == CLI_WIDE)
         code = show_plan(r, path);
     if (code == CLI_GO_ON && !r->dry_run) {
+        path = ask_param(a, path, "plan", ask_text(a->root, "plan")); /* if it was shown */
         code = ask_node(a, "POST", path, gs_slice(to.keys[0].bytes, r->file ? CRYPTO_KEY_BYTES : 0),
                         ASK_MS);
         if (code == CLI_GO_ON && !ask_print_json(a))
@@ -160,7 +161,8 @@ rotate(int argc, char **argv)
         .name = "keys rotate",
         .operands = "",
         .help = "Replace the mesh key and the CA that is derived from it, without a restart.\n"
-                "Nodes that are away fetch the new key when they return, for up to 90 days.",
+                "Nodes that are away fetch the new key when they return, for up to 90 days.\n"
+                "Nodes that have left, or were removed with gossamer forget, do not get it.",
         .options = table,
         .option_count = GS_COUNT(table),
     };

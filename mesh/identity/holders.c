@@ -149,6 +149,16 @@ read_meta(struct keychain *k, struct holder *h, const struct codec_meta *meta)
     check_proofs(k, h);
 }
 
+/* After a restart the state is unknown, and keys.state has the answer. */
+static void
+note_removal(struct keychain *k, struct holder *h, enum gossip_state state)
+{
+    if (state == GOSSIP_UNKNOWN || h->removed == (state == GOSSIP_LEFT))
+        return;
+    h->removed = state == GOSSIP_LEFT;
+    k->changed |= KEYCHAIN_STATE;
+}
+
 void
 holders_on_node(struct keychain *k, const struct gossip_node *n)
 {
@@ -171,13 +181,14 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
     if (codec_read_meta(n->meta, &arena, &meta) == GS_E_OK)
         read_meta(k, h, &meta);
     gs_arena_fini(&arena);
+    note_removal(k, h, n->state);
     update_listing(k, h);
     if (holder_is_up(h))
         h->absent_hours = 0;
 }
 
 void
-holders_on_forgotten(struct keychain *k, const struct gs_id *id)
+holders_on_forgotten(struct keychain *k, const struct gs_id *id, enum gossip_state last)
 {
     struct holder *h = holders_find(k, id);
 
@@ -187,6 +198,7 @@ holders_on_forgotten(struct keychain *k, const struct gs_id *id)
         remove_holder(k, (size_t)(h - k->holders.items));
         return;
     }
+    note_removal(k, h, last);
     h->in_gossip = false;
     h->member.principal = 0;
     update_listing(k, h);
@@ -203,9 +215,8 @@ holders_on_hour(struct keychain *k)
         if (h->in_gossip)
             continue;
         k->changed |= KEYCHAIN_STATE;
-        if (++h->absent_hours > (h->state == GOSSIP_LEFT && h->member.listing == TRUST_LISTED
-                                     ? 1
-                                     : HOLDER_KEPT_HOURS) ||
+        if (++h->absent_hours >
+                (h->removed && h->member.listing == TRUST_LISTED ? 1 : HOLDER_KEPT_HOURS) ||
             h->member.listing == TRUST_UNLISTED)
             remove_holder(k, i);
     }

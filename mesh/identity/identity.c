@@ -327,7 +327,7 @@ identity_on_event(struct identity *i, const struct gossip_event *e)
     if (e->type == GOSSIP_EVENT_NODE)
         holders_on_node(&i->keychain, &e->node);
     else if (e->type == GOSSIP_EVENT_FORGOTTEN)
-        holders_on_forgotten(&i->keychain, &e->node.id);
+        holders_on_forgotten(&i->keychain, &e->node.id, e->node.state);
     else if (e->type == GOSSIP_EVENT_UNKNOWN_KEY)
         doors_ask(i->doors, &e->node.id);
     else if (e->type == GOSSIP_EVENT_READY)
@@ -338,14 +338,49 @@ identity_on_event(struct identity *i, const struct gossip_event *e)
 
 /* ---- rotating ---- */
 
-bool
-identity_rotation_bans(const struct identity_rotation *r, const struct holder *h)
+static bool
+bans(const struct identity_rotation *r, const struct holder *h)
 {
     for (size_t n = 0; n < r->without_count; n++) {
         if (gs_id_eq(&r->without[n], &h->member.id))
             return true;
     }
     return false;
+}
+
+/* While two bans are merged, a banned node may have reported the others as removed. */
+enum trust_listing
+identity_rotation_listing(const struct identity *i, const struct identity_rotation *r,
+                          const struct holder *h)
+{
+    if (bans(r, h))
+        return TRUST_BANNED;
+    if (h->member.listing == TRUST_LISTED &&
+        ((h->removed && !i->keychain.merging) || (r->without_count > 0 && holder_is_unseen(h))))
+        return TRUST_UNLISTED;
+    return h->member.listing;
+}
+
+struct gs_digest
+identity_rotation_plan(const struct identity *i, const struct identity_rotation *r)
+{
+    struct gs_digest plan;
+    struct gs_buf rows;
+
+    gs_buf_init(&rows, (MEMBERS_MAX + 1) * (GS_ID_BYTES + 1));
+    gs_buf_put(&rows, &i->keychain.self->id, GS_ID_BYTES);
+    for (size_t n = 0; n < i->keychain.holders.count; n++) {
+        const struct holder *h = &i->keychain.holders.items[n];
+        uint8_t listing = (uint8_t)identity_rotation_listing(i, r, h);
+
+        if (listing == TRUST_UNLISTED)
+            continue;
+        gs_buf_put(&rows, &h->member.id, GS_ID_BYTES);
+        gs_buf_put(&rows, &listing, 1);
+    }
+    plan = crypto_digest(gs_buf_slice(&rows));
+    gs_buf_fini(&rows);
+    return plan;
 }
 
 static gs_err
@@ -376,7 +411,7 @@ identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
     for (size_t n = 0; n < k->holders.count; n++) {
         const struct holder *h = &k->holders.items[n];
 
-        if (!holder_is_up(h) || identity_rotation_bans(r, h))
+        if (!holder_is_up(h) || bans(r, h))
             continue;
         if (h->proofs[0] == 0)
             return gs_refuse(
@@ -402,8 +437,11 @@ identity_rotate(struct identity *i, const struct identity_rotation *r)
     uint8_t random[CRYPTO_KEY_BYTES];
 
     GS_ASSERT(i->phase == IDENTITY_RUNNING);
-    for (size_t n = 0; n < r->without_count; n++)
-        holders_find(&i->keychain, &r->without[n])->member.listing = TRUST_BANNED;
+    for (size_t n = 0; n < i->keychain.holders.count; n++) {
+        struct holder *h = &i->keychain.holders.items[n];
+
+        h->member.listing = identity_rotation_listing(i, r, h);
+    }
     gs_random_bytes(random, sizeof(random));
     rotation_write(&i->keychain, loop_of(i)->now_ms, gs_clock_wall_ms(), r->key ? r->key : random);
     explicit_bzero(random, sizeof(random));

@@ -99,7 +99,13 @@ struct identity_rotation {
     size_t without_count;
 };
 
-bool identity_rotation_bans(const struct identity_rotation *r, const struct holder *h);
+/* What the rotation makes of this member. Only TRUST_LISTED gets the new key. */
+enum trust_listing identity_rotation_listing(const struct identity *i,
+                                             const struct identity_rotation *r,
+                                             const struct holder *h);
+/* A hash of who gets the key and who is banned. It differs if either has changed. */
+struct gs_digest identity_rotation_plan(const struct identity *i,
+                                        const struct identity_rotation *r);
 /* GS_E_INVALID: it would cut off other members, or the key cannot be used. why has the reason
  * and a hint. */
 gs_err identity_may_rotate(const struct identity *i, const struct identity_rotation *r,

@@ -5,6 +5,7 @@
  *     the key file ──▶ NEXT ──all have it──▲ */
 #pragma once
 
+#include <gossamer/gossip.h>
 #include <gossamer/trust.h>
 #include <gossamer/base/vec.h>
 
@@ -36,6 +37,7 @@ struct holder { /* another node */
     uint8_t state;              /* enum gossip_state */
     uint64_t proofs[2], number; /* see struct codec_meta */
     uint32_t roles;             /* bit set: those of our keys that it has */
+    bool removed;               /* by `leave` or `forget`: it gets no later key */
     bool differs;               /* its newest key is none of ours */
     uint32_t absent_hours;      /* of this node's running time, so a clock jump expires nobody */
 };
@@ -90,7 +92,7 @@ struct holder *holders_find(const struct keychain *k, const struct gs_id *id); /
 /* Adds it if needed, which moves the others. NULL: it is this node, or there are too many. */
 struct holder *holders_put(struct keychain *k, const struct gs_id *id);
 void holders_on_node(struct keychain *k, const struct gossip_node *n);
-void holders_on_forgotten(struct keychain *k, const struct gs_id *id);
+void holders_on_forgotten(struct keychain *k, const struct gs_id *id, enum gossip_state last);
 void holders_on_keys(struct keychain *k); /* checks all proofs again */
 void holders_on_hour(struct keychain *k);
 /* Raises the floor to the lowest level of all members. */

@@ -46,6 +46,10 @@ keychain_write(const struct keychain *k, struct gs_buf *out)
     cursor_put_number(out, count_saved_keys(k));
     for (size_t i = count_saved_keys(k); i-- > 0;)
         gs_buf_put(out, k->keys[i].bytes, CRYPTO_KEY_BYTES);
+    for (size_t i = 0; i < k->holders.count; i++) { /* up to the end */
+        if (k->holders.items[i].removed)
+            gs_buf_put(out, &k->holders.items[i].member.id, sizeof(struct gs_id));
+    }
 }
 
 void
@@ -110,6 +114,14 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
 
         if (!c->failed)
             keychain_install(k, now_ms, since_wall_ms, (const uint8_t *)key.ptr);
+    }
+    while (!c->failed && c->rest.len > 0) {
+        struct holder *h;
+        struct gs_id id;
+
+        cursor_copy(c, &id, sizeof(id));
+        if (!c->failed && (h = holders_find(k, &id)))
+            h->removed = true;
     }
     k->sending = k->keys[0].hash;
     return !c->failed && k->key_count > 0;

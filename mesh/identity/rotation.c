@@ -184,8 +184,7 @@ listing_by(const struct keychain *k, const struct trust_member *m, const struct 
         return ban_is_pending ? TRUST_BANNED : TRUST_LISTED;
     if (m->listing == TRUST_BANNED || key_record_lists(r->banned, &m->id))
         return TRUST_BANNED;
-    /* A plain rotation does not lock out a member that its writer had not heard of. */
-    return key_record_knows_ban(&k->record, r) ? m->listing : TRUST_UNLISTED;
+    return TRUST_UNLISTED; /* the operator has not seen it in the list */
 }
 
 static void

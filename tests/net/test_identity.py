@@ -1,14 +1,17 @@
 """Mutual TLS, the mesh key, and certificates of other issuers. tests/sim/node/trust.c has the logic."""
 import base64
 import hashlib
+import os
+import pty
 import socket
 import ssl
+import subprocess
 
 import pytest
 
 from lib.gossamer import service, write_key
 from lib.issuer import BOTH, Agent, Issuer, secure
-from lib.wait import DEADLINE_S, wait_for
+from lib.wait import BIN, DEADLINE_S, wait_for
 
 WEB = "spiffe://cluster.local/ns/default/sa/web"
 
@@ -93,6 +96,27 @@ def test_rotate_export_and_ban(mesh):
     b.stop()
     b.start()
     assert b.ask().status == 200 and len(b.logged("keys.file_retired")) == 1
+
+
+def test_a_ban_fails_if_a_node_joins_while_the_operator_reads(mesh):
+    a, _ = mesh.node(), mesh.node()
+    key = a.cli("keys", "export")
+    terminal, other_end = pty.openpty()
+    with subprocess.Popen([BIN, "ban", "n2", "--socket", a.socket], stdin=other_end, stdout=other_end,
+                          stderr=subprocess.PIPE, text=True) as command:
+        os.close(other_end)
+        shown = b""
+        while b"[y/N]" not in shown:
+            shown += os.read(terminal, 4096)
+        try:
+            mesh.node()
+            wait_for("its listing", lambda: [k["new_key"] for k in a.json("keys", "rotate", "--dry-run")["keys"]]
+                     == ["yes"] * 3)
+        finally:
+            os.write(terminal, b"y\n")
+        assert "has changed" in command.communicate()[1] and command.returncode == 5
+    os.close(terminal)
+    assert a.cli("keys", "export") == key
 
 
 def test_files_and_the_workload_api_in_one_mesh(mesh):

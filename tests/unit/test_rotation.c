@@ -114,6 +114,7 @@ a_member_cannot_prepare_for_its_ban(void **state)
     (void)state;
     assert_true(offer(FOE, chain.keys[0].hash, chain.record.ban_key));
     assert_null(holders_find(&chain, &(struct gs_id){ { 0 } }));
+    holders_find(&chain, &nodes[FRIEND].id)->member.listing = TRUST_LISTED; /* by `keys export` */
     ban_foe();
     assert_only_friend_is_listed();
 }
@@ -142,12 +143,20 @@ static void
 an_absent_member_is_listed_for_90_days(void **state)
 {
     (void)state;
-    holders_on_forgotten(&chain, &nodes[FOE].id);
+    holders_on_forgotten(&chain, &nodes[FOE].id, GOSSIP_DEAD);
     for (int hour = 0; hour < 90 * 24; hour++)
         holders_on_hour(&chain);
     assert_int_equal(holders_listed(&chain), 2);
     holders_on_hour(&chain);
     assert_int_equal(holders_listed(&chain), 1);
+}
+
+static void
+a_member_that_a_plain_rotation_does_not_list_gets_no_key_here(void **state)
+{
+    (void)state;
+    assert_true(offer(FOE, chain.keys[0].hash, chain.record.ban_key));
+    assert_int_equal(holders_find(&chain, &nodes[FRIEND].id)->member.listing, TRUST_UNLISTED);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -160,6 +169,7 @@ main(void)
         TEST(a_member_cannot_prepare_for_its_ban),
         TEST(a_ban_wins_against_a_rotation_that_does_not_list_its_writer),
         TEST(a_retired_key_never_returns),
+        TEST(a_member_that_a_plain_rotation_does_not_list_gets_no_key_here),
         TEST(an_absent_member_is_listed_for_90_days),
     };
 

@@ -198,6 +198,37 @@ both_sides_of_a_partition_rotate(struct mesh *m)
     converge_within(m, 30 * SECOND);
 }
 
+/* The seed chooses how node 3 is removed, who rotates, and whether that node restarts first. */
+static void
+a_removed_node_gets_no_key(struct mesh *m)
+{
+    uint32_t writer = m->setup.seed / 2 % 2;
+
+    converge_within(m, 10 * SECOND);
+    mesh_run(m, SECOND);
+    if (m->setup.seed % 2) {
+        node_kill(&m->nodes[3]);
+        mesh_run(m, 30 * SECOND);
+        post(m, 0, "/api/v1/forget?node=n3");
+    } else {
+        const struct gs_id id = keys_of(m, 3)->self->id;
+
+        whole_leave(&m->nodes[3]);
+        mesh_until(m, holders_find(keys_of(m, 0), &id)->removed);
+        node_kill(&m->nodes[3]);
+    }
+    mesh_run(m, 2 * SECOND);
+    if (writer == 1) {
+        restart(m, writer);
+        mesh_run(m, 5 * SECOND);
+    }
+    post(m, writer, ROTATE);
+    mesh_run(m, 70 * SECOND);
+    node_start(&m->nodes[3]);
+    mesh_run(m, 30 * SECOND);
+    expect(m, m->nodes[3].process && share_key(m, 3));
+}
+
 static void
 the_key_file_is_replaced(struct mesh *m)
 {
@@ -568,6 +599,7 @@ const struct scenario_of_path trust_scenarios[] = {
     SCENARIO(rotation_under_load, 3, MESH, 1),
     SCENARIO(a_node_misses_two_rotations, 5, MESH, 3),
     SCENARIO(both_sides_of_a_partition_rotate, 3, MESH, 1),
+    SCENARIO(a_removed_node_gets_no_key, 4, MESH, 4),
     SCENARIO(the_key_file_is_replaced, 3, MESH, 1),
     SCENARIO(clocks_jump, 3, MESH ", rotate_every: 30d", 1),
     SCENARIO(a_banned_node_fights_back, 4, MESH, 2),
