@@ -135,26 +135,43 @@ may_skip_exchange(const struct readiness *s)
     return s->policy_matches && s->had_members && s->timeouts >= TIMEOUTS_MAX;
 }
 
+/* Is there no sign that a mesh exists? After a loss of policy, an empty one would open it. */
+static bool
+is_all_new(const struct gossip *g)
+{
+    const struct readiness *s = &g->readiness;
+
+    return !s->ready && !s->had_policy && !s->had_members && !s->lost && !s->policy_seen &&
+           !s->ready_peer_seen && !s->lost_seen && g->mesh.id == 0;
+}
+
+/* Of several new nodes, the one with the lowest id creates the mesh. It first finishes its
+ * exchanges, because they bring the services of the others. */
+static bool
+is_first_of_several(const struct gossip *g)
+{
+    for (size_t i = 0; i < g->members.count; i++) {
+        const struct member *lowest = g->members.items[i].cold;
+
+        if (member_is_live(&g->members, lowest))
+            return short_id(&g->self) < short_id(&lowest->id) &&
+                   (g->readiness.create_ms == UINT64_MAX ||
+                    (seeds_all_responded(g) && syncs_are_idle(g)));
+    }
+    return false;
+}
+
 /* Should this new node create the mesh? If it is its only seed, it may be the rebuilt first node
  * of a mesh. So it waits for the knocks of the members, even if it cannot read them because its
  * key is retired. */
 static bool
 may_create(const struct gossip *g, uint64_t now_ms)
 {
-    const struct readiness *s = &g->readiness;
-    bool waited = s->create_ms == UINT64_MAX;
-
-    if (s->had_policy || s->had_members || s->policy_seen || s->ready_peer_seen || g->mesh.id != 0)
+    if (!is_all_new(g))
         return false;
-    if (s->lost || s->lost_seen) /* a mesh exists, and an empty policy would open it */
-        return false;
-    for (size_t i = 0; i < g->members.count; i++) {
-        const struct member *lowest = g->members.items[i].cold;
-
-        if (member_is_live(&g->members, lowest))
-            return short_id(&g->self) < short_id(&lowest->id) && (waited || seeds_all_responded(g));
-    }
-    return waited && gossip_other_seeds(g) == 0 &&
+    if (members_live(&g->members) > 0)
+        return is_first_of_several(g);
+    return g->readiness.create_ms == UINT64_MAX && gossip_other_seeds(g) == 0 &&
            (g->n.unknown_key_ms == 0 || now_ms > g->n.unknown_key_ms + UNKNOWN_KEY_MS);
 }
 
@@ -165,7 +182,7 @@ readiness_tick(struct gossip *g, uint64_t now_ms)
 
     if (now_ms >= s->create_ms)
         s->create_ms = UINT64_MAX;
-    if (!s->ready && may_create(g, now_ms))
+    if (may_create(g, now_ms))
         gossip_open(g, now_ms);
     if (s->ready || now_ms < s->wait_until_ms)
         return;
@@ -183,6 +200,8 @@ readiness_deadline_ms(const struct gossip *g)
     const struct readiness *s = &g->readiness;
     uint64_t due = s->create_ms;
 
+    if (is_all_new(g) && is_first_of_several(g))
+        return 0;
     return !s->ready && s->wait_until_ms < due ? s->wait_until_ms : due;
 }
 

@@ -56,6 +56,18 @@ count(const struct gossip *g, enum sync_purpose purpose)
     return n;
 }
 
+bool
+syncs_are_idle(const struct gossip *g)
+{
+    for (size_t i = 0; i < SYNCS_MAX; i++) {
+        const struct sync *s = &g->syncs.all[i];
+
+        if (s->used && (s->state == SYNC_REQUESTED || s->state == SYNC_SENDING))
+            return false;
+    }
+    return true;
+}
+
 static uint32_t
 next_stream(struct syncs *s)
 {

@@ -95,7 +95,8 @@ void sync_queue_record(struct sync *s, uint64_t key); /* queue one more record f
 /* 0: too many streams. */
 uint32_t sync_probe(struct gossip *g, uint64_t now_ms, const struct gs_addr *to);
 void sync_abandon(struct gossip *g, uint32_t stream);
-void syncs_close(struct gossip *g); /* all streams */
+void syncs_close(struct gossip *g);          /* all streams */
+bool syncs_are_idle(const struct gossip *g); /* no stream to a verified peer is open */
 void syncs_tick(struct gossip *g, uint64_t now_ms);
 uint64_t syncs_deadline_ms(const struct gossip *g);
 void syncs_check(const struct gossip *g);
