@@ -188,9 +188,9 @@ holders_on_node(struct keychain *k, const struct gossip_node *n)
 }
 
 void
-holders_on_forgotten(struct keychain *k, const struct gs_id *id, enum gossip_state last)
+holders_on_forgotten(struct keychain *k, const struct gossip_node *n)
 {
-    struct holder *h = holders_find(k, id);
+    struct holder *h = holders_find(k, &n->id);
 
     if (!h)
         return;
@@ -198,7 +198,7 @@ holders_on_forgotten(struct keychain *k, const struct gs_id *id, enum gossip_sta
         remove_holder(k, (size_t)(h - k->holders.items));
         return;
     }
-    note_removal(k, h, last);
+    note_removal(k, h, n->state);
     h->in_gossip = false;
     h->member.principal = 0;
     update_listing(k, h);

@@ -327,7 +327,7 @@ identity_on_event(struct identity *i, const struct gossip_event *e)
     if (e->type == GOSSIP_EVENT_NODE)
         holders_on_node(&i->keychain, &e->node);
     else if (e->type == GOSSIP_EVENT_FORGOTTEN)
-        holders_on_forgotten(&i->keychain, &e->node.id, e->node.state);
+        holders_on_forgotten(&i->keychain, &e->node);
     else if (e->type == GOSSIP_EVENT_UNKNOWN_KEY)
         doors_ask(i->doors, &e->node.id);
     else if (e->type == GOSSIP_EVENT_READY)

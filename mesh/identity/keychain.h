@@ -5,7 +5,6 @@
  *     the key file ──▶ NEXT ──all have it──▲ */
 #pragma once
 
-#include <gossamer/gossip.h>
 #include <gossamer/trust.h>
 #include <gossamer/base/vec.h>
 
@@ -92,7 +91,7 @@ struct holder *holders_find(const struct keychain *k, const struct gs_id *id); /
 /* Adds it if needed, which moves the others. NULL: it is this node, or there are too many. */
 struct holder *holders_put(struct keychain *k, const struct gs_id *id);
 void holders_on_node(struct keychain *k, const struct gossip_node *n);
-void holders_on_forgotten(struct keychain *k, const struct gs_id *id, enum gossip_state last);
+void holders_on_forgotten(struct keychain *k, const struct gossip_node *n);
 void holders_on_keys(struct keychain *k); /* checks all proofs again */
 void holders_on_hour(struct keychain *k);
 /* Raises the floor to the lowest level of all members. */

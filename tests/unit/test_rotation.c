@@ -8,6 +8,8 @@
 
 #include <cmocka.h>
 
+#include <gossamer/gossip.h>
+
 enum { SELF, FRIEND, FOE, ALIAS, NODES }; /* only FOE knows of ALIAS */
 
 #define KEY(number) ((const uint8_t[CRYPTO_KEY_BYTES]){ number })
@@ -143,7 +145,8 @@ static void
 an_absent_member_is_listed_for_90_days(void **state)
 {
     (void)state;
-    holders_on_forgotten(&chain, &nodes[FOE].id, GOSSIP_DEAD);
+    holders_on_forgotten(&chain,
+                         &(struct gossip_node){ .id = nodes[FOE].id, .state = GOSSIP_DEAD });
     for (int hour = 0; hour < 90 * 24; hour++)
         holders_on_hour(&chain);
     assert_int_equal(holders_listed(&chain), 2);
