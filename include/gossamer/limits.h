@@ -183,7 +183,7 @@
 #define GROUPS_MAX 100       /* priorities or localities of a subset; a request may look at each */
 #define HASH_TABLE_MAX 65537 /* entries for consistent hashing, rebuilt at each change; a prime */
 #define LOST_KEPT_MS (600 * UINT64_C(1000)) /* endpoints of a dead node; it may be a partition */
-/* After a successful request, ignore reports that the endpoint is unhealthy. */
+/* After a successful request, ignore claims that the endpoint's node is dead. */
 #define TRUSTED_MS 5000
 #define STAT_CELLS_MAX 65536
 /* Counters of a service that does not exist any more. */

@@ -249,7 +249,7 @@ gs_err model_maintain(const struct model *m, const struct model_maintain *w, str
 /* ---- reading ---- */
 
 struct model_counters {
-    uint64_t overridden; /* times that successful traffic overrode a worse report of an endpoint */
+    uint64_t overridden; /* times that successful traffic overrode a claim that a node is dead */
     uint64_t unusable;   /* records of other nodes that were refused */
     /* The following are current numbers. */
     uint64_t nodes, services, endpoints, lost; /* endpoints: of all tiers */

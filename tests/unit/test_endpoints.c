@@ -303,7 +303,7 @@ successful_requests_override_gossip(void **state)
 }
 
 static void
-successful_requests_override_health_but_not_draining(void **state)
+successful_requests_override_no_report_of_the_owner(void **state)
 {
     struct world *w = *state;
 
@@ -313,7 +313,7 @@ successful_requests_override_health_but_not_draining(void **state)
     succeed(w, "web", 1, 1500);
     put_one(w, 1, WEB, TIER_UNHEALTHY);
     (void)flush(w, 2000);
-    assert_int_equal(endpoint_of(w, "web", 1)->tier, TIER_HEALTHY);
+    assert_int_equal(endpoint_of(w, "web", 1)->tier, TIER_UNHEALTHY);
     put_one(w, 1, WEB, TIER_DRAINING);
     (void)flush(w, 2001);
     assert_int_equal(endpoint_of(w, "web", 1)->tier, TIER_DRAINING);
@@ -323,6 +323,11 @@ successful_requests_override_health_but_not_draining(void **state)
     put_one(w, 1, WEB, TIER_HEALTHY);
     (void)flush(w, 2003);
     assert_int_equal(endpoint_of(w, "web", 1)->tier, TIER_HEALTHY);
+    assert_int_equal(counters_of(w).overridden, 0);
+    set_node(w, 1, MODEL_NODE_DOWN, 2003); /* nor while they override its death */
+    put_one(w, 1, WEB, TIER_UNHEALTHY);
+    (void)flush(w, 2003);
+    assert_int_equal(endpoint_of(w, "web", 1)->tier, TIER_UNHEALTHY);
     withdraw(w, 1, WEB);
     (void)flush(w, 2004);
     assert_null(find_service(w, "web", 80));
@@ -418,7 +423,7 @@ main(void)
         TEST(a_removed_node_loses_its_endpoints),
         TEST(restored_endpoints_are_used),
         TEST(successful_requests_override_gossip),
-        TEST(successful_requests_override_health_but_not_draining),
+        TEST(successful_requests_override_no_report_of_the_owner),
         TEST(a_recovery_ends_the_override),
         TEST(successful_requests_do_not_override_own_checks),
         TEST(a_subset_uses_its_best_tier),

@@ -346,7 +346,7 @@ offers_protocol(const struct catalog_service *s, const struct catalog_offer **ot
 struct target {
     enum endpoint_tier tier;
     bool shown;
-    bool overridable; /* successful traffic outweighs it */
+    bool overridable; /* it rests on a claim that the node is dead; successes outweigh that */
 };
 
 static struct target
@@ -366,7 +366,7 @@ target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
         return (struct target){ TIER_PENDING, true, false };
     if (o->state != MODEL_NODE_UP)
         return (struct target){ TIER_LOST, true, true };
-    return (struct target){ i->reported, true, i->reported == TIER_UNHEALTHY };
+    return (struct target){ i->reported, true, false };
 }
 
 /* A higher number is worse. */
@@ -404,6 +404,8 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
         c->overridden += !i->overridden;
         i->overridden = true;
         s->retry_ms = until < s->retry_ms ? until : s->retry_ms;
+        if (i->reported > i->tier) /* the node's own report still counts */
+            i->tier = i->reported;
         return;
     }
     i->overridden = false;
