@@ -58,7 +58,13 @@ struct endpoint_state {
     bool remote;         /* on another node */
     double ewma_ns;      /* peak EWMA of the time to the response headers */
     uint64_t ewma_at_ns;
-    double failure_cost_ns; /* see balance_failed(); 0 after a response */
+    uint64_t success_ns;       /* latency of the last successful response */
+    uint64_t waiting_since_ns; /* when `awaiting` last got its first attempt */
+    /* Shares of the recent attempts, from 0 to 1: see balance_count(). */
+    double error_rate;      /* without a successful response */
+    double failure_rate;    /* the same without client errors, so at most error_rate */
+    uint64_t counted_ms;    /* the last attempt that they include */
+    double failure_cost_ns; /* see balance_failed(); 0 after a success */
     uint64_t failed_at_ns;
     uint64_t early_trial_ms; /* the last one: see ejected.c */
     struct gs_addr addr, mesh;
@@ -299,10 +305,33 @@ const struct endpoint *balance_better(struct worker *w, const struct subset *s,
                                       const struct endpoint *first, const struct endpoint *other);
 /* Count the use of an endpoint that is ejected or unhealthy, because there was no better one. */
 void balance_count_panic(struct worker *w, const struct endpoint *e);
-void balance_failed(struct worker *w, const struct endpoint *e, uint64_t started_ns);
+/* The chance, above 0 and up to 1, that an endpoint keeps a request for which it was drawn. The
+ * score falls with any recent error. The health only falls with failures, and ignores rare ones. */
+double balance_score(struct worker *w, const struct subset *s, const struct endpoint *e);
+double balance_health(struct worker *w, const struct subset *s, const struct endpoint *e);
+/* False: `other` has more errors than `first`, so its lower load must not attract the request. */
+bool balance_may_replace(struct worker *w, const struct endpoint *first,
+                         const struct endpoint *other);
+
+/* What the balancer learns from an attempt of one of this node's applications. */
+enum balance_result {
+    BALANCE_SUCCESS,
+    BALANCE_CLIENT_ERROR, /* a 4xx response, which the request or the endpoint may have caused */
+    BALANCE_FAILURE,
+};
+enum balance_result balance_result_of(const struct subset *s, const struct endpoint *e,
+                                      unsigned status);
+void balance_count(struct worker *w, struct endpoint_state *at, enum balance_result result);
+/* The time to the headers of a successful response. */
 void balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_ns);
-/* The endpoint has responded without an error. For a while, this outweighs health reports of other
- * nodes. */
+/* The time to an error response or a timeout. It can only raise the latency. */
+void balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_ns);
+/* These two call balance_count() themselves. There was no valid response: */
+void balance_failed(struct worker *w, const struct endpoint *e, uint64_t started_ns);
+/* The caller has left after waiting so long for the response headers: */
+void balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns);
+/* The endpoint has responded without a failure. For a while, this outweighs a claim that its node
+ * is dead. */
 void balance_succeeded(struct worker *w, const struct endpoint *e);
 
 /* pick.c: like balance_pick(), for a subset with a balancing policy */

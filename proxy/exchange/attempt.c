@@ -289,6 +289,8 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     if (x->route.inbound) /* the other node limits the time and detects failures */
         return;
     at = worker_endpoint(w, e);
+    if (gs_list_empty(&at->awaiting))
+        at->waiting_since_ns = a->started_ns;
     gs_list_push_back(&at->awaiting, &a->link);
     if (at->remote && !gs_list_linked(&at->watched))
         mesh_out_watch(w->mesh_out, at);

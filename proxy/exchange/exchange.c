@@ -370,6 +370,7 @@ request_reset(struct side *to, enum reason why)
 
     if (gs_fsm_is(&x->fsm, X_DONE))
         return;
+    result_abandoned(x);
     x->request_ended = true;
     if (x->response_ended)
         check_done(x);

@@ -122,4 +122,5 @@ bool attempt_may_repeat(const struct exchange *x);
 /* result.c, for attempt.c */
 void result_response(struct exchange *x, unsigned status);
 void result_failure(struct exchange *x, enum reason r);
+void result_abandoned(struct exchange *x);     /* for exchange.c: the caller has left */
 bool result_forgive_stale(struct exchange *x); /* false: the lost connection is a failure */

@@ -102,20 +102,51 @@ record_connection(struct exchange *x, enum reason r)
                               memory_order_relaxed);
 }
 
+static uint64_t
+attempt_age_ns(const struct exchange *x)
+{
+    return x->worker->loop->now_ns - x->attempt.started_ns;
+}
+
 /* The instance itself has responded. */
 void
 result_response(struct exchange *x, unsigned status)
 {
+    const struct endpoint *e = x->attempt.endpoint;
+    struct endpoint_state *at = worker_endpoint(x->worker, e);
     enum outlier_fault fault = outlier_fault_of(x->route.subset, status);
+    enum balance_result result = balance_result_of(x->route.subset, e, status);
 
-    worker_endpoint(x->worker, x->attempt.endpoint)->stale_forgiven = false;
+    at->stale_forgiven = false;
     record_connection(x, REASON_NONE);
-    balance_observe(x->worker, x->attempt.endpoint,
-                    x->worker->loop->now_ns - x->attempt.started_ns);
+    if (result == BALANCE_SUCCESS)
+        balance_observe(x->worker, e, attempt_age_ns(x));
+    else
+        balance_observe_error(x->worker, e, attempt_age_ns(x));
+    if (!x->route.inbound)
+        balance_count(x->worker, at, result);
     if (fault == OUTLIER_FAULTS)
         record_success(x);
     else
         record_fault(x, fault);
+}
+
+/* Does the endpoint wait for the rest of the request, instead of the caller for the endpoint? */
+static bool
+caller_is_slow(const struct exchange *x)
+{
+    bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->interim_sent;
+
+    return !x->request_ended && !awaits_100 && x->attempt.upstream &&
+           side_room(x->attempt.upstream) > 0;
+}
+
+/* The caller has left. That ejects nobody, but the balancer learns how long it has waited. */
+void
+result_abandoned(struct exchange *x)
+{
+    if (gs_list_linked(&x->attempt.link) && !caller_is_slow(x) && !slot_is_unreachable(slot_of(x)))
+        balance_abandoned(x->worker, x->attempt.endpoint, attempt_age_ns(x));
 }
 
 /* No response, or an invalid one. */
@@ -141,7 +172,12 @@ result_failure(struct exchange *x, enum reason r)
         break;
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
+        record_fault(x, OUTLIER_LOCAL);
+        break;
     case REASON_RESPONSE_TIMEOUT:
+        if (caller_is_slow(x))
+            return;
+        balance_observe_error(x->worker, x->attempt.endpoint, attempt_age_ns(x));
         record_fault(x, OUTLIER_LOCAL);
         break;
     default:

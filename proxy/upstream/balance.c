@@ -5,6 +5,11 @@
  * with time, so that an endpoint that was slow once is used again. One that was never used has the
  * lowest cost.
  *
+ * Errors are fast and keep few requests in flight, so the cost alone would favor a broken endpoint.
+ * Three rules prevent that. An error never lowers the latency. An endpoint is drawn first in
+ * proportion to its share of successes. And the second one never replaces a first one that has
+ * fewer errors. So an endpoint with more errors than the others gets less than an equal share.
+ *
  * If endpoints have different weights, the first one is drawn by weight. If the second one has the
  * same weight, costs decide as usual. If not, it replaces the first only if the first fails or has
  * far more than its share in flight: a closer comparison would change the configured shares.
@@ -19,6 +24,94 @@
 #define FLOOR_NS 1e6      /* lower latencies count as 1 ms, because smaller differences are noise */
 #define SIMILAR_RATIO 1.5 /* latencies within this ratio count as equal */
 #define WEIGHTED_ALLOWANCE 8 /* requests in flight that are ignored, whatever the weight */
+#define RATE_STEP 0.125      /* the weight of the last attempt in an error rate */
+#define RATE_MIN 0.01        /* a lower error rate counts as none */
+#define RATE_KEPT_MS 120000  /* without an attempt */
+#define SCORE_MIN (1.0 / 64) /* a broken endpoint gets a few requests, which detect its repair */
+#define SIMILAR_SCORE 0.9    /* scores within this ratio count as equal */
+#define OVERPROVISIONED 1.4  /* as in pick.c: up to 28 % of failures are ignored */
+#define FIRST_DRAWS 16       /* after that, most endpoints have errors, and any one will do */
+
+/* ---- error rates ---- */
+
+/* The endpoint's state, without rates from before it was re-admitted or became healthy. */
+static const struct endpoint_state *
+rates_of(struct worker *w, const struct endpoint *e)
+{
+    struct endpoint_state *at = worker_endpoint(w, e);
+
+    if (at->error_rate > 0 &&
+        (w->loop->now_ms - at->counted_ms > RATE_KEPT_MS || e->healthy_since_ms > at->counted_ms ||
+         atomic_load_explicit(&worker_slot(w, e)->readmitted_ms, memory_order_relaxed) >=
+             at->counted_ms))
+        at->error_rate = at->failure_rate = 0;
+    return at;
+}
+
+static double
+score_of(struct worker *w, const struct endpoint *e)
+{
+    double score = 1 - rates_of(w, e)->error_rate;
+
+    return score > SCORE_MIN ? score : SCORE_MIN;
+}
+
+/* An operator who turns ejection off wants failing endpoints to keep their shares. */
+static double
+unless_disabled(const struct subset *s, double chance)
+{
+    return chance < 1 && outlier_is_disabled(outlier_policy_of(s)) ? 1 : chance;
+}
+
+double
+balance_score(struct worker *w, const struct subset *s, const struct endpoint *e)
+{
+    return unless_disabled(s, score_of(w, e));
+}
+
+double
+balance_health(struct worker *w, const struct subset *s, const struct endpoint *e)
+{
+    double health = OVERPROVISIONED * (1 - rates_of(w, e)->failure_rate);
+
+    return unless_disabled(s, health >= 1 ? 1 : fmax(health, SCORE_MIN));
+}
+
+bool
+balance_may_replace(struct worker *w, const struct endpoint *first, const struct endpoint *other)
+{
+    return score_of(w, other) >= SIMILAR_SCORE * score_of(w, first);
+}
+
+/* An instance that responds with 429 sheds load. A provider limits only one credential, which
+ * cooling.c handles. */
+enum balance_result
+balance_result_of(const struct subset *s, const struct endpoint *e, unsigned status)
+{
+    if (outlier_fault_of(s, status) != OUTLIER_FAULTS || (status == 429 && !e->origin))
+        return BALANCE_FAILURE;
+    return status >= 400 ? BALANCE_CLIENT_ERROR : BALANCE_SUCCESS;
+}
+
+static double
+next_rate(double rate, double sample)
+{
+    rate += RATE_STEP * (sample - rate);
+    return rate < RATE_MIN ? 0 : rate;
+}
+
+void
+balance_count(struct worker *w, struct endpoint_state *at, enum balance_result result)
+{
+    if (result == BALANCE_SUCCESS && at->error_rate == 0)
+        return;
+    at->error_rate = next_rate(at->error_rate, result != BALANCE_SUCCESS);
+    at->failure_rate = next_rate(at->failure_rate, result == BALANCE_FAILURE);
+    at->counted_ms = w->loop->now_ms;
+    GS_ASSERT(at->failure_rate <= at->error_rate);
+}
+
+/* ---- costs ---- */
 
 static double
 decayed(double cost_ns, uint64_t at_ns, uint64_t now_ns, double decay_ns)
@@ -51,7 +144,8 @@ latency_cost(const struct endpoint_state *at, uint64_t now_ns)
 
 struct load {
     double latency_ns;
-    double requests; /* in flight, including the new one */
+    double silent_ns; /* for how long requests have waited without any response */
+    double requests;  /* in flight, including the new one */
 };
 
 /* Exchanges in flight, including those that wait for a connection. Waiting ones must not count
@@ -67,9 +161,23 @@ static struct load
 load_of(struct worker *w, const struct endpoint *e)
 {
     const struct endpoint_state *at = worker_endpoint(w, e);
+    uint64_t since_ns =
+        at->waiting_since_ns > at->ewma_at_ns ? at->waiting_since_ns : at->ewma_at_ns;
 
     GS_ASSERT(at->slot == e->slot);
-    return (struct load){ latency_cost(at, w->loop->now_ns), active_on(w, e) + 1.0 };
+    return (struct load){ latency_cost(at, w->loop->now_ns),
+                          gs_list_empty(&at->awaiting) ? 0 : (double)(w->loop->now_ns - since_ns),
+                          active_on(w, e) + 1.0 };
+}
+
+/* An endpoint that hangs has no new latency, and its old one decays. So its silence counts, but
+ * only up to the latency of the other one: a single long poll must not keep an endpoint idle. */
+static double
+latency_beside(const struct load *l, const struct load *other)
+{
+    double silent_ns = l->silent_ns < other->latency_ns ? l->silent_ns : other->latency_ns;
+
+    return silent_ns > l->latency_ns ? silent_ns : l->latency_ns;
 }
 
 /* Is b better than a? Similar latencies count as equal. Otherwise the slightly faster endpoint
@@ -77,10 +185,11 @@ load_of(struct worker *w, const struct endpoint *e)
 static bool
 costs_less(const struct load *b, const struct load *a)
 {
-    if (b->latency_ns < a->latency_ns * SIMILAR_RATIO &&
-        a->latency_ns < b->latency_ns * SIMILAR_RATIO)
+    double a_ns = latency_beside(a, b), b_ns = latency_beside(b, a);
+
+    if (b_ns < a_ns * SIMILAR_RATIO && a_ns < b_ns * SIMILAR_RATIO)
         return b->requests < a->requests;
-    return b->latency_ns * b->requests < a->latency_ns * a->requests;
+    return b_ns * b->requests < a_ns * a->requests;
 }
 
 /* ---- weights ---- */
@@ -98,10 +207,23 @@ endpoint_at(const struct subset *s, uint32_t at)
     return (uint32_t)GS_VEC_LOWER_BOUND(&weights, weight, *weight <= at);
 }
 
+/* By weight and score. An ejected endpoint is not passed over, because it may need a trial. */
 static uint32_t
 draw_first(struct worker *w, const struct subset *s)
 {
-    return endpoint_at(s, gs_rng_below(&w->loop->rng, s->cumulative_weight[s->count - 1]));
+    const uint32_t *weights = s->cumulative_weight;
+    struct gs_rng *rng = &w->loop->rng;
+
+    for (int draws = 1;; draws++) {
+        uint32_t i = weights ? endpoint_at(s, gs_rng_below(rng, weights[s->count - 1]))
+                             : gs_rng_below(rng, s->count);
+        double score = balance_score(w, s, s->endpoints[i]);
+
+        if (score == 1 || draws == FIRST_DRAWS ||
+            outlier_is_ejected(worker_slot(w, s->endpoints[i])) ||
+            gs_rng_below(rng, UINT32_MAX) < score * UINT32_MAX)
+            return i;
+    }
 }
 
 /* By weight, but not `first`. */
@@ -136,22 +258,22 @@ balance_better(struct worker *w, const struct subset *s, const struct endpoint *
 
     GS_ASSERT(first != other);
     if (s->cumulative_weight && first->weight != other->weight)
-        return prefer_other(w, first, other) ? other : first;
+        return prefer_other(w, first, other) && balance_may_replace(w, first, other) ? other
+                                                                                     : first;
     load_first = load_of(w, first);
     load_other = load_of(w, other);
-    return costs_less(&load_other, &load_first) ? other : first;
+    return costs_less(&load_other, &load_first) && balance_may_replace(w, first, other) ? other
+                                                                                        : first;
 }
 
 static void
 draw_two(struct worker *w, const struct subset *s, const struct endpoint *two[2])
 {
-    uint32_t a, b;
+    uint32_t a = draw_first(w, s), b;
 
     if (s->cumulative_weight) {
-        a = draw_first(w, s);
         b = draw_other(w, s, a);
     } else {
-        a = gs_rng_below(&w->loop->rng, s->count);
         b = gs_rng_below(&w->loop->rng, s->count - 1);
         b += b >= a;
     }
@@ -217,6 +339,17 @@ balance_count_panic(struct worker *w, const struct endpoint *e)
     counter_add(&w->counters.panics, 1);
 }
 
+/* ---- results ---- */
+
+static void
+set_latency(struct worker *w, struct endpoint_state *at, double ns)
+{
+    GS_ASSERT(ns >= 0); /* also fails for NaN */
+    at->ewma_ns = ns;
+    at->ewma_at_ns = w->loop->now_ns;
+    atomic_store_explicit(&at->ewma_us, (uint64_t)(ns / 1000), memory_order_relaxed);
+}
+
 void
 balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_ns)
 {
@@ -225,18 +358,36 @@ balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_ns)
     uint64_t age = w->loop->now_ns > at->ewma_at_ns ? w->loop->now_ns - at->ewma_at_ns : 0;
 
     if (took > at->ewma_ns) {
-        at->ewma_ns = took;
+        set_latency(w, at, took);
     } else {
         /* exp(-x) is about 1 - x for small x: saves exp() for busy endpoints */
         double x = (double)age / DECAY_NS;
         double keep = x < 0.01 ? 1 - x : exp(-x);
 
-        at->ewma_ns = at->ewma_ns * keep + took * (1 - keep);
+        set_latency(w, at, at->ewma_ns * keep + took * (1 - keep));
     }
-    GS_ASSERT(at->ewma_ns >= 0); /* also fails for NaN */
-    at->ewma_at_ns = w->loop->now_ns;
+    at->success_ns = took_ns;
     at->failure_cost_ns = 0;
-    atomic_store_explicit(&at->ewma_us, (uint64_t)(at->ewma_ns / 1000), memory_order_relaxed);
+}
+
+void
+balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_ns)
+{
+    struct endpoint_state *at = worker_endpoint(w, e);
+
+    if ((double)took_ns > decayed(at->ewma_ns, at->ewma_at_ns, w->loop->now_ns, DECAY_NS))
+        set_latency(w, at, (double)took_ns);
+}
+
+/* A caller that leaves before the endpoint usually responds reveals nothing about it. */
+void
+balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns)
+{
+    struct endpoint_state *at = worker_endpoint(w, e);
+
+    balance_observe_error(w, e, waited_ns);
+    if ((double)waited_ns > SIMILAR_RATIO * fmax((double)at->success_ns, FLOOR_NS))
+        balance_count(w, at, BALANCE_FAILURE);
 }
 
 void
@@ -247,7 +398,7 @@ balance_succeeded(struct worker *w, const struct endpoint *e)
 
 /* A failed connect, or a connection that closes before the response, costs as much as a response of
  * FAILED_NS. Other endpoints are preferred until the cost has decayed (failure_cost()) or a
- * response arrives. Each further failure doubles it: a dead endpoint must keep a higher cost than a
+ * request succeeds. Each further failure doubles it: a dead endpoint must keep a higher cost than a
  * live one that is slow because it carries all the load. The cost is separate from the latency, so
  * that an endpoint that works again is not avoided for minutes. */
 #define FAILED_NS 1e9
@@ -261,6 +412,7 @@ balance_failed(struct worker *w, const struct endpoint *e, uint64_t started_ns)
     GS_ASSERT(started_ns <= w->loop->now_ns);
     if (at->failure_cost_ns > 0 && started_ns <= at->failed_at_ns)
         return; /* started before the last failure: probably the same cause */
+    balance_count(w, at, BALANCE_FAILURE);
     at->failure_cost_ns = fmin(fmax(at->failure_cost_ns * 2, FAILED_NS), FAILED_MAX_NS);
     at->failed_at_ns = w->loop->now_ns;
     GS_ASSERT(at->failure_cost_ns >= FAILED_NS);

@@ -13,7 +13,7 @@
 
 #include "proxy/worker.h"
 
-struct best_two { /* drawn by weight from all that were added, in the order of the draw */
+struct best_two { /* drawn by weight and score from all that were added, in this order */
     const struct endpoint *endpoints[2];
     double key[2];
     uint32_t count; /* of all that were added */
@@ -38,7 +38,7 @@ add_candidate(struct worker *w, const struct subset *s, struct best_two *t,
               const struct endpoint *e)
 {
     double random = (gs_rng_below(&w->loop->rng, UINT32_MAX) + 1.0) / UINT32_MAX; /* never 0 */
-    double key = log(random) / (s->cumulative_weight ? e->weight : 1);
+    double key = log(random) / ((s->cumulative_weight ? e->weight : 1) * balance_score(w, s, e));
     bool first = t->count == 0 || key > t->key[0];
 
     GS_ASSERT(key <= 0);

@@ -36,6 +36,17 @@ is_available(const struct picking *p, const struct endpoint *e)
             cooling_until_ms(p->worker, e, p->tried->head) == 0);
 }
 
+/* An endpoint that mostly fails counts as little, even if the ejection limit keeps it in use. One
+ * that is due for a trial counts fully, so that it gets the trial. */
+static double
+health_of_endpoint(const struct picking *p, const struct endpoint *e)
+{
+    if (!is_available(p, e))
+        return 0;
+    return outlier_is_ejected(worker_slot(p->worker, e)) ? 1
+                                                         : balance_health(p->worker, p->subset, e);
+}
+
 static double
 fraction_of(uint64_t bits)
 {
@@ -58,15 +69,16 @@ was_tried(const struct picking *p, const struct endpoint_group *g)
 static double
 health_of(const struct picking *p, const struct endpoint_group *g)
 {
-    uint32_t step = g->count / SAMPLES_MAX + 1, available = 0;
+    uint32_t step = g->count / SAMPLES_MAX + 1;
+    double healthy = 0;
 
     if (p->hints->other_groups && p->tried->count > 0 && was_tried(p, g))
         return 0;
     for (uint32_t i = 0; i < g->count; i += step)
-        available += is_available(p, g->endpoints[i]) ? step : 0;
+        healthy += health_of_endpoint(p, g->endpoints[i]) * step;
     if (p->tried->count > 0) /* a retry stays as near as it can */
-        return available > 0;
-    return fmin(OVERPROVISIONED * available / g->members, 1);
+        return fmin(healthy, 1);
+    return fmin(OVERPROVISIONED * healthy / g->members, 1);
 }
 
 /* NULL: no group has an available endpoint. */
@@ -148,6 +160,20 @@ find_available(const struct picking *p, const struct endpoint_group *g, uint32_t
     return NULL;
 }
 
+/* The chance that an available endpoint keeps a request for which it was drawn. Algorithms that
+ * compare loads follow the rules of balance.c. The others only avoid endpoints that mostly fail. */
+static double
+chance_of(const struct picking *p, const struct endpoint *e)
+{
+    enum balance_kind kind = p->subset->balance->kind;
+
+    if (outlier_is_ejected(worker_slot(p->worker, e)))
+        return warmth_of(p, e);
+    if (kind == BALANCE_LATENCY || kind == BALANCE_LEAST_REQUEST)
+        return warmth_of(p, e) * balance_score(p->worker, p->subset, e);
+    return warmth_of(p, e) * balance_health(p->worker, p->subset, e);
+}
+
 /* NULL: none is available. */
 static const struct endpoint *
 draw(const struct picking *p, const struct endpoint_group *g, const struct endpoint *except)
@@ -157,7 +183,7 @@ draw(const struct picking *p, const struct endpoint_group *g, const struct endpo
     for (int i = 0; i < DRAWS_MAX && g->count > 1; i++) {
         const struct endpoint *e = g->endpoints[next_index(p, g)];
 
-        if (e != except && is_available(p, e) && fraction_of(gs_rng_next(rng)) < warmth_of(p, e))
+        if (e != except && is_available(p, e) && fraction_of(gs_rng_next(rng)) < chance_of(p, e))
             return e;
     }
     return find_available(p, g, gs_rng_below(rng, g->count), except);
@@ -181,7 +207,9 @@ better_of_two(const struct picking *p, const struct endpoint_group *g)
         return first;
     if (p->subset->balance->kind == BALANCE_LATENCY || first->weight != other->weight)
         return balance_better(p->worker, p->subset, first, other);
-    return active_on(p, other) < active_on(p, first) ? other : first;
+    if (active_on(p, other) >= active_on(p, first))
+        return first;
+    return balance_may_replace(p->worker, first, other) ? other : first;
 }
 
 /* The keys of an endpoint that is not available go to its successors in the table. */

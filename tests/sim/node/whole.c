@@ -38,8 +38,9 @@ put_instances(const struct node *n, struct gs_buf *out)
             continue;
         gs_buf_printf(out,
                       "  - { address: '%s', labels: { version: v%u }, "
-                      "health: { interval: 500ms } }\n",
-                      gs_addr_text(&at->address, text), at->version);
+                      "health: { interval: 500ms%s } }\n",
+                      gs_addr_text(&at->address, text), at->version,
+                      n->mesh->setup.http_checks ? ", http: /healthz" : "");
     }
 }
 

@@ -524,6 +524,18 @@ request_came(struct visit *v)
     v->deed.kind->run(v);
 }
 
+/* True: the request was a health check. */
+static bool
+serve_check(struct visit *v)
+{
+    if (!gs_slice_eq(message_word(&v->request, 1), GS_SLICE("/healthz")))
+        return false;
+    write_text(v, v->at->unready ? "HTTP/1.1 503 S\r\n" : "HTTP/1.1 200 S\r\n");
+    write_text(v, "content-length: 0\r\n\r\n");
+    next_request(v);
+    return true;
+}
+
 static void
 on_data(void *sink, struct gs_slice bytes)
 {
@@ -542,7 +554,7 @@ on_data(void *sink, struct gs_slice bytes)
             leave(v);
             return;
         }
-        if (!headed && v->request.state != MESSAGE_HEAD)
+        if (!headed && v->request.state != MESSAGE_HEAD && !serve_check(v))
             arrive(v);
         if (v->request.state != MESSAGE_WHOLE || v->stream->closing || !v->call)
             return;

@@ -44,6 +44,7 @@ struct instance {
     uint32_t version;        /* 1; the second half of the instances has 2 */
     enum endpoint_tier tier; /* as its owner publishes it */
     bool listed;
+    bool unready;     /* it fails HTTP health checks */
     bool nowhere;     /* the address of its node is not known */
     struct deed mood; /* for requests without a deed */
     struct gs_listener *listener;
@@ -145,6 +146,7 @@ struct setup {
     const struct route_actions *actions; /* of that rule */
     const struct rate_limit *rate;       /* NULL: none */
     bool two_callers;
+    bool http_checks;              /* whole nodes check /healthz instead of only connecting */
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
