@@ -25,6 +25,7 @@ enum authz_key {
 struct authz_value {
     enum { AUTHZ_EXACT, AUTHZ_PREFIX, AUTHZ_SUFFIX, AUTHZ_TEMPLATE, AUTHZ_GLOB } form;
     bool own_domain;      /* it began with "cluster.local"; `text` is the rest */
+    bool escaped;         /* a path whose text needs path_decode() in the usual reading, too */
     struct gs_slice text; /* without the "*" of a prefix or suffix; "*" alone is a suffix */
     struct gs_addr addr;  /* a network, or only a port */
     uint8_t bits;         /* of the network */

@@ -143,8 +143,8 @@ gs_err proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint6
 
 /* ---- routing decisions, for explain ---- */
 struct head;
-/* Index of the first rule that matches, -1 if none. match: which of its matches; -1 if the rule has
- * none and matches all requests. */
+/* Index of the first rule that matches the normal form of the path, -1 if none. match: which of
+ * its matches; -1 if the rule has none and matches all requests. */
 int route_match(const struct route_table *t, const struct caller *from, const struct head *h,
                 int *match);
 /* The next value in the request for the name of a condition. *at starts at 0. */
@@ -154,6 +154,6 @@ void rule_preview(const struct route_rule *rule, int match, const struct route_b
                   struct head *h, struct gs_arena *arena);
 /* Does the request name its destination like one to a proxy, and may that be outside the mesh? */
 bool egress_is_wanted(const struct head *h);
-/* Does the limit count this request? rule: the one that matches; NULL: none. */
+/* Does the limit count this request, in any reading of its path? routes: may be NULL. */
 bool rate_applies(const struct rate_limit *l, const struct caller *from,
-                  const struct route_rule *rule, const struct head *h);
+                  const struct route_table *routes, const struct head *h);

@@ -432,12 +432,12 @@ tell_rules(struct report *t, int rule, int match)
 }
 
 static void
-tell_limits(struct report *t, const struct route_rule *rule)
+tell_limits(struct report *t)
 {
     for (uint32_t i = 0; t->to.vhost && i < t->to.vhost->limit_count; i++) {
         const struct rate_limit *l = &t->to.vhost->limits[i];
 
-        if (rate_applies(l, t->from, rule, &t->a->head))
+        if (rate_applies(l, t->from, t->to.routes, &t->a->head))
             step(t, "limit",
                  gs_arena_printf(t->a->arena, "%s, on each node; further ones get 429",
                                  l->text.ptr));
@@ -635,7 +635,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     tell_host(&t);
     if (t.to.routes)
         tell_rules(&t, rule, match);
-    tell_limits(&t, rule < 0 ? NULL : &t.to.routes->rules[rule]);
+    tell_limits(&t);
     explain_authorization(&t, rule, match);
     if (t.to.service || t.to.routes)
         tell_problems(&t, rule);

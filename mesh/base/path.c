@@ -1,6 +1,8 @@
 /* path.c - see path.h. Decodes into the output, then removes segments in place. */
 #include <gossamer/base/path.h>
 
+/* ---- characters ---- */
+
 /* The byte that the escape at this position encodes; -1: there is no escape. */
 static int
 escaped(struct gs_slice s, size_t at)
@@ -11,6 +13,30 @@ escaped(struct gs_slice s, size_t at)
     return low >= 0 ? high * 16 + low : -1;
 }
 
+static bool
+is_unreserved(int c)
+{
+    return ((c | 32) >= 'a' && (c | 32) <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' ||
+           c == '_' || c == '~';
+}
+
+/* Other bytes than printable ASCII are always decoded: a policy may name them either way. */
+static bool
+is_decoded(int c, unsigned reading, unsigned *matters)
+{
+    if (reading & PATH_NORMAL)
+        return is_unreserved(c);
+    if (c <= ' ' || c > '~')
+        return true;
+    if (c == '/' || c == '\\' || c == ';') {
+        *matters |= PATH_DECODE_SEPARATORS;
+        return reading & PATH_DECODE_SEPARATORS;
+    }
+    *matters |= PATH_KEEP_ESCAPES;
+    return !(reading & PATH_KEEP_ESCAPES);
+}
+
+/* out may be s.ptr. Escapes that stay get upper-case digits. */
 static size_t
 decode(struct gs_slice s, unsigned reading, char *out, unsigned *matters)
 {
@@ -18,27 +44,135 @@ decode(struct gs_slice s, unsigned reading, char *out, unsigned *matters)
 
     for (size_t i = 0; i < s.len; i++) {
         int c = escaped(s, i);
-        bool separator = c == '/' || c == '\\' || c == ';';
 
-        if (separator)
-            *matters |= PATH_DECODE_SEPARATORS;
-        if (c < 0 || (separator && !(reading & PATH_DECODE_SEPARATORS)))
-            c = s.ptr[i];
-        else
+        if (c >= 0 && !is_decoded(c, reading, matters)) {
+            out[len++] = '%';
+            out[len++] = "0123456789ABCDEF"[c / 16];
+            out[len++] = "0123456789ABCDEF"[c % 16];
             i += 2;
-        if (c == '\\')
-            *matters |= PATH_KEEP_BACKSLASH;
-        out[len++] = (char)(c == '\\' && !(reading & PATH_KEEP_BACKSLASH) ? '/' : c);
+            continue;
+        }
+        out[len] = c >= 0 ? (char)c : s.ptr[i];
+        if (out[len] == '%' || out[len] == '?' || out[len] == '#')
+            *matters |= PATH_DECODE_TWICE;
+        i += c >= 0 ? 2 : 0;
+        len++;
+    }
+    return len;
+}
+
+/* The second server may also take a decoded "?" for the start of the query. */
+static size_t
+decode_again(char *text, size_t len)
+{
+    unsigned ignored = 0;
+    size_t end = 0;
+
+    while (end < len && text[end] != '?' && text[end] != '#')
+        end++;
+    return decode(gs_slice(text, end), PATH_DECODE_SEPARATORS, text, &ignored);
+}
+
+/* The ASCII character that some servers read for the UTF-8 sequence at s; -1: none. */
+static int
+ascii_of(const unsigned char *s, size_t len, size_t *used)
+{
+    unsigned code;
+
+    *used = s[0] >= 0xe0 ? 3 : 2;
+    if (s[0] < 0xc0 || s[0] > 0xef || len < *used)
+        return -1;
+    code = *used == 2 ? (s[0] & 0x1fu) << 6 | (s[1] & 0x3fu)
+                      : (s[0] & 0xfu) << 12 | (s[1] & 0x3fu) << 6 | (s[2] & 0x3fu);
+    if (code >= 0xff01 && code <= 0xff5e)
+        return (int)code - 0xfee0;
+    return code < 0x80 ? (int)code : -1;
+}
+
+/* Python trims the bytes 0x85 and 0xA0, Node.js also U+FEFF. */
+static size_t
+trim_end(const char *text, size_t len)
+{
+    static const char *const spaces[] = { " ",        "\t",   "\r",   "\n",          "\xc2\x85",
+                                          "\xc2\xa0", "\x85", "\xa0", "\xef\xbb\xbf" };
+
+    for (size_t i = 0; i < sizeof(spaces) / sizeof(*spaces);) {
+        if (gs_slice_ends(gs_slice(text, len), gs_slice_str(spaces[i]))) {
+            len -= strlen(spaces[i]);
+            i = 0;
+        } else {
+            i++;
+        }
+    }
+    return len;
+}
+
+static size_t
+fold(char *text, size_t total, unsigned reading, unsigned *matters)
+{
+    size_t end = trim_end(text, total), len = 0, used;
+
+    if (end < total)
+        *matters |= PATH_FOLD;
+    for (size_t i = 0; i < end; i += used) {
+        int c = ascii_of((unsigned char *)text + i, end - i, &used);
+
+        if (c >= 0)
+            *matters |= PATH_FOLD;
+        else
+            used = 1;
+        if (reading & PATH_FOLD)
+            text[len++] = c >= 0 ? (char)c : text[i];
+    }
+    return reading & PATH_FOLD ? len : total;
+}
+
+static size_t
+read_characters(struct gs_slice s, unsigned reading, char *out, unsigned *matters)
+{
+    unsigned found = 0;
+    size_t len = decode(s, reading, out, &found);
+
+    *matters |= found;
+    if (reading & found & PATH_DECODE_TWICE)
+        len = decode_again(out, len);
+    len = fold(out, len, reading, matters);
+    for (size_t i = 0; i < len; i++) {
+        if (out[i] != '\\')
+            continue;
+        *matters |= PATH_KEEP_BACKSLASH;
+        if (!(reading & PATH_KEEP_BACKSLASH))
+            out[i] = '/';
     }
     return len;
 }
 
 struct gs_slice
-path_decode(struct gs_slice text, char *out)
+path_decode(struct gs_slice text, unsigned reading, char *out)
 {
     unsigned matters = 0;
 
-    return gs_slice(out, decode(text, 0, out, &matters));
+    return gs_slice(out, read_characters(text, reading, out, &matters));
+}
+
+/* ---- segments ---- */
+
+static size_t
+skip_authority(char *path, size_t len, unsigned reading, unsigned *matters)
+{
+    size_t end = 1;
+
+    if (len < 2 || path[1] != '/')
+        return len;
+    *matters |= PATH_SKIP_AUTHORITY;
+    if (!(reading & PATH_SKIP_AUTHORITY))
+        return len;
+    while (end < len && path[end] == '/')
+        end++;
+    while (end < len && path[end] != '/')
+        end++;
+    memmove(path, path + end, len - end);
+    return end < len ? len - end : 1;
 }
 
 /* path: ends with a slash. Returns its new length. */
@@ -75,8 +209,8 @@ resolve(char *path, size_t total, unsigned reading, unsigned *matters)
             *matters |= PATH_KEEP_PARAMETERS;
         if (reading & PATH_KEEP_PARAMETERS)
             name.len = end - at;
-        parent = gs_slice_eq(name, GS_SLICE("..")) && !(reading & PATH_KEEP_PARENTS);
-        dots = parent || gs_slice_eq(name, GS_SLICE("."));
+        parent = gs_slice_eq(name, GS_SLICE(".."));
+        dots = (parent || gs_slice_eq(name, GS_SLICE("."))) && !(reading & PATH_KEEP_DOTS);
         if (dots && at + name.len < end) {
             *matters |= PATH_EXACT_DOTS;
             dots = !(reading & PATH_EXACT_DOTS);
@@ -86,27 +220,93 @@ resolve(char *path, size_t total, unsigned reading, unsigned *matters)
             len += name.len;
             if (end < total)
                 path[len++] = '/';
-        } else if (parent) {
-            *matters |= PATH_KEEP_PARENTS;
-            len = remove_last(path, len, reading, matters);
+            continue;
         }
+        *matters |= PATH_KEEP_DOTS;
+        if (parent)
+            len = remove_last(path, len, reading, matters);
     }
     return len;
 }
 
-struct gs_slice
-path_normalize(struct gs_slice path, unsigned reading, char *out, unsigned *matters)
+static size_t
+merge_slashes(char *path, size_t total, unsigned *matters)
 {
-    size_t start = path.len > 0 && path.ptr[0] == '/', end = start, total, len = 1;
+    size_t len = 1;
+
+    for (size_t i = 1; i < total; i++) {
+        if (path[i] != '/' || path[len - 1] != '/')
+            path[len++] = path[i];
+    }
+    if (len < total)
+        *matters |= PATH_KEEP_EMPTY;
+    return len;
+}
+
+struct gs_slice
+path_read(struct gs_slice path, unsigned reading, char *out, unsigned *matters)
+{
+    size_t start = path.len > 0 && path.ptr[0] == '/', end = start, len;
 
     while (end < path.len && path.ptr[end] != '?' && path.ptr[end] != '#')
         end++;
     out[0] = '/';
-    total = 1 + decode(gs_slice(path.ptr + start, end - start), reading, out + 1, matters);
-    total = resolve(out, total, reading, matters);
-    for (size_t i = 1; i < total; i++) {
-        if (out[i] != '/' || out[len - 1] != '/')
-            out[len++] = out[i];
+    len = 1 + read_characters(gs_slice(path.ptr + start, end - start), reading, out + 1, matters);
+    len = resolve(out, skip_authority(out, len, reading, matters), reading, matters);
+    return gs_slice(out, reading & PATH_KEEP_EMPTY ? len : merge_slashes(out, len, matters));
+}
+
+/* ---- all readings ---- */
+
+struct gs_slice
+path_without_query(struct gs_slice path)
+{
+    ptrdiff_t query = gs_slice_find(path, '?');
+
+    if (query >= 0)
+        path.len = (size_t)query;
+    return path.len > 0 ? path : GS_SLICE("/");
+}
+
+bool
+path_is_plain(struct gs_slice path)
+{
+    char last = '\0';
+
+    for (size_t i = 0; i < path.len; last = path.ptr[i++]) {
+        char c = path.ptr[i];
+
+        if (c <= ' ' || c > '~' || c == '%' || c == '\\' || c == ';' || c == '#' ||
+            (last == '/' && (c == '/' || c == '.')))
+            return false;
     }
-    return gs_slice(out, len);
+    return path.len > 0 && path.ptr[0] == '/';
+}
+
+void
+path_readings_init(struct path_readings *r, struct gs_slice path)
+{
+    r->path = path_without_query(path);
+    r->reading = r->matters = r->count = 0;
+    r->done = false;
+}
+
+bool
+path_next_reading(struct path_readings *r, struct gs_slice *out)
+{
+    if (r->count > 0)
+        r->reading = (r->reading - r->matters) & r->matters; /* the next subset of these bits */
+    if (r->done || (r->count > 0 && r->reading == 0))
+        return false;
+    if (r->count++ == 0 && path_is_plain(r->path)) {
+        *out = r->path;
+        return true;
+    }
+    *out = GS_SLICE_NONE;
+    if (r->count <= PATH_READINGS_MAX && r->path.len <= PATH_READ_MAX)
+        *out = path_read(r->path, r->reading, r->text, &r->matters);
+    if (gs_slice_find(*out, '\0') >= 0) /* some servers end the path there */
+        *out = GS_SLICE_NONE;
+    r->done = out->len == 0;
+    return true;
 }

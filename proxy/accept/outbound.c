@@ -130,7 +130,7 @@ follow_policy(struct worker *w, const struct head *h, struct decision *d)
 static void
 check_rate(struct worker *w, const struct head *h, struct decision *d)
 {
-    struct rate_request q = { proxy_caller(w->proxy, d->route.caller), d->route.rule, h,
+    struct rate_request q = { proxy_caller(w->proxy, d->route.caller), d->to.routes, h,
                               w->loop->now_ns };
     const struct rate_limit *l =
         rate_take(proxy_rates(w->proxy), d->to.vhost, &q, &d->route.retry_after_s);

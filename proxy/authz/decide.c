@@ -16,8 +16,8 @@ struct request {
     const struct head *head;
     struct gs_slice principal, domain, ns, account; /* empty: the caller has none */
     bool in_own_domain;
-    struct gs_slice path;       /* in the current reading; empty: it cannot be read safely */
-    struct gs_slice unresolved; /* the same with its ".." segments; empty: it has none */
+    struct gs_slice path; /* in the current reading; empty: it cannot be read safely */
+    unsigned reading;
 };
 
 /* ---- values ---- */
@@ -91,16 +91,25 @@ lists_text(const struct authz_condition *c, struct gs_slice text, equal_fn equal
     return false;
 }
 
-/* "/admin;a" is also "/admin" in a reading that keeps parameters. */
+/* Some servers remove the parameters of the last segment only: "/a;b/c;d" is "/a;b/c". */
 static bool
-lists_path(const struct authz_condition *c, struct gs_slice path)
+lists_path(const struct authz_condition *c, bool blocks, const struct request *r)
 {
-    size_t last = (size_t)(gs_slice_rfind(path, '/') + 1);
-    ptrdiff_t name_len = gs_slice_find(gs_slice_from(path, last), ';');
+    size_t last = (size_t)(gs_slice_rfind(r->path, '/') + 1);
+    ptrdiff_t name_len = blocks ? gs_slice_find(gs_slice_from(r->path, last), ';') : -1;
+    char decoded[PATH_READ_MAX];
 
-    return lists_text(c, path, gs_slice_eq) ||
-           (name_len >= 0 &&
-            lists_text(c, gs_slice_head(path, last + (size_t)name_len), gs_slice_eq));
+    for (uint32_t i = 0; i < c->count; i++) {
+        struct authz_value v = c->values[i];
+
+        if ((v.escaped || r->reading != 0) && v.text.len <= sizeof(decoded))
+            v.text = path_decode(v.text, r->reading, decoded);
+        if (text_matches(&v, r->path, gs_slice_eq) ||
+            (name_len >= 0 &&
+             text_matches(&v, gs_slice_head(r->path, last + (size_t)name_len), gs_slice_eq)))
+            return true;
+    }
+    return false;
 }
 
 static bool
@@ -255,10 +264,7 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
     case AUTHZ_METHOD:
         return lists_text(c, r->head->method, blocks ? gs_slice_eq_nocase : gs_slice_eq);
     case AUTHZ_PATH:
-        if (r->path.len == 0)
-            return blocks;
-        return lists_path(c, r->path) ||
-               (blocks && r->unresolved.len > 0 && lists_path(c, r->unresolved));
+        return r->path.len == 0 ? blocks : lists_path(c, blocks, r);
     case AUTHZ_HEADER:
         return lists_header(c, blocks, r->head);
     }
@@ -342,18 +348,11 @@ decide_reading(const struct request *r, struct authz_decision *d)
 static void
 decide_all_readings(struct request r, struct authz_decision *d)
 {
-    char path[AUTHZ_PATH_MAX + 1], unresolved[AUTHZ_PATH_MAX + 1];
-    unsigned matters = 0;
+    struct path_readings all;
 
-    for (unsigned reading = 0; reading <= matters % PATH_KEEP_PARENTS; reading++) {
-        if (reading & ~matters)
-            continue;
-        r.path = path_normalize(r.head->path, reading, path, &matters);
-        if (matters & PATH_KEEP_PARENTS)
-            r.unresolved =
-                path_normalize(r.head->path, reading | PATH_KEEP_PARENTS, unresolved, &matters);
-        if (gs_slice_find(r.unresolved.len > 0 ? r.unresolved : r.path, '\0') >= 0)
-            r.path.len = 0; /* some servers end the path there */
+    path_readings_init(&all, r.head->path);
+    while (path_next_reading(&all, &r.path)) {
+        r.reading = all.reading;
         decide_reading(&r, d);
     }
 }
@@ -394,7 +393,7 @@ authz_decide(const struct authz_guard *g, const struct authz_source *from, struc
     if (g->strict && from->principal.len == 0)
         return (struct authz_decision){ .enforced = { AUTHZ_PLAINTEXT_REFUSED, g->strict } };
     read_principal(&r, domain);
-    if (g->reads_path && h->path.len <= AUTHZ_PATH_MAX)
+    if (g->reads_path)
         decide_all_readings(r, &d);
     else
         decide_reading(&r, &d);

@@ -9,6 +9,8 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/worker.h"
+
 #define WAYS 16 /* buckets that one key may use */
 #define NS_PER_S UINT64_C(1000000000)
 
@@ -38,16 +40,15 @@ rate_free(struct rates *r)
 }
 
 bool
-rate_applies(const struct rate_limit *l, const struct caller *from, const struct route_rule *rule,
-             const struct head *h)
+rate_applies(const struct rate_limit *l, const struct caller *from,
+             const struct route_table *routes, const struct head *h)
 {
     const struct route_rule conditions = { .matches = l->matches, .match_count = l->match_count };
-    int which;
 
-    return (l->route.len == 0 || (rule && gs_slice_eq(rule->name, l->route))) &&
-           (l->caller.len == 0 || gs_slice_eq(gs_slice_str(from->name), l->caller)) &&
-           route_match(&(struct route_table){ .rules = &conditions, .rule_count = 1 }, from, h,
-                       &which) == 0;
+    return (l->caller.len == 0 || gs_slice_eq(gs_slice_str(from->name), l->caller)) &&
+           (l->route.len == 0 || (routes && route_may_match(routes, l->route, from, h))) &&
+           route_may_match(&(struct route_table){ .rules = &conditions, .rule_count = 1 },
+                           GS_SLICE_NONE, from, h);
 }
 
 /* NULL: other keys use all of its buckets. If two workers claim one bucket for different keys at
@@ -113,7 +114,7 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
     struct bucket *b = NULL;
     uint64_t key = l->id;
 
-    if (!rate_applies(l, q->from, q->rule, q->head))
+    if (!rate_applies(l, q->from, q->routes, q->head))
         return NULL;
     if (l->per_caller)
         key = gs_hash(q->from->name, strlen(q->from->name), key);

@@ -11,7 +11,7 @@ void rate_free(struct rates *r);
 
 struct rate_request {
     const struct caller *from;
-    const struct route_rule *rule; /* NULL: none */
+    const struct route_table *routes; /* of the host; NULL: none */
     const struct head *head;
     uint64_t now_ns;
 };

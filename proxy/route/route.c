@@ -1,5 +1,6 @@
 /* route.c - finds the rule for a request, and picks one of its backends. Matching depends only on
  * the service and the request's head. */
+#include <gossamer/base/path.h>
 #include <gossamer/head.h>
 
 #include "proxy/worker.h"
@@ -108,11 +109,46 @@ source_matches(const struct route_match *m, const struct caller *from)
     return true;
 }
 
+/* The path of a request, as conditions see it. */
+struct subject {
+    struct gs_slice sent; /* without the query */
+    struct gs_slice read; /* in `reading`; empty: it cannot be read, and meets every condition */
+    unsigned reading;
+};
+
+/* A condition that spells out an escape, a parameter or "//" would never match the normal form. */
+static bool
+is_literal(const struct text_match *m)
+{
+    return gs_slice_find(m->text, '%') >= 0 || gs_slice_find(m->text, ';') >= 0 ||
+           (m->text.len > 0 && memmem(m->text.ptr, m->text.len, "//", 2));
+}
+
+static bool
+decoded_uri_matches(struct text_match m, const struct subject *path)
+{
+    char decoded[POLICY_URL_MAX];
+
+    if (m.kind != MATCH_REGEX && m.text.len <= sizeof(decoded))
+        m.text = path_decode(m.text, path->reading, decoded);
+    return route_text_matches(&m, path->read);
+}
+
+static bool
+uri_matches(const struct text_match *m, const struct subject *path)
+{
+    if (path->read.ptr == path->sent.ptr)
+        return route_text_matches(m, path->sent);
+    if (path->reading == PATH_NORMAL)
+        return route_text_matches(m, is_literal(m) ? path->sent : path->read);
+    return path->read.len == 0 || decoded_uri_matches(*m, path);
+}
+
 static bool
 match_holds(const struct route_match *m, const struct caller *from, const struct head *h,
-            struct gs_slice path)
+            const struct subject *path)
 {
-    if (m->other.len > 0 || !route_text_matches(&m->uri, path) || !source_matches(m, from))
+    if (m->other.len > 0 || !uri_matches(&m->uri, path) || !source_matches(m, from))
         return false;
     for (uint32_t i = 0; i < m->field_count; i++) {
         if (!field_matches(&m->fields[i], h))
@@ -121,16 +157,10 @@ match_holds(const struct route_match *m, const struct caller *from, const struct
     return true;
 }
 
-int
-route_match(const struct route_table *t, const struct caller *from, const struct head *h,
-            int *match)
+static int
+find_rule(const struct route_table *t, const struct caller *from, const struct head *h,
+          const struct subject *path, int *match)
 {
-    ptrdiff_t query = gs_slice_find(h->path, '?');
-    struct gs_slice path = query < 0 ? h->path : gs_slice_head(h->path, (size_t)query);
-
-    if (path.len == 0) /* "http://host?query": the path is "/" */
-        path = GS_SLICE("/");
-
     *match = -1;
     for (uint32_t r = 0; r < t->rule_count; r++) {
         const struct route_rule *rule = &t->rules[r];
@@ -145,6 +175,75 @@ route_match(const struct route_table *t, const struct caller *from, const struct
         }
     }
     return -1;
+}
+
+int
+route_match(const struct route_table *t, const struct caller *from, const struct head *h,
+            int *match)
+{
+    struct gs_slice sent = path_without_query(h->path);
+    struct subject path = { sent, sent, PATH_NORMAL };
+    char normal[PATH_READ_MAX + 1];
+    unsigned matters = 0;
+
+    if (t->rule_count > 0 && t->rules[0].match_count > 0 && sent.ptr[0] == '/' &&
+        !path_is_plain(sent) && sent.len <= PATH_READ_MAX)
+        path.read = path_read(sent, PATH_NORMAL, normal, &matters);
+    return find_rule(t, from, h, &path, match);
+}
+
+static bool
+finds_named_rule(const struct route_table *t, struct gs_slice name, const struct caller *from,
+                 const struct head *h, const struct subject *path)
+{
+    int match;
+    int rule = find_rule(t, from, h, path, &match);
+
+    return rule >= 0 && gs_slice_eq(t->rules[rule].name, name);
+}
+
+bool
+route_may_match(const struct route_table *t, struct gs_slice name, const struct caller *from,
+                const struct head *h)
+{
+    struct gs_slice sent = path_without_query(h->path);
+    struct subject path = { sent, sent, PATH_NORMAL };
+    struct path_readings all;
+    int rule, match;
+
+    if (finds_named_rule(t, name, from, h, &path))
+        return true;
+    if (path_is_plain(sent))
+        return false;
+    rule = route_match(t, from, h, &match);
+    if (rule >= 0 && gs_slice_eq(t->rules[rule].name, name))
+        return true;
+    path_readings_init(&all, sent);
+    while (path_next_reading(&all, &path.read)) {
+        path.reading = all.reading;
+        if ((path.read.len == 0 && name.len > 0) || finds_named_rule(t, name, from, h, &path))
+            return true;
+    }
+    return false;
+}
+
+struct gs_slice
+route_matched_path(const struct route_match *m, struct gs_slice path, struct gs_arena *arena)
+{
+    struct gs_slice sent = path_without_query(path), normal;
+    ptrdiff_t mark = gs_slice_find(path, '?');
+    struct gs_slice query = gs_slice_from(path, mark < 0 ? path.len : (size_t)mark);
+    unsigned matters = 0;
+    char *out;
+
+    if (sent.ptr[0] != '/' || path_is_plain(sent) || (m && is_literal(&m->uri)))
+        return path;
+    out = gs_arena_bytes(arena, path.len + 1);
+    normal = path_read(sent, PATH_NORMAL, out, &matters);
+    if (!(matters & PATH_KEEP_DOTS) && (!m || route_text_matches(&m->uri, sent)))
+        return path;
+    memcpy(out + normal.len, query.ptr, query.len);
+    return gs_slice(out, normal.len + query.len);
 }
 
 /* 2^64 divided by the golden ratio. The multiples of it modulo 2^64 (a Weyl sequence) are spread

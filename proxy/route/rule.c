@@ -144,12 +144,15 @@ static struct gs_slice
 changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_arena *arena)
 {
     const struct route_actions *a = r->rule->actions;
-    ptrdiff_t mark = gs_slice_find(path, '?');
-    struct gs_slice query = gs_slice_from(path, mark < 0 ? path.len : (size_t)mark);
+    struct gs_slice query;
     struct gs_buf b;
+    ptrdiff_t mark;
 
     if (a->path_change == PATH_KEPT)
         return path;
+    path = route_matched_path(r->match, path, arena);
+    mark = gs_slice_find(path, '?');
+    query = gs_slice_from(path, mark < 0 ? path.len : (size_t)mark);
     if (a->path_change == PATH_MATCHED)
         return join_path(a->path, gs_slice_from(path, matched_bytes(r->match, path)), arena);
     if (a->path_change == PATH_WHOLE)

@@ -93,12 +93,22 @@ static const struct {
                                      "{ operation: { paths: [/a] } }]"),
       "PUT /|GET /a", "GET /|PUT /a as:" },
     /* paths */
-    { DENY(TO("paths: [/admin]")), "GET /admin/|GET /Admin|GET /%2561dmin|GET /x?/../admin",
+    { DENY(TO("paths: [/admin]")), "GET /admin/|GET /Admin|GET /x?/../admin|GET /caf\xc3\xa0",
       "GET /./admin|GET //admin|GET /%61dmin|GET /x/../admin|GET /admin;a|GET /admin?a|"
       "GET /admin#a|GET /x/%2e%2E/admin|GET /x/..;/admin|GET /x%2f..%2Fadmin|GET /\\admin|"
-      "GET /%5cadmin|GET /../admin|GET /admin%00x|GET /admin%3Ba|GET /a\\b/../admin" },
-    { ALLOW(TO("paths: [/admin]")),
-      "GET /./admin|GET //admin|GET /%61dmin|GET /x/../admin|GET /admin;a", "GET /%2Fadmin" },
+      "GET /%5cadmin|GET /../admin|GET /admin%00x|GET /admin%3Ba|GET /a\\b/../admin|"
+      "GET /%2561dmin|GET //x/admin|GET /\\x/admin|GET /admin%3Fa|GET /admin\xa0|GET /admin%20|"
+      "GET /admin\xef\xbb\xbf|GET /%EF%BD%81dmin|GET /x/%c0%ae%c0%ae/admin" },
+    { ALLOW(TO("paths: [/admin]")), "GET /admin|GET /admin?/../x",
+      "GET /./admin|GET //admin|GET /%61dmin|GET /x/../admin|GET /admin;a|GET /%2Fadmin" },
+    { ALLOW(TO("paths: ['/public/*']")),
+      "GET /public//x|GET /public/a/../b|GET /public/%61|GET /public/100%2525|GET /public/.x|"
+      "GET /public/caf\xc3\xa9|GET /public/%E9|GET /public/a%2Fb%20c%40d//e;f",
+      "GET /admin/../public/x|GET //public/admin|GET /\\public/admin|GET /%70ublic/x|"
+      "GET /public/%252e%252e/admin|GET /public/%EF%BC%8E%EF%BC%8E/admin|GET /public/..%20|"
+      "GET /public/%61%2f%2561%c0%ae\\;/a/..;//../b" },
+    { ALLOW(TO("paths: ['/a%40b', '/c%2fd', '/caf%C3%A9']")),
+      "GET /a%40b|GET /c%2Fd|GET /caf%c3%a9|GET /caf\xc3\xa9", "GET /c/d|GET /a%40%62" },
     { DENY(TO("paths: ['/admin/*']")), "GET /admin",
       "GET /admin/../x|GET /x/../admin//../y|GET /x/../admin/..;/y|GET /admin%2Fx" },
     { ALLOW(TO("paths: ['/pub/*', '*.css'], notPaths: ['/pub/a%20b']")),

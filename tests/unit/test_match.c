@@ -19,6 +19,12 @@ static const struct {
     { "{ uri: { prefix: /a } }", { "GET", "/ab?c" }, { "GET", "/b/a" } },
     { "{ uri: { exact: /a } }", { "GET", "/a?b" }, { "GET", "/a/" } },
     { "{ uri: { regex: '/v[0-9]+/.*' } }", { "GET", "/v12/x" }, { "GET", "/v/x" } },
+    /* the normal form of the path, unless the condition itself is not normal */
+    { "{ uri: { exact: /a/b } }", { "GET", "//%61/x/../b;c?d" }, { "GET", "/a%2Fb" } },
+    { "{ uri: { prefix: /a/ } }", { "GET", "/b/../a/" }, { "GET", "/a/../b" } },
+    { "{ uri: { regex: '/a/.*' } }", { "GET", "/%61/%0A" }, { "GET", "/a/.." } },
+    { "{ uri: { exact: '/a;b' } }", { "GET", "/a;b" }, { "GET", "/a" } },
+    { "{ uri: { prefix: /a%7E } }", { "GET", "/a%7Eb" }, { "GET", "/a" } },
     { "{ method: { exact: GET } }", { "GET", "/" }, { "POST", "/" } },
     { "{ method: { regex: 'P.*' }, uri: { prefix: /a } }", { "PUT", "/a" }, { "GET", "/a" } },
     { "{ authority: { exact: 'web:80' } }",

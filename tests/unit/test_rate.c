@@ -24,14 +24,15 @@ ask(const char *who)
 {
     struct field key = { .name = GS_SLICE("K"), .value = gs_slice_str(who) };
     struct head h = { .path = GS_SLICE("/"), .fields = &key, .count = 1 };
-    struct route_rule rule = { .name = key.value };
+    struct route_table routes = { .rules = &(struct route_rule){ .name = key.value },
+                                  .rule_count = 1 };
     uint32_t wait_s = 0;
     char name[32];
 
     (void)snprintf(name, sizeof(name), "default/%s", who);
     (void)rate_take(
         rates, host,
-        &(struct rate_request){ &(struct caller){ .name = name }, &rule, &h, now_s * 1000000000 },
+        &(struct rate_request){ &(struct caller){ .name = name }, &routes, &h, now_s * 1000000000 },
         &wait_s);
     return wait_s;
 }
@@ -69,6 +70,50 @@ requests_are_limited(void **state)
         }
         assert_string_equal(got, rows[i][2]);
         rate_free(rates);
+    }
+}
+
+static void
+no_spelling_of_a_path_avoids_a_limit(void **state)
+{
+    static const struct {
+        const char *condition, *limited, *free;
+    } rows[] = {
+        { "exact: /search",
+          "/search|/%73earch|//search|/x/../search|/search;a|/%2Fsearch|/\\search|//x/search|"
+          "/%2573earch|/search%00x",
+          "/x?/search|/search/x|/a%20b" },
+        { "prefix: /search/", "/search/../x|/search%2Fx|/./search/x", "/search|/x/%61" },
+        { "regex: '/s/[0-9]+'", "/s/%31|/s//1", "/s/%61" },
+        { "exact: /caf%C3%A9", "/caf%C3%A9|/caf%c3%a9|/caf\xc3\xa9", "/cafe" },
+    };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < 2 * GS_COUNT(rows); i++) {
+        const char *condition = rows[i / 2].condition;
+        struct head h = { .is_request = true };
+        struct host_target to;
+        char text[768];
+
+        (void)snprintf(text, sizeof(text),
+                       i % 2 ? LIMITS("{ requests: 1, route: s }")
+                                   OBJECT("networking.istio.io", "VirtualService", "web",
+                                          "hosts: [web], http: [{ name: s, match: [{ uri: { %s } "
+                                          "}], directResponse: { status: 204 } }, "
+                                          "{ directResponse: { status: 200 } }]")
+                             : LIMITS("{ requests: 1, match: [{ uri: { %s } }] }"),
+                       condition);
+        apply(w, text);
+        to = find_target(w, "web", 80);
+        for (int limited = 0; limited < 2; limited++) {
+            struct gs_slice rest = gs_slice_str(limited ? rows[i / 2].limited : rows[i / 2].free);
+
+            while (gs_slice_cut(&rest, '|', &h.path)) {
+                if (rate_applies(host->limits, &(struct caller){ .name = "" }, to.routes, &h) !=
+                    limited)
+                    fail_msg("%.*s with %s", GS_SLICE_FMT(h.path), text);
+            }
+        }
     }
 }
 
@@ -160,6 +205,8 @@ main(void)
         cmocka_unit_test_setup_teardown(workers_share_one_allowance, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(new_values_have_their_own_allowance_after_a_flood,
                                         world_setup, world_teardown),
+        cmocka_unit_test_setup_teardown(no_spelling_of_a_path_avoids_a_limit, world_setup,
+                                        world_teardown),
         cmocka_unit_test(mistakes_are_reported),
     };
 

@@ -107,9 +107,8 @@ build_value(const struct compiling *c, enum authz_key key, struct gs_slice text)
     struct authz_value v;
 
     GS_ASSERT(!security_value(key, text, &v)); /* active objects are valid */
-    if (key == AUTHZ_PATH) {
-        v.text = path_decode(v.text, gs_arena_bytes(c->arena, v.text.len + 1));
-    } else if (key == AUTHZ_ACCOUNT) {
+    v.escaped = key == AUTHZ_PATH && !path_is_plain(v.text);
+    if (key == AUTHZ_ACCOUNT) {
         if (gs_slice_find(text, '/') >= 0)
             (void)gs_slice_cut(&text, '/', &ns);
         v.text = gs_slice_str(
