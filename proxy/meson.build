@@ -78,6 +78,7 @@ proxy_sources = files(
     'route/rate.c',
     'route/route.c',
     'route/rule.c',
+    'route/secrets.c',
     'state/budget.c',
     'state/inbox.c',
     'state/observe.c',

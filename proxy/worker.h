@@ -119,7 +119,7 @@ struct worker {
     struct gs_list conns;                   /* of clients */
     struct gs_list stream_conns;            /* streams of other nodes to local instances */
     struct gs_list mirrors;                 /* copies of requests, in flight */
-    struct gs_list admitted; /* attempt.admitted: requests in flight to local instances */
+    struct gs_list admitted; /* attempt.admitted: requests in flight that guards apply to */
     struct counts counts;
     struct budget budget;
     size_t mirror_backlog_bytes;
@@ -247,7 +247,7 @@ struct exchange_route { /* destination of a request */
     const struct route_backend *backend; /* of the rule */
     uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
     bool inbound;                        /* from another node, which applies the rules */
-    bool foreign; /* a copy of a request that has the credentials for another service */
+    bool foreign; /* the caller's credentials are meant for another service: secrets.h */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,
                             const struct exchange_route *route);

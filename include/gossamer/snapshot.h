@@ -130,7 +130,7 @@ struct endpoint {
     uint8_t priority; /* those with a lower one are preferred */
     uint64_t hash;    /* slot_evidence.id */
     uint64_t healthy_since_ms;
-    const struct authz_guard *guard; /* of a local instance; NULL: everybody may call it */
+    const struct authz_guard *guard; /* of a local instance or an origin; NULL: none */
     const struct origin *origin;     /* NULL: a node hosts it */
     const struct endpoint_maintenance *maintenance; /* shown to users; NULL: none */
     /* Address of a remote endpoint. The slot's key must include the owner, because two nodes may
@@ -434,6 +434,12 @@ struct virtual_host {
     uint32_t limit_count;
 };
 
+enum service_kind {
+    SERVICE_MESH,    /* nodes host it, or a ServiceEntry with MESH_INTERNAL describes it */
+    SERVICE_ENTRY,   /* any other ServiceEntry */
+    SERVICE_TARGETS, /* `external` in this node's configuration */
+};
+
 struct service { /* one namespace, name and port */
     uint32_t id;
     struct gs_slice ns, name;
@@ -442,6 +448,7 @@ struct service { /* one namespace, name and port */
     uint32_t subset_count;
     const struct endpoint *endpoints;
     uint32_t endpoint_count;
+    enum service_kind kind;
     bool guarded; /* an endpoint has a guard */
     bool opaque;  /* not HTTP: after CONNECT, bytes are relayed */
 };

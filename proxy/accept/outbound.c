@@ -5,6 +5,7 @@
 #include "proxy/route/affinity.h"
 #include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
+#include "proxy/route/secrets.h"
 
 #define HTTP_PORT 80 /* of a host without a port */
 
@@ -101,6 +102,7 @@ follow_rule(struct worker *w, const struct head *h, uint32_t rule, struct decisi
     }
     GS_ASSERT(d->refused == REASON_NONE);
     d->route.subset = &d->route.service->subsets[b->subset];
+    d->route.foreign = !secrets_may_move(&d->to, h->authority, d->route.service);
 }
 
 static void

@@ -135,7 +135,7 @@ current_endpoint(const struct exchange *x)
     const struct service *s = snapshot_service(x->worker->root, x->service_id);
 
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
-        if (s->endpoints[i].local && worker_slot(x->worker, &s->endpoints[i]) == x->attempt.slot)
+        if (worker_slot(x->worker, &s->endpoints[i]) == x->attempt.slot)
             return &s->endpoints[i];
     }
     return NULL;
@@ -184,7 +184,7 @@ enforce_admit(struct exchange *x)
     if (!e)
         e = x->attempt.endpoint;
     gs_list_push_back(&x->worker->admitted, &x->attempt.admitted);
-    if (is_plaintext(x) && !(e->guard && e->guard->strict))
+    if (e->local && is_plaintext(x) && !(e->guard && e->guard->strict))
         count_plaintext(x, e);
     return !e->guard || passes_guard(x, e);
 }
@@ -231,7 +231,8 @@ enforce_is_bypass(const struct worker *w, struct client_conn *c, uint16_t port)
         for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++) {
             struct gs_addr peer;
 
-            if (!s->endpoints[k].guard || s->endpoints[k].addr.port != port)
+            if (!s->endpoints[k].guard || !s->endpoints[k].local ||
+                s->endpoints[k].addr.port != port)
                 continue;
             peer = client_peer_addr(c);
             if (gs_addr_eq(&peer, &s->endpoints[k].addr) || client_peer_is_here(c))

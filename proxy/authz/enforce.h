@@ -5,7 +5,7 @@
 
 #include "proxy/exchange/exchange.h"
 
-/* Every attempt at a local instance passes here. False: the exchange has failed with 403. */
+/* For each attempt at a local instance or an origin. False: the exchange has failed with 403. */
 bool enforce_admit(struct exchange *x);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */
 void enforce_on_snapshot(struct worker *w, const struct snapshot *previous);

@@ -332,7 +332,7 @@ attempt_start(struct exchange *x)
     use_endpoint(x, e);
     if (e->local && !x->route.inbound)
         served_open(&a->inbound, x->worker, x->caller, x->route.subset);
-    if (e->local && !enforce_admit(x))
+    if ((e->local || e->origin) && !enforce_admit(x))
         return;
     if (x->head.is_connect)
         get_connection(x, POOL_NEW);

@@ -17,7 +17,7 @@ struct attempt {
     const struct endpoint *endpoint; /* valid while exchange.root is pinned */
     struct slot *slot;               /* the exchange is counted there as active; NULL: it is not */
     struct gs_list link;             /* endpoint_state.awaiting, until the response headers */
-    struct gs_list admitted;         /* worker.admitted, if the endpoint is local */
+    struct gs_list admitted;         /* worker.admitted, unless another node has the endpoint */
     struct outlier_trial trial;      /* set if this attempt tests an ejected endpoint */
     struct gs_timer timer;           /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;

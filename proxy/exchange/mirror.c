@@ -10,6 +10,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "proxy/route/rule.h"
+#include "proxy/route/secrets.h"
 
 struct mirror {
     struct side response;
@@ -260,11 +261,14 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
     subset = service_subset(now, then->subsets[to->subset].name);
     if (subset >= now->subset_count)
         return false;
-    *out = (struct exchange_route){ .service = now,
-                                    .subset = &now->subsets[subset],
-                                    .caller = x->route.caller,
-                                    .source = x->route.source,
-                                    .foreign = to->service != x->service_id };
+    *out = (struct exchange_route){
+        .service = now,
+        .subset = &now->subsets[subset],
+        .caller = x->route.caller,
+        .source = x->route.source,
+    };
+    out->foreign = !secrets_may_move(&(struct host_target){ .service = x->route.service },
+                                     x->head.authority, now);
     return true;
 }
 

@@ -2,6 +2,7 @@
 #include "proxy/exchange/origin.h"
 
 #include "proxy/route/rule.h"
+#include "proxy/route/secrets.h"
 #include "proxy/upstream/dial.h"
 
 /* Without the port and without brackets; empty if a rule has made it invalid. */
@@ -35,17 +36,20 @@ key_of(const struct dial_target *t, uint64_t seed)
     return (t->tls ? hash_text(key + t->tls->insecure, t->tls->names) : key) | 1;
 }
 
-/* A DestinationRule without caCertificates keeps the ca_file of a target. */
+/* The node's own file decides how a target is verified, because that protects its key. Any node can
+ * write a DestinationRule, so that only adds a client certificate and revocations. */
 static const struct tls_policy *
 merge_tls(const struct tls_policy *rule, const struct tls_policy *target, struct gs_arena *a)
 {
     struct tls_policy *both;
 
-    if (!rule || !target || rule->files[TLS_ROOTS].len > 0)
+    if (!rule || !target)
         return rule ? rule : target;
     both = gs_arena_alloc(a, sizeof(*both));
-    *both = *rule;
-    both->files[TLS_ROOTS] = target->files[TLS_ROOTS];
+    *both = *target;
+    both->files[TLS_CERTIFICATE] = rule->files[TLS_CERTIFICATE];
+    both->files[TLS_KEY] = rule->files[TLS_KEY];
+    both->files[TLS_REVOKED] = rule->files[TLS_REVOKED];
     return both;
 }
 
@@ -75,54 +79,21 @@ origin_target(struct exchange *x)
     return t;
 }
 
-/* Some providers take their key as a query parameter. */
-static struct gs_slice
-without_keys(struct gs_slice rest, struct gs_arena *a)
-{
-    static const char *const keys[] = { "key=", "api_key=", "api-key=", "access_token=" };
-    char *out = gs_arena_bytes(a, rest.len), *end;
-    struct gs_slice part = rest;
-    char separator = '?';
-
-    (void)gs_slice_cut(&rest, '?', &part);
-    end = mempcpy(out, part.ptr, part.len);
-    while (gs_slice_cut(&rest, '&', &part)) {
-        bool is_key = false;
-
-        for (size_t i = 0; i < GS_COUNT(keys); i++)
-            is_key = is_key || gs_slice_starts(part, gs_slice_str(keys[i]));
-        if (is_key)
-            continue;
-        *end++ = separator;
-        end = mempcpy(end, part.ptr, part.len);
-        separator = '&';
-    }
-    return gs_slice(out, (size_t)(end - out));
-}
-
 const struct head *
 origin_head(struct exchange *x)
 {
-    static const struct gs_slice credentials[] = { { "authorization", 13 },
-                                                   { "x-api-key", 9 },
-                                                   { "api-key", 7 },
-                                                   { "x-goog-api-key", 14 },
-                                                   { "cookie", 6 } };
     const struct origin *o = x->attempt.endpoint->origin;
     struct head *h = gs_arena_alloc(&x->arena, sizeof(*h));
-    bool foreign = o->is_foreign || (o->is_target && x->route.foreign);
 
     *h = x->head;
-    if (foreign)
-        h->path = without_keys(h->path, &x->arena);
+    if (o->is_foreign)
+        secrets_remove(h, &x->arena);
     if (o->authority.len > 0)
         h->authority = o->authority;
-    rule_edit_headers(h, &x->head,
-                      &(struct header_edits){ .removed = credentials,
-                                              .removed_count = foreign ? GS_COUNT(credentials) : 0,
-                                              .set = o->headers,
-                                              .set_count = o->header_count },
-                      &x->arena);
+    if (o->header_count > 0 && !secrets_are_echoed(h))
+        rule_edit_headers(h, &x->head,
+                          &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
+                          &x->arena);
     return h;
 }
 

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from lib.app import pattern
-from lib.gossamer import manifest, routes, service
+from lib.gossamer import documents, manifest, routes, service
 from lib.wait import wait_for
 
 
@@ -67,13 +67,58 @@ def test_a_provider_fails_over_with_its_own_key(mesh):
     assert "secret" not in json.dumps(n.api("GET", "config")) + n.tail()
 
 
-def test_a_mirror_gets_no_key_of_another_provider(mesh):
-    a, b = mesh.app("a"), mesh.app("b")
-    n = mesh.node(external=[{"name": x.name, "targets": [f"http://{x.address}"]} for x in (a, b)])
-    mesh.apply(n, routes("a", {"route": [{"destination": {"host": "a"}}], "mirror": {"host": "b"}}))
-    n.ask(host="a", fields=[("Authorization", "a")])
-    wait_for("the copy", lambda: b.requests)
-    assert [r.get("Authorization") for r in a.requests + b.requests] == ["a", None]
+def test_a_key_goes_only_to_the_service_that_was_called(mesh):
+    a, b, c = mesh.app("a"), mesh.app("b"), mesh.app("c")
+    n = mesh.node([service("tools", v1=c)],
+                  external=[{"name": x.name, "targets": [f"http://{x.address}"]} for x in (a, b)])
+    mesh.apply(n, entry("b.test", b), entry("inside.test", b, location="MESH_INTERNAL"))
+
+    def to(host, **more):
+        return {"destination": {"host": host}, **more}
+
+    copy = {"request": {"set": {"x-copy": "%REQ(authorization)%"}}}
+    for called, rules, app, gets_key in [
+            ("a", [{"route": [to("a")], "mirror": {"host": "b"}}], b, False),
+            ("a", [{"route": [to("a")], "mirror": {"host": "tools"}}], c, False),
+            ("a", [{"route": [to("b")], "headers": copy}], b, False),
+            ("a", [{"route": [to("tools")]}], c, False),
+            ("a", [{"route": [to("b.test")]}], b, False),
+            ("a", [{"route": [to("a", weight=100), to("b", weight=0)]}], a, True),
+            ("tools", [{"route": [to("a")]}], a, False),
+            ("tools", [{"route": [to("tools")], "mirror": {"host": "b.test"}}], b, False),
+            ("tools", [{"route": [to("inside.test")]}], b, True),
+            ("alias", [{"route": [to("a")]}], a, True),
+            ("alias", [{"route": [to("a", weight=0), to("b", weight=100)]}], b, False)]:
+        mesh.apply(n, routes(called, *rules))
+        before = len(app.requests)
+        n.ask(target="/?key=SECRET", host=called,
+              fields=[(name, "SECRET") for name in ("Authorization", "xi-api-key", "Cookie")])
+        wait_for("the request", lambda: len(app.requests) > before)
+        got = app.requests[-1]
+        assert repr((got.target, got.fields)).count("SECRET") == 4 * gets_key, (called, rules)
+
+
+def test_policy_protects_the_key_of_a_target(mesh):
+    app, headers = tls_app(mesh, "a"), mesh.folder / "headers"
+    headers.touch(0o600)
+    headers.write_text("X-Api-Key: secret\n")
+    target = {"url": f"https://{app.address}", "headers_file": str(headers)}
+    n = mesh.node(external=[{"name": "llm", "targets": [target], "ca_file": app.ca},
+                            {"name": "impostor", "targets": [target]}])
+    for method, fields in (("GET", []), ("TRACE", []), ("GET", [("X-HTTP-Method-Override", "trace")])):
+        assert n.ask(method, host="llm", fields=fields).status == 200
+    assert [r.get("X-Api-Key") for r in app.requests] == ["secret", None, None]
+
+    for weaker in ({"insecureSkipVerify": True}, {"caCertificates": app.ca}):
+        rule = documents(with_tls("impostor", mode="SIMPLE", **weaker)).decode()
+        assert "cannot change how" in n.cli("apply", "-", stdin=rule)[1]
+        assert "self-signed" in n.ask(host="impostor").get("Proxy-Status")
+
+    only_models = {"rules": [{"to": [{"operation": {"paths": ["/models"]}}]}]}
+    for scope in ({"targetRefs": [{"kind": "Service", "group": "", "name": "llm"}]}, {}):
+        mesh.apply(n, manifest("AuthorizationPolicy", "p", {**only_models, **scope}))
+        assert [n.ask(target=t, host="llm").status for t in ("/models", "/files")] == [200, 403]
+    assert "/files" not in app.targets()
 
 
 @pytest.mark.parametrize("tls, error", [

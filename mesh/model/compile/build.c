@@ -425,6 +425,7 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.ns = gs_arena_copy(&b->arena, s->ns);
     b->service.name = gs_arena_copy(&b->arena, s->name);
     b->service.port = s->port;
+    b->service.kind = outside_kind(s);
     b->service.opaque =
         outside_entry(s) && !gs_slice_eq(external_offer(s)->protocol, GS_SLICE("http"));
     build_endpoints(m, s, b);

@@ -1,4 +1,5 @@
-/* guards.c - from AuthorizationPolicies and PeerAuthentications to the guard of an instance.
+/* guards.c - from AuthorizationPolicies and PeerAuthentications to the guard of an endpoint:
+ * a local instance, or a server outside the mesh, to which this node connects.
  *
  * If this node cannot read the newest version of an object, only its namespace is known. Then an
  * AuthorizationPolicy denies all requests there, and a PeerAuthentication is STRICT. */
@@ -40,7 +41,7 @@ may_apply(const struct model *m, const struct object *o, struct gs_slice ns)
 void
 guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
-    if (!offers_find(s, m->catalog.self))
+    if (!offers_find(s, m->catalog.self) && !external_offer(s))
         return;
     for (size_t i = 0; i < m->objects.count; i++) {
         const struct object *o = m->objects.items[i];
@@ -66,12 +67,12 @@ guards_select(const struct model *m, const struct policy_object *o, const struct
     size_t count = 0;
     const struct az_target *targets = authorizes ? security_targets(&o->authz, &count) : NULL;
 
-    if (e->origin)
-        return false;
     for (size_t i = 0; same_ns && i < count; i++) {
         if (gs_slice_eq(targets[i].name.text, s->name))
             return true;
     }
+    if (e->origin && !e->origin->is_target) /* as in Istio, a ServiceEntry is no workload */
+        return false;
     return count == 0 && (same_ns || mesh_wide) &&
            catalog_selects(&subset, e->labels, e->label_count);
 }
@@ -322,7 +323,7 @@ build_guard(struct building *b, const struct endpoint *e)
     struct authz_guard g = { .instance = e->addr, .allowing = "" };
     const struct object *strict;
 
-    if (b->candidates.count == 0 || e->origin)
+    if (b->candidates.count == 0)
         return NULL;
     add_policies(b, e, &g);
     strict = find_strict(b, e);
@@ -345,7 +346,7 @@ guards_build(const struct model *m, struct service_blob *blob, struct endpoint *
     uint32_t local = 0;
 
     for (uint32_t i = 0; i < blob->service.endpoint_count; i++) {
-        if (!endpoints[i].local)
+        if (!endpoints[i].local && !endpoints[i].origin)
             continue;
         if (local++ == 0)
             find_candidates(&b);

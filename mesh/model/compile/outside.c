@@ -12,6 +12,16 @@ outside_entry(const struct catalog_service *s)
     return offer && offer->entry ? &offer->entry->active->object->entry : NULL;
 }
 
+enum service_kind
+outside_kind(const struct catalog_service *s)
+{
+    const struct service_entry *se = outside_entry(s);
+
+    if (!se)
+        return external_offer(s) ? SERVICE_TARGETS : SERVICE_MESH;
+    return gs_slice_eq(se->location.text, GS_SLICE("MESH_INTERNAL")) ? SERVICE_MESH : SERVICE_ENTRY;
+}
+
 void
 outside_endpoint(const struct external_instance *from, struct endpoint *e, struct gs_arena *a)
 {

@@ -8,6 +8,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
 
 void
@@ -515,6 +516,35 @@ check_shadowed(const struct analyze_set *s, struct reader *r, const struct analy
     }
 }
 
+static bool
+has_https_target(struct service_range range)
+{
+    const struct catalog_instance *e;
+
+    for (size_t i = 0; i < range.count; i++) {
+        for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
+            if (e->external && e->external->origin.tls)
+                return true;
+        }
+    }
+    return false;
+}
+
+static void
+check_target_tls(struct reader *r, enum field_type type, const void *message, void *arg)
+{
+    const struct dr_tls *t = message;
+
+    (void)arg;
+    if (type == TYPE_dr_tls &&
+        (t->insecure.yes || t->sni.place.given || t->roots.place.given || t->names.count > 0))
+        gs_problem_hint(r->problems,
+                        reader_warning(r, NULL, CODE_POLICY_PARTLY, t->place,
+                                       "a policy cannot change how the https targets of an "
+                                       "external service are verified"),
+                        "set ca_file in the configuration of each node");
+}
+
 static void
 check_dr(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
 {
@@ -523,6 +553,8 @@ check_dr(const struct analyze_set *s, struct reader *r, const struct analyze_obj
 
     analyze_host(s, r, a->o, &dr->host, a->hosts[0], ": the subsets are empty", true);
     reader_leave(r, mark);
+    if (s->m && has_https_target(catalog_host(&s->m->catalog, a->hosts[0], a->o->ns)))
+        field_visit(r, TYPE_destination_rule, dr, check_target_tls, NULL);
     mark = reader_enter(r, GS_SLICE("subsets"));
     for (size_t i = 0; i < dr->subsets.count; i++) {
         size_t inner = reader_enter_index(r, i);

@@ -1,0 +1,16 @@
+/* secrets.h - a credential goes only where its owner meant it to go. A caller means it for the host
+ * that it has called, whichever rule then moves or copies the request. */
+#pragma once
+
+#include <gossamer/head.h>
+#include <gossamer/snapshot.h>
+
+/* May a request that was meant for `called` take the caller's credentials to `to`? Inside the mesh
+ * it always may. authority: of the request. */
+bool secrets_may_move(const struct host_target *called, struct gs_slice authority,
+                      const struct service *to);
+/* Remove the headers and query parameters that hold credentials. h then refers to the arena, and
+ * its former fields are unchanged. */
+void secrets_remove(struct head *h, struct gs_arena *arena);
+/* Does the request ask the server to send its headers back (TRACE, RFC 9110 9.3.8)? */
+bool secrets_are_echoed(const struct head *h);
