@@ -714,6 +714,7 @@ struct manifest {
 struct manifest_options {
     const char *file;   /* for findings; may be NULL */
     struct gs_slice ns; /* default for metadata.namespace (`-n`) */
+    bool only_ns;       /* the operator named it, so an object of another namespace is an error */
     /* Skip unsupported fields, objects and kinds with a warning, unless they are about security. */
     bool allow_unsupported;
 };

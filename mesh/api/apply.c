@@ -77,7 +77,9 @@ edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r, 
 static void
 read_file(struct edit *e, struct gs_slice name, struct gs_slice bytes, struct gs_slice ns)
 {
-    struct manifest_options o = { .ns = ns, .allow_unsupported = e->allow_unsupported };
+    struct manifest_options o = { .ns = ns,
+                                  .only_ns = e->ns.len > 0,
+                                  .allow_unsupported = e->allow_unsupported };
     struct tree_docs docs;
     struct gs_arena arena;
 
@@ -117,12 +119,14 @@ read_parts(struct edit *e, const struct admin_request *r, struct gs_slice files,
 static void
 read_files(struct edit *e, const struct admin_request *r)
 {
-    struct gs_slice files, name = GS_SLICE_NONE, ns;
+    struct gs_slice files, name = GS_SLICE_NONE, ns, given;
 
     if (!object_namespace(e->node, r, &ns)) {
         (void)edit_bad_field(e, "namespace", "is not a valid namespace");
         return;
     }
+    if (admin_query(r, "namespace", &given) && !gs_slice_eq(given, GS_SLICE("-")))
+        e->ns = gs_arena_copy(&e->arena, given);
     (void)admin_query(r, "name", &name);
     if (admin_query(r, "files", &files))
         read_parts(e, r, files, ns);
@@ -213,6 +217,16 @@ edit_read_text(struct edit *e, const struct tree *doc, const char *key, struct g
     return true;
 }
 
+struct gs_slice
+edit_read_namespace(struct edit *e, const struct tree *doc)
+{
+    if (!edit_read_text(e, doc, "namespace", &e->ns))
+        return gs_slice_str(e->node->config->ns);
+    if (!name_is_label(e->ns))
+        (void)edit_bad_field(e, "namespace", "is not a valid namespace");
+    return e->ns;
+}
+
 static void
 read_weight(struct edit *e, const struct tree *t, struct split_weight *out)
 {
@@ -238,9 +252,7 @@ read_split(struct edit *e, const struct tree *doc, struct split *s)
     }
     if (!edit_read_text(e, doc, "service", &s->service))
         (void)edit_bad_field(e, "service", "is missing");
-    s->ns = gs_slice_str(e->node->config->ns);
-    if (edit_read_text(e, doc, "namespace", &s->ns) && !name_is_label(s->ns))
-        (void)edit_bad_field(e, "namespace", "is not a valid namespace");
+    s->ns = edit_read_namespace(e, doc);
     if (!weights || weights->kind != TREE_SEQ || weights->count == 0 ||
         weights->count > GS_COUNT(s->weights)) {
         (void)edit_bad_field(e, "weights", "must be a list of 1 to 64 items");

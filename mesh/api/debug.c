@@ -190,6 +190,10 @@ api_debug_unblock(struct node *n, struct admin_call *c, const struct admin_reque
     if (!are_allowed(n, c) || !params_known(c, r, names, GS_COUNT(names)) ||
         !params_switch(c, r, "all", &all))
         return;
+    if (all && admin_query(r, "node", &(struct gs_slice){ NULL })) {
+        admin_error(c, 400, "GS0400", NULL, "give either node or all");
+        return;
+    }
     if (!all && !(which = find_blocked(n, c, r)))
         return;
     while (all && n->faults->count > 0)

@@ -423,6 +423,30 @@ ask(struct edit *e, struct gossip_op *ops)
 
 /* Checks the edit. Then it either ends here, or goes to the core. */
 static void
+check_namespace(struct edit *e, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
+{
+    if (e->ns.len == 0 || gs_slice_eq(ns, e->ns))
+        return;
+    gs_problem_hint(
+        &e->problems,
+        gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
+                        "this would change %s %.*s/%.*s, which is not in namespace %.*s",
+                        policy_kind_name(kind), GS_SLICE_FMT(ns), GS_SLICE_FMT(name),
+                        GS_SLICE_FMT(e->ns)),
+        "leave out -n; write a service as NAME.NAMESPACE");
+}
+
+static void
+plan(struct edit *e)
+{
+    e->plan(e);
+    for (size_t i = 0; i < e->object_count; i++)
+        check_namespace(e, e->objects[i]->kind, e->objects[i]->ns, e->objects[i]->name);
+    for (size_t i = 0; i < e->delete_count; i++)
+        check_namespace(e, e->deletes[i].kind, e->deletes[i].ns, e->deletes[i].name);
+}
+
+static void
 begin(struct edit *e)
 {
     const char *hint;
@@ -435,7 +459,7 @@ begin(struct edit *e)
         return;
     }
     if (e->plan && e->problems.errors == 0)
-        e->plan(e);
+        plan(e);
     if (e->problems.errors > 0 || !is_countable(e)) {
         refuse(e, 422);
         return;

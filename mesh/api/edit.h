@@ -49,6 +49,7 @@ struct edit {
      * are set. */
     void (*plan)(struct edit *e);
     void *plan_arg;
+    struct gs_slice ns; /* the operator named it, so nothing else may change; empty: any */
 
     /* the change */
     const struct policy_object *const *objects; /* to write; validated */
@@ -94,6 +95,8 @@ struct edit *edit_begin(struct node *n, struct admin_call *c, const struct admin
 struct gs_problem *edit_bad_field(struct edit *e, const char *name, const char *text);
 /* Reads a field of a JSON body. False: it is absent, or no text, which is an error. */
 struct tree;
+/* The field "namespace" of a body, or else the namespace of the node. Sets e->ns if it is given. */
+struct gs_slice edit_read_namespace(struct edit *e, const struct tree *doc);
 bool edit_read_text(struct edit *e, const struct tree *doc, const char *key, struct gs_slice *out);
 
 /* ---- edit_answer.c ---- */

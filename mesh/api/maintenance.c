@@ -6,12 +6,10 @@
  *
  * "namespace" is that of the service. The parameters are those of every edit. model_maintain()
  * turns it into objects; edit.c does the rest. */
-#include "mesh/config/config.h"
 #include "mesh/config/json.h"
 #include "mesh/config/value.h"
 #include "mesh/api/edit.h"
 #include "mesh/model/records/codes.h"
-#include "mesh/model/records/host.h"
 
 static const char *
 fields_of(enum model_maintain_command command)
@@ -63,9 +61,7 @@ read_wish(struct edit *e, const struct tree *doc, struct model_maintain *w)
     check_fields(e, doc, fields_of(w->command));
     if (!edit_read_text(e, doc, "target", &w->target) && e->problems.errors == 0)
         (void)edit_bad_field(e, "target", "is missing");
-    w->ns = gs_slice_str(e->node->config->ns);
-    if (edit_read_text(e, doc, "namespace", &w->ns) && !name_is_label(w->ns))
-        (void)edit_bad_field(e, "namespace", "is not a valid namespace");
+    w->ns = edit_read_namespace(e, doc);
     (void)edit_read_text(e, doc, "reason", &w->reason);
     (void)edit_read_text(e, doc, "by", &w->by);
     if (w->command == MODEL_WEIGHT)

@@ -12,6 +12,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
+#include "mesh/api/params.h"
 #include "mesh/api/server.h"
 #include "mesh/host/build_text.h"
 #include "mesh/config/config.h"
@@ -368,7 +369,8 @@ api_leave(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct leaving *l;
 
-    (void)r;
+    if (!params_known(c, r, NULL, 0))
+        return;
     if (gs_fsm_is(&n->phase, NODE_DRAINING) || n->duty != NODE_ACTIVE) {
         admin_error(c, 503, "GS0503", "wait until it has stopped", "node %s is stopping already",
                     n->config->node);

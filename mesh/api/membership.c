@@ -74,6 +74,8 @@ run_open(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t w
 void
 api_open(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
+    if (!params_known(c, r, NULL, 0))
+        return;
     start(n, c, gs_arena_copy(r->arena, gs_slice_str(n->config->node)),
           (struct gossip_call){ .run = run_open, .done = on_changed });
 }

@@ -4,7 +4,7 @@
 #include "mesh/api/server.h"
 #include "mesh/config/value.h"
 
-/* Are all parameters known? A misspelt ?dryrun would change something by mistake. */
+/* Are all parameters known, and given once? A misspelt ?dryrun would change something. */
 bool params_known(struct admin_call *c, const struct admin_request *r, const char *const *names,
                   size_t count);
 /* *out keeps its value if the parameter is absent. */

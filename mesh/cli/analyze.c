@@ -186,7 +186,7 @@ cmd_analyze(int argc, char **argv)
 {
     struct ask a = { .format = CLI_TABLE };
     struct cli_texts names = { .count = 0 };
-    const char *ns = "default";
+    const char *ns = NULL;
     struct manifest_options o = { NULL };
     const struct cli_option table[] = {
         { 'f', "file", CLI_TEXTS, &names, "FILE", "file, folder, or - for standard input", { 0 } },
@@ -220,9 +220,13 @@ cmd_analyze(int argc, char **argv)
     if (operands == 0 && names.count == 0 && a.format == CLI_SARIF)
         return cli_fail(CLI_USAGE, "gossamer analyze -o sarif FILE...",
                         "analyze: SARIF needs files");
+    if (operands == 0 && names.count == 0 && (ns || o.allow_unsupported))
+        return cli_fail(CLI_USAGE, "gossamer analyze, for all namespaces of the node",
+                        "analyze: %s needs files", ns ? "-n" : "--allow-unsupported");
     if (operands == 0 && names.count == 0)
         return analyze_node(&a);
-    o.ns = gs_slice_str(ns);
+    o.ns = gs_slice_str(ns ? ns : "default");
+    o.only_ns = ns != NULL;
     files_init(&files);
     code = files_add_all(&files, "analyze", &names, argv + 1, operands);
     if (code == CLI_GO_ON)

@@ -34,7 +34,7 @@ send_files(struct change *c, const char *command, const struct cli_texts *names,
 int
 cmd_apply(int argc, char **argv)
 {
-    struct change c = CHANGE_DEFAULTS;
+    struct change c = { 0 };
     struct cli_texts names = { .count = 0 };
     const struct cli_option table[] = { FILE_OPTION(names),
                                         FILES_UNSUPPORTED_OPTION(c.allow_unsupported),
@@ -46,6 +46,7 @@ cmd_apply(int argc, char **argv)
                 "DestinationRules, ServiceEntries, HTTPRoutes, RateLimits and Maintenances. All\n"
                 "objects take effect together, or none. Kubernetes' own kinds are skipped.\n"
                 "The command returns when every node uses the change.\n\n"
+                "With -n, an object that names another namespace is an error.\n\n"
                 "A change that sends all requests of a service to a subset without instances is\n"
                 "only made with --force.",
         .options = table,
@@ -64,7 +65,7 @@ cmd_apply(int argc, char **argv)
 int
 cmd_delete(int argc, char **argv)
 {
-    struct change c = CHANGE_DEFAULTS;
+    struct change c = { 0 };
     struct cli_texts names = { .count = 0 };
     const struct cli_option table[] = { FILE_OPTION(names),
                                         FILES_UNSUPPORTED_OPTION(c.allow_unsupported),
@@ -87,6 +88,8 @@ cmd_delete(int argc, char **argv)
     if (operands != (names.count > 0 ? 0 : 2))
         return cli_fail(CLI_USAGE, "gossamer delete KIND NAME, or gossamer delete -f FILE",
                         "delete: give a kind and a name, or files");
+    if (operands > 0 && c.allow_unsupported)
+        return cli_refuse_both("delete", "--allow-unsupported", "KIND NAME");
     ask_open(&c.ask);
     code = operands == 0 ? send_files(&c, "delete", &names, NULL, 0)
                          : change_request(&c, "DELETE", ask_object(&c.ask, argv[1], c.ns, argv[2]),

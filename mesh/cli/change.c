@@ -2,6 +2,7 @@
  * that did not confirm go to standard error. */
 #include "mesh/cli/change.h"
 
+#define WAIT_MS 10000
 #define RESPONSE_MS 10000 /* beyond the wait: for the disk, and a busy node */
 
 static void
@@ -64,10 +65,12 @@ check_laggards(const struct change *c)
 int
 change_request(struct change *c, const char *method, const char *path, struct gs_slice body)
 {
-    uint64_t wait_ms = c->no_wait ? 0 : c->timeout_ms;
+    uint64_t wait_ms = c->no_wait ? 0 : c->timeout_ms > 0 ? c->timeout_ms : WAIT_MS;
     char wait[32];
     int code;
 
+    if (c->no_wait && c->timeout_ms > 0)
+        return cli_fail(CLI_USAGE, NULL, "--timeout cannot be combined with --no-wait");
     (void)snprintf(wait, sizeof(wait), "%llums", (unsigned long long)wait_ms);
     path = ask_param(&c->ask, path, "wait", wait);
     path = ask_param(&c->ask, path, "if_version", c->if_version);

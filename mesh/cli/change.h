@@ -8,13 +8,8 @@ struct change {
     bool allow_unsupported; /* only with files */
     const char *ns, *if_version;
     bool force, dry_run, no_wait;
-    uint64_t timeout_ms;
+    uint64_t timeout_ms; /* 0: not given */
 };
-
-#define CHANGE_DEFAULTS                                                                            \
-    {                                                                                              \
-        .timeout_ms = 10000                                                                        \
-    }
 
 /* Rows of a table, not code. */
 /* clang-format off */

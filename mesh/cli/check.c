@@ -590,6 +590,8 @@ cmd_check(int argc, char **argv)
 
     if (code != CLI_GO_ON)
         return code;
+    if (c.all && c.quiet)
+        return cli_refuse_both("check", "--all", "--quiet");
     code = look_until_good(&c);
     print(&c);
     forget(&c);

@@ -144,9 +144,8 @@ cli_dispatch(const char *prefix, const struct cli_entry *commands, size_t count,
         return CLI_USAGE;
     }
     if (strcmp(argv[1], "help") == 0 && argc > 2) { /* "help apply" is "apply --help" */
-        argv[1] = argv[2];
-        argv[2] = help;
-        argc = 3;
+        memmove(&argv[1], &argv[2], (size_t)(argc - 2) * sizeof(*argv));
+        argv[argc - 1] = help;
     }
     if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0 ||
         strcmp(argv[1], "help") == 0) {

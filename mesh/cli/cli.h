@@ -80,6 +80,8 @@ struct cli_command {
 /* Options can be anywhere before `--`. The operands are moved to argv[1..*operands]. Returns
  * CLI_GO_ON, or the exit code after help or an error was printed. */
 int cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operands);
+/* For two arguments of which one would have no effect. Returns CLI_USAGE. */
+int cli_refuse_both(const char *command, const char *one, const char *other);
 
 /* ---- output ---- */
 

@@ -8,7 +8,8 @@ struct parse {
     const struct cli_command *cmd;
     int argc;
     char **argv;
-    int at; /* next argument */
+    int at;                         /* next argument */
+    const char *given[OPTIONS_MAX]; /* the value of each option so far; NULL: none */
 };
 
 /* ---- help ---- */
@@ -71,7 +72,6 @@ unknown(const struct cli_command *cmd, const char *typed, struct gs_slice name)
     const char *meant;
     char next[128];
 
-    GS_ASSERT(cmd->option_count <= OPTIONS_MAX);
     for (size_t i = 0; i < cmd->option_count; i++)
         names[i] = cmd->options[i].name;
     names[cmd->option_count] = "help";
@@ -127,6 +127,8 @@ set_option(const struct cli_command *cmd, const struct cli_option *o, const char
 static int
 take_argument(struct parse *p, const struct cli_option *o, const char *attached)
 {
+    const char **given = &p->given[o - p->cmd->options];
+
     if (o->kind == CLI_SWITCH && attached)
         return cli_fail(CLI_USAGE, NULL, "%s: --%s takes no value", p->cmd->name, o->name);
     if (o->kind != CLI_SWITCH && !attached) {
@@ -135,6 +137,12 @@ take_argument(struct parse *p, const struct cli_option *o, const char *attached)
                             o->name, o->name, o->argument);
         attached = p->argv[p->at++];
     }
+    if (attached && !attached[0]) /* usually a shell variable that is not set */
+        return cli_fail(CLI_USAGE, NULL, "%s: the value of --%s is empty", p->cmd->name, o->name);
+    if (o->kind != CLI_TEXTS && *given && strcmp(*given, attached) != 0)
+        return cli_fail(CLI_USAGE, NULL, "%s: --%s is given twice: %s and %s", p->cmd->name,
+                        o->name, *given, attached);
+    *given = attached;
     return set_option(p->cmd, o, attached);
 }
 
@@ -196,15 +204,18 @@ check_operands(const struct cli_command *cmd, char **argv, int count)
 int
 cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operands)
 {
-    struct parse p = { cmd, argc, argv, 1 };
+    struct parse p = { .cmd = cmd, .argc = argc, .argv = argv, .at = 1 };
     bool only_operands = false;
     int count = 0;
 
+    GS_ASSERT(cmd->option_count <= OPTIONS_MAX);
     while (p.at < argc) {
         char *word = argv[p.at++];
         int code = CLI_GO_ON;
 
-        if (only_operands || word[0] != '-' || word[1] == '\0') { /* "-" is standard input */
+        if (!word[0]) {
+            code = cli_fail(CLI_USAGE, NULL, "%s: an argument is empty", cmd->name);
+        } else if (only_operands || word[0] != '-' || word[1] == '\0') { /* "-" is standard input */
             argv[++count] = word;
             GS_ASSERT(count < p.at);
         } else if (strcmp(word, "--") == 0) {
@@ -219,4 +230,11 @@ cli_parse(const struct cli_command *cmd, int argc, char **argv, int *operands)
     }
     *operands = count;
     return check_operands(cmd, argv, count);
+}
+
+int
+cli_refuse_both(const char *command, const char *one, const char *other)
+{
+    return cli_fail(CLI_USAGE, "leave out one of them", "%s: %s cannot be combined with %s",
+                    command, one, other);
 }

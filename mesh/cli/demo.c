@@ -48,6 +48,8 @@ cmd_demo(int argc, char **argv)
     code = cli_parse(&cmd, argc, argv, &operands);
     if (code != CLI_GO_ON)
         return code;
+    if (json && format == CLI_YAML)
+        return cli_refuse_both("demo", "--json", "-o yaml");
     o.nodes = nodes;
     o.yaml = format == CLI_YAML;
     o.json = json || o.yaml || format == CLI_JSON;

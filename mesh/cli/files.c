@@ -94,9 +94,8 @@ is_manifest(const char *name)
 {
     struct gs_slice s = gs_slice_str(name);
 
-    return name[0] != '.' &&
-           (gs_slice_ends(s, GS_SLICE(".yaml")) || gs_slice_ends(s, GS_SLICE(".yml")) ||
-            gs_slice_ends(s, GS_SLICE(".json")));
+    return gs_slice_ends(s, GS_SLICE(".yaml")) || gs_slice_ends(s, GS_SLICE(".yml")) ||
+           gs_slice_ends(s, GS_SLICE(".json"));
 }
 
 static int
@@ -108,20 +107,25 @@ by_name(const void *a, const void *b)
     return strcmp(*x, *y);
 }
 
+/* Stops after FILES_MAX + 1 names. */
 static size_t
-list_folder(struct files *f, DIR *dir, const char *path, const char *names[FILES_MAX])
+list_folder(struct files *f, DIR *dir, const char *path, const char *names[FILES_MAX + 1])
 {
     size_t count = 0;
     const struct dirent *entry;
 
-    while ((entry = readdir(dir)) && count < FILES_MAX) {
+    while ((entry = readdir(dir)) && count <= FILES_MAX) {
         const char *slash = gs_slice_ends(gs_slice_str(path), GS_SLICE("/")) ? "" : "/";
         struct stat st;
 
-        if (!is_manifest(entry->d_name))
+        if (entry->d_name[0] == '.')
             continue;
         names[count] = gs_arena_printf(&f->arena, "%s%s%s", path, slash, entry->d_name);
-        count += stat(names[count], &st) != 0 || S_ISREG(st.st_mode);
+        if (stat(names[count], &st) == 0 && S_ISDIR(st.st_mode))
+            (void)fprintf(stderr, "warning: the subfolder %s is not read; add it with -f\n",
+                          names[count]);
+        else if (is_manifest(entry->d_name))
+            count += stat(names[count], &st) != 0 || S_ISREG(st.st_mode);
     }
     if (count > 0)
         qsort(names, count, sizeof(names[0]), by_name);
@@ -131,7 +135,7 @@ list_folder(struct files *f, DIR *dir, const char *path, const char *names[FILES
 static int
 add_folder(struct files *f, const char *command, const char *path)
 {
-    const char *names[FILES_MAX];
+    const char *names[FILES_MAX + 1];
     DIR *dir = opendir(path);
     int code = CLI_GO_ON;
     size_t count;
@@ -141,6 +145,9 @@ add_folder(struct files *f, const char *command, const char *path)
                         strerror(errno));
     count = list_folder(f, dir, path, names);
     (void)closedir(dir);
+    if (count > FILES_MAX)
+        return cli_fail(CLI_REFUSED, "put several objects into one file",
+                        "%s: %s has more than %d files", command, path, FILES_MAX);
     if (count == 0)
         return cli_fail(CLI_REFUSED, "name its subfolders, too",
                         "%s: there is no .yaml, .yml or .json file in %s", command, path);

@@ -155,6 +155,8 @@ cmd_get(int argc, char **argv)
     if ((g.history || g.version) && !g.name)
         return cli_fail(CLI_USAGE, "gossamer get KIND NAME --history",
                         "get: only a single object has versions");
+    if (g.history && g.version)
+        return cli_refuse_both("get", "--history", "--version");
     if (g.version && g.ask.format != CLI_JSON)
         g.ask.format = CLI_YAML;
     ask_open(&g.ask);

@@ -130,6 +130,11 @@ run_rotation(struct rotation *r)
 
     if (r->file && keys_read(r->file, &to, &why) != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "%s", why.text);
+    if (to.count > 1) {
+        crypto_keyring_wipe(&to);
+        return cli_fail(CLI_REFUSED, "give a file with only the new key", "%s has several keys",
+                        r->file);
+    }
     ask_open(a);
     for (size_t i = 0; i < r->without.count; i++)
         without = i == 0 ? r->without.items[0]

@@ -26,7 +26,7 @@ operator_name(char out[MAINT_TEXT_MAX])
 static int
 maintain(struct cli_command *cmd, int argc, char **argv)
 {
-    struct change c = CHANGE_DEFAULTS;
+    struct change c = { 0 };
     bool undrain = strcmp(cmd->name, "undrain") == 0;
     const char *reason = NULL;
     const struct cli_option table[] = {

@@ -73,7 +73,7 @@ roll_back(struct rollback *r)
 int
 cmd_rollback(int argc, char **argv)
 {
-    struct rollback r = { .change = CHANGE_DEFAULTS };
+    struct rollback r = { 0 };
     const struct cli_option table[] = {
         { 0, "to", CLI_TEXT, &r.to, "VERSION", "version, or its beginning (the previous)", { 0 } },
         CHANGE_OPTIONS(r.change),

@@ -35,7 +35,7 @@ write_request(const struct change *c, int argc, char **argv, struct gs_buf *out)
 int
 cmd_split(int argc, char **argv)
 {
-    struct change c = CHANGE_DEFAULTS;
+    struct change c = { 0 };
     const struct cli_option table[] = { CHANGE_OPTIONS(c) };
     const struct cli_command cmd = {
         .name = "split",

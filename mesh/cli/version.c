@@ -35,6 +35,8 @@ cmd_version(int argc, char **argv)
 
     if (code != CLI_GO_ON)
         return code;
+    if (licenses && format != CLI_TABLE)
+        return cli_refuse_both("version", "--licenses", "-o");
     if (licenses) {
         cli_print(gs_slice_str(install_license));
         return CLI_GOOD;

@@ -33,6 +33,7 @@ def test_every_command_has_help():
     for name in commands():
         out, err = cli(name, "--help")
         assert f"gossamer {name}" in out and err == ""
+    assert cli("help", "keys", "rotate") == cli("keys", "rotate", "--help")
 
 
 @pytest.mark.parametrize("args, hint", [(["chekc"], "check"), (["check", "--confg", "x"], "--config"),
@@ -41,6 +42,23 @@ def test_every_command_has_help():
 def test_wrong_usage_exits_with_2(args, hint):
     out, err = cli(*args, code=2)
     assert out == "" and hint in err
+
+
+@pytest.mark.parametrize("line", [
+    "delete vs x --allow-unsupported", "split x v1=1 --no-wait --timeout 1s", "analyze -n x",
+    "analyze --allow-unsupported", "get vs x --history --version 1", "check --all --quiet",
+    "version --licenses -o json", "demo --json -o yaml", "delete vs x -n a -n b", "keys rotate --without="])
+def test_an_option_that_would_have_no_effect_is_refused(line, tmp_path):
+    cli(*line.split(), code=2, env=environment(GOSSAMER_SOCKET=str(tmp_path / "none")))
+
+
+def test_no_file_of_a_folder_is_passed_over(tmp_path):
+    (tmp_path / "more").mkdir()
+    (tmp_path / "0.yaml").write_bytes(documents(subsets("tools", "v1")))
+    assert "more is not read" in cli("analyze", str(tmp_path))[1]
+    for i in range(1024):
+        (tmp_path / f"{i + 1}.yaml").touch()
+    assert "more than 1024 files" in cli("analyze", str(tmp_path), code=1)[1]
 
 
 def test_a_command_without_its_node_exits_with_3(tmp_path):

@@ -159,6 +159,23 @@ def test_get_by_namespace(node):
     node.cli("get", "Note", "x", code=1)
 
 
+def test_a_command_changes_nothing_outside_the_namespace_that_it_names(routed, tmp_path):
+    file = tmp_path / "x.yaml"
+    file.write_bytes(documents(routes("tools", v2=100)))
+    before = routed.json("get", "-A")
+    for line in (f"apply -f {file}", f"delete -f {file}", f"analyze -f {file}", "split tools.default v2=100",
+                 "drain tools.default/n1 --force", "weight tools.default/n1 50", "drain n1 --force"):
+        assert "leave out -n" in "".join(routed.cli(*line.split(), "-n", "staging", code=1)), line
+    assert routed.json("get", "-A") == before
+    routed.cli("apply", "-f", str(file), "-n", "default")
+
+
+def test_the_api_passes_over_no_parameter_of_a_change(node):
+    for path in ("leave?node=n2", "leave?dry_run=true", "open?node=n2", "forget?node=a&node=b",
+                 "apply?dry_run=false&dry_run=true"):
+        assert "parameter" in node.api("POST", path, documents(note("a", "b")), status=400)["errors"][0]["message"]
+
+
 def test_delete(routed, tmp_path):
     """What another object needs is kept, unless forced: then its requests are answered 503."""
     assert "GS0116" in routed.cli("delete", "dr", "tools", code=1)[1]

@@ -137,14 +137,10 @@ test_forms(void **state)
     assert_int_equal(parse("-lfx a"), CLI_GO_ON); /* a flag, and an option with a value */
     assert_true(got.loud);
     assert_string_equal(got.file, "x");
-    assert_int_equal(parse("--file= a"), CLI_GO_ON);
-    assert_string_equal(got.file, "");
-    assert_int_equal(parse("-f '' a"), CLI_GO_ON);
-    assert_string_equal(got.file, "");
     assert_int_equal(parse("-f --loud a"), CLI_GO_ON); /* a value may look like an option */
     assert_string_equal(got.file, "--loud");
-    assert_int_equal(parse("a -f x -f y"), CLI_GO_ON); /* the later one counts */
-    assert_string_equal(got.file, "y");
+    assert_int_equal(parse("a -f x -f x -l -l"), CLI_GO_ON);
+    assert_string_equal(got.file, "x");
     assert_int_equal(parse("- -- --loud"), CLI_GO_ON);
     assert_string_equal(words[1], "-");
     assert_string_equal(words[2], "--loud");
@@ -165,6 +161,11 @@ test_usage_errors(void **state)
         { "a --loud=1", "--loud takes no value" },
         { "a --file", "--file needs a value: --file FILE" },
         { "a -f", "--file needs a value" },
+        { "a -f x --file y", "--file is given twice: x and y" },
+        { "a -n 1 -n2", "is given twice: 1 and 2" },
+        { "a --file=", "the value of --file is empty" },
+        { "a --set ''", "the value of --set is empty" },
+        { "a ''", "an argument is empty" },
         { "a -x", "unknown option -x" },
         { "a -lx", "unknown option -lx" },
         { "a -o xml", "expected table, wide, json or yaml" },

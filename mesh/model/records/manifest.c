@@ -169,6 +169,13 @@ read_metadata(struct loading *l, const struct tree *doc, struct policy_object *o
     reader_leave(r, inner);
     inner = reader_enter(r, GS_SLICE("namespace"));
     check_namespace(r, &m->ns);
+    if (l->o->only_ns && !m->ns.place.reported && !gs_slice_eq(m->ns.text, l->o->ns))
+        gs_problem_hint(
+            r->problems,
+            reader_problem(r, GS_SEV_ERROR, CODE_POLICY_NAME, m->ns.place,
+                           "the object is in namespace %.*s, but the command names %.*s",
+                           GS_SLICE_FMT(m->ns.text), GS_SLICE_FMT(l->o->ns)),
+            "leave out -n, or remove metadata.namespace from the file");
     reader_leave(r, inner);
     check_pairs(r, "labels", m->labels.items, m->labels.count, label_check_value);
     check_pairs(r, "annotations", m->annotations.items, m->annotations.count, NULL);

@@ -274,7 +274,7 @@ class Mesh:
 
     def apply(self, node, *objects):
         """Apply, confirmed by all nodes."""
-        doc = node.api("POST", "apply?namespace=default&wait=60s", documents(*objects))
+        doc = node.api("POST", "apply?wait=60s", documents(*objects))
         assert doc["confirmed"] == doc["asked"], doc
         return doc
 
