@@ -55,8 +55,12 @@ print_help(const char *prefix, const struct cli_entry *commands, size_t count,
 
     gs_buf_init(&text, HELP_BYTES_MAX);
     (void)gs_buf_printf(&text, "usage: %s COMMAND [OPTION...]\n\n", prefix);
-    for (size_t i = 0; i < count; i++)
-        (void)gs_buf_printf(&text, "  %-12s %s\n", commands[i].name, commands[i].help);
+    for (size_t i = 0; i < count; i++) {
+        if (commands[i].name)
+            (void)gs_buf_printf(&text, "  %-12s %s\n", commands[i].name, commands[i].help);
+        else
+            (void)gs_buf_printf(&text, "%s%s:\n", i > 0 ? "\n" : "", commands[i].help);
+    }
     (void)gs_buf_printf(&text, "\n%s COMMAND --help describes a command.\n", prefix);
     if (more) {
         (void)gs_buf_put_str(&text, "\n");
@@ -70,7 +74,7 @@ static const struct cli_entry *
 find(const struct cli_entry *commands, size_t count, const char *name)
 {
     for (size_t i = 0; i < count; i++) {
-        if (strcmp(commands[i].name, name) == 0)
+        if (commands[i].name && strcmp(commands[i].name, name) == 0)
             return &commands[i];
     }
     return NULL;
@@ -88,13 +92,16 @@ unknown(const char *prefix, const struct cli_entry *commands, size_t count, cons
         { "uninstall", "apt remove gossamer; for the single file, see examples/systemd" },
     };
     const char *names[COMMANDS_MAX];
+    size_t name_count = 0;
     const char *near;
     char next[128];
 
     GS_ASSERT(count <= COMMANDS_MAX);
-    for (size_t i = 0; i < count; i++)
-        names[i] = commands[i].name;
-    near = gs_did_you_mean(name, strlen(name), names, count);
+    for (size_t i = 0; i < count; i++) {
+        if (commands[i].name)
+            names[name_count++] = commands[i].name;
+    }
+    near = gs_did_you_mean(name, strlen(name), names, name_count);
     if (near)
         (void)snprintf(next, sizeof(next), "did you mean %s %s?", prefix, near);
     else

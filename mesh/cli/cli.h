@@ -28,7 +28,7 @@ enum cli_exit {
 /* ---- commands: one row each in main.c; subcommands the same way ---- */
 
 struct cli_entry {
-    const char *name;
+    const char *name;                  /* NULL: `help` is the heading of the commands that follow */
     int (*run)(int argc, char **argv); /* argv[0] is the command; returns an exit code */
     const char *help;                  /* one line */
 };

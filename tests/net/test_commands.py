@@ -36,6 +36,12 @@ def test_every_command_has_help():
     assert cli("help", "keys", "rotate") == cli("keys", "rotate", "--help")
 
 
+def test_help_groups_the_commands_by_task():
+    groups = re.findall(r"^\w.*:\n((?:  \w.*\n)+)", cli("--help")[0], re.M)
+    assert sum(g.count("\n") for g in groups) == len(commands())
+    assert max(g.count("\n") for g in groups) <= 10
+
+
 @pytest.mark.parametrize("args, hint", [(["chekc"], "check"), (["check", "--confg", "x"], "--config"),
                                         (["version", "x"], "x"), ([], "gossamer"),
                                         (["reload"], "systemctl reload"), (["status"], "gossamer check")])
