@@ -46,8 +46,11 @@ endif
 foreach name, arguments : {
     'tidy': [files('tidy.py'), meson.project_source_root()],
     'tidy-self-test': [files('tidy.py'), '--self-test'],
+    'cycles-self-test': [files('cycles.py'), '--self-test'],
     'summary-self-test': [files('summary.py'), '--self-test'],
 }
     test(name, python, args: ['-B', arguments], suite: 'lint', timeout: 120)
 endforeach
+test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],
+    depends: gossamer, suite: 'lint', timeout: 120)
 test('run-syntax', find_program('sh'), args: ['-n', files('../run')], suite: 'lint')
