@@ -3,7 +3,7 @@
 
 #include <gossamer/mux.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 /* ---- mesh_out.c: connections to other nodes ---- */
 

@@ -11,7 +11,7 @@
 #include "proxy/mesh.h"
 #include "proxy/route/rate.h"
 #include "proxy/upstream/fair.h"
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct proxy {
     struct proxy_options opts;

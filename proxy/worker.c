@@ -6,7 +6,7 @@
  *
  *   drain: close port 4143, send GOAWAY to other nodes ─▶ close the other listeners (see proxy_end)
  *          ─▶ exchanges finish ─▶ close idle connections ─▶ stop when nothing is open */
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 #include <inttypes.h>
 #include <gossamer/base/alloc.h>

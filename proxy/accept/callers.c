@@ -1,7 +1,7 @@
 /* callers.c - see callers.h. */
 #include "proxy/accept/callers.h"
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 /* False: the client's user matters, but the kernel does not report it. A client can cause that by
  * closing its socket early. */

@@ -4,7 +4,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct count {
     struct count *next;

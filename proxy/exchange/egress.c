@@ -15,7 +15,7 @@
 #include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/upstream/pool.h"
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct egress {
     struct side request;     /* receives the request, from the client's connection */

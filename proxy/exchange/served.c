@@ -1,6 +1,6 @@
 /* served.c - counts a request to a local instance as an inbound request of that instance's
  * service, in addition to the outbound one. Other nodes' requests are counted by their exchange. */
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 void
 served_open(struct served_call *call, struct worker *w, const char *caller,

@@ -3,7 +3,7 @@
  * "Transports", "Session Management"). */
 #pragma once
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct affinity {       /* of one request; all zero: none */
     uint64_t key;       /* for the consistent hash; 0: none */

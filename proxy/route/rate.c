@@ -9,7 +9,7 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 #define WAYS 16 /* buckets that one key may use */
 #define NS_PER_S UINT64_C(1000000000)

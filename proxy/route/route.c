@@ -3,7 +3,7 @@
 #include <gossamer/base/path.h>
 #include <gossamer/head.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 bool
 route_text_matches(const struct text_match *m, struct gs_slice value)

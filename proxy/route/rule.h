@@ -3,7 +3,7 @@
 
 #include <gossamer/http.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 /* Apply the rule's changes. Both heads may then refer to the arena. False: the path would be
  * longer than HEAD_LINE_MAX. */

@@ -4,7 +4,7 @@
 
 #include <gossamer/base/ring.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 void
 observe_put(struct worker *w, const struct endpoint *e, struct observation o)

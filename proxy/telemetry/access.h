@@ -4,7 +4,7 @@
 
 #include <gossamer/base/json_out.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct access_log; /* of one worker */
 

@@ -18,7 +18,7 @@
 #include <math.h>
 #include <gossamer/base/vec.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 #define DECAY_NS 10e9     /* time constant of the average */
 #define FLOOR_NS 1e6      /* lower latencies count as 1 ms, because smaller differences are noise */

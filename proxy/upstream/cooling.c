@@ -7,7 +7,7 @@
 
 #include <gossamer/base/clock.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 #define WAYS 8
 #define TIME_MASK ((UINT64_C(1) << 42) - 1) /* milliseconds of 139 years */

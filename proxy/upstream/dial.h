@@ -1,7 +1,7 @@
 /* dial.h - opens a connection that takes more than connect(2): to a name, or with TLS. */
 #pragma once
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct dial_target {              /* borrowed during dial_start() */
     const char *host;             /* a name; NULL: addr has the address */

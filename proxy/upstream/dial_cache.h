@@ -6,7 +6,7 @@
 #include <gossamer/base/resolve.h>
 #include <gossamer/base/work.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct cache_entry {
     struct gs_list link; /* the least recently used first */

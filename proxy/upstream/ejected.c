@@ -11,7 +11,7 @@
  *   4. The endpoint whose ejection ends next, because a bad endpoint is better than none. */
 #include <math.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 struct best_two { /* drawn by weight and score from all that were added, in this order */
     const struct endpoint *endpoints[2];

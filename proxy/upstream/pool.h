@@ -2,7 +2,7 @@
 #pragma once
 
 #include "proxy/upstream/usage.h"
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 /* One HTTP/1.1 connection to an instance (client.c). Used by one exchange at a time. */
 struct client_conn;

@@ -9,7 +9,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/head.h>
 
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 
 #define ENDPOINTS 4
 

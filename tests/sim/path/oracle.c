@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "proxy/upstream/usage.h"
-#include "proxy/worker.h"
+#include "proxy/state/local.h"
 #include "tests/sim/path/mesh.h"
 
 static bool

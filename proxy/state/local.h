@@ -1,4 +1,4 @@
-/* worker.h - one worker, and the functions that the files of the data path share. */
+/* local.h - what one worker keeps. Only its own thread uses it, except for the atomics. */
 #pragma once
 
 #include <pthread.h>
