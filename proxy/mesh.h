@@ -104,10 +104,3 @@ struct side *api_relay_refuse(struct api_relay *c, struct side *downstream, enum
 void api_relay_stop_outgoing(struct api_relay *c);
 void api_relay_close(struct api_relay *c);
 bool api_relay_empty(const struct api_relay *c);
-
-/* ---- proxy.c: the number of connections between nodes, of all workers ---- */
-
-/* Count one more. False: there are MUX_CONNECTIONS_MAX already. */
-bool proxy_mesh_reserve(struct proxy *p);
-void proxy_mesh_add(struct proxy *p); /* count one more even at the limit: another is closing */
-void proxy_mesh_release(struct proxy *p);

@@ -11,39 +11,7 @@
 #include "proxy/mesh.h"
 #include "proxy/route/rate.h"
 #include "proxy/upstream/fair.h"
-#include "proxy/state/local.h"
-
-struct proxy {
-    struct proxy_options opts;
-    struct gs_addr *outbound; /* the bound addresses, by caller */
-    struct gs_addr inbound;
-    _Atomic bool ready;
-    _Atomic enum proxy_accept accepting;
-    pthread_mutex_t trust_lock;
-    struct trust *trust;
-    pthread_mutex_t hints_lock;
-    struct gs_id suspect_hints[SUSPECT_HINTS_MAX];
-    size_t hint_count;
-    _Atomic uint32_t mesh_connections;
-    _Atomic bool outlier_lock;
-    _Atomic size_t held_bytes;
-    struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
-    struct rates *rates;
-    struct subset_usage *usages; /* STAT_CELLS_MAX */
-    struct worker *workers[WORKERS_MAX];
-    pthread_t threads[WORKERS_MAX];
-    _Atomic uint32_t running;
-    struct gs_wake *done_wake;
-    struct proxy_drain_events drain;
-    enum proxy_end first_end;
-    _Atomic enum proxy_end end;
-    struct gs_wake *leaving_wake;
-    struct inbox leaving; /* connections for the next process */
-    uint32_t adopted;     /* connections of the last one */
-    struct coolings coolings;
-    struct caller_users users;
-    struct taps taps;
-};
+#include "proxy/worker.h"
 
 static void
 free_parts(struct proxy *p)
@@ -142,12 +110,6 @@ proxy_accept(struct proxy *p, enum proxy_accept whose)
         wake_workers(p);
 }
 
-enum proxy_accept
-proxy_accepting(const struct proxy *p)
-{
-    return atomic_load(&p->accepting);
-}
-
 bool
 proxy_is_alive(struct proxy *p)
 {
@@ -157,14 +119,6 @@ proxy_is_alive(struct proxy *p)
         alive = !atomic_exchange(&p->workers[i]->pinged, true) && alive;
     wake_workers(p);
     return alive || p->drain.done; /* some have stopped */
-}
-
-const struct caller *
-proxy_caller(const struct proxy *p, uint32_t caller)
-{
-    if (caller >= p->opts.caller_count)
-        return atomic_load(&p->users.items[caller - p->opts.caller_count].who);
-    return atomic_load(&p->opts.callers[caller].who);
 }
 
 struct gs_addr
@@ -198,150 +152,6 @@ proxy_set_trust(struct proxy *p, struct trust *t)
     wake_workers(p);
 }
 
-struct trust *
-proxy_trust(struct proxy *p)
-{
-    struct trust *t;
-
-    (void)pthread_mutex_lock(&p->trust_lock);
-    t = trust_ref(p->trust);
-    (void)pthread_mutex_unlock(&p->trust_lock);
-    return t;
-}
-
-bool
-proxy_is_ready(const struct proxy *p)
-{
-    return atomic_load_explicit(&p->ready, memory_order_acquire);
-}
-
-struct worker *
-proxy_worker(const struct proxy *p, uint32_t index)
-{
-    GS_ASSERT(index < p->opts.workers);
-    return p->workers[index];
-}
-
-struct retry_floor *
-proxy_retry_floors(struct proxy *p)
-{
-    return p->retry_floors;
-}
-
-struct rates *
-proxy_rates(struct proxy *p)
-{
-    return p->rates;
-}
-
-struct subset_usage *
-proxy_usages(struct proxy *p)
-{
-    return p->usages;
-}
-
-_Atomic size_t *
-proxy_held(struct proxy *p)
-{
-    return &p->held_bytes;
-}
-
-_Atomic bool *
-proxy_outlier_lock(struct proxy *p)
-{
-    return &p->outlier_lock;
-}
-
-struct caller_users *
-proxy_users(struct proxy *p)
-{
-    return &p->users;
-}
-
-struct taps *
-proxy_taps(struct proxy *p)
-{
-    return &p->taps;
-}
-
-struct coolings *
-proxy_coolings(struct proxy *p)
-{
-    return &p->coolings;
-}
-
-void
-proxy_ejections_changed(struct proxy *p)
-{
-    if (p->opts.ejections)
-        gs_wake_send(p->opts.ejections);
-}
-
-/* ---- suspect hints ---- */
-
-static bool
-has_hint(const struct proxy *p, const struct gs_id *node)
-{
-    for (size_t i = 0; i < p->hint_count; i++) {
-        if (gs_id_eq(&p->suspect_hints[i], node))
-            return true;
-    }
-    return false;
-}
-
-void
-proxy_suspect_hint(struct proxy *p, const struct gs_id *node)
-{
-    bool added;
-
-    (void)pthread_mutex_lock(&p->hints_lock);
-    /* Gossip detects nodes beyond the maximum without a hint. */
-    added = p->hint_count < SUSPECT_HINTS_MAX && !has_hint(p, node);
-    if (added)
-        p->suspect_hints[p->hint_count++] = *node;
-    (void)pthread_mutex_unlock(&p->hints_lock);
-    if (added && p->opts.suspect_hints)
-        gs_wake_send(p->opts.suspect_hints);
-}
-
-size_t
-proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINTS_MAX])
-{
-    size_t count;
-
-    (void)pthread_mutex_lock(&p->hints_lock);
-    count = p->hint_count;
-    GS_ASSERT(count <= SUSPECT_HINTS_MAX);
-    memcpy(out, p->suspect_hints, count * sizeof(*out));
-    p->hint_count = 0;
-    (void)pthread_mutex_unlock(&p->hints_lock);
-    return count;
-}
-
-bool
-proxy_mesh_reserve(struct proxy *p)
-{
-    if (atomic_fetch_add_explicit(&p->mesh_connections, 1, memory_order_relaxed) <
-        MUX_CONNECTIONS_MAX)
-        return true;
-    proxy_mesh_release(p);
-    return false;
-}
-
-void
-proxy_mesh_add(struct proxy *p)
-{
-    atomic_fetch_add_explicit(&p->mesh_connections, 1, memory_order_relaxed);
-}
-
-void
-proxy_mesh_release(struct proxy *p)
-{
-    uint32_t before = atomic_fetch_sub_explicit(&p->mesh_connections, 1, memory_order_relaxed);
-
-    GS_ASSERT(before > 0);
-}
-
 /* ---- connections of other processes ---- */
 
 void
@@ -362,13 +172,6 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
     gs_fd_close(fd);
 }
 
-void
-proxy_hand_over(struct proxy *p, int fd, const char *tunnel)
-{
-    inbox_put(&p->leaving, fd, 0, tunnel);
-    gs_wake_send(p->leaving_wake);
-}
-
 static void
 on_leaving(void *arg)
 {
@@ -379,13 +182,6 @@ on_leaving(void *arg)
 }
 
 /* ---- ending ---- */
-
-void
-proxy_worker_stopped(struct proxy *p)
-{
-    if (atomic_fetch_sub(&p->running, 1) == 1 && p->done_wake)
-        gs_wake_send(p->done_wake);
-}
 
 static void
 on_all_stopped(void *arg)
@@ -411,14 +207,6 @@ proxy_drain(struct proxy *p, enum proxy_end how, const struct proxy_drain_events
     worker_drain(p->workers[0]);
 }
 
-/* The first worker passes connections to the others, so it must stop listening first. */
-void
-proxy_drain_others(struct proxy *p)
-{
-    for (uint32_t i = 1; i < p->opts.workers; i++)
-        worker_drain(p->workers[i]);
-}
-
 void
 proxy_escalate(struct proxy *p, enum proxy_end how)
 {
@@ -427,12 +215,6 @@ proxy_escalate(struct proxy *p, enum proxy_end how)
         return;
     atomic_store(&p->end, how);
     wake_workers(p);
-}
-
-enum proxy_end
-proxy_next_end(const struct proxy *p, enum proxy_end current)
-{
-    return current == PROXY_RUN ? p->first_end : atomic_load(&p->end);
 }
 
 void

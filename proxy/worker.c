@@ -6,13 +6,14 @@
  *
  *   drain: close port 4143, send GOAWAY to other nodes ─▶ close the other listeners (see proxy_end)
  *          ─▶ exchanges finish ─▶ close idle connections ─▶ stop when nothing is open */
-#include "proxy/state/local.h"
+#include "proxy/worker.h"
 
 #include <inttypes.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/ring.h>
 
+#include "proxy/accept/shed.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
@@ -20,83 +21,6 @@
 #include "proxy/state/secure.h"
 #include "proxy/upstream/dial_cache.h"
 #include "proxy/upstream/pool.h"
-
-/* ---- per-slot and per-service state ---- */
-
-static void
-check_unused(const struct pool_queue *q)
-{
-    /* slots_reap() gives a slot to another endpoint only when its connections are closed. */
-    GS_ASSERT(q->idle_count == 0);
-    GS_ASSERT(q->waiting == 0);
-}
-
-struct endpoint_state *
-worker_endpoint(struct worker *w, const struct endpoint *e)
-{
-    struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
-
-    GS_ASSERT(e->generation % 2 == 1); /* the slot is in use */
-    if (at && atomic_load_explicit(&at->generation, memory_order_relaxed) == e->generation)
-        return at;
-    if (!at) {
-        at = gs_zalloc(sizeof(*at));
-        pool_queue_init(&at->queue, at, 0);
-        gs_list_init(&at->awaiting);
-        gs_list_init(&at->watched);
-        atomic_store_explicit(&w->endpoints[e->slot], at, memory_order_release);
-    }
-    check_unused(&at->queue);
-    GS_LIST_EACH(n, &at->queue.more)
-        check_unused(GS_LIST_ENTRY(n, struct pool_queue, more));
-    GS_ASSERT(gs_list_empty(&at->awaiting));
-    gs_free(at->service);
-    memset((char *)at + offsetof(struct endpoint_state, slot), 0,
-           sizeof(*at) - offsetof(struct endpoint_state, slot));
-    atomic_store_explicit(&at->ewma_us, 0, memory_order_relaxed);
-    atomic_store_explicit(&at->generation, e->generation, memory_order_release);
-    at->slot = e->slot;
-    at->addr = e->addr;
-    at->remote = !e->local && !e->origin;
-    at->owner = e->owner;
-    at->mesh = e->mesh;
-    if (at->remote) {
-        at->service = gs_alloc(e->service.len + 1);
-        if (e->service.len > 0)
-            memcpy(at->service, e->service.ptr, e->service.len);
-        at->service[e->service.len] = '\0';
-    }
-    return at;
-}
-
-static void
-endpoint_free(struct endpoint_state *at)
-{
-    if (!at)
-        return;
-    GS_LIST_EACH_SAFE(n, &at->queue.more)
-        gs_free(GS_LIST_ENTRY(n, struct pool_queue, more));
-    gs_free(at->service);
-    gs_free(at);
-}
-
-struct service_state *
-worker_service(struct worker *w, uint32_t id)
-{
-    GS_ASSERT(id < SERVICES_MAX);
-    if (!w->services[id])
-        w->services[id] = gs_zalloc(sizeof(struct service_state));
-    return w->services[id];
-}
-
-struct host_state *
-worker_host(struct worker *w, uint32_t id)
-{
-    GS_ASSERT(id < VIRTUAL_HOSTS_MAX);
-    if (!w->hosts[id])
-        w->hosts[id] = gs_zalloc(sizeof(struct host_state));
-    return w->hosts[id];
-}
 
 #define SAMPLE_MS 1000
 
@@ -146,7 +70,10 @@ take_adopted(struct worker *w)
 static void
 on_hand_over(struct http_handler *h, int fd, const char *tunnel)
 {
-    proxy_hand_over(GS_CONTAINER(h, struct outbound_port, handler)->worker->proxy, fd, tunnel);
+    struct proxy *p = GS_CONTAINER(h, struct outbound_port, handler)->worker->proxy;
+
+    inbox_put(&p->leaving, fd, 0, tunnel);
+    gs_wake_send(p->leaving_wake);
 }
 
 static void
@@ -215,6 +142,7 @@ worker_stop(struct worker *w)
     GS_ASSERT(w->draining);
     GS_ASSERT(gs_list_empty(&w->conns));
     w->stopped = true;
+    gs_defer_cancel(&w->drain_step);
     budget_stop(w);
     inbound_drain(w->inbound);
     gs_loop_disarm(w->loop, &w->retire_timer);
@@ -227,7 +155,8 @@ worker_stop(struct worker *w)
     if (!w->opts->shared)
         gs_loop_stop(w->loop);
     snapshot_leave(w->opts->hub, w->index);
-    proxy_worker_stopped(w->proxy);
+    if (atomic_fetch_sub(&w->proxy->running, 1) == 1 && w->proxy->done_wake)
+        gs_wake_send(w->proxy->done_wake);
 }
 
 static void
@@ -264,9 +193,11 @@ has_older_conns(struct worker *w)
     return !gs_list_empty(&w->stream_conns);
 }
 
-void
-worker_conn_closed(struct worker *w)
+static void
+on_drain_step(struct gs_defer *d)
 {
+    struct worker *w = GS_CONTAINER(d, struct worker, drain_step);
+
     if (w->end == PROXY_CLOSE && !w->draining && !has_older_conns(w))
         close_callers(w);
     if (!w->draining || w->stopped || !gs_list_empty(&w->conns) || !gs_list_empty(&w->stream_conns))
@@ -313,7 +244,7 @@ on_retire_timer(struct gs_timer *t)
     struct worker *w = GS_CONTAINER(t, struct worker, retire_timer);
 
     inbound_drain(w->inbound);
-    worker_conn_closed(w);
+    worker_part_closed(w);
 }
 
 static void
@@ -336,7 +267,8 @@ close_inbound(struct worker *w)
     gs_listener_close(w->mesh_listener);
     w->mesh_listener = NULL;
     close_former(&w->former_timer);
-    proxy_drain_others(w->proxy); /* they get no more connections from this one */
+    for (uint32_t i = 1; i < w->opts->workers; i++) /* they get no more connections from this one */
+        worker_drain(w->proxy->workers[i]);
     api_relay_stop_outgoing(w->api_relay);
 }
 
@@ -360,17 +292,7 @@ drain_start(struct worker *w, enum proxy_end how)
     }
     if (how != PROXY_CLOSE)
         close_callers(w);
-    worker_conn_closed(w);
-}
-
-/* Called by other threads. The worker may be stopping, which closes w->wake. */
-void
-worker_wake(struct worker *w)
-{
-    pthread_mutex_lock(&w->wake_lock);
-    if (w->wake)
-        gs_wake_send(w->wake);
-    pthread_mutex_unlock(&w->wake_lock);
+    worker_part_closed(w);
 }
 
 void
@@ -387,7 +309,10 @@ adopt(struct worker *w)
     const struct snapshot_settings *t;
 
     w->root = snapshot_adopt(w->opts->hub, w->index);
-    secure_adopt(w); /* second, so that it has all nodes of the snapshot */
+    if (secure_adopt(w)) { /* second, so that it has all nodes of the snapshot */
+        inbound_on_trust(w->inbound);
+        mesh_out_on_trust(w->mesh_out);
+    }
     t = &w->root->settings;
     for (uint32_t i = 0; i < w->opts->caller_count; i++) {
         struct http_server_options *o = &w->ports[i].opts;
@@ -413,12 +338,19 @@ adopt_newer(struct worker *w)
     snapshot_unpin(previous, w->index);
 }
 
+/* How the worker should end. It never skips the value of proxy_drain(). */
+static enum proxy_end
+next_end(const struct worker *w)
+{
+    return w->end == PROXY_RUN ? w->proxy->first_end : atomic_load(&w->proxy->end);
+}
+
 static void
 on_wake(void *arg)
 {
     struct worker *w = arg;
     /* Read first: all that the control thread did before must be visible below. */
-    enum proxy_accept whose = proxy_accepting(w->proxy);
+    enum proxy_accept whose = atomic_load(&w->proxy->accepting);
     bool drains = atomic_load(&w->drain_requested);
 
     if (w->stopped)
@@ -430,8 +362,8 @@ on_wake(void *arg)
     take_adopted(w);
     if (gs_timer_armed(&w->accept_timer))
         start_accepting(w, whose);
-    while (drains && !w->stopped && proxy_next_end(w->proxy, w->end) > w->end)
-        drain_start(w, proxy_next_end(w->proxy, w->end));
+    while (drains && !w->stopped && next_end(w) > w->end)
+        drain_start(w, next_end(w));
 }
 
 /* ---- the handler of client connections ---- */
@@ -451,7 +383,7 @@ on_conn_closed(struct http_handler *h)
     struct worker *w = GS_CONTAINER(h, struct outbound_port, handler)->worker;
 
     counter_sub(&w->counters.connections_open, 1);
-    worker_conn_closed(w);
+    worker_part_closed(w);
 }
 
 /* Copy values that only this thread can read to the counters. The timer is armed only while there
@@ -530,18 +462,12 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     w->mesh_out = mesh_out_new(w, attempt_on_silent_node);
     w->reach = reach_new(w);
     w->access = access_log_new(w);
-    w->taps = proxy_taps(p);
-    w->users = proxy_users(p);
     gs_map_init(&w->caller_names, o->seed);
     gs_arena_init(&w->caller_arena, NULL, 0, 1024);
     w->observations = gs_ring_new(OBSERVATIONS_MAX, sizeof(struct observation));
     w->inbound = inbound_new(w);
-    w->retry_floors = proxy_retry_floors(p);
-    w->usages = proxy_usages(p);
-    w->outlier_lock = proxy_outlier_lock(p);
-    w->endpoints = gs_calloc(SLOTS_MAX, sizeof(*w->endpoints));
-    w->services = gs_calloc(SERVICES_MAX, sizeof(struct service_state *));
-    w->hosts = gs_calloc(VIRTUAL_HOSTS_MAX, sizeof(struct host_state *));
+    worker_tables_init(w);
+    gs_defer_init(&w->drain_step, on_drain_step);
     pthread_mutex_init(&w->wake_lock, NULL);
     w->wake = gs_wake_new(w->loop, on_wake, w);
     gs_timer_init(&w->drain_timer, on_drain_timer);
@@ -554,7 +480,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
                                  o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
     init_ports(w);
     adopt(w);
-    budget_start(w);
+    shed_start(w);
     if (index == 0)
         w->mesh_listener = paused_mesh_listener(w, o->inbound_fd);
     if (index == 0 && o->former_inbound_fd >= 0) {
@@ -588,15 +514,7 @@ worker_free(struct worker *w)
     exchange_pool_free(w);
     h1_pool_free(w->h1);
     stat_table_free(w->stats);
-    for (uint32_t i = 0; i < SLOTS_MAX; i++)
-        endpoint_free(atomic_load(&w->endpoints[i]));
-    for (uint32_t i = 0; i < SERVICES_MAX; i++)
-        gs_free(w->services[i]);
-    for (uint32_t i = 0; i < VIRTUAL_HOSTS_MAX; i++)
-        gs_free(w->hosts[i]);
-    gs_free(w->hosts);
-    gs_free(w->endpoints);
-    gs_free(w->services);
+    worker_tables_fini(w);
     gs_free(w->ports);
     gs_free(w->sockets.items);
     inbox_fini(&w->adopted);

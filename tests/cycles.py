@@ -19,7 +19,7 @@ import tempfile
 # shrinks. To stay below one, move the shared code down into a file that calls none of its users.
 LIMITS = {
     'gossip': 20,
-    'proxy': 34,
+    'proxy': 6,
     'mesh': 35,
     'mesh/base': 3,
     'mesh/demo': 2,

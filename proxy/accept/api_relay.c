@@ -320,7 +320,7 @@ on_to_control_closed(void *arg, enum reason why)
 
     (void)why;
     c->to_control = NULL;
-    worker_conn_closed(c->worker);
+    worker_part_closed(c->worker);
 }
 
 static void
@@ -330,7 +330,7 @@ on_from_control_closed(void *arg, enum reason why)
 
     (void)why;
     c->from_control = NULL;
-    worker_conn_closed(c->worker);
+    worker_part_closed(c->worker);
 }
 
 /* The other events cannot happen between threads of one process. */

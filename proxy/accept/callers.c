@@ -10,7 +10,7 @@ identify_user(const struct outbound_port *port, struct side *downstream, uint32_
 {
     const struct worker *w = port->worker;
     const struct proxy_caller *owner = &w->opts->callers[port->caller];
-    uint32_t count = atomic_load(&w->users->count);
+    uint32_t count = atomic_load(&w->proxy->users.count);
     uint64_t only = atomic_load(&owner->only_user);
 
     if (only > 0 && server_client_uid(downstream) != only - 1)
@@ -20,7 +20,7 @@ identify_user(const struct outbound_port *port, struct side *downstream, uint32_
     if (count == 0 || atomic_load(&owner->user_unknown))
         return true;
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t uid = atomic_load(&w->users->items[i].uid);
+        uint32_t uid = atomic_load(&w->proxy->users.items[i].uid);
 
         if (uid == GS_UID_NONE)
             continue;
@@ -60,7 +60,7 @@ fits(const struct caller_users *all, uint32_t i, const struct proxy_user *u)
 gs_err
 proxy_set_users(struct proxy *p, const struct proxy_user *users, size_t count)
 {
-    struct caller_users *all = proxy_users(p);
+    struct caller_users *all = &p->users;
     bool used[CALLER_USERS_MAX] = { false };
     gs_err e = GS_E_OK;
 

@@ -234,7 +234,7 @@ stream_closed(struct http_handler *handler)
     gs_block_pool_charge(&is->in->worker->loop->blocks, &is->charged, 0);
     streams_changed(is->in, -1);
     gs_loop_free_later(is->in->worker->loop, &is->deferred_free, free_stream);
-    worker_conn_closed(is->in->worker);
+    worker_part_closed(is->in->worker);
 }
 
 static struct in_stream *
@@ -455,7 +455,7 @@ void
 inbound_lost(struct inbound *in)
 {
     release(in);
-    worker_conn_closed(in->worker);
+    worker_part_closed(in->worker);
 }
 
 /* Only nodes may read the admin API. */
@@ -593,7 +593,7 @@ inbound_accepted(struct inbound *in, int fd)
         proxy_mesh_add(w->proxy);
     }
     for (uint32_t i = 0; i < w->opts->workers; i++) {
-        struct inbound *other = proxy_worker(w->proxy, i)->inbound;
+        struct inbound *other = w->proxy->workers[i]->inbound;
 
         if (inbound_load(other) < inbound_load(best))
             best = other;

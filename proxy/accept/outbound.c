@@ -41,7 +41,7 @@ find_host(const struct worker *w, const struct decision *d, struct gs_slice host
     struct gs_slice ns = proxy_caller(w->proxy, d->route.caller)->ns;
     struct host_target t = snapshot_find(w->root, host, port, ns);
 
-    if (!t.service && !t.routes && port == proxy_outbound_addr(w->proxy, d->port).port)
+    if (!t.service && !t.routes && port == w->proxy->outbound[d->port].port)
         t = snapshot_find(w->root, host, HTTP_PORT, ns);
     return t;
 }
@@ -135,7 +135,7 @@ check_rate(struct worker *w, const struct head *h, struct decision *d)
     struct rate_request q = { proxy_caller(w->proxy, d->route.caller), d->to.routes, h,
                               w->loop->now_ns };
     const struct rate_limit *l =
-        rate_take(proxy_rates(w->proxy), d->to.vhost, &q, &d->route.retry_after_s);
+        rate_take(w->proxy->rates, d->to.vhost, &q, &d->route.retry_after_s);
 
     if (l)
         refuse(d, REASON_RATE_LIMITED, "%.*s", GS_SLICE_FMT(l->text));

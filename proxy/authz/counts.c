@@ -168,9 +168,9 @@ authz_each_count(const struct proxy *p, void (*each)(void *arg, const struct aut
 
     if (!p)
         return;
-    root = snapshot_current(proxy_worker(p, 0)->opts->hub);
-    for (uint32_t i = 0; i < proxy_worker(p, 0)->opts->workers; i++)
-        add_worker(&sums, &proxy_worker(p, i)->counts);
+    root = snapshot_current(p->opts.hub);
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        add_worker(&sums, &p->workers[i]->counts);
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
 

@@ -161,7 +161,7 @@ spend_retry(struct exchange *x)
 
     if (begin_retry(x) &&
         (exchange_retries(x) ||
-         retry_spend(&s->retry, &w->retry_floors[x->service_id], w->loop->now_ms)))
+         retry_spend(&s->retry, &w->proxy->retry_floors[x->service_id], w->loop->now_ms)))
         return true;
     attempt_end_retry(x);
     counter_add(&w->counters.retries_denied, 1);
@@ -236,7 +236,7 @@ get_connection(struct exchange *x, enum pool_want want)
     a->waiter.limits.policy = s->connections;
     a->waiter.limits.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
     a->waiter.limits.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
-                                 ? &x->worker->usages[s->stat_out]
+                                 ? &x->worker->proxy->usages[s->stat_out]
                                  : NULL;
     r = pool_acquire(x->worker->pool, a->endpoint, x->route.caller, want, &a->waiter, &conn);
     if (conn)

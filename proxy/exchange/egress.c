@@ -79,7 +79,7 @@ check_done(struct egress *e)
     GS_ASSERT(w->egress_count > 0);
     w->egress_count--;
     gs_loop_free_later(w->loop, &e->deferred_free, do_free);
-    worker_conn_closed(w);
+    worker_part_closed(w);
 }
 
 static void
@@ -395,10 +395,10 @@ static bool
 is_own_port(const struct worker *w, uint16_t port)
 {
     for (uint32_t i = 0; i < w->opts->caller_count; i++) {
-        if (port == proxy_outbound_addr(w->proxy, i).port)
+        if (port == w->proxy->outbound[i].port)
             return true;
     }
-    return port == proxy_inbound_addr(w->proxy).port;
+    return port == w->proxy->inbound.port;
 }
 
 static void

@@ -23,6 +23,7 @@ struct holder {
 
 struct budget {
     struct gs_defer shed;
+    void (*on_excess)(struct gs_defer *d);
     struct gs_timer timer; /* armed from the start of a burst until its memory is given back */
     size_t peak_bytes, recent_bytes; /* the highest use in this burst, and since the last timer */
     size_t fixed_bytes;              /* charged for connections and requests */
@@ -35,10 +36,15 @@ enum holder_class {                    /* multiplies the bytes to give the rank 
                     HOLDER_STRANGER = 64 * 1024,
 };
 
-void budget_start(struct worker *w);
+/* on_excess: gets budget.shed after a turn that left an excess. on_timer: gets budget.timer. */
+void budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
+                  void (*on_timer)(struct gs_timer *t));
 void budget_stop(struct worker *w);
 /* Call when the limit, or the use by other workers, may have changed. Closes nothing at once. */
 void budget_update(struct worker *w);
+size_t budget_limit(const struct worker *w); /* bytes, for all workers */
+/* The bytes that this worker has to free. One that uses less than its share keeps all of it. */
+size_t budget_excess(const struct worker *w);
 #define BUDGET_FEW_REQUESTS 256 /* in flight on one worker; these are always admitted */
 /* May one more request start? alike: those in flight of the same caller and subset. Others are
  * refused later than the callers that fill the budget. */

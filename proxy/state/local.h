@@ -13,10 +13,7 @@
 
 #include "proxy/authz/counts.h"
 #include "proxy/state/budget.h"
-#include "proxy/accept/callers.h"
-#include "proxy/state/inbox.h"
-#include "proxy/telemetry/tap.h"
-#include "proxy/upstream/cooling.h"
+#include "proxy/state/shared.h"
 #include "proxy/upstream/outlier.h"
 #include "proxy/upstream/retry.h"
 
@@ -131,8 +128,6 @@ struct worker {
     struct inbound *inbound;
     struct api_relay *api_relay;
     struct access_log *access;
-    struct taps *taps;          /* shared by all workers */
-    struct caller_users *users; /* the same */
     struct gs_map caller_names; /* on other nodes; in caller_arena */
     struct gs_arena caller_arena;
     const char *failure;          /* details, while a connection reports its failure; else NULL */
@@ -144,12 +139,10 @@ struct worker {
     struct exchange *free_exchanges;
     uint32_t free_exchange_count;
     uint32_t egress_count;               /* requests to destinations outside the mesh */
-    struct retry_floor *retry_floors;    /* shared by all workers; by service id */
-    struct subset_usage *usages;         /* shared by all workers; by subset.stat_out */
-    _Atomic bool *outlier_lock;          /* shared by all workers */
     struct gs_listener *mesh_listener;   /* only one worker has it; else NULL */
     struct gs_listener *former_listener; /* proxy_options.former_inbound_fd */
     struct gs_wake *wake;
+    struct gs_defer drain_step; /* continues the drain */
     struct gs_timer drain_timer;
     struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
     struct gs_timer sample_timer;
@@ -177,16 +170,21 @@ counter_sub(_Atomic uint64_t *c, uint64_t n)
     stat_add(c, -n);
 }
 
-/* worker.c */
-/* Takes its share of the descriptors. */
-struct worker *worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index);
-void worker_wake(struct worker *w);  /* any thread */
-void worker_drain(struct worker *w); /* any thread */
-void worker_free(struct worker *w);
+void worker_tables_init(struct worker *w); /* endpoints, services and hosts */
+void worker_tables_fini(struct worker *w);
+void worker_wake(struct worker *w); /* any thread */
 struct endpoint_state *worker_endpoint(struct worker *w, const struct endpoint *e);
 struct service_state *worker_service(struct worker *w, uint32_t id);
 struct host_state *worker_host(struct worker *w, uint32_t id);
-void worker_conn_closed(struct worker *w); /* ends the drain if nothing is left open */
+
+/* A connection or another part of the worker has closed. A drain may be waiting for that. */
+static inline void
+worker_part_closed(struct worker *w)
+{
+    if (w->end != PROXY_RUN && !w->stopped)
+        gs_loop_defer(w->loop, &w->drain_step);
+}
+
 static inline struct slot *
 worker_slot(const struct worker *w, const struct endpoint *e)
 {
@@ -195,29 +193,8 @@ worker_slot(const struct worker *w, const struct endpoint *e)
 static inline struct outlier_context
 worker_outlier_context(const struct worker *w, const struct subset *s)
 {
-    return (struct outlier_context){ w->root->slots, s, w->outlier_lock, w->loop->now_ms };
+    return (struct outlier_context){ w->root->slots, s, &w->proxy->outlier_lock, w->loop->now_ms };
 }
-
-/* proxy.c */
-void proxy_worker_stopped(struct proxy *p);
-void proxy_drain_others(struct proxy *p); /* after the first worker has stopped listening */
-bool proxy_is_ready(const struct proxy *p);
-enum proxy_accept proxy_accepting(const struct proxy *p);
-/* How a worker should end. It never skips the value of proxy_drain(). */
-enum proxy_end proxy_next_end(const struct proxy *p, enum proxy_end current);
-void proxy_hand_over(struct proxy *p, int fd, const char *tunnel);
-struct worker *proxy_worker(const struct proxy *p, uint32_t index);
-struct rates *proxy_rates(struct proxy *p);
-struct retry_floor *proxy_retry_floors(struct proxy *p); /* SERVICES_MAX */
-struct subset_usage *proxy_usages(struct proxy *p);      /* STAT_CELLS_MAX */
-_Atomic size_t *proxy_held(struct proxy *p);             /* bytes of all workers: budget.h */
-_Atomic bool *proxy_outlier_lock(struct proxy *p);
-struct coolings *proxy_coolings(struct proxy *p);
-struct caller_users *proxy_users(struct proxy *p);
-struct taps *proxy_taps(struct proxy *p);
-void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */
-/* Make gossip probe this node. */
-void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);
 
 /* outbound.c: http_handler.begin for requests of local applications */
 struct side *outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h);

@@ -21,20 +21,20 @@ observe_put(struct worker *w, const struct endpoint *e, struct observation o)
 bool
 observe_next(struct proxy *p, uint32_t worker, struct observation *out)
 {
-    return gs_ring_take(proxy_worker(p, worker)->observations, out);
+    return gs_ring_take(p->workers[worker]->observations, out);
 }
 
 void
 observe_listen(struct proxy *p)
 {
-    for (uint32_t i = 0; i < proxy_worker(p, 0)->opts->workers; i++)
-        (void)atomic_exchange(&proxy_worker(p, i)->observed, false);
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        (void)atomic_exchange(&p->workers[i]->observed, false);
 }
 
 static struct slots *
 slots_of(const struct proxy *p)
 {
-    return snapshot_current(proxy_worker(p, 0)->opts->hub)->slots;
+    return snapshot_current(p->opts.hub)->slots;
 }
 
 static bool
@@ -51,7 +51,7 @@ bool
 observe_failures(struct proxy *p, const struct service *s, const struct endpoint *e,
                  uint32_t subset, const struct reported *r, uint64_t now_ms)
 {
-    struct outlier_context c = { slots_of(p), NULL, proxy_outlier_lock(p), now_ms };
+    struct outlier_context c = { slots_of(p), NULL, &p->outlier_lock, now_ms };
     struct slot *slot = slots_at(c.slots, e->slot);
 
     if (outlier_is_ejected(slot) || slot_is_unreachable(slot))
@@ -72,5 +72,5 @@ observe_failures(struct proxy *p, const struct service *s, const struct endpoint
 void
 observe_cooling(struct proxy *p, uint32_t slot, uint64_t credential, uint64_t until_ms)
 {
-    (void)cooling_put(proxy_coolings(p), slots_of(p), slot, credential, until_ms);
+    (void)cooling_put(&p->coolings, slots_of(p), slot, credential, until_ms);
 }

@@ -6,7 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 
-#include "proxy/mesh.h"
+#include "proxy/state/local.h"
 
 #define REFUSAL_LOG_MS 60000 /* between two lines for the same reason */
 
@@ -26,19 +26,18 @@ secure_fini(struct worker *w)
     trust_unref(w->trust);
 }
 
-void
+bool
 secure_adopt(struct worker *w)
 {
     struct trust *newest = proxy_trust(w->proxy);
 
     if (newest == w->trust) {
         trust_unref(newest);
-        return;
+        return false;
     }
     secure_fini(w);
     w->trust = newest;
-    inbound_on_trust(w->inbound);
-    mesh_out_on_trust(w->mesh_out);
+    return true;
 }
 
 const char *

@@ -94,7 +94,7 @@ work_done(struct gs_work *w)
     if (l->lines.len >= FLUSH_BYTES || l->closing || !gs_timer_armed(&l->timer))
         flush(l);
     if (l->closing && !l->busy)
-        worker_conn_closed(l->worker);
+        worker_part_closed(l->worker);
 }
 
 static void
@@ -233,9 +233,9 @@ put_entry(struct access_log *l, struct access_entry *e)
     if (s->access_format != ACCESS_OFF && (notable || s->access_percent >= 100 ||
                                            gs_rng_below(&w->loop->rng, 100) < s->access_percent))
         put_line(l, s->access_format, e);
-    if (taps_are_open(w->taps, w->loop->now_ms)) {
+    if (taps_are_open(&w->proxy->taps, w->loop->now_ms)) {
         e->node_ns = proxy_caller(w->proxy, 0)->ns;
-        taps_put(w->taps, e, w->loop->now_ms);
+        taps_put(&w->proxy->taps, e, w->loop->now_ms);
     }
 }
 
@@ -265,7 +265,8 @@ access_log_add(struct access_log *l, const struct exchange *x)
     const struct worker *w = x->worker;
 
     if (w->root->settings.access_format == ACCESS_OFF &&
-        !is_notable(x->reason, x->status, x->attempts) && !taps_are_open(w->taps, w->loop->now_ms))
+        !is_notable(x->reason, x->status, x->attempts) &&
+        !taps_are_open(&w->proxy->taps, w->loop->now_ms))
         return;
     access_log_put(l,
                    &(struct access_entry){ .started_ns = x->started_ns,

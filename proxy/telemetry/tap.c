@@ -143,7 +143,7 @@ gs_err
 proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint64_t now_ms,
           struct json_out *j)
 {
-    struct taps *all = proxy_taps(p);
+    struct taps *all = &p->taps;
     struct tap *t = find_tap(all, id, now_ms); /* only this thread writes what it reads */
     struct tap read;
 
@@ -159,7 +159,7 @@ proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint64_t now
         json_raw(j, gs_buf_slice(&read.json));
     if (read.id == id && read.dropped > 0) {
         json_obj(j);
-        json_kstr(j, "at", proxy_worker(p, 0)->opts->node);
+        json_kstr(j, "at", p->opts.node);
         json_ku64(j, "dropped", read.dropped);
         json_obj_end(j);
     }

@@ -104,7 +104,7 @@ cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct 
             return 0;
         atomic_store(&slot->cooling, true); /* another thread has just started one */
     }
-    until_ms = end_of(proxy_coolings(w->proxy), key_of(evidence, credential_of(w, e, request)));
+    until_ms = end_of(&w->proxy->coolings, key_of(evidence, credential_of(w, e, request)));
     return until_ms > w->loop->now_ms ? until_ms : 0;
 }
 
@@ -179,7 +179,7 @@ cooling_on_response(struct worker *w, const struct endpoint *e, const struct hea
     if (until_ms == w->loop->now_ms)
         return;
     o.credential = credential_of(w, e, request);
-    if (!cooling_put(proxy_coolings(w->proxy), w->root->slots, e->slot, o.credential, until_ms))
+    if (!cooling_put(&w->proxy->coolings, w->root->slots, e->slot, o.credential, until_ms))
         return;
     counter_add(&w->counters.coolings, 1);
     observe_put(w, e, o);

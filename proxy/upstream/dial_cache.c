@@ -205,7 +205,7 @@ on_files_read(struct gs_work *w)
         LOG_WARN("tls.files_unusable", "why=\"%s\"", t->why.text);
     refreshed(&t->entry, PEM_FILE_CHECK_MS);
     dial_cache_unref(&t->entry);
-    worker_conn_closed(t->entry.cache->worker);
+    worker_part_closed(t->entry.cache->worker);
 }
 
 static void

@@ -40,7 +40,7 @@ struct cached_tls {
 };
 
 struct dial_cache *dial_cache_new(struct worker *w);
-/* Call when no entry is in use. False: it is not finished, and will call worker_conn_closed(). */
+/* Call when no entry is in use. False: it is not finished, and will call worker_part_closed(). */
 bool dial_cache_close(struct dial_cache *c);
 void dial_cache_free(struct dial_cache *c);
 

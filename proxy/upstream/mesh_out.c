@@ -365,7 +365,7 @@ on_closed(void *arg, enum reason why)
         gs_loop_disarm(w->loop, &o->sweep);
         gs_loop_disarm(w->loop, &o->watch);
     }
-    worker_conn_closed(w);
+    worker_part_closed(w);
 }
 
 static const struct mux_events link_events = { NULL, on_changed, on_refused, on_closed };

@@ -72,16 +72,6 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
     return empty;
 }
 
-void
-pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller)
-{
-    q->at = at;
-    q->caller = caller;
-    gs_list_init(&q->more);
-    gs_list_init(&q->idle);
-    gs_list_init(&q->waiters);
-}
-
 static enum pool_kind
 kind_of(const struct client_conn *c)
 {
@@ -574,5 +564,5 @@ pool_conn_closed(struct pool *p, struct client_conn *c, struct pool_queue *q)
             serve_waiters(p, starved);
         serve_waiters(p, q);
     }
-    worker_conn_closed(p->worker);
+    worker_part_closed(p->worker);
 }

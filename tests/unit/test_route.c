@@ -19,7 +19,7 @@ struct bench {
     struct endpoint endpoints[ENDPOINTS];
     const struct endpoint *list[ENDPOINTS];
     struct subset subset;
-    _Atomic bool busy;
+    struct proxy shared;
     struct snapshot root; /* last, because its pins would follow */
 };
 
@@ -29,7 +29,7 @@ bench_init(struct bench *b)
     memset(b, 0, sizeof(*b));
     b->worker.loop = &b->loop;
     b->worker.root = &b->root;
-    b->worker.outlier_lock = &b->busy;
+    b->worker.proxy = &b->shared;
     b->worker.endpoints = test_calloc(SLOTS_MAX, sizeof(*b->worker.endpoints));
     b->worker.hosts = test_calloc(VIRTUAL_HOSTS_MAX, sizeof(*b->worker.hosts));
     b->root.slots = slots_new();

@@ -189,7 +189,7 @@ slots_are_free(const struct node *n)
 static bool
 subsets_are_unused(const struct node *n)
 {
-    const struct subset_usage *all = proxy_usages(n->proxy);
+    const struct subset_usage *all = n->proxy->usages;
 
     for (uint32_t i = 0; i < 2 * (VERSIONS + 1); i++) {
         if (atomic_load(&all[i].connections) || atomic_load(&all[i].pending) ||

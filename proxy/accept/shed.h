@@ -1,0 +1,6 @@
+/* shed.h - closes connections when a worker holds more memory than its budget allows. */
+#pragma once
+
+struct worker;
+
+void shed_start(struct worker *w); /* starts the budget; budget_stop() ends both */

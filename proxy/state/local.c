@@ -1,0 +1,121 @@
+/* local.c - see local.h. */
+#include "proxy/state/local.h"
+
+#include <gossamer/base/alloc.h>
+
+void
+pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller)
+{
+    q->at = at;
+    q->caller = caller;
+    gs_list_init(&q->more);
+    gs_list_init(&q->idle);
+    gs_list_init(&q->waiters);
+}
+
+static void
+check_unused(const struct pool_queue *q)
+{
+    /* slots_reap() gives a slot to another endpoint only when its connections are closed. */
+    GS_ASSERT(q->idle_count == 0);
+    GS_ASSERT(q->waiting == 0);
+}
+
+struct endpoint_state *
+worker_endpoint(struct worker *w, const struct endpoint *e)
+{
+    struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
+
+    GS_ASSERT(e->generation % 2 == 1); /* the slot is in use */
+    if (at && atomic_load_explicit(&at->generation, memory_order_relaxed) == e->generation)
+        return at;
+    if (!at) {
+        at = gs_zalloc(sizeof(*at));
+        pool_queue_init(&at->queue, at, 0);
+        gs_list_init(&at->awaiting);
+        gs_list_init(&at->watched);
+        atomic_store_explicit(&w->endpoints[e->slot], at, memory_order_release);
+    }
+    check_unused(&at->queue);
+    GS_LIST_EACH(n, &at->queue.more)
+        check_unused(GS_LIST_ENTRY(n, struct pool_queue, more));
+    GS_ASSERT(gs_list_empty(&at->awaiting));
+    gs_free(at->service);
+    memset((char *)at + offsetof(struct endpoint_state, slot), 0,
+           sizeof(*at) - offsetof(struct endpoint_state, slot));
+    atomic_store_explicit(&at->ewma_us, 0, memory_order_relaxed);
+    atomic_store_explicit(&at->generation, e->generation, memory_order_release);
+    at->slot = e->slot;
+    at->addr = e->addr;
+    at->remote = !e->local && !e->origin;
+    at->owner = e->owner;
+    at->mesh = e->mesh;
+    if (at->remote) {
+        at->service = gs_alloc(e->service.len + 1);
+        if (e->service.len > 0)
+            memcpy(at->service, e->service.ptr, e->service.len);
+        at->service[e->service.len] = '\0';
+    }
+    return at;
+}
+
+static void
+endpoint_free(struct endpoint_state *at)
+{
+    if (!at)
+        return;
+    GS_LIST_EACH_SAFE(n, &at->queue.more)
+        gs_free(GS_LIST_ENTRY(n, struct pool_queue, more));
+    gs_free(at->service);
+    gs_free(at);
+}
+
+struct service_state *
+worker_service(struct worker *w, uint32_t id)
+{
+    GS_ASSERT(id < SERVICES_MAX);
+    if (!w->services[id])
+        w->services[id] = gs_zalloc(sizeof(struct service_state));
+    return w->services[id];
+}
+
+struct host_state *
+worker_host(struct worker *w, uint32_t id)
+{
+    GS_ASSERT(id < VIRTUAL_HOSTS_MAX);
+    if (!w->hosts[id])
+        w->hosts[id] = gs_zalloc(sizeof(struct host_state));
+    return w->hosts[id];
+}
+
+/* Called by other threads. The worker may be stopping, which closes w->wake. */
+void
+worker_wake(struct worker *w)
+{
+    pthread_mutex_lock(&w->wake_lock);
+    if (w->wake)
+        gs_wake_send(w->wake);
+    pthread_mutex_unlock(&w->wake_lock);
+}
+
+void
+worker_tables_init(struct worker *w)
+{
+    w->endpoints = gs_calloc(SLOTS_MAX, sizeof(*w->endpoints));
+    w->services = gs_calloc(SERVICES_MAX, sizeof(struct service_state *));
+    w->hosts = gs_calloc(VIRTUAL_HOSTS_MAX, sizeof(struct host_state *));
+}
+
+void
+worker_tables_fini(struct worker *w)
+{
+    for (uint32_t i = 0; i < SLOTS_MAX; i++)
+        endpoint_free(atomic_load(&w->endpoints[i]));
+    for (uint32_t i = 0; i < SERVICES_MAX; i++)
+        gs_free(w->services[i]);
+    for (uint32_t i = 0; i < VIRTUAL_HOSTS_MAX; i++)
+        gs_free(w->hosts[i]);
+    gs_free(w->hosts);
+    gs_free(w->endpoints);
+    gs_free(w->services);
+}

@@ -1,0 +1,97 @@
+/* shared.c - see shared.h. */
+#include "proxy/state/shared.h"
+
+#include <gossamer/trust.h>
+
+const struct caller *
+proxy_caller(const struct proxy *p, uint32_t caller)
+{
+    if (caller >= p->opts.caller_count)
+        return atomic_load(&p->users.items[caller - p->opts.caller_count].who);
+    return atomic_load(&p->opts.callers[caller].who);
+}
+
+struct trust *
+proxy_trust(struct proxy *p)
+{
+    struct trust *t;
+
+    (void)pthread_mutex_lock(&p->trust_lock);
+    t = trust_ref(p->trust);
+    (void)pthread_mutex_unlock(&p->trust_lock);
+    return t;
+}
+
+void
+proxy_ejections_changed(struct proxy *p)
+{
+    if (p->opts.ejections)
+        gs_wake_send(p->opts.ejections);
+}
+
+/* ---- suspect hints ---- */
+
+static bool
+has_hint(const struct proxy *p, const struct gs_id *node)
+{
+    for (size_t i = 0; i < p->hint_count; i++) {
+        if (gs_id_eq(&p->suspect_hints[i], node))
+            return true;
+    }
+    return false;
+}
+
+void
+proxy_suspect_hint(struct proxy *p, const struct gs_id *node)
+{
+    bool added;
+
+    (void)pthread_mutex_lock(&p->hints_lock);
+    /* Gossip detects nodes beyond the maximum without a hint. */
+    added = p->hint_count < SUSPECT_HINTS_MAX && !has_hint(p, node);
+    if (added)
+        p->suspect_hints[p->hint_count++] = *node;
+    (void)pthread_mutex_unlock(&p->hints_lock);
+    if (added && p->opts.suspect_hints)
+        gs_wake_send(p->opts.suspect_hints);
+}
+
+size_t
+proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINTS_MAX])
+{
+    size_t count;
+
+    (void)pthread_mutex_lock(&p->hints_lock);
+    count = p->hint_count;
+    GS_ASSERT(count <= SUSPECT_HINTS_MAX);
+    memcpy(out, p->suspect_hints, count * sizeof(*out));
+    p->hint_count = 0;
+    (void)pthread_mutex_unlock(&p->hints_lock);
+    return count;
+}
+
+/* ---- connections between nodes ---- */
+
+bool
+proxy_mesh_reserve(struct proxy *p)
+{
+    if (atomic_fetch_add_explicit(&p->mesh_connections, 1, memory_order_relaxed) <
+        MUX_CONNECTIONS_MAX)
+        return true;
+    proxy_mesh_release(p);
+    return false;
+}
+
+void
+proxy_mesh_add(struct proxy *p)
+{
+    atomic_fetch_add_explicit(&p->mesh_connections, 1, memory_order_relaxed);
+}
+
+void
+proxy_mesh_release(struct proxy *p)
+{
+    uint32_t before = atomic_fetch_sub_explicit(&p->mesh_connections, 1, memory_order_relaxed);
+
+    GS_ASSERT(before > 0);
+}

@@ -1,0 +1,58 @@
+/* shared.h - what the workers of a node share with each other and with the control thread. */
+#pragma once
+
+#include <pthread.h>
+
+#include <gossamer/proxy.h>
+
+#include "proxy/accept/callers.h"
+#include "proxy/state/inbox.h"
+#include "proxy/telemetry/tap.h"
+#include "proxy/upstream/cooling.h"
+
+struct proxy {
+    struct proxy_options opts;
+    struct gs_addr *outbound; /* the bound addresses, by caller */
+    struct gs_addr inbound;
+    _Atomic bool ready;
+    _Atomic enum proxy_accept accepting;
+    pthread_mutex_t trust_lock;
+    struct trust *trust;
+    pthread_mutex_t hints_lock;
+    struct gs_id suspect_hints[SUSPECT_HINTS_MAX];
+    size_t hint_count;
+    _Atomic uint32_t mesh_connections;
+    _Atomic bool outlier_lock;
+    _Atomic size_t held_bytes;
+    struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
+    struct rates *rates;
+    struct subset_usage *usages; /* STAT_CELLS_MAX; by subset.stat_out */
+    struct worker *workers[WORKERS_MAX];
+    pthread_t threads[WORKERS_MAX];
+    _Atomic uint32_t running;
+    struct gs_wake *done_wake;
+    struct proxy_drain_events drain;
+    enum proxy_end first_end;
+    _Atomic enum proxy_end end;
+    struct gs_wake *leaving_wake;
+    struct inbox leaving; /* connections for the next process */
+    uint32_t adopted;     /* connections of the last one */
+    struct coolings coolings;
+    struct caller_users users;
+    struct taps taps;
+};
+
+static inline bool
+proxy_is_ready(const struct proxy *p)
+{
+    return atomic_load_explicit(&p->ready, memory_order_acquire);
+}
+
+void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */
+/* Make gossip probe this node. */
+void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);
+
+/* Count one more connection between nodes. False: there are MUX_CONNECTIONS_MAX already. */
+bool proxy_mesh_reserve(struct proxy *p);
+void proxy_mesh_add(struct proxy *p); /* count one more even at the limit: another is closing */
+void proxy_mesh_release(struct proxy *p);
