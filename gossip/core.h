@@ -11,7 +11,7 @@
 #include "gossip/members/self.h"
 #include "gossip/wire/session.h"
 #include "gossip/members/member.h"
-#include "gossip/wire/outbox.h"
+#include "gossip/transmit.h"
 #include "gossip/members/probe.h"
 #include "gossip/records/records.h"
 #include "gossip/members/revocation.h"
@@ -76,11 +76,25 @@ source_is_initial(const struct gossip *g, const struct source *from)
     return from->kind == SOURCE_OPENED && !g->readiness.ready;
 }
 
+/* Digest roots of everything that this node has. */
+static inline void
+gossip_roots(const struct gossip *g, uint64_t roots[WIRE_CLASSES])
+{
+    roots[0] = g->members.root;
+    roots[GOSSIP_OPERATOR] = g->records.store.roots[GOSSIP_OPERATOR];
+    roots[GOSSIP_OWNER] = g->records.store.roots[GOSSIP_OWNER];
+}
+
+/* The flags of all packets that this node sends. */
+static inline uint32_t
+gossip_flags(const struct gossip *g)
+{
+    return (g->readiness.ready ? WIRE_READY : 0u) | (g->readiness.lost ? WIRE_LOST : 0u) |
+           (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
+}
+
 /* ---- gossip.c ---- */
 
 /* Process the claims and records of a packet from a verified session. */
 void gossip_process(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct source *from,
                     const struct wire_packet *p);
-/* Digest roots of everything that this node has. */
-void gossip_roots(const struct gossip *g, uint64_t roots[WIRE_CLASSES]);
-uint32_t gossip_flags(const struct gossip *g); /* WIRE_READY, WIRE_POLICY */

@@ -229,21 +229,6 @@ gossip_is_ready(const struct gossip *g)
 
 /* ---- processing packets ---- */
 
-void
-gossip_roots(const struct gossip *g, uint64_t roots[WIRE_CLASSES])
-{
-    roots[0] = g->members.root;
-    roots[GOSSIP_OPERATOR] = g->records.store.roots[GOSSIP_OPERATOR];
-    roots[GOSSIP_OWNER] = g->records.store.roots[GOSSIP_OWNER];
-}
-
-uint32_t
-gossip_flags(const struct gossip *g)
-{
-    return (g->readiness.ready ? WIRE_READY : 0u) | (g->readiness.lost ? WIRE_LOST : 0u) |
-           (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
-}
-
 /* A node has exactly one record of kind NODE, and never deletes it. *n: its value. */
 static bool
 is_valid_owned(const struct gossip_record *r, size_t bytes, uint64_t wall_ms, struct wire_node *n)
@@ -358,8 +343,8 @@ challenge(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
         room.p.probe = (struct wire_probe){ .type = WIRE_ACK, .sequence = p->probe.sequence };
     else if (gossip_flags(g) == 0 && p->echo == 0)
         room.p.pad = GS_SLICE("-"); /* so that the peer may respond with its flags */
-    packet_send_as(g, now_ms, o->sender, from, o->format, &room);
-    outbox_limit_last(g, before, answered_bytes);
+    transmit_packet_as(g, now_ms, o->sender, from, o->format, &room);
+    transmit_limit_last(g, before, answered_bytes);
     g->n.challenges++;
 }
 
@@ -387,6 +372,31 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
         readiness_heard(g, now_ms, p->flags, p->roots);
         if (!g->readiness.ready && (p->flags & WIRE_READY))
             sync_contact(g, now_ms, from);
+    }
+}
+
+/* A ping without other content is not repeated once the challenge has acknowledged it. */
+static bool
+is_still_wanted(const struct gossip *g, const struct wire_packet *p)
+{
+    return p->probe.type != WIRE_PING || p->claims.len > 0 || p->record_count > 0 ||
+           p->announce.len > 0 || p->pull.len > 0 || probe_is_pending(g, p->probe.sequence);
+}
+
+/* The peer has sent a challenge: send it again what it could not accept before. */
+static void
+resend(struct gossip *g, uint64_t now_ms, uint64_t peer)
+{
+    struct gs_slice records[WIRE_PACKET_RECORDS_MAX];
+    struct outbox_kept k;
+
+    while (outbox_take_kept(&g->outbox, peer, &k)) {
+        struct wire_packet p;
+
+        GS_ASSERT(wire_read_packet(gs_buf_slice(&k.body), &p, records) == GS_E_OK);
+        if (k.at_ms + OUTBOX_KEPT_MS > now_ms && is_still_wanted(g, &p))
+            transmit_again(g, now_ms, &k, &p);
+        gs_buf_fini(&k.body);
     }
 }
 
@@ -453,7 +463,7 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
     sessions_note_key(g->sessions, now_ms, o.key);
     process_datagram(g, now_ms, wall_ms, from, &o, &p);
     if (p.challenge != 0)
-        outbox_resend(g, now_ms, o.sender);
+        resend(g, now_ms, o.sender);
 }
 
 void
@@ -559,12 +569,7 @@ bool
 gossip_find(const struct gossip *g, enum gossip_class class, const struct gs_id *owner,
             struct gs_slice key, struct gossip_record *out)
 {
-    struct store_key k = { .class = class, .owner = owner, .key = key };
-    const struct record *r = store_find(&g->records.store, &k);
-
-    if (r)
-        *out = r->current->r;
-    return r != NULL;
+    return records_find(&g->records, class, owner, key, out);
 }
 
 bool
@@ -594,7 +599,13 @@ gossip_hlc(const struct gossip *g)
     return g->records.clock.last;
 }
 
-/* ---- events ---- */
+/* ---- actions and events ---- */
+
+bool
+gossip_next_action(struct gossip *g, struct gossip_action *out)
+{
+    return outbox_next(&g->outbox, out);
+}
 
 bool
 gossip_next_event(struct gossip *g, struct gossip_event *out)

@@ -18,7 +18,7 @@ import tempfile
 # The files in the largest cycle of each folder. Other folders have none. Lower a limit when its cycle
 # shrinks. To stay below one, move the shared code down into a file that calls none of its users.
 LIMITS = {
-    'gossip': 20,
+    'gossip': 8,
     'proxy': 6,
     'mesh': 35,
     'mesh/base': 3,

@@ -159,7 +159,7 @@ send_proof(struct gossip *g, uint64_t now_ms, const struct clone_process *rival)
 
     packet_init(&room);
     if (!gs_addr_eq(&to, &g->address) && packet_record(&room, self_record(g)))
-        packet_send(g, now_ms, 0, &to, &room);
+        transmit_packet(g, now_ms, 0, &to, &room);
 }
 
 static void

@@ -26,48 +26,10 @@ gossip_state_name(enum gossip_state s)
     return names[s];
 }
 
-/* ---- digest ---- */
-
-uint64_t
-member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation, enum gossip_state s)
-{
-    uint64_t x = wire_u64((const char *)id->bytes);
-    enum gossip_state counted = s == GOSSIP_SUSPECT ? GOSSIP_ALIVE : s;
-
-    if (s == GOSSIP_UNKNOWN || (s == GOSSIP_LEFT && incarnation == INCARNATION_MAX))
-        return 0;
-    /* the finaliser of splitmix64 */
-    x ^= boot * UINT64_C(0x9e3779b97f4a7c15);
-    x ^= ((uint64_t)incarnation << 8 | counted) * UINT64_C(0xd6e8feb86659fd93);
-    x = (x ^ (x >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
-    x = (x ^ (x >> 27)) * UINT64_C(0x94d049bb133111eb);
-    return x ^ (x >> 31);
-}
-
 static uint64_t
 digest_of(const struct member_hot *h)
 {
     return member_digest(&h->cold->id, h->boot, h->incarnation, h->state);
-}
-
-static enum gossip_state
-own_state(const struct gossip *g)
-{
-    return g->members.leaving ? GOSSIP_LEFT : GOSSIP_ALIVE;
-}
-
-void
-members_add_self(struct gossip *g)
-{
-    g->members.root +=
-        member_digest(&g->self, g->records.boot, g->members.incarnation, own_state(g));
-}
-
-void
-members_replace_self(struct gossip *g, uint64_t former_boot, uint32_t former_incarnation)
-{
-    g->members.root -= member_digest(&g->self, former_boot, former_incarnation, GOSSIP_ALIVE);
-    members_add_self(g);
 }
 
 /* ---- changes ---- */
@@ -535,36 +497,6 @@ member_merge(struct gossip *g, uint64_t now_ms, const struct wire_claim *claim,
     return order < 0 ? apply(g, now_ms, m, &c) : MEMBER_STALE;
 }
 
-struct wire_claim
-member_claim(const struct gossip *g, const struct member *m)
-{
-    const struct member_hot *h = member_hot(&g->members, m);
-    struct wire_claim c = { .id = m->id,
-                            .state = h->state == GOSSIP_UNKNOWN ? GOSSIP_ALIVE : h->state,
-                            .boot = h->boot ? h->boot : 1,
-                            .incarnation = h->incarnation,
-                            .restarting = is_restarting(m) };
-
-    if (m->suspicion) { /* name ourselves as accuser if we found it */
-        c.accuser = m->suspicion->accusers[m->suspicion->count - 1];
-        for (unsigned i = 0; i < m->suspicion->count; i++) {
-            if (gs_id_eq(&m->suspicion->accusers[i], &g->self))
-                c.accuser = g->self;
-        }
-    }
-    return c;
-}
-
-struct wire_claim
-member_own_claim(const struct gossip *g)
-{
-    return (struct wire_claim){ .id = g->self,
-                                .state = own_state(g),
-                                .boot = g->records.boot,
-                                .incarnation = g->members.incarnation,
-                                .restarting = g->members.restarting && !g->members.leaving };
-}
-
 /* ---- records ---- */
 
 bool
@@ -590,7 +522,7 @@ warn_former_address(struct gossip *g, uint64_t now_ms, const struct member *m,
     room.p.has_roots = true; /* they start an exchange if the record does not fit */
     gossip_roots(g, room.p.roots);
     (void)packet_record(&room, v->r.bytes);
-    packet_send(g, now_ms, short_id(&m->id), &m->address, &room);
+    transmit_packet(g, now_ms, short_id(&m->id), &m->address, &room);
 }
 
 void

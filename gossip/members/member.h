@@ -16,6 +16,8 @@
  * the member. */
 #define INCARNATION_MAX (UINT32_MAX / 2)
 
+#define REAP_EVERY_MS 60000 /* between looks for members to remove */
+
 struct suspicion { /* of a member in state SUSPECT */
     uint64_t since_ms, deadline_ms;
     struct gs_id accusers[SUSPECT_CONFIRMATIONS + 1];
@@ -118,6 +120,16 @@ void members_enqueue(struct members *t, struct member *m);
 void members_remove_soon(struct members *t, struct member *m);
 uint64_t members_last_boot(const struct member_hot *h); /* it must have a record */
 void members_schedule_reap(struct members *t, uint64_t now_ms);
+/* With all its records. Call only after its FORGOTTEN event. */
+void members_remove(struct gossip *g, struct member *m);
+struct wire_claim member_claim(const struct gossip *g, const struct member *m);
+struct wire_claim member_own_claim(const struct gossip *g);
+/* A claim's part of the digest. A suspicion is temporary and counts as alive. */
+uint64_t member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation,
+                       enum gossip_state s);
+void members_add_self(struct gossip *g); /* adds this node's claim to the root */
+void members_replace_self(struct gossip *g, uint64_t former_boot, uint32_t former_incarnation);
+void members_check(const struct gossip *g);
 
 /* ---- member.c ---- */
 
@@ -150,16 +162,10 @@ void member_end_grace(struct gossip *g, uint64_t now_ms, struct member *m);
 bool member_key_matches(const struct wire_node *n, const struct gs_id *id);
 /* Its own record is new or changed. */
 void member_on_record(struct gossip *g, uint64_t now_ms, const struct record *r);
-struct wire_claim member_claim(const struct gossip *g, const struct member *m);
-struct wire_claim member_own_claim(const struct gossip *g);
+struct gossip_node member_node(const struct gossip *g, const struct member *m);
 void member_rtt(struct member *m, uint32_t sample_us);
-/* A claim's part of the digest. A suspicion is temporary and counts as alive. */
-uint64_t member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation,
-                       enum gossip_state s);
-void members_add_self(struct gossip *g); /* adds this node's claim to the root */
-void members_replace_self(struct gossip *g, uint64_t former_boot, uint32_t former_incarnation);
 
-/* ---- members.c ---- */
+/* ---- lifetime.c ---- */
 
 /* Handles expired suspicions and grace periods, and removes old dead members. */
 void members_tick(struct gossip *g, uint64_t now_ms);
@@ -169,5 +175,3 @@ void members_stalled(struct gossip *g, uint64_t late_ms); /* extends all deadlin
 void members_unknown_key(struct gossip *g, uint64_t now_ms, const struct gs_addr *from,
                          uint64_t sender);
 bool members_next_event(struct gossip *g, struct gossip_event *out);
-struct gossip_node member_node(const struct gossip *g, const struct member *m);
-void members_check(const struct gossip *g);

@@ -1,10 +1,5 @@
-/* members.c - the member table. Start reading at members_tick(). Claims are merged in member.c.
- *
- *     members_add ─▶ [table, by id] ─▶ changed ─▶ members_next_event: NODE
- *                        └─ dead a day, left an hour ─▶ forgetting ─▶ FORGOTTEN, then removed
- *
- * A member is removed only after its FORGOTTEN event was delivered, through the same queue as all
- * other changes. So no event is lost, and a member that returns before that simply stays. */
+/* members.c - the member table. It calls no other part of the protocol: member.c merges claims, and
+ * lifetime.c has the timers and the events. */
 #include "gossip/members/member.h"
 
 #include <string.h>
@@ -13,13 +8,6 @@
 #include <gossamer/base/vec.h>
 
 #include "gossip/core.h"
-
-/* With more dead members, those that never responded to this process are removed early. */
-#define GONE_MAX (MEMBERS_MAX / 4)
-#define KEY_NOTICE_MS 1000 /* per member */
-#define KEY_SEARCH_MS 100
-#define REAP_EVERY_MS 60000
-#define UNPLACED_MS 60000 /* for a member without a record, which cannot be probed */
 
 /* ---- the table ---- */
 
@@ -197,8 +185,8 @@ members_last_boot(const struct member_hot *h)
     return written > h->boot ? written : h->boot;
 }
 
-static void
-remove_member(struct gossip *g, struct member *m)
+void
+members_remove(struct gossip *g, struct member *m)
 {
     struct members *t = &g->members;
     struct member_hot *h = member_hot(t, m);
@@ -226,25 +214,6 @@ remove_member(struct gossip *g, struct member *m)
     member_free(m);
 }
 
-/* ---- time ---- */
-
-/* How long the member stays in its present state; UINT64_MAX: no limit. Members that are only known
- * from disk are removed like dead ones. Otherwise this node would spread them again. */
-static uint64_t
-kept_ms(const struct members *t, const struct member_hot *h)
-{
-    if (!member_is_presumed_alive(h) && !h->cold->proven && t->count - members_live(t) > GONE_MAX &&
-        members_live(t) > 0)
-        return UNPLACED_MS;
-    if (member_is_dismissed(h))
-        return DEAD_KEPT_MS;
-    if (!h->has_record)
-        return UNPLACED_MS;
-    if (member_is_presumed_alive(h))
-        return UINT64_MAX;
-    return h->state == GOSSIP_LEFT ? LEFT_KEPT_MS : DEAD_KEPT_MS;
-}
-
 void
 members_schedule_reap(struct members *t, uint64_t now_ms)
 {
@@ -253,85 +222,6 @@ members_schedule_reap(struct members *t, uint64_t now_ms)
     if (t->reap_ms == UINT64_MAX)
         t->reap_ms = now_ms + REAP_EVERY_MS;
 }
-
-static void
-reap(struct gossip *g, uint64_t now_ms)
-{
-    struct members *t = &g->members;
-    bool more = false;
-
-    t->reaped_ms = now_ms;
-    forgotten_tick(&t->forgotten, now_ms);
-    for (size_t i = 0; i < t->count; i++) {
-        struct member_hot *h = &t->items[i];
-        struct member *m = h->cold;
-        uint64_t kept = kept_ms(t, h);
-
-        more = more || kept != UINT64_MAX;
-        if (now_ms - h->since_ms < kept || gs_list_linked(&m->changed))
-            continue;
-        if (member_is_presumed_alive(h))
-            member_suspect(g, now_ms, m); /* if it is alive, it will refute that */
-        else
-            members_remove_soon(t, m);
-    }
-    t->reap_ms = more ? now_ms + REAP_EVERY_MS : UINT64_MAX;
-}
-
-void
-members_tick(struct gossip *g, uint64_t now_ms)
-{
-    GS_LIST_EACH_SAFE(at, &g->members.suspects) {
-        struct member *m = GS_LIST_ENTRY(at, struct member, suspect);
-
-        GS_ASSERT(m->suspicion);
-        if (now_ms >= m->suspicion->deadline_ms)
-            member_dead(g, now_ms, m);
-    }
-    GS_LIST_EACH_SAFE(at, &g->members.restarts) {
-        struct member *m = GS_LIST_ENTRY(at, struct member, restart);
-
-        if (now_ms >= m->grace_ms)
-            member_end_grace(g, now_ms, m);
-    }
-    if (now_ms >= g->members.reap_ms)
-        reap(g, now_ms);
-}
-
-uint64_t
-members_deadline_ms(const struct gossip *g)
-{
-    uint64_t due = g->members.reap_ms;
-
-    GS_LIST_EACH(at, &g->members.suspects) {
-        const struct member *m = GS_LIST_ENTRY(at, struct member, suspect);
-
-        if (m->suspicion->deadline_ms < due)
-            due = m->suspicion->deadline_ms;
-    }
-    GS_LIST_EACH(at, &g->members.restarts) {
-        const struct member *m = GS_LIST_ENTRY(at, struct member, restart);
-
-        if (m->grace_ms < due)
-            due = m->grace_ms;
-    }
-    return due;
-}
-
-void
-members_stalled(struct gossip *g, uint64_t late_ms)
-{
-    GS_LIST_EACH(at, &g->members.suspects) {
-        struct suspicion *s = GS_LIST_ENTRY(at, struct member, suspect)->suspicion;
-
-        s->since_ms += late_ms;
-        s->deadline_ms += late_ms;
-    }
-    GS_LIST_EACH(at, &g->members.restarts)
-        GS_LIST_ENTRY(at, struct member, restart)->grace_ms += late_ms;
-}
-
-/* ---- events ---- */
 
 void
 members_enqueue(struct members *t, struct member *m)
@@ -348,73 +238,72 @@ members_remove_soon(struct members *t, struct member *m)
         gs_list_push_back(&t->changed, &m->changed);
 }
 
-/* Anyone can send such packets, so the table is searched only now and then. */
-static struct member *
-unknown_key_sender(struct members *t, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
-{
-    struct member *m = members_find_short_id(t, sender);
+/* ---- claims and their digest ---- */
 
-    if (m && m->record && same_host(&m->address, from)) /* a stream comes from any port */
-        return m;
-    if (now_ms < t->key_search_ms)
-        return NULL;
-    t->key_search_ms = now_ms + KEY_SEARCH_MS;
-    for (size_t i = 0; i < t->count; i++) {
-        if (t->items[i].has_record && gs_addr_eq(&t->items[i].cold->address, from))
-            return t->items[i].cold;
-    }
-    return NULL;
+uint64_t
+member_digest(const struct gs_id *id, uint64_t boot, uint32_t incarnation, enum gossip_state s)
+{
+    uint64_t x = wire_u64((const char *)id->bytes);
+    enum gossip_state counted = s == GOSSIP_SUSPECT ? GOSSIP_ALIVE : s;
+
+    if (s == GOSSIP_UNKNOWN || (s == GOSSIP_LEFT && incarnation == INCARNATION_MAX))
+        return 0;
+    /* the finaliser of splitmix64 */
+    x ^= boot * UINT64_C(0x9e3779b97f4a7c15);
+    x ^= ((uint64_t)incarnation << 8 | counted) * UINT64_C(0xd6e8feb86659fd93);
+    x = (x ^ (x >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
+    x = (x ^ (x >> 27)) * UINT64_C(0x94d049bb133111eb);
+    return x ^ (x >> 31);
+}
+
+static enum gossip_state
+own_state(const struct gossip *g)
+{
+    return g->members.leaving ? GOSSIP_LEFT : GOSSIP_ALIVE;
 }
 
 void
-members_unknown_key(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint64_t sender)
+members_add_self(struct gossip *g)
 {
-    struct member *m = unknown_key_sender(&g->members, now_ms, from, sender);
-
-    g->n.unknown_key_ms = now_ms;
-    if (!m || now_ms < m->key_notice_ms)
-        return;
-    m->key_notice_ms = now_ms + KEY_NOTICE_MS;
-    notices_put(&g->records.notices, GOSSIP_EVENT_UNKNOWN_KEY, GS_SLICE(""), &m->record->r.version,
-                &m->id, 0);
+    g->members.root +=
+        member_digest(&g->self, g->records.boot, g->members.incarnation, own_state(g));
 }
 
-/* The member's name is in a record that is removed with it, so the event has only the id. */
-static struct gossip_event
-forgotten_event(const struct gossip *g, const struct member *m)
+void
+members_replace_self(struct gossip *g, uint64_t former_boot, uint32_t former_incarnation)
+{
+    g->members.root -= member_digest(&g->self, former_boot, former_incarnation, GOSSIP_ALIVE);
+    members_add_self(g);
+}
+
+struct wire_claim
+member_claim(const struct gossip *g, const struct member *m)
 {
     const struct member_hot *h = member_hot(&g->members, m);
+    struct wire_claim c = { .id = m->id,
+                            .state = h->state == GOSSIP_UNKNOWN ? GOSSIP_ALIVE : h->state,
+                            .boot = h->boot ? h->boot : 1,
+                            .incarnation = h->incarnation,
+                            .restarting = gs_list_linked(&m->restart) };
 
-    GS_ASSERT(!member_is_presumed_alive(h));
-    return (struct gossip_event){
-        .type = GOSSIP_EVENT_FORGOTTEN,
-        .node = { .id = m->id, .state = h->state, .boot = h->boot, .incarnation = h->incarnation },
-        .former = m->reported_state,
-    };
+    if (m->suspicion) { /* name ourselves as accuser if we found it */
+        c.accuser = m->suspicion->accusers[m->suspicion->count - 1];
+        for (unsigned i = 0; i < m->suspicion->count; i++) {
+            if (gs_id_eq(&m->suspicion->accusers[i], &g->self))
+                c.accuser = g->self;
+        }
+    }
+    return c;
 }
 
-bool
-members_next_event(struct gossip *g, struct gossip_event *out)
+struct wire_claim
+member_own_claim(const struct gossip *g)
 {
-    struct gs_list *link = gs_list_pop_front(&g->members.changed);
-    struct member *m;
-
-    if (!link)
-        return false;
-    m = GS_LIST_ENTRY(link, struct member, changed);
-    if (m->removing) {
-        *out = forgotten_event(g, m);
-        remove_member(g, m);
-        return true;
-    }
-    GS_ASSERT(m->record);
-    *out = (struct gossip_event){ .type = GOSSIP_EVENT_NODE,
-                                  .node = member_node(g, m),
-                                  .former = m->reported_state };
-    if (m->suspicion)
-        out->sender = m->suspicion->accusers[0];
-    m->reported_state = (uint8_t)out->node.state;
-    return true;
+    return (struct wire_claim){ .id = g->self,
+                                .state = own_state(g),
+                                .boot = g->records.boot,
+                                .incarnation = g->members.incarnation,
+                                .restarting = g->members.restarting && !g->members.leaving };
 }
 
 /* ---- invariants ---- */

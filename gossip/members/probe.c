@@ -101,7 +101,7 @@ send_probe(struct gossip *g, uint64_t now_ms, uint64_t to, const struct gs_addr 
         gossip_roots(g, room.p.roots);
     }
     rumor_fill(g, &room);
-    packet_send(g, now_ms, to, address, &room);
+    transmit_packet(g, now_ms, to, address, &room);
 }
 
 static void

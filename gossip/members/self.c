@@ -37,7 +37,7 @@ self_record(const struct gossip *g)
 {
     struct gossip_record r;
 
-    GS_ASSERT(gossip_find(g, GOSSIP_OWNER, &g->self, GS_SLICE("node"), &r));
+    GS_ASSERT(records_find(&g->records, GOSSIP_OWNER, &g->self, GS_SLICE("node"), &r));
     return r.bytes;
 }
 
@@ -111,7 +111,7 @@ self_merge(struct gossip *g, uint64_t now_ms, const struct source *from,
 {
     const struct gs_version *v = &w->r.version;
     struct gossip_record current;
-    bool have = gossip_find(g, GOSSIP_OWNER, &g->self, w->r.key, &current);
+    bool have = records_find(&g->records, GOSSIP_OWNER, &g->self, w->r.key, &current);
 
     if (g->members.leaving || g->clone.state >= CLONE_YIELDING ||
         (have && gs_slice_eq(bytes, current.bytes)))

@@ -161,7 +161,7 @@ quota_check_own(const struct gossip *g, const struct gossip_op *op, struct gs_wh
     size_t bytes = store_use_of(&g->records.store, &g->self).bytes;
     struct gossip_record former;
 
-    if (gossip_find(g, GOSSIP_OWNER, &g->self, op->key, &former))
+    if (records_find(&g->records, GOSSIP_OWNER, &g->self, op->key, &former))
         bytes -= former.bytes.len;
     if (bytes + op->value.len + ENVELOPE_BYTES <= OWNER_BYTES_MAX)
         return GS_E_OK;

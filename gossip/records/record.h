@@ -4,7 +4,6 @@
 #include <gossamer/gossip.h>
 #include <gossamer/base/list.h>
 
-#include "gossip/sync/rumor.h"
 #include "gossip/wire/wire.h"
 
 struct version {            /* immutable; reference-counted and shared between threads */
@@ -37,6 +36,20 @@ struct record_former {
     struct version *v;
     bool conflict; /* no known version descends from it */
 };
+
+/* How far news about a record or a member has spread: see ../sync/rumor.h. */
+struct rumor {
+    struct gs_list link; /* in rumors.claims or rumors.records, else unlinked */
+    uint8_t sends;       /* how many more packets will carry it */
+    uint8_t duplicates;  /* how often other nodes have sent it to us */
+};
+
+static inline void
+rumor_init(struct rumor *r)
+{
+    *r = (struct rumor){ 0 };
+    gs_list_init(&r->link);
+}
 
 struct record {
     struct version *current;                         /* never NULL in the store */

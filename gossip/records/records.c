@@ -313,6 +313,18 @@ records_merge(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct
 }
 
 bool
+records_find(const struct records *g, enum gossip_class class, const struct gs_id *owner,
+             struct gs_slice key, struct gossip_record *out)
+{
+    struct store_key k = { .class = class, .owner = owner, .key = key };
+    const struct record *r = store_find(&g->store, &k);
+
+    if (r)
+        *out = r->current->r;
+    return r != NULL;
+}
+
+bool
 records_is_own(const struct records *g, const struct gossip_record *r)
 {
     return r->class == GOSSIP_OWNER && gs_id_eq(&r->version.writer, &g->self);

@@ -67,6 +67,9 @@ gs_err records_restore(struct records *g, uint64_t now_ms, uint64_t wall_ms, str
                        struct record **out, struct gs_why *why) GS_MUST_CHECK;
 /* Did this node write it about itself? */
 bool records_is_own(const struct records *g, const struct gossip_record *r);
+/* See gossip_find(). */
+bool records_find(const struct records *g, enum gossip_class class, const struct gs_id *owner,
+                  struct gs_slice key, struct gossip_record *out);
 /* Remove all records of an owner without tombstones or events. */
 void records_forget(struct records *g, const struct gs_id *owner);
 void records_check(const struct records *g);

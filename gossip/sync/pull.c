@@ -67,7 +67,7 @@ pull_announced(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs
     packet_init(&room);
     for (size_t at = 0; at < len; at += WIRE_NOTE_BYTES)
         (void)packet_pull(&room, wanted + at);
-    packet_send(g, now_ms, peer, from, &room);
+    transmit_packet(g, now_ms, peer, from, &room);
 }
 
 struct pulled { /* the response to a pull */
@@ -84,7 +84,7 @@ put_pulled(struct gossip *g, uint64_t now_ms, struct pulled *out, const struct v
         packet_record(&out->room, v->r.bytes))
         return;
     GS_ASSERT(!packet_is_empty(&out->room)); /* an empty packet would have had room */
-    packet_send(g, now_ms, out->peer, out->to, &out->room);
+    transmit_packet(g, now_ms, out->peer, out->to, &out->room);
     packet_init(&out->room);
     if (++out->packets < PULL_PACKETS_MAX)
         (void)packet_record(&out->room, v->r.bytes);
@@ -110,5 +110,5 @@ pull_requested(struct gossip *g, uint64_t now_ms, uint64_t peer, const struct gs
         }
     }
     if (!packet_is_empty(&out.room))
-        packet_send(g, now_ms, peer, from, &out.room);
+        transmit_packet(g, now_ms, peer, from, &out.room);
 }

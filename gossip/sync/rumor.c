@@ -12,13 +12,6 @@
 #include "gossip/core.h"
 
 void
-rumor_init(struct rumor *r)
-{
-    *r = (struct rumor){ 0 };
-    gs_list_init(&r->link);
-}
-
-void
 rumors_init(struct rumors *r)
 {
     gs_list_init(&r->claims);
@@ -247,7 +240,7 @@ send_round_to(struct gossip *g, uint64_t now_ms, const struct member *to)
     packet_init(&room);
     add_claim_about(g, to, &room);
     rumor_fill(g, &room);
-    packet_send(g, now_ms, short_id(&to->id), &to->address, &room);
+    transmit_packet(g, now_ms, short_id(&to->id), &to->address, &room);
 }
 
 /* There is no live peer left. */

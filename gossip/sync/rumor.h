@@ -4,19 +4,12 @@
 
 #include <stdint.h>
 
-#include <gossamer/base/list.h>
+#include "gossip/records/record.h"
 
 struct gossip;
-struct record;
 struct member;
 struct wire_packet;
 struct packet_builder;
-
-struct rumor {
-    struct gs_list link; /* in rumors.claims or rumors.records, else unlinked */
-    uint8_t sends;       /* how many more packets will carry it */
-    uint8_t duplicates;  /* how often other nodes have sent it to us */
-};
 
 struct rumors { /* initialise with rumors_init() */
     struct gs_list claims, records;
@@ -27,7 +20,6 @@ struct rumors { /* initialise with rumors_init() */
 
 void rumors_init(struct rumors *r);
 void rumors_fini(struct rumors *r); /* call before the subjects are freed */
-void rumor_init(struct rumor *r);
 
 /* Start spreading, or start again. */
 void rumor_claim(struct gossip *g, uint64_t now_ms, struct member *m);

@@ -124,7 +124,7 @@ knock(struct gossip *g, uint64_t now_ms, const struct gs_addr *to)
     room.p.flags = WIRE_KNOCK;
     if (!packet_record(&room, self_record(g)))
         room.p.pad = gs_slice(pad, sizeof(pad));
-    packet_send(g, now_ms, 0, to, &room);
+    transmit_packet(g, now_ms, 0, to, &room);
 }
 
 static void

@@ -99,7 +99,7 @@ void
 streams_finish(struct gossip *g, struct sync *s)
 {
     GS_ASSERT(s->used);
-    outbox_close(g, s->stream);
+    outbox_close(&g->outbox, s->stream);
     end(s);
 }
 
@@ -125,7 +125,7 @@ retry_in_format_1(struct gossip *g, struct sync *s)
     s->format = PACKET_FORMAT_1;
     s->state = SYNC_CONNECTING;
     s->sending = false;
-    outbox_open(g, s->stream, &s->address);
+    outbox_open(&g->outbox, s->stream, &s->address);
     return true;
 }
 
@@ -293,9 +293,9 @@ open_to(struct gossip *g, uint64_t now_ms, const struct gs_addr *to, enum sync_p
     if (!s)
         return NULL;
     s->address = *to;
-    s->format = m ? packet_format_for(g, short_id(&m->id)) : PACKET_FORMAT_2;
+    s->format = m ? transmit_format(g, short_id(&m->id)) : PACKET_FORMAT_2;
     s->state = SYNC_CONNECTING;
-    outbox_open(g, s->stream, to);
+    outbox_open(&g->outbox, s->stream, to);
     return s;
 }
 

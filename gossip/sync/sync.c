@@ -42,10 +42,10 @@ send_frame(struct gossip *g, struct sync *s, struct wire_packet *p)
         p->seen_as = s->address;
     p->has_roots = s->purpose != SYNC_PROBE;
     gossip_roots(g, p->roots);
-    bytes = outbox_encrypt(g, s->format, p, &len);
+    bytes = transmit_encrypt(g, s->format, p, &len);
     if (!s->sending) {
         s->sending = true;
-        outbox_frame(g, s->stream, bytes, len);
+        transmit_frame(g, s->stream, bytes, len);
         return;
     }
     GS_ASSERT(s->held_count < SYNC_HELD_MAX);
@@ -513,7 +513,7 @@ gossip_stream_sent(struct gossip *g, uint64_t now_ms, uint32_t stream)
 
         memmove(&s->held[0], &s->held[1], --s->held_count * sizeof(f));
         s->sending = true;
-        outbox_frame(g, stream, f.bytes, f.len);
+        transmit_frame(g, stream, f.bytes, f.len);
         return;
     }
     send_next(g, s);
