@@ -361,9 +361,9 @@ def check_both_sides(tree, f):
         if not target:
             continue
         for path in tree.reach(target):
-            if path == 'include/gossamer/gossip.h' or path.startswith('gossip/'):
+            if path.startswith(('include/gossamer/gossip', 'gossip/')):
                 sides.add('gossip')
-            if path == 'include/gossamer/proxy.h' or path.startswith('proxy/'):
+            if path.startswith(('include/gossamer/proxy.h', 'include/gossamer/observe.h', 'proxy/')):
                 sides.add('proxy')
         if len(sides) == 2:
             yield Finding(f.path, line, 'both-sides', '%s brings the second of gossip and proxy '
@@ -630,6 +630,7 @@ def cases():
            'gossip/gossip.c', 6)
 
     yield case('both-sides', 'mesh/main.c', '#include <gossamer/gossip.h>\n')
+    yield case('both-sides', 'mesh/main.c', '#include <gossamer/gossip_loop.h>\n')
     yield case('both-sides', 'mesh/main.c', '#include "members.h"\n')
     yield case('both-sides', 'mesh/main.c', '#include "gossip/wire.h"\n')
 

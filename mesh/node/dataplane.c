@@ -136,6 +136,12 @@ node_proxy_is_alive(const struct node *n)
     return !n->proxy || proxy_is_alive(n->proxy);
 }
 
+size_t
+node_proxy_suspect_hints(struct node *n, struct gs_id out[static SUSPECT_HINTS_MAX])
+{
+    return n->proxy ? proxy_suspect_hints(n->proxy, out) : 0;
+}
+
 void
 node_proxy_adopt(struct node *n, int fd, const char *tunnel)
 {

@@ -3,7 +3,8 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/gossip_loop.h>
-#include <gossamer/proxy.h>
+
+#include "mesh/node/dataplane.h"
 
 struct suspect_hints {
     struct node *node;
@@ -38,7 +39,7 @@ send_hints(struct suspect_hints *d)
 {
     struct node *n = d->node;
     struct gs_id nodes[SUSPECT_HINTS_MAX];
-    size_t count = n->proxy ? proxy_suspect_hints(n->proxy, nodes) : 0;
+    size_t count = node_proxy_suspect_hints(n, nodes);
     struct hints_call *t;
 
     if (count == 0 || !n->peers.gossip) /* starting or stopping */
