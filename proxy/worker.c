@@ -143,6 +143,7 @@ worker_stop(struct worker *w)
     GS_ASSERT(gs_list_empty(&w->conns));
     w->stopped = true;
     gs_defer_cancel(&w->drain_step);
+    access_log_close(w->access);
     budget_stop(w);
     inbound_drain(w->inbound);
     gs_loop_disarm(w->loop, &w->retire_timer);
@@ -211,7 +212,7 @@ on_drain_step(struct gs_defer *d)
     if (!mesh_out_empty(w->mesh_out) || !inbound_empty(w->inbound))
         return;
     api_relay_close(w->api_relay);
-    if (api_relay_empty(w->api_relay) && access_log_close(w->access))
+    if (api_relay_empty(w->api_relay))
         worker_stop(w);
 }
 

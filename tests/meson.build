@@ -15,7 +15,7 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity',
                   'routing'],
-    'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'members', 'monitoring',
+    'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'observing', 'takeover'],
 }
 

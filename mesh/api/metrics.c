@@ -6,6 +6,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <gossamer/base/log_queue.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/proxy.h>
@@ -467,6 +468,9 @@ put_node(struct node *n, struct gs_buf *o)
                   (double)slots_used(n->slots));
     metrics_value(o, "gossamer_state_save_failures_total", "counter",
                   "Times mesh.state could not be saved.", (double)persist_failures(n->persist));
+    metrics_value(o, "gossamer_log_lost_total", "counter",
+                  "Lines that could not be written to standard error.",
+                  (double)gs_log_queue_lost());
 }
 
 static void

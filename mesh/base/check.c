@@ -12,6 +12,7 @@
 #include <gossamer/base/fsm.h>
 
 #define PANIC_FRAMES_MAX 48
+#define PANIC_WRITE_S 10
 
 static _Thread_local int panicking;
 
@@ -53,6 +54,7 @@ gs_panic(const char *file, int line, const char *what)
 
     if (panicking++ > 0) /* an assertion may fail in here as well */
         abort();
+    (void)alarm(PANIC_WRITE_S); /* ends the process even if nobody reads standard error */
     put("gossamer: assertion failed at ");
     put(file);
     put(":");

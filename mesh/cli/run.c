@@ -11,6 +11,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/limits.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/log_queue.h>
 #include <gossamer/base/trim.h>
 
 #include "mesh/cli/cli.h"
@@ -146,6 +147,7 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     struct gs_arena arena;
     struct notify notify;
     int code = CLI_GOOD;
+    gs_err e;
 
     gs_arena_init(&arena, NULL, 0, 1024);
     gs_problems_init(&ignored); /* cli_config_need() has printed them */
@@ -157,13 +159,27 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.notify = &notify;
     o.sockets = &sockets;
     o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
-    signal(SIGHUP, SIG_IGN); /* until the node runs */
-    if (node_run(c, &o, &why) != GS_E_OK)
+    gs_log_queue_start();
+    e = node_run(c, &o, &why);
+    signal(SIGHUP, SIG_IGN); /* the end of its loop has restored the default */
+    gs_log_queue_flush();
+    if (e != GS_E_OK)
         code = cli_fail(CLI_REFUSED, NULL, "cannot %s node %s: %s",
                         o.take_over ? "take over" : "start", c->node, why.text);
     listeners_fini(&sockets);
     gs_arena_fini(&arena);
     return code;
+}
+
+/* A running node watches SIGHUP. Log rotation for other proxies sends SIGUSR1 or SIGUSR2. Without
+ * SIGPIPE and SIGXFSZ, write() fails instead. SIGTTOU would stop a node in the background. */
+static void
+ignore_signals(void)
+{
+    static const int signals[] = { SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE, SIGXFSZ, SIGTTOU };
+
+    for (size_t i = 0; i < GS_COUNT(signals); i++)
+        signal(signals[i], SIG_IGN);
 }
 
 int
@@ -199,6 +215,7 @@ cmd_run(int argc, char **argv)
     int operands;
     int code = cli_parse(&cmd, argc, argv, &operands);
 
+    ignore_signals();
     if (code == CLI_GO_ON)
         code = cli_config_need(&options, &c);
     if (code == CLI_REFUSED && o.take_over)

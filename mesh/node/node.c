@@ -707,8 +707,6 @@ node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
     gs_err e = raise_descriptor_limit(DESCRIPTORS_MIN(o->workers), why);
     bool again = e == GS_E_OK;
 
-    signal(SIGPIPE, SIG_IGN);
-    signal(SIGXFSZ, SIG_IGN); /* above a file size limit, write() fails instead */
     while (again && (e = running_start(c, o, &r, why)) == GS_E_OK) {
         gs_loop_run(r->node.loop);
         if (r->failure.text[0])

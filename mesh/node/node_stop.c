@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include <gossamer/base/log.h>
+#include <gossamer/base/log_queue.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/work.h>
 
@@ -388,6 +389,7 @@ node_stop_on_signal(void *arg, int signum)
         force_stop(r, signum);
     } else if (r->stop.signals > 2) {
         LOG_WARN("node.stopped", "signal=%d why=\"third signal to stop\"", signum);
+        gs_log_queue_flush();
         _exit(1);
     }
 }

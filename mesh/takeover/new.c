@@ -4,6 +4,7 @@
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/log_queue.h>
 #include <gossamer/snapshot.h>
 
 #include "mesh/host/build_text.h"
@@ -187,6 +188,7 @@ on_message(struct link *l, const struct message *m, int *fd)
     if (m->type == MESSAGE_FAILED && state == TAKEOVER_STARTED) {
         /* The old process has resumed, and could not kill this one. A stop would affect both. */
         LOG_ERROR("takeover.failed", "why=\"%s\"", m->text);
+        gs_log_queue_flush();
         _exit(1);
     } else if (m->type == MESSAGE_FAILED) {
         fail(t, m->text);

@@ -1,25 +1,21 @@
-/* access.c - see access.h. A worker formats lines into a buffer. A thread of the pool appends the
- * buffer to the file, so a slow disk or reader never delays requests. If it is so slow that the
- * next buffer is full as well, lines are lost and counted. */
+/* access.c - see access.h. A worker formats lines into a buffer. It passes them on to the log queue
+ * in batches, so a slow disk or reader never delays requests. */
 #include "proxy/telemetry/access.h"
 
-#include <limits.h>
 #include <stdio.h>
 #include <time.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
-#include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
-#include <gossamer/base/work.h>
+#include <gossamer/base/log_queue.h>
 
 #include "proxy/exchange/exchange.h"
 #include "proxy/telemetry/llm.h"
 
 #define FLUSH_MS 200
-#define FLUSH_BYTES (256u << 10)   /* each flush costs two thread switches */
-#define LINES_BYTES_MAX (1u << 20) /* of one buffer */
-#define KEPT_MAX 256               /* requests for operators, per worker */
+#define FLUSH_BYTES (256u << 10) /* each flush costs two thread switches */
+#define KEPT_MAX 256             /* requests for operators, per worker */
 
 struct kept {
     char id[48];
@@ -28,14 +24,12 @@ struct kept {
 
 struct access_log {
     struct worker *worker;
-    struct gs_buf lines, writing;
-    struct gs_buf json;    /* the current entry */
-    uint32_t max_mb, keep; /* the settings, for `work` */
-    time_t second;         /* of `time` */
+    struct gs_buf lines;
+    uint32_t line_count;
+    struct gs_buf json; /* the current entry */
+    time_t second;      /* of `time` */
     char time[32];
-    struct gs_work work; /* appends `writing` */
     struct gs_timer timer;
-    bool busy, closing;
     pthread_mutex_t lock; /* for `kept`, which the control thread reads */
     struct kept kept[KEPT_MAX];
     uint64_t kept_count; /* so far */
@@ -43,95 +37,47 @@ struct access_log {
 
 /* ---- writing ---- */
 
-static void flush(struct access_log *l);
-
-/* FILE becomes FILE.1, FILE.1 becomes FILE.2, and so on. False: FILE could not be renamed. */
-static bool
-rotate(const char *path, uint32_t keep)
-{
-    char from[PATH_MAX + 16], to[PATH_MAX + 16];
-    struct gs_why why;
-
-    for (uint32_t i = keep; i > 1; i--) {
-        (void)snprintf(from, sizeof(from), "%s.%u", path, i - 1);
-        (void)snprintf(to, sizeof(to), "%s.%u", path, i);
-        if (gs_file_exists(from) && gs_file_rename(from, to, &why) != GS_E_OK)
-            return false;
-    }
-    (void)snprintf(to, sizeof(to), "%s.1", path);
-    return gs_file_rename(path, to, &why) == GS_E_OK;
-}
-
-static void
-run_work(struct gs_work *w)
-{
-    static pthread_mutex_t file_lock = PTHREAD_MUTEX_INITIALIZER; /* all workers share the file */
-    struct access_log *l = GS_CONTAINER(w, struct access_log, work);
-    const char *path = l->worker->opts->access_file;
-
-    pthread_mutex_lock(&file_lock);
-    if (path && l->max_mb > 0 && gs_file_bytes(path) + l->writing.len > (uint64_t)l->max_mb << 20)
-        l->writing.failed = !rotate(path, l->keep);
-    if (gs_file_append(path, gs_buf_slice(&l->writing)) != GS_E_OK)
-        l->writing.failed = true;
-    pthread_mutex_unlock(&file_lock);
-}
-
-static void
-work_done(struct gs_work *w)
-{
-    struct access_log *l = GS_CONTAINER(w, struct access_log, work);
-
-    l->busy = false;
-    if (l->writing.failed && l->worker->opts->access_file)
-        LOG_WARN("access_log.failed",
-                 "file=%s hint=\"check the disk with df; under systemd, use a file in "
-                 "/var/log/gossamer\"",
-                 l->worker->opts->access_file);
-    if (l->writing.failed)
-        counter_add(&l->worker->counters.access_failures, 1);
-    gs_buf_clear(&l->writing);
-    if (l->lines.len >= FLUSH_BYTES || l->closing || !gs_timer_armed(&l->timer))
-        flush(l);
-    if (l->closing && !l->busy)
-        worker_part_closed(l->worker);
-}
-
 static void
 flush(struct access_log *l)
 {
-    struct gs_buf empty = l->writing;
+    struct worker *w = l->worker;
+    const struct gs_log_file file = { w->opts->access_file,
+                                      (uint64_t)w->root->settings.access_max_mb << 20,
+                                      w->root->settings.access_keep };
 
-    if (l->busy || l->lines.len == 0)
-        return;
-    l->writing = l->lines;
-    l->lines = empty;
-    l->max_mb = l->worker->root->settings.access_max_mb;
-    l->keep = l->worker->root->settings.access_keep;
-    l->busy = true;
-    l->work = (struct gs_work){ run_work, work_done, NULL };
-    gs_loop_disarm(l->worker->loop, &l->timer);
-    gs_work_start(l->worker->loop, &l->work);
+    if (l->line_count > 0 && !gs_log_queue_append(&file, gs_buf_slice(&l->lines)))
+        counter_add(&w->counters.access_lost, l->line_count);
+    gs_buf_clear(&l->lines);
+    l->line_count = 0;
 }
 
 static void
 on_timer(struct gs_timer *t)
 {
-    flush(GS_CONTAINER(t, struct access_log, timer));
+    struct access_log *l = GS_CONTAINER(t, struct access_log, timer);
+    const char *path = l->worker->opts->access_file;
+    uint64_t failures = gs_log_queue_take_failures(path);
+
+    counter_add(&l->worker->counters.access_failures, failures);
+    if (failures > 0 && path)
+        LOG_WARN("access_log.failed",
+                 "file=%s hint=\"check the disk with df; under systemd, use a file in "
+                 "/var/log/gossamer\"",
+                 path);
+    if (l->line_count > 0) /* once more, for the result of this write */
+        gs_loop_arm(l->worker->loop, t, FLUSH_MS);
+    flush(l);
 }
 
 static void
 put_line(struct access_log *l, enum access_format f, const struct access_entry *e)
 {
-    if (l->lines.len + ACCESS_LINE_MAX > LINES_BYTES_MAX) {
-        counter_add(&l->worker->counters.access_lost, 1);
-        return;
-    }
-    access_format_line(&l->lines, f, e);
-    (void)gs_buf_put(&l->lines, "\n", 1);
     if (l->lines.len >= FLUSH_BYTES)
         flush(l);
-    else if (!gs_timer_armed(&l->timer))
+    access_format_line(&l->lines, f, e);
+    (void)gs_buf_put(&l->lines, "\n", 1);
+    l->line_count++;
+    if (!gs_timer_armed(&l->timer))
         gs_loop_arm(l->worker->loop, &l->timer, FLUSH_MS);
 }
 
@@ -306,29 +252,25 @@ access_log_new(struct worker *w)
     struct access_log *l = gs_zalloc(sizeof(*l));
 
     l->worker = w;
-    gs_buf_init(&l->lines, LINES_BYTES_MAX);
+    gs_buf_init(&l->lines, FLUSH_BYTES + ACCESS_LINE_MAX + 1);
     gs_buf_init(&l->json, ACCESS_LINE_MAX);
-    gs_buf_init(&l->writing, LINES_BYTES_MAX);
     gs_timer_init(&l->timer, on_timer);
     pthread_mutex_init(&l->lock, NULL);
     return l;
 }
 
-bool
+void
 access_log_close(struct access_log *l)
 {
-    l->closing = true;
+    gs_loop_disarm(l->worker->loop, &l->timer);
     flush(l);
-    return !l->busy;
 }
 
 void
 access_log_free(struct access_log *l)
 {
-    GS_ASSERT(!l->busy);
     gs_buf_fini(&l->lines);
     gs_buf_fini(&l->json);
-    gs_buf_fini(&l->writing);
     for (size_t i = 0; i < KEPT_MAX; i++)
         gs_free(l->kept[i].json);
     pthread_mutex_destroy(&l->lock);

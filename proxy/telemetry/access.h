@@ -42,8 +42,7 @@ struct access_entry {                  /* all borrowed */
 };
 
 struct access_log *access_log_new(struct worker *w);
-/* Writes what is left. False: it is not finished yet, and will call worker_part_closed(). */
-bool access_log_close(struct access_log *l);
+void access_log_close(struct access_log *l); /* queues what is left */
 void access_log_free(struct access_log *l);
 
 /* The exchange has ended. */

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -104,7 +105,9 @@ write_all(int fd, struct gs_slice bytes)
     while (bytes.len > 0) {
         ssize_t n = write(fd, bytes.ptr, bytes.len);
 
-        if (n < 0 && errno == EINTR)
+        if (n < 0 && errno == EAGAIN) /* a pipe or a socket in non-blocking mode */
+            (void)poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, -1);
+        if (n < 0 && (errno == EINTR || errno == EAGAIN))
             continue;
         if (n < 0)
             return false;
@@ -186,7 +189,9 @@ sync_dir_of(const char *path)
 gs_err
 gs_file_append(const char *path, struct gs_slice bytes)
 {
-    int fd = path ? open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640) : STDERR_FILENO;
+    int fd =
+        path ? open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0640)
+             : STDERR_FILENO;
     bool good = fd >= 0 && write_all(fd, bytes);
 
     if (path && fd >= 0)

@@ -1,18 +1,16 @@
-/* log.c - writes each line with one write(2), so lines of several threads do not mix. Nothing is
- * buffered, so a crash loses no lines. */
+/* log.c - formats the lines of the program log, and limits their rate. log_queue.c writes them. */
 #include <gossamer/base/log.h>
 
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <time.h>
-#include <unistd.h>
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/base/log_queue.h>
 
-/* Longer lines are truncated; equals PIPE_BUF, so writes to a pipe are atomic. */
-#define LOG_LINE_MAX 4096
+#define LOG_LINE_MAX 4096     /* longer lines are truncated */
 #define LOG_FIELDS_MAX 2048   /* key=value part, before escaping */
 #define LOG_FIELDS_SURE 512   /* fits the line even if each byte becomes \u00xx */
 #define LOG_SITE_LINES_MAX 10 /* per second and call site */
@@ -200,6 +198,6 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
         render(&line, time, level, event,
                gs_slice(fields, n < LOG_FIELDS_SURE ? (size_t)n : LOG_FIELDS_SURE), suppressed);
     GS_ASSERT(!line.failed);
-    (void)!write(STDERR_FILENO, line.ptr, line.len);
+    gs_log_queue_line(gs_buf_slice(&line));
     gs_buf_fini(&line);
 }

@@ -100,13 +100,13 @@ class Node:
         self.file.write_text(json.dumps(self.config, indent=1))
 
     # ---- life ----
-    def spawn(self, *args, wrapper=(), **popen):
+    def spawn(self, *args, wrapper=(), stderr=None, **popen):
         self.exit_code = 0
         with open(self.log_file, "ab") as log:
             self.process = subprocess.Popen([*wrapper, BIN, "run", "-c", str(self.file), *self.args, *args],
                                             stdin=subprocess.DEVNULL,
                                             stdout=log,
-                                            stderr=log,
+                                            stderr=stderr or log,
                                             env=environment(**self.env),
                                             **popen)
         return self

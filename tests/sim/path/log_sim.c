@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/log.h>
+#include <gossamer/base/log_queue.h>
 
 #include "tests/sim/path/machine.h"
 
@@ -39,4 +40,30 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
     (void)vfprintf(machines.trace.out, fmt, ap);
     va_end(ap);
     (void)fputc('\n', machines.trace.out);
+}
+
+/* ---- the access log is written at once ---- */
+
+bool
+gs_log_queue_append(const struct gs_log_file *f, struct gs_slice lines)
+{
+    return gs_log_file_write(f, lines);
+}
+
+uint64_t
+gs_log_queue_take_failures(const char *path)
+{
+    (void)path;
+    return 0;
+}
+
+uint64_t
+gs_log_queue_lost(void)
+{
+    return 0;
+}
+
+void
+gs_log_queue_flush(void)
+{
 }
