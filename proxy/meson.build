@@ -47,6 +47,7 @@ proxy_sources = files(
     'proxy.c',
     'worker.c',
     'accept/callers.c',
+    'accept/conn.c',
     'accept/gate.c',
     'accept/api_relay.c',
     'accept/inbound.c',

@@ -35,7 +35,7 @@ serve(struct outbound_port *port, int fd)
 
     if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) >=
             CONNECTIONS_MAX &&
-        !server_evict(&w->conns, NULL)) {
+        !conn_evict(&w->conns, NULL)) {
         counter_add(&w->counters.connections_refused, 1);
         gs_fd_close(fd);
         return NULL;
@@ -82,7 +82,7 @@ on_out_of_descriptors(void *arg)
     struct worker *w = ((struct outbound_port *)arg)->worker;
 
     counter_add(&w->counters.connections_refused, 1);
-    (void)server_evict(&w->conns, NULL); /* for the next client */
+    (void)conn_evict(&w->conns, NULL); /* for the next client */
 }
 
 static void
@@ -97,7 +97,7 @@ on_mesh_out_of_descriptors(void *arg)
     struct worker *w = arg;
 
     counter_add(&w->counters.mesh_refused, 1);
-    (void)server_evict(&w->conns, NULL);
+    (void)conn_evict(&w->conns, NULL);
 }
 
 /* After this time, waiting connections are accepted anyway. A node that is not ready responds with
@@ -176,9 +176,9 @@ close_callers(struct worker *w)
     reach_stop(w->reach);
     GS_LIST_EACH_SAFE(n, &w->conns) {
         if (w->end == PROXY_RETIRE)
-            server_conn_hand_over(n);
+            conn_hand_over(n);
         else
-            server_conn_drain(n);
+            conn_drain(n);
     }
     mirror_drop_all(w, REASON_DRAINING);
 }
@@ -188,7 +188,7 @@ static bool
 has_older_conns(struct worker *w)
 {
     GS_LIST_EACH(n, &w->conns) {
-        if (server_conn_is_draining(n))
+        if (conn_of_link(n)->draining)
             return true;
     }
     return !gs_list_empty(&w->stream_conns);
@@ -226,9 +226,9 @@ abort_connections(struct worker *w)
     inbound_drain(w->inbound);
     close_callers(w);
     GS_LIST_EACH_SAFE(n, &w->conns)
-        server_conn_abort(n);
+        conn_abort(n);
     GS_LIST_EACH_SAFE(n, &w->stream_conns)
-        server_conn_abort(n);
+        conn_abort(n);
     inbound_abort(w->inbound);
     mesh_out_abort(w->mesh_out);
 }
@@ -288,7 +288,7 @@ drain_start(struct worker *w, enum proxy_end how)
     } else {
         inbound_drain(w->inbound);
         GS_LIST_EACH_SAFE(n, &w->conns)
-            server_conn_drain(n);
+            conn_drain(n);
         gs_loop_arm(w->loop, &w->drain_timer, drain_ms > 0 ? drain_ms : 1);
     }
     if (how != PROXY_CLOSE)

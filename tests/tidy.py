@@ -68,6 +68,7 @@ INTERFACES = {
     'h1.h': 'proxy',
     'h2.h': 'proxy',
     'mux.h': 'proxy',
+    'conn.h': 'proxy',
     'head.h': 'proxy',
     'http.h': 'proxy',
     'snapshot.h': 'records',

@@ -6,6 +6,7 @@
  *            ◀─             ◀─response──          ◀─response──             ◀─ */
 #pragma once
 
+#include <gossamer/conn.h>
 #include <gossamer/head.h>
 #include <gossamer/base/stream.h>
 
@@ -21,7 +22,8 @@ struct side_ops {
     size_t (*room)(struct side *to);                   /* how many bytes of data it accepts now */
     /* The other side has room again: send more. NULL: it never waits for room. */
     void (*resume)(struct side *to);
-    size_t (*held)(struct side *to); /* bytes that a reset would free; NULL: none */
+    size_t (*held)(struct side *to);       /* bytes that a reset would free; NULL: none */
+    struct conn *(*conn)(struct side *to); /* of the client that gets a response; NULL: none */
 };
 
 /* Embedded in the receiver. */
@@ -79,6 +81,13 @@ side_held(struct side *to)
     return to && to->ops->held ? to->ops->held(to) : 0;
 }
 
+/* NULL: no client gets this response, as with a mirror. */
+static inline struct conn *
+side_conn(struct side *response)
+{
+    return response->ops->conn ? response->ops->conn(response) : NULL;
+}
+
 /* For `data` of a side that ignores the body. */
 static inline void
 side_ignore_data(struct side *to, struct gs_slice bytes)
@@ -121,47 +130,23 @@ struct http_server_options {
     /* The client is informed about the drain, and has DRAIN_PEER_MS to close idle connections. */
     bool client_drains;
     bool connect; /* the handler accepts CONNECT */
-    /* After server_conn_hand_over(): takes the descriptor. tunnel: see server_conn_resume(). */
+    /* After conn_hand_over(): takes the descriptor. tunnel: see server_conn_resume(). */
     void (*hand_over)(struct http_handler *handler, int fd, const char *tunnel);
 };
 
 /* Serve HTTP/1.x on an accepted descriptor. Options are borrowed until the connection closes.
- * conns: the list that the connection joins, for draining. */
+ * conns: the list that its struct conn joins. */
 struct server_conn;
 struct server_conn *server_accept(struct gs_loop *loop, int fd,
                                   const struct http_server_options *opts, struct gs_list *conns);
 /* The same on an existing stream. Takes over its events. */
 struct server_conn *server_serve(struct stream *s, const struct http_server_options *opts,
                                  struct gs_list *conns);
-/* Close when idle, or after the next response, which announces it. */
-void server_conn_drain(struct gs_list *link);
-void server_conn_abort(struct gs_list *link);
-bool server_conn_is_draining(struct gs_list *link);
-/* Pass it to options.hand_over between two requests, when nothing of the next one was read. */
-void server_conn_hand_over(struct gs_list *link);
 /* The connection comes from another process. tunnel: the destination of its CONNECT, or "". */
 void server_conn_resume(struct server_conn *c, const char *tunnel);
 /* Take the descriptor of a connection instead of responding; its request is reset. -1: an earlier
  * response is still being sent. */
 int server_detach(struct side *response);
-
-struct conn_usage {
-    size_t bytes; /* that closing it would free */
-    bool stalled; /* it has sent nothing for BUDGET_CHECK_MS, as far as these calls have seen */
-    bool idle;    /* no request is in flight */
-};
-struct conn_usage server_conn_usage(struct gs_list *link);
-struct http_handler *server_conn_handler(struct gs_list *link);
-void server_conn_shed(struct gs_list *link); /* close it, because memory is needed */
-/* Make room for a new connection: close one that keeps us waiting, of the address that has the
- * most of those. only: NULL for those of any handler. False: none was found. */
-bool server_evict(struct gs_list *conns, const struct http_handler *only);
-
-/* Is the client that gets this response on this host? The kernel is asked once per connection. */
-bool server_client_is_here(const struct side *response);
-struct gs_addr server_client_addr(const struct side *response); /* family 0: unknown */
-/* Its user; GS_UID_NONE: unknown. The kernel is asked once per connection. */
-uint32_t server_client_uid(struct side *response);
 
 struct local_reply {
     enum reason reason;

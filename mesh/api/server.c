@@ -399,12 +399,12 @@ shed_readers(struct admin *a)
     size_t held = 0;
 
     GS_LIST_EACH_SAFE(n, &a->conns) {
-        struct conn_usage u = server_conn_usage(n);
+        struct conn_usage u = conn_usage(n);
 
-        if (server_conn_handler(n) != &a->tcp_door.handler)
+        if (conn_of_link(n)->handler != &a->tcp_door.handler)
             continue;
         if (u.stalled && u.idle && held + u.bytes > ADMIN_HELD_BYTES / 2)
-            server_conn_shed(n);
+            conn_shed(n);
         else
             held += u.bytes;
     }
@@ -611,7 +611,7 @@ on_cut(struct gs_timer *t)
     struct admin *a = GS_CONTAINER(t, struct admin, cut);
 
     GS_LIST_EACH_SAFE(n, &a->conns)
-        server_conn_abort(n);
+        conn_abort(n);
 }
 
 static void
@@ -644,7 +644,7 @@ on_accepted(void *arg, int fd)
     struct door *d = arg;
     struct admin *a = d->admin;
 
-    if (d->conn_count >= ADMIN_CONNECTIONS_MAX && !server_evict(&a->conns, &d->handler)) {
+    if (d->conn_count >= ADMIN_CONNECTIONS_MAX && !conn_evict(&a->conns, &d->handler)) {
         gs_fd_close(fd);
         return;
     }
@@ -714,8 +714,8 @@ admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg)
     gs_listener_pause(a->unix_door.listener);
     a->unix_door.opts.drain_idle_ms = a->tcp_door.opts.drain_idle_ms = DRAIN_IDLE_MS;
     GS_LIST_EACH_SAFE(n, &a->conns) {
-        if (server_conn_handler(n) == &a->unix_door.handler)
-            server_conn_drain(n);
+        if (conn_of_link(n)->handler == &a->unix_door.handler)
+            conn_drain(n);
     }
     a->quiet = quiet;
     a->quiet_arg = arg;
@@ -743,7 +743,7 @@ admin_release(struct admin *a)
         s->stop(s);
     }
     GS_LIST_EACH_SAFE(n, &a->conns)
-        server_conn_drain(n);
+        conn_drain(n);
 }
 
 void

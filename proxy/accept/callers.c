@@ -13,9 +13,9 @@ identify_user(const struct outbound_port *port, struct side *downstream, uint32_
     uint32_t count = atomic_load(&w->proxy->users.count);
     uint64_t only = atomic_load(&owner->only_user);
 
-    if (only > 0 && server_client_uid(downstream) != only - 1)
+    if (only > 0 && conn_uid(side_conn(downstream)) != only - 1)
         *caller = 0;
-    if (only > 0 && server_client_uid(downstream) == GS_UID_NONE)
+    if (only > 0 && conn_uid(side_conn(downstream)) == GS_UID_NONE)
         return false;
     if (count == 0 || atomic_load(&owner->user_unknown))
         return true;
@@ -24,9 +24,9 @@ identify_user(const struct outbound_port *port, struct side *downstream, uint32_
 
         if (uid == GS_UID_NONE)
             continue;
-        if (server_client_uid(downstream) == GS_UID_NONE)
+        if (conn_uid(side_conn(downstream)) == GS_UID_NONE)
             return false;
-        if (server_client_uid(downstream) == uid) {
+        if (conn_uid(side_conn(downstream)) == uid) {
             *caller = w->opts->caller_count + i;
             break;
         }
@@ -39,9 +39,9 @@ callers_identify(const struct outbound_port *port, struct side *downstream,
                  struct exchange_route *route)
 {
     route->caller = port->caller;
-    if (port->exposed && !server_client_is_here(downstream)) {
+    if (port->exposed && !conn_is_local(side_conn(downstream))) {
         route->source.anonymous = true;
-        route->source.client = server_client_addr(downstream);
+        route->source.client = conn_peer(side_conn(downstream));
         route->source.unidentified = route->source.client.family == 0; /* after a reset */
     } else if (!identify_user(port, downstream, &route->caller)) {
         route->source.anonymous = route->source.unidentified = true;

@@ -342,12 +342,11 @@ inbound_list_holders(struct inbound *in)
 
     GS_LIST_EACH(n, &w->stream_conns) {
         const struct in_stream *is =
-            GS_CONTAINER(server_conn_handler(n), struct in_stream, handler);
-        struct conn_usage u = server_conn_usage(n);
+            GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
+        struct conn_usage u = conn_usage(n);
 
         u.bytes += is->charged + (u.idle ? BUDGET_STREAM_BYTES : 0);
-        budget_add_holder(w, u, is->link->member ? HOLDER_USUAL : HOLDER_STRANGER, n,
-                          server_conn_shed);
+        budget_add_holder(w, u, is->link->member ? HOLDER_USUAL : HOLDER_STRANGER, n, conn_shed);
     }
     GS_LIST_EACH(n, &in->links) {
         const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
@@ -616,7 +615,7 @@ inbound_drain(struct inbound *in)
     GS_LIST_EACH(n, &in->links)
         mux_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
     GS_LIST_EACH_SAFE(n, &in->worker->stream_conns)
-        server_conn_drain(n);
+        conn_drain(n);
 }
 
 void

@@ -28,7 +28,7 @@ shed(struct worker *w, size_t bytes)
     size_t closed = 0;
 
     GS_LIST_EACH(n, &w->conns)
-        budget_add_holder(w, server_conn_usage(n), HOLDER_USUAL, n, server_conn_shed);
+        budget_add_holder(w, conn_usage(n), HOLDER_USUAL, n, conn_shed);
     inbound_list_holders(w->inbound);
     if (bytes > 0 && b->holders.count > 0)
         qsort(b->holders.items, b->holders.count, sizeof(struct holder), compare_holders);

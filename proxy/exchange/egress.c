@@ -520,7 +520,7 @@ egress_begin(struct worker *w, uint32_t caller, struct side *downstream, struct 
 {
     const struct exchange_route nowhere = { .caller = caller, .stat = NO_ID };
     const struct field *id;
-    bool here = server_client_is_here(downstream);
+    bool here = conn_is_local(side_conn(downstream));
     char details[256];
     struct egress *e;
 

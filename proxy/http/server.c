@@ -93,16 +93,16 @@ server_close(struct server_conn *c, enum reason why, bool abort)
     gs_loop_disarm(c->loop, &c->timer);
     gs_defer_cancel(&c->next);
     if (abort)
-        stream_abort(c->stream);
+        stream_abort(c->conn.stream);
     else
-        stream_close(c->stream);
+        stream_close(c->conn.stream);
 }
 
 static void
 send_fin(struct server_conn *c)
 {
     if (!c->fin_sent)
-        stream_shutdown(c->stream);
+        stream_shutdown(c->conn.stream);
     c->fin_sent = true;
 }
 
@@ -111,19 +111,19 @@ send_fin(struct server_conn *c)
 void
 server_linger(struct server_conn *c)
 {
-    GS_ASSERT(!c->stream->closing);
+    GS_ASSERT(!c->conn.stream->closing);
     if (c->eof)
-        stream_flush(c->stream);
-    if (c->eof && c->stream->queue.bytes == 0) { /* nothing is left to send or to read */
+        stream_flush(c->conn.stream);
+    if (c->eof && c->conn.stream->queue.bytes == 0) { /* nothing is left to send or to read */
         server_close(c, REASON_NONE, false);
         return;
     }
     gs_fsm_move(&c->fsm, CONN_LINGER);
     server_reset_request(c, REASON_NONE);
     c->linger_bytes = 0;
-    c->sent_before = c->stream->sent;
+    c->sent_before = c->conn.stream->sent;
     send_fin(c);
-    stream_resume(c->stream);
+    stream_resume(c->conn.stream);
     c->input_ms = c->loop->now_ms;
     server_arm(c, LINGER_MS);
 }
@@ -140,10 +140,10 @@ on_previous_freed(struct gs_defer *d)
 static void
 read_next(struct server_conn *c)
 {
-    if (stream_room(c->stream) == 0)
+    if (stream_room(c->conn.stream) == 0)
         return; /* sink_drained() calls this again */
     if (c->pipelined.len == 0)
-        stream_resume(c->stream);
+        stream_resume(c->conn.stream);
     else if (!gs_list_linked(&c->next.link))
         gs_loop_free_later(c->loop, &c->next, on_previous_freed);
 }
@@ -158,7 +158,7 @@ message_ended(struct server_conn *c)
         return;
     c->request = NULL;
     GS_ASSERT(c->request_state == REQUEST_ENDED || !c->keep_alive);
-    if (!c->keep_alive || (c->draining && !c->connecting)) {
+    if (!c->keep_alive || (c->conn.draining && !c->connecting)) {
         server_linger(c);
         return;
     }
@@ -170,8 +170,8 @@ message_ended(struct server_conn *c)
     }
     gs_fsm_move(&c->fsm, CONN_IDLE);
     h1_next(&c->codec);
-    c->sent_before = c->stream->sent;
-    server_arm(c, c->draining ? c->opts->drain_idle_ms : c->opts->idle_ms);
+    c->sent_before = c->conn.stream->sent;
+    server_arm(c, c->conn.draining ? c->opts->drain_idle_ms : c->opts->idle_ms);
     read_next(c);
     if (c->handing_over)
         server_try_hand_over(c);
@@ -195,35 +195,34 @@ is_same_host(struct gs_slice a, struct gs_slice b)
 static void
 use_tunnel(struct server_conn *c, struct head *h)
 {
-    struct gs_slice connected = gs_slice_str(c->connected);
-
-    if (c->tunnel && is_same_host(h->authority, connected))
-        h->authority = connected;
+    if (c->conn.destination && is_same_host(h->authority, gs_slice_str(c->conn.destination)))
+        h->authority = gs_slice_str(c->conn.destination);
     if (!h->is_connect)
         return;
-    gs_free(c->connected);
-    c->connected = gs_zalloc(h->authority.len + 1);
-    memcpy(c->connected, h->authority.ptr, h->authority.len);
-    c->tunnel = false;
+    gs_free(c->requested);
+    c->requested = gs_slice_dup(h->authority);
+    h->authority = gs_slice_str(c->requested);
+    gs_free(c->conn.destination);
+    c->conn.destination = NULL;
 }
 
 static void
 on_head(void *sink, struct head *h)
 {
     struct server_conn *c = sink;
-    struct http_handler *handler = c->opts->handler;
+    struct http_handler *handler = c->conn.handler;
     struct side *r;
 
     GS_ASSERT(!c->request);
     gs_fsm_move(&c->fsm, CONN_BUSY);
     c->minor = h->minor;
-    c->keep_alive = h->keep_alive && !c->draining;
+    c->keep_alive = h->keep_alive && !c->conn.draining;
     c->response_state = RESPONSE_AWAITED;
     c->request_state = REQUEST_RECEIVING;
     c->expects_100 = h->expects_100;
     c->input_ms = c->loop->now_ms;
     server_arm_busy(c, h->framing != FRAMING_NONE ? c->opts->body_idle_ms : 0);
-    if (c->connected || h->is_connect)
+    if (c->conn.destination || h->is_connect)
         use_tunnel(c, h);
     r = handler->begin(handler, &c->response, h);
     c->request = c->request_state == REQUEST_UNWANTED ? NULL : r;
@@ -278,8 +277,8 @@ server_refuse(struct server_conn *c, enum reason r, const char *details)
 
     h1_fini(&c->codec);
     local_reply_make_id(&c->loop->rng, id);
-    if (c->opts->handler->refused)
-        c->opts->handler->refused(c->opts->handler, r, details, gs_slice(id, sizeof(id)));
+    if (c->conn.handler->refused)
+        c->conn.handler->refused(c->conn.handler, r, details, gs_slice(id, sizeof(id)));
     if (gs_fsm_is(&c->fsm, CONN_IDLE))
         gs_fsm_move(&c->fsm, CONN_HEAD);
     c->keep_alive = false;
@@ -305,7 +304,7 @@ switch_protocol(struct server_conn *c)
     c->request_state = REQUEST_RECEIVING;
     c->response_state = RESPONSE_STREAMING;
     h1_switch(&c->codec);
-    stream_keep_alive(c->stream, NULL);
+    stream_keep_alive(c->conn.stream, NULL);
     gs_loop_disarm(c->loop, &c->timer);
     gs_loop_defer(c->loop, &c->next); /* input or its end may have arrived before */
 }
@@ -325,7 +324,7 @@ frame_response(struct server_conn *c, const struct head *h)
         c->body.chunked = c->minor >= 1;
         framing = c->body.chunked ? FRAMING_CHUNKED : FRAMING_CLOSE;
     }
-    if (framing == FRAMING_CLOSE || c->draining || h->close_after ||
+    if (framing == FRAMING_CLOSE || c->conn.draining || h->close_after ||
         (c->eof && !c->feeding && c->pipelined.len == 0))
         c->keep_alive = false;
     return framing;
@@ -348,9 +347,12 @@ response_head(struct side *to, struct head *h)
     framing = frame_response(c, h);
     h1_write_response(out, h, c->minor, c->keep_alive, framing, GS_SLICE(""));
     GS_ASSERT(!out->failed);
-    stream_write_slice(c->stream, gs_buf_slice(out));
+    stream_write_slice(c->conn.stream, gs_buf_slice(out));
     c->connecting = h->tunnel == TUNNEL_HTTP;
-    c->tunnel = c->tunnel || c->connecting;
+    if (c->connecting) {
+        c->conn.destination = c->requested;
+        c->requested = NULL;
+    }
     if (h->tunnel == TUNNEL_BYTES)
         switch_protocol(c);
     else if (!head_is_interim(h))
@@ -361,10 +363,10 @@ response_head(struct side *to, struct head *h)
 static void
 watch_client(struct server_conn *c)
 {
-    if (c->stream->queue.bytes == 0 || (c->request_state != REQUEST_ENDED && !c->switched) ||
+    if (c->conn.stream->queue.bytes == 0 || (c->request_state != REQUEST_ENDED && !c->switched) ||
         gs_timer_armed(&c->timer))
         return;
-    c->sent_before = c->stream->sent;
+    c->sent_before = c->conn.stream->sent;
     c->input_ms = c->loop->now_ms;
     server_arm(c, c->opts->body_idle_ms);
 }
@@ -375,7 +377,7 @@ response_data(struct side *to, struct gs_slice bytes)
     struct server_conn *c = conn_of(to);
 
     GS_ASSERT(c->response_state == RESPONSE_STREAMING);
-    body_writer_data(&c->body, c->stream, bytes);
+    body_writer_data(&c->body, c->conn.stream, bytes);
     watch_client(c);
 }
 
@@ -385,7 +387,7 @@ response_trailers(struct side *to, struct head *t)
     struct server_conn *c = conn_of(to);
 
     GS_ASSERT(c->response_state == RESPONSE_STREAMING);
-    body_writer_trailers(&c->body, c->stream, c->opts->pool, t);
+    body_writer_trailers(&c->body, c->conn.stream, c->opts->pool, t);
 }
 
 static void
@@ -394,7 +396,7 @@ response_end(struct side *to)
     struct server_conn *c = conn_of(to);
 
     GS_ASSERT(c->response_state == RESPONSE_STREAMING);
-    body_writer_end(&c->body, c->stream);
+    body_writer_end(&c->body, c->conn.stream);
     c->response_state = RESPONSE_ENDED;
     if (c->switched) {
         send_fin(c);
@@ -419,13 +421,19 @@ response_reset(struct side *to, enum reason why)
 static size_t
 response_room(struct side *to)
 {
-    return stream_room(conn_of(to)->stream);
+    return stream_room(conn_of(to)->conn.stream);
 }
 
 static void
 response_resume(struct side *to)
 {
-    stream_resume(conn_of(to)->stream);
+    stream_resume(conn_of(to)->conn.stream);
+}
+
+static struct conn *
+response_conn(struct side *to)
+{
+    return &conn_of(to)->conn;
 }
 
 static const struct side_ops response_ops = {
@@ -436,44 +444,8 @@ static const struct side_ops response_ops = {
     .reset = response_reset,
     .room = response_room,
     .resume = response_resume,
+    .conn = response_conn,
 };
-
-bool
-server_client_is_here(const struct side *response)
-{
-    struct server_conn *c = conn_of(response);
-
-    if (response->ops != &response_ops)
-        return false;
-    if (!c->here_asked)
-        c->here = stream_peer_is_here(c->stream);
-    c->here_asked = true;
-    return c->here;
-}
-
-struct gs_addr
-server_client_addr(const struct side *response)
-{
-    struct server_conn *c = conn_of(response);
-
-    if (response->ops != &response_ops)
-        return (struct gs_addr){ 0 };
-    if (c->client.family == 0)
-        c->client = stream_peer_addr(c->stream);
-    return c->client;
-}
-
-uint32_t
-server_client_uid(struct side *response)
-{
-    struct server_conn *c = conn_of(response);
-
-    GS_ASSERT(response->ops == &response_ops);
-    if (!c->uid_asked)
-        c->uid = stream_peer_uid(c->stream);
-    c->uid_asked = true;
-    return c->uid;
-}
 
 /* ---- the stream ---- */
 
@@ -486,7 +458,7 @@ sink_room(void *sink)
     case CONN_IDLE:
     case CONN_HEAD:
         /* Otherwise, a client that reads no responses could cause any number of them. */
-        if (c->pipelined.len > 0 || stream_room(c->stream) == 0)
+        if (c->pipelined.len > 0 || stream_room(c->conn.stream) == 0)
             return 0;
         return c->loop->blocks.pressure == GS_PRESSURE_NONE ? STREAM_HIGH_BYTES
                                                             : BUDGET_SMALL_BYTES;
@@ -523,8 +495,8 @@ keep_pipelined(struct server_conn *c, struct gs_slice rest)
 static void
 count_incomplete(struct server_conn *c)
 {
-    if (gs_fsm_is(&c->fsm, CONN_HEAD) && c->opts->handler->refused)
-        c->opts->handler->refused(c->opts->handler, REASON_CLIENT_LEFT, NULL, GS_SLICE_NONE);
+    if (gs_fsm_is(&c->fsm, CONN_HEAD) && c->conn.handler->refused)
+        c->conn.handler->refused(c->conn.handler, REASON_CLIENT_LEFT, NULL, GS_SLICE_NONE);
 }
 
 static void
@@ -565,7 +537,7 @@ input_over(struct server_conn *c)
         busy_input_over(c);
         break;
     default:
-        if (c->stream->queue.bytes == 0)
+        if (c->conn.stream->queue.bytes == 0)
             server_close(c, REASON_NONE, false);
     }
 }
@@ -601,7 +573,7 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
     }
     if (first && (gs_fsm_is(&c->fsm, CONN_HEAD) || c->request_state == REQUEST_RECEIVING) &&
         bytes.len < STREAM_ACK_BYTES)
-        stream_ack(c->stream);
+        stream_ack(c->conn.stream);
     if (gs_fsm_is(&c->fsm,
                   CONN_HEAD)) { /* incomplete; most heads arrive in one read and need no timer */
         if (c->eof)
@@ -634,7 +606,7 @@ feed_pipelined(struct gs_defer *d)
     else if (c->eof)
         input_over(c);
     gs_buf_fini(&rest);
-    stream_resume(c->stream); /* sink_room() was 0 because of these bytes */
+    stream_resume(c->conn.stream); /* sink_room() was 0 because of these bytes */
 }
 
 static void
@@ -655,9 +627,9 @@ static void
 sink_ended(void *sink, enum stream_end how)
 {
     struct server_conn *c = sink;
-    bool owes = !c->switched && (gs_fsm_is(&c->fsm, CONN_BUSY) || c->stream->queue.bytes > 0);
+    bool owes = !c->switched && (gs_fsm_is(&c->fsm, CONN_BUSY) || c->conn.stream->queue.bytes > 0);
 
-    if (how == STREAM_RESET || (owes && stream_peer_left(c->stream))) {
+    if (how == STREAM_RESET || (owes && stream_peer_left(c->conn.stream))) {
         count_incomplete(c);
         server_close(c, REASON_CLIENT_LEFT, true);
     } else if (how == STREAM_EOF) {
@@ -679,7 +651,7 @@ sink_drained(void *sink)
     else if (gs_fsm_is(&c->fsm, CONN_IDLE))
         read_next(c);
     else if (gs_fsm_is(&c->fsm, CONN_HEAD))
-        stream_resume(c->stream);
+        stream_resume(c->conn.stream);
 }
 
 static void
@@ -689,7 +661,8 @@ do_free(struct gs_defer *g)
 
     GS_ASSERT(!gs_timer_armed(&c->timer));
     h1_fini(&c->codec);
-    gs_free(c->connected);
+    gs_free(c->requested);
+    gs_free(c->conn.destination);
     gs_buf_fini(&c->pipelined);
     gs_block_pool_charge(&c->loop->blocks, &c->charged, 0);
     gs_free(c);
@@ -701,9 +674,9 @@ sink_closed(void *sink)
     struct server_conn *c = sink;
 
     GS_ASSERT(gs_fsm_is(&c->fsm, CONN_CLOSING));
-    gs_list_remove(&c->link);
-    if (c->opts->handler->conn_closed)
-        c->opts->handler->conn_closed(c->opts->handler);
+    gs_list_remove(&c->conn.link);
+    if (c->conn.handler->conn_closed)
+        c->conn.handler->conn_closed(c->conn.handler);
     gs_loop_free_later(c->loop, &c->deferred_free, do_free);
 }
 
@@ -720,14 +693,16 @@ conn_new(struct gs_loop *loop, const struct http_server_options *opts, struct gs
     GS_ASSERT(opts->handler);
     GS_ASSERT(opts->pool);
     c->response.ops = &response_ops;
+    c->conn.protocol = &server_protocol;
+    c->conn.handler = opts->handler;
     c->loop = loop;
     c->opts = opts;
     gs_fsm_init(&c->fsm, &conn_fsm, CONN_IDLE);
     gs_timer_init(&c->timer, server_on_timer);
     gs_defer_init(&c->next, feed_pipelined);
     gs_list_init(&c->deferred_free.link);
-    gs_list_init(&c->link);
-    gs_list_push_back(conns, &c->link);
+    gs_list_init(&c->conn.link);
+    gs_list_push_back(conns, &c->conn.link);
     h1_init(&c->codec, H1_REQUESTS, opts->pool, &codec_ops, c);
     if (opts->connect)
         h1_allow_connect(&c->codec);
@@ -741,10 +716,10 @@ server_accept(struct gs_loop *loop, int fd, const struct http_server_options *op
 {
     struct server_conn *c = conn_new(loop, opts, conns);
 
-    c->stream = stream_tcp_accept(loop, fd, &sink_ops, c);
-    if (c->stream)
+    c->conn.stream = stream_tcp_accept(loop, fd, &sink_ops, c);
+    if (c->conn.stream)
         return c;
-    gs_list_remove(&c->link);
+    gs_list_remove(&c->conn.link);
     gs_loop_disarm(loop, &c->timer);
     h1_fini(&c->codec);
     gs_free(c);
@@ -756,7 +731,7 @@ server_serve(struct stream *s, const struct http_server_options *opts, struct gs
 {
     struct server_conn *c = conn_new(s->loop, opts, conns);
 
-    c->stream = s;
+    c->conn.stream = s;
     stream_attach(s, &sink_ops, c);
     return c;
 }

@@ -17,32 +17,26 @@ enum request_state {
 enum response_state { RESPONSE_AWAITED, RESPONSE_STREAMING, RESPONSE_ENDED };
 
 struct server_conn {
+    struct conn conn;
     struct side response; /* the handler writes here */
     struct side *request; /* the handler's; NULL: it wants nothing more of the request */
-    struct stream *stream;
     struct gs_loop *loop;
     const struct http_server_options *opts;
-    struct gs_list link;   /* in the list of all connections */
     struct gs_timer timer; /* its meaning depends on the state */
     struct gs_defer next;  /* reads from `pipelined` */
     struct gs_defer deferred_free;
     struct gs_buf pipelined;        /* start of the next request, received with this one */
     uint64_t input_ms;              /* when the client last sent input */
     uint64_t sent_before;           /* stream->sent when the timer was armed */
-    uint64_t progress, progress_ms; /* as server_conn_usage() saw it last */
+    uint64_t progress, progress_ms; /* as conn_usage() saw it last */
     uint32_t charged;               /* for `pipelined` */
     uint32_t linger_bytes;
-    uint32_t uid; /* of the client, if uid_asked */
     struct gs_fsm fsm;
     uint8_t request_state;
     uint8_t response_state;
     uint8_t minor;   /* of the request */
     bool keep_alive; /* after this response */
-    bool draining;
     bool handing_over;
-    bool uid_asked, here_asked;
-    bool here;               /* the client is on this host, if here_asked */
-    struct gs_addr client;   /* family 0: not asked yet */
     bool expects_100;        /* the client sends the body after an interim response */
     bool feeding;            /* inside h1_feed */
     bool shut;               /* the client has sent FIN, and waits for responses */
@@ -50,8 +44,7 @@ struct server_conn {
     bool switched;           /* to another protocol */
     bool fin_sent;           /* or queued */
     bool connecting;         /* the current request is an accepted CONNECT */
-    bool tunnel;             /* a CONNECT to `connected` was accepted */
-    char *connected;         /* destination of the last CONNECT; NULL: none */
+    char *requested;         /* by the last CONNECT, until it is accepted; NULL: none */
     struct body_writer body; /* of the response */
     struct h1 codec;
 };
@@ -66,5 +59,6 @@ void server_arm(struct server_conn *c, uint64_t ms); /* 0: disarm */
 void server_arm_busy(struct server_conn *c, uint64_t ms);
 
 /* server_time.c */
+extern const struct conn_protocol server_protocol;
 void server_on_timer(struct gs_timer *t);
 void server_try_hand_over(struct server_conn *c); /* in IDLE */

@@ -115,7 +115,8 @@ static uint64_t
 key_of_source(const struct exchange *x)
 {
     const struct gs_id *node = &x->worker->opts->id;
-    struct gs_addr from = server_client_addr(x->downstream);
+    struct conn *client = side_conn(x->downstream);
+    struct gs_addr from = client ? conn_peer(client) : (struct gs_addr){ 0 };
 
     return gs_hash(from.ip, from.family == 4 ? 4 : sizeof(from.ip),
                    gs_addr_is_loopback(&from) ? gs_hash(node, sizeof(*node), 0) : 0);

@@ -1,0 +1,64 @@
+/* conn.h - a client's connection, whatever its protocol. A protocol embeds `struct conn` and
+ * implements the operations. Routing asks the connection who the client is. Drains, take-overs and
+ * budgets act on all connections alike. One thread. */
+#pragma once
+
+#include <gossamer/base/stream.h>
+#include <gossamer/reason.h>
+
+struct conn;
+struct http_handler;
+
+struct conn_usage {
+    size_t bytes; /* that closing it would free */
+    bool stalled; /* it has sent nothing for BUDGET_CHECK_MS, as far as these calls have seen */
+    bool idle;    /* no request is in flight */
+};
+
+/* None of these frees the connection before the end of the turn. */
+struct conn_protocol {
+    /* Close when idle, or after the responses in flight, which announce it. */
+    void (*drain)(struct conn *c);
+    /* Pass the descriptor to the next process as soon as nothing is in flight; else drain. */
+    void (*hand_over)(struct conn *c);
+    void (*abort)(struct conn *c, enum reason why); /* why: for the requests in flight */
+    void (*shed)(struct conn *c);                   /* free its memory, with a 503 if possible */
+    struct conn_usage (*usage)(struct conn *c);
+    bool (*waits_for_client)(struct conn *c); /* and not for a response */
+};
+
+struct conn {
+    const struct conn_protocol *protocol;
+    struct stream *stream;
+    struct http_handler *handler; /* gets its requests */
+    struct gs_list link;          /* in its owner's list of connections */
+    /* "HOST:PORT" that the client has connected to, so far only by CONNECT. Owned; NULL: this
+     * node. */
+    char *destination;
+    bool draining;
+    /* Private to conn.c: the kernel is asked once per connection. */
+    bool here_asked, here, uid_asked;
+    uint32_t uid;
+    struct gs_addr peer;
+};
+
+static inline struct conn *
+conn_of_link(struct gs_list *link)
+{
+    return GS_LIST_ENTRY(link, struct conn, link);
+}
+
+struct gs_addr conn_peer(struct conn *c); /* family 0: unknown */
+bool conn_is_local(struct conn *c);       /* the client is on this host */
+uint32_t conn_uid(struct conn *c);        /* of the client's socket; GS_UID_NONE: unknown */
+
+/* The operations, for a connection in a list. */
+void conn_drain(struct gs_list *link);
+void conn_hand_over(struct gs_list *link);
+void conn_abort(struct gs_list *link); /* with REASON_DRAINING */
+void conn_shed(struct gs_list *link);
+struct conn_usage conn_usage(struct gs_list *link);
+
+/* Make room for a new connection: close one that keeps us waiting, of the address that has the
+ * most of those. only: NULL for those of any handler. False: none was found. */
+bool conn_evict(struct gs_list *conns, const struct http_handler *only);

@@ -1,0 +1,122 @@
+/* conn.c - see conn.h. */
+#include <gossamer/conn.h>
+
+#include <string.h>
+
+#define EVICT_SAMPLE 64    /* connections that are compared */
+#define EVICT_SCAN_MAX 512 /* and looked at to find them */
+
+/* ---- the client ---- */
+
+struct gs_addr
+conn_peer(struct conn *c)
+{
+    if (c->peer.family == 0)
+        c->peer = stream_peer_addr(c->stream);
+    return c->peer;
+}
+
+bool
+conn_is_local(struct conn *c)
+{
+    if (!c->here_asked)
+        c->here = stream_peer_is_here(c->stream);
+    c->here_asked = true;
+    return c->here;
+}
+
+uint32_t
+conn_uid(struct conn *c)
+{
+    if (!c->uid_asked)
+        c->uid = stream_peer_uid(c->stream);
+    c->uid_asked = true;
+    return c->uid;
+}
+
+/* ---- drains and budgets ---- */
+
+void
+conn_drain(struct gs_list *link)
+{
+    struct conn *c = conn_of_link(link);
+
+    c->draining = true;
+    c->protocol->drain(c);
+}
+
+void
+conn_hand_over(struct gs_list *link)
+{
+    conn_of_link(link)->protocol->hand_over(conn_of_link(link));
+}
+
+void
+conn_abort(struct gs_list *link)
+{
+    conn_of_link(link)->protocol->abort(conn_of_link(link), REASON_DRAINING);
+}
+
+void
+conn_shed(struct gs_list *link)
+{
+    conn_of_link(link)->protocol->shed(conn_of_link(link));
+}
+
+struct conn_usage
+conn_usage(struct gs_list *link)
+{
+    return conn_of_link(link)->protocol->usage(conn_of_link(link));
+}
+
+/* Of equal ones, the first. One that has never got a response goes before one that has. */
+static struct conn *
+pick_victim(struct conn *const *sample, size_t count)
+{
+    size_t best = 0, best_rank = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        size_t rank = sample[i]->stream->sent == 0 && i < count / 2;
+
+        for (size_t k = 0; k < count; k++)
+            rank += memcmp(sample[i]->peer.ip, sample[k]->peer.ip, sizeof(sample[i]->peer.ip)) == 0
+                        ? 2
+                        : 0;
+        if (rank > best_rank) {
+            best = i;
+            best_rank = rank;
+        }
+    }
+    return sample[best];
+}
+
+bool
+conn_evict(struct gs_list *conns, const struct http_handler *only)
+{
+    struct conn *sample[EVICT_SAMPLE], *victim;
+    size_t count = 0, scanned = 0, closing = 0;
+    struct gs_list busy; /* they go to the end, so that the next call looks at others */
+
+    gs_list_init(&busy);
+    GS_LIST_EACH_SAFE(n, conns) {
+        struct conn *c = conn_of_link(n);
+
+        if (count == EVICT_SAMPLE || scanned++ == EVICT_SCAN_MAX)
+            break;
+        closing += (!only || c->handler == only) && c->stream->closing;
+        if ((!only || c->handler == only) && c->protocol->waits_for_client(c)) {
+            (void)conn_peer(c);
+            sample[count++] = c;
+        } else {
+            gs_list_remove(n);
+            gs_list_push_back(&busy, n);
+        }
+    }
+    gs_list_splice(conns, &busy);
+    victim = count > 0 ? pick_victim(sample, count) : NULL;
+    /* So few regular clients are not the problem. */
+    if (!victim || (victim->stream->sent > 0 && count < EVICT_SAMPLE / 4))
+        return closing >= EVICT_SAMPLE / 4; /* their places are free at the end of the turn */
+    victim->protocol->abort(victim, REASON_LIMIT);
+    return true;
+}
