@@ -106,6 +106,7 @@ proxy_sources = files(
     'upstream/pool.c',
     'upstream/reach.c',
     'upstream/retry.c',
+    'upstream/upstream.c',
 )
 
 # Limits against floods that not every version of nghttp2 has.

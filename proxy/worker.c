@@ -206,7 +206,7 @@ on_drain_step(struct gs_defer *d)
     if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->inbound))
         return; /* more requests may arrive */
     pool_close(w->pool);
-    if (!pool_empty(w->pool) || w->egress_count > 0 || !dial_cache_close(w->dial_cache))
+    if (!pool_empty(w->pool) || !dial_cache_close(w->dial_cache))
         return;
     mesh_out_close(w->mesh_out);
     if (!mesh_out_empty(w->mesh_out) || !inbound_empty(w->inbound))

@@ -60,12 +60,12 @@ bool h1_done(const struct h1 *c); /* end was called, but not h1_next */
 
 /* ---- writing ---- */
 
-/* Append a head. Content-Length and Transfer-Encoding depend only on `framing`. extra: additional
- * lines, each with its CRLF; may be empty. */
+/* Append a head. Content-Length and Transfer-Encoding depend only on `framing`. extra: one more
+ * field; may be NULL. */
 void h1_write_request(struct gs_buf *out, const struct head *h, struct gs_slice host,
-                      struct gs_slice extra);
+                      const struct field *extra);
 /* to_minor: HTTP/1.minor of the client; 0 gets no chunked and no 1xx. keep: the connection
- * persists. */
+ * persists. extra: additional lines, each with its CRLF; may be empty. */
 void h1_write_response(struct gs_buf *out, const struct head *h, unsigned to_minor, bool keep,
                        enum framing framing, struct gs_slice extra);
 #define H1_CHUNK_LINE 20

@@ -2,7 +2,7 @@
  * events. Codecs implement one side (server.c towards clients, client.c towards upstreams), and
  * exchanges the other. The admin API uses server.c in the same way.
  *
- *     client ─▶ server_conn ──request──▶ exchange ──request──▶ client_conn ─▶ upstream
+ *     client ─▶ server_conn ──request──▶ exchange ──request──▶ a stream of upstream.h
  *            ◀─             ◀─response──          ◀─response──             ◀─ */
 #pragma once
 

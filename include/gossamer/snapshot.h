@@ -74,6 +74,8 @@ slot_is_unreachable(const struct slot *s)
     return atomic_load_explicit(&s->unreachable, memory_order_relaxed);
 }
 
+#define SLOT_EGRESS SLOTS_MAX /* of all hosts that the mesh does not have; always in use */
+
 struct slots;
 struct stat_names;
 struct slots *slots_new(void);

@@ -14,7 +14,7 @@ struct slot_key { /* the rest of a slot */
 };
 
 struct slots {
-    struct slot *cell; /* SLOTS_MAX; unused pages cost no memory */
+    struct slot *cell; /* up to SLOT_EGRESS; unused pages cost no memory */
     struct slot_key *keys;
     struct gs_map by_key; /* key -> number + 1 */
     uint32_t free_first;  /* +1 */
@@ -26,9 +26,9 @@ struct slots *
 slots_new(void)
 {
     struct slots *s = gs_zalloc(sizeof(*s));
-    void *cells = mmap(NULL, sizeof(struct slot) * SLOTS_MAX, PROT_READ | PROT_WRITE,
+    void *cells = mmap(NULL, sizeof(struct slot) * (SLOTS_MAX + 1), PROT_READ | PROT_WRITE,
                        MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    void *keys = mmap(NULL, sizeof(struct slot_key) * SLOTS_MAX, PROT_READ | PROT_WRITE,
+    void *keys = mmap(NULL, sizeof(struct slot_key) * (SLOTS_MAX + 1), PROT_READ | PROT_WRITE,
                       MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     GS_ASSERT(cells != MAP_FAILED);
@@ -47,22 +47,22 @@ slots_free(struct slots *s)
     for (uint32_t i = 0; i < s->made; i++)
         gs_free((void *)(uintptr_t)s->keys[i].key.ptr);
     gs_map_fini(&s->by_key);
-    munmap(s->cell, sizeof(struct slot) * SLOTS_MAX);
-    munmap(s->keys, sizeof(struct slot_key) * SLOTS_MAX);
+    munmap(s->cell, sizeof(struct slot) * (SLOTS_MAX + 1));
+    munmap(s->keys, sizeof(struct slot_key) * (SLOTS_MAX + 1));
     gs_free(s);
 }
 
 struct slot *
 slots_at(const struct slots *s, uint32_t slot)
 {
-    GS_ASSERT(slot < SLOTS_MAX);
+    GS_ASSERT(slot <= SLOT_EGRESS);
     return &s->cell[slot];
 }
 
 struct slot_evidence *
 slots_evidence(const struct slots *s, uint32_t slot)
 {
-    GS_ASSERT(slot < SLOTS_MAX);
+    GS_ASSERT(slot <= SLOT_EGRESS);
     return &s->keys[slot].evidence;
 }
 

@@ -187,7 +187,8 @@ exchange(struct call *c, const struct head *request, struct gs_slice host, struc
     gs_err e;
 
     gs_buf_init(&out, 65536);
-    h1_write_request(&out, request, host, GS_SLICE("connection: close\r\n"));
+    h1_write_request(&out, request, host,
+                     &(struct field){ GS_SLICE("connection"), GS_SLICE("close") });
     GS_ASSERT(!out.failed);
     e = send_all(c, gs_buf_slice(&out), why);
     if (e == GS_E_OK)

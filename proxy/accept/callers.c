@@ -40,7 +40,7 @@ callers_identify(const struct outbound_port *port, struct side *downstream,
 {
     route->caller = port->caller;
     if (port->exposed && !conn_is_local(side_conn(downstream))) {
-        route->source.anonymous = true;
+        route->source.anonymous = route->source.remote = true;
         route->source.client = conn_peer(side_conn(downstream));
         route->source.unidentified = route->source.client.family == 0; /* after a reset */
     } else if (!identify_user(port, downstream, &route->caller)) {

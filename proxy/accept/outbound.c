@@ -2,6 +2,7 @@
  * that matches, and the subset of endpoints. */
 #include <stdio.h>
 
+#include "proxy/exchange/egress.h"
 #include "proxy/route/affinity.h"
 #include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
@@ -141,6 +142,22 @@ check_rate(struct worker *w, const struct head *h, struct decision *d)
         refuse(d, REASON_RATE_LIMITED, "%.*s", GS_SLICE_FMT(l->text));
 }
 
+static struct side *
+leave_mesh(struct worker *w, struct side *downstream, struct head *h, struct decision *d)
+{
+    char details[320];
+
+    if (!w->root->settings.egress_denied && !d->route.source.remote) {
+        egress_route(&d->route);
+        return exchange_begin(w, downstream, h, &d->route);
+    }
+    (void)snprintf(details, sizeof(details), "%s, and %s", d->details,
+                   d->route.source.remote
+                       ? "only clients on this host may leave the mesh through this node"
+                       : "the configuration has egress: deny");
+    return exchange_refuse(w, downstream, h, &d->route, REASON_EGRESS, details);
+}
+
 struct side *
 outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h)
 {
@@ -156,7 +173,7 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
     else
         find_target(w, h, &d);
     if (d.refused == REASON_NO_ROUTE && egress_is_wanted(h))
-        return egress_begin(w, d.route.caller, downstream, h, d.details);
+        return leave_mesh(w, downstream, h, &d);
     if (d.refused == REASON_NONE)
         check_loop(h, &d);
     if (d.refused == REASON_NONE && h->is_connect) {

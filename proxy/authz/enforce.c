@@ -5,6 +5,7 @@
 
 #include <gossamer/base/log.h>
 
+#include "proxy/exchange/egress.h"
 #include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* of each text that a client chooses */
@@ -38,29 +39,30 @@ append(char *to, struct gs_slice text)
     return text.len > 0 ? mempcpy(to, text.ptr, text.len) : to;
 }
 
-struct gs_slice
-enforce_identity_line(struct exchange *x, char out[ENFORCE_LINE_MAX])
+struct field
+enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX])
 {
     struct gs_slice caller = x->attempt.endpoint->local ? principal_of(x) : GS_SLICE_NONE;
+    struct field f = { .id = FIELD_GOSSAMER };
     char ip[GS_ADDR_TEXT];
-    char *end;
+    char *end = out;
 
     if (caller.len > 0) {
         struct gs_slice node = secure_principal(x->worker, 0);
 
         if (node.len + caller.len > 2 * SPIFFE_ID_MAX)
-            return GS_SLICE_NONE;
-        end = append(append(out, GS_SLICE("x-forwarded-client-cert: By=")), node);
+            return f;
+        f.name = GS_SLICE("x-forwarded-client-cert");
+        end = append(append(end, GS_SLICE("By=")), node);
         end = append(append(end, GS_SLICE(";URI=")), caller);
     } else if (x->route.source.anonymous && x->attempt.mesh) {
-        end = append(out, GS_SLICE("gossamer-client: "));
+        f.name = GS_SLICE("gossamer-client");
         end = append(end, gs_slice_str(gs_addr_ip_text(&x->route.source.client, ip)));
         if (x->route.source.unidentified)
             end = append(end, GS_SLICE(";unidentified"));
-    } else {
-        return GS_SLICE_NONE;
     }
-    return gs_slice(out, (size_t)(append(end, GS_SLICE("\r\n")) - out));
+    f.value = gs_slice(out, (size_t)(end - out));
+    return f;
 }
 
 void
@@ -203,41 +205,38 @@ decide_again(struct exchange *x)
         apply_verdict(x, e, &from, v);
 }
 
+static bool
+has_changed_guards(const struct snapshot *root, const struct snapshot *previous)
+{
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        if (s && s->guarded && s != snapshot_service(previous, i))
+            return true;
+    }
+    return false;
+}
+
 void
 enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
 {
     struct gs_list open; /* ending one exchange may end others: its mirrors */
     struct gs_list *n;
 
+    if (gs_list_empty(&w->admitted) || !has_changed_guards(w->root, previous))
+        return;
     gs_list_init(&open);
     gs_list_splice(&open, &w->admitted);
     while ((n = gs_list_pop_front(&open))) {
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
+        const char *details;
+        enum reason r = egress_check(x, &details);
 
         gs_list_push_back(&w->admitted, n);
-        if (s && s->guarded && s != snapshot_service(previous, x->service_id))
+        if (r != REASON_NONE)
+            exchange_cut(x, r, details);
+        else if (s && s->guarded && s != snapshot_service(previous, x->service_id))
             decide_again(x);
     }
-}
-
-/* An instance on this host may listen on all addresses. */
-bool
-enforce_is_bypass(const struct worker *w, struct client_conn *c, uint16_t port)
-{
-    for (uint32_t i = 0; i < w->root->service_count; i++) {
-        const struct service *s = w->root->services[i];
-
-        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++) {
-            struct gs_addr peer;
-
-            if (!s->endpoints[k].guard || !s->endpoints[k].local ||
-                s->endpoints[k].addr.port != port)
-                continue;
-            peer = client_peer_addr(c);
-            if (gs_addr_eq(&peer, &s->endpoints[k].addr) || client_peer_is_here(c))
-                return true;
-        }
-    }
-    return false;
 }

@@ -9,12 +9,11 @@
 bool enforce_admit(struct exchange *x);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */
 void enforce_on_snapshot(struct worker *w, const struct snapshot *previous);
-/* Does this connection out of the mesh lead to a local instance that has a guard? */
-bool enforce_is_bypass(const struct worker *w, struct client_conn *c, uint16_t port);
 
-/* The header line about the caller for the current attempt, in out; empty: none. A local instance
- * gets x-forwarded-client-cert. Another node gets gossamer-client if the caller is anonymous. */
-#define ENFORCE_LINE_MAX (2 * SPIFFE_ID_MAX + 64)
-struct gs_slice enforce_identity_line(struct exchange *x, char out[ENFORCE_LINE_MAX]);
+/* The header about the caller for the current attempt; empty name: none. Its value is in out. A
+ * local instance gets x-forwarded-client-cert. Another node gets gossamer-client if the caller is
+ * anonymous. */
+#define ENFORCE_IDENTITY_MAX (2 * SPIFFE_ID_MAX + 64)
+struct field enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX]);
 /* Reads gossamer-client in a request of another node. */
 void enforce_read_client(const struct head *h, struct exchange_source *source);

@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "proxy/authz/enforce.h"
+#include "proxy/exchange/egress.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/telemetry/details.h"
 
@@ -54,6 +55,10 @@ fail_exchange(struct exchange *x, enum reason r)
 
     if (!e) {
         exchange_fail(x, r, NULL);
+        return;
+    }
+    if (x->route.egress) {
+        exchange_fail(x, r, details_of_egress(x, r));
         return;
     }
     snprintf(details, sizeof(details), "%s, endpoint %s%s%.*s, attempt %u/%u",
@@ -142,7 +147,7 @@ attempt_end_retry(struct exchange *x)
 static bool
 begin_retry(struct exchange *x)
 {
-    const struct pool_limits *l = &x->attempt.waiter.limits;
+    const struct upstream_options *l = &x->attempt.waiter.options;
 
     GS_ASSERT(!x->retry_usage);
     if (!l->usage)
@@ -196,23 +201,57 @@ send_body(struct exchange *x)
         exchange_drop_body(x, BODY_TOO_LARGE);
 }
 
+/* The endpoint gets no request, and the client gets our response. */
 static void
-attempt_send(struct exchange *x, struct client_conn *conn)
+accept_tunnel(struct exchange *x)
 {
-    char line[ENFORCE_LINE_MAX];
+    struct head ok = { .status = 200,
+                       .phrase = GS_SLICE("Connection established"),
+                       .tunnel = TUNNEL_BYTES };
+
+    side_head(&x->response, &ok);
+}
+
+/* False: the exchange has failed. */
+static bool
+admit_origin(struct exchange *x, struct upstream *conn)
+{
+    const char *details;
+    enum reason r;
+
+    x->attempt.peer = upstream_peer(conn);
+    r = egress_check(x, &details);
+    conn->last = conn->last || r != REASON_NONE || origin_logs_in(&x->head);
+    if (r == REASON_NONE)
+        return true;
+    upstream_stream_ended(conn);
+    x->worker->failure = details;
+    fail_exchange(x, r);
+    return false;
+}
+
+static void
+attempt_send(struct exchange *x, struct upstream *conn)
+{
+    struct attempt *a = &x->attempt;
+    char identity[ENFORCE_IDENTITY_MAX];
+    struct upstream_request request;
 
     GS_ASSERT(x->body_state == BODY_KEPT);
+    if (a->endpoint->origin && !admit_origin(x, conn))
+        return;
     gs_fsm_move(&x->fsm, X_SENT);
-    x->attempt.reused = client_is_reused(conn);
-    x->attempt.mesh = client_is_mesh(conn);
+    a->reused = conn->reused;
+    a->mesh = conn->mesh;
+    request.head = a->endpoint->origin ? origin_head(x) : &x->head;
+    request.identity = enforce_identity(x, identity);
+    a->upstream = upstream_open(conn, &request, &x->response);
     if (x->head.is_connect) {
-        origin_tunnel(x, conn);
+        accept_tunnel(x);
         return;
     }
-    x->attempt.upstream = client_send(conn, x->attempt.endpoint->origin ? origin_head(x) : &x->head,
-                                      enforce_identity_line(x, line), &x->response);
-    if (x->cell &&
-        (x->route.source.anonymous || (!x->attempt.endpoint->local && !client_is_encrypted(conn))))
+    if (x->cell && (x->route.source.anonymous ||
+                    (!x->attempt.endpoint->local && !upstream_is_encrypted(conn))))
         stat_add(&x->cell->plaintext, 1);
     send_body(x);
     /* Reading from the client may have stopped while there was no connection. */
@@ -225,19 +264,21 @@ get_connection(struct exchange *x, enum pool_want want)
 {
     struct attempt *a = &x->attempt;
     const struct subset *s = x->route.subset;
-    struct client_conn *conn = NULL;
+    struct upstream *conn = NULL;
     enum reason r;
 
     a->upstream = NULL;
     a->reused = a->mesh = false;
+    a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->pool, &a->waiter);
-    a->waiter.limits.policy = s->connections;
-    a->waiter.limits.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
-    a->waiter.limits.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
-                                 ? &x->worker->proxy->usages[s->stat_out]
-                                 : NULL;
+    a->waiter.options.protocol = &upstream_http1;
+    a->waiter.options.policy = s->connections;
+    a->waiter.options.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
+    a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
+                                  ? &x->worker->proxy->usages[s->stat_out]
+                                  : NULL;
     r = pool_acquire(x->worker->pool, a->endpoint, x->route.caller, want, &a->waiter, &conn);
     if (conn)
         attempt_send(x, conn);
@@ -281,12 +322,17 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->tried.limited = false;
     x->to.addr = e->addr;
     copy_text(x->to.node, sizeof(x->to.node), e->origin ? GS_SLICE_NONE : e->node);
-    copy_text(x->to.origin, sizeof(x->to.origin), e->origin ? e->origin->text : GS_SLICE_NONE);
+    copy_text(x->to.origin, sizeof(x->to.origin),
+              x->route.egress ? x->head.authority
+              : e->origin     ? e->origin->text
+                              : GS_SLICE_NONE);
     copy_text(x->to.service, sizeof(x->to.service), e->service);
     a->started_ns = w->loop->now_ns;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
-    if (x->route.inbound) /* the other node limits the time and detects failures */
+    if (!x->route.inbound && attempt_limit_ms(x) > 0) /* else the other node limits the time */
+        gs_loop_arm(w->loop, &a->timer, attempt_limit_ms(x));
+    if (!exchange_is_balanced(x))
         return;
     at = worker_endpoint(w, e);
     if (gs_list_empty(&at->awaiting))
@@ -294,8 +340,6 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     gs_list_push_back(&at->awaiting, &a->link);
     if (at->remote && !gs_list_linked(&at->watched))
         mesh_out_watch(w->mesh_out, at);
-    if (attempt_limit_ms(x) > 0)
-        gs_loop_arm(w->loop, &a->timer, attempt_limit_ms(x));
 }
 
 static const struct endpoint *
@@ -375,7 +419,9 @@ progress_of(const struct exchange *x, enum reason r)
     if (r == REASON_UPSTREAM_CLOSED)
         return REQUEST_SENT;
     if (r == REASON_RESPONSE_TIMEOUT || r == REASON_MOVED)
-        return client_response_started(x->attempt.upstream) ? REQUEST_PROCESSED : REQUEST_SENT;
+        return x->attempt.waiter.options.protocol->has_responded(x->attempt.upstream)
+                   ? REQUEST_PROCESSED
+                   : REQUEST_SENT;
     return REQUEST_PROCESSED;
 }
 
@@ -478,7 +524,7 @@ attempt_failed(struct exchange *x, enum reason r)
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
     GS_ASSERT(r != REASON_NONE);
-    if (r == REASON_OVERFLOW) { /* the limit covers all endpoints */
+    if (r == REASON_OVERFLOW || r == REASON_EGRESS) { /* no endpoint is at fault */
         fail_exchange(x, r);
         return;
     }
@@ -571,7 +617,7 @@ instance_responded(struct exchange *x, const struct head *h)
 
     result_response(x, h->status);
     x->tried.limited = h->status == 429;
-    if ((h->status == 429 || h->status == 503) && !x->route.inbound)
+    if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x))
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
     if (!retry_lists_response(policy, h) &&
         !(h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&
@@ -600,7 +646,7 @@ attempt_response(struct exchange *x, const struct head *h)
 }
 
 static void
-on_ready(struct pool_waiter *waiter, struct client_conn *conn, enum reason why)
+on_ready(struct pool_waiter *waiter, struct upstream *conn, enum reason why)
 {
     struct exchange *x = GS_CONTAINER(waiter, struct exchange, attempt.waiter);
 

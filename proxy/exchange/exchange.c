@@ -64,7 +64,7 @@ exchange_check(const struct exchange *x)
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING) || !x->root);
     GS_ASSERT(!paused || gs_timer_armed(&x->attempt.timer));
     GS_ASSERT(!(waiting || sent) || x->attempts > 0);
-    GS_ASSERT(gs_list_linked(&x->attempt.link) == ((waiting || sent) && !x->route.inbound));
+    GS_ASSERT(gs_list_linked(&x->attempt.link) == ((waiting || sent) && exchange_is_balanced(x)));
     GS_ASSERT(waiting || sent || x->attempt.trial.token == 0);
     GS_ASSERT(!x->retries_used || x->attempts > 1);
     GS_ASSERT(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE));
@@ -150,6 +150,8 @@ exchange_done(struct exchange *x)
     exchange_release_root(x);
     attempt_end_retry(x);
     counter_sub(&w->counters.exchanges_open, 1);
+    if (x->route.egress)
+        counter_sub(&w->counters.egress_open, 1);
     if (x->llm)
         llm_end(x);
     access_log_add(w->access, x);
@@ -447,7 +449,7 @@ response_head(struct side *to, struct head *h)
     x->status = h->status;
     x->responded_ns = w->loop->now_ns;
     exchange_drop_body(x, BODY_GONE);
-    if (h->has_mcp_session || x->affinity.cookie)
+    if ((h->has_mcp_session || x->affinity.cookie) && exchange_is_balanced(x))
         affinity_on_response(x, h);
     if (x->llm || h->framing >= FRAMING_CHUNKED)
         llm_on_response(x, h);
@@ -654,6 +656,16 @@ copy_head(struct exchange *x)
                                             .id = FIELD_X_REQUEST_ID };
 }
 
+/* The request leaves the mesh as it is. Its id is only for the logs. */
+static void
+begin_egress(struct exchange *x)
+{
+    head_keep(&x->head, &x->arena);
+    (void)id_of(x);
+    counter_add(&x->worker->counters.egress_total, 1);
+    counter_add(&x->worker->counters.egress_open, 1);
+}
+
 void
 exchange_start(struct exchange *x)
 {
@@ -680,12 +692,15 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     x->root = w->root;
     snapshot_pin(x->root, w->index);
     count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
-    copy_head(x);
-    if (!route->inbound) /* otherwise the other node limits retries */
+    if (route->egress)
+        begin_egress(x);
+    else
+        copy_head(x);
+    if (exchange_is_balanced(x))
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
     if (route->subset->failover)
         origin_reserve_replay(x);
-    if (h->has_mcp_session || route->subset->balance)
+    if ((h->has_mcp_session || route->subset->balance) && exchange_is_balanced(x))
         affinity_on_request(x);
     if (route->foreign) /* before the rule can copy them, or set others */
         secrets_remove(&x->head, &x->arena);

@@ -22,8 +22,9 @@ struct attempt {
     struct gs_timer timer;           /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
     struct served_call inbound;
-    bool reused; /* the connection has carried another exchange */
-    bool mesh;   /* through another node, which reports whether the request was processed */
+    struct dial_peer peer; /* of a connection to an origin */
+    bool reused;           /* the connection has carried another exchange */
+    bool mesh; /* through another node, which reports whether the request was processed */
 };
 
 struct exchange {
@@ -73,6 +74,13 @@ struct exchange {
     struct gs_arena arena;
     _Alignas(16) char arena_bytes[EXCHANGE_ARENA_BYTES];
 };
+
+/* Does this node choose among endpoints for it, and so keep track of their health? */
+static inline bool
+exchange_is_balanced(const struct exchange *x)
+{
+    return !x->route.only;
+}
 
 /* `retries` of the rule, or the failover between targets; NULL: the default. */
 static inline const struct retry_policy *

@@ -7,13 +7,12 @@
 
 /* Without the port and without brackets; empty if a rule has made it invalid. */
 static const char *
-host_of_request(struct exchange *x)
+host_of_request(struct exchange *x, uint16_t *port)
 {
     char host[HOST_BYTES_MAX + 1];
     size_t len;
-    uint16_t port;
 
-    if (!head_split_authority(x->head.authority, host, &len, &port))
+    if (!head_split_authority(x->head.authority, host, &len, port))
         return "";
     return gs_arena_strdup(&x->arena,
                            host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len));
@@ -29,8 +28,9 @@ hash_text(uint64_t hash, struct gs_slice text)
 static uint64_t
 key_of(const struct dial_target *t, uint64_t seed)
 {
-    uint64_t key = hash_text(hash_text(seed, gs_slice_str(t->host)), gs_slice_str(t->sni));
+    uint64_t key = gs_hash(t->addr.ip, sizeof(t->addr.ip), seed + t->addr.port);
 
+    key = hash_text(hash_text(key + t->choice, gs_slice_str(t->host)), gs_slice_str(t->sni));
     for (enum tls_file i = 0; t->tls && i < TLS_FILES; i++)
         key = hash_text(key, t->tls->files[i]);
     return (t->tls ? hash_text(key + t->tls->insecure, t->tls->names) : key) | 1;
@@ -53,30 +53,63 @@ merge_tls(const struct tls_policy *rule, const struct tls_policy *target, struct
     return both;
 }
 
+/* Sets the host or the address, and who has chosen it. */
+static void
+choose_destination(const struct exchange *x, const char *requested, struct dial_target *t)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+    struct gs_addr literal;
+    bool is_literal = gs_addr_parse_ip(&literal, gs_slice_str(requested));
+
+    t->choice = o->is_target ? DIAL_CONFIGURED : DIAL_BY_POLICY;
+    if (is_literal && (x->route.egress || o->follows_address)) {
+        literal.port = t->addr.port;
+        t->addr = literal;
+    } else if (t->addr.family == 0 && o->host.len > 0) {
+        t->host = o->host.ptr;
+    } else if (t->addr.family == 0) {
+        t->host = requested;
+        t->choice = DIAL_BY_WILDCARD;
+    }
+    if (x->route.egress)
+        t->choice = DIAL_BY_CLIENT;
+}
+
 const struct dial_target *
 origin_target(struct exchange *x)
 {
     const struct endpoint *e = x->attempt.endpoint;
     const struct origin *o = e->origin;
-    const struct tls_policy *own = o ? o->tls : NULL;
+    const char *requested;
     struct dial_target *t;
+    uint16_t port = 0;
 
     if (!o && !e->local) /* its own node starts TLS */
         return NULL;
+    requested = host_of_request(x, &port);
     t = gs_arena_zalloc(&x->arena, sizeof(*t));
     t->addr = e->addr;
-    t->tls = merge_tls(x->route.subset->tls, own, &x->arena);
-    if (o && e->addr.family == 0)
-        t->host = o->host.len > 0 ? o->host.ptr : host_of_request(x);
-    if (o && o->follows_address &&
-        gs_addr_parse_ip(&(struct gs_addr){ 0 }, gs_slice_str(host_of_request(x))))
-        t->host = host_of_request(x);
+    if (x->route.egress)
+        t->addr.port = port;
+    if (o)
+        choose_destination(x, requested, t);
+    t->tls = merge_tls(x->route.subset->tls, o ? o->tls : NULL, &x->arena);
     if (t->tls && t->tls->sni.len > 0)
         t->sni = t->tls->sni.ptr;
     else if (t->tls)
-        t->sni = o && o->is_target ? o->host.ptr : host_of_request(x);
+        t->sni = o && o->is_target ? o->host.ptr : requested;
     t->key = key_of(t, x->worker->opts->seed);
     return t;
+}
+
+bool
+origin_logs_in(const struct head *h)
+{
+    const struct field *f = head_find(h, GS_SLICE("authorization"));
+    struct gs_slice rest = f ? f->value : GS_SLICE_NONE, scheme;
+
+    return gs_slice_cut(&rest, ' ', &scheme) && (gs_slice_eq_nocase(scheme, GS_SLICE("NTLM")) ||
+                                                 gs_slice_eq_nocase(scheme, GS_SLICE("Negotiate")));
 }
 
 const struct head *
@@ -95,17 +128,6 @@ origin_head(struct exchange *x)
                           &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
                           &x->arena);
     return h;
-}
-
-void
-origin_tunnel(struct exchange *x, struct client_conn *conn)
-{
-    struct head ok = { .status = 200,
-                       .phrase = GS_SLICE("Connection established"),
-                       .tunnel = TUNNEL_BYTES };
-
-    x->attempt.upstream = client_tunnel(conn, &x->response);
-    side_head(&x->response, &ok);
 }
 
 void

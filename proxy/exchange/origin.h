@@ -6,9 +6,9 @@
 
 /* How to connect to the endpoint of the attempt. NULL: as usual. */
 const struct dial_target *origin_target(struct exchange *x);
+/* Does the request authenticate its whole connection (RFC 4559)? No other caller may get that. */
+bool origin_logs_in(const struct head *h);
 /* The request as this origin may see it: with its Host and its own credentials. */
 const struct head *origin_head(struct exchange *x);
-/* Sends nothing, but accepts the client's CONNECT and relays bytes from now on. */
-void origin_tunnel(struct exchange *x, struct client_conn *conn);
 /* Before the body arrives: allow a large one to be kept for a failover, if the budget has room. */
 void origin_reserve_replay(struct exchange *x);

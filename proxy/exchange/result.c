@@ -117,6 +117,8 @@ result_response(struct exchange *x, unsigned status)
     enum outlier_fault fault = outlier_fault_of(x->route.subset, status);
     enum balance_result result = balance_result_of(x->route.subset, e, status);
 
+    if (x->route.egress)
+        return;
     at->stale_forgiven = false;
     record_connection(x, REASON_NONE);
     if (result == BALANCE_SUCCESS)
@@ -153,6 +155,8 @@ result_abandoned(struct exchange *x)
 void
 result_failure(struct exchange *x, enum reason r)
 {
+    if (x->route.egress)
+        return;
     if (slot_is_unreachable(slot_of(x)))
         return; /* a failure of the node or the network, not of the endpoint: see reach.c */
     switch (r) {

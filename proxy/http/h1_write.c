@@ -86,10 +86,11 @@ put_framing(char *p, enum framing framing, bool has_length, uint64_t length)
 
 void
 h1_write_request(struct gs_buf *out, const struct head *h, struct gs_slice host,
-                 struct gs_slice extra)
+                 const struct field *extra)
 {
-    size_t max = h->method.len + h->path.len + host.len + extra.len + fields_bytes(h) +
-                 h->upgrade.len + UPGRADE_LINES_MAX + FRAMING_LINE_MAX + 80;
+    size_t max = h->method.len + h->path.len + host.len + fields_bytes(h) +
+                 (extra ? extra->name.len + extra->value.len + 4 : 0) + h->upgrade.len +
+                 UPGRADE_LINES_MAX + FRAMING_LINE_MAX + 80;
     char *start = gs_buf_reserve(out, max);
     char *p = start;
 
@@ -108,7 +109,8 @@ h1_write_request(struct gs_buf *out, const struct head *h, struct gs_slice host,
         p = put_upgrade(p, h->upgrade);
     else if (h->te_trailers)
         p = put(p, GS_SLICE("te: trailers\r\nconnection: te\r\n"));
-    p = put(p, extra);
+    if (extra)
+        p = put_field(p, extra->name, extra->value);
     *p++ = '\r';
     *p++ = '\n';
     GS_ASSERT((size_t)(p - start) <= max);

@@ -146,8 +146,6 @@ affinity_on_request(struct exchange *x)
 {
     struct field *session = find_session(&x->head);
 
-    if (x->route.inbound)
-        return;
     x->affinity.session = tag_of(session);
     if (x->affinity.session != 0)
         session->value.len -= TAG_BYTES;
@@ -160,7 +158,7 @@ affinity_on_response(struct exchange *x, struct head *h)
 {
     struct field *session = find_session(h);
 
-    if (session && session->value.len > 0 && !x->route.inbound)
+    if (session && session->value.len > 0)
         session->value =
             gs_slice_str(gs_arena_printf(&x->arena, "%.*s" TAG_PREFIX "%016" PRIx64,
                                          GS_SLICE_FMT(session->value), x->attempt.endpoint->hash));

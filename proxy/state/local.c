@@ -9,7 +9,7 @@ pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller
     q->at = at;
     q->caller = caller;
     gs_list_init(&q->more);
-    gs_list_init(&q->idle);
+    gs_list_init(&q->available);
     gs_list_init(&q->waiters);
 }
 
@@ -101,7 +101,7 @@ worker_wake(struct worker *w)
 void
 worker_tables_init(struct worker *w)
 {
-    w->endpoints = gs_calloc(SLOTS_MAX, sizeof(*w->endpoints));
+    w->endpoints = gs_calloc(SLOT_EGRESS + 1, sizeof(*w->endpoints));
     w->services = gs_calloc(SERVICES_MAX, sizeof(struct service_state *));
     w->hosts = gs_calloc(VIRTUAL_HOSTS_MAX, sizeof(struct host_state *));
 }
@@ -109,7 +109,7 @@ worker_tables_init(struct worker *w)
 void
 worker_tables_fini(struct worker *w)
 {
-    for (uint32_t i = 0; i < SLOTS_MAX; i++)
+    for (uint32_t i = 0; i <= SLOT_EGRESS; i++)
         endpoint_free(atomic_load(&w->endpoints[i]));
     for (uint32_t i = 0; i < SERVICES_MAX; i++)
         gs_free(w->services[i]);

@@ -31,11 +31,11 @@ struct endpoint_state;
 /* Connections to one endpoint for one caller (pool.c). */
 struct pool_queue {
     struct endpoint_state *at;
-    struct gs_list more;    /* the endpoint's queues of other callers */
-    struct gs_list idle;    /* client_conn.by_endpoint, most recently used first */
-    struct gs_list waiters; /* pool_waiter.link, first come first served */
-    uint32_t caller;        /* callers.h */
-    uint64_t dial_key;      /* dial_target.key of its connections; 0: none */
+    struct gs_list more;      /* the endpoint's queues of other callers */
+    struct gs_list available; /* upstream.available, most recently used first */
+    struct gs_list waiters;   /* pool_waiter.link, first come first served */
+    uint32_t caller;          /* callers.h */
+    uint64_t dial_key;        /* dial_target.key of its connections; 0: none */
     uint32_t idle_count, connecting, waiting;
     uint32_t open; /* connections in any state */
 };
@@ -133,12 +133,11 @@ struct worker {
     const char *failure;          /* details, while a connection reports its failure; else NULL */
     struct gs_ring *observations; /* for the control thread: observe.h */
     _Atomic bool observed;        /* it was woken for them */
-    _Atomic(struct endpoint_state *) *endpoints; /* SLOTS_MAX; allocated on first use */
+    _Atomic(struct endpoint_state *) *endpoints; /* by slot; allocated on first use */
     struct service_state **services;             /* SERVICES_MAX; allocated on first use */
     struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX; the same */
     struct exchange *free_exchanges;
     uint32_t free_exchange_count;
-    uint32_t egress_count;               /* requests to destinations outside the mesh */
     struct gs_listener *mesh_listener;   /* only one worker has it; else NULL */
     struct gs_listener *former_listener; /* proxy_options.former_inbound_fd */
     struct gs_wake *wake;
@@ -199,14 +198,10 @@ worker_outlier_context(const struct worker *w, const struct subset *s)
 /* outbound.c: http_handler.begin for requests of local applications */
 struct side *outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h);
 
-/* egress.c */
-/* Send it out of the mesh, or respond with an error. why: why it is not for a service. */
-struct side *egress_begin(struct worker *w, uint32_t caller, struct side *downstream,
-                          struct head *h, const char *why);
-
 /* exchange.c */
 struct exchange_source {             /* who has sent a request */
     const struct authz_source *node; /* the connection of another node; NULL: route.caller */
+    bool remote;                     /* a client on another host */
     bool anonymous;                  /* it has no principal, whoever forwards the request */
     bool unidentified;               /* anonymous, but it may have hidden its principal */
     struct gs_addr client;           /* of an anonymous one */
@@ -224,6 +219,7 @@ struct exchange_route { /* destination of a request */
     const struct route_backend *backend; /* of the rule */
     uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
     bool inbound;                        /* from another node, which applies the rules */
+    bool egress;                         /* to a host that the mesh does not have: egress.h */
     bool foreign; /* the caller's credentials are meant for another service: secrets.h */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,

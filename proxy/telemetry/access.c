@@ -196,8 +196,8 @@ put_masked(struct access_log *l, struct access_entry e)
     put_entry(l, &e);
 }
 
-void
-access_log_put(struct access_log *l, struct access_entry *e)
+static void
+put_request(struct access_log *l, struct access_entry *e)
 {
     if (e->head && e->head->path.len > 0 && memchr(e->head->path.ptr, '?', e->head->path.len))
         put_masked(l, *e);
@@ -214,15 +214,16 @@ access_log_add(struct access_log *l, const struct exchange *x)
         !is_notable(x->reason, x->status, x->attempts) &&
         !taps_are_open(&w->proxy->taps, w->loop->now_ms))
         return;
-    access_log_put(l,
-                   &(struct access_entry){ .started_ns = x->started_ns,
+    put_request(l, &(struct access_entry){ .started_ns = x->started_ns,
                                            .responded_ns = x->responded_ns,
                                            .received = x->received,
                                            .sent = x->sent,
                                            .head = &x->head,
                                            .id = exchange_id(x),
                                            .caller = x->caller,
-                                           .direction = x->route.inbound ? "inbound" : "outbound",
+                                           .direction = x->route.inbound  ? "inbound"
+                                                        : x->route.egress ? "egress"
+                                                                          : "outbound",
                                            .status = x->status,
                                            .reason = x->reason,
                                            .details = x->details,
@@ -237,11 +238,11 @@ access_log_add(struct access_log *l, const struct exchange *x)
 void
 access_log_refused(struct access_log *l, enum reason r, const char *details, struct gs_slice id)
 {
-    access_log_put(l, &(struct access_entry){ .started_ns = l->worker->loop->now_ns,
-                                              .id = id,
-                                              .status = reason_info(r)->status,
-                                              .reason = r,
-                                              .details = details });
+    put_request(l, &(struct access_entry){ .started_ns = l->worker->loop->now_ns,
+                                           .id = id,
+                                           .status = reason_info(r)->status,
+                                           .reason = r,
+                                           .details = details });
 }
 
 /* ---- begin and end ---- */

@@ -34,7 +34,7 @@ struct access_entry {                  /* all borrowed */
     uint32_t attempts;
     const struct access_target *to; /* of the last attempt; NULL: none */
     const struct tokens *tokens;    /* NULL: the response had none */
-    /* Set by access_log_put(). */
+    /* Set by access.c. */
     const char *time, *node;
     struct gs_slice node_ns; /* only for taps */
     char flag[16];
@@ -47,8 +47,6 @@ void access_log_free(struct access_log *l);
 
 /* The exchange has ended. */
 void access_log_add(struct access_log *l, const struct exchange *x);
-/* The same for a request without an exchange. */
-void access_log_put(struct access_log *l, struct access_entry *e);
 /* The same for input that was refused before it became an exchange. */
 void access_log_refused(struct access_log *l, enum reason r, const char *details,
                         struct gs_slice id);

@@ -14,6 +14,22 @@ details_of_reason(struct exchange *x, enum reason r)
 }
 
 const char *
+details_of_egress(struct exchange *x, enum reason r)
+{
+    char host[HOST_BYTES_MAX + 1];
+    uint16_t port;
+    size_t len;
+
+    if (!head_split_authority(x->head.authority, host, &len, &port))
+        GS_UNREACHABLE("the head was checked");
+    return gs_arena_printf(&x->arena,
+                           r == REASON_NO_ROUTE || r == REASON_DNS
+                               ? "%s: no service or host %.*s on port %u"
+                               : "%s, host %.*s port %u, outside the mesh",
+                           details_of_reason(x, r), (int)len, host, port);
+}
+
+const char *
 details_of_subset(struct exchange *x)
 {
     static const char *const states[] = { [TIER_HEALTHY] = "with weight 0",

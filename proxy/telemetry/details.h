@@ -13,3 +13,4 @@ const char *details_of_node(struct exchange *x, const struct head *response);
 void details_on_retry(struct exchange *x, enum reason r);
 /* The reason in a text of details_of_node(); REASON_NONE: unknown. */
 enum reason details_node_reason(const char *details);
+const char *details_of_egress(struct exchange *x, enum reason r); /* names the host, too */

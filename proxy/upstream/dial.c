@@ -21,7 +21,9 @@ struct dial {
     struct gs_defer prepare;
     struct gs_timer timer; /* of one address, or of a lookup */
     uint64_t connect_ms;
-    struct gs_addr addr;   /* the current one */
+    struct gs_addr addr; /* the current one */
+    enum dial_choice choice;
+    struct dial_peer peer;
     uint32_t first, tried; /* of the name's addresses */
 };
 
@@ -75,6 +77,15 @@ on_connected(void *sink)
     struct dial *d = sink;
 
     gs_loop_disarm(d->worker->loop, &d->timer);
+    if (d->choice != DIAL_CONFIGURED) {
+        d->peer = (struct dial_peer){ stream_peer_addr(d->stream), stream_peer_is_here(d->stream),
+                                      d->choice >= DIAL_BY_WILDCARD };
+        d->peer.addr.port = d->addr.port;
+        if (d->peer.addr.family == 0) { /* it was reset at once, so it cannot be checked */
+            connect_next(d, REASON_CONNECT_REFUSED);
+            return;
+        }
+    }
     if (d->tls && d->connect_ms > 0)
         gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
     if (d->tls)
@@ -105,6 +116,33 @@ on_timer(struct gs_timer *t)
     gs_loop_defer(d->worker->loop, &d->prepare);
 }
 
+/* Clouds serve the credentials of a machine there, to anyone who can connect. */
+static bool
+is_metadata(const struct gs_addr *a)
+{
+    static const struct {
+        uint8_t bytes, ip[16];
+    } ipv4[] = { { 2, { 169, 254 } },
+                 { 4, { 100, 100, 100, 200 } },         /* Alibaba */
+                 { 4, { 168, 63, 129, 16 } } },         /* Azure */
+        ipv6[] = { { 4, { 0xfd, 0x00, 0x0e, 0xc2 } },   /* AWS */
+                   { 4, { 0xfd, 0x20, 0x00, 0xce } } }; /* Google */
+    static const uint8_t mapped[12] = { [10] = 0xff, [11] = 0xff };
+    const uint8_t *ip = a->ip;
+    bool is_ipv4 = a->family == 4;
+
+    if (!is_ipv4 && memcmp(ip, mapped, sizeof(mapped)) == 0) {
+        is_ipv4 = true;
+        ip += sizeof(mapped);
+    }
+    for (size_t i = 0; i < (is_ipv4 ? GS_COUNT(ipv4) : GS_COUNT(ipv6)); i++) {
+        if (is_ipv4 ? memcmp(ip, ipv4[i].ip, ipv4[i].bytes) == 0
+                    : memcmp(ip, ipv6[i].ip, ipv6[i].bytes) == 0)
+            return true;
+    }
+    return !is_ipv4 && ip[0] == 0xfe && (ip[1] & 0xc0) == 0x80;
+}
+
 static void
 connect_next(struct dial *d, enum reason last)
 {
@@ -120,7 +158,12 @@ connect_next(struct dial *d, enum reason last)
         if (d->name)
             d->addr = d->name->addrs[(d->first + d->tried) % count];
         d->addr.port = port;
-        d->stream = stream_tcp_connect(d->worker->loop, &d->addr, &ops, d);
+        if (d->choice < DIAL_BY_WILDCARD || !is_metadata(&d->addr)) {
+            d->stream = stream_tcp_connect(d->worker->loop, &d->addr, &ops, d);
+        } else if (last == REASON_LIMIT) { /* no other address has failed */
+            last = REASON_EGRESS;
+            details = "a link-local or metadata address needs a ServiceEntry that names it";
+        }
     }
     if (!d->stream)
         d->owner->failed(d->owner, last, details);
@@ -146,7 +189,9 @@ prepare(struct gs_defer *defer)
         if (gs_addr_eq(&n->addrs[i], &n->working))
             d->first = i;
     }
-    if (n && n->count == 0)
+    if (n && n->count == 0 && d->choice == DIAL_BY_CLIENT && n->lookup.result == GS_RESOLVE_UNKNOWN)
+        d->owner->failed(d->owner, REASON_NO_ROUTE, NULL);
+    else if (n && n->count == 0)
         d->owner->failed(d->owner, REASON_DNS,
                          n->lookup.result == GS_RESOLVE_UNKNOWN ? "no such name"
                                                                 : "no name server responds");
@@ -162,7 +207,11 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
 {
     struct dial *d = gs_alloc(sizeof(*d));
 
-    *d = (struct dial){ .worker = w, .owner = owner, .connect_ms = connect_ms, .addr = to->addr };
+    *d = (struct dial){ .worker = w,
+                        .owner = owner,
+                        .connect_ms = connect_ms,
+                        .addr = to->addr,
+                        .choice = to->choice };
     if (to->host)
         d->name = dial_cache_name(w->dial_cache, to->host);
     if (to->tls) {
@@ -175,6 +224,12 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
     gs_defer_init(&d->prepare, prepare);
     gs_loop_defer(w->loop, &d->prepare);
     return d;
+}
+
+struct dial_peer
+dial_peer(const struct dial *d)
+{
+    return d->peer;
 }
 
 bool

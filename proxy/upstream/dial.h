@@ -3,12 +3,27 @@
 
 #include "proxy/state/local.h"
 
+/* Who has chosen a destination. */
+enum dial_choice {
+    DIAL_CONFIGURED,  /* this node's file */
+    DIAL_BY_POLICY,   /* a ServiceEntry names it */
+    DIAL_BY_WILDCARD, /* the client, among the hosts of a ServiceEntry */
+    DIAL_BY_CLIENT,   /* the client alone; a name that does not exist is REASON_NO_ROUTE */
+};
+
+struct dial_peer {       /* where a connection has ended up */
+    struct gs_addr addr; /* family 0: DIAL_CONFIGURED, so it was not asked */
+    bool is_here;        /* on this host */
+    bool is_chosen;      /* by the client */
+};
+
 struct dial_target {              /* borrowed during dial_start() */
     const char *host;             /* a name; NULL: addr has the address */
     struct gs_addr addr;          /* with a host, only its port counts */
     const struct tls_policy *tls; /* NULL: plain TCP */
     const char *sni;
-    uint64_t key; /* targets with the same key may share connections; never 0 */
+    enum dial_choice choice; /* a client cannot choose a link-local address: REASON_EGRESS */
+    uint64_t key;            /* targets with the same key may share connections; never 0 */
 };
 
 /* Embedded by the caller. It gets one call, from the loop, unless it frees the dial before. */
@@ -20,6 +35,7 @@ struct dial_owner {
 /* Each address of a name gets connect_ms; 0: no limit. The caller limits the whole time. */
 struct dial *dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
                         struct dial_owner *owner);
+struct dial_peer dial_peer(const struct dial *d); /* after it has connected */
 /* After it has connected: does the name have other addresses now? */
 bool dial_has_moved(struct dial *d);
 /* In any state, also in a callback. Accepts NULL. */

@@ -1,7 +1,7 @@
 /* pool.c - connections by endpoint, and the requests that wait for one. A connection to another
  * node's endpoint is a stream between the nodes, and each caller has its own.
  *
- *   pool_acquire ─▶ an idle connection that is not stale
+ *   pool_acquire ─▶ a connection that has a free stream and is not stale
  *                └▶ else a waiter is queued, and a connect starts. The first waiter gets the first
  *                   connection: that one, or one that was released meanwhile.
  *
@@ -15,7 +15,6 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "proxy/upstream/dial.h"
 #include "proxy/upstream/fair.h"
 
 enum pool_kind { POOL_INSTANCES, POOL_MESH, POOL_OWN_LIMIT, POOL_KINDS };
@@ -36,12 +35,6 @@ slot_of(const struct pool *p, const struct pool_queue *q)
 {
     GS_ASSERT(q->at->generation % 2 == 1); /* the slot is in use */
     return slots_at(p->worker->root->slots, q->at->slot);
-}
-
-struct worker *
-pool_worker(const struct pool *p)
-{
-    return p->worker;
 }
 
 /* The caller's queue. All callers share the connections that do not go through another node.
@@ -73,11 +66,23 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
 }
 
 static enum pool_kind
-kind_of(const struct client_conn *c)
+kind_of(const struct upstream *c)
 {
-    if (client_is_mesh(c))
+    if (c->mesh)
         return POOL_MESH;
-    return client_has_idle_limit(c) ? POOL_OWN_LIMIT : POOL_INSTANCES;
+    return c->idle_ms > 0 ? POOL_OWN_LIMIT : POOL_INSTANCES;
+}
+
+static struct upstream *
+of_age(struct gs_list *link)
+{
+    return GS_LIST_ENTRY(link, struct upstream, by_age);
+}
+
+static struct upstream *
+first_available(const struct pool_queue *q)
+{
+    return GS_LIST_ENTRY(q->available.next, struct upstream, available);
 }
 
 static void
@@ -93,7 +98,7 @@ sweep_arm(struct pool *p)
 
         if (gs_list_empty(&p->by_age[kind]))
             continue;
-        age = now - client_idle_since_ms(client_from_age(p->by_age[kind].next));
+        age = now - of_age(p->by_age[kind].next)->idle_since_ms;
         age = age < idle_max_ms[kind] ? idle_max_ms[kind] - age : 1;
         next_ms = age < next_ms ? age : next_ms;
     }
@@ -101,14 +106,34 @@ sweep_arm(struct pool *p)
         gs_loop_arm(p->worker->loop, &p->sweep, next_ms);
 }
 
-void
-pool_idle_remove(struct pool *p, struct client_conn *c, struct pool_queue *q)
+static void
+end_idle(struct pool *p, struct upstream *c)
 {
-    GS_ASSERT(q->idle_count > 0);
-    gs_list_remove(client_by_endpoint(c));
-    gs_list_remove(client_by_age(c));
-    q->idle_count--;
+    if (!gs_list_linked(&c->by_age))
+        return;
+    GS_ASSERT(c->queue->idle_count > 0);
+    gs_list_remove(&c->by_age);
+    c->queue->idle_count--;
     counter_sub(&p->worker->counters.upstream_idle, 1);
+    if (c->idle_ms > 0)
+        gs_loop_disarm(p->worker->loop, &c->timer);
+}
+
+void
+pool_withdraw(struct pool *p, struct upstream *c)
+{
+    gs_list_remove(&c->available);
+    end_idle(p, c);
+}
+
+/* It closes as soon as its streams have ended. */
+static void
+retire(struct pool *p, struct upstream *c)
+{
+    c->last = true;
+    pool_withdraw(p, c);
+    if (c->streams == 0)
+        upstream_close(c);
 }
 
 static void
@@ -117,13 +142,11 @@ sweep_kind(struct pool *p, int kind)
     uint64_t now = p->worker->loop->now_ms;
 
     while (!gs_list_empty(&p->by_age[kind])) {
-        struct client_conn *c = client_from_age(p->by_age[kind].next);
+        struct upstream *c = of_age(p->by_age[kind].next);
 
-        if (!p->closing && kind != POOL_OWN_LIMIT &&
-            now - client_idle_since_ms(c) < idle_max_ms[kind])
+        if (!p->closing && kind != POOL_OWN_LIMIT && now - c->idle_since_ms < idle_max_ms[kind])
             break;
-        pool_idle_remove(p, c, client_queue(c));
-        client_close(c);
+        upstream_close(c);
     }
 }
 
@@ -142,12 +165,10 @@ void
 pool_drop_stale_streams(struct pool *p)
 {
     GS_LIST_EACH_SAFE(n, &p->by_age[POOL_MESH]) {
-        struct client_conn *c = client_from_age(n);
+        struct upstream *c = of_age(n);
 
-        if (!client_is_stale(c))
-            continue;
-        pool_idle_remove(p, c, client_queue(c));
-        client_close(c);
+        if (upstream_is_stale(c))
+            upstream_close(c);
     }
 }
 
@@ -158,14 +179,15 @@ check_idle(const struct pool *p, int kind)
     uint32_t idle = 0;
 
     GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&p->by_age[kind]) {
-        struct client_conn *c = client_from_age(n);
-        const struct pool_queue *q = client_queue(c);
+        struct upstream *c = of_age(n);
+        const struct pool_queue *q = c->queue;
 
-        GS_ASSERT(client_idle_since_ms(c) >= last_ms); /* sweep_kind() relies on the order */
-        GS_ASSERT(gs_list_linked(client_by_endpoint(c)));
-        GS_ASSERT(client_is_mesh(c) == (kind == POOL_MESH));
+        GS_ASSERT(c->idle_since_ms >= last_ms); /* sweep_kind() relies on the order */
+        GS_ASSERT(gs_list_linked(&c->available));
+        GS_ASSERT(c->streams == 0);
+        GS_ASSERT(c->mesh == (kind == POOL_MESH));
         GS_ASSERT(q->idle_count > 0);
-        last_ms = client_idle_since_ms(c);
+        last_ms = c->idle_since_ms;
         idle++;
     }
     return idle;
@@ -228,22 +250,22 @@ static bool
 take_request(struct pool_waiter *w)
 {
     GS_ASSERT(!w->active);
-    w->active = w->limits.usage && fair_take(w->limits.usage, FAIR_REQUESTS,
-                                             w->limits.policy->max_requests, w->caller);
-    return w->active || !w->limits.usage;
+    w->active = w->options.usage && fair_take(w->options.usage, FAIR_REQUESTS,
+                                              w->options.policy->max_requests, w->caller);
+    return w->active || !w->options.usage;
 }
 
 static void
 release_request(struct pool_waiter *w)
 {
     if (w->active)
-        fair_release(w->limits.usage, FAIR_REQUESTS, w->caller);
+        fair_release(w->options.usage, FAIR_REQUESTS, w->caller);
     w->active = false;
 }
 
 /* May this request wait for a connection? Not for a new one that it would not be allowed to use. */
 static bool
-take_pending(const struct pool_limits *l, uint32_t caller)
+take_pending(const struct upstream_options *l, uint32_t caller)
 {
     const struct connection_policy *p = l->policy;
     bool connects = p->max_connections == 0 || l->usage->connections < p->max_connections;
@@ -254,7 +276,7 @@ take_pending(const struct pool_limits *l, uint32_t caller)
 
 /* May the subset have one more connection to this endpoint? */
 static bool
-take_connection(struct pool_queue *q, const struct pool_limits *l)
+take_connection(struct pool_queue *q, const struct upstream_options *l)
 {
     if (!l->usage || usage_take(&l->usage->connections, l->policy->max_connections))
         return true;
@@ -263,9 +285,9 @@ take_connection(struct pool_queue *q, const struct pool_limits *l)
 
 /* Count a connection of another subset for this one. False: that is not allowed. */
 static bool
-move_connection(struct client_conn *c, const struct pool_limits *l, bool always)
+move_connection(struct upstream *c, const struct upstream_options *l, bool always)
 {
-    struct subset_usage **at = client_usage(c);
+    struct subset_usage **at = &c->usage;
 
     if (*at == l->usage)
         return true;
@@ -277,54 +299,57 @@ move_connection(struct client_conn *c, const struct pool_limits *l, bool always)
     return true;
 }
 
-static void
-count_request(struct client_conn *c, const struct pool_waiter *w)
+static bool
+has_free_stream(const struct upstream *c)
 {
-    client_count_request(c, w->limits.policy ? w->limits.policy->requests_per_connection : 0);
+    return !c->last && c->streams < c->streams_max && !upstream_is_closing(c);
+}
+
+static void
+take_stream(struct pool *p, struct upstream *c, const struct pool_waiter *w)
+{
+    uint32_t max = w->options.policy ? w->options.policy->requests_per_connection : 0;
+
+    GS_ASSERT(has_free_stream(c));
+    end_idle(p, c);
+    c->streams++;
+    c->requests++;
+    c->last = max > 0 && c->requests >= max;
+    if (!has_free_stream(c))
+        gs_list_remove(&c->available);
 }
 
 /* ---- connecting ---- */
 
 enum connect_start { CONNECT_STARTED, CONNECT_LIMITED, CONNECT_FAILED };
 
-void
-pool_conn_opened(struct pool *p)
-{
-    p->open++;
-    counter_add(&p->worker->counters.upstream_connects, 1);
-    counter_add(&p->worker->counters.upstream_open, 1);
-}
-
 /* CONNECT_LIMITED: the endpoint has connections. One of them will be released or closed. */
 static enum connect_start
-start_connect(struct pool *p, struct pool_queue *q, const struct pool_limits *l)
+start_connect(struct pool *p, struct pool_queue *q, const struct upstream_options *l)
 {
-    struct client_conn *c;
-
     if (!take_connection(q, l)) {
-        if (!gs_list_empty(&q->idle)) { /* the waiter needs a new one */
-            c = client_from_endpoint(q->idle.next);
-            pool_idle_remove(p, c, q);
-            client_close(c);
-        }
+        if (!gs_list_empty(&q->available)) /* the waiter needs a new one */
+            retire(p, first_available(q));
         return CONNECT_LIMITED;
     }
-    c = client_connect(p, q, l);
-    if (!c) {
+    if (!upstream_connect(p->worker, q, l)) {
         if (l->usage)
             usage_release(&l->usage->connections);
         return CONNECT_FAILED;
     }
     q->connecting++;
     q->open++;
-    pool_conn_opened(p);
+    p->open++;
+    counter_add(&p->worker->counters.upstream_connects, 1);
+    counter_add(&p->worker->counters.upstream_open, 1);
     atomic_fetch_add_explicit(&slot_of(p, q)->pooled, 1, memory_order_relaxed);
     return CONNECT_STARTED;
 }
 
-/* An idle connection that is not stale, or NULL. */
-static struct client_conn *
-take_idle(struct pool *p, struct pool_queue *q, enum pool_want want, const struct pool_limits *l)
+/* A connection with a free stream that is not stale, or NULL. */
+static struct upstream *
+find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
+               const struct upstream_options *l)
 {
     uint64_t now = p->worker->loop->now_ms;
     /* POOL_CHECKED must check even a connection that was released in this turn of the loop, because
@@ -332,29 +357,25 @@ take_idle(struct pool *p, struct pool_queue *q, enum pool_want want, const struc
     uint64_t check_after_ms = want == POOL_CHECKED ? 0 : POOL_CHECK_AFTER_MS;
 
     GS_ASSERT(want != POOL_NEW);
-    while (!gs_list_empty(&q->idle)) {
-        struct client_conn *c = client_from_endpoint(q->idle.next);
+    while (!gs_list_empty(&q->available)) {
+        struct upstream *c = first_available(q);
 
         if (!move_connection(c, l, false))
             return NULL;
-        pool_idle_remove(p, c, q);
         /* Look for a FIN that the loop has not read yet. */
-        if ((now - client_idle_since_ms(c) < check_after_ms && !client_needs_check(c)) ||
-            !client_is_stale(c)) {
-            client_set_taken(c);
+        if ((now - c->idle_since_ms < check_after_ms && !c->doubtful) || !upstream_is_stale(c))
             return c;
-        }
-        client_close(c);
+        retire(p, c);
     }
     return NULL;
 }
 
 enum reason
 pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum pool_want want,
-             struct pool_waiter *waiter, struct client_conn **out)
+             struct pool_waiter *waiter, struct upstream **out)
 {
     struct endpoint_state *at = worker_endpoint(p->worker, e);
-    const struct pool_limits *l = &waiter->limits;
+    const struct upstream_options *l = &waiter->options;
     struct pool_queue *q = queue_of(at, caller, l->dial ? l->dial->key : 0);
 
     GS_ASSERT(!waiter->queue);
@@ -363,12 +384,12 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
     waiter->caller = caller;
     if (l->usage)
         fair_arrive(l->usage, caller, p->worker->loop->now_ms);
-    if (want != POOL_NEW && !gs_list_empty(&q->idle)) {
+    if (want != POOL_NEW && !gs_list_empty(&q->available)) {
         if (!take_request(waiter))
             return REASON_OVERFLOW;
-        *out = take_idle(p, q, want, l);
+        *out = find_available(p, q, want, l);
         if (*out) {
-            count_request(*out, waiter);
+            take_stream(p, *out, waiter);
             return REASON_NONE;
         }
         release_request(waiter);
@@ -401,8 +422,8 @@ waiter_remove(struct pool *p, struct pool_waiter *w)
     GS_ASSERT(p->waiting > 0);
     gs_list_remove(&w->link);
     w->queue = NULL;
-    if (w->limits.usage)
-        fair_release(w->limits.usage, FAIR_PENDING, w->caller);
+    if (w->options.usage)
+        fair_release(w->options.usage, FAIR_PENDING, w->caller);
     q->waiting--;
     p->waiting--;
     atomic_fetch_sub_explicit(&slot_of(p, q)->pending, 1, memory_order_release);
@@ -424,14 +445,14 @@ find_waiter(struct pool_queue *q, bool reused)
 
     GS_LIST_EACH(n, &q->waiters) {
         struct pool_waiter *w = GS_LIST_ENTRY(n, struct pool_waiter, link);
-        const struct subset_usage *u = w->limits.usage;
+        const struct subset_usage *u = w->options.usage;
 
         GS_ASSERT(w->queue == q);
         if (reused && w->want == POOL_NEW)
             continue;
         if (!best && (!u || q->at->remote || !fair_others_wait(u, w->caller)))
             return w;
-        if (!best || (w->caller != best->caller && u == best->limits.usage &&
+        if (!best || (w->caller != best->caller && u == best->options.usage &&
                       fair_rank(u, w->caller) < fair_rank(u, best->caller)))
             best = w;
     }
@@ -459,7 +480,7 @@ serve_waiters(struct pool *p, struct pool_queue *q)
     while (started == CONNECT_STARTED && q->waiting > q->connecting &&
            q->connecting < POOL_CONNECTS_MAX)
         started =
-            start_connect(p, q, &GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->limits);
+            start_connect(p, q, &GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options);
     if (started == CONNECT_LIMITED)
         return;
     while (q->connecting == 0 && (w = first_waiter(p, q, false)))
@@ -477,58 +498,72 @@ find_starved(struct pool_queue *q, const struct subset_usage *usage, uint32_t op
         struct pool_queue *other = GS_LIST_ENTRY(n, struct pool_queue, more);
 
         if (other->waiting > other->connecting && other->open < (found ? found->open : open) &&
-            GS_LIST_ENTRY(other->waiters.next, struct pool_waiter, link)->limits.usage == usage)
+            GS_LIST_ENTRY(other->waiters.next, struct pool_waiter, link)->options.usage == usage)
             found = other;
     }
     return found;
 }
 
-/* Give a free connection to the first waiter. If there is none, keep it as idle. */
-void
-pool_released(struct pool *p, struct client_conn *c, struct pool_queue *q)
+static void
+keep_available(struct pool *p, struct upstream *c)
 {
-    bool reused = client_is_reused(c);
-    struct pool_waiter *w = find_waiter(q, reused);
-    bool checked = w && reused && w->want == POOL_CHECKED;
+    struct pool_queue *q = c->queue;
 
-    if ((checked || client_needs_check(c)) && client_is_stale(c)) {
-        client_close(c);
-        serve_waiters(p, q);
+    if (p->closing || (c->streams == 0 && q->idle_count >= POOL_IDLE_MAX)) {
+        retire(p, c);
         return;
     }
-    if (w && reused && w->limits.usage && find_starved(q, w->limits.usage, q->open - 1)) {
-        client_close(c); /* pool_conn_closed() passes its place on */
+    gs_list_remove(&c->available);
+    gs_list_push_front(&q->available, &c->available);
+    if (c->streams > 0)
         return;
-    }
-    for (; w; w = find_waiter(q, reused)) {
-        waiter_remove(p, w);
-        if (take_request(w)) {
-            (void)move_connection(c, &w->limits, true);
-            count_request(c, w);
-            w->ready(w, c, REASON_NONE);
-            return;
-        }
-        w->ready(w, NULL, REASON_OVERFLOW);
-    }
-    if (p->closing || q->idle_count >= POOL_IDLE_MAX) {
-        client_close(c);
-        return;
-    }
-    client_set_idle(c);
-    gs_list_push_front(&q->idle, client_by_endpoint(c));
-    gs_list_push_back(&p->by_age[kind_of(c)], client_by_age(c));
+    gs_list_push_back(&p->by_age[kind_of(c)], &c->by_age);
     q->idle_count++;
     counter_add(&p->worker->counters.upstream_idle, 1);
+    if (c->idle_ms > 0)
+        gs_loop_arm(p->worker->loop, &c->timer, c->idle_ms);
     sweep_arm(p);
 }
 
+/* The first waiters get its free streams. If any are left, it stays available. */
 void
-pool_connected(struct pool *p, struct client_conn *c, struct pool_queue *q)
+pool_offer(struct pool *p, struct upstream *c)
 {
-    GS_ASSERT(q->connecting > 0);
-    q->connecting--;
-    pool_released(p, c, q);
-    serve_waiters(p, q);
+    struct pool_queue *q = c->queue;
+    struct pool_waiter *w = find_waiter(q, c->reused);
+    bool checked = w && c->reused && w->want == POOL_CHECKED;
+
+    if (c->last || ((checked || c->doubtful) && upstream_is_stale(c))) {
+        retire(p, c);
+        serve_waiters(p, q);
+        return;
+    }
+    if (w && c->reused && w->options.usage && find_starved(q, w->options.usage, q->open - 1)) {
+        retire(p, c); /* pool_closed() passes its place on */
+        return;
+    }
+    for (; w; w = find_waiter(q, c->reused)) {
+        waiter_remove(p, w);
+        if (take_request(w)) {
+            (void)move_connection(c, &w->options, true);
+            take_stream(p, c, w);
+            w->ready(w, c, REASON_NONE);
+        } else {
+            w->ready(w, NULL, REASON_OVERFLOW);
+        }
+        if (!has_free_stream(c))
+            return;
+    }
+    keep_available(p, c);
+}
+
+void
+pool_connected(struct pool *p, struct upstream *c)
+{
+    GS_ASSERT(c->queue->connecting > 0);
+    c->queue->connecting--;
+    pool_offer(p, c);
+    serve_waiters(p, c->queue);
 }
 
 void
@@ -545,24 +580,21 @@ pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 }
 
 void
-pool_conn_closed(struct pool *p, struct client_conn *c, struct pool_queue *q)
+pool_closed(struct pool *p, struct upstream *c)
 {
-    struct subset_usage *usage = *client_usage(c);
-    struct pool_queue *starved;
+    struct pool_queue *q = c->queue, *starved;
 
     GS_ASSERT(p->open > 0);
-    if (usage)
-        usage_release(&usage->connections);
+    GS_ASSERT(q->open > 0);
+    if (c->usage)
+        usage_release(&c->usage->connections);
     p->open--;
+    q->open--;
     counter_sub(&p->worker->counters.upstream_open, 1);
-    if (q) {
-        GS_ASSERT(q->open > 0);
-        q->open--;
-        atomic_fetch_sub_explicit(&slot_of(p, q)->pooled, 1, memory_order_release);
-        starved = usage ? find_starved(q, usage, q->open) : NULL;
-        if (starved)
-            serve_waiters(p, starved);
-        serve_waiters(p, q);
-    }
+    atomic_fetch_sub_explicit(&slot_of(p, q)->pooled, 1, memory_order_release);
+    starved = c->usage ? find_starved(q, c->usage, q->open) : NULL;
+    if (starved)
+        serve_waiters(p, starved);
+    serve_waiters(p, q);
     worker_part_closed(p->worker);
 }

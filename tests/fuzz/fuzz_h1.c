@@ -34,7 +34,8 @@ on_head(void *sink, struct head *h)
     r->framing = h->framing;
     r->length = h->length;
     if (h->is_request && h->authority.len > 0)
-        h1_write_request(&r->out, h, h->authority, GS_SLICE("x-own: 1\r\n"));
+        h1_write_request(&r->out, h, h->authority,
+                         &(struct field){ GS_SLICE("x-own"), GS_SLICE("1") });
     else if (!h->is_request && h->framing != FRAMING_CLOSE)
         h1_write_response(&r->out, h, 1, true, h->framing, GS_SLICE(""));
 }

@@ -81,3 +81,22 @@ def test_questions_of_others_do_not_block_confirmations(mesh):
                 b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + frames)
         wait_for("refusals", lambda: b.counter("gossamer_mesh_calls_refused_total") > 1100)
         assert mesh.apply(a, note("a", "b"))["confirmed"] == 2
+
+
+def test_no_other_name_leads_to_a_protected_instance(mesh):
+    """Not over a connection that was pooled before, and not through an open tunnel."""
+    app = mesh.app("a")
+    n = mesh.node([service("tools", v1=app)])
+    mesh.apply(n, manifest("ServiceEntry", "alias", {
+        "hosts": ["alias.test"], "resolution": "STATIC", "endpoints": [{"address": app.host}],
+        "ports": [{"name": "a", "number": 80, "protocol": "HTTP", "targetPort": app.port}]}))
+    ways = [{"target": f"http://{app.address}/"}, {"host": "alias.test"}]
+    assert [n.ask(**way).status for way in ways] == [200, 200]
+    with n.client() as tunnel:
+        tunnel.send(http1.request("CONNECT", app.address, host=app.address))
+        assert tunnel.sock.recv(1000).startswith(b"HTTP/1.1 200")
+        mesh.apply(n, manifest("AuthorizationPolicy", "p", {}))
+        assert [n.ask(**way).status for way in ways] == [403, 403]
+        with contextlib.suppress(ConnectionResetError):
+            assert tunnel.sock.recv(1) == b""
+    assert len(app.requests) == 2

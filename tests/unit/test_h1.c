@@ -504,7 +504,7 @@ write_again(void *sink, struct head *h)
     struct gs_buf *out = sink;
 
     if (h->is_request)
-        h1_write_request(out, h, h->authority, GS_SLICE("x-own: 1\r\n"));
+        h1_write_request(out, h, h->authority, &(struct field){ GS_SLICE("x-own"), GS_SLICE("1") });
     else
         h1_write_response(out, h, 1, h->keep_alive, h->framing, GS_SLICE(""));
 }

@@ -58,6 +58,45 @@ requests(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).egress_open == 0);
 }
 
+static void
+connections_are_reused(struct mesh *m)
+{
+    const struct instance *i = &m->instances[0];
+
+    for (int k = 0; k < 5; k++)
+        expect(m, status_of(m, k % 2 ? "POST" : "GET", name_of(i), i) == 200);
+    expect(m, i->accepted == 1 && !message_field(&m->last_request, "x-request-id").len);
+    expect(m, status_of(m, "GET", name_of(&m->instances[1]), &m->instances[1]) == 200);
+    expect(m, m->instances[1].asked == 1);
+}
+
+/* One endpoint stands for all hosts, so the failures of one must not affect the others. */
+static void
+a_broken_host_harms_no_other(struct mesh *m)
+{
+    const struct instance *i = &m->instances[0];
+
+    for (int k = 0; k < 4 * OUTLIER_ERRORS; k++)
+        expect(m, status_of(m, "GET", "http://0.test", &(struct instance){ .address.port = 1 }) ==
+                      503);
+    expect(m, status_of(m, "GET", name_of(i), i) == 200);
+    expect(m,
+           node_counters(&m->nodes[0]).panics == 0 && node_counters(&m->nodes[0]).retries[0] == 0);
+}
+
+static void
+metadata_is_refused(struct mesh *m)
+{
+    static const char *const hosts[] = { "http://169.254.169.254", "http://[::ffff:a9fe:a9fe]",
+                                         "http://[fe80::1]", "http://[fd00:ec2::254]",
+                                         "http://100.100.100.200" };
+
+    for (size_t i = 0; i < GS_COUNT(hosts); i++) {
+        expect(m, status_of(m, "GET", hosts[i], m->instances) == 403);
+        expect(m, status_of(m, "CONNECT", hosts[i] + strlen("http://"), m->instances) == 403);
+    }
+}
+
 /* The first address refuses the connection. */
 static void
 the_next_address(struct mesh *m)
@@ -116,6 +155,9 @@ it_is_denied(struct mesh *m)
 
 const struct scenario_of_path egress_scenarios[] = {
     { "egress.requests", requests },
+    { "egress.connections_are_reused", connections_are_reused },
+    { "egress.a_broken_host_harms_no_other", a_broken_host_harms_no_other },
+    { "egress.metadata_is_refused", metadata_is_refused },
     { "egress.the_next_address", the_next_address, .where = ONLY_THERE },
     { "egress.a_tunnel", a_tunnel },
     { "egress.the_client_leaves", the_client_leaves },

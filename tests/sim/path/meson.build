@@ -49,7 +49,7 @@ wraps = []
 foreach name : [
     'attempt_failed',
     'body_writer_data',
-    'client_send',
+    'upstream_open',
     'exchange_begin',
     'outlier_fault',
     'proxy_counters',

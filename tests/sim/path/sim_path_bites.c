@@ -30,7 +30,7 @@ static enum mutation mutation;
     type __real_##name(__VA_ARGS__);                                                               \
     type __wrap_##name(__VA_ARGS__)
 
-WRAP(struct side *, client_send, struct client_conn *c, const struct head *h, struct gs_slice extra,
+WRAP(struct side *, upstream_open, struct upstream *u, const struct upstream_request *r,
      struct side *reply);
 WRAP(void, body_writer_data, struct body_writer *w, struct stream *s, struct gs_slice bytes);
 WRAP(struct side *, exchange_begin, struct worker *w, struct side *answer, struct head *h,
@@ -43,13 +43,14 @@ WRAP(enum outlier_result, outlier_fault, const struct outlier_context *p, const 
      enum outlier_fault f);
 
 struct side *
-__wrap_client_send(struct client_conn *c, const struct head *h, struct gs_slice extra,
-                   struct side *reply)
+__wrap_upstream_open(struct upstream *u, const struct upstream_request *r, struct side *reply)
 {
+    const struct head *h = r->head;
     static struct gs_arena arena;
     static struct head former;
     struct head sent = former.method.len > 0 && mutation == MIXES_UP ? former : *h;
-    struct side *request = __real_client_send(c, &sent, extra, reply);
+    struct side *request =
+        __real_upstream_open(u, &(struct upstream_request){ &sent, r->identity }, reply);
 
     gs_arena_fini(&arena);
     gs_arena_init(&arena, NULL, 0, 4096);

@@ -1,0 +1,16 @@
+/* egress.h - destinations outside the mesh.
+ *
+ * A request for an unknown host is an ordinary exchange. One endpoint stands for all such hosts.
+ * The request is forwarded unchanged, over pooled connections. Balancing, ejection and retries do
+ * not apply, because they would mix unrelated servers.
+ *
+ * A destination that a client, a name server or a ServiceEntry chooses is checked after its name
+ * is resolved: link-local addresses by dial.c, everything else here. */
+#pragma once
+
+#include "proxy/state/local.h"
+
+void egress_route(struct exchange_route *route); /* sets the destination of such a request */
+/* May the attempt use its connection? Call it for each request, and again when policy changes.
+ * *details: a constant text about the refusal, or NULL. */
+enum reason egress_check(const struct exchange *x, const char **details);

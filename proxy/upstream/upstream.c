@@ -1,0 +1,258 @@
+/* upstream.c - see upstream.h. A local instance is reached by TCP, an instance of another node by a
+ * stream of the connection between the nodes, and a name or a TLS server by dial.c. */
+#include "proxy/upstream/upstream.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/tls.h>
+
+#include "proxy/mesh.h"
+#include "proxy/upstream/pool.h"
+
+static const char *const state_names[] = { "connecting", "open", "closing" };
+static const uint32_t state_moves[] = {
+    [UPSTREAM_CONNECTING] = GS_FSM_BIT(UPSTREAM_OPEN) | GS_FSM_BIT(UPSTREAM_CLOSING),
+    [UPSTREAM_OPEN] = GS_FSM_BIT(UPSTREAM_CLOSING),
+    [UPSTREAM_CLOSING] = 0,
+};
+static const struct gs_fsm_def upstream_fsm = { "upstream", state_names, state_moves,
+                                                UPSTREAM_STATES };
+
+/* ---- closing ---- */
+
+static void
+do_free(struct gs_defer *d)
+{
+    struct upstream *u = GS_CONTAINER(d, struct upstream, deferred_free);
+
+    if (u->streams_max > 0)
+        u->protocol->fini(u);
+    gs_free(u);
+}
+
+void
+upstream_closed(struct upstream *u)
+{
+    GS_ASSERT(upstream_is_closing(u));
+    GS_ASSERT(!gs_list_linked(&u->available));
+    pool_closed(u->worker->pool, u);
+    gs_loop_free_later(u->worker->loop, &u->deferred_free, do_free);
+}
+
+static void
+on_dial_closed(struct gs_defer *d)
+{
+    upstream_closed(GS_CONTAINER(d, struct upstream, deferred_free));
+}
+
+void
+upstream_close(struct upstream *u)
+{
+    if (upstream_is_closing(u))
+        return;
+    gs_fsm_move(&u->fsm, UPSTREAM_CLOSING);
+    pool_withdraw(u->worker->pool, u);
+    gs_loop_disarm(u->worker->loop, &u->timer);
+    dial_free(u->dial);
+    u->dial = NULL;
+    if (u->streams_max > 0) {
+        u->protocol->close(u);
+    } else if (u->stream) {
+        stream_close(u->stream);
+    } else {
+        gs_defer_init(&u->deferred_free, on_dial_closed);
+        gs_loop_defer(u->worker->loop, &u->deferred_free);
+    }
+}
+
+/* ---- streams ---- */
+
+struct side *
+upstream_open(struct upstream *u, const struct upstream_request *r, struct side *response)
+{
+    GS_ASSERT(gs_fsm_is(&u->fsm, UPSTREAM_OPEN));
+    GS_ASSERT(u->streams > 0);
+    return u->protocol->open(u, r, response);
+}
+
+void
+upstream_stream_ended(struct upstream *u)
+{
+    GS_ASSERT(u->streams > 0);
+    u->streams--;
+    u->reused = true;
+    u->idle_since_ms = u->worker->loop->now_ms;
+    u->doubtful = u->doubtful || u->mesh || u->dial || u->expires_ms > 0;
+    pool_offer(u->worker->pool, u);
+}
+
+bool
+upstream_is_stale(struct upstream *u)
+{
+    return (u->expires_ms > 0 && u->worker->loop->now_ms >= u->expires_ms) ||
+           (u->dial && dial_has_moved(u->dial)) || stream_stale(u->stream);
+}
+
+struct dial_peer
+upstream_peer(const struct upstream *u)
+{
+    return u->dial ? dial_peer(u->dial) : (struct dial_peer){ .is_here = false };
+}
+
+bool
+upstream_is_encrypted(const struct upstream *u)
+{
+    return tls_is_used(u->mesh ? mux_stream_below(u->stream) : u->stream);
+}
+
+/* ---- connecting ---- */
+
+static void
+on_connected(void *sink)
+{
+    struct upstream *u = sink;
+
+    gs_loop_disarm(u->worker->loop, &u->timer);
+    gs_fsm_move(&u->fsm, UPSTREAM_OPEN);
+    u->idle_since_ms = u->worker->loop->now_ms;
+    if (u->probes || u->dial) /* routers on the way forget silent connections */
+        stream_keep_alive(u->stream, u->probes ? &u->probing : NULL);
+    u->protocol->start(u);
+    GS_ASSERT(u->streams_max > 0);
+    pool_connected(u->worker->pool, u);
+}
+
+static void
+connect_failed(struct upstream *u, enum reason why, const char *details)
+{
+    upstream_close(u);
+    u->worker->failure = details;
+    pool_connect_failed(u->worker->pool, u->queue, why);
+    u->worker->failure = NULL;
+}
+
+/* Another node reports a more precise reason than the kernel. */
+static void
+on_refused(void *sink, enum stream_end how)
+{
+    struct upstream *u = sink;
+    struct mux_refusal r = u->mesh ? mux_stream_refusal(u->stream) : (struct mux_refusal){ 0 };
+
+    (void)how;
+    if (r.unsent)
+        connect_failed(u, REASON_NONE, NULL);
+    else if (r.status > 0)
+        connect_failed(u, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
+    else
+        connect_failed(u, r.tls_failure ? REASON_TLS : REASON_CONNECT_REFUSED, r.tls_failure);
+}
+
+static size_t
+room_while_connecting(void *sink)
+{
+    (void)sink;
+    return 1; /* the protocol attaches before any data arrives */
+}
+
+static void
+on_closed(void *sink)
+{
+    upstream_closed(sink);
+}
+
+static const struct stream_sink_ops connecting_ops = { .room = room_while_connecting,
+                                                       .ended = on_refused,
+                                                       .connected = on_connected,
+                                                       .closed = on_closed };
+
+static void
+on_dialed(struct dial_owner *o, struct stream *s)
+{
+    struct upstream *u = GS_CONTAINER(o, struct upstream, dial_owner);
+
+    u->stream = s;
+    on_connected(u);
+}
+
+static void
+on_dial_failed(struct dial_owner *o, enum reason why, const char *details)
+{
+    connect_failed(GS_CONTAINER(o, struct upstream, dial_owner), why, details);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct upstream *u = GS_CONTAINER(t, struct upstream, timer);
+
+    if (gs_fsm_is(&u->fsm, UPSTREAM_OPEN)) { /* idle for too long */
+        upstream_close(u);
+        return;
+    }
+    if (u->mesh)
+        mesh_out_timed_out(u->worker->mesh_out, &u->queue->at->owner, u->idle_since_ms);
+    connect_failed(u, REASON_CONNECT_TIMEOUT, NULL);
+}
+
+static struct stream *
+connect_stream(struct upstream *u)
+{
+    struct endpoint_state *at = u->queue->at;
+    char authority[GS_ADDR_TEXT];
+    struct mesh_target to = { .caller = u->queue->caller,
+                              .node = at->owner,
+                              .mesh = at->mesh,
+                              .service = gs_slice_str(at->service) };
+
+    if (!at->remote)
+        return stream_tcp_connect(u->worker->loop, &at->addr, &connecting_ops, u);
+    to.authority = gs_slice_str(gs_addr_text(&at->addr, authority));
+    return mesh_out_open(u->worker->mesh_out, &to, &connecting_ops, u);
+}
+
+static struct upstream *
+upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_options *o,
+             const struct connection_policy *policy)
+{
+    struct upstream *u = gs_zalloc(o->protocol->bytes);
+
+    u->protocol = o->protocol;
+    u->worker = w;
+    u->queue = q;
+    u->mesh = q->at->remote;
+    u->usage = o->usage;
+    u->idle_since_ms = w->loop->now_ms;
+    u->idle_ms =
+        policy->idle_ms == 0 && o->dial && o->dial->tls ? POOL_TLS_IDLE_MS : policy->idle_ms;
+    u->expires_ms = policy->lifetime_ms > 0 ? w->loop->now_ms + policy->lifetime_ms : 0;
+    u->probes = policy->keeps_alive;
+    u->probing = policy->keep_alive;
+    u->dial_owner = (struct dial_owner){ on_dialed, on_dial_failed };
+    gs_list_init(&u->available);
+    gs_list_init(&u->by_age);
+    gs_list_init(&u->deferred_free.link);
+    gs_timer_init(&u->timer, on_timer);
+    gs_fsm_init(&u->fsm, &upstream_fsm, UPSTREAM_CONNECTING);
+    return u;
+}
+
+struct upstream *
+upstream_connect(struct worker *w, struct pool_queue *q, const struct upstream_options *o)
+{
+    static const struct connection_policy defaults;
+    const struct connection_policy *policy = o->policy ? o->policy : &defaults;
+    struct upstream *u = upstream_new(w, q, o, policy);
+    uint64_t connect_ms =
+        policy->connect_ms > 0 ? policy->connect_ms : w->root->settings.connect_ms;
+
+    GS_ASSERT(q->at->remote || q->caller == 0);
+    if (o->dial) {
+        u->dial = dial_start(w, o->dial, connect_ms, &u->dial_owner);
+        connect_ms += policy->connect_ms > 0 ? 0 : DIAL_MS;
+    } else if (!(u->stream = connect_stream(u))) {
+        gs_free(u);
+        return NULL;
+    }
+    if (connect_ms > 0)
+        gs_loop_arm(w->loop, &u->timer, connect_ms);
+    return u;
+}

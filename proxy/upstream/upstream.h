@@ -1,0 +1,92 @@
+/* upstream.h - a connection to an endpoint, whatever its protocol. It hands out streams, and each
+ * stream carries one exchange. upstream.c connects and closes; a protocol embeds `struct upstream`
+ * and implements the streams. The pool decides which request gets one.
+ *
+ *     CONNECTING ──▶ OPEN ──▶ CLOSING        OPEN with no stream in use is idle */
+#pragma once
+
+#include <gossamer/base/fsm.h>
+
+#include "proxy/upstream/dial.h"
+#include "proxy/upstream/usage.h"
+
+struct upstream;
+
+struct upstream_request {    /* borrowed during upstream_open() */
+    const struct head *head; /* with CONNECT, the stream carries bytes and nothing is sent */
+    struct field identity;   /* one more header, about the caller; empty name: none */
+};
+
+struct upstream_protocol {
+    size_t bytes; /* of the struct that begins with struct upstream; it starts zeroed */
+    /* The stream is connected. Attach to it, and set streams_max. Its `closed` event must call
+     * upstream_closed(). */
+    void (*start)(struct upstream *u);
+    /* Returns the side that receives the rest of the request. When the stream has ended and the
+     * connection can go on, the protocol calls upstream_stream_ended(). */
+    struct side *(*open)(struct upstream *u, const struct upstream_request *r,
+                         struct side *response);
+    bool (*has_responded)(struct side *request); /* with at least one byte */
+    void (*close)(struct upstream *u);           /* close or abort u->stream; report nothing */
+    void (*fini)(struct upstream *u);            /* only after start() */
+};
+
+extern const struct upstream_protocol upstream_http1; /* client.c */
+
+struct upstream_options {
+    const struct upstream_protocol *protocol;
+    const struct connection_policy *policy; /* NULL: none */
+    struct subset_usage *usage;             /* NULL: not counted */
+    const struct dial_target *dial;         /* NULL: plain TCP to the address, or another node */
+};
+
+struct upstream {
+    const struct upstream_protocol *protocol;
+    struct worker *worker;
+    struct stream *stream; /* NULL while `dial` connects */
+    uint32_t streams;      /* that the pool has given out */
+    uint32_t streams_max;  /* at the same time; 0: it has not started */
+    bool mesh;             /* the peer is another node */
+    bool reused;           /* it has carried another exchange */
+    bool last;             /* it gives out no more streams, and closes after the current ones */
+    bool doubtful;         /* check it before reuse, even if it was just released */
+    struct gs_fsm fsm;
+    /* For pool.c. */
+    struct pool_queue *queue;
+    struct subset_usage *usage; /* where it is counted; NULL: nowhere */
+    struct gs_list available;   /* in pool_queue.available, while it has a stream to give out */
+    struct gs_list by_age;      /* while it is idle */
+    uint32_t requests;          /* so far */
+    uint64_t idle_since_ms;     /* CONNECTING: since the connect started */
+    uint64_t idle_ms;           /* it closes itself after being idle that long; 0: the pool does */
+    struct gs_timer timer;      /* connect or idle timeout */
+    /* Private to upstream.c. */
+    uint64_t expires_ms; /* 0: never */
+    struct dial *dial;   /* NULL: none was needed */
+    struct dial_owner dial_owner;
+    struct gs_defer deferred_free;
+    struct keep_alive probing; /* if `probes` is set */
+    bool probes;
+};
+
+enum upstream_state { UPSTREAM_CONNECTING, UPSTREAM_OPEN, UPSTREAM_CLOSING, UPSTREAM_STATES };
+
+/* Reports to pool_connected() or pool_connect_failed(). NULL: no descriptor is free. */
+struct upstream *upstream_connect(struct worker *w, struct pool_queue *q,
+                                  const struct upstream_options *o);
+/* Use the stream that the pool has given out. response: receives the response. */
+struct side *upstream_open(struct upstream *u, const struct upstream_request *r,
+                           struct side *response);
+void upstream_stream_ended(struct upstream *u); /* also for one that was never opened */
+void upstream_close(struct upstream *u);        /* in any state, and twice */
+void upstream_closed(struct upstream *u);       /* frees it at the end of the turn */
+
+bool upstream_is_stale(struct upstream *u); /* it must get no more requests; system calls */
+struct dial_peer upstream_peer(const struct upstream *u); /* all zero without a dial */
+bool upstream_is_encrypted(const struct upstream *u);
+
+static inline bool
+upstream_is_closing(const struct upstream *u)
+{
+    return gs_fsm_is(&u->fsm, UPSTREAM_CLOSING);
+}
