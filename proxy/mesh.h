@@ -10,7 +10,7 @@
 struct mesh_out;
 
 struct mesh_target { /* destination of a stream; borrowed */
-    uint32_t caller; /* callers.h */
+    uint32_t caller; /* caller.id */
     struct gs_id node;
     struct gs_addr mesh;
     struct gs_slice authority, service;

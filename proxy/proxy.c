@@ -59,7 +59,7 @@ read_addresses(struct proxy *p)
 
     GS_ASSERT(gs_listen_addr(o->inbound_fd, &p->inbound) == GS_E_OK);
     for (const struct proxy_listener *l = o->listeners; l < o->listeners + o->listener_count; l++) {
-        p->outbound[l->caller] = o->callers[l->caller].outbound;
+        p->outbound[l->caller] = o->outbounds[l->caller];
         if (p->outbound[l->caller].port == 0)
             GS_ASSERT(gs_listen_addr(l->fd, &p->outbound[l->caller]) == GS_E_OK);
     }
@@ -70,7 +70,7 @@ proxy_new(const struct proxy_options *o)
 {
     struct proxy *p = gs_zalloc(sizeof(*p));
 
-    GS_ASSERT(o->caller_count > 0);
+    GS_ASSERT(o->outbound_count > 0);
     GS_ASSERT(o->workers > 0);
     GS_ASSERT(o->workers <= WORKERS_MAX);
     GS_ASSERT(!o->shared || o->workers == 1);
@@ -80,7 +80,7 @@ proxy_new(const struct proxy_options *o)
     p->trust = o->trust ? trust_ref(o->trust) : trust_new(0);
     (void)pthread_mutex_init(&p->trust_lock, NULL);
     (void)pthread_mutex_init(&p->hints_lock, NULL);
-    p->outbound = gs_calloc(o->caller_count, sizeof(*p->outbound));
+    p->outbound = gs_calloc(o->outbound_count, sizeof(*p->outbound));
     inbox_init(&p->leaving);
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));
     p->rates = rate_new(o->seed);
@@ -124,7 +124,7 @@ proxy_is_alive(struct proxy *p)
 struct gs_addr
 proxy_outbound_addr(const struct proxy *p, uint32_t caller)
 {
-    GS_ASSERT(caller < p->opts.caller_count);
+    GS_ASSERT(caller < p->opts.outbound_count);
     return p->outbound[caller];
 }
 
@@ -162,7 +162,7 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
     bool connected = gs_listen_addr(fd, &to) == GS_E_OK;
 
     GS_ASSERT(!p->drain.done);
-    for (uint32_t i = 0; connected && i < p->opts.caller_count; i++) {
+    for (uint32_t i = 0; connected && i < p->opts.outbound_count; i++) {
         if (gs_addr_covers(&p->outbound[i], &to)) {
             inbox_put(&w->adopted, fd, i, tunnel);
             worker_wake(w);

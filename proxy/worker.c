@@ -315,7 +315,7 @@ adopt(struct worker *w)
         mesh_out_on_trust(w->mesh_out);
     }
     t = &w->root->settings;
-    for (uint32_t i = 0; i < w->opts->caller_count; i++) {
+    for (uint32_t i = 0; i < w->opts->outbound_count; i++) {
         struct http_server_options *o = &w->ports[i].opts;
 
         o->head_ms = t->head_ms;
@@ -408,14 +408,14 @@ init_ports(struct worker *w)
 {
     const struct proxy_options *o = w->opts;
 
-    w->ports = gs_calloc(o->caller_count, sizeof(*w->ports));
-    for (uint32_t i = 0; i < o->caller_count; i++) {
+    w->ports = gs_calloc(o->outbound_count, sizeof(*w->ports));
+    for (uint32_t i = 0; i < o->outbound_count; i++) {
         struct outbound_port *port = &w->ports[i];
 
         port->handler = (struct http_handler){ outbound_begin, on_refused, on_conn_closed };
         port->worker = w;
         port->caller = i;
-        port->exposed = !gs_addr_is_loopback(&o->callers[i].outbound);
+        port->exposed = !gs_addr_is_loopback(&o->outbounds[i]);
         port->opts = (struct http_server_options){ .handler = &port->handler,
                                                    .pool = w->h1,
                                                    .drain_idle_ms = DRAIN_IDLE_MS,

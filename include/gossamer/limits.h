@@ -196,7 +196,6 @@
 #define SUBSETS_MAX 128       /* per service */
 
 /* ---- callers, and labels that come from traffic; further ones are counted as "other" ---- */
-#define CALLER_USERS_MAX 1024 /* pairs of user id and service in the life of a process */
 #define CALLER_NAMES_MAX 1024 /* callers on other nodes, per worker */
 #define CALLER_NAME_MAX 320   /* namespace and name */
 #define STAT_CALLERS_MAX 32   /* per subset, direction and worker */

@@ -6,39 +6,19 @@
 #include <gossamer/base/loop.h>
 #include <gossamer/snapshot.h>
 #include <gossamer/stats.h>
+#include <gossamer/workload.h>
 
 struct proxy;
 struct trust;
 
-/* An application that sends requests. */
-struct caller {
-    const char *name;           /* for other nodes: NS/NAME or node/NAME */
-    struct gs_slice ns;         /* rules may depend on its namespace and labels */
-    const struct label *labels; /* those that all its instances have */
-    uint32_t label_count;
-};
-
-struct proxy_caller {
-    /* May be replaced at any time; new requests use the new one. Each must outlive the proxy. */
-    const struct caller *_Atomic who;
-    struct gs_addr outbound;    /* the address that this application uses as its HTTP proxy */
-    _Atomic bool user_unknown;  /* so the address decides, even if the client's user is known */
-    _Atomic uint64_t only_user; /* uid + 1: other users do not become this caller; 0: all do */
-};
-
-struct proxy_user { /* the processes of this user are that caller */
-    uint32_t uid;
-    const struct caller *who; /* must outlive the proxy */
-};
-
-struct proxy_listener { /* each caller needs one for every worker, and may have more */
-    uint32_t caller;
+struct proxy_listener { /* each outbound address needs one for every worker, and may have more */
+    uint32_t caller;    /* index of proxy_options.outbounds, and of workload_table.listeners */
     int fd;
 };
 
 struct proxy_options {
-    const struct proxy_caller *callers; /* the first one is the default: port 4140 */
-    uint32_t caller_count;
+    const struct gs_addr *outbounds; /* for applications; the first one is the default: port 4140 */
+    uint32_t outbound_count;
     const struct proxy_listener *listeners; /* by caller; the proxy takes all descriptors */
     size_t listener_count;
     int inbound_fd;        /* port 4143, for other nodes */
@@ -50,7 +30,7 @@ struct proxy_options {
     const int *control_fds;
     uint32_t workers;              /* 1..WORKERS_MAX */
     struct gs_loop *shared;        /* run on this loop, without threads (--threads 1); else NULL */
-    struct snapshot_hub *hub;      /* its snapshots include the timeouts */
+    struct snapshot_hub *hub;      /* its snapshots include timeouts and workloads */
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted; or NULL */
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
     struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */
@@ -85,10 +65,6 @@ void proxy_free(struct proxy *p); /* after done; joins the threads */
 
 /* The bound addresses (for port 0). */
 struct gs_addr proxy_outbound_addr(const struct proxy *p, uint32_t caller);
-const struct caller *proxy_caller(const struct proxy *p, uint32_t caller); /* the present one */
-/* Replace the users, from the next request on. users: copied. Control thread. GS_E_LIMIT: some were
- * left out because of CALLER_USERS_MAX. */
-gs_err proxy_set_users(struct proxy *p, const struct proxy_user *users, size_t count) GS_MUST_CHECK;
 struct gs_addr proxy_inbound_addr(const struct proxy *p);
 /* Does this node have the mesh's policy? If not, requests of other nodes get the response 503
  * not-processed. Applies from the next request on. Any thread. */

@@ -5,6 +5,7 @@
  *     snapshot (root, seq 41) ──▶ names         host and port -> ids       (rarely rebuilt)
  *        │ pins per worker    ├─▶ vhosts[id] ───▶ rules ──▶ backends {service id, subset}
  *        │                    └─▶ services[id] ─▶ subsets ──▶ endpoints ──▶ slot number
+ *        ├─▶ workloads: the applications on this node (workload.h)
  *        └─▶ slots: node-wide counters per endpoint, in an array that never moves
  *
  * Lifetime: between two turns, each worker adopts the newest root and publishes its seq. An
@@ -455,6 +456,7 @@ struct service { /* one namespace, name and port */
     bool opaque;  /* not HTTP: after CONNECT, bytes are relayed */
 };
 
+struct workload_table;
 struct names; /* host and port -> ids of a service and a virtual host */
 
 enum access_format { ACCESS_OFF, ACCESS_TEXT, ACCESS_JSON, ACCESS_ENVOY };
@@ -482,6 +484,7 @@ struct snapshot {
     const struct virtual_host *const *vhosts; /* by id; NULL: unused */
     uint32_t vhost_count;
     struct slots *slots;
+    const struct workload_table *workloads; /* NULL before snapshot_set_workloads() */
     struct snapshot_settings settings;
     uint32_t workers;
     struct snapshot_pin pins[];
@@ -573,6 +576,8 @@ struct snapshot_parts { /* blobs by id, NULL: unused */
 uint64_t snapshot_publish(struct snapshot_hub *h, const struct snapshot_parts *parts);
 /* Publish a copy of the current root with these settings. Later roots keep them. */
 uint64_t snapshot_configure(struct snapshot_hub *h, const struct snapshot_settings *t);
+/* The same with a new workload table. Takes its own reference, and gives ids to the callers. */
+uint64_t snapshot_set_workloads(struct snapshot_hub *h, struct workload_table *t);
 void snapshot_reap(struct snapshot_hub *h); /* free roots and blobs that are no longer used */
 const struct snapshot *snapshot_current(const struct snapshot_hub *h);
 uint64_t snapshot_adopted_by_all(const struct snapshot_hub *h); /* least seq of the workers */

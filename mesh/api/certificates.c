@@ -4,6 +4,7 @@
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/workload.h>
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/metrics.h"
@@ -30,30 +31,37 @@ put_certificate(struct json_out *j, const char *use, const struct credentials_in
 }
 
 static void
-put_service(struct json_out *j, const struct credentials *c, const char *caller)
+put_workload(struct json_out *j, const struct credentials *c, const struct workload *w,
+             struct gs_arena *a)
 {
     struct credentials_info used = { .not_after_ms = CREDENTIALS_NEVER_MS }, one;
 
-    (void)credentials_principal(c, caller, used.name);
+    (void)credentials_principal(c, gs_arena_printf(a, "%s/%s", w->ns, w->account), used.name);
     for (size_t k = 0; credentials_leaf(c, k, &one); k++) {
         if (strcmp(one.name, used.name) == 0)
             used = one;
     }
-    put_certificate(j, caller, &used);
+    put_certificate(j, gs_arena_printf(a, "%s/%s", w->ns, w->name), &used);
+}
+
+static bool
+same_identity(const struct workload *a, const struct workload *b)
+{
+    return strcmp(a->name, b->name) == 0 && strcmp(a->ns, b->ns) == 0 &&
+           strcmp(a->account, b->account) == 0;
 }
 
 static void
-put_certificates(struct json_out *j, const struct config *config, const struct credentials *c,
+put_certificates(struct json_out *j, const struct workload_table *t, const struct credentials *c,
                  struct gs_arena *a)
 {
     struct credentials_info one;
 
     GS_ASSERT(credentials_leaf(c, 0, &one));
     put_certificate(j, "node", &one);
-    for (size_t k = 0; k < config->services.count; k++) {
-        const struct config_service *s = &config->services.items[k];
-
-        put_service(j, c, gs_arena_printf(a, "%s/%s", s->ns, s->name));
+    for (size_t k = 0; k < t->count; k++) {
+        if (k == 0 || !same_identity(&t->items[k], &t->items[k - 1])) /* instances of a service */
+            put_workload(j, c, &t->items[k], a);
     }
     for (size_t k = 0; credentials_root(c, k, &one); k++)
         put_certificate(j, "root", &one);
@@ -102,7 +110,7 @@ api_identity(struct node *n, struct admin_call *call, const struct admin_request
     json_key(&j, "identity");
     json_arr(&j);
     if (c) {
-        put_certificates(&j, n->config, c, r->arena);
+        put_certificates(&j, snapshot_current(n->hub)->workloads, c, r->arena);
         credentials_bundle(c, &bundle);
     }
     json_arr_end(&j);

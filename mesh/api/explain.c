@@ -156,31 +156,6 @@ step(struct report *t, const char *what, const char *text)
 
 /* ---- the caller ---- */
 
-static bool
-has_label(const struct endpoint *e, const struct label *l)
-{
-    for (uint32_t i = 0; i < e->label_count; i++) {
-        if (gs_slice_eq(e->labels[i].name, l->name))
-            return gs_slice_eq(e->labels[i].value, l->value);
-    }
-    return false;
-}
-
-/* Removes the labels that the endpoint lacks; the first endpoint gives all of its own. */
-static void
-keep_labels(struct caller *c, const struct endpoint *e, struct gs_arena *arena)
-{
-    struct label *kept = gs_arena_alloc(arena, (e->label_count + 1) * sizeof(*kept));
-    struct endpoint before = { .labels = c->labels, .label_count = c->label_count };
-
-    c->label_count = 0;
-    for (uint32_t i = 0; i < e->label_count; i++) {
-        if (!before.labels || has_label(&before, &e->labels[i]))
-            kept[c->label_count++] = e->labels[i];
-    }
-    c->labels = kept;
-}
-
 /* ?from=[NS/]SERVICE. It has the labels that all of its instances on this node have. */
 static const struct caller *
 read_caller(const struct report *t, const struct admin_request *r)
@@ -193,15 +168,7 @@ read_caller(const struct report *t, const struct admin_request *r)
     c->ns = t->from->ns;
     if (gs_slice_find(name, '/') >= 0)
         (void)gs_slice_cut(&name, '/', &c->ns);
-    c->name = gs_arena_printf(r->arena, "%.*s/%.*s", GS_SLICE_FMT(c->ns), GS_SLICE_FMT(name));
-    for (uint32_t i = 0; i < t->root->service_count; i++) {
-        const struct service *s = t->root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            if (s->endpoints[k].local && gs_slice_eq(s->name, name) && gs_slice_eq(s->ns, c->ns))
-                keep_labels(c, &s->endpoints[k], r->arena);
-        }
-    }
+    *c = workload_table_named(t->root->workloads, c->ns, name, r->arena);
     return c;
 }
 
@@ -610,10 +577,9 @@ answers_json(struct report *t, int rule)
 void
 api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    const struct caller nobody = { .name = "", .ns = gs_slice_str(n->config->ns) };
     struct asked a;
     struct report t = { .root = snapshot_current(n->hub),
-                        .from = n->proxy ? proxy_caller(n->proxy, 0) : &nobody,
+                        .from = &snapshot_current(n->hub)->workloads->listeners[0].caller,
                         .node = n,
                         .a = &a };
     struct model_runtime runtime = node_runtime(n);

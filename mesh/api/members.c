@@ -11,6 +11,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/workload.h>
 
 #include "mesh/api/params.h"
 #include "mesh/api/server.h"
@@ -167,7 +168,7 @@ self_json(struct json_out *j, const struct asking *a)
     json_kdouble(j, "rtt_ms", 0);
     json_ku64(j, "incarnation", a->view.incarnation);
     json_kstr(j, "version", build_version());
-    json_ku64(j, "services", n->config->services.count);
+    json_ku64(j, "services", snapshot_current(n->hub)->workloads->services.count);
     json_ku64(j, "config", snapshot_current(n->hub)->seq);
     json_kstr(j, "zone", n->config->zone ? n->config->zone : "");
     json_kstr(j, "inbound", n->proxy ? gs_addr_text(&n->config->proxy.inbound, inbound) : NULL);

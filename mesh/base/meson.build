@@ -44,6 +44,7 @@ base_sources = files(
     'trim.c',
     'vec.c',
     'version.c',
+    'workload.c',
 )
 
 # Uses the operating system. The simulator replaces these files (tests/sim/path).

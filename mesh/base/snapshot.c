@@ -12,6 +12,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/list.h>
 #include <gossamer/stats.h>
+#include <gossamer/workload.h>
 
 struct shared_names { /* a name table and the number of live roots that use it */
     struct names *names;
@@ -24,6 +25,7 @@ struct root {            /* the control thread's part of a snapshot */
     struct service_blob **services;
     struct vhost_blob **vhosts;
     struct shared_names *names;
+    struct workload_table *workloads;
 };
 
 struct snapshot_hub {
@@ -31,7 +33,9 @@ struct snapshot_hub {
     struct slots *slots;
     struct gs_list roots;
     size_t live;
-    struct shared_names *names; /* of the newest root */
+    struct shared_names *names;       /* of the newest root */
+    struct workload_table *workloads; /* the same, which has the reference */
+    struct caller_ids caller_ids;
     struct snapshot_settings settings;
     uint64_t seq;
     uint32_t workers;
@@ -140,6 +144,7 @@ snapshot_hub_new(struct slots *slots, uint32_t workers)
     h->slots = slots;
     h->workers = workers;
     gs_list_init(&h->roots);
+    caller_ids_init(&h->caller_ids);
     (void)snapshot_publish(h, &(struct snapshot_parts){ .names = names_new() });
     return h;
 }
@@ -185,6 +190,7 @@ root_free(struct snapshot_hub *h, struct root *r)
             vhost_blob_free(b);
     }
     names_unref(r->names);
+    workload_table_unref(r->workloads);
     gs_free(r->snapshot);
     gs_free(r);
     GS_ASSERT(h->live > 0);
@@ -198,6 +204,7 @@ snapshot_hub_free(struct snapshot_hub *h)
         return;
     while (!gs_list_empty(&h->roots))
         root_free(h, GS_LIST_ENTRY(h->roots.next, struct root, link));
+    caller_ids_fini(&h->caller_ids);
     gs_free(h);
 }
 
@@ -227,6 +234,7 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->vhosts = (const struct virtual_host *const *)(void *)r->vhosts;
     s->vhost_count = p->vhost_count;
     s->slots = h->slots;
+    s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
     s->settings = h->settings;
     s->workers = h->workers;
     s->seq = ++h->seq;
@@ -255,17 +263,31 @@ snapshot_publish(struct snapshot_hub *h, const struct snapshot_parts *parts)
     return r->snapshot->seq;
 }
 
-uint64_t
-snapshot_configure(struct snapshot_hub *h, const struct snapshot_settings *t)
+static uint64_t
+publish_copy(struct snapshot_hub *h)
 {
     const struct root *newest;
 
     GS_ASSERT(!gs_list_empty(&h->roots));
     newest = GS_LIST_ENTRY(h->roots.prev, struct root, link);
-    h->settings = *t;
     return snapshot_publish(
         h, &(struct snapshot_parts){ newest->services, newest->snapshot->service_count,
                                      newest->vhosts, newest->snapshot->vhost_count, NULL });
+}
+
+uint64_t
+snapshot_configure(struct snapshot_hub *h, const struct snapshot_settings *t)
+{
+    h->settings = *t;
+    return publish_copy(h);
+}
+
+uint64_t
+snapshot_set_workloads(struct snapshot_hub *h, struct workload_table *t)
+{
+    caller_ids_assign(&h->caller_ids, t);
+    h->workloads = t;
+    return publish_copy(h);
 }
 
 uint64_t

@@ -105,7 +105,8 @@ struct config_service {
     enum config_protocol protocol;
     struct gs_addr outbound; /* family 0: none */
     struct {
-        uint32_t uid; /* CONFIG_UINT_NONE: not given */
+        uint32_t uid;                /* CONFIG_UINT_NONE: not given */
+        const char *service_account; /* NULL: the name of the service */
     } identity;
     struct config_instances instances;
 };
@@ -227,16 +228,11 @@ gs_err config_check_reload(const struct config *c, const struct config *fresh,
  * c then owns `fresh`. Returns what the previous reload left in c, or NULL; free it when nothing
  * refers to its values any more. */
 struct config *config_adopt(struct config *c, struct config *fresh);
-/* Comparisons ignore where and how the values are written. */
-bool config_same_service(const struct config_service *a, const struct config_service *b);
-bool config_same_instance(const struct config_instance *a, const struct config_instance *b);
-/* The settings of the proxy that can change while it runs. */
+/* Compares the proxy's settings that can change while it runs, however they are written. */
 bool config_same_settings(const struct config *a, const struct config *b);
 /* The service with the namespace, name and port of `like`; NULL: none. */
 const struct config_service *config_find_service(const struct config_services *all,
                                                  const struct config_service *like);
-const struct config_instance *config_find_instance(const struct config_service *s,
-                                                   const struct gs_addr *address);
 /* Where a service is written, for findings about it. */
 struct config_place {
     const char *file;

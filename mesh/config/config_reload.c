@@ -56,24 +56,6 @@ same_object(enum schema_object kind, const void *a, const void *b)
     return true;
 }
 
-bool
-config_same_instance(const struct config_instance *a, const struct config_instance *b)
-{
-    return same_object(SCHEMA_INSTANCE, a, b);
-}
-
-bool
-config_same_service(const struct config_service *a, const struct config_service *b)
-{
-    if (!same_object(SCHEMA_SERVICE, a, b) || a->instances.count != b->instances.count)
-        return false;
-    for (size_t i = 0; i < a->instances.count; i++) {
-        if (!config_same_instance(&a->instances.items[i], &b->instances.items[i]))
-            return false;
-    }
-    return true;
-}
-
 static bool
 same_headers(const struct config_target *a, const struct config_target *b)
 {
@@ -119,16 +101,6 @@ config_find_service(const struct config_services *all, const struct config_servi
         if (s->port == like->port && strcmp(s->name, like->name) == 0 &&
             strcmp(s->ns, like->ns) == 0)
             return s;
-    }
-    return NULL;
-}
-
-const struct config_instance *
-config_find_instance(const struct config_service *s, const struct gs_addr *address)
-{
-    for (size_t i = 0; i < s->instances.count; i++) {
-        if (gs_addr_eq(&s->instances.items[i].address, address))
-            return &s->instances.items[i];
     }
     return NULL;
 }

@@ -8,7 +8,7 @@
 #include "mesh/config/config.h"
 #include "mesh/identity/doors.h"
 #include "mesh/identity/identity.h"
-#include "mesh/node/attribution.h"
+#include "mesh/node/workloads.h"
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/listeners.h"
 #include "mesh/telemetry/evidence.h"
@@ -47,7 +47,7 @@ take_listeners(struct listeners *all, struct proxy_options *o)
 {
     struct proxy_listener *taken = gs_calloc(all->count, sizeof(*taken));
 
-    for (uint32_t caller = 0; caller < o->caller_count; caller++) {
+    for (uint32_t caller = 0; caller < o->outbound_count; caller++) {
         for (struct listener *l = all->items; l < all->items + all->count; l++) {
             if (l->used && l->role == LISTENER_OUTBOUND && l->caller == caller)
                 taken[o->listener_count++] = (struct proxy_listener){ caller, listeners_take(l) };
@@ -69,6 +69,8 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
     struct node *n = p->node;
     const struct config *c = n->config;
     struct proxy_options o = { .ready = gs_fsm_is(&n->phase, NODE_READY),
+                               .outbounds = n->workloads->outbounds.items,
+                               .outbound_count = (uint32_t)n->workloads->outbounds.count,
                                .control_fds = fds,
                                .workers = options->workers,
                                .shared = options->one_thread ? n->loop : NULL,
@@ -85,11 +87,9 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .seed = gs_rng_seed_from_system() };
     struct proxy_listener *listeners;
 
-    n->callers = node_callers_new(n, options->owners, &o);
     listeners = take_listeners(options->listeners, &o);
     n->proxy = proxy_new(&o);
     gs_free(listeners);
-    node_callers_reload(n->callers);
     proxy_start(n->proxy);
 }
 
@@ -183,6 +183,5 @@ node_proxy_free(struct node_proxy *p)
         return;
     proxy_free(p->node->proxy);
     peer_queries_free(p->node->peers.calls);
-    node_callers_free(p->node->callers);
     gs_free(p);
 }

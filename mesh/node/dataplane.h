@@ -16,9 +16,8 @@ struct node_proxy_options {
                         int fd); /* serves requests of other nodes; takes ownership of fd */
     struct admin *admin;
     struct listeners *listeners;
-    const struct instance_owners *owners; /* see node_callers_new() */
-    struct gs_wake *ejections;            /* sent when an endpoint was ejected or re-admitted */
-    struct gs_wake *suspect_hints;        /* sent when there are suspect hints */
+    struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted */
+    struct gs_wake *suspect_hints; /* sent when there are suspect hints */
     uint32_t workers;
     bool one_thread; /* run on the node's loop */
 };

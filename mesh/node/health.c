@@ -54,6 +54,7 @@ struct health {
     struct gs_loop *loop;
     struct h1_pool *pool;
     health_changed_cb changed;
+    void (*passed)(void *arg, const struct health_check *check); /* may be NULL */
     void *arg;
     struct gs_list probes;
     void (*closed)(void *arg); /* set: closing */
@@ -175,6 +176,8 @@ probe_result(struct probe *p, bool passed, const char *why)
     if (p->removed)
         return;
     if (passed) {
+        if (p->health->passed)
+            p->health->passed(p->health->arg, &p->check);
         p->failures = 0;
         if (p->passes < UINT32_MAX)
             p->passes++;
@@ -428,6 +431,12 @@ health_new(struct gs_loop *loop, struct h1_pool *pool, health_changed_cb changed
     h->arg = arg;
     gs_list_init(&h->probes);
     return h;
+}
+
+void
+health_on_passed(struct health *h, void (*passed)(void *arg, const struct health_check *check))
+{
+    h->passed = passed;
 }
 
 static void

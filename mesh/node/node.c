@@ -46,6 +46,7 @@
 #include "mesh/node/node_run.h"
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
+#include "mesh/node/workloads.h"
 #include "mesh/host/notify.h"
 #include "mesh/takeover/message.h"
 #include "mesh/takeover/takeover.h"
@@ -235,13 +236,12 @@ on_sample(struct gs_timer *t)
 /* ---- start ---- */
 
 static gs_err
-start_proxy(struct running *r, const struct handed_state *handed, struct gs_why *why)
+start_proxy(struct running *r, struct gs_why *why)
 {
     struct node_proxy_options o = { .node = &r->node,
                                     .serve_peers = admin_serve_peers,
                                     .admin = r->admin,
                                     .listeners = &r->listeners,
-                                    .owners = handed ? &handed->owners : NULL,
                                     .workers = r->options->workers,
                                     .one_thread = r->options->one_thread };
 
@@ -366,6 +366,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);
     start_model(r, workers);
+    n->workloads = node_workloads_new(n, handed ? &handed->owners : NULL);
     e = handed ? node_services_restore(n, &handed->former, why) : node_services_set(n, why);
     if (e != GS_E_OK)
         return e;
@@ -466,11 +467,12 @@ running_free(struct running *r)
     listeners_fini(&r->listeners);
     explicit_bzero(&r->key, sizeof(r->key));
     state_file_fini(&r->state);
+    node_proxy_free(r->proxy); /* before the hub, which has the names of its callers */
+    node_workloads_free(n->workloads);
     snapshot_hub_free(n->hub);
     slots_free(n->slots);
     stat_names_free(n->stat_names);
     stat_window_free(n->window);
-    node_proxy_free(r->proxy);
     identity_free(n->identity);
     ejections_free(r->ejections);
     evidence_free(n->evidence);
@@ -626,7 +628,7 @@ running_go(struct running *r, const struct handed_state *handed, struct gs_why *
         return e;
     start_admin(r);
     admin_pause(r->admin, NULL, NULL);
-    if (serves && (e = start_proxy(r, handed, why)) != GS_E_OK)
+    if (serves && (e = start_proxy(r, why)) != GS_E_OK)
         return e;
     if (o->faults)
         allow_faults(r);

@@ -45,8 +45,8 @@ struct node {
     struct proxy *proxy;   /* NULL: proxy.mode is off */
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
-    struct node_callers *callers; /* NULL: proxy.mode is off */
-    struct evidence *evidence;    /* NULL: proxy.mode is off */
+    struct node_workloads *workloads;
+    struct evidence *evidence; /* NULL: proxy.mode is off */
     struct gs_id id;
     struct gs_addr gossip_addr; /* as published to other nodes */
     struct location *location;

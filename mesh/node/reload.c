@@ -23,11 +23,11 @@
 #include "mesh/node/health.h"
 #include "mesh/telemetry/journal.h"
 #include "mesh/host/log_level.h"
-#include "mesh/node/attribution.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/external.h"
 #include "mesh/node/running.h"
 #include "mesh/node/services.h"
+#include "mesh/node/workloads.h"
 #include "mesh/peers/roster.h"
 
 #define PROBLEMS_LOGGED_MAX 20 /* the API returns all */
@@ -57,8 +57,9 @@ struct node_reload {
     gs_err read;
 
     /* LEAVING */
-    struct config_services former; /* the previous services */
-    struct config *former_owner;   /* owns their memory; NULL: the first configuration does */
+    struct local_services former;        /* the previous services */
+    struct workload_table *former_table; /* owns their memory; NULL: the take-over does */
+    struct config *former_config;        /* freed when the reload ends; may be NULL */
     struct announce *announce;
     uint64_t draining_ms; /* when that began */
 
@@ -173,8 +174,10 @@ static void
 finish(struct node_reload *l)
 {
     gs_fsm_move(&l->fsm, RELOAD_IDLE);
-    config_free(l->former_owner);
-    l->former_owner = NULL;
+    workload_table_unref(l->former_table);
+    l->former_table = NULL;
+    config_free(l->former_config);
+    l->former_config = NULL;
     if (l->stopped)
         return;
     supervisor_reloaded(&l->running->supervisor);
@@ -256,9 +259,11 @@ apply(struct node_reload *l)
     struct services_change change;
 
     log_warnings(&l->problems);
-    l->former = c->services;
-    l->former_owner = config_adopt(c, l->fresh);
+    l->former_table = workload_table_ref(r->node.workloads->table);
+    l->former = l->former_table->services;
+    l->former_config = config_adopt(c, l->fresh);
     l->fresh = NULL;
+    node_workloads_reload(r->node.workloads);
     change = node_services_change(&r->node, r->node.health, &l->former);
     if (logging)
         apply_log(&r->node);
@@ -266,7 +271,6 @@ apply(struct node_reload *l)
         node_proxy_configure(&r->node);
         external_configure(&r->node);
     }
-    node_callers_reload(r->node.callers);
     key_files_reload(r->node.identity);
     if (change.added + change.removed > 0)
         node_publish_meta(&r->node);

@@ -1,4 +1,4 @@
-/* services.c - puts the services of the configuration and the results of their health checks into
+/* services.c - puts the services of the workload table and the results of their health checks into
  * the model.
  *
  *     reload   new instances        ─▶ pending, published after the first successful check
@@ -12,14 +12,21 @@
 #include <gossamer/proxy.h>
 
 #include "mesh/config/codes.h"
-#include "mesh/node/attribution.h"
+#include "mesh/config/config.h"
 #include "mesh/node/health.h"
 #include "mesh/node/node.h"
+#include "mesh/node/workloads.h"
 
 static const char *const protocols[] = {
-    [CONFIG_HTTP] = "http", [CONFIG_HTTP2] = "http2", [CONFIG_GRPC] = "grpc",
-    [CONFIG_TCP] = "tcp",   [CONFIG_AUTO] = "auto",
+    [WORKLOAD_HTTP] = "http", [WORKLOAD_HTTP2] = "http2", [WORKLOAD_GRPC] = "grpc",
+    [WORKLOAD_TCP] = "tcp",   [WORKLOAD_AUTO] = "auto",
 };
+
+static const struct local_services *
+services_of(const struct node *n)
+{
+    return &n->workloads->table->services;
+}
 
 static gs_err
 set_health(struct node *n, const struct health_check *check, enum health_verdict verdict)
@@ -49,53 +56,60 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
     LOG_INFO(verdict == HEALTH_UP ? "instance.up" : "instance.down",
              "service=%s.%s:%u endpoint=%s check=\"%s\"", check->service, check->ns, check->port,
              gs_addr_text(&check->address, addr), why);
-    if (verdict == HEALTH_UP)
-        node_callers_learn(n->callers, &check->address);
     if (set_health(n, check, verdict) == GS_E_OK)
         (void)node_records_flush(n->records);
     node_services_accept(n);
 }
 
+static void
+on_passed(void *arg, const struct health_check *check)
+{
+    node_workloads_learn(((struct node *)arg)->workloads, &check->address);
+}
+
 /* ---- conversion ---- */
 
 static struct model_instance
-instance_of(const struct config_instance *in, struct gs_arena *arena)
+instance_of(const struct local_instance *in, struct gs_arena *arena)
 {
-    struct policy_pair *pairs = gs_arena_zalloc(arena, (in->labels.count + 1) * sizeof(*pairs));
+    struct policy_pair *pairs = gs_arena_zalloc(arena, (in->label_count + 1) * sizeof(*pairs));
 
-    for (size_t l = 0; l < in->labels.count; l++)
-        pairs[l] = (struct policy_pair){ .name = gs_slice_str(in->labels.items[l].name),
-                                         .value = gs_slice_str(in->labels.items[l].value) };
-    return (struct model_instance){ in->address, pairs, in->labels.count, false };
+    for (size_t l = 0; l < in->label_count; l++)
+        pairs[l] = (struct policy_pair){ .name = in->labels[l].name, .value = in->labels[l].value };
+    return (struct model_instance){ in->address, pairs, in->label_count, false };
 }
 
 static bool
-has_instance(const struct config_service *s, const struct config_instance *in)
+has_instance(const struct local_service *s, const struct local_instance *in)
 {
-    return s && config_find_instance(s, &in->address);
+    for (size_t i = 0; s && i < s->instance_count; i++) {
+        if (gs_addr_eq(&s->instances[i].address, &in->address))
+            return true;
+    }
+    return false;
 }
 
 /* A service for the model: the instances of `now`, and as leaving those that only `former` has. One
  * of them may be NULL. */
 static struct model_service
-service_of(const struct config_service *now, const struct config_service *former,
+service_of(const struct local_service *now, const struct local_service *former,
            struct gs_arena *arena)
 {
-    const struct config_service *s = now ? now : former;
-    size_t most = (now ? now->instances.count : 0) + (former ? former->instances.count : 0);
+    const struct local_service *s = now ? now : former;
+    size_t most = (now ? now->instance_count : 0) + (former ? former->instance_count : 0);
     struct model_instance *instances = gs_arena_zalloc(arena, (most + 1) * sizeof(*instances));
     struct model_service m = { .ns = gs_slice_str(s->ns),
                                .name = gs_slice_str(s->name),
-                               .port = (uint16_t)s->port,
+                               .port = s->port,
                                .protocol = gs_slice_str(protocols[s->protocol]),
                                .instances = instances };
 
-    for (size_t i = 0; now && i < now->instances.count; i++)
-        instances[m.instance_count++] = instance_of(&now->instances.items[i], arena);
-    for (size_t i = 0; former && i < former->instances.count; i++) {
-        if (has_instance(now, &former->instances.items[i]))
+    for (size_t i = 0; now && i < now->instance_count; i++)
+        instances[m.instance_count++] = instance_of(&now->instances[i], arena);
+    for (size_t i = 0; former && i < former->instance_count; i++) {
+        if (has_instance(now, &former->instances[i]))
             continue;
-        instances[m.instance_count] = instance_of(&former->instances.items[i], arena);
+        instances[m.instance_count] = instance_of(&former->instances[i], arena);
         instances[m.instance_count++].leaving = true;
     }
     GS_ASSERT(m.instance_count <= most);
@@ -103,7 +117,7 @@ service_of(const struct config_service *now, const struct config_service *former
 }
 
 static gs_err
-set_service(struct node *n, const struct config_service *s, struct gs_why *why)
+set_service(struct node *n, const struct local_service *s, struct gs_why *why)
 {
     struct model_service m;
     struct gs_arena arena;
@@ -116,27 +130,26 @@ set_service(struct node *n, const struct config_service *s, struct gs_why *why)
     return e;
 }
 
+/* Names the instance, without the settings of its check. */
 static struct health_check
-check_of(const struct config_service *s, const struct config_instance *in)
+check_of(const struct local_service *s, const struct local_instance *in)
 {
-    return (struct health_check){ .ns = s->ns,
-                                  .service = s->name,
-                                  .port = (uint16_t)s->port,
-                                  .address = in->address,
-                                  .http = in->health.http,
-                                  .host = in->health.host,
-                                  .interval_ms = in->health.interval_ms,
-                                  .timeout_ms = in->health.timeout_ms,
-                                  .rise = in->health.rise,
-                                  .fall = in->health.fall };
+    return (struct health_check){ s->ns, s->name, s->port, in->address };
 }
 
 static void
-watch_service(struct health *h, const struct config_service *s)
+watch_service(struct health *h, const struct local_service *s)
 {
-    for (size_t i = 0; i < s->instances.count; i++) {
-        struct health_check check = check_of(s, &s->instances.items[i]);
+    for (size_t i = 0; i < s->instance_count; i++) {
+        const struct workload_check *how = s->instances[i].check;
+        struct health_check check = check_of(s, &s->instances[i]);
 
+        check.http = how->http;
+        check.host = how->host;
+        check.interval_ms = how->interval_ms;
+        check.timeout_ms = how->timeout_ms;
+        check.rise = how->rise;
+        check.fall = how->fall;
         health_put(h, &check);
     }
 }
@@ -148,8 +161,8 @@ node_services_set(struct node *n, struct gs_why *why)
 {
     gs_err e = GS_E_OK;
 
-    for (size_t i = 0; i < n->config->services.count && e == GS_E_OK; i++)
-        e = set_service(n, &n->config->services.items[i], why);
+    for (size_t i = 0; i < services_of(n)->count && e == GS_E_OK; i++)
+        e = set_service(n, &services_of(n)->items[i], why);
     return e;
 }
 
@@ -158,8 +171,9 @@ node_services_watch(struct node *n, struct h1_pool *pool)
 {
     struct health *h = health_new(n->loop, pool, on_health, n);
 
-    for (size_t i = 0; i < n->config->services.count; i++)
-        watch_service(h, &n->config->services.items[i]);
+    health_on_passed(h, on_passed);
+    for (size_t i = 0; i < services_of(n)->count; i++)
+        watch_service(h, &services_of(n)->items[i]);
     return h;
 }
 
@@ -188,40 +202,51 @@ node_runtime(const struct node *n)
 /* ---- checking a reload ---- */
 
 static void
-check_room(struct node *n, const struct config *fresh, struct gs_problems *problems)
+check_room(struct node *n, const struct local_services *all, const char *file,
+           struct gs_problems *problems)
 {
     struct model_counters c;
     size_t added = 0;
 
     model_counters(n->model, &c);
-    for (size_t i = 0; i < fresh->services.count; i++)
-        added += !config_find_service(&n->config->services, &fresh->services.items[i]);
+    for (size_t i = 0; i < all->count; i++)
+        added += !local_services_find(services_of(n), &all->items[i]);
     if (c.services + added > SERVICES_MAX)
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, fresh->file, 0, 0,
-                              "services", "the mesh would have more than %d services",
-                              SERVICES_MAX);
+        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, file, 0, 0, "services",
+                              "the mesh would have more than %d services", SERVICES_MAX);
+}
+
+static void
+check_service(struct node *n, const struct local_service *s, const struct config *fresh,
+              struct gs_problems *problems)
+{
+    struct gs_why why = { "" };
+    struct model_service m;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    m = service_of(s, NULL, &arena);
+    if (model_check_service(n->model, &m, &why) != GS_E_OK) {
+        struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
+        struct config_place at =
+            config_place_of(fresh, config_find_service(&fresh->services, &like));
+
+        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,
+                              at.column, at.field, "%s", why.text);
+    }
+    gs_arena_fini(&arena);
 }
 
 gs_err
 node_services_check(struct node *n, const struct config *fresh, struct gs_problems *problems)
 {
+    struct workload_table *t = node_workloads_preview(n->workloads, fresh);
     size_t before = problems->errors;
 
-    check_room(n, fresh, problems);
-    for (size_t i = 0; i < fresh->services.count; i++) {
-        const struct config_service *s = &fresh->services.items[i];
-        struct config_place at = config_place_of(fresh, s);
-        struct gs_why why = { "" };
-        struct model_service m;
-        struct gs_arena arena;
-
-        gs_arena_init(&arena, NULL, 0, 4096);
-        m = service_of(s, NULL, &arena);
-        if (model_check_service(n->model, &m, &why) != GS_E_OK)
-            (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,
-                                  at.column, at.field, "%s", why.text);
-        gs_arena_fini(&arena);
-    }
+    check_room(n, &t->services, fresh->file, problems);
+    for (size_t i = 0; i < t->services.count; i++)
+        check_service(n, &t->services.items[i], fresh, problems);
+    workload_table_unref(t);
     return problems->errors > before ? GS_E_INVALID : GS_E_OK;
 }
 
@@ -230,7 +255,7 @@ node_services_check(struct node *n, const struct config *fresh, struct gs_proble
 /* If current and removed instances do not fit into one record, the removed ones are withdrawn
  * without draining. */
 static void
-put_service(struct node *n, const struct config_service *now, const struct config_service *former)
+put_service(struct node *n, const struct local_service *now, const struct local_service *former)
 {
     struct gs_why why = { "" };
     struct model_service m;
@@ -250,15 +275,15 @@ put_service(struct node *n, const struct config_service *now, const struct confi
 
 /* Returns true if there are any. */
 static bool
-stop_watching_gone(struct health *h, const struct config_service *now,
-                   const struct config_service *former)
+stop_watching_gone(struct health *h, const struct local_service *now,
+                   const struct local_service *former)
 {
     bool any = false;
 
-    for (size_t i = 0; i < former->instances.count; i++) {
-        struct health_check check = check_of(former, &former->instances.items[i]);
+    for (size_t i = 0; i < former->instance_count; i++) {
+        struct health_check check = check_of(former, &former->instances[i]);
 
-        if (has_instance(now, &former->instances.items[i]))
+        if (has_instance(now, &former->instances[i]))
             continue;
         health_remove(h, &check);
         any = true;
@@ -267,16 +292,16 @@ stop_watching_gone(struct health *h, const struct config_service *now,
 }
 
 struct services_change
-node_services_change(struct node *n, struct health *h, const struct config_services *former)
+node_services_change(struct node *n, struct health *h, const struct local_services *former)
 {
-    const struct config_services *present = &n->config->services;
+    const struct local_services *present = services_of(n);
     struct services_change change = { 0 };
 
     for (size_t i = 0; i < present->count; i++) {
-        const struct config_service *s = &present->items[i];
-        const struct config_service *was = config_find_service(former, s);
+        const struct local_service *s = &present->items[i];
+        const struct local_service *was = local_services_find(former, s);
 
-        if (was && config_same_service(s, was))
+        if (was && s->hash == was->hash)
             continue;
         change.added += !was;
         change.changed += was != NULL;
@@ -286,9 +311,9 @@ node_services_change(struct node *n, struct health *h, const struct config_servi
         watch_service(h, s);
     }
     for (size_t i = 0; i < former->count; i++) {
-        const struct config_service *was = &former->items[i];
+        const struct local_service *was = &former->items[i];
 
-        if (config_find_service(present, was))
+        if (local_services_find(present, was))
             continue;
         change.removed++;
         put_service(n, NULL, was);
@@ -299,25 +324,25 @@ node_services_change(struct node *n, struct health *h, const struct config_servi
 }
 
 static bool
-lost_any(const struct config_service *now, const struct config_service *former)
+lost_any(const struct local_service *now, const struct local_service *former)
 {
-    for (size_t i = 0; i < former->instances.count; i++) {
-        if (!has_instance(now, &former->instances.items[i]))
+    for (size_t i = 0; i < former->instance_count; i++) {
+        if (!has_instance(now, &former->instances[i]))
             return true;
     }
     return false;
 }
 
 void
-node_services_settle(struct node *n, const struct config_services *former)
+node_services_settle(struct node *n, const struct local_services *former)
 {
     for (size_t i = 0; i < former->count; i++) {
-        const struct config_service *was = &former->items[i];
-        const struct config_service *s = config_find_service(&n->config->services, was);
+        const struct local_service *was = &former->items[i];
+        const struct local_service *s = local_services_find(services_of(n), was);
 
         if (!s)
             model_remove_service(n->model, gs_slice_str(was->ns), gs_slice_str(was->name),
-                                 (uint16_t)was->port);
+                                 was->port);
         else if (lost_any(s, was))
             put_service(n, s, NULL);
     }
@@ -328,13 +353,13 @@ node_services_settle(struct node *n, const struct config_services *former)
 struct former_services
 node_services_export(const struct node *n, struct gs_arena *arena)
 {
-    const struct config_services *all = &n->config->services;
+    const struct local_services *all = services_of(n);
     char *verdicts = gs_arena_bytes(arena, all->count * SERVICE_ENDPOINTS_MAX + 1);
     size_t count = 0;
 
     for (size_t i = 0; i < all->count; i++) {
-        for (size_t k = 0; k < all->items[i].instances.count; k++) {
-            struct health_check check = check_of(&all->items[i], &all->items[i].instances.items[k]);
+        for (size_t k = 0; k < all->items[i].instance_count; k++) {
+            struct health_check check = check_of(&all->items[i], &all->items[i].instances[k]);
 
             verdicts[count++] = (char)health_get(n->health, &check);
         }
@@ -345,8 +370,8 @@ node_services_export(const struct node *n, struct gs_arena *arena)
 void
 node_services_unwatch(struct node *n)
 {
-    for (size_t i = 0; i < n->config->services.count; i++)
-        (void)stop_watching_gone(n->health, NULL, &n->config->services.items[i]);
+    for (size_t i = 0; i < services_of(n)->count; i++)
+        (void)stop_watching_gone(n->health, NULL, &services_of(n)->items[i]);
 }
 
 /* For the model, and once there are health checks, for these. */
@@ -356,10 +381,10 @@ restore_verdicts(struct node *n, const struct former_services *f)
     size_t at = 0;
 
     for (size_t i = 0; i < f->services.count; i++) {
-        const struct config_service *s = &f->services.items[i];
+        const struct local_service *s = &f->services.items[i];
 
-        for (size_t k = 0; k < s->instances.count && at < f->verdicts.len; k++) {
-            struct health_check check = check_of(s, &s->instances.items[k]);
+        for (size_t k = 0; k < s->instance_count && at < f->verdicts.len; k++) {
+            struct health_check check = check_of(s, &s->instances[k]);
             enum health_verdict v = (uint8_t)f->verdicts.ptr[at++];
 
             if (v >= HEALTH_UNKNOWN)

@@ -3,14 +3,14 @@
 
 #include <gossamer/base/err.h>
 #include <gossamer/model.h>
+#include <gossamer/workload.h>
 
-#include "mesh/config/config.h"
-
+struct config;
 struct h1_pool;
 struct health;
 struct node;
 
-/* Add the services of the configuration to the model. GS_E_LIMIT. */
+/* Add the services of the workload table to the model. GS_E_LIMIT. */
 gs_err node_services_set(struct node *n, struct gs_why *why) __attribute__((warn_unused_result));
 /* Start the health checks. End them with health_close(). */
 struct health *node_services_watch(struct node *n, struct h1_pool *pool);
@@ -33,18 +33,18 @@ struct services_change {
  * GS_E_INVALID with problems. */
 gs_err node_services_check(struct node *n, const struct config *fresh, struct gs_problems *problems)
     __attribute__((warn_unused_result));
-/* Change the services from `former` to the current configuration. Removed instances become
+/* Change the services from `former` to those of the current table. Removed instances become
  * draining. Does not flush the model. */
 struct services_change node_services_change(struct node *n, struct health *h,
-                                            const struct config_services *former);
+                                            const struct local_services *former);
 /* Remove the draining instances, once all nodes have confirmed the change. */
-void node_services_settle(struct node *n, const struct config_services *former);
+void node_services_settle(struct node *n, const struct local_services *former);
 
 /* ---- a take-over: start with the services of the old process, then reload ---- */
 
 struct former_services {
-    struct config_services services; /* only names, ports, protocols, addresses and labels */
-    struct gs_slice verdicts;        /* one byte, an enum health_verdict, for each instance */
+    struct local_services services; /* only names, ports, protocols, addresses and labels */
+    struct gs_slice verdicts;       /* one byte, an enum health_verdict, for each instance */
 };
 
 struct former_services node_services_export(const struct node *n, struct gs_arena *arena);

@@ -145,34 +145,34 @@ code_event(struct coder *c, struct gossip_event *e)
 /* ---- GO ---- */
 
 static void
-code_instance(struct coder *c, struct config_instance *in)
+code_instance(struct coder *c, struct local_instance *in)
 {
     code_addr(c, &in->address);
-    CODE_COUNT(c, in->labels.items, in->labels.count, POLICY_LABELS_MAX);
-    for (size_t i = 0; i < in->labels.count; i++) {
-        struct config_label *l = writable(&in->labels.items[i]);
+    CODE_COUNT(c, in->labels, in->label_count, POLICY_LABELS_MAX);
+    for (size_t i = 0; i < in->label_count; i++) {
+        struct label *l = writable(&in->labels[i]);
 
-        code_text(c, &l->name, SIZE_MAX);
-        code_text(c, &l->value, SIZE_MAX);
+        code_slice(c, &l->name, SIZE_MAX);
+        code_slice(c, &l->value, SIZE_MAX);
     }
 }
 
 static void
-code_service(struct coder *c, struct config_service *s)
+code_service(struct coder *c, struct local_service *s)
 {
     code_text(c, &s->ns, HOST_BYTES_MAX);
     code_text(c, &s->name, HOST_BYTES_MAX);
     CODE_NUMBER(c, s->port, UINT16_MAX);
-    CODE_NUMBER(c, s->protocol, CONFIG_AUTO);
-    CODE_COUNT(c, s->instances.items, s->instances.count, SERVICE_ENDPOINTS_MAX);
-    for (size_t i = 0; i < s->instances.count; i++)
-        code_instance(c, &s->instances.items[i]);
+    CODE_NUMBER(c, s->protocol, WORKLOAD_AUTO);
+    CODE_COUNT(c, s->instances, s->instance_count, SERVICE_ENDPOINTS_MAX);
+    for (size_t i = 0; i < s->instance_count; i++)
+        code_instance(c, writable(&s->instances[i]));
 }
 
 static void
 code_state(struct coder *c, struct handed_state *s)
 {
-    struct config_services *services = &s->former.services;
+    struct local_services *services = &s->former.services;
 
     CODE_NUMBER(c, s->boot, INT64_MAX);
     CODE_NUMBER(c, s->has_policy, 1);
@@ -181,7 +181,7 @@ code_state(struct coder *c, struct handed_state *s)
         code_node(c, &s->members.items[i]);
     CODE_COUNT(c, services->items, services->count, SERVICES_MAX);
     for (size_t i = 0; i < services->count && !c->in.failed; i++)
-        code_service(c, &services->items[i]);
+        code_service(c, writable(&services->items[i]));
     code_slice(c, &s->former.verdicts, SIZE_MAX);
     CODE_COUNT(c, s->ejections.items, s->ejections.count, SLOTS_MAX);
     for (size_t i = 0; i < s->ejections.count && !c->in.failed; i++) {

@@ -191,7 +191,7 @@ on_saved(void *arg)
     list_ejections(t->node, &arena, &m.go);
     m.go.identity.sending = t->node->identity->keychain.sending;
     m.go.identity.level = t->node->identity->level;
-    m.go.owners = node_callers_owners(t->node->callers);
+    m.go.owners = t->node->workloads->owners;
     link_send(t->other, &m, -1);
     takeover_enter(t, TAKEOVER_WAITING, ready_limit_ms(t->node, &arena));
     gs_arena_fini(&arena);

@@ -3,6 +3,7 @@
 
 #include <gossamer/base/channel.h>
 
+#include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/running.h"
 #include "mesh/takeover/message.h"

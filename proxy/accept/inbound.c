@@ -11,6 +11,7 @@
  * service. */
 #include "proxy/authz/enforce.h"
 #include "proxy/telemetry/access.h"
+#include "proxy/accept/callers.h"
 #include "proxy/mesh.h"
 
 #include <gossamer/base/alloc.h>

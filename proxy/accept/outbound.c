@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "proxy/exchange/egress.h"
+#include "proxy/accept/callers.h"
 #include "proxy/route/affinity.h"
 #include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
@@ -11,9 +12,10 @@
 #define HTTP_PORT 80 /* of a host without a port */
 
 struct decision {
+    const struct caller *from;
     struct host_target to;
     struct exchange_route route;
-    uint32_t port; /* on which the request arrived: index of proxy_options.callers */
+    uint32_t port; /* on which the request arrived: index of proxy_options.outbounds */
     bool responds; /* the rule does */
     enum reason refused;
     char details[192];
@@ -39,7 +41,7 @@ refuse(struct decision *d, enum reason r, const char *fmt, ...)
 static struct host_target
 find_host(const struct worker *w, const struct decision *d, struct gs_slice host, uint16_t port)
 {
-    struct gs_slice ns = proxy_caller(w->proxy, d->route.caller)->ns;
+    struct gs_slice ns = d->from->ns;
     struct host_target t = snapshot_find(w->root, host, port, ns);
 
     if (!t.service && !t.routes && port == w->proxy->outbound[d->port].port)
@@ -118,7 +120,7 @@ follow_policy(struct worker *w, const struct head *h, struct decision *d)
         d->route.subset = &d->to.service->subsets[SUBSET_ALL];
         return;
     }
-    rule = route_match(t, proxy_caller(w->proxy, d->route.caller), h, &match);
+    rule = route_match(t, d->from, h, &match);
     if (rule < 0) {
         refuse(d, REASON_NO_ROUTE, "no rule of %.*s matches", GS_SLICE_FMT(d->to.vhost->name));
         return;
@@ -133,8 +135,7 @@ follow_policy(struct worker *w, const struct head *h, struct decision *d)
 static void
 check_rate(struct worker *w, const struct head *h, struct decision *d)
 {
-    struct rate_request q = { proxy_caller(w->proxy, d->route.caller), d->to.routes, h,
-                              w->loop->now_ns };
+    struct rate_request q = { d->from, d->to.routes, h, w->loop->now_ns };
     const struct rate_limit *l =
         rate_take(w->proxy->rates, d->to.vhost, &q, &d->route.retry_after_s);
 
@@ -167,7 +168,7 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
                           .port = port->caller,
                           .refused = REASON_NONE };
 
-    callers_identify(port, downstream, &d.route);
+    d.from = callers_identify(port, downstream, &d.route);
     if (!proxy_is_ready(w->proxy))
         refuse(&d, REASON_NO_POLICY, "this node has not received the policy of the mesh yet");
     else

@@ -55,7 +55,7 @@ egress_is_wanted(const struct head *h)
 static bool
 is_own_port(const struct worker *w, uint16_t port)
 {
-    for (uint32_t i = 0; i < w->opts->caller_count; i++) {
+    for (uint32_t i = 0; i < w->opts->outbound_count; i++) {
         if (port == w->proxy->outbound[i].port)
             return true;
     }

@@ -586,7 +586,7 @@ static void
 count_request(struct exchange *x, const struct exchange_route *route, uint32_t cell)
 {
     x->caller =
-        route->inbound ? route->remote_caller : proxy_caller(x->worker->proxy, route->caller)->name;
+        route->inbound ? route->remote_caller : worker_caller(x->worker, route->caller)->name;
     x->cell = stat_table_get(x->worker->stats, cell, x->caller);
     if (x->cell)
         stat_active(x->cell, 1);

@@ -34,7 +34,7 @@ struct pool_queue {
     struct gs_list more;      /* the endpoint's queues of other callers */
     struct gs_list available; /* upstream.available, most recently used first */
     struct gs_list waiters;   /* pool_waiter.link, first come first served */
-    uint32_t caller;          /* callers.h */
+    uint32_t caller;          /* caller.id */
     uint64_t dial_key;        /* dial_target.key of its connections; 0: none */
     uint32_t idle_count, connecting, waiting;
     uint32_t open; /* connections in any state */
@@ -184,6 +184,13 @@ worker_part_closed(struct worker *w)
         gs_loop_defer(w->loop, &w->drain_step);
 }
 
+/* id: caller.id, from this or an earlier snapshot. */
+static inline const struct caller_name *
+worker_caller(const struct worker *w, uint32_t id)
+{
+    GS_ASSERT(id < w->root->workloads->name_count);
+    return &w->root->workloads->names[id];
+}
 static inline struct slot *
 worker_slot(const struct worker *w, const struct endpoint *e)
 {

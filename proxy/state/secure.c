@@ -40,12 +40,6 @@ secure_adopt(struct worker *w)
     return true;
 }
 
-const char *
-secure_service(const struct worker *w, uint32_t caller)
-{
-    return caller == 0 ? NULL : proxy_caller(w->proxy, caller)->name;
-}
-
 struct gs_slice
 secure_principal(struct worker *w, uint32_t caller)
 {
@@ -55,9 +49,9 @@ secure_principal(struct worker *w, uint32_t caller)
         return GS_SLICE("");
     while (w->principals.count <= caller)
         *GS_VEC_PUSH(&w->principals) = NULL;
-    if (!w->principals.items[caller]) /* a number keeps its name */
-        w->principals.items[caller] =
-            gs_strdup(credentials_principal(credentials_of(w), secure_service(w, caller), id));
+    if (!w->principals.items[caller]) /* an id keeps its service account */
+        w->principals.items[caller] = gs_strdup(
+            credentials_principal(credentials_of(w), worker_caller(w, caller)->account, id));
     return gs_slice_str(w->principals.items[caller]);
 }
 

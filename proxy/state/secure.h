@@ -8,7 +8,6 @@ struct worker;
 /* Use the newest trust of the proxy. True: it has changed, and may forbid open connections. */
 bool secure_adopt(struct worker *w);
 void secure_fini(struct worker *w);
-const char *secure_service(const struct worker *w, uint32_t caller); /* NS/NAME; NULL: the node */
 /* The SPIFFE ID of a local caller; empty if the node has none. Valid until the end of the event. */
 struct gs_slice secure_principal(struct worker *w, uint32_t caller);
 struct gs_slice secure_trust_domain(struct worker *w); /* the same */

@@ -3,14 +3,6 @@
 
 #include <gossamer/trust.h>
 
-const struct caller *
-proxy_caller(const struct proxy *p, uint32_t caller)
-{
-    if (caller >= p->opts.caller_count)
-        return atomic_load(&p->users.items[caller - p->opts.caller_count].who);
-    return atomic_load(&p->opts.callers[caller].who);
-}
-
 struct trust *
 proxy_trust(struct proxy *p)
 {

@@ -5,7 +5,6 @@
 
 #include <gossamer/proxy.h>
 
-#include "proxy/accept/callers.h"
 #include "proxy/state/inbox.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
@@ -38,7 +37,6 @@ struct proxy {
     struct inbox leaving; /* connections for the next process */
     uint32_t adopted;     /* connections of the last one */
     struct coolings coolings;
-    struct caller_users users;
     struct taps taps;
 };
 

@@ -180,7 +180,7 @@ put_entry(struct access_log *l, struct access_entry *e)
                                            gs_rng_below(&w->loop->rng, 100) < s->access_percent))
         put_line(l, s->access_format, e);
     if (taps_are_open(&w->proxy->taps, w->loop->now_ms)) {
-        e->node_ns = proxy_caller(w->proxy, 0)->ns;
+        e->node_ns = w->root->workloads->listeners[0].caller.ns;
         taps_put(&w->proxy->taps, e, w->loop->now_ms);
     }
 }

@@ -414,7 +414,7 @@ link_new(struct mesh_out *o, struct peer *p)
     l->level = trust_level_to(w->trust, &p->node);
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {
-        below = mutual_connect(below, w->trust, &p->node, secure_service(w, p->caller));
+        below = mutual_connect(below, w->trust, &p->node, worker_caller(w, p->caller)->account);
         stream_attach(below, &mux_sink_ops, l->mux);
     }
     mux_start(l->mux, below);
@@ -515,8 +515,7 @@ mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct str
     struct mux *m = mux_to(o, to);
     struct mux_request r = { .authority = to->authority,
                              .service = to->service,
-                             .caller =
-                                 gs_slice_str(proxy_caller(o->worker->proxy, to->caller)->name) };
+                             .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name) };
 
     return m ? mux_open(m, &r, ops, sink) : NULL;
 }

@@ -44,7 +44,7 @@ unit_tests = {
     'check': mesh_dep,
     'confirm': mesh_dep,
     'config_load': config_dep,
-    'config_reload': config_dep,
+    'config_reload': mesh_dep,
     'edit': mesh_dep,
     'fields': [config_dep, model_dep, proxy_dep],
     'entries': [config_dep, model_dep],
@@ -119,6 +119,7 @@ unit_tests = {
     'tokens': proxy_dep,
     'traffic': [config_dep, model_dep],
     'wire': gossip_dep,
+    'workload': base_dep,
     'yaml': config_dep,
 }
 

@@ -121,6 +121,8 @@ static const struct refusal refusals[] = {
       "GS0017" },
     { "services[].identity.uid", SERVICE "  identity: { uid: root }\n", 3, 20,
       "services[0].identity.uid", "GS0013" },
+    { "services[].identity.service_account", SERVICE "  identity: { service_account: / }\n", 3, 32,
+      "services[0].identity.service_account", "GS0013" },
     { "services[].instances", SERVICE "  instances: 127.0.0.1:9001\n", 3, 14,
       "services[0].instances", "GS0012" },
     { "services[].instances[].address", SERVICE "  instances: [{}]\n", 3, 15,

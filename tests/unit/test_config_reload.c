@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "mesh/config/config_apply.h"
+#include "mesh/node/workloads.h"
 
 #define TWO                                                                                        \
     "node: a\nservices:\n"                                                                         \
@@ -242,6 +243,25 @@ allowed_changes_are_applied_in_place(void **state)
 
 /* ---- differences ---- */
 
+/* Would a reload from `running` to `config` leave the service unchanged? */
+static bool
+is_unchanged(size_t index)
+{
+    struct gs_addr outbound = running->proxy.outbound;
+    const struct node_workloads source = { .outbounds = { &outbound, 1 } };
+    struct workload_table *before = node_workloads_preview(&source, running);
+    struct workload_table *after = node_workloads_preview(&source, config);
+    const struct local_service *s = &before->services.items[index];
+    const struct local_service *now = local_services_find(&after->services, s);
+    bool same;
+
+    assert_non_null(now);
+    same = now->hash == s->hash;
+    workload_table_unref(before);
+    workload_table_unref(after);
+    return same;
+}
+
 static void
 formatting_is_not_a_difference(void **state)
 {
@@ -254,15 +274,7 @@ formatting_is_not_a_difference(void **state)
     (void)state;
     run_by(TWO);
     assert_int_equal(check(other), GS_E_OK);
-    for (size_t i = 0; i < 2; i++) {
-        const struct config_service *s = &running->services.items[i];
-        const struct config_service *same = config_find_service(&config->services, s);
-
-        assert_non_null(same);
-        assert_true(config_same_service(s, same));
-        assert_false(config_same_service(
-            s, config_find_service(&config->services, &running->services.items[!i])));
-    }
+    assert_true(is_unchanged(0) && is_unchanged(1));
     assert_true(config_same_settings(running, config));
 }
 
@@ -289,6 +301,10 @@ every_changed_value_is_a_difference(void **state)
         "services:\n- name: one\n  instances:\n  - { address: 127.0.0.1:9001, labels: { version: "
         "v1 },"
         " health: { http: /h, fall: 9 } }\n",
+        "services:\n- name: one\n  identity: { uid: 7 }\n  instances:\n"
+        "  - { address: 127.0.0.1:9001, labels: { version: v1 }, health: { http: /h } }\n",
+        "services:\n- name: one\n  identity: { service_account: a }\n  instances:\n"
+        "  - { address: 127.0.0.1:9001, labels: { version: v1 }, health: { http: /h } }\n",
     };
     struct config_service nobody = { .name = "one", .ns = "elsewhere", .port = 80 };
 
@@ -299,7 +315,7 @@ every_changed_value_is_a_difference(void **state)
 
         assert_loads(others[i]);
         assert_non_null(config_find_service(&config->services, s));
-        assert_false(config_same_service(s, config_find_service(&config->services, s)));
+        assert_false(is_unchanged(0));
         assert_null(config_find_service(&config->services, &nobody));
     }
     assert_loads("timeouts: { idle: 1s }\n");

@@ -56,7 +56,7 @@ version_1_is_read(void **state)
     assert_string_equal(read_seed("connection").text, "tools:80");
     go = read_seed("go").go;
     assert_int_equal(go.members.items[0].boot, 7);
-    assert_string_equal(go.former.services.items[0].instances.items[0].labels.items[0].value, "v1");
+    assert_string_equal(go.former.services.items[0].instances[0].labels[0].value.ptr, "v1");
     assert_int_equal(go.former.verdicts.ptr[0], HEALTH_DOWN);
     assert_int_equal(go.ejections.items[0].until_ms, 5000);
     assert_int_equal(go.owners.items[0].uid, 1000);

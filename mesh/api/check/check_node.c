@@ -196,6 +196,29 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
                   check_names_text(&names));
 }
 
+/* While an application is down, any user can listen on its port. Root's sockets are normal: systemd
+ * and Docker open them for others. */
+static void
+put_foreign_listeners(struct check_lines *l, const struct workload_table *t)
+{
+    struct check_names names = { .count = 0 };
+    char addr[GS_ADDR_TEXT];
+
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+            if (w->uid != GS_UID_NONE && p->owner != GS_UID_NONE && p->owner != w->uid &&
+                p->owner != 0)
+                check_names_add(&names, "%s at %s (user %u, not %u)", p->service,
+                                gs_addr_text(&p->address, addr), p->owner, w->uid);
+        }
+    }
+    if (names.count > 0)
+        check_put(l, "data plane", "listeners", CHECK_WARNING,
+                  "find the process with ss -ltnpe, and stop it unless it belongs to the service",
+                  "another user than identity.uid gets the requests of: %s",
+                  check_names_text(&names));
+}
+
 /* Endpoints outside the mesh. Returns how many have failed. any: whether there is one at all. */
 static size_t
 put_external(struct check_lines *l, const struct snapshot *root, bool *any)
@@ -303,6 +326,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     if (!n->proxy)
         return;
     put_instances(l, n, snapshot_current(n->hub));
+    put_foreign_listeners(l, snapshot_current(n->hub)->workloads);
     put_services(l, n, snapshot_current(n->hub));
     put_limits(l, n);
     put_access_log(l, n);

@@ -18,7 +18,7 @@
 static struct line *
 request_from(struct mesh *m, uint32_t machine, const char *how, const char *fields)
 {
-    struct line *l = line_open_from(m, &m->nodes[machine], &m->nodes[0].callers[0].outbound);
+    struct line *l = line_open_from(m, &m->nodes[machine], &m->nodes[0].outbounds[0]);
     char text[256];
 
     (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s\r\n",
@@ -68,16 +68,60 @@ another_host_has_no_principal(struct mesh *m)
     }
 }
 
-/* Simulated machines never report the user of a socket. */
+static void
+add_services(struct mesh *m, const char *yaml)
+{
+    m->more_services = yaml;
+    node_publish(&m->nodes[0]);
+    mesh_run(m, SECOND);
+}
+
+/* The machine does not report the user of the client's socket. */
 static unsigned
 status_of_unknown_user(struct mesh *m, const char *policy)
 {
-    static const struct caller agent = { .name = "default/agent" };
-    const struct proxy_user user = { .uid = 1000, .who = &agent };
-
     put(m, policy);
-    expect(m, proxy_set_users(m->nodes[0].proxy, &user, 1) == GS_E_OK);
+    add_services(m, "- { name: agent, identity: { uid: 1000 } }\n");
     return status_from(m, 0);
+}
+
+static unsigned
+status_of_user(struct mesh *m, uint32_t uid)
+{
+    machines.at[0].client_uid = uid;
+    return status_from(m, 0);
+}
+
+/* More users than the proxy once had room for listen on the instance's port, one after the other.
+ * No health check fails in between. */
+static void
+the_identity_follows_the_listener(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    put(m, FROM("principals: [cluster.local/ns/default/sa/tools]"));
+    for (uint32_t uid = 2000; uid < 3100; uid++) {
+        machines.at[0].listener_uid = uid;
+        mesh_run(m, 600 * MS);
+        if (uid % 100 == 99)
+            expect(m, status_of_user(m, uid) == 200 && status_of_user(m, uid - 1) == 403);
+    }
+}
+
+/* At a local and a remote instance. A reload replaces the connections with the old certificate. */
+static void
+the_principal_has_the_service_account(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    put(m, FROM("principals: [cluster.local/ns/default/sa/robots]"));
+    for (uint32_t remote = 0; remote < 2; remote++) {
+        put(m, whole_split(100 - 100 * remote, 100 * remote));
+        add_services(m, "- { name: agent, identity: { uid: 1000 } }\n");
+        expect(m, status_of_user(m, 1000) == 403);
+        add_services(m, "- { name: agent, identity: { uid: 1000, service_account: robots } }\n");
+        expect(m, status_of_user(m, 1000) == 200 && status_of_user(m, 1001) == 403);
+        add_services(m, "");
+        expect(m, status_of_user(m, 1000) == 403);
+    }
 }
 
 static void
@@ -164,6 +208,8 @@ a_new_policy_closes_what_it_forbids(struct mesh *m)
 const struct scenario_of_path authorization_scenarios[] = {
     { "authz.another_host_has_no_principal", another_host_has_no_principal, TWO },
     { "authz.an_unknown_user_may_be_anyone", an_unknown_user_may_be_anyone, TWO },
+    { "authz.the_identity_follows_the_listener", the_identity_follows_the_listener, TWO },
+    { "authz.the_principal_has_the_service_account", the_principal_has_the_service_account, TWO },
     { "authz.no_rule_leads_around_it", no_rule_leads_around_it, TWO },
     { "authz.a_new_policy_closes_what_it_forbids", a_new_policy_closes_what_it_forbids, TWO },
     { NULL },

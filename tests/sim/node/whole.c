@@ -95,6 +95,7 @@ write_config(const struct node *n)
     if (hosts_any(n)) {
         gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  instances:\n");
         put_instances(n, &out);
+        gs_buf_put_str(&out, n->mesh->more_services ? n->mesh->more_services : "");
     }
     disk_put(n->machine, PROCESS_CONFIG, gs_buf_slice(&out));
     if (disk_get(n->machine, WHOLE_KEY_FILE).len == 0)

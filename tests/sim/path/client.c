@@ -311,7 +311,7 @@ ask_start(struct mesh *m, const struct ask *a)
     gs_timer_init(&k->goes_on, on_goes_on);
     message_init(&k->response, true, strcmp(c->method, "HEAD") == 0);
     loop_touch(k->loop);
-    k->stream = stream_tcp_connect(k->loop, &n->callers[a->caller].outbound, &caller_ops, k);
+    k->stream = stream_tcp_connect(k->loop, &n->outbounds[a->caller], &caller_ops, k);
     if (a->leaves_ms > 0)
         gs_loop_arm(k->loop, &k->leaves, a->leaves_ms);
     machine_trace(n->machine, NULL, c->method, c->id, c->body);

@@ -45,7 +45,7 @@ static void
 requests(struct mesh *m)
 {
     const struct instance *i = &m->instances[0];
-    uint16_t port = m->nodes[0].callers[0].outbound.port;
+    uint16_t port = m->nodes[0].outbounds[0].port;
 
     expect(m, status_of(m, "GET", name_of(i), i) == 200);
     expect(m, status_of(m, "POST", name_of(i), i) == 200);

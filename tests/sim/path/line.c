@@ -66,7 +66,7 @@ static const struct stream_sink_ops line_ops = { on_room,    on_data,      on_en
 struct line *
 line_open(struct mesh *m, struct node *n)
 {
-    return line_open_from(m, n, &n->callers[0].outbound);
+    return line_open_from(m, n, &n->outbounds[0]);
 }
 
 struct line *

@@ -358,6 +358,7 @@ gs_listener_close(struct gs_listener *l)
 uint32_t
 gs_listen_uid(const struct gs_addr *addr)
 {
-    (void)addr;
-    return GS_UID_NONE; /* simulated machines have no users */
+    const struct machine *m = machine_at(addr);
+
+    return m && m->listener_uid != 0 ? m->listener_uid : GS_UID_NONE;
 }

@@ -70,8 +70,8 @@ struct node {
     struct gs_loop *loop;
     struct slots *slots;
     struct snapshot_hub *hub;
-    struct proxy *proxy;            /* NULL: it does not run */
-    struct proxy_caller callers[2]; /* the second one: see setup.two_callers */
+    struct proxy *proxy;         /* NULL: it does not run */
+    struct gs_addr outbounds[2]; /* the second one: see setup.two_callers */
     bool drains, drained;
     const char *identity;     /* replaces setup.identity; may be NULL */
     uint16_t inbound_shift;   /* is added to port 4143 */
@@ -185,6 +185,7 @@ struct mesh {
     bool only_kills;              /* no other faults: GETs to living nodes must succeed */
     uint32_t dying;               /* killed processes that are not freed yet */
     const char *more_config;      /* of whole nodes; may be NULL */
+    const char *more_services;    /* items of `services`, after those of the instances */
     const char *response_headers; /* that all instances add; may be NULL */
     struct message last_request, last_response; /* as an instance and a client got them */
     bool failed;

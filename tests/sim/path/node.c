@@ -185,16 +185,12 @@ publish(struct node *n)
 void
 node_init(struct mesh *m, uint32_t index)
 {
-    static const struct caller caller = { .name = "node/sim", .ns = GS_SLICE("default") };
-    static const struct caller other = { .name = "default/other", .ns = GS_SLICE("default") };
     struct node *n = &m->nodes[index];
 
     n->mesh = m;
     n->machine = &machines.at[index];
-    n->callers[0].outbound = at_port(n->machine, OUTBOUND_PORT);
-    atomic_store(&n->callers[0].who, &caller);
-    n->callers[1].outbound = at_port(n->machine, OUTBOUND_PORT + 1);
-    atomic_store(&n->callers[1].who, &other);
+    n->outbounds[0] = at_port(n->machine, OUTBOUND_PORT);
+    n->outbounds[1] = at_port(n->machine, OUTBOUND_PORT + 1);
 }
 
 static int
@@ -206,12 +202,25 @@ listen_at(struct gs_addr a)
     return fd;
 }
 
+/* The second outbound address identifies the workload default/other. */
+static void
+publish_workloads(struct node *n)
+{
+    const struct workload other = { "default", "other", "other", .uid = GS_UID_NONE,
+                                    .outbound = n->outbounds[1] };
+    struct workload_table *t = workload_table_new(&(struct workload_list){
+        &other, 1, "sim", "default", n->outbounds, GS_COUNT(n->outbounds) });
+
+    (void)snapshot_set_workloads(n->hub, t);
+    workload_table_unref(t);
+}
+
 static void
 start(struct node *n)
 {
-    struct proxy_listener listeners[GS_COUNT(n->callers)];
-    struct proxy_options o = { .callers = n->callers,
-                               .caller_count = n->mesh->setup.two_callers ? 2 : 1,
+    struct proxy_listener listeners[GS_COUNT(n->outbounds)];
+    struct proxy_options o = { .outbounds = n->outbounds,
+                               .outbound_count = n->mesh->setup.two_callers ? 2 : 1,
                                .listeners = listeners,
                                .former_inbound_fd = -1,
                                .inbound_fd = listen_at(at_port(n->machine, INBOUND_PORT)),
@@ -226,12 +235,12 @@ start(struct node *n)
     n->slots = slots_new();
     n->hub = snapshot_hub_new(n->slots, 1);
     (void)snapshot_configure(n->hub, &n->mesh->setup.timeouts);
+    publish_workloads(n);
     publish(n);
     o.shared = n->loop;
     o.hub = n->hub;
-    for (uint32_t i = 0; i < o.caller_count; i++)
-        listeners[o.listener_count++] =
-            (struct proxy_listener){ i, listen_at(n->callers[i].outbound) };
+    for (uint32_t i = 0; i < o.outbound_count; i++)
+        listeners[o.listener_count++] = (struct proxy_listener){ i, listen_at(n->outbounds[i]) };
     n->proxy = proxy_new(&o);
     proxy_accept(n->proxy, PROXY_ACCEPT_ALL);
 }

@@ -321,6 +321,14 @@ tcp_stream_here(const struct stream *s)
     return e->peer->machine == e->machine;
 }
 
+static uint32_t
+tcp_stream_uid(const struct stream *s)
+{
+    uint32_t uid = tcp_of((struct stream *)(uintptr_t)s)->end->machine->client_uid;
+
+    return uid != 0 && tcp_stream_here(s) ? uid : GS_UID_NONE;
+}
+
 static struct gs_addr
 tcp_stream_peer(struct stream *s)
 {
@@ -358,6 +366,7 @@ static const struct stream_ops tcp_ops = {
     .here = tcp_stream_here,
     .keep_alive = tcp_stream_keep_alive,
     .peer = tcp_stream_peer,
+    .uid = tcp_stream_uid,
 };
 
 static struct tcp_stream *

@@ -446,7 +446,7 @@ run_once(struct wire *w, struct gs_slice lines, size_t cut)
     w->cut = cut;
     loop_touch(loop);
     w->client.stream =
-        stream_tcp_connect(loop, &w->mesh->nodes[0].callers[0].outbound, &side_ops, &w->client);
+        stream_tcp_connect(loop, &w->mesh->nodes[0].outbounds[0], &side_ops, &w->client);
     mesh_run(w->mesh, MS);
     while (good && gs_slice_cut(&lines, '\n', &line) && line.len > 0)
         good = run_line(w, line);

@@ -1,0 +1,150 @@
+/* workload.h - the applications on this node. The configuration file declares them, and all else
+ * that the node knows about them derives from one immutable table in the snapshot:
+ *
+ *     workloads ─▶ table ─┬▶ services and their instances ─▶ endpoints, health checks
+ *                         └▶ callers, by user and by listener ─▶ rules, counters, certificates
+ *
+ * The model is the workload of Istio's ztunnel. */
+#pragma once
+
+#include <gossamer/base/map.h>
+#include <gossamer/base/vec.h>
+#include <gossamer/snapshot.h>
+
+/* ---- what a source declares ---- */
+
+enum workload_protocol { /* a take-over sends these numbers */
+                         WORKLOAD_HTTP,
+                         WORKLOAD_HTTP2,
+                         WORKLOAD_GRPC,
+                         WORKLOAD_TCP,
+                         WORKLOAD_AUTO,
+};
+
+struct workload_check {
+    const char *http; /* path; NULL: only connect */
+    const char *host; /* of the request; NULL: the name of the service */
+    uint64_t interval_ms, timeout_ms;
+    uint32_t rise, fall; /* consecutive results that change the status */
+};
+
+struct workload_port {   /* makes the workload an instance of a service in its namespace */
+    const char *service; /* its name */
+    uint16_t port;       /* that callers use */
+    enum workload_protocol protocol;
+    struct gs_addr address; /* where the workload listens; family 0: it only calls others */
+    struct workload_check check;
+    uint32_t owner; /* the user whose socket was last seen there; GS_UID_NONE: not known */
+};
+
+struct workload {
+    const char *ns;
+    const char *name;    /* in counters and logs, as a caller */
+    const char *account; /* service account: its certificate is for ns/NS/sa/ACCOUNT */
+    const struct label *labels;
+    uint32_t label_count;
+    /* Processes of this user are the workload. GS_UID_NONE: the owners of its ports are. */
+    uint32_t uid;
+    struct gs_addr outbound; /* a proxy address that identifies it; family 0: none */
+    const struct workload_port *ports;
+    uint32_t port_count;
+};
+
+struct workload_list { /* all borrowed */
+    const struct workload *items;
+    size_t count;
+    const char *node, *ns;           /* the caller that every other process on this node is */
+    const struct gs_addr *outbounds; /* the proxy's listeners; the first one is the node's own */
+    uint32_t outbound_count;         /* at least 1 */
+};
+
+/* ---- what derives from it ---- */
+
+struct local_instance {
+    struct gs_addr address;
+    const struct label *labels;
+    uint32_t label_count;
+    const struct workload_check *check;
+};
+
+struct local_service { /* one namespace, name and port */
+    const char *ns, *name;
+    uint16_t port;
+    enum workload_protocol protocol;
+    const struct local_instance *instances;
+    size_t instance_count;
+    uint64_t hash; /* of all that was declared about its workloads; not of the ports' owners */
+};
+
+struct local_services {
+    const struct local_service *items;
+    size_t count;
+};
+
+/* NULL: not found. */
+const struct local_service *local_services_find(const struct local_services *all,
+                                                const struct local_service *like);
+
+struct caller {                 /* the sender of a request: one workload, several, or the node */
+    const char *name;           /* NS/NAME or node/NAME */
+    struct gs_slice ns;         /* rules may depend on its namespace and labels */
+    const struct label *labels; /* those that all its workloads have */
+    uint32_t label_count;
+    const char *account; /* NS/ACCOUNT; NULL: the node */
+    uint32_t id;         /* index of workload_table.names; 0: the node */
+};
+
+struct listener_caller {
+    struct caller caller;
+    bool ignores_users; /* no user of its workloads is known, so the address alone decides */
+    uint32_t only_uid;  /* other users do not become this caller; GS_UID_NONE: all do */
+};
+
+struct user_caller {
+    uint32_t uid;
+    struct caller caller;
+};
+
+/* Connections and counters outlive snapshots, so they refer to a caller by its id. An id keeps
+ * these two texts, which live as long as the snapshot hub. */
+struct caller_name {
+    const char *name, *account;
+};
+
+struct workload_table {
+    const struct workload *items;
+    size_t count;
+    struct local_services services;    /* in the order of their first workloads */
+    struct listener_caller *listeners; /* as in workload_list.outbounds */
+    uint32_t listener_count;
+    /* Sorted. A user whose workloads have several service accounts identifies none of them. */
+    struct user_caller *users;
+    size_t user_count;
+    const struct caller_name *names; /* by id, also of callers of earlier tables */
+    uint32_t name_count;
+    uint32_t refs; /* control thread */
+    struct gs_arena arena;
+};
+
+/* Copies the list. The result has one reference. Its callers get their ids from
+ * snapshot_set_workloads(). Control thread, like the next two. */
+struct workload_table *workload_table_new(const struct workload_list *list);
+struct workload_table *workload_table_ref(struct workload_table *t);
+void workload_table_unref(struct workload_table *t); /* NULL is fine */
+/* The caller that a user is; NULL: none. */
+const struct caller *workload_table_user(const struct workload_table *t, uint32_t uid);
+/* The caller that all workloads with this name are together, without an id. It has no labels if
+ * there are none. The result is in the arena and borrows from the table. */
+struct caller workload_table_named(const struct workload_table *t, struct gs_slice ns,
+                                   struct gs_slice name, struct gs_arena *arena);
+
+/* ---- for snapshot.c ---- */
+
+struct caller_ids { /* all that were given out */
+    GS_VEC(struct caller_name) names;
+    struct gs_map by_key; /* "NAME ACCOUNT" -> id + 1 */
+    struct gs_arena arena;
+};
+void caller_ids_init(struct caller_ids *ids);
+void caller_ids_fini(struct caller_ids *ids);
+void caller_ids_assign(struct caller_ids *ids, struct workload_table *t);

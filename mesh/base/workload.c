@@ -1,0 +1,364 @@
+/* workload.c - builds the table of workload.h. Start reading at workload_table_new(). */
+#include <gossamer/workload.h>
+
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
+
+#define NEW_ARRAY(arena, type, count) gs_arena_zalloc(arena, ((count) + 1) * sizeof(type))
+
+/* ---- copies ---- */
+
+static const char *
+copy_text(struct gs_arena *a, const char *text)
+{
+    return text ? gs_arena_strdup(a, gs_slice_str(text)) : NULL;
+}
+
+static struct workload
+copy_workload(struct gs_arena *a, const struct workload *from)
+{
+    struct label *labels = NEW_ARRAY(a, struct label, from->label_count);
+    struct workload_port *ports = NEW_ARRAY(a, struct workload_port, from->port_count);
+    struct workload w = *from;
+
+    for (uint32_t i = 0; i < from->label_count; i++)
+        labels[i] = (struct label){ gs_arena_copy(a, from->labels[i].name),
+                                    gs_arena_copy(a, from->labels[i].value) };
+    for (uint32_t i = 0; i < from->port_count; i++) {
+        ports[i] = from->ports[i];
+        ports[i].service = copy_text(a, ports[i].service);
+        ports[i].check.http = copy_text(a, ports[i].check.http);
+        ports[i].check.host = copy_text(a, ports[i].check.host);
+    }
+    w.ns = copy_text(a, from->ns);
+    w.name = copy_text(a, from->name);
+    w.account = copy_text(a, from->account);
+    w.labels = labels;
+    w.ports = ports;
+    return w;
+}
+
+/* ---- services ---- */
+
+const struct local_service *
+local_services_find(const struct local_services *all, const struct local_service *like)
+{
+    for (size_t i = all->count; i-- > 0;) { /* the table's builder mostly looks for the last one */
+        const struct local_service *s = &all->items[i];
+
+        if (s->port == like->port && strcmp(s->name, like->name) == 0 &&
+            strcmp(s->ns, like->ns) == 0)
+            return s;
+    }
+    return NULL;
+}
+
+static uint64_t
+hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p)
+{
+    const struct workload_check *c = &p->check;
+    char address[GS_ADDR_TEXT], outbound[GS_ADDR_TEXT];
+    const char *texts[] = { w->name,
+                            w->account,
+                            gs_addr_text(&w->outbound, outbound),
+                            gs_addr_text(&p->address, address),
+                            c->http ? c->http : "",
+                            c->host ? c->host : "" };
+    const uint64_t numbers[] = { w->uid,        p->protocol, c->interval_ms,
+                                 c->timeout_ms, c->rise,     c->fall };
+
+    for (size_t i = 0; i < GS_COUNT(texts); i++)
+        hash = gs_hash(texts[i], strlen(texts[i]) + 1, hash);
+    for (uint32_t i = 0; i < w->label_count; i++) {
+        hash = gs_hash(w->labels[i].name.ptr, w->labels[i].name.len, hash);
+        hash = gs_hash(w->labels[i].value.ptr, w->labels[i].value.len, hash);
+    }
+    return gs_hash(numbers, sizeof(numbers), hash);
+}
+
+/* The service that a port belongs to. Adds it if it is new. */
+static struct local_service *
+service_of(struct workload_table *t, struct local_service *room, const struct workload *w,
+           const struct workload_port *p)
+{
+    struct local_service like = { w->ns, p->service, p->port, p->protocol };
+    const struct local_service *found = local_services_find(&t->services, &like);
+
+    if (found)
+        return &room[found - room];
+    room[t->services.count] = like;
+    return &room[t->services.count++];
+}
+
+/* The first pass counts the instances of each service, so that the second one has room for them. */
+static void
+derive_services(struct workload_table *t, size_t ports)
+{
+    struct local_service *services = NEW_ARRAY(&t->arena, struct local_service, ports);
+    struct local_instance *instances = NEW_ARRAY(&t->arena, struct local_instance, ports);
+    size_t used = 0;
+
+    t->services.items = services;
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++)
+            service_of(t, services, w, p)->instance_count += p->address.family != 0;
+    }
+    for (size_t i = 0; i < t->services.count; i++) {
+        services[i].instances = instances + used;
+        used += services[i].instance_count;
+        services[i].instance_count = 0;
+    }
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+            struct local_service *s = service_of(t, services, w, p);
+
+            s->hash = hash_port(s->hash, w, p);
+            if (p->address.family != 0)
+                instances[(size_t)(s->instances - instances) + s->instance_count++] =
+                    (struct local_instance){ p->address, w->labels, w->label_count, &p->check };
+        }
+    }
+}
+
+/* ---- callers ---- */
+
+static bool
+has_label(const struct workload *w, const struct label *l)
+{
+    for (uint32_t i = 0; i < w->label_count; i++) {
+        if (gs_slice_eq(w->labels[i].name, l->name))
+            return gs_slice_eq(w->labels[i].value, l->value);
+    }
+    return false;
+}
+
+struct merger { /* makes one caller of several workloads; zeroed to start */
+    struct caller caller;
+    struct label *labels;
+    const struct workload *first;
+    bool ambiguous; /* they have several service accounts */
+};
+
+static void
+merge(struct merger *m, const struct workload *w, struct gs_arena *a)
+{
+    uint32_t kept = 0;
+
+    if (!m->first) {
+        m->first = w;
+        m->labels = NEW_ARRAY(a, struct label, w->label_count);
+        memcpy(m->labels, w->labels, w->label_count * sizeof(*w->labels));
+        m->caller = (struct caller){ gs_arena_printf(a, "%s/%s", w->ns, w->name),
+                                     gs_slice_str(w->ns), m->labels, w->label_count,
+                                     gs_arena_printf(a, "%s/%s", w->ns, w->account) };
+    }
+    m->ambiguous |= strcmp(w->ns, m->first->ns) != 0 || strcmp(w->account, m->first->account) != 0;
+    if (strcmp(w->name, m->first->name) != 0)
+        m->caller.name = m->caller.account;
+    for (uint32_t i = 0; i < m->caller.label_count; i++) {
+        if (has_label(w, &m->labels[i]))
+            m->labels[kept++] = m->labels[i];
+    }
+    m->caller.label_count = kept;
+}
+
+struct caller
+workload_table_named(const struct workload_table *t, struct gs_slice ns, struct gs_slice name,
+                     struct gs_arena *arena)
+{
+    struct merger m = { .first = NULL };
+
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        if (gs_slice_eq(gs_slice_str(w->ns), ns) && gs_slice_eq(gs_slice_str(w->name), name))
+            merge(&m, w, arena);
+    }
+    if (!m.first) {
+        m.caller.ns = gs_arena_copy(arena, ns);
+        m.caller.name = m.caller.account =
+            gs_arena_printf(arena, "%.*s/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(name));
+    }
+    return m.caller;
+}
+
+struct use { /* a user runs a workload */
+    uint32_t uid;
+    const struct workload *workload;
+};
+
+/* Fills `out`, which has room for one per port and one more. Returns how many there are. */
+static size_t
+uses_of(const struct workload *w, struct use *out)
+{
+    size_t count = 0;
+
+    if (w->uid != GS_UID_NONE)
+        out[count++] = (struct use){ w->uid, w };
+    for (uint32_t i = 0; w->uid == GS_UID_NONE && i < w->port_count; i++) {
+        if (w->ports[i].owner != GS_UID_NONE)
+            out[count++] = (struct use){ w->ports[i].owner, w };
+    }
+    return count;
+}
+
+static int
+compare_uses(const void *a, const void *b)
+{
+    const struct use *x = a, *y = b;
+
+    return (x->uid > y->uid) - (x->uid < y->uid);
+}
+
+static void
+derive_users(struct workload_table *t, struct use *uses)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < t->count; i++)
+        count += uses_of(&t->items[i], uses + count);
+    qsort(uses, count, sizeof(*uses), compare_uses);
+    t->users = NEW_ARRAY(&t->arena, struct user_caller, count);
+    for (size_t i = 0; i < count;) {
+        struct merger m = { .first = NULL };
+        uint32_t uid = uses[i].uid;
+
+        for (; i < count && uses[i].uid == uid; i++)
+            merge(&m, uses[i].workload, &t->arena);
+        if (!m.ambiguous)
+            t->users[t->user_count++] = (struct user_caller){ uid, m.caller };
+    }
+}
+
+const struct caller *
+workload_table_user(const struct workload_table *t, uint32_t uid)
+{
+    const struct {
+        const struct user_caller *items;
+        size_t count;
+    } users = { t->users, t->user_count };
+    size_t at = GS_VEC_LOWER_BOUND(&users, u, u->uid < uid);
+
+    return at < users.count && users.items[at].uid == uid ? &users.items[at].caller : NULL;
+}
+
+/* A listener that identifies no workload, or several service accounts, is like the node's own. */
+static struct listener_caller
+derive_listener(struct workload_table *t, const struct gs_addr *address, struct use *scratch)
+{
+    struct merger m = { .first = NULL };
+    bool has_user = false;
+
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        if (!gs_addr_eq(&w->outbound, address))
+            continue;
+        merge(&m, w, &t->arena);
+        has_user |= uses_of(w, scratch) > 0;
+    }
+    if (!m.first || m.ambiguous)
+        return t->listeners[0];
+    return (struct listener_caller){ m.caller, !has_user, m.first->uid };
+}
+
+/* ---- the table ---- */
+
+struct workload_table *
+workload_table_new(const struct workload_list *list)
+{
+    struct workload_table *t = gs_zalloc(sizeof(*t));
+    struct gs_arena *a = &t->arena;
+    struct workload *items;
+    struct use *uses;
+    size_t ports = 0;
+
+    GS_ASSERT(list->outbound_count > 0);
+    gs_arena_init(a, NULL, 0, 1024);
+    t->refs = 1;
+    t->items = items = NEW_ARRAY(a, struct workload, list->count);
+    for (; t->count < list->count; t->count++) {
+        items[t->count] = copy_workload(a, &list->items[t->count]);
+        ports += items[t->count].port_count;
+    }
+    derive_services(t, ports);
+    uses = gs_calloc(ports + t->count + 1, sizeof(*uses));
+    derive_users(t, uses);
+    t->listeners = NEW_ARRAY(a, struct listener_caller, list->outbound_count);
+    t->listeners[0] = (struct listener_caller){
+        { gs_arena_printf(a, "node/%s", list->node), gs_slice_str(copy_text(a, list->ns)) },
+        .only_uid = GS_UID_NONE,
+    };
+    for (t->listener_count = 1; t->listener_count < list->outbound_count; t->listener_count++)
+        t->listeners[t->listener_count] =
+            derive_listener(t, &list->outbounds[t->listener_count], uses);
+    gs_free(uses);
+    return t;
+}
+
+struct workload_table *
+workload_table_ref(struct workload_table *t)
+{
+    t->refs++;
+    return t;
+}
+
+void
+workload_table_unref(struct workload_table *t)
+{
+    if (!t)
+        return;
+    GS_ASSERT(t->refs > 0);
+    if (--t->refs > 0)
+        return;
+    gs_arena_fini(&t->arena);
+    gs_free(t);
+}
+
+/* ---- ids of callers ---- */
+
+void
+caller_ids_init(struct caller_ids *ids)
+{
+    memset(ids, 0, sizeof(*ids));
+    gs_map_init(&ids->by_key, 0); /* only operators choose the keys */
+    gs_arena_init(&ids->arena, NULL, 0, 512);
+}
+
+void
+caller_ids_fini(struct caller_ids *ids)
+{
+    gs_free(ids->names.items);
+    gs_map_fini(&ids->by_key);
+    gs_arena_fini(&ids->arena);
+}
+
+static void
+assign_id(struct caller_ids *ids, struct caller *c, struct gs_arena *scratch)
+{
+    const char *key = gs_arena_printf(scratch, "%s %s", c->name, c->account ? c->account : "");
+    uintptr_t number = (uintptr_t)gs_map_find(&ids->by_key, gs_slice_str(key));
+
+    if (number == 0) {
+        *GS_VEC_PUSH(&ids->names) = (struct caller_name){ copy_text(&ids->arena, c->name),
+                                                          copy_text(&ids->arena, c->account) };
+        number = ids->names.count;
+        (void)gs_map_put(&ids->by_key, gs_slice_str(copy_text(&ids->arena, key)), (void *)number);
+    }
+    c->id = (uint32_t)(number - 1);
+    c->name = ids->names.items[c->id].name;
+    c->account = ids->names.items[c->id].account;
+}
+
+void
+caller_ids_assign(struct caller_ids *ids, struct workload_table *t)
+{
+    struct caller_name *names;
+
+    for (uint32_t i = 0; i < t->listener_count; i++)
+        assign_id(ids, &t->listeners[i].caller, &t->arena);
+    for (size_t i = 0; i < t->user_count; i++)
+        assign_id(ids, &t->users[i].caller, &t->arena);
+    GS_ASSERT(t->listeners[0].caller.id == 0); /* the node's name never changes */
+    names = NEW_ARRAY(&t->arena, struct caller_name, ids->names.count);
+    t->names = memcpy(names, ids->names.items, ids->names.count * sizeof(*names));
+    t->name_count = (uint32_t)ids->names.count;
+}
