@@ -7,7 +7,7 @@
 #include <gossamer/tls.h>
 #include <gossamer/trust.h>
 
-#include "proxy/mux/mux_parts.h"
+#include "proxy/http2/h2_parts.h"
 
 enum mux_state { MUX_NEW, MUX_RUNNING, MUX_ENDING, MUX_ENDED, MUX_STATES };
 

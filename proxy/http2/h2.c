@@ -13,7 +13,7 @@
 
 #include <gossamer/tls.h>
 
-#include "proxy/mux/mux_parts.h"
+#include "proxy/http2/h2_parts.h"
 
 static void
 leave_session(struct mux_stream *ms)

@@ -3,7 +3,7 @@
  *
  * All events except data are reported by a deferred call (`work`). So no event comes from inside a
  * call on the stream, and a sink may close any stream of the mux while it handles an event. */
-#include "proxy/mux/mux_parts.h"
+#include "proxy/http2/h2_parts.h"
 
 static const char *const ms_names[] = { "headers", "opening", "open", "lost", "closing" };
 static const uint32_t ms_moves[] = {

@@ -3,7 +3,7 @@
  *
  *   server:  headers ─▶ handler.begin ─▶ `peer` gets the end; the handler responds through `side`
  *   client:  mux_get ─▶ headers, data and end of the response ─▶ `peer` */
-#include "proxy/mux/mux_parts.h"
+#include "proxy/http2/h2_parts.h"
 
 struct mux_get {
     struct side side;  /* server: receives the response; client: cancels or resumes the call */

@@ -3,7 +3,7 @@
  *   mux_head_start ─▶ mux_head_put, each field ─▶ mux_head_complete ─┬▶ CONNECT: opened or accepted
  *                                                                └▶ other methods: mux_get.c
  */
-#include "proxy/mux/mux_parts.h"
+#include "proxy/http2/h2_parts.h"
 
 void
 mux_head_start(struct mux_stream *ms)
