@@ -83,7 +83,7 @@ LIBRARIES = (
     ('libuv', r'uv\.h|uv/.*', ('*_uv.c', '*_uv.h')),
     ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*', 'gossip/wire/crypto.c')),
     ('llhttp', r'llhttp\.h|llhttp/.*', ('proxy/http/h1.c',)),
-    ('nghttp2', r'nghttp2/.*', ('proxy/http2/h2.c', 'mesh/identity/spiffe.c')),
+    ('nghttp2', r'nghttp2/.*', ('proxy/http2/*.c', 'mesh/identity/spiffe.c')),
     ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire/wire.c', 'mesh/model/records/codec.c')),
     ('libyaml', r'yaml\.h', ('mesh/config/yaml.c',)),
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),

@@ -98,6 +98,7 @@ head_is_interim(const struct head *h)
 }
 
 enum field_id field_id_of(struct gs_slice name);
+bool head_method_is_idempotent(struct gs_slice method); /* RFC 9110 9.2.2 */
 
 /* Check a parsed head. Fills in framing, authority, path and flags, and marks hop-by-hop fields as
  * dropped. Returns REASON_NONE, or why it is rejected (text in *why). For requests, the status of

@@ -138,34 +138,34 @@
 #define POOL_WAITERS_MAX 4096  /* exchanges per worker that wait for a connection */
 #define POOL_CONNECTS_MAX 1024 /* pending connects per endpoint and worker */
 
-/* ---- mesh transport ---- */
-#define MUX_STREAMS_MAX 256 /* per connection; HTTP/2 recommends at least 100 */
+/* ---- HTTP/2, and the transport between nodes ---- */
+#define H2_STREAMS_MAX 256 /* per connection; HTTP/2 recommends at least 100 */
 /* Initial window of a stream, and the memory that a stalled one can use. */
-#define MUX_WINDOW_BYTES (64 * 1024)
-#define MUX_WINDOW_MAX (1u << 20) /* for a stream whose reader keeps up: 80 Gbit/s over 100 us */
+#define H2_WINDOW_BYTES (64 * 1024)
+#define H2_WINDOW_MAX (1u << 20) /* for a stream whose reader keeps up: 80 Gbit/s over 100 us */
 /* Credited on receipt, so it only covers data in transit. */
-#define MUX_CONNECTION_WINDOW (8u << 20)
-#define MUX_OUT_HIGH_BYTES (256 * 1024) /* queued for a peer: stop producing frames */
-#define MUX_CONGESTED_MS 100            /* after this time, open a second connection */
-#define MUX_STALLED_MS 30000      /* a peer that reads nothing for this long is considered dead */
+#define H2_CONNECTION_WINDOW (8u << 20)
+#define H2_OUT_HIGH_BYTES (256 * 1024) /* queued for a peer: stop producing frames */
+#define H2_CONGESTED_MS 100            /* after this time, open a second connection */
+#define H2_STALLED_MS 30000       /* a peer that reads nothing for this long is considered dead */
 #define MUX_STREAM_IDLE_MS 30000  /* a stream that is kept for the next request */
 #define MUX_IDLE_MS 60000         /* a connection without streams */
 #define MUX_SERVER_IDLE_MS 90000  /* used if the client side did not close the connection by then */
 #define MUX_CONNECTIONS_MAX 4096  /* per process, both directions */
 #define MUX_HEADER_BYTES_MAX 8192 /* names and values per stream; ours need less than 1 KiB */
 #define MUX_HEADER_FIELDS_MAX 32
-#define MUX_SETTINGS_MAX 32        /* entries per frame (CVE-2020-11080) */
-#define MUX_CONTINUATIONS_MAX 8    /* CONTINUATION frames after a HEADERS frame (CVE-2024-28182) */
-#define MUX_ACKS_MAX 256           /* unsent acks of PING and SETTINGS (CVE-2019-9512, -9515) */
-#define MUX_FRAMES_QUEUED_MAX 4096 /* unsent frames without data */
-#define MUX_IDLE_FRAMES_BURST 2000 /* frames without data: PING, SETTINGS, empty DATA, ... */
-#define MUX_IDLE_FRAMES_PER_S 200  /* (CVE-2019-9512, -9515, -9518) */
-#define MUX_RESETS_BURST 20000     /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
-#define MUX_RESETS_PER_S 5000      /* causes one, so a low limit would affect other clients */
-#define REACH_PROBE_MS 500         /* between attempts to connect to an unreachable node */
-#define REACH_WATCH_MS 250         /* a request waits this long before its node gets a PING */
-#define REACH_SILENT_MS 1000       /* for the response to it, or timeouts.connect if longer */
-#define MESH_SWEEP_MS 1000         /* between checks for idle and stalled connections */
+#define H2_SETTINGS_MAX 32        /* entries per frame (CVE-2020-11080) */
+#define H2_CONTINUATIONS_MAX 8    /* CONTINUATION frames after a HEADERS frame (CVE-2024-28182) */
+#define H2_ACKS_MAX 256           /* unsent acks of PING and SETTINGS (CVE-2019-9512, -9515) */
+#define H2_FRAMES_QUEUED_MAX 4096 /* unsent frames without data */
+#define H2_IDLE_FRAMES_BURST 2000 /* frames without data: PING, SETTINGS, empty DATA, ... */
+#define H2_IDLE_FRAMES_PER_S 200  /* (CVE-2019-9512, -9515, -9518) */
+#define H2_RESETS_BURST 20000     /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
+#define H2_RESETS_PER_S 5000      /* causes one, so a low limit would affect other clients */
+#define REACH_PROBE_MS 500        /* between attempts to connect to an unreachable node */
+#define REACH_WATCH_MS 250        /* a request waits this long before its node gets a PING */
+#define REACH_SILENT_MS 1000      /* for the response to it, or timeouts.connect if longer */
+#define MESH_SWEEP_MS 1000        /* between checks for idle and stalled connections */
 #define MESH_HANDOFF_MAX 256 /* accepted connections that were not yet passed to another worker */
 #define PEER_QUERY_BYTES_MAX (1u << 20) /* response of another node */
 #define PEER_QUERY_GRACE_MS 300 /* for network latency, added to the timeout of a response */

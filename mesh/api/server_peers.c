@@ -7,7 +7,7 @@
 struct peer_conn {
     struct gs_list link;
     struct admin_peers *peers;
-    struct mux *mux;
+    struct h2 *mux;
 };
 
 static void
@@ -39,18 +39,18 @@ admin_peers_serve(struct admin_peers *p, int fd)
 
     c->peers = p;
     c->mux = mux_new(&(struct mux_options){ .loop = p->loop,
-                                            .role = MUX_SERVER,
+                                            .role = H2_SERVER,
                                             .events = &events,
                                             .arg = c,
                                             .calls = p->handler,
                                             .internal = true });
-    below = stream_tcp_accept(p->loop, fd, &mux_sink_ops, c->mux);
+    below = stream_tcp_accept(p->loop, fd, &h2_sink_ops, c->mux);
     if (!below) {
         mux_free(c->mux);
         gs_free(c);
         return;
     }
-    mux_start(c->mux, below);
+    h2_start(c->mux, below);
     gs_list_push_back(&p->conns, &c->link);
 }
 
@@ -58,7 +58,7 @@ void
 admin_peers_abort(struct admin_peers *p)
 {
     GS_LIST_EACH_SAFE(n, &p->conns)
-        mux_abort(GS_LIST_ENTRY(n, struct peer_conn, link)->mux, REASON_DRAINING);
+        h2_abort(GS_LIST_ENTRY(n, struct peer_conn, link)->mux, REASON_DRAINING);
 }
 
 size_t
@@ -67,6 +67,6 @@ admin_peers_held(struct admin_peers *p)
     size_t bytes = 0;
 
     GS_LIST_EACH(n, &p->conns)
-        bytes += mux_usage(GS_LIST_ENTRY(n, struct peer_conn, link)->mux).bytes;
+        bytes += h2_usage(GS_LIST_ENTRY(n, struct peer_conn, link)->mux).bytes;
     return bytes;
 }

@@ -8,7 +8,7 @@
 
 struct peer_queries {
     struct gs_loop *loop;
-    struct mux *mux;      /* NULL: the worker has closed its end */
+    struct h2 *mux;       /* NULL: the worker has closed its end */
     struct gs_list calls; /* in progress, or with an unreported result */
 };
 
@@ -34,10 +34,10 @@ peer_queries_new(struct gs_loop *loop, int fd)
     m->loop = loop;
     gs_list_init(&m->calls);
     m->mux = mux_new(&(struct mux_options){
-        .loop = loop, .role = MUX_CLIENT, .internal = true, .events = &mux_events, .arg = m });
-    below = stream_tcp_accept(loop, fd, &mux_sink_ops, m->mux);
+        .loop = loop, .role = H2_CLIENT, .internal = true, .events = &mux_events, .arg = m });
+    below = stream_tcp_accept(loop, fd, &h2_sink_ops, m->mux);
     if (below) {
-        mux_start(m->mux, below);
+        h2_start(m->mux, below);
     } else {
         mux_free(m->mux);
         m->mux = NULL;
@@ -49,7 +49,7 @@ void
 peer_queries_close(struct peer_queries *m)
 {
     if (m && m->mux)
-        mux_abort(m->mux, REASON_DRAINING);
+        h2_abort(m->mux, REASON_DRAINING);
 }
 
 bool
@@ -124,6 +124,8 @@ reply_head(struct side *to, struct head *h)
     struct peer_query *c = call_of(to);
     const struct field *type = head_find(h, GS_SLICE("content-type"));
 
+    if (head_is_interim(h))
+        return;
     c->status = h->status;
     c->plain = type && gs_slice_starts(type->value, GS_SLICE("text/plain"));
 }

@@ -14,8 +14,8 @@ struct api_relay {
     struct worker *worker;
     struct gs_list incoming;      /* relays for requests of other nodes, the oldest first */
     struct http_handler outgoing; /* requests of the control thread */
-    struct mux *to_control;       /* NULL: closed */
-    struct mux *from_control;     /* only one worker has it; NULL: none, or closed */
+    struct h2 *to_control;        /* NULL: closed */
+    struct h2 *from_control;      /* only one worker has it; NULL: none, or closed */
 };
 
 struct relay {
@@ -253,7 +253,7 @@ find_place(struct api_relay *c, const struct call_places *places)
         c->worker->loop->blocks.pressure >= (places->member ? GS_PRESSURE_FULL : GS_PRESSURE_TIGHT))
         return false;
     if (!places->member) /* cancelled streams count until the end of the turn */
-        return mux_streams(c->to_control) < CALLS_MAX / 2;
+        return h2_streams(c->to_control) < CALLS_MAX / 2;
     GS_LIST_EACH(n, &c->incoming) {
         struct relay *r = GS_LIST_ENTRY(n, struct relay, link);
 
@@ -337,24 +337,24 @@ on_from_control_closed(void *arg, enum reason why)
 static const struct mux_events to_control_events = { .closed = on_to_control_closed };
 static const struct mux_events from_control_events = { .closed = on_from_control_closed };
 
-static struct mux *
-open_mux(struct api_relay *c, int fd, enum mux_role role, const struct mux_events *events)
+static struct h2 *
+open_mux(struct api_relay *c, int fd, enum h2_role role, const struct mux_events *events)
 {
     struct gs_loop *loop = c->worker->loop;
-    struct mux *m =
+    struct h2 *m =
         mux_new(&(struct mux_options){ .loop = loop,
                                        .role = role,
                                        .events = events,
                                        .arg = c,
                                        .internal = true,
-                                       .calls = role == MUX_SERVER ? &c->outgoing : NULL });
-    struct stream *below = stream_tcp_accept(loop, fd, &mux_sink_ops, m);
+                                       .calls = role == H2_SERVER ? &c->outgoing : NULL });
+    struct stream *below = stream_tcp_accept(loop, fd, &h2_sink_ops, m);
 
     if (!below) {
         mux_free(m);
         return NULL;
     }
-    mux_start(m, below);
+    h2_start(m, below);
     return m;
 }
 
@@ -367,9 +367,9 @@ api_relay_new(struct worker *w, int incoming_fd, int outgoing_fd)
     gs_list_init(&c->incoming);
     c->outgoing.begin = begin_outgoing;
     if (incoming_fd >= 0)
-        c->to_control = open_mux(c, incoming_fd, MUX_CLIENT, &to_control_events);
+        c->to_control = open_mux(c, incoming_fd, H2_CLIENT, &to_control_events);
     if (outgoing_fd >= 0)
-        c->from_control = open_mux(c, outgoing_fd, MUX_SERVER, &from_control_events);
+        c->from_control = open_mux(c, outgoing_fd, H2_SERVER, &from_control_events);
     return c;
 }
 
@@ -377,7 +377,7 @@ void
 api_relay_stop_outgoing(struct api_relay *c)
 {
     if (c->from_control)
-        mux_abort(c->from_control, REASON_DRAINING);
+        h2_abort(c->from_control, REASON_DRAINING);
 }
 
 void
@@ -385,7 +385,7 @@ api_relay_close(struct api_relay *c)
 {
     api_relay_stop_outgoing(c);
     if (c->to_control)
-        mux_abort(c->to_control, REASON_DRAINING);
+        h2_abort(c->to_control, REASON_DRAINING);
 }
 
 bool

@@ -37,7 +37,7 @@ struct inbound {
 struct in_link { /* one connection from another node */
     struct gs_list link;
     struct inbound *in;
-    struct mux *mux;
+    struct h2 *mux;
     struct trust_peer peer;
     struct http_handler calls;
     struct authz_source source;
@@ -333,7 +333,7 @@ static const struct mux_events link_events = { on_opened, NULL, on_refused, on_c
 static void
 shed_link(struct gs_list *link)
 {
-    mux_abort(GS_LIST_ENTRY(link, struct in_link, link)->mux, REASON_MEMORY);
+    h2_abort(GS_LIST_ENTRY(link, struct in_link, link)->mux, REASON_MEMORY);
 }
 
 void
@@ -352,7 +352,7 @@ inbound_list_holders(struct inbound *in)
     GS_LIST_EACH(n, &in->links) {
         const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
-        budget_add_holder(w, mux_usage(l->mux), l->member ? HOLDER_SHARED : HOLDER_STRANGER, n,
+        budget_add_holder(w, h2_usage(l->mux), l->member ? HOLDER_SHARED : HOLDER_STRANGER, n,
                           shed_link);
     }
 }
@@ -369,17 +369,17 @@ limit_links(struct inbound *in, struct in_link *added)
     GS_LIST_EACH(n, &in->links) {
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
-        if (l->member != added->member || mux_failure(l->mux) != REASON_NONE ||
+        if (l->member != added->member || h2_failure(l->mux) != REASON_NONE ||
             (l->member &&
              memcmp(l->peer.address.ip, added->peer.address.ip, sizeof(l->peer.address.ip)) != 0))
             continue;
         count++;
-        if (!victim || mux_streams(l->mux) < mux_streams(victim->mux))
+        if (!victim || h2_streams(l->mux) < h2_streams(victim->mux))
             victim = l;
     }
     if (count > max) {
         counter_add(&in->worker->counters.mesh_refused, 1);
-        mux_abort(victim->mux, REASON_LIMIT);
+        h2_abort(victim->mux, REASON_LIMIT);
     }
 }
 
@@ -411,11 +411,11 @@ inbound_on_trust(struct inbound *in)
         if (verdict == TRUST_DRAIN && l->distrusted_ms == 0)
             l->distrusted_ms = in->worker->loop->now_ms;
         if (verdict == TRUST_CLOSE)
-            mux_abort(l->mux, REASON_TLS_NOT_MEMBER);
+            h2_abort(l->mux, REASON_TLS_NOT_MEMBER);
         else if (verdict == TRUST_DRAIN && is_expired(l))
-            mux_drain(l->mux);
+            h2_drain(l->mux);
         else if (verdict == TRUST_DRAIN)
-            mux_retire(l->mux);
+            h2_retire(l->mux);
     }
 }
 
@@ -428,9 +428,9 @@ on_sweep(struct gs_timer *t)
     GS_LIST_EACH_SAFE(n, &in->links) {
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
-        GS_DEBUG_ASSERT((mux_check(l->mux), true));
+        GS_DEBUG_ASSERT((h2_check(l->mux), true));
         l->places.cancelled = 0;
-        mux_sweep(l->mux, in->state == IN_DRAINING ? 0 : MUX_SERVER_IDLE_MS, head_ms);
+        h2_sweep(l->mux, in->state == IN_DRAINING ? 0 : MUX_SERVER_IDLE_MS, head_ms);
     }
     inbound_on_trust(in); /* certificates expire */
     if (!gs_list_empty(&in->links))
@@ -486,20 +486,17 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     l->source = (struct authz_source){ l->peer.principal, peer->address };
     l->member = !w->opts->trust || is_member(w->trust, peer);
     l->calls.begin = call_begin;
-    l->mux = mux_new(&(struct mux_options){ .loop = w->loop,
-                                            .role = MUX_SERVER,
-                                            .events = &link_events,
-                                            .arg = l,
-                                            .calls = &l->calls });
-    stream_attach(s, &mux_sink_ops, l->mux);
-    mux_start(l->mux, s);
+    l->mux = mux_new(&(struct mux_options){
+        .loop = w->loop, .role = H2_SERVER, .events = &link_events, .arg = l, .calls = &l->calls });
+    stream_attach(s, &h2_sink_ops, l->mux);
+    h2_start(l->mux, s);
     gs_list_push_back(&in->links, &l->link);
     counter_add(&w->counters.mesh_accepted, 1);
     counter_add(&w->counters.mesh_open, 1);
     gs_block_pool_charge(&w->loop->blocks, &l->charged, l->member ? 0 : BUDGET_LINK_BYTES);
     limit_links(in, l);
     if (in->state == IN_RETIRING)
-        mux_retire(l->mux);
+        h2_retire(l->mux);
     if (!gs_timer_armed(&in->sweep))
         gs_loop_arm(w->loop, &in->sweep, MESH_SWEEP_MS);
 }
@@ -570,8 +567,8 @@ evict_idle(struct inbound *in)
     GS_LIST_EACH(n, &in->links) {
         struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
-        if (mux_idle(l->mux)) {
-            mux_abort(l->mux, REASON_LIMIT);
+        if (h2_idle(l->mux)) {
+            h2_abort(l->mux, REASON_LIMIT);
             return true;
         }
     }
@@ -614,7 +611,7 @@ inbound_drain(struct inbound *in)
     in->state = IN_DRAINING;
     gate_close(in->gate);
     GS_LIST_EACH(n, &in->links)
-        mux_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
+        h2_drain(GS_LIST_ENTRY(n, struct in_link, link)->mux);
     GS_LIST_EACH_SAFE(n, &in->worker->stream_conns)
         conn_drain(n);
 }
@@ -625,14 +622,14 @@ inbound_retire(struct inbound *in)
     inbound_take(in);
     in->state = IN_RETIRING;
     GS_LIST_EACH(n, &in->links)
-        mux_retire(GS_LIST_ENTRY(n, struct in_link, link)->mux);
+        h2_retire(GS_LIST_ENTRY(n, struct in_link, link)->mux);
 }
 
 void
 inbound_abort(struct inbound *in)
 {
     GS_LIST_EACH_SAFE(n, &in->links)
-        mux_abort(GS_LIST_ENTRY(n, struct in_link, link)->mux, REASON_DRAINING);
+        h2_abort(GS_LIST_ENTRY(n, struct in_link, link)->mux, REASON_DRAINING);
 }
 
 bool

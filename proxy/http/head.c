@@ -413,8 +413,8 @@ check_framing(struct head *h, const struct facts *f, struct gs_why *why)
 
 /* ---- requests ---- */
 
-static bool
-is_idempotent(struct gs_slice m)
+bool
+head_method_is_idempotent(struct gs_slice m)
 {
     static const struct gs_slice words[] = { { "GET", 3 },    { "HEAD", 4 },    { "PUT", 3 },
                                              { "DELETE", 6 }, { "OPTIONS", 7 }, { "TRACE", 5 } };
@@ -512,7 +512,7 @@ head_check_request(struct head *h, struct gs_why *why)
     h->framing = FRAMING_NONE;
     h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));
     h->is_connect = gs_slice_eq(h->method, GS_SLICE("CONNECT"));
-    h->idempotent = is_idempotent(h->method);
+    h->idempotent = head_method_is_idempotent(h->method);
     if (!read_fields(h, &f))
         return refuse(why, REASON_BAD_HEAD,
                       "Connection names a field that framing or routing depends on");

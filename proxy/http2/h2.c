@@ -1,388 +1,29 @@
-/* mux.c - the HTTP/2 session of one connection between two nodes. The only file that uses nghttp2.
+/* h2.c - creates a session of nghttp2, and handles the frames that it receives.
  *
- *   below.data ─▶ nghttp2 ─▶ on_header, on_frame, on_chunk ─▶ streams
- *   streams ─▶ mux_wire_* ─▶ nghttp2's queue ─▶ mux_wire_flush (end of turn) ─▶ one write below
- *
- * Callbacks of nghttp2 may submit frames, but must not call its mem_recv or mem_send. Therefore
- * only mux_wire_flush takes frames out of the queue. */
-#include <gossamer/mux.h>
-
-#include <stdio.h>
+ *   below.data ─▶ h2_wire_feed ─▶ nghttp2 ─▶ on_header, on_frame, on_chunk ─▶ streams */
+#include <gossamer/h2.h>
 
 #include <nghttp2/nghttp2.h>
-
-#include <gossamer/tls.h>
 
 #include "proxy/http2/h2_parts.h"
 
 static void
-leave_session(struct mux_stream *ms)
+leave_session(struct h2_stream *hs)
 {
-    struct mux *m = ms->mux;
+    struct h2 *m = hs->h2;
 
     GS_ASSERT(m->stream_count > 0);
     m->stream_count--;
     if (m->stream_count == 0)
         m->idle_ms = m->loop->now_ms;
     gs_loop_defer(m->loop, &m->changed);
-    mux_stream_left_session(ms);
-}
-
-static void
-enter_session(struct mux_stream *ms, int32_t id)
-{
-    GS_ASSERT(!ms->in_session);
-    GS_ASSERT(id > 0);
-    ms->id = id;
-    ms->in_session = true;
-    ms->mux->stream_count++;
-}
-
-/* ---- output ---- */
-
-static void
-write_output(struct mux *m)
-{
-    if (m->output_bytes > 0)
-        stream_write_slice(m->below, gs_slice(m->loop->scratch, m->output_bytes));
-    m->output_bytes = 0;
-}
-
-static bool
-below_full(const struct mux *m)
-{
-    return m->below->queue.bytes >= MUX_OUT_HIGH_BYTES;
-}
-
-static void
-append_output(struct mux *m, const void *bytes, size_t len)
-{
-    if (m->output_bytes + len > LOOP_SCRATCH_BYTES)
-        write_output(m);
-    GS_ASSERT(len <= LOOP_SCRATCH_BYTES);
-    memcpy(m->loop->scratch + m->output_bytes, bytes, len);
-    m->output_bytes += len;
-}
-
-static ssize_t
-on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint32_t *flags,
-        nghttp2_data_source *source, void *arg)
-{
-    struct mux_stream *ms = source->ptr;
-    size_t n = ms->base.queue.bytes;
-
-    (void)session;
-    (void)id;
-    (void)buf;
-    (void)arg;
-    if (n == 0 && !ms->output_ended) {
-        ms->deferred = true;
-        return NGHTTP2_ERR_DEFERRED;
-    }
-    if (n > length)
-        n = length;
-    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
-    if (n == ms->base.queue.bytes && ms->output_ended)
-        *flags |= NGHTTP2_DATA_FLAG_EOF;
-    return (ssize_t)n;
-}
-
-#define FRAME_HEAD_BYTES 9
-#define FRAME_BYTES_USUAL 16384 /* RFC 9113 4.2 */
-/* The receiver makes one system call for each frame of a body. */
-#define FRAME_BYTES_LARGE LOOP_SCRATCH_BYTES
-
-/* nghttp2 limits the result by the windows and by the peer's settings. */
-static ssize_t
-on_read_length(nghttp2_session *session, uint8_t type, int32_t id, int32_t session_window,
-               int32_t stream_window, uint32_t peer_max, void *arg)
-{
-    const struct mux_stream *ms = nghttp2_session_get_stream_user_data(session, id);
-
-    (void)type;
-    (void)session_window;
-    (void)stream_window;
-    (void)peer_max;
-    (void)arg;
-    return ms && ms->base.queue.bytes > FRAME_BYTES_USUAL && tls_is_used(ms->mux->below)
-               ? FRAME_BYTES_LARGE
-               : FRAME_BYTES_USUAL;
-}
-
-/* TLS encrypts the blocks where they are, which saves a copy. */
-static void
-write_large_frame(struct mux *m, struct mux_stream *ms, size_t length)
-{
-    struct iovec iov[FRAME_BYTES_LARGE / BLOCK_BYTES + 4] = { { m->loop->scratch,
-                                                                m->output_bytes } };
-    int count = 1 + gs_blocks_iov(&ms->base.queue, iov + 1, GS_COUNT(iov) - 1), used = 1;
-
-    for (size_t left = length; left > 0; left -= iov[used++].iov_len) {
-        GS_ASSERT(used < count);
-        if (iov[used].iov_len > left)
-            iov[used].iov_len = left;
-    }
-    stream_write(m->below, iov, used);
-    m->output_bytes = 0;
-    mux_stream_sent(ms, length);
-}
-
-static int
-on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *framehd, size_t length,
-             nghttp2_data_source *source, void *arg)
-{
-    struct mux *m = arg;
-    struct mux_stream *ms = source->ptr;
-    size_t left = length;
-
-    (void)session;
-    GS_ASSERT(frame->data.padlen == 0);
-    GS_ASSERT(length <= ms->base.queue.bytes);
-    if (length > STREAM_HIGH_BYTES) {
-        if (below_full(m))
-            return NGHTTP2_ERR_WOULDBLOCK;
-        append_output(m, framehd, FRAME_HEAD_BYTES);
-        write_large_frame(m, ms, length);
-        return 0;
-    }
-    if (m->output_bytes + FRAME_HEAD_BYTES + length > LOOP_SCRATCH_BYTES) {
-        write_output(m);
-        if (below_full(m))
-            return NGHTTP2_ERR_WOULDBLOCK;
-    }
-    append_output(m, framehd, FRAME_HEAD_BYTES);
-    while (left > 0) {
-        struct iovec iov;
-        size_t n;
-
-        (void)gs_blocks_iov(&ms->base.queue, &iov, 1);
-        n = iov.iov_len < left ? iov.iov_len : left;
-        append_output(m, iov.iov_base, n);
-        mux_stream_sent(ms, n);
-        left -= n;
-    }
-    return 0;
-}
-
-void
-mux_wire_flush(struct gs_defer *t)
-{
-    struct mux *m = GS_CONTAINER(t, struct mux, flush);
-    const uint8_t *bytes;
-    ssize_t n = 1;
-
-    GS_ASSERT(m->output_bytes == 0);
-    if (!mux_running(m))
-        return;
-    GS_ASSERT(m->below);
-    while (!below_full(m) && (n = nghttp2_session_mem_send(m->session, &bytes)) > 0)
-        append_output(m, bytes, (size_t)n);
-    write_output(m);
-    stream_flush(m->below);
-    if (n < 0) {
-        mux_end(m, REASON_OWN_FAULT, stream_abort);
-        return;
-    }
-    if (!nghttp2_session_want_write(m->session))
-        m->blocked_ms = 0;
-    else if (below_full(m) && m->blocked_ms == 0)
-        m->blocked_ms = m->loop->now_ms;
-    /* True after a final GOAWAY was sent or an error was found. */
-    if (!nghttp2_session_want_read(m->session) && !nghttp2_session_want_write(m->session))
-        mux_end(m, m->violation, stream_close);
-}
-
-/* ---- frames of streams ---- */
-
-void
-mux_wire_reset(struct mux_stream *ms, uint32_t code)
-{
-    if (!ms->in_session || !mux_running(ms->mux))
-        return;
-    (void)nghttp2_submit_rst_stream(ms->mux->session, NGHTTP2_FLAG_NONE, ms->id, code);
-    mux_flush_later(ms->mux);
-}
-
-void
-mux_wire_resume(struct mux_stream *ms)
-{
-    if (!ms->in_session || !mux_running(ms->mux))
-        return;
-    if (ms->deferred)
-        (void)nghttp2_session_resume_data(ms->mux->session, ms->id);
-    ms->deferred = false;
-    mux_flush_later(ms->mux);
-}
-
-/* The window grows while the sink keeps up. The peer may fill all windows at any time, so their sum
- * is limited. */
-static void
-grow_window(struct mux_stream *ms, struct gs_block_pool *memory)
-{
-    if (ms->consumed < 2 * (uint64_t)ms->window || ms->window >= MUX_WINDOW_MAX ||
-        ms->in.bytes > 0 || memory->promised_bytes + ms->window > memory->promised_max)
-        return;
-    memory->promised_bytes += ms->window;
-    ms->window *= 2;
-    ms->consumed = 0;
-}
-
-/* The sink has consumed bytes, so the peer may send more. We count the credit ourselves, because
- * nghttp2 cannot grant less than a whole window, as we do while memory is tight. */
-void
-mux_wire_consumed(struct mux_stream *ms, size_t bytes)
-{
-    struct mux *m = ms->mux;
-    uint32_t wanted = STREAM_TIGHT_BYTES;
-
-    if (!ms->in_session || !mux_running(m))
-        return;
-    ms->credit -= bytes < ms->credit ? (uint32_t)bytes : ms->credit;
-    ms->consumed += bytes;
-    if (m->loop->blocks.pressure == GS_PRESSURE_NONE) {
-        grow_window(ms, &m->loop->blocks);
-        wanted = ms->window;
-    }
-    if (ms->credit > wanted / 2)
-        return;
-    (void)nghttp2_submit_window_update(m->session, NGHTTP2_FLAG_NONE, ms->id,
-                                       (int32_t)(wanted - ms->credit));
-    ms->credit = wanted;
-    mux_flush_later(m);
-}
-
-static nghttp2_nv
-nv(struct gs_slice name, struct gs_slice value)
-{
-    return (nghttp2_nv){ .name = (uint8_t *)(uintptr_t)name.ptr,
-                         .namelen = name.len,
-                         .value = (uint8_t *)(uintptr_t)value.ptr,
-                         .valuelen = value.len };
-}
-
-#define FIELDS_SENT_MAX (MUX_HEADER_FIELDS_MAX + 2)
-
-/* Names are in lower case in HTTP/2, but not in a head that came by HTTP/1. */
-static size_t
-put_fields(const struct head *h, struct gs_arena *a, nghttp2_nv *out, size_t max)
-{
-    size_t n = 0;
-
-    for (size_t i = 0; i < h->count && n < max; i++) {
-        const struct field *f = &h->fields[i];
-        char *low;
-
-        if (f->dropped || f->id == FIELD_HOST)
-            continue;
-        GS_ASSERT(f->name.len > 0);
-        low = gs_arena_bytes(a, f->name.len);
-        for (size_t k = 0; k < f->name.len; k++)
-            low[k] = f->name.ptr[k] >= 'A' && f->name.ptr[k] <= 'Z' ? (char)(f->name.ptr[k] | 32)
-                                                                    : f->name.ptr[k];
-        out[n++] = nv(gs_slice(low, f->name.len), f->value);
-    }
-    if (h->has_length && n < max) {
-        const char *text = gs_arena_printf(a, "%llu", (unsigned long long)h->length);
-
-        out[n++] = nv(GS_SLICE("content-length"), gs_slice_str(text));
-    }
-    return n;
-}
-
-void
-mux_wire_respond(struct mux_stream *ms, unsigned status, const struct head *h)
-{
-    nghttp2_data_provider body = { .source.ptr = ms, .read_callback = on_read };
-    nghttp2_nv fields[FIELDS_SENT_MAX];
-    struct gs_arena arena;
-    char text[12];
-    size_t n = 1;
-
-    if (!ms->in_session || !mux_running(ms->mux))
-        return;
-    snprintf(text, sizeof(text), "%u", status);
-    fields[0] = nv(GS_SLICE(":status"), gs_slice_str(text));
-    gs_arena_init(&arena, NULL, 0, 1024);
-    if (h)
-        n += put_fields(h, &arena, fields + 1, GS_COUNT(fields) - 1);
-    (void)nghttp2_submit_response(ms->mux->session, ms->id, fields, n, &body);
-    gs_arena_fini(&arena);
-    mux_flush_later(ms->mux);
-}
-
-void
-mux_wire_refuse(struct mux_stream *ms, unsigned status, enum mux_outcome outcome)
-{
-    nghttp2_nv fields[2];
-    char text[12];
-    size_t n = 1;
-
-    if (!ms->in_session || !mux_running(ms->mux))
-        return;
-    snprintf(text, sizeof(text), "%u", status);
-    fields[0] = nv(GS_SLICE(":status"), gs_slice_str(text));
-    if (outcome != OUTCOME_NONE)
-        fields[n++] = nv(GS_SLICE("gossamer-outcome"), gs_slice_str(mux_outcome_text(outcome)));
-    /* on_sent() then resets the stream, which ends the peer's side as well. */
-    (void)nghttp2_submit_response(ms->mux->session, ms->id, fields, n, NULL);
-    mux_flush_later(ms->mux);
-}
-
-static struct mux_stream *
-submit(struct mux *m, const nghttp2_nv *fields, size_t count, bool with_body)
-{
-    struct mux_stream *ms;
-    nghttp2_data_provider body = { .read_callback = on_read };
-    int32_t id;
-
-    if (mux_open_room(m) == 0)
-        return NULL;
-    ms = mux_stream_new(m, MS_OPENING);
-    body.source.ptr = ms;
-    id = nghttp2_submit_request(m->session, NULL, fields, count, with_body ? &body : NULL, ms);
-    if (id <= 0) { /* all stream ids are used up: another connection is needed */
-        m->draining = true;
-        mux_stream_drop(ms);
-        return NULL;
-    }
-    enter_session(ms, id);
-    mux_flush_later(m);
-    return ms;
-}
-
-struct stream *
-mux_open(struct mux *m, const struct mux_request *r, const struct stream_sink_ops *ops, void *sink)
-{
-    nghttp2_nv fields[] = { nv(GS_SLICE(":method"), GS_SLICE("CONNECT")),
-                            nv(GS_SLICE(":authority"), r->authority),
-                            nv(GS_SLICE("gossamer-service"), r->service),
-                            nv(GS_SLICE("gossamer-stream"), GS_SLICE("1")),
-                            nv(GS_SLICE("gossamer-caller"), r->caller) };
-    struct mux_stream *ms;
-
-    GS_ASSERT(m->role == MUX_CLIENT);
-    ms = submit(m, fields, GS_COUNT(fields), true);
-    if (!ms)
-        return NULL;
-    stream_attach(&ms->base, ops, sink);
-    return &ms->base;
-}
-
-struct mux_stream *
-mux_wire_get(struct mux *m, struct gs_slice authority, struct gs_slice path)
-{
-    nghttp2_nv fields[] = { nv(GS_SLICE(":method"), GS_SLICE("GET")),
-                            nv(GS_SLICE(":scheme"), GS_SLICE("http")),
-                            nv(GS_SLICE(":authority"), authority), nv(GS_SLICE(":path"), path) };
-
-    GS_ASSERT(m->role == MUX_CLIENT);
-    return submit(m, fields, GS_COUNT(fields), false);
+    h2_stream_left_session(hs);
 }
 
 /* ---- receiving headers ---- */
 
-static struct mux_stream *
-find_stream(struct mux *m, int32_t id)
+static struct h2_stream *
+find_stream(struct h2 *m, int32_t id)
 {
     return nghttp2_session_get_stream_user_data(m->session, id);
 }
@@ -390,21 +31,21 @@ find_stream(struct mux *m, int32_t id)
 static int
 on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    struct mux *m = arg;
-    struct mux_stream *ms;
+    struct h2 *m = arg;
+    struct h2_stream *hs;
 
     if (frame->hd.type != NGHTTP2_HEADERS)
         return 0;
-    if (m->role == MUX_SERVER && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
-        ms = mux_stream_new(m, MS_HEADERS);
-        enter_session(ms, frame->hd.stream_id);
-        (void)nghttp2_session_set_stream_user_data(session, ms->id, ms);
-        mux_head_start(ms);
-    } else if (m->role == MUX_CLIENT) {
-        ms = find_stream(m, frame->hd.stream_id);
-        if (ms && gs_fsm_is(&ms->fsm, MS_OPENING))
-            mux_head_start(ms); /* also after an interim response */
+    if (m->role == H2_SERVER && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
+        hs = h2_stream_new(m, HS_HEADERS);
+        h2_stream_enter_session(hs, frame->hd.stream_id);
+        (void)nghttp2_session_set_stream_user_data(session, hs->id, hs);
+        h2_head_start(hs);
+        return 0;
     }
+    hs = find_stream(m, frame->hd.stream_id);
+    if (hs && (gs_fsm_is(&hs->fsm, HS_OPENING) || (hs->request && gs_fsm_is(&hs->fsm, HS_OPEN))))
+        h2_head_start(hs); /* a response, also after an interim one; or trailers */
     return 0;
 }
 
@@ -412,31 +53,62 @@ static int
 on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name, size_t namelen,
           const uint8_t *value, size_t valuelen, uint8_t flags, void *arg)
 {
-    struct mux *m = arg;
-    struct mux_stream *ms = find_stream(m, frame->hd.stream_id);
+    struct h2 *m = arg;
+    struct h2_stream *hs = find_stream(m, frame->hd.stream_id);
 
     (void)session;
     (void)flags;
-    if (!ms || !ms->head)
+    if (!hs || !hs->head)
         return 0;
-    if (!mux_head_put(ms, gs_slice(name, namelen), gs_slice(value, valuelen)))
+    if (!h2_head_put(hs, gs_slice(name, namelen), gs_slice(value, valuelen)))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     return 0;
 }
 
-static int
-headers_complete(struct mux *m, const nghttp2_frame *frame)
+static void
+request_complete(struct h2 *m, struct h2_stream *hs)
 {
-    struct mux_stream *ms = find_stream(m, frame->hd.stream_id);
+    if (m->events->request)
+        m->events->request(m->arg, &hs->base, &hs->head->head);
+    else
+        h2_refuse(&hs->base, &(struct head){ .status = 501 });
+    GS_ASSERT(!gs_fsm_is(&hs->fsm, HS_HEADERS)); /* served, accepted or refused */
+    GS_ASSERT(gs_fsm_is(&hs->fsm, HS_CLOSING) || hs->base.sink_ops);
+}
 
-    if (!ms)
+static void
+deliver_head(struct h2 *m, struct h2_stream *hs)
+{
+    if (gs_fsm_is(&hs->fsm, HS_HEADERS))
+        request_complete(m, hs);
+    else if (gs_fsm_is(&hs->fsm, HS_OPEN) && !hs->kept)
+        hs->kept = h2_head_take(hs); /* trailers follow the input that still waits */
+    else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->request)
+        h2_request_response(hs);
+    else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->head->head.status >= 200)
+        h2_stream_response(hs);
+}
+
+static int
+headers_complete(struct h2 *m, const nghttp2_frame *frame)
+{
+    struct h2_stream *hs = find_stream(m, frame->hd.stream_id);
+    bool ends_stream = frame->hd.flags & NGHTTP2_FLAG_END_STREAM;
+
+    if (!hs)
         return 0;
-    if (ms->head) {
-        mux_head_complete(ms);
-        mux_head_free(ms);
+    if (hs->head && hs->head->head.status / 100 == 1 && !m->internal && !h2_spend_idle_frame(m)) {
+        m->violation = REASON_MUX_FLOOD; /* there may be any number of interim responses */
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
     }
-    if (frame->hd.flags & NGHTTP2_FLAG_END_STREAM)
-        mux_stream_ended(ms);
+    if (hs->head) {
+        hs->head->ends_stream = ends_stream;
+        h2_head_describe(hs);
+        deliver_head(m, hs);
+        h2_head_free(m, h2_head_take(hs));
+    }
+    if (ends_stream)
+        h2_stream_ended(hs);
     return 0;
 }
 
@@ -445,10 +117,10 @@ headers_complete(struct mux *m, const nghttp2_frame *frame)
 static int
 on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
 {
-    struct mux *m = arg;
+    struct h2 *m = arg;
 
     (void)session;
-    if (hd->type != NGHTTP2_DATA && hd->length > FRAME_BYTES_USUAL && tls_is_used(m->below)) {
+    if (hd->type != NGHTTP2_DATA && hd->length > H2_FRAME_BYTES && h2_has_large_frames(m)) {
         m->violation = REASON_MUX_PROTOCOL; /* nghttp2 would buffer some types whole */
         return NGHTTP2_ERR_CALLBACK_FAILURE;
     }
@@ -465,7 +137,7 @@ on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
     default:
         break;
     }
-    if (m->internal || mux_spend_idle_frame(m))
+    if (m->internal || h2_spend_idle_frame(m))
         return 0;
     m->violation = REASON_MUX_FLOOD;
     return NGHTTP2_ERR_CALLBACK_FAILURE;
@@ -485,16 +157,16 @@ on_extension(nghttp2_session *session, void **payload, const nghttp2_frame_hd *h
 static int
 on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    struct mux *m = arg;
-    struct mux_stream *ms;
+    struct h2 *m = arg;
+    struct h2_stream *hs;
 
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
         return headers_complete(m, frame);
     case NGHTTP2_DATA:
-        ms = find_stream(m, frame->hd.stream_id);
-        if (ms && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
-            mux_stream_ended(ms);
+        hs = find_stream(m, frame->hd.stream_id);
+        if (hs && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
+            h2_stream_ended(hs);
         break;
     case NGHTTP2_SETTINGS:
         m->settings_received = true;
@@ -505,7 +177,7 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             (void)nghttp2_submit_goaway(session, NGHTTP2_FLAG_NONE,
                                         nghttp2_session_get_last_proc_stream_id(session),
                                         NGHTTP2_NO_ERROR, NULL, 0);
-            mux_drain(m);
+            h2_drain(m);
         }
         break;
     case NGHTTP2_GOAWAY:
@@ -522,27 +194,27 @@ static int
 on_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data, size_t len,
          void *arg)
 {
-    struct mux *m = arg;
-    struct mux_stream *ms = find_stream(m, id);
+    struct h2 *m = arg;
+    struct h2_stream *hs = find_stream(m, id);
 
     (void)flags;
     (void)nghttp2_session_consume_connection(session, len);
-    if (ms)
-        mux_stream_data(ms, gs_slice(data, len));
+    if (hs)
+        h2_stream_data(hs, gs_slice(data, len));
     return 0;
 }
 
 static int
 on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 {
-    struct mux_stream *ms = find_stream(arg, id);
+    struct h2_stream *hs = find_stream(arg, id);
 
     (void)session;
-    if (!ms || !ms->in_session) /* the request was not sent: see on_not_sent() */
+    if (!hs || !hs->in_session) /* the request was not sent: see on_not_sent() */
         return 0;
-    if (gs_fsm_is(&ms->fsm, MS_OPENING) && code == NGHTTP2_REFUSED_STREAM)
-        ms->refusal = (struct mux_refusal){ .status = 503, .outcome = OUTCOME_NOT_PROCESSED };
-    leave_session(ms);
+    if (gs_fsm_is(&hs->fsm, HS_OPENING) && code == NGHTTP2_REFUSED_STREAM)
+        hs->refusal.unprocessed = true;
+    leave_session(hs);
     return 0;
 }
 
@@ -550,18 +222,18 @@ on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 static int
 on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void *arg)
 {
-    struct mux *m = arg;
+    struct h2 *m = arg;
 
     (void)session;
     (void)err;
-    if (frame->hd.type != NGHTTP2_HEADERS || m->role != MUX_CLIENT)
+    if (frame->hd.type != NGHTTP2_HEADERS || m->role != H2_CLIENT)
         return 0;
     GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct mux_stream *ms = GS_LIST_ENTRY(n, struct mux_stream, link);
+        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
-        if (ms->id == frame->hd.stream_id && ms->in_session) {
-            ms->refusal.unsent = m->draining;
-            leave_session(ms);
+        if (hs->id == frame->hd.stream_id && hs->in_session) {
+            hs->refusal.unsent = m->draining;
+            leave_session(hs);
             break;
         }
     }
@@ -589,22 +261,22 @@ reason_of_code(uint32_t code)
 static int
 on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    struct mux *m = arg;
-    struct mux_stream *ms;
+    struct h2 *m = arg;
+    struct h2_stream *hs;
 
     switch (frame->hd.type) {
     case NGHTTP2_GOAWAY:
         m->violation = reason_of_code(frame->goaway.error_code);
         if (m->violation != REASON_NONE)
-            mux_refused(m, m->violation);
+            h2_refused(m, m->violation);
         else if (m->awaits_ping) /* only now, because a PING overtakes queued frames */
             (void)nghttp2_submit_ping(session, NGHTTP2_FLAG_NONE, NULL);
         break;
     case NGHTTP2_HEADERS:
-        /* An error status was sent: the peer need not send the rest of its request. */
-        ms = find_stream(m, frame->hd.stream_id);
-        if (ms && m->role == MUX_SERVER && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) &&
-            ms->input == INPUT_OPEN)
+        /* The response is complete: the peer need not send the rest of its request. */
+        hs = find_stream(m, frame->hd.stream_id);
+        if (hs && m->role == H2_SERVER && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) &&
+            hs->input == INPUT_OPEN)
             (void)nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
                                             NGHTTP2_NO_ERROR);
         break;
@@ -617,7 +289,7 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 /* ---- the connection ---- */
 
 enum reason
-mux_wire_feed(struct mux *m, struct gs_slice bytes)
+h2_wire_feed(struct h2 *m, struct gs_slice bytes)
 {
     ssize_t n = nghttp2_session_mem_recv(m->session, (const uint8_t *)bytes.ptr, bytes.len);
 
@@ -626,36 +298,36 @@ mux_wire_feed(struct mux *m, struct gs_slice bytes)
     if (n == NGHTTP2_ERR_CALLBACK_FAILURE && m->violation != REASON_NONE)
         return m->violation;
     if (n == NGHTTP2_ERR_FLOODED || (!m->internal && nghttp2_session_get_outbound_queue_size(
-                                                         m->session) > MUX_FRAMES_QUEUED_MAX))
+                                                         m->session) > H2_FRAMES_QUEUED_MAX))
         return REASON_MUX_FLOOD;
     return n < 0 ? REASON_MUX_PROTOCOL : REASON_NONE;
 }
 
 void
-mux_wire_terminate(struct mux *m)
+h2_wire_terminate(struct h2 *m)
 {
     (void)nghttp2_session_terminate_session(m->session, NGHTTP2_NO_ERROR);
-    mux_flush_later(m);
+    h2_flush_later(m);
 }
 
 void
-mux_wire_shutdown_notice(struct mux *m)
+h2_wire_shutdown_notice(struct h2 *m)
 {
     (void)nghttp2_submit_shutdown_notice(m->session);
-    mux_flush_later(m);
+    h2_flush_later(m);
 }
 
 void
-mux_ping(struct mux *m)
+h2_ping(struct h2 *m)
 {
-    if (!mux_running(m))
+    if (!h2_running(m))
         return;
     (void)nghttp2_submit_ping(m->session, NGHTTP2_FLAG_NONE, NULL);
-    mux_flush_later(m);
+    h2_flush_later(m);
 }
 
 void
-mux_wire_free(struct mux *m)
+h2_wire_free(struct h2 *m)
 {
     nghttp2_session_del(m->session);
 }
@@ -696,8 +368,7 @@ callbacks_new(void)
     nghttp2_session_callbacks *c;
 
     GS_ASSERT(nghttp2_session_callbacks_new(&c) == 0);
-    nghttp2_session_callbacks_set_send_data_callback(c, on_send_data);
-    nghttp2_session_callbacks_set_data_source_read_length_callback(c, on_read_length);
+    h2_wire_set_callbacks(c);
     nghttp2_session_callbacks_set_on_begin_headers_callback(c, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(c, on_header);
     nghttp2_session_callbacks_set_on_begin_frame_callback(c, on_begin_frame);
@@ -711,74 +382,74 @@ callbacks_new(void)
 }
 
 static nghttp2_option *
-options_new(const struct mux_options *of)
+options_new(const struct h2_options *of)
 {
     nghttp2_option *o;
 
     GS_ASSERT(nghttp2_option_new(&o) == 0);
     nghttp2_option_set_no_auto_window_update(o, 1);
     nghttp2_option_set_no_closed_streams(o, 1);
-    nghttp2_option_set_max_outbound_ack(o, MUX_ACKS_MAX);
-    nghttp2_option_set_max_settings(o, MUX_SETTINGS_MAX);
+    nghttp2_option_set_max_outbound_ack(o, H2_ACKS_MAX);
+    nghttp2_option_set_max_settings(o, H2_SETTINGS_MAX);
     nghttp2_option_set_peer_max_concurrent_streams(o,
-                                                   MUX_STREAMS_MAX); /* until its SETTINGS arrive */
-    for (unsigned type = NGHTTP2_ALTSVC; type <= UINT8_MAX; type++)  /* so that they are counted */
+                                                   H2_STREAMS_MAX); /* until its SETTINGS arrive */
+    for (unsigned type = NGHTTP2_ALTSVC; type <= UINT8_MAX; type++) /* so that they are counted */
         nghttp2_option_set_user_recv_extension_type(o, (uint8_t)type);
 #ifdef GS_NGHTTP2_LIMITS /* since 1.61, and in Debian 12's security update of 1.52 */
-    nghttp2_option_set_stream_reset_rate_limit(o, of->internal ? UINT32_MAX : MUX_RESETS_BURST,
-                                               of->internal ? UINT32_MAX : MUX_RESETS_PER_S);
-    nghttp2_option_set_max_continuations(o, MUX_CONTINUATIONS_MAX);
+    nghttp2_option_set_stream_reset_rate_limit(o, of->internal ? UINT32_MAX : H2_RESETS_BURST,
+                                               of->internal ? UINT32_MAX : H2_RESETS_PER_S);
+    nghttp2_option_set_max_continuations(o, H2_CONTINUATIONS_MAX);
 #else
     (void)of;
 #endif
     return o;
 }
 
-struct mux *
-mux_new(const struct mux_options *o)
+struct h2 *
+h2_new(const struct h2_options *o)
 {
-    struct mux *m = gs_zalloc(sizeof(*m));
+    struct h2 *m = gs_zalloc(sizeof(*m));
     nghttp2_session_callbacks *callbacks = callbacks_new();
     nghttp2_option *options = options_new(o);
     nghttp2_mem mem = { NULL, mem_alloc, mem_free, mem_calloc, mem_realloc };
     int (*make)(nghttp2_session **, const nghttp2_session_callbacks *, void *,
                 const nghttp2_option *, nghttp2_mem *) =
-        o->role == MUX_SERVER ? nghttp2_session_server_new3 : nghttp2_session_client_new3;
+        o->role == H2_SERVER ? nghttp2_session_server_new3 : nghttp2_session_client_new3;
 
     GS_ASSERT(make(&m->session, callbacks, m, options, &mem) == 0);
     nghttp2_session_callbacks_del(callbacks);
     nghttp2_option_del(options);
-    mux_life_init(m, o);
+    h2_life_init(m, o);
     return m;
 }
 
 void
-mux_wire_start(struct mux *m)
+h2_wire_start(struct h2 *m)
 {
     const nghttp2_settings_entry settings[] = {
-        { NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, MUX_WINDOW_BYTES },
-        { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, MUX_HEADER_BYTES_MAX },
-        { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, m->role == MUX_SERVER ? MUX_STREAMS_MAX : 0 },
+        { NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, H2_WINDOW_BYTES },
+        { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, m->header_bytes_max },
+        { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, m->role == H2_SERVER ? H2_STREAMS_MAX : 0 },
         { NGHTTP2_SETTINGS_MAX_FRAME_SIZE,
-          tls_is_used(m->below) ? FRAME_BYTES_LARGE : FRAME_BYTES_USUAL },
+          h2_has_large_frames(m) ? H2_LARGE_FRAME_BYTES : H2_FRAME_BYTES },
         { NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1 },
         { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 }, /* last: clients only */
     };
-    size_t count = GS_COUNT(settings) - (m->role == MUX_SERVER ? 1 : 0);
+    size_t count = GS_COUNT(settings) - (m->role == H2_SERVER ? 1 : 0);
 
     GS_ASSERT(nghttp2_submit_settings(m->session, NGHTTP2_FLAG_NONE, settings, count) == 0);
     GS_ASSERT(nghttp2_session_set_local_window_size(m->session, NGHTTP2_FLAG_NONE, 0,
-                                                    MUX_CONNECTION_WINDOW) == 0);
-    mux_flush_later(m);
+                                                    H2_CONNECTION_WINDOW) == 0);
+    h2_flush_later(m);
 }
 
 uint32_t
-mux_open_room(const struct mux *m)
+h2_open_room(const struct h2 *m)
 {
-    uint32_t most = MUX_STREAMS_MAX;
+    uint32_t most = H2_STREAMS_MAX;
     uint32_t theirs;
 
-    if (m->draining || !mux_running(m))
+    if (m->draining || !h2_running(m))
         return 0;
     theirs = m->settings_received ? nghttp2_session_get_remote_settings(
                                         m->session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS)

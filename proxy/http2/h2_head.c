@@ -1,131 +1,124 @@
-/* mux_head.c - collects the headers of a stream, and handles them when they are complete.
- *
- *   mux_head_start ─▶ mux_head_put, each field ─▶ mux_head_complete ─┬▶ CONNECT: opened or accepted
- *                                                                └▶ other methods: mux_get.c
- */
+/* h2_head.c - collects the fields of a head or of trailers, within the limits of the session.
+ * nghttp2 has checked them: names are in lower case, pseudo-headers come first, and Content-Length
+ * matches the body. */
 #include "proxy/http2/h2_parts.h"
 
-void
-mux_head_start(struct mux_stream *ms)
+static struct h2_head *
+head_new(void)
 {
-    GS_ASSERT(gs_fsm_is(&ms->fsm, MS_HEADERS) || gs_fsm_is(&ms->fsm, MS_OPENING));
-    if (ms->head)
-        return;
-    ms->head = gs_zalloc(sizeof(*ms->head));
-    gs_arena_init(&ms->head->arena, NULL, 0, 1024);
-    ms->mux->partial_heads++;
-    ms->mux->last_head_ms = ms->mux->loop->now_ms;
+    struct h2_head *h = gs_zalloc(sizeof(*h));
+
+    gs_arena_init(&h->arena, NULL, 0, 1024);
+    return h;
 }
 
 void
-mux_head_free(struct mux_stream *ms)
+h2_head_free(struct h2 *m, struct h2_head *h)
 {
-    if (!ms->head)
+    if (!h)
         return;
-    gs_block_pool_charge(&ms->mux->loop->blocks, &ms->head->charged, 0);
-    gs_arena_fini(&ms->head->arena);
-    gs_free(ms->head);
-    ms->head = NULL;
-    GS_ASSERT(ms->mux->partial_heads > 0);
-    ms->mux->partial_heads--;
+    gs_block_pool_charge(&m->loop->blocks, &h->charged, 0);
+    gs_arena_fini(&h->arena);
+    gs_free(h);
+}
+
+struct h2_head *
+h2_head_copy(const struct head *from)
+{
+    struct h2_head *h = head_new();
+
+    h->head = *from;
+    head_keep(&h->head, &h->arena);
+    return h;
+}
+
+/* ---- receiving ---- */
+
+void
+h2_head_start(struct h2_stream *hs)
+{
+    struct h2 *m = hs->h2;
+
+    if (hs->head)
+        return;
+    hs->head = head_new();
+    hs->head->head.fields =
+        gs_arena_alloc(&hs->head->arena, m->header_fields_max * sizeof(struct field));
+    m->partial_heads++;
+    m->last_head_ms = m->loop->now_ms;
+}
+
+struct h2_head *
+h2_head_take(struct h2_stream *hs)
+{
+    struct h2_head *h = hs->head;
+
+    if (!h)
+        return NULL;
+    GS_ASSERT(hs->h2->partial_heads > 0);
+    hs->h2->partial_heads--;
+    hs->head = NULL;
+    return h;
 }
 
 static void
-keep_field(struct mux_head *h, struct gs_slice name, struct gs_slice value)
+keep_field(struct h2_head *to, struct gs_slice name, struct gs_slice value)
 {
+    struct head *h = &to->head;
     uint64_t status;
+    struct field *f;
 
-    GS_ASSERT(h->count < MUX_HEADER_FIELDS_MAX);
-    GS_ASSERT(h->bytes <= MUX_HEADER_BYTES_MAX);
-    value = gs_arena_copy(&h->arena, value);
-    if (gs_slice_eq(name, GS_SLICE(":method")))
+    value = gs_arena_copy(&to->arena, value);
+    if (gs_slice_eq(name, GS_SLICE(":method"))) {
         h->method = value;
-    else if (gs_slice_eq(name, GS_SLICE(":authority")))
+    } else if (gs_slice_eq(name, GS_SLICE(":authority"))) {
         h->authority = value;
-    else if (gs_slice_eq(name, GS_SLICE(":path")))
-        h->path = value;
-    else if (gs_slice_eq(name, GS_SLICE(":status")) && gs_slice_to_u64(value, &status))
-        h->status = (unsigned)status; /* nghttp2 has checked the three digits */
-    else if (name.ptr[0] != ':')
-        h->fields[h->count++] =
-            (struct field){ .name = gs_arena_copy(&h->arena, name), .value = value };
+    } else if (gs_slice_eq(name, GS_SLICE(":path"))) {
+        h->target = h->path = value;
+    } else if (gs_slice_eq(name, GS_SLICE(":status")) && gs_slice_to_u64(value, &status)) {
+        h->status = (unsigned)status;
+    } else if (name.ptr[0] != ':') {
+        f = &h->fields[h->count++];
+        *f = (struct field){ gs_arena_copy(&to->arena, name), value, field_id_of(name), false };
+        if (f->id == FIELD_CONTENT_LENGTH)
+            f->dropped = h->has_length = gs_slice_to_u64(value, &h->length);
+    }
 }
 
 bool
-mux_head_put(struct mux_stream *ms, struct gs_slice name, struct gs_slice value)
+h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
 {
-    struct mux *m = ms->mux;
-    struct mux_head *h = ms->head;
+    struct h2 *m = hs->h2;
+    struct h2_head *h = hs->head;
 
     GS_ASSERT(h);
     h->bytes += name.len + value.len;
-    if (name.len == 0 || h->bytes > MUX_HEADER_BYTES_MAX || h->count == MUX_HEADER_FIELDS_MAX ||
+    if (name.len == 0 || h->bytes > m->header_bytes_max || h->head.count == m->header_fields_max ||
         (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)) {
         if (!h->too_large)
-            mux_refused(m, REASON_MUX_HEADERS);
+            h2_refused(m, REASON_MUX_HEADERS);
         h->too_large = true;
         return false;
     }
     keep_field(h, name, value);
-    gs_block_pool_charge(&m->loop->blocks, &h->charged, sizeof(*h) + h->bytes);
+    gs_block_pool_charge(&m->loop->blocks, &h->charged,
+                         sizeof(*h) + m->header_fields_max * sizeof(struct field) + h->bytes);
     return true;
 }
 
-static struct gs_slice
-field_of(const struct mux_head *h, struct gs_slice name)
-{
-    for (size_t i = 0; i < h->count; i++) {
-        if (gs_slice_eq(h->fields[i].name, name))
-            return h->fields[i].value;
-    }
-    return GS_SLICE_NONE;
-}
-
-static void
-request_complete(struct mux_stream *ms)
-{
-    struct mux *m = ms->mux;
-    const struct mux_head *h = ms->head;
-    struct mux_request r = { .authority = h->authority,
-                             .service = field_of(h, GS_SLICE("gossamer-service")),
-                             .caller = field_of(h, GS_SLICE("gossamer-caller")) };
-
-    if (!gs_slice_eq(h->method, GS_SLICE("CONNECT"))) {
-        mux_get_begin(ms);
-    } else if (!gs_slice_eq(field_of(h, GS_SLICE("gossamer-stream")), GS_SLICE("1")) ||
-               r.service.len == 0 || r.authority.len == 0) {
-        mux_refused(m, REASON_MUX_HEADERS);
-        mux_refuse(&ms->base, 400, OUTCOME_NOT_PROCESSED);
-    } else if (!m->events->opened) {
-        mux_refuse(&ms->base, 501, OUTCOME_NOT_PROCESSED);
-    } else {
-        m->events->opened(m->arg, &ms->base, &r);
-        GS_ASSERT(!gs_fsm_is(&ms->fsm, MS_HEADERS)); /* accepted or refused */
-        GS_ASSERT(gs_fsm_is(&ms->fsm, MS_CLOSING) || ms->base.sink_ops);
-    }
-}
-
-static void
-response_complete(struct mux_stream *ms)
-{
-    struct mux_refusal response = { .status = ms->head->status };
-
-    if (response.status < 200)
-        return;
-    if (ms->call) {
-        mux_get_response(ms);
-        return;
-    }
-    response.outcome = mux_outcome_parse(field_of(ms->head, GS_SLICE("gossamer-outcome")));
-    mux_stream_response(ms, response);
-}
-
 void
-mux_head_complete(struct mux_stream *ms)
+h2_head_describe(struct h2_stream *hs)
 {
-    GS_ASSERT(ms->head);
-    if (ms->mux->role == MUX_SERVER)
-        request_complete(ms);
+    struct head *h = &hs->head->head;
+
+    h->minor = 1;
+    h->keep_alive = true;
+    h->is_request = h->method.len > 0;
+    h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));
+    h->is_connect = gs_slice_eq(h->method, GS_SLICE("CONNECT"));
+    h->idempotent = head_method_is_idempotent(h->method);
+    if (hs->head->ends_stream || (!h->is_request && head_is_interim(h)))
+        h->framing = FRAMING_NONE;
     else
-        response_complete(ms);
+        h->framing = h->has_length ? FRAMING_LENGTH : FRAMING_CHUNKED;
 }

@@ -1,11 +1,13 @@
-/* mux_parts.h - internal declarations of the mux: mux.c (HTTP/2), mux_life.c (start, end and
- * timeouts), mux_head.c (headers), mux_stream.c (CONNECT streams as struct stream), mux_get.c
- * (ordinary requests as sides). */
+/* h2_parts.h - what the files of the HTTP/2 session share. README.md lists them. */
 #pragma once
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/fsm.h>
-#include <gossamer/mux.h>
+#include <gossamer/h2.h>
+
+#define H2_FRAME_BYTES 16384 /* RFC 9113 4.2 */
+/* The receiver makes one system call for each frame of a body. */
+#define H2_LARGE_FRAME_BYTES LOOP_SCRATCH_BYTES
 
 /* The state of a stream, as its sink sees it.
  *
@@ -15,62 +17,61 @@
  *      │                   LOST ◀─────────┘           LOST: closed by the peer or by an error
  *      └──────▶ CLOSING ◀───┴── the sink closes       CLOSING: the sink gets only `closed`
  */
-enum mux_stream_state { MS_HEADERS, MS_OPENING, MS_OPEN, MS_LOST, MS_CLOSING, MS_STATES };
+enum h2_stream_state { HS_HEADERS, HS_OPENING, HS_OPEN, HS_LOST, HS_CLOSING, HS_STATES };
 
 /* What the peer sends. */
-enum mux_input {
+enum h2_input {
     INPUT_OPEN,
     INPUT_ENDED,       /* END_STREAM was received */
     INPUT_ENDED_RESET, /* the stream was reset after that: the peer reads nothing more */
 };
 
 /* The last end event that the sink got. */
-enum mux_reported { REPORTED_NONE, REPORTED_EOF, REPORTED_LOST, REPORTED_CLOSED };
+enum h2_reported { REPORTED_NONE, REPORTED_EOF, REPORTED_LOST, REPORTED_CLOSED };
 
-struct mux_head { /* headers that are being received */
+struct h2_head { /* a head or trailers, with its own memory */
     struct gs_arena arena;
-    struct gs_slice method, authority, path;
-    struct field fields[MUX_HEADER_FIELDS_MAX];
-    size_t count;
+    struct head head;
     size_t bytes;
-    unsigned status;
     uint32_t charged; /* to the budget */
     bool too_large;
+    bool ends_stream; /* its frame has END_STREAM */
 };
 
-struct mux_stream {
+struct h2_stream {
     struct stream base;
-    struct mux *mux;
-    struct gs_list link;  /* mux->streams */
+    struct h2 *h2;
+    struct gs_list link;  /* h2->streams */
     struct gs_defer work; /* reports events to the sink */
     struct gs_defer deferred_free;
-    struct gs_blocks in;   /* received, but not yet accepted by the sink */
-    struct mux_head *head; /* NULL: no headers are being received */
-    struct mux_get *call;  /* NULL: a CONNECT stream */
+    struct gs_blocks in;        /* received, but not yet accepted by the sink */
+    struct h2_head *head;       /* NULL: no headers are being received */
+    struct h2_head *kept;       /* trailers behind `in`, or the response that refused a tunnel */
+    struct h2_head *trailers;   /* to send behind the queue; NULL: none */
+    struct h2_request *request; /* NULL: a tunnel */
     struct gs_fsm fsm;
-    struct mux_refusal refusal;
+    struct h2_refusal refusal;
     int32_t id;
     uint32_t window;      /* receive window in bytes */
     uint32_t credit;      /* of the window: what the peer may still send, and what waits in `in` */
     uint32_t charged;     /* to the budget */
     uint64_t consumed;    /* bytes since the window last grew */
     uint64_t closed_ms;   /* when the sink closed it */
-    enum stream_end lost; /* MS_LOST: how */
-    enum mux_input input;
-    enum mux_reported reported; /* REPORTED_CLOSED also if there was no sink */
-    bool in_session;            /* the HTTP/2 session has this stream */
-    bool deferred;              /* the session has sent all data and waits for more */
-    bool connected_due;         /* report `connected` */
-    bool drained_due;           /* report `drained` when the queue is at STREAM_LOW_BYTES */
-    bool output_ended;          /* END_STREAM follows the queue */
-    bool refused;               /* server: an error status was sent; input is dropped */
+    enum stream_end lost; /* HS_LOST: how */
+    enum h2_input input;
+    enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
+    bool in_session;           /* the HTTP/2 session has this stream */
+    bool deferred;             /* the session has sent all data and waits for more */
+    bool connected_due;        /* report `connected` */
+    bool drained_due;          /* report `drained` when the queue is at STREAM_LOW_BYTES */
+    bool output_ended;         /* END_STREAM follows the queue */
+    bool refused;              /* server: an error status was sent; input is dropped */
 };
 
-struct mux {
+struct h2 {
     struct gs_loop *loop;
-    const struct mux_events *events;
+    const struct h2_events *events;
     void *arg;
-    struct http_handler *calls;
     struct nghttp2_session *session;
     struct stream *below; /* NULL before the start and after the end */
     struct gs_list streams;
@@ -78,13 +79,13 @@ struct mux {
     struct gs_defer changed; /* reports events->changed */
     struct gs_defer deferred_free;
     struct gs_fsm fsm;
-    enum mux_role role;
+    enum h2_role role;
     const char *tls_failure;
     enum reason why;         /* why it ends */
     enum reason violation;   /* detected inside a callback of nghttp2 */
     uint32_t stream_count;   /* streams in the session */
     uint32_t partial_heads;  /* streams whose headers are incomplete */
-    uint32_t idle_frames;    /* token bucket; see mux_spend_idle_frame() */
+    uint32_t idle_frames;    /* token bucket; see h2_spend_idle_frame() */
     uint64_t idle_frames_ms; /* when it was last filled */
     uint64_t started_ms;
     uint64_t idle_ms;      /* since when there is no stream */
@@ -94,72 +95,81 @@ struct mux {
     uint64_t stalled_ms;   /* since when the peer has accepted none of the waiting output */
     uint64_t stalled_sent; /* below->sent at that time */
     size_t output_bytes;   /* output of this turn, in the loop's scratch buffer */
-    bool internal;         /* see mux_options */
+    uint32_t header_bytes_max, header_fields_max; /* see h2_options */
+    bool large_frames, internal;                  /* the same */
     bool settings_received;
     bool draining;    /* no new streams */
-    bool awaits_ping; /* mux_retire(): the peer may not have seen the GOAWAY yet */
+    bool awaits_ping; /* h2_retire(): the peer may not have seen the GOAWAY yet */
 };
 
-/* ---- mux_life.c ---- */
+/* ---- h2_life.c ---- */
 
-void mux_life_init(struct mux *m, const struct mux_options *o);
-bool mux_running(const struct mux *m);
-void mux_flush_later(struct mux *m);
-void mux_end(struct mux *m, enum reason why, void (*close)(struct stream *s));
-void mux_maybe_ended(struct mux *m);                 /* after a stream has left mux->streams */
-void mux_peer_error(struct mux *m, enum reason why); /* counts it and aborts the connection */
-void mux_refused(struct mux *m, enum reason why);    /* only counts it */
-/* Frames without content are limited to MUX_IDLE_FRAMES_PER_S. False: the limit is exceeded. */
-bool mux_spend_idle_frame(struct mux *m);
+void h2_life_init(struct h2 *m, const struct h2_options *o);
+bool h2_running(const struct h2 *m);
+bool h2_has_large_frames(const struct h2 *m);
+void h2_flush_later(struct h2 *m);
+void h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s));
+void h2_maybe_ended(struct h2 *m);                 /* after a stream has left h2->streams */
+void h2_peer_error(struct h2 *m, enum reason why); /* counts it and aborts the connection */
+void h2_refused(struct h2 *m, enum reason why);    /* only counts it */
+/* Frames without content are limited to H2_IDLE_FRAMES_PER_S. False: the limit is exceeded. */
+bool h2_spend_idle_frame(struct h2 *m);
 
-/* ---- mux.c ---- */
+/* ---- h2.c ---- */
 
-void mux_wire_start(struct mux *m);      /* sends SETTINGS */
-void mux_wire_flush(struct gs_defer *t); /* sends frames until the output is full */
+void h2_wire_start(struct h2 *m); /* sends SETTINGS */
 /* Returns REASON_NONE, or which rule the peer broke. */
-enum reason mux_wire_feed(struct mux *m, struct gs_slice bytes);
+enum reason h2_wire_feed(struct h2 *m, struct gs_slice bytes);
 /* A first GOAWAY (RFC 9113 6.8): the peer should open no more streams, but those that it has opened
  * meanwhile are still processed. */
-void mux_wire_shutdown_notice(struct mux *m);
-void mux_wire_terminate(struct mux *m); /* the final GOAWAY; the connection closes after it */
-void mux_wire_free(struct mux *m);
+void h2_wire_shutdown_notice(struct h2 *m);
+void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes after it */
+void h2_wire_free(struct h2 *m);
+
+/* ---- h2_send.c ---- */
+
+struct nghttp2_session_callbacks;
+
+void h2_wire_set_callbacks(struct nghttp2_session_callbacks *c);
+void h2_wire_flush(struct gs_defer *t); /* sends frames until the output is full */
 /* These submit frames, which are sent at the end of the turn. */
-void mux_wire_reset(struct mux_stream *ms, uint32_t code);
-void mux_wire_resume(struct mux_stream *ms); /* there is more data, or the end, to send */
-void mux_wire_consumed(struct mux_stream *ms, size_t bytes);
-void mux_wire_respond(struct mux_stream *ms, unsigned status, const struct head *h);
-void mux_wire_refuse(struct mux_stream *ms, unsigned status, enum mux_outcome outcome);
-struct mux_stream *mux_wire_get(struct mux *m, struct gs_slice authority, struct gs_slice path);
+void h2_wire_reset(struct h2_stream *hs, uint32_t code);
+void h2_wire_resume(struct h2_stream *hs); /* there is more data, or the end, to send */
+void h2_wire_consumed(struct h2_stream *hs, size_t bytes);
+void h2_wire_respond(struct h2_stream *hs, const struct head *h); /* also an interim response */
+struct h2_stream *h2_wire_request(struct h2 *m, const struct head *h); /* NULL: no more streams */
 /* Error codes of HTTP/2 (RFC 9113 7). */
-#define MUX_CODE_NONE 0x0
-#define MUX_CODE_CANCEL 0x8
-#define MUX_CODE_ENHANCE_YOUR_CALM 0xb
+#define H2_CODE_NONE 0x0
+#define H2_CODE_CANCEL 0x8
+#define H2_CODE_ENHANCE_YOUR_CALM 0xb
 
-/* ---- mux_stream.c ---- */
+/* ---- h2_stream.c ---- */
 
-struct mux_stream *mux_stream_new(struct mux *m, enum mux_stream_state state);
-void mux_stream_data(struct mux_stream *ms, struct gs_slice bytes);
-void mux_stream_ended(struct mux_stream *ms); /* END_STREAM was received */
-void mux_stream_response(struct mux_stream *ms, struct mux_refusal response);
-void mux_stream_left_session(struct mux_stream *ms);       /* HTTP/2 has closed the stream */
-void mux_stream_sent(struct mux_stream *ms, size_t bytes); /* these have left the queue */
+struct h2_stream *h2_stream_new(struct h2 *m, enum h2_stream_state state);
+void h2_stream_enter_session(struct h2_stream *hs, int32_t id);
+void h2_stream_data(struct h2_stream *hs, struct gs_slice bytes);
+void h2_stream_ended(struct h2_stream *hs);        /* END_STREAM was received */
+void h2_stream_response(struct h2_stream *hs);     /* of a tunnel: hs->head is its final response */
+void h2_stream_left_session(struct h2_stream *hs); /* HTTP/2 has closed the stream */
+void h2_stream_sent(struct h2_stream *hs, size_t bytes); /* these have left the queue */
 /* Free a stream that has no sink, at the end of the turn. */
-void mux_stream_drop(struct mux_stream *ms);
-static inline struct mux_stream *
-mux_stream_of(struct stream *s)
+void h2_stream_drop(struct h2_stream *hs);
+static inline struct h2_stream *
+h2_stream_of(struct stream *s)
 {
-    return GS_CONTAINER(s, struct mux_stream, base);
+    return GS_CONTAINER(s, struct h2_stream, base);
 }
 
-/* ---- mux_head.c ---- */
+/* ---- h2_head.c ---- */
 
-void mux_head_start(struct mux_stream *ms); /* does nothing if headers are being received */
+void h2_head_start(struct h2_stream *hs); /* does nothing if headers are being received */
 /* False: the headers are too large, or a name is empty. The caller then resets the stream. */
-bool mux_head_put(struct mux_stream *ms, struct gs_slice name, struct gs_slice value);
-void mux_head_complete(struct mux_stream *ms);
-void mux_head_free(struct mux_stream *ms);
+bool h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value);
+void h2_head_describe(struct h2_stream *hs);        /* sets the flags and the framing of hs->head */
+struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the caller frees it */
+struct h2_head *h2_head_copy(const struct head *from);
+void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 
-/* ---- mux_get.c ---- */
+/* ---- h2_request.c ---- */
 
-void mux_get_begin(struct mux_stream *ms);    /* the headers of a request are complete */
-void mux_get_response(struct mux_stream *ms); /* the headers of its response are complete */
+void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe an interim one */

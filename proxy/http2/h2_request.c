@@ -1,40 +1,39 @@
-/* mux_get.c - GET requests between the admin APIs of nodes, over the same connection as CONNECT
- * streams. Each call is the sink of its stream.
+/* h2_request.c - a request and its response as a pair of sides (http.h). It is the sink of its
+ * stream, and both roles work alike:
  *
- *   server:  headers ─▶ handler.begin ─▶ `peer` gets the end; the handler responds through `side`
- *   client:  mux_get ─▶ headers, data and end of the response ─▶ `peer` */
+ *   the stream's data, trailers and end ──▶ `peer`      server: the handler; client: the caller
+ *   `peer` ──data, trailers and end──▶ `side` ──▶ the stream */
 #include "proxy/http2/h2_parts.h"
 
-struct mux_get {
-    struct side side;  /* server: receives the response; client: cancels or resumes the call */
+struct h2_request {
+    struct side side;  /* server: receives the response; client: the rest of the request */
     struct side *peer; /* server: the handler's; client: receives the response; NULL: none */
-    struct mux_stream *ms;
+    struct h2_stream *hs;
     struct gs_defer deferred_free;
-    bool head_done; /* the final response head was sent or received */
-    bool request_ended;
-    bool response_ended; /* server only */
+    bool head_done;                     /* the final response head was sent or received */
+    bool request_ended, response_ended; /* server only */
 };
 
-static struct mux_get *
-call_of(struct side *s)
+static struct h2_request *
+request_of(struct side *s)
 {
-    return GS_CONTAINER(s, struct mux_get, side);
+    return GS_CONTAINER(s, struct h2_request, side);
 }
 
 static struct stream *
-stream_of(const struct mux_get *c)
+stream_of(const struct h2_request *c)
 {
-    return &c->ms->base;
+    return &c->hs->base;
 }
 
 static void
 do_free(struct gs_defer *g)
 {
-    gs_free(GS_CONTAINER(g, struct mux_get, deferred_free));
+    gs_free(GS_CONTAINER(g, struct h2_request, deferred_free));
 }
 
 static void
-maybe_close(struct mux_get *c)
+maybe_close(struct h2_request *c)
 {
     if (c->response_ended && c->request_ended)
         stream_close(stream_of(c));
@@ -45,9 +44,9 @@ maybe_close(struct mux_get *c)
 static size_t
 sink_room(void *sink)
 {
-    struct mux_get *c = sink;
+    struct h2_request *c = sink;
 
-    if (!c->head_done && c->ms->mux->role == MUX_CLIENT)
+    if (!c->head_done && c->hs->h2->role == H2_CLIENT)
         return 0;
     return c->peer ? side_room(c->peer) : LOOP_SCRATCH_BYTES;
 }
@@ -55,9 +54,9 @@ sink_room(void *sink)
 static void
 sink_data(void *sink, struct gs_slice bytes)
 {
-    struct mux_get *c = sink;
+    struct h2_request *c = sink;
 
-    GS_ASSERT(c->head_done || c->ms->mux->role == MUX_SERVER);
+    GS_ASSERT(c->head_done || c->hs->h2->role == H2_SERVER);
     if (c->peer)
         side_data(c->peer, bytes);
 }
@@ -65,11 +64,18 @@ sink_data(void *sink, struct gs_slice bytes)
 static void
 sink_ended(void *sink, enum stream_end how)
 {
-    struct mux_get *c = sink;
-    struct side *peer = c->peer;
+    struct h2_request *c = sink;
+    struct side *peer;
 
+    if (how == STREAM_EOF && c->peer && c->hs->kept) {
+        head_check_trailers(&c->hs->kept->head);
+        side_trailers(c->peer, &c->hs->kept->head);
+    }
+    if (stream_of(c)->closing) /* the trailers have caused a reset */
+        return;
+    peer = c->peer;
     c->peer = NULL;
-    if (how == STREAM_EOF && c->ms->mux->role == MUX_SERVER) {
+    if (how == STREAM_EOF && c->hs->h2->role == H2_SERVER) {
         c->request_ended = true;
         if (peer) {
             c->peer = peer; /* it may still respond, or be reset */
@@ -83,11 +89,10 @@ sink_ended(void *sink, enum stream_end how)
         return;
     if (how == STREAM_EOF && c->head_done)
         side_end(peer);
-    else if (c->ms->mux->role == MUX_SERVER)
+    else if (c->hs->h2->role == H2_SERVER)
         side_reset(peer, REASON_CLIENT_LEFT);
-    else if (c->ms->mux->tls_failure)
-        side_reset(peer,
-                   c->ms->mux->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS);
+    else if (c->hs->h2->tls_failure)
+        side_reset(peer, c->hs->h2->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS);
     else
         side_reset(peer, c->head_done ? REASON_UPSTREAM_CUT : REASON_UPSTREAM_CLOSED);
 }
@@ -95,7 +100,7 @@ sink_ended(void *sink, enum stream_end how)
 static void
 sink_drained(void *sink)
 {
-    struct mux_get *c = sink;
+    struct h2_request *c = sink;
 
     if (c->peer)
         side_resume(c->peer);
@@ -104,28 +109,66 @@ sink_drained(void *sink)
 static void
 sink_closed(void *sink)
 {
-    struct mux_get *c = sink;
+    struct h2_request *c = sink;
 
-    GS_ASSERT(c->ms->call == c);
-    c->ms->call = NULL;
-    gs_loop_free_later(c->ms->mux->loop, &c->deferred_free, do_free);
+    GS_ASSERT(c->hs->request == c);
+    c->hs->request = NULL;
+    gs_loop_free_later(c->hs->h2->loop, &c->deferred_free, do_free);
 }
 
-static const struct stream_sink_ops call_sink = { sink_room,    sink_data, sink_ended,
-                                                  sink_drained, NULL,      sink_closed };
+static const struct stream_sink_ops request_sink = { sink_room,    sink_data, sink_ended,
+                                                     sink_drained, NULL,      sink_closed };
 
-static struct mux_get *
-call_new(struct mux_stream *ms, const struct side_ops *ops)
+static struct h2_request *
+request_new(struct h2_stream *hs, const struct side_ops *ops)
 {
-    struct mux_get *c = gs_zalloc(sizeof(*c));
+    struct h2_request *c = gs_zalloc(sizeof(*c));
 
-    GS_ASSERT(!ms->call);
+    GS_ASSERT(!hs->request);
     c->side.ops = ops;
-    c->ms = ms;
+    c->hs = hs;
     gs_list_init(&c->deferred_free.link);
-    ms->call = c;
-    stream_attach(&ms->base, &call_sink, c);
+    hs->request = c;
+    stream_attach(&hs->base, &request_sink, c);
     return c;
+}
+
+/* ---- output ---- */
+
+/* A head with FRAMING_NONE has ended the stream already. */
+static void
+output_data(struct side *to, struct gs_slice bytes)
+{
+    if (!request_of(to)->hs->output_ended)
+        stream_write_slice(stream_of(request_of(to)), bytes);
+}
+
+static void
+output_trailers(struct side *to, struct head *t)
+{
+    struct h2_stream *hs = request_of(to)->hs;
+
+    GS_ASSERT(!hs->trailers);
+    hs->trailers = h2_head_copy(t);
+}
+
+static void
+output_end(struct side *to)
+{
+    if (!request_of(to)->hs->output_ended)
+        stream_shutdown(stream_of(request_of(to)));
+}
+
+static size_t
+output_room(struct side *to)
+{
+    return stream_room(stream_of(request_of(to)));
+}
+
+static void
+input_resume(struct side *to)
+{
+    stream_resume(stream_of(request_of(to)));
 }
 
 /* ---- server: the response, from the handler ---- */
@@ -133,33 +176,25 @@ call_new(struct mux_stream *ms, const struct side_ops *ops)
 static void
 response_head(struct side *to, struct head *h)
 {
-    struct mux_get *c = call_of(to);
+    struct h2_request *c = request_of(to);
 
-    if (h->status < 200)
-        return;
     GS_ASSERT(!c->head_done);
-    c->head_done = true;
-    mux_wire_respond(c->ms, h->status, h);
-}
-
-static void
-response_data(struct side *to, struct gs_slice bytes)
-{
-    GS_ASSERT(call_of(to)->head_done);
-    stream_write_slice(stream_of(call_of(to)), bytes);
+    c->head_done = !head_is_interim(h);
+    c->hs->output_ended = c->head_done && h->framing == FRAMING_NONE;
+    h2_wire_respond(c->hs, h);
 }
 
 static void
 response_end(struct side *to)
 {
-    struct mux_get *c = call_of(to);
+    struct h2_request *c = request_of(to);
 
     GS_ASSERT(c->head_done);
     GS_ASSERT(!c->response_ended);
     c->response_ended = true;
     if (c->request_ended)
         c->peer = NULL; /* both have ended: the handler frees its side */
-    stream_shutdown(stream_of(c));
+    output_end(to);
     if (c->request_ended)
         maybe_close(c);
 }
@@ -167,7 +202,7 @@ response_end(struct side *to)
 static void
 response_reset(struct side *to, enum reason why)
 {
-    struct mux_get *c = call_of(to);
+    struct h2_request *c = request_of(to);
 
     c->peer = NULL;
     if (why == REASON_NONE && !c->request_ended) /* the rest of the request is not wanted */
@@ -175,54 +210,26 @@ response_reset(struct side *to, enum reason why)
     stream_abort(stream_of(c)); /* a partial response must not look complete */
 }
 
-static size_t
-response_room(struct side *to)
-{
-    return stream_room(stream_of(call_of(to)));
-}
-
-static void
-response_resume(struct side *to)
-{
-    stream_resume(stream_of(call_of(to)));
-}
-
 static const struct side_ops response_ops = {
     .head = response_head,
-    .data = response_data,
+    .data = output_data,
+    .trailers = output_trailers,
     .end = response_end,
     .reset = response_reset,
-    .room = response_room,
-    .resume = response_resume,
+    .room = output_room,
+    .resume = input_resume,
 };
 
 void
-mux_get_begin(struct mux_stream *ms)
+h2_serve(struct stream *s, struct head *h, struct http_handler *handler)
 {
-    struct mux *m = ms->mux;
-    struct mux_head *from = ms->head;
-    struct head h = { .method = from->method,
-                      .target = from->path,
-                      .path = from->path,
-                      .authority = from->authority,
-                      .minor = 1,
-                      .is_request = true,
-                      .idempotent = true,
-                      .keep_alive = true,
-                      .fields = from->fields,
-                      .count = from->count };
-    struct mux_get *c;
+    struct h2_stream *hs = h2_stream_of(s);
+    struct h2_request *c = request_new(hs, &response_ops);
     struct side *peer;
 
-    if (!m->calls || !gs_slice_eq(from->method, GS_SLICE("GET")) || from->path.len == 0) {
-        mux_refuse(&ms->base, 501, OUTCOME_NOT_PROCESSED);
-        return;
-    }
-    for (size_t i = 0; i < h.count; i++)
-        from->fields[i].id = field_id_of(from->fields[i].name);
-    c = call_new(ms, &response_ops);
-    gs_fsm_move(&ms->fsm, MS_OPEN);
-    peer = m->calls->begin(m->calls, &c->side, &h);
+    GS_ASSERT(hs->h2->role == H2_SERVER);
+    gs_fsm_move(&hs->fsm, HS_OPEN);
+    peer = handler->begin(handler, &c->side, h);
     if (!c->response_ended)
         c->peer = peer;
 }
@@ -232,7 +239,7 @@ mux_get_begin(struct mux_stream *ms)
 static void
 request_reset(struct side *to, enum reason why)
 {
-    struct mux_get *c = call_of(to);
+    struct h2_request *c = request_of(to);
 
     (void)why;
     c->peer = NULL;
@@ -240,44 +247,39 @@ request_reset(struct side *to, enum reason why)
 }
 
 static const struct side_ops request_ops = {
+    .data = output_data,
+    .trailers = output_trailers,
+    .end = output_end,
     .reset = request_reset,
-    .resume = response_resume,
+    .room = output_room,
+    .resume = input_resume,
 };
 
 struct side *
-mux_get(struct mux *m, struct gs_slice authority, struct gs_slice path, struct side *reply)
+h2_request(struct h2 *m, const struct head *h, struct side *reply)
 {
-    struct mux_stream *ms = mux_wire_get(m, authority, path);
-    struct mux_get *c;
+    struct h2_stream *hs;
+    struct h2_request *c;
 
-    if (!ms)
+    GS_ASSERT(!h->is_connect);
+    hs = h2_wire_request(m, h);
+    if (!hs)
         return NULL;
-    c = call_new(ms, &request_ops);
+    c = request_new(hs, &request_ops);
     c->peer = reply;
-    c->request_ended = true;
-    ms->output_ended = true;
     return &c->side;
 }
 
 void
-mux_get_response(struct mux_stream *ms)
+h2_request_response(struct h2_stream *hs)
 {
-    struct mux_get *c = ms->call;
-    struct mux_head *from = ms->head;
-    struct head h = { .status = from->status,
-                      .minor = 1,
-                      .keep_alive = true,
-                      .framing = FRAMING_CHUNKED,
-                      .fields = from->fields,
-                      .count = from->count };
+    struct h2_request *c = hs->request;
+    struct head *h = &hs->head->head;
 
-    if (!gs_fsm_is(&ms->fsm, MS_OPENING))
-        return;
-    gs_fsm_move(&ms->fsm, MS_OPEN);
     GS_ASSERT(!c->head_done);
-    c->head_done = true;
-    for (size_t i = 0; i < h.count; i++)
-        from->fields[i].id = field_id_of(from->fields[i].name);
+    c->head_done = !head_is_interim(h);
+    if (c->head_done)
+        gs_fsm_move(&hs->fsm, HS_OPEN);
     if (c->peer)
-        side_head(c->peer, &h);
+        side_head(c->peer, h);
 }

@@ -1,82 +1,94 @@
-/* mux_stream.c - a stream of a mux as a struct stream. Output waits in base.queue for flow control.
+/* h2_stream.c - one stream as a struct stream. Output waits in base.queue for flow control.
  * Input goes to the sink at once, or waits in `in` while the sink has no room.
  *
  * All events except data are reported by a deferred call (`work`). So no event comes from inside a
- * call on the stream, and a sink may close any stream of the mux while it handles an event. */
+ * call on the stream, and a sink may close any stream of the session while it handles an event. */
 #include "proxy/http2/h2_parts.h"
 
-static const char *const ms_names[] = { "headers", "opening", "open", "lost", "closing" };
-static const uint32_t ms_moves[] = {
-    [MS_HEADERS] = GS_FSM_BIT(MS_OPEN) | GS_FSM_BIT(MS_CLOSING),
-    [MS_OPENING] = GS_FSM_BIT(MS_OPEN) | GS_FSM_BIT(MS_LOST) | GS_FSM_BIT(MS_CLOSING),
-    [MS_OPEN] = GS_FSM_BIT(MS_LOST) | GS_FSM_BIT(MS_CLOSING),
-    [MS_LOST] = GS_FSM_BIT(MS_CLOSING),
-    [MS_CLOSING] = 0,
+static const char *const hs_names[] = { "headers", "opening", "open", "lost", "closing" };
+static const uint32_t hs_moves[] = {
+    [HS_HEADERS] = GS_FSM_BIT(HS_OPEN) | GS_FSM_BIT(HS_CLOSING),
+    [HS_OPENING] = GS_FSM_BIT(HS_OPEN) | GS_FSM_BIT(HS_LOST) | GS_FSM_BIT(HS_CLOSING),
+    [HS_OPEN] = GS_FSM_BIT(HS_LOST) | GS_FSM_BIT(HS_CLOSING),
+    [HS_LOST] = GS_FSM_BIT(HS_CLOSING),
+    [HS_CLOSING] = 0,
 };
-static const struct gs_fsm_def ms_fsm = { "mux_stream", ms_names, ms_moves, MS_STATES };
+static const struct gs_fsm_def hs_fsm = { "h2_stream", hs_names, hs_moves, HS_STATES };
 
 static struct gs_block_pool *
-pool_of(const struct mux_stream *ms)
+pool_of(const struct h2_stream *hs)
 {
-    return &ms->mux->loop->blocks;
+    return &hs->h2->loop->blocks;
 }
 
 static void
 do_free(struct gs_defer *g)
 {
-    struct mux_stream *ms = GS_CONTAINER(g, struct mux_stream, deferred_free);
+    struct h2_stream *hs = GS_CONTAINER(g, struct h2_stream, deferred_free);
 
-    gs_free(ms);
+    gs_free(hs);
 }
 
 /* Free the stream when HTTP/2 has closed it and its sink has got `closed`. */
 static void
-maybe_free(struct mux_stream *ms)
+maybe_free(struct h2_stream *hs)
 {
-    struct mux *m = ms->mux;
+    struct h2 *m = hs->h2;
 
-    if (ms->in_session || !gs_fsm_is(&ms->fsm, MS_CLOSING) || ms->reported != REPORTED_CLOSED ||
-        !gs_list_linked(&ms->link))
+    if (hs->in_session || !gs_fsm_is(&hs->fsm, HS_CLOSING) || hs->reported != REPORTED_CLOSED ||
+        !gs_list_linked(&hs->link))
         return;
-    mux_head_free(ms);
-    GS_ASSERT(!ms->call);
-    gs_defer_cancel(&ms->work);
-    gs_list_remove(&ms->link);
-    gs_blocks_clear(&ms->in, pool_of(ms));
-    gs_blocks_clear(&ms->base.queue, pool_of(ms));
-    gs_block_pool_charge(pool_of(ms), &ms->charged, 0);
-    pool_of(ms)->promised_bytes -= ms->window - MUX_WINDOW_BYTES;
-    gs_loop_free_later(m->loop, &ms->deferred_free, do_free);
-    mux_maybe_ended(m);
+    h2_head_free(m, h2_head_take(hs));
+    h2_head_free(m, hs->kept);
+    h2_head_free(m, hs->trailers);
+    GS_ASSERT(!hs->request);
+    gs_defer_cancel(&hs->work);
+    gs_list_remove(&hs->link);
+    gs_blocks_clear(&hs->in, pool_of(hs));
+    gs_blocks_clear(&hs->base.queue, pool_of(hs));
+    gs_block_pool_charge(pool_of(hs), &hs->charged, 0);
+    pool_of(hs)->promised_bytes -= hs->window - H2_WINDOW_BYTES;
+    gs_loop_free_later(m->loop, &hs->deferred_free, do_free);
+    h2_maybe_ended(m);
 }
 
 static void
-work_later(struct mux_stream *ms)
+work_later(struct h2_stream *hs)
 {
-    gs_loop_defer(ms->mux->loop, &ms->work);
+    gs_loop_defer(hs->h2->loop, &hs->work);
 }
 
 void
-mux_stream_drop(struct mux_stream *ms)
+h2_stream_enter_session(struct h2_stream *hs, int32_t id)
 {
-    if (!gs_fsm_is(&ms->fsm, MS_CLOSING))
-        gs_fsm_move(&ms->fsm, MS_CLOSING);
-    ms->base.closing = 1;
-    ms->reported = REPORTED_CLOSED;
-    ms->closed_ms = ms->mux->loop->now_ms;
-    maybe_free(ms);
+    GS_ASSERT(!hs->in_session);
+    GS_ASSERT(id > 0);
+    hs->id = id;
+    hs->in_session = true;
+    hs->h2->stream_count++;
+}
+
+void
+h2_stream_drop(struct h2_stream *hs)
+{
+    if (!gs_fsm_is(&hs->fsm, HS_CLOSING))
+        gs_fsm_move(&hs->fsm, HS_CLOSING);
+    hs->base.closing = 1;
+    hs->reported = REPORTED_CLOSED;
+    hs->closed_ms = hs->h2->loop->now_ms;
+    maybe_free(hs);
 }
 
 /* ---- input ---- */
 
 /* Pass as many bytes to the sink as it has room for; returns their number. */
 static size_t
-pass_on(struct mux_stream *ms, struct gs_slice bytes)
+pass_on(struct h2_stream *hs, struct gs_slice bytes)
 {
-    struct stream *s = &ms->base;
+    struct stream *s = &hs->base;
     size_t done = 0;
 
-    while (done < bytes.len && !s->closing && !gs_fsm_is(&ms->fsm, MS_LOST)) {
+    while (done < bytes.len && !s->closing && !gs_fsm_is(&hs->fsm, HS_LOST)) {
         size_t n = s->sink_ops->room(s->sink);
 
         if (n == 0)
@@ -88,18 +100,18 @@ pass_on(struct mux_stream *ms, struct gs_slice bytes)
     }
     GS_ASSERT(done <= bytes.len);
     if (done > 0)
-        mux_wire_consumed(ms, done);
+        h2_wire_consumed(hs, done);
     return done;
 }
 
 /* Pass on input that had to wait. It is copied to the loop's scratch buffer first, because the sink
  * may close the stream, which frees the blocks, while it still reads. */
 static void
-deliver(struct mux_stream *ms)
+deliver(struct h2_stream *hs)
 {
-    struct stream *s = &ms->base;
+    struct stream *s = &hs->base;
 
-    while (ms->in.bytes > 0 && !s->closing) {
+    while (hs->in.bytes > 0 && !s->closing) {
         size_t room = s->sink_ops->room(s->sink);
         struct gs_slice bytes = gs_slice(s->loop->scratch, 0);
 
@@ -107,18 +119,18 @@ deliver(struct mux_stream *ms)
             return; /* the sink calls resume when it has room */
         if (room > LOOP_SCRATCH_BYTES)
             room = LOOP_SCRATCH_BYTES;
-        while (ms->in.bytes > 0 && bytes.len < room) {
+        while (hs->in.bytes > 0 && bytes.len < room) {
             struct iovec iov;
             size_t n = room - bytes.len;
 
-            (void)gs_blocks_iov(&ms->in, &iov, 1);
+            (void)gs_blocks_iov(&hs->in, &iov, 1);
             if (n > iov.iov_len)
                 n = iov.iov_len;
             memcpy(s->loop->scratch + bytes.len, iov.iov_base, n);
-            gs_blocks_consume(&ms->in, pool_of(ms), n);
+            gs_blocks_consume(&hs->in, pool_of(hs), n);
             bytes.len += n;
         }
-        mux_wire_consumed(ms, bytes.len);
+        h2_wire_consumed(hs, bytes.len);
         s->sink_ops->data(s->sink, bytes);
     }
 }
@@ -126,314 +138,330 @@ deliver(struct mux_stream *ms)
 /* Buffered input counts against the loop's budget. When that is used up, only streams with slow
  * readers are reset. */
 static void
-buffer(struct mux_stream *ms, struct gs_slice bytes)
+buffer(struct h2_stream *hs, struct gs_slice bytes)
 {
-    struct mux *m = ms->mux;
+    struct h2 *m = hs->h2;
 
     if (m->loop->blocks.pressure == GS_PRESSURE_FULL) {
-        mux_refused(m, REASON_MUX_OVERLOAD);
-        mux_wire_reset(ms, MUX_CODE_ENHANCE_YOUR_CALM);
-        gs_blocks_clear(&ms->in, pool_of(ms));
-        gs_fsm_move(&ms->fsm, MS_LOST);
-        ms->lost = STREAM_RESET;
-        work_later(ms);
+        h2_refused(m, REASON_MUX_OVERLOAD);
+        h2_wire_reset(hs, H2_CODE_ENHANCE_YOUR_CALM);
+        gs_blocks_clear(&hs->in, pool_of(hs));
+        gs_fsm_move(&hs->fsm, HS_LOST);
+        hs->lost = STREAM_RESET;
+        work_later(hs);
         return;
     }
-    gs_blocks_put(&ms->in, pool_of(ms), bytes.ptr, bytes.len);
+    gs_blocks_put(&hs->in, pool_of(hs), bytes.ptr, bytes.len);
 }
 
 void
-mux_stream_data(struct mux_stream *ms, struct gs_slice bytes)
+h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
 {
     size_t n = 0;
 
-    if (ms->refused || gs_fsm_is(&ms->fsm, MS_HEADERS) || gs_fsm_is(&ms->fsm, MS_OPENING) ||
-        ms->input != INPUT_OPEN)
+    if (hs->refused || gs_fsm_is(&hs->fsm, HS_HEADERS) || gs_fsm_is(&hs->fsm, HS_OPENING) ||
+        hs->input != INPUT_OPEN)
         return; /* a reset was submitted, by us or by nghttp2 */
-    if (gs_fsm_is(&ms->fsm, MS_CLOSING) || gs_fsm_is(&ms->fsm, MS_LOST)) {
-        mux_wire_consumed(ms, bytes.len);
-        mux_wire_reset(ms, MUX_CODE_CANCEL); /* the sink had ended it normally */
+    if (gs_fsm_is(&hs->fsm, HS_CLOSING) || gs_fsm_is(&hs->fsm, HS_LOST)) {
+        h2_wire_consumed(hs, bytes.len);
+        h2_wire_reset(hs, H2_CODE_CANCEL); /* the sink had ended it normally */
         return;
     }
-    if (ms->in.bytes == 0)
-        n = pass_on(ms, bytes);
-    if (n < bytes.len && gs_fsm_is(&ms->fsm, MS_OPEN))
-        buffer(ms, gs_slice_from(bytes, n));
+    if (hs->in.bytes == 0)
+        n = pass_on(hs, bytes);
+    if (n < bytes.len && gs_fsm_is(&hs->fsm, HS_OPEN))
+        buffer(hs, gs_slice_from(bytes, n));
 }
 
 void
-mux_stream_ended(struct mux_stream *ms)
+h2_stream_ended(struct h2_stream *hs)
 {
-    ms->input = INPUT_ENDED;
-    work_later(ms);
+    hs->input = INPUT_ENDED;
+    work_later(hs);
 }
 
 void
-mux_stream_response(struct mux_stream *ms, struct mux_refusal response)
+h2_stream_response(struct h2_stream *hs)
 {
-    if (!gs_fsm_is(&ms->fsm, MS_OPENING))
-        return;
-    if (response.status / 100 == 2) {
-        gs_fsm_move(&ms->fsm, MS_OPEN);
-        ms->connected_due = true;
+    if (hs->head->head.status / 100 == 2) {
+        gs_fsm_move(&hs->fsm, HS_OPEN);
+        hs->connected_due = true;
     } else {
-        gs_fsm_move(&ms->fsm, MS_LOST);
-        ms->refusal = response;
-        ms->lost = STREAM_REFUSED;
-        mux_wire_reset(ms, MUX_CODE_CANCEL);
+        gs_fsm_move(&hs->fsm, HS_LOST);
+        hs->kept = h2_head_take(hs);
+        hs->refusal.response = &hs->kept->head;
+        hs->lost = STREAM_REFUSED;
+        h2_wire_reset(hs, H2_CODE_CANCEL);
     }
-    work_later(ms);
+    work_later(hs);
 }
 
 /* HTTP/2 has closed the stream: both sides ended, it was reset, or the connection was lost. Input
  * that was complete before that is still delivered. */
 void
-mux_stream_left_session(struct mux_stream *ms)
+h2_stream_left_session(struct h2_stream *hs)
 {
-    GS_ASSERT(ms->in_session);
-    ms->in_session = false;
-    ms->deferred = false;
-    gs_blocks_clear(&ms->base.queue, pool_of(ms));
-    switch ((enum mux_stream_state)ms->fsm.state) {
-    case MS_HEADERS:
-        mux_stream_drop(ms);
+    GS_ASSERT(hs->in_session);
+    hs->in_session = false;
+    hs->deferred = false;
+    gs_blocks_clear(&hs->base.queue, pool_of(hs));
+    switch ((enum h2_stream_state)hs->fsm.state) {
+    case HS_HEADERS:
+        h2_stream_drop(hs);
         return;
-    case MS_OPENING:
-    case MS_OPEN:
-        if (ms->input != INPUT_OPEN && gs_fsm_is(&ms->fsm, MS_OPEN)) {
-            if (!ms->output_ended)
-                ms->input = INPUT_ENDED_RESET; /* reported after the input that still waits */
+    case HS_OPENING:
+    case HS_OPEN:
+        if (hs->input != INPUT_OPEN && gs_fsm_is(&hs->fsm, HS_OPEN)) {
+            if (!hs->output_ended)
+                hs->input = INPUT_ENDED_RESET; /* reported after the input that still waits */
             break;
         }
-        ms->lost = gs_fsm_is(&ms->fsm, MS_OPENING) ? STREAM_REFUSED : STREAM_RESET;
-        gs_fsm_move(&ms->fsm, MS_LOST);
-        gs_blocks_clear(&ms->in, pool_of(ms));
+        hs->lost = gs_fsm_is(&hs->fsm, HS_OPENING) ? STREAM_REFUSED : STREAM_RESET;
+        gs_fsm_move(&hs->fsm, HS_LOST);
+        gs_blocks_clear(&hs->in, pool_of(hs));
         break;
     default:
         break;
     }
-    work_later(ms);
+    work_later(hs);
 }
 
 /* ---- output ---- */
 
 void
-mux_stream_sent(struct mux_stream *ms, size_t bytes)
+h2_stream_sent(struct h2_stream *hs, size_t bytes)
 {
-    GS_ASSERT(bytes <= ms->base.queue.bytes);
-    ms->base.sent += bytes;
-    gs_blocks_consume(&ms->base.queue, pool_of(ms), bytes);
-    if (ms->drained_due && ms->base.queue.bytes <= STREAM_LOW_BYTES)
-        work_later(ms);
+    GS_ASSERT(bytes <= hs->base.queue.bytes);
+    hs->base.sent += bytes;
+    gs_blocks_consume(&hs->base.queue, pool_of(hs), bytes);
+    if (hs->drained_due && hs->base.queue.bytes <= STREAM_LOW_BYTES)
+        work_later(hs);
 }
 
 static void
-ms_write(struct stream *s, const struct iovec *iov, int count)
+hs_write(struct stream *s, const struct iovec *iov, int count)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_stream_of(s);
 
-    GS_ASSERT(!ms->output_ended);
-    if (!ms->in_session || gs_fsm_is(&ms->fsm, MS_LOST))
+    GS_ASSERT(!hs->output_ended);
+    if (!hs->in_session || gs_fsm_is(&hs->fsm, HS_LOST))
         return; /* the sink gets `ended`, or has got it */
     for (int i = 0; i < count; i++)
-        gs_blocks_put(&s->queue, pool_of(ms), iov[i].iov_base, iov[i].iov_len);
-    ms->drained_due = ms->drained_due || s->queue.bytes > STREAM_LOW_BYTES;
-    mux_wire_resume(ms);
+        gs_blocks_put(&s->queue, pool_of(hs), iov[i].iov_base, iov[i].iov_len);
+    hs->drained_due = hs->drained_due || s->queue.bytes > STREAM_LOW_BYTES;
+    h2_wire_resume(hs);
     /* Send a large body while it is in the CPU's cache. */
-    if (s->queue.bytes >= STREAM_HIGH_BYTES && mux_running(ms->mux))
-        gs_loop_at_event_end(s->loop, &ms->mux->flush);
+    if (s->queue.bytes >= STREAM_HIGH_BYTES && h2_running(hs->h2))
+        gs_loop_at_event_end(s->loop, &hs->h2->flush);
 }
 
 static void
-ms_flush(struct stream *s)
+hs_flush(struct stream *s)
 {
-    (void)s; /* the mux writes the output of all streams at the end of the turn */
+    (void)s; /* the session writes the output of all streams at the end of the turn */
 }
 
 static void
-ms_shutdown(struct stream *s)
+hs_shutdown(struct stream *s)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_stream_of(s);
 
-    GS_ASSERT(!ms->output_ended);
-    ms->output_ended = true;
-    if (ms->in_session)
-        mux_wire_resume(ms);
+    GS_ASSERT(!hs->output_ended);
+    hs->output_ended = true;
+    if (hs->in_session)
+        h2_wire_resume(hs);
 }
 
 static void
-ms_resume(struct stream *s)
+hs_resume(struct stream *s)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_stream_of(s);
 
-    if (ms->in.bytes > 0)
-        work_later(ms);
+    if (hs->in.bytes > 0)
+        work_later(hs);
 }
 
 static void
-end(struct mux_stream *ms)
+end(struct h2_stream *hs)
 {
-    gs_fsm_move(&ms->fsm, MS_CLOSING);
-    ms->closed_ms = ms->mux->loop->now_ms;
-    work_later(ms);
+    gs_fsm_move(&hs->fsm, HS_CLOSING);
+    hs->closed_ms = hs->h2->loop->now_ms;
+    work_later(hs);
 }
 
 /* If both sides have ended, the queue is still sent, followed by END_STREAM. Otherwise, a stream
  * with queued output or waiting input is reset, so that the peer does not take a partial message
  * for a complete one. */
 static void
-ms_close(struct stream *s)
+hs_close(struct stream *s)
 {
-    struct mux_stream *ms = mux_stream_of(s);
-    bool opened = gs_fsm_is(&ms->fsm, MS_OPEN);
-    bool unread = ms->in.bytes > 0;
+    struct h2_stream *hs = h2_stream_of(s);
+    bool opened = gs_fsm_is(&hs->fsm, HS_OPEN);
+    bool unread = hs->in.bytes > 0;
 
-    end(ms);
-    if (!ms->in_session || (opened && ms->output_ended && ms->input != INPUT_OPEN && !unread))
+    end(hs);
+    if (!hs->in_session || (opened && hs->output_ended && hs->input != INPUT_OPEN && !unread))
         return;
     if (!opened || unread || s->queue.bytes > 0)
-        mux_wire_reset(ms, MUX_CODE_CANCEL);
-    else if (!ms->output_ended)
-        ms_shutdown(s);
-    else if (ms->input == INPUT_OPEN)
-        mux_wire_reset(ms, MUX_CODE_NONE);
+        h2_wire_reset(hs, H2_CODE_CANCEL);
+    else if (!hs->output_ended)
+        hs_shutdown(s);
+    else if (hs->input == INPUT_OPEN)
+        h2_wire_reset(hs, H2_CODE_NONE);
 }
 
 static void
-ms_abort(struct stream *s)
+hs_abort(struct stream *s)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_stream_of(s);
 
-    end(ms);
-    if (ms->in_session)
-        mux_wire_reset(ms, MUX_CODE_CANCEL);
+    end(hs);
+    if (hs->in_session)
+        h2_wire_reset(hs, H2_CODE_CANCEL);
 }
 
 static bool
-ms_stale(struct stream *s)
+hs_stale(struct stream *s)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_stream_of(s);
 
-    return !gs_fsm_is(&ms->fsm, MS_OPEN) || !ms->in_session || ms->input != INPUT_OPEN ||
-           ms->in.bytes > 0 || ms->mux->draining;
+    return !gs_fsm_is(&hs->fsm, HS_OPEN) || !hs->in_session || hs->input != INPUT_OPEN ||
+           hs->in.bytes > 0 || hs->h2->draining;
 }
 
 static size_t
-ms_held(const struct stream *s)
+hs_held(const struct stream *s)
 {
-    return gs_blocks_held(&mux_stream_of((struct stream *)(uintptr_t)s)->in);
+    return gs_blocks_held(&h2_stream_of((struct stream *)(uintptr_t)s)->in);
 }
 
-static const struct stream_ops ms_ops = { ms_write, ms_flush, ms_shutdown, ms_resume,
-                                          ms_close, ms_abort, ms_stale,    .held = ms_held };
+static const struct stream_ops hs_ops = { hs_write, hs_flush, hs_shutdown, hs_resume,
+                                          hs_close, hs_abort, hs_stale,    .held = hs_held };
 
 /* ---- events ---- */
 
 static void
-report_end(struct mux_stream *ms)
+report_end(struct h2_stream *hs)
 {
-    struct stream *s = &ms->base;
+    struct stream *s = &hs->base;
 
-    if (ms->input != INPUT_OPEN && ms->in.bytes == 0 && ms->reported == REPORTED_NONE &&
-        gs_fsm_is(&ms->fsm, MS_OPEN)) {
-        ms->reported = REPORTED_EOF;
+    if (hs->input != INPUT_OPEN && hs->in.bytes == 0 && hs->reported == REPORTED_NONE &&
+        gs_fsm_is(&hs->fsm, HS_OPEN)) {
+        hs->reported = REPORTED_EOF;
         s->sink_ops->ended(s->sink, STREAM_EOF);
     }
-    if (ms->input == INPUT_ENDED_RESET && ms->reported == REPORTED_EOF &&
-        gs_fsm_is(&ms->fsm, MS_OPEN)) {
-        gs_fsm_move(&ms->fsm, MS_LOST);
-        ms->lost = STREAM_RESET;
+    if (hs->input == INPUT_ENDED_RESET && hs->reported == REPORTED_EOF &&
+        gs_fsm_is(&hs->fsm, HS_OPEN)) {
+        gs_fsm_move(&hs->fsm, HS_LOST);
+        hs->lost = STREAM_RESET;
     }
-    if (gs_fsm_is(&ms->fsm, MS_LOST) && ms->reported < REPORTED_LOST) {
-        ms->reported = REPORTED_LOST;
-        s->sink_ops->ended(s->sink, ms->lost);
+    if (gs_fsm_is(&hs->fsm, HS_LOST) && hs->reported < REPORTED_LOST) {
+        hs->reported = REPORTED_LOST;
+        s->sink_ops->ended(s->sink, hs->lost);
     }
 }
 
 static void
 on_work(struct gs_defer *d)
 {
-    struct mux_stream *ms = GS_CONTAINER(d, struct mux_stream, work);
-    struct stream *s = &ms->base;
+    struct h2_stream *hs = GS_CONTAINER(d, struct h2_stream, work);
+    struct stream *s = &hs->base;
 
-    if (gs_fsm_is(&ms->fsm, MS_CLOSING)) {
-        gs_blocks_clear(&ms->in, pool_of(ms));
-        if (ms->reported != REPORTED_CLOSED) {
-            ms->reported = REPORTED_CLOSED;
+    if (gs_fsm_is(&hs->fsm, HS_CLOSING)) {
+        gs_blocks_clear(&hs->in, pool_of(hs));
+        if (hs->reported != REPORTED_CLOSED) {
+            hs->reported = REPORTED_CLOSED;
             s->sink_ops->closed(s->sink);
         }
-        maybe_free(ms);
+        maybe_free(hs);
         return;
     }
-    if (ms->connected_due) {
-        ms->connected_due = false;
+    if (hs->connected_due) {
+        hs->connected_due = false;
         if (s->sink_ops->connected)
             s->sink_ops->connected(s->sink);
     }
-    deliver(ms);
+    deliver(hs);
     if (!s->closing)
-        report_end(ms);
-    if (!s->closing && ms->drained_due && s->queue.bytes <= STREAM_LOW_BYTES) {
-        ms->drained_due = false;
+        report_end(hs);
+    if (!s->closing && hs->drained_due && s->queue.bytes <= STREAM_LOW_BYTES) {
+        hs->drained_due = false;
         s->sink_ops->drained(s->sink);
     }
 }
 
-struct mux_stream *
-mux_stream_new(struct mux *m, enum mux_stream_state state)
+struct h2_stream *
+h2_stream_new(struct h2 *m, enum h2_stream_state state)
 {
-    struct mux_stream *ms = gs_zalloc(sizeof(*ms));
+    struct h2_stream *hs = gs_zalloc(sizeof(*hs));
 
-    GS_ASSERT(state == MS_HEADERS || state == MS_OPENING);
-    ms->base.ops = &ms_ops;
-    ms->base.loop = m->loop;
-    gs_list_init(&ms->base.dirty);
-    gs_blocks_init(&ms->base.queue);
-    gs_blocks_init(&ms->in);
-    gs_list_init(&ms->deferred_free.link);
-    gs_defer_init(&ms->work, on_work);
-    gs_fsm_init(&ms->fsm, &ms_fsm, state);
-    ms->mux = m;
-    ms->window = ms->credit = MUX_WINDOW_BYTES;
-    if (m->role == MUX_SERVER)
-        gs_block_pool_charge(pool_of(ms), &ms->charged, BUDGET_STREAM_BYTES);
-    gs_list_init(&ms->link);
-    gs_list_push_back(&m->streams, &ms->link);
-    return ms;
+    GS_ASSERT(state == HS_HEADERS || state == HS_OPENING);
+    hs->base.ops = &hs_ops;
+    hs->base.loop = m->loop;
+    gs_list_init(&hs->base.dirty);
+    gs_blocks_init(&hs->base.queue);
+    gs_blocks_init(&hs->in);
+    gs_list_init(&hs->deferred_free.link);
+    gs_defer_init(&hs->work, on_work);
+    gs_fsm_init(&hs->fsm, &hs_fsm, state);
+    hs->h2 = m;
+    hs->window = hs->credit = H2_WINDOW_BYTES;
+    if (m->role == H2_SERVER)
+        gs_block_pool_charge(pool_of(hs), &hs->charged, BUDGET_STREAM_BYTES);
+    gs_list_init(&hs->link);
+    gs_list_push_back(&m->streams, &hs->link);
+    return hs;
 }
 
 /* ---- public ---- */
 
-void
-mux_accept(struct stream *s)
+struct stream *
+h2_tunnel(struct h2 *m, const struct head *h, const struct stream_sink_ops *ops, void *sink)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_wire_request(m, &(struct head){ .method = GS_SLICE("CONNECT"),
+                                                              .authority = h->authority,
+                                                              .is_connect = true,
+                                                              .framing = FRAMING_CHUNKED,
+                                                              .fields = h->fields,
+                                                              .count = h->count });
 
-    GS_ASSERT(ms->mux->role == MUX_SERVER);
-    GS_ASSERT(ms->in_session);
-    gs_fsm_move(&ms->fsm, MS_OPEN);
-    mux_wire_respond(ms, 200, NULL);
+    if (!hs)
+        return NULL;
+    stream_attach(&hs->base, ops, sink);
+    return &hs->base;
 }
 
 void
-mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome)
+h2_accept_tunnel(struct stream *s)
 {
-    struct mux_stream *ms = mux_stream_of(s);
+    struct h2_stream *hs = h2_stream_of(s);
 
-    GS_ASSERT(gs_fsm_is(&ms->fsm, MS_HEADERS));
-    mux_wire_refuse(ms, status, outcome);
-    ms->refused = true;
-    mux_stream_drop(ms);
+    GS_ASSERT(hs->h2->role == H2_SERVER);
+    GS_ASSERT(hs->in_session);
+    gs_fsm_move(&hs->fsm, HS_OPEN);
+    h2_wire_respond(hs, &(struct head){ .status = 200, .framing = FRAMING_CHUNKED });
 }
 
-struct mux_refusal
-mux_stream_refusal(const struct stream *s)
+void
+h2_refuse(struct stream *s, const struct head *h)
 {
-    return GS_CONTAINER((struct stream *)(uintptr_t)s, struct mux_stream, base)->refusal;
+    struct h2_stream *hs = h2_stream_of(s);
+
+    GS_ASSERT(gs_fsm_is(&hs->fsm, HS_HEADERS));
+    GS_ASSERT(h->framing == FRAMING_NONE);
+    h2_wire_respond(hs, h);
+    hs->refused = true;
+    h2_stream_drop(hs);
+}
+
+struct h2_refusal
+h2_stream_refusal(const struct stream *s)
+{
+    return GS_CONTAINER((struct stream *)(uintptr_t)s, struct h2_stream, base)->refusal;
 }
 
 struct stream *
-mux_stream_below(struct stream *s)
+h2_stream_below(struct stream *s)
 {
-    return GS_CONTAINER(s, struct mux_stream, base)->mux->below;
+    return GS_CONTAINER(s, struct h2_stream, base)->h2->below;
 }

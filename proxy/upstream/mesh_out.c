@@ -31,7 +31,7 @@ struct link { /* one connection to another node */
     struct gs_list in_peer, in_all;
     struct mesh_out *out;
     struct peer *peer;
-    struct mux *mux;
+    struct h2 *mux;
     enum trust_level level;
     uint64_t principal; /* hash of the SPIFFE ID that it has presented */
     uint64_t pinged_ms; /* when the PING was sent that has no response yet; 0: there is none */
@@ -68,7 +68,7 @@ judge(const struct link *l, uint64_t wall_ms)
 {
     const struct trust *t = l->out->worker->trust;
     const struct trust_member *m = trust_find(t, &l->peer->node);
-    struct stream *below = mux_below(l->mux);
+    struct stream *below = h2_below(l->mux);
     const struct trust_peer *verified = below ? mutual_peer(below) : NULL;
     enum trust_verdict verdict = verified ? trust_judge(t, verified, wall_ms) : TRUST_KEEP;
 
@@ -89,9 +89,9 @@ mesh_out_on_trust(struct mesh_out *o)
         enum trust_verdict verdict = judge(l, wall_ms);
 
         if (verdict == TRUST_CLOSE)
-            mux_abort(l->mux, REASON_UPSTREAM_CLOSED);
+            h2_abort(l->mux, REASON_UPSTREAM_CLOSED);
         else if (verdict == TRUST_DRAIN)
-            mux_drain(l->mux);
+            h2_drain(l->mux);
     }
 }
 
@@ -103,8 +103,8 @@ on_sweep(struct gs_timer *t)
     GS_LIST_EACH_SAFE(n, &o->links) {
         struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
 
-        GS_DEBUG_ASSERT((mux_check(l->mux), true));
-        mux_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, o->worker->root->settings.connect_ms);
+        GS_DEBUG_ASSERT((h2_check(l->mux), true));
+        h2_sweep(l->mux, o->closing ? 0 : MUX_IDLE_MS, o->worker->root->settings.connect_ms);
     }
     mesh_out_on_trust(o); /* certificates expire */
     sweep_later(o);
@@ -126,11 +126,11 @@ node_unreachable(struct mesh_out *o, const struct gs_id *node)
 static void
 ping(struct link *l)
 {
-    if (l->pinged_ms != 0 || mux_heard_ms(l->mux) == 0) /* a new link has the connect timeout */
+    if (l->pinged_ms != 0 || h2_heard_ms(l->mux) == 0) /* a new link has the connect timeout */
         return;
     l->pinged_ms = l->out->worker->loop->now_ms;
     l->missed = 0;
-    mux_ping(l->mux);
+    h2_ping(l->mux);
 }
 
 /* Fill the map with the ids of the nodes from which requests expect a response. */
@@ -152,7 +152,7 @@ give_up(struct link *l)
 {
     struct mesh_out *o = l->out;
 
-    mux_drain(l->mux); /* requests that cannot be retried may still get a response */
+    h2_drain(l->mux); /* requests that cannot be retried may still get a response */
     node_unreachable(o, &l->peer->node);
     GS_LIST_EACH(n, &o->watched) {
         struct endpoint_state *at = GS_LIST_ENTRY(n, struct endpoint_state, watched);
@@ -179,14 +179,14 @@ on_watch(struct gs_timer *t)
         struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
         const struct gs_id *node = &l->peer->node;
 
-        if (mux_heard_ms(l->mux) >= l->pinged_ms)
+        if (h2_heard_ms(l->mux) >= l->pinged_ms)
             l->pinged_ms = 0;
         if (l->pinged_ms != 0 && l->missed < limit) {
             pending = true;
             overdue |= ++l->missed == limit / 2;
             if (l->missed == limit)
                 give_up(l);
-        } else if (w->loop->now_ms - mux_heard_ms(l->mux) >= REACH_WATCH_MS &&
+        } else if (w->loop->now_ms - h2_heard_ms(l->mux) >= REACH_WATCH_MS &&
                    gs_map_find(&awaited, gs_slice((const char *)node, sizeof(*node)))) {
             ping(l);
         }
@@ -254,7 +254,7 @@ mesh_out_close(struct mesh_out *o)
 {
     o->closing = true;
     GS_LIST_EACH(n, &o->links)
-        mux_drain(GS_LIST_ENTRY(n, struct link, in_all)->mux);
+        h2_drain(GS_LIST_ENTRY(n, struct link, in_all)->mux);
     if (gs_list_empty(&o->links))
         gs_loop_disarm(o->worker->loop, &o->sweep);
 }
@@ -263,7 +263,7 @@ void
 mesh_out_abort(struct mesh_out *o)
 {
     GS_LIST_EACH_SAFE(n, &o->links)
-        mux_abort(GS_LIST_ENTRY(n, struct link, in_all)->mux, REASON_DRAINING);
+        h2_abort(GS_LIST_ENTRY(n, struct link, in_all)->mux, REASON_DRAINING);
 }
 
 /* ---- peers ---- */
@@ -319,11 +319,11 @@ on_changed(void *arg)
     struct link *l = arg;
     struct worker *w = l->out->worker;
 
-    if (mux_failure(l->mux) != REASON_NONE)
+    if (h2_failure(l->mux) != REASON_NONE)
         node_unreachable(l->out, &l->peer->node);
     else
-        reach_on_input(w->reach, &l->peer->node, mux_heard_ms(l->mux));
-    if (mux_open_room(l->mux) == 0)
+        reach_on_input(w->reach, &l->peer->node, h2_heard_ms(l->mux));
+    if (h2_open_room(l->mux) == 0)
         pool_drop_stale_streams(w->pool);
 }
 
@@ -331,7 +331,7 @@ static void
 on_refused(void *arg, enum reason why)
 {
     struct link *l = arg;
-    const char *failure = mux_tls_failure(l->mux);
+    const char *failure = h2_tls_failure(l->mux);
 
     if (failure)
         secure_refused(l->out->worker, &l->peer->mesh, why, failure);
@@ -346,7 +346,7 @@ on_closed(void *arg, enum reason why)
     struct mesh_out *o = l->out;
     struct worker *w = o->worker;
 
-    GS_ASSERT(mux_streams(l->mux) == 0);
+    GS_ASSERT(h2_streams(l->mux) == 0);
     GS_ASSERT(gs_list_linked(&l->in_all));
     GS_ASSERT(gs_list_linked(&l->in_peer));
     if (!o->closing && why != REASON_NONE)
@@ -379,8 +379,8 @@ reserve_connection(struct mesh_out *o)
     GS_LIST_EACH(n, &o->links) {
         struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
 
-        if (mux_idle(l->mux)) {
-            mux_drain(l->mux);
+        if (h2_idle(l->mux)) {
+            h2_drain(l->mux);
             proxy_mesh_add(o->worker->proxy);
             return true;
         }
@@ -402,8 +402,8 @@ link_new(struct mesh_out *o, struct peer *p)
     l->out = o;
     l->peer = p;
     l->mux = mux_new(&(struct mux_options){
-        .loop = w->loop, .role = MUX_CLIENT, .events = &link_events, .arg = l });
-    below = stream_tcp_connect(w->loop, &p->mesh, &mux_sink_ops, l->mux);
+        .loop = w->loop, .role = H2_CLIENT, .events = &link_events, .arg = l });
+    below = stream_tcp_connect(w->loop, &p->mesh, &h2_sink_ops, l->mux);
     if (!below) {
         mux_free(l->mux);
         gs_free(l);
@@ -415,9 +415,9 @@ link_new(struct mesh_out *o, struct peer *p)
     l->principal = principal_of(l);
     if (l->level != TRUST_PLAINTEXT) {
         below = mutual_connect(below, w->trust, &p->node, worker_caller(w, p->caller)->account);
-        stream_attach(below, &mux_sink_ops, l->mux);
+        stream_attach(below, &h2_sink_ops, l->mux);
     }
-    mux_start(l->mux, below);
+    h2_start(l->mux, below);
     GS_ASSERT(!o->closing || o->worker->draining);
     gs_list_push_back(&o->links, &l->in_all);
     gs_list_push_back(&p->links, &l->in_peer);
@@ -431,7 +431,7 @@ link_new(struct mesh_out *o, struct peer *p)
 
 /* A link for one more stream: one that has room and is not congested, otherwise a new one. If there
  * are several, but all are congested, the one with the fewest streams. */
-static struct mux *
+static struct h2 *
 pick(struct mesh_out *o, struct peer *p)
 {
     struct link *least_loaded = NULL;
@@ -440,12 +440,12 @@ pick(struct mesh_out *o, struct peer *p)
 
     GS_LIST_EACH(n, &p->links) {
         l = GS_LIST_ENTRY(n, struct link, in_peer);
-        if (mux_open_room(l->mux) == 0)
+        if (h2_open_room(l->mux) == 0)
             continue;
-        if (!mux_congested(l->mux))
+        if (!h2_congested(l->mux))
             return l->mux;
         usable++;
-        if (!least_loaded || mux_streams(l->mux) < mux_streams(least_loaded->mux))
+        if (!least_loaded || h2_streams(l->mux) < h2_streams(least_loaded->mux))
             least_loaded = l;
     }
     GS_ASSERT(usable == 0 || least_loaded);
@@ -457,11 +457,11 @@ pick(struct mesh_out *o, struct peer *p)
     return l ? l->mux : NULL;
 }
 
-static struct mux *
+static struct h2 *
 mux_to(struct mesh_out *o, const struct mesh_target *to)
 {
     struct peer *p;
-    struct mux *m;
+    struct h2 *m;
 
     if (to->mesh.family == 0)
         return NULL;
@@ -481,7 +481,7 @@ mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
         return false;
     p = peer_of(o, to);
     GS_LIST_EACH(n, &p->links) {
-        if (mux_heard_ms(GS_LIST_ENTRY(n, struct link, in_peer)->mux) == 0)
+        if (h2_heard_ms(GS_LIST_ENTRY(n, struct link, in_peer)->mux) == 0)
             return true;
     }
     if (link_new(o, p))
@@ -498,11 +498,11 @@ mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_
     GS_LIST_EACH(n, &o->links) {
         struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
 
-        if (!gs_id_eq(&l->peer->node, node) || mux_heard_ms(l->mux) > since_ms)
+        if (!gs_id_eq(&l->peer->node, node) || h2_heard_ms(l->mux) > since_ms)
             continue;
         silent = true;
-        if (mux_heard_ms(l->mux) > 0)
-            mux_drain(l->mux); /* requests in flight may still get a response */
+        if (h2_heard_ms(l->mux) > 0)
+            h2_drain(l->mux); /* requests in flight may still get a response */
     }
     if (silent)
         node_unreachable(o, node);
@@ -512,7 +512,7 @@ struct stream *
 mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct stream_sink_ops *ops,
               void *sink)
 {
-    struct mux *m = mux_to(o, to);
+    struct h2 *m = mux_to(o, to);
     struct mux_request r = { .authority = to->authority,
                              .service = to->service,
                              .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name) };
@@ -524,7 +524,7 @@ struct side *
 mesh_out_get(struct mesh_out *o, const struct mesh_target *to, struct gs_slice path,
              struct side *reply)
 {
-    struct mux *m = mux_to(o, to);
+    struct h2 *m = mux_to(o, to);
     char id[GS_ID_TEXT];
 
     return m ? mux_get(m, gs_slice_str(gs_id_text(&to->node, id)), path, reply) : NULL;

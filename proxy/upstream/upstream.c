@@ -101,7 +101,7 @@ upstream_peer(const struct upstream *u)
 bool
 upstream_is_encrypted(const struct upstream *u)
 {
-    return tls_is_used(u->mesh ? mux_stream_below(u->stream) : u->stream);
+    return tls_is_used(u->mesh ? h2_stream_below(u->stream) : u->stream);
 }
 
 /* ---- connecting ---- */

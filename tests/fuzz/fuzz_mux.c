@@ -26,7 +26,7 @@ struct sink {
 
 static struct {
     struct gs_loop loop;
-    struct mux *mux;
+    struct h2 *mux;
     struct sink sinks[SINKS_MAX];
     unsigned count;
     enum habit habit;
@@ -175,8 +175,8 @@ swallow(struct mem_end *e)
 {
     size_t n = e->base.queue.bytes;
 
-    if (n > MUX_OUT_HIGH_BYTES / 2)
-        n = MUX_OUT_HIGH_BYTES / 2;
+    if (n > H2_OUT_HIGH_BYTES / 2)
+        n = H2_OUT_HIGH_BYTES / 2;
     gs_blocks_consume(&e->base.queue, &f.loop.blocks, n);
     e->base.sent += n;
     if (n > 0 && e->base.queue.bytes <= STREAM_LOW_BYTES)
@@ -197,8 +197,8 @@ feed(struct mem_end *e, const bool *gone, struct gs_slice bytes)
     swallow(e);
     mem_loop_turn(&f.loop);
     if (f.mux)
-        mux_check(f.mux);
-    GS_ASSERT(f.loop.blocks.used_bytes <= (f.count + 4) * 3 * (size_t)MUX_WINDOW_MAX);
+        h2_check(f.mux);
+    GS_ASSERT(f.loop.blocks.used_bytes <= (f.count + 4) * 3 * (size_t)H2_WINDOW_MAX);
 }
 
 int
@@ -217,11 +217,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     f.habit = (enum habit)(data[0] >> 1 & 3);
     f.calls.begin = call_begin;
     f.mux = mux_new(&(struct mux_options){ .loop = &f.loop,
-                                           .role = client ? MUX_CLIENT : MUX_SERVER,
+                                           .role = client ? H2_CLIENT : H2_SERVER,
                                            .events = &events,
                                            .calls = &f.calls });
-    e = mem_end_new(&f.loop, &mux_sink_ops, f.mux, &gone);
-    mux_start(f.mux, &e->base);
+    e = mem_end_new(&f.loop, &h2_sink_ops, f.mux, &gone);
+    h2_start(f.mux, &e->base);
     if (client)
         open_some();
     mem_loop_turn(&f.loop);

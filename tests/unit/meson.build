@@ -59,6 +59,7 @@ unit_tests = {
         declare_dependency(link_args: '-Wl,--wrap=gs_wake_send,--wrap=gs_wake_close'),
     ],
     'h1': proxy_dep,
+    'h2': proxy_dep,
     'health': mesh_dep,
     'hlc': gossip_dep,
     'hosts': [config_dep, model_dep],

@@ -106,7 +106,7 @@ tap_write(struct tap *t, const char *text)
 
 struct pair_side {
     struct pair *pair;
-    struct mux *mux; /* NULL: ended */
+    struct h2 *mux; /* NULL: ended */
     struct mem_end *end;
     bool gone;
     unsigned changed;
@@ -173,12 +173,12 @@ static const struct mux_events side_events = { side_opened, side_changed, side_r
                                                side_closed };
 
 static inline void
-side_init(struct pair *p, struct pair_side *s, enum mux_role role)
+side_init(struct pair *p, struct pair_side *s, enum h2_role role)
 {
     s->pair = p;
     s->mux = mux_new(&(struct mux_options){
         .loop = &p->loop, .role = role, .events = &side_events, .arg = s, .calls = p->calls });
-    s->end = mem_end_new(&p->loop, &mux_sink_ops, s->mux, &s->gone);
+    s->end = mem_end_new(&p->loop, &h2_sink_ops, s->mux, &s->gone);
 }
 
 static inline struct pair *
@@ -189,11 +189,11 @@ pair_new(struct http_handler *calls)
     mem_loop_init(&p->loop);
     p->calls = calls;
     p->room = SIZE_MAX;
-    side_init(p, &p->client, MUX_CLIENT);
-    side_init(p, &p->server, MUX_SERVER);
+    side_init(p, &p->client, H2_CLIENT);
+    side_init(p, &p->server, H2_SERVER);
     mem_join(p->client.end, p->server.end);
-    mux_start(p->client.mux, &p->client.end->base);
-    mux_start(p->server.mux, &p->server.end->base);
+    h2_start(p->client.mux, &p->client.end->base);
+    h2_start(p->server.mux, &p->server.end->base);
     return p;
 }
 
@@ -210,9 +210,9 @@ pair_run(struct pair *p)
         moved = (!p->client.gone && mem_tell(p->client.end)) || moved;
         moved = (!p->server.gone && mem_tell(p->server.end)) || moved;
         if (p->client.mux)
-            mux_check(p->client.mux);
+            h2_check(p->client.mux);
         if (p->server.mux)
-            mux_check(p->server.mux);
+            h2_check(p->server.mux);
     }
 }
 
@@ -250,9 +250,9 @@ static inline void
 pair_free(struct pair *p)
 {
     if (p->client.mux)
-        mux_abort(p->client.mux, REASON_NONE);
+        h2_abort(p->client.mux, REASON_NONE);
     if (p->server.mux)
-        mux_abort(p->server.mux, REASON_NONE);
+        h2_abort(p->server.mux, REASON_NONE);
     for (unsigned i = 0; i < p->opened && i < PAIR_TAPS; i++)
         tap_close(&p->taps[i]);
     pair_run(p);

@@ -35,8 +35,8 @@ test_stream(void **state)
     assert_int_equal(p->taps[0].reset, 0);
     tap_close(&p->taps[0]);
     pair_run(p);
-    assert_int_equal(mux_streams(p->client.mux), 0);
-    assert_int_equal(mux_streams(p->server.mux), 0);
+    assert_int_equal(h2_streams(p->client.mux), 0);
+    assert_int_equal(h2_streams(p->server.mux), 0);
     gs_buf_fini(&t.got);
     pair_free(p);
 }
@@ -58,8 +58,8 @@ test_refused(void **state)
     assert_int_equal(t.refusal.outcome, OUTCOME_NOT_PROCESSED);
     tap_close(&t);
     pair_run(p);
-    assert_int_equal(mux_streams(p->client.mux), 0);
-    assert_int_equal(mux_streams(p->server.mux), 0);
+    assert_int_equal(h2_streams(p->client.mux), 0);
+    assert_int_equal(h2_streams(p->server.mux), 0);
     p->opened = 0; /* it has no tap yet */
     pair_free(p);
 }
@@ -126,7 +126,7 @@ test_stalled(void **state)
     stream_write_slice(a.s, gs_buf_slice(&all));
     pair_run(p);
     assert_int_equal(p->taps[0].got.len, 0);
-    assert_int_equal(a.s->sent, MUX_WINDOW_BYTES);
+    assert_int_equal(a.s->sent, H2_WINDOW_BYTES);
     assert_int_equal(stream_room(a.s), 0);
     assert_int_equal(a.drained, 0);
     for (int i = 0; i < 100; i++) {
@@ -170,8 +170,8 @@ test_window_grows(void **state)
         stream_write_slice(t.s, gs_buf_slice(&all));
         pair_run(p);
         /* as much as the window allows now */
-        assert_in_range(t.s->sent - all.len, tight ? 1 : MUX_WINDOW_MAX / 2 + 1,
-                        tight ? STREAM_TIGHT_BYTES : MUX_WINDOW_MAX);
+        assert_in_range(t.s->sent - all.len, tight ? 1 : H2_WINDOW_MAX / 2 + 1,
+                        tight ? STREAM_TIGHT_BYTES : H2_WINDOW_MAX);
         tap_end(p, &t);
         gs_buf_fini(&all);
         pair_free(p);
@@ -336,7 +336,7 @@ test_broken_connection(void **state)
 
     (void)state;
     pair_open(p, &b);
-    mux_abort(p->server.mux, REASON_NONE);
+    h2_abort(p->server.mux, REASON_NONE);
     pair_run(p);
     assert_int_equal(a.reset, 1);
     assert_int_equal(b.refused, 1);
@@ -357,31 +357,31 @@ static void
 test_stream_limit(void **state)
 {
     struct pair *p = pair_new(NULL);
-    struct tap *t = gs_calloc(MUX_STREAMS_MAX, sizeof(*t));
+    struct tap *t = gs_calloc(H2_STREAMS_MAX, sizeof(*t));
     struct mux_request r = { GS_SLICE("a"), GS_SLICE("b/c:1"), GS_SLICE("d") };
     struct tap more;
 
     (void)state;
-    for (unsigned i = 0; i < MUX_STREAMS_MAX; i++)
+    for (unsigned i = 0; i < H2_STREAMS_MAX; i++)
         pair_open(p, &t[i]);
-    assert_int_equal(mux_open_room(p->client.mux), 0);
+    assert_int_equal(h2_open_room(p->client.mux), 0);
     assert_null(mux_open(p->client.mux, &r, &tap_ops, &more));
     pair_run(p);
-    assert_int_equal(p->opened, MUX_STREAMS_MAX);
-    assert_int_equal(mux_streams(p->server.mux), MUX_STREAMS_MAX);
+    assert_int_equal(p->opened, H2_STREAMS_MAX);
+    assert_int_equal(h2_streams(p->server.mux), H2_STREAMS_MAX);
     tap_close(&t[0]);
     pair_run(p);
     tap_close(&p->taps[0]);
     pair_run(p);
-    assert_int_equal(mux_open_room(p->client.mux), 1);
+    assert_int_equal(h2_open_room(p->client.mux), 1);
     pair_open(p, &more);
     pair_run(p);
     assert_int_equal(more.connected, 1);
     tap_close(&more);
-    for (unsigned i = 0; i < MUX_STREAMS_MAX; i++)
+    for (unsigned i = 0; i < H2_STREAMS_MAX; i++)
         tap_close(&t[i]);
     pair_run(p);
-    for (unsigned i = 0; i < MUX_STREAMS_MAX; i++)
+    for (unsigned i = 0; i < H2_STREAMS_MAX; i++)
         gs_buf_fini(&t[i].got);
     gs_buf_fini(&more.got);
     gs_free(t);
@@ -396,18 +396,18 @@ test_idle(void **state)
 
     (void)state;
     mem_loop_advance(&p->loop, MUX_IDLE_MS * 2);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     pair_run(p);
     assert_non_null(p->client.mux); /* it has a stream */
     tap_close(&t);
     tap_close(&p->taps[0]);
     pair_run(p);
     mem_loop_advance(&p->loop, MUX_IDLE_MS - 1);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     pair_run(p);
     assert_non_null(p->client.mux);
     mem_loop_advance(&p->loop, 1);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     pair_run(p);
     assert_null(p->client.mux);
     assert_null(p->server.mux);
@@ -418,7 +418,7 @@ test_idle(void **state)
 }
 
 /* A peer that reads nothing: output waits, a second connection is suggested after 100 ms, and the
- * connection is closed after MUX_STALLED_MS. */
+ * connection is closed after H2_STALLED_MS. */
 static void
 test_congested(void **state)
 {
@@ -436,26 +436,26 @@ test_congested(void **state)
     for (unsigned i = 0; i < GS_COUNT(t); i++)
         stream_write_slice(t[i].s, gs_buf_slice(&all));
     pair_run(p);
-    assert_true(p->client.end->base.queue.bytes >= MUX_OUT_HIGH_BYTES);
-    assert_true(p->client.end->base.queue.bytes < MUX_OUT_HIGH_BYTES + LOOP_SCRATCH_BYTES + 1000);
-    assert_false(mux_congested(p->client.mux));
-    mem_loop_advance(&p->loop, MUX_CONGESTED_MS);
-    assert_true(mux_congested(p->client.mux));
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    assert_true(p->client.end->base.queue.bytes >= H2_OUT_HIGH_BYTES);
+    assert_true(p->client.end->base.queue.bytes < H2_OUT_HIGH_BYTES + LOOP_SCRATCH_BYTES + 1000);
+    assert_false(h2_congested(p->client.mux));
+    mem_loop_advance(&p->loop, H2_CONGESTED_MS);
+    assert_true(h2_congested(p->client.mux));
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     p->client.end->window = SIZE_MAX;
     pair_run(p);
-    assert_false(mux_congested(p->client.mux));
+    assert_false(h2_congested(p->client.mux));
     for (unsigned i = 0; i < GS_COUNT(t); i++)
         assert_int_equal(p->taps[i].got.len, all.len);
     p->client.end->window = 0;
     tap_write(&t[0], "x");
     pair_run(p);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
-    mem_loop_advance(&p->loop, MUX_STALLED_MS - 1);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    mem_loop_advance(&p->loop, H2_STALLED_MS - 1);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     assert_int_equal(p->client.refused[REASON_MUX_STALLED], 0);
     mem_loop_advance(&p->loop, 1);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     pair_run(p);
     assert_int_equal(p->client.refused[REASON_MUX_STALLED], 1);
     assert_int_equal(t[0].reset, 1);
@@ -479,10 +479,10 @@ test_drain(void **state)
 
     (void)state;
     pair_open(p, &b);
-    mux_drain(p->server.mux);
+    h2_drain(p->server.mux);
     p->refuse_status = 503;
     pair_run(p);
-    assert_int_equal(mux_open_room(p->client.mux), 0);
+    assert_int_equal(h2_open_room(p->client.mux), 0);
     assert_int_equal(b.refused, 1);
     assert_int_equal(b.refusal.status, 503);
     assert_int_equal(b.refusal.outcome, OUTCOME_NOT_PROCESSED);
@@ -512,11 +512,11 @@ test_half_closed(void **state)
     (void)state;
     tap_close(&t);
     pair_run(p);
-    assert_int_equal(mux_streams(p->client.mux), 1); /* the server's sink does not close it */
+    assert_int_equal(h2_streams(p->client.mux), 1); /* the server's sink does not close it */
     mem_loop_advance(&p->loop, LINGER_MS);
-    mux_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
     pair_run(p);
-    assert_int_equal(mux_streams(p->client.mux), 0);
+    assert_int_equal(h2_streams(p->client.mux), 0);
     assert_int_equal(p->taps[0].eof, 1);
     gs_buf_fini(&t.got);
     pair_free(p);

@@ -82,7 +82,9 @@ static struct side *
 oracle_begin(struct http_handler *handler, struct side *answer, struct head *h)
 {
     struct field type = { .name = GS_SLICE("Content-Type"), .value = GS_SLICE("application/json") };
-    struct head a = { .status = 200, .fields = &type, .count = 1, .has_length = true };
+    struct head a = {
+        .status = 200, .fields = &type, .count = 1, .has_length = true, .framing = FRAMING_LENGTH
+    };
 
     (void)handler;
     snprintf(oracle.path, sizeof(oracle.path), "%.*s", GS_SLICE_FMT(h->path));
@@ -129,8 +131,8 @@ test_call(void **state)
     assert_string_equal(gs_buf_cstr(&c.got), "{\"a\":[1, 2]");
     assert_int_equal(c.ended, 1);
     assert_int_equal(c.reset, 0);
-    assert_int_equal(mux_streams(p->client.mux), 0);
-    assert_int_equal(mux_streams(p->server.mux), 0);
+    assert_int_equal(h2_streams(p->client.mux), 0);
+    assert_int_equal(h2_streams(p->server.mux), 0);
     gs_buf_fini(&c.got);
     pair_free(p);
 }
@@ -162,14 +164,14 @@ test_call_ends(void **state)
     pair_run(p);
     assert_int_equal(oracle.reset, 1);
     assert_int_equal(c.reset, 1); /* a cancelled request is not reported */
-    assert_int_equal(mux_streams(p->server.mux), 0);
+    assert_int_equal(h2_streams(p->server.mux), 0);
     pair_free(p);
     p = pair_new(NULL);
     gs_buf_clear(&c.got);
     assert_non_null(mux_get(p->client.mux, GS_SLICE("n"), GS_SLICE("/"), &c.side));
     pair_run(p);
     assert_int_equal(c.status, 501);
-    assert_int_equal(mux_streams(p->client.mux), 0);
+    assert_int_equal(h2_streams(p->client.mux), 0);
     gs_buf_fini(&c.got);
     pair_free(p);
 }

@@ -121,7 +121,7 @@ strike(struct attack *a)
         moved = (!a->gone && mem_tell(a->end)) || moved;
         moved = (!a->server.gone && mem_tell(a->server.end)) || moved;
         if (a->server.mux)
-            mux_check(a->server.mux);
+            h2_check(a->server.mux);
     }
 }
 
@@ -137,11 +137,11 @@ attack_new(bool hello)
     a->pair->room = SIZE_MAX;
     a->server.pair = a->pair;
     a->server.mux = mux_new(&(struct mux_options){
-        .loop = &a->loop, .role = MUX_SERVER, .events = &side_events, .arg = &a->server });
-    a->server.end = mem_end_new(&a->loop, &mux_sink_ops, a->server.mux, &a->server.gone);
+        .loop = &a->loop, .role = H2_SERVER, .events = &side_events, .arg = &a->server });
+    a->server.end = mem_end_new(&a->loop, &h2_sink_ops, a->server.mux, &a->server.gone);
     a->end = mem_end_new(&a->loop, &raw_ops, a, &a->gone);
     mem_join(a->end, a->server.end);
-    mux_start(a->server.mux, &a->server.end->base);
+    h2_start(a->server.mux, &a->server.end->base);
     if (hello) {
         gs_buf_put_str(&a->out, PREFACE);
         put(a, SETTINGS, 0, 0, GS_SLICE_NONE);
@@ -155,7 +155,7 @@ static void
 attack_free(struct attack *a)
 {
     if (a->server.mux)
-        mux_abort(a->server.mux, REASON_NONE);
+        h2_abort(a->server.mux, REASON_NONE);
     for (unsigned i = 0; i < a->pair->opened && i < PAIR_TAPS; i++)
         tap_close(&a->pair->taps[i]);
     strike(a);
@@ -220,10 +220,10 @@ test_silence(void **state)
             gs_buf_put_str(&a->out, "PRI * HTTP");
         strike(a);
         mem_loop_advance(&a->loop, 9999);
-        mux_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
+        h2_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
         assert_non_null(a->server.mux);
         mem_loop_advance(&a->loop, 1);
-        mux_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
+        h2_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
         strike(a);
         assert_ended(a, REASON_HEAD_TIMEOUT);
     }
@@ -260,7 +260,7 @@ test_floods(void **state)
         }
         strike(a);
         assert_alive(a);
-        for (unsigned n = 0; n < MUX_IDLE_FRAMES_BURST; n++)
+        for (unsigned n = 0; n < H2_IDLE_FRAMES_BURST; n++)
             put(a, floods[i].type, floods[i].flags, floods[i].stream,
                 gs_slice(floods[i].payload, floods[i].len));
         strike(a);
@@ -276,7 +276,7 @@ test_slow_pings(void **state)
 
     (void)state;
     for (unsigned s = 0; s < 60; s++) {
-        for (unsigned n = 0; n < MUX_IDLE_FRAMES_PER_S; n++)
+        for (unsigned n = 0; n < H2_IDLE_FRAMES_PER_S; n++)
             put(a, PING, 0, 0, GS_SLICE("12345678"));
         strike(a);
         assert_alive(a);
@@ -314,13 +314,13 @@ test_rapid_reset(void **state)
         }
         strike(a);
         if (a->server.mux)
-            assert_int_equal(mux_streams(a->server.mux), 0);
+            assert_int_equal(h2_streams(a->server.mux), 0);
         gs_buf_clear(&a->came);
     }
     a->pair->opened = 0;
 #ifdef GS_NGHTTP2_LIMITS
     if (a->server.mux)
-        assert_true(stream / 2 <= MUX_RESETS_BURST + MUX_RESETS_PER_S * (seconds() - began + 2));
+        assert_true(stream / 2 <= H2_RESETS_BURST + H2_RESETS_PER_S * (seconds() - began + 2));
     else
         assert_int_equal(a->server.refused[REASON_MUX_FLOOD], 1);
 #else
@@ -340,9 +340,9 @@ test_too_many_streams(void **state)
     for (unsigned n = 0; n < PAIR_TAPS - 10; n++)
         put_connect(a, 2 * n + 1, NULL);
     strike(a);
-    assert_int_equal(a->pair->opened, MUX_STREAMS_MAX);
+    assert_int_equal(a->pair->opened, H2_STREAMS_MAX);
     if (a->server.mux)
-        assert_true(mux_streams(a->server.mux) <= MUX_STREAMS_MAX);
+        assert_true(h2_streams(a->server.mux) <= H2_STREAMS_MAX);
     attack_free(a);
 }
 
@@ -378,7 +378,7 @@ test_headers(void **state)
     assert_alive(a);
     assert_int_equal(a->pair->opened, 0);
     assert_int_equal(a->server.refused[REASON_MUX_HEADERS], 4);
-    assert_int_equal(mux_streams(a->server.mux), 0);
+    assert_int_equal(h2_streams(a->server.mux), 0);
     put_connect(a, 9, NULL);
     strike(a);
     assert_int_equal(a->pair->opened, 1);
@@ -395,8 +395,8 @@ test_endless_header(void **state)
     put(a, HEADERS, 0, 1, GS_SLICE_NONE);
     strike(a);
     assert_alive(a);
-    mem_loop_advance(&a->loop, MUX_STALLED_MS);
-    mux_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
+    mem_loop_advance(&a->loop, H2_STALLED_MS);
+    h2_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
     strike(a);
     assert_ended(a, REASON_HEAD_TIMEOUT);
 }
@@ -435,7 +435,7 @@ test_window_overrun(void **state)
         put(a, DATA, 0, 1, gs_slice(bytes, sizeof(bytes)));
     strike(a);
     for (unsigned i = 0; a->server.mux && i < a->pair->opened; i++)
-        assert_true(a->loop.blocks.used_bytes <= 2 * MUX_WINDOW_BYTES);
+        assert_true(a->loop.blocks.used_bytes <= 2 * H2_WINDOW_BYTES);
     assert_true(a->pair->taps[0].reset == 1 || !a->server.mux);
     attack_free(a);
 }
@@ -533,7 +533,7 @@ test_unread_refusals(void **state)
         assert_true(a->loop.blocks.used_bytes < 1u << 20);
         mem_loop_advance(&a->loop, 100);
         if (a->server.mux)
-            mux_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
+            h2_sweep(a->server.mux, MUX_SERVER_IDLE_MS, 10000);
     }
     a->pair->opened = 0;
     assert_null(a->server.mux); /* it counts as stalled by now */
@@ -560,7 +560,7 @@ test_data_after_close(void **state)
     }
     /* Both are correct: dropping it, or reporting a protocol error. */
     assert_int_equal(a->server.refused[REASON_MUX_FLOW], 0);
-    assert_true(a->loop.blocks.used_bytes < MUX_OUT_HIGH_BYTES);
+    assert_true(a->loop.blocks.used_bytes < H2_OUT_HIGH_BYTES);
     attack_free(a);
 }
 

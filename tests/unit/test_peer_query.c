@@ -27,7 +27,7 @@ struct request {
 static struct {
     struct gs_loop *loop;
     struct peer_queries *calls;
-    struct mux *far; /* NULL: closed, or raw bytes are used */
+    struct h2 *far; /* NULL: closed, or raw bytes are used */
     struct http_handler handler;
     struct side taking; /* the request */
     struct side *answer;
@@ -45,7 +45,7 @@ static void
 put_head(struct side *to, unsigned status, struct gs_slice type)
 {
     struct field f = { .name = GS_SLICE("content-type"), .value = type };
-    struct head h = { .status = status, .fields = &f, .count = 1 };
+    struct head h = { .status = status, .fields = &f, .count = 1, .framing = FRAMING_CHUNKED };
 
     side_head(to, &h);
 }
@@ -210,10 +210,10 @@ begin_script(enum script s)
 
     b.script = s;
     b.far = mux_new(&(struct mux_options){
-        .loop = b.loop, .role = MUX_SERVER, .events = &far_events, .calls = &b.handler });
-    below = stream_tcp_accept(b.loop, fd, &mux_sink_ops, b.far);
+        .loop = b.loop, .role = H2_SERVER, .events = &far_events, .calls = &b.handler });
+    below = stream_tcp_accept(b.loop, fd, &h2_sink_ops, b.far);
     assert_non_null(below);
-    mux_start(b.far, below);
+    h2_start(b.far, below);
 }
 
 static void
@@ -253,7 +253,7 @@ end(void)
 {
     peer_queries_close(b.calls);
     if (b.far)
-        mux_abort(b.far, REASON_NONE);
+        h2_abort(b.far, REASON_NONE);
     gs_loop_stop(b.loop);
     gs_loop_run(b.loop);
     peer_queries_free(b.calls);
@@ -460,7 +460,7 @@ invalid_data_ends_all_requests(void **state)
 static void
 the_number_of_requests_is_limited(void **state)
 {
-    static struct request all[MUX_STREAMS_MAX + 50];
+    static struct request all[H2_STREAMS_MAX + 50];
     unsigned refused = 0;
 
     (void)state;
@@ -469,14 +469,14 @@ the_number_of_requests_is_limited(void **state)
     until(&b.requests, 1); /* the other end's limits are known now */
     for (size_t i = 1; i < GS_COUNT(all); i++)
         ask(&all[i], PATIENCE_MS);
-    until(&b.requests, MUX_STREAMS_MAX);
+    until(&b.requests, H2_STREAMS_MAX);
     for (size_t i = 0; i < GS_COUNT(all); i++) {
         refused += all[i].done;
         if (all[i].done > 0)
             assert_string_equal(all[i].call.why,
                                 "was not asked: too many requests are in progress");
     }
-    assert_int_equal(refused, GS_COUNT(all) - MUX_STREAMS_MAX);
+    assert_int_equal(refused, GS_COUNT(all) - H2_STREAMS_MAX);
     peer_queries_close(b.calls);
     for (size_t i = 0; i < GS_COUNT(all); i++)
         until(&all[i].done, 1);

@@ -1,0 +1,339 @@
+/* h2_send.c - submits frames to nghttp2, and writes them below.
+ *
+ *   streams ─▶ h2_wire_* ─▶ nghttp2's queue ─▶ h2_wire_flush (end of turn) ─▶ one write below
+ *
+ * Callbacks of nghttp2 may submit frames, but must not call its mem_recv or mem_send. Therefore
+ * only h2_wire_flush takes frames out of the queue. */
+#include <nghttp2/nghttp2.h>
+
+#include <gossamer/tls.h>
+
+#include "proxy/http2/h2_parts.h"
+
+/* ---- fields to send ---- */
+
+struct fields {
+    nghttp2_nv *items;
+    size_t count;
+};
+
+static nghttp2_nv
+nv(struct gs_slice name, struct gs_slice value)
+{
+    return (nghttp2_nv){ .name = (uint8_t *)(uintptr_t)name.ptr,
+                         .namelen = name.len,
+                         .value = (uint8_t *)(uintptr_t)value.ptr,
+                         .valuelen = value.len };
+}
+
+/* The caller fills in the first `pseudo` items. nghttp2 copies all, with names in lower case. */
+static struct fields
+fields_of(const struct head *h, struct gs_arena *a, size_t pseudo)
+{
+    struct fields out = { gs_arena_alloc(a, (pseudo + h->count + 2) * sizeof(nghttp2_nv)), pseudo };
+
+    for (size_t i = 0; i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
+        GS_ASSERT(f->name.len > 0);
+        if (!f->dropped && f->id != FIELD_HOST)
+            out.items[out.count++] = nv(f->name, f->value);
+    }
+    if (h->te_trailers)
+        out.items[out.count++] = nv(GS_SLICE("te"), GS_SLICE("trailers"));
+    if (h->has_length)
+        out.items[out.count++] =
+            nv(GS_SLICE("content-length"),
+               gs_slice_str(gs_arena_printf(a, "%llu", (unsigned long long)h->length)));
+    return out;
+}
+
+/* ---- output ---- */
+
+static void
+write_output(struct h2 *m)
+{
+    if (m->output_bytes > 0)
+        stream_write_slice(m->below, gs_slice(m->loop->scratch, m->output_bytes));
+    m->output_bytes = 0;
+}
+
+static bool
+below_full(const struct h2 *m)
+{
+    return m->below->queue.bytes >= H2_OUT_HIGH_BYTES;
+}
+
+static void
+append_output(struct h2 *m, const void *bytes, size_t len)
+{
+    if (m->output_bytes + len > LOOP_SCRATCH_BYTES)
+        write_output(m);
+    GS_ASSERT(len <= LOOP_SCRATCH_BYTES);
+    memcpy(m->loop->scratch + m->output_bytes, bytes, len);
+    m->output_bytes += len;
+}
+
+static ssize_t
+on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint32_t *flags,
+        nghttp2_data_source *source, void *arg)
+{
+    struct h2_stream *hs = source->ptr;
+    size_t n = hs->base.queue.bytes;
+
+    (void)buf;
+    (void)arg;
+    if (n == 0 && !hs->output_ended) {
+        hs->deferred = true;
+        return NGHTTP2_ERR_DEFERRED;
+    }
+    if (n > length)
+        n = length;
+    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+    if (n < hs->base.queue.bytes || !hs->output_ended)
+        return (ssize_t)n;
+    *flags |= NGHTTP2_DATA_FLAG_EOF;
+    if (hs->trailers) {
+        struct fields f = fields_of(&hs->trailers->head, &hs->trailers->arena, 0);
+
+        *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+        (void)nghttp2_submit_trailer(session, id, f.items, f.count);
+    }
+    return (ssize_t)n;
+}
+
+#define FRAME_HEAD_BYTES 9
+
+/* nghttp2 limits the result by the windows and by the peer's settings. */
+static ssize_t
+on_read_length(nghttp2_session *session, uint8_t type, int32_t id, int32_t session_window,
+               int32_t stream_window, uint32_t peer_max, void *arg)
+{
+    const struct h2_stream *hs = nghttp2_session_get_stream_user_data(session, id);
+
+    (void)type;
+    (void)session_window;
+    (void)stream_window;
+    (void)peer_max;
+    (void)arg;
+    return hs && hs->base.queue.bytes > H2_FRAME_BYTES && h2_has_large_frames(hs->h2)
+               ? H2_LARGE_FRAME_BYTES
+               : H2_FRAME_BYTES;
+}
+
+/* TLS encrypts the blocks where they are, which saves a copy. */
+static void
+write_large_frame(struct h2 *m, struct h2_stream *hs, size_t length)
+{
+    struct iovec iov[H2_LARGE_FRAME_BYTES / BLOCK_BYTES + 4] = { { m->loop->scratch,
+                                                                   m->output_bytes } };
+    int count = 1 + gs_blocks_iov(&hs->base.queue, iov + 1, GS_COUNT(iov) - 1), used = 1;
+
+    for (size_t left = length; left > 0; left -= iov[used++].iov_len) {
+        GS_ASSERT(used < count);
+        if (iov[used].iov_len > left)
+            iov[used].iov_len = left;
+    }
+    stream_write(m->below, iov, used);
+    m->output_bytes = 0;
+    h2_stream_sent(hs, length);
+}
+
+static int
+on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *framehd, size_t length,
+             nghttp2_data_source *source, void *arg)
+{
+    struct h2 *m = arg;
+    struct h2_stream *hs = source->ptr;
+    size_t left = length;
+
+    (void)session;
+    GS_ASSERT(frame->data.padlen == 0);
+    GS_ASSERT(length <= hs->base.queue.bytes);
+    if (length > STREAM_HIGH_BYTES) {
+        if (below_full(m))
+            return NGHTTP2_ERR_WOULDBLOCK;
+        append_output(m, framehd, FRAME_HEAD_BYTES);
+        write_large_frame(m, hs, length);
+        return 0;
+    }
+    if (m->output_bytes + FRAME_HEAD_BYTES + length > LOOP_SCRATCH_BYTES) {
+        write_output(m);
+        if (below_full(m))
+            return NGHTTP2_ERR_WOULDBLOCK;
+    }
+    append_output(m, framehd, FRAME_HEAD_BYTES);
+    while (left > 0) {
+        struct iovec iov;
+        size_t n;
+
+        (void)gs_blocks_iov(&hs->base.queue, &iov, 1);
+        n = iov.iov_len < left ? iov.iov_len : left;
+        append_output(m, iov.iov_base, n);
+        h2_stream_sent(hs, n);
+        left -= n;
+    }
+    return 0;
+}
+
+void
+h2_wire_flush(struct gs_defer *t)
+{
+    struct h2 *m = GS_CONTAINER(t, struct h2, flush);
+    const uint8_t *bytes;
+    ssize_t n = 1;
+
+    GS_ASSERT(m->output_bytes == 0);
+    if (!h2_running(m))
+        return;
+    GS_ASSERT(m->below);
+    while (!below_full(m) && (n = nghttp2_session_mem_send(m->session, &bytes)) > 0)
+        append_output(m, bytes, (size_t)n);
+    write_output(m);
+    stream_flush(m->below);
+    if (n < 0) {
+        h2_end(m, REASON_OWN_FAULT, stream_abort);
+        return;
+    }
+    if (!nghttp2_session_want_write(m->session))
+        m->blocked_ms = 0;
+    else if (below_full(m) && m->blocked_ms == 0)
+        m->blocked_ms = m->loop->now_ms;
+    /* True after a final GOAWAY was sent or an error was found. */
+    if (!nghttp2_session_want_read(m->session) && !nghttp2_session_want_write(m->session))
+        h2_end(m, m->violation, stream_close);
+}
+
+/* ---- frames of streams ---- */
+
+void
+h2_wire_reset(struct h2_stream *hs, uint32_t code)
+{
+    if (!hs->in_session || !h2_running(hs->h2))
+        return;
+    (void)nghttp2_submit_rst_stream(hs->h2->session, NGHTTP2_FLAG_NONE, hs->id, code);
+    h2_flush_later(hs->h2);
+}
+
+void
+h2_wire_resume(struct h2_stream *hs)
+{
+    if (!hs->in_session || !h2_running(hs->h2))
+        return;
+    if (hs->deferred)
+        (void)nghttp2_session_resume_data(hs->h2->session, hs->id);
+    hs->deferred = false;
+    h2_flush_later(hs->h2);
+}
+
+/* The window grows while the sink keeps up. The peer may fill all windows at any time, so their sum
+ * is limited. */
+static void
+grow_window(struct h2_stream *hs, struct gs_block_pool *memory)
+{
+    if (hs->consumed < 2 * (uint64_t)hs->window || hs->window >= H2_WINDOW_MAX ||
+        hs->in.bytes > 0 || memory->promised_bytes + hs->window > memory->promised_max)
+        return;
+    memory->promised_bytes += hs->window;
+    hs->window *= 2;
+    hs->consumed = 0;
+}
+
+/* The sink has consumed bytes, so the peer may send more. We count the credit ourselves, because
+ * nghttp2 cannot grant less than a whole window, as we do while memory is tight. */
+void
+h2_wire_consumed(struct h2_stream *hs, size_t bytes)
+{
+    struct h2 *m = hs->h2;
+    uint32_t wanted = STREAM_TIGHT_BYTES;
+
+    if (!hs->in_session || !h2_running(m))
+        return;
+    hs->credit -= bytes < hs->credit ? (uint32_t)bytes : hs->credit;
+    hs->consumed += bytes;
+    if (m->loop->blocks.pressure == GS_PRESSURE_NONE) {
+        grow_window(hs, &m->loop->blocks);
+        wanted = hs->window;
+    }
+    if (hs->credit > wanted / 2)
+        return;
+    (void)nghttp2_submit_window_update(m->session, NGHTTP2_FLAG_NONE, hs->id,
+                                       (int32_t)(wanted - hs->credit));
+    hs->credit = wanted;
+    h2_flush_later(m);
+}
+
+void
+h2_wire_respond(struct h2_stream *hs, const struct head *h)
+{
+    nghttp2_data_provider body = { .source.ptr = hs, .read_callback = on_read };
+    nghttp2_session *session = hs->h2->session;
+    struct gs_arena arena;
+    struct fields f;
+
+    if (!hs->in_session || !h2_running(hs->h2))
+        return;
+    gs_arena_init(&arena, NULL, 0, 1024);
+    f = fields_of(h, &arena, 1);
+    f.items[0] = nv(GS_SLICE(":status"), gs_slice_str(gs_arena_printf(&arena, "%u", h->status)));
+    if (head_is_interim(h))
+        (void)nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, hs->id, NULL, f.items, f.count,
+                                     NULL);
+    else
+        (void)nghttp2_submit_response(session, hs->id, f.items, f.count,
+                                      h->framing == FRAMING_NONE ? NULL : &body);
+    gs_arena_fini(&arena);
+    h2_flush_later(hs->h2);
+}
+
+static int32_t
+submit_request(struct h2_stream *hs, const struct head *h)
+{
+    nghttp2_data_provider body = { .source.ptr = hs, .read_callback = on_read };
+    struct gs_arena arena;
+    struct fields f;
+    int32_t id;
+
+    gs_arena_init(&arena, NULL, 0, 1024);
+    f = fields_of(h, &arena, h->is_connect ? 2 : 4);
+    f.items[0] = nv(GS_SLICE(":method"), h->method);
+    f.items[1] = nv(GS_SLICE(":authority"), h->authority);
+    if (!h->is_connect) {
+        f.items[2] = nv(GS_SLICE(":scheme"),
+                        tls_is_used(hs->h2->below) ? GS_SLICE("https") : GS_SLICE("http"));
+        f.items[3] = nv(GS_SLICE(":path"), h->path);
+    }
+    id = nghttp2_submit_request(hs->h2->session, NULL, f.items, f.count,
+                                h->framing == FRAMING_NONE ? NULL : &body, hs);
+    gs_arena_fini(&arena);
+    return id;
+}
+
+struct h2_stream *
+h2_wire_request(struct h2 *m, const struct head *h)
+{
+    struct h2_stream *hs;
+    int32_t id;
+
+    GS_ASSERT(m->role == H2_CLIENT);
+    if (h2_open_room(m) == 0)
+        return NULL;
+    hs = h2_stream_new(m, HS_OPENING);
+    hs->output_ended = h->framing == FRAMING_NONE;
+    id = submit_request(hs, h);
+    if (id <= 0) { /* all stream ids are used up: another connection is needed */
+        m->draining = true;
+        h2_stream_drop(hs);
+        return NULL;
+    }
+    h2_stream_enter_session(hs, id);
+    h2_flush_later(m);
+    return hs;
+}
+
+void
+h2_wire_set_callbacks(nghttp2_session_callbacks *c)
+{
+    nghttp2_session_callbacks_set_send_data_callback(c, on_send_data);
+    nghttp2_session_callbacks_set_data_source_read_length_callback(c, on_read_length);
+}

@@ -1,0 +1,178 @@
+/* mux.c - see mux.h. The parameters of a CONNECT stream travel in its gossamer-* fields. */
+#include <gossamer/mux.h>
+
+#include <gossamer/base/alloc.h>
+
+#define FIELD_VERSION "gossamer-stream"
+#define FIELD_SERVICE "gossamer-service"
+#define FIELD_CALLER "gossamer-caller"
+#define FIELD_OUTCOME "gossamer-outcome"
+
+static const char *const outcome_texts[] = { NULL, "not-processed", "processed", "stale",
+                                             "unknown" };
+
+const char *
+mux_outcome_text(enum mux_outcome o)
+{
+    return outcome_texts[o];
+}
+
+enum mux_outcome
+mux_outcome_parse(struct gs_slice text)
+{
+    for (unsigned i = OUTCOME_NOT_PROCESSED; i < OUTCOME_UNKNOWN; i++) {
+        if (gs_slice_eq(text, gs_slice_str(outcome_texts[i])))
+            return (enum mux_outcome)i;
+    }
+    return text.len > 0 ? OUTCOME_UNKNOWN : OUTCOME_NONE;
+}
+
+static struct gs_slice
+value_of(const struct head *h, struct gs_slice name)
+{
+    const struct field *f = head_find(h, name);
+
+    return f ? f->value : GS_SLICE_NONE;
+}
+
+/* ---- clients ---- */
+
+struct stream *
+mux_open(struct h2 *m, const struct mux_request *r, const struct stream_sink_ops *ops, void *sink)
+{
+    struct field fields[] = { { .name = GS_SLICE(FIELD_SERVICE), .value = r->service },
+                              { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
+                              { .name = GS_SLICE(FIELD_CALLER), .value = r->caller } };
+    const struct head h = { .authority = r->authority,
+                            .fields = fields,
+                            .count = GS_COUNT(fields) };
+
+    return h2_tunnel(m, &h, ops, sink);
+}
+
+struct mux_refusal
+mux_stream_refusal(const struct stream *s)
+{
+    struct h2_refusal from = h2_stream_refusal(s);
+    struct mux_refusal r = { .tls_failure = from.tls_failure, .unsent = from.unsent };
+
+    if (from.unprocessed) {
+        r.status = 503;
+        r.outcome = OUTCOME_NOT_PROCESSED;
+    } else if (from.response) {
+        r.status = from.response->status;
+        r.outcome = mux_outcome_parse(value_of(from.response, GS_SLICE(FIELD_OUTCOME)));
+    }
+    return r;
+}
+
+struct side *
+mux_get(struct h2 *m, struct gs_slice authority, struct gs_slice path, struct side *reply)
+{
+    const struct head h = { .method = GS_SLICE("GET"), .authority = authority, .path = path };
+
+    return h2_request(m, &h, reply);
+}
+
+/* ---- servers ---- */
+
+void
+mux_accept(struct stream *s)
+{
+    h2_accept_tunnel(s);
+}
+
+void
+mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome)
+{
+    struct field f = { .name = GS_SLICE(FIELD_OUTCOME),
+                       .value = gs_slice_str(mux_outcome_text(outcome)) };
+
+    h2_refuse(s,
+              &(struct head){ .status = status, .fields = &f, .count = outcome != OUTCOME_NONE });
+}
+
+/* ---- the events of the session; arg is a copy of struct mux_options ---- */
+
+static void
+on_changed(void *arg)
+{
+    const struct mux_options *o = arg;
+
+    if (o->events->changed)
+        o->events->changed(o->arg);
+}
+
+static void
+on_refused(void *arg, enum reason why)
+{
+    const struct mux_options *o = arg;
+
+    if (o->events->refused)
+        o->events->refused(o->arg, why);
+}
+
+static void
+on_connect(struct mux_options *o, struct stream *s, const struct head *h)
+{
+    struct mux_request r = { .authority = h->authority,
+                             .service = value_of(h, GS_SLICE(FIELD_SERVICE)),
+                             .caller = value_of(h, GS_SLICE(FIELD_CALLER)) };
+
+    if (!gs_slice_eq(value_of(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
+        r.authority.len == 0) {
+        on_refused(o, REASON_MUX_HEADERS);
+        mux_refuse(s, 400, OUTCOME_NOT_PROCESSED);
+    } else if (!o->events->opened) {
+        mux_refuse(s, 501, OUTCOME_NOT_PROCESSED);
+    } else {
+        o->events->opened(o->arg, s, &r);
+    }
+}
+
+static void
+on_request(void *arg, struct stream *s, struct head *h)
+{
+    struct mux_options *o = arg;
+
+    if (h->is_connect)
+        on_connect(o, s, h);
+    else if (o->calls && gs_slice_eq(h->method, GS_SLICE("GET")) && h->path.len > 0)
+        h2_serve(s, h, o->calls);
+    else
+        mux_refuse(s, 501, OUTCOME_NOT_PROCESSED);
+}
+
+static void
+on_closed(void *arg, enum reason why)
+{
+    struct mux_options *o = arg;
+
+    o->events->closed(o->arg, why);
+    gs_free(o);
+}
+
+struct h2 *
+mux_new(const struct mux_options *o)
+{
+    static const struct h2_events events = { on_request, on_changed, on_refused, on_closed };
+    struct mux_options *copy = gs_alloc(sizeof(*copy));
+
+    *copy = *o;
+    return h2_new(&(struct h2_options){ .loop = o->loop,
+                                        .role = o->role,
+                                        .events = &events,
+                                        .arg = copy,
+                                        .header_bytes_max = MUX_HEADER_BYTES_MAX,
+                                        .header_fields_max = MUX_HEADER_FIELDS_MAX,
+                                        .large_frames = true,
+                                        .internal = o->internal });
+}
+
+void
+mux_free(struct h2 *m)
+{
+    if (m)
+        gs_free(h2_arg(m));
+    h2_free(m);
+}

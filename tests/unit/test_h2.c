@@ -1,0 +1,341 @@
+/* test_h2.c - requests with bodies and trailers, as gRPC sends them, between two sessions. The
+ * test_mux*.c files cover tunnels, flow control and hostile peers. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <gossamer/h2.h>
+
+#include "tests/unit/mem_loop.h"
+
+#define FIELD(n, v) (&(struct field){ .name = GS_SLICE(n), .value = GS_SLICE(v) })
+
+struct party { /* one end of a session, and of its only request */
+    struct h2 *session;
+    struct mem_end *end;
+    bool gone;
+    struct side side;
+    struct side *other;
+    struct gs_buf events; /* all but data, as text */
+    size_t bytes, room;
+    enum reason why;
+};
+
+static struct gs_loop loop;
+static struct party client, server;
+
+static struct party *
+party_of(struct side *s)
+{
+    return GS_CONTAINER(s, struct party, side);
+}
+
+static void
+put_fields(struct party *p, const struct head *h)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        struct gs_slice value = h->fields[i].value;
+
+        value.len = value.len < 8 ? value.len : 8;
+        if (!h->fields[i].dropped)
+            gs_buf_printf(&p->events, " %.*s=%.*s", GS_SLICE_FMT(h->fields[i].name),
+                          GS_SLICE_FMT(value));
+    }
+    gs_buf_put_str(&p->events, ";");
+}
+
+static void
+on_head(struct side *to, struct head *h)
+{
+    static const char *const framings[] = { "none", "length", "stream" };
+
+    assert_true(!h->is_request || gs_slice_eq(h->method, GS_SLICE("POST")));
+    gs_buf_printf(&party_of(to)->events, "%s%.0u %s", h->is_request ? "POST" : "", h->status,
+                  framings[h->framing]);
+    put_fields(party_of(to), h);
+}
+
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    assert_true(bytes.len <= party_of(to)->room);
+    party_of(to)->room -= bytes.len;
+    party_of(to)->bytes += bytes.len;
+}
+
+static void
+on_trailers(struct side *to, struct head *t)
+{
+    gs_buf_printf(&party_of(to)->events, "trailers after %zu", party_of(to)->bytes);
+    put_fields(party_of(to), t);
+}
+
+static void
+on_end(struct side *to)
+{
+    gs_buf_printf(&party_of(to)->events, "end after %zu;", party_of(to)->bytes);
+}
+
+static void
+on_reset(struct side *to, enum reason why)
+{
+    (void)why;
+    gs_buf_put_str(&party_of(to)->events, "reset;");
+}
+
+static size_t
+on_room(struct side *to)
+{
+    return party_of(to)->room;
+}
+
+static struct side *
+on_begin(struct http_handler *handler, struct side *response, struct head *h)
+{
+    (void)handler;
+    server.other = response;
+    on_head(&server.side, h);
+    return &server.side;
+}
+
+static void
+on_request(void *arg, struct stream *s, struct head *h)
+{
+    static struct http_handler handler = { .begin = on_begin };
+
+    (void)arg;
+    h2_serve(s, h, &handler);
+}
+
+static void
+on_closed(void *arg, enum reason why)
+{
+    struct party *p = arg;
+
+    p->session = NULL;
+    p->why = why;
+}
+
+static void
+run(void)
+{
+    for (bool moved = true; moved;) {
+        mem_loop_turn(&loop);
+        moved = !client.gone && mem_carry(client.end);
+        moved = (!server.gone && mem_carry(server.end)) || moved;
+        moved = (!client.gone && mem_tell(client.end)) || moved;
+        moved = (!server.gone && mem_tell(server.end)) || moved;
+    }
+}
+
+static void
+party_init(struct party *p, enum h2_role role)
+{
+    static const struct h2_events events = { .request = on_request, .closed = on_closed };
+    static const struct side_ops ops = { .head = on_head,
+                                         .data = on_data,
+                                         .trailers = on_trailers,
+                                         .end = on_end,
+                                         .reset = on_reset,
+                                         .room = on_room };
+
+    *p = (struct party){ .side.ops = &ops, .room = SIZE_MAX };
+    gs_buf_init(&p->events, 1u << 20);
+    p->session =
+        h2_new(&(struct h2_options){ .loop = &loop, .role = role, .events = &events, .arg = p });
+    p->end = mem_end_new(&loop, &h2_sink_ops, p->session, &p->gone);
+}
+
+static int
+setup(void **state)
+{
+    (void)state;
+    mem_loop_init(&loop);
+    party_init(&client, H2_CLIENT);
+    party_init(&server, H2_SERVER);
+    mem_join(client.end, server.end);
+    h2_start(client.session, &client.end->base);
+    h2_start(server.session, &server.end->base);
+    return 0;
+}
+
+static int
+teardown(void **state)
+{
+    (void)state;
+    if (client.session) {
+        assert_int_equal(h2_streams(client.session), 0);
+        h2_check(client.session);
+        h2_abort(client.session, REASON_NONE);
+    }
+    run();
+    assert_null(server.session);
+    gs_buf_fini(&client.events);
+    gs_buf_fini(&server.events);
+    mem_loop_fini(&loop);
+    return 0;
+}
+
+static void
+post(struct head h)
+{
+    h.method = GS_SLICE("POST");
+    h.authority = GS_SLICE("tools");
+    h.path = GS_SLICE("/Tools/Call");
+    h.framing = h.has_length ? FRAMING_LENGTH : FRAMING_CHUNKED;
+    client.other = h2_request(client.session, &h, &client.side);
+    run();
+}
+
+static void
+send_bytes(struct party *from, size_t bytes)
+{
+    static const char block[1000];
+
+    for (; bytes > 0; bytes -= sizeof(block))
+        side_data(from->other, gs_slice(block, sizeof(block)));
+    run();
+}
+
+static void
+respond(unsigned status, enum framing framing, struct field *f)
+{
+    side_head(server.other,
+              &(struct head){ .status = status, .framing = framing, .fields = f, .count = !!f });
+}
+
+static void
+finish(struct party *from, struct field *trailer)
+{
+    if (trailer)
+        side_trailers(from->other, &(struct head){ .fields = trailer, .count = 1 });
+    side_end(from->other);
+    run();
+}
+
+static void
+expect(struct party *p, const char *events)
+{
+    assert_string_equal(gs_buf_cstr(&p->events), events);
+}
+
+static void
+both_directions_stream_and_end_with_trailers(void **state)
+{
+    (void)state;
+    post((struct head){ .te_trailers = true, .fields = FIELD("X-Upper", "1"), .count = 1 });
+    respond(103, FRAMING_NONE, NULL);
+    respond(200, FRAMING_CHUNKED, NULL);
+    for (size_t round = 1; round <= 3; round++) {
+        send_bytes(&client, 300000);
+        send_bytes(&server, 1000);
+        assert_int_equal(server.bytes, round * 300000);
+        assert_int_equal(client.bytes, round * 1000);
+    }
+    finish(&client, FIELD("checksum", "7"));
+    finish(&server, FIELD("grpc-status", "0"));
+    expect(&server,
+           "POST stream x-upper=1 te=trailers;trailers after 900000 checksum=7;end after 900000;");
+    expect(&client, "103 none;200 stream;trailers after 3000 grpc-status=0;end after 3000;");
+}
+
+static void
+trailers_wait_behind_unread_data(void **state)
+{
+    (void)state;
+    post((struct head){ .has_length = true, .length = 1000 });
+    send_bytes(&client, 1000);
+    finish(&client, NULL);
+    expect(&server, "POST length;end after 1000;");
+    client.room = 0;
+    respond(200, FRAMING_CHUNKED, NULL);
+    send_bytes(&server, 5000);
+    finish(&server, FIELD("grpc-status", "0"));
+    expect(&client, "200 stream;");
+    client.room = SIZE_MAX;
+    side_resume(client.other);
+    run();
+    expect(&client, "200 stream;trailers after 5000 grpc-status=0;end after 5000;");
+}
+
+static void
+an_error_without_a_body_ends_a_request_that_is_still_being_sent(void **state)
+{
+    (void)state;
+    post((struct head){ 0 });
+    respond(200, FRAMING_NONE, FIELD("grpc-status", "12"));
+    finish(&server, NULL);
+    expect(&client, "200 none grpc-status=12;end after 0;");
+    expect(&server, "POST stream;reset;");
+}
+
+static void
+a_slow_server_stops_the_client(void **state)
+{
+    (void)state;
+    server.room = 0;
+    post((struct head){ 0 });
+    send_bytes(&client, 1000000);
+    assert_int_equal(side_room(client.other), 0);
+    side_reset(client.other, REASON_NONE);
+    run();
+    expect(&server, "POST stream;reset;");
+}
+
+static void
+a_body_that_is_shorter_than_its_length_is_reset(void **state)
+{
+    (void)state;
+    post((struct head){ .has_length = true, .length = 2000 });
+    send_bytes(&client, 1000);
+    finish(&client, NULL);
+    expect(&server, "POST length;reset;");
+    expect(&client, "reset;");
+}
+
+static void
+a_head_may_be_as_large_as_in_http1(void **state)
+{
+    static char value[HEAD_BYTES_MAX / 2];
+    struct field f = { .name = GS_SLICE("cookie"), .value = gs_slice(value, sizeof(value)) };
+
+    (void)state;
+    memset(value, '~', sizeof(value));
+    post((struct head){ .fields = &f, .count = 1 });
+    expect(&server, "POST stream cookie=~~~~~~~~;");
+    side_reset(server.other, REASON_OWN_FAULT);
+    run();
+    expect(&client, "reset;");
+}
+
+static void
+endless_interim_responses_are_a_flood(void **state)
+{
+    (void)state;
+    post((struct head){ 0 });
+    for (unsigned i = 0; i <= H2_IDLE_FRAMES_BURST; i++)
+        respond(103, FRAMING_NONE, NULL);
+    run();
+    assert_int_equal(client.why, REASON_MUX_FLOOD);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(both_directions_stream_and_end_with_trailers),
+        TEST(trailers_wait_behind_unread_data),
+        TEST(an_error_without_a_body_ends_a_request_that_is_still_being_sent),
+        TEST(a_slow_server_stops_the_client),
+        TEST(a_body_that_is_shorter_than_its_length_is_reset),
+        TEST(a_head_may_be_as_large_as_in_http1),
+        TEST(endless_interim_responses_are_a_flood),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
