@@ -7,6 +7,7 @@ mesh_sources = files(
     'takeover/message.c',
     'takeover/new.c',
     'takeover/old.c',
+    'fetch/fetch.c',
     'host/advertise.c',
     'host/build_text.c',
     'host/dir.c',
@@ -180,7 +181,6 @@ mesh_lib = static_library('mesh', mesh_sources, install_texts, build_info_h, wor
         config_portable_dep,
         gossip_portable_dep,
         model_portable_dep,
-        nghttp2_dep,
         protobuf_dep,
         proxy_portable_dep,
     ])

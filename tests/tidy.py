@@ -30,7 +30,7 @@ LAYERS = {
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
-MESH_LAYERS = ('host', 'telemetry', 'peers', 'identity', 'node', 'api')
+MESH_LAYERS = ('fetch', 'host', 'telemetry', 'peers', 'identity', 'node', 'api')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 # Single headers a layer may include although their layer is not on its list: the proxy sees the
 # mesh as one immutable snapshot and nothing else of the model.
@@ -83,7 +83,7 @@ LIBRARIES = (
     ('libuv', r'uv\.h|uv/.*', ('*_uv.c', '*_uv.h')),
     ('OpenSSL', r'openssl/.*', ('mesh/base/tls/*', 'gossip/wire/crypto.c')),
     ('llhttp', r'llhttp\.h|llhttp/.*', ('proxy/http/h1.c',)),
-    ('nghttp2', r'nghttp2/.*', ('proxy/http2/*.c', 'mesh/identity/spiffe.c')),
+    ('nghttp2', r'nghttp2/.*', ('proxy/http2/*.c',)),
     ('msgpack-c', r'msgpack\.h|msgpack/.*', ('gossip/wire/wire.c', 'mesh/model/records/codec.c')),
     ('libyaml', r'yaml\.h', ('mesh/config/yaml.c',)),
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),

@@ -5,13 +5,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <nghttp2/nghttp2.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
-#include <gossamer/base/stream.h>
 
 #include "mesh/config/config.h"
+#include "mesh/fetch/fetch.h"
 #include "mesh/identity/source.h"
 #include "mesh/workload.pb-c.h"
 
@@ -27,13 +25,12 @@ struct spiffe {
     const char *address;
     const char *path; /* NULL: tcp */
     struct gs_addr tcp;
-    struct gs_timer timer; /* with a stream: the first response is due; without: connect again */
+    struct gs_timer timer; /* with a call: the first message is due; without: connect again */
     uint64_t retry_ms;
     bool closed;
-    struct stream *stream;
-    nghttp2_session *session;
+    struct fetch *call; /* NULL: there is none */
     struct gs_buf input;
-    struct gs_why why; /* why the call ends */
+    struct gs_why why; /* why the call ends; empty: it goes on */
 };
 
 gs_err
@@ -74,7 +71,7 @@ end_call(struct spiffe *s, const char *why)
 {
     if (!s->why.text[0])
         (void)gs_refuse(&s->why, GS_E_IO, "%s", why);
-    stream_close(s->stream);
+    fetch_cancel(s->call);
 }
 
 /* A response that cannot be used ends the call, so that it is fetched again. */
@@ -96,18 +93,14 @@ on_message(struct spiffe *s, struct gs_slice message)
     credentials_unref(c);
 }
 
-static int
-on_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *data, size_t len,
-         void *arg)
+static void
+on_data(void *arg, struct gs_slice bytes)
 {
     struct spiffe *s = arg;
 
-    (void)session;
-    (void)flags;
-    (void)id;
-    if (gs_buf_put(&s->input, data, len) != GS_E_OK)
+    if (gs_buf_put_slice(&s->input, bytes) != GS_E_OK)
         end_call(s, "the response is too large");
-    while (!s->stream->closing && s->input.len >= PREFIX_BYTES) {
+    while (!s->why.text[0] && s->input.len >= PREFIX_BYTES) {
         uint32_t length;
 
         memcpy(&length, s->input.ptr + 1, sizeof(length));
@@ -117,96 +110,23 @@ on_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *dat
         on_message(s, gs_slice(s->input.ptr + PREFIX_BYTES, length));
         gs_buf_consume(&s->input, PREFIX_BYTES + length);
     }
-    return 0;
 }
 
-static int
-on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-          size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags, void *arg)
-{
-    (void)session;
-    (void)frame;
-    (void)flags;
-    if (gs_slice_eq(gs_slice(name, name_len), GS_SLICE("grpc-message")))
-        (void)gs_refuse(&((struct spiffe *)arg)->why, GS_E_IO, "%.*s", (int)value_len,
-                        (const char *)value);
-    return 0;
-}
-
-static int
-on_call_closed(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
-{
-    (void)session;
-    (void)id;
-    (void)code;
-    end_call(arg, "the agent ended the call");
-    return 0;
-}
-
-/* The request is an empty message. */
-static ssize_t
-on_read_request(nghttp2_session *session, int32_t id, uint8_t *out, size_t room, uint32_t *flags,
-                nghttp2_data_source *source, void *arg)
-{
-    (void)session;
-    (void)id;
-    (void)source;
-    (void)arg;
-    GS_ASSERT(room >= PREFIX_BYTES); /* it is sent before the agent can change the window */
-    memset(out, 0, PREFIX_BYTES);
-    *flags |= NGHTTP2_DATA_FLAG_EOF;
-    return PREFIX_BYTES;
-}
-
+/* An error is in the trailers, or in the head of a response without messages. */
 static void
-send_frames(void *sink)
+on_fields(void *arg, const struct head *h)
 {
-    struct spiffe *s = sink;
-    const uint8_t *bytes;
-    ssize_t n;
+    const struct field *message = head_find(h, GS_SLICE("grpc-message"));
+    struct gs_why why;
 
-    while (stream_room(s->stream) > 0 && (n = nghttp2_session_mem_send(s->session, &bytes)) > 0)
-        stream_write_slice(s->stream, gs_slice(bytes, (size_t)n));
+    if (message && message->value.len > 0)
+        (void)gs_refuse(&why, GS_E_IO, "%.*s", GS_SLICE_FMT(message->value));
+    else if (h->status > 200)
+        (void)gs_refuse(&why, GS_E_IO, "the response has status %u, and is not gRPC", h->status);
+    else
+        return;
+    end_call(arg, why.text);
 }
-
-static nghttp2_nv
-field(const char *name, const char *value)
-{
-    return (nghttp2_nv){ (uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name),
-                         strlen(value), NGHTTP2_NV_FLAG_NONE };
-}
-
-static void
-start_call(struct spiffe *s)
-{
-    const nghttp2_nv fields[] = {
-        field(":method", "POST"),
-        field(":scheme", "http"),
-        field(":authority", "localhost"),
-        field(":path", "/SpiffeWorkloadAPI/FetchX509SVID"),
-        field("content-type", "application/grpc"),
-        field("te", "trailers"),
-        field("workload.spiffe.io", "true"),
-    };
-    const nghttp2_settings_entry no_push = { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 };
-    const nghttp2_data_provider body = { .read_callback = on_read_request };
-    nghttp2_session_callbacks *callbacks;
-
-    GS_ASSERT(nghttp2_session_callbacks_new(&callbacks) == 0);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_chunk);
-    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
-    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_call_closed);
-    GS_ASSERT(nghttp2_session_client_new(&s->session, callbacks, s) == 0);
-    nghttp2_session_callbacks_del(callbacks);
-    GS_ASSERT(nghttp2_submit_settings(s->session, NGHTTP2_FLAG_NONE, &no_push, 1) == 0);
-    GS_ASSERT(nghttp2_submit_request(s->session, NULL, fields, GS_COUNT(fields), &body, NULL) > 0);
-    gs_buf_init(&s->input, MESSAGE_BYTES_MAX);
-    s->why.text[0] = '\0';
-    gs_loop_arm(s->source.o.loop, &s->timer, RESPONSE_MS);
-    send_frames(s);
-}
-
-/* ---- the connection ---- */
 
 static void
 retry_later(struct spiffe *s, const char *why)
@@ -225,62 +145,61 @@ retry_later(struct spiffe *s, const char *why)
     s->retry_ms = 2 * s->retry_ms < RETRY_MAX_MS ? 2 * s->retry_ms : RETRY_MAX_MS;
 }
 
-static size_t
-on_room(void *sink)
-{
-    (void)sink;
-    return STREAM_HIGH_BYTES;
-}
-
 static void
-on_data(void *sink, struct gs_slice bytes)
+on_closed(void *arg, const struct fetch_result *r)
 {
-    struct spiffe *s = sink;
-    bool valid = nghttp2_session_mem_recv(s->session, (const uint8_t *)bytes.ptr, bytes.len) >= 0;
+    struct spiffe *s = arg;
 
-    if (valid)
-        send_frames(s);
-    if (!valid || !nghttp2_session_want_read(s->session))
-        end_call(s, "the response is not gRPC");
-}
-
-static void
-on_ended(void *sink, enum stream_end how)
-{
-    end_call(sink,
-             how == STREAM_REFUSED ? "connection refused" : "the agent closed the connection");
-}
-
-static void
-on_closed(void *sink)
-{
-    struct spiffe *s = sink;
-
-    s->stream = NULL;
-    nghttp2_session_del(s->session);
+    s->call = NULL;
     gs_buf_wipe(&s->input);
     if (!s->closed)
-        retry_later(s, s->why.text);
+        retry_later(s, s->why.text[0] ? s->why.text
+                       : r->error     ? r->error
+                                      : "the agent ended the call");
+}
+
+static void
+start_call(struct spiffe *s)
+{
+    static const struct fetch_events events = { on_fields, on_data, on_fields, on_closed };
+    static const char empty_message[PREFIX_BYTES];
+    struct field fields[] = {
+        { .name = GS_SLICE("content-type"), .value = GS_SLICE("application/grpc") },
+        { .name = GS_SLICE("workload.spiffe.io"), .value = GS_SLICE("true") },
+    };
+
+    gs_buf_init(&s->input, MESSAGE_BYTES_MAX);
+    s->why.text[0] = '\0';
+    s->call = fetch_start(
+        &(struct fetch_options){ .loop = s->source.o.loop,
+                                 .protocol = FETCH_HTTP2,
+                                 .address = s->tcp,
+                                 .socket = s->path,
+                                 .request = { .method = GS_SLICE("POST"),
+                                              .authority = GS_SLICE("localhost"),
+                                              .path = GS_SLICE("/SpiffeWorkloadAPI/FetchX509SVID"),
+                                              .te_trailers = true,
+                                              .fields = fields,
+                                              .count = GS_COUNT(fields) },
+                                 .body = gs_slice(empty_message, sizeof(empty_message)),
+                                 .timeout_ms = RESPONSE_MS,
+                                 .events = &events,
+                                 .arg = s });
+    if (s->call)
+        gs_loop_arm(s->source.o.loop, &s->timer, RESPONSE_MS);
+    else
+        retry_later(s, strerror(errno));
 }
 
 static void
 on_timer(struct gs_timer *t)
 {
-    static const struct stream_sink_ops ops = { on_room,     on_data, on_ended,
-                                                send_frames, NULL,    on_closed };
     struct spiffe *s = GS_CONTAINER(t, struct spiffe, timer);
-    struct gs_loop *loop = s->source.o.loop;
 
-    if (s->stream) {
+    if (s->call)
         end_call(s, "the agent does not respond");
-        return;
-    }
-    s->stream = s->path ? stream_unix_connect(loop, s->path, &ops, s)
-                        : stream_tcp_connect(loop, &s->tcp, &ops, s);
-    if (s->stream)
-        start_call(s);
     else
-        retry_later(s, strerror(errno));
+        start_call(s);
 }
 
 static void
@@ -290,8 +209,8 @@ spiffe_close(struct source *source)
 
     s->closed = true;
     gs_loop_disarm(source->o.loop, &s->timer);
-    if (s->stream)
-        stream_close(s->stream);
+    if (s->call)
+        fetch_cancel(s->call);
 }
 
 static bool

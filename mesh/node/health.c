@@ -1,7 +1,6 @@
 /* health.c - checks each instance with a state machine of its own:
  *
- *   WAITING ──interval──▶ CONNECTING ──HTTP──▶ REQUESTED ──response, timeout──▶ CLOSING ──▶ WAITING
- *                             └────────connected (TCP), failed, timeout────────────▲
+ *   WAITING ──interval──▶ CHECKING ──result, or new settings──▶ CLOSING ──▶ WAITING
  *
  * The status changes after `rise` successes or `fall` failures in a row. An instance is published
  * after it has been healthy once. The first check runs at once. Later intervals vary by 10 %, so
@@ -14,20 +13,19 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/fsm.h>
 #include <gossamer/base/log.h>
-#include <gossamer/base/stream.h>
 
+#include "mesh/fetch/fetch.h"
 #include "mesh/model/records/endpoints.h"
 
 #define RESULT_TEXT 192
 #define LOG_REASON_MS 1000 /* at most one line per instance in this time */
 
-enum probe_state { PROBE_WAITING, PROBE_CONNECTING, PROBE_REQUESTED, PROBE_CLOSING, PROBE_STATES };
+enum probe_state { PROBE_WAITING, PROBE_CHECKING, PROBE_CLOSING, PROBE_STATES };
 
-static const char *const probe_names[] = { "waiting", "connecting", "requested", "closing" };
+static const char *const probe_names[] = { "waiting", "checking", "closing" };
 static const uint32_t probe_moves[] = {
-    [PROBE_WAITING] = GS_FSM_BIT(PROBE_CONNECTING),
-    [PROBE_CONNECTING] = GS_FSM_BIT(PROBE_REQUESTED) | GS_FSM_BIT(PROBE_CLOSING),
-    [PROBE_REQUESTED] = GS_FSM_BIT(PROBE_CLOSING),
+    [PROBE_WAITING] = GS_FSM_BIT(PROBE_CHECKING),
+    [PROBE_CHECKING] = GS_FSM_BIT(PROBE_CLOSING),
     [PROBE_CLOSING] = GS_FSM_BIT(PROBE_WAITING),
 };
 static const struct gs_fsm_def probe_fsm = { "probe", probe_names, probe_moves, PROBE_STATES };
@@ -37,10 +35,9 @@ struct probe {
     struct health *health;
     struct health_check check; /* owns its texts */
     struct health_check next;  /* settings for the next check; service NULL: unchanged */
-    struct stream *stream;     /* NULL while waiting */
-    struct gs_timer timer;     /* the next check, or the timeout of this one */
+    struct fetch *fetch;       /* NULL while waiting */
+    struct gs_timer timer;     /* the next check */
     struct gs_fsm fsm;
-    struct h1 codec;
     uint64_t begun_ms;
     uint32_t passes, failures; /* consecutive */
     bool known, healthy;       /* the status; unknown before the first result */
@@ -209,120 +206,34 @@ log_reason(struct probe *p, const char *why)
              p->check.ns, p->check.port, gs_addr_text(&p->check.address, address), why);
 }
 
+/* path: NULL if no request was sent. */
 static void
-probe_finish(struct probe *p, bool passed, const char *result)
+probe_finish(struct probe *p, bool passed, const char *path, const char *result)
 {
-    bool requested = gs_fsm_is(&p->fsm, PROBE_REQUESTED);
     char why[RESULT_TEXT];
 
-    if (gs_fsm_is(&p->fsm, PROBE_CLOSING))
-        return;
-    (void)snprintf(why, sizeof(why), "%s%.100s: %s", requested ? "GET " : "connect",
-                   requested ? p->check.http : "", result);
+    (void)snprintf(why, sizeof(why), "%s%.100s: %.80s", path ? "GET " : "connect", path ? path : "",
+                   result);
     if (!passed) {
         log_reason(p, why);
         memcpy(p->failure, why, sizeof(why));
     }
     gs_fsm_move(&p->fsm, PROBE_CLOSING);
-    gs_loop_disarm(p->health->loop, &p->timer);
     probe_result(p, passed, why);
-    stream_close(p->stream);
 }
 
-/* ---- the response to an HTTP check ---- */
+/* ---- one check ---- */
 
+/* Only the status counts. */
 static void
-on_head(void *sink, struct head *h)
+on_head(void *arg, const struct head *h)
 {
-    struct probe *p = sink;
+    struct probe *p = arg;
     char status[24];
 
-    if (h->status < 200)
-        return;
     (void)snprintf(status, sizeof(status), "status %u", h->status);
-    probe_finish(p, h->status < 400, status);
-}
-
-static void
-on_data(void *sink, struct gs_slice bytes)
-{
-    (void)sink; /* only the status counts */
-    (void)bytes;
-}
-
-static void
-on_end(void *sink)
-{
-    (void)sink;
-}
-
-static const struct h1_sink_ops codec_ops = { on_head, on_data, NULL, on_end };
-
-static void
-send_request(struct probe *p)
-{
-    const struct health_check *check = &p->check;
-    char port[8] = "";
-    struct gs_buf out;
-
-    h1_init(&p->codec, H1_RESPONSES, p->health->pool, &codec_ops, p);
-    h1_expect(&p->codec, false);
-    gs_buf_init(&out, 4096);
-    if (!check->host && check->port != 80)
-        (void)snprintf(port, sizeof(port), ":%u", check->port);
-    gs_buf_printf(&out,
-                  "GET %s HTTP/1.1\r\nhost: %s%s\r\nuser-agent: gossamer-health\r\n"
-                  "connection: close\r\n\r\n",
-                  check->http, check->host ? check->host : check->service, port);
-    stream_write_slice(p->stream, gs_buf_slice(&out));
-    gs_buf_fini(&out);
-}
-
-/* ---- the stream ---- */
-
-static size_t
-sink_room(void *sink)
-{
-    (void)sink;
-    return 16384;
-}
-
-static void
-sink_data(void *sink, struct gs_slice bytes)
-{
-    struct probe *p = sink;
-    struct gs_why why = { "" };
-    size_t used;
-
-    if (!gs_fsm_is(&p->fsm, PROBE_REQUESTED))
-        return;
-    if (h1_feed(&p->codec, bytes, &used, &why) != REASON_NONE)
-        probe_finish(p, false, why.text);
-}
-
-static void
-sink_ended(void *sink, enum stream_end how)
-{
-    probe_finish(sink, false, how == STREAM_REFUSED ? "connection refused" : "connection closed");
-}
-
-static void
-sink_drained(void *sink)
-{
-    (void)sink;
-}
-
-static void
-sink_connected(void *sink)
-{
-    struct probe *p = sink;
-
-    if (!p->check.http) {
-        probe_finish(p, true, "connected");
-        return;
-    }
-    gs_fsm_move(&p->fsm, PROBE_REQUESTED);
-    send_request(p);
+    fetch_cancel(p->fetch);
+    probe_finish(p, h->status < 400, p->check.http, status);
 }
 
 static void
@@ -364,16 +275,17 @@ take_settings(struct probe *p)
 }
 
 static void
-sink_closed(void *sink)
+on_closed(void *arg, const struct fetch_result *r)
 {
-    struct probe *p = sink;
+    struct probe *p = arg;
     uint64_t took = p->health->loop->now_ms - p->begun_ms;
     uint64_t wait = p->check.interval_ms;
 
+    if (gs_fsm_is(&p->fsm, PROBE_CHECKING))
+        probe_finish(p, !r->error, r->connected ? p->check.http : NULL,
+                     r->error ? r->error : "connected");
     gs_fsm_move(&p->fsm, PROBE_WAITING);
-    if (p->check.http)
-        h1_fini(&p->codec);
-    p->stream = NULL;
+    p->fetch = NULL;
     if (p->health->closed || p->removed) {
         probe_free(p);
         return;
@@ -387,37 +299,42 @@ sink_closed(void *sink)
     gs_loop_arm(p->health->loop, &p->timer, took < wait ? wait - took : 1);
 }
 
-static const struct stream_sink_ops sink_ops = { sink_room,    sink_data,      sink_ended,
-                                                 sink_drained, sink_connected, sink_closed };
-
 static void
 probe_start(struct probe *p)
 {
+    static const struct fetch_events events = { .head = on_head, .closed = on_closed };
+    const struct health_check *check = &p->check;
+    struct field agent = { .name = GS_SLICE("user-agent"), .value = GS_SLICE("gossamer-health") };
     struct health *h = p->health;
+    char service[HOST_BYTES_MAX + 8];
 
+    (void)snprintf(service, sizeof(service), "%s:%u", check->service, check->port);
     p->begun_ms = h->loop->now_ms;
-    p->stream = stream_tcp_connect(h->loop, &p->check.address, &sink_ops, p);
-    if (!p->stream) { /* out of descriptors, which is not a failure of the instance */
-        gs_loop_arm(h->loop, &p->timer, p->check.interval_ms);
-        return;
-    }
-    gs_fsm_move(&p->fsm, PROBE_CONNECTING);
-    gs_loop_arm(h->loop, &p->timer, p->check.timeout_ms);
+    p->fetch = fetch_start(&(struct fetch_options){
+        .loop = h->loop,
+        .protocol = check->http ? FETCH_HTTP1 : FETCH_TCP,
+        .address = check->address,
+        .pool = h->pool,
+        .request = { .method = GS_SLICE("GET"),
+                     .authority = gs_slice_str(check->host         ? check->host
+                                               : check->port == 80 ? check->service
+                                                                   : service),
+                     .path = gs_slice_str(check->http),
+                     .fields = &agent,
+                     .count = 1 },
+        .timeout_ms = check->timeout_ms,
+        .events = &events,
+        .arg = p });
+    if (p->fetch)
+        gs_fsm_move(&p->fsm, PROBE_CHECKING);
+    else /* out of descriptors, which is not a failure of the instance */
+        gs_loop_arm(h->loop, &p->timer, check->interval_ms);
 }
 
 static void
 on_timer(struct gs_timer *t)
 {
-    struct probe *p = GS_CONTAINER(t, struct probe, timer);
-    char late[64];
-
-    if (gs_fsm_is(&p->fsm, PROBE_WAITING)) {
-        probe_start(p);
-        return;
-    }
-    (void)snprintf(late, sizeof(late), "no response within %g s",
-                   (double)p->check.timeout_ms / 1000);
-    probe_finish(p, false, late);
+    probe_start(GS_CONTAINER(t, struct probe, timer));
 }
 
 struct health *
@@ -456,11 +373,10 @@ add(struct health *h, const struct health_check *check)
 static void
 abandon(struct probe *p)
 {
-    gs_loop_disarm(p->health->loop, &p->timer);
     if (gs_fsm_is(&p->fsm, PROBE_CLOSING))
         return;
     gs_fsm_move(&p->fsm, PROBE_CLOSING);
-    stream_close(p->stream);
+    fetch_cancel(p->fetch);
 }
 
 void
@@ -484,7 +400,7 @@ health_put(struct health *h, const struct health_check *check)
     if (gs_fsm_is(&p->fsm, PROBE_WAITING))
         take_settings(p);
     else
-        abandon(p); /* sink_closed() applies the new settings */
+        abandon(p); /* on_closed() applies the new settings */
 }
 
 void

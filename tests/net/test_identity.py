@@ -126,6 +126,9 @@ def test_files_and_the_workload_api_in_one_mesh(mesh):
     wait_for("a warning", lambda: b.logged("identity.not_loaded") and b.logged("mesh.ready"))
     assert not b.is_ready() and "has no certificate" in b.cli("check", code=1)[0]
     with Agent(path) as agent:
+        with agent.next_call():
+            agent.frame(1, 5, 1, b"\0\x0cgrpc-message\x12no identity issued")  # trailers
+            wait_for("the agent's reason", lambda: "no identity issued" in b.cli("check", code=1)[0])
         for name in "spiffe://x/b", "spiffe://x/c":  # the second one after a restart of the agent
             with agent.next_call():
                 agent.push(issuer.response("spiffe://x/ns/default/sa/web", name))

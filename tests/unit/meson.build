@@ -46,6 +46,7 @@ unit_tests = {
     'config_load': config_dep,
     'config_reload': mesh_dep,
     'edit': mesh_dep,
+    'fetch': mesh_dep,
     'fields': [config_dep, model_dep, proxy_dep],
     'entries': [config_dep, model_dep],
     'forget': [gossip_dep, live_memory_dep],

@@ -1,0 +1,327 @@
+/* fetch.c - see fetch.h. Both codecs report a response through the same four functions. */
+#include "mesh/fetch/fetch.h"
+
+#include <errno.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/h2.h>
+
+struct fetch {
+    struct gs_loop *loop;
+    enum fetch_protocol protocol;
+    const struct fetch_events *events;
+    void *arg;
+    struct gs_timer timer;
+    uint64_t timeout_ms;
+    bool connected;
+    bool ended; /* the connection is closing */
+    struct gs_why error;
+    /* FETCH_TCP and FETCH_HTTP1 */
+    struct stream *stream;
+    struct gs_buf request; /* sent once it is connected */
+    struct h1 codec;
+    /* FETCH_HTTP2 */
+    struct h2 *session;
+    struct side reply;
+    struct side *upstream; /* NULL: the response has ended */
+};
+
+/* ---- the end ---- */
+
+/* error: NULL if there is none. */
+static void
+end(struct fetch *f, const char *error)
+{
+    if (f->ended)
+        return;
+    f->ended = true;
+    gs_loop_disarm(f->loop, &f->timer);
+    if (error)
+        (void)gs_refuse(&f->error, GS_E_IO, "%s", error);
+    if (f->upstream)
+        side_reset(f->upstream, REASON_NONE);
+    f->upstream = NULL;
+    if (f->session)
+        h2_abort(f->session, REASON_NONE);
+    else
+        stream_close(f->stream);
+}
+
+void
+fetch_cancel(struct fetch *f)
+{
+    end(f, NULL);
+}
+
+static void
+on_timeout(struct gs_timer *t)
+{
+    struct fetch *f = GS_CONTAINER(t, struct fetch, timer);
+    struct gs_why why;
+
+    (void)gs_refuse(&why, GS_E_TIMEOUT, "no response within %g s", (double)f->timeout_ms / 1000);
+    end(f, why.text);
+}
+
+static void
+fetch_free(struct fetch *f)
+{
+    if (f->protocol == FETCH_HTTP1)
+        h1_fini(&f->codec);
+    gs_buf_wipe(&f->request); /* it may have a token */
+    gs_free(f);
+}
+
+static void
+on_closed(void *sink)
+{
+    struct fetch *f = sink;
+
+    GS_ASSERT(f->ended);
+    f->events->closed(
+        f->arg, &(struct fetch_result){ f->connected, f->error.text[0] ? f->error.text : NULL });
+    fetch_free(f);
+}
+
+/* ---- the response ---- */
+
+static void
+on_head(void *sink, struct head *h)
+{
+    struct fetch *f = sink;
+
+    f->connected = true;
+    if (f->ended || head_is_interim(h))
+        return;
+    gs_loop_disarm(f->loop, &f->timer);
+    if (f->events->head)
+        f->events->head(f->arg, h);
+}
+
+static void
+on_data(void *sink, struct gs_slice bytes)
+{
+    struct fetch *f = sink;
+
+    if (!f->ended && f->events->data)
+        f->events->data(f->arg, bytes);
+}
+
+static void
+on_trailers(void *sink, struct head *t)
+{
+    struct fetch *f = sink;
+
+    if (!f->ended && f->events->trailers)
+        f->events->trailers(f->arg, t);
+}
+
+static void
+on_end(void *sink)
+{
+    end(sink, NULL);
+}
+
+/* ---- HTTP/1.1, and TCP ---- */
+
+static size_t
+sink_room(void *sink)
+{
+    (void)sink;
+    return LOOP_SCRATCH_BYTES;
+}
+
+static void
+sink_data(void *sink, struct gs_slice bytes)
+{
+    struct fetch *f = sink;
+    struct gs_why why = { "" };
+    size_t used;
+
+    if (h1_feed(&f->codec, bytes, &used, &why) != REASON_NONE)
+        end(f, why.text[0] ? why.text : "the response is not HTTP");
+}
+
+/* The end of the connection may be the end of the body, which the codec then reports. */
+static void
+sink_ended(void *sink, enum stream_end how)
+{
+    struct fetch *f = sink;
+    struct gs_why why;
+
+    if (how == STREAM_EOF && f->protocol == FETCH_HTTP1)
+        (void)h1_feed_eof(&f->codec, &why);
+    end(f, how == STREAM_REFUSED ? "connection refused" : "connection closed");
+}
+
+static void
+sink_drained(void *sink)
+{
+    (void)sink;
+}
+
+static void
+sink_connected(void *sink)
+{
+    struct fetch *f = sink;
+
+    f->connected = true;
+    if (f->protocol == FETCH_TCP)
+        end(f, NULL);
+    else
+        stream_write_slice(f->stream, gs_buf_slice(&f->request));
+    gs_buf_wipe(&f->request);
+}
+
+static struct stream *
+connect_to(const struct fetch_options *o, const struct stream_sink_ops *ops, void *sink)
+{
+    return o->socket ? stream_unix_connect(o->loop, o->socket, ops, sink)
+                     : stream_tcp_connect(o->loop, &o->address, ops, sink);
+}
+
+static bool
+start_http1(struct fetch *f, const struct fetch_options *o, const struct head *h)
+{
+    static const struct h1_sink_ops codec_ops = { on_head, on_data, on_trailers, on_end };
+    static const struct stream_sink_ops sink_ops = { sink_room,    sink_data,      sink_ended,
+                                                     sink_drained, sink_connected, on_closed };
+
+    if (o->protocol == FETCH_HTTP1) {
+        h1_init(&f->codec, H1_RESPONSES, o->pool, &codec_ops, f);
+        h1_expect(&f->codec, gs_slice_eq(h->method, GS_SLICE("HEAD")));
+        gs_buf_init(&f->request, HEAD_WRITTEN_MAX + o->body.len);
+        h1_write_request(
+            &f->request, h, h->authority,
+            &(struct field){ .name = GS_SLICE("connection"), .value = GS_SLICE("close") });
+        gs_buf_put_slice(&f->request, o->body);
+        GS_ASSERT(!f->request.failed);
+    }
+    f->stream = connect_to(o, &sink_ops, f);
+    if (f->stream && o->socket) /* it is connected at once, without an event */
+        sink_connected(f);
+    return f->stream != NULL;
+}
+
+/* ---- HTTP/2 ---- */
+
+static struct fetch *
+fetch_of(struct side *reply)
+{
+    return GS_CONTAINER(reply, struct fetch, reply);
+}
+
+static void
+reply_head(struct side *to, struct head *h)
+{
+    on_head(fetch_of(to), h);
+}
+
+static void
+reply_data(struct side *to, struct gs_slice bytes)
+{
+    on_data(fetch_of(to), bytes);
+}
+
+static void
+reply_trailers(struct side *to, struct head *t)
+{
+    on_trailers(fetch_of(to), t);
+}
+
+static void
+reply_end(struct side *to)
+{
+    fetch_of(to)->upstream = NULL;
+    end(fetch_of(to), NULL);
+}
+
+static const char *
+failure_text(enum reason why)
+{
+    switch (why) {
+    case REASON_NONE:
+        return "the server reset the request";
+    case REASON_CONNECT_REFUSED:
+        return "connection refused";
+    case REASON_UPSTREAM_CLOSED:
+        return "connection closed";
+    default:
+        return "the response is not valid HTTP/2";
+    }
+}
+
+static void
+reply_reset(struct side *to, enum reason why)
+{
+    struct fetch *f = fetch_of(to);
+
+    (void)why; /* the session has the cause */
+    f->upstream = NULL;
+    end(f, failure_text(h2_failure(f->session)));
+}
+
+static void
+on_session_closed(void *arg, enum reason why)
+{
+    struct fetch *f = arg;
+
+    (void)why; /* the request has ended or was reset before */
+    f->connected = f->connected || h2_heard_ms(f->session) > 0;
+    on_closed(f);
+}
+
+static bool
+start_http2(struct fetch *f, const struct fetch_options *o, const struct head *h)
+{
+    static const struct h2_events events = { .closed = on_session_closed };
+    static const struct side_ops reply_ops = { .head = reply_head,
+                                               .data = reply_data,
+                                               .trailers = reply_trailers,
+                                               .end = reply_end,
+                                               .reset = reply_reset,
+                                               .room = side_always_room };
+    struct stream *below;
+
+    f->session = h2_new(
+        &(struct h2_options){ .loop = o->loop, .role = H2_CLIENT, .events = &events, .arg = f });
+    below = connect_to(o, &h2_sink_ops, f->session);
+    if (!below)
+        return false;
+    h2_start(f->session, below);
+    f->reply.ops = &reply_ops;
+    f->upstream = h2_request(f->session, h, &f->reply);
+    GS_ASSERT(f->upstream); /* a new session has room */
+    side_data(f->upstream, o->body);
+    side_end(f->upstream);
+    return true;
+}
+
+struct fetch *
+fetch_start(const struct fetch_options *o)
+{
+    struct fetch *f = gs_alloc(sizeof(*f));
+    struct head h = o->request;
+    int error;
+
+    GS_ASSERT(o->timeout_ms > 0);
+    GS_ASSERT(!o->socket || o->protocol != FETCH_TCP);
+    *f = (struct fetch){ .loop = o->loop,
+                         .protocol = o->protocol,
+                         .events = o->events,
+                         .arg = o->arg,
+                         .timeout_ms = o->timeout_ms };
+    h.has_length = o->body.len > 0;
+    h.length = o->body.len;
+    h.framing = h.has_length ? FRAMING_LENGTH : FRAMING_NONE;
+    if (o->protocol == FETCH_HTTP2 ? start_http2(f, o, &h) : start_http1(f, o, &h)) {
+        gs_timer_init(&f->timer, on_timeout);
+        gs_loop_arm(f->loop, &f->timer, o->timeout_ms);
+        return f;
+    }
+    error = errno;
+    h2_free(f->session);
+    fetch_free(f);
+    errno = error;
+    return NULL;
+}

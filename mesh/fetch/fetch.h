@@ -1,0 +1,49 @@
+/* fetch.h - a streaming HTTP client: one request on a connection of its own. Control thread.
+ *
+ *     fetch_start ─▶ head ─▶ data ... ─▶ trailers ─▶ closed
+ *          └──────────┴── error, timeout or fetch_cancel ──▲
+ *
+ * Events come only from the loop. fetch_cancel() may be called inside any but `closed`. */
+#pragma once
+
+#include <gossamer/base/addr.h>
+#include <gossamer/base/loop.h>
+#include <gossamer/h1.h>
+
+struct fetch;
+
+enum fetch_protocol {
+    FETCH_TCP,   /* only connect */
+    FETCH_HTTP1, /* HTTP/1.1 */
+    FETCH_HTTP2, /* with prior knowledge, as gRPC */
+};
+
+struct fetch_result {
+    bool connected;
+    /* Such as "connection refused". NULL: the response was complete, or the caller cancelled. */
+    const char *error;
+};
+
+struct fetch_events { /* their arguments are borrowed; all but `closed` may be NULL */
+    void (*head)(void *arg, const struct head *h); /* of the final response */
+    void (*data)(void *arg, struct gs_slice bytes);
+    void (*trailers)(void *arg, const struct head *t);
+    void (*closed)(void *arg, const struct fetch_result *r); /* always; the fetch is freed next */
+};
+
+struct fetch_options { /* borrowed until fetch_start() returns, except for events and pool */
+    struct gs_loop *loop;
+    enum fetch_protocol protocol;
+    struct gs_addr address;
+    const char *socket;   /* the path of a unix socket instead; NULL: use the address */
+    struct h1_pool *pool; /* for FETCH_HTTP1 */
+    /* Uses method, authority, path, fields and te_trailers. Not CONNECT. */
+    struct head request;
+    struct gs_slice body;
+    uint64_t timeout_ms; /* until the head of the final response; must not be 0 */
+    const struct fetch_events *events;
+    void *arg;
+};
+
+struct fetch *fetch_start(const struct fetch_options *o); /* NULL: no socket; see errno */
+void fetch_cancel(struct fetch *f); /* only `closed` follows; may be called twice */
