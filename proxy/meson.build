@@ -59,7 +59,6 @@ proxy_sources = files(
     'exchange/attempt.c',
     'exchange/egress.c',
     'exchange/exchange.c',
-    'exchange/served.c',
     'exchange/mirror.c',
     'exchange/origin.c',
     'exchange/result.c',

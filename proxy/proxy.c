@@ -300,27 +300,56 @@ proxy_counters(const struct proxy *p, struct proxy_counters *out)
         add_counters(out, &p->workers[i]->counters);
 }
 
+/* NULL: the worker has not used the endpoint. It may have the state of an earlier one. */
+static const struct endpoint_state *
+state_of(const struct proxy *p, uint32_t worker, uint32_t slot)
+{
+    const struct endpoint_state *at =
+        atomic_load_explicit(&p->workers[worker]->endpoints[slot], memory_order_acquire);
+    const struct slot *s = slots_at(snapshot_current(p->opts.hub)->slots, slot);
+
+    return at && atomic_load(&at->generation) == atomic_load(&s->generation) ? at : NULL;
+}
+
 uint64_t
 proxy_ewma_us(const struct proxy *p, uint32_t slot)
 {
     uint64_t max_us = 0;
-    uint32_t generation;
 
-    if (!p)
-        return 0;
-    generation = atomic_load(&slots_at(snapshot_current(p->opts.hub)->slots, slot)->generation);
-    for (uint32_t i = 0; i < p->opts.workers; i++) {
-        const struct endpoint_state *at =
-            atomic_load_explicit(&p->workers[i]->endpoints[slot], memory_order_acquire);
-        uint64_t us = 0;
+    for (uint32_t i = 0; p && i < p->opts.workers; i++) {
+        const struct endpoint_state *at = state_of(p, i, slot);
+        uint64_t us = at ? read_counter(&at->ewma_us) : 0;
 
-        /* A worker may still have the state of an earlier endpoint in this slot. */
-        if (at && atomic_load_explicit(&at->generation, memory_order_acquire) == generation)
-            us = read_counter(&at->ewma_us);
         if (us > max_us)
             max_us = us;
     }
     return max_us;
+}
+
+struct proxy_outcomes
+proxy_outcomes(const struct proxy *p, uint32_t slot)
+{
+    struct proxy_outcomes o = { 0 };
+
+    for (uint32_t i = 0; p && i < p->opts.workers; i++) {
+        const struct endpoint_state *at = state_of(p, i, slot);
+
+        if (at && at->good_ms > o.good_ms)
+            o.good_ms = at->good_ms;
+    }
+    for (uint32_t i = 0; p && i < p->opts.workers; i++) {
+        const struct endpoint_state *at = state_of(p, i, slot);
+
+        if (!at || at->fruitless_ms < o.good_ms)
+            continue;
+        o.client_errors += at->client_errors;
+        o.cancelled += at->cancelled;
+        if (at->fruitless_ms > o.last_ms) {
+            o.last_ms = at->fruitless_ms;
+            o.last_status = at->last_status;
+        }
+    }
+    return o;
 }
 
 const char *

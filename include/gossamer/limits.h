@@ -71,6 +71,7 @@
 #define OUTLIER_MAX_MS 300000       /* longest ejection; as in Envoy */
 /* Between failed tests of an ejected endpoint, for example while its node is starting. */
 #define OUTLIER_RETRY_MS 1000
+#define OUTLIER_TRIAL_MS 2000      /* a response that is good for so long re-admits its endpoint */
 #define OUTLIER_MAX_PERCENT 30     /* without outlierDetection */
 #define OUTLIER_WRITTEN_PERCENT 10 /* with it; as in Istio */
 #define EXCHANGE_ARENA_BYTES 2048  /* inside the exchange itself */

@@ -101,6 +101,15 @@ void proxy_counters(const struct proxy *p, struct proxy_counters *out);
 /* Average latency (EWMA) of an endpoint over the workers that use it, in us; 0 if none does. */
 uint64_t proxy_ewma_us(const struct proxy *p, uint32_t slot);
 
+struct proxy_outcomes { /* of one endpoint; times are monotonic, 0: never */
+    uint64_t good_ms;   /* its last successful response */
+    /* Since then: 4xx responses, and requests that the caller gave up before any response. */
+    uint32_t client_errors, cancelled;
+    uint64_t last_ms;     /* the last of those */
+    unsigned last_status; /* 0: it was cancelled */
+};
+struct proxy_outcomes proxy_outcomes(const struct proxy *p, uint32_t slot);
+
 /* Writes requests that failed or were retried as JSON objects. id: the beginning of their request
  * id, or empty. */
 struct json_out;

@@ -18,3 +18,14 @@ struct reason_info {
 
 const struct reason_info *reason_info(enum reason r);
 const char *status_phrase(unsigned status); /* "Not Found"; NULL: not a registered status */
+
+/* How a request has ended. Statistics, `why`, `check` and ejection all use this one judgment. */
+enum request_result {
+    RESULT_SUCCESS,      /* also if the caller has left during a good response */
+    RESULT_CLIENT_ERROR, /* 4xx */
+    RESULT_CANCELLED,    /* before any response, the caller gave up or the request moved on */
+    RESULT_FAILURE,      /* 5xx, no response, a cut one, or an error that its status hides */
+};
+/* status: of the response; 0: there was none. r: why the exchange has ended, or what was wrong with
+ * the response. */
+enum request_result result_classify(unsigned status, enum reason r);

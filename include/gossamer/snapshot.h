@@ -53,6 +53,8 @@ struct slot_evidence {                 /* the part of a slot that successful req
     uint64_t next_trial_ms; /* control thread: until then, other nodes cannot cause a trial */
     /* Outside the mesh: why the last connection failed (enum reason); 0 after a response. */
     _Atomic uint8_t connect_failure;
+    /* The same for a failure that the status of a response hides; 0 after a success. */
+    _Atomic uint8_t hidden_failure;
 };
 
 /* slot.ejection: the end of the ejection in ms, x 4, plus a state: ejected, or tested by one
@@ -121,6 +123,7 @@ struct origin {           /* a server outside the mesh, to which each node conne
     const struct tls_policy *tls;       /* NULL: none */
     const struct header_value *headers; /* set in each request; secret */
     uint32_t header_count;
+    uint32_t stat; /* counter cell of the attempts */
 };
 
 struct endpoint {

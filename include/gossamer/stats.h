@@ -10,7 +10,12 @@
 #include <gossamer/base/slice.h>
 #include <gossamer/base/vec.h>
 
-enum stat_direction { STAT_OUTBOUND, STAT_INBOUND };
+enum stat_direction {
+    STAT_OUTBOUND, /* requests of this node's applications, after all retries */
+    STAT_INBOUND,  /* requests to its instances */
+    STAT_TARGET,   /* attempts at one target of `external`, which the label has as its subset */
+};
+const char *stat_direction_text(enum stat_direction d);
 
 /* Why a request was retried on another endpoint. */
 enum retry_cause {
@@ -43,7 +48,7 @@ struct stat_cell { /* one worker writes with relaxed stores */
     struct stat_cell *_Atomic next; /* of another caller */
     struct stat_model *_Atomic models;
     _Atomic uint64_t requests;
-    _Atomic uint64_t failed;    /* 5xx, or no complete response */
+    _Atomic uint64_t failed, client_errors, cancelled; /* of those: enum request_result */
     _Atomic uint64_t plaintext; /* attempts that crossed the network without TLS */
     _Atomic uint64_t retries[RETRY_CAUSES];
     _Atomic uint64_t retries_denied; /* because of the retry budget */
@@ -114,7 +119,7 @@ stat_active(struct stat_cell *c, int by)
 }
 
 struct stat_sum {
-    uint64_t requests, failed, plaintext, active;
+    uint64_t requests, failed, client_errors, cancelled, plaintext, active;
     uint64_t retries[RETRY_CAUSES], retries_denied;
     struct {
         uint32_t status;

@@ -82,8 +82,7 @@ put_labels(struct gs_buf *o, const char *name, const struct series *s)
 {
     const struct stat_label *l = s->label;
 
-    gs_buf_printf(o, "%s{direction=\"%s\",", name,
-                  l->direction == STAT_OUTBOUND ? "outbound" : "inbound");
+    gs_buf_printf(o, "%s{direction=\"%s\",", name, stat_direction_text(l->direction));
     put_label(o, "service", l->service);
     put_label(o, ",namespace", l->ns);
     gs_buf_printf(o, ",port=\"%u\",", l->port);
@@ -173,6 +172,13 @@ write_retries(struct gs_buf *o, const struct series *l, const struct stat_sum *s
         gs_buf_printf(o, ",cause=\"%s\"} %" PRIu64 "\n", retry_cause_text((enum retry_cause)i),
                       s->retries[i]);
     }
+}
+
+static void
+write_cancelled(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_labels(o, l->name, l);
+    gs_buf_printf(o, "} %" PRIu64 "\n", s->cancelled);
 }
 
 static void
@@ -281,7 +287,10 @@ write_generation(struct gs_buf *o, const struct series *l, const struct stat_sum
 static const struct family families[] = {
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
     { "gossamer_requests_failed_total", "counter",
-      "Requests that got a 5xx status or no complete response.", write_failed },
+      "Requests with a 5xx status, no complete response, or an error that the status hides.",
+      write_failed },
+    { "gossamer_requests_cancelled_total", "counter",
+      "Requests that the caller gave up before any response.", write_cancelled },
     { "gossamer_ended_total", "counter", "Failed requests, by reason.", write_reasons },
     { "gossamer_service_retries_total", "counter", "Retries, by service and cause.",
       write_retries },

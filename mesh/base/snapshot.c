@@ -79,8 +79,11 @@ void
 service_blob_seal(struct service_blob *b)
 {
     GS_ASSERT(b->service.subset_count > 0); /* SUBSET_ALL always exists */
-    for (uint32_t i = 0; i < b->service.endpoint_count; i++)
+    for (uint32_t i = 0; i < b->service.endpoint_count; i++) {
         slots_ref(b->slots, b->service.endpoints[i].slot);
+        if (b->stat_names && b->service.endpoints[i].origin)
+            stat_names_ref(b->stat_names, b->service.endpoints[i].origin->stat);
+    }
     for (uint32_t i = 0; b->stat_names && i < b->service.subset_count; i++) {
         stat_names_ref(b->stat_names, b->service.subsets[i].stat_out);
         stat_names_ref(b->stat_names, b->service.subsets[i].stat_in);
@@ -93,8 +96,11 @@ service_blob_free(struct service_blob *b)
     if (!b)
         return;
     GS_ASSERT(b->roots == 0);
-    for (uint32_t i = 0; i < b->service.endpoint_count; i++)
+    for (uint32_t i = 0; i < b->service.endpoint_count; i++) {
         slots_unref(b->slots, b->service.endpoints[i].slot);
+        if (b->stat_names && b->service.endpoints[i].origin)
+            stat_names_unref(b->stat_names, b->service.endpoints[i].origin->stat);
+    }
     for (uint32_t i = 0; b->stat_names && i < b->service.subset_count; i++) {
         stat_names_unref(b->stat_names, b->service.subsets[i].stat_out);
         stat_names_unref(b->stat_names, b->service.subsets[i].stat_in);

@@ -311,13 +311,16 @@ void
 stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us,
                    uint64_t total_us)
 {
+    enum request_result result = result_classify(status, r);
+
     GS_ASSERT(r < REASON_COUNT);
     stat_add(&c->requests, 1);
-    /* A client that disconnects is not a failure of the service, nor is a retry elsewhere. A
-     * truncated response is one. */
-    if (status >= 500 || r == REASON_UPSTREAM_CUT || r == REASON_RESPONSE_TIMEOUT ||
-        (status == 0 && r != REASON_CLIENT_LEFT && r != REASON_MOVED))
+    if (result == RESULT_FAILURE)
         stat_add(&c->failed, 1);
+    else if (result == RESULT_CLIENT_ERROR)
+        stat_add(&c->client_errors, 1);
+    else if (result == RESULT_CANCELLED)
+        stat_add(&c->cancelled, 1);
     if (status > 0)
         count_code(c, status);
     if (r != REASON_NONE)
@@ -346,6 +349,8 @@ stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
     s->requests += atomic_load_explicit(&c->requests, memory_order_relaxed);
     s->plaintext += atomic_load_explicit(&c->plaintext, memory_order_relaxed);
     s->failed += atomic_load_explicit(&c->failed, memory_order_relaxed);
+    s->client_errors += atomic_load_explicit(&c->client_errors, memory_order_relaxed);
+    s->cancelled += atomic_load_explicit(&c->cancelled, memory_order_relaxed);
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         s->retries[i] += atomic_load_explicit(&c->retries[i], memory_order_relaxed);
     s->retries_denied += atomic_load_explicit(&c->retries_denied, memory_order_relaxed);
@@ -417,4 +422,13 @@ retry_cause_text(enum retry_cause c)
     _Static_assert(GS_COUNT(texts) == RETRY_CAUSES, "one text for each cause");
     GS_ASSERT(c < RETRY_CAUSES);
     return texts[c];
+}
+
+const char *
+stat_direction_text(enum stat_direction d)
+{
+    static const char *const texts[] = { "outbound", "inbound", "target" };
+
+    GS_ASSERT(d < GS_COUNT(texts));
+    return texts[d];
 }

@@ -276,6 +276,8 @@ cmd_stat(int argc, char **argv)
         { "NODE", "node", LIST_TEXT, false },
         { "REQUESTS", "requests", LIST_TEXT, false },
         { "FAILED", "failed", LIST_TEXT, false },
+        { "4XX", "client_errors", LIST_TEXT, false },
+        { "CANCELLED", "cancelled", LIST_TEXT, false },
         { "SUCCESS", "success_rate", LIST_PERCENT, false },
         { "RPS", "rps", LIST_RATE, false },
         { "P50", "p50_ms", LIST_MS, false },
@@ -296,6 +298,8 @@ cmd_stat(int argc, char **argv)
         "Latency\n"
         "ends with the response headers, TOTAL with the last byte. Counts are from the start of\n"
         "each node, the rest covers the last minute. The table adds up all nodes.\n"
+        "CANCELLED: the caller gave up before any response. SUCCESS excludes these and failures.\n"
+        "The direction \"target\" counts the attempts at each target of an external service.\n"
         "With -o wide, json or yaml, the default is --by node.",
         columns,
         GS_COUNT(columns),

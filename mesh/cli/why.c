@@ -66,7 +66,7 @@ print(struct ask *a, const char *id)
     list_print_missing(a->root);
     if (list->count == 0 && id)
         return cli_fail(CLI_REFUSED,
-                        "only failed and retried requests are kept, 256 for each worker thread",
+                        "successful requests are not kept, and of the others only the last 256",
                         "no node knows the request %s", id);
     if (list->count == 0)
         (void)printf("no request has failed or was retried\n");
@@ -88,8 +88,8 @@ cmd_why(int argc, char **argv)
         .help =
             "Show what happened to a request, on all nodes that it passed. The id is in the\n"
             "x-request-id header of requests to services, and of responses that the proxy makes\n"
-            "itself. Its beginning is enough. Without an id, list the last requests that failed\n"
-            "or were retried.",
+            "itself. Its beginning is enough. Without an id, list the last requests that failed,\n"
+            "were retried, got a 4xx response, or were cancelled.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_max = 1,

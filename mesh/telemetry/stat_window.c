@@ -8,7 +8,7 @@
 #define SAMPLES 7 /* 10 s each, so the window is 60 to 70 s */
 
 struct sample {
-    uint64_t requests, failed, plaintext;
+    uint64_t requests, failed, cancelled, plaintext;
     uint32_t latency[HIST_BUCKETS], total[HIST_BUCKETS]; /* modulo 2^32 */
 };
 
@@ -109,6 +109,7 @@ sample_caller(void *arg, const struct stat_caller *c)
     }
     s->at[w->next].requests = c->sum.requests;
     s->at[w->next].failed = c->sum.failed;
+    s->at[w->next].cancelled = c->sum.cancelled;
     s->at[w->next].plaintext = c->sum.plaintext;
     for (unsigned i = 0; i < HIST_BUCKETS; i++) {
         s->at[w->next].latency[i] = (uint32_t)c->sum.latency.bucket[i];
@@ -166,6 +167,7 @@ stat_window_delta(const struct stat_window *w, enum stat_span span, uint32_t cel
 
     *out = (struct stat_recent){ .requests = now->sum.requests - then->requests,
                                  .failed = now->sum.failed - then->failed,
+                                 .cancelled = now->sum.cancelled - then->cancelled,
                                  .plaintext = now->sum.plaintext - then->plaintext };
     subtract(&out->latency, &now->sum.latency, then->latency);
     subtract(&out->total, &now->sum.total, then->total);

@@ -18,7 +18,7 @@ void stat_window_sample(struct stat_window *w); /* every STAT_SAMPLE_MS */
 enum stat_span { STAT_MINUTE, STAT_SECONDS, STAT_SPANS }; /* 60 to 70 s; 10 to 20 s */
 
 struct stat_recent {
-    uint64_t requests, failed, plaintext;
+    uint64_t requests, failed, cancelled, plaintext;
     struct gs_hist_sum latency, total; /* without sum_us */
 };
 

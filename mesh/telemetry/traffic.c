@@ -16,21 +16,24 @@ static const char *const key_names[] = { "service",   "namespace", "subset",
 enum count {
     REQUESTS,
     FAILED,
+    CLIENT_ERRORS,
+    CANCELLED,
     RETRIES,
     DENIED,
     ACTIVE,
     INPUT,
     OUTPUT,
     RECENT,
-    RECENT_FAILED,
+    RECENT_FAILED, /* or cancelled */
     MILLI_RPS,
     SECURED, /* REQUESTS, unless there was plaintext; older nodes leave it out */
     COUNTS
 };
-static const char *const count_names[] = { "requests",       "failed",          "retries",
-                                           "retries_denied", "active",          "input_tokens",
-                                           "output_tokens",  "recent",          "recent_failed",
-                                           "milli_rps",      "secured_requests" };
+static const char *const count_names[] = { "requests",        "failed",        "client_errors",
+                                           "cancelled",       "retries",       "retries_denied",
+                                           "active",          "input_tokens",  "output_tokens",
+                                           "recent",          "recent_failed", "milli_rps",
+                                           "secured_requests" };
 
 enum tally { RETRIES_BY, CODES, FLAGS, CALLERS, MODELS, TALLIES };
 static const char *const tally_names[] = { "retries_by", "codes", "flags", "callers",
@@ -162,7 +165,7 @@ void
 traffic_add(struct traffic *t, const char *node, const struct stat_label *l,
             const struct stat_caller *c, const struct stat_recent *recent, double seconds)
 {
-    const char *direction = l->direction == STAT_OUTBOUND ? "outbound" : "inbound";
+    const char *direction = stat_direction_text(l->direction);
     struct row_key key = { { l->service, l->ns, l->subset, gs_slice_str(direction),
                              gs_slice_str(c->name), gs_slice_str(node) },
                            l->port };
@@ -172,11 +175,13 @@ traffic_add(struct traffic *t, const char *node, const struct stat_label *l,
 
     r->counts[REQUESTS] += s->requests;
     r->counts[FAILED] += s->failed;
+    r->counts[CLIENT_ERRORS] += s->client_errors;
+    r->counts[CANCELLED] += s->cancelled;
     r->counts[RETRIES] += stat_sum_retries(s);
     r->counts[DENIED] += s->retries_denied;
     r->counts[ACTIVE] += s->active;
     r->counts[RECENT] += recent->requests;
-    r->counts[RECENT_FAILED] += recent->failed;
+    r->counts[RECENT_FAILED] += recent->failed + recent->cancelled;
     if ((recent->requests > 0 ? recent->plaintext : s->plaintext) == 0)
         r->counts[SECURED] += s->requests;
     r->counts[MILLI_RPS] += seconds > 0 ? (uint64_t)((double)recent->requests * 1000 / seconds) : 0;
@@ -267,13 +272,16 @@ static void
 write_rates(const struct row *r, struct json_out *j)
 {
     static const unsigned percents[] = { 50, 95, 99 };
-    double recent = (double)r->counts[RECENT];
+    /* Without recent requests, all count. Otherwise an outage would end as 100 % success. */
+    bool is_idle = r->counts[RECENT] == 0;
+    double all = (double)r->counts[is_idle ? REQUESTS : RECENT];
+    uint64_t bad = is_idle ? r->counts[FAILED] + r->counts[CANCELLED] : r->counts[RECENT_FAILED];
     char name[32];
 
     json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
     if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")))
         json_kbool(j, "secured", r->counts[SECURED] == r->counts[REQUESTS]);
-    json_kdouble(j, "success_rate", recent > 0 ? 1 - (double)r->counts[RECENT_FAILED] / recent : 1);
+    json_kdouble(j, "success_rate", all > 0 ? 1 - (double)bad / all : 1);
     for (unsigned k = 0; k < TIMES; k++) {
         for (size_t i = 0; i < GS_COUNT(percents); i++) {
             (void)snprintf(name, sizeof(name), "%sp%u_ms", k == TOTAL ? "total_" : "", percents[i]);

@@ -29,13 +29,13 @@ attempt_cancel(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     struct side *upstream = a->upstream;
 
+    result_end(x, r);
     a->upstream = NULL;
     x->worker->failure = NULL; /* it does not apply to the next attempt */
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
     gs_list_remove(&a->admitted);
-    served_close(&a->inbound, x->worker, x->status, r, x->responded_ns);
     if (a->slot) {
         if (a->trial.token != 0)
             outlier_trial_cancelled(a->slot, &a->trial);
@@ -268,7 +268,7 @@ get_connection(struct exchange *x, enum pool_want want)
     enum reason r;
 
     a->upstream = NULL;
-    a->reused = a->mesh = false;
+    a->reused = a->mesh = a->has_key = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
@@ -374,8 +374,7 @@ attempt_start(struct exchange *x)
     if (a->trial.token != 0)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
-    if (e->local && !x->route.inbound)
-        served_open(&a->inbound, x->worker, x->caller, x->route.subset);
+    result_begin(x);
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
     if (x->head.is_connect)
@@ -404,6 +403,7 @@ cause_of(enum reason r)
     case REASON_MOVED:
         return RETRY_UNHEALTHY;
     case REASON_NONE:
+    case REASON_KEY_REFUSED:
         return RETRY_STATUS;
     default:
         return RETRY_RESET;
@@ -437,6 +437,7 @@ decide(struct exchange *x, const struct failure *why)
     const struct retry_policy *policy = exchange_retries(x);
     struct retry_facts f = { .policy = policy,
                              .listed = why->reason == REASON_NONE ||
+                                       why->reason == REASON_KEY_REFUSED ||
                                        retry_lists_failure(policy, why->reason),
                              .retries = x->attempts - 1,
                              .progress = why->progress,
@@ -550,7 +551,9 @@ on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, attempt.timer);
 
-    if (gs_fsm_is(&x->fsm, X_PAUSED) && x->attempts == 0) {
+    if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
+        result_trial_lasts(x);
+    } else if (gs_fsm_is(&x->fsm, X_PAUSED) && x->attempts == 0) {
         exchange_start(x);
     } else if (gs_fsm_is(&x->fsm, X_PAUSED)) {
         use_newest_snapshot(x);
@@ -609,13 +612,28 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
     return retry(x, &(struct failure){ REASON_UPSTREAM_HEAD, REQUEST_PROCESSED, false });
 }
 
+/* Any other target has another key. True: the request goes there. */
+static bool
+key_refused(struct exchange *x)
+{
+    x->status = 401;
+    result_response(x, x->status, REASON_KEY_REFUSED);
+    if (exchange_retries(x) && !x->affinity.session && has_other_endpoint(x) &&
+        retry(x, &(struct failure){ REASON_KEY_REFUSED, REQUEST_PROCESSED, false }))
+        return true;
+    x->reason = REASON_KEY_REFUSED;
+    return false;
+}
+
 /* True: the rule retries this response of the instance. */
 static bool
 instance_responded(struct exchange *x, const struct head *h)
 {
     const struct retry_policy *policy = exchange_retries(x);
 
-    result_response(x, h->status);
+    if (h->status == 401 && x->attempt.has_key)
+        return key_refused(x);
+    result_response(x, h->status, REASON_NONE);
     x->tried.limited = h->status == 429;
     if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x))
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
@@ -625,6 +643,15 @@ instance_responded(struct exchange *x, const struct head *h)
         return false;
     x->status = h->status;
     return retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false });
+}
+
+/* A trial that takes longer than the ejection did no longer counts. */
+static uint64_t
+trial_limit_ms(const struct exchange *x)
+{
+    uint64_t half_ms = outlier_policy_of(x->route.subset)->base_ms / 2 + 1;
+
+    return half_ms < OUTLIER_TRIAL_MS ? half_ms : OUTLIER_TRIAL_MS;
 }
 
 bool
@@ -638,7 +665,10 @@ attempt_response(struct exchange *x, const struct head *h)
     outcome = outcome_of(x, h);
     if (outcome == OUTCOME_NONE ? instance_responded(x, h) : node_responded(x, h, outcome))
         return true;
-    if (x->attempt.trial.token != 0) /* neither a success nor a failure */
+    gs_loop_disarm(x->worker->loop, &x->attempt.timer);
+    if (x->attempt.trial.token != 0 && x->attempt.undecided) /* a stream may last for hours */
+        gs_loop_arm(x->worker->loop, &x->attempt.timer, trial_limit_ms(x));
+    else if (x->attempt.trial.token != 0) /* neither a success nor a failure */
         outlier_trial_cancelled(x->attempt.slot, &x->attempt.trial);
     attempt_end_retry(x);
     gs_list_remove(&x->attempt.link);

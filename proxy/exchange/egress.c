@@ -3,7 +3,7 @@
 
 #include "proxy/exchange/exchange.h"
 
-static const struct origin anywhere = { .text = { "outside the mesh", 16 } };
+static const struct origin anywhere = { .text = { "outside the mesh", 16 }, .stat = NO_ID };
 static const struct endpoint endpoint = { .slot = SLOT_EGRESS,
                                           .generation = 1,
                                           .origin = &anywhere };

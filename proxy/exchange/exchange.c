@@ -65,7 +65,7 @@ exchange_check(const struct exchange *x)
     GS_ASSERT(!paused || gs_timer_armed(&x->attempt.timer));
     GS_ASSERT(!(waiting || sent) || x->attempts > 0);
     GS_ASSERT(gs_list_linked(&x->attempt.link) == ((waiting || sent) && exchange_is_balanced(x)));
-    GS_ASSERT(waiting || sent || x->attempt.trial.token == 0);
+    GS_ASSERT(waiting || sent || x->attempt.undecided || x->attempt.trial.token == 0);
     GS_ASSERT(!x->retries_used || x->attempts > 1);
     GS_ASSERT(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE));
     GS_ASSERT(x->body_state != BODY_KEPT || x->root || gs_fsm_is(&x->fsm, X_FAILED) ||
@@ -182,8 +182,9 @@ check_done(struct exchange *x)
 static void
 exchange_abandon(struct exchange *x, enum reason r)
 {
-    x->reason = r;
-    attempt_cancel(x, r);
+    if (x->reason == REASON_NONE) /* a client that gets an error event leaves */
+        x->reason = r;
+    attempt_cancel(x, x->reason);
     x->request_ended = x->response_ended = true;
     check_done(x);
 }
@@ -313,6 +314,7 @@ request_data(struct side *to, struct gs_slice bytes)
     struct side *up = x->attempt.upstream;
 
     x->received += bytes.len;
+    x->input_ms = x->worker->loop->now_ms;
     if (x->mirrors)
         mirror_data(x, bytes);
     switch ((enum exchange_state)x->fsm.state) {
@@ -397,10 +399,13 @@ request_room(struct side *to)
 static void
 request_resume(struct side *to)
 {
-    struct side *up = of_request(to)->attempt.upstream;
+    struct exchange *x = of_request(to);
 
-    if (up)
-        side_resume(up);
+    if (x->blocked_since_ms > 0)
+        x->blocked_ms += x->worker->loop->now_ms - x->blocked_since_ms;
+    x->blocked_since_ms = 0;
+    if (x->attempt.upstream)
+        side_resume(x->attempt.upstream);
 }
 
 /* A large body that is kept only for a retry is no reason to end the request. Such bodies stop
@@ -456,7 +461,6 @@ response_head(struct side *to, struct head *h)
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);
-    gs_loop_disarm(w->loop, &x->attempt.timer);
     /* An instance that closes the connection may not read the rest of the request. */
     h->close_after = !x->request_ended && !h->keep_alive;
     exchange_check(x);
@@ -518,8 +522,11 @@ static size_t
 response_room(struct side *to)
 {
     struct exchange *x = of_response(to);
+    size_t room = side_room(x->downstream);
 
-    return side_room(x->downstream);
+    if (room == 0 && x->blocked_since_ms == 0)
+        x->blocked_since_ms = x->worker->loop->now_ms;
+    return room;
 }
 
 static void

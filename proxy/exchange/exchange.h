@@ -21,9 +21,14 @@ struct attempt {
     struct outlier_trial trial;      /* set if this attempt tests an ejected endpoint */
     struct gs_timer timer;           /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
-    struct served_call inbound;
+    /* Counts it as an inbound request of a local instance, or for its target; NULL: neither. */
+    struct stat_cell *cell;
+    /* The response has begun well, and its end decides about this endpoint; else NULL. */
+    struct endpoint_state *undecided;
+    uint32_t subset_stat;  /* finds the subset again, once the snapshot is released */
     struct dial_peer peer; /* of a connection to an origin */
     bool reused;           /* the connection has carried another exchange */
+    bool has_key;          /* the request carries the headers of a target */
     bool mesh; /* through another node, which reports whether the request was processed */
 };
 
@@ -48,7 +53,10 @@ struct exchange {
     struct gs_timer timer;  /* timeout of the rule: for all attempts, to the end of the response */
     struct gs_defer deferred_free;
     uint64_t started_ns;
-    uint64_t responded_ns;       /* response headers; 0: none */
+    uint64_t responded_ns; /* response headers; 0: none */
+    uint64_t input_ms;     /* when the client last sent a part of the body; 0: never */
+    /* The client does not read fast enough: since when, or 0; and how long in all before that. */
+    uint64_t blocked_since_ms, blocked_ms;
     const char *caller;          /* its name */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
@@ -127,8 +135,12 @@ bool attempt_response(struct exchange *x, const struct head *h);
  * it was not processed, or if a reused connection was closed before the request arrived. */
 bool attempt_may_repeat(const struct exchange *x);
 
-/* result.c, for attempt.c */
-void result_response(struct exchange *x, unsigned status);
-void result_failure(struct exchange *x, enum reason r);
-void result_abandoned(struct exchange *x);     /* for exchange.c: the caller has left */
-bool result_forgive_stale(struct exchange *x); /* false: the lost connection is a failure */
+/* result.c: what an attempt means for its endpoint */
+void result_begin(struct exchange *x); /* the endpoint is chosen */
+/* The endpoint's final response headers. hidden: REASON_KEY_REFUSED, or REASON_NONE. */
+void result_response(struct exchange *x, unsigned status, enum reason hidden);
+void result_failure(struct exchange *x, enum reason r); /* no response, or an invalid one */
+bool result_forgive_stale(struct exchange *x);      /* false: the lost connection is a failure */
+void result_abandoned(struct exchange *x);          /* the caller has left */
+void result_trial_lasts(struct exchange *x);        /* its response has been good for long enough */
+void result_end(struct exchange *x, enum reason r); /* of the attempt */

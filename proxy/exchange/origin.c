@@ -123,7 +123,8 @@ origin_head(struct exchange *x)
         secrets_remove(h, &x->arena);
     if (o->authority.len > 0)
         h->authority = o->authority;
-    if (o->header_count > 0 && !secrets_are_echoed(h))
+    x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h);
+    if (x->attempt.has_key)
         rule_edit_headers(h, &x->head,
                           &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
                           &x->arena);

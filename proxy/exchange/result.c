@@ -1,13 +1,74 @@
-/* result.c - records the result of an attempt for its endpoint: latency, failures, ejection. */
+/* result.c - what an attempt means for its endpoint: statistics, balancing and ejection.
+ *
+ *     no response ─────────────────────▶ result_failure ──▶ fault
+ *     headers ─▶ result_response ─ 5xx, a refused key ────▶ fault
+ *                   └─ undecided ─▶ result_end ─ cut, or an error event ─▶ fault
+ *                                       └────────────────▶ success
+ *
+ * Only requests of this node's applications can eject an endpoint: other nodes count their own. A
+ * caller's cancellation or slowness is never a fault. */
 #include "proxy/exchange/exchange.h"
 
-static struct slot *
-slot_of(const struct exchange *x)
+#define SLOW_CALLER_MS 1000 /* an endpoint may give up on a caller that keeps it waiting so long */
+
+struct subject { /* valid until the end of the event */
+    const struct subset *subset;
+    const struct endpoint *endpoint;
+};
+
+/* A response outlives its snapshot, so the current one is searched. False: the endpoint is gone. */
+static bool
+find_subject(const struct exchange *x, struct subject *out)
 {
-    GS_ASSERT(x->root);
-    GS_ASSERT(x->attempt.slot);
-    return x->attempt.slot;
+    const struct service *s = snapshot_service(x->worker->root, x->service_id);
+
+    *out = (struct subject){ x->root ? x->route.subset : NULL, x->attempt.endpoint };
+    if (x->root && out->endpoint)
+        return true;
+    for (uint32_t i = 0; s && i < s->subset_count; i++) {
+        if (s->subsets[i].stat_out == x->attempt.subset_stat)
+            out->subset = &s->subsets[i];
+    }
+    for (uint32_t i = 0; out->subset && i < out->subset->count; i++) {
+        if (worker_slot(x->worker, out->subset->endpoints[i]) == x->attempt.slot)
+            out->endpoint = out->subset->endpoints[i];
+    }
+    return out->endpoint != NULL;
 }
+
+static uint64_t
+attempt_age_ns(const struct exchange *x)
+{
+    return x->worker->loop->now_ns - x->attempt.started_ns;
+}
+
+/* ---- the caller's share ---- */
+
+/* Does the endpoint wait for the rest of the request, instead of the caller for the endpoint? */
+static bool
+waits_for_caller(const struct exchange *x)
+{
+    bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->interim_sent;
+
+    return !x->request_ended && !awaits_100 && x->head.framing != FRAMING_NONE &&
+           !gs_fsm_is(&x->fsm, X_WAITING) &&
+           (!x->attempt.upstream || side_room(x->attempt.upstream) > 0);
+}
+
+/* May the endpoint have given up, or the time have run out, because of the caller? */
+static bool
+caller_was_slow(const struct exchange *x)
+{
+    uint64_t now_ms = x->worker->loop->now_ms, age_ms = attempt_age_ns(x) / 1000000;
+    uint64_t blocked_ms = x->blocked_ms + (x->blocked_since_ms ? now_ms - x->blocked_since_ms : 0);
+
+    if (blocked_ms >= SLOW_CALLER_MS || (blocked_ms > 0 && blocked_ms >= age_ms / 2))
+        return true;
+    return waits_for_caller(x) && age_ms >= SLOW_CALLER_MS &&
+           now_ms - x->input_ms >= SLOW_CALLER_MS;
+}
+
+/* ---- ejection ---- */
 
 static void
 count_ejection(struct exchange *x, enum outlier_fault f)
@@ -17,27 +78,36 @@ count_ejection(struct exchange *x, enum outlier_fault f)
 }
 
 static void
+observe(struct exchange *x, struct observation o)
+{
+    struct subject to;
+
+    if (find_subject(x, &to))
+        observe_put(x->worker, to.endpoint, o);
+}
+
+static void
 count_readmission(struct exchange *x)
 {
     counter_add(&x->worker->counters.readmissions, 1);
-    observe_put(x->worker, x->attempt.endpoint, (struct observation){ .kind = OBSERVED_RECOVERY });
+    observe(x, (struct observation){ .kind = OBSERVED_RECOVERY });
     proxy_ejections_changed(x->worker->proxy);
 }
 
 static void
-count_fault(struct exchange *x, enum outlier_fault f)
+count_fault(struct exchange *x, const struct subject *to, enum outlier_fault f)
 {
     struct attempt *a = &x->attempt;
-    struct outlier_context pool = worker_outlier_context(x->worker, x->route.subset);
+    struct outlier_context pool = worker_outlier_context(x->worker, to->subset);
 
     if (a->trial.token != 0) {
-        if (outlier_trial_failed(&pool, slot_of(x), &a->trial, f))
+        if (outlier_trial_failed(&pool, a->slot, &a->trial, f))
             count_ejection(x, f);
-        else if (!outlier_is_ejected(slot_of(x)))
+        else if (!outlier_is_ejected(a->slot))
             count_readmission(x);
         return;
     }
-    switch (outlier_fault(&pool, a->endpoint, f)) {
+    switch (outlier_fault(&pool, to->endpoint, f)) {
     case OUTLIER_COUNTED:
         break;
     case OUTLIER_EJECTED:
@@ -49,17 +119,17 @@ count_fault(struct exchange *x, enum outlier_fault f)
     }
 }
 
-/* Only requests of this node's applications count: other nodes count the failures of theirs. */
 static void
 record_fault(struct exchange *x, enum outlier_fault f)
 {
-    struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->route.subset->stat_out };
+    struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->attempt.subset_stat };
+    struct subject to;
 
-    if (x->route.inbound)
+    if (!exchange_is_balanced(x) || !find_subject(x, &to))
         return;
-    outlier_counts(x->route.subset, slot_of(x), f, o.failures);
-    count_fault(x, f);
-    observe_put(x->worker, x->attempt.endpoint, o);
+    outlier_counts(to.subset, x->attempt.slot, f, o.failures);
+    count_fault(x, &to, f);
+    observe_put(x->worker, to.endpoint, o);
 }
 
 static void
@@ -67,14 +137,72 @@ record_success(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
 
-    balance_succeeded(x->worker, a->endpoint);
-    if (x->route.inbound)
-        return;
-    if (a->trial.token == 0 && outlier_success(slot_of(x)))
-        observe_put(x->worker, a->endpoint, (struct observation){ .kind = OBSERVED_SUCCESS });
+    if (a->trial.token == 0 && outlier_success(a->slot))
+        observe(x, (struct observation){ .kind = OBSERVED_SUCCESS });
     else if (a->trial.token != 0 &&
-             outlier_trial_succeeded(slot_of(x), &a->trial, x->worker->loop->now_ms))
+             outlier_trial_succeeded(a->slot, &a->trial, x->worker->loop->now_ms))
         count_readmission(x);
+}
+
+void
+result_trial_lasts(struct exchange *x)
+{
+    if (x->attempt.undecided && x->attempt.trial.token != 0 && x->reason == REASON_NONE)
+        record_success(x);
+}
+
+/* ---- for operators ---- */
+
+static struct slot_evidence *
+evidence_of(const struct exchange *x, const struct endpoint_state *at)
+{
+    return slots_evidence(x->worker->root->slots, at->slot);
+}
+
+/* Servers outside the mesh have no health check, so operators see this instead. An endpoint that
+ * takes its host from the request stands for many servers, and is left out. */
+static void
+record_connection(struct exchange *x, enum reason r)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+
+    if (e->origin && (e->origin->host.len > 0 || e->addr.family != 0))
+        atomic_store_explicit(&slots_evidence(x->root->slots, e->slot)->connect_failure, (uint8_t)r,
+                              memory_order_relaxed);
+}
+
+static void
+record_outcome(struct exchange *x, struct endpoint_state *at, enum request_result result)
+{
+    uint64_t now_ms = x->worker->loop->now_ms;
+
+    if (result != RESULT_SUCCESS) {
+        atomic_fetch_add(result == RESULT_CANCELLED ? &at->cancelled : &at->client_errors, 1);
+        at->last_status = x->status;
+        at->fruitless_ms = now_ms;
+        return;
+    }
+    atomic_store_explicit(&at->good_ms, now_ms, memory_order_relaxed);
+    if (at->client_errors + at->cancelled > 0)
+        at->client_errors = at->cancelled = 0;
+}
+
+/* ---- the events of an attempt ---- */
+
+void
+result_begin(struct exchange *x)
+{
+    struct attempt *a = &x->attempt;
+    const struct endpoint *e = a->endpoint;
+
+    GS_ASSERT(!a->cell);
+    a->subset_stat = x->route.subset->stat_out;
+    if (e->origin)
+        a->cell = stat_table_get(x->worker->stats, e->origin->stat, x->caller);
+    else if (e->local && !x->route.inbound) /* else the exchange itself is counted there */
+        a->cell = stat_table_get(x->worker->stats, x->route.subset->stat_in, x->caller);
+    if (a->cell)
+        stat_active(a->cell, 1);
 }
 
 /* A kept connection that ends before a response was probably stale, which is not a failure of the
@@ -90,32 +218,15 @@ result_forgive_stale(struct exchange *x)
     return first;
 }
 
-/* Servers outside the mesh have no health check, so operators see this instead. An endpoint that
- * takes its host from the request stands for many servers, and is left out. */
-static void
-record_connection(struct exchange *x, enum reason r)
-{
-    const struct endpoint *e = x->attempt.endpoint;
-
-    if (e->origin && (e->origin->host.len > 0 || e->addr.family != 0))
-        atomic_store_explicit(&slots_evidence(x->root->slots, e->slot)->connect_failure, (uint8_t)r,
-                              memory_order_relaxed);
-}
-
-static uint64_t
-attempt_age_ns(const struct exchange *x)
-{
-    return x->worker->loop->now_ns - x->attempt.started_ns;
-}
-
-/* The instance itself has responded. */
 void
-result_response(struct exchange *x, unsigned status)
+result_response(struct exchange *x, unsigned status, enum reason hidden)
 {
     const struct endpoint *e = x->attempt.endpoint;
     struct endpoint_state *at = worker_endpoint(x->worker, e);
-    enum outlier_fault fault = outlier_fault_of(x->route.subset, status);
-    enum balance_result result = balance_result_of(x->route.subset, e, status);
+    enum outlier_fault fault =
+        hidden != REASON_NONE ? OUTLIER_GATEWAY : outlier_fault_of(x->route.subset, status);
+    enum balance_result result =
+        hidden != REASON_NONE ? BALANCE_FAILURE : balance_result_of(x->route.subset, e, status);
 
     if (x->route.egress)
         return;
@@ -125,47 +236,94 @@ result_response(struct exchange *x, unsigned status)
         balance_observe(x->worker, e, attempt_age_ns(x));
     else
         balance_observe_error(x->worker, e, attempt_age_ns(x));
-    if (!x->route.inbound)
+    if (fault != OUTLIER_FAULTS && caller_was_slow(x))
+        return;
+    if (result != BALANCE_SUCCESS && exchange_is_balanced(x))
         balance_count(x->worker, at, result);
-    if (fault == OUTLIER_FAULTS)
-        record_success(x);
-    else
+    if (hidden != REASON_NONE)
+        evidence_of(x, at)->hidden_failure = (uint8_t)hidden;
+    if (fault != OUTLIER_FAULTS) {
         record_fault(x, fault);
+        return;
+    }
+    balance_succeeded(x->worker, e);
+    x->attempt.undecided = at;
 }
 
-/* Does the endpoint wait for the rest of the request, instead of the caller for the endpoint? */
-static bool
-caller_is_slow(const struct exchange *x)
+/* The response had good headers. The end of a tunnel says nothing about its endpoint. */
+static void
+decide(struct exchange *x, struct endpoint_state *at, enum reason r)
 {
-    bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->interim_sent;
+    enum request_result result = result_classify(x->status, r);
+    bool is_tunnel = x->status == 101 || x->head.is_connect;
+    bool is_broken = r == REASON_UPSTREAM_CUT || r == REASON_RESPONSE_TIMEOUT;
 
-    return !x->request_ended && !awaits_100 && x->attempt.upstream &&
-           side_room(x->attempt.upstream) > 0;
+    if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
+        if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
+            (is_broken && caller_was_slow(x)))
+            return;
+        if (r == REASON_STREAM_ERROR)
+            evidence_of(x, at)->hidden_failure = (uint8_t)r;
+        balance_count(x->worker, at, BALANCE_FAILURE);
+        record_fault(x, is_broken ? OUTLIER_LOCAL : OUTLIER_GATEWAY);
+        return;
+    }
+    if (result != RESULT_FAILURE)
+        record_outcome(x, at, result);
+    if (!exchange_is_balanced(x))
+        return;
+    if (x->status < 400) {
+        balance_count(x->worker, at, BALANCE_SUCCESS);
+        if ((x->llm || x->attempt.has_key) && evidence_of(x, at)->hidden_failure != REASON_NONE)
+            evidence_of(x, at)->hidden_failure = REASON_NONE;
+    }
+    record_success(x);
 }
 
-/* The caller has left. That ejects nobody, but the balancer learns how long it has waited. */
+void
+result_end(struct exchange *x, enum reason r)
+{
+    struct attempt *a = &x->attempt;
+    uint64_t now_ns = x->worker->loop->now_ns;
+
+    if (a->undecided)
+        decide(x, a->undecided, r);
+    a->undecided = NULL;
+    if (!a->cell)
+        return;
+    stat_cell_response(a->cell, x->status, r,
+                       ((x->responded_ns ? x->responded_ns : now_ns) - a->started_ns) / 1000,
+                       (now_ns - a->started_ns) / 1000);
+    stat_active(a->cell, -1);
+    a->cell = NULL;
+}
+
+/* That ejects nobody, but the balancer learns how long the caller has waited. */
 void
 result_abandoned(struct exchange *x)
 {
-    if (gs_list_linked(&x->attempt.link) && !caller_is_slow(x) && !slot_is_unreachable(slot_of(x)))
-        balance_abandoned(x->worker, x->attempt.endpoint, attempt_age_ns(x));
+    struct attempt *a = &x->attempt;
+
+    if (!gs_list_linked(&a->link) || waits_for_caller(x) || slot_is_unreachable(a->slot))
+        return;
+    balance_abandoned(x->worker, a->endpoint, attempt_age_ns(x));
+    record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
 }
 
-/* No response, or an invalid one. */
 void
 result_failure(struct exchange *x, enum reason r)
 {
-    if (x->route.egress)
-        return;
-    if (slot_is_unreachable(slot_of(x)))
-        return; /* a failure of the node or the network, not of the endpoint: see reach.c */
+    struct attempt *a = &x->attempt;
+
+    if (x->route.egress || slot_is_unreachable(a->slot))
+        return; /* the latter is a failure of the node or the network: see reach.c */
     switch (r) {
     case REASON_LIMIT: /* of this node */
         return;
     case REASON_PEER_REFUSED: /* the other node is starting or stopping */
     case REASON_MISDIRECTED:
-        if (x->attempt.trial.token != 0)
-            outlier_trial_postponed(slot_of(x), &x->attempt.trial, x->worker->loop->now_ms);
+        if (a->trial.token != 0)
+            outlier_trial_postponed(a->slot, &a->trial, x->worker->loop->now_ms);
         break;
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:
@@ -176,17 +334,19 @@ result_failure(struct exchange *x, enum reason r)
         break;
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
+        if (caller_was_slow(x))
+            return;
         record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
-        if (caller_is_slow(x))
+        if (waits_for_caller(x))
             return;
-        balance_observe_error(x->worker, x->attempt.endpoint, attempt_age_ns(x));
+        balance_observe_error(x->worker, a->endpoint, attempt_age_ns(x));
         record_fault(x, OUTLIER_LOCAL);
         break;
     default:
         record_fault(x, OUTLIER_GATEWAY);
         break;
     }
-    balance_failed(x->worker, x->attempt.endpoint, x->attempt.started_ns);
+    balance_failed(x->worker, a->endpoint, a->started_ns);
 }

@@ -43,7 +43,8 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     gs_free(at->service);
     memset((char *)at + offsetof(struct endpoint_state, slot), 0,
            sizeof(*at) - offsetof(struct endpoint_state, slot));
-    atomic_store_explicit(&at->ewma_us, 0, memory_order_relaxed);
+    at->ewma_us = at->good_ms = at->fruitless_ms = 0;
+    at->client_errors = at->cancelled = 0;
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
     at->slot = e->slot;
     at->addr = e->addr;

@@ -46,9 +46,12 @@ void pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t c
 struct endpoint_state {
     _Atomic uint32_t generation; /* of the slot */
     _Atomic uint64_t ewma_us;    /* ewma_ns, for other threads */
-    struct pool_queue queue;     /* of caller 0; queue.more has the other callers' queues */
-    struct gs_list awaiting;     /* attempt.link: attempts without response headers */
-    struct gs_list watched;      /* see mesh_out_watch() */
+    /* For `check`: when it last gave a good response, and what it has given since then. */
+    _Atomic uint64_t good_ms, fruitless_ms;
+    _Atomic uint32_t client_errors, cancelled, last_status;
+    struct pool_queue queue; /* of caller 0; queue.more has the other callers' queues */
+    struct gs_list awaiting; /* attempt.link: attempts without response headers */
+    struct gs_list watched;  /* see mesh_out_watch() */
     /* All members from here on are reset when the slot gets another endpoint. */
     uint32_t slot;
     bool stale_forgiven; /* the last connection was stale; see attempt.c */
@@ -349,14 +352,3 @@ void observe_put(struct worker *w, const struct endpoint *e, struct observation 
 void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);
 /* The same for an endpoint whose node has stopped responding. */
 void attempt_on_silent_node(struct endpoint_state *at);
-
-/* served.c: a request to a local instance */
-struct served_call {
-    struct stat_cell *cell; /* NULL: not open */
-    uint64_t started_ns;
-};
-void served_open(struct served_call *call, struct worker *w, const char *caller,
-                 const struct subset *sub);
-/* responded_ns: when the response headers arrived; 0: now, or never. */
-void served_close(struct served_call *call, struct worker *w, unsigned status, enum reason r,
-                  uint64_t responded_ns);

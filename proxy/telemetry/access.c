@@ -22,6 +22,11 @@ struct kept {
     char *json;
 };
 
+struct kept_ring {
+    struct kept items[KEPT_MAX];
+    uint64_t count; /* so far */
+};
+
 struct access_log {
     struct worker *worker;
     struct gs_buf lines;
@@ -30,9 +35,8 @@ struct access_log {
     time_t second;      /* of `time` */
     char time[32];
     struct gs_timer timer;
-    pthread_mutex_t lock; /* for `kept`, which the control thread reads */
-    struct kept kept[KEPT_MAX];
-    uint64_t kept_count; /* so far */
+    pthread_mutex_t lock;     /* for `kept`, which the control thread reads */
+    struct kept_ring kept[2]; /* failures and retries; and the rest, which must not displace them */
 };
 
 /* ---- writing ---- */
@@ -84,15 +88,17 @@ put_line(struct access_log *l, enum access_format f, const struct access_entry *
 /* ---- requests that are kept ---- */
 
 static void
-keep(struct access_log *l, struct gs_slice id, const char *json)
+keep(struct access_log *l, const struct access_entry *e, const char *json)
 {
+    bool failed = result_classify(e->status, e->reason) == RESULT_FAILURE || e->attempts > 1;
+    struct kept_ring *ring = &l->kept[failed ? 0 : 1];
     struct kept *k;
 
     pthread_mutex_lock(&l->lock);
-    k = &l->kept[l->kept_count++ % KEPT_MAX];
+    k = &ring->items[ring->count++ % KEPT_MAX];
     gs_free(k->json);
     k->json = gs_strdup(json);
-    (void)snprintf(k->id, sizeof(k->id), "%.*s", (int)id.len, id.len > 0 ? id.ptr : "");
+    (void)snprintf(k->id, sizeof(k->id), "%.*s", (int)e->id.len, e->id.len > 0 ? e->id.ptr : "");
     pthread_mutex_unlock(&l->lock);
 }
 
@@ -101,25 +107,27 @@ access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j)
 {
     size_t end = j->out->len + PEER_QUERY_BYTES_MAX / 2 / l->worker->opts->workers;
 
-    if (id.len >= sizeof(l->kept[0].id))
-        id.len = sizeof(l->kept[0].id) - 1;
+    if (id.len >= sizeof(l->kept->items->id))
+        id.len = sizeof(l->kept->items->id) - 1;
     pthread_mutex_lock(&l->lock);
-    for (uint64_t i = 1; i <= l->kept_count && i <= KEPT_MAX && j->out->len < end; i++) {
-        const struct kept *k = &l->kept[(l->kept_count - i) % KEPT_MAX];
+    for (const struct kept_ring *r = l->kept; r < l->kept + GS_COUNT(l->kept); r++) {
+        for (uint64_t i = 1; i <= r->count && i <= KEPT_MAX && j->out->len < end; i++) {
+            const struct kept *k = &r->items[(r->count - i) % KEPT_MAX];
 
-        if (gs_slice_starts(gs_slice_str(k->id), id))
-            json_raw(j, gs_slice_str(k->json));
+            if (gs_slice_starts(gs_slice_str(k->id), id))
+                json_raw(j, gs_slice_str(k->json));
+        }
     }
     pthread_mutex_unlock(&l->lock);
 }
 
 /* ---- adding ---- */
 
-/* Requests that failed, were retried, or got an error from the service. */
+/* All but a success at the first attempt. They are kept, and logged regardless of sampling. */
 static bool
 is_notable(enum reason r, unsigned status, uint32_t attempts)
 {
-    return r != REASON_NONE || status >= 500 || status == 429 || attempts > 1;
+    return r != REASON_NONE || attempts > 1 || result_classify(status, r) != RESULT_SUCCESS;
 }
 
 static const char *
@@ -174,7 +182,7 @@ put_entry(struct access_log *l, struct access_entry *e)
         explain(e);
         gs_buf_clear(&l->json);
         access_format_line(&l->json, ACCESS_JSON, e);
-        keep(l, e->id, gs_buf_cstr(&l->json));
+        keep(l, e, gs_buf_cstr(&l->json));
     }
     if (s->access_format != ACCESS_OFF && (notable || s->access_percent >= 100 ||
                                            gs_rng_below(&w->loop->rng, 100) < s->access_percent))
@@ -272,8 +280,8 @@ access_log_free(struct access_log *l)
 {
     gs_buf_fini(&l->lines);
     gs_buf_fini(&l->json);
-    for (size_t i = 0; i < KEPT_MAX; i++)
-        gs_free(l->kept[i].json);
+    for (size_t i = 0; i < GS_COUNT(l->kept) * KEPT_MAX; i++)
+        gs_free(l->kept[i / KEPT_MAX].items[i % KEPT_MAX].json);
     pthread_mutex_destroy(&l->lock);
     gs_free(l);
 }

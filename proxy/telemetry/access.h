@@ -1,5 +1,5 @@
 /* access.h - describes requests that have ended: for the access log, and for operators who ask what
- * happened to one. Only requests that failed or were retried are kept for them. */
+ * happened to one. Requests that succeed at the first attempt are not kept for them. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
@@ -51,8 +51,8 @@ void access_log_add(struct access_log *l, const struct exchange *x);
 void access_log_refused(struct access_log *l, enum reason r, const char *details,
                         struct gs_slice id);
 
-/* Writes the kept requests as JSON objects: the newest first, and as many as another node accepts.
- * id: the beginning of their request id, or empty. Control thread. */
+/* Writes the kept requests as JSON objects, as many as another node accepts: failures first, and
+ * the newest first. id: the beginning of their request id, or empty. Control thread. */
 void access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j);
 
 /* ---- access_format.c ---- */

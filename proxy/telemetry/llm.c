@@ -6,6 +6,7 @@
 struct llm_watch { /* in the arena of the exchange */
     struct tokens tokens;
     struct stat_model *model; /* NULL: there was no token yet */
+    bool is_provider;         /* other applications use events named "error" as they like */
     uint64_t token_ns;        /* the last one */
 };
 
@@ -60,6 +61,7 @@ llm_on_request(struct exchange *x)
 void
 llm_on_response(struct exchange *x, const struct head *h)
 {
+    bool is_provider = x->llm || x->route.service->kind == SERVICE_TARGETS;
     bool events;
 
     if (h->status != 200 || !is_wanted(x)) {
@@ -78,6 +80,7 @@ llm_on_response(struct exchange *x, const struct head *h)
     if (!x->llm)
         x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
     x->llm->tokens.events = events;
+    x->llm->is_provider = is_provider;
 }
 
 void
@@ -95,6 +98,8 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
         }
         l->token_ns = now_ns;
     }
+    if (l->tokens.has_error && l->is_provider)
+        x->reason = REASON_STREAM_ERROR;
 }
 
 void

@@ -7,10 +7,23 @@
 
 #define LINE_DATA 5
 #define LINE_OTHER 6
+#define LINE_EVENT 7 /* plus the bytes of EVENT_ERROR */
+#define EVENT_ERROR "event:error"
 
 enum state { IN_SPACE, IN_STRING, IN_ESCAPE, IN_NUMBER };
 enum scope { SCOPE_OTHER, SCOPE_ROOT, SCOPE_MESSAGE, SCOPE_USAGE, SCOPE_DETAILS };
-enum key { KEY_NONE, KEY_MODEL, KEY_MESSAGE, KEY_USAGE, KEY_DETAILS, KEY_TEXT, KEY_COUNT };
+enum key {
+    KEY_NONE,
+    KEY_MODEL,
+    KEY_MESSAGE,
+    KEY_USAGE,
+    KEY_DETAILS,
+    KEY_TEXT,
+    KEY_ERROR,
+    KEY_TYPE,
+    KEY_RPC,
+    KEY_COUNT
+};
 
 #define NAME(literal)                                                                              \
     {                                                                                              \
@@ -27,6 +40,9 @@ static const struct {
     { NAME("usage"), KEY_USAGE },
     { NAME("prompt_tokens_details"), KEY_DETAILS },
     { NAME("input_tokens_details"), KEY_DETAILS },
+    { NAME("error"), KEY_ERROR },
+    { NAME("type"), KEY_TYPE },
+    { NAME("jsonrpc"), KEY_RPC },
     { NAME("content"), KEY_TEXT },
     { NAME("text"), KEY_TEXT },
     { NAME("delta"), KEY_TEXT },
@@ -73,6 +89,8 @@ enter(struct tokens_document *d)
 {
     enum scope inner = SCOPE_OTHER;
 
+    if (d->key == KEY_ERROR && is_at_top(d)) /* not "error": null */
+        d->has_error = true;
     if (d->depth == 0)
         inner = SCOPE_ROOT;
     else if (d->key == KEY_MESSAGE && scope_of(d) == SCOPE_ROOT)
@@ -97,6 +115,8 @@ leave(struct tokens *t)
         t->has_usage = true;
     }
     d->depth -= d->depth > 0;
+    if (d->depth == 0 && d->has_error && !d->is_rpc)
+        t->has_error = true;
 }
 
 static void
@@ -108,6 +128,11 @@ end_string(struct tokens *t)
     d->state = IN_SPACE;
     if (d->key == KEY_TEXT && d->len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
         d->has_text = true;
+    if (scope_of(d) == SCOPE_ROOT) {
+        d->is_rpc = d->is_rpc || d->key == KEY_RPC;
+        d->has_error = d->has_error || (d->key == KEY_ERROR && text.len > 0) ||
+                       (d->key == KEY_TYPE && gs_slice_eq(text, GS_SLICE("error")));
+    }
     if (d->key != KEY_MODEL || !is_at_top(d))
         return;
     t->has_model = true;
@@ -182,6 +207,17 @@ feed_json(struct tokens *t, char c)
 
 /* ---- events ---- */
 
+static void
+feed_event_name(struct tokens *t, char c)
+{
+    size_t at = t->column >= LINE_EVENT ? (size_t)t->column - LINE_EVENT : 0;
+
+    if (c == ' ' && at == strlen("event:"))
+        return;
+    t->column = at < strlen(EVENT_ERROR) && c == EVENT_ERROR[at] ? (uint8_t)(LINE_EVENT + at + 1)
+                                                                 : LINE_OTHER;
+}
+
 /* True: an event that counts has ended. */
 static bool
 feed_event(struct tokens *t, char c)
@@ -193,7 +229,10 @@ feed_event(struct tokens *t, char c)
     if (crlf)
         return false;
     if (c == '\r' || c == '\n') {
+        if (t->column == LINE_EVENT + strlen(EVENT_ERROR))
+            t->doc.has_error = true;
         if (t->column == 0) {
+            t->has_error = t->has_error || (t->doc.has_error && !t->doc.is_rpc);
             counts = t->has_model ? t->doc.has_text : t->doc.has_data;
             memset(&t->doc, 0, sizeof(t->doc));
         }
@@ -201,6 +240,8 @@ feed_event(struct tokens *t, char c)
     } else if (t->column == LINE_DATA) {
         t->doc.has_data = true;
         feed_json(t, c);
+    } else if (t->column >= LINE_EVENT || (t->column == 0 && c == EVENT_ERROR[0])) {
+        feed_event_name(t, c);
     } else if (t->column < LINE_DATA) {
         t->column = c == "data:"[t->column] ? (uint8_t)(t->column + 1) : LINE_OTHER;
     }

@@ -1,5 +1,5 @@
-/* tokens.h - finds model and token usage in a response of a language model while it passes. Keeps
- * no more than one short string, and accepts any bytes in any pieces.
+/* tokens.h - finds model, token usage and errors in a response of a language model while it passes.
+ * Keeps no more than one short string, and accepts any bytes in any pieces.
  *
  * Shapes: OpenAI (chat, completions, embeddings, responses) and Anthropic (messages), as one JSON
  * document or as server-sent events (WHATWG HTML 9.2). */
@@ -19,10 +19,11 @@ enum tokens_field {
 struct tokens {  /* initially all zero, except `events` */
     bool events; /* the input is an event stream */
     bool has_model, has_usage;
+    bool has_error;               /* the response, or one of its events, reports an error */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
-    uint8_t column; /* bytes of "data:" that the line begins with, or LINE_OTHER */
+    uint8_t column; /* bytes of "data:" or "event:error" that the line begins with: see tokens.c */
     bool after_cr;
     struct tokens_document {
         uint32_t usage[USAGE_FIELDS]; /* counted when their object is complete */
@@ -30,6 +31,7 @@ struct tokens {  /* initially all zero, except `events` */
         uint8_t scopes[5]; /* by depth */
         uint8_t state, key, len;
         bool has_data, has_text, has_number;
+        bool has_error, is_rpc; /* an error of JSON-RPC is the result of a call, as in MCP */
     } doc;
     char text[STAT_MODEL_BYTES]; /* beginning of the last string */
 };

@@ -208,3 +208,21 @@ def test_a_reload_logs_warnings(mesh):
     headers.chmod(0o644)
     n.signal("HUP")
     wait_for("the warning", lambda: n.logged("config.problem", why=f"all users can read {headers}"))
+
+
+def test_a_revoked_key_fails_over_and_is_reported(mesh):
+    a, b, headers = mesh.app("a"), mesh.app("b"), mesh.folder / "headers"
+    headers.touch(0o600)
+    headers.write_text("Authorization: Bearer revoked\n")
+    n = mesh.node(external=[{"name": "llm", "targets": [
+        {"url": f"http://{a.address}", "headers_file": str(headers)}, f"http://{b.address}"]}])
+    a.status = 401
+    assert [n.ask("POST", host="llm", body=b"{}").body for _ in range(3)] == [b"b"] * 3
+    assert {(r["direction"], r["subset"]): (r["requests"], r["failed"])
+            for r in n.json("stat", "llm")["stat"]} == {
+        ("outbound", ""): (3, 0), ("target", a.address): (3, 3), ("target", b.address): (3, 0)}
+    assert f"refused this node's key, endpoint {a.address}" in n.cli("why")[0]
+    assert f"llm at {a.address} (the provider refused" in n.cli("check")[0]
+    a.status = 200
+    wait_for("the first target", lambda: n.ask(host="llm").body == b"a")
+    assert "refused" not in n.cli("check")[0]

@@ -201,3 +201,23 @@ def test_tap_by_namespace(mesh):
             n.ask(host=host)
         lines = tap.communicate(timeout=DEADLINE_S)[0].splitlines()
     assert {json.loads(x)["host"] for x in lines} == {"nobody.ai", "agent.ai"}
+
+
+def test_an_instance_without_successes_is_visible(mesh):
+    wrong, hung = mesh.app("wrong"), mesh.app("hung")
+    n = mesh.node([service("tools", v1=wrong), service("slow", v1=hung)])
+    wrong.status = 421
+    for i in range(5):
+        assert n.ask().status == 421
+        with n.client() as c:
+            c.send(request("GET", "/silent", host="slow"))
+            wait_for("the request", lambda: len(hung.requests) > i)
+        wait_for("its end", lambda: len(hung.abandoned) > i)
+    assert {r["service"]: (r["failed"], r["client_errors"], r["cancelled"], r["success_rate"])
+            for r in n.json("stat")["stat"] if r["direction"] == "outbound"} == {
+        "tools": (0, 5, 0, 1), "slow": (0, 0, 5, 0)}
+    assert sorted((r["status"] or 0, r["host"]) for r in n.json("why")["why"]) == (
+        [(0, "slow")] * 5 + [(421, "tools")] * 5)
+    out = n.cli("check")[0]
+    assert f"{wrong.address} on n1 (the last 5 responses were 4xx, such as 421)" in out
+    assert f"{hung.address} on n1 (callers gave up the last 5 requests)" in out

@@ -80,10 +80,43 @@ test_rows(void **state)
     }
 }
 
+static void
+errors_are_found(void **state)
+{
+    static const struct {
+        const char *body;
+        bool stream, is_error;
+    } cases[] = {
+        { "event: error\ndata: overloaded\n\n", true, true },
+        { "event:error\r\n\r\n", true, true },
+        { "data: {\"type\": \"error\", \"code\": 1}\n\n", true, true },
+        { "data: {\"delta\":\"a\"}\n\ndata: {\"error\":{\"message\":\"a\"}}\n\n", true, true },
+        { "data: {\"response\":{\"status\":\"failed\",\"error\":{\"code\":1}}}\n\n", true, true },
+        { "{\"error\": \"out of memory\"}", false, true },
+        { "event: errors\ndata: {\"error\": null, \"response\": {\"error\": null}}\n\n", true,
+          false },
+        { "data: {\"delta\":{\"type\":\"error\",\"error\":{},\"text\":\"event: error\"}}\n\n", true,
+          false },
+        { "data: {\"error\":{\"code\":-32602},\"jsonrpc\":\"2.0\"}\n\n", true, false },
+        { "{\"error\": \"\", \"choices\": [{\"error\": {}}]}", false, false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        struct tokens t = { .events = cases[i].stream };
+
+        for (const char *c = cases[i].body; *c; c++)
+            (void)tokens_feed(&t, gs_slice(c, 1));
+        if (t.has_error != cases[i].is_error)
+            fail_msg("%s", cases[i].body);
+    }
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
+                                        cmocka_unit_test(errors_are_found) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

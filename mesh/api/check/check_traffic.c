@@ -95,6 +95,61 @@ check_find_failures(const struct node *n, struct check_names by_result[CHECK_RES
                     "%" PRIu64 " to unknown or unreachable hosts", minute.failed);
 }
 
+/* ---- endpoints whose trouble no failed request shows ---- */
+
+#define CLIENT_ERRORS_MIN 5 /* in a row, and no success for QUIET_MS: a cache has runs of 404 */
+#define CANCELLED_MIN 3
+#define QUIET_MS 10000
+#define RECENT_MS 60000
+
+/* NULL: nothing is wrong. */
+static const char *
+describe_trouble(const struct node *n, const struct endpoint *e, char out[static 96])
+{
+    enum reason hidden = slots_evidence(snapshot_current(n->hub)->slots, e->slot)->hidden_failure;
+    struct proxy_outcomes o = proxy_outcomes(n->proxy, e->slot);
+    uint64_t now_ms = n->loop->now_ms;
+
+    if (hidden != REASON_NONE)
+        return reason_info(hidden)->text;
+    if (o.last_ms + RECENT_MS < now_ms)
+        return NULL;
+    if (o.cancelled >= CANCELLED_MIN && o.last_status == 0)
+        (void)snprintf(out, 96, "callers gave up the last %u requests", o.cancelled);
+    else if (o.client_errors >= CLIENT_ERRORS_MIN && o.last_status > 0 &&
+             (o.good_ms == 0 || o.good_ms + QUIET_MS < now_ms))
+        (void)snprintf(out, 96, "the last %u responses were 4xx, such as %u", o.client_errors,
+                       o.last_status);
+    else
+        return NULL;
+    return out;
+}
+
+static void
+put_endpoints(struct check_lines *l, const struct node *n)
+{
+    const struct snapshot *root = snapshot_current(n->hub);
+    struct check_names names = { .count = 0 };
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+            char addr[GS_ADDR_TEXT], text[96];
+            const char *trouble = describe_trouble(n, e, text);
+
+            if (trouble)
+                check_names_add(&names, "%.*s at %s%s%.*s (%s)", GS_SLICE_FMT(s->name),
+                                endpoint_address(e, addr), e->origin ? "" : " on ",
+                                e->origin ? 0 : (int)e->node.len, e->node.ptr, trouble);
+        }
+    }
+    if (names.count > 0)
+        check_put(l, GROUP, "endpoints", CHECK_WARNING, "gossamer why",
+                  "these endpoints give no successful responses: %s", check_names_text(&names));
+}
+
 void
 check_traffic_put(struct check_lines *l, const struct node *n, const struct survey *digests)
 {
@@ -122,4 +177,5 @@ check_traffic_put(struct check_lines *l, const struct node *n, const struct surv
                   check_names_text(&here[CHECK_WARNING]));
     if (here[CHECK_ERROR].count + here[CHECK_WARNING].count + elsewhere.count == 0)
         check_put(l, GROUP, "requests", CHECK_OK, NULL, "requests are not failing");
+    put_endpoints(l, n);
 }

@@ -227,6 +227,17 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
     };
 }
 
+static uint32_t
+stat_cell(struct model *m, const struct catalog_service *s, struct gs_slice subset,
+          enum stat_direction direction)
+{
+    struct stat_label label = {
+        .ns = s->ns, .service = s->name, .subset = subset, .port = s->port, .direction = direction
+    };
+
+    return stat_names_get(m->o.stat_names, &label);
+}
+
 static void
 forget_slots(struct catalog_service *s)
 {
@@ -264,7 +275,11 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         out[count].node = texts.node;
         out[count].zone = texts.zone;
         if (i->external)
-            outside_endpoint(i->external, &out[count], a);
+            outside_endpoint(i->external,
+                             i->external->origin.is_target
+                                 ? stat_cell(m, s, i->external->origin.text, STAT_TARGET)
+                                 : NO_ID,
+                             &out[count], a);
         out[count++].labels = share_labels(&sets, i);
     }
     GS_ASSERT(count <= s->shown);
@@ -325,17 +340,6 @@ build_weights(const struct endpoint *const *list, uint32_t count, struct gs_aren
         cumulative_weight[i] = sum += list[i]->weight;
     }
     return cumulative_weight;
-}
-
-static uint32_t
-stat_cell(struct model *m, const struct catalog_service *s, struct gs_slice subset,
-          enum stat_direction direction)
-{
-    struct stat_label label = {
-        .ns = s->ns, .service = s->name, .subset = subset, .port = s->port, .direction = direction
-    };
-
-    return stat_names_get(m->o.stat_names, &label);
 }
 
 static const struct outlier_policy *

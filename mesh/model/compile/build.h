@@ -90,7 +90,8 @@ const uint32_t *build_weights(const struct endpoint *const *list, uint32_t count
 const struct service_entry *outside_entry(const struct catalog_service *s); /* NULL: none */
 enum service_kind outside_kind(const struct catalog_service *s);
 /* Each completes what build.c has made. */
-void outside_endpoint(const struct external_instance *from, struct endpoint *e, struct gs_arena *a);
+void outside_endpoint(const struct external_instance *from, uint32_t stat, struct endpoint *e,
+                      struct gs_arena *a);
 void outside_subset(const struct catalog_service *s, const struct traffic *t, struct subset *out,
                     struct gs_arena *a);
 

@@ -23,11 +23,13 @@ outside_kind(const struct catalog_service *s)
 }
 
 void
-outside_endpoint(const struct external_instance *from, struct endpoint *e, struct gs_arena *a)
+outside_endpoint(const struct external_instance *from, uint32_t stat, struct endpoint *e,
+                 struct gs_arena *a)
 {
     struct origin *origin = gs_arena_alloc(a, sizeof(*origin));
 
     *origin = external_copy_origin(&from->origin, a);
+    origin->stat = stat;
     e->origin = origin;
     e->zone = gs_arena_copy(a, from->zone);
     e->priority = from->priority;

@@ -87,6 +87,47 @@ credentials_stay_with_their_provider(struct mesh *m)
 }
 
 static void
+a_refused_key_fails_over(struct mesh *m)
+{
+    use_targets(m);
+    instance_listen(&m->instances[0], false);
+    instance_mood(&m->instances[1], "401");
+    for (int i = 0; i < 20; i++) {
+        struct call *c = post(m, 0, NULL);
+
+        expect(m, c->status == 200 && last_of(c) == 2);
+    }
+    expect(m, m->instances[1].asked <= OUTLIER_ERRORS + 1);
+    instance_mood(&m->instances[1], "ok");
+    mesh_run(m, 2 * OUTLIER_BASE_MS * MS);
+    for (int i = 0; i < 3; i++) /* the trials */
+        (void)post(m, 0, NULL);
+    expect(m, last_of(post(m, 0, NULL)) == 1);
+}
+
+/* The response has begun, so only later requests can go elsewhere. */
+static void
+a_broken_stream_steers_later_requests(struct mesh *m)
+{
+    static const char *const moods[] = { "error_event", "chunked_cut", "body_reset" };
+
+    use_targets(m);
+    for (size_t k = 0; k < GS_COUNT(moods); k++) {
+        uint32_t before = m->instances[0].asked;
+
+        instance_mood(&m->instances[0], moods[k]);
+        for (int i = 0; i < 20; i++)
+            (void)post(m, 0, NULL);
+        expect(m,
+               m->instances[0].asked > before && m->instances[0].asked - before <= OUTLIER_ERRORS);
+        instance_mood(&m->instances[0], "ok");
+        mesh_run(m, 10 * OUTLIER_BASE_MS * MS);
+        (void)post(m, 0, NULL);
+        expect(m, last_of(post(m, 0, NULL)) == 0);
+    }
+}
+
+static void
 one_429_steers_all_nodes(struct mesh *m)
 {
     use_targets(m);
@@ -247,6 +288,8 @@ dns_round_robin_uses_one_address(struct mesh *m)
 const struct scenario_of_path external_scenarios[] = {
     SCENARIO(what_fails_over),
     SCENARIO(credentials_stay_with_their_provider),
+    SCENARIO(a_refused_key_fails_over),
+    SCENARIO(a_broken_stream_steers_later_requests),
     SCENARIO(one_429_steers_all_nodes),
     SCENARIO(a_cool_down_is_for_the_key_that_is_sent),
     SCENARIO(long_prompts_fail_over),

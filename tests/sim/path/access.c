@@ -55,7 +55,6 @@ failures_are_kept(struct mesh *m)
 
     gs_buf_init(&out, 1u << 20);
     (void)ask(m, &(struct ask){ .how = "ok" });
-    (void)ask(m, &(struct ask){ .how = "404" });
     json_init(&j, &out);
     proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
     expect(m, out.len == 0);
@@ -63,6 +62,7 @@ failures_are_kept(struct mesh *m)
     json_init(&j, &out);
     proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
     expect(m, count(gs_buf_slice(&out), "\"status\":503") == 1);
+    (void)ask(m, &(struct ask){ .how = "421" });
     for (int i = 0; i < 1000; i++) /* only the last ones are kept */
         (void)ask(m, &(struct ask){ .how = "500" });
     gs_buf_clear(&out);
@@ -70,6 +70,14 @@ failures_are_kept(struct mesh *m)
     proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
     expect(m, count(gs_buf_slice(&out), "\"status\":500") == 256);
     expect(m, count(gs_buf_slice(&out), "\"status\":503") == 0);
+    expect(m, count(gs_buf_slice(&out), "\"status\":421") == 1);
+    for (int i = 0; i < 1000; i++) /* they displace no failures */
+        (void)ask(m, &(struct ask){ .how = "404" });
+    gs_buf_clear(&out);
+    json_init(&j, &out);
+    proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
+    expect(m, count(gs_buf_slice(&out), "\"status\":500") == 256);
+    expect(m, count(gs_buf_slice(&out), "\"status\":404") > 0);
     gs_buf_fini(&out);
 }
 

@@ -47,7 +47,8 @@ check_response(struct client *k)
                   (unsigned long long)c->id, (unsigned long long)message_number(r, "x-call"));
         return;
     }
-    if (!a->answered || r->length != a->length || r->status != a->status || r->spoilt)
+    if (!a->answered || r->length != a->length || r->status != a->status ||
+        (r->spoilt && !a->is_text))
         mesh_fail(k->mesh, PATH_TRUNCATED,
                   "request %llu got %llu bytes%s, as if they were all %llu%s",
                   (unsigned long long)c->id, (unsigned long long)r->length,

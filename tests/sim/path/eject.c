@@ -413,9 +413,61 @@ moods_at_random(struct mesh *m)
         expect(m, nth(m, i)->asked > 20);
 }
 
+/* ---- the end of a response decides ---- */
+
+static void
+cut_responses_count(struct mesh *m)
+{
+    instance_mood(nth(m, 0), "chunked_cut");
+    for (int i = 0; i < 200 && !is_out(m, 0); i++)
+        (void)get(m);
+    expect(m, is_out(m, 0) && nth(m, 0)->asked == 5 && node_stat(&m->nodes[0]).failed == 5);
+}
+
+/* The rule's timeout cuts the responses, because their clients do not read. */
+static void
+slow_readers_do_not_count(struct mesh *m)
+{
+    for (int i = 0; i < 30; i++) {
+        struct call *c = call_new(m, &(struct ask){ .how = "bytes:20000000" });
+        struct line *l = line_open(m, &m->nodes[0]);
+        char text[128];
+
+        (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                       (unsigned long long)c->id);
+        line_stops_reading(l);
+        line_say(l, text);
+        mesh_run(m, SECOND);
+        line_close(l);
+    }
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_RESPONSE_TIMEOUT] == 30);
+    expect(m, count_out(m) == 0 && counters(m).ejections_held == 0);
+}
+
+static void
+a_long_response_passes_its_trial(struct mesh *m)
+{
+    eject_first(m);
+    instance_mood(nth(m, 0), "dribble:100");
+    mesh_run(m, SECOND);
+    for (uint32_t before = nth(m, 0)->asked, i = 0; nth(m, 0)->asked == before && i < 100; i++) {
+        (void)ask_start(m, &(struct ask){ 0 });
+        mesh_run(m, 10 * MS);
+    }
+    expect(m, is_out(m, 0));
+    mesh_run(m, SECOND);
+    expect(m, !is_out(m, 0) && m->calls_open == 1);
+    mesh_until(m, m->calls_open == 0);
+}
+
 const struct scenario_of_path eject_scenarios[] = {
     { "eject.out_after_five_in_a_row", out_after_five_in_a_row },
     { "eject.resets_count", resets_count },
+    { "eject.cut_responses_count", cut_responses_count },
+    { "eject.slow_readers_do_not_count", slow_readers_do_not_count,
+      .setup = { .rule_timeout_ms = 500 } },
+    { "eject.a_long_response_passes_its_trial", a_long_response_passes_its_trial,
+      .setup = { SHORT } },
     { "eject.a_good_one_ends_the_row", a_good_one_ends_the_row },
     { "eject.what_the_client_did_wrong", what_the_client_did_wrong },
     { "eject.it_takes_no_connections", it_takes_no_connections, .setup = { .instances = 3, LONG } },

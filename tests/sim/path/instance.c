@@ -333,6 +333,17 @@ do_chunked(struct visit *v)
     next_request(v);
 }
 
+/* As an overloaded provider of language models responds to a streaming request. */
+static void
+do_error_event(struct visit *v)
+{
+    v->arrival->length = strlen("event: error\ndata: {}\n\n");
+    v->arrival->answered = v->arrival->is_text = true;
+    write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    write_text(v, "17\r\nevent: error\ndata: {}\n\n\r\n0\r\n\r\n");
+    next_request(v);
+}
+
 /* Announces keep-alive, but closes after the response: the next request may be in transit. */
 static void
 do_goodbye(struct visit *v)
@@ -419,6 +430,7 @@ static const struct deed_kind kinds[] = {
     { "body_cut", do_body_cut, false, true, true },
     { "body_reset", do_body_reset, false, true, true },
     { "chunked", do_chunked, false, true },
+    { "error_event", do_error_event, false, true },
     { "lie", do_lie, false, true },
     { "bytes", do_bytes, false, true, true }, /* so many bytes, as fast as possible */
     { "chunked_cut", do_chunked_cut, false, true, true },

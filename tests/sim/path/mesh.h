@@ -86,6 +86,7 @@ struct arrival { /* of a request at an instance */
     uint64_t length, status; /* of the response that the instance sends */
     bool complete;           /* the whole request arrived */
     bool executed;           /* the request may have had an effect */
+    bool is_text;            /* its body is not the usual pattern */
     bool answered;           /* the whole response was sent */
 };
 
