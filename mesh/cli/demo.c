@@ -13,7 +13,8 @@ cmd_demo(int argc, char **argv)
     const char *fails = getenv("GOSSAMER_DEMO_BREAK"); /* for tests: promises cannot be kept */
     enum cli_format format = CLI_TABLE;
     struct tour_options o = { .seed = (uint32_t)gs_rng_seed_from_system(),
-                              .v2_fails = fails && strcmp(fails, "v2") == 0 };
+                              .v2_fails = fails && strcmp(fails, "v2") == 0,
+                              .untimed = getenv("GOSSAMER_DEMO_UNTIMED") != NULL };
     bool automatic = false, json = false;
     uint32_t nodes = 5;
     const struct value_type node_count = { .kind = VALUE_UINT,

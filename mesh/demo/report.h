@@ -6,7 +6,7 @@
 
 struct json_out;
 
-enum bound { MEASURED, BELOW, AT_MOST, AT_LEAST, IS }; /* MEASURED: nothing was promised */
+enum bound { MEASURED, BELOW, AT_MOST, AT_LEAST, IS }; /* MEASURED: no promise; BELOW: a time */
 
 struct figure {
     const char *name; /* its unit last: "apply_ms" */

@@ -23,7 +23,7 @@
 #define CUT_MS 30000
 #define HEAL_MS 15000
 #define ROTATE_MS 3000
-#define LIMIT_MS 20000 /* for all else */
+#define LIMIT_MS 20000 /* of a wait; what then has not happened breaks a promise of its own */
 
 /* ---- conditions ---- */
 
@@ -336,7 +336,7 @@ eject(struct tour *t, struct result *r, unsigned unused)
     load_start(&t->load, RATE_COUNTED);
     tour_sleep(t, AROUND_MS);
     (void)kill(p->pid, SIGUSR1);
-    ms = tour_wait(t, is_ejected, node, EJECT_MS);
+    ms = tour_wait(t, is_ejected, node, LIMIT_MS);
     load_read(&t->load, &then);
     (void)tour_wait(t, has_offered, (unsigned)then.offered + COUNTED, LIMIT_MS);
     by = ejected_by(t, p);
@@ -373,10 +373,11 @@ kill_node(struct tour *t, struct result *r, unsigned unused)
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
     cluster_kill(cluster_node(&t->cluster, node));
-    ms = tour_wait(t, dead_to_all, node, 2 * DEAD_MS);
+    ms = tour_wait(t, dead_to_all, node, LIMIT_MS);
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
     report_add(r, "known_ms", ms, BELOW, DEAD_MS);
+    report_add(r, "known", dead_to_all(t, node), IS, 1);
     tour_print(t, "  All other nodes knew that n%u was dead after %.0f ms.\n", node, ms);
     add_load(t, r, &c);
 }
@@ -396,10 +397,11 @@ return_node(struct tour *t, struct result *r, unsigned unused)
     e = cluster_start_process(&t->cluster, cluster_node(&t->cluster, node), &t->why);
     if (e != GS_E_OK)
         tour_fail(t, e);
-    ms = tour_wait(t, steps_ready, 0, 2 * RETURN_MS);
+    ms = tour_wait(t, steps_ready, 0, LIMIT_MS);
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
     report_add(r, "back_ms", ms, BELOW, RETURN_MS);
+    report_add(r, "back", steps_ready(t, 0), IS, 1);
     report_add(r, "agreed", agreed(t, 0), IS, 1);
     tour_print(t, "  n%u and its services were back after %.0f ms, with the current routes.\n",
                node, ms);
@@ -438,12 +440,16 @@ edit_side(struct tour *t, unsigned first, unsigned last, unsigned v2_percent, st
 {
     struct change change;
     uint64_t began = cluster_now_us();
+    double ms;
 
     split(t, last, v2_percent, "0", r, &change);
-    while (t->error == GS_E_OK && cluster_now_us() - began < 2 * APPLY_MS * 1000 &&
+    while (t->error == GS_E_OK && cluster_now_us() - began < LIMIT_MS * 1000 &&
            active_on(&t->cluster, change.version, first, last) <= last - first)
         tour_sleep(t, 5);
-    return (double)(cluster_now_us() - began) / 1000;
+    ms = (double)(cluster_now_us() - began) / 1000;
+    report_add(r, first == 1 ? "edit_near_seen_on" : "edit_far_seen_on",
+               active_on(&t->cluster, change.version, first, last), IS, last - first + 1);
+    return ms;
 }
 
 /* Each node lists the write that lost. */
@@ -485,7 +491,8 @@ partition(struct tour *t, struct result *r, unsigned unused)
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
     block(t, cut, "block", r);
-    cut_ms = tour_wait(t, cut_off, cut, CUT_MS);
+    cut_ms = tour_wait(t, cut_off, cut, 2 * CUT_MS);
+    report_add(r, "cut_known", cut_off(t, cut), IS, 1);
     near_ms = edit_side(t, 1, cut - 1, 20, r);
     far_ms = edit_side(t, cut, nodes, 70, r);
     tour_sleep(t, AROUND_MS);
@@ -500,6 +507,7 @@ partition(struct tour *t, struct result *r, unsigned unused)
     report_add(r, "edit_near_ms", near_ms, BELOW, APPLY_MS);
     report_add(r, "edit_far_ms", far_ms, BELOW, APPLY_MS);
     report_add(r, "heal_ms", heal_ms, BELOW, HEAL_MS);
+    report_add(r, "agreed", agreed(t, 0), IS, 1);
     report_add(r, "lost_write_listed_on", lost_write_listed_on(&t->cluster), IS, nodes);
     tour_print(
         t,

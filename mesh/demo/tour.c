@@ -134,6 +134,10 @@ run_step(struct tour *t, const struct step *s)
     s->run(t, r, s->v2_percent);
     if (t->error != GS_E_OK)
         return;
+    for (size_t i = 0; t->o->untimed && i < r->count; i++) {
+        if (r->figures[i].bound == BELOW)
+            r->figures[i].bound = MEASURED;
+    }
     t->count++;
     if (!t->o->json)
         report_print(r);

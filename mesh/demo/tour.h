@@ -14,6 +14,7 @@ struct tour_options {
     bool stay;       /* keep the mesh running until Ctrl-C */
     bool json, yaml; /* instead of text */
     bool v2_fails;   /* for tests */
+    bool untimed;    /* for tests on busy machines: durations are measured, but not promised */
 };
 
 struct tour {

@@ -138,28 +138,33 @@ def demo(tmp_path):
                     found.append(p.parent.name)
         return found
 
-    def start(*args):
+    def start(*args, **variables):
         return subprocess.Popen([BIN, "demo", *args], stdin=subprocess.DEVNULL, text=True,
-                                stdout=subprocess.PIPE, env=environment(TMPDIR=str(tmp_path)))
+                                stdout=subprocess.PIPE, env=environment(TMPDIR=str(tmp_path), **variables))
 
     yield start
     wait_for("its processes to end", lambda: not processes())
     assert list(tmp_path.iterdir()) == []
 
 
+def broken_promises(steps):
+    """Judged here, not by the demo. A kind of promise that is not listed is an error."""
+    holds = {"is": lambda got, p: abs(got - p["is"]) <= p.get("within", 0),
+             "at_most": lambda got, p: got <= p["at_most"],
+             "at_least": lambda got, p: got >= p["at_least"]}
+    return {(step["step"], name): (step["measured"][name], promise, step.get("why"))
+            for step in steps for name, promise in step["promised"].items()
+            if not holds[next(iter(promise))](step["measured"][name], promise)}
+
+
 def test_the_demo_keeps_its_promises(demo):
     """All but how long things take."""
-    p = demo("--auto", "--json")
-    doc = json.loads(p.communicate()[0])
-    assert len(doc["demo"]) == 10
-    broken = {}
-    for step in doc["demo"]:
-        for name, promise in step["promised"].items():
-            got = step["measured"][name]
-            if abs(got - promise.get("is", got)) > promise.get("within", 0):
-                broken[step["step"], name] = got, promise
-    assert not broken
-    assert p.returncode == (0 if all(s["held"] for s in doc["demo"]) else 1)
+    p = demo("--auto", "--json", GOSSAMER_DEMO_UNTIMED="1")
+    steps = json.loads(p.communicate()[0])["demo"]
+    assert len(steps) == 10 and all(step["promised"] for step in steps)
+    assert not broken_promises(steps)
+    assert all(step["held"] for step in steps)
+    assert p.returncode == 0
 
 
 def test_the_demo_ends_cleanly(demo):
