@@ -719,6 +719,7 @@ instance_close_idle(struct instance *i, struct gs_rng *r)
             skip -= skip > 0;
             continue;
         }
+        i->discarded += stream_sim_unread(v->stream) > 0;
         leave(v);
         return;
     }

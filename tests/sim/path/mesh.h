@@ -50,6 +50,7 @@ struct instance {
     struct gs_listener *listener;
     struct gs_list conns;
     uint32_t asked, held, accepted;
+    uint32_t discarded; /* requests that had arrived when instance_close_idle() closed */
     uint64_t asked_ns; /* last request */
 };
 

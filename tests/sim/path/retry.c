@@ -237,8 +237,9 @@ close_some(void *subject, uint64_t left)
 }
 
 /* Instances close idle connections all the time, often while the next request is in transit. No GET
- * fails. A POST fails only if it was sent on a connection that was being closed. None is executed
- * twice. */
+ * fails, and no request is executed twice. A POST fails only if it had reached the instance's
+ * socket: that looks like a crash after its execution. How often this happens is a matter of
+ * chance, so the instances count it. */
 static void
 stale_connections(struct mesh *m)
 {
@@ -257,7 +258,7 @@ stale_connections(struct mesh *m)
     }
     for (uint32_t i = 0; i < m->node_count; i++)
         stale += node_counters(&m->nodes[i]).stale;
-    expect(m, lost <= 40);
+    expect(m, lost <= m->instances[0].discarded + m->instances[1].discarded);
     expect(m, stale > 100); /* otherwise the scenario has tested little */
 }
 

@@ -302,7 +302,8 @@ tcp_stream_unread(const struct stream *s, uint64_t since)
 {
     const struct tcp_end *e = tcp_of((struct stream *)(uintptr_t)s)->end;
 
-    return e->fin_came && !e->reset_came && e->acknowledged <= since;
+    /* As in Linux, a reset that follows the FIN does not hide what the FIN has acknowledged. */
+    return e->fin_came && e->acknowledged <= since;
 }
 
 static bool
@@ -431,6 +432,12 @@ gs_blocked_set(const struct gs_addr *addresses, size_t count)
 {
     (void)addresses;
     GS_ASSERT(count == 0);
+}
+
+size_t
+stream_sim_unread(struct stream *s)
+{
+    return tcp_of(s)->end->unread;
 }
 
 void

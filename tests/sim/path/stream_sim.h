@@ -4,6 +4,7 @@
 #include <gossamer/base/stream.h>
 
 void stream_sim_window(struct stream *s, size_t bytes); /* size of the receive buffer */
+size_t stream_sim_unread(struct stream *s);             /* bytes in the receive buffer */
 /* The process was killed: close its connections, and report a reset to its streams. */
 void stream_sim_kill(struct gs_loop *l);
 extern uint64_t stream_sim_acks; /* calls of stream_ack() on all machines */
