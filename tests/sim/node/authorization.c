@@ -107,6 +107,25 @@ the_identity_follows_the_listener(struct mesh *m)
     }
 }
 
+static bool
+check_reports(struct mesh *m, const char *text)
+{
+    return strstr(operator_get(&m->nodes[0], "/api/v1/check"), text) != NULL;
+}
+
+static void
+another_user_listens(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    machines.at[0].listener_uid = 2000;
+    add_services(m, "- { name: pay, identity: { uid: 2000 },\n"
+                    "    instances: [{ address: '10.0.0.1:9000' }] }\n");
+    expect(m, !check_reports(m, "identity.uid"));
+    machines.at[0].listener_uid = 31337;
+    mesh_run(m, 3 * SECOND);
+    expect(m, check_reports(m, "pay at 10.0.0.1:9000 (user 31337, not 2000)"));
+}
+
 /* At a local and a remote instance. A reload replaces the connections with the old certificate. */
 static void
 the_principal_has_the_service_account(struct mesh *m)
@@ -210,6 +229,7 @@ const struct scenario_of_path authorization_scenarios[] = {
     { "authz.an_unknown_user_may_be_anyone", an_unknown_user_may_be_anyone, TWO },
     { "authz.the_identity_follows_the_listener", the_identity_follows_the_listener, TWO },
     { "authz.the_principal_has_the_service_account", the_principal_has_the_service_account, TWO },
+    { "authz.another_user_listens", another_user_listens, TWO },
     { "authz.no_rule_leads_around_it", no_rule_leads_around_it, TWO },
     { "authz.a_new_policy_closes_what_it_forbids", a_new_policy_closes_what_it_forbids, TWO },
     { NULL },

@@ -35,14 +35,23 @@ node_dep = declare_dependency(
 wraps = []
 foreach name : [
     'attempt_failed',
+    'authz_decide',
+    'balance_result_of',
+    'credentials_present',
+    'enforce_on_snapshot',
     'identity_close',
     'mesh_out_watch',
     'model_next_own',
     'model_on_endpoints',
+    'node_records_follow',
+    'proxy_adopt',
+    'proxy_stat',
     'reach_set_unreachable',
     'record_merge',
     'snapshot_drain_active',
+    'snapshot_reap',
     'state_save',
+    'trust_judge',
 ]
     wraps += '-Wl,--wrap=' + name
 endforeach

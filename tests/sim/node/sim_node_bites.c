@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <gossamer/authz.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/model.h>
 
 #include "gossip/records/record.h"
@@ -30,6 +32,16 @@ enum mutation {
     KEEPS_WAKE,      /* leaves a handle open after a failed start */
     FORGETS_RACES,   /* drops a conflict with each edit */
     HIDES_UNCHECKED, /* does not publish instances that were never healthy */
+    SHOWS_NODE_CERT, /* presents the node's certificate for every caller */
+    TRUSTS_ALL,      /* keeps connections with banned nodes */
+    ALLOWS_ALL,      /* ignores AuthorizationPolicy */
+    KEEPS_STREAMS,   /* a new policy does not apply to requests in flight */
+    DROPS_CLIENTS,   /* closes the connections that the old process hands over */
+    FORGETS_OLD,     /* the old process ignores new policy */
+    COUNTS_TWICE,    /* each request */
+    COUNTS_HALF,     /* of the requests */
+    LEAKS_SLOT,      /* of a service other than the first */
+    TRUSTS_ERRORS,   /* an error counts as a good latency */
 };
 
 static enum mutation mutation;
@@ -39,6 +51,8 @@ static enum mutation mutation;
     type __wrap_##name(__VA_ARGS__)
 
 struct identity;
+struct node_records;
+struct ssl_st;
 
 WRAP(void, attempt_failed, struct exchange *x, enum reason r);
 WRAP(gs_err, model_on_endpoints, struct model *m, const struct model_record *r, struct gs_why *why);
@@ -52,6 +66,19 @@ WRAP(void, identity_close, struct identity *i);
 WRAP(struct record_merged, record_merge, struct record *r, struct version *v,
      enum record_origin origin);
 WRAP(bool, model_next_own, struct model *m, struct model_own *out);
+WRAP(bool, credentials_present, const struct credentials *c, const char *caller,
+     struct ssl_st *ssl);
+WRAP(enum trust_verdict, trust_judge, const struct trust *t, const struct trust_peer *p,
+     uint64_t wall_ms);
+WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
+     const struct authz_source *from, struct gs_slice domain, const struct head *h);
+WRAP(void, enforce_on_snapshot, struct worker *w, const struct snapshot *previous);
+WRAP(void, proxy_adopt, struct proxy *p, int fd, const char *tunnel);
+WRAP(void, node_records_follow, struct node_records *r, const struct gossip_event *e);
+WRAP(void, proxy_stat, const struct proxy *p, uint32_t cell, struct stat_sum *sum);
+WRAP(void, snapshot_reap, struct snapshot_hub *h);
+WRAP(enum balance_result, balance_result_of, const struct subset *s, const struct endpoint *e,
+     unsigned status);
 
 void
 __wrap_attempt_failed(struct exchange *x, enum reason r)
@@ -140,6 +167,82 @@ __wrap_model_next_own(struct model *m, struct model_own *out)
     return false;
 }
 
+bool
+__wrap_credentials_present(const struct credentials *c, const char *caller, struct ssl_st *ssl)
+{
+    return __real_credentials_present(c, mutation == SHOWS_NODE_CERT ? NULL : caller, ssl);
+}
+
+enum trust_verdict
+__wrap_trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
+{
+    return mutation == TRUSTS_ALL ? TRUST_KEEP : __real_trust_judge(t, p, wall_ms);
+}
+
+struct authz_decision
+__wrap_authz_decide(const struct authz_guard *g, const struct authz_source *from,
+                    struct gs_slice domain, const struct head *h)
+{
+    struct authz_decision d = __real_authz_decide(g, from, domain, h);
+
+    if (mutation == ALLOWS_ALL)
+        d.enforced.result = AUTHZ_ALLOWED;
+    return d;
+}
+
+void
+__wrap_enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
+{
+    if (mutation != KEEPS_STREAMS)
+        __real_enforce_on_snapshot(w, previous);
+}
+
+void
+__wrap_proxy_adopt(struct proxy *p, int fd, const char *tunnel)
+{
+    if (mutation == DROPS_CLIENTS)
+        gs_fd_close(fd);
+    else
+        __real_proxy_adopt(p, fd, tunnel);
+}
+
+void
+__wrap_node_records_follow(struct node_records *r, const struct gossip_event *e)
+{
+    if (mutation != FORGETS_OLD)
+        __real_node_records_follow(r, e);
+}
+
+void
+__wrap_proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
+{
+    uint64_t before = sum->requests;
+
+    __real_proxy_stat(p, cell, sum);
+    if (mutation == COUNTS_TWICE)
+        sum->requests += sum->requests - before;
+    if (mutation == COUNTS_HALF)
+        sum->requests -= (sum->requests - before) / 2;
+}
+
+void
+__wrap_snapshot_reap(struct snapshot_hub *h)
+{
+    const struct snapshot *s = snapshot_current(h);
+
+    for (uint32_t i = 1; mutation == LEAKS_SLOT && i < s->service_count; i++) {
+        if (s->services[i] && s->services[i]->endpoint_count > 0)
+            atomic_fetch_add(&slots_at(s->slots, s->services[i]->endpoints[0].slot)->pending, 1);
+    }
+    __real_snapshot_reap(h);
+}
+
+enum balance_result
+__wrap_balance_result_of(const struct subset *s, const struct endpoint *e, unsigned status)
+{
+    return mutation == TRUSTS_ERRORS ? BALANCE_SUCCESS : __real_balance_result_of(s, e, status);
+}
+
 /* ---- the cases ---- */
 
 static struct path_result
@@ -172,18 +275,28 @@ bites(const char *scenario, enum mutation m, enum path_oracle oracle)
     static void name(void **state)                                                                 \
     {                                                                                              \
         (void)state;                                                                               \
-        bites("node." scenario, mutation, oracle);                                                 \
+        bites(scenario, mutation, oracle);                                                         \
     }
 
-CASE(killed, "one_after_the_other_is_killed", GIVES_UP, PATH_KILLED)
-CASE(apart, "an_apply_is_for_all", HEARS_NOTHING, PATH_DIVERGED)
-CASE(lost, "chaos", SAVES_NOTHING, PATH_LOST)
-CASE(restarted, "a_restarted_node_is_used_at_once", BLAMES_ALL, PATH_EXPECTED)
-CASE(cut_off, "a_node_is_cut_off", BLAMES_ALL, PATH_EXPECTED)
-CASE(cable, "a_node_is_cut_off", NEVER_PINGS, PATH_EXPECTED)
-CASE(settled, "a_reload_is_settled_when_all_is_answered", SETTLES_EARLY, PATH_EXPECTED)
-CASE(races, "no_lost_race_vanishes", FORGETS_RACES, PATH_EXPECTED)
-CASE(unchecked, "a_service_that_is_not_ready_is_known", HIDES_UNCHECKED, PATH_EXPECTED)
+CASE(killed, "node.one_after_the_other_is_killed", GIVES_UP, PATH_KILLED)
+CASE(apart, "node.an_apply_is_for_all", HEARS_NOTHING, PATH_DIVERGED)
+CASE(lost, "node.chaos", SAVES_NOTHING, PATH_LOST)
+CASE(restarted, "node.a_restarted_node_is_used_at_once", BLAMES_ALL, PATH_EXPECTED)
+CASE(cut_off, "node.a_node_is_cut_off", BLAMES_ALL, PATH_EXPECTED)
+CASE(cable, "node.a_node_is_cut_off", NEVER_PINGS, PATH_EXPECTED)
+CASE(settled, "node.a_reload_is_settled_when_all_is_answered", SETTLES_EARLY, PATH_EXPECTED)
+CASE(races, "node.no_lost_race_vanishes", FORGETS_RACES, PATH_EXPECTED)
+CASE(unchecked, "node.a_service_that_is_not_ready_is_known", HIDES_UNCHECKED, PATH_EXPECTED)
+CASE(certificate, "authz.the_principal_has_the_service_account", SHOWS_NODE_CERT, PATH_EXPECTED)
+CASE(banned, "takeover.bans_and_policy_reach_old_processes", TRUSTS_ALL, PATH_EXPECTED)
+CASE(denied, "authz.no_rule_leads_around_it", ALLOWS_ALL, PATH_EXPECTED)
+CASE(revoked, "authz.a_new_policy_closes_what_it_forbids", KEEPS_STREAMS, PATH_EXPECTED)
+CASE(handed_over, "takeover.connections_move_on", DROPS_CLIENTS, PATH_EXPECTED)
+CASE(old_process, "takeover.bans_and_policy_reach_old_processes", FORGETS_OLD, PATH_EXPECTED)
+CASE(too_many, "takeover.the_old_process_goes_on", COUNTS_TWICE, PATH_COUNTS)
+CASE(too_few, "takeover.the_old_process_goes_on", COUNTS_HALF, PATH_COUNTS)
+CASE(slot, "authz.another_user_listens", LEAKS_SLOT, PATH_REST)
+CASE(attracts, "broken.other_balancers@here", TRUSTS_ERRORS, PATH_EXPECTED)
 
 /* The simulator aborts if a process does not end. */
 static void
@@ -208,10 +321,13 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(killed),    cmocka_unit_test(apart),   cmocka_unit_test(lost),
-        cmocka_unit_test(restarted), cmocka_unit_test(cut_off), cmocka_unit_test(settled),
-        cmocka_unit_test(races),     cmocka_unit_test(refused), cmocka_unit_test(unchecked),
-        cmocka_unit_test(cable),
+        cmocka_unit_test(killed),      cmocka_unit_test(apart),       cmocka_unit_test(lost),
+        cmocka_unit_test(restarted),   cmocka_unit_test(cut_off),     cmocka_unit_test(settled),
+        cmocka_unit_test(races),       cmocka_unit_test(refused),     cmocka_unit_test(unchecked),
+        cmocka_unit_test(cable),       cmocka_unit_test(certificate), cmocka_unit_test(banned),
+        cmocka_unit_test(denied),      cmocka_unit_test(revoked),     cmocka_unit_test(handed_over),
+        cmocka_unit_test(old_process), cmocka_unit_test(too_many),    cmocka_unit_test(too_few),
+        cmocka_unit_test(slot),        cmocka_unit_test(attracts),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

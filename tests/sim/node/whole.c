@@ -61,7 +61,8 @@ identity_of(const struct node *n)
 
     if (n->identity || s->identity)
         return n->identity ? n->identity : s->identity;
-    return s->seed % 4 == 2 ? "mode: mesh" : "mode: off"; /* --seed 1 has TLS */
+    /* --seed 1 has TLS either way */
+    return (s->mostly_tls ? s->seed % 4 != 1 : s->seed % 4 == 2) ? "mode: mesh" : "mode: off";
 }
 
 static void
@@ -196,7 +197,6 @@ struct sibling { /* a process that is not the main one of its node, yet or any m
     struct process *process;
 };
 
-/* It is not known which process has served the requests so far, so their number is not checked. */
 static void
 sibling_ended(void *arg)
 {
@@ -204,7 +204,6 @@ sibling_ended(void *arg)
     struct node copy = *s->node;
 
     use(&copy, s->process);
-    copy.starts = 0;
     if (copy.proxy)
         mesh_judge_rest(copy.mesh, &copy);
     process_free(s->process);
@@ -221,7 +220,6 @@ on_taken_over(void *arg)
 
     use(n, s->process);
     process_on_end(n->process, on_restart, n);
-    n->counted_from_ns = machines.now_ns;
     s->process = old;
     process_on_end(old, sibling_ended, s);
 }
@@ -233,7 +231,6 @@ whole_take_over(struct node *n)
 
     machine_trace(n->machine, NULL, "take-over", 0, 0);
     write_config(n);
-    n->counted_from_ns = UINT64_MAX;
     n->mesh->dying++;
     s->node = n;
     s->process = process_take_over(n->machine, on_taken_over, s);

@@ -201,6 +201,16 @@ on_drained(void *sink)
     (void)sink;
 }
 
+static uint32_t
+count_mirrors(const struct node *n)
+{
+    const struct snapshot *s = n->hub ? snapshot_current(n->hub) : NULL;
+    const struct virtual_host *v = s && s->vhost_count > 0 ? s->vhosts[0] : NULL;
+    const struct route_actions *a = v && v->table_count > 0 ? v->tables[0].rules[0].actions : NULL;
+
+    return a ? a->mirror_count : 0;
+}
+
 static void
 on_connected(void *sink)
 {
@@ -209,6 +219,7 @@ on_connected(void *sink)
     char framing[128] = "";
     char head[512];
 
+    k->call->counts = 1 + count_mirrors(c->node);
     if (c->chunked)
         (void)snprintf(framing, sizeof(framing),
                        "transfer-encoding: chunked\r\ntrailer: x-sum\r\n");

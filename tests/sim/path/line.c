@@ -75,6 +75,7 @@ line_open_from(struct mesh *m, struct node *n, const struct gs_addr *to)
     struct line *l = gs_zalloc(sizeof(*l));
 
     l->mesh = m;
+    l->to = &m->nodes[machine_at(to)->index];
     l->loop = m->outside[n->machine->index];
     message_init(&l->answer, true, false);
     loop_touch(l->loop);
@@ -87,6 +88,8 @@ void
 line_say(struct line *l, const char *text)
 {
     GS_ASSERT(l->stream);
+    for (const char *at = text; (at = strstr(at, " HTTP/")); at++)
+        l->to->raw_requests++;
     loop_touch(l->loop);
     stream_write_slice(l->stream, gs_slice_str(text));
 }

@@ -128,6 +128,7 @@ mesh_end(struct mesh *m)
     mesh_run(m, SECOND);
     if (ends_open() > 0)
         mesh_fail(m, PATH_REST, "%zu ends of connections are open", ends_open());
+    mesh_judge_counts(m);
 }
 
 void

@@ -51,7 +51,7 @@ struct instance {
     struct gs_list conns;
     uint32_t asked, held, accepted;
     uint32_t discarded; /* requests that had arrived when instance_close_idle() closed */
-    uint64_t asked_ns; /* last request */
+    uint64_t asked_ns;  /* last request */
 };
 
 struct node;
@@ -74,10 +74,11 @@ struct node {
     struct proxy *proxy;         /* NULL: it does not run */
     struct gs_addr outbounds[2]; /* the second one: see setup.two_callers */
     bool drains, drained;
-    const char *identity;     /* replaces setup.identity; may be NULL */
-    uint16_t inbound_shift;   /* is added to port 4143 */
-    uint64_t takeover_ms;     /* timeouts.takeover */
-    uint64_t counted_from_ns; /* another process may have served earlier requests */
+    const char *identity;   /* replaces setup.identity; may be NULL */
+    uint16_t inbound_shift; /* is added to port 4143 */
+    uint64_t takeover_ms;   /* timeouts.takeover */
+    uint64_t counted;       /* requests, by all its processes that have ended */
+    uint64_t raw_requests;  /* at most so many were sent to it as raw bytes */
     uint32_t starts;
 };
 
@@ -100,7 +101,8 @@ struct call {
     struct deed first, then; /* for the first instance that receives it; for all others */
     uint64_t body;           /* bytes */
     bool chunked;
-    bool ruled; /* a rule chooses the version */
+    uint32_t counts; /* it and its copies for mirrors, at most; 0: no client.c has sent it */
+    bool ruled;      /* a rule chooses the version */
     /* The result. */
     bool over, cut;         /* cut: the response is incomplete */
     unsigned status;        /* 0: no response */
@@ -148,7 +150,8 @@ struct setup {
     const struct route_actions *actions; /* of that rule */
     const struct rate_limit *rate;       /* NULL: none */
     bool two_callers;
-    bool http_checks;              /* whole nodes check /healthz instead of only connecting */
+    bool mostly_tls;  /* without `identity`, three seeds in four use mutual TLS instead of one */
+    bool http_checks; /* whole nodes check /healthz instead of only connecting */
     const struct program *program; /* NULL: only the proxy */
     const char *const *zones;      /* of whole nodes; NULL: none */
     const char *identity;          /* of whole nodes: "mode: mesh"; NULL: depends on the seed */
@@ -224,14 +227,16 @@ struct call *ask_start(struct mesh *m, const struct ask *a);
 struct call *ask(struct mesh *m, const struct ask *a);
 struct call *get(struct mesh *m); /* GET, with a normal response */
 void calls_start(struct load *l, uint32_t clients);
-void calls_wait(struct load *l);                 /* until all requests have ended */
-void call_judge(struct mesh *m, struct call *c); /* the oracles of one request (oracle.c) */
-void mesh_judge_rest(struct mesh *m, struct node *n);
+void calls_wait(struct load *l);                      /* until all requests have ended */
+void call_judge(struct mesh *m, struct call *c);      /* the oracles of one request (oracle.c) */
+void mesh_judge_rest(struct mesh *m, struct node *n); /* a process of the node has ended */
+void mesh_judge_counts(struct mesh *m);               /* all processes have */
 
 /* ---- connections of which a scenario says every byte (line.c) ---- */
 
 struct line {
     struct mesh *mesh;
+    struct node *to;
     struct gs_loop *loop;
     struct stream *stream; /* NULL: closed */
     struct message answer; /* the last one */

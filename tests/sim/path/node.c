@@ -311,7 +311,6 @@ node_start(struct node *n)
 {
     GS_ASSERT(!n->proxy);
     n->starts++;
-    n->counted_from_ns = 0;
     n->drains = n->drained = false;
     machine_trace(n->machine, NULL, "starts", n->starts, 0);
     program_of(n)->start(n);

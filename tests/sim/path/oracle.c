@@ -177,11 +177,14 @@ slots_are_free(const struct node *n)
 {
     const struct snapshot *s = snapshot_current(n->hub);
 
-    for (uint32_t i = 0; s->service_count > 0 && i < s->services[0]->endpoint_count; i++) {
-        const struct slot *slot = slots_at(n->slots, s->services[0]->endpoints[i].slot);
+    for (uint32_t i = 0; i < s->service_count; i++) {
+        for (uint32_t k = 0; s->services[i] && k < s->services[i]->endpoint_count; k++) {
+            const struct slot *slot = slots_at(n->slots, s->services[i]->endpoints[k].slot);
 
-        if (atomic_load(&slot->active) || atomic_load(&slot->pending) || atomic_load(&slot->pooled))
-            return false;
+            if (atomic_load(&slot->active) || atomic_load(&slot->pending) ||
+                atomic_load(&slot->pooled))
+                return false;
+        }
     }
     return true;
 }
@@ -199,23 +202,45 @@ subsets_are_unused(const struct node *n)
     return true;
 }
 
-/* Every request with a response was counted, and none is active. */
+/* n may be a copy that stands for one process. */
 static void
-judge_counts(struct mesh *m, const struct node *n)
+collect_counts(struct mesh *m, const struct node *n)
 {
-    struct stat_sum sum = node_stat(n);
-    uint64_t answered = 0;
+    const struct snapshot *s = snapshot_current(n->hub);
+    struct stat_sum sum = { 0 };
 
-    GS_LIST_EACH(l, &m->calls) {
-        const struct call *c = GS_LIST_ENTRY(l, struct call, link);
-
-        answered += c->node->machine == n->machine && c->starts == n->starts && c->status > 0 &&
-                    c->arrived > 0 && !c->proxy_status[0] && c->asked_ns >= n->counted_from_ns;
+    for (uint32_t i = 0; i < s->service_count; i++) {
+        for (uint32_t k = 0; s->services[i] && k < s->services[i]->subset_count; k++)
+            proxy_stat(n->proxy, s->services[i]->subsets[k].stat_out, &sum);
     }
-    if (sum.requests < answered || sum.active > 0)
-        mesh_fail(m, PATH_COUNTS, "n%u counted %llu requests; %llu were answered, %llu are active",
-                  n->machine->index, (unsigned long long)sum.requests, (unsigned long long)answered,
+    m->nodes[n->machine->index].counted += sum.requests;
+    if (sum.active > 0)
+        mesh_fail(m, PATH_COUNTS, "n%u has ended with %llu active requests", n->machine->index,
                   (unsigned long long)sum.active);
+}
+
+/* Each request that was sent to an endpoint and got a response was counted, and none was counted
+ * twice. It is not known which process has served a request, so a node's processes count together.
+ */
+void
+mesh_judge_counts(struct mesh *m)
+{
+    for (const struct node *n = m->nodes; n < m->nodes + m->node_count; n++) {
+        uint64_t least = 0, most = n->raw_requests;
+
+        GS_LIST_EACH(l, &m->calls) {
+            const struct call *c = GS_LIST_ENTRY(l, struct call, link);
+
+            if (c->node->machine != n->machine)
+                continue;
+            most += c->counts;
+            least += c->status > 0 && (c->arrived > 0 || attempts_of(c) > 0);
+        }
+        if (n->counted < least || n->counted > most)
+            mesh_fail(m, PATH_COUNTS, "n%u counted %llu requests instead of %llu to %llu",
+                      n->machine->index, (unsigned long long)n->counted, (unsigned long long)least,
+                      (unsigned long long)most);
+    }
 }
 
 void
@@ -239,5 +264,5 @@ mesh_judge_rest(struct mesh *m, struct node *n)
     if (n->loop->blocks.used_bytes > 0)
         mesh_fail(m, PATH_REST, "node %u: %zu bytes are queued", n->machine->index,
                   n->loop->blocks.used_bytes);
-    judge_counts(m, n);
+    collect_counts(m, n);
 }

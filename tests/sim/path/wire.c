@@ -273,6 +273,9 @@ fail(struct wire *w, struct gs_slice line, const char *what)
 static void
 send_bytes(struct wire *w, struct side *s, struct gs_slice bytes)
 {
+    for (size_t i = 0; s == &w->client && i < bytes.len; i++)
+        w->mesh->nodes[0].raw_requests +=
+            gs_slice_starts(gs_slice_from(bytes, i), GS_SLICE(" HTTP/"));
     while (bytes.len > 0 && s->stream) {
         size_t n = bytes.len;
 
