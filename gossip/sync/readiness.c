@@ -107,9 +107,9 @@ readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_
 }
 
 void
-readiness_exchanged(struct gossip *g, uint32_t flags)
+readiness_exchanged(struct gossip *g)
 {
-    if ((flags & WIRE_READY) && g->readiness.started && !g->readiness.ready)
+    if (g->readiness.started && !g->readiness.ready)
         become_ready(g);
 }
 

@@ -24,9 +24,9 @@ void readiness_init(struct readiness *s);
 void readiness_join(struct gossip *g, uint64_t now_ms);
 /* A peer sent its flags and digest roots. */
 void readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const uint64_t *roots);
-/* A digest exchange with a peer has finished, so this node has everything that the peer had. Their
+/* A digest exchange with a ready peer has finished, so this node has all that it had. Their
  * digests may still differ because of a wrong clock or a tombstone that only one has dropped. */
-void readiness_exchanged(struct gossip *g, uint32_t flags);
+void readiness_exchanged(struct gossip *g);
 void readiness_tick(struct gossip *g, uint64_t now_ms);
 uint64_t readiness_deadline_ms(const struct gossip *g);
 void readiness_check(const struct readiness *s);

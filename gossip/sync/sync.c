@@ -227,6 +227,7 @@ on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_pa
     struct wire_packet out = { 0 };
     struct gs_buf pull;
 
+    s->peer_was_ready = p->flags & WIRE_READY;
     put_claims(g, now_ms, p->masks[0], &claims, &out);
     gs_buf_init(&pull, RECORDS_MAX * WIRE_NOTE_BYTES);
     for (enum gossip_class c = GOSSIP_OPERATOR; c <= GOSSIP_OWNER; c++) {
@@ -305,7 +306,8 @@ adjust_pause(struct gossip *g, const struct sync *s, const struct wire_packet *p
 
     if (s->purpose != SYNC_DIGEST || !p->has_roots)
         return;
-    readiness_exchanged(g, p->flags);
+    if (s->peer_was_ready)
+        readiness_exchanged(g);
     gossip_roots(g, ours);
     if (memcmp(ours, p->roots, sizeof(ours)) == 0)
         g->syncs.pause_ms = ROOT_PAUSE_MS;

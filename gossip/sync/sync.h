@@ -47,6 +47,7 @@ struct sync {
     bool join;        /* opened to join the mesh */
     bool done_in;     /* the peer has sent everything */
     bool done_out;
+    bool peer_was_ready;     /* when it listed its records */
     GS_VEC(uint64_t) queued; /* key hashes of records to send */
     size_t queued_at;
     char *pull; /* notes of records to request */

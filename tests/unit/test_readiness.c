@@ -314,6 +314,37 @@ test_node_is_ready_with_all_services(void **state)
     }
 }
 
+/* Given  a node that is still fetching the records of the mesh
+ * When   another node joins through it, at any moment
+ * Then   that one is not ready with only the records that the first had at that moment */
+static void
+test_join_through_a_node_that_is_joining(void **state)
+{
+    char *value = calloc(1, 40000);
+
+    (void)state;
+    for (uint64_t delay_ms = 0; delay_ms < 20; delay_ms++) {
+        struct cores *c = cores_new(3);
+        struct gs_version v;
+
+        core_new(c, 0, 100);
+        core_join(c, 0, CORES_MAX);
+        v = core_put(c, 0, "k", gs_slice(value, 40000), false);
+        cores_run(c, 5000);
+        core_new(c, 1, 100);
+        core_join(c, 1, 0);
+        cores_run(c, delay_ms);
+        cut(c, 0, 2, CUT_ALL);
+        cut(c, 2, 0, CUT_ALL);
+        core_new(c, 2, 100);
+        core_join(c, 2, 1);
+        assert_until(c, is_open, 2, 3000);
+        assert_true(core_has(c, 2, "k", &v));
+        cores_free(c);
+    }
+    free(value);
+}
+
 /* Given  a member with the current policy on its disk, and a firewall that drops TCP
  * When   it restarts
  * Then   it waits for an exchange, but not for ever */
@@ -401,6 +432,7 @@ main(void)
         cmocka_unit_test(test_joining_node_without_response_is_not_ready),
         cmocka_unit_test(test_joining_node_with_silent_seed),
         cmocka_unit_test(test_restart_alone),
+        cmocka_unit_test(test_join_through_a_node_that_is_joining),
         cmocka_unit_test(test_lost_policy_opens_nothing),
         cmocka_unit_test(test_a_peer_replaces_lost_policy),
         cmocka_unit_test(test_node_is_ready_with_all_services),

@@ -326,6 +326,7 @@ static void
 ready_means_that_calls_work(struct mesh *m)
 {
     struct node *caller = &m->nodes[(m->instances[0].machine->index + 1) % m->node_count];
+    struct process *next;
 
     expect(m, first_status(m, caller) != 404); /* all start at once; 503 until the first check */
     converge_within(m, 5 * SECOND);
@@ -337,6 +338,9 @@ ready_means_that_calls_work(struct mesh *m)
         node_start(caller);
         expect(m, first_status(m, caller) == 200);
     }
+    next = whole_take_over(caller);
+    mesh_until(m, caller->process == next);
+    expect(m, process_is_ready(next) && first_status(m, caller) == 200);
 }
 
 #define SCENARIO(name, run, count, seed_name)                                                      \
