@@ -86,13 +86,6 @@ h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s))
 }
 
 void
-h2_refused(struct h2 *m, enum reason why)
-{
-    if (m->events->refused)
-        m->events->refused(m->arg, why);
-}
-
-void
 h2_peer_error(struct h2 *m, enum reason why)
 {
     if (!h2_running(m))

@@ -102,6 +102,14 @@ struct h2 {
     bool awaits_ping; /* h2_retire(): the peer may not have seen the GOAWAY yet */
 };
 
+/* Counts a rejected stream or connection. */
+static inline void
+h2_refused(struct h2 *m, enum reason why)
+{
+    if (m->events->refused)
+        m->events->refused(m->arg, why);
+}
+
 /* ---- h2_life.c ---- */
 
 void h2_life_init(struct h2 *m, const struct h2_options *o);
@@ -111,7 +119,6 @@ void h2_flush_later(struct h2 *m);
 void h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s));
 void h2_maybe_ended(struct h2 *m);                 /* after a stream has left h2->streams */
 void h2_peer_error(struct h2 *m, enum reason why); /* counts it and aborts the connection */
-void h2_refused(struct h2 *m, enum reason why);    /* only counts it */
 /* Frames without content are limited to H2_IDLE_FRAMES_PER_S. False: the limit is exceeded. */
 bool h2_spend_idle_frame(struct h2 *m);
 
