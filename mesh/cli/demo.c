@@ -49,6 +49,8 @@ cmd_demo(int argc, char **argv)
     code = cli_parse(&cmd, argc, argv, &operands);
     if (code != CLI_GO_ON)
         return code;
+    if (automatic && o.stay)
+        return cli_refuse_both("demo", "--auto", "--keep");
     if (json && format == CLI_YAML)
         return cli_refuse_both("demo", "--json", "-o yaml");
     o.nodes = nodes;

@@ -53,7 +53,8 @@ def test_wrong_usage_exits_with_2(args, hint):
 @pytest.mark.parametrize("line", [
     "delete vs x --allow-unsupported", "split x v1=1 --no-wait --timeout 1s", "analyze -n x",
     "analyze --allow-unsupported", "get vs x --history --version 1", "check --all --quiet",
-    "version --licenses -o json", "demo --json -o yaml", "delete vs x -n a -n b", "keys rotate --without="])
+    "version --licenses -o json", "demo --json -o yaml", "demo --auto --keep",
+    "delete vs x -n a -n b", "keys rotate --without="])
 def test_an_option_that_would_have_no_effect_is_refused(line, tmp_path):
     cli(*line.split(), code=2, env=environment(GOSSAMER_SOCKET=str(tmp_path / "none")))
 
