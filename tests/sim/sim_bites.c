@@ -52,7 +52,7 @@ WRAP(bool, wire_next_claim, const struct wire_packet *p, struct wire_claim_at *a
      struct wire_claim *out);
 WRAP(void, readiness_heard, struct gossip *g, uint64_t now_ms, uint32_t flags,
      const uint64_t *roots);
-WRAP(void, readiness_exchanged, struct gossip *g, uint32_t flags);
+WRAP(void, readiness_exchanged, struct gossip *g);
 WRAP(uint64_t, gossip_deadline_ms, const struct gossip *g);
 WRAP(struct gossip_node, gossip_self, const struct gossip *g);
 WRAP(bool, gossip_next_event, struct gossip *g, struct gossip_event *out);
@@ -161,10 +161,10 @@ __wrap_readiness_heard(struct gossip *g, uint64_t now_ms, uint32_t flags, const 
 }
 
 void
-__wrap_readiness_exchanged(struct gossip *g, uint32_t flags)
+__wrap_readiness_exchanged(struct gossip *g)
 {
     if (mutation != NEVER_OPENS)
-        __real_readiness_exchanged(g, flags);
+        __real_readiness_exchanged(g);
 }
 
 uint64_t
@@ -208,13 +208,15 @@ struct bite {
     uint32_t seconds; /* 0: the scenario's default */
     enum oracle_kind oracle;
     uint32_t hosts; /* 0: twelve */
+    /* If the seed decides which oracle fails first: further seeds to try. Each must fail. */
+    uint32_t more_seeds;
 };
 
 static const struct bite bites[] = {
     { "a_lost_race_is_not_listed", LOSES_RACES, "partition", 60, ORACLE_LOST },
     { "a_lost_race_goes_too_soon", LISTS_TOO_FEW, "loss", 60, ORACLE_LOST },
     { "the_suspected_stay_buried", NEVER_REFUTES, "loss", 60, ORACLE_VIEWS },
-    { "the_thawed_stay_buried", NEVER_REFUTES, "freeze", 60, ORACLE_DEATH },
+    { "the_thawed_stay_buried", NEVER_REFUTES, "freeze", 60, ORACLE_DEATH, .more_seeds = 15 },
     { "no_digests_after_a_partition", NO_DIGESTS, "partition", 60, ORACLE_STORES },
     { "no_digests_by_tcp_alone", NO_DIGESTS, "tcp", 30, ORACLE_STORES },
     { "the_killed_are_not_missed", NO_PROBES, "chaos", 20, ORACLE_VIEWS },
@@ -232,13 +234,13 @@ static const struct bite bites[] = {
 };
 
 static struct world *
-run(const struct bite *b, enum mutation m)
+run(const struct bite *b, enum mutation m, uint64_t seed)
 {
     struct world *w;
 
     mutation = m;
     w = scenario_run(&(struct world_options){ .scenario = scenario_find(b->scenario),
-                                              .seed = 1,
+                                              .seed = seed,
                                               .hosts = b->hosts ? b->hosts : 12,
                                               .seconds = b->seconds });
     mutation = SOUND;
@@ -249,8 +251,13 @@ static void
 test_bites(void **state)
 {
     const struct bite *b = *state;
-    struct world *w = run(b, b->mutation);
+    struct world *w = run(b, b->mutation, 1);
 
+    for (uint32_t i = 0; i < b->more_seeds && w->oracle.failed && w->oracle.first_kind != b->oracle;
+         i++) {
+        world_free(w);
+        w = run(b, b->mutation, 2 + i);
+    }
     if (!w->oracle.failed)
         print_error("no oracle failed\n");
     else if (w->oracle.first_kind != b->oracle)
@@ -280,7 +287,7 @@ test_sound(void **state)
             done = done || is_same_run(&bites[k], &bites[i]);
         if (done)
             continue;
-        w = run(&bites[i], SOUND);
+        w = run(&bites[i], SOUND, 1);
         if (w->oracle.failed)
             print_error("%s: %s\n", bites[i].scenario, w->oracle.first);
         assert_false(w->oracle.failed);
