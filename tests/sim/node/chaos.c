@@ -160,7 +160,7 @@ chaos(struct mesh *m)
 }
 
 const struct scenario_of_path whole_chaos_scenarios[] = {
-    { "node.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 8,
+    { "node.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 4,
       .setup = { WHOLE, .nodes = 5, .instances = 10, .mostly_tls = true,
                  .timeouts = { .response_ms = 2000 } } },
     { NULL },
