@@ -47,7 +47,7 @@ struct catalog_instance {
     enum endpoint_tier reported; /* by its node */
     enum endpoint_tier tier;     /* in effect; set by offers_update(), like the next two */
     bool shown;                  /* it is an endpoint of the service */
-    bool overridden;             /* successful traffic overrides a worse report */
+    bool overridden;             /* successes override a claim that its node is dead */
     bool recovered;              /* its node has just reported it healthy */
     uint64_t healthy_since_ms;
     const struct external_instance *external; /* NULL: a node hosts it */
