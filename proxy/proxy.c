@@ -76,7 +76,7 @@ proxy_new(const struct proxy_options *o)
     GS_ASSERT(!o->shared || o->workers == 1);
     p->opts = *o;
     taps_init(&p->taps);
-    GS_ASSERT(!o->trust || o->on_offer);
+    GS_ASSERT(!o->trust || o->on_handout);
     p->trust = o->trust ? trust_ref(o->trust) : trust_new(0);
     (void)pthread_mutex_init(&p->trust_lock, NULL);
     (void)pthread_mutex_init(&p->hints_lock, NULL);

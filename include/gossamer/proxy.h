@@ -35,10 +35,10 @@ struct proxy_options {
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
     struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */
     struct trust *trust;           /* see proxy_set_trust(); NULL: plaintext for all */
-    /* A member has sent its offer to the key door. On a worker's thread; the arguments are
+    /* A member has sent its handout to the key door. On a worker's thread; the arguments are
      * borrowed. NULL: the inbound port has no TLS and no key door. */
-    void (*on_offer)(void *arg, const struct gs_id *from, struct gs_slice offer);
-    void *offer_arg;
+    void (*on_handout)(void *arg, const struct gs_id *from, struct gs_slice handout);
+    void *handout_arg;
     const char *node;
     const char *access_file; /* of the access log; NULL: standard error */
     struct gs_id id;         /* of this node, sent with each connection to another node */

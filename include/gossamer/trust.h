@@ -41,7 +41,7 @@ struct trust {
     struct credentials *credentials[TRUST_LEVELS];
     bool revoking; /* a banned node has the older keys, so they count only for listed members */
     struct credentials *door; /* one reference */
-    struct gs_buf offer;      /* secret: what listed members get at the key door */
+    struct gs_buf handout;    /* secret: what listed members get at the key door */
     uint64_t credential_key; /* secret, and the same on all nodes: hashes credentials in requests */
     size_t count;
     struct trust_member items[]; /* by id */
@@ -91,14 +91,14 @@ const struct trust_peer *mutual_peer(struct stream *s);
 /* Why TLS was refused. REASON_NONE: it was not, or this is another kind of stream. */
 enum reason mutual_refusal(struct stream *s);
 
-/* ---- the key door: each side sends its offer, and reads the other's ---- */
+/* ---- the key door: each side sends its handout, and reads the other's ---- */
 
-#define DOOR_OFFER_MAX (512 * 1024) /* a key record that lists MEMBERS_MAX ids fits */
+#define DOOR_HANDOUT_MAX (512 * 1024) /* a key record that lists MEMBERS_MAX ids fits */
 
 struct door { /* embedded; must stay valid until `closed` */
-    /* Called before the offer is sent, because a ban may have come during the handshake. Returns
-     * the offer; empty: close instead. */
-    struct gs_slice (*offer)(struct door *d);
+    /* Called before the handout is sent, because a ban may have come during the handshake. Returns
+     * the handout; empty: close instead. */
+    struct gs_slice (*handout)(struct door *d);
     /* The last call. received: borrowed; empty if the exchange failed. */
     void (*closed)(struct door *d, struct gs_slice received);
     struct stream *stream; /* abort it to end the exchange */

@@ -139,7 +139,7 @@ metrics_identity_put(const struct node *n, struct gs_buf *o)
 
     metrics_value(o, "gossamer_key_number", "gauge", "Rotations of the mesh key.",
                   (double)keychain_number(&i->keychain));
-    metrics_value(o, "gossamer_key_offers_malformed_total", "counter",
+    metrics_value(o, "gossamer_key_handouts_malformed_total", "counter",
                   "Invalid messages of members at the key door.",
                   (double)doors_malformed(i->doors));
     if (i->level == TRUST_ISSUED)

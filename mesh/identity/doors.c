@@ -1,4 +1,4 @@
-/* doors.c - see doors.h. Start reading at on_offer().
+/* doors.c - see doors.h. Start reading at on_handout().
  *
  * A node that was away does not know who was banned meanwhile. So it takes a key only if more than
  * half of the members that have a newer one name the same. */
@@ -21,10 +21,10 @@
 #define VOTES_MAX (2 * (ASKED_MAX + SEEDS_MAX)) /* half of them for members that visit us */
 #define INBOX_MAX 32
 
-struct letter { /* an offer that waits */
+struct letter { /* a handout that waits */
     struct gs_id from;
     struct gs_buf bytes;
-    struct key_offer offer; /* of a vote; points into bytes */
+    struct key_handout handout; /* of a vote; points into bytes */
 };
 
 struct visit {
@@ -32,7 +32,7 @@ struct visit {
     struct gs_list link;
     struct doors *doors;
     struct gs_timer deadline;
-    struct gs_buf offer;
+    struct gs_buf handout;
     enum purpose { ANNOUNCE, ASK } purpose;
 };
 
@@ -73,14 +73,14 @@ static void
 letter_init(struct letter *l, const struct gs_id *from, struct gs_slice bytes)
 {
     l->from = *from;
-    gs_buf_init(&l->bytes, DOOR_OFFER_MAX);
+    gs_buf_init(&l->bytes, DOOR_HANDOUT_MAX);
     gs_buf_put_slice(&l->bytes, bytes);
 }
 
-/* ---- offers ---- */
+/* ---- handouts ---- */
 
 static void
-take(struct doors *d, const struct gs_id *from, const struct key_offer *o)
+take(struct doors *d, const struct gs_id *from, const struct key_handout *o)
 {
     struct keychain *k = d->o.keychain;
     struct gs_digest before = k->record.key;
@@ -97,11 +97,11 @@ take(struct doors *d, const struct gs_id *from, const struct key_offer *o)
 
 /* Normally a node takes a record from its writer, and decides between competing ones by itself. */
 static bool
-needs_majority(const struct doors *d, const struct gs_id *from, const struct key_offer *o)
+needs_majority(const struct doors *d, const struct gs_id *from, const struct key_handout *o)
 {
     const struct keychain *k = d->o.keychain;
     enum rotation_relation relation = rotation_relation(k, &o->record);
-    bool from_writer = (o->flags & KEY_OFFER_NEW) && gs_id_eq(from, &o->record.writer);
+    bool from_writer = (o->flags & KEY_HANDOUT_NEW) && gs_id_eq(from, &o->record.writer);
 
     if (relation == ROTATION_STALE || relation == ROTATION_CONFLICT)
         return false;
@@ -110,11 +110,11 @@ needs_majority(const struct doors *d, const struct gs_id *from, const struct key
 
 /* True: it has a newer key, which counts only with a majority. */
 static bool
-on_offer(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struct key_offer *o)
+on_handout(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struct key_handout *o)
 {
     if (!is_listed(d, from))
         return false;
-    if (key_offer_read(bytes, o) != GS_E_OK) {
+    if (key_handout_read(bytes, o) != GS_E_OK) {
         d->malformed++;
         return false;
     }
@@ -137,13 +137,13 @@ add_vote(struct round *r, const struct gs_id *from, struct gs_slice bytes)
     GS_ASSERT(r->vote_count < VOTES_MAX);
     r->vote_count++;
     letter_init(vote, from, bytes);
-    GS_ASSERT(key_offer_read(gs_buf_slice(&vote->bytes), &vote->offer) == GS_E_OK);
+    GS_ASSERT(key_handout_read(gs_buf_slice(&vote->bytes), &vote->handout) == GS_E_OK);
 }
 
 static bool
 bans(const struct letter *vote, const struct letter *other)
 {
-    return key_record_lists(vote->offer.record.banned, &other->from);
+    return key_record_lists(vote->handout.record.banned, &other->from);
 }
 
 static bool
@@ -167,7 +167,7 @@ has_majority(const struct doors *d, const struct letter *vote)
         if (!is_valid(d, &r->votes[i]))
             continue;
         all++;
-        same += gs_digest_eq(&r->votes[i].offer.record.ban_key, &vote->offer.record.ban_key);
+        same += gs_digest_eq(&r->votes[i].handout.record.ban_key, &vote->handout.record.ban_key);
     }
     return is_valid(d, vote) && 2 * same > all;
 }
@@ -181,7 +181,7 @@ count_votes(struct doors *d)
 
     for (const struct letter *vote = r->votes; vote < r->votes + r->vote_count; vote++) {
         if (has_majority(d, vote)) {
-            take(d, &vote->from, &vote->offer);
+            take(d, &vote->from, &vote->handout);
             decided = true;
         }
     }
@@ -204,7 +204,7 @@ update_unconfirmed(struct doors *d)
 
     for (const struct letter *v = d->round.votes; v < d->round.votes + d->round.vote_count; v++)
         unconfirmed |=
-            is_listed(d, &v->from) && !key_record_knows_ban(&k->record, &v->offer.record);
+            is_listed(d, &v->from) && !key_record_knows_ban(&k->record, &v->handout.record);
     if (unconfirmed == k->unconfirmed)
         return;
     k->unconfirmed = unconfirmed;
@@ -239,12 +239,12 @@ static void
 on_response(struct doors *d, const struct door *door, struct gs_slice received)
 {
     struct round *r = &d->round;
-    struct key_offer o;
+    struct key_handout o;
 
     r->open--;
     r->responses += received.len > 0;
     r->refusals += door->refusal == REASON_TLS_ALERT;
-    if (received.len > 0 && on_offer(d, &door->peer, received, &o))
+    if (received.len > 0 && on_handout(d, &door->peer, received, &o))
         add_vote(r, &door->peer, received);
     if (r->open == 0) {
         end_round(d);
@@ -260,13 +260,14 @@ on_response(struct doors *d, const struct door *door, struct gs_slice received)
 static void announce_more(struct doors *d);
 
 static struct gs_slice
-on_visit_offer(struct door *door)
+on_visit_handout(struct door *door)
 {
     struct visit *v = GS_CONTAINER(door, struct visit, door);
 
     if (is_listed(v->doors, &door->peer))
-        rotation_offer(v->doors->o.keychain, v->purpose == ANNOUNCE ? KEY_OFFER_NEW : 0, &v->offer);
-    return gs_buf_slice(&v->offer);
+        rotation_handout(v->doors->o.keychain, v->purpose == ANNOUNCE ? KEY_HANDOUT_NEW : 0,
+                         &v->handout);
+    return gs_buf_slice(&v->handout);
 }
 
 static void
@@ -274,16 +275,16 @@ on_visit_closed(struct door *door, struct gs_slice received)
 {
     struct visit *v = GS_CONTAINER(door, struct visit, door);
     struct doors *d = v->doors;
-    struct key_offer o;
+    struct key_handout o;
 
     gs_loop_disarm(d->o.loop, &v->deadline);
     gs_list_remove(&v->link);
     d->visit_count--;
     if (d->wake && v->purpose == ASK)
         on_response(d, door, received);
-    else if (d->wake && received.len > 0 && on_offer(d, &door->peer, received, &o))
+    else if (d->wake && received.len > 0 && on_handout(d, &door->peer, received, &o))
         doors_ask(d, &door->peer);
-    gs_buf_wipe(&v->offer);
+    gs_buf_wipe(&v->handout);
     gs_free(v);
     announce_more(d);
 }
@@ -304,10 +305,10 @@ visit_address(struct doors *d, const struct gs_addr *to, enum purpose purpose)
     if (!s)
         return false;
     v = gs_alloc(sizeof(*v));
-    *v = (struct visit){ .door = { .offer = on_visit_offer, .closed = on_visit_closed },
+    *v = (struct visit){ .door = { .handout = on_visit_handout, .closed = on_visit_closed },
                          .doors = d,
                          .purpose = purpose };
-    gs_buf_init(&v->offer, DOOR_OFFER_MAX);
+    gs_buf_init(&v->handout, DOOR_HANDOUT_MAX);
     gs_timer_init(&v->deadline, on_deadline);
     gs_loop_arm(d->o.loop, &v->deadline, VISIT_MS);
     gs_list_push_back(&d->visits, &v->link);
@@ -414,7 +415,7 @@ doors_ask(struct doors *d, const struct gs_id *first)
                     ASK_DELAY_MS + (d->may_ask_ms > now_ms ? d->may_ask_ms - now_ms : 0));
 }
 
-/* The offer counts even if its sender cannot be visited. It may be a ban, which must not wait. */
+/* The handout counts even if its sender cannot be visited. It may be a ban, which must not wait. */
 static void
 start_vote(struct doors *d, const struct letter *l)
 {
@@ -451,11 +452,11 @@ doors_tick(struct doors *d)
     doors_ask(d, NULL);
 }
 
-/* ---- offers that came to our door ---- */
+/* ---- handouts that came to our door ---- */
 
 /* Each member has two places, so that one of them cannot crowd out its own ban. */
 void
-doors_on_offer(void *doors, const struct gs_id *from, struct gs_slice offer)
+doors_on_handout(void *doors, const struct gs_id *from, struct gs_slice handout)
 {
     struct doors *d = doors;
     size_t waiting = 0;
@@ -464,7 +465,7 @@ doors_on_offer(void *doors, const struct gs_id *from, struct gs_slice offer)
     for (size_t i = 0; i < d->inbox_count; i++)
         waiting += gs_id_eq(&d->inbox[i].from, from);
     if (d->inbox_count < INBOX_MAX && waiting < 2)
-        letter_init(&d->inbox[d->inbox_count++], from, offer);
+        letter_init(&d->inbox[d->inbox_count++], from, handout);
     (void)pthread_mutex_unlock(&d->inbox_lock);
     gs_wake_send(d->wake);
 }
@@ -474,7 +475,7 @@ on_inbox(void *arg)
 {
     struct doors *d = arg;
     struct letter letters[INBOX_MAX];
-    struct key_offer o;
+    struct key_handout o;
     size_t count;
 
     (void)pthread_mutex_lock(&d->inbox_lock);
@@ -483,7 +484,7 @@ on_inbox(void *arg)
     d->inbox_count = 0;
     (void)pthread_mutex_unlock(&d->inbox_lock);
     for (size_t i = 0; i < count; i++) {
-        if (on_offer(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
+        if (on_handout(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
             start_vote(d, &letters[i]);
         gs_buf_wipe(&letters[i].bytes);
     }

@@ -8,7 +8,7 @@ struct doors_options {
     struct gs_loop *loop;
     struct keychain *keychain;
     struct trust *const *trust; /* the current one */
-    void (*changed)(void *arg); /* an offer may have changed the keychain */
+    void (*changed)(void *arg); /* a handout may have changed the keychain */
     void *arg;
 };
 
@@ -23,10 +23,10 @@ void doors_start(struct doors *d); /* asks at once */
 /* Further addresses at which members may have their inbound port. Copies some of them. */
 void doors_set_seeds(struct doors *d, const struct gs_addr *seeds, size_t count);
 /* Call every second. A node that has started, was paused or is alone may have
- * missed a ban. It takes no single member's offer until it has asked several. */
+ * missed a ban. It takes no single member's handout until it has asked several. */
 void doors_tick(struct doors *d);
-/* proxy_options.on_offer; any thread. */
-void doors_on_offer(void *doors, const struct gs_id *from, struct gs_slice offer);
+/* proxy_options.on_handout; any thread. */
+void doors_on_handout(void *doors, const struct gs_id *from, struct gs_slice handout);
 bool doors_locked_out(
     const struct doors *d); /* all members that responded last time refused this node */
-uint64_t doors_malformed(const struct doors *d); /* offers so far */
+uint64_t doors_malformed(const struct doors *d); /* handouts so far */

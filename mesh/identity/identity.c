@@ -72,7 +72,7 @@ replace_trust(struct identity *i, unsigned changed)
                                          ? derive_credentials(i)
                                          : credentials_ref(i->trust->credentials[TRUST_MESH]);
     t->door = i->trust ? credentials_ref(i->trust->door) : credentials_self_signed(i->o.key->seed);
-    rotation_offer(k, 0, &t->offer);
+    rotation_handout(k, 0, &t->handout);
     crypto_hkdf(k->keys[0].bytes, GS_SLICE("gossamer credentials 1"), derived);
     t->credential_key = gs_hash(derived, sizeof(derived), 0);
     for (size_t n = 0; n < t->count; n++)

@@ -10,7 +10,7 @@
 #define LABEL GS_SLICE("gossamer key record 1")
 #define ITEM_BYTES 16
 #define IDS_BYTES_MAX ((MEMBERS_MAX + 1) * ITEM_BYTES)
-#define RECORD_BYTES_MAX (DOOR_OFFER_MAX - 1024)
+#define RECORD_BYTES_MAX (DOOR_HANDOUT_MAX - 1024)
 
 _Static_assert(sizeof(struct gs_id) == ITEM_BYTES, "ids are items");
 _Static_assert(sizeof(struct gs_digest) == ITEM_BYTES, "hashes are items");
@@ -127,7 +127,7 @@ key_record_cmp(const struct key_record *a, const struct key_record *b)
 }
 
 void
-key_offer_write(const struct key_offer *o, struct gs_buf *out)
+key_handout_write(const struct key_handout *o, struct gs_buf *out)
 {
     cursor_put_number(out, o->flags);
     cursor_put_bytes(out, o->record.bytes);
@@ -136,10 +136,10 @@ key_offer_write(const struct key_offer *o, struct gs_buf *out)
 }
 
 gs_err
-key_offer_read(struct gs_slice bytes, struct key_offer *out)
+key_handout_read(struct gs_slice bytes, struct key_handout *out)
 {
     struct cursor c = { .rest = bytes };
-    struct key_offer o = { .flags = cursor_number(&c, UINT64_MAX) };
+    struct key_handout o = { .flags = cursor_number(&c, UINT64_MAX) };
     struct gs_slice record = cursor_bytes(&c, RECORD_BYTES_MAX);
 
     if (record.len > 0) {

@@ -1,4 +1,4 @@
-/* key_record.h - the signed record of a key rotation, and the offer that carries it with its key
+/* key_record.h - the signed record of a key rotation, and the handout that carries it with its key
  * through the key door (design.md 8). Readers skip bytes after the fields that they know. */
 #pragma once
 
@@ -36,17 +36,17 @@ bool key_record_knows_ban(const struct key_record *r, const struct key_record *o
 /* Orders competing records: more rotations win, then the later one. */
 int key_record_cmp(const struct key_record *a, const struct key_record *b);
 
-enum key_offer_flag {
-    KEY_OFFER_NEW = 1,    /* the sender has just written the record */
-    KEY_OFFER_IN_USE = 2, /* the sender encrypts with the key */
+enum key_handout_flag {
+    KEY_HANDOUT_NEW = 1,    /* the sender has just written the record */
+    KEY_HANDOUT_IN_USE = 2, /* the sender encrypts with the key */
 };
 
-struct key_offer {
+struct key_handout {
     uint64_t flags;
     struct key_record record; /* zeroed: the sender has none */
     const uint8_t *key;       /* CRYPTO_KEY_BYTES; NULL without a record */
 };
 
-void key_offer_write(const struct key_offer *o, struct gs_buf *out);
+void key_handout_write(const struct key_handout *o, struct gs_buf *out);
 /* *out borrows bytes. GS_E_MALFORMED, also if the key is not that of the record. */
-gs_err key_offer_read(struct gs_slice bytes, struct key_offer *out) GS_MUST_CHECK;
+gs_err key_handout_read(struct gs_slice bytes, struct key_handout *out) GS_MUST_CHECK;

@@ -110,7 +110,7 @@ size_t holders_waiting(const struct keychain *k); /* up and listed, but without 
 /* Writes a record for a key that was never used, for all listed members. Mark members as banned
  * first. */
 void rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key);
-void rotation_offer(const struct keychain *k, uint64_t flags, struct gs_buf *out);
+void rotation_handout(const struct keychain *k, uint64_t flags, struct gs_buf *out);
 
 enum rotation_relation {
     ROTATION_STALE,     /* nothing new, or void */
@@ -120,9 +120,9 @@ enum rotation_relation {
     ROTATION_CONFLICT,  /* the same, and it bans the writer of ours */
 };
 enum rotation_relation rotation_relation(const struct keychain *k, const struct key_record *theirs);
-/* Acts on an offer of a listed member. */
+/* Acts on a handout of a listed member. */
 void rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
-                   const struct key_offer *o);
+                   const struct key_handout *o);
 /* Have two bans crossed? Then a banned member has the newest key. */
 bool rotation_is_needed(const struct keychain *k);
 /* Copies the bytes of a valid record. */

@@ -96,7 +96,7 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
 
     k->floor = (enum trust_level)cursor_number(c, TRUST_ISSUED);
     since_wall_ms = cursor_number(c, UINT64_MAX);
-    record = cursor_bytes(c, DOOR_OFFER_MAX);
+    record = cursor_bytes(c, DOOR_HANDOUT_MAX);
     if (record.len > 0 && key_record_read(record, &valid) != GS_E_OK)
         return false;
     if (record.len > 0)

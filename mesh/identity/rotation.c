@@ -13,15 +13,15 @@ rotation_set_record(struct keychain *k, struct gs_slice bytes)
 }
 
 void
-rotation_offer(const struct keychain *k, uint64_t flags, struct gs_buf *out)
+rotation_handout(const struct keychain *k, uint64_t flags, struct gs_buf *out)
 {
-    struct key_offer o = { .flags = flags | (keychain_uses_newest(k) ? KEY_OFFER_IN_USE : 0) };
+    struct key_handout o = { .flags = flags | (keychain_uses_newest(k) ? KEY_HANDOUT_IN_USE : 0) };
 
     if (keychain_number(k) > 0) {
         o.record = k->record;
         o.key = k->keys[0].bytes;
     }
-    key_offer_write(&o, out);
+    key_handout_write(&o, out);
 }
 
 /* ---- writing ---- */
@@ -69,7 +69,7 @@ put_ids(const struct keychain *k, enum trust_listing listing, struct gs_buf *out
 {
     const struct gs_id *self = listing == TRUST_LISTED ? &k->self->id : NULL;
 
-    gs_buf_init(out, DOOR_OFFER_MAX);
+    gs_buf_init(out, DOOR_HANDOUT_MAX);
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct trust_member *m = &k->holders.items[i].member;
 
@@ -103,7 +103,7 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
     r.ancestors = gs_slice(k->retired.items, k->retired.count * sizeof(r.key));
     r.members = put_ids(k, TRUST_LISTED, &members);
     r.banned = put_ids(k, TRUST_BANNED, &banned);
-    gs_buf_init(&bytes, DOOR_OFFER_MAX);
+    gs_buf_init(&bytes, DOOR_HANDOUT_MAX);
     key_record_write(&r, k->self, &bytes);
     rotation_set_record(k, gs_buf_slice(&bytes));
     gs_buf_fini(&members);
@@ -188,7 +188,7 @@ listing_by(const struct keychain *k, const struct trust_member *m, const struct 
 }
 
 static void
-adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_offer *o)
+adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_handout *o)
 {
     const struct key_record *r = &o->record;
     bool bans = !key_record_knows_ban(&k->record, r);
@@ -206,13 +206,13 @@ adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_of
         keychain_install(k, now_ms, wall_ms, o->key);
     if (bans && k->key_count > 1 && k->keys[1].role == KEY_FORMER)
         keychain_revoke_former(k, now_ms);
-    if (o->flags & KEY_OFFER_IN_USE)
+    if (o->flags & KEY_HANDOUT_IN_USE)
         k->switch_ms = now_ms;
 }
 
 void
 rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
-              const struct key_offer *o)
+              const struct key_handout *o)
 {
     switch (rotation_relation(k, &o->record)) {
     case ROTATION_STALE:

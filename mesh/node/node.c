@@ -555,7 +555,7 @@ running_new(struct config *c, const struct node_run_options *o)
         *o->sockets = (struct listeners){ NULL };
     }
     r->takeover = takeover_new(r);
-    r->node.on_takeover = takeover_offer;
+    r->node.on_takeover = takeover_serve;
     r->node.notify = o->notify;
     r->config = c;
     r->node.config = c;

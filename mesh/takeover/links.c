@@ -20,15 +20,15 @@
 
 #define TO(state) GS_FSM_BIT(TAKEOVER_##state)
 static const char *const state_names[] = { "IDLE",    "ASKING",  "PREPARING", "PREPARED",
-                                           "STARTED", "OFFERED", "QUIETING",  "PAUSING",
+                                           "STARTED", "GREETED", "QUIETING",  "PAUSING",
                                            "SAVING",  "WAITING", "RESUMING",  "RETIRED" };
 static const uint32_t state_moves[] = {
-    [TAKEOVER_IDLE] = TO(ASKING) | TO(OFFERED),
+    [TAKEOVER_IDLE] = TO(ASKING) | TO(GREETED),
     [TAKEOVER_ASKING] = TO(PREPARING) | TO(IDLE),
     [TAKEOVER_PREPARING] = TO(PREPARED) | TO(IDLE),
     [TAKEOVER_PREPARED] = TO(STARTED) | TO(IDLE),
     [TAKEOVER_STARTED] = TO(IDLE),
-    [TAKEOVER_OFFERED] = TO(QUIETING) | TO(IDLE),
+    [TAKEOVER_GREETED] = TO(QUIETING) | TO(IDLE),
     [TAKEOVER_QUIETING] = TO(PAUSING) | TO(IDLE),
     [TAKEOVER_PAUSING] = TO(SAVING) | TO(RESUMING),
     [TAKEOVER_SAVING] = TO(WAITING) | TO(RESUMING),
@@ -55,7 +55,7 @@ on_deadline(struct gs_timer *timer)
 {
     struct takeover *t = GS_CONTAINER(timer, struct takeover, deadline);
 
-    if (t->fsm.state < TAKEOVER_OFFERED)
+    if (t->fsm.state < TAKEOVER_GREETED)
         new_on_deadline(t);
     else
         old_on_deadline(t);
@@ -302,7 +302,7 @@ const struct link_ops newer_ops = { on_newer_message, on_newer_ended };
 void
 takeover_stop(struct takeover *t)
 {
-    if (t->fsm.state >= TAKEOVER_OFFERED && t->fsm.state <= TAKEOVER_WAITING)
+    if (t->fsm.state >= TAKEOVER_GREETED && t->fsm.state <= TAKEOVER_WAITING)
         old_fail(t, "the node is stopping");
     send_to_older(t, &(struct message){ MESSAGE_STOP });
     gs_loop_arm(t->node->loop, &t->closing, t->node->config->timeouts.drain_ms + CLOSE_MS);

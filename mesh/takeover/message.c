@@ -211,12 +211,12 @@ code_listener(struct coder *c, struct listener *l)
 }
 
 static void
-code_offer(struct coder *c, struct message *m)
+code_hello(struct coder *c, struct message *m)
 {
-    struct notify *n = &m->offer.notify;
+    struct notify *n = &m->hello.notify;
 
-    CODE_NUMBER(c, m->offer.version, UINT64_MAX);
-    code_text(c, &m->offer.state_dir, SIZE_MAX);
+    CODE_NUMBER(c, m->hello.version, UINT64_MAX);
+    code_text(c, &m->hello.state_dir, SIZE_MAX);
     code_chars(c, n->socket, sizeof(n->socket));
     code_chars(c, n->invocation, sizeof(n->invocation));
     CODE_NUMBER(c, n->watchdog_ms, UINT64_MAX);
@@ -234,8 +234,8 @@ code_message(struct coder *c, struct message *m)
     case MESSAGE_LISTENER:
         code_listener(c, &m->listener);
         break;
-    case MESSAGE_OFFER:
-        code_offer(c, m);
+    case MESSAGE_HELLO:
+        code_hello(c, m);
         break;
     case MESSAGE_GO:
         code_state(c, &m->go);

@@ -15,7 +15,7 @@
 enum message_type {                     /* +: with a descriptor */
                     MESSAGE_FAILED = 1, /* either way: the take-over is off; .text has the reason */
                     MESSAGE_LISTENER = 2, /* + from the old process */
-                    MESSAGE_OFFER = 3,    /* + the lock of state_dir; follows the last listener */
+                    MESSAGE_HELLO = 3,    /* + the lock of state_dir; follows the last listener */
                     MESSAGE_PREPARED = 4, /* from the new process */
                     MESSAGE_OLDER = 5,    /* + a connection to a still older process */
                     MESSAGE_GO = 6,
@@ -64,7 +64,7 @@ struct message {
             uint64_t version;
             const char *state_dir;
             struct notify notify;
-        } offer;
+        } hello;
         struct handed_state go;
         uint64_t limit_ms;  /* READY, FOLLOW: timeouts.takeover */
         uint64_t reload_ms; /* RELOAD: when */

@@ -69,33 +69,33 @@ on_bind(struct gs_defer *d)
 }
 
 static gs_err
-check_offer(const struct node *n, const struct message *m, struct gs_why *why)
+check_hello(const struct node *n, const struct message *m, struct gs_why *why)
 {
-    const struct notify *theirs = &m->offer.notify;
+    const struct notify *theirs = &m->hello.notify;
 
-    if (m->offer.version != MESSAGE_VERSION)
+    if (m->hello.version != MESSAGE_VERSION)
         return gs_refuse(why, GS_E_UNSUPPORTED, CANNOT_HAND_OVER);
     if (theirs->socket[0] && strcmp(theirs->invocation, n->notify->invocation) != 0)
         return gs_refuse(why, GS_E_INVALID,
                          "systemd runs this node, so use: systemctl reload gossamer");
-    if (strcmp(m->offer.state_dir, n->config->state_dir) != 0)
+    if (strcmp(m->hello.state_dir, n->config->state_dir) != 0)
         return gs_refuse(why, GS_E_INVALID,
                          "state_dir is %.150s in the running process; to change it, stop the node "
                          "and move the directory",
-                         m->offer.state_dir);
+                         m->hello.state_dir);
     return GS_E_OK;
 }
 
 static void
-on_offer(struct takeover *t, const struct message *m)
+on_hello(struct takeover *t, const struct message *m)
 {
     struct gs_why why;
 
-    if (check_offer(t->node, m, &why) != GS_E_OK || running_prepare(t->running, &why) != GS_E_OK) {
+    if (check_hello(t->node, m, &why) != GS_E_OK || running_prepare(t->running, &why) != GS_E_OK) {
         fail(t, why.text);
         return;
     }
-    *t->node->notify = m->offer.notify; /* ExecReload does not get all of these variables */
+    *t->node->notify = m->hello.notify; /* ExecReload does not get all of these variables */
     takeover_enter(t, TAKEOVER_PREPARING, STEP_MS);
     gs_defer_init(&t->bind, on_bind);
     t->identity.changed = on_identity;
@@ -117,7 +117,7 @@ on_descriptor(struct takeover *t, const struct message *m, int fd)
         link_to_older(link_new(t, fd, &older_ops));
     } else {
         t->running->lock_fd = fd;
-        on_offer(t, m);
+        on_hello(t, m);
     }
 }
 
@@ -192,7 +192,7 @@ on_message(struct link *l, const struct message *m, int *fd)
         _exit(1);
     } else if (m->type == MESSAGE_FAILED) {
         fail(t, m->text);
-    } else if (state == TAKEOVER_ASKING ? m->type == MESSAGE_LISTENER || m->type == MESSAGE_OFFER
+    } else if (state == TAKEOVER_ASKING ? m->type == MESSAGE_LISTENER || m->type == MESSAGE_HELLO
                                         : state == TAKEOVER_PREPARED && m->type == MESSAGE_OLDER) {
         on_descriptor(t, m, *fd);
         *fd = -1;
@@ -219,7 +219,7 @@ on_ended(struct link *l, gs_err e)
 static const struct link_ops asking_ops = { on_message, on_ended };
 
 /* admin.socket may be one of the changed settings. A copied state_dir has the socket of its
- * original, which the offer reveals. */
+ * original, which HELLO reveals. */
 gs_err
 takeover_ask(struct takeover *t, struct gs_why *why)
 {

@@ -278,7 +278,7 @@ old_on_deadline(struct takeover *t)
 {
     if (gs_fsm_is(&t->fsm, TAKEOVER_QUIETING) && gs_list_empty(&t->node->edits)) {
         on_quiet(t);
-    } else if (gs_fsm_is(&t->fsm, TAKEOVER_OFFERED) || gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
+    } else if (gs_fsm_is(&t->fsm, TAKEOVER_GREETED) || gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
         gs_channel_kill_peer(t->other->channel); /* it has the sockets and the lock */
         old_fail(t, "the new process did not become ready in time, and was killed");
     } else {
@@ -296,7 +296,7 @@ on_message(struct link *l, const struct message *m, int *fd)
     (void)fd;
     if (m->type == MESSAGE_FAILED) {
         go_on(t, m->text);
-    } else if (m->type == MESSAGE_PREPARED && gs_fsm_is(&t->fsm, TAKEOVER_OFFERED)) {
+    } else if (m->type == MESSAGE_PREPARED && gs_fsm_is(&t->fsm, TAKEOVER_GREETED)) {
         takeover_enter(t, TAKEOVER_QUIETING, QUIET_MS);
         admin_pause(t->running->admin, on_quiet, t);
     } else if (m->type == MESSAGE_READY && gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
@@ -311,7 +311,7 @@ on_ended(struct link *l, gs_err e)
                                         : "the new process has exited");
 }
 
-static const struct link_ops offering_ops = { on_message, on_ended };
+static const struct link_ops serving_ops = { on_message, on_ended };
 
 static const char *
 refusal(const struct takeover *t, const struct link *l)
@@ -324,13 +324,13 @@ refusal(const struct takeover *t, const struct link *l)
 }
 
 void
-takeover_offer(struct node *n, int fd)
+takeover_serve(struct node *n, int fd)
 {
     struct running *r = running_of(n);
     struct takeover *t = r->takeover;
-    struct link *l = link_new(t, fd, &offering_ops);
-    struct message offer = { MESSAGE_OFFER,
-                             .offer = { MESSAGE_VERSION, n->config->state_dir, *n->notify } };
+    struct link *l = link_new(t, fd, &serving_ops);
+    struct message hello = { MESSAGE_HELLO,
+                             .hello = { MESSAGE_VERSION, n->config->state_dir, *n->notify } };
     const char *why = refusal(t, l);
 
     if (why) {
@@ -341,7 +341,7 @@ takeover_offer(struct node *n, int fd)
     }
     t->other = l;
     t->gossip = n->peers.gossip;
-    takeover_enter(t, TAKEOVER_OFFERED, PREPARE_MS);
+    takeover_enter(t, TAKEOVER_GREETED, PREPARE_MS);
     t->sockets.udp = gs_fd_dup(listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->fd);
     t->sockets.tcp = gs_fd_dup(listeners_get(&r->listeners, LISTENER_GOSSIP_TCP)->fd);
     if (t->sockets.udp < 0 || t->sockets.tcp < 0) {
@@ -351,5 +351,5 @@ takeover_offer(struct node *n, int fd)
     for (size_t i = 0; i < r->listeners.count; i++)
         link_send(l, &(struct message){ MESSAGE_LISTENER, .listener = r->listeners.items[i] },
                   gs_fd_dup(r->listeners.items[i].fd));
-    link_send(l, &offer, gs_fd_dup(r->lock_fd));
+    link_send(l, &hello, gs_fd_dup(r->lock_fd));
 }

@@ -10,7 +10,7 @@
 #include "mesh/takeover/takeover.h"
 
 /* new.c:  ASKING ─▶ PREPARING ─▶ PREPARED ─▶ STARTED ─▶ IDLE
- * old.c:  IDLE ─▶ OFFERED ─▶ QUIETING ─▶ PAUSING ─▶ SAVING ─▶ WAITING ─▶ RETIRED
+ * old.c:  IDLE ─▶ GREETED ─▶ QUIETING ─▶ PAUSING ─▶ SAVING ─▶ WAITING ─▶ RETIRED
  *          ▲─────────┴──────────┘           └─────────┴──────────┴─▶ RESUMING ─▶ IDLE */
 enum takeover_state {
     TAKEOVER_IDLE,
@@ -18,7 +18,7 @@ enum takeover_state {
     TAKEOVER_PREPARING, /* waits for its certificate */
     TAKEOVER_PREPARED,
     TAKEOVER_STARTED,
-    TAKEOVER_OFFERED,
+    TAKEOVER_GREETED,
     TAKEOVER_QUIETING, /* commands of operators finish */
     TAKEOVER_PAUSING,  /* announces the restart, then pauses gossip */
     TAKEOVER_SAVING,

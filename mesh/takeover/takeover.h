@@ -18,7 +18,7 @@ void takeover_free(struct takeover *t); /* after the loop has ended */
 gs_err takeover_ask(struct takeover *t, struct gs_why *why) GS_MUST_CHECK;
 void takeover_restore_ejections(struct node *n, const struct handed_state *s);
 /* A new process asks. Takes its connection. If it succeeds, this calls node_stop_retire(). */
-void takeover_offer(struct node *n, int fd);
+void takeover_serve(struct node *n, int fd);
 
 /* Pass changes on to the old processes. */
 void takeover_on_event(struct takeover *t, const struct gossip_event *e);

@@ -226,9 +226,9 @@ on_closed(void *sink)
 }
 
 static struct gs_slice
-on_door_offer(struct door *d)
+on_door_handout(struct door *d)
 {
-    return gs_buf_slice(&GS_CONTAINER(d, struct arrival, door)->gate->worker->trust->offer);
+    return gs_buf_slice(&GS_CONTAINER(d, struct arrival, door)->gate->worker->trust->handout);
 }
 
 static void
@@ -238,7 +238,7 @@ on_door_closed(struct door *d, struct gs_slice received)
     const struct proxy_options *o = a->gate->worker->opts;
 
     if (received.len > 0)
-        o->on_offer(o->offer_arg, &d->peer, received);
+        o->on_handout(o->handout_arg, &d->peer, received);
     on_closed(a);
 }
 
@@ -253,7 +253,7 @@ on_connected(void *sink)
         refuse(a, REASON_TLS_NOT_MEMBER);
     } else if (peer->door) {
         move(a, DOOR);
-        a->door = (struct door){ .offer = on_door_offer, .closed = on_door_closed };
+        a->door = (struct door){ .handout = on_door_handout, .closed = on_door_closed };
         door_start(&a->door, a->stream);
     } else {
         inbound_open(a->gate->worker->inbound, a->stream, peer);

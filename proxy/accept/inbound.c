@@ -517,7 +517,7 @@ start_connection(struct inbound *in, int fd)
         return;
     }
     stream_tcp_watch_peer(s);
-    if (in->worker->opts->on_offer)
+    if (in->worker->opts->on_handout)
         gate_accept(in->gate, s);
     else
         inbound_open(in, s, &(struct trust_peer){ .address = stream_peer_addr(s) });

@@ -527,7 +527,7 @@ keep_available(struct pool *p, struct upstream *c)
 
 /* The first waiters get its free streams. If any are left, it stays available. */
 void
-pool_offer(struct pool *p, struct upstream *c)
+pool_stream_freed(struct pool *p, struct upstream *c)
 {
     struct pool_queue *q = c->queue;
     struct pool_waiter *w = find_waiter(q, c->reused);
@@ -562,7 +562,7 @@ pool_connected(struct pool *p, struct upstream *c)
 {
     GS_ASSERT(c->queue->connecting > 0);
     c->queue->connecting--;
-    pool_offer(p, c);
+    pool_stream_freed(p, c);
     serve_waiters(p, c->queue);
 }
 

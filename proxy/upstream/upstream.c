@@ -82,7 +82,7 @@ upstream_stream_ended(struct upstream *u)
     u->reused = true;
     u->idle_since_ms = u->worker->loop->now_ms;
     u->doubtful = u->doubtful || u->mesh || u->dial || u->expires_ms > 0;
-    pool_offer(u->worker->pool, u);
+    pool_stream_freed(u->worker->pool, u);
 }
 
 bool

@@ -53,13 +53,13 @@ compare_ids(const void *a, const void *b)
 /* A record for KEY(9) that lists the id zero, the writer, and all nodes but FRIEND. True: its
  * key was taken. */
 static bool
-offer(unsigned writer, struct gs_digest ancestor, struct gs_digest ban_key)
+handout(unsigned writer, struct gs_digest ancestor, struct gs_digest ban_key)
 {
     struct gs_id ids[] = {
         { { 0 } }, nodes[SELF].id, nodes[FOE].id, nodes[ALIAS].id, nodes[FRIEND].id
     };
     size_t count = GS_COUNT(ids) - (writer != FRIEND);
-    struct key_offer o = { .key = KEY(9) };
+    struct key_handout o = { .key = KEY(9) };
     struct key_record r = { .number = UINT64_MAX,
                             .key = key_record_hash(o.key),
                             .ban_key = ban_key,
@@ -105,7 +105,7 @@ nothing_that_a_banned_node_knows_undoes_its_ban(void **state)
     known[1] = keychain_public_hash(&chain.keys[0]);
     for (unsigned writer = FRIEND; writer < NODES; writer++) {
         for (size_t i = 0; i < 3 * GS_COUNT(known); i++)
-            assert_false(offer(writer, known[i / GS_COUNT(known)], known[i % GS_COUNT(known)]));
+            assert_false(handout(writer, known[i / GS_COUNT(known)], known[i % GS_COUNT(known)]));
     }
     assert_only_friend_is_listed();
 }
@@ -114,7 +114,7 @@ static void
 a_member_cannot_prepare_for_its_ban(void **state)
 {
     (void)state;
-    assert_true(offer(FOE, chain.keys[0].hash, chain.record.ban_key));
+    assert_true(handout(FOE, chain.keys[0].hash, chain.record.ban_key));
     assert_null(holders_find(&chain, &(struct gs_id){ { 0 } }));
     holders_find(&chain, &nodes[FRIEND].id)->member.listing = TRUST_LISTED; /* by `keys export` */
     ban_foe();
@@ -126,7 +126,7 @@ a_ban_wins_against_a_rotation_that_does_not_list_its_writer(void **state)
 {
     (void)state;
     rotation_write(&chain, 1, 1, KEY(1));
-    assert_true(offer(ALIAS, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
+    assert_true(handout(ALIAS, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
     assert_int_equal(holders_find(&chain, &nodes[FRIEND].id)->member.listing, TRUST_UNLISTED);
     assert_true(chain.revoking);
 }
@@ -138,7 +138,7 @@ a_retired_key_never_returns(void **state)
     keychain_install(&chain, 1, 1, KEY(9));
     rotation_write(&chain, 1, 1, KEY(1));
     chain.record.ancestors.len = 0; /* as if a node that joined later had written it */
-    assert_false(offer(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
+    assert_false(handout(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
 }
 
 static void
@@ -158,7 +158,7 @@ static void
 a_member_that_a_plain_rotation_does_not_list_gets_no_key_here(void **state)
 {
     (void)state;
-    assert_true(offer(FOE, chain.keys[0].hash, chain.record.ban_key));
+    assert_true(handout(FOE, chain.keys[0].hash, chain.record.ban_key));
     assert_int_equal(holders_find(&chain, &nodes[FRIEND].id)->member.listing, TRUST_UNLISTED);
 }
 

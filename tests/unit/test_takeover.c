@@ -48,7 +48,7 @@ version_1_is_read(void **state)
     (void)state;
     gs_arena_init(&arena, NULL, 0, 1024);
     assert_int_equal(read_seed("listener").listener.addr.port, 4140);
-    assert_int_equal(read_seed("offer").offer.notify.watchdog_ms, 30000);
+    assert_int_equal(read_seed("hello").hello.notify.watchdog_ms, 30000);
     assert_int_equal(read_seed("ready").limit_ms, 60000);
     assert_int_equal(read_seed("record").event.record.transaction_count, 5);
     assert_int_equal(read_seed("transaction").event.transaction.members[0].version.hlc, 2);

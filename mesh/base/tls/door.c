@@ -1,4 +1,4 @@
-/* door.c - one exchange at the key door. An offer ends with close_notify, so it needs no length. */
+/* door.c - one exchange at the key door. A handout ends with close_notify, so it needs no length. */
 #include <gossamer/trust.h>
 
 static size_t
@@ -17,7 +17,7 @@ on_data(void *sink, struct gs_slice bytes)
         stream_abort(d->stream);
 }
 
-/* A long offer may still be on its way out. Then the owner's timeout closes the stream. */
+/* A long handout may still be on its way out. Then the owner's timeout closes the stream. */
 static void
 on_drained(void *sink)
 {
@@ -45,16 +45,16 @@ static void
 on_connected(void *sink)
 {
     struct door *d = sink;
-    struct gs_slice offer;
+    struct gs_slice handout;
 
     GS_ASSERT(mutual_peer(d->stream)->door);
     d->peer = mutual_peer(d->stream)->node;
-    offer = d->offer(d);
-    if (offer.len == 0) {
+    handout = d->handout(d);
+    if (handout.len == 0) {
         stream_abort(d->stream);
         return;
     }
-    stream_write_slice(d->stream, offer);
+    stream_write_slice(d->stream, handout);
     stream_shutdown(d->stream);
 }
 
@@ -77,7 +77,7 @@ door_start(struct door *d, struct stream *s)
 
     d->stream = s;
     d->complete = false;
-    gs_buf_init(&d->received, DOOR_OFFER_MAX);
+    gs_buf_init(&d->received, DOOR_HANDOUT_MAX);
     stream_attach(s, &ops, d);
     if (mutual_peer(s))
         on_connected(d);

@@ -22,7 +22,7 @@ trust_new(size_t members)
 
     t->refs = 1;
     t->count = members;
-    gs_buf_init(&t->offer, DOOR_OFFER_MAX);
+    gs_buf_init(&t->handout, DOOR_HANDOUT_MAX);
     return t;
 }
 
@@ -42,7 +42,7 @@ trust_unref(struct trust *t)
     for (size_t i = 0; i < TRUST_LEVELS; i++)
         credentials_unref(t->credentials[i]);
     credentials_unref(t->door);
-    gs_buf_wipe(&t->offer);
+    gs_buf_wipe(&t->handout);
     gs_free(t);
 }
 
