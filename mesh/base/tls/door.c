@@ -1,4 +1,4 @@
-/* door.c - one exchange at the key door. A handout ends with close_notify, so it needs no length. */
+/* door.c - one exchange at the key door. A handout has no length: close_notify ends it. */
 #include <gossamer/trust.h>
 
 static size_t
