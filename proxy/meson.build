@@ -80,6 +80,7 @@ proxy_sources = files(
     'route/affinity.c',
     'route/rate.c',
     'route/route.c',
+    'route/route_decide.c',
     'route/rule.c',
     'route/secrets.c',
     'state/budget.c',

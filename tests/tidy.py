@@ -64,6 +64,7 @@ INTERFACES = {
     'gossip_loop.h': 'gossip',
     'crypto.h': 'gossip',
     'proxy.h': 'proxy',
+    'route.h': 'proxy',
     'observe.h': 'proxy',
     'h1.h': 'proxy',
     'h2.h': 'proxy',

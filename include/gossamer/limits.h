@@ -179,6 +179,7 @@
 #define WORKERS_MAX 64
 #define SLOTS_MAX 65536 /* endpoints that this node can route to at the same time */
 #define SERVICES_MAX 16384
+#define FORMER_NAMES_MAX 4096 /* of removed services, which must not pass through; up to two each */
 #define EXTERNAL_SERVICES_MAX (SERVICES_MAX / 2) /* so that those of nodes find room */
 #define VIRTUAL_HOSTS_MAX 32768                  /* hosts and ports with rules */
 #define SERVICE_ENDPOINTS_MAX 4096

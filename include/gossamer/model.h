@@ -343,6 +343,11 @@ bool model_next_frame(const struct model *m, size_t *at, struct gs_buf *out);
 /* Call this before you pass the records. GS_E_MALFORMED: the frame was ignored. */
 gs_err model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
 
+/* Frame kind of mesh.state: hashes of the names of services that are gone, the oldest first. */
+#define MODEL_FRAME_FORMER 17
+void model_former_frame(const struct model *m, struct gs_buf *out); /* replaces its content */
+void model_restore_former(struct model *m, struct gs_slice bytes);
+
 void model_check(const struct model *m); /* checks all invariants; aborts */
 
 /* The guard that the node of an instance builds for it (authz.h), in the arena. NULL: none. */

@@ -69,6 +69,7 @@ struct gs_addr proxy_inbound_addr(const struct proxy *p);
 /* Does this node have the mesh's policy? If not, requests of other nodes get the response 503
  * not-processed. Applies from the next request on. Any thread. */
 void proxy_set_ready(struct proxy *p, bool ready);
+bool proxy_is_ready(const struct proxy *p);
 /* Replace what the workers present and trust. They close the connections that it forbids. Takes a
  * reference of its own. Control thread. */
 void proxy_set_trust(struct proxy *p, struct trust *t);
@@ -125,20 +126,3 @@ struct tap_filter { /* empty: any */
  * call as JSON objects. id: chosen by the reader. GS_E_LIMIT: there are TAPS_MAX others. */
 gs_err proxy_tap(struct proxy *p, uint64_t id, const struct tap_filter *f, uint64_t now_ms,
                  struct json_out *j) GS_MUST_CHECK;
-
-/* ---- routing decisions, for explain ---- */
-struct head;
-/* Index of the first rule that matches the normal form of the path, -1 if none. match: which of
- * its matches; -1 if the rule has none and matches all requests. */
-int route_match(const struct route_table *t, const struct caller *from, const struct head *h,
-                int *match);
-/* The next value in the request for the name of a condition. *at starts at 0. */
-bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
-/* Change a request as the rule and its backend would. match: as from route_match(). */
-void rule_preview(const struct route_rule *rule, int match, const struct route_backend *backend,
-                  struct head *h, struct gs_arena *arena);
-/* Does the request name its destination like one to a proxy, and may that be outside the mesh? */
-bool egress_is_wanted(const struct head *h);
-/* Does the limit count this request, in any reading of its path? routes: may be NULL. */
-bool rate_applies(const struct rate_limit *l, const struct caller *from,
-                  const struct route_table *routes, const struct head *h);

@@ -475,6 +475,13 @@ struct snapshot_settings { /* from the node's configuration; a time of 0: none *
     bool egress_denied;     /* applications cannot leave the mesh through this node */
 };
 
+struct former_names { /* of services that are gone; the control thread writes, any thread reads */
+    _Atomic uint64_t hashes[FORMER_NAMES_MAX]; /* names_hash(), in a ring; 0: unused from here on */
+    size_t next;
+};
+bool former_names_has(const struct former_names *f, uint64_t hash);
+void former_names_put(struct former_names *f, uint64_t hash); /* may replace the oldest one */
+
 struct snapshot_pin {
     _Atomic uint64_t count; /* written only by its worker */
 } __attribute__((aligned(64)));
@@ -487,6 +494,7 @@ struct snapshot {
     const struct virtual_host *const *vhosts; /* by id; NULL: unused */
     uint32_t vhost_count;
     struct slots *slots;
+    struct former_names *former;            /* the same in all snapshots */
     const struct workload_table *workloads; /* NULL before snapshot_set_workloads() */
     struct snapshot_settings settings;
     uint32_t workers;
@@ -507,6 +515,8 @@ struct host_target { /* what a host and port lead to; all NULL: unknown */
 /* host: without the port. ns: the caller's namespace. */
 struct host_target snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port,
                                  struct gs_slice ns);
+/* Is this the name of a service of the mesh, on any port, or was it earlier? */
+bool snapshot_has_served(const struct snapshot *s, struct gs_slice host, struct gs_slice ns);
 static inline const struct service *
 snapshot_service(const struct snapshot *s, uint32_t id)
 {
@@ -553,6 +563,9 @@ struct names *names_new(void);
  * others. */
 gs_err names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service,
                  uint32_t vhost);
+/* hashes: names_hash() of the hosts of all services, sorted; copied. See snapshot_has_served(). */
+void names_set_served(struct names *n, const uint64_t *hashes, size_t count);
+uint64_t names_hash(struct gs_slice host); /* ignores case; the same in all versions, and never 0 */
 /* The names without a dot are those of this namespace; callers of others try their own first. Not
  * needed if all hosts are in it. */
 void names_set_namespace(struct names *n, struct gs_slice ns);

@@ -1,5 +1,5 @@
-/* explain.c - where a request would go, and why. It calls the functions of the data path
- * (snapshot_find, route_match) on the current snapshot. No request is sent or counted.
+/* explain.c - where a request would go, and why. It calls the decision of the data path
+ * (route.h) on the current snapshot. No request is sent or counted.
  *
  *     GET /api/v1/explain?method=GET&url=http://tools/x&header=x-experiment:%20promptv2
  *
@@ -10,9 +10,11 @@
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
 #include <gossamer/authz.h>
+#include <gossamer/base/path.h>
 #include <gossamer/head.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/proxy.h>
+#include <gossamer/route.h>
 #include <gossamer/trust.h>
 
 #include "mesh/api/check/check_parts.h"
@@ -38,11 +40,12 @@ struct report { /* the response */
     const struct snapshot *root;
     const struct caller *from;
     const struct asked *a;
-    struct host_target to;
+    struct route_query query;
+    struct route_decision decision;
     const struct node *node;
     struct authz_source source;
     struct gs_slice domain;
-    double denied;                  /* percent of the requests */
+    double percents[REASON_COUNT];  /* of the requests, by how they end */
     char last_authz[3][AUTHZ_TEXT]; /* most instances decide alike, which is shown once */
 };
 
@@ -55,31 +58,32 @@ bad(struct admin_call *c, const char *hint, const char *text)
     return false;
 }
 
+/* As a client sends it to a proxy: the whole URL, or for CONNECT its host and port. */
 static bool
 read_url(struct admin_call *c, const struct admin_request *r, struct asked *a)
 {
-    struct gs_slice url;
-    size_t len = 0, end = 0;
+    struct gs_slice url, authority;
+    size_t len = 0;
 
     if (!admin_query(r, "url", &url))
         return bad(c, NULL, "url is missing: ?url=http://SERVICE/PATH");
-    a->head.target = url; /* as it is sent to a proxy */
     if (gs_slice_starts(url, GS_SLICE("https://")))
-        return bad(c, "use http://", "the node cannot route https requests");
+        return bad(c, "use http://, or CONNECT HOST:443", "the node cannot route https requests");
     if (gs_slice_starts(url, GS_SLICE("http://")))
         url = gs_slice_from(url, 7);
-    while (end < url.len && !strchr("/?#", url.ptr[end]))
-        end++;
-    a->head.authority = gs_slice_head(url, end);
-    url = gs_slice_from(url, end);
-    end = gs_slice_find(url, '#') < 0 ? url.len : (size_t)gs_slice_find(url, '#');
-    url = gs_slice_head(url, end);
-    if (url.len == 0 || url.ptr[0] != '/')
-        url = gs_slice_str(gs_arena_printf(r->arena, "/%.*s", GS_SLICE_FMT(url)));
-    a->head.path = url;
-    if (!head_split_authority(a->head.authority, a->host, &len, &a->port))
+    if (gs_slice_find(url, '#') >= 0)
+        url.len = (size_t)gs_slice_find(url, '#');
+    for (authority = gs_slice_head(url, 0);
+         authority.len < url.len && !strchr("/?", url.ptr[authority.len]);)
+        authority.len++;
+    if (!head_split_authority(authority, a->host, &len, &a->port))
         return bad(c, NULL, "url has no valid host: ?url=http://SERVICE[:PORT]/PATH");
     a->host_text = gs_slice(a->host, len);
+    a->head.target =
+        gs_slice_str(gs_slice_eq(a->head.method, GS_SLICE("CONNECT"))
+                         ? gs_arena_printf(r->arena, "%.*s:%u", GS_SLICE_FMT(a->host_text), a->port)
+                         : gs_arena_printf(r->arena, "http://%.*s", GS_SLICE_FMT(url)));
+    a->fields[a->head.count++] = (struct field){ GS_SLICE("host"), authority, FIELD_HOST };
     return true;
 }
 
@@ -106,12 +110,14 @@ static bool
 read_asked(struct admin_call *c, const struct admin_request *r, struct asked *a)
 {
     struct gs_slice rest = r->query;
+    struct gs_why why = { "" };
     struct gs_slice part;
 
-    *a = (struct asked){ .head = { .method = GS_SLICE("GET"), .is_request = true },
-                         .arena = r->arena };
+    *a = (struct asked){ .head = { .method = GS_SLICE("GET"), .minor = 1 }, .arena = r->arena };
     a->head.fields = a->fields;
     (void)admin_query(r, "method", &a->head.method);
+    if (a->head.method.len == 0)
+        return bad(c, NULL, "method is empty: ?method=GET");
     if (!read_url(c, r, a))
         return false;
     while (gs_slice_cut(&rest, '&', &part)) {
@@ -119,7 +125,8 @@ read_asked(struct admin_call *c, const struct admin_request *r, struct asked *a)
             !read_header(c, a, admin_percent_decode(r->arena, gs_slice_from(part, 7))))
             return false;
     }
-    return true;
+    return head_check_request(&a->head, &why) == REASON_NONE ||
+           bad(c, NULL, gs_arena_printf(r->arena, "the node refuses this request: %s", why.text));
 }
 
 static void
@@ -135,7 +142,7 @@ asked_json(struct report *t)
     json_kslice(&t->j, "path", h->path);
     json_key(&t->j, "headers");
     json_arr(&t->j);
-    for (size_t i = 0; i < h->count; i++) {
+    for (size_t i = 1; i < h->count; i++) { /* after Host */
         json_obj(&t->j);
         json_kslice(&t->j, "name", h->fields[i].name);
         json_kslice(&t->j, "value", h->fields[i].value);
@@ -216,39 +223,53 @@ policy_name(const struct route_table *t)
     return blank > 0 ? gs_slice_head(t->policy, (size_t)blank) : t->policy;
 }
 
-/* The result for a host that is no service. A name without a dot counts as a mistyped service. */
+/* The proxy checks the address after resolving, so only that of a literal is known here. A name
+ * without a dot counts as a mistyped service. */
 static enum reason
-unknown_host_reason(const struct report *t)
+pass_through_reason(const struct report *t)
 {
     struct gs_slice host = t->a->host_text;
+    struct gs_addr addr;
 
-    if (!egress_is_wanted(&t->a->head) ||
-        (gs_slice_find(host, '.') < 0 && gs_slice_find(host, ':') < 0 &&
-         !gs_slice_eq(host, GS_SLICE("localhost"))))
-        return REASON_NO_ROUTE;
-    return t->root->settings.egress_denied ? REASON_EGRESS : REASON_NONE;
+    if (gs_addr_parse(
+            &addr,
+            gs_slice_str(gs_arena_printf(t->a->arena, "%.*s:%u", GS_SLICE_FMT(host), t->a->port)),
+            NULL) != GS_E_OK)
+        return gs_slice_find(host, '.') < 0 && !gs_slice_eq(host, GS_SLICE("localhost"))
+                   ? REASON_NO_ROUTE
+                   : REASON_NONE;
+    if (gs_addr_is_metadata(&addr))
+        return REASON_EGRESS;
+    return route_is_protected(t->root, &addr, gs_addr_is_loopback(&addr)) ? REASON_DENIED
+                                                                          : REASON_NONE;
 }
 
 static void
-tell_host(struct report *t)
+explain_host(struct report *t)
 {
-    const struct service *s = t->to.service;
-    const struct route_table *routes = t->to.routes;
+    const struct service *s = t->decision.to.service;
+    const struct route_table *routes = t->decision.to.routes;
     const struct asked *a = t->a;
     const char *near;
 
+    if (t->decision.refused == REASON_NO_POLICY) {
+        step(t, "problem", t->decision.details);
+        return;
+    }
     if (!s && !routes) {
         near = near_service(t);
         step(t, "host",
              gs_arena_printf(a->arena, "there is no service \"%.*s\" on port %u: %s",
                              GS_SLICE_FMT(a->host_text), a->port,
                              near ? near : "gossamer services lists them"));
-        if (egress_is_wanted(&a->head))
+        if (t->decision.action == ROUTE_PASS_THROUGH)
             step(t, "egress",
-                 t->root->settings.egress_denied
-                     ? "deny: a proxy request gets 403; one with only a Host header gets 404"
-                     : "allow: a proxy request leaves the mesh; one with only a Host header gets "
-                       "404");
+                 "allow: a proxy request leaves the mesh; one with only a Host header gets 404");
+        else if (t->decision.refused == REASON_EGRESS)
+            step(t, "egress",
+                 "deny: a proxy request gets 403; one with only a Host header gets 404");
+        else if (snapshot_has_served(t->root, a->host_text, t->from->ns))
+            step(t, "egress", "a name of the mesh leaves it only with a ServiceEntry");
         return;
     }
     near = gs_arena_printf(a->arena, "%s%.*s", routes ? "routed by " : "without a VirtualService",
@@ -302,9 +323,7 @@ shown(struct gs_slice s)
 static const char *
 uri_reason(struct report *t, const struct text_match *m)
 {
-    ptrdiff_t query = gs_slice_find(t->a->head.path, '?');
-    struct gs_slice path =
-        query < 0 ? t->a->head.path : gs_slice_head(t->a->head.path, (size_t)query);
+    struct gs_slice path = path_without_query(t->a->head.path);
 
     return gs_arena_printf(t->a->arena, "path \"%.*s\" %s \"%.*s\"", shown(path), path.ptr,
                            condition(m), shown(m->text), m->text.ptr);
@@ -361,7 +380,7 @@ rule_name(struct report *t, const struct route_rule *r, uint32_t index)
 }
 
 static void
-tell_unmatched(struct report *t, const struct route_rule *r, uint32_t index)
+explain_unmatched(struct report *t, const struct route_rule *r, uint32_t index)
 {
     for (uint32_t m = 0; m < r->match_count; m++) {
         const char *why = match_reason(t, &r->matches[m]);
@@ -375,13 +394,13 @@ tell_unmatched(struct report *t, const struct route_rule *r, uint32_t index)
 }
 
 static void
-tell_rules(struct report *t, int rule, int match)
+explain_rules(struct report *t, int rule, int match)
 {
-    const struct route_table *r = t->to.routes;
+    const struct route_table *r = t->decision.to.routes;
     uint32_t earlier = rule < 0 ? r->rule_count : (uint32_t)rule;
 
     for (uint32_t i = 0; i < earlier; i++)
-        tell_unmatched(t, &r->rules[i], i);
+        explain_unmatched(t, &r->rules[i], i);
     if (rule < 0)
         step(t, "rule", r->rule_count > 0 ? "no rule matches" : "the VirtualService has no rules");
     else if (r->gateway_api)
@@ -399,12 +418,12 @@ tell_rules(struct report *t, int rule, int match)
 }
 
 static void
-tell_limits(struct report *t)
+explain_limits(struct report *t)
 {
-    for (uint32_t i = 0; t->to.vhost && i < t->to.vhost->limit_count; i++) {
-        const struct rate_limit *l = &t->to.vhost->limits[i];
+    for (uint32_t i = 0; t->decision.to.vhost && i < t->decision.to.vhost->limit_count; i++) {
+        const struct rate_limit *l = &t->decision.to.vhost->limits[i];
 
-        if (rate_applies(l, t->from, t->to.routes, &t->a->head))
+        if (rate_applies(l, t->from, t->decision.to.routes, &t->a->head))
             step(t, "limit",
                  gs_arena_printf(t->a->arena, "%s, on each node; further ones get 429",
                                  l->text.ptr));
@@ -413,12 +432,12 @@ tell_limits(struct report *t)
 
 /* Shares of the requests that have no healthy endpoint, and what to do. */
 static void
-tell_problems(struct report *t, int rule)
+explain_problems(struct report *t, int rule)
 {
     struct check_share at = { .rule = 0 };
 
-    while (check_next_share(t->root, &t->to, t->from->ns, &at)) {
-        if (t->to.routes && at.rule != (uint32_t)rule)
+    while (check_next_share(t->root, &t->decision.to, t->from->ns, &at)) {
+        if (t->decision.to.routes && at.rule != (uint32_t)rule)
             continue;
         step(t, "problem", at.text);
         step(t, "try", at.hint);
@@ -471,29 +490,56 @@ explain_guards(struct report *t, const struct service *s, const struct subset *o
     return count > 0 ? (double)denied / count : 0;
 }
 
+/* ---- the responses ---- */
+
+/* Adds a share of the requests, in the order of the steps of an exchange. */
 static void
-explain_authorization(struct report *t, int rule, int match)
+predict_forward(struct report *t, const struct route_decision *d, double percent)
 {
-    const struct route_rule *r = rule < 0 ? NULL : &t->to.routes->rules[rule];
+    const struct route_actions *a = d->rule ? d->rule->actions : NULL;
+    double aborted = a ? percent * a->abort_share / SHARE_ALL : 0, denied;
+    struct head h = t->a->head;
 
-    read_source(t);
-    if (t->to.service && !t->to.routes)
-        t->denied = 100 * explain_guards(t, t->to.service, &t->to.service->subsets[SUBSET_ALL],
-                                         &t->a->head);
-    for (uint32_t i = 0; r && i < r->backend_count; i++) {
-        const struct route_backend *b = &r->backends[i];
-        const struct service *s = snapshot_service(t->root, b->service);
-        struct head h = t->a->head;
-
-        if (!s || b->subset >= s->subset_count || b->weight == 0)
-            continue;
-        rule_preview(r, match, b, &h, t->a->arena);
-        t->denied += 100.0 * (double)b->weight / (double)r->weight_total *
-                     explain_guards(t, s, &s->subsets[b->subset], &h);
+    if (!route_preview(d, &h, t->a->arena)) {
+        t->percents[REASON_LINE_TOO_LONG] += percent;
+        return;
     }
+    t->percents[REASON_FAULT] += aborted;
+    percent -= aborted;
+    denied = percent * explain_guards(t, d->service, d->subset, &h);
+    t->percents[REASON_DENIED] += denied;
+    t->percents[d->subset->count > 0 ? REASON_NONE : REASON_NO_ENDPOINT] += percent - denied;
 }
 
-/* ---- the responses ---- */
+static void
+predict(struct report *t, const struct route_decision *d, double percent)
+{
+    switch (d->action) {
+    case ROUTE_REFUSE:
+        t->percents[d->refused] += percent;
+        break;
+    case ROUTE_PASS_THROUGH:
+        t->percents[pass_through_reason(t)] += percent;
+        break;
+    case ROUTE_FORWARD:
+        predict_forward(t, d, percent);
+        break;
+    case ROUTE_SPLIT:
+        for (uint32_t i = 0; i < d->rule->backend_count; i++) {
+            const struct route_backend *b = &d->rule->backends[i];
+            struct route_decision followed = *d;
+
+            route_follow(&t->query, b, &followed);
+            if (b->weight > 0)
+                predict(t, &followed, percent * (double)b->weight / (double)d->rule->weight_total);
+        }
+        break;
+    case ROUTE_RESPOND:
+    case ROUTE_ACCEPT_CONNECT:
+        t->percents[REASON_NONE] += percent;
+        break;
+    }
+}
 
 /* status 0: that of the reason. */
 static void
@@ -512,65 +558,35 @@ answer_json(struct report *t, double percent, enum reason r, unsigned status)
         json_u64(&t->j, status > 0 ? status : info->status);
         if (r != REASON_NONE)
             json_kstr(&t->j, "flag", info->flag);
-        json_kstr(&t->j, "why", r == REASON_NONE ? "the response of the rule" : info->text);
+        json_kstr(&t->j, "why",
+                  r != REASON_NONE ? info->text
+                  : t->decision.rule
+                      ? "the response of the rule"
+                      : "the node accepts the tunnel, and routes the requests in it");
     }
     json_obj_end(&t->j);
 }
 
-static bool
-usable(const struct report *t, const struct route_backend *b)
+/* 0: that of the reason, or of the service. */
+static unsigned
+status_of(const struct report *t, enum reason r)
 {
-    const struct service *s = snapshot_service(t->root, b->service);
+    const struct route_decision *d = &t->decision;
 
-    return s && b->subset < s->subset_count && s->subsets[b->subset].count > 0;
+    if (r == REASON_FAULT && d->rule && d->rule->actions)
+        return d->rule->actions->abort_status;
+    if (r == REASON_NONE && d->action == ROUTE_RESPOND)
+        return route_response_status(d->rule, &t->a->head);
+    return r == REASON_NONE && d->action == ROUTE_ACCEPT_CONNECT ? 200 : 0;
 }
 
 static void
-shares_json(struct report *t, const struct route_rule *r)
+answers_json(struct report *t)
 {
-    const struct route_actions *a = r->actions;
-    double aborted = a ? (double)a->abort_share / SHARE_ALL : 0, left = 1 - aborted;
-    double forwarded = 0, refused = 0, invalid = r->backend_count == 0 ? 100 : 0;
-
-    if (a && a->status > 0) {
-        answer_json(t, 100, REASON_NONE, a->status);
-        return;
-    }
-    for (uint32_t i = 0; i < r->backend_count; i++) {
-        double share = 100.0 * (double)r->backends[i].weight / (double)r->weight_total;
-
-        if (usable(t, &r->backends[i]))
-            forwarded += share;
-        else if (t->to.routes->gateway_api && r->backends[i].service == NO_ID)
-            invalid += share;
-        else
-            refused += share;
-    }
-    answer_json(t, left * (forwarded - t->denied), REASON_NONE, 0);
-    answer_json(t, left * t->denied, REASON_DENIED, 0);
-    answer_json(t, left * refused, REASON_NO_ENDPOINT, 0);
-    answer_json(t, invalid, REASON_NO_BACKEND, 0);
-    answer_json(t, 100 * aborted, REASON_FAULT, a ? a->abort_status : 0);
-}
-
-static void
-answers_json(struct report *t, int rule)
-{
-    const struct service *s = t->to.service;
-
     json_key(&t->j, "answers");
     json_arr(&t->j);
-    if (rule >= 0)
-        shares_json(t, &t->to.routes->rules[rule]);
-    else if (!s && !t->to.routes)
-        answer_json(t, 100, unknown_host_reason(t), 0);
-    else if (t->to.routes)
-        answer_json(t, 100, REASON_NO_ROUTE, 0);
-    else
-        answer_json(t, 100 - t->denied,
-                    s->subsets[SUBSET_ALL].count > 0 ? REASON_NONE : REASON_NO_ENDPOINT, 0);
-    if (rule < 0)
-        answer_json(t, t->denied, REASON_DENIED, 0);
+    for (enum reason r = REASON_NONE; r < REASON_COUNT; r++)
+        answer_json(t, t->percents[r], r, status_of(t, r));
     json_arr_end(&t->j);
 }
 
@@ -583,34 +599,40 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
                         .node = n,
                         .a = &a };
     struct model_runtime runtime = node_runtime(n);
-    int rule = -1, match = -1;
+    const struct route_decision *d = &t.decision;
     struct gs_buf out;
 
     if (!read_asked(c, r, &a))
         return;
     t.from = read_caller(&t, r);
-    t.to = snapshot_find(t.root, a.host_text, a.port, t.from->ns);
-    if (t.to.routes)
-        rule = route_match(t.to.routes, t.from, &a.head, &match);
+    t.query =
+        (struct route_query){ .root = t.root,
+                              .head = &a.head,
+                              .from = t.from,
+                              .listener_port = n->proxy ? proxy_outbound_addr(n->proxy, 0).port : 0,
+                              .is_ready = !n->proxy || proxy_is_ready(n->proxy) };
+    route_decide(&t.query, &t.decision);
     gs_buf_init(&out, 16u << 20);
     json_init(&t.j, &out);
     json_obj(&t.j);
     asked_json(&t);
     json_key(&t.j, "explain");
     json_arr(&t.j);
-    tell_host(&t);
-    if (t.to.routes)
-        tell_rules(&t, rule, match);
-    tell_limits(&t);
-    explain_authorization(&t, rule, match);
-    if (t.to.service || t.to.routes)
-        tell_problems(&t, rule);
+    explain_host(&t);
+    if (d->to.routes && d->action != ROUTE_ACCEPT_CONNECT && d->refused != REASON_LOOP)
+        explain_rules(&t, d->rule_index, d->match_index);
+    explain_limits(&t);
+    read_source(&t);
+    predict(&t, d, 100);
+    if (d->to.service || d->to.routes)
+        explain_problems(&t, d->rule_index);
     json_arr_end(&t.j);
-    if (t.to.service || t.to.routes) {
+    if (d->to.service || d->to.routes) {
         json_key(&t.j, "route");
-        explain_json(t.root, &t.to, rule < 0 ? UINT32_MAX : (uint32_t)rule, &runtime, &t.j);
+        explain_json(t.root, &d->to, d->rule ? (uint32_t)d->rule_index : UINT32_MAX, &runtime,
+                     &t.j);
     }
-    answers_json(&t, rule);
+    answers_json(&t);
     json_obj_end(&t.j);
     admin_reply_json(c, 200, &out);
 }

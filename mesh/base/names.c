@@ -4,14 +4,17 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
+#include <gossamer/base/vec.h>
 #include <gossamer/snapshot.h>
 
 struct names {
-    struct gs_map ids;     /* host in lower case and 2 bytes of the port -> see pack_ids() */
-    struct gs_arena arena; /* owns the keys */
-    struct gs_slice ns;    /* see names_set_namespace(); may be empty */
-    bool wildcards;        /* there are some */
-    bool scoped;           /* some hosts are for one namespace */
+    struct gs_map ids;      /* host in lower case and 2 bytes of the port -> see pack_ids() */
+    struct gs_arena arena;  /* owns the keys */
+    struct gs_slice ns;     /* see names_set_namespace(); may be empty */
+    const uint64_t *served; /* see names_set_served() */
+    size_t served_count;
+    bool wildcards; /* there are some */
+    bool scoped;    /* some hosts are for one namespace */
 };
 
 _Static_assert(sizeof(uintptr_t) == 8, "two ids fit into a pointer");
@@ -175,4 +178,69 @@ snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, str
             return t;
     }
     return find(s, host, port, ns);
+}
+
+/* ---- names that the mesh has served ---- */
+
+uint64_t
+names_hash(struct gs_slice host)
+{
+    char key[HOST_BYTES_MAX + sizeof(uint16_t)];
+
+    host.len = host.len < HOST_BYTES_MAX ? host.len : HOST_BYTES_MAX;
+    return gs_hash(make_key(key, host, 0).ptr, host.len, 0) | 1;
+}
+
+void
+names_set_served(struct names *n, const uint64_t *hashes, size_t count)
+{
+    if (count > 0)
+        n->served = memcpy(gs_arena_alloc(&n->arena, count * sizeof(*hashes)), hashes,
+                           count * sizeof(*hashes));
+    n->served_count = count;
+}
+
+bool
+former_names_has(const struct former_names *f, uint64_t hash)
+{
+    for (size_t i = 0; i < FORMER_NAMES_MAX; i++) {
+        uint64_t found = atomic_load_explicit(&f->hashes[i], memory_order_relaxed);
+
+        if (found == 0 || found == hash)
+            return found == hash;
+    }
+    return false;
+}
+
+void
+former_names_put(struct former_names *f, uint64_t hash)
+{
+    if (!former_names_has(f, hash))
+        atomic_store(&f->hashes[f->next++ % FORMER_NAMES_MAX], hash);
+}
+
+static bool
+has_served(const struct snapshot *s, struct gs_slice host)
+{
+    const struct {
+        const uint64_t *items;
+        size_t count;
+    } all = { s->names->served, s->names->served_count };
+    uint64_t hash = names_hash(host);
+    size_t at = GS_VEC_LOWER_BOUND(&all, item, *item < hash);
+
+    return (at < all.count && all.items[at] == hash) || former_names_has(s->former, hash);
+}
+
+bool
+snapshot_has_served(const struct snapshot *s, struct gs_slice host, struct gs_slice ns)
+{
+    char own[HOST_BYTES_MAX];
+
+    if (has_served(s, host))
+        return true;
+    if (gs_slice_find(host, '.') >= 0 || ns.len == 0 || host.len + 1 + ns.len > sizeof(own))
+        return false;
+    memcpy(mempcpy(mempcpy(own, host.ptr, host.len), ".", 1), ns.ptr, ns.len);
+    return has_served(s, gs_slice(own, host.len + 1 + ns.len));
 }

@@ -31,6 +31,7 @@ struct root {            /* the control thread's part of a snapshot */
 struct snapshot_hub {
     _Atomic(struct snapshot *) current;
     struct slots *slots;
+    struct former_names *former;
     struct gs_list roots;
     size_t live;
     struct shared_names *names;       /* of the newest root */
@@ -148,6 +149,7 @@ snapshot_hub_new(struct slots *slots, uint32_t workers)
     GS_ASSERT(workers > 0);
     GS_ASSERT(workers <= WORKERS_MAX);
     h->slots = slots;
+    h->former = gs_zalloc(sizeof(*h->former));
     h->workers = workers;
     gs_list_init(&h->roots);
     caller_ids_init(&h->caller_ids);
@@ -211,6 +213,7 @@ snapshot_hub_free(struct snapshot_hub *h)
     while (!gs_list_empty(&h->roots))
         root_free(h, GS_LIST_ENTRY(h->roots.next, struct root, link));
     caller_ids_fini(&h->caller_ids);
+    gs_free(h->former);
     gs_free(h);
 }
 
@@ -240,6 +243,7 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->vhosts = (const struct virtual_host *const *)(void *)r->vhosts;
     s->vhost_count = p->vhost_count;
     s->slots = h->slots;
+    s->former = h->former;
     s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
     s->settings = h->settings;
     s->workers = h->workers;

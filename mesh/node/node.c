@@ -180,10 +180,12 @@ static bool
 restore_frame(struct running *r, const struct state_frame *f, size_t *unknown)
 {
     struct gs_why why = { "" };
-    gs_err e;
+    gs_err e = GS_E_OK;
 
     if (f->kind == MODEL_FRAME_ACTIVE)
         e = model_restore(r->node.model, f->bytes, &why);
+    else if (f->kind == MODEL_FRAME_FORMER)
+        model_restore_former(r->node.model, f->bytes);
     else
         e = gossip_restore(r->core, r->node.loop->now_ms, gs_clock_wall_ms(), f->kind, f->bytes,
                            &why);

@@ -183,6 +183,9 @@ on_frozen(struct gossip_call *c)
     gs_buf_init(&buf, OBJECT_BYTES_MAX * 2);
     for (size_t at = 0; model_next_frame(p->o.node->model, &at, &buf);)
         state_put(&p->writer, MODEL_FRAME_ACTIVE, gs_buf_slice(&buf));
+    model_former_frame(p->o.node->model, &buf);
+    if (buf.len > 0)
+        state_put(&p->writer, MODEL_FRAME_FORMER, gs_buf_slice(&buf));
     gs_buf_fini(&buf);
     for (size_t i = 0; i < p->o.kept_count; i++)
         state_put(&p->writer, p->o.kept[i].kind, p->o.kept[i].bytes);

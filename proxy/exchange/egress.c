@@ -27,28 +27,6 @@ egress_route(struct exchange_route *route)
     route->egress = true;
 }
 
-static bool
-ends_with(struct gs_slice host, const char *suffix)
-{
-    struct gs_slice end = gs_slice_str(suffix);
-
-    return host.len > end.len && gs_slice_eq(gs_slice_from(host, host.len - end.len), end);
-}
-
-bool
-egress_is_wanted(const struct head *h)
-{
-    char text[HOST_BYTES_MAX + 1];
-    struct gs_slice host = { text, 0 };
-    uint16_t port;
-
-    if (!h->is_connect && h->target.ptr[0] == '/')
-        return false; /* it is for this server */
-    return head_split_authority(h->authority, text, &host.len, &port) &&
-           !ends_with(host, ".mesh") && !ends_with(host, ".svc") &&
-           !ends_with(host, ".svc.cluster.local");
-}
-
 /* ---- destinations that are refused ---- */
 
 /* Is this the port on which applications or nodes connect to this node? */
@@ -62,24 +40,6 @@ is_own_port(const struct worker *w, uint16_t port)
     return port == w->proxy->inbound.port;
 }
 
-/* An instance on this host may listen on all addresses. */
-static bool
-is_protected(const struct snapshot *root, const struct dial_peer *peer)
-{
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (e->local && e->guard && e->addr.port == peer->addr.port &&
-                (peer->is_here || gs_addr_eq(&peer->addr, &e->addr)))
-                return true;
-        }
-    }
-    return false;
-}
-
 enum reason
 egress_check(const struct exchange *x, const char **details)
 {
@@ -90,7 +50,7 @@ egress_check(const struct exchange *x, const char **details)
         return REASON_NONE;
     if (peer->is_here && is_own_port(x->worker, peer->addr.port))
         return REASON_LOOP;
-    if (is_protected(x->worker->root, peer))
+    if (route_is_protected(x->worker->root, &peer->addr, peer->is_here))
         *details = "this is a protected instance: call it by the name of its service";
     else if (peer->is_here && peer->is_chosen && x->route.source.remote)
         *details = "a client on another host cannot choose an address of this machine";

@@ -19,7 +19,6 @@
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
-#include "proxy/route/secrets.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
 
@@ -709,9 +708,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         origin_reserve_replay(x);
     if ((h->has_mcp_session || route->subset->balance) && exchange_is_balanced(x))
         affinity_on_request(x);
-    if (route->foreign) /* before the rule can copy them, or set others */
-        secrets_remove(&x->head, &x->arena);
-    if (route->rule && !rule_edit_request(route, &x->head, &x->arena)) {
+    if ((route->rule || route->foreign) && !rule_edit_request(route, &x->head, &x->arena)) {
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
         return &x->request;
     }

@@ -2,8 +2,7 @@
  * of the snapshot. */
 #pragma once
 
-#include <gossamer/head.h>
-#include <gossamer/proxy.h>
+#include <gossamer/route.h>
 
 struct rates;
 struct rates *rate_new(uint64_t secret); /* keys the hash of header values */

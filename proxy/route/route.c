@@ -1,7 +1,8 @@
 /* route.c - finds the rule for a request, and picks one of its backends. Matching depends only on
  * the service and the request's head. */
+#include <gossamer/route.h>
+
 #include <gossamer/base/path.h>
-#include <gossamer/head.h>
 
 #include "proxy/state/local.h"
 

@@ -6,6 +6,8 @@
 
 #include <gossamer/base/buf.h>
 
+#include "proxy/route/secrets.h"
+
 /* ---- headers ---- */
 
 static bool
@@ -172,6 +174,8 @@ rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_aren
     const struct route_actions *a = r->rule ? r->rule->actions : NULL;
     struct gs_slice path;
 
+    if (r->foreign) /* before the rule can copy them, or set others */
+        secrets_remove(h, arena);
     if (r->backend)
         rule_edit_headers(h, h, r->backend->edits[EDIT_REQUEST], arena);
     if (!a)
@@ -183,18 +187,6 @@ rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_aren
     if (path.len > 0)
         h->path = path;
     return path.len > 0;
-}
-
-void
-rule_preview(const struct route_rule *rule, int match, const struct route_backend *backend,
-             struct head *h, struct gs_arena *arena)
-{
-    struct exchange_route r = { .rule = rule,
-                                .match = match < 0 ? NULL : &rule->matches[match],
-                                .backend = backend };
-
-    head_keep(h, arena);
-    (void)rule_edit_request(&r, h, arena);
 }
 
 /* ---- CORS ---- */
@@ -282,6 +274,12 @@ rule_responds(const struct route_rule *r, const struct head *request)
     return r->actions && (r->actions->status > 0 || is_preflight(r->actions->cors, request));
 }
 
+unsigned
+route_response_status(const struct route_rule *r, const struct head *request)
+{
+    return is_preflight(r->actions->cors, request) ? 200 : r->actions->status;
+}
+
 /* Without a port, `authority` is returned as it is. */
 static struct gs_slice
 without_port(struct gs_slice authority)
@@ -322,7 +320,7 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
     bool preflight = is_preflight(a->cors, request);
     struct header_value headers[7];
     struct header_edits e = { .set = headers };
-    struct head h = { .status = preflight ? 200 : a->status,
+    struct head h = { .status = route_response_status(r->rule, request),
                       .framing = request->is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true,
                       .length = preflight ? 0 : a->body.len };

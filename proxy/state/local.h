@@ -8,6 +8,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/base/map.h>
 #include <gossamer/proxy.h>
+#include <gossamer/route.h>
 #include <gossamer/trust.h>
 #include <gossamer/base/vec.h>
 

@@ -3,6 +3,12 @@
 
 #include <gossamer/trust.h>
 
+bool
+proxy_is_ready(const struct proxy *p)
+{
+    return atomic_load_explicit(&p->ready, memory_order_acquire);
+}
+
 struct trust *
 proxy_trust(struct proxy *p)
 {

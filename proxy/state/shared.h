@@ -40,12 +40,6 @@ struct proxy {
     struct taps taps;
 };
 
-static inline bool
-proxy_is_ready(const struct proxy *p)
-{
-    return atomic_load_explicit(&p->ready, memory_order_acquire);
-}
-
 void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */
 /* Make gossip probe this node. */
 void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);

@@ -116,33 +116,6 @@ on_timer(struct gs_timer *t)
     gs_loop_defer(d->worker->loop, &d->prepare);
 }
 
-/* Clouds serve the credentials of a machine there, to anyone who can connect. */
-static bool
-is_metadata(const struct gs_addr *a)
-{
-    static const struct {
-        uint8_t bytes, ip[16];
-    } ipv4[] = { { 2, { 169, 254 } },
-                 { 4, { 100, 100, 100, 200 } },         /* Alibaba */
-                 { 4, { 168, 63, 129, 16 } } },         /* Azure */
-        ipv6[] = { { 4, { 0xfd, 0x00, 0x0e, 0xc2 } },   /* AWS */
-                   { 4, { 0xfd, 0x20, 0x00, 0xce } } }; /* Google */
-    static const uint8_t mapped[12] = { [10] = 0xff, [11] = 0xff };
-    const uint8_t *ip = a->ip;
-    bool is_ipv4 = a->family == 4;
-
-    if (!is_ipv4 && memcmp(ip, mapped, sizeof(mapped)) == 0) {
-        is_ipv4 = true;
-        ip += sizeof(mapped);
-    }
-    for (size_t i = 0; i < (is_ipv4 ? GS_COUNT(ipv4) : GS_COUNT(ipv6)); i++) {
-        if (is_ipv4 ? memcmp(ip, ipv4[i].ip, ipv4[i].bytes) == 0
-                    : memcmp(ip, ipv6[i].ip, ipv6[i].bytes) == 0)
-            return true;
-    }
-    return !is_ipv4 && ip[0] == 0xfe && (ip[1] & 0xc0) == 0x80;
-}
-
 static void
 connect_next(struct dial *d, enum reason last)
 {
@@ -158,7 +131,7 @@ connect_next(struct dial *d, enum reason last)
         if (d->name)
             d->addr = d->name->addrs[(d->first + d->tried) % count];
         d->addr.port = port;
-        if (d->choice < DIAL_BY_WILDCARD || !is_metadata(&d->addr)) {
+        if (d->choice < DIAL_BY_WILDCARD || !gs_addr_is_metadata(&d->addr)) {
             d->stream = stream_tcp_connect(d->worker->loop, &d->addr, &ops, d);
         } else if (last == REASON_LIMIT) { /* no other address has failed */
             last = REASON_EGRESS;

@@ -1,5 +1,6 @@
 """Services outside the mesh, and TLS to endpoints. Failover and DNS are in tests/sim/node."""
 import json
+import socket
 import ssl
 import subprocess
 
@@ -226,3 +227,19 @@ def test_a_revoked_key_fails_over_and_is_reported(mesh):
     a.status = 200
     wait_for("the first target", lambda: n.ask(host="llm").body == b"a")
     assert "refused" not in n.cli("check")[0]
+
+
+def test_a_name_of_the_mesh_never_passes_through(mesh):
+    """The hosts file has "localhost", as the DNS may have "web.shop"."""
+    with socket.create_server(("127.0.0.1", 0)) as stranger:
+        url = f"http://localhost:{stranger.getsockname()[1]}/"
+        a = mesh.node()
+        b = mesh.node([service("localhost", v1=mesh.app("b"))])
+        assert a.ask(target="http://localhost/").body == b"b"
+        assert "only with a ServiceEntry" in a.ask(target=url).get("Proxy-Status")
+        b.cli("leave")
+        b.wait()
+        wait_for("the service to go", lambda: not a.states("localhost"))
+        a.stop()
+        a.start()
+        assert "only with a ServiceEntry" in a.ask(target=url).get("Proxy-Status")

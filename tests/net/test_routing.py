@@ -6,7 +6,8 @@ import json
 
 import pytest
 
-from lib.gossamer import cli, documents, note, route, routes, service, subsets
+from lib.gossamer import cli, documents, manifest, note, route, routes, service, subsets
+from lib.http1 import request
 from lib.wait import wait_for
 
 RULE = subsets("tools", "v1", "v2")
@@ -303,3 +304,48 @@ def test_explain_for_a_caller(node, one):
     assert "other callers" in node.cli("explain", "GET", "http://tools/", "--from", "tools")[0]
     out, _ = node.cli("explain", "GET", "http://tools.default/", "--from", "shop/cart")
     assert '"experiment" matches' in out and "round robin" in out
+
+
+def test_explain_predicts_each_kind_of_request(mesh):
+    app, other = mesh.app("v1"), mesh.app("outside")
+    n = mesh.node([service("tools", v1=app), service("closed", v1=mesh.app("closed"))])
+    to = [{"destination": {"host": "tools"}}]
+
+    def on(path, **rule):
+        return {"match": [{"uri": {"prefix": path}}], **rule}
+
+    mesh.apply(
+        n, subsets("tools", "v1", "v2"),
+        routes("tools", on("/ok", route=to), on("/moved", redirect={"uri": "/ok"}),
+               on("/direct", directResponse={"status": 418}),
+               on("/fault", route=to, fault={"abort": {"httpStatus": 502, "percentage": {"value": 100}}}),
+               on("/cors", route=to, corsPolicy={"allowOrigins": [{"exact": "http://a"}]}),
+               on("/rewritten", route=to, rewrite={"uri": "/ok/admin"}),
+               on("/closed", route=[{"destination": {"host": "closed"}}]),
+               on("/unknown", route=[{"destination": {"host": "unknown"}}])),
+        manifest("AuthorizationPolicy", "a", {"action": "DENY", "rules": [
+            {"to": [{"operation": {"paths": ["/ok/admin", "/closed"]}}]}]}))
+    preflight = [("Origin", "http://a"), ("Access-Control-Request-Method", "PUT")]
+    seen = set()
+    for method, url, fields in [
+            *[("GET", "http://tools" + path, []) for path in (
+                "/ok", "/%6fk", "/x/../ok", "/ok/../x", "/moved", "/direct", "/fault", "/cors",
+                "/ok/admin", "/rewritten", "/closed", "/unknown", "/no-rule")],
+            *[("GET", f"http://{host}/ok", []) for host in (
+                "TOOLS.default.svc.cluster.local", f"tools:{n.outbound[1]}", "tools:81", "x.mesh",
+                "tools.default:81", other.address, app.address)],
+            ("OPTIONS", "http://tools/cors", preflight),
+            ("GET", "http://tools/ok", [("x-gossamer-hops", "99")]),
+            ("CONNECT", "tools:80", []), ("CONNECT", "tools:81", [])]:
+        [predicted] = n.json("explain", method, url,
+                             *[a for k, v in fields for a in ("-H", f"{k}: {v}")])["answers"]
+        before = len(app.requests + other.requests)
+        with n.client() as c:
+            c.send(request(method, url, fields=fields))
+            r = c.response_head("HEAD")
+        reached = len(app.requests + other.requests) > before
+        flag = (r.get("Proxy-Status") or "").partition('details="')[2].partition(" ")[0]
+        assert (predicted["status"], predicted.get("flag", "")) == (
+            None if reached else r.status, flag), (method, url)
+        seen.add(predicted["status"])
+    assert seen == {None, 200, 301, 403, 404, 418, 502, 503, 508}

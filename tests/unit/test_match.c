@@ -4,6 +4,7 @@
 
 #include <gossamer/head.h>
 #include <gossamer/proxy.h>
+#include <gossamer/route.h>
 
 struct request {
     const char *method, *path; /* method NULL: none to try */

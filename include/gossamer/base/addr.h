@@ -26,6 +26,8 @@ const char *gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /*
 bool gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b);
 bool gs_addr_is_any(const struct gs_addr *a); /* 0.0.0.0 or ::, whatever the port */
 bool gs_addr_is_loopback(const struct gs_addr *a);
+/* Link-local, or another address at which a cloud serves the credentials of a machine. */
+bool gs_addr_is_metadata(const struct gs_addr *a);
 /* Does a socket that is bound to `bound` receive what is sent to `to`? */
 bool gs_addr_covers(const struct gs_addr *bound, const struct gs_addr *to);
 socklen_t gs_addr_to_sockaddr(const struct gs_addr *a, struct sockaddr_storage *out);

@@ -364,6 +364,7 @@ struct model {
     struct objects objects;
     struct hosts hosts;
     struct external external;
+    GS_VEC(uint64_t) served; /* names_hash() of the services, sorted: compile/served.c */
     uint64_t seq;
     uint64_t now_ms; /* of the current flush */
 };

@@ -160,3 +160,7 @@ void guards_build(const struct model *m, struct service_blob *b, struct endpoint
 /* Does the object apply to this instance? */
 bool guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
                    const struct endpoint *e);
+
+/* ---- served.c ---- */
+
+void served_update(struct model *m); /* call it before names are published */

@@ -186,6 +186,7 @@ build_names(const struct model *m)
     }
     for (size_t i = 0; i < m->catalog.count; i++)
         add_addresses(&n, m->catalog.items[i]);
+    names_set_served(n.out, m->served.items, m->served.count);
     gs_buf_fini(&n.text);
     return n.out;
 }

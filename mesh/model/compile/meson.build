@@ -14,6 +14,7 @@ model_compile_lib = static_library('model_compile', files(
     'outside.c',
     'resolve.c',
     'rules.c',
+    'served.c',
 ),
     implicit_include_directories: false,
     include_directories: inc,

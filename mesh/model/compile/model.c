@@ -32,6 +32,7 @@ model_free(struct model *m)
     objects_fini(&m->objects);
     hosts_fini(&m->hosts);
     external_fini(&m->external);
+    gs_free(m->served.items);
     gs_arena_fini(&m->arena);
     gs_free(m);
 }
@@ -131,6 +132,8 @@ model_flush(struct model *m, uint64_t now_ms)
     f.rebuilt = rebuild(m, now_ms);
     if (m->objects.activity || m->catalog.changed)
         f.rebuilt += hosts_update(m);
+    if (m->catalog.changed)
+        served_update(m);
     if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed)
         f.seq = m->seq = publish(m);
     m->objects.activity = m->catalog.changed = m->catalog.dirty = m->hosts.changed = false;

@@ -1,0 +1,187 @@
+/* route_decide.c - see route.h. */
+#include <stdio.h>
+
+#include <gossamer/route.h>
+
+#include "proxy/route/affinity.h"
+#include "proxy/route/rule.h"
+#include "proxy/route/secrets.h"
+
+#define HTTP_PORT 80   /* of a host without a port */
+#define HOST_SHOWN 100 /* bytes */
+
+static void refuse(struct route_decision *d, enum reason r, const char *fmt, ...) GS_PRINTF(3, 4);
+
+static void
+refuse(struct route_decision *d, enum reason r, const char *fmt, ...)
+{
+    va_list ap;
+
+    GS_ASSERT(r != REASON_NONE);
+    d->action = ROUTE_REFUSE;
+    d->refused = r;
+    va_start(ap, fmt);
+    vsnprintf(d->details, sizeof(d->details), fmt, ap);
+    va_end(ap);
+}
+
+static int
+shown(struct gs_slice host)
+{
+    return host.len < HOST_SHOWN ? (int)host.len : HOST_SHOWN;
+}
+
+/* ---- hosts that the mesh does not have ---- */
+
+static bool
+has_mesh_suffix(struct gs_slice host)
+{
+    return gs_slice_ends(host, GS_SLICE(".mesh")) || gs_slice_ends(host, GS_SLICE(".svc")) ||
+           gs_slice_ends(host, GS_SLICE(".svc.cluster.local"));
+}
+
+/* Names such as web.shop also exist in the DNS, and a stranger would get the credentials. */
+static void
+decide_unknown(const struct route_query *q, struct gs_slice host, uint16_t port,
+               struct route_decision *d)
+{
+    bool is_for_proxy = q->head->is_connect || q->head->target.ptr[0] != '/';
+
+    if (!is_for_proxy || has_mesh_suffix(host))
+        refuse(d, REASON_NO_ROUTE, "no service %.*s on port %u", shown(host), host.ptr, port);
+    else if (snapshot_has_served(q->root, host, q->from->ns))
+        refuse(d, REASON_NO_ROUTE,
+               "no service %.*s on port %u; a name of the mesh leaves it only with a ServiceEntry",
+               shown(host), host.ptr, port);
+    else if (q->is_remote || q->root->settings.egress_denied)
+        refuse(d, REASON_EGRESS, "no service %.*s on port %u, and %s", shown(host), host.ptr, port,
+               q->is_remote ? "only clients on this host may leave the mesh through this node"
+                            : "the configuration has egress: deny");
+    else
+        d->action = ROUTE_PASS_THROUGH;
+}
+
+bool
+route_is_protected(const struct snapshot *root, const struct gs_addr *addr, bool is_here)
+{
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+
+            if (e->local && e->guard && e->addr.port == addr->port &&
+                (is_here || gs_addr_eq(addr, &e->addr)))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* ---- hosts of the mesh ---- */
+
+static enum reason
+reason_without_backend(const struct route_decision *d)
+{
+    return d->to.routes->gateway_api ? REASON_NO_BACKEND : REASON_NO_ENDPOINT;
+}
+
+void
+route_follow(const struct route_query *q, const struct route_backend *b, struct route_decision *d)
+{
+    GS_ASSERT(d->action == ROUTE_SPLIT);
+    d->backend = b;
+    d->service = snapshot_service(q->root, b->service);
+    if (!d->service) {
+        refuse(d, reason_without_backend(d), "no service %.*s", shown(b->host), b->host.ptr);
+    } else if (b->subset >= d->service->subset_count) {
+        refuse(d, REASON_NO_ENDPOINT, "no subset %.*s of %.*s", GS_SLICE_FMT(b->subset_name),
+               shown(b->host), b->host.ptr);
+    } else {
+        d->action = ROUTE_FORWARD;
+        d->subset = &d->service->subsets[b->subset];
+        d->foreign = !secrets_may_move(&d->to, q->head->authority, d->service);
+    }
+}
+
+static void
+decide_by_rule(const struct route_query *q, struct route_decision *d)
+{
+    const struct route_backend *of_session;
+
+    d->rule_index = route_match(d->to.routes, q->from, q->head, &d->match_index);
+    if (d->rule_index < 0) {
+        refuse(d, REASON_NO_ROUTE, "no rule of %.*s matches", GS_SLICE_FMT(d->to.vhost->name));
+        return;
+    }
+    d->rule = &d->to.routes->rules[d->rule_index];
+    d->match = d->match_index < 0 ? NULL : &d->rule->matches[d->match_index];
+    d->action = rule_responds(d->rule, q->head) ? ROUTE_RESPOND : ROUTE_SPLIT;
+    if (d->action == ROUTE_RESPOND)
+        return;
+    of_session = q->head->has_mcp_session ? affinity_backend(q->root, d->rule, q->head) : NULL;
+    if (of_session)
+        route_follow(q, of_session, d);
+    else if (d->rule->backend_count == 0)
+        refuse(d, reason_without_backend(d), "the rule has no destination");
+}
+
+static void
+decide_known(const struct route_query *q, struct route_decision *d)
+{
+    const struct service *s = d->to.service;
+
+    if (q->head->hops >= HOPS_MAX) { /* for example, an instance has the address of a node */
+        refuse(d, REASON_LOOP, "it came back %d times; see the addresses of %.*s", HOPS_MAX,
+               GS_SLICE_FMT(s ? s->name : d->to.vhost->name));
+    } else if (q->head->is_connect && !(s && s->opaque)) {
+        d->action = ROUTE_ACCEPT_CONNECT;
+    } else if (d->to.routes && !q->head->is_connect) {
+        decide_by_rule(q, d);
+    } else {
+        d->to.routes = NULL; /* they are for HTTP */
+        d->action = ROUTE_FORWARD;
+        d->service = s;
+        d->subset = &s->subsets[SUBSET_ALL];
+    }
+}
+
+void
+route_decide(const struct route_query *q, struct route_decision *d)
+{
+    char text[HOST_BYTES_MAX + 1];
+    struct gs_slice host = { text, 0 };
+    uint16_t port;
+
+    memset(d, 0, offsetof(struct route_decision, details));
+    d->rule_index = d->match_index = -1;
+    if (!q->is_ready) {
+        refuse(d, REASON_NO_POLICY, "this node has not received the policy of the mesh yet");
+        return;
+    }
+    if (q->head->authority.len == 0 ||
+        !head_split_authority(q->head->authority, text, &host.len, &port)) {
+        refuse(d, REASON_NO_ROUTE, "the request has no host");
+        return;
+    }
+    d->to = snapshot_find(q->root, host, port, q->from->ns);
+    /* Clients that cannot set Host may have the port of this node in it. A service that has that
+     * port is still found. */
+    if (!d->to.service && !d->to.routes && port == q->listener_port)
+        d->to = snapshot_find(q->root, host, HTTP_PORT, q->from->ns);
+    if (d->to.service || d->to.routes)
+        decide_known(q, d);
+    else
+        decide_unknown(q, host, port, d);
+}
+
+bool
+route_preview(const struct route_decision *d, struct head *h, struct gs_arena *arena)
+{
+    struct exchange_route r = {
+        .rule = d->rule, .match = d->match, .backend = d->backend, .foreign = d->foreign
+    };
+
+    head_keep(h, arena);
+    return rule_edit_request(&r, h, arena);
+}
