@@ -13,8 +13,10 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/ring.h>
 
+#include "proxy/accept/outbound.h"
 #include "proxy/accept/shed.h"
 #include "proxy/authz/enforce.h"
+#include "proxy/exchange/begin.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"

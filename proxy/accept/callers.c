@@ -1,6 +1,7 @@
 /* callers.c - see callers.h. */
 #include "proxy/accept/callers.h"
 
+#include "proxy/exchange/begin.h"
 #include "proxy/state/local.h"
 
 /* Sets *from. False: the client's user matters, but the kernel does not report it. A client can

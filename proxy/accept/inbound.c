@@ -10,6 +10,7 @@
  * sending node has already applied the policy, and a route may send one host's requests to another
  * service. */
 #include "proxy/authz/enforce.h"
+#include "proxy/exchange/begin.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
 #include "proxy/mesh.h"

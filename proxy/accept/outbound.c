@@ -1,10 +1,13 @@
 /* outbound.c - starts the exchange for a request of a local application. It adds the steps that
  * need state to the decision of route.h: the caller, the draw between backends, and rate limits. */
+#include "proxy/accept/outbound.h"
+
 #include <stdio.h>
 
 #include "proxy/accept/callers.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/route/match.h"
 #include "proxy/route/rate.h"
 
 static void

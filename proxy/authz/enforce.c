@@ -5,6 +5,7 @@
 
 #include <gossamer/base/log.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/state/secure.h"
 

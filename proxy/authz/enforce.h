@@ -3,6 +3,7 @@
 
 #include <gossamer/credentials.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/exchange/exchange.h"
 
 /* For each attempt at a local instance or an origin. False: the exchange has failed with 403. */

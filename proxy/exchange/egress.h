@@ -8,6 +8,7 @@
  * is resolved: link-local addresses by dial.c, everything else here. */
 #pragma once
 
+#include "proxy/exchange/begin.h"
 #include "proxy/state/local.h"
 
 void egress_route(struct exchange_route *route); /* sets the destination of such a request */

@@ -4,9 +4,11 @@
 
 #include <gossamer/base/fsm.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/route/affinity.h"
 #include "proxy/mesh.h"
 #include "proxy/telemetry/access.h"
+#include "proxy/upstream/balance.h"
 #include "proxy/upstream/pool.h"
 
 enum exchange_state { X_WAITING, X_SENT, X_PAUSED, X_RESPONDING, X_FAILED, X_DONE, X_STATES };

@@ -9,6 +9,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 

@@ -9,6 +9,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/route/match.h"
 #include "proxy/state/local.h"
 
 #define WAYS 16 /* buckets that one key may use */

@@ -4,6 +4,7 @@
 
 #include <gossamer/base/path.h>
 
+#include "proxy/route/match.h"
 #include "proxy/state/local.h"
 
 bool

@@ -3,6 +3,7 @@
 
 #include <gossamer/route.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/route/affinity.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"

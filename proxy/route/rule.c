@@ -6,6 +6,8 @@
 
 #include <gossamer/base/buf.h>
 
+#include "proxy/exchange/begin.h"
+#include "proxy/route/match.h"
 #include "proxy/route/secrets.h"
 
 /* ---- headers ---- */

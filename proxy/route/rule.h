@@ -3,6 +3,7 @@
 
 #include <gossamer/http.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/state/local.h"
 
 /* Apply the rule's changes. Both heads may then refer to the arena. False: the path would be

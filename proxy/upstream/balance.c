@@ -15,6 +15,8 @@
  * far more than its share in flight: a closer comparison would change the configured shares.
  *
  * If one of the two is ejected, unreachable or was tried already, ejected.c picks. */
+#include "proxy/upstream/balance.h"
+
 #include <math.h>
 #include <gossamer/base/vec.h>
 

@@ -12,6 +12,7 @@
 #include <math.h>
 
 #include "proxy/state/local.h"
+#include "proxy/upstream/balance.h"
 
 struct best_two { /* drawn by weight and score from all that were added, in this order */
     const struct endpoint *endpoints[2];

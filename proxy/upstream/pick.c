@@ -8,6 +8,7 @@
 #include <gossamer/base/vec.h>
 
 #include "proxy/state/local.h"
+#include "proxy/upstream/balance.h"
 
 #define DRAWS_MAX 16        /* before the endpoints of a group are searched in order */
 #define SAMPLES_MAX 64      /* endpoints of a large group that its health is estimated from */

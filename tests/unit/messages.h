@@ -4,6 +4,7 @@
 
 #include "tests/unit/models.h"
 
+#include "proxy/exchange/begin.h"
 #include "proxy/route/rule.h"
 
 #define OBJECT(api, kind, metadata, spec)                                                          \

@@ -9,7 +9,9 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/head.h>
 
+#include "proxy/route/match.h"
 #include "proxy/state/local.h"
+#include "proxy/upstream/balance.h"
 
 #define ENDPOINTS 4
 

@@ -1,0 +1,48 @@
+/* begin.h - how an exchange is started, and how waiting ones learn of changes. */
+#pragma once
+
+#include "proxy/state/local.h"
+
+struct exchange_source {             /* who has sent a request */
+    const struct authz_source *node; /* the connection of another node; NULL: route.caller */
+    bool remote;                     /* a client on another host */
+    bool anonymous;                  /* it has no principal, whoever forwards the request */
+    bool unidentified;               /* anonymous, but it may have hidden its principal */
+    struct gs_addr client;           /* of an anonymous one */
+};
+struct exchange_route { /* destination of a request */
+    const struct service *service;
+    const struct subset *subset;
+    const struct endpoint *only; /* the instance that another node has chosen; else NULL */
+    const char *remote_caller;   /* if it is from another node: callers_label() */
+    uint32_t caller;
+    struct exchange_source source;
+    uint32_t stat;                       /* counter cell, if there is no subset; NO_ID: none */
+    const struct route_rule *rule;       /* NULL: none */
+    const struct route_match *match;     /* of the rule; NULL: it has none */
+    const struct route_backend *backend; /* of the rule */
+    uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
+    bool inbound;                        /* from another node, which applies the rules */
+    bool egress;                         /* to a host that the mesh does not have: egress.h */
+    bool foreign; /* the caller's credentials are meant for another service: secrets.h */
+};
+struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,
+                            const struct exchange_route *route);
+/* Send an error response to a request that cannot be forwarded. */
+struct side *exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
+                             const struct exchange_route *route, enum reason r,
+                             const char *details);
+/* CONNECT to a service: requests follow on the same connection. */
+struct side *exchange_connect(struct worker *w, struct side *downstream, struct head *h,
+                              const struct exchange_route *route);
+/* Send the response of the rule. */
+struct side *exchange_respond(struct worker *w, struct side *downstream, struct head *h,
+                              const struct exchange_route *route);
+void exchange_pool_free(struct worker *w);
+
+/* attempt.c */
+/* After a change of the snapshot from `previous` to w->root: retry the requests that wait for a
+ * response of an endpoint that became unhealthy or unreachable. */
+void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);
+/* The same for an endpoint whose node has stopped responding. */
+void attempt_on_silent_node(struct endpoint_state *at);

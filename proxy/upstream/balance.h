@@ -1,0 +1,88 @@
+/* balance.h - how an endpoint is picked, and what the balancer learns from each attempt. */
+#pragma once
+
+#include "proxy/state/local.h"
+
+/* balance.c */
+struct tried { /* slots of the endpoints that were tried last for a request */
+    uint32_t slots[TRIED_MAX];
+    uint32_t count;
+    bool limited;            /* the last response was 429 */
+    const struct head *head; /* of the request, for its credential; may be NULL */
+};
+static inline bool
+tried_has(const struct tried *t, const struct endpoint *e)
+{
+    for (uint32_t i = 0; i < t->count; i++) {
+        if (t->slots[i] == e->slot)
+            return true;
+    }
+    return false;
+}
+/* Should this request avoid the endpoint now? Whoever draws such an endpoint lets ejected_pick()
+ * decide, which also starts the trials that re-admit endpoints. */
+static inline bool
+balance_avoids(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    const struct slot *s = worker_slot(w, e);
+
+    return outlier_is_ejected(s) || slot_is_unreachable(s) ||
+           (atomic_load_explicit(&s->cooling, memory_order_relaxed) &&
+            cooling_until_ms(w, e, request->head) > 0);
+}
+/* Pick an endpoint of the subset: if possible, one that was not tried and is not ejected. NULL: the
+ * subset is empty. trial: set if the endpoint is ejected and this request tests it. */
+const struct endpoint *balance_pick(struct worker *w, const struct subset *s,
+                                    const struct tried *tried, struct outlier_trial *trial);
+/* The better one of two endpoints, in the order in which they were drawn. */
+const struct endpoint *balance_better(struct worker *w, const struct subset *s,
+                                      const struct endpoint *first, const struct endpoint *other);
+/* Count the use of an endpoint that is ejected or unhealthy, because there was no better one. */
+void balance_count_panic(struct worker *w, const struct endpoint *e);
+/* The chance, above 0 and up to 1, that an endpoint keeps a request for which it was drawn. The
+ * score falls with any recent error. The health only falls with failures, and ignores rare ones. */
+double balance_score(struct worker *w, const struct subset *s, const struct endpoint *e);
+double balance_health(struct worker *w, const struct subset *s, const struct endpoint *e);
+/* False: `other` has more errors than `first`, so its lower load must not attract the request. */
+bool balance_may_replace(struct worker *w, const struct endpoint *first,
+                         const struct endpoint *other);
+
+/* What the balancer learns from an attempt of one of this node's applications. */
+enum balance_result {
+    BALANCE_SUCCESS,
+    BALANCE_CLIENT_ERROR, /* a 4xx response, which the request or the endpoint may have caused */
+    BALANCE_FAILURE,
+};
+enum balance_result balance_result_of(const struct subset *s, const struct endpoint *e,
+                                      unsigned status);
+void balance_count(struct worker *w, struct endpoint_state *at, enum balance_result result);
+/* The time to the headers of a successful response. */
+void balance_observe(struct worker *w, const struct endpoint *e, uint64_t took_ns);
+/* The time to an error response or a timeout. It can only raise the latency. */
+void balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_ns);
+/* These two call balance_count() themselves. There was no valid response: */
+void balance_failed(struct worker *w, const struct endpoint *e, uint64_t started_ns);
+/* The caller has left after waiting so long for the response headers: */
+void balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns);
+/* The endpoint has responded without a failure. For a while, this outweighs a claim that its node
+ * is dead. */
+void balance_succeeded(struct worker *w, const struct endpoint *e);
+
+/* pick.c: like balance_pick(), for a subset with a balancing policy */
+struct pick_hints {
+    uint64_t key;      /* for the consistent hash; 0: none */
+    bool other_groups; /* avoid the groups of endpoints that were tried */
+};
+const struct endpoint *pick_endpoint(struct worker *w, const struct subset *s,
+                                     const struct tried *tried, const struct pick_hints *hints,
+                                     struct outlier_trial *trial);
+
+/* ejected.c: like balance_pick(), if some endpoints are ejected or were tried */
+const struct endpoint *ejected_pick(struct worker *w, const struct subset *s,
+                                    const struct tried *tried, struct outlier_trial *trial);
+/* True: an attempt failed because its node could not be reached, and the subset has a usable local
+ * endpoint. This node may be the one that is cut off, so ejected_pick() prefers that endpoint. */
+bool ejected_prefers_local(const struct worker *w, const struct subset *s,
+                           const struct tried *tried);
+/* Does the subset have an endpoint that this request need not avoid? */
+bool ejected_has_usable(const struct worker *w, const struct subset *s, const struct tried *tried);
