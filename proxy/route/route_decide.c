@@ -179,9 +179,11 @@ route_decide(const struct route_query *q, struct route_decision *d)
 bool
 route_preview(const struct route_decision *d, struct head *h, struct gs_arena *arena)
 {
-    struct exchange_route r = {
-        .rule = d->rule, .match = d->match, .backend = d->backend, .foreign = d->foreign
-    };
+    struct exchange_route r = { .service = d->service,
+                                .rule = d->rule,
+                                .match = d->match,
+                                .backend = d->backend,
+                                .foreign = d->foreign };
 
     head_keep(h, arena);
     return rule_edit_request(&r, h, arena);

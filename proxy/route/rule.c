@@ -174,17 +174,20 @@ bool
 rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_arena *arena)
 {
     const struct route_actions *a = r->rule ? r->rule->actions : NULL;
-    struct gs_slice path;
+    struct gs_slice path, called = h->authority;
 
     if (r->foreign) /* before the rule can copy them, or set others */
         secrets_remove(h, arena);
     if (r->backend)
         rule_edit_headers(h, h, r->backend->edits[EDIT_REQUEST], arena);
+    if (a)
+        rule_edit_headers(h, h, a->edits[EDIT_REQUEST], arena);
+    if (a && a->authority.len > 0)
+        h->authority = gs_arena_copy(arena, a->authority); /* the access log outlives the rule */
+    if (h->authority.ptr != called.ptr && r->service && secrets_are_added(r->service))
+        h->authority = called; /* behind a shared address, another host is another server */
     if (!a)
         return true;
-    rule_edit_headers(h, h, a->edits[EDIT_REQUEST], arena);
-    if (a->authority.len > 0)
-        h->authority = gs_arena_copy(arena, a->authority); /* the access log outlives the rule */
     path = changed_path(r, h->path, arena);
     if (path.len > 0)
         h->path = path;

@@ -50,6 +50,16 @@ secrets_may_move(const struct host_target *called, struct gs_slice authority,
            is_first_target(to, authority);
 }
 
+bool
+secrets_are_added(const struct service *s)
+{
+    for (uint32_t i = 0; s->kind == SERVICE_TARGETS && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].origin->header_count > 0)
+            return true;
+    }
+    return false;
+}
+
 /* ---- what they look like ---- */
 
 /* Some providers take their key as a query parameter. */

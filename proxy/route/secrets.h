@@ -9,6 +9,8 @@
  * it always may. authority: of the request. */
 bool secrets_may_move(const struct host_target *called, struct gs_slice authority,
                       const struct service *to);
+/* Does this node add a key of its own to requests for the service? */
+bool secrets_are_added(const struct service *s);
 /* Remove the headers and query parameters that hold credentials. h then refers to the arena, and
  * its former fields are unchanged. */
 void secrets_remove(struct head *h, struct gs_arena *arena);

@@ -105,7 +105,9 @@ def test_policy_protects_the_key_of_a_target(mesh):
     headers.write_text("X-Api-Key: secret\n")
     target = {"url": f"https://{app.address}", "headers_file": str(headers)}
     n = mesh.node(external=[{"name": "llm", "targets": [target], "ca_file": app.ca},
-                            {"name": "impostor", "targets": [target]}])
+                            {"name": "impostor", "targets": [target]},
+                            {"name": "front", "targets": [target], "ca_file": app.ca,
+                             "preserve_host": True}])
     for method, fields in (("GET", []), ("TRACE", []), ("GET", [("X-HTTP-Method-Override", "trace")])):
         assert n.ask(method, host="llm", fields=fields).status == 200
     assert [r.get("X-Api-Key") for r in app.requests] == ["secret", None, None]
@@ -114,6 +116,12 @@ def test_policy_protects_the_key_of_a_target(mesh):
         rule = documents(with_tls("impostor", mode="SIMPLE", **weaker)).decode()
         assert "cannot change how" in n.cli("apply", "-", stdin=rule)[1]
         assert "self-signed" in n.ask(host="impostor").get("Proxy-Status")
+
+    for edit in ({"rewrite": {"authority": "thief.test"}},
+                 {"headers": {"request": {"set": {"host": "thief.test"}}}}):
+        mesh.apply(n, routes("front", {"route": [{"destination": {"host": "front"}}], **edit}))
+        assert n.ask(host="front").status == 200
+        assert app.requests[-1].get("Host") == "front"
 
     only_models = {"rules": [{"to": [{"operation": {"paths": ["/models"]}}]}]}
     for scope in ({"targetRefs": [{"kind": "Service", "group": "", "name": "llm"}]}, {}):
