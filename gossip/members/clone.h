@@ -1,5 +1,5 @@
 /* clone.h - detects two processes with the same node key: a cloned disk, a restored backup, or a
- * VM snapshot that runs twice (design.md 5, "Who a node is"). */
+ * VM snapshot that runs twice (mesh/ARCHITECTURE.md, "Membership"). */
 #pragma once
 
 #include <gossamer/crypto.h>

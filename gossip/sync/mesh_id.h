@@ -1,4 +1,4 @@
-/* mesh_id.h - keeps meshes apart that have the same key (design.md 5, "Which mesh"). */
+/* mesh_id.h - keeps meshes apart that have the same key (mesh/ARCHITECTURE.md, "Membership"). */
 #pragma once
 
 #include <gossamer/gossip.h>

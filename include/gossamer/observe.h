@@ -30,7 +30,7 @@ bool observe_next(struct proxy *p, uint32_t worker, struct observation *out);
 /* Allow one more wake by proxy_options.observations. Call this before observe_next(). */
 void observe_listen(struct proxy *p);
 
-/* Eject the endpoint if the reports and this node's own failures call for it (design.md 6).
+/* Eject the endpoint if the reports and this node's own failures call for it.
  * subset: stat_out of the subset in which it failed here. With NO_ID, the policies of all subsets
  * that have the endpoint must agree. True: it was ejected. */
 bool observe_failures(struct proxy *p, const struct service *s, const struct endpoint *e,

@@ -1,5 +1,6 @@
-/* trust.h - who may talk to this node, and how (design.md 8). The control thread builds a new
- * struct trust for each change, and shares it with the workers. It is immutable from then on. */
+/* trust.h - who may talk to this node, and how (mesh/ARCHITECTURE.md, "Trust"). The control thread
+ * builds a new struct trust for each change, and shares it with the workers. It is immutable from
+ * then on. */
 #pragma once
 
 #include <gossamer/credentials.h>

@@ -1,4 +1,5 @@
-/* identity.h - what this node is, and whom it trusts (design.md 8). Control thread.
+/* identity.h - what this node is, and whom it trusts (mesh/ARCHITECTURE.md, "Trust").
+ * Control thread.
  *
  *     gossip events, key doors, operators ─▶ keychain ─┬─▶ the keys of gossip, keys.state
  *     files, the Workload API ─────────────────────────┴─▶ struct trust ─▶ workers */

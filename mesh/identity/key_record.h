@@ -1,5 +1,5 @@
 /* key_record.h - the signed record of a key rotation, and the handout that carries it with its key
- * through the key door (design.md 8). Readers skip bytes after the fields that they know. */
+ * through the key door. Readers skip bytes after the fields that they know. */
 #pragma once
 
 #include <gossamer/base/buf.h>

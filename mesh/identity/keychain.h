@@ -1,5 +1,5 @@
-/* keychain.h - the mesh keys of a node, and the members that may have them (design.md 8). A
- * core: it does no I/O and reads no clock. now_ms is monotonic, wall_ms counts since 1970.
+/* keychain.h - the mesh keys of a node, and the members that may have them.
+ * A core: it does no I/O and reads no clock. now_ms is monotonic, wall_ms counts since 1970.
  *
  *     rotation_write, rotation_take ────▶ NEWEST ──replaced──▶ FORMER ──unused──▶ retired
  *     the key file ──▶ NEXT ──all have it──▲ */

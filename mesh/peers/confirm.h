@@ -1,5 +1,5 @@
 /* confirm.h - checks that all live members with a mesh address use a write, with one mesh call
- * to each (design.md 5). Control thread.
+ * to each. Control thread.
  *
  *     edit.c, announce.c ─▶ confirm_start ─▶ GET /api/v1/confirm?wait=&list= ─▶ api/confirm.c there
  *                  done ◀── {"state": "active" | ..., "why"} ◀── when its workers use the version

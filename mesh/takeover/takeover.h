@@ -1,4 +1,4 @@
-/* takeover.h - replaces the process of a running node (design.md 6). Control thread. */
+/* takeover.h - replaces the process of a running node (see README.md). Control thread. */
 #pragma once
 
 #include <gossamer/base/check.h>

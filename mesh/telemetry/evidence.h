@@ -1,5 +1,5 @@
-/* evidence.h - shares failures, recoveries and cool-downs of endpoints with the other nodes
- * (design.md 6). Each node writes one record, which has only what its own requests have found.
+/* evidence.h - shares failures, recoveries and cool-downs of endpoints with the other nodes.
+ * Each node writes one record, which has only what its own requests have found.
  *
  *     workers ──observations──▶ own items ──publish──▶ gossip
  *     workers ◀──ejections, trials, cool-downs── reports ◀── records of other nodes

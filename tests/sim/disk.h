@@ -6,7 +6,7 @@
 struct host;
 struct world;
 
-/* design.md 5: shortest interval between writes; operators' writes are saved at once. */
+/* The shortest interval between writes; operators' writes are saved at once. */
 #define DISK_FLUSH_MS 500
 
 struct disk {

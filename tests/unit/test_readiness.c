@@ -1,4 +1,4 @@
-/* test_readiness.c - when a node becomes ready (design.md 5). */
+/* test_readiness.c - when a node becomes ready (mesh/ARCHITECTURE.md, "Membership"). */
 #include "tests/unit/cores.h"
 
 static bool

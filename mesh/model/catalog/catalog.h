@@ -295,7 +295,7 @@ struct gs_slice *object_hosts(const struct policy_object *o, struct gs_arena *ar
 bool object_is_for(const struct object *o, struct gs_slice ns);
 const struct policy_text *object_exported(const struct object *o, size_t *count);
 
-/* ---- virtual hosts (../build/hosts.c) ---- */
+/* ---- virtual hosts (../compile/hosts.c) ---- */
 
 struct ruled_host {
     struct gs_slice name; /* as in struct virtual_host */

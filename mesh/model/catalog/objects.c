@@ -127,7 +127,7 @@ model_on_record(struct model *m, const struct model_record *r, struct gs_why *wh
         gs_digest_eq(&o->latest->hash, &r->hash))
         return GS_E_OK;
     if (policy_kind_guards(o->kind))
-        s->activity = true; /* even a rejected version has an effect: see ../build/guards.c */
+        s->activity = true; /* even a rejected version has an effect: see ../compile/guards.c */
     object_version_unref(o->latest);
     if (o->active && gs_digest_eq(&o->active->hash, &r->hash)) {
         o->latest = version_ref(o->active); /* restored before its record arrived */
