@@ -1,14 +1,15 @@
 #!/usr/bin/env python3
-"""tidy.py - the rules of the house that a compiler cannot see.
+"""tidy.py - checks the project rules that a compiler cannot check.
 
     tests/tidy.py [ROOT]        check the tree; print sizes and assertion density; 1 if a rule fails
-    tests/tidy.py --self-test   prove that every rule can fail, on trees made for it
+    tests/tidy.py --self-test   prove that every rule can fail, on generated trees
 
-A finding reads `file:line: rule: what to do`. Layers and library homes are the two tables below:
-moving a border is an edit there, with its reason in the commit.
+A finding reads `file:line: rule: what to do`. Layers and library homes are the two tables below.
+To move a border, edit the table and give the reason in the commit.
 """
 
 import fnmatch
+import glob
 import os
 import re
 import sys
@@ -112,14 +113,14 @@ BANNED = {
     'sprintf': 'use snprintf or a gs_buf',
     'vsprintf': 'use vsnprintf or a gs_buf',
     'gets': 'use fgets',
-    'atoi': 'use gs_slice_to_u64, which can refuse',
-    'atol': 'use gs_slice_to_u64, which can refuse',
-    'atoll': 'use gs_slice_to_u64, which can refuse',
+    'atoi': 'use gs_slice_to_u64, which reports errors',
+    'atol': 'use gs_slice_to_u64, which reports errors',
+    'atoll': 'use gs_slice_to_u64, which reports errors',
     'atof': 'use strtod and check its end',
     'strtok': 'use gs_slice_cut, which keeps no state',
     'alloca': 'use a fixed array or an arena',
-    'system': 'no shell: nothing is executed after start',
-    'popen': 'no shell: nothing is executed after start',
+    'system': 'do not run a shell: a node executes nothing after it starts',
+    'popen': 'do not run a shell: a node executes nothing after it starts',
 }
 MEMORY = {
     'malloc': 'gs_alloc',
@@ -147,18 +148,25 @@ TOP = ('gossip', 'proxy', 'mesh', 'include', 'examples', 'tests')
 C_SUFFIXES = ('.c', '.h')
 SOURCE_SUFFIXES = ('.c', '.h', '.def', '.py', '.sh')
 
+# References to other files. A URL or the middle of a longer path does not start one.
+DOCUMENT = re.compile(r'(?<![\w./:*-])[\w./][\w./-]*\.md\b')
+PARENT = re.compile(r'(?<![\w./:*%\\)}-])(?:\.\./)+[A-Za-z][\w-]*(?![\w.-]*\.md\b)[\w.-]*')
+LINK = re.compile(r'\]\(([^)#:\s]+)(?:#[^)\s]*)?\)')
+INSTALLED = '/usr/share/doc/gossamer/'  # the package puts files of the top level there
+TEST_TREES = 'tests/tidy.py'  # its self-test names files that do not exist
+
 RULES = {
     'layer': 'a layer includes only what lies below it',
-    'both-sides': 'only mesh/node/node.c knows gossip and proxy at once',
+    'both-sides': 'only mesh/node/node.c uses both gossip and proxy',
     'home': 'a library is used in its home files only',
-    'library': 'no library without a home',
+    'library': 'every library has home files',
     'banned': 'functions with a better replacement',
-    'memory': 'memory comes from one place, which aborts when there is none',
+    'memory': 'memory comes from one place, which aborts if allocation fails',
     'line-comment': 'block comments only',
-    'pragma-once': 'headers guard themselves the same way',
+    'pragma-once': 'every header has #pragma once',
     'own-header': 'a .c includes its own header first, so the header is proved complete',
     'file-name': 'files are named after a duty',
-    'tab': 'blanks, not tabs',
+    'tab': 'spaces, not tabs',
     'trailing-blank': 'no blanks at the end of a line',
     'line-width': 'at most %d columns' % WIDTH_MAX,
     'final-newline': 'a file ends with a newline',
@@ -166,7 +174,8 @@ RULES = {
     'folder-size': 'at most %d .c files in a folder' % FOLDER_MAX,
     'function-size': 'fewer than %d lines' % FUNCTION_MAX,
     'function-shape': 'return type, name and brace each start a line',
-    'readme': 'every folder says what it is for',
+    'readme': 'every folder has a README that states its purpose',
+    'reference': 'texts refer only to files of the repository',
 }
 
 
@@ -291,6 +300,14 @@ class Tree:
                   newline='') as f:
             return f.read()
 
+    def project_files(self):
+        """The files beside the source folders: top-level documents, CI and the files for GitHub."""
+        patterns = ('*.md', 'LICENSE', '.ci/*', '.github/**')
+        for pattern in patterns:
+            for path in glob.glob(os.path.join(glob.escape(self.root), pattern), recursive=True):
+                if os.path.isfile(path):
+                    yield os.path.relpath(path, self.root)
+
     def layer(self, path):
         """The layer a file belongs to; '' for those above all layers."""
         if path.startswith('include/gossamer/'):
@@ -351,7 +368,7 @@ def check_layers(tree, f):
         if other not in LAYERS[layer]:
             yield Finding(f.path, line, 'layer', '%s may include %s only, and %s belongs to %s: '
                           'move the code up or pass it as data' % (
-                              layer, ' and '.join(LAYERS[layer]), include, other or 'nobody here'))
+                              layer, ' and '.join(LAYERS[layer]), include, other or 'no known layer'))
 
 
 def check_both_sides(tree, f):
@@ -368,8 +385,8 @@ def check_both_sides(tree, f):
             if path.startswith(('include/gossamer/proxy.h', 'include/gossamer/observe.h', 'proxy/')):
                 sides.add('proxy')
         if len(sides) == 2:
-            yield Finding(f.path, line, 'both-sides', '%s brings the second of gossip and proxy '
-                          'in here; let mesh/node/node.c join them' % include)
+            yield Finding(f.path, line, 'both-sides', 'with %s, this file uses both gossip and '
+                          'proxy: connect them in mesh/node/node.c' % include)
             return
 
 
@@ -381,20 +398,20 @@ def check_homes(f):
             continue
         for library, headers, homes in LIBRARIES:
             if re.fullmatch(headers, name):
-                # Tests may speak a library's language to check ours.
+                # Tests may use a library directly, to check our code against it.
                 if not tests and not any(fnmatch.fnmatch(f.path, h) for h in homes):
-                    yield Finding(f.path, line, 'home', '%s lives in %s; go through it' % (
+                    yield Finding(f.path, line, 'home', 'only these files may use %s: %s' % (
                         library, ', '.join(homes)))
                 break
         else:
             if include[0] == '<' and not SYSTEM.fullmatch(name) \
                     and not (tests and TEST_LIBRARIES.fullmatch(name)):
-                yield Finding(f.path, line, 'library', '%s is of no library we know: give it a '
-                              'home in tests/tidy.py, or do without' % include)
+                yield Finding(f.path, line, 'library', '%s belongs to no known library: add it '
+                              'to LIBRARIES in tests/tidy.py, or remove it' % include)
 
 
 def calls(code, words):
-    """Calls of these functions; members of the same name (x->free(x)) are somebody else's."""
+    """Calls of these functions; members of the same name (x->free(x)) are not counted."""
     for m in re.finditer(r'(?<![\w.])(?<!->)(%s)\s*\(' % '|'.join(words), code):
         yield line_of(code, m.start()), m.group(1)
 
@@ -413,7 +430,7 @@ def check_form(tree, f):
     for m in LEXEMES.finditer(f.text):
         if m.lastgroup == 'line':
             yield Finding(f.path, line_of(f.text, m.start()), 'line-comment',
-                          'finish the thought as /* ... */ or delete it')
+                          'write the comment as /* ... */, or delete it')
     name = os.path.basename(f.path)
     if NAMELESS.match(name):
         yield Finding(f.path, 1, 'file-name', 'name it after what it does')
@@ -434,23 +451,23 @@ def check_form(tree, f):
 
 
 def check_text(path, text):
-    """Rules for every text of ours, whatever its language."""
+    """Rules for all source files, whatever their language."""
     lines = text.split('\n')
     for number, line in enumerate(lines, 1):
         if '\t' in line:
-            yield Finding(path, number, 'tab', 'indent with blanks')
+            yield Finding(path, number, 'tab', 'indent with spaces')
         if line != line.rstrip():
-            yield Finding(path, number, 'trailing-blank', 'remove it')
+            yield Finding(path, number, 'trailing-blank', 'remove the trailing whitespace')
         if path.endswith(C_SUFFIXES) and len(line) > WIDTH_MAX:  # a row of a .def stays one row
             yield Finding(path, number, 'line-width', '%d columns: break the line' % len(line))
     if text and not text.endswith('\n'):
-        yield Finding(path, len(lines), 'final-newline', 'end the last line')
+        yield Finding(path, len(lines), 'final-newline', 'add a newline at the end')
 
 
 def check_sizes(f, notes):
     if len(f.lines) > FILE_MAX:
         yield Finding(f.path, len(f.lines), 'file-size',
-                      '%d lines: take the second thing out of it' % len(f.lines))
+                      '%d lines: split the file by duty' % len(f.lines))
     for fn in functions(f.code):
         if fn.shape:
             yield Finding(f.path, fn.first, 'function-shape', '%s(): %s' % (fn.name, fn.shape))
@@ -458,7 +475,7 @@ def check_sizes(f, notes):
             yield Finding(f.path, fn.first, 'function-size', '%s() has %d lines: split it' % (
                 fn.name, fn.lines))
         elif fn.lines > FUNCTION_LOOK:
-            notes.append('%s:%d: %s() has %d lines: look for the second thing inside' % (
+            notes.append('%s:%d: %s() has %d lines: consider splitting it' % (
                 f.path, fn.first, fn.name, fn.lines))
 
 
@@ -481,17 +498,57 @@ def check_folders(tree):
             yield Finding(path, 1, 'folder-size', '%d .c files: make a folder of those that belong '
                           'together' % sources)
         if path not in tree.all:
-            yield Finding(path, 1, 'readme', 'say what the folder is for and list its files in '
-                          'reading order')
+            yield Finding(path, 1, 'readme', 'add a README that states the purpose of the folder '
+                          'and lists its files in reading order')
             continue
         readme = tree.read(path)
         lines = readme.count('\n')
         if lines > README_MAX:
-            yield Finding(path, lines, 'readme', '%d lines: a page holds %d' % (lines, README_MAX))
+            yield Finding(path, lines, 'readme', '%d lines: the limit is %d' % (lines, README_MAX))
         for name in names:
-            # Tests are named after what they test, so there `test_*.c` says it for all of them.
+            # Tests are named after what they test, so `test_*.c` covers all of them.
             if name.endswith('.c') and not named(readme, name, folder.startswith('tests')):
-                yield Finding(path, 1, 'readme', 'name %s where a reader should meet it' % name)
+                yield Finding(path, 1, 'readme', 'add %s to the reading order' % name)
+
+
+def references(path, text):
+    """(position, name, may it be relative to any folder?) of the files that a text refers to."""
+    if path.endswith(C_SUFFIXES):  # only comments: strings and members are data
+        text = blanked(text, ('string', 'char'))
+        spans = [m.span() for m in LEXEMES.finditer(text)]
+    else:
+        spans = [(0, len(text))]
+    for start, end in spans:
+        for m in DOCUMENT.finditer(text, start, end):
+            yield m.start(), m.group(), not m.group().startswith(('../', '/'))
+        for m in PARENT.finditer(text, start, end):
+            yield m.start(), m.group().rstrip('.'), False
+    if path.endswith('.md'):
+        for m in LINK.finditer(text):
+            yield m.start(1), m.group(1), False
+
+
+def check_references(tree):
+    """A reader has only the repository. So each Markdown file that a text names, each link and
+    each path that starts with ../ must lead to something in it."""
+    paths = tree.all | set(tree.project_files())
+    known = {'.', 'build'} | paths
+    for path in paths:
+        while '/' in path:
+            path = os.path.dirname(path)
+            known.add(path)
+    for path in sorted(paths - {TEST_TREES}):
+        text, missing = tree.read(path), {}
+        for at, name, anywhere in references(path, text):
+            if name.startswith(INSTALLED):
+                name, anywhere = name[len(INSTALLED):], True
+            if os.path.normpath(os.path.join(os.path.dirname(path), name)) in known:
+                continue
+            if not (anywhere and any(('/' + p).endswith('/' + name) for p in paths)):
+                missing.setdefault(at, name)
+        for at, name in sorted(missing.items()):
+            yield Finding(path, line_of(text, at), 'reference', '%s is not in the repository: '
+                          'state the fact here, or refer to a file that is' % name)
 
 
 def density(tree):
@@ -519,6 +576,7 @@ def check(tree, notes):
         found += check_form(tree, f)
         found += check_sizes(f, notes)
     found += check_folders(tree)
+    found += check_references(tree)
     return found
 
 
@@ -533,14 +591,14 @@ def main(root):
     for finding in found:
         print(finding)
     print('tidy: %d files, %d findings' % (len(tree.paths), len(found)))
-    if not tree.c:  # a check of nothing is no check
+    if not tree.c:  # a wrong ROOT must not pass
         print('tidy: no C file under %s' % root)
     return 1 if found or not tree.c else 0
 
 
 # ---- self-test: a check that cannot fail is a defect -----------------------------------------
 
-# A tree without a fault, full of things that look like one.
+# A correct tree, with many things that only look like violations.
 GOOD = {
     'include/gossamer/README.md': 'vocabulary\n',
     'include/gossamer/slice.h': '/* slice.h - bytes */\n#pragma once\n#include <stddef.h>\n',
@@ -597,6 +655,11 @@ GOOD = {
     'tests/unit/test_h1.c': '#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n'
                             '#include "proxy/pool.h"\n#include "gossip/wire.h"\n'
                             'int\nmain(void)\n{\n    free(malloc(1));\n    return 0;\n}\n',
+    'README.md': '[a](mesh/README.md#a) [b](proxy/) [c](https://example.org/c.md) `*.md`\n',
+    '.github/CONTRIBUTING.md': '[a](../README.md), wire/README.md, ../build/gossamer, ../mesh.\n',
+    '.ci/bare': 'curl http://web/a/../b; dh_compress -X.md; ls /usr/share/doc/gossamer/README.md\n',
+    'tests/unit/paths.h': '#pragma once\n/* See mesh/README.md. */\n'
+                          'int x = f(ctx.md, "../etc/a.md");\n',
     'meson.build': "project('x', 'c')\n",
 }
 
@@ -690,6 +753,14 @@ def cases():
     yield case('function-shape', 'proxy/pool.c', 'int\nshape(void) {\n}\n', at + 2)
     yield case('function-shape', 'proxy/pool.c', 'int\nshape(int a,\n      int b) {\n}\n', at + 2)
     yield case('function-shape', 'proxy/pool.c', 'static int shape(void) { return 1; }\n')
+
+    for text in ('plan.md 5', 'notes/README.md', '../../elsewhere/run.py', '../elsewhere',
+                 '/home/me/README.md', '../../README.md'):
+        yield case('reference', 'proxy/pool.c', '/* See %s. */\n' % text)
+        for path in ('README.md', 'mesh/README.md', '.github/CONTRIBUTING.md', '.ci/bare'):
+            yield case('reference', path, '# See %s.\n' % text)
+    for link in ('gone.c', 'gone.md#a', 'wire/README.md', '../mesh/gone.c', '../../LICENSE'):
+        yield case('reference', 'mesh/README.md', '[a](%s)\n' % link)
 
     many = ['many%d.c' % i for i in range(FOLDER_MAX)]
     yield ('folder-size', {'proxy/README.md': GOOD['proxy/README.md'] + ' '.join(many) + '\n',
