@@ -15,7 +15,7 @@ struct admission {
     uint64_t audit_ms; /* when to ping members again; UINT64_MAX: there are none to ping */
 };
 
-/* Add a member that is not in the table. NULL: refused and counted; anti-entropy offers it again.
+/* Add a member that is not in the table. NULL: refused and counted; anti-entropy sends it again.
  * from   NULL: the state file */
 struct member *admission_add(struct gossip *g, uint64_t now_ms, const struct source *from,
                              const struct gs_id *id);
