@@ -63,13 +63,17 @@ decode(struct gs_slice s, unsigned reading, char *out, unsigned *matters)
 
 /* The second server may also take a decoded "?" for the start of the query. */
 static size_t
-decode_again(char *text, size_t len)
+decode_again(char *text, size_t len, unsigned reading, unsigned *matters)
 {
     unsigned ignored = 0;
     size_t end = 0;
 
     while (end < len && text[end] != '?' && text[end] != '#')
         end++;
+    if (end < len)
+        *matters |= PATH_KEEP_MARKS;
+    if (reading & PATH_KEEP_MARKS)
+        end = len;
     return decode(gs_slice(text, end), PATH_DECODE_SEPARATORS, text, &ignored);
 }
 
@@ -135,7 +139,7 @@ read_characters(struct gs_slice s, unsigned reading, char *out, unsigned *matter
 
     *matters |= found;
     if (reading & found & PATH_DECODE_TWICE)
-        len = decode_again(out, len);
+        len = decode_again(out, len, reading, matters);
     len = fold(out, len, reading, matters);
     for (size_t i = 0; i < len; i++) {
         if (out[i] != '\\')
@@ -211,10 +215,6 @@ resolve(char *path, size_t total, unsigned reading, unsigned *matters)
             name.len = end - at;
         parent = gs_slice_eq(name, GS_SLICE(".."));
         dots = (parent || gs_slice_eq(name, GS_SLICE("."))) && !(reading & PATH_KEEP_DOTS);
-        if (dots && at + name.len < end) {
-            *matters |= PATH_EXACT_DOTS;
-            dots = !(reading & PATH_EXACT_DOTS);
-        }
         if (!dots) {
             memmove(path + len, name.ptr, name.len);
             len += name.len;
@@ -283,6 +283,27 @@ path_is_plain(struct gs_slice path)
     return path.len > 0 && path.ptr[0] == '/';
 }
 
+/* Each reading decodes first and removes segments last. Servers also do it the other way round,
+ * and several times. Clients remove dot segments themselves, so few requests are affected. */
+static bool
+depends_on_order(const struct path_readings *r)
+{
+    const unsigned spellings = PATH_KEEP_ESCAPES | PATH_DECODE_SEPARATORS | PATH_DECODE_TWICE |
+                               PATH_FOLD | PATH_KEEP_BACKSLASH | PATH_KEEP_PARAMETERS;
+    bool in_parameter = false;
+
+    if ((r->matters & PATH_KEEP_DOTS) && (r->matters & spellings))
+        return true;
+    for (size_t i = 0; r->count == 1 && i < r->path.len; i++) {
+        int c = r->path.ptr[i] == '\\' ? '\\' : escaped(r->path, i);
+
+        in_parameter = r->path.ptr[i] == ';' || (in_parameter && r->path.ptr[i] != '/');
+        if (in_parameter && (c == '/' || c == '\\' || c == '%'))
+            return true;
+    }
+    return false;
+}
+
 void
 path_readings_init(struct path_readings *r, struct gs_slice path)
 {
@@ -305,7 +326,7 @@ path_next_reading(struct path_readings *r, struct gs_slice *out)
     *out = GS_SLICE_NONE;
     if (r->count <= PATH_READINGS_MAX && r->path.len <= PATH_READ_MAX)
         *out = path_read(r->path, r->reading, r->text, &r->matters);
-    if (gs_slice_find(*out, '\0') >= 0) /* some servers end the path there */
+    if (gs_slice_find(*out, '\0') >= 0 || depends_on_order(r)) /* servers may stop at a NUL */
         *out = GS_SLICE_NONE;
     r->done = out->len == 0;
     return true;

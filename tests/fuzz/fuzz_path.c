@@ -41,7 +41,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         GS_ASSERT(path.len > 0 && path.ptr[0] == '/');
         GS_ASSERT(!has(path, "//") || (reading & PATH_KEEP_EMPTY));
         GS_ASSERT(!has(path, ";") || (reading & PATH_KEEP_PARAMETERS));
-        if (!(reading & (PATH_EXACT_DOTS | PATH_KEEP_DOTS)))
+        if (!(reading & PATH_KEEP_DOTS))
             GS_ASSERT(!has(path, "/./") && !has(path, "/../") &&
                       !gs_slice_ends(path, GS_SLICE("/..")));
         GS_ASSERT(reading % 61 != size % 61 || is_iterated(in, path));

@@ -107,6 +107,12 @@ static const struct {
       "GET /admin/../public/x|GET //public/admin|GET /\\public/admin|GET /%70ublic/x|"
       "GET /public/%252e%252e/admin|GET /public/%EF%BC%8E%EF%BC%8E/admin|GET /public/..%20|"
       "GET /public/%61%2f%2561%c0%ae\\;/a/..;//../b" },
+    /* The server may remove segments before it decodes. */
+    { ALLOW(TO("paths: ['/public/*']")), "GET /public/a%3Fb%3D%2520|GET /public/a%3Bb%2Fc",
+      "GET /public/a%2fb/../..%2fadmin|GET /public/a\\b/../..\\admin|"
+      "GET /public/%3F/%252e%252e/%252e%252e/admin|GET /public/x;a%2fb%2fc/..%2f..%2fadmin" },
+    { DENY(TO("paths: ['/a/b/*']")), "GET /a;x/c%2fd",
+      "GET /x%2fy/../a/b%2fc|GET /a/%2e%2e/../%62/c|GET /a;x%2fy/b%2fc" },
     { ALLOW(TO("paths: ['/a%40b', '/c%2fd', '/caf%C3%A9']")),
       "GET /a%40b|GET /c%2Fd|GET /caf%c3%a9|GET /caf\xc3\xa9", "GET /c/d|GET /a%40%62" },
     { DENY(TO("paths: ['/admin/*']")), "GET /admin",

@@ -14,11 +14,11 @@ enum path_reading {
     PATH_KEEP_ESCAPES = 1,      /* "%61" is not "a" */
     PATH_DECODE_SEPARATORS = 2, /* %2F, %5C and %3B act like the characters that they encode */
     PATH_DECODE_TWICE = 4,      /* as behind a proxy that forwards the decoded path */
-    PATH_FOLD = 8, /* full-width and overlong characters are ASCII; spaces at the end are removed */
-    PATH_KEEP_BACKSLASH = 16,   /* a backslash is not a slash */
-    PATH_SKIP_AUTHORITY = 32,   /* "//a/b" is "/b" on the host "a" (WHATWG URL 4.4) */
-    PATH_KEEP_PARAMETERS = 64,  /* ";" is an ordinary character */
-    PATH_EXACT_DOTS = 128,      /* "..;a" is not ".." */
+    PATH_KEEP_MARKS = 8,        /* there, a decoded "?" or "#" does not end the path */
+    PATH_FOLD = 16, /* full-width and overlong characters are ASCII; final spaces are removed */
+    PATH_KEEP_BACKSLASH = 32,   /* a backslash is not a slash */
+    PATH_SKIP_AUTHORITY = 64,   /* "//a/b" is "/b" on the host "a" (WHATWG URL 4.4) */
+    PATH_KEEP_PARAMETERS = 128, /* ";" is an ordinary character */
     PATH_COUNT_EMPTY = 256,     /* ".." removes the empty segment in "//" */
     PATH_KEEP_DOTS = 512,       /* "." and ".." are ordinary segments */
     PATH_KEEP_EMPTY = 1024,     /* "//" is not "/" */
@@ -54,6 +54,6 @@ struct path_readings {
 /* path: borrowed until the last call of path_next_reading(). */
 void path_readings_init(struct path_readings *r, struct gs_slice path);
 /* False: there are no more. *out is valid until the next call. It is empty if the path cannot be
- * read safely: it has a NUL, more than PATH_READ_MAX bytes, or more than PATH_READINGS_MAX
- * readings. */
+ * read safely: it has a NUL, more than PATH_READ_MAX bytes or more than PATH_READINGS_MAX
+ * readings, or it matters whether a server first decodes it or first removes segments. */
 bool path_next_reading(struct path_readings *r, struct gs_slice *out);
