@@ -708,6 +708,8 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         origin_reserve_replay(x);
     if ((h->has_mcp_session || route->subset->balance) && exchange_is_balanced(x))
         affinity_on_request(x);
+    if (route->rule && (route->rule->actions || route->service->kind == SERVICE_TARGETS))
+        x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), &x->head, sizeof(*h));
     if ((route->rule || route->foreign) && !rule_edit_request(route, &x->head, &x->arena)) {
         exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
         return &x->request;

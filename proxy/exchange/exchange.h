@@ -48,6 +48,7 @@ struct exchange {
     struct affinity affinity;
     struct stat_cell *cell; /* of (service, subset, direction); NULL: none */
     struct head head;       /* of the request */
+    struct head *unedited;  /* before the rule changed it; NULL: it did not, or nothing needs it */
     char request_id[36];    /* a UUID, if the client sent none */
     char hops[2];           /* x-gossamer-hops */
     struct head *trailers;  /* of the request, kept for a retry; NULL: none */

@@ -10,6 +10,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "proxy/exchange/begin.h"
+#include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 
@@ -220,7 +221,7 @@ start_copy(struct exchange *x, const struct exchange_route *route)
     struct mirror *m = gs_zalloc(sizeof(*m));
     uint64_t timeout_ms = x->route.rule->timeout_ms;
     struct worker *w = x->worker;
-    struct head h = x->head;
+    struct head original, h;
 
     m->response.ops = &response_ops;
     m->worker = w;
@@ -236,11 +237,12 @@ start_copy(struct exchange *x, const struct exchange_route *route)
     gs_loop_arm(w->loop, &m->timer, timeout_ms > 0 ? timeout_ms : MIRROR_TIMEOUT_MS);
     counter_add(&w->counters.mirrors_total, 1);
     counter_add(&w->counters.mirrors_open, 1);
+    h = original = route->foreign ? origin_without_secrets(x, &m->arena) : x->head;
     h.fields = gs_arena_alloc(&m->arena, (h.count + 1) * sizeof(*h.fields));
     h.count = 0;
-    for (size_t i = 0; i < x->head.count; i++) {
-        if (x->head.fields[i].id != FIELD_HOPS) /* the new exchange adds it */
-            h.fields[h.count++] = x->head.fields[i];
+    for (size_t i = 0; i < original.count; i++) {
+        if (original.fields[i].id != FIELD_HOPS) /* the new exchange adds it */
+            h.fields[h.count++] = original.fields[i];
     }
     h.fields[h.count++] =
         (struct field){ .name = GS_SLICE("x-gossamer-mirror"), .value = GS_SLICE("true") };
@@ -268,8 +270,7 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
         .caller = x->route.caller,
         .source = x->route.source,
     };
-    out->foreign = !secrets_may_move(&(struct host_target){ .service = x->route.service },
-                                     x->head.authority, now);
+    out->foreign = !secrets_may_copy(x->route.service, x->unedited->authority, now);
     return true;
 }
 

@@ -3,6 +3,7 @@
 
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
+#include "proxy/telemetry/llm.h"
 #include "proxy/upstream/dial.h"
 
 /* Without the port and without brackets; empty if a rule has made it invalid. */
@@ -112,15 +113,29 @@ origin_logs_in(const struct head *h)
                                                  gs_slice_eq_nocase(scheme, GS_SLICE("Negotiate")));
 }
 
+/* The rule is applied again, because it may have copied a credential anywhere. */
+struct head
+origin_without_secrets(const struct exchange *x, struct gs_arena *arena)
+{
+    struct exchange_route route = x->route;
+    struct head h = x->unedited ? *x->unedited : x->head;
+
+    route.foreign = true;
+    if (x->unedited && !rule_edit_request(&route, &h, arena))
+        h.path = GS_SLICE("/");
+    secrets_remove(&h, arena);
+    if (x->llm)
+        llm_ask_uncompressed(&h);
+    return h;
+}
+
 const struct head *
 origin_head(struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
     struct head *h = gs_arena_alloc(&x->arena, sizeof(*h));
 
-    *h = x->head;
-    if (o->is_foreign)
-        secrets_remove(h, &x->arena);
+    *h = o->is_foreign ? origin_without_secrets(x, &x->arena) : x->head;
     if (o->authority.len > 0)
         h->authority = o->authority;
     x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h);

@@ -8,6 +8,8 @@
 const struct dial_target *origin_target(struct exchange *x);
 /* Does the request authenticate its whole connection (RFC 4559)? No other caller may get that. */
 bool origin_logs_in(const struct head *h);
+/* The request as another party than its destination may see it. Only while the root is pinned. */
+struct head origin_without_secrets(const struct exchange *x, struct gs_arena *arena);
 /* The request as this origin may see it: with its Host and its own credentials. */
 const struct head *origin_head(struct exchange *x);
 /* Before the body arrives: allow a large one to be kept for a failover, if the budget has room. */

@@ -50,6 +50,14 @@ secrets_may_move(const struct host_target *called, struct gs_slice authority,
            is_first_target(to, authority);
 }
 
+/* A route from outside into the mesh may lead to an egress gateway. A mirror does not. */
+bool
+secrets_may_copy(const struct service *from, struct gs_slice authority, const struct service *to)
+{
+    return (from->kind == SERVICE_MESH || to->kind != SERVICE_MESH) &&
+           secrets_may_move(&(struct host_target){ .service = from }, authority, to);
+}
+
 bool
 secrets_are_added(const struct service *s)
 {
@@ -66,7 +74,8 @@ secrets_are_added(const struct service *s)
 static struct gs_slice
 without_keys(struct gs_slice rest, struct gs_arena *a)
 {
-    static const char *const keys[] = { "key=", "api_key=", "api-key=", "access_token=" };
+    static const char *const keys[] = { "key=",   "api_key=",      "api-key=",         "apikey=",
+                                        "token=", "access_token=", "subscription-key=" };
     char *out = gs_arena_bytes(a, rest.len), *end;
     struct gs_slice part = rest;
     char separator = '?';
@@ -87,12 +96,14 @@ without_keys(struct gs_slice rest, struct gs_arena *a)
     return gs_slice(out, (size_t)(end - out));
 }
 
-static bool
-is_credential(struct gs_slice name)
+/* OpenAI's headers select the account that a key is used for. */
+bool
+secrets_is_credential(struct gs_slice name)
 {
-    static const char *const endings[] = { "authorization", "cookie",       "api-key",
-                                           "api_key",       "apikey",       "subscription-key",
-                                           "auth-token",    "access-token", "security-token" };
+    static const char *const endings[] = { "authorization", "cookie",  "api-key",
+                                           "api_key",       "apikey",  "subscription-key",
+                                           "-token",        "-secret", "openai-organization",
+                                           "openai-project" };
 
     for (size_t i = 0; i < GS_COUNT(endings); i++) {
         struct gs_slice end = gs_slice_str(endings[i]);
@@ -110,8 +121,12 @@ secrets_remove(struct head *h, struct gs_arena *arena)
     size_t count = 0;
 
     for (size_t i = 0; i < h->count; i++) {
-        if (!is_credential(h->fields[i].name))
-            kept[count++] = h->fields[i];
+        const struct field *f = &h->fields[i];
+        bool in_protocol = gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) &&
+                           memmem(f->value.ptr, f->value.len, "api-key", 7); /* as for OpenAI */
+
+        if (!secrets_is_credential(f->name) && !in_protocol)
+            kept[count++] = *f;
     }
     h->fields = kept;
     h->count = count;

@@ -9,6 +9,10 @@
  * it always may. authority: of the request. */
 bool secrets_may_move(const struct host_target *called, struct gs_slice authority,
                       const struct service *to);
+/* The same for a mirror's copy of a request that goes to `from`. */
+bool secrets_may_copy(const struct service *from, struct gs_slice authority,
+                      const struct service *to);
+bool secrets_is_credential(struct gs_slice header_name);
 /* Does this node add a key of its own to requests for the service? */
 bool secrets_are_added(const struct service *s);
 /* Remove the headers and query parameters that hold credentials. h then refers to the arena, and

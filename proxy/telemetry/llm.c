@@ -42,6 +42,15 @@ field_starts(const struct head *h, struct gs_slice name, struct gs_slice prefix)
 }
 
 void
+llm_ask_uncompressed(struct head *h)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")))
+            h->fields[i].value = GS_SLICE("identity");
+    }
+}
+
+void
 llm_on_request(struct exchange *x)
 {
     struct head *h = &x->head;
@@ -52,10 +61,7 @@ llm_on_request(struct exchange *x)
     if (field_starts(h, GS_SLICE("authorization"), GS_SLICE("AWS4-")) ||
         head_find(h, GS_SLICE("signature")))
         return; /* the signature may cover the header */
-    for (size_t i = 0; i < h->count; i++) {
-        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")))
-            h->fields[i].value = GS_SLICE("identity");
-    }
+    llm_ask_uncompressed(h);
 }
 
 void

@@ -6,6 +6,7 @@
 
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
+void llm_ask_uncompressed(struct head *h); /* the same request, for another copy of the head */
 /* Sets x->llm for an event stream, and clears it for a response that cannot be read. */
 void llm_on_response(struct exchange *x, const struct head *h);
 void llm_on_data(struct exchange *x, struct gs_slice bytes); /* only with x->llm */

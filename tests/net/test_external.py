@@ -61,6 +61,11 @@ def test_a_provider_fails_over_with_its_own_key(mesh):
     assert [(r.get("Authorization"), r.get("X-Api-Key"), r.get("Host"))
             for r in a.requests + b.requests] == [("a", None, a.address),
                                                   (None, "secret-1", b.address)]
+    mesh.apply(n, routes("llm", {"route": [{"destination": {"host": "llm"}}],
+                                 "headers": {"request": {"set": {"x-copy": "%REQ(authorization)%"}}}}))
+    wait_for("the first target", lambda: n.ask(host="llm", fields=[("Authorization", "a")]) and
+             a.requests[-1].get("X-Copy") == "a")
+    assert [r.get("X-Copy") for r in b.requests] == [None] * len(b.requests)
     headers.write_text("X-Api-Key: secret-2\n")
     n.signal("HUP")
     wait_for("the new key",
@@ -81,6 +86,10 @@ def test_a_key_goes_only_to_the_service_that_was_called(mesh):
     for called, rules, app, gets_key in [
             ("a", [{"route": [to("a")], "mirror": {"host": "b"}}], b, False),
             ("a", [{"route": [to("a")], "mirror": {"host": "tools"}}], c, False),
+            ("a", [{"route": [to("a")], "mirror": {"host": "tools"}, "headers": copy}], c, False),
+            ("a", [{"route": [to("a")], "mirror": {"host": "b"},
+                    "rewrite": {"authority": b.host}}], b, False),
+            ("b.test", [{"route": [to("b.test")], "mirror": {"host": "tools"}}], c, False),
             ("a", [{"route": [to("b")], "headers": copy}], b, False),
             ("a", [{"route": [to("tools")]}], c, False),
             ("a", [{"route": [to("b.test")]}], b, False),
