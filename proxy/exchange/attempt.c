@@ -268,7 +268,7 @@ get_connection(struct exchange *x, enum pool_want want)
     enum reason r;
 
     a->upstream = NULL;
-    a->reused = a->mesh = a->has_key = false;
+    a->reused = a->mesh = a->has_key = a->caller_erred = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
@@ -617,6 +617,7 @@ static bool
 key_refused(struct exchange *x)
 {
     x->status = 401;
+    x->attempt.caller_erred = origin_has_callers_key(x);
     result_response(x, x->status, REASON_KEY_REFUSED);
     if (exchange_retries(x) && !x->affinity.session && has_other_endpoint(x) &&
         retry(x, &(struct failure){ REASON_KEY_REFUSED, REQUEST_PROCESSED, false }))

@@ -313,7 +313,6 @@ request_data(struct side *to, struct gs_slice bytes)
     struct side *up = x->attempt.upstream;
 
     x->received += bytes.len;
-    x->input_ms = x->worker->loop->now_ms;
     if (x->mirrors)
         mirror_data(x, bytes);
     switch ((enum exchange_state)x->fsm.state) {

@@ -31,6 +31,7 @@ struct attempt {
     struct dial_peer peer; /* of a connection to an origin */
     bool reused;           /* the connection has carried another exchange */
     bool has_key;          /* the request carries the headers of a target */
+    bool caller_erred;     /* the request itself may have caused the provider's error */
     bool mesh; /* through another node, which reports whether the request was processed */
 };
 
@@ -57,7 +58,6 @@ struct exchange {
     struct gs_defer deferred_free;
     uint64_t started_ns;
     uint64_t responded_ns; /* response headers; 0: none */
-    uint64_t input_ms;     /* when the client last sent a part of the body; 0: never */
     /* The client does not read fast enough: since when, or 0; and how long in all before that. */
     uint64_t blocked_since_ms, blocked_ms;
     const char *caller;          /* its name */

@@ -129,6 +129,22 @@ origin_without_secrets(const struct exchange *x, struct gs_arena *arena)
     return h;
 }
 
+bool
+origin_has_callers_key(const struct exchange *x)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+
+    for (size_t i = 0; !o->is_foreign && i < x->head.count; i++) {
+        bool kept = secrets_is_credential(x->head.fields[i].name);
+
+        for (uint32_t k = 0; kept && k < o->header_count; k++)
+            kept = !gs_slice_eq_nocase(o->headers[k].name, x->head.fields[i].name);
+        if (kept)
+            return true;
+    }
+    return false;
+}
+
 const struct head *
 origin_head(struct exchange *x)
 {

@@ -64,8 +64,7 @@ caller_was_slow(const struct exchange *x)
 
     if (blocked_ms >= SLOW_CALLER_MS || (blocked_ms > 0 && blocked_ms >= age_ms / 2))
         return true;
-    return waits_for_caller(x) && age_ms >= SLOW_CALLER_MS &&
-           now_ms - x->input_ms >= SLOW_CALLER_MS;
+    return waits_for_caller(x) && age_ms >= SLOW_CALLER_MS;
 }
 
 /* ---- ejection ---- */
@@ -236,12 +235,12 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         balance_observe(x->worker, e, attempt_age_ns(x));
     else
         balance_observe_error(x->worker, e, attempt_age_ns(x));
-    if (fault != OUTLIER_FAULTS && caller_was_slow(x))
+    if (hidden != REASON_NONE)
+        evidence_of(x, at)->hidden_failure = (uint8_t)hidden;
+    if (fault != OUTLIER_FAULTS && (x->attempt.caller_erred || caller_was_slow(x)))
         return;
     if (result != BALANCE_SUCCESS && exchange_is_balanced(x))
         balance_count(x->worker, at, result);
-    if (hidden != REASON_NONE)
-        evidence_of(x, at)->hidden_failure = (uint8_t)hidden;
     if (fault != OUTLIER_FAULTS) {
         record_fault(x, fault);
         return;
@@ -260,7 +259,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
 
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
         if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
-            (is_broken && caller_was_slow(x)))
+            (is_broken ? caller_was_slow(x) : x->attempt.caller_erred))
             return;
         if (r == REASON_STREAM_ERROR)
             evidence_of(x, at)->hidden_failure = (uint8_t)r;

@@ -65,6 +65,7 @@ struct endpoint_state {
     double error_rate;      /* without a successful response */
     double failure_rate;    /* the same without client errors, so at most error_rate */
     uint64_t counted_ms;    /* the last attempt that they include */
+    uint64_t abandoned_ms;  /* the last cancellation that counted as a failure */
     double failure_cost_ns; /* see balance_failed(); 0 after a success */
     uint64_t failed_at_ns;
     uint64_t early_trial_ms; /* the last one: see ejected.c */

@@ -104,8 +104,10 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
         }
         l->token_ns = now_ns;
     }
-    if (l->tokens.has_error && l->is_provider)
+    if (l->tokens.has_error && l->is_provider) {
         x->reason = REASON_STREAM_ERROR;
+        x->attempt.caller_erred = l->tokens.blames_request;
+    }
 }
 
 void

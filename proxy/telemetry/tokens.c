@@ -11,7 +11,7 @@
 #define EVENT_ERROR "event:error"
 
 enum state { IN_SPACE, IN_STRING, IN_ESCAPE, IN_NUMBER };
-enum scope { SCOPE_OTHER, SCOPE_ROOT, SCOPE_MESSAGE, SCOPE_USAGE, SCOPE_DETAILS };
+enum scope { SCOPE_OTHER, SCOPE_ROOT, SCOPE_MESSAGE, SCOPE_USAGE, SCOPE_DETAILS, SCOPE_ERROR };
 enum key {
     KEY_NONE,
     KEY_MODEL,
@@ -22,6 +22,7 @@ enum key {
     KEY_ERROR,
     KEY_TYPE,
     KEY_RPC,
+    KEY_CODE, /* from here on, the value may be a number */
     KEY_COUNT
 };
 
@@ -42,6 +43,7 @@ static const struct {
     { NAME("input_tokens_details"), KEY_DETAILS },
     { NAME("error"), KEY_ERROR },
     { NAME("type"), KEY_TYPE },
+    { NAME("code"), KEY_CODE },
     { NAME("jsonrpc"), KEY_RPC },
     { NAME("content"), KEY_TEXT },
     { NAME("text"), KEY_TEXT },
@@ -84,15 +86,47 @@ is_at_top(const struct tokens_document *d)
     return scope_of(d) == SCOPE_ROOT || scope_of(d) == SCOPE_MESSAGE;
 }
 
+static bool
+is_bad_request(struct gs_slice type_or_code)
+{
+    static const char *const names[] = {
+        "invalid_request_error",    "BadRequestError",   "400",
+        "context_length_exceeded",  "request_too_large", "content_filter",
+        "content_policy_violation", "invalid_prompt"
+    };
+
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        if (gs_slice_eq(type_or_code, gs_slice_str(names[i])))
+            return true;
+    }
+    return false;
+}
+
+static bool
+may_describe_error(const struct tokens_document *d)
+{
+    return scope_of(d) == SCOPE_ERROR || scope_of(d) == SCOPE_ROOT;
+}
+
+/* The first error decides. */
+static void
+end_document(struct tokens *t)
+{
+    if (t->has_error || !t->doc.has_error || t->doc.is_rpc)
+        return;
+    t->has_error = true;
+    t->blames_request = t->doc.blames_request;
+}
+
 static void
 enter(struct tokens_document *d)
 {
     enum scope inner = SCOPE_OTHER;
 
-    if (d->key == KEY_ERROR && is_at_top(d)) /* not "error": null */
-        d->has_error = true;
     if (d->depth == 0)
         inner = SCOPE_ROOT;
+    else if (d->key == KEY_ERROR && is_at_top(d))
+        inner = SCOPE_ERROR;
     else if (d->key == KEY_MESSAGE && scope_of(d) == SCOPE_ROOT)
         inner = SCOPE_MESSAGE;
     else if (d->key == KEY_USAGE && is_at_top(d))
@@ -115,8 +149,10 @@ leave(struct tokens *t)
         t->has_usage = true;
     }
     d->depth -= d->depth > 0;
-    if (d->depth == 0 && d->has_error && !d->is_rpc)
-        t->has_error = true;
+    if (d->depth == 0) {
+        end_document(t);
+        t->is_bare = false;
+    }
 }
 
 static void
@@ -128,6 +164,10 @@ end_string(struct tokens *t)
     d->state = IN_SPACE;
     if (d->key == KEY_TEXT && d->len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
         d->has_text = true;
+    if (scope_of(d) == SCOPE_ERROR) /* not "error": null, {} or [] */
+        d->has_error = true;
+    if ((d->key == KEY_TYPE || d->key == KEY_CODE) && may_describe_error(d) && is_bad_request(text))
+        d->blames_request = true;
     if (scope_of(d) == SCOPE_ROOT) {
         d->is_rpc = d->is_rpc || d->key == KEY_RPC;
         d->has_error = d->has_error || (d->key == KEY_ERROR && text.len > 0) ||
@@ -147,8 +187,13 @@ end_number(struct tokens_document *d)
 {
     int field = d->key - KEY_COUNT;
 
-    GS_ASSERT(field >= 0);
     d->state = IN_SPACE;
+    if (d->key == KEY_CODE) {
+        if (may_describe_error(d) && (d->number == 400 || d->number == 413 || d->number == 422))
+            d->blames_request = true;
+        return;
+    }
+    GS_ASSERT(field >= 0);
     if (d->number > UINT32_MAX ||
         scope_of(d) != (field == USAGE_CACHED ? SCOPE_DETAILS : SCOPE_USAGE))
         return;
@@ -181,7 +226,7 @@ feed_json(struct tokens *t, char c)
         feed_string(t, c);
         return;
     }
-    if (d->key >= KEY_COUNT && c >= '0' && c <= '9') {
+    if (d->key >= KEY_CODE && c >= '0' && c <= '9') {
         if (d->state != IN_NUMBER)
             d->number = 0;
         if (d->number <= UINT32_MAX)
@@ -232,11 +277,16 @@ feed_event(struct tokens *t, char c)
         if (t->column == LINE_EVENT + strlen(EVENT_ERROR))
             t->doc.has_error = true;
         if (t->column == 0) {
-            t->has_error = t->has_error || (t->doc.has_error && !t->doc.is_rpc);
+            end_document(t);
+            t->is_bare = false;
             counts = t->has_model ? t->doc.has_text : t->doc.has_data;
             memset(&t->doc, 0, sizeof(t->doc));
         }
         t->column = 0;
+    } else if (t->is_bare || (t->column == 0 && c == '{' && !t->doc.has_data)) {
+        t->is_bare = true;
+        t->column = LINE_OTHER;
+        feed_json(t, c);
     } else if (t->column == LINE_DATA) {
         t->doc.has_data = true;
         feed_json(t, c);

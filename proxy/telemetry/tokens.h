@@ -20,17 +20,19 @@ struct tokens {  /* initially all zero, except `events` */
     bool events; /* the input is an event stream */
     bool has_model, has_usage;
     bool has_error;               /* the response, or one of its events, reports an error */
+    bool blames_request;          /* that error is like a 400: a prompt that is too long, say */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
     uint8_t column; /* bytes of "data:" or "event:error" that the line begins with: see tokens.c */
     bool after_cr;
+    bool is_bare; /* in a JSON document between events, as Gemini sends for an error */
     struct tokens_document {
         uint32_t usage[USAGE_FIELDS]; /* counted when their object is complete */
         uint64_t depth, number;
         uint8_t scopes[5]; /* by depth */
         uint8_t state, key, len;
-        bool has_data, has_text, has_number;
+        bool has_data, has_text, has_number, blames_request;
         bool has_error, is_rpc; /* an error of JSON-RPC is the result of a call, as in MCP */
     } doc;
     char text[STAT_MODEL_BYTES]; /* beginning of the last string */

@@ -381,15 +381,25 @@ balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_
         set_latency(w, at, (double)took_ns);
 }
 
-/* A caller that leaves before the endpoint usually responds reveals nothing about it. */
+/* A caller that leaves before the endpoint usually responds reveals nothing about it. Otherwise it
+ * is a failure only if nothing has ended there since it began: the endpoint may hang. So a burst of
+ * cancellations is one failure, and none if other requests succeed meanwhile. */
 void
 balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t waited_ns)
 {
     struct endpoint_state *at = worker_endpoint(w, e);
+    uint64_t started_ms = w->loop->now_ms - waited_ns / 1000000;
 
     balance_observe_error(w, e, waited_ns);
-    if ((double)waited_ns > SIMILAR_RATIO * fmax((double)at->success_ns, FLOOR_NS))
-        balance_count(w, at, BALANCE_FAILURE);
+    if ((double)waited_ns <= SIMILAR_RATIO * fmax((double)at->success_ns, FLOOR_NS))
+        return;
+    if (started_ms < at->good_ms || started_ms < at->abandoned_ms) {
+        at->error_rate = next_rate(at->error_rate, 1);
+        at->counted_ms = w->loop->now_ms;
+        return;
+    }
+    at->abandoned_ms = w->loop->now_ms;
+    balance_count(w, at, BALANCE_FAILURE);
 }
 
 void

@@ -85,13 +85,20 @@ errors_are_found(void **state)
 {
     static const struct {
         const char *body;
-        bool stream, is_error;
+        bool stream, is_error, blames_request;
     } cases[] = {
         { "event: error\ndata: overloaded\n\n", true, true },
         { "event:error\r\n\r\n", true, true },
         { "data: {\"type\": \"error\", \"code\": 1}\n\n", true, true },
         { "data: {\"delta\":\"a\"}\n\ndata: {\"error\":{\"message\":\"a\"}}\n\n", true, true },
         { "data: {\"response\":{\"status\":\"failed\",\"error\":{\"code\":1}}}\n\n", true, true },
+        { "data: {\"a\":1}\n\n{\n  \"error\": {\n    \"code\": 503\n  }\n}\n", true, true },
+        { "data: {\"error\":{\"code\":400}}\n\n", true, true, true },
+        { "event: error\ndata: {\"error\":{\"type\":\"invalid_request_error\"}}\n\n", true, true,
+          true },
+        { "data: {\"type\":\"error\",\"code\":\"context_length_exceeded\"}\n\n", true, true, true },
+        { "data: {\"code\":400}\n\ndata: {\"error\":{\"code\":500}}\n\n", true, true },
+        { "{\"error\": {}, \"response\": {\"error\": []}}", false, false },
         { "{\"error\": \"out of memory\"}", false, true },
         { "event: errors\ndata: {\"error\": null, \"response\": {\"error\": null}}\n\n", true,
           false },
@@ -107,7 +114,7 @@ errors_are_found(void **state)
 
         for (const char *c = cases[i].body; *c; c++)
             (void)tokens_feed(&t, gs_slice(c, 1));
-        if (t.has_error != cases[i].is_error)
+        if (t.has_error != cases[i].is_error || t.blames_request != cases[i].blames_request)
             fail_msg("%s", cases[i].body);
     }
 }

@@ -105,6 +105,30 @@ a_refused_key_fails_over(struct mesh *m)
     expect(m, last_of(post(m, 0, NULL)) == 1);
 }
 
+/* The first provider is healthy all the time. */
+static void
+one_caller_does_not_move_the_others(struct mesh *m)
+{
+    static char text[256];
+
+    use_targets(m);
+    (void)snprintf(text, sizeof(text),
+                   "external:\n- name: tools\n  targets:\n"
+                   "  - { url: 'http://0.test:%u', headers_file: /b }\n  - http://2.test:%u\n",
+                   m->instances[0].address.port, m->instances[2].address.port);
+    m->more_config = text;
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+    expect(m, last_of(post(m, 0, NULL)) == 0);
+    for (int i = 0; i < 30; i++)
+        (void)ask_start(m, &(struct ask){ .how = "late:5000", .leaves_ms = 500 });
+    mesh_until(m, m->calls_open == 0);
+    for (int i = 0; i < 20; i++) /* the provider may have refused the caller's own Authorization */
+        expect(m, post(m, 0, "401")->arrivals[0].at->index == 0);
+    for (int i = 0; i < 20; i++)
+        expect(m, last_of(post(m, 0, NULL)) == 0);
+}
+
 /* The response has begun, so only later requests can go elsewhere. */
 static void
 a_broken_stream_steers_later_requests(struct mesh *m)
@@ -289,6 +313,7 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(what_fails_over),
     SCENARIO(credentials_stay_with_their_provider),
     SCENARIO(a_refused_key_fails_over),
+    SCENARIO(one_caller_does_not_move_the_others),
     SCENARIO(a_broken_stream_steers_later_requests),
     SCENARIO(one_429_steers_all_nodes),
     SCENARIO(a_cool_down_is_for_the_key_that_is_sent),
