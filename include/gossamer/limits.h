@@ -136,7 +136,7 @@
 #define POOL_CHECK_AFTER_MS 2  /* after a longer idle time, look for a FIN before reuse */
 #define FAIR_CALLERS 64        /* with a share of their own in a connectionPool; bits of a word */
 #define FAIR_ACTIVE_MS 10000   /* a caller has a share for this time after its last request */
-#define POOL_WAITERS_MAX 4096  /* exchanges per worker that wait for a connection */
+#define POOL_WAITERS_MAX 4096  /* exchanges per worker that wait to connect; egress: half */
 #define POOL_CONNECTS_MAX 1024 /* pending connects per endpoint and worker */
 
 /* ---- HTTP/2, and the transport between nodes ---- */

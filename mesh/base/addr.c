@@ -206,10 +206,12 @@ gs_addr_is_metadata(const struct gs_addr *a)
         ipv6[] = { { 4, { 0xfd, 0x00, 0x0e, 0xc2 } },   /* AWS */
                    { 4, { 0xfd, 0x20, 0x00, 0xce } } }; /* Google */
     static const uint8_t mapped[12] = { [10] = 0xff, [11] = 0xff };
+    static const uint8_t nat64[12] = { 0x00, 0x64, 0xff, 0x9b }; /* RFC 6052 2.1 */
     const uint8_t *ip = a->ip;
     bool is_ipv4 = a->family == 4;
 
-    if (!is_ipv4 && memcmp(ip, mapped, sizeof(mapped)) == 0) {
+    if (!is_ipv4 &&
+        (memcmp(ip, mapped, sizeof(mapped)) == 0 || memcmp(ip, nat64, sizeof(nat64)) == 0)) {
         is_ipv4 = true;
         ip += sizeof(mapped);
     }

@@ -357,6 +357,19 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
                       : balance_pick(x->worker, s, tried, &x->attempt.trial);
 }
 
+/* Nobody knows when a server outside the mesh closes idle connections. So a request that passes
+ * through gets a reused one only if it could be sent again, as with Squid. */
+static enum pool_want
+connection_for(const struct exchange *x)
+{
+    const struct head *h = &x->head;
+
+    if (h->is_connect || (x->route.egress && (!h->idempotent || h->framing == FRAMING_CHUNKED ||
+                                              h->length > BUDGET_SMALL_BYTES)))
+        return POOL_NEW;
+    return h->idempotent ? POOL_ANY : POOL_CHECKED;
+}
+
 void
 attempt_start(struct exchange *x)
 {
@@ -377,10 +390,7 @@ attempt_start(struct exchange *x)
     result_begin(x);
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
-    if (x->head.is_connect)
-        get_connection(x, POOL_NEW);
-    else
-        get_connection(x, x->head.idempotent ? POOL_ANY : POOL_CHECKED);
+    get_connection(x, connection_for(x));
 }
 
 /* ---- retries ---- */

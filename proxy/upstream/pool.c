@@ -394,7 +394,8 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
         }
         release_request(waiter);
     }
-    if (p->waiting >= POOL_WAITERS_MAX)
+    /* A dead host outside the mesh must leave room for the mesh's own services. */
+    if (p->waiting >= POOL_WAITERS_MAX / (e->origin && !e->origin->is_target ? 2 : 1))
         return REASON_LIMIT;
     if (l->usage && !take_pending(l, caller))
         return REASON_OVERFLOW;

@@ -64,8 +64,9 @@ connections_are_reused(struct mesh *m)
     const struct instance *i = &m->instances[0];
 
     for (int k = 0; k < 5; k++)
-        expect(m, status_of(m, k % 2 ? "POST" : "GET", name_of(i), i) == 200);
+        expect(m, status_of(m, k % 2 ? "DELETE" : "GET", name_of(i), i) == 200);
     expect(m, i->accepted == 1 && !message_field(&m->last_request, "x-request-id").len);
+    expect(m, status_of(m, "POST", name_of(i), i) == 200 && i->accepted == 2); /* not repeatable */
     expect(m, status_of(m, "GET", name_of(&m->instances[1]), &m->instances[1]) == 200);
     expect(m, m->instances[1].asked == 1);
 }
@@ -88,8 +89,8 @@ static void
 metadata_is_refused(struct mesh *m)
 {
     static const char *const hosts[] = { "http://169.254.169.254", "http://[::ffff:a9fe:a9fe]",
-                                         "http://[fe80::1]", "http://[fd00:ec2::254]",
-                                         "http://100.100.100.200" };
+                                         "http://[fe80::1]",       "http://[fd00:ec2::254]",
+                                         "http://100.100.100.200", "http://[64:ff9b::a9fe:a9fe]" };
 
     for (size_t i = 0; i < GS_COUNT(hosts); i++) {
         expect(m, status_of(m, "GET", hosts[i], m->instances) == 403);
