@@ -85,8 +85,12 @@ without_keys(struct gs_slice rest, struct gs_arena *a)
     while (gs_slice_cut(&rest, '&', &part)) {
         bool is_key = false;
 
-        for (size_t i = 0; i < GS_COUNT(keys); i++)
-            is_key = is_key || gs_slice_starts(part, gs_slice_str(keys[i]));
+        for (size_t i = 0; i < GS_COUNT(keys); i++) {
+            struct gs_slice key = gs_slice_str(keys[i]);
+
+            if (part.len >= key.len && gs_slice_eq_nocase(gs_slice_head(part, key.len), key))
+                is_key = true;
+        }
         if (is_key)
             continue;
         *end++ = separator;
