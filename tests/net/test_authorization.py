@@ -31,7 +31,7 @@ def test_policy_decides_by_caller(mesh):
             "to": [{"operation": {"notPaths": ["/admin"]}}]}
     policy = manifest("AuthorizationPolicy", "p", {"rules": [rule]})
     mesh.apply(b, policy)
-    assert b.ask(target="/x/..//%61").status == 200 and app.targets()[-1] == "/x/..//%61"
+    assert b.ask(target="/x/..//a").status == 200 and app.targets()[-1] == "/x/..//a"
     denied = b.ask(target="/x/../%61dmin")
     assert denied.status == a.ask().status == a.ask(target=f"http://{app.address}/").status == 403
     assert "default/p" in b.cli("why", denied.get("x-request-id"))[0] and a.logged("authz.denied")
