@@ -19,7 +19,7 @@ import tempfile
 # shrinks. To stay below one, move the shared code down into a file that calls none of its users.
 LIMITS = {
     'gossip': 8,
-    'proxy': 6,
+    'proxy': 5,
     'mesh': 35,
     'mesh/base': 3,
     'mesh/demo': 2,
@@ -44,12 +44,16 @@ def objects(build, root):
 
 def dependencies(files):
     """{source: {source that it depends on: [symbols]}}"""
-    homes, uses = {}, {}
-    for source, path in files.items():
-        table = subprocess.run(['nm', '-P', '-g', path], check=True, stdout=subprocess.PIPE, text=True)
-        symbols = [line.split()[:2] for line in table.stdout.splitlines()]
-        uses[source] = [name for name, kind in symbols if kind == 'U']
-        homes.update((name, source) for name, kind in symbols if kind in 'BDRT')
+    homes, uses = {}, {source: [] for source in files}
+    sources = {path: source for source, path in files.items()}
+    table = subprocess.run(['nm', '-A', '-P', '-g', *sources], check=True, stdout=subprocess.PIPE, text=True)
+    for line in table.stdout.splitlines():
+        path, _, symbol = line.rpartition(': ')
+        name, kind = symbol.split()[:2]
+        if kind == 'U':
+            uses[sources[path]].append(name)
+        elif kind in 'BDRT':
+            homes[name] = sources[path]
     graph = {source: {} for source in files}
     for source, names in uses.items():
         for name in filter(homes.__contains__, names):

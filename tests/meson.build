@@ -39,6 +39,7 @@ if is_variable('gossamer')
             },
             depends: [gossamer, clock_shift],
             suite: ['net', name],
+            priority: 2,
             timeout: 900)
     endforeach
 endif

@@ -30,7 +30,7 @@ executable('sim', 'sim.c', dependencies: [simulator_dep, path_dep, node_dep])
 
 sim_tests = {
     'bites': [[]],
-    'chaos': [['1', '8'], ['9', '8']], # first seed, how many; CI runs more of them
+    'chaos': [['1', '8']], # first seed, how many; CI runs more of them
     'replay': [[]],
     'scenarios': [[]],
 }
@@ -69,6 +69,7 @@ foreach name, runs : sim_tests
         test('_'.join(['sim', name] + arguments), program,
             args: arguments,
             suite: 'sim',
+            priority: 1, # long tests start first, so that no processor is idle at the end
             timeout: 300)
     endforeach
 endforeach

@@ -66,5 +66,6 @@ if cmocka_dep.found()
     test('sim_node',
         executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep]),
         suite: 'sim',
+        priority: 3,
         timeout: 300)
 endif

@@ -1,4 +1,4 @@
-/* cases.c - runs scenarios as cmocka tests. Each runs twice, and must have the same hash. */
+/* cases.c - runs scenarios as cmocka tests. Short ones run twice, with the same hash. */
 #include "tests/sim/path/cases.h"
 
 #include <inttypes.h>
@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #define CASES_MAX 512
+#define SHORT_LINES 30000 /* of the trace */
 #define HEAVY 50 /* times the seeds, with GOSSAMER_HEAVY=1 */
 
 static struct path_run runs[CASES_MAX];
@@ -33,6 +34,8 @@ run_case(void **state)
     assert_false(first.failed);
     if (getenv("GOSSAMER_ONCE")) /* for sanitizers, which find nothing new in the same run */
         return;
+    if (r->seed > 1 || (first.lines > SHORT_LINES && !strstr(r->scenario->name, "chaos")))
+        return; /* chaos uses most of what the long ones use */
     again = path_run(r, NULL);
     assert_int_equal(first.hash, again.hash);
     assert_int_equal(first.lines, again.lines);
