@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/log.h>
+#include <gossamer/base/path.h>
 
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
@@ -122,11 +123,15 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
               struct authz_verdict v)
 {
     char why[AUTHZ_TEXT];
+    size_t len;
 
     counts_add(x->worker, e->service, v, &from->addr);
     if (v.result == AUTHZ_ALLOWED || v.result == AUTHZ_WOULD_ALLOW)
         return;
-    log_verdict(x, v.result, authz_describe(e->guard, v, from, why));
+    len = strlen(authz_describe(e->guard, v, from, why));
+    if (v.result == AUTHZ_DENIED && !path_is_plain(path_without_query(x->head.path)))
+        (void)snprintf(why + len, sizeof(why) - len, "; each reading of the path must be allowed");
+    log_verdict(x, v.result, why);
     if (v.result == AUTHZ_DENIED || v.result == AUTHZ_PLAINTEXT_REFUSED)
         exchange_cut(x, v.result == AUTHZ_DENIED ? REASON_DENIED : REASON_PLAINTEXT, why);
 }
