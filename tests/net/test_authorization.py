@@ -32,8 +32,8 @@ def test_policy_decides_by_caller(mesh):
     policy = manifest("AuthorizationPolicy", "p", {"rules": [rule]})
     mesh.apply(b, policy)
     assert b.ask(target="/x/..//a").status == 200 and app.targets()[-1] == "/x/..//a"
-    assert b"each reading of the path" in b.ask(target="/x/../%61").body
     denied = b.ask(target="/x/../%61dmin")
+    assert b"each reading of the path" in denied.body
     assert denied.status == a.ask().status == a.ask(target=f"http://{app.address}/").status == 403
     assert "default/p" in b.cli("why", denied.get("x-request-id"))[0] and a.logged("authz.denied")
     assert {(r["rule"], r["result"], r["requests"]) for r in b.json("authz", "tools")["authz"]} == {
