@@ -421,7 +421,6 @@ ask(struct edit *e, struct gossip_op *ops)
 
 /* ---- queue ---- */
 
-/* Checks the edit. Then it either ends here, or goes to the core. */
 static void
 check_namespace(struct edit *e, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
 {
@@ -446,6 +445,7 @@ plan(struct edit *e)
         check_namespace(e, e->deletes[i].kind, e->deletes[i].ns, e->deletes[i].name);
 }
 
+/* Checks the edit. Then it either ends here, or goes to the core. */
 static void
 begin(struct edit *e)
 {

@@ -69,7 +69,7 @@ find_member(const struct node *n, struct admin_call *c, struct gs_slice word, st
         admin_error(c, 400, "GS0400", "run the command on another node",
                     "a node cannot ban itself");
     else if (found + banned == 0)
-        admin_error(c, 404, "GS0404", "gossamer keys rotate --dry-run", "there is no node %.*s",
+        admin_error(c, 404, "GS0404", "gossamer members lists them", "there is no node %.*s",
                     GS_SLICE_FMT(word));
     else
         return true;
