@@ -13,7 +13,7 @@
 
 #define CASES_MAX 512
 #define SHORT_LINES 30000 /* of the trace */
-#define HEAVY 50 /* times the seeds, with GOSSAMER_HEAVY=1 */
+#define HEAVY 50          /* times the seeds, with GOSSAMER_HEAVY=1 */
 
 static struct path_run runs[CASES_MAX];
 static struct CMUnitTest tests[CASES_MAX];
