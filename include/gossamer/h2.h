@@ -22,6 +22,7 @@ struct h2_events {
     void (*request)(void *arg, struct stream *s, struct head *h);
     /* The number of streams fell, or h2_open_room() may have changed. */
     void (*changed)(void *arg);
+    void (*request_closed)(void *arg);           /* clients: a stream of h2_request() has ended */
     void (*refused)(void *arg, enum reason why); /* a stream or bytes were rejected; for counters */
     void (*closed)(void *arg, enum reason why);  /* last call: the session is freed next */
 };
@@ -33,6 +34,9 @@ struct h2_options {
     void *arg;
     /* Of one received head, or trailers. A stream with more is reset. 0: as for HTTP/1. */
     uint32_t header_bytes_max, header_fields_max;
+    /* It carries the requests of applications, so heads must pass the checks of head.h. */
+    bool forwards;
+    bool shared;       /* the peer is a node: it passes on the resets of many clients */
     bool large_frames; /* over TLS, accept DATA frames of 64 KiB, but only those */
     bool internal;     /* between threads: what others send through it must never end it */
 };
@@ -57,6 +61,13 @@ void *h2_arg(const struct h2 *m); /* of its options */
  * Returns the side for the request's data, trailers and end, and to cancel (reset) or resume the
  * response. It is valid until `reply` gets its end or reset. NULL: no more streams are possible. */
 struct side *h2_request(struct h2 *m, const struct head *h, struct side *reply);
+/* The same with one more field, which may be NULL. A request beyond h2_open_room() waits in the
+ * session. If the response ends before the request, reset(REASON_NONE) follows its end. */
+struct side *h2_forward(struct h2 *m, const struct head *h, const struct field *extra,
+                        struct side *reply);
+bool h2_has_responded(struct side *request); /* the final head has arrived */
+/* How many streams the peer allows at a time; 0 before its SETTINGS, and while closing. */
+uint32_t h2_streams_allowed(const struct h2 *m);
 /* Send CONNECT with the authority and the fields of h. sink.connected reports a 2xx response, and
  * ended(STREAM_REFUSED) anything else; then see h2_stream_refusal(). NULL as above. */
 struct stream *h2_tunnel(struct h2 *m, const struct head *h, const struct stream_sink_ops *ops,
@@ -92,6 +103,7 @@ void h2_drain(struct h2 *m);
 void h2_retire(struct h2 *m);
 /* Send a PING. The response, like all other input, advances h2_heard_ms(). */
 void h2_ping(struct h2 *m);
+void h2_close(struct h2 *m); /* like h2_abort(), but with FIN; for an idle connection */
 void h2_abort(struct h2 *m, enum reason why); /* closes at once; streams are reset */
 
 /* Call about once a second. Ends streams that the peer keeps half closed, and connections that are
@@ -109,3 +121,11 @@ bool h2_idle(const struct h2 *m);               /* it has no stream and is not c
 /* Output has been waiting for the peer for H2_CONGESTED_MS. */
 bool h2_congested(const struct h2 *m);
 void h2_check(const struct h2 *m); /* checks invariants; aborts */
+
+/* ---- clients of the proxy (h2_server.c) ---- */
+
+/* Serve HTTP/2 on the connection of an HTTP/1 server, which has seen the start of the preface. The
+ * new connection takes over its stream, its destination and its place in the list. input: all that
+ * has been read, in two parts. */
+void h2_server_start(struct conn *from, const struct http_server_options *opts,
+                     const struct gs_slice input[2]);

@@ -66,7 +66,9 @@ struct head {
 
     uint8_t minor; /* HTTP/1.minor; 1 for anything newer */
     uint8_t hops;  /* requests: how often it has passed the mesh before, at most HOPS_MAX */
+    bool http2;    /* it has arrived as HTTP/2 */
     bool is_request;
+    bool is_grpc;     /* a request with the content type of gRPC */
     bool is_head;     /* method HEAD: the response has no body */
     bool is_connect;  /* method CONNECT: `authority` is the destination, `path` is "/" */
     bool idempotent;  /* RFC 9110 9.2.2 */
@@ -105,6 +107,12 @@ bool head_method_is_idempotent(struct gs_slice method); /* RFC 9110 9.2.2 */
  * the reason is sent to the client. For responses, the reason is UPSTREAM_*. */
 enum reason head_check_request(struct head *h, struct gs_why *why);
 enum reason head_check_response(struct head *h, const struct head_context *ctx, struct gs_why *why);
+/* The same for HTTP/2, whose pseudo-headers are in the head already. It is refused if it would be
+ * ambiguous as HTTP/1.1 (RFC 9113 8.2, 8.3). Cookies are joined, in the arena. framing: on entry,
+ * FRAMING_NONE if the stream has ended. */
+enum reason head_check_http2_request(struct head *h, struct gs_arena *arena, struct gs_why *why);
+enum reason head_check_http2_response(struct head *h, const struct head_context *ctx,
+                                      struct gs_why *why);
 /* Trailers: drops fields that are not allowed there (framing, Host, hop-by-hop). */
 void head_check_trailers(struct head *t);
 

@@ -121,6 +121,7 @@ struct http_server_options {
     struct http_handler *handler;
     struct h1_pool *pool;
     uint64_t head_ms, idle_ms, body_idle_ms; /* 0: no timeout */
+    uint64_t stream_idle_ms;                 /* replaces body_idle_ms for gRPC */
     /* While draining: how long an idle connection stays open, because a request may be in
      * transit. */
     uint64_t drain_idle_ms;

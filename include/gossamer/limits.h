@@ -130,14 +130,15 @@
 #define MIRROR_TIMEOUT_MS 300000 /* without a timeout of the rule; no client would end it */
 
 /* ---- upstream pools ---- */
-#define POOL_IDLE_MAX 1024     /* idle connections per endpoint and worker */
-#define POOL_IDLE_MS 1500      /* shorter than the keep-alive timeout of common servers */
-#define POOL_TLS_IDLE_MS 20000 /* a handshake with a distant server is slow */
-#define POOL_CHECK_AFTER_MS 2  /* after a longer idle time, look for a FIN before reuse */
-#define FAIR_CALLERS 64        /* with a share of their own in a connectionPool; bits of a word */
-#define FAIR_ACTIVE_MS 10000   /* a caller has a share for this time after its last request */
-#define POOL_WAITERS_MAX 4096  /* exchanges per worker that wait to connect; egress: half */
-#define POOL_CONNECTS_MAX 1024 /* pending connects per endpoint and worker */
+#define POOL_IDLE_MAX 1024       /* idle connections per endpoint and worker */
+#define POOL_IDLE_MS 1500        /* shorter than the keep-alive timeout of common servers */
+#define POOL_TLS_IDLE_MS 20000   /* a handshake with a distant server is slow */
+#define POOL_HTTP2_IDLE_MS 60000 /* the server announces its close, so there is no race */
+#define POOL_CHECK_AFTER_MS 2    /* after a longer idle time, look for a FIN before reuse */
+#define FAIR_CALLERS 64          /* with a share of their own in a connectionPool; bits of a word */
+#define FAIR_ACTIVE_MS 10000     /* a caller has a share for this time after its last request */
+#define POOL_WAITERS_MAX 4096    /* exchanges per worker that wait to connect; egress: half */
+#define POOL_CONNECTS_MAX 1024   /* pending connects per endpoint and worker */
 
 /* ---- HTTP/2, and the transport between nodes ---- */
 #define H2_STREAMS_MAX 256 /* per connection; HTTP/2 recommends at least 100 */
@@ -148,7 +149,10 @@
 #define H2_CONNECTION_WINDOW (8u << 20)
 #define H2_OUT_HIGH_BYTES (256 * 1024) /* queued for a peer: stop producing frames */
 #define H2_CONGESTED_MS 100            /* after this time, open a second connection */
-#define H2_STALLED_MS 30000       /* a peer that reads nothing for this long is considered dead */
+#define H2_STALLED_MS 30000  /* a peer that reads nothing for this long is considered dead */
+#define H2_SETTINGS_MS 10000 /* for a server's first SETTINGS; a JVM that starts needs seconds */
+#define H2_SILENT_MS 1000 /* a server that ignores all requests for so long gets a new connection */
+#define H2_GOAWAY_MS 2000 /* from the first GOAWAY to the final one, if the client is silent */
 #define MUX_STREAM_IDLE_MS 30000  /* a stream that is kept for the next request */
 #define MUX_IDLE_MS 60000         /* a connection without streams */
 #define MUX_SERVER_IDLE_MS 90000  /* used if the client side did not close the connection by then */

@@ -83,6 +83,7 @@ bool model_next_own(struct model *m, struct model_own *out);
 struct model_target_origin {  /* one target of `external` in the configuration */
     struct gs_slice ns, name; /* of the service */
     uint16_t port;
+    enum workload_protocol protocol;
     struct origin origin;
     uint16_t origin_port;
     uint8_t priority; /* 0: the first target */

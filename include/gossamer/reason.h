@@ -19,6 +19,10 @@ struct reason_info {
 const struct reason_info *reason_info(enum reason r);
 const char *status_phrase(unsigned status); /* "Not Found"; NULL: not a registered status */
 
+/* The HTTP status that means the same as a REASON_GRPC_*; 0 for other reasons. Only the statuses
+ * that are failures of the service give 5xx. */
+unsigned reason_grpc_equivalent(enum reason r);
+
 /* How a request has ended. Statistics, `why`, `check` and ejection all use this one judgment. */
 enum request_result {
     RESULT_SUCCESS,      /* also if the caller has left during a good response */

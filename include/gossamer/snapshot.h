@@ -97,6 +97,17 @@ void slots_allow_trial(const struct slots *s, uint32_t slot, uint64_t now_ms);
 
 /* ---- blobs ---- */
 
+/* What a service declares. A take-over sends these numbers. */
+enum workload_protocol {
+    WORKLOAD_HTTP,
+    WORKLOAD_HTTP2,
+    WORKLOAD_GRPC,
+    WORKLOAD_TCP,
+    WORKLOAD_AUTO
+};
+const char *workload_protocol_text(enum workload_protocol p);      /* as in the configuration */
+enum workload_protocol workload_protocol_of(struct gs_slice text); /* unknown: WORKLOAD_HTTP */
+
 enum endpoint_tier { TIER_HEALTHY, TIER_UNHEALTHY, TIER_DRAINING, TIER_LOST, TIER_PENDING };
 
 struct endpoint_maintenance { /* set by operators; empty strings: not set */
@@ -131,10 +142,11 @@ struct endpoint {
     uint32_t slot;
     uint32_t generation; /* generation of the slot when the blob was built */
     enum endpoint_tier tier;
-    bool local;       /* an instance of this node; reached without another node */
-    uint16_t weight;  /* percent of the normal weight; 0: no new requests */
-    uint8_t priority; /* those with a lower one are preferred */
-    uint64_t hash;    /* slot_evidence.id */
+    enum workload_protocol protocol; /* as its own node declares it */
+    bool local;                      /* an instance of this node; reached without another node */
+    uint16_t weight;                 /* percent of the normal weight; 0: no new requests */
+    uint8_t priority;                /* those with a lower one are preferred */
+    uint64_t hash;                   /* slot_evidence.id */
     uint64_t healthy_since_ms;
     const struct authz_guard *guard; /* of a local instance or an origin; NULL: none */
     const struct origin *origin;     /* NULL: a node hosts it */
@@ -176,6 +188,9 @@ extern const struct outlier_policy outlier_policy_default; /* if none is configu
 struct connection_policy {
     uint32_t max_connections, max_pending, max_requests, max_retries;
     uint32_t requests_per_connection;
+    uint32_t streams_max; /* at the same time on one HTTP/2 connection */
+    bool upgrade_h2;      /* HTTP/1 requests are sent as HTTP/2 */
+    bool client_protocol; /* requests keep their version; this wins over upgrade_h2 */
     uint64_t connect_ms;  /* 0: as configured for the node */
     uint64_t idle_ms;     /* 0: the default */
     uint64_t lifetime_ms; /* after that, a connection is not used again */
@@ -455,8 +470,9 @@ struct service { /* one namespace, name and port */
     const struct endpoint *endpoints;
     uint32_t endpoint_count;
     enum service_kind kind;
-    bool guarded; /* an endpoint has a guard */
-    bool opaque;  /* not HTTP: after CONNECT, bytes are relayed */
+    enum workload_protocol protocol; /* as most nodes declare it */
+    bool guarded;                    /* an endpoint has a guard */
+    bool opaque;                     /* not HTTP: after CONNECT, bytes are relayed */
 };
 
 struct workload_table;
@@ -466,6 +482,8 @@ enum access_format { ACCESS_OFF, ACCESS_TEXT, ACCESS_JSON, ACCESS_ENVOY };
 
 struct snapshot_settings { /* from the node's configuration; a time of 0: none */
     uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms;
+    /* body_idle_ms if the operator has set it. Only then it applies to responses and to gRPC. */
+    uint64_t stream_idle_ms;
     enum access_format access_format;
     uint32_t access_percent;             /* of the requests that are logged, besides failed ones */
     uint32_t access_max_mb, access_keep; /* size of a file, 0: any; number of older files */

@@ -23,6 +23,7 @@ struct tls_server {  /* borrowed during tls_connect() */
     /* DNS names, IP addresses or URIs, separated by blanks. The certificate must have one of them.
      * NULL: any certificate is accepted. */
     const char *names;
+    bool offers_http2; /* by ALPN, besides HTTP/1.1 */
 };
 
 /* Starts a handshake on a connected stream, and takes ownership of it. Reports connected, or
@@ -30,6 +31,7 @@ struct tls_server {  /* borrowed during tls_connect() */
 struct stream *tls_connect(struct stream *lower, const struct tls_context *c,
                            const struct tls_server *server, const struct stream_sink_ops *ops,
                            void *sink);
+bool tls_chose_http2(struct stream *s); /* after tls_connect() has reported connected */
 /* Why TLS has failed: a static text. NULL: it has not, or this is another kind of stream. */
 const char *tls_failure(struct stream *s);
 bool tls_is_used(const struct stream *s); /* is it a TLS stream? Accepts NULL */

@@ -13,14 +13,6 @@
 
 /* ---- what a source declares ---- */
 
-enum workload_protocol { /* a take-over sends these numbers */
-                         WORKLOAD_HTTP,
-                         WORKLOAD_HTTP2,
-                         WORKLOAD_GRPC,
-                         WORKLOAD_TCP,
-                         WORKLOAD_AUTO,
-};
-
 struct workload_check {
     const char *http; /* path; NULL: only connect */
     const char *host; /* of the request; NULL: the name of the service */

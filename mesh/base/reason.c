@@ -35,6 +35,17 @@ status_phrase(unsigned status)
     }
 }
 
+/* As in google.rpc.Code, except for UNIMPLEMENTED: a missing method is the caller's mistake. */
+unsigned
+reason_grpc_equivalent(enum reason r)
+{
+    static const unsigned short statuses[] = { 499, 500, 400, 504, 404, 409, 403, 429,
+                                               400, 409, 400, 404, 500, 503, 500, 401 };
+    unsigned index = (unsigned)r - REASON_GRPC_CANCELLED;
+
+    return index < GS_COUNT(statuses) ? statuses[index] : 0;
+}
+
 enum request_result
 result_classify(unsigned status, enum reason r)
 {
@@ -44,8 +55,10 @@ result_classify(unsigned status, enum reason r)
         return RESULT_FAILURE;
     if (by_caller && status == 0)
         return RESULT_CANCELLED;
-    if (r != REASON_NONE && r != REASON_FAULT && !by_caller) /* also after a good status */
-        return reason_info(r)->status / 100 == 4 ? RESULT_CLIENT_ERROR : RESULT_FAILURE;
+    if (r != REASON_NONE && r != REASON_FAULT && !by_caller) { /* also after a good status */
+        status = reason_info(r)->status > 0 ? reason_info(r)->status : reason_grpc_equivalent(r);
+        return status / 100 == 4 ? RESULT_CLIENT_ERROR : RESULT_FAILURE;
+    }
     if (status == 0)
         return RESULT_FAILURE;
     return status >= 400 ? RESULT_CLIENT_ERROR : RESULT_SUCCESS;

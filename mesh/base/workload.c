@@ -362,3 +362,26 @@ caller_ids_assign(struct caller_ids *ids, struct workload_table *t)
     t->names = memcpy(names, ids->names.items, ids->names.count * sizeof(*names));
     t->name_count = (uint32_t)ids->names.count;
 }
+
+/* ---- protocols ---- */
+
+static const char *const protocols[] = {
+    [WORKLOAD_HTTP] = "http", [WORKLOAD_HTTP2] = "http2", [WORKLOAD_GRPC] = "grpc",
+    [WORKLOAD_TCP] = "tcp",   [WORKLOAD_AUTO] = "auto",
+};
+
+const char *
+workload_protocol_text(enum workload_protocol p)
+{
+    return protocols[p];
+}
+
+enum workload_protocol
+workload_protocol_of(struct gs_slice text)
+{
+    for (size_t i = 0; i < GS_COUNT(protocols); i++) {
+        if (gs_slice_eq(text, gs_slice_str(protocols[i])))
+            return (enum workload_protocol)i;
+    }
+    return WORKLOAD_HTTP;
+}

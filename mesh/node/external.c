@@ -6,6 +6,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
+#include "mesh/node/workloads.h"
 
 /* ---- the configuration ---- */
 
@@ -54,6 +55,7 @@ external_configure(struct node *n)
                 .ns = gs_slice_str(e->ns),
                 .name = gs_slice_str(e->name),
                 .port = (uint16_t)e->port,
+                .protocol = node_workloads_protocol(e->protocol),
                 .origin = origin_of(e, &e->targets.items[k], &a),
                 .origin_port = e->targets.items[k].port,
                 .priority = (uint8_t)k,

@@ -17,11 +17,6 @@
 #include "mesh/node/node.h"
 #include "mesh/node/workloads.h"
 
-static const char *const protocols[] = {
-    [WORKLOAD_HTTP] = "http", [WORKLOAD_HTTP2] = "http2", [WORKLOAD_GRPC] = "grpc",
-    [WORKLOAD_TCP] = "tcp",   [WORKLOAD_AUTO] = "auto",
-};
-
 static const struct local_services *
 services_of(const struct node *n)
 {
@@ -101,7 +96,7 @@ service_of(const struct local_service *now, const struct local_service *former,
     struct model_service m = { .ns = gs_slice_str(s->ns),
                                .name = gs_slice_str(s->name),
                                .port = s->port,
-                               .protocol = gs_slice_str(protocols[s->protocol]),
+                               .protocol = gs_slice_str(workload_protocol_text(s->protocol)),
                                .instances = instances };
 
     for (size_t i = 0; now && i < now->instance_count; i++)

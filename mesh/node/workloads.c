@@ -68,10 +68,17 @@ refresh_owners(struct node_workloads *w, const struct workload_table *t)
 
 /* ---- the configuration file ---- */
 
-static const enum workload_protocol protocols[] = {
-    [CONFIG_HTTP] = WORKLOAD_HTTP, [CONFIG_HTTP2] = WORKLOAD_HTTP2, [CONFIG_GRPC] = WORKLOAD_GRPC,
-    [CONFIG_TCP] = WORKLOAD_TCP,   [CONFIG_AUTO] = WORKLOAD_AUTO,
-};
+enum workload_protocol
+node_workloads_protocol(enum config_protocol p)
+{
+    static const enum workload_protocol protocols[] = {
+        [CONFIG_HTTP] = WORKLOAD_HTTP, [CONFIG_HTTP2] = WORKLOAD_HTTP2,
+        [CONFIG_GRPC] = WORKLOAD_GRPC, [CONFIG_TCP] = WORKLOAD_TCP,
+        [CONFIG_AUTO] = WORKLOAD_AUTO,
+    };
+
+    return protocols[p];
+}
 
 static struct workload
 workload_of(const struct config_service *s, const struct config_instance *in, uint32_t owner,
@@ -85,7 +92,7 @@ workload_of(const struct config_service *s, const struct config_instance *in, ui
                                     gs_slice_str(in->labels.items[i].value) };
     *port = (struct workload_port){ .service = s->name,
                                     .port = (uint16_t)s->port,
-                                    .protocol = protocols[s->protocol],
+                                    .protocol = node_workloads_protocol(s->protocol),
                                     .address = in->address,
                                     .check = { in->health.http, in->health.host,
                                                in->health.interval_ms, in->health.timeout_ms,

@@ -4,6 +4,8 @@
 
 #include <gossamer/workload.h>
 
+#include "mesh/config/config.h"
+
 struct config;
 struct node;
 
@@ -35,3 +37,4 @@ struct workload_table *node_workloads_preview(const struct node_workloads *w,
 void node_workloads_reload(struct node_workloads *w);
 /* The instance has passed a check. Publishes a new table if its socket has another owner now. */
 void node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance);
+enum workload_protocol node_workloads_protocol(enum config_protocol p);

@@ -155,7 +155,9 @@ on_closed(void *arg, enum reason why)
 struct h2 *
 mux_new(const struct mux_options *o)
 {
-    static const struct h2_events events = { on_request, on_changed, on_refused, on_closed };
+    static const struct h2_events events = {
+        .request = on_request, .changed = on_changed, .refused = on_refused, .closed = on_closed
+    };
     struct mux_options *copy = gs_alloc(sizeof(*copy));
 
     *copy = *o;

@@ -36,7 +36,8 @@ struct pool_queue {
     struct gs_list available; /* upstream.available, most recently used first */
     struct gs_list waiters;   /* pool_waiter.link, first come first served */
     uint32_t caller;          /* caller.id */
-    uint64_t dial_key;        /* dial_target.key of its connections; 0: none */
+    uint32_t streams_each;    /* that its last connection could carry at once; 0: unknown */
+    uint64_t dial_key;        /* of the target and the protocol; 0: plain HTTP/1 */
     uint32_t idle_count, connecting, waiting;
     uint32_t open; /* connections in any state */
 };

@@ -90,7 +90,7 @@ on_connected(void *sink)
         gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
     if (d->tls)
         d->stream = tls_connect(d->stream, d->tls->context,
-                                &(struct tls_server){ d->sni, d->names }, &ops, d);
+                                &(struct tls_server){ .sni = d->sni, .names = d->names }, &ops, d);
     else
         hand_over(d);
 }

@@ -212,7 +212,8 @@ add_endpoint(struct drafts *all, struct draft d, struct external_instance detail
 static void
 add_target(struct drafts *all, const struct model_target_origin *t)
 {
-    struct draft d = { .key = { t->ns, t->name, t->port }, .protocol = GS_SLICE("http") };
+    struct draft d = { .key = { t->ns, t->name, t->port },
+                       .protocol = gs_slice_str(workload_protocol_text(t->protocol)) };
     struct gs_addr addr = { 0 };
 
     (void)gs_addr_parse_ip(&addr, t->origin.host);
@@ -278,15 +279,24 @@ key_of_host(struct gs_slice written, struct gs_slice ns, struct gs_arena *a)
                                    gs_slice_head(host, (size_t)dot) };
 }
 
+static enum workload_protocol
+protocol_of_port(const struct se_port *p)
+{
+    for (enum workload_protocol is = WORKLOAD_HTTP; is < WORKLOAD_TCP; is++) {
+        if (gs_slice_eq_nocase(p->protocol.text, gs_slice_str(workload_protocol_text(is))))
+            return is;
+    }
+    return WORKLOAD_TCP;
+}
+
 static void
 add_entry_service(struct drafts *all, const struct object *o, struct gs_slice host,
                   const struct se_port *p)
 {
     const struct service_entry *se = &o->active->object->entry;
-    bool is_http = gs_slice_eq_nocase(p->protocol.text, GS_SLICE("http"));
     struct draft d = { .key = key_of_host(host, o->ns, &all->external->arena),
                        .entry = o,
-                       .protocol = is_http ? GS_SLICE("http") : GS_SLICE("tcp") };
+                       .protocol = gs_slice_str(workload_protocol_text(protocol_of_port(p))) };
     bool by_request = host.ptr[0] == '*';
 
     if (gs_slice_eq_nocase(p->protocol.text, GS_SLICE("udp")))

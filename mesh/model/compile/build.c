@@ -272,6 +272,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         copy_texts(&texts, offer->owner, a);
         out[count] = build_endpoint(m, offer, i, &sources);
         out[count].service = service;
+        out[count].protocol = workload_protocol_of(offer->protocol);
         out[count].node = texts.node;
         out[count].zone = texts.zone;
         if (i->external)
@@ -430,8 +431,9 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.name = gs_arena_copy(&b->arena, s->name);
     b->service.port = s->port;
     b->service.kind = outside_kind(s);
-    b->service.opaque =
-        outside_entry(s) && !gs_slice_eq(external_offer(s)->protocol, GS_SLICE("http"));
+    if (s->offers.count > 0)
+        b->service.protocol = workload_protocol_of(offers_protocol(s, NULL));
+    b->service.opaque = outside_entry(s) && b->service.protocol == WORKLOAD_TCP;
     build_endpoints(m, s, b);
     build_subsets(m, s, b);
     GS_ASSERT(b->service.subset_count > 0);
