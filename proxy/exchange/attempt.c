@@ -70,16 +70,10 @@ fail_exchange(struct exchange *x, enum reason r)
 
 /* ---- the endpoints of a retry ---- */
 
-static bool
-same_service(const struct service *a, const struct service *b)
-{
-    return a->port == b->port && gs_slice_eq(a->name, b->name) && gs_slice_eq(a->ns, b->ns);
-}
-
 /* A retry keeps the subset that the rule has chosen, but uses its current endpoints. Returns the
  * subset in the newest snapshot; NULL: use the one that the exchange has. */
-static const struct subset *
-newest_subset(const struct exchange *x, const struct service **service)
+const struct subset *
+attempt_newest_subset(const struct exchange *x, const struct service **service)
 {
     const struct service *previous = x->route.service;
     const struct service *s;
@@ -102,7 +96,7 @@ use_newest_snapshot(struct exchange *x)
 {
     struct worker *w = x->worker;
     const struct service *service = NULL;
-    const struct subset *newest = newest_subset(x, &service);
+    const struct subset *newest = attempt_newest_subset(x, &service);
 
     if (!newest)
         return;
@@ -122,7 +116,7 @@ static bool
 has_other_endpoint(const struct exchange *x)
 {
     const struct service *service;
-    const struct subset *s = newest_subset(x, &service);
+    const struct subset *s = attempt_newest_subset(x, &service);
 
     if (x->route.only)
         return false;
@@ -709,91 +703,9 @@ attempt_init(struct exchange *x)
     gs_timer_init(&x->attempt.timer, on_timer);
 }
 
-/* ---- endpoints that became unhealthy or unreachable ---- */
-
-static bool
-subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
-{
-    uint32_t at = service_subset(s, x->route.subset->name);
-
-    for (uint32_t i = 0; at < s->subset_count && i < s->subsets[at].count; i++) {
-        if (s->subsets[at].endpoints[i] == e)
-            return true;
-    }
-    return false;
-}
-
-/* Move the next exchange from `waiting` back to at->awaiting, and return it. NULL: none. */
-static struct exchange *
-next_waiting(struct gs_list *waiting, struct endpoint_state *at)
-{
-    struct gs_list *n = gs_list_pop_front(waiting);
-
-    if (!n)
-        return NULL;
-    gs_list_push_back(&at->awaiting, n);
-    return GS_LIST_ENTRY(n, struct exchange, attempt.link);
-}
-
 /* If a retry is not possible, the endpoint may still respond. */
-static void
-retry_elsewhere(struct exchange *x)
+void
+attempt_retry_elsewhere(struct exchange *x)
 {
     (void)retry(x, &(struct failure){ REASON_MOVED, progress_of(x, REASON_MOVED), false });
-}
-
-static void
-leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint *e)
-{
-    struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
-    struct gs_list waiting;
-    struct exchange *x;
-
-    if (!at || at->generation != e->generation)
-        return;
-    gs_list_init(&waiting);
-    gs_list_splice(&waiting, &at->awaiting);
-    while ((x = next_waiting(&waiting, at))) {
-        GS_ASSERT(x->attempt.slot == worker_slot(w, e));
-        /* If the subset still has this endpoint, all others are unhealthy too. */
-        if (same_service(s, x->route.service) && !subset_has(s, x, e))
-            retry_elsewhere(x);
-    }
-}
-
-void
-attempt_on_silent_node(struct endpoint_state *at)
-{
-    struct gs_list waiting;
-    struct exchange *x;
-
-    gs_list_init(&waiting);
-    gs_list_splice(&waiting, &at->awaiting);
-    while ((x = next_waiting(&waiting, at))) {
-        const struct service *service;
-        const struct subset *newest = newest_subset(x, &service);
-
-        if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->tried))
-            retry_elsewhere(x);
-    }
-}
-
-void
-attempt_on_snapshot(struct worker *w, const struct snapshot *previous)
-{
-    const struct snapshot *root = w->root;
-
-    GS_ASSERT(previous != root);
-    for (uint32_t i = 0; i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        if (!s || (i < previous->service_count && previous->services[i] == s))
-            continue;
-        for (uint32_t k = 0; k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (e->tier == TIER_UNHEALTHY || e->tier == TIER_LOST)
-                leave_unhealthy(w, s, e);
-        }
-    }
 }

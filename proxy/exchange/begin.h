@@ -40,7 +40,7 @@ struct side *exchange_respond(struct worker *w, struct side *downstream, struct 
                               const struct exchange_route *route);
 void exchange_pool_free(struct worker *w);
 
-/* attempt.c */
+/* unhealthy.c */
 /* After a change of the snapshot from `previous` to w->root: retry the requests that wait for a
  * response of an endpoint that became unhealthy or unreachable. */
 void attempt_on_snapshot(struct worker *w, const struct snapshot *previous);

@@ -17,7 +17,6 @@
 #include <gossamer/base/alloc.h>
 
 #include "proxy/exchange/mirror.h"
-#include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
@@ -49,7 +48,7 @@ of_response(struct side *s)
 }
 
 /* What must hold between two events. */
-static void
+void
 exchange_check(const struct exchange *x)
 {
     bool waiting = gs_fsm_is(&x->fsm, X_WAITING);
@@ -73,8 +72,8 @@ exchange_check(const struct exchange *x)
 
 /* ---- life ---- */
 
-static void
-charge(struct exchange *x)
+void
+exchange_charge(struct exchange *x)
 {
     size_t bytes = x->body.cap + (x->arena.total > EXCHANGE_ARENA_BYTES ? x->arena.total : 0);
 
@@ -208,8 +207,8 @@ outcome_of(const struct exchange *x, enum reason r)
 }
 
 /* The request id, which is made now if there is none. */
-static struct gs_slice
-id_of(struct exchange *x)
+struct gs_slice
+exchange_need_id(struct exchange *x)
 {
     struct gs_slice id = exchange_id(x);
 
@@ -220,8 +219,8 @@ id_of(struct exchange *x)
 }
 
 /* From now on, the response is not that of an instance. */
-static void
-begin_response(struct exchange *x, enum reason r)
+void
+exchange_begin_response(struct exchange *x, enum reason r)
 {
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING));
     attempt_cancel(x, r);
@@ -235,8 +234,8 @@ begin_response(struct exchange *x, enum reason r)
     }
 }
 
-static void
-end_response(struct exchange *x)
+void
+exchange_end_response(struct exchange *x)
 {
     x->response_ended = true;
     check_done(x);
@@ -248,7 +247,7 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
     const char *outcome = outcome_of(x, r);
     struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
 
-    begin_response(x, r);
+    exchange_begin_response(x, r);
     x->details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
     x->status = r == REASON_FAULT ? x->fault : reason_info(r)->status;
     local_reply_send(x->downstream, &(struct local_reply){ .reason = r,
@@ -256,12 +255,12 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
                                                            .details = details,
                                                            .via = "gossamer",
                                                            .outcome = outcome,
-                                                           .id = id_of(x),
+                                                           .id = exchange_need_id(x),
                                                            .grpc = grpc,
                                                            .retry_after_s = x->route.retry_after_s,
                                                            .retries_used = x->retries_used,
                                                            .to_head = x->head.is_head });
-    end_response(x);
+    exchange_end_response(x);
 }
 
 void
@@ -286,7 +285,7 @@ exchange_drop_body(struct exchange *x, enum request_body why)
     x->body_state = why;
     x->worker->replay_extra_bytes -= x->replay_extra_bytes;
     x->replay_extra_bytes = 0;
-    charge(x);
+    exchange_charge(x);
 }
 
 /* Keep body bytes to send them later or again. While there is no connection, the last read may
@@ -300,7 +299,7 @@ keep_body(struct exchange *x, struct gs_slice bytes)
         x->body.len + bytes.len <=
             (is_tight(x) ? BUDGET_SMALL_BYTES : REPLAY_BYTES_MAX + x->replay_extra_bytes)) {
         GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
-        charge(x);
+        exchange_charge(x);
         return;
     }
     exchange_drop_body(x, BODY_TOO_LARGE);
@@ -344,7 +343,7 @@ request_trailers(struct side *to, struct head *t)
     x->trailers = gs_arena_alloc(&x->arena, sizeof(*t));
     *x->trailers = *t;
     head_keep(x->trailers, &x->arena);
-    charge(x);
+    exchange_charge(x);
     if (up)
         side_trailers(up, t);
 }
@@ -559,7 +558,7 @@ on_timer(struct gs_timer *t)
 
 /* ---- begin ---- */
 
-static struct exchange *
+struct exchange *
 exchange_new(struct worker *w, struct side *downstream, const struct head *h)
 {
     struct exchange *x = w->free_exchanges;
@@ -587,90 +586,6 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     return x;
 }
 
-static void
-count_request(struct exchange *x, const struct exchange_route *route, uint32_t cell)
-{
-    x->caller =
-        route->inbound ? route->remote_caller : worker_caller(x->worker, route->caller)->name;
-    x->cell = stat_table_get(x->worker->stats, cell, x->caller);
-    if (x->cell)
-        stat_active(x->cell, 1);
-}
-
-static bool
-has_request_id(const struct head *h)
-{
-    for (size_t i = 0; i < h->count; i++) {
-        if (h->fields[i].id == FIELD_X_REQUEST_ID)
-            return true;
-    }
-    return false;
-}
-
-/* An application that is a proxy may send the request back to the mesh, with all of its headers. So
- * the count begins when a request comes with an id, and others need no further header. */
-static void
-count_hops(struct exchange *x)
-{
-    unsigned hops = x->head.hops + (x->route.inbound ? 0U : 1U);
-
-    if (hops == 0)
-        return;
-    x->hops[0] = (char)('0' + hops / 10);
-    x->hops[1] = (char)('0' + hops % 10);
-    x->head.fields[x->head.count++] = (struct field){ .name = GS_SLICE("x-gossamer-hops"),
-                                                      .value = gs_slice(x->hops, 2),
-                                                      .id = FIELD_HOPS };
-}
-
-/* The trace id is that of the access log, so traces are only started if there is one. Nobody
- * records them here, hence the flag 00 (W3C Trace Context 3.2). */
-static void
-begin_trace(struct exchange *x)
-{
-    static const char shape[] = "00-tttttttttttttttttttttttttttttttt-pppppppppppppppp-00";
-    struct gs_rng *rng = &x->worker->loop->rng;
-    struct head *h = &x->head;
-    char *value;
-
-    if (x->worker->root->settings.access_format == ACCESS_OFF || x->route.inbound ||
-        head_find(h, GS_SLICE("traceparent")))
-        return;
-    value = memcpy(gs_arena_bytes(&x->arena, sizeof(shape)), shape, sizeof(shape));
-    gs_rng_hex(rng, value + 3, 32);
-    gs_rng_hex(rng, value + 36, 16);
-    h->fields[h->count++] = (struct field){ .name = GS_SLICE("traceparent"),
-                                            .value = gs_slice(value, sizeof(shape) - 1) };
-}
-
-/* The codec reuses the head's memory, but the head may be sent later or again. */
-static void
-copy_head(struct exchange *x)
-{
-    struct head *h = &x->head;
-
-    head_keep(h, &x->arena);
-    begin_trace(x);
-    if (has_request_id(h)) {
-        count_hops(x);
-        return;
-    }
-    local_reply_make_id(&x->worker->loop->rng, x->request_id);
-    h->fields[h->count++] = (struct field){ .name = GS_SLICE("x-request-id"),
-                                            .value = gs_slice(x->request_id, 36),
-                                            .id = FIELD_X_REQUEST_ID };
-}
-
-/* The request leaves the mesh as it is. Its id is only for the logs. */
-static void
-begin_egress(struct exchange *x)
-{
-    head_keep(&x->head, &x->arena);
-    (void)id_of(x);
-    counter_add(&x->worker->counters.egress_total, 1);
-    counter_add(&x->worker->counters.egress_open, 1);
-}
-
 void
 exchange_start(struct exchange *x)
 {
@@ -683,107 +598,4 @@ exchange_start(struct exchange *x)
     if (x->route.rule && x->route.rule->actions)
         mirror_start(x);
     attempt_start(x);
-}
-
-struct side *
-exchange_begin(struct worker *w, struct side *downstream, struct head *h,
-               const struct exchange_route *route)
-{
-    struct exchange *x = exchange_new(w, downstream, h);
-    struct rule_fault fault;
-
-    x->route = *route;
-    x->service_id = route->service->id;
-    x->root = w->root;
-    snapshot_pin(x->root, w->index);
-    count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
-    if (route->egress)
-        begin_egress(x);
-    else
-        copy_head(x);
-    if (exchange_is_balanced(x))
-        retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
-    if (route->subset->failover)
-        origin_reserve_replay(x);
-    if ((h->has_mcp_session || route->subset->balance) && exchange_is_balanced(x))
-        affinity_on_request(x);
-    if (route->rule && (route->rule->actions || route->service->kind == SERVICE_TARGETS))
-        x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), &x->head, sizeof(*h));
-    if ((route->rule || route->foreign) && !rule_edit_request(route, &x->head, &x->arena)) {
-        exchange_fail(x, REASON_LINE_TOO_LONG, "after uriRegexRewrite");
-        return &x->request;
-    }
-    charge(x);
-    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
-        !budget_admits(w, x->cell ? x->cell->active : 0)) {
-        exchange_fail(x, REASON_MEMORY, NULL);
-        return &x->request;
-    }
-    if (!h->idempotent)
-        llm_on_request(x);
-    fault = rule_fault(route->rule, &w->loop->rng);
-    x->fault = fault.status;
-    if (fault.delay_ms > 0) {
-        gs_fsm_move(&x->fsm, X_PAUSED);
-        gs_loop_arm(w->loop, &x->attempt.timer, fault.delay_ms);
-    } else {
-        exchange_start(x);
-    }
-    exchange_check(x);
-    return &x->request;
-}
-
-/* For a request that is not forwarded. The access log reads its head when the request has ended. */
-static struct exchange *
-exchange_new_local(struct worker *w, struct side *downstream, const struct head *h)
-{
-    struct exchange *x = exchange_new(w, downstream, h);
-
-    head_keep(&x->head, &x->arena);
-    charge(x);
-    return x;
-}
-
-struct side *
-exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
-                const struct exchange_route *route, enum reason r, const char *details)
-{
-    struct exchange *x = exchange_new_local(w, downstream, h);
-
-    x->route.inbound = route->inbound;
-    x->route.retry_after_s = route->retry_after_s;
-    count_request(x, route, route->stat);
-    exchange_fail(x, r, details);
-    return &x->request;
-}
-
-struct side *
-exchange_connect(struct worker *w, struct side *downstream, struct head *h,
-                 const struct exchange_route *route)
-{
-    struct exchange *x = exchange_new_local(w, downstream, h);
-    struct head ok = { .status = 200,
-                       .phrase = GS_SLICE("Connection established"),
-                       .tunnel = TUNNEL_HTTP };
-
-    count_request(x, route, NO_ID);
-    begin_response(x, REASON_NONE);
-    x->status = ok.status;
-    side_head(downstream, &ok);
-    side_end(downstream);
-    end_response(x);
-    return &x->request;
-}
-
-struct side *
-exchange_respond(struct worker *w, struct side *downstream, struct head *h,
-                 const struct exchange_route *route)
-{
-    struct exchange *x = exchange_new_local(w, downstream, h);
-
-    count_request(x, route, route->stat);
-    begin_response(x, REASON_NONE);
-    x->status = rule_respond(route, h, id_of(x), downstream, &x->arena);
-    end_response(x);
-    return &x->request;
 }

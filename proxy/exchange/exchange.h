@@ -86,6 +86,12 @@ struct exchange {
     _Alignas(16) char arena_bytes[EXCHANGE_ARENA_BYTES];
 };
 
+static inline bool
+same_service(const struct service *a, const struct service *b)
+{
+    return a->port == b->port && gs_slice_eq(a->name, b->name) && gs_slice_eq(a->ns, b->ns);
+}
+
 /* Does this node choose among endpoints for it, and so keep track of their health? */
 static inline bool
 exchange_is_balanced(const struct exchange *x)
@@ -114,6 +120,15 @@ exchange_id(const struct exchange *x)
     return f ? f->value : GS_SLICE_NONE;
 }
 
+/* exchange.c, for begin.c */
+struct exchange *exchange_new(struct worker *w, struct side *downstream, const struct head *h);
+void exchange_check(const struct exchange *x); /* invariants; aborts */
+void exchange_charge(struct exchange *x);      /* its memory, to the budget */
+struct gs_slice exchange_need_id(struct exchange *x);
+/* Before and after a response of the proxy itself. */
+void exchange_begin_response(struct exchange *x, enum reason r);
+void exchange_end_response(struct exchange *x);
+
 /* exchange.c, for attempt.c */
 void exchange_start(struct exchange *x); /* after an injected delay */
 /* End the exchange with an error response from the proxy. details: NULL for the reason's text. */
@@ -137,6 +152,11 @@ bool attempt_response(struct exchange *x, const struct head *h);
 /* Could the request be sent again after a failure? Any request could, if another node reports that
  * it was not processed, or if a reused connection was closed before the request arrived. */
 bool attempt_may_repeat(const struct exchange *x);
+
+/* For unhealthy.c. */
+void attempt_retry_elsewhere(struct exchange *x);
+const struct subset *attempt_newest_subset(const struct exchange *x,
+                                           const struct service **service);
 
 /* result.c: what an attempt means for its endpoint */
 void result_begin(struct exchange *x); /* the endpoint is chosen */

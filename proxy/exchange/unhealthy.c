@@ -1,0 +1,82 @@
+/* unhealthy.c - moves waiting requests away from endpoints that became unhealthy or unreachable. */
+#include "proxy/exchange/exchange.h"
+
+static bool
+subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
+{
+    uint32_t at = service_subset(s, x->route.subset->name);
+
+    for (uint32_t i = 0; at < s->subset_count && i < s->subsets[at].count; i++) {
+        if (s->subsets[at].endpoints[i] == e)
+            return true;
+    }
+    return false;
+}
+
+/* Move the next exchange from `waiting` back to at->awaiting, and return it. NULL: none. */
+static struct exchange *
+next_waiting(struct gs_list *waiting, struct endpoint_state *at)
+{
+    struct gs_list *n = gs_list_pop_front(waiting);
+
+    if (!n)
+        return NULL;
+    gs_list_push_back(&at->awaiting, n);
+    return GS_LIST_ENTRY(n, struct exchange, attempt.link);
+}
+
+static void
+leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint *e)
+{
+    struct endpoint_state *at = atomic_load_explicit(&w->endpoints[e->slot], memory_order_relaxed);
+    struct gs_list waiting;
+    struct exchange *x;
+
+    if (!at || at->generation != e->generation)
+        return;
+    gs_list_init(&waiting);
+    gs_list_splice(&waiting, &at->awaiting);
+    while ((x = next_waiting(&waiting, at))) {
+        GS_ASSERT(x->attempt.slot == worker_slot(w, e));
+        /* If the subset still has this endpoint, all others are unhealthy too. */
+        if (same_service(s, x->route.service) && !subset_has(s, x, e))
+            attempt_retry_elsewhere(x);
+    }
+}
+
+void
+attempt_on_silent_node(struct endpoint_state *at)
+{
+    struct gs_list waiting;
+    struct exchange *x;
+
+    gs_list_init(&waiting);
+    gs_list_splice(&waiting, &at->awaiting);
+    while ((x = next_waiting(&waiting, at))) {
+        const struct service *service;
+        const struct subset *newest = attempt_newest_subset(x, &service);
+
+        if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->tried))
+            attempt_retry_elsewhere(x);
+    }
+}
+
+void
+attempt_on_snapshot(struct worker *w, const struct snapshot *previous)
+{
+    const struct snapshot *root = w->root;
+
+    GS_ASSERT(previous != root);
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        if (!s || (i < previous->service_count && previous->services[i] == s))
+            continue;
+        for (uint32_t k = 0; k < s->endpoint_count; k++) {
+            const struct endpoint *e = &s->endpoints[k];
+
+            if (e->tier == TIER_UNHEALTHY || e->tier == TIER_LOST)
+                leave_unhealthy(w, s, e);
+        }
+    }
+}
