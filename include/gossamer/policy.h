@@ -64,6 +64,9 @@ struct vs_match { /* all conditions must match */
     POLICY_LIST(struct policy_pair) source_labels;       /* the calling instance has all of them */
     struct policy_text source_ns;
     struct policy_text stat_prefix; /* only names the match */
+    /* Only in tcp and tls rules. */
+    POLICY_LIST(struct policy_text) sni_hosts, subnets; /* one item of each list must match */
+    struct policy_text source_subnet;                   /* without effect, as in Istio */
 };
 
 struct vs_target {
@@ -205,9 +208,15 @@ struct virtual_service {
     struct policy_place place;
     POLICY_LIST(struct policy_text) hosts;    /* as written */
     POLICY_LIST(struct policy_text) gateways; /* as written; see vs_is_for_mesh() */
-    POLICY_LIST(struct vs_rule) rules;
+    POLICY_LIST(struct vs_rule) rules;        /* for HTTP requests */
+    POLICY_LIST(struct vs_rule) tls, tcp;     /* for connections; only matches and destinations */
     POLICY_LIST(struct policy_text) exported; /* namespaces, "." or "*"; none: as "*" */
 };
+
+/* The rules of all sections by number: http, then tls, then tcp; then NULL. */
+const struct vs_rule *vs_rule_at(const struct virtual_service *vs, size_t i);
+/* "http", "tls" or "tcp". Changes *i to the number of the rule in that section. */
+const char *vs_rule_section(const struct virtual_service *vs, size_t *i);
 
 /* Does it apply to requests between services? If not, it is bound to gateways only, which do not
  * exist here, or it is a delegate. Then it has no effect. */

@@ -17,6 +17,8 @@ struct route_query { /* all borrowed */
     uint16_t listener_port; /* on which the request has arrived */
     bool is_ready;          /* the node has the mesh's policy */
     bool is_remote;         /* the client is on another host */
+    bool is_bytes;          /* a CONNECT carries no HTTP, although its service could */
+    struct gs_slice sni;    /* of a CONNECT that carries TLS; empty: none */
 };
 
 enum route_action {
@@ -43,6 +45,8 @@ struct route_decision { /* points into the snapshot */
 };
 
 void route_decide(const struct route_query *q, struct route_decision *d);
+/* For a CONNECT: does the decision depend on q->sni? */
+bool route_reads_sni(const struct route_query *q);
 /* After ROUTE_SPLIT. backend: one of the rule's. */
 void route_follow(const struct route_query *q, const struct route_backend *backend,
                   struct route_decision *d);
@@ -62,6 +66,8 @@ bool route_is_protected(const struct snapshot *root, const struct gs_addr *addr,
  * its matches; -1 if the rule has none and matches all requests. */
 int route_match(const struct route_table *t, const struct caller *from, const struct head *h,
                 int *match);
+/* The same for a table of tls and tcp rules. */
+int route_match_connection(const struct route_table *t, const struct route_query *q, int *match);
 /* The next value in the request for the name of a condition. *at starts at 0. */
 bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
 /* Does the limit count this request, in any reading of its path? routes: may be NULL. */

@@ -286,6 +286,11 @@ struct field_match {
     bool without; /* matches if the request has no such value */
 };
 
+struct route_subnet {
+    struct gs_addr addr;
+    uint8_t bits;
+};
+
 struct route_match {
     struct gs_slice name; /* may be empty */
     /* If not empty, the match never applies here, but for example to "port 81". */
@@ -296,6 +301,10 @@ struct route_match {
     struct gs_slice source_ns;         /* the caller's; empty: any */
     const struct label *source_labels; /* the caller has all of them */
     uint32_t source_label_count;
+    /* Only in rules for connections. One item of each list must match; an empty list: any. */
+    const struct gs_slice *sni_hosts;   /* a name, "*.example.com" or "*" */
+    const struct route_subnet *subnets; /* of the address that the client has named */
+    uint32_t sni_host_count, subnet_count;
 };
 
 enum value_source {
@@ -406,7 +415,7 @@ struct retry_policy {        /* `retries` of a rule */
 
 struct route_rule {
     struct gs_slice name;
-    struct gs_slice origin;            /* "ai/tools rules[1]" of an HTTPRoute; else empty */
+    struct gs_slice origin;            /* "ai/tools rules[1]" of an HTTPRoute, "tcp[0]"; or empty */
     const struct route_match *matches; /* one must match; none: matches every request */
     uint32_t match_count;
     const struct route_backend *backends;
@@ -427,6 +436,8 @@ struct route_table {        /* the rules of one policy object */
     const struct gs_slice *namespaces;
     uint32_t namespace_count;
     bool gateway_api; /* from HTTPRoutes: without a valid backend the response is 500, not 503 */
+    /* tls and tcp rules. A connection that matches none goes to the service itself. */
+    bool for_connections;
 };
 
 struct rate_limit {       /* for all workers of a node together */
@@ -451,6 +462,8 @@ struct virtual_host {
     uint32_t stat_out;                /* counter cell of requests without a destination */
     const struct route_table *tables; /* the first one that the caller may use applies */
     uint32_t table_count;
+    const struct route_table *connection_tables; /* the same, for connections that carry bytes */
+    uint32_t connection_table_count;
     const struct rate_limit *limits;
     uint32_t limit_count;
 };
@@ -533,6 +546,9 @@ struct host_target { /* what a host and port lead to; all NULL: unknown */
 /* host: without the port. ns: the caller's namespace. */
 struct host_target snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port,
                                  struct gs_slice ns);
+/* The tls and tcp rules for callers of a namespace; NULL: none. v may be NULL. */
+const struct route_table *snapshot_connection_routes(const struct virtual_host *v,
+                                                     struct gs_slice ns);
 /* Is this the name of a service of the mesh, on any port, or was it earlier? */
 bool snapshot_has_served(const struct snapshot *s, struct gs_slice host, struct gs_slice ns);
 static inline const struct service *

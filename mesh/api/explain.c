@@ -2,6 +2,7 @@
  * (route.h) on the current snapshot. No request is sent or counted.
  *
  *     GET /api/v1/explain?method=GET&url=http://tools/x&header=x-experiment:%20promptv2
+ *     GET /api/v1/explain?method=CONNECT&url=tcp://db:5432&sni=db.example.com
  *
  *     {"request": {...},
  *      "explain": [{"step": "host" | "egress" | "rule" | "limit" | "authz" | "problem" | "try",
@@ -32,6 +33,7 @@ struct asked {
     char host[HOST_BYTES_MAX + 1];
     struct gs_slice host_text;
     uint16_t port;
+    bool is_bytes; /* the URL begins with tcp:// */
     struct gs_arena *arena;
 };
 
@@ -42,6 +44,8 @@ struct report { /* the response */
     const struct asked *a;
     struct route_query query;
     struct route_decision decision;
+    const struct route_table
+        *routes; /* those of the decision, also if no tcp or tls rule matched */
     const struct node *node;
     struct authz_source source;
     struct gs_slice domain;
@@ -71,6 +75,11 @@ read_url(struct admin_call *c, const struct admin_request *r, struct asked *a)
         return bad(c, "use http://, or CONNECT HOST:443", "the node cannot route https requests");
     if (gs_slice_starts(url, GS_SLICE("http://")))
         url = gs_slice_from(url, 7);
+    a->is_bytes = gs_slice_starts(url, GS_SLICE("tcp://"));
+    if (a->is_bytes && !gs_slice_eq(a->head.method, GS_SLICE("CONNECT")))
+        return bad(c, "write CONNECT tcp://SERVICE:PORT", "tcp:// needs the method CONNECT");
+    if (a->is_bytes)
+        url = gs_slice_from(url, 6);
     if (gs_slice_find(url, '#') >= 0)
         url.len = (size_t)gs_slice_find(url, '#');
     for (authority = gs_slice_head(url, 0);
@@ -248,7 +257,7 @@ static void
 explain_host(struct report *t)
 {
     const struct service *s = t->decision.to.service;
-    const struct route_table *routes = t->decision.to.routes;
+    const struct route_table *routes = t->routes;
     const struct asked *a = t->a;
     const char *near;
 
@@ -293,6 +302,8 @@ holds(const struct report *t, const struct route_match *m)
     const struct route_table table = { .rules = &rule, .rule_count = 1 };
     int which;
 
+    if (t->a->head.is_connect)
+        return route_match_connection(&table, &t->query, &which) == 0;
     return route_match(&table, t->from, &t->a->head, &which) == 0;
 }
 
@@ -354,11 +365,19 @@ static const char *
 match_reason(struct report *t, const struct route_match *m)
 {
     const struct route_match uri = { .uri = m->uri };
+    const struct route_match sni = { .sni_hosts = m->sni_hosts,
+                                     .sni_host_count = m->sni_host_count };
+    const struct route_match subnet = { .subnets = m->subnets, .subnet_count = m->subnet_count };
 
     if (m->other.len > 0)
         return gs_arena_printf(t->a->arena, "it is for %.*s", GS_SLICE_FMT(m->other));
     if (!holds(t, &uri))
         return uri_reason(t, &m->uri);
+    if (!holds(t, &sni))
+        return t->query.sni.len == 0 ? "the connection has no SNI: see --sni"
+                                     : "the SNI is not among its sniHosts";
+    if (!holds(t, &subnet))
+        return "the connection is not for an address in its destinationSubnets";
     for (uint32_t i = 0; i < m->field_count; i++) {
         const struct route_match field = { .fields = &m->fields[i], .field_count = 1 };
 
@@ -394,23 +413,25 @@ explain_unmatched(struct report *t, const struct route_rule *r, uint32_t index)
 }
 
 static void
-explain_rules(struct report *t, int rule, int match)
+explain_rules(struct report *t, const struct route_table *r, int rule, int match)
 {
-    const struct route_table *r = t->decision.to.routes;
     uint32_t earlier = rule < 0 ? r->rule_count : (uint32_t)rule;
 
     for (uint32_t i = 0; i < earlier; i++)
         explain_unmatched(t, &r->rules[i], i);
     if (rule < 0)
-        step(t, "rule", r->rule_count > 0 ? "no rule matches" : "the VirtualService has no rules");
+        step(t, "rule",
+             r->for_connections ? "no rule matches, so all endpoints of the service are used"
+                                : "no rule matches");
     else if (r->gateway_api)
         step(t, "rule",
              gs_arena_printf(t->a->arena, "%s is the most specific match",
                              rule_name(t, &r->rules[rule], (uint32_t)rule)));
     else if (match < 0)
         step(t, "rule",
-             gs_arena_printf(t->a->arena, "%s matches every request",
-                             rule_name(t, &r->rules[rule], (uint32_t)rule)));
+             gs_arena_printf(t->a->arena, "%s matches every %s",
+                             rule_name(t, &r->rules[rule], (uint32_t)rule),
+                             r->for_connections ? "connection" : "request"));
     else
         step(t, "rule",
              gs_arena_printf(t->a->arena, "%s matches (match %d)",
@@ -611,7 +632,11 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
                               .from = t.from,
                               .listener_port = n->proxy ? proxy_outbound_addr(n->proxy, 0).port : 0,
                               .is_ready = !n->proxy || proxy_is_ready(n->proxy) };
+    t.query.is_bytes = admin_query(r, "sni", &t.query.sni) || a.is_bytes;
     route_decide(&t.query, &t.decision);
+    t.routes = a.head.is_connect && d->action == ROUTE_FORWARD
+                   ? snapshot_connection_routes(d->to.vhost, t.from->ns)
+                   : d->to.routes;
     gs_buf_init(&out, 16u << 20);
     json_init(&t.j, &out);
     json_obj(&t.j);
@@ -619,8 +644,8 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
     json_key(&t.j, "explain");
     json_arr(&t.j);
     explain_host(&t);
-    if (d->to.routes && d->action != ROUTE_ACCEPT_CONNECT && d->refused != REASON_LOOP)
-        explain_rules(&t, d->rule_index, d->match_index);
+    if (t.routes && d->action != ROUTE_ACCEPT_CONNECT && d->refused != REASON_LOOP)
+        explain_rules(&t, t.routes, d->rule_index, d->match_index);
     explain_limits(&t);
     read_source(&t);
     predict(&t, d, 100);

@@ -222,3 +222,27 @@ gs_addr_is_metadata(const struct gs_addr *a)
     }
     return !is_ipv4 && ip[0] == 0xfe && (ip[1] & 0xc0) == 0x80;
 }
+
+bool
+gs_addr_parse_range(struct gs_addr *a, uint8_t *bits, struct gs_slice text)
+{
+    struct gs_slice ip = text;
+    uint64_t all, n;
+
+    if (!gs_slice_cut(&text, '/', &ip) || !gs_addr_parse_ip(a, ip))
+        return false;
+    n = all = a->family == 4 ? 32 : 128;
+    if ((text.ptr && !gs_slice_to_u64(text, &n)) || n > all)
+        return false;
+    *bits = (uint8_t)n;
+    return true;
+}
+
+bool
+gs_addr_in_range(const struct gs_addr *a, const struct gs_addr *range, uint8_t bits)
+{
+    unsigned bytes = bits / 8, rest = bits % 8;
+
+    return a->family == range->family && memcmp(a->ip, range->ip, bytes) == 0 &&
+           (rest == 0 || (a->ip[bytes] ^ range->ip[bytes]) >> (8 - rest) == 0);
+}

@@ -150,6 +150,18 @@ find(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_sl
     return t;
 }
 
+const struct route_table *
+snapshot_connection_routes(const struct virtual_host *v, struct gs_slice ns)
+{
+    for (uint32_t i = 0; v && i < v->connection_table_count; i++) {
+        const struct route_table *t = &v->connection_tables[i];
+
+        if (may_use(t->namespaces, t->namespace_count, ns))
+            return t;
+    }
+    return NULL;
+}
+
 /* "HOST.NS" */
 static struct host_target
 find_own(const struct snapshot *s, struct gs_slice host, uint16_t port, struct gs_slice ns)

@@ -124,7 +124,7 @@ vhost_blob_new(struct stat_names *names)
 void
 vhost_blob_seal(struct vhost_blob *b)
 {
-    GS_ASSERT(b->vhost.table_count + b->vhost.limit_count > 0);
+    GS_ASSERT(b->vhost.table_count + b->vhost.connection_table_count + b->vhost.limit_count > 0);
     if (b->stat_names)
         stat_names_ref(b->stat_names, b->vhost.stat_out);
 }

@@ -121,10 +121,11 @@ cmd_explain(int argc, char **argv)
 {
     struct ask a = { .format = CLI_TABLE };
     struct cli_texts headers = { .count = 0 };
-    const char *from = NULL;
+    const char *from = NULL, *sni = NULL;
     const struct cli_option table[] = {
         { 0, "from", CLI_TEXT, &from, "[NS/]SERVICE", "the caller (this node)", { 0 } },
         { 'H', "header", CLI_TEXTS, &headers, "'NAME: VALUE'", "a header of the request", { 0 } },
+        { 0, "sni", CLI_TEXT, &sni, "NAME", "the server name of a TLS connection", { 0 } },
         ASK_OPTIONS(a),
     };
     const struct cli_command cmd = {
@@ -132,7 +133,8 @@ cmd_explain(int argc, char **argv)
         .operands = "METHOD URL",
         .help =
             "Show where a request would go: the service, the rule that matches, the subsets and\n"
-            "their shares, and the response. No request is sent.",
+            "their shares, and the response. No request is sent.\n\n"
+            "For a TCP connection: gossamer explain CONNECT tcp://db:5432",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_min = 2,
@@ -148,6 +150,7 @@ cmd_explain(int argc, char **argv)
     path = ask_param(&a, "/api/v1/explain", "method", argv[1]);
     path = ask_param(&a, path, "url", argv[2]);
     path = ask_param(&a, path, "from", from);
+    path = ask_param(&a, path, "sni", sni);
     for (size_t i = 0; i < headers.count; i++)
         path = ask_param(&a, path, "header", headers.items[i]);
     code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);

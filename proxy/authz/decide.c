@@ -132,10 +132,7 @@ static bool
 lists_address(const struct authz_condition *c, const struct gs_addr *a)
 {
     for (const struct authz_value *v = c->values; v < c->values + c->count; v++) {
-        unsigned bytes = v->bits / 8, rest = v->bits % 8;
-
-        if (v->addr.family == a->family && memcmp(v->addr.ip, a->ip, bytes) == 0 &&
-            (rest == 0 || (v->addr.ip[bytes] ^ a->ip[bytes]) >> (8 - rest) == 0))
+        if (gs_addr_in_range(a, &v->addr, v->bits))
             return true;
     }
     return false;

@@ -14,3 +14,5 @@ struct gs_slice route_matched_path(const struct route_match *m, struct gs_slice 
 /* Pick a backend of the virtual host's rule by weight. NULL: it has none. */
 const struct route_backend *route_pick_backend(struct worker *w, const struct virtual_host *vhost,
                                                const struct route_table *t, uint32_t rule);
+/* Can a tls rule of the table apply to this caller? t may be NULL. */
+bool route_table_reads_sni(const struct route_table *t, const struct caller *from);

@@ -195,6 +195,70 @@ route_match(const struct route_table *t, const struct caller *from, const struct
 }
 
 static bool
+sni_matches(const struct route_match *m, struct gs_slice sni)
+{
+    for (uint32_t i = 0; i < m->sni_host_count; i++) {
+        struct gs_slice host = m->sni_hosts[i], end = sni;
+
+        if (gs_slice_starts(host, GS_SLICE("*")) && sni.len >= host.len) {
+            host = gs_slice_from(host, 1);
+            end = gs_slice_from(sni, sni.len - host.len);
+        }
+        if (sni.len > 0 && gs_slice_eq_nocase(host, end))
+            return true;
+    }
+    return m->sni_host_count == 0;
+}
+
+static bool
+subnet_matches(const struct route_match *m, struct gs_slice authority)
+{
+    struct gs_addr to;
+
+    if (m->subnet_count > 0 && gs_addr_parse(&to, authority, NULL) != GS_E_OK)
+        return false;
+    for (uint32_t i = 0; i < m->subnet_count; i++) {
+        if (gs_addr_in_range(&to, &m->subnets[i].addr, m->subnets[i].bits))
+            return true;
+    }
+    return m->subnet_count == 0;
+}
+
+int
+route_match_connection(const struct route_table *t, const struct route_query *q, int *match)
+{
+    *match = -1;
+    for (uint32_t r = 0; r < t->rule_count; r++) {
+        if (t->rules[r].match_count == 0)
+            return (int)r;
+        for (uint32_t i = 0; i < t->rules[r].match_count; i++) {
+            const struct route_match *m = &t->rules[r].matches[i];
+
+            if (m->other.len == 0 && source_matches(m, q->from) && sni_matches(m, q->sni) &&
+                subnet_matches(m, q->head->authority)) {
+                *match = (int)i;
+                return (int)r;
+            }
+        }
+    }
+    return -1;
+}
+
+bool
+route_table_reads_sni(const struct route_table *t, const struct caller *from)
+{
+    for (uint32_t r = 0; t && r < t->rule_count; r++) {
+        for (uint32_t i = 0; i < t->rules[r].match_count; i++) {
+            const struct route_match *m = &t->rules[r].matches[i];
+
+            if (m->sni_host_count > 0 && m->other.len == 0 && source_matches(m, from))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
 finds_named_rule(const struct route_table *t, struct gs_slice name, const struct caller *from,
                  const struct head *h, const struct subject *path)
 {

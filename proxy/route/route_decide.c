@@ -5,6 +5,7 @@
 
 #include "proxy/exchange/begin.h"
 #include "proxy/route/affinity.h"
+#include "proxy/route/match.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 
@@ -128,6 +129,31 @@ decide_by_rule(const struct route_query *q, struct route_decision *d)
 }
 
 static void
+decide_service(struct route_decision *d)
+{
+    d->action = ROUTE_FORWARD;
+    d->service = d->to.service;
+    d->subset = &d->service->subsets[SUBSET_ALL];
+}
+
+/* As in Istio, a connection that matches no rule goes to the service. */
+static void
+decide_connection(const struct route_query *q, struct route_decision *d)
+{
+    d->to.routes = snapshot_connection_routes(d->to.vhost, q->from->ns);
+    if (d->to.routes)
+        d->rule_index = route_match_connection(d->to.routes, q, &d->match_index);
+    if (d->rule_index < 0) {
+        d->to.routes = NULL;
+        decide_service(d);
+        return;
+    }
+    d->rule = &d->to.routes->rules[d->rule_index];
+    d->match = d->match_index < 0 ? NULL : &d->rule->matches[d->match_index];
+    d->action = ROUTE_SPLIT;
+}
+
+static void
 decide_known(const struct route_query *q, struct route_decision *d)
 {
     const struct service *s = d->to.service;
@@ -135,15 +161,14 @@ decide_known(const struct route_query *q, struct route_decision *d)
     if (q->head->hops >= HOPS_MAX) { /* for example, an instance has the address of a node */
         refuse(d, REASON_LOOP, "it came back %d times; see the addresses of %.*s", HOPS_MAX,
                GS_SLICE_FMT(s ? s->name : d->to.vhost->name));
-    } else if (q->head->is_connect && !(s && s->opaque)) {
+    } else if (q->head->is_connect && s && (s->opaque || q->is_bytes)) {
+        decide_connection(q, d);
+    } else if (q->head->is_connect) {
         d->action = ROUTE_ACCEPT_CONNECT;
-    } else if (d->to.routes && !q->head->is_connect) {
+    } else if (d->to.routes) {
         decide_by_rule(q, d);
     } else {
-        d->to.routes = NULL; /* they are for HTTP */
-        d->action = ROUTE_FORWARD;
-        d->service = s;
-        d->subset = &s->subsets[SUBSET_ALL];
+        decide_service(d);
     }
 }
 
@@ -174,6 +199,15 @@ route_decide(const struct route_query *q, struct route_decision *d)
         decide_known(q, d);
     else
         decide_unknown(q, host, port, d);
+}
+
+bool
+route_reads_sni(const struct route_query *q)
+{
+    struct route_decision d;
+
+    route_decide(q, &d);
+    return route_table_reads_sni(snapshot_connection_routes(d.to.vhost, q->from->ns), q->from);
 }
 
 bool

@@ -124,6 +124,22 @@ items:
     http:
     - route: *web
       corsPolicy: { allowOrigin: ['http://a'] }
+- metadata: { name: connections }
+  spec:
+    hosts: [web]
+    tls:
+    - { route: *web, match: [{ sniHosts: [web], destinationSubnets: [10.0.0.0/8] }] }
+    - { route: *web, match: [{ sniHosts: [web], port: 81 }] }
+    - { route: *web, match: [{ sniHosts: [web], sourceLabels: { a: b } }] }
+    - { route: *web, match: [{ sniHosts: [web], gateways: [edge] }] }
+    - { route: *web, match: [{ sniHosts: [web], sourceNamespace: nobody }] }
+    tcp:
+    - { route: *web, match: [{ destinationSubnets: [10.0.0.0/8], sourceSubnet: 10.0.0.0/8 }] }
+    - { route: *web, match: [{ port: 81 }] }
+    - { route: *web, match: [{ sourceLabels: { a: b } }] }
+    - { route: *web, match: [{ gateways: [edge] }] }
+    - { route: *web, match: [{ sourceNamespace: nobody }] }
+    - route: [{ destination: { host: web }, weight: 1 }, { destination: { host: web, subset: v1 }, weight: 2 }]
 ---
 apiVersion: networking.istio.io/v1
 kind: DestinationRuleList

@@ -43,6 +43,7 @@ unit_tests = {
     'config': config_dep,
     'check': mesh_dep,
     'confirm': mesh_dep,
+    'connection_routes': [config_dep, model_dep, proxy_dep],
     'config_load': config_dep,
     'config_reload': mesh_dep,
     'edit': mesh_dep,

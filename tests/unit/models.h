@@ -16,6 +16,7 @@ struct world {
     struct stat_names *stat_names;
     struct model *model;
     uint64_t hlc;
+    const char *protocol; /* of the services that are set next */
 };
 
 static inline void
@@ -31,6 +32,7 @@ world_init(struct world *w)
     w->hub = snapshot_hub_new(w->slots, 1);
     w->stat_names = stat_names_new();
     w->hlc = UINT64_C(1000) << 16;
+    w->protocol = "http";
     o.slots = w->slots;
     o.hub = w->hub;
     o.stat_names = w->stat_names;
@@ -77,7 +79,7 @@ set_service_leaving(struct world *w, const char *ns, const char *name, uint16_t 
     struct model_service s = { .ns = gs_slice_str(ns),
                                .name = gs_slice_str(name),
                                .port = port,
-                               .protocol = GS_SLICE("http"),
+                               .protocol = gs_slice_str(w->protocol),
                                .instances = instances,
                                .instance_count = count };
 

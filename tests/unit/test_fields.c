@@ -30,6 +30,7 @@ static const char *const without_effect[] = {
     "policy_metadata.annotations",
     /* ignored by Istio, too; there is a warning */
     "dr_outliers.consecutiveErrors",
+    "tcp_match.sourceSubnet",
     /* for gateways */
     "http_route.hostnames",
     "hr_parent.sectionName",
@@ -100,6 +101,26 @@ describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_
     (void)gs_buf_printf(out, "%d\n", t->service && t->service->opaque);
 }
 
+/* Asks each rule alone, so that an earlier one hides nothing. */
+static void
+describe_connections(struct gs_buf *out, const struct snapshot *s, struct host_target t,
+                     const struct caller *from)
+{
+    const struct head h = { .authority = GS_SLICE("192.0.2.9:80") };
+    const struct route_query q = { .head = &h, .from = from, .sni = GS_SLICE("web") };
+    int match;
+
+    t.routes = snapshot_connection_routes(t.vhost, from->ns);
+    for (uint32_t i = 0; t.routes && i < t.routes->rule_count; i++) {
+        const struct route_table one = { .rules = &t.routes->rules[i], .rule_count = 1 };
+        struct json_out j;
+
+        json_init(&j, out);
+        explain_json(s, &t, i, &(struct model_runtime){ 0 }, &j);
+        (void)gs_buf_printf(out, "%d", route_match_connection(&one, &q, &match));
+    }
+}
+
 /* The objects named "base..." are applied first, unless `o` is of the same kind. */
 static void
 describe(struct gs_buf *out, const struct manifest *all, const struct policy_object *o)
@@ -126,6 +147,7 @@ describe(struct gs_buf *out, const struct manifest *all, const struct policy_obj
             snapshot_find(s, gs_slice_str(hosts[i / GS_COUNT(callers)]), 80, from->ns);
 
         describe_target(out, s, &t, from);
+        describe_connections(out, s, t, from);
     }
     assert_false(out->failed);
     world_fini(&w);

@@ -497,13 +497,11 @@ unsupported_fields_are_all_reported_at_once(void **state)
                                "  - rewrite: { uriRegexRewrite: { match: a, rewrite: b } }\n"
                                "    route: [{ destination: { host: web } }]\n"
                                "  - delegate: { name: b }\n";
-    static const char expected[] = "7:3 GS0103 spec.tls\n"
-                                   "8:3 GS0103 spec.tcp\n"
-                                   "13:23 GS0103 spec.http[0].fault.delay.exponentialDelay\n"
+    static const char expected[] = "13:23 GS0103 spec.http[0].fault.delay.exponentialDelay\n"
                                    "19:5 GS0103 spec.http[3].delegate\n"
                                    "7:32 GS0106 spec.tls[0].match[0].sniHosts\n"
                                    "7:9 GS0105 spec.tls[0].route\n"
-                                   "8:9 GS0105 spec.tcp[0].route\n";
+                                   "8:18 GS0105 spec.tcp[0].route\n";
 
     (void)state;
     assert_findings("unsupported", text, expected, "is not supported in this version");
@@ -546,7 +544,8 @@ unknown_fields_give_a_suggestion(void **state)
                     "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
                     "metadata: { name: web }\nspec:\n  hosts: [web]\n"
                     "  tls: [{ match: [{ sni_hosts: [a] }] }]\n",
-                    "6:3 GS0103 spec.tls\n6:21 GS0102 spec.tls[0].match[0].sni_hosts\n",
+                    "6:21 GS0102 spec.tls[0].match[0].sni_hosts\n"
+                    "6:19 GS0105 spec.tls[0].match[0].sniHosts\n6:9 GS0105 spec.tls[0].route\n",
                     "did you mean \"sniHosts\"?");
 }
 

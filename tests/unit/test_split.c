@@ -66,6 +66,32 @@ a_virtual_service_is_created_if_there_is_none(void **state)
 }
 
 static void
+the_protocol_decides_which_rules_are_written(void **state)
+{
+#define BOTH "[{\"route\":[" D("v1", "90") "," D("v2", "10") "]}]"
+    struct world *w = *state;
+
+    w->protocol = "tcp";
+    set_web(w);
+    put_text(w, WEB_DR, once);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "v2=10 v1=90", "[\"web\"],\"tcp\":[{", NULL);
+    w->protocol = "auto";
+    set_web(w);
+    assert_split(w, "web", "v1=90 v2=10", "\"http\":" BOTH ",\"tcp\":" BOTH "}", NULL);
+    put_text(w,
+             VS_HEAD("web") "  hosts: [web]\n"
+                            "  http: [{ route: [{ destination: { host: web, subset: v1 } }] }]\n"
+                            "  tcp: [{ route: [{ destination: { host: web, subset: v1 } }] }]\n",
+             once);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "v2=10", "\"http\":" BOTH ",\"tcp\":" BOTH "}", NULL);
+    w->protocol = "tcp";
+    set_web(w);
+    assert_split(w, "web", "v2=10", "\"v1\"}}]}],\"tcp\":" BOTH "}", NULL);
+}
+
+static void
 the_existing_weighted_route_is_changed(void **state)
 {
     struct world *w = *state;
@@ -264,6 +290,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_virtual_service_is_created_if_there_is_none),
         TEST(a_rule_that_defines_the_subsets_is_suggested),
+        TEST(the_protocol_decides_which_rules_are_written),
         TEST(the_existing_weighted_route_is_changed),
         TEST(subsets_that_are_not_named_share_the_rest),
         TEST(a_plain_route_becomes_a_weighted_one),

@@ -21,6 +21,9 @@ struct gs_addr {
 /* "1.2.3.4:80", "[::1]:80", "*:80" (any IPv4). Port 0 is allowed. */
 gs_err gs_addr_parse(struct gs_addr *a, struct gs_slice text, struct gs_why *why) GS_MUST_CHECK;
 bool gs_addr_parse_ip(struct gs_addr *a, struct gs_slice text); /* "1.2.3.4", "::1"; port 0 */
+/* "10.0.0.0/8", or an IP address, which has all bits. */
+bool gs_addr_parse_range(struct gs_addr *a, uint8_t *bits, struct gs_slice text);
+bool gs_addr_in_range(const struct gs_addr *a, const struct gs_addr *range, uint8_t bits);
 const char *gs_addr_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]);    /* returns out */
 const char *gs_addr_ip_text(const struct gs_addr *a, char out[GS_ADDR_TEXT]); /* no port */
 bool gs_addr_eq(const struct gs_addr *a, const struct gs_addr *b);

@@ -120,7 +120,7 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
         problem = "has only ejected or unreachable endpoints";
     if (percent < 100)
         (void)snprintf(share, sizeof(share), "%.3g %% of the", percent);
-    if (t->routes && t->routes->gateway_api)
+    if (t->routes && (t->routes->gateway_api || t->routes->for_connections))
         (void)snprintf(rule, sizeof(rule), " that reach %.80s",
                        t->routes->rules[out->rule].origin.ptr);
     else if (t->routes && t->routes->rule_count > 1)
@@ -202,6 +202,8 @@ check_next_target(const struct snapshot *root, struct gs_slice ns, uint32_t *at,
         *out = snapshot_find(root, gs_slice_str(host), s ? s->port : v->port, ns);
         if (s && out->service != s) /* another service has this host */
             *out = (struct host_target){ .service = s };
+        if (out->service && (out->service->opaque || !out->routes))
+            out->routes = snapshot_connection_routes(out->vhost, ns);
         if (out->service || out->routes)
             return true;
     }

@@ -51,6 +51,7 @@ add_part(struct reader *r, enum field_type type, const void *message, void *arg)
     struct policy_cost *cost = arg;
 
     (void)r;
+    type = field_base(type);
     cost->rules += type == TYPE_vs_rule || type == TYPE_hr_rule || type == TYPE_rl_limit;
     if (type == TYPE_vs_text_match)
         add_regex(cost, &match->regex, NULL);

@@ -193,6 +193,9 @@ void offers_update(struct catalog *c, struct catalog_service *s, const struct sl
  * nodes agree. *other is set to an offer that differs, if there is one; may be NULL. */
 struct gs_slice offers_protocol(const struct catalog_service *s,
                                 const struct catalog_offer **other);
+/* Can its connections carry HTTP, and other bytes? With the protocol `auto`, both. */
+bool offers_carry_http(const struct catalog_service *s);
+bool offers_carry_bytes(const struct catalog_service *s);
 
 /* local.c: services of this node, and the records that it publishes */
 
@@ -253,7 +256,9 @@ struct objects {
     struct object **items; /* sorted by key; includes some deleted ones */
     size_t count, cap;
     GS_VEC(struct transaction) transactions;
-    struct object_index virtual_services, destination_rules; /* active ones */
+    /* Active ones. VirtualServices with http rules are in the first index, and those with tls or
+     * tcp rules in the second. */
+    struct object_index virtual_services, connection_routes, destination_rules;
     struct object_index http_routes, rate_limits;
     struct maint_set maintenances; /* active ones */
     size_t decoded_bytes; /* the cost of the versions that fit, and of those that arrived since */

@@ -157,6 +157,7 @@ objects_fini(struct objects *s)
     gs_free(s->items);
     gs_free(s->transactions.items);
     gs_free(s->virtual_services.items);
+    gs_free(s->connection_routes.items);
     gs_free(s->http_routes.items);
     gs_free(s->rate_limits.items);
     gs_free(s->destination_rules.items);
@@ -288,6 +289,13 @@ index_add(struct object_index *i, struct gs_slice host, const struct object *o)
     *GS_VEC_PUSH(i) = (struct object_host){ host, o };
 }
 
+static void
+index_sort(struct object_index *i)
+{
+    if (i->count > 0)
+        qsort(i->items, i->count, sizeof(struct object_host), compare_hosts);
+}
+
 /* By all of their hosts. */
 static void
 index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
@@ -299,8 +307,20 @@ index_kind(const struct objects *s, enum policy_kind kind, struct object_index *
         for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
             index_add(index, o->active->hosts[h], o);
     }
-    if (index->count > 0)
-        qsort(index->items, index->count, sizeof(struct object_host), compare_hosts);
+    index_sort(index);
+}
+
+static void
+index_virtual_service(struct objects *s, const struct object *o)
+{
+    const struct virtual_service *vs = &o->active->object->vs;
+
+    for (size_t h = 0; h < vs->hosts.count && vs_is_for_mesh(vs); h++) {
+        if (vs->rules.count > 0)
+            index_add(&s->virtual_services, o->active->hosts[h], o);
+        if (vs->tls.count + vs->tcp.count > 0)
+            index_add(&s->connection_routes, o->active->hosts[h], o);
+    }
 }
 
 static void
@@ -308,27 +328,18 @@ index_all(struct objects *s)
 {
     index_kind(s, POLICY_HTTP_ROUTE, &s->http_routes);
     index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
-    s->virtual_services.count = s->destination_rules.count = s->maintenances.count = 0;
+    index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
+    s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
     for (size_t i = 0; i < s->count; i++) {
         const struct object *o = s->items[i];
 
-        if (!o->active)
-            continue;
-        if (o->kind == POLICY_DESTINATION_RULE)
-            index_add(&s->destination_rules, o->active->hosts[0], o);
-        if (o->kind == POLICY_MAINTENANCE)
+        if (o->active && o->kind == POLICY_MAINTENANCE)
             maint_add(&s->maintenances, o->active->object, &o->active->version);
-        if (o->kind != POLICY_VIRTUAL_SERVICE || !vs_is_for_mesh(&o->active->object->vs))
-            continue;
-        for (size_t h = 0; h < o->active->object->vs.hosts.count; h++)
-            index_add(&s->virtual_services, o->active->hosts[h], o);
+        if (o->active && o->kind == POLICY_VIRTUAL_SERVICE)
+            index_virtual_service(s, o);
     }
-    if (s->virtual_services.count > 0)
-        qsort(s->virtual_services.items, s->virtual_services.count, sizeof(struct object_host),
-              compare_hosts);
-    if (s->destination_rules.count > 0)
-        qsort(s->destination_rules.items, s->destination_rules.count, sizeof(struct object_host),
-              compare_hosts);
+    index_sort(&s->virtual_services);
+    index_sort(&s->connection_routes);
     maint_sort(&s->maintenances);
 }
 
@@ -461,9 +472,9 @@ undefined_subset(const struct objects *s, const struct object_version *v)
     GS_ASSERT(v->object->kind == POLICY_VIRTUAL_SERVICE);
     if (!vs_is_for_mesh(vs))
         return NULL;
-    for (size_t i = 0; i < vs->rules.count; i++) {
-        for (size_t k = 0; k < vs->rules.items[i].destinations.count; k++, at++) {
-            const struct vs_destination *d = &vs->rules.items[i].destinations.items[k];
+    for (size_t i = 0; vs_rule_at(vs, i); i++) {
+        for (size_t k = 0; k < vs_rule_at(vs, i)->destinations.count; k++, at++) {
+            const struct vs_destination *d = &vs_rule_at(vs, i)->destinations.items[k];
 
             if (d->to.subset.text.len > 0 && !objects_define(s, v->hosts[at], d->to.subset.text))
                 return d;

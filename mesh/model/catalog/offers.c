@@ -468,3 +468,15 @@ offers_update(struct catalog *c, struct catalog_service *s, const struct slots *
     if (s->retry_ms < c->retry_ms)
         c->retry_ms = s->retry_ms;
 }
+
+bool
+offers_carry_http(const struct catalog_service *s)
+{
+    return !gs_slice_eq(offers_protocol(s, NULL), GS_SLICE("tcp"));
+}
+
+bool
+offers_carry_bytes(const struct catalog_service *s)
+{
+    return !offers_carry_http(s) || gs_slice_eq(offers_protocol(s, NULL), GS_SLICE("auto"));
+}

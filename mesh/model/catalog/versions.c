@@ -59,13 +59,13 @@ object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     if (o->kind != POLICY_VIRTUAL_SERVICE)
         return NULL;
     room += o->vs.hosts.count;
-    for (size_t i = 0; i < o->vs.rules.count; i++)
-        room += o->vs.rules.items[i].destinations.count;
+    for (size_t i = 0; vs_rule_at(&o->vs, i); i++)
+        room += vs_rule_at(&o->vs, i)->destinations.count;
     out = gs_arena_alloc(arena, room * sizeof(*out));
     for (size_t i = 0; i < o->vs.hosts.count; i++)
         out[n++] = gs_arena_copy(arena, host_canonical(o->vs.hosts.items[i].text, o->ns, text));
-    for (size_t i = 0; i < o->vs.rules.count; i++) {
-        const struct vs_rule *r = &o->vs.rules.items[i];
+    for (size_t i = 0; vs_rule_at(&o->vs, i); i++) {
+        const struct vs_rule *r = vs_rule_at(&o->vs, i);
 
         for (size_t k = 0; k < r->destinations.count; k++)
             out[n++] = gs_arena_copy(

@@ -5,11 +5,12 @@
 
 /* ---- how policy applies to a service (resolve.c) ---- */
 
-/* The VirtualServices for a service, or else for a host without one, by precedence. Only the last
- * one is for the callers of all namespaces, if any. Returns how many. */
+/* The VirtualServices of an index for a service, or else for a host without one, by precedence.
+ * Only the last one is for the callers of all namespaces, if any. Returns how many. */
 #define ROUTE_TABLES_MAX 64
-size_t resolve_policies(const struct model *m, const struct catalog_service *s,
-                        struct gs_slice host, const struct object *out[ROUTE_TABLES_MAX]);
+size_t resolve_policies(const struct model *m, const struct object_index *index,
+                        const struct catalog_service *s, struct gs_slice host,
+                        const struct object *out[ROUTE_TABLES_MAX]);
 struct object_list { /* vec.h */
     const struct object **items;
     size_t count, cap;
@@ -113,9 +114,11 @@ void hosts_fini(struct hosts *h); /* the snapshot hub frees the blobs */
 
 /* ---- parts of a blob (rules.c, actions.c) ---- */
 
-/* The rules of a VirtualService for a port. */
+/* The http rules of a VirtualService for a port, and its tls and tcp rules. */
 struct route_table build_routes(const struct model *m, const struct object *o, uint16_t port,
                                 struct gs_arena *a);
+struct route_table build_connection_routes(const struct model *m, const struct object *o,
+                                           uint16_t port, struct gs_arena *a);
 struct route_match build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from);
 struct gs_slice build_lower(struct gs_arena *a, struct gs_slice s); /* a copy in lower case */
 struct text_match build_text_match(struct gs_arena *a, const struct vs_text_match *from);

@@ -99,8 +99,8 @@ hosts_fini(struct hosts *h)
 
 struct host_policy { /* the objects for one host and port */
     struct object_list http_routes, rate_limits;
-    const struct object *virtual_services[ROUTE_TABLES_MAX];
-    size_t virtual_service_count;
+    const struct object *virtual_services[ROUTE_TABLES_MAX], *connection_routes[ROUTE_TABLES_MAX];
+    size_t virtual_service_count, connection_route_count;
 };
 
 /* False: there is none. */
@@ -109,7 +109,10 @@ policy_init(struct host_policy *p, const struct model *m, const struct catalog_s
             struct gs_slice name, uint16_t port)
 {
     p->http_routes = p->rate_limits = (struct object_list){ 0 };
-    p->virtual_service_count = resolve_policies(m, s, name, p->virtual_services);
+    p->virtual_service_count =
+        resolve_policies(m, &m->objects.virtual_services, s, name, p->virtual_services);
+    p->connection_route_count =
+        s ? resolve_policies(m, &m->objects.connection_routes, s, name, p->connection_routes) : 0;
     if (s)
         http_routes_find(m, s, &p->http_routes);
     resolve_objects(m, &m->objects.rate_limits, s, name, &p->rate_limits);
@@ -119,7 +122,9 @@ policy_init(struct host_policy *p, const struct model *m, const struct catalog_s
         if (only != 0 && only != port)
             GS_VEC_REMOVE(&p->rate_limits, i);
     }
-    return p->virtual_service_count + p->http_routes.count + p->rate_limits.count > 0;
+    return p->virtual_service_count + p->connection_route_count + p->http_routes.count +
+               p->rate_limits.count >
+           0;
 }
 
 static void
@@ -195,8 +200,8 @@ put_destinations(struct gs_buf *b, const struct model *m, const struct object *o
 {
     const struct virtual_service *vs = &o->active->object->vs;
 
-    for (size_t i = 0; i < vs->rules.count; i++) {
-        const struct vs_rule *rule = &vs->rules.items[i];
+    for (size_t i = 0; vs_rule_at(vs, i); i++) {
+        const struct vs_rule *rule = vs_rule_at(vs, i);
 
         for (size_t k = 0; k < rule->destinations.count; k++)
             put_resolved(b, resolve_target(m, &rule->destinations.items[k].to, o->ns, port));
@@ -247,6 +252,9 @@ hash_input(const struct model *m, struct ruled_host *h, const struct host_policy
     put_u64(&b, h->service);
     for (size_t i = 0; i < p->virtual_service_count; i++)
         put_object(&b, m, p->virtual_services[i], h->port);
+    put_u64(&b, p->connection_route_count);
+    for (size_t i = 0; i < p->connection_route_count; i++)
+        put_object(&b, m, p->connection_routes[i], h->port);
     for (size_t i = 0; i < p->http_routes.count; i++)
         put_object(&b, m, p->http_routes.items[i], h->port);
     for (size_t i = 0; i < p->rate_limits.count; i++)
@@ -279,12 +287,16 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
             const struct host_policy *p)
 {
     struct vhost_blob *b = vhost_blob_new(m->o.stat_names);
-    struct route_table *tables = gs_arena_alloc(
-        &b->arena, (p->http_routes.count + p->virtual_service_count + 1) * sizeof(*tables));
+    struct route_table *tables =
+        gs_arena_alloc(&b->arena, (p->http_routes.count + p->virtual_service_count +
+                                   p->connection_route_count + 1) *
+                                      sizeof(*tables));
     uint32_t count = s ? http_routes_build(m, s, &p->http_routes, &b->arena, tables) : 0;
 
     for (size_t i = 0; i < p->virtual_service_count; i++)
         tables[count++] = build_routes(m, p->virtual_services[i], h->port, &b->arena);
+    for (size_t i = 0; i < p->connection_route_count; i++)
+        tables[count + i] = build_connection_routes(m, p->connection_routes[i], h->port, &b->arena);
     b->vhost =
         (struct virtual_host){ .id = h->id,
                                .name = gs_arena_copy(&b->arena, h->name),
@@ -292,7 +304,9 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
                                .service = h->service,
                                .stat_out = s ? NO_ID : stat_cell(m, h, p->virtual_services[0]),
                                .tables = tables,
-                               .table_count = count };
+                               .table_count = count,
+                               .connection_tables = tables + count,
+                               .connection_table_count = (uint32_t)p->connection_route_count };
     rates_build(&p->rate_limits, &b->arena, &b->vhost);
     vhost_blob_seal(b);
     return b;

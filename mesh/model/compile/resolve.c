@@ -151,14 +151,15 @@ resolve_objects(const struct model *m, const struct object_index *index,
 }
 
 size_t
-resolve_policies(const struct model *m, const struct catalog_service *s, struct gs_slice host,
+resolve_policies(const struct model *m, const struct object_index *index,
+                 const struct catalog_service *s, struct gs_slice host,
                  const struct object *out[ROUTE_TABLES_MAX])
 {
     const struct object *o;
     size_t count = 0;
     struct walk w;
 
-    walk_host(&w, m, &m->objects.virtual_services, s, host);
+    walk_host(&w, m, index, s, host);
     while (count < ROUTE_TABLES_MAX && (o = walk_next(&w))) {
         GS_ASSERT(o->kind == POLICY_VIRTUAL_SERVICE);
         out[count++] = o;
@@ -172,11 +173,16 @@ const struct object *
 resolve_policy(const struct model *m, const struct catalog_service *s)
 {
     const struct object *objects[ROUTE_TABLES_MAX], *found = NULL;
-    size_t count = resolve_policies(m, s, GS_SLICE_NONE, objects);
+    size_t count = 0;
     const struct gs_slice order[] = { m->o.ns, s->ns };
     struct object_list routes = { 0 };
 
-    http_routes_find(m, s, &routes);
+    if (offers_carry_http(s)) {
+        count = resolve_policies(m, &m->objects.virtual_services, s, GS_SLICE_NONE, objects);
+        http_routes_find(m, s, &routes);
+    }
+    if (count == 0 && offers_carry_bytes(s))
+        count = resolve_policies(m, &m->objects.connection_routes, s, GS_SLICE_NONE, objects);
     for (size_t k = 0; k < GS_COUNT(order); k++) {
         for (size_t i = 0; i < routes.count && !found; i++)
             found = gs_slice_eq(routes.items[i]->ns, order[k]) ? routes.items[i] : NULL;

@@ -37,6 +37,22 @@ build_labels(struct gs_arena *a, const struct policy_pair *from, size_t count)
     return out;
 }
 
+static void
+build_connection_match(struct gs_arena *a, const struct vs_match *from, struct route_match *out)
+{
+    struct gs_slice *hosts = gs_arena_alloc(a, from->sni_hosts.count * sizeof(*hosts));
+    struct route_subnet *subnets = gs_arena_alloc(a, from->subnets.count * sizeof(*subnets));
+
+    for (size_t i = 0; i < from->sni_hosts.count; i++)
+        hosts[out->sni_host_count++] = gs_arena_copy(a, from->sni_hosts.items[i].text);
+    for (size_t i = 0; i < from->subnets.count; i++) /* they were validated */
+        GS_ASSERT(
+            gs_addr_parse_range(&subnets[i].addr, &subnets[i].bits, from->subnets.items[i].text));
+    out->sni_hosts = hosts;
+    out->subnets = subnets;
+    out->subnet_count = (uint32_t)from->subnets.count;
+}
+
 struct route_match
 build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
 {
@@ -64,6 +80,7 @@ build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from)
     out.source_ns = gs_arena_copy(a, from->source_ns.text);
     out.source_labels = build_labels(a, from->source_labels.items, from->source_labels.count);
     out.source_label_count = (uint32_t)from->source_labels.count;
+    build_connection_match(a, from, &out);
     return out;
 }
 
@@ -150,18 +167,26 @@ build_namespaces(struct gs_arena *a, const struct object *o, uint32_t *count)
     return out;
 }
 
-struct route_table
-build_routes(const struct model *m, const struct object *o, uint16_t port, struct gs_arena *a)
+/* From `count` rules, numbered as by vs_rule_at(). */
+static struct route_table
+build_table(const struct model *m, const struct object *o, size_t first, size_t count,
+            uint16_t port, struct gs_arena *a)
 {
     const struct virtual_service *vs = &o->active->object->vs;
     const struct gs_slice *hosts = o->active->hosts + vs->hosts.count;
-    struct route_rule *rules = gs_arena_zalloc(a, (vs->rules.count + 1) * sizeof(*rules));
-    struct route_table out = { .rules = rules, .rule_count = (uint32_t)vs->rules.count };
+    struct route_rule *rules = gs_arena_zalloc(a, (count + 1) * sizeof(*rules));
+    struct route_table out = { .rules = rules, .rule_count = (uint32_t)count };
     char version[GS_VERSION_TEXT];
 
-    for (size_t i = 0; i < vs->rules.count; i++) {
-        const struct vs_rule *from = &vs->rules.items[i];
+    for (size_t i = 0; i < first; i++)
+        hosts += vs_rule_at(vs, i)->destinations.count;
+    for (size_t i = 0; i < count; i++) {
+        const struct vs_rule *from = vs_rule_at(vs, first + i);
+        size_t number = first + i;
+        const char *section = vs_rule_section(vs, &number);
 
+        if (first + i >= vs->rules.count)
+            rules[i].origin = gs_slice_str(gs_arena_printf(a, "%s[%zu]", section, number));
         rules[i].name = gs_arena_copy(a, from->name.text);
         rules[i].matches = build_matches(a, port, from);
         rules[i].match_count = (uint32_t)from->matches.count;
@@ -171,10 +196,28 @@ build_routes(const struct model *m, const struct object *o, uint16_t port, struc
         build_backends(m, port, o, from, hosts, a, &rules[i]);
         hosts += from->destinations.count;
     }
-    GS_ASSERT(hosts == o->active->hosts + o->active->host_count);
+    GS_ASSERT(hosts <= o->active->hosts + o->active->host_count);
     out.namespaces = build_namespaces(a, o, &out.namespace_count);
     out.policy = gs_slice_str(gs_arena_printf(a, "%s %.*s/%.*s %s", policy_kind_name(o->kind),
                                               GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
                                               gs_version_text(&o->active->version, version)));
     return out;
+}
+
+struct route_table
+build_routes(const struct model *m, const struct object *o, uint16_t port, struct gs_arena *a)
+{
+    return build_table(m, o, 0, o->active->object->vs.rules.count, port, a);
+}
+
+struct route_table
+build_connection_routes(const struct model *m, const struct object *o, uint16_t port,
+                        struct gs_arena *a)
+{
+    const struct virtual_service *vs = &o->active->object->vs;
+    struct route_table t =
+        build_table(m, o, vs->rules.count, vs->tls.count + vs->tcp.count, port, a);
+
+    t.for_connections = true;
+    return t;
 }

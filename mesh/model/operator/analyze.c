@@ -7,6 +7,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
@@ -192,6 +193,35 @@ has_all_callers(const struct policy_object *wide, const struct policy_object *o)
     return true;
 }
 
+/* Are there rules of the same sort in both: for requests, or for connections? */
+static bool
+compete(const struct virtual_service *a, const struct virtual_service *b)
+{
+    return (a->rules.count > 0 && b->rules.count > 0) ||
+           (a->tls.count + a->tcp.count > 0 && b->tls.count + b->tcp.count > 0);
+}
+
+/* Rules that do not suit the protocol of any port of the host. */
+static void
+check_protocol(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
+               size_t host)
+{
+    struct service_range range = catalog_host(&s->m->catalog, a->hosts[host], a->o->ns);
+    const struct virtual_service *vs = &a->o->vs;
+    bool http = false, bytes = false;
+
+    for (size_t i = 0; i < range.count; i++) {
+        http = http || offers_carry_http(range.items[i]);
+        bytes = bytes || offers_carry_bytes(range.items[i]);
+    }
+    if (vs->rules.count > 0 && bytes && !http)
+        (void)reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
+                             "the http rules have no effect: this service has the protocol tcp");
+    if (vs->tls.count + vs->tcp.count > 0 && http && !bytes)
+        (void)reader_warning(r, NULL, CODE_POLICY_NO_EFFECT, vs->hosts.items[host].place,
+                             "the tcp and tls rules have no effect: this is an HTTP service");
+}
+
 /* Another VirtualService that has the host and precedes this one. */
 static void
 check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
@@ -199,7 +229,7 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
 {
     const struct policy_object *route = analyze_find_http_route(s, a->hosts[host]);
 
-    if (route)
+    if (route && a->o->vs.rules.count > 0)
         (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, a->o->vs.hosts.items[host].place,
                              "HTTPRoute %.*s/%.*s takes precedence over these routes",
                              GS_SLICE_FMT(route->ns), GS_SLICE_FMT(route->name));
@@ -207,6 +237,7 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
         const struct analyze_object *b = &s->items[i];
 
         if (b == a || b->o->kind != POLICY_VIRTUAL_SERVICE || !has_all_callers(b->o, a->o) ||
+            !compete(&a->o->vs, &b->o->vs) ||
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0)
             continue;
         for (size_t h = 0; h < b->o->vs.hosts.count; h++) {
@@ -421,22 +452,23 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
         size_t inner = reader_enter_index(r, i);
 
         analyze_host(s, r, a->o, &vs->hosts.items[i], a->hosts[i],
-                     ": the routes are for requests to this name on port 80", false);
+                     vs->rules.count > 0 ? ": the routes are for requests to this name on port 80"
+                                         : ": the routes have no effect",
+                     vs->rules.count == 0);
+        if (s->m)
+            check_protocol(s, r, a, i);
         check_taken(s, r, a, i);
         reader_leave(r, inner);
     }
     reader_leave(r, mark);
-    mark = reader_enter(r, GS_SLICE("http"));
-    for (size_t i = 0; i < vs->rules.count; i++) {
-        size_t inner = reader_enter_index(r, i);
-
-        check_rule(s, r, a, &vs->rules.items[i], hosts);
-        check_mirrors(s, r, a, &vs->rules.items[i]);
-        hosts += vs->rules.items[i].destinations.count;
-        reader_leave(r, inner);
+    for (size_t i = 0; vs_rule_at(vs, i); i++) {
+        mark = enter_vs_rule(r, vs, i);
+        check_rule(s, r, a, vs_rule_at(vs, i), hosts);
+        check_mirrors(s, r, a, vs_rule_at(vs, i));
+        hosts += vs_rule_at(vs, i)->destinations.count;
+        reader_leave(r, mark);
     }
     GS_ASSERT(hosts == a->hosts + a->host_count);
-    reader_leave(r, mark);
     analyze_matches(r, vs);
 }
 

@@ -3,7 +3,9 @@
 #include "mesh/model/operator/analyze.h"
 
 #include "mesh/model/compile/build.h"
+#include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
 
 static bool
 text_covers(const struct vs_text_match *a, const struct vs_text_match *b)
@@ -52,6 +54,23 @@ source_covers(const struct vs_match *a, const struct vs_match *b)
            a->source_labels.count == 0; /* labels are not compared */
 }
 
+/* Subnets are not compared. */
+static bool
+connection_covers(const struct vs_match *a, const struct vs_match *b)
+{
+    size_t covered = 0;
+
+    for (size_t i = 0; i < b->sni_hosts.count; i++) {
+        bool found = false;
+
+        for (size_t k = 0; k < a->sni_hosts.count && !found; k++)
+            found = host_includes(a->sni_hosts.items[k].text, b->sni_hosts.items[i].text);
+        covered += found;
+    }
+    return a->subnets.count == 0 &&
+           (a->sni_hosts.count == 0 || (covered > 0 && covered == b->sni_hosts.count));
+}
+
 /* Does a match all requests that b matches? */
 static bool
 covers(const struct vs_match *a, const struct vs_match *b)
@@ -62,7 +81,7 @@ covers(const struct vs_match *a, const struct vs_match *b)
     if ((!is_any_path(&a->uri) &&
          (!text_covers(&a->uri, &b->uri) || a->ignore_uri_case.yes != b->ignore_uri_case.yes)) ||
         (a->port.place.given && a->port.n != b->port.n) || !resolve_is_for_mesh(a) ||
-        !source_covers(a, b))
+        !source_covers(a, b) || !connection_covers(a, b))
         return false;
     for (size_t i = 0; i < a_count; i++) {
         if (!has_condition_like(of_b, b_count, &of_a[i]))
@@ -71,15 +90,14 @@ covers(const struct vs_match *a, const struct vs_match *b)
     return true;
 }
 
-/* The first rule before `end` that has a match covering m; SIZE_MAX: none. */
+/* The first rule before `end`, and of its sort, that has a match covering m; SIZE_MAX: none. */
 static size_t
 covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *m)
 {
     static const struct vs_match everything;
 
-    GS_ASSERT(end < vs->rules.count);
-    for (size_t i = 0; i < end; i++) {
-        const struct vs_rule *r = &vs->rules.items[i];
+    for (size_t i = end < vs->rules.count ? 0 : vs->rules.count; i < end; i++) {
+        const struct vs_rule *r = vs_rule_at(vs, i);
 
         if (r->matches.count == 0 && covers(&everything, m))
             return i;
@@ -92,11 +110,14 @@ covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *
 }
 
 static void
-report(struct reader *r, struct policy_place at, const char *what, size_t by)
+report(struct reader *r, const struct virtual_service *vs, struct policy_place at, const char *what,
+       size_t by)
 {
-    struct gs_problem *item =
-        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, at,
-                       "%s is never used: http[%zu] matches the same requests first", what, by);
+    const char *sort = by < vs->rules.count ? "requests" : "connections";
+    const char *section = vs_rule_section(vs, &by);
+    struct gs_problem *item = reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, at,
+                                             "%s is never used: %s[%zu] matches the same %s first",
+                                             what, section, by, sort);
 
     gs_problem_hint(r->problems, item, "the first match wins: move the more specific one up");
 }
@@ -105,13 +126,13 @@ static void
 check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
 {
     static const struct vs_match everything;
-    const struct vs_rule *rule = &vs->rules.items[at];
+    const struct vs_rule *rule = vs_rule_at(vs, at);
     size_t covered = 0, by = SIZE_MAX;
 
     if (rule->matches.count == 0) {
         by = covered_by(vs, at, &everything);
         if (by != SIZE_MAX)
-            report(r, rule->place, "this rule", by);
+            report(r, vs, rule->place, "this rule", by);
         return;
     }
     for (size_t k = 0; k < rule->matches.count; k++) {
@@ -120,7 +141,7 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
     }
     GS_ASSERT(covered <= rule->matches.count);
     if (covered == rule->matches.count) {
-        report(r, rule->place, "this rule", covered_by(vs, at, &rule->matches.items[0]));
+        report(r, vs, rule->place, "this rule", covered_by(vs, at, &rule->matches.items[0]));
         return;
     }
     for (size_t k = 0; k < rule->matches.count; k++) {
@@ -129,7 +150,7 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
         (void)reader_enter_index(r, k);
         by = covered_by(vs, at, &rule->matches.items[k]);
         if (by != SIZE_MAX)
-            report(r, rule->matches.items[k].place, "this match", by);
+            report(r, vs, rule->matches.items[k].place, "this match", by);
         reader_leave(r, mark);
     }
 }
@@ -137,13 +158,10 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
 void
 analyze_matches(struct reader *r, const struct virtual_service *vs)
 {
-    size_t mark = reader_enter(r, GS_SLICE("http"));
-
-    for (size_t i = 1; i < vs->rules.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+    for (size_t i = 1; vs_rule_at(vs, i); i++) {
+        size_t mark = enter_vs_rule(r, vs, i);
 
         check_rule(r, vs, i);
-        reader_leave(r, inner);
+        reader_leave(r, mark);
     }
-    reader_leave(r, mark);
 }

@@ -117,8 +117,8 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
         if (a->report || a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
         at = a->o->vs.hosts.count;
-        for (size_t r = 0; r < a->o->vs.rules.count; r++) {
-            const struct vs_rule *rule = &a->o->vs.rules.items[r];
+        for (size_t r = 0; vs_rule_at(&a->o->vs, r); r++) {
+            const struct vs_rule *rule = vs_rule_at(&a->o->vs, r);
 
             for (size_t k = 0; k < rule->destinations.count; k++, at++) {
                 const struct vs_destination *d = &rule->destinations.items[k];
@@ -155,24 +155,29 @@ failing_rule(const struct analyze_set *s, const struct policy_object *vs,
     return found;
 }
 
-/* The same for all rules, or the one for all requests that no earlier rule matches. */
+/* The same for all http rules, or for the rule that gets all requests or connections that no
+ * earlier rule matches. */
 static const struct vs_destination *
 failing_service(const struct analyze_set *s, const struct analyze_object *a)
 {
     const struct gs_slice *hosts = a->hosts + a->o->vs.hosts.count;
     const struct vs_destination *found = NULL;
-    bool all = true;
+    const struct vs_rule *rule;
+    bool all = true, reached = true;
 
-    for (size_t i = 0; i < a->o->vs.rules.count; i++) {
-        const struct vs_rule *rule = &a->o->vs.rules.items[i];
-
-        found = failing_rule(s, a->o, rule, hosts);
-        if (rule->matches.count == 0)
-            return found;
-        all = all && found;
+    for (size_t i = 0; (rule = vs_rule_at(&a->o->vs, i)); i++) {
+        if (i == a->o->vs.rules.count)
+            reached = true; /* the rules for connections begin */
+        if (reached) {
+            found = failing_rule(s, a->o, rule, hosts);
+            all = all && found;
+            if (found && (rule->matches.count == 0 || (all && i + 1 == a->o->vs.rules.count)))
+                return found;
+            reached = rule->matches.count > 0;
+        }
         hosts += rule->destinations.count;
     }
-    return all ? found : NULL;
+    return NULL;
 }
 
 static bool
@@ -215,8 +220,8 @@ report_shares(const struct analyze_set *after, const struct analyze_object *a,
 {
     size_t at = a->o->vs.hosts.count;
 
-    for (size_t i = 0; i < a->o->vs.rules.count; i++) {
-        const struct vs_rule *rule = &a->o->vs.rules.items[i];
+    for (size_t i = 0; vs_rule_at(&a->o->vs, i); i++) {
+        const struct vs_rule *rule = vs_rule_at(&a->o->vs, i);
 
         for (size_t k = 0; k < rule->destinations.count; k++, at++) {
             const struct vs_destination *d = &rule->destinations.items[k];

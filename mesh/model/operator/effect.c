@@ -106,23 +106,70 @@ has_same_callers(const struct subject *j, const struct object *other)
     return count > 0 || object_is_for(other, GS_SLICE_NONE);
 }
 
-static const char *
-why_virtual_service(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+/* A VirtualService of the index that takes all callers of this one; NULL: none. */
+static const struct object *
+find_older(const struct subject *j, const struct object_index *index,
+           const struct catalog_service *s, struct gs_slice host)
 {
-    const struct object *all[ROUTE_TABLES_MAX], *other = NULL;
-    size_t count = resolve_policies(j->m, s, host, all);
+    const struct object *all[ROUTE_TABLES_MAX];
+    size_t count = resolve_policies(j->m, index, s, host, all);
+
+    for (size_t i = 0; i < count && all[i] != j->stored; i++) {
+        if (has_same_callers(j, all[i]))
+            return all[i];
+    }
+    return NULL;
+}
+
+static const char *
+why_http_rules(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+{
+    const struct object *other = NULL;
     struct object_list routes = { 0 };
 
+    if (s && !offers_carry_http(s))
+        return "http rules do not apply to a service with the protocol tcp";
     if (s)
         http_routes_find(j->m, s, &routes);
     for (size_t i = 0; s && i < routes.count && !other; i++)
         other = gs_slice_eq(routes.items[i]->ns, s->ns) ? routes.items[i] : NULL;
     gs_free(routes.items);
-    for (size_t i = 0; i < count && all[i] != j->stored && !other; i++)
-        other = has_same_callers(j, all[i]) ? all[i] : NULL;
+    if (!other)
+        other = find_older(j, &j->m->objects.virtual_services, s, host);
     if (other)
         return preceded_by(j, other);
     return s || leads_anywhere(j) ? NULL : no_service(j, host);
+}
+
+static const char *
+why_connection_rules(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
+{
+    const struct object *other;
+
+    if (!s)
+        return no_service(j, host);
+    if (!offers_carry_bytes(s))
+        return "tcp and tls rules do not apply to an HTTP service";
+    other = find_older(j, &j->m->objects.connection_routes, s, host);
+    return other ? preceded_by(j, other) : NULL;
+}
+
+static const char *
+why_virtual_service(const struct subject *j)
+{
+    const struct virtual_service *vs = &j->o->vs;
+    const char *why = NULL;
+
+    if (!vs_is_for_mesh(vs))
+        return vs->hosts.count > 0 ? "it is only for gateways" : "it has no hosts";
+    if (vs->tls.count + vs->tcp.count > 0) {
+        why = why_hosts(j, &j->m->objects.connection_routes, vs->hosts.count, why_connection_rules);
+        if (!why)
+            return NULL;
+    }
+    return vs->rules.count > 0
+               ? why_hosts(j, &j->m->objects.virtual_services, vs->hosts.count, why_http_rules)
+               : why;
 }
 
 static const char *
@@ -265,9 +312,7 @@ why_object(const struct subject *j)
 
     switch (j->o->kind) {
     case POLICY_VIRTUAL_SERVICE:
-        if (!vs_is_for_mesh(&j->o->vs))
-            return j->o->vs.hosts.count > 0 ? "it is only for gateways" : "it has no hosts";
-        return why_hosts(j, &all->virtual_services, j->o->vs.hosts.count, why_virtual_service);
+        return why_virtual_service(j);
     case POLICY_HTTP_ROUTE:
         return why_hosts(j, &all->http_routes, j->stored->active->host_count, why_http_route);
     case POLICY_DESTINATION_RULE:

@@ -37,6 +37,13 @@ write_matches(const struct route_rule *r, struct json_out *j)
         for (uint32_t f = 0; f < m->field_count; f++)
             write_match_text(m->fields[f].name.ptr, &m->fields[f].value, j);
         json_obj_end(j);
+        if (m->sni_host_count > 0) {
+            json_key(j, "sni_hosts");
+            json_arr(j);
+            for (uint32_t k = 0; k < m->sni_host_count; k++)
+                json_slice(j, m->sni_hosts[k]);
+            json_arr_end(j);
+        }
         json_obj_end(j);
     }
     json_arr_end(j);

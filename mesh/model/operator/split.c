@@ -23,6 +23,8 @@ struct splitting {
     struct analyze_set stored;
 };
 
+enum sort { FOR_REQUESTS, FOR_CONNECTIONS, SORTS }; /* http rules; tls and tcp rules */
+
 gs_err
 split_weight_parse(struct gs_slice text, struct split_weight *out, struct gs_why *why)
 {
@@ -271,16 +273,36 @@ has_host(const struct analyze_object *a, struct gs_slice host)
     return false;
 }
 
-/* The oldest VirtualService with the host, which is the one in effect. */
+/* Can such rules apply to a port of the service? An unknown one may have any protocol. */
+static bool
+is_carried(const struct splitting *s, enum sort sort)
+{
+    struct service_range range = catalog_host(&s->m->catalog, s->host, GS_SLICE_NONE);
+
+    for (size_t i = 0; i < range.count; i++) {
+        if (sort == FOR_REQUESTS ? offers_carry_http(range.items[i])
+                                 : offers_carry_bytes(range.items[i]))
+            return true;
+    }
+    return range.count == 0;
+}
+
+static size_t
+count_rules(const struct virtual_service *vs, enum sort sort)
+{
+    return sort == FOR_REQUESTS ? vs->rules.count : vs->tls.count + vs->tcp.count;
+}
+
+/* The oldest VirtualService with the host and such rules, which is the one in effect. */
 static const struct analyze_object *
-find_owner(const struct splitting *s)
+find_owner(const struct splitting *s, enum sort sort)
 {
     const struct analyze_object *found = NULL;
 
-    for (size_t i = 0; i < s->stored.count; i++) {
+    for (size_t i = 0; i < s->stored.count && is_carried(s, sort); i++) {
         const struct analyze_object *a = &s->stored.items[i];
 
-        if (has_host(a, s->host) &&
+        if (has_host(a, s->host) && count_rules(&a->o->vs, sort) > 0 &&
             (!found || object_precedence(a->o, a->born_hlc, found->o, found->born_hlc) < 0))
             found = a;
     }
@@ -302,13 +324,15 @@ refuse_rules(struct splitting *s, const struct policy_object *vs, const char *te
 
 /* The only rule with several destinations; if there is none, the only rule without a match. */
 static struct vs_rule *
-pick_rule(struct splitting *s, struct policy_object *o)
+pick_rule(struct splitting *s, struct policy_object *o, enum sort sort)
 {
     struct vs_rule *weighted = NULL, *general = NULL;
     size_t weighted_count = 0, general_count = 0;
 
-    for (size_t i = 0; i < o->vs.rules.count; i++) {
-        struct vs_rule *r = &o->vs.rules.items[i];
+    for (size_t i = 0; i < count_rules(&o->vs, sort); i++) {
+        struct vs_rule *r = sort == FOR_REQUESTS  ? &o->vs.rules.items[i]
+                            : i < o->vs.tls.count ? &o->vs.tls.items[i]
+                                                  : &o->vs.tcp.items[i - o->vs.tls.count];
 
         if (r->destinations.count > 1) {
             weighted = r;
@@ -381,24 +405,36 @@ write_weights(const struct splitting *s, struct gs_slice host, struct port_selec
     r->destinations.count = count;
 }
 
-static struct policy_object *
-change(struct splitting *s, const struct policy_object *owner)
+static bool
+change_rule(struct splitting s, struct policy_object *o, enum sort sort)
 {
-    struct policy_object *o = policy_copy(owner, s->arena);
-    struct vs_rule *r = pick_rule(s, o);
+    struct vs_rule *r = pick_rule(&s, o, sort);
 
     if (!r)
-        return NULL;
-    if (has_other_host(s, o, r)) {
-        refuse_rules(s, o, "also routes to other hosts in that rule");
-        return NULL;
+        return false;
+    if (has_other_host(&s, o, r)) {
+        refuse_rules(&s, o, "also routes to other hosts in that rule");
+        return false;
     }
     GS_ASSERT(r->destinations.count > 0);
-    if (!leave_rest(s, r)) {
-        refuse_alone(s);
-        return NULL;
+    if (!leave_rest(&s, r)) { /* it changes the weights, so `s` is a copy */
+        refuse_alone(&s);
+        return false;
     }
-    write_weights(s, r->destinations.items[0].to.host.text, r->destinations.items[0].to.port, r);
+    write_weights(&s, r->destinations.items[0].to.host.text, r->destinations.items[0].to.port, r);
+    return true;
+}
+
+/* Changes the rules for requests and those for connections, as far as the object has them. */
+static struct policy_object *
+change(struct splitting *s, const struct analyze_object *owner)
+{
+    struct policy_object *o = policy_copy(owner->o, s->arena);
+
+    for (enum sort sort = 0; sort < SORTS; sort++) {
+        if (find_owner(s, sort) == owner && !change_rule(*s, o, sort))
+            return NULL;
+    }
     return o;
 }
 
@@ -410,6 +446,7 @@ make(struct splitting *s)
     struct policy_object *o = gs_arena_zalloc(s->arena, sizeof(*o));
     struct gs_slice name, ns;
     struct model_object taken;
+    struct vs_rule *rule = gs_arena_zalloc(s->arena, sizeof(*rule));
 
     if (!leave_rest(s, NULL)) {
         refuse_alone(s);
@@ -419,13 +456,15 @@ make(struct splitting *s)
     name_service(s, &name, &ns);
     o->ns = gs_arena_copy(s->arena, ns);
     o->name = gs_arena_copy(s->arena, name);
-    o->vs.hosts.place.given = o->vs.rules.place.given = true;
-    o->vs.hosts.count = o->vs.rules.count = 1;
+    o->vs.hosts.place.given = true;
+    o->vs.hosts.count = 1;
     o->vs.hosts.items = gs_arena_zalloc(s->arena, sizeof(*o->vs.hosts.items));
     o->vs.hosts.items[0] = policy_text(o->name);
-    o->vs.rules.items = gs_arena_zalloc(s->arena, sizeof(*o->vs.rules.items));
-    write_weights(s, o->name, (struct port_selector){ .number.n = 0 }, &o->vs.rules.items[0]);
-    if (model_find_object(s->m, o->kind, o->ns, o->name, &taken)) /* it has other hosts */
+    write_weights(s, o->name, (struct port_selector){ .number.n = 0 }, rule);
+    o->vs.rules.items = o->vs.tcp.items = rule;
+    o->vs.rules.count = o->vs.rules.place.given = is_carried(s, FOR_REQUESTS);
+    o->vs.tcp.count = o->vs.tcp.place.given = is_carried(s, FOR_CONNECTIONS);
+    if (model_find_object(s->m, o->kind, o->ns, o->name, &taken)) /* it has other hosts or rules */
         o->name = gs_slice_str(gs_arena_printf(s->arena, "%.*s-split", GS_SLICE_FMT(o->name)));
     return o;
 }
@@ -470,8 +509,10 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
         check_subsets(&s);
     if (problems->errors == errors) {
         GS_ASSERT(s.host.len > 0 && count > 0);
-        owner = find_owner(&s);
-        o = owner ? change(&s, owner->o) : make(&s);
+        owner = find_owner(&s, FOR_REQUESTS);
+        if (!owner)
+            owner = find_owner(&s, FOR_CONNECTIONS);
+        o = owner ? change(&s, owner) : make(&s);
     }
     analyze_fini(&s.stored);
     if (o && policy_validate(o, problems) == GS_E_OK) {

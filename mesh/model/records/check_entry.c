@@ -43,17 +43,15 @@ static void
 check_address(struct reader *r, const struct service_entry *se, size_t index)
 {
     const struct policy_text *t = &se->addresses.items[index];
-    struct gs_slice rest = t->text, first = rest;
-    struct gs_addr ip = { 0 };
-    bool valid = gs_slice_cut(&rest, '/', &first) && gs_addr_parse_ip(&ip, first);
-    uint64_t all = ip.family == 4 ? 32 : 128, bits = all;
+    struct gs_addr ip;
+    uint8_t bits;
+    bool valid = gs_addr_parse_range(&ip, &bits, t->text);
 
-    valid = valid && (!rest.ptr || gs_slice_to_u64(rest, &bits)) && bits <= all;
     reader_require(r, valid, NULL, t->place,
                    "must be an IP address, or a range such as 10.0.0.0/8");
-    if (valid && rest.ptr && uses_dns(se))
+    if (valid && gs_slice_find(t->text, '/') >= 0 && uses_dns(se))
         reader_require(r, false, NULL, t->place, "a range needs the resolution NONE or STATIC");
-    else if (valid && bits < all)
+    else if (valid && bits < (ip.family == 4 ? 32 : 128))
         (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, t->place,
                              "a range has no effect in this version: call the service by its host");
 }

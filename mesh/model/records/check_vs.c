@@ -330,7 +330,7 @@ check_target(struct reader *r, const char *field, const struct vs_target *t)
 }
 
 static void
-check_route(struct reader *r, const struct vs_rule *rule)
+check_route(struct reader *r, const struct vs_rule *rule, const char *missing)
 {
     size_t mark = reader_enter(r, GS_SLICE("route"));
     uint64_t total = 0;
@@ -339,8 +339,7 @@ check_route(struct reader *r, const struct vs_rule *rule)
     struct gs_problem *item;
 
     if (rule->destinations.count == 0 && !responds && !reported) {
-        item = reader_error(r, NULL, CODE_POLICY_MISSING, rule->destinations.place,
-                            "route, redirect or directResponse is required");
+        item = reader_error(r, NULL, CODE_POLICY_MISSING, rule->destinations.place, missing);
         gs_problem_hint(r->problems, item, "write route: [{ destination: { host: NAME } }]");
     }
     for (size_t i = 0; i < rule->destinations.count; i++) {
@@ -417,19 +416,62 @@ check_retries(struct reader *r, const struct vs_retries *retries)
     reader_leave(r, mark);
 }
 
-static void
-check_rule(struct reader *r, const struct vs_rule *rule, size_t *states)
+const struct vs_rule *
+vs_rule_at(const struct virtual_service *vs, size_t i)
 {
+    if (i < vs->rules.count)
+        return &vs->rules.items[i];
+    i -= vs->rules.count;
+    if (i < vs->tls.count)
+        return &vs->tls.items[i];
+    i -= vs->tls.count;
+    return i < vs->tcp.count ? &vs->tcp.items[i] : NULL;
+}
+
+const char *
+vs_rule_section(const struct virtual_service *vs, size_t *i)
+{
+    if (*i < vs->rules.count)
+        return "http";
+    *i -= vs->rules.count;
+    if (*i < vs->tls.count)
+        return "tls";
+    *i -= vs->tls.count;
+    return "tcp";
+}
+
+size_t
+enter_vs_rule(struct reader *r, const struct virtual_service *vs, size_t i)
+{
+    size_t mark = reader_enter(r, gs_slice_str(vs_rule_section(vs, &i)));
+
+    (void)reader_enter_index(r, i);
+    return mark;
+}
+
+static void
+check_rule(struct reader *r, const struct virtual_service *vs, size_t at, size_t *states)
+{
+    const struct vs_rule *rule = vs_rule_at(vs, at);
+    bool is_http = at < vs->rules.count, is_tls = !is_http && at < vs->rules.count + vs->tls.count;
     size_t mark = reader_enter(r, GS_SLICE("match"));
 
+    if (is_tls && rule->matches.count == 0 && !rule->matches.place.reported &&
+        !rule->place.reported)
+        (void)reader_error(r, NULL, CODE_POLICY_MISSING, rule->matches.place,
+                           "at least one item is required");
     for (size_t i = 0; i < rule->matches.count; i++) {
         size_t inner = reader_enter_index(r, i);
 
         check_match(r, &rule->matches.items[i], states);
+        check_subnets(r, &rule->matches.items[i]);
+        if (is_tls)
+            check_sni_hosts(r, vs, &rule->matches.items[i]);
         reader_leave(r, inner);
     }
     reader_leave(r, mark);
-    check_route(r, rule);
+    check_route(r, rule,
+                is_http ? "route, redirect or directResponse is required" : "route is required");
     check_mirrors(r, rule);
     check_retries(r, &rule->retries);
     check_actions(r, rule, states);
@@ -440,21 +482,19 @@ check_virtual_service(struct reader *r, const struct policy_object *o)
 {
     const struct virtual_service *vs = &o->vs;
     size_t states = 0;
-    size_t mark;
 
     check_hosts(r, o);
     check_gateway_names(r, vs->gateways.items, vs->gateways.count);
     check_gateways(r, vs);
     check_exported(r, vs->exported.items, vs->exported.count);
-    if (vs->rules.count == 0 && !vs->place.reported && !vs->rules.place.reported)
+    if (!vs_rule_at(vs, 0) && !vs->place.reported && !vs->rules.place.reported &&
+        !vs->tls.place.reported && !vs->tcp.place.reported)
         (void)reader_error(r, "http", CODE_POLICY_MISSING, vs->rules.place,
                            "http, tcp or tls must be provided");
-    mark = reader_enter(r, GS_SLICE("http"));
-    for (size_t i = 0; i < vs->rules.count; i++) {
-        size_t inner = reader_enter_index(r, i);
+    for (size_t i = 0; vs_rule_at(vs, i); i++) {
+        size_t mark = enter_vs_rule(r, vs, i);
 
-        check_rule(r, &vs->rules.items[i], &states);
-        reader_leave(r, inner);
+        check_rule(r, vs, i, &states);
+        reader_leave(r, mark);
     }
-    reader_leave(r, mark);
 }

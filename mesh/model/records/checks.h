@@ -26,7 +26,11 @@ void check_edit(struct reader *r, const struct policy_pair *p, bool host_allowed
 void check_url(struct reader *r, const char *field, const struct policy_text *t);
 /* What the rule does besides choosing a destination (check_rule.c). */
 void check_actions(struct reader *r, const struct vs_rule *rule, size_t *states);
-void check_l4(struct reader *r, const struct tree *spec, const struct virtual_service *vs);
+/* Matches of tls and tcp rules (check_l4.c). */
+void check_sni_hosts(struct reader *r, const struct virtual_service *vs, const struct vs_match *m);
+void check_subnets(struct reader *r, const struct vs_match *m);
+/* Enters the path of vs_rule_at(vs, i), such as "tcp[0]". Returns the mark for reader_leave(). */
+size_t enter_vs_rule(struct reader *r, const struct virtual_service *vs, size_t i);
 void check_headers(struct reader *r, const struct vs_headers *h);
 /* Checks names and, unless `check` is NULL, values of labels or annotations. */
 void check_pairs(struct reader *r, const char *field, const struct policy_pair *pairs, size_t count,

@@ -7,30 +7,40 @@
 
 #include "mesh/model/records/codes.h"
 
+/* STRUCT(x) is the struct of a type or message. These variables are never defined. */
+#define STRUCT(type) __typeof__(sample_##type)
+#define MESSAGE(message) extern struct message sample_##message;
+#define VARIANT(message, base) extern struct base sample_##message;
+#include "mesh/model/records/fields.def"
+extern struct policy_text sample_policy_text;
+extern struct policy_int sample_policy_int;
+extern struct policy_port sample_policy_port;
+extern struct policy_number sample_policy_number;
+extern struct policy_bool sample_policy_bool;
+extern struct policy_time sample_policy_time;
+
 /* Does the member have the type of its row? */
-#define IS(value, type) __builtin_types_compatible_p(__typeof__(value), struct type)
-#define IS_ONE(message, member, type) IS(((struct message *)0)->member, type)
-#define IS_LIST(message, member, type) IS(*((struct message *)0)->member.items, type)
+#define IS(value, type) __builtin_types_compatible_p(__typeof__(value), STRUCT(type))
+#define IS_ONE(message, member, type) IS(sample_##message.member, type)
+#define IS_LIST(message, member, type) IS(*sample_##message.member.items, type)
 #define IS_DICT(message, member, type)                                                             \
-    (sizeof(*((struct message *)0)->member.items) == sizeof(struct field_key) + sizeof(struct type))
+    (sizeof(*sample_##message.member.items) == sizeof(struct field_key) + sizeof(STRUCT(type)))
 
 #define MESSAGE(message)                                                                           \
-    _Static_assert(offsetof(struct message, place) == 0, "a message begins with its place");
+    _Static_assert(offsetof(STRUCT(message), place) == 0, "a message begins with its place");
 #define FIELD(message, number, name, shape, type, member, limit)                                   \
     _Static_assert(IS_##shape(message, member, type), #message "." #member " is no " #type);
 #include "mesh/model/records/fields.def"
 
 static const struct field rows[] = {
 #define FIELD(message, number, name, shape, type, member, limit)                                   \
-    {                                                                                              \
-        #name,                                                                                     \
-        FIELD_USED,                                                                                \
-        SHAPE_##shape,                                                                             \
-        TYPE_##type,                                                                               \
-        number,                                                                                    \
-        limit,                                                                                     \
-        offsetof(struct message, member)                                                           \
-    },
+    { #name,                                                                                       \
+      FIELD_USED,                                                                                  \
+      SHAPE_##shape,                                                                               \
+      TYPE_##type,                                                                                 \
+      number,                                                                                      \
+      limit,                                                                                       \
+      offsetof(STRUCT(message), member) },
 #define LATER(message, number, name, shape, type)                                                  \
     { #name, FIELD_LATER, SHAPE_##shape, TYPE_##type, number, 0, 0 },
 #define KNOWN(message, name, shape, type)                                                          \
@@ -67,9 +77,20 @@ static const size_t bytes[] = {
     [TYPE_policy_number] = sizeof(struct policy_number),
     [TYPE_policy_bool] = sizeof(struct policy_bool),
     [TYPE_policy_time] = sizeof(struct policy_time),
-#define MESSAGE(message) [TYPE_##message] = sizeof(struct message),
+#define MESSAGE(message) [TYPE_##message] = sizeof(STRUCT(message)),
 #include "mesh/model/records/fields.def"
 };
+
+enum field_type
+field_base(enum field_type message)
+{
+    static const uint16_t bases[TYPE_COUNT] = {
+#define VARIANT(message, base) [TYPE_##message] = TYPE_##base,
+#include "mesh/model/records/fields.def"
+    };
+
+    return bases[message] != 0 ? bases[message] : message;
+}
 
 struct fields
 fields_of(enum field_type message)
@@ -128,7 +149,10 @@ field_clear(enum field_type message, void *out, struct policy_place place)
     struct fields fields = fields_of(message);
 
     GS_ASSERT(bytes[message] > 0);
-    memset(out, 0, bytes[message]);
+    if (field_base(message) != message)
+        field_clear(field_base(message), out, place);
+    else
+        memset(out, 0, bytes[message]);
     place.given = place.reported = false;
     *(struct policy_place *)out = place;
     for (size_t i = 0; i < fields.count; i++) {

@@ -35,6 +35,8 @@ struct fields {
     size_t count;
 };
 
+enum field_type
+field_base(enum field_type message); /* of a VARIANT; otherwise the message itself */
 struct fields fields_of(enum field_type message);
 const struct field *field_find(enum field_type message, struct gs_slice name); /* NULL: none */
 

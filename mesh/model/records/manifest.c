@@ -222,8 +222,6 @@ read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
         return;
     mark = reader_enter(&l->r, GS_SLICE("spec"));
     parse_message(&l->r, spec, kind_get(o->kind)->spec, &o->place);
-    if (o->kind == POLICY_VIRTUAL_SERVICE)
-        check_l4(&l->r, spec, &o->vs);
     reader_leave(&l->r, mark);
     if (policy_validate(o, l->r.problems) != GS_E_OK)
         GS_ASSERT(l->r.problems->errors > 0);

@@ -123,13 +123,8 @@ contains(struct gs_slice s, const char *part)
 static const char *
 read_network(struct gs_slice rest, struct authz_value *out)
 {
-    struct gs_slice first = rest;
-    bool valid = gs_slice_cut(&rest, '/', &first) && gs_addr_parse_ip(&out->addr, first);
-    uint64_t all = out->addr.family == 4 ? 32 : 128, bits = all;
-
-    if (!valid || (rest.ptr && !gs_slice_to_u64(rest, &bits)) || bits > all)
+    if (!gs_addr_parse_range(&out->addr, &out->bits, rest))
         return "must be an IP address, or a range such as 10.0.0.0/8";
-    out->bits = (uint8_t)bits;
     return NULL;
 }
 
