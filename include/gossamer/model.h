@@ -14,6 +14,7 @@
 #include <gossamer/snapshot.h>
 
 struct stat_names;
+struct caller;
 struct model;
 
 struct model_options {
@@ -308,6 +309,9 @@ struct model_runtime {                                   /* data that the model 
     /* The last failed health check of an instance of this node. NULL: none. May be NULL. */
     const char *(*failure)(const void *arg, struct gs_slice service, const struct gs_addr *addr);
     const void *arg;
+    /* For explain_json(): the subset as the caller gets it (route_subset_for()); may be NULL. */
+    const struct subset *(*subset_for)(const struct subset *s, const struct caller *from);
+    const struct caller *from;
 };
 #define ENDPOINT_WHY_TEXT 192
 /* Why an endpoint is unhealthy or pending, or where to find out. NULL: it is neither, or it was not

@@ -477,6 +477,7 @@ struct service_entry {
     struct policy_text location, resolution;
     POLICY_LIST(struct se_endpoint) endpoints;
     POLICY_LIST(struct policy_text) names; /* subjectAltNames */
+    struct az_selector selector; /* instead of endpoints: instances in the object's namespace */
 };
 
 enum se_resolution { SE_NONE, SE_STATIC, SE_DNS, SE_DNS_ROUND_ROBIN };
@@ -634,6 +635,7 @@ struct destination_rule {
     POLICY_LIST(struct dr_subset) subsets;
     struct dr_traffic traffic;
     POLICY_LIST(struct policy_text) exported; /* as for a VirtualService */
+    struct az_selector selector; /* of callers in the object's namespace; no labels: all callers */
 };
 
 /* ---- Note ---- */

@@ -68,6 +68,8 @@ int route_match(const struct route_table *t, const struct caller *from, const st
                 int *match);
 /* The same for a table of tls and tcp rules. */
 int route_match_connection(const struct route_table *t, const struct route_query *q, int *match);
+/* The variant of a subset whose workloadSelector selects the caller; otherwise the subset. */
+const struct subset *route_subset_for(const struct subset *s, const struct caller *from);
 /* The next value in the request for the name of a condition. *at starts at 0. */
 bool route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value);
 /* Does the limit count this request, in any reading of its path? routes: may be NULL. */

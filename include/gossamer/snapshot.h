@@ -261,6 +261,11 @@ struct subset {
     const struct tls_policy *tls;                /* NULL: none, or that of an origin */
     const struct retry_policy *failover;         /* if the rule has no retries; may be NULL */
     uint32_t stat_out, stat_in;                  /* counter cells */
+    /* The same subset as DestinationRules with a workloadSelector define it, by precedence. Each
+     * variant has `callers`, and a `selector` that is the same in all snapshots. */
+    const struct subset *variant; /* the next one; NULL: none */
+    const struct route_match *callers;
+    uint64_t selector; /* 0: this is no variant */
 };
 
 enum match_kind {
@@ -558,6 +563,16 @@ snapshot_service(const struct snapshot *s, uint32_t id)
 }
 /* Index of a subset by name; UINT32_MAX if it does not exist. */
 uint32_t service_subset(const struct service *s, struct gs_slice name);
+/* The variant of a subset with this selector; otherwise the subset. */
+static inline const struct subset *
+subset_variant(const struct subset *s, uint64_t selector)
+{
+    for (const struct subset *v = s->variant; v; v = v->variant) {
+        if (v->selector == selector)
+            return v;
+    }
+    return s;
+}
 
 /* ---- building (control thread) ---- */
 

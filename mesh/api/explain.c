@@ -625,7 +625,8 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     if (!read_asked(c, r, &a))
         return;
-    t.from = read_caller(&t, r);
+    runtime.from = t.from = read_caller(&t, r);
+    runtime.subset_for = route_subset_for;
     t.query =
         (struct route_query){ .root = t.root,
                               .head = &a.head,

@@ -75,8 +75,8 @@ fail_exchange(struct exchange *x, enum reason r)
 const struct subset *
 attempt_newest_subset(const struct exchange *x, const struct service **service)
 {
-    const struct service *previous = x->route.service;
-    const struct service *s;
+    const struct service *previous = x->route.service, *s;
+    const struct subset *now;
     uint32_t at;
 
     if (x->root == x->worker->root)
@@ -85,10 +85,11 @@ attempt_newest_subset(const struct exchange *x, const struct service **service)
     if (!s || s == previous || !same_service(s, previous))
         return NULL;
     at = service_subset(s, x->route.subset->name);
-    if (at >= s->subset_count || s->subsets[at].count == 0)
+    now = at < s->subset_count ? subset_variant(&s->subsets[at], x->route.subset->selector) : NULL;
+    if (!now || now->count == 0)
         return NULL;
     *service = s;
-    return &s->subsets[at];
+    return now;
 }
 
 static void

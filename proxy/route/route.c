@@ -111,6 +111,16 @@ source_matches(const struct route_match *m, const struct caller *from)
     return true;
 }
 
+const struct subset *
+route_subset_for(const struct subset *s, const struct caller *from)
+{
+    for (const struct subset *v = s->variant; v; v = v->variant) {
+        if (source_matches(v->callers, from))
+            return v;
+    }
+    return s;
+}
+
 /* The path of a request, as conditions see it. */
 struct subject {
     struct gs_slice sent; /* without the query */

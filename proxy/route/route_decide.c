@@ -101,7 +101,7 @@ route_follow(const struct route_query *q, const struct route_backend *b, struct 
                shown(b->host), b->host.ptr);
     } else {
         d->action = ROUTE_FORWARD;
-        d->subset = &d->service->subsets[b->subset];
+        d->subset = route_subset_for(&d->service->subsets[b->subset], q->from);
         d->foreign = !secrets_may_move(&d->to, q->head->authority, d->service);
     }
 }
@@ -129,11 +129,11 @@ decide_by_rule(const struct route_query *q, struct route_decision *d)
 }
 
 static void
-decide_service(struct route_decision *d)
+decide_service(const struct route_query *q, struct route_decision *d)
 {
     d->action = ROUTE_FORWARD;
     d->service = d->to.service;
-    d->subset = &d->service->subsets[SUBSET_ALL];
+    d->subset = route_subset_for(&d->service->subsets[SUBSET_ALL], q->from);
 }
 
 /* As in Istio, a connection that matches no rule goes to the service. */
@@ -145,7 +145,7 @@ decide_connection(const struct route_query *q, struct route_decision *d)
         d->rule_index = route_match_connection(d->to.routes, q, &d->match_index);
     if (d->rule_index < 0) {
         d->to.routes = NULL;
-        decide_service(d);
+        decide_service(q, d);
         return;
     }
     d->rule = &d->to.routes->rules[d->rule_index];
@@ -168,7 +168,7 @@ decide_known(const struct route_query *q, struct route_decision *d)
     } else if (d->to.routes) {
         decide_by_rule(q, d);
     } else {
-        decide_service(d);
+        decide_service(q, d);
     }
 }
 

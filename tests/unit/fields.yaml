@@ -160,6 +160,11 @@ items:
     host: web
     exportTo: [other]
     subsets: [{ name: v1 }]
+- metadata: { name: selective }
+  spec:
+    host: web
+    workloadSelector: { matchLabels: { a: b } }
+    trafficPolicy: { loadBalancer: { simple: RANDOM } }
 - metadata: { name: sections }
   spec:
     host: web
@@ -258,6 +263,11 @@ items:
     - { address: 192.0.2.1, locality: z, weight: 3, ports: { web: 82 } }
     - { address: 192.0.2.2, locality: east, labels: { tier: gold } }
     - { address: 192.0.2.3, locality: west }
+- metadata: { name: selecting }
+  spec:
+    hosts: [a.example]
+    ports: [{ number: 80, name: web, protocol: HTTP }]
+    workloadSelector: { labels: { version: v1 } }
 - metadata: { name: empty }
   spec:
     hosts: [a.example]

@@ -111,6 +111,7 @@ unit_tests = {
     'rumor': gossip_dep,
     'credentials': [base_dep, crypto_dep],
     'crypto': gossip_dep,
+    'selectors': [config_dep, model_dep, proxy_dep],
     'slice': base_dep,
     'snapshot': base_dep,
     'split': [config_dep, model_dep],

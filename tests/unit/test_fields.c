@@ -78,13 +78,14 @@ static void
 describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_target *t,
                 const struct caller *from)
 {
+    const struct model_runtime run = { .subset_for = route_subset_for, .from = from };
     struct field fields[8];
     struct json_out j;
     struct head h;
 
     for (uint32_t i = 0; i < (t->routes ? t->routes->rule_count : t->service != NULL); i++) {
         json_init(&j, out);
-        explain_json(s, t, t->routes ? i : UINT32_MAX, &(struct model_runtime){ 0 }, &j);
+        explain_json(s, t, t->routes ? i : UINT32_MAX, &run, &j);
     }
     for (size_t i = 0; i < GS_COUNT(requests); i++) {
         write_outcome(out, t->routes, from, requests[i]);

@@ -84,7 +84,6 @@ static const struct bad bads[] = {
       HEAD "  host: web\n  exportTo: ['.']\n  workloadSelector: { matchLabels: { a: b } }\n"
            "  trafficPolicy:\n    tunnel: { targetHost: a }\n"
            "  subsets:\n  - name: v1\n    trafficPolicy: { proxyProtocol: {} }\n",
-      "7:3 GS0103 spec.workloadSelector\n"
       "9:5 GS0103 spec.trafficPolicy.tunnel\n"
       "12:22 GS0103 spec.subsets[0].trafficPolicy.proxyProtocol\n",
       "not supported in this version" },

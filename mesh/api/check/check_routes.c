@@ -28,6 +28,8 @@ outlook_of(const struct snapshot *root, const struct service *to, uint32_t subse
 {
     const struct subset *s = to && subset < to->subset_count ? &to->subsets[subset] : NULL;
 
+    while (s && s->count + s->other_count == 0 && s->variant) /* only some callers have it */
+        s = s->variant;
     if (!s || s->count == 0 || s->endpoints[0]->tier == TIER_LOST)
         return FAILS;
     return s->panic || are_all_avoided(root, s) ? LIKELY_TO_FAIL : GOOD;

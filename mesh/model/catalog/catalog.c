@@ -147,6 +147,7 @@ catalog_get(struct catalog *c, const struct endpoints_key *k)
     if (c->count >= SERVICES_MAX)
         return NULL;
     s = service_new(k);
+    s->catalog = c;
     *GS_VEC_INSERT(c, at) = s;
     s->id = take_id(c, s);
     if (is_dotted(s)) {
@@ -184,9 +185,9 @@ catalog_mark(struct catalog *c, struct catalog_service *s)
 
 /* ---- endpoints ---- */
 
-struct catalog_instance *
-catalog_next(const struct catalog_service *s, struct catalog_cursor *at,
-             const struct catalog_offer **offer)
+static struct catalog_instance *
+next_own(const struct catalog_service *s, struct catalog_cursor *at,
+         const struct catalog_offer **offer)
 {
     for (; at->offer < s->offers.count; at->offer++, at->instance = 0) {
         struct catalog_offer *o = s->offers.items[at->offer];
@@ -202,6 +203,99 @@ catalog_next(const struct catalog_service *s, struct catalog_cursor *at,
         }
     }
     return NULL;
+}
+
+/* ---- the workloadSelector of a ServiceEntry ---- */
+
+const struct policy_object *
+catalog_selector(const struct catalog_service *s)
+{
+    const struct catalog_offer *offer = external_offer(s);
+    const struct policy_object *o = offer && offer->entry ? offer->entry->active->object : NULL;
+
+    return o && o->entry.selector.place.given ? o : NULL;
+}
+
+/* The instance must have the labels, and listen on the target port or serve it. */
+static bool
+is_selected(const struct service_entry *se, uint16_t port, const struct catalog_offer *offer,
+            const struct catalog_instance *i)
+{
+    struct dr_subset labels = { .labels = { .items = se->selector.labels.items,
+                                            .count = se->selector.labels.count } };
+    uint16_t target = port;
+
+    for (size_t k = 0; k < se->ports.count; k++) {
+        if (se->ports.items[k].number.n == port && se->ports.items[k].target.n > 0)
+            target = se->ports.items[k].target.n;
+    }
+    return i->shown && !i->external && (i->addr.port == target || offer->service->port == target) &&
+           catalog_selects(&labels, i->labels, i->label_count);
+}
+
+/* One process may be an instance of several services. Did one of the earlier ones have it? */
+static bool
+was_selected(const struct catalog_service *s, struct service_range earlier,
+             const struct catalog_offer *offer, const struct catalog_instance *i)
+{
+    for (size_t k = 0; k < earlier.count; k++) {
+        const struct catalog_offer *o = offers_find(earlier.items[k], offer->owner);
+
+        for (size_t n = 0; o && n < o->count; n++) {
+            if (gs_addr_eq(&o->instances[n].addr, &i->addr) &&
+                is_selected(&catalog_selector(s)->entry, s->port, o, &o->instances[n]))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* The selection is not stored, so it cannot refer to an offer that is gone. */
+static struct catalog_instance *
+next_selected(const struct catalog_service *s, const struct policy_object *o,
+              struct catalog_cursor *at, const struct catalog_offer **offer)
+{
+    const struct catalog *c = s->catalog;
+    size_t first = lower_bound(c, &(struct endpoints_key){ o->ns, GS_SLICE("") });
+
+    for (; first + at->service < c->count; at->service++, at->offer = at->instance = 0) {
+        const struct catalog_service *from = c->items[first + at->service];
+        struct catalog_instance *i;
+
+        if (!gs_slice_eq(from->ns, o->ns) || at->count == SERVICE_ENDPOINTS_MAX)
+            break;
+        while ((i = next_own(from, at, offer))) {
+            if (is_selected(&o->entry, s->port, *offer, i) &&
+                !was_selected(s, (struct service_range){ &c->items[first], at->service }, *offer,
+                              i)) {
+                at->count++;
+                return i;
+            }
+        }
+    }
+    return NULL;
+}
+
+struct catalog_instance *
+catalog_next(const struct catalog_service *s, struct catalog_cursor *at,
+             const struct catalog_offer **offer)
+{
+    const struct policy_object *o = catalog_selector(s);
+    const struct catalog_offer *unused;
+
+    return o ? next_selected(s, o, at, offer ? offer : &unused) : next_own(s, at, offer);
+}
+
+size_t
+catalog_count(const struct catalog_service *s)
+{
+    struct catalog_cursor at = { 0 };
+
+    if (!catalog_selector(s))
+        return s->shown;
+    while (catalog_next(s, &at, NULL))
+        continue;
+    return at.count;
 }
 
 /* ---- hosts ---- */

@@ -70,11 +70,12 @@ struct catalog_offer {
 };
 
 struct catalog_service { /* one namespace, name and port */
+    const struct catalog *catalog;
     struct gs_slice ns, name;
     uint16_t port;
     uint32_t id; /* in the snapshot */
     GS_VEC(struct catalog_offer *) offers;
-    size_t shown;              /* endpoints */
+    size_t shown;              /* endpoints in its own offers; see catalog_count() */
     size_t left_out;           /* endpoints beyond SERVICE_ENDPOINTS_MAX */
     size_t without_slot;       /* endpoints that are not in the blob, because all slots are taken */
     uint64_t retry_ms;         /* when to call offers_update() again; UINT64_MAX: after a change */
@@ -139,10 +140,15 @@ void catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_t
 
 struct catalog_cursor { /* zeroed to start */
     size_t offer, instance;
+    size_t service, count; /* for a workloadSelector */
 };
-/* Returns the endpoints of a service one by one, then NULL. offer may be NULL. */
+/* Returns the endpoints of a service one by one, then NULL. offer may be NULL. With a
+ * workloadSelector, instances and offers are those of other services. */
 struct catalog_instance *catalog_next(const struct catalog_service *s, struct catalog_cursor *at,
                                       const struct catalog_offer **offer);
+size_t catalog_count(const struct catalog_service *s); /* of these endpoints */
+/* The ServiceEntry whose workloadSelector chooses the endpoints of the service; NULL: none. */
+const struct policy_object *catalog_selector(const struct catalog_service *s);
 
 struct service_range { /* adjacent services that differ only in their port */
     struct catalog_service *const *items;

@@ -306,7 +306,7 @@ add_entry_service(struct drafts *all, const struct object *o, struct gs_slice ho
     add_service(all, d);
     for (size_t i = 0; i < se->endpoints.count; i++)
         add_entry_endpoint(all, d, p, &se->endpoints.items[i]);
-    if (se->endpoints.count == 0 && se_resolution(se) != SE_STATIC)
+    if (se->endpoints.count == 0 && se_resolution(se) != SE_STATIC && !se->selector.place.given)
         add_entry_endpoint(
             all, d, p, &(struct se_endpoint){ .address.text = by_request ? GS_SLICE("") : host });
 }

@@ -61,6 +61,8 @@ put_endpoints(struct gs_buf *b, const struct model *m, const struct catalog_serv
         if (offer != last) {
             (void)gs_buf_put(b, offer->hash, sizeof(offer->hash));
             put_u64(b, offer->owner->revision);
+            if (offer->service != s) /* selected; the slots and guards are those of its service */
+                (void)gs_buf_put(b, offer->service->input_hash, sizeof(s->input_hash));
         }
         w = maint_find_effect(&m->objects.maintenances, offer, i);
         affected = w.drained || w.weighted;
@@ -78,6 +80,8 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
 
     gs_buf_init(&b, INPUT_BYTES_MAX);
     put_u64(&b, s->id);
+    if (external_offer(s)) /* it may have no endpoint of its own */
+        (void)gs_buf_put(&b, external_offer(s)->hash, sizeof(external_offer(s)->hash));
     put_endpoints(&b, m, s);
     resolve_rules(m, s, &b);
     guards_input(m, s, &b);
@@ -255,9 +259,10 @@ static void
 build_endpoints(struct model *m, struct catalog_service *s, struct service_blob *b)
 {
     struct gs_arena *a = &b->arena;
-    struct endpoint *out = gs_arena_alloc(a, s->shown * sizeof(*out));
-    struct gs_slice service = gs_slice_str(
-        gs_arena_printf(a, "%.*s/%.*s:%u", GS_SLICE_FMT(s->ns), GS_SLICE_FMT(s->name), s->port));
+    size_t shown = catalog_count(s);
+    struct endpoint *out = gs_arena_alloc(a, shown * sizeof(*out));
+    const struct catalog_service *of = NULL; /* s, or with a workloadSelector another one */
+    struct gs_slice service = GS_SLICE_NONE;
     struct label_sets sets = { .arena = a };
     struct owner_texts texts = { .owner = NULL };
     struct sources sources = { .arena = a };
@@ -267,8 +272,14 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
 
     forget_slots(s);
     for (struct catalog_cursor at = { 0 }; (i = catalog_next(s, &at, &offer));) {
-        if (slot_of(m, s, offer, i, &i->slot) != GS_E_OK)
+        if (offer->service != s ? i->slot == CATALOG_NO_SLOT
+                                : slot_of(m, s, offer, i, &i->slot) != GS_E_OK)
             continue;
+        if (of != offer->service) {
+            of = offer->service;
+            service = gs_slice_str(gs_arena_printf(a, "%.*s/%.*s:%u", GS_SLICE_FMT(of->ns),
+                                                   GS_SLICE_FMT(of->name), of->port));
+        }
         copy_texts(&texts, offer->owner, a);
         out[count] = build_endpoint(m, offer, i, &sources);
         out[count].service = service;
@@ -283,12 +294,12 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
                              &out[count], a);
         out[count++].labels = share_labels(&sets, i);
     }
-    GS_ASSERT(count <= s->shown);
-    if (count < s->shown && s->without_slot == 0)
+    GS_ASSERT(count <= shown);
+    if (count < shown && s->without_slot == 0)
         LOG_ERROR("endpoint.left_out",
                   "service=%.*s.%.*s:%u count=%zu why=\"all %d slots are taken\"",
-                  GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port, s->shown - count, SLOTS_MAX);
-    s->without_slot = s->shown - count;
+                  GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port, shown - count, SLOTS_MAX);
+    s->without_slot = shown - count;
     b->service.endpoints = out;
     b->service.endpoint_count = (uint32_t)count;
     guards_build(m, b, out);
@@ -344,12 +355,11 @@ build_weights(const struct endpoint *const *list, uint32_t count, struct gs_aren
 }
 
 static const struct outlier_policy *
-build_outliers(const struct model *m, const struct catalog_service *s, const struct dr_subset *from,
-               struct service_blob *b)
+build_outliers(const struct traffic *t, struct service_blob *b)
 {
     struct outlier_policy policy, *out;
 
-    if (!resolve_outliers(m, s, from, &policy))
+    if (!resolve_outliers(t, &policy))
         return NULL;
     out = gs_arena_alloc(&b->arena, sizeof(*out));
     *out = policy;
@@ -357,24 +367,33 @@ build_outliers(const struct model *m, const struct catalog_service *s, const str
 }
 
 static const struct connection_policy *
-build_connections(const struct model *m, const struct catalog_service *s,
-                  const struct dr_subset *from, struct service_blob *b)
+build_connections(const struct traffic *t, struct service_blob *b)
 {
     struct connection_policy policy, *out;
 
-    if (!resolve_connections(m, s, from, &policy))
+    if (!resolve_connections(t, &policy))
         return NULL;
     out = gs_arena_alloc(&b->arena, sizeof(*out));
     *out = policy;
     return out;
 }
 
+struct subsetting { /* the DestinationRules of a service */
+    struct model *m;
+    const struct catalog_service *s;
+    struct service_blob *blob;
+    const struct object *selective[SELECTIVE_RULES_MAX];
+    size_t selective_count;
+};
+
+/* Without its counters. from NULL: all endpoints. */
 static void
-build_subset(struct model *m, const struct catalog_service *s, const struct dr_subset *from,
-             struct service_blob *b, struct subset *out)
+build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
+             const struct dr_subset *from, struct subset *out)
 {
+    struct service_blob *b = z->blob;
     const struct service *built = &b->service;
-    struct traffic traffic = resolve_traffic(m, s, from);
+    struct traffic traffic = resolve_traffic(of_service, from, built->port);
     uint32_t count, members;
     enum endpoint_tier best = best_tier(built, from, &count, &members);
     const struct endpoint **list =
@@ -383,8 +402,8 @@ build_subset(struct model *m, const struct catalog_service *s, const struct dr_s
     *out = (struct subset){ .name = from ? gs_arena_copy(&b->arena, from->name.text) : GS_SLICE(""),
                             .endpoints = list,
                             .others = list + count,
-                            .outliers = build_outliers(m, s, from, b),
-                            .connections = build_connections(m, s, from, b),
+                            .outliers = build_outliers(&traffic, b),
+                            .connections = build_connections(&traffic, b),
                             .panic = best == TIER_UNHEALTHY };
     for (uint32_t i = 0; i < built->endpoint_count; i++) {
         const struct endpoint *e = &built->endpoints[i];
@@ -400,24 +419,70 @@ build_subset(struct model *m, const struct catalog_service *s, const struct dr_s
     GS_ASSERT(out->count + out->other_count == members);
     GS_ASSERT(!out->panic || out->count > 0);
     out->cumulative_weight = build_weights(list, count, &b->arena);
-    out->balance = build_balance(m, &traffic, out, built->subset_count, &b->arena);
-    outside_subset(s, &traffic, out, &b->arena);
-    out->stat_out = stat_cell(m, s, out->name, STAT_OUTBOUND);
-    out->stat_in = stat_cell(m, s, out->name, STAT_INBOUND);
+    out->balance = build_balance(
+        z->m, &traffic, out, built->subset_count * (uint32_t)(1 + z->selective_count), &b->arena);
+    outside_subset(z->s, &traffic, out, &b->arena);
+}
+
+/* For the callers that a rule selects. Its trafficPolicy replaces that of the other rules, but
+ * their subsets remain. general: the subset as they define it, if they do. Returns NULL if
+ * these callers do not have the subset. */
+static struct subset *
+build_variant(const struct subsetting *z, const struct object *rule, const struct subset *base,
+              const struct dr_subset *general)
+{
+    const struct destination_rule *dr = &rule->active->object->dr;
+    const struct vs_match callers = { .source_ns.text = rule->ns,
+                                      .source_labels = { .items = dr->selector.labels.items,
+                                                         .count = dr->selector.labels.count } };
+    struct gs_arena *a = &z->blob->arena;
+    const struct dr_subset *from = general;
+    struct route_match *match;
+    struct subset *out;
+
+    for (size_t i = 0; i < dr->subsets.count; i++)
+        from =
+            gs_slice_eq(dr->subsets.items[i].name.text, base->name) ? &dr->subsets.items[i] : from;
+    if (!from && base->name.len > 0)
+        return NULL;
+    out = gs_arena_alloc(a, sizeof(*out));
+    build_subset(z, &dr->traffic, from, out);
+    out->callers = match = gs_arena_alloc(a, sizeof(*match));
+    *match = build_match(a, 0, &callers);
+    match->name = gs_slice_str(
+        gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(rule->ns), GS_SLICE_FMT(rule->name)));
+    out->selector = gs_hash(rule->key.ptr, rule->key.len, 0) | 1;
+    out->stat_out = base->stat_out;
+    out->stat_in = base->stat_in;
+    return out;
 }
 
 static void
 build_subsets(struct model *m, const struct catalog_service *s, struct service_blob *b)
 {
-    const struct dr_subset *from[SUBSETS_MAX];
-    size_t count = resolve_subsets(m, s, from);
-    struct subset *out = gs_arena_alloc(&b->arena, (count + 1) * sizeof(*out));
+    const struct dr_subset *from[1 + SUBSETS_MAX] = { [SUBSET_ALL] = NULL };
+    size_t general = 1 + resolve_general_subsets(m, s, from + 1);
+    size_t count = 1 + resolve_subsets(m, s, from + 1);
+    struct subset *out = gs_arena_alloc(&b->arena, count * sizeof(*out));
+    struct subsetting z = { m, s, b };
 
-    GS_ASSERT(count < SUBSETS_MAX);
-    b->service.subset_count = (uint32_t)count + 1;
-    build_subset(m, s, NULL, b, &out[SUBSET_ALL]);
-    for (size_t i = 0; i < count; i++)
-        build_subset(m, s, from[i], b, &out[i + 1]);
+    z.selective_count = resolve_selective_rules(m, s, z.selective);
+    b->service.subset_count = (uint32_t)count;
+    for (size_t i = 0; i < count; i++) {
+        struct subset *last = &out[i], *next;
+
+        if (i < general)
+            build_subset(&z, resolve_service_traffic(m, s), from[i], &out[i]);
+        else /* it has endpoints only for the selected callers */
+            out[i] = (struct subset){ .name = gs_arena_copy(&b->arena, from[i]->name.text) };
+        out[i].stat_out = stat_cell(m, s, out[i].name, STAT_OUTBOUND);
+        out[i].stat_in = stat_cell(m, s, out[i].name, STAT_INBOUND);
+        for (size_t k = 0; k < z.selective_count; k++) {
+            next = build_variant(&z, z.selective[k], &out[i], i < general ? from[i] : NULL);
+            last->variant = next;
+            last = next ? next : last;
+        }
+    }
     b->service.subsets = out;
 }
 

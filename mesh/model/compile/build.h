@@ -27,7 +27,14 @@ void resolve_rules(const struct model *m, const struct catalog_service *s, struc
 const struct object *resolve_first_rule(const struct model *m, const struct catalog_service *s);
 const struct dr_traffic *resolve_service_traffic(const struct model *m,
                                                  const struct catalog_service *s);
-/* The subsets of a service. Returns how many. */
+/* The DestinationRules with a workloadSelector for a service, by precedence. Returns how many. */
+#define SELECTIVE_RULES_MAX 16
+size_t resolve_selective_rules(const struct model *m, const struct catalog_service *s,
+                               const struct object *out[SELECTIVE_RULES_MAX]);
+/* The subsets of a service that all callers have. Returns how many. */
+size_t resolve_general_subsets(const struct model *m, const struct catalog_service *s,
+                               const struct dr_subset *out[SUBSETS_MAX]);
+/* The same, followed by those that only rules with a workloadSelector define. */
 size_t resolve_subsets(const struct model *m, const struct catalog_service *s,
                        const struct dr_subset *out[SUBSETS_MAX]);
 struct traffic { /* the sections of trafficPolicy that apply; NULL: defaults */
@@ -37,15 +44,13 @@ struct traffic { /* the sections of trafficPolicy that apply; NULL: defaults */
     const struct dr_tls *tls;
     const struct dr_budget *budget;
 };
-/* subset NULL: of the whole service. */
-struct traffic resolve_traffic(const struct model *m, const struct catalog_service *s,
-                               const struct dr_subset *subset);
-/* Outlier detection of a subset; subset NULL: of the whole service. False: defaults apply. */
-bool resolve_outliers(const struct model *m, const struct catalog_service *s,
-                      const struct dr_subset *subset, struct outlier_policy *out);
-/* The same for connectionPool. False: no limits apply. */
-bool resolve_connections(const struct model *m, const struct catalog_service *s,
-                         const struct dr_subset *subset, struct connection_policy *out);
+/* of_service may be NULL. subset NULL: of the whole service. */
+struct traffic resolve_traffic(const struct dr_traffic *of_service, const struct dr_subset *subset,
+                               uint16_t port);
+/* outlierDetection. False: defaults apply. */
+bool resolve_outliers(const struct traffic *t, struct outlier_policy *out);
+/* connectionPool. False: no limits apply. */
+bool resolve_connections(const struct traffic *t, struct connection_policy *out);
 
 struct resolved {
     const struct catalog_service *service; /* NULL: unknown host or port */

@@ -54,6 +54,20 @@ guards_input(const struct model *m, const struct catalog_service *s, struct gs_b
     }
 }
 
+/* The service whose policy protects the endpoint: s, unless a workloadSelector took it from another
+ * one. */
+static const struct service *
+service_of(const struct model *m, const struct service *s, const struct endpoint *e)
+{
+    const struct catalog_service *of = NULL;
+    struct endpoints_key key;
+
+    if (endpoints_key_parse(e->service, &key, NULL) == GS_E_OK &&
+        (key.port != s->port || !gs_slice_eq(key.name, s->name) || !gs_slice_eq(key.ns, s->ns)))
+        of = catalog_find(&m->catalog, &key);
+    return of && of->blob ? &of->blob->service : s;
+}
+
 bool
 guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
               const struct endpoint *e)
@@ -67,6 +81,8 @@ guards_select(const struct model *m, const struct policy_object *o, const struct
     size_t count = 0;
     const struct az_target *targets = authorizes ? security_targets(&o->authz, &count) : NULL;
 
+    if (service_of(m, s, e) != s)
+        return false;
     for (size_t i = 0; same_ns && i < count; i++) {
         if (gs_slice_eq(targets[i].name.text, s->name))
             return true;
@@ -350,7 +366,9 @@ guards_build(const struct model *m, struct service_blob *blob, struct endpoint *
             continue;
         if (local++ == 0)
             find_candidates(&b);
-        endpoints[i].guard = build_guard(&b, &endpoints[i]);
+        endpoints[i].guard = service_of(m, b.service, &endpoints[i]) == b.service
+                                 ? build_guard(&b, &endpoints[i])
+                                 : model_guard(m, b.service, &endpoints[i], b.arena);
         blob->service.guarded = blob->service.guarded || endpoints[i].guard;
     }
     gs_free(b.candidates.items);
@@ -360,7 +378,7 @@ const struct authz_guard *
 model_guard(const struct model *m, const struct service *s, const struct endpoint *e,
             struct gs_arena *a)
 {
-    struct building b = { m, s, a };
+    struct building b = { m, service_of(m, s, e), a };
     const struct authz_guard *g;
 
     find_candidates(&b);

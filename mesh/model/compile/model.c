@@ -64,9 +64,15 @@ rebuild(struct model *m, uint64_t now_ms)
 
         if (s->dirty)
             offers_update(c, s, m->o.slots, now_ms);
-        if (s->dirty || m->objects.activity)
+        if ((s->dirty || m->objects.activity) && !catalog_selector(s))
             rebuilt += rebuild_service(m, s);
         s->dirty = false;
+    }
+    GS_LIST_EACH(l, &c->outside->offers) { /* these use the endpoints of the others */
+        struct catalog_service *s = GS_LIST_ENTRY(l, struct catalog_offer, link)->service;
+
+        if (catalog_selector(s))
+            rebuilt += rebuild_service(m, s);
     }
     return rebuilt;
 }
@@ -166,7 +172,7 @@ model_counters(const struct model *m, struct model_counters *out)
 
         out->endpoints += c->items[k]->shown;
         out->left_out += c->items[k]->left_out + c->items[k]->without_slot;
-        while ((i = catalog_next(c->items[k], &at, &offer))) {
+        while (!catalog_selector(c->items[k]) && (i = catalog_next(c->items[k], &at, &offer))) {
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
 
             out->lost += i->tier == TIER_LOST;

@@ -19,7 +19,9 @@ outside_kind(const struct catalog_service *s)
 
     if (!se)
         return external_offer(s) ? SERVICE_TARGETS : SERVICE_MESH;
-    return gs_slice_eq(se->location.text, GS_SLICE("MESH_INTERNAL")) ? SERVICE_MESH : SERVICE_ENTRY;
+    return se->selector.place.given || gs_slice_eq(se->location.text, GS_SLICE("MESH_INTERNAL"))
+               ? SERVICE_MESH
+               : SERVICE_ENTRY;
 }
 
 void

@@ -195,13 +195,35 @@ resolve_policy(const struct model *m, const struct catalog_service *s)
 
 /* ---- DestinationRules ---- */
 
-/* The next rule of a namespace that this node's may use. */
+static bool
+is_selective(const struct object *o)
+{
+    return o->active->object->dr.selector.labels.count > 0;
+}
+
+size_t
+resolve_selective_rules(const struct model *m, const struct catalog_service *s,
+                        const struct object *out[SELECTIVE_RULES_MAX])
+{
+    const struct object *o;
+    size_t count = 0;
+    struct walk w;
+
+    walk_init(&w, m, &m->objects.destination_rules, s);
+    while (count < SELECTIVE_RULES_MAX && (o = walk_next(&w))) {
+        if (is_selective(o))
+            out[count++] = o;
+    }
+    return count;
+}
+
+/* The next rule of a namespace that is for all callers, and that this node's namespace may use. */
 static const struct object *
 find_rule(struct walk *w, struct gs_slice ns)
 {
     const struct object *o = walk_next(w);
 
-    while (o && (!gs_slice_eq(o->ns, ns) || !object_is_for(o, w->m->o.ns)))
+    while (o && (is_selective(o) || !gs_slice_eq(o->ns, ns) || !object_is_for(o, w->m->o.ns)))
         o = walk_next(w);
     GS_ASSERT(!o || o->kind == POLICY_DESTINATION_RULE);
     return o;
@@ -244,16 +266,24 @@ resolve_first_rule(const struct model *m, const struct catalog_service *s)
     return first_rule(&w, m, s, &ns);
 }
 
+static void
+put_rule(struct gs_buf *out, const struct object *o)
+{
+    (void)gs_buf_put_slice(out, o->key);
+    (void)gs_buf_put(out, &o->active->hash, sizeof(o->active->hash));
+}
+
 void
 resolve_rules(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
+    const struct object *selective[SELECTIVE_RULES_MAX];
     struct gs_slice ns;
     struct walk w;
 
-    for (const struct object *o = first_rule(&w, m, s, &ns); o; o = next_rule(&w, ns)) {
-        (void)gs_buf_put_slice(out, o->key);
-        (void)gs_buf_put(out, &o->active->hash, sizeof(o->active->hash));
-    }
+    for (const struct object *o = first_rule(&w, m, s, &ns); o; o = next_rule(&w, ns))
+        put_rule(out, o);
+    for (size_t i = resolve_selective_rules(m, s, selective); i-- > 0;)
+        put_rule(out, selective[i]);
 }
 
 /* Returns the index; `count`: there is no such subset. */
@@ -267,23 +297,42 @@ find_subset(const struct dr_subset *const *list, size_t count, struct gs_slice n
     return i;
 }
 
-/* If two subsets have the same name, the first one is used. */
+/* If two subsets have the same name, the first one is used. Returns the new count. */
+static size_t
+add_subsets(const struct object *o, const struct dr_subset *out[SUBSETS_MAX], size_t count)
+{
+    const struct destination_rule *dr = &o->active->object->dr;
+
+    for (size_t i = 0; i < dr->subsets.count && count < SUBSETS_MAX - 1; i++) {
+        if (find_subset(out, count, dr->subsets.items[i].name.text) == count)
+            out[count++] = &dr->subsets.items[i];
+    }
+    return count;
+}
+
 size_t
-resolve_subsets(const struct model *m, const struct catalog_service *s,
-                const struct dr_subset *out[SUBSETS_MAX])
+resolve_general_subsets(const struct model *m, const struct catalog_service *s,
+                        const struct dr_subset *out[SUBSETS_MAX])
 {
     size_t count = 0;
     struct gs_slice ns;
     struct walk w;
 
-    for (const struct object *o = first_rule(&w, m, s, &ns); o; o = next_rule(&w, ns)) {
-        const struct destination_rule *dr = &o->active->object->dr;
+    for (const struct object *o = first_rule(&w, m, s, &ns); o; o = next_rule(&w, ns))
+        count = add_subsets(o, out, count);
+    return count;
+}
 
-        for (size_t i = 0; i < dr->subsets.count && count < SUBSETS_MAX - 1; i++) {
-            if (find_subset(out, count, dr->subsets.items[i].name.text) == count)
-                out[count++] = &dr->subsets.items[i];
-        }
-    }
+size_t
+resolve_subsets(const struct model *m, const struct catalog_service *s,
+                const struct dr_subset *out[SUBSETS_MAX])
+{
+    const struct object *selective[SELECTIVE_RULES_MAX];
+    size_t rules = resolve_selective_rules(m, s, selective);
+    size_t count = resolve_general_subsets(m, s, out);
+
+    for (size_t i = 0; i < rules; i++)
+        count = add_subsets(selective[i], out, count);
     GS_ASSERT(count < SUBSETS_MAX);
     return count;
 }
@@ -332,13 +381,11 @@ sections_of(const struct dr_traffic *t, uint16_t port, struct traffic inherited)
 }
 
 struct traffic
-resolve_traffic(const struct model *m, const struct catalog_service *s,
-                const struct dr_subset *subset)
+resolve_traffic(const struct dr_traffic *of_service, const struct dr_subset *subset, uint16_t port)
 {
-    struct traffic of_service =
-        sections_of(resolve_service_traffic(m, s), s->port, (struct traffic){ NULL });
+    struct traffic inherited = sections_of(of_service, port, (struct traffic){ NULL });
 
-    return subset ? sections_of(&subset->traffic, s->port, of_service) : of_service;
+    return subset ? sections_of(&subset->traffic, port, inherited) : inherited;
 }
 
 static uint32_t
@@ -348,10 +395,9 @@ count_or(const struct policy_int *c, uint32_t otherwise)
 }
 
 bool
-resolve_outliers(const struct model *m, const struct catalog_service *s,
-                 const struct dr_subset *subset, struct outlier_policy *out)
+resolve_outliers(const struct traffic *t, struct outlier_policy *out)
 {
-    const struct dr_outliers *o = resolve_traffic(m, s, subset).outliers;
+    const struct dr_outliers *o = t->outliers;
 
     *out = outlier_policy_default;
     if (!o)
@@ -379,15 +425,13 @@ resolve_outliers(const struct model *m, const struct catalog_service *s,
 }
 
 bool
-resolve_connections(const struct model *m, const struct catalog_service *s,
-                    const struct dr_subset *subset, struct connection_policy *out)
+resolve_connections(const struct traffic *t, struct connection_policy *out)
 {
     static const struct dr_pool unlimited;
-    struct traffic t = resolve_traffic(m, s, subset);
-    const struct dr_pool *p = t.pool ? t.pool : &unlimited;
+    const struct dr_pool *p = t->pool ? t->pool : &unlimited;
     const struct dr_keep_alive *k = &p->tcp.keep_alive;
 
-    if (!t.pool && !t.budget)
+    if (!t->pool && !t->budget)
         return false;
     *out = (struct connection_policy){
         .max_connections = p->tcp.max_connections.n,
@@ -402,11 +446,11 @@ resolve_connections(const struct model *m, const struct catalog_service *s,
         .keep_alive = { (uint32_t)((k->idle.ms + 999) / 1000),
                         (uint32_t)((k->interval.ms + 999) / 1000), k->probes.n },
     };
-    if (t.budget) { /* with Istio's defaults */
+    if (t->budget) { /* with Istio's defaults */
         out->has_budget = true;
-        out->max_retries = count_or(&t.budget->minimum, 3);
-        out->budget_share = t.budget->percent.place.given
-                                ? (uint32_t)(t.budget->percent.millionths / 100)
+        out->max_retries = count_or(&t->budget->minimum, 3);
+        out->budget_share = t->budget->percent.place.given
+                                ? (uint32_t)(t->budget->percent.millionths / 100)
                                 : SHARE_ALL / 5;
     }
     return true;

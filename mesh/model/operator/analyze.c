@@ -278,7 +278,8 @@ rule_applies(const struct analyze_set *s, const struct analyze_object *dr, struc
 {
     struct service_range range = catalog_host(&s->m->catalog, host, dr->o->ns);
 
-    return gs_slice_eq(dr->o->ns, s->m->o.ns) || gs_slice_eq(dr->o->ns, s->m->o.root_ns) ||
+    return dr->o->dr.selector.labels.count > 0 || gs_slice_eq(dr->o->ns, s->m->o.ns) ||
+           gs_slice_eq(dr->o->ns, s->m->o.root_ns) ||
            (range.count > 0 && gs_slice_eq(dr->o->ns, range.items[0]->ns));
 }
 
@@ -484,7 +485,7 @@ selects_any(struct service_range range, const struct dr_subset *subset, size_t *
     for (size_t i = 0; i < range.count; i++) {
         struct catalog_cursor at = { 0 };
 
-        *endpoints += range.items[i]->shown;
+        *endpoints += catalog_count(range.items[i]);
         while (!any && (e = catalog_next(range.items[i], &at, NULL)))
             any = catalog_selects(subset, e->labels, e->label_count);
     }
@@ -536,6 +537,7 @@ check_shadowed(const struct analyze_set *s, struct reader *r, const struct analy
         const struct analyze_object *b = &s->items[i];
 
         if (b == a || !is_rule_of(b, a->hosts[0]) || !gs_slice_eq(b->o->ns, a->o->ns) ||
+            a->o->dr.selector.labels.count + b->o->dr.selector.labels.count > 0 ||
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0 ||
             !object_has_subset(&b->o->dr, subset->name.text))
             continue;

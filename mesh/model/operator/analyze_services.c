@@ -48,11 +48,30 @@ check_room(const struct catalog_service *s, struct gs_problems *problems)
     gs_problem_hint(problems, item, "divide it into two services and split the traffic");
 }
 
+static void
+check_selection(const struct catalog_service *s, struct gs_problems *problems)
+{
+    const struct policy_object *o = catalog_selector(s);
+    size_t count = catalog_count(s);
+
+    if (!o || (count > 0 && count < SERVICE_ENDPOINTS_MAX))
+        return;
+    gs_problem_hint(
+        problems,
+        gs_problems_add(
+            problems, GS_SEV_WARNING, count > 0 ? CODE_POLICY_TOO_MANY : CODE_POLICY_EMPTY, NULL, 0,
+            0, "services", "for port %u, the workloadSelector of ServiceEntry %.*s/%.*s selects %s",
+            s->port, GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
+            count > 0 ? "too many instances; the rest is not used" : "no instance"),
+        "it selects the instances of its namespace that have its labels and its targetPort");
+}
+
 void
 analyze_services(const struct model *m, struct gs_problems *problems)
 {
     for (size_t i = 0; i < m->catalog.count; i++) {
         check_protocol(m->catalog.items[i], problems);
         check_room(m->catalog.items[i], problems);
+        check_selection(m->catalog.items[i], problems);
     }
 }

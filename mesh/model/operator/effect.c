@@ -183,6 +183,33 @@ why_http_route(const struct subject *j, const struct catalog_service *s, struct 
     return is_in(j, &routes) ? NULL : "the service does not have the port of parentRefs";
 }
 
+/* A caller gets the first rule that selects it. */
+static const char *
+why_selective_rule(const struct subject *j, const struct catalog_service *s)
+{
+    const struct object *all[SELECTIVE_RULES_MAX];
+    size_t count = resolve_selective_rules(j->m, s, all);
+    const struct az_selector *own = &j->o->dr.selector;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct az_selector *other = &all[i]->active->object->dr.selector;
+        size_t shared = 0;
+
+        if (all[i] == j->stored)
+            return NULL;
+        for (size_t k = 0; k < other->labels.count; k++) {
+            for (size_t n = 0; n < own->labels.count; n++)
+                shared += gs_slice_eq(other->labels.items[k].name, own->labels.items[n].name) &&
+                          gs_slice_eq(other->labels.items[k].value, own->labels.items[n].value);
+        }
+        if (shared == other->labels.count && gs_slice_eq(all[i]->ns, j->o->ns))
+            return preceded_by(j, all[i]);
+    }
+    return gs_arena_printf(
+        j->arena, "the service has %d other rules with a workloadSelector, which is the limit",
+        SELECTIVE_RULES_MAX);
+}
+
 static const char *
 why_destination_rule(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
 {
@@ -194,6 +221,8 @@ why_destination_rule(const struct subject *j, const struct catalog_service *s, s
         return no_service(j, host);
     if (dr->subsets.count == 0 && !dr->traffic.place.given)
         return "it has neither subsets nor a trafficPolicy";
+    if (dr->selector.labels.count > 0)
+        return why_selective_rule(j, s);
     if (resolve_service_traffic(j->m, s) == &dr->traffic)
         return NULL;
     for (size_t i = resolve_subsets(j->m, s, used); i-- > 0;) {

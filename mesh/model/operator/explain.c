@@ -230,13 +230,16 @@ write_target(const struct snapshot *s, uint32_t service, uint32_t subset,
              const struct model_runtime *run, struct json_out *j)
 {
     const struct service *to = service != UINT32_MAX ? snapshot_service(s, service) : NULL;
+    const struct subset *sub = to && subset < to->subset_count ? &to->subsets[subset] : NULL;
     const char *problem = NULL;
 
+    if (sub && run->subset_for)
+        sub = run->subset_for(sub, run->from);
     if (!to)
         problem = "no service has this host and port";
-    else if (subset >= to->subset_count)
+    else if (!sub)
         problem = "the subset is not defined: 503";
-    else if (to->subsets[subset].count == 0)
+    else if (sub->count == 0)
         problem = "the subset has no usable endpoint: 503";
     if (to) {
         json_kslice(j, "service", to->name);
@@ -245,13 +248,13 @@ write_target(const struct snapshot *s, uint32_t service, uint32_t subset,
     }
     if (problem)
         json_kstr(j, "problem", problem);
-    if (!to || subset >= to->subset_count)
+    if (!sub)
         return;
-    if (to->subsets[subset].connections)
-        write_limits(to->subsets[subset].connections, j);
-    explain_traffic(&to->subsets[subset], j);
-    write_picked(s, &to->subsets[subset], run, j);
-    write_unused(s, &to->subsets[subset], run, j);
+    if (sub->connections)
+        write_limits(sub->connections, j);
+    explain_traffic(sub, j);
+    write_picked(s, sub, run, j);
+    write_unused(s, sub, run, j);
 }
 
 static void

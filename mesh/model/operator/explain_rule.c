@@ -210,6 +210,9 @@ explain_traffic(const struct subset *s, struct json_out *j)
 {
     struct changes c = { .j = j, .key = "traffic" };
 
+    if (s->callers)
+        add(&c, "uses DestinationRule %.*s, which selects this caller",
+            GS_SLICE_FMT(s->callers->name));
     if (s->balance)
         add_balance(&c, s->balance);
     if (s->outliers)

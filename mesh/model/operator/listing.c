@@ -99,7 +99,7 @@ model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice n
         json_obj(j);
         write_identity(s, j);
         json_kslice(j, "protocol", offers_protocol(s, NULL));
-        json_ku64(j, "endpoints", s->shown);
+        json_ku64(j, "endpoints", catalog_count(s));
         json_ku64(j, "healthy", healthy);
         write_subset_names(m, s, j);
         if (policy)
@@ -240,11 +240,10 @@ write_maintenance(const struct maint_effect *w, enum endpoint_tier tier, struct 
 }
 
 static void
-write_endpoint(const struct model *m, const struct subsets *subsets,
-               const struct catalog_offer *offer, const struct catalog_instance *i,
-               const struct model_runtime *r, struct json_out *j)
+write_endpoint(const struct model *m, const struct catalog_service *s,
+               const struct subsets *subsets, const struct catalog_offer *offer,
+               const struct catalog_instance *i, const struct model_runtime *r, struct json_out *j)
 {
-    const struct catalog_service *s = offer->service;
     const struct slot *slot = i->slot != CATALOG_NO_SLOT ? slots_at(m->o.slots, i->slot) : NULL;
     struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
     const char *failure = slot ? endpoint_connect_failure(m->o.slots, i->slot) : NULL;
@@ -292,7 +291,7 @@ model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice 
             continue;
         subsets.count = resolve_subsets(m, s, subsets.items);
         while ((e = catalog_next(s, &at, &offer)))
-            write_endpoint(m, &subsets, offer, e, r, j);
+            write_endpoint(m, s, &subsets, offer, e, r, j);
     }
     json_arr_end(j);
     json_obj_end(j);

@@ -166,6 +166,14 @@ check_destination_rule(struct reader *r, const struct policy_object *o)
     if (!gs_slice_eq(dr->host.text, GS_SLICE("*")))
         check_hosts_of(r, "host", &dr->host);
     check_exported(r, dr->exported.items, dr->exported.count);
+    check_pairs(r, "workloadSelector.matchLabels", dr->selector.labels.items,
+                dr->selector.labels.count, label_check_value);
+    for (size_t i = 0; dr->selector.labels.count > 0 && i < dr->exported.count; i++)
+        reader_require(r,
+                       is_among(dr->exported.items[i].text, ".") ||
+                           gs_slice_eq(dr->exported.items[i].text, o->ns),
+                       "exportTo", dr->exported.items[i].place,
+                       "a rule with a workloadSelector applies only in its own namespace");
     check_traffic(r, &dr->traffic);
     (void)reader_enter(r, GS_SLICE("subsets"));
     for (size_t i = 0; i < dr->subsets.count; i++) {

@@ -34,9 +34,11 @@ check_entry_host(struct reader *r, const struct service_entry *se, size_t index)
                        "must be a name; an IP address goes into `addresses`");
     else
         check_hosts_of(r, NULL, host);
-    reader_require(
-        r, !gs_slice_starts(host->text, GS_SLICE("*.")) || !uses_dns(se) || se->endpoints.count > 0,
-        NULL, host->place, "a wildcard cannot be resolved: add endpoints, or use resolution NONE");
+    reader_require(r,
+                   !gs_slice_starts(host->text, GS_SLICE("*.")) || !uses_dns(se) ||
+                       se->endpoints.count > 0 || se->selector.place.given,
+                   NULL, host->place,
+                   "a wildcard cannot be resolved: add endpoints, or use resolution NONE");
 }
 
 static void
@@ -158,6 +160,10 @@ check_service_entry(struct reader *r, const struct policy_object *o)
     reader_require(r, se_resolution(se) != SE_DNS_ROUND_ROBIN || se->endpoints.count <= 1,
                    "endpoints", se->endpoints.place,
                    "DNS_ROUND_ROBIN allows only one endpoint; use resolution DNS");
+    reader_require(r, !se->selector.place.given || se->endpoints.count == 0, "workloadSelector",
+                   se->selector.place, "only one of workloadSelector and endpoints is allowed");
+    check_pairs(r, "workloadSelector.labels", se->selector.labels.items, se->selector.labels.count,
+                label_check_value);
     if (se->hosts.count * se->ports.count * (se->endpoints.count > 0 ? se->endpoints.count : 1) >
         SERVICE_ENDPOINTS_MAX)
         (void)reader_problem(r, GS_SEV_ERROR, CODE_POLICY_LIMIT, se->place,
