@@ -22,6 +22,7 @@ enum policy_kind {
     POLICY_SERVICE_ENTRY = 21,
     POLICY_HTTP_ROUTE = 24,
     POLICY_RATE_LIMIT = 25,
+    POLICY_GRPC_ROUTE = 26,
     POLICY_AUTHORIZATION = 28,
     POLICY_PEER_AUTHENTICATION = 29,
 };
@@ -222,7 +223,7 @@ const char *vs_rule_section(const struct virtual_service *vs, size_t *i);
  * exist here, or it is a delegate. Then it has no effect. */
 bool vs_is_for_mesh(const struct virtual_service *vs);
 
-/* ---- HTTPRoute (Gateway API) ---- */
+/* ---- HTTPRoute and GRPCRoute (Gateway API) ---- */
 
 struct hr_ref { /* to another object */
     struct policy_place place;
@@ -247,11 +248,17 @@ struct hr_condition {
     struct policy_text type, name, value; /* type not given: Exact */
 };
 
+struct gr_method {
+    struct policy_place place;
+    struct policy_text type, service, method; /* type not given: Exact; the others: any */
+};
+
 struct hr_match {
     struct policy_place place;
     struct hr_path path;
     POLICY_LIST(struct hr_condition) headers, query;
     struct policy_text method;
+    struct gr_method grpc; /* of a GRPCRoute, which has only this and headers */
 };
 
 struct hr_header {
@@ -677,7 +684,7 @@ struct policy_object {
     union {           /* the spec */
         struct policy_place place;
         struct virtual_service vs;
-        struct http_route route;
+        struct http_route route; /* also of a GRPCRoute */
         struct rate_limits rate;
         struct authorization authz;
         struct peer_authentication peer;
@@ -692,6 +699,7 @@ const char *policy_kind_name(enum policy_kind k); /* "VirtualService"; "?" for a
 const char *policy_kind_api(enum policy_kind k);  /* "networking.istio.io/v1" */
 bool policy_kind_routes(enum policy_kind k);      /* objects of this kind can affect requests */
 bool policy_kind_guards(enum policy_kind k); /* they control access, so no part may be skipped */
+bool policy_kind_has_parents(enum policy_kind k); /* HTTPRoute or GRPCRoute */
 /* By name, plural, lower case or short name: "VirtualService", "virtualservices", "vs". */
 enum policy_kind policy_kind_find(struct gs_slice text); /* POLICY_NONE: unknown */
 

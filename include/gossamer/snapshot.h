@@ -285,7 +285,8 @@ struct text_match {
 };
 
 struct field_match {
-    /* A header in lower case, a pseudo-header such as ":method", or "?PARAMETER". */
+    /* A header in lower case, a pseudo-header such as ":method", or "?PARAMETER". ":grpc-service"
+     * and ":grpc-method" are the two segments of the path. */
     struct gs_slice name;
     struct text_match value;
     bool without; /* matches if the request has no such value */
@@ -441,6 +442,7 @@ struct route_table {        /* the rules of one policy object */
     const struct gs_slice *namespaces;
     uint32_t namespace_count;
     bool gateway_api; /* from HTTPRoutes: without a valid backend the response is 500, not 503 */
+    bool grpc;        /* from GRPCRoutes instead: then it is 503, which means UNAVAILABLE */
     /* tls and tcp rules. A connection that matches none goes to the service itself. */
     bool for_connections;
 };

@@ -6,8 +6,8 @@
 #include "mesh/model/records/host.h"
 
 #define KINDS_HINT                                                                                 \
-    "use VirtualService (vs), DestinationRule (dr), HTTPRoute (hr), RateLimit (rl), Maintenance "  \
-    "(mt), AuthorizationPolicy (ap), PeerAuthentication (pa) or Note"
+    "use VirtualService (vs), DestinationRule (dr), HTTPRoute (hr), GRPCRoute (gr), RateLimit "    \
+    "(rl), Maintenance (mt), AuthorizationPolicy (ap), PeerAuthentication (pa) or Note"
 
 struct gs_slice
 object_in_namespace(const struct node *n, struct gs_slice ns)

@@ -43,9 +43,9 @@ cmd_apply(int argc, char **argv)
         .name = "apply",
         .operands = "[FILE...]",
         .help = "Apply the routing policy of these files, in YAML or JSON: VirtualServices,\n"
-                "DestinationRules, ServiceEntries, HTTPRoutes, RateLimits and Maintenances. All\n"
-                "objects take effect together, or none. Kubernetes' own kinds are skipped.\n"
-                "The command returns when every node uses the change.\n\n"
+                "DestinationRules, ServiceEntries, HTTPRoutes, GRPCRoutes, RateLimits and\n"
+                "Maintenances. All objects take effect together, or none. Kubernetes' own kinds\n"
+                "are skipped. The command returns when every node uses the change.\n\n"
                 "With -n, an object that names another namespace is an error.\n\n"
                 "A change that sends all requests of a service to a subset without instances is\n"
                 "only made with --force.",

@@ -133,9 +133,9 @@ cmd_get(int argc, char **argv)
         .help =
             "List the objects of the routing policy. With -o yaml or -o json they are manifests\n"
             "for gossamer apply. Kinds: VirtualService (vs), DestinationRule (dr), Maintenance\n"
-            "(mt), HTTPRoute (hr), RateLimit (rl), ServiceEntry (se), AuthorizationPolicy (ap),\n"
-            "PeerAuthentication (pa), Note. A Note is a text that all nodes store.\n"
-            "It has no effect on requests.\n\n"
+            "(mt), HTTPRoute (hr), GRPCRoute (gr), RateLimit (rl), ServiceEntry (se),\n"
+            "AuthorizationPolicy (ap), PeerAuthentication (pa), Note. A Note is a text that all\n"
+            "nodes store. It has no effect on requests.\n\n"
             "States: active; inactive (valid, but it has no effect now); pending (it waits for\n"
             "another object); rejected (this node cannot use it). WHY has the reason.",
         .options = table,

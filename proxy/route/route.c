@@ -48,12 +48,26 @@ query_value(struct gs_slice path, struct gs_slice name, size_t *at, struct gs_sl
     return false;
 }
 
+/* The path of a gRPC call is "/SERVICE/METHOD". */
+static bool
+grpc_value(struct gs_slice path, struct gs_slice name, struct gs_slice *value)
+{
+    struct gs_slice method = gs_slice_from(path, path.len > 0), service;
+
+    if (!gs_slice_cut(&method, '/', &service) || !method.ptr || gs_slice_find(method, '/') >= 0)
+        return false;
+    *value = gs_slice_eq(name, GS_SLICE(":grpc-service")) ? service : method;
+    return true;
+}
+
 bool
 route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_slice *value)
 {
     if (gs_slice_starts(name, GS_SLICE("?")))
         return query_value(h->path, gs_slice_from(name, 1), at, value);
     if (gs_slice_starts(name, GS_SLICE(":"))) {
+        if (gs_slice_starts(name, GS_SLICE(":grpc-")))
+            return (*at)++ == 0 && grpc_value(h->path, name, value);
         *value = gs_slice_eq(name, GS_SLICE(":method"))   ? h->method
                  : gs_slice_eq(name, GS_SLICE(":path"))   ? h->path
                  : gs_slice_eq(name, GS_SLICE(":scheme")) ? GS_SLICE("http") /* no TLS */

@@ -85,7 +85,8 @@ route_is_protected(const struct snapshot *root, const struct gs_addr *addr, bool
 static enum reason
 reason_without_backend(const struct route_decision *d)
 {
-    return d->to.routes->gateway_api ? REASON_NO_BACKEND : REASON_NO_ENDPOINT;
+    return d->to.routes->gateway_api && !d->to.routes->grpc ? REASON_NO_BACKEND
+                                                            : REASON_NO_ENDPOINT;
 }
 
 void

@@ -333,6 +333,31 @@ items:
         requestRedirect: { scheme: https, hostname: b, port: 81, statusCode: 301,
                            path: { type: ReplacePrefixMatch, replacePrefixMatch: /b } }
 ---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GRPCRouteList
+items:
+- metadata: { name: calls }
+  spec:
+    parentRefs: [{ kind: Service, name: web }]
+    hostnames: [a]
+    rules:
+    - name: a
+      matches: [{ method: { type: RegularExpression, service: a, method: b }, headers: [{ name: h, value: '1' }] }]
+      filters:
+      - { type: RequestHeaderModifier, requestHeaderModifier: { remove: [h] } }
+      - { type: RequestMirror, requestMirror: { backendRef: { name: web, port: 80 } } }
+      backendRefs:
+      - name: api
+        namespace: other
+        port: 80
+        weight: 2
+        filters: [{ type: ResponseHeaderModifier, responseHeaderModifier: { remove: [a] } }]
+      - { group: networking.istio.io, kind: Hostname, name: a.example }
+      - { group: core, name: web, port: 81 }
+- metadata: { name: gateway }
+  spec:
+    rules: [{ filters: [{ type: ExtensionRef, extensionRef: { group: a, kind: B, name: c } }] }]
+---
 apiVersion: gossamer.dev/v1
 kind: RateLimitList
 items:

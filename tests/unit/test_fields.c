@@ -33,6 +33,7 @@ static const char *const without_effect[] = {
     "tcp_match.sourceSubnet",
     /* for gateways */
     "http_route.hostnames",
+    "grpc_route.hostnames",
     "hr_parent.sectionName",
     /* only values that mean the default are supported */
     "rate_limits.scope",

@@ -1,4 +1,4 @@
-/* test_http_route.c - HTTPRoutes, from the manifest to the messages. */
+/* test_http_route.c - HTTPRoutes and GRPCRoutes, from the manifest to the messages. */
 #include "tests/unit/messages.h"
 
 #define PARENT(more) "parentRefs: [{ kind: Service, name: web, namespace: default" more " }], "
@@ -19,6 +19,11 @@
 #define REDIRECT(text)                                                                             \
     RULES("{ filters: [{ type: RequestRedirect, requestRedirect: { " text " } }] }")
 #define CORS FILTER("CORS, cors: { allowOrigins: ['http://*.a:80'], allowMethods: ['*'] }")
+#define GRPC(name, rules)                                                                          \
+    OBJECT("gateway.networking.k8s.io", "GRPCRoute", name, PARENT("") "rules: [" rules "]")
+#define GRPC_A_OR_B(a, b)                                                                          \
+    GRPC("g", "{ matches: [{ " a " }], " TO("a") " }, { matches: [{ " b " }], " TO("b") " }")
+#define METHOD(text) "method: { " text " }"
 
 static const struct {
     const char *manifests, *request;
@@ -45,6 +50,21 @@ static const struct {
     { HTTP_ROUTE("r", PARENT(", port: 81")), "GET /", "no rules" },
     { HTTP_ROUTE("r", "parentRefs: [{ name: web }]"), "GET /", "no rules" },
     { WEB_DR "---\n" WEB_VS("1", "1") RULES(ALL_TO("a")), "GET /", "a" },
+    /* GRPCRoute: the longer service wins, then the longer method, then more headers */
+    { GRPC_A_OR_B(METHOD("method: Get"), METHOD("service: p.S")), "POST /p.S/Get", "b" },
+    { GRPC_A_OR_B(METHOD("method: Get"), METHOD("service: p.S")), "POST /p.S2/Get", "a" },
+    { GRPC_A_OR_B(METHOD("method: Get"), METHOD("service: p.S")), "POST /p/GetAll", "404" },
+    { GRPC_A_OR_B(METHOD("service: p.S") ", " HEADER, METHOD("service: p.S, method: M")),
+      "POST /p.S/M h:x", "b" },
+    { GRPC_A_OR_B("", HEADER), "POST /p.S/M h:x", "b" },
+    { GRPC_A_OR_B("", METHOD("service: .p.S")), "POST /p.S/M", "b" },
+    { GRPC_A_OR_B("", METHOD("service: p.S")), "POST /p.S", "a" },
+    { GRPC_A_OR_B("", METHOD("type: RegularExpression, service: '^p.*$', method: 'A|M'")),
+      "POST /p.S/M", "b" },
+    { GRPC_A_OR_B("", METHOD("type: RegularExpression, service: '.*M'")), "POST /p.S/M", "a" },
+    { RULES(ALL_TO("a")) GRPC("g", ALL_TO("b")), "POST /p.S/M", "b" },
+    { RULES(ALL_TO("a")) GRPC("g", "{ matches: [{ " HEADER " }] }"), "POST /p.S/M", "404" },
+    { NAMED("c, namespace: shop", ALL_TO("a")) GRPC("g", ALL_TO("b")), "POST /p.S/M", "a" },
     /* backends */
     { RULES("{ backendRefs: [{ name: a, port: 80 }, { name: b, port: 81, weight: 3 }] }"), "GET /",
       "a*1 invalid*3" },
@@ -102,6 +122,36 @@ requests_are_routed(void **state)
     }
 }
 
+/* Status 503 is UNAVAILABLE for a gRPC client. */
+static void
+an_invalid_grpc_backend_is_unavailable(void **state)
+{
+    const struct caller from = { .name = "shop/cart", .ns = GS_SLICE("shop") };
+    struct head h;
+    struct route_query q = { .head = &h, .from = &from, .is_ready = true };
+    struct reading r = { 0 };
+    struct route_decision d;
+    struct field fields[8];
+    struct world w;
+
+    (void)state;
+    world_init(&w);
+    set_web(&w);
+    put_text(&w, RULES(ALL_TO("web")) GRPC("g", ALL_TO("a")), (struct deed){ 0 });
+    (void)model_flush(w.model, 1000);
+    q.root = snapshot_current(w.hub);
+    read_message("POST /p.S/M", &h, fields);
+    route_decide(&q, &d);
+    route_follow(&q, d.rule->backends, &d);
+    assert_int_equal(reason_info(d.refused)->status, 503);
+    gs_problems_init(&r.problems);
+    model_analyze(w.model, &r.problems);
+    assert_non_null(reading_says(&r, "calls for it get UNAVAILABLE"));
+    assert_non_null(reading_says(&r, "GRPCRoute default/g replaces this route"));
+    gs_problems_fini(&r.problems);
+    world_fini(&w);
+}
+
 static void
 mistakes_are_reported(void **state)
 {
@@ -124,7 +174,15 @@ mistakes_are_reported(void **state)
         { HTTP_ROUTE("r", PARENT(", sectionName: http")), "GS0103 spec.parentRefs[0].sectionName" },
         { HTTP_ROUTE("r", "parentRefs: [{ name: edge }]"), "w 3:21 GS0204" },
         { OBJECT("gateway.networking.k8s.io", "ReferenceGrant", "g", ""), "w 2:51 GS0204" },
-        { OBJECT("gateway.networking.k8s.io", "GRPCRoute", "g", PARENT("")), "GS0109" },
+        { OBJECT("gateway.networking.k8s.io", "TCPRoute", "g", PARENT("")), "GS0109" },
+        { GRPC_A_OR_B("", METHOD("type: Exact")), "GS0105 spec.rules[1].matches[0].method" },
+        { GRPC_A_OR_B("", METHOD("method: p.S/M")),
+          "GS0106 spec.rules[1].matches[0].method.method" },
+        { GRPC_A_OR_B("", METHOD("type: RegularExpression, service: (")), "GS0114" },
+        { GRPC_A_OR_B("", PREFIX("/")), "GS0102 spec.rules[1].matches[0].path" },
+        { GRPC("g", "{ filters: [{ type: URLRewrite }] }"),
+          "GS0106 spec.rules[0].filters[0].type" },
+        { GRPC("g", "{ backendRefs: [{ name: a }] }"), "GS0105 spec.rules[0].backendRefs[0].port" },
     };
 
     (void)state;
@@ -143,6 +201,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_are_routed),
+        cmocka_unit_test(an_invalid_grpc_backend_is_unavailable),
         cmocka_unit_test(mistakes_are_reported),
     };
 

@@ -47,6 +47,7 @@ add_part(struct reader *r, enum field_type type, const void *message, void *arg)
     const struct vs_text_match *match = message;
     const struct vs_replace *replace = message;
     const struct hr_path *path = message;
+    const struct gr_method *method = message;
     const struct hr_cors *cors = message;
     struct policy_cost *cost = arg;
 
@@ -61,6 +62,10 @@ add_part(struct reader *r, enum field_type type, const void *message, void *arg)
         add_regex(cost, &path->value, NULL);
     else if (type == TYPE_hr_condition && gs_slice_eq(condition->type.text, regex))
         add_regex(cost, &condition->value, NULL);
+    if (type == TYPE_gr_method && gs_slice_eq(method->type.text, regex)) {
+        add_regex(cost, &method->service, NULL);
+        add_regex(cost, &method->method, NULL);
+    }
     for (size_t i = 0; type == TYPE_hr_cors && i < cors->origins.count; i++)
         cost->regex_bytes += gs_slice_find(cors->origins.items[i].text, '*') > 0 ? ORIGIN_BYTES : 0;
 }
@@ -69,7 +74,7 @@ add_part(struct reader *r, enum field_type type, const void *message, void *arg)
 static const struct gs_slice *
 make_groups(struct object_version *v)
 {
-    struct gs_slice ns = v->object->kind == POLICY_HTTP_ROUTE ? v->object->ns : GS_SLICE("");
+    struct gs_slice ns = policy_kind_has_parents(v->object->kind) ? v->object->ns : GS_SLICE("");
     struct gs_slice *out = gs_arena_alloc(&v->arena, v->host_count * sizeof(*out));
 
     for (size_t i = 0; i < v->host_count; i++)
@@ -87,7 +92,7 @@ capacity_measure(struct object_version *v)
 
     if (o->kind == POLICY_VIRTUAL_SERVICE) { /* they are never merged */
         hosts = vs_is_for_mesh(&o->vs) ? o->vs.hosts.count : 0;
-    } else if (o->kind == POLICY_HTTP_ROUTE || o->kind == POLICY_RATE_LIMIT) {
+    } else if (policy_kind_has_parents(o->kind) || o->kind == POLICY_RATE_LIMIT) {
         cost.groups = make_groups(v);
         cost.group_count = hosts;
     } else {

@@ -225,7 +225,7 @@ struct object_version { /* shared by `latest` and `active` */
     bool deleted;
     const char *rejected; /* the reason; NULL: it can be used */
     /* Canonical hosts. VirtualService: its hosts, then those of all destinations, in order.
-     * DestinationRule, RateLimit: its host. HTTPRoute: of its Service parents, each once. */
+     * DestinationRule, RateLimit: its host. Other routes: of their Service parents, each once. */
     struct gs_slice *hosts;
     size_t host_count;
 };
@@ -265,7 +265,7 @@ struct objects {
     /* Active ones. VirtualServices with http rules are in the first index, and those with tls or
      * tcp rules in the second. */
     struct object_index virtual_services, connection_routes, destination_rules;
-    struct object_index http_routes, rate_limits;
+    struct object_index http_routes, grpc_routes, rate_limits;
     struct maint_set maintenances; /* active ones */
     size_t decoded_bytes; /* the cost of the versions that fit, and of those that arrived since */
     bool changed;         /* records arrived since the last objects_activate() */

@@ -159,6 +159,7 @@ objects_fini(struct objects *s)
     gs_free(s->virtual_services.items);
     gs_free(s->connection_routes.items);
     gs_free(s->http_routes.items);
+    gs_free(s->grpc_routes.items);
     gs_free(s->rate_limits.items);
     gs_free(s->destination_rules.items);
     maint_fini(&s->maintenances);
@@ -327,6 +328,7 @@ static void
 index_all(struct objects *s)
 {
     index_kind(s, POLICY_HTTP_ROUTE, &s->http_routes);
+    index_kind(s, POLICY_GRPC_ROUTE, &s->grpc_routes);
     index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
     index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
     s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
@@ -635,6 +637,7 @@ objects_activate(struct objects *s)
         index_all(s);
     changed += activate_kind(s, POLICY_VIRTUAL_SERVICE);
     changed += activate_kind(s, POLICY_HTTP_ROUTE);
+    changed += activate_kind(s, POLICY_GRPC_ROUTE);
     changed += activate_kind(s, POLICY_RATE_LIMIT);
     changed += activate_kind(s, POLICY_AUTHORIZATION);
     changed += activate_kind(s, POLICY_PEER_AUTHENTICATION);

@@ -46,7 +46,7 @@ object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     size_t n = 0, room = 1;
 
     *count = 0;
-    if (o->kind == POLICY_HTTP_ROUTE)
+    if (policy_kind_has_parents(o->kind))
         return parent_hosts(o, arena, count);
     if (o->kind == POLICY_DESTINATION_RULE || o->kind == POLICY_RATE_LIMIT) {
         const struct policy_text *host = o->kind == POLICY_RATE_LIMIT ? &o->rate.host : &o->dr.host;

@@ -136,8 +136,9 @@ void build_edits(struct gs_arena *a, const struct vs_headers *from,
 struct gs_slice build_join(struct gs_arena *a, const struct policy_text *items,
                            size_t count); /* "a,b" */
 
-/* ---- HTTPRoutes (http_routes.c, http_filters.c) and RateLimits (rates.c) ---- */
+/* ---- HTTPRoutes, GRPCRoutes (http_routes.c, http_filters.c) and RateLimits (rates.c) ---- */
 
+/* The routes for a service. Those of one namespace are of one kind. out must be empty. */
 void http_routes_find(const struct model *m, const struct catalog_service *s,
                       struct object_list *out);
 /* One table for each namespace of the routes; that of the service is the last one. out: room for

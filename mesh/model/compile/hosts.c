@@ -10,6 +10,7 @@
 #include <gossamer/stats.h>
 
 #include "mesh/model/records/http_route.h"
+#include "mesh/model/records/kinds.h"
 
 #define HTTP_PORT 80 /* of hosts that are no service, as in Istio */
 #define INPUT_BYTES_MAX (16u << 20)
@@ -235,9 +236,9 @@ put_object(struct gs_buf *b, const struct model *m, const struct object *o, uint
     (void)gs_buf_put(b, &o->active->hash, sizeof(o->active->hash));
     if (o->kind == POLICY_VIRTUAL_SERVICE)
         put_destinations(b, m, o, port);
-    else if (o->kind == POLICY_HTTP_ROUTE)
-        field_visit(&(struct reader){ 0 }, TYPE_http_route, &o->active->object->route, put_backend,
-                    &(struct backend_input){ { m, o->ns, port, NULL }, b });
+    else if (policy_kind_has_parents(o->kind))
+        field_visit(&(struct reader){ 0 }, kind_get(o->kind)->spec, &o->active->object->route,
+                    put_backend, &(struct backend_input){ { m, o->ns, port, NULL }, b });
 }
 
 /* Did the input change? */

@@ -1,6 +1,6 @@
-/* http_routes.c - from HTTPRoutes to the rules of a snapshot. The routes of one namespace for a
- * service are merged. Each match becomes a rule of its own, and the most specific ones come first.
- * So the data path can take the first match, as for a VirtualService. */
+/* http_routes.c - from HTTPRoutes and GRPCRoutes to the rules of a snapshot. The routes of one
+ * namespace for a service are merged. Each match becomes a rule of its own, and the most specific
+ * ones come first. So the data path can take the first match, as for a VirtualService. */
 #include "mesh/model/compile/build.h"
 
 #include <stdlib.h>
@@ -26,13 +26,28 @@ is_attached(const struct object *o, const struct catalog_service *s)
     return false;
 }
 
+/* A GRPCRoute replaces the HTTPRoutes of its namespace (GEP-1294, "Route types"). They come first
+ * in the list. */
+static bool
+is_replaced(const struct object_list *routes, const struct object *o)
+{
+    for (size_t i = 0; o->kind == POLICY_HTTP_ROUTE && routes->items[i]->kind != o->kind; i++) {
+        if (gs_slice_eq(routes->items[i]->ns, o->ns))
+            return true;
+    }
+    return false;
+}
+
 void
 http_routes_find(const struct model *m, const struct catalog_service *s, struct object_list *out)
 {
+    resolve_objects(m, &m->objects.grpc_routes, s, GS_SLICE_NONE, out);
     resolve_objects(m, &m->objects.http_routes, s, GS_SLICE_NONE, out);
-    for (size_t i = out->count; i-- > 0;) {
-        if (!is_attached(out->items[i], s))
+    for (size_t i = 0; i < out->count;) {
+        if (!is_attached(out->items[i], s) || is_replaced(out, out->items[i]))
             GS_VEC_REMOVE(out, i);
+        else
+            i++;
     }
 }
 
@@ -68,13 +83,33 @@ build_path(struct gs_arena *a, const struct hr_path *from)
     return (struct text_match){ .kind = MATCH_SEGMENTS, .text = gs_arena_copy(a, value) };
 }
 
+/* Appends the conditions of a GRPCRoute's method. Returns the new count. */
+static uint32_t
+build_method(struct gs_arena *a, const struct gr_method *from, struct field_match *fields,
+             uint32_t count)
+{
+    struct gs_slice service = from->service.text;
+
+    if (gs_slice_starts(service, GS_SLICE(".")) &&
+        !gs_slice_eq(from->type.text, GS_SLICE("RegularExpression")))
+        service = gs_slice_from(service, 1); /* as protobuf writes a full name */
+    if (service.len > 0)
+        fields[count++] = (struct field_match){ GS_SLICE(":grpc-service"),
+                                                build_value(a, from->type.text, service) };
+    if (from->method.text.len > 0)
+        fields[count++] =
+            (struct field_match){ GS_SLICE(":grpc-method"),
+                                  build_value(a, from->type.text, from->method.text) };
+    return count;
+}
+
 static const struct route_match *
 build_conditions(struct gs_arena *a, const struct hr_match *from)
 {
     struct field_match *fields =
-        gs_arena_zalloc(a, (from->headers.count + from->query.count + 1) * sizeof(*fields));
+        gs_arena_zalloc(a, (from->headers.count + from->query.count + 2) * sizeof(*fields));
     struct route_match *out = gs_arena_zalloc(a, sizeof(*out));
-    uint32_t count = 0;
+    uint32_t count = build_method(a, &from->grpc, fields, 0);
 
     for (size_t i = 0; i < from->headers.count; i++) {
         const struct hr_condition *c = &from->headers.items[i];
@@ -138,7 +173,7 @@ build_rule(const struct http_building *b, const struct hr_rule *from)
 
 struct ranked {
     struct route_rule rule;
-    size_t ranks[6]; /* the first one that differs decides; the higher one comes first */
+    size_t ranks[8]; /* the first one that differs decides; the higher one comes first */
 };
 
 struct ranking { /* vec.h */
@@ -159,7 +194,7 @@ compare_ranks(const void *a, const void *b)
 }
 
 /* The specification leaves the rank of a regex open. After the prefixes, a rule for "/" would hide
- * it. */
+ * it. All matches of a GRPCRoute have the same path. */
 static void
 add_match(struct gs_arena *a, struct route_rule rule, const struct hr_match *from,
           struct ranking *out)
@@ -173,8 +208,9 @@ add_match(struct gs_arena *a, struct route_rule rule, const struct hr_match *fro
     *GS_VEC_PUSH(out) =
         (struct ranked){ rule,
                          { path->kind == MATCH_EXACT ? 2 : path->kind == MATCH_REGEX,
-                           path->text.len, from->method.place.given, from->headers.count,
-                           from->query.count, age } };
+                           path->text.len, from->grpc.service.text.len, from->grpc.method.text.len,
+                           from->method.place.given, from->headers.count, from->query.count,
+                           age } };
 }
 
 /* A route without rules has an empty one, and a rule without matches, too. */
@@ -224,13 +260,15 @@ build_table(const struct model *m, const struct catalog_service *s,
     *ns = gs_arena_copy(a, first->ns);
     return (struct route_table){
         .policy = gs_slice_str(gs_arena_printf(
-            a, "HTTPRoute %.*s/%.*s%s %s", GS_SLICE_FMT(first->ns), GS_SLICE_FMT(first->name),
-            merged > 1 ? " and others" : "", gs_version_text(&first->active->version, version))),
+            a, "%s %.*s/%.*s%s %s", policy_kind_name(first->kind), GS_SLICE_FMT(first->ns),
+            GS_SLICE_FMT(first->name), merged > 1 ? " and others" : "",
+            gs_version_text(&first->active->version, version))),
         .rules = rules,
         .rule_count = (uint32_t)all.count,
         .namespaces = ns,
         .namespace_count = !gs_slice_eq(first->ns, s->ns), /* a consumer's routes */
         .gateway_api = true,
+        .grpc = first->kind == POLICY_GRPC_ROUTE,
     };
 }
 

@@ -231,8 +231,9 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
 
     if (route && a->o->vs.rules.count > 0)
         (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, a->o->vs.hosts.items[host].place,
-                             "HTTPRoute %.*s/%.*s takes precedence over these routes",
-                             GS_SLICE_FMT(route->ns), GS_SLICE_FMT(route->name));
+                             "%s %.*s/%.*s takes precedence over these routes",
+                             policy_kind_name(route->kind), GS_SLICE_FMT(route->ns),
+                             GS_SLICE_FMT(route->name));
     for (size_t i = 0; i < s->count; i++) {
         const struct analyze_object *b = &s->items[i];
 
@@ -613,7 +614,7 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
         analyze_reader(&r, a->o, problems);
         if (a->o->kind == POLICY_VIRTUAL_SERVICE)
             check_vs(s, &r, a);
-        else if (a->o->kind == POLICY_HTTP_ROUTE)
+        else if (policy_kind_has_parents(a->o->kind))
             analyze_http_route(s, &r, a);
         else if (a->o->kind == POLICY_RATE_LIMIT)
             analyze_rate_limits(s, &r, a);

@@ -51,7 +51,7 @@ void analyze_matches(struct reader *r, const struct virtual_service *vs);
 void analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
                   const struct policy_text *host, struct gs_slice canonical, const char *effect,
                   bool needed);
-/* analyze_routes.c: HTTPRoutes and RateLimits */
+/* analyze_routes.c: HTTPRoutes, GRPCRoutes and RateLimits */
 void analyze_http_route(const struct analyze_set *s, struct reader *r,
                         const struct analyze_object *a);
 void analyze_rate_limits(const struct analyze_set *s, struct reader *r,

@@ -1,8 +1,9 @@
-/* analyze_routes.c - findings about HTTPRoutes and RateLimits. */
+/* analyze_routes.c - findings about HTTPRoutes, GRPCRoutes and RateLimits. */
 #include "mesh/model/operator/analyze.h"
 
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/http_route.h"
+#include "mesh/model/records/kinds.h"
 
 /* Is it an object of this kind with rules for the canonical host? */
 static bool
@@ -10,12 +11,18 @@ routes_host(const struct analyze_object *a, enum policy_kind kind, struct gs_sli
 {
     if (a->o->kind != kind)
         return false;
-    for (size_t i = 0; i < (kind == POLICY_HTTP_ROUTE ? a->host_count : a->o->vs.hosts.count);
+    for (size_t i = 0; i < (policy_kind_has_parents(kind) ? a->host_count : a->o->vs.hosts.count);
          i++) {
         if (gs_slice_eq(a->hosts[i], host))
             return true;
     }
     return false;
+}
+
+static bool
+is_child_of(const struct analyze_object *a, struct gs_slice host)
+{
+    return policy_kind_has_parents(a->o->kind) && routes_host(a, a->o->kind, host);
 }
 
 const struct policy_object *
@@ -24,8 +31,7 @@ analyze_find_http_route(const struct analyze_set *s, struct gs_slice host)
     struct gs_slice ns = gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1));
 
     for (size_t i = 0; i < s->count; i++) {
-        if (routes_host(&s->items[i], POLICY_HTTP_ROUTE, host) &&
-            gs_slice_eq(s->items[i].o->ns, ns))
+        if (is_child_of(&s->items[i], host) && gs_slice_eq(s->items[i].o->ns, ns))
             return s->items[i].o;
     }
     return NULL;
@@ -71,6 +77,22 @@ check_reference(const struct analyzing *z, struct reader *r, const struct hr_ref
     check_port(z, r, host, &to->port, effect);
 }
 
+/* Does the route have this parent, or one that shares a port with it? */
+static bool
+shares_parent(const struct policy_object *o, struct gs_slice host, uint16_t port)
+{
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; i < o->route.parents.count; i++) {
+        const struct hr_parent *p = &o->route.parents.items[i];
+
+        if (http_route_is_service(p) && gs_slice_eq(http_route_host(&p->to, o->ns, text), host) &&
+            (port == 0 || p->to.port.n == 0 || port == p->to.port.n))
+            return true;
+    }
+    return false;
+}
+
 /* A VirtualService that is analyzed, too, has its own warning. */
 static void
 check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent *p)
@@ -80,7 +102,18 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
 
     check_reference(z, r, &p->to, ": the rules have no effect");
     for (const struct analyze_object *b = z->s->items; b < z->s->items + z->s->count; b++) {
-        if (!b->report && routes_host(b, POLICY_VIRTUAL_SERVICE, host))
+        bool is_grpc = z->a->o->kind == POLICY_GRPC_ROUTE;
+
+        if (b->o->kind == (is_grpc ? POLICY_HTTP_ROUTE : POLICY_GRPC_ROUTE) &&
+            !(is_grpc && b->report) && gs_slice_eq(b->o->ns, z->a->o->ns) &&
+            shares_parent(b->o, host, p->to.port.n))
+            gs_problem_hint(r->problems,
+                            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
+                                           is_grpc ? "this route replaces HTTPRoute %.*s/%.*s"
+                                                   : "GRPCRoute %.*s/%.*s replaces this route",
+                                           GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name)),
+                            "a port has routes of one kind: name different ports in parentRefs");
+        if (!b->report && routes_host(b, POLICY_VIRTUAL_SERVICE, host) && b->o->vs.rules.count > 0)
             (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
                                  "this route takes precedence over VirtualService %.*s/%.*s",
                                  GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name));
@@ -108,13 +141,16 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
 
     if (to)
         check_reference(arg, r, to,
-                        type == TYPE_hr_ref ? ": nothing is mirrored"
-                                            : ": requests for it get 500");
+                        type == TYPE_hr_ref       ? ": nothing is mirrored"
+                        : type == TYPE_gr_backend ? ": calls for it get UNAVAILABLE"
+                                                  : ": requests for it get 500");
     else if (type == TYPE_hr_parent && http_route_is_service(message))
         check_parent(arg, r, message);
-    else if (type == TYPE_hr_rule && !can_respond(message))
+    else if (field_base(type) == TYPE_hr_rule && !can_respond(message))
         (void)reader_warning(r, NULL, CODE_POLICY_WEIGHT, *at,
-                             "no backend has a weight above 0: requests get 500");
+                             type == TYPE_gr_rule
+                                 ? "no backend has a weight above 0: calls get UNAVAILABLE"
+                                 : "no backend has a weight above 0: requests get 500");
 }
 
 void
@@ -124,10 +160,12 @@ analyze_http_route(const struct analyze_set *s, struct reader *r, const struct a
 
     if (!http_route_is_for_mesh(route))
         return;
-    field_visit(r, TYPE_http_route, route, check_part, &(struct analyzing){ s, a });
-    if (!route->rules.place.given && !route->rules.place.reported)
+    field_visit(r, kind_get(a->o->kind)->spec, route, check_part, &(struct analyzing){ s, a });
+    if (route->rules.count == 0 && !route->rules.place.reported)
         (void)reader_warning(r, "rules", CODE_POLICY_WEIGHT, route->place,
-                             "without rules, requests get 500");
+                             a->o->kind == POLICY_GRPC_ROUTE
+                                 ? "without rules, calls get UNAVAILABLE"
+                                 : "without rules, requests get 500");
 }
 
 /* ---- RateLimit ---- */
@@ -141,8 +179,7 @@ has_rule(const struct analyze_set *s, struct gs_slice host, struct gs_slice name
         for (size_t i = 0; routes_host(b, POLICY_VIRTUAL_SERVICE, host) && i < b->o->vs.rules.count;
              i++)
             has = has || gs_slice_eq(b->o->vs.rules.items[i].name.text, name);
-        for (size_t i = 0; routes_host(b, POLICY_HTTP_ROUTE, host) && i < b->o->route.rules.count;
-             i++)
+        for (size_t i = 0; is_child_of(b, host) && i < b->o->route.rules.count; i++)
             has = has || gs_slice_eq(b->o->route.rules.items[i].name.text, name);
     }
     return has;
@@ -156,11 +193,11 @@ check_limit(struct reader *r, enum field_type type, const void *message, void *a
 
     if (type == TYPE_rl_limit && l->route.place.given &&
         !has_rule(z->s, z->a->hosts[0], l->route.text))
-        gs_problem_hint(
-            r->problems,
-            reader_warning(r, "route", CODE_POLICY_UNREACHED, l->route.place,
-                           "no rule for this host has this name: nothing is limited"),
-            "write the `name` of a rule of a VirtualService or HTTPRoute, or use `match`");
+        gs_problem_hint(r->problems,
+                        reader_warning(r, "route", CODE_POLICY_UNREACHED, l->route.place,
+                                       "no rule for this host has this name: nothing is limited"),
+                        "write the `name` of a rule of a VirtualService, HTTPRoute or GRPCRoute, "
+                        "or use `match`");
 }
 
 void

@@ -175,12 +175,18 @@ why_virtual_service(const struct subject *j)
 static const char *
 why_http_route(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
 {
+    const char *why = "the service does not have the port of parentRefs";
     struct object_list routes = { 0 };
 
     if (!s)
         return no_service(j, host);
     http_routes_find(j->m, s, &routes);
-    return is_in(j, &routes) ? NULL : "the service does not have the port of parentRefs";
+    for (size_t i = 0; i < routes.count && j->o->kind == POLICY_HTTP_ROUTE; i++) {
+        if (routes.items[i]->kind == POLICY_GRPC_ROUTE &&
+            gs_slice_eq(routes.items[i]->ns, j->o->ns))
+            why = preceded_by(j, routes.items[i]);
+    }
+    return is_in(j, &routes) ? NULL : why;
 }
 
 /* A caller gets the first rule that selects it. */
@@ -344,6 +350,8 @@ why_object(const struct subject *j)
         return why_virtual_service(j);
     case POLICY_HTTP_ROUTE:
         return why_hosts(j, &all->http_routes, j->stored->active->host_count, why_http_route);
+    case POLICY_GRPC_ROUTE:
+        return why_hosts(j, &all->grpc_routes, j->stored->active->host_count, why_http_route);
     case POLICY_DESTINATION_RULE:
         return why_hosts(j, &all->destination_rules, 1, why_destination_rule);
     case POLICY_RATE_LIMIT:

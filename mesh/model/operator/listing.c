@@ -310,7 +310,7 @@ write_hosts(const struct policy_object *o, struct json_out *j)
         json_slice(j, o->vs.hosts.items[i].text);
     if (o->kind == POLICY_RATE_LIMIT)
         json_slice(j, o->rate.host.text);
-    for (size_t i = 0; o->kind == POLICY_HTTP_ROUTE && i < o->route.parents.count; i++)
+    for (size_t i = 0; policy_kind_has_parents(o->kind) && i < o->route.parents.count; i++)
         json_slice(j, o->route.parents.items[i].to.name.text);
     json_arr_end(j);
 }

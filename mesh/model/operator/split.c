@@ -469,7 +469,7 @@ make(struct splitting *s)
     return o;
 }
 
-/* An HTTPRoute takes precedence, so a split would have no effect. */
+/* An HTTPRoute or GRPCRoute takes precedence, so a split would have no effect. */
 static void
 check_http_routes(struct splitting *s)
 {
@@ -478,10 +478,10 @@ check_http_routes(struct splitting *s)
     if (o)
         gs_problem_hint(s->problems,
                         GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT,
-                                   "HTTPRoute %.*s/%.*s routes this service", GS_SLICE_FMT(o->ns),
-                                   GS_SLICE_FMT(o->name)),
-                        "edit its weights: gossamer get HTTPRoute %.*s -n %.*s -o yaml",
-                        GS_SLICE_FMT(o->name), GS_SLICE_FMT(o->ns));
+                                   "%s %.*s/%.*s routes this service", policy_kind_name(o->kind),
+                                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name)),
+                        "edit its weights: gossamer get %s %.*s -n %.*s -o yaml",
+                        policy_kind_name(o->kind), GS_SLICE_FMT(o->name), GS_SLICE_FMT(o->ns));
 }
 
 gs_err

@@ -1,5 +1,5 @@
-/* check_http_route.c - checks of an HTTPRoute: first what its CRD refuses, then what the mesh
- * cannot do. The latter does not concern routes that are only for gateways. */
+/* check_http_route.c - checks of an HTTPRoute or GRPCRoute: first what its CRD refuses, then what
+ * the mesh cannot do. The latter does not concern routes that are only for gateways. */
 #include <gossamer/base/regex.h>
 
 #include "mesh/model/records/checks.h"
@@ -100,6 +100,9 @@ static const struct form {
     { TYPE_hr_filter, "type", REQUIRED, NULL,
       "RequestHeaderModifier ResponseHeaderModifier RequestMirror RequestRedirect URLRewrite CORS "
       "ExtensionRef" },
+    { TYPE_gr_filter, "type", REQUIRED, NULL,
+      "RequestHeaderModifier ResponseHeaderModifier RequestMirror ExtensionRef" },
+    { TYPE_gr_method, "type", OPTIONAL, NULL, "Exact RegularExpression" },
     { TYPE_hr_edits, "remove", UNIQUE, ANY_TEXT },
     { TYPE_hr_header, "name", REQUIRED, TOKEN },
     { TYPE_hr_header, "value", REQUIRED, ANY_TEXT },
@@ -226,6 +229,19 @@ check_path(struct reader *r, const struct hr_path *p)
 }
 
 static void
+check_method(struct reader *r, const struct gr_method *m)
+{
+    if (!m->service.place.given && !m->service.place.reported)
+        (void)reader_missing(r, NULL, m->method.place, "service or method is required");
+    if (is_among(m->type.text, "RegularExpression"))
+        return;
+    if (m->service.place.given && !matches("\\.?[A-Za-z_]\\w*(\\.[A-Za-z_]\\w*)*", m->service.text))
+        wrong(r, "service", m->service.place, "must be a name such as shop.v1.Cart");
+    if (m->method.place.given && !matches("[A-Za-z_]\\w*", m->method.text))
+        wrong(r, "method", m->method.place, "must be a name such as AddItem, without its service");
+}
+
+static void
 check_filters(struct reader *r, const struct hr_rule *rule, const struct hr_filter *items,
               size_t count)
 {
@@ -254,13 +270,13 @@ check_filters(struct reader *r, const struct hr_rule *rule, const struct hr_filt
 }
 
 static void
-check_filter(struct reader *r, const struct hr_filter *f)
+check_filter(struct reader *r, enum field_type type, const struct hr_filter *f)
 {
     const struct hr_fraction *part = &f->mirror.fraction;
     uint32_t whole = part->denominator.place.given ? part->denominator.n : 100;
     uint32_t status = f->redirect.status.n;
 
-    check_union(r, TYPE_hr_filter, f);
+    check_union(r, type, f);
     if (f->mirror.place.given)
         (void)reader_missing(r, "requestMirror.backendRef", f->mirror.to.place, "is required");
     if (part->place.given)
@@ -295,12 +311,13 @@ struct checking {
 };
 
 static void
-check_as_crd(struct reader *r, enum field_type type, const void *message, void *arg)
+check_as_crd(struct reader *r, enum field_type exact, const void *message, void *arg)
 {
+    enum field_type type = field_base(exact);
     const struct hr_ref *to = http_route_backend(type, message);
     struct checking *c = arg;
 
-    check_forms(r, type, message);
+    check_forms(r, exact == TYPE_gr_filter ? exact : type, message);
     if (to && to->group.text.len == 0 &&
         (!to->kind.place.given || is_among(to->kind.text, "Service")))
         (void)reader_missing(r, "port", to->port.place, "a reference to a Service needs a port");
@@ -320,7 +337,9 @@ check_as_crd(struct reader *r, enum field_type type, const void *message, void *
     } else if (type == TYPE_hr_path) {
         check_path(r, message);
     } else if (type == TYPE_hr_filter) {
-        check_filter(r, message);
+        check_filter(r, exact, message);
+    } else if (type == TYPE_gr_method) {
+        check_method(r, message);
     } else if (type == TYPE_hr_new_path) {
         check_union(r, type, message);
     }
@@ -370,9 +389,14 @@ check_in_mesh(struct reader *r, enum field_type type, const void *message, void 
     const struct hr_new_path *new_path = message;
     const struct hr_filter *filter = message;
     const struct hr_path *path = message;
+    const struct gr_method *method = message;
     struct checking *c = arg;
 
-    if (type == TYPE_hr_path && is_among(path->type.text, "RegularExpression")) {
+    type = field_base(type);
+    if (type == TYPE_gr_method && is_among(method->type.text, "RegularExpression")) {
+        check_regex(r, "service", &method->service, &c->states);
+        check_regex(r, "method", &method->method, &c->states);
+    } else if (type == TYPE_hr_path && is_among(path->type.text, "RegularExpression")) {
         check_regex(r, "value", &path->value, &c->states);
     } else if (type == TYPE_hr_condition && is_among(condition->type.text, "RegularExpression")) {
         check_regex(r, "value", &condition->value, &c->states);
@@ -431,8 +455,8 @@ check_http_route(struct reader *r, const struct policy_object *o)
     const struct http_route *route = &o->route;
     struct checking c = { NULL };
 
-    field_visit(r, TYPE_http_route, route, check_as_crd, &c);
-    if (route->rules.place.given && route->rules.count == 0)
+    field_visit(r, kind_get(o->kind)->spec, route, check_as_crd, &c);
+    if (route->rules.place.given && route->rules.count == 0 && o->kind == POLICY_HTTP_ROUTE)
         (void)reader_error(r, "rules", CODE_POLICY_MISSING, route->rules.place,
                            "must not be empty");
     if (c.matches > MATCHES_MAX)
@@ -453,7 +477,7 @@ check_http_route(struct reader *r, const struct policy_object *o)
             "to route requests to a service, add { group: \"\", kind: Service, name: NAME }");
         return;
     }
-    field_visit(r, TYPE_http_route, route, check_in_mesh, &c);
+    field_visit(r, kind_get(o->kind)->spec, route, check_in_mesh, &c);
     if (route->hostnames.count > 0)
         (void)reader_warning(r, "hostnames", CODE_POLICY_NO_EFFECT, route->hostnames.place,
                              "has no effect: the rules apply to all names of the Service");

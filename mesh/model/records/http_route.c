@@ -48,7 +48,7 @@ http_route_host(const struct hr_ref *to, struct gs_slice ns, char out[HOST_TEXT]
 const struct hr_ref *
 http_route_backend(enum field_type type, const void *message)
 {
-    if (type == TYPE_hr_backend)
+    if (field_base(type) == TYPE_hr_backend)
         return &((const struct hr_backend *)message)->to;
     return type == TYPE_hr_ref ? message : NULL;
 }

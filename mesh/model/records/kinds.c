@@ -22,6 +22,14 @@ static const struct kind kinds[] = {
       TYPE_http_route,
       true,
       check_http_route },
+    { POLICY_GRPC_ROUTE,
+      "GRPCRoute",
+      "gateway.networking.k8s.io/v1",
+      { "v1alpha2" },
+      { "grpcroutes", "grpcroute", "gr" },
+      TYPE_grpc_route,
+      true,
+      check_http_route },
     { POLICY_RATE_LIMIT,
       "RateLimit",
       "gossamer.dev/v1",
@@ -153,6 +161,12 @@ bool
 policy_kind_guards(enum policy_kind k)
 {
     return k == POLICY_AUTHORIZATION || k == POLICY_PEER_AUTHENTICATION;
+}
+
+bool
+policy_kind_has_parents(enum policy_kind k)
+{
+    return k == POLICY_HTTP_ROUTE || k == POLICY_GRPC_ROUTE;
 }
 
 enum policy_kind

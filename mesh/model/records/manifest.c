@@ -52,7 +52,7 @@ static const char *const mesh_kinds[] = {
     "HTTPRoute",
     "AuthorizationPolicy",
     "PeerAuthentication",
-    "GRPCRoute", /* planned */
+    "GRPCRoute",
     /* Istio's other kinds. Other projects use some of these names, too. */
     "Gateway",
     "Sidecar",
@@ -68,7 +68,7 @@ static const char *const mesh_kinds[] = {
 
 /* Unsupported kinds that are known not to be about security. */
 #define SKIPPABLE_KINDS                                                                            \
-    "Sidecar EnvoyFilter WasmPlugin WorkloadEntry WorkloadGroup ProxyConfig Telemetry GRPCRoute "  \
+    "Sidecar EnvoyFilter WasmPlugin WorkloadEntry WorkloadGroup ProxyConfig Telemetry "            \
     "TCPRoute TLSRoute UDPRoute TrafficSplit ServiceProfile"
 
 struct loading {
@@ -441,9 +441,8 @@ is_for_gateways(const struct tree *doc, const struct head *h)
         if (kind && is_among(kind->text, "Service ServiceEntry"))
             return false;
     }
-    return is_among(
-        h->kind,
-        "Gateway GatewayClass ListenerSet ReferenceGrant GRPCRoute TCPRoute TLSRoute UDPRoute");
+    return is_among(h->kind,
+                    "Gateway GatewayClass ListenerSet ReferenceGrant TCPRoute TLSRoute UDPRoute");
 }
 
 static void
