@@ -534,7 +534,7 @@ struct dr_pool_http {
     struct policy_int max_pending, max_requests, max_retries, requests_per_connection;
     struct policy_text h2_upgrade;
     struct policy_time idle;
-    struct policy_bool client_protocol; /* these two only affect HTTP/2 clients */
+    struct policy_bool client_protocol;
     struct policy_int max_streams;
 };
 

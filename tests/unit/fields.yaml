@@ -184,6 +184,10 @@ items:
                tcpKeepalive: { probes: 1, time: 1s, interval: 1s } }
         http: { http1MaxPendingRequests: 1, http2MaxRequests: 1, maxRequestsPerConnection: 1, maxRetries: 1,
                 idleTimeout: 1s, h2UpgradePolicy: DO_NOT_UPGRADE, useClientProtocol: true, maxConcurrentStreams: 1 }
+- metadata: { name: upgrade }
+  spec:
+    host: web
+    trafficPolicy: { connectionPool: { http: { h2UpgradePolicy: UPGRADE } } }
 - metadata: { name: port }
   spec:
     host: a.example

@@ -39,11 +39,7 @@ static const char *const without_effect[] = {
     "rate_limits.scope",
     "az_target.group",
     "az_target.namespace",
-    "dr_pool_http.h2UpgradePolicy",
-    /* for HTTP/2 to instances, and for mutual TLS with workloads outside the mesh: neither exists
-     * yet */
-    "dr_pool_http.useClientProtocol",
-    "dr_pool_http.maxConcurrentStreams",
+    /* for mutual TLS with workloads outside the mesh, which does not exist yet */
     "service_entry.location",
 };
 

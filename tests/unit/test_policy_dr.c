@@ -170,9 +170,10 @@ static const struct bad bad_policies[] = {
     { "an empty pool", HEAD "  host: web\n  trafficPolicy: { connectionPool: {} }\n",
       "6:36 GS0105 spec.trafficPolicy.connectionPool\n", "tcp or http is required" },
     { "HTTP/2 to instances",
-      HEAD
-      "  host: web\n  trafficPolicy:\n    connectionPool: { http: { h2UpgradePolicy: UPGRADE } }\n",
-      "w 7:48 GS0229 spec.trafficPolicy.connectionPool.http.h2UpgradePolicy\n", "still get" },
+      HEAD "  host: web\n  trafficPolicy:\n    connectionPool: { http: { h2UpgradePolicy: UPGRADE, "
+           "useClientProtocol: true } }\n",
+      "7:48 GS0106 spec.trafficPolicy.connectionPool.http.h2UpgradePolicy\n",
+      "cannot be combined" },
     { "an unknown policy",
       HEAD
       "  host: web\n  trafficPolicy:\n    connectionPool: { http: { h2UpgradePolicy: never } }\n",

@@ -182,6 +182,12 @@ add_connections(struct changes *c, const struct connection_policy *p)
     add_time(c, "replaces connections after", p->lifetime_ms);
     if (p->requests_per_connection > 0)
         add(c, "replaces connections after %u requests", p->requests_per_connection);
+    if (p->client_protocol)
+        add(c, "sends requests in the HTTP version of the client");
+    else if (p->upgrade_h2)
+        add(c, "sends requests as HTTP/2");
+    if (p->streams_max > 0)
+        add(c, "sends at most %u requests at once on an HTTP/2 connection", p->streams_max);
     if (p->keeps_alive)
         add(c, "uses TCP keep-alive: after %u s, every %u s, %u probes (0: the system's default)",
             p->keep_alive.idle_s, p->keep_alive.interval_s, p->keep_alive.probes);

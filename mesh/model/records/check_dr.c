@@ -50,9 +50,8 @@ check_pool(struct reader *r, const struct dr_pool *p)
         (void)reader_missing(r, NULL, p->tcp.place, "tcp or http is required");
     (void)reader_enter(r, GS_SLICE("http.h2UpgradePolicy"));
     reader_require_word(r, NULL, upgrade, "DEFAULT, DO_NOT_UPGRADE, UPGRADE");
-    if (is_upgrade)
-        (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, upgrade->place,
-                             "HTTP/2 is used between nodes, but endpoints still get HTTP/1.1");
+    reader_require(r, !is_upgrade || !p->http.client_protocol.yes, NULL, upgrade->place,
+                   "UPGRADE cannot be combined with useClientProtocol");
     reader_leave(r, mark);
 }
 
