@@ -49,6 +49,7 @@ mesh_sources = files(
     'node/external.c',
     'node/faults.c',
     'node/health.c',
+    'node/health_grpc.c',
     'node/collisions.c',
     'node/location.c',
     'node/persist.c',
@@ -158,12 +159,18 @@ else
         configuration: build_info)
 endif
 
-workload = custom_target('workload',
-    input: 'identity/workload.proto',
-    output: ['workload.pb-c.c', 'workload.pb-c.h'],
-    command: [find_program('protoc-c'), '--proto_path=@CURRENT_SOURCE_DIR@/identity',
-              '--c_out=@OUTDIR@', '@PLAINNAME@'])
-workload_lib = static_library('workload', workload,
+protobuf_sources = []
+protobuf_headers = []
+foreach name, folder : { 'health': 'node', 'workload': 'identity' }
+    generated = custom_target(name,
+        input: folder / name + '.proto',
+        output: [name + '.pb-c.c', name + '.pb-c.h'],
+        command: [find_program('protoc-c'), '--proto_path=@CURRENT_SOURCE_DIR@' / folder,
+                  '--c_out=@OUTDIR@', '@PLAINNAME@'])
+    protobuf_sources += generated
+    protobuf_headers += generated[1]
+endforeach
+protobuf_lib = static_library('protobuf', protobuf_sources,
     c_args: '-w', # generated code
     dependencies: protobuf_dep)
 
@@ -173,8 +180,8 @@ install_texts = custom_target('install_texts',
     output: 'install_texts.c',
     command: [find_program('python3'), files('install/embed.py'), '@OUTPUT@', '@INPUT@'])
 
-mesh_lib = static_library('mesh', mesh_sources, install_texts, build_info_h, workload[1],
-    link_with: workload_lib,
+mesh_lib = static_library('mesh', mesh_sources, install_texts, build_info_h, protobuf_headers,
+    link_with: protobuf_lib,
     implicit_include_directories: false,
     include_directories: inc,
     dependencies: [

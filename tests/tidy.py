@@ -41,6 +41,7 @@ EXTRA = {
     'catalog': ('include/gossamer/model.h',),
     'host': ('mesh/build_info.h',),  # made by the build
     'identity': ('mesh/workload.pb-c.h',),  # the same
+    'node': ('mesh/health.pb-c.h',),
 }
 
 FOLDERS = (  # first match wins
@@ -90,7 +91,8 @@ LIBRARIES = (
     ('libyaml', r'yaml\.h', ('mesh/config/yaml.c',)),
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),
     ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
-    ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h', ('mesh/identity/spiffe.c', 'mesh/otlp.c')),
+    ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h',
+     ('mesh/identity/spiffe.c', 'mesh/node/health_grpc.c', 'mesh/otlp.c')),
 )
 # Everything else in angle brackets must come with the C library or the kernel, so that a new
 # dependency cannot arrive unnoticed.

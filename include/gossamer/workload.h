@@ -14,7 +14,8 @@
 /* ---- what a source declares ---- */
 
 struct workload_check {
-    const char *http; /* path; NULL: only connect */
+    const char *http; /* path; NULL: no HTTP request */
+    const char *grpc; /* a gRPC service, or "" for the whole server; both NULL: only connect */
     const char *host; /* of the request; NULL: the name of the service */
     uint64_t interval_ms, timeout_ms;
     uint32_t rise, fall; /* consecutive results that change the status */

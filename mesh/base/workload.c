@@ -30,6 +30,7 @@ copy_workload(struct gs_arena *a, const struct workload *from)
         ports[i] = from->ports[i];
         ports[i].service = copy_text(a, ports[i].service);
         ports[i].check.http = copy_text(a, ports[i].check.http);
+        ports[i].check.grpc = copy_text(a, ports[i].check.grpc);
         ports[i].check.host = copy_text(a, ports[i].check.host);
     }
     w.ns = copy_text(a, from->ns);
@@ -65,6 +66,7 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                             gs_addr_text(&w->outbound, outbound),
                             gs_addr_text(&p->address, address),
                             c->http ? c->http : "",
+                            c->grpc ? c->grpc : " ", /* no name has a blank */
                             c->host ? c->host : "" };
     const uint64_t numbers[] = { w->uid,        p->protocol, c->interval_ms,
                                  c->timeout_ms, c->rise,     c->fall };

@@ -85,7 +85,8 @@ struct config_instance {
     struct gs_addr address;
     struct config_labels labels;
     struct {
-        const char *http; /* path; NULL: a TCP check */
+        const char *http; /* path; NULL: no HTTP check */
+        const char *grpc; /* a gRPC service; "" or "true": the whole server; NULL: no gRPC check */
         const char *host; /* NULL: the name of the service */
         bool tcp;
         uint64_t interval_ms, timeout_ms;

@@ -191,15 +191,18 @@ check_health(const struct rules *r, const struct config_instance *in, const char
 {
     const struct schema_row *tcp = row_of("services[].instances[].health.tcp");
     const struct schema_row *http = row_of("services[].instances[].health.http");
+    const struct schema_row *grpc = row_of("services[].instances[].health.grpc");
+    bool is_tcp = config_is_given(in, tcp), is_grpc = config_is_given(in, grpc);
     char at[CONFIG_FIELD_MAX + 16];
 
-    (void)snprintf(at, sizeof(at), "%s.health.tcp", field);
-    if (!config_is_given(in, tcp))
-        return;
-    if (config_is_given(in, http))
-        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, tcp, at,
-                     "only one of http and tcp can be given");
-    else if (!in->health.tcp)
+    (void)snprintf(at, sizeof(at), "%s.health.%s", field, is_tcp ? "tcp" : "grpc");
+    if (is_tcp + is_grpc + config_is_given(in, http) > 1)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, is_tcp ? tcp : grpc, at,
+                     "only one of http, grpc and tcp can be given");
+    else if (in->health.grpc && strcmp(in->health.grpc, "false") == 0)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, grpc, at,
+                     "must be true or the name of a gRPC service");
+    else if (is_tcp && !in->health.tcp)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, tcp, at,
                      "must be true: health checks cannot be turned off");
 }

@@ -16,6 +16,7 @@
 
 #include "mesh/fetch/fetch.h"
 #include "mesh/model/records/endpoints.h"
+#include "mesh/node/health_grpc.h"
 
 #define RESULT_TEXT 192
 #define LOG_REASON_MS 1000 /* at most one line per instance in this time */
@@ -33,10 +34,11 @@ static const struct gs_fsm_def probe_fsm = { "probe", probe_names, probe_moves, 
 struct probe {
     struct gs_list link;
     struct health *health;
-    struct health_check check; /* owns its texts */
-    struct health_check next;  /* settings for the next check; service NULL: unchanged */
-    struct fetch *fetch;       /* NULL while waiting */
-    struct gs_timer timer;     /* the next check */
+    struct health_check check;         /* owns its texts */
+    struct health_check next;          /* settings for the next check; service NULL: unchanged */
+    struct fetch *fetch;               /* NULL while waiting */
+    struct health_grpc_response *grpc; /* NULL: no gRPC check is running */
+    struct gs_timer timer;             /* the next check, or the timeout of a gRPC check */
     struct gs_fsm fsm;
     uint64_t begun_ms;
     uint32_t passes, failures; /* consecutive */
@@ -69,6 +71,7 @@ check_copy(const struct health_check *c)
     copy.ns = gs_strdup(c->ns);
     copy.service = gs_strdup(c->service);
     copy.http = c->http ? gs_strdup(c->http) : NULL;
+    copy.grpc = c->grpc ? gs_strdup(c->grpc) : NULL;
     copy.host = c->host ? gs_strdup(c->host) : NULL;
     return copy;
 }
@@ -79,6 +82,7 @@ check_fini(struct health_check *c)
     gs_free((void *)(uintptr_t)c->ns);
     gs_free((void *)(uintptr_t)c->service);
     gs_free((void *)(uintptr_t)c->http);
+    gs_free((void *)(uintptr_t)c->grpc);
     gs_free((void *)(uintptr_t)c->host);
     *c = (struct health_check){ .service = NULL };
 }
@@ -99,9 +103,9 @@ same_text(const char *a, const char *b)
 static bool
 same_settings(const struct health_check *a, const struct health_check *b)
 {
-    return same_text(a->http, b->http) && same_text(a->host, b->host) &&
-           a->interval_ms == b->interval_ms && a->timeout_ms == b->timeout_ms &&
-           a->rise == b->rise && a->fall == b->fall;
+    return same_text(a->http, b->http) && a->http2 == b->http2 && same_text(a->grpc, b->grpc) &&
+           same_text(a->host, b->host) && a->interval_ms == b->interval_ms &&
+           a->timeout_ms == b->timeout_ms && a->rise == b->rise && a->fall == b->fall;
 }
 
 static struct probe *
@@ -206,14 +210,20 @@ log_reason(struct probe *p, const char *why)
              p->check.ns, p->check.port, gs_addr_text(&p->check.address, address), why);
 }
 
-/* path: NULL if no request was sent. */
+/* r: NULL while the response is arriving. */
 static void
-probe_finish(struct probe *p, bool passed, const char *path, const char *result)
+probe_finish(struct probe *p, bool passed, const struct fetch_result *r, const char *result)
 {
+    const struct health_check *c = &p->check;
     char why[RESULT_TEXT];
 
-    (void)snprintf(why, sizeof(why), "%s%.100s: %.80s", path ? "GET " : "connect", path ? path : "",
-                   result);
+    if ((r && !r->connected) || (!c->http && !c->grpc))
+        (void)snprintf(why, sizeof(why), "connect: %.80s", result);
+    else if (c->http)
+        (void)snprintf(why, sizeof(why), "GET %.100s: %.80s", c->http, result);
+    else
+        (void)snprintf(why, sizeof(why), "gRPC health%s%.90s: %.80s", c->grpc[0] ? " of " : "",
+                       c->grpc, result);
     if (!passed) {
         log_reason(p, why);
         memcpy(p->failure, why, sizeof(why));
@@ -233,7 +243,30 @@ on_head(void *arg, const struct head *h)
 
     (void)snprintf(status, sizeof(status), "status %u", h->status);
     fetch_cancel(p->fetch);
-    probe_finish(p, h->status < 400, p->check.http, status);
+    probe_finish(p, h->status < 400, NULL, status);
+}
+
+/* on_closed() reports the result. */
+static void
+on_grpc_fields(void *arg, const struct head *h)
+{
+    struct probe *p = arg;
+    uint64_t took = p->health->loop->now_ms - p->begun_ms;
+
+    if (!health_grpc_fields(p->grpc, h))
+        fetch_cancel(p->fetch);
+    else if (h->status > 0) /* the timeout of the fetch ends with the head */
+        gs_loop_arm(p->health->loop, &p->timer,
+                    took < p->check.timeout_ms ? p->check.timeout_ms - took : 1);
+}
+
+static void
+on_grpc_data(void *arg, struct gs_slice bytes)
+{
+    struct probe *p = arg;
+
+    if (!health_grpc_data(p->grpc, bytes))
+        fetch_cancel(p->fetch);
 }
 
 static void
@@ -280,10 +313,14 @@ on_closed(void *arg, const struct fetch_result *r)
     struct probe *p = arg;
     uint64_t took = p->health->loop->now_ms - p->begun_ms;
     uint64_t wait = p->check.interval_ms;
+    struct gs_why why = { "connected" };
+    bool passed = !r->error && (!p->grpc || health_grpc_passed(p->grpc, &why));
 
     if (gs_fsm_is(&p->fsm, PROBE_CHECKING))
-        probe_finish(p, !r->error, r->connected ? p->check.http : NULL,
-                     r->error ? r->error : "connected");
+        probe_finish(p, passed, r, r->error ? r->error : why.text);
+    gs_loop_disarm(p->health->loop, &p->timer);
+    gs_free(p->grpc);
+    p->grpc = NULL;
     gs_fsm_move(&p->fsm, PROBE_WAITING);
     p->fetch = NULL;
     if (p->health->closed || p->removed) {
@@ -303,28 +340,44 @@ static void
 probe_start(struct probe *p)
 {
     static const struct fetch_events events = { .head = on_head, .closed = on_closed };
+    static const struct fetch_events grpc_events = { on_grpc_fields, on_grpc_data, on_grpc_fields,
+                                                     on_closed };
     const struct health_check *check = &p->check;
-    struct field agent = { .name = GS_SLICE("user-agent"), .value = GS_SLICE("gossamer-health") };
+    struct field fields[] = {
+        { .name = GS_SLICE("user-agent"), .value = GS_SLICE("gossamer-health") },
+        { .name = GS_SLICE("content-type"), .value = GS_SLICE("application/grpc") }
+    };
     struct health *h = p->health;
     char service[HOST_BYTES_MAX + 8];
+    struct gs_buf body;
 
+    gs_buf_init(&body, HEALTH_GRPC_BYTES_MAX);
+    if (check->grpc)
+        health_grpc_request(check->grpc, &body);
     (void)snprintf(service, sizeof(service), "%s:%u", check->service, check->port);
     p->begun_ms = h->loop->now_ms;
     p->fetch = fetch_start(&(struct fetch_options){
         .loop = h->loop,
-        .protocol = check->http ? FETCH_HTTP1 : FETCH_TCP,
+        .protocol = check->grpc || (check->http && check->http2) ? FETCH_HTTP2
+                    : check->http                                ? FETCH_HTTP1
+                                                                 : FETCH_TCP,
         .address = check->address,
         .pool = h->pool,
-        .request = { .method = GS_SLICE("GET"),
+        .request = { .method = gs_slice_str(check->grpc ? "POST" : "GET"),
                      .authority = gs_slice_str(check->host         ? check->host
                                                : check->port == 80 ? check->service
                                                                    : service),
-                     .path = gs_slice_str(check->http),
-                     .fields = &agent,
-                     .count = 1 },
+                     .path = gs_slice_str(check->grpc ? HEALTH_GRPC_PATH : check->http),
+                     .te_trailers = check->grpc != NULL,
+                     .fields = fields,
+                     .count = check->grpc ? 2 : 1 },
+        .body = gs_buf_slice(&body),
         .timeout_ms = check->timeout_ms,
-        .events = &events,
+        .events = check->grpc ? &grpc_events : &events,
         .arg = p });
+    gs_buf_fini(&body);
+    if (p->fetch && check->grpc)
+        p->grpc = gs_zalloc(sizeof(*p->grpc));
     if (p->fetch)
         gs_fsm_move(&p->fsm, PROBE_CHECKING);
     else /* out of descriptors, which is not a failure of the instance */
@@ -334,7 +387,14 @@ probe_start(struct probe *p)
 static void
 on_timer(struct gs_timer *t)
 {
-    probe_start(GS_CONTAINER(t, struct probe, timer));
+    struct probe *p = GS_CONTAINER(t, struct probe, timer);
+
+    if (gs_fsm_is(&p->fsm, PROBE_WAITING)) {
+        probe_start(p);
+    } else if (gs_fsm_is(&p->fsm, PROBE_CHECKING)) {
+        fetch_cancel(p->fetch);
+        probe_finish(p, false, NULL, "the response did not end in time");
+    }
 }
 
 struct health *

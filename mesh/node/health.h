@@ -12,7 +12,9 @@ struct health_check { /* texts are copied */
     const char *ns, *service;
     uint16_t port;
     struct gs_addr address;
-    const char *http; /* path; NULL: only connects */
+    const char *http; /* path; NULL: no HTTP request */
+    bool http2;       /* that request uses HTTP/2 */
+    const char *grpc; /* a gRPC service, or "" for the whole server; both NULL: only connects */
     const char *host; /* of the request; NULL: the service, as its callers name it */
     uint64_t interval_ms, timeout_ms;
     uint32_t rise, fall; /* consecutive results that change the status */

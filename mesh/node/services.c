@@ -140,6 +140,8 @@ watch_service(struct health *h, const struct local_service *s)
         struct health_check check = check_of(s, &s->instances[i]);
 
         check.http = how->http;
+        check.grpc = how->grpc;
+        check.http2 = s->protocol == WORKLOAD_HTTP2 || s->protocol == WORKLOAD_GRPC;
         check.host = how->host;
         check.interval_ms = how->interval_ms;
         check.timeout_ms = how->timeout_ms;

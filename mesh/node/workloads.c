@@ -90,14 +90,17 @@ workload_of(const struct config_service *s, const struct config_instance *in, ui
     for (size_t i = 0; i < in->labels.count; i++)
         labels[i] = (struct label){ gs_slice_str(in->labels.items[i].name),
                                     gs_slice_str(in->labels.items[i].value) };
-    *port = (struct workload_port){ .service = s->name,
-                                    .port = (uint16_t)s->port,
-                                    .protocol = node_workloads_protocol(s->protocol),
-                                    .address = in->address,
-                                    .check = { in->health.http, in->health.host,
-                                               in->health.interval_ms, in->health.timeout_ms,
-                                               in->health.rise, in->health.fall },
-                                    .owner = owner };
+    *port = (struct workload_port){
+        .service = s->name,
+        .port = (uint16_t)s->port,
+        .protocol = node_workloads_protocol(s->protocol),
+        .address = in->address,
+        .check = { in->health.http,
+                   in->health.grpc && strcmp(in->health.grpc, "true") == 0 ? "" : in->health.grpc,
+                   in->health.host, in->health.interval_ms, in->health.timeout_ms, in->health.rise,
+                   in->health.fall },
+        .owner = owner
+    };
     return (struct workload){
         .ns = s->ns,
         .name = s->name,

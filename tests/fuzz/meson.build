@@ -9,6 +9,7 @@ fuzz_targets = {
     'confirm': mesh_dep,
     'endpoints': model_dep,
     'evidence': mesh_dep,
+    'health': mesh_dep,
     'keys': mesh_dep,
     'manifest': [config_dep, model_dep],
     'packet': gossip_dep,

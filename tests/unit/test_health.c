@@ -11,6 +11,7 @@
 
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/node/health.h"
+#include "mesh/node/health_grpc.h"
 
 #define CONNS_MAX 64
 
@@ -29,6 +30,7 @@ static struct {
     int conns[CONNS_MAX]; /* accepted and kept open */
     size_t accepted;
     const char *answer; /* NULL: no response */
+    char why[256];      /* the last one */
     struct told told[32];
     size_t told_count;
     bool closed;
@@ -54,6 +56,7 @@ on_changed(void *arg, const struct health_check *check, enum health_verdict verd
     assert_non_null(why);
     assert_string_equal(check->service, "web");
     assert_true(b.told_count <= GS_COUNT(b.told));
+    (void)snprintf(b.why, sizeof(b.why), "%s", why);
     t->verdict = verdict;
     t->rise = check->rise;
     (void)snprintf(t->http, sizeof(t->http), "%s", check->http ? check->http : "");
@@ -353,12 +356,88 @@ the_host_is_that_of_callers(void **state)
     }
 }
 
+/* HTTP/2 frames for stream 1. The fields are literals without Huffman coding. */
+#define SETTINGS "\0\0\0\4\0\0\0\0\0"
+#define HEAD_200 "\0\0\1\1\4\0\0\0\1\x88"
+#define MESSAGE(status)                                                                            \
+    "\0\0\7\0\0\0\0\0\1"                                                                           \
+    "\0\0\0\0\2\x08" status
+#define TRAILERS(status)                                                                           \
+    "\0\0\x0f\1\5\0\0\0\1"                                                                         \
+    "\0\x0bgrpc-status\1" status
+#define FRAMES(text) SETTINGS text, sizeof(SETTINGS text) - 1
+
+static void
+grpc_and_http2_checks_report_their_reason(void **state)
+{
+    static const struct {
+        const char *grpc, *frames;
+        size_t len;
+        const char *why;
+        enum health_verdict verdict;
+    } rows[] = {
+        { "", FRAMES(HEAD_200 MESSAGE("\1") TRAILERS("0")), "gRPC health: SERVING", HEALTH_UP },
+        { "a.B", FRAMES(HEAD_200 MESSAGE("\2") TRAILERS("0")), "gRPC health of a.B: NOT_SERVING",
+          HEALTH_NEVER },
+        { "a.B", FRAMES(HEAD_200 TRAILERS("5")), "gRPC health of a.B: NOT_FOUND", HEALTH_NEVER },
+        { "", FRAMES(HEAD_200 MESSAGE("\1") TRAILERS("2")), "gRPC health: gRPC status 2",
+          HEALTH_NEVER },
+        { "", FRAMES(HEAD_200 TRAILERS("0")), "gRPC health: the response is not valid",
+          HEALTH_NEVER },
+        { "", FRAMES(HEAD_200 MESSAGE("\1")), "gRPC health: the response did not end",
+          HEALTH_NEVER },
+        { NULL, FRAMES(HEAD_200), "GET /ready: status 200", HEALTH_UP },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        char request[512];
+        size_t len = 0;
+
+        health_put(b.health,
+                   &(struct health_check){
+                       "default", "web", 80, b.addr, .http = rows[i].grpc ? NULL : "/ready",
+                       .http2 = true, .grpc = rows[i].grpc, .interval_ms = 3600000,
+                       .timeout_ms = strstr(rows[i].why, "did not end") ? 500 : 10000, .rise = 1,
+                       .fall = 1 });
+        UNTIL(b.accepted == i + 1);
+        while (len <= 24) { /* the request follows the preface at once */
+            ssize_t n = recv(b.conns[i], request + len, sizeof(request) - len, MSG_DONTWAIT);
+
+            len += n > 0 ? (size_t)n : 0;
+            pump();
+        }
+        assert_memory_equal(request, "PRI * HTTP/2.0", 14);
+        assert_int_equal(send(b.conns[i], rows[i].frames, rows[i].len, MSG_NOSIGNAL), rows[i].len);
+        UNTIL(b.told_count == i + 1);
+        assert_memory_equal(b.why, rows[i].why, strlen(rows[i].why));
+        assert_int_equal(b.told[i].verdict, rows[i].verdict);
+        drop();
+    }
+}
+
+static void
+a_grpc_request_names_its_service(void **state)
+{
+    struct gs_buf out;
+
+    (void)state;
+    gs_buf_init(&out, 64);
+    health_grpc_request("", &out);
+    health_grpc_request("a.B", &out);
+    assert_true(gs_slice_eq(gs_buf_slice(&out), GS_SLICE("\0\0\0\0\0"
+                                                         "\0\0\0\0\5\n\3a.B")));
+    gs_buf_fini(&out);
+}
+
 int
 main(void)
 {
 #define HEALTH(name) cmocka_unit_test_setup_teardown(name, health_setup, health_teardown)
     const struct CMUnitTest tests[] = {
         HEALTH(new_settings_apply_at_once_and_keep_the_verdict),
+        HEALTH(grpc_and_http2_checks_report_their_reason),
+        HEALTH(a_grpc_request_names_its_service),
         HEALTH(a_running_check_is_ignored_after_new_settings),
         HEALTH(new_settings_reset_the_count),
         HEALTH(removed_instances_are_not_reported),

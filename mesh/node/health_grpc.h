@@ -1,0 +1,23 @@
+/* health_grpc.h - the request and the response of grpc.health.v1.Health/Check. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/head.h>
+
+#define HEALTH_GRPC_PATH "/grpc.health.v1.Health/Check"
+#define HEALTH_GRPC_BYTES_MAX 1024 /* of a body; a response has 7 bytes */
+
+struct health_grpc_response { /* zeroed to start */
+    char body[HEALTH_GRPC_BYTES_MAX];
+    size_t len;
+    bool has_status;
+    struct gs_why error; /* the first one; empty: none so far */
+};
+
+/* Appends the body of the request. service: at most 255 bytes; "" is the whole server. */
+void health_grpc_request(const char *service, struct gs_buf *out);
+/* Both return false if the check has failed, whatever follows. h: the head or the trailers. */
+bool health_grpc_fields(struct health_grpc_response *r, const struct head *h);
+bool health_grpc_data(struct health_grpc_response *r, struct gs_slice bytes);
+/* After the end of the response: is the service SERVING? why: its status, or what went wrong. */
+bool health_grpc_passed(const struct health_grpc_response *r, struct gs_why *why);
