@@ -65,6 +65,7 @@ rules_for_the_cluster_do_not_weaken_tls(void **state)
     struct model_target_origin target = { GS_SLICE("default"),
                                           GS_SLICE("llm"),
                                           80,
+                                          WORKLOAD_HTTP,
                                           { .host = GS_SLICE("a.com"), .is_target = true },
                                           443 };
     struct world *w = *state;
