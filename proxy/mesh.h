@@ -14,6 +14,8 @@ struct mesh_target { /* destination of a stream; borrowed */
     struct gs_id node;
     struct gs_addr mesh;
     struct gs_slice authority, service;
+    bool is_tcp; /* this and the next one: see struct mux_request */
+    struct gs_slice client;
 };
 
 /* The node of this endpoint has stopped responding. Should retry the requests that wait there. */

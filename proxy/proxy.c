@@ -91,6 +91,7 @@ proxy_new(const struct proxy_options *o)
         p->workers[i] = worker_new(p, &p->opts, i);
     p->opts.control_fds = NULL; /* owned by the workers now */
     p->opts.listeners = NULL;
+    p->opts.forwards = NULL;
     atomic_store(&p->running, o->workers);
     snapshot_hub_on_publish(o->hub, wake_worker, p);
     return p;

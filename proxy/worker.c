@@ -28,44 +28,52 @@
 
 /* ---- clients ---- */
 
-/* NULL: the connection was closed. */
-static struct server_conn *
-serve(struct outbound_port *port, int fd)
+/* False: there is no room for the connection, and it was closed. */
+static bool
+admit(struct worker *w, int fd)
 {
-    struct worker *w = port->worker;
-    struct server_conn *c;
+    if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
+            CONNECTIONS_MAX ||
+        conn_evict(&w->conns, NULL))
+        return true;
+    counter_add(&w->counters.connections_refused, 1);
+    gs_fd_close(fd);
+    return false;
+}
 
-    if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) >=
-            CONNECTIONS_MAX &&
-        !conn_evict(&w->conns, NULL)) {
-        counter_add(&w->counters.connections_refused, 1);
-        gs_fd_close(fd);
-        return NULL;
-    }
-    c = server_accept(w->loop, fd, &port->opts, &w->conns);
-    if (!c)
-        return NULL;
+static void
+count_connection(struct worker *w)
+{
     counter_add(&w->counters.connections_total, 1);
     counter_add(&w->counters.connections_open, 1);
     if (!gs_timer_armed(&w->sample_timer))
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
-    return c;
 }
 
 static void
-on_accepted(void *port, int fd)
+on_accepted(void *arg, int fd)
 {
-    (void)serve(port, fd);
+    struct outbound_port *port = arg;
+    struct worker *w = port->worker;
+
+    if (admit(w, fd) &&
+        (port->forward ? outbound_forward(port, fd)
+                       : server_accept(w->loop, fd, &port->opts, &w->conns) != NULL))
+        count_connection(w);
 }
 
+/* Only connections that carry HTTP/1 are handed over. */
 static void
 take_adopted(struct worker *w)
 {
     for (struct inbox_item *item; (item = inbox_take(&w->adopted)); gs_free(item)) {
-        struct server_conn *c = serve(&w->ports[item->caller], item->fd);
+        struct server_conn *c;
 
-        if (c)
-            server_conn_resume(c, item->tunnel);
+        if (!admit(w, item->fd) ||
+            !(c = server_accept(w->loop, item->fd, &w->ports[item->caller].opts, &w->conns)))
+            continue;
+        count_connection(w);
+        server_conn_resume(c, item->tunnel);
     }
 }
 
@@ -417,12 +425,15 @@ init_ports(struct worker *w)
         port->handler = (struct http_handler){ outbound_begin, on_refused, on_conn_closed };
         port->worker = w;
         port->caller = i;
+        if (i >= o->outbound_count - o->forward_count)
+            port->forward = o->forwards[i - (o->outbound_count - o->forward_count)];
         port->exposed = !gs_addr_is_loopback(&o->outbounds[i]);
         port->opts = (struct http_server_options){ .handler = &port->handler,
                                                    .pool = w->h1,
                                                    .drain_idle_ms = DRAIN_IDLE_MS,
                                                    .via = "gossamer",
-                                                   .connect = true,
+                                                   .connect = !port->forward,
+                                                   .take_tunnel = outbound_take_tunnel,
                                                    .hand_over = on_hand_over };
     }
     for (size_t i = w->index; i < o->listener_count; i += o->workers)

@@ -22,6 +22,12 @@ enum authz_key {
     AUTHZ_HEADER,
 };
 
+static inline bool
+authz_key_needs_http(enum authz_key key)
+{
+    return key >= AUTHZ_HOST;
+}
+
 struct authz_value {
     enum { AUTHZ_EXACT, AUTHZ_PREFIX, AUTHZ_SUFFIX, AUTHZ_TEMPLATE, AUTHZ_GLOB } form;
     bool own_domain;      /* it began with "cluster.local"; `text` is the rest */
@@ -107,7 +113,8 @@ struct authz_decision {
     const struct authz_name *audit; /* NULL: no AUDIT rule matches */
 };
 
-/* A pure function; any thread. domain: the trust domain of the mesh.
+/* A pure function; any thread. domain: the trust domain of the mesh. A CONNECT stands for a TCP
+ * connection: an ALLOW rule with a field of HTTP never matches it, and other rules ignore those.
  * source    istio.io/api security/v1beta1/authorization_policy.proto */
 struct authz_decision authz_decide(const struct authz_guard *g, const struct authz_source *from,
                                    struct gs_slice domain, const struct head *h);

@@ -32,8 +32,8 @@ struct conn {
     struct stream *stream;
     struct http_handler *handler; /* gets its requests */
     struct gs_list link;          /* in its owner's list of connections */
-    /* "HOST:PORT" that the client has connected to, so far only by CONNECT. Owned; NULL: this
-     * node. */
+    /* "HOST:PORT" that the client has connected to, by CONNECT or a forwarded port. Owned; NULL:
+     * this node. */
     char *destination;
     bool draining;
     /* Private to conn.c: the kernel is asked once per connection. */
@@ -51,6 +51,10 @@ conn_of_link(struct gs_list *link)
 struct gs_addr conn_peer(struct conn *c); /* family 0: unknown */
 bool conn_is_local(struct conn *c);       /* the client is on this host */
 uint32_t conn_uid(struct conn *c);        /* of the client's socket; GS_UID_NONE: unknown */
+
+/* Another protocol has attached to the stream of `from`, which leaves its list without an event.
+ * `to` gets all that is known about the client, and then the input that was read but not used. */
+void conn_replace(struct conn *from, struct conn *to, struct gs_slice input, bool eof);
 
 /* The operations, for a connection in a list. */
 void conn_drain(struct gs_list *link);

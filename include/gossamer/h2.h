@@ -90,6 +90,9 @@ struct stream *h2_stream_below(struct stream *s); /* see h2_below() */
  * inside begin(), it gets no further event. */
 void h2_serve(struct stream *s, struct head *h, struct http_handler *handler);
 void h2_accept_tunnel(struct stream *s); /* responds 200; attach a sink before returning */
+/* The same, but the response comes later. After one that is not 200, close the stream. */
+void h2_hold_tunnel(struct stream *s);
+void h2_answer_tunnel(struct stream *s, const struct head *h);
 /* Respond with a head that has FRAMING_NONE, and drop the rest of the request. */
 void h2_refuse(struct stream *s, const struct head *h);
 

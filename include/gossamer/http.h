@@ -131,6 +131,9 @@ struct http_server_options {
     /* The client is informed about the drain, and has DRAIN_PEER_MS to close idle connections. */
     bool client_drains;
     bool connect; /* the handler accepts CONNECT */
+    /* A CONNECT was accepted with TUNNEL_HTTP. May attach another protocol to its stream, and
+     * return that connection. NULL, also as the result: HTTP follows. */
+    struct conn *(*take_tunnel)(struct conn *from);
     /* After conn_hand_over(): takes the descriptor. tunnel: see server_conn_resume(). */
     void (*hand_over)(struct http_handler *handler, int fd, const char *tunnel);
 };

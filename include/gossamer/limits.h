@@ -78,6 +78,12 @@
 #define EXCHANGES_KEPT_MAX 256     /* free exchanges per worker */
 #define CONNECTIONS_MAX 16384      /* client connections per worker; further ones are closed */
 
+/* ---- TCP connections ---- */
+#define DETECT_MS 300 /* for a client's first bytes; then the server may speak first */
+#define DETECT_BYTES_MAX HEAD_LINE_MAX /* of a request line, or a ClientHello with its records */
+#define TCP_REPORT_MS 1000             /* a connection that lasts so long is logged as open */
+#define TCP_REPORT_AGAIN_MS 10000      /* taps show it again at this interval */
+
 /* ---- evidence that nodes share ---- */
 #define EVIDENCE_FAILURES 2 /* in a row before they are published; more of one node do not count */
 #define EVIDENCE_TTL_MS 30000 /* after the last failure; a node without traffic has no evidence */

@@ -26,19 +26,24 @@ struct mux_request {
     struct gs_slice authority; /* the endpoint's address:port, as its owner published it */
     struct gs_slice service;   /* NS/NAME:PORT */
     struct gs_slice caller;    /* NS/NAME or node/NAME; grants no permissions */
+    /* It carries one TCP connection, instead of HTTP requests. Its response comes when the instance
+     * has accepted that. This is the sender's view, and grants no permissions either. */
+    bool is_tcp;
+    struct gs_slice client; /* TCP: gossamer-client of a client without a principal; or empty */
 };
 
 struct mux_refusal {
     unsigned status; /* 0: not refused with a response */
     enum mux_outcome outcome;
-    const char *tls_failure; /* see h2_tls_failure() */
-    bool unsent;             /* a GOAWAY came first, so another connection may accept the stream */
+    const struct head *response; /* may be NULL */
+    const char *tls_failure;     /* see h2_tls_failure() */
+    bool unsent; /* a GOAWAY came first, so another connection may accept the stream */
 };
 
 /* Called from the loop. */
 struct mux_events {
-    /* Servers: a peer opened a stream. Call mux_accept() or mux_refuse() before returning. NULL:
-     * all streams get the response 501. */
+    /* Servers: a peer opened a stream. Call mux_accept(), mux_refuse() or h2_hold_tunnel()
+     * before returning. NULL: all streams get the response 501. */
     void (*opened)(void *arg, struct stream *s, const struct mux_request *r);
     /* The number of streams fell, or mux_open() may now fail or succeed again. May be NULL, and so
      * may the next one. */

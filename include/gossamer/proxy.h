@@ -19,6 +19,10 @@ struct proxy_listener { /* each outbound address needs one for every worker, and
 struct proxy_options {
     const struct gs_addr *outbounds; /* for applications; the first one is the default: port 4140 */
     uint32_t outbound_count;
+    /* For each of the last outbounds, the only service that it leads to: "HOST:PORT". The texts
+     * must outlive the proxy. */
+    const char *const *forwards;
+    uint32_t forward_count;
     const struct proxy_listener *listeners; /* by caller; the proxy takes all descriptors */
     size_t listener_count;
     int inbound_fd;        /* port 4143, for other nodes */

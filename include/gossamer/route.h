@@ -17,6 +17,7 @@ struct route_query { /* all borrowed */
     uint16_t listener_port; /* on which the request has arrived */
     bool is_ready;          /* the node has the mesh's policy */
     bool is_remote;         /* the client is on another host */
+    bool is_forwarded;      /* through a port of proxy.forward, so it never leaves the mesh */
     bool is_bytes;          /* a CONNECT carries no HTTP, although its service could */
     struct gs_slice sni;    /* of a CONNECT that carries TLS; empty: none */
 };
@@ -24,7 +25,7 @@ struct route_query { /* all borrowed */
 enum route_action {
     ROUTE_REFUSE,         /* with `refused` and `details` */
     ROUTE_PASS_THROUGH,   /* to a host that the mesh does not have */
-    ROUTE_ACCEPT_CONNECT, /* to an HTTP service; its requests follow on the same connection */
+    ROUTE_ACCEPT_CONNECT, /* what follows on the connection is routed when it arrives */
     ROUTE_RESPOND,        /* `rule` has the response */
     ROUTE_SPLIT,          /* between the backends of `rule` */
     ROUTE_FORWARD,        /* to `subset` */
@@ -45,8 +46,14 @@ struct route_decision { /* points into the snapshot */
 };
 
 void route_decide(const struct route_query *q, struct route_decision *d);
-/* For a CONNECT: does the decision depend on q->sni? */
-bool route_reads_sni(const struct route_query *q);
+
+struct route_accepts { /* what a client may send after a CONNECT, or to a forwarded port */
+    bool http, tcp;    /* both, if the destination is unknown */
+    bool reads_sni;    /* the decision about TCP depends on route_query.sni */
+    bool has_rules;    /* what the client sends may lead to another service */
+};
+struct route_accepts route_accepts(const struct route_query *q);
+
 /* After ROUTE_SPLIT. backend: one of the rule's. */
 void route_follow(const struct route_query *q, const struct route_backend *backend,
                   struct route_decision *d);

@@ -193,7 +193,8 @@ struct connection_policy {
     bool client_protocol; /* requests keep their version; this wins over upgrade_h2 */
     uint64_t connect_ms;  /* 0: as configured for the node */
     uint64_t idle_ms;     /* 0: the default */
-    uint64_t lifetime_ms; /* after that, a connection is not used again */
+    uint64_t tcp_idle_ms; /* closes a TCP connection without traffic */
+    uint64_t lifetime_ms; /* after that, a connection is not used again; TCP: it is closed */
     bool keeps_alive;
     struct keep_alive keep_alive;
     /* retryBudget: max_retries is only the minimum, and this share of the requests may be
@@ -492,7 +493,6 @@ struct service { /* one namespace, name and port */
     enum service_kind kind;
     enum workload_protocol protocol; /* as most nodes declare it */
     bool guarded;                    /* an endpoint has a guard */
-    bool opaque;                     /* not HTTP: after CONNECT, bytes are relayed */
 };
 
 struct workload_table;

@@ -36,6 +36,15 @@ const char *retry_cause_text(enum retry_cause c);
 enum stat_tokens { TOKENS_INPUT, TOKENS_OUTPUT, TOKENS_CACHED /* a part of the input */, TOKENS };
 enum stat_timing { TIME_FIRST_TOKEN, TIME_GAP, TIME_TOTAL, TIMINGS };
 
+enum stat_tcp { /* TCP connections. Those that have ended or failed also count as requests. */
+                STAT_TCP_OPENED,
+                STAT_TCP_CLOSED,
+                STAT_TCP_CLOSED_MS, /* how long those were open */
+                STAT_TCP_RECEIVED,  /* bytes from clients, counted as they pass */
+                STAT_TCP_SENT,
+                STAT_TCP_COUNTS
+};
+
 struct stat_model { /* responses of one language model */
     struct stat_model *next;
     char name[STAT_MODEL_BYTES]; /* empty: an event stream without a model */
@@ -52,6 +61,7 @@ struct stat_cell { /* one worker writes with relaxed stores */
     _Atomic uint64_t plaintext; /* attempts that crossed the network without TLS */
     _Atomic uint64_t retries[RETRY_CAUSES];
     _Atomic uint64_t retries_denied; /* because of the retry budget */
+    _Atomic uint64_t tcp[STAT_TCP_COUNTS];
     _Atomic uint32_t active;
     struct {
         _Atomic uint32_t status;
@@ -121,6 +131,7 @@ stat_active(struct stat_cell *c, int by)
 struct stat_sum {
     uint64_t requests, failed, client_errors, cancelled, plaintext, active;
     uint64_t retries[RETRY_CAUSES], retries_denied;
+    uint64_t tcp[STAT_TCP_COUNTS];
     struct {
         uint32_t status;
         uint64_t count;
@@ -130,6 +141,13 @@ struct stat_sum {
 };
 
 void stat_sum_add(struct stat_sum *s, const struct stat_cell *c);
+static inline uint64_t
+stat_sum_open(const struct stat_sum *s) /* TCP connections */
+{
+    uint64_t opened = s->tcp[STAT_TCP_OPENED], closed = s->tcp[STAT_TCP_CLOSED];
+
+    return opened > closed ? opened - closed : 0;
+}
 uint64_t stat_sum_retries(const struct stat_sum *s); /* sum of all causes */
 
 struct stat_model_sum {

@@ -284,6 +284,46 @@ write_generation(struct gs_buf *o, const struct series *l, const struct stat_sum
     put_timings(o, l->name, *l, TIME_TOTAL);
 }
 
+/* Services that never had a TCP connection get no series. */
+static void
+put_tcp(struct gs_buf *o, const struct series *l, const struct stat_sum *s, double value)
+{
+    if (s->tcp[STAT_TCP_OPENED] == 0)
+        return;
+    put_labels(o, l->name, l);
+    gs_buf_printf(o, "} %.15g\n", value);
+}
+
+static void
+write_opened(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_OPENED]);
+}
+
+static void
+write_closed(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_CLOSED]);
+}
+
+static void
+write_closed_seconds(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_CLOSED_MS] / 1000);
+}
+
+static void
+write_received(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_RECEIVED]);
+}
+
+static void
+write_sent(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+{
+    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_SENT]);
+}
+
 static const struct family families[] = {
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
     { "gossamer_requests_failed_total", "counter",
@@ -300,6 +340,16 @@ static const struct family families[] = {
       write_durations },
     { "gossamer_request_duration_seconds", "histogram", "Time to the end of the response.",
       write_totals },
+    { "gossamer_tcp_connections_opened_total", "counter", "TCP connections that were established.",
+      write_opened },
+    { "gossamer_tcp_connections_closed_total", "counter",
+      "Established TCP connections that have ended.", write_closed },
+    { "gossamer_tcp_connection_seconds_total", "counter",
+      "Time for which the closed TCP connections were open.", write_closed_seconds },
+    { "gossamer_tcp_received_bytes_total", "counter",
+      "Bytes from TCP clients, counted as they pass.", write_received },
+    { "gossamer_tcp_sent_bytes_total", "counter", "Bytes to TCP clients, counted as they pass.",
+      write_sent },
     { "gossamer_llm_tokens_total", "counter",
       "Tokens that language models reported. Cached ones are a part of the input.", write_tokens },
     { "gossamer_llm_time_to_first_token_seconds", "histogram",

@@ -51,6 +51,8 @@ result_classify(unsigned status, enum reason r)
 {
     bool by_caller = r == REASON_CLIENT_LEFT || r == REASON_CLIENT_STALLED || r == REASON_MOVED;
 
+    by_caller =
+        by_caller || r == REASON_DETECTED || r == REASON_TCP_IDLE || r == REASON_TCP_EXPIRED;
     if (status >= 500)
         return RESULT_FAILURE;
     if (by_caller && status == 0)

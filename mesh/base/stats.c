@@ -354,6 +354,8 @@ stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         s->retries[i] += atomic_load_explicit(&c->retries[i], memory_order_relaxed);
     s->retries_denied += atomic_load_explicit(&c->retries_denied, memory_order_relaxed);
+    for (unsigned i = 0; i < STAT_TCP_COUNTS; i++)
+        s->tcp[i] += atomic_load_explicit(&c->tcp[i], memory_order_relaxed);
     s->active += atomic_load_explicit(&c->active, memory_order_relaxed);
     for (unsigned i = 0; i < STAT_CODES; i++) {
         uint32_t status = atomic_load_explicit(&c->codes[i].status, memory_order_relaxed);

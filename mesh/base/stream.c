@@ -116,6 +116,15 @@ stream_keep_alive(struct stream *s, const struct keep_alive *k)
         s->ops->keep_alive(s, k ? k : &usual);
 }
 
+void
+stream_end_on_exit(struct stream *s, enum stream_end how)
+{
+    if (s->ops->lower)
+        s = s->ops->lower(s);
+    if (!s->closing && s->ops->on_exit)
+        s->ops->on_exit(s, how);
+}
+
 bool
 stream_has_unsent(struct stream *s)
 {

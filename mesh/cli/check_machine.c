@@ -146,7 +146,8 @@ check_machine_setting(const struct tree *running, const char *key)
 static bool
 is_listener(const struct tree *running, const char *key)
 {
-    if (strcmp(key, "proxy.inbound") == 0 || fnmatch("*.outbound", key, 0) == 0)
+    if (strcmp(key, "proxy.inbound") == 0 || fnmatch("*.outbound", key, 0) == 0 ||
+        fnmatch("proxy.forward*.listen", key, 0) == 0)
         return strcmp(check_machine_setting(running, "proxy.mode"), "off") != 0;
     return strcmp(key, "gossip.bind") == 0 || strcmp(key, "admin.listen") == 0;
 }
@@ -212,6 +213,8 @@ check_ports(struct check_lines *l, const struct config *c, const struct tree *ru
     check_tcp(l, running, "proxy.inbound", &c->proxy.inbound);
     for (size_t i = 0; i < c->services.count; i++)
         check_tcp(l, running, "services[].outbound", &c->services.items[i].outbound);
+    for (size_t i = 0; i < c->proxy.forward.count; i++)
+        check_tcp(l, running, "proxy.forward[].listen", &c->proxy.forward.items[i].listen);
 }
 
 void

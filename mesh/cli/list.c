@@ -4,7 +4,7 @@
 #include <time.h>
 
 #define OUTPUT_BYTES_MAX (64u << 20)
-#define COLUMNS_MAX 24
+#define COLUMNS_MAX 32
 
 const char *
 list_age_text(struct gs_arena *arena, double seconds)
@@ -18,6 +18,17 @@ list_age_text(struct gs_arena *arena, double seconds)
     if (s < 86400)
         return gs_arena_printf(arena, "%luh%lum", s / 3600, s / 60 % 60);
     return gs_arena_printf(arena, "%lud%luh", s / 86400, s / 3600 % 24);
+}
+
+static const char *
+bytes_text(struct gs_arena *arena, double bytes)
+{
+    static const char *const units[] = { "B", "KiB", "MiB", "GiB", "TiB" };
+    size_t unit = 0;
+
+    for (; bytes >= 1024 && unit + 1 < GS_COUNT(units); unit++)
+        bytes /= 1024;
+    return gs_arena_printf(arena, "%.*f %s", unit > 0, bytes, units[unit]);
 }
 
 static double
@@ -81,6 +92,11 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         return gs_arena_printf(arena, "%.1f ms", number);
     case LIST_RATE:
         return gs_arena_printf(arena, "%.1f", number);
+    case LIST_BYTES:
+        return bytes_text(arena, number);
+    case LIST_SPAN_MS:
+        return number < 1000 ? gs_arena_printf(arena, "%.1f ms", number)
+                             : list_age_text(arena, number / 1000);
     case LIST_AGE:
         return list_age_text(arena, wall_seconds() - number);
     case LIST_AGE_MS:

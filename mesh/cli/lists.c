@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #define NAMES_MAX 1024
-#define COLUMNS_MAX 24
+#define COLUMNS_MAX 32
 
 enum list_kind { LIST_PLAIN, LIST_STAT, LIST_EDGES, LIST_TOP }; /* the last three ask all nodes */
 
@@ -111,7 +111,18 @@ print_without_effect(const struct tree *root)
         (void)printf("  %.*s is %.*s\n", GS_SLICE_FMT(p->key), GS_SLICE_FMT(p->value->text));
 }
 
-/* Rows of traffic have a node or a caller only if they are grouped by it. */
+static bool
+any_row_has(const struct tree *list, const char *key)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (tree_find(list->items[i], key))
+            return true;
+    }
+    return false;
+}
+
+/* Rows of traffic have a node or a caller only if they are grouped by it, and connections only if
+ * there were any. */
 static void
 print_table(const struct listing *l, size_t rows_max)
 {
@@ -128,7 +139,7 @@ print_table(const struct listing *l, size_t rows_max)
         return;
     }
     for (size_t i = 0; i < command->column_count; i++) {
-        if (command->kind == LIST_PLAIN || tree_find(list->items[0], command->columns[i].key))
+        if (command->kind == LIST_PLAIN || any_row_has(list, command->columns[i].key))
             columns[n++] = command->columns[i];
     }
     list_print(columns, n, list->items, list->count < rows_max ? list->count : rows_max,
@@ -283,6 +294,11 @@ cmd_stat(int argc, char **argv)
         { "P50", "p50_ms", LIST_MS, false },
         { "P95", "p95_ms", LIST_MS, false },
         { "P99", "p99_ms", LIST_MS, false },
+        { "CONNECTIONS", "connections", LIST_TEXT, false },
+        { "OPEN", "open_connections", LIST_TEXT, false },
+        { "RECEIVED", "received_bytes", LIST_BYTES, false },
+        { "SENT", "sent_bytes", LIST_BYTES, false },
+        { "DURATION", "connection_mean_ms", LIST_SPAN_MS, false },
         { "TOTAL P99", "total_p99_ms", LIST_MS, true },
         { "PORT", "port", LIST_TEXT, true },
         { "ACTIVE", "active", LIST_TEXT, true },
@@ -300,6 +316,8 @@ cmd_stat(int argc, char **argv)
         "each node, the rest covers the last minute. The table adds up all nodes.\n"
         "CANCELLED: the caller gave up before any response. SUCCESS excludes these and failures.\n"
         "The direction \"target\" counts the attempts at each target of an external service.\n"
+        "TCP: a connection is a request once it has ended or failed, and its latency is the time\n"
+        "to connect. RECEIVED is from clients. DURATION is the mean of the closed connections.\n"
         "With -o wide, json or yaml, the default is --by node.",
         columns,
         GS_COUNT(columns),
@@ -323,6 +341,11 @@ static const struct list_column edge_columns[] = {
     { "P50", "p50_ms", LIST_MS, false },
     { "P99", "p99_ms", LIST_MS, false },
     { "SECURED", "secured", LIST_TEXT, false },
+    { "CONNECTIONS", "connections", LIST_TEXT, false },
+    { "OPEN", "open_connections", LIST_TEXT, false },
+    { "RECEIVED", "received_bytes", LIST_BYTES, false },
+    { "SENT", "sent_bytes", LIST_BYTES, false },
+    { "DURATION", "connection_mean_ms", LIST_SPAN_MS, false },
     { "TOTAL P99", "total_p99_ms", LIST_MS, true },
     { "PORT", "port", LIST_TEXT, true },
     { "RETRIES", "retries", LIST_TEXT, true },

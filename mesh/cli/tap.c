@@ -25,11 +25,16 @@ print_text(const struct tree *r)
     static const char *const more[] = { "endpoint",     "node",          "model",
                                         "input_tokens", "output_tokens", "id" };
     const struct tree *headers = ask_list(r, "headers");
+    bool is_tcp = ask_is(r, "method", "CONNECT");
 
-    (void)printf("%s  %s  %s http://%s%s  %s %s  %.1f ms ", ask_text_or(r, "time", "?"),
+    (void)printf("%s  %s  %s %s://%s%s  %s %s  %.1f ms ", ask_text_or(r, "time", "?"),
                  ask_text_or(r, "caller", "-"), ask_text_or(r, "method", "?"),
-                 ask_text_or(r, "host", "?"), ask_text_or(r, "path", ""),
-                 ask_text_or(r, "status", "?"), ask_text_or(r, "flag", "-"), ask_number(r, "ms"));
+                 is_tcp ? "tcp" : "http", ask_text_or(r, "host", "?"),
+                 is_tcp ? "" : ask_text_or(r, "path", ""), ask_text_or(r, "status", "?"),
+                 ask_text_or(r, "flag", "-"), ask_number(r, "ms"));
+    if (is_tcp)
+        (void)printf("%s received=%s sent=%s", ask_text(r, "open") ? " still open" : "",
+                     ask_text_or(r, "received", "0"), ask_text_or(r, "sent", "0"));
     for (size_t i = 0; i < GS_COUNT(more); i++) {
         if (ask_text(r, more[i]))
             (void)printf(" %s=%s", more[i], ask_text(r, more[i]));
@@ -187,7 +192,8 @@ cmd_tap(int argc, char **argv)
         .name = "tap",
         .operands = "[SERVICE|HOST]",
         .help = "Print the requests of the whole mesh as they end. Headers and query parameters\n"
-                "whose names suggest a secret are masked. With -o json, each line is an object.",
+                "whose names suggest a secret are masked. With -o json, each line is an object.\n"
+                "A TCP connection is also printed every 10 seconds while it is open.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_max = 1,

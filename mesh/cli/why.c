@@ -1,15 +1,22 @@
 /* why.c - `gossamer why`: what happened to a request. */
 #include "mesh/cli/list.h"
 
+static const char *
+url_of(struct gs_arena *a, const struct tree *r)
+{
+    if (ask_is(r, "method", "CONNECT"))
+        return gs_arena_printf(a, "tcp://%s", ask_text_or(r, "host", "?"));
+    return gs_arena_printf(a, "http://%s%s", ask_text_or(r, "host", "?"),
+                           ask_text_or(r, "path", ""));
+}
+
 static void
 print_hint(struct gs_arena *a, const struct tree *r)
 {
     const char *caller = ask_text(r, "caller");
-    const char *url =
-        gs_arena_printf(a, "http://%s%s", ask_text(r, "host"), ask_text_or(r, "path", "/"));
 
     (void)printf("    try: %s %s %s", cli_hint(a, "gossamer explain"),
-                 cli_quote(a, ask_text_or(r, "method", "GET")), cli_quote(a, url));
+                 cli_quote(a, ask_text_or(r, "method", "GET")), cli_quote(a, url_of(a, r)));
     if (caller && !gs_slice_starts(gs_slice_str(caller), GS_SLICE("node/")))
         (void)printf(" --from %s", cli_quote(a, caller));
     (void)printf("\n");
@@ -20,9 +27,8 @@ print_request(struct ask *a, const struct tree *r)
 {
     const char *why = ask_text(r, "why"), *endpoint = ask_text(r, "endpoint");
 
-    (void)printf("%s  node %s  %s http://%s%s  %s %s", ask_text_or(r, "time", "?"),
-                 ask_text_or(r, "at", "?"), ask_text_or(r, "method", "?"),
-                 ask_text_or(r, "host", "?"), ask_text_or(r, "path", ""),
+    (void)printf("%s  node %s  %s %s  %s %s", ask_text_or(r, "time", "?"),
+                 ask_text_or(r, "at", "?"), ask_text_or(r, "method", "?"), url_of(&a->arena, r),
                  ask_text_or(r, "status", "?"), ask_text_or(r, "flag", ""));
     (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (ask_text(r, "retried"))
@@ -39,6 +45,9 @@ print_request(struct ask *a, const struct tree *r)
     (void)printf("    took %.1f ms%s%s%s%s\n", ask_number(r, "ms"),
                  ask_text(r, "caller") ? ", from " : "", ask_text_or(r, "caller", ""),
                  ask_text(r, "trace") ? ", trace " : "", ask_text_or(r, "trace", ""));
+    if (ask_is(r, "method", "CONNECT") && ask_is(r, "status", "200"))
+        (void)printf("    received %s bytes from the client, sent %s\n",
+                     ask_text_or(r, "received", "0"), ask_text_or(r, "sent", "0"));
     if (ask_is(r, "direction", "outbound") && ask_text(r, "host"))
         print_hint(&a->arena, r);
 }

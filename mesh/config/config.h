@@ -61,6 +61,7 @@ struct config_labels {
 
 struct config_target {
     bool tls;
+    bool bytes;       /* tcp:// or tls:// */
     const char *host; /* a name or an address without brackets */
     uint16_t port;
     const char *headers_file;           /* NULL: none */
@@ -132,6 +133,18 @@ struct config_externals {
     size_t count;
 };
 
+struct config_forward {
+    struct config_origin *origin;
+    struct gs_addr listen;
+    const char *to; /* "HOST:PORT" */
+    bool remote;
+};
+
+struct config_forwards {
+    struct config_forward *items;
+    size_t count;
+};
+
 struct config {
     struct config_origin *origin;
     struct gs_arena arena; /* for everything below */
@@ -152,6 +165,7 @@ struct config {
         struct gs_addr outbound, inbound;
         uint32_t workers; /* 0: auto */
         uint32_t buffer_mb;
+        struct config_forwards forward;
     } proxy;
     struct {
         struct gs_addr listen;

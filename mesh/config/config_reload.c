@@ -237,6 +237,23 @@ check_services(const struct config *c, const struct config *fresh, struct gs_pro
     }
 }
 
+static void
+check_forwards(const struct config *c, const struct config *fresh, struct gs_problems *problems)
+{
+    const struct config_origin *o = config_origin_of(fresh, row_of("proxy.forward"));
+    const struct config_forwards *a = &c->proxy.forward, *b = &fresh->proxy.forward;
+    bool same = a->count == b->count;
+
+    for (size_t i = 0; same && i < a->count; i++)
+        same = same_object(SCHEMA_FORWARD, &a->items[i], &b->items[i]);
+    if (!same)
+        gs_problem_hint(problems,
+                        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, fresh->file,
+                                        o->line, o->column, "proxy.forward",
+                                        "SIGHUP cannot change it: the node runs with other ports"),
+                        "use systemctl reload or run --take-over, or change it back");
+}
+
 gs_err
 config_check_reload(const struct config *c, const struct config *fresh,
                     struct gs_problems *problems)
@@ -249,12 +266,13 @@ config_check_reload(const struct config *c, const struct config *fresh,
     for (size_t i = 0; i < schema_count; i++) {
         const struct schema_row *row = &schema_rows[i];
 
-        if (row->object != SCHEMA_CONFIG || !row->restart)
+        if (schema_in_list(row) || !row->restart)
             continue;
         if (!same_value(row, c, fresh))
             refuse(fresh, row, c, fresh, row->path, problems);
     }
     check_services(c, fresh, problems);
+    check_forwards(c, fresh, problems);
     return problems->errors > before ? GS_E_INVALID : GS_E_OK;
 }
 

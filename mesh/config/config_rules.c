@@ -5,6 +5,7 @@
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/file.h>
+#include <gossamer/base/label.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"
@@ -126,18 +127,33 @@ check_listeners(const struct rules *r)
     }
 }
 
+static bool
+accepts(const struct gs_addr *listener, const struct gs_addr *to)
+{
+    return listener->port == to->port &&
+           (gs_addr_eq(listener, to) || (gs_addr_is_any(listener) && gs_addr_is_loopback(to)));
+}
+
+/* TCP has no count of hops, so a connection that returns there would go in circles. */
+static bool
+is_forwarded(const struct config *c, const struct gs_addr *to)
+{
+    for (size_t i = 0; i < c->proxy.forward.count; i++) {
+        if (accepts(&c->proxy.forward.items[i].listen, to))
+            return true;
+    }
+    return false;
+}
+
 /* The listener of this node that accepts connections to an address; NULL: none. */
 static const char *
 own_listener(const struct config *c, const struct gs_addr *to)
 {
     for (size_t i = first_listener(c); i < GS_COUNT(listener_paths); i++) {
-        const struct gs_addr *l = config_member_const(c, row_of(listener_paths[i]));
-
-        if (l->port == to->port &&
-            (gs_addr_eq(l, to) || (gs_addr_is_any(l) && gs_addr_is_loopback(to))))
+        if (accepts(config_member_const(c, row_of(listener_paths[i])), to))
             return listener_paths[i];
     }
-    return NULL;
+    return is_forwarded(c, to) ? "proxy.forward" : NULL;
 }
 
 static void
@@ -249,26 +265,33 @@ same_service(const struct config_service *a, const struct config_service *b)
            strcmp(a->ns, b->ns) == 0 && a->port == b->port;
 }
 
-/* A listener of its own must not collide with any other. */
+/* The key of a listener that collides with the address: one of the node, or of its first services.
+ * NULL: none does. */
+static const char *
+colliding_key(const struct config *c, const struct gs_addr *a, size_t services,
+              char out[static CONFIG_FIELD_MAX])
+{
+    for (size_t i = 0; i < GS_COUNT(listener_paths); i++) {
+        if (collide(a, config_member_const(c, row_of(listener_paths[i]))))
+            return listener_paths[i];
+    }
+    for (size_t i = 0; i < services; i++) {
+        if (!collide(a, &c->services.items[i].outbound))
+            continue;
+        (void)snprintf(out, CONFIG_FIELD_MAX, "services[%zu].outbound", i);
+        return out;
+    }
+    return NULL;
+}
+
 static void
 check_outbound(const struct rules *r, size_t n)
 {
     const struct schema_row *row = row_of("services[].outbound");
     const struct config_service *s = &r->c->services.items[n];
-    const char *taken = NULL;
-    char field[CONFIG_FIELD_MAX + 16];
-    char other[CONFIG_FIELD_MAX + 16];
+    char field[CONFIG_FIELD_MAX + 16], other[CONFIG_FIELD_MAX];
+    const char *taken = colliding_key(r->c, &s->outbound, n, other);
 
-    for (size_t i = 0; i < GS_COUNT(listener_paths) && !taken; i++) {
-        if (collide(&s->outbound, config_member_const(r->c, row_of(listener_paths[i]))))
-            taken = listener_paths[i];
-    }
-    for (size_t i = 0; i < n && !taken; i++) {
-        if (!collide(&s->outbound, &r->c->services.items[i].outbound))
-            continue;
-        (void)snprintf(other, sizeof(other), "services[%zu].outbound", i);
-        taken = other;
-    }
     (void)snprintf(field, sizeof(field), "services[%zu].outbound", n);
     if (taken)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, s, row, field, "%s already uses port %u",
@@ -308,6 +331,25 @@ name_of(const struct config_external *e)
     return (struct config_service){ .name = e->name, .ns = e->ns, .port = e->port };
 }
 
+/* NULL: the target suits its service. */
+static const char *
+target_problem(const struct config *c, const struct config_external *e,
+               const struct config_target *t)
+{
+    const char *ip = strcmp(t->host, "localhost") == 0 ? "127.0.0.1" : t->host;
+    struct gs_addr addr = { 0 };
+
+    if (e->protocol == CONFIG_TCP && !t->bytes)
+        return "a target of a TCP service is written as tcp://HOST:PORT or tls://HOST:PORT";
+    if (e->protocol != CONFIG_TCP && t->bytes)
+        return "tcp:// and tls:// need protocol: tcp";
+    if (t->bytes && t->headers_file)
+        return "a TCP connection has no headers: remove headers_file";
+    (void)gs_addr_parse_ip(&addr, gs_slice_str(ip));
+    addr.port = t->port;
+    return is_forwarded(c, &addr) ? "this is proxy.forward of the node itself, not a server" : NULL;
+}
+
 static void
 check_external(const struct rules *r, size_t n)
 {
@@ -327,6 +369,61 @@ check_external(const struct rules *r, size_t n)
     if (e->ca_file && !gs_file_exists(e->ca_file))
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_FILE, e, row_of("external[].ca_file"), field,
                      "%s does not exist", e->ca_file);
+    for (size_t i = 0; i < e->targets.count; i++) {
+        const char *problem = target_problem(r->c, e, &e->targets.items[i]);
+
+        (void)snprintf(field, sizeof(field), "external[%zu].targets[%zu]", n, i);
+        if (problem)
+            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, e, row_of("external[].targets"), field,
+                         "%s", problem);
+    }
+}
+
+/* ---- forwarded ports ---- */
+
+static bool
+is_service_and_port(struct gs_slice text)
+{
+    struct gs_slice host, label;
+    uint64_t port;
+
+    if (!gs_slice_cut(&text, ':', &host) || !gs_slice_to_u64(text, &port) || port < 1 ||
+        port > UINT16_MAX || host.len == 0 || host.len > 253)
+        return false;
+    while (gs_slice_cut(&host, '.', &label)) {
+        if (!name_is_label(label))
+            return false;
+    }
+    return true;
+}
+
+static void
+check_forward(const struct rules *r, size_t n)
+{
+    const struct schema_row *listen = row_of("proxy.forward[].listen");
+    const struct config_forward *f = &r->c->proxy.forward.items[n];
+    char field[CONFIG_FIELD_MAX], other[CONFIG_FIELD_MAX];
+    const char *taken = colliding_key(r->c, &f->listen, r->c->services.count, other);
+
+    for (size_t i = 0; i < n && !taken; i++) {
+        (void)snprintf(other, sizeof(other), "proxy.forward[%zu].listen", i);
+        taken = collide(&f->listen, &r->c->proxy.forward.items[i].listen) ? other : NULL;
+    }
+    (void)snprintf(field, sizeof(field), "proxy.forward[%zu].listen", n);
+    if (taken)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_CLASH, f, listen, field,
+                     "%s already uses port %u", taken, f->listen.port);
+    if (f->listen.family != 0 && !gs_addr_is_loopback(&f->listen) && !f->remote)
+        gs_problem_hint(r->problems,
+                        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f, listen, field,
+                               "other hosts could reach the service through this address"),
+                        "write 127.0.0.1:%u; or add remote: true if they should", f->listen.port);
+    (void)snprintf(field, sizeof(field), "proxy.forward[%zu].to", n);
+    if (f->to && !is_service_and_port(gs_slice_str(f->to)))
+        gs_problem_hint(r->problems,
+                        report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, f, row_of("proxy.forward[].to"),
+                               field, "\"%s\" is not a service with its port", f->to),
+                        "write NAME:PORT or NAME.NAMESPACE:PORT, such as db:5432");
 }
 
 /* ---- the node ---- */
@@ -334,13 +431,15 @@ check_external(const struct rules *r, size_t n)
 static void
 check_proxy(const struct rules *r)
 {
-    const struct schema_row *row = row_of("services");
+    bool has_services = r->c->services.count > 0;
+    const struct schema_row *row = row_of(has_services ? "services" : "proxy.forward");
     struct gs_problem *item;
 
-    if (r->c->proxy.mode == CONFIG_PROXY_ON || r->c->services.count == 0)
+    if (r->c->proxy.mode == CONFIG_PROXY_ON || (!has_services && r->c->proxy.forward.count == 0))
         return;
     item = report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, r->c, row, row->path,
-                  "a node without a proxy (proxy.mode: off) cannot have services");
+                  "a node without a proxy (proxy.mode: off) cannot have %s",
+                  has_services ? "services" : "forwarded ports");
     gs_problem_hint(r->problems, item, "remove them, or write proxy: { mode: on }");
 }
 
@@ -428,5 +527,7 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
     check_services(&r);
     for (size_t i = 0; i < c->external.count; i++)
         check_external(&r, i);
+    for (size_t i = 0; i < c->proxy.forward.count; i++)
+        check_forward(&r, i);
     check_identity(&r);
 }

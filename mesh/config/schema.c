@@ -14,6 +14,7 @@ static const char required_marker[] = "";
 #define OBJECT_config_service SCHEMA_SERVICE
 #define OBJECT_config_instance SCHEMA_INSTANCE
 #define OBJECT_config_external SCHEMA_EXTERNAL
+#define OBJECT_config_forward SCHEMA_FORWARD
 
 /* Each member must have the size that the parser of its type writes. */
 #define KEY(path, object, member, type, fallback, min, max, words, supported, when, help)          \
@@ -140,6 +141,8 @@ schema_object_bytes(enum schema_object object)
         return sizeof(struct config_instance);
     case SCHEMA_EXTERNAL:
         return sizeof(struct config_external);
+    case SCHEMA_FORWARD:
+        return sizeof(struct config_forward);
     }
     GS_UNREACHABLE("object of the schema");
 }

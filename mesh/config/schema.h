@@ -4,8 +4,14 @@
 #include "mesh/config/config.h"
 #include "mesh/config/value.h"
 
-enum schema_object { SCHEMA_CONFIG, SCHEMA_SERVICE, SCHEMA_INSTANCE, SCHEMA_EXTERNAL };
-#define SCHEMA_OBJECTS 4
+enum schema_object {
+    SCHEMA_CONFIG,
+    SCHEMA_SERVICE,
+    SCHEMA_INSTANCE,
+    SCHEMA_EXTERNAL,
+    SCHEMA_FORWARD,
+};
+#define SCHEMA_OBJECTS 5
 
 struct schema_row {
     const char *path;

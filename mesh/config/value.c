@@ -364,19 +364,35 @@ static gs_err
 parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target *out,
              struct value_error *error)
 {
-    struct config_target t = { .tls = gs_slice_starts(text, GS_SLICE("https://")) };
-    struct gs_slice host = text;
-    uint64_t port = t.tls ? 443 : 80;
+    static const struct scheme {
+        const char *prefix;
+        bool tls;
+        uint16_t port; /* 0: it must be written */
+    } schemes[] = {
+        { "http://", false, 80 },
+        { "https://", true, 443 },
+        { "tcp://", false, 0 },
+        { "tls://", true, 0 },
+    };
+    const struct scheme *is = schemes;
+    struct config_target t;
+    struct gs_slice host;
+    uint64_t port;
     struct gs_addr v6;
     char with_port[64];
     ptrdiff_t colon;
     bool bracketed;
 
-    if (!t.tls && !gs_slice_starts(text, GS_SLICE("http://")))
-        return fail(error, CODE_CONFIG_VALUE,
-                    "\"%.*s\" is not a target, expected http://HOST[:PORT] or https://HOST[:PORT]",
-                    GS_SLICE_FMT(text));
-    host = gs_slice_from(host, t.tls ? 8 : 7);
+    while (!gs_slice_starts(text, gs_slice_str(is->prefix))) {
+        if (++is == schemes + GS_COUNT(schemes))
+            return fail(error, CODE_CONFIG_VALUE,
+                        "\"%.*s\" is not a target, expected http[s]://HOST[:PORT], tcp://HOST:PORT "
+                        "or tls://HOST:PORT",
+                        GS_SLICE_FMT(text));
+    }
+    t = (struct config_target){ .tls = is->tls, .bytes = is->port == 0 };
+    port = is->port;
+    host = gs_slice_from(text, strlen(is->prefix));
     host.len -= gs_slice_ends(host, GS_SLICE("/"));
     if (gs_slice_find(host, '/') >= 0)
         return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has a path, which a target cannot have",
@@ -384,11 +400,12 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     bracketed = gs_slice_starts(host, GS_SLICE("["));
     colon = gs_slice_rfind(host, ':');
     if (colon >= 0 && !gs_slice_ends(host, GS_SLICE("]"))) {
-        if (!gs_slice_to_u64(gs_slice_from(host, (size_t)colon + 1), &port) || port < 1 ||
-            port > UINT16_MAX)
-            return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has no valid port", GS_SLICE_FMT(text));
+        if (!gs_slice_to_u64(gs_slice_from(host, (size_t)colon + 1), &port))
+            port = 0;
         host = gs_slice_head(host, (size_t)colon);
     }
+    if (port < 1 || port > UINT16_MAX)
+        return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has no valid port", GS_SLICE_FMT(text));
     (void)snprintf(with_port, sizeof(with_port), "%.*s:0", GS_SLICE_FMT(host));
     if (host.len > 253 ||
         (bracketed ? gs_addr_parse(&v6, gs_slice_str(with_port), NULL) != GS_E_OK : !is_host(host)))

@@ -21,7 +21,7 @@ enum value_kind {
     VALUE_ADDRESS,   /* struct gs_addr   192.0.2.1:80, [2001:db8::1]:80, *:80 */
     VALUE_RANGE,     /* struct config_range     10.0.0.0/8 */
     VALUE_ADDRESSES, /* struct config_addrs     list; from environment and flags: a,b */
-    VALUE_TARGETS,   /* struct config_targets   list of http://HOST[:PORT], https://HOST[:PORT] */
+    VALUE_TARGETS,   /* struct config_targets   list of SCHEME://HOST[:PORT] */
     VALUE_LABELS,    /* struct config_labels    map of strings */
     VALUE_LIST,      /* items and count         a list of objects; see config_apply.c */
 };

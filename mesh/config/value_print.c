@@ -90,11 +90,12 @@ print_targets(const struct config_targets *list, struct gs_buf *out)
     (void)gs_buf_put_str(out, "[");
     for (size_t i = 0; i < list->count; i++) {
         const struct config_target *t = &list->items[i];
+        const char *scheme = t->bytes ? (t->tls ? "tls" : "tcp") : (t->tls ? "https" : "http");
         bool v6 = strchr(t->host, ':') != NULL;
 
-        (void)gs_buf_printf(out, "%s%s\"http%s://%s%s%s:%u\"", i ? ", " : "",
-                            t->headers_file ? "{\"url\": " : "", t->tls ? "s" : "", v6 ? "[" : "",
-                            t->host, v6 ? "]" : "", t->port);
+        (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u\"", i ? ", " : "",
+                            t->headers_file ? "{\"url\": " : "", scheme, v6 ? "[" : "", t->host,
+                            v6 ? "]" : "", t->port);
         if (t->headers_file) {
             (void)gs_buf_put_str(out, ", \"headers_file\": ");
             print_quoted(t->headers_file, out);
@@ -209,7 +210,7 @@ value_describe(const struct value_type *type, struct gs_buf *out)
         [VALUE_ADDRESS] = "ADDRESS:PORT",
         [VALUE_ADDRESSES] = "[HOST[:PORT], ...]",
         [VALUE_RANGE] = "ADDRESS/BITS",
-        [VALUE_TARGETS] = "[http[s]://HOST[:PORT], ...]",
+        [VALUE_TARGETS] = "[http|https|tcp|tls://HOST[:PORT], ...]",
         [VALUE_LABELS] = "{NAME: \"VALUE\", ...}",
         [VALUE_LIST] = "list",
     };

@@ -183,6 +183,11 @@ listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why
         outbound.caller++;
         e = open_tcp(all, outbound, "services[].outbound", why);
     }
+    for (size_t i = 0; i < c->proxy.forward.count && e == GS_E_OK; i++) {
+        outbound.addr = c->proxy.forward.items[i].listen;
+        outbound.caller++;
+        e = open_tcp(all, outbound, "proxy.forward[].listen", why);
+    }
     return e == GS_E_OK ? open_tcp(all, inbound, "proxy.inbound", why) : e;
 }
 

@@ -21,7 +21,7 @@ enum listener_role { /* the numbers are part of the take-over protocol */
 
 struct listener {
     enum listener_role role;
-    uint32_t caller;     /* OUTBOUND: 0 is proxy.outbound; services[].outbound follow in order */
+    uint32_t caller;     /* OUTBOUND: 0 is proxy.outbound; then services[], proxy.forward[] */
     struct gs_addr addr; /* as bound */
     char path[108];      /* ADMIN_UNIX */
     int fd, copy;        /* -1: closed or not bound yet; taken */

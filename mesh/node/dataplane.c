@@ -86,11 +86,15 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .access_file = c->access_log.file,
                                .id = n->id,
                                .seed = gs_rng_seed_from_system() };
+    const char **forwards = gs_calloc(c->proxy.forward.count + 1, sizeof(*forwards));
     struct proxy_listener *listeners;
 
+    for (o.forwards = forwards; o.forward_count < c->proxy.forward.count; o.forward_count++)
+        forwards[o.forward_count] = c->proxy.forward.items[o.forward_count].to;
     listeners = take_listeners(options->listeners, &o);
     n->proxy = proxy_new(&o);
     gs_free(listeners);
+    gs_free(forwards);
     proxy_start(n->proxy);
 }
 

@@ -190,6 +190,8 @@ node_workloads_new(struct node *n, const struct instance_owners *known)
         if (c->services.items[i].outbound.family != 0)
             *GS_VEC_PUSH(&w->outbounds) = c->services.items[i].outbound;
     }
+    for (size_t i = 0; i < c->proxy.forward.count; i++)
+        *GS_VEC_PUSH(&w->outbounds) = c->proxy.forward.items[i].listen;
     node_workloads_reload(w);
     return w;
 }

@@ -23,17 +23,23 @@ enum count {
     ACTIVE,
     INPUT,
     OUTPUT,
+    CONNECTIONS, /* this and the next three: TCP; left out if there was none */
+    OPEN,
+    RECEIVED,
+    SENT,
     RECENT,
     RECENT_FAILED, /* or cancelled */
+    CLOSED_MS,
     MILLI_RPS,
-    SECURED, /* REQUESTS, unless there was plaintext; older nodes leave it out */
+    SECURED, /* REQUESTS and OPEN, unless there was plaintext; older nodes leave it out */
     COUNTS
 };
-static const char *const count_names[] = { "requests",        "failed",        "client_errors",
-                                           "cancelled",       "retries",       "retries_denied",
-                                           "active",          "input_tokens",  "output_tokens",
-                                           "recent",          "recent_failed", "milli_rps",
-                                           "secured_requests" };
+static const char *const count_names[] = { "requests",    "failed",           "client_errors",
+                                           "cancelled",   "retries",          "retries_denied",
+                                           "active",      "input_tokens",     "output_tokens",
+                                           "connections", "open_connections", "received_bytes",
+                                           "sent_bytes",  "recent",           "recent_failed",
+                                           "closed_ms",   "milli_rps",        "secured_requests" };
 
 enum tally { RETRIES_BY, CODES, FLAGS, CALLERS, MODELS, TALLIES };
 static const char *const tally_names[] = { "retries_by", "codes", "flags", "callers",
@@ -180,10 +186,15 @@ traffic_add(struct traffic *t, const char *node, const struct stat_label *l,
     r->counts[RETRIES] += stat_sum_retries(s);
     r->counts[DENIED] += s->retries_denied;
     r->counts[ACTIVE] += s->active;
+    r->counts[CONNECTIONS] += s->tcp[STAT_TCP_OPENED];
+    r->counts[OPEN] += stat_sum_open(s);
+    r->counts[RECEIVED] += s->tcp[STAT_TCP_RECEIVED];
+    r->counts[SENT] += s->tcp[STAT_TCP_SENT];
+    r->counts[CLOSED_MS] += s->tcp[STAT_TCP_CLOSED_MS];
     r->counts[RECENT] += recent->requests;
     r->counts[RECENT_FAILED] += recent->failed + recent->cancelled;
-    if ((recent->requests > 0 ? recent->plaintext : s->plaintext) == 0)
-        r->counts[SECURED] += s->requests;
+    if ((recent->requests > 0 && stat_sum_open(s) == 0 ? recent->plaintext : s->plaintext) == 0)
+        r->counts[SECURED] += s->requests + stat_sum_open(s);
     r->counts[MILLI_RPS] += seconds > 0 ? (uint64_t)((double)recent->requests * 1000 / seconds) : 0;
     tally(t, r, CALLERS, c->name, s->requests);
     for (enum retry_cause i = 0; i < RETRY_CAUSES; i++)
@@ -280,7 +291,11 @@ write_rates(const struct row *r, struct json_out *j)
 
     json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
     if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")))
-        json_kbool(j, "secured", r->counts[SECURED] == r->counts[REQUESTS]);
+        json_kbool(j, "secured", r->counts[SECURED] == r->counts[REQUESTS] + r->counts[OPEN]);
+    if (r->counts[CONNECTIONS] > r->counts[OPEN])
+        json_kdouble(j, "connection_mean_ms",
+                     (double)r->counts[CLOSED_MS] /
+                         (double)(r->counts[CONNECTIONS] - r->counts[OPEN]));
     json_kdouble(j, "success_rate", all > 0 ? 1 - (double)bad / all : 1);
     for (unsigned k = 0; k < TIMES; k++) {
         for (size_t i = 0; i < GS_COUNT(percents); i++) {
@@ -303,7 +318,7 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
     }
     json_ku64(j, "port", r->key.port);
     for (unsigned k = 0; k < COUNTS; k++) {
-        if (for_node ? r->counts[k] > 0 : k < RECENT)
+        if (for_node ? r->counts[k] > 0 : k < (r->counts[CONNECTIONS] > 0 ? RECENT : CONNECTIONS))
             json_ku64(j, count_names[k], r->counts[k]);
     }
     if (for_node)

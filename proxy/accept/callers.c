@@ -1,6 +1,8 @@
 /* callers.c - see callers.h. */
 #include "proxy/accept/callers.h"
 
+#include <stdio.h>
+
 #include "proxy/exchange/begin.h"
 #include "proxy/state/local.h"
 
@@ -8,7 +10,7 @@
  * cause that by closing its socket early. */
 static bool
 identify_user(const struct workload_table *t, const struct listener_caller *listener,
-              struct side *downstream, const struct caller **from)
+              struct conn *conn, const struct caller **from)
 {
     bool by_user = t->user_count > 0 && !listener->ignores_users;
     const struct caller *user;
@@ -16,7 +18,7 @@ identify_user(const struct workload_table *t, const struct listener_caller *list
 
     if (listener->only_uid == GS_UID_NONE && !by_user)
         return true;
-    uid = conn_uid(side_conn(downstream));
+    uid = conn_uid(conn);
     user = by_user ? workload_table_user(t, uid) : NULL;
     if (user)
         *from = user;
@@ -26,19 +28,18 @@ identify_user(const struct workload_table *t, const struct listener_caller *list
 }
 
 const struct caller *
-callers_identify(const struct outbound_port *port, struct side *downstream,
-                 struct exchange_route *route)
+callers_identify(const struct outbound_port *port, struct conn *conn, struct exchange_route *route)
 {
     const struct workload_table *t = port->worker->root->workloads;
     const struct listener_caller *listener = &t->listeners[port->caller];
     const struct caller *from = &listener->caller;
 
     GS_ASSERT(port->caller < t->listener_count);
-    if (port->exposed && !conn_is_local(side_conn(downstream))) {
+    if (port->exposed && !conn_is_local(conn)) {
         route->source.anonymous = route->source.remote = true;
-        route->source.client = conn_peer(side_conn(downstream));
+        route->source.client = conn_peer(conn);
         route->source.unidentified = route->source.client.family == 0; /* after a reset */
-    } else if (!identify_user(t, listener, downstream, &from)) {
+    } else if (!identify_user(t, listener, conn, &from)) {
         route->source.anonymous = route->source.unidentified = true;
         route->source.client = port->worker->root->settings.address;
     }
@@ -61,4 +62,25 @@ callers_label(struct worker *w, struct gs_slice name)
     label = gs_arena_strdup(&w->caller_arena, name);
     (void)gs_map_put(&w->caller_names, gs_slice(label, name.len), (void *)(uintptr_t)label);
     return label;
+}
+
+struct gs_slice
+callers_write_client(const struct exchange_source *s, char out[static CALLERS_CLIENT_TEXT])
+{
+    char ip[GS_ADDR_TEXT];
+
+    (void)snprintf(out, CALLERS_CLIENT_TEXT, "%s%s", gs_addr_ip_text(&s->client, ip),
+                   s->unidentified ? ";unidentified" : "");
+    return gs_slice_str(out);
+}
+
+void
+callers_read_client(struct gs_slice value, struct exchange_source *s)
+{
+    ptrdiff_t mark = gs_slice_find(value, ';');
+
+    s->anonymous = true;
+    s->unidentified = mark >= 0;
+    if (!gs_addr_parse_ip(&s->client, mark < 0 ? value : gs_slice_head(value, (size_t)mark)))
+        s->client = (struct gs_addr){ 0 };
 }

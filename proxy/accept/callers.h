@@ -4,16 +4,23 @@
 
 #include <gossamer/proxy.h>
 
+struct conn;
 struct exchange_route;
+struct exchange_source;
 struct outbound_port;
-struct side;
 struct worker;
 
 /* Sets route->caller and route->source. The result is part of the worker's current snapshot. A
  * client on another host is routed and counted like the owner of the port, but does not get its
  * principal. */
-const struct caller *callers_identify(const struct outbound_port *port, struct side *downstream,
+const struct caller *callers_identify(const struct outbound_port *port, struct conn *conn,
                                       struct exchange_route *route);
 /* The name that another node has sent, as a label that lives as long as the worker. STAT_OTHER if
  * it is not valid, or beyond CALLER_NAMES_MAX. */
 const char *callers_label(struct worker *w, struct gs_slice name);
+
+/* The value of gossamer-client, which tells another node about a client without a principal. */
+#define CALLERS_CLIENT_TEXT (GS_ADDR_TEXT + 16)
+struct gs_slice callers_write_client(const struct exchange_source *s,
+                                     char out[static CALLERS_CLIENT_TEXT]);
+void callers_read_client(struct gs_slice value, struct exchange_source *s);

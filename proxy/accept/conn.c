@@ -34,6 +34,30 @@ conn_uid(struct conn *c)
     return c->uid;
 }
 
+void
+conn_replace(struct conn *from, struct conn *to, struct gs_slice input, bool eof)
+{
+    struct stream *s = to->stream;
+
+    GS_ASSERT(s == from->stream);
+    gs_list_remove(&from->link);
+    if (!to->destination) {
+        to->destination = from->destination;
+        from->destination = NULL;
+    }
+    to->draining = from->draining;
+    to->here_asked = from->here_asked;
+    to->here = from->here;
+    to->uid_asked = from->uid_asked;
+    to->uid = from->uid;
+    to->peer = from->peer;
+    if (input.len > 0)
+        s->sink_ops->data(s->sink, input);
+    if (eof && !s->closing)
+        s->sink_ops->ended(s->sink, STREAM_EOF);
+    stream_resume(s);
+}
+
 /* ---- drains and budgets ---- */
 
 void

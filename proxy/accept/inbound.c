@@ -3,17 +3,20 @@
  *
  *   listener (worker 0) ─▶ ring of the chosen worker ─▶ inbound_take ─▶ gate.c ─▶ mux
  *   mux.opened ─▶ is it a local instance? ─▶ mux_accept ─▶ server.c ─▶ request_begin ─▶ exchange
+ *                    ├ for TCP ─▶ tcp_server.c ─▶ request_begin ─▶ exchange ─▶ 200 once connected
  *                    └ no: 421; not ready: 503; both with not-processed
  *
  * The stream names a service and an address. All requests in the stream go to that instance only,
  * and are counted, limited and authorized for that service. Their Host header has no effect: the
  * sending node has already applied the policy, and a route may send one host's requests to another
  * service. */
-#include "proxy/authz/enforce.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
 #include "proxy/mesh.h"
+#include "proxy/tcp/tcp_server.h"
+
+#include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
@@ -58,6 +61,8 @@ struct in_stream {
     struct gs_defer deferred_free;
     struct gs_addr addr;
     const char *caller;
+    struct exchange_source source;
+    bool is_tcp;      /* its bytes are those of a client, so they cannot name the source */
     uint32_t charged; /* to the budget, if it is of a stranger */
     uint16_t port;
     /* Looked up in the snapshot with this number. */
@@ -171,12 +176,23 @@ is_expired(const struct in_link *l)
            l->in->worker->loop->now_ms - l->distrusted_ms >= DISTRUST_GRACE_MS;
 }
 
+static void
+read_client(const struct in_link *l, struct gs_slice value, struct exchange_source *source)
+{
+    callers_read_client(value, source);
+    if (!l->member) { /* it must not choose what policies see */
+        source->client = (struct gs_addr){ 0 };
+        source->unidentified = true;
+    }
+}
+
 static struct side *
 request_begin(struct http_handler *handler, struct side *downstream, struct head *h)
 {
     struct in_stream *is = GS_CONTAINER(handler, struct in_stream, handler);
     struct worker *w = is->in->worker;
     struct exchange_route route = { .inbound = true, .remote_caller = is->caller, .stat = NO_ID };
+    const struct field *client;
 
     if (!proxy_is_ready(w->proxy))
         return exchange_refuse(w, downstream, h, &route, REASON_NO_POLICY, NULL);
@@ -189,16 +205,18 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     route.service = is->service;
     route.subset = is->subset;
     route.only = is->endpoint;
-    route.source.node = &is->link->source;
-    if (h->has_own_field) {
-        enforce_read_client(h, &route.source);
-        if (route.source.anonymous &&
-            !is->link->member) { /* it must not choose what policies see */
-            route.source.client = (struct gs_addr){ 0 };
-            route.source.unidentified = true;
-        }
-    }
+    route.source = is->source;
+    if (h->has_own_field && !is->is_tcp && (client = head_find(h, GS_SLICE("gossamer-client"))))
+        read_client(is->link, client->value, &route.source);
     return exchange_begin(w, downstream, h, &route);
+}
+
+static struct side *
+connection_begin(struct http_handler *handler, struct side *downstream, struct head *h,
+                 struct gs_slice server_name)
+{
+    (void)server_name;
+    return request_begin(handler, downstream, h);
 }
 
 static void
@@ -271,6 +289,28 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
 
 /* ---- streams ---- */
 
+/* This node's own declaration decides whether the bytes are examined, and whether it takes them. */
+static void
+serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
+{
+    char destination[HOST_BYTES_MAX + 8];
+
+    (void)snprintf(destination, sizeof(destination), "%.*s.%.*s:%u", GS_SLICE_FMT(is->name),
+                   GS_SLICE_FMT(is->ns), is->port);
+    is->is_tcp = true;
+    is->opts.refused_outcome = NULL;
+    if (r->client.len > 0)
+        read_client(is->link, r->client, &is->source);
+    h2_hold_tunnel(s);
+    (void)tcp_server_start(
+        s,
+        &(struct tcp_options){ .http = &is->opts,
+                               .begin = connection_begin,
+                               .respond = h2_answer_tunnel,
+                               .detects_http = is->endpoint->protocol == WORKLOAD_AUTO },
+        destination, &is->in->worker->stream_conns);
+}
+
 static void
 on_opened(void *arg, struct stream *s, const struct mux_request *r)
 {
@@ -297,9 +337,14 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         return;
     }
     is->link = l;
+    is->source.node = &l->source;
     gs_block_pool_charge(&w->loop->blocks, &is->charged, l->member ? 0 : BUDGET_STRANGER_BYTES);
     is->caller = callers_label(w, r->caller);
     streams_changed(in, 1);
+    if (r->is_tcp) {
+        serve_tcp(is, s, r);
+        return;
+    }
     mux_accept(s);
     server_serve(s, &is->opts, &w->stream_conns);
 }

@@ -9,6 +9,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/route/match.h"
 #include "proxy/route/rate.h"
+#include "proxy/tcp/tcp_server.h"
 
 static void
 limit_rate(struct worker *w, const struct route_query *q, struct route_decision *d,
@@ -33,20 +34,38 @@ cell_of(const struct host_target *to)
     return to->routes ? to->vhost->stat_out : NO_ID;
 }
 
-struct side *
-outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h)
+/* Also sets the caller and the source of the route. */
+static inline struct route_query
+query_of(const struct outbound_port *port, struct conn *client, const struct head *h,
+         struct exchange_route *route)
 {
-    struct outbound_port *port = GS_CONTAINER(handler, struct outbound_port, handler);
+    const struct worker *w = port->worker;
+    const struct caller *from = callers_identify(port, client, route);
+    uint16_t own_port = port->forward ? 0 : w->proxy->outbound[port->caller].port;
+
+    return (struct route_query){ .root = w->root,
+                                 .head = h,
+                                 .from = from,
+                                 .listener_port = own_port,
+                                 .is_ready = proxy_is_ready(w->proxy),
+                                 .is_remote = route->source.remote,
+                                 .is_forwarded = port->forward != NULL };
+}
+
+/* sni: NULL unless h stands for a connection that is known to carry bytes. */
+static struct side *
+begin(struct outbound_port *port, struct side *downstream, struct head *h,
+      const struct gs_slice *sni)
+{
     struct worker *w = port->worker;
     struct exchange_route route = { .stat = NO_ID };
-    struct route_query q = { .root = w->root,
-                             .head = h,
-                             .from = callers_identify(port, downstream, &route),
-                             .listener_port = w->proxy->outbound[port->caller].port,
-                             .is_ready = proxy_is_ready(w->proxy) };
+    struct route_query q = query_of(port, side_conn(downstream), h, &route);
     struct route_decision d;
 
-    q.is_remote = route.source.remote;
+    if (sni) {
+        q.is_bytes = true;
+        q.sni = *sni;
+    }
     route_decide(&q, &d);
     if (d.action == ROUTE_SPLIT)
         route_follow(&q, route_pick_backend(w, d.to.vhost, d.to.routes, (uint32_t)d.rule_index),
@@ -70,4 +89,65 @@ outbound_begin(struct http_handler *handler, struct side *downstream, struct hea
     if (d.action == ROUTE_ACCEPT_CONNECT)
         return exchange_connect(w, downstream, h, &route);
     return exchange_refuse(w, downstream, h, &route, d.refused, d.details);
+}
+
+/* The host in a request chooses rules, policies and servers outside the mesh. On a forwarded port,
+ * the client must not. */
+struct side *
+outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h)
+{
+    struct outbound_port *port = GS_CONTAINER(handler, struct outbound_port, handler);
+
+    if (port->forward) {
+        h->authority = gs_slice_str(port->forward);
+        h->authority.len -= gs_slice_ends(h->authority, GS_SLICE(":80")) ? 3 : 0;
+    }
+    return begin(port, downstream, h, NULL);
+}
+
+/* ---- connections that may not be HTTP ---- */
+
+static struct side *
+begin_tcp(struct http_handler *handler, struct side *downstream, struct head *h,
+          struct gs_slice server_name)
+{
+    return begin(GS_CONTAINER(handler, struct outbound_port, handler), downstream, h, &server_name);
+}
+
+/* NULL: only HTTP may follow. */
+static struct conn *
+serve_tcp(struct outbound_port *port, struct conn *client, const char *destination,
+          struct gs_list *conns)
+{
+    const struct head h = { .authority = gs_slice_str(destination), .is_connect = true };
+    struct route_query q = query_of(port, client, &h, &(struct exchange_route){ .stat = NO_ID });
+    struct route_accepts accepts = route_accepts(&q);
+
+    if (!accepts.tcp)
+        return NULL;
+    return tcp_server_start(client->stream,
+                            &(struct tcp_options){ .http = &port->opts,
+                                                   .begin = begin_tcp,
+                                                   .detects_http = accepts.http,
+                                                   .reads_name = accepts.reads_sni,
+                                                   .has_rules = accepts.has_rules },
+                            destination, conns);
+}
+
+struct conn *
+outbound_take_tunnel(struct conn *from)
+{
+    return serve_tcp(GS_CONTAINER(from->handler, struct outbound_port, handler), from,
+                     from->destination, &from->link);
+}
+
+bool
+outbound_forward(struct outbound_port *port, int fd)
+{
+    struct worker *w = port->worker;
+    struct conn client = { .stream = stream_tcp_accept(w->loop, fd, NULL, NULL) };
+
+    if (client.stream && !serve_tcp(port, &client, port->forward, &w->conns))
+        (void)server_serve(client.stream, &port->opts, &w->conns);
+    return client.stream != NULL;
 }

@@ -271,6 +271,25 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
 /* ---- rules ---- */
 
 static bool
+holds(const struct authz_policy *p, const struct authz_condition *c, const struct request *r)
+{
+    return (r->head->is_connect && authz_key_needs_http(c->key)) ||
+           lists_request(p, c, r) != c->negated;
+}
+
+static bool
+one_needs_http(const struct authz_clause *clauses, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t k = 0; k < clauses[i].count; k++) {
+            if (authz_key_needs_http(clauses[i].conditions[k].key))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
 one_holds(const struct authz_policy *p, const struct authz_clause *clauses, uint32_t count,
           const struct request *r)
 {
@@ -278,7 +297,7 @@ one_holds(const struct authz_policy *p, const struct authz_clause *clauses, uint
         const struct authz_condition *c = clauses[i].conditions;
         uint32_t held = 0;
 
-        while (held < clauses[i].count && lists_request(p, &c[held], r) != c[held].negated)
+        while (held < clauses[i].count && holds(p, &c[held], r))
             held++;
         if (held == clauses[i].count)
             return true;
@@ -302,6 +321,9 @@ find_rule(const struct request *r, enum authz_action action, enum scope scope)
             continue;
         none = &r->guard->fallback;
         for (const struct authz_rule *u = p->rules; u < p->rules + p->rule_count; u++) {
+            if (r->head->is_connect && action == AUTHZ_ALLOW &&
+                (one_needs_http(u->to, u->to_count) || one_needs_http(&u->when, 1)))
+                continue;
             if (one_holds(p, u->from, u->from_count, r) && one_holds(p, u->to, u->to_count, r) &&
                 one_holds(p, &u->when, 1, r))
                 return &u->name;

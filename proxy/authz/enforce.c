@@ -6,6 +6,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/path.h>
 
+#include "proxy/accept/callers.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/state/secure.h"
@@ -46,7 +47,6 @@ enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX])
 {
     struct gs_slice caller = x->attempt.endpoint->local ? principal_of(x) : GS_SLICE_NONE;
     struct field f = { .id = FIELD_GOSSAMER };
-    char ip[GS_ADDR_TEXT];
     char *end = out;
 
     if (caller.len > 0) {
@@ -59,28 +59,10 @@ enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX])
         end = append(append(end, GS_SLICE(";URI=")), caller);
     } else if (x->route.source.anonymous && x->attempt.mesh) {
         f.name = GS_SLICE("gossamer-client");
-        end = append(end, gs_slice_str(gs_addr_ip_text(&x->route.source.client, ip)));
-        if (x->route.source.unidentified)
-            end = append(end, GS_SLICE(";unidentified"));
+        end += callers_write_client(&x->route.source, out).len;
     }
     f.value = gs_slice(out, (size_t)(end - out));
     return f;
-}
-
-void
-enforce_read_client(const struct head *h, struct exchange_source *source)
-{
-    const struct field *f = head_find(h, GS_SLICE("gossamer-client"));
-    ptrdiff_t mark;
-
-    if (!f)
-        return;
-    mark = gs_slice_find(f->value, ';');
-    source->anonymous = true;
-    source->unidentified = mark >= 0;
-    if (!gs_addr_parse_ip(&source->client,
-                          mark < 0 ? f->value : gs_slice_head(f->value, (size_t)mark)))
-        source->client = (struct gs_addr){ 0 };
 }
 
 /* ---- decisions ---- */

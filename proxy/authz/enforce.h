@@ -16,5 +16,3 @@ void enforce_on_snapshot(struct worker *w, const struct snapshot *previous);
  * anonymous. */
 #define ENFORCE_IDENTITY_MAX (2 * SPIFFE_ID_MAX + 64)
 struct field enforce_identity(struct exchange *x, char out[ENFORCE_IDENTITY_MAX]);
-/* Reads gossamer-client in a request of another node. */
-void enforce_read_client(const struct head *h, struct exchange_source *source);

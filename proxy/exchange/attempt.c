@@ -19,6 +19,7 @@
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/exchange/tunnel.h"
 #include "proxy/telemetry/details.h"
 
 /* ---- the end of an attempt ---- */
@@ -196,17 +197,6 @@ send_body(struct exchange *x)
         exchange_drop_body(x, BODY_TOO_LARGE);
 }
 
-/* The endpoint gets no request, and the client gets our response. */
-static void
-accept_tunnel(struct exchange *x)
-{
-    struct head ok = { .status = 200,
-                       .phrase = GS_SLICE("Connection established"),
-                       .tunnel = TUNNEL_BYTES };
-
-    side_head(&x->response, &ok);
-}
-
 /* False: the exchange has failed. */
 static bool
 admit_origin(struct exchange *x, struct upstream *conn)
@@ -242,7 +232,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     request.identity = enforce_identity(x, identity);
     a->upstream = upstream_open(conn, &request, &x->response);
     if (x->head.is_connect) {
-        accept_tunnel(x);
+        tunnel_open(x, conn);
         return;
     }
     if (x->cell && (x->route.source.anonymous ||
@@ -274,7 +264,11 @@ get_connection(struct exchange *x, enum pool_want want)
     a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
                                   ? &x->worker->proxy->usages[s->stat_out]
                                   : NULL;
-    r = pool_acquire(x->worker->pool, a->endpoint, x->route.caller, want, &a->waiter, &conn);
+    if (x->head.is_connect)
+        tunnel_prepare(x);
+    r = tunnel_suits_endpoint(x)
+            ? pool_acquire(x->worker->pool, a->endpoint, x->route.caller, want, &a->waiter, &conn)
+            : REASON_MISDIRECTED;
     if (conn)
         attempt_send(x, conn);
     else if (r != REASON_NONE)
@@ -530,7 +524,7 @@ attempt_failed(struct exchange *x, enum reason r)
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
     GS_ASSERT(r != REASON_NONE);
-    if (r == REASON_OVERFLOW || r == REASON_EGRESS) { /* no endpoint is at fault */
+    if (r == REASON_OVERFLOW || r == REASON_EGRESS || r == REASON_DENIED) { /* no endpoint failed */
         fail_exchange(x, r);
         return;
     }

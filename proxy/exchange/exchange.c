@@ -17,6 +17,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "proxy/exchange/mirror.h"
+#include "proxy/exchange/tunnel.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
@@ -312,6 +313,8 @@ request_data(struct side *to, struct gs_slice bytes)
     struct side *up = x->attempt.upstream;
 
     x->received += bytes.len;
+    if (x->tunnel)
+        tunnel_received(x->tunnel, bytes);
     if (x->mirrors)
         mirror_data(x, bytes);
     switch ((enum exchange_state)x->fsm.state) {
@@ -470,6 +473,8 @@ response_data(struct side *to, struct gs_slice bytes)
     struct exchange *x = of_response(to);
 
     x->sent += bytes.len;
+    if (x->tunnel)
+        tunnel_sent(x->tunnel, bytes);
     if (x->llm)
         llm_on_data(x, bytes);
     side_data(x->downstream, bytes);

@@ -62,6 +62,7 @@ struct exchange {
     uint64_t blocked_since_ms, blocked_ms;
     const char *caller;          /* its name */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
     uint32_t replay_extra_bytes; /* that `body` may keep beyond REPLAY_BYTES_MAX */
     uint32_t charged;            /* to the budget: `body`, and what does not fit into arena_bytes */

@@ -9,6 +9,8 @@
  * caller's cancellation or slowness is never a fault. */
 #include "proxy/exchange/exchange.h"
 
+#include "proxy/exchange/tunnel.h"
+
 #define SLOW_CALLER_MS 1000 /* an endpoint may give up on a caller that keeps it waiting so long */
 
 struct subject { /* valid until the end of the event */
@@ -186,6 +188,17 @@ record_outcome(struct exchange *x, struct endpoint_state *at, enum request_resul
         at->client_errors = at->cancelled = 0;
 }
 
+/* A TCP connection may last for days, and its end reveals nothing about the endpoint. */
+static void
+record_connected(struct exchange *x, struct endpoint_state *at)
+{
+    record_outcome(x, at, RESULT_SUCCESS);
+    if (!exchange_is_balanced(x))
+        return;
+    balance_count(x->worker, at, BALANCE_SUCCESS);
+    record_success(x);
+}
+
 /* ---- the events of an attempt ---- */
 
 void
@@ -246,7 +259,10 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         return;
     }
     balance_succeeded(x->worker, e);
-    x->attempt.undecided = at;
+    if (x->tunnel)
+        record_connected(x, at);
+    else
+        x->attempt.undecided = at;
 }
 
 /* The response had good headers. The end of a tunnel says nothing about its endpoint. */
@@ -254,7 +270,7 @@ static void
 decide(struct exchange *x, struct endpoint_state *at, enum reason r)
 {
     enum request_result result = result_classify(x->status, r);
-    bool is_tunnel = x->status == 101 || x->head.is_connect;
+    bool is_tunnel = x->status == 101;
     bool is_broken = r == REASON_UPSTREAM_CUT || r == REASON_RESPONSE_TIMEOUT;
 
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
@@ -288,6 +304,8 @@ result_end(struct exchange *x, enum reason r)
     if (a->undecided)
         decide(x, a->undecided, r);
     a->undecided = NULL;
+    if (x->tunnel)
+        tunnel_close(x, r);
     if (!a->cell)
         return;
     stat_cell_response(a->cell, x->status, r,

@@ -38,6 +38,7 @@ static const struct gs_fsm_def conn_fsm = { "server_conn", conn_names, conn_move
 static void conn_feed(struct server_conn *c, struct gs_slice bytes);
 static void feed_pipelined(struct gs_defer *d);
 static void watch_client(struct server_conn *c);
+static void do_free(struct gs_defer *g);
 
 static struct server_conn *
 conn_of(const struct side *response)
@@ -92,6 +93,8 @@ server_close(struct server_conn *c, enum reason why, bool abort)
     server_reset_request(c, why); /* first: an error response may arm the timer */
     gs_loop_disarm(c->loop, &c->timer);
     gs_defer_cancel(&c->next);
+    if (c->relays) /* a server may send an error message just before its reset */
+        stream_flush(c->conn.stream);
     if (abort)
         stream_abort(c->conn.stream);
     else
@@ -148,6 +151,22 @@ read_next(struct server_conn *c)
         gs_loop_free_later(c->loop, &c->next, on_previous_freed);
 }
 
+/* True: the tunnel may carry something else than HTTP, and has another owner now. */
+static bool
+pass_tunnel_on(struct server_conn *c)
+{
+    struct conn *next = c->opts->take_tunnel ? c->opts->take_tunnel(&c->conn) : NULL;
+
+    if (!next)
+        return false;
+    gs_fsm_move(&c->fsm, CONN_CLOSING);
+    gs_loop_disarm(c->loop, &c->timer);
+    gs_defer_cancel(&c->next);
+    conn_replace(&c->conn, next, gs_buf_slice(&c->pipelined), c->eof);
+    gs_loop_free_later(c->loop, &c->deferred_free, do_free);
+    return true;
+}
+
 /* The request or the response has ended: is the connection free for the next request? */
 static void
 message_ended(struct server_conn *c)
@@ -163,6 +182,8 @@ message_ended(struct server_conn *c)
         return;
     }
     if (c->feeding) /* conn_feed() calls this again when the codec has returned */
+        return;
+    if (c->connecting && pass_tunnel_on(c))
         return;
     if (c->eof && c->pipelined.len == 0) {
         server_linger(c);
@@ -353,6 +374,9 @@ response_head(struct side *to, struct head *h)
         c->conn.destination = c->requested;
         c->requested = NULL;
     }
+    c->relays = h->tunnel == TUNNEL_BYTES && h->status == 200;
+    if (c->relays)
+        stream_end_on_exit(c->conn.stream, STREAM_RESET);
     if (h->tunnel == TUNNEL_BYTES)
         switch_protocol(c);
     else if (!head_is_interim(h))
@@ -412,7 +436,7 @@ response_reset(struct side *to, enum reason why)
     struct server_conn *c = conn_of(to);
 
     ignore_request(c);
-    if (why == REASON_NONE)
+    if (why == REASON_NONE && !(c->relays && c->conn.stream->queue.bytes == 0))
         message_ended(c);
     else
         server_close(c, why, true); /* RST: a partial response must not look complete */

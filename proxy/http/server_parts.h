@@ -42,6 +42,7 @@ struct server_conn {
     bool shut;               /* the client has sent FIN, and waits for responses */
     bool eof;                /* and all of its input was read */
     bool switched;           /* to another protocol */
+    bool relays;             /* that is a TCP connection, which has no timeouts here */
     bool fin_sent;           /* or queued */
     bool connecting;         /* the current request is an accepted CONNECT */
     char *requested;         /* by the last CONNECT, until it is accepted; NULL: none */

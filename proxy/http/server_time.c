@@ -63,7 +63,7 @@ idle_timer(struct server_conn *c)
         server_close(c, REASON_IDLE, false);
         return;
     }
-    if (c->conn.stream->sent != c->sent_before)
+    if (c->conn.stream->sent != c->sent_before || c->relays)
         c->input_ms = c->loop->now_ms;
     else if (c->loop->now_ms - c->input_ms >= c->opts->body_idle_ms) {
         server_close(c, REASON_CLIENT_STALLED, true);
@@ -87,7 +87,8 @@ server_on_timer(struct gs_timer *t)
         server_refuse(c, REASON_HEAD_TIMEOUT, NULL);
         break;
     case CONN_BUSY:
-        body_timer(c);
+        if (!c->relays)
+            body_timer(c);
         break;
     default:
         break;
@@ -218,7 +219,7 @@ waits_for_client(struct conn *base)
 {
     struct server_conn *c = of_conn(base);
 
-    if (gs_fsm_is(&c->fsm, CONN_CLOSING))
+    if (gs_fsm_is(&c->fsm, CONN_CLOSING) || (c->relays && gs_fsm_is(&c->fsm, CONN_BUSY)))
         return false;
     if (c->conn.stream->queue.bytes > 0)
         return usage(base).stalled;

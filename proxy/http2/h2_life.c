@@ -315,7 +315,9 @@ sweep_streams(struct h2 *m)
     GS_LIST_EACH_SAFE(n, &m->streams) {
         struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
-        uint64_t most = hs->base.queue.bytes > 0 ? H2_STALLED_MS : LINGER_MS;
+        /* If the peer has ended its side, our output or its end still waits for the window. */
+        uint64_t most =
+            hs->base.queue.bytes > 0 || hs->input != INPUT_OPEN ? H2_STALLED_MS : LINGER_MS;
 
         if (gs_fsm_is(&hs->fsm, HS_CLOSING) && hs->in_session && now - hs->closed_ms >= most)
             h2_wire_reset(hs, H2_CODE_CANCEL);

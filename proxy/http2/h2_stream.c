@@ -218,7 +218,8 @@ h2_stream_left_session(struct h2_stream *hs)
         }
         hs->lost = gs_fsm_is(&hs->fsm, HS_OPENING) ? STREAM_REFUSED : STREAM_RESET;
         gs_fsm_move(&hs->fsm, HS_LOST);
-        gs_blocks_clear(&hs->in, pool_of(hs));
+        if (!hs->connected_due) /* else the sink had no chance to read it */
+            gs_blocks_clear(&hs->in, pool_of(hs));
         break;
     default:
         break;
@@ -300,6 +301,8 @@ hs_close(struct stream *s)
     bool unread = hs->in.bytes > 0;
 
     end(hs);
+    if (hs->refused) /* a reset would overtake the response */
+        return;
     if (!hs->in_session || (opened && hs->output_ended && hs->input != INPUT_OPEN && !unread))
         return;
     if (!opened || unread || s->queue.bytes > 0)
@@ -432,14 +435,32 @@ h2_tunnel(struct h2 *m, const struct head *h, const struct stream_sink_ops *ops,
 }
 
 void
-h2_accept_tunnel(struct stream *s)
+h2_hold_tunnel(struct stream *s)
 {
     struct h2_stream *hs = h2_stream_of(s);
 
     GS_ASSERT(hs->h2->role == H2_SERVER);
     GS_ASSERT(hs->in_session);
     gs_fsm_move(&hs->fsm, HS_OPEN);
-    h2_wire_respond(hs, &(struct head){ .status = 200, .framing = FRAMING_CHUNKED });
+}
+
+void
+h2_answer_tunnel(struct stream *s, const struct head *h)
+{
+    struct h2_stream *hs = h2_stream_of(s);
+
+    hs->refused = h->status != 200;
+    h2_wire_respond(hs, &(struct head){ .status = h->status,
+                                        .framing = hs->refused ? FRAMING_NONE : FRAMING_CHUNKED,
+                                        .fields = h->fields,
+                                        .count = h->count });
+}
+
+void
+h2_accept_tunnel(struct stream *s)
+{
+    h2_hold_tunnel(s);
+    h2_answer_tunnel(s, &(struct head){ .status = 200 });
 }
 
 void

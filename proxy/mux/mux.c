@@ -6,6 +6,8 @@
 #define FIELD_VERSION "gossamer-stream"
 #define FIELD_SERVICE "gossamer-service"
 #define FIELD_CALLER "gossamer-caller"
+#define FIELD_CONTENT "gossamer-content"
+#define FIELD_CLIENT "gossamer-client"
 #define FIELD_OUTCOME "gossamer-outcome"
 
 static const char *const outcome_texts[] = { NULL, "not-processed", "processed", "stale",
@@ -40,9 +42,13 @@ value_of(const struct head *h, struct gs_slice name)
 struct stream *
 mux_open(struct h2 *m, const struct mux_request *r, const struct stream_sink_ops *ops, void *sink)
 {
-    struct field fields[] = { { .name = GS_SLICE(FIELD_SERVICE), .value = r->service },
-                              { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
-                              { .name = GS_SLICE(FIELD_CALLER), .value = r->caller } };
+    struct field fields[] = {
+        { .name = GS_SLICE(FIELD_SERVICE), .value = r->service },
+        { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
+        { .name = GS_SLICE(FIELD_CALLER), .value = r->caller },
+        { .name = GS_SLICE(FIELD_CONTENT), .value = GS_SLICE("tcp"), .dropped = !r->is_tcp },
+        { .name = GS_SLICE(FIELD_CLIENT), .value = r->client, .dropped = r->client.len == 0 }
+    };
     const struct head h = { .authority = r->authority,
                             .fields = fields,
                             .count = GS_COUNT(fields) };
@@ -54,7 +60,9 @@ struct mux_refusal
 mux_stream_refusal(const struct stream *s)
 {
     struct h2_refusal from = h2_stream_refusal(s);
-    struct mux_refusal r = { .tls_failure = from.tls_failure, .unsent = from.unsent };
+    struct mux_refusal r = { .response = from.response,
+                             .tls_failure = from.tls_failure,
+                             .unsent = from.unsent };
 
     if (from.unprocessed) {
         r.status = 503;
@@ -117,7 +125,10 @@ on_connect(struct mux_options *o, struct stream *s, const struct head *h)
 {
     struct mux_request r = { .authority = h->authority,
                              .service = value_of(h, GS_SLICE(FIELD_SERVICE)),
-                             .caller = value_of(h, GS_SLICE(FIELD_CALLER)) };
+                             .caller = value_of(h, GS_SLICE(FIELD_CALLER)),
+                             .is_tcp =
+                                 gs_slice_eq(value_of(h, GS_SLICE(FIELD_CONTENT)), GS_SLICE("tcp")),
+                             .client = value_of(h, GS_SLICE(FIELD_CLIENT)) };
 
     if (!gs_slice_eq(value_of(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
         r.authority.len == 0) {

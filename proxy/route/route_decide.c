@@ -49,7 +49,7 @@ decide_unknown(const struct route_query *q, struct gs_slice host, uint16_t port,
 {
     bool is_for_proxy = q->head->is_connect || q->head->target.ptr[0] != '/';
 
-    if (!is_for_proxy || has_mesh_suffix(host))
+    if (!is_for_proxy || q->is_forwarded || has_mesh_suffix(host))
         refuse(d, REASON_NO_ROUTE, "no service %.*s on port %u", shown(host), host.ptr, port);
     else if (snapshot_has_served(q->root, host, q->from->ns))
         refuse(d, REASON_NO_ROUTE,
@@ -154,6 +154,36 @@ decide_connection(const struct route_query *q, struct route_decision *d)
     d->action = ROUTE_SPLIT;
 }
 
+static struct route_accepts
+accepts_of(const struct route_query *q, const struct host_target *to)
+{
+    struct route_accepts a = { .http = true, .tcp = !to->routes };
+
+    if (to->service) {
+        a.http = to->service->protocol != WORKLOAD_TCP;
+        a.tcp = !a.http || to->service->protocol == WORKLOAD_AUTO;
+    }
+    a.reads_sni =
+        a.tcp && route_table_reads_sni(snapshot_connection_routes(to->vhost, q->from->ns), q->from);
+    a.has_rules = a.reads_sni || (a.http && to->routes);
+    return a;
+}
+
+static void
+decide_connect(const struct route_query *q, struct route_decision *d)
+{
+    struct route_accepts accepts = accepts_of(q, &d->to);
+
+    if (!q->is_bytes && q->sni.len == 0 && (accepts.http || accepts.reads_sni))
+        d->action = ROUTE_ACCEPT_CONNECT;
+    else if (accepts.tcp)
+        decide_connection(q, d);
+    else
+        refuse(d, REASON_NO_ROUTE, "%.*s is declared as HTTP, and takes no TCP connections",
+               shown(q->head->authority), q->head->authority.ptr);
+}
+
+/* A ServiceEntry takes HTTP on any port, because a DestinationRule may add TLS for it. */
 static void
 decide_known(const struct route_query *q, struct route_decision *d)
 {
@@ -162,12 +192,14 @@ decide_known(const struct route_query *q, struct route_decision *d)
     if (q->head->hops >= HOPS_MAX) { /* for example, an instance has the address of a node */
         refuse(d, REASON_LOOP, "it came back %d times; see the addresses of %.*s", HOPS_MAX,
                GS_SLICE_FMT(s ? s->name : d->to.vhost->name));
-    } else if (q->head->is_connect && s && (s->opaque || q->is_bytes)) {
-        decide_connection(q, d);
     } else if (q->head->is_connect) {
-        d->action = ROUTE_ACCEPT_CONNECT;
+        decide_connect(q, d);
     } else if (d->to.routes) {
         decide_by_rule(q, d);
+    } else if (s->protocol == WORKLOAD_TCP && s->kind != SERVICE_ENTRY) {
+        refuse(d, REASON_NO_ROUTE,
+               "%.*s is a TCP service on port %u; use CONNECT or a port of proxy.forward",
+               GS_SLICE_FMT(s->name), s->port);
     } else {
         decide_service(q, d);
     }
@@ -202,13 +234,16 @@ route_decide(const struct route_query *q, struct route_decision *d)
         decide_unknown(q, host, port, d);
 }
 
-bool
-route_reads_sni(const struct route_query *q)
+struct route_accepts
+route_accepts(const struct route_query *q)
 {
+    struct route_query before = *q;
     struct route_decision d;
 
-    route_decide(q, &d);
-    return route_table_reads_sni(snapshot_connection_routes(d.to.vhost, q->from->ns), q->from);
+    before.is_bytes = false;
+    before.sni = GS_SLICE_NONE;
+    route_decide(&before, &d);
+    return accepts_of(q, &d.to);
 }
 
 bool

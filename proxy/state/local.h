@@ -99,7 +99,8 @@ struct outbound_port {
     struct http_handler handler;
     struct worker *worker;
     uint32_t caller;
-    bool exposed; /* other hosts may reach it */
+    const char *forward; /* "HOST:PORT" of the only service that it leads to; NULL: any */
+    bool exposed;        /* other hosts may reach it */
     struct http_server_options opts;
 };
 

@@ -171,7 +171,7 @@ put_entry(struct access_log *l, struct access_entry *e)
 {
     struct worker *w = l->worker;
     const struct snapshot_settings *s = &w->root->settings;
-    bool notable = is_notable(e->reason, e->status, e->attempts);
+    bool notable = e->state == ACCESS_ENDED && is_notable(e->reason, e->status, e->attempts);
 
     e->total_us = (w->loop->now_ns - e->started_ns) / 1000;
     e->first_us = e->responded_ns > 0 ? (e->responded_ns - e->started_ns) / 1000 : 0;
@@ -184,8 +184,9 @@ put_entry(struct access_log *l, struct access_entry *e)
         access_format_line(&l->json, ACCESS_JSON, e);
         keep(l, e, gs_buf_cstr(&l->json));
     }
-    if (s->access_format != ACCESS_OFF && (notable || s->access_percent >= 100 ||
-                                           gs_rng_below(&w->loop->rng, 100) < s->access_percent))
+    if (s->access_format != ACCESS_OFF && e->state != ACCESS_STILL_OPEN &&
+        (notable || s->access_percent >= 100 ||
+         gs_rng_below(&w->loop->rng, 100) < s->access_percent))
         put_line(l, s->access_format, e);
     if (taps_are_open(&w->proxy->taps, w->loop->now_ms)) {
         e->node_ns = w->root->workloads->listeners[0].caller.ns;
@@ -213,15 +214,9 @@ put_request(struct access_log *l, struct access_entry *e)
         put_entry(l, e);
 }
 
-void
-access_log_add(struct access_log *l, const struct exchange *x)
+static void
+put_exchange(struct access_log *l, const struct exchange *x, enum access_state state)
 {
-    const struct worker *w = x->worker;
-
-    if (w->root->settings.access_format == ACCESS_OFF &&
-        !is_notable(x->reason, x->status, x->attempts) &&
-        !taps_are_open(&w->proxy->taps, w->loop->now_ms))
-        return;
     put_request(l, &(struct access_entry){ .started_ns = x->started_ns,
                                            .responded_ns = x->responded_ns,
                                            .received = x->received,
@@ -238,9 +233,34 @@ access_log_add(struct access_log *l, const struct exchange *x)
                                            .retried = x->retried,
                                            .retries_used = x->retries_used,
                                            .too_large = x->too_large,
+                                           .state = state,
                                            .attempts = x->attempts,
                                            .to = x->attempts > 0 ? &x->to : NULL,
                                            .tokens = llm_tokens(x) });
+}
+
+void
+access_log_add(struct access_log *l, const struct exchange *x)
+{
+    const struct worker *w = x->worker;
+
+    if (w->root->settings.access_format != ACCESS_OFF ||
+        is_notable(x->reason, x->status, x->attempts) ||
+        taps_are_open(&w->proxy->taps, w->loop->now_ms))
+        put_exchange(l, x, ACCESS_ENDED);
+}
+
+/* Envoy's format has no field for the state, so the line would count as another connection. */
+void
+access_log_open(struct access_log *l, const struct exchange *x, enum access_state state)
+{
+    const struct worker *w = x->worker;
+    enum access_format f = w->root->settings.access_format;
+
+    if (f == ACCESS_OFF || f == ACCESS_ENVOY)
+        state = ACCESS_STILL_OPEN;
+    if (state == ACCESS_OPEN || taps_are_open(&w->proxy->taps, w->loop->now_ms))
+        put_exchange(l, x, state);
 }
 
 void

@@ -20,6 +20,12 @@ access_target_text(const struct access_target *t, char out[GS_ADDR_TEXT])
     return t->origin[0] ? t->origin : gs_addr_text(&t->addr, out);
 }
 
+enum access_state { /* only a TCP connection is reported before its end */
+                    ACCESS_ENDED,
+                    ACCESS_OPEN,
+                    ACCESS_STILL_OPEN, /* only for taps */
+};
+
 struct access_entry {                  /* all borrowed */
     uint64_t started_ns, responded_ns; /* the request headers; the response headers, or 0 */
     uint64_t received, sent;           /* bytes of the bodies */
@@ -31,6 +37,7 @@ struct access_entry {                  /* all borrowed */
     enum reason reason;
     const char *details, *retried; /* see struct exchange */
     bool retries_used, too_large;
+    enum access_state state;
     uint32_t attempts;
     const struct access_target *to; /* of the last attempt; NULL: none */
     const struct tokens *tokens;    /* NULL: the response had none */
@@ -47,7 +54,8 @@ void access_log_free(struct access_log *l);
 
 /* The exchange has ended. */
 void access_log_add(struct access_log *l, const struct exchange *x);
-/* The same for input that was refused before it became an exchange. */
+void access_log_open(struct access_log *l, const struct exchange *x, enum access_state state);
+/* For input that was refused before it became an exchange. */
 void access_log_refused(struct access_log *l, enum reason r, const char *details,
                         struct gs_slice id);
 

@@ -173,8 +173,12 @@ write_text(struct gs_buf *out, const struct access_entry *e)
 
     (void)gs_buf_put_str(out, e->time);
     put_text(out, " ", h->method);
-    put_text(out, " http://", h->authority);
-    put_text(out, "", h->path);
+    if (h->is_connect) {
+        put_text(out, " tcp://", h->authority);
+    } else {
+        put_text(out, " http://", h->authority);
+        put_text(out, "", h->path);
+    }
     put_number(out, " ", e->status, 0);
     put_text(out, " ", gs_slice_str(e->flag));
     put_number(out, " ", e->total_us / 100, 1);
@@ -188,6 +192,12 @@ write_text(struct gs_buf *out, const struct access_entry *e)
     put_text(out, " direction=", gs_slice_str(e->direction));
     if (e->responded_ns > 0)
         put_number(out, " first_ms=", e->first_us / 100, 1);
+    if (h->is_connect) {
+        put_number(out, " received=", e->received, 0);
+        put_number(out, " sent=", e->sent, 0);
+    }
+    if (e->state != ACCESS_ENDED)
+        PUT(out, " open=true");
     if (e->tokens) {
         put_text(out, " model=", gs_slice_str(e->tokens->model));
         put_number(out, " input_tokens=", tokens_count(e->tokens, TOKENS_INPUT), 0);
@@ -277,6 +287,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         put_number(out, KEY("first_ms"), e->first_us, 3);
     put_number(out, KEY("received"), e->received, 0);
     put_number(out, KEY("sent"), e->sent, 0);
+    if (e->state != ACCESS_ENDED)
+        PUT(out, KEY("open") "true");
     if (e->tokens) {
         put_member(out, KEY("model"), gs_slice_str(e->tokens->model));
         put_number(out, KEY("input_tokens"), tokens_count(e->tokens, TOKENS_INPUT), 0);

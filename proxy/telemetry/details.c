@@ -1,7 +1,7 @@
 /* details.c - see details.h. */
 #include "proxy/telemetry/details.h"
 
-#define NODE_TEXT_MAX 400
+#include <stdio.h>
 
 const char *
 details_of_reason(struct exchange *x, enum reason r)
@@ -10,6 +10,8 @@ details_of_reason(struct exchange *x, enum reason r)
 
     if (!more || !more[0])
         return reason_info(r)->text;
+    if (gs_slice_starts(gs_slice_str(more), gs_slice_str(reason_info(r)->text)))
+        return gs_arena_printf(&x->arena, "%.280s", more);
     return gs_arena_printf(&x->arena, "%s: %.240s", reason_info(r)->text, more);
 }
 
@@ -54,21 +56,50 @@ details_of_subset(struct exchange *x)
     return text;
 }
 
-const char *
-details_of_node(struct exchange *x, const struct head *response)
+/* The details in Proxy-Status; empty: there are none. */
+static struct gs_slice
+read_details(const struct head *response, char text[static DETAILS_NODE_MAX])
 {
     const struct field *f = head_find(response, GS_SLICE("proxy-status"));
     ptrdiff_t quote = f ? gs_slice_find(f->value, '"') : -1;
-    char text[NODE_TEXT_MAX];
     size_t len = 0;
 
-    if (quote < 0)
-        return NULL;
-    for (size_t i = (size_t)quote + 1; i + 1 < f->value.len && len < sizeof(text); i++) {
+    for (size_t i = (size_t)quote + 1; quote >= 0 && i + 1 < f->value.len && len < DETAILS_NODE_MAX;
+         i++) {
         i += f->value.ptr[i] == '\\';
         text[len++] = f->value.ptr[i];
     }
-    return len > 0 ? gs_arena_strdup(&x->arena, gs_slice(text, len)) : NULL;
+    return gs_slice(text, len);
+}
+
+const char *
+details_of_node(struct exchange *x, const struct head *response)
+{
+    char text[DETAILS_NODE_MAX];
+    struct gs_slice details = read_details(response, text);
+
+    return details.len > 0 ? gs_arena_strdup(&x->arena, details) : NULL;
+}
+
+enum reason
+details_of_refusal(const struct head *response, char out[static DETAILS_NODE_MAX + 1])
+{
+    char text[DETAILS_NODE_MAX + 1];
+    const char *blank;
+    char *endpoint;
+    enum reason r;
+
+    text[read_details(response, text).len] = '\0';
+    r = details_node_reason(text);
+    blank = strchr(text, ' ');
+    if ((endpoint = strstr(text, ", endpoint "))) /* this node names it again */
+        *endpoint = '\0';
+    (void)snprintf(out, DETAILS_NODE_MAX + 1, "%s", blank ? blank + 1 : "");
+    if (r == REASON_CONNECT_REFUSED || r == REASON_CONNECT_TIMEOUT || r == REASON_TLS)
+        return r;
+    if (response->status == 403)
+        return REASON_DENIED;
+    return response->status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED;
 }
 
 /* The details are a flag, a blank, and the text of the reason. */

@@ -14,3 +14,6 @@ void details_on_retry(struct exchange *x, enum reason r);
 /* The reason in a text of details_of_node(); REASON_NONE: unknown. */
 enum reason details_node_reason(const char *details);
 const char *details_of_egress(struct exchange *x, enum reason r); /* names the host, too */
+/* Why another node has refused a stream for a TCP connection. out: its details; may be empty. */
+#define DETAILS_NODE_MAX 400
+enum reason details_of_refusal(const struct head *response, char out[static DETAILS_NODE_MAX + 1]);

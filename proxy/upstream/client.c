@@ -56,11 +56,13 @@ close_stream(struct upstream *u)
 {
     struct client_conn *c = of_upstream(u);
     bool cancelled = c->busy && !(c->request_ended && c->progress == RESPONSE_ENDED);
-    bool unsent = c->switched && !u->mesh && stream_has_unsent(u->stream);
+    bool unsent = c->switched && (!u->mesh || u->is_tunnel) && stream_has_unsent(u->stream);
 
     gs_loop_disarm(loop_of(c), &c->linger);
     c->response = NULL;
     c->busy = false;
+    if (u->is_tunnel) /* the client may have sent its last words just before its reset */
+        stream_flush(u->stream);
     /* The peer must not mistake a cancelled request for a complete one. HTTP/1.1 prevents that. */
     if (unsent || (cancelled && (u->mesh || c->switched)))
         stream_abort(u->stream);
@@ -87,7 +89,7 @@ static void
 close_when_sent(struct client_conn *c)
 {
     stream_flush(c->up.stream);
-    if (c->up.mesh || !stream_has_unsent(c->up.stream)) {
+    if ((c->up.mesh && !c->up.is_tunnel) || !stream_has_unsent(c->up.stream)) {
         upstream_close(&c->up);
         return;
     }
@@ -103,7 +105,7 @@ on_linger(struct gs_timer *t)
     const struct worker *w = c->up.worker;
     bool over = w->end == PROXY_ABORT;
 
-    if (c->up.stream->sent != c->written_before)
+    if (c->up.stream->sent != c->written_before || c->up.is_tunnel)
         c->sent_ms = w->loop->now_ms;
     if (over || !stream_has_unsent(c->up.stream) ||
         w->loop->now_ms - c->sent_ms >= STREAM_DEAD_MS) {
@@ -149,7 +151,8 @@ switch_protocol(struct client_conn *c)
     c->switched = true;
     c->request_ended = false;
     c->body = (struct body_writer){ 0 };
-    stream_keep_alive(c->up.stream, NULL);
+    if (!c->up.probes)
+        stream_keep_alive(c->up.stream, NULL);
 }
 
 static void
@@ -299,6 +302,7 @@ begin_tunnel(struct client_conn *c)
     c->request_ended = true;
     switch_protocol(c);
     h1_switch(&c->codec);
+    stream_end_on_exit(c->up.stream, STREAM_RESET);
 }
 
 static struct side *

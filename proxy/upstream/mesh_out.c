@@ -515,7 +515,9 @@ mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct str
     struct h2 *m = mux_to(o, to);
     struct mux_request r = { .authority = to->authority,
                              .service = to->service,
-                             .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name) };
+                             .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name),
+                             .is_tcp = to->is_tcp,
+                             .client = to->client };
 
     return m ? mux_open(m, &r, ops, sink) : NULL;
 }

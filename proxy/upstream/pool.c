@@ -280,7 +280,7 @@ take_connection(struct pool_queue *q, const struct upstream_options *l)
 {
     if (!l->usage || usage_take(&l->usage->connections, l->policy->max_connections))
         return true;
-    return q->open == 0 && usage_take(&l->usage->connections, 0);
+    return q->open == 0 && l->tunnel_key == 0 && usage_take(&l->usage->connections, 0);
 }
 
 /* Count a connection of another subset for this one. False: that is not allowed. */
@@ -376,7 +376,8 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
 {
     struct endpoint_state *at = worker_endpoint(p->worker, e);
     const struct upstream_options *l = &waiter->options;
-    struct pool_queue *q = queue_of(at, caller, l->dial ? l->dial->key : 0);
+    struct pool_queue *q = queue_of(at, caller, (l->dial ? l->dial->key : 0) + l->tunnel_key);
+    enum connect_start started;
 
     GS_ASSERT(!waiter->queue);
     at->mesh = e->mesh; /* the node's address may have changed */
@@ -399,11 +400,12 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
         return REASON_LIMIT;
     if (l->usage && !take_pending(l, caller))
         return REASON_OVERFLOW;
-    if (q->connecting < POOL_CONNECTS_MAX && start_connect(p, q, l) == CONNECT_FAILED &&
-        q->connecting == 0) { /* no descriptors, and no other connect is in progress */
+    started = q->connecting < POOL_CONNECTS_MAX ? start_connect(p, q, l) : CONNECT_STARTED;
+    if ((started == CONNECT_FAILED && q->connecting == 0) ||  /* there are no descriptors */
+        (started == CONNECT_LIMITED && l->tunnel_key != 0)) { /* none may close for days */
         if (l->usage)
             fair_release(l->usage, FAIR_PENDING, caller);
-        return REASON_LIMIT;
+        return started == CONNECT_FAILED ? REASON_LIMIT : REASON_OVERFLOW;
     }
     waiter->queue = q;
     waiter->want = want;
@@ -482,10 +484,11 @@ serve_waiters(struct pool *p, struct pool_queue *q)
            q->connecting < POOL_CONNECTS_MAX)
         started =
             start_connect(p, q, &GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options);
-    if (started == CONNECT_LIMITED)
+    if (started == CONNECT_LIMITED &&
+        GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options.tunnel_key == 0)
         return;
     while (q->connecting == 0 && (w = first_waiter(p, q, false)))
-        w->ready(w, NULL, REASON_LIMIT);
+        w->ready(w, NULL, started == CONNECT_LIMITED ? REASON_OVERFLOW : REASON_LIMIT);
 }
 
 /* Each caller has its own streams to a remote endpoint. Returns the queue of another one that waits
@@ -510,7 +513,7 @@ keep_available(struct pool *p, struct upstream *c)
 {
     struct pool_queue *q = c->queue;
 
-    if (p->closing || (c->streams == 0 && q->idle_count >= POOL_IDLE_MAX)) {
+    if (p->closing || c->is_tunnel || (c->streams == 0 && q->idle_count >= POOL_IDLE_MAX)) {
         retire(p, c);
         return;
     }

@@ -6,6 +6,7 @@
 #include <gossamer/tls.h>
 
 #include "proxy/mesh.h"
+#include "proxy/telemetry/details.h"
 #include "proxy/upstream/pool.h"
 
 static const char *const state_names[] = { "connecting", "open", "closing" };
@@ -136,10 +137,13 @@ on_refused(void *sink, enum stream_end how)
 {
     struct upstream *u = sink;
     struct mux_refusal r = u->mesh ? mux_stream_refusal(u->stream) : (struct mux_refusal){ 0 };
+    char details[DETAILS_NODE_MAX + 1];
 
     (void)how;
     if (r.unsent)
         connect_failed(u, REASON_NONE, NULL);
+    else if (r.response && u->is_tunnel)
+        connect_failed(u, details_of_refusal(r.response, details), details);
     else if (r.status > 0)
         connect_failed(u, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
     else
@@ -150,7 +154,7 @@ static size_t
 room_while_connecting(void *sink)
 {
     (void)sink;
-    return 1; /* the protocol attaches before any data arrives */
+    return 0; /* a server that speaks first may arrive together with the 200 of its stream */
 }
 
 static void
@@ -194,14 +198,16 @@ on_timer(struct gs_timer *t)
 }
 
 static struct stream *
-connect_stream(struct upstream *u)
+connect_stream(struct upstream *u, const struct upstream_options *o)
 {
     struct endpoint_state *at = u->queue->at;
     char authority[GS_ADDR_TEXT];
     struct mesh_target to = { .caller = u->queue->caller,
                               .node = at->owner,
                               .mesh = at->mesh,
-                              .service = gs_slice_str(at->service) };
+                              .service = gs_slice_str(at->service),
+                              .is_tcp = u->is_tunnel,
+                              .client = o->client };
 
     if (!at->remote)
         return stream_tcp_connect(u->worker->loop, &at->addr, &connecting_ops, u);
@@ -219,6 +225,7 @@ upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_optio
     u->worker = w;
     u->queue = q;
     u->mesh = q->at->remote;
+    u->is_tunnel = o->tunnel_key != 0;
     u->usage = o->usage;
     u->idle_since_ms = w->loop->now_ms;
     u->idle_ms =
@@ -245,10 +252,14 @@ upstream_connect(struct worker *w, struct pool_queue *q, const struct upstream_o
         policy->connect_ms > 0 ? policy->connect_ms : w->root->settings.connect_ms;
 
     GS_ASSERT(q->at->remote || q->caller == 0);
+    /* The other node responds when it has connected. Until a PING has shown that it is alive, a
+     * timeout would blame it for its instance. */
+    if (u->mesh && u->is_tunnel && connect_ms > 0 && connect_ms < 3 * REACH_WATCH_MS)
+        connect_ms = 3 * REACH_WATCH_MS;
     if (o->dial) {
         u->dial = dial_start(w, o->dial, connect_ms, &u->dial_owner);
         connect_ms += policy->connect_ms > 0 ? 0 : DIAL_MS;
-    } else if (!(u->stream = connect_stream(u))) {
+    } else if (!(u->stream = connect_stream(u, o))) {
         gs_free(u);
         return NULL;
     }

@@ -38,6 +38,9 @@ struct upstream_options {
     const struct connection_policy *policy; /* NULL: none */
     struct subset_usage *usage;             /* NULL: not counted */
     const struct dial_target *dial;         /* NULL: plain TCP to the address, or another node */
+    /* Not 0: it carries one TCP connection. Only waiters with the same key may get it. */
+    uint64_t tunnel_key;
+    struct gs_slice client; /* for another node: see struct mux_request */
 };
 
 struct upstream {
@@ -47,6 +50,7 @@ struct upstream {
     uint32_t streams;      /* that the pool has given out */
     uint32_t streams_max;  /* at the same time; 0: it has not started */
     bool mesh;             /* the peer is another node */
+    bool is_tunnel;        /* it carries one TCP connection */
     bool reused;           /* it has carried another exchange */
     bool last;             /* it gives out no more streams, and closes after the current ones */
     bool doubtful;         /* check it before reuse, even if it was just released */

@@ -7,6 +7,7 @@ fuzz_targets = {
     'yaml': config_dep,
     'codec': model_dep,
     'confirm': mesh_dep,
+    'detect': proxy_dep,
     'endpoints': model_dep,
     'evidence': mesh_dep,
     'health': mesh_dep,

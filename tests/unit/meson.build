@@ -46,6 +46,7 @@ unit_tests = {
     'connection_routes': [config_dep, model_dep, proxy_dep],
     'config_load': config_dep,
     'config_reload': mesh_dep,
+    'detect': proxy_dep,
     'edit': mesh_dep,
     'fetch': mesh_dep,
     'fields': [config_dep, model_dep, proxy_dep],

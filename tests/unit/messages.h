@@ -22,6 +22,7 @@ read_message(const char *text, struct head *h, struct field fields[8])
     assert_true(gs_slice_cut(&rest, ' ', &h->method));
     assert_true(gs_slice_cut(&rest, ' ', &h->path));
     h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));
+    h->is_connect = gs_slice_eq(h->method, GS_SLICE("CONNECT"));
     while (gs_slice_cut(&rest, ' ', &item)) {
         size_t colon = (size_t)gs_slice_find(item, ':');
 

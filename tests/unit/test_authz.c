@@ -144,6 +144,18 @@ static const struct {
       "GET / x_role:u|GET / x-role:u x_role:admin|GET / x-role:u,admin" },
     { DENY(WHEN("request.headers[upgrade]", "values: [websocket]")), "GET /|GET / upgrade:x",
       "GET / upgrade:websocket,x|GET / upgrade:x,WebSocket" },
+    /* TCP */
+    { ALLOW(FROM("namespaces: [ai]") "," TO("ports: ['9001']")), "CONNECT /", "CONNECT / as:" },
+    { ALLOW(TO("methods: ['*']")), "GET /", "CONNECT /" },
+    { ALLOW(TO("notPaths: [/a]")), "GET /", "CONNECT /" },
+    { ALLOW(WHEN("request.headers[x]", "values: [a]")), "GET / x:a", "CONNECT / x:a" },
+    { ALLOW("to: [{ operation: { ports: ['9001'] } }, { operation: { hosts: [web] } }]"), "GET /",
+      "CONNECT /" },
+    { DENY(TO("paths: [/admin]")), "GET /", "CONNECT /" },
+    { DENY(TO("notHosts: [web]")), "GET /", "CONNECT /" },
+    { DENY(TO("methods: [PUT], ports: ['80']")), "CONNECT /", NULL },
+    { DENY(FROM("namespaces: [b]") "," TO("methods: [PUT]")), "CONNECT /",
+      "CONNECT / as:td/ns/b/sa/x" },
     /* without a spec */
     { BARE("AuthorizationPolicy", ""), NULL, "GET /" },
     { BARE("AuthorizationPolicy", "spec:\n"), NULL, "GET /" },

@@ -3,6 +3,8 @@
  * value that is rejected. */
 #include "config_case.h"
 
+#define FORWARD "proxy:\n  forward:\n  - { "
+
 /* ---- each row rejects some value ---- */
 
 struct refusal {
@@ -53,6 +55,30 @@ static const struct refusal refusals[] = {
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:4140 }\n", 1, 19, "proxy.inbound", "GS0017" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:70000 }\n", 1, 19, "proxy.inbound", "GS0013" },
     { "proxy.buffer_mb", "proxy: { buffer_mb: 1 }\n", 1, 21, "proxy.buffer_mb", "GS0014" },
+    { "proxy.forward", "proxy: { mode: off, forward: [{ listen: 127.0.0.1:1, to: a:1 }] }\n", 1,
+      30, "proxy.forward", "GS0020" },
+    { "proxy.forward[].listen", FORWARD "to: a:1 }\n", 3, 5, "proxy.forward[0]", "GS0015" },
+    { "proxy.forward[].listen", FORWARD "listen: 0.0.0.0:1, to: a:1 }\n", 3, 15,
+      "proxy.forward[0].listen", "GS0013" },
+    { "proxy.forward[].listen", FORWARD "listen: '[::]:1', to: a:1 }\n", 3, 15,
+      "proxy.forward[0].listen", "GS0013" },
+    { "proxy.forward[].listen", FORWARD "listen: 127.0.0.1:4140, to: a:1 }\n", 3, 15,
+      "proxy.forward[0].listen", "GS0017" },
+    { "proxy.forward[].listen", FORWARD
+      "listen: 0.0.0.0:1, to: a:1, remote: true }\n  - { listen: 127.0.0.1:1, to: b:1 }\n", 4,
+      15, "proxy.forward[1].listen", "GS0017" },
+    { "proxy.forward[].to", FORWARD "to: db, listen: 127.0.0.1:1 }\n", 3, 11,
+      "proxy.forward[0].to", "GS0013" },
+    { "proxy.forward[].to", FORWARD "to: tcp://db:1, listen: 127.0.0.1:1 }\n", 3, 11,
+      "proxy.forward[0].to", "GS0013" },
+    { "proxy.forward[].remote", FORWARD "remote: 1, to: a:1, listen: 127.0.0.1:1 }\n", 3, 15,
+      "proxy.forward[0].remote", "GS0013" },
+    { "services[].instances[].address", FORWARD "listen: 127.0.0.1:1, to: a:1 }\n" SERVICE
+      "  instances: [{ address: 127.0.0.1:1 }]\n", 6, 26, "services[0].instances[0].address",
+      "GS0017" },
+    { "external[].targets", FORWARD
+      "listen: 127.0.0.1:80, to: a:1 }\nexternal:\n- name: a\n  targets: [http://localhost]\n",
+      6, 12, "external[0].targets[0]", "GS0013" },
     { "proxy.workers", "proxy: { workers: 0 }\n", 1, 19, "proxy.workers", "GS0014" },
     { "proxy.workers", "proxy: { workers: 65 }\n", 1, 19, "proxy.workers", "GS0014" },
     { "proxy.workers", "proxy: { workers: many }\n", 1, 19, "proxy.workers", "GS0013" },
@@ -175,8 +201,14 @@ static const struct refusal refusals[] = {
     { "external[].namespace", EXTERNAL "  namespace: A\n", 4, 14, "external[0].namespace",
       "GS0013" },
     { "external[].port", EXTERNAL "  port: 65536\n", 4, 9, "external[0].port", "GS0014" },
-    { "external[].protocol", EXTERNAL "  protocol: tcp\n", 4, 13, "external[0].protocol",
-      "GS0018" },
+    { "external[].protocol", EXTERNAL "  protocol: udp\n", 4, 13, "external[0].protocol",
+      "GS0013" },
+    { "external[].targets", EXTERNAL "  protocol: tcp\n", 3, 12, "external[0].targets[0]",
+      "GS0013" },
+    { "external[].targets", "external:\n- name: a\n  targets: [tls://b:1]\n", 3, 12,
+      "external[0].targets[0]", "GS0013" },
+    { "external[].targets", "external:\n- name: a\n  targets: [tcp://b]\n  protocol: tcp\n", 3,
+      13, "external[0].targets", "GS0013" },
     { "external[].targets", "external:\n- name: a\n  targets: [b, http://b]\n", 3, 13,
       "external[0].targets", "GS0013" },
     { "external[].targets", "external:\n- name: a\n  targets: [http://b, http://b/x]\n", 3, 23,
@@ -590,7 +622,6 @@ test_unsupported_keys_are_reported(void **state)
     static const char *const fields[] = {
         "names.listen",
         "capture.mode",
-        "services[0].protocol",
     };
     size_t at = 0;
 

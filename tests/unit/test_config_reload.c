@@ -69,6 +69,7 @@ static const struct {
     { "proxy.mode", "proxy: { mode: off }\n" },
     { "proxy.outbound", "proxy: { outbound: 127.0.0.1:1 }\n" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:1 }\n" },
+    { "proxy.forward", "proxy: { forward: [{ listen: 127.0.0.1:1, to: db:1 }] }\n" },
     { "proxy.workers", "proxy: { workers: 3 }\n" },
     { "admin.listen", "admin: { listen: 127.0.0.1:1 }\n" },
     { "admin.socket", "admin: { socket: /tmp/s }\n" },

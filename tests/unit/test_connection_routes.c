@@ -79,7 +79,7 @@ connections_are_routed(void **state)
             route_follow(&q, d.rule->backends, &d);
         if (d.action != ROUTE_FORWARD ||
             !gs_slice_eq(d.subset->name, gs_slice_str(rows[i].subset)) ||
-            route_reads_sni(&q) != rows[i].reads_sni)
+            route_accepts(&q).reads_sni != rows[i].reads_sni)
             fail_msg("row %zu: %s", i, rows[i].manifests);
         world_fini(&w);
     }

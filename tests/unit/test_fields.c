@@ -96,7 +96,7 @@ describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_
     }
     if (t->service && t->service->endpoint_count > 0 && t->service->endpoints[0].origin)
         (void)gs_buf_put_slice(out, t->service->endpoints[0].origin->host);
-    (void)gs_buf_printf(out, "%d\n", t->service && t->service->opaque);
+    (void)gs_buf_printf(out, "%d\n", t->service && t->service->protocol == WORKLOAD_TCP);
 }
 
 /* Asks each rule alone, so that an earlier one hides nothing. */

@@ -58,7 +58,8 @@ struct stream_ops {
     uint32_t (*uid)(const struct stream *s);   /* see stream_peer_uid(); NULL: unknown */
     void (*ack)(struct stream *s);             /* see stream_ack(); NULL: not needed */
     size_t (*held)(const struct stream *s);    /* memory besides `queue`; NULL: none */
-    int (*detach)(struct stream *s);           /* see stream_detach(); NULL: it has no descriptor */
+    void (*on_exit)(struct stream *s, enum stream_end how); /* see stream_end_on_exit(); or NULL */
+    int (*detach)(struct stream *s); /* see stream_detach(); NULL: it has no descriptor */
 };
 
 struct stream {
@@ -97,6 +98,9 @@ bool stream_peer_is_here(const struct stream *s);
 struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
 /* The stream may be idle for hours: detect a peer that vanishes without a reset. k may be NULL. */
 void stream_keep_alive(struct stream *s, const struct keep_alive *k);
+/* What the peer gets if this process dies: STREAM_EOF, the default, or STREAM_RESET. Bytes without
+ * a framing need the reset, or they would look complete. stream_close() still sends FIN. */
+void stream_end_on_exit(struct stream *s, enum stream_end how);
 size_t stream_held(struct stream *s); /* the memory of its queues, in bytes */
 /* Is there output that closing would lose? */
 bool stream_has_unsent(struct stream *s);

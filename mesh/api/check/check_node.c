@@ -314,6 +314,28 @@ put_security(struct check_lines *l, const struct config *c)
                   gs_addr_text(&c->proxy.outbound, addr));
 }
 
+static void
+put_forward(struct check_lines *l, const struct node *n, const struct config_forward *f)
+{
+    struct gs_slice port = gs_slice_str(f->to), host;
+    char addr[GS_ADDR_TEXT];
+    struct host_target to;
+    uint64_t number;
+
+    if (!gs_slice_cut(&port, ':', &host) || !gs_slice_to_u64(port, &number))
+        GS_UNREACHABLE("the configuration was validated");
+    to = snapshot_find(snapshot_current(n->hub), host, (uint16_t)number,
+                       gs_slice_str(n->config->ns));
+    if (!to.service && !to.routes)
+        check_put(l, "node", "forward", CHECK_WARNING, "gossamer services",
+                  "%s leads to %s, but the mesh has no such service",
+                  gs_addr_text(&f->listen, addr), f->to);
+    if (!gs_addr_is_loopback(&f->listen))
+        check_put(l, "security", "forward", CHECK_WARNING, "gossamer authz",
+                  "anyone who reaches %s can call %s, unless a policy denies it",
+                  gs_addr_text(&f->listen, addr), f->to);
+}
+
 void
 check_node_put(struct check_lines *l, const struct node *n)
 {
@@ -331,5 +353,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_limits(l, n);
     put_access_log(l, n);
     put_security(l, n->config);
+    for (size_t i = 0; i < n->config->proxy.forward.count; i++)
+        put_forward(l, n, &n->config->proxy.forward.items[i]);
     decisions_put_checks(l, n);
 }

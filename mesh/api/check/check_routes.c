@@ -204,7 +204,7 @@ check_next_target(const struct snapshot *root, struct gs_slice ns, uint32_t *at,
         *out = snapshot_find(root, gs_slice_str(host), s ? s->port : v->port, ns);
         if (s && out->service != s) /* another service has this host */
             *out = (struct host_target){ .service = s };
-        if (out->service && (out->service->opaque || !out->routes))
+        if (out->service && (out->service->protocol == WORKLOAD_TCP || !out->routes))
             out->routes = snapshot_connection_routes(out->vhost, ns);
         if (out->service || out->routes)
             return true;

@@ -43,6 +43,7 @@ struct tcp {
     bool broken;     /* RESET will be or was reported */
     bool shut_asked; /* send FIN after the queued output */
     bool shut_done;
+    bool resets;       /* closing the descriptor sends RST */
     bool owes_drained; /* the queue was above STREAM_LOW_BYTES: report drained later */
 };
 
@@ -270,18 +271,28 @@ tcp_detach(struct stream *s)
 }
 
 static void
+tcp_on_exit(struct stream *s, enum stream_end how)
+{
+    struct tcp *t = tcp_of(s);
+    struct linger linger = { .l_onoff = how == STREAM_RESET, .l_linger = 0 };
+
+    if (t->resets != linger.l_onoff)
+        setsockopt(t->fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+    t->resets = linger.l_onoff;
+}
+
+static void
 tcp_close(struct stream *s)
 {
+    tcp_on_exit(s, STREAM_EOF);
     close(tcp_detach(s));
 }
 
 static void
 tcp_abort(struct stream *s)
 {
-    struct linger now = { .l_onoff = 1, .l_linger = 0 };
-
-    setsockopt(tcp_of(s)->fd, SOL_SOCKET, SO_LINGER, &now, sizeof(now));
-    tcp_close(s);
+    tcp_on_exit(s, STREAM_RESET);
+    close(tcp_detach(s));
 }
 
 static bool
@@ -380,6 +391,7 @@ static const struct stream_ops tcp_ops = {
     .left = tcp_left,
     .here = tcp_here,
     .keep_alive = tcp_keep_alive,
+    .on_exit = tcp_on_exit,
     .uid = tcp_uid,
     .ack = tcp_ack,
     .peer = tcp_peer,

@@ -255,6 +255,20 @@ forget_slots(struct catalog_service *s)
     }
 }
 
+/* `auto` needs no detection on the ports of SMTP, MySQL, PostgreSQL, Redis and memcached. */
+static enum workload_protocol
+protocol_on_port(struct gs_slice declared, uint16_t port)
+{
+    static const uint16_t usual[] = { 25, 587, 3306, 5432, 6379, 11211 };
+    enum workload_protocol p = workload_protocol_of(declared);
+
+    for (size_t i = 0; p == WORKLOAD_AUTO && i < GS_COUNT(usual); i++) {
+        if (port == usual[i])
+            return WORKLOAD_TCP;
+    }
+    return p;
+}
+
 static void
 build_endpoints(struct model *m, struct catalog_service *s, struct service_blob *b)
 {
@@ -283,7 +297,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         copy_texts(&texts, offer->owner, a);
         out[count] = build_endpoint(m, offer, i, &sources);
         out[count].service = service;
-        out[count].protocol = workload_protocol_of(offer->protocol);
+        out[count].protocol = protocol_on_port(offer->protocol, s->port);
         out[count].node = texts.node;
         out[count].zone = texts.zone;
         if (i->external)
@@ -497,8 +511,7 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.port = s->port;
     b->service.kind = outside_kind(s);
     if (s->offers.count > 0)
-        b->service.protocol = workload_protocol_of(offers_protocol(s, NULL));
-    b->service.opaque = outside_entry(s) && b->service.protocol == WORKLOAD_TCP;
+        b->service.protocol = protocol_on_port(offers_protocol(s, NULL), s->port);
     build_endpoints(m, s, b);
     build_subsets(m, s, b);
     GS_ASSERT(b->service.subset_count > 0);

@@ -444,6 +444,7 @@ resolve_connections(const struct traffic *t, struct connection_policy *out)
         .client_protocol = p->http.client_protocol.yes,
         .connect_ms = p->tcp.connect.ms,
         .idle_ms = p->http.idle.ms > 0 ? p->http.idle.ms : p->tcp.idle.ms,
+        .tcp_idle_ms = p->tcp.idle.ms,
         .lifetime_ms = p->tcp.lifetime.ms,
         .keeps_alive = k->place.given,
         .keep_alive = { (uint32_t)((k->idle.ms + 999) / 1000),

@@ -179,6 +179,8 @@ add_connections(struct changes *c, const struct connection_policy *p)
 {
     add_time(c, "waits for a new connection for", p->connect_ms);
     add_time(c, "closes idle connections after", p->idle_ms);
+    if (p->tcp_idle_ms != p->idle_ms)
+        add_time(c, "closes idle TCP connections after", p->tcp_idle_ms);
     add_time(c, "replaces connections after", p->lifetime_ms);
     if (p->requests_per_connection > 0)
         add(c, "replaces connections after %u requests", p->requests_per_connection);

@@ -1,0 +1,161 @@
+/* tunnel.c - see tunnel.h. */
+#include "proxy/exchange/tunnel.h"
+
+#include "proxy/accept/callers.h"
+
+#define TLS_HANDSHAKE '\x16'
+
+struct tunnel_state { /* in the arena of its exchange */
+    struct exchange *x;
+    struct stat_cell *cells[2]; /* of the exchange and of its attempt; each may be NULL */
+    struct gs_timer timer;      /* for the earliest of the times below */
+    uint64_t opened_ms, active_ms;
+    uint64_t idle_ms, lifetime_ms; /* limits; 0: none */
+    uint64_t report_ms;            /* when it is next reported as open */
+    bool reported;
+    bool may_be_plaintext; /* outside the mesh, unless the client begins with TLS */
+};
+
+/* ---- connecting ---- */
+
+/* connectionPool.http does not apply, as in Istio. */
+static const struct connection_policy *
+without_http_limits(const struct connection_policy *from, struct gs_arena *arena)
+{
+    struct connection_policy *p = gs_arena_alloc(arena, sizeof(*p));
+
+    *p = *from;
+    p->max_pending = p->max_requests = 0;
+    return p;
+}
+
+void
+tunnel_prepare(struct exchange *x)
+{
+    struct upstream_options *o = &x->attempt.waiter.options;
+    struct gs_slice client = GS_SLICE("");
+
+    if (x->route.source.anonymous && !x->attempt.endpoint->local && !x->attempt.endpoint->origin)
+        client =
+            callers_write_client(&x->route.source, gs_arena_bytes(&x->arena, CALLERS_CLIENT_TEXT));
+    o->protocol = &upstream_http1;
+    o->client = client;
+    o->tunnel_key = gs_hash(client.ptr, client.len, x->worker->opts->seed) | 1;
+    if (o->policy)
+        o->policy = without_http_limits(o->policy, &x->arena);
+}
+
+/* ---- time ---- */
+
+static void
+arm(struct tunnel_state *t)
+{
+    struct gs_loop *loop = t->x->worker->loop;
+    uint64_t due_ms = t->report_ms;
+
+    if (t->idle_ms > 0 && t->active_ms + t->idle_ms < due_ms)
+        due_ms = t->active_ms + t->idle_ms;
+    if (t->lifetime_ms > 0 && t->opened_ms + t->lifetime_ms < due_ms)
+        due_ms = t->opened_ms + t->lifetime_ms;
+    gs_loop_arm(loop, &t->timer, due_ms - loop->now_ms);
+}
+
+/* Both sides get a reset, because neither has ended its bytes. */
+static void
+cut(struct exchange *x, enum reason r)
+{
+    x->reason = r;
+    side_reset(x->downstream, r);
+    side_reset(&x->request, r);
+}
+
+static void
+on_timer(struct gs_timer *timer)
+{
+    struct tunnel_state *t = GS_CONTAINER(timer, struct tunnel_state, timer);
+    struct worker *w = t->x->worker;
+    uint64_t now_ms = w->loop->now_ms;
+
+    if (t->idle_ms > 0 && now_ms - t->active_ms >= t->idle_ms) {
+        cut(t->x, REASON_TCP_IDLE);
+        return;
+    }
+    if (t->lifetime_ms > 0 && now_ms - t->opened_ms >= t->lifetime_ms) {
+        cut(t->x, REASON_TCP_EXPIRED);
+        return;
+    }
+    if (now_ms >= t->report_ms) {
+        access_log_open(w->access, t->x, t->reported ? ACCESS_STILL_OPEN : ACCESS_OPEN);
+        t->reported = true;
+        t->report_ms = now_ms + TCP_REPORT_AGAIN_MS;
+    }
+    arm(t);
+}
+
+/* ---- counting ---- */
+
+static void
+count(struct tunnel_state *t, enum stat_tcp which, uint64_t n)
+{
+    for (size_t i = 0; i < GS_COUNT(t->cells); i++) {
+        if (t->cells[i])
+            stat_add(&t->cells[i]->tcp[which], n);
+    }
+}
+
+void
+tunnel_open(struct exchange *x, struct upstream *conn)
+{
+    const struct connection_policy *policy = x->route.inbound ? NULL : x->route.subset->connections;
+    const struct endpoint *e = x->attempt.endpoint;
+    struct tunnel_state *t = x->tunnel = gs_arena_alloc(&x->arena, sizeof(*t));
+    uint64_t now_ms = x->worker->loop->now_ms;
+    bool in_clear = !e->local && !upstream_is_encrypted(conn);
+
+    *t = (struct tunnel_state){ .x = x,
+                                .cells = { x->cell, x->attempt.cell },
+                                .opened_ms = now_ms,
+                                .active_ms = now_ms,
+                                .idle_ms = policy ? policy->tcp_idle_ms : 0,
+                                .lifetime_ms = policy ? policy->lifetime_ms : 0,
+                                .report_ms = now_ms + TCP_REPORT_MS,
+                                .may_be_plaintext = x->cell && in_clear && e->origin };
+    count(t, STAT_TCP_OPENED, 1);
+    if (x->cell && (x->route.source.anonymous || (in_clear && !e->origin)))
+        stat_add(&x->cell->plaintext, 1);
+    gs_timer_init(&t->timer, on_timer);
+    arm(t);
+    side_head(&x->response, &(struct head){ .status = 200,
+                                            .phrase = GS_SLICE("Connection established"),
+                                            .tunnel = TUNNEL_BYTES });
+}
+
+void
+tunnel_received(struct tunnel_state *t, struct gs_slice bytes)
+{
+    if (t->may_be_plaintext && bytes.ptr[0] != TLS_HANDSHAKE)
+        stat_add(&t->x->cell->plaintext, 1);
+    t->may_be_plaintext = false;
+    t->active_ms = t->x->worker->loop->now_ms;
+    count(t, STAT_TCP_RECEIVED, bytes.len);
+}
+
+void
+tunnel_sent(struct tunnel_state *t, struct gs_slice bytes)
+{
+    t->active_ms = t->x->worker->loop->now_ms;
+    count(t, STAT_TCP_SENT, bytes.len);
+}
+
+void
+tunnel_close(struct exchange *x, enum reason r)
+{
+    struct tunnel_state *t = x->tunnel;
+
+    x->tunnel = NULL;
+    gs_loop_disarm(x->worker->loop, &t->timer);
+    count(t, STAT_TCP_CLOSED, 1);
+    count(t, STAT_TCP_CLOSED_MS, x->worker->loop->now_ms - t->opened_ms);
+    if (r == REASON_UPSTREAM_CUT)
+        x->details = "the connection to the endpoint was reset or lost";
+}

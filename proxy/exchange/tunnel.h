@@ -1,0 +1,29 @@
+/* tunnel.h - what an exchange needs in addition if it is a TCP connection: its head is a CONNECT,
+ * and its bodies are the bytes. Routing, balancing, retries and authorization are those of any
+ * request. Only connecting can be retried. */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+
+/* Does the endpoint's own node declare the protocol that this exchange has, HTTP or TCP? If not, it
+ * sets worker.failure. Applies to every exchange. */
+static inline bool
+tunnel_suits_endpoint(const struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+
+    if (x->head.is_connect == (e->protocol == WORKLOAD_TCP) || e->protocol == WORKLOAD_AUTO ||
+        (e->origin && !e->origin->is_target))
+        return true;
+    x->worker->failure = x->head.is_connect ? "it is declared as HTTP, and takes no TCP connections"
+                                            : "it is declared as TCP, and takes no HTTP requests";
+    return false;
+}
+
+void tunnel_prepare(struct exchange *x); /* adapts the attempt's upstream_options */
+/* The endpoint has accepted the connection. It gets no request, and the client gets a 200. */
+void tunnel_open(struct exchange *x, struct upstream *conn);
+/* After tunnel_open(): */
+void tunnel_received(struct tunnel_state *t, struct gs_slice bytes); /* from the client */
+void tunnel_sent(struct tunnel_state *t, struct gs_slice bytes);     /* to the client */
+void tunnel_close(struct exchange *x, enum reason r);

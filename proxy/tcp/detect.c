@@ -1,0 +1,219 @@
+/* detect.c - see detect.h. */
+#include "proxy/tcp/detect.h"
+
+#include <gossamer/base/check.h>
+
+#define METHOD_BYTES_MAX 32
+#define TLS_HANDSHAKE 0x16
+#define TLS_MAJOR 0x03
+#define TLS_RECORD_HEAD_BYTES 5
+#define TLS_CLIENT_HELLO 1
+#define TLS_SERVER_NAME 0 /* the extension; also its only type of name */
+
+static struct gs_slice
+at_most(struct gs_slice s, size_t len)
+{
+    return s.len > len ? gs_slice_head(s, len) : s;
+}
+
+/* ---- HTTP ---- */
+
+static bool
+is_token(char c)
+{
+    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ||
+           (c != '\0' && strchr("!#$%&'*+-.^_`|~", c));
+}
+
+static bool
+is_blank(char c)
+{
+    return c == ' ' || c == '\t';
+}
+
+/* Does the line agree with a common method and its blank, as far as both go? */
+static bool
+may_be_common_method(struct gs_slice line)
+{
+    static const char *const methods[] = { "GET ",     "HEAD ",    "POST ",  "PUT ",   "DELETE ",
+                                           "CONNECT ", "OPTIONS ", "TRACE ", "PATCH ", "PRI " };
+
+    for (size_t i = 0; i < GS_COUNT(methods); i++) {
+        struct gs_slice method = gs_slice_str(methods[i]);
+
+        if (gs_slice_starts(method, at_most(line, method.len)))
+            return true;
+    }
+    return false;
+}
+
+/* This is more lenient than the HTTP server. What an instance might read as a request must go to
+ * that server, which refuses it. As bytes, it would pass with all its headers. */
+static enum content
+read_request_line(struct gs_slice line)
+{
+    const struct gs_slice version = GS_SLICE("HTTP/");
+    size_t method = 0;
+
+    while (method < line.len && is_token(line.ptr[method]))
+        method++;
+    if (method > METHOD_BYTES_MAX || (method < line.len && !is_blank(line.ptr[method])))
+        return CONTENT_BYTES;
+    for (size_t i = method; i < line.len; i++) {
+        if (is_blank(line.ptr[i]) &&
+            gs_slice_eq_nocase(at_most(gs_slice_from(line, i + 1), version.len), version))
+            return CONTENT_HTTP;
+        if ((unsigned char)line.ptr[i] < ' ' && !is_blank(line.ptr[i]))
+            return CONTENT_BYTES;
+    }
+    return may_be_common_method(line) || (method + 1 < line.len && line.ptr[method + 1] == '/')
+               ? CONTENT_PENDING
+               : CONTENT_UNSURE;
+}
+
+enum content
+detect_client(struct gs_slice bytes)
+{
+    struct gs_slice line = at_most(bytes, DETECT_BYTES_MAX);
+    enum content c;
+
+    if (bytes.len == 0 || (bytes.len == 1 && bytes.ptr[0] == TLS_HANDSHAKE))
+        return CONTENT_PENDING;
+    if (bytes.ptr[0] == TLS_HANDSHAKE)
+        return bytes.ptr[1] == TLS_MAJOR ? CONTENT_TLS : CONTENT_BYTES;
+    while (line.len > 0 && (line.ptr[0] == '\r' || line.ptr[0] == '\n' || is_blank(line.ptr[0])))
+        line = gs_slice_from(line, 1); /* servers skip empty lines (RFC 9112 2.2) */
+    c = read_request_line(line);
+    if (content_is_known(c) || bytes.len < DETECT_BYTES_MAX)
+        return c;
+    return c == CONTENT_PENDING ? CONTENT_HTTP : CONTENT_BYTES;
+}
+
+bool
+detect_http_server(struct gs_slice bytes)
+{
+    /* A short frame of the type SETTINGS, without flags, on stream 0 (RFC 9113 4.1). */
+    return gs_slice_starts(bytes, GS_SLICE("HTTP/1.")) ||
+           (bytes.len >= 9 && memcmp(bytes.ptr, "\0\0", 2) == 0 &&
+            (unsigned char)bytes.ptr[2] % 6 == 0 && memcmp(bytes.ptr + 3, "\4\0\0\0\0\0", 6) == 0);
+}
+
+/* ---- TLS ---- */
+
+struct cursor { /* reads a handshake message, across the records that carry it */
+    struct gs_slice input;
+    size_t in_record; /* bytes that are left in the current record */
+    size_t at;        /* in the message */
+    enum { READING, NEEDS_MORE, MALFORMED } state;
+};
+
+static void
+next_record(struct cursor *c)
+{
+    const unsigned char *head = (const unsigned char *)c->input.ptr;
+
+    if (c->input.len < TLS_RECORD_HEAD_BYTES) {
+        c->state = NEEDS_MORE;
+        return;
+    }
+    c->in_record = (size_t)head[3] << 8 | head[4];
+    c->input = gs_slice_from(c->input, TLS_RECORD_HEAD_BYTES);
+    if (head[0] != TLS_HANDSHAKE || head[1] != TLS_MAJOR || c->in_record == 0)
+        c->state = MALFORMED;
+}
+
+/* Takes between 1 and `most` bytes. Empty: the state is no longer READING. */
+static struct gs_slice
+take(struct cursor *c, size_t most)
+{
+    struct gs_slice part;
+
+    if (c->state == READING && c->in_record == 0)
+        next_record(c);
+    if (c->state == READING && c->input.len == 0)
+        c->state = NEEDS_MORE;
+    if (c->state != READING)
+        return GS_SLICE_NONE;
+    part = at_most(at_most(c->input, c->in_record), most);
+    c->input = gs_slice_from(c->input, part.len);
+    c->in_record -= part.len;
+    c->at += part.len;
+    return part;
+}
+
+static size_t
+number(struct cursor *c, unsigned bytes)
+{
+    size_t n = 0;
+
+    while (bytes-- > 0) {
+        struct gs_slice one = take(c, 1);
+
+        n = n << 8 | (one.len > 0 ? (unsigned char)one.ptr[0] : 0);
+    }
+    return n;
+}
+
+static void
+skip(struct cursor *c, size_t bytes)
+{
+    while (bytes > 0 && c->state == READING)
+        bytes -= take(c, bytes).len;
+}
+
+/* False: it is not a host name. */
+static bool
+read_name(struct cursor *c, char out[static HOST_BYTES_MAX + 1])
+{
+    size_t len;
+
+    skip(c, 2); /* the length of the list, which has one name */
+    if (number(c, 1) != TLS_SERVER_NAME || (len = number(c, 2)) > HOST_BYTES_MAX)
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        size_t byte = number(c, 1);
+
+        if (byte <= ' ' || byte > '~')
+            return false;
+        out[i] = (char)(byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte);
+    }
+    out[len > 0 && out[len - 1] == '.' ? len - 1 : len] = '\0';
+    return true;
+}
+
+static bool
+read_hello(struct cursor *c, char out[static HOST_BYTES_MAX + 1])
+{
+    size_t end;
+
+    if (number(c, 1) != TLS_CLIENT_HELLO)
+        return false;
+    end = number(c, 3);
+    end += c->at;
+    skip(c, 2 + 32);       /* version, random */
+    skip(c, number(c, 1)); /* session id */
+    skip(c, number(c, 2)); /* cipher suites */
+    skip(c, number(c, 1)); /* compression methods */
+    if (c->at < end)
+        skip(c, 2); /* the length of the extensions, which fill the rest */
+    while (c->at < end && c->state == READING) {
+        size_t type = number(c, 2), len = number(c, 2), next = c->at + len;
+
+        if (next > end)
+            return false;
+        if (type == TLS_SERVER_NAME)
+            return read_name(c, out) && c->at <= next;
+        skip(c, len);
+    }
+    return false;
+}
+
+bool
+detect_server_name(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
+{
+    struct cursor c = { .input = at_most(bytes, DETECT_BYTES_MAX) };
+
+    if (!read_hello(&c, out) || c.state != READING)
+        out[0] = '\0';
+    return c.state != NEEDS_MORE || bytes.len >= DETECT_BYTES_MAX;
+}

@@ -1,0 +1,30 @@
+/* detect.h - recognizes a protocol by the first bytes of a connection. All functions are pure. Each
+ * takes everything that has arrived so far, and reads at most DETECT_BYTES_MAX of it. */
+#pragma once
+
+#include <gossamer/base/slice.h>
+#include <gossamer/limits.h>
+
+enum content {
+    CONTENT_PENDING, /* nothing yet, or the start of HTTP or TLS: wait for more */
+    CONTENT_UNSURE,  /* more bytes could make it HTTP; if the client pauses, it is not */
+    CONTENT_HTTP,    /* a request line of HTTP/1, or the preface of HTTP/2 */
+    CONTENT_TLS,
+    CONTENT_BYTES,
+};
+
+static inline bool
+content_is_known(enum content c)
+{
+    return c >= CONTENT_HTTP;
+}
+
+/* More bytes never change a known result. With DETECT_BYTES_MAX bytes, the result is known. */
+enum content detect_client(struct gs_slice bytes);
+/* Has an HTTP server sent these bytes, before any request? An HTTP/2 server begins with SETTINGS,
+ * and an HTTP/1 server may send 408. */
+bool detect_http_server(struct gs_slice bytes);
+/* Reads the server name (SNI) of a TLS ClientHello, in lower case. It is empty if there is none, or
+ * if the message is malformed or too long. False: more bytes are needed.
+ * source    RFC 8446 4.1.2 and 5.1, RFC 6066 3 */
+bool detect_server_name(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);

@@ -1,0 +1,538 @@
+/* tcp_server.c - see tcp_server.h.
+ *
+ *    IDLE ──content known, or DETECT_MS──▶ CONNECTING ──200──▶ OPEN ──both ended──▶ ENDING
+ *     │ ▲                                      │                │                     │ all sent
+ *     │ └───── the content became known, and needs another route ┘                     ▼
+ *     └─ HTTP: server.c takes the stream                               any reset ─▶ CLOSING
+ *
+ * The content may still be unknown in CONNECTING and OPEN. Then the client's bytes wait here, and
+ * whoever speaks first decides. */
+#include "proxy/tcp/tcp_server.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/fsm.h>
+
+#include "proxy/http/server_parts.h"
+#include "proxy/tcp/detect.h"
+
+enum tcp_state { TCP_IDLE, TCP_CONNECTING, TCP_OPEN, TCP_ENDING, TCP_CLOSING, TCP_STATES };
+
+#define TO(state) GS_FSM_BIT(TCP_##state)
+static const char *const state_names[] = { "idle", "connecting", "open", "ending", "closing" };
+static const uint32_t state_moves[] = {
+    [TCP_IDLE] = TO(CONNECTING) | TO(CLOSING),
+    [TCP_CONNECTING] = TO(IDLE) | TO(OPEN) | TO(CLOSING),
+    [TCP_OPEN] = TO(IDLE) | TO(ENDING) | TO(CLOSING),
+    [TCP_ENDING] = TO(CLOSING),
+    [TCP_CLOSING] = 0,
+};
+static const struct gs_fsm_def tcp_fsm = { "tcp_conn", state_names, state_moves, TCP_STATES };
+
+struct tcp_conn {
+    struct conn conn;
+    struct side response; /* the handler writes here */
+    struct side *request; /* the handler's, in CONNECTING and OPEN; otherwise NULL */
+    struct gs_loop *loop;
+    struct tcp_options opts; /* `respond` is NULL once it was called */
+    struct gs_timer timer;   /* for the client's first bytes; in ENDING, for the output */
+    struct gs_defer step;    /* calls advance() */
+    struct gs_defer deferred_free;
+    struct gs_buf input;            /* that the handler has not got yet */
+    uint64_t received;              /* bytes */
+    uint64_t progress, progress_ms; /* as conn_usage() saw it last */
+    uint32_t charged;               /* for `input` */
+    struct gs_fsm fsm;
+    enum content content;
+    bool refused; /* the exchange has failed before the content was known */
+    bool eof;     /* all input was read */
+    bool request_ended, response_ended;
+};
+
+static struct tcp_conn *
+of_response(struct side *s)
+{
+    return GS_CONTAINER(s, struct tcp_conn, response);
+}
+
+static struct tcp_conn *
+of_conn(struct conn *c)
+{
+    return GS_CONTAINER(c, struct tcp_conn, conn);
+}
+
+/* ---- the end ---- */
+
+static void
+drop_input(struct tcp_conn *c)
+{
+    gs_buf_fini(&c->input);
+    gs_block_pool_charge(&c->loop->blocks, &c->charged, 0);
+}
+
+static void
+do_free(struct gs_defer *d)
+{
+    struct tcp_conn *c = GS_CONTAINER(d, struct tcp_conn, deferred_free);
+
+    GS_ASSERT(!gs_timer_armed(&c->timer));
+    drop_input(c);
+    gs_free(c->conn.destination);
+    gs_free(c);
+}
+
+/* why: for the exchange, if there is one. */
+static void
+leave_exchange(struct tcp_conn *c, enum tcp_state next, enum reason why)
+{
+    struct side *request = c->request;
+
+    gs_fsm_move(&c->fsm, next);
+    c->request = NULL;
+    if (request)
+        side_reset(request, why);
+}
+
+static void
+stop(struct tcp_conn *c, enum reason why)
+{
+    leave_exchange(c, TCP_CLOSING, why);
+    gs_loop_disarm(c->loop, &c->timer);
+    gs_defer_cancel(&c->step);
+}
+
+/* A server may send an error message just before its reset, so that is sent first. */
+static void
+reset(struct tcp_conn *c, enum reason why)
+{
+    if (gs_fsm_is(&c->fsm, TCP_CLOSING))
+        return;
+    stop(c, why);
+    stream_flush(c->conn.stream);
+    stream_abort(c->conn.stream);
+}
+
+/* Closing would drop queued output. The FIN is queued behind it, so no client waits for this. */
+static void
+close_when_sent(struct tcp_conn *c)
+{
+    stream_flush(c->conn.stream);
+    if (stream_has_unsent(c->conn.stream)) {
+        gs_loop_arm(c->loop, &c->timer, LINGER_MS);
+        return;
+    }
+    stop(c, REASON_NONE);
+    if (c->request_ended)
+        stream_close(c->conn.stream);
+    else
+        stream_abort(c->conn.stream); /* the server has not read everything */
+}
+
+static void
+exchange_ended(struct tcp_conn *c)
+{
+    c->request = NULL;
+    gs_fsm_move(&c->fsm, TCP_ENDING);
+    stream_resume(c->conn.stream);
+    close_when_sent(c);
+}
+
+/* ---- the client's bytes ---- */
+
+static void
+begin_exchange(struct tcp_conn *c, struct gs_slice server_name)
+{
+    struct head h = { .method = GS_SLICE("CONNECT"),
+                      .target = gs_slice_str(c->conn.destination),
+                      .authority = gs_slice_str(c->conn.destination),
+                      .path = GS_SLICE("/"),
+                      .minor = 1,
+                      .is_request = true,
+                      .is_connect = true };
+    struct side *request;
+
+    gs_fsm_move(&c->fsm, TCP_CONNECTING);
+    request = c->opts.begin(c->conn.handler, &c->response, &h, server_name);
+    if (gs_fsm_is(&c->fsm, TCP_CONNECTING))
+        c->request = request;
+    side_end(request); /* as in HTTP/1, it continues after the 200 */
+}
+
+static void
+pass_input(struct tcp_conn *c)
+{
+    if (c->input.len > 0)
+        side_data(c->request, gs_buf_slice(&c->input));
+    drop_input(c);
+    if (!c->eof) {
+        stream_resume(c->conn.stream);
+    } else if (!c->request_ended) {
+        c->request_ended = true;
+        side_end(c->request);
+        if (c->response_ended)
+            exchange_ended(c);
+    }
+}
+
+static void
+become_http(struct tcp_conn *c)
+{
+    struct server_conn *http;
+
+    stop(c, REASON_DETECTED);
+    stream_end_on_exit(c->conn.stream, STREAM_EOF);
+    http = server_serve(c->conn.stream, c->opts.http, &c->conn.link);
+    conn_replace(&c->conn, &http->conn, gs_buf_slice(&c->input), c->eof);
+    gs_loop_free_later(c->loop, &c->deferred_free, do_free);
+}
+
+/* Does whatever the content and the state allow now. Never called from inside the handler. */
+static void
+advance(struct tcp_conn *c)
+{
+    if (c->content == CONTENT_HTTP)
+        become_http(c);
+    else if (gs_fsm_is(&c->fsm, TCP_IDLE) && (content_is_known(c->content) || c->opts.respond))
+        begin_exchange(c, GS_SLICE_NONE);
+    else if (gs_fsm_is(&c->fsm, TCP_OPEN) && content_is_known(c->content))
+        pass_input(c);
+    else
+        stream_resume(c->conn.stream);
+}
+
+static void
+on_step(struct gs_defer *d)
+{
+    advance(GS_CONTAINER(d, struct tcp_conn, step));
+}
+
+static void
+set_content(struct tcp_conn *c, enum content content)
+{
+    c->content = content;
+    gs_loop_disarm(c->loop, &c->timer);
+}
+
+static void
+detect(struct tcp_conn *c)
+{
+    struct gs_slice input = gs_buf_slice(&c->input);
+    enum content content = detect_client(input);
+    char name[HOST_BYTES_MAX + 1] = "";
+
+    if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
+        content = CONTENT_PENDING;
+    else if (!c->opts.detects_http && content != CONTENT_TLS && input.ptr[0] != '\x16')
+        content = CONTENT_BYTES;
+    if (!content_is_known(content)) {
+        c->content = content;
+        if (content == CONTENT_UNSURE) {
+            c->refused = false;
+            gs_loop_arm(c->loop, &c->timer, DETECT_MS);
+        }
+        return;
+    }
+    set_content(c, content);
+    if (!name[0]) {
+        advance(c);
+        return;
+    }
+    if (c->request)
+        leave_exchange(c, TCP_IDLE, REASON_DETECTED);
+    begin_exchange(c, gs_slice_str(name));
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct tcp_conn *c = GS_CONTAINER(t, struct tcp_conn, timer);
+
+    if (gs_fsm_is(&c->fsm, TCP_ENDING)) {
+        close_when_sent(c);
+    } else if (c->content == CONTENT_UNSURE) {
+        set_content(c, CONTENT_BYTES);
+        advance(c);
+    } else if (c->refused) {
+        reset(c, REASON_NONE);
+    } else if (gs_fsm_is(&c->fsm, TCP_IDLE)) { /* the server may be the one that speaks first */
+        begin_exchange(c, GS_SLICE_NONE);
+    }
+}
+
+/* ---- the server's bytes, from the handler ---- */
+
+/* Could the client still be served, although a TCP connection was refused? */
+static bool
+waits_for_content(const struct tcp_conn *c, unsigned status)
+{
+    return !content_is_known(c->content) &&
+           (c->opts.has_rules || (c->opts.detects_http && status == 403));
+}
+
+static void
+response_head(struct side *to, struct head *h)
+{
+    struct tcp_conn *c = of_response(to);
+    void (*respond)(struct stream * s, const struct head *h) = c->opts.respond;
+
+    if (!gs_fsm_is(&c->fsm, TCP_CONNECTING))
+        return;
+    c->opts.respond = NULL;
+    if (respond)
+        respond(c->conn.stream, h);
+    if (h->tunnel == TUNNEL_BYTES) {
+        gs_fsm_move(&c->fsm, TCP_OPEN);
+        stream_keep_alive(c->conn.stream, NULL);
+        gs_loop_defer(c->loop, &c->step);
+        return;
+    }
+    c->request = NULL;
+    if (respond) {
+        stop(c, REASON_NONE);
+        stream_close(c->conn.stream);
+    } else if (waits_for_content(c, h->status)) {
+        gs_fsm_move(&c->fsm, TCP_IDLE);
+        c->refused = true;
+        if (c->content == CONTENT_PENDING && c->opts.http->head_ms > 0)
+            gs_loop_arm(c->loop, &c->timer, c->opts.http->head_ms);
+    } else {
+        reset(c, REASON_NONE);
+    }
+}
+
+/* The server has sent something, or its FIN. False: that is not for the client. */
+static bool
+server_spoke(struct tcp_conn *c, struct gs_slice bytes)
+{
+    if (!gs_fsm_is(&c->fsm, TCP_OPEN))
+        return false; /* the body of an error response */
+    if (!content_is_known(c->content)) {
+        set_content(c, c->opts.detects_http && detect_http_server(bytes) ? CONTENT_HTTP
+                                                                         : CONTENT_BYTES);
+        gs_loop_defer(c->loop, &c->step);
+    }
+    return c->content != CONTENT_HTTP;
+}
+
+static void
+response_data(struct side *to, struct gs_slice bytes)
+{
+    struct tcp_conn *c = of_response(to);
+
+    if (server_spoke(c, bytes))
+        stream_write_slice(c->conn.stream, bytes);
+}
+
+static void
+response_end(struct side *to)
+{
+    struct tcp_conn *c = of_response(to);
+
+    if (!server_spoke(c, GS_SLICE_NONE))
+        return;
+    c->response_ended = true;
+    stream_shutdown(c->conn.stream);
+    if (c->request_ended)
+        exchange_ended(c);
+}
+
+static void
+response_reset(struct side *to, enum reason why)
+{
+    struct tcp_conn *c = of_response(to);
+
+    c->request = NULL;
+    if (gs_fsm_is(&c->fsm, TCP_CLOSING) || c->content == CONTENT_HTTP)
+        return;
+    if (why == REASON_NONE && c->response_ended)
+        exchange_ended(c);
+    else
+        reset(c, why);
+}
+
+static size_t
+response_room(struct side *to)
+{
+    return stream_room(of_response(to)->conn.stream);
+}
+
+static void
+response_resume(struct side *to)
+{
+    stream_resume(of_response(to)->conn.stream);
+}
+
+static struct conn *
+response_conn(struct side *to)
+{
+    return &of_response(to)->conn;
+}
+
+static const struct side_ops response_ops = {
+    .head = response_head,
+    .data = response_data,
+    .end = response_end,
+    .reset = response_reset,
+    .room = response_room,
+    .resume = response_resume,
+    .conn = response_conn,
+};
+
+/* ---- the stream ---- */
+
+static bool
+is_relaying(const struct tcp_conn *c)
+{
+    return gs_fsm_is(&c->fsm, TCP_OPEN) && c->content > CONTENT_HTTP && c->input.len == 0;
+}
+
+static size_t
+sink_room(void *sink)
+{
+    struct tcp_conn *c = sink;
+
+    if (is_relaying(c))
+        return side_room(c->request);
+    if (gs_fsm_is(&c->fsm, TCP_ENDING))
+        return LOOP_SCRATCH_BYTES; /* a client that cannot write may never read */
+    return content_is_known(c->content) || c->opts.respond ? 0 : DETECT_BYTES_MAX - c->input.len;
+}
+
+static void
+sink_data(void *sink, struct gs_slice bytes)
+{
+    struct tcp_conn *c = sink;
+
+    c->received += bytes.len;
+    if (is_relaying(c)) {
+        side_data(c->request, bytes);
+    } else if (!gs_fsm_is(&c->fsm, TCP_ENDING)) {
+        GS_ASSERT(gs_buf_put_slice(&c->input, bytes) == GS_E_OK);
+        gs_block_pool_charge(&c->loop->blocks, &c->charged, c->input.cap);
+        if (!content_is_known(c->content))
+            detect(c);
+    }
+}
+
+static void
+sink_ended(void *sink, enum stream_end how)
+{
+    struct tcp_conn *c = sink;
+
+    if (how == STREAM_RESET) {
+        reset(c, REASON_CLIENT_LEFT);
+    } else if (how == STREAM_EOF) {
+        c->eof = true;
+        if (!content_is_known(c->content))
+            set_content(c, CONTENT_BYTES);
+        advance(c);
+    }
+}
+
+static void
+sink_drained(void *sink)
+{
+    struct tcp_conn *c = sink;
+
+    if (c->request)
+        side_resume(c->request);
+}
+
+static void
+sink_closed(void *sink)
+{
+    struct tcp_conn *c = sink;
+
+    GS_ASSERT(gs_fsm_is(&c->fsm, TCP_CLOSING));
+    gs_list_remove(&c->conn.link);
+    if (c->conn.handler->conn_closed)
+        c->conn.handler->conn_closed(c->conn.handler);
+    gs_loop_free_later(c->loop, &c->deferred_free, do_free);
+}
+
+/* ---- drains and budgets ---- */
+
+/* Bytes have no point at which the connection could close or move. If it turns out to be HTTP, it
+ * serves one request. */
+static void
+drain(struct conn *base)
+{
+    base->draining = true;
+}
+
+static void
+abort_conn(struct conn *base, enum reason why)
+{
+    reset(of_conn(base), why);
+}
+
+static void
+shed(struct conn *base)
+{
+    reset(of_conn(base), REASON_MEMORY);
+}
+
+static struct conn_usage
+usage(struct conn *base)
+{
+    struct tcp_conn *c = of_conn(base);
+
+    if (gs_fsm_is(&c->fsm, TCP_CLOSING))
+        return (struct conn_usage){ 0 };
+    if (base->stream->sent + c->received != c->progress || c->progress_ms == 0)
+        c->progress_ms = c->loop->now_ms;
+    c->progress = base->stream->sent + c->received;
+    return (struct conn_usage){
+        .bytes = c->charged + stream_held(base->stream) + side_held(c->request),
+        .stalled = c->loop->now_ms - c->progress_ms >= BUDGET_CHECK_MS,
+        .idle = !c->request,
+    };
+}
+
+/* An idle connection of a database pool is in use. */
+static bool
+waits_for_client(struct conn *base)
+{
+    struct tcp_conn *c = of_conn(base);
+
+    return !gs_fsm_is(&c->fsm, TCP_CLOSING) &&
+           (!content_is_known(c->content) || gs_fsm_is(&c->fsm, TCP_ENDING));
+}
+
+/* ---- start ---- */
+
+struct conn *
+tcp_server_start(struct stream *s, const struct tcp_options *o, const char *destination,
+                 struct gs_list *conns)
+{
+    static const struct conn_protocol protocol = { .drain = drain,
+                                                   .hand_over = drain,
+                                                   .abort = abort_conn,
+                                                   .shed = shed,
+                                                   .usage = usage,
+                                                   .waits_for_client = waits_for_client };
+    static const struct stream_sink_ops sink_ops = { sink_room,    sink_data, sink_ended,
+                                                     sink_drained, NULL,      sink_closed };
+    struct tcp_conn *c = gs_zalloc(sizeof(*c));
+
+    c->conn = (struct conn){ .protocol = &protocol,
+                             .stream = s,
+                             .handler = o->http->handler,
+                             .destination = gs_strdup(destination) };
+    c->response.ops = &response_ops;
+    c->loop = s->loop;
+    c->opts = *o;
+    c->content = o->detects_http || o->reads_name ? CONTENT_PENDING : CONTENT_BYTES;
+    gs_buf_init(&c->input, LOOP_SCRATCH_BYTES); /* the HTTP server may have read that much */
+    gs_fsm_init(&c->fsm, &tcp_fsm, TCP_IDLE);
+    gs_timer_init(&c->timer, on_timer);
+    gs_defer_init(&c->step, on_step);
+    gs_list_init(&c->deferred_free.link);
+    gs_list_init(&c->conn.link);
+    gs_list_push_back(conns, &c->conn.link);
+    stream_attach(s, &sink_ops, c);
+    stream_end_on_exit(s, STREAM_RESET);
+    gs_loop_defer(c->loop, &c->step);
+    if (!content_is_known(c->content) && !o->respond)
+        gs_loop_arm(c->loop, &c->timer, DETECT_MS);
+    return &c->conn;
+}

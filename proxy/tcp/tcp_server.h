@@ -1,0 +1,23 @@
+/* tcp_server.h - a client's connection that carries bytes. Its handler sees it as one CONNECT
+ * request, whose bodies are the bytes in each direction. */
+#pragma once
+
+#include <gossamer/http.h>
+
+struct tcp_options { /* copied */
+    /* Has the handler. It also serves the connection if that turns out to be HTTP. Borrowed. */
+    const struct http_server_options *http;
+    /* Like http_handler.begin. server_name: of a TLS client, if reads_name is set; else empty. */
+    struct side *(*begin)(struct http_handler *handler, struct side *response, struct head *h,
+                          struct gs_slice server_name);
+    /* Passes on the response to the CONNECT, for a client that waits for one. May be NULL. */
+    void (*respond)(struct stream *s, const struct head *h);
+    bool detects_http;
+    bool reads_name;
+    bool has_rules; /* so the client's first bytes may lead to another service */
+};
+
+/* Takes over the events of the stream. destination: "HOST:PORT"; copied. conns: the list that the
+ * result joins. */
+struct conn *tcp_server_start(struct stream *s, const struct tcp_options *o,
+                              const char *destination, struct gs_list *conns);
