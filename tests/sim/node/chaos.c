@@ -3,6 +3,7 @@
 #include "tests/sim/node/ledger.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
+#include "tests/sim/path/flow.h"
 #include "tests/sim/path/trouble.h"
 
 #define SECONDS 60
@@ -151,10 +152,11 @@ chaos(struct mesh *m)
     converge_within(m, 10 * SECOND);
     expect(m, apply(&m->nodes[0], whole_split(50, 50)) == 200);
     ledger_start(&ledger, m);
-    calls_start(&l, 30);
+    troubles_load(&l, SECONDS * SECOND);
     troubles_strike(m, troubles, GS_COUNT(troubles), SECONDS * SECOND);
     converge_within(m, 30 * SECOND);
     calls_wait(&l);
+    expect(m, flows_wait(m) >= m->flow_count / 4);
     ledger_end(&ledger);
     troubles_are_over(m);
 }
@@ -163,5 +165,11 @@ const struct scenario_of_path whole_chaos_scenarios[] = {
     { "node.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 4,
       .setup = { WHOLE, .nodes = 5, .instances = 10, .mostly_tls = true,
                  .timeouts = { .response_ms = 2000 } } },
+    { "node.chaos_with_tcp", chaos, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 5, .instances = 10, .mostly_tls = true, .protocol = WORKLOAD_TCP,
+                 .greets = true } },
+    { "node.chaos_with_detection", chaos, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 5, .instances = 10, .mostly_tls = true,
+                 .timeouts = { .response_ms = 2000 }, .protocol = WORKLOAD_AUTO } },
     { NULL },
 };

@@ -24,6 +24,7 @@ node_lib = static_library('node',
         'regressions.c',
         'takeover.c',
         'trust.c',
+        'tunnels.c',
         'whole.c',
     ),
     dependencies: [mesh_portable_dep, path_dep])

@@ -69,19 +69,22 @@ static void
 write_config(const struct node *n)
 {
     const struct snapshot_settings *t = &n->mesh->setup.timeouts;
-    char text[4][GS_ADDR_TEXT];
+    char text[4][GS_ADDR_TEXT], forward[128] = "";
     struct gs_buf out;
 
+    if (n->mesh->setup.forwards)
+        (void)snprintf(forward, sizeof(forward), "{ listen: '%s', to: 'tools:80', remote: true }",
+                       at_port(n, 4141, text[0]));
     gs_buf_init(&out, 65536);
     gs_buf_printf(&out,
                   "node: n%u\n"
                   "state_dir: /var/lib/gossamer\n"
-                  "proxy: { outbound: '%s', inbound: '%s' }\n"
+                  "proxy: { outbound: '%s', inbound: '%s', forward: [%s] }\n"
                   "admin: { listen: '%s', socket: " PROCESS_SOCKET " }\n"
                   "timeouts: { response: %llums, takeover: %llums }\n"
                   "gossip:\n  key_file: " WHOLE_KEY_FILE "\n  bind: '%s'\n  join:\n",
                   n->machine->index, at_port(n, 4140, text[0]),
-                  at_port(n, 4143 + n->inbound_shift, text[1]), at_port(n, 4191, text[2]),
+                  at_port(n, 4143 + n->inbound_shift, text[1]), forward, at_port(n, 4191, text[2]),
                   (unsigned long long)t->response_ms, (unsigned long long)n->takeover_ms,
                   at_port(n, 4190, text[3]));
     if (n->mesh->setup.join)
@@ -94,7 +97,8 @@ write_config(const struct node *n)
     if (n->mesh->more_config)
         gs_buf_put_str(&out, n->mesh->more_config);
     if (hosts_any(n)) {
-        gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  instances:\n");
+        gs_buf_printf(&out, "services:\n- name: tools\n  port: 80\n  protocol: %s\n  instances:\n",
+                      workload_protocol_text(n->mesh->setup.protocol));
         put_instances(n, &out);
         gs_buf_put_str(&out, n->mesh->more_services ? n->mesh->more_services : "");
     }

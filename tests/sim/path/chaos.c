@@ -2,6 +2,7 @@
  *
  * Faults start at random times, several at a time, and end after a while. When all have ended,
  * everything must work again. oracle.c checks each request. */
+#include "tests/sim/path/flow.h"
 #include "tests/sim/path/scenarios.h"
 #include "tests/sim/path/trouble.h"
 
@@ -70,9 +71,10 @@ chaos(struct mesh *m)
     machines.split_ppm = 100000;
     machines.jitter_ns = MS;
     all_to_one_version(m, 0, false);
-    calls_start(&l, 30);
+    troubles_load(&l, SECONDS * SECOND);
     troubles_strike(m, troubles, GS_COUNT(troubles), SECONDS * SECOND);
     calls_wait(&l);
+    expect(m, flows_wait(m) >= m->flow_count / 4);
     m->setup.rate = NULL;
     m->setup.actions = NULL; /* no more injected faults */
     mesh_publish(m);
@@ -113,5 +115,12 @@ const struct scenario_of_path chaos_scenarios[] = {
                  .connections = &tight,
                  .rate = &rate,
                  .two_callers = true } },
+    { "path.chaos_with_tcp", chaos, .where = ONLY_EVERYWHERE,
+      .setup = { .nodes = 5, .instances = 10, .protocol = WORKLOAD_TCP, .greets = true } },
+    { "path.chaos_with_detection", chaos, .where = ONLY_EVERYWHERE,
+      .setup = { .nodes = 5,
+                 .instances = 10,
+                 .timeouts = { .response_ms = 2000 },
+                 .protocol = WORKLOAD_AUTO } },
     { NULL },
 };

@@ -9,6 +9,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/stream.h>
 
+#include "tests/sim/path/flow.h"
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/mesh.h"
 #include "tests/sim/path/message.h"
@@ -553,6 +554,12 @@ on_data(void *sink, struct gs_slice bytes)
 {
     struct visit *v = sink;
 
+    if (v->at->mesh->setup.protocol == WORKLOAD_AUTO && !v->served && v->request.head_len == 0 &&
+        flow_is_opening(bytes)) {
+        on_closed(v);
+        flow_serve(v->at, v->stream, bytes);
+        return;
+    }
     if (v->switched) {
         stream_write_slice(v->stream, bytes);
         return;
@@ -619,6 +626,10 @@ on_accepted(void *arg, int fd)
     gs_list_push_back(&i->conns, &v->link);
     i->accepted++;
     v->stream = stream_tcp_accept(i->loop, fd, &visit_ops, v);
+    if (i->mesh->setup.protocol == WORKLOAD_TCP || i->mesh->setup.greets) {
+        on_closed(v);
+        flow_serve(i, v->stream, GS_SLICE_NONE);
+    }
 }
 
 /* ---- for scenarios ---- */
@@ -640,6 +651,7 @@ instance_init(struct mesh *m, uint32_t index, struct machine *at)
     i->listed = true;
     i->mood = deed_parse("ok");
     gs_list_init(&i->conns);
+    gs_list_init(&i->parties);
     instance_listen(i, true);
 }
 
@@ -653,6 +665,7 @@ instance_listen(struct instance *i, bool listens)
     if (!listens) {
         gs_listener_close(i->listener);
         i->listener = NULL;
+        flows_abort(i);
         GS_LIST_EACH_SAFE(n, &i->conns)
             stream_abort(GS_LIST_ENTRY(n, struct visit, link)->stream);
     } else if (!i->listener) {

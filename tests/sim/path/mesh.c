@@ -6,6 +6,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "tests/sim/path/end.h"
+#include "tests/sim/path/flow.h"
 
 static const struct snapshot_settings usual = {
     .connect_ms = 1000, .head_ms = 10000, .body_idle_ms = 60000, .idle_ms = 60000, .drain_ms = 5000
@@ -65,7 +66,9 @@ mesh_new(const struct setup *s)
         m->setup.timeouts.access_keep = s->timeouts.access_keep;
     }
     m->node_count = s->place == EVERYWHERE ? s->nodes : node_of(s, instances - 1) + 1;
+    m->setup.forwards = s->forwards || s->protocol == WORKLOAD_TCP || s->protocol == WORKLOAD_AUTO;
     gs_list_init(&m->calls);
+    gs_list_init(&m->flows);
     gs_rng_init(&m->rng, m->setup.seed ^ 3);
     machines_start(m->setup.seed, m->node_count);
     machines.trace.level = s->trace ? TRACE_EVENTS : TRACE_NONE;
@@ -137,6 +140,7 @@ mesh_free(struct mesh *m)
     for (uint32_t i = 0; i < m->node_count; i++)
         gs_loop_free(m->outside[i]);
     forget_calls(m);
+    flows_free(m);
     machines_stop();
     gs_free(m);
 }

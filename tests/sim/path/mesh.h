@@ -48,7 +48,7 @@ struct instance {
     bool nowhere;     /* the address of its node is not known */
     struct deed mood; /* for requests without a deed */
     struct gs_listener *listener;
-    struct gs_list conns;
+    struct gs_list conns, parties; /* of HTTP; of flow.h */
     uint32_t asked, held, accepted;
     uint32_t discarded; /* requests that had arrived when instance_close_idle() closed */
     uint64_t asked_ns;  /* last request */
@@ -72,7 +72,7 @@ struct node {
     struct slots *slots;
     struct snapshot_hub *hub;
     struct proxy *proxy;         /* NULL: it does not run */
-    struct gs_addr outbounds[2]; /* the second one: see setup.two_callers */
+    struct gs_addr outbounds[2]; /* the second one: see setup.two_callers and .forwards */
     bool drains, drained;
     const char *identity;   /* replaces setup.identity; may be NULL */
     uint16_t inbound_shift; /* is added to port 4143 */
@@ -149,6 +149,9 @@ struct setup {
     uint64_t rule_timeout_ms;            /* of that rule */
     const struct route_actions *actions; /* of that rule */
     const struct rate_limit *rate;       /* NULL: none */
+    enum workload_protocol protocol;     /* of the service */
+    bool greets;                         /* its instances speak first, and serve no HTTP */
+    bool forwards; /* the second outbound port leads to it; always with tcp and auto */
     bool two_callers;
     bool mostly_tls;  /* without `identity`, three seeds in four use mutual TLS instead of one */
     bool http_checks; /* whole nodes check /healthz instead of only connecting */
@@ -185,6 +188,8 @@ struct mesh {
     struct gs_loop *outside[MACHINES_MAX]; /* of clients and instances, by machine */
     struct gs_list calls;                  /* all, the newest last */
     uint64_t call_count, calls_open;
+    struct gs_list flows; /* flow.h */
+    uint64_t flow_count, flows_open;
     struct gs_rng rng;            /* the scenario's */
     uint64_t changed_ns;          /* last change of the usable instances */
     bool only_kills;              /* no other faults: GETs to living nodes must succeed */

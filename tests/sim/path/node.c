@@ -38,6 +38,7 @@ build_endpoint(struct node *n, struct gs_arena *a, const struct instance *from, 
     e->generation = atomic_load(&slots_at(n->slots, e->slot)->generation);
     e->tier = from->tier;
     e->weight = 100;
+    e->protocol = n->mesh->setup.protocol;
     e->local = from->machine == n->machine;
     e->owner = id_of(from->machine);
     if (!from->nowhere)
@@ -170,6 +171,7 @@ publish(struct node *n)
     b->service.ns = GS_SLICE("default");
     b->service.name = GS_SLICE("tools");
     b->service.port = 80;
+    b->service.protocol = m->setup.protocol;
     b->service.endpoints = e;
     b->service.endpoint_count = count;
     build_service(m, b);
@@ -220,7 +222,10 @@ start(struct node *n)
 {
     struct proxy_listener listeners[GS_COUNT(n->outbounds)];
     struct proxy_options o = { .outbounds = n->outbounds,
-                               .outbound_count = n->mesh->setup.two_callers ? 2 : 1,
+                               .outbound_count =
+                                   n->mesh->setup.two_callers || n->mesh->setup.forwards ? 2 : 1,
+                               .forwards = (const char *const[]){ "tools:80" },
+                               .forward_count = n->mesh->setup.forwards,
                                .listeners = listeners,
                                .former_inbound_fd = -1,
                                .inbound_fd = listen_at(at_port(n->machine, INBOUND_PORT)),

@@ -25,6 +25,7 @@ struct tcp_stream {
     bool broken; /* writing has failed; RESET was or will be reported */
     bool shut_asked, shut_done;
     bool owes_drained;
+    bool resets;     /* if its process is killed */
     bool owes_reset; /* RESET must be reported after the EOF */
     bool fin_early;  /* a FIN was reported before the unread input */
 };
@@ -343,6 +344,12 @@ tcp_stream_keep_alive(struct stream *s, const struct keep_alive *k)
     end_watch(tcp_of(s)->end);
 }
 
+static void
+tcp_stream_on_exit(struct stream *s, enum stream_end how)
+{
+    tcp_of(s)->resets = how == STREAM_RESET;
+}
+
 uint64_t stream_sim_acks;
 
 static void
@@ -366,6 +373,7 @@ static const struct stream_ops tcp_ops = {
     .left = tcp_stream_left,
     .here = tcp_stream_here,
     .keep_alive = tcp_stream_keep_alive,
+    .on_exit = tcp_stream_on_exit,
     .peer = tcp_stream_peer,
     .uid = tcp_stream_uid,
 };
@@ -466,7 +474,7 @@ stream_sim_kill(struct gs_loop *l)
                 continue;
             t->end = &gone;
             look_again(t);
-            if (end_close(e, false))
+            if (end_close(e, t->resets))
                 break;
         }
     }

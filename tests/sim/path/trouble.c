@@ -1,6 +1,8 @@
 /* trouble.c - one small function for each fault; troubles_strike() decides when. */
 #include "tests/sim/path/trouble.h"
 
+#include "tests/sim/path/flow.h"
+
 void
 trouble_kill(struct mesh *m, uint32_t node, bool on)
 {
@@ -114,6 +116,21 @@ ask_anything(struct mesh *m, struct ask *a)
         a->leaves_ms = 1 + gs_rng_below(&m->rng, 1000);
 }
 
+#define FLOWS 400
+
+void
+troubles_load(struct load *l, uint64_t ns)
+{
+    enum workload_protocol protocol = l->mesh->setup.protocol;
+
+    if (protocol == WORKLOAD_TCP || protocol == WORKLOAD_AUTO)
+        flows_start(l->mesh, FLOWS, ns, FLOWS_MAY_RESET);
+    if (protocol == WORKLOAD_TCP)
+        l->left = 0;
+    else
+        calls_start(l, 30);
+}
+
 /* ---- schedule ---- */
 
 #define KINDS_MAX 32
@@ -169,8 +186,12 @@ troubles_are_over(struct mesh *m)
     for (uint32_t i = 0; i < m->node_count; i++) {
         uint64_t before = node_stat(&m->nodes[i]).requests;
 
-        for (int k = 0; k < 10; k++)
-            expect(m, ask(m, &(struct ask){ .node = &m->nodes[i] })->status == 200);
+        for (int k = 0; k < 10; k++) {
+            if (m->setup.protocol == WORKLOAD_TCP || (m->setup.protocol == WORKLOAD_AUTO && k < 5))
+                expect(m, flow_is_complete(flow_run(m, &(struct flow_plan){ &m->nodes[i] })));
+            else
+                expect(m, ask(m, &(struct ask){ .node = &m->nodes[i] })->status == 200);
+        }
         if (node_stat(&m->nodes[i]).requests != before + 10)
             mesh_fail(m, PATH_COUNTS, "n%u has not counted ten requests as ten", i);
     }

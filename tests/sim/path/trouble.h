@@ -28,3 +28,5 @@ void trouble_slow_network(struct mesh *m, uint32_t node, bool on);
 
 /* Picks a random request to a random node. */
 void ask_anything(struct mesh *m, struct ask *a);
+/* Starts the clients of the load, or flows for the next ns, or both: whatever the service takes. */
+void troubles_load(struct load *l, uint64_t ns);
