@@ -13,6 +13,7 @@ import pytest
 from lib.addresses import new_address
 from lib.gossamer import cli, write_key
 from lib.http1 import Client
+from lib.tcp import Echo, connect
 from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
 
 EXAMPLES = ROOT / "examples"
@@ -78,6 +79,28 @@ def test_the_systemd_example(copy, tmp_path):
         wait_for("web to be healthy", lambda: "healthy" in cli("endpoints", "--socket", sock)[0])
         with Client((host, 4140)) as c:
             assert c.ask(host="web").status == 200
+
+
+def test_the_databases_example(copy, tmp_path):
+    """With servers that echo. `./run outside databases` has real ones."""
+    folder, host = copy("databases")
+    sock = str(tmp_path / "s")
+    run = ["run", "-c", str(folder / "gossamer.yaml")]
+    for key, value in {"state_dir": tmp_path / "state", "admin.socket": sock, "admin.listen": f"{host}:5191",
+                       "gossip.bind": f"{host}:5190", "gossip.key_file": tmp_path / "gossip.key",
+                       "proxy.inbound": f"{host}:5143", "proxy.outbound": f"{host}:5140"}.items():
+        run += ["--set", f"{key}={value}"]
+    Echo(b"pg", address=(host, 5432)), Echo(b"redis", address=(host, 6379))
+    with running(*run):
+        wait_for("the socket", lambda: os.path.exists(sock))
+        wait_for("both to be healthy", lambda: cli("endpoints", "--socket", sock)[0].count(" healthy") == 2)
+        with connect(host, 15432) as db, connect(host, 16379) as cache:
+            assert db.recv(9) == b"pg" and cache.recv(9) == b"redis"
+            assert "db.default" in cli("explain", "CONNECT", "tcp://db:5432", "--socket", sock)[0]
+            cli("apply", "-f", str(folder / "policy.yaml"), "--socket", sock)
+            with pytest.raises(ConnectionResetError):
+                db.recv(1)
+            assert "allowed by" in cli("explain", "CONNECT", "tcp://db:5432", "--from", "agent", "--socket", sock)[0]
 
 
 def test_the_systemd_unit(tmp_path):

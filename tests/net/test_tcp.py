@@ -1,0 +1,154 @@
+"""TCP services, forwarded ports and detection. The logic is in the simulator."""
+import contextlib
+import json
+import socket
+import ssl
+import struct
+import subprocess
+
+import pytest
+
+from lib.addresses import new_address
+from lib.gossamer import manifest, service, subsets
+from lib.http1 import Client, request
+from lib.tcp import Echo, connect, read_all
+from lib.wait import BIN, DEADLINE_S, wait_for
+
+CHECK = {"interval": "100ms", "timeout": "5m"}
+
+
+def tcp(name, port, protocol="tcp", **instances):
+    return {**service(name, CHECK, port, **instances), "protocol": protocol}
+
+
+def forward(host, **ports):
+    """ports: the service and its port, which the local one has, too."""
+    return [{"listen": f"{host}:{port}", "to": f"{name}:{port}"} for name, port in ports.items()]
+
+
+def echoes(s, data=b"ping"):
+    s.sendall(data)
+    return s.recv(len(data), socket.MSG_WAITALL) == data
+
+
+@pytest.fixture(scope="module")
+def pair(shared):
+    """(the node of the clients, the node of the services, the address of its forwarded ports)"""
+    host, outside = new_address(), Echo()
+    there = shared.node([tcp("db", 7001, v1=Echo()), tcp("mail", 7002, "auto", v1=Echo(b"220\n")),
+                         tcp("web", 7003, "auto", v1=shared.app("web")), tcp("mysql", 11211, "auto", v1=Echo(b"hi")),
+                         tcp("tls", 7005, v1=Echo(b"1", first=False), v2=Echo(b"2", first=False))])
+    here = shared.node(
+        proxy={"forward": forward(host, db=7001, mail=7002, web=7003, outside=7004, tls=7005, missing=7006)},
+        external=[{"name": "outside", "port": 7004, "protocol": "tcp",
+                   "targets": [f"tcp://{new_address()}:1", f"tcp://{outside.address}"]}],
+        access_log={"format": "json", "file": str(shared.folder / "access")})
+    shared.wait_endpoints("db", there.states("db"))
+    return here, there, host
+
+
+def test_bytes_half_close_and_reset(pair):
+    here, there, host = pair
+    for port in 7001, 7004:
+        with connect(host, port) as s:
+            s.sendall(b"x" * 50000)
+            s.shutdown(socket.SHUT_WR)
+            assert read_all(s) == b"x" * 50000 + b"bye"
+    for n in here, there:
+        with n.client() as c:
+            assert c.send(request("CONNECT", "db:7001", "db:7001")).response_head().status == 200
+            assert echoes(c.sock)
+            c.sock.sendall(b"reset")
+            with pytest.raises(ConnectionResetError):
+                c.sock.recv(1)
+    r = here.ask(host="db:7001")
+    assert r.status == 404 and b"is a TCP service" in r.body
+
+
+def test_the_protocol_is_detected(pair):
+    here, _, host = pair
+    with connect(host, 7002) as s:
+        assert s.recv(4) == b"220\n" and echoes(s)
+    with Client((host, 7003)) as c:
+        seen = c.ask(target="/echo", host="localhost").body
+        assert b"web:7003" in seen and b"x-forwarded-client-cert" in seen.lower()
+    assert "accepts the tunnel" in here.cli("explain", "CONNECT", "mail:7002")[0]
+    assert "accepts the tunnel" not in here.cli("explain", "CONNECT", "mysql:11211")[0]
+
+
+def test_the_server_name_chooses_the_version(shared, pair):
+    here, _, host = pair
+
+    def to(subset):
+        return [{"destination": {"host": "tls", "subset": subset}}]
+
+    shared.apply(here, subsets("tls", "v1", "v2"), manifest("VirtualService", "tls", {
+        "hosts": ["tls"], "tls": [{"match": [{"sniHosts": ["tls"]}], "route": to("v2")}], "tcp": [{"route": to("v1")}]}))
+    for name, version in ("tls", b"2"), ("other", b"1"):
+        hello = ssl.MemoryBIO()
+        with contextlib.suppress(ssl.SSLWantReadError):
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), hello, server_hostname=name).do_handshake()
+        with connect(host, 7005) as s:
+            s.sendall(hello.read())
+            assert s.recv(1) == version
+        assert f"subset v{version.decode()}" in here.cli("explain", "CONNECT", "tcp://tls:7005", "--sni", name)[0]
+
+
+def test_an_open_connection_is_visible(shared, pair):
+    here, there, host = pair
+
+    def row():
+        return next((r for r in here.json("edges", "db")["edges"] if r["caller"] == "node/" + here.name), {})
+
+    before = row()
+    with subprocess.Popen([BIN, "tap", "db", "--count", "1", "--socket", there.socket], text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
+        assert "waiting" in tap.stderr.readline()
+        with connect(host, 7001) as s:
+            assert echoes(s, b"x" * 1234)
+            assert row()["open_connections"] == 1 and row()["secured"]
+            assert row()["sent_bytes"] - before.get("sent_bytes", 0) == 1234
+            assert " OPEN " in here.cli("stat")[0]
+            assert there.counter("gossamer_tcp_received_bytes_total", service="db", direction="inbound") >= 1234
+            assert "tcp://db:7001" in (line := tap.communicate(timeout=DEADLINE_S)[0]) and "still open received=1234" in line
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    def logged():
+        lines = (shared.folder / "access").read_text().split("\n")[:-1]
+        return [r.get("open") for r in map(json.loads, lines) if r["sent"] == 1234]
+
+    wait_for("both lines of the access log", lambda: (shared.folder / "access").exists() and logged() == [True, None])
+    assert row()["open_connections"] == 0 and row()["connection_mean_ms"] > 0
+
+
+def test_a_refused_connection_is_explained(shared, pair):
+    here, _, host = pair
+    policy = manifest("AuthorizationPolicy", "db", {"action": "DENY", "targetRefs": [{"kind": "Service", "name": "db"}],
+                                                    "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]})
+    assert "db:7001 is a TCP service" in json.dumps(shared.apply(here, policy))
+    for port in 7001, 7006:
+        with pytest.raises(ConnectionResetError), connect(host, port) as s:
+            s.recv(1)
+    why = {r["host"]: r for r in reversed(here.json("why")["why"]) if r["at"] == here.name and r["status"] != 200
+           and r["method"] == "CONNECT"}
+    assert "AuthorizationPolicy default/db rules[0]" in why["db:7001"]["why"]
+    assert "no service missing" in why["missing:7006"]["why"]
+    assert " CONNECT tcp://db:7001\n" in here.cli("why", why["db:7001"]["id"])[0]
+    assert "leads to missing:7006" in json.dumps(here.api("GET", "check"))
+    here.cli("delete", "AuthorizationPolicy", "db")
+
+
+def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
+    host = new_address()
+    n = mesh.node([tcp("db", 7001, v1=Echo())], proxy={"forward": forward(host, db=7001)})
+    with connect(host, 7001) as old:
+        assert echoes(old)
+        n.config["proxy"]["forward"].insert(0, {"listen": f"{host}:7002", "to": "db:7001"})
+        n.take_over()
+        assert echoes(old)
+    assert n.retired[0].wait(DEADLINE_S) == 0
+    with connect(host, 7001) as kept, connect(host, 7002) as added:
+        assert echoes(kept) and echoes(added)
+        n.kill()
+        with pytest.raises(ConnectionResetError):
+            kept.recv(1)
