@@ -219,6 +219,14 @@ proxy_escalate(struct proxy *p, enum proxy_end how)
 }
 
 void
+proxy_trim(struct proxy *p)
+{
+    for (uint32_t i = 0; i < p->opts.workers; i++)
+        atomic_store(&p->workers[i]->trim_requested, true);
+    wake_workers(p);
+}
+
+void
 proxy_free(struct proxy *p)
 {
     if (!p)

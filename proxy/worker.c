@@ -369,6 +369,8 @@ on_wake(void *arg)
     atomic_store(&w->pinged, false);
     adopt_newer(w);
     budget_update(w);
+    if (atomic_exchange(&w->trim_requested, false))
+        shed_spare(w);
     inbound_take(w->inbound);
     take_adopted(w);
     if (gs_timer_armed(&w->accept_timer))

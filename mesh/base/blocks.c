@@ -18,6 +18,12 @@ gs_block_pool_fini(struct gs_block_pool *p)
 {
     GS_ASSERT(p->used_bytes == 0);
     GS_ASSERT(p->held_bytes == 0);
+    gs_block_pool_trim(p);
+}
+
+void
+gs_block_pool_trim(struct gs_block_pool *p)
+{
     while (p->free) {
         struct gs_block *b = p->free;
 

@@ -1,14 +1,17 @@
-/* trim.c - drops only pages of segments that are mapped read-only, since they can be read from the
+/* trim.c - of segments, drops only pages that are mapped read-only, since they can be read from the
  * file again. */
 #include <gossamer/base/trim.h>
 
 #include <link.h>
 #include <malloc.h>
+#include <pthread.h>
 #include <stdint.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
+
+#define STACK_MARGIN_BYTES 16384 /* for the calls that drop the rest */
 
 static int
 drop_object(struct dl_phdr_info *o, size_t size, void *arg)
@@ -46,4 +49,31 @@ gs_trim_heap(void)
     malloc_trim(0);
     large = gs_alloc(96 * 1024);
     gs_free(large); /* only a large free shrinks the heap of a thread in glibc */
+}
+
+void
+gs_trim_buffer(void *buffer, size_t bytes)
+{
+    uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE);
+    uintptr_t from = ((uintptr_t)buffer + page - 1) & ~(page - 1);
+    uintptr_t to = ((uintptr_t)buffer + bytes) & ~(page - 1);
+
+    if (from < to)
+        (void)madvise((void *)from, to - from, MADV_DONTNEED);
+}
+
+void
+gs_trim_stack(void)
+{
+    uintptr_t in_use = (uintptr_t)__builtin_frame_address(0) - STACK_MARGIN_BYTES;
+    pthread_attr_t attributes;
+    void *lowest;
+    size_t bytes;
+
+    if (pthread_getattr_np(pthread_self(), &attributes) != 0)
+        return;
+    if (pthread_attr_getstack(&attributes, &lowest, &bytes) == 0 &&
+        in_use - (uintptr_t)lowest < bytes)
+        gs_trim_buffer(lowest, in_use - (uintptr_t)lowest);
+    (void)pthread_attr_destroy(&attributes);
 }

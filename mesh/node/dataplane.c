@@ -177,6 +177,22 @@ node_proxy_escalate(struct node *n, enum proxy_end how)
 }
 
 uint64_t
+node_proxy_in_flight(const struct node *n)
+{
+    struct proxy_counters c;
+
+    proxy_counters(n->proxy, &c);
+    return c.exchanges_open;
+}
+
+void
+node_proxy_trim(struct node *n)
+{
+    if (n->proxy)
+        proxy_trim(n->proxy);
+}
+
+uint64_t
 node_proxy_refused(const struct node_proxy *p)
 {
     struct proxy_counters c;

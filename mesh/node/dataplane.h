@@ -32,6 +32,8 @@ bool node_proxy_is_alive(const struct node *n);
 size_t node_proxy_suspect_hints(struct node *n, struct gs_id out[static SUSPECT_HINTS_MAX]);
 void node_proxy_adopt(struct node *n, int fd, const char *tunnel);
 void node_proxy_drain(struct node *n, enum proxy_end how, const struct proxy_drain_events *events);
+uint64_t node_proxy_in_flight(const struct node *n); /* requests and TCP connections */
+void node_proxy_trim(struct node *n);
 void node_proxy_escalate(struct node *n, enum proxy_end how);
 
 /* Number of streams of other nodes that got the response 503 not-processed. NULL: 0. */

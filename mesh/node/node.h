@@ -27,6 +27,13 @@ enum node_phase { NODE_NOT_READY, NODE_READY, NODE_DRAINING };
  * one has taken over. */
 enum node_duty { NODE_ACTIVE, NODE_PAUSED, NODE_RETIRED };
 
+struct old_process { /* what one that was replaced has reported last */
+    struct gs_list link;
+    uint64_t pid;
+    uint64_t retired_ms; /* monotonic */
+    uint64_t in_flight;  /* requests and TCP connections */
+};
+
 struct node {
     /* A reload changes values in place, except those that need a restart. Other threads may read
      * only these. */
@@ -60,7 +67,8 @@ struct node {
     unsigned port_tests;                /* api/check_network.c: in progress for other nodes */
     struct log_level *log;
     enum node_duty duty;
-    uint32_t old_processes;                      /* that still finish their requests */
+    uint32_t old_processes;     /* that still finish their requests */
+    struct gs_list old_reports; /* struct old_process; only valid if there are any */
     void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
     struct notify *notify;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */

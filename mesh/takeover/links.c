@@ -1,14 +1,16 @@
 /* links.c - connections between the processes of a node, and their use after a take-over.
  *
  *     newest ── EVENT, KEYS, STOP ──▶ each retired one
- *            ◀── CONNECTION, BYE ────
+ *            ◀── CONNECTION, REPORT, BYE ──
  *
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
 #include <signal.h>
+#include <unistd.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/trim.h>
 
 #include "mesh/node/dataplane.h"
 #include "mesh/node/reload.h"
@@ -17,6 +19,8 @@
 #define GREETING "POST /api/v1/takeover HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
 #define CLOSE_MS 2000      /* for another process to respond */
 #define CONFIG_AGE_MS 1000 /* from reading the configuration to node.started_ms, at most */
+#define REPORT_MS 5000
+#define TRIM_MAX_MS 600000
 
 #define TO(state) GS_FSM_BIT(TAKEOVER_##state)
 static const char *const state_names[] = { "IDLE",    "ASKING",  "PREPARING", "PREPARED",
@@ -96,6 +100,7 @@ add_link(struct takeover *t, const struct link_ops *ops)
     struct link *l = gs_alloc(sizeof(*l));
 
     *l = (struct link){ .of = t, .ops = ops, .follow_fd = -1 };
+    gs_list_init(&l->report.link);
     gs_list_push_back(&t->links, &l->in_all);
     return l;
 }
@@ -171,6 +176,7 @@ link_close(struct link *l)
     if (t->other == l)
         t->other = NULL;
     t->node->old_processes -= l->to_older;
+    gs_list_remove(&l->report.link);
     gs_list_remove(&l->in_all);
     gs_free(l);
     check_closed(t);
@@ -244,6 +250,12 @@ on_older_message(struct link *l, const struct message *m, int *fd)
     } else if (m->type == MESSAGE_RELOAD &&
                m->reload_ms + CONFIG_AGE_MS >= l->of->node->started_ms) {
         takeover_reload(l->of, SIGHUP);
+    } else if (m->type == MESSAGE_REPORT) {
+        if (!gs_list_linked(&l->report.link))
+            gs_list_push_back(&l->of->node->old_reports, &l->report.link);
+        l->report.pid = m->report.pid;
+        l->report.retired_ms = m->report.retired_ms;
+        l->report.in_flight = m->report.in_flight;
     } else if (m->type == MESSAGE_BYE) {
         link_close(l);
     }
@@ -259,6 +271,27 @@ on_older_ended(struct link *l, gs_err e)
 const struct link_ops older_ops = { on_older_message, on_older_ended };
 
 /* ---- in a retired process ---- */
+
+/* Database pools keep it alive for days. Most requests end soon, so trims become rarer. */
+static void
+on_report(struct gs_timer *report)
+{
+    struct takeover *t = GS_CONTAINER(report, struct takeover, report);
+    uint64_t now_ms = t->node->loop->now_ms, retired_ms = t->running->stop.begun_ms;
+    uint64_t age_ms = now_ms - retired_ms;
+
+    if (t->other)
+        link_send(t->other,
+                  &(struct message){ MESSAGE_REPORT, .report = { (uint64_t)getpid(), retired_ms,
+                                                                 node_proxy_in_flight(t->node) } },
+                  -1);
+    if (age_ms >= REPORT_MS && now_ms >= t->trim_ms) {
+        t->trim_ms = now_ms + (age_ms < TRIM_MAX_MS ? age_ms : TRIM_MAX_MS);
+        node_proxy_trim(t->node);
+        gs_trim();
+    }
+    gs_loop_arm(t->node->loop, report, REPORT_MS);
+}
 
 /* Without the newest process, bans and policy do not arrive. So requests get a time limit. */
 static void
@@ -325,6 +358,7 @@ void
 takeover_close(struct takeover *t, void (*closed)(struct running *r))
 {
     t->closed = closed;
+    gs_loop_disarm(t->node->loop, &t->report);
     if (!gs_timer_armed(&t->closing))
         gs_loop_arm(t->node->loop, &t->closing, t->node->config->timeouts.drain_ms + CLOSE_MS);
     check_closed(t);
@@ -344,6 +378,8 @@ takeover_new(struct running *r)
     gs_timer_init(&t->deadline, on_deadline);
     gs_timer_init(&t->poll, old_on_poll);
     gs_timer_init(&t->closing, on_closing);
+    gs_timer_init(&t->report, on_report);
+    gs_list_init(&t->node->old_reports);
     gs_arena_init(&t->arena, NULL, 0, 1024);
     return t;
 }

@@ -247,6 +247,11 @@ code_message(struct coder *c, struct message *m)
     case MESSAGE_RELOAD:
         CODE_NUMBER(c, m->reload_ms, INT64_MAX);
         break;
+    case MESSAGE_REPORT:
+        CODE_NUMBER(c, m->report.pid, INT32_MAX);
+        CODE_NUMBER(c, m->report.retired_ms, INT64_MAX);
+        CODE_NUMBER(c, m->report.in_flight, INT64_MAX);
+        break;
     case MESSAGE_EVENT:
         code_event(c, &m->event);
         break;

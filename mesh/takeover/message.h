@@ -31,6 +31,7 @@ enum message_type {                     /* +: with a descriptor */
                     MESSAGE_CONNECTION = 13, /* + of an application; .text has its tunnel */
                     MESSAGE_BYE = 14,        /* nothing follows, so close the connection */
                     MESSAGE_RELOAD = 15,     /* it has got SIGHUP */
+                    MESSAGE_REPORT = 16,     /* for `check` */
 };
 
 struct handed_ejection {
@@ -68,6 +69,9 @@ struct message {
         struct handed_state go;
         uint64_t limit_ms;  /* READY, FOLLOW: timeouts.takeover */
         uint64_t reload_ms; /* RELOAD: when */
+        struct {
+            uint64_t pid, retired_ms, in_flight;
+        } report;
         struct gossip_event event;
         struct gs_slice keys; /* identity_export() */
     };

@@ -19,6 +19,7 @@
 #define READY_MAX_MS 20000
 #define LOAD_BYTES_PER_MS 50 /* of regular expressions, on a busy machine */
 #define POLL_MS 10
+#define FIRST_REPORT_MS 500 /* most processes have ended by then */
 
 /* ---- going on after a failure ---- */
 
@@ -106,6 +107,7 @@ retire(struct takeover *t, uint64_t limit_ms)
         l->follow_fd = -1;
     }
     LOG_INFO("node.retired", "node=%s new_pid=%d", t->node->config->node, pid);
+    gs_loop_arm(t->node->loop, &t->report, FIRST_REPORT_MS);
     node_stop_within(t->running, limit_ms);
     node_stop_retire(t->running);
 }

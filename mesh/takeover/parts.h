@@ -42,7 +42,8 @@ struct link { /* a connection to another process of this node */
     struct gs_channel *channel;
     const struct link_ops *ops;
     bool to_older;
-    int follow_fd; /* for its FOLLOW, if the take-over succeeds; -1: none */
+    struct old_process report; /* of that process */
+    int follow_fd;             /* for its FOLLOW, if the take-over succeeds; -1: none */
 };
 
 struct takeover {
@@ -52,6 +53,8 @@ struct takeover {
     struct gs_list links;
     struct link *other; /* of a take-over in progress; once retired, the newest process; or NULL */
     struct gs_timer deadline, poll, closing;
+    struct gs_timer report; /* once retired */
+    uint64_t trim_ms;       /* when it next frees unused memory */
     struct identity_watch identity;
     struct gs_defer bind;
     struct gs_arena arena; /* has the GO that this process received */

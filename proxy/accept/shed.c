@@ -7,6 +7,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/trim.h>
 
+#include "proxy/exchange/begin.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/mesh.h"
 
@@ -90,4 +91,14 @@ void
 shed_start(struct worker *w)
 {
     budget_start(w, on_shed, on_timer);
+}
+
+void
+shed_spare(struct worker *w)
+{
+    exchange_pool_free(w);
+    gs_block_pool_trim(&w->loop->blocks);
+    gs_trim_buffer(w->loop->scratch, LOOP_SCRATCH_BYTES);
+    gs_trim_stack(); /* TLS decrypts there */
+    gs_trim_heap();
 }

@@ -145,6 +145,8 @@ def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
         assert echoes(old)
         n.config["proxy"]["forward"].insert(0, {"listen": f"{host}:7002", "to": "db:7001"})
         n.take_over()
+        wait_for("check to list the old process",
+                 lambda: f"process {n.retired[0].pid} " in json.dumps(n.api("GET", "check")))
         assert echoes(old)
     assert n.retired[0].wait(DEADLINE_S) == 0
     with connect(host, 7001) as kept, connect(host, 7002) as added:

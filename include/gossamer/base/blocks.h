@@ -43,6 +43,7 @@ struct gs_blocks {
 
 void gs_block_pool_init(struct gs_block_pool *p);
 void gs_block_pool_fini(struct gs_block_pool *p);
+void gs_block_pool_trim(struct gs_block_pool *p); /* frees the blocks that it keeps for reuse */
 /* An object holds this much now. *charged: its former amount, initially 0; it is updated. */
 void gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes);
 size_t gs_blocks_held(const struct gs_blocks *q); /* the memory of its blocks */

@@ -1,9 +1,15 @@
-/* trim.h - releases memory that was only needed during startup. */
+/* trim.h - releases memory that was only needed during startup, or during a burst. */
 #pragma once
+
+#include <stddef.h>
 
 /* Drop the resident pages of read-only segments, which are read again from the page cache when
  * used, and free memory at the top of the heap. OpenSSL alone leaves 2 MiB after creating one key.
- * Call once after startup. */
+ * Call after startup, and when little of the code is needed any more. */
 void gs_trim(void);
 /* Return only the free pages of the heap to the system, after a burst. Any thread. */
 void gs_trim_heap(void);
+/* Return the pages of a buffer whose content is no longer needed. It stays usable. */
+void gs_trim_buffer(void *buffer, size_t bytes);
+/* The same for the part of this thread's stack that is not in use. */
+void gs_trim_stack(void);

@@ -119,6 +119,29 @@ put_process(struct check_lines *l, const struct node *n)
                   "gossamer debug block cuts this node off from %s", check_names_text(&blocked));
 }
 
+/* That is normal for a while. After a day, it is probably a pool that never reconnects. */
+static void
+put_old_processes(struct check_lines *l, const struct node *n)
+{
+    for (const struct gs_list *at = n->old_reports.next;
+         n->old_processes > 0 && at != &n->old_reports; at = at->next) {
+        const struct old_process *p =
+            GS_LIST_ENTRY((struct gs_list *)(uintptr_t)at, struct old_process, link);
+        uint64_t now_ms = n->loop->now_ms;
+        uint64_t minutes = now_ms > p->retired_ms ? (now_ms - p->retired_ms) / 60000 : 0;
+        bool lasts = minutes >= 24 * 60;
+        char hint[96];
+
+        (void)snprintf(hint, sizeof(hint), "let its clients reconnect, or end it: kill %" PRIu64,
+                       p->pid);
+        check_put(l, "node", "old-process", lasts ? CHECK_WARNING : CHECK_OK, lasts ? hint : NULL,
+                  "process %" PRIu64 " was replaced %" PRIu64 "h%02" PRIu64
+                  "m ago, and still has %" PRIu64 " connection%s or request%s",
+                  p->pid, minutes / 60, minutes % 60, p->in_flight, p->in_flight == 1 ? "" : "s",
+                  p->in_flight == 1 ? "" : "s");
+    }
+}
+
 /* FILE.bad.TIME: state files that a start could not use. */
 static void
 put_state(struct check_lines *l, const struct node *n)
@@ -343,6 +366,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_reload(l, n);
     put_outdated(l, n->config);
     put_process(l, n);
+    put_old_processes(l, n);
     put_state(l, n);
     check_identity_put(l, n);
     if (!n->proxy)
