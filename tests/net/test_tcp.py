@@ -65,6 +65,22 @@ def test_bytes_half_close_and_reset(pair):
     assert r.status == 404 and b"is a TCP service" in r.body
 
 
+def test_a_reset_reaches_a_client_that_only_writes(mesh):
+    host = new_address()
+    with socket.create_server((new_address(), 5181)) as listener:
+        mesh.node(proxy={"forward": forward(host, out=7001)}, external=[
+            {"name": "out", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}])
+        with connect(host, 7001) as client, listener.accept()[0] as server:
+            for s in client, server:
+                s.settimeout(0.2)  # a pause that is too short only makes the case easier
+                with contextlib.suppress(TimeoutError):
+                    s.sendall(bytes(64 << 20))
+            server.close()
+            client.settimeout(DEADLINE_S)
+            with pytest.raises(ConnectionError):
+                client.sendall(bytes(64 << 20))
+
+
 def test_the_protocol_is_detected(pair):
     here, _, host = pair
     with connect(host, 7002) as s:

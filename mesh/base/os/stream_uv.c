@@ -41,6 +41,7 @@ struct tcp {
     bool eof;        /* the end of input was reported */
     bool fin;        /* it was a FIN */
     bool broken;     /* RESET will be or was reported */
+    bool errored;    /* poll has reported an error, which no call has returned yet */
     bool shut_asked; /* send FIN after the queued output */
     bool shut_done;
     bool resets;       /* closing the descriptor sends RST */
@@ -148,7 +149,7 @@ tcp_flush(struct stream *s)
             return;
         }
     }
-    if (t->owes_drained) /* on_writable() reports it from the loop */
+    if (t->owes_drained && !t->broken) /* on_writable() reports it from the loop */
         poll_add(t, UV_WRITABLE);
     finish_shutdown(t);
 }
@@ -449,8 +450,10 @@ pause_reading(struct tcp *t)
     int until = t->fin_early ? UV_PRIORITIZED : UV_DISCONNECT;
     char c;
     ssize_t n = recv(t->fd, &c, 1, MSG_PEEK | MSG_DONTWAIT);
+    /* A client that waits for room to write may never read, so it must get the reset now. */
+    bool blocks_client = t->resets && t->owes_drained && (t->broken || t->errored);
 
-    if (n > 0 && t->accepted && t->broken)
+    if (n > 0 && ((t->accepted && t->broken) || blocks_client))
         input_ended(t, STREAM_RESET);
     else if (n > 0 && t->accepted && !(t->fin_early && t->shut_done))
         poll_set(t, (t->armed & ~UV_READABLE) | until);
@@ -549,6 +552,7 @@ handle_events(struct tcp *t, int status, int events)
         /* POLLERR: libuv has stopped polling. Data that arrived before the error is read first, so
          * continue polling until a read returns the error. */
         t->armed = 0;
+        t->errored = true;
         poll_set(t, UV_READABLE);
         events = UV_READABLE;
     }

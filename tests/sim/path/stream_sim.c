@@ -81,7 +81,7 @@ tcp_flush(struct stream *s)
         if (n == 0)
             return; /* continues when the window opens */
     }
-    if (t->owes_drained)
+    if (t->owes_drained && !t->broken)
         look_again(t);
     if (t->shut_asked && !t->shut_done && !t->connecting && s->queue.bytes == 0) {
         t->shut_done = true;
@@ -169,7 +169,7 @@ read_some(struct tcp_stream *t)
     }
     t->reads = room > 0;
     if (room == 0) {
-        if (t->accepted)
+        if (t->accepted || (t->resets && t->owes_drained && t->broken))
             read_end_early(t);
         return;
     }

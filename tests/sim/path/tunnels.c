@@ -61,6 +61,25 @@ resets_are_passed_on(struct mesh *m)
     expect(m, stat_of(m).failed == 4 && !node_ejects(&m->nodes[0], &m->instances[0]));
 }
 
+/* Both write, and neither reads. */
+static void
+a_reset_reaches_a_blocked_writer(struct mesh *m)
+{
+    const struct script blocked = { 5000000, .deaf_ms = 20000 };
+
+    EACH_WAY(way)
+    {
+        struct flow *f =
+            flow_start(m, &(struct flow_plan){ .way = way, .client = blocked, .server = blocked });
+
+        mesh_run(m, 5 * SECOND);
+        expect(m, stat_of(m).active == 1);
+        flows_abort(f->server->at);
+        mesh_run(m, SECOND);
+        expect(m, stat_of(m).active == 0 && flows_wait(m) == 0);
+    }
+}
+
 static void
 a_killed_node_resets_both_sides(struct mesh *m)
 {
@@ -341,6 +360,7 @@ const struct scenario_of_path tunnel_scenarios[] = {
     { "tcp.detected_by_a_greeting", without_faults_all_are_complete,
       .setup = { AUTO, .greets = true } },
     SCENARIO(resets_are_passed_on, TCP),
+    SCENARIO(a_reset_reaches_a_blocked_writer, TCP),
     SCENARIO(a_killed_node_resets_both_sides, TCP),
     SCENARIO(no_timeout_and_no_change_ends_it, TCP, SHORT),
     SCENARIO(a_reader_may_pause_for_long, TCP, SHORT),
