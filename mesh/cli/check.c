@@ -436,7 +436,8 @@ write_line(struct check *c, const struct tree *line, struct gs_buf *out)
 static bool
 is_shown(const struct check *c, const struct tree *line, const char *group)
 {
-    return ask_is(line, "group", group) && (c->all || !ask_is(line, "result", "ok"));
+    return ask_is(line, "group", group) &&
+           (c->all || !ask_is(line, "result", "ok") || ask_is(line, "name", "old-process"));
 }
 
 static void
