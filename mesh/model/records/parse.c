@@ -184,19 +184,21 @@ is_written_as(const struct tree *t, enum field_type type)
     }
 }
 
-/* Whole milliseconds, as Istio demands. Only the ttl of a cookie may be 0. */
+/* Whole milliseconds, as Istio demands. Only a cookie's ttl and TCP's idleTimeout may be 0. */
 static bool
 read_time(struct reader *r, const struct field *f, const struct tree *t, uint64_t *ms)
 {
     bool negative = gs_slice_starts(t->text, GS_SLICE("-"));
     bool sign = negative || gs_slice_starts(t->text, GS_SLICE("+"));
+    bool may_be_zero = f == field_find(TYPE_dr_cookie, GS_SLICE("ttl")) ||
+                       f == field_find(TYPE_dr_pool_tcp, GS_SLICE("idleTimeout"));
     const char *wrong = NULL;
     struct gs_problem *item;
     uint64_t ns;
 
     if (!scalar_duration_ns(gs_slice_from(t->text, sign), &ns))
         wrong = "not a duration:";
-    else if (negative || (ns < 1000 * 1000 && f != field_find(TYPE_dr_cookie, GS_SLICE("ttl"))))
+    else if (negative || (ns < 1000 * 1000 && !may_be_zero))
         wrong = "a duration must be at least 1ms, not";
     else if (ns % (1000 * 1000) != 0)
         wrong = "a duration must be whole milliseconds, not";
