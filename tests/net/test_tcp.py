@@ -14,6 +14,7 @@ from lib.http1 import Client, request
 from lib.tcp import Echo, connect, read_all
 from lib.wait import BIN, DEADLINE_S, wait_for
 
+SETTINGS = b"\0\0\0\4\0\0\0\0\0"
 CHECK = {"interval": "100ms", "timeout": "5m"}
 
 
@@ -36,10 +37,11 @@ def pair(shared):
     """(the node of the clients, the node of the services, the address of its forwarded ports)"""
     host, outside = new_address(), Echo()
     there = shared.node([tcp("db", 7001, v1=Echo()), tcp("mail", 7002, "auto", v1=Echo(b"220\n")),
-                         tcp("web", 7003, "auto", v1=shared.app("web")), tcp("mysql", 11211, "auto", v1=Echo(b"hi")),
+                         tcp("web", 7003, "auto", v1=shared.app("web")), tcp("h2", 7007, "auto", v1=Echo(SETTINGS)),
+                         tcp("mysql", 11211, "auto", v1=Echo(b"hi")),
                          tcp("tls", 7005, v1=Echo(b"1", first=False), v2=Echo(b"2", first=False))])
     here = shared.node(
-        proxy={"forward": forward(host, db=7001, mail=7002, web=7003, outside=7004, tls=7005, missing=7006)},
+        proxy={"forward": forward(host, db=7001, mail=7002, web=7003, outside=7004, tls=7005, missing=7006, h2=7007)},
         external=[{"name": "outside", "port": 7004, "protocol": "tcp",
                    "targets": [f"tcp://{new_address()}:1", f"tcp://{outside.address}"]}],
         access_log={"format": "json", "file": str(shared.folder / "access")})
@@ -82,7 +84,11 @@ def test_a_reset_reaches_a_client_that_only_writes(mesh):
 
 
 def test_the_protocol_is_detected(pair):
-    here, _, host = pair
+    here, there, host = pair
+    with connect(host, 7007) as s:  # an HTTP/2 server speaks first, but is no TCP service
+        wait_for("the server to speak", lambda: there.counter("gossamer_tcp_connections_closed_total", service="h2"))
+        s.sendall(b"\1\r\n")
+        assert s.recv(12) == b"HTTP/1.1 400"
     with connect(host, 7002) as s:
         assert s.recv(4) == b"220\n" and echoes(s)
     with Client((host, 7003)) as c:
@@ -162,7 +168,7 @@ def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
         n.config["proxy"]["forward"].insert(0, {"listen": f"{host}:7002", "to": "db:7001"})
         n.take_over()
         wait_for("check to list the old process",
-                 lambda: f"process {n.retired[0].pid} " in json.dumps(n.api("GET", "check")))
+                 lambda: f"process {n.retired[0].pid} " in n.cli("check")[0])
         assert echoes(old)
     assert n.retired[0].wait(DEADLINE_S) == 0
     with connect(host, 7001) as kept, connect(host, 7002) as added:

@@ -152,8 +152,7 @@ chaos(struct mesh *m)
     converge_within(m, 10 * SECOND);
     expect(m, apply(&m->nodes[0], whole_split(50, 50)) == 200);
     ledger_start(&ledger, m);
-    troubles_load(&l, SECONDS * SECOND);
-    troubles_strike(m, troubles, GS_COUNT(troubles), SECONDS * SECOND);
+    troubles_strike(m, troubles, GS_COUNT(troubles), troubles_load(&l, SECONDS * SECOND));
     converge_within(m, 30 * SECOND);
     calls_wait(&l);
     expect(m, flows_wait(m) >= m->flow_count / 4);

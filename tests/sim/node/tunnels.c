@@ -168,6 +168,20 @@ rules_choose_the_version(struct mesh *m)
     flow_finish(m, open);
 }
 
+static void
+an_idle_timeout_of_zero_is_none(struct mesh *m)
+{
+    struct flow *kept, *closed;
+
+    whole_use_policy(m, "connectionPool: { tcp: { idleTimeout: 0s } }");
+    kept = flow_hold(m, (struct flow_plan){ &m->nodes[1] });
+    whole_use_policy(m, "connectionPool: { tcp: { idleTimeout: 2s }, http: { idleTimeout: 1h } }");
+    closed = flow_hold(m, (struct flow_plan){ &m->nodes[1] });
+    mesh_run(m, 3 * SECOND);
+    expect(m, closed->client.reset && flow_works(m, kept));
+    flow_finish(m, kept);
+}
+
 #define SCENARIO(name, kind, ...)                                                                  \
     {                                                                                              \
         "tcp." #name, name, .where = ONLY_EVERYWHERE, .setup = {                                   \
@@ -182,6 +196,7 @@ const struct scenario_of_path whole_tunnel_scenarios[] = {
     SCENARIO(authorization_as_in_istio, TCP, .nodes = 2, .instances = 1, MESH),
     SCENARIO(silence_lifts_no_policy, AUTO, .nodes = 2, .instances = 1),
     SCENARIO(it_outlives_take_overs_and_rotations, TCP, .nodes = 2, .instances = 1, MESH),
+    SCENARIO(an_idle_timeout_of_zero_is_none, TCP, .nodes = 2, .instances = 1),
     SCENARIO(a_ban_closes_it, TCP, .nodes = 3, .instances = 1, MESH),
     SCENARIO(rules_choose_the_version, TCP, .nodes = 2, .instances = 2),
     { "tcp.rules_after_detection", rules_choose_the_version, .where = ONLY_EVERYWHERE,

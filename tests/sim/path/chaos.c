@@ -71,8 +71,7 @@ chaos(struct mesh *m)
     machines.split_ppm = 100000;
     machines.jitter_ns = MS;
     all_to_one_version(m, 0, false);
-    troubles_load(&l, SECONDS * SECOND);
-    troubles_strike(m, troubles, GS_COUNT(troubles), SECONDS * SECOND);
+    troubles_strike(m, troubles, GS_COUNT(troubles), troubles_load(&l, SECONDS * SECOND));
     calls_wait(&l);
     expect(m, flows_wait(m) >= m->flow_count / 4);
     m->setup.rate = NULL;

@@ -260,10 +260,13 @@ on_ended(void *sink, enum stream_end how)
         stream_abort(p->stream);
         return;
     }
-    if (!p->flow || !other(p) || !other(p)->finished || p->got != other(p)->sent)
+    if (!p->flow || !other(p) || !other(p)->finished || p->got != other(p)->sent) {
+        stream_abort(p->stream);
         mesh_fail(p->mesh, PATH_TRUNCATED, "flow %llu: the %s got a FIN after %llu bytes",
                   p->flow ? (unsigned long long)p->flow->id : 0, p->at ? "server" : "client",
                   (unsigned long long)p->got);
+        return;
+    }
     p->eof = true;
     send_more(p);
     close_if_done(p);

@@ -57,6 +57,7 @@ foreach name : [
     'proxy_counters',
     'service_subset',
     'snapshot_adopt',
+    'stream_end_on_exit',
 ]
     wraps += '-Wl,--wrap=' + name
 endforeach

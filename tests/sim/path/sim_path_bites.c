@@ -22,6 +22,7 @@ enum mutation {
     KEEPS_PINS,   /* previous snapshots are never unpinned */
     COUNTS_NONE,  /* retries are not counted */
     FORGIVES_ALL, /* faults are not counted */
+    DIES_QUIETLY, /* the TCP connections of a killed process end with FIN */
 };
 
 static enum mutation mutation;
@@ -35,6 +36,7 @@ WRAP(struct side *, upstream_open, struct upstream *u, const struct upstream_req
 WRAP(void, body_writer_data, struct body_writer *w, struct stream *s, struct gs_slice bytes);
 WRAP(struct side *, exchange_begin, struct worker *w, struct side *answer, struct head *h,
      const struct exchange_route *route);
+WRAP(void, stream_end_on_exit, struct stream *s, enum stream_end how);
 WRAP(void, attempt_failed, struct exchange *x, enum reason r);
 WRAP(struct snapshot *, snapshot_adopt, struct snapshot_hub *h, uint32_t worker);
 WRAP(uint32_t, service_subset, const struct service *s, struct gs_slice name);
@@ -116,6 +118,12 @@ __wrap_outlier_fault(const struct outlier_context *p, const struct endpoint *e,
     return mutation == FORGIVES_ALL ? OUTLIER_COUNTED : __real_outlier_fault(p, e, f);
 }
 
+void
+__wrap_stream_end_on_exit(struct stream *s, enum stream_end how)
+{
+    __real_stream_end_on_exit(s, mutation == DIES_QUIETLY ? STREAM_EOF : how);
+}
+
 /* ---- the cases ---- */
 
 static void
@@ -144,6 +152,7 @@ bites(const char *scenario, enum mutation m, enum path_oracle oracle)
 
 CASE(crossed, "eject.unhealthy_ones_are_used_when_there_is_no_other@here", MIXES_UP, PATH_CROSSED)
 CASE(truncated, "retry.bodies_in_chunks@there", SWALLOWS, PATH_TRUNCATED)
+CASE(early_fin, "tcp.a_killed_node_resets_both_sides@there", DIES_QUIETLY, PATH_TRUNCATED)
 CASE(twice, "retry.rows@here", REPEATS_ALL, PATH_TWICE)
 CASE(rule, "retry.it_stays_in_its_version@here", FORGETS_RULE, PATH_RULE)
 CASE(gave_up, "retry.rows@here", GIVES_UP, PATH_GAVE_UP)
@@ -157,7 +166,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(crossed), cmocka_unit_test(truncated), cmocka_unit_test(twice),
         cmocka_unit_test(rule),    cmocka_unit_test(gave_up),   cmocka_unit_test(rest),
-        cmocka_unit_test(counts),  cmocka_unit_test(expected),
+        cmocka_unit_test(counts),  cmocka_unit_test(expected),  cmocka_unit_test(early_fin),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -116,19 +116,21 @@ ask_anything(struct mesh *m, struct ask *a)
         a->leaves_ms = 1 + gs_rng_below(&m->rng, 1000);
 }
 
-#define FLOWS 400
+#define FLOWS 120
 
-void
+uint64_t
 troubles_load(struct load *l, uint64_t ns)
 {
     enum workload_protocol protocol = l->mesh->setup.protocol;
 
-    if (protocol == WORKLOAD_TCP || protocol == WORKLOAD_AUTO)
+    if (protocol == WORKLOAD_TCP || protocol == WORKLOAD_AUTO) {
+        ns /= 3;
+        l->left = protocol == WORKLOAD_TCP ? 0 : l->left / 3;
         flows_start(l->mesh, FLOWS, ns, FLOWS_MAY_RESET);
-    if (protocol == WORKLOAD_TCP)
-        l->left = 0;
-    else
+    }
+    if (l->left > 0)
         calls_start(l, 30);
+    return ns;
 }
 
 /* ---- schedule ---- */

@@ -28,5 +28,6 @@ void trouble_slow_network(struct mesh *m, uint32_t node, bool on);
 
 /* Picks a random request to a random node. */
 void ask_anything(struct mesh *m, struct ask *a);
-/* Starts the clients of the load, or flows for the next ns, or both: whatever the service takes. */
-void troubles_load(struct load *l, uint64_t ns);
+/* Starts the clients of the load, or flows, or both: whatever the service takes. Returns for how
+ * long they run: ns, or a third of it with flows, whose bytes cost more CPU time. */
+uint64_t troubles_load(struct load *l, uint64_t ns);

@@ -339,6 +339,29 @@ declared_http_takes_no_bytes(struct mesh *m)
     expect(m, m->instances[0].accepted + m->instances[1].accepted == 0);
 }
 
+/* The caller's node sends it as bytes. The other one finds a request, and checks its headers. */
+static void
+the_receiving_node_decides_for_itself(struct mesh *m)
+{
+    struct line *l;
+    char text[160];
+
+    m->setup.protocol = WORKLOAD_TCP;
+    node_publish(&m->nodes[0]);
+    m->setup.protocol = WORKLOAD_AUTO;
+    l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[1]);
+    mesh_run(m, SECOND);
+    (void)snprintf(
+        text, sizeof(text),
+        "GET / HTTP/1.1\r\nhost: a\r\nx-call: %llu\r\nx-forwarded-client-cert: a\r\n\r\n",
+        (unsigned long long)call_new(m, &(struct ask){ NULL })->id);
+    line_say(l, text);
+    mesh_until(m, l->answers == 1);
+    expect(m, l->answer.status == 200 && stat_of(m).tcp[STAT_TCP_OPENED] == 1);
+    expect(m, message_field(&m->last_request, "x-forwarded-client-cert").len == 0);
+    line_close(l);
+}
+
 #define SCENARIO(name, ...)                                                                        \
     {                                                                                              \
         "tcp." #name, name, .setup = { __VA_ARGS__ }                                               \
@@ -376,6 +399,8 @@ const struct scenario_of_path tunnel_scenarios[] = {
     { "tcp.the_server_speaks_after_silence", the_server_speaks_first,
       .setup = { AUTO, .greets = true } },
     SCENARIO(a_slow_client_still_gets_http_policy, AUTO, .actions = &teapot),
+    { "tcp.the_receiving_node_decides_for_itself", the_receiving_node_decides_for_itself,
+      .where = ONLY_THERE, .setup = { AUTO } },
     SCENARIO(a_forwarded_port_ignores_the_host, .forwards = true),
     SCENARIO(declared_http_takes_no_bytes, .forwards = true),
     { NULL },
