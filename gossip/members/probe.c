@@ -419,6 +419,8 @@ relay_reply(struct gossip *g, uint64_t now_ms, struct probe_relay *r, enum wire_
 
     GS_ASSERT(r->used);
     r->used = false;
+    while (g->probes.relays_end > 0 && !g->probes.relays[g->probes.relays_end - 1].used)
+        g->probes.relays_end--;
     send_probe(g, now_ms, r->asker, &r->reply_to, &p);
 }
 
@@ -438,6 +440,8 @@ relay_begin(struct gossip *g, uint64_t now_ms, uint64_t asker, const struct gs_a
         r = g->probes.relays[i].used ? NULL : &g->probes.relays[i];
     if (!r)
         return; /* too busy; the other node will notice the missing response */
+    if (r == &g->probes.relays[g->probes.relays_end])
+        g->probes.relays_end++;
     *r = (struct probe_relay){ .used = true,
                                .sequence = ++g->probes.sequence,
                                .their_sequence = p->sequence,
@@ -484,7 +488,7 @@ on_ack(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t sequence)
         on_own_ack(g, now_ms, sender);
         return;
     }
-    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+    for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && p->relays[i].sequence == sequence &&
             sender == short_id(&p->relays[i].target))
             relay_reply(g, now_ms, &p->relays[i], WIRE_ACK);
@@ -563,7 +567,7 @@ gossip_unreachable(struct gossip *g, uint64_t now_ms, const struct gs_addr *addr
 {
     struct member *m = members_at_address(&g->members, address);
 
-    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+    for (size_t i = 0; i < g->probes.relays_end; i++) {
         struct probe_relay *r = &g->probes.relays[i];
 
         if (r->used && gs_addr_eq(&r->address, address))
@@ -579,7 +583,7 @@ probe_is_pending(const struct gossip *g, uint32_t sequence)
     const struct probes *p = &g->probes;
     bool waits = p->own.phase != PROBE_IDLE && p->own.sequence == sequence;
 
-    for (size_t i = 0; i < PROBE_RELAYS_MAX && !waits; i++)
+    for (size_t i = 0; i < p->relays_end && !waits; i++)
         waits = p->relays[i].used && p->relays[i].sequence == sequence;
     return waits;
 }
@@ -618,7 +622,7 @@ step_others(struct gossip *g, uint64_t now_ms)
 {
     struct probes *p = &g->probes;
 
-    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+    for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && now_ms >= p->relays[i].deadline_ms)
             relay_reply(g, now_ms, &p->relays[i], WIRE_NACK);
     }
@@ -653,7 +657,7 @@ probes_deadline_ms(const struct gossip *g)
     const struct probes *p = &g->probes;
     uint64_t due = p->own.phase == PROBE_IDLE ? p->next_ms : p->own.deadline_ms;
 
-    for (size_t i = 0; i < PROBE_RELAYS_MAX; i++) {
+    for (size_t i = 0; i < p->relays_end; i++) {
         if (p->relays[i].used && p->relays[i].deadline_ms < due)
             due = p->relays[i].deadline_ms;
     }
@@ -673,6 +677,7 @@ probes_stalled(struct gossip *g, uint64_t now_ms)
     p->next_ms = now_ms;
     for (size_t i = 0; i < PROBE_RELAYS_MAX; i++)
         p->relays[i].used = false; /* the nodes that asked have given up */
+    p->relays_end = 0;
     for (size_t i = 0; i < DEATH_CHECKS_MAX; i++)
         p->death_checks[i].used = false;
     probe_health(g, +1);
@@ -687,6 +692,8 @@ probes_check(const struct probes *p)
     GS_ASSERT(p->round_at <= p->round.count);
     GS_ASSERT(o->asked <= PROBE_HELPERS);
     GS_ASSERT(o->nacks <= o->asked);
+    for (size_t i = p->relays_end; i < PROBE_RELAYS_MAX; i++)
+        GS_ASSERT(!p->relays[i].used);
     GS_ASSERT(o->phase == PROBE_INDIRECT || o->asked == 0);
     GS_ASSERT(o->phase == PROBE_INDIRECT || o->stream == 0);
     for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {

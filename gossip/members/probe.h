@@ -54,6 +54,7 @@ struct death_check { /* two other nodes check whether a process is dead */
 struct probes {
     struct probe_own own;
     struct probe_relay relays[PROBE_RELAYS_MAX];
+    size_t relays_end; /* no relay from here on is used; most of the time it is 0 */
     struct death_check death_checks[DEATH_CHECKS_MAX];
     GS_VEC(struct gs_id) round; /* members to probe in this round, shuffled */
     size_t round_at;            /* the next one */

@@ -485,8 +485,9 @@ cores_next_ms(const struct cores *c)
     uint64_t next = c->first < c->last ? c->mail[c->first].at_ms : UINT64_MAX;
 
     for (unsigned i = 0; i < c->count; i++) {
-        if (c->at[i].g && gossip_deadline_ms(c->at[i].g) < next)
-            next = gossip_deadline_ms(c->at[i].g);
+        uint64_t due = c->at[i].g ? gossip_deadline_ms(c->at[i].g) : UINT64_MAX;
+
+        next = due < next ? due : next;
     }
     return next;
 }
