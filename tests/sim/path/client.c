@@ -14,6 +14,7 @@ struct client {
     struct stream *stream;
     struct ask ask;
     struct gs_timer leaves, goes_on;
+    uint64_t trickled; /* bytes */
     struct gs_defer deferred_free;
     struct message response;
 };
@@ -143,9 +144,17 @@ static void
 on_goes_on(struct gs_timer *t)
 {
     struct client *k = GS_CONTAINER(t, struct client, goes_on);
+    uint64_t sent = k->call->body / 2 + k->trickled;
 
-    if (!k->stream->closing)
-        send_rest(k, k->call->body / 2);
+    if (k->stream->closing)
+        return;
+    if (!k->ask.trickles || sent + 1 >= k->call->body) {
+        send_rest(k, sent);
+        return;
+    }
+    send_part(k->stream, k->call, sent, sent + 1);
+    k->trickled++;
+    gs_loop_arm(k->loop, &k->goes_on, k->ask.pauses_ms);
 }
 
 static void

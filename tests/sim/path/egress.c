@@ -143,6 +143,31 @@ the_client_leaves(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).egress_open == 0);
 }
 
+/* So many requests wait for a host that does not respond that they could fill the queue. */
+static void
+a_dead_host_leaves_room_for_the_mesh(struct mesh *m)
+{
+    static struct line *lines[POOL_WAITERS_MAX];
+    struct instance *dead = &m->instances[1];
+    uint32_t refused = 0;
+
+    dead->listed = false;
+    mesh_publish(m);
+    machines_cut(m->nodes[0].machine, dead->machine, true);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = send_to(m, "GET", name_of(dead), dead, "ok");
+        mesh_run(m, MS / 10);
+    }
+    mesh_run(m, 100 * MS);
+    expect(m, get(m)->status == 200); /* it needs a new connection */
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        refused += lines[i]->answers == 1 && lines[i]->answer.status == 503;
+        line_close(lines[i]);
+    }
+    expect(m, refused == POOL_WAITERS_MAX / 2);
+    machines_cut(m->nodes[0].machine, dead->machine, false);
+}
+
 static void
 it_is_denied(struct mesh *m)
 {
@@ -162,6 +187,8 @@ const struct scenario_of_path egress_scenarios[] = {
     { "egress.the_next_address", the_next_address, .where = ONLY_THERE },
     { "egress.a_tunnel", a_tunnel },
     { "egress.the_client_leaves", the_client_leaves },
+    { "egress.a_dead_host_leaves_room_for_the_mesh", a_dead_host_leaves_room_for_the_mesh,
+      .where = ONLY_THERE, .setup = { .timeouts = { .connect_ms = 10000, .drain_ms = 5000 } } },
     { "egress.it_is_denied", it_is_denied,
       .setup = { .timeouts = { .connect_ms = 1000, .drain_ms = 5000, .egress_denied = true } } },
     { NULL },

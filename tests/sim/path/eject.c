@@ -460,7 +460,45 @@ a_long_response_passes_its_trial(struct mesh *m)
     mesh_until(m, m->calls_open == 0);
 }
 
+static uint32_t
+count_blamed(struct mesh *m)
+{
+    uint32_t blamed = 0;
+
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        blamed += atomic_load(&node_slot(&m->nodes[0], &m->instances[i])->faults) != 0;
+    return blamed;
+}
+
+/* Instances give up on an upload that never stalls, but takes too long. The same failure counts
+ * after an upload that was fast. */
+static void
+a_trickling_upload_ejects_nobody(struct mesh *m)
+{
+    static const char *const deeds[] = { "impatient", "impatient:500", "impatient:200" };
+
+    for (size_t i = 0; i < GS_COUNT(deeds); i++) {
+        struct ask fast = { .method = "POST", .how = deeds[i], .body = 100 }, slow = fast;
+
+        slow.pauses_ms = 300;
+        slow.trickles = true;
+        for (int k = 0; k < 3 * OUTLIER_ERRORS; k++) {
+            struct call *c = ask(m, &slow);
+
+            expect(m, c->arrived == 1 && !c->arrivals[0].complete && (c->cut || c->status >= 500));
+            expect(m, count_blamed(m) == 0);
+        }
+        (void)ask(m, &fast);
+        expect(m, count_blamed(m) == 1);
+        for (int k = 0; k < 1000 && count_blamed(m) > 0; k++) {
+            mesh_run(m, SECOND);
+            (void)get(m);
+        }
+    }
+}
+
 const struct scenario_of_path eject_scenarios[] = {
+    { "eject.a_trickling_upload_ejects_nobody", a_trickling_upload_ejects_nobody },
     { "eject.out_after_five_in_a_row", out_after_five_in_a_row },
     { "eject.resets_count", resets_count },
     { "eject.cut_responses_count", cut_responses_count },

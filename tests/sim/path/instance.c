@@ -413,6 +413,25 @@ do_dribble(struct visit *v)
     later(v, v->deed.number);
 }
 
+/* Like a server with a limit for the whole upload: after 2 s it responds with the status of the
+ * deed. With 200 it cuts the response, and without a status it only closes. */
+static void
+do_impatient(struct visit *v)
+{
+    later(v, 2000);
+}
+
+static void
+give_up(struct visit *v)
+{
+    if (v->deed.number == 200)
+        begin_cut(v, "content-length: 100");
+    else if (v->deed.number > 0)
+        answer_with(v, (unsigned)v->deed.number, "\r\nconnection: close");
+    stream_flush(v->stream);
+    leave(v);
+}
+
 static const struct deed_kind kinds[] = {
     { "ok", do_answer, false, true },
     { "close", do_close, false, true },
@@ -420,6 +439,7 @@ static const struct deed_kind kinds[] = {
     { "half_close", do_half_close, false, true },
     { "switch", do_switch, false, true },
     { "early_reset", do_reset, true, false },
+    { "impatient", do_impatient, true, true },
     { "hang", do_hang, false, true },
     { "hold", do_hold, false, true },
     { "late", do_late, false, true },             /* responds after so many ms */
@@ -477,6 +497,10 @@ on_timer(struct gs_timer *t)
             leave(v);
         else
             later(v, 1);
+        return;
+    }
+    if (v->deed.kind->run == do_impatient) {
+        give_up(v);
         return;
     }
     if (v->deed.kind->run == do_late) {

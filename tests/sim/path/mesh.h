@@ -124,6 +124,7 @@ struct ask {
     struct node *node;  /* NULL: the first one */
     uint64_t leaves_ms; /* the client resets its connection after that; 0: it does not */
     uint64_t pauses_ms; /* in the middle of the body */
+    bool trickles;      /* it pauses after each byte of the second half, too */
     const char *fields; /* further header lines, each with its CRLF; NULL: none */
     uint32_t caller;
     bool expects; /* 100-continue, before it sends the body */
