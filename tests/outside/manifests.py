@@ -16,11 +16,12 @@ import tempfile
 import textwrap
 
 SEED, VALID, INVALID, NEEDED = 16, 35, 15, 49
-KINDS = "kind: *[\"']?(VirtualService|DestinationRule|ServiceEntry|HTTPRoute)"
+KINDS = "kind: *[\"']?(VirtualService|DestinationRule|ServiceEntry|HTTPRoute|GRPCRoute)"
 GROUPS = r"^apiVersion: *[\"']?(networking\.istio\.io|gateway\.networking\.k8s\.io)/"
 CRDS = ("manifests/charts/base/files/crd-all.gen.yaml",
-        "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml")
-SAME, L4, UNSUPPORTED = "same verdict", "valid; tcp or tls refused by name", "valid; unsupported"
+        "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml",
+        "config/crd/standard/gateway.networking.k8s.io_grpcroutes.yaml")
+SAME, UNSUPPORTED = "same verdict", "valid; unsupported"
 STRICTER, LAXER, ELSEWHERE = "valid; refused", "invalid; accepted", "invalid; refused for another field"
 
 
@@ -84,7 +85,7 @@ def compare(reference, errors):
         return SAME if is_same_place(reference, errors) else ELSEWHERE
     if any(e["code"] != "GS0103" for e in errors):
         return STRICTER
-    return L4 if all(e["field"] in ("spec.tcp", "spec.tls") for e in errors) else UNSUPPORTED
+    return UNSUPPORTED
 
 
 def report(title, rows, is_shown):
@@ -95,7 +96,7 @@ def report(title, rows, is_shown):
     for row in filter(is_shown, rows):
         ours = "; ".join(f"{e.get('field', '')}: {e['message']}" for e in row.errors)
         print(f"{row.result}\t{row.file}\ttheirs: {' '.join(row.reference.split())}\tours: {ours}")
-    return counts[SAME] + counts[L4]
+    return counts[SAME]
 
 
 def main():

@@ -1,0 +1,61 @@
+"""Gets the programs of other projects. Each is built once, into the folder `outside` of the build."""
+import hashlib
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "net"))
+
+from lib.wait import BIN  # noqa: E402
+
+FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).parent / "outside")
+PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
+
+
+class Missing(Exception):
+    """A counterpart cannot be had. Its tests are skipped with this reason."""
+
+
+def _cached(name, source):
+    """A path that changes with the text that pins the version."""
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    return FOLDER / f"{name}-{hashlib.sha256(source.encode()).hexdigest()[:12]}"
+
+
+def _run(*args, **kw):
+    if not shutil.which(args[0]):
+        raise Missing(f"{args[0]} is not installed")
+    p = subprocess.run(args, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **kw)
+    if p.returncode:
+        raise Missing(f"{args[0]} {args[1]} failed: {' '.join(p.stdout.split())[-300:]}")
+
+
+def go(module, package):
+    """The program of a package. go/MODULE has the versions."""
+    source = HERE / "go" / module
+    program = _cached(package.rpartition("/")[2], (source / "go.sum").read_text())
+    if not program.exists():
+        _run("go", "build", "-buildvcs=false", "-o", program, package, cwd=source)
+    return str(program)
+
+
+def java():
+    """The command that runs a class of gRPC's interoperability tests."""
+    pom = HERE / "java" / "pom.xml"
+    classpath = _cached("classpath", pom.read_text())
+    if not classpath.exists():
+        _run("mvn", "-q", "-B", "-f", pom, "dependency:build-classpath", f"-Dmdep.outputFile={classpath}")
+    return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath.read_text()]
+
+
+def python():
+    """A Python that has grpcio."""
+    venv = _cached("venv", " ".join(PYTHON_PACKAGES))
+    if not (venv / "complete").exists():
+        _run(sys.executable, "-m", "venv", venv)
+        _run(str(venv / "bin" / "pip"), "install", "-q", *PYTHON_PACKAGES)
+        (venv / "complete").touch()
+    return str(venv / "bin" / "python")
