@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 
 import pytest
 
@@ -64,6 +65,30 @@ def test_the_canary_example(copy, tmp_path):
     assert list((tmp_path / "tmp").iterdir()) == []
 
 
+def test_the_grpc_example(copy, tmp_path):
+    """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has grpcio."""
+    python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
+    if subprocess.run([python, "-c", "import grpc, grpc_health"], capture_output=True).returncode:
+        pytest.skip("grpcio is not installed: examples/grpc was not tested")
+    folder, _ = copy("grpc")
+    for name in "README.md", "gossamer.yaml":
+        (folder / name).write_text((folder / name).read_text().replace("/tmp/gossamer-grpc", str(tmp_path / "s")))
+    lines = re.findall(r"^    (.*)", (folder / "README.md").read_text(), re.M)
+    wait = f"""timeout {DEADLINE_S} sh -c 'until [ "$(gossamer endpoints | grep -c " healthy")" = 3 ]
+               do sleep 0.05; done' 2>/dev/null"""
+    script = ["trap 'kill $v1 $v2 $node 2>/dev/null; wait' EXIT", *lines[:3], wait,
+              *(f"{line} && echo ====" for line in lines[3:])]
+    path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
+    p = subprocess.run(["sh", "-c", "\n".join(script)], cwd=folder, capture_output=True, text=True,
+                       env=environment(PATH=path, GOSSAMER_SOCKET=str(tmp_path / "admin.sock"), no_proxy=""))
+    outputs = list(zip(lines[3:], p.stdout.split("====\n")[:-1], strict=True))
+    calls = [{k: int(n) for n, k in map(str.split, text.splitlines())} for line, text in outputs if " call " in line]
+    assert calls[0].keys() == {"v1", "v2"} and calls[1]["UNAVAILABLE"] in (20, 21), calls
+    assert calls[2].keys() == {"v1", "v2"} and abs(calls[2]["v2"] - 20) <= 2, calls
+    assert abs(calls[3]["v2"] - 100) <= 2 and calls[4] == {"v2": 200}, calls
+    assert re.search(r"greeter.* 9[45]\.\d+ ?%", dict(outputs)["gossamer stat"]), outputs
+
+
 def test_the_systemd_example(copy, tmp_path):
     """On the first of its machines. Alone, it cannot find the others, so the operator opens it."""
     folder, host = copy("systemd")
@@ -116,7 +141,7 @@ def test_the_systemd_unit(tmp_path):
 
 def test_the_example_manifests():
     assert " 0 warnings" in cli("analyze", str(EXAMPLES / "manifests"), str(EXAMPLES / "limits"),
-                                str(EXAMPLES / "authorization"))[0]
+                                str(EXAMPLES / "authorization"), str(EXAMPLES / "grpc" / "canary.yaml"))[0]
 
 
 # ---- guides ----
