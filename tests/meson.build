@@ -1,4 +1,5 @@
 # Suites: unit (cmocka), sim, net (pytest against the real binary), fuzz (corpus replay), lint.
+# Parts of them: threads (unit tests that start some), oracles (tests of the simulators themselves).
 # A test that cannot run here exits 77, which is a skip. tests/summary.py counts the cases inside.
 python = find_program('/usr/bin/python3', 'python3') # the one python3-pytest is installed for
 

@@ -12,7 +12,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 90 # .ci/run stops by itself after 75 minutes
+    timeout-minutes: 90 # .ci/run stops by itself after 85 minutes
     container:
       image: debian:12
       # Some stages create namespaces and mounts. --init reaps the processes that tests orphan.

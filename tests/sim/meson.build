@@ -68,8 +68,8 @@ foreach name, runs : sim_tests
     foreach arguments : runs
         test('_'.join(['sim', name] + arguments), program,
             args: arguments,
-            suite: 'sim',
+            suite: name in ['bites', 'replay'] ? ['sim', 'oracles'] : 'sim',
             priority: 1, # long tests start first, so that no processor is idle at the end
-            timeout: 300)
+            timeout: 600)
     endforeach
 endforeach

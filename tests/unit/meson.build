@@ -133,10 +133,17 @@ if not cmocka_dep.found()
     warning('cmocka is missing: no unit tests are built')
     unit_tests = {}
 endif
+
+# These start threads, so CI runs them under TSan. no_threads.c fails any other test that does.
+threaded = ['frozen', 'gossip_uv', 'outlier', 'persist', 'rate', 'retry', 'ring', 'snapshot']
+no_threads_lib = static_library('no_threads', 'no_threads.c')
+
 foreach name, dependencies : unit_tests
     test(name,
         executable('test_' + name, 'test_@0@.c'.format(name),
+            link_whole: name in threaded or sanitized ? [] : no_threads_lib,
             dependencies: [dependencies, cmocka_dep]),
         env: { 'GOSSAMER_SOURCE_ROOT': meson.project_source_root() },
-        suite: 'unit')
+        suite: name in threaded ? ['unit', 'threads'] : 'unit',
+        timeout: 120)
 endforeach

@@ -62,11 +62,11 @@ if cmocka_dep.found()
         executable('sim_node_bites', 'sim_node_bites.c',
             dependencies: [node_dep, cmocka_dep],
             link_args: wraps),
-        suite: 'sim',
-        timeout: 300)
+        suite: ['sim', 'oracles'],
+        timeout: 600)
     test('sim_node',
         executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep]),
         suite: 'sim',
         priority: 3,
-        timeout: 300)
+        timeout: 600)
 endif

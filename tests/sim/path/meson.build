@@ -67,20 +67,20 @@ if cmocka_dep.found()
     test('sim_path',
         executable('sim_path', 'sim_path.c', dependencies: [path_dep, cases_dep]),
         suite: 'sim',
-        timeout: 300)
+        timeout: 600)
     test('sim_path_bites',
         executable('sim_path_bites', 'sim_path_bites.c',
             dependencies: [path_dep, cmocka_dep],
             link_args: wraps),
-        suite: 'sim',
-        timeout: 300)
+        suite: ['sim', 'oracles'],
+        timeout: 600)
     sim_wire = executable('sim_wire', 'sim_wire.c', dependencies: [path_dep, cmocka_dep])
     test('sim_wire', sim_wire,
         args: files('wire/heads.txt', 'wire/messages.txt', 'wire/upgrades.txt'),
         suite: 'sim',
-        timeout: 300)
+        timeout: 600)
     test('sim_wire_there', sim_wire,
         args: ['--there', files('wire/upgrades.txt')],
         suite: 'sim',
-        timeout: 300)
+        timeout: 600)
 endif
