@@ -80,8 +80,10 @@ def test_the_grpc_example(copy, tmp_path):
               *(f"{line} && echo ====" for line in lines[3:])]
     path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
     p = subprocess.run(["sh", "-c", "\n".join(script)], cwd=folder, capture_output=True, text=True,
-                       env=environment(PATH=path, GOSSAMER_SOCKET=str(tmp_path / "admin.sock"), no_proxy=""))
-    outputs = list(zip(lines[3:], p.stdout.split("====\n")[:-1], strict=True))
+                       env=environment(PATH=path, GOSSAMER_SOCKET=str(tmp_path / "admin.sock"),
+                                       RUNTIME_DIRECTORY=str(tmp_path), no_proxy=""))
+    assert p.stdout.count("====\n") == len(lines[3:]), p.stdout + p.stderr
+    outputs = list(zip(lines[3:], p.stdout.split("====\n")))
     calls = [{k: int(n) for n, k in map(str.split, text.splitlines())} for line, text in outputs if " call " in line]
     assert calls[0].keys() == {"v1", "v2"} and calls[1]["UNAVAILABLE"] in (20, 21), calls
     assert calls[2].keys() == {"v1", "v2"} and abs(calls[2]["v2"] - 20) <= 2, calls

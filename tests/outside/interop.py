@@ -92,10 +92,13 @@ def interop(run, client, server):
         run.offer(server, {"tcp": True}, v1=f"127.0.0.1:{port}")
     for way, node in run.ways.items():
         host, port = node.outbound
+        # Without TLS, Go's client cannot set :authority, so it uses the node as its proxy.
+        target = [f"--server_host={server}", f"--server_port={PORT}"] if client == "go" else [
+            f"--server_host={host}", f"--server_port={port}", f"--server_host_override={server}:{PORT}"]
+        proxy = {"HTTPS_PROXY": f"http://{host}:{port}", "NO_PROXY": "", "no_proxy": ""} if client == "go" else {}
         for case in CASES + ["server_compressed_unary"] * (client == server == "java"):
-            run.check(f"{client} to {server}, {way}, {case}", lambda: output(
-                *command, f"--server_host={host}", f"--server_port={port}",
-                f"--server_host_override={server}:{PORT}", f"--test_case={case}") and None)
+            run.check(f"{client} to {server}, {way}, {case}",
+                      lambda: output(*command, *target, f"--test_case={case}", **proxy) and None)
 
 
 # ---- Python and grpcurl ----
