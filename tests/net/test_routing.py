@@ -276,10 +276,10 @@ def test_rate_limit(node, one):
 
 def test_allow_unsupported(node):
     vs = routes("tools", EVERYBODY)
-    vs["spec"]["tcp"] = [route("tools", v1=100)]
-    only_tcp = {**vs, "metadata": {"name": "db"}, "spec": {"hosts": ["db"], "tcp": vs["spec"]["tcp"]}}
-    text = documents(RULE, vs, only_tcp, {**vs, "kind": "Sidecar"}).decode()
-    assert "spec.tcp" in node.cli("apply", "-", stdin=text, code=1)[1]
+    vs["metadata"]["generateName"] = "tools-"
+    delegating = {**vs, "metadata": {"name": "db"}, "spec": {"hosts": ["db"], "http": [{"delegate": {"name": "a"}}]}}
+    text = documents(RULE, vs, delegating, {**vs, "kind": "Sidecar"}).decode()
+    assert "spec.http[0].delegate" in node.cli("apply", "-", stdin=text, code=1)[1]
     warnings = node.cli("apply", "--allow-unsupported", "-", stdin=text)[1]
     assert all(f"warning {code}" in warnings for code in ("GS0103", "GS0109", "GS0222"))
     assert versions(node) == {"v1"} and len(node.api("GET", "objects")["objects"]) == 2
