@@ -48,9 +48,9 @@ steps_ready(struct tour *t, unsigned unused)
 
     if (!all_alive(t, unused))
         return false;
-    for (unsigned i = 1; i <= c->nodes; i++) { /* what was ejected is healthy, too */
-        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy", NULL) +
-                query_count(c, i, "endpoints", "endpoints", "state", "ejected", NULL) !=
+    /* One query, because an endpoint may be re-admitted between two. */
+    for (unsigned i = 1; i <= c->nodes; i++) {
+        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy|ejected", NULL) !=
             c->count - c->nodes)
             return false;
     }
