@@ -331,6 +331,7 @@ adopt(struct worker *w)
         o->head_ms = t->head_ms;
         o->idle_ms = t->idle_ms;
         o->body_idle_ms = t->body_idle_ms;
+        o->stream_idle_ms = t->stream_idle_ms;
     }
 }
 
@@ -436,6 +437,7 @@ init_ports(struct worker *w)
                                                    .via = "gossamer",
                                                    .connect = !port->forward,
                                                    .take_tunnel = outbound_take_tunnel,
+.http2 = true,
                                                    .hand_over = on_hand_over };
     }
     for (size_t i = w->index; i < o->listener_count; i += o->workers)

@@ -86,8 +86,8 @@ struct stream *h2_stream_below(struct stream *s); /* see h2_below() */
 
 /* ---- servers, inside events.request ---- */
 
-/* Pass the request to the handler, with its data and trailers. If the handler ends its response
- * inside begin(), it gets no further event. */
+/* Pass the request to the handler, with its data and trailers. It gets the same events as from an
+ * HTTP/1 connection. */
 void h2_serve(struct stream *s, struct head *h, struct http_handler *handler);
 void h2_accept_tunnel(struct stream *s); /* responds 200; attach a sink before returning */
 /* The same, but the response comes later. After one that is not 200, close the stream. */

@@ -131,6 +131,7 @@ struct http_server_options {
     /* The client is informed about the drain, and has DRAIN_PEER_MS to close idle connections. */
     bool client_drains;
     bool connect; /* the handler accepts CONNECT */
+    bool http2;   /* a client may speak HTTP/2 from the start, also inside CONNECT */
     /* A CONNECT was accepted with TUNNEL_HTTP. May attach another protocol to its stream, and
      * return that connection. NULL, also as the result: HTTP follows. */
     struct conn *(*take_tunnel)(struct conn *from);

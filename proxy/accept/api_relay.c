@@ -222,6 +222,7 @@ relay_fail(struct relay *r, enum reason why)
     GS_ASSERT(!r->upstream);
     GS_ASSERT(r->downstream);
     r->request_ended = true;
+    side_reset(r->downstream, REASON_NONE);
     send_error(take_downstream(r), why);
     check_done(r);
     return &r->request;

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include <gossamer/head.h>
+
 #define EVICT_SAMPLE 64    /* connections that are compared */
 #define EVICT_SCAN_MAX 512 /* and looked at to find them */
 
@@ -56,6 +58,36 @@ conn_replace(struct conn *from, struct conn *to, struct gs_slice input, bool eof
     if (eof && !s->closing)
         s->sink_ops->ended(s->sink, STREAM_EOF);
     stream_resume(s);
+}
+
+static bool
+is_same_host(struct gs_slice a, struct gs_slice b)
+{
+    char hosts[2][HOST_BYTES_MAX + 1];
+    size_t lens[2];
+    uint16_t port;
+
+    return head_split_authority(a, hosts[0], &lens[0], &port) &&
+           head_split_authority(b, hosts[1], &lens[1], &port) &&
+           gs_slice_eq(gs_slice(hosts[0], lens[0]), gs_slice(hosts[1], lens[1]));
+}
+
+void
+conn_complete_authority(const struct conn *c, struct gs_slice *authority)
+{
+    if (c->destination && is_same_host(*authority, gs_slice_str(c->destination)))
+        *authority = gs_slice_str(c->destination);
+}
+
+void
+conn_move(struct conn *to, struct conn *from, const struct conn_protocol *protocol)
+{
+    *to = *from;
+    to->protocol = protocol;
+    gs_list_init(&to->link);
+    gs_list_push_back(&from->link, &to->link); /* before `from` */
+    gs_list_remove(&from->link);
+    from->destination = NULL;
 }
 
 /* ---- drains and budgets ---- */

@@ -279,6 +279,8 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
         .head_ms = t->head_ms > 0 ? t->head_ms + NODE_MARGIN_MS : 0,
         .idle_ms = MUX_STREAM_IDLE_MS + MUX_IDLE_MS,
         .body_idle_ms = t->body_idle_ms > 0 ? t->body_idle_ms + NODE_MARGIN_MS : 0,
+        .stream_idle_ms = t->stream_idle_ms > 0 ? t->stream_idle_ms + NODE_MARGIN_MS : 0,
+        .http2 = true,
         .via = "gossamer",
         .refused_outcome = mux_outcome_text(OUTCOME_NOT_PROCESSED),
         .client_drains = true,

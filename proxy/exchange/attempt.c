@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "proxy/authz/enforce.h"
+#include "proxy/exchange/call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/tunnel.h"
@@ -226,8 +227,12 @@ attempt_send(struct exchange *x, struct upstream *conn)
     if (a->endpoint->origin && !admit_origin(x, conn))
         return;
     gs_fsm_move(&x->fsm, X_SENT);
-    a->reused = conn->reused;
+    /* A new HTTP/2 connection may get a GOAWAY before its first response, too. */
+    a->reused = conn->reused || (conn->protocol == &upstream_http2 && x->resent == 0);
     a->mesh = conn->mesh;
+    a->protocol = conn->protocol;
+    if (x->deadline_ns > 0)
+        call_update_timeout(x);
     request.head = a->endpoint->origin ? origin_head(x) : &x->head;
     request.identity = enforce_identity(x, identity);
     a->upstream = upstream_open(conn, &request, &x->response);
@@ -244,6 +249,27 @@ attempt_send(struct exchange *x, struct upstream *conn)
         side_resume(x->downstream);
 }
 
+/* A gRPC server always speaks HTTP/2, whatever its service declares. A request of another node
+ * arrives in the version that the policy has chosen there. With TLS, ALPN decides in the end. */
+static const struct upstream_protocol *
+protocol_for(const struct exchange *x)
+{
+    const struct connection_policy *policy = x->route.subset->connections;
+    const struct endpoint *e = x->attempt.endpoint;
+    const struct head *h = &x->head;
+    bool http2 = e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC;
+
+    if (h->is_connect || h->upgrade.len > 0)
+        http2 = false;
+    else if (x->route.inbound || x->route.egress || h->is_grpc)
+        http2 = http2 || h->http2;
+    else if (policy && (policy->client_protocol || policy->upgrade_h2))
+        http2 = policy->client_protocol ? http2 || h->http2 : true;
+    else if (e->protocol == WORKLOAD_AUTO)
+        http2 = h->http2 || (e->origin && e->origin->tls);
+    return http2 ? &upstream_http2 : &upstream_http1;
+}
+
 static void
 get_connection(struct exchange *x, enum pool_want want)
 {
@@ -258,7 +284,7 @@ get_connection(struct exchange *x, enum pool_want want)
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->pool, &a->waiter);
-    a->waiter.options.protocol = &upstream_http1;
+    a->waiter.options.protocol = protocol_for(x);
     a->waiter.options.policy = s->connections;
     a->waiter.options.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
     a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
@@ -353,8 +379,9 @@ connection_for(const struct exchange *x)
 {
     const struct head *h = &x->head;
 
-    if (h->is_connect || (x->route.egress && (!h->idempotent || h->framing == FRAMING_CHUNKED ||
-                                              h->length > BUDGET_SMALL_BYTES)))
+    if (h->is_connect ||
+        (x->route.egress && !h->http2 &&
+         (!h->idempotent || h->framing == FRAMING_CHUNKED || h->length > BUDGET_SMALL_BYTES)))
         return POOL_NEW;
     return h->idempotent ? POOL_ANY : POOL_CHECKED;
 }
@@ -392,6 +419,7 @@ cause_of(enum reason r)
     case REASON_CONNECT_TIMEOUT:
     case REASON_DNS:
     case REASON_TLS:
+    case REASON_UPSTREAM_NOT_HTTP2:
     case REASON_LIMIT:
         return RETRY_CONNECT;
     case REASON_PEER_REFUSED:
@@ -415,12 +443,11 @@ progress_of(const struct exchange *x, enum reason r)
 {
     if (gs_fsm_is(&x->fsm, X_WAITING) || r == REASON_UPSTREAM_UNREAD)
         return REQUEST_UNPROCESSED;
-    if (r == REASON_UPSTREAM_CLOSED)
+    if (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET)
         return REQUEST_SENT;
     if (r == REASON_RESPONSE_TIMEOUT || r == REASON_MOVED)
-        return x->attempt.waiter.options.protocol->has_responded(x->attempt.upstream)
-                   ? REQUEST_PROCESSED
-                   : REQUEST_SENT;
+        return x->attempt.protocol->has_responded(x->attempt.upstream) ? REQUEST_PROCESSED
+                                                                       : REQUEST_SENT;
     return REQUEST_PROCESSED;
 }
 
@@ -509,8 +536,9 @@ retry(struct exchange *x, const struct failure *why)
             x->affinity.session = 0;
         details_on_retry(x, r);
         use_newest_snapshot(x);
-        attempt_cancel(x, r);
+        attempt_cancel(x, r == REASON_NONE ? x->attempt.grpc : r);
         x->status = 0;
+        x->has_grpc_status = false;
         pause_or_start(x);
         return true;
     }
@@ -526,6 +554,11 @@ attempt_failed(struct exchange *x, enum reason r)
     GS_ASSERT(r != REASON_NONE);
     if (r == REASON_OVERFLOW || r == REASON_EGRESS || r == REASON_DENIED) { /* no endpoint failed */
         fail_exchange(x, r);
+        return;
+    }
+    if (r == REASON_UPSTREAM_RESET && call_is_overdue(x)) { /* the server's timer was first */
+        result_abandoned(x);
+        fail_exchange(x, REASON_DEADLINE);
         return;
     }
     if (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x)))
@@ -630,19 +663,27 @@ static bool
 instance_responded(struct exchange *x, const struct head *h)
 {
     const struct retry_policy *policy = exchange_retries(x);
+    enum reason grpc = x->head.is_grpc && h->status == 200 ? call_read_status(x, h) : REASON_NONE;
+    unsigned status = grpc != REASON_NONE ? reason_grpc_equivalent(grpc) : h->status;
 
-    if (h->status == 401 && x->attempt.has_key)
+    if (status == 401 && x->attempt.has_key)
         return key_refused(x);
-    result_response(x, h->status, REASON_NONE);
+    x->attempt.grpc = grpc;
+    if (grpc != REASON_NONE)
+        x->attempt.caller_erred = call_is_overdue(x);
+    result_response(x, status, REASON_NONE);
     x->tried.limited = h->status == 429;
     if ((h->status == 429 || h->status == 503) && exchange_is_balanced(x))
         cooling_on_response(x->worker, x->attempt.endpoint, &x->head, h);
-    if (!retry_lists_response(policy, h) &&
-        !(h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&
-          ejected_has_usable(x->worker, x->route.subset, &x->tried)))
-        return false;
-    x->status = h->status;
-    return retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false });
+    if (retry_lists_response(policy, h) ||
+        (h->status == 429 && policy && (policy->on.failures & RETRY_ON_429_ELSEWHERE) &&
+         ejected_has_usable(x->worker, x->route.subset, &x->tried))) {
+        x->status = h->status;
+        if (retry(x, &(struct failure){ REASON_NONE, REQUEST_PROCESSED, false }))
+            return true;
+    }
+    x->reason = grpc;
+    return false;
 }
 
 /* A trial that takes longer than the ejection did no longer counts. */

@@ -1,6 +1,7 @@
 /* begin.c - see begin.h. Prepares the request's head, and applies the rule to it. */
 #include "proxy/exchange/begin.h"
 
+#include "proxy/exchange/call.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
@@ -124,7 +125,9 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         exchange_fail(x, REASON_MEMORY, NULL);
         return &x->request;
     }
-    if (!h->idempotent)
+    if (h->is_grpc)
+        call_begin(x);
+    else if (!h->idempotent)
         llm_on_request(x);
     fault = rule_fault(route->rule, &w->loop->rng);
     x->fault = fault.status;

@@ -16,8 +16,10 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/exchange/call.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/tunnel.h"
+#include "proxy/http/grpc.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
@@ -146,6 +148,8 @@ exchange_done(struct exchange *x)
         mirror_cancel(x);
     attempt_cancel(x, x->reason); /* if the upstream still waits for the rest of the request */
     gs_loop_disarm(w->loop, &x->timer);
+    if (gs_timer_armed(&x->stall))
+        gs_loop_disarm(w->loop, &x->stall);
     exchange_release_root(x);
     attempt_end_retry(x);
     counter_sub(&w->counters.exchanges_open, 1);
@@ -251,6 +255,10 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
     exchange_begin_response(x, r);
     x->details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
     x->status = r == REASON_FAULT ? x->fault : reason_info(r)->status;
+    if (grpc.len > 0 && reason_grpc_equivalent(grpc_status_reason(grpc)) > 0)
+        x->status = reason_grpc_equivalent(grpc_status_reason(grpc));
+    else if (grpc.len == 0 && x->head.is_grpc)
+        grpc = grpc_status_for(r, x->status);
     local_reply_send(x->downstream, &(struct local_reply){ .reason = r,
                                                            .status = x->status,
                                                            .details = details,
@@ -273,7 +281,8 @@ exchange_cut(struct exchange *x, enum reason r, const char *details)
     }
     if (details)
         x->details = gs_arena_strdup(&x->arena, gs_slice_str(details));
-    side_reset(x->downstream, r);
+    if (!x->head.is_grpc || !call_end_with(x, r))
+        side_reset(x->downstream, r);
     exchange_abandon(x, r);
 }
 
@@ -313,6 +322,7 @@ request_data(struct side *to, struct gs_slice bytes)
     struct side *up = x->attempt.upstream;
 
     x->received += bytes.len;
+    x->moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)
         tunnel_received(x->tunnel, bytes);
     if (x->mirrors)
@@ -379,6 +389,8 @@ request_reset(struct side *to, enum reason why)
     x->request_ended = true;
     if (x->response_ended)
         check_done(x);
+    else if (why == REASON_CLIENT_LEFT && call_is_overdue(x))
+        exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
         exchange_abandon(x, why == REASON_NONE ? REASON_CLIENT_LEFT : why);
     else
@@ -401,8 +413,9 @@ request_resume(struct side *to)
 {
     struct exchange *x = of_request(to);
 
+    x->moved_ms = x->worker->loop->now_ms;
     if (x->blocked_since_ms > 0)
-        x->blocked_ms += x->worker->loop->now_ms - x->blocked_since_ms;
+        x->blocked_ms += x->moved_ms - x->blocked_since_ms;
     x->blocked_since_ms = 0;
     if (x->attempt.upstream)
         side_resume(x->attempt.upstream);
@@ -456,8 +469,13 @@ response_head(struct side *to, struct head *h)
     exchange_drop_body(x, BODY_GONE);
     if ((h->has_mcp_session || x->affinity.cookie) && exchange_is_balanced(x))
         affinity_on_response(x, h);
-    if (x->llm || h->framing >= FRAMING_CHUNKED)
+    if (x->head.is_grpc)
+        call_on_head(x, h);
+    else if (x->llm || h->framing >= FRAMING_CHUNKED)
         llm_on_response(x, h);
+    if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
+        h->tunnel == TUNNEL_NONE && !x->route.inbound)
+        gs_loop_arm(w->loop, &x->stall, w->root->settings.stream_idle_ms);
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);
@@ -473,6 +491,7 @@ response_data(struct side *to, struct gs_slice bytes)
     struct exchange *x = of_response(to);
 
     x->sent += bytes.len;
+    x->moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)
         tunnel_sent(x->tunnel, bytes);
     if (x->llm)
@@ -485,7 +504,10 @@ response_trailers(struct side *to, struct head *t)
 {
     struct exchange *x = of_response(to);
 
-    side_trailers(x->downstream, t);
+    if (x->head.is_grpc && !call_on_trailers(x, t))
+        exchange_cut(x, REASON_UPSTREAM_CUT, NULL);
+    else
+        side_trailers(x->downstream, t);
 }
 
 static void
@@ -493,6 +515,8 @@ response_end(struct side *to)
 {
     struct exchange *x = of_response(to);
 
+    if (x->head.is_grpc)
+        call_on_end(x);
     x->response_ended = true;
     gs_loop_disarm(x->worker->loop, &x->timer);
     if (x->request_ended)
@@ -512,9 +536,9 @@ response_reset(struct side *to, enum reason why)
         side_reset(x->downstream, REASON_NONE);
         check_done(x);
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
-        x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
-        side_reset(x->downstream, REASON_UPSTREAM_CUT);
-        exchange_abandon(x, REASON_UPSTREAM_CUT);
+        if (!call_is_overdue(x))
+            x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
+        exchange_cut(x, call_is_overdue(x) ? REASON_DEADLINE : REASON_UPSTREAM_CUT, NULL);
     } else {
         attempt_failed(x, why);
     }
@@ -555,10 +579,32 @@ on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, timer);
 
-    if (gs_fsm_is(&x->fsm, X_RESPONDING))
+    if (call_is_overdue(x)) {
+        result_abandoned(x);
+        exchange_cut(x, REASON_DEADLINE, NULL);
+    } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         exchange_cut(x, REASON_RESPONSE_TIMEOUT, NULL);
-    else
+    } else {
         attempt_timed_out(x);
+    }
+}
+
+/* The client's connection has the timeouts for a client that does not read or send. */
+static void
+on_stall(struct gs_timer *t)
+{
+    struct exchange *x = GS_CONTAINER(t, struct exchange, stall);
+    struct gs_loop *loop = x->worker->loop;
+    uint64_t limit_ms = x->worker->root->settings.stream_idle_ms;
+
+    if (limit_ms == 0 || x->response_ended)
+        return;
+    if (side_room(x->downstream) == 0)
+        x->moved_ms = loop->now_ms;
+    if (loop->now_ms - x->moved_ms < limit_ms)
+        gs_loop_arm(loop, t, x->moved_ms + limit_ms - loop->now_ms);
+    else
+        exchange_cut(x, REASON_RESPONSE_TIMEOUT, "the response has stalled for timeouts.body_idle");
 }
 
 /* ---- begin ---- */
@@ -584,6 +630,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     gs_buf_init(&x->body, REPLAY_BYTES_MAX + LOOP_SCRATCH_BYTES);
     attempt_init(x);
     gs_timer_init(&x->timer, on_timer);
+    gs_timer_init(&x->stall, on_stall);
     gs_list_init(&x->deferred_free.link);
     gs_fsm_init(&x->fsm, &exchange_fsm, X_WAITING);
     gs_arena_init(&x->arena, x->arena_bytes, sizeof(x->arena_bytes), 4096);
@@ -591,15 +638,30 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     return x;
 }
 
+/* Until the rule's timeout or the caller's deadline; 0: there is neither. */
+static uint64_t
+time_left_ms(const struct exchange *x)
+{
+    uint64_t rule_ms = x->route.rule ? x->route.rule->timeout_ms : 0;
+    uint64_t now_ns = x->worker->loop->now_ns, left_ms;
+
+    if (x->deadline_ns == 0 || x->route.inbound) /* then the other node has the timer */
+        return rule_ms;
+    left_ms = now_ns < x->deadline_ns ? (x->deadline_ns - now_ns) / 1000000 + 1 : 1;
+    return rule_ms > 0 && rule_ms < left_ms ? rule_ms : left_ms;
+}
+
 void
 exchange_start(struct exchange *x)
 {
+    uint64_t left_ms = time_left_ms(x);
+
     if (x->fault > 0) {
         exchange_fail(x, REASON_FAULT, NULL);
         return;
     }
-    if (x->route.rule && x->route.rule->timeout_ms > 0)
-        gs_loop_arm(x->worker->loop, &x->timer, x->route.rule->timeout_ms);
+    if (left_ms > 0)
+        gs_loop_arm(x->worker->loop, &x->timer, left_ms);
     if (x->route.rule && x->route.rule->actions)
         mirror_start(x);
     attempt_start(x);

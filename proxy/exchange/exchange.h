@@ -15,18 +15,20 @@ enum exchange_state { X_WAITING, X_SENT, X_PAUSED, X_RESPONDING, X_FAILED, X_DON
 
 struct attempt {
     struct pool_waiter waiter;
-    struct side *upstream;           /* the request is sent there; NULL: no connection */
-    const struct endpoint *endpoint; /* valid while exchange.root is pinned */
-    struct slot *slot;               /* the exchange is counted there as active; NULL: it is not */
-    struct gs_list link;             /* endpoint_state.awaiting, until the response headers */
-    struct gs_list admitted;         /* worker.admitted, unless another node has the endpoint */
-    struct outlier_trial trial;      /* set if this attempt tests an ejected endpoint */
-    struct gs_timer timer;           /* its timeout, or X_PAUSED: the pause before the next one */
+    struct side *upstream;                    /* the request is sent there; NULL: no connection */
+    const struct upstream_protocol *protocol; /* of that connection */
+    const struct endpoint *endpoint;          /* valid while exchange.root is pinned */
+    struct slot *slot;          /* the exchange is counted there as active; NULL: it is not */
+    struct gs_list link;        /* endpoint_state.awaiting, until the response headers */
+    struct gs_list admitted;    /* worker.admitted, unless another node has the endpoint */
+    struct outlier_trial trial; /* set if this attempt tests an ejected endpoint */
+    struct gs_timer timer;      /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
     /* Counts it as an inbound request of a local instance, or for its target; NULL: neither. */
     struct stat_cell *cell;
     /* The response has begun well, and its end decides about this endpoint; else NULL. */
     struct endpoint_state *undecided;
+    enum reason grpc;      /* of a response that has only trailers; else REASON_NONE */
     uint32_t subset_stat;  /* finds the subset again, once the snapshot is released */
     struct dial_peer peer; /* of a connection to an origin */
     bool reused;           /* the connection has carried another exchange */
@@ -55,8 +57,11 @@ struct exchange {
     struct head *trailers;  /* of the request, kept for a retry; NULL: none */
     struct gs_buf body;     /* of the request, kept while it may be sent (again) */
     struct gs_timer timer;  /* timeout of the rule: for all attempts, to the end of the response */
+    struct gs_timer stall;  /* timeouts.body_idle, for the response */
     struct gs_defer deferred_free;
     uint64_t started_ns;
+    uint64_t deadline_ns;  /* by grpc-timeout; 0: none */
+    uint64_t moved_ms;     /* when a part of either body last arrived */
     uint64_t responded_ns; /* response headers; 0: none */
     /* The client does not read fast enough: since when, or 0; and how long in all before that. */
     uint64_t blocked_since_ms, blocked_ms;
@@ -79,6 +84,7 @@ struct exchange {
     struct gs_fsm fsm;
     enum request_body body_state; /* can the body that arrived so far be sent again? */
     bool request_ended, response_ended;
+    bool has_grpc_status;    /* the response has given it */
     bool interim_sent;       /* the client got a 1xx response: no retry is possible */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
     bool too_large;          /* the size of the body prevented a retry */

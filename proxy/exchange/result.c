@@ -7,6 +7,7 @@
  *
  * Only requests of this node's applications can eject an endpoint: other nodes count their own. A
  * caller's cancellation or slowness is never a fault. */
+#include "proxy/exchange/call.h"
 #include "proxy/exchange/exchange.h"
 
 #include "proxy/exchange/tunnel.h"
@@ -265,6 +266,25 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         x->attempt.undecided = at;
 }
 
+/* True: the gRPC status in the trailers is a fault of the endpoint, or would be one if the caller's
+ * deadline had not passed. */
+static bool
+decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned status)
+{
+    struct subject to;
+    enum outlier_fault fault;
+
+    if (x->attempt.grpc != REASON_NONE || !exchange_is_balanced(x) || !find_subject(x, &to))
+        return false;
+    fault = outlier_fault_of(to.subset, status);
+    if (fault != OUTLIER_FAULTS && call_is_overdue(x))
+        return true;
+    balance_count(x->worker, at, balance_result_of(to.subset, to.endpoint, status));
+    if (fault != OUTLIER_FAULTS)
+        record_fault(x, fault);
+    return fault != OUTLIER_FAULTS;
+}
+
 /* The response had good headers. The end of a tunnel says nothing about its endpoint. */
 static void
 decide(struct exchange *x, struct endpoint_state *at, enum reason r)
@@ -272,7 +292,10 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
     enum request_result result = result_classify(x->status, r);
     bool is_tunnel = x->status == 101;
     bool is_broken = r == REASON_UPSTREAM_CUT || r == REASON_RESPONSE_TIMEOUT;
+    unsigned grpc = r != REASON_NONE ? reason_grpc_equivalent(r) : 0;
 
+    if (r == REASON_DEADLINE || (grpc > 0 && decide_by_trailers(x, at, grpc)))
+        return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
         if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
             (is_broken ? caller_was_slow(x) : x->attempt.caller_erred))
@@ -287,7 +310,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         record_outcome(x, at, result);
     if (!exchange_is_balanced(x))
         return;
-    if (x->status < 400) {
+    if (x->status < 400 && grpc == 0) {
         balance_count(x->worker, at, BALANCE_SUCCESS);
         if ((x->llm || x->attempt.has_key) && evidence_of(x, at)->hidden_failure != REASON_NONE)
             evidence_of(x, at)->hidden_failure = REASON_NONE;
@@ -346,11 +369,13 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_CONNECT_TIMEOUT:
     case REASON_DNS:
     case REASON_TLS:
+    case REASON_UPSTREAM_NOT_HTTP2:
         record_connection(x, r);
         record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
+    case REASON_UPSTREAM_RESET:
         if (caller_was_slow(x))
             return;
         record_fault(x, OUTLIER_LOCAL);

@@ -426,6 +426,17 @@ head_method_is_idempotent(struct gs_slice m)
     return false;
 }
 
+bool
+head_has_grpc_type(const struct head *h)
+{
+    static const struct gs_slice type = { "application/grpc", 16 };
+    const struct field *f = head_find(h, GS_SLICE("content-type"));
+
+    return f && gs_slice_starts(f->value, type) &&
+           (f->value.len == type.len || f->value.ptr[type.len] == '+' ||
+            f->value.ptr[type.len] == ';');
+}
+
 /* Split "http://host:port/path" into authority and path. */
 static bool
 split_absolute(struct head *h, size_t scheme_len)
@@ -479,10 +490,13 @@ check_host(struct head *h, const struct facts *f, struct gs_why *why)
 
     if (f->hosts > 1)
         return refuse(why, REASON_BAD_HEAD, "two Host fields");
-    if (f->hosts == 0 && h->minor >= 1)
+    if (f->hosts == 0 && h->minor >= 1 && !(h->http2 && h->authority.len > 0))
         return refuse(why, REASON_BAD_HEAD, "no Host field");
     if (f->hosts == 1 && !head_split_authority(f->host->value, host, &len, &port))
         return refuse(why, REASON_BAD_HEAD, "malformed Host");
+    if (h->http2 && f->hosts == 1 && h->authority.len > 0 &&
+        !gs_slice_eq_nocase(h->authority, f->host->value))
+        return refuse(why, REASON_BAD_HEAD, "Host differs from :authority");
     if (h->authority.len == 0 && f->hosts == 1)
         h->authority = f->host->value;
     if (h->authority.len > 0 && !head_split_authority(h->authority, host, &len, &port))
@@ -513,9 +527,12 @@ head_check_request(struct head *h, struct gs_why *why)
     h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));
     h->is_connect = gs_slice_eq(h->method, GS_SLICE("CONNECT"));
     h->idempotent = head_method_is_idempotent(h->method);
+    h->is_grpc = !h->idempotent && head_has_grpc_type(h);
     if (!read_fields(h, &f))
         return refuse(why, REASON_BAD_HEAD,
                       "Connection names a field that framing or routing depends on");
+    if (gs_slice_eq(h->method, GS_SLICE("PRI"))) /* the next hop would take it for HTTP/2 */
+        return refuse(why, REASON_BAD_HEAD, "the method PRI is reserved for HTTP/2");
     if ((r = check_target(h, why)) != REASON_NONE)
         return r;
     if ((r = check_host(h, &f, why)) != REASON_NONE)
@@ -588,4 +605,84 @@ head_check_trailers(struct head *t)
             t->fields[i].dropped = true;
         }
     }
+}
+
+/* ---- HTTP/2 ---- */
+
+/* RFC 9113 8.2.3. Rules and HTTP/1.1 servers expect one field. */
+static void
+join_cookies(struct head *h, struct gs_arena *arena)
+{
+    struct field *first = NULL;
+    size_t bytes = 0;
+    char *text, *at;
+
+    for (size_t i = 0; i < h->count; i++) {
+        if (!gs_slice_eq(h->fields[i].name, GS_SLICE("cookie")))
+            continue;
+        bytes += h->fields[i].value.len + (first ? 2 : 0);
+        first = first ? first : &h->fields[i];
+    }
+    if (!first || bytes == first->value.len)
+        return;
+    text = at = gs_arena_bytes(arena, bytes);
+    (void)keep_text(&at, first->value);
+    for (struct field *f = first + 1; f < h->fields + h->count; f++) {
+        if (!gs_slice_eq(f->name, first->name))
+            continue;
+        (void)keep_text(&at, GS_SLICE("; "));
+        (void)keep_text(&at, f->value);
+        f->dropped = true;
+    }
+    first->value = gs_slice(text, bytes);
+}
+
+/* nghttp2 has checked the bytes of the method and of the fields. It checks the form of the path
+ * only for the schemes http and https. */
+static enum reason
+check_path(struct gs_slice path, struct gs_why *why)
+{
+    if (path.len > HEAD_LINE_MAX)
+        return refuse(why, REASON_LINE_TOO_LONG, ":path is too long");
+    if (path.len == 0 || (path.ptr[0] != '/' && !gs_slice_eq(path, GS_SLICE("*"))))
+        return refuse(why, REASON_BAD_HEAD, ":path does not begin with a slash");
+    for (size_t i = 0; i < path.len; i++) {
+        if ((unsigned char)path.ptr[i] <= ' ' || path.ptr[i] == 0x7f || path.ptr[i] == '#')
+            return refuse(why, REASON_BAD_HEAD, "invalid byte in :path");
+    }
+    return REASON_NONE;
+}
+
+enum reason
+head_check_http2_request(struct head *h, struct gs_arena *arena, struct gs_why *why)
+{
+    bool has_body = h->framing != FRAMING_NONE;
+    enum reason r;
+
+    if (h->is_connect)
+        return refuse(why, REASON_NOT_OFFERED, "CONNECT needs HTTP/1.1");
+    if ((r = check_path(h->target, why)) != REASON_NONE ||
+        (r = head_check_request(h, why)) != REASON_NONE)
+        return r;
+    join_cookies(h, arena);
+    if (has_body && !h->has_length)
+        h->framing = FRAMING_CHUNKED;
+    if (!has_body && (!h->idempotent || gs_slice_eq(h->method, GS_SLICE("PUT"))))
+        h->framing = FRAMING_LENGTH; /* 0: some HTTP/1.1 servers demand a length */
+    return REASON_NONE;
+}
+
+enum reason
+head_check_http2_response(struct head *h, const struct head_context *ctx, struct gs_why *why)
+{
+    bool has_body = h->framing != FRAMING_NONE;
+    enum reason r = head_check_response(h, ctx, why);
+
+    if (h->framing == FRAMING_CLOSE)
+        h->framing = FRAMING_CHUNKED;
+    if (!has_body)
+        h->framing = FRAMING_NONE;
+    h->keep_alive = true;
+    h->phrase = gs_slice_str(status_phrase(h->status));
+    return r;
 }

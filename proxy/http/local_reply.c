@@ -7,6 +7,8 @@
 
 #include <gossamer/base/buf.h>
 
+#include "proxy/http/grpc.h"
+
 static void
 put_quoted(struct gs_buf *out, const char *s)
 {
@@ -40,11 +42,32 @@ put_text(struct gs_buf *out, const struct local_reply *r, const struct reason_in
         gs_buf_printf(out, "%s: %s: %s\n", r->via, info->text, details);
 }
 
+/* "Trailers-Only": the text moves to grpc-message. Another node needs the HTTP status to decide
+ * about a retry, and changes it to 200 itself. */
+static void
+make_grpc(struct head *h, const struct local_reply *r, struct gs_buf *text)
+{
+    struct gs_buf line = *text;
+
+    gs_buf_init(text, 3 * line.len + 1);
+    grpc_message_encode(
+        text, gs_slice_trim(gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0))));
+    gs_buf_fini(&line);
+    h->fields[1].value = GS_SLICE("application/grpc");
+    h->fields[h->count++] = (struct field){ .name = GS_SLICE("grpc-status"), .value = r->grpc };
+    h->fields[h->count++] =
+        (struct field){ .name = GS_SLICE("grpc-message"), .value = gs_buf_slice(text) };
+    h->status = r->outcome ? h->status : 200;
+    h->framing = FRAMING_NONE;
+    h->has_length = false;
+    h->http2 = true; /* so HTTP/1.1 adds the length */
+}
+
 void
 local_reply_send(struct side *response, const struct local_reply *r)
 {
     const struct reason_info *info = reason_info(r->reason);
-    struct field fields[6] = { 0 };
+    struct field fields[7] = { 0 };
     struct head h = { .status = r->status > 0 ? r->status : info->status,
                       .framing = FRAMING_LENGTH,
                       .has_length = true };
@@ -74,17 +97,15 @@ local_reply_send(struct side *response, const struct local_reply *r)
         fields[h.count++] =
             (struct field){ .name = GS_SLICE("retry-after"), .value = gs_slice_str(seconds) };
     }
-    if (r->grpc.len > 0) { /* "Trailers-Only" */
-        fields[1].value = GS_SLICE("application/grpc");
-        fields[h.count++] = (struct field){ .name = GS_SLICE("grpc-status"), .value = r->grpc };
-        gs_buf_clear(&text);
-    }
-    h.length = text.len;
+    if (r->grpc.len > 0)
+        make_grpc(&h, r, &text);
+    else
+        h.length = text.len;
     h.phrase = gs_slice_str(status_phrase(h.status));
     if (r->to_head)
         h.framing = FRAMING_NONE;
     side_head(response, &h);
-    if (!r->to_head && text.len > 0)
+    if (h.framing != FRAMING_NONE && text.len > 0)
         side_data(response, gs_buf_slice(&text));
     side_end(response);
     gs_buf_fini(&status);

@@ -22,6 +22,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/h2.h>
 
 #include "proxy/http/server_parts.h"
 
@@ -36,6 +37,7 @@ static const uint32_t conn_moves[] = {
 static const struct gs_fsm_def conn_fsm = { "server_conn", conn_names, conn_moves, CONN_STATES };
 
 static void conn_feed(struct server_conn *c, struct gs_slice bytes);
+static void do_free(struct gs_defer *g);
 static void feed_pipelined(struct gs_defer *d);
 static void watch_client(struct server_conn *c);
 static void do_free(struct gs_defer *g);
@@ -200,24 +202,10 @@ message_ended(struct server_conn *c)
 
 /* ---- the request, from the codec ---- */
 
-static bool
-is_same_host(struct gs_slice a, struct gs_slice b)
-{
-    char hosts[2][HOST_BYTES_MAX + 1];
-    size_t lens[2];
-    uint16_t port;
-
-    return head_split_authority(a, hosts[0], &lens[0], &port) &&
-           head_split_authority(b, hosts[1], &lens[1], &port) &&
-           gs_slice_eq(gs_slice(hosts[0], lens[0]), gs_slice(hosts[1], lens[1]));
-}
-
-/* In a tunnel, clients may omit the port in Host. */
 static void
 use_tunnel(struct server_conn *c, struct head *h)
 {
-    if (c->conn.destination && is_same_host(h->authority, gs_slice_str(c->conn.destination)))
-        h->authority = gs_slice_str(c->conn.destination);
+    conn_complete_authority(&c->conn, &h->authority);
     if (!h->is_connect)
         return;
     gs_free(c->requested);
@@ -237,6 +225,7 @@ on_head(void *sink, struct head *h)
     GS_ASSERT(!c->request);
     gs_fsm_move(&c->fsm, CONN_BUSY);
     c->minor = h->minor;
+    c->is_head = h->is_head;
     c->keep_alive = h->keep_alive && !c->conn.draining;
     c->response_state = RESPONSE_AWAITED;
     c->request_state = REQUEST_RECEIVING;
@@ -304,6 +293,7 @@ server_refuse(struct server_conn *c, enum reason r, const char *details)
         gs_fsm_move(&c->fsm, CONN_HEAD);
     c->keep_alive = false;
     c->minor = 1;
+    c->is_head = false;
     c->response_state = RESPONSE_AWAITED;
     local_reply_send(&c->response, &(struct local_reply){ .reason = r,
                                                           .details = details,
@@ -341,6 +331,9 @@ frame_response(struct server_conn *c, const struct head *h)
         c->keep_alive = true;
         return FRAMING_CLOSE;
     }
+    if (h->http2 && framing == FRAMING_NONE && h->status >= 200 && h->status != 204 &&
+        h->status != 304 && !c->is_head)
+        framing = FRAMING_LENGTH; /* 0: HTTP/2 needs no length for an empty body */
     if (framing == FRAMING_CHUNKED || framing == FRAMING_CLOSE) {
         c->body.chunked = c->minor >= 1;
         framing = c->body.chunked ? FRAMING_CHUNKED : FRAMING_CLOSE;
@@ -373,6 +366,7 @@ response_head(struct side *to, struct head *h)
     if (c->connecting) {
         c->conn.destination = c->requested;
         c->requested = NULL;
+        c->preface_bytes = 0;
     }
     c->relays = h->tunnel == TUNNEL_BYTES && h->status == 200;
     if (c->relays)
@@ -402,6 +396,8 @@ response_data(struct side *to, struct gs_slice bytes)
 
     GS_ASSERT(c->response_state == RESPONSE_STREAMING);
     body_writer_data(&c->body, c->conn.stream, bytes);
+    if (c->request_state == REQUEST_RECEIVING && !c->switched)
+        c->input_ms = c->loop->now_ms; /* a quiet request does not end a response that flows */
     watch_client(c);
 }
 
@@ -566,6 +562,41 @@ input_over(struct server_conn *c)
     }
 }
 
+/* HTTP/2 with prior knowledge begins with the method PRI (RFC 9113 3.4). Until that is certain, the
+ * codec reads along. True: the connection belongs to h2_server.c now. */
+static bool
+becomes_http2(struct server_conn *c, struct gs_slice bytes)
+{
+    const struct gs_slice start = GS_SLICE("PRI "), rest = gs_slice_from(start, c->preface_bytes);
+    const struct gs_slice input[] = { gs_slice_head(start, c->preface_bytes), bytes };
+
+    if (bytes.len < rest.len && gs_slice_starts(rest, bytes)) {
+        c->preface_bytes += (uint8_t)bytes.len;
+        return false;
+    }
+    c->preface_bytes = PREFACE_DECIDED;
+    if (!gs_slice_starts(bytes, rest) || c->eof)
+        return false;
+    gs_fsm_move(&c->fsm, CONN_CLOSING);
+    gs_loop_disarm(c->loop, &c->timer);
+    gs_defer_cancel(&c->next);
+    gs_loop_free_later(c->loop, &c->deferred_free, do_free);
+    h2_server_start(&c->conn, c->opts, input);
+    return true;
+}
+
+/* Three words without a slash have neither a path nor a version. They count as an invalid preface
+ * of HTTP/2, whose sender could not read an HTTP/1.1 response (RFC 9113 3.4). */
+static bool
+is_foreign(struct gs_slice bytes)
+{
+    size_t at = 0, blanks = 0;
+
+    for (; at < bytes.len && bytes.ptr[at] != '/' && bytes.ptr[at] != '\n'; at++)
+        blanks += bytes.ptr[at] == ' ';
+    return at < bytes.len && bytes.ptr[at] == '\n' && blanks == 2;
+}
+
 static void
 conn_feed(struct server_conn *c, struct gs_slice bytes)
 {
@@ -573,8 +604,10 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
     enum reason r;
     size_t used = 0;
 
-    bool first = gs_fsm_is(&c->fsm, CONN_IDLE);
+    bool first = gs_fsm_is(&c->fsm, CONN_IDLE), fresh = c->preface_bytes == 0 && c->opts->http2;
 
+    if (c->preface_bytes != PREFACE_DECIDED && c->opts->http2 && becomes_http2(c, bytes))
+        return;
     if (first)
         gs_fsm_move(&c->fsm, CONN_HEAD);
     c->feeding = true;
@@ -587,7 +620,9 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
         return;
     }
     if (r != REASON_NONE) {
-        if (gs_fsm_is(&c->fsm, CONN_HEAD))
+        if (gs_fsm_is(&c->fsm, CONN_HEAD) && fresh && r != REASON_NOT_HTTP && is_foreign(bytes))
+            server_refuse_silently(c, r);
+        else if (gs_fsm_is(&c->fsm, CONN_HEAD))
             server_refuse(c, r, why.text);
         else if (c->response_state == RESPONSE_AWAITED && c->request)
             server_reset_request(c, r); /* the handler responds according to the reason */

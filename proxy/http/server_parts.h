@@ -16,6 +16,8 @@ enum request_state {
 };
 enum response_state { RESPONSE_AWAITED, RESPONSE_STREAMING, RESPONSE_ENDED };
 
+#define PREFACE_DECIDED UINT8_MAX
+
 struct server_conn {
     struct conn conn;
     struct side response; /* the handler writes here */
@@ -34,8 +36,10 @@ struct server_conn {
     struct gs_fsm fsm;
     uint8_t request_state;
     uint8_t response_state;
-    uint8_t minor;   /* of the request */
-    bool keep_alive; /* after this response */
+    uint8_t minor;         /* of the request */
+    uint8_t preface_bytes; /* of HTTP/2 at the start of the input, or PREFACE_DECIDED */
+    bool is_head;          /* the method of the request is HEAD */
+    bool keep_alive;       /* after this response */
     bool handing_over;
     bool expects_100;        /* the client sends the body after an interim response */
     bool feeding;            /* inside h1_feed */
@@ -61,5 +65,6 @@ void server_arm_busy(struct server_conn *c, uint64_t ms);
 
 /* server_time.c */
 extern const struct conn_protocol server_protocol;
+void server_refuse_silently(struct server_conn *c, enum reason r); /* counts it, and closes */
 void server_on_timer(struct gs_timer *t);
 void server_try_hand_over(struct server_conn *c); /* in IDLE */

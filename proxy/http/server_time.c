@@ -95,6 +95,15 @@ server_on_timer(struct gs_timer *t)
     }
 }
 
+void
+server_refuse_silently(struct server_conn *c, enum reason r)
+{
+    h1_fini(&c->codec);
+    if (c->conn.handler->refused)
+        c->conn.handler->refused(c->conn.handler, r, "neither HTTP/1 nor HTTP/2", GS_SLICE_NONE);
+    server_linger(c);
+}
+
 /* ---- drain ---- */
 
 static struct server_conn *

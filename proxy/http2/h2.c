@@ -7,6 +7,18 @@
 
 #include "proxy/http2/h2_parts.h"
 
+#define WASTED_STREAM_FRAMES 4 /* a stream that is reset at once counts as so many idle frames */
+
+/* Returns the result for a callback of nghttp2. */
+static int
+spend(struct h2 *m, uint32_t idle_frames)
+{
+    if (m->internal || h2_spend_idle_frames(m, idle_frames))
+        return 0;
+    m->violation = REASON_MUX_FLOOD;
+    return NGHTTP2_ERR_CALLBACK_FAILURE;
+}
+
 static void
 leave_session(struct h2_stream *hs)
 {
@@ -68,10 +80,15 @@ on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *n
 static void
 request_complete(struct h2 *m, struct h2_stream *hs)
 {
-    if (m->events->request)
+    if (hs->id > m->last_id) { /* the GOAWAY that excludes it is not sent yet */
+        h2_wire_reset(hs, NGHTTP2_REFUSED_STREAM);
+        hs->refused = true;
+        h2_stream_drop(hs);
+    } else if (m->events->request) {
         m->events->request(m->arg, &hs->base, &hs->head->head);
-    else
+    } else {
         h2_refuse(&hs->base, &(struct head){ .status = 501 });
+    }
     GS_ASSERT(!gs_fsm_is(&hs->fsm, HS_HEADERS)); /* served, accepted or refused */
     GS_ASSERT(gs_fsm_is(&hs->fsm, HS_CLOSING) || hs->base.sink_ops);
 }
@@ -79,14 +96,17 @@ request_complete(struct h2 *m, struct h2_stream *hs)
 static void
 deliver_head(struct h2 *m, struct h2_stream *hs)
 {
-    if (gs_fsm_is(&hs->fsm, HS_HEADERS))
+    hs->moved_ms = m->loop->now_ms;
+    if (gs_fsm_is(&hs->fsm, HS_HEADERS)) {
         request_complete(m, hs);
-    else if (gs_fsm_is(&hs->fsm, HS_OPEN) && !hs->kept)
+    } else if (gs_fsm_is(&hs->fsm, HS_OPEN) && !hs->kept) {
         hs->kept = h2_head_take(hs); /* trailers follow the input that still waits */
-    else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->request)
+        h2_head_charge(m, hs->kept);
+    } else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->request) {
         h2_request_response(hs);
-    else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->head->head.status >= 200)
+    } else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->head->head.status >= 200) {
         h2_stream_response(hs);
+    }
 }
 
 static int
@@ -97,10 +117,8 @@ headers_complete(struct h2 *m, const nghttp2_frame *frame)
 
     if (!hs)
         return 0;
-    if (hs->head && hs->head->head.status / 100 == 1 && !m->internal && !h2_spend_idle_frame(m)) {
-        m->violation = REASON_MUX_FLOOD; /* there may be any number of interim responses */
-        return NGHTTP2_ERR_CALLBACK_FAILURE;
-    }
+    if (hs->head && hs->head->head.status / 100 == 1 && spend(m, 1) != 0)
+        return NGHTTP2_ERR_CALLBACK_FAILURE; /* there may be any number of interim responses */
     if (hs->head) {
         hs->head->ends_stream = ends_stream;
         h2_head_describe(hs);
@@ -137,10 +155,22 @@ on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
     default:
         break;
     }
-    if (m->internal || h2_spend_idle_frame(m))
-        return 0;
-    m->violation = REASON_MUX_FLOOD;
-    return NGHTTP2_ERR_CALLBACK_FAILURE;
+    return spend(m, 1);
+}
+
+/* nghttp2 resets the stream, or ends the connection. */
+static int
+on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame, int err, void *arg)
+{
+    struct h2 *m = arg;
+    struct h2_stream *hs = find_stream(m, frame->hd.stream_id);
+
+    (void)session;
+    if (hs && hs->failure == REASON_NONE)
+        hs->failure = REASON_UPSTREAM_HEAD;
+    if (m->forwards && (err == NGHTTP2_ERR_HTTP_HEADER || err == NGHTTP2_ERR_HTTP_MESSAGING))
+        h2_refused(m, REASON_BAD_HEAD);
+    return spend(m, 1);
 }
 
 /* Frames of unknown types are ignored; on_begin_frame() has counted them. */
@@ -154,12 +184,23 @@ on_extension(nghttp2_session *session, void **payload, const nghttp2_frame_hd *h
     return NGHTTP2_ERR_CANCEL;
 }
 
+/* Padding uses up the window too, and nghttp2 grants some of it again by itself. */
+static void
+count_padding(struct h2 *m, struct h2_stream *hs)
+{
+    int32_t open = nghttp2_session_get_stream_local_window_size(m->session, hs->id);
+
+    hs->credit = (open > 0 ? (uint32_t)open : 0) + (uint32_t)hs->in.bytes;
+    h2_wire_consumed(hs, 0);
+}
+
 static int
 on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
     struct h2 *m = arg;
     struct h2_stream *hs;
 
+    (void)session;
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
         return headers_complete(m, frame);
@@ -167,18 +208,16 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
         hs = find_stream(m, frame->hd.stream_id);
         if (hs && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
             h2_stream_ended(hs);
+        else if (hs && frame->data.padlen > 0 && gs_fsm_is(&hs->fsm, HS_OPEN) && !hs->refused)
+            count_padding(m, hs);
         break;
     case NGHTTP2_SETTINGS:
         m->settings_received = true;
         gs_loop_defer(m->loop, &m->changed);
         break;
     case NGHTTP2_PING:
-        if (m->awaits_ping && (frame->hd.flags & NGHTTP2_FLAG_ACK)) {
-            (void)nghttp2_submit_goaway(session, NGHTTP2_FLAG_NONE,
-                                        nghttp2_session_get_last_proc_stream_id(session),
-                                        NGHTTP2_NO_ERROR, NULL, 0);
-            h2_drain(m);
-        }
+        if (m->awaits_ping && (frame->hd.flags & NGHTTP2_FLAG_ACK))
+            h2_wire_goaway(m);
         break;
     case NGHTTP2_GOAWAY:
         m->draining = true;
@@ -204,18 +243,32 @@ on_chunk(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *dat
     return 0;
 }
 
+/* A stream that ends in the turn of its HEADERS, without a response, has only caused work. It does
+ * not matter who has reset it (CVE-2023-44487, CVE-2025-8671). */
+static bool
+was_wasted(const struct h2_stream *hs)
+{
+    const struct h2 *m = hs->h2;
+
+    return m->conn && !m->shared && !hs->end_sent && hs->opened_ns == m->loop->now_ns;
+}
+
 static int
 on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 {
     struct h2_stream *hs = find_stream(arg, id);
+    bool wasted;
 
     (void)session;
     if (!hs || !hs->in_session) /* the request was not sent: see on_not_sent() */
         return 0;
     if (gs_fsm_is(&hs->fsm, HS_OPENING) && code == NGHTTP2_REFUSED_STREAM)
         hs->refusal.unprocessed = true;
+    else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->failure == REASON_NONE)
+        hs->failure = REASON_UPSTREAM_RESET;
+    wasted = was_wasted(hs);
     leave_session(hs);
-    return 0;
+    return wasted ? spend(arg, WASTED_STREAM_FRAMES) : 0;
 }
 
 /* A request was not sent, because the peer sent GOAWAY or the stream was reset before that. */
@@ -224,10 +277,14 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
 {
     struct h2 *m = arg;
 
-    (void)session;
-    (void)err;
-    if (frame->hd.type != NGHTTP2_HEADERS || m->role != H2_CLIENT)
+    if (frame->hd.type != NGHTTP2_HEADERS)
         return 0;
+    if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) { /* a response or trailers */
+        if (err == NGHTTP2_ERR_FRAME_SIZE_ERROR)
+            (void)nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
+                                            NGHTTP2_INTERNAL_ERROR);
+        return 0;
+    }
     GS_LIST_EACH_SAFE(n, &m->streams) {
         struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
@@ -258,11 +315,27 @@ reason_of_code(uint32_t code)
     }
 }
 
+/* gRPC sends a PING for each piece of data that it gets, to measure the path. So each frame with
+ * content allows the peer one without. */
+static void
+content_sent(struct h2 *m, const nghttp2_frame *frame)
+{
+    struct h2_stream *hs;
+
+    m->idle_frames += m->idle_frames < H2_IDLE_FRAMES_BURST;
+    if (m->role != H2_SERVER || !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM) ||
+        !(hs = find_stream(m, frame->hd.stream_id)))
+        return;
+    hs->end_sent = true;
+    /* The response is complete: the peer need not send the rest of its request (RFC 9113 8.1). */
+    if (hs->input == INPUT_OPEN && hs->refused)
+        (void)nghttp2_submit_rst_stream(m->session, NGHTTP2_FLAG_NONE, hs->id, NGHTTP2_NO_ERROR);
+}
+
 static int
 on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
     struct h2 *m = arg;
-    struct h2_stream *hs;
 
     switch (frame->hd.type) {
     case NGHTTP2_GOAWAY:
@@ -273,12 +346,8 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             (void)nghttp2_submit_ping(session, NGHTTP2_FLAG_NONE, NULL);
         break;
     case NGHTTP2_HEADERS:
-        /* The response is complete: the peer need not send the rest of its request. */
-        hs = find_stream(m, frame->hd.stream_id);
-        if (hs && m->role == H2_SERVER && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) &&
-            hs->input == INPUT_OPEN)
-            (void)nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
-                                            NGHTTP2_NO_ERROR);
+    case NGHTTP2_DATA:
+        content_sent(m, frame);
         break;
     default:
         break;
@@ -301,6 +370,15 @@ h2_wire_feed(struct h2 *m, struct gs_slice bytes)
                                                          m->session) > H2_FRAMES_QUEUED_MAX))
         return REASON_MUX_FLOOD;
     return n < 0 ? REASON_MUX_PROTOCOL : REASON_NONE;
+}
+
+void
+h2_wire_goaway(struct h2 *m)
+{
+    m->last_id = nghttp2_session_get_last_proc_stream_id(m->session);
+    (void)nghttp2_submit_goaway(m->session, NGHTTP2_FLAG_NONE, m->last_id, NGHTTP2_NO_ERROR, NULL,
+                                0);
+    h2_drain(m);
 }
 
 void
@@ -330,6 +408,7 @@ void
 h2_wire_free(struct h2 *m)
 {
     nghttp2_session_del(m->session);
+    gs_free(m->spare);
 }
 
 /* ---- creation ---- */
@@ -374,6 +453,7 @@ callbacks_new(void)
     nghttp2_session_callbacks_set_on_begin_frame_callback(c, on_begin_frame);
     nghttp2_session_callbacks_set_unpack_extension_callback(c, on_extension);
     nghttp2_session_callbacks_set_on_frame_recv_callback(c, on_frame);
+    nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(c, on_invalid_frame);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, on_chunk);
     nghttp2_session_callbacks_set_on_stream_close_callback(c, on_stream_close);
     nghttp2_session_callbacks_set_on_frame_send_callback(c, on_sent);
@@ -388,7 +468,9 @@ options_new(const struct h2_options *of)
 
     GS_ASSERT(nghttp2_option_new(&o) == 0);
     nghttp2_option_set_no_auto_window_update(o, 1);
-    nghttp2_option_set_no_closed_streams(o, 1);
+    /* To refuse frames on closed streams (RFC 9113 5.1), nghttp2 keeps up to H2_STREAMS_MAX. */
+    nghttp2_option_set_no_closed_streams(o, !(of->forwards && of->role == H2_SERVER));
+    nghttp2_option_set_max_send_header_block_length(o, 2 * HEAD_WRITTEN_MAX);
     nghttp2_option_set_max_outbound_ack(o, H2_ACKS_MAX);
     nghttp2_option_set_max_settings(o, H2_SETTINGS_MAX);
     nghttp2_option_set_peer_max_concurrent_streams(o,
@@ -432,7 +514,8 @@ h2_wire_start(struct h2 *m)
         { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, m->role == H2_SERVER ? H2_STREAMS_MAX : 0 },
         { NGHTTP2_SETTINGS_MAX_FRAME_SIZE,
           h2_has_large_frames(m) ? H2_LARGE_FRAME_BYTES : H2_FRAME_BYTES },
-        { NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1 },
+        /* With 1, nghttp2 neither validates PRIORITY frames nor keeps closed streams. */
+        { NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, !(m->forwards && m->role == H2_SERVER) },
         { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 }, /* last: clients only */
     };
     size_t count = GS_COUNT(settings) - (m->role == H2_SERVER ? 1 : 0);
@@ -443,18 +526,27 @@ h2_wire_start(struct h2 *m)
     h2_flush_later(m);
 }
 
-uint32_t
-h2_open_room(const struct h2 *m)
+static uint32_t
+streams_allowed(const struct h2 *m)
 {
-    uint32_t most = H2_STREAMS_MAX;
-    uint32_t theirs;
+    uint32_t theirs =
+        nghttp2_session_get_remote_settings(m->session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
 
     if (m->draining || !h2_running(m))
         return 0;
-    theirs = m->settings_received ? nghttp2_session_get_remote_settings(
-                                        m->session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS)
-                                  : most;
-    if (theirs < most)
-        most = theirs;
+    return m->settings_received && theirs < H2_STREAMS_MAX ? theirs : H2_STREAMS_MAX;
+}
+
+uint32_t
+h2_streams_allowed(const struct h2 *m)
+{
+    return m->settings_received ? streams_allowed(m) : 0;
+}
+
+uint32_t
+h2_open_room(const struct h2 *m)
+{
+    uint32_t most = streams_allowed(m);
+
     return m->stream_count < most ? most - m->stream_count : 0;
 }

@@ -3,12 +3,18 @@
  * matches the body. */
 #include "proxy/http2/h2_parts.h"
 
-static struct h2_head *
-head_new(void)
-{
-    struct h2_head *h = gs_zalloc(sizeof(*h));
+#define TEXT_BYTES 1024 /* enough for most heads */
 
-    gs_arena_init(&h->arena, NULL, 0, 1024);
+/* With room for that many fields, and for TEXT_BYTES. */
+static struct h2_head *
+head_new(struct h2_head *h, size_t fields)
+{
+    size_t fields_bytes = fields * sizeof(struct field);
+
+    if (!h)
+        h = gs_alloc(sizeof(*h) + fields_bytes + TEXT_BYTES);
+    *h = (struct h2_head){ .head.fields = fields > 0 ? (struct field *)(void *)(h + 1) : NULL };
+    gs_arena_init(&h->arena, (char *)(h + 1) + fields_bytes, TEXT_BYTES, TEXT_BYTES);
     return h;
 }
 
@@ -17,15 +23,19 @@ h2_head_free(struct h2 *m, struct h2_head *h)
 {
     if (!h)
         return;
-    gs_block_pool_charge(&m->loop->blocks, &h->charged, 0);
+    if (h->charged > 0)
+        gs_block_pool_charge(&m->loop->blocks, &h->charged, 0);
     gs_arena_fini(&h->arena);
-    gs_free(h);
+    if (!m->spare && h->head.fields == (struct field *)(void *)(h + 1) && h->bytes > 0)
+        m->spare = h;
+    else
+        gs_free(h);
 }
 
 struct h2_head *
 h2_head_copy(const struct head *from)
 {
-    struct h2_head *h = head_new();
+    struct h2_head *h = head_new(NULL, 0);
 
     h->head = *from;
     head_keep(&h->head, &h->arena);
@@ -41,9 +51,8 @@ h2_head_start(struct h2_stream *hs)
 
     if (hs->head)
         return;
-    hs->head = head_new();
-    hs->head->head.fields =
-        gs_arena_alloc(&hs->head->arena, m->header_fields_max * sizeof(struct field));
+    hs->head = head_new(m->spare, m->header_fields_max);
+    m->spare = NULL;
     m->partial_heads++;
     m->last_head_ms = m->loop->now_ms;
 }
@@ -69,20 +78,37 @@ keep_field(struct h2_head *to, struct gs_slice name, struct gs_slice value)
     struct field *f;
 
     value = gs_arena_copy(&to->arena, value);
-    if (gs_slice_eq(name, GS_SLICE(":method"))) {
-        h->method = value;
-    } else if (gs_slice_eq(name, GS_SLICE(":authority"))) {
-        h->authority = value;
-    } else if (gs_slice_eq(name, GS_SLICE(":path"))) {
-        h->target = h->path = value;
-    } else if (gs_slice_eq(name, GS_SLICE(":status")) && gs_slice_to_u64(value, &status)) {
-        h->status = (unsigned)status;
-    } else if (name.ptr[0] != ':') {
+    if (name.ptr[0] != ':') {
         f = &h->fields[h->count++];
         *f = (struct field){ gs_arena_copy(&to->arena, name), value, field_id_of(name), false };
         if (f->id == FIELD_CONTENT_LENGTH)
             f->dropped = h->has_length = gs_slice_to_u64(value, &h->length);
+    } else if (gs_slice_eq(name, GS_SLICE(":path"))) {
+        h->target = h->path = value;
+    } else if (gs_slice_eq(name, GS_SLICE(":method"))) {
+        h->method = value;
+    } else if (gs_slice_eq(name, GS_SLICE(":authority"))) {
+        h->authority = value;
+    } else if (gs_slice_eq(name, GS_SLICE(":status")) && gs_slice_to_u64(value, &status)) {
+        h->status = (unsigned)status;
     }
+}
+
+/* A client of the proxy gets a response that names the limit. But a few bytes of HPACK can stand
+ * for megabytes, so only a head of up to twice the limit is read to its end. */
+static bool
+refuse_head(struct h2_stream *hs, enum reason why)
+{
+    struct h2 *m = hs->h2;
+    struct h2_head *h = hs->head;
+
+    if (h->refused == REASON_NONE)
+        h->refused = why;
+    if (m->forwards && gs_fsm_is(&hs->fsm, HS_HEADERS) && h->bytes <= 2 * m->header_bytes_max)
+        return true;
+    hs->failure = REASON_UPSTREAM_HEAD_LARGE;
+    h2_refused(m, REASON_MUX_HEADERS);
+    return false;
 }
 
 bool
@@ -93,17 +119,22 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
 
     GS_ASSERT(h);
     h->bytes += name.len + value.len;
-    if (name.len == 0 || h->bytes > m->header_bytes_max || h->head.count == m->header_fields_max ||
-        (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)) {
-        if (!h->too_large)
-            h2_refused(m, REASON_MUX_HEADERS);
-        h->too_large = true;
-        return false;
-    }
+    if (name.len == 0 || h->refused != REASON_NONE || h->bytes > m->header_bytes_max ||
+        h->head.count == m->header_fields_max)
+        return refuse_head(hs, REASON_HEAD_TOO_LARGE);
+    if (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)
+        return refuse_head(hs, REASON_MEMORY);
     keep_field(h, name, value);
+    if (h->bytes > TEXT_BYTES) /* only one head is received at a time */
+        h2_head_charge(m, h);
+    return true;
+}
+
+void
+h2_head_charge(struct h2 *m, struct h2_head *h)
+{
     gs_block_pool_charge(&m->loop->blocks, &h->charged,
                          sizeof(*h) + m->header_fields_max * sizeof(struct field) + h->bytes);
-    return true;
 }
 
 void
@@ -112,6 +143,7 @@ h2_head_describe(struct h2_stream *hs)
     struct head *h = &hs->head->head;
 
     h->minor = 1;
+    h->http2 = true;
     h->keep_alive = true;
     h->is_request = h->method.len > 0;
     h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));

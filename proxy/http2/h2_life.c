@@ -35,7 +35,7 @@ h2_has_large_frames(const struct h2 *m)
 void
 h2_flush_later(struct h2 *m)
 {
-    if (h2_running(m))
+    if (h2_running(m) && m->finished_ms == 0)
         gs_loop_at_turn_end(m->loop, &m->flush);
 }
 
@@ -94,6 +94,18 @@ h2_peer_error(struct h2 *m, enum reason why)
     h2_end(m, why, stream_abort);
 }
 
+/* Closing a socket with unread input resets it, and the client may lose the last responses. */
+void
+h2_finish(struct h2 *m)
+{
+    if (!m->conn || m->violation != REASON_NONE) {
+        h2_end(m, m->violation, stream_close);
+        return;
+    }
+    m->finished_ms = m->loop->now_ms;
+    stream_shutdown(m->below);
+}
+
 static void
 on_changed(struct gs_defer *d)
 {
@@ -120,7 +132,7 @@ below_data(void *sink, struct gs_slice bytes)
     struct h2 *m = sink;
     enum reason why;
 
-    if (!h2_running(m))
+    if (!h2_running(m) || m->finished_ms > 0)
         return;
     m->heard_ms = m->loop->now_ms;
     why = h2_wire_feed(m, bytes);
@@ -180,8 +192,11 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->arg = o->arg;
     m->header_bytes_max = o->header_bytes_max > 0 ? o->header_bytes_max : HEAD_BYTES_MAX;
     m->header_fields_max = o->header_fields_max > 0 ? o->header_fields_max : HEAD_FIELDS_MAX;
+    m->forwards = o->forwards;
+    m->shared = o->shared;
     m->large_frames = o->large_frames;
     m->role = o->role;
+    m->last_id = INT32_MAX;
     m->internal = o->internal;
     m->idle_frames = H2_IDLE_FRAMES_BURST;
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
@@ -302,6 +317,12 @@ h2_retire(struct h2 *m)
 }
 
 void
+h2_close(struct h2 *m)
+{
+    h2_end(m, REASON_NONE, stream_close);
+}
+
+void
 h2_abort(struct h2 *m, enum reason why)
 {
     h2_end(m, why, stream_abort);
@@ -319,7 +340,7 @@ sweep_streams(struct h2 *m)
         uint64_t most =
             hs->base.queue.bytes > 0 || hs->input != INPUT_OPEN ? H2_STALLED_MS : LINGER_MS;
 
-        if (gs_fsm_is(&hs->fsm, HS_CLOSING) && hs->in_session && now - hs->closed_ms >= most)
+        if (gs_fsm_is(&hs->fsm, HS_CLOSING) && hs->in_session && now - hs->moved_ms >= most)
             h2_wire_reset(hs, H2_CODE_CANCEL);
     }
 }
@@ -334,7 +355,7 @@ no_settings(struct h2 *m)
 }
 
 bool
-h2_spend_idle_frame(struct h2 *m)
+h2_spend_idle_frames(struct h2 *m, uint32_t count)
 {
     uint64_t now = m->loop->now_ms;
     uint64_t more = (now - m->idle_frames_ms) * H2_IDLE_FRAMES_PER_S / 1000;
@@ -345,9 +366,9 @@ h2_spend_idle_frame(struct h2 *m)
                              ? H2_IDLE_FRAMES_BURST
                              : m->idle_frames + (uint32_t)more;
     }
-    if (m->idle_frames == 0)
+    if (m->idle_frames < count)
         return false;
-    m->idle_frames--;
+    m->idle_frames -= count;
     return true;
 }
 
@@ -355,6 +376,7 @@ void
 h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms)
 {
     uint64_t now = m->loop->now_ms;
+    uint64_t head_ms = m->conn && hello_ms > 0 ? hello_ms : H2_STALLED_MS;
 
     if (!h2_running(m))
         return;
@@ -364,13 +386,16 @@ h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms)
     }
     if (now - m->stalled_ms >= H2_STALLED_MS)
         h2_peer_error(m, REASON_MUX_STALLED);
+    else if (m->finished_ms > 0 && m->below->queue.bytes == 0 && now - m->finished_ms >= LINGER_MS)
+        h2_close(m);
     else if (!m->settings_received && hello_ms > 0 && now - m->started_ms >= hello_ms)
         no_settings(m);
-    else if (m->partial_heads > 0 && m->role == H2_SERVER && now - m->last_head_ms >= H2_STALLED_MS)
+    else if (m->partial_heads > 0 && m->role == H2_SERVER && now - m->last_head_ms >= head_ms)
         h2_peer_error(m, REASON_HEAD_TIMEOUT);
     else if (m->stream_count == 0 && now - m->idle_ms >= idle_ms)
         h2_drain(m);
-    sweep_streams(m);
+    if (!m->conn) /* else h2_server.c does it, with the timeouts of the node */
+        sweep_streams(m);
 }
 
 void

@@ -33,9 +33,9 @@ struct h2_head { /* a head or trailers, with its own memory */
     struct gs_arena arena;
     struct head head;
     size_t bytes;
-    uint32_t charged; /* to the budget */
-    bool too_large;
-    bool ends_stream; /* its frame has END_STREAM */
+    uint32_t charged;    /* to the budget */
+    enum reason refused; /* it is too large, for the limits or for the memory that is left */
+    bool ends_stream;    /* its frame has END_STREAM */
 };
 
 struct h2_stream {
@@ -52,11 +52,14 @@ struct h2_stream {
     struct gs_fsm fsm;
     struct h2_refusal refusal;
     int32_t id;
-    uint32_t window;      /* receive window in bytes */
-    uint32_t credit;      /* of the window: what the peer may still send, and what waits in `in` */
-    uint32_t charged;     /* to the budget */
-    uint64_t consumed;    /* bytes since the window last grew */
-    uint64_t closed_ms;   /* when the sink closed it */
+    uint32_t window;   /* receive window in bytes */
+    uint32_t credit;   /* of the window: what the peer may still send, and what waits in `in` */
+    uint32_t charged;  /* to the budget */
+    uint64_t consumed; /* bytes since the window last grew */
+    uint64_t opened_ns;
+    uint64_t moved_ms;    /* when a head or data was last received or sent, or the sink closed it */
+    uint64_t idle_ms;     /* h2_server.c ends it after so long without moving; 0: never */
+    enum reason failure;  /* why we have reset it: the response is invalid */
     enum stream_end lost; /* HS_LOST: how */
     enum h2_input input;
     enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
@@ -65,13 +68,16 @@ struct h2_stream {
     bool connected_due;        /* report `connected` */
     bool drained_due;          /* report `drained` when the queue is at STREAM_LOW_BYTES */
     bool output_ended;         /* END_STREAM follows the queue */
-    bool refused;              /* server: an error status was sent; input is dropped */
+    bool end_sent;             /* and has been sent */
+    bool refused;              /* server: the rest of the request is dropped */
 };
 
 struct h2 {
     struct gs_loop *loop;
     const struct h2_events *events;
     void *arg;
+    struct conn *conn;     /* of a client of the proxy; else NULL */
+    struct h2_head *spare; /* for the next head; may be NULL */
     struct nghttp2_session *session;
     struct stream *below; /* NULL before the start and after the end */
     struct gs_list streams;
@@ -84,6 +90,7 @@ struct h2 {
     enum reason why;         /* why it ends */
     enum reason violation;   /* detected inside a callback of nghttp2 */
     uint32_t stream_count;   /* streams in the session */
+    int32_t last_id;         /* of the final GOAWAY; before that, INT32_MAX */
     uint32_t partial_heads;  /* streams whose headers are incomplete */
     uint32_t idle_frames;    /* token bucket; see h2_spend_idle_frame() */
     uint64_t idle_frames_ms; /* when it was last filled */
@@ -94,9 +101,10 @@ struct h2 {
     uint64_t blocked_ms;   /* since when output waits for the peer; 0: none does */
     uint64_t stalled_ms;   /* since when the peer has accepted none of the waiting output */
     uint64_t stalled_sent; /* below->sent at that time */
+    uint64_t finished_ms;  /* when the last frame and FIN were sent; 0: not yet */
     size_t output_bytes;   /* output of this turn, in the loop's scratch buffer */
-    uint32_t header_bytes_max, header_fields_max; /* see h2_options */
-    bool large_frames, internal;                  /* the same */
+    uint32_t header_bytes_max, header_fields_max;  /* see h2_options */
+    bool forwards, shared, large_frames, internal; /* the same */
     bool settings_received;
     bool draining;    /* no new streams */
     bool awaits_ping; /* h2_retire(): the peer may not have seen the GOAWAY yet */
@@ -119,8 +127,9 @@ void h2_flush_later(struct h2 *m);
 void h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s));
 void h2_maybe_ended(struct h2 *m);                 /* after a stream has left h2->streams */
 void h2_peer_error(struct h2 *m, enum reason why); /* counts it and aborts the connection */
+void h2_finish(struct h2 *m);                      /* nghttp2 has nothing more to send or read */
 /* Frames without content are limited to H2_IDLE_FRAMES_PER_S. False: the limit is exceeded. */
-bool h2_spend_idle_frame(struct h2 *m);
+bool h2_spend_idle_frames(struct h2 *m, uint32_t count);
 
 /* ---- h2.c ---- */
 
@@ -130,6 +139,7 @@ enum reason h2_wire_feed(struct h2 *m, struct gs_slice bytes);
 /* A first GOAWAY (RFC 9113 6.8): the peer should open no more streams, but those that it has opened
  * meanwhile are still processed. */
 void h2_wire_shutdown_notice(struct h2 *m);
+void h2_wire_goaway(struct h2 *m);    /* the second one: later streams are not processed */
 void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes after it */
 void h2_wire_free(struct h2 *m);
 
@@ -144,9 +154,11 @@ void h2_wire_reset(struct h2_stream *hs, uint32_t code);
 void h2_wire_resume(struct h2_stream *hs); /* there is more data, or the end, to send */
 void h2_wire_consumed(struct h2_stream *hs, size_t bytes);
 void h2_wire_respond(struct h2_stream *hs, const struct head *h); /* also an interim response */
-struct h2_stream *h2_wire_request(struct h2 *m, const struct head *h); /* NULL: no more streams */
+/* extra: one more field, or NULL. Returns NULL if no more streams are possible. */
+struct h2_stream *h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra);
 /* Error codes of HTTP/2 (RFC 9113 7). */
 #define H2_CODE_NONE 0x0
+#define H2_CODE_INTERNAL 0x2
 #define H2_CODE_CANCEL 0x8
 #define H2_CODE_ENHANCE_YOUR_CALM 0xb
 
@@ -170,8 +182,9 @@ h2_stream_of(struct stream *s)
 /* ---- h2_head.c ---- */
 
 void h2_head_start(struct h2_stream *hs); /* does nothing if headers are being received */
-/* False: the headers are too large, or a name is empty. The caller then resets the stream. */
+/* False: the headers are far too large, or a name is empty. The caller then resets the stream. */
 bool h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value);
+void h2_head_charge(struct h2 *m, struct h2_head *h); /* it is large, or is kept */
 void h2_head_describe(struct h2_stream *hs);        /* sets the flags and the framing of hs->head */
 struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the caller frees it */
 struct h2_head *h2_head_copy(const struct head *from);
@@ -180,3 +193,9 @@ void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 /* ---- h2_request.c ---- */
 
 void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe an interim one */
+/* Servers: end the request now. Its handler may still respond, if it has not begun to. */
+void h2_request_cancel(struct h2_stream *hs, enum reason why);
+size_t h2_request_held(const struct h2_stream *hs); /* by its handler, in bytes */
+/* Which side keeps a stream from moving, as the reason for a timeout. REASON_NONE: the request is
+ * complete, and the response is up to the service. */
+enum reason h2_request_stalled_by(const struct h2_stream *hs);

@@ -10,8 +10,9 @@ struct h2_request {
     struct side *peer; /* server: the handler's; client: receives the response; NULL: none */
     struct h2_stream *hs;
     struct gs_defer deferred_free;
-    bool head_done;                     /* the final response head was sent or received */
-    bool request_ended, response_ended; /* server only */
+    bool head_done; /* the final response head was sent or received */
+    bool is_head;   /* client: the method is HEAD */
+    bool request_ended, response_ended;
 };
 
 static struct h2_request *
@@ -32,11 +33,67 @@ do_free(struct gs_defer *g)
     gs_free(GS_CONTAINER(g, struct h2_request, deferred_free));
 }
 
+/* Server: the handler gets no further event once both messages have ended. */
 static void
 maybe_close(struct h2_request *c)
 {
-    if (c->response_ended && c->request_ended)
-        stream_close(stream_of(c));
+    if (!c->response_ended || !(c->request_ended || c->hs->refused))
+        return;
+    c->peer = NULL;
+    stream_close(stream_of(c));
+}
+
+static struct side *
+take_peer(struct h2_request *c)
+{
+    struct side *peer = c->peer;
+
+    c->peer = NULL;
+    return peer;
+}
+
+static void
+request_received(struct h2_request *c)
+{
+    c->request_ended = true;
+    if (c->peer)
+        side_end(c->peer);
+    maybe_close(c);
+}
+
+/* The server needs nothing more of the request, so a rest that is not sent yet is cancelled. */
+static void
+response_received(struct h2_request *c)
+{
+    struct stream *s = stream_of(c);
+    bool cuts_request = c->hs->h2->forwards && !c->request_ended;
+    struct side *peer = cuts_request ? c->peer : take_peer(c);
+
+    if (!cuts_request && c->hs->output_ended && s->queue.bytes == 0)
+        stream_close(s);
+    else
+        stream_abort(s);
+    if (peer)
+        side_end(peer);
+    if ((peer = take_peer(c)))
+        side_reset(peer, REASON_NONE);
+}
+
+static enum reason
+loss_reason(const struct h2_request *c)
+{
+    const struct h2_stream *hs = c->hs;
+    const struct h2 *m = hs->h2;
+
+    if (m->role == H2_SERVER)
+        return REASON_CLIENT_LEFT;
+    if (m->tls_failure)
+        return m->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS;
+    if (c->head_done)
+        return REASON_UPSTREAM_CUT;
+    if (m->forwards && (hs->refusal.unprocessed || hs->refusal.unsent))
+        return REASON_UPSTREAM_UNREAD;
+    return m->forwards && hs->failure != REASON_NONE ? hs->failure : REASON_UPSTREAM_CLOSED;
 }
 
 /* ---- the stream's events ---- */
@@ -73,28 +130,16 @@ sink_ended(void *sink, enum stream_end how)
     }
     if (stream_of(c)->closing) /* the trailers have caused a reset */
         return;
-    peer = c->peer;
-    c->peer = NULL;
     if (how == STREAM_EOF && c->hs->h2->role == H2_SERVER) {
-        c->request_ended = true;
-        if (peer) {
-            c->peer = peer; /* it may still respond, or be reset */
-            side_end(peer);
-        }
-        maybe_close(c);
-        return;
+        request_received(c);
+    } else if (how == STREAM_EOF && c->head_done) {
+        response_received(c);
+    } else {
+        peer = take_peer(c);
+        stream_abort(stream_of(c));
+        if (peer)
+            side_reset(peer, loss_reason(c));
     }
-    stream_close(stream_of(c));
-    if (!peer)
-        return;
-    if (how == STREAM_EOF && c->head_done)
-        side_end(peer);
-    else if (c->hs->h2->role == H2_SERVER)
-        side_reset(peer, REASON_CLIENT_LEFT);
-    else if (c->hs->h2->tls_failure)
-        side_reset(peer, c->hs->h2->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS);
-    else
-        side_reset(peer, c->head_done ? REASON_UPSTREAM_CUT : REASON_UPSTREAM_CLOSED);
 }
 
 static void
@@ -110,10 +155,13 @@ static void
 sink_closed(void *sink)
 {
     struct h2_request *c = sink;
+    struct h2 *m = c->hs->h2;
 
     GS_ASSERT(c->hs->request == c);
     c->hs->request = NULL;
-    gs_loop_free_later(c->hs->h2->loop, &c->deferred_free, do_free);
+    gs_loop_free_later(m->loop, &c->deferred_free, do_free);
+    if (m->events->request_closed)
+        m->events->request_closed(m->arg);
 }
 
 static const struct stream_sink_ops request_sink = { sink_room,    sink_data, sink_ended,
@@ -136,10 +184,16 @@ request_new(struct h2_stream *hs, const struct side_ops *ops)
 /* ---- output ---- */
 
 /* A head with FRAMING_NONE has ended the stream already. */
+static bool
+has_output(const struct h2_request *c)
+{
+    return !c->hs->output_ended && !stream_of(c)->closing;
+}
+
 static void
 output_data(struct side *to, struct gs_slice bytes)
 {
-    if (!request_of(to)->hs->output_ended)
+    if (has_output(request_of(to)))
         stream_write_slice(stream_of(request_of(to)), bytes);
 }
 
@@ -149,13 +203,14 @@ output_trailers(struct side *to, struct head *t)
     struct h2_stream *hs = request_of(to)->hs;
 
     GS_ASSERT(!hs->trailers);
-    hs->trailers = h2_head_copy(t);
+    if (has_output(request_of(to)))
+        hs->trailers = h2_head_copy(t);
 }
 
 static void
 output_end(struct side *to)
 {
-    if (!request_of(to)->hs->output_ended)
+    if (has_output(request_of(to)))
         stream_shutdown(stream_of(request_of(to)));
 }
 
@@ -180,6 +235,7 @@ response_head(struct side *to, struct head *h)
 
     GS_ASSERT(!c->head_done);
     c->head_done = !head_is_interim(h);
+    c->hs->moved_ms = stream_of(c)->loop->now_ms;
     c->hs->output_ended = c->head_done && h->framing == FRAMING_NONE;
     h2_wire_respond(c->hs, h);
 }
@@ -192,11 +248,15 @@ response_end(struct side *to)
     GS_ASSERT(c->head_done);
     GS_ASSERT(!c->response_ended);
     c->response_ended = true;
-    if (c->request_ended)
-        c->peer = NULL; /* both have ended: the handler frees its side */
     output_end(to);
-    if (c->request_ended)
-        maybe_close(c);
+    maybe_close(c);
+}
+
+static void
+drop_request(struct h2_request *c)
+{
+    c->peer = NULL;
+    c->hs->refused = true;
 }
 
 static void
@@ -204,10 +264,17 @@ response_reset(struct side *to, enum reason why)
 {
     struct h2_request *c = request_of(to);
 
-    c->peer = NULL;
-    if (why == REASON_NONE && !c->request_ended) /* the rest of the request is not wanted */
-        return;
-    stream_abort(stream_of(c)); /* a partial response must not look complete */
+    drop_request(c);
+    if (why == REASON_NONE)
+        maybe_close(c);
+    else
+        stream_abort(stream_of(c)); /* a partial response must not look complete */
+}
+
+static struct conn *
+response_conn(struct side *to)
+{
+    return request_of(to)->hs->h2->conn;
 }
 
 static const struct side_ops response_ops = {
@@ -218,6 +285,7 @@ static const struct side_ops response_ops = {
     .reset = response_reset,
     .room = output_room,
     .resume = input_resume,
+    .conn = response_conn,
 };
 
 void
@@ -230,8 +298,50 @@ h2_serve(struct stream *s, struct head *h, struct http_handler *handler)
     GS_ASSERT(hs->h2->role == H2_SERVER);
     gs_fsm_move(&hs->fsm, HS_OPEN);
     peer = handler->begin(handler, &c->side, h);
-    if (!c->response_ended)
+    if (!hs->refused)
         c->peer = peer;
+    if (!hs->head->ends_stream)
+        return;
+    hs->input = INPUT_ENDED;
+    hs->reported = REPORTED_EOF;
+    request_received(c);
+}
+
+void
+h2_request_cancel(struct h2_stream *hs, enum reason why)
+{
+    struct h2_request *c = hs->request;
+    struct side *peer = c ? c->peer : NULL;
+
+    if (!c || hs->base.closing) { /* the end of its response waits for the client */
+        h2_wire_reset(hs, H2_CODE_INTERNAL);
+        return;
+    }
+    drop_request(c);
+    if (peer)
+        side_reset(peer, why);
+    if (c->response_ended)
+        maybe_close(c);
+    else
+        stream_abort(&hs->base);
+}
+
+size_t
+h2_request_held(const struct h2_stream *hs)
+{
+    return hs->request ? side_held(hs->request->peer) : 0;
+}
+
+enum reason
+h2_request_stalled_by(const struct h2_stream *hs)
+{
+    const struct h2_request *c = hs->request;
+
+    if (!c || hs->base.closing || hs->base.queue.bytes > 0)
+        return REASON_CLIENT_STALLED;
+    if (c->request_ended || hs->refused)
+        return REASON_NONE;
+    return hs->in.bytes > 0 ? REASON_RESPONSE_TIMEOUT : REASON_BODY_TIMEOUT;
 }
 
 /* ---- client ---- */
@@ -246,28 +356,55 @@ request_reset(struct side *to, enum reason why)
     stream_abort(stream_of(c));
 }
 
+static void
+request_end(struct side *to)
+{
+    request_of(to)->request_ended = true;
+    output_end(to);
+}
+
+static size_t
+request_held(struct side *to)
+{
+    return stream_held(stream_of(request_of(to)));
+}
+
 static const struct side_ops request_ops = {
     .data = output_data,
     .trailers = output_trailers,
-    .end = output_end,
+    .end = request_end,
     .reset = request_reset,
     .room = output_room,
     .resume = input_resume,
+    .held = request_held,
 };
 
 struct side *
-h2_request(struct h2 *m, const struct head *h, struct side *reply)
+h2_forward(struct h2 *m, const struct head *h, const struct field *extra, struct side *reply)
 {
     struct h2_stream *hs;
     struct h2_request *c;
 
     GS_ASSERT(!h->is_connect);
-    hs = h2_wire_request(m, h);
+    hs = h2_wire_request(m, h, extra);
     if (!hs)
         return NULL;
     c = request_new(hs, &request_ops);
     c->peer = reply;
+    c->is_head = h->is_head;
     return &c->side;
+}
+
+struct side *
+h2_request(struct h2 *m, const struct head *h, struct side *reply)
+{
+    return h2_forward(m, h, NULL, reply);
+}
+
+bool
+h2_has_responded(struct side *request)
+{
+    return request_of(request)->head_done;
 }
 
 void
@@ -275,8 +412,20 @@ h2_request_response(struct h2_stream *hs)
 {
     struct h2_request *c = hs->request;
     struct head *h = &hs->head->head;
+    struct head_context context = { .request_is_head = c->is_head };
+    enum reason r = REASON_NONE;
+    struct gs_why why;
 
     GS_ASSERT(!c->head_done);
+    if (hs->h2->forwards)
+        r = head_check_http2_response(h, &context, &why);
+    if (r != REASON_NONE) {
+        struct side *peer = take_peer(c);
+
+        stream_abort(&hs->base);
+        side_reset(peer, r);
+        return;
+    }
     c->head_done = !head_is_interim(h);
     if (c->head_done)
         gs_fsm_move(&hs->fsm, HS_OPEN);

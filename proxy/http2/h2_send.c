@@ -12,6 +12,8 @@
 
 /* ---- fields to send ---- */
 
+#define FIELDS_BYTES 2048 /* on the stack: enough for 40 fields */
+
 struct fields {
     nghttp2_nv *items;
     size_t count;
@@ -26,11 +28,23 @@ nv(struct gs_slice name, struct gs_slice value)
                          .valuelen = value.len };
 }
 
-/* The caller fills in the first `pseudo` items. nghttp2 copies all, with names in lower case. */
+static struct gs_slice
+number_text(struct gs_arena *a, uint64_t n)
+{
+    char *end = gs_arena_bytes(a, 20) + 20, *at = end;
+
+    do
+        *--at = (char)('0' + n % 10);
+    while ((n /= 10) > 0);
+    return gs_slice(at, (size_t)(end - at));
+}
+
+/* The caller fills in the first `pseudo` items, and may add two. nghttp2 copies all, with names in
+ * lower case. */
 static struct fields
 fields_of(const struct head *h, struct gs_arena *a, size_t pseudo)
 {
-    struct fields out = { gs_arena_alloc(a, (pseudo + h->count + 2) * sizeof(nghttp2_nv)), pseudo };
+    struct fields out = { gs_arena_alloc(a, (pseudo + h->count + 3) * sizeof(nghttp2_nv)), pseudo };
 
     for (size_t i = 0; i < h->count; i++) {
         const struct field *f = &h->fields[i];
@@ -39,12 +53,8 @@ fields_of(const struct head *h, struct gs_arena *a, size_t pseudo)
         if (!f->dropped && f->id != FIELD_HOST)
             out.items[out.count++] = nv(f->name, f->value);
     }
-    if (h->te_trailers)
-        out.items[out.count++] = nv(GS_SLICE("te"), GS_SLICE("trailers"));
     if (h->has_length)
-        out.items[out.count++] =
-            nv(GS_SLICE("content-length"),
-               gs_slice_str(gs_arena_printf(a, "%llu", (unsigned long long)h->length)));
+        out.items[out.count++] = nv(GS_SLICE("content-length"), number_text(a, h->length));
     return out;
 }
 
@@ -184,7 +194,7 @@ h2_wire_flush(struct gs_defer *t)
     ssize_t n = 1;
 
     GS_ASSERT(m->output_bytes == 0);
-    if (!h2_running(m))
+    if (!h2_running(m) || m->finished_ms > 0)
         return;
     GS_ASSERT(m->below);
     while (!below_full(m) && (n = nghttp2_session_mem_send(m->session, &bytes)) > 0)
@@ -192,6 +202,8 @@ h2_wire_flush(struct gs_defer *t)
     write_output(m);
     stream_flush(m->below);
     if (n < 0) {
+        if (m->violation == REASON_MUX_FLOOD)
+            h2_peer_error(m, m->violation);
         h2_end(m, REASON_OWN_FAULT, stream_abort);
         return;
     }
@@ -201,7 +213,7 @@ h2_wire_flush(struct gs_defer *t)
         m->blocked_ms = m->loop->now_ms;
     /* True after a final GOAWAY was sent or an error was found. */
     if (!nghttp2_session_want_read(m->session) && !nghttp2_session_want_write(m->session))
-        h2_end(m, m->violation, stream_close);
+        h2_finish(m);
 }
 
 /* ---- frames of streams ---- */
@@ -268,14 +280,15 @@ h2_wire_respond(struct h2_stream *hs, const struct head *h)
 {
     nghttp2_data_provider body = { .source.ptr = hs, .read_callback = on_read };
     nghttp2_session *session = hs->h2->session;
+    _Alignas(16) char memory[FIELDS_BYTES];
     struct gs_arena arena;
     struct fields f;
 
     if (!hs->in_session || !h2_running(hs->h2))
         return;
-    gs_arena_init(&arena, NULL, 0, 1024);
+    gs_arena_init(&arena, memory, sizeof(memory), FIELDS_BYTES);
     f = fields_of(h, &arena, 1);
-    f.items[0] = nv(GS_SLICE(":status"), gs_slice_str(gs_arena_printf(&arena, "%u", h->status)));
+    f.items[0] = nv(GS_SLICE(":status"), number_text(&arena, h->status));
     if (head_is_interim(h))
         (void)nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, hs->id, NULL, f.items, f.count,
                                      NULL);
@@ -287,14 +300,15 @@ h2_wire_respond(struct h2_stream *hs, const struct head *h)
 }
 
 static int32_t
-submit_request(struct h2_stream *hs, const struct head *h)
+submit_request(struct h2_stream *hs, const struct head *h, const struct field *extra)
 {
     nghttp2_data_provider body = { .source.ptr = hs, .read_callback = on_read };
+    _Alignas(16) char memory[FIELDS_BYTES];
     struct gs_arena arena;
     struct fields f;
     int32_t id;
 
-    gs_arena_init(&arena, NULL, 0, 1024);
+    gs_arena_init(&arena, memory, sizeof(memory), FIELDS_BYTES);
     f = fields_of(h, &arena, h->is_connect ? 2 : 4);
     f.items[0] = nv(GS_SLICE(":method"), h->method);
     f.items[1] = nv(GS_SLICE(":authority"), h->authority);
@@ -303,6 +317,13 @@ submit_request(struct h2_stream *hs, const struct head *h)
                         tls_is_used(hs->h2->below) ? GS_SLICE("https") : GS_SLICE("http"));
         f.items[3] = nv(GS_SLICE(":path"), h->path);
     }
+    if (h->path.len > 0 && h->path.ptr[0] == '?') /* an absolute target without a path */
+        f.items[3] = nv(GS_SLICE(":path"),
+                        gs_slice_str(gs_arena_printf(&arena, "/%.*s", GS_SLICE_FMT(h->path))));
+    if (h->te_trailers || h->is_grpc)
+        f.items[f.count++] = nv(GS_SLICE("te"), GS_SLICE("trailers"));
+    if (extra)
+        f.items[f.count++] = nv(extra->name, extra->value);
     id = nghttp2_submit_request(hs->h2->session, NULL, f.items, f.count,
                                 h->framing == FRAMING_NONE ? NULL : &body, hs);
     gs_arena_fini(&arena);
@@ -310,17 +331,17 @@ submit_request(struct h2_stream *hs, const struct head *h)
 }
 
 struct h2_stream *
-h2_wire_request(struct h2 *m, const struct head *h)
+h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra)
 {
     struct h2_stream *hs;
     int32_t id;
 
     GS_ASSERT(m->role == H2_CLIENT);
-    if (h2_open_room(m) == 0)
+    if (m->forwards ? m->draining : h2_open_room(m) == 0)
         return NULL;
     hs = h2_stream_new(m, HS_OPENING);
     hs->output_ended = h->framing == FRAMING_NONE;
-    id = submit_request(hs, h);
+    id = submit_request(hs, h, extra);
     if (id <= 0) { /* all stream ids are used up: another connection is needed */
         m->draining = true;
         h2_stream_drop(hs);

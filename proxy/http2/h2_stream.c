@@ -75,7 +75,7 @@ h2_stream_drop(struct h2_stream *hs)
         gs_fsm_move(&hs->fsm, HS_CLOSING);
     hs->base.closing = 1;
     hs->reported = REPORTED_CLOSED;
-    hs->closed_ms = hs->h2->loop->now_ms;
+    hs->moved_ms = hs->h2->loop->now_ms;
     maybe_free(hs);
 }
 
@@ -130,6 +130,7 @@ deliver(struct h2_stream *hs)
             gs_blocks_consume(&hs->in, pool_of(hs), n);
             bytes.len += n;
         }
+        hs->moved_ms = s->loop->now_ms;
         h2_wire_consumed(hs, bytes.len);
         s->sink_ops->data(s->sink, bytes);
     }
@@ -162,6 +163,7 @@ h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
     if (hs->refused || gs_fsm_is(&hs->fsm, HS_HEADERS) || gs_fsm_is(&hs->fsm, HS_OPENING) ||
         hs->input != INPUT_OPEN)
         return; /* a reset was submitted, by us or by nghttp2 */
+    hs->moved_ms = hs->h2->loop->now_ms;
     if (gs_fsm_is(&hs->fsm, HS_CLOSING) || gs_fsm_is(&hs->fsm, HS_LOST)) {
         h2_wire_consumed(hs, bytes.len);
         h2_wire_reset(hs, H2_CODE_CANCEL); /* the sink had ended it normally */
@@ -176,6 +178,8 @@ h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
 void
 h2_stream_ended(struct h2_stream *hs)
 {
+    if (hs->input != INPUT_OPEN) /* h2_serve() has reported it */
+        return;
     hs->input = INPUT_ENDED;
     work_later(hs);
 }
@@ -189,6 +193,7 @@ h2_stream_response(struct h2_stream *hs)
     } else {
         gs_fsm_move(&hs->fsm, HS_LOST);
         hs->kept = h2_head_take(hs);
+        h2_head_charge(hs->h2, hs->kept);
         hs->refusal.response = &hs->kept->head;
         hs->lost = STREAM_REFUSED;
         h2_wire_reset(hs, H2_CODE_CANCEL);
@@ -201,6 +206,9 @@ h2_stream_response(struct h2_stream *hs)
 void
 h2_stream_left_session(struct h2_stream *hs)
 {
+    /* Nobody waits for the response any more, so the rest of the request does not matter. */
+    bool cancelled = hs->request && hs->h2->role == H2_SERVER && !hs->output_ended;
+
     GS_ASSERT(hs->in_session);
     hs->in_session = false;
     hs->deferred = false;
@@ -211,7 +219,7 @@ h2_stream_left_session(struct h2_stream *hs)
         return;
     case HS_OPENING:
     case HS_OPEN:
-        if (hs->input != INPUT_OPEN && gs_fsm_is(&hs->fsm, HS_OPEN)) {
+        if (hs->input != INPUT_OPEN && gs_fsm_is(&hs->fsm, HS_OPEN) && !cancelled) {
             if (!hs->output_ended)
                 hs->input = INPUT_ENDED_RESET; /* reported after the input that still waits */
             break;
@@ -234,6 +242,7 @@ h2_stream_sent(struct h2_stream *hs, size_t bytes)
 {
     GS_ASSERT(bytes <= hs->base.queue.bytes);
     hs->base.sent += bytes;
+    hs->moved_ms = hs->h2->loop->now_ms;
     gs_blocks_consume(&hs->base.queue, pool_of(hs), bytes);
     if (hs->drained_due && hs->base.queue.bytes <= STREAM_LOW_BYTES)
         work_later(hs);
@@ -286,7 +295,7 @@ static void
 end(struct h2_stream *hs)
 {
     gs_fsm_move(&hs->fsm, HS_CLOSING);
-    hs->closed_ms = hs->h2->loop->now_ms;
+    hs->moved_ms = hs->h2->loop->now_ms;
     work_later(hs);
 }
 
@@ -301,8 +310,11 @@ hs_close(struct stream *s)
     bool unread = hs->in.bytes > 0;
 
     end(hs);
-    if (hs->refused) /* a reset would overtake the response */
+    if (hs->refused && (!hs->request || hs->output_ended)) {
+        if (hs->end_sent) /* else the reset would overtake the response, so it follows later */
+            h2_wire_reset(hs, H2_CODE_NONE);
         return;
+    }
     if (!hs->in_session || (opened && hs->output_ended && hs->input != INPUT_OPEN && !unread))
         return;
     if (!opened || unread || s->queue.bytes > 0)
@@ -319,8 +331,7 @@ hs_abort(struct stream *s)
     struct h2_stream *hs = h2_stream_of(s);
 
     end(hs);
-    if (hs->in_session)
-        h2_wire_reset(hs, H2_CODE_CANCEL);
+    h2_wire_reset(hs, hs->h2->conn ? H2_CODE_INTERNAL : H2_CODE_CANCEL);
 }
 
 static bool
@@ -408,6 +419,8 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
     gs_defer_init(&hs->work, on_work);
     gs_fsm_init(&hs->fsm, &hs_fsm, state);
     hs->h2 = m;
+    hs->opened_ns = m->loop->now_ns;
+    hs->moved_ms = m->loop->now_ms;
     hs->window = hs->credit = H2_WINDOW_BYTES;
     if (m->role == H2_SERVER)
         gs_block_pool_charge(pool_of(hs), &hs->charged, BUDGET_STREAM_BYTES);
@@ -421,12 +434,14 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
 struct stream *
 h2_tunnel(struct h2 *m, const struct head *h, const struct stream_sink_ops *ops, void *sink)
 {
-    struct h2_stream *hs = h2_wire_request(m, &(struct head){ .method = GS_SLICE("CONNECT"),
-                                                              .authority = h->authority,
-                                                              .is_connect = true,
-                                                              .framing = FRAMING_CHUNKED,
-                                                              .fields = h->fields,
-                                                              .count = h->count });
+    struct h2_stream *hs = h2_wire_request(m,
+                                           &(struct head){ .method = GS_SLICE("CONNECT"),
+                                                           .authority = h->authority,
+                                                           .is_connect = true,
+                                                           .framing = FRAMING_CHUNKED,
+                                                           .fields = h->fields,
+                                                           .count = h->count },
+                                           NULL);
 
     if (!hs)
         return NULL;

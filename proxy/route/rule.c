@@ -58,6 +58,8 @@ expand(struct editing *e, const struct header_value *v)
             (void)gs_buf_put_slice(&b, p->text);
         else if (p->source == VALUE_OF_REQUEST)
             (void)gs_buf_put_slice(&b, first_header(e->request, p->text));
+        else if (p->source == VALUE_OF_PROTOCOL && e->request->http2)
+            (void)gs_buf_put_str(&b, "HTTP/2");
         else if (p->source == VALUE_OF_PROTOCOL)
             (void)gs_buf_printf(&b, "HTTP/1.%u", e->request->minor);
         else if (p->source == VALUE_OF_RESPONSE && e->response)

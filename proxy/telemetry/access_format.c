@@ -219,7 +219,7 @@ write_envoy(struct gs_buf *out, const struct access_entry *e)
     put_text(out, "[", gs_slice_str(e->time));
     put_text(out, "] \"", h->method);
     put_text(out, " ", h->path);
-    put_number(out, " HTTP/1.1\" ", e->status, 0);
+    put_number(out, h->http2 ? " HTTP/2\" " : " HTTP/1.1\" ", e->status, 0);
     put_text(out, " ", gs_slice_str(e->flag));
     put_number(out, " ", e->received, 0);
     put_number(out, " ", e->sent, 0);
@@ -270,6 +270,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
     put_member(out, KEY("method"), h->method);
     put_member(out, KEY("host"), h->authority);
     put_member(out, KEY("path"), h->path);
+    if (h->http2 || h->is_grpc)
+        put_member(out, KEY("protocol"), h->is_grpc ? GS_SLICE("grpc") : GS_SLICE("http2"));
     put_number(out, KEY("status"), e->status, 0);
     put_member(out, KEY("flag"), gs_slice_str(e->flag));
     put_member(out, KEY("why"), gs_slice_str(e->details));

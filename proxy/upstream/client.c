@@ -437,7 +437,13 @@ start(struct upstream *u)
     gs_timer_init(&c->linger, on_linger);
     h1_init(&c->codec, H1_RESPONSES, u->worker->h1, &codec_ops, c);
     stream_attach(u->stream, &ops, c);
-    u->streams_max = 1;
+    upstream_ready(u, 1);
+}
+
+static bool
+is_stale(struct upstream *u)
+{
+    return stream_stale(u->stream);
 }
 
 static void
@@ -448,9 +454,11 @@ fini(struct upstream *u)
 
 const struct upstream_protocol upstream_http1 = {
     .bytes = sizeof(struct client_conn),
+    .streams = 1,
     .start = start,
     .open = open_stream,
     .has_responded = has_responded,
+    .is_stale = is_stale,
     .close = close_stream,
     .fini = fini,
 };

@@ -25,6 +25,7 @@ struct dial {
     enum dial_choice choice;
     struct dial_peer peer;
     uint32_t first, tried; /* of the name's addresses */
+    bool offers_http2;
 };
 
 static void connect_next(struct dial *d, enum reason last);
@@ -89,8 +90,11 @@ on_connected(void *sink)
     if (d->tls && d->connect_ms > 0)
         gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
     if (d->tls)
-        d->stream = tls_connect(d->stream, d->tls->context,
-                                &(struct tls_server){ .sni = d->sni, .names = d->names }, &ops, d);
+        d->stream =
+            tls_connect(d->stream, d->tls->context,
+                        &(struct tls_server){
+                            .sni = d->sni, .names = d->names, .offers_http2 = d->offers_http2 },
+                        &ops, d);
     else
         hand_over(d);
 }
@@ -184,7 +188,8 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
                         .owner = owner,
                         .connect_ms = connect_ms,
                         .addr = to->addr,
-                        .choice = to->choice };
+                        .choice = to->choice,
+                        .offers_http2 = to->offers_http2 };
     if (to->host)
         d->name = dial_cache_name(w->dial_cache, to->host);
     if (to->tls) {

@@ -61,8 +61,33 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
         pool_queue_init(empty, at, caller);
         gs_list_push_back(&at->queue.more, &empty->more);
     }
+    if (empty->dial_key != dial_key)
+        empty->streams_each = 0;
     empty->dial_key = dial_key;
     return empty;
+}
+
+static uint64_t
+key_of(const struct upstream_options *l)
+{
+    uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key;
+
+    return l->protocol == &upstream_http2 ? ~key : key;
+}
+
+/* Will the connections that are being made have a stream for that many waiters? */
+static bool
+connects_enough(const struct pool_queue *q, const struct upstream_options *l, uint32_t waiting)
+{
+    return q->connecting >= POOL_CONNECTS_MAX ||
+           q->connecting * (q->streams_each > 0 ? q->streams_each : l->protocol->streams) >=
+               waiting;
+}
+
+static const struct upstream_options *
+first_options(const struct pool_queue *q)
+{
+    return &GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options;
 }
 
 static enum pool_kind
@@ -376,8 +401,8 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
 {
     struct endpoint_state *at = worker_endpoint(p->worker, e);
     const struct upstream_options *l = &waiter->options;
-    struct pool_queue *q = queue_of(at, caller, (l->dial ? l->dial->key : 0) + l->tunnel_key);
-    enum connect_start started;
+    struct pool_queue *q = queue_of(at, caller, key_of(l));
+    enum connect_start started = CONNECT_STARTED;
 
     GS_ASSERT(!waiter->queue);
     at->mesh = e->mesh; /* the node's address may have changed */
@@ -400,7 +425,9 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
         return REASON_LIMIT;
     if (l->usage && !take_pending(l, caller))
         return REASON_OVERFLOW;
-    started = q->connecting < POOL_CONNECTS_MAX ? start_connect(p, q, l) : CONNECT_STARTED;
+    /* For HTTP/1.1, a connect may be left from a waiter that has gone. It may hang. */
+    if (!connects_enough(q, l, l->protocol->streams > 1 ? q->waiting + 1 : UINT32_MAX))
+        started = start_connect(p, q, l);
     if ((started == CONNECT_FAILED && q->connecting == 0) ||  /* there are no descriptors */
         (started == CONNECT_LIMITED && l->tunnel_key != 0)) { /* none may close for days */
         if (l->usage)
@@ -472,20 +499,18 @@ first_waiter(struct pool *p, struct pool_queue *q, bool reused)
     return w;
 }
 
-/* Start a connect for each waiter. If none can be started and none is in progress, all waiters
- * fail. */
+/* Start enough connects for all waiters. If none can be started and none is in progress, all
+ * waiters fail. */
 static void
 serve_waiters(struct pool *p, struct pool_queue *q)
 {
     enum connect_start started = CONNECT_STARTED;
     struct pool_waiter *w;
 
-    while (started == CONNECT_STARTED && q->waiting > q->connecting &&
-           q->connecting < POOL_CONNECTS_MAX)
-        started =
-            start_connect(p, q, &GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options);
-    if (started == CONNECT_LIMITED &&
-        GS_LIST_ENTRY(q->waiters.next, struct pool_waiter, link)->options.tunnel_key == 0)
+    while (started == CONNECT_STARTED && q->waiting > 0 &&
+           !connects_enough(q, first_options(q), q->waiting))
+        started = start_connect(p, q, first_options(q));
+    if (started == CONNECT_LIMITED && first_options(q)->tunnel_key == 0)
         return;
     while (q->connecting == 0 && (w = first_waiter(p, q, false)))
         w->ready(w, NULL, started == CONNECT_LIMITED ? REASON_OVERFLOW : REASON_LIMIT);
@@ -502,7 +527,7 @@ find_starved(struct pool_queue *q, const struct subset_usage *usage, uint32_t op
         struct pool_queue *other = GS_LIST_ENTRY(n, struct pool_queue, more);
 
         if (other->waiting > other->connecting && other->open < (found ? found->open : open) &&
-            GS_LIST_ENTRY(other->waiters.next, struct pool_waiter, link)->options.usage == usage)
+            first_options(other)->usage == usage)
             found = other;
     }
     return found;
@@ -566,20 +591,46 @@ pool_connected(struct pool *p, struct upstream *c)
 {
     GS_ASSERT(c->queue->connecting > 0);
     c->queue->connecting--;
+    c->queue->streams_each = c->streams_max;
     pool_stream_freed(p, c);
     serve_waiters(p, c->queue);
 }
 
 void
+pool_resize(struct pool *p, struct upstream *c, uint32_t streams_max)
+{
+    bool was_full = !has_free_stream(c);
+
+    if (streams_max == 0) {
+        retire(p, c);
+        serve_waiters(p, c->queue);
+        return;
+    }
+    c->streams_max = c->queue->streams_each = streams_max;
+    if (!has_free_stream(c))
+        gs_list_remove(&c->available);
+    else if (was_full)
+        pool_stream_freed(p, c);
+}
+
+/* As many waiters fail as the connection would have served. */
+void
 pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why)
 {
-    struct pool_waiter *w = why != REASON_NONE ? first_waiter(p, q, false) : NULL;
+    const char *details = p->worker->failure;
+    uint32_t count = why == REASON_NONE || q->waiting == 0 ? 0
+                     : q->streams_each > 0                 ? q->streams_each
+                                                           : first_options(q)->protocol->streams;
+    struct pool_waiter *w;
 
     GS_ASSERT(q->connecting > 0);
     q->connecting--;
     counter_add(&p->worker->counters.upstream_connect_failures, why != REASON_NONE);
-    if (w)
+    for (count = count < q->waiting ? count : q->waiting;
+         count > 0 && (w = first_waiter(p, q, false)); count--) {
+        p->worker->failure = details;
         w->ready(w, NULL, why);
+    }
     serve_waiters(p, q);
 }
 

@@ -44,5 +44,6 @@ void pool_connected(struct pool *p, struct upstream *u);
 /* REASON_NONE: it was not tried, so no request fails and the pool connects again. */
 void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why);
 void pool_stream_freed(struct pool *p, struct upstream *u); /* one of its streams has become free */
-void pool_withdraw(struct pool *p, struct upstream *u);     /* it gives out no more streams */
+void pool_resize(struct pool *p, struct upstream *u, uint32_t streams_max); /* 0: no more */
+void pool_withdraw(struct pool *p, struct upstream *u); /* it gives out no more streams */
 void pool_closed(struct pool *p, struct upstream *u);

@@ -79,7 +79,7 @@ retry_lists_failure(const struct retry_policy *p, enum reason r)
     uint32_t failure = RETRY_ON_RESET;
 
     if (r == REASON_CONNECT_REFUSED || r == REASON_CONNECT_TIMEOUT || r == REASON_DNS ||
-        r == REASON_TLS)
+        r == REASON_TLS || r == REASON_UPSTREAM_NOT_HTTP2)
         failure = RETRY_ON_CONNECT;
     else if (r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED)
         failure = RETRY_ON_CONNECT | RETRY_ON_REFUSED; /* by the other node */

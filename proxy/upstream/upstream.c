@@ -25,7 +25,7 @@ do_free(struct gs_defer *d)
 {
     struct upstream *u = GS_CONTAINER(d, struct upstream, deferred_free);
 
-    if (u->streams_max > 0)
+    if (u->started)
         u->protocol->fini(u);
     gs_free(u);
 }
@@ -55,7 +55,7 @@ upstream_close(struct upstream *u)
     gs_loop_disarm(u->worker->loop, &u->timer);
     dial_free(u->dial);
     u->dial = NULL;
-    if (u->streams_max > 0) {
+    if (u->started) {
         u->protocol->close(u);
     } else if (u->stream) {
         stream_close(u->stream);
@@ -90,7 +90,7 @@ bool
 upstream_is_stale(struct upstream *u)
 {
     return (u->expires_ms > 0 && u->worker->loop->now_ms >= u->expires_ms) ||
-           (u->dial && dial_has_moved(u->dial)) || stream_stale(u->stream);
+           (u->dial && dial_has_moved(u->dial)) || u->protocol->is_stale(u);
 }
 
 struct dial_peer
@@ -107,23 +107,32 @@ upstream_is_encrypted(const struct upstream *u)
 
 /* ---- connecting ---- */
 
+void
+upstream_ready(struct upstream *u, uint32_t streams_max)
+{
+    GS_ASSERT(streams_max > 0);
+    gs_loop_disarm(u->worker->loop, &u->timer);
+    gs_fsm_move(&u->fsm, UPSTREAM_OPEN);
+    u->idle_since_ms = u->worker->loop->now_ms;
+    u->streams_max = streams_max;
+    pool_connected(u->worker->pool, u);
+}
+
 static void
 on_connected(void *sink)
 {
     struct upstream *u = sink;
 
-    gs_loop_disarm(u->worker->loop, &u->timer);
-    gs_fsm_move(&u->fsm, UPSTREAM_OPEN);
-    u->idle_since_ms = u->worker->loop->now_ms;
     if (u->probes || u->dial) /* routers on the way forget silent connections */
         stream_keep_alive(u->stream, u->probes ? &u->probing : NULL);
+    if (tls_is_used(u->stream) && !tls_chose_http2(u->stream))
+        u->protocol = &upstream_http1;
+    u->started = true;
     u->protocol->start(u);
-    GS_ASSERT(u->streams_max > 0);
-    pool_connected(u->worker->pool, u);
 }
 
-static void
-connect_failed(struct upstream *u, enum reason why, const char *details)
+void
+upstream_failed(struct upstream *u, enum reason why, const char *details)
 {
     upstream_close(u);
     u->worker->failure = details;
@@ -141,13 +150,13 @@ on_refused(void *sink, enum stream_end how)
 
     (void)how;
     if (r.unsent)
-        connect_failed(u, REASON_NONE, NULL);
+        upstream_failed(u, REASON_NONE, NULL);
     else if (r.response && u->is_tunnel)
-        connect_failed(u, details_of_refusal(r.response, details), details);
+        upstream_failed(u, details_of_refusal(r.response, details), details);
     else if (r.status > 0)
-        connect_failed(u, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
+        upstream_failed(u, r.status == 421 ? REASON_MISDIRECTED : REASON_PEER_REFUSED, NULL);
     else
-        connect_failed(u, r.tls_failure ? REASON_TLS : REASON_CONNECT_REFUSED, r.tls_failure);
+        upstream_failed(u, r.tls_failure ? REASON_TLS : REASON_CONNECT_REFUSED, r.tls_failure);
 }
 
 static size_t
@@ -180,7 +189,7 @@ on_dialed(struct dial_owner *o, struct stream *s)
 static void
 on_dial_failed(struct dial_owner *o, enum reason why, const char *details)
 {
-    connect_failed(GS_CONTAINER(o, struct upstream, dial_owner), why, details);
+    upstream_failed(GS_CONTAINER(o, struct upstream, dial_owner), why, details);
 }
 
 static void
@@ -192,9 +201,10 @@ on_timer(struct gs_timer *t)
         upstream_close(u);
         return;
     }
-    if (u->mesh)
+    if (u->mesh && !u->started)
         mesh_out_timed_out(u->worker->mesh_out, &u->queue->at->owner, u->idle_since_ms);
-    connect_failed(u, REASON_CONNECT_TIMEOUT, NULL);
+    upstream_failed(u, REASON_CONNECT_TIMEOUT,
+                    u->started ? "the server sent no HTTP/2 settings" : NULL);
 }
 
 static struct stream *
@@ -219,7 +229,9 @@ static struct upstream *
 upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_options *o,
              const struct connection_policy *policy)
 {
-    struct upstream *u = gs_zalloc(o->protocol->bytes);
+    size_t bytes = o->protocol->bytes; /* ALPN may choose HTTP/1.1 instead */
+    struct upstream *u =
+        gs_zalloc(o->dial && upstream_http1.bytes > bytes ? upstream_http1.bytes : bytes);
 
     u->protocol = o->protocol;
     u->worker = w;
@@ -231,6 +243,7 @@ upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_optio
     u->idle_ms =
         policy->idle_ms == 0 && o->dial && o->dial->tls ? POOL_TLS_IDLE_MS : policy->idle_ms;
     u->expires_ms = policy->lifetime_ms > 0 ? w->loop->now_ms + policy->lifetime_ms : 0;
+    u->streams_limit = policy->streams_max;
     u->probes = policy->keeps_alive;
     u->probing = policy->keep_alive;
     u->dial_owner = (struct dial_owner){ on_dialed, on_dial_failed };
@@ -257,7 +270,10 @@ upstream_connect(struct worker *w, struct pool_queue *q, const struct upstream_o
     if (u->mesh && u->is_tunnel && connect_ms > 0 && connect_ms < 3 * REACH_WATCH_MS)
         connect_ms = 3 * REACH_WATCH_MS;
     if (o->dial) {
-        u->dial = dial_start(w, o->dial, connect_ms, &u->dial_owner);
+        struct dial_target to = *o->dial;
+
+        to.offers_http2 = o->protocol == &upstream_http2;
+        u->dial = dial_start(w, &to, connect_ms, &u->dial_owner);
         connect_ms += policy->connect_ms > 0 ? 0 : DIAL_MS;
     } else if (!(u->stream = connect_stream(u, o))) {
         gs_free(u);

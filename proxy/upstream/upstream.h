@@ -18,20 +18,23 @@ struct upstream_request {    /* borrowed during upstream_open() */
 };
 
 struct upstream_protocol {
-    size_t bytes; /* of the struct that begins with struct upstream; it starts zeroed */
-    /* The stream is connected. Attach to it, and set streams_max. Its `closed` event must call
-     * upstream_closed(). */
+    size_t bytes;     /* of the struct that begins with struct upstream; it starts zeroed */
+    uint32_t streams; /* at the same time, that a new connection is expected to carry */
+    /* The stream is connected. Attach to it, and call upstream_ready() now or later, or else
+     * upstream_failed(). The stream's `closed` event must lead to upstream_closed(). */
     void (*start)(struct upstream *u);
     /* Returns the side that receives the rest of the request. When the stream has ended and the
      * connection can go on, the protocol calls upstream_stream_ended(). */
     struct side *(*open)(struct upstream *u, const struct upstream_request *r,
                          struct side *response);
     bool (*has_responded)(struct side *request); /* with at least one byte */
+    bool (*is_stale)(struct upstream *u);        /* see upstream_is_stale() */
     void (*close)(struct upstream *u);           /* close or abort u->stream; report nothing */
     void (*fini)(struct upstream *u);            /* only after start() */
 };
 
 extern const struct upstream_protocol upstream_http1; /* client.c */
+extern const struct upstream_protocol upstream_http2; /* client_h2.c */
 
 struct upstream_options {
     const struct upstream_protocol *protocol;
@@ -46,14 +49,15 @@ struct upstream_options {
 struct upstream {
     const struct upstream_protocol *protocol;
     struct worker *worker;
-    struct stream *stream; /* NULL while `dial` connects */
-    uint32_t streams;      /* that the pool has given out */
-    uint32_t streams_max;  /* at the same time; 0: it has not started */
-    bool mesh;             /* the peer is another node */
+    struct stream *stream;  /* NULL while `dial` connects */
+    uint32_t streams;       /* that the pool has given out */
+    uint32_t streams_max;   /* at the same time; 0: it is not ready */
+    uint32_t streams_limit; /* of the policy; 0: none */
+    bool mesh;              /* the peer is another node */
+    bool reused;            /* it has carried another exchange */
+    bool last;              /* it gives out no more streams, and closes after the current ones */
+    bool doubtful;          /* check it before reuse, even if it was just released */
     bool is_tunnel;        /* it carries one TCP connection */
-    bool reused;           /* it has carried another exchange */
-    bool last;             /* it gives out no more streams, and closes after the current ones */
-    bool doubtful;         /* check it before reuse, even if it was just released */
     struct gs_fsm fsm;
     /* For pool.c. */
     struct pool_queue *queue;
@@ -71,6 +75,7 @@ struct upstream {
     struct gs_defer deferred_free;
     struct keep_alive probing; /* if `probes` is set */
     bool probes;
+    bool started; /* the protocol has the stream */
 };
 
 enum upstream_state { UPSTREAM_CONNECTING, UPSTREAM_OPEN, UPSTREAM_CLOSING, UPSTREAM_STATES };
@@ -81,6 +86,9 @@ struct upstream *upstream_connect(struct worker *w, struct pool_queue *q,
 /* Use the stream that the pool has given out. response: receives the response. */
 struct side *upstream_open(struct upstream *u, const struct upstream_request *r,
                            struct side *response);
+/* For protocols. streams_max: at least 1. details: may be NULL. */
+void upstream_ready(struct upstream *u, uint32_t streams_max);
+void upstream_failed(struct upstream *u, enum reason why, const char *details);
 void upstream_stream_ended(struct upstream *u); /* also for one that was never opened */
 void upstream_close(struct upstream *u);        /* in any state, and twice */
 void upstream_closed(struct upstream *u);       /* frees it at the end of the turn */
@@ -88,6 +96,12 @@ void upstream_closed(struct upstream *u);       /* frees it at the end of the tu
 bool upstream_is_stale(struct upstream *u); /* it must get no more requests; system calls */
 struct dial_peer upstream_peer(const struct upstream *u); /* all zero without a dial */
 bool upstream_is_encrypted(const struct upstream *u);
+
+static inline bool
+upstream_is_connecting(const struct upstream *u)
+{
+    return gs_fsm_is(&u->fsm, UPSTREAM_CONNECTING);
+}
 
 static inline bool
 upstream_is_closing(const struct upstream *u)

@@ -3,6 +3,7 @@ import json
 import socket
 import ssl
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -260,3 +261,24 @@ def test_a_name_of_the_mesh_never_passes_through(mesh):
         a.stop()
         a.start()
         assert "only with a ServiceEntry" in a.ask(target=url).get("Proxy-Status")
+
+
+def test_alpn_chooses_the_version_of_a_target(mesh):
+    old, new = tls_app(mesh, "old"), tls_app(mesh, "new")
+    new.tls.set_alpn_protocols(["h2"])
+    with socket.create_server((new.host, 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(60)
+        n = mesh.node(external=[
+            {"name": "old", "protocol": "http2", "targets": [f"https://{old.address}"], "ca_file": old.ca},
+            {"name": "new", "protocol": "http2", "ca_file": new.ca,
+             "targets": [f"https://{new.host}:{listener.getsockname()[1]}"]}])
+        assert n.ask(host="old").body == b"old"
+
+        response = pool.submit(n.ask, host="new")
+        with new.tls.wrap_socket(listener.accept()[0], server_side=True) as s, s.makefile("rb") as frames:
+            s.sendall(bytes.fromhex("000000 04 00 00000000"))  # SETTINGS
+            assert frames.read(24).startswith(b"PRI * HTTP/2.0")
+            while (head := frames.read(9))[3] != 1:  # until HEADERS
+                frames.read(int.from_bytes(head[:3], "big"))
+            s.sendall(bytes.fromhex("000001 01 05 00000001 88"))  # 200, without a body or a length
+            assert response.result().status == 200 and response.result().get("Content-Length") == "0"

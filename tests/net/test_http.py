@@ -141,9 +141,13 @@ def test_connect_to_a_service(node):
         assert c.ask().body == b"tools"
 
 
-def test_http_2_is_refused(node):
-    with node.client() as c:
-        assert c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").response().status == 505
+def test_http_2_reaches_an_http_1_service(node):
+    if "HTTP2" not in subprocess.getoutput("curl --version"):
+        pytest.skip("curl with HTTP/2 is not installed: it was not tested")
+    p = subprocess.run(["curl", "-qsS", "--fail", "--noproxy", "*", "--http2-prior-knowledge", "-H", "Host: tools",
+                        "http://%s:%d/bytes/200000" % node.outbound, "-w", "%{http_version}"],
+                       capture_output=True, timeout=DEADLINE_S)
+    assert p.stdout == pattern(200000) + b"2", p.stderr
 
 
 # ---- what does not ----

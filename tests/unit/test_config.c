@@ -137,8 +137,6 @@ static const struct refusal refusals[] = {
       "GS0013" },
     { "services[].port", SERVICE "  port: 0\n", 3, 9, "services[0].port", "GS0014" },
     { "services[].port", SERVICE "  port: http\n", 3, 9, "services[0].port", "GS0013" },
-    { "services[].protocol", SERVICE "  protocol: grpc\n", 3, 13, "services[0].protocol",
-      "GS0018" },
     { "services[].protocol", SERVICE "  protocol: HTTP\n", 3, 13, "services[0].protocol",
       "GS0013" },
     { "services[].outbound", SERVICE "  outbound: 127.0.0.1\n", 3, 13, "services[0].outbound",

@@ -126,7 +126,8 @@ test_call(void **state)
     pair_run(p);
     assert_string_equal(oracle.path, "/api/v1/stat?x=1");
     assert_string_equal(oracle.authority, "node.gossamer.internal");
-    assert_int_equal(oracle.ended + oracle.reset, 0); /* its response was complete before */
+    assert_int_equal(oracle.ended, 1); /* as in HTTP/1, although its response was complete before */
+    assert_int_equal(oracle.reset, 0);
     assert_int_equal(c.status, 200);
     assert_string_equal(gs_buf_cstr(&c.got), "{\"a\":[1, 2]");
     assert_int_equal(c.ended, 1);

@@ -8,6 +8,7 @@
 
 #define CHAIN_DEPTH_MAX 8
 #define ALPN "\x08http/1.1"
+#define ALPN_BOTH "\x02h2" ALPN
 
 struct tls_context {
     SSL_CTX *ssl;
@@ -225,8 +226,21 @@ tls_connect(struct stream *lower, const struct tls_context *c, const struct tls_
     SSL_set_connect_state(t->ssl);
     if (!is_ip(server->sni))
         (void)SSL_set_tlsext_host_name(t->ssl, (uintptr_t)server->sni);
+    if (server->offers_http2)
+        GS_ASSERT(SSL_set_alpn_protos(t->ssl, (const unsigned char *)ALPN_BOTH,
+                                      sizeof(ALPN_BOTH) - 1) == 0);
     t->names = server->names ? gs_strdup(server->names) : NULL;
     stream_attach(&t->base, ops, sink);
     stream_resume(&t->base);
     return &t->base;
+}
+
+bool
+tls_chose_http2(struct stream *s)
+{
+    const unsigned char *name;
+    unsigned len;
+
+    SSL_get0_alpn_selected(GS_CONTAINER(s, struct tls, base)->ssl, &name, &len);
+    return gs_slice_eq(gs_slice(name, len), GS_SLICE("h2"));
 }

@@ -1,0 +1,135 @@
+/* call.c - see call.h. */
+#include "proxy/exchange/call.h"
+
+#include "proxy/exchange/exchange.h"
+#include "proxy/http/grpc.h"
+
+#define TIMEOUT_US_MAX (UINT64_C(365) * 86400 * 1000000) /* a longer one counts as none */
+#define OVERDUE_NS_MAX 100000000 /* how much earlier than ours another timer may fire */
+#define MESSAGE_BYTES_MAX 200    /* of grpc-message, in logs */
+
+/* ---- the deadline ---- */
+
+void
+call_begin(struct exchange *x)
+{
+    const struct field *f = head_find(&x->head, GS_SLICE("grpc-timeout"));
+    uint64_t us;
+
+    if (f && grpc_timeout_parse(f->value, &us) && us <= TIMEOUT_US_MAX)
+        x->deadline_ns = x->started_ns + us * 1000;
+}
+
+void
+call_update_timeout(struct exchange *x)
+{
+    uint64_t now_ns = x->worker->loop->now_ns;
+    struct head *h = &x->head;
+
+    if (x->deadline_ns == 0 || now_ns - x->started_ns < 1000000)
+        return;
+    for (struct field *f = h->fields; f < h->fields + h->count; f++) {
+        if (gs_slice_eq_nocase(f->name, GS_SLICE("grpc-timeout")))
+            f->value = grpc_timeout_text(
+                now_ns < x->deadline_ns ? (x->deadline_ns - now_ns) / 1000 + 1 : 1,
+                gs_arena_bytes(&x->arena, GRPC_TIMEOUT_TEXT));
+    }
+}
+
+bool
+call_is_overdue(const struct exchange *x)
+{
+    uint64_t margin_ns = (x->deadline_ns - x->started_ns) / 10 + 2000000;
+
+    return x->deadline_ns > 0 &&
+           x->worker->loop->now_ns + (margin_ns < OVERDUE_NS_MAX ? margin_ns : OVERDUE_NS_MAX) >=
+               x->deadline_ns;
+}
+
+/* ---- the status ---- */
+
+enum reason
+call_read_status(struct exchange *x, const struct head *h)
+{
+    const struct field *status = head_find(h, GS_SLICE("grpc-status")), *message;
+    enum reason r = status ? grpc_status_reason(status->value) : REASON_NONE;
+    struct gs_buf text;
+
+    x->has_grpc_status = status != NULL;
+    if (r == REASON_NONE)
+        return r;
+    message = head_find(h, GS_SLICE("grpc-message"));
+    gs_buf_init(&text, MESSAGE_BYTES_MAX + 64);
+    (void)gs_buf_put_str(&text, reason_info(r)->text);
+    if (message && message->value.len > 0) {
+        (void)gs_buf_put_str(&text, ": ");
+        grpc_message_decode(&text,
+                            gs_slice_head(message->value, message->value.len < MESSAGE_BYTES_MAX
+                                                              ? message->value.len
+                                                              : MESSAGE_BYTES_MAX));
+    }
+    x->details = gs_arena_strdup(&x->arena, gs_buf_slice(&text));
+    gs_buf_fini(&text);
+    return r;
+}
+
+void
+call_on_head(struct exchange *x, struct head *h)
+{
+    if (h->status != 200) {
+        if (x->attempt.mesh && head_find(h, GS_SLICE("gossamer-outcome")) &&
+            head_find(h, GS_SLICE("grpc-status"))) { /* see make_grpc() in local_reply.c */
+            h->status = 200;
+            h->phrase = GS_SLICE("OK");
+        }
+    } else if (h->framing == FRAMING_LENGTH && h->length == 0 && x->has_grpc_status) {
+        h->framing = FRAMING_NONE; /* "Trailers-Only" must end the stream with its head */
+    } else if (h->framing == FRAMING_LENGTH) {
+        h->framing = FRAMING_CHUNKED; /* so that trailers can follow in HTTP/1.1 */
+        h->has_length = false;
+    }
+}
+
+bool
+call_on_trailers(struct exchange *x, const struct head *t)
+{
+    if (x->attempt.mesh && !x->head.http2 && head_find(t, GS_SLICE("gossamer-outcome")))
+        return false; /* see call_end_with(); HTTP/1 clients may ignore trailers */
+    if (x->status == 200 && x->reason == REASON_NONE)
+        x->reason = call_read_status(x, t);
+    return true;
+}
+
+void
+call_on_end(struct exchange *x)
+{
+    if (x->has_grpc_status || x->status != 200 || x->reason != REASON_NONE)
+        return;
+    x->reason = REASON_GRPC_UNKNOWN; /* as the client sees it */
+    x->details = "the response has no grpc-status";
+}
+
+/* After a reset, the client would report INTERNAL or CANCELLED, which nobody retries. */
+bool
+call_end_with(struct exchange *x, enum reason r)
+{
+    struct field fields[] = { { .name = GS_SLICE("grpc-status"),
+                                .value = grpc_status_for(r, reason_info(r)->status) },
+                              { .name = GS_SLICE("grpc-message") },
+                              { .name = GS_SLICE("gossamer-outcome"),
+                                .value = gs_slice_str(mux_outcome_text(OUTCOME_PROCESSED)),
+                                .dropped = !x->route.inbound } };
+    struct gs_buf text;
+
+    if (!x->head.http2 || x->status != 200 || x->has_grpc_status || x->response_ended)
+        return false;
+    gs_buf_init(&text, 2048);
+    (void)gs_buf_put_str(&text, "gossamer: ");
+    grpc_message_encode(&text, gs_slice_str(x->details ? x->details : reason_info(r)->text));
+    fields[1].value = gs_slice_trim(gs_buf_slice(&text));
+    side_reset(x->downstream, REASON_NONE);
+    side_trailers(x->downstream, &(struct head){ .fields = fields, .count = GS_COUNT(fields) });
+    side_end(x->downstream);
+    gs_buf_fini(&text);
+    return true;
+}

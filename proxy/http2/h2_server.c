@@ -1,0 +1,331 @@
+/* h2_server.c - an HTTP/2 connection of a client: of an application, or of another node inside its
+ * stream. It checks each request and passes it to the same handler as HTTP/1 does.
+ *
+ *    OPEN ──idle, drain, take-over──▶ first GOAWAY and PING ──response──▶ final GOAWAY
+ *                                                                             │ last stream ended
+ *                                        closed ◀──the client's FIN── FIN ◀───┘
+ *
+ * Requests that cross the first GOAWAY are served, so none fails (RFC 9113 6.8). */
+#include "proxy/http/grpc.h"
+#include "proxy/http2/h2_parts.h"
+
+#define SWEEP_MS 1000
+#define SESSION_BYTES (16 * 1024) /* of nghttp2, with its tables */
+
+struct h2_server {
+    struct conn conn;
+    struct h2 *h2;
+    const struct http_server_options *opts;
+    struct gs_timer sweep;
+    struct gs_defer deferred_free;
+    uint64_t retired_ms; /* when the first GOAWAY was sent */
+    uint32_t charged;
+};
+
+struct refusal { /* a handler that only responds with an error */
+    struct http_handler handler;
+    struct side ignored;
+    struct local_reply reply;
+};
+
+static struct h2_server *
+of_conn(struct conn *c)
+{
+    return GS_CONTAINER(c, struct h2_server, conn);
+}
+
+static struct h2_stream *
+stream_of_link(struct gs_list *link)
+{
+    return GS_LIST_ENTRY(link, struct h2_stream, link);
+}
+
+static void
+count_refused(struct h2_server *c, enum reason why, const char *details, struct gs_slice id)
+{
+    if (c->conn.handler->refused)
+        c->conn.handler->refused(c->conn.handler, why, details, id);
+}
+
+/* ---- requests ---- */
+
+static struct side *
+send_refusal(struct http_handler *handler, struct side *response, struct head *h)
+{
+    struct refusal *r = GS_CONTAINER(handler, struct refusal, handler);
+
+    (void)h;
+    side_reset(response, REASON_NONE);
+    local_reply_send(response, &r->reply);
+    return &r->ignored;
+}
+
+static void
+refuse(struct h2_server *c, struct stream *s, struct head *h, enum reason why, const char *details)
+{
+    char id[REQUEST_ID_BYTES];
+    struct refusal r = { .handler.begin = send_refusal,
+                         .reply = { .reason = why,
+                                    .details = details,
+                                    .via = c->opts->via,
+                                    .outcome = c->opts->refused_outcome,
+                                    .id = gs_slice(id, sizeof(id)),
+                                    .to_head = h->is_head } };
+
+    if (head_has_grpc_type(h))
+        r.reply.grpc = grpc_status_for(why, reason_info(why)->status);
+    local_reply_make_id(&s->loop->rng, id);
+    count_refused(c, why, details, r.reply.id);
+    h2_serve(s, h, &r.handler);
+}
+
+static void
+on_request(void *arg, struct stream *s, struct head *h)
+{
+    struct h2_server *c = arg;
+    struct h2_stream *hs = h2_stream_of(s);
+    struct gs_why why = { "" };
+    enum reason r = hs->head->refused;
+
+    if (r == REASON_NONE)
+        r = head_check_http2_request(h, &hs->head->arena, &why);
+    hs->idle_ms = h->is_grpc ? c->opts->stream_idle_ms : c->opts->body_idle_ms;
+    if (r != REASON_NONE) {
+        refuse(c, s, h, r, why.text[0] ? why.text : NULL);
+        return;
+    }
+    if (c->conn.destination)
+        conn_complete_authority(&c->conn, &h->authority);
+    h2_serve(s, h, c->conn.handler);
+}
+
+/* ---- the session ---- */
+
+/* The session reports its errors as those of a connection between nodes. */
+static void
+on_refused(void *arg, enum reason why)
+{
+    const char *details = NULL;
+
+    switch (why) {
+    case REASON_BAD_HEAD:
+        details = "the request is malformed by the rules of HTTP/2";
+        break;
+    case REASON_HEAD_TIMEOUT:
+        break;
+    case REASON_MUX_HEADERS:
+        why = REASON_HEAD_TOO_LARGE;
+        break;
+    case REASON_MUX_OVERLOAD:
+        why = REASON_MEMORY;
+        break;
+    case REASON_MUX_STALLED:
+        why = REASON_CLIENT_STALLED;
+        break;
+    default:
+        why = why == REASON_MUX_FLOOD ? REASON_HTTP2_FLOOD : REASON_HTTP2_PROTOCOL;
+    }
+    count_refused(arg, why, details, GS_SLICE_NONE);
+}
+
+static void
+do_free(struct gs_defer *d)
+{
+    struct h2_server *c = GS_CONTAINER(d, struct h2_server, deferred_free);
+
+    gs_free(c->conn.destination);
+    gs_free(c);
+}
+
+static void
+on_closed(void *arg, enum reason why)
+{
+    struct h2_server *c = arg;
+    struct gs_loop *loop = c->h2->loop;
+
+    (void)why;
+    gs_loop_disarm(loop, &c->sweep);
+    gs_block_pool_charge(&loop->blocks, &c->charged, 0);
+    gs_list_remove(&c->conn.link);
+    if (c->conn.handler->conn_closed)
+        c->conn.handler->conn_closed(c->conn.handler);
+    gs_loop_free_later(loop, &c->deferred_free, do_free);
+}
+
+/* Uploads whose response has ended may outlive the session, but `conn` needs its stream. */
+static void
+on_changed(void *arg)
+{
+    struct h2_server *c = arg;
+
+    if (h2_running(c->h2))
+        return;
+    GS_LIST_EACH_SAFE(n, &c->h2->streams)
+        h2_request_cancel(stream_of_link(n), REASON_CLIENT_LEFT);
+}
+
+static void
+retire(struct conn *base)
+{
+    struct h2_server *c = of_conn(base);
+
+    if (c->h2->draining)
+        return;
+    c->retired_ms = c->h2->loop->now_ms;
+    h2_retire(c->h2);
+}
+
+static void
+on_sweep(struct gs_timer *t)
+{
+    struct h2_server *c = GS_CONTAINER(t, struct h2_server, sweep);
+    struct h2 *m = c->h2;
+    uint64_t now = m->loop->now_ms;
+
+    GS_DEBUG_ASSERT((h2_check(m), true));
+    gs_loop_arm(m->loop, t, SWEEP_MS);
+    GS_LIST_EACH_SAFE(n, &m->streams) {
+        struct h2_stream *hs = stream_of_link(n);
+
+        if (hs->idle_ms > 0 && now - hs->moved_ms >= hs->idle_ms &&
+            h2_request_stalled_by(hs) != REASON_NONE)
+            h2_request_cancel(hs, h2_request_stalled_by(hs));
+    }
+    if (m->awaits_ping && h2_running(m) && now - c->retired_ms >= H2_GOAWAY_MS)
+        h2_wire_goaway(m);
+    if (h2_idle(m) && c->opts->idle_ms > 0 && now - m->idle_ms >= c->opts->idle_ms)
+        retire(&c->conn);
+    h2_sweep(m, UINT64_MAX, c->opts->head_ms);
+}
+
+/* ---- struct conn ---- */
+
+static void
+abort_conn(struct conn *base, enum reason why)
+{
+    struct h2 *m = of_conn(base)->h2;
+
+    GS_LIST_EACH_SAFE(n, &m->streams)
+        h2_request_cancel(stream_of_link(n), why);
+    h2_abort(m, why);
+}
+
+static size_t
+held_by(struct h2_stream *hs)
+{
+    return stream_held(&hs->base) + h2_request_held(hs) + (hs->kept ? hs->kept->charged : 0);
+}
+
+static bool
+is_stalled(const struct h2_stream *hs)
+{
+    return hs->base.loop->now_ms - hs->moved_ms >= BUDGET_CHECK_MS;
+}
+
+/* The streams that hold more than their state. If some of those are stalled, only these. */
+static struct conn_usage
+usage_of_streams(struct h2 *m)
+{
+    size_t all = 0, stalled = 0;
+
+    GS_LIST_EACH(n, &m->streams) {
+        size_t bytes = held_by(stream_of_link(n));
+
+        bytes = bytes > BUDGET_STREAM_BYTES ? bytes : 0;
+        all += bytes;
+        stalled += is_stalled(stream_of_link(n)) ? bytes : 0;
+    }
+    return (struct conn_usage){ .bytes = stalled > 0 ? stalled : all, .stalled = stalled > 0 };
+}
+
+/* A connection may carry the calls of many clients. So it loses only its large streams, if it has
+ * any, and one with only small streams stays. */
+static struct conn_usage
+usage(struct conn *base)
+{
+    struct h2_server *c = of_conn(base);
+    struct conn_usage u = usage_of_streams(c->h2), whole = h2_usage(c->h2);
+
+    if (!h2_running(c->h2))
+        return (struct conn_usage){ 0 };
+    if (u.bytes > 0)
+        return u;
+    whole.bytes = stream_held(base->stream) +
+                  (whole.idle || whole.stalled || c->h2->partial_heads > 0 ? c->charged : 0);
+    return whole;
+}
+
+static void
+shed(struct conn *base)
+{
+    struct h2 *m = of_conn(base)->h2;
+    struct conn_usage u = usage_of_streams(m);
+
+    if (u.bytes == 0) {
+        abort_conn(base, REASON_MEMORY);
+        return;
+    }
+    GS_LIST_EACH_SAFE(n, &m->streams) {
+        struct h2_stream *hs = stream_of_link(n);
+
+        if (held_by(hs) <= BUDGET_STREAM_BYTES || (u.stalled && !is_stalled(hs)))
+            continue;
+        if (hs->base.queue.bytes > 0)
+            h2_wire_reset(hs, H2_CODE_ENHANCE_YOUR_CALM);
+        h2_request_cancel(hs, REASON_MEMORY);
+    }
+    if (h2_running(m) && m->below->queue.bytes >= H2_OUT_HIGH_BYTES)
+        abort_conn(base, REASON_MEMORY); /* the resets cannot be sent, so they free nothing */
+}
+
+static bool
+waits_for_client(struct conn *base)
+{
+    struct h2 *m = of_conn(base)->h2;
+
+    GS_LIST_EACH(n, &m->streams) {
+        const struct h2_stream *hs = stream_of_link(n);
+
+        if (!gs_fsm_is(&hs->fsm, HS_HEADERS) && (hs->base.queue.bytes == 0 || !is_stalled(hs)))
+            return h2_usage(m).stalled;
+    }
+    return h2_running(m);
+}
+
+void
+h2_server_start(struct conn *from, const struct http_server_options *opts,
+                const struct gs_slice input[2])
+{
+    static const struct h2_events events = {
+        .request = on_request, .changed = on_changed, .refused = on_refused, .closed = on_closed
+    };
+    static const struct conn_protocol protocol = { .drain = retire,
+                                                   .hand_over = retire,
+                                                   .abort = abort_conn,
+                                                   .shed = shed,
+                                                   .usage = usage,
+                                                   .waits_for_client = waits_for_client };
+    struct h2_server *c = gs_zalloc(sizeof(*c));
+    struct stream *s = from->stream;
+
+    conn_move(&c->conn, from, &protocol);
+    c->opts = opts;
+    c->h2 = h2_new(&(struct h2_options){ .loop = s->loop,
+                                         .role = H2_SERVER,
+                                         .events = &events,
+                                         .arg = c,
+                                         .forwards = true,
+                                         .shared = opts->client_drains });
+    c->h2->conn = &c->conn;
+    gs_list_init(&c->deferred_free.link);
+    gs_timer_init(&c->sweep, on_sweep);
+    gs_loop_arm(s->loop, &c->sweep, SWEEP_MS);
+    gs_block_pool_charge(&s->loop->blocks, &c->charged, SESSION_BYTES);
+    stream_attach(s, &h2_sink_ops, c->h2);
+    h2_start(c->h2, s);
+    stream_keep_alive(s, NULL); /* its streams may be silent for days */
+    for (size_t i = 0; i < 2; i++)
+        h2_sink_ops.data(c->h2, input[i]);
+    if (c->conn.draining)
+        retire(&c->conn);
+}

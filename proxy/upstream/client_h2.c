@@ -1,0 +1,148 @@
+/* client_h2.c - HTTP/2 to an endpoint. The connection carries the requests of many clients.
+ *
+ * It is ready when the server's SETTINGS have arrived. So the number of streams is known, and a
+ * server that hangs or speaks another protocol gets no request: any method can be retried. */
+#include <gossamer/h2.h>
+
+#include "proxy/upstream/pool.h"
+
+#define REQUESTS_MAX (1u << 30) /* stream ids end at 2^31 */
+
+struct client_h2 {
+    struct upstream up; /* first member */
+    struct h2 *h2;      /* NULL: closed */
+    uint64_t asked_ms;  /* the first request since the server last sent anything */
+};
+
+static struct client_h2 *
+of_upstream(struct upstream *u)
+{
+    return GS_CONTAINER(u, struct client_h2, up);
+}
+
+static bool
+awaits_server(const struct client_h2 *c)
+{
+    return c->asked_ms > h2_heard_ms(c->h2);
+}
+
+static bool
+is_stale(struct upstream *u)
+{
+    struct client_h2 *c = of_upstream(u);
+
+    return h2_streams_allowed(c->h2) == 0 || u->requests >= REQUESTS_MAX - H2_STREAMS_MAX ||
+           (u->mesh && stream_stale(u->stream));
+}
+
+static struct side *
+open_stream(struct upstream *u, const struct upstream_request *r, struct side *response)
+{
+    struct client_h2 *c = of_upstream(u);
+    struct side *request =
+        h2_forward(c->h2, r->head, r->identity.name.len > 0 ? &r->identity : NULL, response);
+
+    GS_ASSERT(request); /* the pool has called is_stale() */
+    if (!awaits_server(c))
+        c->asked_ms = u->worker->loop->now_ms;
+    return request;
+}
+
+/* A cancelled request does not close the connection, as it does with HTTP/1.1. So one whose packets
+ * vanish would get requests for ever. A PING could detect that, but gRPC servers punish those. */
+static void
+on_request_closed(void *arg)
+{
+    struct client_h2 *c = arg;
+
+    if (awaits_server(c) && c->up.worker->loop->now_ms - c->asked_ms >= H2_SILENT_MS)
+        c->up.last = true;
+    upstream_stream_ended(&c->up);
+}
+
+static void
+on_ended(struct client_h2 *c, enum reason why)
+{
+    struct upstream *u = &c->up;
+
+    if (!upstream_is_connecting(u))
+        upstream_close(u);
+    else if (why == REASON_MUX_PROTOCOL || why == REASON_MUX_PREFACE)
+        upstream_failed(u, u->mesh ? REASON_PEER_REFUSED : REASON_UPSTREAM_NOT_HTTP2,
+                        "compare the protocol of the service with what it serves");
+    else
+        upstream_failed(u, u->mesh ? REASON_PEER_REFUSED : REASON_CONNECT_REFUSED,
+                        "closed before the HTTP/2 settings");
+}
+
+static void
+on_changed(void *arg)
+{
+    struct client_h2 *c = arg;
+    struct upstream *u = &c->up;
+    uint32_t allowed = h2_streams_allowed(c->h2);
+
+    if (u->streams_limit > 0 && allowed > u->streams_limit)
+        allowed = u->streams_limit;
+    if (upstream_is_closing(u))
+        return;
+    if (upstream_is_connecting(u) && allowed > 0)
+        upstream_ready(u, allowed);
+    else if (!upstream_is_connecting(u) && allowed != u->streams_max)
+        pool_resize(u->worker->pool, u, allowed);
+}
+
+static void
+on_closed(void *arg, enum reason why)
+{
+    struct client_h2 *c = arg;
+
+    on_ended(c, why);
+    c->h2 = NULL;
+    upstream_closed(&c->up);
+}
+
+static void
+start(struct upstream *u)
+{
+    static const struct h2_events events = { .changed = on_changed,
+                                             .request_closed = on_request_closed,
+                                             .closed = on_closed };
+    struct client_h2 *c = of_upstream(u);
+    struct gs_loop *loop = u->worker->loop;
+
+    c->h2 = h2_new(&(struct h2_options){
+        .loop = loop, .role = H2_CLIENT, .events = &events, .arg = c, .forwards = true });
+    stream_attach(u->stream, &h2_sink_ops, c->h2);
+    h2_start(c->h2, u->stream);
+    if (!u->probes) /* its streams may be silent for days */
+        stream_keep_alive(u->stream, NULL);
+    u->doubtful = true; /* is_stale() makes no system call */
+    if (u->idle_ms == 0 && !u->mesh)
+        u->idle_ms = POOL_HTTP2_IDLE_MS;
+    gs_loop_arm(loop, &u->timer, H2_SETTINGS_MS);
+}
+
+static void
+close_session(struct upstream *u)
+{
+    u->last = true;
+    h2_close(of_upstream(u)->h2);
+}
+
+static void
+fini(struct upstream *u)
+{
+    GS_ASSERT(!of_upstream(u)->h2);
+}
+
+const struct upstream_protocol upstream_http2 = {
+    .bytes = sizeof(struct client_h2),
+    .streams = 100, /* RFC 9113 6.5.2 */
+    .start = start,
+    .open = open_stream,
+    .has_responded = h2_has_responded,
+    .is_stale = is_stale,
+    .close = close_session,
+    .fini = fini,
+};
