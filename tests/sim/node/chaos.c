@@ -170,5 +170,8 @@ const struct scenario_of_path whole_chaos_scenarios[] = {
     { "node.chaos_with_detection", chaos, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 5, .instances = 10, .mostly_tls = true,
                  .timeouts = { .response_ms = 2000 }, .protocol = WORKLOAD_AUTO } },
+    { "node.chaos_with_http2", chaos, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 5, .instances = 10, .mostly_tls = true, .clients = MIXED_CLIENTS,
+                 .timeouts = { .response_ms = 2000 }, .protocol = WORKLOAD_GRPC } },
     { NULL },
 };

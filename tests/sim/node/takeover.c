@@ -505,6 +505,9 @@ of_two_at_once_one_wins(struct mesh *m)
 
 const struct scenario_of_path takeover_scenarios[] = {
     SCENARIO(nobody_notices, 2, .nodes = 3, .instances = 1),
+    { "takeover.no_grpc_call_fails", nobody_notices, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .instances = 1, .clients = HTTP2_CLIENTS,
+                 .protocol = WORKLOAD_GRPC } },
     SCENARIO(requests_cross_the_goaway, 1, .nodes = 2, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(an_unsent_stream_is_opened_again, 2, .nodes = 2, .instances = 1),
     SCENARIO(a_busy_stream_is_not_reused, 1, .nodes = 2, .instances = 1),

@@ -6,6 +6,7 @@
 
 #include "tests/sim/path/mesh.h"
 #include "tests/sim/path/message.h"
+#include "tests/sim/path/translator.h"
 
 struct client {
     struct mesh *mesh;
@@ -26,6 +27,7 @@ note_response(struct client *k)
     struct gs_slice why = message_field(&k->response, "proxy-status");
 
     c->status = k->response.status;
+    c->grpc_status = k->response.grpc_status + message_number(&k->response, "grpc-status");
     k->mesh->last_response = k->response;
     if (message_number(&k->response, "x-call") > 0)
         return; /* the header may also be from an instance: ignore it */
@@ -332,7 +334,12 @@ ask_start(struct mesh *m, const struct ask *a)
     gs_timer_init(&k->goes_on, on_goes_on);
     message_init(&k->response, true, strcmp(c->method, "HEAD") == 0);
     loop_touch(k->loop);
-    k->stream = stream_tcp_connect(k->loop, &n->outbounds[a->caller], &caller_ops, k);
+    if (m->setup.protocol == WORKLOAD_GRPC && !a->fields && strcmp(c->method, "POST") == 0)
+        k->ask.fields = GRPC_FIELDS;
+    if (m->setup.clients == HTTP2_CLIENTS || (m->setup.clients == MIXED_CLIENTS && c->id % 2 == 0))
+        k->stream = translator_open(m, k->loop, &n->outbounds[a->caller], &caller_ops, k);
+    else
+        k->stream = stream_tcp_connect(k->loop, &n->outbounds[a->caller], &caller_ops, k);
     if (a->leaves_ms > 0)
         gs_loop_arm(k->loop, &k->leaves, a->leaves_ms);
     machine_trace(n->machine, NULL, c->method, c->id, c->body);
@@ -364,6 +371,12 @@ calls_start(struct load *l, uint32_t clients)
 void
 calls_wait(struct load *l)
 {
-    while ((l->left > 0 || l->thinking > 0 || l->mesh->calls_open > 0) && machines_step())
-        ;
+    uint64_t until_ns = 0;
+
+    while ((l->left > 0 || l->thinking > 0 || l->mesh->calls_open > 0) && machines_step()) {
+        if (l->thinking > 0 || until_ns == 0)
+            until_ns = machines.now_ns + 1000 * SECOND;
+        if (machines.now_ns > until_ns)
+            return; /* mesh_end() reports the requests that have no end */
+    }
 }

@@ -13,6 +13,7 @@
 #include "tests/sim/path/listener_sim.h"
 #include "tests/sim/path/mesh.h"
 #include "tests/sim/path/message.h"
+#include "tests/sim/path/translator.h"
 
 #define RESPONSE_BYTES 100
 #define INSTANCE_PORT 9000
@@ -172,12 +173,6 @@ on_room(void *sink)
 }
 
 /* ---- deeds ---- */
-
-static void
-do_close(struct visit *v)
-{
-    leave(v);
-}
 
 static void
 do_reset(struct visit *v)
@@ -386,6 +381,29 @@ do_busy(struct visit *v)
 }
 
 static void
+do_grpc_head(struct visit *v)
+{
+    char fields[64];
+
+    (void)snprintf(fields, sizeof(fields), "grpc-status: %u\r\ncontent-length: 0",
+                   (unsigned)v->deed.number);
+    write_head(v, 200, fields);
+    v->arrival->answered = true;
+    next_request(v);
+}
+
+static void
+do_grpc_trailer(struct visit *v)
+{
+    char field[64] = "\r\nx-grpc-status: none";
+
+    if (v->deed.number > 0)
+        (void)snprintf(field, sizeof(field), "\r\nx-grpc-status: %u", (unsigned)v->deed.number);
+    answer_with(v, 200, field);
+    next_request(v);
+}
+
+static void
 do_chatty(struct visit *v)
 {
     answer_with(v, 200, "");
@@ -434,7 +452,7 @@ give_up(struct visit *v)
 
 static const struct deed_kind kinds[] = {
     { "ok", do_answer, false, true },
-    { "close", do_close, false, true },
+    { "close", leave, false, true },
     { "reset", do_reset, false, true },
     { "half_close", do_half_close, false, true },
     { "switch", do_switch, false, true },
@@ -442,9 +460,10 @@ static const struct deed_kind kinds[] = {
     { "impatient", do_impatient, true, true },
     { "hang", do_hang, false, true },
     { "hold", do_hold, false, true },
-    { "late", do_late, false, true },             /* responds after so many ms */
-    { "dribble", do_dribble, false, true, true }, /* one byte every so many ms */
-    { "head_cut", do_head_cut, false, true },     /* half a head, then FIN */
+    { "late", do_late, false, true },                  /* responds after so many ms */
+    { "dribble", do_dribble, false, true, true },      /* one byte every so many ms */
+    { "early_dribble", do_dribble, true, true, true }, /* while the request still arrives */
+    { "head_cut", do_head_cut, false, true },          /* half a head, then FIN */
     { "head_hang", do_head_hang, false, true },
     { "junk", do_junk, false, true },
     { "interim", do_interim, false, true }, /* 103, then FIN */
@@ -456,8 +475,10 @@ static const struct deed_kind kinds[] = {
     { "bytes", do_bytes, false, true, true }, /* so many bytes, as fast as possible */
     { "chunked_cut", do_chunked_cut, false, true, true },
     { "until_close", do_until_close, false, true, true },
-    { "limited", do_limited, false, true }, /* 429, retry after so many seconds */
-    { "busy", do_busy, false, true },       /* the same with 503 */
+    { "limited", do_limited, false, true },           /* 429, retry after so many seconds */
+    { "busy", do_busy, false, true },                 /* the same with 503 */
+    { "grpc_head", do_grpc_head, false, true },       /* only that grpc-status */
+    { "grpc_trailer", do_grpc_trailer, false, true }, /* it follows a body; 0: none does */
     { "goodbye", do_goodbye, false, true },
     { "last", do_last, false, true },     /* connection: close */
     { "chatty", do_chatty, false, true }, /* sends bytes after the response */
@@ -638,22 +659,32 @@ static const struct stream_sink_ops visit_ops = { on_room,    on_data, on_ended,
                                                   on_drained, NULL,    on_closed };
 
 static void
-on_accepted(void *arg, int fd)
+serve(struct instance *i, struct stream *s)
 {
-    struct instance *i = arg;
     struct visit *v = gs_zalloc(sizeof(*v));
 
     v->at = i;
+    v->stream = s;
     gs_list_init(&v->link);
     gs_timer_init(&v->timer, on_timer);
     message_init(&v->request, false, false);
     gs_list_push_back(&i->conns, &v->link);
+    stream_attach(s, &visit_ops, v);
+}
+
+static void
+on_accepted(void *arg, int fd)
+{
+    struct instance *i = arg;
+    const struct setup *s = &i->mesh->setup;
+
     i->accepted++;
-    v->stream = stream_tcp_accept(i->loop, fd, &visit_ops, v);
-    if (i->mesh->setup.protocol == WORKLOAD_TCP || i->mesh->setup.greets) {
-        on_closed(v);
-        flow_serve(i, v->stream, GS_SLICE_NONE);
-    }
+    if (s->protocol == WORKLOAD_HTTP2 || s->protocol == WORKLOAD_GRPC)
+        translator_serve(i, fd, serve);
+    else if (s->protocol == WORKLOAD_TCP || s->greets)
+        flow_serve(i, stream_tcp_accept(i->loop, fd, &visit_ops, NULL), GS_SLICE_NONE);
+    else
+        serve(i, stream_tcp_accept(i->loop, fd, &visit_ops, NULL));
 }
 
 /* ---- for scenarios ---- */
@@ -690,6 +721,7 @@ instance_listen(struct instance *i, bool listens)
         gs_listener_close(i->listener);
         i->listener = NULL;
         flows_abort(i);
+        translator_abort(i);
         GS_LIST_EACH_SAFE(n, &i->conns)
             stream_abort(GS_LIST_ENTRY(n, struct visit, link)->stream);
     } else if (!i->listener) {

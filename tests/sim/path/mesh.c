@@ -62,12 +62,14 @@ mesh_new(const struct setup *s)
         m->setup.timeouts.access_format = s->timeouts.access_format;
         m->setup.timeouts.access_percent = s->timeouts.access_percent;
         m->setup.timeouts.access_max_mb = s->timeouts.access_max_mb;
+        m->setup.timeouts.stream_idle_ms = s->timeouts.stream_idle_ms;
         m->setup.timeouts.buffer_mb = s->timeouts.buffer_mb;
         m->setup.timeouts.access_keep = s->timeouts.access_keep;
     }
     m->node_count = s->place == EVERYWHERE ? s->nodes : node_of(s, instances - 1) + 1;
     m->setup.forwards = s->forwards || s->protocol == WORKLOAD_TCP || s->protocol == WORKLOAD_AUTO;
     gs_list_init(&m->calls);
+    gs_list_init(&m->sessions);
     gs_list_init(&m->flows);
     gs_rng_init(&m->rng, m->setup.seed ^ 3);
     machines_start(m->setup.seed, m->node_count);
@@ -122,6 +124,10 @@ mesh_end(struct mesh *m)
         instance_release(&m->instances[i]);
     while (m->calls_open > 0 && machines.now_ns < until_ns && machines_step())
         ;
+    for (uint64_t id = 1; m->calls_open > 0 && id <= m->call_count; id++) {
+        if (!call_find(m, id)->over && call_find(m, id)->counts > 0)
+            mesh_fail(m, PATH_REST, "request %llu has no end", (unsigned long long)id);
+    }
     if (m->calls_open > 0)
         mesh_fail(m, PATH_REST, "%llu requests have no end", (unsigned long long)m->calls_open);
     for (uint32_t i = 0; i < m->node_count; i++)

@@ -22,6 +22,7 @@
 #define ACCESS_FILE "/access.log"
 #define INSTANCES_MAX 16
 #define VERSIONS 2
+#define INSTANCE_STREAMS 8 /* at a time, on one HTTP/2 connection of an instance */
 
 /* Where the instances are: on the caller's node, each on its own node, or spread over all nodes. */
 enum place { HERE, THERE, EVERYWHERE, PLACES };
@@ -106,6 +107,7 @@ struct call {
     /* The result. */
     bool over, cut;         /* cut: the response is incomplete */
     unsigned status;        /* 0: no response */
+    uint64_t grpc_status;   /* in the head or in the trailers */
     char proxy_status[320]; /* empty: the response is from an instance */
     uint64_t asked_ns, over_ns;
     uint64_t denied;   /* retries that the budget had denied before the request */
@@ -115,6 +117,8 @@ struct call {
     struct arrival copies[ARRIVALS_MAX]; /* for a mirror; instances treat them by their mood */
     uint32_t copied;
 };
+
+#define GRPC_FIELDS "content-type: application/grpc\r\n" /* of a POST, with protocol grpc */
 
 struct ask {
     const char *method;     /* NULL: GET */
@@ -154,6 +158,7 @@ struct setup {
     bool greets;                         /* its instances speak first, and serve no HTTP */
     bool forwards; /* the second outbound port leads to it; always with tcp and auto */
     bool two_callers;
+    enum { HTTP1_CLIENTS, MIXED_CLIENTS, HTTP2_CLIENTS } clients;
     bool mostly_tls;  /* without `identity`, three seeds in four use mutual TLS instead of one */
     bool http_checks; /* whole nodes check /healthz instead of only connecting */
     const struct program *program; /* NULL: only the proxy */
@@ -188,6 +193,7 @@ struct mesh {
     uint32_t weights[VERSIONS];            /* shares of the requests; all 0: there is no rule */
     struct gs_loop *outside[MACHINES_MAX]; /* of clients and instances, by machine */
     struct gs_list calls;                  /* all, the newest last */
+    struct gs_list sessions;               /* translator.h */
     uint64_t call_count, calls_open;
     struct gs_list flows; /* flow.h */
     uint64_t flow_count, flows_open;

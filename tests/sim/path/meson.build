@@ -24,6 +24,7 @@ path_lib = static_library('path',
         'egress.c',
         'eject.c',
         'flow.c',
+        'http2.c',
         'instance.c',
         'limits.c',
         'line.c',
@@ -38,12 +39,13 @@ path_lib = static_library('path',
         'access.c',
         'rules.c',
         'scenarios.c',
+        'translator.c',
         'trouble.c',
         'tunnels.c',
         'upgrades.c',
         'wire.c',
     ),
-    dependencies: proxy_portable_dep)
+    dependencies: [proxy_portable_dep, nghttp2_dep])
 path_dep = declare_dependency(link_with: [path_lib, machines_lib], dependencies: proxy_portable_dep)
 
 # sim_path_bites.c stands between these and their callers in other files of the product.

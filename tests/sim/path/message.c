@@ -12,7 +12,7 @@ message_init(struct message *m, bool response, bool to_head)
     m->to_head = to_head;
     m->head_len = m->line_len = 0;
     m->status = m->interim = 0;
-    m->left = m->length = m->trailer = 0;
+    m->left = m->length = m->trailer = m->grpc_status = 0;
     m->spoilt = false;
 }
 
@@ -126,6 +126,8 @@ end_line(struct message *m)
             m->state = MESSAGE_WHOLE;
         else if (strncmp(m->line, "x-sum: ", 7) == 0)
             m->trailer = strtoull(m->line + 7, NULL, 10);
+        else if (strncmp(m->line, "grpc-status: ", 13) == 0)
+            m->grpc_status = strtoull(m->line + 13, NULL, 10);
         break;
     }
 }

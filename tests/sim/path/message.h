@@ -27,6 +27,7 @@ struct message {
     uint64_t left, length; /* of the body: bytes still expected; bytes received */
     uint64_t key;          /* expected body: see body_fill() */
     bool spoilt;           /* the body differs from the expected one */
+    uint64_t grpc_status;  /* in the trailers */
     uint64_t trailer;      /* x-sum */
 };
 
