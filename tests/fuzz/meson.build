@@ -3,6 +3,7 @@
 # seeds; the seeds are a test either way.
 fuzz_targets = {
     'h1': proxy_dep,
+    'http2': proxy_dep,
     'mux': proxy_dep,
     'yaml': config_dep,
     'codec': model_dep,
