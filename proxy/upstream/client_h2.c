@@ -139,6 +139,7 @@ fini(struct upstream *u)
 const struct upstream_protocol upstream_http2 = {
     .bytes = sizeof(struct client_h2),
     .streams = 100, /* RFC 9113 6.5.2 */
+    .fallback = &upstream_http1,
     .start = start,
     .open = open_stream,
     .has_responded = h2_has_responded,

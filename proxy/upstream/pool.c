@@ -72,7 +72,7 @@ key_of(const struct upstream_options *l)
 {
     uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key;
 
-    return l->protocol == &upstream_http2 ? ~key : key;
+    return l->protocol->streams > 1 ? ~key : key;
 }
 
 /* Will the connections that are being made have a stream for that many waiters? */

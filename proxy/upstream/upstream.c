@@ -125,8 +125,8 @@ on_connected(void *sink)
 
     if (u->probes || u->dial) /* routers on the way forget silent connections */
         stream_keep_alive(u->stream, u->probes ? &u->probing : NULL);
-    if (tls_is_used(u->stream) && !tls_chose_http2(u->stream))
-        u->protocol = &upstream_http1;
+    if (u->protocol->fallback && tls_is_used(u->stream) && !tls_chose_http2(u->stream))
+        u->protocol = u->protocol->fallback;
     u->started = true;
     u->protocol->start(u);
 }
@@ -229,9 +229,8 @@ static struct upstream *
 upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_options *o,
              const struct connection_policy *policy)
 {
-    size_t bytes = o->protocol->bytes; /* ALPN may choose HTTP/1.1 instead */
-    struct upstream *u =
-        gs_zalloc(o->dial && upstream_http1.bytes > bytes ? upstream_http1.bytes : bytes);
+    const struct upstream_protocol *p = o->protocol, *other = o->dial ? p->fallback : NULL;
+    struct upstream *u = gs_zalloc(other && other->bytes > p->bytes ? other->bytes : p->bytes);
 
     u->protocol = o->protocol;
     u->worker = w;
@@ -272,7 +271,7 @@ upstream_connect(struct worker *w, struct pool_queue *q, const struct upstream_o
     if (o->dial) {
         struct dial_target to = *o->dial;
 
-        to.offers_http2 = o->protocol == &upstream_http2;
+        to.offers_http2 = o->protocol->fallback != NULL;
         u->dial = dial_start(w, &to, connect_ms, &u->dial_owner);
         connect_ms += policy->connect_ms > 0 ? 0 : DIAL_MS;
     } else if (!(u->stream = connect_stream(u, o))) {

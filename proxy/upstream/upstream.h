@@ -20,6 +20,9 @@ struct upstream_request {    /* borrowed during upstream_open() */
 struct upstream_protocol {
     size_t bytes;     /* of the struct that begins with struct upstream; it starts zeroed */
     uint32_t streams; /* at the same time, that a new connection is expected to carry */
+    /* NULL: TLS offers only HTTP/1.1. Else it offers HTTP/2 too, and this is used if the server
+     * does not choose that. */
+    const struct upstream_protocol *fallback;
     /* The stream is connected. Attach to it, and call upstream_ready() now or later, or else
      * upstream_failed(). The stream's `closed` event must lead to upstream_closed(). */
     void (*start)(struct upstream *u);
@@ -57,7 +60,7 @@ struct upstream {
     bool reused;            /* it has carried another exchange */
     bool last;              /* it gives out no more streams, and closes after the current ones */
     bool doubtful;          /* check it before reuse, even if it was just released */
-    bool is_tunnel;        /* it carries one TCP connection */
+    bool is_tunnel;         /* it carries one TCP connection */
     struct gs_fsm fsm;
     /* For pool.c. */
     struct pool_queue *queue;
