@@ -355,7 +355,8 @@ static void
 report(struct hop *h)
 {
     struct stream *s = &h->base;
-    struct gs_slice input = gs_slice_from(gs_buf_slice(&h->input), h->input_at);
+    struct gs_slice input =
+        gs_slice(gs_buf_cstr(&h->input) + h->input_at, h->input.len - h->input_at);
 
     if (!h->announced && h->session->connected && !h->session->instance && !s->closing) {
         h->announced = true;
