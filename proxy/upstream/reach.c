@@ -14,6 +14,8 @@ struct unreachable_node {
     struct gs_list link;
     struct gs_id node;
     uint64_t since_ms;
+    /* Those that it has marked. A slot may leave the snapshot and return with its mark. */
+    GS_VEC(uint32_t) slots;
 };
 
 struct reach {
@@ -34,9 +36,26 @@ find_node(const struct reach *r, const struct gs_id *node)
     return NULL;
 }
 
+static void
+set_mark(const struct reach *r, uint32_t slot, bool unreachable)
+{
+    atomic_store_explicit(&slots_at(r->worker->root->slots, slot)->unreachable, unreachable,
+                          memory_order_relaxed);
+}
+
+static void
+remember_slot(struct unreachable_node *u, uint32_t slot)
+{
+    for (size_t i = 0; i < u->slots.count; i++) {
+        if (u->slots.items[i] == slot)
+            return;
+    }
+    *GS_VEC_PUSH(&u->slots) = slot;
+}
+
 /* Mark all endpoints of the node. Returns one of them; NULL if it has none. */
 static const struct endpoint *
-mark_endpoints(const struct reach *r, const struct gs_id *node, bool unreachable)
+mark_endpoints(const struct reach *r, struct unreachable_node *u)
 {
     const struct snapshot *root = r->worker->root;
     const struct endpoint *any = NULL;
@@ -47,37 +66,37 @@ mark_endpoints(const struct reach *r, const struct gs_id *node, bool unreachable
         for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
 
-            if (e->local || e->origin || !gs_id_eq(&e->owner, node))
+            if (e->local || e->origin || !gs_id_eq(&e->owner, &u->node))
                 continue;
-            atomic_store_explicit(&slots_at(root->slots, e->slot)->unreachable, unreachable,
-                                  memory_order_relaxed);
+            set_mark(r, e->slot, true);
+            remember_slot(u, e->slot);
             any = e;
         }
     }
     return any;
 }
 
+/* If a slot has another unreachable endpoint by now, the next probe of its node marks it again. */
 static void
-remove_node(struct unreachable_node *u)
+remove_node(const struct reach *r, struct unreachable_node *u)
 {
+    for (size_t i = 0; i < u->slots.count && !r->worker->draining; i++)
+        set_mark(r, u->slots.items[i], false);
     gs_list_remove(&u->link);
+    gs_free(u->slots.items);
     gs_free(u);
 }
 
-/* Look up the endpoints again: the node's address may have changed, and there may be new ones. */
+/* Look up the endpoints again: the node's address may have changed, and there may be new ones. If
+ * the connection limit is reached, the next request finds out. */
 static void
 probe(struct reach *r, struct unreachable_node *u)
 {
-    const struct endpoint *e = mark_endpoints(r, &u->node, true);
+    const struct endpoint *e = mark_endpoints(r, u);
 
-    if (!e) {
-        remove_node(u);
-    } else if (!mesh_out_probe(r->worker->mesh_out,
-                               &(struct mesh_target){ .node = e->owner, .mesh = e->mesh })) {
-        /* The connection limit is reached: let the next request find out. */
-        (void)mark_endpoints(r, &u->node, false);
-        remove_node(u);
-    }
+    if (!e || !mesh_out_probe(r->worker->mesh_out,
+                              &(struct mesh_target){ .node = e->owner, .mesh = e->mesh }))
+        remove_node(r, u);
 }
 
 static void
@@ -107,7 +126,7 @@ reach_stop(struct reach *r)
 {
     gs_loop_disarm(r->worker->loop, &r->probe_timer);
     GS_LIST_EACH_SAFE(n, &r->nodes)
-        remove_node(GS_LIST_ENTRY(n, struct unreachable_node, link));
+        remove_node(r, GS_LIST_ENTRY(n, struct unreachable_node, link));
 }
 
 void
@@ -124,12 +143,16 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
 
     if (find_node(r, node))
         return false;
-    if (r->worker->draining || !mark_endpoints(r, node, true))
+    if (r->worker->draining)
         return true;
     u = gs_zalloc(sizeof(*u));
     u->node = *node;
     u->since_ms = r->worker->loop->now_ms;
     gs_list_push_back(&r->nodes, &u->link);
+    if (!mark_endpoints(r, u)) {
+        remove_node(r, u);
+        return true;
+    }
     if (!gs_timer_armed(&r->probe_timer))
         gs_loop_arm(r->worker->loop, &r->probe_timer, 1); /* the failure may have been brief */
     return true;
@@ -140,8 +163,6 @@ reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms)
 {
     struct unreachable_node *u = find_node(r, node);
 
-    if (!u || heard_ms < u->since_ms)
-        return;
-    (void)mark_endpoints(r, node, false);
-    remove_node(u);
+    if (u && heard_ms >= u->since_ms)
+        remove_node(r, u);
 }

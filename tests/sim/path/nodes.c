@@ -298,6 +298,26 @@ a_new_endpoint_has_no_past(struct mesh *m)
 #define TRIED_SOON                                                                                 \
     .outliers = { .errors_5xx = 5, .interval_ms = 10000, .base_ms = 700, .max_percent = 30 }
 
+/* A restarted node lists its instances only after their first check. Their slots may survive. */
+static void
+an_endpoint_that_was_unlisted_is_reachable_again(struct mesh *m)
+{
+    struct instance *lost = &m->instances[0];
+
+    node_kill(&m->nodes[1]);
+    ask_until(m, slot_is_unreachable(node_slot(&m->nodes[0], lost)));
+    (void)ask_start(m, &(struct ask){ .how = "hold" }); /* it pins the snapshot, and so the slot */
+    mesh_run(m, 10 * MS);
+    lost->listed = false;
+    mesh_publish(m);
+    node_start(&m->nodes[1]);
+    mesh_run(m, SECOND);
+    lost->listed = true;
+    mesh_publish(m);
+    mesh_run(m, SECOND);
+    expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], lost)));
+}
+
 const struct scenario_of_path peer_scenarios[] = {
     { "peer.it_is_cut_off", it_is_cut_off, .where = ONLY_EVERYWHERE,
       .setup = { .nodes = 5, .instances = 10 } },
@@ -318,5 +338,7 @@ const struct scenario_of_path peer_scenarios[] = {
                                .base_ms = 700,
                                .max_percent = 30 } } },
     { "peer.a_new_endpoint_has_no_past", a_new_endpoint_has_no_past, .setup = { .instances = 3 } },
+    { "nodes.an_endpoint_that_was_unlisted_is_reachable_again",
+      an_endpoint_that_was_unlisted_is_reachable_again, .where = ONLY_THERE },
     { NULL },
 };
