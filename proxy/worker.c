@@ -437,7 +437,7 @@ init_ports(struct worker *w)
                                                    .via = "gossamer",
                                                    .connect = !port->forward,
                                                    .take_tunnel = outbound_take_tunnel,
-.http2 = true,
+                                                   .http2 = true,
                                                    .hand_over = on_hand_over };
     }
     for (size_t i = w->index; i < o->listener_count; i += o->workers)
