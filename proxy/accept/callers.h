@@ -19,7 +19,7 @@ const struct caller *callers_identify(const struct outbound_port *port, struct c
  * it is not valid, or beyond CALLER_NAMES_MAX. */
 const char *callers_label(struct worker *w, struct gs_slice name);
 
-/* The value of gossamer-client, which tells another node about a client without a principal. */
+/* The value of gossamer-client, which reports a client without a principal to another node. */
 #define CALLERS_CLIENT_TEXT (GS_ADDR_TEXT + 16)
 struct gs_slice callers_write_client(const struct exchange_source *s,
                                      char out[static CALLERS_CLIENT_TEXT]);
