@@ -8,7 +8,9 @@
 #define LOOP_TICK_MS 10       /* resolution of the timer wheel; no timeout needs a finer one */
 #define LOOP_WHEEL_SLOTS 1024 /* one round takes 10.24 s; longer timers wait for later rounds */
 #define BLOCK_BYTES 16384     /* one block of a queue */
-#define BLOCKS_KEPT_MAX 64    /* free blocks per loop: 1 MiB */
+#define BLOCK_SMALL_BYTES 512 /* the first block of a queue, if the first write fits */
+#define CACHE_KEPT_BYTES (1u << 20) /* small allocations per loop: for about 300 HTTP/2 requests */
+#define BLOCKS_KEPT_MAX 64          /* free blocks per loop: 1 MiB */
 
 /* ---- streams ---- */
 #define STREAM_HIGH_BYTES (64 * 1024)  /* queued for a slow reader: pause reading the source */

@@ -10,17 +10,6 @@
 #define ARENA_ALIGN 16
 #define ARENA_CHUNK_MIN 256
 
-#if defined(__SANITIZE_ADDRESS__)
-#define ARENA_SINGLE 1
-#elif defined(__has_feature)
-#if __has_feature(address_sanitizer)
-#define ARENA_SINGLE 1
-#endif
-#endif
-#ifndef ARENA_SINGLE
-#define ARENA_SINGLE 0
-#endif
-
 struct gs_arena_chunk {
     struct gs_arena_chunk *next;
     size_t bytes; /* after this header */
@@ -81,14 +70,14 @@ chunk_new(struct gs_arena *a, size_t bytes)
 }
 
 /* pad: bytes to skip for alignment in the current chunk. */
-static char *
+static inline char *
 cut(struct gs_arena *a, size_t bytes, size_t pad)
 {
     char *piece;
 
     GS_ASSERT(a->chunk_bytes > 0); /* initialised */
     a->total += bytes;
-    if (ARENA_SINGLE)
+    if (GS_ASAN)
         return chunk_new(a, bytes);
     if (bytes <= a->left && pad <= a->left - bytes) {
         piece = a->at + pad;

@@ -6,6 +6,7 @@
 #include <gossamer/limits.h>
 
 #define BLOCK_ROOM (BLOCK_BYTES - sizeof(struct gs_block))
+#define SMALL_ROOM (BLOCK_SMALL_BYTES - sizeof(struct gs_block))
 
 void
 gs_block_pool_init(struct gs_block_pool *p)
@@ -31,6 +32,7 @@ gs_block_pool_trim(struct gs_block_pool *p)
         gs_free(b);
     }
     p->free_count = 0;
+    gs_cache_trim(&p->cache);
 }
 
 static void
@@ -54,32 +56,40 @@ gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes)
 size_t
 gs_blocks_held(const struct gs_blocks *q)
 {
-    return q->head ? (q->head->start + q->bytes + BLOCK_ROOM - 1) / BLOCK_ROOM * BLOCK_BYTES : 0;
+    const struct gs_block *first = q->head;
+    size_t rest = first ? q->bytes - (size_t)(first->end - first->start) : 0;
+
+    return (first ? first->size : 0) + (rest + BLOCK_ROOM - 1) / BLOCK_ROOM * BLOCK_BYTES;
+}
+
+static size_t
+room_of(const struct gs_block *b)
+{
+    return b->size - sizeof(*b) - b->end;
 }
 
 static struct gs_block *
-block_take(struct gs_block_pool *p)
+block_take(struct gs_block_pool *p, unsigned int size)
 {
     struct gs_block *b = p->free;
 
-    if (b) {
+    if (b && size == BLOCK_BYTES) {
         p->free = b->next;
         p->free_count--;
     } else {
-        b = gs_alloc(BLOCK_BYTES);
+        b = gs_cache_alloc(&p->cache, size);
     }
-    b->next = NULL;
-    b->start = b->end = 0;
-    set_held(p, p->held_bytes + BLOCK_BYTES);
+    *b = (struct gs_block){ .size = size };
+    set_held(p, p->held_bytes + size);
     return b;
 }
 
 static void
 block_give(struct gs_block_pool *p, struct gs_block *b)
 {
-    set_held(p, p->held_bytes - BLOCK_BYTES);
-    if (p->free_count >= BLOCKS_KEPT_MAX) {
-        gs_free(b);
+    set_held(p, p->held_bytes - b->size);
+    if (b->size != BLOCK_BYTES || p->free_count >= BLOCKS_KEPT_MAX) {
+        gs_cache_free(&p->cache, b);
         return;
     }
     b->next = p->free;
@@ -112,19 +122,19 @@ gs_blocks_put(struct gs_blocks *q, struct gs_block_pool *p, const void *bytes, s
         struct gs_block *b = q->tail;
         size_t n;
 
-        if (!b || b->end == BLOCK_ROOM) {
-            b = block_take(p);
+        if (!b || room_of(b) == 0) {
+            b = block_take(p, !b && len <= SMALL_ROOM ? BLOCK_SMALL_BYTES : BLOCK_BYTES);
             if (q->tail)
                 q->tail->next = b;
             else
                 q->head = b;
             q->tail = b;
         }
-        n = BLOCK_ROOM - b->end;
+        n = room_of(b);
         if (n > len)
             n = len;
         memcpy(b->bytes + b->end, from, n);
-        b->end += (unsigned int)n;
+        b->end += (unsigned short)n;
         from += n;
         len -= n;
     }
@@ -155,7 +165,7 @@ gs_blocks_consume(struct gs_blocks *q, struct gs_block_pool *p, size_t len)
         size_t n = b->end - b->start;
 
         if (n > len) {
-            b->start += (unsigned int)len;
+            b->start += (unsigned short)len;
             return;
         }
         len -= n;

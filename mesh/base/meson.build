@@ -5,6 +5,7 @@ base_sources = files(
     'arena.c',
     'blocks.c',
     'buf.c',
+    'cache.c',
     'check.c',
     'err.c',
     'fsm.c',

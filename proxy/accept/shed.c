@@ -81,6 +81,7 @@ on_timer(struct gs_timer *t)
     if (w->budget.peak_bytes > BUDGET_BURST_BYTES &&
         w->budget.recent_bytes < w->budget.peak_bytes / 4) {
         w->budget.peak_bytes = 0;
+        gs_cache_trim(&w->loop->blocks.cache); /* its pieces would hold pages of the heap */
         gs_trim_heap();
     }
     w->budget.recent_bytes = 0;

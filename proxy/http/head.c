@@ -49,7 +49,9 @@ is_client_cert(struct gs_slice name)
 enum field_id
 field_id_of(struct gs_slice name)
 {
-    /* Compare the length and the first letter first, because most fields are not in the table. */
+    /* Compare the length and the first letter first, because most fields are not in the table.
+     * When the loop is unrolled, those are constants. */
+#pragma GCC unroll 32
     for (size_t i = 0; i < GS_COUNT(known); i++) {
         if (known[i].name.len == name.len && (known[i].name.ptr[0] | 32) == (name.ptr[0] | 32) &&
             gs_slice_eq_nocase(known[i].name, name))

@@ -414,17 +414,15 @@ h2_wire_free(struct h2 *m)
 /* ---- creation ---- */
 
 static void *
-mem_alloc(size_t size, void *arg)
+mem_alloc(size_t size, void *cache)
 {
-    (void)arg;
-    return gs_alloc(size);
+    return gs_cache_alloc(cache, size);
 }
 
 static void
-mem_free(void *p, void *arg)
+mem_free(void *p, void *cache)
 {
-    (void)arg;
-    gs_free(p);
+    gs_cache_free(cache, p);
 }
 
 static void *
@@ -493,7 +491,7 @@ h2_new(const struct h2_options *o)
     struct h2 *m = gs_zalloc(sizeof(*m));
     nghttp2_session_callbacks *callbacks = callbacks_new();
     nghttp2_option *options = options_new(o);
-    nghttp2_mem mem = { NULL, mem_alloc, mem_free, mem_calloc, mem_realloc };
+    nghttp2_mem mem = { &o->loop->blocks.cache, mem_alloc, mem_free, mem_calloc, mem_realloc };
     int (*make)(nghttp2_session **, const nghttp2_session_callbacks *, void *,
                 const nghttp2_option *, nghttp2_mem *) =
         o->role == H2_SERVER ? nghttp2_session_server_new3 : nghttp2_session_client_new3;

@@ -9,6 +9,7 @@ struct h2_request {
     struct side side;  /* server: receives the response; client: the rest of the request */
     struct side *peer; /* server: the handler's; client: receives the response; NULL: none */
     struct h2_stream *hs;
+    struct gs_cache *cache;
     struct gs_defer deferred_free;
     bool head_done; /* the final response head was sent or received */
     bool is_head;   /* client: the method is HEAD */
@@ -30,7 +31,9 @@ stream_of(const struct h2_request *c)
 static void
 do_free(struct gs_defer *g)
 {
-    gs_free(GS_CONTAINER(g, struct h2_request, deferred_free));
+    struct h2_request *c = GS_CONTAINER(g, struct h2_request, deferred_free);
+
+    gs_cache_free(c->cache, c);
 }
 
 /* Server: the handler gets no further event once both messages have ended. */
@@ -170,11 +173,13 @@ static const struct stream_sink_ops request_sink = { sink_room,    sink_data, si
 static struct h2_request *
 request_new(struct h2_stream *hs, const struct side_ops *ops)
 {
-    struct h2_request *c = gs_zalloc(sizeof(*c));
+    struct gs_cache *cache = &hs->base.loop->blocks.cache;
+    struct h2_request *c = gs_cache_zalloc(cache, sizeof(*c));
 
     GS_ASSERT(!hs->request);
     c->side.ops = ops;
     c->hs = hs;
+    c->cache = cache;
     gs_list_init(&c->deferred_free.link);
     hs->request = c;
     stream_attach(&hs->base, &request_sink, c);

@@ -28,6 +28,16 @@ nv(struct gs_slice name, struct gs_slice value)
                          .valuelen = value.len };
 }
 
+/* name: a literal in lower case, which nghttp2 need not copy. */
+static nghttp2_nv
+own_nv(struct gs_slice name, struct gs_slice value)
+{
+    nghttp2_nv field = nv(name, value);
+
+    field.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
+    return field;
+}
+
 static struct gs_slice
 number_text(struct gs_arena *a, uint64_t n)
 {
@@ -50,11 +60,14 @@ fields_of(const struct head *h, struct gs_arena *a, size_t pseudo)
         const struct field *f = &h->fields[i];
 
         GS_ASSERT(f->name.len > 0);
-        if (!f->dropped && f->id != FIELD_HOST)
-            out.items[out.count++] = nv(f->name, f->value);
+        if (f->dropped || f->id == FIELD_HOST)
+            continue;
+        out.items[out.count++] = nv(f->name, f->value);
+        if (f->id == FIELD_X_REQUEST_ID) /* it never repeats, and would evict fields that do */
+            out.items[out.count - 1].flags = NGHTTP2_NV_FLAG_NO_INDEX;
     }
     if (h->has_length)
-        out.items[out.count++] = nv(GS_SLICE("content-length"), number_text(a, h->length));
+        out.items[out.count++] = own_nv(GS_SLICE("content-length"), number_text(a, h->length));
     return out;
 }
 
@@ -288,7 +301,7 @@ h2_wire_respond(struct h2_stream *hs, const struct head *h)
         return;
     gs_arena_init(&arena, memory, sizeof(memory), FIELDS_BYTES);
     f = fields_of(h, &arena, 1);
-    f.items[0] = nv(GS_SLICE(":status"), number_text(&arena, h->status));
+    f.items[0] = own_nv(GS_SLICE(":status"), number_text(&arena, h->status));
     if (head_is_interim(h))
         (void)nghttp2_submit_headers(session, NGHTTP2_FLAG_NONE, hs->id, NULL, f.items, f.count,
                                      NULL);
@@ -310,18 +323,18 @@ submit_request(struct h2_stream *hs, const struct head *h, const struct field *e
 
     gs_arena_init(&arena, memory, sizeof(memory), FIELDS_BYTES);
     f = fields_of(h, &arena, h->is_connect ? 2 : 4);
-    f.items[0] = nv(GS_SLICE(":method"), h->method);
-    f.items[1] = nv(GS_SLICE(":authority"), h->authority);
+    f.items[0] = own_nv(GS_SLICE(":method"), h->method);
+    f.items[1] = own_nv(GS_SLICE(":authority"), h->authority);
     if (!h->is_connect) {
-        f.items[2] = nv(GS_SLICE(":scheme"),
-                        tls_is_used(hs->h2->below) ? GS_SLICE("https") : GS_SLICE("http"));
-        f.items[3] = nv(GS_SLICE(":path"), h->path);
+        f.items[2] = own_nv(GS_SLICE(":scheme"),
+                            tls_is_used(hs->h2->below) ? GS_SLICE("https") : GS_SLICE("http"));
+        f.items[3] = own_nv(GS_SLICE(":path"), h->path);
     }
     if (h->path.len > 0 && h->path.ptr[0] == '?') /* an absolute target without a path */
-        f.items[3] = nv(GS_SLICE(":path"),
-                        gs_slice_str(gs_arena_printf(&arena, "/%.*s", GS_SLICE_FMT(h->path))));
+        f.items[3] = own_nv(GS_SLICE(":path"),
+                            gs_slice_str(gs_arena_printf(&arena, "/%.*s", GS_SLICE_FMT(h->path))));
     if (h->te_trailers || h->is_grpc)
-        f.items[f.count++] = nv(GS_SLICE("te"), GS_SLICE("trailers"));
+        f.items[f.count++] = own_nv(GS_SLICE("te"), GS_SLICE("trailers"));
     if (extra)
         f.items[f.count++] = nv(extra->name, extra->value);
     id = nghttp2_submit_request(hs->h2->session, NULL, f.items, f.count,

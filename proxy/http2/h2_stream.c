@@ -26,7 +26,7 @@ do_free(struct gs_defer *g)
 {
     struct h2_stream *hs = GS_CONTAINER(g, struct h2_stream, deferred_free);
 
-    gs_free(hs);
+    gs_cache_free(&hs->base.loop->blocks.cache, hs);
 }
 
 /* Free the stream when HTTP/2 has closed it and its sink has got `closed`. */
@@ -407,7 +407,7 @@ on_work(struct gs_defer *d)
 struct h2_stream *
 h2_stream_new(struct h2 *m, enum h2_stream_state state)
 {
-    struct h2_stream *hs = gs_zalloc(sizeof(*hs));
+    struct h2_stream *hs = gs_cache_zalloc(&m->loop->blocks.cache, sizeof(*hs));
 
     GS_ASSERT(state == HS_HEADERS || state == HS_OPENING);
     hs->base.ops = &hs_ops;

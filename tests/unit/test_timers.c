@@ -5,6 +5,7 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/blocks.h>
 #include <gossamer/base/rng.h>
 #include <gossamer/base/timers.h>
@@ -105,7 +106,7 @@ test_blocks(void **state)
     gs_blocks_init(&q);
     for (int round = 0; round < 3000; round++) {
         struct iovec iov[4];
-        size_t n = gs_rng_below(&rng, round % 10 ? 3000 : sizeof(piece));
+        size_t n = gs_rng_below(&rng, round % 10 ? (round < 1500 ? 3000 : 600) : sizeof(piece));
         size_t take = 0;
         int pieces;
 
@@ -125,9 +126,40 @@ test_blocks(void **state)
         out += take;
         assert_int_equal(q.bytes, in - out);
         assert_int_equal(pool.used_bytes, in - out);
+        assert_int_equal(pool.held_bytes, gs_blocks_held(&q));
     }
     gs_blocks_clear(&q, &pool);
     gs_block_pool_fini(&pool);
+}
+
+/* Whatever it returns is large enough and has one owner, and it keeps no more than its limit. */
+static void
+test_cache_reuses_memory_within_its_limit(void **state)
+{
+    enum { COUNT = 6000 };
+    static unsigned char *pieces[COUNT];
+    struct gs_cache cache = { 0 };
+
+    (void)state;
+    for (size_t round = 0; round < 3; round++) {
+        for (size_t i = 0; i < COUNT; i++) {
+            size_t bytes = (i * 7 + round) % 1200;
+
+            pieces[i] = gs_cache_zalloc(&cache, bytes);
+            for (size_t k = 0; k < bytes; k++)
+                assert_int_equal(pieces[i][k], 0);
+            memset(pieces[i], (int)i, bytes);
+        }
+        assert_true(cache.bytes < CACHE_KEPT_BYTES / 10);
+        for (size_t i = 0; i < COUNT; i++) {
+            for (size_t k = 0; k < (i * 7 + round) % 1200; k++)
+                assert_int_equal(pieces[i][k], (unsigned char)i);
+            gs_cache_free(&cache, pieces[i]);
+        }
+        assert_in_range(cache.bytes, GS_ASAN ? 0 : CACHE_KEPT_BYTES / 2, CACHE_KEPT_BYTES);
+    }
+    gs_cache_trim(&cache);
+    assert_int_equal(cache.bytes, 0);
 }
 
 int
@@ -137,6 +169,7 @@ main(void)
         cmocka_unit_test(test_against_model),
         cmocka_unit_test(test_empty),
         cmocka_unit_test(test_blocks),
+        cmocka_unit_test(test_cache_reuses_memory_within_its_limit),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -3,6 +3,18 @@
 
 #include <stddef.h>
 
+/* 1 under AddressSanitizer. Pools then give each object its own allocation. */
+#if defined(__SANITIZE_ADDRESS__)
+#define GS_ASAN 1
+#elif defined(__has_feature)
+#if __has_feature(address_sanitizer)
+#define GS_ASAN 1
+#endif
+#endif
+#ifndef GS_ASAN
+#define GS_ASAN 0
+#endif
+
 void *gs_alloc(size_t bytes);  /* not cleared */
 void *gs_zalloc(size_t bytes); /* cleared */
 void *gs_realloc(void *p, size_t bytes);

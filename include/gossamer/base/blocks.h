@@ -5,12 +5,14 @@
 #include <stddef.h>
 #include <sys/uio.h>
 
+#include <gossamer/base/cache.h>
 #include <gossamer/base/check.h>
 #include <gossamer/base/slice.h>
 
 struct gs_block {
     struct gs_block *next;
-    unsigned int start, end;
+    unsigned short start, end;
+    unsigned int size; /* with this header: BLOCK_BYTES or BLOCK_SMALL_BYTES */
     char bytes[];
 };
 
@@ -34,6 +36,7 @@ struct gs_block_pool {
     void (*on_change)(void *arg);
     void *arg;
     size_t reported_bytes;
+    struct gs_cache cache; /* for small blocks, and for other small objects of the loop */
 };
 
 struct gs_blocks {
@@ -43,7 +46,7 @@ struct gs_blocks {
 
 void gs_block_pool_init(struct gs_block_pool *p);
 void gs_block_pool_fini(struct gs_block_pool *p);
-void gs_block_pool_trim(struct gs_block_pool *p); /* frees the blocks that it keeps for reuse */
+void gs_block_pool_trim(struct gs_block_pool *p); /* frees what it keeps for reuse */
 /* An object holds this much now. *charged: its former amount, initially 0; it is updated. */
 void gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes);
 size_t gs_blocks_held(const struct gs_blocks *q); /* the memory of its blocks */

@@ -1,0 +1,21 @@
+/* cache.h - keeps small allocations for reuse by one thread. HTTP/2 makes dozens for each request,
+ * and frees them in bursts that overflow the thread cache of malloc (7 for each size).
+ *
+ * The memory comes from gs_alloc(), so gs_free() and gs_realloc() accept it too. Under
+ * AddressSanitizer nothing is kept. */
+#pragma once
+
+#include <stddef.h>
+
+#define GS_CACHE_STEP_BYTES 32
+#define GS_CACHE_SIZES 33 /* multiples of the step, up to 1 KiB */
+
+struct gs_cache { /* a zeroed one is empty */
+    void *free[GS_CACHE_SIZES];
+    size_t bytes; /* at most CACHE_KEPT_BYTES */
+};
+
+void *gs_cache_alloc(struct gs_cache *c, size_t bytes);  /* not cleared; any size */
+void *gs_cache_zalloc(struct gs_cache *c, size_t bytes); /* cleared */
+void gs_cache_free(struct gs_cache *c, void *p);         /* NULL is allowed */
+void gs_cache_trim(struct gs_cache *c);                  /* frees all that it keeps */
