@@ -57,8 +57,6 @@ uint32_t conn_uid(struct conn *c);        /* of the client's socket; GS_UID_NONE
 void conn_replace(struct conn *from, struct conn *to, struct gs_slice input, bool eof);
 /* In a tunnel, clients may omit the port: replaces such an authority by the destination. */
 void conn_complete_authority(const struct conn *c, struct gs_slice *authority);
-/* Another protocol takes over the connection, with its destination and its place in the list. */
-void conn_move(struct conn *to, struct conn *from, const struct conn_protocol *protocol);
 
 /* The operations, for a connection in a list. */
 void conn_drain(struct gs_list *link);

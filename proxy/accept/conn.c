@@ -40,19 +40,19 @@ void
 conn_replace(struct conn *from, struct conn *to, struct gs_slice input, bool eof)
 {
     struct stream *s = to->stream;
+    struct conn own;
 
     GS_ASSERT(s == from->stream);
     gs_list_remove(&from->link);
-    if (!to->destination) {
-        to->destination = from->destination;
+    own = *to;
+    *to = *from;
+    to->protocol = own.protocol;
+    to->handler = own.handler;
+    to->link = own.link;
+    if (own.destination)
+        to->destination = own.destination;
+    else
         from->destination = NULL;
-    }
-    to->draining = from->draining;
-    to->here_asked = from->here_asked;
-    to->here = from->here;
-    to->uid_asked = from->uid_asked;
-    to->uid = from->uid;
-    to->peer = from->peer;
     if (input.len > 0)
         s->sink_ops->data(s->sink, input);
     if (eof && !s->closing)
@@ -77,17 +77,6 @@ conn_complete_authority(const struct conn *c, struct gs_slice *authority)
 {
     if (c->destination && is_same_host(*authority, gs_slice_str(c->destination)))
         *authority = gs_slice_str(c->destination);
-}
-
-void
-conn_move(struct conn *to, struct conn *from, const struct conn_protocol *protocol)
-{
-    *to = *from;
-    to->protocol = protocol;
-    gs_list_init(&to->link);
-    gs_list_push_back(&from->link, &to->link); /* before `from` */
-    gs_list_remove(&from->link);
-    from->destination = NULL;
 }
 
 /* ---- drains and budgets ---- */

@@ -308,7 +308,9 @@ h2_server_start(struct conn *from, const struct http_server_options *opts,
     struct h2_server *c = gs_zalloc(sizeof(*c));
     struct stream *s = from->stream;
 
-    conn_move(&c->conn, from, &protocol);
+    c->conn = (struct conn){ .protocol = &protocol, .stream = s, .handler = from->handler };
+    gs_list_init(&c->conn.link);
+    gs_list_push_back(&from->link, &c->conn.link); /* before `from` */
     c->opts = opts;
     c->h2 = h2_new(&(struct h2_options){ .loop = s->loop,
                                          .role = H2_SERVER,
@@ -323,9 +325,9 @@ h2_server_start(struct conn *from, const struct http_server_options *opts,
     gs_block_pool_charge(&s->loop->blocks, &c->charged, SESSION_BYTES);
     stream_attach(s, &h2_sink_ops, c->h2);
     h2_start(c->h2, s);
-    stream_keep_alive(s, NULL); /* its streams may be silent for days */
-    for (size_t i = 0; i < 2; i++)
-        h2_sink_ops.data(c->h2, input[i]);
+    stream_keep_alive(s, NULL);        /* its streams may be silent for days */
+    h2_sink_ops.data(c->h2, input[0]); /* a part of the preface */
+    conn_replace(from, &c->conn, input[1], false);
     if (c->conn.draining)
         retire(&c->conn);
 }
