@@ -94,11 +94,12 @@ h2_peer_error(struct h2 *m, enum reason why)
     h2_end(m, why, stream_abort);
 }
 
-/* Closing a socket with unread input resets it, and the client may lose the last responses. */
+/* Closing drops queued output, and later input resets the connection. So a client or another node
+ * would lose the end of its last stream. It gets a FIN, and closes after reading everything. */
 void
 h2_finish(struct h2 *m)
 {
-    if (!m->conn || m->violation != REASON_NONE) {
+    if (!(m->conn || m->shared) || m->violation != REASON_NONE) {
         h2_end(m, m->violation, stream_close);
         return;
     }
@@ -132,9 +133,11 @@ below_data(void *sink, struct gs_slice bytes)
     struct h2 *m = sink;
     enum reason why;
 
-    if (!h2_running(m) || m->finished_ms > 0)
+    if (!h2_running(m))
         return;
     m->heard_ms = m->loop->now_ms;
+    if (m->finished_ms > 0)
+        return;
     why = h2_wire_feed(m, bytes);
     if (why != REASON_NONE)
         h2_peer_error(m, why);
@@ -345,6 +348,15 @@ sweep_streams(struct h2 *m)
     }
 }
 
+/* A peer that still reads sends WINDOW_UPDATE. */
+static bool
+has_lingered(const struct h2 *m, uint64_t now)
+{
+    uint64_t most = now - m->heard_ms < LINGER_MS ? H2_STALLED_MS : LINGER_MS;
+
+    return !stream_has_unsent(m->below) && now - m->finished_ms >= most;
+}
+
 static void
 no_settings(struct h2 *m)
 {
@@ -386,7 +398,7 @@ h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms)
     }
     if (now - m->stalled_ms >= H2_STALLED_MS)
         h2_peer_error(m, REASON_MUX_STALLED);
-    else if (m->finished_ms > 0 && m->below->queue.bytes == 0 && now - m->finished_ms >= LINGER_MS)
+    else if (m->finished_ms > 0 && has_lingered(m, now))
         h2_close(m);
     else if (!m->settings_received && hello_ms > 0 && now - m->started_ms >= hello_ms)
         no_settings(m);

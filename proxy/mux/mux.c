@@ -178,6 +178,7 @@ mux_new(const struct mux_options *o)
                                         .arg = copy,
                                         .header_bytes_max = MUX_HEADER_BYTES_MAX,
                                         .header_fields_max = MUX_HEADER_FIELDS_MAX,
+                                        .shared = !o->internal,
                                         .large_frames = true,
                                         .internal = o->internal });
 }

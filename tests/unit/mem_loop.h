@@ -85,7 +85,8 @@ mem_nothing(struct stream *s)
 static inline void
 mem_shutdown(struct stream *s)
 {
-    mem_of(s)->eof_due = true;
+    if (mem_of(s)->peer)
+        mem_of(s)->peer->eof_due = true;
 }
 
 static inline void
@@ -199,7 +200,8 @@ mem_tell(struct mem_end *e)
         s->sink_ops->ended(s->sink, STREAM_RESET);
         return true;
     }
-    if (e->eof_due && !e->eof_told && !e->reset_due && !e->peer) {
+    if (e->eof_due && !e->eof_told && !e->reset_due &&
+        (!e->peer || e->peer->base.queue.bytes == 0)) {
         e->eof_told = true;
         s->sink_ops->ended(s->sink, STREAM_EOF);
         return true;
