@@ -10,6 +10,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/mesh.h"
+#include "proxy/upstream/upstream.h"
 
 static int
 compare_holders(const void *a, const void *b)
@@ -31,6 +32,7 @@ shed(struct worker *w, size_t bytes)
     GS_LIST_EACH(n, &w->conns)
         budget_add_holder(w, conn_usage(n), HOLDER_USUAL, n, conn_shed);
     inbound_list_holders(w->inbound);
+    client_list_holders(w);
     if (bytes > 0 && b->holders.count > 0)
         qsort(b->holders.items, b->holders.count, sizeof(struct holder), compare_holders);
     for (size_t freed = 0; freed < bytes && closed < b->holders.count; closed++) {

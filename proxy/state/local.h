@@ -122,8 +122,9 @@ struct worker {
     GS_VEC(struct outbound_socket) sockets; /* empty once they are closed */
     struct gs_list conns;                   /* of clients */
     struct gs_list stream_conns;            /* streams of other nodes to local instances */
-    struct gs_list mirrors;                 /* copies of requests, in flight */
-    struct gs_list admitted; /* attempt.admitted: requests in flight that guards apply to */
+    struct gs_list lingering; /* of client.c: they send the rest of an ended exchange */
+    struct gs_list mirrors;   /* copies of requests, in flight */
+    struct gs_list admitted;  /* attempt.admitted: requests in flight that guards apply to */
     struct counts counts;
     struct budget budget;
     size_t mirror_backlog_bytes;

@@ -21,6 +21,7 @@ struct client_conn {
     struct side request;     /* the exchange sends the request here */
     struct side *response;   /* of the exchange; NULL: discard the response */
     struct gs_timer linger;  /* see close_when_sent() */
+    struct gs_list link;     /* in worker.lingering, meanwhile */
     uint64_t sent_ms;        /* when it last saw progress */
     uint64_t written_before; /* bytes written before the current request */
     struct body_writer body; /* of the request */
@@ -59,6 +60,7 @@ close_stream(struct upstream *u)
     bool unsent = c->switched && (!u->mesh || u->is_tunnel) && stream_has_unsent(u->stream);
 
     gs_loop_disarm(loop_of(c), &c->linger);
+    gs_list_remove(&c->link);
     c->response = NULL;
     c->busy = false;
     if (u->is_tunnel) /* the client may have sent its last words just before its reset */
@@ -96,6 +98,26 @@ close_when_sent(struct client_conn *c)
     c->sent_ms = loop_of(c)->now_ms;
     c->written_before = c->up.stream->sent;
     gs_loop_arm(loop_of(c), &c->linger, LINGER_MS);
+    if (!gs_list_linked(&c->link))
+        gs_list_push_back(&c->up.worker->lingering, &c->link);
+}
+
+static void
+shed_lingering(struct gs_list *link)
+{
+    upstream_close(&GS_LIST_ENTRY(link, struct client_conn, link)->up);
+}
+
+void
+client_list_holders(struct worker *w)
+{
+    GS_LIST_EACH(n, &w->lingering) {
+        const struct client_conn *c = GS_LIST_ENTRY(n, struct client_conn, link);
+        struct conn_usage u = { .bytes = stream_held(c->up.stream),
+                                .stalled = w->loop->now_ms - c->sent_ms >= BUDGET_CHECK_MS };
+
+        budget_add_holder(w, u, HOLDER_USUAL, n, shed_lingering);
+    }
 }
 
 static void
@@ -105,10 +127,10 @@ on_linger(struct gs_timer *t)
     const struct worker *w = c->up.worker;
     bool over = w->end == PROXY_ABORT;
 
-    if (c->up.stream->sent != c->written_before || c->up.is_tunnel)
+    if (c->up.stream->sent != c->written_before)
         c->sent_ms = w->loop->now_ms;
     if (over || !stream_has_unsent(c->up.stream) ||
-        w->loop->now_ms - c->sent_ms >= STREAM_DEAD_MS) {
+        (!c->up.is_tunnel && w->loop->now_ms - c->sent_ms >= STREAM_DEAD_MS)) {
         upstream_close(&c->up);
         return;
     }
@@ -435,6 +457,7 @@ start(struct upstream *u)
 
     c->request.ops = &request_ops;
     gs_timer_init(&c->linger, on_linger);
+    gs_list_init(&c->link);
     h1_init(&c->codec, H1_RESPONSES, u->worker->h1, &codec_ops, c);
     stream_attach(u->stream, &ops, c);
     upstream_ready(u, 1);

@@ -39,6 +39,9 @@ struct upstream_protocol {
 extern const struct upstream_protocol upstream_http1; /* client.c */
 extern const struct upstream_protocol upstream_http2; /* client_h2.c */
 
+/* For the budget: adds the connections that still have output, but no exchange any more. */
+void client_list_holders(struct worker *w);
+
 struct upstream_options {
     const struct upstream_protocol *protocol;
     const struct connection_policy *policy; /* NULL: none */
