@@ -173,4 +173,5 @@ void result_failure(struct exchange *x, enum reason r); /* no response, or an in
 bool result_forgive_stale(struct exchange *x);      /* false: the lost connection is a failure */
 void result_abandoned(struct exchange *x);          /* the caller has left */
 void result_trial_lasts(struct exchange *x);        /* its response has been good for long enough */
+void result_tunnel_moved(struct exchange *x);       /* bytes have passed, in either direction */
 void result_end(struct exchange *x, enum reason r); /* of the attempt */

@@ -149,7 +149,13 @@ record_success(struct exchange *x)
 void
 result_trial_lasts(struct exchange *x)
 {
-    if (x->attempt.undecided && x->attempt.trial.token != 0 && x->reason == REASON_NONE)
+    struct attempt *a = &x->attempt;
+
+    if (!a->undecided || a->trial.token == 0)
+        return;
+    if (x->tunnel) /* it is still silent */
+        outlier_trial_cancelled(a->slot, &a->trial);
+    else if (x->reason == REASON_NONE)
         record_success(x);
 }
 
@@ -198,6 +204,16 @@ record_connected(struct exchange *x, struct endpoint_state *at)
         return;
     balance_count(x->worker, at, BALANCE_SUCCESS);
     record_success(x);
+}
+
+void
+result_tunnel_moved(struct exchange *x)
+{
+    struct endpoint_state *at = x->attempt.undecided;
+
+    x->attempt.undecided = NULL;
+    if (at)
+        record_connected(x, at);
 }
 
 /* ---- the events of an attempt ---- */
@@ -260,7 +276,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         return;
     }
     balance_succeeded(x->worker, e);
-    if (x->tunnel)
+    if (x->tunnel && e->protocol != WORKLOAD_AUTO) /* that may be a broken HTTP server */
         record_connected(x, at);
     else
         x->attempt.undecided = at;
@@ -324,7 +340,7 @@ result_end(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     uint64_t now_ns = x->worker->loop->now_ns;
 
-    if (a->undecided)
+    if (a->undecided && !x->tunnel)
         decide(x, a->undecided, r);
     a->undecided = NULL;
     if (x->tunnel)

@@ -138,6 +138,7 @@ tunnel_received(struct tunnel_state *t, struct gs_slice bytes)
     t->may_be_plaintext = false;
     t->active_ms = t->x->worker->loop->now_ms;
     count(t, STAT_TCP_RECEIVED, bytes.len);
+    result_tunnel_moved(t->x);
 }
 
 void
@@ -145,6 +146,7 @@ tunnel_sent(struct tunnel_state *t, struct gs_slice bytes)
 {
     t->active_ms = t->x->worker->loop->now_ms;
     count(t, STAT_TCP_SENT, bytes.len);
+    result_tunnel_moved(t->x);
 }
 
 void
