@@ -42,6 +42,7 @@ void h1_init(struct h1 *c, enum h1_role role, struct h1_pool *pool, const struct
 void h1_fini(struct h1 *c);          /* may be called twice */
 size_t h1_held(struct h1 *c);        /* bytes charged for an incomplete head */
 void h1_allow_connect(struct h1 *c); /* for requests; otherwise CONNECT is rejected */
+void h1_forbid_connect(struct h1 *c);
 /* For responses: describes the request before its response is fed. */
 void h1_expect(struct h1 *c, bool request_is_head);
 /* The whole request was sent, and it asks for another protocol: 101 is a valid response. */

@@ -415,6 +415,12 @@ h1_allow_connect(struct h1 *h)
 }
 
 void
+h1_forbid_connect(struct h1 *h)
+{
+    codec_of(h)->connect_allowed = false;
+}
+
+void
 h1_expect(struct h1 *h, bool request_is_head)
 {
     struct codec *c = codec_of(h);

@@ -40,7 +40,6 @@ static void conn_feed(struct server_conn *c, struct gs_slice bytes);
 static void do_free(struct gs_defer *g);
 static void feed_pipelined(struct gs_defer *d);
 static void watch_client(struct server_conn *c);
-static void do_free(struct gs_defer *g);
 
 static struct server_conn *
 conn_of(const struct side *response)
@@ -91,6 +90,7 @@ server_close(struct server_conn *c, enum reason why, bool abort)
 {
     if (gs_fsm_is(&c->fsm, CONN_CLOSING))
         return;
+    abort = abort || (c->relays && c->request_state == REQUEST_UNWANTED); /* bytes were dropped */
     gs_fsm_move(&c->fsm, CONN_CLOSING);
     server_reset_request(c, why); /* first: an error response may arm the timer */
     gs_loop_disarm(c->loop, &c->timer);
@@ -164,6 +164,7 @@ pass_tunnel_on(struct server_conn *c)
     gs_fsm_move(&c->fsm, CONN_CLOSING);
     gs_loop_disarm(c->loop, &c->timer);
     gs_defer_cancel(&c->next);
+    c->conn.draining = c->conn.draining || c->handing_over;
     conn_replace(&c->conn, next, gs_buf_slice(&c->pipelined), c->eof);
     gs_loop_free_later(c->loop, &c->deferred_free, do_free);
     return true;
@@ -211,8 +212,6 @@ use_tunnel(struct server_conn *c, struct head *h)
     gs_free(c->requested);
     c->requested = gs_slice_dup(h->authority);
     h->authority = gs_slice_str(c->requested);
-    gs_free(c->conn.destination);
-    c->conn.destination = NULL;
 }
 
 static void
@@ -610,6 +609,8 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
         return;
     if (first)
         gs_fsm_move(&c->fsm, CONN_HEAD);
+    if (c->conn.destination) /* inside a tunnel, a CONNECT is meant for the service */
+        h1_forbid_connect(&c->codec);
     c->feeding = true;
     r = h1_feed(&c->codec, bytes, &used, &why);
     c->feeding = false;

@@ -265,7 +265,7 @@ static bool
 waits_for_content(const struct tcp_conn *c, unsigned status)
 {
     return !content_is_known(c->content) &&
-           (c->opts.has_rules || (c->opts.detects_http && status == 403));
+           (c->opts.has_rules || (c->opts.detects_http && (status == 403 || status == 429)));
 }
 
 static void

@@ -148,6 +148,46 @@ a_drain_waits_and_then_resets(struct mesh *m)
     expect(m, f->client.reset && f->server->reset);
 }
 
+/* The connection between the nodes closes after its last stream. That must not drop the end. */
+static void
+the_last_stream_of_a_drain_is_complete(struct mesh *m)
+{
+    machines.delay_ns = 5 * MS;
+    for (uint32_t i = 0; i < 4; i++) {
+        const struct script sends = { 4000000 + 100000 * i, .after_eof = true };
+        struct flow *f = flow_start(m, i % 2 ? &(struct flow_plan){ .client = sends }
+                                             : &(struct flow_plan){ .server = sends });
+        struct node *n;
+
+        mesh_until(m, f->server && f->server->got + f->client.got > 0);
+        n = &m->nodes[i < 2 ? 0 : f->server->at->machine->index];
+        node_drain(n);
+        expect(m, flows_wait(m) == i + 1);
+        node_stop(n);
+        node_start(n);
+        mesh_run(m, 20 * SECOND);
+    }
+}
+
+/* Both sides have sent FIN, so the exchange has ended. The server never reads the rest. */
+static void
+unread_output_is_shed(struct mesh *m)
+{
+    for (uint64_t i = 0; i < 150; i++) {
+        (void)flow_start(m, &(struct flow_plan){ .client = { 270000 + 8192 * (i % 20) },
+                                                 .server.deaf_ms = 100000 });
+    }
+    mesh_run(m, 5 * SECOND);
+    m->setup.timeouts.buffer_mb = 1;
+    for (uint32_t i = 0; i < m->node_count; i++)
+        (void)snapshot_configure(m->nodes[i].hub, &m->setup.timeouts);
+    mesh_run(m, 5 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        expect(m, m->nodes[i].loop->blocks.held_bytes < (1 << 20) / 8 * 7);
+    expect(m, count_complete(m, 1) == 1);
+    mesh_run(m, 100 * SECOND);
+}
+
 /* ---- endpoints ---- */
 
 static void
@@ -204,6 +244,30 @@ failed_connects_eject(struct mesh *m)
     expect(m, f->server->at == bad && !node_ejects(&m->nodes[0], bad));
     GS_LIST_EACH(n, &m->flows)
         flow_finish(m, GS_LIST_ENTRY(n, struct flow, link));
+}
+
+/* It may be an HTTP server that accepts connections, and fails all requests. */
+static void
+a_silent_connection_readmits_nothing(struct mesh *m)
+{
+    struct instance *bad = &m->instances[0];
+
+    instance_mood(bad, "503");
+    for (int i = 0; i < 400 && !node_ejects(&m->nodes[0], bad); i++) {
+        (void)get(m);
+        mesh_run(m, SECOND);
+    }
+    expect(m, node_ejects(&m->nodes[0], bad));
+    mesh_run(m, 300 * SECOND);
+    for (int i = 0; i < 20; i++) {
+        struct line *l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[1]);
+
+        m->nodes[0].raw_requests++;
+        mesh_run(m, i % 2 ? SECOND : 40 * SECOND);
+        line_close(l);
+    }
+    expect(m, node_counters(&m->nodes[0]).trials > 0);
+    expect(m, node_counters(&m->nodes[0]).readmissions == 0);
 }
 
 static const struct connection_policy three = { .max_connections = 3,
@@ -316,6 +380,21 @@ a_forwarded_port_ignores_the_host(struct mesh *m)
     line_close(l);
 }
 
+/* It is meant for the service. Thousands in one read would each keep a copy of the rest. */
+static void
+no_connect_inside_a_tunnel(struct mesh *m)
+{
+    struct line *l = line_open(m, &m->nodes[0]);
+
+    line_say(l, "CONNECT tools:80 HTTP/1.1\r\nhost: tools\r\n\r\n");
+    mesh_until(m, l->heard > 0);
+    message_init(&l->answer, true, false);
+    line_say(l, "CONNECT tools:80 HTTP/1.1\r\nhost: tools\r\n\r\n");
+    mesh_until(m, l->ended);
+    expect(m, l->answer.status == 501);
+    line_close(l);
+}
+
 static void
 declared_http_takes_no_bytes(struct mesh *m)
 {
@@ -388,6 +467,10 @@ const struct scenario_of_path tunnel_scenarios[] = {
     SCENARIO(no_timeout_and_no_change_ends_it, TCP, SHORT),
     SCENARIO(a_reader_may_pause_for_long, TCP, SHORT),
     SCENARIO(a_drain_waits_and_then_resets, TCP),
+    SCENARIO(the_last_stream_of_a_drain_is_complete, TCP),
+    SCENARIO(unread_output_is_shed, TCP),
+    SCENARIO(a_silent_connection_readmits_nothing, AUTO),
+    SCENARIO(no_connect_inside_a_tunnel, AUTO),
     SCENARIO(another_endpoint_if_connecting_fails, TCP),
     { "tcp.with_a_short_connect_timeout", another_endpoint_if_connecting_fails,
       .setup = { TCP, .connections = &hasty } },
