@@ -13,6 +13,7 @@ from lib.wait import BIN  # noqa: E402
 
 FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).parent / "outside")
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
+GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
 
 
 class Missing(Exception):
@@ -59,3 +60,17 @@ def python():
         _run(str(venv / "bin" / "pip"), "install", "-q", *PYTHON_PACKAGES)
         (venv / "complete").touch()
     return str(venv / "bin" / "python")
+
+
+def guest_files():
+    """A folder with the programs in guest/ and all that they need, for machines with Debian 12."""
+    folder = _cached("guest", " ".join(GUEST_PACKAGES))
+    if not (folder / "complete").exists():
+        _run(str(pathlib.Path(python()).with_name("pip")), "install", "-q", "--upgrade", "--target", folder / "python",
+             "--python-version", "3.11", "--only-binary", ":all:", *GUEST_PACKAGES)
+        (folder / "complete").touch()
+    shutil.copytree(HERE / "guest", folder, dirs_exist_ok=True)
+    shutil.copy(go("grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl"), folder / "grpcurl")
+    _run("go", "build", "-o", "get-go", "get.go", cwd=folder, env={**os.environ, "CGO_ENABLED": "0"})
+    _run("musl-gcc", "-static", "-o", "get-musl", "get.c", cwd=folder)
+    return folder
