@@ -179,8 +179,8 @@ read_caller(const struct report *t, const struct admin_request *r)
     struct caller *c = gs_arena_zalloc(r->arena, sizeof(*c));
     struct gs_slice name;
 
-    if (!admin_query(r, "from", &name))
-        return t->from;
+    if (!admin_query(r, "from", &name) || gs_slice_eq(name, gs_slice_str(t->from->name)))
+        return t->from; /* the node */
     c->ns = t->from->ns;
     if (gs_slice_find(name, '/') >= 0)
         (void)gs_slice_cut(&name, '/', &c->ns);
@@ -478,7 +478,7 @@ read_source(struct report *t)
     t->source.addr = t->root->settings.address;
     if (own) {
         t->source.principal = gs_slice_str(credentials_principal(
-            own, t->from->name, gs_arena_bytes(t->a->arena, SPIFFE_ID_MAX + 1)));
+            own, t->from->account, gs_arena_bytes(t->a->arena, SPIFFE_ID_MAX + 1)));
         t->domain = gs_arena_copy(t->a->arena, gs_slice_str(credentials_domain(own)));
     }
     trust_unref(trust);

@@ -39,7 +39,9 @@ def test_policy_decides_by_caller(mesh):
     assert {(r["rule"], r["result"], r["requests"]) for r in b.json("authz", "tools")["authz"]} == {
         ("rules[0]", "allowed", 1), ("default", "denied", 2)}
     assert a.counter("gossamer_authz_total", policy="default/p") == 1
-    assert "403" in b.cli("explain", "GET", "http://tools/")[0]
+    for as_node in (), ("--from", f"node/{b.name}"):
+        explained = b.cli("explain", "GET", "http://tools/", *as_node)[0]
+        assert "403" in explained and f"example.org/node/{b.name}" in explained
     assert "allowed by" in b.cli("explain", "GET", "http://tools/", "--from", "agent")[0]
 
     policy["spec"]["selector"] = {"matchLabels": {"app": "typo"}}
