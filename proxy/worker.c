@@ -9,6 +9,8 @@
 #include "proxy/worker.h"
 
 #include <inttypes.h>
+#include <stdio.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/ring.h>
@@ -385,8 +387,15 @@ on_wake(void *arg)
 static void
 on_refused(struct http_handler *h, enum reason r, const char *details, struct gs_slice id)
 {
-    struct worker *w = GS_CONTAINER(h, struct outbound_port, handler)->worker;
+    const struct outbound_port *port = GS_CONTAINER(h, struct outbound_port, handler);
+    struct worker *w = port->worker;
+    char text[400];
 
+    if (port->forward && (r == REASON_BAD_HEAD || r == REASON_NOT_HTTP)) {
+        (void)snprintf(text, sizeof(text), "%s; if %s does not speak HTTP, give it protocol: tcp",
+                       details ? details : reason_info(r)->text, port->forward);
+        details = text;
+    }
     counter_add(&w->counters.refused[r], 1);
     access_log_refused(w->access, r, details, id);
 }

@@ -15,9 +15,12 @@ services:
   - address: 127.0.0.1:9002
     labels: { version: v2 }
     health: { grpc: demo.Greeter }    # the same, for one gRPC service
-- name: greeter-v2                    # a GRPCRoute chooses between services, not between subsets
+# A GRPCRoute chooses between services, not between subsets. So each version is also a service.
+- name: greeter-v1
   port: 50051
   protocol: grpc
-  instances:
-  - address: 127.0.0.1:9002
-    health: { grpc: demo.Greeter }
+  instances: [{ address: 127.0.0.1:9001, health: { grpc: true } }]
+- name: greeter-v2
+  port: 50051
+  protocol: grpc
+  instances: [{ address: 127.0.0.1:9002, health: { grpc: demo.Greeter } }]

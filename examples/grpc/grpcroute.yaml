@@ -6,4 +6,6 @@ spec:
   rules:
   - matches: [{ method: { service: demo.Greeter, method: Hello } }]
     backendRefs: [{ name: greeter-v2, port: 50051 }]
-  - backendRefs: [{ name: greeter, port: 50051 }]      # all other calls
+  - backendRefs:                      # all other calls
+    - { name: greeter-v1, port: 50051, weight: 90 }
+    - { name: greeter-v2, port: 50051, weight: 10 }

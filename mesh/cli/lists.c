@@ -305,6 +305,7 @@ cmd_stat(int argc, char **argv)
         { "RETRIES", "retries", LIST_TEXT, true },
         { "CODES", "codes", LIST_ITEMS, true },
         { "FLAGS", "flags", LIST_ITEMS, true },
+        { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, true },
         { "CALLERS", "callers", LIST_ITEMS, true },
     };
     static const struct list_command command = {
@@ -351,6 +352,7 @@ static const struct list_column edge_columns[] = {
     { "RETRIES", "retries", LIST_TEXT, true },
     { "CODES", "codes", LIST_ITEMS, true },
     { "FLAGS", "flags", LIST_ITEMS, true },
+    { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, true },
     { "TOKENS", "tokens_by_model", LIST_ITEMS, true },
 };
 

@@ -41,9 +41,9 @@ static const char *const count_names[] = { "requests",    "failed",           "c
                                            "sent_bytes",  "recent",           "recent_failed",
                                            "closed_ms",   "milli_rps",        "secured_requests" };
 
-enum tally { RETRIES_BY, CODES, FLAGS, CALLERS, MODELS, TALLIES };
-static const char *const tally_names[] = { "retries_by", "codes", "flags", "callers",
-                                           "tokens_by_model" };
+enum tally { RETRIES_BY, CODES, FLAGS, GRPC, CALLERS, MODELS, TALLIES };
+static const char *const tally_names[] = { "retries_by",  "codes",   "flags",
+                                           "grpc_errors", "callers", "tokens_by_model" };
 
 enum time { LATENCY, TOTAL, TIMES };
 static const char *const time_names[] = { "latency", "total" };
@@ -207,6 +207,8 @@ traffic_add(struct traffic *t, const char *node, const struct stat_label *l,
         if (strcmp(reason_info(i)->flag, "-") != 0)
             tally(t, r, FLAGS, reason_info(i)->flag, s->reasons[i]);
     }
+    for (enum reason i = REASON_GRPC_CANCELLED; i <= REASON_GRPC_UNAUTHENTICATED; i++)
+        tally(t, r, GRPC, reason_info(i)->name + strlen("grpc_"), s->reasons[i]);
     for (size_t i = 0; i < c->models.count; i++) {
         const struct stat_model_sum *m = &c->models.items[i];
 

@@ -42,16 +42,35 @@ has_mesh_suffix(struct gs_slice host)
            gs_slice_ends(host, GS_SLICE(".svc.cluster.local"));
 }
 
+/* 0: no service has this host. */
+static uint16_t
+port_of_host(const struct route_query *q, struct gs_slice host)
+{
+    for (uint32_t i = 0; i < q->root->service_count; i++) {
+        const struct service *s = q->root->services[i];
+
+        if (s && gs_slice_starts(host, s->name) &&
+            snapshot_find(q->root, host, s->port, q->from->ns).service == s)
+            return s->port;
+    }
+    return 0;
+}
+
 /* Names such as web.shop also exist in the DNS, and a stranger would get the credentials. */
 static void
 decide_unknown(const struct route_query *q, struct gs_slice host, uint16_t port,
                struct route_decision *d)
 {
     bool is_for_proxy = q->head->is_connect || q->head->target.ptr[0] != '/';
+    bool has_served = snapshot_has_served(q->root, host, q->from->ns);
+    uint16_t other_port = has_served ? port_of_host(q, host) : 0;
 
-    if (!is_for_proxy || q->is_forwarded || has_mesh_suffix(host))
+    if (other_port > 0)
+        refuse(d, REASON_NO_ROUTE, "no service %.*s on port %u; it has port %u", shown(host),
+               host.ptr, port, other_port);
+    else if (!is_for_proxy || q->is_forwarded || has_mesh_suffix(host))
         refuse(d, REASON_NO_ROUTE, "no service %.*s on port %u", shown(host), host.ptr, port);
-    else if (snapshot_has_served(q->root, host, q->from->ns))
+    else if (has_served)
         refuse(d, REASON_NO_ROUTE,
                "no service %.*s on port %u; a name of the mesh leaves it only with a ServiceEntry",
                shown(host), host.ptr, port);
@@ -96,7 +115,8 @@ route_follow(const struct route_query *q, const struct route_backend *b, struct 
     d->backend = b;
     d->service = snapshot_service(q->root, b->service);
     if (!d->service) {
-        refuse(d, reason_without_backend(d), "no service %.*s", shown(b->host), b->host.ptr);
+        refuse(d, reason_without_backend(d), "no service %.*s on the port of the route",
+               shown(b->host), b->host.ptr);
     } else if (b->subset >= d->service->subset_count) {
         refuse(d, REASON_NO_ENDPOINT, "no subset %.*s of %.*s", GS_SLICE_FMT(b->subset_name),
                shown(b->host), b->host.ptr);

@@ -74,7 +74,7 @@ def test_the_grpc_example(copy, tmp_path):
     for name in "README.md", "gossamer.yaml":
         (folder / name).write_text((folder / name).read_text().replace("/tmp/gossamer-grpc", str(tmp_path / "s")))
     lines = re.findall(r"^    (.*)", (folder / "README.md").read_text(), re.M)
-    wait = f"""timeout {DEADLINE_S} sh -c 'until [ "$(gossamer endpoints | grep -c " healthy")" = 3 ]
+    wait = f"""timeout {DEADLINE_S} sh -c 'until [ "$(gossamer endpoints | grep -c " healthy")" = 4 ]
                do sleep 0.05; done' 2>/dev/null"""
     script = ["trap 'kill $v1 $v2 $node 2>/dev/null; wait' EXIT", *lines[:3], wait,
               *(f"{line} && echo ====" for line in lines[3:])]
@@ -89,6 +89,7 @@ def test_the_grpc_example(copy, tmp_path):
     assert calls[2].keys() == {"v1", "v2"} and abs(calls[2]["v2"] - 20) <= 2, calls
     assert abs(calls[3]["v2"] - 100) <= 2 and calls[4] == {"v2": 200}, calls
     assert re.search(r"greeter.* 9[45]\.\d+ ?%", dict(outputs)["gossamer stat"]), outputs
+    assert "unavailable:" in dict(outputs)["gossamer stat greeter -o wide"]
 
 
 def test_the_systemd_example(copy, tmp_path):
