@@ -4,7 +4,6 @@
 #include <gossamer/base/check.h>
 
 #define METHOD_BYTES_MAX 32
-#define TLS_HANDSHAKE 0x16
 #define TLS_MAJOR 0x03
 #define TLS_RECORD_HEAD_BYTES 5
 #define TLS_CLIENT_HELLO 1

@@ -5,6 +5,8 @@
 #include <gossamer/base/slice.h>
 #include <gossamer/limits.h>
 
+#define TLS_HANDSHAKE 0x16 /* the first byte of a ClientHello (RFC 8446 5.1) */
+
 enum content {
     CONTENT_PENDING, /* nothing yet, or the start of HTTP or TLS: wait for more */
     CONTENT_UNSURE,  /* more bytes could make it HTTP; if the client pauses, it is not */

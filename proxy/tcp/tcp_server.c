@@ -37,8 +37,9 @@ struct tcp_conn {
     struct gs_timer timer;   /* for the client's first bytes; in ENDING, for the output */
     struct gs_defer step;    /* calls advance() */
     struct gs_defer deferred_free;
-    struct gs_buf input;            /* that the handler has not got yet */
-    uint64_t received;              /* bytes */
+    struct gs_buf input; /* that the handler has not got yet */
+    uint64_t received;   /* bytes */
+    uint64_t first_byte_ms;
     uint64_t progress, progress_ms; /* as conn_usage() saw it last */
     uint32_t charged;               /* for `input` */
     struct gs_fsm fsm;
@@ -212,6 +213,22 @@ set_content(struct tcp_conn *c, enum content content)
     gs_loop_disarm(c->loop, &c->timer);
 }
 
+/* A client that has begun to speak has timeouts.head to reveal its protocol. */
+static bool
+is_overdue(const struct tcp_conn *c)
+{
+    return c->received > 0 && c->opts.http->head_ms > 0 &&
+           c->loop->now_ms - c->first_byte_ms >= c->opts.http->head_ms;
+}
+
+static void
+await_content(struct tcp_conn *c)
+{
+    if (c->received > 0 && c->opts.http->head_ms > 0 && !content_is_known(c->content) &&
+        !gs_timer_armed(&c->timer) && !gs_fsm_is(&c->fsm, TCP_CLOSING))
+        gs_loop_arm(c->loop, &c->timer, DETECT_MS);
+}
+
 static void
 detect(struct tcp_conn *c)
 {
@@ -221,7 +238,7 @@ detect(struct tcp_conn *c)
 
     if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
         content = CONTENT_PENDING;
-    else if (!c->opts.detects_http && content != CONTENT_TLS && input.ptr[0] != '\x16')
+    else if (!c->opts.detects_http && content != CONTENT_TLS && input.ptr[0] != TLS_HANDSHAKE)
         content = CONTENT_BYTES;
     if (!content_is_known(content)) {
         c->content = content;
@@ -229,6 +246,7 @@ detect(struct tcp_conn *c)
             c->refused = false;
             gs_loop_arm(c->loop, &c->timer, DETECT_MS);
         }
+        await_content(c);
         return;
     }
     set_content(c, content);
@@ -251,11 +269,16 @@ on_timer(struct gs_timer *t)
     } else if (c->content == CONTENT_UNSURE) {
         set_content(c, CONTENT_BYTES);
         advance(c);
+    } else if (is_overdue(c)) {
+        set_content(c, c->opts.detects_http && c->input.ptr[0] != TLS_HANDSHAKE ? CONTENT_HTTP
+                                                                                : CONTENT_BYTES);
+        advance(c);
     } else if (c->refused) {
         reset(c, REASON_NONE);
     } else if (gs_fsm_is(&c->fsm, TCP_IDLE)) { /* the server may be the one that speaks first */
         begin_exchange(c, GS_SLICE_NONE);
     }
+    await_content(c);
 }
 
 /* ---- the server's bytes, from the handler ---- */
@@ -402,6 +425,8 @@ sink_data(void *sink, struct gs_slice bytes)
 {
     struct tcp_conn *c = sink;
 
+    if (c->received == 0)
+        c->first_byte_ms = c->loop->now_ms;
     c->received += bytes.len;
     if (is_relaying(c)) {
         side_data(c->request, bytes);

@@ -358,6 +358,23 @@ a_slow_client_still_gets_http_policy(struct mesh *m)
     }
 }
 
+/* Otherwise, half a request line would hold a connection forever. */
+static void
+an_incomplete_start_has_a_timeout(struct mesh *m)
+{
+    for (uint64_t silent_s = 0; silent_s < 20; silent_s += 10) {
+        struct line *l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[1]);
+
+        m->nodes[0].raw_requests++;
+        mesh_run(m, silent_s * SECOND);
+        expect(m, !l->ended);
+        line_say(l, "GET /abc");
+        mesh_until(m, l->ended);
+        expect(m, l->answer.status == 408);
+        line_close(l);
+    }
+}
+
 static void
 a_forwarded_port_ignores_the_host(struct mesh *m)
 {
@@ -484,6 +501,7 @@ const struct scenario_of_path tunnel_scenarios[] = {
     SCENARIO(a_slow_client_still_gets_http_policy, AUTO, .actions = &teapot),
     { "tcp.the_receiving_node_decides_for_itself", the_receiving_node_decides_for_itself,
       .where = ONLY_THERE, .setup = { AUTO } },
+    SCENARIO(an_incomplete_start_has_a_timeout, AUTO, SHORT),
     SCENARIO(a_forwarded_port_ignores_the_host, .forwards = true),
     SCENARIO(declared_http_takes_no_bytes, .forwards = true),
     { NULL },
