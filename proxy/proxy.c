@@ -4,6 +4,7 @@
 
 #include <assert.h>
 
+#include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/thread.h>
 
@@ -163,6 +164,8 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
     bool connected = gs_listen_addr(fd, &to) == GS_E_OK;
 
     GS_ASSERT(!p->drain.done);
+    if (connected && addresses_contain(snapshot_current(p->opts.hub)->addresses, &to))
+        to = p->outbound[0]; /* where captured connections arrive */
     for (uint32_t i = 0; connected && i < p->opts.outbound_count; i++) {
         if (gs_addr_covers(&p->outbound[i], &to)) {
             inbox_put(&w->adopted, fd, i, tunnel);

@@ -55,12 +55,14 @@ count_connection(struct worker *w)
 static void
 on_accepted(void *arg, int fd)
 {
-    struct outbound_port *port = arg;
+    struct gs_addr to;
+    struct outbound_port *port = outbound_port_of(arg, fd, &to);
     struct worker *w = port->worker;
 
     if (admit(w, fd) &&
-        (port->forward ? outbound_forward(port, fd)
-                       : server_accept(w->loop, fd, &port->opts, &w->conns) != NULL))
+        (port->captures  ? outbound_capture(port, fd, &to)
+         : port->forward ? outbound_forward(port, fd)
+                         : server_accept(w->loop, fd, &port->opts, &w->conns) != NULL))
         count_connection(w);
 }
 
@@ -69,13 +71,16 @@ static void
 take_adopted(struct worker *w)
 {
     for (struct inbox_item *item; (item = inbox_take(&w->adopted)); gs_free(item)) {
+        struct gs_addr to;
+        struct outbound_port *port = outbound_port_of(&w->ports[item->caller], item->fd, &to);
         struct server_conn *c;
 
-        if (!admit(w, item->fd) ||
-            !(c = server_accept(w->loop, item->fd, &w->ports[item->caller].opts, &w->conns)))
+        if (!admit(w, item->fd) || !(c = server_accept(w->loop, item->fd, &port->opts, &w->conns)))
             continue;
         count_connection(w);
-        server_conn_resume(c, item->tunnel);
+        server_conn_resume(c, port->captures ? "" : item->tunnel);
+        if (port->captures)
+            outbound_set_captured(server_conn_base(c), w, &to);
     }
 }
 
@@ -327,7 +332,7 @@ adopt(struct worker *w)
         mesh_out_on_trust(w->mesh_out);
     }
     t = &w->root->settings;
-    for (uint32_t i = 0; i < w->opts->outbound_count; i++) {
+    for (uint32_t i = 0; i <= w->opts->outbound_count; i++) {
         struct http_server_options *o = &w->ports[i].opts;
 
         o->head_ms = t->head_ms;
@@ -425,26 +430,28 @@ on_sample(struct gs_timer *t)
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
 }
 
+/* One port for each listener, and a last one for the captured connections of the first listener. */
 static void
 init_ports(struct worker *w)
 {
     const struct proxy_options *o = w->opts;
 
-    w->ports = gs_calloc(o->outbound_count, sizeof(*w->ports));
-    for (uint32_t i = 0; i < o->outbound_count; i++) {
+    w->ports = gs_calloc(o->outbound_count + 1, sizeof(*w->ports));
+    for (uint32_t i = 0; i <= o->outbound_count; i++) {
         struct outbound_port *port = &w->ports[i];
 
         port->handler = (struct http_handler){ outbound_begin, on_refused, on_conn_closed };
         port->worker = w;
-        port->caller = i;
-        if (i >= o->outbound_count - o->forward_count)
+        port->captures = i == o->outbound_count;
+        port->caller = port->captures ? 0 : i;
+        if (!port->captures && i >= o->outbound_count - o->forward_count)
             port->forward = o->forwards[i - (o->outbound_count - o->forward_count)];
-        port->exposed = !gs_addr_is_loopback(&o->outbounds[i]);
+        port->exposed = !port->captures && !gs_addr_is_loopback(&o->outbounds[i]);
         port->opts = (struct http_server_options){ .handler = &port->handler,
                                                    .pool = w->h1,
                                                    .drain_idle_ms = DRAIN_IDLE_MS,
                                                    .via = "gossamer",
-                                                   .connect = !port->forward,
+                                                   .connect = !port->forward && !port->captures,
                                                    .take_tunnel = outbound_take_tunnel,
                                                    .http2 = true,
                                                    .hand_over = on_hand_over };

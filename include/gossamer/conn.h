@@ -32,9 +32,13 @@ struct conn {
     struct stream *stream;
     struct http_handler *handler; /* gets its requests */
     struct gs_list link;          /* in its owner's list of connections */
-    /* "HOST:PORT" that the client has connected to, by CONNECT or a forwarded port. Owned; NULL:
-     * this node. */
+    /* "HOST:PORT" that the client has connected to, by CONNECT, a forwarded port or capture. Owned;
+     * NULL: this node. */
     char *destination;
+    struct {
+        uint16_t port; /* 0: the connection was not captured */
+        uint16_t host_bytes;
+    } captured; /* the two parts of `destination`, which then decides instead of the requests */
     bool draining;
     /* Private to conn.c: the kernel is asked once per connection. */
     bool here_asked, here, uid_asked;

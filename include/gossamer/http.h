@@ -147,6 +147,7 @@ struct server_conn *server_accept(struct gs_loop *loop, int fd,
 /* The same on an existing stream. Takes over its events. */
 struct server_conn *server_serve(struct stream *s, const struct http_server_options *opts,
                                  struct gs_list *conns);
+struct conn *server_conn_base(struct server_conn *c);
 /* The connection comes from another process. tunnel: the destination of its CONNECT, or "". */
 void server_conn_resume(struct server_conn *c, const char *tunnel);
 /* Take the descriptor of a connection instead of responding; its request is reset. -1: an earlier

@@ -63,8 +63,9 @@ bool proxy_is_alive(struct proxy *p);
 void proxy_drain(struct proxy *p, enum proxy_end how, const struct proxy_drain_events *events);
 void proxy_escalate(struct proxy *p, enum proxy_end how); /* does nothing for an earlier value */
 void proxy_trim(struct proxy *p); /* the workers free the memory that they keep for reuse */
-/* Serve a connection of another process. Takes ownership of fd, and closes it if no listener has
- * its address. Not after proxy_drain(). tunnel: the destination of its CONNECT, or "". */
+/* Serve a connection of another process. Takes ownership of fd, and closes it if its address is
+ * neither a listener's nor a virtual one. Not after proxy_drain(). tunnel: the destination of its
+ * CONNECT, or "". */
 void proxy_adopt(struct proxy *p, int fd, const char *tunnel);
 void proxy_free(struct proxy *p); /* after done; joins the threads */
 

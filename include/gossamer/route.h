@@ -14,10 +14,12 @@ struct route_query { /* all borrowed */
     const struct snapshot *root;
     const struct head *head; /* it has passed head_check_request() */
     const struct caller *from;
+    struct gs_slice host; /* with `port`: replaces the authority of the request; empty: no */
+    uint16_t port;
     uint16_t listener_port; /* on which the request has arrived */
     bool is_ready;          /* the node has the mesh's policy */
     bool is_remote;         /* the client is on another host */
-    bool is_forwarded;      /* through a port of proxy.forward, so it never leaves the mesh */
+    bool is_forwarded;      /* by capture or proxy.forward, so it never leaves the mesh */
     bool is_bytes;          /* a CONNECT carries no HTTP, although its service could */
     struct gs_slice sni;    /* of a CONNECT that carries TLS; empty: none */
 };
@@ -49,6 +51,7 @@ void route_decide(const struct route_query *q, struct route_decision *d);
 
 struct route_accepts { /* what a client may send after a CONNECT, or to a forwarded port */
     bool http, tcp;    /* both, if the destination is unknown */
+    bool is_unknown;   /* the node is ready, and the mesh has no such host and port */
     bool reads_sni;    /* the decision about TCP depends on route_query.sni */
     bool has_rules;    /* what the client sends may lead to another service */
 };

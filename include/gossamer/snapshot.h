@@ -495,6 +495,7 @@ struct service { /* one namespace, name and port */
     bool guarded;                    /* an endpoint has a guard */
 };
 
+struct address_table;
 struct workload_table;
 struct names; /* host and port -> ids of a service and a virtual host */
 
@@ -534,6 +535,7 @@ struct snapshot {
     struct slots *slots;
     struct former_names *former;            /* the same in all snapshots */
     const struct workload_table *workloads; /* NULL before snapshot_set_workloads() */
+    const struct address_table *addresses;  /* NULL: this node has never been used with capture */
     struct snapshot_settings settings;
     uint32_t workers;
     struct snapshot_pin pins[];
@@ -645,6 +647,8 @@ uint64_t snapshot_publish(struct snapshot_hub *h, const struct snapshot_parts *p
 uint64_t snapshot_configure(struct snapshot_hub *h, const struct snapshot_settings *t);
 /* The same with a new workload table. Takes its own reference, and gives ids to the callers. */
 uint64_t snapshot_set_workloads(struct snapshot_hub *h, struct workload_table *t);
+/* The same with new virtual addresses. Takes its own reference. */
+uint64_t snapshot_set_addresses(struct snapshot_hub *h, struct address_table *t);
 void snapshot_reap(struct snapshot_hub *h); /* free roots and blobs that are no longer used */
 const struct snapshot *snapshot_current(const struct snapshot_hub *h);
 uint64_t snapshot_adopted_by_all(const struct snapshot_hub *h); /* least seq of the workers */

@@ -1,6 +1,9 @@
 /* names.c - maps host and port to the ids of a service and a virtual host. The table is immutable
  * once it is published. It changes only when services or hosts with rules appear or disappear, so
- * snapshots share it. */
+ * snapshots share it. The same holds for the table that maps virtual addresses to hosts. */
+#include <endian.h>
+
+#include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
@@ -255,4 +258,94 @@ snapshot_has_served(const struct snapshot *s, struct gs_slice host, struct gs_sl
         return false;
     memcpy(mempcpy(mempcpy(own, host.ptr, host.len), ".", 1), ns.ptr, ns.len);
     return has_served(s, gs_slice(own, host.len + 1 + ns.len));
+}
+
+/* ---- virtual addresses: see addresses.h ---- */
+
+uint32_t
+addresses_number(const struct gs_addr *a)
+{
+    uint32_t ip;
+
+    memcpy(&ip, a->ip, sizeof(ip));
+    return be32toh(ip);
+}
+
+struct gs_addr
+addresses_from_number(uint32_t ip)
+{
+    struct gs_addr a = { .family = 4 };
+
+    ip = htobe32(ip);
+    memcpy(a.ip, &ip, sizeof(ip));
+    return a;
+}
+
+bool
+addresses_allow_range(const struct gs_addr *base, uint8_t bits)
+{
+    static const struct gs_addr benchmarks = { .family = 4, .ip = { 198, 18 } }; /* RFC 2544 */
+
+    if (base->family != 4 || bits < 8 || bits > 24 || addresses_number(base) << bits != 0)
+        return false;
+    return (base->ip[0] >= 240 && base->ip[0] < 255) ||
+           (bits >= 15 && gs_addr_in_range(base, &benchmarks, 15));
+}
+
+struct address_table *
+addresses_new(const struct gs_addr *range, uint8_t bits)
+{
+    struct address_table *t = gs_alloc(sizeof(*t));
+
+    *t = (struct address_table){ .range = *range, .bits = bits, .refs = 1 };
+    gs_arena_init(&t->arena, NULL, 0, 1024);
+    return t;
+}
+
+void
+addresses_add(struct address_table *t, uint32_t ip, const char *host)
+{
+    GS_ASSERT(t->entries.count == 0 || t->entries.items[t->entries.count - 1].ip < ip);
+    *GS_VEC_PUSH(&t->entries) =
+        (struct address_entry){ ip, gs_arena_strdup(&t->arena, gs_slice_str(host)) };
+}
+
+struct address_table *
+addresses_ref(struct address_table *t)
+{
+    if (t)
+        t->refs++;
+    return t;
+}
+
+void
+addresses_unref(struct address_table *t)
+{
+    if (!t || --t->refs > 0)
+        return;
+    gs_arena_fini(&t->arena);
+    gs_free(t->entries.items);
+    gs_free(t);
+}
+
+bool
+addresses_contain(const struct address_table *t, const struct gs_addr *a)
+{
+    return t && gs_addr_in_range(a, &t->range, t->bits);
+}
+
+const char *
+addresses_host(const struct address_table *t, const struct gs_addr *a)
+{
+    uint32_t ip = addresses_number(a);
+    size_t at = GS_VEC_LOWER_BOUND(&t->entries, e, e->ip < ip);
+
+    return at < t->entries.count && t->entries.items[at].ip == ip ? t->entries.items[at].host
+                                                                  : NULL;
+}
+
+bool
+addresses_is_probe(const struct address_table *t, const struct gs_addr *a)
+{
+    return addresses_number(a) == addresses_number(&t->range) + 1;
 }

@@ -9,6 +9,7 @@
  * writer. */
 #include <gossamer/snapshot.h>
 
+#include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/list.h>
 #include <gossamer/stats.h>
@@ -26,6 +27,7 @@ struct root {            /* the control thread's part of a snapshot */
     struct vhost_blob **vhosts;
     struct shared_names *names;
     struct workload_table *workloads;
+    struct address_table *addresses;
 };
 
 struct snapshot_hub {
@@ -36,6 +38,7 @@ struct snapshot_hub {
     size_t live;
     struct shared_names *names;       /* of the newest root */
     struct workload_table *workloads; /* the same, which has the reference */
+    struct address_table *addresses;  /* the same */
     struct caller_ids caller_ids;
     struct snapshot_settings settings;
     uint64_t seq;
@@ -199,6 +202,7 @@ root_free(struct snapshot_hub *h, struct root *r)
     }
     names_unref(r->names);
     workload_table_unref(r->workloads);
+    addresses_unref(r->addresses);
     gs_free(r->snapshot);
     gs_free(r);
     GS_ASSERT(h->live > 0);
@@ -245,6 +249,7 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->slots = h->slots;
     s->former = h->former;
     s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
+    s->addresses = r->addresses = addresses_ref(h->addresses);
     s->settings = h->settings;
     s->workers = h->workers;
     s->seq = ++h->seq;
@@ -297,6 +302,13 @@ snapshot_set_workloads(struct snapshot_hub *h, struct workload_table *t)
 {
     caller_ids_assign(&h->caller_ids, t);
     h->workloads = t;
+    return publish_copy(h);
+}
+
+uint64_t
+snapshot_set_addresses(struct snapshot_hub *h, struct address_table *t)
+{
+    h->addresses = t;
     return publish_copy(h);
 }
 

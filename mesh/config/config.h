@@ -37,7 +37,6 @@ enum config_identity {
 };
 enum config_proxy { CONFIG_PROXY_ON, CONFIG_PROXY_OFF };
 enum config_egress { CONFIG_EGRESS_ALLOW, CONFIG_EGRESS_DENY };
-enum config_capture { CONFIG_CAPTURE_OFF, CONFIG_CAPTURE_NFT };
 enum config_protocol { CONFIG_HTTP, CONFIG_HTTP2, CONFIG_GRPC, CONFIG_TCP, CONFIG_AUTO };
 
 struct config_addr {        /* an item of gossip.join */
@@ -194,11 +193,8 @@ struct config {
         const char *trust_domain;               /* NULL: none */
     } identity;
     struct {
-        struct gs_addr listen; /* family 0: off */
         struct config_range range;
-    } names;
-    struct {
-        enum config_capture mode;
+        bool guard;
     } capture;
     enum config_egress egress;
     struct config_services services;

@@ -84,6 +84,7 @@ bool
 config_same_settings(const struct config *a, const struct config *b)
 {
     return same_externals(&a->external, &b->external) && a->egress == b->egress &&
+           a->capture.guard == b->capture.guard &&
            memcmp(&a->timeouts, &b->timeouts, sizeof(a->timeouts)) == 0 &&
            a->access_log.format == b->access_log.format &&
            a->access_log.percent == b->access_log.percent &&

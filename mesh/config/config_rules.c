@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include <gossamer/addresses.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/label.h>
@@ -443,6 +444,20 @@ check_proxy(const struct rules *r)
     gs_problem_hint(r->problems, item, "remove them, or write proxy: { mode: on }");
 }
 
+/* The capture process refuses other ranges, so that a compromised node cannot divert real ones. */
+static void
+check_capture(const struct rules *r)
+{
+    const struct config_range *range = &r->c->capture.range;
+
+    if (range->bits == 0 || addresses_allow_range(&range->base, range->bits))
+        return;
+    gs_problem_hint(r->problems,
+                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row_of("capture.range"),
+                           "capture.range", "real hosts may have these addresses"),
+                    "use a part of 240.0.0.0 to 254.255.255.255, or of 198.18.0.0/15");
+}
+
 /* Some defaults depend on the machine, and may not exist. */
 static void
 check_machine_defaults(const struct rules *r)
@@ -524,6 +539,7 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
     check_advertise(&r);
     check_join(&r);
     check_proxy(&r);
+    check_capture(&r);
     check_services(&r);
     for (size_t i = 0; i < c->external.count; i++)
         check_external(&r, i);

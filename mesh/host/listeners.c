@@ -193,7 +193,8 @@ listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why
 
 /* ---- using ---- */
 
-/* If the socket of a service manager admits no second one, the workers share it. */
+/* If the socket of a service manager admits no second one, the workers share it. They also share
+ * one that gets captured connections, because a new one would refuse its part of them. */
 static void
 spread(struct listeners *all, struct listener like, uint32_t workers)
 {
@@ -204,7 +205,7 @@ spread(struct listeners *all, struct listener like, uint32_t workers)
     for (; count < workers; count++) {
         struct listener more = like;
 
-        more.fd = gs_listen_tcp(&like.addr, true, NULL);
+        more.fd = gs_listen_is_transparent(like.fd) ? -1 : gs_listen_tcp(&like.addr, true, NULL);
         more.stored = like.stored && more.fd < 0;
         if (more.fd < 0)
             more.fd = gs_fd_dup(like.fd);

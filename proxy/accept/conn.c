@@ -75,7 +75,8 @@ is_same_host(struct gs_slice a, struct gs_slice b)
 void
 conn_complete_authority(const struct conn *c, struct gs_slice *authority)
 {
-    if (c->destination && is_same_host(*authority, gs_slice_str(c->destination)))
+    if (c->destination && c->captured.port == 0 &&
+        is_same_host(*authority, gs_slice_str(c->destination)))
         *authority = gs_slice_str(c->destination);
 }
 

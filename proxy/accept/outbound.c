@@ -4,6 +4,10 @@
 
 #include <stdio.h>
 
+#include <gossamer/addresses.h>
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
+
 #include "proxy/accept/callers.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
@@ -41,15 +45,57 @@ query_of(const struct outbound_port *port, struct conn *client, const struct hea
 {
     const struct worker *w = port->worker;
     const struct caller *from = callers_identify(port, client, route);
-    uint16_t own_port = port->forward ? 0 : w->proxy->outbound[port->caller].port;
+    bool is_forwarded = port->forward || port->captures;
+    uint16_t own_port = is_forwarded ? 0 : w->proxy->outbound[port->caller].port;
 
     return (struct route_query){ .root = w->root,
                                  .head = h,
                                  .from = from,
+                                 .host = { client->destination, client->captured.host_bytes },
+                                 .port = client->captured.port,
                                  .listener_port = own_port,
                                  .is_ready = proxy_is_ready(w->proxy),
                                  .is_remote = route->source.remote,
-                                 .is_forwarded = port->forward != NULL };
+                                 .is_forwarded = is_forwarded };
+}
+
+static bool
+is_outside(const struct service *s)
+{
+    return s && (s->kind != SERVICE_MESH || (s->endpoint_count > 0 && s->endpoints[0].origin));
+}
+
+/* The application gets the Host header of a captured request unchanged. Outside the mesh, that
+ * header can choose the server, so there it must be a name of the destination. */
+static bool
+may_keep_host(const struct route_query *q, const struct route_decision *d)
+{
+    const struct route_actions *actions = d->rule ? d->rule->actions : NULL;
+    bool leaves = is_outside(d->service);
+    char host[HOST_BYTES_MAX + 1];
+    struct host_target named;
+    uint16_t port;
+    size_t len;
+
+    for (uint32_t i = 0; actions && i < actions->mirror_count; i++)
+        leaves = leaves || is_outside(snapshot_service(q->root, actions->mirrors[i].service));
+    if (!leaves)
+        return q->head->authority.len > 0;
+    if (q->head->authority.len == 0 || !head_split_authority(q->head->authority, host, &len, &port))
+        return false;
+    named = snapshot_find(q->root, gs_slice(host, len), q->port, q->from->ns);
+    return named.service == d->to.service && named.vhost == d->to.vhost;
+}
+
+/* Whether credentials may follow the request depends on its host, so that is decided again. */
+static void
+replace_host(const struct route_query *q, struct head *h, struct route_decision *d)
+{
+    h->authority = q->port == 80 ? q->host : gs_slice_str(q->host.ptr);
+    if (d->backend) {
+        d->action = ROUTE_SPLIT;
+        route_follow(q, d->backend, d);
+    }
 }
 
 /* sni: NULL unless h stands for a connection that is known to carry bytes. */
@@ -70,6 +116,8 @@ begin(struct outbound_port *port, struct side *downstream, struct head *h,
     if (d.action == ROUTE_SPLIT)
         route_follow(&q, route_pick_backend(w, d.to.vhost, d.to.routes, (uint32_t)d.rule_index),
                      &d);
+    if (port->captures && !may_keep_host(&q, &d))
+        replace_host(&q, h, &d);
     if (d.to.vhost && d.to.vhost->limit_count > 0 &&
         (d.action == ROUTE_FORWARD || d.action == ROUTE_RESPOND))
         limit_rate(w, &q, &d, &route.retry_after_s);
@@ -122,16 +170,21 @@ serve_tcp(struct outbound_port *port, struct conn *client, const char *destinati
     const struct head h = { .authority = gs_slice_str(destination), .is_connect = true };
     struct route_query q = query_of(port, client, &h, &(struct exchange_route){ .stat = NO_ID });
     struct route_accepts accepts = route_accepts(&q);
+    struct conn *c;
 
     if (!accepts.tcp)
         return NULL;
-    return tcp_server_start(client->stream,
-                            &(struct tcp_options){ .http = &port->opts,
-                                                   .begin = begin_tcp,
-                                                   .detects_http = accepts.http,
-                                                   .reads_name = accepts.reads_sni,
-                                                   .has_rules = accepts.has_rules },
-                            destination, conns);
+    if (port->captures && accepts.is_unknown) /* reset it at once, as a closed port does */
+        accepts.http = false;
+    c = tcp_server_start(client->stream,
+                         &(struct tcp_options){ .http = &port->opts,
+                                                .begin = begin_tcp,
+                                                .detects_http = accepts.http,
+                                                .reads_name = accepts.reads_sni,
+                                                .has_rules = accepts.has_rules },
+                         destination, conns);
+    c->captured = client->captured;
+    return c;
 }
 
 struct conn *
@@ -150,4 +203,52 @@ outbound_forward(struct outbound_port *port, int fd)
     if (client.stream && !serve_tcp(port, &client, port->forward, &w->conns))
         (void)server_serve(client.stream, &port->opts, &w->conns);
     return client.stream != NULL;
+}
+
+/* ---- captured connections ---- */
+
+struct outbound_port *
+outbound_port_of(struct outbound_port *port, int fd, struct gs_addr *to)
+{
+    struct worker *w = port->worker;
+
+    if (port->caller != 0 || !w->root->addresses || gs_listen_addr(fd, to) != GS_E_OK ||
+        !addresses_contain(w->root->addresses, to))
+        return port;
+    return &w->ports[w->opts->outbound_count];
+}
+
+/* An address without a service is its own name, so that `why` shows it. */
+void
+outbound_set_captured(struct conn *c, const struct worker *w, const struct gs_addr *to)
+{
+    const char *host = addresses_host(w->root->addresses, to);
+    char ip[GS_ADDR_TEXT], destination[HOST_BYTES_MAX + 8];
+
+    host = host ? host : gs_addr_ip_text(to, ip);
+    (void)snprintf(destination, sizeof(destination), "%s:%u", host, to->port);
+    c->destination = gs_strdup(destination);
+    c->captured.port = to->port;
+    c->captured.host_bytes = (uint16_t)strlen(host);
+}
+
+bool
+outbound_capture(struct outbound_port *port, int fd, const struct gs_addr *to)
+{
+    struct worker *w = port->worker;
+    struct conn client = { NULL };
+
+    if (addresses_is_probe(w->root->addresses, to)) {
+        gs_fd_close(fd);
+        return false;
+    }
+    if (!(client.stream = stream_tcp_accept(w->loop, fd, NULL, NULL)))
+        return false;
+    outbound_set_captured(&client, w, to);
+    gs_list_init(&client.link);
+    if (!serve_tcp(port, &client, client.destination, &w->conns))
+        conn_replace(&client, server_conn_base(server_serve(client.stream, &port->opts, &w->conns)),
+                     GS_SLICE_NONE, false);
+    gs_free(client.destination);
+    return true;
 }

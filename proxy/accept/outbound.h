@@ -8,3 +8,11 @@ struct side *outbound_begin(struct http_handler *handler, struct side *downstrea
 struct conn *outbound_take_tunnel(struct conn *from); /* http_server_options.take_tunnel */
 /* Serve a new connection to a port of proxy.forward. False: the descriptor was closed. */
 bool outbound_forward(struct outbound_port *port, int fd);
+
+/* The port for a connection of the listener `port`: the same one, or the worker's port for captured
+ * connections. Then *to is the address that the client has connected to. */
+struct outbound_port *outbound_port_of(struct outbound_port *port, int fd, struct gs_addr *to);
+/* Serves a captured connection. False: it was closed. */
+bool outbound_capture(struct outbound_port *port, int fd, const struct gs_addr *to);
+/* Sets the destination of a captured connection. */
+void outbound_set_captured(struct conn *c, const struct worker *w, const struct gs_addr *to);

@@ -1,6 +1,8 @@
 /* egress.c - see egress.h. */
 #include "proxy/exchange/egress.h"
 
+#include <gossamer/addresses.h>
+
 #include "proxy/exchange/exchange.h"
 
 static const struct origin anywhere = { .text = { "outside the mesh", 16 }, .stat = NO_ID };
@@ -50,6 +52,8 @@ egress_check(const struct exchange *x, const char **details)
         return REASON_NONE;
     if (peer->is_here && is_own_port(x->worker, peer->addr.port))
         return REASON_LOOP;
+    if (addresses_contain(x->worker->root->addresses, &peer->addr))
+        return REASON_LOOP; /* the request would come back as one of the node's own user */
     if (route_is_protected(x->worker->root, &peer->addr, peer->is_here))
         *details = "this is a protected instance: call it by the name of its service";
     else if (peer->is_here && peer->is_chosen && x->route.source.remote)

@@ -180,6 +180,12 @@ hand_over(struct conn *base)
         server_try_hand_over(c);
 }
 
+struct conn *
+server_conn_base(struct server_conn *c)
+{
+    return &c->conn;
+}
+
 void
 server_conn_resume(struct server_conn *c, const char *tunnel)
 {

@@ -177,7 +177,9 @@ decide_connection(const struct route_query *q, struct route_decision *d)
 static struct route_accepts
 accepts_of(const struct route_query *q, const struct host_target *to)
 {
-    struct route_accepts a = { .http = true, .tcp = !to->routes };
+    struct route_accepts a = { .http = true,
+                               .tcp = !to->routes,
+                               .is_unknown = q->is_ready && !to->service && !to->routes };
 
     if (to->service) {
         a.http = to->service->protocol != WORKLOAD_TCP;
@@ -230,7 +232,7 @@ route_decide(const struct route_query *q, struct route_decision *d)
 {
     char text[HOST_BYTES_MAX + 1];
     struct gs_slice host = { text, 0 };
-    uint16_t port;
+    uint16_t port = q->port;
 
     memset(d, 0, offsetof(struct route_decision, details));
     d->rule_index = d->match_index = -1;
@@ -238,8 +240,10 @@ route_decide(const struct route_query *q, struct route_decision *d)
         refuse(d, REASON_NO_POLICY, "this node has not received the policy of the mesh yet");
         return;
     }
-    if (q->head->authority.len == 0 ||
-        !head_split_authority(q->head->authority, text, &host.len, &port)) {
+    if (q->host.len > 0) {
+        host = q->host;
+    } else if (q->head->authority.len == 0 ||
+               !head_split_authority(q->head->authority, text, &host.len, &port)) {
         refuse(d, REASON_NO_ROUTE, "the request has no host");
         return;
     }

@@ -100,6 +100,7 @@ struct outbound_port {
     struct worker *worker;
     uint32_t caller;
     const char *forward; /* "HOST:PORT" of the only service that it leads to; NULL: any */
+    bool captures;       /* its connections were made to virtual addresses */
     bool exposed;        /* other hosts may reach it */
     struct http_server_options opts;
 };

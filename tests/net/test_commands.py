@@ -174,8 +174,8 @@ def test_what_has_no_effect_is_refused_by_name(tmp_path, field):
 
 
 def test_a_setting_that_has_no_effect_is_refused(config):
-    out, _ = cli("check", "-c", str(config), "--set", "capture.mode=nft", "-o", "json", code=1)
-    assert [e["field"] for e in json.loads(out)["errors"]] == ["capture.mode"]
+    out, _ = cli("check", "-c", str(config), "--set", "identity.key=/a", "-o", "json", code=1)
+    assert [e["field"] for e in json.loads(out)["errors"]] == ["identity.key"]
 
 
 # ---- shells and manual ----

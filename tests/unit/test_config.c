@@ -119,12 +119,11 @@ static const struct refusal refusals[] = {
     { "identity.mode", "identity: { mode: offf }\n", 1, 19, "identity.mode", "GS0013" },
     { "identity.trust_domain", "identity: { trust_domain: \"a/b\" }\n", 1, 27,
       "identity.trust_domain", "GS0013" },
-    { "names.listen", "names: { listen: 127.0.0.1:53 }\n", 1, 18, "names.listen", "GS0018" },
-    { "names.listen", "names: { listen: 53 }\n", 1, 18, "names.listen", "GS0013" },
-    { "names.range", "names: { range: 127.66.0.0/30 }\n", 1, 17, "names.range", "GS0014" },
-    { "names.range", "names: { range: 127.66.1.0/16 }\n", 1, 17, "names.range", "GS0013" },
-    { "names.range", "names: { range: 127.66.0.0 }\n", 1, 17, "names.range", "GS0013" },
-    { "capture.mode", "capture: { mode: nft }\n", 1, 18, "capture.mode", "GS0018" },
+    { "capture.range", "capture: { range: 240.66.0.0/30 }\n", 1, 19, "capture.range", "GS0014" },
+    { "capture.range", "capture: { range: 240.66.1.0/16 }\n", 1, 19, "capture.range", "GS0013" },
+    { "capture.range", "capture: { range: 240.66.0.0 }\n", 1, 19, "capture.range", "GS0013" },
+    { "capture.range", "capture: { range: 10.66.0.0/16 }\n", 1, 19, "capture.range", "GS0013" },
+    { "capture.guard", "capture: { guard: maybe }\n", 1, 19, "capture.guard", "GS0013" },
     { "egress", "egress: maybe\n", 1, 9, "egress", "GS0013" },
     { "services", "services: { a: {} }\n", 1, 11, "services", "GS0012" },
     { "services", "proxy: { mode: off }\nservices: [{ name: a }]\n", 2, 11, "services", "GS0020" },
@@ -339,9 +338,9 @@ test_defaults(void **state)
     assert_int_equal(config->timeouts.idle_ms, 60000);
     assert_int_equal(config->timeouts.drain_ms, 30000);
     assert_int_equal(config->identity.mode, CONFIG_IDENTITY_MESH);
-    assert_int_equal(config->names.listen.family, 0);
-    assert_int_equal(config->names.range.bits, 16);
-    assert_int_equal(config->capture.mode, CONFIG_CAPTURE_OFF);
+    assert_int_equal(config->capture.range.base.ip[0], 240);
+    assert_int_equal(config->capture.range.bits, 16);
+    assert_false(config->capture.guard);
     assert_int_equal(config->services.count, 0);
     assert_int_equal(config->external.count, 0);
     assert_false(config_is_given(config, schema_find("timeouts.body_idle")));
@@ -365,7 +364,7 @@ test_whole_file(void **state)
                  "timeouts: { connect: 500ms, head: 1m30s, body_idle: 0.5s, drain: 1h }\n"
                  "identity: { mode: off, trust_domain: example.org }\n"
                  "namespace: team\n"
-                 "names:\n"
+                 "capture:\n"
                  "external: []\n"
                  "services:\n"
                  "- name: tools.v2\n"
@@ -558,7 +557,6 @@ test_did_you_mean(void **state)
         { "proxy: { outbound: localhost:4140 }\n", "did you mean 127.0.0.1:4140?", 1, 20 },
         { "gossip: { join: 10.0.0.1:1 }\n", "write [\"10.0.0.1:1\"]", 1, 17 },
         { "node:\n", "write a value, or remove the key", 1, 6 },
-        { "capture: { mode: nft }\n", "write off, or remove the key", 1, 18 },
     };
 
     (void)state;
@@ -581,17 +579,17 @@ test_all_errors_at_once(void **state)
     size_t at = 0;
 
     (void)state;
-    assert_int_equal(load("node: A\n"                   /* 1 value */
-                          "nod: a\n"                    /* 2 unknown */
-                          "proxy: [1]\n"                /* 3 kind */
-                          "gossip: { bind: x }\n"       /* 4 value */
-                          "services:\n"                 /* 5 */
-                          "- name: a\n"                 /* 6 */
-                          "  port: 99999\n"             /* 7 range */
-                          "  instances:\n"              /* 8 */
-                          "  - { adress: 1.2.3.4:5 }\n" /* 9 unknown, and address missing */
-                          "- port: 1\n"                 /* 10 name missing */
-                          "capture: { mode: nft }\n"),  /* 11 not built */
+    assert_int_equal(load("node: A\n"                         /* 1 value */
+                          "nod: a\n"                          /* 2 unknown */
+                          "proxy: [1]\n"                      /* 3 kind */
+                          "gossip: { bind: x }\n"             /* 4 value */
+                          "services:\n"                       /* 5 */
+                          "- name: a\n"                       /* 6 */
+                          "  port: 99999\n"                   /* 7 range */
+                          "  instances:\n"                    /* 8 */
+                          "  - { adress: 1.2.3.4:5 }\n"       /* 9 unknown, and address missing */
+                          "- port: 1\n"                       /* 10 name missing */
+                          "capture: { range: 8.0.0.0/8 }\n"), /* 11 a rule */
                      GS_E_INVALID);
     if (problems.errors != GS_COUNT(lines))
         show_problems();
@@ -602,40 +600,14 @@ test_all_errors_at_once(void **state)
     }
 }
 
-/* ---- not supported in this version ---- */
-
 static void
-test_off_is_in_this_version(void **state)
+test_empty_sections_are_accepted(void **state)
 {
     (void)state;
-    assert_loads("identity: { mode: off }\ncapture: { mode: off }\nexternal: []\n"
-                 "gossip: { join: [] }\nnames: { range: 127.70.0.0/16 }\n" SERVICE
+    assert_loads("identity: { mode: off }\nexternal: []\n"
+                 "gossip: { join: [] }\ncapture: { range: 241.70.0.0/16 }\n" SERVICE
                  "  protocol: http\n  identity: {}\n");
-    assert_int_equal(config->names.range.base.ip[1], 70);
-}
-
-static void
-test_unsupported_keys_are_reported(void **state)
-{
-    static const char *const fields[] = {
-        "names.listen",
-        "capture.mode",
-    };
-    size_t at = 0;
-
-    (void)state;
-    assert_int_equal(load("names: { listen: 127.0.0.1:53 }\ncapture: { mode: nft }\n" SERVICE
-                          "  protocol: auto\n"
-                          "  identity: { uid: 0 }\n"),
-                     GS_E_INVALID);
-    for (size_t i = 0; i < problems.count; i++) {
-        if (problems.items[i].severity != GS_SEV_ERROR)
-            continue;
-        assert_string_equal(problems.items[i].code, "GS0018");
-        assert_string_equal(problems.items[i].field, fields[at++]);
-        assert_non_null(strstr(problems.items[i].message, "not supported in this version"));
-    }
-    assert_int_equal(at, GS_COUNT(fields));
+    assert_int_equal(config->capture.range.base.ip[1], 70);
 }
 
 static void
@@ -728,8 +700,7 @@ main(void)
         TEST(test_label_names),
         TEST(test_did_you_mean),
         TEST(test_all_errors_at_once),
-        TEST(test_off_is_in_this_version),
-        TEST(test_unsupported_keys_are_reported),
+        TEST(test_empty_sections_are_accepted),
         TEST(test_identity_off_is_a_note),
         TEST(test_several_nodes),
         TEST(test_conflicts),

@@ -105,14 +105,15 @@ static void
 test_bad_overrides(void **state)
 {
     char *env[] = { (char[]){ "GOSSAMER_GOSSIP_BIND=nowhere" },
-                    (char[]){ "GOSSAMER_CAPTURE_MODE=nft" }, NULL };
+                    (char[]){ "GOSSAMER_CAPTURE_RANGE=8.0.0.0/8" }, NULL };
     const struct config_flag flags[] = { { "--set", "log.levle", "warn" },
                                          { "--set", "services", "[]" },
                                          { "--set", "services[].name", "a" },
                                          { "--set", "gossip.join", "10.0.0.1:1, 10.0.2" },
                                          { "--set", "some.thing", "else" } };
     static const char *const files[] = {
-        "GOSSAMER_GOSSIP_BIND", "--set", "--set", "--set", "--set", "--set", "GOSSAMER_CAPTURE_MODE"
+        "GOSSAMER_GOSSIP_BIND",  "--set", "--set", "--set", "--set", "--set",
+        "GOSSAMER_CAPTURE_RANGE"
     };
     size_t at = 0;
 
@@ -133,7 +134,7 @@ test_bad_overrides(void **state)
     assert_non_null(strstr(problems.items[2].message, "in the file only"));
     assert_string_equal(problems.items[4].field, "gossip.join");
     assert_non_null(strstr(problems.items[5].hint, "config --help"));
-    assert_string_equal(problems.items[6].field, "capture.mode");
+    assert_string_equal(problems.items[6].field, "capture.range");
 }
 
 static void

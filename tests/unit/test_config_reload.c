@@ -76,7 +76,7 @@ static const struct {
     { "access_log.file", "access_log: { file: /tmp/l }\n" },
     { "identity.mode", "identity: { mode: off }\n" },
     { "identity.trust_domain", "identity: { trust_domain: example.org }\n" },
-    { "names.range", "names: { range: 127.67.0.0/16 }\n" },
+    { "capture.range", "capture: { range: 240.67.0.0/16 }\n" },
 };
 
 #define FILES(certificate, key, bundle)                                                            \
@@ -92,9 +92,6 @@ static const struct {
     { "identity.socket", "identity: { mode: spiffe }", "identity: { mode: spiffe, socket: /a }" },
 };
 
-/* These cannot differ, because only one of their values is supported. */
-static const char *const fixed[] = { "names.listen", "capture.mode" };
-
 static bool
 has_case(const char *path)
 {
@@ -104,10 +101,6 @@ has_case(const char *path)
     }
     for (size_t i = 0; i < GS_COUNT(of_modes); i++) {
         if (strcmp(of_modes[i].path, path) == 0)
-            return true;
-    }
-    for (size_t i = 0; i < GS_COUNT(fixed); i++) {
-        if (strcmp(fixed[i], path) == 0)
             return true;
     }
     return false;

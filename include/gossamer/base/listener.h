@@ -20,6 +20,8 @@ int gs_listen_unix(const char *path, unsigned mode, struct gs_why *why);
 gs_err gs_listen_addr(int fd, struct gs_addr *out) GS_MUST_CHECK; /* what was bound */
 /* Let further sockets of this user bind the same port (SO_REUSEPORT). Also for UDP. */
 void gs_listen_share(int fd);
+/* Does it accept connections to other addresses (IP_TRANSPARENT)? Only root can allow that. */
+bool gs_listen_is_transparent(int fd);
 /* Prepare a socket of the service manager. GS_E_INVALID: it is no TCP listener. */
 gs_err gs_listen_adopt(int fd, struct gs_addr *out) GS_MUST_CHECK;
 /* The user whose socket accepts connections to this address; GS_UID_NONE: none on this host. */

@@ -121,6 +121,14 @@ gs_listen_share(int fd)
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &(int){ 1 }, sizeof(int));
 }
 
+bool
+gs_listen_is_transparent(int fd)
+{
+    int on = 0;
+
+    return getsockopt(fd, IPPROTO_IP, IP_TRANSPARENT, &on, &(socklen_t){ sizeof(on) }) == 0 && on;
+}
+
 gs_err
 gs_listen_adopt(int fd, struct gs_addr *out)
 {

@@ -133,10 +133,14 @@ add_virtual(struct naming *n, const struct ruled_host *h)
         (void)gs_buf_printf(&n->text, "%.*s%s", GS_SLICE_FMT(h->name), suffixes[i]);
         (void)names_put(n->out, gs_buf_slice(&n->text), h->port, NO_ID, h->id);
     }
-    if (near)
+    if (near) {
         (void)names_put(n->out, gs_slice_head(h->name, (size_t)dot), h->port, NO_ID, h->id);
-    else if (qualified)
+        gs_buf_clear(&n->text);
+        (void)gs_buf_printf(&n->text, "%.*s.mesh", (int)dot, h->name.ptr);
+        (void)names_put(n->out, gs_buf_slice(&n->text), h->port, NO_ID, h->id);
+    } else if (qualified) {
         names_set_namespace(n->out, n->m->o.ns);
+    }
 }
 
 static void

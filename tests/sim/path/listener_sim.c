@@ -191,6 +191,13 @@ gs_listen_share(int fd)
     (void)fd;
 }
 
+bool
+gs_listen_is_transparent(int fd)
+{
+    (void)fd;
+    return false;
+}
+
 gs_err
 gs_listen_adopt(int fd, struct gs_addr *out)
 {

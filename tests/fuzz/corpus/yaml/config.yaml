@@ -6,7 +6,6 @@ admin:  { listen: 127.0.0.1:4191, socket: /run/gossamer/admin.sock }
 state_dir: /var/lib/gossamer
 identity: { mode: mesh, trust_domain: example.org }
 timeouts: { connect: 1s, head: 10s, body_idle: 60s, response: 0, drain: 30s }   # 0 = none; body_idle: a client's body, an answer's only where it is set
-names:  { listen: 127.0.0.1:53, range: 127.66.0.0/16 }                          # off unless given
 namespace: default                    # of this node's services unless they say otherwise
 root_namespace: istio-system          # whose policy holds for all
 services:                             # instances on this node
@@ -18,4 +17,4 @@ services:                             # instances on this node
       - { address: 127.0.0.1:9001, labels: { version: v1.0.0 }, health: { http: /healthz, interval: 2s } }
 external:                             # named services outside the mesh; order = priority
   - { name: llm-gateway-svc, port: 80, protocol: http, targets: [https://api.example.com:443, http://10.0.0.9:8000] }
-capture: { mode: off }
+capture: { range: 240.66.0.0/16, guard: false }

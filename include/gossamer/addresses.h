@@ -1,0 +1,38 @@
+/* addresses.h - the virtual addresses of services, as a part of a snapshot. An application connects
+ * to such an address, and the kernel passes the connection to the proxy's own port. */
+#pragma once
+
+#include <gossamer/base/addr.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/vec.h>
+
+#define ADDRESSES_MAX 32768 /* also those of services that are gone */
+
+struct address_entry {
+    uint32_t ip;      /* host order */
+    const char *host; /* "web.default.mesh" */
+};
+
+struct address_table { /* immutable once it is published */
+    struct gs_addr range;
+    uint8_t bits;
+    GS_VEC(struct address_entry) entries; /* by address */
+    uint32_t refs;                        /* control thread */
+    struct gs_arena arena;
+};
+
+/* Is it within 240.0.0.0 to 254.255.255.255 or 198.18.0.0/15, with at least 256 addresses? No host
+ * on the internet has such an address. */
+bool addresses_allow_range(const struct gs_addr *base, uint8_t bits);
+uint32_t addresses_number(const struct gs_addr *a); /* of an IPv4 address, in host order */
+struct gs_addr addresses_from_number(uint32_t ip);
+
+struct address_table *addresses_new(const struct gs_addr *range, uint8_t bits); /* one reference */
+void addresses_add(struct address_table *t, uint32_t ip, const char *host); /* in ascending order */
+struct address_table *addresses_ref(struct address_table *t); /* NULL is fine, as in the next two */
+void addresses_unref(struct address_table *t);
+bool addresses_contain(const struct address_table *t, const struct gs_addr *a); /* in its range */
+const char *addresses_host(const struct address_table *t, const struct gs_addr *a); /* NULL: none */
+/* The first address of the range is no service's. A connection to it is accepted and closed, which
+ * proves to `gossamer check` that capture works. */
+bool addresses_is_probe(const struct address_table *t, const struct gs_addr *a);
