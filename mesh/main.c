@@ -8,6 +8,7 @@ static const struct cli_entry commands[] = {
     { "demo", cmd_demo, "run a mesh of five nodes on this machine, and break parts of it" },
     { "install", cmd_install, "install this binary as a systemd service" },
     { "run", cmd_run, "run a node" },
+    { "capture", cmd_capture, "let programs on this machine call services by name" },
     { "config", cmd_config, "show the configuration; its help lists every key" },
     { "version", cmd_version, "print the version" },
     { .help = "See what the mesh does" },

@@ -176,6 +176,8 @@ analyze_node(struct ask *a)
                                           ask_print_findings(a->root, "warnings", stdout) ==
                                       0)
             (void)printf("the routing policy has no problems\n");
+        if (a->format != CLI_JSON && a->format != CLI_YAML)
+            (void)ask_print_findings(a->root, "notes", stdout);
         code = ask_list(a->root, "errors")->count > 0 ? CLI_REFUSED : CLI_GOOD;
     }
     return ask_close(a, code);

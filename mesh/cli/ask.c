@@ -226,7 +226,9 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
     for (size_t i = 0; i < list->count; i++) {
         const struct tree *f = list->items[i];
         struct gs_problem p = {
-            .severity = strcmp(key, "errors") == 0 ? GS_SEV_ERROR : GS_SEV_WARNING,
+            .severity = strcmp(key, "errors") == 0  ? GS_SEV_ERROR
+                        : strcmp(key, "notes") == 0 ? GS_SEV_NOTE
+                                                    : GS_SEV_WARNING,
             .code = ask_text_or(f, "code", "?"),
             .message = ask_text_or(f, "message", "?"),
             .file = ask_text(f, "file"),

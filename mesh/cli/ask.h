@@ -62,8 +62,8 @@ const struct tree *ask_list(const struct tree *object, const char *key); /* neve
 /* "3.0192f…": enough for people. */
 const char *ask_short_version(struct gs_arena *arena, const char *version);
 
-/* Prints the findings under "errors" or "warnings", each as gs_problem_print does. Returns how many
- * there are. */
+/* Prints the findings under "errors", "warnings" or "notes", each as gs_problem_print does. Returns
+ * how many there are. */
 size_t ask_print_findings(const struct tree *object, const char *key, FILE *to);
 
 /* Texts may come from any member: control characters become '?', except for line ends and tabs. */

@@ -14,6 +14,7 @@
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/server.h"
 #include "mesh/cli/ask.h"
+#include "mesh/cli/check_capture.h"
 #include "mesh/cli/check_machine.h"
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"
@@ -312,6 +313,18 @@ check_policy(struct check *c)
     return e;
 }
 
+/* A node of an earlier version does not have this route. */
+static void
+ask_capture(struct check *c)
+{
+    gs_err e;
+
+    (void)get(c, "/api/v1/capture", "capture", &e);
+    if (e == GS_E_OK && c->ask.root)
+        check_capture(&c->lines, c->ask.root);
+    c->why.text[0] = '\0';
+}
+
 /* False: the node has not responded. */
 static bool
 ask_all(struct check *c)
@@ -322,6 +335,8 @@ ask_all(struct check *c)
         e = check_members(c);
     if (e == GS_E_OK)
         e = check_policy(c);
+    if (e == GS_E_OK)
+        ask_capture(c);
     if (e != GS_E_OK)
         put_unreachable(c, e);
     return e == GS_E_OK;

@@ -196,6 +196,7 @@ int cli_unreachable(gs_err e, const char *socket, const struct gs_why *why);
 
 int cmd_analyze(int argc, char **argv);
 int cmd_apply(int argc, char **argv);
+int cmd_capture(int argc, char **argv);
 int cmd_check(int argc, char **argv);
 int cmd_config(int argc, char **argv);
 int cmd_debug(int argc, char **argv);

@@ -102,6 +102,8 @@ put_files(struct install *in)
 {
     return put(in, PROGRAM, gs_buf_slice(&in->program), 0755) &&
            put(in, UNITS "/gossamer.service", gs_slice_str(install_service), 0644) &&
+           put(in, UNITS "/gossamer-capture.service", gs_slice_str(install_capture_service),
+               0644) &&
            put(in, UNITS "/gossamer.socket", gs_slice_str(install_socket), 0644) &&
            put(in, SYSUSERS, gs_slice_str(install_sysusers), 0644);
 }
@@ -223,10 +225,12 @@ print_next(const struct install *in)
                     stderr);
     if (stat(CONFIG_SYSTEM_RUNTIME, &st) != 0 || st.st_uid != in->uid) /* the unit is stopped */
         (void)fputs("Next, edit " CONFIG_SYSTEM_FILE
-                    " and run: sudo systemctl enable --now gossamer\n",
+                    " and run: sudo systemctl enable --now gossamer gossamer-capture\n",
                     stderr);
     else if (in->changes > 0)
-        (void)fputs("To update the running node, run: sudo systemctl reload gossamer\n", stderr);
+        (void)fputs("To update the running node, run: sudo systemctl reload gossamer && "
+                    "sudo systemctl try-restart gossamer-capture\n",
+                    stderr);
 }
 
 static int

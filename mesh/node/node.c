@@ -27,6 +27,7 @@
 
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"
+#include "mesh/node/capture.h"
 #include "mesh/node/location.h"
 #include "mesh/config/config.h"
 #include "mesh/peers/confirm.h"
@@ -368,6 +369,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);
     start_model(r, workers);
+    n->capture = capture_new(n, &r->listeners);
     n->workloads = node_workloads_new(n, handed ? &handed->owners : NULL);
     e = handed ? node_services_restore(n, &handed->former, why) : node_services_set(n, why);
     if (e != GS_E_OK)
@@ -461,6 +463,7 @@ running_free(struct running *r)
     model_free(n->model);
     roster_free(n->peers.members);
     location_free(n->location);
+    capture_free(n->capture);
     faults_free(n->faults);
     log_level_free(n->log);
     journal_free(n->journal);

@@ -57,6 +57,7 @@ struct node {
     struct gs_id id;
     struct gs_addr gossip_addr; /* as published to other nodes */
     struct location *location;
+    struct capture *capture;
     struct collisions collisions;
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */

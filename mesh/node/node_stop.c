@@ -18,6 +18,7 @@
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"
 #include "mesh/node/announce.h"
+#include "mesh/node/capture.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/peers/confirm.h"
@@ -260,6 +261,7 @@ stop_watching(struct running *r)
     r->stop.refused_before = node_proxy_refused(r->proxy);
     supervisor_stop(&r->supervisor);
     location_stop(n->location);
+    capture_stop(n->capture);
     collisions_stop(n);
     node_reload_stop(n->reload);
     confirm_answer(n); /* ends the requests that wait */

@@ -16,6 +16,7 @@
 #include <gossamer/base/loop.h>
 
 #include "mesh/identity/identity.h"
+#include "mesh/node/capture.h"
 #include "mesh/node/external.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/peers/record_log.h"
@@ -167,6 +168,7 @@ node_records_flush(struct node_records *r)
     arm_due(r);
     external_lookups_tick(&r->lookups);
     publish_own(n);
+    capture_on_change(n->capture);
     if (f.seq > 0)
         reap_later(r);
     if (n->on_flushed)

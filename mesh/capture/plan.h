@@ -1,0 +1,45 @@
+/* plan.h - what a node asks of the capture process. The plan is text, one item per line:
+ *
+ *     range 240.66.0.0/16
+ *     listener 127.0.0.1:4140
+ *     host 240.66.1.1 web.default.mesh web.mesh web.default.svc.cluster.local web
+ *     guard 127.0.0.1:8080
+ *
+ * The two processes may be of different versions, so lines of other kinds are skipped. */
+#pragma once
+
+#include <gossamer/base/addr.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/vec.h>
+
+#define PLAN_BYTES_MAX (16u << 20)
+#define PLAN_NAMES_MAX 4     /* of one host */
+#define PLAN_GUARDS_MAX 4096 /* instances */
+
+enum plan_message {
+    PLAN_MESSAGE_LISTENER = 1, /* from the node, with a socket that gets captured connections */
+    PLAN_MESSAGE_PLAN = 2,     /* from the node */
+    PLAN_MESSAGE_COMPLETE = 3, /* from the node: the last plan has all names that it knows of */
+    PLAN_MESSAGE_STATUS = 4,   /* from the capture process, as JSON: see setup_status() */
+};
+
+struct plan_host {
+    struct gs_addr address;
+    struct gs_slice names[PLAN_NAMES_MAX];
+    size_t name_count;
+};
+
+struct plan {                       /* zeroed: nothing */
+    struct gs_addr range, listener; /* listener: family 0 if the node has none for IPv4 */
+    uint8_t bits;
+    GS_VEC(struct plan_host) hosts;
+    GS_VEC(struct gs_addr) guards; /* instances, as they are declared */
+};
+
+/* A single label, or a name that ends in .mesh or .svc.cluster.local; in lower case. */
+bool plan_allows_name(struct gs_slice name);
+void plan_write(const struct plan *p, struct gs_buf *out);
+/* Trusts nothing: the range must be a reserved one, with all hosts in it, and all names must be
+ * allowed. The result borrows the text. GS_E_MALFORMED; why has no bytes of the text. */
+gs_err plan_read(struct gs_slice text, struct plan *out, struct gs_why *why) GS_MUST_CHECK;
+void plan_fini(struct plan *p);

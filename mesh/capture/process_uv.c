@@ -1,0 +1,307 @@
+/* process_uv.c - see process.h.
+ *
+ *     node ── listeners, plans ──┐
+ *     /etc/hosts has changed ────┼─▶ apply_within ─▶ setup_apply ─▶ status ─▶ node
+ *     routes have changed ───────┘
+ *
+ * The process connects to the node, so it has no socket that others could reach. What it has set up
+ * stays while the node is away. */
+#include "mesh/capture/process.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include <gossamer/base/channel.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/trim.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/base/os/loop_uv.h"
+#include "mesh/capture/setup.h"
+#include "mesh/host/notify.h"
+
+#define GREETING "POST /api/v1/capture HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
+#define CONNECT_MS 100 /* between tries */
+#define AGAIN_MS 1000
+#define BUSY_MS 100    /* another program writes the hosts file */
+#define READY_MS 5000  /* a node that hangs must not block the boot */
+#define PAUSE_FACTOR 4 /* times the duration of the last change, which grows with the routes */
+#define STORE_NAME "nftables"
+
+static const int signal_numbers[] = { SIGINT, SIGTERM, SIGHUP };
+
+struct process {
+    struct gs_loop *loop;
+    struct setup setup;
+    struct notify notify;
+    const char *socket;
+    char plan_file[PATH_MAX]; /* empty: the plan is not saved */
+    struct gs_channel *node;  /* NULL: not connected */
+    bool heard;               /* the node has sent something on this connection */
+    bool complete, ready;     /* it has sent all names; the service manager has got READY=1 */
+    int connect_error;        /* the last one that was logged */
+    bool left_something;
+    struct gs_buf status; /* as sent last */
+    uint64_t rest_until_ms;
+    struct gs_timer connect, apply, overdue;
+    struct gs_signal *signals[GS_COUNT(signal_numbers)];
+    struct gs_interfaces *interfaces;
+    uv_fs_event_t etc;
+};
+
+/* ---- applying ---- */
+
+static void
+apply_within(struct process *p, uint64_t ms)
+{
+    uint64_t now_ms = p->loop->now_ms;
+
+    if (now_ms + ms < p->rest_until_ms)
+        ms = p->rest_until_ms - now_ms;
+    if (!gs_timer_armed(&p->apply) || now_ms + ms < p->apply.due_ms)
+        gs_loop_arm(p->loop, &p->apply, ms);
+}
+
+static void
+report_ready(struct process *p)
+{
+    if (p->ready)
+        return;
+    p->ready = true;
+    notify_send(&p->notify, "READY=1");
+    gs_trim();
+}
+
+/* The node reads no messages before it has sent one: until then, it expects HTTP. */
+static void
+send_status(struct process *p)
+{
+    struct gs_buf now;
+
+    gs_buf_init(&now, CHANNEL_BYTES_MAX);
+    setup_status(&p->setup, &now);
+    if (p->heard && !gs_slice_eq(gs_buf_slice(&now), gs_buf_slice(&p->status))) {
+        gs_channel_send(p->node,
+                        &(struct gs_message){ PLAN_MESSAGE_STATUS, -1, gs_buf_slice(&now) });
+        gs_buf_clear(&p->status);
+        (void)gs_buf_put_slice(&p->status, gs_buf_slice(&now));
+    }
+    gs_buf_fini(&now);
+}
+
+static void
+on_apply(struct gs_timer *t)
+{
+    struct process *p = GS_CONTAINER(t, struct process, apply);
+    bool captured = setup_is_capturing(&p->setup);
+    uint64_t begun_ms = p->loop->now_ms;
+    bool again = setup_apply(&p->setup);
+
+    gs_loop_clock(p->loop);
+    p->rest_until_ms = p->loop->now_ms + (p->loop->now_ms - begun_ms) * PAUSE_FACTOR;
+    if (again)
+        apply_within(p, p->setup.hosts_busy % SETUP_BUSY_TRIES > 0 ? BUSY_MS : AGAIN_MS);
+    if (captured != setup_is_capturing(&p->setup))
+        LOG_INFO(captured ? "capture.off" : "capture.on", "hosts=%zu", p->setup.plan.hosts.count);
+    send_status(p);
+    if (p->complete || !p->node)
+        report_ready(p);
+}
+
+static void
+on_overdue(struct gs_timer *t)
+{
+    report_ready(GS_CONTAINER(t, struct process, overdue));
+}
+
+static void
+on_interfaces(void *arg)
+{
+    struct process *p = arg;
+
+    p->setup.routes_stale = true;
+    apply_within(p, 0);
+}
+
+static void
+on_etc(uv_fs_event_t *h, const char *name, int events, int status)
+{
+    struct process *p = h->data;
+
+    (void)events;
+    (void)status;
+    if (name && strcmp(name, "hosts") != 0)
+        return;
+    gs_loop_clock(p->loop);
+    p->setup.hosts_stale = true;
+    apply_within(p, 0);
+}
+
+/* ---- the plan ---- */
+
+/* With the saved plan, the guard is back after a reboot before the network is. */
+static void
+load_plan(struct process *p)
+{
+    const char *dir = getenv("STATE_DIRECTORY");
+    struct gs_buf text;
+
+    if (!dir)
+        return;
+    (void)snprintf(p->plan_file, sizeof(p->plan_file), "%s/plan", dir);
+    gs_buf_init(&text, PLAN_BYTES_MAX);
+    if (gs_file_read(p->plan_file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK)
+        (void)setup_set_plan(&p->setup, gs_buf_slice(&text));
+    gs_buf_fini(&text);
+}
+
+static void
+take_plan(struct process *p, struct gs_slice text)
+{
+    bool is_new = !gs_slice_eq(text, gs_slice_str(p->setup.text));
+    struct gs_why why;
+
+    if (setup_set_plan(&p->setup, text) && is_new && p->plan_file[0] &&
+        gs_file_write(p->plan_file, text, &why) != GS_E_OK)
+        LOG_WARN("capture.not_saved", "why=\"%s\"", why.text);
+}
+
+/* ---- the node ---- */
+
+static void
+on_received(void *arg, const struct gs_message *m)
+{
+    struct process *p = arg;
+
+    if (!p->heard)
+        LOG_INFO("capture.connected", "socket=%s", p->socket);
+    p->heard = true;
+    p->connect_error = 0;
+    if (m->type == PLAN_MESSAGE_LISTENER)
+        setup_prepare_listener(&p->setup, m->fd);
+    else if (m->type == PLAN_MESSAGE_PLAN)
+        take_plan(p, m->bytes);
+    else if (m->type == PLAN_MESSAGE_COMPLETE)
+        p->complete = true;
+    if (m->fd >= 0) /* a copy here would make calls to a stopped node wait */
+        (void)close(m->fd);
+    apply_within(p, 0);
+}
+
+static void
+connect_later(struct process *p, int error)
+{
+    if (error != p->connect_error)
+        LOG_INFO("capture.waiting", "socket=%s why=\"%s\"", p->socket,
+                 error == EPROTO ? "the node does not support capture; reload it"
+                                 : strerror(error));
+    p->connect_error = error;
+    gs_loop_arm(p->loop, &p->connect, error == EPROTO ? AGAIN_MS : CONNECT_MS);
+}
+
+static void
+on_ended(void *arg, gs_err e)
+{
+    struct process *p = arg;
+
+    gs_channel_close(p->node);
+    p->node = NULL;
+    p->heard = false;
+    gs_buf_clear(&p->status);
+    connect_later(p, e == GS_E_MALFORMED ? EPROTO : ECONNRESET);
+}
+
+static void
+on_connect(struct gs_timer *t)
+{
+    struct process *p = GS_CONTAINER(t, struct process, connect);
+
+    p->node = gs_channel_connect(p->loop, p->socket, GS_SLICE(GREETING),
+                                 &(struct gs_channel_events){ on_received, on_ended, p });
+    if (!p->node)
+        connect_later(p, errno);
+}
+
+/* ---- start and end ---- */
+
+/* The unit sends SIGINT to stop and SIGTERM to restart. In between, systemd holds the table. */
+static void
+on_signal(void *arg, int signum)
+{
+    struct process *p = arg;
+
+    if (signum == SIGINT || !p->notify.has_store) {
+        p->left_something = !setup_remove(&p->setup);
+        notify_store(&p->notify, STORE_NAME, -1);
+    }
+    LOG_INFO("capture.stopped", "signal=%d", signum);
+    if (p->node)
+        gs_channel_close(p->node);
+    gs_loop_disarm(p->loop, &p->connect);
+    gs_loop_disarm(p->loop, &p->apply);
+    gs_loop_disarm(p->loop, &p->overdue);
+    for (size_t i = 0; i < GS_COUNT(p->signals); i++)
+        gs_signal_close(p->signals[i]);
+    gs_interfaces_close(p->interfaces);
+    uv_close((uv_handle_t *)&p->etc, NULL);
+    gs_loop_stop(p->loop);
+}
+
+static void
+start(struct process *p)
+{
+    int error;
+
+    for (size_t i = 0; i < GS_COUNT(p->signals); i++)
+        p->signals[i] = gs_signal_watch(p->loop, signal_numbers[i], on_signal, p);
+    p->interfaces = gs_interfaces_watch(p->loop, on_interfaces, p);
+    GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->etc) == 0);
+    p->etc.data = p;
+    if ((error = uv_fs_event_start(&p->etc, on_etc, "/etc", 0)) != 0)
+        LOG_WARN("capture.not_watching", "dir=/etc why=\"%s\"", uv_strerror(error));
+    gs_timer_init(&p->connect, on_connect);
+    gs_timer_init(&p->apply, on_apply);
+    gs_timer_init(&p->overdue, on_overdue);
+    gs_loop_arm(p->loop, &p->overdue, READY_MS);
+    load_plan(p);
+    on_connect(&p->connect);
+    apply_within(p, 0);
+}
+
+gs_err
+process_run(const char *socket, struct gs_why *why)
+{
+    struct process p = { .socket = socket };
+    bool inherits = notify_init(&p.notify) > 0;
+    gs_err e = setup_init(&p.setup, inherits ? NOTIFY_FDS_START : -1, why);
+
+    if (e == GS_E_OK) {
+        if (!inherits && p.setup.nft_fd >= 0)
+            notify_store(&p.notify, STORE_NAME, p.setup.nft_fd);
+        gs_buf_init(&p.status, CHANNEL_BYTES_MAX);
+        p.loop = gs_loop_new("capture", gs_rng_seed_from_system());
+        start(&p);
+        gs_loop_run(p.loop);
+        gs_loop_free(p.loop);
+        gs_buf_fini(&p.status);
+    }
+    setup_fini(&p.setup);
+    return p.left_something ? gs_refuse(why, GS_E_IO, "the names or the route are left") : e;
+}
+
+gs_err
+process_clean(struct gs_why *why)
+{
+    struct setup s;
+    gs_err e = setup_init(&s, -1, why);
+
+    if (e == GS_E_OK && !setup_remove(&s))
+        e = gs_refuse(why, GS_E_IO, "the names or the route are left");
+    setup_fini(&s);
+    return e;
+}

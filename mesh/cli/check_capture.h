@@ -1,0 +1,10 @@
+/* check_capture.h - the part of `gossamer check` about capture and the guard. It runs in the
+ * command, because it must see the machine as an application does. */
+#pragma once
+
+#include "mesh/api/check/check_lines.h"
+
+struct tree;
+
+/* status: the response to GET /api/v1/capture. */
+void check_capture(struct check_lines *l, const struct tree *status);
