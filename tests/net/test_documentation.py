@@ -131,13 +131,14 @@ def test_the_databases_example(copy, tmp_path):
             assert "allowed by" in cli("explain", "CONNECT", "tcp://db:5432", "--from", "agent", "--socket", sock)[0]
 
 
-def test_the_systemd_unit(tmp_path):
+@pytest.mark.parametrize("name, threshold", [("gossamer.service", 20), ("gossamer-capture.service", 30)])
+def test_the_systemd_unit(tmp_path, name, threshold):
     if not shutil.which("systemd-analyze"):
         pytest.skip("systemd-analyze is not installed: the unit was not tested")
-    text = (ROOT / "mesh" / "install" / "gossamer.service").read_text()
-    unit = tmp_path / "gossamer.service"
+    text = (ROOT / "mesh" / "install" / name).read_text()
+    unit = tmp_path / name
     unit.write_text(text.replace("/usr/bin/gossamer", BIN))
-    for command in (["verify", "--man=no"], ["security", "--offline=yes", "--threshold=20", "--no-pager"]):
+    for command in (["verify", "--man=no"], ["security", "--offline=yes", f"--threshold={threshold}", "--no-pager"]):
         p = subprocess.run(["systemd-analyze", *command, str(unit)], capture_output=True, text=True)
         assert p.returncode == 0 or "unrecognized option" in p.stderr, p.stdout + p.stderr
 
@@ -159,7 +160,7 @@ def test_guides_use_commands_that_exist():
         for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = line.partition("#")[0].split()
             assert words[0] in commands, (path, line)
-            command = words[:2] if words[0] in ("config", "debug", "demo", "keys") else words[:1]
+            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys") else words[:1]
             options = {w for w in words if w.startswith("--")} - {"--help"}
             if options:
                 text = cli(*command, "--help")[0]
