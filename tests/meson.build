@@ -12,12 +12,13 @@ subdir('bench')
 clock_shift = shared_module('clock_shift', 'clock/shift.c',
     override_options: ['b_sanitize=none', 'b_lundef=true'])
 
-# Files of tests/net in two groups that take equally long and run beside each other.
+# Files of tests/net in groups that run beside each other.
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity',
                   'routing'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'observing', 'takeover'],
+    'net_capture': ['capture'],
 }
 
 if is_variable('gossamer')
@@ -27,8 +28,9 @@ if is_variable('gossamer')
             paths += meson.current_source_dir() / 'net' / 'test_' + f + '.py'
         endforeach
         # `-m pytest` of a Python without it fails, and says so. The figures come from junit files.
+        private = name == 'net_capture' ? ['-B', files('net/private.py'), python.full_path()] : []
         test(name, python,
-            args: [
+            args: private + [
                 '-m', 'pytest', '-q', '-rs', '-p', 'no:cacheprovider',
                 '--junitxml=' + meson.project_build_root() / 'meson-logs' / name + '.junit.xml',
                 '--rootdir=' + meson.current_source_dir() / 'net',

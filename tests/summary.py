@@ -70,7 +70,7 @@ def passes_alone(test, classname, name):
     module, *classes = classname.split('.')
     command = []
     for argument in test['command']:
-        if argument.endswith('.py'):
+        if os.path.basename(argument).startswith('test_') and argument.endswith('.py'):
             if os.path.basename(argument) == module + '.py':
                 command.append('::'.join([argument] + classes + [name]))
         elif not argument.startswith(JUNIT):

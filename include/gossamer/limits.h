@@ -31,7 +31,8 @@
 #define LINGER_BYTES (1u << 20) /* and how much of it */
 /* A peer's host that does not respond is considered dead; gossip needs 8 s. */
 #define STREAM_DEAD_MS 16000
-#define KEEP_ALIVE_S 60 /* idle time before a long-lived connection is probed */
+/* Idle time before a long-lived connection is probed. NAT forgets a half-closed one after 60 s. */
+#define KEEP_ALIVE_S 45
 
 /* ---- HTTP/1 heads ---- */
 #define HEAD_BYTES_MAX (64 * 1024) /* whole head; larger ones get 431 */

@@ -14,7 +14,8 @@
 #include "mesh/capture/setup.h"
 #include "mesh/cli/ask.h"
 
-#define PROBE_S 2
+#define CONNECT_S 2 /* the kernel alone accepts a connection */
+#define CLOSE_S 20
 #define PROBE_PORT 80
 #define FILE_BYTES_MAX (128u << 20)
 #define TURN_ON "sudo systemctl enable --now gossamer-capture"
@@ -100,15 +101,15 @@ put_limits(struct check_lines *l, const struct tree *status)
 static int
 probe(const struct gs_addr *to, bool *connected)
 {
-    const struct timeval limit = { .tv_sec = PROBE_S };
+    const struct timeval to_connect = { .tv_sec = CONNECT_S }, to_close = { .tv_sec = CLOSE_S };
     struct sockaddr_storage sa;
     socklen_t len = gs_addr_to_sockaddr(to, &sa);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), error;
     ssize_t n = -1;
     char byte;
 
-    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &to_connect, sizeof(to_connect));
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &to_close, sizeof(to_close));
     *connected = connect(fd, (struct sockaddr *)&sa, len) == 0;
     if (*connected)
         n = read(fd, &byte, 1);

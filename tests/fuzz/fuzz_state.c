@@ -5,6 +5,7 @@
 #include <gossamer/gossip.h>
 
 #include "mesh/host/state.h"
+#include "mesh/node/address_book.h"
 
 static void
 restore(const struct state_file *f)
@@ -14,9 +15,16 @@ restore(const struct state_file *f)
     struct gossip_frozen *frozen;
     struct gossip_frame frame;
     struct state_node node;
+    struct address_book book;
 
-    for (size_t i = 0; i < f->count; i++)
+    address_book_init(&book, &(struct gs_addr){ .family = 4, .ip = { 240, 66 } }, 16);
+    for (size_t i = 0; i < f->count; i++) {
         (void)!gossip_restore(g, 0, 1, f->frames[i].kind, f->frames[i].bytes, NULL);
+        address_book_restore(&book, f->frames[i].bytes);
+    }
+    GS_ASSERT(address_book_get(&book, GS_SLICE("web.default.mesh")));
+    addresses_unref(address_book_table(&book, book.revision));
+    address_book_fini(&book);
     (void)!state_read_node(f, &node, NULL);
     gossip_check(g);
     while (gossip_next_event(g, &ev))

@@ -20,8 +20,12 @@ class Echo:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self):
-        while True:
-            threading.Thread(target=self._serve, args=(self.listener.accept()[0], ), daemon=True).start()
+        with contextlib.suppress(OSError):  # after stop()
+            while True:
+                threading.Thread(target=self._serve, args=(self.listener.accept()[0], ), daemon=True).start()
+
+    def stop(self):
+        self.listener.shutdown(socket.SHUT_RDWR)
 
     def _serve(self, s):
         with s, contextlib.suppress(OSError):

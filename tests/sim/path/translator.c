@@ -296,6 +296,9 @@ on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 
     if (frame->hd.type == NGHTTP2_GOAWAY)
         ((struct session *)arg)->going_away = true;
+    if (frame->hd.type == NGHTTP2_PING &&
+        ((struct session *)arg)->instance) /* as gRPC servers do */
+        return nghttp2_session_terminate_session(h2, NGHTTP2_ENHANCE_YOUR_CALM);
     if (h && frame->hd.type == NGHTTP2_HEADERS && !h->headed)
         put_head(h, ends);
     if (!h || !ends)

@@ -3,7 +3,8 @@
  * oracles apply to both versions. It uses nghttp2, but no HTTP/2 code of the product.
  *
  * A message that is cut or malformed becomes RST_STREAM, and "connection: close" becomes GOAWAY. A
- * gRPC response gets the trailer grpc-status: that of its header x-grpc-status, or 0. */
+ * gRPC response gets the trailer grpc-status: that of its header x-grpc-status, or 0. An instance
+ * that gets a PING hangs up. */
 #pragma once
 
 #include "tests/sim/path/mesh.h"

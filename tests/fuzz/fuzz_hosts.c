@@ -1,0 +1,46 @@
+/* fuzz_hosts.c - the hosts file, and the files of sshd. Adding names and removing them again must
+ * leave all lines of others as they were. */
+#include "mesh/capture/guard.h"
+#include "mesh/capture/hosts_file.h"
+#include "tests/fuzz/fuzz.h"
+
+static struct gs_buf
+edit(struct gs_slice old, const struct plan *p)
+{
+    struct gs_buf out, omitted;
+
+    gs_buf_init(&out, old.len + 256);
+    gs_buf_init(&omitted, 256);
+    hosts_file_edit(old, &(struct hosts_edit){ p, "here", &omitted }, &out);
+    GS_ASSERT(!out.failed);
+    gs_buf_fini(&omitted);
+    return out;
+}
+
+int
+LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    const struct plan none = { .bits = 0 };
+    struct gs_slice old = gs_slice(data, size);
+    struct guard_ports ports = { { 0 } };
+    struct gs_buf clean, with, twice, without;
+    struct plan p;
+
+    GS_ASSERT(plan_read(GS_SLICE("range 240.66.0.0/16\nhost 240.66.1.1 web.mesh web\n"), &p,
+                        NULL) == GS_E_OK);
+    clean = edit(old, &none);
+    with = edit(old, &p);
+    twice = edit(gs_buf_slice(&with), &p);
+    without = edit(gs_buf_slice(&with), &none);
+    GS_ASSERT(gs_slice_eq(gs_buf_slice(&with), gs_buf_slice(&twice)));
+    GS_ASSERT(gs_slice_eq(gs_buf_slice(&clean), gs_buf_slice(&without)));
+    GS_ASSERT(gs_slice_eq(gs_buf_slice(&clean), old) ||
+              memmem(data, size, HOSTS_FILE_MARK, strlen(HOSTS_FILE_MARK)));
+    guard_scan_ssh(old, &ports);
+    gs_buf_fini(&clean);
+    gs_buf_fini(&with);
+    gs_buf_fini(&twice);
+    gs_buf_fini(&without);
+    plan_fini(&p);
+    return 0;
+}

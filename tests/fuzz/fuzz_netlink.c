@@ -1,0 +1,32 @@
+/* fuzz_netlink.c - a datagram of replies from the kernel: routes, and listening sockets. */
+#include <gossamer/base/alloc.h>
+
+#include "mesh/capture/guard.h"
+#include "mesh/capture/routes.h"
+#include "tests/fuzz/fuzz.h"
+
+int
+LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct gs_slice rest = gs_slice(data, size), payload;
+    struct guard_addresses found = { NULL };
+    struct guard_host host = { 0 };
+    struct guard_listener l;
+    struct nlmsghdr header;
+    struct route r;
+
+    while (netlink_next_message(&rest, &header, &payload)) {
+        GS_ASSERT(payload.len + sizeof(header) == header.nlmsg_len);
+        if (routes_decode(payload, &r))
+            GS_ASSERT(r.bits <= 32 && gs_addr_in_range(&r.to, &r.to, r.bits));
+        if (guard_decode(payload, &l)) {
+            *GS_VEC_PUSH(&host.listeners) = l;
+            guard_find(&host, &l.address, &found);
+        }
+    }
+    for (size_t i = 0; i < found.count; i++)
+        GS_ASSERT(!gs_addr_is_loopback(&found.items[i]));
+    gs_free(found.items);
+    guard_host_fini(&host);
+    return 0;
+}

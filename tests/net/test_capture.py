@@ -1,0 +1,415 @@
+"""Calls by name, and the guard. These cases change routes, rules and /etc, so they run only inside private.py."""
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import private
+from lib.gossamer import COMPLAINT, cli, manifest, service
+from lib.http1 import Client
+from lib.tcp import Echo, connect, read_all
+from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
+
+pytestmark = pytest.mark.skipif(not private.MARK.exists(), reason="capture needs private namespaces: " +
+                                os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"))
+
+HOSTS, RESOLV = pathlib.Path("/etc/hosts"), pathlib.Path("/etc/resolv.conf")
+HERE, HERE_TOO, HERE_V6 = "10.9.0.1", "10.9.0.3", "fd00:9::1"
+
+
+def sh(command):
+    return subprocess.run(command, shell=True, check=True, capture_output=True, text=True).stdout
+
+
+def machine():
+    """All that capture must leave as it was."""
+    return (HOSTS.read_bytes(), HOSTS.stat().st_mode, RESOLV.read_bytes(), sorted(os.listdir("/etc")),
+            sh("nft list ruleset; ip -4 route show table all; ip rule; ip address show dev lo").replace("linkdown ", ""))
+
+
+def names():
+    lines = [line.split() for line in HOSTS.read_text().splitlines() if line.endswith(" # gossamer")]
+    return {name: words[0] for words in lines for name in words[1:-2]}
+
+
+def wait_names(*wanted):
+    wait_for(f"the names {wanted}", lambda: set(wanted) <= names().keys())
+
+
+def ask(name, *args, port=80, **kw):
+    with Client((name, port)) as c:
+        return c.ask(*args, **{"host": name, **kw})
+
+
+def tcp(name, port, address, protocol="tcp"):
+    return {"name": name, "port": port, "protocol": protocol,
+            "instances": [{"address": address, "health": {"tcp": True, "interval": "100ms", "timeout": "5m"}}]}
+
+
+def findings(node):
+    """{name: message} of what `check` has against capture and the guard."""
+    p = subprocess.run([BIN, "check", "-o", "json", "--timeout", "60s", "--socket", node.socket],
+                       capture_output=True, env=environment())
+    return {x["name"]: x["message"] for x in json.loads(p.stdout)["check"]
+            if x["result"] != "ok" and (x["group"] == "capture" or x["name"] == "guard")}
+
+
+class Capture:
+
+    def __init__(self, folder):
+        self.log, self.process = folder / "capture.log", None
+
+    def start(self, path, wrapper=(), stdin=subprocess.DEVNULL, **env):
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen([*wrapper, BIN, "capture", "run"], stdin=stdin, stderr=log,
+                                            env=environment(GOSSAMER_SOCKET=path, **env))
+
+    def stop(self, how=signal.SIGINT):
+        self.process.send_signal(how)
+        assert self.process.wait(DEADLINE_S) == (-how if how == signal.SIGKILL else 0), self.log.read_text()
+
+
+@pytest.fixture
+def capture(tmp_path):
+    """Every test ends with the proof that stopping removes every trace."""
+    before, c = machine(), Capture(tmp_path)
+    yield c
+    if c.process.poll() is None:
+        c.stop()
+    print(c.log.read_text())
+    assert not COMPLAINT.search(c.log.read_text())
+    assert machine() == before
+
+
+@pytest.fixture(scope="module")
+def reaches():
+    """reaches(host, port): can another host connect? That host is a thread with a network of its own."""
+
+    def attempt(host, port):
+        with contextlib.suppress(ConnectionRefusedError), connect(host, port):
+            return True
+        return False
+
+    with ThreadPoolExecutor(1, initializer=private.call, initargs=("unshare", private.CLONE_NEWNET)) as other:
+        sh(f"""ip link add here type veth peer name there netns {other.submit(threading.get_native_id).result()}
+               ip address add {HERE}/24 dev here; ip address add {HERE_TOO}/24 dev here
+               ip address add {HERE_V6}/64 dev here nodad; ip link set here up""")
+        other.submit(sh, """ip address add 10.9.0.2/24 dev there; ip address add fd00:9::2/64 dev there nodad
+                            ip link set there up""").result()
+        yield lambda host, port: other.submit(attempt, host, port).result()
+        sh("ip link delete here")
+
+
+# ---- calls ----
+
+
+def test_every_protocol_works_by_name(mesh, capture):
+    web, outside = mesh.app("web"), mesh.app("outside")
+    there = mesh.node([service("web", v1=web), service("cart", namespace="shop", v1=mesh.app("cart")),
+                       tcp("db", 5432, Echo(b"hello").address), tcp("mail", 2525, Echo(b"220").address, "auto"),
+                       tcp("any", 81, web.address, "auto")])
+    here = mesh.node(external=[{"name": "llm", "targets": [f"http://{outside.address}"], "preserve_host": True}])
+    mesh.wait_endpoints("web", there.states("web"))
+    mesh.apply(here, manifest("VirtualService", "front", {"hosts": ["front", "www.example.com"],
+                                                         "http": [{"route": [{"destination": {"host": "web"}}]}]}))
+    capture.start(here.socket)
+    wait_names("web", "db", "mail", "any", "llm", "front")
+
+    for name in "web", "web.mesh", "web.default.mesh", "web.default.svc.cluster.local", "front", "front.mesh":
+        assert ask(name).body == b"web"
+    assert here.stat("web") == {"200": 6}
+    assert ask("cart.shop.mesh").body == ask("cart.mesh").body == b"cart"
+    assert all(n.endswith((".mesh", ".svc.cluster.local")) for n in names() if "." in n) and "cart" not in names()
+    assert [n["message"].split()[2] for n in here.json("analyze")["notes"]] == ["www.example.com"]
+
+    # The address decides. Only a host outside the mesh does not get a foreign Host header.
+    for name, port in ("web", 80), ("any", 81):
+        assert ask(name, port=port, host="llm").body == b"web" and web.requests[-1].get("Host") == "llm"
+    assert ask("web", "GET", "http://example.com/", host="example.com").body == b"web"
+    assert [ask("llm", host=h).body for h in ("llm", "evil.example")] == [b"outside"] * 2
+    assert [r.get("Host") for r in outside.requests] == ["llm", "llm.default.mesh"]
+    assert "loop" in here.ask(target=f"http://{names()['web']}/", host=names()["web"]).get("Proxy-Status")
+
+    with Client(("web", 80)) as c:
+        c.send(b"GET /switch HTTP/1.1\r\nHost: web\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+        assert c.line().startswith(b"HTTP/1.1 101 ") and c.fields() and c.send(b"frame").take(5) == b"frame"
+    for name, port, greeting in ("db", 5432, b"hello"), ("mail", 2525, b"220"):
+        with connect(name, port) as s:
+            assert s.recv(len(greeting), socket.MSG_WAITALL) == greeting
+            s.sendall(b"ping")
+            s.shutdown(socket.SHUT_WR)
+            assert read_all(s) == b"pingbye"
+    with connect("web", 80) as s:  # HTTP/2: SETTINGS, and GET / with the :authority x
+        s.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" b"\0\0\6\1\5\0\0\0\1\x82\x86\x84\x01\1x")
+        seen = b""
+        while b"\0\0\0\1web" not in seen:
+            assert (more := s.recv(4096))
+            seen += more
+
+    with pytest.raises(ConnectionResetError), connect("web", 22) as s:
+        s.recv(1)
+    assert any(r["why"] == "no service web.default.mesh on port 22" for r in here.json("why")["why"])
+
+
+def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
+    node, other = mesh.node([service("web", v1=mesh.app("web"))]), Echo(address=("0.0.0.0", 80))
+    original = HOSTS.read_text()
+    with connect("127.0.0.1", 80) as session:
+        capture.start(node.socket)
+        wait_names("web")
+        assert RESOLV.read_text() == "nameserver 127.0.0.1\n"
+        rules = [line.strip() for line in sh("nft flush ruleset; nft list ruleset").splitlines() if "daddr" in line]
+        assert rules == node.json("capture", "show")["process"]["rules"] == [
+            'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp tproxy ip to %s:%d accept' % node.outbound,
+            'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp reject with tcp reset',
+            "ip daddr 240.66.0.0/16 drop"]
+        assert names()["web"] in node.cli("capture", "show")[0] and ask("web").body == b"web"
+        assert "another process owns" in cli("capture", "run", "--socket", node.socket, code=1)[1]
+
+        HOSTS.write_text(original + "10.1.1.1 printer\n")
+        sh("ip route delete 240.66.0.0/16 table local")
+        wait_names("web")
+        wait_for("the route", lambda: "240.66" in sh("ip route show table local"))
+        assert "printer" in HOSTS.read_text() and ask("web").body == b"web"
+        sh("sed -i /printer/d /etc/hosts")
+
+        node.kill()
+        with pytest.raises(ConnectionRefusedError):
+            connect("web", 80)
+        session.sendall(b"ping")
+        assert session.recv(4) == b"ping"
+    capture.stop(signal.SIGKILL)
+    assert names()
+    cli("capture", "clean")
+    other.stop()
+
+
+def test_connections_and_addresses_outlive_the_process(mesh, capture):
+    app = mesh.app("web")
+    node = mesh.node([service("web", v1=app)], proxy={"workers": 1})
+    capture.start(node.socket)
+    wait_names("web")
+    before = names()
+    with Client(("web", 80)) as idle:
+        assert idle.ask(host="other").body == b"web"
+        capture.process.send_signal(signal.SIGSTOP)  # the new process must not need it
+        node.config["proxy"]["workers"] = 3
+        node.config["services"] += [service(f"s{i}", v1=app) for i in range(3)]
+        node.take_over()
+        assert node.retired[0].wait(DEADLINE_S) == 0
+        assert idle.ask(host="other").body == b"web"
+        assert {ask("web").body for _ in range(20)} == {b"web"}
+        capture.process.send_signal(signal.SIGCONT)
+    wait_names("s0", "s1", "s2")
+    assert before.items() <= names().items()
+
+    node.kill()
+    del node.config["services"][1]
+    node.write()
+    node.start()
+    wait_for("s0 to go", lambda: "s0" not in names())
+    assert before.items() <= names().items()
+
+
+# ---- names ----
+
+
+def serve_dns(server, known):
+    with contextlib.suppress(OSError):
+        while (packet := server.recvfrom(512))[0]:
+            query, client = packet
+            end = query.index(b"\0", 12)
+            name = bytes(c if c > 32 else 46 for c in query[13:end]).decode()
+            exists = name in known or name.endswith(".wild.test")
+            answer = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4\x0a\1\1\1" if exists and query[end + 2] == 1 else b""
+            header = struct.pack("!5H", 0x8180 if exists else 0x8183, 1, bool(answer), 0, 0)
+            server.sendto(query[:2] + header + query[12:end + 5] + answer, client)
+
+
+def test_a_real_name_is_never_hidden(mesh, capture):
+    hosts, resolv, app = HOSTS.read_text(), RESOLV.read_text(), mesh.app("app")
+    real = {"db": "the DNS", "router": "the DNS", "n1": "a node", "printer": "/etc/hosts", "wpad": "/etc/hosts"}
+    HOSTS.write_text(hosts + "10.1.1.2 Printer\n")
+    RESOLV.write_text(resolv + "search wild.test corp.test\n")
+    node = mesh.node([service(name, v1=app) for name in [*real, "web"]])
+
+    def omitted():
+        return {k: v for h in node.api("GET", "capture")["capture"] for k, v in h["omitted"].items()}
+
+    with socket.socket(type=socket.SOCK_DGRAM) as dns:
+        dns.bind(("127.0.0.1", 53))
+        server = threading.Thread(target=serve_dns, args=(dns, {"db.corp.test", "router"}))
+        server.start()
+        try:
+            capture.start(node.socket)
+            wait_names("web")
+            wait_for("all verdicts", lambda: omitted().keys() == real.keys() and "yet" not in str(omitted()))
+            assert all(why.startswith(real[name]) for name, why in omitted().items())
+            assert [n for n in names() if "." not in n] == ["web"] and ask("db.mesh").body == b"app"
+            assert findings(node).keys() == {"names"}
+        finally:
+            dns.sendto(b"", ("127.0.0.1", 53))
+            server.join()
+
+    # The node remembers it while the DNS is down.
+    node.config["services"].append(service("new", v1=app))
+    node.take_over()
+    wait_names("new")
+    assert [n for n in names() if "." not in n] == ["new", "web"]
+    capture.stop()
+    HOSTS.write_text(hosts)
+    RESOLV.write_text(resolv)
+
+
+def test_the_node_is_not_trusted(mesh, capture):
+    good = b"range 240.66.0.0/16\nlistener 127.0.0.1:1\nhost 240.66.1.1 web localhost\n"
+
+    def send(kind, payload, fds=()):
+        """Returns the problems in the next status."""
+        socket.send_fds(link, [struct.pack("II", len(payload), kind) + payload], fds)
+        size = struct.unpack("II", link.recv(8, socket.MSG_WAITALL))[0]
+        return json.loads(link.recv(size, socket.MSG_WAITALL))["problems"]
+
+    with socket.socket(socket.AF_UNIX) as server, socket.socket() as unbound:
+        server.bind(str(mesh.folder / "evil"))
+        server.listen()
+        capture.start(server.getsockname())
+        with server.accept()[0] as link:
+            assert link.recv(4096).startswith(b"POST /api/v1/capture ")
+            assert send(2, good + b"guard 127.0.0.1:22\n") == {}
+            assert "line 4" in send(2, good + b"host 240.66.1.2 bank.example\n")["plan"]
+            assert "line 1" in send(2, good.replace(b"240.66", b"8.8"))["plan"]
+            assert "listener" in send(1, b"", [unbound.fileno()])
+            assert not unbound.getsockopt(socket.SOL_IP, socket.IP_TRANSPARENT)
+            assert names() == {"web": "240.66.1.1"} and "dport" not in sh("nft list ruleset")
+
+
+# ---- the guard ----
+
+
+def test_the_guard(mesh, capture, reaches):
+    pathlib.Path("/etc/ssh").mkdir()
+    pathlib.Path("/etc/ssh/sshd_config").write_text("Port 2222\n")
+    listeners = [socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
+                 socket.create_server((HERE, 8002)), socket.create_server(("0.0.0.0", 8003)),
+                 socket.create_server(("::", 8004), family=socket.AF_INET6), socket.create_server(("", 2222))]
+    listeners += [socket.create_server(("127.0.0.1", 8004)), socket.create_server((HERE_TOO, 8005))]
+    for s in listeners:
+        s.listen(1024)  # for the health checks
+    node = mesh.node([tcp("strict", 1, "127.0.0.1:8001"), tcp("one", 1, f"{HERE}:8002"), tcp("open", 1, "127.0.0.1:8003"),
+                      tcp("two", 1, "127.0.0.1:8004"), tcp("ssh", 1, "127.0.0.1:2222")])
+    node.config["services"][0]["instances"][0]["labels"] = {"app": "strict"}
+    node.config["services"].append(tcp("down", 1, f"{HERE}:8005"))
+
+    def reload():
+        count = len(node.logged("config.reloaded"))
+        node.write()
+        node.signal("HUP")
+        wait_for("the reload", lambda: len(node.logged("config.reloaded")) > count)
+
+    reload()
+    mesh.apply(node, manifest("PeerAuthentication", "strict", {"selector": {"matchLabels": {"app": "strict"}},
+                                                              "mtls": {"mode": "STRICT"}}),
+               manifest("AuthorizationPolicy", "open", {"targetRefs": [{"kind": "Service", "name": "open"}]}))
+    assert "strict at" in findings(node)["guard"] and reaches(HERE, 8001)
+    capture.start(node.socket)
+    wait_for("the guard", lambda: (node.api("GET", "capture")["process"] or {}).get("guarded"))
+    assert not reaches(HERE, 8001) and not reaches(HERE_V6, 8001) and reaches(HERE, 8002)
+    assert findings(node)["guard"].endswith(": open at 0.0.0.0:8003")
+
+    node.config["capture"] = {"guard": True}
+    reload()
+    wait_for("the guard of all", lambda: not reaches(HERE, 8003))
+    node.kill()
+    assert not any(reaches(*a) for a in [(HERE, 8001), (HERE, 8002), (HERE_TOO, 8003), (HERE_V6, 8004)])
+    assert reaches(HERE, 2222) and reaches(HERE_TOO, 8005)
+    connect(HERE, 8003).close()  # local users pass
+    listeners[1].close()
+    listeners[1] = socket.create_server(("0.0.0.0", 8002))
+    wait_for("the guard to follow the instance", lambda: not reaches(HERE_TOO, 8002))
+    for s in listeners:
+        s.close()
+    shutil.rmtree("/etc/ssh")
+
+
+def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, capture, reaches):
+    app = Echo(b"hi", address=("0.0.0.0", 8006))
+    node = mesh.node([tcp("db", 5432, "127.0.0.1:8006")], capture={"guard": True})
+    as_activated = ["sh", "-c", 'export LISTEN_PID=$$ LISTEN_FDS=1; exec "$@" 3<&0 </dev/null', "sh"]
+
+    def receive():
+        return socket.recv_fds(systemd, 100, 1)[:2]
+
+    def works():
+        with connect("db", 5432) as s:
+            return s.recv(2) == b"hi" and not reaches(HERE, 8006)
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(mesh.folder / "notify"))
+        systemd.settimeout(DEADLINE_S)
+        unit = {"NOTIFY_SOCKET": systemd.getsockname(), "FDSTORE": "1", "STATE_DIRECTORY": str(mesh.folder)}
+        capture.start(node.socket, **unit)
+        text, [stored] = receive()
+        assert text.startswith(b"FDSTORE=1") and receive()[0] == b"READY=1"
+        wait_names("db")
+        before = names()
+        for how in signal.SIGTERM, signal.SIGKILL:
+            capture.stop(how)
+            assert works()
+            capture.start(node.socket, as_activated, stored, **unit)
+            assert receive()[0] == b"READY=1" and works()
+        capture.stop()
+        assert receive()[0].startswith(b"FDSTOREREMOVE=1")
+        os.close(stored)
+        assert reaches(HERE, 8006) and not names()
+
+        node.kill()
+        capture.start(node.socket, **unit)
+        os.close(receive()[1][0])
+        assert receive()[0] == b"READY=1" and not reaches(HERE, 8006) and names() == before
+    app.stop()
+
+
+# ---- check ----
+
+
+def test_check_names_what_is_in_the_way(mesh, capture):
+    node = mesh.node([service("web", v1=mesh.app("web"))])
+    sh("ip route add 240.66.7.0/24 dev lo")
+    capture.start(node.socket)
+    assert "240.66.7.0/24" in wait_for("the occupied range", lambda: findings(node).get("range"))
+    assert not names() and "240.66" not in sh("nft list ruleset")
+
+    private.mount("none", "/etc", None, private.MS_BIND | private.MS_REMOUNT | private.MS_RDONLY)
+    try:
+        sh("ip route delete 240.66.7.0/24")
+        assert "Read-only" in wait_for("the read-only file", lambda: findings(node).get("hosts"))
+    finally:
+        private.mount("none", "/etc", None, private.MS_BIND | private.MS_REMOUNT)
+    wait_for("capture to recover", lambda: "web" in names() and not findings(node))
+    assert "has reached the node" in node.cli("check", "--all", "--timeout", "60s")[0]
+    assert node.json("why")["why"] == []
+
+    sh("nft 'table inet wall { chain in { type filter hook input priority 0; tcp dport 80 reject with tcp reset; }; }'")
+    sh("nft list ruleset >/etc/nftables.conf")
+    assert findings(node).keys() == {"firewall", "saved-ruleset"}
+    sh("nft delete table inet wall; rm /etc/nftables.conf")
+
+
+def test_the_example(tmp_path):
+    if not shutil.which("curl"):
+        pytest.skip("curl is not installed: examples/transparent/run.sh was not tested")
+    before = machine()
+    p = subprocess.run([ROOT / "examples/transparent/run.sh", BIN], capture_output=True, text=True,
+                       timeout=DEADLINE_S, env=environment(TMPDIR=str(tmp_path)))
+    assert p.returncode == 0 and '"path":"/hello"' in p.stdout, p.stdout + p.stderr
+    assert machine() == before and not list(tmp_path.iterdir())
