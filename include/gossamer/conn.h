@@ -41,8 +41,8 @@ struct conn {
     } captured; /* the two parts of `destination`, which then decides instead of the requests */
     bool draining;
     /* Private to conn.c: the kernel is asked once per connection. */
-    bool here_asked, here, uid_asked;
-    uint32_t uid;
+    bool here_asked, here, owner_asked;
+    struct gs_owner owner;
     struct gs_addr peer;
 };
 
@@ -52,9 +52,9 @@ conn_of_link(struct gs_list *link)
     return GS_LIST_ENTRY(link, struct conn, link);
 }
 
-struct gs_addr conn_peer(struct conn *c); /* family 0: unknown */
-bool conn_is_local(struct conn *c);       /* the client is on this host */
-uint32_t conn_uid(struct conn *c);        /* of the client's socket; GS_UID_NONE: unknown */
+struct gs_addr conn_peer(struct conn *c);   /* family 0: unknown */
+bool conn_is_local(struct conn *c);         /* the client is on this host */
+struct gs_owner conn_owner(struct conn *c); /* of the client's socket; GS_OWNER_NONE: unknown */
 
 /* Another protocol has attached to the stream of `from`, which leaves its list without an event.
  * `to` gets all that is known about the client, and then the input that was read but not used. */

@@ -62,6 +62,11 @@ void model_remove_service(struct model *m, struct gs_slice ns, struct gs_slice n
 gs_err model_set_health(struct model *m, struct gs_slice ns, struct gs_slice name, uint16_t port,
                         const struct gs_addr *addr, enum endpoint_tier tier);
 
+/* Appends "\nNS/NAME ADDRESS PORT " for each instance of this node that the current snapshot lists,
+ * or that still has requests in flight. The callback of snapshot_hub_on_adopt() is called when one
+ * of the latter has ended. Processes of different versions exchange this text. */
+void model_instances_in_use(const struct model *m, struct gs_buf *out);
+
 /* Publishing is off at first. While it is off, model_next_own() returns nothing. */
 void model_set_published(struct model *m, bool published);
 /* Publish the services before that, with all instances pending. Other nodes then respond with 503

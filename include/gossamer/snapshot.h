@@ -90,6 +90,8 @@ void slots_ref(struct slots *s, uint32_t slot);   /* a blob lists it */
 void slots_unref(struct slots *s, uint32_t slot); /* that blob was freed */
 void slots_reap(struct slots *s); /* releases slots without blob, exchange and pooled connection */
 size_t slots_used(const struct slots *s);
+/* for (uint32_t at = 0; slots_next(s, &at, &key); at++) - the slots in use, with borrowed keys */
+bool slots_next(const struct slots *s, uint32_t *at, struct gs_slice *key);
 struct slot *slots_at(const struct slots *s, uint32_t slot);
 struct slot_evidence *slots_evidence(const struct slots *s, uint32_t slot);
 /* End the ejection now, so that the next request tests the endpoint. */

@@ -1,8 +1,8 @@
-/* workload.h - the applications on this node. The configuration file declares them, and all else
- * that the node knows about them derives from one immutable table in the snapshot:
+/* workload.h - the applications on this node. Sources declare them (mesh/node/workloads.h), and all
+ * else that the node knows about them derives from one immutable table in the snapshot:
  *
  *     workloads ─▶ table ─┬▶ services and their instances ─▶ endpoints, health checks
- *                         └▶ callers, by user and by listener ─▶ rules, counters, certificates
+ *                         └▶ callers, by cgroup, user and listener ─▶ rules, counters, certificates
  *
  * The model is the workload of Istio's ztunnel. */
 #pragma once
@@ -27,7 +27,18 @@ struct workload_port {   /* makes the workload an instance of a service in its n
     enum workload_protocol protocol;
     struct gs_addr address; /* where the workload listens; family 0: it only calls others */
     struct workload_check check;
-    uint32_t owner; /* the user whose socket was last seen there; GS_UID_NONE: not known */
+    uint32_t owner;        /* the user whose socket was last seen there; GS_UID_NONE: not known */
+    uint64_t owner_cgroup; /* of that socket; 0: not known */
+    bool owner_gone;       /* that socket was closed */
+    bool is_reserved;      /* only sockets of reserved_uid and of root get requests */
+    uint32_t reserved_uid;
+};
+
+/* A workload that no source declares any more stays in the table for a while, with one port. */
+enum workload_state {
+    WORKLOAD_DECLARED,
+    WORKLOAD_DRAINING,  /* it is published as draining */
+    WORKLOAD_WITHDRAWN, /* no instance any more; it stays a caller until its requests have ended */
 };
 
 struct workload {
@@ -41,6 +52,10 @@ struct workload {
     struct gs_addr outbound; /* a proxy address that identifies it; family 0: none */
     const struct workload_port *ports;
     uint32_t port_count;
+    /* Processes in this cgroup (base/cgroup.h) are the workload, if `uid` fits. NULL: none. */
+    const char *cgroup;
+    enum workload_state state;
+    uint64_t departure; /* DRAINING: the number of the change that removed it */
 };
 
 struct workload_list { /* all borrowed */
@@ -58,6 +73,7 @@ struct local_instance {
     const struct label *labels;
     uint32_t label_count;
     const struct workload_check *check;
+    bool leaving; /* WORKLOAD_DRAINING */
 };
 
 struct local_service { /* one namespace, name and port */
@@ -67,6 +83,7 @@ struct local_service { /* one namespace, name and port */
     const struct local_instance *instances;
     size_t instance_count;
     uint64_t hash; /* of all that was declared about its workloads; not of the ports' owners */
+    bool declared; /* false: it only has instances that are leaving */
 };
 
 struct local_services {
@@ -91,11 +108,23 @@ struct listener_caller {
     struct caller caller;
     bool ignores_users; /* no user of its workloads is known, so the address alone decides */
     uint32_t only_uid;  /* other users do not become this caller; GS_UID_NONE: all do */
+    bool only_cgroup;   /* nor do processes that their cgroup does not identify */
 };
 
 struct user_caller {
     uint32_t uid;
+    uint64_t cgroup; /* 0: in any cgroup that has no entry of its own */
     struct caller caller;
+};
+
+struct cgroup_caller {
+    uint32_t uid; /* only this user's processes; GS_UID_NONE: all */
+    struct caller caller;
+};
+
+struct reserved_port {
+    struct gs_addr address;
+    uint32_t uid;
 };
 
 /* Connections and counters outlive snapshots, so they refer to a caller by its id. An id keeps
@@ -113,6 +142,12 @@ struct workload_table {
     /* Sorted. A user whose workloads have several service accounts identifies none of them. */
     struct user_caller *users;
     size_t user_count;
+    const char **cgroup_names;     /* sorted; the same rule applies */
+    struct cgroup_caller *cgroups; /* one for each name */
+    size_t cgroup_count;
+    struct reserved_port *reserved;
+    size_t reserved_count;
+    uint64_t serial; /* differs for each table in the snapshots of a hub; never 0 there */
     const struct caller_name *names; /* by id, also of callers of earlier tables */
     uint32_t name_count;
     uint32_t refs; /* control thread */
@@ -124,8 +159,20 @@ struct workload_table {
 struct workload_table *workload_table_new(const struct workload_list *list);
 struct workload_table *workload_table_ref(struct workload_table *t);
 void workload_table_unref(struct workload_table *t); /* NULL is fine */
-/* The caller that a user is; NULL: none. */
-const struct caller *workload_table_user(const struct workload_table *t, uint32_t uid);
+/* The caller that a process is; NULL: none. The order is: a declared cgroup, the user and cgroup of
+ * an instance's socket, the user alone.
+ * in   the entry of t->cgroups that contains the process, or NULL */
+const struct caller *workload_table_caller(const struct workload_table *t, struct gs_owner process,
+                                           const struct cgroup_caller *in);
+/* The user for whom an instance's address is reserved; GS_UID_NONE: it is not. */
+uint32_t workload_table_reserved(const struct workload_table *t, const struct gs_addr *address);
+/* Is a socket of this user at that address a stranger's? Root's are not, because systemd and Docker
+ * open sockets for others. */
+static inline bool
+workload_is_stranger(uint32_t uid, uint32_t reserved_uid)
+{
+    return reserved_uid != GS_UID_NONE && uid != GS_UID_NONE && uid != 0 && uid != reserved_uid;
+}
 /* The caller that all workloads with this name are together, without an id. It has no labels if
  * there are none. The result is in the arena and borrows from the table. */
 struct caller workload_table_named(const struct workload_table *t, struct gs_slice ns,
@@ -136,6 +183,7 @@ struct caller workload_table_named(const struct workload_table *t, struct gs_sli
 struct caller_ids { /* all that were given out */
     GS_VEC(struct caller_name) names;
     struct gs_map by_key; /* "NAME ACCOUNT" -> id + 1 */
+    uint64_t tables;
     struct gs_arena arena;
 };
 void caller_ids_init(struct caller_ids *ids);

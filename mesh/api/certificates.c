@@ -60,7 +60,11 @@ put_certificates(struct json_out *j, const struct workload_table *t, const struc
     GS_ASSERT(credentials_leaf(c, 0, &one));
     put_certificate(j, "node", &one);
     for (size_t k = 0; k < t->count; k++) {
-        if (k == 0 || !same_identity(&t->items[k], &t->items[k - 1])) /* instances of a service */
+        size_t earlier = k;
+
+        while (earlier > 0 && !same_identity(&t->items[k], &t->items[earlier - 1]))
+            earlier--;
+        if (earlier == 0) /* instances of a service have one certificate */
             put_workload(j, c, &t->items[k], a);
     }
     for (size_t k = 0; credentials_root(c, k, &one); k++)

@@ -51,6 +51,7 @@ base_sources = files(
 # Uses the operating system. The simulator replaces these files (tests/sim/path).
 base_os_sources = files(
     'os/blocked.c',
+    'os/cgroup.c',
     'os/channel_uv.c',
     'os/clock.c',
     'os/file_posix.c',

@@ -170,3 +170,13 @@ slots_used(const struct slots *s)
 {
     return s->used;
 }
+
+bool
+slots_next(const struct slots *s, uint32_t *at, struct gs_slice *key)
+{
+    while (*at < s->made && !s->cell[*at].listed)
+        ++*at;
+    if (*at < s->made)
+        *key = s->keys[*at].key;
+    return *at < s->made;
+}

@@ -131,10 +131,10 @@ stream_has_unsent(struct stream *s)
     return s->queue.bytes > 0 || (s->ops->lower && s->ops->lower(s)->queue.bytes > 0);
 }
 
-uint32_t
-stream_peer_uid(const struct stream *s)
+struct gs_owner
+stream_peer_owner(const struct stream *s)
 {
-    return !s->closing && s->ops->uid ? s->ops->uid(s) : GS_UID_NONE;
+    return !s->closing && s->ops->owner ? s->ops->owner(s) : GS_OWNER_NONE;
 }
 
 void

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/listener.h>
 
 #define NEW_ARRAY(arena, type, count) gs_arena_zalloc(arena, ((count) + 1) * sizeof(type))
 
@@ -36,6 +35,7 @@ copy_workload(struct gs_arena *a, const struct workload *from)
     w.ns = copy_text(a, from->ns);
     w.name = copy_text(a, from->name);
     w.account = copy_text(a, from->account);
+    w.cgroup = copy_text(a, from->cgroup);
     w.labels = labels;
     w.ports = ports;
     return w;
@@ -67,9 +67,10 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                             gs_addr_text(&p->address, address),
                             c->http ? c->http : "",
                             c->grpc ? c->grpc : " ", /* no name has a blank */
-                            c->host ? c->host : "" };
-    const uint64_t numbers[] = { w->uid,        p->protocol, c->interval_ms,
-                                 c->timeout_ms, c->rise,     c->fall };
+                            c->host ? c->host : "",
+                            w->cgroup ? w->cgroup : "" };
+    const uint64_t numbers[] = { w->uid,  p->protocol, c->interval_ms, c->timeout_ms,  c->rise,
+                                 c->fall, w->state,    p->is_reserved, p->reserved_uid };
 
     for (size_t i = 0; i < GS_COUNT(texts); i++)
         hash = gs_hash(texts[i], strlen(texts[i]) + 1, hash);
@@ -94,7 +95,15 @@ service_of(struct workload_table *t, struct local_service *room, const struct wo
     return &room[t->services.count++];
 }
 
-/* The first pass counts the instances of each service, so that the second one has room for them. */
+/* The end of the ports that belong to services. */
+static const struct workload_port *
+ports_end(const struct workload *w)
+{
+    return w->state == WORKLOAD_WITHDRAWN ? w->ports : w->ports + w->port_count;
+}
+
+/* The first pass counts the instances of each service, so that the second one has room for them.
+ * The first instance decides the protocol. */
 static void
 derive_services(struct workload_table *t, size_t ports)
 {
@@ -104,8 +113,13 @@ derive_services(struct workload_table *t, size_t ports)
 
     t->services.items = services;
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
-        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++)
-            service_of(t, services, w, p)->instance_count += p->address.family != 0;
+        for (const struct workload_port *p = w->ports; p < ports_end(w); p++) {
+            struct local_service *s = service_of(t, services, w, p);
+
+            if (p->address.family != 0 && s->instance_count++ == 0)
+                s->protocol = p->protocol;
+            s->declared |= w->state == WORKLOAD_DECLARED;
+        }
     }
     for (size_t i = 0; i < t->services.count; i++) {
         services[i].instances = instances + used;
@@ -113,13 +127,14 @@ derive_services(struct workload_table *t, size_t ports)
         services[i].instance_count = 0;
     }
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
-        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+        for (const struct workload_port *p = w->ports; p < ports_end(w); p++) {
             struct local_service *s = service_of(t, services, w, p);
 
             s->hash = hash_port(s->hash, w, p);
             if (p->address.family != 0)
                 instances[(size_t)(s->instances - instances) + s->instance_count++] =
-                    (struct local_instance){ p->address, w->labels, w->label_count, &p->check };
+                    (struct local_instance){ p->address, w->labels, w->label_count, &p->check,
+                                             w->state == WORKLOAD_DRAINING };
         }
     }
 }
@@ -184,64 +199,130 @@ workload_table_named(const struct workload_table *t, struct gs_slice ns, struct 
     return m.caller;
 }
 
-struct use { /* a user runs a workload */
+/* Processes of a user are a workload: those in one cgroup, in a named one, or else all. */
+struct use {
+    const char *cgroup_name; /* "": none */
     uint32_t uid;
+    uint64_t cgroup;
     const struct workload *workload;
+    /* It identifies nobody. It only keeps those processes from becoming another workload, for
+     * example while one of two services with the same user is down. */
+    bool lapsed;
 };
 
-/* Fills `out`, which has room for one per port and one more. Returns how many there are. */
+#define USES_MAX(ports) (2 * (ports) + 2)
+
+/* Fills `out`, which has room for USES_MAX(). Returns how many there are. */
 static size_t
 uses_of(const struct workload *w, struct use *out)
 {
     size_t count = 0;
 
+    if (w->cgroup)
+        out[count++] = (struct use){ w->cgroup, w->uid, 0, w };
     if (w->uid != GS_UID_NONE)
-        out[count++] = (struct use){ w->uid, w };
-    for (uint32_t i = 0; w->uid == GS_UID_NONE && i < w->port_count; i++) {
-        if (w->ports[i].owner != GS_UID_NONE)
-            out[count++] = (struct use){ w->ports[i].owner, w };
+        out[count++] = (struct use){ "", w->uid, 0, w, w->cgroup != NULL };
+    for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+        bool stranger = p->is_reserved && workload_is_stranger(p->owner, p->reserved_uid);
+        uint32_t uid = stranger ? p->reserved_uid : p->owner;
+        bool lapsed = stranger || p->owner_gone || w->cgroup;
+
+        if (w->uid == GS_UID_NONE && uid != GS_UID_NONE)
+            out[count++] = (struct use){ "", uid, 0, w, lapsed };
+        if (p->owner_cgroup != 0 && !stranger && (w->uid == GS_UID_NONE || w->uid == uid))
+            out[count++] = (struct use){ "", uid, p->owner_cgroup, w,
+                                         w->uid == GS_UID_NONE ? lapsed : w->cgroup != NULL };
     }
     return count;
 }
 
+/* Uses of one named cgroup are equal, whatever their users. */
 static int
 compare_uses(const void *a, const void *b)
 {
     const struct use *x = a, *y = b;
 
-    return (x->uid > y->uid) - (x->uid < y->uid);
+    if (x->cgroup_name[0] || y->cgroup_name[0])
+        return strcmp(x->cgroup_name, y->cgroup_name);
+    if (x->uid != y->uid)
+        return x->uid > y->uid ? 1 : -1;
+    return (x->cgroup > y->cgroup) - (x->cgroup < y->cgroup);
 }
 
+/* Adds the caller for equal uses, if they identify one. Workloads that are leaving count only if
+ * there is no other. */
 static void
-derive_users(struct workload_table *t, struct use *uses)
+derive_caller(struct workload_table *t, const struct use *uses, size_t count)
 {
-    size_t count = 0;
+    struct merger m = { .first = NULL };
+    bool declared = false, any = false;
+    uint32_t uid = GS_UID_NONE;
 
-    for (size_t i = 0; i < t->count; i++)
-        count += uses_of(&t->items[i], uses + count);
-    qsort(uses, count, sizeof(*uses), compare_uses);
-    t->users = NEW_ARRAY(&t->arena, struct user_caller, count);
-    for (size_t i = 0; i < count;) {
-        struct merger m = { .first = NULL };
-        uint32_t uid = uses[i].uid;
-
-        for (; i < count && uses[i].uid == uid; i++)
-            merge(&m, uses[i].workload, &t->arena);
-        if (!m.ambiguous)
-            t->users[t->user_count++] = (struct user_caller){ uid, m.caller };
+    for (const struct use *u = uses; u < uses + count; u++)
+        declared |= !u->lapsed && u->workload->state == WORKLOAD_DECLARED;
+    for (const struct use *u = uses; u < uses + count; u++) {
+        if (declared && u->workload->state != WORKLOAD_DECLARED)
+            continue;
+        merge(&m, u->workload, &t->arena);
+        any |= !u->lapsed;
+        m.ambiguous |= uid != GS_UID_NONE && u->uid != GS_UID_NONE && u->uid != uid;
+        uid = u->uid != GS_UID_NONE ? u->uid : uid;
+    }
+    if (!any || m.ambiguous)
+        return;
+    if (uses->cgroup_name[0]) {
+        t->cgroup_names[t->cgroup_count] = uses->cgroup_name;
+        t->cgroups[t->cgroup_count++] = (struct cgroup_caller){ uid, m.caller };
+    } else {
+        t->users[t->user_count++] = (struct user_caller){ uid, uses->cgroup, m.caller };
     }
 }
 
-const struct caller *
-workload_table_user(const struct workload_table *t, uint32_t uid)
+static void
+derive_callers(struct workload_table *t, struct use *uses)
+{
+    size_t count = 0, named = 0;
+
+    for (size_t i = 0; i < t->count; i++) {
+        count += uses_of(&t->items[i], uses + count);
+        named += t->items[i].cgroup != NULL;
+    }
+    qsort(uses, count, sizeof(*uses), compare_uses);
+    t->users = NEW_ARRAY(&t->arena, struct user_caller, count - named);
+    t->cgroups = NEW_ARRAY(&t->arena, struct cgroup_caller, named);
+    t->cgroup_names = NEW_ARRAY(&t->arena, const char *, named);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && compare_uses(&uses[first], &uses[end]) == 0)
+            end++;
+        derive_caller(t, &uses[first], end - first);
+    }
+}
+
+static const struct caller *
+find_user(const struct workload_table *t, uint32_t uid, uint64_t cgroup)
 {
     const struct {
         const struct user_caller *items;
         size_t count;
     } users = { t->users, t->user_count };
-    size_t at = GS_VEC_LOWER_BOUND(&users, u, u->uid < uid);
+    size_t at = GS_VEC_LOWER_BOUND(&users, u, u->uid != uid ? u->uid < uid : u->cgroup < cgroup);
 
-    return at < users.count && users.items[at].uid == uid ? &users.items[at].caller : NULL;
+    return at < users.count && users.items[at].uid == uid && users.items[at].cgroup == cgroup
+               ? &users.items[at].caller
+               : NULL;
+}
+
+const struct caller *
+workload_table_caller(const struct workload_table *t, struct gs_owner process,
+                      const struct cgroup_caller *in)
+{
+    const struct caller *instance =
+        process.cgroup != 0 ? find_user(t, process.uid, process.cgroup) : NULL;
+
+    if (in && (in->uid == GS_UID_NONE || in->uid == process.uid)) /* the instance adds its labels */
+        return instance && strcmp(instance->account, in->caller.account) == 0 ? instance
+                                                                              : &in->caller;
+    return instance ? instance : find_user(t, process.uid, 0);
 }
 
 /* A listener that identifies no workload, or several service accounts, is like the node's own. */
@@ -259,7 +340,32 @@ derive_listener(struct workload_table *t, const struct gs_addr *address, struct 
     }
     if (!m.first || m.ambiguous)
         return t->listeners[0];
-    return (struct listener_caller){ m.caller, !has_user, m.first->uid };
+    return (struct listener_caller){ m.caller, !has_user, m.first->uid, m.first->cgroup != NULL };
+}
+
+/* ---- reserved ports ---- */
+
+static void
+derive_reserved(struct workload_table *t, size_t ports)
+{
+    t->reserved = NEW_ARRAY(&t->arena, struct reserved_port, ports);
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < ports_end(w); p++) {
+            if (p->is_reserved && p->address.family != 0)
+                t->reserved[t->reserved_count++] =
+                    (struct reserved_port){ p->address, p->reserved_uid };
+        }
+    }
+}
+
+uint32_t
+workload_table_reserved(const struct workload_table *t, const struct gs_addr *address)
+{
+    for (const struct reserved_port *r = t->reserved; r < t->reserved + t->reserved_count; r++) {
+        if (r->address.port == address->port && gs_addr_eq(&r->address, address))
+            return r->uid;
+    }
+    return GS_UID_NONE;
 }
 
 /* ---- the table ---- */
@@ -282,8 +388,9 @@ workload_table_new(const struct workload_list *list)
         ports += items[t->count].port_count;
     }
     derive_services(t, ports);
-    uses = gs_calloc(ports + t->count + 1, sizeof(*uses));
-    derive_users(t, uses);
+    derive_reserved(t, ports);
+    uses = gs_calloc(USES_MAX(ports + t->count), sizeof(*uses));
+    derive_callers(t, uses);
     t->listeners = NEW_ARRAY(a, struct listener_caller, list->outbound_count);
     t->listeners[0] = (struct listener_caller){
         { gs_arena_printf(a, "node/%s", list->node), gs_slice_str(copy_text(a, list->ns)) },
@@ -359,6 +466,9 @@ caller_ids_assign(struct caller_ids *ids, struct workload_table *t)
         assign_id(ids, &t->listeners[i].caller, &t->arena);
     for (size_t i = 0; i < t->user_count; i++)
         assign_id(ids, &t->users[i].caller, &t->arena);
+    for (size_t i = 0; i < t->cgroup_count; i++)
+        assign_id(ids, &t->cgroups[i].caller, &t->arena);
+    t->serial = ++ids->tables;
     GS_ASSERT(t->listeners[0].caller.id == 0); /* the node's name never changes */
     names = NEW_ARRAY(&t->arena, struct caller_name, ids->names.count);
     t->names = memcpy(names, ids->names.items, ids->names.count * sizeof(*names));

@@ -80,7 +80,9 @@ ask_try(struct ask *a, const char *method, const char *path, struct gs_slice bod
 static int
 refused(const struct ask *a)
 {
-    enum cli_exit code = a->status == 409 ? CLI_CONFLICT : CLI_REFUSED;
+    enum cli_exit code = a->status == 409   ? CLI_CONFLICT
+                         : a->status == 504 ? CLI_TIMEOUT
+                                            : CLI_REFUSED;
 
     if (ask_print_json(a))
         return code;
@@ -109,6 +111,12 @@ ask_node(struct ask *a, const char *method, const char *path, struct gs_slice bo
     e = ask_try(a, method, path, body, timeout_ms, &why);
     if (e != GS_E_OK)
         return cli_unreachable(e, a->socket, &why);
+    return ask_result(a);
+}
+
+int
+ask_result(const struct ask *a)
+{
     if (a->status != 200)
         return refused(a);
     if (a->root || a->format == CLI_JSON || a->format == CLI_YAML)

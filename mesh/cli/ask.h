@@ -34,6 +34,7 @@ int ask_node(struct ask *a, const char *method, const char *path, struct gs_slic
 /* The same without output. GS_E_OK whatever the status, else as cli_http. */
 gs_err ask_try(struct ask *a, const char *method, const char *path, struct gs_slice body,
                uint64_t timeout_ms, struct gs_why *why) GS_MUST_CHECK;
+int ask_result(const struct ask *a); /* what ask_node() does after ask_try() has succeeded */
 /* Prints the response if JSON or YAML is wanted. False: text is wanted. */
 bool ask_print_json(const struct ask *a);
 

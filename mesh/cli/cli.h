@@ -160,6 +160,9 @@ bool cli_config_opts(const struct cli_config *o, struct gs_arena *arena, struct 
 struct config *cli_config_load(const struct cli_config *o, struct gs_problems *problems);
 /* The same, and prints errors and warnings. Returns CLI_GO_ON, or CLI_REFUSED. */
 int cli_config_need(const struct cli_config *o, struct config **out);
+/* One value of a file, in the arena; NULL: it has none. The rest of the file may have errors, or
+ * name secrets that this user cannot read. */
+const char *cli_config_peek(const char *file, const char *key, struct gs_arena *arena);
 
 /* ---- the node ---- */
 
@@ -218,6 +221,8 @@ int cmd_forget(int argc, char **argv);
 int cmd_open(int argc, char **argv);
 int cmd_state(int argc, char **argv);
 int cmd_members(int argc, char **argv);
+int cmd_register(int argc, char **argv);
+int cmd_deregister(int argc, char **argv);
 int cmd_rtt(int argc, char **argv);
 int cmd_run(int argc, char **argv);
 int cmd_services(int argc, char **argv);

@@ -92,29 +92,31 @@ cli_config_need(const struct cli_config *o, struct config **out)
 
 /* ---- finding the node ---- */
 
-/* admin.socket of a file; NULL: it has none. The rest of the file may have errors, or name secrets
- * that this user cannot read. */
-static const char *
-socket_in(const char *file, struct gs_arena *arena)
+const char *
+cli_config_peek(const char *file, const char *key, struct gs_arena *arena)
 {
-    const struct tree *socket = NULL;
+    const struct tree *value = NULL;
     struct gs_problems ignored;
     struct tree_docs docs;
     struct gs_buf text;
-    const char *path;
 
     gs_problems_init(&ignored);
     gs_buf_init(&text, TREE_TEXT_MAX);
     if (gs_file_read(file, GS_FILE_REGULAR, &text, NULL) == GS_E_OK &&
         tree_parse_yaml(gs_buf_slice(&text), file, arena, &docs, &ignored) == GS_E_OK &&
         docs.count > 0)
-        socket = tree_at(docs.docs[0], "admin.socket");
-    path = socket && socket->text.len > 0 && socket->text.ptr[0] == '/'
-               ? gs_arena_strdup(arena, socket->text)
-               : NULL;
+        value = tree_at(docs.docs[0], key);
     gs_buf_fini(&text);
     gs_problems_fini(&ignored);
-    return path;
+    return value && value->text.len > 0 ? value->text.ptr : NULL;
+}
+
+static const char *
+socket_in(const char *file, struct gs_arena *arena)
+{
+    const char *path = cli_config_peek(file, "admin.socket", arena);
+
+    return path && path[0] == '/' ? path : NULL;
 }
 
 static bool

@@ -228,9 +228,8 @@ usable(const char *row_path, const char *text)
     return text && strlen(text) <= row->value.max ? text : NULL;
 }
 
-/* Sets defaults that depend on other values. */
-static void
-derive_defaults(struct config *c)
+void
+config_derive_defaults(struct config *c)
 {
     const struct schema_row *tcp = schema_find("services[].instances[].health.tcp");
 
@@ -273,7 +272,7 @@ config_load(const struct config_opts *opts, struct config **out, struct gs_probl
     read_file(&a, c, opts->file ? opts->file : paths.file, opts->file);
     apply_env(&a, c, opts->env);
     apply_flags(&a, c, opts);
-    derive_defaults(c);
+    config_derive_defaults(c);
     config_rules_check(c, problems);
     if (problems->errors > errors_before) {
         config_free(c);

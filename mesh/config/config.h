@@ -105,7 +105,9 @@ struct config_service {
     uint32_t port;
     enum config_protocol protocol;
     struct gs_addr outbound; /* family 0: none */
+    uint32_t listener_uid;   /* CONFIG_UINT_NONE: not given */
     struct {
+        const char *cgroup;          /* NULL: none */
         uint32_t uid;                /* CONFIG_UINT_NONE: not given */
         const char *service_account; /* NULL: the name of the service */
     } identity;
@@ -227,6 +229,18 @@ gs_err config_load(const struct config_opts *opts, struct config **out,
 void config_free(struct config *c);
 /* Does the file have another content now? False if it cannot be read. Blocks on disk I/O. */
 bool config_file_changed(const struct config *c);
+
+/* Reads a document that only declares services: `services: [...]`, or the keys of one service.
+ * node      supplies the default namespace, and the listeners that no instance may use
+ * file      for findings; may be NULL
+ * returns   GS_E_INVALID if there was an error. Only the services of *out are valid. */
+gs_err config_load_services(const struct config *node, const char *file, struct gs_slice text,
+                            struct config **out, struct gs_problems *problems) GS_MUST_CHECK;
+/* The folder services.d beside the configuration file, in the arena; NULL: there is no file. */
+const char *config_services_dir(const struct config *c, struct gs_arena *arena);
+void config_check_services_dir(const struct config *c, struct gs_problems *problems);
+/* Is a file with this name in that folder read? Backups and temporary files are not. */
+bool config_is_services_file(const char *name);
 
 /* ---- reloading while a node runs (config_reload.c) ---- */
 

@@ -73,7 +73,7 @@ fallback_text(const struct config_apply *a, const char *fallback)
         return a->state;
     if (strcmp(fallback, "@socket") == 0)
         return a->socket;
-    GS_ASSERT(strcmp(fallback, "@namespace") == 0); /* derive_defaults() sets it */
+    GS_ASSERT(strcmp(fallback, "@namespace") == 0); /* config_derive_defaults() sets it */
     return NULL;
 }
 

@@ -28,6 +28,9 @@ void config_apply_tree(const struct config_apply *a, struct config *c, const str
 void config_apply_text(const struct config_apply *a, struct config *c, const struct schema_row *row,
                        const struct config_origin *origin, struct gs_slice text);
 
+/* config.c: sets the defaults that depend on other values. */
+void config_derive_defaults(struct config *c);
+
 /* config_headers.c: reads t->headers_file. path: where that is written. */
 void config_read_headers(const struct config_apply *a, const char *field, const struct tree *path,
                          struct config_target *t);
@@ -35,6 +38,7 @@ void config_read_headers(const struct config_apply *a, const char *field, const 
 /* config_rules.c: checks that involve several values. Skips objects whose values were refused
  * before. */
 void config_rules_check(const struct config *c, struct gs_problems *problems);
+void config_rules_check_services(const struct config *c, struct gs_problems *problems);
 
 /* config_walk.c: visits every value, in the order of the schema. A LIST row is visited before its
  * items. field: "services[0].instances[1].address" */

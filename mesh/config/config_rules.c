@@ -300,6 +300,25 @@ check_outbound(const struct rules *r, size_t n)
 }
 
 static void
+check_cgroup(const struct rules *r, size_t n)
+{
+    const struct config_service *s = &r->c->services.items[n];
+    const char *name = s->identity.cgroup, *dot = name ? strrchr(name, '.') : NULL;
+    char field[CONFIG_FIELD_MAX];
+
+    if (!name ||
+        (name[0] == '/' ? name[strlen(name) - 1] != '/' && !strstr(name, "//")
+                        : !strchr(name, '/') && dot && value_among("service|scope|slice", dot + 1)))
+        return;
+    (void)snprintf(field, sizeof(field), "services[%zu].identity.cgroup", n);
+    gs_problem_hint(r->problems,
+                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s,
+                           row_of("services[].identity.cgroup"), field,
+                           "\"%s\" is not a systemd unit or a cgroup path", name),
+                    "write NAME.service, NAME.scope, NAME.slice, or a path as in /proc/PID/cgroup");
+}
+
+static void
 check_services(const struct rules *r)
 {
     const struct schema_row *row = row_of("services[].name");
@@ -319,6 +338,7 @@ check_services(const struct rules *r)
             break;
         }
         check_outbound(r, i);
+        check_cgroup(r, i);
         for (size_t n = 0; n < s->instances.count; n++) {
             (void)snprintf(field, sizeof(field), "services[%zu].instances[%zu]", i, n);
             check_instance(r, s, n, field);
@@ -546,4 +566,32 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
     for (size_t i = 0; i < c->proxy.forward.count; i++)
         check_forward(&r, i);
     check_identity(&r);
+}
+
+void
+config_rules_check_services(const struct config *c, struct gs_problems *problems)
+{
+    struct rules r = { c, problems };
+    char field[CONFIG_FIELD_MAX];
+
+    check_services(&r);
+    for (size_t i = 0; i < c->services.count; i++) {
+        const struct config_service *s = &c->services.items[i];
+        const char *problem = NULL;
+
+        if (c->proxy.mode == CONFIG_PROXY_OFF)
+            problem = "a node without a proxy (proxy.mode: off) cannot have services";
+        else if (s->outbound.family != 0)
+            problem = "only a service in the node's configuration file can have outbound";
+        for (size_t k = 0; k < c->external.count; k++) {
+            struct config_service other = name_of(&c->external.items[k]);
+
+            if (same_service(s, &other))
+                problem = "the node's configuration file defines this service as external";
+        }
+        (void)snprintf(field, sizeof(field), "services[%zu]", i);
+        if (problem)
+            (void)report(&r, GS_SEV_ERROR, CODE_CONFIG_EITHER, s, row_of("services[].name"), field,
+                         "%s", problem);
+    }
 }

@@ -7,6 +7,7 @@ config_sources = files(
     'config_paths.c',
     'config_reload.c',
     'config_rules.c',
+    'config_services.c',
     'config_show.c',
     'config_walk.c',
     'json.c',

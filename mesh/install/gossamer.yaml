@@ -7,6 +7,7 @@
 #gossip:
 #  join: [10.0.0.1, 10.0.0.2, 10.0.0.3]
 
+# You can also add instances with `gossamer register`, or in files in /etc/gossamer/services.d/.
 #services:
 #- name: web
 #  port: 80                      # the port that callers use

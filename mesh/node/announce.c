@@ -43,7 +43,8 @@ struct announce {
     struct gs_timer deadline;
     struct node_commit workers; /* DRAINING: they use the change, and have ended their requests */
     struct gs_defer reported;
-    GS_VEC(struct confirm_item) items;
+    GS_VEC(struct confirm_item) items; /* with a prefix, the gossip thread fills it in the fence */
+    char *prefix;
     struct batch *batches;
     size_t batch_count, pending;
     uint64_t until_ms;
@@ -56,7 +57,8 @@ on_written(struct own_watch *w, struct gs_slice key, const struct gs_version *v,
 {
     struct announce *a = GS_CONTAINER(w, struct announce, watch);
 
-    *GS_VEC_PUSH(&a->items) = confirm_item(key, v, removed ? CONFIRM_DELETED : 0);
+    if (!a->prefix)
+        *GS_VEC_PUSH(&a->items) = confirm_item(key, v, removed ? CONFIRM_DELETED : 0);
     if (a->state == ANNOUNCE_WRITING && a->fence_done)
         send_fence(a);
 }
@@ -117,7 +119,10 @@ static void
 on_adopted(struct node_commit *c)
 {
     c->done = on_drained;
-    node_when_drained(c->node, &c->node->id, c);
+    if (GS_CONTAINER(c, struct announce, workers)->o.until == ANNOUNCE_ANSWERED)
+        node_when_drained(c->node, &c->node->id, c);
+    else
+        on_drained(c);
 }
 
 static void
@@ -179,6 +184,32 @@ confirm_all(struct announce *a)
 /* ---- writing ---- */
 
 static void
+free_memory(struct announce *a)
+{
+    gs_free(a->items.items);
+    gs_free(a->prefix);
+    gs_free(a);
+}
+
+static void
+list_records(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    struct announce *a = GS_CONTAINER(c, struct announce, fence);
+    struct gs_id self = gossip_self(g).id;
+    struct gossip_record r;
+
+    (void)now_ms;
+    (void)wall_ms;
+    a->items.count = 0;
+    for (size_t at = 0; gossip_next_record(g, &at, &r);) {
+        if (r.class == GOSSIP_OWNER && r.kind == MODEL_KIND_ENDPOINTS &&
+            gs_id_eq(&r.version.writer, &self) && gs_slice_starts(r.key, gs_slice_str(a->prefix)))
+            *GS_VEC_PUSH(&a->items) =
+                confirm_item(r.key, &r.version, r.tombstone ? CONFIRM_DELETED : 0);
+    }
+}
+
+static void
 on_fence(struct gossip_call *c)
 {
     struct announce *a = GS_CONTAINER(c, struct announce, fence);
@@ -191,16 +222,16 @@ on_fence(struct gossip_call *c)
     else if (a->state == ANNOUNCE_WRITING && health_is_known(a->node->health))
         send_fence(a);
     else if (a->state == ANNOUNCE_FREED)
-        gs_free(a);
+        free_memory(a);
 }
 
 /* A removed instance must stay until all nodes use the one that replaces it. */
 static void
 send_fence(struct announce *a)
 {
-    a->checked = a->o.until == ANNOUNCE_ROUTED || health_is_known(a->node->health);
+    a->checked = a->o.until != ANNOUNCE_ANSWERED || health_is_known(a->node->health);
     a->fence_done = false;
-    a->fence = (struct gossip_call){ .done = on_fence };
+    a->fence = (struct gossip_call){ .run = a->prefix ? list_records : NULL, .done = on_fence };
     gossip_loop_call(a->node->peers.gossip, &a->fence);
 }
 
@@ -212,6 +243,7 @@ announce_start(struct node *n, const struct announce_options *o)
     GS_ASSERT(n->peers.gossip);
     a->o = *o;
     a->node = n;
+    a->prefix = o->prefix ? gs_strdup(o->prefix) : NULL;
     a->watch.written = on_written;
     gs_list_init(&a->watch.link);
     gs_timer_init(&a->deadline, on_deadline);
@@ -233,14 +265,13 @@ announce_free(struct announce *a)
     for (size_t i = 0; i < a->batch_count; i++)
         confirm_free(a->batches[i].confirm);
     gs_free(a->batches);
-    gs_free(a->items.items);
-    a->batch_count = a->items.count = 0;
+    a->batch_count = 0;
     gs_list_remove(&a->watch.link);
     gs_loop_disarm(a->node->loop, &a->deadline);
     gs_list_remove(&a->workers.link);
     gs_defer_cancel(&a->reported);
     if (a->fence_done)
-        gs_free(a);
+        free_memory(a);
     else
         a->state = ANNOUNCE_FREED;
 }
@@ -264,4 +295,10 @@ announce_confirmed(const struct announce *a)
         least = n < least ? n : least;
     }
     return least;
+}
+
+bool
+announce_next_lagging(const struct announce *a, size_t *at, struct gs_slice *name, const char **why)
+{
+    return a->batch_count > 0 && confirm_next_lagging(a->batches[0].confirm, at, name, why);
 }

@@ -5,14 +5,15 @@
  *                                                           ANNOUNCE_MS ─────────▲ */
 #pragma once
 
-#include <stddef.h>
+#include <gossamer/base/slice.h>
 
 struct announce;
 struct gs_id;
 struct node;
 
 enum announce_until {
-    ANNOUNCE_ROUTED, /* no node sends new requests to draining instances */
+    ANNOUNCE_ROUTED,  /* no node sends new requests to draining instances */
+    ANNOUNCE_WORKERS, /* the same, and the workers of this node use the change */
     /* In addition, earlier requests have ended, so that the instances may stop. A request of
      * another node may still be in transit when that node already uses the change. */
     ANNOUNCE_ANSWERED,
@@ -25,6 +26,9 @@ struct announce_options {
      * call announce_free(). */
     void (*done)(void *arg);
     void *arg;
+    /* Wait for all records whose keys begin with this, also if they were written earlier. Copied.
+     * NULL: for those that are written now. */
+    const char *prefix;
 };
 
 struct announce *announce_start(struct node *n, const struct announce_options *o);
@@ -33,3 +37,6 @@ void announce_free(struct announce *a);
 /* After done: the number of other nodes, and how many of them use the change. */
 size_t announce_asked(const struct announce *a);
 size_t announce_confirmed(const struct announce *a);
+/* After done: the nodes that have not confirmed, as with confirm_next_lagging(). */
+bool announce_next_lagging(const struct announce *a, size_t *at, struct gs_slice *name,
+                           const char **why);

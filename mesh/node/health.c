@@ -53,7 +53,7 @@ struct health {
     struct gs_loop *loop;
     struct h1_pool *pool;
     health_changed_cb changed;
-    void (*passed)(void *arg, const struct health_check *check); /* may be NULL */
+    health_checked_cb checked; /* may be NULL */
     void *arg;
     struct gs_list probes;
     void (*closed)(void *arg); /* set: closing */
@@ -177,8 +177,6 @@ probe_result(struct probe *p, bool passed, const char *why)
     if (p->removed)
         return;
     if (passed) {
-        if (p->health->passed)
-            p->health->passed(p->health->arg, &p->check);
         p->failures = 0;
         if (p->passes < UINT32_MAX)
             p->passes++;
@@ -215,9 +213,14 @@ static void
 probe_finish(struct probe *p, bool passed, const struct fetch_result *r, const char *result)
 {
     const struct health_check *c = &p->check;
+    const struct health *h = p->health;
+    const char *refusal = h->checked && !p->removed ? h->checked(h->arg, c, passed) : NULL;
     char why[RESULT_TEXT];
 
-    if ((r && !r->connected) || (!c->http && !c->grpc))
+    passed = passed && !refusal;
+    if (refusal)
+        (void)snprintf(why, sizeof(why), "%.150s", refusal);
+    else if ((r && !r->connected) || (!c->http && !c->grpc))
         (void)snprintf(why, sizeof(why), "connect: %.80s", result);
     else if (c->http)
         (void)snprintf(why, sizeof(why), "GET %.100s: %.80s", c->http, result);
@@ -411,9 +414,20 @@ health_new(struct gs_loop *loop, struct h1_pool *pool, health_changed_cb changed
 }
 
 void
-health_on_passed(struct health *h, void (*passed)(void *arg, const struct health_check *check))
+health_on_checked(struct health *h, health_checked_cb checked)
 {
-    h->passed = passed;
+    h->checked = checked;
+}
+
+void
+health_check_now(struct health *h, const struct health_check *check)
+{
+    struct probe *p = find(h, check);
+
+    if (!p || !gs_fsm_is(&p->fsm, PROBE_WAITING))
+        return;
+    gs_loop_disarm(h->loop, &p->timer);
+    probe_start(p);
 }
 
 static void

@@ -32,9 +32,11 @@ typedef void (*health_changed_cb)(void *arg, const struct health_check *check,
 
 struct health *health_new(struct gs_loop *loop, struct h1_pool *pool, health_changed_cb changed,
                           void *arg);
-/* Call passed(arg, check) after each successful check, before a change of the status. */
-void health_on_passed(struct health *h,
-                      void (*passed)(void *arg, const struct health_check *check));
+/* Called after each check, before a change of the status. May return a reason to let it fail. */
+typedef const char *(*health_checked_cb)(void *arg, const struct health_check *check, bool passed);
+void health_on_checked(struct health *h, health_checked_cb checked);
+/* Check an instance now, unless a check is running. */
+void health_check_now(struct health *h, const struct health_check *check);
 /* Add an instance, or change the settings of one with the same (ns, service, port, address). A new
  * instance is checked at once; an existing one keeps its status. */
 void health_put(struct health *h, const struct health_check *check);

@@ -43,6 +43,8 @@
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
+#include "mesh/node/instances.h"
+#include "mesh/node/registry.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/node_run.h"
 #include "mesh/node/running.h"
@@ -347,6 +349,18 @@ make_core(struct running *r, const struct state_node *former)
     crypto_keyring_wipe(&keys);
 }
 
+static void
+start_workloads(struct running *r, const struct handed_state *handed)
+{
+    struct node *n = &r->node;
+
+    n->workloads = node_workloads_new(n);
+    n->instances = node_instances_new(n);
+    n->registry = registry_new(n);
+    node_workloads_start(n->workloads, handed ? &handed->owners : NULL,
+                         handed ? &handed->former : NULL);
+}
+
 /* Create the core and the model, and restore mesh.state. */
 static gs_err
 start_store(struct running *r, uint32_t workers, const struct handed_state *handed,
@@ -363,14 +377,14 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     if (handed)
         former.boot = handed->boot + 1;
     n->location = location_new(n, listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr.port);
-    gs_loop_clock(n->loop); /* reading the disk took time */
-    make_core(r, &former);
     n->peers.members =
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);
     start_model(r, workers);
     n->capture = capture_new(n, &r->listeners);
-    n->workloads = node_workloads_new(n, handed ? &handed->owners : NULL);
+    start_workloads(r, handed);
+    gs_loop_clock(n->loop); /* reading the disk took time */
+    make_core(r, &former);
     e = handed ? node_services_restore(n, &handed->former, why) : node_services_set(n, why);
     if (e != GS_E_OK)
         return e;
@@ -473,6 +487,8 @@ running_free(struct running *r)
     explicit_bzero(&r->key, sizeof(r->key));
     state_file_fini(&r->state);
     node_proxy_free(r->proxy); /* before the hub, which has the names of its callers */
+    registry_free(n->registry);
+    node_instances_free(n->instances);
     node_workloads_free(n->workloads);
     snapshot_hub_free(n->hub);
     slots_free(n->slots);
@@ -508,7 +524,8 @@ report_started(struct running *r, uint32_t workers)
              "node=%s id=%s outbound=%s inbound=%s admin=%s socket=%s gossip=%s workers=%u "
              "services=%zu",
              c->node, gs_id_text(&n->id, id), outbound, inbound, gs_addr_text(&a, admin),
-             c->admin.socket, gs_addr_text(&n->gossip_addr, gossip), workers, c->services.count);
+             c->admin.socket, gs_addr_text(&n->gossip_addr, gossip), workers,
+             n->workloads->table->services.count);
     if (gs_fsm_is(&n->phase, NODE_READY))
         report_ready(n);
 }
@@ -572,6 +589,7 @@ running_new(struct config *c, const struct node_run_options *o)
     gs_list_init(&r->node.edits);
     gs_list_init(&r->node.peers.confirming);
     gs_list_init(&r->node.confirms);
+    gs_list_init(&r->node.instance_watches);
     r->node.on_flushed = confirm_answer;
     r->node.peers.loop = r->node.loop;
     r->node.journal = journal_new();
@@ -664,6 +682,7 @@ running_commit(struct running *r, enum supervisor_state state)
         proxy_accept(r->node.proxy,
                      state == SUPERVISOR_RUNNING ? PROXY_ACCEPT_ALL : PROXY_ACCEPT_NODES);
     gs_file_lock_note(r->lock_fd, r->config->admin.socket);
+    registry_start(r->node.registry);
     listeners_commit(&r->listeners, r->node.notify);
     supervisor_start(&r->supervisor, &r->node, state);
     report_started(r, r->node.proxy ? r->options->workers : 0);

@@ -14,6 +14,7 @@ struct config;
 struct faults;
 struct gossip_event;
 struct health;
+struct health_check;
 struct journal;
 struct log_level;
 struct node_reload;
@@ -32,6 +33,21 @@ struct old_process { /* what one that was replaced has reported last */
     uint64_t pid;
     uint64_t retired_ms; /* monotonic */
     uint64_t in_flight;  /* requests and TCP connections */
+};
+
+struct old_use { /* the instances that such a process still uses */
+    struct gs_list link;
+    char *text; /* of model_instances_in_use() */
+};
+
+/* Observes the instances of this node. A callback may be NULL. It may remove only its watch. */
+struct instance_watch {
+    struct gs_list link; /* in node.instance_watches */
+    /* A health check has ended, and the status has not changed yet. uid: owns the socket. */
+    void (*checked)(struct instance_watch *w, const struct health_check *check, bool passed,
+                    uint32_t uid);
+    void (*use_changed)(struct instance_watch *w); /* node_instances_in_use() may differ now */
+    void (*stopped)(struct instance_watch *w);     /* the node stops, or was replaced */
 };
 
 struct node {
@@ -53,6 +69,9 @@ struct node {
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
     struct node_workloads *workloads;
+    struct node_instances *instances;
+    struct registry *registry;
+    struct gs_list instance_watches;
     struct evidence *evidence; /* NULL: proxy.mode is off */
     struct gs_id id;
     struct gs_addr gossip_addr; /* as published to other nodes */
@@ -70,6 +89,7 @@ struct node {
     enum node_duty duty;
     uint32_t old_processes;     /* that still finish their requests */
     struct gs_list old_reports; /* struct old_process; only valid if there are any */
+    struct gs_list old_uses;    /* struct old_use, of those that have reported it */
     void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
     struct notify *notify;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
@@ -127,6 +147,7 @@ void node_when_adopted(struct node *n, struct node_commit *c);
 void node_when_drained(struct node *n, const struct gs_id *owner, struct node_commit *c);
 /* A worker has adopted a newer snapshot, or ended a request to a draining instance. Any thread. */
 void node_records_adopted(void *records);
+void node_use_changed(struct node *n);                    /* calls instance_watch.use_changed */
 void node_meta(const struct node *n, struct gs_buf *out); /* appends this node's metadata */
 void node_publish_meta(struct node *n);                   /* after a change of it */
 /* Write the evidence record of this node: see evidence_options.publish. */

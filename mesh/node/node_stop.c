@@ -26,6 +26,7 @@
 #include "mesh/telemetry/ejections.h"
 #include "mesh/telemetry/evidence.h"
 #include "mesh/node/health.h"
+#include "mesh/node/instances.h"
 #include "mesh/node/location.h"
 #include "mesh/host/log_level.h"
 #include "mesh/peers/peer_query.h"
@@ -264,6 +265,7 @@ stop_watching(struct running *r)
     capture_stop(n->capture);
     collisions_stop(n);
     node_reload_stop(n->reload);
+    node_instances_stop(n);
     confirm_answer(n); /* ends the requests that wait */
 }
 

@@ -18,6 +18,7 @@
 #include "mesh/identity/identity.h"
 #include "mesh/node/capture.h"
 #include "mesh/node/external.h"
+#include "mesh/node/workloads.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/peers/record_log.h"
 #include "mesh/model/records/codec.h"
@@ -243,7 +244,8 @@ node_meta(const struct node *n, struct gs_buf *out)
     struct codec_meta meta = { .services = 0 };
 
     identity_meta(n->identity, &meta);
-    roster_meta(n->config, &n->gossip_addr, meta.identity, out);
+    roster_meta(n->config, n->workloads ? n->workloads->table->services.count : 0, &n->gossip_addr,
+                meta.identity, out);
 }
 
 void
@@ -463,11 +465,25 @@ drains_check(struct node_records *r)
     }
 }
 
+void
+node_use_changed(struct node *n)
+{
+    GS_LIST_EACH_SAFE(l, &n->instance_watches) {
+        struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);
+
+        if (w->use_changed)
+            w->use_changed(w);
+    }
+}
+
 static void
 on_worker(void *arg)
 {
-    commits_check(arg);
-    drains_check(arg);
+    struct node_records *r = arg;
+
+    commits_check(r);
+    drains_check(r);
+    node_use_changed(r->node);
 }
 
 void

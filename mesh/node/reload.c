@@ -1,14 +1,7 @@
 /* reload.c - see reload.h.
  *
- *   IDLE ──SIGHUP──▶ READING ──invalid, or needs a restart──▶ IDLE (nothing was changed)
- *                       │ (thread pool)
- *                       └──applied──▶ DRAINING ──no requests left, or ANNOUNCE_MS──▶ IDLE
- *
- * DRAINING: removed instances are published as draining. They are withdrawn when no node sends them
- * new requests and the earlier ones have ended. */
+ *   IDLE ──SIGHUP──▶ READING (thread pool) ──applied, invalid, or needs a restart──▶ IDLE */
 #include "mesh/node/reload.h"
-
-#include <inttypes.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
@@ -16,11 +9,11 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/node/announce.h"
 #include "mesh/config/codes.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
-#include "mesh/node/health.h"
+#include "mesh/node/instances.h"
+#include "mesh/node/registry.h"
 #include "mesh/telemetry/journal.h"
 #include "mesh/host/log_level.h"
 #include "mesh/node/dataplane.h"
@@ -32,13 +25,12 @@
 
 #define PROBLEMS_LOGGED_MAX 20 /* the API returns all */
 
-enum reload_state { RELOAD_IDLE, RELOAD_READING, RELOAD_DRAINING };
+enum reload_state { RELOAD_IDLE, RELOAD_READING };
 
-static const char *const reload_names[] = { "IDLE", "READING", "DRAINING" };
+static const char *const reload_names[] = { "IDLE", "READING" };
 static const uint32_t reload_moves[] = {
-    [RELOAD_IDLE] = GS_FSM_BIT(RELOAD_READING) | GS_FSM_BIT(RELOAD_DRAINING),
-    [RELOAD_READING] = GS_FSM_BIT(RELOAD_DRAINING) | GS_FSM_BIT(RELOAD_IDLE),
-    [RELOAD_DRAINING] = GS_FSM_BIT(RELOAD_IDLE),
+    [RELOAD_IDLE] = GS_FSM_BIT(RELOAD_READING),
+    [RELOAD_READING] = GS_FSM_BIT(RELOAD_IDLE),
 };
 static const struct gs_fsm_def reload_def = { "reload", reload_names, reload_moves,
                                               GS_COUNT(reload_names) };
@@ -55,13 +47,6 @@ struct node_reload {
     struct config *fresh;
     struct gs_problems problems;
     gs_err read;
-
-    /* LEAVING */
-    struct local_services former;        /* the previous services */
-    struct workload_table *former_table; /* owns their memory; NULL: the take-over does */
-    struct config *former_config;        /* freed when the reload ends; may be NULL */
-    struct announce *announce;
-    uint64_t draining_ms; /* when that began */
 
     /* the last reload */
     bool any;
@@ -174,12 +159,6 @@ static void
 finish(struct node_reload *l)
 {
     gs_fsm_move(&l->fsm, RELOAD_IDLE);
-    workload_table_unref(l->former_table);
-    l->former_table = NULL;
-    config_free(l->former_config);
-    l->former_config = NULL;
-    if (l->stopped)
-        return;
     supervisor_reloaded(&l->running->supervisor);
     if (l->again)
         begin(l);
@@ -209,35 +188,6 @@ reject(struct node_reload *l)
 
 /* ---- applying ---- */
 
-static void
-on_announced(void *arg)
-{
-    struct node_reload *l = arg;
-
-    GS_LOG_AT_MOST(
-        GS_LOG_MANY, GS_LOG_INFO, "config.settled",
-        "asked=%zu confirmed=%zu unanswered=%zu ms=%" PRIu64, announce_asked(l->announce),
-        announce_confirmed(l->announce),
-        snapshot_drain_active(l->running->node.hub, &l->running->node.id, &l->running->node.id),
-        l->running->node.loop->now_ms - l->draining_ms);
-    announce_free(l->announce);
-    l->announce = NULL;
-    node_services_settle(&l->running->node, &l->former);
-    (void)node_records_flush(l->running->node.records);
-    finish(l);
-}
-
-static void
-drain_removed(struct node_reload *l)
-{
-    struct node *n = &l->running->node;
-
-    gs_fsm_move(&l->fsm, RELOAD_DRAINING);
-    l->draining_ms = n->loop->now_ms;
-    l->announce = announce_start(
-        n, &(struct announce_options){ "reload", ANNOUNCE_ANSWERED, on_announced, l });
-}
-
 /* A level set by `gossamer debug log` stays, unless the configured level has changed. */
 static void
 apply_log(struct node *n)
@@ -257,14 +207,11 @@ apply(struct node_reload *l)
     bool settings = !config_same_settings(c, l->fresh);
     bool logging = c->log.level != l->fresh->log.level || c->log.format != l->fresh->log.format;
     struct services_change change;
+    struct config *former;
 
     log_warnings(&l->problems);
-    l->former_table = workload_table_ref(r->node.workloads->table);
-    l->former = l->former_table->services;
-    l->former_config = config_adopt(c, l->fresh);
+    former = config_adopt(c, l->fresh);
     l->fresh = NULL;
-    node_workloads_reload(r->node.workloads);
-    change = node_services_change(&r->node, r->node.health, &l->former);
     if (logging)
         apply_log(&r->node);
     if (settings) {
@@ -272,8 +219,9 @@ apply(struct node_reload *l)
         external_configure(&r->node);
     }
     key_files_reload(r->node.identity);
-    if (change.added + change.removed > 0)
-        node_publish_meta(&r->node);
+    node_workloads_put(r->node.workloads, SOURCE_CONFIG, "",
+                       node_workloads_of(r->node.workloads, c));
+    change = node_instances_update(&r->node);
     if (!settings && !logging && change.added + change.removed + change.changed == 0) {
         record_result(l, RELOAD_UNCHANGED, &l->problems);
         LOG_INFO("config.unchanged", "file=%s", c->file ? c->file : "-");
@@ -281,11 +229,7 @@ apply(struct node_reload *l)
         record_result(l, RELOAD_APPLIED, &l->problems);
         log_applied(l, &change, settings, logging);
     }
-    if (change.leaving) {
-        drain_removed(l);
-        return;
-    }
-    (void)node_records_flush(r->node.records);
+    config_free(former);
     finish(l);
 }
 
@@ -322,6 +266,7 @@ begin(struct node_reload *l)
     gs_fsm_move(&l->fsm, RELOAD_READING);
     l->again = false;
     l->fresh = NULL;
+    registry_read(l->running->node.registry);
     supervisor_reloading(&l->running->supervisor);
     l->work.run = run;
     l->work.done = on_read;
@@ -349,11 +294,7 @@ void
 node_reload_taken_over(struct node_reload *l, const struct former_services *former)
 {
     record_result(l, RELOAD_APPLIED, &l->problems);
-    l->former = former->services;
-    if (node_services_replace(&l->running->node, former))
-        drain_removed(l);
-    else
-        (void)node_records_flush(l->running->node.records);
+    node_instances_taken_over(&l->running->node, former);
 }
 
 void
@@ -389,10 +330,6 @@ void
 node_reload_stop(struct node_reload *l)
 {
     l->stopped = true;
-    announce_free(l->announce); /* all services are published as draining now */
-    l->announce = NULL;
-    if (gs_fsm_is(&l->fsm, RELOAD_DRAINING))
-        finish(l);
 }
 
 void

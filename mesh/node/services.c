@@ -1,9 +1,9 @@
 /* services.c - puts the services of the workload table and the results of their health checks into
  * the model.
  *
- *     reload   new instances        ─▶ pending, published after the first successful check
- *              unchanged instances  ─▶ keep their status
- *              removed instances    ─▶ draining, removed by node_services_settle() */
+ *     new instances        ─▶ pending, published after the first successful check
+ *     unchanged instances  ─▶ keep their status
+ *     leaving instances    ─▶ draining, and no longer checked */
 #include "mesh/node/services.h"
 
 #include <gossamer/base/arena.h>
@@ -51,15 +51,29 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
     LOG_INFO(verdict == HEALTH_UP ? "instance.up" : "instance.down",
              "service=%s.%s:%u endpoint=%s check=\"%s\"", check->service, check->ns, check->port,
              gs_addr_text(&check->address, addr), why);
+    if (verdict != HEALTH_UP)
+        (void)node_workloads_learn(n->workloads, &check->address, verdict);
     if (set_health(n, check, verdict) == GS_E_OK)
         (void)node_records_flush(n->records);
     node_services_accept(n);
 }
 
-static void
-on_passed(void *arg, const struct health_check *check)
+static const char *
+on_checked(void *arg, const struct health_check *check, bool passed)
 {
-    node_workloads_learn(((struct node *)arg)->workloads, &check->address);
+    struct node *n = arg;
+    uint32_t uid =
+        node_workloads_learn(n->workloads, &check->address, health_get(n->health, check)).uid;
+    uint32_t reserved = workload_table_reserved(n->workloads->table, &check->address);
+    bool stranger = workload_is_stranger(uid, reserved);
+
+    GS_LIST_EACH_SAFE(l, &n->instance_watches) {
+        struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);
+
+        if (w->checked)
+            w->checked(w, check, passed && !stranger, uid);
+    }
+    return stranger ? "another user listens on its port; gossamer check names that user" : NULL;
 }
 
 /* ---- conversion ---- */
@@ -71,58 +85,56 @@ instance_of(const struct local_instance *in, struct gs_arena *arena)
 
     for (size_t l = 0; l < in->label_count; l++)
         pairs[l] = (struct policy_pair){ .name = in->labels[l].name, .value = in->labels[l].value };
-    return (struct model_instance){ in->address, pairs, in->label_count, false };
+    return (struct model_instance){ in->address, pairs, in->label_count, in->leaving };
 }
 
 static bool
-has_instance(const struct local_service *s, const struct local_instance *in)
+is_checked(const struct local_service *s, const struct local_instance *in)
 {
     for (size_t i = 0; s && i < s->instance_count; i++) {
         if (gs_addr_eq(&s->instances[i].address, &in->address))
-            return true;
+            return !s->instances[i].leaving;
     }
     return false;
 }
 
-/* A service for the model: the instances of `now`, and as leaving those that only `former` has. One
- * of them may be NULL. */
 static struct model_service
-service_of(const struct local_service *now, const struct local_service *former,
-           struct gs_arena *arena)
+service_of(const struct local_service *s, struct gs_arena *arena)
 {
-    const struct local_service *s = now ? now : former;
-    size_t most = (now ? now->instance_count : 0) + (former ? former->instance_count : 0);
-    struct model_instance *instances = gs_arena_zalloc(arena, (most + 1) * sizeof(*instances));
-    struct model_service m = { .ns = gs_slice_str(s->ns),
-                               .name = gs_slice_str(s->name),
-                               .port = s->port,
-                               .protocol = gs_slice_str(workload_protocol_text(s->protocol)),
-                               .instances = instances };
+    struct model_instance *instances =
+        gs_arena_zalloc(arena, (s->instance_count + 1) * sizeof(*instances));
 
-    for (size_t i = 0; now && i < now->instance_count; i++)
-        instances[m.instance_count++] = instance_of(&now->instances[i], arena);
-    for (size_t i = 0; former && i < former->instance_count; i++) {
-        if (has_instance(now, &former->instances[i]))
-            continue;
-        instances[m.instance_count] = instance_of(&former->instances[i], arena);
-        instances[m.instance_count++].leaving = true;
-    }
-    GS_ASSERT(m.instance_count <= most);
-    return m;
+    for (size_t i = 0; i < s->instance_count; i++)
+        instances[i] = instance_of(&s->instances[i], arena);
+    return (struct model_service){ .ns = gs_slice_str(s->ns),
+                                   .name = gs_slice_str(s->name),
+                                   .port = s->port,
+                                   .protocol = gs_slice_str(workload_protocol_text(s->protocol)),
+                                   .instances = instances,
+                                   .instance_count = s->instance_count };
 }
 
-static gs_err
-set_service(struct node *n, const struct local_service *s, struct gs_why *why)
+/* If all instances do not fit into one record, the leaving ones are withdrawn without draining. */
+static void
+put_service(struct node *n, const struct local_service *s)
 {
+    struct gs_why why = { "" };
     struct model_service m;
     struct gs_arena arena;
-    gs_err e;
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    m = service_of(s, NULL, &arena);
-    e = model_set_service(n->model, &m, why);
+    m = service_of(s, &arena);
+    if (model_set_service(n->model, &m, &why) != GS_E_OK) {
+        while (m.instance_count > 0 && m.instances[m.instance_count - 1].leaving)
+            m.instance_count--; /* they come last */
+        if (m.instance_count < s->instance_count &&
+            model_set_service(n->model, &m, NULL) == GS_E_OK)
+            LOG_WARN("service.not_drained", "service=%s.%s:%u why=\"%s\"", s->name, s->ns, s->port,
+                     why.text);
+        else
+            LOG_ERROR("service.left_out", "service=%s why=\"%s\"", s->name, why.text);
+    }
     gs_arena_fini(&arena);
-    return e;
 }
 
 /* Names the instance, without the settings of its check. */
@@ -147,19 +159,34 @@ watch_service(struct health *h, const struct local_service *s)
         check.timeout_ms = how->timeout_ms;
         check.rise = how->rise;
         check.fall = how->fall;
-        health_put(h, &check);
+        if (!s->instances[i].leaving)
+            health_put(h, &check);
     }
 }
 
 /* ---- start ---- */
 
+static gs_err
+check_config(struct node *n, struct gs_why *why)
+{
+    struct gs_problems problems;
+    gs_err e;
+
+    gs_problems_init(&problems);
+    e = node_services_check(n, n->config, &problems);
+    if (e != GS_E_OK)
+        (void)gs_refuse(why, e, "%s", problems.items[0].message);
+    gs_problems_fini(&problems);
+    return e;
+}
+
 gs_err
 node_services_set(struct node *n, struct gs_why *why)
 {
-    gs_err e = GS_E_OK;
+    gs_err e = check_config(n, why);
 
     for (size_t i = 0; i < services_of(n)->count && e == GS_E_OK; i++)
-        e = set_service(n, &services_of(n)->items[i], why);
+        put_service(n, &services_of(n)->items[i]);
     return e;
 }
 
@@ -168,7 +195,7 @@ node_services_watch(struct node *n, struct h1_pool *pool)
 {
     struct health *h = health_new(n->loop, pool, on_health, n);
 
-    health_on_passed(h, on_passed);
+    health_on_checked(h, on_checked);
     for (size_t i = 0; i < services_of(n)->count; i++)
         watch_service(h, &services_of(n)->items[i]);
     return h;
@@ -196,11 +223,10 @@ node_runtime(const struct node *n)
     return (struct model_runtime){ n->loop->now_ms, gs_clock_wall_ms(), ewma_us, failure, n };
 }
 
-/* ---- checking a reload ---- */
+/* ---- checking a change ---- */
 
-static void
-check_room(struct node *n, const struct local_services *all, const char *file,
-           struct gs_problems *problems)
+static gs_err
+check_room(struct node *n, const struct local_services *all, struct gs_why *why)
 {
     struct model_counters c;
     size_t added = 0;
@@ -209,87 +235,90 @@ check_room(struct node *n, const struct local_services *all, const char *file,
     for (size_t i = 0; i < all->count; i++)
         added += !local_services_find(services_of(n), &all->items[i]);
     if (c.services + added > SERVICES_MAX)
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, file, 0, 0, "services",
-                              "the mesh would have more than %d services", SERVICES_MAX);
+        return gs_refuse(why, GS_E_LIMIT, "the mesh would have more than %d services",
+                         SERVICES_MAX);
+    return GS_E_OK;
 }
 
-static void
-check_service(struct node *n, const struct local_service *s, const struct config *fresh,
-              struct gs_problems *problems)
+/* joins: the service also keeps its other instances. */
+static gs_err
+check_service(struct node *n, const struct local_service *s, const struct local_service *joins,
+              struct gs_why *why)
 {
-    struct gs_why why = { "" };
+    struct local_service both = *s;
+    struct local_instance *instances;
     struct model_service m;
     struct gs_arena arena;
+    gs_err e;
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    m = service_of(s, NULL, &arena);
-    if (model_check_service(n->model, &m, &why) != GS_E_OK) {
-        struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
-        struct config_place at =
-            config_place_of(fresh, config_find_service(&fresh->services, &like));
-
-        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,
-                              at.column, at.field, "%s", why.text);
+    both.instances = instances = gs_arena_alloc(
+        &arena, (s->instance_count + (joins ? joins->instance_count : 0) + 1) * sizeof(*instances));
+    memcpy(instances, s->instances, s->instance_count * sizeof(*instances));
+    for (size_t i = 0; joins && i < joins->instance_count; i++) {
+        if (!joins->instances[i].leaving && !is_checked(s, &joins->instances[i]))
+            instances[both.instance_count++] = joins->instances[i];
     }
+    m = service_of(&both, &arena);
+    e = model_check_service(n->model, &m, why);
     gs_arena_fini(&arena);
+    return e;
+}
+
+gs_err
+node_services_fit(struct node *n, const struct workload_table *t, struct gs_why *why)
+{
+    gs_err e = check_room(n, &t->services, why);
+
+    for (size_t i = 0; i < t->services.count && e == GS_E_OK; i++) {
+        const struct local_service *s = &t->services.items[i];
+
+        e = check_service(n, s, local_services_find(services_of(n), s), why);
+    }
+    return e;
 }
 
 gs_err
 node_services_check(struct node *n, const struct config *fresh, struct gs_problems *problems)
 {
-    struct workload_table *t = node_workloads_preview(n->workloads, fresh);
+    struct workload_table *t = node_workloads_of(n->workloads, fresh);
     size_t before = problems->errors;
+    struct gs_why why = { "" };
 
-    check_room(n, &t->services, fresh->file, problems);
-    for (size_t i = 0; i < t->services.count; i++)
-        check_service(n, &t->services.items[i], fresh, problems);
+    if (check_room(n, &t->services, &why) != GS_E_OK)
+        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RANGE, fresh->file, 0, 0,
+                              "services", "%s", why.text);
+    for (size_t i = 0; i < t->services.count; i++) {
+        const struct local_service *s = &t->services.items[i];
+        struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
+        struct config_place at;
+
+        if (check_service(n, s, NULL, &why) == GS_E_OK)
+            continue;
+        at = config_place_of(fresh, config_find_service(&fresh->services, &like));
+        (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,
+                              at.column, at.field, "%s", why.text);
+    }
     workload_table_unref(t);
     return problems->errors > before ? GS_E_INVALID : GS_E_OK;
 }
 
-/* ---- applying a reload ---- */
+/* ---- applying a change ---- */
 
-/* If current and removed instances do not fit into one record, the removed ones are withdrawn
- * without draining. */
 static void
-put_service(struct node *n, const struct local_service *now, const struct local_service *former)
-{
-    struct gs_why why = { "" };
-    struct model_service m;
-    struct gs_arena arena;
-
-    gs_arena_init(&arena, NULL, 0, 4096);
-    m = service_of(now, former, &arena);
-    if (now && former && model_check_service(n->model, &m, &why) != GS_E_OK) {
-        LOG_WARN("service.not_drained", "service=%s.%s:%u why=\"%s\"", now->name, now->ns,
-                 now->port, why.text);
-        m = service_of(now, NULL, &arena);
-    }
-    if (model_set_service(n->model, &m, &why) != GS_E_OK) /* node_services_check() accepted it */
-        LOG_ERROR("service.left_out", "service=%.*s why=\"%s\"", GS_SLICE_FMT(m.name), why.text);
-    gs_arena_fini(&arena);
-}
-
-/* Returns true if there are any. */
-static bool
 stop_watching_gone(struct health *h, const struct local_service *now,
                    const struct local_service *former)
 {
-    bool any = false;
-
     for (size_t i = 0; i < former->instance_count; i++) {
         struct health_check check = check_of(former, &former->instances[i]);
 
-        if (has_instance(now, &former->instances[i]))
-            continue;
-        health_remove(h, &check);
-        any = true;
+        if (!is_checked(now, &former->instances[i]))
+            health_remove(h, &check);
     }
-    return any;
 }
 
 struct services_change
-node_services_change(struct node *n, struct health *h, const struct local_services *former)
+node_services_change(struct node *n, const struct local_services *former)
 {
     const struct local_services *present = services_of(n);
     struct services_change change = { 0 };
@@ -297,52 +326,28 @@ node_services_change(struct node *n, struct health *h, const struct local_servic
     for (size_t i = 0; i < present->count; i++) {
         const struct local_service *s = &present->items[i];
         const struct local_service *was = local_services_find(former, s);
+        bool was_declared = was && was->declared;
 
         if (was && s->hash == was->hash)
             continue;
-        change.added += !was;
-        change.changed += was != NULL;
-        put_service(n, s, was);
-        if (was && stop_watching_gone(h, s, was))
-            change.leaving = true;
-        watch_service(h, s);
+        change.added += s->declared && !was_declared;
+        change.changed += s->declared && was_declared;
+        change.removed += !s->declared && was_declared;
+        put_service(n, s);
+        if (was)
+            stop_watching_gone(n->health, s, was);
+        watch_service(n->health, s);
     }
     for (size_t i = 0; i < former->count; i++) {
         const struct local_service *was = &former->items[i];
 
         if (local_services_find(present, was))
             continue;
-        change.removed++;
-        put_service(n, NULL, was);
-        (void)stop_watching_gone(h, NULL, was);
-        change.leaving = true;
+        change.removed += was->declared;
+        model_remove_service(n->model, gs_slice_str(was->ns), gs_slice_str(was->name), was->port);
+        stop_watching_gone(n->health, NULL, was);
     }
     return change;
-}
-
-static bool
-lost_any(const struct local_service *now, const struct local_service *former)
-{
-    for (size_t i = 0; i < former->instance_count; i++) {
-        if (!has_instance(now, &former->instances[i]))
-            return true;
-    }
-    return false;
-}
-
-void
-node_services_settle(struct node *n, const struct local_services *former)
-{
-    for (size_t i = 0; i < former->count; i++) {
-        const struct local_service *was = &former->items[i];
-        const struct local_service *s = local_services_find(services_of(n), was);
-
-        if (!s)
-            model_remove_service(n->model, gs_slice_str(was->ns), gs_slice_str(was->name),
-                                 was->port);
-        else if (lost_any(s, was))
-            put_service(n, s, NULL);
-    }
 }
 
 /* ---- a take-over ---- */
@@ -358,7 +363,9 @@ node_services_export(const struct node *n, struct gs_arena *arena)
         for (size_t k = 0; k < all->items[i].instance_count; k++) {
             struct health_check check = check_of(&all->items[i], &all->items[i].instances[k]);
 
-            verdicts[count++] = (char)health_get(n->health, &check);
+            verdicts[count++] =
+                (char)(all->items[i].instances[k].leaving ? HEALTH_UP
+                                                          : health_get(n->health, &check));
         }
     }
     return (struct former_services){ *all, gs_slice(verdicts, count) };
@@ -368,7 +375,7 @@ void
 node_services_unwatch(struct node *n)
 {
     for (size_t i = 0; i < services_of(n)->count; i++)
-        (void)stop_watching_gone(n->health, NULL, &services_of(n)->items[i]);
+        stop_watching_gone(n->health, NULL, &services_of(n)->items[i]);
 }
 
 /* For the model, and once there are health checks, for these. */
@@ -398,23 +405,17 @@ restore_verdicts(struct node *n, const struct former_services *f)
 gs_err
 node_services_restore(struct node *n, const struct former_services *f, struct gs_why *why)
 {
-    struct gs_problems problems;
-    gs_err e;
+    gs_err e = check_config(n, why);
 
-    gs_problems_init(&problems);
-    e = node_services_check(n, n->config, &problems);
-    if (e != GS_E_OK)
-        (void)gs_refuse(why, e, "%s", problems.items[0].message);
-    gs_problems_fini(&problems);
     for (size_t i = 0; i < f->services.count; i++)
-        put_service(n, &f->services.items[i], NULL);
+        put_service(n, &f->services.items[i]);
     restore_verdicts(n, f);
     return e;
 }
 
-bool
+void
 node_services_replace(struct node *n, const struct former_services *f)
 {
     restore_verdicts(n, f);
-    return node_services_change(n, n->health, &f->services).leaving;
+    (void)node_services_change(n, &f->services);
 }

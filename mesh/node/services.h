@@ -10,7 +10,8 @@ struct h1_pool;
 struct health;
 struct node;
 
-/* Add the services of the workload table to the model. GS_E_LIMIT. */
+/* Add the services of the workload table to the model. GS_E_INVALID: it would refuse those of the
+ * configuration. */
 gs_err node_services_set(struct node *n, struct gs_why *why) __attribute__((warn_unused_result));
 /* Start the health checks. End them with health_close(). */
 struct health *node_services_watch(struct node *n, struct h1_pool *pool);
@@ -22,23 +23,21 @@ void node_services_accept(struct node *n);
 /* What lists and explanations need besides the model. Borrows the node. */
 struct model_runtime node_runtime(const struct node *n);
 
-/* ---- a reload ---- */
+/* ---- changes ---- */
 
 struct services_change {
     size_t added, removed, changed; /* services */
-    bool leaving;                   /* some instances are draining */
 };
 
 /* Check whether the model can accept the services of a new configuration. Returns GS_E_OK, or
  * GS_E_INVALID with problems. */
 gs_err node_services_check(struct node *n, const struct config *fresh, struct gs_problems *problems)
     __attribute__((warn_unused_result));
-/* Change the services from `former` to those of the current table. Removed instances become
- * draining. Does not flush the model. */
-struct services_change node_services_change(struct node *n, struct health *h,
-                                            const struct local_services *former);
-/* Remove the draining instances, once all nodes have confirmed the change. */
-void node_services_settle(struct node *n, const struct local_services *former);
+/* The same for the services of one source. GS_E_LIMIT or GS_E_INVALID. */
+gs_err node_services_fit(struct node *n, const struct workload_table *t, struct gs_why *why)
+    GS_MUST_CHECK;
+/* Change the model and the health checks from `former` to the current table. Does not flush. */
+struct services_change node_services_change(struct node *n, const struct local_services *former);
 
 /* ---- a take-over: start with the services of the old process, then reload ---- */
 
@@ -52,5 +51,5 @@ void node_services_unwatch(struct node *n); /* stops all health checks */
 /* Instead of node_services_set(). GS_E_INVALID: the model would refuse the new configuration. */
 gs_err node_services_restore(struct node *n, const struct former_services *f, struct gs_why *why)
     GS_MUST_CHECK;
-/* Like node_services_change(), after node_services_watch(). True: some instances are draining. */
-bool node_services_replace(struct node *n, const struct former_services *f);
+/* Like node_services_change(), after node_services_watch(). */
+void node_services_replace(struct node *n, const struct former_services *f);

@@ -1,6 +1,7 @@
-/* workloads.c - see workloads.h. Each instance in the file is one workload with one port. So is a
- * service without instances, which only calls others. */
+/* workloads.c - see workloads.h. Start reading at node_workloads_publish(). */
 #include "mesh/node/workloads.h"
+
+#include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/listener.h>
@@ -8,6 +9,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
+#include "mesh/node/services.h"
 
 /* ---- the owners of listening sockets ---- */
 
@@ -25,48 +27,79 @@ owner_index(const struct instance_owners *all, const struct gs_addr *a)
     return GS_VEC_LOWER_BOUND(all, o, is_before(&o->instance, a));
 }
 
-static uint32_t
+static struct instance_owner
 owner_of(const struct instance_owners *all, const struct gs_addr *a)
 {
     size_t at = owner_index(all, a);
 
-    return at < all->count && gs_addr_eq(&all->items[at].instance, a) ? all->items[at].uid
-                                                                      : GS_UID_NONE;
+    return at < all->count && gs_addr_eq(&all->items[at].instance, a)
+               ? all->items[at]
+               : (struct instance_owner){ *a, GS_UID_NONE };
 }
 
-/* False: nothing has changed. */
-static bool
-put_owner(struct instance_owners *all, const struct gs_addr *a, uint32_t uid)
-{
-    size_t at = owner_index(all, a);
-
-    if (uid == GS_UID_NONE || uid == owner_of(all, a))
-        return false;
-    if (owner_of(all, a) == GS_UID_NONE)
-        (void)GS_VEC_INSERT(all, at);
-    all->items[at] = (struct instance_owner){ *a, uid };
-    return true;
-}
-
-/* Ask for the owners of all instances of the table, and forget all others. */
 static void
-refresh_owners(struct node_workloads *w, const struct workload_table *t)
+put_owner(struct instance_owners *all, struct instance_owner o)
 {
-    struct instance_owners former = w->owners;
+    size_t at = owner_index(all, &o.instance);
 
-    w->owners = (struct instance_owners){ NULL };
-    for (size_t i = 0; i < t->services.count; i++) {
-        for (size_t k = 0; k < t->services.items[i].instance_count; k++) {
-            const struct gs_addr *a = &t->services.items[i].instances[k].address;
-            uint32_t uid = gs_listen_uid(a);
+    if (at == all->count || !gs_addr_eq(&all->items[at].instance, &o.instance))
+        (void)GS_VEC_INSERT(all, at);
+    all->items[at] = o;
+}
 
-            (void)put_owner(&w->owners, a, uid != GS_UID_NONE ? uid : owner_of(&former, a));
+/* now: what the kernel reports. */
+static struct instance_owner
+next_owner(struct instance_owner last, struct gs_owner now, enum health_verdict status)
+{
+    if (now.uid != GS_UID_NONE)
+        return (struct instance_owner){ last.instance, now.uid, now.cgroup, true };
+    last.is_current = last.is_current && status == HEALTH_UP;
+    return last;
+}
+
+/* ---- instances ---- */
+
+const struct workload_port *
+instance_find(const struct workload_table *t, const struct instance_key *k,
+              const struct workload **out)
+{
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+            if ((k->port != 0 && k->port != p->port) || !gs_addr_eq(&k->address, &p->address) ||
+                strcmp(k->service, p->service) != 0 || strcmp(k->ns, w->ns) != 0)
+                continue;
+            if (out)
+                *out = w;
+            return p;
         }
     }
-    gs_free(former.items);
+    return NULL;
 }
 
-/* ---- the configuration file ---- */
+#define INSTANCE_TEXT 400
+
+/* As model_instances_in_use() writes it. */
+static struct gs_slice
+instance_text(const struct instance_key *k, char out[static INSTANCE_TEXT])
+{
+    char address[GS_ADDR_TEXT], port[8] = "";
+
+    if (k->port != 0)
+        (void)snprintf(port, sizeof(port), "%u ", k->port);
+    (void)snprintf(out, INSTANCE_TEXT, "\n%s/%s %s %s", k->ns, k->service,
+                   gs_addr_text(&k->address, address), port);
+    return gs_slice_str(out);
+}
+
+bool
+instance_is_in_use(const struct instance_key *k, const char *in_use)
+{
+    char text[INSTANCE_TEXT];
+
+    return strstr(in_use, instance_text(k, text).ptr) != NULL;
+}
+
+/* ---- sources ---- */
 
 enum workload_protocol
 node_workloads_protocol(enum config_protocol p)
@@ -81,11 +114,11 @@ node_workloads_protocol(enum config_protocol p)
 }
 
 static struct workload
-workload_of(const struct config_service *s, const struct config_instance *in, uint32_t owner,
-            struct gs_arena *a)
+workload_of(const struct config_service *s, const struct config_instance *in, struct gs_arena *a)
 {
     struct label *labels = gs_arena_alloc(a, (in->labels.count + 1) * sizeof(*labels));
     struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
+    uint32_t reserved_uid = s->listener_uid != CONFIG_UINT_NONE ? s->listener_uid : s->identity.uid;
 
     for (size_t i = 0; i < in->labels.count; i++)
         labels[i] = (struct label){ gs_slice_str(in->labels.items[i].name),
@@ -99,7 +132,9 @@ workload_of(const struct config_service *s, const struct config_instance *in, ui
                    in->health.grpc && strcmp(in->health.grpc, "true") == 0 ? "" : in->health.grpc,
                    in->health.host, in->health.interval_ms, in->health.timeout_ms, in->health.rise,
                    in->health.fall },
-        .owner = owner
+        .owner = GS_UID_NONE,
+        .is_reserved = reserved_uid != CONFIG_UINT_NONE,
+        .reserved_uid = reserved_uid,
     };
     return (struct workload){
         .ns = s->ns,
@@ -111,80 +146,225 @@ workload_of(const struct config_service *s, const struct config_instance *in, ui
         .outbound = s->outbound,
         .ports = port,
         .port_count = 1,
+        .cgroup = s->identity.cgroup,
     };
 }
 
+struct builder { /* of a table */
+    GS_VEC(struct workload) all;
+    struct gs_map instances; /* instance_text() of all so far */
+    struct instance_owners owners;
+    struct gs_arena arena;
+};
+
+static void
+builder_init(struct builder *b)
+{
+    memset(b, 0, sizeof(*b));
+    gs_map_init(&b->instances, 0); /* only operators choose the keys */
+    gs_arena_init(&b->arena, NULL, 0, 4096);
+}
+
+static struct workload_table *
+builder_finish(struct builder *b, const struct node_workloads *w, const struct config *c)
+{
+    struct workload_table *t = workload_table_new(
+        &(struct workload_list){ b->all.items, b->all.count, c->node, c->ns, w->outbounds.items,
+                                 (uint32_t)w->outbounds.count });
+
+    gs_free(b->all.items);
+    gs_map_fini(&b->instances);
+    gs_arena_fini(&b->arena);
+    return t;
+}
+
+/* Each instance is one workload with one port. So is a service without instances, which only calls
+ * others. */
 struct workload_table *
-node_workloads_preview(const struct node_workloads *w, const struct config *c)
+node_workloads_of(const struct node_workloads *w, const struct config *c)
 {
     static const struct config_instance only_calls;
-    GS_VEC(struct workload) all = { 0 };
-    struct workload_table *t;
-    struct gs_arena arena;
+    struct builder b;
 
-    gs_arena_init(&arena, NULL, 0, 4096);
+    builder_init(&b);
     for (size_t i = 0; i < c->services.count; i++) {
         const struct config_service *s = &c->services.items[i];
 
         if (s->instances.count == 0)
-            *GS_VEC_PUSH(&all) = workload_of(s, &only_calls, GS_UID_NONE, &arena);
-        for (size_t k = 0; k < s->instances.count; k++) {
-            const struct config_instance *in = &s->instances.items[k];
-
-            *GS_VEC_PUSH(&all) = workload_of(s, in, owner_of(&w->owners, &in->address), &arena);
-        }
+            *GS_VEC_PUSH(&b.all) = workload_of(s, &only_calls, &b.arena);
+        for (size_t k = 0; k < s->instances.count; k++)
+            *GS_VEC_PUSH(&b.all) = workload_of(s, &s->instances.items[k], &b.arena);
     }
-    t = workload_table_new(&(struct workload_list){
-        all.items, all.count, c->node, c->ns, w->outbounds.items, (uint32_t)w->outbounds.count });
-    gs_free(all.items);
-    gs_arena_fini(&arena);
-    return t;
+    return builder_finish(&b, w, c);
 }
 
-/* ---- publishing ---- */
-
-static void
-publish(struct node_workloads *w)
+void
+node_workloads_put(struct node_workloads *w, enum source_kind kind, const char *name,
+                   struct workload_table *t)
 {
-    workload_table_unref(w->table);
-    w->table = node_workloads_preview(w, w->node->config);
+    size_t at = GS_VEC_LOWER_BOUND(&w->sources, s,
+                                   s->kind != kind ? s->kind < kind : strcmp(s->name, name) < 0);
+
+    if (at < w->sources.count && w->sources.items[at].kind == kind &&
+        strcmp(w->sources.items[at].name, name) == 0) {
+        workload_table_unref(w->sources.items[at].table);
+        gs_free(w->sources.items[at].name);
+        GS_VEC_REMOVE(&w->sources, at);
+    }
+    if (t)
+        *GS_VEC_INSERT(&w->sources, at) = (struct workload_source){ kind, gs_strdup(name), t };
+}
+
+/* ---- the table ---- */
+
+/* False: the table has this instance already. */
+static bool
+claim(struct builder *b, const struct workload *from, const struct workload_port *p)
+{
+    char text[INSTANCE_TEXT];
+    struct gs_slice key =
+        instance_text(&(struct instance_key){ from->ns, p->service, p->address, p->port }, text);
+
+    return !gs_map_put(&b->instances, gs_arena_copy(&b->arena, key), b);
+}
+
+/* The kernel is asked here only if no socket is known. Health checks find all other changes. */
+static void
+add_declared(struct builder *b, const struct node_workloads *w, const struct workload *from)
+{
+    struct workload_port *ports =
+        gs_arena_alloc(&b->arena, (from->port_count + 1) * sizeof(*ports));
+    struct workload copy = *from;
+
+    copy.ports = ports;
+    copy.port_count = 0;
+    for (const struct workload_port *p = from->ports; p < from->ports + from->port_count; p++) {
+        struct instance_owner o = owner_of(&w->owners, &p->address);
+
+        if (p->address.family != 0 && !claim(b, from, p))
+            continue;
+        if (p->address.family != 0 && !o.is_current)
+            o = next_owner(o, gs_listen_owner(&p->address), HEALTH_UNKNOWN);
+        if (p->address.family != 0)
+            put_owner(&b->owners, o);
+        ports[copy.port_count] = *p;
+        ports[copy.port_count].owner = o.uid;
+        ports[copy.port_count].owner_cgroup = o.cgroup;
+        ports[copy.port_count++].owner_gone = !o.is_current;
+    }
+    if (copy.port_count > 0 || from->port_count == 0)
+        *GS_VEC_PUSH(&b->all) = copy;
+}
+
+/* A leaving instance keeps its owner, because it may call others to finish its requests. */
+static void
+add_leaving(struct builder *b, const struct node_workloads *w, const struct workload *from,
+            const char *in_use)
+{
+    for (const struct workload_port *p = from->ports; p < from->ports + from->port_count; p++) {
+        struct instance_key key = { from->ns, p->service, p->address, p->port };
+        struct workload copy = *from;
+
+        if (p->address.family == 0 || !claim(b, from, p) ||
+            (from->state == WORKLOAD_WITHDRAWN && in_use && !instance_is_in_use(&key, in_use)))
+            continue;
+        copy.ports = p;
+        copy.port_count = 1;
+        if (from->state == WORKLOAD_DECLARED)
+            copy.departure = w->changes;
+        copy.state = copy.departure <= w->drained ? WORKLOAD_WITHDRAWN : WORKLOAD_DRAINING;
+        *GS_VEC_PUSH(&b->all) = copy;
+    }
+}
+
+void
+node_workloads_publish(struct node_workloads *w, const char *in_use)
+{
+    struct workload_table *former = w->table;
+    struct builder b;
+
+    builder_init(&b);
+    w->changes++;
+    for (size_t i = 0; i < w->sources.count; i++) {
+        for (size_t k = 0; k < w->sources.items[i].table->count; k++)
+            add_declared(&b, w, &w->sources.items[i].table->items[k]);
+    }
+    for (size_t i = 0; i < former->count; i++)
+        add_leaving(&b, w, &former->items[i], in_use);
+    gs_free(w->owners.items);
+    w->owners = b.owners;
+    w->table = builder_finish(&b, w, w->node->config);
+    workload_table_unref(former);
+    snapshot_reap(w->node->hub); /* each old snapshot may hold a table of its own */
     (void)snapshot_set_workloads(w->node->hub, w->table);
 }
 
-void
-node_workloads_reload(struct node_workloads *w)
+struct gs_owner
+node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
+                     enum health_verdict status)
 {
-    struct workload_table *t = node_workloads_preview(w, w->node->config);
+    struct gs_owner now = gs_listen_owner(instance);
+    struct instance_owner was = owner_of(&w->owners, instance), is = next_owner(was, now, status);
+    char address[GS_ADDR_TEXT];
 
-    refresh_owners(w, t);
-    workload_table_unref(t);
-    publish(w);
+    if (was.uid != GS_UID_NONE && is.uid != was.uid)
+        LOG_WARN("instance.user_changed", "endpoint=%s uid=%u former_uid=%u",
+                 gs_addr_text(instance, address), is.uid, was.uid);
+    if (is.uid != was.uid || is.cgroup != was.cgroup || is.is_current != was.is_current) {
+        put_owner(&w->owners, is);
+        node_workloads_publish(w, NULL);
+    }
+    return now;
+}
+
+/* ---- start and end ---- */
+
+/* An instance of the last process. Its service account is not known, so it identifies nobody. */
+static struct workload
+workload_of_former(const struct local_service *s, const struct local_instance *in,
+                   struct gs_arena *a)
+{
+    struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
+
+    *port =
+        (struct workload_port){ s->name, s->port, s->protocol, in->address, .owner = GS_UID_NONE };
+    return (struct workload){ s->ns,           s->name,     s->name,       in->labels,
+                              in->label_count, GS_UID_NONE, .ports = port, .port_count = 1 };
 }
 
 void
-node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance)
+node_workloads_start(struct node_workloads *w, const struct instance_owners *known,
+                     const struct former_services *former)
 {
-    uint32_t former = owner_of(&w->owners, instance), uid = gs_listen_uid(instance);
-    char address[GS_ADDR_TEXT];
+    struct builder b;
 
-    if (!put_owner(&w->owners, instance, uid))
-        return;
-    if (former != GS_UID_NONE)
-        LOG_WARN("instance.user_changed", "endpoint=%s uid=%u former_uid=%u",
-                 gs_addr_text(instance, address), uid, former);
-    snapshot_reap(w->node->hub); /* each old snapshot may hold a table of its own */
-    publish(w);
+    builder_init(&b);
+    for (size_t i = 0; former && i < former->services.count; i++) {
+        const struct local_service *s = &former->services.items[i];
+
+        for (const struct local_instance *in = s->instances; in < s->instances + s->instance_count;
+             in++) {
+            struct instance_owner last = owner_of(known, &in->address);
+            bool is_up = b.all.count < former->verdicts.len &&
+                         former->verdicts.ptr[b.all.count] == HEALTH_UP;
+
+            last.is_current = last.uid != GS_UID_NONE;
+            put_owner(&w->owners, next_owner(last, gs_listen_owner(&in->address),
+                                             is_up ? HEALTH_UP : HEALTH_DOWN));
+            *GS_VEC_PUSH(&b.all) = workload_of_former(s, in, &b.arena);
+        }
+    }
+    w->table = builder_finish(&b, w, w->node->config);
+    node_workloads_publish(w, NULL);
 }
 
 struct node_workloads *
-node_workloads_new(struct node *n, const struct instance_owners *known)
+node_workloads_new(struct node *n)
 {
     struct node_workloads *w = gs_zalloc(sizeof(*w));
     const struct config *c = n->config;
 
     w->node = n;
-    for (size_t i = 0; known && i < known->count; i++)
-        (void)put_owner(&w->owners, &known->items[i].instance, known->items[i].uid);
     *GS_VEC_PUSH(&w->outbounds) = c->proxy.outbound;
     for (size_t i = 0; i < c->services.count; i++) { /* in the order of listeners_bind() */
         if (c->services.items[i].outbound.family != 0)
@@ -192,7 +372,7 @@ node_workloads_new(struct node *n, const struct instance_owners *known)
     }
     for (size_t i = 0; i < c->proxy.forward.count; i++)
         *GS_VEC_PUSH(&w->outbounds) = c->proxy.forward.items[i].listen;
-    node_workloads_reload(w);
+    node_workloads_put(w, SOURCE_CONFIG, "", node_workloads_of(w, c));
     return w;
 }
 
@@ -201,7 +381,12 @@ node_workloads_free(struct node_workloads *w)
 {
     if (!w)
         return;
+    for (size_t i = 0; i < w->sources.count; i++) {
+        workload_table_unref(w->sources.items[i].table);
+        gs_free(w->sources.items[i].name);
+    }
     workload_table_unref(w->table);
+    gs_free(w->sources.items);
     gs_free(w->outbounds.items);
     gs_free(w->owners.items);
     gs_free(w);

@@ -166,15 +166,15 @@ read_meta(struct entry *e, const struct gossip_node *g)
 }
 
 void
-roster_meta(const struct config *c, const struct gs_addr *reached, const uint64_t *identity,
-            struct gs_buf *out)
+roster_meta(const struct config *c, size_t services, const struct gs_addr *reached,
+            const uint64_t *identity, struct gs_buf *out)
 {
     struct gs_addr mesh = c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
     struct codec_meta a = { .version = gs_slice_str(build_version()),
                             .authorizes = true,
                             .zone = gs_slice_str(c->zone ? c->zone : ""),
-                            .services = (uint32_t)c->services.count };
+                            .services = (uint32_t)services };
 
     memcpy(a.identity, identity, sizeof(a.identity));
     if (gs_addr_is_any(&mesh)) { /* a wildcard: use an address that others can reach */

@@ -1,7 +1,7 @@
 /* links.c - connections between the processes of a node, and their use after a take-over.
  *
  *     newest ── EVENT, KEYS, STOP ──▶ each retired one
- *            ◀── CONNECTION, REPORT, BYE ──
+ *            ◀── CONNECTION, REPORT, IN_USE, BYE ──
  *
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
 #include <signal.h>
@@ -13,6 +13,7 @@
 #include <gossamer/base/trim.h>
 
 #include "mesh/node/dataplane.h"
+#include "mesh/node/instances.h"
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
 
@@ -101,6 +102,7 @@ add_link(struct takeover *t, const struct link_ops *ops)
 
     *l = (struct link){ .of = t, .ops = ops, .follow_fd = -1 };
     gs_list_init(&l->report.link);
+    gs_list_init(&l->use.link);
     gs_list_push_back(&t->links, &l->in_all);
     return l;
 }
@@ -178,6 +180,10 @@ link_close(struct link *l)
     t->node->old_processes -= l->to_older;
     gs_list_remove(&l->report.link);
     gs_list_remove(&l->in_all);
+    gs_list_remove(&l->use.link);
+    gs_free(l->use.text);
+    if (l->to_older && t->node->duty == NODE_ACTIVE)
+        node_use_changed(t->node);
     gs_free(l);
     check_closed(t);
 }
@@ -256,6 +262,12 @@ on_older_message(struct link *l, const struct message *m, int *fd)
         l->report.pid = m->report.pid;
         l->report.retired_ms = m->report.retired_ms;
         l->report.in_flight = m->report.in_flight;
+    } else if (m->type == MESSAGE_IN_USE) {
+        gs_list_remove(&l->use.link);
+        gs_list_push_back(&l->of->node->old_uses, &l->use.link);
+        gs_free(l->use.text);
+        l->use.text = gs_strdup(m->text);
+        node_use_changed(l->of->node);
     } else if (m->type == MESSAGE_BYE) {
         link_close(l);
     }
@@ -293,6 +305,24 @@ on_report(struct gs_timer *report)
     gs_loop_arm(t->node->loop, report, REPORT_MS);
 }
 
+/* `deregister` in the newest process waits for the requests of this one, too. */
+static void
+report_use(struct instance_watch *w)
+{
+    struct takeover *t = GS_CONTAINER(w, struct takeover, use);
+    uint64_t former = t->use_hash;
+    struct gs_buf text;
+
+    gs_buf_init(&text, IN_USE_BYTES_MAX);
+    if (t->other && node_instances_in_use_here(t->node, &text)) {
+        t->use_hash = gs_hash(gs_buf_cstr(&text), text.len, 0) | 1;
+        if (t->use_hash != former)
+            link_send(t->other, &(struct message){ MESSAGE_IN_USE, .text = gs_buf_cstr(&text) },
+                      -1);
+    }
+    gs_buf_fini(&text);
+}
+
 /* Without the newest process, bans and policy do not arrive. So requests get a time limit. */
 static void
 on_newer_ended(struct link *l, gs_err e)
@@ -324,6 +354,8 @@ on_newer_message(struct link *l, const struct message *m, int *fd)
         link_send(l, &(struct message){ MESSAGE_BYE }, -1);
         t->other = link_new(t, *fd, &newer_ops);
         node_stop_within(t->running, m->limit_ms);
+        t->use_hash = 0;
+        report_use(&t->use);
         *fd = -1;
     }
 }
@@ -380,6 +412,9 @@ takeover_new(struct running *r)
     gs_timer_init(&t->closing, on_closing);
     gs_timer_init(&t->report, on_report);
     gs_list_init(&t->node->old_reports);
+    gs_list_init(&t->node->old_uses);
+    gs_list_init(&t->use.link);
+    t->use.use_changed = report_use;
     gs_arena_init(&t->arena, NULL, 0, 1024);
     return t;
 }

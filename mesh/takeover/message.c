@@ -229,6 +229,7 @@ code_message(struct coder *c, struct message *m)
     switch (m->type) {
     case MESSAGE_FAILED:
     case MESSAGE_CONNECTION:
+    case MESSAGE_IN_USE:
         code_text(c, &m->text, SIZE_MAX);
         break;
     case MESSAGE_LISTENER:

@@ -32,6 +32,7 @@ enum message_type {                     /* +: with a descriptor */
                     MESSAGE_BYE = 14,        /* nothing follows, so close the connection */
                     MESSAGE_RELOAD = 15,     /* it has got SIGHUP */
                     MESSAGE_REPORT = 16,     /* for `check` */
+                    MESSAGE_IN_USE = 17, /* .text: model_instances_in_use(), after each change */
 };
 
 struct handed_ejection {

@@ -109,6 +109,8 @@ retire(struct takeover *t, uint64_t limit_ms)
     LOG_INFO("node.retired", "node=%s new_pid=%d", t->node->config->node, pid);
     gs_loop_arm(t->node->loop, &t->report, FIRST_REPORT_MS);
     node_stop_within(t->running, limit_ms);
+    gs_list_push_back(&t->node->instance_watches, &t->use.link);
+    t->use.use_changed(&t->use);
     node_stop_retire(t->running);
 }
 

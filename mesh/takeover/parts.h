@@ -43,6 +43,7 @@ struct link { /* a connection to another process of this node */
     const struct link_ops *ops;
     bool to_older;
     struct old_process report; /* of that process */
+    struct old_use use;        /* the same */
     int follow_fd;             /* for its FOLLOW, if the take-over succeeds; -1: none */
 };
 
@@ -53,8 +54,10 @@ struct takeover {
     struct gs_list links;
     struct link *other; /* of a take-over in progress; once retired, the newest process; or NULL */
     struct gs_timer deadline, poll, closing;
-    struct gs_timer report; /* once retired */
-    uint64_t trim_ms;       /* when it next frees unused memory */
+    struct gs_timer report;    /* once retired */
+    struct instance_watch use; /* the same */
+    uint64_t use_hash;         /* of the last IN_USE to `other`; 0: none */
+    uint64_t trim_ms;          /* when it next frees unused memory */
     struct identity_watch identity;
     struct gs_defer bind;
     struct gs_arena arena; /* has the GO that this process received */

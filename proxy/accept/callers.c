@@ -3,28 +3,55 @@
 
 #include <stdio.h>
 
+#include <gossamer/base/cgroup.h>
+
 #include "proxy/exchange/begin.h"
 #include "proxy/state/local.h"
 
-/* Sets *from. False: the client's user matters, but the kernel does not report it. A client can
+/* Sets *in to the declared cgroup that contains this one, or to NULL. False: that is unknown. The
+ * result is kept, because a cgroup never moves and its id is never used again. */
+static bool
+find_cgroup(struct worker *w, uint64_t id, const struct cgroup_caller **in)
+{
+    const struct workload_table *t = w->root->workloads;
+    struct known_cgroup *known = &w->cgroups[id % GS_COUNT(w->cgroups)];
+
+    if (known->id != id || known->table != t->serial) {
+        size_t index = 0;
+        gs_err e = gs_cgroup_match(id, t->cgroup_names, t->cgroup_count, &index);
+
+        if (e == GS_E_IO)
+            return false;
+        *known = (struct known_cgroup){ id, t->serial, e == GS_E_OK ? &t->cgroups[index] : NULL };
+    }
+    *in = known->in;
+    return true;
+}
+
+/* Sets *from. False: the client's process matters, but the kernel does not report it. A client can
  * cause that by closing its socket early. */
 static bool
-identify_user(const struct workload_table *t, const struct listener_caller *listener,
-              struct conn *conn, const struct caller **from)
+identify_process(struct worker *w, const struct listener_caller *listener, struct conn *conn,
+                 const struct caller **from)
 {
-    bool by_user = t->user_count > 0 && !listener->ignores_users;
-    const struct caller *user;
-    uint32_t uid;
+    const struct workload_table *t = w->root->workloads;
+    bool by_owner = t->user_count + t->cgroup_count > 0 && !listener->ignores_users;
+    const struct cgroup_caller *in = NULL;
+    const struct caller *found;
+    struct gs_owner owner;
 
-    if (listener->only_uid == GS_UID_NONE && !by_user)
+    if (listener->only_uid == GS_UID_NONE && !listener->only_cgroup && !by_owner)
         return true;
-    uid = conn_uid(conn);
-    user = by_user ? workload_table_user(t, uid) : NULL;
-    if (user)
-        *from = user;
-    else if (listener->only_uid != GS_UID_NONE && uid != listener->only_uid)
+    owner = conn_owner(conn);
+    if (t->cgroup_count > 0 && owner.uid != GS_UID_NONE && !find_cgroup(w, owner.cgroup, &in))
+        owner = GS_OWNER_NONE;
+    found = by_owner ? workload_table_caller(t, owner, in) : NULL;
+    if (found)
+        *from = found;
+    else if (listener->only_cgroup ||
+             (listener->only_uid != GS_UID_NONE && owner.uid != listener->only_uid))
         *from = &t->listeners[0].caller;
-    return uid != GS_UID_NONE;
+    return owner.uid != GS_UID_NONE;
 }
 
 const struct caller *
@@ -39,7 +66,7 @@ callers_identify(const struct outbound_port *port, struct conn *conn, struct exc
         route->source.anonymous = route->source.remote = true;
         route->source.client = conn_peer(conn);
         route->source.unidentified = route->source.client.family == 0; /* after a reset */
-    } else if (!identify_user(t, listener, conn, &from)) {
+    } else if (!identify_process(port->worker, listener, conn, &from)) {
         route->source.anonymous = route->source.unidentified = true;
         route->source.client = port->worker->root->settings.address;
     }

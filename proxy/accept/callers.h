@@ -1,5 +1,6 @@
-/* callers.h - who sends a request: the workload whose user owns the client's socket, else the one
- * that owns the port, else the node. The snapshot's workload table has all of them. */
+/* callers.h - who sends a request: the workload that the cgroup or the user of the client's socket
+ * identifies, else the one that owns the port, else the node. The snapshot's workload table has
+ * all of them. */
 #pragma once
 
 #include <gossamer/proxy.h>

@@ -27,13 +27,13 @@ conn_is_local(struct conn *c)
     return c->here;
 }
 
-uint32_t
-conn_uid(struct conn *c)
+struct gs_owner
+conn_owner(struct conn *c)
 {
-    if (!c->uid_asked)
-        c->uid = stream_peer_uid(c->stream);
-    c->uid_asked = true;
-    return c->uid;
+    if (!c->owner_asked)
+        c->owner = stream_peer_owner(c->stream);
+    c->owner_asked = true;
+    return c->owner;
 }
 
 void

@@ -111,6 +111,11 @@ struct outbound_socket {
     struct gs_listener *listener; /* NULL: not accepting yet */
 };
 
+struct known_cgroup {   /* of a client: proxy/accept/callers.c */
+    uint64_t id, table; /* table: workload_table.serial */
+    const struct cgroup_caller *in;
+};
+
 struct worker {
     struct proxy *proxy;
     const struct proxy_options *opts;
@@ -139,6 +144,7 @@ struct worker {
     struct access_log *access;
     struct gs_map caller_names; /* on other nodes; in caller_arena */
     struct gs_arena caller_arena;
+    struct known_cgroup cgroups[61]; /* by id; a prime, because ids grow in equal steps */
     const char *failure;          /* details, while a connection reports its failure; else NULL */
     struct gs_ring *observations; /* for the control thread: observe.h */
     _Atomic bool observed;        /* it was woken for them */

@@ -3,6 +3,7 @@
 #include "proxy/upstream/upstream.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/tls.h>
 
 #include "proxy/mesh.h"
@@ -118,11 +119,26 @@ upstream_ready(struct upstream *u, uint32_t streams_max)
     pool_connected(u->worker->pool, u);
 }
 
+/* Any user can listen on a port while its instance is down, and health checks notice that too late.
+ * Asking after the connect leaves no gap: closing a listener resets the connections that wait. */
+static bool
+has_reached_stranger(const struct upstream *u)
+{
+    const struct gs_addr *address = &u->queue->at->addr;
+    uint32_t reserved = workload_table_reserved(u->worker->root->workloads, address);
+
+    return reserved != GS_UID_NONE && workload_is_stranger(gs_listen_owner(address).uid, reserved);
+}
+
 static void
 on_connected(void *sink)
 {
     struct upstream *u = sink;
 
+    if (!u->mesh && !u->dial && has_reached_stranger(u)) {
+        upstream_failed(u, REASON_CONNECT_REFUSED, "another user listens on the instance's port");
+        return;
+    }
     if (u->probes || u->dial) /* routers on the way forget silent connections */
         stream_keep_alive(u->stream, u->probes ? &u->probing : NULL);
     if (u->protocol->fallback && tls_is_used(u->stream) && !tls_chose_http2(u->stream))

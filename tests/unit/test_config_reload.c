@@ -243,8 +243,8 @@ is_unchanged(size_t index)
 {
     struct gs_addr outbound = running->proxy.outbound;
     const struct node_workloads source = { .outbounds = { &outbound, 1 } };
-    struct workload_table *before = node_workloads_preview(&source, running);
-    struct workload_table *after = node_workloads_preview(&source, config);
+    struct workload_table *before = node_workloads_of(&source, running);
+    struct workload_table *after = node_workloads_of(&source, config);
     const struct local_service *s = &before->services.items[index];
     const struct local_service *now = local_services_find(&after->services, s);
     bool same;

@@ -32,6 +32,12 @@ table_of(const struct workload *items, size_t count)
         &(struct workload_list){ items, count, "a1", "default", outbounds, GS_COUNT(outbounds) });
 }
 
+static const struct caller *
+user_of(const struct workload_table *t, uint32_t uid)
+{
+    return workload_table_caller(t, (struct gs_owner){ uid, 0 }, NULL);
+}
+
 /* Like pods: each workload serves two services. */
 static void
 ports_become_instances_of_services(void **state)
@@ -82,17 +88,71 @@ users_identify_one_service_account(void **state)
     struct workload_table *t = table_of(items, GS_COUNT(items));
 
     (void)state;
-    assert_int_equal(workload_table_user(t, 10)->label_count, 1); /* those that both have */
-    assert_string_equal(workload_table_user(t, 10)->labels[0].name.ptr, "app");
-    assert_int_equal(workload_table_user(t, 11)->label_count, 2);
-    assert_string_equal(workload_table_user(t, 20)->name, "shop/db");
-    assert_null(workload_table_user(t, 99)); /* the declared user counts, not the port's owner */
-    assert_null(workload_table_user(t, 30));
-    assert_null(workload_table_user(t, 31));
-    assert_string_equal(workload_table_user(t, 40)->name, "shop/batch");
-    assert_string_equal(workload_table_user(t, 41)->name, "shop/e");
-    assert_string_equal(workload_table_user(t, 41)->account, "shop/batch");
-    assert_null(workload_table_user(t, NOBODY));
+    assert_int_equal(user_of(t, 10)->label_count, 1); /* those that both have */
+    assert_string_equal(user_of(t, 10)->labels[0].name.ptr, "app");
+    assert_int_equal(user_of(t, 11)->label_count, 2);
+    assert_string_equal(user_of(t, 20)->name, "shop/db");
+    assert_null(user_of(t, 99)); /* the declared user counts, not the port's owner */
+    assert_null(user_of(t, 30));
+    assert_null(user_of(t, 31));
+    assert_string_equal(user_of(t, 40)->name, "shop/batch");
+    assert_string_equal(user_of(t, 41)->name, "shop/e");
+    assert_string_equal(user_of(t, 41)->account, "shop/batch");
+    assert_null(user_of(t, NOBODY));
+    workload_table_unref(t);
+}
+
+#define IN(listens, user, cgroup, ...)                                                             \
+    .ports = &(struct workload_port){ "x",                                                         \
+                                      80,                                                          \
+                                      .address = AT(listens),                                      \
+                                      .owner = (user),                                             \
+                                      .owner_cgroup = (cgroup),                                    \
+                                      __VA_ARGS__ },                                               \
+    .port_count = 1
+
+static void
+cgroups_come_before_users(void **state)
+{
+    const struct workload items[] = {
+        { "shop", "web", "web", v1, 2, NOBODY, IN(9001, 10, 1) },
+        { "shop", "web", "web", v2, 2, NOBODY, IN(9002, 10, 2) },
+        { "shop", "a", "a", .uid = 20, IN(9003, 20, 3) },
+        { "shop", "b", "b", .uid = 20, IN(9004, 20, 4) },
+        { "shop", "c", "c", .uid = NOBODY, IN(9005, 30, 5) },
+        { "shop", "down", "down", .uid = NOBODY, IN(9006, 30, 6, .owner_gone = true) },
+        { "shop", "taken", "taken", .uid = NOBODY,
+          IN(9007, 66, 7, .is_reserved = true, .reserved_uid = 40) },
+        { "shop", "new", "new", .uid = NOBODY, IN(9008, 50, 8) },
+        { "shop", "job", "job", .uid = 60, .cgroup = "job.service" },
+        { "shop", "web", "web", .uid = NOBODY, .cgroup = "web.slice" },
+        { "shop", "old", "old", .uid = NOBODY, IN(9008, 50, 8), .state = WORKLOAD_DRAINING },
+    };
+    static const struct {
+        struct gs_owner process;
+        int in;           /* index of the declared cgroup that contains it; -1: none */
+        const char *name; /* NULL: nobody */
+        uint32_t labels;
+    } rows[] = {
+        { { 10, 1 }, -1, "shop/web", 2 }, { { 10, 99 }, -1, "shop/web", 1 },
+        { { 11, 1 }, -1, NULL },          { { 20, 3 }, -1, "shop/a" },
+        { { 20, 4 }, -1, "shop/b" },      { { 20, 99 }, -1, NULL },
+        { { 30, 5 }, -1, "shop/c" },      { { 30, 6 }, -1, NULL },
+        { { 66, 7 }, -1, NULL },          { { 40, 7 }, -1, NULL },
+        { { 50, 8 }, -1, "shop/new" },    { { 60, 99 }, 0, "shop/job" },
+        { { 61, 99 }, 0, NULL },          { { 60, 99 }, -1, NULL },
+        { { 20, 3 }, 1, "shop/web" },     { { 10, 2 }, 1, "shop/web", 2 },
+    };
+    struct workload_table *t = table_of(items, GS_COUNT(items));
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct caller *c = workload_table_caller(
+            t, rows[i].process, rows[i].in < 0 ? NULL : &t->cgroups[rows[i].in]);
+
+        assert_string_equal(c ? c->name : "", rows[i].name ? rows[i].name : "");
+        assert_int_equal(c ? c->label_count : 0, rows[i].labels);
+    }
     workload_table_unref(t);
 }
 
@@ -124,7 +184,7 @@ publish(struct snapshot_hub *hub, const char *account, uint32_t uid)
     workload_table_unref(t);
     (void)snapshot_adopt(hub, 0);
     snapshot_reap(hub);
-    return workload_table_user(snapshot_current(hub)->workloads, uid)->id;
+    return user_of(snapshot_current(hub)->workloads, uid)->id;
 }
 
 static void
@@ -149,6 +209,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ports_become_instances_of_services),
         cmocka_unit_test(users_identify_one_service_account),
+        cmocka_unit_test(cgroups_come_before_users),
         cmocka_unit_test(listeners_identify_their_workloads),
         cmocka_unit_test(an_id_keeps_its_name_and_account),
     };

@@ -12,6 +12,12 @@
 #define GS_ADDR_TEXT 64        /* enough for any "address:port" and the NUL */
 #define GS_UID_NONE UINT32_MAX /* the owner of a socket is not known */
 
+struct gs_owner {    /* the process that created a socket */
+    uint32_t uid;    /* GS_UID_NONE: not known */
+    uint64_t cgroup; /* id in the cgroup v2 hierarchy; 0: not known, as before Linux 5.8 */
+};
+#define GS_OWNER_NONE ((struct gs_owner){ GS_UID_NONE, 0 })
+
 struct gs_addr {
     uint8_t family; /* 0 none, 4, 6 */
     uint16_t port;  /* host order */

@@ -25,6 +25,8 @@ bool gs_file_exists(const char *path);    /* of any type; true if that cannot be
 gs_err gs_file_rename(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
 gs_err gs_file_link(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
 void gs_file_remove(const char *path); /* also an empty directory */
+/* Removes a file so that it stays removed after a power failure. It may be missing. GS_E_IO. */
+gs_err gs_file_delete(const char *path, struct gs_why *why) GS_MUST_CHECK;
 
 #define GS_SERVICE_USER "gossamer" /* User= of the systemd unit */
 enum gs_file_use { GS_FILE_READ, GS_FILE_CONNECT };

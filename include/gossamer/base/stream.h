@@ -53,11 +53,11 @@ struct stream_ops {
     bool (*left)(const struct stream *s); /* see stream_peer_left(); NULL: unknown */
     bool (*here)(const struct stream *s); /* see stream_peer_is_here(); NULL: no */
     void (*keep_alive)(struct stream *s, const struct keep_alive *k); /* NULL: not needed */
-    struct stream *(*lower)(struct stream *s); /* the one that it wraps; NULL: none */
-    struct gs_addr (*peer)(struct stream *s);  /* NULL: unknown */
-    uint32_t (*uid)(const struct stream *s);   /* see stream_peer_uid(); NULL: unknown */
-    void (*ack)(struct stream *s);             /* see stream_ack(); NULL: not needed */
-    size_t (*held)(const struct stream *s);    /* memory besides `queue`; NULL: none */
+    struct stream *(*lower)(struct stream *s);              /* the one that it wraps; NULL: none */
+    struct gs_addr (*peer)(struct stream *s);               /* NULL: unknown */
+    struct gs_owner (*owner)(const struct stream *s);       /* of the peer; NULL: unknown */
+    void (*ack)(struct stream *s);                          /* see stream_ack(); NULL: not needed */
+    size_t (*held)(const struct stream *s);                 /* memory besides `queue`; NULL: none */
     void (*on_exit)(struct stream *s, enum stream_end how); /* see stream_end_on_exit(); or NULL */
     int (*detach)(struct stream *s); /* see stream_detach(); NULL: it has no descriptor */
 };
@@ -104,8 +104,8 @@ void stream_end_on_exit(struct stream *s, enum stream_end how);
 size_t stream_held(struct stream *s); /* the memory of its queues, in bytes */
 /* Is there output that closing would lose? */
 bool stream_has_unsent(struct stream *s);
-/* The user who owns the peer's socket; GS_UID_NONE: unknown, or not on this host. System calls. */
-uint32_t stream_peer_uid(const struct stream *s);
+/* The owner of the peer's socket; GS_OWNER_NONE: unknown, or not on this host. System calls. */
+struct gs_owner stream_peer_owner(const struct stream *s);
 /* Acknowledge the input now. A peer without TCP_NODELAY holds back the rest of its message until
  * then, and the kernel would wait 40 ms. */
 void stream_ack(struct stream *s);

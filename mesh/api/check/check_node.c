@@ -11,6 +11,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <gossamer/base/cgroup.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/problem.h>
 #include <gossamer/proxy.h>
@@ -22,6 +23,7 @@
 #include "mesh/node/faults.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
+#include "mesh/node/registry.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/services.h"
 #include "mesh/telemetry/stat_window.h"
@@ -219,8 +221,7 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
                   check_names_text(&names));
 }
 
-/* While an application is down, any user can listen on its port. Root's sockets are normal: systemd
- * and Docker open them for others. */
+/* While an application is down, any user can listen on its port. */
 static void
 put_foreign_listeners(struct check_lines *l, const struct workload_table *t)
 {
@@ -229,17 +230,55 @@ put_foreign_listeners(struct check_lines *l, const struct workload_table *t)
 
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
         for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
-            if (w->uid != GS_UID_NONE && p->owner != GS_UID_NONE && p->owner != w->uid &&
-                p->owner != 0)
+            if (p->is_reserved && !p->owner_gone && workload_is_stranger(p->owner, p->reserved_uid))
                 check_names_add(&names, "%s at %s (user %u, not %u)", p->service,
-                                gs_addr_text(&p->address, addr), p->owner, w->uid);
+                                gs_addr_text(&p->address, addr), p->owner, p->reserved_uid);
         }
     }
     if (names.count > 0)
-        check_put(l, "data plane", "listeners", CHECK_WARNING,
-                  "find the process with ss -ltnpe, and stop it unless it belongs to the service",
-                  "another user than identity.uid gets the requests of: %s",
-                  check_names_text(&names));
+        check_put(
+            l, "data plane", "listeners", CHECK_WARNING,
+            "find the process with ss -ltnpe; if it belongs to the service, register it again "
+            "or set listener_uid",
+            "these instances get no requests, because another user listens on their port: %s",
+            check_names_text(&names));
+}
+
+static void
+put_rejected_file(void *arg, const char *error)
+{
+    check_put(arg, "node", "services.d", CHECK_ERROR,
+              "correct the file; the node reads it again by itself", "not in effect: %s", error);
+}
+
+/* Problems that arise only from several sources together, or from the machine. */
+static void
+put_workloads(struct check_lines *l, const struct workload_table *t)
+{
+    struct check_names mixed = { .count = 0 };
+    char addr[GS_ADDR_TEXT];
+    struct gs_why why;
+
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
+            const struct local_service *s = local_services_find(
+                &t->services, &(struct local_service){ w->ns, p->service, p->port });
+
+            if (w->state == WORKLOAD_DECLARED && p->address.family != 0 &&
+                s->protocol != p->protocol)
+                check_names_add(
+                    &mixed, "%s at %s (%s, not %s)", p->service, gs_addr_text(&p->address, addr),
+                    workload_protocol_text(s->protocol), workload_protocol_text(p->protocol));
+        }
+    }
+    if (mixed.count > 0)
+        check_put(l, "data plane", "protocols", CHECK_WARNING,
+                  "declare the same protocol for all instances of a service",
+                  "these instances are used with the protocol of another instance: %s",
+                  check_names_text(&mixed));
+    if (t->cgroup_count > 0 && gs_cgroup_available(&why) != GS_E_OK)
+        check_put(l, "data plane", "cgroups", CHECK_WARNING, "use identity.uid instead",
+                  "identity.cgroup identifies no caller: %s", why.text);
 }
 
 /* Endpoints outside the mesh. Returns how many have failed. any: whether there is one at all. */
@@ -364,6 +403,7 @@ check_node_put(struct check_lines *l, const struct node *n)
 {
     put_ready(l, n);
     put_reload(l, n);
+    registry_errors(n->registry, put_rejected_file, l);
     put_outdated(l, n->config);
     put_process(l, n);
     put_old_processes(l, n);
@@ -373,6 +413,7 @@ check_node_put(struct check_lines *l, const struct node *n)
         return;
     put_instances(l, n, snapshot_current(n->hub));
     put_foreign_listeners(l, snapshot_current(n->hub)->workloads);
+    put_workloads(l, snapshot_current(n->hub)->workloads);
     put_services(l, n, snapshot_current(n->hub));
     put_limits(l, n);
     put_access_log(l, n);

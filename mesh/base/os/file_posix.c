@@ -253,6 +253,14 @@ gs_file_remove(const char *path)
         (void)rmdir(path);
 }
 
+gs_err
+gs_file_delete(const char *path, struct gs_why *why)
+{
+    if (unlink(path) == 0 ? sync_dir_of(path) : errno == ENOENT)
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_IO, "cannot delete %s: %s", path, strerror(errno));
+}
+
 /* ---- directories and locks ---- */
 
 gs_err

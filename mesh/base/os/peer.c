@@ -5,6 +5,7 @@
 #include <ifaddrs.h>
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
+#include <linux/rtnetlink.h>
 #include <linux/sock_diag.h>
 #include <net/if.h>
 #include <netinet/in.h>
@@ -144,8 +145,28 @@ find_client(const struct gs_addr *here, const struct gs_addr *there, unsigned de
     return ask(here, there, device, a) && socket_of(a) && socket_of(a)->idiag_state != TCP_LISTEN;
 }
 
-uint32_t
-peer_uid(int fd)
+static struct gs_owner
+owner_of(const union answer *a)
+{
+    struct gs_owner owner = { .cgroup = 0 };
+    struct inet_diag_msg m;
+    struct rtattr attribute;
+
+    memcpy(&m, a->bytes + NLMSG_HDRLEN, sizeof(m));
+    owner.uid = m.idiag_uid;
+    for (size_t at = NLMSG_SPACE(sizeof(m)); at + RTA_LENGTH(8) <= a->header.nlmsg_len;
+         at += RTA_ALIGN(attribute.rta_len)) {
+        memcpy(&attribute, a->bytes + at, sizeof(attribute));
+        if (attribute.rta_len < sizeof(attribute))
+            break;
+        if (attribute.rta_type == INET_DIAG_CGROUP_ID)
+            memcpy(&owner.cgroup, a->bytes + at + RTA_LENGTH(0), sizeof(owner.cgroup));
+    }
+    return owner;
+}
+
+struct gs_owner
+peer_owner(int fd)
 {
     struct gs_addr here, there;
     union answer a;
@@ -155,17 +176,17 @@ peer_uid(int fd)
                                             find_client(&here, &there, device_of(&here), &a)))
         m = socket_of(&a);
     /* The kernel reports closed sockets as root's. */
-    return m && m->idiag_inode != 0 ? m->idiag_uid : GS_UID_NONE;
+    return m && m->idiag_inode != 0 ? owner_of(&a) : GS_OWNER_NONE;
 }
 
-uint32_t
-gs_listen_uid(const struct gs_addr *addr)
+struct gs_owner
+gs_listen_owner(const struct gs_addr *addr)
 {
     union answer a;
     const struct inet_diag_msg *m = ask(&(struct gs_addr){ 0 }, addr, 0, &a) ? socket_of(&a) : NULL;
 
     /* A listener on 0.0.0.0 is found for the addresses of other hosts, too. */
     return m && m->idiag_state == TCP_LISTEN && (gs_addr_is_loopback(addr) || device_of(addr) > 0)
-               ? m->idiag_uid
-               : GS_UID_NONE;
+               ? owner_of(&a)
+               : GS_OWNER_NONE;
 }

@@ -2,12 +2,13 @@
 #pragma once
 
 #include <stdbool.h>
-#include <stdint.h>
+
+#include <gossamer/base/addr.h>
 
 /* Has the process at the other end closed its socket, and not only its sending side? False if that
  * is unknown, for example because it is on another host. */
 bool peer_has_closed(int fd);
 /* Is it on this host? False if that is unknown, and in another network namespace. */
 bool peer_is_here(int fd);
-/* The user who owns its socket; GS_UID_NONE: unknown. */
-uint32_t peer_uid(int fd);
+/* The owner of its socket; GS_OWNER_NONE: unknown. */
+struct gs_owner peer_owner(int fd);

@@ -367,10 +367,10 @@ tcp_keep_alive(struct stream *s, const struct keep_alive *k)
     keep_alive(tcp_of(s)->fd, (int)k->idle_s, (int)k->interval_s, (int)k->probes);
 }
 
-static uint32_t
-tcp_uid(const struct stream *s)
+static struct gs_owner
+tcp_owner(const struct stream *s)
 {
-    return peer_uid(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
+    return peer_owner(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
 }
 
 static void
@@ -393,7 +393,7 @@ static const struct stream_ops tcp_ops = {
     .here = tcp_here,
     .keep_alive = tcp_keep_alive,
     .on_exit = tcp_on_exit,
-    .uid = tcp_uid,
+    .owner = tcp_owner,
     .ack = tcp_ack,
     .peer = tcp_peer,
 };

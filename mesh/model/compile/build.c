@@ -160,6 +160,55 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
     return e;
 }
 
+/* Reads a key of slot_of(). False: the instance is another node's. */
+static bool
+read_local_key(const struct model *m, struct gs_slice key, struct gs_slice *service,
+               struct gs_slice *port, struct gs_addr *addr)
+{
+    const struct gs_id *self = &m->catalog.self->id;
+    size_t ip;
+
+    if (!gs_slice_cut(&key, ':', service) || !gs_slice_cut(&key, '/', port) ||
+        !gs_slice_starts(key, gs_slice((const char *)self, sizeof(*self))))
+        return false;
+    ip = key.len - sizeof(*self) - sizeof(addr->port);
+    if (ip != 4 && ip != sizeof(addr->ip))
+        return false;
+    *addr = (struct gs_addr){ .family = ip == 4 ? 4 : 6 };
+    memcpy(addr->ip, key.ptr + sizeof(*self), ip);
+    memcpy(&addr->port, key.ptr + sizeof(*self) + ip, sizeof(addr->port));
+    return true;
+}
+
+void
+model_instances_in_use(const struct model *m, struct gs_buf *out)
+{
+    const struct snapshot *root = snapshot_current(m->o.hub);
+    uint8_t listed[SLOTS_MAX / 8 + 1] = { 0 };
+    struct gs_slice key, service, port;
+    char text[GS_ADDR_TEXT];
+    struct gs_addr addr;
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count; k++)
+            listed[s->endpoints[k].slot / 8] |= (uint8_t)(1u << s->endpoints[k].slot % 8);
+    }
+    for (uint32_t at = 0; slots_next(m->o.slots, &at, &key); at++) {
+        struct slot *slot = slots_at(m->o.slots, at);
+        bool is_listed = listed[at / 8] >> at % 8 & 1;
+
+        if (!read_local_key(m, key, &service, &port, &addr))
+            continue;
+        if (!is_listed)
+            atomic_store(&slot->watched, true);
+        if (is_listed || atomic_load(&slot->active) > 0)
+            (void)gs_buf_printf(out, "\n%.*s %s %.*s ", GS_SLICE_FMT(service),
+                                gs_addr_text(&addr, text), GS_SLICE_FMT(port));
+    }
+}
+
 struct owner_texts { /* of the previous endpoint; endpoints of one node are adjacent */
     const struct catalog_owner *owner;
     struct gs_slice node, zone;

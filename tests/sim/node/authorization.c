@@ -120,7 +120,7 @@ another_user_listens(struct mesh *m)
     machines.at[0].listener_uid = 2000;
     add_services(m, "- { name: pay, identity: { uid: 2000 },\n"
                     "    instances: [{ address: '10.0.0.1:9000' }] }\n");
-    expect(m, !check_reports(m, "identity.uid"));
+    expect(m, !check_reports(m, "another user"));
     machines.at[0].listener_uid = 31337;
     mesh_run(m, 3 * SECOND);
     expect(m, check_reports(m, "pay at 10.0.0.1:9000 (user 31337, not 2000)"));

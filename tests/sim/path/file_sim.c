@@ -190,6 +190,14 @@ gs_file_remove(const char *path)
 }
 
 gs_err
+gs_file_delete(const char *path, struct gs_why *why)
+{
+    (void)why;
+    gs_file_remove(path);
+    return GS_E_OK;
+}
+
+gs_err
 gs_dir_trusted(const char *path, struct gs_why *why)
 {
     (void)path;

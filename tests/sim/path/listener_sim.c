@@ -1,9 +1,11 @@
 /* listener_sim.c - listening sockets with a backlog, and the table of descriptors. */
 #include "tests/sim/path/listener_sim.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cgroup.h>
 #include <gossamer/base/map.h>
 #include <gossamer/limits.h>
 
@@ -362,10 +364,34 @@ gs_listener_close(struct gs_listener *l)
     loop_news(l->loop, &l->news);
 }
 
-uint32_t
-gs_listen_uid(const struct gs_addr *addr)
+/* ---- owners ---- */
+
+struct gs_owner
+gs_listen_owner(const struct gs_addr *addr)
 {
     const struct machine *m = machine_at(addr);
 
-    return m && m->listener_uid != 0 ? m->listener_uid : GS_UID_NONE;
+    return m && m->listener_uid != 0 && find(addr)
+               ? (struct gs_owner){ m->listener_uid, addr->port }
+               : GS_OWNER_NONE;
+}
+
+gs_err
+gs_cgroup_match(uint64_t id, const char *const *names, size_t count, size_t *index)
+{
+    char unit[40];
+
+    (void)snprintf(unit, sizeof(unit), "u%llu.service", (unsigned long long)id);
+    for (*index = 0; *index < count; ++*index) {
+        if (strcmp(names[*index], unit) == 0)
+            return GS_E_OK;
+    }
+    return GS_E_NOT_FOUND;
+}
+
+gs_err
+gs_cgroup_available(struct gs_why *why)
+{
+    (void)why;
+    return GS_E_OK;
 }

@@ -323,12 +323,14 @@ tcp_stream_here(const struct stream *s)
     return e->peer->machine == e->machine;
 }
 
-static uint32_t
-tcp_stream_uid(const struct stream *s)
+static struct gs_owner
+tcp_stream_owner(const struct stream *s)
 {
-    uint32_t uid = tcp_of((struct stream *)(uintptr_t)s)->end->machine->client_uid;
+    const struct machine *m = tcp_of((struct stream *)(uintptr_t)s)->end->machine;
 
-    return uid != 0 && tcp_stream_here(s) ? uid : GS_UID_NONE;
+    return m->client_uid != 0 && tcp_stream_here(s)
+               ? (struct gs_owner){ m->client_uid, m->client_cgroup }
+               : GS_OWNER_NONE;
 }
 
 static struct gs_addr
@@ -375,7 +377,7 @@ static const struct stream_ops tcp_ops = {
     .keep_alive = tcp_stream_keep_alive,
     .on_exit = tcp_stream_on_exit,
     .peer = tcp_stream_peer,
-    .uid = tcp_stream_uid,
+    .owner = tcp_stream_owner,
 };
 
 static struct tcp_stream *

@@ -1,0 +1,429 @@
+/* register.c - adds and removes instances of this node.
+ *
+ *     POST /api/v1/register?wait=60s     {"name": "web", "instances": [{"address": "IP:PORT"}]}
+ *     POST /api/v1/deregister?wait=60s   the same; without "port", for all ports
+ *
+ * The body is an item of `services` in the configuration, with at most one instance.
+ *
+ *     register    SAVING ─▶ CHECKING ──healthy──▶ RESERVING ─▶ ANNOUNCING ─▶ 200
+ *     deregister  SAVING ─▶ DRAINING ──no requests left──────▶ ANNOUNCING ─▶ 200
+ *
+ * 504: the change is saved, but `wait` ran out. 503: the node stops or is being replaced; repeat
+ * the request. Nodes that do not confirm cause warnings. */
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/api/params.h"
+#include "mesh/config/json.h"
+#include "mesh/host/registration.h"
+#include "mesh/node/announce.h"
+#include "mesh/node/health.h"
+#include "mesh/node/instances.h"
+#include "mesh/node/node.h"
+#include "mesh/node/registry.h"
+#include "mesh/node/workloads.h"
+
+#define WAIT_MS 60000
+#define RECHECK_MIN_MS 50 /* an application that is starting is checked more often than usual */
+#define RECHECK_MAX_MS 500
+#define CODE_LATER "GS0504" /* the change takes effect later, here or on another node */
+#define CODE_STAYS "GS0409" /* the instance still gets requests */
+
+enum step { SAVING, CHECKING, RESERVING, DRAINING, ANNOUNCING };
+
+struct request {
+    struct node *node;
+    struct admin_call *call;
+    struct gs_arena *arena; /* of the call */
+    bool adds;
+    enum step step;
+    struct config *body;
+    struct instance_key key; /* borrows from body */
+    const char *name;        /* of its file */
+    const char *label;       /* for messages: "web at 127.0.0.1:8080" */
+    bool existed;
+    uint64_t began_ms, wait_ms, recheck_ms;
+    enum { UNCHECKED, FAILED, PASSED } check; /* the last one since it was saved */
+    struct registry_job *job;
+    struct announce *announce;
+    struct instance_watch watch;
+    struct gs_timer deadline, recheck;
+    struct gs_problems problems;
+};
+
+/* ---- responses ---- */
+
+static void
+request_free(struct request *q)
+{
+    if (q->job)
+        registry_detach(q->job);
+    announce_free(q->announce);
+    gs_list_remove(&q->watch.link);
+    gs_loop_disarm(q->node->loop, &q->deadline);
+    gs_loop_disarm(q->node->loop, &q->recheck);
+    gs_problems_fini(&q->problems);
+    config_free(q->body);
+    gs_free(q);
+}
+
+static void
+fail(struct request *q, unsigned status, const char *hint, const char *message)
+{
+    if (message)
+        admin_error(q->call, status, gs_arena_printf(q->arena, "GS0%u", status), hint, "%s",
+                    message);
+    else
+        admin_error_problems(q->call, status, &q->problems);
+    request_free(q);
+}
+
+static void
+respond(struct request *q)
+{
+    char address[GS_ADDR_TEXT];
+    struct json_out j;
+    struct gs_buf out;
+
+    gs_buf_init(&out, ADMIN_BODY_MAX);
+    json_init(&j, &out);
+    json_obj(&j);
+    json_kstr(&j, "service", q->key.service);
+    json_kstr(&j, "namespace", q->key.ns);
+    if (q->key.address.family != 0)
+        json_kstr(&j, "address", gs_addr_text(&q->key.address, address));
+    json_kstr(&j, "state", q->adds ? "registered" : q->existed ? "deregistered" : "not registered");
+    json_ku64(&j, "asked", q->announce ? announce_asked(q->announce) + 1 : 0);
+    json_ku64(&j, "confirmed", q->announce ? announce_confirmed(q->announce) + 1 : 0);
+    json_ku64(&j, "ms", q->node->loop->now_ms - q->began_ms);
+    admin_problems_json(&j, &q->problems);
+    json_obj_end(&j);
+    admin_reply_json(q->call, 200, &out);
+    request_free(q);
+}
+
+static void
+on_stopped(struct instance_watch *w)
+{
+    fail(GS_CONTAINER(w, struct request, watch), 503, "try again",
+         "the node is stopping, or a new process is taking over");
+}
+
+static void
+on_left(void *arg)
+{
+    fail(arg, 400, NULL, "the client has left");
+}
+
+static void
+on_deadline(struct gs_timer *t)
+{
+    struct request *q = GS_CONTAINER(t, struct request, deadline);
+    const struct instance_key *k = &q->key;
+    const char *why = health_failure(
+        q->node->health,
+        gs_slice_str(gs_arena_printf(q->arena, "%s/%s:%u", k->ns, k->service, k->port)),
+        &k->address);
+
+    if (q->adds)
+        fail(q, 504, "it gets requests as soon as it is healthy; gossamer deregister undoes this",
+             gs_arena_printf(q->arena, "%s is registered, but not healthy: %s", q->label,
+                             why ? why : "it has not passed enough health checks yet"));
+    else
+        fail(q, 504, "repeat the command to wait longer; stopping the instance now cuts them",
+             gs_arena_printf(q->arena, "%s is deregistered, but still has requests or connections",
+                             q->label));
+}
+
+/* ---- other nodes ---- */
+
+static void
+on_announced(void *arg)
+{
+    struct request *q = arg;
+    struct gs_slice name;
+    const char *why;
+
+    for (size_t at = 0; announce_next_lagging(q->announce, &at, &name, &why);)
+        gs_problem_hint(&q->problems,
+                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
+                                   "node %.*s has not confirmed, and gets the change later: it %s",
+                                   GS_SLICE_FMT(name), why),
+                        "gossamer members");
+    respond(q);
+}
+
+/* ANNOUNCE_WORKERS takes at most ANNOUNCE_MS, so it needs no deadline. */
+static void
+announce(struct request *q)
+{
+    const char *prefix = gs_arena_printf(q->arena, "%s/%s:", q->key.ns, q->key.service);
+
+    q->step = ANNOUNCING;
+    gs_loop_disarm(q->node->loop, &q->deadline);
+    if (gs_fsm_is(&q->node->phase, NODE_NOT_READY)) {
+        gs_problem_hint(&q->problems,
+                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER,
+                                   "this node is not ready; the change takes effect when it is"),
+                        "gossamer check");
+        respond(q);
+        return;
+    }
+    q->announce = announce_start(
+        q->node, &(struct announce_options){ q->adds ? "register" : "deregister", ANNOUNCE_WORKERS,
+                                             on_announced, q, prefix });
+}
+
+/* ---- waiting until it is healthy ---- */
+
+static void
+on_reserved(void *arg, const char *error)
+{
+    struct request *q = arg;
+
+    (void)error; /* this job writes nothing */
+    q->job = NULL;
+    announce(q);
+}
+
+static void
+on_recheck(struct gs_timer *t)
+{
+    struct request *q = GS_CONTAINER(t, struct request, recheck);
+    struct health_check check = { q->key.ns, q->key.service, q->key.port, q->key.address };
+    struct node *n = q->node;
+
+    if (registry_count(n->registry, q->name) == 0) {
+        fail(q, 409, NULL, gs_arena_printf(q->arena, "%s was deregistered meanwhile", q->label));
+        return;
+    }
+    if (q->check == PASSED && health_get(n->health, &check) == HEALTH_UP) {
+        q->step = RESERVING; /* the registry has begun to write down the owner of the port */
+        gs_loop_disarm(n->loop, &q->deadline);
+        q->job = registry_sync(n->registry, on_reserved, q);
+        return;
+    }
+    if (q->check != PASSED)
+        health_check_now(n->health, &check);
+    gs_loop_arm(n->loop, t, q->recheck_ms);
+    q->recheck_ms = q->recheck_ms < RECHECK_MAX_MS / 2 ? 2 * q->recheck_ms : RECHECK_MAX_MS;
+}
+
+/* Only a new result counts: the application may have restarted since the last one. */
+static void
+on_checked(struct instance_watch *w, const struct health_check *check, bool passed, uint32_t uid)
+{
+    struct request *q = GS_CONTAINER(w, struct request, watch);
+
+    (void)uid;
+    if (q->step != CHECKING || check->port != q->key.port ||
+        !gs_addr_eq(&check->address, &q->key.address) ||
+        strcmp(check->service, q->key.service) != 0 || strcmp(check->ns, q->key.ns) != 0)
+        return;
+    q->check = passed ? PASSED : FAILED;
+    if (passed)
+        gs_loop_arm(q->node->loop, &q->recheck, 1);
+}
+
+/* ---- waiting until its requests have ended ---- */
+
+static void
+on_use_changed(struct instance_watch *w)
+{
+    struct request *q = GS_CONTAINER(w, struct request, watch);
+    const struct workload *found = NULL;
+    struct gs_buf in_use;
+
+    if (q->step != DRAINING)
+        return;
+    if (instance_find(q->node->workloads->table, &q->key, &found)) {
+        if (found->state == WORKLOAD_DECLARED)
+            fail(q, 409, NULL, gs_arena_printf(q->arena, "%s was added again meanwhile", q->label));
+        return;
+    }
+    gs_buf_init(&in_use, IN_USE_BYTES_MAX);
+    if (node_instances_in_use(q->node, &in_use) &&
+        !instance_is_in_use(&q->key, gs_buf_cstr(&in_use)))
+        announce(q);
+    gs_buf_fini(&in_use);
+}
+
+/* ---- saving ---- */
+
+static void
+on_saved(void *arg, const char *error)
+{
+    struct request *q = arg;
+
+    q->job = NULL;
+    if (error) {
+        fail(q, 507, "gossamer check", error);
+    } else if (q->wait_ms == 0) {
+        respond(q);
+    } else if (q->key.address.family == 0) {
+        announce(q);
+    } else {
+        q->step = q->adds ? CHECKING : DRAINING;
+        gs_loop_arm(q->node->loop, &q->deadline, q->wait_ms);
+        if (q->adds)
+            on_recheck(&q->recheck);
+        else
+            on_use_changed(&q->watch);
+    }
+}
+
+/* ---- the request ---- */
+
+/* The file that declares the instance; NULL: none does. */
+static const char *
+declared_in(const struct request *q)
+{
+    const struct node_workloads *w = q->node->workloads;
+
+    for (size_t i = 0; q->key.address.family != 0 && i < w->sources.count; i++) {
+        const struct workload_source *s = &w->sources.items[i];
+
+        if (s->kind != SOURCE_REGISTRATION && instance_find(s->table, &q->key, NULL))
+            return s->kind == SOURCE_CONFIG ? q->node->config->file : s->name;
+    }
+    return NULL;
+}
+
+/* False: it was refused. */
+static bool
+read_body(struct request *q, struct gs_slice text)
+{
+    const struct config_service *s;
+    char address[GS_ADDR_TEXT];
+    struct tree *root;
+
+    if (tree_parse_json(text, NULL, q->arena, &root, &q->problems) != GS_E_OK ||
+        config_load_services(q->node->config, NULL, text, &q->body, &q->problems) != GS_E_OK) {
+        for (size_t i = 0; i < q->problems.count; i++)
+            q->problems.items[i].line = q->problems.items[i].column = 0;
+        fail(q, 422, NULL, NULL);
+        return false;
+    }
+    s = q->body->services.items;
+    if (tree_find(root, "services") || s->instances.count > 1) {
+        fail(q, 422, "send one request for each instance",
+             "the body must be one service, with at most one instance");
+        return false;
+    }
+    q->key = (struct instance_key){ s->ns, s->name };
+    q->key.port = q->adds || tree_find(root, "port") ? (uint16_t)s->port : 0;
+    q->label = s->name;
+    if (s->instances.count > 0) {
+        q->key.address = s->instances.items->address;
+        q->label =
+            gs_arena_printf(q->arena, "%s at %s", s->name, gs_addr_text(&q->key.address, address));
+    }
+    q->name = registration_name(q->arena, s->ns, s->name, &q->key.address, q->key.port);
+    q->existed = registry_count(q->node->registry, q->name) > 0;
+    if (!declared_in(q))
+        return true;
+    if (!q->adds && q->existed) {
+        (void)GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
+                         "%s still gets requests, because %s declares it", q->label,
+                         declared_in(q));
+        q->wait_ms = 0;
+        return true;
+    }
+    fail(q, 409, "edit that file, or use gossamer drain",
+         gs_arena_printf(q->arena, "%s is declared in %s", q->label, declared_in(q)));
+    return false;
+}
+
+static struct request *
+request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const names[] = { "wait" };
+    static const struct value_type duration = { VALUE_DURATION, NULL, 0, 86400000 };
+    uint64_t wait_ms = WAIT_MS;
+    struct request *q;
+
+    if (!params_known(c, r, names, GS_COUNT(names)) ||
+        !params_value(c, r, "wait", &duration, &wait_ms))
+        return NULL;
+    q = gs_alloc(sizeof(*q));
+    *q = (struct request){
+        n,
+        c,
+        r->arena,
+        .began_ms = n->loop->now_ms,
+        .wait_ms = wait_ms,
+        .recheck_ms = RECHECK_MIN_MS,
+        .watch = { .checked = on_checked, .use_changed = on_use_changed, .stopped = on_stopped }
+    };
+    gs_problems_init(&q->problems);
+    gs_timer_init(&q->deadline, on_deadline);
+    gs_timer_init(&q->recheck, on_recheck);
+    gs_list_init(&q->watch.link);
+    gs_list_push_back(&n->instance_watches, &q->watch.link);
+    admin_on_left(c, on_left, q);
+    if (n->duty == NODE_ACTIVE && !gs_fsm_is(&n->phase, NODE_DRAINING))
+        return q;
+    on_stopped(&q->watch);
+    return NULL;
+}
+
+/* The service of this node if it has other instances with another protocol; else NULL. */
+static const struct local_service *
+other_protocol(const struct request *q, const struct local_service *s)
+{
+    const struct local_service *now = local_services_find(&q->node->workloads->table->services, s);
+
+    for (size_t i = 0; now && now->protocol != s->protocol && i < now->instance_count; i++) {
+        if (s->instance_count > 0 && !now->instances[i].leaving &&
+            !gs_addr_eq(&now->instances[i].address, &q->key.address))
+            return now;
+    }
+    return NULL;
+}
+
+void
+api_register(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct request *q = request_new(n, c, r);
+    const struct local_service *other;
+    struct workload_table *t;
+    struct gs_why why;
+
+    if (!q)
+        return;
+    q->adds = true;
+    if (!read_body(q, r->body))
+        return;
+    t = node_workloads_of(n->workloads, q->body);
+    other = other_protocol(q, t->services.items);
+    if (other)
+        fail(
+            q, 409,
+            gs_arena_printf(r->arena, "add --protocol %s", workload_protocol_text(other->protocol)),
+            "the other instances of this service and port have another protocol");
+    else if (!q->existed && registry_count(n->registry, "") >= REGISTRY_FILES_MAX)
+        fail(q, 422, "deregister instances that are gone",
+             gs_arena_printf(r->arena, "this node has %d registrations already",
+                             REGISTRY_FILES_MAX));
+    else if (node_services_fit(n, t, &why) != GS_E_OK)
+        fail(q, 422, NULL, why.text);
+    else
+        q->job = registry_put(n->registry, q->name, r->body, on_saved, q);
+    workload_table_unref(t);
+}
+
+void
+api_deregister(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct request *q = request_new(n, c, r);
+
+    if (!q || !read_body(q, r->body))
+        return;
+    if (!q->existed && q->key.address.family == 0)
+        gs_problem_hint(&q->problems,
+                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
+                                   "no caller has the name %s; instances are not affected",
+                                   q->label),
+                        "to remove an instance, add its address");
+    q->job = registry_remove(n->registry, q->name, on_saved, q);
+}

@@ -1,0 +1,153 @@
+/* config_services.c - documents that only declare services: files in services.d, and registrations.
+ * They have the keys and the rules of `services` in the configuration file. */
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
+#include <gossamer/limits.h>
+
+#include "mesh/config/codes.h"
+#include "mesh/config/config_apply.h"
+
+#define ONE_SERVICE "services[0]"
+
+const char *
+config_services_dir(const struct config *c, struct gs_arena *arena)
+{
+    const char *slash = c->file ? strrchr(c->file, '/') : NULL;
+
+    if (!c->file)
+        return NULL;
+    return gs_arena_printf(arena, "%.*sservices.d", slash ? (int)(slash + 1 - c->file) : 0,
+                           c->file);
+}
+
+bool
+config_is_services_file(const char *name)
+{
+    const char *dot = strrchr(name, '.');
+
+    return name[0] != '.' && dot && value_among("yaml|yml|json", dot + 1);
+}
+
+/* Returns true if the document has the keys of one service. */
+static bool
+apply_document(const struct config_apply *a, struct config *c, struct tree *root)
+{
+    struct tree list = { TREE_SEQ, .line = root->line, .items = &root, .count = 1 };
+    struct tree_pair pair = { GS_SLICE("services"), .value = &list };
+
+    if (root->kind == TREE_MAP && !tree_find(root, "services")) {
+        config_apply_tree(a, c, &(struct tree){ TREE_MAP, .pairs = &pair, .count = 1 });
+        return true;
+    }
+    for (size_t i = 0; root->kind == TREE_MAP && i < root->count; i++) {
+        if (!gs_slice_eq(root->pairs[i].key, pair.key)) {
+            (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file,
+                                  root->pairs[i].line, root->pairs[i].column, NULL,
+                                  "\"%s\" is not allowed here, only \"services\"",
+                                  root->pairs[i].key.ptr);
+            return false;
+        }
+    }
+    config_apply_tree(a, c, root);
+    return false;
+}
+
+/* An empty file is probably being written. */
+static bool
+apply_text(const struct config_apply *a, struct config *c, struct gs_slice text)
+{
+    struct tree_docs docs;
+
+    if (tree_parse_yaml(text, a->file, a->arena, &docs, a->problems) != GS_E_OK)
+        return false;
+    if (docs.count == 1)
+        return apply_document(a, c, docs.docs[0]);
+    if (docs.count == 0)
+        gs_problem_hint(a->problems,
+                        gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file, 1, 1,
+                                        NULL, "the document is empty"),
+                        "to remove its services, delete the file or write services: []");
+    else
+        (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, a->file,
+                              docs.docs[1]->line, docs.docs[1]->column, NULL,
+                              "the file must have a single document");
+    return false;
+}
+
+/* Fields are named as they were written: "port", not "services[0].port". */
+static void
+shorten_fields(struct gs_problems *problems, size_t first)
+{
+    for (struct gs_problem *p = problems->items + first; p < problems->items + problems->count;
+         p++) {
+        if (p->field && strncmp(p->field, ONE_SERVICE, strlen(ONE_SERVICE)) == 0)
+            p->field = p->field[strlen(ONE_SERVICE)] ? p->field + strlen(ONE_SERVICE ".") : NULL;
+    }
+}
+
+gs_err
+config_load_services(const struct config *node, const char *file, struct gs_slice text,
+                     struct config **out, struct gs_problems *problems)
+{
+    struct config *c = gs_zalloc(sizeof(*c));
+    struct config_apply a = { .arena = &c->arena, .problems = problems, .file = file };
+    size_t errors_before = problems->errors, first = problems->count;
+    bool is_one;
+
+    gs_arena_init(&c->arena, NULL, 0, 16384);
+    config_apply_defaults(&a, SCHEMA_CONFIG, c);
+    is_one = apply_text(&a, c, text);
+    c->node = node->node;
+    c->ns = node->ns;
+    c->proxy = node->proxy;
+    c->admin = node->admin;
+    c->gossip = node->gossip;
+    c->external = node->external;
+    c->file = file;
+    config_derive_defaults(c);
+    config_rules_check_services(c, problems);
+    if (is_one && problems->count > first)
+        shorten_fields(problems, first);
+    if (problems->errors > errors_before) {
+        config_free(c);
+        return GS_E_INVALID;
+    }
+    *out = c;
+    return GS_E_OK;
+}
+
+struct dir_check {
+    const struct config *node;
+    const char *dir;
+    struct gs_problems *problems;
+};
+
+static void
+check_file(void *arg, const char *name)
+{
+    const struct dir_check *d = arg;
+    struct config *c = NULL;
+    struct gs_buf text;
+    struct gs_why why;
+    const char *path;
+
+    if (!config_is_services_file(name))
+        return;
+    path = gs_arena_printf(&d->problems->arena, "%s/%s", d->dir, name);
+    gs_buf_init(&text, TREE_TEXT_MAX);
+    if (gs_file_read(path, GS_FILE_REGULAR, &text, &why) != GS_E_OK)
+        (void)gs_problems_add(d->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, path, 1, 1, NULL, "%s",
+                              why.text);
+    else if (config_load_services(d->node, path, gs_buf_slice(&text), &c, d->problems) == GS_E_OK)
+        config_free(c);
+    gs_buf_fini(&text);
+}
+
+void
+config_check_services_dir(const struct config *c, struct gs_problems *problems)
+{
+    struct dir_check d = { c, config_services_dir(c, &problems->arena), problems };
+
+    if (d.dir)
+        gs_dir_list(d.dir, check_file, &d);
+}

@@ -1,0 +1,43 @@
+/* registry.h - two sources of workloads that change while the node runs: the files in services.d,
+ * and the registrations in state_dir. Control thread.
+ *
+ * Both are folders of documents, and the node uses what is on the disk. So a change by the API, by
+ * a command while the node was stopped, and by configuration management all take the same way:
+ *
+ *     job: write or delete a file ─▶ read both folders ─▶ node_workloads_put() for each change
+ *          └──────────── thread pool ────────────────┘
+ *
+ * A document with an error changes nothing: its last valid content stays in use. */
+#pragma once
+
+#include <gossamer/base/err.h>
+#include <gossamer/base/slice.h>
+
+struct node;
+struct registry;
+struct registry_job;
+
+#define REGISTRY_FILES_MAX 1024 /* in each folder */
+
+/* Reads both folders, and puts them into n->workloads. Blocks. */
+struct registry *registry_new(struct node *n);
+void registry_free(struct registry *r);  /* after the loop has ended; accepts NULL */
+void registry_start(struct registry *r); /* follow changes, until node_instances_stop() */
+void registry_read(struct registry *r);  /* do not wait for the next periodic read */
+
+/* Called from the loop when the change is on disk and in the workload table. error: NULL, or why
+ * writing has failed. Not called after instance_watch.stopped. */
+typedef void (*registry_done_cb)(void *arg, const char *error);
+
+/* Jobs run in order. name: see registration_name(). The result is valid until done is called. */
+struct registry_job *registry_put(struct registry *r, const char *name, struct gs_slice text,
+                                  registry_done_cb done, void *arg);
+struct registry_job *registry_remove(struct registry *r, const char *name, registry_done_cb done,
+                                     void *arg);
+struct registry_job *registry_sync(struct registry *r, registry_done_cb done, void *arg);
+void registry_detach(struct registry_job *j); /* it still runs, but done is not called */
+
+size_t registry_count(const struct registry *r, const char *name); /* registrations that match */
+/* Calls each() for every file that is not in effect: "FILE:LINE:COLUMN: FIELD: MESSAGE". */
+void registry_errors(const struct registry *r, void (*each)(void *arg, const char *error),
+                     void *arg);
