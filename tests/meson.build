@@ -17,7 +17,7 @@ net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity',
                   'routing'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
-                  'observing', 'takeover'],
+                  'instances', 'observing', 'takeover'],
     'net_capture': ['capture'],
 }
 

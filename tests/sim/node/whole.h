@@ -31,5 +31,6 @@ struct process *whole_take_over(struct node *n);
 extern const struct scenario_of_path basic_scenarios[], external_scenarios[], balancing_scenarios[],
     broken_scenarios[], fault_scenarios[], partition_scenarios[], trust_scenarios[],
     authorization_scenarios[], regression_scenarios[], evidence_scenarios[], diagnosis_scenarios[],
-    membership_scenarios[], takeover_scenarios[], whole_tunnel_scenarios[], whole_chaos_scenarios[];
+    membership_scenarios[], takeover_scenarios[], whole_tunnel_scenarios[], instance_scenarios[],
+    whole_chaos_scenarios[];
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

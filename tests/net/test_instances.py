@@ -1,0 +1,122 @@
+"""Instances come and go without a reload, and callers are identified by their cgroup."""
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from lib.addresses import new_address
+from lib.gossamer import cli, manifest
+from lib.wait import DEADLINE_S, wait_for
+
+
+def test_deployments_fail_no_request(mesh):
+    """The only instance is replaced four times, and killed as soon as `deregister` returns."""
+    a, b = mesh.node(), mesh.node()
+    apps, done = [mesh.app("blue"), mesh.app("green")], threading.Event()
+
+    def load(node):
+        statuses = []
+        with node.client() as c:
+            while not done.is_set():
+                statuses.append(c.ask("POST", "/echo", host="web", body=b"x").status)
+        return statuses
+
+    assert "confirmed by 2 of 2" in a.cli("register", "web", apps[0].address, "--health", "/healthz")[0]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        loads = [pool.submit(load, n) for n in (a, b)]
+        try:
+            for i in range(4):
+                old, new = apps[i % 2], apps[1 - i % 2]
+                a.cli("register", "web", new.address, "--health", "/healthz", "--label", f"version=v{i}")
+                if i == 2:
+                    a.take_over()
+                a.cli("deregister", "web", old.address)
+                old.stop()
+                assert b.states("web") == {new.address: "healthy"}
+                old.start()
+        finally:
+            done.set()
+    assert [set(f.result()) for f in loads] == [{200}, {200}]
+
+
+def test_commands_work_while_the_node_is_stopped(mesh):
+    n, old, new = mesh.node(namespace="shop"), mesh.app("old"), mesh.app("new")
+    n.cli("register", "web", old.address, "--port", "81")
+    assert "status 500" in n.cli("register", "bad", old.address, "--health", "/status/500", "--timeout", "1s", code=4)[1]
+    assert "proxy.outbound" in n.cli("register", "web", "%s:%d" % n.outbound, code=1)[1]
+    n.stop()
+    assert "warning" in n.cli("deregister", "web", old.address)[1]
+    assert n.json("register", "web", new.address)["state"] == "saved"
+    n.cli("register", "web", "nowhere", code=1)
+    cli("register", "web", new.address, "--socket", n.socket + ".misspelt", code=3)
+    n.start()
+    wait_for("the new instance", lambda: n.states("web") == {new.address: "healthy"})
+
+
+def test_files_in_services_d(mesh):
+    n, app = mesh.node(), mesh.app("a")
+    file = n.folder / "services.d" / "web.yaml"
+    file.parent.mkdir()
+    file.write_text(f"services:\n- name: web\n  instances: [{{ address: '{app.address}' }}]\n")
+    wait_for("the instance", lambda: n.states("web") == {app.address: "healthy"})
+    file.write_text("services:\n- name: web\n  port: eighty\n")
+    assert "web.yaml:3:9" in n.cli("check", "--pre", "-c", str(n.file), code=1)[0]
+    n.signal("HUP")
+    wait_for("the report", lambda: any("web.yaml:3:9" in r["why"] for r in n.logged("services.rejected")))
+    assert n.ask(host="web").status == 200
+
+
+@pytest.fixture
+def cgroup():
+    """A new cgroup v2 that is a slice; removed with all below it."""
+    roots = [r for r in map(pathlib.Path, ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")) if (r / "cgroup.controllers").exists()]
+    if not roots or not os.access(roots[0] / "cgroup.procs", os.W_OK):
+        pytest.skip("this user cannot create cgroups: identity by cgroup was not tested")
+    top = roots[0] / f"gossamer{os.getpid()}.slice"
+    top.mkdir()
+    yield top
+    for folder, _, _ in os.walk(top, topdown=False):
+        os.rmdir(folder)
+
+
+def socket_in(cgroup):
+    """A TCP socket that a process in this cgroup has created."""
+    cgroup.mkdir(parents=True, exist_ok=True)
+    here, there = socket.socketpair()
+    script = ("import socket, sys; open(sys.argv[1], 'w').write('0'); s = socket.socket();"
+              "socket.send_fds(socket.socket(fileno=0), [b'x'], [s.fileno()])")
+    with here, there:
+        subprocess.run([sys.executable, "-Sc", script, cgroup / "cgroup.procs"], stdin=there, check=True, timeout=DEADLINE_S)
+        return socket.socket(fileno=socket.recv_fds(here, 1, 1)[1][0])
+
+
+def test_callers_of_one_user_are_told_apart(mesh, cgroup):
+    n, host = mesh.node(), new_address()
+
+    def status_from(unit):
+        with socket_in(cgroup / unit) as s:
+            s.settimeout(DEADLINE_S)
+            s.connect(n.outbound)
+            s.sendall(b"GET / HTTP/1.1\r\nHost: target\r\n\r\n")
+            return int(s.makefile("rb").readline().split()[1])
+
+    n.cli("register", "target", mesh.app("target").address)
+    n.cli("register", "backup", "--cgroup", "backup.service")
+    n.cli("register", "report", "--cgroup", f"/{cgroup.name}/box/report")
+    with contextlib.ExitStack() as stack:
+        for port, name in enumerate(("pay", "shop"), 9001):
+            listener = stack.enter_context(socket_in(cgroup / f"{name}.service"))
+            listener.bind((host, port))
+            listener.listen(1000)
+            n.cli("register", name, f"{host}:{port}")
+        principals = [f"cluster.local/ns/default/sa/{name}" for name in ("pay", "backup", "report")]
+        mesh.apply(n, manifest("AuthorizationPolicy", "a", {"rules": [{"from": [{"source": {"principals": principals}}]}]}))
+        want = {"pay.service": 200, "shop.service": 403, "backup.service/child": 200, "box/report": 200,
+                "user@1000.service/backup.service": 403}
+        assert {unit: status_from(unit) for unit in want} == want
