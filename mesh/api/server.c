@@ -12,7 +12,6 @@
 #include "mesh/api/server_peers.h"
 #include "mesh/node/node.h"
 
-enum access { ACCESS_OPEN, ACCESS_LOCAL, ACCESS_PEER };
 enum door_kind { DOOR_UNIX, DOOR_TCP, DOOR_PEERS };
 
 struct door { /* a listener, or the other nodes; `handler` must be first */
@@ -26,6 +25,7 @@ struct door { /* a listener, or the other nodes; `handler` must be first */
 
 struct admin {
     struct node *node;
+    const struct admin_routes *routes;
     struct gs_loop *loop;
     struct door unix_door, tcp_door, peer_door;
     struct gs_list conns;
@@ -58,16 +58,6 @@ struct admin_call {
     void (*left)(void *arg);     /* see admin_on_left() */
     void *left_arg;
     bool request_over, replied, early, scrapes;
-};
-
-static const struct {
-    struct gs_slice method, path;
-    admin_fn fn;
-    enum access access;
-} routes[] = {
-#define X(m, p, f, a) { { m, sizeof(m) - 1 }, { p, sizeof(p) - 1 }, f, ACCESS_##a },
-#include "mesh/api/routes.def"
-#undef X
 };
 
 /* ---- requests ---- */
@@ -418,7 +408,7 @@ can_afford(struct admin_call *c, admin_fn fn)
 {
     struct admin *a = c->door->admin;
 
-    if (c->door->kind == DOOR_UNIX || fn == api_live || fn == api_ready || fn == api_confirm)
+    if (c->door->kind == DOOR_UNIX || a->routes->is_urgent(fn))
         return true;
     if (c->door->kind == DOOR_PEERS)
         return admin_peers_held(&a->peers) < ADMIN_HELD_BYTES;
@@ -436,6 +426,7 @@ dispatch(struct admin_call *c)
 {
     ptrdiff_t q = gs_slice_find(c->head.path, '?');
     struct admin_request r = { .method = c->head.method, .arena = &c->arena };
+    const struct admin_route *routes = c->door->admin->routes->items;
     bool path_known = false;
 
     r.path = q < 0 ? c->head.path : gs_slice_head(c->head.path, (size_t)q);
@@ -445,7 +436,7 @@ dispatch(struct admin_call *c)
         admin_error(c, 421, "GS0421", NULL, "another node has this address now");
         return;
     }
-    for (size_t i = 0; i < GS_COUNT(routes); i++) {
+    for (size_t i = 0; i < c->door->admin->routes->count; i++) {
         if (!path_fits(routes[i].path, r.path))
             continue;
         path_known = true;
@@ -692,6 +683,7 @@ admin_start(const struct admin_options *o)
     struct admin *a = gs_zalloc(sizeof(*a));
 
     a->node = o->node;
+    a->routes = o->routes;
     a->loop = o->loop;
     gs_list_init(&a->conns);
     gs_list_init(&a->streams);

@@ -24,8 +24,22 @@ struct admin_request {
 
 typedef void (*admin_fn)(struct node *n, struct admin_call *c, const struct admin_request *r);
 
+struct admin_route { /* a row of routes.def */
+    struct gs_slice method, path;
+    admin_fn fn;
+    enum { ACCESS_OPEN, ACCESS_LOCAL, ACCESS_PEER } access;
+};
+
+struct admin_routes {
+    const struct admin_route *items;
+    size_t count;
+    bool (*is_urgent)(admin_fn fn); /* it gets a response whatever the load */
+};
+extern const struct admin_routes api_routes;
+
 struct admin_options {
     struct node *node;
+    const struct admin_routes *routes;
     struct gs_loop *loop;
     struct h1_pool *pool;
     int unix_fd, tcp_fd; /* listening sockets; it takes ownership */

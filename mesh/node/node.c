@@ -270,7 +270,7 @@ take_socket(struct running *r, enum listener_role role)
 static void
 start_admin(struct running *r)
 {
-    r->admin = admin_start(&(struct admin_options){ &r->node, r->node.loop, r->h1,
+    r->admin = admin_start(&(struct admin_options){ &r->node, &api_routes, r->node.loop, r->h1,
                                                     take_socket(r, LISTENER_ADMIN_UNIX),
                                                     take_socket(r, LISTENER_ADMIN_TCP) });
 }
