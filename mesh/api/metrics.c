@@ -25,26 +25,6 @@ static const double bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05
                                  0.075,  0.1,   0.25,   0.5,   0.75, 1,     2.5,
                                  5,      7.5,   10,     30,    60,   120,   240 };
 
-void
-metrics_family(struct gs_buf *o, const char *name, const char *type, const char *help)
-{
-    (void)gs_buf_printf(o, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-}
-
-void
-metrics_value(struct gs_buf *o, const char *name, const char *type, const char *help, double value)
-{
-    metrics_family(o, name, type, help);
-    (void)gs_buf_printf(o, "%s %.15g\n", name, value);
-}
-
-void
-metrics_series(struct gs_buf *o, const char *name, const char *label, const char *value,
-               uint64_t count)
-{
-    (void)gs_buf_printf(o, "%s{%s=\"%s\"} %" PRIu64 "\n", name, label, value, count);
-}
-
 /* Configured names need no escapes, but be safe. */
 static void
 put_label(struct gs_buf *o, const char *name, struct gs_slice value)
