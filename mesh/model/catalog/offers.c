@@ -313,6 +313,13 @@ model_next_endpoints_record(const struct model *m, const struct gs_id *owner, co
 
 /* ---- protocol ---- */
 
+/* The offer of a service that only calls others has no instances, and just the default protocol. */
+static bool
+has_vote(const struct catalog_offer *o)
+{
+    return !o->owner->withdrawn && o->count > 0;
+}
+
 struct gs_slice
 offers_protocol(const struct catalog_service *s, const struct catalog_offer **other)
 {
@@ -326,16 +333,14 @@ offers_protocol(const struct catalog_service *s, const struct catalog_offer **ot
         if (max > 0 && gs_slice_eq(p, best))
             continue;
         for (size_t k = 0; k < s->offers.count; k++)
-            n += !s->offers.items[k]->owner->withdrawn &&
-                 gs_slice_eq(s->offers.items[k]->protocol, p);
+            n += has_vote(s->offers.items[k]) && gs_slice_eq(s->offers.items[k]->protocol, p);
         if (n > max || (n == max && gs_slice_cmp(p, best) < 0)) {
             max = n;
             best = p;
         }
     }
     for (size_t i = 0; other && i < s->offers.count; i++) {
-        if (!s->offers.items[i]->owner->withdrawn &&
-            !gs_slice_eq(s->offers.items[i]->protocol, best))
+        if (has_vote(s->offers.items[i]) && !gs_slice_eq(s->offers.items[i]->protocol, best))
             *other = s->offers.items[i];
     }
     return best;

@@ -405,6 +405,21 @@ cgroups_tell_services_apart(struct mesh *m)
     expect(m, status_for(m, 3000, 7) == 403);
 }
 
+static void
+a_caller_does_not_decide_the_protocol(struct mesh *m)
+{
+    struct node *n = &m->nodes[0];
+
+    start_empty(m);
+    expect(m, add(&m->instances[1]) == 200);
+    expect(
+        m,
+        post(n, "/api/v1/register", "{\"name\": \"tools\", \"identity\": {\"uid\": 7}}").status ==
+            200);
+    expect(m, strstr(operator_get(n, "/api/v1/services"), "\"protocol\":\"tcp\"") != NULL);
+    expect(m, flow_is_complete(flow_run(m, &(struct flow_plan){ n })));
+}
+
 /* It may need other services to finish its requests. */
 static void
 a_draining_instance_keeps_its_identity(struct mesh *m)
@@ -475,6 +490,7 @@ const struct scenario_of_path instance_scenarios[] = {
     NAMED(a_silent_node_causes_a_warning, .protocol = WORKLOAD_HTTP),
     NAMED(a_broken_file_changes_nothing, .protocol = WORKLOAD_HTTP),
     NAMED(cgroups_tell_services_apart, MESH),
+    NAMED(a_caller_does_not_decide_the_protocol, .protocol = WORKLOAD_TCP),
     NAMED(a_draining_instance_keeps_its_identity, MESH),
     NAMED(a_stranger_gets_nothing, MESH),
     { NULL },
