@@ -105,7 +105,7 @@ def prepare_machines():
     for m in ADDRESSES:
         boot(m)
         sh(m, "tar x -C /opt; chmod -R a+rX /opt", files)
-        sh(m, f"printf 'nameserver {ADDRESSES['c']}\\nsearch example\\n' >/etc/resolv.conf")
+        sh(m, f"rm -f /etc/resolv.conf; printf 'nameserver {ADDRESSES['c']}\\nsearch example\\n' >/etc/resolv.conf")
     sh("c", f"""printf '%s\\n' no-resolv no-hosts local=/#/ host-record=files.example,{ADDRESSES['b']} >/etc/dnsmasq.conf
                 systemctl enable --now dnsmasq
                 runuser -u postgres -- {POSTGRES}/initdb -A trust --no-sync /var/lib/postgresql/test""")
