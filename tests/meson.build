@@ -15,7 +15,7 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 # Files of tests/net in groups that run beside each other.
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity',
-                  'routing'],
+                  'routing', 'tcp'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'instances', 'observing', 'takeover'],
     'net_capture': ['capture'],
@@ -58,3 +58,8 @@ endforeach
 test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],
     depends: gossamer, suite: 'lint', timeout: 120)
 test('run-syntax', find_program('sh'), args: ['-n', files('../run')], suite: 'lint')
+test('net-groups', find_program('sh'), suite: 'lint', workdir: meson.current_source_dir(), args: ['-c', '''
+    for f in net/test_*.py; do
+        name=${f#net/test_}
+        grep -q "'${name%.py}'" meson.build || { echo "$f is in no group of tests/meson.build"; exit 1; }
+    done'''])
