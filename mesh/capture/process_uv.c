@@ -33,7 +33,7 @@
 #define PAUSE_FACTOR 4 /* times the duration of the last change, which grows with the routes */
 #define STORE_NAME "nftables"
 
-static const int signal_numbers[] = { SIGINT, SIGTERM, SIGHUP };
+static const int signal_numbers[] = { SIGINT, SIGTERM };
 
 struct process {
     struct gs_loop *loop;

@@ -23,6 +23,8 @@ exit_code(gs_err e, const struct gs_why *why, struct gs_arena *arena)
 static int
 run(int argc, char **argv)
 {
+    /* `killall -HUP gossamer` and log rotation mean the node. */
+    static const int ignored[] = { SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE, SIGTTOU };
     struct ask a = { .format = CLI_TABLE };
     const struct cli_option table[] = { CLI_SOCKET_OPTION(a.socket) };
     const struct cli_command cmd = {
@@ -41,7 +43,8 @@ run(int argc, char **argv)
 
     if (code != CLI_GO_ON)
         return code;
-    signal(SIGPIPE, SIG_IGN);
+    for (size_t i = 0; i < GS_COUNT(ignored); i++)
+        signal(ignored[i], SIG_IGN);
     gs_log_setup(GS_LOG_INFO, GS_LOG_TEXT);
     ask_open(&a);
     code = a.socket ? exit_code(process_run(a.socket, &why), &why, &a.arena)

@@ -223,13 +223,18 @@ void
 outbound_set_captured(struct conn *c, const struct worker *w, const struct gs_addr *to)
 {
     const char *host = addresses_host(w->root->addresses, to);
-    char ip[GS_ADDR_TEXT], destination[HOST_BYTES_MAX + 8];
+    char ip[GS_ADDR_TEXT], suffix[sizeof(":65535")], *at = suffix + sizeof(suffix);
+    size_t len = strlen(host = host ? host : gs_addr_ip_text(to, ip)), rest;
 
-    host = host ? host : gs_addr_ip_text(to, ip);
-    (void)snprintf(destination, sizeof(destination), "%s:%u", host, to->port);
-    c->destination = gs_strdup(destination);
+    *--at = '\0'; /* snprintf() would cost as much as all the rest of capture */
+    for (unsigned port = to->port; port > 0; port /= 10)
+        *--at = (char)('0' + port % 10);
+    *--at = ':';
+    rest = (size_t)(suffix + sizeof(suffix) - at);
+    c->destination = gs_alloc(len + rest);
+    memcpy(mempcpy(c->destination, host, len), at, rest);
     c->captured.port = to->port;
-    c->captured.host_bytes = (uint16_t)strlen(host);
+    c->captured.host_bytes = (uint16_t)len;
 }
 
 bool

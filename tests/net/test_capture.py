@@ -68,9 +68,9 @@ class Capture:
     def __init__(self, folder):
         self.log, self.process = folder / "capture.log", None
 
-    def start(self, path, wrapper=(), stdin=subprocess.DEVNULL, **env):
+    def start(self, path, program=(BIN, ), stdin=subprocess.DEVNULL, **env):
         with open(self.log, "ab") as log:
-            self.process = subprocess.Popen([*wrapper, BIN, "capture", "run"], stdin=stdin, stderr=log,
+            self.process = subprocess.Popen([*program, "capture", "run"], stdin=stdin, stderr=log,
                                             env=environment(GOSSAMER_SOCKET=path, **env))
 
     def stop(self, how=signal.SIGINT):
@@ -117,7 +117,8 @@ def test_every_protocol_works_by_name(mesh, capture):
     there = mesh.node([service("web", v1=web), service("cart", namespace="shop", v1=mesh.app("cart")),
                        tcp("db", 5432, Echo(b"hello").address), tcp("mail", 2525, Echo(b"220").address, "auto"),
                        tcp("any", 81, web.address, "auto")])
-    here = mesh.node(external=[{"name": "llm", "targets": [f"http://{outside.address}"], "preserve_host": True}])
+    here = mesh.node(external=[{"name": "llm", "targets": [f"http://{outside.address}"], "preserve_host": True}],
+                     services=[{"name": "me", "identity": {"uid": 0}, "instances": []}])
     mesh.wait_endpoints("web", there.states("web"))
     mesh.apply(here, manifest("VirtualService", "front", {"hosts": ["front", "www.example.com"],
                                                          "http": [{"route": [{"destination": {"host": "web"}}]}]}))
@@ -126,7 +127,7 @@ def test_every_protocol_works_by_name(mesh, capture):
 
     for name in "web", "web.mesh", "web.default.mesh", "web.default.svc.cluster.local", "front", "front.mesh":
         assert ask(name).body == b"web"
-    assert here.stat("web") == {"200": 6}
+    assert here.stat("web") == {"200": 6} and "default/me" in there.cli("edges")[0]
     assert ask("cart.shop.mesh").body == ask("cart.mesh").body == b"cart"
     assert all(n.endswith((".mesh", ".svc.cluster.local")) for n in names() if "." in n) and "cart" not in names()
     assert [n["message"].split()[2] for n in here.json("analyze")["notes"]] == ["www.example.com"]
@@ -173,6 +174,7 @@ def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
             'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp reject with tcp reset',
             "ip daddr 240.66.0.0/16 drop"]
         assert names()["web"] in node.cli("capture", "show")[0] and ask("web").body == b"web"
+        capture.process.send_signal(signal.SIGHUP)
         assert "another process owns" in cli("capture", "run", "--socket", node.socket, code=1)[1]
 
         HOSTS.write_text(original + "10.1.1.1 printer\n")
@@ -344,7 +346,7 @@ def test_the_guard(mesh, capture, reaches):
 def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, capture, reaches):
     app = Echo(b"hi", address=("0.0.0.0", 8006))
     node = mesh.node([tcp("db", 5432, "127.0.0.1:8006")], capture={"guard": True})
-    as_activated = ["sh", "-c", 'export LISTEN_PID=$$ LISTEN_FDS=1; exec "$@" 3<&0 </dev/null', "sh"]
+    as_activated = ["sh", "-c", 'export LISTEN_PID=$$ LISTEN_FDS=1; exec "$@" 3<&0 </dev/null', "sh", BIN]
 
     def receive():
         return socket.recv_fds(systemd, 100, 1)[:2]
@@ -403,6 +405,18 @@ def test_check_names_what_is_in_the_way(mesh, capture):
     sh("nft list ruleset >/etc/nftables.conf")
     assert findings(node).keys() == {"firewall", "saved-ruleset"}
     sh("nft delete table inet wall; rm /etc/nftables.conf")
+
+
+def test_check_names_a_missing_kernel_module(mesh, capture):
+    """A copy of the program asks the kernel for an expression that does not exist."""
+    program = mesh.folder / "gossamer"
+    program.write_bytes(pathlib.Path(BIN).read_bytes().replace(b"tproxy\0", b"tprozy\0"))
+    program.chmod(0o700)
+    node = mesh.node([tcp("down", 1, "127.0.0.1:8007")], capture={"guard": True}, start=False).start()
+    capture.start(node.socket, [program])
+    assert "the kernel lacks nft_tprozy" in wait_for("the finding", lambda: findings(node).get("rules"))
+    wait_for("the guard", lambda: "dport 8007" in sh("nft list ruleset"))
+    assert not names()
 
 
 def test_the_example(tmp_path):
