@@ -18,7 +18,6 @@
 #define CODE_CONFIG_MISSING "GS0015"     /* missing key */
 #define CODE_CONFIG_DUPLICATE "GS0016"   /* the same service or instance twice */
 #define CODE_CONFIG_CLASH "GS0017"       /* two listeners on one address */
-#define CODE_CONFIG_UNSUPPORTED "GS0018" /* not supported in this version */
 #define CODE_CONFIG_NO_IDENTITY "GS0019" /* note: nodes are not authenticated */
 #define CODE_CONFIG_EITHER "GS0020"      /* two keys that exclude each other */
 #define CODE_CONFIG_KEYS "GS0021"        /* a problem with gossip.key_file */

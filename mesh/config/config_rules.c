@@ -1,5 +1,4 @@
-/* config_rules.c - checks that involve several values: duplicates, collisions, unsupported
- * features. */
+/* config_rules.c - checks that involve several values: duplicates and collisions. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -41,48 +40,6 @@ row_of(const char *path)
 
     GS_ASSERT(row);
     return row;
-}
-
-/* ---- unsupported features ---- */
-
-static bool
-is_supported(const struct schema_row *row, const void *value)
-{
-    struct gs_buf text;
-    bool found;
-
-    if (!row->supported || !value_present(&row->value, value))
-        return true;
-    if (row->value.kind != VALUE_WORD)
-        return false;
-    gs_buf_init(&text, 128);
-    value_print(&row->value, value, &text);
-    found = value_among(row->supported, gs_buf_cstr(&text));
-    gs_buf_fini(&text);
-    return found;
-}
-
-static void
-check_supported(const struct schema_row *row, const void *object, const char *field, void *arg)
-{
-    const struct rules *r = arg;
-    const void *value = config_member_const(object, row);
-    struct gs_problem *item;
-    struct gs_buf text;
-
-    if (!config_is_given(object, row) || is_supported(row, value))
-        return;
-    gs_buf_init(&text, 4096);
-    if (row->value.kind != VALUE_LIST)
-        value_print(&row->value, value, &text);
-    item =
-        report(r, GS_SEV_ERROR, CODE_CONFIG_UNSUPPORTED, object, row, field,
-               "%s is not supported in this version", text.len > 0 ? gs_buf_cstr(&text) : "this");
-    if (row->supported[0])
-        gs_problem_hint(r->problems, item, "write %s, or remove the key", row->supported);
-    else
-        gs_problem_hint(r->problems, item, "remove the key");
-    gs_buf_fini(&text);
 }
 
 /* ---- addresses ---- */
@@ -554,7 +511,6 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
     struct rules r = { c, problems };
 
     check_machine_defaults(&r);
-    config_walk(c, check_supported, &r);
     check_listeners(&r);
     check_advertise(&r);
     check_join(&r);

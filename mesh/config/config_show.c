@@ -234,10 +234,6 @@ help_row(const struct schema_row *row, struct gs_buf *out)
     (void)gs_buf_printf(out, "\n    %s\n    default: %s", row->help, schema_default_text(row));
     if (row->restart)
         (void)gs_buf_put_str(out, "; SIGHUP cannot change it");
-    if (row->supported && row->supported[0])
-        (void)gs_buf_printf(out, "; supported: %s", row->supported);
-    else if (row->supported)
-        (void)gs_buf_put_str(out, "; not supported yet");
     if (!schema_in_list(row))
         (void)gs_buf_printf(out, "\n    environment: %s", schema_env_name(row, env));
     (void)gs_buf_put_str(out, "\n");

@@ -17,7 +17,7 @@ static const char required_marker[] = "";
 #define OBJECT_config_forward SCHEMA_FORWARD
 
 /* Each member must have the size that the parser of its type writes. */
-#define KEY(path, object, member, type, fallback, min, max, words, supported, when, help)          \
+#define KEY(path, object, member, type, fallback, min, max, words, when, help)                     \
     _Static_assert(sizeof(((struct object *)0)->member) == sizeof(VALUE_C_##type), path);
 #define VALUE_C_STRING const char *
 #define VALUE_C_LABEL const char *
@@ -37,20 +37,19 @@ static const char required_marker[] = "";
 #include "mesh/config/schema.def"
 #undef KEY
 
-#define KEY(path, object, member, type, fallback, min, max, words, supported, when, help)          \
+#define KEY(path, object, member, type, fallback, min, max, words, when, help)                     \
     _Static_assert(sizeof(path) <= SCHEMA_PATH_MAX, path);                                         \
     _Static_assert(offsetof(struct object, origin) == 0, "origins stand first");
 #include "mesh/config/schema.def"
 #undef KEY
 
-#define KEY(path, object, member, type, fallback, min, max, words, supported, when, help)          \
+#define KEY(path, object, member, type, fallback, min, max, words, when, help)                     \
     { path,                                                                                        \
       OBJECT_##object,                                                                             \
       offsetof(struct object, member),                                                             \
       sizeof(((struct object *)0)->member),                                                        \
       { VALUE_##type, words, min, max },                                                           \
       fallback,                                                                                    \
-      supported,                                                                                   \
       when,                                                                                        \
       help },
 const struct schema_row schema_rows[] = {

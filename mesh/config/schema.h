@@ -18,8 +18,7 @@ struct schema_row {
     enum schema_object object;
     size_t offset, bytes; /* of the value in the struct */
     struct value_type value;
-    const char *fallback;  /* the default; NULL: none; "@...": depends on the machine */
-    const char *supported; /* see schema.def */
+    const char *fallback; /* the default; NULL: none; "@...": depends on the machine */
     bool restart;
     const char *help;
 };
