@@ -6,6 +6,9 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/vec.h>
 
+/* Offsets in the range that no service gets. */
+#define ADDRESS_OWN 1       /* of the loopback device, on a host without IPv4 */
+#define ADDRESS_PROBE 2     /* accepts and closes connections, which proves that capture works */
 #define ADDRESSES_MAX 32768 /* also those of services that are gone */
 
 struct address_entry {
@@ -33,6 +36,4 @@ struct address_table *addresses_ref(struct address_table *t); /* NULL is fine, a
 void addresses_unref(struct address_table *t);
 bool addresses_contain(const struct address_table *t, const struct gs_addr *a); /* in its range */
 const char *addresses_host(const struct address_table *t, const struct gs_addr *a); /* NULL: none */
-/* The first address of the range is no service's. A connection to it is accepted and closed, which
- * proves to `gossamer check` that capture works. */
 bool addresses_is_probe(const struct address_table *t, const struct gs_addr *a);

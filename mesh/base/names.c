@@ -347,5 +347,5 @@ addresses_host(const struct address_table *t, const struct gs_addr *a)
 bool
 addresses_is_probe(const struct address_table *t, const struct gs_addr *a)
 {
-    return addresses_number(a) == addresses_number(&t->range) + 1;
+    return addresses_number(a) == addresses_number(&t->range) + ADDRESS_PROBE;
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <linux/rtnetlink.h>
 
+#include <gossamer/addresses.h>
 #include <gossamer/base/interfaces.h>
 
 #define PROTOCOL 66 /* marks our routes; not assigned in /etc/iproute2/rt_protos */
@@ -27,13 +28,12 @@ routes_decode(struct gs_slice payload, struct route *out)
     return m.rtm_dst_len == 0 || netlink_find(payload, RTA_DST, out->to.ip, 4);
 }
 
-/* The first address of the range, which no service gets. */
 static struct gs_addr
 own_address(const struct route *range)
 {
     struct gs_addr a = range->to;
 
-    a.ip[3] |= 1;
+    a.ip[3] |= ADDRESS_OWN;
     return a;
 }
 

@@ -6,6 +6,7 @@
 #include <netdb.h>
 #include <unistd.h>
 
+#include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
 
@@ -131,7 +132,7 @@ put_probe(struct check_lines *l, const char *range)
 
     if (!gs_addr_parse_range(&to, &bits, gs_slice_str(range)))
         return;
-    to.ip[3] |= 1;
+    to.ip[3] |= ADDRESS_PROBE;
     to.port = PROBE_PORT;
     error = probe(&to, &connected);
     (void)gs_addr_text(&to, address);

@@ -32,21 +32,21 @@ address_book_index(const struct address_book *b, uint32_t ip)
     return GS_VEC_LOWER_BOUND(&b->all, item, (*item)->ip < ip);
 }
 
-/* Some programs refuse addresses that end in 0 or 255. The first address is for probes. */
+/* Some programs refuse addresses that end in 0 or 255. */
 static bool
 is_available(const struct address_book *b, uint32_t ip)
 {
     uint32_t offset = ip - addresses_number(&b->range);
     size_t at = address_book_index(b, ip);
 
-    return offset >> (32 - b->bits) == 0 && offset != 1 && ip % 256 != 0 && ip % 256 != 255 &&
-           (at == b->all.count || b->all.items[at]->ip != ip);
+    return offset >> (32 - b->bits) == 0 && offset > ADDRESS_PROBE && ip % 256 != 0 &&
+           ip % 256 != 255 && (at == b->all.count || b->all.items[at]->ip != ip);
 }
 
 static size_t
 capacity(const struct address_book *b)
 {
-    size_t usable = ((size_t)254 << (24 - b->bits)) - 1;
+    size_t usable = ((size_t)254 << (24 - b->bits)) - ADDRESS_PROBE;
 
     return usable < ADDRESSES_MAX ? usable : ADDRESSES_MAX;
 }

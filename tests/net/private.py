@@ -51,6 +51,7 @@ def enter(folder):
     real, etc = folder / "real", folder / "etc"
     real.mkdir()
     etc.mkdir()
+    os.environ["TMPDIR"] = str(folder)  # pytest's folder in /tmp may be that of the real root
     mount("/etc", real, None, MS_BIND | MS_REC)
     own = {"hosts": "127.0.0.1 localhost\n", "resolv.conf": "nameserver 127.0.0.1\n",
            "nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n", MARK.name: ""}

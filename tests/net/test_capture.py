@@ -90,7 +90,7 @@ def capture(tmp_path):
     assert machine() == before
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def reaches():
     """reaches(host, port): can another host connect? That host is a thread with a network of its own."""
 
@@ -127,7 +127,8 @@ def test_every_protocol_works_by_name(mesh, capture):
 
     for name in "web", "web.mesh", "web.default.mesh", "web.default.svc.cluster.local", "front", "front.mesh":
         assert ask(name).body == b"web"
-    assert here.stat("web") == {"200": 6} and "default/me" in there.cli("edges")[0]
+    wait_for("the counts", lambda: here.stat("web") == there.stat("web", "inbound") == {"200": 6})
+    assert "default/me" in there.cli("edges")[0]
     assert ask("cart.shop.mesh").body == ask("cart.mesh").body == b"cart"
     assert all(n.endswith((".mesh", ".svc.cluster.local")) for n in names() if "." in n) and "cart" not in names()
     assert [n["message"].split()[2] for n in here.json("analyze")["notes"]] == ["www.example.com"]
@@ -158,7 +159,7 @@ def test_every_protocol_works_by_name(mesh, capture):
 
     with pytest.raises(ConnectionResetError), connect("web", 22) as s:
         s.recv(1)
-    assert any(r["why"] == "no service web.default.mesh on port 22" for r in here.json("why")["why"])
+    wait_for("the reason", lambda: "no service web.default.mesh on port 22" in here.cli("why")[0])
 
 
 def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
@@ -166,7 +167,7 @@ def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
     original = HOSTS.read_text()
     with connect("127.0.0.1", 80) as session:
         capture.start(node.socket)
-        wait_names("web")
+        wait_for("capture", lambda: "web" in names() and (node.api("GET", "capture")["process"] or {}).get("capturing"))
         assert RESOLV.read_text() == "nameserver 127.0.0.1\n"
         rules = [line.strip() for line in sh("nft flush ruleset; nft list ruleset").splitlines() if "daddr" in line]
         assert rules == node.json("capture", "show")["process"]["rules"] == [
@@ -222,6 +223,19 @@ def test_connections_and_addresses_outlive_the_process(mesh, capture):
     assert before.items() <= names().items()
 
 
+def test_a_host_without_ipv4(mesh, capture):
+    """There, AI_ADDRCONFIG omits IPv4 addresses. Node.js uses that flag."""
+    node = mesh.node([service("web", v1=mesh.app("web"))])
+    capture.start(node.socket)
+    sh("ip link add v6 up type veth; ip address add fd00:6::1/64 dev v6 nodad")
+    wait_for("the address", lambda: "web" in names() and "240.66.0.1/32" in sh("ip address show dev lo"))
+    assert socket.getaddrinfo("web", 80, flags=socket.AI_ADDRCONFIG)[0][4][0] == names()["web"]
+    assert ask("web").body == b"web"
+    wait_for("check to pass", lambda: not findings(node))
+    capture.stop()
+    sh("ip link delete v6")
+
+
 # ---- names ----
 
 
@@ -257,7 +271,7 @@ def test_a_real_name_is_never_hidden(mesh, capture):
             wait_for("all verdicts", lambda: omitted().keys() == real.keys() and "yet" not in str(omitted()))
             assert all(why.startswith(real[name]) for name, why in omitted().items())
             assert [n for n in names() if "." not in n] == ["web"] and ask("db.mesh").body == b"app"
-            assert findings(node).keys() == {"names"}
+            wait_for("the warning", lambda: findings(node).keys() == {"names"})
         finally:
             dns.sendto(b"", ("127.0.0.1", 53))
             server.join()
@@ -298,7 +312,7 @@ def test_the_node_is_not_trusted(mesh, capture):
 # ---- the guard ----
 
 
-def test_the_guard(mesh, capture, reaches):
+def test_the_guard(mesh, reaches, capture):
     pathlib.Path("/etc/ssh").mkdir()
     pathlib.Path("/etc/ssh/sshd_config").write_text("Port 2222\n")
     listeners = [socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
@@ -343,7 +357,7 @@ def test_the_guard(mesh, capture, reaches):
     shutil.rmtree("/etc/ssh")
 
 
-def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, capture, reaches):
+def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, reaches, capture):
     app = Echo(b"hi", address=("0.0.0.0", 8006))
     node = mesh.node([tcp("db", 5432, "127.0.0.1:8006")], capture={"guard": True})
     as_activated = ["sh", "-c", 'export LISTEN_PID=$$ LISTEN_FDS=1; exec "$@" 3<&0 </dev/null', "sh", BIN]

@@ -229,28 +229,28 @@ addresses_never_move_and_are_reused_last(void **state)
 {
     const struct gs_addr range = addr("240.66.0.0:0");
     struct address_book b;
-    uint32_t ips[253];
+    uint32_t ips[252];
 
     (void)state;
     address_book_init(&b, &range, 24);
-    for (unsigned i = 0; i < 252; i++) {
+    for (unsigned i = 0; i < 251; i++) {
         ips[i] = book(&b, i);
-        assert_in_range(ips[i], 0xf0420002, 0xf04200fe);
+        assert_in_range(ips[i], 0xf0420003, 0xf04200fe);
         for (unsigned k = 0; k < i; k++)
             assert_int_not_equal(ips[i], ips[k]);
     }
     address_book_sweep(&b);
     for (unsigned gone = 3; gone-- > 0;) { /* first s2, then s1, then s0 */
         restart(&b);
-        for (unsigned i = 252; i-- > 0;) {
+        for (unsigned i = 251; i-- > 0;) {
             if (i < gone || i > 2)
                 assert_int_equal(book(&b, i), ips[i]);
         }
         address_book_sweep(&b);
     }
     restart(&b);
-    ips[252] = book(&b, 252);
-    assert_true(ips[252] != ips[0] && ips[252] != ips[1] && ips[252] != ips[2]);
+    ips[251] = book(&b, 251);
+    assert_true(ips[251] != ips[0] && ips[251] != ips[1] && ips[251] != ips[2]);
     assert_int_equal(book(&b, 1000), ips[2]);
     assert_int_equal(book(&b, 1), ips[1]);
     assert_int_equal(book(&b, 1001), ips[0]);
