@@ -396,9 +396,10 @@ on_refused(struct http_handler *h, enum reason r, const char *details, struct gs
     struct worker *w = port->worker;
     char text[400];
 
-    if (port->forward && (r == REASON_BAD_HEAD || r == REASON_NOT_HTTP)) {
+    if ((port->forward || port->captures) && (r == REASON_BAD_HEAD || r == REASON_NOT_HTTP)) {
         (void)snprintf(text, sizeof(text), "%s; if %s does not speak HTTP, give it protocol: tcp",
-                       details ? details : reason_info(r)->text, port->forward);
+                       details ? details : reason_info(r)->text,
+                       port->forward ? port->forward : "the service");
         details = text;
     }
     counter_add(&w->counters.refused[r], 1);
