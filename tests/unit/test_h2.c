@@ -242,6 +242,27 @@ both_directions_stream_and_end_with_trailers(void **state)
     expect(&client, "103 none;200 stream;trailers after 3000 grpc-status=0;end after 3000;");
 }
 
+/* nghttp2 has its own limit for sending, and adds 12 bytes to each field when it applies that. */
+static void
+the_largest_head_is_sent(void **state)
+{
+    static char value[HEAD_BYTES_MAX / 90 - 2];
+    struct field fields[90];
+
+    (void)state;
+    memset(value, '~', sizeof(value));
+    for (size_t i = 0; i < GS_COUNT(fields); i++)
+        fields[i] =
+            (struct field){ .name = GS_SLICE("x"), .value = gs_slice(value, sizeof(value)) };
+    post((struct head){ .fields = fields, .count = GS_COUNT(fields) });
+    finish(&client, NULL);
+    assert_non_null(server.other);
+    side_head(server.other,
+              &(struct head){ .status = 200, .fields = fields, .count = GS_COUNT(fields) });
+    finish(&server, NULL);
+    assert_true(gs_slice_ends(gs_buf_slice(&client.events), GS_SLICE("x=~~~~~~~~;end after 0;")));
+}
+
 static void
 trailers_wait_behind_unread_data(void **state)
 {
@@ -329,6 +350,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(both_directions_stream_and_end_with_trailers),
+        TEST(the_largest_head_is_sent),
         TEST(trailers_wait_behind_unread_data),
         TEST(an_error_without_a_body_ends_a_request_that_is_still_being_sent),
         TEST(a_slow_server_stops_the_client),
