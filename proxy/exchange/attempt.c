@@ -683,6 +683,8 @@ instance_responded(struct exchange *x, const struct head *h)
             return true;
     }
     x->reason = grpc;
+    if (h->status == 403 && x->attempt.mesh && head_find(h, GS_SLICE("gossamer-outcome")))
+        x->details = details_of_node(x, h); /* a policy of the other node, and not the instance */
     return false;
 }
 

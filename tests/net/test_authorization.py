@@ -35,7 +35,8 @@ def test_policy_decides_by_caller(mesh):
     denied = b.ask(target="/x/../%61dmin")
     assert b"each reading of the path" in denied.body
     assert denied.status == a.ask().status == a.ask(target=f"http://{app.address}/").status == 403
-    assert "default/p" in b.cli("why", denied.get("x-request-id"))[0] and a.logged("authz.denied")
+    why = b.cli("why", denied.get("x-request-id"))[0]
+    assert "default/p" in why and "the service sent" not in why and a.logged("authz.denied")
     assert {(r["rule"], r["result"], r["requests"]) for r in b.json("authz", "tools")["authz"]} == {
         ("rules[0]", "allowed", 1), ("default", "denied", 2)}
     assert a.counter("gossamer_authz_total", policy="default/p") == 1
