@@ -27,11 +27,14 @@ struct workload_port {   /* makes the workload an instance of a service in its n
     enum workload_protocol protocol;
     struct gs_addr address; /* where the workload listens; family 0: it only calls others */
     struct workload_check check;
-    uint32_t owner;        /* the user whose socket was last seen there; GS_UID_NONE: not known */
-    uint64_t owner_cgroup; /* of that socket; 0: not known */
-    bool owner_gone;       /* that socket was closed */
-    bool is_reserved;      /* only sockets of reserved_uid and of root get requests */
+    uint32_t owner;         /* the user whose socket was last seen there; GS_UID_NONE: not known */
+    uint64_t owner_cgroup;  /* of that socket; 0: not known */
+    bool owner_gone;        /* that socket was closed */
+    bool owner_is_stranger; /* see workload_is_stranger() */
+    unsigned device;        /* gs_listen_device() */
+    bool is_reserved;       /* for the next two; see struct reserved_port */
     uint32_t reserved_uid;
+    const char *reserved_cgroup;
 };
 
 /* A workload that no source declares any more stays in the table for a while, with one port. */
@@ -56,6 +59,8 @@ struct workload {
     const char *cgroup;
     enum workload_state state;
     uint64_t departure; /* DRAINING: the number of the change that removed it */
+    uint64_t left_ms;   /* when that was */
+    bool lapsed;        /* it is leaving, and identifies no caller any more */
 };
 
 struct workload_list { /* all borrowed */
@@ -122,9 +127,12 @@ struct cgroup_caller {
     struct caller caller;
 };
 
-struct reserved_port {
+struct reserved_port { /* only sockets of its owner, and of root, get the requests of an instance */
     struct gs_addr address;
-    uint32_t uid;
+    unsigned device;
+    uint32_t uid;          /* GS_UID_NONE: any */
+    const char *cgroup;    /* a name as in base/cgroup.h; NULL: any */
+    uint64_t known_cgroup; /* an id that was found in it; 0: none */
 };
 
 /* Connections and counters outlive snapshots, so they refer to a caller by its id. An id keeps
@@ -164,15 +172,15 @@ void workload_table_unref(struct workload_table *t); /* NULL is fine */
  * in   the entry of t->cgroups that contains the process, or NULL */
 const struct caller *workload_table_caller(const struct workload_table *t, struct gs_owner process,
                                            const struct cgroup_caller *in);
-/* The user for whom an instance's address is reserved; GS_UID_NONE: it is not. */
-uint32_t workload_table_reserved(const struct workload_table *t, const struct gs_addr *address);
-/* Is a socket of this user at that address a stranger's? Root's are not, because systemd and Docker
- * open sockets for others. */
-static inline bool
-workload_is_stranger(uint32_t uid, uint32_t reserved_uid)
-{
-    return reserved_uid != GS_UID_NONE && uid != GS_UID_NONE && uid != 0 && uid != reserved_uid;
-}
+/* Only the second of those steps. */
+const struct caller *workload_table_instance(const struct workload_table *t,
+                                             struct gs_owner process);
+/* NULL: the address is not reserved. */
+const struct reserved_port *workload_table_reserved(const struct workload_table *t,
+                                                    const struct gs_addr *address);
+/* Is a socket of this owner at that port a stranger's? Root's are not, because systemd and Docker
+ * open sockets for others. r: may be NULL. Searches the cgroups unless it is the known one. */
+bool workload_is_stranger(const struct reserved_port *r, struct gs_owner owner);
 /* The caller that all workloads with this name are together, without an id. It has no labels if
  * there are none. The result is in the arena and borrows from the table. */
 struct caller workload_table_named(const struct workload_table *t, struct gs_slice ns,

@@ -211,11 +211,12 @@ on_recheck(struct gs_timer *t)
 
 /* Only a new result counts: the application may have restarted since the last one. */
 static void
-on_checked(struct instance_watch *w, const struct health_check *check, bool passed, uint32_t uid)
+on_checked(struct instance_watch *w, const struct health_check *check, bool passed,
+           struct gs_owner owner)
 {
     struct request *q = GS_CONTAINER(w, struct request, watch);
 
-    (void)uid;
+    (void)owner;
     if (q->step != CHECKING || check->port != q->key.port ||
         !gs_addr_eq(&check->address, &q->key.address) ||
         strcmp(check->service, q->key.service) != 0 || strcmp(check->ns, q->key.ns) != 0)
@@ -405,7 +406,10 @@ api_register(struct node *n, struct admin_call *c, const struct admin_request *r
         fail(q, 422, "deregister instances that are gone",
              gs_arena_printf(r->arena, "this node has %d registrations already",
                              REGISTRY_FILES_MAX));
-    else if (node_services_fit(n, t, &why) != GS_E_OK)
+    else if (node_services_fit(n, t,
+                               gs_arena_printf(r->arena, "%s/" REGISTRATION_DIR "/%s",
+                                               n->config->state_dir, q->name),
+                               &why) != GS_E_OK)
         fail(q, 422, NULL, why.text);
     else
         q->job = registry_put(n->registry, q->name, r->body, on_saved, q);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cgroup.h>
 
 #define NEW_ARRAY(arena, type, count) gs_arena_zalloc(arena, ((count) + 1) * sizeof(type))
 
@@ -28,6 +29,7 @@ copy_workload(struct gs_arena *a, const struct workload *from)
     for (uint32_t i = 0; i < from->port_count; i++) {
         ports[i] = from->ports[i];
         ports[i].service = copy_text(a, ports[i].service);
+        ports[i].reserved_cgroup = copy_text(a, ports[i].reserved_cgroup);
         ports[i].check.http = copy_text(a, ports[i].check.http);
         ports[i].check.grpc = copy_text(a, ports[i].check.grpc);
         ports[i].check.host = copy_text(a, ports[i].check.host);
@@ -68,7 +70,8 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                             c->http ? c->http : "",
                             c->grpc ? c->grpc : " ", /* no name has a blank */
                             c->host ? c->host : "",
-                            w->cgroup ? w->cgroup : "" };
+                            w->cgroup ? w->cgroup : "",
+                            p->reserved_cgroup ? p->reserved_cgroup : "" };
     const uint64_t numbers[] = { w->uid,  p->protocol, c->interval_ms, c->timeout_ms,  c->rise,
                                  c->fall, w->state,    p->is_reserved, p->reserved_uid };
 
@@ -210,7 +213,7 @@ struct use {
     bool lapsed;
 };
 
-#define USES_MAX(ports) (2 * (ports) + 2)
+#define USES_MAX(ports) (3 * (ports) + 2)
 
 /* Fills `out`, which has room for USES_MAX(). Returns how many there are. */
 static size_t
@@ -219,19 +222,21 @@ uses_of(const struct workload *w, struct use *out)
     size_t count = 0;
 
     if (w->cgroup)
-        out[count++] = (struct use){ w->cgroup, w->uid, 0, w };
+        out[count++] = (struct use){ w->cgroup, w->uid, 0, w, w->lapsed };
     if (w->uid != GS_UID_NONE)
-        out[count++] = (struct use){ "", w->uid, 0, w, w->cgroup != NULL };
+        out[count++] = (struct use){ "", w->uid, 0, w, w->lapsed || w->cgroup };
     for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
-        bool stranger = p->is_reserved && workload_is_stranger(p->owner, p->reserved_uid);
-        uint32_t uid = stranger ? p->reserved_uid : p->owner;
-        bool lapsed = stranger || p->owner_gone || w->cgroup;
+        bool learns = w->uid == GS_UID_NONE;
+        bool lapsed = w->lapsed || w->cgroup || (learns && p->owner_gone);
 
-        if (w->uid == GS_UID_NONE && uid != GS_UID_NONE)
-            out[count++] = (struct use){ "", uid, 0, w, lapsed };
-        if (p->owner_cgroup != 0 && !stranger && (w->uid == GS_UID_NONE || w->uid == uid))
-            out[count++] = (struct use){ "", uid, p->owner_cgroup, w,
-                                         w->uid == GS_UID_NONE ? lapsed : w->cgroup != NULL };
+        if (learns && p->is_reserved && p->reserved_uid != GS_UID_NONE)
+            out[count++] = (struct use){ "", p->reserved_uid, 0, w, true };
+        if (p->owner == GS_UID_NONE || (p->owner_is_stranger && !p->owner_gone))
+            continue;
+        if (learns)
+            out[count++] = (struct use){ "", p->owner, 0, w, lapsed };
+        if (p->owner_cgroup != 0 && !p->owner_is_stranger && (learns || w->uid == p->owner))
+            out[count++] = (struct use){ "", p->owner, p->owner_cgroup, w, lapsed };
     }
     return count;
 }
@@ -249,20 +254,15 @@ compare_uses(const void *a, const void *b)
     return (x->cgroup > y->cgroup) - (x->cgroup < y->cgroup);
 }
 
-/* Adds the caller for equal uses, if they identify one. Workloads that are leaving count only if
- * there is no other. */
+/* Adds the caller for equal uses, if they identify one. */
 static void
 derive_caller(struct workload_table *t, const struct use *uses, size_t count)
 {
     struct merger m = { .first = NULL };
-    bool declared = false, any = false;
+    bool any = false;
     uint32_t uid = GS_UID_NONE;
 
-    for (const struct use *u = uses; u < uses + count; u++)
-        declared |= !u->lapsed && u->workload->state == WORKLOAD_DECLARED;
     for (const struct use *u = uses; u < uses + count; u++) {
-        if (declared && u->workload->state != WORKLOAD_DECLARED)
-            continue;
         merge(&m, u->workload, &t->arena);
         any |= !u->lapsed;
         m.ambiguous |= uid != GS_UID_NONE && u->uid != GS_UID_NONE && u->uid != uid;
@@ -313,11 +313,16 @@ find_user(const struct workload_table *t, uint32_t uid, uint64_t cgroup)
 }
 
 const struct caller *
+workload_table_instance(const struct workload_table *t, struct gs_owner process)
+{
+    return process.cgroup != 0 ? find_user(t, process.uid, process.cgroup) : NULL;
+}
+
+const struct caller *
 workload_table_caller(const struct workload_table *t, struct gs_owner process,
                       const struct cgroup_caller *in)
 {
-    const struct caller *instance =
-        process.cgroup != 0 ? find_user(t, process.uid, process.cgroup) : NULL;
+    const struct caller *instance = workload_table_instance(t, process);
 
     if (in && (in->uid == GS_UID_NONE || in->uid == process.uid)) /* the instance adds its labels */
         return instance && strcmp(instance->account, in->caller.account) == 0 ? instance
@@ -352,20 +357,36 @@ derive_reserved(struct workload_table *t, size_t ports)
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
         for (const struct workload_port *p = w->ports; p < ports_end(w); p++) {
             if (p->is_reserved && p->address.family != 0)
-                t->reserved[t->reserved_count++] =
-                    (struct reserved_port){ p->address, p->reserved_uid };
+                t->reserved[t->reserved_count++] = (struct reserved_port){
+                    p->address, p->device, p->reserved_uid, p->reserved_cgroup,
+                    p->owner_is_stranger || p->owner == 0 ? 0 : p->owner_cgroup
+                };
         }
     }
 }
 
-uint32_t
+const struct reserved_port *
 workload_table_reserved(const struct workload_table *t, const struct gs_addr *address)
 {
     for (const struct reserved_port *r = t->reserved; r < t->reserved + t->reserved_count; r++) {
         if (r->address.port == address->port && gs_addr_eq(&r->address, address))
-            return r->uid;
+            return r;
     }
-    return GS_UID_NONE;
+    return NULL;
+}
+
+bool
+workload_is_stranger(const struct reserved_port *r, struct gs_owner owner)
+{
+    size_t index;
+
+    if (!r || owner.uid == GS_UID_NONE || owner.uid == 0)
+        return false;
+    if (r->uid != GS_UID_NONE && owner.uid != r->uid)
+        return true;
+    return r->cgroup && owner.cgroup != 0 && owner.cgroup != r->known_cgroup &&
+           gs_cgroup_available(NULL) == GS_E_OK &&
+           gs_cgroup_match(owner, &r->cgroup, 1, &index) != GS_E_OK;
 }
 
 /* ---- the table ---- */

@@ -1,5 +1,6 @@
 /* register.c - `gossamer register` and `deregister`. Units call them while they start and stop, so
  * they must not fail because of the node. If it does not run, they change its files instead. */
+#include <errno.h>
 #include <grp.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -7,6 +8,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/base/label.h>
 #include <gossamer/limits.h>
 
 #include "mesh/cli/ask.h"
@@ -19,7 +21,8 @@ struct instance {
     struct ask ask;
     const char *command;
     const char *service, *address, *ns, *protocol, *health, *cgroup, *account;
-    uint32_t port, uid; /* 0 and CONFIG_UINT_NONE: not given */
+    uint32_t port, uid;    /* 0 and CONFIG_UINT_NONE: not given */
+    uint32_t listener_uid; /* the same */
     struct cli_texts labels;
     uint64_t timeout_ms;
     bool no_wait;
@@ -60,6 +63,36 @@ put_instance(struct instance *in, struct json_out *j)
     json_obj_end(j);
 }
 
+/* The unit whose ExecStartPost= runs this command; NULL: none does.
+ * Only such commands get MAINPID. */
+static const char *
+own_unit(struct gs_arena *a)
+{
+    const char *line, *end, *unit = NULL;
+    struct gs_buf text;
+
+    gs_buf_init(&text, 65536);
+    if (config_env(environ, "MAINPID") &&
+        gs_file_read("/proc/self/cgroup", GS_FILE_ANY, &text, NULL) == GS_E_OK &&
+        (line = strstr(gs_buf_cstr(&text), "0::/")) &&
+        ((end = strstr(line, ".service\n")) || (end = strstr(line, ".service/.control\n"))))
+        unit = gs_arena_printf(a, "%.*s.service", (int)(end - line - 3), line + 3);
+    gs_buf_fini(&text);
+    return unit;
+}
+
+static void
+put_listener(struct instance *in, struct json_out *j)
+{
+    const char *unit =
+        in->address && !in->cgroup && in->uid == CONFIG_UINT_NONE ? own_unit(&in->ask.arena) : NULL;
+
+    if (in->listener_uid != CONFIG_UINT_NONE)
+        json_ku64(j, "listener_uid", in->listener_uid);
+    else if (unit)
+        json_kstr(j, "listener_cgroup", unit);
+}
+
 static void
 put_body(struct instance *in, struct gs_buf *out)
 {
@@ -74,6 +107,7 @@ put_body(struct instance *in, struct gs_buf *out)
         json_ku64(&j, "port", in->port);
     if (in->protocol)
         json_kstr(&j, "protocol", in->protocol);
+    put_listener(in, &j);
     json_key(&j, "identity");
     json_obj(&j);
     if (in->cgroup)
@@ -93,15 +127,17 @@ put_body(struct instance *in, struct gs_buf *out)
 
 /* ---- a node that does not respond ---- */
 
-/* The node's user controls these files, so root must not follow them with its own privileges. */
+/* The node's user controls its files and folders, so root must not follow them with its own
+ * privileges. False: the path is missing, or that has failed. */
 static bool
 become_owner_of(const char *path)
 {
     struct stat st;
 
-    if (geteuid() != 0 || lstat(path, &st) != 0 || st.st_uid == 0)
-        return true;
-    return setgroups(0, NULL) == 0 && setegid(st.st_gid) == 0 && seteuid(st.st_uid) == 0;
+    if (lstat(path, &st) != 0)
+        return false;
+    return geteuid() != 0 || st.st_uid == 0 ||
+           (setgroups(0, NULL) == 0 && setegid(st.st_gid) == 0 && seteuid(st.st_uid) == 0);
 }
 
 /* Sets state_dir and ns. False: no node is known to use this socket. */
@@ -110,19 +146,21 @@ find_node(struct ask *a, struct config *node)
 {
     const char *file = gs_arena_printf(&a->arena, "%s" REGISTRATION_NOTE, a->socket);
     const char *system = cli_config_peek(CONFIG_SYSTEM_FILE, "admin.socket", &a->arena);
+    const char *slash = strrchr(file, '/'), *folder;
 
-    if (access(file, F_OK) != 0) { /* systemd removes the folder of the socket */
-        if (strcmp(a->socket, system ? system : CONFIG_SYSTEM_SOCKET) != 0)
-            return false;
-        file = CONFIG_SYSTEM_FILE;
-    }
-    if (!become_owner_of(file) || access(file, R_OK) != 0)
+    if (strcmp(a->socket, system ? system : CONFIG_SYSTEM_SOCKET) == 0 && access(file, F_OK) != 0)
+        slash = strrchr(file = CONFIG_SYSTEM_FILE, '/'); /* systemd has removed the note */
+    /* The folder comes first: its owner could replace the file after it was examined. */
+    folder = gs_arena_printf(&a->arena, "%.*s.", slash ? (int)(slash + 1 - file) : 0, file);
+    if (!become_owner_of(folder) || !become_owner_of(file) || eaccess(file, R_OK) != 0)
         return false;
     node->state_dir = cli_config_peek(file, "state_dir", &a->arena);
     node->state_dir = node->state_dir ? node->state_dir : CONFIG_SYSTEM_STATE;
     node->ns = cli_config_peek(file, "namespace", &a->arena);
     node->ns = node->ns ? node->ns : "default";
-    return become_owner_of(gs_arena_printf(&a->arena, "%s/", node->state_dir));
+    folder = gs_arena_printf(&a->arena, "%s/.", node->state_dir);
+    return name_is_label(gs_slice_str(node->ns)) &&
+           (become_owner_of(folder) || errno == ENOENT || geteuid() != 0);
 }
 
 static gs_err
@@ -134,9 +172,9 @@ change_files(struct instance *in, const struct config *node, const struct config
     struct gs_addr address = in->address ? s->instances.items->address : (struct gs_addr){ 0 };
 
     if (strcmp(in->command, "register") == 0)
-        return registration_write(
+        return registration_save(
             dir, registration_name(a, s->ns, s->name, &address, (uint16_t)s->port), body, why);
-    if (access(dir, R_OK) != 0 && gs_file_exists(dir))
+    if (eaccess(dir, R_OK) != 0 && gs_file_exists(dir))
         return gs_refuse(why, GS_E_DENIED, "cannot read %s", dir);
     return registration_delete(
         dir, registration_name(a, s->ns, s->name, &address, (uint16_t)in->port), why);
@@ -287,7 +325,9 @@ check_options(const struct instance *in)
 int
 cmd_register(int argc, char **argv)
 {
-    struct instance in = { .command = "register", .uid = CONFIG_UINT_NONE };
+    struct instance in = { .command = "register",
+                           .uid = CONFIG_UINT_NONE,
+                           .listener_uid = CONFIG_UINT_NONE };
     const struct cli_option table[] = {
         { 0,
           "port",
@@ -332,6 +372,13 @@ cmd_register(int argc, char **argv)
           "NAME",
           "name in its certificate (SERVICE)",
           { 0 } },
+        { 0,
+          "listener-uid",
+          CLI_VALUE,
+          &in.listener_uid,
+          "UID",
+          "user who may listen on ADDRESS (default: the first)",
+          { VALUE_UINT, NULL, 0, UINT32_MAX - 1 } },
         SHARED_OPTIONS(in),
     };
     const struct cli_command cmd = {
@@ -364,7 +411,9 @@ cmd_register(int argc, char **argv)
 int
 cmd_deregister(int argc, char **argv)
 {
-    struct instance in = { .command = "deregister", .uid = CONFIG_UINT_NONE };
+    struct instance in = { .command = "deregister",
+                           .uid = CONFIG_UINT_NONE,
+                           .listener_uid = CONFIG_UINT_NONE };
     const struct cli_option table[] = {
         { 0,
           "port",

@@ -104,8 +104,9 @@ struct config_service {
     const char *name, *ns;
     uint32_t port;
     enum config_protocol protocol;
-    struct gs_addr outbound; /* family 0: none */
-    uint32_t listener_uid;   /* CONFIG_UINT_NONE: not given */
+    struct gs_addr outbound;     /* family 0: none */
+    const char *listener_cgroup; /* NULL: not given */
+    uint32_t listener_uid;       /* CONFIG_UINT_NONE: not given */
     struct {
         const char *cgroup;          /* NULL: none */
         uint32_t uid;                /* CONFIG_UINT_NONE: not given */

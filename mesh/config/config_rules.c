@@ -257,20 +257,20 @@ check_outbound(const struct rules *r, size_t n)
 }
 
 static void
-check_cgroup(const struct rules *r, size_t n)
+check_cgroup(const struct rules *r, size_t n, const char *path)
 {
     const struct config_service *s = &r->c->services.items[n];
-    const char *name = s->identity.cgroup, *dot = name ? strrchr(name, '.') : NULL;
+    const char *name = *(const char *const *)config_member_const(s, row_of(path));
+    const char *dot = name ? strrchr(name, '.') : NULL;
     char field[CONFIG_FIELD_MAX];
 
     if (!name ||
         (name[0] == '/' ? name[strlen(name) - 1] != '/' && !strstr(name, "//")
                         : !strchr(name, '/') && dot && value_among("service|scope|slice", dot + 1)))
         return;
-    (void)snprintf(field, sizeof(field), "services[%zu].identity.cgroup", n);
+    (void)snprintf(field, sizeof(field), "services[%zu]%s", n, strchr(path, '.'));
     gs_problem_hint(r->problems,
-                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s,
-                           row_of("services[].identity.cgroup"), field,
+                    report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, s, row_of(path), field,
                            "\"%s\" is not a systemd unit or a cgroup path", name),
                     "write NAME.service, NAME.scope, NAME.slice, or a path as in /proc/PID/cgroup");
 }
@@ -295,7 +295,8 @@ check_services(const struct rules *r)
             break;
         }
         check_outbound(r, i);
-        check_cgroup(r, i);
+        check_cgroup(r, i, "services[].identity.cgroup");
+        check_cgroup(r, i, "services[].listener_cgroup");
         for (size_t n = 0; n < s->instances.count; n++) {
             (void)snprintf(field, sizeof(field), "services[%zu].instances[%zu]", i, n);
             check_instance(r, s, n, field);

@@ -4,7 +4,10 @@
 #include <stdio.h>
 
 #include <gossamer/base/file.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/snapshot.h>
+
+#include "mesh/config/json.h"
 
 #define SERVICE_BYTES_MAX 100 /* a file name has at most 255 */
 #define PATH_BYTES_MAX 4096
@@ -32,6 +35,81 @@ registration_write(const char *dir, const char *name, struct gs_slice text, stru
 
     (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
     return e == GS_E_OK ? gs_file_write(path, text, why) : e;
+}
+
+/* NULL: it is no JSON object. */
+static const struct tree *
+parse(struct gs_slice text, struct gs_arena *a)
+{
+    struct gs_problems ignored;
+    struct tree *root = NULL;
+
+    gs_problems_init(&ignored);
+    if (tree_parse_json(text, NULL, a, &root, &ignored) != GS_E_OK || root->kind != TREE_MAP)
+        root = NULL;
+    gs_problems_fini(&ignored);
+    return root;
+}
+
+struct gs_slice
+registration_reserve(struct gs_arena *a, struct gs_slice text, uint32_t uid, const char *cgroup)
+{
+    const struct tree *root = parse(text, a);
+    struct json_out j;
+    struct gs_buf out;
+
+    if (!root)
+        return text;
+    gs_buf_init(&out, 2 * TREE_TEXT_MAX);
+    json_init(&j, &out);
+    json_obj(&j);
+    for (const struct tree_pair *p = root->pairs; p < root->pairs + root->count; p++) {
+        if (gs_slice_starts(p->key, GS_SLICE("listener_")))
+            continue;
+        json_key(&j, p->key.ptr);
+        json_tree(&j, p->value);
+    }
+    if (uid != GS_UID_NONE)
+        json_ku64(&j, "listener_uid", uid);
+    if (cgroup)
+        json_kstr(&j, "listener_cgroup", cgroup);
+    json_obj_end(&j);
+    text = gs_arena_copy(a, gs_buf_slice(&out));
+    gs_buf_fini(&out);
+    return text;
+}
+
+static bool
+names_owner(const struct tree *t)
+{
+    return !t || tree_find(t, "listener_uid") || tree_find(t, "listener_cgroup") ||
+           tree_at(t, "identity.uid") || tree_at(t, "identity.cgroup");
+}
+
+gs_err
+registration_save(const char *dir, const char *name, struct gs_slice text, struct gs_why *why)
+{
+    const struct tree *former, *uid, *cgroup;
+    uint64_t number = GS_UID_NONE;
+    struct gs_arena a;
+    struct gs_buf old;
+    gs_err e;
+
+    gs_arena_init(&a, NULL, 0, 4096);
+    gs_buf_init(&old, TREE_TEXT_MAX);
+    e = gs_file_read(gs_arena_printf(&a, "%s/%s", dir, name), GS_FILE_REGULAR, &old, NULL);
+    former = e == GS_E_OK && old.len > 0 ? parse(gs_buf_slice(&old), &a) : NULL;
+    if (former && !names_owner(parse(text, &a))) {
+        uid = tree_find(former, "listener_uid");
+        cgroup = tree_find(former, "listener_cgroup");
+        if (uid && !gs_slice_to_u64(uid->text, &number))
+            number = GS_UID_NONE;
+        text = registration_reserve(&a, text, (uint32_t)number, cgroup ? cgroup->text.ptr : NULL);
+    }
+    e = registration_write(dir, name, text, why);
+    gs_buf_fini(&old);
+    gs_arena_fini(&a);
+    return e;
 }
 
 struct search {

@@ -11,12 +11,15 @@
 #include "mesh/node/node.h"
 #include "mesh/node/workloads.h"
 
+#define REVIEW_MS 2000 /* leaving instances have no health checks that would find a closed port */
+
 struct node_instances {
     struct node *node;
     struct instance_watch watch;
     struct announce *announce; /* NULL: nothing is draining */
     uint64_t announced;        /* node_workloads.changes when it began */
     uint64_t announced_ms;
+    struct gs_timer review; /* armed while any instance is leaving */
 };
 
 static bool
@@ -100,11 +103,31 @@ on_announced(void *arg)
 }
 
 static void
+review_later(struct node_instances *i)
+{
+    const struct workload_table *t = i->node->workloads->table;
+
+    if (!gs_timer_armed(&i->review) &&
+        (has_any(t, WORKLOAD_DRAINING) || has_any(t, WORKLOAD_WITHDRAWN)))
+        gs_loop_arm(i->node->loop, &i->review, REVIEW_MS);
+}
+
+static void
+on_review(struct gs_timer *t)
+{
+    struct node_instances *i = GS_CONTAINER(t, struct node_instances, review);
+
+    node_workloads_review(i->node->workloads);
+    review_later(i);
+}
+
+static void
 flush(struct node *n)
 {
     struct node_instances *i = n->instances;
 
     (void)node_records_flush(n->records);
+    review_later(i);
     if (i->announce || !has_any(n->workloads->table, WORKLOAD_DRAINING))
         return;
     i->announced = n->workloads->changes;
@@ -145,6 +168,7 @@ node_instances_new(struct node *n)
 
     i->node = n;
     i->watch.use_changed = drop_finished;
+    gs_timer_init(&i->review, on_review);
     gs_list_init(&i->watch.link);
     gs_list_push_back(&n->instance_watches, &i->watch.link);
     return i;
@@ -155,6 +179,7 @@ node_instances_stop(struct node *n)
 {
     announce_free(n->instances->announce); /* all services are published as draining now */
     n->instances->announce = NULL;
+    gs_loop_disarm(n->loop, &n->instances->review);
     gs_list_remove(&n->instances->watch.link);
     GS_LIST_EACH_SAFE(l, &n->instance_watches) {
         struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);

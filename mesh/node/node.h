@@ -43,9 +43,9 @@ struct old_use { /* the instances that such a process still uses */
 /* Observes the instances of this node. A callback may be NULL. It may remove only its watch. */
 struct instance_watch {
     struct gs_list link; /* in node.instance_watches */
-    /* A health check has ended, and the status has not changed yet. uid: owns the socket. */
+    /* A health check has ended, and the status has not changed yet. */
     void (*checked)(struct instance_watch *w, const struct health_check *check, bool passed,
-                    uint32_t uid);
+                    struct gs_owner owner);
     void (*use_changed)(struct instance_watch *w); /* node_instances_in_use() may differ now */
     void (*stopped)(struct instance_watch *w);     /* the node stops, or was replaced */
 };

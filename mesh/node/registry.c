@@ -5,6 +5,7 @@
 #include "mesh/node/registry.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cgroup.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/json_out.h>
@@ -21,9 +22,10 @@
 
 struct document {
     char *name;
-    uint64_t hash;    /* of what was read last, or of the reason why it could not be read */
-    char *error;      /* NULL: that is in effect */
-    char *unreserved; /* the text of a registration whose port is not reserved yet, or NULL */
+    uint64_t hash;      /* of what was read last, or of the reason why it could not be read */
+    char *error;        /* NULL: that is in effect */
+    char *unreserved;   /* the text of a registration whose port is reserved for no user, or NULL */
+    const char *cgroup; /* then the one that it is reserved for, or NULL; its source owns it */
 };
 
 struct reading { /* a file that has changed */
@@ -174,7 +176,9 @@ run(struct gs_work *w)
     struct registry_job *j = r->running;
     gs_err e = GS_E_OK;
 
-    if (j->kind == JOB_WRITE)
+    if (j->kind == JOB_WRITE && j->dir == r->registered.path)
+        e = registration_save(j->dir, j->name, j->text, &j->error);
+    else if (j->kind == JOB_WRITE)
         e = registration_write(j->dir, j->name, j->text, &j->error);
     else if (j->kind == JOB_DELETE && j->dir == r->registered.path)
         e = registration_delete(j->dir, j->name, &j->error);
@@ -226,7 +230,7 @@ parse(struct node *n, const char *path, struct gs_slice text, struct gs_arena *a
         t = node_workloads_of(n->workloads, c);
     else
         *error = error_text(path, &problems.items[0], a);
-    if (t && n->workloads->table && node_services_fit(n, t, &why) != GS_E_OK) {
+    if (t && node_services_fit(n, t, path, &why) != GS_E_OK) {
         *error = gs_arena_printf(a, "%s: %s", path, why.text);
         workload_table_unref(t);
         t = NULL;
@@ -242,6 +246,13 @@ document_fini(struct document *d)
     gs_free(d->name);
     gs_free(d->error);
     gs_free(d->unreserved);
+}
+
+static void
+note_reservation(struct document *d, const struct workload_port *p, struct gs_slice text)
+{
+    d->unreserved = p->reserved_uid == GS_UID_NONE ? gs_slice_dup(text) : NULL;
+    d->cgroup = p->reserved_cgroup;
 }
 
 /* False: the sources have not changed. */
@@ -271,8 +282,8 @@ apply_reading(struct registry *r, struct folder *f, const struct reading *from, 
         d->unreserved = NULL;
         if (!t)
             return false;
-        if (f->kind == SOURCE_REGISTRATION && t->count == 1 && !t->items->ports->is_reserved)
-            d->unreserved = gs_slice_dup(from->text);
+        if (f->kind == SOURCE_REGISTRATION && t->count == 1)
+            note_reservation(d, t->items->ports, from->text);
     }
     node_workloads_put(r->node->workloads, f->kind, path, t);
     if (f->copies)
@@ -394,26 +405,31 @@ is_about_to_change(const struct registry *r, const char *name)
     return false;
 }
 
-/* The user who first passes the health check keeps the port, until the next registration. */
+/* The user and the unit that first pass the health check keep the port. Root's socket may stand in
+ * for a process in another unit. */
 static void
-on_checked(struct instance_watch *w, const struct health_check *check, bool passed, uint32_t uid)
+on_checked(struct instance_watch *w, const struct health_check *check, bool passed,
+           struct gs_owner owner)
 {
     struct registry *r = GS_CONTAINER(w, struct registry, watch);
     const struct document *d;
+    char unit[GS_UNIT_TEXT];
+    const char *name, *cgroup;
     struct gs_arena a;
-    const char *name, *rest;
     size_t at;
 
-    if (!passed || uid == GS_UID_NONE || r->node->duty != NODE_ACTIVE)
+    if (!passed || owner.uid == GS_UID_NONE || r->node->duty != NODE_ACTIVE)
         return;
     gs_arena_init(&a, NULL, 0, 1024);
     name = registration_name(&a, check->ns, check->service, &check->address, check->port);
     d = find(&r->registered, name, &at);
-    rest = d && d->unreserved ? strchr(d->unreserved, '{') : NULL;
-    if (rest && !is_about_to_change(r, name))
-        (void)registry_put(
-            r, name, gs_slice_str(gs_arena_printf(&a, "{\"listener_uid\":%u,%s", uid, rest + 1)),
-            NULL, NULL);
+    if (d && d->unreserved && !(d->cgroup && owner.uid == 0) && !is_about_to_change(r, name)) {
+        cgroup = d->cgroup || owner.uid == 0 || !gs_cgroup_service(owner.cgroup, unit) ? d->cgroup
+                                                                                       : unit;
+        (void)registry_put(r, name,
+                           registration_reserve(&a, gs_slice_str(d->unreserved), owner.uid, cgroup),
+                           NULL, NULL);
+    }
     gs_arena_fini(&a);
 }
 
@@ -486,8 +502,8 @@ registry_new(struct node *n)
     copies = gs_arena_printf(&r->arena, "%s/services.valid", state_dir);
     load(r, &r->files, r->files.path ? copies : NULL);
     r->files.copies = copies;
+    load(r, &r->registered, r->registered.path); /* like the copies, it was in effect before */
     load(r, &r->files, r->files.path);
-    load(r, &r->registered, r->registered.path);
     return r;
 }
 

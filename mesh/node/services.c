@@ -6,6 +6,7 @@
  *     leaving instances    ─▶ draining, and no longer checked */
 #include "mesh/node/services.h"
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/arena.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
@@ -52,7 +53,7 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
              "service=%s.%s:%u endpoint=%s check=\"%s\"", check->service, check->ns, check->port,
              gs_addr_text(&check->address, addr), why);
     if (verdict != HEALTH_UP)
-        (void)node_workloads_learn(n->workloads, &check->address, verdict);
+        (void)node_workloads_learn(n->workloads, &check->address, verdict, &(struct gs_owner){ 0 });
     if (set_health(n, check, verdict) == GS_E_OK)
         (void)node_records_flush(n->records);
     node_services_accept(n);
@@ -62,18 +63,17 @@ static const char *
 on_checked(void *arg, const struct health_check *check, bool passed)
 {
     struct node *n = arg;
-    uint32_t uid =
-        node_workloads_learn(n->workloads, &check->address, health_get(n->health, check)).uid;
-    uint32_t reserved = workload_table_reserved(n->workloads->table, &check->address);
-    bool stranger = workload_is_stranger(uid, reserved);
+    struct gs_owner owner;
+    bool stranger =
+        !node_workloads_learn(n->workloads, &check->address, health_get(n->health, check), &owner);
 
     GS_LIST_EACH_SAFE(l, &n->instance_watches) {
         struct instance_watch *w = GS_LIST_ENTRY(l, struct instance_watch, link);
 
         if (w->checked)
-            w->checked(w, check, passed && !stranger, uid);
+            w->checked(w, check, passed && !stranger, owner);
     }
-    return stranger ? "another user listens on its port; gossamer check names that user" : NULL;
+    return stranger ? "its port is reserved for another user or unit; see gossamer check" : NULL;
 }
 
 /* ---- conversion ---- */
@@ -233,48 +233,62 @@ check_room(struct node *n, const struct local_services *all, struct gs_why *why)
 
     model_counters(n->model, &c);
     for (size_t i = 0; i < all->count; i++)
-        added += !local_services_find(services_of(n), &all->items[i]);
+        added += !n->workloads->table || !local_services_find(services_of(n), &all->items[i]);
     if (c.services + added > SERVICES_MAX)
         return gs_refuse(why, GS_E_LIMIT, "the mesh would have more than %d services",
                          SERVICES_MAX);
     return GS_E_OK;
 }
 
-/* joins: the service also keeps its other instances. */
 static gs_err
-check_service(struct node *n, const struct local_service *s, const struct local_service *joins,
-              struct gs_why *why)
+check_service(struct node *n, const struct local_service *s, struct gs_why *why)
 {
-    struct local_service both = *s;
-    struct local_instance *instances;
     struct model_service m;
     struct gs_arena arena;
     gs_err e;
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    both.instances = instances = gs_arena_alloc(
-        &arena, (s->instance_count + (joins ? joins->instance_count : 0) + 1) * sizeof(*instances));
-    memcpy(instances, s->instances, s->instance_count * sizeof(*instances));
-    for (size_t i = 0; joins && i < joins->instance_count; i++) {
-        if (!joins->instances[i].leaving && !is_checked(s, &joins->instances[i]))
-            instances[both.instance_count++] = joins->instances[i];
-    }
-    m = service_of(&both, &arena);
+    m = service_of(s, &arena);
     e = model_check_service(n->model, &m, why);
     gs_arena_fini(&arena);
     return e;
 }
 
+/* With the instances that the other sources have. */
+static gs_err
+check_joined(struct node *n, const struct local_service *s, const char *source, struct gs_why *why)
+{
+    GS_VEC(struct local_instance) all = { NULL };
+    const struct node_workloads *w = n->workloads;
+    struct local_service joined = *s;
+    gs_err e;
+
+    for (size_t i = 0; i < s->instance_count; i++)
+        *GS_VEC_PUSH(&all) = s->instances[i];
+    for (size_t i = 0; i < w->sources.count; i++) {
+        const struct local_service *other =
+            local_services_find(&w->sources.items[i].table->services, s);
+
+        if (!other || strcmp(w->sources.items[i].name, source) == 0)
+            continue;
+        for (size_t k = 0; k < other->instance_count; k++)
+            *GS_VEC_PUSH(&all) = other->instances[k];
+    }
+    joined.instances = all.items;
+    joined.instance_count = all.count;
+    e = check_service(n, &joined, why);
+    gs_free(all.items);
+    return e;
+}
+
 gs_err
-node_services_fit(struct node *n, const struct workload_table *t, struct gs_why *why)
+node_services_fit(struct node *n, const struct workload_table *t, const char *source,
+                  struct gs_why *why)
 {
     gs_err e = check_room(n, &t->services, why);
 
-    for (size_t i = 0; i < t->services.count && e == GS_E_OK; i++) {
-        const struct local_service *s = &t->services.items[i];
-
-        e = check_service(n, s, local_services_find(services_of(n), s), why);
-    }
+    for (size_t i = 0; i < t->services.count && e == GS_E_OK; i++)
+        e = check_joined(n, &t->services.items[i], source, why);
     return e;
 }
 
@@ -293,7 +307,7 @@ node_services_check(struct node *n, const struct config *fresh, struct gs_proble
         struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
         struct config_place at;
 
-        if (check_service(n, s, NULL, &why) == GS_E_OK)
+        if (check_service(n, s, &why) == GS_E_OK)
             continue;
         at = config_place_of(fresh, config_find_service(&fresh->services, &like));
         (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,

@@ -11,6 +11,8 @@
 #include "mesh/node/node.h"
 #include "mesh/node/services.h"
 
+#define LEAVING_IDENTITY_MS 600000 /* an endless request must not keep an identity for ever */
+
 /* ---- the owners of listening sockets ---- */
 
 static bool
@@ -47,13 +49,21 @@ put_owner(struct instance_owners *all, struct instance_owner o)
     all->items[at] = o;
 }
 
-/* now: what the kernel reports. */
+/* now: what the kernel reports; may be NULL. */
 static struct instance_owner
-next_owner(struct instance_owner last, struct gs_owner now, enum health_verdict status)
+next_owner(struct instance_owner last, enum health_verdict status, struct gs_owner *now)
 {
-    if (now.uid != GS_UID_NONE)
-        return (struct instance_owner){ last.instance, now.uid, now.cgroup, true };
-    last.is_current = last.is_current && status == HEALTH_UP;
+    struct gs_owner found;
+
+    last.device = gs_listen_device(&last.instance);
+    found = gs_listen_owner(&last.instance, last.device);
+    last.is_current = found.uid != GS_UID_NONE || (last.is_current && status == HEALTH_UP);
+    if (found.uid != GS_UID_NONE) {
+        last.uid = found.uid;
+        last.cgroup = found.cgroup;
+    }
+    if (now)
+        *now = found;
     return last;
 }
 
@@ -118,7 +128,9 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
 {
     struct label *labels = gs_arena_alloc(a, (in->labels.count + 1) * sizeof(*labels));
     struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
-    uint32_t reserved_uid = s->listener_uid != CONFIG_UINT_NONE ? s->listener_uid : s->identity.uid;
+    bool names_listener = s->listener_uid != CONFIG_UINT_NONE || s->listener_cgroup;
+    uint32_t reserved_uid = names_listener ? s->listener_uid : s->identity.uid;
+    const char *reserved_cgroup = names_listener ? s->listener_cgroup : s->identity.cgroup;
 
     for (size_t i = 0; i < in->labels.count; i++)
         labels[i] = (struct label){ gs_slice_str(in->labels.items[i].name),
@@ -133,8 +145,9 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
                    in->health.host, in->health.interval_ms, in->health.timeout_ms, in->health.rise,
                    in->health.fall },
         .owner = GS_UID_NONE,
-        .is_reserved = reserved_uid != CONFIG_UINT_NONE,
-        .reserved_uid = reserved_uid,
+        .is_reserved = reserved_uid != CONFIG_UINT_NONE || reserved_cgroup,
+        .reserved_uid = reserved_uid != CONFIG_UINT_NONE ? reserved_uid : GS_UID_NONE,
+        .reserved_cgroup = reserved_cgroup,
     };
     return (struct workload){
         .ns = s->ns,
@@ -228,6 +241,23 @@ claim(struct builder *b, const struct workload *from, const struct workload_port
     return !gs_map_put(&b->instances, gs_arena_copy(&b->arena, key), b);
 }
 
+static struct workload_port
+with_owner(const struct node_workloads *w, struct workload_port p, const struct instance_owner *o)
+{
+    const struct reserved_port *former = workload_table_reserved(w->table, &p.address);
+    struct reserved_port r = { p.address, o->device, p.reserved_uid, p.reserved_cgroup };
+
+    if (former && former->cgroup && r.cgroup && strcmp(former->cgroup, r.cgroup) == 0)
+        r.known_cgroup = former->known_cgroup; /* saves the search */
+    p.owner = o->uid;
+    p.owner_cgroup = o->cgroup;
+    p.owner_gone = !o->is_current;
+    p.owner_is_stranger =
+        p.is_reserved && workload_is_stranger(&r, (struct gs_owner){ o->uid, o->cgroup });
+    p.device = o->device;
+    return p;
+}
+
 /* The kernel is asked here only if no socket is known. Health checks find all other changes. */
 static void
 add_declared(struct builder *b, const struct node_workloads *w, const struct workload *from)
@@ -244,19 +274,40 @@ add_declared(struct builder *b, const struct node_workloads *w, const struct wor
         if (p->address.family != 0 && !claim(b, from, p))
             continue;
         if (p->address.family != 0 && !o.is_current)
-            o = next_owner(o, gs_listen_owner(&p->address), HEALTH_UNKNOWN);
+            o = next_owner(o, HEALTH_UNKNOWN, NULL);
         if (p->address.family != 0)
             put_owner(&b->owners, o);
-        ports[copy.port_count] = *p;
-        ports[copy.port_count].owner = o.uid;
-        ports[copy.port_count].owner_cgroup = o.cgroup;
-        ports[copy.port_count++].owner_gone = !o.is_current;
+        ports[copy.port_count++] = with_owner(w, *p, &o);
     }
     if (copy.port_count > 0 || from->port_count == 0)
         *GS_VEC_PUSH(&b->all) = copy;
 }
 
-/* A leaving instance keeps its owner, because it may call others to finish its requests. */
+/* A leaving instance keeps its identity while it listens, because it may call others to finish its
+ * requests. */
+static bool
+has_lapsed(const struct node_workloads *w, const struct workload *leaving)
+{
+    const struct workload_port *p = leaving->ports;
+    struct gs_owner now = gs_listen_owner(&p->address, p->device);
+
+    return leaving->lapsed || w->node->loop->now_ms - leaving->left_ms >= LEAVING_IDENTITY_MS ||
+           (p->owner != GS_UID_NONE && (now.uid != p->owner || now.cgroup != p->owner_cgroup));
+}
+
+/* Its address has a new name, so its processes have one, too. */
+static void
+forget_owner(struct workload *leaving, struct gs_arena *a)
+{
+    struct workload_port *p = gs_arena_alloc(a, sizeof(*p));
+
+    *p = *leaving->ports;
+    p->owner = leaving->uid = GS_UID_NONE;
+    p->is_reserved = false;
+    leaving->cgroup = NULL;
+    leaving->ports = p;
+}
+
 static void
 add_leaving(struct builder *b, const struct node_workloads *w, const struct workload *from,
             const char *in_use)
@@ -270,8 +321,13 @@ add_leaving(struct builder *b, const struct node_workloads *w, const struct work
             continue;
         copy.ports = p;
         copy.port_count = 1;
-        if (from->state == WORKLOAD_DECLARED)
+        if (from->state == WORKLOAD_DECLARED) {
             copy.departure = w->changes;
+            copy.left_ms = w->node->loop->now_ms;
+        }
+        if (owner_of(&b->owners, &p->address).device != 0)
+            forget_owner(&copy, &b->arena);
+        copy.lapsed = has_lapsed(w, &copy);
         copy.state = copy.departure <= w->drained ? WORKLOAD_WITHDRAWN : WORKLOAD_DRAINING;
         *GS_VEC_PUSH(&b->all) = copy;
     }
@@ -299,37 +355,67 @@ node_workloads_publish(struct node_workloads *w, const char *in_use)
     (void)snapshot_set_workloads(w->node->hub, w->table);
 }
 
-struct gs_owner
+bool
 node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
-                     enum health_verdict status)
+                     enum health_verdict status, struct gs_owner *now)
 {
-    struct gs_owner now = gs_listen_owner(instance);
-    struct instance_owner was = owner_of(&w->owners, instance), is = next_owner(was, now, status);
+    struct instance_owner was = owner_of(&w->owners, instance), is = next_owner(was, status, now);
     char address[GS_ADDR_TEXT];
 
+    is.is_stranger = workload_is_stranger(workload_table_reserved(w->table, instance), *now);
     if (was.uid != GS_UID_NONE && is.uid != was.uid)
         LOG_WARN("instance.user_changed", "endpoint=%s uid=%u former_uid=%u",
                  gs_addr_text(instance, address), is.uid, was.uid);
-    if (is.uid != was.uid || is.cgroup != was.cgroup || is.is_current != was.is_current) {
+    if (is.uid != was.uid || is.cgroup != was.cgroup || is.is_current != was.is_current ||
+        is.is_stranger != was.is_stranger || is.device != was.device) {
         put_owner(&w->owners, is);
         node_workloads_publish(w, NULL);
     }
-    return now;
+    return !is.is_stranger;
+}
+
+void
+node_workloads_review(struct node_workloads *w)
+{
+    for (const struct workload *at = w->table->items; at < w->table->items + w->table->count;
+         at++) {
+        if (at->state != WORKLOAD_DECLARED && !at->lapsed && has_lapsed(w, at)) {
+            node_workloads_publish(w, NULL);
+            return;
+        }
+    }
 }
 
 /* ---- start and end ---- */
 
-/* An instance of the last process. Its service account is not known, so it identifies nobody. */
+static const char *
+account_of(const struct node_workloads *w, const struct local_service *s)
+{
+    for (size_t i = 0; i < w->sources.count; i++) {
+        const struct workload_table *t = w->sources.items[i].table;
+
+        for (const struct workload *at = t->items; at < t->items + t->count; at++) {
+            if (strcmp(at->name, s->name) == 0 && strcmp(at->ns, s->ns) == 0)
+                return at->account;
+        }
+    }
+    return s->name;
+}
+
+/* An instance of the last process. Its service account is a guess, so it identifies nobody. It only
+ * keeps its processes from becoming another service. */
 static struct workload
-workload_of_former(const struct local_service *s, const struct local_instance *in,
+workload_of_former(const struct local_service *s, const char *account,
+                   const struct local_instance *in, const struct instance_owner *o,
                    struct gs_arena *a)
 {
     struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
 
-    *port =
-        (struct workload_port){ s->name, s->port, s->protocol, in->address, .owner = GS_UID_NONE };
-    return (struct workload){ s->ns,           s->name,     s->name,       in->labels,
-                              in->label_count, GS_UID_NONE, .ports = port, .port_count = 1 };
+    *port = (struct workload_port){ s->name,     s->port,         s->protocol,
+                                    in->address, .owner = o->uid, .owner_cgroup = o->cgroup };
+    return (struct workload){ s->ns,         s->name,         account,
+                              in->labels,    in->label_count, GS_UID_NONE,
+                              .ports = port, .port_count = 1, .lapsed = true };
 }
 
 void
@@ -341,6 +427,7 @@ node_workloads_start(struct node_workloads *w, const struct instance_owners *kno
     builder_init(&b);
     for (size_t i = 0; former && i < former->services.count; i++) {
         const struct local_service *s = &former->services.items[i];
+        const char *account = account_of(w, s);
 
         for (const struct local_instance *in = s->instances; in < s->instances + s->instance_count;
              in++) {
@@ -349,9 +436,9 @@ node_workloads_start(struct node_workloads *w, const struct instance_owners *kno
                          former->verdicts.ptr[b.all.count] == HEALTH_UP;
 
             last.is_current = last.uid != GS_UID_NONE;
-            put_owner(&w->owners, next_owner(last, gs_listen_owner(&in->address),
-                                             is_up ? HEALTH_UP : HEALTH_DOWN));
-            *GS_VEC_PUSH(&b.all) = workload_of_former(s, in, &b.arena);
+            last = next_owner(last, is_up ? HEALTH_UP : HEALTH_DOWN, NULL);
+            put_owner(&w->owners, last);
+            *GS_VEC_PUSH(&b.all) = workload_of_former(s, account, in, &last, &b.arena);
         }
     }
     w->table = builder_finish(&b, w, w->node->config);

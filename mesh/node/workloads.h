@@ -21,7 +21,9 @@ struct instance_owner {
     struct gs_addr instance;
     uint32_t uid;
     uint64_t cgroup;
-    bool is_current; /* false: it has given up the port */
+    bool is_current;  /* false: it has given up the port */
+    bool is_stranger; /* at the last health check */
+    unsigned device;  /* of the address */
 };
 
 struct instance_owners {
@@ -63,11 +65,13 @@ void node_workloads_put(struct node_workloads *w, enum source_kind kind, const c
 /* Publishes a table of the current sources. Instances that they no longer have are kept as leaving.
  * in_use: see instance_is_in_use(); withdrawn workloads that are not are dropped. NULL: none is. */
 void node_workloads_publish(struct node_workloads *w, const char *in_use);
-/* Returns the owner of the instance's socket, and publishes a new table if that has changed. A
+/* Asks for the owner of the instance's socket, and publishes a new table if that has changed. A
  * closed socket counts only once the instance is not healthy: one that shuts down closes it first,
- * and may then call others to finish its requests. */
-struct gs_owner node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
-                                     enum health_verdict status);
+ * and may then call others to finish its requests. False: the socket is a stranger's. */
+bool node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
+                          enum health_verdict status, struct gs_owner *now);
+/* Publishes a new table if the identity of a leaving workload has ended. */
+void node_workloads_review(struct node_workloads *w);
 enum workload_protocol node_workloads_protocol(enum config_protocol p);
 
 struct instance_key {

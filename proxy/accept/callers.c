@@ -8,24 +8,26 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/state/local.h"
 
-/* Sets *in to the declared cgroup that contains this one, or to NULL. False: that is unknown. The
- * result is kept, because a cgroup never moves and its id is never used again. */
+/* Sets *in to the declared cgroup that contains the process, or to NULL. False: that is unknown.
+ * The result is kept, because a cgroup never moves and its id is never used again. */
 static bool
-find_cgroup(struct worker *w, uint64_t id, const struct cgroup_caller **in)
+find_cgroup(struct worker *w, struct gs_owner process, const struct cgroup_caller **in)
 {
     const struct workload_table *t = w->root->workloads;
-    struct known_cgroup *known = &w->cgroups[id % GS_COUNT(w->cgroups)];
+    struct known_cgroup *known = &w->cgroups[(process.cgroup + process.uid) % GS_COUNT(w->cgroups)];
 
-    if (known->id != id || known->table != t->serial) {
+    if (known->process.cgroup != process.cgroup || known->process.uid != process.uid ||
+        known->table != t->serial) {
         size_t index = 0;
-        gs_err e = gs_cgroup_match(id, t->cgroup_names, t->cgroup_count, &index);
+        gs_err e = gs_cgroup_match(process, t->cgroup_names, t->cgroup_count, &index);
 
         if (e == GS_E_IO)
             return false;
-        *known = (struct known_cgroup){ id, t->serial, e == GS_E_OK ? &t->cgroups[index] : NULL };
+        *known = (struct known_cgroup){ process, t->serial, e == GS_E_DENIED,
+                                        e == GS_E_OK ? &t->cgroups[index] : NULL };
     }
     *in = known->in;
-    return true;
+    return !known->hidden;
 }
 
 /* Sets *from. False: the client's process matters, but the kernel does not report it. A client can
@@ -43,7 +45,8 @@ identify_process(struct worker *w, const struct listener_caller *listener, struc
     if (listener->only_uid == GS_UID_NONE && !listener->only_cgroup && !by_owner)
         return true;
     owner = conn_owner(conn);
-    if (t->cgroup_count > 0 && owner.uid != GS_UID_NONE && !find_cgroup(w, owner.cgroup, &in))
+    if (t->cgroup_count > 0 && owner.uid != GS_UID_NONE && !find_cgroup(w, owner, &in) &&
+        !workload_table_instance(t, owner))
         owner = GS_OWNER_NONE;
     found = by_owner ? workload_table_caller(t, owner, in) : NULL;
     if (found)

@@ -111,8 +111,10 @@ struct outbound_socket {
     struct gs_listener *listener; /* NULL: not accepting yet */
 };
 
-struct known_cgroup {   /* of a client: proxy/accept/callers.c */
-    uint64_t id, table; /* table: workload_table.serial */
+struct known_cgroup { /* of a client: proxy/accept/callers.c */
+    struct gs_owner process;
+    uint64_t table; /* workload_table.serial */
+    bool hidden;    /* it may be in a declared cgroup, but was not found there */
     const struct cgroup_caller *in;
 };
 

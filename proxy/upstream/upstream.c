@@ -120,14 +120,19 @@ upstream_ready(struct upstream *u, uint32_t streams_max)
 }
 
 /* Any user can listen on a port while its instance is down, and health checks notice that too late.
- * Asking after the connect leaves no gap: closing a listener resets the connections that wait. */
+ * Asking after the connect leaves no gap. Closing a listener resets the connections that wait, so
+ * if there is none, this connection was accepted and has an owner of its own. */
 static bool
 has_reached_stranger(const struct upstream *u)
 {
-    const struct gs_addr *address = &u->queue->at->addr;
-    uint32_t reserved = workload_table_reserved(u->worker->root->workloads, address);
+    const struct reserved_port *r =
+        workload_table_reserved(u->worker->root->workloads, &u->queue->at->addr);
+    struct gs_owner owner;
 
-    return reserved != GS_UID_NONE && workload_is_stranger(gs_listen_owner(address).uid, reserved);
+    if (!r || r->device == 0)
+        return false;
+    owner = gs_listen_owner(&r->address, r->device);
+    return workload_is_stranger(r, owner.uid != GS_UID_NONE ? owner : stream_peer_owner(u->stream));
 }
 
 static void
@@ -136,7 +141,7 @@ on_connected(void *sink)
     struct upstream *u = sink;
 
     if (!u->mesh && !u->dial && has_reached_stranger(u)) {
-        upstream_failed(u, REASON_CONNECT_REFUSED, "another user listens on the instance's port");
+        upstream_failed(u, REASON_CONNECT_REFUSED, "a stranger listens on the instance's port");
         return;
     }
     if (u->probes || u->dial) /* routers on the way forget silent connections */

@@ -12,7 +12,7 @@ import pytest
 
 from lib.addresses import new_address
 from lib.gossamer import cli, manifest
-from lib.wait import DEADLINE_S, wait_for
+from lib.wait import BIN, DEADLINE_S, wait_for
 
 
 def test_deployments_fail_no_request(mesh):
@@ -76,7 +76,7 @@ def test_files_in_services_d(mesh):
 def cgroup():
     """A new cgroup v2 that is a slice; removed with all below it."""
     roots = [r for r in map(pathlib.Path, ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")) if (r / "cgroup.controllers").exists()]
-    if not roots or not os.access(roots[0] / "cgroup.procs", os.W_OK):
+    if not roots or os.geteuid() != 0 or not os.access(roots[0] / "cgroup.procs", os.W_OK):
         pytest.skip("this user cannot create cgroups: identity by cgroup was not tested")
     top = roots[0] / f"gossamer{os.getpid()}.slice"
     top.mkdir()
@@ -99,8 +99,11 @@ def socket_in(cgroup):
 def test_callers_of_one_user_are_told_apart(mesh, cgroup):
     n, host = mesh.node(), new_address()
 
-    def status_from(unit):
+    def status_from(unit, uid=0, remove=False):
         with socket_in(cgroup / unit) as s:
+            os.fchown(s.fileno(), uid, 0)
+            if remove:
+                (cgroup / unit).rmdir()
             s.settimeout(DEADLINE_S)
             s.connect(n.outbound)
             s.sendall(b"GET / HTTP/1.1\r\nHost: target\r\n\r\n")
@@ -120,3 +123,35 @@ def test_callers_of_one_user_are_told_apart(mesh, cgroup):
         want = {"pay.service": 200, "shop.service": 403, "backup.service/child": 200, "box/report": 200,
                 "user@1000.service/backup.service": 403}
         assert {unit: status_from(unit) for unit in want} == want
+
+        rules = [{"from": [{"source": {"principals": principals[1:]}}]}]
+        mesh.apply(n, manifest("AuthorizationPolicy", "a", {"action": "DENY", "rules": rules}))
+        os.chown(cgroup / "backup.service", 4242, 0)  # as with Delegate=
+        for i in range(1100):
+            (cgroup / "backup.service" / str(i)).mkdir()
+        assert status_from("backup.service/hidden", uid=4242, remove=True) == 403
+        assert status_from("box/other", uid=4243) == 200
+
+
+def test_strangers_get_no_request(mesh, cgroup):
+    """Another user whose socket is bound to a device, and the same user in another unit."""
+    n, address = mesh.node(), (new_address(), 9001)
+
+    def listener(unit, uid, device=b""):
+        s = socket_in(cgroup / unit)
+        os.fchown(s.fileno(), uid, 0)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device)
+        s.bind(address)
+        s.listen(1000)
+        return s
+
+    with listener("web.service", 4242):
+        n.cli("register", "web", "%s:%d" % address)
+    for stranger in ("web.service", 4243, b"lo"), ("other.service", 4242):
+        with listener(*stranger):
+            assert n.ask(host="web").status == 503
+    with listener("other.service", 4242):  # the command in ExecStartPost= of that unit
+        script = f'echo 0 > {cgroup}/other.service/cgroup.procs && MAINPID=1 exec "$@"'
+        subprocess.run(["sh", "-c", script, "sh", BIN, "register", "web", "%s:%d" % address, "--socket", n.socket],
+                       check=True, timeout=DEADLINE_S)

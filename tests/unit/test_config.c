@@ -144,6 +144,8 @@ static const struct refusal refusals[] = {
       "GS0017" },
     { "services[].listener_uid", SERVICE "  listener_uid: root\n", 3, 17,
       "services[0].listener_uid", "GS0013" },
+    { "services[].listener_cgroup", SERVICE "  listener_cgroup: a/b.service\n", 3, 20,
+      "services[0].listener_cgroup", "GS0013" },
     { "services[].identity.cgroup", SERVICE "  identity: { cgroup: backup }\n", 3, 23,
       "services[0].identity.cgroup", "GS0013" },
     { "services[].identity.uid", SERVICE "  identity: { uid: root }\n", 3, 20,

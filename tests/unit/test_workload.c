@@ -122,7 +122,7 @@ cgroups_come_before_users(void **state)
         { "shop", "c", "c", .uid = NOBODY, IN(9005, 30, 5) },
         { "shop", "down", "down", .uid = NOBODY, IN(9006, 30, 6, .owner_gone = true) },
         { "shop", "taken", "taken", .uid = NOBODY,
-          IN(9007, 66, 7, .is_reserved = true, .reserved_uid = 40) },
+          IN(9007, 66, 7, .owner_is_stranger = true, .is_reserved = true, .reserved_uid = 40) },
         { "shop", "new", "new", .uid = NOBODY, IN(9008, 50, 8) },
         { "shop", "job", "job", .uid = 60, .cgroup = "job.service" },
         { "shop", "web", "web", .uid = NOBODY, .cgroup = "web.slice" },
@@ -139,7 +139,7 @@ cgroups_come_before_users(void **state)
         { { 20, 4 }, -1, "shop/b" },      { { 20, 99 }, -1, NULL },
         { { 30, 5 }, -1, "shop/c" },      { { 30, 6 }, -1, NULL },
         { { 66, 7 }, -1, NULL },          { { 40, 7 }, -1, NULL },
-        { { 50, 8 }, -1, "shop/new" },    { { 60, 99 }, 0, "shop/job" },
+        { { 50, 8 }, -1, NULL },          { { 60, 99 }, 0, "shop/job" },
         { { 61, 99 }, 0, NULL },          { { 60, 99 }, -1, NULL },
         { { 20, 3 }, 1, "shop/web" },     { { 10, 2 }, 1, "shop/web", 2 },
     };

@@ -24,9 +24,12 @@ void gs_listen_share(int fd);
 bool gs_listen_is_transparent(int fd);
 /* Prepare a socket of the service manager. GS_E_INVALID: it is no TCP listener. */
 gs_err gs_listen_adopt(int fd, struct gs_addr *out) GS_MUST_CHECK;
+/* The index of the device that has this address; 0: it is not one of this host. Slow, except for
+ * loopback addresses. */
+unsigned gs_listen_device(const struct gs_addr *addr);
 /* The owner of the socket that accepts connections to this address. GS_OWNER_NONE: there is none on
- * this host. */
-struct gs_owner gs_listen_owner(const struct gs_addr *addr);
+ * this host. device: from gs_listen_device(). */
+struct gs_owner gs_listen_owner(const struct gs_addr *addr, unsigned device);
 /* The two ends of a local connection, for stream_tcp_accept(). */
 gs_err gs_socket_pair(int fds[2], struct gs_why *why) GS_MUST_CHECK;
 /* Close a descriptor that no stream or listener has taken over. */

@@ -230,17 +230,23 @@ put_foreign_listeners(struct check_lines *l, const struct workload_table *t)
 
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
         for (const struct workload_port *p = w->ports; p < w->ports + w->port_count; p++) {
-            if (p->is_reserved && !p->owner_gone && workload_is_stranger(p->owner, p->reserved_uid))
+            if (!p->owner_is_stranger || p->owner_gone)
+                continue;
+            if (p->reserved_uid != GS_UID_NONE && p->owner != p->reserved_uid)
                 check_names_add(&names, "%s at %s (user %u, not %u)", p->service,
                                 gs_addr_text(&p->address, addr), p->owner, p->reserved_uid);
+            else
+                check_names_add(&names, "%s at %s (user %u, but not in %s)", p->service,
+                                gs_addr_text(&p->address, addr), p->owner, p->reserved_cgroup);
         }
     }
     if (names.count > 0)
         check_put(
             l, "data plane", "listeners", CHECK_WARNING,
-            "find the process with ss -ltnpe; if it belongs to the service, register it again "
-            "or set listener_uid",
-            "these instances get no requests, because another user listens on their port: %s",
+            "find the process with ss -ltnpe; if it belongs to the service, set listener_uid, "
+            "or register it with --listener-uid",
+            "these instances get no requests, because another user or unit listens on their "
+            "port: %s",
             check_names_text(&names));
 }
 

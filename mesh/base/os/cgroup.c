@@ -8,19 +8,22 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 
-#define VISITS_MAX 8192 /* a unit with Delegate= can create any number of cgroups */
+#define VISITS_MAX 1024 /* in each named cgroup; a unit with Delegate= can create any number */
 #define NO_MATCH SIZE_MAX
 
 struct search {
-    uint64_t id;
-    const char *const *names;
+    struct gs_owner process;
+    const char *const *names; /* NULL: search all slices, for a unit */
     size_t count;
-    char path[1024];   /* of the current directory */
+    char path[1024];   /* of the current directory; in the end, of the cgroup that was found */
     size_t root_bytes; /* its part that is the mount point */
-    unsigned visits;
-    bool incomplete;
+    bool limited;      /* the search is inside a named cgroup that is no slice */
+    unsigned visits;   /* there */
+    bool cut;          /* a part of it was left out */
+    gs_err missed;     /* the result if the cgroup is not found */
     size_t found;
 };
 
@@ -53,9 +56,9 @@ compare(const struct search *s, const char *unit, size_t *match)
 {
     const char *path = s->path + s->root_bytes;
     size_t len = strlen(path);
-    bool below = false;
+    bool below = !s->names && unit && is_slice(unit);
 
-    for (size_t i = 0; i < s->count; i++) {
+    for (size_t i = 0; s->names && i < s->count; i++) {
         const char *name = s->names[i];
 
         if (strcmp(name, path) == 0 || (unit && strcmp(name, unit) == 0))
@@ -64,6 +67,26 @@ compare(const struct search *s, const char *unit, size_t *match)
                                          : unit && is_slice(unit));
     }
     return below;
+}
+
+static bool visit(struct search *s, bool in_slices, size_t outer);
+
+/* Whoever controls a cgroup can hide a process in it: in too many children, behind a directory's
+ * mode, or by removing a child after opening a socket there. That must not affect other users. */
+static bool
+visit_named(struct search *s, size_t match)
+{
+    struct stat st;
+    bool controls = stat(s->path, &st) == 0 && st.st_uid == s->process.uid, found;
+
+    s->limited = true;
+    s->visits = 0;
+    s->cut = false;
+    found = visit(s, false, match);
+    s->limited = false;
+    if (controls && (s->process.uid != 0 || s->cut) && s->missed == GS_E_NOT_FOUND)
+        s->missed = GS_E_DENIED;
+    return found;
 }
 
 /* True: the cgroup was found. */
@@ -75,45 +98,67 @@ visit(struct search *s, bool in_slices, size_t outer)
     const struct dirent *e;
     bool found = false;
 
-    s->incomplete = s->incomplete || (!d && errno != ENOENT && errno != EACCES);
+    if (!d && errno != ENOENT && errno != EACCES)
+        s->missed = GS_E_IO;
+    s->cut = s->cut || (!d && errno == EACCES);
     while (d && !found && (e = readdir(d))) {
+        bool below, is_in_slices = in_slices && is_slice(e->d_name);
         size_t match = outer;
-        bool below;
 
         if (e->d_type != DT_DIR || strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0)
             continue;
-        if (++s->visits > VISITS_MAX ||
+        if ((s->limited && ++s->visits > VISITS_MAX) ||
             (size_t)snprintf(s->path + len, room, "/%s", e->d_name) >= room) {
-            s->incomplete = true;
+            s->cut = true;
             break;
         }
         below = compare(s, in_slices ? e->d_name : NULL, &match);
-        found = e->d_ino == s->id;
+        found = e->d_ino == s->process.cgroup;
         if (found)
             s->found = match;
+        else if (match != NO_MATCH && !is_in_slices && !s->limited)
+            found = visit_named(s, match);
         else if (below || match != NO_MATCH)
-            found = visit(s, in_slices && is_slice(e->d_name), match);
+            found = visit(s, is_in_slices, match);
     }
     if (d)
         (void)closedir(d);
     return found;
 }
 
-gs_err
-gs_cgroup_match(uint64_t id, const char *const *names, size_t count, size_t *index)
+static bool
+search(struct search *s)
 {
-    struct search s = { id, names, count, .found = NO_MATCH };
-    const char *root = id != 0 ? mount_point() : NULL;
+    const char *root = s->process.cgroup != 0 ? mount_point() : NULL;
 
-    if (!root)
-        return GS_E_NOT_FOUND;
-    s.root_bytes = (size_t)snprintf(s.path, sizeof(s.path), "%s", root);
-    if (!visit(&s, true, NO_MATCH) && s.incomplete)
-        return GS_E_IO;
+    s->missed = GS_E_NOT_FOUND;
+    s->root_bytes = (size_t)snprintf(s->path, sizeof(s->path), "%s", root ? root : "");
+    return root && visit(s, true, NO_MATCH);
+}
+
+gs_err
+gs_cgroup_match(struct gs_owner process, const char *const *names, size_t count, size_t *index)
+{
+    struct search s = { process, names, count };
+
+    if (!search(&s))
+        return s.missed;
     if (s.found == NO_MATCH)
         return GS_E_NOT_FOUND;
     *index = s.found;
     return GS_E_OK;
+}
+
+bool
+gs_cgroup_service(uint64_t id, char out[static GS_UNIT_TEXT])
+{
+    struct search s = { { GS_UID_NONE, id } };
+    const char *dot = search(&s) ? strrchr(s.path, '.') : NULL;
+
+    if (!dot || strcmp(dot, ".service") != 0)
+        return false;
+    (void)snprintf(out, GS_UNIT_TEXT, "%s", strrchr(s.path, '/') + 1);
+    return true;
 }
 
 gs_err

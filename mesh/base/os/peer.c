@@ -179,14 +179,18 @@ peer_owner(int fd)
     return m && m->idiag_inode != 0 ? owner_of(&a) : GS_OWNER_NONE;
 }
 
+unsigned
+gs_listen_device(const struct gs_addr *addr)
+{
+    return gs_addr_is_loopback(addr) ? LOOPBACK_DEVICE : device_of(addr);
+}
+
+/* The kernel would find a listener on 0.0.0.0 for the addresses of other hosts, too. */
 struct gs_owner
-gs_listen_owner(const struct gs_addr *addr)
+gs_listen_owner(const struct gs_addr *addr, unsigned device)
 {
     union answer a;
-    const struct inet_diag_msg *m = ask(&(struct gs_addr){ 0 }, addr, 0, &a) ? socket_of(&a) : NULL;
+    bool found = device != 0 && ask(&(struct gs_addr){ 0 }, addr, device, &a) && socket_of(&a);
 
-    /* A listener on 0.0.0.0 is found for the addresses of other hosts, too. */
-    return m && m->idiag_state == TCP_LISTEN && (gs_addr_is_loopback(addr) || device_of(addr) > 0)
-               ? owner_of(&a)
-               : GS_OWNER_NONE;
+    return found && socket_of(&a)->idiag_state == TCP_LISTEN ? owner_of(&a) : GS_OWNER_NONE;
 }

@@ -463,7 +463,110 @@ a_stranger_gets_nothing(struct mesh *m)
     expect(m, check_reports(m, "(user 31337, not 2000)"));
     expect(m, add(&m->instances[1]) == 200 && apply(&m->nodes[0], ONLY("tools")) == 200);
     expect(m, status_for(m, 31337, i->address.port) == 403 && status_for(m, 2000, 7) == 403);
-    expect(m, add(i) == 200 && status_for(m, 31337, 7) == 200); /* the operator means that user */
+    expect(m, post(node_of(i), "/api/v1/register?wait=3s", body_of(i, "tools")).status == 504);
+    expect(m, status_for(m, 31337, i->address.port) == 403 && i->asked == asked);
+    expect(m, remove_instance(i) == 200 && add(i) == 200); /* the operator means that user */
+    expect(m, status_for(m, 31337, 7) == 200);
+}
+
+static void
+other_ways_to_take_the_port(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+    struct machine *at = i->machine;
+
+    start_empty(m);
+    at->listener_uid = 2000;
+    expect(m, add(i) == 200);
+    at->listener_uid = 0; /* it closes its listener after each accept */
+    at->client_uid = 31337;
+    expect(m, get(m)->status == 503);
+    at->listener_uid = 2000; /* another unit of the same user */
+    at->cgroup_shift = 1000;
+    expect(m, get(m)->status == 503);
+    mesh_run(m, 10 * SECOND);
+    expect(m, get(m)->status == 503 && i->asked == 0 && check_reports(m, "but not in u"));
+    expect(m, add(&m->instances[1]) == 200 && apply(&m->nodes[0], ONLY("tools")) == 200);
+    expect(m, status_for(m, 2000, i->address.port + 1000) == 403);
+}
+
+/* One that has a request without an end: when it closes its port, or else after 10 minutes. */
+static void
+the_identity_of_a_removed_instance_ends(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+    struct call *held;
+
+    start_empty(m);
+    keep_service(m);
+    expect(m, apply(&m->nodes[0], ONLY("tools")) == 200);
+    for (uint32_t closes = 0; closes < 2; closes++) {
+        machines.at[0].listener_uid = machines.at[0].client_uid = 2000;
+        expect(m, add(i) == 200);
+        held = ask_start(m, &(struct ask){ .how = "hold" });
+        mesh_until(m, held->arrived > 0);
+        expect(m, add(&m->instances[1]) == 200);
+        expect(m,
+               post(node_of(i), "/api/v1/deregister?wait=5s", body_of(i, "tools")).status == 504);
+        expect(m, status_for(m, 2000, 7) == 200);
+        machines.at[0].listener_uid = closes ? 0 : 2000;
+        mesh_run(m, (closes ? 3 : 600) * SECOND);
+        expect(m, status_for(m, 2000, 7) == 403);
+        instance_release(i);
+        expect(m, remove_instance(i) == 200 && remove_instance(&m->instances[1]) == 200);
+    }
+}
+
+/* Not while it is down at the start of the node, and not while it drains after a take-over. */
+static void
+a_service_does_not_become_its_neighbour(struct mesh *m)
+{
+    struct instance *pay = &m->instances[0], *other = &m->instances[2];
+    struct node *n = &m->nodes[0];
+    struct call *held;
+
+    start_empty(m);
+    machines.at[0].listener_uid = machines.at[0].client_uid = 2000;
+    expect(m, add(other) == 200 && post(n, "/api/v1/register", body_of(pay, "pay")).status == 200);
+    expect(m, apply(n, ONLY("pay")) == 200);
+    instance_listen(other, false);
+    restart(m);
+    expect(m, add(&m->instances[1]) == 200 && status_for(m, 2000, other->address.port) == 403);
+    instance_listen(other, true);
+    expect(m, remove_instance(&m->instances[1]) == 200 && add(other) == 200);
+    machines.at[0].client_cgroup = pay->address.port;
+    held = ask_start(m, &(struct ask){ .how = "hold" });
+    mesh_until(m, held->arrived > 0);
+    expect(m, add(&m->instances[1]) == 200);
+    loop_freeze(m->nodes[1].loop, true); /* so that it drains for 2 s */
+    expect(m, post(n, "/api/v1/deregister?wait=0", body_of(other, "tools")).status == 200);
+    take_over(m);
+    loop_freeze(m->nodes[1].loop, false);
+    mesh_run(m, 5 * SECOND);
+    expect(m, status_for(m, 2000, other->address.port) == 403 &&
+                  status_for(m, 2000, pay->address.port) == 200);
+    instance_release(other);
+    mesh_until(m, held->over && m->dying == 0);
+}
+
+/* The record of the service would be too large. */
+static void
+a_refused_file_stays_refused(struct mesh *m)
+{
+    struct gs_buf text;
+
+    converge_within(m, 10 * SECOND);
+    gs_buf_init(&text, 1 << 20);
+    gs_buf_put_str(&text, "name: tools\ninstances:\n");
+    for (uint32_t i = 0; i < 256; i++) {
+        gs_buf_printf(&text, "- address: 10.0.0.1:%u\n  labels:\n", 20000 + i);
+        for (uint32_t k = 0; k < 8; k++)
+            gs_buf_printf(&text, "    k%060u: v%060u\n", k, i);
+    }
+    write_file(m, gs_buf_cstr(&text));
+    gs_buf_fini(&text);
+    restart(m);
+    expect(m, check_reports(m, "too large") && lists(&m->nodes[1], &m->instances[0]));
 }
 
 #define SCENARIO(name, run, ...)                                                                   \
@@ -493,5 +596,9 @@ const struct scenario_of_path instance_scenarios[] = {
     NAMED(a_caller_does_not_decide_the_protocol, .protocol = WORKLOAD_TCP),
     NAMED(a_draining_instance_keeps_its_identity, MESH),
     NAMED(a_stranger_gets_nothing, MESH),
+    NAMED(other_ways_to_take_the_port, MESH),
+    NAMED(the_identity_of_a_removed_instance_ends, MESH),
+    NAMED(a_service_does_not_become_its_neighbour, MESH),
+    NAMED(a_refused_file_stays_refused, .protocol = WORKLOAD_HTTP),
     { NULL },
 };

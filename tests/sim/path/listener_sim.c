@@ -366,22 +366,35 @@ gs_listener_close(struct gs_listener *l)
 
 /* ---- owners ---- */
 
-struct gs_owner
-gs_listen_owner(const struct gs_addr *addr)
+unsigned
+gs_listen_device(const struct gs_addr *addr)
 {
-    const struct machine *m = machine_at(addr);
+    return machine_at(addr) != NULL;
+}
+
+bool
+gs_cgroup_service(uint64_t id, char out[static GS_UNIT_TEXT])
+{
+    (void)snprintf(out, GS_UNIT_TEXT, "u%llu.service", (unsigned long long)id);
+    return true;
+}
+
+struct gs_owner
+gs_listen_owner(const struct gs_addr *addr, unsigned device)
+{
+    const struct machine *m = device != 0 ? machine_at(addr) : NULL;
 
     return m && m->listener_uid != 0 && find(addr)
-               ? (struct gs_owner){ m->listener_uid, addr->port }
+               ? (struct gs_owner){ m->listener_uid, addr->port + m->cgroup_shift }
                : GS_OWNER_NONE;
 }
 
 gs_err
-gs_cgroup_match(uint64_t id, const char *const *names, size_t count, size_t *index)
+gs_cgroup_match(struct gs_owner process, const char *const *names, size_t count, size_t *index)
 {
-    char unit[40];
+    char unit[GS_UNIT_TEXT];
 
-    (void)snprintf(unit, sizeof(unit), "u%llu.service", (unsigned long long)id);
+    (void)gs_cgroup_service(process.cgroup, unit);
     for (*index = 0; *index < count; ++*index) {
         if (strcmp(names[*index], unit) == 0)
             return GS_E_OK;

@@ -31,6 +31,7 @@ struct machine {
     bool disk_full;
     uint32_t client_uid, listener_uid; /* the users of all its sockets; 0: they are not reported */
     uint64_t client_cgroup; /* that of a listener is its port; cgroup N is the unit "uN.service" */
+    uint64_t cgroup_shift;  /* is added for listeners */
     uint64_t reserved_path; /* its hash; see gs_file_reserve() */
     size_t reserved_bytes;
     uint16_t dropped_tcp, dropped_udp; /* ports that its firewall blocks; 0: none */
