@@ -31,8 +31,8 @@ api_capture_attach(struct node *n, struct admin_call *c, const struct admin_requ
 static const char *
 why_omitted(const struct capture_host *h, size_t index, const struct gs_map *by_process)
 {
-    if (index == h->named->name_count - 1 && h->bare_hidden)
-        return h->bare_hidden;
+    if (h->omitted[index])
+        return h->omitted[index];
     return gs_map_find(by_process, h->named->names[index])
                ? "/etc/hosts or this machine already has this name"
                : NULL;

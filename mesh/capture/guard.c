@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cgroup.h>
 #include <gossamer/base/file.h>
 
 #define INTERFACES_MAX 1024
@@ -36,7 +37,8 @@ guard_decode(struct gs_slice payload, struct guard_listener *out)
     *out =
         (struct guard_listener){ .address.family = m.idiag_family == AF_INET || is_mapped ? 4 : 6,
                                  .address.port = ntohs(m.id.idiag_sport),
-                                 .uid = m.idiag_uid };
+                                 .uid = m.idiag_uid,
+                                 .inode = m.idiag_inode };
     memcpy(out->address.ip, &m.id.idiag_src[is_mapped ? 3 : 0], out->address.family == 4 ? 4 : 16);
     (void)netlink_find(payload, INET_DIAG_CGROUP_ID, &out->cgroup, sizeof(out->cgroup));
     (void)netlink_find(payload, INET_DIAG_SKV6ONLY, &only_v6, sizeof(only_v6));
@@ -84,6 +86,7 @@ guard_host_read(struct guard_host *h, struct gs_why *why)
     for (size_t i = gs_interfaces_list(all, INTERFACES_MAX); i-- > 0;)
         *GS_VEC_PUSH(&h->addresses) = all[i].address;
     gs_free(all);
+    h->is_unknown = error != 0;
     if (error)
         return gs_refuse(why, GS_E_IO, "cannot list the listening sockets (tcp_diag): %s",
                          strerror(error));
@@ -150,40 +153,78 @@ find_listener(const struct guard_host *h, const struct gs_addr *instance)
 
 /* Servers often have one socket for each address or family. Those of the same user and cgroup count
  * as the instance's: finding their processes would need the power to trace all of them. */
-bool
+static bool
+is_sibling(const struct guard_listener *l, const struct guard_listener *own)
+{
+    return l->address.port == own->address.port && l->uid == own->uid && l->cgroup == own->cgroup;
+}
+
+static void
+add_listener(struct guard_addresses *all, const struct guard_listener *l)
+{
+    add(all, &l->address);
+    if (l->dual_stack)
+        add(all, &(struct gs_addr){ .family = 4, .port = l->address.port });
+}
+
+void
 guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
                    struct guard_addresses *out)
 {
     const struct guard_listener *own = find_listener(h, instance);
 
     for (size_t i = 0; own && i < h->listeners.count; i++) {
-        const struct guard_listener *l = &h->listeners.items[i];
-
-        if (l->address.port != instance->port || l->uid != own->uid || l->cgroup != own->cgroup)
-            continue;
-        add(out, &l->address);
-        if (l->dual_stack)
-            add(out, &(struct gs_addr){ .family = 4, .port = instance->port });
+        if (is_sibling(&h->listeners.items[i], own))
+            add_listener(out, &h->listeners.items[i]);
     }
-    return own != NULL;
 }
 
-/* A port that nobody uses is refused on all addresses. That is what the kernel does anyway, and the
- * instance is covered from the moment it starts. */
-void
-guard_find(const struct guard_host *h, const struct gs_addr *instance, struct guard_addresses *out)
+/* Docker and systemd listen as root for unrelated programs. So of root's sockets, only 0.0.0.0 and
+ * [::] belong together. */
+static void
+add_certain(const struct guard_host *h, const struct guard_listener *own,
+            struct guard_addresses *out)
 {
+    for (size_t i = 0; i < h->listeners.count; i++) {
+        const struct guard_listener *l = &h->listeners.items[i];
+
+        if (is_sibling(l, own) && (l == own || own->uid != 0 ||
+                                   (gs_addr_is_any(&l->address) && gs_addr_is_any(&own->address))))
+            add_listener(out, l);
+    }
+}
+
+static void
+mark(struct guard_ports *p, uint16_t port)
+{
+    p->bits[port / 8] |= (uint8_t)(1 << port % 8);
+}
+
+/* An instance that is down keeps the addresses that it had. One that was never seen gets all, so
+ * that it is covered from the moment it starts. Neither holds if another program has the port. */
+void
+guard_find(const struct guard_host *h, const struct gs_addr *instance,
+           const struct guard_set *former, struct guard_set *out)
+{
+    const struct guard_listener *own = find_listener(h, instance);
     bool is_free = guard_is_here(h, instance);
 
-    if (guard_find_exposed(h, instance, out))
-        return;
     for (size_t i = 0; i < h->listeners.count; i++)
         is_free = is_free && h->listeners.items[i].address.port != instance->port;
-    if (is_free) {
-        add(out, &(struct gs_addr){ .family = 4, .port = instance->port });
-        add(out, &(struct gs_addr){ .family = 6, .port = instance->port });
+    if (own) {
+        add_certain(h, own, &out->addresses);
+        mark(&out->observed, instance->port);
+    } else if (is_free && guard_ports_has(&former->observed, instance->port)) {
+        for (size_t i = 0; i < former->addresses.count; i++) {
+            if (former->addresses.items[i].port == instance->port)
+                add(&out->addresses, &former->addresses.items[i]);
+        }
+        mark(&out->observed, instance->port);
+    } else if (is_free && !h->is_unknown) {
+        add(&out->addresses, &(struct gs_addr){ .family = 4, .port = instance->port });
+        add(&out->addresses, &(struct gs_addr){ .family = 6, .port = instance->port });
     } else {
-        add(out, instance);
+        add(&out->addresses, instance);
     }
 }
 
@@ -220,7 +261,7 @@ add_port(struct guard_ports *out, struct gs_slice text)
 
     if (gs_slice_to_u64(gs_slice_from(text, (size_t)(gs_slice_rfind(text, ':') + 1)), &port) &&
         port <= UINT16_MAX)
-        out->bits[port / 8] |= (uint8_t)(1 << port % 8);
+        mark(out, (uint16_t)port);
 }
 
 void
@@ -248,35 +289,92 @@ read_file(const char *path, struct gs_buf *text)
                                                                       : GS_SLICE("");
 }
 
+struct ssh_search {
+    const struct guard_host *host;
+    struct guard_ports *found;
+};
+
+static struct gs_slice
+read_of_process(const char *pid, const char *name, struct gs_buf *text)
+{
+    char path[64];
+
+    (void)snprintf(path, sizeof(path), "/proc/%.20s/%s", pid, name);
+    return read_file(path, text);
+}
+
+/* The id of a cgroup is the inode number of its directory. */
+static bool
+is_in_cgroup(const char *pid, uint64_t id, struct gs_buf *text)
+{
+    struct gs_slice rest = read_of_process(pid, "cgroup", text), line = GS_SLICE_NONE;
+    char path[PATH_MAX];
+    struct stat st;
+
+    if (id == 0 || gs_cgroup_available(NULL) != GS_E_OK)
+        return true;
+    while (!gs_slice_starts(line, GS_SLICE("0::"))) {
+        if (!gs_slice_cut(&rest, '\n', &line))
+            return false;
+    }
+    line = gs_slice_from(line, 3);
+    for (int hybrid = 0; hybrid <= 1; hybrid++) {
+        (void)snprintf(path, sizeof(path), "/sys/fs/cgroup%s%.*s", hybrid ? "/unified" : "",
+                       GS_SLICE_FMT(line));
+        if (stat(path, &st) == 0 && st.st_ino == id)
+            return true;
+    }
+    return false;
+}
+
 /* Also reads the file of `sshd -f FILE`. */
+static void
+scan_command_line(const char *pid, struct gs_buf *text, struct guard_ports *out)
+{
+    struct gs_slice rest = read_of_process(pid, "cmdline", text), word;
+    char path[PATH_MAX];
+    struct stat st;
+
+    guard_scan_ssh(rest, out);
+    while ((word = next_word(&rest)).len > 0 && !gs_slice_eq(word, GS_SLICE("-f")))
+        continue;
+    word = next_word(&rest);
+    (void)snprintf(path, sizeof(path), "%.*s", GS_SLICE_FMT(word));
+    if (stat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == 0)
+        guard_scan_ssh(read_file(path, text), out);
+}
+
+/* Any user can give a setuid program this name and any command line. So the real user must be root,
+ * and a port counts only if root listens on it, in the cgroup of the process. */
 static void
 scan_process(void *arg, const char *pid)
 {
-    struct gs_slice rest, word;
+    const struct ssh_search *s = arg;
+    struct guard_ports named;
+    struct gs_slice status;
     struct gs_buf text;
-    struct stat st;
-    char path[PATH_MAX];
 
-    (void)snprintf(path, sizeof(path), "/proc/%s", pid);
-    if (!isdigit((unsigned char)pid[0]) || stat(path, &st) != 0 || st.st_uid != 0)
-        return; /* otherwise any user could lift the guard by naming a process */
-    (void)snprintf(path, sizeof(path), "/proc/%s/comm", pid);
+    if (!isdigit((unsigned char)pid[0]))
+        return;
     gs_buf_init(&text, SSH_FILE_BYTES_MAX);
-    if (gs_slice_eq(read_file(path, &text), GS_SLICE("sshd\n"))) {
-        (void)snprintf(path, sizeof(path), "/proc/%s/cmdline", pid);
-        rest = read_file(path, &text);
-        guard_scan_ssh(rest, arg);
-        while ((word = next_word(&rest)).len > 0 && !gs_slice_eq(word, GS_SLICE("-f")))
-            continue;
-        word = next_word(&rest);
-        (void)snprintf(path, sizeof(path), "%.*s", GS_SLICE_FMT(word));
-        guard_scan_ssh(read_file(path, &text), arg);
+    status = read_of_process(pid, "status", &text);
+    if (gs_slice_starts(status, GS_SLICE("Name:\tsshd\n")) &&
+        strstr(gs_buf_cstr(&text), "\nUid:\t0\t")) {
+        named = (struct guard_ports){ { 0 } };
+        scan_command_line(pid, &text, &named);
+        for (size_t i = 0; i < s->host->listeners.count; i++) {
+            const struct guard_listener *l = &s->host->listeners.items[i];
+
+            if (l->uid == 0 && guard_ports_has(&named, l->address.port) &&
+                is_in_cgroup(pid, l->cgroup, &text))
+                mark(s->found, l->address.port);
+        }
     }
     gs_buf_fini(&text);
 }
 
 void
-guard_read_ssh(struct guard_ports *out)
+guard_read_ssh(const struct guard_host *h, struct guard_ports *out)
 {
     struct gs_buf text;
     glob_t files = { 0 };
@@ -290,5 +388,5 @@ guard_read_ssh(struct guard_ports *out)
         guard_scan_ssh(read_file(files.gl_pathv[i], &text), out);
     globfree(&files);
     gs_buf_fini(&text);
-    gs_dir_list("/proc", scan_process, out);
+    gs_dir_list("/proc", scan_process, &(struct ssh_search){ h, out });
 }

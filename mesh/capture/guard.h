@@ -13,33 +13,19 @@ struct guard_listener {
     bool dual_stack; /* on [::], it also accepts IPv4 */
     uint32_t uid;
     uint64_t cgroup;
+    uint32_t inode;
 };
 
 struct guard_host {                          /* what this machine has now; zeroed at first */
     GS_VEC(struct guard_listener) listeners; /* of TCP */
     GS_VEC(struct gs_addr) addresses;        /* besides those of the loopback device */
+    bool is_unknown;                         /* the listeners could not be read */
 };
 
 struct guard_addresses { /* sorted, and each once; 0.0.0.0 and [::] stand for all of the family */
     struct gs_addr *items;
     size_t count, cap;
 };
-
-gs_err guard_host_read(struct guard_host *h, struct gs_why *why) GS_MUST_CHECK; /* needs no root */
-void guard_host_fini(struct guard_host *h);
-/* Decodes a reply of sock_diag(7). False: it is malformed. Pure. */
-bool guard_decode(struct gs_slice payload, struct guard_listener *out);
-
-/* Does this host have the address of the instance? */
-bool guard_is_here(const struct guard_host *h, const struct gs_addr *instance);
-/* Adds the addresses at which other hosts reach the instance. False: it does not listen. Pure. */
-bool guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
-                        struct guard_addresses *out);
-/* The same, but for an instance that does not listen, the addresses at which it may start to. */
-void guard_find(const struct guard_host *h, const struct gs_addr *instance,
-                struct guard_addresses *out);
-
-/* ---- the ports of sshd ---- */
 
 struct guard_ports {
     uint8_t bits[65536 / 8];
@@ -51,7 +37,28 @@ guard_ports_has(const struct guard_ports *p, uint16_t port)
     return p->bits[port / 8] >> port % 8 & 1;
 }
 
+struct guard_set { /* zeroed at first */
+    struct guard_addresses addresses;
+    struct guard_ports observed; /* their instances were seen listening on those addresses */
+};
+
+gs_err guard_host_read(struct guard_host *h, struct gs_why *why) GS_MUST_CHECK; /* needs no root */
+void guard_host_fini(struct guard_host *h);
+/* Decodes a reply of sock_diag(7). False: it is malformed. Pure. */
+bool guard_decode(struct gs_slice payload, struct guard_listener *out);
+
+/* Does this host have the address of the instance? */
+bool guard_is_here(const struct guard_host *h, const struct gs_addr *instance);
+/* Adds the addresses at which other hosts may reach the instance now. Pure, like the next one. */
+void guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
+                        struct guard_addresses *out);
+/* Adds those to guard. former: the result of the last time. */
+void guard_find(const struct guard_host *h, const struct gs_addr *instance,
+                const struct guard_set *former, struct guard_set *out);
+
+/* ---- the ports of sshd ---- */
+
 /* Adds the ports in an sshd_config, a socket unit, or a command line. Pure. */
 void guard_scan_ssh(struct gs_slice text, struct guard_ports *out);
 /* Port 22, and those in sshd's files and on the command lines of its processes. */
-void guard_read_ssh(struct guard_ports *out);
+void guard_read_ssh(const struct guard_host *h, struct guard_ports *out);

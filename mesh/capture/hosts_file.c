@@ -12,11 +12,11 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
 
-#define FILE_BYTES_MAX (128u << 20) /* lists that block advertising are large */
 /* musl reads 511 bytes at once, and would take the rest of a line for an address and its names. */
 #define LINE_BYTES_MAX 400
 #define LABEL_ATTRIBUTE "security.selinux"
@@ -34,12 +34,29 @@ next_line(struct gs_slice *rest)
     return line;
 }
 
+/* An operator may use the same comment, but not with such an address. */
+bool
+hosts_file_read_line(struct gs_slice line, struct gs_addr *address, struct gs_slice *names)
+{
+    struct gs_slice first;
+    struct gs_addr block;
+
+    while (line.len > 0 && isspace((unsigned char)line.ptr[line.len - 1]))
+        line.len--;
+    if (!gs_slice_ends(line, GS_SLICE(HOSTS_FILE_MARK)))
+        return false;
+    *names = gs_slice_head(line, line.len - strlen(HOSTS_FILE_MARK));
+    if (!gs_slice_cut(names, ' ', &first) || !gs_addr_parse_ip(address, first))
+        return false;
+    block = *address;
+    block.ip[3] = 0;
+    return addresses_allow_range(&block, 24);
+}
+
 static bool
 is_marked(struct gs_slice line)
 {
-    while (line.len > 0 && isspace((unsigned char)line.ptr[line.len - 1]))
-        line.len--;
-    return gs_slice_ends(line, GS_SLICE(HOSTS_FILE_MARK));
+    return hosts_file_read_line(line, &(struct gs_addr){ 0 }, &(struct gs_slice){ NULL });
 }
 
 /* Removes all words before a comment from `names`. Case and a final dot make no difference. */
@@ -179,19 +196,16 @@ is_unchanged(const struct original *o)
            memcmp(&now.st_ctim, &o->stat.st_ctim, sizeof(now.st_ctim)) == 0;
 }
 
-/* Closes the descriptor. */
 static int
-write_and_close(int fd, struct gs_slice bytes)
+write_all(int fd, struct gs_slice bytes)
 {
-    off_t size = (off_t)bytes.len;
+    size_t done = 0;
     ssize_t n = 0;
-    int error;
 
-    while (bytes.len > 0 && (n = write(fd, bytes.ptr, bytes.len)) > 0)
-        bytes = gs_slice_from(bytes, (size_t)n);
-    error = n < 0 || ftruncate(fd, size) != 0 || fsync(fd) != 0 ? errno : 0;
-    (void)close(fd);
-    return error;
+    while (done < bytes.len &&
+           (n = pwrite(fd, bytes.ptr + done, bytes.len - done, (off_t)done)) > 0)
+        done += (size_t)n;
+    return n < 0 || ftruncate(fd, (off_t)done) != 0 || fsync(fd) != 0 ? errno : 0;
 }
 
 static int
@@ -208,26 +222,36 @@ write_copy(const struct original *o, const char *path, struct gs_slice bytes)
     (void)!fchown(fd, o->stat.st_uid, o->stat.st_gid);
     if (fchmod(fd, o->stat.st_mode & 0777) == 0 &&
         (label_bytes <= 0 || fsetxattr(fd, LABEL_ATTRIBUTE, label, (size_t)label_bytes, 0) == 0))
-        return write_and_close(fd, bytes);
-    error = errno;
+        error = write_all(fd, bytes);
+    else
+        error = errno;
     (void)close(fd);
     return error;
 }
 
 /* In a container the file is a mount point, which cannot be replaced. It is never emptied, but a
- * look-up may miss a name meanwhile. */
+ * look-up may miss a name meanwhile. Opening it for writing ends the lease. */
 static int
-write_in_place(const struct original *o, struct gs_slice bytes)
+write_in_place(struct original *o, struct gs_slice bytes)
 {
-    int fd;
+    int fd, error;
 
     (void)fcntl(o->fd, F_SETLEASE, F_UNLCK);
-    fd = open(o->path, O_WRONLY | O_CLOEXEC);
-    return fd < 0 ? errno : write_and_close(fd, bytes);
+    o->leased = false;
+    if ((fd = open(o->path, O_WRONLY | O_CLOEXEC)) < 0)
+        return errno;
+    error = is_unchanged(o) ? 0 : EAGAIN;
+    if (!error && bytes.len > o->bytes.len &&
+        fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)bytes.len) != 0 && errno != EOPNOTSUPP)
+        error = errno;
+    if (!error && (error = write_all(fd, bytes)) != 0)
+        (void)write_all(fd, gs_buf_slice(&o->bytes));
+    (void)close(fd);
+    return error;
 }
 
 static int
-replace(const struct original *o, struct gs_slice bytes)
+replace(struct original *o, struct gs_slice bytes)
 {
     char copy[PATH_MAX + 16];
     int error;
@@ -250,8 +274,8 @@ hosts_file_update(const char *path, const struct hosts_edit *e, struct gs_why *w
     struct gs_buf new;
     int error;
 
-    gs_buf_init(&o.bytes, FILE_BYTES_MAX);
-    gs_buf_init(&new, FILE_BYTES_MAX + 2 * PLAN_BYTES_MAX);
+    gs_buf_init(&o.bytes, HOSTS_FILE_BYTES_MAX);
+    gs_buf_init(&new, HOSTS_FILE_BYTES_MAX + 2 * PLAN_BYTES_MAX);
     error = read_original(path, &o);
     if (!error)
         hosts_file_edit(gs_buf_slice(&o.bytes), e, &new);

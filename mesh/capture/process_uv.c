@@ -42,6 +42,7 @@ struct process {
     const char *socket;
     char plan_file[PATH_MAX]; /* empty: the plan is not saved */
     struct gs_channel *node;  /* NULL: not connected */
+    uint32_t node_uid;        /* GS_UID_NONE: there was no node yet */
     bool heard;               /* the node has sent something on this connection */
     bool complete, ready;     /* it has sent all names; the service manager has got READY=1 */
     int connect_error;        /* the last one that was logged */
@@ -188,8 +189,11 @@ on_received(void *arg, const struct gs_message *m)
         take_plan(p, m->bytes);
     else if (m->type == PLAN_MESSAGE_COMPLETE)
         p->complete = true;
-    if (m->fd >= 0) /* a copy here would make calls to a stopped node wait */
+    if (m->fd >= 0) { /* a copy here would make calls to a stopped node wait */
+        (void)setsockopt(m->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ 0 },
+                         sizeof(struct linger));
         (void)close(m->fd);
+    }
     apply_within(p, 0);
 }
 
@@ -216,6 +220,27 @@ on_ended(void *arg, gs_err e)
     connect_later(p, e == GS_E_MALFORMED ? EPROTO : ECONNRESET);
 }
 
+/* While the node is down, another user may be able to bind its socket, and would get all captured
+ * connections. So the user of the first node stays the only one, besides root. */
+static bool
+is_node(struct process *p)
+{
+    uint32_t uid = gs_channel_peer_uid(p->node);
+
+    if (p->node_uid == GS_UID_NONE)
+        p->node_uid = uid;
+    if (uid == 0 || uid == p->node_uid)
+        return true;
+    if (p->connect_error != EACCES)
+        LOG_ERROR("capture.refused",
+                  "socket=%s uid=%u node_uid=%u why=\"another user has the socket now\" "
+                  "hint=\"if the node runs as that user, restart the capture process\"",
+                  p->socket, uid, p->node_uid);
+    gs_channel_close(p->node);
+    p->node = NULL;
+    return false;
+}
+
 static void
 on_connect(struct gs_timer *t)
 {
@@ -225,6 +250,8 @@ on_connect(struct gs_timer *t)
                                  &(struct gs_channel_events){ on_received, on_ended, p });
     if (!p->node)
         connect_later(p, errno);
+    else if (!is_node(p))
+        connect_later(p, EACCES);
 }
 
 /* ---- start and end ---- */
@@ -276,7 +303,7 @@ start(struct process *p)
 gs_err
 process_run(const char *socket, struct gs_why *why)
 {
-    struct process p = { .socket = socket };
+    struct process p = { .socket = socket, .node_uid = GS_UID_NONE };
     bool inherits = notify_init(&p.notify) > 0;
     gs_err e = setup_init(&p.setup, inherits ? NOTIFY_FDS_START : -1, why);
 

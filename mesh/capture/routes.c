@@ -25,6 +25,7 @@ routes_decode(struct gs_slice payload, struct route *out)
     *out = (struct route){ .to.family = 4,
                            .bits = m.rtm_dst_len,
                            .is_ours = m.rtm_protocol == PROTOCOL && m.rtm_table == RT_TABLE_LOCAL };
+    (void)netlink_find(payload, RTA_OIF, &out->device, sizeof(out->device));
     return m.rtm_dst_len == 0 || netlink_find(payload, RTA_DST, out->to.ip, 4);
 }
 
@@ -58,7 +59,8 @@ on_route(void *arg, uint16_t type, struct gs_slice payload)
         return;
     own = own_address(s->range);
     if (gs_addr_in_range(&r.to, &s->range->to, r.bits < s->range->bits ? r.bits : s->range->bits) &&
-        !gs_addr_eq(&r.to, &own) && (s->foreign.bits == 0 || r.bits < s->foreign.bits))
+        !(gs_addr_eq(&r.to, &own) && r.device == LOOPBACK_DEVICE) &&
+        (s->foreign.bits == 0 || r.bits < s->foreign.bits))
         s->foreign = r;
 }
 

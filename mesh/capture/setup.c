@@ -10,6 +10,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 
 #include "mesh/capture/hosts_file.h"
@@ -127,32 +128,50 @@ are_equal(const struct guard_addresses *a, const struct guard_addresses *b)
     return a->count == b->count;
 }
 
-/* The kernel does not report when a program starts to listen, so this runs every second. */
+static uint64_t
+hash_listeners(const struct guard_host *h, const struct guard_addresses *on_ports)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < h->listeners.count; i++) {
+        const struct guard_listener *l = &h->listeners.items[i];
+        size_t at = GS_VEC_LOWER_BOUND(on_ports, a, a->port < l->address.port);
+
+        if (at < on_ports->count && on_ports->items[at].port == l->address.port)
+            sum += gs_hash(&l->inode, sizeof(l->inode), 0);
+    }
+    return sum;
+}
+
+/* The kernel does not report when a program starts to listen, so this runs every second. A new
+ * socket on a guarded port may be sshd's. */
 static void
 find_guarded(struct setup *s)
 {
-    struct guard_addresses wanted = { NULL };
+    struct guard_set wanted = { { NULL } };
+    struct guard_addresses guarded = { NULL };
     struct guard_host host = { 0 };
-    struct guard_ports ssh;
     struct gs_why why;
     gs_err e = s->plan.guards.count > 0 ? guard_host_read(&host, &why) : GS_E_OK;
+    uint64_t hash;
 
     (void)report(s, SETUP_GUARD, e, &why);
     for (size_t i = 0; i < s->plan.guards.count; i++)
-        guard_find(&host, &s->plan.guards.items[i], &wanted);
-    guard_host_fini(&host);
-    s->table_stale = s->table_stale || !are_equal(&wanted, &s->wanted);
-    gs_free(s->wanted.items);
-    s->wanted = wanted;
-    if (!s->table_stale)
-        return;
-    s->guarded.count = 0;
-    if (wanted.count > 0)
-        guard_read_ssh(&ssh);
-    for (size_t i = 0; i < wanted.count; i++) {
-        if (!guard_ports_has(&ssh, wanted.items[i].port))
-            *GS_VEC_PUSH(&s->guarded) = wanted.items[i];
+        guard_find(&host, &s->plan.guards.items[i], &s->wanted, &wanted);
+    hash = hash_listeners(&host, &wanted.addresses);
+    if (hash != s->listeners_hash || !are_equal(&wanted.addresses, &s->wanted.addresses))
+        guard_read_ssh(&host, &s->ssh);
+    for (size_t i = 0; i < wanted.addresses.count; i++) {
+        if (!guard_ports_has(&s->ssh, wanted.addresses.items[i].port))
+            *GS_VEC_PUSH(&guarded) = wanted.addresses.items[i];
     }
+    s->table_stale = s->table_stale || !are_equal(&guarded, &s->guarded);
+    guard_host_fini(&host);
+    gs_free(s->wanted.addresses.items);
+    gs_free(s->guarded.items);
+    s->wanted = wanted;
+    s->guarded = guarded;
+    s->listeners_hash = hash;
 }
 
 /* ---- the route and the names ---- */
@@ -249,17 +268,33 @@ setup_set_plan(struct setup *s, struct gs_slice text)
     return true;
 }
 
-/* Any other socket with that flag could send from addresses of other hosts. */
+/* With that flag, a socket can send from the address of another host. */
+static bool
+is_local_listener(int fd)
+{
+    struct guard_host host = { 0 };
+    struct gs_addr bound;
+    int listens = 0;
+    bool is_local;
+
+    if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &(socklen_t){ sizeof(listens) }) != 0 ||
+        !listens || gs_listen_addr(fd, &bound) != GS_E_OK)
+        return false;
+    (void)!guard_host_read(&host, NULL); /* it has the addresses even if that fails */
+    is_local = guard_is_here(&host, &bound);
+    guard_host_fini(&host);
+    return is_local;
+}
+
 void
 setup_prepare_listener(struct setup *s, int fd)
 {
-    int listens = 0;
     struct gs_why why;
     gs_err e = GS_E_OK;
 
-    if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &(socklen_t){ sizeof(listens) }) != 0 ||
-        !listens)
-        e = gs_refuse(&why, GS_E_INVALID, "the node has sent a socket that is no listener");
+    if (!is_local_listener(fd))
+        e = gs_refuse(&why, GS_E_INVALID,
+                      "the node has sent a socket that is no listener on an address of this host");
     else if (setsockopt(fd, IPPROTO_IP, IP_TRANSPARENT, &(int){ 1 }, sizeof(int)) != 0)
         e = gs_refuse(&why, GS_E_IO, "cannot set IP_TRANSPARENT on the listener of the node: %s",
                       strerror(errno));
@@ -336,7 +371,7 @@ setup_fini(struct setup *s)
         (void)close(s->route_fd);
     plan_fini(&s->plan);
     gs_free(s->text);
-    gs_free(s->wanted.items);
+    gs_free(s->wanted.addresses.items);
     gs_free(s->guarded.items);
     gs_buf_fini(&s->rules);
     gs_buf_fini(&s->omitted);

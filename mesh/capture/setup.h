@@ -25,12 +25,15 @@ struct setup {
     struct plan plan;               /* bits 0: there is none yet, and nothing is touched */
     bool routes_stale, hosts_stale; /* set these when others may have changed them */
     bool table_stale;
-    unsigned installed;                     /* which halves of the table the kernel has */
-    unsigned hosts_busy;                    /* tries in a row that have found another writer */
-    struct guard_addresses wanted, guarded; /* the second one without the ports of sshd */
-    struct gs_buf rules;                    /* as the kernel has them, a line each */
-    struct gs_buf omitted;                  /* see struct hosts_edit */
-    struct gs_why problems[SETUP_PARTS];    /* empty: none */
+    unsigned installed;  /* which halves of the table the kernel has */
+    unsigned hosts_busy; /* tries in a row that have found another writer */
+    struct guard_set wanted;
+    struct guard_ports ssh;
+    struct guard_addresses guarded;      /* `wanted` without the ports of sshd */
+    uint64_t listeners_hash;             /* of those on wanted ports, when `ssh` was read */
+    struct gs_buf rules;                 /* as the kernel has them, a line each */
+    struct gs_buf omitted;               /* see struct hosts_edit */
+    struct gs_why problems[SETUP_PARTS]; /* empty: none */
 };
 
 /* nft_fd: the socket that owns the table, or -1 to open one.

@@ -46,6 +46,22 @@ files_contain(const char *pattern, const char *text)
     return found;
 }
 
+static bool
+has_our_names(void)
+{
+    struct gs_slice rest = GS_SLICE_NONE, line, names;
+    struct gs_buf bytes;
+    bool found = false;
+
+    gs_buf_init(&bytes, HOSTS_FILE_BYTES_MAX);
+    if (gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &bytes, NULL) == GS_E_OK)
+        rest = gs_buf_slice(&bytes);
+    while (!found && gs_slice_cut(&rest, '\n', &line))
+        found = hosts_file_read_line(line, &(struct gs_addr){ 0 }, &names);
+    gs_buf_fini(&bytes);
+    return found;
+}
+
 /* ---- what the capture process reports ---- */
 
 static bool
@@ -191,7 +207,10 @@ put_names(struct check_lines *l, const struct tree *hosts)
             check_names_add(&omitted, "%.*s (%.*s)", GS_SLICE_FMT(out->pairs[k].key),
                             GS_SLICE_FMT(out->pairs[k].value->text));
             if (!instead && names->count > 0)
-                instead = names->items[names->count > 2]->text.ptr;
+                instead = names
+                              ->items[names->count > 1 &&
+                                      gs_slice_ends(names->items[1]->text, GS_SLICE(".mesh"))]
+                              ->text.ptr;
         }
     }
     (void)snprintf(hint, sizeof(hint), "call %s instead; see gossamer capture show",
@@ -244,7 +263,7 @@ find_open(const struct guard_host *host, const struct tree *guarded, struct gs_a
     struct guard_addresses exposed = { NULL };
     bool found = !guard_is_here(host, instance);
 
-    (void)guard_find_exposed(host, instance, &exposed);
+    guard_find_exposed(host, instance, &exposed);
     for (size_t i = 0; i < exposed.count && !found; i++) {
         found = !is_guarded(guarded, &exposed.items[i]);
         *instance = exposed.items[i];
@@ -258,8 +277,9 @@ put_exposed(struct check_lines *l, const struct tree *instances, const struct tr
 {
     struct check_names open = { .count = 0 };
     struct guard_host host = { 0 };
-    const char *hint = "let them listen on 127.0.0.1 only; the guard cannot cover other hosts, "
-                       "containers with their own address, or the ports of sshd and the node";
+    const char *hint =
+        "let them listen on 127.0.0.1 only; the guard does not cover other hosts, containers with "
+        "their own address, further sockets of root, or the ports of sshd and the node";
     bool is_known = instances->count > 0 && guard_host_read(&host, NULL) == GS_E_OK;
     char text[GS_ADDR_TEXT];
 
@@ -302,7 +322,7 @@ check_capture(struct check_lines *l, const struct tree *status)
         }
         put_probe(l, ask_text_or(status, "range", ""));
         put_names(l, ask_list(status, "capture"));
-    } else if (ask_is(status, "used", "true") && files_contain(HOSTS_FILE, HOSTS_FILE_MARK)) {
+    } else if (ask_is(status, "used", "true") && has_our_names()) {
         check_put(l, "capture", "process", CHECK_ERROR,
                   "sudo systemctl restart gossamer-capture, or sudo gossamer capture clean",
                   HOSTS_FILE " has names of services, but no capture process keeps them working");

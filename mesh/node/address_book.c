@@ -6,7 +6,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/rng.h>
 
-#include "mesh/capture/plan.h"
+#include "mesh/capture/hosts_file.h"
 #include "mesh/host/state.h"
 #include "mesh/identity/cursor.h"
 
@@ -113,8 +113,10 @@ address_book_sweep(struct address_book *b)
 
         if (!k->seen && k->released == 0) {
             k->released = ++b->releases;
-            k->wants_bare = false;
-            k->bare = k->bare == BARE_FREE ? BARE_UNASKED : k->bare;
+            for (struct name_verdict *v = k->verdicts; v < k->verdicts + NAME_KINDS; v++) {
+                v->name = NULL;
+                v->state = v->state == NAME_REAL ? NAME_REAL : NAME_UNASKED;
+            }
             b->live--;
             b->revision++;
         }
@@ -151,14 +153,23 @@ address_book_write(const struct address_book *b, struct gs_buf *out)
         gs_buf_clear(&frame);
         cursor_put_number(&frame, k->ip);
         cursor_put_number(&frame, k->released);
-        cursor_put_number(&frame, k->bare);
-        cursor_put_number(&frame, k->real_in);
         cursor_put_bytes(&frame, gs_slice_str(k->host));
+        for (size_t n = 0; n < NAME_KINDS; n++) {
+            cursor_put_number(&frame, k->verdicts[n].state);
+            cursor_put_number(&frame, k->verdicts[n].real_in);
+        }
         state_put(&w, STATE_FRAME_ADDRESS, gs_buf_slice(&frame));
     }
     gs_buf_fini(&frame);
     GS_ASSERT(state_end(&w, &bytes) == GS_E_OK);
     *out = w.out;
+}
+
+static bool
+may_restore(const struct address_book *b, uint32_t ip, struct gs_slice host)
+{
+    return b->all.count < capacity(b) && is_available(b, ip) && plan_allows_name(host) &&
+           !gs_map_find(&b->by_host, host);
 }
 
 void
@@ -167,20 +178,48 @@ address_book_restore(struct address_book *b, struct gs_slice frame)
     struct cursor c = { .rest = frame };
     uint32_t ip = (uint32_t)cursor_number(&c, UINT32_MAX);
     uint64_t released = cursor_number(&c, INT64_MAX);
-    enum bare_name bare = (enum bare_name)cursor_number(&c, BARE_REAL);
-    uint32_t real_in = (uint32_t)cursor_number(&c, UINT32_MAX);
     struct gs_slice host = cursor_bytes(&c, HOST_BYTES_MAX);
     struct booking *k;
 
-    if (c.failed || b->all.count == capacity(b) || !is_available(b, ip) ||
-        !plan_allows_name(host) || gs_map_find(&b->by_host, host))
+    if (c.failed || !may_restore(b, ip, host))
         return;
     k = add(b, ip, host);
     k->released = released;
-    k->bare = bare;
-    k->real_in = real_in;
+    for (size_t n = 0; n < NAME_KINDS; n++) {
+        k->verdicts[n].state = (enum name_state)cursor_number(&c, NAME_UNSURE);
+        k->verdicts[n].real_in = (uint32_t)cursor_number(&c, UINT32_MAX);
+    }
     b->live -= released != 0;
     b->releases = released > b->releases ? released : b->releases;
+}
+
+/* These addresses and names are in use already, so they wait neither for the disk nor the DNS. */
+void
+address_book_recover(struct address_book *b, struct gs_slice hosts)
+{
+    struct gs_slice line, names, name;
+    struct gs_addr address;
+    struct booking *k;
+
+    while (gs_slice_cut(&hosts, '\n', &line)) {
+        if (!hosts_file_read_line(line, &address, &names) || !gs_slice_cut(&names, ' ', &name) ||
+            !may_restore(b, addresses_number(&address), name))
+            continue;
+        k = add(b, addresses_number(&address), name);
+        b->revision++;
+        while (gs_slice_cut(&names, ' ', &name)) {
+            if (address_book_kind(name) != NAME_KINDS)
+                k->verdicts[address_book_kind(name)].state = NAME_FREE;
+        }
+    }
+}
+
+enum name_kind
+address_book_kind(struct gs_slice name)
+{
+    if (gs_slice_find(name, '.') < 0)
+        return NAME_BARE;
+    return gs_slice_ends(name, GS_SLICE(".mesh")) ? NAME_KINDS : NAME_CLUSTER;
 }
 
 bool

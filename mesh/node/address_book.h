@@ -9,17 +9,25 @@
 
 #define ADDRESS_BOOK_FILE "addresses.state"
 
-/* Does the DNS have the first label of a host as a name? These numbers are in the file. */
-enum bare_name { BARE_UNASKED, BARE_FREE, BARE_REAL };
+/* The names of a host that the DNS may have too: "db", and "db.prod.svc.cluster.local". */
+enum name_kind { NAME_BARE, NAME_CLUSTER, NAME_KINDS };
+
+/* These numbers are in the file. NAME_UNSURE: a name server that works has failed for this name. */
+enum name_state { NAME_UNASKED, NAME_FREE, NAME_REAL, NAME_UNSURE };
+
+struct name_verdict {
+    const char *name; /* borrowed from the last plan; NULL: it is not wanted */
+    enum name_state state;
+    uint32_t real_in; /* NAME_REAL: the checksum of the search domain */
+    uint32_t misses;  /* rounds in a row in which that domain was not in the search list */
+};
 
 struct booking {
     uint32_t ip;
     uint64_t released; /* 0: the host exists; else the higher, the later it went */
     uint64_t revision; /* of the book when it was made */
-    enum bare_name bare;
-    uint32_t real_in; /* BARE_REAL: the checksum of the search domain */
-    bool wants_bare;  /* it would be published */
-    bool seen;        /* since the last sweep */
+    struct name_verdict verdicts[NAME_KINDS];
+    bool seen; /* since the last sweep */
     char host[];
 };
 
@@ -32,6 +40,8 @@ struct address_book {
     uint64_t releases;
     size_t live; /* bookings that are not released */
 };
+
+enum name_kind address_book_kind(struct gs_slice name); /* NAME_KINDS: only the mesh has it */
 
 void address_book_init(struct address_book *b, const struct gs_addr *range, uint8_t bits);
 void address_book_fini(struct address_book *b);
@@ -46,4 +56,6 @@ struct address_table *address_book_table(const struct address_book *b, uint64_t 
 void address_book_write(const struct address_book *b, struct gs_buf *out); /* initializes out */
 /* One frame of the file. A malformed one, or one of another range, is skipped. */
 void address_book_restore(struct address_book *b, struct gs_slice frame);
+/* Takes the addresses from our lines in a hosts file, so that they survive the loss of the file. */
+void address_book_recover(struct address_book *b, struct gs_slice hosts);
 bool address_book_load(struct address_book *b, const char *dir); /* false: there is no file */

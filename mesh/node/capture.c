@@ -4,9 +4,11 @@
 #include <gossamer/authz.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/channel.h>
+#include <gossamer/base/file.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 
+#include "mesh/capture/hosts_file.h"
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"
 #include "mesh/host/listeners.h"
@@ -27,6 +29,20 @@ publish_addresses(struct capture *c)
     snapshot_reap(c->node->hub); /* each old snapshot may hold a table of its own */
     (void)snapshot_set_addresses(c->node->hub, t);
     addresses_unref(t);
+}
+
+/* The hosts file still has the addresses if the node's own file is lost or damaged. */
+static void
+recover_and_publish(struct capture *c)
+{
+    struct gs_buf hosts;
+
+    gs_buf_init(&hosts, HOSTS_FILE_BYTES_MAX);
+    if (c->book.all.count == 0 &&
+        gs_file_read(HOSTS_FILE, GS_FILE_REGULAR, &hosts, NULL) == GS_E_OK)
+        address_book_recover(&c->book, gs_buf_slice(&hosts));
+    gs_buf_fini(&hosts);
+    publish_addresses(c);
 }
 
 static void
@@ -99,6 +115,39 @@ find_machine_names(const struct node *n, struct gs_map *reasons)
     }
 }
 
+/* The node would find the virtual address instead of the server. */
+static void
+find_server_names(const struct snapshot *root, struct gs_map *reasons)
+{
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        for (uint32_t k = 0; s && k < s->endpoint_count && s->endpoints[k].origin; k++) {
+            struct gs_slice host = s->endpoints[k].origin->host;
+
+            host.len -= gs_slice_ends(host, GS_SLICE("."));
+            put_reason(reasons, host, "a server outside the mesh has this name");
+        }
+    }
+}
+
+/* NULL: the name may be published. */
+static const char *
+judge_name(struct booking *k, struct gs_slice name, const struct gs_map *reasons)
+{
+    static const char *const texts[] = { [NAME_UNASKED] = "the DNS has not responded yet",
+                                         [NAME_REAL] = "the DNS has this name",
+                                         [NAME_UNSURE] = "the DNS fails for this name" };
+    enum name_kind kind = address_book_kind(name);
+
+    if (kind == NAME_KINDS)
+        return NULL;
+    if (gs_map_find(reasons, name))
+        return gs_map_find(reasons, name);
+    k->verdicts[kind].name = name.ptr;
+    return texts[k->verdicts[kind].state];
+}
+
 /* False: something about the host is still to come. */
 static bool
 plan_host(struct capture *c, const struct named_host *named, const struct gs_map *reasons,
@@ -106,27 +155,26 @@ plan_host(struct capture *c, const struct named_host *named, const struct gs_map
 {
     struct capture_host *h = GS_VEC_PUSH(&c->hosts);
     struct booking *k = address_book_get(&c->book, named->names[0]);
-    struct gs_slice last = named->names[named->name_count - 1];
-    struct plan_host line = { .name_count = named->name_count };
+    struct plan_host line = { .name_count = 0 };
+    bool complete = true;
 
     *h = (struct capture_host){ .named = named };
     c->without_address += !k;
     if (!k)
         return true;
-    k->wants_bare = false;
-    if (gs_slice_find(last, '.') < 0) {
-        h->bare_hidden = gs_map_find(reasons, last);
-        k->wants_bare = !h->bare_hidden;
-        if (k->wants_bare && k->bare != BARE_FREE)
-            h->bare_hidden = k->bare == BARE_REAL ? "the DNS has this name" : CAPTURE_UNASKED;
-        line.name_count -= h->bare_hidden != NULL;
+    k->verdicts[NAME_BARE].name = k->verdicts[NAME_CLUSTER].name = NULL;
+    for (size_t i = 0; i < named->name_count; i++) {
+        if (!(h->omitted[i] = judge_name(k, named->names[i], reasons)))
+            line.names[line.name_count++] = named->names[i];
     }
     if (k->revision > c->saved_revision)
         return false;
     line.address = h->address = addresses_from_number(k->ip);
-    memcpy(line.names, named->names, sizeof(line.names));
-    *GS_VEC_PUSH(&p->hosts) = line;
-    return !k->wants_bare || k->bare != BARE_UNASKED;
+    if (line.name_count > 0)
+        *GS_VEC_PUSH(&p->hosts) = line;
+    for (size_t n = 0; n < NAME_KINDS; n++)
+        complete = complete && (!k->verdicts[n].name || k->verdicts[n].state != NAME_UNASKED);
+    return complete;
 }
 
 static bool
@@ -140,6 +188,7 @@ plan_hosts(struct capture *c, const struct snapshot *root, struct plan *p)
     host_names_list(root, gs_slice_str(c->node->config->ns), &c->arena, &c->named);
     gs_map_init(&reasons, gs_rng_seed_from_system());
     find_machine_names(c->node, &reasons);
+    find_server_names(root, &reasons);
     for (size_t i = 0; i < c->named.count; i++)
         complete = plan_host(c, &c->named.items[i], &reasons, p) && complete;
     gs_map_fini(&reasons);
@@ -300,7 +349,7 @@ capture_attach(struct capture *c, int fd)
     detach(c);
     c->process = process;
     LOG_INFO("capture.attached", "pid=%d", gs_channel_peer_pid(process));
-    publish_addresses(c);
+    recover_and_publish(c);
     for (size_t i = 0; i < c->listeners->count; i++) {
         const struct listener *l = &c->listeners->items[i];
 
@@ -345,7 +394,7 @@ capture_new(struct node *n, const struct listeners *listeners)
     address_book_init(&c->book, &n->config->capture.range.base, n->config->capture.range.bits);
     real_names_init(&c->real, n->loop, &c->book, on_real_names);
     if (address_book_load(&c->book, n->config->state_dir))
-        publish_addresses(c);
+        recover_and_publish(c);
     return c;
 }
 

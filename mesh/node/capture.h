@@ -14,12 +14,10 @@
 struct listeners;
 struct node;
 
-#define CAPTURE_UNASKED "the DNS has not responded yet"
-
 struct capture_host { /* an item of the last plan, for operators */
     const struct named_host *named;
-    struct gs_addr address;  /* family 0: it has none yet */
-    const char *bare_hidden; /* why its bare name is left out; NULL: it is not */
+    struct gs_addr address;              /* family 0: it has none yet */
+    const char *omitted[PLAN_NAMES_MAX]; /* why each name is left out; NULL: it is not */
 };
 
 struct capture {

@@ -2,6 +2,7 @@
  * leave all lines of others as they were. */
 #include "mesh/capture/guard.h"
 #include "mesh/capture/hosts_file.h"
+#include "mesh/node/address_book.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct gs_buf
@@ -24,6 +25,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gs_slice old = gs_slice(data, size);
     struct guard_ports ports = { { 0 } };
     struct gs_buf clean, with, twice, without;
+    struct address_book book;
     struct plan p;
 
     GS_ASSERT(plan_read(GS_SLICE("range 240.66.0.0/16\nhost 240.66.1.1 web.mesh web\n"), &p,
@@ -37,6 +39,10 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     GS_ASSERT(gs_slice_eq(gs_buf_slice(&clean), old) ||
               memmem(data, size, HOSTS_FILE_MARK, strlen(HOSTS_FILE_MARK)));
     guard_scan_ssh(old, &ports);
+    address_book_init(&book, &p.range, p.bits);
+    address_book_recover(&book, old);
+    addresses_unref(address_book_table(&book, 0));
+    address_book_fini(&book);
     gs_buf_fini(&clean);
     gs_buf_fini(&with);
     gs_buf_fini(&twice);

@@ -9,7 +9,7 @@ int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct gs_slice rest = gs_slice(data, size), payload;
-    struct guard_addresses found = { NULL };
+    struct guard_set found = { { NULL } }, none = { { NULL } };
     struct guard_host host = { 0 };
     struct guard_listener l;
     struct nlmsghdr header;
@@ -21,12 +21,12 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             GS_ASSERT(r.bits <= 32 && gs_addr_in_range(&r.to, &r.to, r.bits));
         if (guard_decode(payload, &l)) {
             *GS_VEC_PUSH(&host.listeners) = l;
-            guard_find(&host, &l.address, &found);
+            guard_find(&host, &l.address, &none, &found);
         }
     }
-    for (size_t i = 0; i < found.count; i++)
-        GS_ASSERT(!gs_addr_is_loopback(&found.items[i]));
-    gs_free(found.items);
+    for (size_t i = 0; i < found.addresses.count; i++)
+        GS_ASSERT(!gs_addr_is_loopback(&found.addresses.items[i]));
+    gs_free(found.addresses.items);
     guard_host_fini(&host);
     return 0;
 }

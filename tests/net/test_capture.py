@@ -222,6 +222,35 @@ def test_connections_and_addresses_outlive_the_process(mesh, capture):
     wait_for("s0 to go", lambda: "s0" not in names())
     assert before.items() <= names().items()
 
+    # Without its own file, the node takes the addresses from the hosts file.
+    node.kill()
+    capture.stop(signal.SIGKILL)
+    HOSTS.write_text(HOSTS.read_text().replace(before["web"] + " ", "240.66.7.7 "))
+    (node.state / "addresses.state").write_text("damaged")
+    node.start()
+    capture.start(node.socket)
+    wait_for("capture", lambda: (node.api("GET", "capture")["process"] or {}).get("capturing"))
+    assert names()["web"] == "240.66.7.7"
+
+
+def test_a_mounted_hosts_file_on_a_full_disk_stays_whole(mesh, capture):
+    disk, original = mesh.folder / "disk", HOSTS.read_text().rjust(4090, "\n")
+    disk.mkdir()
+    sh(f"mount -t tmpfs -o size=8k small {disk}; echo >{disk}/filler")
+    (disk / "hosts").write_text(original)
+    private.mount(disk / "hosts", HOSTS, None, private.MS_BIND)
+    try:
+        node = mesh.node([service("web", v1=mesh.app("web"))])
+        capture.start(node.socket)
+        assert "No space" in wait_for("the finding", lambda: findings(node).get("hosts"))
+        assert HOSTS.read_text() == original
+        (disk / "filler").unlink()
+        wait_names("web")
+        capture.stop()
+        assert HOSTS.read_text() == original
+    finally:
+        sh(f"umount -l {HOSTS} {disk}")
+
 
 def test_a_host_without_ipv4(mesh, capture):
     """There, AI_ADDRCONFIG omits IPv4 addresses. Node.js uses that flag."""
@@ -247,23 +276,28 @@ def serve_dns(server, known):
             name = bytes(c if c > 32 else 46 for c in query[13:end]).decode()
             exists = name in known or name.endswith(".wild.test")
             answer = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4\x0a\1\1\1" if exists and query[end + 2] == 1 else b""
-            header = struct.pack("!5H", 0x8180 if exists else 0x8183, 1, bool(answer), 0, 0)
+            header = struct.pack("!5H", 0x8180 if exists else 0x8182 if name == "flaky.corp.test" else 0x8183, 1, bool(answer), 0, 0)
             server.sendto(query[:2] + header + query[12:end + 5] + answer, client)
 
 
 def test_a_real_name_is_never_hidden(mesh, capture):
     hosts, resolv, app = HOSTS.read_text(), RESOLV.read_text(), mesh.app("app")
-    real = {"db": "the DNS", "router": "the DNS", "n1": "a node", "printer": "/etc/hosts", "wpad": "/etc/hosts"}
+    real = {"db": "the DNS", "router": "the DNS", "n1": "a node", "printer": "/etc/hosts", "wpad": "/etc/hosts",
+            "flaky": "the DNS fails", "vault": "a server"}
     HOSTS.write_text(hosts + "10.1.1.2 Printer\n")
     RESOLV.write_text(resolv + "search wild.test corp.test\n")
-    node = mesh.node([service(name, v1=app) for name in [*real, "web"]])
+    node = mesh.node([service(name, v1=app) for name in [*real, "web"]],
+                     external=[{"name": "secrets.example", "targets": ["http://vault"]}])
+    mesh.apply(node, manifest("ServiceEntry", "pg", {"hosts": ["pg.prod.svc.cluster.local"], "resolution": "DNS",
+                                                     "ports": [{"name": "a", "number": 1, "protocol": "TCP"}]}))
+    real |= {"web.default.svc.cluster.local": "the DNS has", "pg.prod.svc.cluster.local": "a server"}
 
     def omitted():
         return {k: v for h in node.api("GET", "capture")["capture"] for k, v in h["omitted"].items()}
 
     with socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 53))
-        server = threading.Thread(target=serve_dns, args=(dns, {"db.corp.test", "router"}))
+        server = threading.Thread(target=serve_dns, args=(dns, {"db.corp.test", "router", "web.default.svc.cluster.local"}))
         server.start()
         try:
             capture.start(node.socket)
@@ -276,14 +310,15 @@ def test_a_real_name_is_never_hidden(mesh, capture):
             dns.sendto(b"", ("127.0.0.1", 53))
             server.join()
 
-    # The node remembers it while the DNS is down.
+    # The node remembers real names while the DNS is down, and the search list is gone.
+    RESOLV.write_text(resolv)
     node.config["services"].append(service("new", v1=app))
     node.take_over()
-    wait_names("new")
-    assert [n for n in names() if "." not in n] == ["new", "web"]
+    wait_names("new", "flaky")
+    assert [n for n in names() if "." not in n] == ["flaky", "new", "web"]
+    assert not real.keys() - {"flaky"} & names().keys()
     capture.stop()
     HOSTS.write_text(hosts)
-    RESOLV.write_text(resolv)
 
 
 def test_the_node_is_not_trusted(mesh, capture):
@@ -295,18 +330,42 @@ def test_the_node_is_not_trusted(mesh, capture):
         size = struct.unpack("II", link.recv(8, socket.MSG_WAITALL))[0]
         return json.loads(link.recv(size, socket.MSG_WAITALL))["problems"]
 
-    with socket.socket(socket.AF_UNIX) as server, socket.socket() as unbound:
+    with socket.socket(socket.AF_UNIX) as server, socket.socket() as unbound, socket.socket() as foreign, \
+            socket.create_server(("127.0.0.1", 0)) as local:
         server.bind(str(mesh.folder / "evil"))
         server.listen()
+        server.settimeout(DEADLINE_S)
         capture.start(server.getsockname())
         with server.accept()[0] as link:
+            link.settimeout(DEADLINE_S)
             assert link.recv(4096).startswith(b"POST /api/v1/capture ")
             assert send(2, good + b"guard 127.0.0.1:22\n") == {}
             assert "line 4" in send(2, good + b"host 240.66.1.2 bank.example\n")["plan"]
             assert "line 1" in send(2, good.replace(b"240.66", b"8.8"))["plan"]
-            assert "listener" in send(1, b"", [unbound.fileno()])
-            assert not unbound.getsockopt(socket.SOL_IP, socket.IP_TRANSPARENT)
+            foreign.setsockopt(socket.SOL_IP, 15, 1)  # IP_FREEBIND
+            foreign.bind(("8.8.8.8", 1))
+            foreign.listen()
+            for s in unbound, foreign:
+                assert "listener" in send(1, b"", [s.fileno()])
+                assert not s.getsockopt(socket.SOL_IP, socket.IP_TRANSPARENT)
+                assert "listener" not in send(1, b"", [local.fileno()])
             assert names() == {"web": "240.66.1.1"} and "dport" not in sh("nft list ruleset")
+
+
+def test_another_user_cannot_pose_as_the_node(mesh, capture):
+    node = mesh.node([service("web", v1=mesh.app("web"))])
+    capture.start(node.socket)
+    wait_names("web")
+    node.stop()
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(node.socket)
+        try:
+            os.seteuid(65534)
+        except OSError:
+            pytest.skip("this user namespace has no second user")
+        server.listen()
+        os.seteuid(0)
+        wait_for("the refusal", lambda: "capture.refused" in capture.log.read_text())
 
 
 # ---- the guard ----
@@ -318,7 +377,7 @@ def test_the_guard(mesh, reaches, capture):
     listeners = [socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
                  socket.create_server((HERE, 8002)), socket.create_server(("0.0.0.0", 8003)),
                  socket.create_server(("::", 8004), family=socket.AF_INET6), socket.create_server(("", 2222))]
-    listeners += [socket.create_server(("127.0.0.1", 8004)), socket.create_server((HERE_TOO, 8005))]
+    listeners += [socket.create_server(("0.0.0.0", 8004)), socket.create_server((HERE_TOO, 8005))]
     for s in listeners:
         s.listen(1024)  # for the health checks
     node = mesh.node([tcp("strict", 1, "127.0.0.1:8001"), tcp("one", 1, f"{HERE}:8002"), tcp("open", 1, "127.0.0.1:8003"),
@@ -355,6 +414,23 @@ def test_the_guard(mesh, reaches, capture):
     for s in listeners:
         s.close()
     shutil.rmtree("/etc/ssh")
+
+
+def test_sshd_may_move_to_a_guarded_port(mesh, reaches, capture):
+    node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)],
+                     capture={"guard": True}, start=False).start()
+    (mesh.folder / "sshd").symlink_to(shutil.which("sh"))
+    with socket.create_server(("::", 8008), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024) as former:
+        capture.start(node.socket)
+        wait_for("the guard", lambda: not reaches(HERE, 8008))
+        # It also names a port on which it does not listen.
+        with subprocess.Popen([mesh.folder / "sshd", "-c", "echo; read x", "-p", "8008", "-p", "8009"],
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sshd:
+            sshd.stdout.readline()
+            former.close()
+            with socket.create_server(("::", 8008), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024):
+                wait_for("sshd to be reachable", lambda: reaches(HERE, 8008))
+                assert "dport 8009" in sh("nft list ruleset")
 
 
 def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, reaches, capture):
@@ -400,14 +476,14 @@ def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, reaches, c
 
 def test_check_names_what_is_in_the_way(mesh, capture):
     node = mesh.node([service("web", v1=mesh.app("web"))])
-    sh("ip route add 240.66.7.0/24 dev lo")
+    sh("ip link add used up type veth; ip address add 240.66.0.1/32 dev used")
     capture.start(node.socket)
-    assert "240.66.7.0/24" in wait_for("the occupied range", lambda: findings(node).get("range"))
+    assert "240.66.0.1/32" in wait_for("the occupied range", lambda: findings(node).get("range"))
     assert not names() and "240.66" not in sh("nft list ruleset")
 
     private.mount("none", "/etc", None, private.MS_BIND | private.MS_REMOUNT | private.MS_RDONLY)
     try:
-        sh("ip route delete 240.66.7.0/24")
+        sh("ip link delete used")
         assert "Read-only" in wait_for("the read-only file", lambda: findings(node).get("hosts"))
     finally:
         private.mount("none", "/etc", None, private.MS_BIND | private.MS_REMOUNT)

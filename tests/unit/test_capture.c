@@ -111,6 +111,7 @@ only_marked_lines_change(void **state)
         { "::1 a\r\n\n# web\n", "::1 a\r\n\n# web\n" WEB },
         { "::1 a\n::2 b", "::1 a\n" WEB "::2 b" },
         { "::1 a # gossamer is great\n", "::1 a # gossamer is great\n" WEB },
+        { "10.0.0.5 seed # gossamer\n", "10.0.0.5 seed # gossamer\n" WEB },
         { "::1 web.corp web2 #web\n", "::1 web.corp web2 #web\n" WEB },
         { "::1\ta\tWEB.\n", "::1\ta\tWEB.\n240.66.1.1 web.mesh # gossamer\n" },
         { "::1 web web.mesh", "::1 web web.mesh" },
@@ -260,47 +261,69 @@ addresses_never_move_and_are_reused_last(void **state)
 
 /* ---- the guard ---- */
 
+/* A listener has a mark: "i" the instance, "d" the same with both families, "u" another user,
+ * "c" another cgroup, "r" root. "?" alone: the listeners cannot be read. */
+static void
+expect_guard(const char *instance, const char *const listeners[3], struct guard_set *last,
+             const char *expected)
+{
+    struct gs_addr address = addr(instance);
+    struct guard_set found = { { NULL } };
+    struct guard_host h = { .is_unknown = listeners[0] && listeners[0][0] == '?' };
+    char text[GS_ADDR_TEXT];
+    struct gs_buf all;
+
+    *GS_VEC_PUSH(&h.addresses) = addr("10.0.0.1:0");
+    for (const char *const *l = listeners; l < listeners + 3 && *l && !h.is_unknown; l++)
+        *GS_VEC_PUSH(&h.listeners) =
+            (struct guard_listener){ addr(*l + 1), **l == 'd', **l == 'r' ? 0 : 1u + (**l == 'u'),
+                                     **l == 'c' };
+    guard_find(&h, &address, last, &found);
+    gs_buf_init(&all, 256);
+    for (size_t k = 0; k < found.addresses.count; k++)
+        gs_buf_printf(&all, "%s ", gs_addr_text(&found.addresses.items[k], text));
+    assert_string_equal(gs_buf_cstr(&all), expected);
+    gs_buf_fini(&all);
+    guard_host_fini(&h);
+    gs_free(last->addresses.items);
+    *last = found;
+}
+
 static void
 the_guard_covers_only_the_addresses_of_the_instance(void **state)
 {
-    /* A listener has a mark: "i" the instance, "d" the same with both families, "u" another user,
-     * "c" another cgroup. */
     static const struct {
         const char *instance, *listeners[3], *guarded;
+        const char *when_down; /* afterwards; NULL: not tested */
     } rows[] = {
-        { "127.0.0.1:80", { "i127.0.0.1:80", "u10.0.0.1:80", "c[::]:80" }, "" },
-        { "127.0.0.1:80", { "i0.0.0.0:80", "u[::]:80", "i0.0.0.0:81" }, "0.0.0.0:80 " },
+        { "127.0.0.1:80", { "i127.0.0.1:80", "u10.0.0.1:80", "c[::]:80" }, "", "" },
+        { "127.0.0.1:80",
+          { "i0.0.0.0:80", "u[::]:80", "i0.0.0.0:81" },
+          "0.0.0.0:80 ",
+          "0.0.0.0:80 " },
         { "127.0.0.1:80", { "d[::]:80" }, "0.0.0.0:80 [::]:80 " },
         { "127.0.0.1:80", { "i127.0.0.1:80", "i10.0.0.1:80", "i[::]:80" }, "10.0.0.1:80 [::]:80 " },
-        { "10.0.0.1:80", { "u0.0.0.0:80", "i10.0.0.1:80" }, "10.0.0.1:80 " },
+        { "10.0.0.1:80", { "u0.0.0.0:80", "i10.0.0.1:80" }, "10.0.0.1:80 ", "10.0.0.1:80 " },
         { "[::1]:80", { "u0.0.0.0:80", "i[::]:80" }, "[::]:80 " },
+        /* Ports that Docker publishes: of two containers, and of one. */
+        { "127.0.0.1:80", { "r127.0.0.1:80", "r10.0.0.1:80" }, "" },
+        { "127.0.0.1:80", { "r0.0.0.0:80", "r[::]:80" }, "0.0.0.0:80 [::]:80 " },
         /* It does not listen, or not on this host. */
         { "127.0.0.1:80", { "u0.0.0.0:81" }, "0.0.0.0:80 [::]:80 " },
         { "127.0.0.1:80", { "u10.0.0.1:80" }, "" },
         { "10.0.0.1:80", { "u10.0.0.2:80" }, "10.0.0.1:80 " },
+        { "10.0.0.1:80", { "?" }, "10.0.0.1:80 " },
         { "172.17.0.2:80", { "u0.0.0.0:80" }, "172.17.0.2:80 " },
     };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct gs_addr instance = addr(rows[i].instance);
-        struct guard_addresses found = { NULL };
-        struct guard_host h = { 0 };
-        char text[GS_ADDR_TEXT];
-        struct gs_buf all;
+        struct guard_set last = { { NULL } };
 
-        *GS_VEC_PUSH(&h.addresses) = addr("10.0.0.1:0");
-        for (const char *const *l = rows[i].listeners; l < rows[i].listeners + 3 && *l; l++)
-            *GS_VEC_PUSH(&h.listeners) =
-                (struct guard_listener){ addr(*l + 1), **l == 'd', **l == 'u', **l == 'c' };
-        guard_find(&h, &instance, &found);
-        gs_buf_init(&all, 256);
-        for (size_t k = 0; k < found.count; k++)
-            gs_buf_printf(&all, "%s ", gs_addr_text(&found.items[k], text));
-        assert_string_equal(gs_buf_cstr(&all), rows[i].guarded);
-        gs_buf_fini(&all);
-        gs_free(found.items);
-        guard_host_fini(&h);
+        expect_guard(rows[i].instance, rows[i].listeners, &last, rows[i].guarded);
+        for (int again = 0; again < 2 && rows[i].when_down; again++)
+            expect_guard(rows[i].instance, (const char *[3]){ NULL }, &last, rows[i].when_down);
+        gs_free(last.addresses.items);
     }
 }
 
@@ -319,7 +342,7 @@ the_ports_of_sshd_are_found(void **state)
                    &ports);
     for (uint16_t port = 0; port < 200; port++)
         assert_int_equal(guard_ports_has(&ports, port), port >= 1 && port <= 7);
-    guard_read_ssh(&ports);
+    guard_read_ssh(&(struct guard_host){ 0 }, &ports);
     assert_true(guard_ports_has(&ports, 22));
 }
 

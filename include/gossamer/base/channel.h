@@ -39,5 +39,6 @@ void gs_channel_close(struct gs_channel *c);
 /* ---- the process that has connected ---- */
 
 bool gs_channel_peer_is_owner(const struct gs_channel *c); /* it is root, or the same user */
-int gs_channel_peer_pid(const struct gs_channel *c);       /* 0: in another namespace */
-void gs_channel_kill_peer(struct gs_channel *c);           /* SIGKILL, if that is permitted */
+uint32_t gs_channel_peer_uid(const struct gs_channel *c);
+int gs_channel_peer_pid(const struct gs_channel *c); /* 0: in another namespace */
+void gs_channel_kill_peer(struct gs_channel *c);     /* SIGKILL, if that is permitted */

@@ -205,6 +205,12 @@ gs_channel_peer_is_owner(const struct gs_channel *c)
     return c->peer.uid == 0 || c->peer.uid == geteuid();
 }
 
+uint32_t
+gs_channel_peer_uid(const struct gs_channel *c)
+{
+    return c->peer.uid;
+}
+
 int
 gs_channel_peer_pid(const struct gs_channel *c)
 {
