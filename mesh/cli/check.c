@@ -364,10 +364,15 @@ counts_text(struct check *c)
 static const char *
 summary(struct check *c, const struct tree *list)
 {
-    for (size_t i = 0; i < list->count && c->lines.errors + c->lines.warnings > 0; i++) {
+    const char *note = "";
+
+    for (size_t i = 0; i < list->count; i++) {
         const char *message = ask_text(list->items[i], "message");
 
-        if (ask_is(list->items[i], "result", result_of(c)))
+        if (ask_is(list->items[i], "name", CHECK_CAPTURE_OFF))
+            note = gs_arena_printf(&c->ask.arena, "; %s", message);
+        if (c->lines.errors + c->lines.warnings > 0 &&
+            ask_is(list->items[i], "result", result_of(c)))
             return gs_arena_printf(&c->ask.arena, "%s: %.*s", counts_text(c),
                                    (int)strcspn(message, "\n"), message);
     }
@@ -375,9 +380,10 @@ summary(struct check *c, const struct tree *list)
         return c->name ? "ok: the node is running, and this configuration is valid for it"
                        : "ok: a node can start here";
     return gs_arena_printf(
-        &c->ask.arena, "ok: node %s is ready, %u node%s alive%s", c->name, c->members[ALIVE],
+        &c->ask.arena, "ok: node %s is ready, %u node%s alive%s%s", c->name, c->members[ALIVE],
         c->members[ALIVE] == 1 ? " is" : "s are",
-        c->shares_key ? " (shared key: a compromised node can act as any service; see --all)" : "");
+        c->shares_key ? " (shared key: a compromised node can act as any service; see --all)" : "",
+        note);
 }
 
 static void
@@ -454,7 +460,8 @@ static bool
 is_shown(const struct check *c, const struct tree *line, const char *group)
 {
     return ask_is(line, "group", group) &&
-           (c->all || !ask_is(line, "result", "ok") || ask_is(line, "name", "old-process"));
+           (c->all || !ask_is(line, "result", "ok") || ask_is(line, "name", "old-process") ||
+            (ask_is(line, "name", CHECK_CAPTURE_OFF) && c->lines.errors + c->lines.warnings > 0));
 }
 
 static void

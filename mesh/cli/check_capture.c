@@ -72,13 +72,15 @@ put_problems(struct check_lines *l, const struct tree *process)
     } parts[] = {
         { "plan", "sudo systemctl restart gossamer-capture, so that both run the same version" },
         { "listener", "journalctl -u gossamer-capture" },
-        { "range",
-          "set capture.range to a free range, such as 241.66.0.0/16, and reload the node" },
+        { "range", "set capture.range to a part of the other block, and reload the node: "
+                   "198.18.0.0/16 if the route is in 240.0.0.0/4, or else 240.66.0.0/16" },
         { "guard", "sudo modprobe tcp_diag" },
         { "rules", "load the module with modprobe, or install a kernel that has it; then run: sudo "
                    "systemctl restart gossamer-capture" },
         { "route", "ip address show dev lo; it must be up, with 127.0.0.1" },
-        { "hosts", "make " HOSTS_FILE " and its directory writable; see lsattr and findmnt -T" },
+        { "hosts",
+          "make " HOSTS_FILE " and its directory writable (see lsattr and findmnt); after a change "
+                             "of mounts, run: sudo systemctl restart gossamer-capture" },
     };
     size_t errors = l->errors;
 
@@ -193,7 +195,7 @@ put_names(struct check_lines *l, const struct tree *hosts)
 {
     struct check_names omitted = { .count = 0 };
     const char *instead = NULL;
-    char hint[320];
+    char hint[400];
     bool tried = false;
 
     for (size_t i = 0; i < hosts->count; i++) {
@@ -213,8 +215,11 @@ put_names(struct check_lines *l, const struct tree *hosts)
                               ->text.ptr;
         }
     }
-    (void)snprintf(hint, sizeof(hint), "call %s instead; see gossamer capture show",
-                   instead ? instead : "the proxy port");
+    (void)snprintf(
+        hint, sizeof(hint),
+        "call %s instead; if " HOSTS_FILE
+        " has the name with a virtual address but without the comment `gossamer`, delete that line",
+        instead ? instead : "the proxy port");
     if (omitted.count > 0)
         check_put(l, "capture", "names", CHECK_WARNING, hint,
                   "names are left out so that they hide no real host: %s",
@@ -327,8 +332,7 @@ check_capture(struct check_lines *l, const struct tree *status)
                   "sudo systemctl restart gossamer-capture, or sudo gossamer capture clean",
                   HOSTS_FILE " has names of services, but no capture process keeps them working");
     } else {
-        check_put(l, "capture", "process", CHECK_OK, NULL,
-                  "capture is off, so applications need the proxy port; to call services by "
-                  "name: " TURN_ON);
+        check_put(l, "capture", CHECK_CAPTURE_OFF, CHECK_OK, NULL,
+                  "capture is off, so names of services do not resolve: " TURN_ON);
     }
 }

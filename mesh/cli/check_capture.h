@@ -6,5 +6,8 @@
 
 struct tree;
 
+#define CHECK_CAPTURE_OFF                                                                          \
+    "capture-off" /* the name of a line that is no problem, but always shown */
+
 /* status: the response to GET /api/v1/capture. */
 void check_capture(struct check_lines *l, const struct tree *status);
