@@ -254,7 +254,7 @@ def test_a_name_of_the_mesh_never_passes_through(mesh):
         a = mesh.node()
         b = mesh.node([service("localhost", v1=mesh.app("b"))])
         assert a.ask(target="http://localhost/").body == b"b"
-        assert "only with a ServiceEntry" in a.ask(target=url).get("Proxy-Status")
+        assert "it has port 80" in a.ask(target=url).get("Proxy-Status")
         b.cli("leave")
         b.wait()
         wait_for("the service to go", lambda: not a.states("localhost"))
