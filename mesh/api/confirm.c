@@ -1,6 +1,6 @@
 /* confirm.c - tells the node that wrote some versions when the workers of this node use them.
  *
- *     GET /api/v1/confirm?wait=MS[&owner=ID[&until=answered]]&list=...
+ *     GET /api/v1/confirm?wait=MS[&owner=ID[&until=answered][&named=1]]&list=...
  *     {"state": STATE, "why": ...}
  *
  *   active    all workers use them, or higher ones; then with "superseded": true
@@ -13,7 +13,8 @@
  *      +--rejected, stopping, time is up-------------------------------------------------^
  *
  * FINISHING, with until=answered: requests that went to draining instances of the owner are
- * still in flight. If the time is up then, the state is active all the same.
+ * still in flight. If the time is up then, the state is active all the same. With named=1, it is
+ * the names in the hosts file that are awaited.
  *
  * The workers limit the number of these requests (proxy/accept/api_relay.c). */
 #include "mesh/api/confirm.h"
@@ -25,6 +26,7 @@
 #include "mesh/config/config.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/model/records/endpoints.h"
+#include "mesh/node/capture.h"
 #include "mesh/node/node.h"
 
 #define WAIT_MS_MAX 600000
@@ -40,6 +42,7 @@ struct waiting {
     enum wait_state state;
     bool owned;    /* the versions are of records of a node, not of policy */
     bool answered; /* until=answered */
+    bool named;
     struct gs_id owner;
     struct confirm_item items[APPLY_OBJECTS_MAX];
     size_t count;
@@ -210,6 +213,9 @@ on_adopted(struct node_commit *c)
     if (w->answered) {
         c->done = on_drained;
         node_when_drained(w->node, &w->owner, c);
+    } else if (w->named) {
+        c->done = on_drained;
+        capture_when_named(w->node->capture, c);
     } else {
         finish(w);
     }
@@ -299,6 +305,7 @@ read_request(const struct admin_request *r, struct waiting *w, uint64_t *wait_ms
     struct gs_slice list, wait, owner, until;
 
     w->owned = admin_query(r, "owner", &owner);
+    w->named = admin_query(r, "named", &until);
     w->answered = admin_query(r, "until", &until);
     return (!w->answered || (w->owned && gs_slice_eq(until, GS_SLICE("answered")))) &&
            admin_query(r, "list", &list) && admin_query(r, "wait", &wait) &&

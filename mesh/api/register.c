@@ -13,10 +13,14 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 
+#include "mesh/api/check/check_lines.h"
 #include "mesh/api/params.h"
+#include "mesh/capture/plan.h"
 #include "mesh/config/json.h"
 #include "mesh/host/registration.h"
+#include "mesh/model/records/codes.h"
 #include "mesh/node/announce.h"
+#include "mesh/node/capture.h"
 #include "mesh/node/health.h"
 #include "mesh/node/instances.h"
 #include "mesh/node/node.h"
@@ -102,11 +106,29 @@ respond(struct request *q)
     request_free(q);
 }
 
+/* NULL: the last health check has not failed. */
+static const char *
+failure_of(const struct request *q)
+{
+    const struct instance_key *k = &q->key;
+    const char *service = gs_arena_printf(q->arena, "%s/%s:%u", k->ns, k->service, k->port);
+
+    return health_failure(q->node->health, gs_slice_str(service), &k->address);
+}
+
 static void
 on_stopped(struct instance_watch *w)
 {
-    fail(GS_CONTAINER(w, struct request, watch), 503, "try again",
-         "the node is stopping, or a new process is taking over");
+    struct request *q = GS_CONTAINER(w, struct request, watch);
+
+    if (q->step == CHECKING && failure_of(q))
+        (void)GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_LATER, "%s was not healthy so far: %s",
+                         q->label, failure_of(q));
+    gs_problem_hint(&q->problems,
+                    GS_PROBLEM(&q->problems, GS_SEV_ERROR, "GS0503",
+                               "the node is stopping, or a new process is taking over"),
+                    "try again");
+    fail(q, 503, NULL, NULL);
 }
 
 static void
@@ -119,11 +141,7 @@ static void
 on_deadline(struct gs_timer *t)
 {
     struct request *q = GS_CONTAINER(t, struct request, deadline);
-    const struct instance_key *k = &q->key;
-    const char *why = health_failure(
-        q->node->health,
-        gs_slice_str(gs_arena_printf(q->arena, "%s/%s:%u", k->ns, k->service, k->port)),
-        &k->address);
+    const char *why = failure_of(q);
 
     if (q->adds)
         fail(q, 504, "it gets requests as soon as it is healthy; gossamer deregister undoes this",
@@ -153,7 +171,7 @@ on_announced(void *arg)
     respond(q);
 }
 
-/* ANNOUNCE_WORKERS takes at most ANNOUNCE_MS, so it needs no deadline. */
+/* An announcement takes at most ANNOUNCE_MS, so it needs no deadline. */
 static void
 announce(struct request *q)
 {
@@ -170,7 +188,8 @@ announce(struct request *q)
         return;
     }
     q->announce = announce_start(
-        q->node, &(struct announce_options){ q->adds ? "register" : "deregister", ANNOUNCE_WORKERS,
+        q->node, &(struct announce_options){ q->adds ? "register" : "deregister",
+                                             q->adds ? ANNOUNCE_NAMED : ANNOUNCE_WORKERS,
                                              on_announced, q, prefix });
 }
 
@@ -395,6 +414,14 @@ api_register(struct node *n, struct admin_call *c, const struct admin_request *r
     q->adds = true;
     if (!read_body(q, r->body))
         return;
+    if (n->capture->process && q->key.address.family != 0 &&
+        !plan_allows_name(gs_slice_str(q->key.service)))
+        gs_problem_hint(
+            &q->problems,
+            GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_POLICY_NOT_CAPTURED,
+                       "calls to %s need the proxy port: capture leaves names with dots to the DNS",
+                       q->key.service),
+            "gossamer capture show lists the names that work");
     t = node_workloads_of(n->workloads, q->body);
     other = other_protocol(q, t->services.items);
     if (other)
@@ -416,6 +443,31 @@ api_register(struct node *n, struct admin_call *c, const struct admin_request *r
     workload_table_unref(t);
 }
 
+/* It may be a repetition, but also a typing error or the wrong machine. */
+static void
+warn_not_registered(struct request *q)
+{
+    const struct snapshot *root = snapshot_current(q->node->hub);
+    struct check_names found = { .count = 0 };
+    char address[GS_ADDR_TEXT];
+
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+
+        if (!s || !gs_slice_eq(s->name, gs_slice_str(q->key.service)))
+            continue;
+        for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++)
+            check_names_add(&found, "%s on node %.*s (%.*s)", gs_addr_text(&e->addr, address),
+                            GS_SLICE_FMT(e->node), GS_SLICE_FMT(e->service));
+    }
+    gs_problem_hint(&q->problems,
+                    GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
+                               "nothing was removed; %s has %s%s", q->key.service,
+                               found.count > 0 ? "instances at " : "no instances",
+                               found.count > 0 ? check_names_text(&found) : ""),
+                    "to remove an instance, name its address, and run the command on its node");
+}
+
 void
 api_deregister(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
@@ -423,11 +475,7 @@ api_deregister(struct node *n, struct admin_call *c, const struct admin_request 
 
     if (!q || !read_body(q, r->body))
         return;
-    if (!q->existed && q->key.address.family == 0)
-        gs_problem_hint(&q->problems,
-                        GS_PROBLEM(&q->problems, GS_SEV_WARNING, CODE_STAYS,
-                                   "no caller has the name %s; instances are not affected",
-                                   q->label),
-                        "to remove an instance, add its address");
+    if (!q->existed && q->wait_ms > 0 && !instance_find(n->workloads->table, &q->key, NULL))
+        warn_not_registered(q);
     q->job = registry_remove(n->registry, q->name, on_saved, q);
 }

@@ -21,6 +21,7 @@ enum plan_message {
     PLAN_MESSAGE_PLAN = 2,     /* from the node */
     PLAN_MESSAGE_COMPLETE = 3, /* from the node: the last plan has all names that it knows of */
     PLAN_MESSAGE_STATUS = 4,   /* from the capture process, as JSON: see setup_status() */
+    PLAN_MESSAGE_APPLIED = 5,  /* from the capture process, once for each plan */
 };
 
 struct plan_host {

@@ -47,6 +47,7 @@ struct process {
     bool complete, ready;     /* it has sent all names; the service manager has got READY=1 */
     int connect_error;        /* the last one that was logged */
     bool left_something;
+    unsigned unconfirmed; /* plans that have had no APPLIED yet */
     struct gs_buf status; /* as sent last */
     uint64_t rest_until_ms;
     struct gs_timer connect, apply, overdue;
@@ -110,6 +111,8 @@ on_apply(struct gs_timer *t)
     if (captured != setup_is_capturing(&p->setup))
         LOG_INFO(captured ? "capture.off" : "capture.on", "hosts=%zu", p->setup.plan.hosts.count);
     send_status(p);
+    for (; p->unconfirmed > 0 && p->setup.hosts_busy % SETUP_BUSY_TRIES == 0; p->unconfirmed--)
+        gs_channel_send(p->node, &(struct gs_message){ PLAN_MESSAGE_APPLIED, -1 });
     if (p->complete || !p->node)
         report_ready(p);
 }
@@ -167,6 +170,7 @@ take_plan(struct process *p, struct gs_slice text)
     bool is_new = !gs_slice_eq(text, gs_slice_str(p->setup.text));
     struct gs_why why;
 
+    p->unconfirmed++;
     if (setup_set_plan(&p->setup, text) && is_new && p->plan_file[0] &&
         gs_file_write(p->plan_file, text, &why) != GS_E_OK)
         LOG_WARN("capture.not_saved", "why=\"%s\"", why.text);
@@ -216,6 +220,7 @@ on_ended(void *arg, gs_err e)
     gs_channel_close(p->node);
     p->node = NULL;
     p->heard = false;
+    p->unconfirmed = 0;
     gs_buf_clear(&p->status);
     connect_later(p, e == GS_E_MALFORMED ? EPROTO : ECONNRESET);
 }

@@ -84,6 +84,8 @@ check_config(struct check *c)
     c->config = cli_config_load(&c->options, &c->problems);
     if (c->config)
         check_keys(c);
+    if (c->config)
+        config_check_services_names(c->config, &c->problems);
     if (c->config && c->pre) /* a running node reports these files by itself */
         config_check_services_dir(c->config, &c->problems);
     for (size_t i = 0; i < c->problems.count; i++) {

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <grp.h>
+#include <limits.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
@@ -107,26 +108,46 @@ check_node_key(struct check_lines *l, const char *dir)
         check_put(l, GROUP, "node-key", CHECK_ERROR, hint, "other users can read %s", path);
 }
 
+static void
+check_readable(struct check_lines *l, const char *path)
+{
+    struct gs_why hint;
+
+    if (path && gs_file_permitted(path, GS_FILE_READ, &hint) != GS_E_OK)
+        check_put(l, GROUP, "owner", CHECK_ERROR, hint.text,
+                  "the user " GS_SERVICE_USER " cannot read %s", path);
+}
+
+static void
+check_services_file(void *lines, const char *name)
+{
+    char path[PATH_MAX];
+
+    (void)snprintf(path, sizeof(path), CONFIG_SYSTEM_SERVICES "/%s", name);
+    check_readable(lines, config_is_services_file(name) ? path : NULL);
+}
+
 void
 check_machine_owners(struct check_lines *l, const struct config *c)
 {
     char kept[KEYS_PATH_MAX];
     const char *key = keys_find(c, kept) == KEYS_KEPT ? kept : c->gossip.key_file;
-    const char *paths[] = { c->file, key, c->identity.certificate, c->identity.key,
-                            c->identity.bundle };
+    const char *paths[] = { c->file,
+                            key,
+                            c->identity.certificate,
+                            c->identity.key,
+                            c->identity.bundle,
+                            CONFIG_SYSTEM_SERVICES };
     const struct passwd *user = getpwnam(GS_SERVICE_USER);
     gid_t own = getegid();
-    struct gs_why hint;
 
     if (geteuid() != 0 || !user || !c->file || strcmp(c->file, CONFIG_SYSTEM_FILE) != 0 ||
         initgroups(GS_SERVICE_USER, user->pw_gid) != 0 || setegid(user->pw_gid) != 0 ||
         seteuid(user->pw_uid) != 0)
         return;
-    for (size_t i = 0; i < GS_COUNT(paths); i++) {
-        if (paths[i] && gs_file_permitted(paths[i], GS_FILE_READ, &hint) != GS_E_OK)
-            check_put(l, GROUP, "owner", CHECK_ERROR, hint.text,
-                      "the user " GS_SERVICE_USER " cannot read %s", paths[i]);
-    }
+    for (size_t i = 0; i < GS_COUNT(paths); i++)
+        check_readable(l, paths[i]);
+    gs_dir_list(CONFIG_SYSTEM_SERVICES, check_services_file, l);
     GS_ASSERT(seteuid(0) == 0);
     GS_ASSERT(setegid(own) == 0);
 }

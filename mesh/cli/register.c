@@ -2,6 +2,7 @@
  * they must not fail because of the node. If it does not run, they change its files instead. */
 #include <errno.h>
 #include <grp.h>
+#include <pwd.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -26,6 +27,7 @@ struct instance {
     struct cli_texts labels;
     uint64_t timeout_ms;
     bool no_wait;
+    const struct tree *last_refusal; /* with warnings of a node that stopped; NULL: none */
 };
 
 /* clang-format off */
@@ -191,6 +193,8 @@ print_saved(struct instance *in, const struct config_service *s, const char *rea
         "gossamer: warning: the node at %s %s; the change is saved, and takes effect when "
         "the node runs\n",
         in->ask.socket, reason);
+    if (in->last_refusal)
+        (void)ask_print_findings(in->last_refusal, "warnings", stderr);
     gs_buf_init(&out, 4096);
     json_init(&j, &out);
     json_obj(&j);
@@ -252,6 +256,8 @@ ask_until_taken(struct instance *in, struct gs_slice body, struct gs_why *why)
                         body, wait_ms + ASK_MS, why);
         if (e == GS_E_OK ? a->status != 503 : e != GS_E_IO && e != GS_E_MALFORMED)
             return e;
+        if (e == GS_E_OK && ask_list(a->root, "warnings")->count > 0)
+            in->last_refusal = a->root;
         (void)usleep(RETRY_US);
     }
     return gs_refuse(why, GS_E_TIMEOUT, "it is stopping or reloading");
@@ -265,7 +271,7 @@ print_result(const struct ask *a)
     (void)printf("%s/%s%s%s: %s", ask_text_or(a->root, "namespace", "-"),
                  ask_text_or(a->root, "service", "?"), address ? " at " : "",
                  address ? address : "", ask_text_or(a->root, "state", "?"));
-    if (ask_number(a->root, "asked") > 0)
+    if (ask_number(a->root, "asked") > 0 && !ask_is(a->root, "state", "not registered"))
         (void)printf(", confirmed by %.0f of %.0f nodes in %.0f ms",
                      ask_number(a->root, "confirmed"), ask_number(a->root, "asked"),
                      ask_number(a->root, "ms"));
@@ -301,6 +307,25 @@ send_change(struct instance *in)
 
 /* ---- the commands ---- */
 
+/* text: a name, a number or NULL. False: an error was printed. */
+static bool
+find_user(const char *text, uint32_t *uid)
+{
+    const struct passwd *entry;
+    uint64_t number;
+
+    if (!text)
+        return true;
+    if (gs_slice_to_u64(gs_slice_str(text), &number) && number < CONFIG_UINT_NONE)
+        *uid = (uint32_t)number;
+    else if ((entry = getpwnam(text)))
+        *uid = entry->pw_uid;
+    else
+        (void)cli_fail(CLI_USAGE, "write the name or the id of a user", "there is no user \"%s\"",
+                       text);
+    return *uid != CONFIG_UINT_NONE;
+}
+
 static int
 check_options(const struct instance *in)
 {
@@ -328,6 +353,7 @@ cmd_register(int argc, char **argv)
     struct instance in = { .command = "register",
                            .uid = CONFIG_UINT_NONE,
                            .listener_uid = CONFIG_UINT_NONE };
+    const char *user = NULL, *listener = NULL;
     const struct cli_option table[] = {
         { 0,
           "port",
@@ -358,13 +384,7 @@ cmd_register(int argc, char **argv)
           "UNIT",
           "unit or cgroup path whose calls are this service's",
           { 0 } },
-        { 0,
-          "uid",
-          CLI_VALUE,
-          &in.uid,
-          "UID",
-          "user whose calls are this service's",
-          { VALUE_UINT, NULL, 0, UINT32_MAX - 1 } },
+        { 0, "uid", CLI_TEXT, &user, "USER", "user whose calls are this service's", { 0 } },
         { 0,
           "service-account",
           CLI_TEXT,
@@ -374,11 +394,11 @@ cmd_register(int argc, char **argv)
           { 0 } },
         { 0,
           "listener-uid",
-          CLI_VALUE,
-          &in.listener_uid,
-          "UID",
+          CLI_TEXT,
+          &listener,
+          "USER",
           "user who may listen on ADDRESS (default: the first)",
-          { VALUE_UINT, NULL, 0, UINT32_MAX - 1 } },
+          { 0 } },
         SHARED_OPTIONS(in),
     };
     const struct cli_command cmd = {
@@ -404,6 +424,8 @@ cmd_register(int argc, char **argv)
         return code;
     in.service = argv[1];
     in.address = operands == 2 ? argv[2] : NULL;
+    if (!find_user(user, &in.uid) || !find_user(listener, &in.listener_uid))
+        return CLI_USAGE;
     code = check_options(&in);
     return code == CLI_GO_ON ? send_change(&in) : code;
 }

@@ -239,7 +239,9 @@ gs_err config_load_services(const struct config *node, const char *file, struct 
                             struct config **out, struct gs_problems *problems) GS_MUST_CHECK;
 /* The folder services.d beside the configuration file, in the arena; NULL: there is no file. */
 const char *config_services_dir(const struct config *c, struct gs_arena *arena);
+/* Report the errors of its files, and the files that are not read although they look like it. */
 void config_check_services_dir(const struct config *c, struct gs_problems *problems);
+void config_check_services_names(const struct config *c, struct gs_problems *problems);
 /* Is a file with this name in that folder read? Backups and temporary files are not. */
 bool config_is_services_file(const char *name);
 
@@ -269,6 +271,7 @@ struct config_place config_place_of(const struct config *c, const struct config_
 
 /* The paths of the system's node. */
 #define CONFIG_SYSTEM_FILE "/etc/gossamer/gossamer.yaml"
+#define CONFIG_SYSTEM_SERVICES "/etc/gossamer/services.d"
 #define CONFIG_SYSTEM_KEY "/etc/gossamer/gossip.key"
 #define CONFIG_SYSTEM_STATE "/var/lib/gossamer"
 #define CONFIG_SYSTEM_RUNTIME "/run/gossamer"

@@ -151,3 +151,25 @@ config_check_services_dir(const struct config *c, struct gs_problems *problems)
     if (d.dir)
         gs_dir_list(d.dir, check_file, &d);
 }
+
+static void
+check_name(void *arg, const char *name)
+{
+    const struct dir_check *d = arg;
+
+    if (name[0] == '.' || strstr(name, ".yaml") || strstr(name, ".yml") || strstr(name, ".json"))
+        return; /* it is read, or it is a backup */
+    gs_problem_hint(
+        d->problems,
+        GS_PROBLEM(d->problems, GS_SEV_WARNING, CODE_CONFIG_FILE, "%s/%s is ignored", d->dir, name),
+        "let its name end in .yaml, .yml or .json");
+}
+
+void
+config_check_services_names(const struct config *c, struct gs_problems *problems)
+{
+    struct dir_check d = { c, config_services_dir(c, &problems->arena), problems };
+
+    if (d.dir)
+        gs_dir_list(d.dir, check_name, &d);
+}

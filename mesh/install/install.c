@@ -18,7 +18,6 @@
 
 #define PROGRAM "/usr/bin/gossamer"
 #define UNITS "/usr/lib/systemd/system"
-#define SERVICES_DIR "/etc/gossamer/services.d"
 #define OWN_UNIT "/etc/systemd/system/gossamer.service"
 #define SYSUSERS "/usr/lib/sysusers.d/gossamer.conf"
 #define PACKAGE "/usr/share/doc/gossamer/copyright" /* only the package has it */
@@ -253,7 +252,7 @@ install(struct install *in, const char *key)
     if (!gs_file_exists(CONFIG_SYSTEM_FILE) &&
         !put(in, CONFIG_SYSTEM_FILE, gs_slice_str(install_yaml), 0644))
         return CLI_REFUSED;
-    (void)mkdir(SERVICES_DIR, 0755); /* the node does not need it */
+    (void)mkdir(CONFIG_SYSTEM_SERVICES, 0755); /* the node does not need it */
     /* systemd does not run while an image is built. */
     if (!packaged && gs_file_exists("/run/systemd/system") && !run("systemctl", "daemon-reload"))
         return CLI_REFUSED;

@@ -8,6 +8,7 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/peers/confirm.h"
+#include "mesh/node/capture.h"
 #include "mesh/node/health.h"
 #include "mesh/node/node.h"
 
@@ -121,6 +122,8 @@ on_adopted(struct node_commit *c)
     c->done = on_drained;
     if (GS_CONTAINER(c, struct announce, workers)->o.until == ANNOUNCE_ANSWERED)
         node_when_drained(c->node, &c->node->id, c);
+    else if (GS_CONTAINER(c, struct announce, workers)->o.until == ANNOUNCE_NAMED)
+        capture_when_named(c->node->capture, c);
     else
         on_drained(c);
 }
@@ -172,6 +175,7 @@ confirm_all(struct announce *a)
                                        .count = rest < APPLY_OBJECTS_MAX ? rest : APPLY_OBJECTS_MAX,
                                        .owner = &a->node->id,
                                        .answered = a->o.until == ANNOUNCE_ANSWERED,
+                                       .named = a->o.until == ANNOUNCE_NAMED,
                                        .wait_ms = a->until_ms > now_ms ? a->until_ms - now_ms : 0,
                                        .done = on_confirmed,
                                        .arg = p });

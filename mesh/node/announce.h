@@ -14,7 +14,8 @@ struct node;
 enum announce_until {
     ANNOUNCE_ROUTED,  /* no node sends new requests to draining instances */
     ANNOUNCE_WORKERS, /* the same, and the workers of this node use the change */
-    /* In addition, earlier requests have ended, so that the instances may stop. A request of
+    ANNOUNCE_NAMED,   /* the same, and applications find the services by name */
+    /* Like WORKERS, and earlier requests have ended, so that the instances may stop. A request of
      * another node may still be in transit when that node already uses the change. */
     ANNOUNCE_ANSWERED,
 };

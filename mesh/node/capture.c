@@ -239,6 +239,25 @@ capture_wants_guard(const struct node *n, const struct endpoint *e)
 /* ---- the plan ---- */
 
 static void
+wake_waiting(struct capture *c)
+{
+    struct gs_list *l;
+
+    if (c->process && (!c->complete || c->unconfirmed > 0 || gs_timer_armed(&c->update)))
+        return;
+    while ((l = gs_list_pop_front(&c->waiting)))
+        GS_LIST_ENTRY(l, struct node_commit, link)
+            ->done(GS_LIST_ENTRY(l, struct node_commit, link));
+}
+
+void
+capture_when_named(struct capture *c, struct node_commit *w)
+{
+    gs_list_push_back(&c->waiting, &w->link);
+    wake_waiting(c);
+}
+
+static void
 send_plan(struct capture *c, const struct plan *p, bool complete)
 {
     struct gs_buf text;
@@ -247,7 +266,9 @@ send_plan(struct capture *c, const struct plan *p, bool complete)
     gs_buf_init(&text, CHANNEL_BYTES_MAX);
     plan_write(p, &text);
     hash = gs_hash(text.ptr, text.len, complete);
+    c->complete = complete;
     if (hash != c->sent_hash) {
+        c->unconfirmed++;
         gs_channel_send(c->process,
                         &(struct gs_message){ PLAN_MESSAGE_PLAN, -1, gs_buf_slice(&text) });
         if (complete)
@@ -277,6 +298,7 @@ on_update(struct gs_timer *t)
     plan_fini(&p);
     save(c);
     real_names_ask(&c->real);
+    wake_waiting(c);
 }
 
 void
@@ -310,6 +332,8 @@ detach(struct capture *c)
     c->hosts.count = 0;
     gs_loop_disarm(c->node->loop, &c->update);
     real_names_stop(&c->real);
+    c->unconfirmed = 0;
+    wake_waiting(c);
 }
 
 static void
@@ -320,6 +344,10 @@ on_received(void *arg, const struct gs_message *m)
 
     if (m->fd >= 0)
         gs_fd_close(m->fd);
+    if (m->type == PLAN_MESSAGE_APPLIED && c->unconfirmed > 0) {
+        c->unconfirmed--;
+        wake_waiting(c);
+    }
     if (m->type != PLAN_MESSAGE_STATUS)
         return;
     gs_arena_reset(&c->status_arena);
@@ -390,6 +418,7 @@ capture_new(struct node *n, const struct listeners *listeners)
     c->listener = find_listener(n->config, listeners);
     gs_arena_init(&c->arena, NULL, 0, 4096);
     gs_arena_init(&c->status_arena, NULL, 0, 1024);
+    gs_list_init(&c->waiting);
     gs_timer_init(&c->update, on_update);
     address_book_init(&c->book, &n->config->capture.range.base, n->config->capture.range.bits);
     real_names_init(&c->real, n->loop, &c->book, on_real_names);

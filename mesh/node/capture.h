@@ -13,6 +13,7 @@
 
 struct listeners;
 struct node;
+struct node_commit;
 
 struct capture_host { /* an item of the last plan, for operators */
     const struct named_host *named;
@@ -29,7 +30,10 @@ struct capture {
     struct gs_channel *process; /* NULL: none is connected */
     struct gs_timer update;
     uint64_t updated_ms;
-    uint64_t sent_hash; /* of the last plan on this connection */
+    uint64_t sent_hash;     /* of the last plan on this connection */
+    bool complete;          /* that plan had all names */
+    unsigned unconfirmed;   /* plans that the process has not applied yet */
+    struct gs_list waiting; /* capture_when_named() */
     /* The file, and what the workers have of it. */
     struct gs_work save;
     struct gs_buf saving;
@@ -52,4 +56,7 @@ void capture_free(struct capture *c); /* after the loop has ended; accepts NULL 
 void capture_attach(struct capture *c, int fd);
 void
 capture_on_change(struct capture *c); /* of the snapshot, the members or the settings; or NULL */
+/* Call w->done when the hosts file has the names of the current services, or capture is off; maybe
+ * before this returns. That may never happen. Remove w->link from its list to stop this. */
+void capture_when_named(struct capture *c, struct node_commit *w);
 bool capture_wants_guard(const struct node *n, const struct endpoint *e);

@@ -57,6 +57,7 @@ struct confirm_options {
     size_t count;                        /* up to APPLY_OBJECTS_MAX */
     const struct gs_id *owner;           /* owner of the records; NULL: operators' objects */
     bool answered; /* also wait until requests to draining endpoints have ended, if time allows */
+    bool named;    /* also wait until capture has the names of the services, if time allows */
     uint64_t wait_ms;
     /* All members have responded; called once from the loop, may free the confirm. */
     void (*done)(void *arg);

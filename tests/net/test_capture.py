@@ -162,6 +162,16 @@ def test_every_protocol_works_by_name(mesh, capture):
     wait_for("the reason", lambda: "no service web.default.mesh on port 22" in here.cli("why")[0])
 
 
+def test_register_returns_when_the_name_works(mesh, capture):
+    here, there, app = mesh.node([service("first", v1=mesh.app("a"))]), mesh.node(), mesh.app("b")
+    capture.start(here.socket)
+    wait_names("first")
+    for name, node in ("near", here), ("far", there):
+        node.cli("register", name, app.address)
+        assert name in names() and ask(name).status == 200
+    assert "proxy port" in here.cli("register", "my.app", app.address)[1]
+
+
 def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
     node, other = mesh.node([service("web", v1=mesh.app("web"))]), Echo(address=("0.0.0.0", 80))
     original = HOSTS.read_text()
@@ -327,7 +337,9 @@ def test_the_node_is_not_trusted(mesh, capture):
     def send(kind, payload, fds=()):
         """Returns the problems in the next status."""
         socket.send_fds(link, [struct.pack("II", len(payload), kind) + payload], fds)
-        size = struct.unpack("II", link.recv(8, socket.MSG_WAITALL))[0]
+        size = 0
+        while size == 0:  # the confirmation of a plan is empty
+            size = struct.unpack("II", link.recv(8, socket.MSG_WAITALL))[0]
         return json.loads(link.recv(size, socket.MSG_WAITALL))["problems"]
 
     with socket.socket(socket.AF_UNIX) as server, socket.socket() as unbound, socket.socket() as foreign, \

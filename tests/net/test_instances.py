@@ -50,7 +50,15 @@ def test_commands_work_while_the_node_is_stopped(mesh):
     n.cli("register", "web", old.address, "--port", "81")
     assert "status 500" in n.cli("register", "bad", old.address, "--health", "/status/500", "--timeout", "1s", code=4)[1]
     assert "proxy.outbound" in n.cli("register", "web", "%s:%d" % n.outbound, code=1)[1]
-    n.stop()
+    assert f"instances at {old.address} on node n1" in n.cli("deregister", "web", new.address)[1]
+    n.cli("register", "job", "--uid", "nobody")
+    checks = old.health_checks
+    old.healthy = False
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(n.cli, "register", "sick", old.address, "--health", "/healthz")
+        wait_for("its checks to fail", lambda: old.health_checks > checks + 1)
+        n.stop()
+    assert "not healthy so far" in waiting.result()[1]
     assert "warning" in n.cli("deregister", "web", old.address)[1]
     assert n.json("register", "web", new.address)["state"] == "saved"
     n.cli("register", "web", "nowhere", code=1)
@@ -66,7 +74,9 @@ def test_files_in_services_d(mesh):
     file.write_text(f"services:\n- name: web\n  instances: [{{ address: '{app.address}' }}]\n")
     wait_for("the instance", lambda: n.states("web") == {app.address: "healthy"})
     file.write_text("services:\n- name: web\n  port: eighty\n")
-    assert "web.yaml:3:9" in n.cli("check", "--pre", "-c", str(n.file), code=1)[0]
+    (file.parent / "db.conf").touch()
+    findings = n.cli("check", "--pre", "-c", str(n.file), code=1)[0]
+    assert "web.yaml:3:9" in findings and "db.conf is ignored" in findings
     n.signal("HUP")
     wait_for("the report", lambda: any("web.yaml:3:9" in r["why"] for r in n.logged("services.rejected")))
     assert n.ask(host="web").status == 200
