@@ -199,7 +199,9 @@ listed_statuses(struct mesh *m)
     converge_within(m, 5 * SECOND);
     instance_mood(&m->instances[0], "404");
     expect(m, traffic(m, ALL, 1, NULL) > 20);
-    expect(m, apply(&m->nodes[0], OUTLIERS("outlierDetectionHttpErrorCodes: [404]")) == 200);
+    /* The default balancer would avoid the instance because of its errors. */
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }, "
+                        "outlierDetection: { outlierDetectionHttpErrorCodes: [404] }");
     instance_mood(&m->instances[0], "503");
     expect(m, traffic(m, ALL, 1, NULL) > 20 && ejecting(m) == 0);
     instance_mood(&m->instances[0], "404");
