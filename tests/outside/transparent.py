@@ -196,6 +196,14 @@ def disturbances():
         load.communicate()
 
 
+def example_unit():
+    sh("a", "sed s/web/shop/g >/etc/systemd/system/shop@.service", (HERE / "../../examples/deploy/web@.service").read_bytes())
+    sh("a", "systemctl start shop@8081; systemctl start shop@8082; systemctl stop shop@8081")
+    expect("the unit of the how-to replaces an instance", "b", "curl -sS shop; gossamer endpoints shop",
+           r'(?s)\A(?!.*:8081).*"service":"shop".*:8082')
+    sh("a", "systemctl stop shop@8082")
+
+
 def outage():
     others = """set -e; ssh -o StrictHostKeyChecking=no files hostname; getent hosts files.example
                 curl -sSm 10 files:8000/get.go >/dev/null; echo all work"""
@@ -239,7 +247,7 @@ def memory():
 
 
 def main():
-    parts = {f.__name__: f for f in (memory, clients, counts, disturbances, outage, guard, reboots)}
+    parts = {f.__name__: f for f in (memory, clients, counts, disturbances, outage, guard, reboots, example_unit)}
     p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     p.add_argument("parts", nargs="*", metavar="PART", help=f"only these of: {' '.join(parts)}")
     p.add_argument("--package", type=pathlib.Path, required=True, help="from ./run deb")
