@@ -80,7 +80,7 @@ put_problems(struct check_lines *l, const struct tree *process)
         { "route", "ip address show dev lo; it must be up, with 127.0.0.1" },
         { "hosts",
           "make " HOSTS_FILE " and its directory writable (see lsattr and findmnt); after a change "
-                             "of mounts, run: sudo systemctl restart gossamer-capture" },
+          "of mounts, run: sudo systemctl restart gossamer-capture" },
     };
     size_t errors = l->errors;
 
