@@ -55,6 +55,9 @@ mkdir -p /run/systemd/system
 cat >/usr/bin/systemctl <<'END'
 #!/bin/sh
 case " $* " in
+*' is-active gossamer-capture.service '*) [ -e /run/capturing ] ;;
+*' restart gossamer-capture.service '*) echo restart-capture >>/run/actions ;;
+*' is-enabled '*gossamer-capture.service*) exit 1 ;;
 *' is-active '*) [ -e /run/main-pid ] ;;
 *' is-enabled '*.service*) [ -e /run/enabled ] && echo enabled ;;
 *' is-enabled '*) exit 1 ;;
@@ -90,8 +93,10 @@ systemd_did ''
 echo 1 >/run/main-pid
 prints 0 'has taken over' dpkg -i "$package"
 systemd_did reload
+touch /run/capturing
 apt-get -qq reinstall libssl3
-systemd_did reload
+systemd_did 'reload restart-capture'
+rm /run/capturing
 touch /run/broken
 prints 0 'no new process took over' dpkg -i "$package"
 systemd_did reload
