@@ -77,7 +77,7 @@ nft_commit(struct nft *t, int fd, struct gs_why *why)
     return GS_E_OK;
 }
 
-/* Reading a table needs the capability too, but no ownership. That tells the two errors apart. */
+/* Reading a table needs the capability too, but no ownership. That distinguishes the errors. */
 gs_err
 nft_claim(int fd, const char *table, struct gs_why *why)
 {
