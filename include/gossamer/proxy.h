@@ -57,6 +57,13 @@ void proxy_accept(struct proxy *p, enum proxy_accept whose);
 /* Have all workers run since the last call? Wakes them. */
 bool proxy_is_alive(struct proxy *p);
 
+/* Serve the listeners of a captured pod: those on POD_OUTBOUND_PORT and POD_INBOUND_PORT of
+ * base/netns.h. Takes the descriptors. A connection is accepted only while proxy_accept() allows
+ * all, and the workload table has the pod. Control thread, like the next one. */
+void proxy_pod_add(struct proxy *p, uint64_t netns, const int *fds, size_t count);
+/* Accept the connections that wait, and close the listeners. Open connections continue. */
+void proxy_pod_remove(struct proxy *p, uint64_t netns);
+
 /* ---- ending; control thread ---- */
 
 /* Let exchanges finish. Except with PROXY_RETIRE, they have timeouts.drain for that. */

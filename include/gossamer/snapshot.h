@@ -498,6 +498,7 @@ struct service { /* one namespace, name and port */
 };
 
 struct address_table;
+struct cluster_table;
 struct workload_table;
 struct names; /* host and port -> ids of a service and a virtual host */
 
@@ -538,6 +539,7 @@ struct snapshot {
     struct former_names *former;            /* the same in all snapshots */
     const struct workload_table *workloads; /* NULL before snapshot_set_workloads() */
     const struct address_table *addresses;  /* NULL: this node has never been used with capture */
+    const struct cluster_table *cluster;    /* NULL: this node is not part of Kubernetes */
     struct snapshot_settings settings;
     uint32_t workers;
     struct snapshot_pin pins[];
@@ -560,6 +562,8 @@ struct host_target snapshot_find(const struct snapshot *s, struct gs_slice host,
 /* The tls and tcp rules for callers of a namespace; NULL: none. v may be NULL. */
 const struct route_table *snapshot_connection_routes(const struct virtual_host *v,
                                                      struct gs_slice ns);
+/* Does a policy restrict who may call this pod of this node? */
+bool snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns);
 /* Is this the name of a service of the mesh, on any port, or was it earlier? */
 bool snapshot_has_served(const struct snapshot *s, struct gs_slice host, struct gs_slice ns);
 static inline const struct service *
@@ -651,6 +655,8 @@ uint64_t snapshot_configure(struct snapshot_hub *h, const struct snapshot_settin
 uint64_t snapshot_set_workloads(struct snapshot_hub *h, struct workload_table *t);
 /* The same with new virtual addresses. Takes its own reference. */
 uint64_t snapshot_set_addresses(struct snapshot_hub *h, struct address_table *t);
+/* The same with new addresses of the cluster. Takes its own reference. */
+uint64_t snapshot_set_cluster(struct snapshot_hub *h, struct cluster_table *t);
 void snapshot_reap(struct snapshot_hub *h); /* free roots and blobs that are no longer used */
 const struct snapshot *snapshot_current(const struct snapshot_hub *h);
 uint64_t snapshot_adopted_by_all(const struct snapshot_hub *h); /* least seq of the workers */

@@ -44,6 +44,14 @@ enum workload_state {
     WORKLOAD_WITHDRAWN, /* no instance any more; it stays a caller until its requests have ended */
 };
 
+struct workload_pod {            /* a pod whose traffic is captured */
+    uint64_t netns;              /* the inode of its network namespace; 0: the workload is no pod */
+    const char *name;            /* of the pod */
+    struct gs_addr ips[2];       /* with port 0; family 0: none, or not known yet */
+    const uint16_t *probe_ports; /* to which kubelet connects: probes and lifecycle hooks */
+    uint32_t probe_port_count;
+};
+
 struct workload {
     const char *ns;
     const char *name;    /* in counters and logs, as a caller */
@@ -61,6 +69,7 @@ struct workload {
     uint64_t departure; /* DRAINING: the number of the change that removed it */
     uint64_t left_ms;   /* when that was */
     bool lapsed;        /* it is leaving, and identifies no caller any more */
+    struct workload_pod pod;
 };
 
 struct workload_list { /* all borrowed */
@@ -127,6 +136,11 @@ struct cgroup_caller {
     struct caller caller;
 };
 
+struct pod_caller {
+    const struct workload_pod *pod;
+    struct caller caller;
+};
+
 struct reserved_port { /* only sockets of its owner, and of root, get the requests of an instance */
     struct gs_addr address;
     unsigned device;
@@ -153,6 +167,7 @@ struct workload_table {
     const char **cgroup_names;     /* sorted; the same rule applies */
     struct cgroup_caller *cgroups; /* one for each name */
     size_t cgroup_count;
+    GS_VEC(struct pod_caller) pods; /* sorted by netns; in the arena */
     struct reserved_port *reserved;
     size_t reserved_count;
     uint64_t serial; /* differs for each table in the snapshots of a hub; never 0 there */
@@ -175,6 +190,8 @@ const struct caller *workload_table_caller(const struct workload_table *t, struc
 /* Only the second of those steps. */
 const struct caller *workload_table_instance(const struct workload_table *t,
                                              struct gs_owner process);
+/* NULL: no workload is that pod. */
+const struct pod_caller *workload_table_pod(const struct workload_table *t, uint64_t netns);
 /* NULL: the address is not reserved. */
 const struct reserved_port *workload_table_reserved(const struct workload_table *t,
                                                     const struct gs_addr *address);

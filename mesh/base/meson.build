@@ -7,6 +7,7 @@ base_sources = files(
     'buf.c',
     'cache.c',
     'check.c',
+    'cluster/cluster.c',
     'err.c',
     'fsm.c',
     'hist.c',

@@ -12,6 +12,7 @@
 #include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/list.h>
+#include <gossamer/cluster.h>
 #include <gossamer/stats.h>
 #include <gossamer/workload.h>
 
@@ -28,6 +29,7 @@ struct root {            /* the control thread's part of a snapshot */
     struct shared_names *names;
     struct workload_table *workloads;
     struct address_table *addresses;
+    struct cluster_table *cluster;
 };
 
 struct snapshot_hub {
@@ -39,6 +41,7 @@ struct snapshot_hub {
     struct shared_names *names;       /* of the newest root */
     struct workload_table *workloads; /* the same, which has the reference */
     struct address_table *addresses;  /* the same */
+    struct cluster_table *cluster;    /* the same */
     struct caller_ids caller_ids;
     struct snapshot_settings settings;
     uint64_t seq;
@@ -203,6 +206,7 @@ root_free(struct snapshot_hub *h, struct root *r)
     names_unref(r->names);
     workload_table_unref(r->workloads);
     addresses_unref(r->addresses);
+    cluster_unref(r->cluster);
     gs_free(r->snapshot);
     gs_free(r);
     GS_ASSERT(h->live > 0);
@@ -250,6 +254,7 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->former = h->former;
     s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
     s->addresses = r->addresses = addresses_ref(h->addresses);
+    s->cluster = r->cluster = cluster_ref(h->cluster);
     s->settings = h->settings;
     s->workers = h->workers;
     s->seq = ++h->seq;
@@ -309,6 +314,13 @@ uint64_t
 snapshot_set_addresses(struct snapshot_hub *h, struct address_table *t)
 {
     h->addresses = t;
+    return publish_copy(h);
+}
+
+uint64_t
+snapshot_set_cluster(struct snapshot_hub *h, struct cluster_table *t)
+{
+    h->cluster = t;
     return publish_copy(h);
 }
 

@@ -38,6 +38,11 @@ copy_workload(struct gs_arena *a, const struct workload *from)
     w.name = copy_text(a, from->name);
     w.account = copy_text(a, from->account);
     w.cgroup = copy_text(a, from->cgroup);
+    w.pod.name = copy_text(a, from->pod.name);
+    if (from->pod.probe_port_count > 0)
+        w.pod.probe_ports =
+            memcpy(NEW_ARRAY(a, uint16_t, from->pod.probe_port_count), from->pod.probe_ports,
+                   from->pod.probe_port_count * sizeof(uint16_t));
     w.labels = labels;
     w.ports = ports;
     return w;
@@ -348,6 +353,34 @@ derive_listener(struct workload_table *t, const struct gs_addr *address, struct 
     return (struct listener_caller){ m.caller, !has_user, m.first->uid, m.first->cgroup != NULL };
 }
 
+/* ---- pods ---- */
+
+const struct pod_caller *
+workload_table_pod(const struct workload_table *t, uint64_t netns)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&t->pods, p, p->pod->netns < netns);
+
+    return at < t->pods.count && t->pods.items[at].pod->netns == netns ? &t->pods.items[at] : NULL;
+}
+
+/* A pod that has left a Service is in the table twice for a while. The first entry counts. */
+static void
+derive_pods(struct workload_table *t)
+{
+    t->pods.items = NEW_ARRAY(&t->arena, struct pod_caller, t->count);
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        size_t at = GS_VEC_LOWER_BOUND(&t->pods, p, p->pod->netns < w->pod.netns);
+        struct pod_caller *p = &t->pods.items[at];
+        struct merger m = { .first = NULL };
+
+        if (w->pod.netns == 0 || workload_table_pod(t, w->pod.netns))
+            continue;
+        merge(&m, w, &t->arena);
+        memmove(p + 1, p, (t->pods.count++ - at) * sizeof(*p));
+        *p = (struct pod_caller){ &w->pod, m.caller };
+    }
+}
+
 /* ---- reserved ports ---- */
 
 static void
@@ -410,6 +443,7 @@ workload_table_new(const struct workload_list *list)
     }
     derive_services(t, ports);
     derive_reserved(t, ports);
+    derive_pods(t);
     uses = gs_calloc(USES_MAX(ports + t->count), sizeof(*uses));
     derive_callers(t, uses);
     t->listeners = NEW_ARRAY(a, struct listener_caller, list->outbound_count);
@@ -489,6 +523,8 @@ caller_ids_assign(struct caller_ids *ids, struct workload_table *t)
         assign_id(ids, &t->users[i].caller, &t->arena);
     for (size_t i = 0; i < t->cgroup_count; i++)
         assign_id(ids, &t->cgroups[i].caller, &t->arena);
+    for (size_t i = 0; i < t->pods.count; i++)
+        assign_id(ids, &t->pods.items[i].caller, &t->arena);
     t->serial = ++ids->tables;
     GS_ASSERT(t->listeners[0].caller.id == 0); /* the node's name never changes */
     names = NEW_ARRAY(&t->arena, struct caller_name, ids->names.count);

@@ -1,0 +1,38 @@
+/* cluster.h - the addresses of a Kubernetes cluster, as a part of a snapshot. The proxy uses them
+ * to route a connection that was captured in a pod. */
+#pragma once
+
+#include <gossamer/base/addr.h>
+#include <gossamer/base/arena.h>
+#include <gossamer/base/vec.h>
+
+struct cluster_address {
+    struct gs_addr ip; /* port 0 */
+    const char *host;  /* of a Service, for snapshot_find(); NULL: only inside the cluster */
+};
+
+struct cluster_subnet {
+    struct gs_addr addr;
+    uint8_t bits;
+};
+
+struct cluster_table {                        /* immutable once it is published */
+    GS_VEC(struct cluster_address) addresses; /* sorted by cluster_seal() */
+    GS_VEC(struct cluster_subnet) subnets;    /* inside the cluster, such as those of pods */
+    GS_VEC(struct gs_addr) own;               /* of this node; kubelet's probes come from them */
+    bool knocks;                              /* kubernetes.network_policy */
+    uint32_t refs;                            /* control thread */
+    struct gs_arena arena;
+};
+
+struct cluster_table *cluster_new(void); /* with one reference */
+/* Adds a ClusterIP with its host (copied). host NULL: another address inside the cluster, such as
+ * that of a node or of an endpoint. Ignores the port. If an address is added twice, a host wins. */
+void cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host);
+void cluster_seal(struct cluster_table *t);                 /* call it after the last change */
+struct cluster_table *cluster_ref(struct cluster_table *t); /* NULL is fine, as in the next one */
+void cluster_unref(struct cluster_table *t);
+
+/* Both ignore the port, and accept NULL for the table. */
+const char *cluster_host(const struct cluster_table *t, const struct gs_addr *a); /* NULL: none */
+bool cluster_contains(const struct cluster_table *t, const struct gs_addr *a);

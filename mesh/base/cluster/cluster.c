@@ -1,0 +1,99 @@
+/* cluster.c - see cluster.h. */
+#include <gossamer/cluster.h>
+
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+
+static int
+compare_ips(const struct gs_addr *a, const struct gs_addr *b)
+{
+    if (a->family != b->family)
+        return a->family - b->family;
+    return memcmp(a->ip, b->ip, a->family == 4 ? 4 : sizeof(a->ip));
+}
+
+static int
+compare_addresses(const void *a, const void *b)
+{
+    const struct cluster_address *x = a, *y = b;
+    int order = compare_ips(&x->ip, &y->ip);
+
+    return order != 0 ? order : (x->host == NULL) - (y->host == NULL);
+}
+
+struct cluster_table *
+cluster_new(void)
+{
+    struct cluster_table *t = gs_zalloc(sizeof(*t));
+
+    t->refs = 1;
+    gs_arena_init(&t->arena, NULL, 0, 4096);
+    return t;
+}
+
+void
+cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host)
+{
+    struct cluster_address *a = GS_VEC_PUSH(&t->addresses);
+
+    *a = (struct cluster_address){ *ip,
+                                   host ? gs_arena_strdup(&t->arena, gs_slice_str(host)) : NULL };
+    a->ip.port = 0;
+}
+
+void
+cluster_seal(struct cluster_table *t)
+{
+    if (t->addresses.count > 1)
+        qsort(t->addresses.items, t->addresses.count, sizeof(*t->addresses.items),
+              compare_addresses);
+}
+
+struct cluster_table *
+cluster_ref(struct cluster_table *t)
+{
+    if (t)
+        t->refs++;
+    return t;
+}
+
+void
+cluster_unref(struct cluster_table *t)
+{
+    if (!t || --t->refs > 0)
+        return;
+    gs_free(t->addresses.items);
+    gs_free(t->subnets.items);
+    gs_free(t->own.items);
+    gs_arena_fini(&t->arena);
+    gs_free(t);
+}
+
+static const struct cluster_address *
+find(const struct cluster_table *t, const struct gs_addr *a)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&t->addresses, e, compare_ips(&e->ip, a) < 0);
+
+    return at < t->addresses.count && compare_ips(&t->addresses.items[at].ip, a) == 0
+               ? &t->addresses.items[at]
+               : NULL;
+}
+
+const char *
+cluster_host(const struct cluster_table *t, const struct gs_addr *a)
+{
+    const struct cluster_address *found = t ? find(t, a) : NULL;
+
+    return found ? found->host : NULL;
+}
+
+bool
+cluster_contains(const struct cluster_table *t, const struct gs_addr *a)
+{
+    for (size_t i = 0; t && i < t->subnets.count; i++) {
+        if (gs_addr_in_range(a, &t->subnets.items[i].addr, t->subnets.items[i].bits))
+            return true;
+    }
+    return t && find(t, a);
+}
