@@ -255,6 +255,19 @@ config_derive_defaults(struct config *c)
     }
 }
 
+/* kubelet sets these variables in every container. */
+static void
+derive_api(struct config *c, char *const *env)
+{
+    const char *host = config_env(env, "KUBERNETES_SERVICE_HOST");
+    const char *port = config_env(env, "KUBERNETES_SERVICE_PORT");
+
+    if (c->kubernetes.enabled && !c->kubernetes.api && host)
+        c->kubernetes.api =
+            gs_arena_printf(&c->arena, strchr(host, ':') ? "https://[%s]:%s" : "https://%s:%s",
+                            host, port ? port : "443");
+}
+
 gs_err
 config_load(const struct config_opts *opts, struct config **out, struct gs_problems *problems)
 {
@@ -273,6 +286,7 @@ config_load(const struct config_opts *opts, struct config **out, struct gs_probl
     apply_env(&a, c, opts->env);
     apply_flags(&a, c, opts);
     config_derive_defaults(c);
+    derive_api(c, opts->env);
     config_rules_check(c, problems);
     if (problems->errors > errors_before) {
         config_free(c);

@@ -199,6 +199,14 @@ struct config {
         struct config_range range;
         bool guard;
     } capture;
+    struct {
+        bool enabled;
+        const char *api; /* a URL; only NULL if not enabled */
+        const char *account_dir;
+        const char *key_secret; /* NULL: the key is a file, as on a VM */
+        const char *domain;
+        bool network_policy;
+    } kubernetes;
     enum config_egress egress;
     struct config_services services;
     struct config_externals external;
@@ -230,6 +238,9 @@ gs_err config_load(const struct config_opts *opts, struct config **out,
 void config_free(struct config *c);
 /* Does the file have another content now? False if it cannot be read. Blocks on disk I/O. */
 bool config_file_changed(const struct config *c);
+
+/* Parses kubernetes.api into the arena. False: it is not an HTTP or HTTPS URL. */
+bool config_api_server(const struct config *c, struct gs_arena *arena, struct config_target *out);
 
 /* Reads a document that only declares services: `services: [...]`, or the keys of one service.
  * node      supplies the default namespace, and the listeners that no instance may use

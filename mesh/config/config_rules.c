@@ -506,6 +506,53 @@ check_identity(const struct rules *r)
             gs_addr_text(&r->c->proxy.inbound, inbound));
 }
 
+bool
+config_api_server(const struct config *c, struct gs_arena *arena, struct config_target *out)
+{
+    struct gs_slice url = gs_slice_str(c->kubernetes.api);
+    struct config_targets targets;
+    struct value_error error;
+
+    if (value_parse_list(&(struct value_type){ VALUE_TARGETS, NULL, 1, 1 }, &url, 1, arena,
+                         &targets, &error) != GS_E_OK)
+        return false;
+    *out = targets.items[0];
+    return !out->bytes;
+}
+
+static void
+refuse_key(const struct rules *r, const char *code, const char *path, const char *message)
+{
+    (void)report(r, GS_SEV_ERROR, code, r->c, row_of(path), path, "%s", message);
+}
+
+static void
+check_kubernetes(const struct rules *r)
+{
+    const struct config *c = r->c;
+    struct config_target server;
+    struct gs_arena arena;
+
+    if (!c->kubernetes.enabled)
+        return;
+    gs_arena_init(&arena, NULL, 0, 512);
+    if (!c->kubernetes.api)
+        refuse_key(r, CODE_CONFIG_MISSING, "kubernetes.enabled",
+                   "needs kubernetes.api, because $KUBERNETES_SERVICE_HOST is not set");
+    else if (!config_api_server(c, &arena, &server))
+        refuse_key(r, CODE_CONFIG_VALUE, "kubernetes.api", "expected https://HOST[:PORT]");
+    gs_arena_fini(&arena);
+    if (c->kubernetes.key_secret && c->gossip.key_file)
+        refuse_key(r, CODE_CONFIG_EITHER, "kubernetes.key_secret",
+                   "cannot be used together with gossip.key_file");
+    if (c->identity.mode == CONFIG_IDENTITY_SPIFFE)
+        refuse_key(r, CODE_CONFIG_EITHER, "identity.mode",
+                   "spiffe does not support pods: the Workload API would issue certificates for "
+                   "the DaemonSet, not for their service accounts. Use mode mesh");
+    if (c->proxy.mode == CONFIG_PROXY_OFF)
+        refuse_key(r, CODE_CONFIG_EITHER, "proxy.mode", "must be on with kubernetes.enabled");
+}
+
 void
 config_rules_check(const struct config *c, struct gs_problems *problems)
 {
@@ -523,6 +570,7 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
     for (size_t i = 0; i < c->proxy.forward.count; i++)
         check_forward(&r, i);
     check_identity(&r);
+    check_kubernetes(&r);
 }
 
 void

@@ -77,6 +77,11 @@ static const struct {
     { "identity.mode", "identity: { mode: off }\n" },
     { "identity.trust_domain", "identity: { trust_domain: example.org }\n" },
     { "capture.range", "capture: { range: 240.67.0.0/16 }\n" },
+    { "kubernetes.api", "kubernetes: { api: https://a }\n" },
+    { "kubernetes.account_dir", "kubernetes: { account_dir: /a }\n" },
+    { "kubernetes.key_secret", "kubernetes: { key_secret: a }\n" },
+    { "kubernetes.domain", "kubernetes: { domain: a }\n" },
+    { "kubernetes.network_policy", "kubernetes: { network_policy: false }\n" },
 };
 
 #define FILES(certificate, key, bundle)                                                            \
@@ -90,6 +95,8 @@ static const struct {
     { "identity.key", FILES("/a", "/a", "/a"), FILES("/a", "/b", "/a") },
     { "identity.bundle", FILES("/a", "/a", "/a"), FILES("/a", "/a", "/b") },
     { "identity.socket", "identity: { mode: spiffe }", "identity: { mode: spiffe, socket: /a }" },
+    { "kubernetes.enabled", "kubernetes: { api: https://a }",
+      "kubernetes: { api: https://a, enabled: true }" },
 };
 
 static bool
