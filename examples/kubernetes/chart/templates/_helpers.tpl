@@ -1,0 +1,58 @@
+{{- define "gossamer.labels" -}}
+app.kubernetes.io/name: gossamer
+{{- end }}
+
+{{- define "gossamer.metadata" -}}
+namespace: {{ .Release.Namespace }}
+labels:
+  {{- include "gossamer.labels" . | nindent 2 }}
+{{- end }}
+
+{{- define "gossamer.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (toString .Values.image.tag) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end }}
+
+{{- define "gossamer.placement" -}}
+{{ pick .Values "nodeSelector" "tolerations" "priorityClassName" | toYaml }}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The text of gossamer.yaml. */}}
+{{- define "gossamer.config" -}}
+{{- $config := dict
+      "state_dir" "/var/lib/gossamer"
+      "admin" (dict "listen" "0.0.0.0:4191" "socket" "/run/gossamer/admin.sock")
+      "gossip" (dict "join" (list (printf "gossamer.%s.svc.%s:4190" .Release.Namespace .Values.clusterDomain)))
+      "egress" .Values.egress
+      "kubernetes" (dict "enabled" true "key_secret" "gossamer-key"
+                         "domain" .Values.clusterDomain "network_policy" .Values.networkPolicy) }}
+{{- with deepCopy .Values.providers }}
+  {{- range . }}
+    {{- range $target := .targets }}
+      {{- if and (kindIs "map" $target) $target.headersSecret }}
+        {{- $secret := $target.headersSecret }}
+        {{- $_ := set $target "headers_file" (printf "/etc/gossamer-secrets/%s/%s" $secret.name $secret.key) }}
+        {{- $_ := unset $target "headersSecret" }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- $_ := set $config "external" . }}
+{{- end }}
+{{- mergeOverwrite $config .Values.config | toYaml }}
+{{- end }}
+
+{{/* The names of the Secrets that the providers use, separated by blanks. */}}
+{{- define "gossamer.secrets" -}}
+{{- $names := list }}
+{{- range .Values.providers }}
+  {{- range .targets }}
+    {{- if and (kindIs "map" .) .headersSecret }}
+      {{- $names = append $names .headersSecret.name }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- uniq $names | join " " }}
+{{- end }}

@@ -1,0 +1,108 @@
+{{- $secrets := include "gossamer.secrets" . | splitList " " | compact -}}
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: gossamer
+  {{- include "gossamer.metadata" . | nindent 2 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "gossamer.labels" . | nindent 6 }}
+  # The new pod takes the node over from the old one, so both must run at once.
+  updateStrategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  template:
+    metadata:
+      labels:
+        {{- include "gossamer.labels" . | nindent 8 }}
+      annotations:
+        gossamer.dev/config-sha256: {{ include "gossamer.config" . | sha256sum }}
+        {{- if .Values.metrics.annotations }}
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "4191"
+        {{- end }}
+    spec:
+      serviceAccountName: gossamer
+      hostNetwork: true
+      hostPID: true # to find the network namespaces of running pods
+      dnsPolicy: ClusterFirstWithHostNet
+      enableServiceLinks: false # their GOSSAMER_* variables would be read as configuration
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      {{- include "gossamer.placement" . | nindent 6 }}
+      securityContext:
+        fsGroup: 61140 # lets the unprivileged proxy read the token and the providers' keys
+      containers:
+        # Do not add `ports`. The scheduler would keep the new pod of an update Pending.
+        - name: gossamer
+          {{- include "gossamer.image" . | nindent 10 }}
+          args: [pods, run, -c, /etc/gossamer/gossamer.yaml{{ if .Values.cni.failOpen }}, --fail-open{{ end }}]
+          env:
+            - name: GOSSAMER_NODE
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            - name: POD_UID
+              valueFrom: { fieldRef: { fieldPath: metadata.uid } }
+            - name: HOST_IP
+              valueFrom: { fieldRef: { fieldPath: status.hostIP } }
+            - name: GOSSAMER_GOSSIP_ADVERTISE
+              value: $(HOST_IP):4190
+          # Not by HTTP, because the old pod of an update would answer.
+          startupProbe:
+            exec: { command: [gossamer, pods, ready] }
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 600
+          readinessProbe:
+            exec: { command: [gossamer, pods, ready] }
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: { path: /live, port: 4191 }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            runAsUser: 0
+            readOnlyRootFilesystem: true
+            appArmorProfile: { type: Unconfined } # the default profile forbids entering a pod's namespace
+            {{- if .Values.privileged }}
+            privileged: true
+            {{- else }}
+            seccompProfile: { type: RuntimeDefault }
+            capabilities:
+              drop: [ALL]
+              add:
+                - NET_ADMIN # write rules in pods
+                - SYS_ADMIN # enter their network namespaces
+                - SYS_PTRACE # open those namespaces
+                - NET_BIND_SERVICE # knock from a low port
+                - DAC_OVERRIDE # write to CNI folders of another user
+                - CHOWN # these four start and stop the unprivileged proxy
+                - SETUID
+                - SETGID
+                - KILL
+            {{- end }}
+          volumeMounts:
+            - { name: config, mountPath: /etc/gossamer, readOnly: true }
+            - { name: run, mountPath: /run/gossamer }
+            - { name: state, mountPath: /var/lib/gossamer }
+            - { name: cni-conf, mountPath: /host/etc/cni/net.d }
+            - { name: cni-bin, mountPath: /host/opt/cni/bin }
+            {{- range $i, $name := $secrets }}
+            - { name: secret-{{ $i }}, mountPath: /etc/gossamer-secrets/{{ $name }}, readOnly: true }
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: { name: gossamer }
+        - name: run
+          hostPath: { path: /run/gossamer, type: DirectoryOrCreate }
+        - name: state
+          hostPath: { path: /var/lib/gossamer, type: DirectoryOrCreate }
+        - name: cni-conf
+          hostPath: { path: {{ .Values.cni.confDir }}, type: Directory }
+        - name: cni-bin
+          hostPath: { path: {{ .Values.cni.binDir }}, type: Directory }
+        {{- range $i, $name := $secrets }}
+        - name: secret-{{ $i }}
+          secret: { secretName: {{ $name }}, defaultMode: 288 } # 0440
+        {{- end }}

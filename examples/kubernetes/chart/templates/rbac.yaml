@@ -1,0 +1,61 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: gossamer
+  {{- include "gossamer.metadata" . | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: gossamer
+  labels:
+    {{- include "gossamer.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [namespaces, nodes, pods, services]
+    verbs: [list, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
+  {{- range $group, $kinds := dict
+        "networking.istio.io" (list "virtualservices" "destinationrules" "serviceentries")
+        "security.istio.io" (list "authorizationpolicies" "peerauthentications")
+        "gateway.networking.k8s.io" (list "httproutes" "grpcroutes")
+        "gossamer.dev" (list "ratelimits") }}
+  - apiGroups: [{{ $group }}]
+    resources: [{{ join ", " $kinds }}]
+    verbs: [list, watch]
+  {{- end }}
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: gossamer
+  labels:
+    {{- include "gossamer.labels" . | nindent 4 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: gossamer }
+subjects:
+  - { kind: ServiceAccount, name: gossamer, namespace: {{ .Release.Namespace }} }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: gossamer
+  {{- include "gossamer.metadata" . | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [gossamer-key]
+    verbs: [get, list, watch, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: gossamer
+  {{- include "gossamer.metadata" . | nindent 2 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: gossamer }
+subjects:
+  - { kind: ServiceAccount, name: gossamer, namespace: {{ .Release.Namespace }} }

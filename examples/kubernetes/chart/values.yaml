@@ -1,0 +1,61 @@
+image:
+  repository: gossamer
+  tag: dev
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+cni:
+  # The folders on the nodes.
+  #   k3s: confDir /var/lib/rancher/k3s/agent/etc/cni/net.d, binDir /var/lib/rancher/k3s/data/cni
+  #   GKE: binDir /home/kubernetes/bin
+  confDir: /etc/cni/net.d
+  binDir: /opt/cni/bin
+  # While gossamer is down on a node, new pods of meshed namespaces wait there.
+  # With true they start without the mesh, so STRICT and AuthorizationPolicy do not protect them.
+  failOpen: false
+
+# Set this where SELinux forbids capture. Otherwise a few capabilities are enough.
+privileged: false
+
+# Before a pod's call crosses the mesh, gossamer checks that the CNI would let it through ("the knock").
+# With false, NetworkPolicy has no effect between meshed pods.
+networkPolicy: true
+
+# With deny, meshed pods reach only the cluster, the providers, and the hosts of ServiceEntries.
+egress: allow
+
+clusterDomain: cluster.local
+
+# Named services outside the mesh, such as language-model providers. The fields are those of `external`
+# in gossamer.yaml(5). `headersSecret` names a key of a Secret in gossamer's namespace, which holds
+# lines such as "Authorization: Bearer KEY". Pods call a provider by a Service of the same name without a selector.
+#   - name: llm
+#     namespace: ai-agents
+#     targets:
+#       - url: https://api.provider-a.example
+#         headersSecret: { name: provider-keys, key: a }
+providers: []
+
+# Further keys of gossamer.yaml(5), such as { log: { level: debug } }.
+config: {}
+
+metrics:
+  # Each node serves /metrics, /ready and /live on port 4191 of its address, without authentication.
+  annotations: true # prometheus.io/scrape
+  serviceMonitor: false # for the Prometheus Operator
+  serviceMonitorLabels: {}
+
+resources:
+  requests: { cpu: 100m, memory: 64Mi }
+  limits: { memory: 512Mi }
+
+# After an update, the old pod has this long to finish its streams.
+terminationGracePeriodSeconds: 600
+
+# GKE admits this class only in a namespace that has a ResourceQuota for it.
+priorityClassName: system-node-critical
+tolerations:
+  - operator: Exists
+# A pod on a node without gossamer is not captured, whatever its labels are.
+nodeSelector:
+  kubernetes.io/os: linux

@@ -1,0 +1,226 @@
+# Do not edit: ./run manifests generates this file from chart/.
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: gossamer
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+---
+# The first node writes the mesh key into this Secret.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: gossamer-key
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: gossamer
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+data:
+  gossamer.yaml: |
+    admin:
+      listen: 0.0.0.0:4191
+      socket: /run/gossamer/admin.sock
+    egress: allow
+    gossip:
+      join:
+      - gossamer.gossamer-system.svc.cluster.local:4190
+    kubernetes:
+      domain: cluster.local
+      enabled: true
+      key_secret: gossamer-key
+      network_policy: true
+    state_dir: /var/lib/gossamer
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: gossamer
+  labels:
+    app.kubernetes.io/name: gossamer
+rules:
+  - apiGroups: [""]
+    resources: [namespaces, nodes, pods, services]
+    verbs: [list, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
+  - apiGroups: [gateway.networking.k8s.io]
+    resources: [httproutes, grpcroutes]
+    verbs: [list, watch]
+  - apiGroups: [gossamer.dev]
+    resources: [ratelimits]
+    verbs: [list, watch]
+  - apiGroups: [networking.istio.io]
+    resources: [virtualservices, destinationrules, serviceentries]
+    verbs: [list, watch]
+  - apiGroups: [security.istio.io]
+    resources: [authorizationpolicies, peerauthentications]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: gossamer
+  labels:
+    app.kubernetes.io/name: gossamer
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: gossamer }
+subjects:
+  - { kind: ServiceAccount, name: gossamer, namespace: gossamer-system }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: gossamer
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [gossamer-key]
+    verbs: [get, list, watch, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: gossamer
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: gossamer }
+subjects:
+  - { kind: ServiceAccount, name: gossamer, namespace: gossamer-system }
+---
+# The nodes find each other by this name, also before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: gossamer
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: gossamer
+  ports:
+    - { name: http-metrics, port: 4191 }
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: gossamer
+  namespace: gossamer-system
+  labels:
+    app.kubernetes.io/name: gossamer
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: gossamer
+  # The new pod takes the node over from the old one, so both must run at once.
+  updateStrategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: gossamer
+      annotations:
+        gossamer.dev/config-sha256: ee4d86a5eb5a82ffe33c97d404131e392c6189edac855df09a5be2e855698d09
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "4191"
+    spec:
+      serviceAccountName: gossamer
+      hostNetwork: true
+      hostPID: true # to find the network namespaces of running pods
+      dnsPolicy: ClusterFirstWithHostNet
+      enableServiceLinks: false # their GOSSAMER_* variables would be read as configuration
+      terminationGracePeriodSeconds: 600
+      nodeSelector:
+        kubernetes.io/os: linux
+      priorityClassName: system-node-critical
+      tolerations:
+      - operator: Exists
+      securityContext:
+        fsGroup: 61140 # lets the unprivileged proxy read the token and the providers' keys
+      containers:
+        # Do not add `ports`. The scheduler would keep the new pod of an update Pending.
+        - name: gossamer
+          image: "gossamer:dev"
+          imagePullPolicy: IfNotPresent
+          args: [pods, run, -c, /etc/gossamer/gossamer.yaml]
+          env:
+            - name: GOSSAMER_NODE
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            - name: POD_UID
+              valueFrom: { fieldRef: { fieldPath: metadata.uid } }
+            - name: HOST_IP
+              valueFrom: { fieldRef: { fieldPath: status.hostIP } }
+            - name: GOSSAMER_GOSSIP_ADVERTISE
+              value: $(HOST_IP):4190
+          # Not by HTTP, because the old pod of an update would answer.
+          startupProbe:
+            exec: { command: [gossamer, pods, ready] }
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 600
+          readinessProbe:
+            exec: { command: [gossamer, pods, ready] }
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: { path: /live, port: 4191 }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 100m
+              memory: 64Mi
+          securityContext:
+            runAsUser: 0
+            readOnlyRootFilesystem: true
+            appArmorProfile: { type: Unconfined } # the default profile forbids entering a pod's namespace
+            seccompProfile: { type: RuntimeDefault }
+            capabilities:
+              drop: [ALL]
+              add:
+                - NET_ADMIN # write rules in pods
+                - SYS_ADMIN # enter their network namespaces
+                - SYS_PTRACE # open those namespaces
+                - NET_BIND_SERVICE # knock from a low port
+                - DAC_OVERRIDE # write to CNI folders of another user
+                - CHOWN # these four start and stop the unprivileged proxy
+                - SETUID
+                - SETGID
+                - KILL
+          volumeMounts:
+            - { name: config, mountPath: /etc/gossamer, readOnly: true }
+            - { name: run, mountPath: /run/gossamer }
+            - { name: state, mountPath: /var/lib/gossamer }
+            - { name: cni-conf, mountPath: /host/etc/cni/net.d }
+            - { name: cni-bin, mountPath: /host/opt/cni/bin }
+      volumes:
+        - name: config
+          configMap: { name: gossamer }
+        - name: run
+          hostPath: { path: /run/gossamer, type: DirectoryOrCreate }
+        - name: state
+          hostPath: { path: /var/lib/gossamer, type: DirectoryOrCreate }
+        - name: cni-conf
+          hostPath: { path: /etc/cni/net.d, type: Directory }
+        - name: cni-bin
+          hostPath: { path: /opt/cni/bin, type: Directory }
