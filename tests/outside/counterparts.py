@@ -34,13 +34,29 @@ def _run(*args, **kw):
         raise Missing(f"{args[0]} {args[1]} failed: {' '.join(p.stdout.split())[-300:]}")
 
 
-def go(module, package):
+def go(module, package, command=("build",)):
     """The program of a package. go/MODULE has the versions."""
     source = HERE / "go" / module
     program = _cached(package.rpartition("/")[2], (source / "go.sum").read_text())
     if not program.exists():
-        _run("go", "build", "-buildvcs=false", "-o", program, package, cwd=source)
+        _run("go", *command, "-buildvcs=false", "-o", program, package, cwd=source)
     return str(program)
+
+
+def go_source(module, dependency):
+    """The folder with the files of a Go module that go/MODULE requires."""
+    _run("go", "mod", "download", dependency, cwd=HERE / "go" / module)
+    return pathlib.Path(subprocess.check_output(["go", "list", "-m", "-f", "{{.Dir}}", dependency],
+                                                cwd=HERE / "go" / module, text=True).strip())
+
+
+def conda(package):
+    """The folder of a package from conda-forge."""
+    folder = _cached(package.partition("=")[0], package)
+    if not (folder / "complete").exists():
+        _run("micromamba", "create", "-qy", "-p", folder, "-c", "conda-forge", package)
+        (folder / "complete").touch()
+    return folder
 
 
 def java():

@@ -1,0 +1,187 @@
+"""What runs inside the pods and on the nodes of the test cluster. It knows nothing about the mesh.
+
+    app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count; finishes its requests on SIGTERM
+    app.py grpc              gRPC health on port 9000
+    app.py ask-grpc TARGET   one call and one stream
+    app.py call URL N METHOD SECONDS [HOST]   N requests, each on a new connection; prints the results
+    app.py load URL METHOD   requests until the input ends; prints the counts for each line of input
+    app.py sniff WORD...     counts TCP payload on eth0 until the input ends
+"""
+import collections
+import http.client
+import http.server
+import json
+import os
+import signal
+import socket
+import struct
+import sys
+import threading
+import time
+import urllib.parse
+
+
+def start(function, *args):
+    thread = threading.Thread(target=function, args=args, daemon=True)
+    thread.start()
+    return thread
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version, disable_nagle_algorithm, wbufsize = "HTTP/1.1", True, -1
+    status, served, busy, stopping = 200, [], set(), False
+
+    def do_GET(self):
+        self.busy.add(self)
+        url = urllib.parse.urlsplit(self.path)
+        query = dict(urllib.parse.parse_qsl(url.query))
+        self.rfile.read(int(self.headers.get("content-length", 0)))
+        if url.path == "/set":
+            Handler.status = int(query["status"])
+            self.served.clear()
+        elif url.path == "/":
+            self.served.append(self.command)
+        time.sleep(float(query.get("sleep", 0)))
+        body = json.dumps({"pod": socket.gethostname(), "peer": self.client_address[0], "port": self.server.server_address[1],
+                           "served": len(self.served), "key": self.headers.get("authorization")}).encode() + b"\n"
+        repeats = 2 * int(query.get("seconds", 0))
+        self.send_response(self.status if url.path == "/" else 200)
+        self.send_header("content-length", len(body) + repeats)
+        if self.stopping:
+            self.send_header("connection", "close")
+        self.end_headers()
+        self.wfile.write(body)
+        self.wfile.flush()
+        for _ in range(repeats):
+            time.sleep(0.5)
+            self.wfile.write(b"\n")
+            self.wfile.flush()
+        self.busy.discard(self)
+
+    do_POST = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def server_bind(self):  # without the lookup of its own name
+        super(http.server.HTTPServer, self).server_bind()
+
+
+def web(*ports):
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    servers = [Server(("", int(port)), Handler) for port in ports]
+    for server in servers:
+        start(server.serve_forever)
+    signal.sigwait([signal.SIGTERM])
+    Handler.stopping = True
+    for server in servers:
+        server.shutdown()
+        server.server_close()
+    while Handler.busy:
+        time.sleep(0.05)
+    os._exit(0)
+
+
+def grpc():
+    import concurrent.futures
+    import grpc
+    from grpc_health.v1 import health, health_pb2_grpc
+
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(4))
+    health_pb2_grpc.add_HealthServicer_to_server(health.HealthServicer(), server)
+    server.add_insecure_port("0.0.0.0:9000")
+    server.start()
+    server.wait_for_termination()
+
+
+def ask_grpc(target):
+    import grpc
+    from grpc_health.v1 import health_pb2, health_pb2_grpc
+
+    stub, request = health_pb2_grpc.HealthStub(grpc.insecure_channel(target)), health_pb2.HealthCheckRequest()
+    print(stub.Check(request, timeout=10), next(stub.Watch(request, timeout=10)))
+
+
+def request(connection, url, method, headers=()):
+    try:
+        connection.request(method, "/" + url.split("/", 3)[3], headers=dict(headers))
+        response = connection.getresponse()
+        body = response.read()
+        return {**(json.loads(body) if body.startswith(b"{") else {}), "status": response.status,
+                "why": response.getheader("proxy-status", "")}
+    except (OSError, http.client.HTTPException) as e:
+        return {"status": type(e).__name__, "why": ""}
+
+
+def call(url, count, method, seconds, host=None):
+    results = []
+    for _ in range(int(count)):
+        connection = http.client.HTTPConnection(url.split("/")[2], timeout=float(seconds))
+        results.append(request(connection, url, method, {"Host": host} if host else {}))
+        connection.close()
+    print(json.dumps(results))
+
+
+def load(url, method):
+    """Nothing is retried. Two clients keep their connection, two connect for each request, and one has slow requests.
+    The name is resolved once, because the test cluster's DNS needs the API server."""
+    outcomes, changed, stop = collections.Counter(), threading.Condition(), threading.Event()
+    host = url.split("/")[2]
+    address = socket.gethostbyname(host)
+
+    def client(keeps, query):
+        connection = http.client.HTTPConnection(address, timeout=10)
+        while not stop.wait(0.03):
+            result = request(connection, url + query, method, {"Host": host})
+            if not keeps or result["status"] != 200:
+                connection.close()
+            with changed:
+                outcomes[f"{result['status']} {result['why']}".strip()] += 1
+                changed.notify()
+
+    clients = [start(client, *args) for args in [(True, ""), (True, ""), (False, ""), (False, ""), (True, "?sleep=0.5")]]
+    for _ in sys.stdin:
+        with changed:
+            enough = outcomes.total() + 100
+            changed.wait_for(lambda: outcomes.total() >= enough, timeout=30)
+            print(json.dumps(outcomes), flush=True)
+            outcomes.clear()
+    stop.set()
+    for thread in clients:
+        thread.join()
+    print(json.dumps(outcomes))
+
+
+def sniff(*words):
+    """Prints the bytes of payload for each address and port, and the number of packets with each word."""
+    counts = collections.Counter()
+    tap = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
+    tap.setsockopt(socket.SOL_SOCKET, 33, 64 << 20)  # SO_RCVBUFFORCE
+    tap.bind(("eth0", 3))  # ETH_P_ALL, which includes what is sent
+    tap.settimeout(0.2)
+    print(flush=True)
+    waiter = start(sys.stdin.read)
+    while True:
+        try:
+            packet, (_, protocol, *_) = tap.recvfrom(1 << 17)
+        except TimeoutError:
+            if waiter.is_alive():
+                continue
+            break
+        if protocol != 0x800 or packet[9] != socket.IPPROTO_TCP:
+            continue
+        tcp = packet[4 * (packet[0] & 15):]
+        ports, payload = struct.unpack("!HH", tcp[:4]), tcp[4 * (tcp[12] >> 4):]
+        counts.update(word for word in words if word.encode() in payload)
+        if not any(400 <= port <= 431 for port in ports) or len(payload) > 1:  # a knock is answered with one byte
+            for key in (socket.inet_ntoa(packet[12:16]), socket.inet_ntoa(packet[16:20]), f"port {min(ports)}"):
+                counts[key] += len(payload)
+    counts["dropped"] = struct.unpack("II", tap.getsockopt(263, 6, 8))[1]  # PACKET_STATISTICS
+    print(json.dumps(counts))
+
+
+{f.__name__.replace("_", "-"): f for f in (web, grpc, ask_grpc, call, load, sniff)}[sys.argv[1]](*sys.argv[2:])

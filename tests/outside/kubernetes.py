@@ -1,0 +1,91 @@
+#!/usr/bin/python3
+"""Tests the DaemonSet on a real Kubernetes cluster, which it starts on this machine.
+
+Without a PART, it runs all parts in both modes. If a cluster is already running in $KUBE_HOME, it uses and keeps that one.
+"""
+import argparse
+import os
+import pathlib
+import subprocess
+import sys
+import time
+
+import counterparts
+from kube import lab, traffic
+
+SKIPPED = 77
+MODES = {"ptp": ("nftables", 2), "bridge": ("iptables", 3)}  # CNI: mode of kube-proxy, nodes
+BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
+PARTS = {part.__name__.replace("_", "-"): part for part in [traffic.smoke, *BASIC]}
+
+
+def parse_arguments():
+    listing = "".join(f"  {name:16}{part.__doc__.splitlines()[0]}\n" for name, part in PARTS.items())
+    parser = argparse.ArgumentParser(prog="./run outside kubernetes", description=__doc__, epilog=f"parts:\n{listing}",
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("parts", nargs="*", metavar="PART", help="`basic` stands for the parts from article to network-policy")
+    parser.add_argument("--mode", choices=MODES, help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes")
+    parser.add_argument("--image", type=pathlib.Path, help="the result of ./run image; by default, the build is packed")
+    parser.add_argument("--keep", action="store_true", help="keep the cluster of the first mode, and the pods of the last part")
+    parser.add_argument("--no-mesh", action="store_true", help="do not install gossamer, to see the parts fail")
+    args = parser.parse_args()
+    if unknown := set(args.parts) - {"basic", *PARTS}:
+        parser.error(f"no such part: {', '.join(unknown)}")
+    args.parts = [part for name in args.parts or PARTS for part in (BASIC if name == "basic" else [PARTS[name]])]
+    return args
+
+
+def run_part(part, skipped):
+    print(f"---- {part.__name__.replace('_', '-')}", flush=True)
+    began = time.monotonic()
+    try:
+        lab.delete_namespaces()
+        part()
+    except counterparts.Missing as e:
+        skipped.append(f"{part.__name__}: {e}")
+    except (AssertionError, subprocess.TimeoutExpired) as e:
+        lab.report("the part ends early", False, e)
+    print(f"       ({time.monotonic() - began:.0f} s)", flush=True)
+
+
+def run_parts(args, skipped):
+    lab.import_host_image()
+    lab.has_mesh = not args.no_mesh
+    image = args.image or lab.HOME / "gossamer-image.tar"
+    if not args.image and lab.has_mesh:
+        lab.run(lab.ROOT / "mesh/install/release", "pack", lab.HOME, pathlib.Path(counterparts.BIN).resolve().parent)
+    if lab.has_mesh:
+        lab.install(image)
+    else:
+        lab.attempt(lab.HERE / "cluster", "kubectl", "create", "-f", lab.EXAMPLE / "chart/crds.yaml")
+    for part in args.parts:
+        failures = lab.results.count(False)
+        run_part(part, skipped)
+        if lab.results.count(False) > failures and not args.keep:
+            print(lab.logs())
+    if not args.keep:
+        lab.delete_namespaces()
+
+
+def main():
+    args, skipped = parse_arguments(), []
+    if status := subprocess.run([lab.HERE / "cluster", "install"]).returncode:
+        return status
+    if lab.HOME.exists():
+        run_parts(args, skipped)
+    else:
+        for mode in [args.mode] if args.mode else list(MODES)[:1 if args.keep else None]:
+            proxy, nodes = MODES[mode]
+            print(f"==== {mode}, {proxy}", flush=True)
+            try:
+                print(lab.cluster("up", nodes, env={**os.environ, "KUBE_CNI": mode, "KUBE_PROXY": proxy}), end="")
+                run_parts(args, skipped)
+            finally:
+                if not args.keep:
+                    lab.cluster("down")
+    print(f"{lab.results.count(True)} passed, {lab.results.count(False)} failed", *(f"SKIPPED {why}" for why in skipped), sep="\n")
+    return 1 if False in lab.results else SKIPPED if skipped else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
