@@ -14,8 +14,8 @@ struct mesh_target { /* destination of a stream; borrowed */
     struct gs_id node;
     struct gs_addr mesh;
     struct gs_slice authority, service;
-    bool is_tcp; /* this and the next one: see struct mux_request */
-    struct gs_slice client;
+    bool is_tcp; /* this and the next two: see struct mux_request */
+    struct gs_slice client, source;
 };
 
 /* The node of this endpoint has stopped responding. Should retry the requests that wait there. */

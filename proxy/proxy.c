@@ -8,6 +8,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/thread.h>
 
+#include "proxy/pods/pod_ports.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/route/rate.h"
@@ -162,8 +163,14 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
     struct worker *w = p->workers[p->adopted++ % p->opts.workers];
     struct gs_addr to;
     bool connected = gs_listen_addr(fd, &to) == GS_E_OK;
+    uint64_t netns;
 
     GS_ASSERT(!p->drain.done);
+    if (gs_slice_starts(gs_slice_str(tunnel), GS_SLICE(POD_TUNNEL_PREFIX)) &&
+        gs_slice_to_u64(gs_slice_str(tunnel + strlen(POD_TUNNEL_PREFIX)), &netns)) {
+        pod_ports_post(w, POD_CONNECTION, netns, fd);
+        return;
+    }
     if (connected && addresses_contain(snapshot_current(p->opts.hub)->addresses, &to))
         to = p->outbound[0]; /* where captured connections arrive */
     for (uint32_t i = 0; connected && i < p->opts.outbound_count; i++) {
@@ -174,6 +181,29 @@ proxy_adopt(struct proxy *p, int fd, const char *tunnel)
         }
     }
     gs_fd_close(fd);
+}
+
+void
+proxy_pod_add(struct proxy *p, uint64_t netns, const int *fds, size_t count)
+{
+    if (p->opts.stat_names)
+        stat_names_reserve_outside(p->opts.stat_names);
+    for (size_t i = 0; i < count; i++) {
+        for (uint32_t k = 1; k < p->opts.workers; k++) {
+            int copy = gs_fd_dup(fds[i]);
+
+            if (copy >= 0) /* else the other workers serve the pod */
+                pod_ports_post(p->workers[k], POD_LISTENER, netns, copy);
+        }
+        pod_ports_post(p->workers[0], POD_LISTENER, netns, fds[i]);
+    }
+}
+
+void
+proxy_pod_remove(struct proxy *p, uint64_t netns)
+{
+    for (uint32_t k = 0; k < p->opts.workers; k++)
+        pod_ports_post(p->workers[k], POD_REMOVED, netns, -1);
 }
 
 static void

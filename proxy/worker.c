@@ -15,6 +15,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/ring.h>
 
+#include "proxy/accept/admit.h"
 #include "proxy/accept/outbound.h"
 #include "proxy/accept/shed.h"
 #include "proxy/authz/enforce.h"
@@ -22,35 +23,14 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"
+#include "proxy/pods/pod_ports.h"
+#include "proxy/state/directory.h"
 #include "proxy/state/secure.h"
 #include "proxy/upstream/dial_cache.h"
+#include "proxy/upstream/knock.h"
 #include "proxy/upstream/pool.h"
 
-#define SAMPLE_MS 1000
-
 /* ---- clients ---- */
-
-/* False: there is no room for the connection, and it was closed. */
-static bool
-admit(struct worker *w, int fd)
-{
-    if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
-            CONNECTIONS_MAX ||
-        conn_evict(&w->conns, NULL))
-        return true;
-    counter_add(&w->counters.connections_refused, 1);
-    gs_fd_close(fd);
-    return false;
-}
-
-static void
-count_connection(struct worker *w)
-{
-    counter_add(&w->counters.connections_total, 1);
-    counter_add(&w->counters.connections_open, 1);
-    if (!gs_timer_armed(&w->sample_timer))
-        gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
-}
 
 static void
 on_accepted(void *arg, int fd)
@@ -59,11 +39,11 @@ on_accepted(void *arg, int fd)
     struct outbound_port *port = outbound_port_of(arg, fd, &to);
     struct worker *w = port->worker;
 
-    if (admit(w, fd) &&
+    if (admit_has_room(w, fd) &&
         (port->captures  ? outbound_capture(port, fd, &to)
          : port->forward ? outbound_forward(port, fd)
                          : server_accept(w->loop, fd, &port->opts, &w->conns) != NULL))
-        count_connection(w);
+        admit_count(w);
 }
 
 /* Only connections that carry HTTP/1 are handed over. */
@@ -75,9 +55,10 @@ take_adopted(struct worker *w)
         struct outbound_port *port = outbound_port_of(&w->ports[item->caller], item->fd, &to);
         struct server_conn *c;
 
-        if (!admit(w, item->fd) || !(c = server_accept(w->loop, item->fd, &port->opts, &w->conns)))
+        if (!admit_has_room(w, item->fd) ||
+            !(c = server_accept(w->loop, item->fd, &port->opts, &w->conns)))
             continue;
-        count_connection(w);
+        admit_count(w);
         server_conn_resume(c, port->captures ? "" : item->tunnel);
         if (port->captures)
             outbound_set_captured(server_conn_base(c), w, &to);
@@ -91,15 +72,6 @@ on_hand_over(struct http_handler *h, int fd, const char *tunnel)
 
     inbox_put(&p->leaving, fd, 0, tunnel);
     gs_wake_send(p->leaving_wake);
-}
-
-static void
-on_out_of_descriptors(void *arg)
-{
-    struct worker *w = ((struct outbound_port *)arg)->worker;
-
-    counter_add(&w->counters.connections_refused, 1);
-    (void)conn_evict(&w->conns, NULL); /* for the next client */
 }
 
 static void
@@ -133,12 +105,13 @@ start_accepting(struct worker *w, enum proxy_accept whose)
     gs_loop_disarm(w->loop, &w->accept_timer);
     for (size_t i = 0; i < w->sockets.count; i++) {
         struct outbound_socket *s = &w->sockets.items[i];
-        struct gs_listener_events events = { on_accepted, on_out_of_descriptors,
+        struct gs_listener_events events = { on_accepted, admit_out_of_descriptors,
                                              &w->ports[s->caller], DESCRIPTORS_KEPT };
 
         if (!s->listener)
             s->listener = gs_listener_new(w->loop, s->fd, &events);
     }
+    pod_ports_update(w);
 }
 
 static void
@@ -190,6 +163,7 @@ close_callers(struct worker *w)
     }
     w->sockets.count = 0;
     w->draining = true;
+    pod_ports_update(w);
     reach_stop(w->reach);
     GS_LIST_EACH_SAFE(n, &w->conns) {
         if (w->end == PROXY_RETIRE)
@@ -223,7 +197,7 @@ on_drain_step(struct gs_defer *d)
     if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->inbound))
         return; /* more requests may arrive */
     pool_close(w->pool);
-    if (!pool_empty(w->pool) || !dial_cache_close(w->dial_cache))
+    if (!pool_empty(w->pool) || !dial_cache_close(w->dial_cache) || !knock_close(w))
         return;
     mesh_out_close(w->mesh_out);
     if (!mesh_out_empty(w->mesh_out) || !inbound_empty(w->inbound))
@@ -381,6 +355,7 @@ on_wake(void *arg)
         shed_spare(w);
     inbound_take(w->inbound);
     take_adopted(w);
+    pod_ports_update(w);
     if (gs_timer_armed(&w->accept_timer))
         start_accepting(w, whose);
     while (drains && !w->stopped && next_end(w) > w->end)
@@ -512,6 +487,8 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_timer_init(&w->retire_timer, on_retire_timer);
     gs_timer_init(&w->former_timer, close_former);
     inbox_init(&w->adopted);
+    gs_list_init(&w->pods);
+    inbox_init(&w->pod_changes);
     w->api_relay = api_relay_new(w, o->control_fds ? o->control_fds[index] : -1,
                                  o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
     init_ports(w);
@@ -535,6 +512,8 @@ worker_free(struct worker *w)
     GS_ASSERT(atomic_load(&w->counters.exchanges_open) == 0);
     if (!w->opts->shared)
         gs_loop_free(w->loop);
+    pod_ports_free(w);
+    directory_free(w);
     pool_free(w->pool);
     dial_cache_free(w->dial_cache);
     mesh_out_free(w->mesh_out);

@@ -4,7 +4,13 @@
 
 #include <gossamer/base/addr.h>
 #include <gossamer/base/arena.h>
+#include <gossamer/base/netns.h>
 #include <gossamer/base/vec.h>
+#include <gossamer/snapshot.h>
+
+/* Each captured pod is an instance of this service in its namespace, at POD_INBOUND_PORT. That
+ * instance stands for all ports of the pod. */
+#define POD_SERVICE "pods"
 
 struct cluster_address {
     struct gs_addr ip; /* port 0 */
@@ -36,3 +42,20 @@ void cluster_unref(struct cluster_table *t);
 /* Both ignore the port, and accept NULL for the table. */
 const char *cluster_host(const struct cluster_table *t, const struct gs_addr *a); /* NULL: none */
 bool cluster_contains(const struct cluster_table *t, const struct gs_addr *a);
+
+/* ---- meshed pods ---- */
+
+static inline bool
+cluster_is_pod_service(struct gs_slice name, uint16_t port)
+{
+    return port == POD_INBOUND_PORT && gs_slice_eq(name, GS_SLICE(POD_SERVICE));
+}
+
+struct pod_target { /* where a connection to the address of a pod goes; both NULL: nowhere */
+    const struct service *service;
+    const struct endpoint *endpoint;
+};
+
+/* For a port of a pod of this node: the instance of a Service there, or else that of POD_SERVICE.
+ * Of several Services, the one with the most authorization policies is chosen. */
+struct pod_target cluster_pod_target(const struct snapshot *s, uint64_t netns, uint16_t port);

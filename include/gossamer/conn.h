@@ -38,6 +38,7 @@ struct conn {
     struct {
         uint16_t port; /* 0: the connection was not captured */
         uint16_t host_bytes;
+        struct gs_addr original; /* in a pod; host_bytes is 0 unless a Service has it */
     } captured; /* the two parts of `destination`, which then decides instead of the requests */
     bool draining;
     /* Private to conn.c: the kernel is asked once per connection. */

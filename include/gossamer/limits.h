@@ -213,6 +213,7 @@
 /* ---- callers, and labels that come from traffic; further ones are counted as "other" ---- */
 #define CALLER_NAMES_MAX 1024 /* callers on other nodes, per worker */
 #define CALLER_NAME_MAX 320   /* namespace and name */
+#define STAT_OUTSIDE_MAX 512  /* outside hosts that pods call, with counters of their own */
 #define STAT_CALLERS_MAX 32   /* per subset, direction and worker */
 #define STAT_MODELS_MAX 32    /* for each of those callers */
 #define STAT_MODEL_BYTES 96

@@ -30,6 +30,7 @@ struct mux_request {
      * has accepted that. This is the sender's view, and grants no permissions either. */
     bool is_tcp;
     struct gs_slice client; /* TCP: gossamer-client of a client without a principal; or empty */
+    struct gs_slice source; /* the IP address of the calling pod; or empty */
 };
 
 struct mux_refusal {

@@ -35,6 +35,7 @@ struct proxy_options {
     uint32_t workers;              /* 1..WORKERS_MAX */
     struct gs_loop *shared;        /* run on this loop, without threads (--threads 1); else NULL */
     struct snapshot_hub *hub;      /* its snapshots include timeouts and workloads */
+    struct stat_names *stat_names; /* for hosts that pods call outside the mesh; may be NULL */
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted; or NULL */
     struct gs_wake *suspect_hints; /* sent when proxy_suspect_hints() has new nodes; or NULL */
     struct gs_wake *observations;  /* see observe.h; NULL: nothing is shared with other nodes */
@@ -61,7 +62,7 @@ bool proxy_is_alive(struct proxy *p);
  * base/netns.h. Takes the descriptors. A connection is accepted only while proxy_accept() allows
  * all, and the workload table has the pod. Control thread, like the next one. */
 void proxy_pod_add(struct proxy *p, uint64_t netns, const int *fds, size_t count);
-/* Accept the connections that wait, and close the listeners. Open connections continue. */
+/* Close the listeners a moment later. Open connections continue. */
 void proxy_pod_remove(struct proxy *p, uint64_t netns);
 
 /* ---- ending; control thread ---- */

@@ -56,6 +56,8 @@ struct route_accepts { /* what a client may send after a CONNECT, or to a forwar
     bool has_rules;    /* what the client sends may lead to another service */
 };
 struct route_accepts route_accepts(const struct route_query *q);
+/* The same for a connection to the address of a pod; e is from cluster.h. */
+struct route_accepts route_accepts_at_pod(const struct endpoint *e);
 
 /* After ROUTE_SPLIT. backend: one of the rule's. */
 void route_follow(const struct route_query *q, const struct route_backend *backend,

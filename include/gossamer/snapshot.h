@@ -109,6 +109,7 @@ enum workload_protocol {
 };
 const char *workload_protocol_text(enum workload_protocol p);      /* as in the configuration */
 enum workload_protocol workload_protocol_of(struct gs_slice text); /* unknown: WORKLOAD_HTTP */
+bool workload_port_is_tcp(uint16_t port); /* by convention, so `auto` needs no detection */
 
 enum endpoint_tier { TIER_HEALTHY, TIER_UNHEALTHY, TIER_DRAINING, TIER_LOST, TIER_PENDING };
 
@@ -495,6 +496,9 @@ struct service { /* one namespace, name and port */
     enum service_kind kind;
     enum workload_protocol protocol; /* as most nodes declare it */
     bool guarded;                    /* an endpoint has a guard */
+    bool has_entry;                  /* a ServiceEntry describes it */
+    uint32_t subnet_count;
+    const struct route_subnet *subnets; /* the `addresses` of that entry */
 };
 
 struct address_table;

@@ -84,6 +84,12 @@ struct stat_names *stat_names_new(void);
 void stat_names_free(struct stat_names *n);
 uint32_t stat_names_get(struct stat_names *n,
                         const struct stat_label *label); /* UINT32_MAX: full */
+/* Set numbers aside for the next function, before any worker calls it. May be repeated. */
+void stat_names_reserve_outside(struct stat_names *n);
+/* The number for a host that a pod of the namespace calls outside the mesh. Beyond
+ * STAT_OUTSIDE_MAX, all share one whose name is STAT_OTHER. UINT32_MAX: none. Any thread. */
+uint32_t stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice host,
+                            uint16_t port);
 /* NULL: unused. for (id = 0; id < stat_names_end(n); id++) */
 const struct stat_label *stat_names_at(const struct stat_names *n, uint32_t id);
 uint32_t stat_names_end(const struct stat_names *n);

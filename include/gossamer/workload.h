@@ -153,6 +153,7 @@ struct reserved_port { /* only sockets of its owner, and of root, get the reques
  * these two texts, which live as long as the snapshot hub. */
 struct caller_name {
     const char *name, *account;
+    uint32_t identity; /* the first id with this account */
 };
 
 struct workload_table {
@@ -192,6 +193,9 @@ const struct caller *workload_table_instance(const struct workload_table *t,
                                              struct gs_owner process);
 /* NULL: no workload is that pod. */
 const struct pod_caller *workload_table_pod(const struct workload_table *t, uint64_t netns);
+/* The pod that has this address, whatever the port. NULL: none. */
+const struct workload_pod *workload_table_pod_at(const struct workload_table *t,
+                                                 const struct gs_addr *address);
 /* NULL: the address is not reserved. */
 const struct reserved_port *workload_table_reserved(const struct workload_table *t,
                                                     const struct gs_addr *address);

@@ -1,6 +1,7 @@
 /* stats.c - assigns numbers to labels, and stores the counters of each worker. */
 #include <gossamer/stats.h>
 
+#include <pthread.h>
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
@@ -19,8 +20,17 @@ struct named {
     uint32_t next_free;   /* + 1; 0: end of the list */
 };
 
+struct outside_names { /* workers add to them; they are never released */
+    pthread_mutex_t lock;
+    struct gs_map by_key; /* key -> index + 1 */
+    uint32_t first_id;
+    _Atomic uint32_t count;
+    struct named all[STAT_OUTSIDE_MAX];
+};
+
 struct stat_names {
-    struct gs_map by_key; /* key -> id + 1 */
+    struct outside_names *outside; /* NULL: no numbers are reserved */
+    struct gs_map by_key;          /* key -> id + 1 */
     struct named *all;
     uint32_t count, cap; /* highest number ever used */
     uint32_t free_first; /* + 1 */
@@ -43,6 +53,13 @@ stat_names_free(struct stat_names *n)
         return;
     for (uint32_t i = 0; i < n->count; i++)
         gs_free(n->all[i].key);
+    if (n->outside) {
+        for (uint32_t i = 0; i < n->outside->count; i++)
+            gs_free(n->outside->all[i].key);
+        gs_map_fini(&n->outside->by_key);
+        pthread_mutex_destroy(&n->outside->lock);
+        gs_free(n->outside);
+    }
     gs_map_fini(&n->by_key);
     gs_free(n->all);
     gs_free(n);
@@ -115,9 +132,52 @@ stat_names_get(struct stat_names *n, const struct stat_label *label)
     return id;
 }
 
+void
+stat_names_reserve_outside(struct stat_names *n)
+{
+    if (n->outside || n->count + STAT_OUTSIDE_MAX > STAT_CELLS_MAX)
+        return;
+    n->outside = gs_zalloc(sizeof(*n->outside));
+    pthread_mutex_init(&n->outside->lock, NULL);
+    gs_map_init(&n->outside->by_key, n->by_key.seed);
+    n->outside->first_id = n->count;
+    n->cap = n->count + STAT_OUTSIDE_MAX;
+    n->all = gs_realloc(n->all, n->cap * sizeof(*n->all));
+    for (; n->count < n->cap; n->count++)
+        n->all[n->count] = (struct named){ .key = NULL };
+}
+
+uint32_t
+stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice host, uint16_t port)
+{
+    struct stat_label label = { ns, host, GS_SLICE(""), port, STAT_OUTBOUND };
+    struct outside_names *o = n->outside;
+    char text[STAT_KEY_BYTES];
+    uintptr_t number;
+
+    if (!o)
+        return UINT32_MAX;
+    (void)snprintf(text, sizeof(text), "%.*s/%.*s:%u", GS_SLICE_FMT(ns), GS_SLICE_FMT(host), port);
+    pthread_mutex_lock(&o->lock);
+    number = (uintptr_t)gs_map_find(&o->by_key, gs_slice_str(text));
+    if (number == 0 && o->count < STAT_OUTSIDE_MAX) {
+        struct named *l = &o->all[o->count];
+
+        if (o->count == STAT_OUTSIDE_MAX - 1)
+            label = (struct stat_label){ GS_SLICE(STAT_OTHER), GS_SLICE(STAT_OTHER), GS_SLICE("") };
+        fill(l, gs_slice_str(text), &label);
+        number = ++o->count;
+        gs_map_put(&o->by_key, gs_slice(l->key, l->key_len), (void *)number);
+    }
+    pthread_mutex_unlock(&o->lock);
+    return o->first_id + (number > 0 ? (uint32_t)number : STAT_OUTSIDE_MAX) - 1;
+}
+
 const struct stat_label *
 stat_names_at(const struct stat_names *n, uint32_t id)
 {
+    if (n->outside && id - n->outside->first_id < n->outside->count)
+        return &n->outside->all[id - n->outside->first_id].label;
     return id < n->count && n->all[id].key ? &n->all[id].label : NULL;
 }
 

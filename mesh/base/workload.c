@@ -363,6 +363,25 @@ workload_table_pod(const struct workload_table *t, uint64_t netns)
     return at < t->pods.count && t->pods.items[at].pod->netns == netns ? &t->pods.items[at] : NULL;
 }
 
+/* An address may be in use again while its former pod is still leaving. */
+const struct workload_pod *
+workload_table_pod_at(const struct workload_table *t, const struct gs_addr *address)
+{
+    const struct workload_pod *leaving = NULL;
+    struct gs_addr ip = *address;
+
+    ip.port = 0;
+    for (const struct workload *w = t->items; t->pods.count > 0 && w < t->items + t->count; w++) {
+        if (w->pod.netns == 0 ||
+            !(gs_addr_eq(&w->pod.ips[0], &ip) || gs_addr_eq(&w->pod.ips[1], &ip)))
+            continue;
+        if (w->state == WORKLOAD_DECLARED)
+            return &w->pod;
+        leaving = &w->pod;
+    }
+    return leaving;
+}
+
 /* A pod that has left a Service is in the table twice for a while. The first entry counts. */
 static void
 derive_pods(struct workload_table *t)
@@ -495,6 +514,16 @@ caller_ids_fini(struct caller_ids *ids)
     gs_arena_fini(&ids->arena);
 }
 
+static uint32_t
+identity_of(const struct caller_ids *ids, const char *account)
+{
+    for (uint32_t id = 0; account && id < ids->names.count; id++) {
+        if (ids->names.items[id].account && strcmp(ids->names.items[id].account, account) == 0)
+            return id;
+    }
+    return (uint32_t)ids->names.count;
+}
+
 static void
 assign_id(struct caller_ids *ids, struct caller *c, struct gs_arena *scratch)
 {
@@ -502,8 +531,11 @@ assign_id(struct caller_ids *ids, struct caller *c, struct gs_arena *scratch)
     uintptr_t number = (uintptr_t)gs_map_find(&ids->by_key, gs_slice_str(key));
 
     if (number == 0) {
-        *GS_VEC_PUSH(&ids->names) = (struct caller_name){ copy_text(&ids->arena, c->name),
-                                                          copy_text(&ids->arena, c->account) };
+        struct caller_name name = { copy_text(&ids->arena, c->name),
+                                    copy_text(&ids->arena, c->account),
+                                    identity_of(ids, c->account) };
+
+        *GS_VEC_PUSH(&ids->names) = name;
         number = ids->names.count;
         (void)gs_map_put(&ids->by_key, gs_slice_str(copy_text(&ids->arena, key)), (void *)number);
     }
@@ -553,4 +585,17 @@ workload_protocol_of(struct gs_slice text)
             return (enum workload_protocol)i;
     }
     return WORKLOAD_HTTP;
+}
+
+/* SMTP, MySQL, PostgreSQL, Redis and memcached */
+bool
+workload_port_is_tcp(uint16_t port)
+{
+    static const uint16_t usual[] = { 25, 587, 3306, 5432, 6379, 11211 };
+
+    for (size_t i = 0; i < GS_COUNT(usual); i++) {
+        if (port == usual[i])
+            return true;
+    }
+    return false;
 }

@@ -76,6 +76,7 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .workers = options->workers,
                                .shared = options->one_thread ? n->loop : NULL,
                                .hub = n->hub,
+                               .stat_names = n->stat_names,
                                .ejections = options->ejections,
                                .suspect_hints = options->suspect_hints,
                                .observations = evidence_wake(n->evidence),

@@ -20,6 +20,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/cluster.h>
 
 /* Accepted connections that are passed to another worker. One producer, one consumer. */
 struct handoff {
@@ -144,6 +145,20 @@ subset_of(const struct service *s, const struct endpoint *e)
     return &s->subsets[SUBSET_ALL];
 }
 
+/* The stream names the address and the real port of a pod. */
+static bool
+resolve_pod(const struct snapshot *root, struct in_stream *is)
+{
+    const struct workload_pod *pod = workload_table_pod_at(root->workloads, &is->addr);
+    struct pod_target t =
+        pod ? cluster_pod_target(root, pod->netns, is->addr.port) : (struct pod_target){ NULL };
+
+    is->service = t.service;
+    is->endpoint = t.endpoint;
+    is->subset = t.endpoint ? subset_of(t.service, t.endpoint) : NULL;
+    return t.endpoint != NULL;
+}
+
 /* Look up the instance in the current snapshot. False: it is not a local instance (any more). */
 static bool
 resolve(struct in_stream *is)
@@ -155,6 +170,8 @@ resolve(struct in_stream *is)
         return is->endpoint != NULL;
     is->seq = root->seq;
     is->endpoint = NULL;
+    if (cluster_is_pod_service(is->name, is->port))
+        return resolve_pod(root, is);
     is->service = s = find_service(root, is);
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
         if (s->endpoints[i].local && gs_addr_eq(&s->endpoints[i].addr, &is->addr)) {
@@ -206,6 +223,9 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     route.subset = is->subset;
     route.only = is->endpoint;
     route.source = is->source;
+    route.is_only_proxy = is->is_tcp && !h->is_connect;
+    if (is->port == POD_INBOUND_PORT && cluster_is_pod_service(is->name, is->port))
+        route.original = is->addr;
     if (h->has_own_field && !is->is_tcp && (client = head_find(h, GS_SLICE("gossamer-client"))))
         read_client(is->link, client->value, &route.source);
     return exchange_begin(w, downstream, h, &route);
@@ -295,22 +315,29 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
 static void
 serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
 {
+    struct route_accepts accepts = { .http = is->endpoint->protocol == WORKLOAD_AUTO, .tcp = true };
     char destination[HOST_BYTES_MAX + 8];
 
+    if (cluster_is_pod_service(is->name, is->port))
+        accepts = route_accepts_at_pod(is->endpoint);
     (void)snprintf(destination, sizeof(destination), "%.*s.%.*s:%u", GS_SLICE_FMT(is->name),
                    GS_SLICE_FMT(is->ns), is->port);
     is->is_tcp = true;
     is->opts.refused_outcome = NULL;
     if (r->client.len > 0)
         read_client(is->link, r->client, &is->source);
+    if (!accepts.tcp) {
+        mux_accept(s);
+        server_serve(s, &is->opts, &is->in->worker->stream_conns);
+        return;
+    }
     h2_hold_tunnel(s);
-    (void)tcp_server_start(
-        s,
-        &(struct tcp_options){ .http = &is->opts,
-                               .begin = connection_begin,
-                               .respond = h2_answer_tunnel,
-                               .detects_http = is->endpoint->protocol == WORKLOAD_AUTO },
-        destination, &is->in->worker->stream_conns);
+    (void)tcp_server_start(s,
+                           &(struct tcp_options){ .http = &is->opts,
+                                                  .begin = connection_begin,
+                                                  .respond = h2_answer_tunnel,
+                                                  .detects_http = accepts.http },
+                           destination, &is->in->worker->stream_conns);
 }
 
 static void
@@ -340,6 +367,8 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     }
     is->link = l;
     is->source.node = &l->source;
+    if (!l->member || !gs_addr_parse_ip(&is->source.client, r->source))
+        is->source.client = (struct gs_addr){ 0 };
     gs_block_pool_charge(&w->loop->blocks, &is->charged, l->member ? 0 : BUDGET_STRANGER_BYTES);
     is->caller = callers_label(w, r->caller);
     streams_changed(in, 1);

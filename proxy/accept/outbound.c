@@ -15,6 +15,8 @@
 #include "proxy/route/rate.h"
 #include "proxy/tcp/tcp_server.h"
 
+#define AUTHORITY_TEXT (HOST_BYTES_MAX + 8)
+
 static void
 limit_rate(struct worker *w, const struct route_query *q, struct route_decision *d,
            uint32_t *retry_after_s)
@@ -62,7 +64,8 @@ query_of(const struct outbound_port *port, struct conn *client, const struct hea
 static bool
 is_outside(const struct service *s)
 {
-    return s && (s->kind != SERVICE_MESH || (s->endpoint_count > 0 && s->endpoints[0].origin));
+    return s && (s->kind != SERVICE_MESH ||
+                 (s->has_entry && s->endpoint_count > 0 && s->endpoints[0].origin));
 }
 
 /* The application gets the Host header of a captured request unchanged. Outside the mesh, that
@@ -89,13 +92,51 @@ may_keep_host(const struct route_query *q, const struct route_decision *d)
 
 /* Whether credentials may follow the request depends on its host, so that is decided again. */
 static void
-replace_host(const struct route_query *q, struct head *h, struct route_decision *d)
+replace_host(const struct route_query *q, struct head *h, struct route_decision *d,
+             char text[static AUTHORITY_TEXT])
 {
-    h->authority = q->port == 80 ? q->host : gs_slice_str(q->host.ptr);
+    (void)snprintf(text, AUTHORITY_TEXT, "%.*s:%u", GS_SLICE_FMT(q->host), q->port);
+    h->authority = q->port == 80 ? q->host : gs_slice_str(text);
     if (d->backend) {
         d->action = ROUTE_SPLIT;
         route_follow(q, d->backend, d);
     }
+}
+
+struct side *
+outbound_route(struct outbound_port *port, struct side *downstream, struct head *h,
+               const struct route_query *q, struct exchange_route *route)
+{
+    struct worker *w = port->worker;
+    char authority[AUTHORITY_TEXT];
+    struct route_decision d;
+
+    route_decide(q, &d);
+    if (d.action == ROUTE_SPLIT)
+        route_follow(q, route_pick_backend(w, d.to.vhost, d.to.routes, (uint32_t)d.rule_index), &d);
+    if (port->captures && !(port->pod && h->is_connect) && !may_keep_host(q, &d))
+        replace_host(q, h, &d, authority);
+    if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))
+        route->original.family = 0; /* it is an address of that entry alone */
+    if (d.to.vhost && d.to.vhost->limit_count > 0 &&
+        (d.action == ROUTE_FORWARD || d.action == ROUTE_RESPOND))
+        limit_rate(w, q, &d, &route->retry_after_s);
+    route->service = d.service;
+    route->subset = d.subset;
+    route->rule = d.rule;
+    route->match = d.match;
+    route->backend = d.backend;
+    route->foreign = d.foreign;
+    if (d.action == ROUTE_PASS_THROUGH)
+        egress_route(route);
+    if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
+        return exchange_begin(w, downstream, h, route);
+    route->stat = cell_of(&d.to);
+    if (d.action == ROUTE_RESPOND)
+        return exchange_respond(w, downstream, h, route);
+    if (d.action == ROUTE_ACCEPT_CONNECT)
+        return exchange_connect(w, downstream, h, route);
+    return exchange_refuse(w, downstream, h, route, d.refused, d.details);
 }
 
 /* sni: NULL unless h stands for a connection that is known to carry bytes. */
@@ -103,40 +144,14 @@ static struct side *
 begin(struct outbound_port *port, struct side *downstream, struct head *h,
       const struct gs_slice *sni)
 {
-    struct worker *w = port->worker;
     struct exchange_route route = { .stat = NO_ID };
     struct route_query q = query_of(port, side_conn(downstream), h, &route);
-    struct route_decision d;
 
     if (sni) {
         q.is_bytes = true;
         q.sni = *sni;
     }
-    route_decide(&q, &d);
-    if (d.action == ROUTE_SPLIT)
-        route_follow(&q, route_pick_backend(w, d.to.vhost, d.to.routes, (uint32_t)d.rule_index),
-                     &d);
-    if (port->captures && !may_keep_host(&q, &d))
-        replace_host(&q, h, &d);
-    if (d.to.vhost && d.to.vhost->limit_count > 0 &&
-        (d.action == ROUTE_FORWARD || d.action == ROUTE_RESPOND))
-        limit_rate(w, &q, &d, &route.retry_after_s);
-    route.service = d.service;
-    route.subset = d.subset;
-    route.rule = d.rule;
-    route.match = d.match;
-    route.backend = d.backend;
-    route.foreign = d.foreign;
-    if (d.action == ROUTE_PASS_THROUGH)
-        egress_route(&route);
-    if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
-        return exchange_begin(w, downstream, h, &route);
-    route.stat = cell_of(&d.to);
-    if (d.action == ROUTE_RESPOND)
-        return exchange_respond(w, downstream, h, &route);
-    if (d.action == ROUTE_ACCEPT_CONNECT)
-        return exchange_connect(w, downstream, h, &route);
-    return exchange_refuse(w, downstream, h, &route, d.refused, d.details);
+    return outbound_route(port, downstream, h, &q, &route);
 }
 
 /* The host in a request chooses rules, policies and servers outside the mesh. On a forwarded port,

@@ -30,8 +30,8 @@ source_of(const struct exchange *x)
 {
     const struct exchange_source *s = &x->route.source;
 
-    if (s->anonymous)
-        return (struct authz_source){ .addr = s->client, .unidentified = s->unidentified };
+    if (s->anonymous || s->client.family != 0)
+        return (struct authz_source){ principal_of(x), s->client, s->unidentified };
     return (struct authz_source){ principal_of(x),
                                   s->node ? s->node->addr : x->worker->root->settings.address };
 }
@@ -150,12 +150,25 @@ count_plaintext(struct exchange *x, const struct endpoint *e)
     counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_PLAINTEXT, &name }, &from.addr);
 }
 
+static struct authz_decision
+decide(const struct exchange *x, const struct endpoint *e, const struct authz_source *from)
+{
+    const struct authz_guard *guard = e->guard;
+    struct authz_guard at_port;
+
+    if (e->local && x->route.original.family != 0) { /* the endpoint stands for all ports */
+        at_port = *guard;
+        at_port.instance = x->route.original;
+        guard = &at_port;
+    }
+    return authz_decide(guard, from, secure_trust_domain(x->worker), &x->head);
+}
+
 static bool
 passes_guard(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
-    struct authz_decision d =
-        authz_decide(e->guard, &from, secure_trust_domain(x->worker), &x->head);
+    struct authz_decision d = decide(x, e, &from);
 
     if (d.audit)
         apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
@@ -188,7 +201,7 @@ decide_again(struct exchange *x)
 
     if (!e || !e->guard)
         return;
-    v = authz_decide(e->guard, &from, secure_trust_domain(x->worker), &x->head).enforced;
+    v = decide(x, e, &from).enforced;
     if (v.result != AUTHZ_ALLOWED)
         apply_verdict(x, e, &from, v);
 }

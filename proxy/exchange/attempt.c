@@ -20,6 +20,7 @@
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/origin.h"
+#include "proxy/exchange/pod_path.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/telemetry/details.h"
 
@@ -38,6 +39,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     pool_cancel(x->worker->pool, &a->waiter);
     gs_list_remove(&a->link);
     gs_list_remove(&a->admitted);
+    gs_list_remove(&a->knock.link);
     if (a->slot) {
         if (a->trial.token != 0)
             outlier_trial_cancelled(a->slot, &a->trial);
@@ -290,6 +292,8 @@ get_connection(struct exchange *x, enum pool_want want)
     a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
                                   ? &x->worker->proxy->usages[s->stat_out]
                                   : NULL;
+    if (x->root->cluster && !pod_path_prepare(x))
+        return; /* on_knocked() continues */
     if (x->head.is_connect)
         tunnel_prepare(x);
     r = tunnel_suits_endpoint(x)
@@ -396,6 +400,8 @@ attempt_start(struct exchange *x)
     GS_ASSERT(a->trial.token == 0);
     if (!e)
         e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->tried);
+    if (e && x->route.source.netns != 0)
+        e = pod_path_avoid_denied(x, e);
     if (!e) {
         exchange_fail(x, REASON_NO_ENDPOINT, details_of_subset(x));
         return;
@@ -470,7 +476,7 @@ decide(struct exchange *x, const struct failure *why)
                              .body = x->body_state,
                              .idempotent = x->head.idempotent,
                              .stale = why->stale,
-                             .inbound = x->route.inbound,
+                             .inbound = exchange_is_for_node(x),
                              .responding = x->interim_sent,
                              .others = has_other_endpoint(x),
                              .resent = x->resent };
@@ -730,6 +736,23 @@ on_ready(struct pool_waiter *waiter, struct upstream *conn, enum reason why)
         attempt_failed(x, why);
 }
 
+/* A failed knock is no fault of the endpoint, and uses up no retry. */
+static void
+on_knocked(struct knock_waiter *waiter, bool allowed)
+{
+    struct exchange *x = GS_CONTAINER(waiter, struct exchange, attempt.knock);
+
+    if (allowed) {
+        get_connection(x, connection_for(x));
+    } else if (pod_path_may_try_other(x)) {
+        x->attempts--;
+        attempt_cancel(x, REASON_NETWORK_POLICY);
+        attempt_start(x);
+    } else {
+        fail_exchange(x, REASON_NETWORK_POLICY);
+    }
+}
+
 void
 attempt_init(struct exchange *x)
 {
@@ -738,6 +761,8 @@ attempt_init(struct exchange *x)
     x->tried.head = &x->head;
     gs_list_init(&x->attempt.waiter.link);
     x->attempt.waiter.ready = on_ready;
+    gs_list_init(&x->attempt.knock.link);
+    x->attempt.knock.done = on_knocked;
     gs_timer_init(&x->attempt.timer, on_timer);
 }
 

@@ -87,7 +87,7 @@ begin_egress(struct exchange *x)
 {
     head_keep(&x->head, &x->arena);
     (void)exchange_need_id(x);
-    counter_add(&x->worker->counters.egress_total, 1);
+    counter_add(&x->worker->counters.egress_total, !x->route.to_own_pod);
     counter_add(&x->worker->counters.egress_open, 1);
 }
 
@@ -102,11 +102,13 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     x->service_id = route->service->id;
     x->root = w->root;
     snapshot_pin(x->root, w->index);
-    count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
-    if (route->egress)
+    if (route->egress) {
+        count_request(x, route, route->stat);
         begin_egress(x);
-    else
+    } else {
+        count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
         copy_head(x);
+    }
     if (exchange_is_balanced(x))
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
     if (route->subset->failover)
@@ -159,6 +161,7 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     struct exchange *x = exchange_new_local(w, downstream, h);
 
     x->route.inbound = route->inbound;
+    x->route.is_only_proxy = route->is_only_proxy;
     x->route.retry_after_s = route->retry_after_s;
     count_request(x, route, route->stat);
     exchange_fail(x, r, details);

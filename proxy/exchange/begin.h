@@ -8,7 +8,8 @@ struct exchange_source {             /* who has sent a request */
     bool remote;                     /* a client on another host */
     bool anonymous;                  /* it has no principal, whoever forwards the request */
     bool unidentified;               /* anonymous, but it may have hidden its principal */
-    struct gs_addr client;           /* of an anonymous one */
+    struct gs_addr client;           /* of an anonymous one, or of a pod; else family 0 */
+    uint64_t netns;                  /* of a pod on this node; else 0 */
 };
 struct exchange_route { /* destination of a request */
     const struct service *service;
@@ -23,7 +24,12 @@ struct exchange_route { /* destination of a request */
     const struct route_backend *backend; /* of the rule */
     uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
     bool inbound;                        /* from another node, which applies the rules */
-    bool egress;                         /* to a host that the mesh does not have: egress.h */
+    bool is_only_proxy; /* inbound, but no other node reads the response or retries */
+    bool to_own_pod;    /* egress, but into the pod of source.netns, as for kubelet's probes */
+    /* The address that a client has connected to in a pod, if the request must go there instead of
+     * to the endpoint's; else family 0. */
+    struct gs_addr original;
+    bool egress;  /* to a host that the mesh does not have: egress.h */
     bool foreign; /* the caller's credentials are meant for another service: secrets.h */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,

@@ -118,7 +118,7 @@ call_end_with(struct exchange *x, enum reason r)
                               { .name = GS_SLICE("grpc-message") },
                               { .name = GS_SLICE("gossamer-outcome"),
                                 .value = gs_slice_str(mux_outcome_text(OUTCOME_PROCESSED)),
-                                .dropped = !x->route.inbound } };
+                                .dropped = !exchange_is_for_node(x) } };
     struct gs_buf text;
 
     if (!x->head.http2 || x->status != 200 || x->has_grpc_status || x->response_ended)

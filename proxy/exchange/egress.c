@@ -13,6 +13,11 @@ static const struct endpoint *const endpoints[] = { &endpoint };
 static const struct subset subset = {
     .endpoints = endpoints, .count = 1, .stat_out = NO_ID, .stat_in = NO_ID
 };
+/* Without a proxy, a pod would wait for minutes. */
+static const struct connection_policy patient = { .connect_ms = 30000 };
+static const struct subset subset_of_pods = {
+    .endpoints = endpoints, .count = 1, .connections = &patient, .stat_out = NO_ID, .stat_in = NO_ID
+};
 static const struct service service = { .id = NO_ID,
                                         .subsets = &subset,
                                         .subset_count = 1,
@@ -24,7 +29,7 @@ void
 egress_route(struct exchange_route *route)
 {
     route->service = &service;
-    route->subset = &subset;
+    route->subset = route->source.netns != 0 ? &subset_of_pods : &subset;
     route->only = &endpoint;
     route->egress = true;
 }

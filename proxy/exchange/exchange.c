@@ -58,7 +58,7 @@ exchange_check(const struct exchange *x)
     bool sent = gs_fsm_is(&x->fsm, X_SENT);
     bool paused = gs_fsm_is(&x->fsm, X_PAUSED);
 
-    GS_ASSERT(waiting == (x->attempt.waiter.queue != NULL));
+    GS_ASSERT(waiting == (x->attempt.waiter.queue || gs_list_linked(&x->attempt.knock.link)));
     GS_ASSERT(!sent || x->attempt.upstream);
     GS_ASSERT(!(waiting || sent || paused) || x->root); /* a retry needs it */
     GS_ASSERT(!(waiting || sent) || x->attempt.slot);
@@ -157,7 +157,8 @@ exchange_done(struct exchange *x)
         counter_sub(&w->counters.egress_open, 1);
     if (x->llm)
         llm_end(x);
-    access_log_add(w->access, x);
+    if (!x->route.to_own_pod)
+        access_log_add(w->access, x);
     if (x->cell) {
         uint64_t until = x->responded_ns ? x->responded_ns : w->loop->now_ns;
 
@@ -198,7 +199,7 @@ exchange_abandon(struct exchange *x, enum reason r)
 static const char *
 outcome_of(const struct exchange *x, enum reason r)
 {
-    if (!x->route.inbound)
+    if (!exchange_is_for_node(x))
         return NULL;
     if (!gs_fsm_is(&x->fsm, X_SENT) || r == REASON_UPSTREAM_UNREAD)
         return mux_outcome_text(OUTCOME_NOT_PROCESSED);

@@ -9,12 +9,14 @@
 #include "proxy/mesh.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/upstream/balance.h"
+#include "proxy/upstream/knock.h"
 #include "proxy/upstream/pool.h"
 
 enum exchange_state { X_WAITING, X_SENT, X_PAUSED, X_RESPONDING, X_FAILED, X_DONE, X_STATES };
 
 struct attempt {
     struct pool_waiter waiter;
+    struct knock_waiter knock;
     struct side *upstream;                    /* the request is sent there; NULL: no connection */
     const struct upstream_protocol *protocol; /* of that connection */
     const struct endpoint *endpoint;          /* valid while exchange.root is pinned */
@@ -75,6 +77,7 @@ struct exchange {
     uint32_t attempts;                /* started so far */
     struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */
     struct tried tried;               /* their endpoints */
+    uint8_t knocks_failed;            /* they do not count as attempts */
     uint8_t resent;                   /* times to the same endpoint, after a stale connection */
     unsigned status;                  /* of the response */
     enum reason reason;               /* why it failed; REASON_NONE: it did not */
@@ -104,6 +107,13 @@ static inline bool
 exchange_is_balanced(const struct exchange *x)
 {
     return !x->route.only;
+}
+
+/* Does another node read the response, and decide about retries? */
+static inline bool
+exchange_is_for_node(const struct exchange *x)
+{
+    return x->route.inbound && !x->route.is_only_proxy;
 }
 
 /* `retries` of the rule, or the failover between targets; NULL: the default. */

@@ -1,6 +1,7 @@
 /* origin.c - see origin.h. */
 #include "proxy/exchange/origin.h"
 
+#include "proxy/exchange/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 #include "proxy/telemetry/llm.h"
@@ -31,6 +32,9 @@ key_of(const struct dial_target *t, uint64_t seed)
 {
     uint64_t key = gs_hash(t->addr.ip, sizeof(t->addr.ip), seed + t->addr.port);
 
+    if (t->path.netns != 0)
+        key = gs_hash(t->path.source.ip, sizeof(t->path.source.ip),
+                      gs_hash(&t->path.netns, sizeof(t->path.netns), key + t->path.use));
     key = hash_text(hash_text(key + t->choice, gs_slice_str(t->host)), gs_slice_str(t->sni));
     for (enum tls_file i = 0; t->tls && i < TLS_FILES; i++)
         key = hash_text(key, t->tls->files[i]);
@@ -63,6 +67,12 @@ choose_destination(const struct exchange *x, const char *requested, struct dial_
     bool is_literal = gs_addr_parse_ip(&literal, gs_slice_str(requested));
 
     t->choice = o->is_target ? DIAL_CONFIGURED : DIAL_BY_POLICY;
+    if (x->route.original.family != 0 &&
+        (x->route.egress || (t->addr.family == 0 && o->host.len == 0))) {
+        t->addr = x->route.original; /* the pod has resolved the name itself */
+        t->addr.port = x->route.egress ? t->addr.port : x->attempt.endpoint->addr.port;
+        return;
+    }
     if (is_literal && (x->route.egress || o->follows_address)) {
         literal.port = t->addr.port;
         t->addr = literal;
@@ -94,6 +104,8 @@ origin_target(struct exchange *x)
         t->addr.port = port;
     if (o)
         choose_destination(x, requested, t);
+    if (x->route.source.netns != 0 || x->root->cluster)
+        t->path = pod_path_of(x);
     t->tls = merge_tls(x->route.subset->tls, o ? o->tls : NULL, &x->arena);
     if (t->tls && t->tls->sni.len > 0)
         t->sni = t->tls->sni.ptr;

@@ -8,6 +8,7 @@
 #define FIELD_CALLER "gossamer-caller"
 #define FIELD_CONTENT "gossamer-content"
 #define FIELD_CLIENT "gossamer-client"
+#define FIELD_SOURCE "gossamer-source"
 #define FIELD_OUTCOME "gossamer-outcome"
 
 static const char *const outcome_texts[] = { NULL, "not-processed", "processed", "stale",
@@ -47,7 +48,8 @@ mux_open(struct h2 *m, const struct mux_request *r, const struct stream_sink_ops
         { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
         { .name = GS_SLICE(FIELD_CALLER), .value = r->caller },
         { .name = GS_SLICE(FIELD_CONTENT), .value = GS_SLICE("tcp"), .dropped = !r->is_tcp },
-        { .name = GS_SLICE(FIELD_CLIENT), .value = r->client, .dropped = r->client.len == 0 }
+        { .name = GS_SLICE(FIELD_CLIENT), .value = r->client, .dropped = r->client.len == 0 },
+        { .name = GS_SLICE(FIELD_SOURCE), .value = r->source, .dropped = r->source.len == 0 }
     };
     const struct head h = { .authority = r->authority,
                             .fields = fields,
@@ -128,7 +130,8 @@ on_connect(struct mux_options *o, struct stream *s, const struct head *h)
                              .caller = value_of(h, GS_SLICE(FIELD_CALLER)),
                              .is_tcp =
                                  gs_slice_eq(value_of(h, GS_SLICE(FIELD_CONTENT)), GS_SLICE("tcp")),
-                             .client = value_of(h, GS_SLICE(FIELD_CLIENT)) };
+                             .client = value_of(h, GS_SLICE(FIELD_CLIENT)),
+                             .source = value_of(h, GS_SLICE(FIELD_SOURCE)) };
 
     if (!gs_slice_eq(value_of(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
         r.authority.len == 0) {

@@ -1,6 +1,8 @@
 /* route_decide.c - see route.h. */
 #include <stdio.h>
 
+#include <gossamer/authz.h>
+#include <gossamer/base/netns.h>
 #include <gossamer/route.h>
 
 #include "proxy/exchange/begin.h"
@@ -268,6 +270,18 @@ route_accepts(const struct route_query *q)
     before.sni = GS_SLICE_NONE;
     route_decide(&before, &d);
     return accepts_of(q, &d.to);
+}
+
+/* Only the pod's own node examines the bytes. Without a Service, only a policy needs that. */
+struct route_accepts
+route_accepts_at_pod(const struct endpoint *e)
+{
+    if (e->addr.port == POD_INBOUND_PORT)
+        return (struct route_accepts){ .http = e->guard && e->guard->policy_count > 0,
+                                       .tcp = true };
+    return (struct route_accepts){ .http = e->protocol != WORKLOAD_TCP,
+                                   .tcp = e->protocol == WORKLOAD_TCP ||
+                                          e->protocol == WORKLOAD_AUTO };
 }
 
 bool

@@ -99,9 +99,10 @@ struct outbound_port {
     struct http_handler handler;
     struct worker *worker;
     uint32_t caller;
-    const char *forward; /* "HOST:PORT" of the only service that it leads to; NULL: any */
-    bool captures;       /* its connections were made to virtual addresses */
-    bool exposed;        /* other hosts may reach it */
+    const char *forward;  /* "HOST:PORT" of the only service that it leads to; NULL: any */
+    bool captures;        /* its connections were made to virtual addresses */
+    bool exposed;         /* other hosts may reach it */
+    struct pod_port *pod; /* whose connections it serves; NULL: those of this host */
     struct http_server_options opts;
 };
 
@@ -141,6 +142,10 @@ struct worker {
     struct dial_cache *dial_cache;
     struct mesh_out *mesh_out;
     struct reach *reach;
+    struct gs_list pods;      /* struct pod_port */
+    struct inbox pod_changes; /* see pod_ports_update() */
+    struct knocks *knocks;    /* NULL: not needed yet, as for the next one */
+    struct directory *directory;
     struct inbound *inbound;
     struct api_relay *api_relay;
     struct access_log *access;

@@ -2,6 +2,7 @@
 #include "proxy/tcp/detect.h"
 
 #include <gossamer/base/check.h>
+#include <gossamer/head.h>
 
 #define METHOD_BYTES_MAX 32
 #define TLS_MAJOR 0x03
@@ -95,6 +96,32 @@ detect_http_server(struct gs_slice bytes)
     return gs_slice_starts(bytes, GS_SLICE("HTTP/1.")) ||
            (bytes.len >= 9 && memcmp(bytes.ptr, "\0\0", 2) == 0 &&
             (unsigned char)bytes.ptr[2] % 6 == 0 && memcmp(bytes.ptr + 3, "\4\0\0\0\0\0", 6) == 0);
+}
+
+bool
+detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
+{
+    struct gs_slice rest = at_most(bytes, DETECT_BYTES_MAX);
+    bool has_begun = false;
+    size_t len = 0;
+    uint16_t port;
+
+    out[0] = '\0';
+    for (ptrdiff_t end; (end = gs_slice_find(rest, '\n')) >= 0;) {
+        struct gs_slice line = gs_slice_head(rest, (size_t)end);
+
+        rest = gs_slice_from(rest, (size_t)end + 1);
+        line = gs_slice_trim(gs_slice_head(line, line.len - gs_slice_ends(line, GS_SLICE("\r"))));
+        if (line.len == 0 && has_begun)
+            return true;
+        has_begun |= line.len > 0;
+        if (!gs_slice_eq_nocase(at_most(line, 5), GS_SLICE("host:")))
+            continue;
+        line = gs_slice_trim(gs_slice_from(line, 5));
+        out[line.len > 0 && head_split_authority(line, out, &len, &port) ? len : 0] = '\0';
+        return true;
+    }
+    return bytes.len >= DETECT_BYTES_MAX;
 }
 
 /* ---- TLS ---- */

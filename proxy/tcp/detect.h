@@ -26,6 +26,9 @@ enum content detect_client(struct gs_slice bytes);
 /* Has an HTTP server sent these bytes, before any request? An HTTP/2 server begins with SETTINGS,
  * and an HTTP/1 server may send 408. */
 bool detect_http_server(struct gs_slice bytes);
+/* Reads the Host header of an HTTP/1 request, in lower case and without the port. It is empty if
+ * the first DETECT_BYTES_MAX bytes have no valid one. False: more bytes are needed. */
+bool detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
 /* Reads the server name (SNI) of a TLS ClientHello, in lower case. It is empty if there is none, or
  * if the message is malformed or too long. False: more bytes are needed.
  * source    RFC 8446 4.1.2 and 5.1, RFC 6066 3 */

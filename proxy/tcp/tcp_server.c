@@ -238,6 +238,10 @@ detect(struct tcp_conn *c)
 
     if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
         content = CONTENT_PENDING;
+    else if (content == CONTENT_HTTP && c->opts.serves_host && !detect_host(input, name))
+        content = CONTENT_PENDING;
+    else if (content == CONTENT_HTTP && c->opts.serves_host)
+        content = c->opts.serves_host(&c->conn, gs_slice_str(name)) ? content : CONTENT_BYTES;
     else if (!c->opts.detects_http && content != CONTENT_TLS && input.ptr[0] != TLS_HANDSHAKE)
         content = CONTENT_BYTES;
     if (!content_is_known(content)) {
@@ -250,7 +254,7 @@ detect(struct tcp_conn *c)
         return;
     }
     set_content(c, content);
-    if (!name[0]) {
+    if (!name[0] || content == CONTENT_HTTP) {
         advance(c);
         return;
     }

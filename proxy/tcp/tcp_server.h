@@ -12,6 +12,9 @@ struct tcp_options { /* copied */
                           struct gs_slice server_name);
     /* Passes on the response to the CONNECT, for a client that waits for one. May be NULL. */
     void (*respond)(struct stream *s, const struct head *h);
+    /* If set, HTTP is served only if this returns true for the host of the first request. Otherwise
+     * the connection carries bytes, and begin() gets the host as server_name. It may be empty. */
+    bool (*serves_host)(struct conn *c, struct gs_slice host);
     bool detects_http;
     bool reads_name;
     bool has_rules; /* so the client's first bytes may lead to another service */

@@ -23,7 +23,7 @@ details_of_egress(struct exchange *x, enum reason r)
     size_t len;
 
     if (!head_split_authority(x->head.authority, host, &len, &port))
-        GS_UNREACHABLE("the head was checked");
+        return details_of_reason(x, r); /* in a pod, a request needs no host */
     return gs_arena_printf(&x->arena,
                            r == REASON_NO_ROUTE || r == REASON_DNS
                                ? "%s: no service or host %.*s on port %u"

@@ -22,6 +22,7 @@ struct dial {
     struct gs_timer timer; /* of one address, or of a lookup */
     uint64_t connect_ms;
     struct gs_addr addr; /* the current one */
+    struct gs_netns_path path;
     enum dial_choice choice;
     struct dial_peer peer;
     uint32_t first, tried; /* of the name's addresses */
@@ -78,7 +79,7 @@ on_connected(void *sink)
     struct dial *d = sink;
 
     gs_loop_disarm(d->worker->loop, &d->timer);
-    if (d->choice != DIAL_CONFIGURED) {
+    if (d->choice != DIAL_CONFIGURED && d->path.netns == 0) { /* a pod could connect itself */
         d->peer = (struct dial_peer){ stream_peer_addr(d->stream), stream_peer_is_here(d->stream),
                                       d->choice >= DIAL_BY_WILDCARD };
         d->peer.addr.port = d->addr.port;
@@ -136,7 +137,7 @@ connect_next(struct dial *d, enum reason last)
             d->addr = d->name->addrs[(d->first + d->tried) % count];
         d->addr.port = port;
         if (d->choice < DIAL_BY_WILDCARD || !gs_addr_is_metadata(&d->addr)) {
-            d->stream = stream_tcp_connect(d->worker->loop, &d->addr, &ops, d);
+            d->stream = stream_tcp_connect_by(d->worker->loop, &d->path, &d->addr, &ops, d);
         } else if (last == REASON_LIMIT) { /* no other address has failed */
             last = REASON_EGRESS;
             details = "a link-local or metadata address needs a ServiceEntry that names it";
@@ -188,6 +189,7 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
                         .owner = owner,
                         .connect_ms = connect_ms,
                         .addr = to->addr,
+                        .path = to->path,
                         .choice = to->choice,
                         .offers_http2 = to->offers_http2 };
     if (to->host)

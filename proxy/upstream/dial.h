@@ -1,6 +1,8 @@
 /* dial.h - opens a connection that takes more than connect(2): to a name, or with TLS. */
 #pragma once
 
+#include <gossamer/base/netns.h>
+
 #include "proxy/state/local.h"
 
 /* Who has chosen a destination. */
@@ -22,6 +24,7 @@ struct dial_target {              /* borrowed during dial_start() */
     struct gs_addr addr;          /* with a host, only its port counts */
     const struct tls_policy *tls; /* NULL: plain TCP */
     const char *sni;
+    struct gs_netns_path path;
     bool offers_http2;       /* see struct tls_server */
     enum dial_choice choice; /* a client cannot choose a link-local address: REASON_EGRESS */
     uint64_t key;            /* targets with the same key may share connections; never 0 */

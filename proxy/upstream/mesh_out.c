@@ -1,9 +1,9 @@
-/* mesh_out.c - a worker's connections to other nodes. Each belongs to one caller, node and address
- * of that node, and is never shared between callers. A second connection to the same node is opened
+/* mesh_out.c - a worker's connections to other nodes. Each belongs to one service account, node
+ * and address of that node. A second connection to the same node is opened
  * only if the first one is full or congested.
  *
- *   mesh_out_open ─▶ peer of (caller, node, address) ─▶ a link with room ─▶ mux_open
- *                                                    └▶ a new link: TCP, TLS, mux
+ *   mesh_out_open ─▶ peer of (account, node, address) ─▶ a link with room ─▶ mux_open
+ *                                                     └▶ a new link: TCP, TLS, mux
  *
  * One timer checks all links: it drains idle ones (GOAWAY) and aborts those without progress.
  * Another one runs while requests wait for responses, and detects links whose packets vanish. */
@@ -269,12 +269,12 @@ mesh_out_abort(struct mesh_out *o)
 /* ---- peers ---- */
 
 static void
-make_key(const struct mesh_target *to, char key[PEER_KEY_BYTES])
+make_key(const struct mesh_target *to, uint32_t identity, char key[PEER_KEY_BYTES])
 {
     char *p = key;
 
     memset(key, 0, PEER_KEY_BYTES);
-    memcpy(p, &to->caller, 4);
+    memcpy(p, &identity, 4);
     memcpy(p += 4, &to->node, sizeof(to->node));
     *(p += sizeof(to->node)) = (char)to->mesh.family;
     memcpy(p + 1, &to->mesh.port, 2);
@@ -284,17 +284,18 @@ make_key(const struct mesh_target *to, char key[PEER_KEY_BYTES])
 static struct peer *
 peer_of(struct mesh_out *o, const struct mesh_target *to)
 {
+    uint32_t identity = worker_caller(o->worker, to->caller)->identity;
     char key[PEER_KEY_BYTES];
     struct peer *p;
 
-    make_key(to, key);
+    make_key(to, identity, key);
     p = gs_map_find(&o->peers, gs_slice(key, sizeof(key)));
     if (p)
         return p;
     p = gs_zalloc(sizeof(*p));
     memcpy(p->key, key, sizeof(key));
     p->node = to->node;
-    p->caller = to->caller;
+    p->caller = identity;
     p->mesh = to->mesh;
     gs_list_init(&p->links);
     gs_map_put(&o->peers, gs_slice(p->key, sizeof(p->key)), p);
@@ -517,7 +518,8 @@ mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct str
                              .service = to->service,
                              .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name),
                              .is_tcp = to->is_tcp,
-                             .client = to->client };
+                             .client = to->client,
+                             .source = to->source };
 
     return m ? mux_open(m, &r, ops, sink) : NULL;
 }

@@ -229,10 +229,24 @@ on_timer(struct gs_timer *t)
 }
 
 static struct stream *
+connect_local(struct upstream *u, const struct upstream_options *o)
+{
+    const struct gs_addr *instance = &u->queue->at->addr;
+    const struct workload_pod *pod =
+        o->source ? workload_table_pod_at(u->worker->root->workloads, instance) : NULL;
+
+    if (!pod)
+        return stream_tcp_connect(u->worker->loop, instance, &connecting_ops, u);
+    return stream_tcp_connect_by(
+        u->worker->loop, &(struct gs_netns_path){ pod->netns, GS_NETNS_INBOUND, *o->source },
+        o->address, &connecting_ops, u);
+}
+
+static struct stream *
 connect_stream(struct upstream *u, const struct upstream_options *o)
 {
     struct endpoint_state *at = u->queue->at;
-    char authority[GS_ADDR_TEXT];
+    char authority[GS_ADDR_TEXT], source[GS_ADDR_TEXT];
     struct mesh_target to = { .caller = u->queue->caller,
                               .node = at->owner,
                               .mesh = at->mesh,
@@ -241,8 +255,10 @@ connect_stream(struct upstream *u, const struct upstream_options *o)
                               .client = o->client };
 
     if (!at->remote)
-        return stream_tcp_connect(u->worker->loop, &at->addr, &connecting_ops, u);
-    to.authority = gs_slice_str(gs_addr_text(&at->addr, authority));
+        return connect_local(u, o);
+    to.authority = gs_slice_str(gs_addr_text(o->address ? o->address : &at->addr, authority));
+    if (o->source && o->source->family != 0)
+        to.source = gs_slice_str(gs_addr_ip_text(o->source, source));
     return mesh_out_open(u->worker->mesh_out, &to, &connecting_ops, u);
 }
 

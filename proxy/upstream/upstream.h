@@ -50,6 +50,10 @@ struct upstream_options {
     /* Not 0: it carries one TCP connection. Only waiters with the same key may get it. */
     uint64_t tunnel_key;
     struct gs_slice client; /* for another node: see struct mux_request */
+    /* On a Kubernetes node: where to connect, and for whom. NULL elsewhere. Only waiters with the
+     * same key share connections. */
+    const struct gs_addr *address, *source;
+    uint64_t path_key;
 };
 
 struct upstream {

@@ -129,6 +129,11 @@ struct stream *stream_tcp_accept(struct gs_loop *loop, int fd, const struct stre
  * errno. */
 struct stream *stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
                                   const struct stream_sink_ops *ops, void *sink);
+/* The same from inside a pod (netns.h). */
+struct gs_netns_path;
+struct stream *stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
+                                     const struct gs_addr *to, const struct stream_sink_ops *ops,
+                                     void *sink);
 /* Connect to a unix socket. NULL: that failed; see errno. */
 struct stream *stream_unix_connect(struct gs_loop *loop, const char *path,
                                    const struct stream_sink_ops *ops, void *sink);

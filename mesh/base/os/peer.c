@@ -15,7 +15,9 @@
 #include <unistd.h>
 
 #include <gossamer/base/listener.h>
+#include <gossamer/base/netns.h>
 
+#define ORIGINAL_DST 80   /* SO_ORIGINAL_DST and IP6T_SO_ORIGINAL_DST */
 #define LOOPBACK_DEVICE 1 /* its index in every network namespace */
 
 struct question {
@@ -193,4 +195,29 @@ gs_listen_owner(const struct gs_addr *addr, unsigned device)
     bool found = device != 0 && ask(&(struct gs_addr){ 0 }, addr, device, &a) && socket_of(&a);
 
     return found && socket_of(&a)->idiag_state == TCP_LISTEN ? owner_of(&a) : GS_OWNER_NONE;
+}
+
+bool
+gs_netns_ends(int fd, struct gs_netns_ends *out)
+{
+    struct sockaddr_storage sa;
+    struct gs_addr here;
+    socklen_t len;
+
+    if (!addresses_of(fd, &here, &out->client))
+        return false;
+    out->listener_port = here.port;
+    len = here.family == 4 ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
+    return getsockopt(fd, here.family == 4 ? SOL_IP : SOL_IPV6, ORIGINAL_DST, &sa, &len) == 0 &&
+           gs_addr_from_sockaddr(&out->original, (struct sockaddr *)&sa) == GS_E_OK &&
+           !gs_addr_eq(&out->original, &here);
+}
+
+bool
+gs_netns_is_from_host_root(const struct gs_netns_ends *ends)
+{
+    union answer a;
+
+    return find_client(&ends->original, &ends->client, 0, &a) && socket_of(&a)->idiag_inode != 0 &&
+           socket_of(&a)->idiag_uid == 0;
 }

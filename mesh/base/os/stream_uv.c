@@ -8,6 +8,7 @@
  *               one that makes the queue large, is sent at once together with the queue. POLLOUT is
  *               only polled after a partial write
  *     ended     EOF is reported once; a failed read or write is reported as RESET, from the loop */
+#include <gossamer/base/netns.h>
 #include <gossamer/base/stream.h>
 
 #include <errno.h>
@@ -612,9 +613,8 @@ stream_tcp_accept(struct gs_loop *loop, int fd, const struct stream_sink_ops *op
 }
 
 static struct tcp *
-tcp_open(struct gs_loop *loop, int family, const struct stream_sink_ops *ops, void *sink)
+tcp_open(struct gs_loop *loop, int fd, const struct stream_sink_ops *ops, void *sink)
 {
-    int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     int one = 1;
     struct tcp *t;
 
@@ -635,13 +635,42 @@ refuse_later(struct tcp *t)
     gs_loop_defer(t->base.loop, &t->failed);
 }
 
+/* The kernel then chooses the port in connect(), where it knows the destination. */
+static int
+socket_in_pod(const struct gs_netns_path *path, uint8_t family)
+{
+    int fd = gs_netns_socket(path->netns, family, path->use), one = 1;
+    struct gs_addr source = path->source;
+    struct sockaddr_storage sa;
+    socklen_t len;
+
+    if (fd < 0 || source.family != family || gs_addr_is_loopback(&source))
+        return fd;
+    source.port = 0;
+    len = gs_addr_to_sockaddr(&source, &sa);
+    setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &one, sizeof(one));
+    if (bind(fd, (struct sockaddr *)&sa, len) == 0)
+        return fd;
+    close(fd);
+    return -1;
+}
+
 struct stream *
 stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
                    const struct stream_sink_ops *ops, void *sink)
 {
+    return stream_tcp_connect_by(loop, &(struct gs_netns_path){ 0 }, to, ops, sink);
+}
+
+struct stream *
+stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
+                      const struct gs_addr *to, const struct stream_sink_ops *ops, void *sink)
+{
     struct sockaddr_storage sa;
     socklen_t len = gs_addr_to_sockaddr(to, &sa);
-    struct tcp *t = tcp_open(loop, sa.ss_family, ops, sink);
+    int fd = path->netns != 0 ? socket_in_pod(path, to->family)
+                              : socket(sa.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    struct tcp *t = tcp_open(loop, fd, ops, sink);
 
     if (!t)
         return NULL;

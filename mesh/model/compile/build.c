@@ -304,18 +304,12 @@ forget_slots(struct catalog_service *s)
     }
 }
 
-/* `auto` needs no detection on the ports of SMTP, MySQL, PostgreSQL, Redis and memcached. */
 static enum workload_protocol
 protocol_on_port(struct gs_slice declared, uint16_t port)
 {
-    static const uint16_t usual[] = { 25, 587, 3306, 5432, 6379, 11211 };
     enum workload_protocol p = workload_protocol_of(declared);
 
-    for (size_t i = 0; p == WORKLOAD_AUTO && i < GS_COUNT(usual); i++) {
-        if (port == usual[i])
-            return WORKLOAD_TCP;
-    }
-    return p;
+    return p == WORKLOAD_AUTO && workload_port_is_tcp(port) ? WORKLOAD_TCP : p;
 }
 
 static void
@@ -365,6 +359,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
     s->without_slot = shown - count;
     b->service.endpoints = out;
     b->service.endpoint_count = (uint32_t)count;
+    outside_addresses(s, &b->service, a);
     guards_build(m, b, out);
 }
 

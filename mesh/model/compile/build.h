@@ -98,6 +98,7 @@ enum service_kind outside_kind(const struct catalog_service *s);
 /* Each completes what build.c has made. */
 void outside_endpoint(const struct external_instance *from, uint32_t stat, struct endpoint *e,
                       struct gs_arena *a);
+void outside_addresses(const struct catalog_service *s, struct service *out, struct gs_arena *a);
 void outside_subset(const struct catalog_service *s, const struct traffic *t, struct subset *out,
                     struct gs_arena *a);
 

@@ -105,3 +105,18 @@ outside_subset(const struct catalog_service *s, const struct traffic *t, struct 
     *outliers = outlier_policy_default;
     outliers->max_percent = 100; /* each target can take all requests */
 }
+
+void
+outside_addresses(const struct catalog_service *s, struct service *out, struct gs_arena *a)
+{
+    const struct service_entry *se = outside_entry(s);
+    struct route_subnet *next;
+
+    if (!se)
+        return;
+    out->has_entry = true;
+    out->subnets = next = gs_arena_alloc(a, (se->addresses.count + 1) * sizeof(*next));
+    for (size_t i = 0; i < se->addresses.count; i++)
+        next += gs_addr_parse_range(&next->addr, &next->bits, se->addresses.items[i].text);
+    out->subnet_count = (uint32_t)(next - out->subnets);
+}

@@ -22,6 +22,9 @@
 #define ACCESS_FILE "/access.log"
 #define INSTANCES_MAX 16
 #define VERSIONS 2
+#define CALLER_NETNS 7 /* see setup.pods; an instance has this + 1 + its index */
+#define CALLER_IP ((struct gs_addr){ 4, 0, { 10, 244, 0, 7 } })
+#define CLUSTER_IP ((struct gs_addr){ 4, 80, { 10, 96, 0, 80 } })
 #define INSTANCE_STREAMS 8 /* at a time, on one HTTP/2 connection of an instance */
 
 /* Where the instances are: on the caller's node, each on its own node, or spread over all nodes. */
@@ -158,6 +161,7 @@ struct setup {
     bool greets;                         /* its instances speak first, and serve no HTTP */
     bool forwards; /* the second outbound port leads to it; always with tcp and auto */
     bool two_callers;
+    bool pods; /* each instance is a pod, and the first node has one that calls them */
     enum { HTTP1_CLIENTS, MIXED_CLIENTS, HTTP2_CLIENTS } clients;
     bool mostly_tls;  /* without `identity`, three seeds in four use mutual TLS instead of one */
     bool http_checks; /* whole nodes check /healthz instead of only connecting */

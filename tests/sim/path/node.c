@@ -3,6 +3,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/listener.h>
+#include <gossamer/cluster.h>
 
 #include "tests/sim/path/mesh.h"
 
@@ -28,11 +29,12 @@ id_of(const struct machine *m)
 /* ---- snapshots ---- */
 
 static void
-build_endpoint(struct node *n, struct gs_arena *a, const struct instance *from, struct endpoint *e)
+build_endpoint(struct node *n, struct gs_arena *a, const char *service, const struct instance *from,
+               struct endpoint *e)
 {
     char key[64];
 
-    (void)snprintf(key, sizeof(key), "tools/%s", from->name);
+    (void)snprintf(key, sizeof(key), "%s/%s", service, from->name);
     GS_ASSERT(slots_get(n->slots, gs_slice_str(key), &e->slot) == GS_E_OK);
     e->addr = from->address;
     e->generation = atomic_load(&slots_at(n->slots, e->slot)->generation);
@@ -44,7 +46,7 @@ build_endpoint(struct node *n, struct gs_arena *a, const struct instance *from, 
     if (!from->nowhere)
         e->mesh = at_port(from->machine, INBOUND_PORT);
     e->node = gs_slice_str(gs_arena_printf(a, "n%u", from->machine->index));
-    e->service = GS_SLICE("default/tools:80");
+    e->service = gs_slice_str(service);
 }
 
 static uint32_t
@@ -150,8 +152,36 @@ reap(void *subject, uint64_t starts)
     snapshot_reap(n->hub);
     slots_reap(n->slots);
     if (snapshot_live_roots(n->hub) > 1 ||
-        slots_used(n->slots) > snapshot_current(n->hub)->services[0]->endpoint_count)
+        slots_used(n->slots) > snapshot_current(n->hub)->services[0]->endpoint_count *
+                                   snapshot_current(n->hub)->service_count)
         machines_at(machines.now_ns + REAP_NS, reap, n, starts);
+}
+
+static struct service_blob *
+build_pods(struct node *n, struct names *names)
+{
+    const struct mesh *m = n->mesh;
+    struct service_blob *b = service_blob_new(n->slots, NULL);
+    struct endpoint *e = gs_arena_zalloc(&b->arena, INSTANCES_MAX * sizeof(*e));
+    struct subset *all = gs_arena_zalloc(&b->arena, sizeof(*all));
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < m->instance_count; i++) {
+        if (!m->instances[i].listed)
+            continue;
+        build_endpoint(n, &b->arena, "default/pods:4142", &m->instances[i], &e[count]);
+        e[count].addr.port = POD_INBOUND_PORT;
+        e[count++].protocol = WORKLOAD_AUTO;
+    }
+    all->stat_out = all->stat_in = NO_ID;
+    b->service = (struct service){
+        1, GS_SLICE("default"), GS_SLICE(POD_SERVICE), POD_INBOUND_PORT, all, 1, e, count
+    };
+    service_blob_seal(b);
+    GS_ASSERT(names_put(names, GS_SLICE("pods.default.svc"), POD_INBOUND_PORT, 1, NO_ID) ==
+              GS_E_OK);
+    GS_ASSERT(names_put(names, GS_SLICE("tools.default.svc"), 80, 0, NO_ID) == GS_E_OK);
+    return b;
 }
 
 static void
@@ -160,13 +190,14 @@ publish(struct node *n)
     struct mesh *m = n->mesh;
     struct service_blob *b = service_blob_new(n->slots, NULL);
     struct endpoint *e = gs_arena_zalloc(&b->arena, INSTANCES_MAX * sizeof(*e));
+    struct service_blob *all[2] = { b };
     struct vhost_blob *rule = build_rule(m);
     struct names *names = names_new();
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < m->instance_count; i++) {
         if (m->instances[i].listed)
-            build_endpoint(n, &b->arena, &m->instances[i], &e[count++]);
+            build_endpoint(n, &b->arena, "default/tools:80", &m->instances[i], &e[count++]);
     }
     b->service.ns = GS_SLICE("default");
     b->service.name = GS_SLICE("tools");
@@ -178,7 +209,9 @@ publish(struct node *n)
     service_blob_seal(b);
     GS_ASSERT(names_put(names, GS_SLICE("tools"), 80, 0, rule ? 0 : NO_ID) == GS_E_OK);
     GS_ASSERT(names_put(names, GS_SLICE("tools.default"), 80, 0, rule ? 0 : NO_ID) == GS_E_OK);
-    (void)snapshot_publish(n->hub, &(struct snapshot_parts){ &b, 1, &rule, rule != NULL, names });
+    all[1] = m->setup.pods ? build_pods(n, names) : NULL;
+    (void)snapshot_publish(
+        n->hub, &(struct snapshot_parts){ all, all[1] ? 2 : 1, &rule, rule != NULL, names });
     machines_at(machines.now_ns + REAP_NS, reap, n, n->starts);
 }
 
@@ -204,15 +237,48 @@ listen_at(struct gs_addr a)
     return fd;
 }
 
+/* The pod on this node: the caller on the first one, else an instance. */
+static struct workload
+pod_of(const struct node *n, struct workload_port ports[static 2])
+{
+    struct workload w = { "default", "agent", "agent", .uid = GS_UID_NONE,
+                          .pod = { CALLER_NETNS, "agent-0", { CALLER_IP } } };
+    const struct instance *i =
+        n->machine->index > 0 ? &n->mesh->instances[n->machine->index - 1] : NULL;
+
+    if (!i)
+        return w;
+    ports[0] = (struct workload_port){ "tools", 80, .address = i->address };
+    ports[1] = (struct workload_port){ POD_SERVICE, POD_INBOUND_PORT,
+                                       .address = at_port(n->machine, POD_INBOUND_PORT) };
+    w.ports = ports;
+    w.port_count = 2;
+    w.pod = (struct workload_pod){
+        CALLER_NETNS + 1 + i->index, i->name, { at_port(n->machine, 0) }, &i->address.port, 1
+    };
+    return w;
+}
+
 /* The second outbound address identifies the workload default/other. */
 static void
 publish_workloads(struct node *n)
 {
-    const struct workload other = { "default", "other", "other", .uid = GS_UID_NONE,
-                                    .outbound = n->outbounds[1] };
-    struct workload_table *t = workload_table_new(&(struct workload_list){
-        &other, 1, "sim", "default", n->outbounds, GS_COUNT(n->outbounds) });
+    struct workload all[2] = { { "default", "other", "other", .uid = GS_UID_NONE,
+                                 .outbound = n->outbounds[1] } };
+    struct workload_port ports[2];
+    struct workload_table *t;
 
+    if (n->mesh->setup.pods) {
+        struct cluster_table *c = cluster_new();
+
+        all[1] = pod_of(n, ports);
+        cluster_add(c, &CLUSTER_IP, "tools.default");
+        c->knocks = true;
+        (void)snapshot_set_cluster(n->hub, c);
+        cluster_unref(c);
+    }
+    t = workload_table_new(&(struct workload_list){
+        all, n->mesh->setup.pods ? 2 : 1, "sim", "default", n->outbounds, GS_COUNT(n->outbounds) });
     (void)snapshot_set_workloads(n->hub, t);
     workload_table_unref(t);
 }
@@ -248,6 +314,12 @@ start(struct node *n)
         listeners[o.listener_count++] = (struct proxy_listener){ i, listen_at(n->outbounds[i]) };
     n->proxy = proxy_new(&o);
     proxy_accept(n->proxy, PROXY_ACCEPT_ALL);
+    if (n->mesh->setup.pods) {
+        const int fds[] = { listen_at(at_port(n->machine, POD_OUTBOUND_PORT)),
+                            listen_at(at_port(n->machine, POD_INBOUND_PORT)) };
+
+        proxy_pod_add(n->proxy, CALLER_NETNS + n->machine->index, fds, GS_COUNT(fds));
+    }
 }
 
 static void

@@ -1,0 +1,69 @@
+/* pod_target.c - finds the endpoints of this node's pods. */
+#include <gossamer/cluster.h>
+
+#include <stdio.h>
+
+#include <gossamer/authz.h>
+#include <gossamer/workload.h>
+
+static struct pod_target
+target_of(const struct snapshot *root, const struct workload *w, const struct workload_port *p)
+{
+    char host[HOST_BYTES_MAX + 1];
+    const struct service *s;
+
+    (void)snprintf(host, sizeof(host), "%s.%s.svc", p->service, w->ns);
+    s = snapshot_find(root, gs_slice_str(host), p->port, GS_SLICE_NONE).service;
+    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].local && gs_addr_eq(&s->endpoints[i].addr, &p->address))
+            return (struct pod_target){ s, &s->endpoints[i] };
+    }
+    return (struct pod_target){ NULL };
+}
+
+static uint32_t
+rank_of(struct pod_target t)
+{
+    if (!t.endpoint)
+        return 0;
+    if (cluster_is_pod_service(t.service->name, t.service->port))
+        return 1;
+    return 2 + (t.endpoint->guard ? t.endpoint->guard->policy_count : 0);
+}
+
+/* A pod may be in the table several times, while some of its instances are leaving. */
+struct pod_target
+cluster_pod_target(const struct snapshot *s, uint64_t netns, uint16_t port)
+{
+    const struct workload_table *t = s->workloads;
+    struct pod_target best = { NULL };
+
+    for (const struct workload *w = t->items; w < t->items + t->count; w++) {
+        for (uint32_t i = 0; w->pod.netns == netns && i < w->port_count; i++) {
+            uint16_t listens = w->ports[i].address.port;
+            struct pod_target found = { NULL };
+
+            if (listens == port || listens == POD_INBOUND_PORT)
+                found = target_of(s, w, &w->ports[i]);
+            if (rank_of(found) > rank_of(best))
+                best = found;
+        }
+    }
+    return best;
+}
+
+bool
+snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns)
+{
+    const struct workload_table *t = s->workloads;
+
+    for (size_t k = 0; t && k < t->count; k++) {
+        for (uint32_t i = 0; t->items[k].pod.netns == netns && i < t->items[k].port_count; i++) {
+            const struct endpoint *e = target_of(s, &t->items[k], &t->items[k].ports[i]).endpoint;
+
+            if (e && e->guard)
+                return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,96 @@
+/* netns.c - asks the parent process for sockets; see netns.h. mesh/pods/sockets.c responds. */
+#include <gossamer/base/netns.h>
+
+#include <errno.h>
+#include <pthread.h>
+#include <unistd.h>
+
+#define TIMEOUT_S 1 /* the parent needs microseconds, unless its container is throttled */
+
+union rights {
+    struct cmsghdr header;
+    char room[CMSG_SPACE(sizeof(int))];
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* held for a round trip */
+static int parent = -1;
+static uint64_t serial;
+
+bool
+gs_netns_send(int socket, const struct gs_netns_request *r, int fd)
+{
+    struct gs_netns_request copy = *r;
+    struct iovec iov = { &copy, sizeof(copy) };
+    struct msghdr m = { .msg_iov = &iov, .msg_iovlen = 1 };
+    union rights rights = { .room = "" };
+
+    if (fd >= 0) {
+        rights.header = (struct cmsghdr){ CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS };
+        memcpy(rights.room + CMSG_LEN(0), &fd, sizeof(int));
+        m.msg_control = &rights;
+        m.msg_controllen = sizeof(rights);
+    }
+    return sendmsg(socket, &m, MSG_NOSIGNAL | MSG_DONTWAIT) > 0;
+}
+
+bool
+gs_netns_receive(int socket, struct gs_netns_request *r, int *fd)
+{
+    struct iovec iov = { r, sizeof(*r) };
+    union rights rights;
+    struct msghdr m = { .msg_iov = &iov,
+                        .msg_iovlen = 1,
+                        .msg_control = &rights,
+                        .msg_controllen = CMSG_LEN(sizeof(int)) };
+    ssize_t n;
+
+    *r = (struct gs_netns_request){ 0 };
+    *fd = -1;
+    while ((n = recvmsg(socket, &m, MSG_CMSG_CLOEXEC)) < 0 && errno == EINTR)
+        continue;
+    if (n >= 0 && m.msg_controllen >= CMSG_LEN(sizeof(int)) &&
+        rights.header.cmsg_type == SCM_RIGHTS)
+        memcpy(fd, rights.room + CMSG_LEN(0), sizeof(int));
+    if (n == 0)
+        errno = EPIPE;
+    return n > 0;
+}
+
+/* An earlier process may have left replies in the socket, so serial numbers start with the pid. */
+void
+gs_netns_attach(int fd)
+{
+    parent = fd;
+    serial = (uint64_t)getpid() << 40;
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){ TIMEOUT_S, 0 },
+                     sizeof(struct timeval));
+}
+
+static int
+round_trip(struct gs_netns_request r, int *fd)
+{
+    r.serial = ++serial;
+    if (!gs_netns_send(parent, &r, -1))
+        return errno;
+    while (gs_netns_receive(parent, &r, fd)) {
+        if (r.serial == serial)
+            return *fd < 0 && r.error == 0 ? EMFILE : (int)r.error;
+        if (*fd >= 0) /* of a request that has timed out */
+            close(*fd);
+    }
+    return errno == EAGAIN ? ETIMEDOUT : errno;
+}
+
+int
+gs_netns_socket(uint64_t netns, uint8_t family, enum gs_netns_use use)
+{
+    int fd = -1, error = ENOENT;
+
+    if (parent >= 0) {
+        pthread_mutex_lock(&lock);
+        error = round_trip((struct gs_netns_request){ 0, netns, family, use }, &fd);
+        pthread_mutex_unlock(&lock);
+    }
+    errno = error;
+    return fd;
+}

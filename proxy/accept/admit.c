@@ -1,0 +1,32 @@
+/* admit.c - see admit.h. */
+#include "proxy/accept/admit.h"
+
+bool
+admit_has_room(struct worker *w, int fd)
+{
+    if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
+            CONNECTIONS_MAX ||
+        conn_evict(&w->conns, NULL))
+        return true;
+    counter_add(&w->counters.connections_refused, 1);
+    gs_fd_close(fd);
+    return false;
+}
+
+void
+admit_count(struct worker *w)
+{
+    counter_add(&w->counters.connections_total, 1);
+    counter_add(&w->counters.connections_open, 1);
+    if (!gs_timer_armed(&w->sample_timer))
+        gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
+}
+
+void
+admit_out_of_descriptors(void *port)
+{
+    struct worker *w = ((struct outbound_port *)port)->worker;
+
+    counter_add(&w->counters.connections_refused, 1);
+    (void)conn_evict(&w->conns, NULL); /* for the next client */
+}

@@ -1,0 +1,213 @@
+/* pod_ports.c - see pod_ports.h. A port lives until its pod is removed and its last connection has
+ * closed. */
+#include "proxy/pods/pod_ports.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "proxy/accept/admit.h"
+#include "proxy/pods/pod_route.h"
+
+#define LINGER_AFTER_REMOVAL_MS 250 /* for handshakes that were redirected just before */
+
+static struct outbound_port *
+template_of(const struct worker *w)
+{
+    return &w->ports[w->opts->outbound_count];
+}
+
+/* ---- the end of a port ---- */
+
+static void
+do_free(struct gs_defer *d)
+{
+    gs_free(GS_CONTAINER(d, struct pod_port, deferred_free));
+}
+
+static void
+unref(struct pod_port *p)
+{
+    if (--p->refs == 0)
+        gs_loop_free_later(p->out.worker->loop, &p->deferred_free, do_free);
+}
+
+static void
+close_port(struct pod_port *p)
+{
+    gs_loop_disarm(p->out.worker->loop, &p->timer);
+    for (size_t i = 0; i < p->sockets.count; i++) {
+        if (p->sockets.items[i].listener)
+            gs_listener_close(p->sockets.items[i].listener);
+        else
+            gs_fd_close(p->sockets.items[i].fd);
+    }
+    gs_free(p->sockets.items);
+    gs_list_remove(&p->link);
+    unref(p);
+}
+
+/* The next connections of the pod's clients are no longer captured. */
+static void
+on_lingered(struct gs_timer *t)
+{
+    struct pod_port *p = GS_CONTAINER(t, struct pod_port, timer);
+
+    GS_LIST_EACH_SAFE(n, &p->out.worker->conns) {
+        const struct http_handler *h = conn_of_link(n)->handler;
+
+        if (h == &p->out.handler || h == &p->in.handler)
+            conn_drain(n);
+    }
+    close_port(p);
+}
+
+/* ---- connections ---- */
+
+static void
+on_conn_closed(struct http_handler *h)
+{
+    struct outbound_port *port = GS_CONTAINER(h, struct outbound_port, handler);
+
+    template_of(port->worker)->handler.conn_closed(h);
+    unref(port->pod);
+}
+
+static void
+on_hand_over(struct http_handler *h, int fd, const char *tunnel)
+{
+    struct outbound_port *port = GS_CONTAINER(h, struct outbound_port, handler);
+    char text[32];
+
+    (void)tunnel;
+    (void)snprintf(text, sizeof(text), POD_TUNNEL_PREFIX "%" PRIu64, port->pod->netns);
+    template_of(port->worker)->opts.hand_over(h, fd, text);
+}
+
+static void
+serve(struct pod_port *p, int fd, enum pod_content content)
+{
+    if (!admit_has_room(p->out.worker, fd) || !pod_route_serve(p, fd, content))
+        return;
+    p->refs++;
+    admit_count(p->out.worker);
+}
+
+static void
+on_accepted(void *arg, int fd)
+{
+    serve(((struct outbound_port *)arg)->pod, fd, POD_CONTENT_UNKNOWN);
+}
+
+/* ---- changes ---- */
+
+/* Takes the timeouts of the current snapshot, too. */
+static void
+configure(struct pod_port *p, struct outbound_port *port, struct worker *w)
+{
+    *port = *template_of(w);
+    port->pod = p;
+    port->handler.begin = port == &p->in ? pod_route_inbound : pod_route_outbound;
+    port->handler.conn_closed = on_conn_closed;
+    port->opts.handler = &port->handler;
+    port->opts.hand_over = on_hand_over;
+}
+
+static struct pod_port *
+find(struct worker *w, uint64_t netns)
+{
+    GS_LIST_EACH(n, &w->pods) {
+        struct pod_port *p = GS_LIST_ENTRY(n, struct pod_port, link);
+
+        if (p->netns == netns && !p->removed)
+            return p;
+    }
+    return NULL;
+}
+
+static struct pod_port *
+port_new(struct worker *w, uint64_t netns)
+{
+    struct pod_port *p = gs_zalloc(sizeof(*p));
+
+    p->netns = netns;
+    p->refs = 1;
+    configure(p, &p->out, w);
+    configure(p, &p->in, w);
+    gs_timer_init(&p->timer, on_lingered);
+    gs_list_init(&p->deferred_free.link);
+    gs_list_push_back(&w->pods, &p->link);
+    return p;
+}
+
+static void
+apply(struct worker *w, enum pod_change change, uint64_t netns, int fd)
+{
+    struct pod_port *p = find(w, netns);
+
+    if (change == POD_LISTENER) {
+        p = p ? p : port_new(w, netns);
+        *GS_VEC_PUSH(&p->sockets) = (struct outbound_socket){ .fd = fd };
+    } else if (change == POD_CONNECTION && p) {
+        serve(p, fd, POD_CONTENT_HTTP);
+    } else if (change == POD_CONNECTION) {
+        gs_fd_close(fd);
+    } else if (p) {
+        p->removed = true;
+        gs_loop_arm(w->loop, &p->timer, LINGER_AFTER_REMOVAL_MS);
+    }
+}
+
+void
+pod_ports_post(struct worker *w, enum pod_change change, uint64_t netns, int fd)
+{
+    char text[24];
+
+    (void)snprintf(text, sizeof(text), "%" PRIu64, netns);
+    inbox_put(&w->pod_changes, fd, change, text);
+    worker_wake(w);
+}
+
+static void
+follow(struct worker *w, struct pod_port *p)
+{
+    struct gs_listener_events events = { on_accepted, admit_out_of_descriptors, &p->out,
+                                         DESCRIPTORS_KEPT };
+
+    configure(p, &p->out, w);
+    configure(p, &p->in, w);
+    if (gs_timer_armed(&w->accept_timer) ||
+        (!p->removed && !workload_table_pod(w->root->workloads, p->netns)))
+        return;
+    for (struct outbound_socket *s = p->sockets.items; s < p->sockets.items + p->sockets.count; s++)
+        s->listener = s->listener ? s->listener : gs_listener_new(w->loop, s->fd, &events);
+}
+
+void
+pod_ports_update(struct worker *w)
+{
+    for (struct inbox_item *item; (item = inbox_take(&w->pod_changes)); gs_free(item)) {
+        uint64_t netns = 0;
+
+        (void)gs_slice_to_u64(gs_slice_str(item->tunnel), &netns);
+        apply(w, item->caller, netns, item->fd);
+    }
+    GS_LIST_EACH_SAFE(n, &w->pods) {
+        if (w->draining)
+            close_port(GS_LIST_ENTRY(n, struct pod_port, link));
+        else
+            follow(w, GS_LIST_ENTRY(n, struct pod_port, link));
+    }
+}
+
+void
+pod_ports_free(struct worker *w)
+{
+    GS_ASSERT(gs_list_empty(&w->pods));
+    for (struct inbox_item *item; (item = inbox_take(&w->pod_changes)); gs_free(item)) {
+        if (item->fd >= 0)
+            gs_fd_close(item->fd);
+    }
+    inbox_fini(&w->pod_changes);
+}

@@ -1,0 +1,390 @@
+/* pod_route.c - see pod_route.h. The address that the client has connected to decides:
+ *
+ *   leaving the pod    a port of a Service ─▶ its rules and endpoints, as for any request
+ *                      a meshed pod ────────▶ that pod, through its node
+ *                      inside the cluster ──▶ unchanged, from the pod
+ *                      anything else ───────▶ by SNI or Host: a ServiceEntry; else unchanged
+ *
+ *   arriving           a knock ─────────────▶ closed
+ *                      a probe of kubelet ──▶ the application, whatever the policy
+ *                      anything else ───────▶ the application, as a plaintext client */
+#include "proxy/pods/pod_route.h"
+
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "proxy/accept/outbound.h"
+#include "proxy/exchange/egress.h"
+#include "proxy/state/directory.h"
+#include "proxy/tcp/tcp_server.h"
+
+#define UNMESHED "unmeshed" /* the caller of plaintext connections, in counters and logs */
+
+static struct pod_port *
+pod_of(struct http_handler *h)
+{
+    return GS_CONTAINER(h, struct outbound_port, handler)->pod;
+}
+
+/* NULL: the pod is no longer in the mesh. */
+static const struct pod_caller *
+caller_of(const struct pod_port *p)
+{
+    return p->removed ? NULL : workload_table_pod(p->out.worker->root->workloads, p->netns);
+}
+
+/* ---- the address of a pod ---- */
+
+static struct pod_target
+own_target(struct pod_port *p, uint16_t port)
+{
+    const struct snapshot *root = p->out.worker->root;
+
+    if (p->last.seq != root->seq || p->last.port != port)
+        p->last.target = cluster_pod_target(root, p->netns, port);
+    p->last.seq = root->seq;
+    p->last.port = port;
+    return p->last.target;
+}
+
+static struct pod_target
+other_target(struct worker *w, const struct gs_addr *to)
+{
+    const struct workload_pod *local = workload_table_pod_at(w->root->workloads, to);
+
+    return local ? cluster_pod_target(w->root, local->netns, to->port) : directory_find(w, to);
+}
+
+static struct side *
+begin_at_pod(struct worker *w, struct side *downstream, struct head *h,
+             struct exchange_route *route, struct pod_target t)
+{
+    route->service = t.service;
+    route->subset = &t.service->subsets[SUBSET_ALL];
+    route->only = t.endpoint;
+    route->original = side_conn(downstream)->captured.original;
+    return exchange_begin(w, downstream, h, route);
+}
+
+static struct side *
+pass_through(struct worker *w, struct side *downstream, struct head *h,
+             struct exchange_route *route)
+{
+    route->original = side_conn(downstream)->captured.original;
+    egress_route(route);
+    return exchange_begin(w, downstream, h, route);
+}
+
+/* ---- arriving ---- */
+
+static struct side *
+begin_unexamined(struct http_handler *handler, struct side *downstream, struct head *h,
+                 struct gs_slice name)
+{
+    struct pod_port *p = pod_of(handler);
+    struct exchange_route route = {
+        .source = { .client = conn_peer(side_conn(downstream)), .netns = p->netns },
+        .to_own_pod = true,
+        .stat = NO_ID,
+    };
+
+    (void)name;
+    return pass_through(p->in.worker, downstream, h, &route);
+}
+
+struct side *
+pod_route_inbound(struct http_handler *handler, struct side *downstream, struct head *h)
+{
+    struct pod_port *p = pod_of(handler);
+    struct conn *c = side_conn(downstream);
+    struct pod_target t = own_target(p, c->captured.port);
+    struct exchange_route route = {
+        .source = { .remote = true, .anonymous = true, .client = conn_peer(c) },
+        .inbound = true,
+        .is_only_proxy = true,
+        .remote_caller = UNMESHED,
+        .stat = NO_ID,
+    };
+
+    if (!t.endpoint && p->removed)
+        return begin_unexamined(handler, downstream, h, GS_SLICE_NONE);
+    if (!t.endpoint || !proxy_is_ready(p->in.worker->proxy))
+        return exchange_refuse(p->in.worker, downstream, h, &route, REASON_NO_POLICY, NULL);
+    return begin_at_pod(p->in.worker, downstream, h, &route, t);
+}
+
+static struct side *
+begin_inbound_tcp(struct http_handler *handler, struct side *downstream, struct head *h,
+                  struct gs_slice name)
+{
+    (void)name;
+    return pod_route_inbound(handler, downstream, h);
+}
+
+/* The source address proves nothing: traffic to a NodePort gets the node's, too. */
+static bool
+is_probe(const struct pod_port *p, const struct gs_netns_ends *ends)
+{
+    const struct pod_caller *own = caller_of(p);
+
+    for (uint32_t i = 0; own && i < own->pod->probe_port_count; i++) {
+        if (own->pod->probe_ports[i] == ends->original.port)
+            return gs_netns_is_from_host_root(ends);
+    }
+    return false;
+}
+
+/* False: only HTTP may follow. */
+static bool
+plan_inbound(struct pod_port *p, const struct gs_netns_ends *ends, struct tcp_options *o)
+{
+    struct route_accepts accepts = { .tcp = true };
+
+    if (p->removed || is_probe(p, ends)) {
+        o->begin = begin_unexamined;
+        return true;
+    }
+    if (own_target(p, ends->original.port).endpoint)
+        accepts = route_accepts_at_pod(own_target(p, ends->original.port).endpoint);
+    o->begin = begin_inbound_tcp;
+    o->detects_http = accepts.http;
+    return accepts.tcp;
+}
+
+/* ---- leaving the cluster ---- */
+
+/* A name that a client sends to an outside address never leads to a service of the mesh. */
+static bool
+has_entry(const struct snapshot *root, const struct caller *from, struct gs_slice host,
+          uint16_t port)
+{
+    struct host_target t = snapshot_find(root, host, port, from->ns);
+
+    return gs_slice_find(host, '.') >= 0 &&
+           (t.service ? t.service->kind != SERVICE_MESH || t.service->has_entry : t.routes != NULL);
+}
+
+/* The name of a ServiceEntry for a connection without a known name. Empty: none. */
+static struct gs_slice
+entry_at(const struct snapshot *root, const struct caller *from, const struct gs_addr *to)
+{
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        const struct service *s = root->services[i];
+        bool matches = false;
+
+        if (!s || !s->has_entry || s->port != to->port)
+            continue;
+        for (uint32_t k = 0; k < s->subnet_count; k++)
+            matches |= gs_addr_in_range(to, &s->subnets[k].addr, s->subnets[k].bits);
+        for (uint32_t k = 0; s->protocol == WORKLOAD_TCP && k < s->endpoint_count; k++)
+            matches |= gs_addr_eq(to, &s->endpoints[k].addr);
+        if (matches && snapshot_find(root, s->name, s->port, from->ns).service == s)
+            return s->name;
+    }
+    return GS_SLICE_NONE;
+}
+
+/* If it is refused anyway, HTTP can give the reason. */
+static bool
+serves_host(struct conn *c, struct gs_slice host)
+{
+    struct pod_port *p = pod_of(c->handler);
+    const struct snapshot *root = p->out.worker->root;
+    const struct pod_caller *from = caller_of(p);
+    struct gs_slice entry =
+        from ? entry_at(root, &from->caller, &c->captured.original) : GS_SLICE_NONE;
+
+    if (from && has_entry(root, &from->caller, host, c->captured.port))
+        return true;
+    if (entry.len == 0)
+        return root->settings.egress_denied;
+    return snapshot_find(root, entry, c->captured.port, from->caller.ns).service->protocol !=
+           WORKLOAD_TCP;
+}
+
+/* name: from the client; may be empty. With `egress: deny`, a name allows only its own addresses,
+ * so the node resolves it again. */
+static struct side *
+begin_outside(struct pod_port *p, struct side *downstream, struct head *h,
+              struct exchange_route *route, struct route_query *q, struct gs_slice name)
+{
+    struct worker *w = p->out.worker;
+    const struct gs_addr *to = &side_conn(downstream)->captured.original;
+    bool is_named = has_entry(w->root, q->from, name, to->port);
+    char text[HOST_BYTES_MAX + 8], ip[GS_ADDR_TEXT], details[HOST_BYTES_MAX + 100];
+
+    q->host = is_named ? name : entry_at(w->root, q->from, to);
+    if (q->host.len > 0) {
+        (void)snprintf(text, sizeof(text), "%.*s:%u", GS_SLICE_FMT(q->host), to->port);
+        if (h->is_connect && is_named)
+            h->authority = gs_slice_str(text);
+        if (!is_named || !w->root->settings.egress_denied)
+            route->original = *to;
+        return outbound_route(&p->out, downstream, h, q, route);
+    }
+    if (name.len == 0 || !stat_is_label(name))
+        name = gs_slice_str(gs_addr_ip_text(to, ip));
+    if (w->opts->stat_names)
+        route->stat = stat_names_outside(w->opts->stat_names, q->from->ns, name, to->port);
+    if (!w->root->settings.egress_denied)
+        return pass_through(w, downstream, h, route);
+    (void)snprintf(details, sizeof(details),
+                   "no ServiceEntry has %.*s on port %u, and the configuration has egress: deny",
+                   GS_SLICE_FMT(name), to->port);
+    return exchange_refuse(w, downstream, h, route, REASON_EGRESS, details);
+}
+
+/* ---- leaving the pod ---- */
+
+static struct route_query
+query_of(const struct pod_port *p, const struct pod_caller *from, const struct conn *c,
+         const struct head *h)
+{
+    return (struct route_query){ .root = p->out.worker->root,
+                                 .head = h,
+                                 .from = &from->caller,
+                                 .host = { c->destination, c->captured.host_bytes },
+                                 .port = c->captured.port,
+                                 .is_ready = proxy_is_ready(p->out.worker->proxy),
+                                 .is_forwarded = true };
+}
+
+/* name: of a TLS or HTTP client; may be empty. */
+static struct side *
+begin_outbound(struct http_handler *handler, struct side *downstream, struct head *h,
+               struct gs_slice name)
+{
+    struct pod_port *p = pod_of(handler);
+    struct worker *w = p->out.worker;
+    struct conn *c = side_conn(downstream);
+    const struct pod_caller *from = caller_of(p);
+    struct exchange_route route = { .source = { .client = conn_peer(c), .netns = p->netns },
+                                    .stat = NO_ID };
+    struct route_query q;
+    struct pod_target t;
+
+    if (!from)
+        return pass_through(w, downstream, h, &route);
+    route.caller = from->caller.id;
+    q = query_of(p, from, c, h);
+    q.is_bytes = h->is_connect;
+    q.sni = h->is_connect ? name : GS_SLICE_NONE;
+    if (q.host.len > 0)
+        return outbound_route(&p->out, downstream, h, &q, &route);
+    t = other_target(w, &c->captured.original);
+    if (t.endpoint)
+        return begin_at_pod(w, downstream, h, &route, t);
+    if (cluster_contains(w->root->cluster, &c->captured.original))
+        return pass_through(w, downstream, h, &route);
+    return begin_outside(p, downstream, h, &route, &q, name);
+}
+
+struct side *
+pod_route_outbound(struct http_handler *handler, struct side *downstream, struct head *h)
+{
+    char host[HOST_BYTES_MAX + 1];
+    size_t len = 0;
+    uint16_t port;
+
+    if (side_conn(downstream)->captured.host_bytes == 0 && h->authority.len > 0 &&
+        !head_split_authority(h->authority, host, &len, &port))
+        len = 0;
+    return begin_outbound(handler, downstream, h, gs_slice(host, len));
+}
+
+/* False: only HTTP may follow. */
+static bool
+plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
+{
+    struct worker *w = p->out.worker;
+    const struct pod_caller *from = caller_of(p);
+    const struct gs_addr *to = &c->captured.original;
+    struct route_accepts accepts = { .tcp = true };
+    struct pod_target t = { NULL };
+
+    if (from && c->captured.host_bytes > 0) {
+        const struct head h = { .authority = gs_slice_str(c->destination), .is_connect = true };
+        struct route_query q = query_of(p, from, c, &h);
+
+        accepts = route_accepts(&q);
+    } else if (from && (t = other_target(w, to)).endpoint) {
+        accepts = route_accepts_at_pod(t.endpoint);
+    } else if (from && !cluster_contains(w->root->cluster, to) && !workload_port_is_tcp(to->port)) {
+        accepts.http = accepts.reads_sni = accepts.has_rules = true;
+        o->serves_host = serves_host;
+    }
+    o->begin = begin_outbound;
+    o->detects_http = accepts.http;
+    o->reads_name = accepts.reads_sni;
+    o->has_rules = accepts.has_rules;
+    return accepts.tcp;
+}
+
+/* ---- new connections ---- */
+
+/* The pod's address comes from the table, because a pod may bind its sockets to others. */
+static void
+describe(const struct pod_port *p, const struct gs_netns_ends *ends, struct conn *c)
+{
+    const struct snapshot *root = p->out.worker->root;
+    const struct pod_caller *from = ends->listener_port == POD_INBOUND_PORT ? NULL : caller_of(p);
+    const char *host = from ? cluster_host(root->cluster, &ends->original) : NULL;
+    char text[HOST_BYTES_MAX + 8];
+
+    c->peer = ends->client;
+    for (size_t i = 0; from && i < GS_COUNT(from->pod->ips); i++) {
+        if (from->pod->ips[i].family == ends->client.family)
+            memcpy(c->peer.ip, from->pod->ips[i].ip, sizeof(c->peer.ip));
+    }
+    c->captured.original = ends->original;
+    c->captured.port = ends->original.port;
+    if (host &&
+        snapshot_find(root, gs_slice_str(host), c->captured.port, from->caller.ns).service) {
+        c->captured.host_bytes = (uint16_t)strlen(host);
+        (void)snprintf(text, sizeof(text), "%s:%u", host, c->captured.port);
+    } else {
+        (void)gs_addr_text(&ends->original, text);
+    }
+    c->destination = gs_strdup(text);
+}
+
+static bool
+is_knock(const struct gs_netns_ends *ends)
+{
+    return ends->listener_port == POD_INBOUND_PORT && ends->client.port >= KNOCK_PORT_FIRST &&
+           ends->client.port <= KNOCK_PORT_LAST;
+}
+
+bool
+pod_route_serve(struct pod_port *p, int fd, enum pod_content content)
+{
+    struct worker *w = p->out.worker;
+    struct tcp_options o = { NULL };
+    struct conn client = { NULL }, *c;
+    struct gs_netns_ends ends;
+
+    if (!gs_netns_ends(fd, &ends) || is_knock(&ends)) {
+        gs_fd_close(fd);
+        return false;
+    }
+    if (!(client.stream = stream_tcp_accept(w->loop, fd, NULL, NULL)))
+        return false;
+    gs_list_init(&client.link);
+    describe(p, &ends, &client);
+    o.http = ends.listener_port == POD_INBOUND_PORT ? &p->in.opts : &p->out.opts;
+    if (content == POD_CONTENT_UNKNOWN &&
+        (o.http == &p->in.opts ? plan_inbound(p, &ends, &o) : plan_outbound(p, &client, &o))) {
+        c = tcp_server_start(client.stream, &o, client.destination, &w->conns);
+        c->captured = client.captured;
+        c->peer = client.peer;
+    } else {
+        struct server_conn *http = server_serve(client.stream, o.http, &w->conns);
+
+        if (content == POD_CONTENT_HTTP)
+            server_conn_resume(http, "");
+        conn_replace(&client, server_conn_base(http), GS_SLICE_NONE, false);
+    }
+    gs_free(client.destination);
+    return true;
+}

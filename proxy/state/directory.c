@@ -1,0 +1,72 @@
+/* directory.c - see directory.h. */
+#include "proxy/state/directory.h"
+
+#include <gossamer/base/alloc.h>
+
+struct directory {
+    uint64_t seq;        /* of the snapshot */
+    struct gs_map by_ip; /* its keys are in the snapshot */
+    struct pod_target targets[];
+};
+
+static struct gs_slice
+key_of(const struct gs_addr *a)
+{
+    return gs_slice((const char *)a->ip, a->family == 4 ? 4 : sizeof(a->ip));
+}
+
+static uint32_t
+pods_in(const struct service *s)
+{
+    return s && cluster_is_pod_service(s->name, s->port) ? s->endpoint_count : 0;
+}
+
+/* Two nodes list an address if its former pod is still leaving, or was on a lost node. */
+static struct directory *
+build(const struct worker *w)
+{
+    const struct snapshot *root = w->root;
+    struct directory *d;
+    size_t count = 0;
+
+    for (uint32_t i = 0; i < root->service_count; i++)
+        count += pods_in(root->services[i]);
+    d = gs_alloc(sizeof(*d) + count * sizeof(*d->targets));
+    d->seq = root->seq;
+    gs_map_init(&d->by_ip, w->opts->seed);
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        for (uint32_t k = 0; k < pods_in(root->services[i]); k++) {
+            const struct endpoint *e = &root->services[i]->endpoints[k];
+            struct pod_target *t = gs_map_find(&d->by_ip, key_of(&e->addr));
+
+            if (e->origin || (t && t->endpoint->tier <= e->tier))
+                continue;
+            if (!t)
+                (void)gs_map_put(&d->by_ip, key_of(&e->addr), t = &d->targets[--count]);
+            *t = (struct pod_target){ root->services[i], e };
+        }
+    }
+    return d;
+}
+
+struct pod_target
+directory_find(struct worker *w, const struct gs_addr *address)
+{
+    const struct pod_target *t;
+
+    if (!w->directory || w->directory->seq != w->root->seq) {
+        directory_free(w);
+        w->directory = build(w);
+    }
+    t = gs_map_find(&w->directory->by_ip, key_of(address));
+    return t ? *t : (struct pod_target){ NULL };
+}
+
+void
+directory_free(struct worker *w)
+{
+    if (w->directory)
+        gs_map_fini(&w->directory->by_ip);
+    gs_free(w->directory);
+    w->directory = NULL;
+}

@@ -1,0 +1,24 @@
+/* knock.h - keeps NetworkPolicy in effect. Requests between meshed pods travel between nodes, so
+ * the network plugin never sees them. A knock is a TCP handshake from the calling pod to the real
+ * address and port of the endpoint, which the plugin judges like any connection. Each worker keeps
+ * its own results. `netns` is the calling pod. */
+#pragma once
+
+#include "proxy/state/local.h"
+
+#define KNOCK_VALID_MS 10000
+#define KNOCK_TIMEOUT_MS 1500 /* survives one lost SYN */
+
+struct knock_waiter {
+    struct gs_list link; /* remove it from its list to cancel */
+    void (*done)(struct knock_waiter *w, bool allowed);
+};
+
+/* Both are false without a recent result. They renew an ageing result in the background. */
+bool knock_is_allowed(struct worker *w, uint64_t netns, const struct gs_addr *to);
+bool knock_is_denied(struct worker *w, uint64_t netns, const struct gs_addr *to);
+/* Knocks, and calls waiter->done() from the loop. */
+void knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to,
+                 struct knock_waiter *waiter);
+/* Call when nothing waits any more. False: call it again after worker_part_closed(). */
+bool knock_close(struct worker *w);

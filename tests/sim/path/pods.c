@@ -1,0 +1,202 @@
+/* pods.c - connections that are captured in pods. The first node has the calling pod, and each
+ * instance is a pod on another node. */
+#include <string.h>
+
+#include "tests/sim/path/netns_sim.h"
+#include "tests/sim/path/scenarios.h"
+
+#define VALID_NS (10 * SECOND) /* of a knock's result */
+
+struct result {
+    unsigned status;
+    const struct instance *at; /* NULL: none got the request */
+    uint64_t took_ns;
+};
+
+static struct line *
+open_at(struct mesh *m, struct node *n, uint16_t listener_port, struct gs_addr original)
+{
+    struct gs_addr listener = n->machine->address;
+
+    listener.port = listener_port;
+    netns_sim.original = original;
+    return line_open_from(m, n, &listener);
+}
+
+static struct result
+post(struct mesh *m, struct line *l)
+{
+    struct call *c = call_new(m, &(struct ask){ .method = "POST", .how = "ok" });
+    uint64_t started_ns = machines.now_ns;
+    uint32_t before = l->answers;
+    char text[128];
+
+    (void)snprintf(text, sizeof(text),
+                   "POST / HTTP/1.1\r\nhost: any\r\ncontent-length: 0\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)c->id);
+    line_say(l, text);
+    mesh_until(m, l->answers > before || l->ended);
+    return (struct result){ l->answers > before ? l->answer.status : 0,
+                            c->arrived > 0 ? c->arrivals[0].at : NULL,
+                            machines.now_ns - started_ns };
+}
+
+static struct result
+call(struct mesh *m, struct gs_addr to)
+{
+    struct line *l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, to);
+    struct result r = post(m, l);
+
+    line_close(l);
+    return r;
+}
+
+/* The machine of the third instance only swallows knocks. */
+static void
+begin(struct mesh *m)
+{
+    m->instances[2].listed = false;
+    mesh_publish(m);
+    netns_sim = (struct netns_sim){ .knocks = 0 };
+}
+
+enum denial { REJECTED, DROPPED };
+
+static void
+forbid(struct mesh *m, uint32_t instance, enum denial how)
+{
+    struct machine *silent = m->instances[2].machine;
+
+    machines_cut(m->nodes[0].machine, silent, how == DROPPED);
+    netns_sim.forbidden[instance].at = m->instances[instance].address;
+    netns_sim.forbidden[instance].instead = silent->address;
+    netns_sim.forbidden[instance].instead.port = 1;
+}
+
+static void
+the_application_sees_the_caller(struct mesh *m)
+{
+    struct result r;
+
+    begin(m);
+    r = call(m, CLUSTER_IP);
+    expect(m, r.status == 200 && netns_sim.last.use == GS_NETNS_INBOUND);
+    expect(m, r.at && netns_sim.last.netns == CALLER_NETNS + 1 + r.at->index);
+    expect(m, gs_addr_eq(&netns_sim.last.source, &CALLER_IP));
+}
+
+static void
+an_address_reaches_only_its_pod(struct mesh *m)
+{
+    begin(m);
+    for (uint32_t i = 0; i < 4; i++) {
+        expect(m, call(m, m->instances[i % 2].address).at == &m->instances[i % 2]);
+        expect(m, gs_addr_eq(&netns_sim.last.source, &CALLER_IP));
+    }
+    forbid(m, 0, REJECTED);
+    mesh_run(m, VALID_NS);
+    expect(m, call(m, m->instances[0].address).at == NULL);
+}
+
+static void
+avoids_a_forbidden_endpoint(struct mesh *m, enum denial how)
+{
+    uint32_t slow = 0;
+
+    begin(m);
+    forbid(m, 0, how);
+    for (uint32_t i = 0; i < 100; i++) {
+        struct result r = call(m, CLUSTER_IP);
+
+        expect(m, r.status == 200 && r.at == &m->instances[1]);
+        slow += r.took_ns > SECOND;
+        mesh_run(m, 200 * MS);
+    }
+    expect(m, slow <= 1 && netns_sim.knocks < 40);
+    expect(m, !node_ejects(&m->nodes[0], &m->instances[0]));
+    expect(m, node_counters(&m->nodes[0]).retries[RETRY_CONNECT] == 0);
+}
+
+static void
+a_rejected_endpoint_is_avoided(struct mesh *m)
+{
+    avoids_a_forbidden_endpoint(m, REJECTED);
+}
+
+static void
+a_dropped_endpoint_is_avoided(struct mesh *m)
+{
+    avoids_a_forbidden_endpoint(m, DROPPED);
+}
+
+static void
+a_changed_policy_applies_within_10_s(struct mesh *m)
+{
+    struct line *l;
+    uint64_t changed_ns;
+
+    begin(m);
+    l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, CLUSTER_IP);
+    for (uint32_t i = 0; i < 200; i++) { /* renewals never delay a request */
+        expect(m, post(m, l).took_ns < 100 * MS);
+        mesh_run(m, 100 * MS);
+    }
+    forbid(m, 0, DROPPED);
+    forbid(m, 1, DROPPED);
+    for (changed_ns = machines.now_ns; machines.now_ns - changed_ns < 2 * VALID_NS;) {
+        bool is_late = machines.now_ns - changed_ns >= VALID_NS;
+        struct result r = post(m, l);
+
+        expect(m, !is_late || (r.status == 503 && !r.at));
+        mesh_run(m, 100 * MS);
+    }
+    memset(netns_sim.forbidden, 0, sizeof(netns_sim.forbidden));
+    mesh_run(m, 2 * SECOND);
+    expect(m, post(m, l).status == 200);
+    line_close(l);
+}
+
+static void
+plaintext_and_probes_arrive(struct mesh *m)
+{
+    struct node *n = &m->nodes[1];
+
+    begin(m);
+    for (uint32_t probes = 0; probes < 2; probes++) {
+        struct line *l;
+
+        netns_sim.is_from_host_root = probes;
+        l = open_at(m, n, POD_INBOUND_PORT, m->instances[0].address);
+        expect(m, post(m, l).at == &m->instances[0]);
+        expect(m, netns_sim.last.netns == CALLER_NETNS + 1 && netns_sim.last.source.ip[0] == 192);
+        line_close(l);
+    }
+}
+
+static void
+a_removed_pod_keeps_its_connections(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m);
+    l = open_at(m, &m->nodes[1], POD_INBOUND_PORT, m->instances[0].address);
+    expect(m, post(m, l).status == 200);
+    proxy_pod_remove(m->nodes[1].proxy, CALLER_NETNS + 1);
+    mesh_run(m, 300 * MS);
+    expect(m, post(m, l).status == 200);
+    mesh_until(m, l->ended);
+    line_close(l);
+}
+
+#define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
+
+const struct scenario_of_path pod_scenarios[] = {
+    { "pods.the_application_sees_the_caller", the_application_sees_the_caller, IN_PODS },
+    { "pods.an_address_reaches_only_its_pod", an_address_reaches_only_its_pod, IN_PODS },
+    { "pods.a_rejected_endpoint_is_avoided", a_rejected_endpoint_is_avoided, IN_PODS },
+    { "pods.a_dropped_endpoint_is_avoided", a_dropped_endpoint_is_avoided, IN_PODS },
+    { "pods.a_changed_policy_applies_within_10_s", a_changed_policy_applies_within_10_s, IN_PODS },
+    { "pods.plaintext_and_probes_arrive", plaintext_and_probes_arrive, IN_PODS },
+    { "pods.a_removed_pod_keeps_its_connections", a_removed_pod_keeps_its_connections, IN_PODS },
+    { NULL },
+};
