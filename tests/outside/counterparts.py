@@ -34,12 +34,12 @@ def _run(*args, **kw):
         raise Missing(f"{args[0]} {args[1]} failed: {' '.join(p.stdout.split())[-300:]}")
 
 
-def go(module, package, command=("build",)):
+def go(module, package, command=("build",), **environment):
     """The program of a package. go/MODULE has the versions."""
     source = HERE / "go" / module
     program = _cached(package.rpartition("/")[2], (source / "go.sum").read_text())
     if not program.exists():
-        _run("go", *command, "-buildvcs=false", "-o", program, package, cwd=source)
+        _run("go", *command, "-buildvcs=false", "-o", program, package, cwd=source, env={**os.environ, **environment})
     return str(program)
 
 

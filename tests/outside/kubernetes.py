@@ -9,14 +9,18 @@ import pathlib
 import subprocess
 import sys
 import time
+import traceback
 
 import counterparts
-from kube import lab, traffic
+from kube import changes, conformance, lab, meanings, operating, size, traffic
 
 SKIPPED = 77
 MODES = {"ptp": ("nftables", 2), "bridge": ("iptables", 3)}  # CNI: mode of kube-proxy, nodes
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
-PARTS = {part.__name__.replace("_", "-"): part for part in [traffic.smoke, *BASIC]}
+PARTS = {part.__name__.replace("_", "-"): part for part in [
+    traffic.smoke, *BASIC, meanings.capture, meanings.services, meanings.policies, meanings.egress, operating.commands, operating.vm,
+    changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
+    size.memory, size.descriptors, changes.power, operating.uninstall, operating.helm]}
 
 
 def parse_arguments():
@@ -43,19 +47,20 @@ def run_part(part, skipped):
         part()
     except counterparts.Missing as e:
         skipped.append(f"{part.__name__}: {e}")
-    except (AssertionError, subprocess.TimeoutExpired) as e:
-        lab.report("the part ends early", False, e)
+    except Exception as e:  # the other parts still run
+        line = next(f for f in reversed(traceback.extract_tb(e.__traceback__)) if f.name in (part.__name__, "run_part"))
+        lab.report(f"the part ends in line {line.lineno}", False, f"{type(e).__name__}: {e}")
     print(f"       ({time.monotonic() - began:.0f} s)", flush=True)
 
 
 def run_parts(args, skipped):
     lab.import_host_image()
     lab.has_mesh = not args.no_mesh
-    image = args.image or lab.HOME / "gossamer-image.tar"
+    lab.image = args.image or lab.image
     if not args.image and lab.has_mesh:
         lab.run(lab.ROOT / "mesh/install/release", "pack", lab.HOME, pathlib.Path(counterparts.BIN).resolve().parent)
     if lab.has_mesh:
-        lab.install(image)
+        lab.install()
     else:
         lab.attempt(lab.HERE / "cluster", "kubectl", "create", "-f", lab.EXAMPLE / "chart/crds.yaml")
     for part in args.parts:

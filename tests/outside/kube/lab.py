@@ -20,6 +20,7 @@ DEADLINE_S = 90
 results = []
 namespaces = []  # of the current part
 has_mesh = True
+image = HOME / "gossamer-image.tar"
 
 
 # ---- results ----
@@ -79,6 +80,30 @@ def kubectl(*args, **kw):
 
 def on_node(node, script):
     return attempt(HERE / "cluster", "node", node, "sh", "-c", script)[1]
+
+
+@contextlib.contextmanager
+def beside(*command):
+    """Runs a program on machine 0, which is no node of the cluster."""
+    with open(HOME / "0/log/beside.log", "a") as log:
+        p = subprocess.Popen([HERE / "cluster", "node", "0", "sh", "-c", 'echo $$; exec "$@" >&2', "sh", *command],
+                             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)
+    pid = p.stdout.readline().strip()
+    try:
+        yield
+    finally:
+        on_node(0, f"kill {pid}")
+        p.communicate(timeout=DEADLINE_S)
+
+
+@contextlib.contextmanager
+def api_server_down():
+    cluster("stop", 0, "kube-apiserver")
+    try:
+        yield
+    finally:
+        cluster("start", 0, "kube-apiserver")
+        wait("the API server", lambda: attempt(HERE / "cluster", "kubectl", "get", "--raw", "/readyz")[0] == 0)
 
 
 def nodes():
@@ -246,6 +271,12 @@ def policy(kind, name, **spec):
     return {"apiVersion": f"{group}.istio.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
+def endpoint_slice(name, addresses):
+    return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+            "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+            "endpoints": [{"addresses": [ip]} for ip in addresses], "ports": [{"name": "http", "port": 8080}]}
+
+
 STRICT = policy("PeerAuthentication", "default", mtls={"mode": "STRICT"})
 
 
@@ -260,6 +291,8 @@ def daemons():
 
 def gossamer(*args, node=1):
     """The output of a command, through `kubectl exec`."""
+    if not has_mesh:
+        return ""
     return attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "exec", daemons()[node].name, "--", "gossamer", *args)[1]
 
 
@@ -297,7 +330,7 @@ def logs():
     return attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "logs", "-l", "app.kubernetes.io/name=gossamer", "--prefix", "--tail=25")[1]
 
 
-def install(image):
+def install():
     """The commands of the how-to. If the image has changed, the pods are replaced."""
     cluster("import", image)
     digest, mark = hashlib.sha256(image.read_bytes()).hexdigest(), HOME / "installed"

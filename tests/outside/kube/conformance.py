@@ -1,0 +1,43 @@
+"""Gateway API's conformance suite, built from its Go module. Istio's echo programs replace the suite's image."""
+import pathlib
+import re
+
+import counterparts
+from kube import lab
+
+MODULE = "sigs.k8s.io/gateway-api"
+ECHO = "istio.io/istio/pkg/test/echo/cmd"
+# Every feature that has a mesh test.
+FEATURES = """Mesh HTTPRoute GRPCRoute HTTPRouteParentRefPort HTTPRouteResponseHeaderModification MeshClusterIPMatching MeshConsumerRoute
+    MeshHTTPRouteBackendRequestHeaderModification MeshHTTPRouteNamedRouteRule MeshHTTPRouteQueryParamMatching MeshHTTPRouteRedirectPath
+    MeshHTTPRouteRedirectPort MeshHTTPRouteRewritePath MeshHTTPRouteSchemeRedirect""".split()
+
+
+def conformance():
+    """Gateway API's mesh profiles HTTP and gRPC; needs Go, and leaves conformance.yaml and .log in the build's folder `outside`"""
+    suite = counterparts.go("conformance", f"{MODULE}/conformance", ("test", "-c"))
+    programs = [f"{counterparts.go('echo', f'{ECHO}/{name}', CGO_ENABLED='0')}=/bin/{name}" for name in ("client", "server")]
+    source = counterparts.go_source("conformance", MODULE)
+    image = re.search(r"image: (\S+)", (source / "conformance/mesh/manifests.yaml").read_text())[1]
+    lab.import_image(image, *programs, f"{lab.HOME}/api.crt=/cert.crt", f"{lab.HOME}/api.key=/cert.key", "--", "server")
+    lab.kubectl("apply", "--server-side", "-f", source / "config/crd/standard")
+
+    ns = lab.namespace("late-crds")
+    lab.apply(ns, lab.service("web"), {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "late"},
+                                       "spec": {"parentRefs": [{"group": "", "kind": "Service", "name": "web"}]}})
+    for daemon in lab.daemons().values():
+        lab.expect(f"n{daemon.node} notices the new CRDs", lambda: daemon.run("gossamer", "get", "-n", ns), r"\blate\b(?!-)", lab.DEADLINE_S)
+
+    result = counterparts.FOLDER.resolve() / "conformance.yaml"
+    version = lab.run(counterparts.BIN, "version").split()[3]
+    status, output = lab.attempt(
+        lab.HERE / "cluster", "node", 0, pathlib.Path(suite).resolve(), "-test.v", "-conformance-profiles=MESH-HTTP,MESH-GRPC",
+        f"-supported-features={','.join(FEATURES)}", f"-namespace-labels={lab.LABEL}=enabled",
+        "-organization=gossamer", "-project=gossamer", "-url=README.md", f"-version={version}", "-contact=README.md",
+        f"-report-output={result}", seconds=1800)
+    result.with_suffix(".log").write_text(output)
+    outcomes = re.findall(r"^    --- (PASS|FAIL): TestConformance/(\w+) ", output, re.MULTILINE)
+    for outcome, name in outcomes:
+        lab.report(name, outcome == "PASS")
+    total = sum(path.read_text().count("ShortName:") for path in (source / "conformance/tests/mesh").glob("*.go"))
+    lab.report("the suite passes", status == 0 and len(outcomes) == total, f"{len(outcomes)} of its {total} mesh tests ran; see {result}")

@@ -1,0 +1,184 @@
+"""Pods, Services and policy objects mean what they mean in Kubernetes and Istio."""
+import contextlib
+import sys
+
+from kube import lab
+from kube.lab import STRICT, apply, client, controller, expect, namespace, pod, policy, probe, ready, report, service, settle
+
+OUTSIDE = "192.0.2.1"
+CURL = ["curl", "-fsSm9"]
+
+
+def capture():
+    """init containers, Jobs, opting out, excluded ports, the caller's address and identity"""
+    ns = namespace("capture")
+    apply(ns, {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "friend"}})
+    apply(ns, STRICT, pod("web", 2), service("web"), pod("near", 1), service("near"),
+          client("client", 1), client("friend", 1, spec={"serviceAccountName": "friend"}),
+          client("opted-out", 1, labels={lab.LABEL: "disabled"}), client("host", 1, spec={"hostNetwork": True}),
+          pod("open", 2, annotations={"gossamer.dev/exclude-inbound-ports": "9090"}),
+          client("direct", 1, annotations={"traffic.sidecar.istio.io/excludeOutboundPorts": "9090"}))
+    sidecar = client("sidecar", 1, annotations={"sidecar.istio.io/status": "{}"})
+    sidecar["spec"]["containers"][0]["name"] = "istio-proxy"
+    apply(ns, sidecar)
+    p = ready(ns, 9)
+    settle(ns, web=1, near=1)
+    web, caller = p["web"], p["client"]
+    expect("STRICT is in effect", lambda: p["opted-out"].reaches("http://web/"), False)
+    expect("three kinds of pods are left alone", lambda: {name for name, each in p.items() if "@" not in name and not each.is_captured()},
+           {"opted-out", "host", "sidecar"})
+    for name in ("web", "near"):
+        expect(f"{name} sees the caller's address", lambda: caller.count(f"http://{name}/", "peer"), {caller.ip: 1}, 0)
+    for what, who, url, wanted in [
+        ("a pod calls itself by its Service", web, "http://web/", True),
+        ("a pod calls its own address", web, f"http://{web.ip}:8080/", True),
+        ("a port without a Service works", caller, f"http://{web.ip}:9090/", True),
+        ("a closed port stays closed", caller, f"http://{web.ip}:7070/", False),
+        ("an excluded inbound port is open", p["opted-out"], f"http://{p['open'].ip}:9090/", True),
+        ("the pod's other port is not", p["opted-out"], f"http://{p['open'].ip}:8080/", False),
+        ("an excluded outbound port skips the mesh", p["direct"], f"http://{web.ip}:9090/", False),
+        ("the pod's other calls do not", p["direct"], f"http://{web.ip}:8080/", True),
+    ]:
+        expect(what, lambda: who.reaches(url), wanted, 0)
+    expect("the API server can be reached", lambda: caller.run("curl", "-ksSm9", "https://kubernetes.default/version"), "gitVersion", 0)
+    expect("check names the pod with a sidecar", lambda: lab.gossamer("check"), f"{ns}/sidecar")
+
+    # Under STRICT, these calls work only if the pod is captured before it starts. Nothing is repeated.
+    job = pod("job", None, command=[*CURL, "http://web/"],
+              spec={"restartPolicy": "Never", "initContainers": [{**lab.container([*CURL, "http://web/"]), "name": "init"}]})
+    apply(ns, controller("Job", job, completions=10, parallelism=5, backoffLimit=0))
+    status = lab.wait("the Job", lambda: (s := lab.items("jobs", "-n", ns)[0]["status"]).get("conditions") and s)
+    report("init containers and Jobs are captured from their first call", status.get("succeeded") == 10 and not status.get("failed"),
+           f"{status.get('succeeded', 0)} of 10 pods succeeded")
+
+    apply(ns, policy("AuthorizationPolicy", "friends", rules=[{"from": [{"source": {"principals": [f"cluster.local/ns/{ns}/sa/friend"]}}]}]))
+    for url in ("http://web/", "http://near/", f"http://{web.ip}:8080/"):
+        expect(f"the service account is the identity at {url}", lambda: [p["friend"].reaches(url), caller.reaches(url)], [True, False])
+
+
+def services():
+    """ports, protocols, headless, no selector, ExternalName, affinity, locality, mixed and terminating endpoints"""
+    ns = namespace("services")
+    ports = [{"name": "http-named", "port": 80, "targetPort": "main"}, {"name": "second", "port": 81, "targetPort": 9090, "appProtocol": "http"},
+             {"name": "tcp-third", "port": 82, "targetPort": 8080}]
+    lingering = pod("leaving", 2, lifecycle={"preStop": {"sleep": {"seconds": 25}}}, spec={"terminationGracePeriodSeconds": 26})
+    apply(ns, STRICT, client("client", 1), lingering, service("leaving"),  # STRICT makes a call fail if it skips the mesh
+          *(pod(f"web-{n}", n, "web", {"mixed": "yes"}, ports=[{"name": "main", "containerPort": port}],
+                readinessProbe=probe(httpGet={"port": 8080}, failureThreshold=1)) for n, port in ((1, 8080), (2, 9090))),
+          pod("plain", 2, labels={lab.LABEL: "disabled", "mixed": "yes"}),
+          controller("StatefulSet", pod("set", None), replicas=2, serviceName="set", podManagementPolicy="Parallel"),
+          service("web", ports=ports), service("set", clusterIP="None", ports=[{"name": "http", "port": 8080}]),
+          service("sticky", "web", sessionAffinity="ClientIP"), service("local", "web", internalTrafficPolicy="Local"),
+          service("elsewhere", "leaving", internalTrafficPolicy="Local"), service("mixed", selector={"mixed": "yes"}),
+          service("manual", selector=None), service("manual-meshed", selector=None),
+          service("alias", selector=None, type="ExternalName", externalName=f"sticky.{ns}.svc.cluster.local"))
+    p = ready(ns, 7)
+    apply(ns, lab.endpoint_slice("manual", [p["plain"].ip]), lab.endpoint_slice("manual-meshed", [p["web-2"].ip]))
+    settle(ns, web=6, sticky=2, mixed=2, leaving=1)
+
+    def seen(url, field="pod", **kw):
+        return set(p["client"].count(url, field, 40, **kw))
+
+    for what, url, field, wanted in [
+        ("a named target port differs between pods", "http://web/", "port", {8080, 9090}),
+        ("a second port", "http://web:81/", "port", {9090}),
+        ("a TCP port", "http://web:82/", "pod", {"web-1", "web-2"}),
+        ("a StatefulSet's first name", "http://set-0.set:8080/", "pod", {"set-0"}),
+        ("a StatefulSet's second name", "http://set-1.set:8080/", "pod", {"set-1"}),
+        ("a headless Service", "http://set:8080/", "status", {200}),
+        ("no selector", "http://manual/", "pod", {"plain"}),
+        ("no selector, and a meshed endpoint", "http://manual-meshed/", "pod", {"web-2"}),
+        ("ExternalName", "http://alias/", "status", {200}),
+        ("internalTrafficPolicy", "http://local/", "pod", {"web-1"}),
+        ("meshed and unmeshed pods behind one Service", "http://mixed/", "pod", {"web-1", "web-2", "plain"}),
+    ]:
+        expect(what, lambda: seen(url, field), wanted, 5)
+    expect("an unmeshed pod sees the caller's address", lambda: seen("http://manual/", "peer"), {p["client"].ip}, 0)
+    expect("the address selects the Service, not the Host header", lambda: seen("http://local/", host="leaving"), {"web-1"}, 0)
+    expect("internalTrafficPolicy without a local pod", lambda: p["client"].reaches("http://elsewhere/", seconds=2), False, 0)
+    expect("sessionAffinity", lambda: seen("http://sticky/") in ({"web-1"}, {"web-2"}), True, 0)
+
+    apply(ns, policy("VirtualService", "web", hosts=["web"], http=[{"directResponse": {"status": 418}}]))
+    expect("HTTP rules follow the port's name and appProtocol", lambda: [seen(f"http://web:{port}/", "status") for port in (80, 81, 82)],
+           [{418}, {418}, {200}])
+    p["web-2"].set_status(404)  # fails its probe, but is no reason for an ejection
+    expect("a pod that is not ready gets no calls", lambda: seen("http://mixed/"), {"web-1", "plain"})
+    lab.kubectl("-n", ns, "delete", "pod", "leaving", "--wait=false")
+    lab.wait("the EndpointSlice", lambda: lab.items("endpointslices", "-n", ns, "-l", "kubernetes.io/service-name=leaving")
+             [0]["endpoints"][0]["conditions"]["terminating"])
+    expect("a terminating pod serves while it is the last", lambda: seen("http://leaving/"), {"leaving"}, 0)
+
+
+def weighted(v1, v2, field="weight"):
+    return policy("VirtualService", "web", hosts=["web"], http=[{"route": [
+        {"destination": {"host": "web", "subset": subset}, field: weight} for subset, weight in (("v1", v1), ("v2", v2))]}])
+
+
+SUBSETS = policy("DestinationRule", "web", host="web", subsets=[{"name": v, "labels": {"version": v}} for v in ("v1", "v2")])
+
+
+def policies():
+    """refused objects, and `split` on a route that Kubernetes owns"""
+    ns = namespace("policies")
+    apply(ns, client("client", 1), *(pod(v, 2, "web", {"version": v}) for v in ("v1", "v2")), service("web"), SUBSETS, weighted(100, 0))
+    caller = ready(ns, 3)["client"]
+    settle(ns, web=2)
+
+    def seen():
+        return set(caller.count("http://web/", "pod", 30))
+
+    def events():
+        return lab.kubectl("-n", ns, "events", "--types=Warning")
+
+    expect("a route is in effect", seen, {"v1"})
+    apply(ns, weighted(0, 100, "wieght"))
+    expect("an Event names the refused field", events, r"(?i)virtualservice/web.*route\[0\]\.wieght")
+    expect("the last good version stays", seen, {"v1"}, 0)
+    apply(ns, weighted(100, 0))
+
+    expect("split works on it", lambda: lab.gossamer("split", f"web.{ns}", "v1=0", "v2=100", node=2) and seen(), {"v2"}, 5)
+    expect("get shows the override", lambda: lab.gossamer("get", "-n", ns), "(?i)overrid")
+    expect("check prints the patch", lambda: lab.gossamer("check"), "kubectl.*patch")
+    with_timeout = weighted(100, 0)
+    with_timeout["spec"]["http"][0]["timeout"] = "1s"
+    apply(ns, with_timeout)
+    expect("it outlasts a change of another field",
+           lambda: (caller.count("http://web/?sleep=1.5"), seen()), ({504: 1}, {"v2"}))
+    apply(ns, weighted(50, 50))
+    expect("it ends when the route's weights change", seen, {"v1", "v2"})
+
+    apply(ns, policy("AuthorizationPolicy", "tokens", rules=[{"from": [{"source": {"requestPrincipals": ["*"]}}]}]))
+    expect("an ALLOW that cannot be enforced closes", seen, {403})
+    expect("an Event names its field", events, r"(?i)authorizationpolicy/tokens.*requestPrincipals")
+    lab.kubectl("-n", ns, "delete", "authorizationpolicy", "tokens")
+    expect("deleting it opens again", seen, {"v1", "v2"})
+    apply(ns, policy("AuthorizationPolicy", "sni", action="DENY", rules=[{"when": [{"key": "connection.sni", "values": ["a"]}]}]))
+    expect("a DENY that cannot be enforced closes", seen, {403})
+
+
+@contextlib.contextmanager
+def outside_servers():
+    """HTTP and HTTPS at an address that is not the cluster's."""
+    lab.on_node(0, f"ip address replace {OUTSIDE}/32 dev lo")
+    with lab.beside(sys.executable, lab.HERE / "app.py", "web", "80"), \
+            lab.beside("openssl", "s_server", "-quiet", "-www", "-accept", "443", "-cert", lab.HOME / "api.crt", "-key", lab.HOME / "api.key"):
+        lab.wait("the servers", lambda: "works" in lab.on_node(1, f"curl -sk http://{OUTSIDE}/ https://{OUTSIDE}/ --fail-early && echo works"))
+        yield
+
+
+def reaches_outside(caller, host):
+    """By HTTP and by HTTPS."""
+    return ["status 200" in caller.run(*CURL, "-k", "-o", "/dev/null", "-w", "status %{http_code}", "--connect-to", f"::{OUTSIDE}:", url)
+            for url in (f"http://{host}/", f"https://secure.{host}/")]
+
+
+def egress():
+    """calls that leave the cluster work, and appear in `edges`"""
+    ns = namespace("egress")
+    apply(ns, client("client", 1))
+    caller = ready(ns, 1)["client"]
+    with outside_servers():
+        expect("HTTP and HTTPS work", lambda: reaches_outside(caller, "files.example"), [True, True], 0)
+        expect("the server sees the pod's address", lambda: caller.count(f"http://{OUTSIDE}/", "peer"), {caller.ip: 1}, 0)
+    expect("edges shows the Host", lambda: lab.gossamer("edges"), r"client.* files\.example")
+    expect("edges shows the SNI", lambda: lab.gossamer("edges"), r"client.* secure\.files\.example")

@@ -1,0 +1,157 @@
+"""What the how-to tells an operator to do."""
+import base64
+import json
+import pathlib
+import shutil
+import sys
+
+import counterparts
+from kube import changes, lab, meanings
+from kube.lab import STRICT, SYSTEM, apply, client, expect, gossamer, kubectl, namespace, on_node, pod, policy, ready, report, service
+
+EXEC = [lab.HERE / "cluster", "kubectl", "-n", SYSTEM, "exec", "ds/gossamer", "--", "gossamer"]
+CNI_LIST = "/etc/cni/net.d/10-pods.conflist"
+
+
+def commands():
+    """commands through `kubectl exec`, metrics, and what `check` finds"""
+    ns, _, callers = changes.web_and_clients("commands")
+    callers[0].call(changes.WEB, 10)
+    for command in ["version", "members", "services", "endpoints", "stat", "edges", "events", "why", "get", "analyze", "identity", "authz", "rtt",
+                    "config show", f"explain GET http://web.{ns}/", "keys rotate --yes", "check --wait 80s"]:
+        status, output = lab.attempt(*EXEC, *command.split())
+        report(command, status == 0, output if status else "")
+    expect("the Secret has the rotated key", lambda: mesh_key().split()[:1] == gossamer("keys", "export").split()[:1], True, 60)
+    for node in lab.nodes():
+        expect(f"metrics of n{node}", lambda: on_node(0, f"curl -sSm9 http://10.89.255.{10 + node}:4191/metrics"), "^gossamer_", 0)
+    states = [(p / "status").read_text() for p in lab.daemons()[1].processes() if b"--take-over" in (p / "cmdline").read_bytes()]
+    report("the proxy has no privileges", states and all("Uid:\t0\t" not in s and f"CapPrm:\t{0:016}" in s for s in states))
+
+    before = {p.uid: p.restarts for p in lab.daemons().values()}
+    with lab.load(callers, changes.WEB) as judge:
+        lab.attempt(*EXEC, "run", "--take-over", "--detach")
+        judge("a take-over by hand")
+    expect("it does not end the container", lambda: {p.uid: p.restarts for p in lab.daemons().values()}, before, 0)
+
+    namespace("only-istio", {"istio-injection": "enabled"})
+    kubectl("annotate", "namespace", namespace("only-linkerd", {}), "linkerd.io/inject=enabled")
+    for name in ("only-istio", "only-linkerd"):
+        expect(f"check names the namespace {name}", lambda: gossamer("check"), name)
+
+    config = json.loads(on_node(1, f"cat {CNI_LIST}"))
+    config["plugins"] = [plugin for plugin in config["plugins"] if "gossamer" not in plugin["type"]]
+    lab.cluster("node", 1, "sh", "-c", f"cat >{CNI_LIST}.new; mv {CNI_LIST}.new {CNI_LIST}", data=json.dumps(config))
+    expect("check names a removed CNI entry", lambda: gossamer("check"), "CNI")
+    expect("the entry is restored", lambda: on_node(1, f"cat {CNI_LIST}"), "gossamer")
+
+    kubectl("patch", "clusterrole", "gossamer", "--type=json", "-p", '[{"op": "remove", "path": "/rules/1"}]')
+    try:
+        with lab.api_server_down():  # a running watch is not checked again
+            pass
+        expect("check names a missing permission", lambda: gossamer("check"), "(?i)endpointslices", 60)
+    finally:
+        kubectl("apply", "-k", lab.EXAMPLE)
+    expect("and no longer once it is granted", lambda: "endpointslices" in gossamer("check").lower(), False, 90)
+
+
+def mesh_key():
+    return base64.b64decode(kubectl("-n", SYSTEM, "get", "secret", "gossamer-key", "-o", r"jsonpath={.data.mesh\.key}")).decode()
+
+
+def vm():
+    """a VM calls a pod's Service, and a pod calls the VM's service, by name"""
+    ns = namespace("vm")
+    apply(ns, STRICT, client("client", 1), pod("web", 2), service("web"), service("legacy", selector=None))
+    caller = ready(ns, 2)["client"]
+    folder = lab.HOME / "vm"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    (folder / "key").touch(0o600)
+    (folder / "key").write_text(mesh_key())
+    (folder / "gossamer.yaml").write_text(json.dumps({
+        "node": "vm", "state_dir": f"{folder}/state", "admin": {"socket": "/run/vm.sock"},
+        "gossip": {"join": ["10.89.255.11:4190"], "advertise": "10.89.255.10:4190", "key_file": f"{folder}/key"},
+        "services": [{"name": "legacy", "namespace": ns, "instances": [{"address": "127.0.0.1:8080"}]}]}))
+    command = ["env", "GOSSAMER_SOCKET=/run/vm.sock", pathlib.Path(counterparts.BIN).resolve()]
+
+    def call():
+        return on_node(0, f"curl -sSm9 -w ' %{{http_code}}' http://web.{ns}.svc.cluster.local/")
+
+    with lab.beside(sys.executable, lab.HERE / "app.py", "web", "8080"), lab.beside(*command, "run", "-c", folder / "gossamer.yaml"):
+        with lab.beside(*command, "capture", "run"):
+            expect("the VM calls the pod", call, '"pod": "web"', 30)
+            expect("the pod calls the VM", lambda: caller.count("http://legacy/", "pod"), {"n0": 1}, 30)
+            apply(ns, policy("VirtualService", "web", hosts=["web"], http=[{"directResponse": {"status": 418}}]))
+            expect("a route from kubectl applies on the VM", call, " 418$")
+            kubectl("-n", ns, "delete", "virtualservice", "web")
+            expect("and so does its deletion", call, " 200$")
+        lab.attempt(lab.HERE / "cluster", "node", 0, *command, "leave")
+
+
+def remove_manifests():
+    lab.run(*EXEC, "pods", "uninstall", "--all")
+    kubectl("delete", "-k", lab.EXAMPLE)
+
+
+def expect_no_trace(ns, pods):
+    ready(SYSTEM, 0)
+    left = {p.name: text for p in pods.values() for text in [p.network("sh", "-c", "nft list tables; ip rule show pref 4140; ip -6 rule show pref 4140; "
+                                                                       "ip route show table all | grep 'table 41'")] if text}
+    report("no rule or route is left in the pods", not left, left or "")
+    expect("the CNI entry is gone", lambda: [n for n in lab.nodes() if "gossamer" in on_node(n, f"cat {CNI_LIST}")], [], 0)
+    apply(ns, client("late", 1))
+    now = ready(ns, len({p.uid for p in pods.values()}) + 1)
+    expect("old, unmeshed and new pods reach the Service",
+           lambda: [now[name].count(changes.WEB, count=20) for name in ("client-1", "client-2", "stranger", "late")], [{200: 20}] * 4, 0)
+
+
+def uninstall():
+    """uninstalling leaves every pod working, and installing again captures them"""
+    ns, pods, callers = changes.web_and_clients("uninstall", STRICT, changes.stranger())
+    expect("STRICT is in effect", pods["v1"].is_guarded, True)
+    try:
+        remove_manifests()
+        expect_no_trace(ns, pods)
+    finally:
+        lab.install()
+    expect("running pods join again", lambda: (pods["stranger"].reaches(changes.WEB), callers[0].count(changes.WEB, count=20)), (False, {200: 20}))
+
+
+def helm():
+    """the chart: existing CRDs, providers, `egress: deny`, upgrade and uninstall"""
+    crds = ["virtualservices.networking.istio.io", "ratelimits.gossamer.dev"]
+    values = {"egress": "deny", "providers": [{"name": "llm", "namespace": "helm", "targets": [
+        {"url": f"http://{meanings.OUTSIDE}", "headersSecret": {"name": "provider-keys", "key": "a"}}]}]}
+    release = ["gossamer", lab.EXAMPLE / "chart", "-n", SYSTEM, "--wait", "--timeout=120s"]
+    remove_manifests()
+    try:
+        kubectl("delete", "crd", crds[1])
+        kubectl("patch", "crd", crds[0], "--type=merge", "-p", '{"spec": {"names": {"shortNames": ["theirs"]}}}')
+        kubectl("apply", "-f", lab.EXAMPLE / "namespace.yaml")
+        kubectl("-n", SYSTEM, "create", "secret", "generic", "provider-keys", "--from-literal=a=Authorization: Bearer secret")
+        lab.cluster("helm", "install", *release, "-f", "-", data=json.dumps(values))
+        expect("a missing CRD is created, and an existing one is kept",
+               lambda: kubectl("get", "crd", *crds, "-o", "jsonpath={.items[*].spec.names}"), "theirs.*RateLimit", 0)
+        lab.wait_for_mesh()
+        ns, pods, callers = changes.web_and_clients("helm", STRICT, changes.stranger(), service("llm", selector=None))
+        with meanings.outside_servers():
+            expect("a provider gets its key", lambda: callers[0].count("http://llm/", "key"), {"Bearer secret": 1})
+            expect("egress: deny refuses", lambda: meanings.reaches_outside(callers[0], "files.example"), [False, False], 0)
+            apply(ns, policy("ServiceEntry", "files", hosts=["files.example", "secure.files.example"], resolution="STATIC",
+                             endpoints=[{"address": meanings.OUTSIDE}],
+                             ports=[{"name": "http", "number": 80, "protocol": "HTTP"}, {"name": "tls", "number": 443, "protocol": "TLS"}]))
+            expect("a ServiceEntry allows its hosts", lambda: meanings.reaches_outside(callers[0], "files.example"), [True, True])
+            expect("and no others at that address", lambda: meanings.reaches_outside(callers[0], "other.example"), [False, False], 0)
+            key = mesh_key()
+            with lab.load(callers, changes.WEB) as judge:
+                lab.cluster("helm", "upgrade", *release, "--set", "privileged=true,cni.failOpen=true,networkPolicy=false")
+                ready(SYSTEM, len(lab.nodes()))
+                judge("helm upgrade")
+            report("it keeps the mesh key", key and key == mesh_key())
+            expect("it applies the new values", lambda: meanings.reaches_outside(callers[0], "other.example"), [True, True], 0)
+        lab.cluster("helm", "uninstall", "gossamer", "-n", SYSTEM, "--wait")
+        expect_no_trace(ns, pods)
+    finally:
+        lab.attempt(lab.HERE / "cluster", "helm", "uninstall", "gossamer", "-n", SYSTEM, "--no-hooks")
+        kubectl("delete", "namespace", SYSTEM, "--ignore-not-found")
+        lab.install()
