@@ -35,18 +35,28 @@ put_object(struct nft *t, uint8_t type, uint16_t flags)
     netlink_put_text(&t->request, NFTA_TABLE_NAME, t->table);
 }
 
-static void
-put_table(struct nft *t)
+void
+nft_table(struct nft *t, const char *table, enum nft_lifetime lifetime)
 {
+    t->table = table;
     put_object(t, NFT_MSG_NEWTABLE, NLM_F_CREATE);
+    if (lifetime == NFT_LASTING)
+        return;
     netlink_put_be32(&t->request, NFTA_TABLE_FLAGS, NFT_TABLE_F_OWNER);
     netlink_label(&t->request, "nf_tables with table owners (Linux 5.12)");
 }
 
-static void
-begin_batch(struct nft *t, const char *table, struct gs_buf *text)
+void
+nft_delete_table(struct nft *t, const char *table)
 {
-    *t = (struct nft){ .table = table, .text = text };
+    t->table = table;
+    put_object(t, NFT_MSG_DELTABLE, 0);
+}
+
+void
+nft_begin_update(struct nft *t, struct gs_buf *text)
+{
+    *t = (struct nft){ .text = text };
     netlink_request_init(&t->request);
     put_message(&t->request, NFNL_MSG_BATCH_BEGIN, 0);
 }
@@ -54,9 +64,9 @@ begin_batch(struct nft *t, const char *table, struct gs_buf *text)
 void
 nft_begin(struct nft *t, const char *table, struct gs_buf *text)
 {
-    begin_batch(t, table, text);
-    put_object(t, NFT_MSG_DELTABLE, 0);
-    put_table(t);
+    nft_begin_update(t, text);
+    nft_delete_table(t, table);
+    nft_table(t, table, NFT_OWNED);
 }
 
 gs_err
@@ -77,24 +87,34 @@ nft_commit(struct nft *t, int fd, struct gs_why *why)
     return GS_E_OK;
 }
 
+int
+nft_find_table(int fd, const char *table)
+{
+    struct nft t = { .table = table };
+    int error;
+
+    netlink_request_init(&t.request);
+    put_object(&t, NFT_MSG_GETTABLE, 0);
+    error = netlink_send(fd, &t.request, NULL, NULL);
+    netlink_request_fini(&t.request);
+    return error;
+}
+
 /* Reading a table needs the capability too, but no ownership. That distinguishes the errors. */
 gs_err
 nft_claim(int fd, const char *table, struct gs_why *why)
 {
-    struct nft t = { .table = table };
+    struct nft t;
     int error;
     gs_err e;
 
     if (fd < 0)
         return gs_refuse(why, GS_E_UNSUPPORTED, "the kernel lacks nfnetlink");
-    netlink_request_init(&t.request);
-    put_object(&t, NFT_MSG_GETTABLE, 0);
-    error = netlink_send(fd, &t.request, NULL, NULL);
-    netlink_request_fini(&t.request);
+    error = nft_find_table(fd, table);
     if (error == EPERM)
         return gs_refuse(why, GS_E_DENIED, "capture needs root, with CAP_NET_ADMIN");
-    begin_batch(&t, table, NULL);
-    put_table(&t);
+    nft_begin_update(&t, NULL);
+    nft_table(&t, table, NFT_OWNED);
     e = nft_commit(&t, fd, why);
     if (e == GS_E_UNSUPPORTED && !error) { /* a copy without an owner, from a saved ruleset */
         nft_begin(&t, table, NULL);
@@ -119,6 +139,13 @@ nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int 
 }
 
 void
+nft_flush_chain(struct nft *t)
+{
+    put_object(t, NFT_MSG_DELRULE, 0);
+    netlink_put_text(&t->request, NFTA_RULE_CHAIN, t->chain);
+}
+
+void
 nft_rule(struct nft *t)
 {
     put_object(t, NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND);
@@ -128,9 +155,8 @@ nft_rule(struct nft *t)
 
 /* ---- expressions ---- */
 
-/* Ends the previous one. The caller adds the attributes. */
-static struct netlink_request *
-expression(struct nft *t, const char *name)
+struct netlink_request *
+nft_expression(struct nft *t, const char *name)
 {
     struct netlink_request *r = &t->request;
 
@@ -150,30 +176,42 @@ put_data(struct netlink_request *r, uint16_t type, const void *value, size_t byt
     netlink_end_nest(r);
 }
 
+void
+nft_compare(struct nft *t, uint32_t op, const void *value, size_t bytes)
+{
+    struct netlink_request *r = nft_expression(t, "cmp");
+
+    netlink_put_be32(r, NFTA_CMP_SREG, NFT_REG_1);
+    netlink_put_be32(r, NFTA_CMP_OP, op);
+    put_data(r, NFTA_CMP_DATA, value, bytes);
+}
+
 static void
 equals(struct nft *t, const void *value, size_t bytes)
 {
-    struct netlink_request *r = expression(t, "cmp");
+    nft_compare(t, NFT_CMP_EQ, value, bytes);
+}
 
-    netlink_put_be32(r, NFTA_CMP_SREG, NFT_REG_1);
-    netlink_put_be32(r, NFTA_CMP_OP, NFT_CMP_EQ);
-    put_data(r, NFTA_CMP_DATA, value, bytes);
+void
+nft_load_meta(struct nft *t, uint32_t key)
+{
+    struct netlink_request *r = nft_expression(t, "meta");
+
+    netlink_put_be32(r, NFTA_META_DREG, NFT_REG_1);
+    netlink_put_be32(r, NFTA_META_KEY, key);
 }
 
 static void
 meta_equals(struct nft *t, uint32_t key, const void *value, size_t bytes)
 {
-    struct netlink_request *r = expression(t, "meta");
-
-    netlink_put_be32(r, NFTA_META_DREG, NFT_REG_1);
-    netlink_put_be32(r, NFTA_META_KEY, key);
+    nft_load_meta(t, key);
     equals(t, value, bytes);
 }
 
-static void
-load(struct nft *t, uint32_t header, size_t offset, size_t bytes)
+void
+nft_load(struct nft *t, uint32_t header, size_t offset, size_t bytes)
 {
-    struct netlink_request *r = expression(t, "payload");
+    struct netlink_request *r = nft_expression(t, "payload");
 
     netlink_put_be32(r, NFTA_PAYLOAD_DREG, NFT_REG_1);
     netlink_put_be32(r, NFTA_PAYLOAD_BASE, header);
@@ -181,11 +219,11 @@ load(struct nft *t, uint32_t header, size_t offset, size_t bytes)
     netlink_put_be32(r, NFTA_PAYLOAD_LEN, (uint32_t)bytes);
 }
 
-static void
-mask(struct nft *t, const uint8_t *bits, size_t bytes)
+void
+nft_mask(struct nft *t, const uint8_t *bits, size_t bytes)
 {
     static const uint8_t zeros[16];
-    struct netlink_request *r = expression(t, "bitwise");
+    struct netlink_request *r = nft_expression(t, "bitwise");
 
     netlink_put_be32(r, NFTA_BITWISE_SREG, NFT_REG_1);
     netlink_put_be32(r, NFTA_BITWISE_DREG, NFT_REG_1);
@@ -194,10 +232,10 @@ mask(struct nft *t, const uint8_t *bits, size_t bytes)
     put_data(r, NFTA_BITWISE_XOR, zeros, bytes);
 }
 
-static void
-set_register(struct nft *t, uint32_t number, const void *value, size_t bytes)
+void
+nft_set_register(struct nft *t, uint32_t number, const void *value, size_t bytes)
 {
-    struct netlink_request *r = expression(t, "immediate");
+    struct netlink_request *r = nft_expression(t, "immediate");
 
     netlink_put_be32(r, NFTA_IMMEDIATE_DREG, number);
     put_data(r, NFTA_IMMEDIATE_DATA, value, bytes);
@@ -225,13 +263,13 @@ nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits)
         (void)gs_buf_printf(t->text, "meta nfproto ipv%u ", base->family);
         return;
     }
-    load(t, NFT_PAYLOAD_NETWORK_HEADER,
-         v4 ? offsetof(struct iphdr, daddr) : offsetof(struct ip6_hdr, ip6_dst), bytes);
+    nft_load(t, NFT_PAYLOAD_NETWORK_HEADER,
+             v4 ? offsetof(struct iphdr, daddr) : offsetof(struct ip6_hdr, ip6_dst), bytes);
     (void)gs_buf_printf(t->text, "%s daddr %s", v4 ? "ip" : "ip6", gs_addr_ip_text(base, text));
     if (bits < 8 * bytes) {
         for (unsigned i = 0; i < bits; i++)
             prefix[i / 8] |= (uint8_t)(0x80 >> i % 8);
-        mask(t, prefix, bytes);
+        nft_mask(t, prefix, bytes);
         (void)gs_buf_printf(t->text, "/%u", bits);
     }
     equals(t, base->ip, bytes);
@@ -241,7 +279,7 @@ nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits)
 void
 nft_to_this_host(struct nft *t)
 {
-    struct netlink_request *r = expression(t, "fib");
+    struct netlink_request *r = nft_expression(t, "fib");
 
     netlink_label(r, "nft_fib_inet");
     netlink_put_be32(r, NFTA_FIB_DREG, NFT_REG_1);
@@ -259,15 +297,22 @@ nft_tcp(struct nft *t)
 }
 
 void
+nft_syn(struct nft *t)
+{
+    nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1);
+    nft_mask(t, &(uint8_t){ TH_SYN | TH_ACK }, 1);
+    equals(t, &(uint8_t){ TH_SYN }, 1);
+    (void)gs_buf_put_str(t->text, "tcp flags syn / syn,ack ");
+}
+
+void
 nft_tcp_syn_to(struct nft *t, uint16_t port)
 {
     meta_equals(t, NFT_META_L4PROTO, &(uint8_t){ IPPROTO_TCP }, 1);
-    load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offsetof(struct tcphdr, dest), sizeof(port));
+    nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offsetof(struct tcphdr, dest), sizeof(port));
     equals(t, &(uint16_t){ htons(port) }, sizeof(port));
-    load(t, NFT_PAYLOAD_TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1);
-    mask(t, &(uint8_t){ TH_SYN | TH_ACK }, 1);
-    equals(t, &(uint8_t){ TH_SYN }, 1);
-    (void)gs_buf_printf(t->text, "tcp dport %u tcp flags syn / syn,ack ", port);
+    (void)gs_buf_printf(t->text, "tcp dport %u ", port);
+    nft_syn(t);
 }
 
 /* ---- actions ---- */
@@ -279,9 +324,9 @@ nft_tproxy(struct nft *t, const struct gs_addr *listener)
     char text[GS_ADDR_TEXT];
 
     GS_ASSERT(listener->family == 4);
-    set_register(t, NFT_REG_1, listener->ip, 4);
-    set_register(t, NFT_REG_2, &(uint16_t){ htons(listener->port) }, sizeof(uint16_t));
-    r = expression(t, "tproxy");
+    nft_set_register(t, NFT_REG_1, listener->ip, 4);
+    nft_set_register(t, NFT_REG_2, &(uint16_t){ htons(listener->port) }, sizeof(uint16_t));
+    r = nft_expression(t, "tproxy");
     netlink_label(r, "nft_tproxy");
     netlink_put_be32(r, NFTA_TPROXY_FAMILY, NFPROTO_IPV4);
     netlink_put_be32(r, NFTA_TPROXY_REG_ADDR, NFT_REG_1);
@@ -292,7 +337,7 @@ nft_tproxy(struct nft *t, const struct gs_addr *listener)
 static void
 verdict(struct nft *t, uint32_t code, const char *text)
 {
-    struct netlink_request *r = expression(t, "immediate");
+    struct netlink_request *r = nft_expression(t, "immediate");
 
     netlink_put_be32(r, NFTA_IMMEDIATE_DREG, NFT_REG_VERDICT);
     netlink_nest(r, NFTA_IMMEDIATE_DATA);
@@ -317,7 +362,7 @@ nft_drop(struct nft *t)
 void
 nft_reset(struct nft *t)
 {
-    struct netlink_request *r = expression(t, "reject");
+    struct netlink_request *r = nft_expression(t, "reject");
 
     if (strcmp(r->labels.items[r->labels.count - 1], "nf_tables") == 0)
         netlink_label(r, "nft_reject_inet");

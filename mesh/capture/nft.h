@@ -18,10 +18,18 @@ struct nft {
 /* fd: a socket of NETLINK_NETFILTER. Creates the table if it does not exist.
  * returns  GS_E_DENIED: no CAP_NET_ADMIN; GS_E_IN_USE: another socket owns it; GS_E_UNSUPPORTED */
 gs_err nft_claim(int fd, const char *table, struct gs_why *why) GS_MUST_CHECK;
+int nft_find_table(int fd, const char *table); /* 0: it exists; else a value of errno */
 
 void nft_begin(struct nft *t, const char *table, struct gs_buf *text);
+/* Instead of nft_begin(): a transaction that changes tables in place, and keeps their hooks. */
+void nft_begin_update(struct nft *t, struct gs_buf *text);
+enum nft_lifetime { NFT_OWNED, NFT_LASTING /* it has no owner, and outlives the socket */ };
+/* Creates the table if it does not exist. The following chains belong to it. */
+void nft_table(struct nft *t, const char *table, enum nft_lifetime lifetime);
+void nft_delete_table(struct nft *t, const char *table);
 /* type: "filter", "nat" or "route". hook: NF_INET_*. The following rules belong to it. */
 void nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority);
+void nft_flush_chain(struct nft *t); /* removes the rules that the current chain has so far */
 void nft_rule(struct nft *t);
 /* Frees the transaction. If it fails, nothing has changed, and why names what the kernel lacks. */
 gs_err nft_commit(struct nft *t, int fd, struct gs_why *why) GS_MUST_CHECK;
@@ -33,7 +41,8 @@ void nft_from_loopback(struct nft *t);
 void nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits);
 void nft_to_this_host(struct nft *t);
 void nft_tcp(struct nft *t);
-void nft_tcp_syn_to(struct nft *t, uint16_t port); /* the first packet of a connection */
+void nft_syn(struct nft *t); /* after nft_tcp(): the first packet of a connection */
+void nft_tcp_syn_to(struct nft *t, uint16_t port);
 
 /* ---- actions ---- */
 
@@ -42,3 +51,13 @@ void nft_tproxy(struct nft *t, const struct gs_addr *listener);
 void nft_accept(struct nft *t);
 void nft_drop(struct nft *t);
 void nft_reset(struct nft *t);
+
+/* ---- for further matches and actions; they use register 1, and add no text ---- */
+
+/* Ends the previous expression. The caller adds the attributes. */
+struct netlink_request *nft_expression(struct nft *t, const char *name);
+void nft_load(struct nft *t, uint32_t header, size_t offset, size_t bytes); /* NFT_PAYLOAD_* */
+void nft_load_meta(struct nft *t, uint32_t key);                            /* NFT_META_* */
+void nft_mask(struct nft *t, const uint8_t *bits, size_t bytes);
+void nft_compare(struct nft *t, uint32_t op, const void *value, size_t bytes); /* NFT_CMP_* */
+void nft_set_register(struct nft *t, uint32_t number, const void *value, size_t bytes);

@@ -2,6 +2,7 @@
 #include "mesh/capture/routes.h"
 
 #include <errno.h>
+#include <linux/fib_rules.h>
 #include <linux/rtnetlink.h>
 
 #include <gossamer/addresses.h>
@@ -167,4 +168,34 @@ routes_set(int fd, const struct route *range, struct gs_why *why)
     if (error && error != EEXIST)
         return gs_refuse(why, GS_E_IO, "cannot change the route of the range: %s", strerror(error));
     return e;
+}
+
+/* ---- marked packets ---- */
+
+int
+routes_change_marked(int fd, enum routes_change change, int family, const struct marked_route *m)
+{
+    bool adds = change == ROUTES_ADD;
+    uint16_t flags = adds ? NLM_F_CREATE | NLM_F_EXCL : 0;
+    struct fib_rule_hdr rule = { (uint8_t)family, .table = m->table, .action = FR_ACT_TO_TBL };
+    struct rtmsg route = { .rtm_family = (uint8_t)family,
+                           .rtm_table = m->table,
+                           .rtm_protocol = PROTOCOL,
+                           .rtm_scope = RT_SCOPE_HOST,
+                           .rtm_type = RTN_LOCAL };
+    struct netlink_request r;
+    int error;
+
+    netlink_request_init(&r);
+    netlink_message(&r, adds ? RTM_NEWROUTE : RTM_DELROUTE, flags, &route, sizeof(route));
+    netlink_put(&r, RTA_OIF, &(uint32_t){ LOOPBACK_DEVICE }, sizeof(uint32_t));
+    error = send_and_free(fd, &r, NULL);
+    if (adds && error && error != EEXIST)
+        return error;
+    netlink_request_init(&r);
+    netlink_message(&r, adds ? RTM_NEWRULE : RTM_DELRULE, flags, &rule, sizeof(rule));
+    netlink_put(&r, FRA_PRIORITY, &m->priority, sizeof(m->priority));
+    netlink_put(&r, FRA_FWMARK, &m->mark, sizeof(m->mark));
+    error = send_and_free(fd, &r, NULL);
+    return error == (adds ? EEXIST : ENOENT) ? 0 : error;
 }

@@ -23,3 +23,16 @@ bool routes_decode(struct gs_slice payload, struct route *out);
 gs_err routes_check_free(int fd, const struct route *range, struct gs_why *why) GS_MUST_CHECK;
 /* Adds the route if it is missing, and removes those of other ranges. range NULL: removes all. */
 gs_err routes_set(int fd, const struct route *range, struct gs_why *why) GS_MUST_CHECK;
+
+/* In a pod, packets with a mark are delivered locally, whatever their destination is:
+ *
+ *     ip rule add pref PRIORITY fwmark MARK lookup TABLE
+ *     ip route add local default dev lo table TABLE */
+struct marked_route {
+    uint32_t priority, mark;
+    uint8_t table;
+};
+enum routes_change { ROUTES_ADD, ROUTES_REMOVE };
+/* family: AF_INET or AF_INET6. Returns 0, also if nothing had to change, or a value of errno. */
+int routes_change_marked(int fd, enum routes_change change, int family,
+                         const struct marked_route *m);

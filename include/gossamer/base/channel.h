@@ -10,6 +10,10 @@
 
 struct gs_channel;
 
+struct gs_message_header { /* precedes the bytes on the socket; in host byte order */
+    uint32_t len, type;
+};
+
 struct gs_message {
     uint16_t type;
     int fd; /* -1: none, or the receiver has run out of descriptors */

@@ -14,10 +14,6 @@
 
 #define READS_PER_TURN 256
 
-struct header { /* in host byte order */
-    uint32_t len, type;
-};
-
 struct frame {
     struct gs_list link;
     size_t done, len;
@@ -114,7 +110,7 @@ flush(struct gs_channel *c)
 void
 gs_channel_send(struct gs_channel *c, const struct gs_message *m)
 {
-    struct header h = { (uint32_t)m->bytes.len, m->type };
+    struct gs_message_header h = { (uint32_t)m->bytes.len, m->type };
     struct frame *f = frame_new(sizeof(h) + m->bytes.len, m->fd);
 
     memcpy(f->bytes, &h, sizeof(h));
@@ -152,7 +148,7 @@ static bool
 advance(struct gs_channel *c)
 {
     struct frame *f = c->input;
-    struct header h;
+    struct gs_message_header h;
 
     memcpy(&h, f->bytes, sizeof(h));
     if (h.len > CHANNEL_BYTES_MAX || h.type > UINT16_MAX) {
@@ -237,7 +233,7 @@ gs_channel_new(struct gs_loop *l, int fd, const struct gs_channel_events *events
     };
     (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &c->peer, &(socklen_t){ sizeof(c->peer) });
     c->pidfd = (int)syscall(SYS_pidfd_open, c->peer.pid, 0);
-    c->input = frame_new(sizeof(struct header), -1);
+    c->input = frame_new(sizeof(struct gs_message_header), -1);
     gs_list_init(&c->output);
     GS_ASSERT(uv_poll_init(gs_loop_uv(l), &c->poll, fd) == 0);
     c->poll.data = c;
