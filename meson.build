@@ -91,6 +91,19 @@ if is_variable('mesh_dep')
         dependencies: mesh_dep,
         install: true)
 
+    # The CNI plugin runs on the hosts of a cluster, whatever C library they have. It has its own
+    # objects, because sanitizers do not work in a static program.
+    if not get_option('fuzz') and cc.links('int main(void) { return 0; }',
+            args: '-static', name: 'a static C library')
+        executable('gossamer-cni', 'mesh/pods/plugin.c', 'mesh/pods/cni.c', cni_base_sources,
+            implicit_include_directories: false,
+            include_directories: inc,
+            c_args: ['-ffunction-sections', '-fdata-sections'],
+            link_args: ['-static', '-Wl,--gc-sections'],
+            pie: false,
+            override_options: ['b_sanitize=none', 'b_coverage=false'])
+    endif
+
     if not meson.is_cross_build() # the program has to run here
         datadir = get_option('datadir')
         mandir = get_option('mandir')

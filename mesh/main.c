@@ -9,6 +9,7 @@ static const struct cli_entry commands[] = {
     { "install", cmd_install, "install this binary as a systemd service" },
     { "run", cmd_run, "run a node" },
     { "capture", cmd_capture, "let programs on this machine call services by name" },
+    { "pods", cmd_pods, "run on a Kubernetes node, and capture its pods" },
     { "config", cmd_config, "show the configuration; its help lists every key" },
     { "version", cmd_version, "print the version" },
     { .help = "See what the mesh does" },

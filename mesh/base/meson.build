@@ -50,6 +50,8 @@ base_sources = files(
     'workload.c',
 )
 
+cni_base_sources = files('alloc.c', 'buf.c', 'check.c', 'err.c', 'fsm.c', 'json_out.c', 'slice.c')
+
 # Uses the operating system. The simulator replaces these files (tests/sim/path).
 base_os_sources = files(
     'os/blocked.c',

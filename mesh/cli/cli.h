@@ -219,6 +219,7 @@ int cmd_keys(int argc, char **argv);
 int cmd_leave(int argc, char **argv);
 int cmd_forget(int argc, char **argv);
 int cmd_open(int argc, char **argv);
+int cmd_pods(int argc, char **argv);
 int cmd_state(int argc, char **argv);
 int cmd_members(int argc, char **argv);
 int cmd_register(int argc, char **argv);

@@ -5,6 +5,7 @@
 #include <sched.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -12,16 +13,21 @@
 #include <gossamer/limits.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
+#include <gossamer/base/netns.h>
 #include <gossamer/base/trim.h>
 
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"
+#include "mesh/host/container.h"
 #include "mesh/host/dir.h"
 #include "mesh/host/listeners.h"
 #include "mesh/host/notify.h"
 #include "mesh/node/node_run.h"
+#include "mesh/pods/wire.h"
 
 #define WORKERS_AUTO_MAX 4 /* only busy nodes need more: proxy.workers */
+#define BUFFER_MIN_MB 8
+#define BUFFER_PODS_MAX_MB 1024
 
 /* Processors of the cgroup quota, rounded up. 0: no quota. */
 static unsigned
@@ -64,6 +70,17 @@ workers_auto(void)
     if (n > WORKERS_AUTO_MAX)
         n = WORKERS_AUTO_MAX;
     return n > 0 ? n : 1;
+}
+
+/* Half of the container's limit. Only the DaemonSet gets more than the usual default: elsewhere,
+ * other programs may share the cgroup. */
+static uint32_t
+buffer_auto_mb(const struct node_run_options *o)
+{
+    uint64_t bytes = container_memory_bytes(""), mb = bytes >> 21;
+    uint32_t most = o->has_parent ? BUFFER_PODS_MAX_MB : BUDGET_MB;
+
+    return bytes == 0 ? 0 : mb < BUFFER_MIN_MB ? BUFFER_MIN_MB : mb < most ? (uint32_t)mb : most;
 }
 
 /* Forks twice, so that the node becomes a child of the service manager. Returns CLI_GO_ON in the
@@ -159,6 +176,8 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.notify = &notify;
     o.sockets = &sockets;
     o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
+    o.buffer_mb = buffer_auto_mb(&o);
+    o.ends_container = container_ends_with("", getpid());
     gs_log_queue_start();
     e = node_run(c, &o, &why);
     signal(SIGHUP, SIG_IGN); /* the end of its loop has restored the default */
@@ -182,6 +201,17 @@ ignore_signals(void)
         signal(signals[i], SIG_IGN);
 }
 
+/* The parent has executed /proc/self/exe, so `top` would show "exe". */
+static int
+attach_to_parent(void)
+{
+    if (fcntl(PARENT_CHANNEL_FD, F_GETFD) < 0 || fcntl(PARENT_SOCKETS_FD, F_GETFD) < 0)
+        return cli_fail(CLI_USAGE, "gossamer pods run", "--pods needs a parent process");
+    (void)prctl(PR_SET_NAME, "gossamer");
+    gs_netns_attach(PARENT_SOCKETS_FD);
+    return CLI_GO_ON;
+}
+
 int
 cmd_run(int argc, char **argv)
 {
@@ -196,6 +226,7 @@ cmd_run(int argc, char **argv)
         { 0, "take-over", CLI_SWITCH, &o.take_over, NULL, "replace the running process", { 0 } },
         { 0, "detach", CLI_SWITCH, &detaches, NULL, "go to the background once started", { 0 } },
         { 0, "threads", CLI_VALUE, &threads, "N", "1: run everything on one thread", one },
+        { 0, "pods", CLI_SWITCH, &o.has_parent, NULL, "only for gossamer pods run", { 0 } },
         { 0, "allow-faults", CLI_SWITCH, &o.faults, NULL, "allow gossamer debug block", { 0 } },
     };
     const struct cli_command cmd = {
@@ -207,7 +238,8 @@ cmd_run(int argc, char **argv)
                 "for root, and ~/.config/gossamer/gossamer.yaml for other users, if it exists.\n\n"
                 "--take-over changes the version or the settings of a running node. No request\n"
                 "fails: the old process finishes those in flight, and then exits. If the new one\n"
-                "cannot start, the old one goes on. With systemd, use systemctl reload gossamer.",
+                "cannot start, the old one goes on. With systemd, use systemctl reload gossamer.\n"
+                "The main process of a container refuses a take-over from inside the container.",
         .options = table,
         .option_count = GS_COUNT(table),
     };
@@ -216,6 +248,8 @@ cmd_run(int argc, char **argv)
     int code = cli_parse(&cmd, argc, argv, &operands);
 
     ignore_signals();
+    if (code == CLI_GO_ON && o.has_parent)
+        code = attach_to_parent();
     if (code == CLI_GO_ON)
         code = cli_config_need(&options, &c);
     if (code == CLI_REFUSED && o.take_over)

@@ -44,6 +44,7 @@
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/instances.h"
+#include "mesh/node/pods.h"
 #include "mesh/node/registry.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/node_run.h"
@@ -478,6 +479,7 @@ running_free(struct running *r)
     roster_free(n->peers.members);
     location_free(n->location);
     capture_free(n->capture);
+    node_pods_free(n->pods);
     faults_free(n->faults);
     log_level_free(n->log);
     journal_free(n->journal);
@@ -579,6 +581,7 @@ running_new(struct config *c, const struct node_run_options *o)
     r->takeover = takeover_new(r);
     r->node.on_takeover = takeover_serve;
     r->node.notify = o->notify;
+    r->node.buffer_mb = o->buffer_mb;
     r->config = c;
     r->node.config = c;
     r->node.reload = node_reload_new(r, o->source);
@@ -596,6 +599,8 @@ running_new(struct config *c, const struct node_run_options *o)
     r->h1 = h1_pool_new();
     gs_timer_init(&r->sample, on_sample);
     node_stop_init(r);
+    if (o->has_parent)
+        r->node.pods = node_pods_new(&r->node);
     return r;
 }
 
@@ -626,6 +631,7 @@ void
 running_fail(struct running *r, const char *why)
 {
     (void)gs_refuse(&r->failure, GS_E_INVALID, "%s", why);
+    node_pods_stop(r->node.pods);
     identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
@@ -678,6 +684,7 @@ running_commit(struct running *r, enum supervisor_state state)
     open_gossip(r);
     r->node.duty = NODE_ACTIVE;
     admin_resume(r->admin);
+    node_pods_start(r->node.pods);
     if (r->node.proxy)
         proxy_accept(r->node.proxy,
                      state == SUPERVISOR_RUNNING ? PROXY_ACCEPT_ALL : PROXY_ACCEPT_NODES);
@@ -739,7 +746,7 @@ node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
             e = gs_refuse(why, GS_E_INVALID, "%s", r->failure.text);
         else if (r->node.duty != NODE_RETIRED)
             LOG_INFO("node.stopped", "node=%s", c->node);
-        again = r->stop.again;
+        again = r->stop.again && !o->has_parent; /* that starts a new process */
         running_free(r);
     }
     return e;

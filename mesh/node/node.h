@@ -77,6 +77,7 @@ struct node {
     struct gs_addr gossip_addr; /* as published to other nodes */
     struct location *location;
     struct capture *capture;
+    struct node_pods *pods; /* NULL: `gossamer pods run` did not start this node */
     struct collisions collisions;
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */
@@ -91,6 +92,7 @@ struct node {
     struct gs_list old_reports; /* struct old_process; only valid if there are any */
     struct gs_list old_uses;    /* struct old_use, of those that have reported it */
     void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
+    uint32_t buffer_mb;                          /* see struct node_run_options */
     struct notify *notify;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };

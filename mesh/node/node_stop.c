@@ -31,6 +31,7 @@
 #include "mesh/host/log_level.h"
 #include "mesh/peers/peer_query.h"
 #include "mesh/node/dataplane.h"
+#include "mesh/node/pods.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/running.h"
 #include "mesh/host/notify.h"
@@ -263,6 +264,7 @@ stop_watching(struct running *r)
     supervisor_stop(&r->supervisor);
     location_stop(n->location);
     capture_stop(n->capture);
+    node_pods_stop(n->pods);
     collisions_stop(n);
     node_reload_stop(n->reload);
     node_instances_stop(n);

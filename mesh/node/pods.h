@@ -4,7 +4,9 @@
 
 #include <gossamer/cluster.h>
 
+struct node;
 struct node_pods;
+struct parent_status;
 
 struct pod_ports {
     const uint16_t *items;
@@ -33,6 +35,8 @@ struct pod_capture {
     struct gs_addr ips[2]; /* found in the namespace; family 0: none */
 };
 
+/* These three accept NULL, which is node.pods without a parent. */
+
 /* Replaces all pods. Cheap if nothing has changed. */
 void node_pods_set(struct node_pods *p, const struct pod_list *list);
 /* NULL: the pod is not captured. Borrowed until the next change. */
@@ -40,3 +44,27 @@ const struct pod_capture *node_pods_find(const struct node_pods *p, const char *
 /* changed(arg) is called from the loop when results of node_pods_find() have changed. It must
  * publish the workloads before it returns. */
 void node_pods_on_change(struct node_pods *p, void (*changed)(void *arg), void *arg);
+
+/* ---- for the node; all but the first accept NULL ---- */
+
+struct node_pods *node_pods_new(struct node *n); /* needs PARENT_CHANNEL_FD */
+void node_pods_start(struct node_pods *p);       /* no other process of the node is active */
+void node_pods_update(struct node_pods *p);      /* there is a new snapshot */
+void node_pods_stop(struct node_pods *p);        /* open connections still get sockets */
+void node_pods_free(struct node_pods *p);        /* after the loop has ended */
+
+/* ---- for operators ---- */
+
+struct pod_state {       /* borrowed */
+    const char *name;    /* NAMESPACE/NAME */
+    const char *why_not; /* as in struct pod_spec */
+    const char *error;   /* why its rules are not as they should be; NULL: they are */
+    bool is_captured;
+    bool is_late;      /* it started in the mesh, but without the CNI plugin */
+    bool is_truncated; /* it has more exclusions or probe ports than a plan can hold */
+};
+
+bool node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out); /* *at: 0 */
+const struct parent_status *node_pods_status(const struct node_pods *p);
+const char *node_pods_save_error(const struct node_pods *p); /* of the namespaces; NULL: none */
+void node_pods_uninstall(struct node_pods *p); /* the status shows when that is done */

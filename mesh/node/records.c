@@ -17,6 +17,7 @@
 
 #include "mesh/identity/identity.h"
 #include "mesh/node/capture.h"
+#include "mesh/node/pods.h"
 #include "mesh/node/external.h"
 #include "mesh/node/workloads.h"
 #include "mesh/peers/confirm.h"
@@ -170,6 +171,7 @@ node_records_flush(struct node_records *r)
     external_lookups_tick(&r->lookups);
     publish_own(n);
     capture_on_change(n->capture);
+    node_pods_update(n->pods);
     if (f.seq > 0)
         reap_later(r);
     if (n->on_flushed)

@@ -9,6 +9,7 @@
 #include <gossamer/snapshot.h>
 
 #include "mesh/api/server.h"
+#include "mesh/node/node_run.h"
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
 
@@ -322,6 +323,12 @@ refusal(const struct takeover *t, const struct link *l)
 {
     if (!gs_channel_peer_is_owner(l->channel))
         return "only root and the user of the running process may take over";
+    if (t->running->options->has_parent && gs_channel_peer_uid(l->channel) == 0)
+        return "this node captures pods; to replace it, run kubectl rollout restart on its "
+               "DaemonSet";
+    if (t->running->options->ends_container && gs_channel_peer_pid(l->channel) != 0)
+        return "the container would end with the running process; take over from a new container "
+               "that shares its network, state_dir and admin.socket";
     if (!gs_fsm_is(&t->fsm, TAKEOVER_IDLE))
         return "another take-over is in progress; try again";
     return gs_fsm_is(&t->running->stop.fsm, STOP_NOT) ? NULL : "the running process is stopping";

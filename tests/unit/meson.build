@@ -36,6 +36,7 @@ unit_tests = {
     'build': [config_dep, model_dep],
     'capacity': [config_dep, model_dep, proxy_dep, live_memory_dep],
     'capture': mesh_dep,
+    'pods': mesh_dep,
     'catalog': [config_dep, model_dep],
     'cli': mesh_dep,
     'cli_ask': mesh_dep,

@@ -415,6 +415,8 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_old_processes(l, n);
     put_state(l, n);
     check_identity_put(l, n);
+    if (n->pods)
+        check_pods_put(l, n);
     if (!n->proxy)
         return;
     put_instances(l, n, snapshot_current(n->hub));

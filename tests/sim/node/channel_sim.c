@@ -166,6 +166,13 @@ gs_channel_peer_is_owner(const struct gs_channel *c)
     return true;
 }
 
+uint32_t
+gs_channel_peer_uid(const struct gs_channel *c)
+{
+    (void)c;
+    return 0;
+}
+
 int
 gs_channel_peer_pid(const struct gs_channel *c)
 {

@@ -1,0 +1,89 @@
+/* container.c - see container.h, cgroups(7) and pid_namespaces(7). */
+#include "mesh/host/container.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#include <gossamer/base/file.h>
+
+#define TEXT_BYTES_MAX 65536
+#define UNLIMITED_BYTES (UINT64_C(1) << 60) /* cgroup v1 shows a number above this */
+
+/* Empty: it cannot be read. */
+static struct gs_slice
+read_text(struct gs_buf *text, const char *root, const char *dir, struct gs_slice below,
+          const char *name)
+{
+    char path[PATH_MAX];
+
+    (void)snprintf(path, sizeof(path), "%s%s%.*s/%s", root, dir, GS_SLICE_FMT(below), name);
+    gs_buf_clear(text);
+    return gs_file_read(path, GS_FILE_REGULAR, text, NULL) == GS_E_OK ? gs_buf_slice(text)
+                                                                      : GS_SLICE("");
+}
+
+static uint64_t
+first_number(struct gs_slice text, char end)
+{
+    struct gs_slice word;
+    uint64_t number;
+
+    return gs_slice_cut(&text, end, &word) && gs_slice_to_u64(word, &number) ? number : 0;
+}
+
+/* Most containers have their own cgroup mounted as the top, whatever its path is. */
+static uint64_t
+read_limit(const char *root, const char *mount, struct gs_slice cgroup, const char *name)
+{
+    struct gs_slice value;
+    struct gs_buf text;
+    uint64_t bytes;
+
+    gs_buf_init(&text, TEXT_BYTES_MAX);
+    if ((value = read_text(&text, root, mount, cgroup, name)).len == 0)
+        value = read_text(&text, root, mount, GS_SLICE(""), name);
+    bytes = first_number(value, '\n');
+    gs_buf_fini(&text);
+    return bytes < UNLIMITED_BYTES ? bytes : 0;
+}
+
+uint64_t
+container_memory_bytes(const char *root)
+{
+    struct gs_slice rest, line, id, controllers;
+    struct gs_buf text;
+    uint64_t bytes = 0;
+
+    gs_buf_init(&text, TEXT_BYTES_MAX);
+    rest = read_text(&text, root, "/proc/self", GS_SLICE(""), "cgroup");
+    while (bytes == 0 && gs_slice_cut(&rest, '\n', &line) && gs_slice_cut(&line, ':', &id) &&
+           gs_slice_cut(&line, ':', &controllers) && line.len > 0) {
+        if (controllers.len == 0)
+            bytes = read_limit(root, "/sys/fs/cgroup", line, "memory.max");
+        else if (gs_slice_eq(controllers, GS_SLICE("memory")))
+            bytes = read_limit(root, "/sys/fs/cgroup/memory", line, "memory.limit_in_bytes");
+    }
+    gs_buf_fini(&text);
+    return bytes;
+}
+
+/* These programs run as process 1, and exit when their first child does. */
+bool
+container_ends_with(const char *root, int pid)
+{
+    static const char *const inits[] = { "tini", "docker-init", "dumb-init", "catatonit",
+                                         "podman-init" };
+    bool has_init = false;
+    struct gs_slice name;
+    struct gs_buf text;
+
+    gs_buf_init(&text, TEXT_BYTES_MAX);
+    name = read_text(&text, root, "/proc/1", GS_SLICE(""), "comm");
+    for (size_t i = 0; i < GS_COUNT(inits); i++)
+        has_init = has_init || gs_slice_starts(name, gs_slice_str(inits[i]));
+    has_init =
+        has_init && first_number(read_text(&text, root, "/proc/1/task/1", GS_SLICE(""), "children"),
+                                 ' ') == (uint64_t)pid;
+    gs_buf_fini(&text);
+    return pid == 1 || has_init;
+}

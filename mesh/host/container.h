@@ -1,0 +1,11 @@
+/* container.h - what a container means for this process. root: "" except in tests; it precedes
+ * /proc and /sys. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The memory limit of its cgroup, v1 or v2. 0: there is none. */
+uint64_t container_memory_bytes(const char *root);
+/* Does the container end when this process exits? */
+bool container_ends_with(const char *root, int pid);

@@ -1,0 +1,23 @@
+/* cni.h - the texts of the CNI specification, versions 0.3.0 to 1.1.0. Pure.
+ * Lists belong to other programs, so an edit keeps all bytes outside our entry. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+
+#define CNI_PLUGIN "gossamer-cni" /* the name of the program, and the type of its entry */
+#define CNI_BYTES_MAX (1u << 20)
+
+/* The JSON text of a member of an object. Empty: it has none, or is malformed. */
+struct gs_slice cni_member(struct gs_slice object, const char *key);
+/* The same for a string, without its quotes. Escapes are not decoded. */
+struct gs_slice cni_string(struct gs_slice object, const char *key);
+/* The value of a key in CNI_ARGS, such as "K8S_POD_UID=...;K8S_POD_NAME=...". Empty: none. */
+struct gs_slice cni_argument(struct gs_slice arguments, const char *key);
+
+/* Appends the list to *out, with `entry` as its last plugin, and with no other entry of ours.
+ * entry    a JSON object; empty: the list gets none
+ * returns  GS_E_MALFORMED: it is no list; GS_E_UNSUPPORTED: its version cannot chain plugins */
+gs_err cni_edit_list(struct gs_slice list, struct gs_slice entry, struct gs_buf *out,
+                     struct gs_why *why) GS_MUST_CHECK;
+/* Appends a list whose only plugin is the configuration of a .conf file. */
+void cni_wrap(struct gs_slice configuration, struct gs_buf *out);

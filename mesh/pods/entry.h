@@ -1,0 +1,17 @@
+/* entry.h - installs the CNI plugin on the host: its program, and its entry in the list that the
+ * container runtime uses. All files are replaced by rename. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+
+struct entry_options {
+    const char *conf_dir, *bin_dir;  /* as mounted in this container */
+    const char *socket, *namespaces; /* for the plugin; the same paths on the host */
+    bool fails_open;
+};
+
+/* Changes nothing if all is in place. *changed: the entry was missing or different. */
+gs_err entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
+    GS_MUST_CHECK;
+/* The program stays: the runtime also runs it to delete the pods that it has added. */
+gs_err entry_remove(const char *conf_dir, struct gs_why *why) GS_MUST_CHECK;

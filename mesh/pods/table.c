@@ -1,0 +1,459 @@
+/* table.c - see table.h. Start reading at reconcile(). */
+#include "mesh/pods/table.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+#include <gossamer/base/listener.h>
+#include <gossamer/base/log.h>
+
+#include "mesh/pods/scan.h"
+
+#define SCAN_SOON_MS 10 /* collects the plans that arrive together */
+#define SCAN_MS 2000    /* finds pods that started without the plugin, and repeats what failed */
+
+#define EACH_POD(p, t)                                                                             \
+    GS_LIST_EACH_SAFE(at_, &(t)->pods)                                                             \
+        for (struct pod *p = GS_LIST_ENTRY(at_, struct pod, link); p; p = NULL)
+
+static struct pod *
+find(const struct table *t, const char *uid)
+{
+    EACH_POD(p, t)
+    {
+        if (strcmp(p->plan.uid, uid) == 0)
+            return p;
+    }
+    return NULL;
+}
+
+/* NULL: there are too many. */
+static struct pod *
+find_or_add(struct table *t, const char *uid)
+{
+    struct pod *p = find(t, uid);
+
+    if (p)
+        return p;
+    if (t->count >= PODS_MAX) {
+        LOG_ERROR("pods.too_many", "uid=%s limit=%d", uid, PODS_MAX);
+        return NULL;
+    }
+    p = gs_zalloc(sizeof(*p));
+    p->table = t;
+    p->kept_until_ms = t->loop->now_ms + SCAN_MS;
+    (void)snprintf(p->plan.uid, POD_UID_TEXT, "%s", uid);
+    memcpy(p->report.uid, p->plan.uid, POD_UID_TEXT);
+    gs_list_push_back(&t->pods, &p->link);
+    t->count++;
+    return p;
+}
+
+static void
+close_box(struct pod *p)
+{
+    sockets_forbid(&p->table->sockets, &p->box);
+    sandbox_close(&p->box);
+    p->applied = p->announced = p->report.netns = 0;
+    p->report.by_plugin = false;
+    p->pid = 0;
+}
+
+static void
+drop(struct pod *p)
+{
+    close_box(p);
+    gs_list_remove(&p->link);
+    p->table->count--;
+    gs_free(p);
+}
+
+static bool
+has_rules(const struct pod *p)
+{
+    return p->box.netns && p->box.nftables >= 0;
+}
+
+/* ---- messages ---- */
+
+static void
+send_fd(struct gs_channel *to, uint16_t type, struct gs_slice bytes, int fd)
+{
+    gs_channel_send(to, &(struct gs_message){ type, gs_fd_dup(fd), bytes });
+}
+
+static void
+hand_over(const struct pod *p)
+{
+    struct gs_channel *to = p->table->successor;
+    struct gs_slice uid = gs_slice_str(p->plan.uid);
+
+    if (!to || !has_rules(p))
+        return;
+    send_fd(to, CONTROL_NAMESPACE, uid, p->box.fd);
+    for (uint32_t i = 0; i < p->box.listener_count; i++)
+        send_fd(to, CONTROL_LISTENER, uid, p->box.listeners[i]);
+    send_fd(to, CONTROL_NFTABLES, uid, p->box.nftables);
+}
+
+static void
+send_listeners(struct pod *p)
+{
+    struct pod_listener l = { p->report.netns, p->box.listener_count };
+
+    for (uint32_t i = 0; i < l.count && l.netns && l.netns != p->announced; i++)
+        send_fd(p->table->node, WIRE_LISTENER, gs_slice(&l, sizeof(l)), p->box.listeners[i]);
+    p->announced = l.netns;
+}
+
+static void
+send_report(struct pod *p)
+{
+    if (!p->table->node)
+        return;
+    gs_channel_send(
+        p->table->node,
+        &(struct gs_message){ WIRE_REPORTS, -1, gs_slice(&p->report, sizeof(p->report)) });
+    send_listeners(p);
+}
+
+/* ---- one pod ---- */
+
+static struct pod_plan
+effective_plan(const struct pod *p)
+{
+    struct pod_plan plan = p->plan;
+
+    plan.served = 0;
+    if (p->table->duty == TABLE_RELEASING) {
+        plan.guard = GUARD_AS_IT_IS;
+        plan.mode = POD_DIRECT;
+    } else if (p->table->duty == TABLE_REMOVING && plan.mode == POD_CAPTURED) {
+        plan.guard = GUARD_OFF;
+        plan.mode = POD_RELEASING;
+    }
+    return plan;
+}
+
+static void
+answer_plugin(struct pod *p, const struct pod_plan *plan)
+{
+    const char *why =
+        p->report.error.text[0] ? p->report.error.text : "the proxy is not ready for it";
+
+    if (!p->plugin || p->table->duty == TABLE_RELEASING)
+        return;
+    if (plan->mode == POD_CAPTURED && (!p->applied || p->plan.served != p->box.netns)) {
+        gs_channel_send(p->plugin, &(struct gs_message){ CONTROL_WAIT, -1, gs_slice_str(why) });
+        return;
+    }
+    gs_channel_send(p->plugin, &(struct gs_message){ CONTROL_START, -1 });
+    p->plugin = NULL;
+}
+
+static gs_err
+apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
+{
+    uint64_t hash = gs_hash(plan, sizeof(*plan), 0) | 1;
+    bool had_rules = has_rules(p), was_captured = p->report.netns != 0;
+    gs_err e;
+
+    if (p->applied == hash)
+        return GS_E_OK;
+    p->applied = 0;
+    if ((e = sandbox_apply(&p->box, plan, why)) != GS_E_OK) {
+        if (!had_rules)
+            sandbox_close_sockets(&p->box);
+        return e;
+    }
+    p->applied = hash;
+    p->report.netns = plan->mode == POD_CAPTURED ? p->box.netns : 0;
+    memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
+    sockets_allow(&p->table->sockets, &p->box);
+    if (p->report.netns && !was_captured)
+        hand_over(p);
+    return GS_E_OK;
+}
+
+static bool
+writes_rules(const struct table *t)
+{
+    return t->duty != TABLE_WAITING && t->duty != TABLE_RETIRED;
+}
+
+/* A pod that was captured keeps its namespace until it ends, because its connections need sockets.
+ * Another one may have a guard from before it left the mesh, while no parent ran. */
+static void
+reconcile(struct pod *p)
+{
+    struct pod_plan plan = effective_plan(p);
+    struct pod_report former = p->report;
+    struct gs_why why = { "" };
+    gs_err e = GS_E_OK;
+
+    if (!p->has_plan || !writes_rules(p->table))
+        return;
+    if (plan.mode == POD_CAPTURED || has_rules(p)) {
+        p->is_clean = false;
+        if (p->box.netns)
+            e = apply(p, &plan, &why);
+    } else if (p->box.netns && plan.guard == GUARD_OFF) {
+        e = sandbox_clean(&p->box, &why);
+        p->is_clean = e == GS_E_OK;
+        close_box(p);
+    }
+    p->report.error = e == GS_E_OK ? (struct gs_why){ "" } : why;
+    if (memcmp(&former, &p->report, sizeof(former)) != 0)
+        send_report(p);
+    answer_plugin(p, &plan);
+}
+
+/* ---- finding namespaces ---- */
+
+static bool
+is_missing(const struct pod *p)
+{
+    if (!p->has_plan || p->is_clean || p->plugin)
+        return false;
+    if (p->plan.mode != POD_CAPTURED)
+        return !p->box.netns;
+    return p->pid == 0 || scan_netns(p->pid) != p->box.netns;
+}
+
+/* A pod gets a new sandbox if its first one fails, and keeps its UID. */
+static void
+look_up(struct pod *p, const struct scan *s)
+{
+    const struct scan_item *item = scan_find(s, p->plan.uid, p->box.netns);
+    struct sandbox box;
+
+    p->is_clean = !item && p->plan.mode != POD_CAPTURED;
+    if (item && item->netns != p->box.netns && sandbox_open(&box, scan_open(item)) == GS_E_OK) {
+        close_box(p);
+        p->box = box;
+        send_report(p);
+    }
+    if (item && item->netns == p->box.netns)
+        p->pid = item->pid;
+}
+
+static void
+on_scan(struct gs_timer *timer)
+{
+    struct table *t = GS_CONTAINER(timer, struct table, scan);
+    struct scan s = { 0 };
+    bool has_run = false;
+
+    EACH_POD(p, t)
+    {
+        if (is_missing(p)) {
+            if (!has_run)
+                scan_run(&s);
+            has_run = true;
+            look_up(p, &s);
+        }
+        if (p->has_plan) {
+            reconcile(p);
+        } else if (!p->plugin && t->loop->now_ms >= p->kept_until_ms) {
+            close_box(p);
+            send_report(p);
+            drop(p);
+        }
+    }
+    gs_free(s.found.items);
+    gs_loop_arm(t->loop, timer, SCAN_MS);
+}
+
+static void
+scan_soon(struct table *t)
+{
+    if (t->duty == TABLE_CAPTURING &&
+        (!gs_timer_armed(&t->scan) || t->scan.due_ms > t->loop->now_ms + 2 * SCAN_SOON_MS))
+        gs_loop_arm(t->loop, &t->scan, SCAN_SOON_MS);
+}
+
+gs_err
+table_clean_others(const struct table *t, struct gs_why *why)
+{
+    gs_err result = GS_E_OK, e;
+    struct scan s;
+
+    scan_run(&s);
+    for (size_t i = 0; i < s.found.count; i++) {
+        const struct pod *p = t ? find(t, s.found.items[i].uid) : NULL;
+        struct sandbox box;
+
+        if ((p && has_rules(p)) || sandbox_open(&box, scan_open(&s.found.items[i])) != GS_E_OK)
+            continue;
+        if ((e = sandbox_clean(&box, why)) != GS_E_OK)
+            result = e;
+        sandbox_close(&box);
+    }
+    gs_free(s.found.items);
+    return result;
+}
+
+/* ---- the node ---- */
+
+void
+table_set_duty(struct table *t, enum table_duty duty)
+{
+    t->duty = duty;
+    gs_loop_disarm(t->loop, &t->scan);
+    EACH_POD(p, t)
+    {
+        if (duty == TABLE_RETIRED) /* a copy here would make pods wait if the new parent dies */
+            sandbox_close_sockets(&p->box);
+        reconcile(p);
+    }
+    if (duty == TABLE_CAPTURING)
+        on_scan(&t->scan);
+}
+
+/* The reports come first, and in one message: a node that takes over needs all from its start. */
+void
+table_set_node(struct table *t, struct gs_channel *node)
+{
+    struct gs_buf reports;
+
+    t->node = node;
+    if (!node)
+        return;
+    gs_buf_init(&reports, CHANNEL_BYTES_MAX);
+    EACH_POD(p, t)
+    {
+        p->has_plan = false;
+        p->announced = 0;
+        (void)gs_buf_put(&reports, &p->report, sizeof(p->report));
+    }
+    gs_channel_send(node, &(struct gs_message){ WIRE_REPORTS, -1, gs_buf_slice(&reports) });
+    gs_buf_fini(&reports);
+    EACH_POD(p, t)
+    send_listeners(p);
+}
+
+void
+table_plan(struct table *t, const struct pod_plan *plan)
+{
+    struct pod *p = find_or_add(t, plan->uid);
+
+    if (!p)
+        return;
+    p->plan = *plan;
+    p->has_plan = true;
+    reconcile(p);
+    if (!p->box.netns && !p->is_clean)
+        scan_soon(t);
+}
+
+void
+table_forget(struct table *t, const char *uid)
+{
+    struct pod *p = find(t, uid);
+
+    if (p)
+        drop(p);
+}
+
+/* ---- the plugin ---- */
+
+bool
+table_add(struct table *t, const char *uid, int fd, struct gs_channel *plugin)
+{
+    struct sandbox box;
+    struct pod *p;
+
+    if (sandbox_open(&box, fd) != GS_E_OK)
+        return false;
+    if (!(p = find_or_add(t, uid)) || p->box.netns == box.netns) {
+        sandbox_close(&box);
+    } else {
+        close_box(p);
+        p->box = box;
+        p->report.by_plugin = true;
+        send_report(p);
+    }
+    if (!p)
+        return false;
+    p->plugin = plugin;
+    reconcile(p);
+    return true;
+}
+
+bool
+table_plugin_left(struct table *t, const struct gs_channel *plugin)
+{
+    bool has_waited = false;
+
+    EACH_POD(p, t)
+    {
+        if (p->plugin == plugin) {
+            p->plugin = NULL;
+            has_waited = true;
+        }
+    }
+    return has_waited;
+}
+
+/* ---- other parents ---- */
+
+void
+table_set_successor(struct table *t, struct gs_channel *successor)
+{
+    t->successor = successor;
+    EACH_POD(p, t)
+    hand_over(p);
+}
+
+void
+table_inherit(struct table *t, const struct gs_message *m)
+{
+    char uid[POD_UID_TEXT];
+    struct pod *p = m->fd >= 0 && wire_read_uid(m->bytes, uid) ? find_or_add(t, uid) : NULL;
+
+    if (p && m->type == CONTROL_NAMESPACE) {
+        close_box(p);
+        (void)!sandbox_open(&p->box, m->fd);
+    } else if (p && p->box.netns && m->type == CONTROL_LISTENER &&
+               p->box.listener_count < POD_LISTENERS) {
+        p->box.listeners[p->box.listener_count++] = m->fd;
+    } else if (p && p->box.netns && m->type == CONTROL_NFTABLES && !has_rules(p)) {
+        p->box.nftables = m->fd;
+        sandbox_find_addresses(&p->box);
+        memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
+        p->report.netns = p->box.listener_count > 0 ? p->box.netns : 0;
+        p->report.by_plugin = true; /* not late, as far as this process can see */
+        sockets_allow(&t->sockets, &p->box);
+        send_report(p);
+        reconcile(p);
+    } else if (m->fd >= 0) {
+        close(m->fd);
+    }
+}
+
+/* ---- start and end ---- */
+
+gs_err
+table_init(struct table *t, struct gs_loop *loop, struct gs_why *why)
+{
+    *t = (struct table){ .loop = loop };
+    gs_list_init(&t->pods);
+    gs_timer_init(&t->scan, on_scan);
+    return sockets_start(&t->sockets, why);
+}
+
+void
+table_clear(struct table *t)
+{
+    EACH_POD(p, t)
+    drop(p);
+    table_set_duty(t, TABLE_WAITING);
+}
+
+void
+table_fini(struct table *t)
+{
+    sockets_stop(&t->sockets);
+}

@@ -1,0 +1,102 @@
+/* wire.h - the messages of the parent process, on channels of base/channel.h.
+ *
+ * The node is always the same binary as its parent, so their messages are plain structs. The other
+ * peers may have another version: never change the numbers or the formats of `enum control`. */
+#pragma once
+
+#include <gossamer/base/err.h>
+#include <gossamer/cluster.h>
+
+#define PARENT_CHANNEL_FD 3 /* the node inherits these */
+#define PARENT_SOCKETS_FD 4 /* see base/netns.h */
+
+#define POD_UID_TEXT 40
+#define POD_LISTENERS 4                     /* outbound and inbound, for IPv4 and IPv6 */
+#define POD_PORTS_MAX 64                    /* ranges in each list of ports */
+#define POD_SUBNETS_MAX 64                  /* that a pod excludes */
+#define PODS_MAX 2048                       /* on one node; kubelet's default is 110 */
+#define NAMESPACES_FILE "meshed-namespaces" /* in state_dir; a name on each line */
+
+/* ---- between the node and its parent ---- */
+
+enum wire {
+    /* From the node. */
+    WIRE_ACTIVE,    /* it runs, and no other process of the node does */
+    WIRE_PLAN,      /* struct pod_plan */
+    WIRE_FORGET,    /* the UID of a pod that has ended */
+    WIRE_COMPLETE,  /* it is ready, and has sent the plans of all pods */
+    WIRE_STOPPING,  /* it will soon accept no more connections */
+    WIRE_RETIRED,   /* the node of another parent has taken over */
+    WIRE_UNINSTALL, /* see `gossamer pods uninstall` */
+    /* From the parent. */
+    WIRE_REPORTS,  /* an array of struct pod_report */
+    WIRE_LISTENER, /* struct pod_listener, with the socket */
+    WIRE_STATUS,   /* struct parent_status */
+};
+
+enum pod_mode {
+    POD_DIRECT,    /* connections are not captured */
+    POD_RELEASING, /* the same, but other nodes may still knock */
+    POD_CAPTURED,
+};
+
+enum pod_guard {
+    GUARD_OFF,
+    GUARD_ON,
+    GUARD_AS_IT_IS, /* the node cannot decide before the pod is a workload */
+};
+
+struct port_ranges {
+    uint32_t count;
+    struct port_range {
+        uint16_t first, last;
+    } items[POD_PORTS_MAX];
+};
+
+struct pod_plan { /* what the node asks for; compared with memcmp(), so clear the padding */
+    char uid[POD_UID_TEXT];
+    uint64_t served; /* the namespace that all workers serve, so its containers may start; or 0 */
+    uint32_t mode, guard;
+    struct port_ranges probes, excluded_inbound, excluded_outbound;
+    uint32_t subnet_count;
+    struct cluster_subnet subnets[POD_SUBNETS_MAX]; /* excluded outbound */
+};
+
+struct pod_report { /* what the parent has done; compared in the same way */
+    char uid[POD_UID_TEXT];
+    uint64_t netns; /* 0: the pod is not captured */
+    struct gs_addr ips[2];
+    bool by_plugin;      /* the capture preceded its containers */
+    struct gs_why error; /* why it differs from the plan; empty: it does not */
+};
+
+struct pod_listener {
+    uint64_t netns;
+    uint32_t count; /* of this namespace; their messages follow each other */
+};
+
+struct parent_status {
+    struct gs_why proof;   /* why capture does not work on this machine; empty: it does */
+    struct gs_why cni;     /* why the plugin is not installed; the same */
+    uint64_t restored_ms;  /* monotonic; when another program last removed the entry; 0: never */
+    struct gs_why removal; /* what an uninstallation has left */
+    bool is_uninstalled;
+};
+
+/* Each validates the bytes of a message. Pure. */
+bool wire_read_uid(struct gs_slice bytes, char out[POD_UID_TEXT]);
+bool wire_read_plan(struct gs_slice bytes, struct pod_plan *out);
+
+/* ---- on the parent's socket ---- */
+
+enum control {
+    CONTROL_READY = 1, /* asks; the reply has the reason why it is not, or is empty */
+    CONTROL_ADD,       /* from the plugin: the UID of a pod, with its namespace */
+    CONTROL_WAIT,      /* to it: the pod must be captured, and why that is not done yet */
+    CONTROL_START,     /* to it: the containers may start */
+    CONTROL_HAND_OVER, /* from a new parent; it gets all pods, and later each new one */
+    CONTROL_NAMESPACE, /* to it, each with a UID and a descriptor: begins a pod */
+    CONTROL_LISTENER,
+    CONTROL_NFTABLES, /* ends the pod */
+    CONTROL_ALL_SENT,
+};
