@@ -20,6 +20,7 @@ struct fetch {
     struct stream *stream;
     struct gs_buf request; /* sent once it is connected */
     struct h1 codec;
+    const struct fetch_tls *tls;
     /* FETCH_HTTP2 */
     struct h2 *session;
     struct side reply;
@@ -147,11 +148,12 @@ static void
 sink_ended(void *sink, enum stream_end how)
 {
     struct fetch *f = sink;
+    const char *failure = tls_failure(f->stream);
     struct gs_why why;
 
     if (how == STREAM_EOF && f->protocol == FETCH_HTTP1)
         (void)h1_feed_eof(&f->codec, &why);
-    end(f, how == STREAM_REFUSED ? "connection refused" : "connection closed");
+    end(f, failure ? failure : how == STREAM_REFUSED ? "connection refused" : "connection closed");
 }
 
 static void
@@ -165,6 +167,13 @@ sink_connected(void *sink)
 {
     struct fetch *f = sink;
 
+    if (f->tls && !tls_is_used(f->stream)) {
+        stream_tcp_watch_peer(f->stream);
+        f->stream = tls_connect(f->stream, f->tls->context,
+                                &(struct tls_server){ .sni = f->tls->name, .names = f->tls->name },
+                                f->stream->sink_ops, f);
+        return;
+    }
     f->connected = true;
     if (f->protocol == FETCH_TCP)
         end(f, NULL);
@@ -306,10 +315,12 @@ fetch_start(const struct fetch_options *o)
 
     GS_ASSERT(o->timeout_ms > 0);
     GS_ASSERT(!o->socket || o->protocol != FETCH_TCP);
+    GS_ASSERT(!o->tls || (o->protocol == FETCH_HTTP1 && !o->socket));
     *f = (struct fetch){ .loop = o->loop,
                          .protocol = o->protocol,
                          .events = o->events,
                          .arg = o->arg,
+                         .tls = o->tls,
                          .timeout_ms = o->timeout_ms };
     h.has_length = o->body.len > 0;
     h.length = o->body.len;

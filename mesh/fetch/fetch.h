@@ -9,6 +9,7 @@
 #include <gossamer/base/addr.h>
 #include <gossamer/base/loop.h>
 #include <gossamer/h1.h>
+#include <gossamer/tls.h>
 
 struct fetch;
 
@@ -16,6 +17,11 @@ enum fetch_protocol {
     FETCH_TCP,   /* only connect */
     FETCH_HTTP1, /* HTTP/1.1 */
     FETCH_HTTP2, /* with prior knowledge, as gRPC */
+};
+
+struct fetch_tls { /* read when the connection is made, so its members may change */
+    struct tls_context *context;
+    const char *name; /* or the IP address, that the server's certificate must have */
 };
 
 struct fetch_result {
@@ -31,12 +37,13 @@ struct fetch_events { /* their arguments are borrowed; all but `closed` may be N
     void (*closed)(void *arg, const struct fetch_result *r); /* always; the fetch is freed next */
 };
 
-struct fetch_options { /* borrowed until fetch_start() returns, except for events and pool */
+struct fetch_options { /* borrowed until fetch_start() returns, except for events, pool and tls */
     struct gs_loop *loop;
     enum fetch_protocol protocol;
     struct gs_addr address;
-    const char *socket;   /* the path of a unix socket instead; NULL: use the address */
-    struct h1_pool *pool; /* for FETCH_HTTP1 */
+    const char *socket;          /* the path of a unix socket instead; NULL: use the address */
+    struct h1_pool *pool;        /* for FETCH_HTTP1 */
+    const struct fetch_tls *tls; /* for FETCH_HTTP1 to an address; NULL: plaintext */
     /* Uses method, authority, path, fields and te_trailers. Not CONNECT. */
     struct head request;
     struct gs_slice body;
