@@ -104,6 +104,41 @@ const char *model_take_lookup(struct model *m);
 /* After a failure, the last addresses stay in use. True: the model needs a flush. */
 bool model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r);
 
+/* ---- Kubernetes Services ---- */
+
+/* Nodes also publish some pods that are not captured, with this label. Such an instance is no
+ * endpoint: it permits plaintext to its address, and supplies the labels for subsets. */
+#define MODEL_UNMESHED_LABEL "gossamer.dev/unmeshed"
+#define MODEL_UNMESHED_SOON "soon" /* as its value: the pod's own node still serves it */
+
+struct model_cluster_endpoint { /* of an EndpointSlice */
+    struct gs_addr addr;        /* family 0: only the port, for an ExternalName */
+    enum endpoint_tier tier;    /* healthy, draining or pending */
+    const char *host;           /* the name of its node, or the ExternalName; may be "" */
+    const char *zone;           /* may be "" */
+    bool is_expected;           /* its node will publish it, if that node is a member */
+};
+
+struct model_cluster_port {
+    uint16_t port;
+    enum workload_protocol protocol;
+    const struct model_cluster_endpoint *endpoints;
+    size_t endpoint_count;
+};
+
+struct model_cluster_service {
+    struct gs_slice ns, name;
+    const struct model_cluster_port *ports;
+    size_t port_count;  /* 0: the Service is deleted */
+    bool has_affinity;  /* sessionAffinity: ClientIP */
+    bool is_node_local; /* internalTrafficPolicy: Local */
+};
+/* Adds, replaces or removes a Service (copied). Its endpoints are used beside those that nodes
+ * publish, if they are not meshed. Other nodes do not learn about them. */
+void model_set_cluster_service(struct model *m, const struct model_cluster_service *s);
+/* Does an active DestinationRule define subsets for this host, "NAME.NS"? */
+bool model_has_subsets(const struct model *m, struct gs_slice host);
+
 /* ---- other nodes ---- */
 
 enum model_node_state {
@@ -144,6 +179,9 @@ struct model_record { /* borrowed; everything is copied */
     uint64_t transaction; /* 0: written on its own */
     uint32_t transaction_count;
     struct gs_digest hash;
+    /* Why a newer version in Kubernetes is refused; NULL: it is not. The value is then the last
+     * good version, or empty. */
+    const char *refusal;
 };
 
 /* The current version of a policy record. If it cannot be used, it is listed as rejected, and the
@@ -281,6 +319,7 @@ struct model_object { /* borrowed until the next change */
     const struct policy_object *object; /* newest; NULL if rejected */
     const struct policy_object *active; /* may be NULL */
     const char *why;                    /* NULL if active */
+    bool from_cluster;                  /* Kubernetes owns it */
 };
 
 bool model_find_object(const struct model *m, enum policy_kind kind, struct gs_slice ns,
@@ -301,6 +340,7 @@ struct model_object_status { /* borrowed until the next change */
     enum model_state state;                    /* since the last flush */
     bool deleted;                              /* the newest version is a deletion */
     struct gs_version version, active_version; /* generation 0: none */
+    uint64_t cluster_hash; /* of the active value, if Kubernetes owns it; else 0 */
     const char *why;
 };
 /* Like model_next_object(), but includes objects that were deleted recently. */

@@ -697,7 +697,8 @@ struct policy_object {
 
 const char *policy_kind_name(enum policy_kind k); /* "VirtualService"; "?" for an unknown number */
 const char *policy_kind_api(enum policy_kind k);  /* "networking.istio.io/v1" */
-bool policy_kind_routes(enum policy_kind k);      /* objects of this kind can affect requests */
+const char *policy_kind_older(enum policy_kind k, size_t i); /* "v1beta1", ...; then NULL */
+bool policy_kind_routes(enum policy_kind k); /* objects of this kind can affect requests */
 bool policy_kind_guards(enum policy_kind k); /* they control access, so no part may be skipped */
 bool policy_kind_has_parents(enum policy_kind k); /* HTTPRoute or GRPCRoute */
 /* By name, plural, lower case or short name: "VirtualService", "virtualservices", "vs". */
@@ -709,6 +710,12 @@ const char *policy_key(enum policy_kind kind, struct gs_slice ns, struct gs_slic
                        char out[POLICY_KEY_TEXT]);
 gs_err policy_key_parse(struct gs_slice key, enum policy_kind *kind, struct gs_slice *ns,
                         struct gs_slice *name) GS_MUST_CHECK;
+
+/* An object that Kubernetes owns has this annotation. Its value is one of the next two. */
+#define POLICY_SOURCE "gossamer.dev/source"
+#define POLICY_SOURCE_CLUSTER "kubernetes"
+#define POLICY_SOURCE_CLOSED "kubernetes-refused" /* it closes what a refused policy selects */
+struct gs_slice policy_source(const struct policy_object *o); /* empty: an operator applied it */
 
 /* Checks what types and limits cannot express: sums, names, regular expressions. Used for manifests
  * and for records. Adds to problems; GS_E_INVALID if it added an error. */

@@ -8,6 +8,8 @@
 void
 catalog_init(struct catalog *c, const struct model_options *o)
 {
+    struct gs_id last; /* so that the endpoints of nodes come first */
+
     *c = (struct catalog){ .changed = true, .retry_ms = UINT64_MAX, .withdraw_ms = UINT64_MAX };
     c->self = owners_new(c, &o->id);
     owners_set_name(c->self, o->node, o->zone);
@@ -16,6 +18,10 @@ catalog_init(struct catalog *c, const struct model_options *o)
     c->outside = owners_new(c, &(struct gs_id){ { 0 } });
     owners_set_name(c->outside, GS_SLICE("(external)"), GS_SLICE_NONE);
     c->outside->outside = c->outside->known = true;
+    memset(&last, 0xff, sizeof(last));
+    c->cluster = owners_new(c, &last);
+    owners_set_name(c->cluster, GS_SLICE("(unmeshed)"), GS_SLICE_NONE);
+    c->cluster->known = true;
     gs_buf_init(&c->local.key, RECORD_KEY_MAX);
     gs_buf_init(&c->local.value, OBJECT_BYTES_MAX);
 }
@@ -47,6 +53,7 @@ catalog_fini(struct catalog *c)
     if (c->self) {
         fini_owner(c->self);
         fini_owner(c->outside);
+        fini_owner(c->cluster);
     }
     local_fini(&c->local);
     gs_free(c->items);
@@ -229,7 +236,8 @@ is_selected(const struct service_entry *se, uint16_t port, const struct catalog_
         if (se->ports.items[k].number.n == port && se->ports.items[k].target.n > 0)
             target = se->ports.items[k].target.n;
     }
-    return i->shown && !i->external && (i->addr.port == target || offer->service->port == target) &&
+    return i->shown && !i->external && !i->host &&
+           (i->addr.port == target || offer->service->port == target) &&
            catalog_selects(&labels, i->labels, i->label_count);
 }
 
@@ -335,22 +343,25 @@ dotted_host(const struct catalog *c, struct gs_slice host, struct gs_slice near_
 }
 
 struct service_range
+catalog_named(const struct catalog *c, struct gs_slice ns, struct gs_slice name)
+{
+    size_t at = lower_bound(c, &(struct endpoints_key){ ns, name });
+
+    if (at < c->count && gs_slice_eq(c->items[at]->ns, ns) && gs_slice_eq(c->items[at]->name, name))
+        return range_at(&c->items[at], c->count - at);
+    return (struct service_range){ NULL, 0 };
+}
+
+struct service_range
 catalog_host(const struct catalog *c, struct gs_slice canonical, struct gs_slice near_ns)
 {
     struct service_range found = dotted_host(c, canonical, near_ns);
     ptrdiff_t dot = gs_slice_rfind(canonical, '.');
-    struct endpoints_key k = { .port = 0 };
-    size_t at;
 
     if (found.count > 0 || dot <= 0)
         return found;
-    k.name = gs_slice_head(canonical, (size_t)dot);
-    k.ns = gs_slice_from(canonical, (size_t)dot + 1);
-    at = lower_bound(c, &k);
-    if (at < c->count && gs_slice_eq(c->items[at]->ns, k.ns) &&
-        gs_slice_eq(c->items[at]->name, k.name))
-        found = range_at(&c->items[at], c->count - at);
-    return found;
+    return catalog_named(c, gs_slice_from(canonical, (size_t)dot + 1),
+                         gs_slice_head(canonical, (size_t)dot));
 }
 
 struct catalog_service *

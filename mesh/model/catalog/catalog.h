@@ -51,6 +51,10 @@ struct catalog_instance {
     bool recovered;              /* its node has just reported it healthy */
     uint64_t healthy_since_ms;
     const struct external_instance *external; /* NULL: a node hosts it */
+    /* Only for endpoints of EndpointSlices; see struct model_cluster_endpoint */
+    const char *host, *zone;
+    enum { LISTED_UNKNOWN, LISTED_MESHED, LISTED_UNMESHED, LISTED_LOST } use;
+    bool is_expected;
     /* Only for instances of this node */
     bool checked; /* a health check has ended */
     bool passed;  /* one succeeded */
@@ -63,8 +67,9 @@ struct catalog_offer {
     struct catalog_service *service;
     const struct object *entry; /* the first ServiceEntry that it comes from; NULL: none */
     struct gs_slice protocol;
-    uint64_t hash[2];   /* of the record's value */
-    uint64_t boot, seq; /* version of the record; 0 for this node's offers */
+    uint64_t hash[2];                 /* of the record's value */
+    uint64_t boot, seq;               /* version of the record; 0 for this node's offers */
+    bool has_affinity, is_node_local; /* of a Kubernetes Service */
     size_t count;
     struct catalog_instance instances[]; /* followed by their labels and texts */
 };
@@ -111,7 +116,7 @@ struct catalog {
     uint32_t id_cap;
     uint32_t id_free;                        /* no lower id is free */
     GS_VEC(struct catalog_service *) dotted; /* names with a dot; sorted by name, namespace, port */
-    struct catalog_owner *self, *outside;
+    struct catalog_owner *self, *outside, *cluster;
     GS_VEC(struct catalog_owner *) owners; /* the other nodes, sorted by id */
     struct local local;
     uint64_t revision;             /* the last one used */
@@ -158,6 +163,8 @@ struct service_range { /* adjacent services that differ only in their port */
  * first; if several namespaces have one, near_ns is preferred. */
 struct service_range catalog_host(const struct catalog *c, struct gs_slice canonical,
                                   struct gs_slice near_ns);
+struct service_range catalog_named(const struct catalog *c, struct gs_slice ns,
+                                   struct gs_slice name);
 /* Picks one by port. port 0: the one with the request's port, otherwise the only one. */
 struct catalog_service *catalog_port(struct service_range range, uint16_t port,
                                      uint16_t request_port);
@@ -203,6 +210,16 @@ struct gs_slice offers_protocol(const struct catalog_service *s,
 bool offers_carry_http(const struct catalog_service *s);
 bool offers_carry_bytes(const struct catalog_service *s);
 
+/* slices.c: Kubernetes Services */
+
+struct catalog_offer *slices_offer(const struct catalog_service *s); /* NULL: it is none */
+/* The value of MODEL_UNMESHED_LABEL; empty: there is none. */
+struct gs_slice slices_unmeshed(const struct label *labels, uint32_t count);
+bool slices_is_unmeshed(const struct catalog_offer *offer, const struct catalog_instance *i);
+/* Sets `use` of the endpoints of slices, and lends them the labels of other offers. */
+void slices_match(struct catalog_service *s, uint64_t now_ms);
+void slices_drop_labels(const struct catalog_service *s); /* before an offer is freed */
+
 /* local.c: services of this node, and the records that it publishes */
 
 void local_on_record(struct catalog *c, const struct model_record *r); /* one of this node */
@@ -224,6 +241,7 @@ struct object_version { /* shared by `latest` and `active` */
     struct gs_digest hash;
     bool deleted;
     const char *rejected; /* the reason; NULL: it can be used */
+    const char *refusal;  /* see struct model_record */
     /* Canonical hosts. VirtualService: its hosts, then those of all destinations, in order.
      * DestinationRule, RateLimit: its host. Other routes: of their Service parents, each once. */
     struct gs_slice *hosts;

@@ -104,7 +104,12 @@ object_view(const struct object *o, struct model_object *out)
         .born_hlc = shown->born_hlc,
         .object = shown->object,
         .why = o->state == MODEL_ACTIVE ? NULL : o->why,
+        .from_cluster = shown->refusal || (shown->object && policy_source(shown->object).len > 0),
     };
+    if (shown->refusal) {
+        out->state = MODEL_REJECTED;
+        out->why = shown->refusal;
+    }
     if (o->active) {
         out->active_version = o->active->version;
         out->active = o->active->object;

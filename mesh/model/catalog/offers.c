@@ -53,6 +53,11 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
         p->labels->value = pack_text(p, from->labels[l].value);
         p->labels++;
     }
+    if (from->listed) {
+        to->host = pack_text(p, gs_slice_str(from->listed->host)).ptr;
+        to->zone = pack_text(p, gs_slice_str(from->listed->zone)).ptr;
+        to->is_expected = from->listed->is_expected;
+    }
 }
 
 static struct catalog_offer *
@@ -64,6 +69,9 @@ offer_new(const struct endpoints *e)
     struct packing p;
 
     for (size_t i = 0; i < e->count; i++) {
+        const struct model_cluster_endpoint *listed = e->instances[i].listed;
+
+        texts += listed ? strlen(listed->host) + strlen(listed->zone) + 2 : 0;
         labels += e->instances[i].label_count;
         for (size_t l = 0; l < e->instances[i].label_count; l++)
             texts += e->instances[i].labels[l].name.len + e->instances[i].labels[l].value.len + 2;
@@ -163,6 +171,7 @@ offers_put(struct catalog *c, struct catalog_owner *o, struct catalog_service *s
     made->hash[0] = gs_hash(value.ptr, value.len, 1);
     made->hash[1] = gs_hash(value.ptr, value.len, 2);
     if (former) {
+        slices_drop_labels(s);
         inherit(made, former);
         s->offers.items[at] = made;
         gs_list_remove(&former->link);
@@ -185,6 +194,7 @@ offers_remove(struct catalog *c, struct catalog_offer *offer)
     size_t at = lower_bound(s, o);
 
     GS_ASSERT(s->offers.items[at] == offer);
+    slices_drop_labels(s);
     note_outside(c, s);
     count_instances(c, o, 0, offer->count);
     GS_VEC_REMOVE(&s->offers, at);
@@ -270,6 +280,8 @@ model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why 
     gs_err e;
 
     GS_ASSERT(r->kind == MODEL_KIND_ENDPOINTS);
+    if (gs_id_eq(&r->version.writer, &c->cluster->id))
+        return GS_E_OK; /* no node has that id */
     if (gs_id_eq(&r->version.writer, &c->self->id)) {
         local_on_record(c, r);
         return GS_E_OK;
@@ -354,12 +366,28 @@ struct target {
     bool overridable; /* it rests on a claim that the node is dead; successes outweigh that */
 };
 
+/* Does internalTrafficPolicy exclude it? */
+static bool
+is_too_far(const struct catalog_offer *offer, const struct catalog_instance *i)
+{
+    const struct catalog_offer *listed = slices_offer(offer->service);
+
+    return listed && listed->is_node_local && !offer->owner->self && !offer->owner->outside &&
+           !(i->host && owners_is_called(offer->service->catalog->self, gs_slice_str(i->host)));
+}
+
 static struct target
 target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
 {
     const struct catalog_owner *o = offer->owner;
 
-    if (o->outside != (external_offer(offer->service) != NULL))
+    if (o->outside != (external_offer(offer->service) != NULL) || is_too_far(offer, i))
+        return (struct target){ TIER_PENDING, false, false };
+    if (i->host && i->use == LISTED_LOST && i->reported != TIER_PENDING)
+        return (struct target){ TIER_LOST, true, true };
+    if (i->host)
+        return (struct target){ i->reported, i->use != LISTED_MESHED, false };
+    if (slices_is_unmeshed(offer, i))
         return (struct target){ TIER_PENDING, false, false };
     if (o->self || o->outside)
         return (struct target){ i->leaving ? TIER_DRAINING : i->reported, true, false };
@@ -453,6 +481,7 @@ offers_update(struct catalog *c, struct catalog_service *s, const struct slots *
 
     s->retry_ms = UINT64_MAX;
     s->shown = 0;
+    slices_match(s, now_ms);
     for (size_t k = 0; k < s->offers.count; k++) {
         struct catalog_offer *o = s->offers.items[k];
 

@@ -87,6 +87,10 @@ version_decode(struct object_version *v, struct gs_slice key)
     GS_ASSERT(!v->object);
     if (v->deleted)
         return;
+    if (v->refusal && v->value.len == 0) {
+        v->rejected = v->refusal;
+        return;
+    }
     e = policy_decode(key, v->value, &v->decoded, &v->object, &why);
     if (e != GS_E_OK) {
         v->rejected = gs_arena_strdup(&v->arena, gs_slice_str(why.text));
@@ -120,6 +124,7 @@ object_version_new(const struct model_record *r)
     v->transaction_count = r->transaction_count;
     v->hash = r->hash;
     v->deleted = r->deleted;
+    v->refusal = r->refusal ? gs_arena_strdup(&v->arena, gs_slice_str(r->refusal)) : NULL;
     version_decode(v, r->key);
     if (v->object)
         v->cost = capacity_measure(v);

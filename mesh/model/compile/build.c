@@ -82,6 +82,8 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
     put_u64(&b, s->id);
     if (external_offer(s)) /* it may have no endpoint of its own */
         (void)gs_buf_put(&b, external_offer(s)->hash, sizeof(external_offer(s)->hash));
+    for (size_t i = 0; slices_offer(s) && i < s->offers.count; i++) /* they may lend labels */
+        (void)gs_buf_put(&b, s->offers.items[i]->hash, sizeof(s->offers.items[i]->hash));
     put_endpoints(&b, m, s);
     resolve_rules(m, s, &b);
     guards_input(m, s, &b);
@@ -343,6 +345,8 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         out[count].protocol = protocol_on_port(offer->protocol, s->port);
         out[count].node = texts.node;
         out[count].zone = texts.zone;
+        if (i->host)
+            outside_listed(i, &out[count], a);
         if (i->external)
             outside_endpoint(i->external,
                              i->external->origin.is_target
@@ -449,10 +453,13 @@ static void
 build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
              const struct dr_subset *from, struct subset *out)
 {
+    static const struct dr_balancer by_source = { .hash = { .place.given = true,
+                                                            .source.yes = true } };
     struct service_blob *b = z->blob;
     const struct service *built = &b->service;
     struct traffic traffic = resolve_traffic(of_service, from, built->port);
     uint32_t count, members;
+    const struct catalog_offer *listed = slices_offer(z->s);
     enum endpoint_tier best = best_tier(built, from, &count, &members);
     const struct endpoint **list =
         gs_arena_alloc(&b->arena, members * sizeof(const struct endpoint *));
@@ -476,6 +483,8 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     GS_ASSERT(out->count == count);
     GS_ASSERT(out->count + out->other_count == members);
     GS_ASSERT(!out->panic || out->count > 0);
+    if (!traffic.balancer && listed && listed->has_affinity)
+        traffic.balancer = &by_source;
     out->cumulative_weight = build_weights(list, count, &b->arena);
     out->balance = build_balance(
         z->m, &traffic, out, built->subset_count * (uint32_t)(1 + z->selective_count), &b->arena);

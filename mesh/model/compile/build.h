@@ -96,6 +96,7 @@ const uint32_t *build_weights(const struct endpoint *const *list, uint32_t count
 const struct service_entry *outside_entry(const struct catalog_service *s); /* NULL: none */
 enum service_kind outside_kind(const struct catalog_service *s);
 /* Each completes what build.c has made. */
+void outside_listed(const struct catalog_instance *from, struct endpoint *e, struct gs_arena *a);
 void outside_endpoint(const struct external_instance *from, uint32_t stat, struct endpoint *e,
                       struct gs_arena *a);
 void outside_addresses(const struct catalog_service *s, struct service *out, struct gs_arena *a);

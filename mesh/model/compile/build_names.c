@@ -14,12 +14,16 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 
+#include "mesh/model/records/host.h"
+
 #define NAME_BYTES_MAX 512
 
 struct naming {
     const struct model *m;
     struct names *out;
     struct gs_buf text;
+    const char *suffixes[5]; /* of "svc.ns" */
+    size_t suffix_count;
 };
 
 static void
@@ -123,14 +127,13 @@ add_unambiguous(struct naming *n)
 static void
 add_virtual(struct naming *n, const struct ruled_host *h)
 {
-    static const char *const suffixes[] = { "", ".svc", ".svc.cluster.local", ".mesh" };
     ptrdiff_t dot = gs_slice_rfind(h->name, '.');
     bool qualified = dot > 0 && gs_slice_find(h->name, '.') == dot && h->name.ptr[0] != '*';
     bool near = qualified && gs_slice_eq(gs_slice_from(h->name, (size_t)dot + 1), n->m->o.ns);
 
-    for (size_t i = 0; i < (qualified ? GS_COUNT(suffixes) : 1); i++) {
+    for (size_t i = 0; i < (qualified ? n->suffix_count : 1); i++) {
         gs_buf_clear(&n->text);
-        (void)gs_buf_printf(&n->text, "%.*s%s", GS_SLICE_FMT(h->name), suffixes[i]);
+        (void)gs_buf_printf(&n->text, "%.*s%s", GS_SLICE_FMT(h->name), n->suffixes[i]);
         (void)names_put(n->out, gs_buf_slice(&n->text), h->port, NO_ID, h->id);
     }
     if (near) {
@@ -165,15 +168,18 @@ add_addresses(struct naming *n, const struct catalog_service *s)
 struct names *
 build_names(const struct model *m)
 {
-    struct naming n = { .m = m, .out = names_new() };
-    static const char *const suffixes[] = { "", ".svc", ".svc.cluster.local", ".mesh" };
+    struct naming n = { .m = m,
+                        .out = names_new(),
+                        .suffixes = { "", ".svc", ".svc.cluster.local", ".mesh",
+                                      host_domain_suffix() } };
 
+    n.suffix_count = GS_COUNT(n.suffixes) - (strcmp(n.suffixes[2], host_domain_suffix()) == 0);
     gs_buf_init(&n.text, NAME_BYTES_MAX);
     add_dotted(&n, true);
     add_dotted(&n, false);
     for (size_t i = 0; i < m->catalog.count; i++) {
-        for (size_t k = 0; k < GS_COUNT(suffixes); k++)
-            add_name(&n, m->catalog.items[i], ".", m->catalog.items[i]->ns, suffixes[k]);
+        for (size_t k = 0; k < n.suffix_count; k++)
+            add_name(&n, m->catalog.items[i], ".", m->catalog.items[i]->ns, n.suffixes[k]);
     }
     for (size_t i = 0; i < m->catalog.count; i++) {
         if (!is_near(&n, m->catalog.items[i])) {

@@ -355,6 +355,14 @@ build_guard(struct building *b, const struct endpoint *e)
     return memcpy(gs_arena_alloc(b->arena, sizeof(g)), &g, sizeof(g));
 }
 
+/* As in Istio, policy does not protect pods that are not in the mesh. */
+static bool
+is_protected(const struct model *m, const struct endpoint *e)
+{
+    return (e->local || e->origin) && !gs_id_eq(&e->owner, &m->catalog.cluster->id) &&
+           slices_unmeshed(e->labels, e->label_count).len == 0;
+}
+
 void
 guards_build(const struct model *m, struct service_blob *blob, struct endpoint *endpoints)
 {
@@ -362,7 +370,7 @@ guards_build(const struct model *m, struct service_blob *blob, struct endpoint *
     uint32_t local = 0;
 
     for (uint32_t i = 0; i < blob->service.endpoint_count; i++) {
-        if (!endpoints[i].local && !endpoints[i].origin)
+        if (!is_protected(m, &endpoints[i]))
             continue;
         if (local++ == 0)
             find_candidates(&b);

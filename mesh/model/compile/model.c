@@ -226,6 +226,8 @@ model_next_object_status(const struct model *m, size_t *at, struct model_object_
     }
     if (o->active)
         out->active_version = o->active->version;
+    if (o->active && policy_source(o->active->object).len > 0)
+        out->cluster_hash = gs_hash(o->active->value.ptr, o->active->value.len, 0);
     return true;
 }
 

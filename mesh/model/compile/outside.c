@@ -38,6 +38,24 @@ outside_endpoint(const struct external_instance *from, uint32_t stat, struct end
     e->weight = (uint16_t)((e->weight * from->weight + 99) / 100);
 }
 
+void
+outside_listed(const struct catalog_instance *from, struct endpoint *e, struct gs_arena *a)
+{
+    struct origin *origin = gs_arena_zalloc(a, sizeof(*origin));
+    char text[GS_ADDR_TEXT];
+
+    if (from->addr.family == 0) {
+        origin->host = gs_arena_copy(a, gs_slice_str(from->host));
+        origin->text = gs_slice_str(gs_arena_printf(a, "%s:%u", from->host, from->addr.port));
+    } else {
+        origin->host = gs_arena_copy(a, gs_slice_str(gs_addr_ip_text(&from->addr, text)));
+        origin->text = gs_arena_copy(a, gs_slice_str(gs_addr_text(&from->addr, text)));
+    }
+    origin->stat = NO_ID;
+    e->origin = origin;
+    e->zone = gs_arena_copy(a, gs_slice_str(from->zone));
+}
+
 static void
 join_names(const struct policy_text *names, size_t count, struct gs_buf *out)
 {

@@ -31,7 +31,7 @@ struct walk {
     struct gs_slice hosts[2]; /* the second one may be empty */
     struct gs_slice full[2];  /* what wildcards are compared with */
     size_t wildcard;          /* length of the current one; SIZE_MAX: none yet */
-    char text[HOST_TEXT + 32];
+    char text[HOST_TEXT + 128];
 };
 
 static void
@@ -50,8 +50,8 @@ walk_init(struct walk *w, const struct model *m, const struct object_index *inde
 {
     *w = (struct walk){ .m = m, .index = index, .s = s };
     if (s->ns.len + s->name.len + 2 <= HOST_TEXT && !external_is_domain(s)) {
-        int len = snprintf(w->text, sizeof(w->text), "%.*s.%.*s.svc.cluster.local",
-                           GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
+        int len = snprintf(w->text, sizeof(w->text), "%.*s.%.*s%s", GS_SLICE_FMT(s->name),
+                           GS_SLICE_FMT(s->ns), host_domain_suffix());
 
         GS_ASSERT(len > 0 && (size_t)len < sizeof(w->text));
         w->full[0] = gs_slice(w->text, (size_t)len);

@@ -125,6 +125,8 @@ endpoint_why(const struct endpoint *e, const struct model_runtime *r, char out[E
 {
     if (e->tier != TIER_UNHEALTHY && e->tier != TIER_PENDING)
         return NULL;
+    if (e->origin)
+        return "its EndpointSlice lists it as not ready";
     if (e->local)
         return r->failure ? r->failure(r->arg, e->service, &e->addr) : NULL;
     (void)snprintf(out, ENDPOINT_WHY_TEXT, "run gossamer endpoints on node %.*s to see why",

@@ -9,7 +9,8 @@ struct endpoints_instance {
     enum endpoint_tier tier; /* healthy, unhealthy, draining or pending */
     struct policy_pair *labels;
     size_t label_count;
-    const struct external_instance *external; /* never in a record: see catalog/external.c */
+    const struct external_instance *external;    /* never in a record: see catalog/external.c */
+    const struct model_cluster_endpoint *listed; /* the same: see catalog/slices.c */
 };
 
 struct endpoints {

@@ -8,6 +8,20 @@
 #define HOST_MAX 255
 #define LABEL_MAX 63
 
+static char domain_suffix[128] = ".svc.cluster.local";
+
+void
+host_set_domain(const char *domain)
+{
+    (void)snprintf(domain_suffix, sizeof(domain_suffix), ".svc.%s", domain);
+}
+
+const char *
+host_domain_suffix(void)
+{
+    return domain_suffix;
+}
+
 static bool
 is_digit(char c)
 {
@@ -106,7 +120,8 @@ host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
         return name;
     }
     GS_ASSERT(name.len <= HOST_MAX);
-    if (!cut_suffix(&name, GS_SLICE(".svc.cluster.local")) && !cut_suffix(&name, GS_SLICE(".svc")))
+    if (!cut_suffix(&name, gs_slice_str(domain_suffix)) &&
+        !cut_suffix(&name, GS_SLICE(".svc.cluster.local")) && !cut_suffix(&name, GS_SLICE(".svc")))
         (void)cut_suffix(&name, GS_SLICE(".mesh"));
     if (gs_slice_find(name, '.') < 0) {
         out[name.len] = '.';
@@ -120,11 +135,11 @@ host_canonical(struct gs_slice host, struct gs_slice ns, char out[HOST_TEXT])
 bool
 host_includes(struct gs_slice pattern, struct gs_slice host)
 {
-    char full[HOST_TEXT + 32];
+    char full[HOST_TEXT + sizeof(domain_suffix)];
 
     if (!gs_slice_starts(pattern, GS_SLICE("*")))
         return gs_slice_eq(pattern, host);
     pattern = gs_slice_from(pattern, 1);
-    (void)snprintf(full, sizeof(full), "%.*s.svc.cluster.local", GS_SLICE_FMT(host));
+    (void)snprintf(full, sizeof(full), "%.*s%s", GS_SLICE_FMT(host), domain_suffix);
     return gs_slice_ends(host, pattern) || gs_slice_ends(gs_slice_str(full), pattern);
 }

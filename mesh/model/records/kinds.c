@@ -151,6 +151,12 @@ policy_kind_api(enum policy_kind k)
     return kind_get(k)->api;
 }
 
+const char *
+policy_kind_older(enum policy_kind k, size_t i)
+{
+    return i < GS_COUNT(kind_get(k)->older) ? kind_get(k)->older[i] : NULL;
+}
+
 bool
 policy_kind_routes(enum policy_kind k)
 {
@@ -215,6 +221,16 @@ policy_key_parse(struct gs_slice key, enum policy_kind *kind, struct gs_slice *n
         }
     }
     return GS_E_UNSUPPORTED;
+}
+
+struct gs_slice
+policy_source(const struct policy_object *o)
+{
+    for (size_t i = 0; i < o->metadata.annotations.count; i++) {
+        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(POLICY_SOURCE)))
+            return o->metadata.annotations.items[i].value;
+    }
+    return GS_SLICE_NONE;
 }
 
 gs_err
