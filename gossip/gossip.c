@@ -50,6 +50,7 @@ gossip_new(const struct gossip_options *o)
 
     g->self = o->self;
     g->address = o->address;
+    g->mesh.preset = o->new_mesh;
     g->name = copy(o->name);
     g->meta = copy(o->meta);
     g->tuning.probe_ms = or_default(o->tuning.probe_ms, PROBE_MS);

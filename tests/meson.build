@@ -19,6 +19,7 @@ net_groups = {
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'instances', 'observing', 'takeover'],
     'net_capture': ['capture'],
+    'net_kubernetes': ['kubernetes'],
 }
 
 if is_variable('gossamer')

@@ -34,7 +34,9 @@ mesh_id_set(struct gossip *g, uint32_t id)
 void
 mesh_id_create(struct gossip *g)
 {
-    mesh_id_set(g, INHERITED_ID + 1 + gs_rng_below(&g->rng, UINT32_MAX - INHERITED_ID));
+    uint32_t drawn = INHERITED_ID + 1 + gs_rng_below(&g->rng, UINT32_MAX - INHERITED_ID);
+
+    mesh_id_set(g, g->mesh.preset != 0 ? g->mesh.preset : drawn);
 }
 
 bool

@@ -4,6 +4,7 @@
 #include <gossamer/gossip.h>
 
 struct mesh_id {
+    uint32_t preset;     /* gossip_options.new_mesh */
     uint32_t id;         /* 0: none */
     uint64_t inherit_ms; /* when a mesh without an id gets one; 0: not planned */
     uint64_t report_ms;  /* no GOSSIP_EVENT_OTHER_MESH before this time */

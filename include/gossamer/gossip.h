@@ -77,6 +77,7 @@ struct gossip_options {
     uint64_t session; /* random, new for each process */
     uint64_t seed;    /* for the core's random numbers */
     struct gossip_tuning tuning;
+    uint32_t new_mesh; /* the id of a mesh that this node creates, above 1; 0: a random one */
 };
 
 struct gossip *gossip_new(const struct gossip_options *o);

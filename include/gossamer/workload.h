@@ -19,6 +19,8 @@ struct workload_check {
     const char *host; /* of the request; NULL: the name of the service */
     uint64_t interval_ms, timeout_ms;
     uint32_t rise, fall; /* consecutive results that change the status */
+    bool is_reported;    /* by the source, as `tier`; the node runs no check */
+    enum endpoint_tier tier;
 };
 
 struct workload_port {   /* makes the workload an instance of a service in its namespace */

@@ -222,6 +222,29 @@ check_change(struct edit *e)
     return model_check_change(e->node->model, &change, &e->problems);
 }
 
+/* False: it is refused. With `force`, a VM can delete the copies that a cluster has left behind. */
+static bool
+check_ownership(struct edit *e)
+{
+    for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
+        const struct model_key *k = &e->outcomes[i].key;
+        struct model_object is;
+        bool owned =
+            model_find_object(e->node->model, k->kind, k->ns, k->name, &is) && is.from_cluster;
+
+        if (i >= e->object_count ? !owned || (e->force && !e->node->kube)
+                                 : !owned && policy_source(e->objects[i]).len == 0)
+            continue;
+        admin_error(take_call(e), 409, "GS0409",
+                    owned ? "change it with kubectl" : "remove the annotation " POLICY_SOURCE,
+                    "Kubernetes owns %s %.*s/%.*s", policy_kind_name(k->kind), GS_SLICE_FMT(k->ns),
+                    GS_SLICE_FMT(k->name));
+        edit_free(e);
+        return false;
+    }
+    return true;
+}
+
 /* ---- the commit ---- */
 
 static void
@@ -470,6 +493,8 @@ begin(struct edit *e)
         edit_free(e);
         return;
     }
+    if (!check_ownership(e))
+        return;
     switch (check_change(e)) {
     case GS_E_OK:
         break;

@@ -69,7 +69,7 @@ check_keys(struct check *c)
     char text[256];
 
     c->keys = sources[source];
-    if (source == KEYS_MISSING)
+    if (source == KEYS_MISSING && !c->config->kubernetes.key_secret)
         (void)gs_problems_add(&c->problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, c->config->file, 0, 0,
                               "gossip.join", "%s", keys_missing_text(c->keys_path, text));
     /* A kept one may be readable by the service's user only. */

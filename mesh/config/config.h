@@ -309,7 +309,10 @@ struct config_keys {
 gs_err config_load_keys(const char *path, struct config_keys *out, struct gs_problems *problems)
     GS_MUST_CHECK;
 void config_keys_fini(struct config_keys *k); /* wipes the keys */
-#define CONFIG_KEY_TEXT 45                    /* a key as text, with NUL */
+/* The same for the content of such a file. path: for findings. */
+gs_err config_parse_keys(struct gs_slice text, const char *path, struct config_keys *out,
+                         struct gs_problems *problems) GS_MUST_CHECK;
+#define CONFIG_KEY_TEXT 45 /* a key as text, with NUL */
 void config_key_text(const uint8_t key[CONFIG_KEY_BYTES], char out[CONFIG_KEY_TEXT]);
 
 /* ---- showing ---- */

@@ -144,15 +144,34 @@ check_mode(const char *path, struct gs_problems *problems)
 }
 
 gs_err
-config_load_keys(const char *path, struct config_keys *out, struct gs_problems *problems)
+config_parse_keys(struct gs_slice text, const char *path, struct config_keys *out,
+                  struct gs_problems *problems)
 {
     struct config_keys k = { gs_calloc(GOSSIP_KEYS_MAX, CONFIG_KEY_BYTES), 0 };
     size_t errors_before = problems->errors;
-    struct gs_slice rest, line;
+    struct gs_slice line;
+
+    _Static_assert(GOSSIP_KEYS_MAX == 16, "a message has this number");
+    for (unsigned n = 1; gs_slice_cut(&text, '\n', &line); n++)
+        take_line(&k, line, path, n, problems);
+    if (k.count == 0 && problems->errors == errors_before)
+        refuse(problems, path, 0, "the file has no key");
+    if (problems->errors > errors_before) {
+        config_keys_fini(&k);
+        return GS_E_INVALID;
+    }
+    *out = k;
+    return GS_E_OK;
+}
+
+gs_err
+config_load_keys(const char *path, struct config_keys *out, struct gs_problems *problems)
+{
+    size_t errors_before = problems->errors;
+    struct config_keys k = { NULL };
     struct gs_buf text;
     struct gs_why why;
 
-    _Static_assert(GOSSIP_KEYS_MAX == 16, "a message has this number");
     gs_buf_init(&text, CONFIG_KEY_FILE_BYTES_MAX);
     /* Reserve all memory now, because growing the buffer would leave copies of keys behind. */
     GS_ASSERT(gs_buf_reserve(&text, CONFIG_KEY_FILE_BYTES_MAX));
@@ -160,11 +179,7 @@ config_load_keys(const char *path, struct config_keys *out, struct gs_problems *
         refuse_unreadable(problems, path, why.text);
     } else {
         check_mode(path, problems);
-        rest = gs_buf_slice(&text);
-        for (unsigned n = 1; gs_slice_cut(&rest, '\n', &line); n++)
-            take_line(&k, line, path, n, problems);
-        if (k.count == 0 && problems->errors == errors_before)
-            refuse(problems, path, 0, "the file has no key");
+        (void)!config_parse_keys(gs_buf_slice(&text), path, &k, problems);
     }
     explicit_bzero(text.ptr, text.cap);
     gs_buf_fini(&text);

@@ -124,6 +124,8 @@ enum expiry issued_expiry(const struct credentials *c, uint64_t wall_ms,
 /* ---- key_files.c ---- */
 
 gs_err key_files_load(struct identity *i, struct gs_why *why) GS_MUST_CHECK;
+/* Keys from another source, as if they were in the key file. False: the first one is retired. */
+bool identity_offer_keys(struct identity *i, const struct crypto_keyring *keys);
 void key_files_reload(struct identity *i); /* reads the key file again, in the background */
 void key_files_save(struct identity *i);   /* in the background, if save_ms has come */
 bool key_files_is_outdated(const struct identity *i); /* gossip.key_file has a retired key */

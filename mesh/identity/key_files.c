@@ -75,6 +75,21 @@ key_files_load(struct identity *i, struct gs_why *why)
     return e;
 }
 
+bool
+identity_offer_keys(struct identity *i, const struct crypto_keyring *keys)
+{
+    struct gs_digest first = key_record_hash(keys->keys[0].bytes);
+    struct keychain *k = &i->keychain;
+
+    if (keychain_is_retired(k, &first))
+        return false;
+    if (!gs_digest_eq(&first, &k->file_key)) {
+        keychain_set_file(k, i->o.peers->loop->now_ms, gs_clock_wall_ms(), keys);
+        identity_update(i);
+    }
+    return true;
+}
+
 struct key_read {
     struct gs_work work;
     struct identity *identity;

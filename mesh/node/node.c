@@ -40,6 +40,8 @@
 #include "mesh/telemetry/journal.h"
 #include "mesh/identity/identity.h"
 #include "mesh/host/log_level.h"
+#include "mesh/kube/kube.h"
+#include "mesh/model/records/host.h"
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
@@ -117,7 +119,7 @@ on_ready(struct node_commit *c)
 static bool
 can_become_ready(const struct running *r)
 {
-    return r->has_policy && identity_is_ready(r->node.identity) &&
+    return r->has_policy && identity_is_ready(r->node.identity) && kube_has_view(r->node.kube) &&
            gs_fsm_is(&r->node.phase, NODE_NOT_READY);
 }
 
@@ -146,6 +148,15 @@ on_identity_meta(void *node)
 {
     node_publish_meta(node);
     check_ready(running_of(node));
+}
+
+static void
+on_view(struct node *n)
+{
+    if (n->model)
+        check_ready(running_of(n));
+    else
+        takeover_on_view(running_of(n)->takeover);
 }
 
 static void
@@ -294,6 +305,7 @@ start_model(struct running *r, uint32_t workers)
                                .ns = gs_slice_str(c->ns),
                                .root_ns = gs_slice_str(c->root_namespace) };
 
+    host_set_domain(c->kubernetes.domain);
     n->slots = slots_new();
     n->hub = snapshot_hub_new(n->slots, workers);
     snapshot_hub_on_adopt(n->hub, node_records_adopted, n->records);
@@ -323,6 +335,7 @@ running_prepare(struct running *r, struct gs_why *why)
         (e = identity_new(&o, &r->node.identity, why)) != GS_E_OK)
         return e;
     r->node.id = r->key.id;
+    r->node.kube = kube_new(&r->node, on_view);
     return GS_E_OK;
 }
 
@@ -344,6 +357,7 @@ make_core(struct running *r, const struct state_node *former)
                                                    .address = r->node.gossip_addr,
                                                    .meta = gs_buf_slice(&meta),
                                                    .keys = &keys,
+                                                   .new_mesh = r->node.kube ? KUBE_MESH_ID : 0,
                                                    .session = gs_rng_seed_from_system(),
                                                    .seed = gs_rng_seed_from_system() });
     gs_buf_fini(&meta);
@@ -394,6 +408,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
                          "the new process cannot read all of mesh.state; see the log");
     for (size_t i = 0; handed && i < handed->members.count; i++)
         gossip_inherit(r->core, n->loop->now_ms, &handed->members.items[i]);
+    kube_attach(n->kube);
     n->persist = persist_new(&(struct persist_options){ n, 0, r->state.frames, r->state.count });
     location_join(n->location, r->core);
     if (handed && handed->has_policy)
@@ -472,6 +487,7 @@ running_free(struct running *r)
 
     gossip_loop_free(n->peers.gossip ? n->peers.gossip : r->stopped);
     gs_loop_free(n->loop);
+    kube_free(n->kube);
     persist_free(n->persist);
     node_records_free(n->records);
     node_reload_free(n->reload);
@@ -632,6 +648,7 @@ running_fail(struct running *r, const char *why)
 {
     (void)gs_refuse(&r->failure, GS_E_INVALID, "%s", why);
     node_pods_stop(r->node.pods);
+    kube_stop(r->node.kube);
     identity_close(r->node.identity);
     ejections_close(r->ejections);
     evidence_close(r->node.evidence);
@@ -738,7 +755,7 @@ node_run(struct config *c, const struct node_run_options *o, struct gs_why *why)
 {
     struct running *r;
     gs_err e = raise_descriptor_limit(DESCRIPTORS_MIN(o->workers), why);
-    bool again = e == GS_E_OK;
+    bool again = e == GS_E_OK && (e = kube_fetch_key(c, why)) == GS_E_OK;
 
     while (again && (e = running_start(c, o, &r, why)) == GS_E_OK) {
         gs_loop_run(r->node.loop);

@@ -78,6 +78,9 @@ struct node {
     struct location *location;
     struct capture *capture;
     struct node_pods *pods; /* NULL: `gossamer pods run` did not start this node */
+    struct kube *kube; /* NULL: kubernetes.enabled is off */
+    /* Gets each policy record of gossip. True: the model must not get it. May be NULL. */
+    bool (*hides_record)(struct node *n, const struct model_record *r);
     struct collisions collisions;
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */
@@ -139,6 +142,7 @@ void node_records_on_restored(struct node_records *r, const struct gossip_event 
 void node_records_follow(struct node_records *r, const struct gossip_event *e);
 /* Publish all changes of the model. Returns the seq of the snapshot that has them. */
 uint64_t node_records_flush(struct node_records *r);
+void node_records_flush_later(struct node_records *r); /* soon, but at a limited rate */
 /* Call after the events of a change were applied. Publishes a snapshot, saves the state, and calls
  * c->done when all workers have adopted the snapshot and the state is on disk. */
 void node_commit(struct node *n, struct node_commit *c);

@@ -18,6 +18,7 @@
 #include "mesh/api/confirm.h"
 #include "mesh/api/server.h"
 #include "mesh/node/announce.h"
+#include "mesh/kube/kube.h"
 #include "mesh/node/capture.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
@@ -262,6 +263,7 @@ stop_watching(struct running *r)
     r->stop.begun_ms = n->loop->now_ms;
     r->stop.refused_before = node_proxy_refused(r->proxy);
     supervisor_stop(&r->supervisor);
+    kube_stop(n->kube);
     location_stop(n->location);
     capture_stop(n->capture);
     node_pods_stop(n->pods);

@@ -197,8 +197,8 @@ on_flush_soon(struct gs_defer *d)
     (void)node_records_flush(GS_CONTAINER(d, struct node_records, flush_soon));
 }
 
-static void
-flush_later(struct node_records *r)
+void
+node_records_flush_later(struct node_records *r)
 {
     struct gs_loop *loop = r->node->loop;
 
@@ -214,7 +214,7 @@ flush_later(struct node_records *r)
 static void
 on_addresses(struct external_lookups *l)
 {
-    flush_later(GS_CONTAINER(l, struct node_records, lookups));
+    node_records_flush_later(GS_CONTAINER(l, struct node_records, lookups));
 }
 
 /* ---- this node's metadata ---- */
@@ -286,6 +286,8 @@ on_record(struct node *n, const struct gossip_record *r)
             model_follow_own(n->model, &m);
         else if (model_on_endpoints(n->model, &m, &why) != GS_E_OK)
             LOG_WARN("endpoints.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);
+    } else if (n->hides_record && n->hides_record(n, &m)) {
+        return;
     } else if (model_on_record(n->model, &m, &why) != GS_E_OK) {
         LOG_WARN("policy.rejected", "key=%.*s why=\"%s\"", GS_SLICE_FMT(r->key), why.text);
     }
@@ -373,7 +375,7 @@ void
 node_records_follow(struct node_records *r, const struct gossip_event *e)
 {
     if (update_model(r->node, e))
-        flush_later(r);
+        node_records_flush_later(r);
 }
 
 /* Suspicion is temporary and not saved. */
@@ -426,7 +428,7 @@ node_records_on_event(struct node_records *r, const struct gossip_event *e)
         record_log_event(n->journal, e, n->peers.members, wall_ms);
     }
     if (update_model(n, e) || e->type == GOSSIP_EVENT_READY)
-        flush_later(r);
+        node_records_flush_later(r);
     if (changes_state_file(e))
         persist_soon(n->persist);
 }

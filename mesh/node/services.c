@@ -114,6 +114,16 @@ service_of(const struct local_service *s, struct gs_arena *arena)
                                    .instance_count = s->instance_count };
 }
 
+static void
+put_reported(struct node *n, const struct local_service *s, const struct local_instance *in)
+{
+    struct gs_slice ns = gs_slice_str(s->ns), name = gs_slice_str(s->name);
+
+    if (in->check->tier == TIER_DRAINING) /* else it would count as never healthy */
+        (void)model_set_health(n->model, ns, name, s->port, &in->address, TIER_HEALTHY);
+    (void)model_set_health(n->model, ns, name, s->port, &in->address, in->check->tier);
+}
+
 /* If all instances do not fit into one record, the leaving ones are withdrawn without draining. */
 static void
 put_service(struct node *n, const struct local_service *s)
@@ -133,6 +143,10 @@ put_service(struct node *n, const struct local_service *s)
                      why.text);
         else
             LOG_ERROR("service.left_out", "service=%s why=\"%s\"", s->name, why.text);
+    }
+    for (size_t i = 0; i < s->instance_count; i++) {
+        if (s->instances[i].check && s->instances[i].check->is_reported)
+            put_reported(n, s, &s->instances[i]);
     }
     gs_arena_fini(&arena);
 }
@@ -159,7 +173,7 @@ watch_service(struct health *h, const struct local_service *s)
         check.timeout_ms = how->timeout_ms;
         check.rise = how->rise;
         check.fall = how->fall;
-        if (!s->instances[i].leaving)
+        if (!s->instances[i].leaving && !how->is_reported)
             health_put(h, &check);
     }
 }

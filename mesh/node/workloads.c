@@ -270,12 +270,13 @@ add_declared(struct builder *b, const struct node_workloads *w, const struct wor
     copy.port_count = 0;
     for (const struct workload_port *p = from->ports; p < from->ports + from->port_count; p++) {
         struct instance_owner o = owner_of(&w->owners, &p->address);
+        bool has_owner = p->address.family != 0 && !p->check.is_reported; /* not that of a pod */
 
         if (p->address.family != 0 && !claim(b, from, p))
             continue;
-        if (p->address.family != 0 && !o.is_current)
+        if (has_owner && !o.is_current)
             o = next_owner(o, HEALTH_UNKNOWN, NULL);
-        if (p->address.family != 0)
+        if (has_owner)
             put_owner(&b->owners, o);
         ports[copy.port_count++] = with_owner(w, *p, &o);
     }

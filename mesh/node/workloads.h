@@ -3,7 +3,7 @@
  *
  *     configuration file ─┐
  *     files in services.d ├─▶ node_workloads_put() ─▶ node_instances_update() ─▶ table
- *     registrations ──────┘
+ *     registrations, pods ┘
  *
  * If two sources declare the same instance, the first one counts. */
 #pragma once
@@ -31,7 +31,8 @@ struct instance_owners {
     size_t count, cap;
 };
 
-enum source_kind { SOURCE_CONFIG, SOURCE_FILE, SOURCE_REGISTRATION }; /* in the order of priority */
+/* In the order of priority. */
+enum source_kind { SOURCE_CONFIG, SOURCE_FILE, SOURCE_REGISTRATION, SOURCE_PODS };
 
 struct workload_source {
     enum source_kind kind;

@@ -9,6 +9,7 @@
 
 #include "mesh/host/build_text.h"
 #include "mesh/host/dir.h"
+#include "mesh/kube/kube.h"
 #include "mesh/takeover/parts.h"
 #include "mesh/telemetry/journal.h"
 
@@ -31,7 +32,10 @@ new_on_deadline(struct takeover *t)
 {
     struct gs_why why = { "the running process does not respond" };
 
-    if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING))
+    if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING) && !kube_has_view(t->node->kube))
+        (void)gs_refuse(&why, GS_E_TIMEOUT,
+                        "the new process cannot list the objects of the cluster; see its log");
+    else if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING))
         (void)gs_refuse(&why, GS_E_TIMEOUT, "the new process got no valid certificate: %.200s",
                         t->node->identity->issued ? "it has expired"
                                                   : t->node->identity->source_error.text);
@@ -47,11 +51,18 @@ on_identity(struct identity_watch *w)
     const struct identity *i = t->node->identity;
     struct credentials_info leaf;
 
-    if (!identity_is_ready(i) ||
+    if (!identity_is_ready(i) || !kube_has_view(t->node->kube) ||
         (i->issued && issued_expiry(i->issued, gs_clock_wall_ms(), &leaf) == EXPIRY_PAST))
         return;
     takeover_enter(t, TAKEOVER_PREPARED, STEP_MS);
     gs_loop_defer(t->node->loop, &t->bind); /* a failure would close the source that is calling */
+}
+
+void
+takeover_on_view(struct takeover *t)
+{
+    if (gs_fsm_is(&t->fsm, TAKEOVER_PREPARING))
+        on_identity(&t->identity);
 }
 
 static void

@@ -51,6 +51,7 @@ respond(struct checking *k)
     wrong_key = check_key_put(&lines, n, &k->view, k->found.ports);
     check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
+    check_kubernetes_put(&lines, n);
     check_traffic_put(&lines, n, k->found.digests);
     if (!wrong_key)
         check_alone_put(&lines, n, &k->view, k->found.ports);

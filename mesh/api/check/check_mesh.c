@@ -185,7 +185,9 @@ check_digest(const struct node *n, char out[CHECK_DIGEST_TEXT])
     for (size_t at = 0; model_next_object_status(n->model, &at, &s);) {
         char version[GS_VERSION_TEXT];
 
-        if (s.active_version.generation > 0)
+        if (s.cluster_hash != 0) /* its copy on a VM has another version */
+            (void)gs_buf_printf(&bytes, "%.*s %" PRIx64 "\n", GS_SLICE_FMT(s.key), s.cluster_hash);
+        else if (s.active_version.generation > 0)
             (void)gs_buf_printf(&bytes, "%.*s %s\n", GS_SLICE_FMT(s.key),
                                 gs_version_text(&s.active_version, version));
     }
@@ -225,7 +227,7 @@ put_objects(struct check_lines *l, const struct node *n, enum model_state state,
     struct model_object o;
 
     for (size_t at = 0; model_next_object(n->model, &at, &o);) {
-        if (o.state == state)
+        if (o.state == state && !(state == MODEL_REJECTED && o.from_cluster))
             check_names_add(&names, "%s %.*s/%.*s (%.120s)", policy_kind_name(o.kind),
                             GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), o.why ? o.why : "");
     }

@@ -22,6 +22,7 @@
 #include "mesh/model/operator/effect.h"
 #include "mesh/node/faults.h"
 #include "mesh/identity/identity.h"
+#include "mesh/kube/kube.h"
 #include "mesh/node/node.h"
 #include "mesh/node/registry.h"
 #include "mesh/node/reload.h"
@@ -42,7 +43,7 @@ put_ready(struct check_lines *l, const struct node *n)
         check_put(l, "node", "ready", CHECK_OK, NULL, "node %s is ready", name);
         break;
     case NODE_NOT_READY:
-        if (!identity_is_ready(n->identity)) /* certificates.c reports it */
+        if (!identity_is_ready(n->identity) || !kube_has_view(n->kube)) /* reported elsewhere */
             break;
         if (n->policy_lost) {
             check_put(l, "node", "ready", CHECK_ERROR,

@@ -24,6 +24,7 @@ struct check_answers {
 #define CHECK_FIELD_TEXT 256
 void check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT]);
 
+void check_kubernetes_put(struct check_lines *l, const struct node *n);
 void check_node_put(struct check_lines *l, const struct node *n);
 /* True if it reports a wrong key. That comes first, because it causes other findings. */
 bool check_key_put(struct check_lines *l, const struct node *n, const struct core_view *v,

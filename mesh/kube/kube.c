@@ -1,0 +1,401 @@
+/* kube.c - runs the watches, and passes the changes of the view on. Start reading at on_change().
+ * Services and policy reach the model at once. Tables are rebuilt in batches. */
+#include "mesh/kube/kube.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/kube/parts.h"
+#include "mesh/node/instances.h"
+#include "mesh/node/workloads.h"
+
+#define BATCH_MS 20
+#define TICK_MS 1000
+#define FRESH_WAIT_MS 3000      /* for the lists, if there is a saved view */
+#define SAVED_OBJECTS_PER_S 500 /* a larger view is saved less often */
+
+static void
+run_soon(struct kube *k)
+{
+    if (!gs_timer_armed(&k->batch))
+        gs_loop_arm(k->node->loop, &k->batch, BATCH_MS);
+}
+
+/* ---- the file ---- */
+
+struct view_save {
+    struct gs_work work;
+    struct kube *kube;
+    struct state_writer writer;
+    struct gs_why why;
+};
+
+static void
+run_save(struct gs_work *w)
+{
+    struct view_save *s = GS_CONTAINER(w, struct view_save, work);
+    struct gs_slice bytes;
+
+    if (state_end(&s->writer, &bytes) != GS_E_OK)
+        (void)gs_refuse(&s->why, GS_E_LIMIT, "the view is too large");
+    else
+        (void)!state_save(s->kube->node->config->state_dir, VIEW_FILE, bytes, &s->why);
+}
+
+static void
+save_later(struct kube *k)
+{
+    if (k->save_ms == 0)
+        k->save_ms = kube_now_ms(k) + k->view.kinds[KUBE_SLICE].count * 1000 / SAVED_OBJECTS_PER_S;
+}
+
+static void
+on_saved(struct gs_work *w)
+{
+    struct view_save *s = GS_CONTAINER(w, struct view_save, work);
+    struct kube *k = s->kube;
+
+    if (s->why.text[0] && !k->save_error.text[0])
+        LOG_ERROR("kubernetes.not_saved", "why=\"%s\"", s->why.text);
+    if (s->why.text[0])
+        save_later(k);
+    k->save_error = s->why;
+    k->saving = NULL;
+    state_writer_fini(&s->writer);
+    gs_free(s);
+}
+
+static void
+save(struct kube *k)
+{
+    struct view_save *s;
+
+    if (k->save_ms == 0 || k->saving || !k->is_applied || k->node->duty != NODE_ACTIVE)
+        return;
+    k->save_ms = 0;
+    k->saving = s = gs_alloc(sizeof(*s));
+    *s = (struct view_save){ { run_save, on_saved }, k };
+    state_writer_init(&s->writer, STATE_CLUSTER);
+    view_write(&k->view, &s->writer);
+    gs_work_start(k->node->loop, &s->work);
+}
+
+static void
+load(struct kube *k)
+{
+    struct state_file f = { NULL };
+    struct gs_why why = { "some objects cannot be read" };
+    gs_err e = state_read(k->node->config->state_dir, VIEW_FILE, STATE_CLUSTER, &f, &why);
+
+    k->has_saved = e == GS_E_OK && view_read(&k->view, &f);
+    if (!k->has_saved && e != GS_E_NOT_FOUND)
+        LOG_WARN("state.ignored", "file=" VIEW_FILE " why=\"%s\"", why.text);
+    state_file_fini(&f);
+}
+
+/* ---- changes ---- */
+
+static void
+put_service(struct kube *k, const char *ns, struct gs_slice name)
+{
+    kube_put_service(&k->view, k->node->model, ns, name);
+    node_records_flush_later(k->node->records);
+}
+
+static void
+on_namespace(struct kube *k, const char *name)
+{
+    struct view_range services = view_within(&k->view, KUBE_SERVICE, name, NULL);
+
+    for (size_t i = 0; i < services.count; i++)
+        put_service(k, name, gs_slice_str(services.items[i]->name));
+    k->pods_changed = true;
+}
+
+/* An address that is gone stays in the table until it is rebuilt for another reason. */
+static void
+on_slice(struct kube *k, const struct kube_object *o, bool exists)
+{
+    const struct cluster_table *known = snapshot_current(k->node->hub)->cluster;
+    size_t from = strlen(o->ns) + 1;
+
+    put_service(k, o->ns, gs_slice(o->key.ptr + from, o->key.len - from - strlen(o->name) - 1));
+    for (size_t i = 0; exists && !k->addresses_changed && i < o->slice.endpoints.count; i++)
+        k->addresses_changed = o->slice.endpoints.items[i].is_expected &&
+                               !cluster_contains(known, &o->slice.endpoints.items[i].addr);
+}
+
+static void
+apply(struct kube *k, const struct kube_object *before, const struct kube_object *now)
+{
+    const struct kube_object *o = now ? now : before;
+
+    if (o->kind == KUBE_NAMESPACE) {
+        on_namespace(k, o->name);
+    } else if (o->kind == KUBE_NODE) {
+        k->addresses_changed = true;
+    } else if (o->kind == KUBE_SERVICE) {
+        put_service(k, o->ns, gs_slice_str(o->name));
+        k->pods_changed |= before && kube_reselect(&k->view, before);
+        k->pods_changed |= now && kube_reselect(&k->view, now);
+        k->addresses_changed = true;
+    } else if (o->kind == KUBE_SLICE) {
+        on_slice(k, o, now != NULL);
+    } else if (o->kind == KUBE_POD) {
+        if (before && now && strcmp(before->pod->spec.uid, now->pod->spec.uid) == 0) {
+            now->pod->is_settled = before->pod->is_settled;
+            now->pod->leave_ms = before->pod->leave_ms;
+        }
+        k->pods_changed = true;
+    } else if (now) {
+        kube_put_policy(k, o->kind, o);
+    } else {
+        kube_delete_policy(k, o->kind, o);
+    }
+}
+
+static void
+on_change(struct view *v, enum kube_kind kind, const struct kube_object *before,
+          const struct kube_object *now)
+{
+    struct kube *k = GS_CONTAINER(v, struct kube, view);
+
+    if (kind == KUBE_NODE && !now)
+        *GS_VEC_PUSH(&k->deleted_nodes) = gs_strdup(before->name);
+    save_later(k);
+    if (!k->is_applied)
+        return;
+    apply(k, before, now);
+    run_soon(k);
+}
+
+static void
+publish_workloads(void *arg)
+{
+    struct kube *k = arg;
+    struct node *n = k->node;
+
+    if (k->is_stopped)
+        return;
+    node_workloads_put(n->workloads, SOURCE_PODS, "(pods)", kube_workloads(&k->view, n));
+    if (n->health)
+        (void)node_instances_update(n);
+    else /* a take-over compares this table with that of the old process next */
+        node_workloads_publish(n->workloads, NULL);
+}
+
+static void
+publish(struct kube *k)
+{
+    struct node *n = k->node;
+
+    if (k->addresses_changed) {
+        struct cluster_table *t = kube_addresses(&k->view);
+
+        t->knocks = n->config->kubernetes.network_policy;
+        snapshot_reap(n->hub); /* each old snapshot may hold a table of its own */
+        (void)snapshot_set_cluster(n->hub, t);
+        cluster_unref(t);
+    }
+    if (k->subsets_changed) /* activates the DestinationRules */
+        (void)node_records_flush(n->records);
+    if (k->pods_changed || k->subsets_changed) {
+        k->pods_due_ms = kube_select_pods(&k->view, n->pods, kube_now_ms(k));
+        publish_workloads(k);
+    }
+    k->pods_changed = k->subsets_changed = k->addresses_changed = false;
+}
+
+static void
+apply_view(struct kube *k)
+{
+    if (!k->has_view || !k->is_attached || k->is_applied)
+        return;
+    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
+        for (size_t i = 0;
+             (kind == KUBE_SERVICE || kind >= KUBE_POLICY) && i < k->view.kinds[kind].count; i++)
+            apply(k, NULL, k->view.kinds[kind].items[i]);
+    }
+    k->is_applied = k->pods_changed = k->addresses_changed = true;
+    if (k->node->pods)
+        node_pods_on_change(k->node->pods, publish_workloads, k);
+    save_later(k);
+    publish(k);
+}
+
+static void
+check_view(struct kube *k)
+{
+    bool is_listed = true, is_late = kube_now_ms(k) >= k->node->started_ms + FRESH_WAIT_MS;
+
+    for (const struct kube_source *s = k->sources; s < k->sources + KUBE_KINDS; s++) {
+        is_listed = is_listed && s->watch.is_listed;
+        is_late = is_late || s->watch.error.text[0];
+    }
+    if (k->has_view || !(is_listed || (k->has_saved && is_late)))
+        return;
+    k->has_view = true;
+    LOG_INFO("kubernetes.view", "source=%s services=%zu pods=%zu", is_listed ? "api" : "state_dir",
+             k->view.kinds[KUBE_SERVICE].count, k->view.kinds[KUBE_POD].count);
+    apply_view(k);
+    k->on_view(k->node);
+}
+
+static void
+on_batch(struct gs_timer *t)
+{
+    struct kube *k = GS_CONTAINER(t, struct kube, batch);
+
+    check_view(k);
+    if (!k->is_applied || k->node->duty != NODE_ACTIVE)
+        return;
+    k->pods_changed |= k->pods_due_ms != 0 && kube_now_ms(k) >= k->pods_due_ms;
+    publish(k);
+    kube_writer_run(k);
+}
+
+static void
+on_tick(struct gs_timer *t)
+{
+    struct kube *k = GS_CONTAINER(t, struct kube, tick);
+
+    gs_loop_arm(k->node->loop, t, TICK_MS);
+    on_batch(&k->batch);
+    if (kube_now_ms(k) >= k->save_ms)
+        save(k);
+    if (k->is_attached && k->node->duty == NODE_ACTIVE)
+        kube_secret_follow(&k->secret, k->node->identity);
+}
+
+/* ---- the watches ---- */
+
+static struct kube *
+kube_of(struct kube_watch *w)
+{
+    return GS_CONTAINER(w, struct kube_source, watch)->kube;
+}
+
+static enum kube_kind
+kind_of(struct kube_watch *w)
+{
+    return (enum kube_kind)(GS_CONTAINER(w, struct kube_source, watch) - kube_of(w)->sources);
+}
+
+static void
+on_put(struct kube_watch *w, const struct tree *t)
+{
+    view_put(&kube_of(w)->view, kind_of(w), t, w->epoch);
+}
+
+static void
+on_deleted(struct kube_watch *w, const struct tree *t)
+{
+    view_delete(&kube_of(w)->view, kind_of(w), t);
+}
+
+static void
+on_listed(struct kube_watch *w)
+{
+    view_sweep(&kube_of(w)->view, kind_of(w), w->epoch);
+    run_soon(kube_of(w));
+}
+
+static void
+on_failed(struct kube_watch *w)
+{
+    run_soon(kube_of(w));
+}
+
+static void
+start_watch(struct kube *k, enum kube_kind kind)
+{
+    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, on_failed };
+    const struct kube_resource *r = &kube_resources[kind];
+    const char *crd = r->api ? NULL : policy_kind_api(r->policy);
+    struct kube_watch *w = &k->sources[kind].watch;
+    struct gs_arena *a = &k->client.arena;
+
+    k->sources[kind].kube = k;
+    *w = (struct kube_watch){ r->plural, .selector = "", .is_optional = crd, .events = &events };
+    w->paths[0] = gs_arena_printf(a, "/%s%s/%s", crd ? "apis/" : "", crd ? crd : r->api, r->plural);
+    for (size_t i = 0; crd && policy_kind_older(r->policy, i); i++)
+        w->paths[i + 1] = gs_arena_printf(a, "/apis/%.*s/%s/%s", (int)strcspn(crd, "/"), crd,
+                                          policy_kind_older(r->policy, i), r->plural);
+    if (kind == KUBE_POD)
+        w->selector = gs_arena_printf(a, "spec.nodeName=%s", k->node->config->node);
+    kube_watch_start(w, &k->client);
+}
+
+/* ---- public ---- */
+
+struct kube *
+kube_new(struct node *n, void (*on_view)(struct node *n))
+{
+    struct kube *k;
+
+    if (!n->config->kubernetes.enabled)
+        return NULL;
+    k = gs_zalloc(sizeof(*k));
+    k->node = n;
+    k->on_view = on_view;
+    k->view.changed = on_change;
+    n->hides_record = kube_hides_record;
+    kube_client_init(&k->client, n->loop, n->config);
+    kube_writer_init(k);
+    gs_timer_init(&k->batch, on_batch);
+    gs_timer_init(&k->tick, on_tick);
+    load(k);
+    gs_loop_clock(n->loop);
+    gs_loop_arm(n->loop, &k->tick, TICK_MS);
+    for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
+        start_watch(k, kind);
+    if (n->config->kubernetes.key_secret)
+        kube_secret_start(&k->secret, &k->client);
+    return k;
+}
+
+bool
+kube_has_view(const struct kube *k)
+{
+    return !k || k->has_view;
+}
+
+void
+kube_attach(struct kube *k)
+{
+    if (!k)
+        return;
+    k->is_attached = true;
+    apply_view(k);
+}
+
+void
+kube_stop(struct kube *k)
+{
+    if (!k || k->is_stopped)
+        return;
+    k->is_stopped = true;
+    k->node->hides_record = NULL;
+    save(k);
+    gs_loop_disarm(k->node->loop, &k->batch);
+    gs_loop_disarm(k->node->loop, &k->tick);
+    for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
+        kube_watch_stop(&k->sources[kind].watch);
+    kube_secret_stop(&k->secret);
+    kube_request_stop(&k->event);
+}
+
+void
+kube_free(struct kube *k)
+{
+    if (!k)
+        return;
+    for (size_t i = 0; i < k->deleted_nodes.count; i++)
+        gs_free(k->deleted_nodes.items[i]);
+    gs_free(k->deleted_nodes.items);
+    kube_policies_fini(k);
+    view_fini(&k->view);
+    kube_client_fini(&k->client);
+    gs_free(k);
+}

@@ -1,0 +1,108 @@
+/* parts.h - the state of a struct kube, for this folder and for `gossamer check`. */
+#pragma once
+
+#include <gossamer/crypto.h>
+
+#include "mesh/kube/kube.h"
+#include "mesh/kube/view.h"
+#include "mesh/kube/watch.h"
+#include "mesh/node/node.h"
+
+struct kube_secret {
+    struct kube_watch watch;
+    struct kube_request update;
+    struct gs_buf json;         /* the whole Secret; empty: it does not exist */
+    struct crypto_keyring keys; /* in it */
+    struct gs_why invalid;      /* why its content is no key; empty: it is one, or there is none */
+    uint32_t epoch;
+    uint64_t update_ms; /* no update before this time */
+};
+
+struct kube_policy { /* an object of the API, or only its copy in gossip */
+    enum kube_kind kind;
+    struct gs_slice key, ns, name;
+    bool exists;      /* in the API */
+    bool was_deleted; /* so its copy belongs to a former object */
+    char uid[40];
+    uint64_t generation, born_hlc;
+    struct gs_buf value, copy;      /* as in a record; value: what is in effect; empty: nothing */
+    bool value_closes, copy_closes; /* see POLICY_SOURCE_CLOSED */
+    char *refusal;                  /* NULL: `value` is the newest version */
+    uint64_t changed_ms, copy_ms, written_ms;
+    uint64_t event_hash, event_ms; /* of the Event that describes it; when that is due */
+    char key_bytes[];
+};
+
+struct kube_source { /* the watch of one kind */
+    struct kube_watch watch;
+    struct kube *kube;
+};
+
+struct kube {
+    struct node *node;
+    void (*on_view)(struct node *n);
+    struct kube_client client;
+    struct kube_source sources[KUBE_KINDS];
+    struct kube_secret secret;
+    struct view view;
+    bool has_saved; /* the view was read from state_dir */
+    bool has_view, is_attached, is_stopped;
+    bool is_applied; /* the node has the view, and gets each change */
+    bool pods_changed, subsets_changed, addresses_changed;
+    struct gs_timer batch, tick;
+    uint64_t pods_due_ms;     /* when a pod leaves the mesh; 0: none does */
+    uint64_t save_ms;         /* when to save the view; 0: it has not changed */
+    struct view_save *saving; /* NULL: no write is in progress */
+    struct gs_why save_error;
+    GS_VEC(struct kube_policy *) policies; /* sorted by key */
+    GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
+    struct kube_request event;
+    struct kube_policy *reported; /* the subject of `event`; NULL: it has changed */
+};
+
+static inline uint64_t
+kube_now_ms(const struct kube *k)
+{
+    return k->node->loop->now_ms;
+}
+
+/* ---- services.c ---- */
+
+void kube_put_service(const struct view *v, struct model *m, const char *ns, struct gs_slice name);
+struct cluster_table *kube_addresses(const struct view *v); /* sealed; the caller's reference */
+bool kube_is_labelled(const struct view *v, const char *ns);
+
+/* ---- workloads.c ---- */
+
+/* Reports all pods for capture. Returns when to call it again; 0: after the next change. */
+uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms);
+/* The caller owns the reference. */
+struct workload_table *kube_workloads(const struct view *v, const struct node *n);
+/* Call for both versions of a Service that has changed. True: it selects a pod of this node. */
+bool kube_reselect(const struct view *v, const struct kube_object *service);
+
+/* ---- translate.c ---- */
+
+/* Converts an object of the view to a record value.
+ * returns  GS_E_NOT_FOUND: it is only for gateways. GS_E_INVALID: `refusal` names the field, and
+ *          value is empty, or for a security policy one that closes what it selects. */
+gs_err kube_translate(enum policy_kind kind, const struct tree *t, struct gs_buf *value,
+                      struct gs_buf *refusal) GS_MUST_CHECK;
+
+/* ---- crds.c ---- */
+
+void kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
+void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
+bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
+void kube_policies_fini(struct kube *k);
+
+/* ---- writer.c: the duties of one node for the whole mesh ---- */
+
+void kube_writer_init(struct kube *k);
+void kube_writer_run(struct kube *k);
+
+/* ---- secret.c ---- */
+
+void kube_secret_start(struct kube_secret *s, struct kube_client *c);
+void kube_secret_follow(struct kube_secret *s, struct identity *i); /* call it regularly */
+void kube_secret_stop(struct kube_secret *s);

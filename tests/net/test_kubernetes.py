@@ -1,0 +1,172 @@
+"""The watch of the Kubernetes API, against a scripted server. No pod is captured here."""
+import base64
+
+import pytest
+
+from lib.gossamer import manifest, routes, service, subsets
+from lib.kube import (ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
+from lib.wait import wait_for
+
+
+@pytest.fixture
+def api(mesh):
+    server = ApiServer(mesh.folder)
+    yield server
+    server.stop()
+
+
+def answers(node, host, body=None, status=200):
+    """Until a request gets this response."""
+    def does():
+        r = node.ask(target="/", host=host)
+        return r.status == status and body in (None, r.body.decode())
+
+    wait_for(f"{host} to respond with {status} {body}", does)
+
+
+def objects(node):
+    return {o["name"]: o for o in node.api("GET", "objects")["objects"]}
+
+
+def findings(node):
+    rows = node.api("GET", "check")["check"]
+    return {c["name"]: c for c in rows if c["group"] == "kubernetes"}
+
+
+def direct(name, status):
+    return routes(name, {"directResponse": {"status": status}})
+
+
+def test_services_and_their_names(mesh, api):
+    one, two = mesh.app("one"), mesh.app("two")
+    api.page = 2
+    api.put(*(kube_service(f"s{i}") for i in range(5)), kube_service("web", "shop"),
+            endpoint_slice("web", (one.host, "elsewhere"), ns="shop"))
+    node = mesh.node(kubernetes=api.config(domain="corp.example"))
+    for host in ("web.shop", "web.shop.svc", "web.shop.svc.corp.example", "web.shop.svc.cluster.local"):
+        assert node.ask(target="/", host=host).body == b"one"
+    assert [node.ask(target="/", host=f"s{i}").status for i in range(5)] == [503] * 5
+    assert sum("continue" in q for q in api.queries("services")) == 2
+    api.put(endpoint_slice("web", (two.host, "elsewhere"), ns="shop"))
+    answers(node, "web.shop", "two")
+    api.put(manifest("VirtualService", "s0", {"hosts": ["s0"], "http": [
+        {"route": [{"destination": {"host": "web.shop.svc.corp.example"}}]}]}))
+    answers(node, "s0", "two")
+    api.delete(kube_service("web", "shop"))
+    wait_for("the Service to be gone", lambda: not node.states("web"))
+
+
+def test_only_unmeshed_pods_get_plaintext(mesh, api):
+    plain, meshed, vm_app = mesh.app("plain"), mesh.app("meshed"), mesh.app("vm")
+    api.put(namespace("default", meshed=True), kube_service("web"), kube_service("db", selector=None),
+            subsets("web", "v1", "v2"))
+    caller, owner = mesh.node(kubernetes=api.config()), mesh.node(kubernetes=api.config())
+    api.put(endpoint_slice("web", (plain.host, owner.name), (meshed.host, owner.name)), kube_service("later"))
+    answers(caller, "later", status=503)
+    assert caller.ask(target="/", host="web").status == 503  # their records are late
+    api.put(pod("a", owner.name, plain.host, {"app": "web", "version": "v1", "gossamer.dev/mesh": "disabled"}),
+            pod("b", owner.name, meshed.host, {"app": "web", "version": "v2"}), routes("web", v1=100))
+    wait_for("the route", lambda: "VirtualService" in str(objects(caller)))
+    answers(caller, "web", "plain")
+    wait_for("both records", lambda: caller.states("web") == {plain.address: "healthy", meshed.address: "pending"})
+    assert not meshed.requests
+    mesh.node([service("db", v1=vm_app)])
+    assert caller.ask(target="/", host="db").body == b"vm"
+
+
+def test_the_watch_survives_what_servers_do(mesh, api):
+    api.versions = {"virtualservices": [], "httproutes": []}
+    api.bookmarks = True
+    api.fail("pods", 500, 503)
+    api.fail("nodes", 429)
+    api.put(kube_service("a"), kube_service("gone"))
+    node = mesh.node(kubernetes=api.config(), egress="deny")
+
+    api.versions["virtualservices"] = ["v1beta1"]
+    api.put(direct("a", 201))
+    answers(node, "a", status=201)
+
+    api.rotate_token()
+    api.last_bytes = b'{"type":"ADDED","object":{"metadata":{"name":"cut'
+    api.fail("services", 401)
+    lists = sum("watch" not in q for q in api.queries("services"))
+    api.end_watches()
+    api.put(kube_service("b"))
+    answers(node, "b", status=503)
+    assert sum("watch" not in q for q in api.queries("services")) == lists
+    assert int(api.queries("services")[-1]["resourceVersion"]) > 3  # from a bookmark
+
+    api.silent, api.last_bytes = True, b""
+    api.delete(kube_service("gone"))
+    api.end_watches(compact=True)
+    wait_for("a new list", lambda: "gone" not in node.cli("services")[0])
+
+
+def test_a_restart_while_the_server_is_down(mesh, api):
+    app = mesh.app("app")
+    api.forbidden.add("authorizationpolicies")
+    api.put(kube_service("web"), endpoint_slice("web", (app.host, "")), kube_service("a"), direct("a", 201))
+    node = mesh.node(kubernetes=api.config(), start=False).spawn()
+    wait_for("the refusal", lambda: node.logged("kubernetes.failed", resource="authorizationpolicies"))
+    assert not node.is_ready()
+    assert "authorizationpolicies" in findings(node)["permissions"]["message"]
+    api.forbidden.clear()
+    wait_for("a complete view", node.is_ready)
+    node.take_over()
+    api.put(routes("a", {"directResponse": {"statsu": 202}}))
+    wait_for("the refusal", lambda: objects(node)["a"]["state"] == "rejected")
+    wait_for("the Event", lambda: api.all("events"))
+    api.stop()
+    node.stop()
+    node.start()
+    assert node.logged("kubernetes.view", source="state_dir")
+    assert node.ask(target="/", host="web").body == b"app"
+    assert node.ask(target="/", host="a").status == 201
+    assert findings(node)["watch"]["result"] == "warning"
+    api.start()
+
+
+def test_policy_reaches_vms_and_refusals_close(mesh, api):
+    app = mesh.app("app")
+    api.put(kube_node("n1"), namespace("old", labels={"istio-injection": "enabled"}), direct("a", 201))
+    node, vm = mesh.node(kubernetes=api.config()), mesh.node([service("web", v1=app)])
+    answers(vm, "a", status=201)
+    for n in (node, vm):
+        assert "Kubernetes" in n.cli("delete", "vs", "a", code=5)[1]
+    assert "old" in findings(node)["namespaces"]["message"]
+
+    jwt = {"from": [{"source": {"requestPrincipals": ["*"]}}]}
+    policy = manifest("AuthorizationPolicy", "jwt", {"selector": {"matchLabels": {"version": "v1"}}, "rules": [jwt]})
+    api.put(policy)
+    answers(node, "web", status=403)
+    event, = wait_for("the Event", lambda: api.all("events"))
+    assert "spec.rules[0].from[0].source.requestPrincipals" in event["message"]
+    assert event["involvedObject"]["name"] == "jwt"
+    api.delete(policy, direct("a", 201))
+    answers(node, "web", "app")
+    wait_for("the copies to be deleted", lambda: set(objects(vm)) == {"settled"})
+
+
+def test_the_key_and_deleted_nodes(mesh, api):
+    def key():
+        return base64.b64decode(api.all("secrets")[0].get("data", {}).get("mesh.key", "")).decode()
+
+    api.put(key_secret(), kube_node("n1"), kube_node("n2"))
+    nodes = [mesh.node(kubernetes=api.config(key_secret="gossamer-key"), gossip={"key_file": None}, start=False)
+             for _ in range(2)]
+    for n in nodes:
+        n.spawn()
+    wait_for("both nodes", lambda: all(n.is_ready() for n in nodes))
+    mesh.wait_members()
+    first = key()
+    assert nodes[1].cli("keys", "export")[0] == first
+    assert api.all("secrets")[0]["metadata"]["labels"] == {"owner": "helm"}
+    api.put(key_secret())
+    wait_for("the same key", lambda: key() == first)
+    nodes[0].cli("keys", "rotate", "--yes")
+    wait_for("the new key", lambda: key() != first)
+    assert nodes[0].cli("keys", "export")[0] == key()
+
+    api.delete(kube_node("n2"))
+    nodes[1].kill()
+    wait_for("n2 to be forgotten", lambda: [m["name"] for m in nodes[0].api("GET", "members")["members"]] == ["n1"])
