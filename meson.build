@@ -93,9 +93,10 @@ if is_variable('mesh_dep')
 
     # The CNI plugin runs on the hosts of a cluster, whatever C library they have. It has its own
     # objects, because sanitizers do not work in a static program.
+    gossamer_cni = []
     if not get_option('fuzz') and cc.links('int main(void) { return 0; }',
             args: '-static', name: 'a static C library')
-        executable('gossamer-cni', 'mesh/pods/plugin.c', 'mesh/pods/cni.c', cni_base_sources,
+        gossamer_cni = executable('gossamer-cni', 'mesh/pods/plugin.c', 'mesh/pods/cni.c', cni_base_sources,
             implicit_include_directories: false,
             include_directories: inc,
             c_args: ['-ffunction-sections', '-fdata-sections'],
@@ -111,6 +112,7 @@ if is_variable('mesh_dep')
             output: ['gossamer.1', 'gossamer.yaml.5', 'gossamer.bash', '_gossamer', 'gossamer.fish'],
             command: [find_program('python3'), files('mesh/cli/reference.py'),
                       gossamer, meson.project_version(), meson.current_build_dir()],
+            depends: gossamer_cni, # so `./run build` leaves it too
             install: true,
             install_dir: [
                 mandir / 'man1',

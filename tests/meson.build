@@ -19,6 +19,7 @@ net_groups = {
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'instances', 'observing', 'takeover'],
     'net_capture': ['capture'],
+    'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes'],
 }
 
@@ -29,7 +30,8 @@ if is_variable('gossamer')
             paths += meson.current_source_dir() / 'net' / 'test_' + f + '.py'
         endforeach
         # `-m pytest` of a Python without it fails, and says so. The figures come from junit files.
-        private = name == 'net_capture' ? ['-B', files('net/private.py'), python.full_path()] : []
+        options = { 'net_capture': [], 'net_pods': ['--pids'] }
+        private = name in options ? ['-B', files('net/private.py'), options[name], python.full_path()] : []
         test(name, python,
             args: private + [
                 '-m', 'pytest', '-q', '-rs', '-p', 'no:cacheprovider',
@@ -41,7 +43,7 @@ if is_variable('gossamer')
                 'CLOCK_SHIFT_LIB': clock_shift.full_path(),
                 'PYTHONDONTWRITEBYTECODE': '1',
             },
-            depends: [gossamer, clock_shift],
+            depends: [gossamer, gossamer_cni, clock_shift],
             suite: ['net', name],
             priority: 2,
             timeout: 900)

@@ -5,6 +5,7 @@
  *                        └── the guard, and that the containers may start ◀───┘ */
 #include "mesh/node/pods.h"
 
+#include <limits.h>
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
@@ -62,6 +63,7 @@ struct node_pods {
     struct gs_defer update;
     struct node_commit adoption; /* done is set while it waits */
     struct gs_buf namespaces;
+    char path[PATH_MAX]; /* of their file */
     bool are_namespaces_saved;
     struct gs_why save_error;
     struct gs_timer save_again;
@@ -153,6 +155,18 @@ set_text(char **to, const char *text)
     *to = text ? gs_strdup(text) : NULL;
 }
 
+static bool
+was_labelled(const struct node_pods *p, const char *ns)
+{
+    struct gs_slice rest = gs_buf_slice(&p->namespaces), line;
+
+    while (gs_slice_cut(&rest, '\n', &line)) {
+        if (gs_slice_eq(line, gs_slice_str(ns)))
+            return true;
+    }
+    return false;
+}
+
 static void
 set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
 {
@@ -163,7 +177,8 @@ set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
     if (mode != pod->plan.mode || s->has_started != pod->has_started)
         pod->listed_ms = p->node->loop->now_ms;
     if (mode != pod->plan.mode)
-        pod->expects_plugin = s->is_meshed && !s->has_started && !pod->name;
+        pod->expects_plugin = s->is_meshed && !pod->name &&
+                              ((p->has_list && !s->has_started) || was_labelled(p, s->ns));
     (void)snprintf(name, sizeof(name), "%s/%s", s->ns, s->name);
     set_text(&pod->name, name);
     set_text(&pod->why_not, s->why_not);
@@ -360,12 +375,9 @@ await_workers(struct node_pods *p)
 static void
 save_namespaces(struct node_pods *p)
 {
-    char path[4096];
-
-    (void)snprintf(path, sizeof(path), "%s/" NAMESPACES_FILE, p->node->config->state_dir);
     p->save_error = (struct gs_why){ "" };
     p->are_namespaces_saved =
-        gs_file_write(path, gs_buf_slice(&p->namespaces), &p->save_error) == GS_E_OK;
+        gs_file_write(p->path, gs_buf_slice(&p->namespaces), &p->save_error) == GS_E_OK;
     if (!p->are_namespaces_saved)
         gs_loop_arm(p->node->loop, &p->save_again, SAVE_AGAIN_MS);
 }
@@ -485,7 +497,7 @@ node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out)
         .why_not = pod->why_not,
         .error = pod->report.error.text[0] ? pod->report.error.text : NULL,
         .is_captured = pod->capture.netns != 0,
-        .is_late = pod->capture.netns && pod->expects_plugin && !pod->report.by_plugin,
+        .is_late = pod->capture.netns && pod->expects_plugin && !pod->report.is_timely,
         .is_truncated = pod->plan.mode == POD_CAPTURED && pod->is_truncated,
     };
     if (!out->error && !out->is_captured && pod->plan.mode == POD_CAPTURED && pod->has_started &&
@@ -506,6 +518,9 @@ node_pods_new(struct node *n)
     gs_map_init(&p->by_uid, gs_rng_seed_from_system());
     gs_defer_init(&p->update, update);
     gs_timer_init(&p->save_again, on_save_again);
+    (void)snprintf(p->path, sizeof(p->path), "%s/" NAMESPACES_FILE, n->config->state_dir);
+    gs_buf_init(&p->namespaces, NAMESPACES_BYTES_MAX);
+    (void)!gs_file_read(p->path, GS_FILE_REGULAR, &p->namespaces, NULL);
     p->parent = gs_channel_new(n->loop, gs_fd_dup(PARENT_CHANNEL_FD),
                                &(struct gs_channel_events){ on_message, on_ended, p });
     return p;

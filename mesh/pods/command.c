@@ -149,7 +149,7 @@ await_uninstall(struct ask *a, const char *method, const char *path)
            list_pending(a, NULL) > 0) {
         if (gs_clock_ns() >= until_ns)
             return cli_fail(CLI_REFUSED,
-                            "repair these nodes, or remove them with gossamer forget; "
+                            "repair these nodes, "
                             "then run this again",
                             "nodes that are not uninstalled: %zu", list_pending(a, stderr));
         (void)poll(NULL, 0, UNINSTALL_AGAIN_MS);
@@ -157,6 +157,26 @@ await_uninstall(struct ask *a, const char *method, const char *path)
     if (code == CLI_GO_ON)
         (void)printf("nodes whose pods have left the mesh: %zu\n",
                      ask_list(a->root, "uninstall")->count);
+    return code;
+}
+
+/* They were not asked, and may still have guards and the CNI entry. */
+static int
+refuse_dead_members(struct ask *a)
+{
+    int code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
+    const struct tree *members = ask_list(a->root, "members");
+
+    for (size_t i = 0; i < members->count; i++) {
+        const char *name = ask_text_or(members->items[i], "name", "?");
+
+        if (ask_is(members->items[i], "state", "dead"))
+            code = cli_fail(
+                CLI_REFUSED,
+                gs_arena_printf(&a->arena,
+                                "start it, or run gossamer forget %s; then run this again", name),
+                "node %s is dead, so it is not uninstalled", name);
+    }
     return code;
 }
 
@@ -196,6 +216,8 @@ uninstall(int argc, char **argv)
         code = cli_fail(CLI_REFUSED, NULL, "%s", why.text);
     else
         (void)puts("removed the guards, the routes and the CNI entry from this node");
+    if (all && code == CLI_GO_ON)
+        code = refuse_dead_members(&a);
     return ask_close(&a, code);
 }
 

@@ -16,6 +16,7 @@
 
 #include <gossamer/base/netns.h>
 
+#include "mesh/capture/nft.h"
 #include "mesh/capture/routes.h"
 #include "mesh/pods/rules.h"
 
@@ -245,8 +246,11 @@ prepare(struct sandbox *s, struct gs_why *why)
     find_addresses(s);
     if (s->listener_count == 0 && (e = open_listeners(s, why)) != GS_E_OK)
         return e;
-    if (s->nftables < 0 && (s->nftables = netlink_open(NETLINK_NETFILTER)) < 0)
-        return gs_refuse(why, GS_E_IO, "cannot open a socket for nftables: %s", strerror(errno));
+    if (s->nftables < 0) {
+        if ((s->nftables = netlink_open(NETLINK_NETFILTER)) < 0)
+            return gs_refuse(why, GS_E_UNSUPPORTED, "cannot use nfnetlink: %s", strerror(errno));
+        s->had_rules = nft_find_table(s->nftables, RULES_GUARD_TABLE) == 0;
+    }
     return change_routes(s, ROUTES_ADD, why);
 }
 

@@ -57,7 +57,7 @@ close_box(struct pod *p)
     sockets_forbid(&p->table->sockets, &p->box);
     sandbox_close(&p->box);
     p->applied = p->announced = p->report.netns = 0;
-    p->report.by_plugin = false;
+    p->report.is_timely = false;
     p->pid = 0;
 }
 
@@ -169,6 +169,7 @@ apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
         return e;
     }
     p->applied = hash;
+    p->report.is_timely = p->report.is_timely || p->box.had_rules;
     p->report.netns = plan->mode == POD_CAPTURED ? p->box.netns : 0;
     memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
     sockets_allow(&p->table->sockets, &p->box);
@@ -372,7 +373,7 @@ table_add(struct table *t, const char *uid, int fd, struct gs_channel *plugin)
     } else {
         close_box(p);
         p->box = box;
-        p->report.by_plugin = true;
+        p->report.is_timely = true;
         send_report(p);
     }
     if (!p)
@@ -424,7 +425,7 @@ table_inherit(struct table *t, const struct gs_message *m)
         sandbox_find_addresses(&p->box);
         memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
         p->report.netns = p->box.listener_count > 0 ? p->box.netns : 0;
-        p->report.by_plugin = true; /* not late, as far as this process can see */
+        p->report.is_timely = true;
         sockets_allow(&t->sockets, &p->box);
         send_report(p);
         reconcile(p);

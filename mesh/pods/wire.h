@@ -66,7 +66,7 @@ struct pod_report { /* what the parent has done; compared in the same way */
     char uid[POD_UID_TEXT];
     uint64_t netns; /* 0: the pod is not captured */
     struct gs_addr ips[2];
-    bool by_plugin;      /* the capture preceded its containers */
+    bool is_timely;      /* it came from the plugin, or an earlier parent had captured it */
     struct gs_why error; /* why it differs from the plan; empty: it does not */
 };
 

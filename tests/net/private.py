@@ -1,5 +1,7 @@
 #!/usr/bin/python3
-"""private.py COMMAND... - runs a command with a network and an /etc of its own.
+"""private.py [--pids] COMMAND... - runs a command with a network and an /etc of its own.
+
+With --pids, it also sees only its own processes.
 
 If that is not possible here, the command runs all the same, and GOSSAMER_NOT_PRIVATE has the reason.
 """
@@ -7,12 +9,14 @@ import ctypes
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 
-CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x20000, 0x10000000, 0x40000000
+CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_PRIVATE = 0x1, 0x20, 0x1000, 0x4000, 0x40000
+PR_SET_PDEATHSIG = 1
 MARK = pathlib.Path("/etc/gossamer-private")  # exists only in the private /etc
 FEATURES = """table inet probe { flags owner; chain c { type filter hook prerouting priority 0
     meta l4proto tcp tproxy ip to 127.0.0.1:1
@@ -65,13 +69,26 @@ def enter(folder):
             mount("private", daemon, b"tmpfs", 0)
 
 
+def hide_processes(writer):
+    """Returns as process 1 of a new namespace. All processes in there end with it."""
+    call("unshare", CLONE_NEWPID)
+    if os.fork() > 0:
+        os.close(writer)
+        os._exit(min(abs(os.waitstatus_to_exitcode(os.wait()[1])), 255))
+    call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL)
+    mount("proc", "/proc", b"proc", 0)
+
+
 def main():
+    pids = sys.argv[1] == "--pids" and sys.argv.pop(1)
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     with tempfile.TemporaryDirectory(prefix="gossamer-") as folder:
         reader, writer = os.pipe()
         if os.fork() == 0:
             try:
                 enter(pathlib.Path(folder))
+                if pids:
+                    hide_processes(writer)
                 os.execvp(sys.argv[1], sys.argv[1:])
             except OSError as e:
                 os.write(writer, str(e).encode())

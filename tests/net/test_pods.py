@@ -1,0 +1,371 @@
+"""`gossamer pods` and the CNI plugin, with bare namespaces as pods. Run these cases through `private.py --pids`."""
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import subprocess
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import private
+from lib import kube
+from lib.gossamer import manifest
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
+
+PLUGIN = pathlib.Path(BIN).with_name("gossamer-cni")
+NODE_UID = 61140
+RESULT = {"ips": [{"address": "10.8.0.2/24"}], "dns": {}}
+LIST = '{"cniVersion": "1.0.0", "name": "pods",\n "plugins": [{"type": "ptp", "mtu": 1.50e3}]}\n'
+STRICT = manifest("PeerAuthentication", "strict", {"mtls": {"mode": "STRICT"}})
+PORT, PROBE_PORT, EXCLUDED_PORT = 8080, 8081, 8082
+
+pytestmark = [pytest.mark.skipif(not PLUGIN.exists(), reason="gossamer-cni needs a static C library"),
+              pytest.mark.skipif(os.getpid() != 1 or not private.MARK.exists(), reason="pods need private namespaces: " +
+                                 os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py --pids"))]
+
+
+def sh(command):
+    return subprocess.run(command, shell=True, check=True, capture_output=True, text=True).stdout
+
+
+# ---- the plugin alone ----
+
+
+def test_the_plugin_in_an_empty_chroot(tmp_path):
+    shutil.copy(PLUGIN, tmp_path)
+    (tmp_path / "meshed").write_text("shop\nother\n")
+
+    def run(command, version="1.0.0", ns="shop", **more):
+        config = {"cniVersion": version, "type": PLUGIN.name, "socket": "/none", "namespaces": "/meshed",
+                  "prevResult": RESULT, **more}
+        p = subprocess.run([shutil.which("chroot"), tmp_path, "/" + PLUGIN.name], input=json.dumps(config), text=True,
+                           capture_output=True, timeout=DEADLINE_S, env={
+                               "CNI_COMMAND": command, "CNI_NETNS": "/meshed" if ns != "shop" else "/missing",
+                               "CNI_ARGS": f"IgnoreUnknown=1;K8S_POD_NAMESPACE={ns};K8S_POD_UID={uuid.uuid4()}"})
+        return p.returncode, p.stdout and json.loads(p.stdout)
+
+    for version in "0.3.1", "0.4.0", "1.0.0", "1.1.0":
+        assert version in run("VERSION", version)[1]["supportedVersions"]
+        assert [run(verb, version) for verb in ("DEL", "CHECK", "GC", "STATUS")] == [(0, "")] * 4
+        assert run("ADD", version, "sho") == run("ADD", version, failOpen=True) == (0, RESULT)
+        code, error = run("ADD", version)
+        assert (code, error["code"], error["cniVersion"]) == (1, 11, version)
+    assert run("ADD", namespaces="/missing") == (0, RESULT)
+    assert run("FUTURE")[1]["code"] == 4
+
+
+# ---- a machine with pods ----
+
+
+class Pod:
+    """A process in a network namespace, and a thread in there. Its servers report the client's port, and then echo."""
+
+    def __init__(self, machine, name, ns="default", labels=None, annotations=None):
+        number = len(machine.pods) + 2
+        machine.pods.append(self)
+        self.machine, self.uid, self.ip, self.ip6 = machine, str(uuid.uuid4()), f"10.8.0.{number}", f"fd00:8::{number}"
+        self.thread = ThreadPoolExecutor(1, initializer=private.call, initargs=("unshare", private.CLONE_NEWNET))
+        self.process = self.inside(subprocess.Popen, ["sleep", "infinity"])
+        sh(f"ip link add pod{number} master pods up type veth peer name eth0 netns {self.process.pid}")
+        self.inside(sh, f"""ip address add {self.ip}/24 dev eth0; ip address add {self.ip6}/64 dev eth0 nodad
+                            ip link set eth0 up; ip link set lo up; ip route add default via 10.8.0.1""")
+        self.sockets = [self.inside(lambda p: socket.create_server(("", p), family=socket.AF_INET6, dualstack_ipv6=True), p)
+                        for p in (PORT, PROBE_PORT, EXCLUDED_PORT)]
+        for listener in self.sockets:
+            threading.Thread(target=self._accept, args=(listener, ), daemon=True).start()
+        self.manifest = kube.pod(name, "n1", self.ip, {"app": name, **(labels or {})}, ns, containers=[
+            {"name": "app", "livenessProbe": {"tcpSocket": {"port": PROBE_PORT}}}])
+        self.manifest["metadata"].update(uid=self.uid, annotations=annotations or {})
+
+    def inside(self, function, *args):
+        return self.thread.submit(function, *args).result()
+
+    def _accept(self, listener):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self._serve, args=listener.accept(), daemon=True).start()
+
+    @staticmethod
+    def _serve(s, client):
+        with s, contextlib.suppress(OSError):
+            s.recv(1)
+            s.sendall(f"{client[0].removeprefix('::ffff:')} {client[1]}".encode())
+            while data := s.recv(100):
+                s.sendall(data)
+
+    def run(self):
+        """Its process gets the pod's cgroup. The machine's real cgroups are left alone."""
+        text = self.machine.folder / self.uid
+        text.write_text(f"0::/kubepods/pod{self.uid}/pause\n")
+        private.mount(text, f"/proc/{self.process.pid}/cgroup", None, private.MS_BIND)
+        self.machine.api.put(self.manifest)
+        return self
+
+    def add(self):
+        """Starts the installed plugin, as a container runtime does."""
+        config = json.loads(min(self.machine.conf.iterdir()).read_text())["plugins"][-1]
+        ns = self.manifest["metadata"]["namespace"]
+        p = subprocess.Popen(self.machine.bin / config["type"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={
+            "CNI_COMMAND": "ADD", "CNI_NETNS": f"/proc/{self.process.pid}/ns/net",
+            "CNI_ARGS": f"K8S_POD_NAMESPACE={ns};K8S_POD_UID={self.uid}"})
+        with p.stdin:
+            json.dump({**config, "cniVersion": "1.0.0", "prevResult": RESULT}, p.stdin)
+        return p
+
+    def rules(self):
+        return self.inside(sh, "nft list ruleset; ip -4 rule; ip -6 rule; ip -4 route show table all")
+
+    def is_captured(self):
+        return "redirect to :4141" in self.rules()
+
+    def is_guarded(self):
+        return "reject with tcp reset" in self.rules()
+
+    def call(self, host, port=PORT):
+        self.sockets.append(self.inside(socket.create_connection, (host, port), DEADLINE_S))
+        return Call(self.sockets[-1])
+
+    def end(self):
+        for s in self.sockets:
+            with contextlib.suppress(OSError), s:
+                s.shutdown(socket.SHUT_RDWR)
+        self.process.kill()
+        self.process.wait()
+        self.thread.shutdown()
+
+
+class Call:
+
+    def __init__(self, s):
+        self.socket = s
+        s.sendall(b"\0")
+        self.source, port = s.recv(100).decode().split()
+        self.is_proxied = int(port) != s.getsockname()[1]
+
+    def works(self):
+        self.socket.sendall(b"ping")
+        return self.socket.recv(100) == b"ping"
+
+    def __del__(self):
+        self.socket.close()
+
+
+def reaches(caller, host, port=PORT):
+    """caller: None for the host."""
+    try:
+        return bool(caller.call(host, port) if caller else Call(socket.create_connection((host, port), DEADLINE_S)))
+    except (ConnectionError, ValueError):
+        return False
+
+
+def children(process):
+    return [int(pid) for pid in pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()]
+
+
+class Machine:
+
+    def __init__(self, mesh):
+        self.folder, self.pods, self.api = mesh.folder, [], kube.ApiServer(mesh.folder)
+        self.conf, self.bin = self.folder / "net.d", self.folder / "bin"
+        for folder in self.conf, self.bin:
+            folder.mkdir()
+        (self.conf / "10-pods.conflist").write_text(LIST)
+        for folder in self.folder, self.folder.parent:
+            folder.chmod(folder.stat().st_mode | 0o111)
+        os.chown(mesh.key, NODE_UID, NODE_UID)
+        self.node = mesh.node(start=False, kubernetes=self.api.config())
+        self.api.put(kube.namespace("default", meshed=True), kube.namespace("plain"), kube.kube_node("n1", subnet="10.8.0.0/24"))
+
+    def start(self, wrapper=(), uid=None):
+        """A mount namespace stands for the container."""
+        with open(self.node.log_file, "ab") as log:
+            self.node.process = subprocess.Popen(
+                ["unshare", "-m", "--propagation", "slave", *wrapper, BIN, "pods", "run", "-c", self.node.file,
+                 "--cni-conf-dir", self.conf, "--cni-bin-dir", self.bin],
+                stdout=log, stderr=log, env=environment(POD_UID=uid or str(uuid.uuid4())))
+        self.node.exit_code = 0
+        return self.node.process
+
+    def ready(self, process):
+        assert process.poll() is None, self.node.tail()
+        return subprocess.run(["nsenter", "-m", "-t", str(process.pid), BIN, "pods", "ready", "--socket", self.node.socket],
+                              capture_output=True, text=True, env=environment())
+
+    def run(self, **kw):
+        process = self.start(**kw)
+        wait_for("the parent to be ready", lambda: self.ready(process).returncode == 0)
+        return process
+
+    def findings(self):
+        return {c["name"]: c["message"] for c in self.node.api("GET", "check")["check"]
+                if c["group"] == "pods" and c["result"] != "ok"}
+
+    def has_entry(self):
+        return PLUGIN.name in min(self.conf.glob("1*")).read_text()
+
+
+@pytest.fixture
+def machine(mesh):
+    if int(pathlib.Path("/proc/self/uid_map").read_text().split()[2]) <= NODE_UID:
+        pytest.skip("the node runs as another user, which needs root")
+    sh("""mount --make-shared /proc; ip link add pods address 02:00:00:00:00:01 up type bridge
+          ip address add 10.8.0.1/24 dev pods; ip address add fd00:8::1/64 dev pods nodad""")
+    m = Machine(mesh)
+    yield m
+    for pod in m.pods:
+        pod.end()
+    if m.node.runs():
+        m.node.stop()
+    for number in range(len(m.pods)):
+        sh(f"ip link delete pod{number + 2} || true")
+    m.api.stop()
+    sh("ip link delete pods")
+
+
+def test_running_pods_join_and_leave(machine):
+    exclusions = {"gossamer.dev/exclude-inbound-ports": str(EXCLUDED_PORT), "gossamer.dev/exclude-outbound-ports": str(PROBE_PORT),
+                  "gossamer.dev/exclude-outbound-ranges": "10.8.0.5/30"}
+    client, web = Pod(machine, "client", annotations=exclusions).run(), Pod(machine, "web", annotations=exclusions).run()
+    plain = Pod(machine, "plain", "plain").run()
+    service = kube.kube_service("web", target=PORT, port_name="tcp")
+    machine.api.put(service)
+    host, before, older = sh("nft list ruleset; ip rule"), plain.rules(), client.call(web.ip)
+    parent = machine.run()
+
+    status = pathlib.Path(f"/proc/{children(parent)[0]}/status").read_text()
+    assert f"Uid:{f'{chr(9)}{NODE_UID}' * 4}" in status and "CapPrm:\t0000000000000000" in status and "NoNewPrivs:\t1" in status
+    wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
+    calls = [client.call(service["spec"]["clusterIPs"][0], 80), client.call(web.ip), client.call(web.ip6),
+             plain.call(web.ip), plain.call(web.ip6), client.call(plain.ip6)]
+    assert [c.source for c in calls] == [client.ip, client.ip, client.ip6, plain.ip, plain.ip6, client.ip6]
+    assert all(c.is_proxied for c in calls) and older.works()
+    assert not any(c.is_proxied for c in (client.call(plain.ip), client.call(plain.ip6, PROBE_PORT), plain.call(web.ip, EXCLUDED_PORT)))
+    with pytest.raises(ConnectionRefusedError):
+        plain.call(web.ip, 9)
+    assert (sh("nft list ruleset; ip rule"), plain.rules(), machine.findings()) == (host, before, {})
+
+    machine.api.put(kube.namespace("default"))
+    wait_for("the release", lambda: not client.is_captured() and not web.is_captured())
+    assert not client.call(web.ip).is_proxied and all(c.works() for c in [*calls, older])
+    machine.api.put(kube.namespace("default", meshed=True))
+    wait_for("the capture", lambda: client.is_captured() and web.is_captured())
+    assert client.call(web.ip).is_proxied and all(c.works() for c in calls)
+
+
+def test_new_pods_wait_for_their_capture(machine):
+    machine.api.put(STRICT)
+    parent = machine.run()
+    processes = [parent.pid, *children(parent)]
+
+    def namespaces_and_sockets():
+        links = []
+        for fd in (fd for pid in processes for fd in pathlib.Path(f"/proc/{pid}/fd").iterdir()):
+            with contextlib.suppress(FileNotFoundError):
+                links.append(os.readlink(fd))
+        return sum(link.startswith(("net:", "socket:")) for link in links)
+
+    before = namespaces_and_sockets()
+    new, other = Pod(machine, "new"), Pod(machine, "other", labels={"gossamer.dev/mesh": "disabled"})
+    plugins = [new.add(), other.add()]
+    wait_for("both requests", lambda: sum("net:" in line for line in sh(f"ls -l /proc/{parent.pid}/fd || true").splitlines()) == 3)
+    assert [p.poll() for p in plugins] == [None, None]
+    machine.api.put(new.manifest, other.manifest)
+    assert [(json.load(p.stdout), p.wait()) for p in plugins] == [(RESULT, 0)] * 2
+    assert new.is_captured() and new.is_guarded() and not other.is_captured()
+    assert new.call(other.ip).is_proxied and not reaches(other, new.ip)
+
+    late, busy = Pod(machine, "late").run(), Pod(machine, "busy")
+    with busy.inside(socket.create_server, ("", 4142)):
+        busy.run()
+        wait_for("the findings", lambda: machine.findings().keys() == {"late", "captured"})
+        assert "default/late" in machine.findings()["late"] and "port 4142" in machine.findings()["captured"]
+        assert not busy.is_captured()
+    wait_for("the next try", busy.is_captured)
+    machine.api.delete(new.manifest, other.manifest, late.manifest, busy.manifest)
+    wait_for("all descriptors to be closed", lambda: namespaces_and_sockets() <= before)
+
+
+def test_the_entry_is_restored(machine):
+    machine.run()
+    path = machine.conf / "10-pods.conflist"
+    assert (machine.bin / PLUGIN.name).read_bytes() == PLUGIN.read_bytes()
+    path.write_text(LIST)
+    wait_for("the entry", machine.has_entry)
+    wait_for("the finding", lambda: "restored" in machine.findings().get("cni", ""))
+
+    single = '{"cniVersion": "0.3.1", "name": "one", "type": "bridge"}'
+    (machine.conf / "1-one.conf").write_text(single)
+    wait_for("the entry to move", lambda: path.read_text() == LIST)
+    assert [p["type"] for p in json.loads(min(machine.conf.glob("1*")).read_text())["plugins"]] == ["bridge", PLUGIN.name]
+    machine.node.cli("pods", "uninstall")
+    assert {p.name: p.read_text() for p in machine.conf.iterdir()} == {"1-one.conf": single, path.name: LIST}
+
+
+def test_updates_crashes_and_the_end(machine):
+    client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    clean, uid = web.rules(), str(uuid.uuid4())
+    machine.api.put(STRICT)
+    old = machine.run(uid=uid)
+    wait_for("the guard", web.is_guarded)
+
+    os.kill(children(old)[0], signal.SIGKILL)
+    wait_for("another node", lambda: machine.node.logged("node.exited"))
+    stream = client.call(web.ip)
+    assert stream.is_proxied and not reaches(plain, web.ip)
+    assert "rollout restart" in subprocess.run([BIN, "run", "--take-over", "-c", machine.node.file], capture_output=True,
+                                               text=True, env=environment()).stderr
+
+    new = machine.run()
+    assert machine.ready(old).returncode == 0
+    old.terminate()
+    assert client.call(web.ip).is_proxied and not reaches(plain, web.ip) and stream.works()
+    del stream
+    assert old.wait(DEADLINE_S) == 0
+    again = machine.run(uid=uid)  # kubelet has restarted the old pod's container
+    assert not children(again) and client.call(web.ip).is_proxied
+    new.kill()
+    new.wait()
+    wait_for("the old pod to serve again", lambda: children(again) and web.is_captured())
+    assert client.call(web.ip).is_proxied
+
+    machine.node.stop()
+    assert not web.is_captured() and machine.has_entry() and not client.call(plain.ip).is_proxied
+    ways = [(plain, web.ip, PORT), (plain, web.ip6, PORT), (plain, web.ip, PROBE_PORT), (None, web.ip, PORT)]
+    assert not any(reaches(*way) for way in ways)
+    assert reaches(None, web.ip, PROBE_PORT) and reaches(None, web.ip6, PROBE_PORT)
+
+    machine.run()
+    stream = client.call(web.ip)
+    machine.node.cli("pods", "uninstall", "--all")
+    assert stream.is_proxied and stream.works() and all(reaches(*way) for way in ways) and not machine.has_entry()
+    del stream
+    machine.node.stop()
+    assert web.rules() == clean and not client.call(web.ip).is_proxied
+
+
+def test_a_machine_that_cannot_capture(machine):
+    without = ("setpriv", "--bounding-set", "-net_admin")
+    parent = machine.start(without)
+    wait_for("the reason", lambda: "not ready: cannot" in machine.ready(parent).stderr)
+    wait_for("the node", machine.node.is_ready)
+    assert machine.findings().keys() == {"proof"} and not machine.has_entry()
+    machine.node.stop()
+
+    web = Pod(machine, "web").run()
+    clean = web.rules()
+    machine.api.put(STRICT)
+    good = machine.run()
+    assert machine.start(without).wait(DEADLINE_S) == 1 and machine.ready(good).returncode == 0
+    machine.node.process = good
+    wait_for("the guard", web.is_guarded)
+    machine.node.kill()
+    wait_for("the node to end", lambda: not sh(f"ss -xlH src {machine.node.socket}") and not web.is_captured())
+    assert web.is_guarded()
+    machine.node.cli("pods", "uninstall", "--cni-conf-dir", str(machine.conf))
+    assert web.rules() == clean and not machine.has_entry()
