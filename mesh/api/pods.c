@@ -99,17 +99,16 @@ check_pods_put(struct check_lines *l, const struct node *n)
 static void
 uninstall(struct node *n, void *arg, struct json_out *j)
 {
-    const struct parent_status *s = n->pods ? node_pods_status(n->pods) : NULL;
+    const char *why;
 
     (void)arg;
-    if (!s)
+    if (!n->pods)
         return;
-    if (!s->is_uninstalled || s->removal.text[0])
-        node_pods_uninstall(n->pods);
+    why = node_pods_uninstall(n->pods);
     json_obj(j);
     json_kstr(j, "node", n->config->node);
-    json_kbool(j, "done", s->is_uninstalled && !s->removal.text[0]);
-    json_kstr(j, "why", s->is_uninstalled ? s->removal.text : "it has not finished yet");
+    json_kbool(j, "done", !why);
+    json_kstr(j, "why", why);
     json_obj_end(j);
 }
 

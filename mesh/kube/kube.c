@@ -208,6 +208,19 @@ publish(struct kube *k)
 }
 
 static void
+on_capture(void *arg)
+{
+    struct kube *k = arg;
+
+    if (k->is_stopped || k->view.is_uninstalled == node_pods_is_uninstalled(k->node->pods)) {
+        publish_workloads(k);
+        return;
+    }
+    k->view.is_uninstalled = k->pods_changed = true;
+    publish(k);
+}
+
+static void
 apply_view(struct kube *k)
 {
     if (!k->has_view || !k->is_attached || k->is_applied)
@@ -217,9 +230,10 @@ apply_view(struct kube *k)
              (kind == KUBE_SERVICE || kind >= KUBE_POLICY) && i < k->view.kinds[kind].count; i++)
             apply(k, NULL, k->view.kinds[kind].items[i]);
     }
+    k->view.is_uninstalled = node_pods_is_uninstalled(k->node->pods);
     k->is_applied = k->pods_changed = k->addresses_changed = true;
     if (k->node->pods)
-        node_pods_on_change(k->node->pods, publish_workloads, k);
+        node_pods_on_change(k->node->pods, on_capture, k);
     save_later(k);
     publish(k);
 }

@@ -14,6 +14,7 @@ struct view_range { /* sorted by key; borrowed until the next change */
 
 struct view {
     struct view_range kinds[KUBE_KINDS];
+    bool is_uninstalled; /* no pod of this node is meshed, whatever its labels are */
     /* Called after each change. One of the objects may be NULL. */
     void (*changed)(struct view *v, enum kube_kind kind, const struct kube_object *before,
                     const struct kube_object *now);

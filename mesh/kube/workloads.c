@@ -14,8 +14,9 @@
 static bool
 asks_for_mesh(const struct view *v, const struct kube_object *o)
 {
-    return o->pod->choice == KUBE_ENABLED ||
-           (o->pod->choice == KUBE_UNLABELLED && kube_is_labelled(v, o->ns));
+    return !v->is_uninstalled &&
+           (o->pod->choice == KUBE_ENABLED ||
+            (o->pod->choice == KUBE_UNLABELLED && kube_is_labelled(v, o->ns)));
 }
 
 static bool
@@ -59,6 +60,7 @@ kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms)
             due_ms = p->leave_ms;
         specs[list.count] = p->spec;
         specs[list.count].is_meshed = must_be_captured(v, o) || p->leave_ms > now_ms;
+        specs[list.count].is_leaving = p->leave_ms > now_ms;
         specs[list.count++].why_not = asks_for_mesh(v, o) ? p->spec.why_not : NULL;
     }
     if (pods)

@@ -40,7 +40,6 @@ struct pod {
     uint64_t published;         /* what the snapshot has that the workers are adopting */
 };
 
-/* Their descriptors also keep the inode of a namespace from being reused while it is a workload. */
 struct listeners_of {
     uint64_t netns;
     int fds[POD_LISTENERS]; /* until the proxy has them */
@@ -170,7 +169,7 @@ was_labelled(const struct node_pods *p, const char *ns)
 static void
 set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
 {
-    enum pod_mode mode = s->is_meshed ? POD_CAPTURED : POD_DIRECT;
+    enum pod_mode mode = !s->is_meshed ? POD_DIRECT : s->is_leaving ? POD_LEAVING : POD_CAPTURED;
     bool fits = copy_lists(&pod->plan, s);
     char name[512];
 
@@ -194,7 +193,7 @@ set_namespaces(struct node_pods *p, const struct pod_list *list)
     struct gs_buf text;
 
     gs_buf_init(&text, NAMESPACES_BYTES_MAX);
-    for (size_t i = 0; i < list->namespace_count; i++)
+    for (size_t i = 0; i < list->namespace_count && !p->status.is_uninstalled; i++)
         (void)gs_buf_printf(&text, "%s\n", list->namespaces[i]);
     if (!gs_slice_eq(gs_buf_slice(&text), gs_buf_slice(&p->namespaces)))
         p->are_namespaces_saved = false;
@@ -237,6 +236,12 @@ node_pods_find(const struct node_pods *p, const char *uid)
     return pod && pod->capture.netns ? &pod->capture : NULL;
 }
 
+bool
+node_pods_is_uninstalled(const struct node_pods *p)
+{
+    return p && p->status.is_uninstalled;
+}
+
 void
 node_pods_on_change(struct node_pods *p, void (*changed)(void *arg), void *arg)
 {
@@ -256,14 +261,17 @@ is_workload(const struct node_pods *p, uint64_t netns)
     return netns && t && workload_table_pod(t, netns);
 }
 
+/* If the pod is gone, its listeners keep the inode from being reused while it is a workload. */
 static bool
-is_captured(const struct node_pods *p, uint64_t netns)
+needs_listeners(const struct node_pods *p, uint64_t netns)
 {
     for (size_t i = 0; i < p->pods.count; i++) {
-        if (p->pods.items[i]->capture.netns == netns)
-            return true;
+        const struct pod *pod = p->pods.items[i];
+
+        if (pod->netns == netns && (pod->capture.netns || pod->plan.mode == POD_DIRECT))
+            return pod->capture.netns != 0;
     }
-    return false;
+    return is_workload(p, netns);
 }
 
 static void
@@ -281,7 +289,7 @@ update_listeners(struct node_pods *p)
 
         if (l->expected > 0)
             continue;
-        if (!is_captured(p, l->netns) && !is_workload(p, l->netns)) {
+        if (!needs_listeners(p, l->netns)) {
             if (l->is_added)
                 proxy_pod_remove(p->node->proxy, l->netns);
             close_unadded(l);
@@ -320,27 +328,22 @@ take_listener(struct node_pods *p, const struct gs_message *m)
 
 /* ---- plans ---- */
 
-/* A pod that leaves the mesh stays a workload until other nodes have stopped using it. */
 static void
 send_plan(struct node_pods *p, struct pod *pod)
 {
     const struct snapshot *s = snapshot_current(p->node->hub);
     struct pod_plan *plan = &pod->plan;
-    enum pod_mode wanted = plan->mode;
     uint64_t hash;
 
-    if (wanted != POD_CAPTURED)
+    if (plan->mode != POD_CAPTURED)
         plan->guard = GUARD_OFF;
     else if (!is_workload(p, pod->capture.netns))
         plan->guard = GUARD_AS_IT_IS;
     else
         plan->guard = snapshot_pod_is_guarded(s, pod->capture.netns) ? GUARD_ON : GUARD_OFF;
-    if (wanted != POD_CAPTURED && is_workload(p, pod->netns))
-        plan->mode = POD_RELEASING;
     if ((hash = gs_hash(plan, sizeof(*plan), 0) | 1) != pod->sent)
         send_message(p, WIRE_PLAN, gs_slice(plan, sizeof(*plan)));
     pod->sent = hash;
-    plan->mode = wanted;
 }
 
 static void
@@ -393,12 +396,12 @@ update(struct gs_defer *d)
 {
     struct node_pods *p = GS_CONTAINER(d, struct node_pods, update);
 
+    if (!p->node->hub)
+        return;
+    update_listeners(p); /* first, or workers would refuse the open connections of a released pod */
     if (p->has_changed && p->changed)
         p->changed(p->arg);
     p->has_changed = false;
-    if (!p->node->hub)
-        return;
-    update_listeners(p);
     if (p->state == PODS_STARTING || !p->has_list || !gs_fsm_is(&p->node->phase, NODE_READY))
         return;
     if (!p->are_namespaces_saved && !gs_timer_armed(&p->save_again))
@@ -431,6 +434,10 @@ take_report(struct node_pods *p, const struct pod_report *r)
                      !gs_addr_eq(&now.ips[1], &pod->capture.ips[1]);
     pod->report = *r;
     pod->capture = now;
+    for (size_t i = 0; now.netns && i < p->pods.count; i++) { /* inodes are reused */
+        if (p->pods.items[i]->netns == now.netns)
+            p->pods.items[i]->netns = 0;
+    }
     if (now.netns)
         pod->netns = now.netns;
 }
@@ -447,6 +454,7 @@ on_message(void *arg, const struct gs_message *m)
     } else if (m->type == WIRE_STATUS) {
         GS_ASSERT(m->bytes.len == sizeof(p->status));
         memcpy(&p->status, m->bytes.ptr, sizeof(p->status));
+        p->has_changed = true;
     }
     for (size_t at = 0; m->type == WIRE_REPORTS && at < m->bytes.len; at += sizeof(r)) {
         memcpy(&r, m->bytes.ptr + at, sizeof(r));
@@ -464,10 +472,18 @@ on_ended(void *arg, gs_err e)
 
 /* ---- for operators ---- */
 
-void
+const char *
 node_pods_uninstall(struct node_pods *p)
 {
-    send_message(p, WIRE_UNINSTALL, GS_SLICE(""));
+    if (!p->status.is_uninstalled || p->status.removal.text[0]) {
+        send_message(p, WIRE_UNINSTALL, GS_SLICE(""));
+        return p->status.is_uninstalled ? p->status.removal.text : "it has not begun yet";
+    }
+    for (size_t i = 0; i < p->pods.count; i++) {
+        if (p->pods.items[i]->capture.netns)
+            return "it still has captured pods; see gossamer check";
+    }
+    return NULL;
 }
 
 const struct parent_status *

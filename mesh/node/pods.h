@@ -16,6 +16,7 @@ struct pod_ports {
 struct pod_spec { /* a pod of this node that has not ended */
     const char *uid, *ns, *name;
     bool is_meshed;      /* it must be captured */
+    bool is_leaving;     /* with is_meshed: other nodes are changing to direct connections */
     const char *why_not; /* its labels ask for the mesh, but it is left alone; else NULL */
     bool has_started;    /* a container of it has run, so a capture from now on is late */
     struct pod_ports probes, excluded_inbound, excluded_outbound;
@@ -35,13 +36,14 @@ struct pod_capture {
     struct gs_addr ips[2]; /* found in the namespace; family 0: none */
 };
 
-/* These three accept NULL, which is node.pods without a parent. */
+/* These accept NULL, which is node.pods without a parent. */
 
 /* Replaces all pods. Cheap if nothing has changed. */
 void node_pods_set(struct node_pods *p, const struct pod_list *list);
 /* NULL: the pod is not captured. Borrowed until the next change. */
 const struct pod_capture *node_pods_find(const struct node_pods *p, const char *uid);
-/* changed(arg) is called from the loop when results of node_pods_find() have changed. It must
+bool node_pods_is_uninstalled(const struct node_pods *p); /* so all pods must leave the mesh */
+/* changed(arg) is called from the loop when results of those two have changed. It must
  * publish the workloads before it returns. */
 void node_pods_on_change(struct node_pods *p, void (*changed)(void *arg), void *arg);
 
@@ -67,4 +69,5 @@ struct pod_state {       /* borrowed */
 bool node_pods_next(const struct node_pods *p, size_t *at, struct pod_state *out); /* *at: 0 */
 const struct parent_status *node_pods_status(const struct node_pods *p);
 const char *node_pods_save_error(const struct node_pods *p); /* of the namespaces; NULL: none */
-void node_pods_uninstall(struct node_pods *p); /* the status shows when that is done */
+/* Repeat it until it returns NULL. Otherwise it returns what is not done yet. */
+const char *node_pods_uninstall(struct node_pods *p);

@@ -195,8 +195,8 @@ uninstall(int argc, char **argv)
         .name = "pods uninstall",
         .operands = "",
         .help = "Take all pods of this node out of the mesh, and remove their guards and the CNI\n"
-                "entry. Run this before you delete the DaemonSet. Open connections continue, and\n"
-                "the routes that they need are removed when the DaemonSet's pod ends. A new\n"
+                "entry. Run this before you delete the DaemonSet. Open connections continue. The\n"
+                "routes that they need are removed with the last one, or with this pod. A new\n"
                 "DaemonSet pod installs everything again. If none runs, this removes its remains.",
         .options = table,
         .option_count = GS_COUNT(table),

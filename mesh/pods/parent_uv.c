@@ -276,13 +276,11 @@ on_serving_message(struct parent *p, const struct gs_message *m)
     } else if (m->type == WIRE_FORGET && wire_read_uid(m->bytes, uid)) {
         table_forget(&p->table, uid);
     } else if (m->type == WIRE_COMPLETE) {
-        if (p->status.is_uninstalled || p->status.proof.text[0])
-            return;
-        table_set_duty(&p->table, TABLE_CAPTURING);
+        if (!p->status.proof.text[0])
+            table_set_duty(&p->table, p->status.is_uninstalled ? TABLE_REMOVING : TABLE_CAPTURING);
         on_entry(&p->entry);
     } else if (m->type == WIRE_STOPPING) {
-        if (!p->status.is_uninstalled)
-            table_set_duty(&p->table, TABLE_RELEASING);
+        table_set_duty(&p->table, TABLE_RELEASING);
     } else if (m->type == WIRE_RETIRED) {
         retire(p);
     } else if (m->type == WIRE_UNINSTALL) {
@@ -332,8 +330,7 @@ on_node_ended(void *arg, gs_err e)
         gs_trim();
     } else if (gs_fsm_is(&p->fsm, SERVING) && ++p->crashes <= CRASHES_MAX) {
         LOG_ERROR("node.exited", "status=%d why=\"it is started again\"", code);
-        if (!p->status.is_uninstalled)
-            table_set_duty(&p->table, TABLE_WAITING);
+        table_set_duty(&p->table, TABLE_WAITING);
         start_node(p);
     } else {
         end(p, why.text);

@@ -57,12 +57,11 @@ conntrack_has(struct nft *t, uint32_t key, uint32_t bit)
     is(t, NFT_CMP_NEQ, 0);
 }
 
-/* offset: of the source or the destination port. */
 static void
-port_in(struct nft *t, size_t offset, struct port_range ports)
+to_ports(struct nft *t, struct port_range ports)
 {
     nft_tcp(t);
-    nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offset, sizeof(uint16_t));
+    nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offsetof(struct tcphdr, dest), sizeof(uint16_t));
     nft_compare(t, NFT_CMP_GTE, &(uint16_t){ htons(ports.first) }, sizeof(uint16_t));
     nft_compare(t, NFT_CMP_LTE, &(uint16_t){ htons(ports.last) }, sizeof(uint16_t));
 }
@@ -123,7 +122,7 @@ accept_ports(struct nft *t, const struct port_ranges *ports, const struct gs_add
         nft_rule(t);
         if (source)
             from_address(t, source);
-        port_in(t, offsetof(struct tcphdr, dest), ports->items[i]);
+        to_ports(t, ports->items[i]);
         nft_accept(t);
     }
 }
@@ -155,7 +154,7 @@ put_outbound(struct nft *t, const struct rules *rules)
     const struct pod_plan *p = rules->plan;
 
     chain(t, "out", "nat", NF_INET_LOCAL_OUT, PRIORITY_NAT);
-    if (p->mode != POD_CAPTURED)
+    if (p->mode == POD_DIRECT)
         return;
     accept_meta(t, NFT_META_MARK, MARK_DIRECT);
     if (!rules->captures_loopback)
@@ -168,18 +167,10 @@ put_outbound(struct nft *t, const struct rules *rules)
     netlink_label(&t->request, "nft_redir");
 }
 
-/* Other nodes knock before they use the mesh, also at excluded ports. */
 static void
 put_inbound(struct nft *t, const struct pod_plan *p)
 {
     chain(t, "in", "nat", NF_INET_PRE_ROUTING, PRIORITY_NAT);
-    if (p->mode == POD_DIRECT)
-        return;
-    new_connection(t);
-    port_in(t, offsetof(struct tcphdr, source),
-            (struct port_range){ KNOCK_PORT_FIRST, KNOCK_PORT_LAST });
-    to_listener(t);
-    redirect(t, POD_INBOUND_PORT);
     if (p->mode != POD_CAPTURED)
         return;
     accept_ports(t, &p->excluded_inbound, NULL);

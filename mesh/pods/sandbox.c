@@ -6,13 +6,16 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <sched.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <linux/inet_diag.h>
 #include <linux/nsfs.h>
+#include <linux/sock_diag.h>
 
 #include <gossamer/base/netns.h>
 
@@ -320,6 +323,49 @@ sandbox_clean(const struct sandbox *s, struct gs_why *why)
     if (fd >= 0)
         close(fd);
     return e == GS_E_NOT_FOUND ? GS_E_OK : e;
+}
+
+/* A socket without an inode in FIN_WAIT2 has sent everything, and no process has it. */
+static void
+on_socket(void *arg, uint16_t type, struct gs_slice payload)
+{
+    struct inet_diag_msg m;
+    uint32_t mark = 0;
+
+    if (type != SOCK_DIAG_BY_FAMILY || !netlink_take_header(&payload, &m, sizeof(m)) ||
+        (m.idiag_inode == 0 && m.idiag_state == TCP_FIN_WAIT2))
+        return;
+    (void)netlink_find(payload, INET_DIAG_MARK, &mark, sizeof(mark));
+    if (mark == MARK_DELIVERY || ntohs(m.id.idiag_sport) == POD_OUTBOUND_PORT ||
+        ntohs(m.id.idiag_sport) == POD_INBOUND_PORT)
+        *(bool *)arg = true;
+}
+
+bool
+sandbox_is_in_use(const struct sandbox *s)
+{
+    static const uint8_t families[] = { AF_INET, AF_INET6 };
+    bool is_used = false;
+    int fd;
+
+    if (!sandbox_enter(s->fd))
+        return true;
+    fd = netlink_open(NETLINK_SOCK_DIAG);
+    sandbox_leave();
+    for (size_t i = 0; i < GS_COUNT(families) && !is_used; i++) {
+        struct inet_diag_req_v2 question = { .sdiag_family = families[i],
+                                             .sdiag_protocol = IPPROTO_TCP,
+                                             .idiag_states = ~(1u << TCP_TIME_WAIT) };
+        struct netlink_request r;
+
+        netlink_request_init(&r);
+        netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
+        is_used = netlink_send(fd, &r, on_socket, &is_used) != 0 || is_used;
+        netlink_request_fini(&r);
+    }
+    if (fd >= 0)
+        close(fd);
+    return is_used;
 }
 
 /* ---- the proof ---- */

@@ -29,6 +29,8 @@ void sandbox_find_addresses(struct sandbox *s); /* sandbox_apply() does that too
 /* Brings listeners, routes and rules in line with the plan. */
 gs_err sandbox_apply(struct sandbox *s, const struct pod_plan *plan, struct gs_why *why)
     GS_MUST_CHECK;
+/* Does a connection still depend on the tables or the routes? True if that is not known. */
+bool sandbox_is_in_use(const struct sandbox *s);
 /* Removes the guard and the routes, which an earlier process may have left. */
 gs_err sandbox_clean(const struct sandbox *s, struct gs_why *why) GS_MUST_CHECK;
 

@@ -132,7 +132,7 @@ effective_plan(const struct pod *p)
         plan.mode = POD_DIRECT;
     } else if (p->table->duty == TABLE_REMOVING && plan.mode == POD_CAPTURED) {
         plan.guard = GUARD_OFF;
-        plan.mode = POD_RELEASING;
+        plan.mode = POD_LEAVING;
     }
     return plan;
 }
@@ -170,7 +170,7 @@ apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
     }
     p->applied = hash;
     p->report.is_timely = p->report.is_timely || p->box.had_rules;
-    p->report.netns = plan->mode == POD_CAPTURED ? p->box.netns : 0;
+    p->report.netns = plan->mode != POD_DIRECT ? p->box.netns : 0;
     memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
     sockets_allow(&p->table->sockets, &p->box);
     if (p->report.netns && !was_captured)
@@ -184,8 +184,7 @@ writes_rules(const struct table *t)
     return t->duty != TABLE_WAITING && t->duty != TABLE_RETIRED;
 }
 
-/* A pod that was captured keeps its namespace until it ends, because its connections need sockets.
- * Another one may have a guard from before it left the mesh, while no parent ran. */
+/* A pod outside the mesh may still have a guard, if it has left while no parent ran. */
 static void
 reconcile(struct pod *p)
 {
@@ -218,7 +217,7 @@ is_missing(const struct pod *p)
 {
     if (!p->has_plan || p->is_clean || p->plugin)
         return false;
-    if (p->plan.mode != POD_CAPTURED)
+    if (p->plan.mode != POD_CAPTURED || p->table->duty == TABLE_REMOVING)
         return !p->box.netns;
     return p->pid == 0 || scan_netns(p->pid) != p->box.netns;
 }
@@ -256,6 +255,9 @@ on_scan(struct gs_timer *timer)
             look_up(p, &s);
         }
         if (p->has_plan) {
+            if (has_rules(p) && p->plan.mode == POD_DIRECT && p->applied &&
+                !sandbox_is_in_use(&p->box))
+                sandbox_close_sockets(&p->box);
             reconcile(p);
         } else if (!p->plugin && t->loop->now_ms >= p->kept_until_ms) {
             close_box(p);
@@ -267,10 +269,16 @@ on_scan(struct gs_timer *timer)
     gs_loop_arm(t->loop, timer, SCAN_MS);
 }
 
+static bool
+scans(const struct table *t)
+{
+    return t->duty == TABLE_CAPTURING || t->duty == TABLE_REMOVING;
+}
+
 static void
 scan_soon(struct table *t)
 {
-    if (t->duty == TABLE_CAPTURING &&
+    if (scans(t) &&
         (!gs_timer_armed(&t->scan) || t->scan.due_ms > t->loop->now_ms + 2 * SCAN_SOON_MS))
         gs_loop_arm(t->loop, &t->scan, SCAN_SOON_MS);
 }
@@ -309,7 +317,7 @@ table_set_duty(struct table *t, enum table_duty duty)
             sandbox_close_sockets(&p->box);
         reconcile(p);
     }
-    if (duty == TABLE_CAPTURING)
+    if (scans(t))
         on_scan(&t->scan);
 }
 

@@ -35,8 +35,8 @@ enum wire {
 };
 
 enum pod_mode {
-    POD_DIRECT,    /* connections are not captured */
-    POD_RELEASING, /* the same, but other nodes may still knock */
+    POD_DIRECT,  /* connections are not captured */
+    POD_LEAVING, /* only outbound ones are, while other nodes change to direct connections */
     POD_CAPTURED,
 };
 

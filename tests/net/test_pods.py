@@ -236,6 +236,8 @@ def test_running_pods_join_and_leave(machine):
     service = kube.kube_service("web", target=PORT, port_name="tcp")
     machine.api.put(service)
     host, before, older = sh("nft list ruleset; ip rule"), plain.rules(), client.call(web.ip)
+    idle = Pod(machine, "idle")
+    clean = idle.run().rules()
     parent = machine.run()
 
     status = pathlib.Path(f"/proc/{children(parent)[0]}/status").read_text()
@@ -244,14 +246,16 @@ def test_running_pods_join_and_leave(machine):
     calls = [client.call(service["spec"]["clusterIPs"][0], 80), client.call(web.ip), client.call(web.ip6),
              plain.call(web.ip), plain.call(web.ip6), client.call(plain.ip6)]
     assert [c.source for c in calls] == [client.ip, client.ip, client.ip6, plain.ip, plain.ip6, client.ip6]
+    calls.append(web.call(service["spec"]["clusterIPs"][0], 80))
     assert all(c.is_proxied for c in calls) and older.works()
     assert not any(c.is_proxied for c in (client.call(plain.ip), client.call(plain.ip6, PROBE_PORT), plain.call(web.ip, EXCLUDED_PORT)))
     with pytest.raises(ConnectionRefusedError):
         plain.call(web.ip, 9)
-    assert (sh("nft list ruleset; ip rule"), plain.rules(), machine.findings()) == (host, before, {})
+    assert idle.is_captured() and (sh("nft list ruleset; ip rule"), plain.rules(), machine.findings()) == (host, before, {})
 
     machine.api.put(kube.namespace("default"))
     wait_for("the release", lambda: not client.is_captured() and not web.is_captured())
+    wait_for("a pod without connections to be clean", lambda: idle.rules() == clean)
     assert not client.call(web.ip).is_proxied and all(c.works() for c in [*calls, older])
     machine.api.put(kube.namespace("default", meshed=True))
     wait_for("the capture", lambda: client.is_captured() and web.is_captured())

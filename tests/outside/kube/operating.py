@@ -110,7 +110,12 @@ def uninstall():
     ns, pods, callers = changes.web_and_clients("uninstall", STRICT, changes.stranger())
     expect("STRICT is in effect", pods["v1"].is_guarded, True)
     try:
-        remove_manifests()
+        with lab.load(callers, changes.WEB) as judge:
+            lab.run(*EXEC, "pods", "uninstall", "--all")
+            judge("uninstalling under STRICT")
+            remove_manifests()
+            ready(SYSTEM, 0)
+            judge("deleting the DaemonSet")
         expect_no_trace(ns, pods)
     finally:
         lab.install()
