@@ -30,7 +30,7 @@ def capture():
     for name in ("web", "near"):
         expect(f"{name} sees the caller's address", lambda: caller.count(f"http://{name}/", "peer"), {caller.ip: 1}, 0)
     for what, who, url, wanted in [
-        ("a pod calls itself by its Service", web, "http://web/", True),
+        ("a pod calls itself by its Service", web, f"http://web.{ns}/", True),
         ("a pod calls its own address", web, f"http://{web.ip}:8080/", True),
         ("a port without a Service works", caller, f"http://{web.ip}:9090/", True),
         ("a closed port stays closed", caller, f"http://{web.ip}:7070/", False),
