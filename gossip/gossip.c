@@ -269,6 +269,7 @@ merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct s
     enum gossip_merged outcome;
     struct wire_record w;
     struct record *r;
+    gs_err e;
     struct gs_why why;
 
     if (wire_read_record(bytes, &w) != GS_E_OK ||
@@ -284,9 +285,14 @@ merge_record(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct s
         return;
     if (!quota_admits(g, now_ms, from, &w.r, bytes)) {
         g->n.refused++;
+        if (!w.r.tombstone)
+            g->n.no_room_ms = now_ms;
         return;
     }
-    if (records_merge(&g->records, now_ms, wall_ms, sender, bytes, &outcome, &r, &why) != GS_E_OK)
+    e = records_merge(&g->records, now_ms, wall_ms, sender, bytes, &outcome, &r, &why);
+    if (e == GS_E_LIMIT)
+        g->n.no_room_ms = now_ms;
+    if (e != GS_E_OK)
         return; /* already counted */
     if (outcome == GOSSIP_STALE && r)
         rumor_heard(&r->rumor);

@@ -4,6 +4,8 @@
  *     the shared part           any writer: all policy may come from one node that is gone
  *     beyond it                 WRITER_RECORDS_MAX, WRITER_BYTES_MAX for each proven member
  *
+ * Policy and the records of nodes each have a shared part of their own.
+ *
  * Any key holder can send under a member's id. So records from the member's own address have a
  * second quota, which such lies do not use up.
  *
@@ -13,25 +15,44 @@
 
 #include "gossip/core.h"
 
-#define ENVELOPE_BYTES 1024                        /* a record without its value is smaller */
-#define EDITS_BYTES (RECORDS_SHARED_BYTES / 4 * 5) /* existing keys may grow up to here */
-#define UNPROVEN_DIV 64 /* of a quota, for a member that has not responded to this node yet */
-#define UNPROVEN_RECORDS_MAX (RECORDS_MAX / 8 * 7)
+#define ENVELOPE_BYTES 1024 /* a record without its value is smaller */
+#define UNPROVEN_DIV 64     /* of a quota, for a member that has not responded to this node yet */
 #define RECENT_MS (UINT64_C(2) * HLC_AHEAD_MS)
 
-static bool
-fits_shared(struct store *s, size_t records, size_t bytes)
+static size_t
+shared_bytes(enum gossip_class of)
 {
-    return (records == 0 || s->count + records <= RECORDS_SHARED_MAX) &&
-           store_make_bytes(s, RECORDS_SHARED_BYTES, bytes);
+    return (size_t)RECORDS_SHARED_BYTES * (of == GOSSIP_OWNER ? NODE_SHARED_BYTES_FACTOR : 1);
+}
+
+/* Existing keys may grow beyond the shared part, up to this limit. */
+static bool
+fits_edit(const struct store *s, enum gossip_class class, size_t bytes)
+{
+    return s->use[class].bytes + bytes <= shared_bytes(class) + RECORDS_SHARED_BYTES / 4;
+}
+
+static bool
+is_nearly_full(const struct store *s, enum gossip_class class)
+{
+    return s->use[class].records >= store_scaled(class, RECORDS_MAX / 8 * 7) ||
+           !fits_edit(s, class, 1);
+}
+
+static bool
+fits_shared(struct store *s, enum gossip_class class, size_t records, size_t bytes)
+{
+    return (records == 0 ||
+            s->use[class].records + records <= store_scaled(class, RECORDS_SHARED_MAX)) &&
+           store_make_bytes(s, class, shared_bytes(class), bytes);
 }
 
 /* Quotas start again once the shared part has room. */
 static bool
-has_recovered(const struct store *s)
+has_recovered(const struct store *s, enum gossip_class class)
 {
-    return s->count < RECORDS_SHARED_MAX - WRITER_RECORDS_MAX &&
-           s->bytes < RECORDS_SHARED_BYTES - WRITER_BYTES_MAX;
+    return s->use[class].records < store_scaled(class, RECORDS_SHARED_MAX) - WRITER_RECORDS_MAX &&
+           s->use[class].bytes < shared_bytes(class) - WRITER_BYTES_MAX;
 }
 
 static bool
@@ -88,7 +109,7 @@ account_of(const struct store *s, uint64_t now_ms, const struct source *from,
 
     if (!gs_addr_eq(&from->address, &m->address) || (r->class == GOSSIP_OPERATOR && !recent))
         return &m->quota;
-    if (now_ms >= m->renew_ms && s->count < UNPROVEN_RECORDS_MAX && s->bytes < EDITS_BYTES) {
+    if (now_ms >= m->renew_ms && !is_nearly_full(s, r->class)) {
         m->direct_quota = (struct quota_use){ 0 };
         m->renew_ms = now_ms + RECENT_MS;
     }
@@ -109,11 +130,11 @@ quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
     if (r->class == GOSSIP_OWNER && r->kind != GOSSIP_KIND_NODE &&
         !fits_owner(s, k.owner, former, bytes.len))
         return false;
-    if (m && has_recovered(s))
+    if (m && has_recovered(s, GOSSIP_OPERATOR) && has_recovered(s, GOSSIP_OWNER))
         m->quota = m->direct_quota = (struct quota_use){ 0 };
-    if (fits_shared(s, !former, bytes.len) || source_is_initial(g, from))
+    if (fits_shared(s, r->class, !former, bytes.len) || source_is_initial(g, from))
         return true;
-    if (former && is_proven(g, from) && s->bytes + bytes.len <= EDITS_BYTES)
+    if (former && is_proven(g, from) && fits_edit(s, r->class, bytes.len))
         return true;
     if (!former && r->tombstone && r->class == GOSSIP_OPERATOR)
         return false; /* it deletes nothing here */
@@ -125,8 +146,7 @@ quota_admits(struct gossip *g, uint64_t now_ms, const struct source *from,
         m->asked = true;
         probe_now(g, now_ms, m);
     }
-    return s->count < UNPROVEN_RECORDS_MAX && s->bytes < EDITS_BYTES &&
-           charge(&m->quota, UNPROVEN_DIV, !former, bytes.len);
+    return !is_nearly_full(s, r->class) && charge(&m->quota, UNPROVEN_DIV, !former, bytes.len);
 }
 
 /* This node uses half of its quota for policy, and leaves the rest for its services. */
@@ -143,15 +163,17 @@ quota_check_put(struct gossip *g, const struct gossip_op *ops, size_t n, struct 
             !store_find(s, &(struct store_key){ .class = GOSSIP_OPERATOR, .key = ops[i].key });
         bytes += ops[i].value.len + ENVELOPE_BYTES;
     }
-    if (has_recovered(s))
+    if (has_recovered(s, GOSSIP_OPERATOR))
         g->quota = (struct quota_use){ 0 };
-    if (fits_shared(s, records, bytes) || (records == 0 && s->bytes + bytes <= EDITS_BYTES) ||
+    if (fits_shared(s, GOSSIP_OPERATOR, records, bytes) ||
+        (records == 0 && fits_edit(s, GOSSIP_OPERATOR, bytes)) ||
         charge(&g->quota, 2, records, bytes))
         return GS_E_OK;
     return gs_refuse(
         why, GS_E_LIMIT,
         "the record store is full (%zu of %d records, %zu of %u bytes): delete some objects",
-        s->count, RECORDS_SHARED_MAX, s->bytes, RECORDS_SHARED_BYTES);
+        s->use[GOSSIP_OPERATOR].records, RECORDS_SHARED_MAX, s->use[GOSSIP_OPERATOR].bytes,
+        RECORDS_SHARED_BYTES);
 }
 
 /* The configuration limits the number of services, and self.c that of tombstones. */
@@ -168,4 +190,22 @@ quota_check_own(const struct gossip *g, const struct gossip_op *op, struct gs_wh
     return gs_refuse(why, GS_E_LIMIT,
                      "the services of one node may take %u bytes: use fewer instances or labels",
                      OWNER_BYTES_MAX);
+}
+
+/* Former versions make room when it is needed, so they do not count. */
+void
+gossip_fill(const struct gossip *g, struct gossip_fill *out)
+{
+    const struct store *s = &g->records.store;
+    struct store_use own = store_use_of(s, &g->self);
+
+    for (enum gossip_class c = GOSSIP_OPERATOR; c <= GOSSIP_OWNER; c++) {
+        out->records[c] =
+            (struct gossip_level){ s->use[c].records, store_scaled(c, RECORDS_SHARED_MAX) };
+        out->bytes[c] = (struct gossip_level){ 0, shared_bytes(c) };
+    }
+    for (size_t i = 0; i < s->count; i++)
+        out->bytes[s->items[i]->current->r.class].used += s->items[i]->current->r.bytes.len;
+    out->own_records = (struct gossip_level){ own.records - own.tombstones, OWNER_RECORDS_MAX };
+    out->own_bytes = (struct gossip_level){ own.bytes, OWNER_BYTES_MAX };
 }

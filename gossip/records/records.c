@@ -300,7 +300,7 @@ records_merge(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct
         return gs_refuse(why, e, "malformed record of %zu bytes", bytes.len);
     }
     k = store_key_of(&v->r);
-    if (!store_make_room(&g->store, store_room_of(&v->r), !store_find(&g->store, &k),
+    if (!store_make_room(&g->store, k.class, store_room_of(&v->r), !store_find(&g->store, &k),
                          version_bytes(v))) {
         g->refused++;
         e = gs_refuse(why, GS_E_LIMIT, "there is no room for %.*s", GS_SLICE_FMT(v->r.key));
@@ -458,9 +458,10 @@ records_counters(const struct records *g, struct gossip_counters *out)
     out->notices_dropped = g->notices.dropped;
     out->tombstones_dropped = g->dropped;
     out->clock_ahead = g->clock_ahead;
-    out->records = g->store.count - g->store.tombstones;
-    out->tombstones = g->store.tombstones;
-    out->bytes = g->store.bytes;
+    out->tombstones =
+        g->store.use[GOSSIP_OPERATOR].tombstones + g->store.use[GOSSIP_OWNER].tombstones;
+    out->records = g->store.count - out->tombstones;
+    out->bytes = g->store.use[GOSSIP_OPERATOR].bytes + g->store.use[GOSSIP_OWNER].bytes;
 }
 
 void

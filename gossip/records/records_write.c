@@ -88,11 +88,12 @@ draft_all(struct records *g, const struct gossip_op *ops, size_t n, struct draft
         unsent += !drafts[i].former;
         bytes += ops[i].key.len * 2 + 512 + (ops[i].remove ? 0 : ops[i].value.len);
     }
-    if (!store_make_room(&g->store, room, unsent, bytes))
+    if (!store_make_room(&g->store, GOSSIP_OPERATOR, room, unsent, bytes))
         return gs_refuse(
             why, GS_E_LIMIT,
             "the record store is full (%zu of %d records, %zu of %u bytes): delete some objects",
-            g->store.count, RECORDS_MAX, g->store.bytes, RECORDS_BYTES_MAX);
+            g->store.use[GOSSIP_OPERATOR].records, RECORDS_MAX, g->store.use[GOSSIP_OPERATOR].bytes,
+            RECORDS_BYTES_MAX);
     return GS_E_OK;
 }
 
@@ -239,7 +240,7 @@ records_put_own(struct records *g, uint64_t now_ms, const struct gossip_op *op,
     GS_ASSERT(g->boot > 0);
     if (op->key.len == 0 || op->key.len > RECORD_KEY_MAX || op->value.len > RECORD_VALUE_MAX ||
         (op->kind != GOSSIP_KIND_NODE &&
-         !store_make_room(&g->store, STORE_ROOM_RESERVED, !r, op->value.len + 512)))
+         !store_make_room(&g->store, GOSSIP_OWNER, STORE_ROOM_RESERVED, !r, op->value.len + 512)))
         return gs_refuse(why, GS_E_LIMIT, "there is no room for %.*s", GS_SLICE_FMT(op->key));
     if (r && r->current->r.version.generation == g->boot && r->current->r.tombstone == op->remove &&
         r->current->r.kind == op->kind &&

@@ -1,5 +1,5 @@
 /* store.c - the table of records. It is a sorted array: iteration is in digest order, equal content
- * produces equal files, and a lookup among RECORDS_MAX records takes fourteen comparisons. */
+ * produces equal files, and a lookup in a full store takes 18 comparisons. */
 #include "gossip/records/store.h"
 
 #include <string.h>
@@ -122,31 +122,35 @@ room_limit(size_t max, enum store_room room)
 
 /* Drops an eighth more than necessary, so that a full store is not scanned on every edit. */
 static void
-drop_history(struct store *s, size_t bytes)
+drop_history(struct store *s, enum gossip_class class, size_t bytes)
 {
-    bytes = bytes > s->bytes / 8 ? bytes - s->bytes / 8 : 0;
+    size_t *used = &s->use[class].bytes;
+
+    bytes = bytes > *used / 8 ? bytes - *used / 8 : 0;
     for (unsigned longest = RECORD_HISTORY_MAX; longest > 0; longest--) {
-        for (size_t i = 0; i < s->count && s->bytes > bytes; i++) {
-            if (record_history(s->items[i]) >= longest)
-                s->bytes -= record_drop_oldest(s->items[i]);
+        for (size_t i = 0; i<s->count && * used> bytes; i++) {
+            if (s->items[i]->current->r.class == class && record_history(s->items[i]) >= longest)
+                *used -= record_drop_oldest(s->items[i]);
         }
     }
-    s->has_history = s->bytes <= bytes;
+    s->has_history[class] = *used <= bytes;
 }
 
 bool
-store_make_bytes(struct store *s, size_t limit, size_t bytes)
+store_make_bytes(struct store *s, enum gossip_class class, size_t limit, size_t bytes)
 {
-    if (bytes <= limit && s->bytes + bytes > limit && s->has_history)
-        drop_history(s, limit - bytes);
-    return s->bytes + bytes <= limit;
+    if (bytes <= limit && s->use[class].bytes + bytes > limit && s->has_history[class])
+        drop_history(s, class, limit - bytes);
+    return s->use[class].bytes + bytes <= limit;
 }
 
 bool
-store_make_room(struct store *s, enum store_room room, size_t records, size_t bytes)
+store_make_room(struct store *s, enum gossip_class class, enum store_room room, size_t records,
+                size_t bytes)
 {
-    return (records == 0 || s->count + records <= room_limit(RECORDS_MAX, room)) &&
-           store_make_bytes(s, room_limit(RECORDS_BYTES_MAX, room), bytes);
+    return (records == 0 || s->use[class].records + records <=
+                                room_limit(store_scaled(class, RECORDS_MAX), room)) &&
+           store_make_bytes(s, class, room_limit(RECORDS_BYTES_MAX, room), bytes);
 }
 
 /* ---- index by key hash ---- */
@@ -172,6 +176,7 @@ insert(struct store *s, struct record *r)
     size_t at = place(s, &k);
 
     *GS_VEC_INSERT(s, at) = r;
+    s->use[k.class].records++;
     /* A member can compute two keys with one hash. Only the first one can be requested. */
     if (!store_find_hash(s, r->key_hash))
         (void)gs_map_put(&s->by_hash, hash_key(&r->key_hash), r);
@@ -255,8 +260,8 @@ note_tombstone(struct store *s, struct record *r, bool was, uint64_t now_ms)
 {
     bool is = r->current->r.tombstone;
 
-    GS_ASSERT(!was || s->tombstones > 0);
-    s->tombstones += (size_t)is - (size_t)was;
+    GS_ASSERT(!was || s->use[r->current->r.class].tombstones > 0);
+    s->use[r->current->r.class].tombstones += (size_t)is - (size_t)was;
     if (!is || r->current->r.class != GOSSIP_OPERATOR)
         return;
     r->dead_since_ms = now_ms;
@@ -276,7 +281,7 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
     if (r) {
         digest_remove(s, r);
         m = record_merge(r, v, origin);
-        s->has_history = s->has_history || record_history(r) > 0;
+        s->has_history[k.class] |= record_history(r) > 0;
     } else {
         r = record_new(v);
         insert(s, r);
@@ -284,9 +289,9 @@ store_merge(struct store *s, struct version *v, enum record_origin origin, uint6
     digest_add(s, r, now_ms);
     if (m.outcome == GOSSIP_NEWS)
         note_tombstone(s, r, was, now_ms);
-    s->bytes += m.bytes_added;
-    GS_ASSERT(s->bytes >= m.bytes_freed);
-    s->bytes -= m.bytes_freed;
+    s->use[k.class].bytes += m.bytes_added;
+    GS_ASSERT(s->use[k.class].bytes >= m.bytes_freed);
+    s->use[k.class].bytes -= m.bytes_freed;
     *out = r;
     return m;
 }
@@ -305,10 +310,12 @@ static void
 remove_at(struct store *s, size_t at)
 {
     struct record *r = s->items[at];
+    struct store_use *use = &s->use[r->current->r.class];
 
     GS_ASSERT(at < s->count);
-    s->bytes -= record_bytes(r);
-    s->tombstones -= r->current->r.tombstone;
+    use->records--;
+    use->bytes -= record_bytes(r);
+    use->tombstones -= r->current->r.tombstone;
     digest_remove(s, r);
     if (store_find_hash(s, r->key_hash) == r)
         (void)gs_map_remove(&s->by_hash, hash_key(&r->key_hash));
@@ -355,7 +362,7 @@ drop_tombstone(struct store *s, size_t at, uint64_t now_ms)
 static size_t
 tombstones_max(const struct store *s)
 {
-    size_t live = s->count - s->tombstones;
+    size_t live = s->use[GOSSIP_OPERATOR].records - s->use[GOSSIP_OPERATOR].tombstones;
 
     return live > TOMBSTONES_MIN ? live : TOMBSTONES_MIN;
 }
@@ -363,7 +370,7 @@ tombstones_max(const struct store *s)
 bool
 store_over_budget(const struct store *s)
 {
-    return s->tombstones > tombstones_max(s);
+    return s->use[GOSSIP_OPERATOR].tombstones > tombstones_max(s);
 }
 
 /* The index of the oldest tombstone that can be dropped, SIZE_MAX if none. */
@@ -437,8 +444,7 @@ void
 store_check(const struct store *s)
 {
     uint64_t roots[GOSSIP_OWNER + 1] = { 0 };
-    size_t tombstones = 0;
-    size_t bytes = 0;
+    struct store_use use[GOSSIP_OWNER + 1] = { { 0 } };
 
     GS_ASSERT(s->count <= s->cap);
     GS_ASSERT(s->count == s->by_hash.count);
@@ -446,8 +452,9 @@ store_check(const struct store *s)
         const struct record *r = s->items[i];
 
         record_check(r);
-        tombstones += r->current->r.tombstone;
-        bytes += record_bytes(r);
+        use[r->current->r.class].records++;
+        use[r->current->r.class].tombstones += r->current->r.tombstone;
+        use[r->current->r.class].bytes += record_bytes(r);
         roots[r->current->r.class] += r->in_digests ? record_digest(r) : 0;
         GS_ASSERT(r->in_digests || r->current->r.tombstone);
         GS_ASSERT(store_find_hash(s, r->key_hash) == r);
@@ -457,8 +464,7 @@ store_check(const struct store *s)
             GS_ASSERT(compare(s->items[i - 1], &k) < 0);
         }
     }
-    GS_ASSERT(tombstones == s->tombstones);
-    GS_ASSERT(bytes == s->bytes);
+    GS_ASSERT(memcmp(use, s->use, sizeof(use)) == 0);
     GS_ASSERT(roots[GOSSIP_OPERATOR] == s->roots[GOSSIP_OPERATOR]);
     GS_ASSERT(roots[GOSSIP_OWNER] == s->roots[GOSSIP_OWNER]);
 }

@@ -5,12 +5,16 @@
 
 #include "gossip/records/record.h"
 
+struct store_use {
+    size_t records, tombstones; /* records include tombstones */
+    size_t bytes;               /* encoded */
+};
+
 struct store {
     struct record **items; /* sorted */
     size_t count, cap;
-    size_t tombstones;
-    size_t bytes;                     /* of all versions */
-    bool has_history;                 /* false: there is no former version to drop */
+    struct store_use use[GOSSIP_OWNER + 1]; /* by class; the bytes are those of all versions */
+    bool has_history[GOSSIP_OWNER + 1];     /* false: there is no former version to drop */
     uint64_t floor_hlc;               /* clock of the newest operator tombstone that was dropped */
     uint64_t oldest_tombstone_ms;     /* lower bound; UINT64_MAX if there are none */
     struct gs_map by_hash;            /* key_hash -> record */
@@ -33,26 +37,29 @@ struct record *store_find(const struct store *s, const struct store_key *k); /* 
 struct record *store_find_hash(const struct store *s, uint64_t key_hash);    /* NULL when absent */
 /* Index after the last record of this owner. */
 size_t store_end_of(const struct store *s, const struct gs_id *owner);
-struct store_use {
-    size_t records, tombstones; /* records include tombstones */
-    size_t bytes;               /* encoded */
-};
 struct store_use store_use_of(const struct store *s, const struct gs_id *owner);
 /* Remove a tombstone from the digests because it will be removed soon. */
 void store_leave_digests(struct store *s, struct record *r);
 /* How much of the store each kind of write may fill. Local edits leave room for concurrent edits on
- * other nodes, and all edits leave room for deletions and the nodes' own records. */
+ * other nodes, and all edits leave room for deletions. */
 enum store_room {
     STORE_ROOM_EDIT,     /* an operator's write on this node */
     STORE_ROOM_PEER,     /* an operator's write on another node */
     STORE_ROOM_RESERVED, /* deletions and nodes' own records */
 };
 enum store_room store_room_of(const struct gossip_record *r);
+/* A limit of records for policy, as it applies to the class. */
+static inline size_t
+store_scaled(enum gossip_class class, size_t records)
+{
+    return class == GOSSIP_OWNER ? records * NODE_RECORDS_FACTOR : records;
+}
 /* Make room for `records` more keys and `bytes` more bytes. If necessary, drops former versions
  * that are not conflicts, longest histories first. Returns false if that is not enough. */
-bool store_make_room(struct store *s, enum store_room room, size_t records, size_t bytes);
+bool store_make_room(struct store *s, enum gossip_class class, enum store_room room, size_t records,
+                     size_t bytes);
 /* The same for bytes only, up to any limit. */
-bool store_make_bytes(struct store *s, size_t limit, size_t bytes);
+bool store_make_bytes(struct store *s, enum gossip_class class, size_t limit, size_t bytes);
 /* Merge a version into its record, which is created if necessary. Takes ownership of v. */
 struct record_merged store_merge(struct store *s, struct version *v, enum record_origin origin,
                                  uint64_t now_ms, struct record **out);

@@ -45,6 +45,28 @@ digest_sums(const struct gossip *g, uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS])
         GS_ASSERT(total(sums[c]) == roots[c]); /* otherwise peers would always see a difference */
 }
 
+/* A bucket that is too large alone is listed in part. Only forged keys can cause that. */
+void
+digest_take_buckets(const struct gossip *g, uint64_t from[WIRE_CLASSES], uint64_t to[WIRE_CLASSES])
+{
+    const struct store *st = &g->records.store;
+    uint32_t counts[WIRE_CLASSES][DIGEST_BUCKETS] = { { 0 } };
+    size_t taken = 0;
+
+    for (size_t i = 0; st->count > SYNC_ENTRIES_MAX && i < st->count; i++)
+        counts[st->items[i]->current->r.class][st->items[i]->key_hash >> 58]++;
+    for (unsigned c = 0; c < WIRE_CLASSES; c++) {
+        to[c] = 0;
+        for (unsigned b = 0; b < DIGEST_BUCKETS; b++) {
+            if (!(from[c] >> b & 1) || (taken > 0 && taken + counts[c][b] > SYNC_ENTRIES_MAX))
+                continue;
+            taken += counts[c][b];
+            to[c] |= UINT64_C(1) << b;
+        }
+        from[c] &= ~to[c];
+    }
+}
+
 /* Old tombstones are not part of the sums, but they are listed if a bucket differs. Otherwise a
  * peer that missed the deletion would keep the record. */
 size_t

@@ -7,6 +7,9 @@ struct sync;
 
 /* Digest sums by class and bucket. */
 void digest_sums(const struct gossip *g, uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS]);
+/* Moves buckets between two sets of masks, as long as their entries fit into one frame. */
+void digest_take_buckets(const struct gossip *g, uint64_t from[WIRE_CLASSES],
+                         uint64_t to[WIRE_CLASSES]);
 /* Append the entries of all records in the buckets of the mask to out. Returns the bytes in out. */
 size_t digest_entries(const struct gossip *g, enum gossip_class class, uint64_t mask,
                       struct gs_buf *out);

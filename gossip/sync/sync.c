@@ -22,9 +22,9 @@
 #define VERSIONS_BYTES_MAX (FRAME_BYTES_MAX - FRAME_BYTES_MAX / 8)
 
 _Static_assert((MEMBERS_MAX + 1) * (WIRE_CLAIM_BYTES + WIRE_AGE_BYTES) +
-                       RECORDS_MAX * WIRE_ENTRY_BYTES + 65536 <=
+                       SYNC_ENTRIES_MAX * WIRE_ENTRY_BYTES + 65536 <=
                    FRAME_BYTES_MAX,
-               "all claims and all entries fit into one frame");
+               "all claims and a batch of entries fit into one frame");
 
 /* ---- sending frames ---- */
 
@@ -120,25 +120,37 @@ send_request(struct gossip *g, uint64_t now_ms, struct sync *s)
     s->state = SYNC_REQUESTED;
 }
 
-/* The server's response to buckets: its entries in those that differ. */
 static void
-send_masks(struct gossip *g, uint64_t now_ms, struct sync *s, struct gs_slice buckets)
+compare_buckets(const struct gossip *g, struct sync *s, struct gs_slice buckets)
 {
     uint64_t sums[WIRE_CLASSES][DIGEST_BUCKETS];
+
+    digest_sums(g, sums);
+    for (unsigned c = 0; c < WIRE_CLASSES; c++) {
+        s->unlisted[c] = 0;
+        for (unsigned b = 0; b < DIGEST_BUCKETS; b++) {
+            if (wire_u64(buckets.ptr + 8 * (c * DIGEST_BUCKETS + b)) != sums[c][b])
+                s->unlisted[c] |= UINT64_C(1) << b;
+        }
+    }
+}
+
+/* The server's response to buckets: its entries in the next ones that differ. */
+static void
+send_masks(struct gossip *g, uint64_t now_ms, struct sync *s)
+{
     struct gs_buf entries[WIRE_CLASSES];
     struct gs_slice record[1] = { self_record(g) };
     struct wire_packet p = { .has_masks = true, .records = record, .record_count = 1 };
     struct wire_claims claims;
 
-    digest_sums(g, sums);
+    digest_take_buckets(g, s->unlisted, p.masks);
     for (unsigned c = 0; c < WIRE_CLASSES; c++) {
-        gs_buf_init(&entries[c], RECORDS_MAX * WIRE_ENTRY_BYTES);
-        for (unsigned b = 0; b < DIGEST_BUCKETS; b++) {
-            if (wire_u64(buckets.ptr + 8 * (c * DIGEST_BUCKETS + b)) != sums[c][b])
-                p.masks[c] |= UINT64_C(1) << b;
-        }
+        gs_buf_init(&entries[c], SYNC_ENTRIES_MAX * WIRE_ENTRY_BYTES);
         if (c > 0 && digest_entries(g, (enum gossip_class)c, p.masks[c], &entries[c]) > 0)
             p.entries[c] = gs_buf_slice(&entries[c]);
+        if (s->unlisted[c] != 0)
+            p.flags = WIRE_MORE;
     }
     put_claims(g, now_ms, p.masks[0], &claims, &p);
     send_frame(g, s, &p);
@@ -152,7 +164,7 @@ send_masks(struct gossip *g, uint64_t now_ms, struct sync *s, struct gs_slice bu
 void
 sync_queue_record(struct sync *s, uint64_t key)
 {
-    if (s->queued.count >= RECORDS_MAX)
+    if (s->queued.count >= (size_t)RECORDS_MAX * (1 + NODE_RECORDS_FACTOR))
         return;
     *GS_VEC_PUSH(&s->queued) = key;
 }
@@ -224,12 +236,14 @@ static void
 on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packet *p)
 {
     struct wire_claims claims;
-    struct wire_packet out = { 0 };
+    struct wire_packet out = { .flags = p->flags & WIRE_MORE };
     struct gs_buf pull;
 
-    s->peer_was_ready = p->flags & WIRE_READY;
+    if (!s->has_entries)
+        s->peer_was_ready = p->flags & WIRE_READY;
+    s->has_entries = true;
     put_claims(g, now_ms, p->masks[0], &claims, &out);
-    gs_buf_init(&pull, RECORDS_MAX * WIRE_NOTE_BYTES);
+    gs_buf_init(&pull, SYNC_ENTRIES_MAX * WIRE_NOTE_BYTES);
     for (enum gossip_class c = GOSSIP_OPERATOR; c <= GOSSIP_OWNER; c++) {
         digest_request_records(g, p, c, &pull);
         digest_queue_records(g, p, c, s);
@@ -238,7 +252,8 @@ on_masks(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_pa
     send_frame(g, s, &out);
     gs_buf_fini(&pull);
     wire_claims_fini(&claims);
-    s->state = SYNC_SENDING;
+    if (!(p->flags & WIRE_MORE))
+        s->state = SYNC_SENDING;
 }
 
 static void
@@ -279,8 +294,10 @@ serve(struct gossip *g, uint64_t now_ms, struct sync *s, const struct wire_packe
         send_busy(g, s);
         return;
     }
-    if (p->buckets.len > 0 && s->held_count == 0) /* masks are large: queue at most one */
-        send_masks(g, now_ms, s, p->buckets);
+    if (p->buckets.len > 0 && s->held_count == 0)
+        compare_buckets(g, s, p->buckets);
+    if ((p->buckets.len > 0 || (p->flags & WIRE_MORE)) && s->held_count == 0)
+        send_masks(g, now_ms, s); /* they are large, so at most one is queued */
     s->state = SYNC_SENDING;
     on_pull(g, s, p->pull);
     if (p->flags & WIRE_DONE)

@@ -8,6 +8,9 @@
  *       ── claims, pull, records ... done ──────────────▶   records that the server lacks, and
  *       ◀─ records ... done ─────────────────────────────   those that it requests
  *
+ * If the entries do not fit into one frame, the server sends those of some buckets and sets `more`.
+ * The client responds with its pull and `more`, and sends its records after the last entries.
+ *
  * The same streams also fetch records that are too large for a datagram, and probe members by
  * TCP. */
 #pragma once
@@ -47,8 +50,10 @@ struct sync {
     bool join;        /* opened to join the mesh */
     bool done_in;     /* the peer has sent everything */
     bool done_out;
-    bool peer_was_ready;     /* when it listed its records */
-    GS_VEC(uint64_t) queued; /* key hashes of records to send */
+    bool has_entries;                /* client: the first ones have arrived */
+    bool peer_was_ready;             /* when it listed its records */
+    uint64_t unlisted[WIRE_CLASSES]; /* server: buckets that differ, and were not sent yet */
+    GS_VEC(uint64_t) queued;         /* key hashes of records to send */
     size_t queued_at;
     char *pull; /* notes of records to request */
     size_t pull_len;

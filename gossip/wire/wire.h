@@ -93,6 +93,7 @@ enum {                  /* wire_packet.flags */
        WIRE_LARGE = 16,
        WIRE_KNOCK = 32, /* to a seed: any node at this address should respond */
        WIRE_LOST = 64,  /* the sender has lost its policy, and waits for a ready peer */
+       WIRE_MORE = 128, /* stream: the server has more entries; the client asks for them */
 };
 
 /* Lists are binary strings; the functions below decode them. */

@@ -376,6 +376,7 @@ struct gossip_counters {
     uint64_t received_bytes[GOSSIP_VIAS]; /* encrypted bytes, without IP headers */
     uint64_t refused_packets[GOSSIP_REFUSALS];
     uint64_t unknown_key_ms; /* when the last packet came under an unknown key; 0: never */
+    uint64_t no_room_ms;     /* when a record was last refused for lack of room; 0: never */
     uint64_t probes, probes_failed, suspicions, refutations, deaths, stalls;
     uint64_t syncs, syncs_failed, syncs_busy, actions_dropped, challenges;
     uint64_t streams_evicted, streams_timed_out; /* accepted ones */
@@ -384,6 +385,15 @@ struct gossip_counters {
     uint32_t rumors;                             /* still being sent */
 };
 void gossip_counters(const struct gossip *g, struct gossip_counters *out);
+
+struct gossip_level {
+    uint64_t used, max;
+};
+struct gossip_fill { /* how full the store is; beyond `max`, records may be refused */
+    struct gossip_level records[GOSSIP_OWNER + 1], bytes[GOSSIP_OWNER + 1]; /* by class */
+    struct gossip_level own_records, own_bytes;
+};
+void gossip_fill(const struct gossip *g, struct gossip_fill *out); /* reads all records */
 uint64_t gossip_hlc(const struct gossip *g); /* highest clock given out or seen: for node.state */
 
 /* ---- persistence ---- */

@@ -243,9 +243,13 @@
 #define TREE_DOCS_MAX 1024
 
 /* ---- records ---- */
-#define RECORDS_MAX 16384             /* of all classes; beyond it, new keys are refused */
+/* Policy and the records of nodes each have a store of their own, so neither crowds the other out.
+ * That of nodes holds more records, and any writer may fill more of its bytes. */
+#define NODE_RECORDS_FACTOR 8
+#define NODE_SHARED_BYTES_FACTOR 3
+#define RECORDS_MAX 16384             /* of policy; beyond it, new keys are refused */
 #define RECORDS_BYTES_MAX (64u << 20) /* of all versions; former ones are dropped to make room */
-#define RECORDS_RESERVED_DIV 16       /* reserved for deletions and the nodes' own records */
+#define RECORDS_RESERVED_DIV 16       /* reserved for deletions */
 #define RECORD_KEY_MAX 384            /* kind, namespace (63) and name (253) */
 #define RECORD_VALUE_MAX OBJECT_BYTES_MAX
 #define RECORD_LIST_MAX (256 * 1024) /* members of one transaction with the longest keys */
@@ -294,6 +298,7 @@
 #define RUMOR_BURST 8        /* with more records to send, announce them instead */
 #define RUMOR_DUPLICATES 3   /* after receiving a record this often, only announce it */
 #define DIGEST_BUCKETS 64
+#define SYNC_ENTRIES_MAX 16384 /* of a digest in one frame; the others follow in further frames */
 #define SYNC_OUT_MAX 2
 #define SYNC_IN_MAX 4
 #define SYNC_ACCEPTED_MAX 16 /* with handshakes and probes; each buffers at most one frame */
@@ -337,9 +342,9 @@
 #define TRANSACTIONS_MAX 1024 /* incomplete transactions that the model keeps */
 
 /* ---- state files ---- */
-#define STATE_BYTES_MAX (96u << 20) /* all records and the overhead of frames */
-#define STATE_FRAMES_MAX (1u << 18) /* current and former versions, and some others */
-#define STATE_BAD_KEPT_MAX 4        /* damaged files kept per name, the newest ones */
+#define STATE_BYTES_MAX (160u << 20) /* all records and the overhead of frames */
+#define STATE_FRAMES_MAX (1u << 19)  /* current and former versions, and some others */
+#define STATE_BAD_KEPT_MAX 4         /* damaged files kept per name, the newest ones */
 
 /* ---- node configuration (counts of its lists are rows of mesh/config/schema.def) ---- */
 #define CONFIG_KEY_FILE_BYTES_MAX 8192 /* keys and comments */

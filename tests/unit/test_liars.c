@@ -218,7 +218,7 @@ invented_deletions(void **state)
     while (records_next_unsent(r) || records_next_event(r, &e))
         ;
     records_tick(r, c->now_ms + 2000);
-    assert_int_equal(r->store.tombstones, TOMBSTONES_MIN);
+    assert_int_equal(r->store.use[GOSSIP_OPERATOR].tombstones, TOMBSTONES_MIN);
     assert_int_equal(r->store.floor_hlc >> 16, cores_wall(c));
     cores_free(c);
 }

@@ -188,6 +188,65 @@ test_many_frames(void **state)
     cores_free(c);
 }
 
+#define OWNERS 10
+#define OWNED_EACH (OWNER_RECORDS_MAX - 1)
+_Static_assert(OWNERS *OWNED_EACH > SYNC_ENTRIES_MAX && OWNERS * OWNED_EACH > RECORDS_MAX,
+               "too few");
+
+static bool
+has_all_owned(const struct cores *c, unsigned node)
+{
+    return counters(c, node).records >= OWNERS * OWNED_EACH;
+}
+
+static bool
+is_ready(const struct cores *c, unsigned node)
+{
+    return gossip_is_ready(c->at[node].g);
+}
+
+/* Given  a node with more records of other nodes than one frame can list, or policy may have
+ * When   another node joins
+ * Then   it is ready after one exchange, with all of them, and policy can still be written */
+static void
+test_entries_span_frames(void **state)
+{
+    struct cores *c = cores_new(2);
+    struct records *all;
+    struct gs_version v;
+
+    (void)state;
+    core_new(c, 0, 100);
+    core_join(c, 0, CORES_MAX);
+    all = &c->at[0].g->records;
+    for (unsigned i = 0; i < OWNERS * OWNED_EACH; i++) {
+        struct wire_record w = { .r = { .class = GOSSIP_OWNER,
+                                        .kind = CORES_KIND,
+                                        .version = { 1, i + 1, core_id(2 + i / OWNED_EACH) } } };
+        struct source from = { SOURCE_OPENED, c->at[1].address };
+        struct version *made;
+        char key[16];
+
+        (void)snprintf(key, sizeof(key), "service%05u", i);
+        w.r.key = gs_slice_str(key);
+        assert_int_equal(version_make(&w, &made), GS_E_OK);
+        gossip_process(c->at[0].g, c->now_ms, cores_wall(c), &from,
+                       &(struct wire_packet){ .records = &made->r.bytes, .record_count = 1 });
+        version_free(made);
+    }
+    assert_int_equal(all->store.use[GOSSIP_OWNER].records, OWNERS * OWNED_EACH + 1);
+    core_new(c, 1, 100);
+    core_join(c, 1, 0);
+    assert_until(c, is_ready, 1, 5000);
+    assert_true(has_all_owned(c, 1));
+    assert_int_equal(counters(c, 1).syncs, 1);
+    v = core_put(c, 1, "route", GS_SLICE("x"), false);
+    cores_run(c, 2000);
+    assert_true(core_has(c, 0, "route", &v));
+    assert_int_equal(counters(c, 1).no_room_ms, 0);
+    cores_free(c);
+}
+
 /* Given  a mesh that was split for ten minutes, with writes on both sides
  * When   the links work again
  * Then   within seconds, all nodes list each other and have all records */
@@ -602,6 +661,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_sync_sends_only_missing_records),
         cmocka_unit_test(test_many_frames),
+        cmocka_unit_test(test_entries_span_frames),
         cmocka_unit_test(test_partition_heals),
         cmocka_unit_test(test_expiring_tombstones_cause_no_differences),
         cmocka_unit_test(test_floor_is_not_in_the_future),
