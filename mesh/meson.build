@@ -104,6 +104,7 @@ mesh_sources = files(
     'api/check/check.c',
     'api/check/check_answer.c',
     'api/check/check_kubernetes.c',
+    'api/check/check_caps.c',
     'api/check/check_lines.c',
     'api/check/check_mesh.c',
     'api/check/check_network.c',

@@ -190,11 +190,13 @@
 
 /* ---- snapshot ---- */
 #define WORKERS_MAX 64
-#define SLOTS_MAX 65536 /* endpoints that this node can route to at the same time */
+#define SLOTS_MAX 262144 /* endpoints that this node can route to at the same time */
+#define SHARED_INSTANCES (SLOTS_MAX / 2) /* beyond it, each other node may have only a few */
 #define SERVICES_MAX 16384
 #define FORMER_NAMES_MAX 4096 /* of removed services, which must not pass through; up to two each */
 #define EXTERNAL_SERVICES_MAX (SERVICES_MAX / 2) /* so that those of nodes find room */
 #define VIRTUAL_HOSTS_MAX 32768                  /* hosts and ports with rules */
+#define SERVICE_PORTS_MAX 256 /* of one service on one node; they share a record */
 #define SERVICE_ENDPOINTS_MAX 4096
 #define GROUPS_MAX 100       /* priorities or localities of a subset; a request may look at each */
 #define HASH_TABLE_MAX 65537 /* entries for consistent hashing, rebuilt at each change; a prime */

@@ -49,8 +49,8 @@ struct model_service {
 
 /* Adds or replaces a service (copied). Instances that remain keep their health; new ones are
  * pending.
- * returns  GS_E_LIMIT: SERVICES_MAX, SERVICE_ENDPOINTS_MAX or OBJECT_BYTES_MAX; GS_E_INVALID: other
- *          nodes would refuse the record */
+ * returns  GS_E_LIMIT: SERVICES_MAX, SERVICE_ENDPOINTS_MAX, or OBJECT_BYTES_MAX with its other
+ *          ports; GS_E_INVALID: other nodes would refuse the record */
 gs_err model_set_service(struct model *m, const struct model_service *s, struct gs_why *why)
     GS_MUST_CHECK;
 /* Makes the same checks, except SERVICES_MAX, and changes nothing. */
@@ -298,8 +298,11 @@ struct model_counters {
     uint64_t unusable;   /* records of other nodes that were refused */
     /* The following are current numbers. */
     uint64_t nodes, services, endpoints, lost; /* endpoints: of all tiers */
-    uint64_t drained;  /* endpoints drained by operators, or with weight 0 */
-    uint64_t left_out; /* endpoints beyond SERVICE_ENDPOINTS_MAX or SLOTS_MAX */
+    uint64_t drained;          /* endpoints drained by operators, or with weight 0 */
+    uint64_t instances, hosts; /* in all offers; with rules */
+    uint64_t largest;          /* the most endpoints of one service */
+    uint64_t crowded_out;      /* records of other nodes that are ignored for lack of room */
+    uint64_t left_out;         /* endpoints beyond SERVICE_ENDPOINTS_MAX or SLOTS_MAX */
 };
 void model_counters(const struct model *m, struct model_counters *out);
 

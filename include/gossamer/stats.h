@@ -90,6 +90,7 @@ void stat_names_reserve_outside(struct stat_names *n);
  * STAT_OUTSIDE_MAX, all share one whose name is STAT_OTHER. UINT32_MAX: none. Any thread. */
 uint32_t stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice host,
                             uint16_t port);
+size_t stat_names_outside_used(const struct stat_names *n);
 /* NULL: unused. for (id = 0; id < stat_names_end(n); id++) */
 const struct stat_label *stat_names_at(const struct stat_names *n, uint32_t id);
 uint32_t stat_names_end(const struct stat_names *n);

@@ -137,7 +137,7 @@ look_at_owned(struct waiting *w)
     for (const void *at = NULL; model_next_endpoints_record(w->node->model, &w->owner, &at, &s);) {
         struct endpoints_key k = { s.ns, s.name, s.port };
         struct gs_version v = { .generation = s.boot, .hlc = s.seq, .writer = w->owner };
-        uint64_t key = confirm_key(gs_slice_str(endpoints_key_text(&k, text)));
+        uint64_t key = confirm_key(gs_slice_str(endpoints_record_key(&k, text)));
 
         for (size_t i = 0; i < w->count; i++) {
             if (w->items[i].key == key)

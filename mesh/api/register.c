@@ -175,7 +175,7 @@ on_announced(void *arg)
 static void
 announce(struct request *q)
 {
-    const char *prefix = gs_arena_printf(q->arena, "%s/%s:", q->key.ns, q->key.service);
+    const char *record = gs_arena_printf(q->arena, "%s/%s", q->key.ns, q->key.service);
 
     q->step = ANNOUNCING;
     gs_loop_disarm(q->node->loop, &q->deadline);
@@ -190,7 +190,7 @@ announce(struct request *q)
     q->announce = announce_start(
         q->node, &(struct announce_options){ q->adds ? "register" : "deregister",
                                              q->adds ? ANNOUNCE_NAMED : ANNOUNCE_WORKERS,
-                                             on_announced, q, prefix });
+                                             on_announced, q, record });
 }
 
 /* ---- waiting until it is healthy ---- */

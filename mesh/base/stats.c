@@ -173,6 +173,12 @@ stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice hos
     return o->first_id + (number > 0 ? (uint32_t)number : STAT_OUTSIDE_MAX) - 1;
 }
 
+size_t
+stat_names_outside_used(const struct stat_names *n)
+{
+    return n->outside ? n->outside->count : 0;
+}
+
 const struct stat_label *
 stat_names_at(const struct stat_names *n, uint32_t id)
 {

@@ -44,8 +44,8 @@ struct announce {
     struct gs_timer deadline;
     struct node_commit workers; /* DRAINING: they use the change, and have ended their requests */
     struct gs_defer reported;
-    GS_VEC(struct confirm_item) items; /* with a prefix, the gossip thread fills it in the fence */
-    char *prefix;
+    GS_VEC(struct confirm_item) items; /* with a key, the gossip thread fills it in the fence */
+    char *key;
     struct batch *batches;
     size_t batch_count, pending;
     uint64_t until_ms;
@@ -58,7 +58,7 @@ on_written(struct own_watch *w, struct gs_slice key, const struct gs_version *v,
 {
     struct announce *a = GS_CONTAINER(w, struct announce, watch);
 
-    if (!a->prefix)
+    if (!a->key)
         *GS_VEC_PUSH(&a->items) = confirm_item(key, v, removed ? CONFIRM_DELETED : 0);
     if (a->state == ANNOUNCE_WRITING && a->fence_done)
         send_fence(a);
@@ -191,7 +191,7 @@ static void
 free_memory(struct announce *a)
 {
     gs_free(a->items.items);
-    gs_free(a->prefix);
+    gs_free(a->key);
     gs_free(a);
 }
 
@@ -207,7 +207,8 @@ list_records(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t 
     a->items.count = 0;
     for (size_t at = 0; gossip_next_record(g, &at, &r);) {
         if (r.class == GOSSIP_OWNER && r.kind == MODEL_KIND_ENDPOINTS &&
-            gs_id_eq(&r.version.writer, &self) && gs_slice_starts(r.key, gs_slice_str(a->prefix)))
+            gs_id_eq(&r.version.writer, &self) &&
+            (!a->key[0] || gs_slice_eq(r.key, gs_slice_str(a->key))))
             *GS_VEC_PUSH(&a->items) =
                 confirm_item(r.key, &r.version, r.tombstone ? CONFIRM_DELETED : 0);
     }
@@ -235,7 +236,7 @@ send_fence(struct announce *a)
 {
     a->checked = a->o.until != ANNOUNCE_ANSWERED || health_is_known(a->node->health);
     a->fence_done = false;
-    a->fence = (struct gossip_call){ .run = a->prefix ? list_records : NULL, .done = on_fence };
+    a->fence = (struct gossip_call){ .run = a->key ? list_records : NULL, .done = on_fence };
     gossip_loop_call(a->node->peers.gossip, &a->fence);
 }
 
@@ -247,7 +248,7 @@ announce_start(struct node *n, const struct announce_options *o)
     GS_ASSERT(n->peers.gossip);
     a->o = *o;
     a->node = n;
-    a->prefix = o->prefix ? gs_strdup(o->prefix) : NULL;
+    a->key = o->key ? gs_strdup(o->key) : NULL;
     a->watch.written = on_written;
     gs_list_init(&a->watch.link);
     gs_timer_init(&a->deadline, on_deadline);

@@ -27,9 +27,9 @@ struct announce_options {
      * call announce_free(). */
     void (*done)(void *arg);
     void *arg;
-    /* Wait for all records whose keys begin with this, also if they were written earlier. Copied.
-     * NULL: for those that are written now. */
-    const char *prefix;
+    /* Wait for the record with this key, or with "" for all, also if they were written earlier.
+     * Copied. NULL: for the records that are written now. */
+    const char *key;
 };
 
 struct announce *announce_start(struct node *n, const struct announce_options *o);

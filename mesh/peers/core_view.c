@@ -17,6 +17,7 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
     size_t cap = 0;
 
     gossip_counters(g, &v->counters);
+    gossip_fill(g, &v->fill);
     v->ready = gossip_is_ready(g);
     v->mesh = gossip_mesh(g);
     v->other_seeds = gossip_other_seeds(g);

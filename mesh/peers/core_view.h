@@ -19,6 +19,7 @@ struct core_view {
     struct gossip_call call;
     /* Valid when `done` is called, unless `stopped`. */
     struct gossip_counters counters;
+    struct gossip_fill fill;
     bool ready;
     uint32_t mesh; /* its id; 0: none */
     size_t other_seeds;

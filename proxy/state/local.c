@@ -35,6 +35,8 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         gs_list_init(&at->awaiting);
         gs_list_init(&at->watched);
         atomic_store_explicit(&w->endpoints[e->slot], at, memory_order_release);
+        if (e->slot != SLOT_EGRESS && e->slot >= w->endpoints_end)
+            w->endpoints_end = e->slot + 1;
     }
     check_unused(&at->queue);
     GS_LIST_EACH(n, &at->queue.more)
@@ -110,8 +112,9 @@ worker_tables_init(struct worker *w)
 void
 worker_tables_fini(struct worker *w)
 {
-    for (uint32_t i = 0; i <= SLOT_EGRESS; i++)
+    for (uint32_t i = 0; i < w->endpoints_end; i++)
         endpoint_free(atomic_load(&w->endpoints[i]));
+    endpoint_free(atomic_load(&w->endpoints[SLOT_EGRESS]));
     for (uint32_t i = 0; i < SERVICES_MAX; i++)
         gs_free(w->services[i]);
     for (uint32_t i = 0; i < VIRTUAL_HOSTS_MAX; i++)

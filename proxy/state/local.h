@@ -156,6 +156,7 @@ struct worker {
     struct gs_ring *observations; /* for the control thread: observe.h */
     _Atomic bool observed;        /* it was woken for them */
     _Atomic(struct endpoint_state *) *endpoints; /* by slot; allocated on first use */
+    uint32_t endpoints_end;                      /* no later one was used, except SLOT_EGRESS */
     struct service_state **services;             /* SERVICES_MAX; allocated on first use */
     struct host_state **hosts;                   /* VIRTUAL_HOSTS_MAX; the same */
     struct exchange *free_exchanges;

@@ -83,13 +83,13 @@ put_record(struct mesh *m, unsigned n, unsigned k, enum endpoint_tier tier)
                                     .tier = tier,
                                     .labels = &label,
                                     .label_count = 1 };
-    struct endpoints e = { GS_SLICE("http"), &i, 1 };
+    struct endpoints e = { GS_SLICE("http"), &i, 1, 80 };
     struct model_record r = { .kind = MODEL_KIND_ENDPOINTS, .version = { 1, 1, node_id(n) } };
     struct gs_buf value;
     char key[64];
 
     i.addr.port = (uint16_t)(9000 + k);
-    (void)snprintf(key, sizeof(key), "default/service-%u:80", (n * PER_NODE + k) % m->services);
+    (void)snprintf(key, sizeof(key), "default/service-%u", (n * PER_NODE + k) % m->services);
     gs_buf_init(&value, OBJECT_BYTES_MAX);
     GS_ASSERT(codec_put_endpoints(&e, &value) == GS_E_OK);
     r.key = gs_slice_str(key);

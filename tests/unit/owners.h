@@ -44,13 +44,18 @@ set_node(struct world *w, unsigned n, enum model_node_state state, uint64_t now_
     model_set_node(w->model, now_ms, &node);
 }
 
+/* key: that of a record, or "NS/NAME:PORT" for the record that has only this port. */
 static inline struct model_record
 record_of(unsigned n, const char *key, struct gs_slice value)
 {
-    return (struct model_record){ .kind = MODEL_KIND_ENDPOINTS,
-                                  .key = gs_slice_str(key),
-                                  .value = value,
-                                  .version = { 1, 1, node_id(n) } };
+    struct gs_slice text = gs_slice_str(key);
+    struct endpoints_key k;
+
+    if (endpoints_key_parse(text, &k, NULL) == GS_E_OK)
+        text.len = k.ns.len + 1 + k.name.len;
+    return (struct model_record){
+        .kind = MODEL_KIND_ENDPOINTS, .key = text, .value = value, .version = { 1, 1, node_id(n) }
+    };
 }
 
 static inline gs_err
@@ -62,13 +67,14 @@ put_value(struct world *w, unsigned n, const char *key, struct gs_slice value, s
 }
 
 static inline void
-encode_said(const char *protocol, const struct said *list, size_t count, struct gs_buf *out)
+encode_said(uint16_t port, const char *protocol, const struct said *list, size_t count,
+            struct gs_buf *out)
 {
     struct endpoints_instance *instances = calloc(count + 1, sizeof(*instances));
     struct policy_pair *labels = calloc(count + 1, sizeof(*labels));
-    struct endpoints e = { .protocol = gs_slice_str(protocol),
-                           .instances = instances,
-                           .count = count };
+    struct endpoints e = {
+        .protocol = gs_slice_str(protocol), .instances = instances, .count = count, .port = port
+    };
 
     for (size_t i = 0; i < count; i++) {
         instances[i].addr = addr_of(list[i].address);
@@ -94,7 +100,7 @@ put_said(struct world *w, unsigned n, const char *key, const char *protocol,
     struct gs_buf value;
     struct gs_why why;
 
-    encode_said(protocol, list, count, &value);
+    encode_said((uint16_t)strtoul(strchr(key, ':') + 1, NULL, 10), protocol, list, count, &value);
     if (put_value(w, n, key, gs_buf_slice(&value), &why) != GS_E_OK)
         fail_msg("%s", why.text);
     gs_buf_fini(&value);
@@ -105,6 +111,22 @@ static inline void
 put_one(struct world *w, unsigned n, const char *key, enum endpoint_tier tier)
 {
     put_said(w, n, key, "http", &(struct said){ "127.0.0.1:9001", tier, "v1" }, 1);
+}
+
+/* The same instance for the ports 80 and `port`. */
+static inline void
+put_two_ports(struct world *w, unsigned n, const char *key, uint16_t port)
+{
+    struct policy_pair label = { .name = GS_SLICE("version"), .value = GS_SLICE("v1") };
+    struct endpoints_instance instance = { addr_of("127.0.0.1:9001"), TIER_HEALTHY, &label, 1 };
+    struct endpoints second = { GS_SLICE("http"), &instance, 1, port };
+    struct endpoints first = { GS_SLICE("http"), &instance, 1, 80, &second };
+    struct gs_buf value;
+
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    assert_int_equal(codec_put_endpoints(&first, &value), GS_E_OK);
+    assert_int_equal(put_value(w, n, key, gs_buf_slice(&value), NULL), GS_E_OK);
+    gs_buf_fini(&value);
 }
 
 static inline void

@@ -509,8 +509,8 @@ golden_endpoints(void **state)
         instance("127.0.0.1:9001", TIER_HEALTHY, NULL, 0),
         instance("10.0.0.7:80", TIER_UNHEALTHY, labels, 2),
     };
-    struct endpoints e = { GS_SLICE("tcp"), instances, 3 };
-    struct endpoints none = { GS_SLICE("http"), NULL, 0 };
+    struct endpoints e = { GS_SLICE("tcp"), instances, 3, 80 };
+    struct endpoints none = { GS_SLICE("http"), NULL, 0, 80 };
     struct gs_buf value;
 
     (void)state;
@@ -553,7 +553,9 @@ endpoints_are_encoded_and_decoded(void **state)
         instance("10.0.0.7:80", TIER_UNHEALTHY, labels, 1),
         instance("[::1]:443", TIER_HEALTHY, NULL, 0),
     };
-    struct endpoints e = { GS_SLICE("grpc"), instances, 2 };
+    struct endpoints third = { GS_SLICE("tcp"), instances, 1, 9000 };
+    struct endpoints second = { GS_SLICE("http"), instances, 2, 8080, &third };
+    struct endpoints e = { GS_SLICE("grpc"), instances, 2, 443, &second };
     struct gs_buf value, again;
 
     (void)state;

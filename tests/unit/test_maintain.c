@@ -130,8 +130,7 @@ set_mesh(struct world *w)
         put_one(w, n, WEB, TIER_HEALTHY);
     }
     put_said(w, 3, WEB, "http", two, 2);
-    put_one(w, 1, "ai/api:80", TIER_HEALTHY);
-    put_one(w, 1, "ai/api:81", TIER_HEALTHY);
+    put_two_ports(w, 1, "ai/api", 81);
     put_one(w, 2, "default/b3:80", TIER_HEALTHY);
     (void)flush(w, 1000);
 }

@@ -72,7 +72,7 @@ an_invalid_record_is_ignored(void **state)
         free(copy);
         if (e != GS_E_MALFORMED)
             fail_msg("value %zu was taken", i);
-        assert_non_null(strstr(why.text, "default/web:80 of node b1 is ignored: "));
+        assert_non_null(strstr(why.text, "default/web of node b1 is ignored: "));
         (void)flush(w, 1000);
         assert_null(endpoint_of(w, "web", 1));
         assert_int_equal(all_of(w, "web")->count, 1); /* the other node's record is not affected */
@@ -103,7 +103,6 @@ keys_must_be_canonical(void **state)
 {
     static const char *const bad[] = { "",
                                        "web",
-                                       "default/web",
                                        "default/web:",
                                        "default/web:0",
                                        "default/web:080",
@@ -123,12 +122,15 @@ keys_must_be_canonical(void **state)
     struct world *w = *state;
     struct endpoints_key k;
     char text[ENDPOINTS_KEY_TEXT];
+    struct gs_why why;
 
     for (size_t i = 0; i < GS_COUNT(bad); i++) {
         assert_int_equal(endpoints_key_parse(gs_slice_str(bad[i]), &k, NULL), GS_E_MALFORMED);
         assert_int_equal(put_value(w, 1, bad[i], GS_SLICE("\x80"), NULL), GS_E_MALFORMED);
         withdraw(w, 1, bad[i]);
     }
+    assert_int_equal(endpoints_record_parse(GS_SLICE("default/web:80"), &k, &why), GS_E_MALFORMED);
+    assert_non_null(strstr(why.text, "0.1.0"));
     assert_int_equal(counters_of(w).services, 0);
     assert_int_equal(endpoints_key_parse(GS_SLICE("ai/llm.v2:65535"), &k, NULL), GS_E_OK);
     assert_true(gs_slice_eq(k.name, GS_SLICE("llm.v2")));
@@ -143,14 +145,14 @@ a_service_exists_while_a_node_has_it(void **state)
     struct world *w = *state;
 
     set_node(w, 1, MODEL_NODE_UP, 1000);
-    put_one(w, 1, WEB, TIER_HEALTHY);
-    put_one(w, 1, "default/web:8080", TIER_HEALTHY);
+    put_two_ports(w, 1, WEB, 81);
+    put_two_ports(w, 1, WEB, 8080);
     (void)flush(w, 1000);
-    assert_non_null(find_service(w, "web", 8080));
+    assert_null(find_service(w, "web", 81));
+    assert_int_equal(find_service(w, "web", 8080)->endpoints[0].label_count, 1);
     set_service(w, "default", "web", 80, one, 1);
     withdraw(w, 1, WEB);
-    withdraw(w, 1, "default/web:8080");
-    withdraw(w, 1, "default/web:8080");
+    withdraw(w, 1, WEB);
     (void)flush(w, 1000);
     assert_null(find_service(w, "web", 8080));
     assert_int_equal(find_service(w, "web", 80)->endpoint_count, 1);
@@ -280,9 +282,11 @@ the_number_of_services_is_limited(void **state)
         assert_int_equal(put_value(w, 1, key, GS_SLICE("\x80"), NULL), GS_E_OK);
     }
     assert_int_equal(put_value(w, 1, WEB, GS_SLICE("\x80"), &why), GS_E_LIMIT);
+    assert_int_equal(counters_of(w).crowded_out, 1);
     assert_non_null(strstr(why.text, "there are 16384 services already"));
     withdraw(w, 1, "default/s7:80");
     assert_int_equal(put_value(w, 1, WEB, GS_SLICE("\x80"), NULL), GS_E_OK);
+    assert_int_equal(counters_of(w).crowded_out, 0);
 }
 
 /* ---- conflicts between nodes ---- */
@@ -575,7 +579,7 @@ the_version_in_use_is_known(void **state)
     uint64_t seqs = 0;
     char key[32]; /* of the last record, which is sent again */
 
-    encode_said("http", &(struct said){ "127.0.0.1:9001", TIER_HEALTHY, "v1" }, 1, &value);
+    encode_said(80, "http", &(struct said){ "127.0.0.1:9001", TIER_HEALTHY, "v1" }, 1, &value);
     for (unsigned i = 0; i < 3; i++) {
         (void)snprintf(key, sizeof(key), "default/s%u:80", i);
         r = record_of(1, key, gs_buf_slice(&value));

@@ -53,20 +53,20 @@ an_instance_is_pending_until_it_passes_a_check(void **state)
 
     model_set_published(w->model, true);
     set_service(w, "default", "web", 80, two, 2);
-    expect(w, "default/web:80", "9001:4 9002:4");
+    expect(w, "default/web", "9001:4 9002:4");
     expect_nothing(w);
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY); /* it never passed a check */
     expect_nothing(w);
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
-    expect(w, "default/web:80", "9001:0 9002:4");
+    expect(w, "default/web", "9001:0 9002:4");
     expect_nothing(w);
     set_health(w, "default", "web", 80, 1, TIER_HEALTHY);
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
-    expect(w, "default/web:80", "9001:1 9002:0");
+    expect(w, "default/web", "9001:1 9002:0");
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
     expect_nothing(w);
     set_health(w, "default", "web", 80, 0, TIER_DRAINING);
-    expect(w, "default/web:80", "9001:2 9002:0");
+    expect(w, "default/web", "9001:2 9002:0");
     expect_nothing(w);
 }
 
@@ -82,14 +82,14 @@ a_node_that_is_not_ready_publishes_nothing(void **state)
     (void)flush(w, 1000);
     expect_nothing(w);
     model_set_published(w->model, true);
-    expect(w, "ai/llm.v2:8080", "9001:0");
-    expect(w, "default/web:80", "9001:0 9002:4");
+    expect(w, "ai/llm.v2", "9001:0");
+    expect(w, "default/web", "9001:0 9002:4");
     expect_nothing(w);
     model_set_published(w->model, false);
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
     expect_nothing(w);
     model_set_published(w->model, true);
-    expect(w, "default/web:80", "9001:1 9002:4");
+    expect(w, "default/web", "9001:1 9002:4");
     expect_nothing(w);
 }
 
@@ -103,18 +103,18 @@ removed_services_are_withdrawn_once(void **state)
     set_service(w, "default", "api", 80, two, 1);
     set_health(w, "default", "web", 80, 1, TIER_HEALTHY);
     set_health(w, "default", "api", 80, 0, TIER_HEALTHY);
-    expect(w, "default/api:80", "9001:0");
+    expect(w, "default/api", "9001:0");
     model_remove_service(w->model, GS_SLICE("default"), GS_SLICE("api"), 80); /* in the middle */
-    expect(w, "default/api:80", NULL);
-    expect(w, "default/web:80", "9001:4 9002:0");
+    expect(w, "default/api", NULL);
+    expect(w, "default/web", "9001:4 9002:0");
     expect_nothing(w);
     set_service(w, "default", "web", 80, two, 1); /* the healthy one has been removed */
-    expect(w, "default/web:80", "9001:4");
+    expect(w, "default/web", "9001:4");
     expect_nothing(w);
     set_service(w, "default", "api", 80, two, 1); /* it starts again */
-    expect(w, "default/api:80", "9001:4");
+    expect(w, "default/api", "9001:4");
     set_health(w, "default", "api", 80, 0, TIER_HEALTHY);
-    expect(w, "default/api:80", "9001:0");
+    expect(w, "default/api", "9001:0");
     expect_nothing(w);
 }
 
@@ -126,11 +126,11 @@ unchanged_instances_are_not_checked_again(void **state)
     model_set_published(w->model, true);
     set_service(w, "default", "web", 80, two, 1);
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
-    expect(w, "default/web:80", "9001:0");
+    expect(w, "default/web", "9001:0");
     set_service(w, "default", "web", 80, two, 2);
-    expect(w, "default/web:80", "9001:0 9002:4");
+    expect(w, "default/web", "9001:0 9002:4");
     set_health(w, "default", "web", 80, 1, TIER_HEALTHY);
-    expect(w, "default/web:80", "9001:0 9002:0");
+    expect(w, "default/web", "9001:0 9002:0");
 }
 
 static void
@@ -141,9 +141,9 @@ draining_is_published_but_does_not_affect_this_node(void **state)
     model_set_published(w->model, true);
     set_service(w, "default", "web", 80, two, 2);
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
-    expect(w, "default/web:80", "9001:0 9002:4");
+    expect(w, "default/web", "9001:0 9002:4");
     model_set_draining(w->model);
-    expect(w, "default/web:80", "9001:2 9002:4");
+    expect(w, "default/web", "9001:2 9002:4");
     expect_nothing(w);
     (void)flush(w, 1000);
     assert_int_equal(find_service(w, "web", 80)->endpoints[0].tier, TIER_HEALTHY);
@@ -166,13 +166,13 @@ a_node_that_is_not_ready_drains_restored_records(void **state)
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
     expect_nothing(w);
     model_set_draining(w->model);
-    expect(w, "default/api:80", "9001:4");
-    expect(w, "default/web:80", "9001:2 9002:2");
+    expect(w, "default/api", "9001:4");
+    expect(w, "default/web", "9001:2 9002:2");
     expect_nothing(w);
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
     expect_nothing(w);
     set_health(w, "default", "web", 80, 1, TIER_PENDING); /* it was never healthy */
-    expect(w, "default/web:80", "9001:2 9002:4");
+    expect(w, "default/web", "9001:2 9002:4");
     model_set_published(w->model, false);
     set_health(w, "default", "api", 80, 0, TIER_HEALTHY);
     expect_nothing(w);
@@ -190,9 +190,9 @@ a_draining_instance_is_draining_on_all_nodes(void **state)
     set_service(w, "default", "web", 80, two, 2);
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
     set_health(w, "default", "web", 80, 1, TIER_HEALTHY);
-    expect(w, "default/web:80", "9001:0 9002:0");
+    expect(w, "default/web", "9001:0 9002:0");
     set_service_leaving(w, "default", "web", 80, two, 2, 1);
-    expect(w, "default/web:80", "9001:0 9002:2");
+    expect(w, "default/web", "9001:0 9002:2");
     expect_nothing(w);
     (void)flush(w, 1000);
     assert_int_equal(find_service(w, "web", 80)->endpoints[0].tier, TIER_HEALTHY);
@@ -201,11 +201,11 @@ a_draining_instance_is_draining_on_all_nodes(void **state)
     set_health(w, "default", "web", 80, 1, TIER_UNHEALTHY);
     expect_nothing(w);
     set_service(w, "default", "web", 80, two, 2); /* it stays after all */
-    expect(w, "default/web:80", "9001:0 9002:1");
+    expect(w, "default/web", "9001:0 9002:1");
     set_service_leaving(w, "default", "web", 80, two, 2, 1);
-    expect(w, "default/web:80", "9001:0 9002:2");
+    expect(w, "default/web", "9001:0 9002:2");
     set_service(w, "default", "web", 80, two, 1);
-    expect(w, "default/web:80", "9001:0");
+    expect(w, "default/web", "9001:0");
     expect_nothing(w);
 }
 
@@ -221,7 +221,7 @@ restored_records_of_removed_services_are_withdrawn(void **state)
     assert_int_equal(model_on_endpoints(w->model, &r, NULL), GS_E_OK);
     r.key = GS_SLICE("no key of this version");
     assert_int_equal(model_on_endpoints(w->model, &r, NULL), GS_E_OK);
-    r.key = GS_SLICE("default/web:80");
+    r.key = GS_SLICE("default/web");
     assert_int_equal(model_on_endpoints(w->model, &r, NULL), GS_E_OK);
     (void)flush(w, 1000);
     assert_null(find_service(w, "old", 80)); /* the present instances are the configured ones */
@@ -229,8 +229,8 @@ restored_records_of_removed_services_are_withdrawn(void **state)
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
     expect_nothing(w);
     model_set_published(w->model, true);
-    expect(w, "default/old:80", NULL);
-    expect(w, "default/web:80", "9001:0");
+    expect(w, "default/old", NULL);
+    expect(w, "default/web", "9001:0");
     expect(w, "no key of this version", NULL);
     expect_nothing(w);
     /* The records return as they were published, and as withdrawn. */
@@ -238,7 +238,7 @@ restored_records_of_removed_services_are_withdrawn(void **state)
     assert_true(next(w, &own));
     r.value = own.value;
     assert_int_equal(model_on_endpoints(w->model, &r, NULL), GS_E_OK);
-    r.key = GS_SLICE("default/old:80");
+    r.key = GS_SLICE("default/old");
     r.deleted = true;
     assert_int_equal(model_on_endpoints(w->model, &r, NULL), GS_E_OK);
     expect_nothing(w);
@@ -261,7 +261,7 @@ a_restart_does_not_interrupt_a_service(void **state)
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
     expect_nothing(w);
     set_health(w, "default", "web", 80, 1, TIER_PENDING);
-    expect(w, "default/web:80", "9001:0 9002:4");
+    expect(w, "default/web", "9001:0 9002:4");
     expect_nothing(w);
 }
 
@@ -277,10 +277,10 @@ a_restart_with_nothing_healthy_is_pending(void **state)
     assert_int_equal(model_on_endpoints(w->model, &r, NULL), GS_E_OK);
     expect_nothing(w);
     set_health(w, "default", "web", 80, 0, TIER_PENDING);
-    expect(w, "default/web:80", "9001:4");
+    expect(w, "default/web", "9001:4");
     expect_nothing(w);
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
-    expect(w, "default/web:80", "9001:0");
+    expect(w, "default/web", "9001:0");
 }
 
 /* ---- checked before publishing ---- */
@@ -349,6 +349,38 @@ records_that_are_too_large_are_not_published(void **state)
     assert_int_equal(model_set_service(w->model, &s, &why), GS_E_OK);
 }
 
+static void
+all_ports_share_a_record(void **state)
+{
+    struct world *w = *state;
+    struct gs_arena arena;
+    struct model_own own;
+    struct endpoints e;
+    size_t ports = 0;
+
+    model_set_published(w->model, true);
+    for (uint16_t port = 120; port > 80; port--)
+        set_service(w, "default", "web", port, two, 2);
+    set_health(w, "default", "web", 100, 0, TIER_HEALTHY);
+    assert_true(next(w, &own));
+    assert_true(own.value.len < 40 * 40); /* most ports omit the labels */
+    gs_arena_init(&arena, NULL, 0, 1024);
+    assert_int_equal(codec_read_endpoints(own.value, &arena, &e), GS_E_OK);
+    for (const struct endpoints *at = &e; at; at = at->next) {
+        assert_int_equal(at->port, 81 + ports++);
+        assert_int_equal(at->instances[0].tier, at->port == 100 ? TIER_HEALTHY : TIER_PENDING);
+        assert_true(gs_slice_eq(at->instances[1].labels[0].value, GS_SLICE("v2")));
+    }
+    assert_int_equal(ports, 40);
+    gs_arena_fini(&arena);
+    expect_nothing(w);
+    for (uint16_t port = 120; port > 81; port--)
+        model_remove_service(w->model, GS_SLICE("default"), GS_SLICE("web"), port);
+    expect(w, "default/web", "9001:4 9002:4");
+    model_remove_service(w->model, GS_SLICE("default"), GS_SLICE("web"), 81);
+    expect(w, "default/web", NULL);
+}
+
 /* Another model reads what one has published. */
 static void
 another_node_accepts_what_one_publishes(void **state)
@@ -402,6 +434,7 @@ main(void)
         TEST(a_restart_with_nothing_healthy_is_pending),
         TEST(invalid_records_are_not_published),
         TEST(records_that_are_too_large_are_not_published),
+        TEST(all_ports_share_a_record),
         TEST(another_node_accepts_what_one_publishes),
     };
 

@@ -57,6 +57,7 @@ respond(struct checking *k)
         check_alone_put(&lines, n, &k->view, k->found.ports);
     check_membership_put(&lines, n, &k->view);
     check_mesh_put(&lines, n, &k->view);
+    check_caps_put(&lines, n, &k->view);
     check_policy_put(&lines, n, &k->found);
     json_arr_end(&j);
     json_kstr(&j, "node", n->config->node);

@@ -55,6 +55,7 @@ catalog_fini(struct catalog *c)
         fini_owner(c->outside);
         fini_owner(c->cluster);
     }
+    gs_free(c->crowded_out.items);
     local_fini(&c->local);
     gs_free(c->items);
     gs_free(c->by_id);

@@ -124,6 +124,7 @@ struct catalog {
     uint64_t withdraw_ms;          /* the earliest one of all nodes */
     size_t instances;              /* in all offers */
     uint64_t overridden, unusable; /* see struct model_counters */
+    GS_VEC(uint64_t) crowded_out;  /* sorted hashes of the records for which there is no room */
     bool changed;                  /* services were added or removed since the last flush */
     bool dirty;                    /* some service is */
 };
@@ -197,6 +198,10 @@ struct catalog_offer *offers_find(const struct catalog_service *s, const struct 
 struct catalog_offer *offers_put(struct catalog *c, struct catalog_owner *o,
                                  struct catalog_service *s, const struct endpoints *e,
                                  struct gs_slice value);
+/* Removes the offers of a node for those ports of a service that are not in `kept`, or NULL. */
+void offers_remove_ports(struct catalog *c, const struct gs_id *owner,
+                         const struct endpoints_key *k, const struct endpoints *kept);
+void offers_forget_refused(struct catalog *c, const struct gs_id *owner); /* it has left */
 /* Removes the offer, and its service with the last one. */
 void offers_remove(struct catalog *c, struct catalog_offer *offer);
 /* Decides tiers, and which instances are endpoints. */

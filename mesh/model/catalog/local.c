@@ -4,6 +4,7 @@
 #include "mesh/model/catalog/catalog.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/cluster.h>
 #include <gossamer/limits.h>
 
 #include "mesh/model/records/codec.h"
@@ -77,6 +78,70 @@ forget_record(struct local *w, size_t at)
     GS_VEC_REMOVE(w, at);
 }
 
+/* ---- the content of a record ---- */
+
+/* An instance that was never healthy is published as pending, so that callers get 503, not 404.
+ * When the node drains, instances that a former run published drain even if they were not checked
+ * yet. */
+static enum endpoint_tier
+published_tier(const struct local *w, const struct local_record *r,
+               const struct catalog_instance *i)
+{
+    if (!w->published || (!i->passed && !(w->draining && r->former && !i->checked)))
+        return TIER_PENDING;
+    return w->draining || i->leaving ? TIER_DRAINING : i->reported;
+}
+
+/* Other nodes need only the addresses of POD_SERVICE. */
+static bool
+publishes_labels(struct gs_slice name, uint16_t port)
+{
+    return !cluster_is_pod_service(name, port);
+}
+
+/* r NULL: with the tier that has the longest encoding. */
+static struct endpoints *
+port_of(const struct local *w, const struct local_record *r, const struct catalog_offer *offer,
+        struct gs_arena *arena)
+{
+    struct endpoints *e = gs_arena_alloc(arena, sizeof(*e));
+
+    *e = (struct endpoints){ offer->protocol,
+                             gs_arena_zalloc(arena, offer->count * sizeof(*e->instances)),
+                             offer->count, offer->service->port };
+    for (size_t i = 0; i < offer->count; i++) {
+        const struct catalog_instance *from = &offer->instances[i];
+        uint32_t count = publishes_labels(offer->service->name, e->port) ? from->label_count : 0;
+        struct policy_pair *labels = gs_arena_zalloc(arena, (count + 1) * sizeof(*labels));
+
+        for (uint32_t l = 0; l < count; l++)
+            labels[l] = (struct policy_pair){ .name = from->labels[l].name,
+                                              .value = from->labels[l].value };
+        e->instances[i] =
+            (struct endpoints_instance){ from->addr, r ? published_tier(w, r, from) : TIER_DRAINING,
+                                         labels, count };
+    }
+    return e;
+}
+
+/* The ports at which this node has instances. NULL: none. */
+static struct endpoints *
+list_ports(const struct catalog *c, const struct local_record *r, struct service_range ports,
+           struct gs_arena *arena)
+{
+    struct endpoints *first = NULL, **next = &first;
+
+    for (size_t k = 0; k < ports.count; k++) {
+        const struct catalog_offer *offer = offers_find(ports.items[k], c->self);
+
+        if (offer && offer->count > 0) {
+            *next = port_of(&c->local, r, offer, arena);
+            next = &(*next)->next;
+        }
+    }
+    return first;
+}
+
 /* ---- services of this node ---- */
 
 static const struct endpoints_instance *
@@ -94,6 +159,7 @@ static void
 fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
 {
     e->protocol = s->protocol;
+    e->port = s->port;
     e->instances = gs_arena_zalloc(arena, (s->instance_count + 1) * sizeof(*e->instances));
     for (size_t i = 0; i < s->instance_count; i++) {
         const struct model_instance *from = &s->instances[i];
@@ -112,26 +178,45 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
     endpoints_sort(e);
 }
 
+/* The whole record, with e in place of its port. */
+static const struct endpoints *
+with_port(const struct catalog *c, const struct endpoints_key *k, const struct endpoints *e,
+          struct gs_arena *arena)
+{
+    struct endpoints *first = list_ports(c, NULL, catalog_named(c, k->ns, k->name), arena),
+                     **at = &first;
+    struct endpoints *copy = gs_arena_alloc(arena, sizeof(*copy));
+
+    while (*at && (*at)->port < e->port)
+        at = &(*at)->next;
+    *copy = *e;
+    copy->next = *at && (*at)->port == e->port ? (*at)->next : *at;
+    *at = copy;
+    return first;
+}
+
 /* Makes the checks that other nodes make, and leaves the record's value in c->local.value. */
 static gs_err
 prepare(struct catalog *c, const struct model_service *s, struct gs_arena *arena,
         struct endpoints *e, struct gs_why *why)
 {
     struct endpoints_key k = { s->ns, s->name, s->port };
+    const struct endpoints *record;
     gs_err failed;
 
     if (s->instance_count > SERVICE_ENDPOINTS_MAX)
         return gs_refuse(why, GS_E_LIMIT, "service %.*s has %zu instances; at most %d are allowed",
                          GS_SLICE_FMT(s->name), s->instance_count, SERVICE_ENDPOINTS_MAX);
     fill(s, arena, e);
+    record = with_port(c, &k, e, arena);
     failed = endpoints_key_check(&k, why);
     if (failed == GS_E_OK)
-        failed = endpoints_check(e, why);
+        failed = endpoints_check(record, why);
     gs_buf_clear(&c->local.value);
-    if (failed == GS_E_OK && codec_put_endpoints(e, &c->local.value) != GS_E_OK)
+    if (failed == GS_E_OK && codec_put_endpoints(record, &c->local.value) != GS_E_OK)
         failed = gs_refuse(why, GS_E_LIMIT,
                            "service %.*s is too large to be published: at most %d bytes with all "
-                           "labels",
+                           "ports and labels",
                            GS_SLICE_FMT(s->name), OBJECT_BYTES_MAX);
     return failed;
 }
@@ -181,7 +266,7 @@ model_set_service(struct model *m, const struct model_service *from, struct gs_w
         made = offers_put(c, c->self, s, &e, gs_buf_slice(&c->local.value));
         for (size_t i = 0; i < made->count; i++)
             made->instances[i].leaving = is_leaving(from, &made->instances[i].addr);
-        (void)get_record(&c->local, gs_slice_str(endpoints_key_text(&k, key)));
+        (void)get_record(&c->local, gs_slice_str(endpoints_record_key(&k, key)));
         mark_stale(&c->local);
     }
     gs_arena_fini(&arena);
@@ -235,7 +320,7 @@ static void
 follow_service(struct model *m, const struct endpoints_key *k, const struct endpoints *e)
 {
     struct model_instance *instances = gs_calloc(e->count + 1, sizeof(*instances));
-    struct model_service s = { k->ns, k->name, k->port, e->protocol, instances, e->count };
+    struct model_service s = { k->ns, k->name, e->port, e->protocol, instances, e->count };
 
     for (size_t i = 0; i < e->count; i++) {
         const struct endpoints_instance *from = &e->instances[i];
@@ -245,7 +330,7 @@ follow_service(struct model *m, const struct endpoints_key *k, const struct endp
     }
     if (model_set_service(m, &s, NULL) == GS_E_OK) {
         for (size_t i = 0; i < e->count; i++)
-            (void)model_set_health(m, k->ns, k->name, k->port, &instances[i].addr,
+            (void)model_set_health(m, k->ns, k->name, e->port, &instances[i].addr,
                                    e->instances[i].tier);
     }
     gs_free(instances);
@@ -258,14 +343,17 @@ model_follow_own(struct model *m, const struct model_record *r)
     struct endpoints_key k;
     struct gs_arena arena;
 
-    if (endpoints_key_parse(r->key, &k, NULL) != GS_E_OK)
+    if (endpoints_record_parse(r->key, &k, NULL) != GS_E_OK)
         return;
     gs_arena_init(&arena, NULL, 0, 4096);
-    if (r->deleted)
-        model_remove_service(m, k.ns, k.name, k.port);
-    else if (codec_read_endpoints(r->value, &arena, &e) == GS_E_OK &&
-             endpoints_check(&e, NULL) == GS_E_OK)
-        follow_service(m, &k, &e);
+    if (r->deleted) {
+        offers_remove_ports(&m->catalog, &m->catalog.self->id, &k, NULL);
+    } else if (codec_read_endpoints(r->value, &arena, &e) == GS_E_OK &&
+               endpoints_check(&e, NULL) == GS_E_OK) {
+        offers_remove_ports(&m->catalog, &m->catalog.self->id, &k, &e);
+        for (const struct endpoints *port = &e; port; port = port->next)
+            follow_service(m, &k, port);
+    }
     gs_arena_fini(&arena);
 }
 
@@ -286,54 +374,43 @@ local_on_record(struct catalog *c, const struct model_record *r)
     mark_stale(&c->local);
 }
 
-/* An instance that was never healthy is published as pending, so that callers get 503, not 404.
- * When the node drains, instances that a former run published drain even if they were not checked
- * yet. */
-static enum endpoint_tier
-published_tier(const struct local *w, const struct local_record *r,
-               const struct catalog_instance *i)
-{
-    if (!w->published || (!i->passed && !(w->draining && r->former && !i->checked)))
-        return TIER_PENDING;
-    return w->draining || i->leaving ? TIER_DRAINING : i->reported;
-}
-
-/* Writes the record's value to w->value. False: there are no instances. */
-static bool
-encode(struct local *w, const struct local_record *r, const struct catalog_offer *offer)
-{
-    struct endpoints e = { .protocol = offer->protocol, .count = offer->count };
-    struct gs_arena arena;
-
-    gs_arena_init(&arena, NULL, 0, 4096);
-    e.instances = gs_arena_zalloc(&arena, (offer->count + 1) * sizeof(*e.instances));
-    for (size_t i = 0; i < offer->count; i++) {
-        const struct catalog_instance *from = &offer->instances[i];
-        struct policy_pair *labels =
-            gs_arena_zalloc(&arena, (from->label_count + 1) * sizeof(*labels));
-
-        for (uint32_t l = 0; l < from->label_count; l++) {
-            labels[l].name = from->labels[l].name;
-            labels[l].value = from->labels[l].value;
-        }
-        e.instances[i] = (struct endpoints_instance){ from->addr, published_tier(w, r, from),
-                                                      labels, from->label_count };
-    }
-    gs_buf_clear(&w->value);
-    if (e.count > 0)
-        GS_ASSERT(codec_put_endpoints(&e, &w->value) == GS_E_OK); /* prepare() checked the size */
-    gs_arena_fini(&arena);
-    return e.count > 0;
-}
-
 /* A record of a former run stays until every instance has been checked. Otherwise the whole mesh
  * would see the service disappear for a moment. */
 static bool
-awaits_checks(const struct local *w, const struct local_record *r,
-              const struct catalog_offer *offer)
+awaits_checks(const struct catalog *c, const struct local_record *r, struct service_range ports)
 {
-    for (size_t i = 0; !w->draining && r->former && i < offer->count; i++) {
-        if (!offer->instances[i].checked)
+    for (size_t k = 0; !c->local.draining && r->former && k < ports.count; k++) {
+        const struct catalog_offer *offer = offers_find(ports.items[k], c->self);
+
+        for (size_t i = 0; offer && i < offer->count; i++) {
+            if (!offer->instances[i].checked)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Writes the record's value to local.value. False: there are no instances. */
+static bool
+encode(struct catalog *c, const struct local_record *r, struct service_range ports)
+{
+    const struct endpoints *e;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    e = list_ports(c, r, ports, &arena);
+    gs_buf_clear(&c->local.value);
+    if (e) /* prepare() checked the size */
+        GS_ASSERT(codec_put_endpoints(e, &c->local.value) == GS_E_OK);
+    gs_arena_fini(&arena);
+    return e != NULL;
+}
+
+static bool
+has_offer(const struct catalog *c, struct service_range ports)
+{
+    for (size_t k = 0; k < ports.count; k++) {
+        if (offers_find(ports.items[k], c->self))
             return true;
     }
     return false;
@@ -373,23 +450,23 @@ model_next_own(struct model *m, struct model_own *out)
         return false;
     while (w->next < w->count) {
         struct local_record *r = &w->items[w->next];
-        const struct catalog_offer *offer = NULL;
+        struct service_range ports = { NULL };
         struct endpoints_key k;
 
-        if (endpoints_key_parse(r->key, &k, NULL) == GS_E_OK)
-            offer = find_offer(&m->catalog, &k);
-        if (offer && awaits_checks(w, r, offer)) {
+        if (endpoints_record_parse(r->key, &k, NULL) == GS_E_OK)
+            ports = catalog_named(&m->catalog, k.ns, k.name);
+        if (awaits_checks(&m->catalog, r, ports)) {
             w->next++;
             continue;
         }
         r->former = r->former && w->draining;
-        if (offer && encode(w, r, offer)) {
+        if (encode(&m->catalog, r, ports)) {
             if (is_new_value(r, gs_buf_slice(&w->value)))
                 return return_record(w, r, out);
         } else if (r->published) {
             r->published = r->hashed = false;
             return return_record(w, r, out);
-        } else if (!offer) {
+        } else if (!has_offer(&m->catalog, ports)) {
             forget_record(w, w->next);
             continue;
         }

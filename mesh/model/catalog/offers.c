@@ -13,9 +13,8 @@
 
 #include "mesh/model/records/codec.h"
 
-/* Any node may fill the shared slots. The rest is for nodes with few instances, so that one
+/* Any node may fill SHARED_INSTANCES slots. The rest is for nodes with few instances, so that one
  * member cannot take them all. */
-#define SHARED_INSTANCES (SLOTS_MAX / 2)
 #define OWNER_INSTANCES 256
 #define KEY_SHOWN 96 /* bytes of a key in an error text, which is limited */
 
@@ -221,11 +220,48 @@ has_room(const struct catalog *c, const struct gs_id *owner, const struct endpoi
 }
 
 static gs_err
+use_port(struct catalog *c, const struct model_record *r, struct endpoints_key k,
+         const struct endpoints *e, struct gs_why *why)
+{
+    struct catalog_service *s;
+    struct catalog_offer *made;
+
+    k.port = e->port;
+    if (!has_room(c, &r->version.writer, &k, e->count))
+        return gs_refuse(why, GS_E_LIMIT, "in a mesh with over %d instances, a node may have %d",
+                         SHARED_INSTANCES, OWNER_INSTANCES);
+    if (!(s = catalog_get(c, &k)))
+        return gs_refuse(why, GS_E_LIMIT, "there are %d services already", SERVICES_MAX);
+    made = offers_put(c, owners_get(c, &r->version.writer), s, e, r->value);
+    made->boot = r->version.generation;
+    made->seq = r->version.hlc;
+    return GS_E_OK;
+}
+
+void
+offers_remove_ports(struct catalog *c, const struct gs_id *owner, const struct endpoints_key *k,
+                    const struct endpoints *kept)
+{
+    for (size_t i = catalog_named(c, k->ns, k->name).count;
+         i-- > 0;) { /* a removal may drop port and owner */
+        struct catalog_service *s = catalog_named(c, k->ns, k->name).items[i];
+        const struct catalog_owner *o =
+            gs_id_eq(owner, &c->self->id) ? c->self : owners_find(c, owner);
+        struct catalog_offer *offer = o ? offers_find(s, o) : NULL;
+        const struct endpoints *e = kept;
+
+        while (e && e->port != s->port)
+            e = e->next;
+        if (offer && !e)
+            offers_remove(c, offer);
+    }
+}
+
+static gs_err
 use_record(struct catalog *c, const struct model_record *r, const struct endpoints_key *k,
            struct gs_why *why)
 {
     struct endpoints content;
-    struct catalog_service *s;
     struct gs_arena arena;
     gs_err e;
 
@@ -235,23 +271,43 @@ use_record(struct catalog *c, const struct model_record *r, const struct endpoin
         (void)gs_refuse(why, e, "its value cannot be read");
     else if (endpoints_check(&content, why) != GS_E_OK)
         e = GS_E_MALFORMED;
-    else if (!has_room(c, &r->version.writer, k, content.count))
-        e = gs_refuse(why, GS_E_LIMIT, "in a mesh with over %d instances, a node may have %d",
-                      SHARED_INSTANCES, OWNER_INSTANCES);
-    if (e == GS_E_OK) {
-        s = catalog_get(c, k);
-        if (s) {
-            struct catalog_offer *made =
-                offers_put(c, owners_get(c, &r->version.writer), s, &content, r->value);
-
-            made->boot = r->version.generation;
-            made->seq = r->version.hlc;
-        } else {
-            e = gs_refuse(why, GS_E_LIMIT, "there are %d services already", SERVICES_MAX);
-        }
-    }
+    for (const struct endpoints *port = &content; e == GS_E_OK && port; port = port->next)
+        e = use_port(c, r, *k, port, why);
+    if (e == GS_E_OK)
+        offers_remove_ports(c, &r->version.writer, k, &content);
     gs_arena_fini(&arena);
     return e;
+}
+
+/* Its upper half identifies the node. */
+static uint64_t
+record_hash(const struct gs_id *owner, struct gs_slice key)
+{
+    return gs_hash(owner, sizeof(*owner), 0) << 32 |
+           (key.len > 0 ? (uint32_t)gs_hash(key.ptr, key.len, 0) : 0);
+}
+
+static void
+note_room(struct catalog *c, const struct model_record *r, gs_err result)
+{
+    uint64_t hash = record_hash(&r->version.writer, r->key);
+    size_t at = GS_VEC_LOWER_BOUND(&c->crowded_out, h, *h < hash);
+    bool listed = at < c->crowded_out.count && c->crowded_out.items[at] == hash;
+
+    if (result == GS_E_LIMIT && !listed)
+        *GS_VEC_INSERT(&c->crowded_out, at) = hash;
+    else if (result != GS_E_LIMIT && listed)
+        GS_VEC_REMOVE(&c->crowded_out, at);
+}
+
+void
+offers_forget_refused(struct catalog *c, const struct gs_id *owner)
+{
+    uint64_t first = record_hash(owner, GS_SLICE_NONE);
+    size_t at = GS_VEC_LOWER_BOUND(&c->crowded_out, h, *h < first);
+
+    while (at < c->crowded_out.count && c->crowded_out.items[at] >> 32 == first >> 32)
+        GS_VEC_REMOVE(&c->crowded_out, at);
 }
 
 static gs_err
@@ -272,9 +328,6 @@ gs_err
 model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why *why)
 {
     struct catalog *c = &m->catalog;
-    struct catalog_owner *o = owners_find(c, &r->version.writer);
-    struct catalog_offer *former = NULL;
-    struct catalog_service *s;
     struct endpoints_key k;
     struct gs_why reason;
     gs_err e;
@@ -286,20 +339,16 @@ model_on_endpoints(struct model *m, const struct model_record *r, struct gs_why 
         local_on_record(c, r);
         return GS_E_OK;
     }
-    e = endpoints_key_parse(r->key, &k, &reason);
+    e = endpoints_record_parse(r->key, &k, &reason);
     if (e != GS_E_OK)
         return r->deleted ? GS_E_OK : refuse_record(c, r, e, &reason, why);
-    if (!r->deleted) {
+    if (!r->deleted)
         e = use_record(c, r, &k, &reason);
-        if (e == GS_E_OK)
-            return GS_E_OK;
+    if (e != GS_E_OK)
         (void)refuse_record(c, r, e, &reason, why);
-    }
-    s = catalog_find(c, &k);
-    if (s && o)
-        former = offers_find(s, o);
-    if (former)
-        offers_remove(c, former);
+    if (r->deleted || e != GS_E_OK)
+        offers_remove_ports(c, &r->version.writer, &k, NULL);
+    note_room(c, r, e);
     return e;
 }
 

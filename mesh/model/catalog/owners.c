@@ -195,6 +195,7 @@ model_remove_node(struct model *m, const struct gs_id *id)
     struct catalog *c = &m->catalog;
     struct catalog_owner *o = owners_find(c, id);
 
+    offers_forget_refused(c, id);
     if (!o)
         return;
     o->known = true; /* so that offers_remove() does not free it */

@@ -166,11 +166,15 @@ model_counters(const struct model *m, struct model_counters *out)
         .unusable = c->unusable,
         .nodes = c->owners.count + 1,
         .services = c->count,
+        .instances = c->instances,
+        .crowded_out = c->crowded_out.count,
+        .hosts = m->hosts.count,
     };
     for (size_t k = 0; k < c->count; k++) {
         struct catalog_cursor at = { 0 };
 
         out->endpoints += c->items[k]->shown;
+        out->largest = c->items[k]->shown > out->largest ? c->items[k]->shown : out->largest;
         out->left_out += c->items[k]->left_out + c->items[k]->without_slot;
         while (!catalog_selector(c->items[k]) && (i = catalog_next(c->items[k], &at, &offer))) {
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);

@@ -42,9 +42,13 @@ enum {
     CODEC_ACTIVE_BORN = 6,
     CODEC_ACTIVE_HASH = 7,
 
-    /* The instances of one service on one node. The record's key is "NS/NAME:PORT". */
-    CODEC_ENDPOINTS_PROTOCOL = 1,  /* absent: http */
-    CODEC_ENDPOINTS_INSTANCES = 2, /* list, sorted by address: family, IP, port */
+    /* The instances of one service on one node. The record's key is "NS/NAME". Its map
+     * describes the lowest port. */
+    CODEC_ENDPOINTS_PROTOCOL = 1,    /* absent: http */
+    CODEC_ENDPOINTS_INSTANCES = 2,   /* list, sorted by address: family, IP, port */
+    CODEC_ENDPOINTS_PORT = 3,        /* absent: 80 */
+    CODEC_ENDPOINTS_SAME_LABELS = 4, /* 1: the instances have those of the port before, in order */
+    CODEC_ENDPOINTS_MORE = 5,        /* list of such maps for the other ports, sorted */
     CODEC_INSTANCE_ADDRESS = 1, /* as its own node connects to it: 4 or 16 bytes of IP, 2 of port */
     CODEC_INSTANCE_TIER = 2, /* absent: healthy; 1 unhealthy, 2 draining, 4 pending; others: as 1 */
     CODEC_INSTANCE_LABELS = 3, /* list: name, value, name, value ... sorted by name */
@@ -628,6 +632,8 @@ codec_read_active(struct gs_slice bytes, struct codec_active *out)
 /* ---- the instances of a service on one node ---- */
 
 #define PORT_BYTES 2
+#define USUAL_PORT 80
+#define SAME_LABELS_MAX 15 /* ports in a row; limits how much a small record can expand */
 
 static size_t
 ip_bytes(const struct gs_addr *a)
@@ -658,20 +664,46 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     }
 }
 
+/* repeats: how many ports in a row, up to this one, have the labels of the one before. The caller
+ * writes `more_fields`. */
+static void
+put_port(msgpack_packer *p, const struct endpoints *e, unsigned repeats, size_t more_fields)
+{
+    bool other = !gs_slice_eq(e->protocol, GS_SLICE("http"));
+
+    (void)msgpack_pack_map(p, more_fields + other + (e->count > 0) + (e->port != USUAL_PORT) +
+                                  (repeats > 0));
+    if (other)
+        put_text_field(p, CODEC_ENDPOINTS_PROTOCOL, e->protocol);
+    if (put_list_field(p, CODEC_ENDPOINTS_INSTANCES, e->count)) {
+        for (size_t i = 0; i < e->count; i++) {
+            struct endpoints_instance instance = e->instances[i];
+
+            instance.label_count = repeats > 0 ? 0 : instance.label_count;
+            put_instance(p, &instance);
+        }
+    }
+    if (e->port != USUAL_PORT)
+        put_uint_field(p, CODEC_ENDPOINTS_PORT, e->port);
+    if (repeats > 0)
+        put_uint_field(p, CODEC_ENDPOINTS_SAME_LABELS, 1);
+}
+
 gs_err
 codec_put_endpoints(const struct endpoints *e, struct gs_buf *out)
 {
-    bool other = !gs_slice_eq(e->protocol, GS_SLICE("http"));
-    size_t before = out->len;
+    size_t before = out->len, more = 0;
+    unsigned repeats = 0;
     msgpack_packer p;
 
+    for (const struct endpoints *at = e->next; at; at = at->next)
+        more++;
     msgpack_packer_init(&p, out, on_bytes);
-    (void)msgpack_pack_map(&p, (size_t)other + (e->count > 0));
-    if (other)
-        put_text_field(&p, CODEC_ENDPOINTS_PROTOCOL, e->protocol);
-    if (put_list_field(&p, CODEC_ENDPOINTS_INSTANCES, e->count)) {
-        for (size_t i = 0; i < e->count; i++)
-            put_instance(&p, &e->instances[i]);
+    put_port(&p, e, 0, more > 0);
+    (void)put_list_field(&p, CODEC_ENDPOINTS_MORE, more);
+    for (; e->next; e = e->next) {
+        repeats = repeats < SAME_LABELS_MAX && endpoints_same_labels(e, e->next) ? repeats + 1 : 0;
+        put_port(&p, e->next, repeats, 0);
     }
     if (out->failed || out->len - before > OBJECT_BYTES_MAX)
         return GS_E_LIMIT;
@@ -701,33 +733,65 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     get_pairs(d, map, CODEC_INSTANCE_LABELS, &out->labels, &out->label_count);
 }
 
+static void
+get_port(struct decoder *d, const msgpack_object *map, struct endpoints *e)
+{
+    void *items = NULL;
+    const msgpack_object *list =
+        get_list(d, map, CODEC_ENDPOINTS_INSTANCES, sizeof(*e->instances), &items, &e->count);
+
+    e->protocol = get_text_field(d, map, CODEC_ENDPOINTS_PROTOCOL);
+    if (e->protocol.len == 0)
+        e->protocol = GS_SLICE("http");
+    e->port = (uint16_t)get_uint_field(d, map, CODEC_ENDPOINTS_PORT, UINT16_MAX);
+    if (e->port == 0)
+        e->port = USUAL_PORT;
+    e->instances = items;
+    for (size_t i = 0; i < e->count; i++) {
+        if (list[i].type == MSGPACK_OBJECT_MAP)
+            get_instance(d, &list[i], &e->instances[i]);
+        else
+            d->bad = true;
+    }
+}
+
+static void
+get_more_ports(struct decoder *d, const msgpack_object *map, struct endpoints *e)
+{
+    unsigned repeats = 0;
+    void *items = NULL;
+    size_t count;
+    const msgpack_object *list = get_list(d, map, CODEC_ENDPOINTS_MORE, sizeof(*e), &items, &count);
+
+    for (size_t k = 0; k < count && !d->bad; k++, e = e->next) {
+        e->next = (struct endpoints *)items + k;
+        if ((d->bad = list[k].type != MSGPACK_OBJECT_MAP))
+            return;
+        get_port(d, &list[k], e->next);
+        repeats = get_uint_field(d, &list[k], CODEC_ENDPOINTS_SAME_LABELS, 1) ? repeats + 1 : 0;
+        d->bad |= repeats > SAME_LABELS_MAX || (repeats > 0 && e->next->count != e->count);
+        for (size_t i = 0; repeats > 0 && !d->bad && i < e->count; i++) {
+            e->next->instances[i].labels = e->instances[i].labels;
+            e->next->instances[i].label_count = e->instances[i].label_count;
+        }
+    }
+}
+
 gs_err
 codec_read_endpoints(struct gs_slice bytes, struct gs_arena *arena, struct endpoints *out)
 {
     struct decoder d = { .arena = arena };
     struct endpoints e = { .count = 0 };
-    const msgpack_object *list;
-    void *items = NULL;
     msgpack_unpacked u;
     gs_err failed = unpack(bytes, &u);
 
     if (failed == GS_E_OK) {
-        e.protocol = get_text_field(&d, &u.data, CODEC_ENDPOINTS_PROTOCOL);
-        list = get_list(&d, &u.data, CODEC_ENDPOINTS_INSTANCES, sizeof(*e.instances), &items,
-                        &e.count);
-        e.instances = items;
-        for (size_t i = 0; i < e.count; i++) {
-            if (list[i].type == MSGPACK_OBJECT_MAP)
-                get_instance(&d, &list[i], &e.instances[i]);
-            else
-                d.bad = true;
-        }
+        get_port(&d, &u.data, &e);
+        get_more_ports(&d, &u.data, &e);
     }
     msgpack_unpacked_destroy(&u);
     if (failed != GS_E_OK || d.bad)
         return GS_E_MALFORMED;
-    if (e.protocol.len == 0)
-        e.protocol = GS_SLICE("http");
     *out = e;
     return GS_E_OK;
 }

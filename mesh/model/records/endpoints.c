@@ -61,6 +61,29 @@ endpoints_key_parse(struct gs_slice key, struct endpoints_key *out, struct gs_wh
     return GS_E_OK;
 }
 
+const char *
+endpoints_record_key(const struct endpoints_key *k, char out[ENDPOINTS_KEY_TEXT])
+{
+    (void)snprintf(out, ENDPOINTS_KEY_TEXT, "%.*s/%.*s", GS_SLICE_FMT(k->ns),
+                   GS_SLICE_FMT(k->name));
+    return out;
+}
+
+gs_err
+endpoints_record_parse(struct gs_slice key, struct endpoints_key *out, struct gs_why *why)
+{
+    struct endpoints_key k = { .name = key };
+
+    if (endpoints_key_parse(key, &k, NULL) == GS_E_OK)
+        return gs_refuse(why, GS_E_MALFORMED, "it has the format of 0.1.0; upgrade that node");
+    if (!gs_slice_cut(&k.name, '/', &k.ns) || !name_is_label(k.ns) || !name_is_subdomain(k.name))
+        return gs_refuse(why, GS_E_MALFORMED,
+                         "its key is not NAMESPACE/SERVICE of lower-case letters, digits, '-' "
+                         "and, in the service, '.'");
+    *out = k;
+    return GS_E_OK;
+}
+
 int
 endpoints_compare(const struct gs_addr *a, const struct gs_addr *b)
 {
@@ -97,6 +120,23 @@ endpoints_sort(struct endpoints *e)
             qsort(e->instances[i].labels, e->instances[i].label_count,
                   sizeof(*e->instances[i].labels), compare_labels);
     }
+}
+
+bool
+endpoints_same_labels(const struct endpoints *a, const struct endpoints *b)
+{
+    for (size_t i = 0; a->count == b->count && i < a->count; i++) {
+        const struct endpoints_instance *x = &a->instances[i], *y = &b->instances[i];
+
+        if (x->label_count != y->label_count)
+            return false;
+        for (size_t l = 0; l < x->label_count; l++) {
+            if (!gs_slice_eq(x->labels[l].name, y->labels[l].name) ||
+                !gs_slice_eq(x->labels[l].value, y->labels[l].value))
+                return false;
+        }
+    }
+    return a->count == b->count;
 }
 
 static bool
@@ -141,8 +181,8 @@ check_labels(const struct endpoints_instance *i, struct gs_why *why)
     return GS_E_OK;
 }
 
-gs_err
-endpoints_check(const struct endpoints *e, struct gs_why *why)
+static gs_err
+check_port(const struct endpoints *e, struct gs_why *why)
 {
     gs_err failed = GS_E_OK;
 
@@ -160,6 +200,21 @@ endpoints_check(const struct endpoints *e, struct gs_why *why)
             return gs_refuse(why, GS_E_INVALID,
                              "instances are not sorted, or an address appears twice");
         failed = check_labels(&e->instances[i], why);
+    }
+    return failed;
+}
+
+gs_err
+endpoints_check(const struct endpoints *e, struct gs_why *why)
+{
+    gs_err failed = GS_E_OK;
+
+    for (size_t ports = 1; e && failed == GS_E_OK; e = e->next, ports++) {
+        if (ports > SERVICE_PORTS_MAX)
+            return gs_refuse(why, GS_E_INVALID, "it has more than %d ports", SERVICE_PORTS_MAX);
+        if (e->next && e->next->port <= e->port)
+            return gs_refuse(why, GS_E_INVALID, "ports are not sorted, or one appears twice");
+        failed = check_port(e, why);
     }
     return failed;
 }

@@ -1,5 +1,5 @@
-/* endpoints.h - the record that lists the instances of one service on one node. The same checks are
- * made before it is published and after it is received. */
+/* endpoints.h - the record that lists the instances of one service on one node, for all its ports.
+ * The same checks are made before it is published and after it is received. */
 #pragma once
 
 #include <gossamer/model.h>
@@ -13,10 +13,12 @@ struct endpoints_instance {
     const struct model_cluster_endpoint *listed; /* the same: see catalog/slices.c */
 };
 
-struct endpoints {
+struct endpoints { /* of one port */
     struct gs_slice protocol;
     struct endpoints_instance *instances; /* sorted by address */
     size_t count;
+    uint16_t port;
+    struct endpoints *next; /* a higher port of the same record; NULL: none */
 };
 
 #define ENDPOINTS_KEY_TEXT 336 /* namespace (63), name (253), port, two signs, NUL */
@@ -32,9 +34,15 @@ const char *endpoints_key_text(const struct endpoints_key *k, char out[ENDPOINTS
 /* The reverse. The texts in *out are parts of `key`. */
 gs_err endpoints_key_parse(struct gs_slice key, struct endpoints_key *out, struct gs_why *why)
     GS_MUST_CHECK;
+/* The key of the service's record: "NS/NAME". Returns out. */
+const char *endpoints_record_key(const struct endpoints_key *k, char out[ENDPOINTS_KEY_TEXT]);
+/* The reverse; the port of *out is 0. */
+gs_err endpoints_record_parse(struct gs_slice key, struct endpoints_key *out, struct gs_why *why)
+    GS_MUST_CHECK;
 
 int endpoints_compare(const struct gs_addr *a, const struct gs_addr *b); /* as for qsort() */
+bool endpoints_same_labels(const struct endpoints *a, const struct endpoints *b); /* in order */
 /* Sorts instances by address and labels by name. */
 void endpoints_sort(struct endpoints *e);
-/* GS_E_INVALID: no node of this version would publish it. */
+/* Checks e and the ports after it. GS_E_INVALID: no node of this version would publish it. */
 gs_err endpoints_check(const struct endpoints *e, struct gs_why *why) GS_MUST_CHECK;

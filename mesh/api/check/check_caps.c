@@ -1,0 +1,72 @@
+/* check_caps.c - warns before the mesh reaches a fixed limit, and fails once one has an effect. */
+#include "mesh/api/check/check_parts.h"
+
+#include <inttypes.h>
+
+#include <gossamer/stats.h>
+
+#include "mesh/node/node.h"
+#include "mesh/peers/core_view.h"
+
+#define WARN_PERCENT 80
+#define REFUSAL_NEWS_MS 180000 /* exchanges offer a refused record again about once a minute */
+#define HINT "remove services or objects that are not needed, or split the mesh"
+
+struct cap {
+    const char *what;
+    struct gossip_level level;
+};
+
+static void
+put_nearly_full(struct check_lines *l, const struct node *n, const struct core_view *v,
+                const struct model_counters *c)
+{
+    const struct cap caps[] = {
+        { "policy objects", v->fill.records[GOSSIP_OPERATOR] },
+        { "bytes of policy", v->fill.bytes[GOSSIP_OPERATOR] },
+        { "records of nodes", v->fill.records[GOSSIP_OWNER] },
+        { "bytes in records of nodes", v->fill.bytes[GOSSIP_OWNER] },
+        { "records of this node", v->fill.own_records },
+        { "bytes in records of this node", v->fill.own_bytes },
+        { "members", { v->count, MEMBERS_MAX } },
+        { "ports of services", { c->services, SERVICES_MAX } },
+        { "instances", { c->instances, SHARED_INSTANCES } },
+        { "endpoints of one service", { c->largest, SERVICE_ENDPOINTS_MAX } },
+        { "hosts with rules", { c->hosts, VIRTUAL_HOSTS_MAX } },
+        { "sets of counters", { stat_names_used(n->stat_names), STAT_CELLS_MAX } },
+        { "outside hosts with their own counters",
+          { stat_names_outside_used(n->stat_names), STAT_OUTSIDE_MAX } },
+    };
+    struct check_names names = { .count = 0 };
+
+    for (const struct cap *at = caps; at < caps + GS_COUNT(caps); at++) {
+        if (at->level.used * 100 >= at->level.max * WARN_PERCENT)
+            check_names_add(&names, "%" PRIu64 " of %" PRIu64 " %s", at->level.used, at->level.max,
+                            at->what);
+    }
+    if (names.count > 0)
+        check_put(l, "mesh", "limits", CHECK_WARNING, HINT, "the mesh is near a limit: %s",
+                  check_names_text(&names));
+}
+
+void
+check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v)
+{
+    uint64_t refused_ms = v->counters.no_room_ms;
+    struct model_counters c;
+
+    model_counters(n->model, &c);
+    put_nearly_full(l, n, v, &c);
+    if (refused_ms > 0 && n->loop->now_ms < refused_ms + REFUSAL_NEWS_MS)
+        check_put(l, "mesh", "records", CHECK_ERROR, HINT,
+                  "this node refuses records for lack of room, so it misses policy or endpoints");
+    if (c.crowded_out > 0)
+        check_put(l, "mesh", "offers", CHECK_ERROR, HINT,
+                  "this node ignores %" PRIu64 " records of services for lack of room; the log "
+                  "names them as endpoints.rejected",
+                  c.crowded_out);
+    if (c.left_out > 0)
+        check_put(l, "mesh", "endpoints", CHECK_ERROR, HINT,
+                  "%" PRIu64 " endpoints get no requests: a service may have %d, and a node %d",
+                  c.left_out, SERVICE_ENDPOINTS_MAX, SLOTS_MAX);
+}
