@@ -271,6 +271,11 @@ gs_err model_split(const struct model *m, struct gs_slice host, struct gs_slice 
                    const struct split_weight *weights, size_t count, struct gs_arena *arena,
                    struct policy_object **out, struct gs_problems *problems) GS_MUST_CHECK;
 
+/* For a changed copy that model_split() has made: the WeightOverride with the same effect, in the
+ * arena. NULL: these are the VirtualService's own weights. */
+struct policy_object *model_override(const struct model *m, const struct policy_object *wanted,
+                                     struct gs_arena *arena);
+
 enum model_maintain_command { MODEL_DRAIN, MODEL_UNDRAIN, MODEL_WEIGHT };
 enum model_target { MODEL_TARGET_NODE, MODEL_TARGET_SERVICE };
 
@@ -323,6 +328,10 @@ struct model_object { /* borrowed until the next change */
     const struct policy_object *active; /* may be NULL */
     const char *why;                    /* NULL if active */
     bool from_cluster;                  /* Kubernetes owns it */
+    /* A VirtualService: the rules, as for vs_rule_at(), whose weights a WeightOverride has set. */
+    const uint32_t *overridden;
+    size_t overridden_count;
+    bool has_ended; /* a WeightOverride whose route has changed; it can be deleted */
 };
 
 bool model_find_object(const struct model *m, enum policy_kind kind, struct gs_slice ns,

@@ -23,6 +23,7 @@ enum policy_kind {
     POLICY_HTTP_ROUTE = 24,
     POLICY_RATE_LIMIT = 25,
     POLICY_GRPC_ROUTE = 26,
+    POLICY_WEIGHT_OVERRIDE = 27,
     POLICY_AUTHORIZATION = 28,
     POLICY_PEER_AUTHENTICATION = 29,
 };
@@ -653,6 +654,21 @@ struct note {
     struct policy_text text;
 };
 
+/* ---- WeightOverride: other weights for the VirtualService with the same name ---- */
+
+#define OVERRIDE_RULES_MAX 4
+
+struct override_rule {
+    struct policy_place place;
+    struct policy_text basis; /* a hash of the rule's own destinations and weights */
+    POLICY_LIST(struct policy_named_int) weights; /* by subset; others get 0 */
+};
+
+struct weight_override {
+    struct policy_place place;
+    POLICY_LIST(struct override_rule) rules;
+};
+
 /* ---- Maintenance ---- */
 
 struct maint_service {
@@ -691,6 +707,7 @@ struct policy_object {
         struct destination_rule dr;
         struct service_entry entry;
         struct note note;
+        struct weight_override override;
         struct maintenance maint;
     };
 };

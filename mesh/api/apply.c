@@ -262,6 +262,24 @@ read_split(struct edit *e, const struct tree *doc, struct split *s)
         read_weight(e, weights->items[i], &s->weights[s->count++]);
 }
 
+/* Kubernetes owns the VirtualService, so the edit writes or deletes its WeightOverride instead. */
+static void
+plan_override(struct edit *e, const struct policy_object **list)
+{
+    struct model_change change = { list, 1, .force = e->force };
+    struct model_key *key = gs_arena_alloc(&e->arena, sizeof(*key));
+    struct model_object present;
+
+    *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, list[0]->ns, list[0]->name };
+    if (model_check_change(e->node->model, &change, &e->problems) != GS_E_OK)
+        return;
+    list[0] = model_override(e->node->model, list[0], &e->arena);
+    e->object_count = list[0] != NULL;
+    e->deletes = key;
+    e->delete_count =
+        !list[0] && model_find_object(e->node->model, key->kind, key->ns, key->name, &present);
+}
+
 /* The VirtualService with these weights becomes the only object of the edit. */
 static void
 plan_split(struct edit *e)
@@ -276,6 +294,8 @@ plan_split(struct edit *e)
     list[0] = made;
     e->objects = list;
     e->object_count = 1;
+    if (policy_source(made).len > 0)
+        plan_override(e, list);
 }
 
 void

@@ -134,8 +134,8 @@ cmd_get(int argc, char **argv)
             "List the objects of the routing policy. With -o yaml or -o json they are manifests\n"
             "for gossamer apply. Kinds: VirtualService (vs), DestinationRule (dr), Maintenance\n"
             "(mt), HTTPRoute (hr), GRPCRoute (gr), RateLimit (rl), ServiceEntry (se),\n"
-            "AuthorizationPolicy (ap), PeerAuthentication (pa), Note. A Note is a text that all\n"
-            "nodes store. It has no effect on requests.\n\n"
+            "AuthorizationPolicy (ap), PeerAuthentication (pa), WeightOverride (wo), Note. A Note\n"
+            "is a text that all nodes store. It has no effect on requests.\n\n"
             "States: active; inactive (valid, but it has no effect now); pending (it waits for\n"
             "another object); rejected (this node cannot use it). WHY has the reason.",
         .options = table,

@@ -133,6 +133,18 @@ write_copies(struct kube *k, uint64_t wait_ms)
     gs_free(due.items);
 }
 
+static void
+delete_ended_override(struct kube *k, const struct kube_policy *p, uint64_t wait_ms)
+{
+    char key[POLICY_KEY_TEXT];
+    struct model_object o;
+
+    if (kube_now_ms(k) >= p->changed_ms + wait_ms &&
+        model_find_object(k->node->model, POLICY_WEIGHT_OVERRIDE, p->ns, p->name, &o) &&
+        o.has_ended)
+        write_record(k, o.kind, gs_slice_str(policy_key(o.kind, o.ns, o.name, key)), GS_SLICE_NONE);
+}
+
 /* ---- Events ---- */
 
 static const char *
@@ -282,6 +294,8 @@ kube_writer_run(struct kube *k)
         return;
     write_copies(k, (uint64_t)rank * TURN_MS);
     for (size_t i = 0; i < k->policies.count; i++) {
+        if (kube_resources[k->policies.items[i]->kind].policy == POLICY_VIRTUAL_SERVICE)
+            delete_ended_override(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
         if (k->policies.items[i]->exists)
             report(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
     }

@@ -1,9 +1,11 @@
 """The watch of the Kubernetes API, against a scripted server. No pod is captured here."""
 import base64
+import json
+import shlex
 
 import pytest
 
-from lib.gossamer import manifest, routes, service, subsets
+from lib.gossamer import manifest, route, routes, service, subsets
 from lib.kube import (ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
 from lib.wait import wait_for
 
@@ -145,6 +147,34 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
     api.delete(policy, direct("a", 201))
     answers(node, "web", "app")
     wait_for("the copies to be deleted", lambda: set(objects(vm)) == {"settled"})
+
+
+def test_split_overrides_a_route_until_its_weights_change(mesh, api):
+    def all_go_to(name):
+        for n in (node, vm):
+            wait_for(name, lambda: {n.ask(target="/", host="web").body for _ in range(10)} == {name})
+
+    api.put(kube_node("n1"), subsets("web", "v1", "v2"), routes("web", v1=100))
+    node = mesh.node(kubernetes=api.config())
+    vm = mesh.node([service("web", v1=mesh.app("one"), v2=mesh.app("two"))])
+    all_go_to(b"one")
+    vm.cli("split", "web", "v2=100")
+    assert node.ask(target="/", host="web").body == b"two"
+    assert "overrides" in node.cli("get", "vs", "web")[0]
+
+    api.put(routes("web", {"match": [{"uri": {"exact": "/new"}}], **route("web", v1=100)}, route("web", v1=100)))
+    wait_for("the new rule", lambda: vm.ask(target="/new", host="web").body == b"one")
+    all_go_to(b"two")
+    patch, = json.loads(shlex.split(findings(node)["override"]["hint"])[-1])
+    assert patch == {"op": "replace", "path": "/spec/http/1/route", "value": route("web", v1=0, v2=100)["route"]}
+
+    api.put(routes("web", v1=99), routes("web", v1=100))
+    all_go_to(b"one")
+    wait_for("its deletion", lambda: "WeightOverride" not in vm.cli("get")[0])
+    node.cli("split", "web", "v2=100")
+    all_go_to(b"two")
+    node.cli("delete", "override", "web")
+    all_go_to(b"one")
 
 
 def test_the_key_and_deleted_nodes(mesh, api):

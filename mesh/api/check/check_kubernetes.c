@@ -1,5 +1,8 @@
 /* check_kubernetes.c - findings about the watch of the Kubernetes API. */
 #include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/json_out.h>
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/kube/parts.h"
@@ -99,12 +102,70 @@ put_own_objects(struct check_lines *l, const struct kube *k)
                   k->save_error.text);
 }
 
+static void
+write_patch(struct json_out *j, const struct model_object *o, const struct tree *manifest)
+{
+    json_arr(j);
+    for (size_t i = 0; i < o->overridden_count; i++) {
+        size_t at = o->overridden[i];
+        const char *section = vs_rule_section(&o->object->vs, &at);
+        char path[64];
+
+        (void)snprintf(path, sizeof(path), "/spec/%s/%zu/route", section, at);
+        json_obj(j);
+        json_kstr(j, "op", "replace");
+        json_kstr(j, "path", path);
+        json_key(j, "value");
+        json_tree(j,
+                  tree_find(kube_list(tree_find(manifest, "spec"), section)->items[at], "route"));
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+}
+
+static void
+put_override(struct check_lines *l, const struct model_object *o)
+{
+    const struct tree *manifest;
+    struct gs_arena arena;
+    struct json_out j;
+    struct gs_buf text, hint;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_buf_init(&text, TREE_TEXT_MAX);
+    gs_buf_init(&hint, TREE_TEXT_MAX);
+    json_init(&j, &text);
+    policy_export(o->object, NULL, 0, &j);
+    manifest = kube_parse(gs_buf_slice(&text), &arena);
+    gs_buf_fini(&text);
+    json_init(&j, &text);
+    if (manifest)
+        write_patch(&j, o, manifest);
+    (void)gs_buf_printf(&hint, "kubectl -n %.*s patch virtualservice %.*s --type json -p '",
+                        GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+    for (size_t i = 0; i < text.len; i++) /* a quote must not end the argument */
+        (void)gs_buf_printf(&hint, text.ptr[i] == '\'' ? "\\u0027" : "%c", text.ptr[i]);
+    (void)gs_buf_put_str(&hint, "'");
+    check_put(l, GROUP, "override", CHECK_WARNING, gs_buf_cstr(&hint),
+              "gossamer split overrides the weights of VirtualService %.*s/%.*s, until they change "
+              "in Kubernetes. This patch makes that permanent",
+              GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+    gs_buf_fini(&text);
+    gs_buf_fini(&hint);
+    gs_arena_fini(&arena);
+}
+
 void
 check_kubernetes_put(struct check_lines *l, const struct node *n)
 {
     struct check_names refused = { .count = 0 };
     const struct kube *k = n->kube;
+    struct model_object o;
 
+    for (size_t at = 0; model_next_object(n->model, &at, &o);) {
+        if (o.overridden && o.from_cluster && o.object)
+            put_override(l, &o);
+    }
     if (!k || k->is_stopped)
         return;
     put_watches(l, k);

@@ -253,12 +253,20 @@ struct object_version { /* shared by `latest` and `active` */
     size_t host_count;
 };
 
+struct overridden { /* the record of a VirtualService as it is without its WeightOverride */
+    struct gs_slice value;
+    struct gs_digest hash;
+    uint32_t rules[OVERRIDE_RULES_MAX], count; /* see struct model_object, also for has_ended */
+};
+
 struct object {
     struct gs_slice key;
     enum policy_kind kind;
     struct gs_slice ns, name;      /* parts of key */
     struct object_version *latest; /* NULL: restored, and its record has not arrived yet */
     struct object_version *active; /* NULL: none */
+    struct overridden *overridden; /* NULL: `latest` is as written */
+    bool has_ended;
     enum model_state state;
     char why[256];
     char key_bytes[];
@@ -300,6 +308,19 @@ struct object_version *object_version_new(const struct model_record *r);
 void object_version_unref(struct object_version *v); /* NULL is fine */
 /* Rejects a valid version and frees its decoded form; reason NULL: makes it usable again. */
 void object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason);
+
+/* overrides.c. Changes the record of the VirtualService o to what its override makes of it. */
+void overrides_apply(const struct objects *s, struct object *o, struct model_record *r,
+                     struct gs_arena *a);
+/* An override has changed: its VirtualService, and that one's record as written. NULL: none. */
+struct object *overrides_target(const struct objects *s, struct object *by, struct model_record *r,
+                                struct gs_arena *a);
+/* Destinations keep their order. A subset that is not named stays with weight 0, so that a later
+ * split can use it again. A destination without a subset is removed, because it includes all of
+ * them. like: host and port of new destinations. */
+void overrides_set_weights(struct vs_rule *r, struct vs_target like,
+                           const struct split_weight *weights, size_t weight_count,
+                           struct gs_arena *a);
 
 void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */

@@ -8,6 +8,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'objects.c',
     'offers.c',
     'local.c',
+    'overrides.c',
     'owners.c',
     'versions.c',
 ),

@@ -41,6 +41,7 @@ object_free(struct object *o)
 {
     object_version_unref(o->latest);
     object_version_unref(o->active);
+    gs_free(o->overridden);
     gs_free(o);
 }
 
@@ -106,6 +107,11 @@ object_view(const struct object *o, struct model_object *out)
         .why = o->state == MODEL_ACTIVE ? NULL : o->why,
         .from_cluster = shown->refusal || (shown->object && policy_source(shown->object).len > 0),
     };
+    out->has_ended = o->has_ended;
+    if (o->overridden) {
+        out->overridden = o->overridden->rules;
+        out->overridden_count = o->overridden->count;
+    }
     if (shown->refusal) {
         out->state = MODEL_REJECTED;
         out->why = shown->refusal;
@@ -116,18 +122,9 @@ object_view(const struct object *o, struct model_object *out)
     }
 }
 
-gs_err
-model_on_record(struct model *m, const struct model_record *r, struct gs_why *why)
+static gs_err
+put_version(struct objects *s, struct object *o, const struct model_record *r, struct gs_why *why)
 {
-    struct objects *s = &m->objects;
-    struct object *o;
-    gs_err e = object_get(s, r->key, &o, why);
-
-    if (e != GS_E_OK)
-        return e;
-    if ((uint16_t)o->kind != r->kind)
-        return gs_refuse(why, GS_E_MALFORMED, "%.*s has another kind than its key",
-                         GS_SLICE_FMT(r->key));
     if (o->latest && gs_version_cmp(&o->latest->version, &r->version) == 0 &&
         gs_digest_eq(&o->latest->hash, &r->hash))
         return GS_E_OK;
@@ -150,6 +147,32 @@ model_on_record(struct model *m, const struct model_record *r, struct gs_why *wh
         o->latest != o->active)
         object_version_exclude(o->latest, o->key, "not checked yet"); /* until admit_latest() */
     return GS_E_OK;
+}
+
+gs_err
+model_on_record(struct model *m, const struct model_record *from, struct gs_why *why)
+{
+    struct objects *s = &m->objects;
+    struct model_record r = *from;
+    struct gs_arena arena;
+    struct object *o;
+    gs_err e = object_get(s, r.key, &o, why);
+
+    if (e != GS_E_OK)
+        return e;
+    if ((uint16_t)o->kind != r.kind)
+        return gs_refuse(why, GS_E_MALFORMED, "%.*s has another kind than its key",
+                         GS_SLICE_FMT(r.key));
+    gs_arena_init(&arena, NULL, 0, 4096);
+    if (o->kind == POLICY_VIRTUAL_SERVICE)
+        overrides_apply(s, o, &r, &arena);
+    e = put_version(s, o, &r, why);
+    if (o->kind == POLICY_WEIGHT_OVERRIDE && (o = overrides_target(s, o, &r, &arena))) {
+        overrides_apply(s, o, &r, &arena);
+        (void)put_version(s, o, &r, NULL);
+    }
+    gs_arena_fini(&arena);
+    return e;
 }
 
 void
@@ -653,7 +676,8 @@ objects_activate(struct objects *s)
         index_all(s);
         s->activity = true;
     }
-    changed += activate_kind(s, POLICY_NOTE); /* last: no snapshot is built for it */
+    changed += activate_kind(s, POLICY_WEIGHT_OVERRIDE); /* it is a part of its target */
+    changed += activate_kind(s, POLICY_NOTE);            /* last: no snapshot is built for it */
     forget_transactions(s);
     prune_deleted(s);
     return changed;

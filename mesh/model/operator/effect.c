@@ -373,6 +373,7 @@ effect_of(const struct model *m, const struct model_object *o)
 {
     struct effect e = { .state = model_state_text(o->state) };
     const char *why = o->why;
+    struct model_object route;
     char key[POLICY_KEY_TEXT];
     struct gs_arena arena;
 
@@ -385,6 +386,12 @@ effect_of(const struct model *m, const struct model_object *o)
         e.state = why ? "inactive" : e.state;
     }
     (void)snprintf(e.why, sizeof(e.why), "%s", why ? why : "");
+    if (o->kind == POLICY_WEIGHT_OVERRIDE && o->state == MODEL_ACTIVE &&
+        !(model_find_object(m, POLICY_VIRTUAL_SERVICE, o->ns, o->name, &route) && route.overridden))
+        e = (struct effect){ "inactive", "its route has changed, or does not exist" };
+    if (o->overridden && !e.why[0])
+        (void)snprintf(e.why, sizeof(e.why), "WeightOverride %.*s overrides its weights",
+                       GS_SLICE_FMT(o->name));
     gs_arena_fini(&arena);
     return e;
 }

@@ -5,7 +5,7 @@
 
 struct effect {
     const char *state; /* model_state_text(), or "inactive" */
-    char why[400];     /* empty: it is active */
+    char why[400];     /* may be empty if it is active */
 };
 
 /* The state of an object as users see it. An inactive one becomes active by itself, for example

@@ -364,47 +364,6 @@ has_other_host(const struct splitting *s, const struct policy_object *o, const s
     return false;
 }
 
-/* Destinations keep their order. A subset that is not named stays with weight 0, so that a later
- * split can use it again. A destination without a subset is removed, because it includes all of
- * them. */
-static void
-write_weights(const struct splitting *s, struct gs_slice host, struct port_selector port,
-              struct vs_rule *r)
-{
-    struct vs_destination *out =
-        gs_arena_zalloc(s->arena, (r->destinations.count + s->count + 1) * sizeof(*out));
-    size_t count = 0;
-
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        const struct split_weight *w = weight_of(s, r->destinations.items[i].to.subset.text);
-
-        if (r->destinations.items[i].to.subset.text.len == 0)
-            continue;
-        out[count] = r->destinations.items[i];
-        out[count++].weight = policy_int(w ? w->weight : 0);
-    }
-    for (size_t i = 0; i < s->count; i++) {
-        bool there = false;
-
-        for (size_t k = 0; k < count && !there; k++)
-            there = gs_slice_eq(out[k].to.subset.text, s->weights[i].subset);
-        if (there)
-            continue;
-        out[count++] = (struct vs_destination){
-            .to = { .place.given = true,
-                    .host = policy_text(host),
-                    .subset = policy_text(gs_arena_copy(s->arena, s->weights[i].subset)),
-                    .port = port },
-            .weight = policy_int(s->weights[i].weight),
-        };
-    }
-    GS_ASSERT(count <= r->destinations.count + s->count);
-    GS_ASSERT(count > 0);
-    r->destinations.place.given = true;
-    r->destinations.items = out;
-    r->destinations.count = count;
-}
-
 static bool
 change_rule(struct splitting s, struct policy_object *o, enum sort sort)
 {
@@ -421,7 +380,7 @@ change_rule(struct splitting s, struct policy_object *o, enum sort sort)
         refuse_alone(&s);
         return false;
     }
-    write_weights(&s, r->destinations.items[0].to.host.text, r->destinations.items[0].to.port, r);
+    overrides_set_weights(r, r->destinations.items[0].to, s.weights, s.count, s.arena);
     return true;
 }
 
@@ -460,7 +419,9 @@ make(struct splitting *s)
     o->vs.hosts.count = 1;
     o->vs.hosts.items = gs_arena_zalloc(s->arena, sizeof(*o->vs.hosts.items));
     o->vs.hosts.items[0] = policy_text(o->name);
-    write_weights(s, o->name, (struct port_selector){ .number.n = 0 }, rule);
+    overrides_set_weights(rule,
+                          (struct vs_target){ .place.given = true, .host = policy_text(o->name) },
+                          s->weights, s->count, s->arena);
     o->vs.rules.items = o->vs.tcp.items = rule;
     o->vs.rules.count = o->vs.rules.place.given = is_carried(s, FOR_REQUESTS);
     o->vs.tcp.count = o->vs.tcp.place.given = is_carried(s, FOR_CONNECTIONS);

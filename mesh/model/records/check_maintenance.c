@@ -15,6 +15,23 @@ check_note(struct reader *r, const struct policy_object *o)
         (void)reader_error(r, "text", CODE_POLICY_MISSING, text->place, "a note needs a text");
 }
 
+void
+check_weight_override(struct reader *r, const struct policy_object *o)
+{
+    for (size_t i = 0; i < o->override.rules.count; i++) {
+        const struct override_rule *rule = &o->override.rules.items[i];
+        bool are_subsets = true;
+        uint64_t total = 0;
+
+        for (size_t k = 0; k < rule->weights.count; k++) {
+            total += rule->weights.items[k].value.n;
+            are_subsets = are_subsets && name_is_label(rule->weights.items[k].name);
+        }
+        reader_require(r, are_subsets && total > 0 && total <= INT32_MAX, "rules", rule->place,
+                       "each rule needs the weights of subsets, and not all may be 0");
+    }
+}
+
 /* An empty name would select everything, so it is an error. False: there is no text to check. */
 static bool
 is_filled(struct reader *r, const char *field, const struct policy_text *t)

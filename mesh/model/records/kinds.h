@@ -25,5 +25,6 @@ void check_destination_rule(struct reader *r, const struct policy_object *o);
 void check_service_entry(struct reader *r, const struct policy_object *o);
 void check_authorization(struct reader *r, const struct policy_object *o);
 void check_peer_authentication(struct reader *r, const struct policy_object *o);
+void check_weight_override(struct reader *r, const struct policy_object *o);
 void check_note(struct reader *r, const struct policy_object *o);
 void check_maintenance(struct reader *r, const struct policy_object *o);
