@@ -117,8 +117,11 @@ static void
 on_done(struct gossip_call *c)
 {
     struct history *h = GS_CONTAINER(c, struct history, call);
+    struct model_object o;
 
-    if (h->count == 0)
+    /* An object of Kubernetes has no versions here until it is copied into gossip. */
+    if (h->count == 0 &&
+        !model_find_object(h->node->model, h->object.kind, h->object.ns, h->object.name, &o))
         object_missing(h->node, h->admin, &h->object, h->arena);
     else if (h->wanted.generation > 0)
         reply_version(h);

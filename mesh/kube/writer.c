@@ -285,9 +285,8 @@ void
 kube_writer_run(struct kube *k)
 {
     unsigned rank = rank_of(k);
-    const char *hint;
 
-    if (node_refuses(k->node, &hint))
+    if (k->node->duty != NODE_ACTIVE || !gs_fsm_is(&k->node->phase, NODE_READY))
         return;
     forget_deleted(k, rank < WRITERS);
     if (rank >= WRITERS)

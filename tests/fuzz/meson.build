@@ -16,6 +16,7 @@ fuzz_targets = {
     'health': mesh_dep,
     'hosts': mesh_dep,
     'keys': mesh_dep,
+    'kube': mesh_dep,
     'manifest': [config_dep, model_dep],
     'netlink': mesh_dep,
     'packet': gossip_dep,

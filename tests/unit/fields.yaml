@@ -147,7 +147,8 @@ items:
 - metadata: { name: base }
   spec:
     host: web
-    subsets: [{ name: v1, labels: { version: v1 }, trafficPolicy: { loadBalancer: { simple: RANDOM } } }]
+    subsets: [{ name: v1, labels: { version: v1 }, trafficPolicy: { loadBalancer: { simple: RANDOM } } },
+              { name: v2, labels: { version: v2 } }]
 - metadata: { name: base-of-entries }
   spec:
     host: a.example
@@ -159,7 +160,7 @@ items:
   spec:
     host: web
     exportTo: [other]
-    subsets: [{ name: v1 }]
+    subsets: [{ name: v1 }, { name: v2 }]
 - metadata: { name: selective }
   spec:
     host: web
@@ -396,6 +397,13 @@ items:
 - metadata: { name: port }
   spec:
     { service: { name: web, port: 81 }, drain: true }
+---
+apiVersion: gossamer.dev/v1
+kind: WeightOverrideList
+items:
+- metadata: { name: base }
+  spec: # the basis is part of the record format, so this also fixes its hash
+    rules: [{ basis: hb903aab314281b70, weights: { v1: 7, v2: 3 } }]
 ---
 apiVersion: gossamer.dev/v1
 kind: NoteList

@@ -215,7 +215,7 @@ struct gs_slice offers_protocol(const struct catalog_service *s,
 bool offers_carry_http(const struct catalog_service *s);
 bool offers_carry_bytes(const struct catalog_service *s);
 
-/* slices.c: Kubernetes Services */
+/* slices.c: the endpoints of Kubernetes Services */
 
 struct catalog_offer *slices_offer(const struct catalog_service *s); /* NULL: it is none */
 /* The value of MODEL_UNMESHED_LABEL; empty: there is none. */
@@ -309,12 +309,13 @@ void object_version_unref(struct object_version *v); /* NULL is fine */
 /* Rejects a valid version and frees its decoded form; reason NULL: makes it usable again. */
 void object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason);
 
-/* overrides.c. Changes the record of the VirtualService o to what its override makes of it. */
-void overrides_apply(const struct objects *s, struct object *o, struct model_record *r,
+/* overrides.c. Changes the record of the VirtualService o to what the override makes of it. by may
+ * be NULL. */
+void overrides_apply(struct object *by, struct object *o, struct model_record *r,
                      struct gs_arena *a);
-/* An override has changed: its VirtualService, and that one's record as written. NULL: none. */
-struct object *overrides_target(const struct objects *s, struct object *by, struct model_record *r,
-                                struct gs_arena *a);
+/* The record of o as written, to apply another override. False: o is NULL or deleted. */
+bool overrides_original(struct object *o, struct model_record *r, struct gs_arena *a);
+struct gs_slice overrides_basis(const struct virtual_service *vs, size_t rule, struct gs_arena *a);
 /* Destinations keep their order. A subset that is not named stays with weight 0, so that a later
  * split can use it again. A destination without a subset is removed, because it includes all of
  * them. like: host and port of new destinations. */
@@ -326,6 +327,8 @@ void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */
 uint32_t objects_activate(struct objects *s);
 struct object *objects_find(const struct objects *s, struct gs_slice key);
+struct object *objects_named(const struct objects *s, enum policy_kind kind, struct gs_slice ns,
+                             struct gs_slice name);
 bool object_exists(const struct object *o); /* it is not deleted, or still active */
 void object_view(const struct object *o, struct model_object *out);
 /* Order of two objects of one kind, as for qsort(). As in Istio, the older one comes first; then by

@@ -59,6 +59,15 @@ objects_find(const struct objects *s, struct gs_slice key)
     return at < s->count && gs_slice_eq(s->items[at]->key, key) ? s->items[at] : NULL;
 }
 
+struct object *
+objects_named(const struct objects *s, enum policy_kind kind, struct gs_slice ns,
+              struct gs_slice name)
+{
+    char key[POLICY_KEY_TEXT];
+
+    return objects_find(s, gs_slice_str(policy_key(kind, ns, name, key)));
+}
+
 /* Finds or adds an object. */
 static gs_err
 object_get(struct objects *s, struct gs_slice key, struct object **out, struct gs_why *why)
@@ -155,7 +164,7 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
     struct objects *s = &m->objects;
     struct model_record r = *from;
     struct gs_arena arena;
-    struct object *o;
+    struct object *o, *route = NULL;
     gs_err e = object_get(s, r.key, &o, why);
 
     if (e != GS_E_OK)
@@ -165,11 +174,14 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
                          GS_SLICE_FMT(r.key));
     gs_arena_init(&arena, NULL, 0, 4096);
     if (o->kind == POLICY_VIRTUAL_SERVICE)
-        overrides_apply(s, o, &r, &arena);
+        overrides_apply(objects_named(s, POLICY_WEIGHT_OVERRIDE, o->ns, o->name), o, &r, &arena);
     e = put_version(s, o, &r, why);
-    if (o->kind == POLICY_WEIGHT_OVERRIDE && (o = overrides_target(s, o, &r, &arena))) {
-        overrides_apply(s, o, &r, &arena);
-        (void)put_version(s, o, &r, NULL);
+    o->has_ended = false;
+    if (o->kind == POLICY_WEIGHT_OVERRIDE)
+        route = objects_named(s, POLICY_VIRTUAL_SERVICE, o->ns, o->name);
+    if (overrides_original(route, &r, &arena)) {
+        overrides_apply(o, route, &r, &arena);
+        (void)put_version(s, route, &r, NULL);
     }
     gs_arena_fini(&arena);
     return e;

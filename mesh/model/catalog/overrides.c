@@ -15,8 +15,8 @@ rule_at(struct policy_object *o, size_t i)
     return (struct vs_rule *)(uintptr_t)vs_rule_at(&o->vs, i);
 }
 
-static struct gs_slice
-basis_of(const struct virtual_service *vs, size_t i, struct gs_arena *a)
+struct gs_slice
+overrides_basis(const struct virtual_service *vs, size_t i, struct gs_arena *a)
 {
     const struct vs_rule *r = vs_rule_at(vs, i);
     const char *section = vs_rule_section(vs, &i);
@@ -65,16 +65,6 @@ overrides_set_weights(struct vs_rule *r, struct vs_target like, const struct spl
     r->destinations.count = count;
 }
 
-static struct object *
-find_named(const struct objects *s, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
-{
-    char key[POLICY_KEY_TEXT];
-
-    return objects_find(s, gs_slice_str(policy_key(kind, ns, name, key)));
-}
-
-/* ---- applying an override ---- */
-
 static bool
 apply_rule(const struct override_rule *from, struct policy_object *o, struct gs_arena *a,
            uint32_t *at)
@@ -87,7 +77,8 @@ apply_rule(const struct override_rule *from, struct policy_object *o, struct gs_
     for (*at = 0; rule_at(o, *at); ++*at) {
         struct vs_rule *r = rule_at(o, *at);
 
-        if (r->destinations.count > 0 && gs_slice_eq(basis_of(&o->vs, *at, a), from->basis.text)) {
+        if (r->destinations.count > 0 &&
+            gs_slice_eq(overrides_basis(&o->vs, *at, a), from->basis.text)) {
             overrides_set_weights(r, r->destinations.items[0].to, weights, from->weights.count, a);
             return true;
         }
@@ -96,10 +87,8 @@ apply_rule(const struct override_rule *from, struct policy_object *o, struct gs_
 }
 
 void
-overrides_apply(const struct objects *s, struct object *o, struct model_record *r,
-                struct gs_arena *a)
+overrides_apply(struct object *by, struct object *o, struct model_record *r, struct gs_arena *a)
 {
-    struct object *by = find_named(s, POLICY_WEIGHT_OVERRIDE, o->ns, o->name);
     const struct policy_object *with =
         by && by->latest && !by->has_ended ? by->latest->object : NULL;
     struct overridden *was = o->overridden, *is = NULL;
@@ -132,16 +121,13 @@ overrides_apply(const struct objects *s, struct object *o, struct model_record *
     gs_buf_fini(&value);
 }
 
-struct object *
-overrides_target(const struct objects *s, struct object *by, struct model_record *r,
-                 struct gs_arena *a)
+bool
+overrides_original(struct object *o, struct model_record *r, struct gs_arena *a)
 {
-    struct object *o = find_named(s, POLICY_VIRTUAL_SERVICE, by->ns, by->name);
     const struct object_version *v = o ? o->latest : NULL;
 
-    by->has_ended = false;
     if (!v || v->deleted)
-        return NULL;
+        return false;
     *r = (struct model_record){ POLICY_VIRTUAL_SERVICE,
                                 o->key,
                                 gs_arena_copy(a, o->overridden ? o->overridden->value : v->value),
@@ -154,51 +140,5 @@ overrides_target(const struct objects *s, struct object *by, struct model_record
                                 v->refusal ? gs_arena_strdup(a, gs_slice_str(v->refusal)) : NULL };
     gs_free(o->overridden);
     o->overridden = NULL;
-    return o;
-}
-
-/* ---- making one ---- */
-
-static void
-describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_arena *a)
-{
-    out->place.given = out->weights.place.given = true;
-    out->weights.items = gs_arena_zalloc(a, r->destinations.count * sizeof(*out->weights.items));
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        const struct vs_destination *d = &r->destinations.items[i];
-        size_t at = 0;
-
-        while (at < out->weights.count &&
-               !gs_slice_eq(out->weights.items[at].name, d->to.subset.text))
-            at++;
-        out->weights.items[at] =
-            (struct policy_named_int){ d->to.subset.text, { .given = true }, d->weight };
-        out->weights.count += at == out->weights.count;
-    }
-}
-
-struct policy_object *
-model_override(const struct model *m, const struct policy_object *wanted, struct gs_arena *a)
-{
-    const struct object *o = find_named(&m->objects, wanted->kind, wanted->ns, wanted->name);
-    struct policy_object *own, *out = gs_arena_zalloc(a, sizeof(*out));
-    const struct object_version *v = o->latest && o->latest->object ? o->latest : o->active;
-    struct weight_override *w = &out->override;
-
-    GS_ASSERT(policy_decode(o->key, o->overridden ? o->overridden->value : v->value, a, &own,
-                            NULL) == GS_E_OK);
-    *out = (struct policy_object){ POLICY_WEIGHT_OVERRIDE, wanted->ns, wanted->name };
-    w->place.given = w->rules.place.given = true;
-    w->rules.items = gs_arena_zalloc(a, OVERRIDE_RULES_MAX * sizeof(*w->rules.items));
-    for (size_t i = 0;
-         rule_at(own, i) && vs_rule_at(&wanted->vs, i) && w->rules.count < OVERRIDE_RULES_MAX;
-         i++) {
-        struct gs_slice basis = basis_of(&own->vs, i, a);
-
-        if (gs_slice_eq(basis, basis_of(&wanted->vs, i, a)))
-            continue;
-        w->rules.items[w->rules.count].basis = policy_text(basis);
-        describe_rule(vs_rule_at(&wanted->vs, i), &w->rules.items[w->rules.count++], a);
-    }
-    return w->rules.count > 0 ? out : NULL;
+    return true;
 }

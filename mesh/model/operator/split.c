@@ -483,3 +483,49 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
     GS_ASSERT(problems->errors > errors);
     return GS_E_INVALID;
 }
+
+/* ---- a WeightOverride instead of a change ---- */
+
+static void
+describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_arena *a)
+{
+    out->place.given = out->weights.place.given = true;
+    out->weights.items = gs_arena_zalloc(a, r->destinations.count * sizeof(*out->weights.items));
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        const struct vs_destination *d = &r->destinations.items[i];
+        size_t at = 0;
+
+        while (at < out->weights.count &&
+               !gs_slice_eq(out->weights.items[at].name, d->to.subset.text))
+            at++;
+        out->weights.items[at] =
+            (struct policy_named_int){ d->to.subset.text, { .given = true }, d->weight };
+        out->weights.count += at == out->weights.count;
+    }
+}
+
+struct policy_object *
+model_override(const struct model *m, const struct policy_object *wanted, struct gs_arena *a)
+{
+    const struct object *o = objects_named(&m->objects, wanted->kind, wanted->ns, wanted->name);
+    struct policy_object *own, *out = gs_arena_zalloc(a, sizeof(*out));
+    const struct object_version *v = o->latest && o->latest->object ? o->latest : o->active;
+    struct weight_override *w = &out->override;
+
+    GS_ASSERT(policy_decode(o->key, o->overridden ? o->overridden->value : v->value, a, &own,
+                            NULL) == GS_E_OK);
+    *out = (struct policy_object){ POLICY_WEIGHT_OVERRIDE, wanted->ns, wanted->name };
+    w->place.given = w->rules.place.given = true;
+    w->rules.items = gs_arena_zalloc(a, OVERRIDE_RULES_MAX * sizeof(*w->rules.items));
+    for (size_t i = 0; vs_rule_at(&own->vs, i) && vs_rule_at(&wanted->vs, i) &&
+                       w->rules.count < OVERRIDE_RULES_MAX;
+         i++) {
+        struct gs_slice basis = overrides_basis(&own->vs, i, a);
+
+        if (gs_slice_eq(basis, overrides_basis(&wanted->vs, i, a)))
+            continue;
+        w->rules.items[w->rules.count].basis = policy_text(basis);
+        describe_rule(vs_rule_at(&wanted->vs, i), &w->rules.items[w->rules.count++], a);
+    }
+    return w->rules.count > 0 ? out : NULL;
+}

@@ -1,0 +1,110 @@
+/* cluster_services.c - Kubernetes Services. Each port is an offer of the owner `catalog.cluster`,
+ * with the endpoints of its EndpointSlices. slices.c decides which of them are used. */
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+
+#include "mesh/model/catalog/catalog.h"
+
+static int
+compare_instances(const void *left, const void *right)
+{
+    const struct endpoints_instance *a = left, *b = right;
+    int order = endpoints_compare(&a->addr, &b->addr);
+
+    return order != 0 ? order : (int)a->tier - (int)b->tier;
+}
+
+static uint64_t
+hash_text(const char *text, uint64_t hash)
+{
+    return gs_hash(text, strlen(text) + 1, hash);
+}
+
+/* An endpoint that moves between slices is in both for a moment. Returns a hash of the result. */
+static uint64_t
+fill(const struct model_cluster_port *p, struct endpoints *e)
+{
+    uint64_t hash = p->protocol;
+
+    for (size_t i = 0; i < p->endpoint_count; i++)
+        e->instances[i] = (struct endpoints_instance){ p->endpoints[i].addr, p->endpoints[i].tier,
+                                                       .listed = &p->endpoints[i] };
+    qsort(e->instances, p->endpoint_count, sizeof(*e->instances), compare_instances);
+    for (size_t i = 0; i < p->endpoint_count; i++) {
+        const struct model_cluster_endpoint *from = e->instances[i].listed;
+        char text[GS_ADDR_TEXT];
+
+        if (e->count > 0 && gs_addr_eq(&e->instances[e->count - 1].addr, &from->addr))
+            continue;
+        e->instances[e->count++] = e->instances[i];
+        hash =
+            hash_text(gs_addr_text(&from->addr, text), hash + from->tier * 2 + from->is_expected);
+        hash = hash_text(from->host, hash_text(from->zone, hash));
+    }
+    return hash;
+}
+
+static void
+put_port(struct catalog *c, const struct model_cluster_service *from,
+         const struct model_cluster_port *p)
+{
+    struct catalog_service *s =
+        catalog_get(c, &(struct endpoints_key){ from->ns, from->name, p->port });
+    struct endpoints e = { gs_slice_str(workload_protocol_text(p->protocol)) };
+    struct catalog_offer *offer;
+    uint64_t hash;
+
+    if (!s) {
+        LOG_ERROR("service.left_out", "service=%.*s.%.*s why=\"there are too many services\"",
+                  GS_SLICE_FMT(from->name), GS_SLICE_FMT(from->ns));
+        return;
+    }
+    e.instances = gs_calloc(p->endpoint_count + 1, sizeof(*e.instances));
+    hash = fill(p, &e) * 4 + from->has_affinity * 2u + from->is_node_local;
+    offer = offers_put(c, c->cluster, s, &e, gs_slice(&hash, sizeof(hash)));
+    offer->has_affinity = from->has_affinity;
+    offer->is_node_local = from->is_node_local;
+    gs_free(e.instances);
+}
+
+/* The offer for a port that the Service no longer has; NULL: none. */
+static struct catalog_offer *
+find_removed(const struct catalog *c, const struct model_cluster_service *from)
+{
+    struct service_range range = catalog_named(c, from->ns, from->name);
+
+    for (size_t i = 0; i < range.count; i++) {
+        size_t k = 0;
+
+        while (k < from->port_count && from->ports[k].port != range.items[i]->port)
+            k++;
+        if (k == from->port_count && slices_offer(range.items[i]))
+            return slices_offer(range.items[i]);
+    }
+    return NULL;
+}
+
+void
+model_set_cluster_service(struct model *m, const struct model_cluster_service *s)
+{
+    struct catalog_offer *removed;
+
+    while ((removed = find_removed(&m->catalog, s)))
+        offers_remove(&m->catalog, removed);
+    for (size_t i = 0; i < s->port_count; i++)
+        put_port(&m->catalog, s, &s->ports[i]);
+}
+
+bool
+model_has_subsets(const struct model *m, struct gs_slice host)
+{
+    struct object_range rules = objects_of_host(&m->objects.destination_rules, host);
+
+    for (size_t i = 0; i < rules.count; i++) {
+        if (rules.items[i].o->active->object->dr.subsets.count > 0)
+            return true;
+    }
+    return false;
+}

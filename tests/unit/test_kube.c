@@ -1,0 +1,443 @@
+/* test_kube.c - from the objects of the Kubernetes API to the model. JSON is written with single
+ * quotes here. */
+#include "tests/unit/models.h"
+
+#include "mesh/kube/parts.h"
+
+static struct gs_arena arena;
+
+#define META "'metadata':{'name':'a','namespace':'default'}"
+#define TEXT(...) gs_arena_printf(&arena, __VA_ARGS__)
+
+static const char *
+quoted(const char *text)
+{
+    char *copy = (char *)(uintptr_t)TEXT("%s", text);
+
+    for (char *c = copy; (c = strchr(c, '\'')); c++)
+        *c = '"';
+    return copy;
+}
+
+static const struct tree *
+json(const char *text)
+{
+    const struct tree *t = kube_parse(gs_slice_str(quoted(text)), &arena);
+
+    assert_non_null(t);
+    return t;
+}
+
+/* ---- responses ---- */
+
+/* Feeds one byte at a time. Returns each item and envelope, followed by a blank. */
+static const char *
+cut(const char *text)
+{
+    const char *out = "";
+    struct items s;
+
+    items_init(&s);
+    for (const char *c = quoted(text); *c && !strchr(out, '!'); c++) {
+        enum items_result what = items_feed(&s, &(struct gs_slice){ c, 1 });
+
+        if (what == ITEMS_INVALID)
+            out = TEXT("%s!", out);
+        else if (what != ITEMS_MORE)
+            out = TEXT("%s%s ", out, gs_buf_cstr(what == ITEMS_ITEM ? &s.item : &s.envelope));
+    }
+    items_fini(&s);
+    return out;
+}
+
+static void
+responses_are_cut_into_objects(void **state)
+{
+    static const struct {
+        const char *response, *parts;
+    } rows[] = {
+        { "{'items': [{'a':1}, {'b':[{}]}], 'metadata':{}}",
+          "{'a':1} {'b':[{}]} {'items':[],'metadata':{}} " },
+        { "{'type':'A','object':{'a':'}\\'\\\\'}}\n{'object':{}}",
+          "{'a':'}\\'\\\\'} {'type':'A','object':0} {} {'object':0} " },
+        { "{'object':{'items':[{}],'object':{}}}", "{'items':[{}],'object':{}} {'object':0} " },
+        { "{'object':{'managedFields':[{'a':']'}],'b':['env',[1]]}}",
+          "{'managedFields':[],'b':['env',[1]]} {'object':0} " },
+        { "{'object':{'a':'\\u0000\\\\u0000'}}", "{'a':'\\ufffd\\\\u0000'} {'object':0} " },
+        { "{'type':'A','object':{'a':", "" },
+        { "<html>", "!" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++)
+        assert_string_equal(cut(rows[i].response), quoted(rows[i].parts));
+}
+
+static const char *
+repeat(const char *part, size_t times)
+{
+    char *out = gs_arena_zalloc(&arena, strlen(part) * times + 1);
+
+    for (size_t i = 0; i < times; i++)
+        memcpy(out + i * strlen(part), part, strlen(part));
+    return out;
+}
+
+static void
+an_object_beyond_a_limit_keeps_its_name(void **state)
+{
+    const char *specs[] = {
+        TEXT("'%s'", repeat("x", TREE_TEXT_MAX)), TEXT("[%s1]", repeat("1,", TREE_NODES_MAX)),
+        TEXT("%s%s", repeat("[", TREE_DEPTH_MAX), repeat("]", TREE_DEPTH_MAX))
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(specs); i++)
+        assert_string_equal(cut(TEXT("{'items':[{" META ",'spec':%s},{}]}", specs[i])),
+                            quoted("{" META ",'tooLarge':true} {} {'items':[]} "));
+}
+
+/* ---- objects ---- */
+
+static void
+the_protocol_of_a_port(void **state)
+{
+    static const struct {
+        const char *port, *protocol;
+    } rows[] = {
+        { "'port':80", "auto" },
+        { "'port':80,'name':'httpx'", "auto" },
+        { "'port':80,'name':'http-web'", "http" },
+        { "'port':80,'name':'grpc-web'", "http" },
+        { "'port':80,'name':'grpc-api'", "grpc" },
+        { "'port':80,'name':'http','appProtocol':'kubernetes.io/h2c'", "http2" },
+        { "'port':80,'name':'http','appProtocol':'example.com/own'", "auto" },
+        { "'port':443,'name':'https'", "tcp" },
+        { "'port':53,'name':'dns-tcp'", "tcp" },
+        { "'port':1000,'targetPort':3306", "tcp" },
+        { "'port':3306,'appProtocol':'HTTP'", "http" },
+        { "'port':53,'protocol':'UDP'", "none" },
+        { "'port':70000", "none" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct kube_object *o = kube_object_new(
+            KUBE_SERVICE, json(TEXT("{" META ",'spec':{'ports':[{%s}]}}", rows[i].port)));
+        const struct kube_ports *p = &o->service.ports;
+
+        assert_string_equal(p->count > 0 ? workload_protocol_text(p->items[0].protocol) : "none",
+                            rows[i].protocol);
+        kube_object_free(o);
+    }
+}
+
+static void
+a_pod_is_named_after_its_controller(void **state)
+{
+    static const struct {
+        const char *kind, *name, *workload;
+    } rows[] = {
+        { "ReplicaSet", "web-5d4f", "web" },     { "ReplicaSet", "web-own", "web-own" },
+        { "StatefulSet", "db-main", "db-main" }, { "Job", "backup-29384756", "backup" },
+        { "Job", "migrate-2", "migrate-2" },     { "Node", "n1", "a" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct kube_object *o = kube_object_new(
+            KUBE_POD,
+            json(TEXT(
+                "{'metadata':{'name':'a','namespace':'b','labels':{'pod-template-hash':'5d4f'},"
+                "'ownerReferences':[{'kind':'%s','name':'%s','controller':true}]}}",
+                rows[i].kind, rows[i].name)));
+
+        assert_string_equal(o->pod->workload, rows[i].workload);
+        kube_object_free(o);
+    }
+}
+
+static void
+the_kept_fields_describe_a_pod(void **state)
+{
+    struct kube_object *whole = kube_object_new(
+        KUBE_POD,
+        json("{'metadata':{'name':'a','namespace':'b','uid':'api',"
+             "'labels':{'" MODEL_UNMESHED_LABEL "':'soon','gossamer.dev/mesh':'enabled'},"
+             "'annotations':{'kubernetes.io/config.mirror':'static','other':'dropped',"
+             "'traffic.sidecar.istio.io/excludeInboundPorts':'81, x,82',"
+             "'gossamer.dev/exclude-outbound-ranges':'10.0.0.0/8,,::1'}},"
+             "'spec':{'serviceAccountName':'sa','initContainers':[{'name':'istio-proxy'}],"
+             "'containers':[{'image':'dropped','ports':[{'name':'web','containerPort':8080}],"
+             "'livenessProbe':{'httpGet':{'port':'web'}},'startupProbe':{'grpc':{'port':8080}},"
+             "'lifecycle':{'preStop':{'httpGet':{'port':9}}}}]},"
+             "'status':{'podIPs':[{'ip':'fd00::1'},{'ip':'10.0.0.1'}],"
+             "'conditions':[{'type':'Ready','status':'True'}]}}"));
+    struct kube_object *o = kube_object_new(KUBE_POD, json(whole->text.ptr));
+    const struct kube_pod *p = o->pod;
+
+    (void)state;
+    assert_null(strstr(o->text.ptr, "dropped"));
+    assert_string_equal(p->spec.uid, "static");
+    assert_string_equal(p->account, "sa");
+    assert_non_null(strstr(p->spec.why_not, "sidecar"));
+    assert_true(p->choice == KUBE_ENABLED && p->labels.count == 1 && p->is_ready);
+    assert_true(p->ips[0].family == 6 && p->ips[1].family == 4);
+    assert_true(p->spec.probes.count == 2 && p->spec.probes.items[0] == 8080);
+    assert_true(p->spec.excluded_inbound.count == 2 && p->spec.excluded_inbound.items[1] == 82);
+    assert_int_equal(p->spec.excluded_range_count, 2);
+    assert_int_equal(kube_target_port(&(struct kube_port){ .target_name = "web" }, p), 8080);
+    assert_int_equal(kube_target_port(&(struct kube_port){ .target_name = "db" }, p), 0);
+    kube_object_free(whole);
+    kube_object_free(o);
+}
+
+/* ---- Services ---- */
+
+static void
+ignore(struct view *v, enum kube_kind kind, const struct kube_object *before,
+       const struct kube_object *now)
+{
+    (void)v, (void)kind, (void)before, (void)now;
+}
+
+static void
+put_slice(struct view *v, const char *service, const char *endpoints)
+{
+    view_put(
+        v, KUBE_SLICE,
+        json(TEXT("{'metadata':{'name':'s','namespace':'default','labels':{'kubernetes.io/"
+                  "service-name':'%s'}},"
+                  "'ports':[{'name':'x','port':1},{'name':'web','port':9001}],'endpoints':[%s]}",
+                  service, endpoints)),
+        0);
+}
+
+static void
+put_service(struct view *v, const char *spec)
+{
+    view_put(v, KUBE_SERVICE,
+             json(TEXT("{" META ",'spec':{'ports':[{'name':'web','port':80}]%s}}", spec)), 0);
+}
+
+/* Each endpoint of the Service a, as "ADDRESS TIER meshed|plain,". */
+static const char *
+endpoints_of(struct world *w, const struct view *v, uint64_t now_ms)
+{
+    const struct service *s;
+    const char *out = "";
+
+    kube_put_service(v, w->model, "default", GS_SLICE("a"));
+    (void)model_flush(w->model, now_ms);
+    s = snapshot_find(snapshot_current(w->hub), GS_SLICE("a"), 80, GS_SLICE("default")).service;
+    assert_true(s && s->kind == SERVICE_MESH);
+    for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
+        char text[GS_ADDR_TEXT];
+
+        out = TEXT("%s%s %s %s,", out, endpoint_address(e, text), endpoint_tier_text(e->tier),
+                   e->origin ? "plain" : "meshed");
+    }
+    return out;
+}
+
+#define POD_ON(node) "{'addresses':['127.0.0.1'],'nodeName':'" node "','targetRef':{'kind':'Pod'}}"
+#define PLAIN "127.0.0.1:9001 healthy plain,"
+
+static void
+the_endpoints_of_a_service(void **state)
+{
+    static const struct {
+        const char *spec, *endpoints, *result;
+    } rows[] = {
+        { "", "", "" },
+        { "", POD_ON("n2") "," POD_ON("n2"), PLAIN },
+        { "", "{'addresses':['10.0.0.1'],'conditions':{'ready':false}}",
+          "10.0.0.1:9001 pending plain," },
+        { "",
+          "{'addresses':['10.0.0.2'],'conditions':{'ready':false,'serving':true,'terminating':true}"
+          "}",
+          "10.0.0.2:9001 draining plain," },
+        { "", "{'addresses':['::1']},{'addresses':['a.example']}", "" },
+        { ",'ipFamilies':['IPv6']", "{'addresses':['::1']}", "[::1]:9001 healthy plain," },
+        { ",'internalTrafficPolicy':'Local'", POD_ON("n2"), "" },
+        { ",'internalTrafficPolicy':'Local'", POD_ON("n1"), PLAIN },
+        { ",'externalName':'db.example'", POD_ON("n1"), "db.example:80 healthy plain," },
+        { ",'sessionAffinity':'ClientIP'", POD_ON("n1"), PLAIN },
+    };
+    struct view v = { .changed = ignore };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        put_service(&v, rows[i].spec);
+        put_slice(&v, "a", rows[i].endpoints);
+        assert_string_equal(endpoints_of(w, &v, 1), rows[i].result);
+    }
+    assert_int_equal(snapshot_current(w->hub)->services[0]->subsets[0].balance->hash.source,
+                     HASH_SOURCE);
+    put_slice(&v, "another", POD_ON("n1"));
+    assert_string_equal(endpoints_of(w, &v, 1), "");
+    view_fini(&v);
+}
+
+static void
+a_meshed_pod_gets_no_plaintext(void **state)
+{
+    static const char *const versions[] = { "v1" };
+    struct model_node n2 = { .id = { { 2 } }, .name = GS_SLICE("n2"), .state = MODEL_NODE_UP };
+    struct view v = { .changed = ignore };
+    struct world *w = *state;
+
+    put_service(&v, ",'selector':{'app':'a'}");
+    put_slice(&v, "a", POD_ON("n1"));
+    assert_string_equal(endpoints_of(w, &v, 1), PLAIN);
+    view_put(&v, KUBE_NAMESPACE,
+             json("{'metadata':{'name':'default','labels':{'gossamer.dev/mesh':'enabled'}}}"), 0);
+    assert_string_equal(endpoints_of(w, &v, 1), PLAIN); /* until it is captured */
+    set_service(w, "default", "a", 80, versions, 1);
+    set_health(w, "default", "a", 80, 0, TIER_HEALTHY);
+    assert_string_equal(endpoints_of(w, &v, 1), "127.0.0.1:9001 healthy meshed,");
+    model_remove_service(w->model, GS_SLICE("default"), GS_SLICE("a"), 80);
+    assert_string_equal(endpoints_of(w, &v, 1), "");
+
+    model_set_node(w->model, 1, &n2);
+    put_slice(&v, "a", POD_ON("n2"));
+    assert_string_equal(endpoints_of(w, &v, 1), "");
+    model_remove_node(w->model, &n2.id);
+    assert_int_equal(model_flush(w->model, model_due_ms(w->model)).rebuilt, 1);
+    assert_string_equal(endpoints_of(w, &v, 2000), PLAIN);
+    view_fini(&v);
+}
+
+/* ---- policy ---- */
+
+/* The spec that takes effect; "": none. */
+static const char *
+translated(enum policy_kind kind, const char *spec, const char **refusal)
+{
+    struct gs_buf value, why, text;
+    char key[POLICY_KEY_TEXT];
+    struct policy_object *o;
+    const char *out = "";
+    struct json_out j;
+    gs_err e;
+
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    gs_buf_init(&why, 1000);
+    gs_buf_init(&text, OBJECT_BYTES_MAX);
+    e = kube_translate(kind, json(TEXT("{" META ",%s}", spec)), &value, &why);
+    assert_int_equal(e == GS_E_INVALID, why.len > 0);
+    if (value.len > 0) {
+        (void)policy_key(kind, GS_SLICE("default"), GS_SLICE("a"), key);
+        assert_int_equal(policy_decode(gs_slice_str(key), gs_buf_slice(&value), &arena, &o, NULL),
+                         GS_E_OK);
+        assert_string_equal(policy_source(o).ptr,
+                            e == GS_E_OK ? POLICY_SOURCE_CLUSTER : POLICY_SOURCE_CLOSED);
+        json_init(&j, &text);
+        policy_export(o, NULL, 0, &j);
+        text.len--;
+        out = TEXT("%s", strstr(gs_buf_cstr(&text), "\"spec\":") + strlen("\"spec\":"));
+    }
+    *refusal = TEXT("%s", gs_buf_cstr(&why));
+    gs_buf_fini(&value);
+    gs_buf_fini(&why);
+    gs_buf_fini(&text);
+    return out;
+}
+
+#define WEB "'selector':{'matchLabels':{'app':'web'}}"
+#define JWT "'rules':[{'from':[{'source':{'requestPrincipals':['*']}}]}]"
+#define DENY "'action':'DENY','rules':[{}]"
+
+static void
+a_refused_policy_names_its_field_and_opens_nothing(void **state)
+{
+    static const struct {
+        enum policy_kind kind;
+        const char *object, *field, *effect;
+    } rows[] = {
+        { POLICY_AUTHORIZATION, "'spec':{" WEB "," JWT "}", "requestPrincipals", "{" WEB "}" },
+        { POLICY_AUTHORIZATION, "'spec':{" WEB ",'action':'DENY'," JWT "}", "requestPrincipals",
+          "{" WEB "," DENY "}" },
+        { POLICY_AUTHORIZATION, "'spec':{" WEB ",'action':'CUSTOM','rules':[{}]}", "spec.action",
+          "{" WEB "," DENY "}" },
+        { POLICY_AUTHORIZATION, "'spec':{" WEB ",'acton':'DENY'}", "acton", "{" WEB "," DENY "}" },
+        { POLICY_AUTHORIZATION, "'spec':{'selector':{'matchLabel':{}}}", "matchLabel", "{}" },
+        { POLICY_AUTHORIZATION, "'spec':{'action':'AUDIT'," JWT "}", "requestPrincipals", "" },
+        { POLICY_AUTHORIZATION, "'spec':{'targetRefs':[{'kind':'Gateway','name':'waypoint'}]}",
+          "kind", "{}" },
+        { POLICY_AUTHORIZATION, "'spec':{'targetRefs':[{'kind':'Gateway','name':'edge'}]}", "kind",
+          "{'selector':{'matchLabels':{'gateway.networking.k8s.io/gateway-name':'edge'}}}" },
+        { POLICY_AUTHORIZATION, "'tooLarge':true", "too large", "{" DENY "}" },
+        { POLICY_PEER_AUTHENTICATION, "'spec':{" WEB ",'mtls':{'mode':'STRCT'}}", "spec.mtls.mode",
+          "{" WEB ",'mtls':{'mode':'STRICT'}}" },
+        { POLICY_VIRTUAL_SERVICE, "'spec':{'hosts':['a'],'htp':[]}", "htp", "" },
+        { POLICY_HTTP_ROUTE, "'spec':{'parentRefs':[{'kind':'Gateway','name':'edge'}],'x':1}", "",
+          "" },
+    };
+    const char *refusal;
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        assert_string_equal(translated(rows[i].kind, rows[i].object, &refusal),
+                            quoted(rows[i].effect));
+        if (!strstr(refusal, rows[i].field) || (!rows[i].field[0] && refusal[0]))
+            fail_msg("row %zu: %s", i, refusal);
+    }
+}
+
+#define PARENT "'parentRefs':[{'group':'','kind':'Service','name':'a','port':80}]"
+#define BACKEND "'group':'','kind':'Service','name':'a','port':80"
+
+/* The API server fills these in from the schemas of Gateway API. */
+static void
+defaults_of_real_schemas_are_accepted(void **state)
+{
+    const char *refusal;
+
+    (void)state;
+    assert_string_not_equal(
+        translated(POLICY_HTTP_ROUTE,
+                   "'spec':{" PARENT
+                   ",'rules':[{'matches':[{'path':{'type':'PathPrefix','value':'/'},"
+                   "'headers':[{'type':'Exact','name':'a','value':'b'}],"
+                   "'queryParams':[{'type':'Exact','name':'a','value':'b'}]}],"
+                   "'backendRefs':[{" BACKEND ",'weight':1}],'filters':[{'type':'RequestMirror',"
+                   "'requestMirror':{'backendRef':{" BACKEND
+                   "},'fraction':{'numerator':1,'denominator':100}}}]},"
+                   "{'filters':[{'type':'RequestRedirect','requestRedirect':{'hostname':'b','"
+                   "statusCode':302}}]}]}",
+                   &refusal),
+        "");
+    assert_string_equal(refusal, "");
+    assert_string_not_equal(
+        translated(POLICY_GRPC_ROUTE,
+                   "'spec':{" PARENT
+                   ",'rules':[{'matches':[{'method':{'type':'Exact','service':'s'}}],"
+                   "'backendRefs':[{" BACKEND ",'weight':1}]}]}",
+                   &refusal),
+        "");
+    assert_string_equal(refusal, "");
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(responses_are_cut_into_objects),
+        cmocka_unit_test(an_object_beyond_a_limit_keeps_its_name),
+        cmocka_unit_test(the_protocol_of_a_port),
+        cmocka_unit_test(a_pod_is_named_after_its_controller),
+        cmocka_unit_test(the_kept_fields_describe_a_pod),
+        cmocka_unit_test_setup_teardown(the_endpoints_of_a_service, world_setup, world_teardown),
+        cmocka_unit_test_setup_teardown(a_meshed_pod_gets_no_plaintext, world_setup,
+                                        world_teardown),
+        cmocka_unit_test(a_refused_policy_names_its_field_and_opens_nothing),
+        cmocka_unit_test(defaults_of_real_schemas_are_accepted),
+    };
+    int failed;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    failed = cmocka_run_group_tests(tests, NULL, NULL);
+    gs_arena_fini(&arena);
+    return failed;
+}
