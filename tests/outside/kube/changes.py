@@ -98,7 +98,7 @@ def api_server():
         judge("it is back, and a new Service has reached the mesh")
 
     with lab.api_server_down():
-        expect("check names the stale watch", lambda: daemons[1].run("gossamer", "check"), "(?i)API server", 90)
+        expect("check names the stale watch", lambda: daemons[1].run("gossamer", "check"), "watch.*stale", 90)
         kill(daemons[1])
         expect("gossamer restarts without the API server, and routes as before", seen, {"v2"}, 60)
         split(100, 0)

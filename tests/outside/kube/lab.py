@@ -157,8 +157,9 @@ class Pod:
         return sorted(found, key=lambda folder: int(folder.name))
 
     def enter(self):
-        pid = wait(f"a process in {self.name}", self.processes)[0].name
-        return ["env", "-i", "PATH=/usr/sbin:/usr/bin:/bin", "nsenter", "-t", pid, "-n", "-m", "-u", "-p"]
+        process = wait(f"a process in {self.name}", self.processes)[0]
+        environment = [entry for entry in (process / "environ").read_text().split("\0") if entry.startswith(("GOSSAMER_", "KUBERNETES_"))]
+        return ["env", "-i", "PATH=/usr/sbin:/usr/bin:/bin", *environment, "nsenter", "-t", process.name, "-n", "-m", "-u", "-p"]
 
     def run(self, *args):
         return attempt(*self.enter(), *args)[1]
