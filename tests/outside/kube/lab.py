@@ -184,7 +184,7 @@ class Pod:
         return attempt("nsenter", "-t", wait(f"a process in {self.name}", self.processes)[0].name, "-n", *args)[1]
 
     def is_captured(self):
-        return "table inet gossamer\n" in self.network("nft", "list", "tables")
+        return "redirect to :4141" in self.network("nft", "list", "ruleset")
 
     def is_guarded(self):
         return "reject" in self.network("nft", "list", "table", "inet", "gossamer_guard")

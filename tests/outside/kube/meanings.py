@@ -47,7 +47,7 @@ def capture():
     job = pod("job", None, command=[*CURL, "http://web/"],
               spec={"restartPolicy": "Never", "initContainers": [{**lab.container([*CURL, "http://web/"]), "name": "init"}]})
     apply(ns, controller("Job", job, completions=10, parallelism=5, backoffLimit=0))
-    status = lab.wait("the Job", lambda: (s := lab.items("jobs", "-n", ns)[0]["status"]).get("conditions") and s)
+    status = lab.wait("the Job", lambda: (s := lab.items("jobs", "-n", ns)[0]["status"]).get("conditions") and not s.get("uncountedTerminatedPods") and s)
     report("init containers and Jobs are captured from their first call", status.get("succeeded") == 10 and not status.get("failed"),
            f"{status.get('succeeded', 0)} of 10 pods succeeded")
 
