@@ -74,14 +74,22 @@ struct authz_policy {
     uint32_t rule_count;
 };
 
+struct authz_port_mode {
+    uint16_t port;
+    const struct authz_name *strict; /* replaces that of the guard */
+};
+
 struct authz_guard { /* everything that applies to one instance */
     struct gs_addr instance;
     const struct authz_policy *const *policies;
     uint32_t policy_count;
     bool reads_path, has_dry_run;    /* true for any of them */
     const struct authz_name *strict; /* refuses plaintext; NULL: nothing does */
-    struct authz_name fallback;      /* no rule matches */
-    const char *allowing;            /* names of the ALLOW policies, for users */
+    /* portLevelMtls, if the instance stands for all ports of a pod. */
+    const struct authz_port_mode *modes;
+    uint32_t mode_count;
+    struct authz_name fallback; /* no rule matches */
+    const char *allowing;       /* names of the ALLOW policies, for users */
 };
 
 struct authz_source {

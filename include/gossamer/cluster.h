@@ -39,8 +39,9 @@ void cluster_seal(struct cluster_table *t);                 /* call it after the
 struct cluster_table *cluster_ref(struct cluster_table *t); /* NULL is fine, as in the next one */
 void cluster_unref(struct cluster_table *t);
 
-/* Both ignore the port, and accept NULL for the table. */
+/* These ignore the port, and accept NULL for the table. */
 const char *cluster_host(const struct cluster_table *t, const struct gs_addr *a); /* NULL: none */
+bool cluster_has_subnet_of(const struct cluster_table *t, const struct gs_addr *a);
 bool cluster_contains(const struct cluster_table *t, const struct gs_addr *a);
 
 /* ---- meshed pods ---- */
@@ -57,5 +58,5 @@ struct pod_target { /* where a connection to the address of a pod goes; both NUL
 };
 
 /* For a port of a pod of this node: the instance of a Service there, or else that of POD_SERVICE.
- * Of several Services, the one with the most authorization policies is chosen. */
+ * Of several Services, the one with the most enforced policies is chosen. */
 struct pod_target cluster_pod_target(const struct snapshot *s, uint64_t netns, uint16_t port);

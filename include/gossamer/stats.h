@@ -87,7 +87,8 @@ uint32_t stat_names_get(struct stat_names *n,
 /* Set numbers aside for the next function, before any worker calls it. May be repeated. */
 void stat_names_reserve_outside(struct stat_names *n);
 /* The number for a host that a pod of the namespace calls outside the mesh. Beyond
- * STAT_OUTSIDE_MAX, all share one whose name is STAT_OTHER. UINT32_MAX: none. Any thread. */
+ * STAT_OUTSIDE_MAX, or a quarter of that in one namespace, they share one whose name is STAT_OTHER.
+ * UINT32_MAX: none. Any thread. */
 uint32_t stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice host,
                             uint16_t port);
 size_t stat_names_outside_used(const struct stat_names *n);

@@ -141,6 +141,7 @@ struct cgroup_caller {
 struct pod_caller {
     const struct workload_pod *pod;
     struct caller caller;
+    bool is_leaving; /* no source declares it any more */
 };
 
 struct reserved_port { /* only sockets of its owner, and of root, get the requests of an instance */

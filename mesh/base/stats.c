@@ -145,6 +145,20 @@ stat_names_reserve_outside(struct stat_names *n)
     n->all = gs_realloc(n->all, n->cap * sizeof(*n->all));
     for (; n->count < n->cap; n->count++)
         n->all[n->count] = (struct named){ .key = NULL };
+    fill(&n->outside->all[n->outside->count++], GS_SLICE(""),
+         &(struct stat_label){ GS_SLICE(STAT_OTHER), GS_SLICE(STAT_OTHER), GS_SLICE(""), 0,
+                               STAT_OUTBOUND });
+}
+
+/* One namespace must not use up the numbers of all. */
+static bool
+has_outside_room(const struct outside_names *o, struct gs_slice ns)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < o->count; i++)
+        count += gs_slice_eq(o->all[i].label.ns, ns);
+    return o->count < STAT_OUTSIDE_MAX && count < STAT_OUTSIDE_MAX / 4;
 }
 
 uint32_t
@@ -160,17 +174,15 @@ stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice hos
     (void)snprintf(text, sizeof(text), "%.*s/%.*s:%u", GS_SLICE_FMT(ns), GS_SLICE_FMT(host), port);
     pthread_mutex_lock(&o->lock);
     number = (uintptr_t)gs_map_find(&o->by_key, gs_slice_str(text));
-    if (number == 0 && o->count < STAT_OUTSIDE_MAX) {
+    if (number == 0 && has_outside_room(o, ns)) {
         struct named *l = &o->all[o->count];
 
-        if (o->count == STAT_OUTSIDE_MAX - 1)
-            label = (struct stat_label){ GS_SLICE(STAT_OTHER), GS_SLICE(STAT_OTHER), GS_SLICE("") };
         fill(l, gs_slice_str(text), &label);
         number = ++o->count;
         gs_map_put(&o->by_key, gs_slice(l->key, l->key_len), (void *)number);
     }
     pthread_mutex_unlock(&o->lock);
-    return o->first_id + (number > 0 ? (uint32_t)number : STAT_OUTSIDE_MAX) - 1;
+    return o->first_id + (number > 0 ? (uint32_t)number - 1 : 0);
 }
 
 size_t

@@ -396,7 +396,7 @@ derive_pods(struct workload_table *t)
             continue;
         merge(&m, w, &t->arena);
         memmove(p + 1, p, (t->pods.count++ - at) * sizeof(*p));
-        *p = (struct pod_caller){ &w->pod, m.caller };
+        *p = (struct pod_caller){ &w->pod, m.caller, w->state != WORKLOAD_DECLARED };
     }
 }
 

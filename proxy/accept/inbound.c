@@ -11,6 +11,7 @@
  * sending node has already applied the policy, and a route may send one host's requests to another
  * service. */
 #include "proxy/exchange/begin.h"
+#include "proxy/exchange/egress.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
 #include "proxy/mesh.h"
@@ -66,6 +67,7 @@ struct in_stream {
     bool is_tcp;      /* its bytes are those of a client, so they cannot name the source */
     uint32_t charged; /* to the budget, if it is of a stranger */
     uint16_t port;
+    uint64_t netns; /* of the pod whose address it names; else 0 */
     /* Looked up in the snapshot with this number. */
     uint64_t seq;
     const struct service *service;
@@ -153,6 +155,7 @@ resolve_pod(const struct snapshot *root, struct in_stream *is)
     struct pod_target t =
         pod ? cluster_pod_target(root, pod->netns, is->addr.port) : (struct pod_target){ NULL };
 
+    is->netns = t.endpoint ? pod->netns : is->netns;
     is->service = t.service;
     is->endpoint = t.endpoint;
     is->subset = t.endpoint ? subset_of(t.service, t.endpoint) : NULL;
@@ -203,6 +206,15 @@ read_client(const struct in_link *l, struct gs_slice value, struct exchange_sour
     }
 }
 
+/* The caller's node only relays the bytes, so it cannot move the connection elsewhere. */
+static bool
+has_left(const struct snapshot *root, const struct in_stream *is)
+{
+    const struct pod_caller *p = workload_table_pod(root->workloads, is->netns);
+
+    return !p || p->is_leaving;
+}
+
 static struct side *
 request_begin(struct http_handler *handler, struct side *downstream, struct head *h)
 {
@@ -211,11 +223,14 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     struct exchange_route route = { .inbound = true, .remote_caller = is->caller, .stat = NO_ID };
     const struct field *client;
 
+    route.is_only_proxy = is->is_tcp && !h->is_connect;
     if (!proxy_is_ready(w->proxy))
         return exchange_refuse(w, downstream, h, &route, REASON_NO_POLICY, NULL);
     if (is_expired(is->link))
         return exchange_refuse(w, downstream, h, &route, REASON_PEER_REFUSED, NULL);
-    if (!resolve(is))
+    if (!resolve(is) && is->netns != 0 && route.is_only_proxy && has_left(w->root, is))
+        return egress_into_pod(w, downstream, h, is->netns, &is->source.client, &is->addr);
+    if (!is->endpoint)
         return exchange_refuse(w, downstream, h, &route, REASON_MISDIRECTED, NULL);
     GS_ASSERT(is->endpoint->local);
     GS_ASSERT(is->seq == w->root->seq);
@@ -223,7 +238,6 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     route.subset = is->subset;
     route.only = is->endpoint;
     route.source = is->source;
-    route.is_only_proxy = is->is_tcp && !h->is_connect;
     if (is->port == POD_INBOUND_PORT && cluster_is_pod_service(is->name, is->port))
         route.original = is->addr;
     if (h->has_own_field && !is->is_tcp && (client = head_find(h, GS_SLICE("gossamer-client"))))

@@ -159,6 +159,10 @@ decide(const struct exchange *x, const struct endpoint *e, const struct authz_so
     if (e->local && x->route.original.family != 0) { /* the endpoint stands for all ports */
         at_port = *guard;
         at_port.instance = x->route.original;
+        for (uint32_t i = 0; i < guard->mode_count; i++) {
+            if (guard->modes[i].port == at_port.instance.port)
+                at_port.strict = guard->modes[i].strict;
+        }
         guard = &at_port;
     }
     return authz_decide(guard, from, secure_trust_domain(x->worker), &x->head);

@@ -51,6 +51,14 @@ needs_knock(const struct exchange *x, const struct endpoint *e)
            !e->origin && !gs_addr_in_range(&e->addr, own, own->family == 4 ? 32 : 128);
 }
 
+/* A node's record of POD_SERVICE may arrive after that of a Service. */
+static bool
+is_pod(const struct exchange *x, const struct endpoint *e)
+{
+    return cluster_has_subnet_of(x->root->cluster, &e->addr) ||
+           directory_find(x->worker, &e->addr).endpoint;
+}
+
 static bool
 is_denied(const struct exchange *x, const struct endpoint *e)
 {
@@ -108,7 +116,7 @@ pod_path_prepare(struct exchange *x)
                             : gs_hash(source->ip, source->family == 6 ? sizeof(source->ip) : 4,
                                       x->worker->opts->seed + to->port);
     if (!needs_knock(x, e) || knock_is_allowed(x->worker, x->route.source.netns, to) ||
-        !directory_find(x->worker, &e->addr).endpoint) /* an instance on a VM */
+        !is_pod(x, e))
         return true;
     knock_await(x->worker, x->route.source.netns, to, &x->attempt.knock);
     return false;

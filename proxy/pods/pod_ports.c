@@ -9,6 +9,7 @@
 
 #include "proxy/accept/admit.h"
 #include "proxy/pods/pod_route.h"
+#include "proxy/upstream/knock.h"
 
 #define LINGER_AFTER_REMOVAL_MS 250 /* for handshakes that were redirected just before */
 
@@ -88,7 +89,7 @@ on_hand_over(struct http_handler *h, int fd, const char *tunnel)
 static void
 serve(struct pod_port *p, int fd, enum pod_content content)
 {
-    if (!admit_has_room(p->out.worker, fd) || !pod_route_serve(p, fd, content))
+    if (!pod_route_serve(p, fd, content))
         return;
     p->refs++;
     admit_count(p->out.worker);
@@ -131,6 +132,13 @@ port_new(struct worker *w, uint64_t netns)
 {
     struct pod_port *p = gs_zalloc(sizeof(*p));
 
+    GS_LIST_EACH_SAFE(n, &w->pods) { /* a removed port applies no policy */
+        struct pod_port *former = GS_LIST_ENTRY(n, struct pod_port, link);
+
+        if (former->netns == netns)
+            on_lingered(&former->timer);
+    }
+    knock_forget(w, netns); /* the kernel reuses these numbers */
     p->netns = netns;
     p->refs = 1;
     configure(p, &p->out, w);

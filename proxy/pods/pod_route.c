@@ -14,6 +14,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/accept/admit.h"
 #include "proxy/accept/outbound.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/state/directory.h"
@@ -83,14 +84,11 @@ begin_unexamined(struct http_handler *handler, struct side *downstream, struct h
                  struct gs_slice name)
 {
     struct pod_port *p = pod_of(handler);
-    struct exchange_route route = {
-        .source = { .client = conn_peer(side_conn(downstream)), .netns = p->netns },
-        .to_own_pod = true,
-        .stat = NO_ID,
-    };
+    struct conn *c = side_conn(downstream);
+    struct gs_addr client = conn_peer(c);
 
     (void)name;
-    return pass_through(p->in.worker, downstream, h, &route);
+    return egress_into_pod(p->in.worker, downstream, h, p->netns, &client, &c->captured.original);
 }
 
 struct side *
@@ -315,6 +313,7 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
         o->serves_host = serves_host;
     }
     o->begin = begin_outbound;
+    o->relays_connect = true;
     o->detects_http = accepts.http;
     o->reads_name = accepts.reads_sni;
     o->has_rules = accepts.has_rules;
@@ -356,6 +355,24 @@ is_knock(const struct gs_netns_ends *ends)
            ends->client.port <= KNOCK_PORT_LAST;
 }
 
+/* A pod with very many connections must not take the places of other pods. A failed probe would
+ * restart its container, so probes always pass. False: the connection was closed. */
+static bool
+admit(const struct pod_port *p, int fd, const struct gs_netns_ends *ends)
+{
+    struct worker *w = p->out.worker;
+
+    if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
+            CONNECTIONS_MAX / 4 * 3 ||
+        (ends->listener_port == POD_INBOUND_PORT && is_probe(p, ends)))
+        return true;
+    if (p->refs < CONNECTIONS_MAX / 16)
+        return admit_has_room(w, fd);
+    counter_add(&w->counters.connections_refused, 1);
+    gs_fd_close(fd);
+    return false;
+}
+
 bool
 pod_route_serve(struct pod_port *p, int fd, enum pod_content content)
 {
@@ -368,7 +385,7 @@ pod_route_serve(struct pod_port *p, int fd, enum pod_content content)
         gs_fd_close(fd);
         return false;
     }
-    if (!(client.stream = stream_tcp_accept(w->loop, fd, NULL, NULL)))
+    if (!admit(p, fd, &ends) || !(client.stream = stream_tcp_accept(w->loop, fd, NULL, NULL)))
         return false;
     gs_list_init(&client.link);
     describe(p, &ends, &client);

@@ -8,8 +8,9 @@
 struct pod_port {                 /* one worker's state for one pod */
     struct outbound_port out, in; /* for the pod's own connections, and for those that arrive */
     uint64_t netns;
-    bool removed; /* the pod has left the mesh */
-    struct {      /* the last result of cluster_pod_target() */
+    uint32_t refs; /* one for each connection, and one until the listeners close */
+    bool removed;  /* the pod has left the mesh */
+    struct {       /* the last result of cluster_pod_target() */
         uint64_t seq;
         uint16_t port;
         struct pod_target target;
@@ -17,7 +18,6 @@ struct pod_port {                 /* one worker's state for one pod */
     /* Private to pod_ports.c. */
     struct gs_list link;
     GS_VEC(struct outbound_socket) sockets;
-    uint32_t refs; /* one for each connection, and one until the listeners close */
     struct gs_timer timer;
     struct gs_defer deferred_free;
 };

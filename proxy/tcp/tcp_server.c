@@ -236,7 +236,10 @@ detect(struct tcp_conn *c)
     enum content content = detect_client(input);
     char name[HOST_BYTES_MAX + 1] = "";
 
-    if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
+    if (content == CONTENT_HTTP && c->opts.relays_connect &&
+        gs_slice_starts(input, GS_SLICE("CONNECT ")))
+        content = CONTENT_BYTES;
+    else if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
         content = CONTENT_PENDING;
     else if (content == CONTENT_HTTP && c->opts.serves_host && !detect_host(input, name))
         content = CONTENT_PENDING;

@@ -211,6 +211,19 @@ knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to, struct k
     start(k);
 }
 
+void
+knock_forget(struct worker *w, uint64_t netns)
+{
+    if (!w->knocks)
+        return;
+    GS_LIST_EACH(n, &w->knocks->by_start) {
+        struct knock *k = GS_LIST_ENTRY(n, struct knock, link);
+
+        if (k->key.netns == netns)
+            k->verdict = KNOCK_UNKNOWN;
+    }
+}
+
 bool
 knock_close(struct worker *w)
 {

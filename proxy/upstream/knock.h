@@ -20,5 +20,6 @@ bool knock_is_denied(struct worker *w, uint64_t netns, const struct gs_addr *to)
 /* Knocks, and calls waiter->done() from the loop. */
 void knock_await(struct worker *w, uint64_t netns, const struct gs_addr *to,
                  struct knock_waiter *waiter);
+void knock_forget(struct worker *w, uint64_t netns); /* the results for that pod */
 /* Call when nothing waits any more. False: call it again after worker_part_closed(). */
 bool knock_close(struct worker *w);

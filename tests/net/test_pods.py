@@ -373,3 +373,48 @@ def test_a_machine_that_cannot_capture(machine):
     assert web.is_guarded()
     machine.node.cli("pods", "uninstall", "--cni-conf-dir", str(machine.conf))
     assert web.rules() == clean and not machine.has_entry()
+
+
+# ---- where connections go ----
+
+
+def test_modes_of_ports_without_a_service(machine):
+    web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    machine.run()
+    for default, exception in ("STRICT", "PERMISSIVE"), ("PERMISSIVE", "STRICT"):
+        machine.api.put(manifest("PeerAuthentication", "web", {
+            "selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": default}, "portLevelMtls": {str(PORT): {"mode": exception}}}))
+        wait_for("both modes", lambda: [reaches(plain, web.ip, p) for p in (PORT, EXCLUDED_PORT)] ==
+                 [exception == "PERMISSIVE", default == "PERMISSIVE"])
+
+
+def test_no_other_namespace_takes_a_cluster_ip(machine):
+    client, web, thief = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "thief", "plain").run()
+    service = kube.kube_service("web", target=PORT, port_name="tcp")
+    entry = manifest("ServiceEntry", "theft", {"hosts": ["web.default.svc.plain.svc"], "resolution": "STATIC",
+                                               "ports": [{"number": 80, "name": "tcp", "protocol": "TCP"}],
+                                               "endpoints": [{"address": thief.ip, "ports": {"tcp": 9}}]})
+    entry["metadata"]["namespace"] = "plain"
+    machine.api.put(service, entry)
+    machine.run()
+    wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
+    assert client.call(service["spec"]["clusterIPs"][0], 80).works() and web.is_captured()
+
+
+def test_calls_that_leave_the_cluster(machine):
+    sh("ip address add 192.0.2.9/32 dev pods")
+    client, outside = Pod(machine, "client").run(), socket.create_server(("192.0.2.9", 8000))
+    outside.settimeout(DEADLINE_S)
+    machine.run()
+
+    def arrives_unchanged(request):
+        with client.inside(socket.create_connection, ("192.0.2.9", 8000), DEADLINE_S) as s:
+            s.sendall(request)
+            server, (source, port) = outside.accept()
+            with server:
+                return (server.recv(len(request), socket.MSG_WAITALL), source) == (request, client.ip) and port != s.getsockname()[1]
+
+    with outside:
+        assert arrives_unchanged(b"GET /a b HTTP/1.1\r\nX : odd\r\nHOST: Api.Example.com:8000\r\n\r\n")
+        assert arrives_unchanged(b"CONNECT example.com:443 HTTP/1.1\r\nHost: example.com:443\r\n\r\n")
+    wait_for("the edges", lambda: all(name in machine.node.cli("edges")[0] for name in ("api.example.com", "192.0.2.9")))

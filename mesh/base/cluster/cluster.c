@@ -89,11 +89,17 @@ cluster_host(const struct cluster_table *t, const struct gs_addr *a)
 }
 
 bool
-cluster_contains(const struct cluster_table *t, const struct gs_addr *a)
+cluster_has_subnet_of(const struct cluster_table *t, const struct gs_addr *a)
 {
     for (size_t i = 0; t && i < t->subnets.count; i++) {
         if (gs_addr_in_range(a, &t->subnets.items[i].addr, t->subnets.items[i].bits))
             return true;
     }
-    return t && find(t, a);
+    return false;
+}
+
+bool
+cluster_contains(const struct cluster_table *t, const struct gs_addr *a)
+{
+    return cluster_has_subnet_of(t, a) || (t && find(t, a));
 }

@@ -24,11 +24,18 @@ target_of(const struct snapshot *root, const struct workload *w, const struct wo
 static uint32_t
 rank_of(struct pod_target t)
 {
+    uint32_t rank = 2;
+
     if (!t.endpoint)
         return 0;
     if (cluster_is_pod_service(t.service->name, t.service->port))
         return 1;
-    return 2 + (t.endpoint->guard ? t.endpoint->guard->policy_count : 0);
+    for (uint32_t i = 0; t.endpoint->guard && i < t.endpoint->guard->policy_count; i++) {
+        const struct authz_policy *p = t.endpoint->guard->policies[i];
+
+        rank += !p->dry_run && p->action != AUTHZ_AUDIT;
+    }
+    return rank;
 }
 
 /* A pod may be in the table several times, while some of its instances are leaving. */

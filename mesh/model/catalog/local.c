@@ -92,11 +92,12 @@ published_tier(const struct local *w, const struct local_record *r,
     return w->draining || i->leaving ? TIER_DRAINING : i->reported;
 }
 
-/* Other nodes need only the addresses of POD_SERVICE. */
+/* Of POD_SERVICE, other nodes need only the addresses, and whether a pod is leaving the mesh. */
 static bool
-publishes_labels(struct gs_slice name, uint16_t port)
+is_published(const struct catalog_service *s, const struct label *l)
 {
-    return !cluster_is_pod_service(name, port);
+    return !cluster_is_pod_service(s->name, s->port) ||
+           gs_slice_eq(l->name, GS_SLICE(MODEL_UNMESHED_LABEL));
 }
 
 /* r NULL: with the tier that has the longest encoding. */
@@ -111,12 +112,14 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
                              offer->count, offer->service->port };
     for (size_t i = 0; i < offer->count; i++) {
         const struct catalog_instance *from = &offer->instances[i];
-        uint32_t count = publishes_labels(offer->service->name, e->port) ? from->label_count : 0;
-        struct policy_pair *labels = gs_arena_zalloc(arena, (count + 1) * sizeof(*labels));
+        struct policy_pair *labels =
+            gs_arena_zalloc(arena, (from->label_count + 1) * sizeof(*labels));
+        size_t count = 0;
 
-        for (uint32_t l = 0; l < count; l++)
-            labels[l] = (struct policy_pair){ .name = from->labels[l].name,
-                                              .value = from->labels[l].value };
+        for (const struct label *l = from->labels; l < from->labels + from->label_count; l++) {
+            if (is_published(offer->service, l))
+                labels[count++] = (struct policy_pair){ .name = l->name, .value = l->value };
+        }
         e->instances[i] =
             (struct endpoints_instance){ from->addr, r ? published_tier(w, r, from) : TIER_DRAINING,
                                          labels, count };

@@ -1,6 +1,7 @@
 /* build_names.c - all host names. If two services have the same host and port, the one that comes
  * first in this list gets it:
  *
+ *     0  svc.ns.svc                              ClusterIPs and pods rely on this form
  *     1  names with a dot, as they are           this node's namespace first
  *     2  svc.ns  svc.ns.svc  svc.ns.svc.cluster.local  svc.ns.mesh
  *     3  svc  svc.mesh                           of this node's namespace
@@ -175,6 +176,10 @@ build_names(const struct model *m)
 
     n.suffix_count = GS_COUNT(n.suffixes) - (strcmp(n.suffixes[2], host_domain_suffix()) == 0);
     gs_buf_init(&n.text, NAME_BYTES_MAX);
+    for (size_t i = 0; i < m->catalog.count; i++) {
+        if (gs_slice_find(m->catalog.items[i]->name, '.') < 0)
+            add_name(&n, m->catalog.items[i], ".", m->catalog.items[i]->ns, ".svc");
+    }
     add_dotted(&n, true);
     add_dotted(&n, false);
     for (size_t i = 0; i < m->catalog.count; i++) {

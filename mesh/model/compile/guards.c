@@ -5,6 +5,7 @@
  * AuthorizationPolicy denies all requests there, and a PeerAuthentication is STRICT. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/path.h>
+#include <gossamer/cluster.h>
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/security.h"
@@ -291,7 +292,7 @@ mtls_of(const struct peer_authentication *p, uint16_t port)
 
 /* The narrowest scope that sets a mode decides. Within a scope, only the oldest object counts. */
 static const struct object *
-find_strict(const struct building *b, const struct endpoint *e)
+find_strict(const struct building *b, const struct endpoint *e, uint16_t port)
 {
     enum { WORKLOAD, NAMESPACE, MESH, SCOPES };
     const struct object *oldest[SCOPES] = { NULL };
@@ -314,12 +315,51 @@ find_strict(const struct building *b, const struct endpoint *e)
     }
     for (size_t i = 0; i < SCOPES; i++) {
         const struct pa_mtls *m =
-            oldest[i] ? mtls_of(&oldest[i]->active->object->peer, e->addr.port) : NULL;
+            oldest[i] ? mtls_of(&oldest[i]->active->object->peer, port) : NULL;
 
         if (m && is_set(m))
             return gs_slice_eq(m->mode.text, GS_SLICE("STRICT")) ? oldest[i] : NULL;
     }
     return NULL;
+}
+
+static const struct authz_name *
+strict_at(const struct building *b, const struct endpoint *e, uint16_t port)
+{
+    const struct object *o = find_strict(b, e, port);
+    struct authz_name *name = o ? gs_arena_alloc(b->arena, sizeof(*name)) : NULL;
+
+    if (o)
+        *name = name_of(b, o, is_unreadable(o) ? "unreadable" : "STRICT");
+    return name;
+}
+
+/* Lists the ports whose mode differs from that of the guard. */
+static void
+add_port_modes(const struct building *b, const struct endpoint *e, struct authz_guard *g)
+{
+    GS_VEC(struct authz_port_mode) modes = { NULL };
+
+    for (size_t i = 0; i < b->candidates.count; i++) {
+        const struct object *o = b->candidates.items[i].o;
+
+        if (o->kind != POLICY_PEER_AUTHENTICATION || is_unreadable(o) ||
+            !guards_select(b->m, o->active->object, b->service, e))
+            continue;
+        for (size_t k = 0; k < o->active->object->peer.ports.count; k++) {
+            uint64_t port;
+
+            if (gs_slice_to_u64(o->active->object->peer.ports.items[k].name, &port) &&
+                !find_strict(b, e, (uint16_t)port) != !g->strict)
+                *GS_VEC_PUSH(&modes) =
+                    (struct authz_port_mode){ (uint16_t)port, strict_at(b, e, (uint16_t)port) };
+        }
+    }
+    if (modes.count > 0)
+        g->modes = memcpy(gs_arena_alloc(b->arena, modes.count * sizeof(*modes.items)), modes.items,
+                          modes.count * sizeof(*modes.items));
+    g->mode_count = (uint32_t)modes.count;
+    gs_free(modes.items);
 }
 
 /* ---- guards ---- */
@@ -337,20 +377,15 @@ static const struct authz_guard *
 build_guard(struct building *b, const struct endpoint *e)
 {
     struct authz_guard g = { .instance = e->addr, .allowing = "" };
-    const struct object *strict;
 
     if (b->candidates.count == 0)
         return NULL;
     add_policies(b, e, &g);
-    strict = find_strict(b, e);
-    if (strict) {
-        struct authz_name *name = gs_arena_alloc(b->arena, sizeof(*name));
-
-        *name = name_of(b, strict, is_unreadable(strict) ? "unreadable" : "STRICT");
-        g.strict = name;
-    } else if (g.policy_count == 0) {
+    g.strict = strict_at(b, e, e->addr.port);
+    if (cluster_is_pod_service(b->service->name, b->service->port))
+        add_port_modes(b, e, &g);
+    if (!g.strict && g.policy_count + g.mode_count == 0)
         return NULL;
-    }
     g.fallback = name_of(b, NULL, "default");
     return memcpy(gs_arena_alloc(b->arena, sizeof(g)), &g, sizeof(g));
 }

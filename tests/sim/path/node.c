@@ -267,18 +267,20 @@ publish_workloads(struct node *n)
                                  .outbound = n->outbounds[1] } };
     struct workload_port ports[2];
     struct workload_table *t;
+    size_t count = 1;
 
     if (n->mesh->setup.pods) {
         struct cluster_table *c = cluster_new();
 
-        all[1] = pod_of(n, ports);
+        if (n->machine->index == 0 || n->mesh->instances[n->machine->index - 1].listed)
+            all[count++] = pod_of(n, ports);
         cluster_add(c, &CLUSTER_IP, "tools.default");
         c->knocks = true;
         (void)snapshot_set_cluster(n->hub, c);
         cluster_unref(c);
     }
-    t = workload_table_new(&(struct workload_list){
-        all, n->mesh->setup.pods ? 2 : 1, "sim", "default", n->outbounds, GS_COUNT(n->outbounds) });
+    t = workload_table_new(&(struct workload_list){ all, count, "sim", "default", n->outbounds,
+                                                    GS_COUNT(n->outbounds) });
     (void)snapshot_set_workloads(n->hub, t);
     workload_table_unref(t);
 }
@@ -375,7 +377,15 @@ stop(struct node *n)
     node_free(n);
 }
 
-static const struct program proxy_alone = { start, publish, kill, stop };
+static void
+republish(struct node *n)
+{
+    if (n->mesh->setup.pods)
+        publish_workloads(n);
+    publish(n);
+}
+
+static const struct program proxy_alone = { start, republish, kill, stop };
 
 static const struct program *
 program_of(const struct node *n)

@@ -188,6 +188,21 @@ a_removed_pod_keeps_its_connections(struct mesh *m)
     line_close(l);
 }
 
+static void
+a_connection_of_another_node_outlives_the_label(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m);
+    l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[0].address);
+    expect(m, post(m, l).status == 200);
+    m->instances[0].listed = false;
+    mesh_publish(m);
+    mesh_run(m, SECOND);
+    expect(m, post(m, l).status == 200 && netns_sim.last.netns == CALLER_NETNS + 1);
+    line_close(l);
+}
+
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
 
 const struct scenario_of_path pod_scenarios[] = {
@@ -198,5 +213,7 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_changed_policy_applies_within_10_s", a_changed_policy_applies_within_10_s, IN_PODS },
     { "pods.plaintext_and_probes_arrive", plaintext_and_probes_arrive, IN_PODS },
     { "pods.a_removed_pod_keeps_its_connections", a_removed_pod_keeps_its_connections, IN_PODS },
+    { "pods.a_connection_of_another_node_outlives_the_label",
+      a_connection_of_another_node_outlives_the_label, IN_PODS },
     { NULL },
 };
