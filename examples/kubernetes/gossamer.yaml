@@ -169,7 +169,7 @@ spec:
             - name: HOST_IP
               valueFrom: { fieldRef: { fieldPath: status.hostIP } }
             - name: GOSSAMER_GOSSIP_ADVERTISE
-              value: $(HOST_IP):4190
+              value: "$(HOST_IP):4190"
           # Not by HTTP, because the old pod of an update would answer.
           startupProbe:
             exec: { command: [gossamer, pods, ready] }

@@ -25,6 +25,8 @@ networkPolicy: true
 egress: allow
 
 clusterDomain: cluster.local
+# Set this if the first address of each node is an IPv6 address.
+ipv6: false
 
 # Named services outside the mesh, such as language-model providers. The fields are those of `external`
 # in gossamer.yaml(5). `headersSecret` names a key of a Secret in gossamer's namespace, which holds
@@ -52,7 +54,6 @@ resources:
 # After an update, the old pod has this long to finish its streams.
 terminationGracePeriodSeconds: 600
 
-# GKE admits this class only in a namespace that has a ResourceQuota for it.
 priorityClassName: system-node-critical
 tolerations:
   - operator: Exists

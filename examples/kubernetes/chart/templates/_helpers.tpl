@@ -29,6 +29,10 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
       "egress" .Values.egress
       "kubernetes" (dict "enabled" true "key_secret" "gossamer-key"
                          "domain" .Values.clusterDomain "network_policy" .Values.networkPolicy) }}
+{{- if .Values.ipv6 }}
+  {{- $_ := mergeOverwrite $config (dict "admin" (dict "listen" "[::]:4191") "gossip" (dict "bind" "[::]:4190")
+                                         "proxy" (dict "inbound" "[::]:4143")) }}
+{{- end }}
 {{- with deepCopy .Values.providers }}
   {{- range . }}
     {{- range $target := .targets }}

@@ -44,7 +44,7 @@ spec:
             - name: HOST_IP
               valueFrom: { fieldRef: { fieldPath: status.hostIP } }
             - name: GOSSAMER_GOSSIP_ADVERTISE
-              value: $(HOST_IP):4190
+              value: {{ ternary "[$(HOST_IP)]:4190" "$(HOST_IP):4190" .Values.ipv6 | quote }}
           # Not by HTTP, because the old pod of an update would answer.
           startupProbe:
             exec: { command: [gossamer, pods, ready] }
