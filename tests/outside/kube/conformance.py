@@ -21,6 +21,7 @@ def conformance():
     image = re.search(r"image: (\S+)", (source / "conformance/mesh/manifests.yaml").read_text())[1]
     lab.import_image(image, *programs, f"{lab.HOME}/api.crt=/cert.crt", f"{lab.HOME}/api.key=/cert.key", "--", "server")
     lab.kubectl("apply", "--server-side", "-f", source / "config/crd/standard")
+    lab.wait("the CRDs", lambda: lab.attempt(lab.HERE / "cluster", "kubectl", "get", "httproutes,grpcroutes")[0] == 0)
 
     ns = lab.namespace("late-crds")
     lab.apply(ns, lab.service("web"), {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "late"},

@@ -147,14 +147,14 @@ class Pod:
         self.restarts = sum(c["restartCount"] for c in item["status"].get("containerStatuses", []))
 
     def processes(self):
-        """The folders in /proc, without that of the sandbox."""
+        """The folders in /proc, oldest first, without that of the sandbox."""
         found = []
         for folder in pathlib.Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 if self.uid in (folder / "cgroup").read_text() and (folder / "cmdline").read_bytes() not in (b"", b"sleep\0inf\0") \
                         and not (folder / "comm").read_text().startswith("runc"):
-                    found.append(folder)
-        return sorted(found, key=lambda folder: int(folder.name))
+                    found.append((int((folder / "stat").read_text().rpartition(")")[2].split()[19]), folder))
+        return [folder for _, folder in sorted(found)]
 
     def enter(self):
         process = wait(f"a process in {self.name}", self.processes)[0]

@@ -75,7 +75,7 @@ def vm():
     command = ["env", "GOSSAMER_SOCKET=/run/vm.sock", pathlib.Path(counterparts.BIN).resolve()]
 
     def call():
-        return on_node(0, f"curl -sSm9 -w ' %{{http_code}}' http://web.{ns}.svc.cluster.local/")
+        return on_node(0, f"curl -sSm9 -w ' %{{http_code}}' http://web.{ns}.mesh/")
 
     with lab.beside(sys.executable, lab.HERE / "app.py", "web", "8080"), lab.beside(*command, "run", "-c", folder / "gossamer.yaml"):
         with lab.beside(*command, "capture", "run"):
@@ -86,6 +86,24 @@ def vm():
             kubectl("-n", ns, "delete", "virtualservice", "web")
             expect("and so does its deletion", call, " 200$")
         lab.attempt(lab.HERE / "cluster", "node", 0, *command, "leave")
+
+
+def ingress():
+    """Traefik in front, as a meshed pod: STRICT and routes apply to its calls"""
+    traefik = counterparts.conda("traefik=3")
+    front = namespace("ingress-front")
+    kubectl("create", "clusterrolebinding", front, "--clusterrole=cluster-admin", f"--serviceaccount={front}:default")
+    try:
+        apply(front, service("traefik", type="NodePort", ports=[{"port": 80, "targetPort": 8000, "nodePort": 30080}]),
+              pod("traefik", 1, command=[f"{traefik}/bin/traefik", "--providers.kubernetesingress", "--entrypoints.web.address=:8000",
+                                         "--providers.kubernetesingress.nativeLBByDefault", "--global.checknewversion=false"], folders=[traefik]))
+        rule = {"host": "shop.example", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}}]}}
+        changes.web_and_clients("ingress", STRICT, meanings.SUBSETS, meanings.weighted(0, 100),
+                                {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "web"}, "spec": {"rules": [rule]}})
+        calls = "curl -sSm9 -H 'Host: shop.example' 'http://10.89.255.12:30080/?[1-30]'"
+        expect("30 calls from outside follow the route", lambda: on_node(0, calls).count('"pod": "v2"'), 30, 60)
+    finally:
+        kubectl("delete", "clusterrolebinding", front)
 
 
 def remove_manifests():
