@@ -134,8 +134,13 @@ struct model_cluster_service {
     bool is_node_local; /* internalTrafficPolicy: Local */
 };
 /* Adds, replaces or removes a Service (copied). Its endpoints are used beside those that nodes
- * publish, if they are not meshed. Other nodes do not learn about them. */
-void model_set_cluster_service(struct model *m, const struct model_cluster_service *s);
+ * publish, if they are not meshed. Other nodes do not learn about them.
+ * returns  GS_E_LIMIT: too many ports; GS_E_TOO_LARGE: too many endpoints, in the namespace or in
+ *          all. The Service is then removed, and its endpoints are not read. */
+gs_err model_set_cluster_service(struct model *m, const struct model_cluster_service *s)
+    GS_MUST_CHECK;
+#define MODEL_NAMESPACE_PORTS_MAX 4096
+#define MODEL_NAMESPACE_ENDPOINTS_MAX 16384 /* each counts once for each port */
 /* Does an active DestinationRule define subsets for this host, "NAME.NS"? */
 bool model_has_subsets(const struct model *m, struct gs_slice host);
 

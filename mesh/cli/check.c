@@ -328,6 +328,8 @@ ask_capture(struct check *c)
 {
     gs_err e;
 
+    if (c->config && c->config->kubernetes.enabled) /* pods have a capture of their own */
+        return;
     (void)get(c, "/api/v1/capture", "capture", &e);
     if (e == GS_E_OK && c->ask.root)
         check_capture(&c->lines, c->ask.root);

@@ -59,6 +59,18 @@ kube_parse(struct gs_slice text, struct gs_arena *arena)
     return t;
 }
 
+struct tree *
+kube_parse_item(struct items *s, struct gs_arena *arena)
+{
+    struct tree *t = kube_parse(gs_buf_slice(&s->item), arena);
+
+    if (t)
+        return t;
+    items_shorten(s);
+    t = kube_parse(gs_buf_slice(&s->item), arena);
+    return t ? t : kube_parse(GS_SLICE("{}"), arena);
+}
+
 /* ---- the service account ---- */
 
 static gs_err
@@ -152,8 +164,8 @@ deliver(struct kube_request *r, enum items_result what, struct gs_arena *a)
 
     if (what == ITEMS_ITEM && !r->items.in_list)
         return true; /* its envelope follows */
-    if (r->items.item.len > 0 && !(item = kube_parse(gs_buf_slice(&r->items.item), a)))
-        return false;
+    if (r->items.item.len > 0)
+        item = kube_parse_item(&r->items, a);
     gs_buf_clear(&r->items.item);
     if (what == ITEMS_ENVELOPE && !(envelope = kube_parse(gs_buf_slice(&r->items.envelope), a)))
         return false;

@@ -3,7 +3,8 @@
  *     API ──valid──▶ value ──▶ the model          value ──writer.c──▶ copy ──▶ VMs
  *      └──refused──▶ the value stays; without one, the copy; without that, a policy that closes
  *
- * So the copy in mesh.state also carries the last good version over a restart, and to new nodes. */
+ * So the copy in mesh.state also carries the last good version over a restart, and to new nodes.
+ * While the watch of a kind is not current, the copies are newer than the view, and take effect. */
 #include <stdio.h>
 #include <time.h>
 
@@ -207,6 +208,28 @@ kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object
     drop_if_gone(k, p);
 }
 
+void
+kube_sync_policies(struct kube *k, enum kube_kind kind)
+{
+    const struct view_range *all = &k->view.kinds[kind];
+    bool is_current = k->sources[kind].watch.failing_ms == 0;
+    char key[POLICY_KEY_TEXT];
+
+    k->sources[kind].follows_copies = !is_current;
+    for (size_t i = 0; i < all->count; i++) {
+        if (is_current || !find(k, key_of(kind, all->items[i], key)))
+            kube_put_policy(k, kind, all->items[i]);
+    }
+    for (size_t i = k->policies.count; is_current && i-- > 0;) {
+        struct kube_policy *p = k->policies.items[i];
+
+        if (p->kind != kind || p->exists)
+            continue;
+        put_into_model(k, p);
+        drop_if_gone(k, p);
+    }
+}
+
 /* ---- records of gossip ---- */
 
 /* False: an operator wrote it, or it is a deletion. */
@@ -238,15 +261,21 @@ kube_hides_record(struct node *n, const struct model_record *r)
         kind++;
     k->subsets_changed |= r->kind == POLICY_DESTINATION_RULE;
     copied = kind < KUBE_KINDS && is_copy(r, kube_resources[kind].policy, &closes);
-    if (!p && !copied)
+    if (kind == KUBE_KINDS || (!p && !copied))
         return false;
     p = get(k, kind, r->key);
     set_bytes(&p->copy, copied ? r->value : GS_SLICE_NONE);
     p->copy_closes = closes;
     p->was_deleted = false;
+    p->copy_ms = k->is_applied ? kube_now_ms(k) : 0;
+    if ((copied || r->deleted) && (!k->is_applied || k->sources[kind].watch.failing_ms != 0)) {
+        k->sources[kind].follows_copies = true;
+        if (p->refusal)
+            (void)adopt_copy(p);
+        return false;
+    }
     if (p->refusal && adopt_copy(p))
         put_into_model(k, p);
-    p->copy_ms = k->is_applied ? kube_now_ms(k) : 0;
     hidden = p->exists || copied;
     drop_if_gone(k, p);
     return hidden;

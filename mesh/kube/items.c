@@ -4,7 +4,8 @@
 #include <gossamer/limits.h>
 
 #define ENVELOPE_BYTES_MAX (64 * 1024)
-#define TOO_LARGE "\"tooLarge\":true"
+#define PART_BYTES_MAX (128 * 1024) /* of annotations or labels, which precede the name */
+#define TOO_LARGE "\"tooLarge\":true}"
 
 void
 items_init(struct items *s)
@@ -34,6 +35,13 @@ is_unneeded(const struct items *s)
            follows(s, "args") || follows(s, "command");
 }
 
+void
+items_shorten(struct items *s)
+{
+    s->item.len = s->metadata_end;
+    (void)gs_buf_put_str(&s->item, s->metadata_end > 0 ? "," TOO_LARGE : "{" TOO_LARGE);
+}
+
 static void
 put(struct items *s, char c)
 {
@@ -41,7 +49,12 @@ put(struct items *s, char c)
         (void)gs_buf_put(&s->envelope, &c, 1);
     } else if (s->skip_depth == 0 && !s->is_too_large) {
         (void)gs_buf_put(&s->item, &c, 1);
-        s->is_too_large = s->item.len + sizeof(TOO_LARGE) >= TREE_TEXT_MAX ||
+        if (s->in_metadata && s->depth >= s->item_depth + 2 &&
+            s->item.len > s->part_at + PART_BYTES_MAX) {
+            s->item.len = s->part_at;
+            s->skip_depth = s->item_depth + 2;
+        }
+        s->is_too_large = s->item.len + sizeof(TOO_LARGE) + 2 >= TREE_TEXT_MAX ||
                           s->values + 2 >= TREE_NODES_MAX ||
                           s->depth + 2 >= s->item_depth + TREE_DEPTH_MAX;
     }
@@ -71,12 +84,15 @@ open_value(struct items *s, char c)
             put(s, '0');
         gs_buf_clear(&s->item);
         s->item_depth = s->depth + 1;
-        s->mark = 1;
-        s->values = s->escape_at = 0;
-        s->is_too_large = false;
+        s->values = s->escape_at = s->metadata_end = 0;
+        s->is_too_large = s->in_metadata = false;
     }
     s->depth++;
     s->values += s->skip_depth == 0;
+    if (s->item_depth > 0 && s->depth == s->item_depth + 1)
+        s->in_metadata = follows(s, "metadata");
+    else if (s->depth == s->item_depth + 2)
+        s->part_at = s->item.len + 1;
     put(s, c);
     if (c == '[' && s->depth == 2 && follows(s, "items"))
         s->in_list = true;
@@ -91,16 +107,17 @@ close_value(struct items *s, char c)
 
     if (closed == s->skip_depth)
         s->skip_depth = 0;
+    put(s, c);
+    if (s->in_metadata && closed == s->item_depth + 1) {
+        s->in_metadata = false;
+        s->metadata_end = s->is_too_large ? 0 : s->item.len;
+    }
     if (closed == s->item_depth) {
-        if (s->is_too_large) {
-            s->item.len = s->mark;
-            (void)gs_buf_put_str(&s->item, TOO_LARGE);
-        }
-        (void)gs_buf_put(&s->item, &c, 1);
+        if (s->is_too_large)
+            items_shorten(s);
         s->item_depth = 0;
         return ITEMS_ITEM;
     }
-    put(s, c);
     s->in_list = s->in_list && closed > 2;
     s->has_ended = closed == 1;
     return s->has_ended ? ITEMS_ENVELOPE : ITEMS_MORE;
@@ -120,8 +137,6 @@ read_byte(struct items *s, char c)
     else if (c != ',' || s->item_depth > 0 || !s->in_list)
         put(s, c);
     s->values += c == ',' && s->skip_depth == 0;
-    if (c == ',' && s->depth == s->item_depth && !s->is_too_large)
-        s->mark = s->item.len;
     s->in_string = c == '"';
     if (c != ':')
         s->name_len = 0;

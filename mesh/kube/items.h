@@ -5,8 +5,8 @@
  *     {"type": "ADDED", "object": ITEM} ...           a watch
  *
  * What surrounds the items is the envelope. An item is made acceptable to tree_parse_json(): large
- * lists that the mesh does not need are emptied, and a NUL becomes U+FFFD. If an item still exceeds
- * a limit, it keeps the members before that one, and gets the member "tooLarge". */
+ * lists that the mesh does not need are emptied, and so is a large part of `metadata`. A NUL
+ * becomes U+FFFD. An item that still exceeds a limit is shortened. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -17,10 +17,12 @@ struct items {
     unsigned item_depth; /* of the members of the current item; 0: there is none */
     unsigned skip_depth; /* of a list whose content is dropped; 0: none */
     bool in_list, in_string, is_escaped, is_too_large, has_ended;
-    size_t mark;      /* length of the item's complete members */
-    size_t escape_at; /* of the last backslash in the item */
-    size_t values;    /* in the item */
-    char name[16];    /* the start of the last string */
+    bool in_metadata;
+    size_t part_at;      /* where the content of the current map or list of `metadata` begins */
+    size_t metadata_end; /* length of the item up to there; 0: it has none yet */
+    size_t escape_at;    /* of the last backslash in the item */
+    size_t values;       /* in the item */
+    char name[16];       /* the start of the last string */
     size_t name_len;
 };
 
@@ -34,3 +36,5 @@ enum items_result {
 void items_init(struct items *s);
 void items_fini(struct items *s);
 enum items_result items_feed(struct items *s, struct gs_slice *bytes); /* consumes from *bytes */
+/* Cuts a complete item off after its `metadata`, and adds the member "tooLarge". */
+void items_shorten(struct items *s);

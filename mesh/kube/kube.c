@@ -12,6 +12,7 @@
 
 #define BATCH_MS 20
 #define TICK_MS 1000
+#define NAMESPACE_WAIT_MS 3000  /* between new watches, while a pod lacks its Namespace */
 #define FRESH_WAIT_MS 3000      /* for the lists, if there is a saved view */
 #define SAVED_OBJECTS_PER_S 500 /* a larger view is saved less often */
 
@@ -118,11 +119,19 @@ static void
 on_slice(struct kube *k, const struct kube_object *o, bool exists)
 {
     const struct cluster_table *known = snapshot_current(k->node->hub)->cluster;
-    size_t from = strlen(o->ns) + 1;
+    const struct kube_object *service =
+        view_find(&k->view, KUBE_SERVICE, o->ns, kube_service_of(o));
+    enum kube_excess excess;
 
-    put_service(k, o->ns, gs_slice(o->key.ptr + from, o->key.len - from - strlen(o->name) - 1));
+    if (!service)
+        return;
+    excess = service->service.excess;
+    put_service(k, o->ns, kube_service_of(o));
+    if (service->service.selector.count == 0 || service->service.excess != excess)
+        k->pods_changed |= kube_reselect(&k->view, service);
+    exists = exists && service->service.selector.count > 0;
     for (size_t i = 0; exists && !k->addresses_changed && i < o->slice.endpoints.count; i++)
-        k->addresses_changed = o->slice.endpoints.items[i].is_expected &&
+        k->addresses_changed = kube_is_pod_address(&o->slice.endpoints.items[i]) &&
                                !cluster_contains(known, &o->slice.endpoints.items[i].addr);
 }
 
@@ -225,11 +234,10 @@ apply_view(struct kube *k)
 {
     if (!k->has_view || !k->is_attached || k->is_applied)
         return;
-    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_KINDS; kind++) {
-        for (size_t i = 0;
-             (kind == KUBE_SERVICE || kind >= KUBE_POLICY) && i < k->view.kinds[kind].count; i++)
-            apply(k, NULL, k->view.kinds[kind].items[i]);
-    }
+    for (size_t i = 0; i < k->view.kinds[KUBE_SERVICE].count; i++)
+        apply(k, NULL, k->view.kinds[KUBE_SERVICE].items[i]);
+    for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
+        kube_sync_policies(k, kind);
     k->view.is_uninstalled = node_pods_is_uninstalled(k->node->pods);
     k->is_applied = k->pods_changed = k->addresses_changed = true;
     if (k->node->pods)
@@ -265,6 +273,16 @@ on_batch(struct gs_timer *t)
     if (!k->is_applied || k->node->duty != NODE_ACTIVE)
         return;
     k->pods_changed |= k->pods_due_ms != 0 && kube_now_ms(k) >= k->pods_due_ms;
+    for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++) {
+        if (k->sources[kind].follows_copies && k->sources[kind].watch.failing_ms == 0)
+            kube_sync_policies(k, kind);
+    }
+    for (size_t i = 0; i < k->view.kinds[KUBE_POD].count; i++) {
+        if (kube_awaits_namespace(&k->view, k->view.kinds[KUBE_POD].items[i]) &&
+            kube_now_ms(k) > NAMESPACE_WAIT_MS)
+            (void)kube_watch_confirm(&k->sources[KUBE_NAMESPACE].watch,
+                                     kube_now_ms(k) - NAMESPACE_WAIT_MS);
+    }
     publish(k);
     kube_writer_run(k);
 }
@@ -321,10 +339,17 @@ on_failed(struct kube_watch *w)
     run_soon(kube_of(w));
 }
 
+static bool
+is_empty(struct kube_watch *w)
+{
+    return kube_of(w)->view.kinds[kind_of(w)].count == 0;
+}
+
 static void
 start_watch(struct kube *k, enum kube_kind kind)
 {
-    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, on_failed };
+    static const struct kube_watch_events events = { on_put, on_deleted, on_listed, on_failed,
+                                                     is_empty };
     const struct kube_resource *r = &kube_resources[kind];
     const char *crd = r->api ? NULL : policy_kind_api(r->policy);
     struct kube_watch *w = &k->sources[kind].watch;

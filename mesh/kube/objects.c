@@ -9,8 +9,10 @@
 
 #define NEW_ARRAY(arena, items, count)                                                             \
     ((items) = gs_arena_zalloc(arena, (count) * sizeof(*(items)) + 1))
+#define PROBES_MAX 64     /* different ports of a pod */
 #define EXCLUDED_MAX 1024 /* ports or ranges of one annotation */
 
+#define MIRROR "kubernetes.io/config.mirror"
 #define PROBE "{httpGet{port},tcpSocket{port},grpc{port}}"
 #define CONTAINER                                                                                  \
     "{name,ports{name,containerPort,protocol},livenessProbe" PROBE ",readinessProbe" PROBE         \
@@ -26,17 +28,18 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
     { "services", "api/v1",
       "metadata{name,namespace},spec{selector,ports{name,port,targetPort,protocol,appProtocol},"
       "clusterIPs,ipFamilies,externalName,sessionAffinity,internalTrafficPolicy,"
-      "publishNotReadyAddresses}" },
+      "publishNotReadyAddresses},status{loadBalancer{ingress{ip,ipMode}}},tooLarge" },
     { "endpointslices", "apis/discovery.k8s.io/v1",
       "metadata{name,namespace,labels{kubernetes.io/service-name}},ports{name,port,protocol},"
-      "endpoints{addresses,conditions,nodeName,zone,targetRef{kind}}" },
+      "endpoints{addresses,conditions,nodeName,zone,targetRef{kind}},tooLarge" },
     { "pods", "api/v1",
       "metadata{name,namespace,uid,labels,deletionTimestamp,ownerReferences{kind,name,controller},"
-      "annotations{gossamer.dev/*,traffic.sidecar.istio.io/*,ambient.istio.io/redirection,"
-      "kubernetes.io/config.mirror}},"
-      "spec{serviceAccountName,hostNetwork,containers" CONTAINER ",initContainers" CONTAINER "},"
+      "annotations{gossamer.dev/*,traffic.sidecar.istio.io/*,ambient.istio.io/redirection," MIRROR
+      "}},"
+      "spec{serviceAccountName,hostNetwork,runtimeClassName,containers" CONTAINER
+      ",initContainers" CONTAINER "},"
       "status{phase,podIPs,conditions{type,status},containerStatuses{containerID},"
-      "initContainerStatuses{containerID}}" },
+      "initContainerStatuses{containerID}},tooLarge" },
     { "destinationrules", NULL, POLICY, POLICY_DESTINATION_RULE },
     { "virtualservices", NULL, POLICY, POLICY_VIRTUAL_SERVICE },
     { "serviceentries", NULL, POLICY, POLICY_SERVICE_ENTRY },
@@ -196,15 +199,10 @@ protocol_of(const struct tree *t, const struct kube_port *p)
     return WORKLOAD_AUTO;
 }
 
+/* out has room for them. */
 static void
 add_ports(struct kube_object *o, const struct tree *t, const char *number, struct kube_ports *out)
 {
-    const struct tree *list = kube_list(t, "ports");
-    struct kube_ports before = *out;
-
-    NEW_ARRAY(&o->arena, out->items, before.count + list->count);
-    if (before.count > 0)
-        memcpy(out->items, before.items, before.count * sizeof(*before.items));
     KUBE_EACH(from, t, "ports") {
         const char *target = kube_text(*from, "targetPort");
         struct kube_port p = { copy(o, kube_text(*from, "name")), port_at(*from, number),
@@ -288,7 +286,21 @@ read_service(struct kube_object *o, const struct tree *t)
     s->external_name = strlen(external) <= HOST_BYTES_MAX ? copy(o, external) : "";
     if (!s->external_name[0])
         s->selector = read_labels(o, tree_at(t, "spec.selector"));
-    add_ports(o, tree_find(t, "spec"), "port", &s->ports);
+    if (kube_list(t, "spec.ports")->count > KUBE_PORTS_MAX) {
+        s->excess = KUBE_EXCESS_PORTS;
+    } else {
+        NEW_ARRAY(&o->arena, s->ports.items, kube_list(t, "spec.ports")->count);
+        add_ports(o, tree_find(t, "spec"), "port", &s->ports);
+    }
+    NEW_ARRAY(&o->arena, s->balancers.items, kube_list(t, "status.loadBalancer.ingress")->count);
+    KUBE_EACH(b, t, "status.loadBalancer.ingress") {
+        struct gs_addr ips[2] = { { 0 } };
+
+        add_ip(ips, gs_slice_str(kube_text(*b, "ip")));
+        if (ips[0].family != 0)
+            s->balancers.items[s->balancers.count++] =
+                (struct kube_balancer){ ips[0], kube_is(*b, "ipMode", "Proxy") };
+    }
     KUBE_EACH(ip, t, "spec.clusterIPs")
         add_ip(s->ips, (*ip)->text);
     s->family = families->count > 0 && is_one_of(families->items[0]->text, "IPv6") ? 6 : 4;
@@ -318,6 +330,11 @@ read_slice(struct kube_object *o, const struct tree *t)
 {
     struct kube_slice *s = &o->slice;
 
+    if (kube_list(t, "ports")->count > KUBE_PORTS_MAX) {
+        o->is_too_large = true;
+        return;
+    }
+    NEW_ARRAY(&o->arena, s->ports.items, kube_list(t, "ports")->count);
     add_ports(o, t, "port", &s->ports);
     NEW_ARRAY(&o->arena, s->endpoints.items, kube_list(t, "endpoints")->count);
     KUBE_EACH(from, t, "endpoints") {
@@ -375,13 +392,13 @@ read_container(struct kube_object *o, const struct tree *c, uint16_t *probes)
                                          "lifecycle.postStart", "lifecycle.preStop" };
     static const char *const ways[] = { "httpGet.port", "tcpSocket.port", "grpc.port" };
     struct kube_pod *p = o->pod;
-    struct kube_ports own = { NULL };
+    struct kube_ports own = { p->ports.items + p->ports.count };
 
     if (is_one_of(gs_slice_str(kube_text(c, "name")),
                   "istio-proxy linkerd-proxy consul-dataplane kuma-sidecar"))
         p->spec.why_not = "it has the sidecar of another mesh";
     add_ports(o, c, "containerPort", &own); /* a probe names a port of its own container */
-    add_ports(o, c, "containerPort", &p->ports);
+    p->ports.count += own.count;
     for (size_t i = 0; i < GS_COUNT(hooks); i++) {
         const char *text = "";
         uint16_t port;
@@ -393,7 +410,7 @@ read_container(struct kube_object *o, const struct tree *c, uint16_t *probes)
         port = port == 0 && text[0] ? kube_port_named(&own, text) : port;
         while (at < p->spec.probes.count && probes[at] != port)
             at++;
-        if (port != 0 && at == p->spec.probes.count)
+        if (port != 0 && at == p->spec.probes.count && at < PROBES_MAX)
             probes[p->spec.probes.count++] = port;
     }
 }
@@ -463,31 +480,80 @@ read_status(struct kube_pod *p, const struct tree *t)
     p->has_ended = kube_is(t, "status.phase", "Succeeded") || kube_is(t, "status.phase", "Failed");
 }
 
+/* Pods without capture for a reason other than their labels. NULL: it is none. */
+static const char *
+why_not_of(const struct tree *t)
+{
+    const char *runtime = kube_text(t, "spec.runtimeClassName");
+
+    if (kube_is(t, "spec.hostNetwork", "true"))
+        return "it uses the host's network";
+    if (metadata(t, "annotations", MIRROR)[0])
+        return "it is a static pod, which has no service account";
+    if (strcmp(metadata(t, "annotations", "ambient.istio.io/redirection"), "enabled") == 0)
+        return "Istio's ztunnel captures it";
+    if (strstr(runtime, "gvisor") || strstr(runtime, "runsc") || strstr(runtime, "kata"))
+        return "its runtime has a network stack of its own";
+    return tree_find(t, "tooLarge") ? "its object is too large" : NULL;
+}
+
+/* kubelet uses a UID of its own for a static pod. Anyone can write the annotation, so it must not
+ * be able to name a pod of the API, whose UID has dashes. */
+static const char *
+uid_of(const struct tree *t)
+{
+    const char *mirrored = metadata(t, "annotations", MIRROR);
+
+    return strspn(mirrored, "0123456789abcdef") == 32 && !mirrored[32]
+               ? mirrored
+               : kube_text(t, "metadata.uid");
+}
+
+static bool
+is_usual(const struct label *l)
+{
+    return gs_slice_find(l->name, '/') < 0 ||
+           gs_slice_starts(l->name, GS_SLICE("app.kubernetes.io/"));
+}
+
+/* A record has room for the first ones, so those that policy usually selects come first. */
+static void
+order_labels(struct kube_labels *all)
+{
+    for (uint32_t i = 0, usual = 0; all->count > KUBE_LABELS_MAX && i < all->count; i++) {
+        struct label l = all->items[i];
+
+        if (is_usual(&l)) {
+            all->items[i] = all->items[usual];
+            all->items[usual++] = l;
+        }
+    }
+}
+
 static void
 read_pod(struct kube_object *o, const struct tree *t)
 {
-    const char *mirrored = metadata(t, "annotations", "kubernetes.io/config.mirror");
     const char *account = kube_text(t, "spec.serviceAccountName");
     struct kube_pod *p = NEW_ARRAY(&o->arena, o->pod, 1);
+    size_t ports = 0;
     uint16_t *probes;
 
-    p->spec = (struct pod_spec){ copy(o, mirrored[0] ? mirrored : kube_text(t, "metadata.uid")),
-                                 o->ns, o->name };
+    p->spec = (struct pod_spec){ copy(o, uid_of(t)), o->ns, o->name, .why_not = why_not_of(t) };
     p->choice = choice_of(t);
     p->workload = workload_of(o, t);
     p->account = name_is_subdomain(gs_slice_str(account)) ? copy(o, account) : "default";
     p->labels = read_labels(o, tree_at(t, "metadata.labels"));
-    p->spec.probes.items = NEW_ARRAY(
-        &o->arena, probes,
-        5 * (kube_list(t, "spec.containers")->count + kube_list(t, "spec.initContainers")->count));
+    order_labels(&p->labels);
+    KUBE_EACH(c, t, "spec.containers")
+        ports += kube_list(*c, "ports")->count;
+    KUBE_EACH(c, t, "spec.initContainers")
+        ports += kube_list(*c, "ports")->count;
+    NEW_ARRAY(&o->arena, p->ports.items, ports);
+    p->spec.probes.items = NEW_ARRAY(&o->arena, probes, PROBES_MAX);
     KUBE_EACH(c, t, "spec.containers")
         read_container(o, *c, probes);
     KUBE_EACH(c, t, "spec.initContainers")
         read_container(o, *c, probes);
-    if (strcmp(metadata(t, "annotations", "ambient.istio.io/redirection"), "enabled") == 0)
-        p->spec.why_not = "Istio's ztunnel captures it";
-    if (kube_is(t, "spec.hostNetwork", "true"))
-        p->spec.why_not = "it uses the host's network";
     read_exclusions(o, t);
     read_status(p, t);
 }
@@ -512,6 +578,7 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     o = gs_zalloc(sizeof(*o));
     gs_arena_init(&o->arena, NULL, 0, 256);
     o->kind = kind;
+    o->is_too_large = tree_find(t, "tooLarge");
     o->ns = copy(o, ns);
     o->key = gs_slice_str(gs_arena_printf(
         &o->arena, "%s/%s%s%s", ns,
@@ -525,6 +592,32 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     gs_buf_fini(&text);
     if (kind < KUBE_POLICY)
         readers[kind](o, t);
+    return o;
+}
+
+struct kube_object *
+kube_object_shortened(enum kube_kind kind, const struct tree *t)
+{
+    const struct tree *shortened;
+    struct kube_object *o;
+    struct gs_arena arena;
+    struct json_out j;
+    struct gs_buf text;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_buf_init(&text, TREE_TEXT_MAX);
+    json_init(&j, &text);
+    json_obj(&j);
+    json_key(&j, "metadata");
+    write_fields(
+        &j, tree_find(t, "metadata"),
+        "name,namespace,uid,generation,creationTimestamp,labels{kubernetes.io/service-name}");
+    json_kbool(&j, "tooLarge", true);
+    json_obj_end(&j);
+    shortened = kube_parse(gs_buf_slice(&text), &arena);
+    o = shortened ? kube_object_new(kind, shortened) : NULL;
+    gs_buf_fini(&text);
+    gs_arena_fini(&arena);
     return o;
 }
 

@@ -7,6 +7,8 @@
 #include "mesh/node/pods.h"
 
 #define KUBE_MESH_LABEL "gossamer.dev/mesh"
+#define KUBE_PORTS_MAX 256                      /* of a Service */
+#define KUBE_LABELS_MAX (POLICY_LABELS_MAX - 1) /* of a pod that are published */
 
 enum kube_kind { /* the saved view has these numbers */
                  KUBE_NAMESPACE,
@@ -56,6 +58,18 @@ struct kube_labels {
     uint32_t count;
 };
 
+struct kube_balancer { /* an address of a Service of type LoadBalancer */
+    struct gs_addr ip;
+    bool is_proxy; /* calls from inside the cluster must pass it, too */
+};
+
+/* The limit that a Service exceeds. kube-proxy then handles what the mesh leaves out. */
+enum kube_excess {
+    KUBE_EXCESS_NONE,
+    KUBE_EXCESS_ENDPOINTS, /* only its meshed pods are used */
+    KUBE_EXCESS_PORTS,     /* it is left out */
+};
+
 struct kube_service {
     struct kube_labels selector; /* empty: it selects no pod */
     struct kube_ports ports;
@@ -63,6 +77,8 @@ struct kube_service {
     const char *external_name; /* "": none */
     uint8_t family;            /* the first one; endpoints of the other one are not used */
     bool has_affinity, is_node_local, publishes_unready;
+    GS_VEC(struct kube_balancer) balancers;
+    enum kube_excess excess; /* also set by services.c */
 };
 
 struct kube_slice {
@@ -83,6 +99,7 @@ struct kube_pod {
     GS_VEC(const struct kube_object *) services; /* that select it; not in the arena */
     bool has_services;                           /* they are current */
     bool is_settled;                             /* it has been captured, or unmeshed */
+    bool is_cut;                                 /* some of its instances exceed a limit */
     uint64_t leave_ms;                           /* its label is gone: when its capture ends */
 };
 
@@ -92,8 +109,9 @@ struct kube_object { /* the arena has everything, also the items of its vectors 
     struct gs_slice key;   /* "NS/NAME"; of a slice "NS/SERVICE/NAME" */
     struct gs_slice text;  /* the kept fields, as JSON */
     enum kube_kind kind;
-    uint32_t epoch; /* see struct kube_watch */
-    union {         /* policy has only its text */
+    bool is_too_large; /* it has only its name */
+    uint32_t epoch;    /* see struct kube_watch */
+    union {            /* policy has only its text */
         struct kube_namespace namespace;
         struct kube_node node;
         struct kube_service service;
@@ -104,6 +122,8 @@ struct kube_object { /* the arena has everything, also the items of its vectors 
 
 /* NULL: it has no valid name. Values that are not valid are left out. */
 struct kube_object *kube_object_new(enum kube_kind kind, const struct tree *t);
+/* The same object with is_too_large. */
+struct kube_object *kube_object_shortened(enum kube_kind kind, const struct tree *t);
 void kube_object_free(struct kube_object *o); /* NULL is fine */
 
 bool kube_selects(const struct kube_service *s, const struct kube_pod *p);

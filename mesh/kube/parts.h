@@ -36,6 +36,7 @@ struct kube_policy { /* an object of the API, or only its copy in gossip */
 struct kube_source { /* the watch of one kind */
     struct kube_watch watch;
     struct kube *kube;
+    bool follows_copies; /* the model has policy from gossip, because the watch was not current */
 };
 
 struct kube {
@@ -70,15 +71,21 @@ kube_now_ms(const struct kube *k)
 
 void kube_put_service(const struct view *v, struct model *m, const char *ns, struct gs_slice name);
 struct cluster_table *kube_addresses(const struct view *v); /* sealed; the caller's reference */
+struct gs_slice kube_service_of(const struct kube_object *slice); /* its name */
+/* Does it count as inside the cluster? Only a private one does, because whoever can write a slice
+ * could otherwise exempt any address from `egress: deny`. */
+bool kube_is_pod_address(const struct model_cluster_endpoint *e);
 bool kube_is_labelled(const struct view *v, const char *ns);
 
 /* ---- workloads.c ---- */
 
 /* Reports all pods for capture. Returns when to call it again; 0: after the next change. */
 uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms);
+/* Its Namespace has not arrived yet, so it is unknown whether it may start without capture. */
+bool kube_awaits_namespace(const struct view *v, const struct kube_object *pod);
 /* The caller owns the reference. */
 struct workload_table *kube_workloads(const struct view *v, const struct node *n);
-/* Call for both versions of a Service that has changed. True: it selects a pod of this node. */
+/* Call for both versions of a Service that has changed. True: it may have a pod here. */
 bool kube_reselect(const struct view *v, const struct kube_object *service);
 
 /* ---- translate.c ---- */
@@ -93,6 +100,8 @@ gs_err kube_translate(enum policy_kind kind, const struct tree *t, struct gs_buf
 
 void kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
 void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
+/* Puts all objects of a kind into the model. */
+void kube_sync_policies(struct kube *k, enum kube_kind kind);
 bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
 void kube_policies_fini(struct kube *k);
 

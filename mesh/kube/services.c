@@ -13,24 +13,32 @@ kube_is_labelled(const struct view *v, const char *ns)
     return o && o->namespace.choice == KUBE_ENABLED;
 }
 
+static size_t
+count_endpoints(struct view_range slices)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < slices.count; i++)
+        count += slices.items[i]->slice.endpoints.count;
+    return count;
+}
+
 /* A slice has the target port under the name of the Service's port. */
 static struct model_cluster_port
 port_of(const struct kube_service *s, const struct kube_port *p, struct view_range slices,
         bool is_labelled, struct gs_arena *a)
 {
-    struct model_cluster_endpoint *all;
-    size_t room = 1, count = 0;
+    struct model_cluster_endpoint *all =
+        gs_arena_alloc(a, (count_endpoints(slices) + 1) * sizeof(*all));
+    size_t count = 0;
 
-    for (size_t i = 0; i < slices.count; i++)
-        room += slices.items[i]->slice.endpoints.count;
-    all = gs_arena_alloc(a, room * sizeof(*all));
     if (s->external_name[0])
         all[count++] = (struct model_cluster_endpoint){
             { .port = p->port }, TIER_HEALTHY, s->external_name, ""
         };
     for (size_t i = 0; i < slices.count && !s->external_name[0]; i++) {
         const struct kube_slice *slice = &slices.items[i]->slice;
-        uint16_t target = kube_port_named(&slice->ports, p->name);
+        uint16_t target = slice->endpoints.count > 0 ? kube_port_named(&slice->ports, p->name) : 0;
 
         for (size_t k = 0; target != 0 && k < slice->endpoints.count; k++) {
             all[count] = slice->endpoints.items[k];
@@ -42,27 +50,41 @@ port_of(const struct kube_service *s, const struct kube_port *p, struct view_ran
     return (struct model_cluster_port){ p->port, p->protocol, all, count };
 }
 
+static void
+fill(const struct view *v, const struct kube_object *o, struct model_cluster_service *out,
+     struct gs_arena *a)
+{
+    struct view_range slices = view_within(v, KUBE_SLICE, o->ns, o->name);
+    const struct kube_service *s = &o->service;
+    struct model_cluster_port *ports = gs_arena_alloc(a, (s->ports.count + 1) * sizeof(*ports));
+    bool fits = count_endpoints(slices) * s->ports.count <= MODEL_NAMESPACE_ENDPOINTS_MAX;
+
+    for (size_t i = 0; i < s->ports.count; i++) /* the model refuses it without reading them */
+        ports[i] = fits ? port_of(s, &s->ports.items[i], slices, kube_is_labelled(v, o->ns), a)
+                        : (struct model_cluster_port){ .endpoint_count =
+                                                           MODEL_NAMESPACE_ENDPOINTS_MAX + 1 };
+    out->ports = ports;
+    out->port_count = s->ports.count;
+    out->has_affinity = s->has_affinity;
+    out->is_node_local = s->is_node_local;
+}
+
 void
 kube_put_service(const struct view *v, struct model *m, const char *ns, struct gs_slice name)
 {
-    const struct kube_object *o = view_find(v, KUBE_SERVICE, ns, name);
+    struct kube_object *o = view_find(v, KUBE_SERVICE, ns, name);
     struct model_cluster_service out = { gs_slice_str(ns), name };
-    struct model_cluster_port *ports;
     struct gs_arena arena;
+    gs_err e;
 
     gs_arena_init(&arena, NULL, 0, 4096);
-    if (o) {
-        const struct kube_service *s = &o->service;
-
-        out.ports = ports = gs_arena_alloc(&arena, (s->ports.count + 1) * sizeof(*ports));
-        for (; out.port_count < s->ports.count; out.port_count++)
-            ports[out.port_count] =
-                port_of(s, &s->ports.items[out.port_count], view_within(v, KUBE_SLICE, ns, o->name),
-                        kube_is_labelled(v, ns), &arena);
-        out.has_affinity = s->has_affinity;
-        out.is_node_local = s->is_node_local;
-    }
-    model_set_cluster_service(m, &out);
+    if (o)
+        fill(v, o, &out, &arena);
+    e = model_set_cluster_service(m, &out);
+    if (out.port_count > 0)
+        o->service.excess = e == GS_E_LIMIT ? KUBE_EXCESS_PORTS
+                            : e == GS_E_OK  ? KUBE_EXCESS_NONE
+                                            : KUBE_EXCESS_ENDPOINTS;
     gs_arena_fini(&arena);
 }
 
@@ -89,6 +111,36 @@ add_service(struct cluster_table *t, const struct kube_object *o)
     (void)snprintf(host, sizeof(host), "%s.%s.svc", o->name, o->ns);
     for (size_t i = 0; i < GS_COUNT(o->service.ips) && o->service.ips[i].family != 0; i++)
         cluster_add(t, &o->service.ips[i], host);
+    for (size_t i = 0; i < o->service.balancers.count; i++) { /* as kube-proxy does */
+        const struct kube_balancer *b = &o->service.balancers.items[i];
+
+        cluster_add(t, &b->ip, b->is_proxy || o->service.is_node_local ? NULL : host);
+    }
+}
+
+struct gs_slice
+kube_service_of(const struct kube_object *slice)
+{
+    size_t from = strlen(slice->ns) + 1;
+
+    return gs_slice(slice->key.ptr + from, slice->key.len - from - strlen(slice->name) - 1);
+}
+
+bool
+kube_is_pod_address(const struct model_cluster_endpoint *e)
+{
+    static const struct cluster_subnet ranges[] = {
+        { { 4, 0, { 10 } }, 8 },        { { 4, 0, { 172, 16 } }, 12 },
+        { { 4, 0, { 192, 168 } }, 16 }, { { 4, 0, { 100, 64 } }, 10 },
+        { { 4, 0, { 198, 18 } }, 15 },  { { 4, 0, { 240 } }, 4 },
+        { { 6, 0, { 0xfc } }, 7 },
+    };
+
+    for (size_t i = 0; e->is_expected && i < GS_COUNT(ranges); i++) {
+        if (gs_addr_in_range(&e->addr, &ranges[i].addr, ranges[i].bits))
+            return !gs_addr_is_metadata(&e->addr);
+    }
+    return false;
 }
 
 struct cluster_table *
@@ -102,9 +154,11 @@ kube_addresses(const struct view *v)
         add_service(t, v->kinds[KUBE_SERVICE].items[i]);
     for (size_t i = 0; i < slices->count; i++) { /* many CNIs do not use the subnets of the Nodes */
         const struct kube_slice *s = &slices->items[i]->slice;
+        const struct kube_object *of =
+            view_find(v, KUBE_SERVICE, slices->items[i]->ns, kube_service_of(slices->items[i]));
 
-        for (size_t k = 0; k < s->endpoints.count; k++) {
-            if (s->endpoints.items[k].is_expected)
+        for (size_t k = 0; of && of->service.selector.count > 0 && k < s->endpoints.count; k++) {
+            if (kube_is_pod_address(&s->endpoints.items[k]))
                 cluster_add(t, &s->endpoints.items[k].addr, NULL);
         }
     }

@@ -168,7 +168,8 @@ kube_translate(enum policy_kind kind, const struct tree *t, struct gs_buf *value
     struct gs_buf text;
 
     if (tree_find(t, "tooLarge")) {
-        (void)gs_buf_printf(refusal, "spec: the object is too large or too deeply nested");
+        (void)gs_buf_printf(refusal, "spec: it is too large, alone or with the others of its "
+                                     "namespace, or has a value that cannot be read");
     } else if (is_for_gateways(kind, t)) {
         return GS_E_NOT_FOUND;
     } else {

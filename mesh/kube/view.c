@@ -8,6 +8,11 @@
 #include "mesh/kube/client.h"
 
 #define KEY_TEXT 400 /* a namespace, a name and two slashes */
+/* Limits of the kept fields, so that one namespace cannot take the memory of all nodes. */
+#define OBJECT_TEXT_MAX (TREE_TEXT_MAX / 2)
+#define POLICY_TEXT_MAX (4 * OBJECT_BYTES_MAX)
+#define NAMESPACE_TEXT_MAX (8u << 20) /* for each kind */
+#define NAMESPACE_POLICY_MAX (2u << 20)
 
 static size_t
 lower_bound(const struct view_range *all, struct gs_slice key)
@@ -21,7 +26,7 @@ is_at(const struct view_range *all, size_t at, struct gs_slice key)
     return at < all->count && gs_slice_eq(all->items[at]->key, key);
 }
 
-const struct kube_object *
+struct kube_object *
 view_find(const struct view *v, enum kube_kind kind, const char *ns, struct gs_slice name)
 {
     const struct view_range *all = &v->kinds[kind];
@@ -72,6 +77,20 @@ remove_moved(struct view *v, const struct kube_object *slice)
     }
 }
 
+static bool
+has_room(const struct view *v, const struct kube_object *o)
+{
+    struct view_range near = view_within(v, o->kind, o->ns, NULL);
+    size_t bytes = o->text.len;
+
+    if (o->kind <= KUBE_NODE)
+        return true;
+    for (size_t i = 0; i < near.count; i++)
+        bytes += strcmp(near.items[i]->name, o->name) != 0 ? near.items[i]->text.len : 0;
+    return o->kind < KUBE_POLICY ? o->text.len <= OBJECT_TEXT_MAX && bytes <= NAMESPACE_TEXT_MAX
+                                 : o->text.len <= POLICY_TEXT_MAX && bytes <= NAMESPACE_POLICY_MAX;
+}
+
 void
 view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epoch)
 {
@@ -79,6 +98,10 @@ view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epo
     struct view_range *all = &v->kinds[kind];
     size_t at;
 
+    if (o && !has_room(v, o)) {
+        kube_object_free(o);
+        o = kube_object_shortened(kind, t);
+    }
     if (!o)
         return;
     if (kind == KUBE_SLICE && !is_at(all, lower_bound(all, o->key), o->key))

@@ -26,8 +26,8 @@ void view_delete(struct view *v, enum kube_kind kind, const struct tree *t);
 void view_sweep(struct view *v, enum kube_kind kind, uint32_t epoch); /* deletes all older ones */
 
 /* ns: "" for a Namespace or a Node. NULL: there is none. */
-const struct kube_object *view_find(const struct view *v, enum kube_kind kind, const char *ns,
-                                    struct gs_slice name);
+struct kube_object *view_find(const struct view *v, enum kube_kind kind, const char *ns,
+                              struct gs_slice name);
 /* The objects of a namespace. service: for slices, those of that Service; else NULL. */
 struct view_range view_within(const struct view *v, enum kube_kind kind, const char *ns,
                               const char *service);

@@ -13,7 +13,9 @@
 #define SETTLED_MS 1000  /* a watch that lasts so long has delivered what was missed */
 #define RETRY_FIRST_MS 100
 #define RETRY_MAX_MS 10000
-#define MISSES_MAX 3 /* a server that starts may briefly lack a CRD */
+/* A server that starts may lack a CRD for a while. Deleting one deletes its objects first. */
+#define MISSES_MIN 3
+#define MISSING_MS 60000
 
 static struct gs_loop *
 loop_of(const struct kube_watch *w)
@@ -104,8 +106,10 @@ on_item(struct kube_request *r, const struct tree *item)
 static void
 keep_version(struct kube_watch *w, const struct tree *t)
 {
-    (void)snprintf(w->resource_version, sizeof(w->resource_version), "%s",
-                   kube_text(t, "metadata.resourceVersion"));
+    const char *version = kube_text(t, "metadata.resourceVersion");
+
+    if (version[0])
+        (void)snprintf(w->resource_version, sizeof(w->resource_version), "%s", version);
 }
 
 static void
@@ -171,8 +175,14 @@ on_not_found(struct kube_watch *w)
         return;
     }
     w->version = 0;
-    if (w->is_missing || ++w->misses == MISSES_MAX)
+    if (w->misses++ == 0)
+        w->missed_ms = loop_of(w)->now_ms;
+    if (w->is_missing ||
+        (w->misses >= MISSES_MIN &&
+         (w->events->is_empty(w) || loop_of(w)->now_ms >= w->missed_ms + MISSING_MS)))
         finish_list(w, true);
+    else if (w->failing_ms == 0)
+        w->failing_ms = loop_of(w)->now_ms;
     retry_later(w);
 }
 
@@ -234,6 +244,8 @@ kube_watch_confirm(struct kube_watch *w, uint64_t since_ms)
 
     if (is_open && w->started_ms <= since_ms)
         renew(w);
+    else if (!w->request.is_active && w->started_ms <= since_ms && w->request.retry_after_ms == 0)
+        gs_loop_arm(loop_of(w), &w->timer, LOOP_TICK_MS);
     return w->failing_ms == 0 && w->started_ms > since_ms &&
            (w->is_missing || (is_open && loop_of(w)->now_ms >= w->started_ms + SETTLED_MS));
 }

@@ -17,6 +17,7 @@ struct kube_watch_events {
     /* A list is complete. Objects that were not put in this `epoch` no longer exist. */
     void (*listed)(struct kube_watch *w);
     void (*failed)(struct kube_watch *w);
+    bool (*is_empty)(struct kube_watch *w); /* has the caller no objects? Only for a CRD */
 };
 
 struct kube_watch {
@@ -38,6 +39,7 @@ struct kube_watch {
     struct kube_request request;
     struct gs_timer timer;
     unsigned version, failures, misses;
+    uint64_t missed_ms; /* the first of the misses */
     bool is_watching, is_renewing;
     char resource_version[64]; /* "": it has to be listed */
     char *next_page;

@@ -9,7 +9,8 @@
 #include "mesh/kube/parts.h"
 #include "mesh/node/workloads.h"
 
-#define UNMESH_MS 3000 /* for other nodes to stop sending through this one */
+#define NAMESPACE_INSTANCES_MAX 1024 /* on one node, which has room for few more records */
+#define UNMESH_MS 3000               /* for other nodes to stop sending through this one */
 
 static bool
 asks_for_mesh(const struct view *v, const struct kube_object *o)
@@ -33,6 +34,13 @@ capture_of(const struct node_pods *pods, const struct kube_object *o)
 
 /* ---- capture ---- */
 
+bool
+kube_awaits_namespace(const struct view *v, const struct kube_object *o)
+{
+    return o->pod->choice == KUBE_UNLABELLED && !o->pod->spec.has_started && !o->pod->is_settled &&
+           !view_find(v, KUBE_NAMESPACE, "", gs_slice_str(o->ns));
+}
+
 uint64_t
 kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms)
 {
@@ -50,7 +58,7 @@ kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms)
         const struct kube_object *o = all->items[i];
         struct kube_pod *p = o->pod;
 
-        if (p->has_ended)
+        if (p->has_ended || kube_awaits_namespace(v, o))
             continue;
         if (must_be_captured(v, o) || !capture_of(pods, o))
             p->leave_ms = 0;
@@ -72,6 +80,14 @@ kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms)
 
 /* ---- the Services of a pod ---- */
 
+/* Without a selector, its slices decide. They cannot name a pod of another namespace: that pod
+ * would be under the policy of this one. */
+static bool
+may_have(const struct kube_service *s, const struct kube_pod *p)
+{
+    return s->selector.count > 0 ? kube_selects(s, p) : !s->external_name[0];
+}
+
 bool
 kube_reselect(const struct view *v, const struct kube_object *service)
 {
@@ -79,7 +95,7 @@ kube_reselect(const struct view *v, const struct kube_object *service)
     bool any = false;
 
     for (size_t i = 0; i < pods.count; i++) {
-        if (kube_selects(&service->service, pods.items[i]->pod)) {
+        if (may_have(&service->service, pods.items[i]->pod)) {
             pods.items[i]->pod->has_services = false;
             any = true;
         }
@@ -96,7 +112,7 @@ find_services(const struct view *v, const struct kube_object *o)
     p->services.count = 0;
     p->has_services = true;
     for (size_t i = 0; i < services.count; i++) {
-        if (kube_selects(&services.items[i]->service, p))
+        if (may_have(&services.items[i]->service, p))
             *GS_VEC_PUSH(&p->services) = services.items[i];
     }
 }
@@ -108,6 +124,7 @@ struct building {
     const struct node *node;
     GS_VEC(struct workload) all;
     GS_VEC(struct workload_port) ports; /* of the current pod */
+    size_t room;                        /* for instances of the current namespace */
     struct gs_arena arena;
 };
 
@@ -147,6 +164,26 @@ add_service(struct building *b, const struct kube_object *service, const struct 
     }
 }
 
+static void
+add_listed(struct building *b, const struct kube_object *service, const struct gs_addr *ip)
+{
+    struct view_range slices = view_within(b->view, KUBE_SLICE, service->ns, service->name);
+    const struct kube_ports *ports = &service->service.ports;
+
+    for (size_t i = 0; i < slices.count; i++) {
+        const struct kube_slice *s = &slices.items[i]->slice;
+
+        for (size_t k = 0; k < s->endpoints.count; k++) {
+            if (!gs_addr_eq(&s->endpoints.items[k].addr, ip))
+                continue;
+            for (const struct kube_port *p = ports->items; p < ports->items + ports->count; p++)
+                add_port(b, service->name, p, *ip, kube_port_named(&s->ports, p->name),
+                         s->endpoints.items[k].tier);
+            return;
+        }
+    }
+}
+
 /* Other nodes wait for the records of pods in a labelled namespace. For other pods they need only
  * the labels, and only for subsets. */
 static bool
@@ -174,20 +211,32 @@ add_pod(struct building *b, const struct kube_object *o)
     struct kube_pod *p = o->pod;
     const struct pod_capture *capture = capture_of(b->node->pods, o);
     const struct gs_addr *ips = capture && capture->ips[0].family != 0 ? capture->ips : p->ips;
-    struct workload w = { o->ns,           p->workload,     p->account,
-                          p->labels.items, p->labels.count, GS_UID_NONE };
+    struct workload w = { o->ns,
+                          p->workload,
+                          p->account,
+                          p->labels.items,
+                          p->labels.count < KUBE_LABELS_MAX ? p->labels.count : KUBE_LABELS_MAX,
+                          GS_UID_NONE };
     bool wanted = must_be_captured(b->view, o);
 
     p->is_settled |= capture || !wanted;
     if (!p->has_services)
         find_services(b->view, o);
     b->ports.count = 0;
-    for (size_t i = 0; i < p->services.count; i++) {
+    p->is_cut = false;
+    for (size_t i = 0; i < p->services.count && !p->is_cut; i++) {
         const struct kube_object *s = p->services.items[i];
 
-        if (capture || wanted || is_needed(b, s))
+        if (s->service.excess == KUBE_EXCESS_PORTS)
+            continue;
+        if (s->service.selector.count == 0 && capture)
+            add_listed(b, s, &ips[ips[0].family != s->service.family]);
+        else if (s->service.selector.count > 0 && (capture || wanted || is_needed(b, s)))
             add_service(b, s, p, ips, p->is_settled ? tier_of(p, &s->service) : TIER_PENDING);
+        p->is_cut = b->ports.count > b->room;
     }
+    b->ports.count = p->is_cut ? b->room : b->ports.count;
+    b->room -= b->ports.count;
     for (size_t i = 0; capture && i < 2; i++)
         add_port(b, POD_SERVICE, &inbound, ips[i], POD_INBOUND_PORT, TIER_HEALTHY);
     if (capture)
@@ -214,8 +263,12 @@ kube_workloads(const struct view *v, const struct node *n)
 
     gs_arena_init(&b.arena, NULL, 0, 4096);
     for (size_t i = 0; i < v->kinds[KUBE_POD].count; i++) {
-        if (!v->kinds[KUBE_POD].items[i]->pod->has_ended)
-            add_pod(&b, v->kinds[KUBE_POD].items[i]);
+        const struct kube_object *o = v->kinds[KUBE_POD].items[i];
+
+        if (i == 0 || strcmp(o->ns, v->kinds[KUBE_POD].items[i - 1]->ns) != 0)
+            b.room = NAMESPACE_INSTANCES_MAX;
+        if (!o->pod->has_ended && !kube_awaits_namespace(v, o))
+            add_pod(&b, o);
     }
     t = workload_table_new(&(struct workload_list){ b.all.items, b.all.count, n->config->node,
                                                     n->config->ns, &n->config->proxy.outbound, 1 });

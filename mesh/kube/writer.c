@@ -93,7 +93,8 @@ needs_copy(struct kube *k, const struct kube_policy *p, uint64_t wait_ms)
 {
     uint64_t since_ms = p->copy_ms > p->changed_ms ? p->copy_ms : p->changed_ms;
 
-    if (gs_slice_eq(gs_buf_slice(&p->value), gs_buf_slice(&p->copy)) ||
+    if (k->sources[p->kind].follows_copies ||
+        gs_slice_eq(gs_buf_slice(&p->value), gs_buf_slice(&p->copy)) ||
         kube_now_ms(k) < since_ms + wait_ms ||
         (p->written_ms > p->changed_ms && kube_now_ms(k) < p->written_ms + TURN_MS))
         return false;

@@ -174,7 +174,7 @@ static void
 builder_init(struct builder *b)
 {
     memset(b, 0, sizeof(*b));
-    gs_map_init(&b->instances, 0); /* only operators choose the keys */
+    gs_map_init(&b->instances, gs_rng_seed_from_system());
     gs_arena_init(&b->arena, NULL, 0, 4096);
 }
 

@@ -45,8 +45,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     items_init(&s);
     gs_arena_init(&arena, NULL, 0, 4096);
     while ((what = items_feed(&s, &bytes)) != ITEMS_MORE && what != ITEMS_INVALID) {
-        const struct tree *t =
-            what == ITEMS_ITEM ? kube_parse(gs_buf_slice(&s.item), &arena) : NULL;
+        const struct tree *t = what == ITEMS_ITEM ? kube_parse_item(&s, &arena) : NULL;
 
         for (enum kube_kind kind = 0; t && kind < KUBE_KINDS; kind++)
             decode(kind, t, &arena);

@@ -1,5 +1,6 @@
 """The watch of the Kubernetes API, against a scripted server. No pod is captured here."""
 import base64
+import functools
 import json
 import shlex
 
@@ -12,6 +13,7 @@ from lib.wait import wait_for
 
 @pytest.fixture
 def api(mesh):
+    mesh.node = functools.partial(mesh.node, egress="deny")  # an unknown name must not reach the DNS
     server = ApiServer(mesh.folder)
     yield server
     server.stop()
@@ -66,12 +68,15 @@ def test_only_unmeshed_pods_get_plaintext(mesh, api):
     api.put(endpoint_slice("web", (plain.host, owner.name), (meshed.host, owner.name)), kube_service("later"))
     answers(caller, "later", status=503)
     assert caller.ask(target="/", host="web").status == 503  # their records are late
-    api.put(pod("a", owner.name, plain.host, {"app": "web", "version": "v1", "gossamer.dev/mesh": "disabled"}),
+    api.put(pod("a", owner.name, plain.host, {
+                **{f"a.example/{i}": "" for i in range(70)}, "app": "web", "version": "v1", "gossamer.dev/mesh": "disabled"}),
             pod("b", owner.name, meshed.host, {"app": "web", "version": "v2"}), routes("web", v1=100))
     wait_for("the route", lambda: "VirtualService" in str(objects(caller)))
     answers(caller, "web", "plain")
     wait_for("both records", lambda: caller.states("web") == {plain.address: "healthy", meshed.address: "pending"})
     assert not meshed.requests
+    assert "default/a" in findings(owner)["limits"]["message"]
+    owner.take_over()
     mesh.node([service("db", v1=vm_app)])
     assert caller.ask(target="/", host="db").body == b"vm"
 
@@ -82,11 +87,16 @@ def test_the_watch_survives_what_servers_do(mesh, api):
     api.fail("pods", 500, 503)
     api.fail("nodes", 429)
     api.put(kube_service("a"), kube_service("gone"))
-    node = mesh.node(kubernetes=api.config(), egress="deny")
+    node = mesh.node(kubernetes=api.config())
 
     api.versions["virtualservices"] = ["v1beta1"]
     api.put(direct("a", 201))
     answers(node, "a", status=201)
+
+    api.versions["virtualservices"], asked = [], len(api.queries("virtualservices"))
+    api.end_watches()
+    wait_for("a fourth round", lambda: len(api.queries("virtualservices")) > asked + 10)
+    assert node.ask(target="/", host="a").status == 201
 
     api.rotate_token()
     api.last_bytes = b'{"type":"ADDED","object":{"metadata":{"name":"cut'
@@ -128,6 +138,26 @@ def test_a_restart_while_the_server_is_down(mesh, api):
     api.start()
 
 
+def test_a_node_without_its_watch_follows_the_others(mesh, api):
+    own = ApiServer(mesh.folder / "own")
+    for server in (api, own):
+        server.put(kube_node("n1"), direct("a", 201), direct("b", 201))
+    mesh.node(kubernetes=api.config())
+    node = mesh.node(kubernetes=own.config())
+    wait_for("the copies", lambda: node.api("GET", "objects/vs/default/b?history=true")["history"])
+    own.stop()
+    wait_for("the failure", lambda: node.logged("kubernetes.failed", resource="virtualservices"))
+    api.put(direct("a", 202))
+    api.delete(direct("b", 201))
+    answers(node, "a", status=202)
+    wait_for("the deletion", lambda: "b" not in objects(node))
+    own.put(direct("a", 203))
+    own.start()
+    answers(node, "b", status=201)
+    assert node.ask(target="/", host="a").status == 203
+    own.stop()
+
+
 def test_policy_reaches_vms_and_refusals_close(mesh, api):
     app = mesh.app("app")
     api.put(kube_node("n1"), namespace("old", labels={"istio-injection": "enabled"}), direct("a", 201))
@@ -157,6 +187,7 @@ def test_split_overrides_a_route_until_its_weights_change(mesh, api):
     api.put(kube_node("n1"), subsets("web", "v1", "v2"), routes("web", v1=100))
     node = mesh.node(kubernetes=api.config())
     vm = mesh.node([service("web", v1=mesh.app("one"), v2=mesh.app("two"))])
+    wait_for("the copies", lambda: vm.cli("get")[0].count(" active ") == 3)
     all_go_to(b"one")
     vm.cli("split", "web", "v2=100")
     assert node.ask(target="/", host="web").body == b"two"

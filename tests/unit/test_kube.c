@@ -97,6 +97,36 @@ an_object_beyond_a_limit_keeps_its_name(void **state)
                             quoted("{" META ",'tooLarge':true} {} {'items':[]} "));
 }
 
+static void
+no_object_stops_a_watch_or_hides(void **state)
+{
+    const struct {
+        const char *object;
+        bool is_shortened;
+    } rows[] = {
+        { META ",'spec':{'x':10000000000000000000}", true },
+        { META ",'spec':{'\\u0000':1,'\\ufffd':2}", true },
+        { TEXT("'metadata':{'annotations':{'a':'%s'},'name':'a'}", repeat("\\u003c", 200000)),
+          false },
+        { TEXT("'metadata':{'labels':{%s'a':''},'name':'a'}", repeat("'b':'',", 200000)), false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct gs_slice bytes = gs_slice_str(quoted(TEXT("{'items':[{%s}]}", rows[i].object)));
+        const struct tree *t;
+        struct items s;
+
+        items_init(&s);
+        assert_int_equal(items_feed(&s, &bytes), ITEMS_ITEM);
+        t = kube_parse_item(&s, &arena);
+        assert_string_equal(kube_text(t, "metadata.name"), "a");
+        assert_int_equal(kube_is(t, "tooLarge", "true"), rows[i].is_shortened);
+        assert_int_equal(items_feed(&s, &bytes), ITEMS_ENVELOPE);
+        items_fini(&s);
+    }
+}
+
 /* ---- objects ---- */
 
 static void
@@ -164,7 +194,7 @@ the_kept_fields_describe_a_pod(void **state)
         KUBE_POD,
         json("{'metadata':{'name':'a','namespace':'b','uid':'api',"
              "'labels':{'" MODEL_UNMESHED_LABEL "':'soon','gossamer.dev/mesh':'enabled'},"
-             "'annotations':{'kubernetes.io/config.mirror':'static','other':'dropped',"
+             "'annotations':{'kubernetes.io/config.mirror':'victim-uid','other':'dropped',"
              "'traffic.sidecar.istio.io/excludeInboundPorts':'81, x,82',"
              "'gossamer.dev/exclude-outbound-ranges':'10.0.0.0/8,,::1'}},"
              "'spec':{'serviceAccountName':'sa','initContainers':[{'name':'istio-proxy'}],"
@@ -178,7 +208,7 @@ the_kept_fields_describe_a_pod(void **state)
 
     (void)state;
     assert_null(strstr(o->text.ptr, "dropped"));
-    assert_string_equal(p->spec.uid, "static");
+    assert_string_equal(p->spec.uid, "api");
     assert_string_equal(p->account, "sa");
     assert_non_null(strstr(p->spec.why_not, "sidecar"));
     assert_true(p->choice == KUBE_ENABLED && p->labels.count == 1 && p->is_ready);
@@ -189,6 +219,19 @@ the_kept_fields_describe_a_pod(void **state)
     assert_int_equal(kube_target_port(&(struct kube_port){ .target_name = "web" }, p), 8080);
     assert_int_equal(kube_target_port(&(struct kube_port){ .target_name = "db" }, p), 0);
     kube_object_free(whole);
+    kube_object_free(o);
+}
+
+static void
+a_large_pod_takes_little_memory(void **state)
+{
+    struct kube_object *o = kube_object_new(
+        KUBE_POD, json(TEXT("{" META ",'spec':{'containers':[{'ports':[%s{}]}%s]}}",
+                            repeat("{'containerPort':1},", 1000), repeat(",{}", 1000))));
+
+    (void)state;
+    assert_int_equal(o->pod->ports.count, 1000);
+    assert_true(o->arena.total < 100000);
     kube_object_free(o);
 }
 
@@ -305,6 +348,117 @@ a_meshed_pod_gets_no_plaintext(void **state)
     model_remove_node(w->model, &n2.id);
     assert_int_equal(model_flush(w->model, model_due_ms(w->model)).rebuilt, 1);
     assert_string_equal(endpoints_of(w, &v, 2000), PLAIN);
+    view_fini(&v);
+}
+
+static const char *
+numbered(const char *before, const char *after, unsigned count)
+{
+    struct gs_buf b;
+    const char *out;
+
+    gs_buf_init(&b, TREE_TEXT_MAX);
+    for (unsigned i = 1; i <= count; i++)
+        (void)gs_buf_printf(&b, "%s%s%u%s", i > 1 ? "," : "", before, i, after);
+    out = TEXT("%s", gs_buf_cstr(&b));
+    gs_buf_fini(&b);
+    return out;
+}
+
+static enum kube_excess
+excess_of(struct world *w, struct view *v, const char *ns, const char *name, unsigned ports)
+{
+    view_put(v, KUBE_SERVICE,
+             json(TEXT("{'metadata':{'name':'%s','namespace':'%s'},'spec':{'ports':[%s]}}", name,
+                       ns, numbered("{'name':'web','port':", "}", ports))),
+             0);
+    kube_put_service(v, w->model, ns, gs_slice_str(name));
+    return view_find(v, KUBE_SERVICE, ns, gs_slice_str(name))->service.excess;
+}
+
+static void
+a_namespace_leaves_room_for_others(void **state)
+{
+    const char *large = TEXT("'spec':'%s'", repeat("x", 200000));
+    struct view v = { .changed = ignore };
+    struct world *w = *state;
+    struct model_counters c;
+
+    put_slice(&v, "a", numbered("{'addresses':['10.0.0.", "']}", 200));
+    assert_int_equal(excess_of(w, &v, "default", "a", 100), KUBE_EXCESS_ENDPOINTS);
+    assert_int_equal(excess_of(w, &v, "default", "a", KUBE_PORTS_MAX + 1), KUBE_EXCESS_PORTS);
+    for (int i = 0; i < MODEL_NAMESPACE_PORTS_MAX / KUBE_PORTS_MAX; i++)
+        assert_int_equal(excess_of(w, &v, "default", TEXT("s%d", i), KUBE_PORTS_MAX),
+                         KUBE_EXCESS_NONE);
+    assert_int_equal(excess_of(w, &v, "default", "s0", KUBE_PORTS_MAX), KUBE_EXCESS_NONE);
+    assert_int_equal(excess_of(w, &v, "default", "b", 1), KUBE_EXCESS_PORTS);
+    assert_int_equal(excess_of(w, &v, "other", "b", 1), KUBE_EXCESS_NONE);
+    model_counters(w->model, &c);
+    assert_int_equal(c.services, MODEL_NAMESPACE_PORTS_MAX + 1);
+
+    for (int i = 0; i < 12; i++)
+        view_put(&v, KUBE_POLICY,
+                 json(TEXT("{'metadata':{'name':'p%d','namespace':'%s'},%s}", i,
+                           i < 11 ? "default" : "other", large)),
+                 0);
+    assert_false(view_find(&v, KUBE_POLICY, "default", GS_SLICE("p9"))->is_too_large);
+    assert_true(view_find(&v, KUBE_POLICY, "default", GS_SLICE("p10"))->text.len < 100);
+    assert_false(view_find(&v, KUBE_POLICY, "other", GS_SLICE("p11"))->is_too_large);
+    view_fini(&v);
+}
+
+static const char *
+place_of(const struct view *v, const char *ip)
+{
+    struct cluster_table *t = kube_addresses(v);
+    const char *out;
+    struct gs_addr a;
+
+    assert_true(gs_addr_parse_ip(&a, gs_slice_str(ip)));
+    out = cluster_host(t, &a)       ? TEXT("%s", cluster_host(t, &a))
+          : cluster_contains(t, &a) ? "inside"
+                                    : "outside";
+    cluster_unref(t);
+    return out;
+}
+
+static void
+a_tenant_cannot_move_an_address_into_the_cluster(void **state)
+{
+    struct view v = { .changed = ignore };
+
+    (void)state;
+    put_slice(&v, "a",
+              "{'addresses':['10.1.0.1'],'targetRef':{'kind':'Pod'}},"
+              "{'addresses':['192.0.2.1'],'targetRef':{'kind':'Pod'}}");
+    assert_string_equal(place_of(&v, "10.1.0.1"), "outside");
+    view_put(
+        &v, KUBE_SERVICE,
+        json(
+            "{" META
+            ",'spec':{'selector':{'a':'b'},'clusterIPs':['10.96.0.1'],'externalIPs':['192.0.2.2']},"
+            "'status':{'loadBalancer':{'ingress':[{'ip':'192.0.2.3'},{'ip':'192.0.2.4','ipMode':'"
+            "Proxy'}]}}}"),
+        0);
+    assert_string_equal(place_of(&v, "10.1.0.1"), "inside");
+    assert_string_equal(place_of(&v, "10.96.0.1"), "a.default.svc");
+    assert_string_equal(place_of(&v, "192.0.2.1"), "outside");
+    assert_string_equal(place_of(&v, "192.0.2.2"), "outside");
+    assert_string_equal(place_of(&v, "192.0.2.3"), "a.default.svc");
+    assert_string_equal(place_of(&v, "192.0.2.4"), "inside");
+    view_fini(&v);
+}
+
+static void
+a_new_pod_waits_for_its_namespace(void **state)
+{
+    struct view v = { .changed = ignore };
+
+    (void)state;
+    view_put(&v, KUBE_POD, json("{" META "}"), 0);
+    assert_true(kube_awaits_namespace(&v, v.kinds[KUBE_POD].items[0]));
+    view_put(&v, KUBE_NAMESPACE, json("{'metadata':{'name':'default'}}"), 0);
+    assert_false(kube_awaits_namespace(&v, v.kinds[KUBE_POD].items[0]));
     view_fini(&v);
 }
 
@@ -431,6 +585,12 @@ main(void)
         cmocka_unit_test_setup_teardown(the_endpoints_of_a_service, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(a_meshed_pod_gets_no_plaintext, world_setup,
                                         world_teardown),
+        cmocka_unit_test(no_object_stops_a_watch_or_hides),
+        cmocka_unit_test(a_large_pod_takes_little_memory),
+        cmocka_unit_test_setup_teardown(a_namespace_leaves_room_for_others, world_setup,
+                                        world_teardown),
+        cmocka_unit_test(a_tenant_cannot_move_an_address_into_the_cluster),
+        cmocka_unit_test(a_new_pod_waits_for_its_namespace),
         cmocka_unit_test(a_refused_policy_names_its_field_and_opens_nothing),
         cmocka_unit_test(defaults_of_real_schemas_are_accepted),
     };

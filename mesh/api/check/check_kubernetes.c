@@ -20,7 +20,7 @@ judge(struct watches *all, const struct kube_watch *w)
 {
     if (w->error.text[0] && w->last_status == 403) {
         check_names_add(&all->forbidden, "list and watch %s", w->plural);
-    } else if (w->error.text[0] || !w->is_listed) {
+    } else if (w->error.text[0] || !w->is_listed || w->misses >= 2) {
         check_names_add(&all->failing, "%s", w->plural);
         if (!all->oldest || w->failing_ms < all->oldest->failing_ms)
             all->oldest = w;
@@ -54,7 +54,9 @@ put_watches(struct check_lines *l, const struct kube *k)
                   "%s, because the watch of %s has been stale for %" PRIu64 " s: %s",
                   k->has_view ? "changes in the cluster have no effect" : "the node is not ready",
                   check_names_text(&all.failing), stale_ms / 1000,
-                  all.oldest->error.text[0] ? all.oldest->error.text : "no response yet");
+                  all.oldest->error.text[0] ? all.oldest->error.text
+                  : all.oldest->misses > 0  ? "not found"
+                                            : "no response yet");
     else if (all.forbidden.count == 0)
         check_put(l, GROUP, "watch", CHECK_OK, NULL,
                   "the watch is current: %zu Services, %zu pods here%s%s",
@@ -100,6 +102,34 @@ put_own_objects(struct check_lines *l, const struct kube *k)
         check_put(l, GROUP, "view", CHECK_WARNING, "df -h",
                   "a restart would need the API server, because the view cannot be saved: %s",
                   k->save_error.text);
+}
+
+static bool
+is_left_out(const struct kube_object *o)
+{
+    return o->is_too_large || (o->kind == KUBE_SERVICE && o->service.excess != KUBE_EXCESS_NONE) ||
+           (o->kind == KUBE_POD && (o->pod->is_cut || o->pod->labels.count > KUBE_LABELS_MAX));
+}
+
+static void
+put_limits(struct check_lines *l, const struct kube *k)
+{
+    struct check_names names = { .count = 0 };
+
+    for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_POLICY; kind++) {
+        const struct view_range *all = &k->view.kinds[kind];
+
+        for (size_t i = 0; i < all->count; i++) {
+            if (is_left_out(all->items[i]))
+                check_names_add(&names, "%s %s/%s", kube_resources[kind].plural, all->items[i]->ns,
+                                all->items[i]->name);
+        }
+    }
+    if (names.count > 0)
+        check_put(l, GROUP, "limits", CHECK_WARNING,
+                  "use fewer ports, endpoints or labels, or spread the objects over namespaces",
+                  "these objects exceed a limit, so the mesh ignores all or part of them: %s",
+                  check_names_text(&names));
 }
 
 static void
@@ -170,6 +200,7 @@ check_kubernetes_put(struct check_lines *l, const struct node *n)
         return;
     put_watches(l, k);
     put_own_objects(l, k);
+    put_limits(l, k);
     put_namespaces(l, &k->view.kinds[KUBE_NAMESPACE]);
     for (size_t i = 0; i < k->policies.count; i++) {
         if (k->policies.items[i]->refusal)

@@ -68,7 +68,10 @@ snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns)
         for (uint32_t i = 0; t->items[k].pod.netns == netns && i < t->items[k].port_count; i++) {
             const struct endpoint *e = target_of(s, &t->items[k], &t->items[k].ports[i]).endpoint;
 
-            if (e && e->guard)
+            /* Without its endpoint, the policy of a pod is unknown. */
+            if (e ? e->guard != NULL
+                  : t->items[k].state == WORKLOAD_DECLARED &&
+                        t->items[k].ports[i].address.port == POD_INBOUND_PORT)
                 return true;
         }
     }

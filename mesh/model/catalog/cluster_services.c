@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/log.h>
 
 #include "mesh/model/catalog/catalog.h"
 
@@ -56,11 +55,7 @@ put_port(struct catalog *c, const struct model_cluster_service *from,
     struct catalog_offer *offer;
     uint64_t hash;
 
-    if (!s) {
-        LOG_ERROR("service.left_out", "service=%.*s.%.*s why=\"there are too many services\"",
-                  GS_SLICE_FMT(from->name), GS_SLICE_FMT(from->ns));
-        return;
-    }
+    GS_ASSERT(s); /* there is room */
     e.instances = gs_calloc(p->endpoint_count + 1, sizeof(*e.instances));
     hash = fill(p, &e) * 4 + from->has_affinity * 2u + from->is_node_local;
     offer = offers_put(c, c->cluster, s, &e, gs_slice(&hash, sizeof(hash)));
@@ -86,15 +81,49 @@ find_removed(const struct catalog *c, const struct model_cluster_service *from)
     return NULL;
 }
 
-void
-model_set_cluster_service(struct model *m, const struct model_cluster_service *s)
+/* One namespace must leave room for the others, and all of them for the services of nodes. */
+static gs_err
+check_room(const struct catalog *c, const struct model_cluster_service *s)
 {
+    size_t at = GS_VEC_LOWER_BOUND(c, x, gs_slice_cmp((*x)->ns, s->ns) < 0);
+    size_t ports = s->port_count, endpoints = 0, all_ports = c->count + s->port_count,
+           all_endpoints;
+
+    for (size_t i = 0; i < s->port_count; i++)
+        endpoints += s->ports[i].endpoint_count;
+    all_endpoints = c->cluster->instances + endpoints;
+    for (; at < c->count && gs_slice_eq(c->items[at]->ns, s->ns); at++) {
+        const struct catalog_offer *o = slices_offer(c->items[at]);
+
+        if (gs_slice_eq(c->items[at]->name, s->name)) {
+            all_ports--;
+            all_endpoints -= o ? o->count : 0;
+        } else {
+            ports++;
+            endpoints += o ? o->count : 0;
+        }
+    }
+    if (ports > MODEL_NAMESPACE_PORTS_MAX || all_ports > SERVICES_MAX / 4 * 3)
+        return GS_E_LIMIT;
+    return endpoints > MODEL_NAMESPACE_ENDPOINTS_MAX || all_endpoints > SLOTS_MAX / 2
+               ? GS_E_TOO_LARGE
+               : GS_E_OK;
+}
+
+gs_err
+model_set_cluster_service(struct model *m, const struct model_cluster_service *from)
+{
+    gs_err e = from->port_count > 0 ? check_room(&m->catalog, from) : GS_E_OK;
+    struct model_cluster_service s = *from;
     struct catalog_offer *removed;
 
-    while ((removed = find_removed(&m->catalog, s)))
+    if (e != GS_E_OK)
+        s.port_count = 0;
+    while ((removed = find_removed(&m->catalog, &s)))
         offers_remove(&m->catalog, removed);
-    for (size_t i = 0; i < s->port_count; i++)
-        put_port(&m->catalog, s, &s->ports[i]);
+    for (size_t i = 0; i < s.port_count; i++)
+        put_port(&m->catalog, &s, &s.ports[i]);
+    return e;
 }
 
 bool

@@ -153,7 +153,8 @@ count_instances(struct catalog *c, struct catalog_owner *o, size_t added, size_t
 {
     GS_ASSERT(o->instances >= removed);
     o->instances = o->instances + added - removed;
-    c->instances = c->instances + added - removed;
+    if (o != c->cluster) /* it has limits of its own */
+        c->instances = c->instances + added - removed;
 }
 
 struct catalog_offer *

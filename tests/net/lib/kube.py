@@ -141,13 +141,14 @@ class ApiServer:
 
     def __init__(self, folder, host=None):
         self.address, self.account = (host or new_address(), 6443), folder / "account"
-        self.objects, self.history, self.requests = {}, [("ADDED", namespace("default"))], []
+        self.objects, self.history, self.requests = {}, [], []
         self.failures = {}  # plural: the statuses of its next requests
         self.forbidden = set()  # plurals
         self.versions = {}  # plural: the only versions that are served
         self.compacted = self.era = 0
         self.changed = threading.Condition()
-        self.account.mkdir()
+        self.put(namespace("default"))
+        self.account.mkdir(parents=True)
         (self.account / "namespace").write_text(OWN_NAMESPACE)
         self.rotate_token()
         self.tls = self._certify(Issuer())
