@@ -274,6 +274,18 @@ needs_listeners(const struct node_pods *p, uint64_t netns)
     return is_workload(p, netns);
 }
 
+/* Before that, a worker may have the pod, but not the endpoints and guards that come with it. A
+ * process that takes over has all of them before it accepts. */
+static bool
+is_served(const struct node_pods *p, uint64_t netns)
+{
+    for (size_t i = 0; i < p->pods.count; i++) {
+        if (p->pods.items[i]->plan.served == netns)
+            return true;
+    }
+    return p->state == PODS_STARTING;
+}
+
 static void
 close_unadded(struct listeners_of *l)
 {
@@ -294,7 +306,7 @@ update_listeners(struct node_pods *p)
                 proxy_pod_remove(p->node->proxy, l->netns);
             close_unadded(l);
             GS_VEC_REMOVE(&p->listeners, i);
-        } else if (!l->is_added && p->node->proxy) {
+        } else if (!l->is_added && p->node->proxy && is_served(p, l->netns)) {
             proxy_pod_add(p->node->proxy, l->netns, l->fds, l->count);
             l->is_added = true;
         }
@@ -399,13 +411,17 @@ update(struct gs_defer *d)
     if (!p->node->hub)
         return;
     update_listeners(p); /* first, or workers would refuse the open connections of a released pod */
-    if (p->has_changed && p->changed)
+    if (p->has_changed && p->changed) {
         p->changed(p->arg);
+        (void)node_records_flush(p->node->records);
+    }
     p->has_changed = false;
-    if (p->state == PODS_STARTING || !p->has_list || !gs_fsm_is(&p->node->phase, NODE_READY))
+    if (p->state == PODS_STARTING || !p->has_list)
         return;
     if (!p->are_namespaces_saved && !gs_timer_armed(&p->save_again))
         save_namespaces(p);
+    if (!gs_fsm_is(&p->node->phase, NODE_READY))
+        return;
     for (size_t i = 0; i < p->pods.count; i++) {
         if (p->pods.items[i]->name)
             send_plan(p, p->pods.items[i]);
@@ -547,9 +563,9 @@ node_pods_start(struct node_pods *p)
 {
     if (!p)
         return;
+    update_listeners(p); /* before the old process passes on its connections */
     p->state = PODS_WAITING;
     send_message(p, WIRE_ACTIVE, GS_SLICE(""));
-    update_listeners(p); /* before the old process passes on its connections */
     node_pods_update(p);
 }
 

@@ -33,7 +33,7 @@ struct pod_list { /* all borrowed */
 
 struct pod_capture {
     uint64_t netns;        /* as in struct workload_pod */
-    struct gs_addr ips[2]; /* found in the namespace; family 0: none */
+    struct gs_addr ips[2]; /* of a new pod; family 0: none, so use those of the API */
 };
 
 /* These accept NULL, which is node.pods without a parent. */

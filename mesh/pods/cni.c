@@ -139,3 +139,17 @@ cni_wrap(struct gs_slice configuration, struct gs_buf *out)
     (void)gs_buf_put_slice(out, configuration);
     (void)gs_buf_put_str(out, "]}\n");
 }
+
+bool
+cni_plugin_type(struct gs_slice list, size_t index, struct gs_slice *type)
+{
+    struct gs_slice rest = cni_member(list, "plugins"), plugin;
+
+    for (size_t i = 0; take(&rest, i == 0 ? '[' : ',') && take_value(&rest, &plugin); i++) {
+        if (i == index) {
+            *type = cni_string(plugin, "type");
+            return true;
+        }
+    }
+    return false;
+}

@@ -83,13 +83,33 @@ read_file(const char *dir, const char *name, struct gs_buf *out, struct gs_why *
     return e == GS_E_OK ? e : gs_refuse(why, e, "%s %s", path, reason.text);
 }
 
+/* If the runtime looks for plugins in another folder, our entry would block all pods. */
+static bool
+has_other_plugins(const char *bin_dir, struct gs_slice list)
+{
+    char path[PATH_MAX];
+    struct gs_slice type;
+    struct stat st;
+
+    for (size_t i = 0; cni_plugin_type(list, i, &type); i++) {
+        (void)snprintf(path, sizeof(path), "%s/%.*s", bin_dir, GS_SLICE_FMT(type));
+        if (type.len > 0 && !gs_slice_eq(type, GS_SLICE(CNI_PLUGIN)) && lstat(path, &st) == 0)
+            return true;
+    }
+    return false;
+}
+
 static gs_err
-install_program(const char *bin_dir, struct gs_why *why)
+install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
 {
     char self[PATH_MAX] = "", path[PATH_MAX];
     struct gs_buf program;
     gs_err e;
 
+    if (!has_other_plugins(bin_dir, list))
+        return gs_refuse(why, GS_E_NOT_FOUND,
+                         "%s has none of the network's plugins, so the runtime uses another folder",
+                         bin_dir);
     (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
     gs_buf_init(&program, PROGRAM_BYTES_MAX);
     e = read_file(dirname(self), CNI_PLUGIN, &program, why);
@@ -117,12 +137,13 @@ list_for(const char *name, char out[NAME_MAX + 1])
     return out;
 }
 
-/* entry: empty to remove it. */
+/* entry: empty to remove it. The program comes first: a missing plugin blocks all pods. */
 static gs_err
-edit(const char *dir, const char *name, struct gs_slice entry, bool *changed, struct gs_why *why)
+edit(const struct entry_options *o, const char *name, struct gs_slice entry, bool *changed,
+     struct gs_why *why)
 {
     char derived[NAME_MAX + 1], path[PATH_MAX];
-    const char *list = list_for(name, derived);
+    const char *dir = o->conf_dir, *list = list_for(name, derived);
     struct gs_buf text, wrapped, edited;
     struct gs_why reason;
     gs_err e;
@@ -137,6 +158,8 @@ edit(const char *dir, const char *name, struct gs_slice entry, bool *changed, st
         if (e != GS_E_OK)
             (void)gs_refuse(why, e, "cannot use %s/%s: %s", dir, name, reason.text);
     }
+    if (e == GS_E_OK && entry.len > 0)
+        e = install_program(o->bin_dir, gs_buf_slice(&edited), why);
     *changed = e == GS_E_OK && !has_content(join(path, dir, list), gs_buf_slice(&edited));
     if (*changed)
         e = replace(dir, list, gs_buf_slice(&edited), 0600, list == name ? &text : NULL, why);
@@ -179,7 +202,7 @@ remove_from(void *arg, const char *name)
     if (ends(name, DERIVED))
         e = gs_file_delete(join(path, f->dir, name), &why);
     else if (ends(name, ".conflist"))
-        e = edit(f->dir, name, GS_SLICE(""), &changed, &why);
+        e = edit(&(struct entry_options){ f->dir }, name, GS_SLICE(""), &changed, &why);
     if (e != GS_E_OK && e != GS_E_MALFORMED && e != GS_E_NOT_FOUND)
         f->result = gs_refuse(f->why, e, "%s", why.text);
 }
@@ -198,25 +221,24 @@ put_entry(const struct entry_options *o, struct gs_buf *out)
     json_obj_end(&j);
 }
 
-/* The program comes first: a listed plugin that is missing blocks all pods. */
 gs_err
 entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
 {
     struct folder f = { .dir = o->conf_dir, .kept = "" };
     char derived[NAME_MAX + 1];
     struct gs_buf entry;
-    gs_err e = install_program(o->bin_dir, why);
+    gs_err e;
 
     *changed = false;
     gs_buf_init(&entry, CNI_BYTES_MAX);
     put_entry(o, &entry);
     gs_dir_list(o->conf_dir, find_first, &f);
-    if (f.first[0])
+    if (f.first[0]) {
         f.kept = list_for(f.first, derived);
-    if (e == GS_E_OK && !f.first[0])
+        e = edit(o, f.first, gs_buf_slice(&entry), changed, why);
+    } else {
         e = gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", o->conf_dir);
-    else if (e == GS_E_OK)
-        e = edit(o->conf_dir, f.first, gs_buf_slice(&entry), changed, why);
+    }
     gs_dir_list(o->conf_dir, remove_from, &f);
     gs_buf_fini(&entry);
     return e;

@@ -33,6 +33,7 @@
 #define PATH_TEXT 256
 #define STANDBY_MS 2000
 #define INHERIT_MS 10000
+#define SERVE_MS 10000 /* for the workers to serve the pods that run already */
 #define ASK_MS 5000
 #define ENTRY_SOON_MS 10 /* after a change of the folder; its writer may not have finished */
 #define ENTRY_AGAIN_MS 2000
@@ -79,6 +80,7 @@ struct parent {
     int pid;                        /* of the node; 0: none runs */
     bool is_stopping;               /* it has got SIGTERM */
     bool has_retired;               /* this pod has handed over, maybe in an earlier container */
+    uint64_t ready_ms;              /* from then on, it is ready even if a pod is not served yet */
     bool has_entry;                 /* the CNI entry was installed at least once */
     unsigned crashes;
     uint64_t crashes_since_ms;
@@ -183,6 +185,14 @@ on_conf_dir(uv_fs_event_t *h, const char *name, int events, int status)
     gs_loop_arm(p->loop, &p->entry, ENTRY_SOON_MS);
 }
 
+/* Also while the node is not ready, because the pods of meshed namespaces must wait for it. */
+static bool
+keeps_entry(const struct parent *p)
+{
+    return !p->status.proof.text[0] && !p->status.is_uninstalled &&
+           (gs_fsm_is(&p->fsm, SERVING) || (gs_fsm_is(&p->fsm, STARTING) && !p->predecessor));
+}
+
 static void
 on_entry(struct gs_timer *t)
 {
@@ -193,7 +203,7 @@ on_entry(struct gs_timer *t)
     struct gs_why why = { "" };
     bool changed;
 
-    if (p->table.duty != TABLE_CAPTURING)
+    if (!keeps_entry(p))
         return;
     (void)snprintf(namespaces, sizeof(namespaces), "%s/" NAMESPACES_FILE, p->o->state_dir);
     (void)uv_fs_event_start(&p->conf_dir, on_conf_dir, o.conf_dir, 0); /* unless it runs */
@@ -212,7 +222,6 @@ on_entry(struct gs_timer *t)
         gs_loop_arm(p->loop, t, ENTRY_AGAIN_MS);
     p->status.cni = why;
     send_status(p);
-    gs_trim();
 }
 
 /* ---- the node ---- */
@@ -231,6 +240,7 @@ become_active(struct parent *p)
     if (symlink(strrchr(p->paths.own, '/') + 1, temporary) != 0 ||
         rename(temporary, p->paths.active) != 0)
         LOG_ERROR("pods.no_link", "path=%s why=\"%s\"", p->paths.active, strerror(errno));
+    on_entry(&p->entry);
 }
 
 /* Plugins that wait connect again, and so reach the new parent. */
@@ -278,7 +288,8 @@ on_serving_message(struct parent *p, const struct gs_message *m)
     } else if (m->type == WIRE_COMPLETE) {
         if (!p->status.proof.text[0])
             table_set_duty(&p->table, p->status.is_uninstalled ? TABLE_REMOVING : TABLE_CAPTURING);
-        on_entry(&p->entry);
+        p->ready_ms = p->loop->now_ms + SERVE_MS;
+        gs_trim();
     } else if (m->type == WIRE_STOPPING) {
         table_set_duty(&p->table, TABLE_RELEASING);
     } else if (m->type == WIRE_RETIRED) {
@@ -356,8 +367,10 @@ start_node(struct parent *p)
     p->pid = child_start(p->o->node_arguments, ends[1], p->table.sockets.ends[1]);
     (void)gs_refuse(&why, GS_E_IO, "cannot start the node: %s", strerror(errno));
     close(ends[1]);
-    if (p->pid > 0)
+    if (p->pid > 0) {
+        on_entry(&p->entry);
         return;
+    }
     gs_channel_close(p->table.node);
     table_set_node(&p->table, NULL);
     end(p, why.text);
@@ -427,7 +440,7 @@ on_deadline(struct gs_timer *t)
 /* ---- clients ---- */
 
 static const char *
-why_not_ready(const struct parent *p)
+why_not_ready(struct parent *p)
 {
     if (p->has_retired || p->status.is_uninstalled)
         return "";
@@ -437,7 +450,11 @@ why_not_ready(const struct parent *p)
         return "the node is starting";
     if (p->table.duty == TABLE_WAITING)
         return "the node waits for other nodes, or for the API server; see gossamer check";
-    return p->table.duty == TABLE_CAPTURING ? "" : "the node is stopping";
+    if (p->table.duty != TABLE_CAPTURING)
+        return "the node is stopping";
+    if (table_is_served(&p->table))
+        p->ready_ms = 0;
+    return p->loop->now_ms >= p->ready_ms ? "" : "the running pods are being captured";
 }
 
 /* A retired parent has no pods, but the link leads here if its successor died too early. */
@@ -462,7 +479,7 @@ on_request(void *arg, const struct gs_message *m)
 
     if (m->type == CONTROL_ADD && !p->has_retired && wire_read_uid(m->bytes, uid)) {
         if (!table_add(&p->table, uid, m->fd, c->channel))
-            send_text(c->channel, CONTROL_WAIT, "its network namespace is not one of a pod");
+            close_client(c); /* the plugin decides by the pod's namespace */
         return;
     }
     if (m->fd >= 0)

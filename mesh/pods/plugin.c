@@ -20,8 +20,8 @@
 #include "mesh/pods/cni.h"
 #include "mesh/pods/wire.h"
 
-#define MESHED_MS 10000
-#define UNMESHED_MS 2000 /* the pod may have a label of its own */
+#define LONG_MS 10000 /* also covers a watch that connects again */
+#define SHORT_MS 2000 /* for a parent that hangs, or whose node is not ready */
 #define RETRY_MS 50
 #define CODE_BAD_ENVIRONMENT 4 /* the error codes of the specification */
 #define CODE_BAD_CONTENT 6
@@ -32,6 +32,7 @@ struct request {
     bool is_meshed;
     int64_t begun_ms;
     struct gs_why why; /* it is not captured yet */
+    bool is_unknown;   /* to the node; its namespace may be new, or it may have a label itself */
 };
 
 static int64_t
@@ -46,7 +47,7 @@ now_ms(void)
 static int
 left_ms(const struct request *r)
 {
-    int64_t left = r->begun_ms + (r->is_meshed ? MESHED_MS : UNMESHED_MS) - now_ms();
+    int64_t left = r->begun_ms + (r->is_meshed || r->is_unknown ? LONG_MS : SHORT_MS) - now_ms();
 
     return left > 0 ? (int)left : 0;
 }
@@ -114,6 +115,10 @@ await_start(int fd, struct request *r)
            read(fd, &h, sizeof(h)) == sizeof(h) && h.len < sizeof(r->why.text)) {
         if (h.type == CONTROL_START)
             return true;
+        if (h.type == CONTROL_UNKNOWN) {
+            r->is_unknown = true;
+            continue;
+        }
         r->is_meshed = true;
         r->why = (struct gs_why){ "" };
         if (read(fd, r->why.text, h.len) != (ssize_t)h.len)

@@ -19,8 +19,7 @@ gs_err sandbox_setup(struct gs_why *why) GS_MUST_CHECK;
 bool sandbox_enter(int fd); /* false: see errno */
 void sandbox_leave(void);
 
-/* Takes the descriptor. GS_E_DENIED: it is the host's namespace, one that a user without privileges
- * has made, or no network namespace at all. */
+/* Takes the descriptor. GS_E_DENIED: it is the host's namespace, or no network namespace at all. */
 gs_err sandbox_open(struct sandbox *s, int fd) GS_MUST_CHECK;
 /* Ends the redirects, unless another process has the sockets too. The guard and the routes stay. */
 void sandbox_close(struct sandbox *s);

@@ -3,13 +3,17 @@
 
 #include <fcntl.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#include <linux/nsfs.h>
 
 #include <gossamer/base/file.h>
 
 #define TEXT_BYTES_MAX 16384
 #define PATH_TEXT 64
+#define POD_UIDS 65536     /* the range of a pod with hostUsers: false starts at a multiple */
 #define STARTTIME_FIELD 20 /* in /proc/PID/stat, counted from the end of the name */
 
 /* "pod<UID>" with the cgroupfs driver; "kubepods-burstable-pod<U_I_D>.slice" with systemd's. */
@@ -148,6 +152,21 @@ scan_find(const struct scan *s, const char *uid, uint64_t netns)
     return oldest;
 }
 
+/* A user of the host could get a pod's identity with a cgroup that has its UID, but needs a user
+ * namespace for that. Some runtimes give those of pods to the pod's first uid. */
+static bool
+is_made_by_runtime(int netns)
+{
+    int users = ioctl(netns, NS_GET_USERNS);
+    uid_t owner = 1;
+
+    if (users < 0)
+        return false;
+    (void)ioctl(users, NS_GET_OWNER_UID, &owner);
+    close(users);
+    return owner == 0 || owner % POD_UIDS == 0;
+}
+
 /* Another process may have the pid by now. */
 int
 scan_open(const struct scan_item *item)
@@ -156,7 +175,7 @@ scan_open(const struct scan_item *item)
     int fd = open(path_of(item->pid, "ns/net", path), O_RDONLY | O_CLOEXEC);
     struct stat st;
 
-    if (fd < 0 || (fstat(fd, &st) == 0 && st.st_ino == item->netns))
+    if (fd < 0 || (fstat(fd, &st) == 0 && st.st_ino == item->netns && is_made_by_runtime(fd)))
         return fd;
     close(fd);
     return -1;

@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/buf.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 
@@ -58,6 +57,7 @@ close_box(struct pod *p)
     sandbox_close(&p->box);
     p->applied = p->announced = p->report.netns = 0;
     p->report.is_timely = false;
+    memset(p->report.ips, 0, sizeof(p->report.ips));
     p->pid = 0;
 }
 
@@ -108,15 +108,29 @@ send_listeners(struct pod *p)
     p->announced = l.netns;
 }
 
+/* The node must get all pods of a change at once, or the first ones would call the others as if
+ * those were not meshed. */
 static void
-send_report(struct pod *p)
+send_reports(struct gs_defer *d)
 {
-    if (!p->table->node)
-        return;
-    gs_channel_send(
-        p->table->node,
-        &(struct gs_message){ WIRE_REPORTS, -1, gs_slice(&p->report, sizeof(p->report)) });
-    send_listeners(p);
+    struct table *t = GS_CONTAINER(d, struct table, send);
+
+    if (t->node) {
+        gs_channel_send(t->node,
+                        &(struct gs_message){ WIRE_REPORTS, -1, gs_buf_slice(&t->reports) });
+        EACH_POD(p, t)
+        send_listeners(p);
+    }
+    gs_buf_fini(&t->reports);
+}
+
+static void
+report(struct pod *p)
+{
+    if (p->report.netns != p->announced)
+        p->announced = 0;
+    (void)gs_buf_put(&p->table->reports, &p->report, sizeof(p->report));
+    gs_loop_defer(p->table->loop, &p->table->send);
 }
 
 /* ---- one pod ---- */
@@ -171,7 +185,6 @@ apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
     p->applied = hash;
     p->report.is_timely = p->report.is_timely || p->box.had_rules;
     p->report.netns = plan->mode != POD_DIRECT ? p->box.netns : 0;
-    memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
     sockets_allow(&p->table->sockets, &p->box);
     if (p->report.netns && !was_captured)
         hand_over(p);
@@ -206,7 +219,7 @@ reconcile(struct pod *p)
     }
     p->report.error = e == GS_E_OK ? (struct gs_why){ "" } : why;
     if (memcmp(&former, &p->report, sizeof(former)) != 0)
-        send_report(p);
+        report(p);
     answer_plugin(p, &plan);
 }
 
@@ -233,7 +246,7 @@ look_up(struct pod *p, const struct scan *s)
     if (item && item->netns != p->box.netns && sandbox_open(&box, scan_open(item)) == GS_E_OK) {
         close_box(p);
         p->box = box;
-        send_report(p);
+        report(p);
     }
     if (item && item->netns == p->box.netns)
         p->pid = item->pid;
@@ -261,7 +274,7 @@ on_scan(struct gs_timer *timer)
             reconcile(p);
         } else if (!p->plugin && t->loop->now_ms >= p->kept_until_ms) {
             close_box(p);
-            send_report(p);
+            report(p);
             drop(p);
         }
     }
@@ -321,26 +334,20 @@ table_set_duty(struct table *t, enum table_duty duty)
         on_scan(&t->scan);
 }
 
-/* The reports come first, and in one message: a node that takes over needs all from its start. */
+/* The reports precede the start of the node, because one that takes over needs them at once. */
 void
 table_set_node(struct table *t, struct gs_channel *node)
 {
-    struct gs_buf reports;
-
     t->node = node;
-    if (!node)
-        return;
-    gs_buf_init(&reports, CHANNEL_BYTES_MAX);
+    gs_buf_fini(&t->reports);
     EACH_POD(p, t)
     {
         p->has_plan = false;
         p->announced = 0;
-        (void)gs_buf_put(&reports, &p->report, sizeof(p->report));
+        report(p);
     }
-    gs_channel_send(node, &(struct gs_message){ WIRE_REPORTS, -1, gs_buf_slice(&reports) });
-    gs_buf_fini(&reports);
-    EACH_POD(p, t)
-    send_listeners(p);
+    gs_defer_cancel(&t->send);
+    send_reports(&t->send);
 }
 
 void
@@ -355,6 +362,17 @@ table_plan(struct table *t, const struct pod_plan *plan)
     reconcile(p);
     if (!p->box.netns && !p->is_clean)
         scan_soon(t);
+}
+
+bool
+table_is_served(const struct table *t)
+{
+    EACH_POD(p, t)
+    {
+        if (p->has_plan && p->report.netns && p->plan.served != p->report.netns)
+            return false;
+    }
+    return true;
 }
 
 void
@@ -381,12 +399,16 @@ table_add(struct table *t, const char *uid, int fd, struct gs_channel *plugin)
     } else {
         close_box(p);
         p->box = box;
+        sandbox_find_addresses(&p->box);
+        memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
         p->report.is_timely = true;
-        send_report(p);
+        report(p);
     }
     if (!p)
         return false;
     p->plugin = plugin;
+    if (!p->has_plan && t->duty == TABLE_CAPTURING && strchr(uid, '-')) /* not a static pod */
+        gs_channel_send(plugin, &(struct gs_message){ CONTROL_UNKNOWN, -1 });
     reconcile(p);
     return true;
 }
@@ -430,12 +452,10 @@ table_inherit(struct table *t, const struct gs_message *m)
         p->box.listeners[p->box.listener_count++] = m->fd;
     } else if (p && p->box.netns && m->type == CONTROL_NFTABLES && !has_rules(p)) {
         p->box.nftables = m->fd;
-        sandbox_find_addresses(&p->box);
-        memcpy(p->report.ips, p->box.ips, sizeof(p->box.ips));
         p->report.netns = p->box.listener_count > 0 ? p->box.netns : 0;
         p->report.is_timely = true;
         sockets_allow(&t->sockets, &p->box);
-        send_report(p);
+        report(p);
         reconcile(p);
     } else if (m->fd >= 0) {
         close(m->fd);
@@ -450,6 +470,8 @@ table_init(struct table *t, struct gs_loop *loop, struct gs_why *why)
     *t = (struct table){ .loop = loop };
     gs_list_init(&t->pods);
     gs_timer_init(&t->scan, on_scan);
+    gs_defer_init(&t->send, send_reports);
+    gs_buf_init(&t->reports, CHANNEL_BYTES_MAX);
     return sockets_start(&t->sockets, why);
 }
 
@@ -464,5 +486,7 @@ table_clear(struct table *t)
 void
 table_fini(struct table *t)
 {
+    gs_defer_cancel(&t->send);
+    gs_buf_fini(&t->reports);
     sockets_stop(&t->sockets);
 }

@@ -5,6 +5,7 @@
  *       from /proc or an old parent                        └─▶ descriptors ─▶ a new parent */
 #pragma once
 
+#include <gossamer/base/buf.h>
 #include <gossamer/base/channel.h>
 
 #include "mesh/pods/sockets.h"
@@ -39,6 +40,8 @@ struct table {
         TABLE_RETIRED,   /* it only serves sockets */
     } duty;
     struct gs_timer scan;
+    struct gs_buf reports; /* that wait for `send` */
+    struct gs_defer send;
 };
 
 gs_err table_init(struct table *t, struct gs_loop *loop, struct gs_why *why) GS_MUST_CHECK;
@@ -48,6 +51,7 @@ void table_set_duty(struct table *t, enum table_duty duty);
 /* Sends it all pods. NULL: the node has exited. Its pods stay captured for the next one. */
 void table_set_node(struct table *t, struct gs_channel *node);
 void table_plan(struct table *t, const struct pod_plan *plan);
+bool table_is_served(const struct table *t); /* do the workers serve all captured pods? */
 void table_forget(struct table *t, const char *uid);
 
 /* The CNI plugin reports a new namespace. Takes the descriptor, and borrows the channel until

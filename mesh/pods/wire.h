@@ -64,10 +64,10 @@ struct pod_plan { /* what the node asks for; compared with memcmp(), so clear th
 
 struct pod_report { /* what the parent has done; compared in the same way */
     char uid[POD_UID_TEXT];
-    uint64_t netns; /* 0: the pod is not captured */
-    struct gs_addr ips[2];
-    bool is_timely;      /* it came from the plugin, or an earlier parent had captured it */
-    struct gs_why error; /* why it differs from the plan; empty: it does not */
+    uint64_t netns;        /* 0: the pod is not captured */
+    struct gs_addr ips[2]; /* only from before its containers ran, which may change them */
+    bool is_timely;        /* it came from the plugin, or an earlier parent had captured it */
+    struct gs_why error;   /* why it differs from the plan; empty: it does not */
 };
 
 struct pod_listener {
@@ -99,4 +99,5 @@ enum control {
     CONTROL_LISTENER,
     CONTROL_NFTABLES, /* ends the pod */
     CONTROL_ALL_SENT,
+    CONTROL_UNKNOWN, /* to the plugin: the watch has not reported the pod yet, but should soon */
 };

@@ -81,6 +81,7 @@ class Pod:
             threading.Thread(target=self._accept, args=(listener, ), daemon=True).start()
         self.manifest = kube.pod(name, "n1", self.ip, {"app": name, **(labels or {})}, ns, containers=[
             {"name": "app", "livenessProbe": {"tcpSocket": {"port": PROBE_PORT}}}])
+        self.manifest["status"]["podIPs"].append({"ip": self.ip6})
         self.manifest["metadata"].update(uid=self.uid, annotations=annotations or {})
 
     def inside(self, function, *args):
@@ -107,12 +108,12 @@ class Pod:
         self.machine.api.put(self.manifest)
         return self
 
-    def add(self):
+    def add(self, netns=None):
         """Starts the installed plugin, as a container runtime does."""
         config = json.loads(min(self.machine.conf.iterdir()).read_text())["plugins"][-1]
         ns = self.manifest["metadata"]["namespace"]
         p = subprocess.Popen(self.machine.bin / config["type"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={
-            "CNI_COMMAND": "ADD", "CNI_NETNS": f"/proc/{self.process.pid}/ns/net",
+            "CNI_COMMAND": "ADD", "CNI_NETNS": netns or f"/proc/{self.process.pid}/ns/net",
             "CNI_ARGS": f"K8S_POD_NAMESPACE={ns};K8S_POD_UID={self.uid}"})
         with p.stdin:
             json.dump({**config, "cniVersion": "1.0.0", "prevResult": RESULT}, p.stdin)
@@ -176,6 +177,8 @@ class Machine:
         for folder in self.conf, self.bin:
             folder.mkdir()
         (self.conf / "10-pods.conflist").write_text(LIST)
+        for plugin in "ptp", "bridge":
+            (self.bin / plugin).symlink_to("/not/in/this/container")
         for folder in self.folder, self.folder.parent:
             folder.chmod(folder.stat().st_mode | 0o111)
         os.chown(mesh.key, NODE_UID, NODE_UID)
@@ -296,8 +299,12 @@ def test_new_pods_wait_for_their_capture(machine):
 
 
 def test_the_entry_is_restored(machine):
+    (machine.bin / "ptp").unlink()
     machine.run()
     path = machine.conf / "10-pods.conflist"
+    assert "another folder" in machine.findings()["cni"] and path.read_text() == LIST
+    (machine.bin / "ptp").touch()
+    wait_for("the entry", machine.has_entry)
     assert (machine.bin / PLUGIN.name).read_bytes() == PLUGIN.read_bytes()
     path.write_text(LIST)
     wait_for("the entry", machine.has_entry)
@@ -309,6 +316,27 @@ def test_the_entry_is_restored(machine):
     assert [p["type"] for p in json.loads(min(machine.conf.glob("1*")).read_text())["plugins"]] == ["bridge", PLUGIN.name]
     machine.node.cli("pods", "uninstall")
     assert {p.name: p.read_text() for p in machine.conf.iterdir()} == {"1-one.conf": single, path.name: LIST}
+
+
+def test_a_node_that_is_not_ready_holds_only_meshed_pods(machine):
+    machine.node.config["gossip"]["join"] = ["127.0.0.1:9"]
+    machine.node.write()
+    new, plain = Pod(machine, "new"), Pod(machine, "plain", "plain")
+    machine.api.put(new.manifest, plain.manifest)
+    parent = machine.start()
+    wait_for("the entry", lambda: machine.has_entry() and (machine.node.state / "meshed-namespaces").exists())
+    held, refused = new.add(), plain.add("/proc/1/ns/net")
+    assert (refused.wait(), plain.add().wait(), held.poll(), machine.ready(parent).returncode) == (0, 0, None, 1)
+    machine.node.cli("open")
+    assert held.wait() == 0 and new.is_captured()
+
+
+def test_a_pod_cannot_choose_its_address(machine):
+    web = Pod(machine, "web")
+    web.inside(sh, "ip address flush dev eth0; ip address add 10.8.0.99/24 dev eth0")
+    web.run()
+    machine.run()
+    assert wait_for("its addresses", lambda: machine.node.states("pods")).keys() == {f"{web.ip}:4142", f"[{web.ip6}]:4142"}
 
 
 def test_updates_crashes_and_the_end(machine):
