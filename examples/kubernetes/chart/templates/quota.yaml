@@ -1,4 +1,4 @@
-{{- if and .Values.priorityClassName (contains "-gke" .Capabilities.KubeVersion.String) }}
+{{- if and .Values.priorityClassName (contains "-gke" .Capabilities.KubeVersion.Version) }}
 # GKE admits a critical pod only in a namespace that has a quota for its class.
 apiVersion: v1
 kind: ResourceQuota
