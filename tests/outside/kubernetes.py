@@ -6,6 +6,7 @@ Without a PART, it runs all parts in both modes. If a cluster is already running
 import argparse
 import os
 import pathlib
+import signal
 import subprocess
 import sys
 import time
@@ -75,6 +76,7 @@ def run_parts(args, skipped):
 
 def main():
     args, skipped = parse_arguments(), []
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))  # removes the cluster
     if status := subprocess.run([lab.HERE / "cluster", "install"]).returncode:
         return status
     if lab.HOME.exists():
@@ -84,7 +86,11 @@ def main():
             proxy, nodes = MODES[mode]
             print(f"==== {mode}, {proxy}", flush=True)
             try:
-                print(lab.cluster("up", nodes, env={**os.environ, "KUBE_CNI": mode, "KUBE_PROXY": proxy}), end="")
+                status, output = lab.attempt(lab.HERE / "cluster", "up", nodes, env={**os.environ, "KUBE_CNI": mode, "KUBE_PROXY": proxy})
+                if status:
+                    skipped.append(f"the cluster does not start: {' '.join(output.split())[-300:]}")
+                    break
+                print(output, end="")
                 run_parts(args, skipped)
             finally:
                 if not args.keep:

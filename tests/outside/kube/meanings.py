@@ -5,7 +5,7 @@ import sys
 from kube import lab
 from kube.lab import STRICT, apply, client, controller, expect, namespace, pod, policy, probe, ready, report, service, settle
 
-OUTSIDE = "192.0.2.1"
+OUTSIDE, ELSEWHERE = "192.0.2.1", "192.0.2.2"
 CURL = ["curl", "-fsSm9"]
 
 
@@ -158,17 +158,17 @@ def policies():
 
 @contextlib.contextmanager
 def outside_servers():
-    """HTTP and HTTPS at an address that is not the cluster's."""
-    lab.on_node(0, f"ip address replace {OUTSIDE}/32 dev lo")
+    """HTTP and HTTPS at addresses that are not the cluster's."""
+    lab.on_node(0, f"ip address replace {OUTSIDE}/32 dev lo; ip address replace {ELSEWHERE}/32 dev lo")
     with lab.beside(sys.executable, lab.HERE / "app.py", "web", "80"), \
             lab.beside("openssl", "s_server", "-quiet", "-www", "-accept", "443", "-cert", lab.HOME / "api.crt", "-key", lab.HOME / "api.key"):
         lab.wait("the servers", lambda: "works" in lab.on_node(1, f"curl -sk http://{OUTSIDE}/ https://{OUTSIDE}/ --fail-early && echo works"))
         yield
 
 
-def reaches_outside(caller, host):
+def reaches_outside(caller, host, address=OUTSIDE):
     """By HTTP and by HTTPS."""
-    return ["status 200" in caller.run(*CURL, "-k", "-o", "/dev/null", "-w", "status %{http_code}", "--connect-to", f"::{OUTSIDE}:", url)
+    return ["status 200" in caller.run(*CURL, "-k", "-o", "/dev/null", "-w", "status %{http_code}", "--connect-to", f"::{address}:", url)
             for url in (f"http://{host}/", f"https://secure.{host}/")]
 
 

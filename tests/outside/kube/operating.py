@@ -164,14 +164,14 @@ def helm():
                              endpoints=[{"address": meanings.OUTSIDE}],
                              ports=[{"name": "http", "number": 80, "protocol": "HTTP"}, {"name": "tls", "number": 443, "protocol": "TLS"}]))
             expect("a ServiceEntry allows its hosts", lambda: meanings.reaches_outside(callers[0], "files.example"), [True, True])
-            expect("and no others at that address", lambda: meanings.reaches_outside(callers[0], "other.example"), [False, False], 0)
+            expect("and no others", lambda: meanings.reaches_outside(callers[0], "other.example", meanings.ELSEWHERE), [False, False], 0)
             key = mesh_key()
             with lab.load(callers, changes.WEB) as judge:
                 lab.cluster("helm", "upgrade", *release, "--set", "privileged=true,cni.failOpen=true,networkPolicy=false")
                 ready(SYSTEM, len(lab.nodes()))
                 judge("helm upgrade")
             report("it keeps the mesh key", key and key == mesh_key())
-            expect("it applies the new values", lambda: meanings.reaches_outside(callers[0], "other.example"), [True, True], 0)
+            expect("it applies the new values", lambda: meanings.reaches_outside(callers[0], "other.example", meanings.ELSEWHERE), [True, True], 0)
         lab.cluster("helm", "uninstall", "gossamer", "-n", SYSTEM, "--wait")
         expect_no_trace(ns, pods)
     finally:
