@@ -62,7 +62,7 @@ static void
 recover(struct kube_watch *w)
 {
     if (w->error.text[0])
-        LOG_INFO("kubernetes.recovered", "resource=%s", w->plural);
+        GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "kubernetes.recovered", "resource=%s", w->plural);
     w->error.text[0] = '\0';
     w->failing_ms = 0;
 }
@@ -194,7 +194,8 @@ on_failure(struct kube_watch *w)
     for (char *c = w->request.error.text; *c; c++) /* it is quoted in the log */
         *c = *c == '"' || (unsigned char)*c < ' ' ? '\'' : *c;
     if (strcmp(w->error.text, r->error.text) != 0 && r->status != 410)
-        LOG_WARN("kubernetes.failed", "resource=%s why=\"%s\"", w->plural, r->error.text);
+        GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_WARN, "kubernetes.failed", "resource=%s why=\"%s\"",
+                       w->plural, r->error.text);
     if (r->status != 410)
         w->error = r->error;
     w->last_status = r->status;

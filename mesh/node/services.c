@@ -124,6 +124,18 @@ put_reported(struct node *n, const struct local_service *s, const struct local_i
     (void)model_set_health(n->model, ns, name, s->port, &in->address, in->check->tier);
 }
 
+/* No check refuses pods in advance. The last record would keep those that are gone, so it is
+ * replaced by one with fewer of them. */
+static void
+put_fewer(struct node *n, const struct local_service *s, struct model_service *m)
+{
+    if (s->instance_count == 0 || !s->instances[0].check || !s->instances[0].check->is_reported)
+        return;
+    do
+        m->instance_count = m->instance_count * 3 / 4;
+    while (model_set_service(n->model, m, NULL) != GS_E_OK && m->instance_count > 0);
+}
+
 /* If all instances do not fit into one record, the leaving ones are withdrawn without draining. */
 static void
 put_service(struct node *n, const struct local_service *s)
@@ -138,11 +150,13 @@ put_service(struct node *n, const struct local_service *s)
         while (m.instance_count > 0 && m.instances[m.instance_count - 1].leaving)
             m.instance_count--; /* they come last */
         if (m.instance_count < s->instance_count &&
-            model_set_service(n->model, &m, NULL) == GS_E_OK)
+            model_set_service(n->model, &m, NULL) == GS_E_OK) {
             LOG_WARN("service.not_drained", "service=%s.%s:%u why=\"%s\"", s->name, s->ns, s->port,
                      why.text);
-        else
+        } else {
             LOG_ERROR("service.left_out", "service=%s why=\"%s\"", s->name, why.text);
+            put_fewer(n, s, &m);
+        }
     }
     for (size_t i = 0; i < s->instance_count; i++) {
         if (s->instances[i].check && s->instances[i].check->is_reported)
@@ -254,8 +268,8 @@ check_room(struct node *n, const struct local_services *all, struct gs_why *why)
     return GS_E_OK;
 }
 
-static gs_err
-check_service(struct node *n, const struct local_service *s, struct gs_why *why)
+gs_err
+node_services_check_one(const struct node *n, const struct local_service *s, struct gs_why *why)
 {
     struct model_service m;
     struct gs_arena arena;
@@ -290,7 +304,7 @@ check_joined(struct node *n, const struct local_service *s, const char *source, 
     }
     joined.instances = all.items;
     joined.instance_count = all.count;
-    e = check_service(n, &joined, why);
+    e = node_services_check_one(n, &joined, why);
     gs_free(all.items);
     return e;
 }
@@ -321,7 +335,7 @@ node_services_check(struct node *n, const struct config *fresh, struct gs_proble
         struct config_service like = { .name = s->name, .ns = s->ns, .port = s->port };
         struct config_place at;
 
-        if (check_service(n, s, &why) == GS_E_OK)
+        if (node_services_check_one(n, s, &why) == GS_E_OK)
             continue;
         at = config_place_of(fresh, config_find_service(&fresh->services, &like));
         (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, at.file, at.line,

@@ -36,6 +36,9 @@ gs_err node_services_check(struct node *n, const struct config *fresh, struct gs
 /* The same for the new content of the source with this name. GS_E_LIMIT or GS_E_INVALID. */
 gs_err node_services_fit(struct node *n, const struct workload_table *t, const char *source,
                          struct gs_why *why) GS_MUST_CHECK;
+/* The same for one service with exactly these instances. */
+gs_err node_services_check_one(const struct node *n, const struct local_service *s,
+                               struct gs_why *why) GS_MUST_CHECK;
 /* Change the model and the health checks from `former` to the current table. Does not flush. */
 struct services_change node_services_change(struct node *n, const struct local_services *former);
 

@@ -81,6 +81,15 @@ def test_only_unmeshed_pods_get_plaintext(mesh, api):
     assert caller.ask(target="/", host="db").body == b"vm"
 
 
+def test_pods_beyond_the_size_of_a_record_are_reported(mesh, api):
+    api.put(namespace("default", meshed=True), kube_service("web"))
+    node = mesh.node(kubernetes=api.config())
+    api.put(*(pod(f"p{i}", node.name, f"192.0.2.{i}", {"app": "web", **{f"l{k}": f"{i:060}" for k in range(60)}})
+              for i in range(1, 31)))
+    wait_for("the finding", lambda: "default/web" in findings(node).get("limits", {}).get("message", ""))
+    assert 0 < len(node.states("web")) < 30
+
+
 def test_the_watch_survives_what_servers_do(mesh, api):
     api.versions = {"virtualservices": [], "httproutes": []}
     api.bookmarks = True

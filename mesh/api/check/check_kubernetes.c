@@ -6,6 +6,8 @@
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/kube/parts.h"
+#include "mesh/node/services.h"
+#include "mesh/node/workloads.h"
 
 #define GROUP "kubernetes"
 #define STALE_MS 300000 /* a restart of the API server takes less */
@@ -114,6 +116,7 @@ is_left_out(const struct kube_object *o)
 static void
 put_limits(struct check_lines *l, const struct kube *k)
 {
+    const struct local_services *own = &k->node->workloads->table->services;
     struct check_names names = { .count = 0 };
 
     for (enum kube_kind kind = KUBE_SERVICE; kind < KUBE_POLICY; kind++) {
@@ -124,6 +127,11 @@ put_limits(struct check_lines *l, const struct kube *k)
                 check_names_add(&names, "%s %s/%s", kube_resources[kind].plural, all->items[i]->ns,
                                 all->items[i]->name);
         }
+    }
+    for (size_t i = 0; i < own->count; i++) {
+        if (node_services_check_one(k->node, &own->items[i], NULL) != GS_E_OK)
+            check_names_add(&names, "this node's pods of %s/%s", own->items[i].ns,
+                            own->items[i].name);
     }
     if (names.count > 0)
         check_put(l, GROUP, "limits", CHECK_WARNING,

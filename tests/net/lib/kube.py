@@ -102,7 +102,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         if at < api.compacted:
             self.chunk(json.dumps({"type": "ERROR", "object": status(410)}).encode() + b"\n")
-        while at >= api.compacted:
+        while at >= api.compacted and api.server is self.server:
             with api.changed:
                 api.changed.wait_for(lambda: api.era != era or (api.version > at and not api.silent))
                 if api.era != era:
@@ -177,6 +177,7 @@ class ApiServer:
     def stop(self):
         self.server.shutdown()
         self.server.socket.close()
+        self.server = None
         self.end_watches()
 
     # ---- objects ----
