@@ -149,6 +149,8 @@ on_envelope(struct kube_request *r, const struct tree *envelope, const struct tr
 static void
 finish_list(struct kube_watch *w, bool is_missing)
 {
+    if (w->is_missing && !is_missing)
+        w->failures = 0;
     w->is_listed = true;
     w->is_missing = is_missing;
     w->misses = 0;
