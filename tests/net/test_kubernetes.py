@@ -240,3 +240,22 @@ def test_the_key_and_deleted_nodes(mesh, api):
     api.delete(kube_node("n2"))
     nodes[1].kill()
     wait_for("n2 to be forgotten", lambda: [m["name"] for m in nodes[0].api("GET", "members")["members"]] == ["n1"])
+
+
+def test_check_reports_the_limits_of_the_mesh(mesh, api):
+    def slices(first, end):
+        for n in range(first, end):
+            s = endpoint_slice("big", *((f"10.7.{n}.{i + 1}", "elsewhere") for i in range(100)))
+            s["metadata"]["name"] += str(n)
+            yield s
+
+    def limits():
+        return {c["name"]: c["result"] for c in node.api("GET", "check")["check"] if c["name"] in ("limits", "endpoints")}
+
+    api.put(kube_service("big"), *slices(0, 32))
+    node = mesh.node(kubernetes=api.config())
+    assert limits() == {}
+    api.put(*slices(32, 33))
+    wait_for("the warning at 80 %", lambda: limits() == {"limits": "warning"})
+    api.put(*slices(33, 42))
+    wait_for("the error", lambda: limits() == {"limits": "warning", "endpoints": "error"})
