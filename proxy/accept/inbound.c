@@ -11,7 +11,6 @@
  * sending node has already applied the policy, and a route may send one host's requests to another
  * service. */
 #include "proxy/exchange/begin.h"
-#include "proxy/exchange/egress.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
 #include "proxy/mesh.h"
@@ -229,7 +228,7 @@ request_begin(struct http_handler *handler, struct side *downstream, struct head
     if (is_expired(is->link))
         return exchange_refuse(w, downstream, h, &route, REASON_PEER_REFUSED, NULL);
     if (!resolve(is) && is->netns != 0 && route.is_only_proxy && has_left(w->root, is))
-        return egress_into_pod(w, downstream, h, is->netns, &is->source.client, &is->addr);
+        return exchange_begin_in_pod(w, downstream, h, is->netns, &is->source.client, &is->addr);
     if (!is->endpoint)
         return exchange_refuse(w, downstream, h, &route, REASON_MISDIRECTED, NULL);
     GS_ASSERT(is->endpoint->local);

@@ -2,6 +2,7 @@
 #include "proxy/exchange/begin.h"
 
 #include "proxy/exchange/call.h"
+#include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
@@ -141,6 +142,19 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     }
     exchange_check(x);
     return &x->request;
+}
+
+struct side *
+exchange_begin_in_pod(struct worker *w, struct side *downstream, struct head *h, uint64_t netns,
+                      const struct gs_addr *client, const struct gs_addr *to)
+{
+    struct exchange_route route = { .source = { .client = *client, .netns = netns },
+                                    .to_own_pod = true,
+                                    .original = *to,
+                                    .stat = NO_ID };
+
+    egress_route(&route);
+    return exchange_begin(w, downstream, h, &route);
 }
 
 /* For a request that is not forwarded. The access log reads its head when the request has ended. */

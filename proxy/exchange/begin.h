@@ -34,6 +34,10 @@ struct exchange_route { /* destination of a request */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,
                             const struct exchange_route *route);
+/* Starts an exchange with the application in a pod of this node, without any policy. */
+struct side *exchange_begin_in_pod(struct worker *w, struct side *downstream, struct head *h,
+                                   uint64_t netns, const struct gs_addr *client,
+                                   const struct gs_addr *to);
 /* Send an error response to a request that cannot be forwarded. */
 struct side *exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
                              const struct exchange_route *route, enum reason r,

@@ -34,19 +34,6 @@ egress_route(struct exchange_route *route)
     route->egress = true;
 }
 
-struct side *
-egress_into_pod(struct worker *w, struct side *downstream, struct head *h, uint64_t netns,
-                const struct gs_addr *client, const struct gs_addr *to)
-{
-    struct exchange_route route = { .source = { .client = *client, .netns = netns },
-                                    .to_own_pod = true,
-                                    .original = *to,
-                                    .stat = NO_ID };
-
-    egress_route(&route);
-    return exchange_begin(w, downstream, h, &route);
-}
-
 /* ---- destinations that are refused ---- */
 
 /* Is this the port on which applications or nodes connect to this node? */

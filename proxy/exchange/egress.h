@@ -12,10 +12,6 @@
 #include "proxy/state/local.h"
 
 void egress_route(struct exchange_route *route); /* sets the destination of such a request */
-/* Starts an exchange with the application in a pod of this node, without any policy. */
-struct side *egress_into_pod(struct worker *w, struct side *downstream, struct head *h,
-                             uint64_t netns, const struct gs_addr *client,
-                             const struct gs_addr *to);
 /* May the attempt use its connection? Call it for each request, and again when policy changes.
  * *details: a constant text about the refusal, or NULL. */
 enum reason egress_check(const struct exchange *x, const char **details);

@@ -88,7 +88,8 @@ begin_unexamined(struct http_handler *handler, struct side *downstream, struct h
     struct gs_addr client = conn_peer(c);
 
     (void)name;
-    return egress_into_pod(p->in.worker, downstream, h, p->netns, &client, &c->captured.original);
+    return exchange_begin_in_pod(p->in.worker, downstream, h, p->netns, &client,
+                                 &c->captured.original);
 }
 
 struct side *
