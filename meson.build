@@ -94,12 +94,11 @@ if is_variable('mesh_dep')
     # The CNI plugin runs on the hosts of a cluster, whatever C library they have. It has its own
     # objects, because sanitizers do not work in a static program.
     gossamer_cni = []
-    if not get_option('fuzz') and cc.links('int main(void) { return 0; }',
-            args: '-static', name: 'a static C library')
+    if cc.links('int main(void) { return 0; }', args: '-static', name: 'a static C library')
         gossamer_cni = executable('gossamer-cni', 'mesh/pods/plugin.c', 'mesh/pods/cni.c', cni_base_sources,
             implicit_include_directories: false,
             include_directories: inc,
-            c_args: ['-ffunction-sections', '-fdata-sections'],
+            c_args: ['-ffunction-sections', '-fdata-sections', '-fno-sanitize=all'],
             link_args: ['-static', '-Wl,--gc-sections'],
             pie: false,
             override_options: ['b_sanitize=none', 'b_coverage=false'])
