@@ -316,14 +316,14 @@ update_listeners(struct node_pods *p)
 static void
 take_listener(struct node_pods *p, const struct gs_message *m)
 {
-    struct listeners_of *l = p->listeners.items;
+    struct listeners_of *l = NULL;
     struct pod_listener from;
 
     GS_ASSERT(m->bytes.len == sizeof(from));
     memcpy(&from, m->bytes.ptr, sizeof(from));
-    while (l < p->listeners.items + p->listeners.count && l->netns != from.netns)
-        l++;
-    if (l == p->listeners.items + p->listeners.count)
+    for (size_t i = 0; i < p->listeners.count && !l; i++)
+        l = p->listeners.items[i].netns == from.netns ? &p->listeners.items[i] : NULL;
+    if (!l)
         *(l = GS_VEC_PUSH(&p->listeners)) = (struct listeners_of){ from.netns };
     if (l->expected == 0) {
         if (l->is_added)

@@ -333,7 +333,7 @@ on_node_ended(void *arg, gs_err e)
     }
     (void)gs_refuse(&why, GS_E_IO, "the node has exited with status %d", code);
     if (p->is_stopping) {
-        end(p, "");
+        end(p, code == 0 || code == 128 + SIGTERM ? "" : why.text);
     } else if (gs_fsm_is(&p->fsm, RETIRED)) {
         gs_fsm_move(&p->fsm, STANDBY);
         table_clear(&p->table);
