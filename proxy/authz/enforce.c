@@ -150,29 +150,29 @@ count_plaintext(struct exchange *x, const struct endpoint *e)
     counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_PLAINTEXT, &name }, &from.addr);
 }
 
-static struct authz_decision
-decide(const struct exchange *x, const struct endpoint *e, const struct authz_source *from)
+/* The endpoint of a pod stands for all its ports. A decision points into the guard, so *copy must
+ * outlive it. */
+static const struct authz_guard *
+guard_of(const struct exchange *x, const struct endpoint *e, struct authz_guard *copy)
 {
-    const struct authz_guard *guard = e->guard;
-    struct authz_guard at_port;
-
-    if (e->local && x->route.original.family != 0) { /* the endpoint stands for all ports */
-        at_port = *guard;
-        at_port.instance = x->route.original;
-        for (uint32_t i = 0; i < guard->mode_count; i++) {
-            if (guard->modes[i].port == at_port.instance.port)
-                at_port.strict = guard->modes[i].strict;
-        }
-        guard = &at_port;
+    if (!e->local || x->route.original.family == 0)
+        return e->guard;
+    *copy = *e->guard;
+    copy->instance = x->route.original;
+    for (uint32_t i = 0; i < copy->mode_count; i++) {
+        if (copy->modes[i].port == copy->instance.port)
+            copy->strict = copy->modes[i].strict;
     }
-    return authz_decide(guard, from, secure_trust_domain(x->worker), &x->head);
+    return copy;
 }
 
 static bool
 passes_guard(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
-    struct authz_decision d = decide(x, e, &from);
+    struct authz_guard copy;
+    struct authz_decision d =
+        authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head);
 
     if (d.audit)
         apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
@@ -201,11 +201,13 @@ decide_again(struct exchange *x)
 {
     const struct endpoint *e = current_endpoint(x);
     struct authz_source from = source_of(x);
+    struct authz_guard copy;
     struct authz_verdict v;
 
     if (!e || !e->guard)
         return;
-    v = decide(x, e, &from).enforced;
+    v = authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head)
+            .enforced;
     if (v.result != AUTHZ_ALLOWED)
         apply_verdict(x, e, &from, v);
 }
