@@ -169,6 +169,8 @@ deliver(struct kube_request *r, enum items_result what, struct gs_arena *a)
     gs_buf_clear(&r->items.item);
     if (what == ITEMS_ENVELOPE && !(envelope = kube_parse(gs_buf_slice(&r->items.envelope), a)))
         return false;
+    /* The API has no field for this. */
+    r->lacks_permission = r->status == 403 && strstr(kube_text(envelope, "message"), "\" cannot ");
     if (!is_success(r))
         (void)gs_refuse(&r->error, GS_E_IO, "status %u: %.230s", r->status,
                         kube_text(envelope, "message"));

@@ -35,6 +35,7 @@ struct kube_request {
     void (*done)(struct kube_request *r); /* from the loop; not after kube_request_stop() */
     /* The result, as far as it is known. */
     unsigned status;         /* 0: no response */
+    bool lacks_permission;   /* a 403 by RBAC, and not by a quota or a namespace that is ending */
     uint64_t retry_after_ms; /* 0: not given */
     uint64_t heard_ms;       /* when the last bytes arrived */
     struct gs_why error;     /* empty: the response is complete and successful */

@@ -43,7 +43,7 @@ put_watches(struct check_lines *l, const struct kube *k)
         judge(&all, &k->secret.watch);
     if (k->secret.update.status == 403)
         check_names_add(&all.forbidden, "update secrets");
-    if (k->event.status == 403)
+    if (k->event.status == 403 && k->event.lacks_permission)
         check_names_add(&all.forbidden, "create events");
     if (all.forbidden.count > 0)
         check_put(l, GROUP, "permissions", CHECK_ERROR, "apply the manifests or the chart again",
