@@ -1,5 +1,6 @@
 """`gossamer pods` and the CNI plugin, with bare namespaces as pods. Run these cases through `private.py --pids`."""
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -14,9 +15,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import private
-from lib import kube
+from lib import kube, wait
 from lib.gossamer import manifest
-from lib.wait import BIN, DEADLINE_S, environment, wait_for
+from lib.wait import BIN, DEADLINE_S, environment
 
 PLUGIN = pathlib.Path(BIN).with_name("gossamer-cni")
 NODE_UID = 61140
@@ -24,6 +25,7 @@ RESULT = {"ips": [{"address": "10.8.0.2/24"}], "dns": {}}
 LIST = '{"cniVersion": "1.0.0", "name": "pods",\n "plugins": [{"type": "ptp", "mtu": 1.50e3}]}\n'
 STRICT = manifest("PeerAuthentication", "strict", {"mtls": {"mode": "STRICT"}})
 PORT, PROBE_PORT, EXCLUDED_PORT = 8080, 8081, 8082
+wait_for = functools.partial(wait.wait_for, pause_s=0.1)  # most conditions here start a program
 
 pytestmark = [pytest.mark.skipif(not PLUGIN.exists(), reason="gossamer-cni needs a static C library"),
               pytest.mark.skipif(os.getpid() != 1 or not private.MARK.exists(), reason="pods need private namespaces: " +

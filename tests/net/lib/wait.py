@@ -14,7 +14,7 @@ CLOCK_SHIFT = os.environ.get("CLOCK_SHIFT_LIB") or str(
 DEADLINE_S = 60
 
 
-def wait_for(what, condition):
+def wait_for(what, condition, pause_s=0.01):
     """Poll until condition() returns something true, and return that."""
     end = time.monotonic() + DEADLINE_S
     while True:
@@ -22,7 +22,7 @@ def wait_for(what, condition):
         if value:
             return value
         assert time.monotonic() < end, f"still waiting for: {what}"
-        time.sleep(0.01)
+        time.sleep(pause_s)
 
 
 def environment(**more):
