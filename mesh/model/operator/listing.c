@@ -61,7 +61,8 @@ write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice 
         char key[POLICY_KEY_TEXT], text[sizeof(e.why) + 16];
 
         (void)policy_key(o.kind, o.ns, o.name, key);
-        if (!e.why[0] || !names_wanted(m, objects_find(&m->objects, gs_slice_str(key)), ns, name))
+        if (!e.why[0] || strcmp(e.state, "active") == 0 ||
+            !names_wanted(m, objects_find(&m->objects, gs_slice_str(key)), ns, name))
             continue;
         if (count++ == 0) {
             json_key(j, "without_effect");
