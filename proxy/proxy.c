@@ -22,6 +22,7 @@ free_parts(struct proxy *p)
     fair_free(p->usages, STAT_CELLS_MAX);
     gs_free(p->usages);
     rate_free(p->rates);
+    gs_free(p->sticky);
     gs_free(p->outbound);
     inbox_fini(&p->leaving);
     taps_fini(&p->taps);
@@ -86,6 +87,7 @@ proxy_new(const struct proxy_options *o)
     inbox_init(&p->leaving);
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));
     p->rates = rate_new(o->seed);
+    p->sticky = gs_calloc(STICKY_CLIENTS_MAX, sizeof(*p->sticky));
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);
     read_addresses(p);

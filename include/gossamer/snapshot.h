@@ -256,7 +256,8 @@ struct subset {
     uint32_t count;
     /* Cumulative weights of `endpoints`; NULL: all weights are equal. */
     const uint32_t *cumulative_weight;
-    bool panic; /* no endpoint is healthy; these are unhealthy but alive */
+    bool is_sticky; /* sessionAffinity: a client keeps its endpoint when others are added */
+    bool panic;     /* no endpoint is healthy; these are unhealthy but alive */
     const struct endpoint *const *others; /* endpoints that get no requests; shown to users */
     uint32_t other_count;
     const struct outlier_policy *outliers;       /* NULL: outlier_policy_default */

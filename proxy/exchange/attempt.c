@@ -370,7 +370,7 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
         x->affinity.session ? affinity_endpoint(s, x->affinity.session) : NULL;
     struct pick_hints hints = { x->affinity.key, retries && retries->other_groups };
 
-    if (e)
+    if (e || (s->is_sticky && (e = affinity_recall(x))))
         return e;
     return s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
                       : balance_pick(x->worker, s, tried, &x->attempt.trial);

@@ -110,6 +110,8 @@ pod_path_prepare(struct exchange *x)
     const struct endpoint *e = x->attempt.endpoint;
     const struct gs_addr *to = address_of(x, e), *source = source_of(x);
 
+    if (x->affinity.key != 0 && x->route.subset->is_sticky)
+        affinity_remember(x);
     o->address = to;
     o->source = source;
     o->path_key = e->origin ? 0

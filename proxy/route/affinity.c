@@ -141,6 +141,44 @@ key_of_request(struct exchange *x, const struct hash_policy *p)
     GS_UNREACHABLE("source of a hash");
 }
 
+/* ---- sessionAffinity of Kubernetes ----
+ *
+ * A hash alone would move clients when an endpoint is added. So a table remembers each choice, with
+ * half of the client's hash and half of the endpoint's in one word. A collision replaces it. */
+
+static uint64_t
+client_hash(const struct exchange *x)
+{
+    return gs_hash(&x->affinity.key, sizeof(x->affinity.key), x->route.subset->stat_out);
+}
+
+const struct endpoint *
+affinity_recall(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    uint64_t client = client_hash(x);
+    uint64_t word = atomic_load(&x->worker->proxy->sticky[client % STICKY_CLIENTS_MAX]);
+
+    for (uint32_t i = 0; word >> 32 == client >> 32 && i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+        const struct slot *slot = worker_slot(x->worker, e);
+
+        if ((uint32_t)e->hash == (uint32_t)word && !tried_has(&x->tried, e) &&
+            !outlier_is_ejected(slot) && !slot_is_unreachable(slot))
+            return e;
+    }
+    return NULL;
+}
+
+void
+affinity_remember(const struct exchange *x)
+{
+    uint64_t client = client_hash(x);
+
+    atomic_store(&x->worker->proxy->sticky[client % STICKY_CLIENTS_MAX],
+                 client >> 32 << 32 | (uint32_t)x->attempt.endpoint->hash);
+}
+
 void
 affinity_on_request(struct exchange *x)
 {

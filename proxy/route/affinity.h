@@ -18,5 +18,8 @@ const struct route_backend *affinity_backend(const struct snapshot *s, const str
 void affinity_on_request(struct exchange *x);
 /* The endpoint that has the session, also if it drains. NULL: it is gone. */
 const struct endpoint *affinity_endpoint(const struct subset *s, uint64_t session);
+/* For a sticky subset. The endpoint that this client had last; NULL: none, or it is not usable. */
+const struct endpoint *affinity_recall(const struct exchange *x);
+void affinity_remember(const struct exchange *x); /* the endpoint of its attempt */
 /* Adds the tag and the cookie. Call it while the snapshot is pinned. */
 void affinity_on_response(struct exchange *x, struct head *h);

@@ -25,6 +25,7 @@ struct proxy {
     _Atomic size_t held_bytes;
     struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
     struct rates *rates;
+    _Atomic uint64_t *sticky;    /* STICKY_CLIENTS_MAX: see route/affinity.c */
     struct subset_usage *usages; /* STAT_CELLS_MAX; by subset.stat_out */
     struct worker *workers[WORKERS_MAX];
     pthread_t threads[WORKERS_MAX];

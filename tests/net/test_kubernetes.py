@@ -259,3 +259,15 @@ def test_check_reports_the_limits_of_the_mesh(mesh, api):
     wait_for("the warning at 80 %", lambda: limits() == {"limits": "warning"})
     api.put(*slices(33, 42))
     wait_for("the error", lambda: limits() == {"limits": "warning", "endpoints": "error"})
+
+
+def test_session_affinity_survives_new_endpoints(mesh, api):
+    apps, web = [mesh.app(f"app{i}") for i in range(8)], kube_service("web")
+    web["spec"]["sessionAffinity"] = "ClientIP"
+    api.put(web)
+    node = mesh.node(kubernetes=api.config())
+    for count in 1, len(apps):
+        api.put(endpoint_slice("web", *((app.host, "elsewhere") for app in apps[:count])))
+        wait_for("the endpoints", lambda: len(node.states("web")) == count)
+        answers(node, "web")
+        assert node.ask(target="/", host="web").body == b"app0"

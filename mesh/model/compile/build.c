@@ -483,7 +483,8 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     GS_ASSERT(out->count == count);
     GS_ASSERT(out->count + out->other_count == members);
     GS_ASSERT(!out->panic || out->count > 0);
-    if (!traffic.balancer && listed && listed->has_affinity)
+    out->is_sticky = !traffic.balancer && listed && listed->has_affinity;
+    if (out->is_sticky)
         traffic.balancer = &by_source;
     out->cumulative_weight = build_weights(list, count, &b->arena);
     out->balance = build_balance(
