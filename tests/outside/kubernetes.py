@@ -22,7 +22,7 @@ PARTS = {part.__name__.replace("_", "-"): part for part in [
     traffic.smoke, *BASIC, meanings.capture, meanings.services, meanings.policies, meanings.egress, operating.commands, operating.vm,
     operating.ingress,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
-    size.memory, size.descriptors, changes.power, operating.uninstall, operating.helm]}
+    changes.power, operating.uninstall, operating.helm, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
 
 
 def parse_arguments():

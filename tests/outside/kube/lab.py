@@ -328,7 +328,7 @@ def wait_for_mesh():
 
 
 def logs():
-    return attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "logs", "-l", "app.kubernetes.io/name=gossamer", "--prefix", "--tail=25")[1]
+    return attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "logs", "-l", "app.kubernetes.io/name=gossamer", "--prefix", "--tail=12")[1]
 
 
 def install():

@@ -57,7 +57,6 @@ def memory():
     expect("the mesh has 300 meshed and 5,100 unmeshed endpoints",
            lambda: sum(bool(re.fullmatch(r"s\d+", e["service"])) for e in lab.rows(daemon, "endpoints", "-n", ns)), 5400, lab.DEADLINE_S)
     judge("2,000 Services", 60, 300)
-    lab.kubectl("delete", "namespace", ns)
 
 
 def descriptors():
