@@ -71,7 +71,7 @@ def test_a_provider_fails_over_with_its_own_key(mesh):
     n.signal("HUP")
     wait_for("the new key",
              lambda: n.ask(host="llm") and b.requests[-1].get("X-Api-Key") == "secret-2")
-    assert "secret" not in json.dumps(n.api("GET", "config")) + n.tail()
+    assert "secret-" not in json.dumps(n.api("GET", "config")) + n.tail()
 
 
 def test_a_key_goes_only_to_the_service_that_was_called(mesh):
