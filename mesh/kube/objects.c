@@ -177,7 +177,7 @@ protocol_of(const struct tree *t, const struct kube_port *p)
         [WORKLOAD_HTTP2] = "http2 h2c kubernetes.io/h2c",
         [WORKLOAD_GRPC] = "grpc",
         [WORKLOAD_TCP] = ("tcp tls https kubernetes.io/wss mongo mongodb mysql mariadb redis "
-                         "postgres postgresql smtp ssh ftp imap pop3 nats"),
+                          "postgres postgresql smtp ssh ftp imap pop3 nats"),
     };
     static const uint16_t opaque[] = { 21,   22,   23,   25,   53,   110,  143,  587,  1433,
                                        3306, 4222, 4444, 5432, 5900, 6222, 6379, 9300, 11211 };

@@ -78,7 +78,7 @@ struct node {
     struct location *location;
     struct capture *capture;
     struct node_pods *pods; /* NULL: `gossamer pods run` did not start this node */
-    struct kube *kube; /* NULL: kubernetes.enabled is off */
+    struct kube *kube;      /* NULL: kubernetes.enabled is off */
     /* Gets each policy record of gossip. True: the model must not get it. May be NULL. */
     bool (*hides_record)(struct node *n, const struct model_record *r);
     struct collisions collisions;
