@@ -14,8 +14,10 @@ quoted(const char *text)
 {
     char *copy = (char *)(uintptr_t)TEXT("%s", text);
 
-    for (char *c = copy; (c = strchr(c, '\'')); c++)
-        *c = '"';
+    for (char *c = copy; *c; c++) { /* ASan's strchr() reads the whole text each time */
+        if (*c == '\'')
+            *c = '"';
+    }
     return copy;
 }
 
