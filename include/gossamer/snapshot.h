@@ -273,6 +273,17 @@ struct subset {
     uint64_t selector; /* 0: this is no variant */
 };
 
+/* The subset that a rule has chosen, or else the label `version`; may be empty. */
+static inline struct gs_slice
+endpoint_version(const struct subset *s, const struct endpoint *e)
+{
+    for (uint32_t i = 0; s->name.len == 0 && i < e->label_count; i++) {
+        if (gs_slice_eq(e->labels[i].name, GS_SLICE("version")))
+            return e->labels[i].value;
+    }
+    return s->name;
+}
+
 enum match_kind {
     MATCH_ANY,
     MATCH_EXACT,

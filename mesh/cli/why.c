@@ -23,6 +23,22 @@ print_hint(struct gs_arena *a, const struct tree *r)
 }
 
 static void
+print_try(const struct tree *t)
+{
+    const char *version = ask_text(t, "version"), *node = ask_text(t, "node");
+
+    (void)printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", ask_number(t, "start_ms"),
+                 ask_text_or(t, "endpoint", "?"), version ? " version " : "",
+                 version ? version : "", node ? " on node " : "", node ? node : "",
+                 ask_number(t, "duration_ms"));
+    if (ask_number(t, "status") > 0)
+        (void)printf(" status %s", ask_text(t, "status"));
+    if (!ask_is(t, "flag", "-"))
+        (void)printf(" %s", ask_text_or(t, "flag", ""));
+    (void)printf("%s%s\n", ask_text(t, "reason") ? " " : "", ask_text_or(t, "reason", ""));
+}
+
+static void
 print_request(struct ask *a, const struct tree *r)
 {
     const char *why = ask_text(r, "why"), *endpoint = ask_text(r, "endpoint");
@@ -42,6 +58,8 @@ print_request(struct ask *a, const struct tree *r)
         (void)printf("    attempts %s, the last one to %s of %s on node %s\n",
                      ask_text_or(r, "attempts", "?"), endpoint, ask_text_or(r, "service", "?"),
                      ask_text_or(r, "node", "?"));
+    for (size_t i = 0; i < ask_list(r, "tries")->count; i++)
+        print_try(ask_list(r, "tries")->items[i]);
     (void)printf("    took %.1f ms%s%s%s%s\n", ask_number(r, "ms"),
                  ask_text(r, "caller") ? ", from " : "", ask_text_or(r, "caller", ""),
                  ask_text(r, "trace") ? ", trace " : "", ask_text_or(r, "trace", ""));

@@ -346,6 +346,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
               : e->origin     ? e->origin->text
                               : GS_SLICE_NONE);
     copy_text(x->to.service, sizeof(x->to.service), e->service);
+    copy_text(x->to.version, sizeof(x->to.version), endpoint_version(x->route.subset, e));
     a->started_ns = w->loop->now_ns;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);

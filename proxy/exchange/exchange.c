@@ -233,6 +233,7 @@ exchange_begin_response(struct exchange *x, enum reason r)
     gs_fsm_move(&x->fsm, X_FAILED);
     gs_loop_disarm(x->worker->loop, &x->timer);
     x->reason = r;
+    x->is_own_response = true;
     x->responded_ns = x->worker->loop->now_ns;
     if (!x->request_ended && x->head.framing != FRAMING_NONE) {
         x->request_ended = true;

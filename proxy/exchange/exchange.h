@@ -71,6 +71,8 @@ struct exchange {
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
+    struct access_try *tries;    /* the attempts that were retried, the first one first */
+    uint32_t tries_ended;        /* their number, also beyond ACCESS_TRIES_MAX */
     uint32_t replay_extra_bytes; /* that `body` may keep beyond REPLAY_BYTES_MAX */
     uint32_t charged;            /* to the budget: `body`, and what does not fit into arena_bytes */
     uint32_t service_id;
@@ -88,6 +90,7 @@ struct exchange {
     enum request_body body_state; /* can the body that arrived so far be sent again? */
     bool request_ended, response_ended;
     bool has_grpc_status;    /* the response has given it */
+    bool is_own_response;    /* the proxy has made it */
     bool interim_sent;       /* the client got a 1xx response: no retry is possible */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
     bool too_large;          /* the size of the body prevented a retry */

@@ -11,6 +11,7 @@
 #include <gossamer/base/log_queue.h>
 
 #include "proxy/exchange/exchange.h"
+#include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
 
 #define FLUSH_MS 200
@@ -217,6 +218,8 @@ put_request(struct access_log *l, struct access_entry *e)
 static void
 put_exchange(struct access_log *l, const struct exchange *x, enum access_state state)
 {
+    struct access_try last;
+
     put_request(l, &(struct access_entry){ .started_ns = x->started_ns,
                                            .responded_ns = x->responded_ns,
                                            .received = x->received,
@@ -236,6 +239,8 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
                                            .state = state,
                                            .attempts = x->attempts,
                                            .to = x->attempts > 0 ? &x->to : NULL,
+                                           .tries = x->tries,
+                                           .last_try = details_last_try(x, &last) ? &last : NULL,
                                            .tokens = llm_tokens(x) });
 }
 

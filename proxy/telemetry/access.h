@@ -11,7 +11,21 @@ struct access_log; /* of one worker */
 struct access_target { /* an endpoint; texts may be cut off */
     struct gs_addr addr;
     char node[40], service[96];
-    char origin[96]; /* "HOST:PORT" of a server outside the mesh, which has no node; else empty */
+    char origin[96];  /* "HOST:PORT" of a server outside the mesh, which has no node; else empty */
+    char version[64]; /* the subset that a rule chose, or else the label `version`; may be empty */
+};
+
+#define ACCESS_TRIES_MAX 16 /* of a request with more retries, these and the last are reported */
+
+struct access_try { /* an attempt that has ended */
+    struct access_try *next;
+    const struct access_target *to;
+    uint32_t number; /* from 1 */
+    uint64_t started_ns, ended_ns;
+    unsigned status; /* of the endpoint; 0: it did not respond */
+    enum reason reason;
+    struct gs_slice flag; /* empty: none */
+    const char *text;     /* what went wrong; NULL: nothing, or only the status */
 };
 
 static inline const char *
@@ -39,8 +53,9 @@ struct access_entry {                  /* all borrowed */
     bool retries_used, too_large;
     enum access_state state;
     uint32_t attempts;
-    const struct access_target *to; /* of the last attempt; NULL: none */
-    const struct tokens *tokens;    /* NULL: the response had none */
+    const struct access_target *to;            /* of the last attempt; NULL: none */
+    const struct access_try *tries, *last_try; /* those that were retried; the other one, or NULL */
+    const struct tokens *tokens;               /* NULL: the response had none */
     /* Set by access.c. */
     const char *time, *node;
     struct gs_slice node_ns; /* only for taps */
@@ -66,7 +81,7 @@ void access_log_json(struct access_log *l, struct gs_slice id, struct json_out *
 /* ---- access_format.c ---- */
 
 #define ACCESS_TEXT_MAX 512   /* bytes of a path or other text from a client */
-#define ACCESS_LINE_MAX 32768 /* enough for all texts, even if each byte is escaped */
+#define ACCESS_LINE_MAX 65536 /* enough for all texts, even if each byte is escaped */
 
 /* Does the name of this header or query parameter suggest a secret? */
 bool access_is_secret(struct gs_slice name);

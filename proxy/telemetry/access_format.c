@@ -257,6 +257,38 @@ put_member(struct gs_buf *out, const char *key, struct gs_slice s)
 }
 
 static void
+put_try(struct gs_buf *out, const struct access_entry *e, const struct access_try *t)
+{
+    const char *repeated = t->text ? strstr(t->text, ", endpoint ") : NULL; /* by another node */
+    size_t len = repeated ? (size_t)(repeated - t->text) : gs_slice_str(t->text).len;
+    char addr[GS_ADDR_TEXT];
+
+    put_number(out, "{\"start_ms\":", (t->started_ns - e->started_ns) / 1000, 3);
+    put_number(out, KEY("duration_ms"), (t->ended_ns - t->started_ns) / 1000, 3);
+    put_member(out, KEY("endpoint"), gs_slice_str(access_target_text(t->to, addr)));
+    put_member(out, KEY("node"), gs_slice_str(t->to->node));
+    put_member(out, KEY("version"), gs_slice_str(t->to->version));
+    put_number(out, KEY("status"), t->status, 0);
+    put_member(out, KEY("flag"), t->flag.len > 0 ? t->flag : GS_SLICE("-"));
+    put_member(out, KEY("reason"), gs_slice(t->text, len < 240 ? len : 240));
+    PUT(out, "}");
+}
+
+static void
+put_tries(struct gs_buf *out, const struct access_entry *e)
+{
+    PUT(out, KEY("tries") "[");
+    for (const struct access_try *t = e->tries; t; t = t->next) {
+        put_try(out, e, t);
+        if (t->next || e->last_try)
+            PUT(out, ",");
+    }
+    if (e->last_try)
+        put_try(out, e, e->last_try);
+    PUT(out, "]");
+}
+
+static void
 put_members_after_time(struct gs_buf *out, const struct access_entry *e)
 {
     const struct head *h = head_of(e);
@@ -283,6 +315,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         put_member(out, KEY("endpoint"), endpoint_text(e, addr));
         put_member(out, KEY("node"), gs_slice_str(e->to->node));
         put_member(out, KEY("service"), gs_slice_str(e->to->service));
+        put_member(out, KEY("version"), gs_slice_str(e->to->version));
+        put_tries(out, e);
     }
     put_number(out, KEY("ms"), e->total_us, 3);
     if (e->responded_ns > 0)

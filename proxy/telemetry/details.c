@@ -120,11 +120,63 @@ details_node_reason(const char *details)
     return REASON_NONE;
 }
 
+/* ---- attempts ---- */
+
+/* of_node: the result of details_of_node(), if another node has responded for the endpoint. */
+static struct access_try
+current_try(const struct exchange *x, enum reason r, const char *of_node)
+{
+    struct access_try t = { .to = &x->to,
+                            .number = x->attempts,
+                            .started_ns = x->attempt.started_ns,
+                            .ended_ns = x->worker->loop->now_ns,
+                            .status = x->is_own_response || of_node ? 0 : x->status,
+                            .reason = r };
+    const char *blank = of_node ? strchr(of_node, ' ') : NULL;
+
+    if (blank) {
+        t.reason = details_node_reason(of_node);
+        t.flag = gs_slice(of_node, (size_t)(blank - of_node));
+        t.text = blank + 1;
+    } else if (r != REASON_NONE) {
+        t.flag = gs_slice_str(reason_info(r)->flag);
+        t.text = reason_info(r)->text;
+    }
+    return t;
+}
+
+bool
+details_last_try(const struct exchange *x, struct access_try *out)
+{
+    if (x->tries_ended >= x->attempts)
+        return false;
+    *out = current_try(x, x->reason, x->reason == REASON_NONE ? x->details : NULL);
+    return true;
+}
+
+static void
+keep_try(struct exchange *x, enum reason r)
+{
+    struct access_try **end = &x->tries, *t;
+
+    if (x->tries_ended++ >= ACCESS_TRIES_MAX)
+        return;
+    while (*end)
+        end = &(*end)->next;
+    t = *end = gs_arena_alloc(&x->arena, sizeof(*t));
+    *t = current_try(x, r == REASON_NONE ? x->attempt.grpc : r, x->details);
+    t->to = memcpy(gs_arena_alloc(&x->arena, sizeof(x->to)), &x->to, sizeof(x->to));
+    if (r != REASON_NONE && !x->details)
+        t->text = details_of_reason(x, r);
+    exchange_charge(x);
+}
+
 void
 details_on_retry(struct exchange *x, enum reason r)
 {
     char addr[GS_ADDR_TEXT];
 
+    keep_try(x, r);
     if (!x->retried)
         x->retried = x->details;
     x->details = NULL;

@@ -150,6 +150,19 @@ def test_why_explains_twenty_ways_to_fail(mesh):
     assert "DC: client disconnected" in explained("a/b c")
 
 
+def test_why_lists_each_attempt(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    mesh.apply(n, subsets("tools", "v1"),
+               routes("tools", {"retries": {"attempts": 2, "retryOn": "5xx"}, **route("tools", v1=1)}))
+    for name, status, flag in ("status/502", 502, "-"), ("reset", 0, "UC"):
+        n.ask("GET", f"/{name}", fields=[("X-Request-Id", name)])
+        request, = wait_for("the request", lambda: n.json("why", name)["why"])
+        assert request["version"] == "v1"
+        assert [(t["version"], t["node"], t["status"], t["flag"]) for t in request["tries"]] == [("v1", "n1", status, flag)] * 3
+        assert [t["start_ms"] for t in request["tries"]] == sorted(t["start_ms"] for t in request["tries"])
+        assert n.cli("why", name)[0].count("version v1 on node n1, for") == 3
+
+
 def test_why_masks_secrets_and_reports_a_body_too_large_to_retry(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))], access_log={"format": "json"})
     mesh.apply(n, subsets("tools", "v1"),
