@@ -13,6 +13,7 @@ static const struct cli_entry commands[] = {
     { "config", cmd_config, "show the configuration; its help lists every key" },
     { "version", cmd_version, "print the version" },
     { .help = "See what the mesh does" },
+    { "dashboard", cmd_dashboard, "show the mesh in a browser" },
     { "services", cmd_services, "list the services of the mesh" },
     { "endpoints", cmd_endpoints, "list the instances of services, and their states" },
     { "stat", cmd_stat, "show requests, failures and latency" },

@@ -175,6 +175,10 @@ mesh_sources = files(
     'cli/version.c',
     'cli/why.c',
     'install/install.c',
+    'dashboard/access.c',
+    'dashboard/browser.c',
+    'dashboard/command.c',
+    'dashboard/server.c',
     'demo/addresses.c',
     'demo/cluster.c',
     'demo/load.c',
@@ -231,7 +235,10 @@ install_texts = custom_target('install_texts',
     output: 'install_texts.c',
     command: [find_program('python3'), files('install/embed.py'), '@OUTPUT@', '@INPUT@'])
 
+subdir('dashboard')
+
 mesh_lib = static_library('mesh', mesh_sources, install_texts, build_info_h, protobuf_headers,
+    dashboard_files,
     link_with: protobuf_lib,
     implicit_include_directories: false,
     include_directories: inc,

@@ -202,6 +202,7 @@ int cmd_apply(int argc, char **argv);
 int cmd_capture(int argc, char **argv);
 int cmd_check(int argc, char **argv);
 int cmd_config(int argc, char **argv);
+int cmd_dashboard(int argc, char **argv);
 int cmd_debug(int argc, char **argv);
 int cmd_delete(int argc, char **argv);
 int cmd_demo(int argc, char **argv);

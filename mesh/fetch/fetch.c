@@ -128,8 +128,16 @@ on_end(void *sink)
 static size_t
 sink_room(void *sink)
 {
-    (void)sink;
-    return LOOP_SCRATCH_BYTES;
+    struct fetch *f = sink;
+
+    return f->events->room ? f->events->room(f->arg) : LOOP_SCRATCH_BYTES;
+}
+
+void
+fetch_resume(struct fetch *f)
+{
+    if (!f->ended && f->stream)
+        stream_resume(f->stream);
 }
 
 static void

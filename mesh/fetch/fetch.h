@@ -35,6 +35,8 @@ struct fetch_events { /* their arguments are borrowed; all but `closed` may be N
     void (*data)(void *arg, struct gs_slice bytes);
     void (*trailers)(void *arg, const struct head *t);
     void (*closed)(void *arg, const struct fetch_result *r); /* always; the fetch is freed next */
+    /* For FETCH_HTTP1: how many bytes `data` accepts now. 0 pauses until fetch_resume(). */
+    size_t (*room)(void *arg);
 };
 
 struct fetch_options { /* borrowed until fetch_start() returns, except for events, pool and tls */
@@ -53,4 +55,5 @@ struct fetch_options { /* borrowed until fetch_start() returns, except for event
 };
 
 struct fetch *fetch_start(const struct fetch_options *o); /* NULL: no socket; see errno */
+void fetch_resume(struct fetch *f);
 void fetch_cancel(struct fetch *f); /* only `closed` follows; may be called twice */

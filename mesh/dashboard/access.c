@@ -1,0 +1,166 @@
+/* access.c - see access.h. */
+#include "mesh/dashboard/access.h"
+
+#include <gossamer/base/tree.h>
+#include <gossamer/policy.h>
+
+#include "mesh/api/server.h"
+
+#define OBJECTS "/api/v1/objects/"
+#define APPLY "/api/v1/apply"
+#define ACCEPTED ((struct access_refusal){ 0 })
+
+static const struct access_refusal not_a_route = { 403, "the dashboard changes only routes" };
+
+struct gs_slice
+access_path(const struct head *h)
+{
+    ptrdiff_t query = gs_slice_find(h->path, '?');
+
+    return query < 0 ? h->path : gs_slice_head(h->path, (size_t)query);
+}
+
+/* The port may be any, because `ssh -L` and `kubectl port-forward` change it. */
+static bool
+is_fixed_host(struct gs_slice authority)
+{
+    char text[HOST_BYTES_MAX + 1];
+    struct gs_slice host = { text, 0 };
+    struct gs_addr ip;
+    uint16_t port;
+
+    if (!head_split_authority(authority, text, &host.len, &port))
+        return false;
+    if (host.len > 2 && text[0] == '[')
+        host = gs_slice(text + 1, host.len - 2);
+    return gs_slice_eq(host, GS_SLICE("localhost")) || gs_addr_parse_ip(&ip, host);
+}
+
+struct access_refusal
+access_check_origin(const struct head *h)
+{
+    struct gs_slice scheme = GS_SLICE("http://");
+
+    if (!is_fixed_host(h->authority))
+        return (struct access_refusal){ 403, "open the dashboard as localhost or by IP address" };
+    for (size_t i = 0; i < h->count; i++) {
+        struct gs_slice origin = h->fields[i].value;
+
+        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("origin")) &&
+            !(gs_slice_starts(origin, scheme) &&
+              gs_slice_eq_nocase(gs_slice_from(origin, scheme.len), h->authority)))
+            return (struct access_refusal){ 403, "requests from other web pages are refused" };
+    }
+    return ACCEPTED;
+}
+
+/* The time of the comparison does not depend on where the tokens differ. */
+static bool
+is_token(const struct access *a, struct gs_slice text)
+{
+    volatile unsigned char difference = 0;
+
+    if (text.len != ACCESS_TOKEN_DIGITS)
+        return false;
+    for (size_t i = 0; i < ACCESS_TOKEN_DIGITS; i++)
+        difference |= (unsigned char)(text.ptr[i] ^ a->token[i]);
+    return difference == 0;
+}
+
+struct access_refusal
+access_check_token(const struct access *a, const struct head *h)
+{
+    const struct field *f = head_find(h, GS_SLICE("authorization"));
+    struct gs_slice scheme = GS_SLICE("Bearer ");
+
+    if (f && gs_slice_starts(f->value, scheme) && is_token(a, gs_slice_from(f->value, scheme.len)))
+        return ACCEPTED;
+    return (struct access_refusal){
+        401, "the token is missing or wrong; open the URL that gossamer dashboard printed"
+    };
+}
+
+/* The kinds that `split` writes. Undoing a split restores or deletes one of them. */
+static bool
+is_route_kind(struct gs_slice name)
+{
+    enum policy_kind kind = policy_kind_find(name);
+
+    return kind == POLICY_VIRTUAL_SERVICE || kind == POLICY_HTTP_ROUTE ||
+           kind == POLICY_GRPC_ROUTE || kind == POLICY_WEIGHT_OVERRIDE;
+}
+
+static bool
+is_readable(struct gs_slice path)
+{
+    static const char *const names[] = { "version",   "members", "rtt",     "events",  "services",
+                                         "endpoints", "stat",    "edges",   "history", "tap",
+                                         "why",       "check",   "analyze", "objects" };
+    struct gs_slice api = GS_SLICE("/api/v1/");
+
+    for (size_t i = 0; i < GS_COUNT(names) && gs_slice_starts(path, api); i++) {
+        if (gs_slice_eq(gs_slice_from(path, api.len), gs_slice_str(names[i])))
+            return true;
+    }
+    return gs_slice_starts(path, GS_SLICE(OBJECTS));
+}
+
+/* The node chooses its handler by the same bytes, without decoding them or resolving "..". */
+struct access_refusal
+access_check_route(const struct access *a, const struct head *h)
+{
+    struct gs_slice path = access_path(h), kind;
+    bool posts =
+        gs_slice_eq(h->method, GS_SLICE("POST")) &&
+        (gs_slice_eq(path, GS_SLICE("/api/v1/split")) || gs_slice_eq(path, GS_SLICE(APPLY)));
+    bool deletes =
+        gs_slice_eq(h->method, GS_SLICE("DELETE")) && gs_slice_starts(path, GS_SLICE(OBJECTS));
+
+    if (gs_slice_eq(h->method, GS_SLICE("GET")) && is_readable(path))
+        return ACCEPTED;
+    if (!posts && !deletes)
+        return (struct access_refusal){ 403, "the dashboard does not forward this request" };
+    if (a->read_only)
+        return (struct access_refusal){ 403, "the dashboard was started with --read-only" };
+    if (posts)
+        return ACCEPTED;
+    path = gs_slice_from(path, strlen(OBJECTS));
+    return gs_slice_cut(&path, '/', &kind) && is_route_kind(kind) ? ACCEPTED : not_a_route;
+}
+
+static bool
+has_only_routes(struct gs_slice body, struct gs_arena *arena)
+{
+    struct gs_problems problems;
+    struct tree_docs docs;
+    bool good;
+
+    gs_problems_init(&problems);
+    good = body.len > 0 && tree_parse_yaml(body, NULL, arena, &docs, &problems) == GS_E_OK;
+    for (size_t i = 0; good && i < docs.count; i++) {
+        const struct tree *kind = tree_find(docs.docs[i], "kind");
+
+        good = kind && kind->kind == TREE_SCALAR && is_route_kind(kind->text);
+    }
+    gs_problems_fini(&problems);
+    return good;
+}
+
+struct access_refusal
+access_check_body(const struct head *h, struct gs_slice body)
+{
+    struct gs_slice path = access_path(h), files;
+    struct gs_arena arena;
+    struct admin_request r = { .arena = &arena };
+    bool good;
+
+    if (!gs_slice_eq(path, GS_SLICE(APPLY)))
+        return ACCEPTED;
+    if (path.len < h->path.len)
+        r.query = gs_slice_from(h->path, path.len + 1);
+    gs_arena_init(&arena, NULL, 0, 16384);
+    /* With ?files=, the node would read the body in another format. */
+    good = !admin_query(&r, "files", &files) && has_only_routes(body, &arena);
+    gs_arena_fini(&arena);
+    return good ? ACCEPTED : not_a_route;
+}

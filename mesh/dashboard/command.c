@@ -1,0 +1,130 @@
+/* command.c - `gossamer dashboard`: prints the URL, opens a browser, and serves until a signal. */
+#include <limits.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include <gossamer/base/listener.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/cli/ask.h"
+#include "mesh/dashboard/browser.h"
+#include "mesh/dashboard/server.h"
+
+#define BROWSER_MS 60000 /* for the browser to read its file */
+
+static void
+make_token(struct access *a)
+{
+    unsigned char bytes[ACCESS_TOKEN_DIGITS / 2];
+
+    gs_random_bytes(bytes, sizeof(bytes));
+    for (size_t i = 0; i < sizeof(bytes); i++)
+        (void)snprintf(&a->token[2 * i], 3, "%02x", bytes[i]);
+}
+
+/* To standard error, so that standard output has only the URL. */
+static void
+print_advice(const struct gs_addr *listen, const struct gs_addr *local)
+{
+    char host[HOST_NAME_MAX + 1] = "HOST", address[GS_ADDR_TEXT];
+
+    (void)gethostname(host, sizeof(host) - 1);
+    if (!gs_addr_is_loopback(listen))
+        (void)fprintf(stderr,
+                      "gossamer: warning: other machines can connect to %s, and the token and all "
+                      "data are not encrypted\n",
+                      gs_addr_text(listen, address));
+    else if (getenv("KUBERNETES_SERVICE_HOST"))
+        (void)fprintf(stderr, "On your own machine, first run: kubectl -n %s port-forward %s %u\n",
+                      getenv("POD_NAMESPACE") ?: "NAMESPACE", getenv("POD_NAME") ?: "POD",
+                      local->port);
+    else
+        (void)fprintf(stderr, "On another machine, first run: ssh -N -L %u:%s %s\n", local->port,
+                      gs_addr_text(local, address), host);
+    (void)fprintf(stderr, "Anyone with this URL can use the dashboard. Press Ctrl-C to stop it.\n");
+}
+
+static void
+on_browser_time(struct gs_timer *t)
+{
+    (void)t;
+    browser_remove_file();
+}
+
+static void
+on_signal(void *arg, int signum)
+{
+    (void)arg;
+    (void)signum;
+    browser_remove_file();
+    _exit(CLI_GOOD); /* there is nothing to save */
+}
+
+static int
+run(struct gs_addr listen, const char *socket, struct access *access)
+{
+    static const int signals[] = { SIGTERM, SIGINT, SIGHUP };
+    char url[GS_ADDR_TEXT + ACCESS_TOKEN_DIGITS + 32], address[GS_ADDR_TEXT];
+    struct gs_why why = { "cannot read the address of the socket" };
+    int fd = gs_listen_tcp(&listen, false, &why);
+    struct gs_addr local;
+    struct gs_timer timer;
+    struct gs_loop *loop;
+
+    if (fd < 0 || gs_listen_addr(fd, &listen) != GS_E_OK)
+        return cli_fail(CLI_REFUSED, "gossamer dashboard --listen 127.0.0.1:0 takes a free port",
+                        "dashboard: %s", why.text);
+    local = listen;
+    if (gs_addr_is_any(&listen))
+        local = listen.family == 4 ? (struct gs_addr){ 4, listen.port, { 127, 0, 0, 1 } }
+                                   : (struct gs_addr){ 6, listen.port, { [15] = 1 } };
+    (void)signal(SIGPIPE, SIG_IGN);
+    loop = gs_loop_new("dashboard", gs_rng_seed_from_system());
+    for (size_t i = 0; i < GS_COUNT(signals); i++)
+        (void)gs_signal_watch(loop, signals[i], on_signal, NULL);
+    make_token(access);
+    (void)snprintf(url, sizeof(url), "http://%s/#token=%s", gs_addr_text(&local, address),
+                   access->token);
+    (void)printf("%s\n", url);
+    (void)fflush(stdout);
+    print_advice(&listen, &local);
+    gs_timer_init(&timer, on_browser_time);
+    if (isatty(STDOUT_FILENO) && browser_open(url))
+        gs_loop_arm(loop, &timer, BROWSER_MS);
+    dashboard_serve(loop, fd, socket, access);
+    return CLI_GOOD;
+}
+
+int
+cmd_dashboard(int argc, char **argv)
+{
+    const struct value_type address = { .kind = VALUE_ADDRESS, .max = 65535 };
+    struct gs_addr listen = { 4, 0, { 127, 0, 0, 1 } };
+    struct access access = { 0 };
+    struct ask a = { 0 };
+    const struct cli_option table[] = {
+        { 0, "listen", CLI_VALUE, &listen, "ADDRESS",
+          "address to listen on (127.0.0.1, a free port)", address },
+        { 0, "read-only", CLI_SWITCH, &access.read_only, NULL, "refuse all changes", { 0 } },
+        CLI_SOCKET_OPTION(a.socket),
+    };
+    const struct cli_command cmd = {
+        .name = "dashboard",
+        .operands = "",
+        .help = "Show the whole mesh in a browser: who calls whom, history, failed requests and\n"
+                "nodes. The command prints a URL with a secret token, and serves the page until\n"
+                "you stop it. On a terminal, it also opens $BROWSER or the desktop's browser.\n"
+                "From another machine, use ssh -L or kubectl port-forward, with any local port.",
+        .options = table,
+        .option_count = GS_COUNT(table),
+    };
+    int operands;
+    int code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    ask_open(&a);
+    code = ask_node(&a, "GET", "/api/v1/version", GS_SLICE_NONE, ASK_MS);
+    return ask_close(&a, code == CLI_GO_ON ? run(listen, a.socket, &access) : code);
+}

@@ -1,0 +1,12 @@
+/* files.h - the page and its libraries. embed.py defines them during the build. */
+#pragma once
+
+#include <gossamer/base/slice.h>
+
+struct dashboard_file {
+    const char *path; /* "/index.html"; NULL in the last row */
+    const char *type;
+    struct gs_slice bytes;
+};
+
+extern const struct dashboard_file dashboard_files[];

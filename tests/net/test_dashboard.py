@@ -1,0 +1,185 @@
+"""`gossamer dashboard`: who may use its server, and what it forwards to the node."""
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import pty
+import re
+import socket
+import subprocess
+
+import pytest
+
+from lib.gossamer import COMPLAINT, cli, documents, manifest, note, routes, service, subsets
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
+
+SPLIT = json.dumps({"service": "tools", "weights": [{"subset": "v2", "weight": 100}]})
+
+
+class Dashboard:
+
+    def __init__(self, node, *args, terminal=False, **env):
+        ours, theirs = pty.openpty() if terminal else os.pipe()
+        self.process = subprocess.Popen([BIN, "dashboard", "--socket", node.socket, *args], stdout=theirs,
+                                        stderr=subprocess.PIPE, text=True, env=environment(**env))
+        os.close(theirs)
+        self.output = open(ours)
+        self.url = self.output.readline().strip()
+        port, self.token = re.fullmatch(r"http://127\.0\.0\.1:(\d+)/#token=([0-9a-f]{32})", self.url).groups()
+        self.address = ("127.0.0.1", int(port))
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *exc):
+        self.process.terminate()
+        self.errors = self.process.communicate(timeout=DEADLINE_S)[1]
+        self.output.close()
+        assert self.process.returncode == 0 and not COMPLAINT.search(self.errors), self.errors
+
+    def open(self, path, method="GET", body=None, **headers):
+        headers = {"Authorization": "Bearer " + self.token, "Connection": "close", **headers}
+        c = http.client.HTTPConnection(*self.address, timeout=DEADLINE_S)
+        c.request(method, path, body, {k: v for k, v in headers.items() if v is not None})
+        return c.getresponse()
+
+    def status(self, *args, **kw):
+        with self.open(*args, **kw) as r:
+            r.read()
+            return r.status
+
+
+@pytest.fixture(scope="module")
+def node(shared):
+    n = shared.node([service("tools", v1=shared.app("v1"), v2=shared.app("v2"))])
+    shared.apply(n, subsets("tools", "v1", "v2"), routes("tools", v1=1, v2=0), note("kept", "x"))
+    return n
+
+
+@pytest.fixture(scope="module")
+def board(node):
+    with Dashboard(node) as d:
+        yield d
+    assert f"ssh -N -L {d.address[1]}:127.0.0.1:{d.address[1]} " in d.errors and d.token not in d.errors
+
+
+def test_files_need_no_token(board):
+    for path, kind, text in [("/", "text/html", b"<title>"), ("/lib/chart.js", "text/javascript", b"Chart.js v"),
+                             ("/lib/dagre.js", "text/javascript", b"graphlib")]:
+        with board.open(path, Authorization=None) as r:
+            assert r.status == 200 and r.headers.get_content_type() == kind and text in r.read()
+            policy = r.headers["Content-Security-Policy"]
+            assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy
+            assert r.headers["X-Content-Type-Options"] == "nosniff"
+    assert board.status("/", "HEAD") == 200
+    assert board.status("/../etc/passwd") == board.status("/metrics") == board.status("/", "POST", "x") == 404
+
+
+def test_data_needs_the_token(board, node):
+    assert json.load(board.open("/api/v1/version")) == node.api("GET", "version")
+    assert json.load(board.open("/dashboard.json")) == {"read_only": False}
+    for wrong in (None, "Bearer", "Bearer " + board.token[:-1], "Bearer " + board.token[:-1] + "x",
+                  "Bearer " + board.token + "0", "Basic " + board.token):
+        assert board.status("/api/v1/services", Authorization=wrong) == 401
+        assert board.status("/dashboard.json?token=" + board.token, Authorization=wrong) == 401
+        assert board.status("/api/v1/split", "POST", SPLIT, Authorization=wrong) == 401
+
+
+def test_other_origins_and_rebound_names_are_refused(board):
+    for host in ("localhost:9", "127.0.0.1:9", "[::1]:9", "localhost"):  # as through a tunnel
+        assert board.status("/api/v1/version", Host=host, Origin="http://" + host) == 200
+    for host in ("evil.example:%d" % board.address[1], "localhost.evil.example", "127.0.0.1.evil.example"):
+        assert board.status("/", Host=host) == 403
+        assert board.status("/api/v1/version", Host=host, Origin="http://" + host) == 403
+    assert board.status("http://evil.example/api/v1/version") == 403
+    for origin in ("http://evil.example", "null", "http://127.0.0.1:9", "https://%s:%d" % board.address):
+        assert board.status("/api/v1/version", Origin=origin) == 403
+        assert board.status("/api/v1/split", "POST", SPLIT, Origin=origin) == 403
+        with board.open("/api/v1/split", "OPTIONS", Origin=origin) as r:
+            assert r.status == 403 and "Access-Control-Allow-Origin" not in r.headers
+
+
+def test_only_the_routes_of_the_page_are_forwarded(board, node):
+    for path in ("keys/export", "config", "identity", "debug/log", "stat/../keys/export", "keys/export?/api/v1/stat",
+                 "/keys/export", "stat%2f..%2fconfig", "stat;/../config", "STAT", "stat/"):
+        assert board.status("/api/v1/" + path) == 403, path
+    for path in ("objects/../keys/export", "objects/%2e%2e/keys/export", "objects/../../v1/config"):
+        assert board.status("/api/v1/" + path) == 404, path  # the node has no such kind
+    for path in ("takeover", "leave", "keys/rotate", "delete", "register", "drain", "split/../leave", "stat"):
+        assert board.status("/api/v1/" + path, "POST", "{}") == 403, path
+    route, policy = routes("tools", v1=1, v2=0), manifest("AuthorizationPolicy", "none", {})
+    for body in (documents(policy), documents(route, policy), documents({"kind": "List", "items": [policy]}), b"[]", b""):
+        assert board.status("/api/v1/apply", "POST", body) == 403, body
+    assert board.status("/api/v1/apply?files=1", "POST", documents(route)) == 403
+    assert board.status("/api/v1/objects/note/default/kept", "DELETE") == 403
+    assert board.status("/api/v1/objects/vs/../note/default/kept", "DELETE") == 404
+    node.api("GET", "objects/note/default/kept")
+
+
+def test_split_and_undo(board, node):
+    assert board.status("/api/v1/split", "POST", SPLIT, Origin="http://%s:%d" % board.address) == 200
+    assert node.ask().body == b"v2"
+    assert board.status("/api/v1/objects/VirtualService/default/tools", "DELETE") == 200
+    assert board.status("/api/v1/apply?settle=true", "POST", documents(routes("tools", v1=1, v2=0))) == 200
+    assert node.ask().body == b"v1"
+
+
+def test_read_only(node):
+    with Dashboard(node, "--read-only") as d:
+        assert json.load(d.open("/dashboard.json")) == {"read_only": True}
+        assert d.status("/api/v1/objects/vs/default/tools") == 200
+        assert d.status("/api/v1/split", "POST", SPLIT) == 403
+        assert d.status("/api/v1/apply", "POST", documents(routes("tools", v2=1))) == 403
+        assert d.status("/api/v1/objects/vs/default/tools", "DELETE") == 403
+
+
+def test_a_stranger_with_many_connections_locks_nobody_out(board, node):
+    with board.open("/api/v1/events?follow=1") as events, contextlib.ExitStack() as held:
+        strangers = [held.enter_context(socket.create_connection(board.address, DEADLINE_S)) for _ in range(300)]
+        with pytest.raises(ConnectionResetError):
+            strangers[0].recv(1)
+        assert board.status("/api/v1/version") == 200
+        node.api("POST", "apply", documents(note("streamed", "x")))
+        assert any(b"streamed" in line for line in events)
+
+
+def test_a_bad_body_gets_a_response(board):
+    head = f"POST /api/v1/split HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {board.token}\r\n"
+    for rest, status in [("Transfer-Encoding: chunked\r\n\r\nzz\r\n", b"400"),
+                         ("Content-Length: 300000\r\n\r\n" + "x" * (256 * 1024 + 1), b"413")]:
+        with socket.create_connection(board.address, DEADLINE_S) as s:
+            s.sendall((head + rest).encode())
+            assert s.recv(12)[9:] == status
+
+
+def test_it_outlives_the_node(mesh):
+    n = mesh.node()
+    with Dashboard(n) as d, d.open("/api/v1/events?follow=1") as events:
+        n.take_over()
+        assert d.status("/api/v1/members") == 200
+        n.kill()
+        with contextlib.suppress(http.client.IncompleteRead, ConnectionError):
+            events.read()  # it ends
+        with d.open("/api/v1/members") as r:
+            assert r.status == 502 and n.socket in json.load(r)["errors"][0]["message"]
+        n.start()
+        assert d.status("/api/v1/members") == 200
+    assert "no node is running" in cli("dashboard", "--socket", n.socket + "x", code=3)[1]
+
+
+def test_the_browser_gets_a_private_file_instead_of_the_token(node, tmp_path):
+    browser, seen = tmp_path / "browser", tmp_path / "seen"
+    browser.write_text(f'#!/bin/sh\n{{ echo "$@"; env; }} >{seen}.new && mv {seen}.new {seen}\n')
+    browser.chmod(0o755)
+    with Dashboard(node, terminal=True, BROWSER=str(browser), SUDO_USER="") as d:
+        wait_for("the browser", seen.exists)
+        file = pathlib.Path(seen.read_text().splitlines()[0])
+        assert d.token not in seen.read_text() and d.url in file.read_text()
+        assert file.stat().st_mode & 0o777 == 0o600
+        for arguments in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+            with contextlib.suppress(OSError):
+                assert d.token.encode() not in arguments.read_bytes()
+    assert not file.exists()
+    with Dashboard(node, BROWSER=str(browser), TMPDIR=str(tmp_path)) as d:  # no terminal
+        assert d.status("/") == 200 and not list(tmp_path.glob("*.html"))
