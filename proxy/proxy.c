@@ -290,28 +290,40 @@ proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum)
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
         const struct stat_cell *c = stat_table_peek(p->workers[i]->stats, cell);
 
-        for (; c; c = atomic_load(&c->next))
+        for (; c; c = stat_cell_next(c))
             stat_sum_add(sum, c);
     }
 }
 
-void
-proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
+static void
+each_caller(const struct proxy *p, uint32_t cell, enum stat_grouping by, stat_caller_cb each,
+            void *arg)
 {
-    const struct stat_cell *first[WORKERS_MAX];
+    struct stat_cell *first[WORKERS_MAX];
 
     if (!p)
         return;
     for (uint32_t i = 0; i < p->opts.workers; i++)
         first[i] = stat_table_peek(p->workers[i]->stats, cell);
-    stat_each_caller(first, p->opts.workers, each, arg);
+    stat_each_caller(first, p->opts.workers, by, each, arg);
 }
 
 void
-proxy_stat_clear(struct proxy *p, uint32_t cell)
+proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
 {
-    for (uint32_t i = 0; p && i < p->opts.workers; i++)
-        stat_table_clear(p->workers[i]->stats, cell);
+    each_caller(p, cell, STAT_BY_CALLER, each, arg);
+}
+
+void
+proxy_stat_cells(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg)
+{
+    each_caller(p, cell, STAT_BY_KEY, each, arg);
+}
+
+struct stat_table *
+proxy_stat_table(const struct proxy *p, uint32_t worker)
+{
+    return p && worker < p->opts.workers ? p->workers[worker]->stats : NULL;
 }
 
 static uint64_t

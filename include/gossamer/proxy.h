@@ -97,8 +97,9 @@ void proxy_stat(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* 
 /* Calls each() once for every caller that the cell has. Its arguments are borrowed, but the name of
  * the caller lives as long as the proxy. */
 void proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg);
-/* Clear a cell before it is reused for another label. No snapshot and no request uses it. */
-void proxy_stat_clear(struct proxy *p, uint32_t cell);
+/* The same for each caller, version and provider. */
+void proxy_stat_cells(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg);
+struct stat_table *proxy_stat_table(const struct proxy *p, uint32_t worker); /* NULL: no more */
 
 #define PROXY_EJECTION_CAUSES 3
 const char *proxy_ejection_cause_text(uint32_t cause);

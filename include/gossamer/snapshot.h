@@ -164,7 +164,11 @@ struct endpoint {
         struct gs_slice name, value;
     } * labels;
     uint32_t label_count;
+    const struct stat_callee *callee; /* NULL: it has no version, and is no provider */
 };
+
+/* The value of the label `version`, or of one that Istio reads instead. Empty: none. */
+struct gs_slice label_version(const struct label *labels, uint32_t count);
 
 /* For users: the address, or the name. The result is `out` or part of the snapshot. */
 static inline const char *

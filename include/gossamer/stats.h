@@ -1,9 +1,10 @@
 /* stats.h - counters per service, subset and direction. Each worker has its own cell for each
  * combination, and readers sum them. The number of a cell is the same in all workers and snapshots.
- * Each caller has a cell of its own under that number. The names of callers and models come from
- * traffic, so limits.h caps them. */
+ * Under that number, there is a cell for each caller and each version or provider that it calls.
+ * The names of callers and models come from traffic, so limits.h caps them. */
 #pragma once
 
+#include <gossamer/base/arena.h>
 #include <gossamer/base/hist.h>
 #include <gossamer/limits.h>
 #include <gossamer/reason.h>
@@ -52,12 +53,38 @@ struct stat_model { /* responses of one language model */
     struct gs_hist times[TIMINGS];
 };
 
+enum stat_bytes { STAT_RECEIVED, STAT_SENT, STAT_BYTES }; /* bodies of requests and responses */
+
+struct stat_callee {          /* what distinguishes the endpoints of a subset in counters */
+    uint64_t hash;            /* of the texts; stat_callee_new() */
+    struct gs_slice version;  /* label_version() of an instance */
+    struct gs_slice provider; /* a target of `external` */
+};
+/* Copies the texts into the arena. NULL: both are empty. */
+const struct stat_callee *stat_callee_new(struct gs_arena *a, struct gs_slice version,
+                                          struct gs_slice provider);
+
+struct stat_key {
+    /* Compared by address, which must differ for each version. Both must outlive the table. */
+    const char *caller, *caller_version; /* the version may be NULL */
+    const struct stat_callee *callee;    /* NULL: none; copied */
+};
+
 struct stat_cell { /* one worker writes with relaxed stores */
-    const char *caller;
-    struct stat_cell *_Atomic next; /* of another caller */
+    const char *caller, *caller_version;
+    uint64_t callee_hash;
+    const char *version, *provider; /* these and caller_version are empty if there is none */
+    _Atomic bool is_expired;        /* stat_expire(); readers ignore the cell */
+    struct stat_cell *_Atomic next; /* with another key */
+    struct stat_cell *next_unlinked;
+    void *sampled; /* for the control thread; gs_free() is called on it */
     struct stat_model *_Atomic models;
     _Atomic uint64_t requests;
     _Atomic uint64_t failed, client_errors, cancelled; /* of those: enum request_result */
+    /* First attempts that have ended here, whether or not a retry followed; those that failed. */
+    _Atomic uint64_t first_attempts, first_failed;
+    _Atomic uint64_t bytes[STAT_BYTES];
+    _Atomic bool is_weighted;   /* a rule with several backends has sent a request here */
     _Atomic uint64_t plaintext; /* attempts that crossed the network without TLS */
     _Atomic uint64_t retries[RETRY_CAUSES];
     _Atomic uint64_t retries_denied; /* because of the retry budget */
@@ -108,17 +135,28 @@ size_t stat_names_used(const struct stat_names *n);
 struct stat_table;
 struct stat_table *stat_table_new(void);
 void stat_table_free(struct stat_table *t);
-/* For the worker; NULL if there is no id. caller: compared by address; must outlive the table. */
-struct stat_cell *stat_table_get(struct stat_table *t, uint32_t id, const char *caller);
+/* For the worker; NULL if there is no id. */
+struct stat_cell *stat_table_get(struct stat_table *t, uint32_t id, const struct stat_key *key);
+/* For the worker: a request starts (1) or stops (-1) using the number, which is not released
+ * meanwhile. Returns how many use it then; 0 if there is no id. */
+uint32_t stat_table_use(struct stat_table *t, uint32_t id, int by);
+bool stat_table_is_used(const struct stat_table *t, uint32_t id);
 /* For the worker. name: copied; shorter than STAT_MODEL_BYTES. */
 struct stat_model *stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name);
 bool stat_is_label(struct gs_slice s); /* printable ASCII that needs no escapes */
-const struct stat_cell *stat_table_peek(const struct stat_table *t, uint32_t id); /* may be NULL */
+/* Control thread: for (c = stat_table_peek(t, id); c; c = stat_cell_next(c)) */
+struct stat_cell *stat_table_peek(const struct stat_table *t, uint32_t id);
+struct stat_cell *stat_cell_next(const struct stat_cell *c);
+/* Versions come and go, so their cells must make room for later ones. The control thread expires a
+ * cell, the worker unlinks it when no request uses it, and stat_table_sweep() then frees it. */
+void stat_expire(struct stat_cell *c);
+void stat_table_sweep(struct stat_table *t);
+bool stat_same_key(const struct stat_cell *a, const struct stat_cell *b); /* of any workers */
 /* Remove its cells. Control thread, for a number that no request and no root uses. */
 void stat_table_clear(struct stat_table *t, uint32_t id);
 
-void stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us,
-                        uint64_t total_us);
+enum request_result stat_cell_response(struct stat_cell *c, unsigned status, enum reason r,
+                                       uint64_t latency_us, uint64_t total_us);
 
 static inline void
 stat_add(_Atomic uint64_t *c, uint64_t n)
@@ -139,6 +177,7 @@ stat_active(struct stat_cell *c, int by)
 struct stat_sum {
     uint64_t requests, failed, client_errors, cancelled, plaintext, active;
     uint64_t retries[RETRY_CAUSES], retries_denied;
+    uint64_t first_attempts, first_failed, bytes[STAT_BYTES];
     uint64_t tcp[STAT_TCP_COUNTS];
     struct {
         uint32_t status;
@@ -166,11 +205,13 @@ struct stat_model_sum {
 
 struct stat_caller { /* over all workers */
     const char *name;
+    const char *caller_version, *version, *provider; /* empty: none, or STAT_BY_CALLER */
     struct stat_sum sum;
     GS_VEC(struct stat_model_sum) models;
 };
 
 typedef void (*stat_caller_cb)(void *arg, const struct stat_caller *c);
+enum stat_grouping { STAT_BY_CALLER, STAT_BY_KEY };
 /* first: what stat_table_peek() returns for one number in the table of each worker. */
-void stat_each_caller(const struct stat_cell *const *first, size_t count, stat_caller_cb each,
-                      void *arg);
+void stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_grouping by,
+                      stat_caller_cb each, void *arg);

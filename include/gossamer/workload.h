@@ -153,10 +153,11 @@ struct reserved_port { /* only sockets of its owner, and of root, get the reques
 };
 
 /* Connections and counters outlive snapshots, so they refer to a caller by its id. An id keeps
- * these two texts, which live as long as the snapshot hub. */
+ * these texts, which live as long as the snapshot hub. */
 struct caller_name {
     const char *name, *account;
-    uint32_t identity; /* the first id with this account */
+    uint32_t identity;   /* the first id with this account */
+    const char *version; /* label_version(); may be empty */
 };
 
 struct workload_table {
@@ -214,7 +215,7 @@ struct caller workload_table_named(const struct workload_table *t, struct gs_sli
 
 struct caller_ids { /* all that were given out */
     GS_VEC(struct caller_name) names;
-    struct gs_map by_key; /* "NAME ACCOUNT" -> id + 1 */
+    struct gs_map by_key; /* "NAME ACCOUNT VERSION" -> id + 1 */
     uint64_t tables;
     struct gs_arena arena;
 };

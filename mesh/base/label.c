@@ -1,6 +1,8 @@
 /* label.c - names and labels. */
 #include <gossamer/base/label.h>
 
+#include <gossamer/snapshot.h>
+
 #define LABEL_MAX 63
 #define SUBDOMAIN_MAX 253
 
@@ -84,4 +86,19 @@ label_check_value(struct gs_slice value, struct gs_why *why)
                          "'-', '_' and '.', and begins and ends with a letter or digit",
                          GS_SLICE_FMT(value), LABEL_MAX);
     return GS_E_OK;
+}
+
+struct gs_slice
+label_version(const struct label *labels, uint32_t count)
+{
+    static const char *const names[] = { "version", "service.istio.io/canonical-revision",
+                                         "app.kubernetes.io/version" };
+
+    for (size_t k = 0; k < GS_COUNT(names); k++) {
+        for (uint32_t i = 0; i < count; i++) {
+            if (gs_slice_eq(labels[i].name, gs_slice_str(names[k])))
+                return labels[i].value;
+        }
+    }
+    return GS_SLICE("");
 }

@@ -260,11 +260,13 @@ stat_names_reap(struct stat_names *n, uint64_t now_ms, stat_gone_cb gone, void *
     }
 }
 
-#define PAGE_CELLS 64
-
 struct stat_table {
     _Atomic uint32_t labels; /* cells and models, without the first cell of each number */
-    _Atomic(struct stat_cell *) page[STAT_CELLS_MAX / PAGE_CELLS][PAGE_CELLS];
+    struct stat_cell *_Atomic unlinked;
+    struct {
+        struct stat_cell *_Atomic first;
+        _Atomic uint32_t users;
+    } numbers[STAT_CELLS_MAX];
 };
 
 struct stat_table *
@@ -280,30 +282,120 @@ stat_table_free(struct stat_table *t)
         return;
     for (uint32_t i = 0; i < STAT_CELLS_MAX; i++)
         stat_table_clear(t, i);
+    stat_table_sweep(t);
     gs_free(t);
 }
 
-struct stat_cell *
-stat_table_get(struct stat_table *t, uint32_t id, const char *caller)
+const struct stat_callee *
+stat_callee_new(struct gs_arena *a, struct gs_slice version, struct gs_slice provider)
+{
+    struct stat_callee *c;
+
+    if (version.len + provider.len == 0)
+        return NULL;
+    c = gs_arena_alloc(a, sizeof(*c));
+    c->version = gs_arena_copy(a, version);
+    c->provider = gs_arena_copy(a, provider);
+    c->hash = gs_hash(c->provider.ptr, provider.len, gs_hash(c->version.ptr, version.len, 0)) | 1;
+    return c;
+}
+
+static struct stat_cell *
+new_cell(const struct stat_key *key)
+{
+    const struct stat_callee to = key->callee ? *key->callee : (struct stat_callee){ 0 };
+    struct stat_cell *c = gs_zalloc(sizeof(*c) + to.version.len + to.provider.len + 2);
+    char *at = (char *)(c + 1);
+
+    c->caller = key->caller;
+    c->caller_version = key->caller_version ? key->caller_version : "";
+    c->callee_hash = to.hash;
+    c->version = copy_behind(&at, to.version).ptr;
+    at++;
+    c->provider = copy_behind(&at, to.provider).ptr;
+    return c;
+}
+
+static void
+unlink_cell(struct stat_table *t, struct stat_cell *_Atomic *link, struct stat_cell *c)
+{
+    *link = c->next;
+    c->next_unlinked = t->unlinked;
+    while (!atomic_compare_exchange_weak(&t->unlinked, &c->next_unlinked, c))
+        continue;
+}
+
+/* Beyond a limit, callers share a cell for each callee, so that versions stay apart. Beyond twice
+ * as many cells, the callees share one too. */
+static struct stat_cell *
+add_cell(struct stat_table *t, uint32_t id, const struct stat_key *key)
 {
     static const char overflow[] = STAT_OTHER;
-    struct stat_cell *_Atomic *link;
+    struct stat_cell *_Atomic *link = &t->numbers[id].first;
     struct stat_cell *c;
-    uint32_t count = 0;
+    uint32_t count = 0, share;
+
+    while ((c = *link)) {
+        if (c->is_expired && c->active == 0) {
+            unlink_cell(t, link, c);
+            t->labels -= t->numbers[id].first != NULL;
+        } else {
+            link = &c->next;
+            count++;
+        }
+    }
+    share = key->caller == overflow ? 2 : 1;
+    if (count > 0 && (key->caller != overflow || key->callee) &&
+        (t->labels >= share * STAT_LABELS_MAX || count >= share * STAT_CALLERS_MAX))
+        return stat_table_get(
+            t, id, &(struct stat_key){ overflow, NULL, share == 1 ? key->callee : NULL });
+    t->labels += count > 0;
+    c = new_cell(key);
+    atomic_store_explicit(link, c, memory_order_release);
+    return c;
+}
+
+struct stat_cell *
+stat_table_get(struct stat_table *t, uint32_t id, const struct stat_key *key)
+{
+    uint64_t hash = key->callee ? key->callee->hash : 0;
+    struct stat_cell *c;
 
     if (id >= STAT_CELLS_MAX)
         return NULL;
-    link = &t->page[id / PAGE_CELLS][id % PAGE_CELLS];
-    for (; (c = atomic_load_explicit(link, memory_order_relaxed)); link = &c->next, count++) {
-        if (c->caller == caller || c->caller == overflow) /* that is the last one */
+    c = atomic_load_explicit(&t->numbers[id].first, memory_order_relaxed);
+    for (; c; c = atomic_load_explicit(&c->next, memory_order_relaxed)) {
+        if (c->caller == key->caller && c->callee_hash == hash &&
+            !atomic_load_explicit(&c->is_expired, memory_order_relaxed))
             return c;
     }
-    c = gs_zalloc(sizeof(*c));
-    c->caller = caller;
-    if (count > 0 && (t->labels++ >= STAT_LABELS_MAX || count >= STAT_CALLERS_MAX))
-        c->caller = overflow;
-    atomic_store_explicit(link, c, memory_order_release);
-    return c;
+    return add_cell(t, id, key);
+}
+
+uint32_t
+stat_table_use(struct stat_table *t, uint32_t id, int by)
+{
+    uint32_t users;
+
+    if (id >= STAT_CELLS_MAX)
+        return 0;
+    users = atomic_load_explicit(&t->numbers[id].users, memory_order_relaxed) + (uint32_t)by;
+    atomic_store_explicit(&t->numbers[id].users, users, memory_order_release);
+    return users;
+}
+
+bool
+stat_table_is_used(const struct stat_table *t, uint32_t id)
+{
+    if (id >= STAT_CELLS_MAX)
+        return false;
+    if (t->numbers[id].users > 0)
+        return true;
+    for (const struct stat_cell *c = t->numbers[id].first; c; c = c->next) {
+        if (c->active > 0)
+            return true;
+    }
+    return false;
 }
 
 struct stat_model *
@@ -336,34 +428,74 @@ stat_is_label(struct gs_slice s)
     return true;
 }
 
-const struct stat_cell *
+static struct stat_cell *
+skip_expired(struct stat_cell *c)
+{
+    while (c && c->is_expired)
+        c = c->next;
+    return c;
+}
+
+struct stat_cell *
 stat_table_peek(const struct stat_table *t, uint32_t id)
 {
-    if (id >= STAT_CELLS_MAX)
-        return NULL;
-    return atomic_load_explicit(&t->page[id / PAGE_CELLS][id % PAGE_CELLS], memory_order_acquire);
+    return id < STAT_CELLS_MAX ? skip_expired(t->numbers[id].first) : NULL;
+}
+
+struct stat_cell *
+stat_cell_next(const struct stat_cell *c)
+{
+    return skip_expired(c->next);
+}
+
+void
+stat_expire(struct stat_cell *c)
+{
+    c->is_expired = true;
+}
+
+bool
+stat_same_key(const struct stat_cell *a, const struct stat_cell *b)
+{
+    return a->callee_hash == b->callee_hash && strcmp(a->caller, b->caller) == 0 &&
+           strcmp(a->caller_version, b->caller_version) == 0;
+}
+
+static void
+free_cell(struct stat_table *t, struct stat_cell *c)
+{
+    GS_ASSERT(c->active == 0);
+    for (struct stat_model *m; (m = c->models); t->labels--) {
+        c->models = m->next;
+        gs_free(m);
+    }
+    gs_free(c->sampled);
+    gs_free(c);
+}
+
+void
+stat_table_sweep(struct stat_table *t)
+{
+    for (struct stat_cell *c = atomic_exchange(&t->unlinked, NULL), *next; c; c = next) {
+        next = c->next_unlinked;
+        free_cell(t, c);
+    }
 }
 
 void
 stat_table_clear(struct stat_table *t, uint32_t id)
 {
-    struct stat_cell *c =
-        atomic_load_explicit(&t->page[id / PAGE_CELLS][id % PAGE_CELLS], memory_order_acquire);
+    struct stat_cell *c;
 
     GS_ASSERT(id < STAT_CELLS_MAX);
-    if (!c)
+    if (!(c = t->numbers[id].first))
         return;
     /* Workers see this before they adopt a root that uses the number for another label. */
-    atomic_store(&t->page[id / PAGE_CELLS][id % PAGE_CELLS], NULL);
+    t->numbers[id].first = NULL;
     for (struct stat_cell *next; c; c = next) {
-        GS_ASSERT(c->active == 0);
-        for (struct stat_model *m; (m = c->models); t->labels--) {
-            c->models = m->next;
-            gs_free(m);
-        }
         next = c->next;
         t->labels -= next != NULL;
-        gs_free(c);
+        free_cell(t, c);
     }
 }
 
@@ -385,7 +517,7 @@ count_code(struct stat_cell *c, unsigned status)
     }
 }
 
-void
+enum request_result
 stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us,
                    uint64_t total_us)
 {
@@ -407,6 +539,7 @@ stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t
         gs_hist_add(&c->latency, latency_us);
         gs_hist_add(&c->total, total_us);
     }
+    return result;
 }
 
 static void
@@ -431,6 +564,10 @@ stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
     s->cancelled += atomic_load_explicit(&c->cancelled, memory_order_relaxed);
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         s->retries[i] += atomic_load_explicit(&c->retries[i], memory_order_relaxed);
+    s->first_attempts += atomic_load_explicit(&c->first_attempts, memory_order_relaxed);
+    s->first_failed += atomic_load_explicit(&c->first_failed, memory_order_relaxed);
+    for (unsigned i = 0; i < STAT_BYTES; i++)
+        s->bytes[i] += atomic_load_explicit(&c->bytes[i], memory_order_relaxed);
     s->retries_denied += atomic_load_explicit(&c->retries_denied, memory_order_relaxed);
     for (unsigned i = 0; i < STAT_TCP_COUNTS; i++)
         s->tcp[i] += atomic_load_explicit(&c->tcp[i], memory_order_relaxed);
@@ -460,17 +597,33 @@ sum_model(struct stat_caller *to, const struct stat_model *m)
         gs_hist_sum_add(&to->models.items[at].times[i], &m->times[i]);
 }
 
+static int
+compare_key(const struct stat_caller *a, const struct stat_cell *c, enum stat_grouping by)
+{
+    int order = strcmp(a->name, c->caller);
+
+    if (order != 0 || by == STAT_BY_CALLER)
+        return order;
+    order = strcmp(a->caller_version, c->caller_version);
+    order = order != 0 ? order : strcmp(a->version, c->version);
+    return order != 0 ? order : strcmp(a->provider, c->provider);
+}
+
 void
-stat_each_caller(const struct stat_cell *const *first, size_t count, stat_caller_cb each, void *arg)
+stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_grouping by,
+                 stat_caller_cb each, void *arg)
 {
     GS_VEC(struct stat_caller) all = { 0 };
+    bool by_key = by == STAT_BY_KEY;
 
     for (size_t i = 0; i < count; i++) {
-        for (const struct stat_cell *c = first[i]; c; c = c->next) {
-            size_t at = GS_VEC_LOWER_BOUND(&all, s, strcmp(s->name, c->caller) < 0);
+        for (const struct stat_cell *c = first[i]; c; c = stat_cell_next(c)) {
+            size_t at = GS_VEC_LOWER_BOUND(&all, s, compare_key(s, c, by) < 0);
 
-            if (at == all.count || strcmp(all.items[at].name, c->caller) != 0)
-                *GS_VEC_INSERT(&all, at) = (struct stat_caller){ .name = c->caller };
+            if (at == all.count || compare_key(&all.items[at], c, by) != 0)
+                *GS_VEC_INSERT(&all, at) =
+                    (struct stat_caller){ c->caller, by_key ? c->caller_version : "",
+                                          by_key ? c->version : "", by_key ? c->provider : "" };
             stat_sum_add(&all.items[at].sum, c);
             for (const struct stat_model *m = c->models; m; m = m->next)
                 sum_model(&all.items[at], m);

@@ -527,13 +527,16 @@ identity_of(const struct caller_ids *ids, const char *account)
 static void
 assign_id(struct caller_ids *ids, struct caller *c, struct gs_arena *scratch)
 {
-    const char *key = gs_arena_printf(scratch, "%s %s", c->name, c->account ? c->account : "");
+    struct gs_slice version = label_version(c->labels, c->label_count);
+    const char *key = gs_arena_printf(scratch, "%s %s %.*s", c->name, c->account ? c->account : "",
+                                      GS_SLICE_FMT(version));
     uintptr_t number = (uintptr_t)gs_map_find(&ids->by_key, gs_slice_str(key));
 
     if (number == 0) {
         struct caller_name name = { copy_text(&ids->arena, c->name),
                                     copy_text(&ids->arena, c->account),
-                                    identity_of(ids, c->account) };
+                                    identity_of(ids, c->account),
+                                    gs_arena_strdup(&ids->arena, version) };
 
         *GS_VEC_PUSH(&ids->names) = name;
         number = ids->names.count;

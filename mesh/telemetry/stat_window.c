@@ -75,12 +75,14 @@ static bool
 on_gone(void *arg, uint32_t id)
 {
     struct stat_window *w = arg;
-    struct stat_sum sum = { 0 };
+    struct stat_table *t;
 
-    proxy_stat(w->from.proxy, id, &sum);
-    if (sum.active > 0)
-        return false;
-    proxy_stat_clear(w->from.proxy, id);
+    for (uint32_t i = 0; (t = proxy_stat_table(w->from.proxy, i)); i++) {
+        if (stat_table_is_used(t, id))
+            return false;
+    }
+    for (uint32_t i = 0; (t = proxy_stat_table(w->from.proxy, i)); i++)
+        stat_table_clear(t, id);
     forget(w, id);
     return true;
 }

@@ -8,14 +8,18 @@
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/llm.h"
 
-static void
-count_request(struct exchange *x, const struct exchange_route *route, uint32_t cell)
+/* Returns how many requests of this worker use these counters. */
+static uint32_t
+count_request(struct exchange *x, const struct exchange_route *route, uint32_t stat)
 {
-    x->caller =
-        route->inbound ? route->remote_caller : worker_caller(x->worker, route->caller)->name;
-    x->cell = stat_table_get(x->worker->stats, cell, x->caller);
-    if (x->cell)
-        stat_active(x->cell, 1);
+    if (route->inbound) {
+        x->caller = route->remote_caller;
+    } else {
+        x->caller = worker_caller(x->worker, route->caller)->name;
+        x->caller_version = worker_caller(x->worker, route->caller)->version;
+    }
+    x->stat = stat;
+    return stat_table_use(x->worker->stats, stat, 1);
 }
 
 static bool
@@ -98,16 +102,18 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
 {
     struct exchange *x = exchange_new(w, downstream, h);
     struct rule_fault fault;
+    uint32_t alike;
 
     x->route = *route;
     x->service_id = route->service->id;
     x->root = w->root;
     snapshot_pin(x->root, w->index);
     if (route->egress) {
-        count_request(x, route, route->stat);
+        alike = count_request(x, route, route->stat);
         begin_egress(x);
     } else {
-        count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
+        alike = count_request(x, route,
+                              route->inbound ? route->subset->stat_in : route->subset->stat_out);
         copy_head(x);
     }
     if (exchange_is_balanced(x))
@@ -123,8 +129,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         return &x->request;
     }
     exchange_charge(x);
-    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
-        !budget_admits(w, x->cell ? x->cell->active : 0)) {
+    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS && !budget_admits(w, alike)) {
         exchange_fail(x, REASON_MEMORY, NULL);
         return &x->request;
     }
@@ -177,7 +182,7 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     x->route.inbound = route->inbound;
     x->route.is_only_proxy = route->is_only_proxy;
     x->route.retry_after_s = route->retry_after_s;
-    count_request(x, route, route->stat);
+    (void)count_request(x, route, route->stat);
     exchange_fail(x, r, details);
     return &x->request;
 }
@@ -191,7 +196,7 @@ exchange_connect(struct worker *w, struct side *downstream, struct head *h,
                        .phrase = GS_SLICE("Connection established"),
                        .tunnel = TUNNEL_HTTP };
 
-    count_request(x, route, NO_ID);
+    (void)count_request(x, route, NO_ID);
     exchange_begin_response(x, REASON_NONE);
     x->status = ok.status;
     side_head(downstream, &ok);
@@ -206,7 +211,7 @@ exchange_respond(struct worker *w, struct side *downstream, struct head *h,
 {
     struct exchange *x = exchange_new_local(w, downstream, h);
 
-    count_request(x, route, route->stat);
+    (void)count_request(x, route, route->stat);
     exchange_begin_response(x, REASON_NONE);
     x->status = rule_respond(route, h, exchange_need_id(x), downstream, &x->arena);
     exchange_end_response(x);

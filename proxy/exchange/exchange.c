@@ -159,19 +159,7 @@ exchange_done(struct exchange *x)
         llm_end(x);
     if (!x->route.to_own_pod)
         access_log_add(w->access, x);
-    if (x->cell) {
-        uint64_t until = x->responded_ns ? x->responded_ns : w->loop->now_ns;
-
-        stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000,
-                           (w->loop->now_ns - x->started_ns) / 1000);
-        if (x->retries_used) /* in addition to x->reason */
-            stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
-        if (x->details && x->reason == REASON_NONE) /* another node made the response */
-            stat_add(&x->cell->reasons[details_node_reason(x->details)], 1);
-        stat_active(x->cell, -1);
-    } else if (x->reason != REASON_NONE) {
-        counter_add(&w->counters.refused[x->reason], 1);
-    }
+    result_count(x);
     gs_loop_free_later(w->loop, &x->deferred_free, do_free);
 }
 
@@ -627,6 +615,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     x->response.ops = &response_ops;
     x->downstream = downstream;
     x->worker = w;
+    x->stat = NO_ID;
     x->started_ns = w->loop->now_ns;
     x->head = *h;
     gs_buf_init(&x->body, REPLAY_BYTES_MAX + LOOP_SCRATCH_BYTES);

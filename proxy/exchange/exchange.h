@@ -51,7 +51,8 @@ struct exchange {
     struct attempt attempt;
     struct mirror *mirrors; /* that wait for the rest of the request */
     struct affinity affinity;
-    struct stat_cell *cell; /* of (service, subset, direction); NULL: none */
+    uint32_t stat;          /* the number of its counters; NO_ID: none */
+    struct stat_cell *cell; /* of the last attempt's endpoint; NULL: none, or not chosen yet */
     struct head head;       /* of the request */
     struct head *unedited;  /* before the rule changed it; NULL: it did not, or nothing needs it */
     char request_id[36];    /* a UUID, if the client sent none */
@@ -68,6 +69,7 @@ struct exchange {
     /* The client does not read fast enough: since when, or 0; and how long in all before that. */
     uint64_t blocked_since_ms, blocked_ms;
     const char *caller;          /* its name */
+    const char *caller_version;  /* NULL: unknown */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
@@ -92,6 +94,7 @@ struct exchange {
     bool has_grpc_status;    /* the response has given it */
     bool is_own_response;    /* the proxy has made it */
     bool interim_sent;       /* the client got a 1xx response: no retry is possible */
+    bool first_counted;      /* in stat_cell.first_attempts */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
     bool too_large;          /* the size of the body prevented a retry */
     struct access_target to; /* of the last attempt, if there was one; not cleared */
@@ -179,6 +182,7 @@ const struct subset *attempt_newest_subset(const struct exchange *x,
                                            const struct service **service);
 
 /* result.c: what an attempt means for its endpoint */
+void result_count(struct exchange *x); /* the exchange has ended */
 void result_begin(struct exchange *x); /* the endpoint is chosen */
 /* The endpoint's final response headers. hidden: REASON_KEY_REFUSED, or REASON_NONE. */
 void result_response(struct exchange *x, unsigned status, enum reason hidden);

@@ -11,6 +11,7 @@
 #include "proxy/exchange/exchange.h"
 
 #include "proxy/exchange/tunnel.h"
+#include "proxy/telemetry/details.h"
 
 #define SLOW_CALLER_MS 1000 /* an endpoint may give up on a caller that keeps it waiting so long */
 
@@ -216,6 +217,71 @@ result_tunnel_moved(struct exchange *x)
         record_connected(x, at);
 }
 
+/* ---- counters ---- */
+
+static void
+count_first_attempt(struct exchange *x, bool failed)
+{
+    if (x->first_counted)
+        return;
+    x->first_counted = true;
+    stat_add(&x->cell->first_attempts, 1);
+    if (failed)
+        stat_add(&x->cell->first_failed, 1);
+}
+
+/* A request counts for the version or provider of its last attempt. */
+static void
+use_cell(struct exchange *x, const struct stat_key *key)
+{
+    struct stat_cell *c = stat_table_get(x->worker->stats, x->stat, key);
+
+    if (!c)
+        return;
+    stat_active(c, 1);
+    if (x->cell && x->attempts > 1)
+        count_first_attempt(x, true);
+    if (x->cell)
+        stat_active(x->cell, -1);
+    x->cell = c;
+    if (x->route.rule && x->route.rule->backend_count > 1)
+        atomic_store_explicit(&c->is_weighted, true, memory_order_relaxed);
+}
+
+static void
+count_bytes(struct stat_cell *c, const struct exchange *x)
+{
+    if (x->head.is_connect) /* tunnel.c counts them as they pass */
+        return;
+    stat_add(&c->bytes[STAT_RECEIVED], x->received);
+    stat_add(&c->bytes[STAT_SENT], x->sent);
+}
+
+void
+result_count(struct exchange *x)
+{
+    struct worker *w = x->worker;
+    uint64_t until = x->responded_ns ? x->responded_ns : w->loop->now_ns;
+    enum request_result result;
+
+    if (!x->cell)
+        use_cell(x, &(struct stat_key){ x->caller, x->caller_version });
+    if (!x->cell) {
+        counter_add(&w->counters.refused[x->reason], x->reason != REASON_NONE);
+        return;
+    }
+    result = stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000,
+                                (w->loop->now_ns - x->started_ns) / 1000);
+    count_first_attempt(x, result == RESULT_FAILURE);
+    count_bytes(x->cell, x);
+    if (x->retries_used) /* in addition to x->reason */
+        stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
+    if (x->details && x->reason == REASON_NONE) /* another node made the response */
+        stat_add(&x->cell->reasons[details_node_reason(x->details)], 1);
+    stat_active(x->cell, -1);
+    (void)stat_table_use(w->stats, x->stat, -1);
+}
+
 /* ---- the events of an attempt ---- */
 
 void
@@ -223,13 +289,15 @@ result_begin(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
     const struct endpoint *e = a->endpoint;
+    const struct stat_key key = { x->caller, x->caller_version, e->callee };
 
     GS_ASSERT(!a->cell);
+    use_cell(x, &key);
     a->subset_stat = x->route.subset->stat_out;
     if (e->origin)
-        a->cell = stat_table_get(x->worker->stats, e->origin->stat, x->caller);
+        a->cell = stat_table_get(x->worker->stats, e->origin->stat, &key);
     else if (e->local && !x->route.inbound) /* else the exchange itself is counted there */
-        a->cell = stat_table_get(x->worker->stats, x->route.subset->stat_in, x->caller);
+        a->cell = stat_table_get(x->worker->stats, x->route.subset->stat_in, &key);
     if (a->cell)
         stat_active(a->cell, 1);
 }
@@ -347,9 +415,10 @@ result_end(struct exchange *x, enum reason r)
         tunnel_close(x, r);
     if (!a->cell)
         return;
-    stat_cell_response(a->cell, x->status, r,
-                       ((x->responded_ns ? x->responded_ns : now_ns) - a->started_ns) / 1000,
-                       (now_ns - a->started_ns) / 1000);
+    count_bytes(a->cell, x);
+    (void)stat_cell_response(a->cell, x->status, r,
+                             ((x->responded_ns ? x->responded_ns : now_ns) - a->started_ns) / 1000,
+                             (now_ns - a->started_ns) / 1000);
     stat_active(a->cell, -1);
     a->cell = NULL;
 }

@@ -13,7 +13,7 @@ struct llm_watch { /* in the arena of the exchange */
 static bool
 is_wanted(const struct exchange *x)
 {
-    return x->cell && !x->route.inbound && !x->worker->root->settings.llm_ignored;
+    return x->stat != NO_ID && !x->route.inbound && !x->worker->root->settings.llm_ignored;
 }
 
 static bool

@@ -248,12 +248,57 @@ test_threads(void **state)
     slots_free(slots);
 }
 
+static struct stat_cell *
+cell_of(struct stat_table *t, uint32_t id, const char *caller)
+{
+    return stat_table_get(t, id, &(struct stat_key){ caller });
+}
+
+static struct stat_cell *
+cell_of_version(struct stat_table *t, const char *caller, int number)
+{
+    struct stat_cell *c;
+    struct gs_arena a;
+
+    gs_arena_init(&a, NULL, 0, 256);
+    c = stat_table_get(
+        t, 0,
+        &(struct stat_key){
+            caller, NULL,
+            stat_callee_new(&a, gs_slice_str(gs_arena_printf(&a, "v%d", number)), GS_SLICE("")) });
+    gs_arena_fini(&a);
+    return c;
+}
+
+static void
+test_expired_versions_make_room(void **state)
+{
+    struct stat_table *t = stat_table_new();
+    struct stat_cell *busy = cell_of_version(t, "a", 0);
+
+    (void)state;
+    stat_active(busy, 1);
+    for (int i = 1; i < STAT_CALLERS_MAX; i++)
+        assert_string_equal(cell_of_version(t, "a", i)->caller, "a");
+    assert_string_equal(cell_of_version(t, "a", 99)->caller, "other");
+    assert_string_equal(cell_of_version(t, "a", 99)->version, "v99");
+    for (struct stat_cell *c = stat_table_peek(t, 0); c; c = stat_cell_next(c))
+        stat_expire(c);
+    assert_null(stat_table_peek(t, 0));
+    assert_string_equal(cell_of_version(t, "a", 100)->caller, "a");
+    stat_table_sweep(t);
+    assert_true(stat_table_is_used(t, 0));
+    stat_active(busy, -1); /* it was not freed */
+    assert_false(stat_table_is_used(t, 0));
+    stat_table_free(t);
+}
+
 /* A cell that is reused for another service starts at zero, in the same memory. */
 static void
 test_reused_cell_is_cleared(void **state)
 {
     struct stat_table *t = stat_table_new();
-    struct stat_cell *c = stat_table_get(t, 7, "a");
+    struct stat_cell *c = cell_of(t, 7, "a");
     struct stat_sum sum = { 0 };
 
     (void)state;
@@ -267,7 +312,7 @@ test_reused_cell_is_cleared(void **state)
     stat_table_clear(t, 7);
     stat_table_clear(t, 8); /* never used */
     sum = (struct stat_sum){ 0 };
-    stat_sum_add(&sum, stat_table_get(t, 7, "a"));
+    stat_sum_add(&sum, cell_of(t, 7, "a"));
     assert_int_equal(sum.requests + sum.failed + sum.latency.count, 0);
     assert_int_equal(sum.codes[0].status, 0);
     assert_null(stat_table_peek(t, 8));
@@ -283,14 +328,14 @@ test_labels_are_capped(void **state)
     (void)state;
     for (int i = 0; i < 100; i++) {
         (void)snprintf(names[i], sizeof(names[i]), "n%d", i);
-        assert_string_equal(stat_table_get(t, 0, names[i])->caller,
+        assert_string_equal(cell_of(t, 0, names[i])->caller,
                             i < STAT_CALLERS_MAX ? names[i] : "other");
-        assert_string_equal(stat_table_model(t, stat_table_get(t, 0, names[0]), names[i])->name,
+        assert_string_equal(stat_table_model(t, cell_of(t, 0, names[0]), names[i])->name,
                             i < STAT_MODELS_MAX ? names[i] : "other");
     }
     for (uint32_t i = 0; i < 2 * STAT_LABELS_MAX; i++)
-        (void)stat_table_get(t, 1 + i / 2, names[i % 2]);
-    assert_string_equal(stat_table_get(t, 1, names[2])->caller, "other");
+        (void)cell_of(t, 1 + i / 2, names[i % 2]);
+    assert_string_equal(cell_of(t, 1, names[2])->caller, "other");
     stat_table_free(t);
 }
 
@@ -305,6 +350,7 @@ main(void)
         cmocka_unit_test(test_threads),
         cmocka_unit_test(test_reused_cell_is_cleared),
         cmocka_unit_test(test_labels_are_capped),
+        cmocka_unit_test(test_expired_versions_make_room),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -314,6 +314,18 @@ protocol_on_port(struct gs_slice declared, uint16_t port)
     return p == WORKLOAD_AUTO && workload_port_is_tcp(port) ? WORKLOAD_TCP : p;
 }
 
+static const struct stat_callee *
+callee_of(const struct endpoint *e, const struct stat_callee *previous, struct gs_arena *a)
+{
+    struct gs_slice version = label_version(e->labels, e->label_count);
+    struct gs_slice provider = e->origin && e->origin->is_target ? e->origin->text : GS_SLICE("");
+
+    if (previous && gs_slice_eq(previous->version, version) &&
+        gs_slice_eq(previous->provider, provider))
+        return previous;
+    return stat_callee_new(a, version, provider);
+}
+
 static void
 build_endpoints(struct model *m, struct catalog_service *s, struct service_blob *b)
 {
@@ -353,7 +365,9 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
                                  ? stat_cell(m, s, i->external->origin.text, STAT_TARGET)
                                  : NO_ID,
                              &out[count], a);
-        out[count++].labels = share_labels(&sets, i);
+        out[count].labels = share_labels(&sets, i);
+        out[count].callee = callee_of(&out[count], count > 0 ? out[count - 1].callee : NULL, a);
+        count++;
     }
     GS_ASSERT(count <= shown);
     if (count < shown && s->without_slot == 0)
