@@ -16,19 +16,23 @@
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"
 
-#define STOP_US 3000000 /* then SIGKILL; nodes drain for at most 1 s */
-#define LISTEN_MS 2000
+#define STOP_US 30000000 /* then SIGKILL; nodes drain for at most 1 s */
+#define LISTEN_MS 60000
 #define LOG_SHOWN_BYTES 2000
 #define WORDS_MAX 16
 #define LINE_BYTES 512
+#define TOOLS "--call=grpc:search --call=tcp:store:6379 --call=model:model"
 
-/* n2 and n3 run everything, so that any node may fail but n1, which has the clients. */
+/* Any node may fail but n1, which has the clients and the store. No node runs both versions of the
+ * specialist, so the port that identifies the caller identifies its version, too. */
 static const struct cluster_app apps[CLUSTER_APPS] = {
-    { "gateway", "v1", 9001, "1", { "planner" } },
-    { "planner", "v1", 9002, "23", { "search", "tools" } },
-    { "search", "v1", 9003, "234", { NULL } },
-    { "tools", "v1", 9004, "235", { NULL } },
-    { "tools", "v2", 9005, "23456789", { NULL } },
+    { "triage", "v1", "protocol: http", 9001, 9011, "23", "--latency=0 --call=specialist" },
+    { "specialist", "v1", "protocol: http", 9002, 9012, "14", "--latency=6ms " TOOLS },
+    { "specialist", "v2", "protocol: http", 9003, 9012, "2356789", "--latency=0 " TOOLS },
+    { "search", "v1", "protocol: grpc", 9004, 0, "125", "--latency=2ms --role=tool" },
+    { "store", "v1", "protocol: tcp\n  port: 6379", 9005, 0, "1", "--role=store" },
+    { "model", "primary-llm", NULL, 9006, 0, "", "--latency=8ms --role=model" },
+    { "model", "backup-llm", NULL, 9007, 0, "", "--latency=14ms --role=model" },
 };
 
 /* ---- files ---- */
@@ -57,6 +61,8 @@ cluster_socket(const struct cluster *c, unsigned node)
 static struct cluster_path
 log_of(const struct cluster *c, const struct cluster_process *p)
 {
+    if (p->node == 0 || p->node == CLUSTER_OUTSIDE)
+        return cluster_path(c, "%s.log", p->app ? p->app->version : "dashboard");
     return p->app ? cluster_path(c, "%s-%s-n%u.log", p->app->service, p->app->version, p->node)
                   : cluster_path(c, "n%u.log", p->node);
 }
@@ -124,22 +130,25 @@ put_address(const struct cluster *c, struct gs_buf *out, const char *key, unsign
 static void
 put_services(const struct cluster *c, unsigned node, struct gs_buf *out)
 {
-    const char *service = ""; /* versions of one service stand next to each other in the table */
-
-    (void)gs_buf_put_str(out, "services:\n");
+    (void)gs_buf_put_str(out, "external:\n- name: model\n  targets:");
+    for (unsigned i = 0; i < CLUSTER_APPS; i++) {
+        if (!apps[i].declared)
+            put_address(c, out, "\n  - http://", CLUSTER_OUTSIDE, apps[i].port);
+    }
+    (void)gs_buf_put_str(out, "\nservices:\n");
     for (unsigned i = c->nodes; i < c->count; i++) {
         const struct cluster_app *app = c->processes[i].app;
 
         if (c->processes[i].node != node)
             continue;
-        if (strcmp(service, app->service) != 0)
-            (void)gs_buf_printf(out, "- name: %s\n  port: 80\n  protocol: http\n  instances:\n",
-                                app->service);
-        service = app->service;
-        put_address(c, out, "  - { address: ", node, app->port);
-        (void)gs_buf_printf(
-            out, ", labels: { version: %s }, health: { http: /healthz, interval: 1s } }\n",
-            app->version);
+        (void)gs_buf_printf(out, "- name: %s\n  %s", app->service, app->declared);
+        if (app->outbound)
+            put_address(c, out, "\n  outbound: ", node, app->outbound);
+        put_address(c, out, "\n  instances:\n  - address: ", node, app->port);
+        (void)gs_buf_printf(out,
+                            "\n    labels: { version: %s }\n"
+                            "    health: { %sinterval: 1s, timeout: 30s }\n",
+                            app->version, app->outbound ? "http: /healthz, " : "");
     }
 }
 
@@ -160,7 +169,7 @@ write_config(const struct cluster *c, unsigned node, struct gs_why *why)
         (void)gs_buf_put_str(&out, "]\n");
     }
     put_address(c, &out, "admin:\n  listen: ", node, PORT_ADMIN);
-    (void)gs_buf_printf(&out, "\n  socket: \"%s\"\ntimeouts: { drain: 1s }\n",
+    (void)gs_buf_printf(&out, "\n  socket: \"%s\"\ntimeouts: { drain: 1s, connect: 10s }\n",
                         cluster_socket(c, node).text);
     put_services(c, node, &out);
     GS_ASSERT(!out.failed);
@@ -180,16 +189,13 @@ cluster_node(struct cluster *c, unsigned node)
 }
 
 struct cluster_process *
-cluster_service(struct cluster *c, const char *version, unsigned node)
+cluster_last(struct cluster *c, const char *version)
 {
-    for (unsigned i = c->nodes; i < c->count; i++) {
-        struct cluster_process *p = &c->processes[i];
-
-        if (p->node == node && strcmp(p->app->service, "tools") == 0 &&
-            strcmp(p->app->version, version) == 0)
-            return p;
+    for (unsigned i = c->count; i-- > c->nodes;) {
+        if (strcmp(c->processes[i].app->version, version) == 0)
+            return &c->processes[i];
     }
-    GS_UNREACHABLE("every node from n2 on runs v2");
+    GS_UNREACHABLE("every version runs on one of the first three nodes");
 }
 
 struct gs_addr
@@ -232,19 +238,16 @@ service_words(const struct cluster *c, const struct cluster_process *p, char lin
               const char *argv[WORDS_MAX])
 {
     struct gs_addr at = cluster_address(c, p);
-    struct gs_addr outbound = addresses_get(&c->addresses, p->node, PORT_OUTBOUND);
+    struct gs_addr outbound = addresses_get(&c->addresses, p->node, p->app->outbound);
     char listen[GS_ADDR_TEXT], via[GS_ADDR_TEXT];
     size_t n = 0;
-    int len = snprintf(line, LINE_BYTES,
-                       "gossamer demo serve --latency=0 --name=%s --version=%s --node=n%u "
-                       "--listen=%s",
-                       p->app->service, p->app->version, p->node, gs_addr_text(&at, listen));
+    int len =
+        snprintf(line, LINE_BYTES, "gossamer demo serve --name=%s --version=%s --listen=%s %s",
+                 p->app->service, p->app->version, gs_addr_text(&at, listen), p->app->options);
 
-    if (p->app->calls[0])
-        len += snprintf(line + len, LINE_BYTES - (size_t)len, " --via=%s",
+    if (p->app->outbound)
+        len += snprintf(line + len, LINE_BYTES - (size_t)len, " --node=n%u --via=%s", p->node,
                         gs_addr_text(&outbound, via));
-    for (size_t i = 0; i < CLUSTER_CALLS && p->app->calls[i]; i++)
-        len += snprintf(line + len, LINE_BYTES - (size_t)len, " --call=%s", p->app->calls[i]);
     if (c->v2_fails && strcmp(p->app->version, "v2") == 0)
         len += snprintf(line + len, LINE_BYTES - (size_t)len, " --status=500");
     GS_ASSERT(len < LINE_BYTES);
@@ -258,12 +261,16 @@ cluster_start_process(struct cluster *c, struct cluster_process *p, struct gs_wh
 {
     struct cluster_path config = cluster_path(c, "n%u.yaml", p->node), log = log_of(c, p);
     const char *argv[WORDS_MAX] = { "gossamer", "run", "--allow-faults", "-c", config.text };
+    struct cluster_path socket = cluster_socket(c, 1);
+    const char *dashboard[] = { "gossamer", "dashboard", "--socket", socket.text, NULL };
     pid_t parent = getpid();
     char line[LINE_BYTES];
 
     GS_ASSERT(p->pid == 0);
     if (p->app)
         service_words(c, p, line, argv);
+    else if (p == &c->dashboard)
+        memcpy(argv, dashboard, sizeof(dashboard));
     p->started_us = cluster_now_us();
     p->pid = fork();
     if (p->pid == 0)
@@ -290,7 +297,7 @@ print_log(const char *path)
     (void)fprintf(stderr, "...\n%.*s", (int)n, text);
 }
 
-/* Its name is that of its log: "n3" or "tools-v2-n5". */
+/* Its name is that of its log: "n3" or "specialist-v2-n5". */
 static gs_err
 exited(struct cluster *c, struct cluster_process *p, int status, struct gs_why *why)
 {
@@ -310,8 +317,8 @@ cluster_check(struct cluster *c, struct gs_why *why)
 {
     int status;
 
-    for (unsigned i = 0; i < c->count; i++) {
-        struct cluster_process *p = &c->processes[i];
+    for (unsigned i = 0; i <= c->count; i++) {
+        struct cluster_process *p = i < c->count ? &c->processes[i] : &c->dashboard;
 
         if (p->pid > 0 && waitpid(p->pid, &status, WNOHANG) == p->pid)
             return exited(c, p, status, why);
@@ -337,54 +344,88 @@ list_processes(struct cluster *c)
     for (unsigned node = 1; node <= c->nodes; node++)
         c->processes[c->count++] = (struct cluster_process){ .node = node };
     for (unsigned i = 0; i < CLUSTER_APPS; i++) {
+        if (!apps[i].declared)
+            c->processes[c->count++] =
+                (struct cluster_process){ .app = &apps[i], .node = CLUSTER_OUTSIDE };
         for (const char *n = apps[i].nodes; *n && (unsigned)(*n - '0') <= c->nodes; n++)
             c->processes[c->count++] =
                 (struct cluster_process){ .app = &apps[i], .node = (unsigned)(*n - '0') };
     }
 }
 
-/* A node that finds a service not listening yet checks it again only after a second. */
-static void
-wait_for_services(const struct cluster *c)
+/* The first line of its log that contains the text. A process reports so that it is ready. */
+static gs_err
+wait_for_line(struct cluster *c, struct cluster_process *p, const char *text, char *line, int size,
+              struct gs_why *why)
 {
     uint64_t until_us = cluster_now_us() + LISTEN_MS * 1000;
-    struct cli_answer answer;
-    struct gs_why why;
+    gs_err e;
 
-    for (unsigned i = c->nodes; i < c->count && cluster_now_us() < until_us;) {
-        struct gs_addr at = cluster_address(c, &c->processes[i]);
+    while ((e = cluster_check(c, why)) == GS_E_OK) {
+        FILE *f = fopen(log_of(c, p).text, "re");
+        bool found = false;
 
-        if (cli_http_tcp(&at, "demo", "/healthz", LISTEN_MS, &answer, &why) != GS_E_OK) {
-            (void)usleep(2000);
-            continue;
-        }
-        gs_buf_fini(&answer.body);
-        i++;
+        while (f && !found && fgets(line, size, f))
+            found = strstr(line, text) && strchr(line, '\n');
+        if (f)
+            (void)fclose(f);
+        if (found)
+            break;
+        if (cluster_now_us() > until_us)
+            return gs_refuse(why, GS_E_TIMEOUT, "%s has no line with \"%s\"", log_of(c, p).text,
+                             text);
+        (void)usleep(2000);
     }
+    line[e == GS_E_OK ? strcspn(line, "\n") : 0] = '\0';
+    return e;
+}
+
+static gs_err
+start_dashboard(struct cluster *c, struct gs_why *why)
+{
+    uint64_t until_us = cluster_now_us() + LISTEN_MS * 1000;
+    struct cli_answer answer = { 0 };
+    gs_err e;
+
+    while ((e = cluster_check(c, why)) == GS_E_OK && cluster_now_us() < until_us &&
+           cli_http(cluster_socket(c, 1).text, "GET", "/api/v1/version", GS_SLICE_NONE, LISTEN_MS,
+                    &answer, why) != GS_E_OK)
+        (void)usleep(2000);
+    gs_buf_fini(&answer.body);
+    if (e == GS_E_OK)
+        e = cluster_start_process(c, &c->dashboard, why);
+    return e == GS_E_OK ? wait_for_line(c, &c->dashboard, "#token=", c->url, sizeof(c->url), why)
+                        : e;
 }
 
 gs_err
 cluster_start(struct cluster *c, struct gs_why *why)
 {
-    uint16_t ports[4 + CLUSTER_APPS] = { PORT_OUTBOUND, PORT_INBOUND, PORT_GOSSIP, PORT_ADMIN };
+    uint16_t ports[4 + 2 * CLUSTER_APPS] = { PORT_OUTBOUND, PORT_INBOUND, PORT_GOSSIP, PORT_ADMIN };
+    size_t count = 4;
+    char line[LINE_BYTES];
     gs_err e;
 
     (void)umask(077); /* for the key and the sockets */
-    for (unsigned i = 0; i < CLUSTER_APPS; i++)
-        ports[4 + i] = apps[i].port;
+    for (unsigned i = 0; i < CLUSTER_APPS; i++) {
+        ports[count++] = apps[i].port;
+        if (apps[i].outbound)
+            ports[count++] = apps[i].outbound;
+    }
     list_processes(c);
-    e = addresses_find(&c->addresses, ports, GS_COUNT(ports), why);
+    e = addresses_find(&c->addresses, ports, count, why);
     if (e == GS_E_OK)
         e = make_dir(c, why);
     for (unsigned node = 1; e == GS_E_OK && node <= c->nodes; node++)
         e = write_config(c, node, why);
     for (unsigned i = c->nodes; e == GS_E_OK && i < c->count; i++)
         e = cluster_start_process(c, &c->processes[i], why);
-    if (e == GS_E_OK)
-        wait_for_services(c);
+    /* A node that finds a service not listening yet checks it again only after a second. */
+    for (unsigned i = c->nodes; e == GS_E_OK && i < c->count; i++)
+        e = wait_for_line(c, &c->processes[i], " listens on ", line, sizeof(line), why);
     for (unsigned i = 0; e == GS_E_OK && i < c->nodes; i++)
         e = cluster_start_process(c, &c->processes[i], why);
-    return e;
+    return e == GS_E_OK ? start_dashboard(c, why) : e;
 }
 
 /* Ends processes [from, to) and waits for them. */
@@ -420,5 +461,6 @@ cluster_stop(struct cluster *c, struct gs_why *why)
     gs_err nodes = stop(c, 0, c->nodes, why); /* first: while they drain, services still respond */
     gs_err services = stop(c, c->nodes, c->count, why);
 
+    cluster_kill(&c->dashboard); /* it has nothing to save */
     return nodes == GS_E_OK ? services : nodes;
 }

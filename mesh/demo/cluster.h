@@ -1,7 +1,8 @@
 /* cluster.h - the processes of the demo: nodes, and services that call each other through them.
  *
- *     clients -> n1 -> gateway -> planner -+-> search
- *                                          +-> tools (v1 and v2)     each arrow through the mesh */
+ *     clients -> n1 -> triage -> specialist (v1 and v2) -+-> search   gRPC
+ *                                                        +-> store    TCP
+ *     each arrow passes through the mesh                 +-> model    two providers outside it */
 #pragma once
 
 #include <signal.h>
@@ -14,16 +15,18 @@
 
 #define CLUSTER_NODES_MIN 3
 #define CLUSTER_NODES_MAX 9
-#define CLUSTER_APPS 5
-#define CLUSTER_CALLS 2
+#define CLUSTER_APPS 7
+#define CLUSTER_OUTSIDE ADDRESSES_MAX /* in place of a node: the host of the providers */
 
 enum { PORT_OUTBOUND = 4140, PORT_INBOUND = 4143, PORT_GOSSIP = 4190, PORT_ADMIN = 4191 };
 
 struct cluster_app { /* one version of one service */
     const char *service, *version;
+    const char *declared; /* further keys of its service; NULL: it is a provider */
     uint16_t port;
-    const char *nodes; /* a digit for each node that runs it */
-    const char *calls[CLUSTER_CALLS];
+    uint16_t outbound;   /* the port through which it calls, which identifies it; 0: none */
+    const char *nodes;   /* a digit for each node that runs it */
+    const char *options; /* of `gossamer demo serve` */
 };
 
 struct cluster_process {
@@ -38,7 +41,9 @@ struct cluster {
     struct addresses addresses;
     unsigned nodes, count; /* processes[0] is node 1; the services follow the nodes */
     struct cluster_process processes[CLUSTER_NODES_MAX * (1 + CLUSTER_APPS)];
-    bool v2_fails; /* for tests: promises that cannot be kept */
+    struct cluster_process dashboard; /* its `node` is 0 */
+    char url[160];                    /* of the dashboard */
+    bool v2_fails;                    /* for tests: promises that cannot be kept */
 };
 
 struct cluster_path {
@@ -57,7 +62,7 @@ gs_err cluster_start_process(struct cluster *c, struct cluster_process *p, struc
     GS_MUST_CHECK;
 void cluster_kill(struct cluster_process *p); /* kill -9 */
 struct cluster_process *cluster_node(struct cluster *c, unsigned node);
-struct cluster_process *cluster_service(struct cluster *c, const char *version, unsigned node);
+struct cluster_process *cluster_last(struct cluster *c, const char *version); /* that runs it */
 struct gs_addr cluster_address(const struct cluster *c, const struct cluster_process *p);
 unsigned cluster_running(const struct cluster *c); /* nodes */
 

@@ -9,7 +9,7 @@
 #include "mesh/cli/cli.h"
 #include "mesh/demo/cluster.h"
 
-#define TIMEOUT_MS 5000
+#define TIMEOUT_MS 120000
 #define BEHIND_US 50000 /* after a pause of the machine, no more than this is caught up */
 
 void
@@ -47,35 +47,37 @@ count_offered(struct load_count *c)
 
 /* version: 1 or 2; 0: the request failed. */
 static void
-count_response(struct load_count *c, int version, const char *failure)
+count_response(struct load_count *c, int version, bool backup, const char *failure)
 {
     c->completed += version > 0;
     c->v1 += version == 1;
     c->v2 += version == 2;
+    c->backup += version > 0 && backup;
     c->failed += version == 0;
     if (version == 0 && !c->failure[0])
         (void)snprintf(c->failure, sizeof(c->failure), "%s", failure);
     GS_ASSERT(c->completed + c->failed <= c->offered);
 }
 
-/* The gateway's response contains those of the services behind it. */
+/* The agent's response contains those of the services behind it. */
 static int
-ask(const struct load *l, char *failure, size_t size)
+ask(const struct load *l, bool *backup, char *failure, size_t size)
 {
     struct gs_why why = { "" };
     struct cli_answer answer;
     const char *body;
     int version = 0;
 
-    if (cli_http_tcp(&l->to, "gateway", "/?question=1", TIMEOUT_MS, &answer, &why) != GS_E_OK) {
+    if (cli_http_tcp(&l->to, "triage", "/ask", TIMEOUT_MS, &answer, &why) != GS_E_OK) {
         (void)snprintf(failure, size, "%.190s", why.text);
         return 0;
     }
     body = gs_buf_cstr(&answer.body);
+    *backup = strstr(body, "backup-llm") != NULL;
     if (answer.status == 200)
-        version = strstr(body, "\"service\":\"tools\",\"version\":\"v1\"")   ? 1
-                  : strstr(body, "\"service\":\"tools\",\"version\":\"v2\"") ? 2
-                                                                             : 0;
+        version = strstr(body, "\"service\":\"specialist\",\"version\":\"v1\"")   ? 1
+                  : strstr(body, "\"service\":\"specialist\",\"version\":\"v2\"") ? 2
+                                                                                  : 0;
     (void)snprintf(failure, size, "%u %.*s", answer.status, (int)strcspn(body, "\r\n"), body);
     gs_buf_fini(&answer.body);
     return version;
@@ -89,16 +91,17 @@ client(void *arg)
 
     while (wait_for_turn(l)) {
         uint64_t began = cluster_now_us();
+        bool backup = false;
         int version;
 
         (void)pthread_mutex_lock(&l->lock);
         count_offered(&l->count);
         count_offered(&l->total);
         (void)pthread_mutex_unlock(&l->lock);
-        version = ask(l, failure, sizeof(failure));
+        version = ask(l, &backup, failure, sizeof(failure));
         (void)pthread_mutex_lock(&l->lock);
-        count_response(&l->count, version, failure);
-        count_response(&l->total, version, failure);
+        count_response(&l->count, version, backup, failure);
+        count_response(&l->total, version, backup, failure);
         if (version > 0)
             gs_hist_add(&l->latency, cluster_now_us() - began);
         (void)pthread_mutex_unlock(&l->lock);

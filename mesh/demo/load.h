@@ -1,4 +1,4 @@
-/* load.h - clients that call the gateway through node 1 at a steady rate, on their own threads. */
+/* load.h - clients that call triage through node 1 at a steady rate, on their own threads. */
 #pragma once
 
 #include <pthread.h>
@@ -9,8 +9,9 @@
 #define LOAD_CLIENTS 8
 
 struct load_count {
-    uint64_t offered, completed, failed; /* failed: no 200 that names a version of tools */
+    uint64_t offered, completed, failed; /* failed: no 200 that names a version of the specialist */
     uint64_t v1, v2;                     /* completed by this version */
+    uint64_t backup;                     /* completed by the second provider */
     uint64_t at_once;                    /* most requests in flight together */
     char failure[200];                   /* the first one; "" if there was none */
 };

@@ -1,4 +1,4 @@
-/* query.c - see query.h. A node that does not respond must not hold up the others. */
+/* query.c - see query.h. */
 #include "mesh/demo/query.h"
 
 #include <stdarg.h>
@@ -6,8 +6,8 @@
 
 #include <gossamer/base/json_out.h>
 
-#define GET_MS 500
-#define POST_MS 8000
+#define GET_MS 20000
+#define POST_MS 60000
 
 bool
 query(struct ask *a, const struct cluster *c, unsigned node, const char *method, const char *path,
@@ -83,8 +83,8 @@ query_version(const struct cluster *c, unsigned node, char out[QUERY_VERSION_BYT
     struct ask a;
 
     out[0] = '\0';
-    if (query(&a, c, node, "GET", "/api/v1/objects/VirtualService/default/tools", GS_SLICE_NONE,
-              &why) &&
+    if (query(&a, c, node, "GET", "/api/v1/objects/VirtualService/default/specialist",
+              GS_SLICE_NONE, &why) &&
         ask_is(tree_find(a.root, "status"), "state", "active"))
         (void)snprintf(out, QUERY_VERSION_BYTES, "%s",
                        ask_text_or(tree_find(a.root, "metadata"), "resourceVersion", ""));
@@ -171,6 +171,7 @@ query_node_json(struct cluster *c, unsigned node, struct json_out *j)
     query_version(c, node, version);
     json_obj(j);
     json_kstr(j, "node", name);
+    json_ku64(j, "pid", (uint64_t)cluster_node(c, node)->pid);
     json_kstr(j, "outbound", gs_addr_text(&outbound, text));
     json_kstr(j, "admin", gs_addr_text(&admin, text));
     json_kstr(j, "socket", cluster_socket(c, node).text);

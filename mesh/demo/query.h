@@ -14,7 +14,7 @@ unsigned query_count(const struct cluster *c, unsigned node, const char *path, c
                      ...);
 
 #define QUERY_VERSION_BYTES 96
-/* The version of the route to tools that is in effect; "" if there is none. */
+/* The version of the route to the specialist that is in effect; "" if there is none. */
 void query_version(const struct cluster *c, unsigned node, char out[QUERY_VERSION_BYTES]);
 
 struct json_out;

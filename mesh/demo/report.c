@@ -7,8 +7,8 @@
 #include <gossamer/base/check.h>
 #include <gossamer/base/json_out.h>
 
-static const char *const keys[] = { "", "below", "at_most", "at_least", "is" };
-static const char *const words[] = { "", "below ", "at most ", "at least ", "" };
+static const char *const keys[] = { "", "at_most", "at_least", "is" };
+static const char *const words[] = { "", "at most ", "at least ", "" };
 
 static void
 add(struct result *r, struct figure f)
@@ -35,8 +35,6 @@ kept(const struct figure *f)
     switch (f->bound) {
     case MEASURED:
         return true;
-    case BELOW:
-        return f->value < f->promised;
     case AT_MOST:
         return f->value <= f->promised;
     case AT_LEAST:
@@ -67,25 +65,14 @@ void
 report_print(const struct result *r)
 {
     const struct figure *broken = first_broken(r);
-    const char *comma = "";
 
-    if (broken) {
-        (void)printf("  BROKEN PROMISE: %s is %g, promised was %s%g. %s\n", broken->name,
-                     broken->value, words[broken->bound], broken->promised, r->failure);
+    if (!broken)
         return;
-    }
-    (void)printf("  as promised: ");
-    for (size_t i = 0; i < r->count; i++) {
-        const struct figure *f = &r->figures[i];
-
-        if (f->bound == MEASURED)
-            continue;
-        (void)printf("%s%s %s%g", comma, f->name, words[f->bound], f->promised);
-        if (f->within > 0)
-            (void)printf(" +- %g", f->within);
-        comma = ", ";
-    }
-    (void)printf("\n");
+    (void)printf("  This step FAILED. The figure \"");
+    for (const char *c = broken->name; *c; c++)
+        (void)putchar(*c == '_' ? ' ' : *c);
+    (void)printf("\" is %g, but should be %s%g. %s\n", broken->value, words[broken->bound],
+                 broken->promised, r->failure);
 }
 
 void

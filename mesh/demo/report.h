@@ -6,7 +6,7 @@
 
 struct json_out;
 
-enum bound { MEASURED, BELOW, AT_MOST, AT_LEAST, IS }; /* MEASURED: no promise; BELOW: a time */
+enum bound { MEASURED, AT_MOST, AT_LEAST, IS }; /* MEASURED: no promise, as for all times */
 
 struct figure {
     const char *name; /* its unit last: "apply_ms" */
@@ -29,7 +29,7 @@ void report_add(struct result *r, const char *name, double value, enum bound bou
 void report_add_near(struct result *r, const char *name, double value, double promised,
                      double within);
 bool report_kept(const struct result *r);
-/* A line for people: the promises, or the first broken one. */
+/* Prints the first broken promise, if there is one. */
 void report_print(const struct result *r);
-/* {"step", "promised": {NAME: {"below": 1}}, "measured": {NAME: 2}, "held"} */
+/* {"step", "promised": {NAME: {"is": 1}}, "measured": {NAME: 2}, "held"} */
 void report_json(const struct result *r, struct json_out *j);

@@ -1,9 +1,11 @@
-/* serve.c - the sample service: responds with its name and version, and first calls other services
- * if it has to. It uses the proxy's HTTP server; the calls block, so they run on the thread pool.
+/* serve.c - the sample service, in one of four roles. It uses the proxy's HTTP server.
  *
- *     server_conn -> begin -> request complete -> latency -> call_others (pool thread) -> respond
+ *     agent   calls other services, then responds with its name and version
+ *     tool    responds to any gRPC method
+ *     model   streams a response in the shape of OpenAI's chat completions
+ *     store   plain TCP: responds to each line with a counter, as Redis does to INCR
  *
- * SIGUSR1 makes it respond 500 while health checks still pass; SIGUSR2 repairs it. */
+ * After SIGUSR1, all but the store fail while health checks still pass. SIGUSR2 repairs them. */
 #include "mesh/demo/serve.h"
 
 #include <signal.h>
@@ -16,12 +18,15 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/cli/cli.h"
+#include "mesh/demo/calls.h"
 
 #define BODY_BYTES_MAX (256 * 1024)
 #define IDLE_MS 60000
-#define CALL_MS 5000
+#define TOKEN_MS 3 /* between two events of a model */
 #define HEALTH_PATH "/healthz"
+
+enum role { ROLE_AGENT, ROLE_TOOL, ROLE_MODEL, ROLE_STORE };
+static const char *const roles[] = { "agent", "tool", "model", "store" };
 
 struct serve {
     struct http_handler handler;
@@ -29,8 +34,9 @@ struct serve {
     struct gs_loop *loop;
     struct gs_list conns;
     const char *name, *version, *node;
-    struct gs_addr listen, via;
-    struct cli_texts calls;
+    enum role role;
+    struct gs_addr listen;
+    struct calls_options calls;
     uint32_t status, configured; /* configured: of --status */
     uint64_t latency_ms, requests;
 };
@@ -40,18 +46,17 @@ struct call { /* one request */
     struct side *client; /* NULL: it left */
     struct serve *serve;
     struct gs_timer timer;
-    struct gs_work work;
     char path[256];
     bool is_head, calling;
-    struct gs_buf calls; /* responses of other services, as a JSON list */
-    char failure[160];   /* of the first of them that failed */
+    unsigned events; /* that a model has sent */
+    struct calls calls;
 };
 
 static void
 call_free(struct call *c)
 {
     gs_loop_disarm(c->serve->loop, &c->timer);
-    gs_buf_fini(&c->calls);
+    calls_fini(&c->calls);
     gs_free(c);
 }
 
@@ -71,11 +76,11 @@ write_body(const struct call *c, struct gs_buf *out)
         json_kstr(&j, "node", s->node);
     json_kstr(&j, "path", c->path);
     json_ku64(&j, "requests", s->requests);
-    if (c->failure[0])
-        json_kstr(&j, "error", c->failure);
-    if (c->calls.len > 0) {
+    if (c->calls.failure[0])
+        json_kstr(&j, "error", c->calls.failure);
+    if (c->calls.results.len > 0) {
         json_key(&j, "calls");
-        json_raw(&j, gs_buf_slice(&c->calls));
+        json_raw(&j, gs_buf_slice(&c->calls.results));
     }
     json_obj_end(&j);
     (void)gs_buf_put_str(out, "\n");
@@ -84,13 +89,13 @@ write_body(const struct call *c, struct gs_buf *out)
 static void
 respond(struct call *c, unsigned status)
 {
-    struct field type = { .name = GS_SLICE("content-type"), .value = GS_SLICE("application/json") };
+    struct field fields[] = { { GS_SLICE("content-type"), GS_SLICE("application/json") },
+                              { GS_SLICE("retry-after"), GS_SLICE("2") } };
     struct head h = { .status = status,
-                      .phrase = status == 200   ? GS_SLICE("OK")
-                                : status == 502 ? GS_SLICE("Bad Gateway")
-                                                : GS_SLICE("Error"),
-                      .fields = &type,
-                      .count = 1,
+                      .phrase =
+                          gs_slice_str(status_phrase(status) ? status_phrase(status) : "Error"),
+                      .fields = fields,
+                      .count = status == 429 ? 2 : 1,
                       .framing = c->is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true };
     struct side *to = c->client;
@@ -109,46 +114,70 @@ respond(struct call *c, unsigned status)
     call_free(c);
 }
 
-/* ---- calls to other services ---- */
+/* ---- the roles ---- */
 
-/* On a pool thread. The responses become part of this one, so that a client sees the whole path. */
 static void
-call_others(struct gs_work *w)
+begin_stream(struct call *c, const char *type)
 {
-    struct call *c = GS_CONTAINER(w, struct call, work);
-    const struct serve *s = c->serve;
-    struct json_out j;
+    struct field field = { GS_SLICE("content-type"), gs_slice_str(type) };
 
-    json_init(&j, &c->calls);
-    json_arr(&j);
-    for (size_t i = 0; i < s->calls.count && !c->failure[0]; i++) {
-        const char *service = s->calls.items[i];
-        struct gs_why why = { "" };
-        struct cli_answer a;
-        struct gs_slice body;
-
-        if (cli_http_tcp(&s->via, service, "/", CALL_MS, &a, &why) != GS_E_OK) {
-            (void)snprintf(c->failure, sizeof(c->failure), "%.60s: %.90s", service, why.text);
-            continue;
-        }
-        body = gs_slice_head(gs_buf_slice(&a.body), strcspn(gs_buf_cstr(&a.body), "\n"));
-        if (a.status != 200)
-            (void)snprintf(c->failure, sizeof(c->failure), "%.60s responded %u: %.*s", service,
-                           a.status, (int)(body.len < 60 ? body.len : 60), gs_buf_cstr(&a.body));
-        else
-            json_raw(&j, body);
-        gs_buf_fini(&a.body);
-    }
-    json_arr_end(&j);
+    side_head(c->client, &(struct head){ .status = 200,
+                                         .phrase = GS_SLICE("OK"),
+                                         .fields = &field,
+                                         .count = 1,
+                                         .framing = FRAMING_CHUNKED });
 }
 
 static void
-called(struct gs_work *w)
+respond_grpc(struct call *c)
 {
-    struct call *c = GS_CONTAINER(w, struct call, work);
+    bool good = c->serve->status == 200;
+    struct field status = { GS_SLICE("grpc-status"), gs_slice_str(good ? "0" : "14") };
 
-    c->calling = false;
-    respond(c, c->failure[0] ? 502 : 200);
+    begin_stream(c, "application/grpc");
+    if (good) /* one message; its field 1 is "order 1042" */
+        side_data(c->client, GS_SLICE("\0\0\0\0\14\n\12order 1042"));
+    side_trailers(c->client, &(struct head){ .fields = &status, .count = 1 });
+    side_end(c->client);
+    call_free(c);
+}
+
+static void
+send_token(struct call *c)
+{
+    static const char *const words[] = { "Your", " refund", " is", " on", " its way." };
+    struct gs_loop *loop = c->serve->loop;
+    bool is_last = c->events == GS_COUNT(words);
+    struct gs_buf event;
+
+    if (c->events == 0)
+        begin_stream(c, "text/event-stream");
+    gs_buf_init(&event, BODY_BYTES_MAX);
+    (void)gs_buf_printf(&event, "data: {\"object\":\"chat.completion.chunk\",\"model\":\"%s\",",
+                        c->serve->version);
+    if (is_last)
+        (void)gs_buf_printf(&event,
+                            "\"choices\":[],\"usage\":{\"prompt_tokens\":%u,"
+                            "\"completion_tokens\":%u}}\n\ndata: [DONE]\n\n",
+                            20 + (unsigned)gs_rng_below(&loop->rng, 40), c->events + 2);
+    else
+        (void)gs_buf_printf(&event,
+                            "\"choices\":[{\"index\":0,\"delta\":{\"content\":\"%s\"}}]}\n\n",
+                            words[c->events++]);
+    side_data(c->client, gs_buf_slice(&event));
+    gs_buf_fini(&event);
+    if (!is_last) {
+        gs_loop_arm(loop, &c->timer, TOKEN_MS);
+        return;
+    }
+    side_end(c->client);
+    call_free(c);
+}
+
+static void
+on_called(struct calls *calls)
+{
+    respond(GS_CONTAINER(calls, struct call, calls), calls->failure[0] ? 502 : 200);
 }
 
 static void
@@ -157,13 +186,66 @@ on_latency(struct gs_timer *t)
     struct call *c = GS_CONTAINER(t, struct call, timer);
     struct serve *s = c->serve;
 
-    if (s->calls.count == 0 || s->status != 200) {
+    if (s->role == ROLE_TOOL && !c->is_head) {
+        respond_grpc(c);
+    } else if (s->role == ROLE_MODEL && !c->is_head && (s->status == 200 || c->events > 0)) {
+        send_token(c);
+    } else if (s->calls.services.count == 0 || s->status != 200) {
         respond(c, s->status);
-        return;
+    } else {
+        c->calling = true;
+        calls_start(&c->calls);
     }
-    c->calling = true;
-    c->work = (struct gs_work){ .run = call_others, .done = called };
-    gs_work_start(s->loop, &c->work);
+}
+
+struct store_client {
+    struct serve *serve;
+    struct stream *stream;
+};
+
+static size_t
+store_room(void *sink)
+{
+    return stream_room(((struct store_client *)sink)->stream);
+}
+
+static void
+store_data(void *sink, struct gs_slice bytes)
+{
+    struct store_client *c = sink;
+    char line[32];
+
+    for (size_t i = 0; i < bytes.len; i++) {
+        if (bytes.ptr[i] != '\n')
+            continue;
+        (void)snprintf(line, sizeof(line), ":%llu\r\n", (unsigned long long)++c->serve->requests);
+        stream_write_slice(c->stream, gs_slice_str(line));
+    }
+}
+
+static void
+store_ended(void *sink, enum stream_end how)
+{
+    if (how != STREAM_FIN)
+        stream_close(((struct store_client *)sink)->stream);
+}
+
+static void
+store_drained(void *sink)
+{
+    stream_resume(((struct store_client *)sink)->stream);
+}
+
+static void
+store_accept(struct serve *s, int fd)
+{
+    static const struct stream_sink_ops ops = { store_room,    store_data, store_ended,
+                                                store_drained, NULL,       gs_free };
+    struct store_client *c = gs_alloc(sizeof(*c));
+
+    *c = (struct store_client){ s, stream_tcp_accept(s->loop, fd, &ops, c) };
+    if (!c->stream)
+        gs_free(c);
 }
 
 /* ---- the request ---- */
@@ -191,7 +273,7 @@ on_reset(struct side *side, enum reason why)
 
     (void)why;
     c->client = NULL;
-    if (!c->calling) /* else called() does it */
+    if (!c->calling) /* else on_called() does it */
         call_free(c);
 }
 
@@ -205,6 +287,7 @@ static const struct side_ops call_ops = {
 static struct side *
 begin(struct http_handler *handler, struct side *client, struct head *h)
 {
+    const struct field *trace = head_find(h, GS_SLICE("traceparent"));
     struct call *c = gs_zalloc(sizeof(*c));
 
     c->side.ops = &call_ops;
@@ -212,7 +295,10 @@ begin(struct http_handler *handler, struct side *client, struct head *h)
     c->serve = GS_CONTAINER(handler, struct serve, handler);
     c->is_head = h->is_head;
     gs_timer_init(&c->timer, on_latency);
-    gs_buf_init(&c->calls, BODY_BYTES_MAX / 2);
+    c->calls = (struct calls){ .o = &c->serve->calls, .done = on_called };
+    if (trace)
+        (void)snprintf(c->calls.traceparent, sizeof(c->calls.traceparent), "%.*s",
+                       GS_SLICE_FMT(trace->value));
     (void)snprintf(c->path, sizeof(c->path), "%.*s", GS_SLICE_FMT(h->path));
     return &c->side;
 }
@@ -224,7 +310,10 @@ on_accepted(void *arg, int fd)
 {
     struct serve *s = arg;
 
-    (void)server_accept(s->loop, fd, &s->server, &s->conns); /* NULL: it was closed */
+    if (s->role == ROLE_STORE)
+        store_accept(s, fd);
+    else
+        (void)server_accept(s->loop, fd, &s->server, &s->conns); /* NULL: it was closed */
 }
 
 static void
@@ -233,7 +322,7 @@ on_signal(void *arg, int signum)
     struct serve *s = arg;
 
     if (signum == SIGUSR1)
-        s->status = 500;
+        s->status = s->role == ROLE_MODEL ? 429 : 500;
     else if (signum == SIGUSR2)
         s->status = s->configured;
     else
@@ -259,7 +348,10 @@ run(struct serve *s)
                                               .head_ms = IDLE_MS,
                                               .idle_ms = IDLE_MS,
                                               .body_idle_ms = IDLE_MS,
+                                              .http2 = s->role == ROLE_TOOL,
                                               .via = "gossamer-demo" };
+    s->calls.loop = s->loop;
+    s->calls.pool = s->server.pool;
     gs_list_init(&s->conns);
     for (size_t i = 0; i < GS_COUNT(signals); i++)
         (void)gs_signal_watch(s->loop, signals[i], on_signal, s);
@@ -277,13 +369,21 @@ serve_cmd(int argc, char **argv)
     const struct value_type address = { .kind = VALUE_ADDRESS, .min = 1, .max = 65535 };
     const struct value_type status = { .kind = VALUE_UINT, .min = 400, .max = 599 };
     const struct value_type time = { .kind = VALUE_DURATION, .max = 60000 };
+    const char *role = roles[ROLE_AGENT];
     const struct cli_option table[] = {
+        { 0, "role", CLI_TEXT, &role, "ROLE", "agent, tool (gRPC), model or store (TCP)", { 0 } },
         { 0, "name", CLI_TEXT, &s.name, "NAME", "name of the service (tools)", { 0 } },
         { 0, "version", CLI_TEXT, &s.version, "VERSION", "version in the responses (v1)", { 0 } },
         { 0, "node", CLI_TEXT, &s.node, "NAME", "node in the responses", { 0 } },
         { 0, "listen", CLI_VALUE, &s.listen, "ADDRESS", "address to listen on", address },
-        { 0, "call", CLI_TEXTS, &s.calls, "SERVICE", "call this service for each request", { 0 } },
-        { 0, "via", CLI_VALUE, &s.via, "ADDRESS", "outbound port of the node, for --call",
+        { 0,
+          "call",
+          CLI_TEXTS,
+          &s.calls.services,
+          "SERVICE",
+          "call NAME, grpc:NAME, model:NAME or tcp:NAME:PORT",
+          { 0 } },
+        { 0, "via", CLI_VALUE, &s.calls.via, "ADDRESS", "outbound port of the node, for --call",
           address },
         { 0, "latency", CLI_VALUE, &s.latency_ms, "TIME", "time before each response (1ms)", time },
         { 0, "status", CLI_VALUE, &s.status, "N",
@@ -293,7 +393,7 @@ serve_cmd(int argc, char **argv)
         .name = "demo serve",
         .operands = "",
         .help = "Run a sample service that responds with its name and version, as JSON.\n"
-                "SIGUSR1 makes it respond 500, SIGUSR2 repairs it.",
+                "SIGUSR1 makes it respond 500, or 429 as a model. SIGUSR2 repairs it.",
         .options = table,
         .option_count = GS_COUNT(table),
     };
@@ -305,7 +405,12 @@ serve_cmd(int argc, char **argv)
     if (s.listen.family == 0)
         return cli_fail(CLI_USAGE, "gossamer demo serve --listen 127.0.0.1:9001",
                         "demo serve: --listen is missing");
-    if ((s.calls.count > 0) != (s.via.family != 0))
+    while (strcmp(role, roles[s.role]) != 0) {
+        if (++s.role == GS_COUNT(roles))
+            return cli_fail(CLI_USAGE, "use agent, tool, model or store",
+                            "demo serve: there is no role %s", role);
+    }
+    if ((s.calls.services.count > 0) != (s.calls.via.family != 0))
         return cli_fail(CLI_USAGE, "gossamer demo serve ... --call tools --via 127.0.0.1:4140",
                         "demo serve: --call and --via need each other");
     s.configured = s.status;

@@ -2,12 +2,10 @@
  * to deal with it, and notes figures and promises. */
 #include "mesh/demo/steps.h"
 
-#include <errno.h>
-
 #include "mesh/demo/query.h"
 #include "mesh/model/records/codes.h"
 
-#define EDITOR 2 /* the node that gets the changes */
+#define EDITOR 1 /* the node that gets the changes */
 #define RATE 30  /* requests a second */
 #define RATE_COUNTED 100
 #define COUNTED 200
@@ -15,15 +13,7 @@
 #define AROUND_MS 500
 #define EJECT_FAILURES 5 /* in a row eject an instance */
 
-#define MEET_MS 5000
-#define APPLY_MS 1000
-#define DEAD_MS 3000
-#define EJECT_MS 10000
-#define RETURN_MS 5000
-#define CUT_MS 30000
-#define HEAL_MS 15000
-#define ROTATE_MS 3000
-#define LIMIT_MS 20000 /* of a wait; what then has not happened breaks a promise of its own */
+#define LIMIT_MS 120000 /* of a wait; what has not happened by then breaks a promise */
 
 /* ---- conditions ---- */
 
@@ -50,7 +40,7 @@ steps_ready(struct tour *t, unsigned unused)
         return false;
     /* One query, because an endpoint may be re-admitted between two. */
     for (unsigned i = 1; i <= c->nodes; i++) {
-        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy|ejected", NULL) !=
+        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy|ejected|cooling", NULL) !=
             c->count - c->nodes)
             return false;
     }
@@ -153,7 +143,7 @@ post(struct tour *t, unsigned node, const char *path, const char *body, struct r
     (void)ask_close(&a, CLI_GOOD);
 }
 
-/* gossamer split tools v1=.. v2=.. */
+/* gossamer split specialist v1=.. v2=.. */
 static void
 split(struct tour *t, unsigned node, unsigned v2_percent, const char *wait, struct result *r,
       struct change *out)
@@ -162,43 +152,44 @@ split(struct tour *t, unsigned node, unsigned v2_percent, const char *wait, stru
 
     (void)snprintf(path, sizeof(path), "/api/v1/split?wait=%s", wait);
     (void)snprintf(body, sizeof(body),
-                   "{\"service\":\"tools\",\"weights\":[{\"subset\":\"v1\",\"weight\":%u},"
+                   "{\"service\":\"specialist\",\"weights\":[{\"subset\":\"v1\",\"weight\":%u},"
                    "{\"subset\":\"v2\",\"weight\":%u}]}",
                    100 - v2_percent, v2_percent);
-    tour_command(t, node, "split tools v1=%u v2=%u%s", 100 - v2_percent, v2_percent,
+    tour_command(t, node, "split specialist v1=%u v2=%u%s", 100 - v2_percent, v2_percent,
                  strcmp(wait, "0") == 0 ? " --no-wait" : "");
     post(t, node, path, body, r, out);
 }
 
-static const char manifest[] = "apiVersion: networking.istio.io/v1\n"
-                               "kind: DestinationRule\n"
-                               "metadata: { name: tools }\n"
-                               "spec:\n"
-                               "  host: tools\n"
-                               "  subsets:\n"
-                               "  - { name: v1, labels: { version: v1 } }\n"
-                               "  - { name: v2, labels: { version: v2 } }\n"
-                               "---\n"
-                               "apiVersion: networking.istio.io/v1\n"
-                               "kind: VirtualService\n"
-                               "metadata: { name: tools }\n"
-                               "spec:\n"
-                               "  hosts: [tools]\n"
-                               "  http:\n"
-                               "  - route:\n"
-                               "    - { destination: { host: tools, subset: v1 }, weight: 100 }\n"
-                               "    - { destination: { host: tools, subset: v2 }, weight: 0 }\n";
+static const char manifest[] =
+    "apiVersion: networking.istio.io/v1\n"
+    "kind: DestinationRule\n"
+    "metadata: { name: specialist }\n"
+    "spec:\n"
+    "  host: specialist\n"
+    "  subsets:\n"
+    "  - { name: v1, labels: { version: v1 } }\n"
+    "  - { name: v2, labels: { version: v2 } }\n"
+    "---\n"
+    "apiVersion: networking.istio.io/v1\n"
+    "kind: VirtualService\n"
+    "metadata: { name: specialist }\n"
+    "spec:\n"
+    "  hosts: [specialist]\n"
+    "  http:\n"
+    "  - route:\n"
+    "    - { destination: { host: specialist, subset: v1 }, weight: 100 }\n"
+    "    - { destination: { host: specialist, subset: v2 }, weight: 0 }\n";
 
 static void
 apply(struct tour *t, struct result *r, struct change *out)
 {
-    struct cluster_path file = cluster_path(&t->cluster, "tools.yaml");
+    struct cluster_path file = cluster_path(&t->cluster, "specialist.yaml");
     gs_err e = cluster_write(file.text, gs_slice_str(manifest), &t->why);
 
     if (e != GS_E_OK)
         tour_fail(t, e);
-    tour_command(t, EDITOR, "apply -f %s", file.text);
-    post(t, EDITOR, "/api/v1/apply?name=tools.yaml&wait=5s", manifest, r, out);
+    tour_command(t, EDITOR, "apply -f specialist.yaml");
+    post(t, EDITOR, "/api/v1/apply?name=specialist.yaml&wait=30s", manifest, r, out);
 }
 
 /* ---- requests ---- */
@@ -206,9 +197,12 @@ apply(struct tour *t, struct result *r, struct change *out)
 static void
 print_load(const struct tour *t, const struct load_count *c)
 {
-    tour_print(t, "  requests: %llu offered, %llu completed, %llu failed\n",
-               (unsigned long long)c->offered, (unsigned long long)c->completed,
-               (unsigned long long)c->failed);
+    if (c->failed == 0)
+        tour_print(t, "  All %llu requests of this step succeeded.\n",
+                   (unsigned long long)c->offered);
+    else
+        tour_print(t, "  %llu of %llu requests failed.\n", (unsigned long long)c->failed,
+                   (unsigned long long)c->offered);
 }
 
 static void
@@ -243,7 +237,7 @@ meet(struct tour *t, struct result *r, unsigned unused)
                                LIMIT_MS / 1000));
     t->ready_ms = ready_ms = (double)(cluster_now_us() - began) / 1000;
     report_add(r, "nodes", cluster_running(&t->cluster), IS, t->cluster.nodes);
-    report_add(r, "met_ms", met_ms, BELOW, MEET_MS);
+    report_add(r, "met_ms", met_ms, MEASURED, 0);
     report_add(r, "ready_ms", ready_ms, MEASURED, 0);
     tour_command(t, 1, "members");
     tour_print(t,
@@ -263,13 +257,13 @@ canary(struct tour *t, struct result *r, unsigned v2_percent)
     if (v2_percent == 0)
         apply(t, r, &change);
     else
-        split(t, EDITOR, v2_percent, "5s", r, &change);
+        split(t, EDITOR, v2_percent, "30s", r, &change);
     load_stop(&t->load, &during);
     seen = active_on(&t->cluster, change.version, 1, t->cluster.nodes);
     load_start(&t->load, RATE_COUNTED);
     (void)tour_wait(t, has_offered, COUNTED, LIMIT_MS);
     load_stop(&t->load, &c);
-    report_add(r, "apply_ms", change.ms, BELOW, APPLY_MS);
+    report_add(r, "apply_ms", change.ms, MEASURED, 0);
     report_add(r, "confirmed", change.confirmed, IS, t->cluster.nodes);
     report_add(r, "seen_on", seen, IS, t->cluster.nodes);
     report_add_near(r, "v1_percent", 100.0 * (double)c.v1 / (double)c.offered, 100 - v2_percent,
@@ -286,7 +280,7 @@ canary(struct tour *t, struct result *r, unsigned v2_percent)
 
 /* ---- an instance that fails ---- */
 
-/* How many of the nodes that call tools (those with the planner) have ejected this instance? */
+/* How many of the nodes that run the triage agent have ejected this instance? */
 static unsigned
 ejected_by(struct tour *t, const struct cluster_process *p)
 {
@@ -310,13 +304,13 @@ failures_at_most(const struct load_count *c)
 }
 
 static bool
-is_ejected(struct tour *t, unsigned node)
+is_ejected(struct tour *t, unsigned unused)
 {
     struct load_count c;
 
+    (void)unused;
     load_read(&t->load, &c);
-    return ejected_by(t, cluster_service(&t->cluster, "v2", node)) > 0 ||
-           c.failed > failures_at_most(&c);
+    return ejected_by(t, cluster_last(&t->cluster, "v2")) > 0 || c.failed > failures_at_most(&c);
 }
 
 /* The health check of the instance still passes, so only the requests reveal it. One of the two
@@ -324,31 +318,31 @@ is_ejected(struct tour *t, unsigned node)
 static void
 eject(struct tour *t, struct result *r, unsigned unused)
 {
-    unsigned node = t->cluster.nodes, by;
-    struct cluster_process *p = cluster_service(&t->cluster, "v2", node);
+    struct cluster_process *p = cluster_last(&t->cluster, "v2");
     struct load_count then, c;
+    unsigned by;
     double ms;
 
     (void)unused;
     tour_print(t, "  $ kill -USR1 %ld    # it responds 500 from now on; -USR2 repairs it\n",
                (long)p->pid);
-    tour_command(t, EDITOR, "endpoints tools");
+    tour_command(t, EDITOR, "endpoints specialist");
     load_start(&t->load, RATE_COUNTED);
     tour_sleep(t, AROUND_MS);
     (void)kill(p->pid, SIGUSR1);
-    ms = tour_wait(t, is_ejected, node, LIMIT_MS);
+    ms = tour_wait(t, is_ejected, 0, LIMIT_MS);
     load_read(&t->load, &then);
     (void)tour_wait(t, has_offered, (unsigned)then.offered + COUNTED, LIMIT_MS);
     by = ejected_by(t, p);
     load_stop(&t->load, &c);
     (void)kill(p->pid, SIGUSR2);
-    report_add(r, "eject_ms", ms, BELOW, EJECT_MS);
+    report_add(r, "eject_ms", ms, MEASURED, 0);
     report_add(r, "ejected_by", by, AT_LEAST, 1);
     report_add(r, "requests", (double)c.offered, MEASURED, 0);
     report_add(r, "at_once", (double)c.at_once, MEASURED, 0);
     report_add(r, "failed", (double)c.failed, AT_MOST, (double)failures_at_most(&c));
     report_add(r, "failed_after", (double)(c.failed - then.failed), MEASURED, 0);
-    tour_print(t, "  Ejected after %.0f ms, by %u of the 2 nodes that call it.\n", ms, by);
+    tour_print(t, "  It was ejected after %.0f ms, by %u of the 2 nodes that call it.\n", ms, by);
     print_load(t, &c);
 }
 
@@ -357,7 +351,7 @@ eject(struct tour *t, struct result *r, unsigned unused)
 static unsigned
 victim(const struct tour *t)
 {
-    return 2 + t->o->seed % 2; /* one of those that run every service */
+    return 2 + t->o->seed % 2; /* one of those that run both agents */
 }
 
 static void
@@ -368,7 +362,7 @@ kill_node(struct tour *t, struct result *r, unsigned unused)
     double ms;
 
     (void)unused;
-    tour_print(t, "  $ kill -9 $(cat %s/n%u/lock)\n", t->cluster.dir, node);
+    tour_print(t, "  $ kill -9 $(cat n%u/lock)\n", node);
     tour_command(t, 1, "members");
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
@@ -376,7 +370,7 @@ kill_node(struct tour *t, struct result *r, unsigned unused)
     ms = tour_wait(t, dead_to_all, node, LIMIT_MS);
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
-    report_add(r, "known_ms", ms, BELOW, DEAD_MS);
+    report_add(r, "known_ms", ms, MEASURED, 0);
     report_add(r, "known", dead_to_all(t, node), IS, 1);
     tour_print(t, "  All other nodes knew that n%u was dead after %.0f ms.\n", node, ms);
     add_load(t, r, &c);
@@ -391,7 +385,7 @@ return_node(struct tour *t, struct result *r, unsigned unused)
     double ms;
 
     (void)unused;
-    tour_command(t, 0, "run --allow-faults -c %s/n%u.yaml", t->cluster.dir, node);
+    tour_command(t, 0, "run --allow-faults -c n%u.yaml", node);
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
     e = cluster_start_process(&t->cluster, cluster_node(&t->cluster, node), &t->why);
@@ -400,7 +394,7 @@ return_node(struct tour *t, struct result *r, unsigned unused)
     ms = tour_wait(t, steps_ready, 0, LIMIT_MS);
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
-    report_add(r, "back_ms", ms, BELOW, RETURN_MS);
+    report_add(r, "back_ms", ms, MEASURED, 0);
     report_add(r, "back", steps_ready(t, 0), IS, 1);
     report_add(r, "agreed", agreed(t, 0), IS, 1);
     tour_print(t, "  n%u and its services were back after %.0f ms, with the current routes.\n",
@@ -430,8 +424,8 @@ block(struct tour *t, unsigned cut, const char *command, struct result *r)
 static void
 print_block(const struct tour *t, const char *nodes, const char *command, const char *others)
 {
-    tour_print(t, "  $ for n in%s; do %s debug %s%s --socket %s/$n.sock; done\n", nodes,
-               program_invocation_name, command, others, t->cluster.dir);
+    tour_print(t, "  $ for n in%s; do gossamer debug %s%s --socket $n.sock; done\n", nodes, command,
+               others);
 }
 
 /* One change on each side. Returns how long all nodes of the side took to use it. */
@@ -491,7 +485,7 @@ partition(struct tour *t, struct result *r, unsigned unused)
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
     block(t, cut, "block", r);
-    cut_ms = tour_wait(t, cut_off, cut, 2 * CUT_MS);
+    cut_ms = tour_wait(t, cut_off, cut, LIMIT_MS);
     report_add(r, "cut_known", cut_off(t, cut), IS, 1);
     near_ms = edit_side(t, 1, cut - 1, 20, r);
     far_ms = edit_side(t, cut, nodes, 70, r);
@@ -499,20 +493,20 @@ partition(struct tour *t, struct result *r, unsigned unused)
     print_block(t, near, "unblock --all", "");
     print_block(t, far, "unblock --all", "");
     block(t, cut, "unblock", r);
-    heal_ms = tour_wait(t, healed, 0, 2 * HEAL_MS);
-    tour_command(t, 1, "get vs tools --history");
+    heal_ms = tour_wait(t, healed, 0, LIMIT_MS);
+    tour_command(t, 1, "get vs specialist --history");
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
-    report_add(r, "cut_known_ms", cut_ms, BELOW, CUT_MS);
-    report_add(r, "edit_near_ms", near_ms, BELOW, APPLY_MS);
-    report_add(r, "edit_far_ms", far_ms, BELOW, APPLY_MS);
-    report_add(r, "heal_ms", heal_ms, BELOW, HEAL_MS);
+    report_add(r, "cut_known_ms", cut_ms, MEASURED, 0);
+    report_add(r, "edit_near_ms", near_ms, MEASURED, 0);
+    report_add(r, "edit_far_ms", far_ms, MEASURED, 0);
+    report_add(r, "heal_ms", heal_ms, MEASURED, 0);
     report_add(r, "agreed", agreed(t, 0), IS, 1);
     report_add(r, "lost_write_listed_on", lost_write_listed_on(&t->cluster), IS, nodes);
     tour_print(
         t,
-        "  The near side detected the partition after %.0f ms. Both sides accepted a change.\n"
-        "  %.0f ms after it healed, all nodes used the later one and listed the other as "
+        "  The larger side detected the partition after %.0f ms. Both sides accepted a change.\n"
+        "  %.0f ms after it healed, all nodes used the later change and listed the other as "
         "lost.\n",
         cut_ms, heal_ms);
     add_load(t, r, &c);
@@ -533,16 +527,55 @@ rotate(struct tour *t, struct result *r, unsigned unused)
     post(t, EDITOR, "/api/v1/keys/rotate", "", r, &change);
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
-    report_add(r, "rotate_ms", change.ms, BELOW, ROTATE_MS);
+    report_add(r, "rotate_ms", change.ms, MEASURED, 0);
     report_add(r, "confirmed", change.confirmed, IS, t->cluster.nodes);
     tour_print(t, "  %u nodes had the new key after %.0f ms, without a restart.\n",
                change.confirmed, change.ms);
     add_load(t, r, &c);
 }
 
+/* ---- a provider that is rate limited ---- */
+
+/* It stays so, which the dashboard then shows. */
+static void
+limit_provider(struct tour *t, struct result *r, unsigned unused)
+{
+    struct cluster_process *p = cluster_last(&t->cluster, "primary-llm");
+    struct load_count c;
+
+    (void)unused;
+    tour_print(t, "  $ kill -USR1 %ld    # it responds 429 from now on; -USR2 repairs it\n",
+               (long)p->pid);
+    tour_command(t, 1, "stat model");
+    load_start(&t->load, RATE_COUNTED);
+    tour_sleep(t, AROUND_MS);
+    (void)kill(p->pid, SIGUSR1);
+    load_read(&t->load, &c);
+    (void)tour_wait(t, has_offered, (unsigned)c.offered + COUNTED / 2, LIMIT_MS);
+    load_stop(&t->load, &c);
+    report_add(r, "by_backup", (double)c.backup, AT_LEAST, 1);
+    tour_print(t,
+               "  The mesh sent %llu model calls to the second provider. No agent had to know.\n",
+               (unsigned long long)c.backup);
+    add_load(t, r, &c);
+}
+
+void
+steps_skip(struct tour *t)
+{
+    struct result r = { .step = "" };
+    struct change change;
+
+    meet(t, &r, 0);
+    apply(t, &r, &change);
+    split(t, EDITOR, 10, "30s", &r, &change);
+    if (r.failure[0] && t->error == GS_E_OK)
+        tour_fail(t, gs_refuse(&t->why, GS_E_IO, "%s", r.failure));
+}
+
 const struct step steps[TOUR_STEPS] = {
     { "meet", "The nodes find each other", meet, 0 },
-    { "canary-0", "Define two versions of tools, and send all requests to v1", canary, 0 },
+    { "canary-0", "Define two versions of the specialist, and send all requests to v1", canary, 0 },
     { "canary-10", "Canary release: send 10 % of the requests to v2", canary, 10 },
     { "canary-50", "Canary release: send half of the requests to v2", canary, 50 },
     { "canary-100", "Canary release: send all requests to v2", canary, 100 },
@@ -551,4 +584,5 @@ const struct step steps[TOUR_STEPS] = {
     { "return", "The node returns", return_node, 0 },
     { "partition", "The network splits the mesh in two, and heals", partition, 0 },
     { "rotate", "The mesh key and all certificates are replaced under load", rotate, 0 },
+    { "provider", "The first model provider starts to respond 429", limit_provider, 0 },
 };

@@ -1,9 +1,9 @@
 /* tour.c - runs the steps, and prints what happened. */
 #include "mesh/demo/tour.h"
 
-#include <errno.h>
 #include <stdarg.h>
 #include <time.h>
+#include <unistd.h>
 
 #include <gossamer/base/json_out.h>
 
@@ -11,8 +11,8 @@
 #include "mesh/demo/query.h"
 #include "mesh/demo/steps.h"
 
-#define STEP_MS 5    /* between two checks of a condition */
-#define CALM_MS 3000 /* for nodes to agree again after the last step */
+#define STEP_MS 5     /* between two checks of a condition */
+#define CALM_MS 30000 /* for nodes to agree again after the last step */
 #define RATE 30
 
 /* ---- output ---- */
@@ -36,13 +36,36 @@ tour_command(const struct tour *t, unsigned node, const char *fmt, ...)
 
     if (t->o->json || t->error != GS_E_OK)
         return;
-    (void)printf("  $ %s ", program_invocation_name);
+    (void)printf("  $ gossamer ");
     va_start(ap, fmt);
     (void)vprintf(fmt, ap);
     va_end(ap);
-    if (node > 0)
-        (void)printf(" --socket %s", cluster_socket(&t->cluster, node).text);
+    if (node > 1)
+        (void)printf(" --socket n%u.sock", node);
     tour_print(t, "\n");
+}
+
+static void
+put_services(const struct cluster *c, struct json_out *j)
+{
+    char text[GS_ADDR_TEXT];
+
+    json_key(j, "services");
+    json_arr(j);
+    for (const struct cluster_process *p = c->processes + c->nodes; p < c->processes + c->count;
+         p++) {
+        struct gs_addr at = cluster_address(c, p);
+
+        json_obj(j);
+        json_kstr(j, "service", p->app->service);
+        json_kstr(j, "version", p->app->version);
+        (void)snprintf(text, sizeof(text), "n%u", p->node);
+        json_kstr(j, "node", p->node == CLUSTER_OUTSIDE ? NULL : text);
+        json_kstr(j, "address", gs_addr_text(&at, text));
+        json_ku64(j, "pid", (uint64_t)p->pid);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
 }
 
 static void
@@ -64,9 +87,12 @@ print_json(struct tour *t, const char *error)
     json_arr_end(&j);
     json_key(&j, "nodes");
     json_arr(&j);
-    for (unsigned i = 1; t->count > 0 && i <= t->cluster.nodes; i++)
+    for (unsigned i = 1; t->ready_ms > 0 && i <= t->cluster.nodes; i++)
         query_node_json(&t->cluster, i, &j);
     json_arr_end(&j);
+    if (t->ready_ms > 0)
+        put_services(&t->cluster, &j);
+    json_kstr(&j, "dashboard", t->cluster.url);
     json_key(&j, "clients");
     json_obj(&j);
     json_ku64(&j, "requests", total->offered);
@@ -80,6 +106,7 @@ print_json(struct tour *t, const char *error)
     json_obj_end(&j);
     GS_ASSERT(!out.failed);
     cli_print_json(t->o->yaml ? CLI_YAML : CLI_JSON, gs_buf_slice(&out));
+    (void)fflush(stdout);
     gs_buf_fini(&out);
 }
 
@@ -134,10 +161,6 @@ run_step(struct tour *t, const struct step *s)
     s->run(t, r, s->v2_percent);
     if (t->error != GS_E_OK)
         return;
-    for (size_t i = 0; t->o->untimed && i < r->count; i++) {
-        if (r->figures[i].bound == BELOW)
-            r->figures[i].bound = MEASURED;
-    }
     t->count++;
     if (!t->o->json)
         report_print(r);
@@ -149,18 +172,25 @@ start(struct tour *t)
     const struct cluster *c = &t->cluster;
     gs_err e = cluster_start(&t->cluster, &t->why);
     struct gs_addr outbound = addresses_get(&c->addresses, 1, PORT_OUTBOUND);
-    char text[GS_ADDR_TEXT];
+    char program[4096] = "";
 
     if (e != GS_E_OK) {
         tour_fail(t, e);
         return;
     }
     load_init(&t->load, &outbound);
-    tour_print(t,
-               "%u nodes on this machine, n1 to n%u. Their files are in %s.\n"
-               "Clients call http://gateway/ through n1 at %s. The gateway calls planner, which\n"
-               "calls search and tools. The commands below repeat each step.\n",
-               c->nodes, c->nodes, c->dir, gs_addr_text(&outbound, text));
+    if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0 && strrchr(program, '/'))
+        *strrchr(program, '/') = '\0';
+    tour_print(
+        t,
+        "%s\n\n"
+        "Open that address to watch the demo in the dashboard.\n\n"
+        "%u nodes run on this machine, n1 to n%u. Clients ask a triage agent, which asks a\n"
+        "specialist. The specialist uses a gRPC search tool, a TCP store and a language model\n"
+        "with two providers. To try the commands below, begin in a second terminal with:\n"
+        "  $ cd %s\n"
+        "  $ export GOSSAMER_SOCKET=$PWD/n1.sock PATH=%s:$PATH\n",
+        c->url, c->nodes, c->nodes, c->dir, program);
 }
 
 /* Until Ctrl-C, with requests. Processes may end: the user is free to kill them. */
@@ -171,12 +201,13 @@ stay(struct tour *t)
     struct load_count c;
     char text[GS_ADDR_TEXT];
 
-    tour_print(t, "\nThe mesh runs until you press Ctrl-C. Try:\n");
-    tour_command(t, 1, "members");
-    tour_command(t, 1, "stat");
-    tour_command(t, 1, "events");
-    tour_command(t, 1, "explain GET http://tools/");
-    tour_print(t, "  $ curl -x http://%s http://gateway/\n", gs_addr_text(&outbound, text));
+    tour_print(t, "\nThe mesh and its clients keep running until you press Ctrl-C. Try:\n");
+    tour_command(t, 1, "edges");
+    tour_command(t, 1, "stat model");
+    tour_command(t, 1, "why");
+    tour_command(t, 1, "split specialist v1=50 v2=50");
+    tour_print(t, "  $ curl -x http://%s http://triage/\n\nThe dashboard is at %s\n",
+               gs_addr_text(&outbound, text), t->cluster.url);
     load_start(&t->load, RATE);
     for (; t->error != GS_E_CLOSED; tour_sleep(t, 1000)) {
         if (t->error != GS_E_OK)
@@ -197,7 +228,8 @@ finish(struct tour *t)
     if (t->error != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "demo: %s after %zu of %d steps", t->why.text, t->count,
                         TOUR_STEPS);
-    tour_print(t, "\n%s\n", kept ? "Every step kept its promises." : "Not every promise was kept.");
+    if (t->count > 0)
+        tour_print(t, "\n%s\n", kept ? "Every step succeeded." : "A step has failed.");
     return kept ? CLI_GOOD : CLI_REFUSED;
 }
 
@@ -243,7 +275,9 @@ tour_run(const struct tour_options *o)
     clear_environment();
     block_signals(&t.signals);
     start(&t);
-    while (t.error == GS_E_OK && t.count < TOUR_STEPS)
+    if (o->skip && t.error == GS_E_OK)
+        steps_skip(&t);
+    while (!o->skip && t.error == GS_E_OK && t.count < TOUR_STEPS)
         run_step(&t, &steps[t.count]);
     (void)tour_wait(&t, steps_ready, 0, CALM_MS);
     if (o->json)

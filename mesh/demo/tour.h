@@ -6,7 +6,7 @@
 #include "mesh/demo/load.h"
 #include "mesh/demo/report.h"
 
-#define TOUR_STEPS 10
+#define TOUR_STEPS 11
 
 struct tour_options {
     unsigned nodes;
@@ -14,7 +14,7 @@ struct tour_options {
     bool stay;       /* keep the mesh running until Ctrl-C */
     bool json, yaml; /* instead of text */
     bool v2_fails;   /* for tests */
-    bool untimed;    /* for tests on busy machines: durations are measured, but not promised */
+    bool skip;       /* no steps */
 };
 
 struct tour {

@@ -210,18 +210,36 @@ def broken_promises(steps):
 
 
 def test_the_demo_keeps_its_promises(demo):
-    """All but how long things take."""
-    p = demo("--auto", "--json", GOSSAMER_DEMO_UNTIMED="1")
+    p = demo("--auto", "--json")
     steps = json.loads(p.communicate()[0])["demo"]
-    assert len(steps) == 10 and all(step["promised"] for step in steps)
+    assert len(steps) == 11 and all(step["promised"] for step in steps)
     assert not broken_promises(steps)
     assert all(step["held"] for step in steps)
     assert p.returncode == 0
 
 
+def test_the_demo_shows_who_calls_whom(demo):
+    p = demo("--no-tour", "--json", "--nodes", "3")
+    socket = json.loads(p.stdout.readline())["nodes"][0]["socket"]
+
+    def edges():
+        return {(e["caller"], e["service"]) for e in json.loads(cli("edges", "-o", "json", "--socket", socket)[0])["edges"]}
+
+    expected = {("node/n1", "triage"), ("default/triage", "specialist"),
+                *(("default/specialist", tool) for tool in ("search", "store", "model"))}
+    try:
+        wait_for("all edges", lambda: edges() >= expected)
+        assert edges() == expected
+    finally:
+        p.terminate()
+        p.communicate()
+    assert p.returncode == 0
+
+
 def test_the_demo_ends_cleanly(demo):
     p = demo("--auto", "--nodes", "3")
-    assert any("[2/10]" in line for line in p.stdout)
+    assert p.stdout.readline().startswith("http://127.")
+    assert any("[2/11]" in line for line in p.stdout)
     p.send_signal(signal.SIGINT)
     p.communicate()
     assert p.returncode == 1

@@ -1,0 +1,245 @@
+/* calls.c - see calls.h. */
+#include "mesh/demo/calls.h"
+
+#define BODY_BYTES_MAX (64 * 1024)
+#define CALL_MS 60000
+/* The mesh never repeats a POST or TCP bytes that may have been processed. These are harmless, so
+ * the agent repeats them itself, as the SDKs of providers do. */
+#define ATTEMPTS 6
+#define PAUSE_MS 50 /* doubles with each attempt */
+
+enum kind { KIND_GRPC, KIND_MODEL, KIND_TCP, KIND_HTTP };
+
+static enum kind
+kind_of(const struct calls *c, const char **service)
+{
+    static const char *const prefixes[] = { "grpc:", "model:", "tcp:", "" };
+    const char *text = c->o->services.items[c->at];
+    enum kind k = 0;
+
+    while (strncmp(text, prefixes[k], strlen(prefixes[k])) != 0)
+        k++;
+    *service = text + strlen(prefixes[k]);
+    return k;
+}
+
+/* The responses become part of the agent's own, so that a client sees the whole path. */
+static void
+put_result(struct calls *c, enum kind k, const char *service)
+{
+    const char *body = gs_buf_cstr(&c->body), *model = strstr(body, "\"model\":");
+
+    (void)gs_buf_put_str(&c->results, c->at > 0 ? "," : "[");
+    if (k == KIND_HTTP)
+        (void)gs_buf_put(&c->results, body, strcspn(body, "\n"));
+    else
+        (void)gs_buf_printf(&c->results, "{\"service\":\"%s\"%s%.*s}", service, model ? "," : "",
+                            model ? (int)strcspn(model, ",}") : 0, model ? model : "");
+}
+
+static void
+on_ended(struct calls *c, const char *error)
+{
+    const char *service, *body = gs_buf_cstr(&c->body);
+    enum kind k = kind_of(c, &service);
+    uint64_t pause_ms = 0;
+
+    if (k == KIND_HTTP || k == KIND_MODEL)
+        c->is_complete = k == KIND_HTTP || strstr(body, "data: [DONE]");
+    if (!error && c->status == 200 && c->is_complete) {
+        put_result(c, k, service);
+        c->at++;
+        c->attempts = 0;
+    } else if (k != KIND_HTTP && c->attempts < ATTEMPTS) {
+        pause_ms = PAUSE_MS << (c->attempts - 1);
+    } else if (error) {
+        (void)snprintf(c->failure, sizeof(c->failure), "%.60s: %.90s", service, error);
+    } else {
+        (void)snprintf(c->failure, sizeof(c->failure), "%.60s responded %u: %.*s", service,
+                       c->status, (int)strcspn(body, "\r\n"), body);
+    }
+    gs_loop_arm(c->o->loop, &c->timer, pause_ms);
+}
+
+/* ---- HTTP, gRPC and models ---- */
+
+static void
+on_trailers(void *arg, const struct head *t)
+{
+    const struct field *f = head_find(t, GS_SLICE("grpc-status"));
+
+    ((struct calls *)arg)->is_complete = f && gs_slice_eq(f->value, GS_SLICE("0"));
+}
+
+static void
+on_head(void *arg, const struct head *h)
+{
+    ((struct calls *)arg)->status = h->status;
+}
+
+static void
+on_data(void *arg, struct gs_slice bytes)
+{
+    (void)gs_buf_put_slice(&((struct calls *)arg)->body, bytes);
+}
+
+static void
+on_closed(void *arg, const struct fetch_result *r)
+{
+    on_ended(arg, r->error);
+}
+
+static bool
+start_request(struct calls *c, enum kind k, const char *service)
+{
+    static const struct fetch_events events = { on_head, on_data, on_trailers, on_closed };
+    struct field fields[] = {
+        { GS_SLICE("content-type"),
+          gs_slice_str(k == KIND_GRPC ? "application/grpc" : "application/json"),
+          .dropped = k == KIND_HTTP },
+        { GS_SLICE("traceparent"), gs_slice_str(c->traceparent), .dropped = !c->traceparent[0] },
+    };
+    struct fetch_options o = { .loop = c->o->loop,
+                               .protocol = k == KIND_GRPC ? FETCH_HTTP2 : FETCH_HTTP1,
+                               .address = c->o->via,
+                               .pool = c->o->pool,
+                               .request = { .method = gs_slice_str(k == KIND_HTTP ? "GET" : "POST"),
+                                            .authority = gs_slice_str(service),
+                                            .path = GS_SLICE("/"),
+                                            .te_trailers = k == KIND_GRPC,
+                                            .fields = fields,
+                                            .count = GS_COUNT(fields) },
+                               .timeout_ms = CALL_MS,
+                               .events = &events,
+                               .arg = c };
+
+    if (k == KIND_GRPC) {
+        o.request.path = GS_SLICE("/demo.Search/Find");
+        o.body = GS_SLICE("\0\0\0\0\10\n\6refund"); /* one message; its field 1 is "refund" */
+    } else if (k == KIND_MODEL) {
+        o.request.path = GS_SLICE("/v1/chat/completions");
+        o.body =
+            GS_SLICE("{\"stream\":true,\"stream_options\":{\"include_usage\":true},"
+                     "\"messages\":[{\"role\":\"user\",\"content\":\"Where is my refund?\"}]}");
+    }
+    return fetch_start(&o) != NULL;
+}
+
+/* ---- TCP, through CONNECT: one command, and one line in response ---- */
+
+static size_t
+tcp_room(void *sink)
+{
+    (void)sink;
+    return LOOP_SCRATCH_BYTES;
+}
+
+static void
+tcp_connected(void *sink)
+{
+    struct calls *c = sink;
+    const char *service;
+    char text[600];
+
+    (void)kind_of(c, &service);
+    (void)snprintf(text, sizeof(text), "CONNECT %.260s HTTP/1.1\r\nHost: %.260s\r\n\r\n", service,
+                   service);
+    stream_write_slice(c->stream, gs_slice_str(text));
+}
+
+static void
+tcp_data(void *sink, struct gs_slice bytes)
+{
+    struct calls *c = sink;
+
+    (void)gs_buf_put_slice(&c->body, bytes);
+    if (c->status == 0 && strstr(gs_buf_cstr(&c->body), "\r\n\r\n")) {
+        c->status = gs_slice_starts(gs_buf_slice(&c->body), GS_SLICE("HTTP/1.1 200")) ? 200 : 502;
+        if (c->status != 200) {
+            stream_close(c->stream);
+            return;
+        }
+        gs_buf_clear(&c->body);
+        stream_write_slice(c->stream, GS_SLICE("INCR answers\r\n"));
+    } else if (c->status == 200 && gs_slice_find(bytes, '\n') >= 0) {
+        c->is_complete = true;
+        stream_close(c->stream);
+    }
+}
+
+static void
+tcp_ended(void *sink, enum stream_end how)
+{
+    (void)how;
+    stream_close(((struct calls *)sink)->stream);
+}
+
+static void
+tcp_drained(void *sink)
+{
+    (void)sink;
+}
+
+static void
+tcp_closed(void *sink)
+{
+    struct calls *c = sink;
+
+    c->stream = NULL;
+    on_ended(c, c->is_complete || c->status > 200 ? NULL : "the connection has ended");
+}
+
+static bool
+start_tcp(struct calls *c)
+{
+    static const struct stream_sink_ops ops = { tcp_room,    tcp_data,      tcp_ended,
+                                                tcp_drained, tcp_connected, tcp_closed };
+
+    c->stream = stream_tcp_connect(c->o->loop, &c->o->via, &ops, c);
+    if (c->stream)
+        gs_loop_arm(c->o->loop, &c->timer, CALL_MS);
+    return c->stream != NULL;
+}
+
+/* ---- one call after the other ---- */
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct calls *c = GS_CONTAINER(t, struct calls, timer);
+    const char *service;
+    enum kind k;
+
+    if (c->stream) {
+        stream_close(c->stream);
+        return;
+    }
+    if (c->failure[0] || c->at == c->o->services.count) {
+        (void)gs_buf_put_str(&c->results, c->at > 0 ? "]" : "");
+        c->done(c);
+        return;
+    }
+    k = kind_of(c, &service);
+    gs_buf_clear(&c->body);
+    c->status = 0;
+    c->is_complete = false;
+    c->attempts++;
+    if (!(k == KIND_TCP ? start_tcp(c) : start_request(c, k, service)))
+        on_ended(c, "no socket is available");
+}
+
+void
+calls_start(struct calls *c)
+{
+    gs_buf_init(&c->results, 2 * BODY_BYTES_MAX);
+    gs_buf_init(&c->body, BODY_BYTES_MAX);
+    gs_timer_init(&c->timer, on_timer);
+    gs_loop_arm(c->o->loop, &c->timer, 0);
+}
+
+void
+calls_fini(struct calls *c)
+{
+    gs_buf_fini(&c->results);
+    gs_buf_fini(&c->body);
+}

@@ -1,0 +1,33 @@
+/* calls.h - what a sample agent does for one request: it calls other services through its node,
+ * one after the other. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+
+#include "mesh/cli/cli.h"
+#include "mesh/fetch/fetch.h"
+
+struct calls_options {
+    struct gs_loop *loop;
+    struct h1_pool *pool;
+    struct gs_addr via;        /* the outbound port of the node */
+    struct cli_texts services; /* "NAME", "grpc:NAME", "model:NAME" or "tcp:NAME:PORT" */
+};
+
+struct calls {
+    const struct calls_options *o;
+    void (*done)(struct calls *c); /* called once, from the loop */
+    char traceparent[56];          /* of the request, passed on; may be empty */
+    struct gs_buf results;         /* a JSON list */
+    char failure[160];             /* of the call that failed; empty: none */
+    /* Private to calls.c. */
+    size_t at;
+    unsigned attempts, status;
+    bool is_complete; /* the response has the end that its protocol demands */
+    struct gs_buf body;
+    struct gs_timer timer;
+    struct stream *stream;
+};
+
+void calls_start(struct calls *c); /* set o, done and traceparent first */
+void calls_fini(struct calls *c);  /* before calls_start(), or after `done` */
