@@ -278,10 +278,10 @@ proxy_free(struct proxy *p)
 /* ---- statistics ---- */
 
 void
-proxy_requests_json(const struct proxy *p, struct gs_slice id, struct json_out *j)
+proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg)
 {
-    for (uint32_t i = 0; i < p->opts.workers; i++)
-        access_log_json(p->workers[i]->access, id, j);
+    for (uint32_t i = 0; p && i < p->opts.workers; i++)
+        access_log_take(p->workers[i]->access, each, arg);
 }
 
 void

@@ -181,7 +181,7 @@
 #define REACH_SILENT_MS 1000      /* for the response to it, or timeouts.connect if longer */
 #define MESH_SWEEP_MS 1000        /* between checks for idle and stalled connections */
 #define MESH_HANDOFF_MAX 256 /* accepted connections that were not yet passed to another worker */
-#define PEER_QUERY_BYTES_MAX (1u << 20) /* response of another node */
+#define PEER_QUERY_BYTES_MAX (4u << 20) /* response of another node */
 #define PEER_QUERY_GRACE_MS 300 /* for network latency, added to the timeout of a response */
 #define CONFIRM_RETRY_MS 200    /* a member that does not respond may be restarting */
 #define ANNOUNCE_MS 2000        /* for members to use a new state of our services */
@@ -221,7 +221,7 @@
 #define STAT_MODELS_MAX 32    /* for each of those callers */
 #define STAT_MODEL_BYTES 96
 #define STAT_LABELS_MAX 4096       /* callers and models of a worker together: 11 MiB */
-#define TRAFFIC_ROWS_MAX 16384     /* of one `gossamer stat`: 60 MiB while it runs */
+#define TRAFFIC_ROWS_MAX 16384     /* of one `gossamer stat`: about 20 MiB while it runs */
 #define TAPS_MAX 16                /* `gossamer tap` at the same time */
 #define TAP_LEASE_MS 5000          /* a tap that is not read for this long ends */
 #define TAP_BYTES_MAX (128 * 1024) /* requests between two reads; further ones are counted */
@@ -236,13 +236,14 @@
 #define APPLY_OBJECTS_MAX 256
 #define OBJECT_BYTES_MAX (64 * 1024)
 #define PROBLEMS_MAX 200
-#define JOURNAL_MAX 256 /* events kept for `gossamer events` */
+#define JOURNAL_MAX 1024 /* events kept for `gossamer events` */
 
 /* ---- documents (YAML, JSON) ---- */
 #define TREE_DEPTH_MAX 64
 #define TREE_NODES_MAX 100000 /* aliases count as their content, which stops alias bombs */
 #define TREE_ALIASES_MAX 1000
 #define TREE_TEXT_MAX (1u << 20)
+#define TREE_RESPONSE_MAX (64u << 20) /* a response of the admin API, which lists the whole mesh */
 #define TREE_DOCS_MAX 1024
 
 /* ---- records ---- */

@@ -48,6 +48,7 @@ enum stat_tcp { /* TCP connections. Those that have ended or failed also count a
 
 struct stat_model { /* responses of one language model */
     struct stat_model *next;
+    void *sampled;               /* as in struct stat_cell */
     char name[STAT_MODEL_BYTES]; /* empty: an event stream without a model */
     _Atomic uint64_t tokens[TOKENS];
     struct gs_hist times[TIMINGS];
@@ -140,6 +141,7 @@ struct stat_cell *stat_table_get(struct stat_table *t, uint32_t id, const struct
 /* For the worker: a request starts (1) or stops (-1) using the number, which is not released
  * meanwhile. Returns how many use it then; 0 if there is no id. */
 uint32_t stat_table_use(struct stat_table *t, uint32_t id, int by);
+size_t stat_table_labels(const struct stat_table *t); /* of STAT_LABELS_MAX */
 bool stat_table_is_used(const struct stat_table *t, uint32_t id);
 /* For the worker. name: copied; shorter than STAT_MODEL_BYTES. */
 struct stat_model *stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name);

@@ -3,6 +3,9 @@
  *     GET /api/v1/events             {"events": [the latest ones]}
  *     GET /api/v1/events?follow=1    one JSON object per line: the latest ones, then new ones
  *
+ * ?since= and ?until= choose a period instead of the latest EVENTS_SHOWN. ?mesh=true lists the events
+ * of all nodes, each with "at", which /api/v1/journal provides.
+ *
  * If a reader falls behind the oldest stored event, its response ends with a line {"event":
  * "events.cut", "lost": N, ...}. After "events.moved", ask again: a new process has taken over. */
 #include <inttypes.h>
@@ -11,17 +14,26 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/server.h"
+#include "mesh/api/gather.h"
+#include "mesh/api/params.h"
+#include "mesh/config/config.h"
 #include "mesh/telemetry/journal.h"
 #include "mesh/node/node.h"
 
-#define ANSWER_BYTES_MAX (8u << 20)
+#define EVENTS_SHOWN 256
+
+struct choice {
+    struct period period;
+    uint64_t first; /* number of a line */
+    bool names_node;
+};
 
 struct follower {
     struct admin_stream stream;
     struct journal_follower news;
     const struct node *node;
     struct journal *journal;
+    uint64_t since_ms;
     uint64_t at; /* number of the next event for it */
 };
 
@@ -56,8 +68,10 @@ push(struct follower *f)
         end(f, "events.cut", "this reader was too slow");
         return;
     }
-    while (f->at < journal_next_number(f->journal) && admin_stream_room(&f->stream)) {
-        admin_stream_write(&f->stream, journal_line(f->journal, f->at++));
+    for (; f->at < journal_next_number(f->journal) && admin_stream_room(&f->stream); f->at++) {
+        if (journal_time_ms(f->journal, f->at) < f->since_ms)
+            continue;
+        admin_stream_write(&f->stream, journal_line(f->journal, f->at));
         admin_stream_write(&f->stream, GS_SLICE("\n"));
     }
 }
@@ -95,7 +109,7 @@ on_stop(struct admin_stream *s)
 }
 
 static void
-follow(struct node *n, struct admin_call *c)
+follow(struct node *n, struct admin_call *c, const struct choice *k)
 {
     struct follower *f = gs_zalloc(sizeof(*f));
 
@@ -103,7 +117,8 @@ follow(struct node *n, struct admin_call *c)
     f->news.on_line = on_told;
     f->node = n;
     f->journal = n->journal;
-    f->at = journal_oldest(n->journal);
+    f->at = k->first;
+    f->since_ms = k->period.since_ms;
     if (!admin_stream_begin(c, "application/x-ndjson", &f->stream)) {
         gs_free(f);
         return;
@@ -112,25 +127,61 @@ follow(struct node *n, struct admin_call *c)
     push(f);
 }
 
+static bool
+read_choice(const struct node *n, struct admin_call *c, const struct admin_request *r,
+            struct choice *out)
+{
+    uint64_t end = journal_next_number(n->journal);
+
+    *out = (struct choice){ { 0, UINT64_MAX }, journal_oldest(n->journal) };
+    if (!params_period(c, r, &out->period) || !params_switch(c, r, "mesh", &out->names_node))
+        return false;
+    if (out->period.since_ms == 0 && out->period.until_ms == UINT64_MAX && end > EVENTS_SHOWN)
+        out->first = end - EVENTS_SHOWN;
+    while (out->first < end && journal_time_ms(n->journal, out->first) < out->period.since_ms)
+        out->first++;
+    return true;
+}
+
+static void
+write_events(struct node *n, void *arg, struct json_out *j)
+{
+    const struct choice *k = arg;
+
+    for (uint64_t i = k->first; i < journal_next_number(n->journal); i++) {
+        struct gs_slice line = journal_line(n->journal, i);
+        uint64_t time_ms = journal_time_ms(n->journal, i);
+
+        if (time_ms < k->period.since_ms || time_ms >= k->period.until_ms)
+            continue;
+        json_raw(j, gs_slice_head(line, line.len - k->names_node));
+        if (k->names_node) /* node names need no escapes */
+            (void)gs_buf_printf(j->out, ",\"at\":\"%s\"}", n->config->node);
+    }
+}
+
+void
+api_journal(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct choice k;
+
+    if (read_choice(n, c, r, &k))
+        gather_reply(n, c, &(struct gather){ .list = "events", .local = write_events, .arg = &k });
+}
+
 void
 api_events(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
+    struct choice k;
+    const struct gather g = { "events", gather_path(r, "journal?"), write_events, .arg = &k };
     struct gs_slice value;
-    struct json_out j;
-    struct gs_buf out;
 
-    if (admin_query(r, "follow", &value) && !gs_slice_eq(value, GS_SLICE("0"))) {
-        follow(n, c);
+    if (!read_choice(n, c, r, &k))
         return;
-    }
-    gs_buf_init(&out, ANSWER_BYTES_MAX);
-    json_init(&j, &out);
-    json_obj(&j);
-    json_key(&j, "events");
-    json_arr(&j);
-    for (uint64_t i = journal_oldest(n->journal); i < journal_next_number(n->journal); i++)
-        json_raw(&j, journal_line(n->journal, i));
-    json_arr_end(&j);
-    json_obj_end(&j);
-    admin_reply_json(c, 200, &out);
+    if (admin_query(r, "follow", &value) && !gs_slice_eq(value, GS_SLICE("0")))
+        follow(n, c, &k);
+    else if (k.names_node)
+        gather_start(n, c, &g);
+    else
+        gather_reply(n, c, &g);
 }

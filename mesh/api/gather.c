@@ -12,7 +12,7 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
 
-#define LIST_BYTES_MAX (16u << 20)
+#define LIST_BYTES_MAX TREE_RESPONSE_MAX
 #define WAIT_MS 1000
 
 struct gathering {
@@ -29,15 +29,9 @@ struct gathering {
 static bool
 add_items(struct gathering *g, struct gs_slice body)
 {
-    struct gs_problems problems;
-    struct tree *root = NULL;
-    const struct tree *list;
-    bool good;
+    const struct tree *root = tree_parse_response(body, &g->arena);
+    const struct tree *list = root ? tree_find(root, g->o.list) : NULL;
 
-    gs_problems_init(&problems);
-    good = tree_parse_json(body, NULL, &g->arena, &root, &problems) == GS_E_OK;
-    gs_problems_fini(&problems);
-    list = good ? tree_find(root, g->o.list) : NULL;
     if (!list || list->kind != TREE_SEQ)
         return false;
     for (size_t i = 0; i < list->count; i++) {
@@ -88,7 +82,7 @@ write_missing(struct gathering *g, struct json_out *j)
     json_arr_end(j);
 }
 
-/* The first of the newest items that the command line can parse together. */
+/* The first of the newest items that fit into the response. */
 static size_t
 first_that_fits(const struct gathering *g)
 {
@@ -96,7 +90,7 @@ first_that_fits(const struct gathering *g)
     struct gs_buf text;
     struct json_out j;
 
-    gs_buf_init(&text, TREE_TEXT_MAX / 4 * 3);
+    gs_buf_init(&text, LIST_BYTES_MAX / 4 * 3);
     for (; first > 0; first--) {
         json_init(&j, &text);
         json_tree(&j, g->items.items[first - 1]);

@@ -1,6 +1,8 @@
 /* params.c - see params.h. */
 #include "mesh/api/params.h"
 
+#include <gossamer/base/clock.h>
+
 bool
 params_known(struct admin_call *c, const struct admin_request *r, const char *const *names,
              size_t count)
@@ -58,5 +60,29 @@ params_value(struct admin_call *c, const struct admin_request *r, const char *na
         return true;
     admin_error(c, 400, "GS0400", error.hint.text[0] ? error.hint.text : NULL, "%s: %s", name,
                 error.why.text);
+    return false;
+}
+
+static bool
+read_time(struct admin_call *c, const struct admin_request *r, const char *name, uint64_t *out_ms)
+{
+    struct gs_slice text;
+
+    if (!admin_query(r, name, &text) || period_read_time(text, gs_clock_wall_ms(), out_ms))
+        return true;
+    admin_error(c, 400, "GS0400", PERIOD_HINT, "%s: \"%.*s\" is not a time", name,
+                GS_SLICE_FMT(text));
+    return false;
+}
+
+bool
+params_period(struct admin_call *c, const struct admin_request *r, struct period *out)
+{
+    if (!read_time(c, r, "since", &out->since_ms) || !read_time(c, r, "until", &out->until_ms))
+        return false;
+    if (out->since_ms <= out->until_ms)
+        return true;
+    admin_error(c, 400, "GS0400", "a larger age is earlier: --since 20m --until 10m",
+                "since is later than until");
     return false;
 }

@@ -3,6 +3,7 @@
 
 #include "mesh/api/server.h"
 #include "mesh/config/value.h"
+#include "mesh/history/period.h"
 
 /* Are all parameters known, and given once? A misspelt ?dryrun would change something. */
 bool params_known(struct admin_call *c, const struct admin_request *r, const char *const *names,
@@ -12,3 +13,5 @@ bool params_switch(struct admin_call *c, const struct admin_request *r, const ch
                    bool *out);
 bool params_value(struct admin_call *c, const struct admin_request *r, const char *name,
                   const struct value_type *type, void *out);
+/* ?since= and ?until=. A time that is absent keeps its value. */
+bool params_period(struct admin_call *c, const struct admin_request *r, struct period *out);

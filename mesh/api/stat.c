@@ -1,12 +1,16 @@
 /* stat.c - services, endpoints, and requests with their latency. */
+#include <inttypes.h>
+
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/gather.h"
 #include "mesh/api/params.h"
-#include "mesh/telemetry/traffic.h"
 #include "mesh/config/config.h"
+#include "mesh/history/recorder.h"
+#include "mesh/history/traffic.h"
 #include "mesh/node/node.h"
 #include "mesh/node/services.h"
 
@@ -31,7 +35,7 @@ api_services(struct node *n, struct admin_call *c, const struct admin_request *r
     struct gs_buf out;
     struct json_out j;
 
-    gs_buf_init(&out, 16u << 20);
+    gs_buf_init(&out, TREE_RESPONSE_MAX);
     json_init(&j, &out);
     model_services_json(n->model, f.ns, f.service, &j);
     admin_reply_json(c, 200, &out);
@@ -45,82 +49,124 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
     struct gs_buf out;
     struct json_out j;
 
-    gs_buf_init(&out, 16u << 20);
+    gs_buf_init(&out, TREE_RESPONSE_MAX);
     json_init(&j, &out);
     model_endpoints_json(n->model, f.ns, f.service, &reading, &j);
     admin_reply_json(c, 200, &out);
 }
 
-/* ---- stat, edges and top ----
+/* ---- stat, edges, top and history ----
  *
- *     GET /api/v1/stat[?mesh=true&by=service|node|caller]   of this node, or of all
- *     GET /api/v1/edges, /api/v1/top[?mesh=false]           of all nodes
- *     GET /api/v1/traffic/VIEW                              for the node that adds them up
+ *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version]   of this node, or of all
+ *     GET /api/v1/edges, /api/v1/top[?mesh=false]                   of all nodes
  *
- * Counts are from the start of each node. Rates and quantiles cover window_s. */
+ * Counts are from the start of each process. Rates and quantiles cover window_s. With ?since= or
+ * ?until=, all figures come from the history and cover that period.
+ *
+ *     GET /api/v1/history[?since=&until=&step=&by=KEY,...&direction=&caller=&total=true]
+ *
+ * All figures cover the period, which is the last minute by default. With a step, rows have a time.
+ * With total=true, services are added up. All take ?namespace= and ?service=.
+ *
+ *     GET /api/v1/traffic/VIEW    for the node that adds them up; VIEW `period` takes ?options= and
+ *                                 ?directions= as numbers */
+
+#define OUTBOUND (1u << STAT_OUTBOUND)
+#define ALL_DIRECTIONS (OUTBOUND | 1u << STAT_INBOUND | 1u << STAT_TARGET)
 
 static const struct view {
     const char *name;
-    unsigned options; /* enum traffic_option */
-    enum stat_span span;
-    bool edges; /* only outbound, and of all nodes by default */
+    unsigned options;    /* enum traffic_option */
+    unsigned directions; /* a bit for each */
+    uint32_t recent_s;
 } views[] = {
-    { "stat", TRAFFIC_BY_SUBSET, STAT_MINUTE, false },
-    { "edges", TRAFFIC_BY_CALLER, STAT_MINUTE, true },
-    { "top", TRAFFIC_BY_CALLER | TRAFFIC_BY_SUBSET | TRAFFIC_BUSIEST_FIRST, STAT_SECONDS, true },
+    { "stat", TRAFFIC_BY_SUBSET, ALL_DIRECTIONS, 60 },
+    { "edges", TRAFFIC_BY_CALLER, OUTBOUND, 60 },
+    { "top", TRAFFIC_BY_CALLER | TRAFFIC_BY_SUBSET | TRAFFIC_BUSIEST_FIRST, OUTBOUND, 10 },
+    { "history", TRAFFIC_DETAILED, OUTBOUND, 60 },
 };
+enum { VIEW_STAT, VIEW_EDGES, VIEW_TOP, VIEW_HISTORY };
 
 struct counting {
-    const struct node *node;
-    const struct view *view;
+    struct view view;
+    struct filter filter; /* these two: only until count() returns */
+    struct gs_slice caller;
+    bool is_period; /* all figures are from the history */
+    struct period period;
+    uint64_t step_s; /* 0: none */
+    const char *node;
+    uint64_t now_ms, began_ms;
     struct traffic *traffic;
-    double seconds;
-    uint32_t cell; /* for add_caller() */
+    struct tally tally;
 };
 
+/* ---- counting this node's requests ---- */
+
 static bool
-wanted(const struct filter *f, const struct stat_label *l)
+is_wanted(const struct counting *k, const struct history_key *key)
 {
-    return (f->ns.len == 0 || gs_slice_eq(f->ns, l->ns)) &&
-           (f->service.len == 0 || gs_slice_eq(f->service, l->service));
+    return (k->view.directions & 1u << key->direction) &&
+           (k->filter.ns.len == 0 || gs_slice_eq(k->filter.ns, key->texts[HISTORY_NAMESPACE])) &&
+           (k->filter.service.len == 0 ||
+            gs_slice_eq(k->filter.service, key->texts[HISTORY_SERVICE])) &&
+           (k->caller.len == 0 || gs_slice_eq(k->caller, key->texts[HISTORY_CALLER]));
+}
+
+/* The part of a period that this node has recorded. */
+static double
+seconds_in(const struct counting *k, struct period p)
+{
+    uint64_t since_ms = p.since_ms > k->began_ms ? p.since_ms : k->began_ms;
+    uint64_t until_ms = p.until_ms < k->now_ms ? p.until_ms : k->now_ms;
+
+    return until_ms > since_ms ? (double)(until_ms - since_ms) / 1000 : 0;
 }
 
 static void
-add_caller(void *arg, const struct stat_caller *c)
+add_entry(void *arg, const struct history_entry *e)
 {
-    const struct counting *k = arg;
-    const struct node *n = k->node;
-    struct stat_recent recent;
+    struct counting *k = arg;
+    uint64_t time_s = k->step_s > 0 ? e->time_s - e->time_s % k->step_s : 0;
+    struct period step = { time_s * 1000, (time_s + k->step_s) * 1000 };
 
-    stat_window_delta(n->window, k->view->span, k->cell, c, &recent);
-    traffic_add(k->traffic, n->config->node, stat_names_at(n->stat_names, k->cell), c, &recent,
-                k->seconds);
+    if (!is_wanted(k, e->key) || !tally_decode(&k->tally, e->tally))
+        return;
+    traffic_add(k->traffic,
+                &(struct traffic_input){ k->node, &(struct sample){ *e->key, &k->tally },
+                                         TRAFFIC_RATES | (k->is_period ? TRAFFIC_COUNTS : 0),
+                                         seconds_in(k, k->step_s > 0 ? step : k->period), time_s });
 }
 
-/* With the requests of this node. NULL: an error was sent. */
-static struct counting *
-count_here(struct node *n, struct admin_call *c, const struct admin_request *r,
-           const struct view *v, unsigned options)
+/* A period that lasts until now gets only what is in flight. */
+static void
+add_total(void *arg, const struct sample *s)
 {
-    static const struct value_type words = { .kind = VALUE_WORD, .words = "service|node|caller" };
-    static const unsigned by_word[] = { 0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER };
-    struct filter f = filter_of(r);
-    uint32_t by = v->edges ? 0 : 1;
-    struct counting *k;
+    struct counting *k = arg;
 
-    if (!params_value(c, r, "by", &words, &by))
-        return NULL;
-    k = gs_alloc(sizeof(*k));
-    *k = (struct counting){ n, v, traffic_new(v->options | options | by_word[by]),
-                            stat_window_seconds(n->window, v->span), 0 };
-    for (; k->cell < stat_names_end(n->stat_names); k->cell++) {
-        const struct stat_label *l = stat_names_at(n->stat_names, k->cell);
+    if (is_wanted(k, &s->key) && (!k->is_period || s->active + s->open > 0))
+        traffic_add(k->traffic,
+                    &(struct traffic_input){ k->node, s, k->is_period ? 0 : TRAFFIC_COUNTS });
+}
 
-        if (l && wanted(&f, l) && (!v->edges || l->direction == STAT_OUTBOUND))
-            proxy_stat_callers(n->proxy, k->cell, add_caller, k);
-    }
+static struct counting *
+count(struct node *n, const struct counting *question)
+{
+    struct counting *k = gs_alloc(sizeof(*k));
+    uint64_t until_ms = question->period.until_ms;
+
+    *k = *question;
+    k->node = n->config->node;
+    k->began_ms = recorder_began_ms(n->recorder);
+    k->traffic = traffic_new(k->view.options | (k->step_s > 0 ? TRAFFIC_BY_TIME : 0));
+    history_each(recorder_history(n->recorder), k->period.since_ms / 1000, until_ms / 1000,
+                 add_entry, k);
+    if (until_ms > k->now_ms && k->step_s == 0)
+        sampler_totals(&(struct sampler_source){ n->stat_names, n->proxy }, add_total, k);
+    gs_free(k->tally.items);
     return k;
 }
+
+/* ---- responding ---- */
 
 static void
 merge(void *arg, const struct tree *row)
@@ -132,12 +178,19 @@ static void
 finish(void *arg, struct json_out *j)
 {
     struct counting *k = arg;
+    uint64_t until_ms = k->period.until_ms < k->now_ms ? k->period.until_ms : k->now_ms;
 
-    json_key(j, k->view->name);
+    json_key(j, k->view.name);
     json_arr(j);
     traffic_write(k->traffic, j);
     json_arr_end(j);
-    json_kdouble(j, "window_s", k->seconds);
+    json_kdouble(j, "window_s", seconds_in(k, k->period));
+    if (k->is_period) {
+        json_kdouble(j, "since", (double)k->period.since_ms / 1000);
+        json_kdouble(j, "until", (double)until_ms / 1000);
+        json_kdouble(j, "began", (double)k->began_ms / 1000);
+        json_ku64(j, "step_s", k->step_s);
+    }
     traffic_free(k->traffic);
     gs_free(k);
 }
@@ -148,7 +201,7 @@ reply_here(struct admin_call *c, struct counting *k)
     struct gs_buf out;
     struct json_out j;
 
-    gs_buf_init(&out, 16u << 20);
+    gs_buf_init(&out, TREE_RESPONSE_MAX);
     json_init(&j, &out);
     json_obj(&j);
     finish(k, &j);
@@ -159,48 +212,151 @@ reply_here(struct admin_call *c, struct counting *k)
     admin_reply_json(c, 200, &out);
 }
 
-static void
-reply(struct node *n, struct admin_call *c, const struct admin_request *r, const struct view *v)
-{
-    const char *path = gather_path(r, gs_arena_printf(r->arena, "traffic/%s?", v->name));
-    bool mesh = v->edges;
-    struct counting *k = params_switch(c, r, "mesh", &mesh) ? count_here(n, c, r, v, 0) : NULL;
+/* ---- parameters; each function returns false after it sent an error ---- */
 
-    if (k && mesh)
-        gather_start(n, c, &(struct gather){ v->name, path, NULL, merge, finish, k });
-    else if (k)
-        reply_here(c, k);
+static bool
+read_period(struct admin_call *c, const struct admin_request *r, struct counting *k)
+{
+    static const struct value_type length = { VALUE_DURATION, .max = HISTORY_KEPT_S * 1000 };
+    struct period p = { 0, UINT64_MAX };
+    uint64_t step_ms = 0;
+
+    if (!params_period(c, r, &p) || !params_value(c, r, "step", &length, &step_ms))
+        return false;
+    k->now_ms = gs_clock_wall_ms();
+    k->filter = filter_of(r);
+    (void)admin_query(r, "caller", &k->caller);
+    k->step_s = (step_ms + 999) / 1000;
+    if (p.since_ms == 0 && p.until_ms == UINT64_MAX && k->step_s == 0) {
+        k->period = period_recent(k->now_ms, k->view.recent_s);
+        return true;
+    }
+    k->is_period = true;
+    k->period = period_widen(p, k->now_ms, &k->step_s);
+    return true;
+}
+
+static bool
+read_grouping(struct admin_call *c, const struct admin_request *r, struct view *v)
+{
+    static const struct value_type words = { VALUE_WORD, "service|node|caller|version" };
+    static const unsigned by_word[] = { 0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER, TRAFFIC_BY_VERSION };
+    uint32_t by = v->directions == OUTBOUND ? 0 : 1;
+
+    if (!params_value(c, r, "by", &words, &by))
+        return false;
+    v->options |= by_word[by];
+    if (by_word[by] == TRAFFIC_BY_VERSION && v->directions == OUTBOUND)
+        v->options |= TRAFFIC_BY_CALLER_VERSION | TRAFFIC_BY_PROVIDER;
+    return true;
+}
+
+static bool
+read_history_view(struct admin_call *c, const struct admin_request *r, struct view *v)
+{
+    /* In the order of enum traffic_option, and of enum stat_direction. */
+    static const struct value_type keys = {
+        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model"
+    };
+    static const struct value_type directions = { VALUE_WORD, "outbound|inbound|target|all" };
+    struct gs_slice rest = GS_SLICE(""), word;
+    struct value_error error;
+    uint32_t index = 0;
+    bool is_total = false;
+
+    if (!params_value(c, r, "direction", &directions, &index) ||
+        !params_switch(c, r, "total", &is_total))
+        return false;
+    v->directions = index > STAT_TARGET ? ALL_DIRECTIONS : 1u << index;
+    v->options |= is_total ? TRAFFIC_ALL_SERVICES : 0;
+    for ((void)admin_query(r, "by", &rest); rest.len > 0 && gs_slice_cut(&rest, ',', &word);) {
+        if (value_parse(&keys, word, r->arena, &index, &error) != GS_E_OK) {
+            admin_error(c, 400, "GS0400", error.hint.text, "by: %s", error.why.text);
+            return false;
+        }
+        v->options |= 1u << index;
+    }
+    return true;
+}
+
+/* The first parameter of a name counts, so these replace those of the request. */
+static const char *
+peer_path(const struct admin_request *r, const struct counting *k)
+{
+    const char *times = "";
+    struct gs_slice unused;
+
+    if (!k->is_period)
+        return gather_path(r, gs_arena_printf(r->arena, "traffic/%s?", k->view.name));
+    if (admin_query(r, "since", &unused))
+        times = gs_arena_printf(r->arena, "since=%" PRIu64 "&", k->period.since_ms / 1000);
+    if (k->period.until_ms != UINT64_MAX)
+        times = gs_arena_printf(r->arena, "%suntil=%" PRIu64 "&", times, k->period.until_ms / 1000);
+    return gather_path(
+        r, gs_arena_printf(r->arena, "traffic/period?options=%u&directions=%u&step=%" PRIu64 "s&%s",
+                           k->view.options, k->view.directions, k->step_s, times));
+}
+
+static void
+reply(struct node *n, struct admin_call *c, const struct admin_request *r, unsigned view)
+{
+    struct counting q = { views[view], .is_period = view == VIEW_HISTORY };
+    bool mesh = view != VIEW_STAT;
+
+    if (!params_switch(c, r, "mesh", &mesh) || !read_period(c, r, &q) ||
+        !(view == VIEW_HISTORY ? read_history_view : read_grouping)(c, r, &q.view))
+        return;
+    if (mesh)
+        gather_start(n, c,
+                     &(struct gather){ q.is_period ? "period" : q.view.name, peer_path(r, &q), NULL,
+                                       merge, finish, count(n, &q) });
+    else
+        reply_here(c, count(n, &q));
 }
 
 void
 api_stat(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    reply(n, c, r, &views[0]);
+    reply(n, c, r, VIEW_STAT);
 }
 
 void
 api_edges(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    reply(n, c, r, &views[1]);
+    reply(n, c, r, VIEW_EDGES);
 }
 
 void
 api_top(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    reply(n, c, r, &views[2]);
+    reply(n, c, r, VIEW_TOP);
+}
+
+void
+api_history(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    reply(n, c, r, VIEW_HISTORY);
 }
 
 void
 api_traffic(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct counting *k;
+    static const struct value_type number = { VALUE_UINT, .max = UINT16_MAX };
+    struct counting q = { { "period", 0, 0, 60 }, .is_period = true };
+    bool good;
 
-    for (size_t i = 0; i < GS_COUNT(views); i++) {
-        if (!gs_slice_eq(r->rest, gs_slice_str(views[i].name)))
-            continue;
-        if ((k = count_here(n, c, r, &views[i], TRAFFIC_FOR_NODE)))
-            reply_here(c, k);
+    for (size_t i = 0; i < VIEW_HISTORY; i++) {
+        if (gs_slice_eq(r->rest, gs_slice_str(views[i].name)))
+            q = (struct counting){ views[i] };
+    }
+    if (!gs_slice_eq(r->rest, gs_slice_str(q.view.name))) {
+        admin_error(c, 400, "GS0400", "ask for stat, edges, top or period", "no such view");
         return;
     }
-    admin_error(c, 400, "GS0400", "ask for stat, edges or top", "no such view");
+    good = !q.is_period ? read_grouping(c, r, &q.view)
+                        : params_value(c, r, "options", &number, &q.view.options) &&
+                              params_value(c, r, "directions", &number, &q.view.directions);
+    q.view.options |= TRAFFIC_FOR_NODE;
+    if (good && read_period(c, r, &q))
+        reply_here(c, count(n, &q));
 }

@@ -1,7 +1,7 @@
 /* why.c - what happened to requests that failed or were retried.
  *
- *     GET /api/v1/why[?id=]        {"why": [...], "missing"}: of all nodes
- *     GET /api/v1/requests[?id=]   {"why": [...]}: of this node
+ *     GET /api/v1/why[?id=&since=&until=&service=&namespace=]   {"why": [...], "missing"}: all nodes
+ *     GET /api/v1/requests, /api/v1/examples                    {"why": [...]}: this node
  *
  * id: a request id, or its beginning.
  *
@@ -14,6 +14,7 @@
 #include "mesh/api/gather.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
+#include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 
 static struct gs_slice
@@ -24,31 +25,55 @@ asked_id(const struct admin_request *r)
     return admin_query(r, "id", &id) ? id : GS_SLICE("");
 }
 
-static void
-write_requests(struct node *n, void *id, struct json_out *j)
+static bool
+read_filter(struct admin_call *c, const struct admin_request *r, struct examples_filter *f)
 {
-    if (n->proxy)
-        proxy_requests_json(n->proxy, *(const struct gs_slice *)id, j);
+    struct period p = { 0, UINT64_MAX };
+
+    if (!params_period(c, r, &p))
+        return false;
+    *f = (struct examples_filter){ p.since_ms, p.until_ms, asked_id(r) };
+    (void)admin_query(r, "namespace", &f->ns);
+    (void)admin_query(r, "service", &f->service);
+    return true;
+}
+
+static void
+write_requests(struct node *n, void *filter, struct json_out *j)
+{
+    examples_write(recorder_examples(n->recorder), filter, j);
 }
 
 void
 api_requests(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_slice id = asked_id(r);
+    struct examples_filter f;
 
-    gather_reply(n, c, &(struct gather){ .list = "why", .local = write_requests, .arg = &id });
+    if (read_filter(c, r, &f))
+        gather_reply(n, c, &(struct gather){ .list = "why", .local = write_requests, .arg = &f });
 }
 
+/* Older nodes would ignore the new parameters, so those go to a path that they do not have. */
 void
 api_why(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_slice id = asked_id(r);
+    struct examples_filter f;
+    bool is_plain;
 
+    if (!read_filter(c, r, &f))
+        return;
+    is_plain = f.since_ms == 0 && f.until_ms == UINT64_MAX && f.ns.len + f.service.len == 0;
     gather_start(n, c,
                  &(struct gather){ .list = "why",
-                                   .path = gather_path(r, "requests?"),
+                                   .path = gather_path(r, is_plain ? "requests?" : "examples?"),
                                    .local = write_requests,
-                                   .arg = &id });
+                                   .arg = &f });
+}
+
+void
+api_examples(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    api_requests(n, c, r);
 }
 
 /* ---- tap ---- */

@@ -384,6 +384,12 @@ stat_table_use(struct stat_table *t, uint32_t id, int by)
     return users;
 }
 
+size_t
+stat_table_labels(const struct stat_table *t)
+{
+    return t->labels;
+}
+
 bool
 stat_table_is_used(const struct stat_table *t, uint32_t id)
 {
@@ -467,6 +473,7 @@ free_cell(struct stat_table *t, struct stat_cell *c)
     GS_ASSERT(c->active == 0);
     for (struct stat_model *m; (m = c->models); t->labels--) {
         c->models = m->next;
+        gs_free(m->sampled);
         gs_free(m);
     }
     gs_free(c->sampled);

@@ -59,7 +59,6 @@ gs_err
 ask_try(struct ask *a, const char *method, const char *path, struct gs_slice body,
         uint64_t timeout_ms, struct gs_why *why)
 {
-    struct gs_problems problems;
     struct cli_answer answer;
     gs_err e = cli_http(a->socket, method, path, body, timeout_ms, &answer, why);
 
@@ -68,10 +67,7 @@ ask_try(struct ask *a, const char *method, const char *path, struct gs_slice bod
     a->status = answer.status;
     a->body = gs_arena_copy(&a->arena, gs_buf_slice(&answer.body));
     gs_buf_fini(&answer.body);
-    gs_problems_init(&problems);
-    if (tree_parse_json(a->body, NULL, &a->arena, &a->root, &problems) != GS_E_OK)
-        a->root = NULL;
-    gs_problems_fini(&problems);
+    a->root = tree_parse_response(a->body, &a->arena);
     if (a->root && !a->verbatim)
         ask_clean(a->root);
     return GS_E_OK;

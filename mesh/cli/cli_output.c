@@ -4,14 +4,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include <gossamer/limits.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/tree.h>
 #include <gossamer/base/vec.h>
 
 #include "mesh/config/json.h"
-
-#define YAML_BYTES_MAX (8u << 20)
 
 void
 cli_print(struct gs_slice text)
@@ -135,16 +134,15 @@ yaml_value(struct gs_buf *out, const struct tree *t, unsigned depth)
 static bool
 print_as_yaml(struct gs_slice json)
 {
-    struct gs_problems problems;
     struct gs_arena arena;
     struct gs_buf out;
     struct tree *root;
     bool good;
 
-    gs_problems_init(&problems);
     gs_arena_init(&arena, NULL, 0, 65536);
-    gs_buf_init(&out, YAML_BYTES_MAX);
-    good = tree_parse_json(json, NULL, &arena, &root, &problems) == GS_E_OK;
+    gs_buf_init(&out, TREE_RESPONSE_MAX);
+    root = tree_parse_response(json, &arena);
+    good = root != NULL;
     if (good) {
         yaml_value(&out, root, 0);
         good = !out.failed;
@@ -153,7 +151,6 @@ print_as_yaml(struct gs_slice json)
         cli_print(gs_buf_slice(&out));
     gs_buf_fini(&out);
     gs_arena_fini(&arena);
-    gs_problems_fini(&problems);
     return good;
 }
 

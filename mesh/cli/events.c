@@ -4,17 +4,20 @@
 
 #include <gossamer/limits.h>
 
-#include "mesh/cli/ask.h"
+#include "mesh/cli/list.h"
 #include "mesh/config/json.h"
+#include "mesh/history/period.h"
 
 #define EVENT_COLUMN 16
 #define LINE_BYTES_MAX 65536
 
 struct events {
     struct ask ask;
-    bool follow;
-    bool moved; /* to a new process */
-    int code;   /* to exit with */
+    bool follow, all_nodes;
+    struct list_period period;
+    double last_s; /* the time of the last event that was printed; 0: none */
+    bool moved;    /* to a new process */
+    int code;      /* to exit with */
 };
 
 /* ---- text ---- */
@@ -120,6 +123,7 @@ on_line(void *arg, struct gs_slice line)
     if (tree_parse_json(line, NULL, &arena, &event, &problems) != GS_E_OK)
         event = NULL;
     if (!event || event->kind != TREE_MAP || !is_last(e, event)) {
+        e->last_s = event && event->kind == TREE_MAP ? ask_number(event, "time") : e->last_s;
         if (event && event->kind == TREE_MAP &&
             (e->ask.format == CLI_TABLE || e->ask.format == CLI_WIDE)) {
             print_event(event);
@@ -146,11 +150,17 @@ follow(struct events *e)
         return ask_node(a, "GET", "/", GS_SLICE_NONE, ASK_MS); /* prints the error */
     do {
         e->moved = false;
-        error = cli_http_follow(a->socket, "/api/v1/events?follow=1", on_line, e, &answer, &why);
+        if (e->last_s > 0) /* the new process has the earlier events too */
+            e->period.since = gs_arena_printf(&a->arena, "%.3f", e->last_s + 0.001);
+        error =
+            cli_http_follow(a->socket, list_period_path(a, "/api/v1/events?follow=1", &e->period),
+                            on_line, e, &answer, &why);
         if (error != GS_E_OK)
             return cli_unreachable(error, a->socket, &why);
         gs_buf_fini(&answer.body);
     } while (e->moved);
+    if (answer.status == 400)
+        return cli_fail(CLI_REFUSED, PERIOD_HINT, "events: --since is not a time");
     if (answer.status != 200)
         return cli_fail(CLI_REFUSED, NULL, "events: the node responded %u", answer.status);
     return e->code;
@@ -159,14 +169,17 @@ follow(struct events *e)
 static int
 list(struct events *e)
 {
-    int code = ask_node(&e->ask, "GET", "/api/v1/events", GS_SLICE_NONE, ASK_MS);
+    const char *path = e->all_nodes ? "/api/v1/events?mesh=true" : "/api/v1/events";
+    int code = ask_node(&e->ask, "GET", list_period_path(&e->ask, path, &e->period), GS_SLICE_NONE,
+                        ASK_MS);
     const struct tree *all;
 
     if (code != CLI_GO_ON || ask_print_json(&e->ask))
         return code;
     all = ask_list(e->ask.root, "events");
+    list_print_missing(e->ask.root);
     if (all->count == 0)
-        (void)fprintf(stderr, "nothing has happened since the node was started\n");
+        (void)fprintf(stderr, "there were no events in this period\n");
     for (size_t i = 0; i < all->count; i++)
         print_event(all->items[i]);
     return code;
@@ -178,6 +191,8 @@ cmd_events(int argc, char **argv)
     struct events e = { .ask = { .verbatim = true }, .code = CLI_GOOD }; /* put_text escapes */
     const struct cli_option table[] = {
         { 'f', "follow", CLI_SWITCH, &e.follow, NULL, "keep printing new events", { 0 } },
+        LIST_PERIOD_OPTIONS(e.period),
+        { 0, "all-nodes", CLI_SWITCH, &e.all_nodes, NULL, "the events that each node saw", { 0 } },
         ASK_OPTIONS(e.ask),
     };
     const struct cli_command cmd = {
@@ -185,16 +200,20 @@ cmd_events(int argc, char **argv)
         .operands = "",
         .help =
             "Show the last 256 events of the mesh: nodes that joined, left or failed, and changes\n"
-            "of the policy. With -f and -o json, each line is an object.",
+            "of the policy. --since reaches further back: a node keeps 1,024 events, also across\n"
+            "reloads and restarts. With -f and -o json, each line is an object.",
         .options = table,
         .option_count = GS_COUNT(table),
     };
     int operands;
     int code = cli_parse(&cmd, argc, argv, &operands);
 
-    _Static_assert(JOURNAL_MAX == 256, "named in the help");
+    _Static_assert(JOURNAL_MAX == 1024, "named in the help");
     if (code != CLI_GO_ON)
         return code;
+    if (e.follow && (e.period.until || e.all_nodes))
+        return cli_fail(CLI_USAGE, "leave out -f", "events: -f cannot be combined with %s",
+                        e.all_nodes ? "--all-nodes" : "--until");
     ask_open(&e.ask);
     return ask_close(&e.ask, e.follow ? follow(&e) : list(&e));
 }

@@ -3,6 +3,23 @@
 
 #include "mesh/cli/ask.h"
 
+struct list_period {
+    const char *since, *until; /* NULL: not given */
+};
+
+/* clang-format off */
+#define LIST_PERIOD_OPTIONS(p) \
+    { 0, "since", CLI_TEXT, &(p).since, "TIME", \
+      "from this time on: an age such as 20m, or 2026-01-31T14:00:00Z", { 0 } }, \
+    { 0, "until", CLI_TEXT, &(p).until, "TIME", "up to this time", { 0 } }
+/* clang-format on */
+
+static inline const char *
+list_period_path(struct ask *a, const char *path, const struct list_period *p)
+{
+    return ask_param(a, ask_param(a, path, "since", p->since), "until", p->until);
+}
+
 enum list_form {
     LIST_TEXT,
     LIST_STATE,   /* with the field `why`, if there is one: "unhealthy: GET /healthz: 404" */

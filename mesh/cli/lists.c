@@ -23,8 +23,9 @@ struct listing {
     const struct list_command *command;
     struct ask ask;
     const char *ns, *operand;
-    uint32_t by; /* service, node or caller; UINT32_MAX: not given */
+    uint32_t by; /* index of the word; UINT32_MAX: not given */
     bool local, once;
+    struct list_period period;
 };
 
 static int
@@ -36,10 +37,11 @@ fetch(struct listing *l, const char *what, const char *ns, const char *operand)
     path = ask_param(&l->ask, path, "namespace", ns);
     path = ask_param(&l->ask, path, node ? "node" : "service", operand);
     if (l->command->kind != LIST_PLAIN) {
-        static const char *const words[] = { "service", "node", "caller" };
+        static const char *const words[] = { "service", "node", "caller", "version" };
 
         path = ask_param(&l->ask, path, "mesh", l->local ? "false" : "true");
         path = ask_param(&l->ask, path, "by", words[l->by]);
+        path = list_period_path(&l->ask, path, &l->period);
     }
     return ask_node(&l->ask, "GET", path, GS_SLICE_NONE, ASK_MS);
 }
@@ -134,7 +136,9 @@ print_table(const struct listing *l, size_t rows_max)
     GS_ASSERT(command->column_count <= COLUMNS_MAX);
     list_print_missing(l->ask.root);
     if (list->count == 0) {
-        (void)fprintf(stderr, "%s\n", command->empty);
+        (void)fprintf(stderr, "%s\n",
+                      l->period.since || l->period.until ? "there were no requests in this period"
+                                                         : command->empty);
         print_without_effect(l->ask.root);
         return;
     }
@@ -176,7 +180,7 @@ run(const struct list_command *command, int argc, char **argv)
 {
     struct listing l = { .command = command, .by = UINT32_MAX };
     bool has_service = command->operand && strcmp(command->operand, "SERVICE") == 0;
-    const struct cli_option table[] = {
+    struct cli_option table[] = {
         ASK_OPTIONS(l.ask),
         { 'n', "namespace", CLI_TEXT, &l.ns, "NS", "only this namespace", { 0 } },
         { 0,
@@ -184,24 +188,28 @@ run(const struct list_command *command, int argc, char **argv)
           CLI_VALUE,
           &l.by,
           "WHAT",
-          "a row for each service, node or caller",
-          { .kind = VALUE_WORD, .words = "service|node|caller" } },
+          "a row for each service, node, caller or version",
+          { .kind = VALUE_WORD, .words = "service|node|caller|version" } },
         { 0, "local", CLI_SWITCH, &l.local, NULL, "only this node", { 0 } },
         { 0, "once", CLI_SWITCH, &l.once, NULL, "print one table, also on a terminal", { 0 } },
+        { 0 },
     };
+    const struct cli_option period[] = { LIST_PERIOD_OPTIONS(l.period) };
     char operands_text[32] = "";
     const struct cli_command cmd = {
         .name = command->name,
         .operands = operands_text,
         .help = command->help,
         .options = table,
-        .option_count = GS_COUNT(table) - (command->kind != LIST_TOP) -
-                        (command->kind == LIST_PLAIN ? 2 : 0) - !has_service,
+        .option_count = GS_COUNT(table) - (command->kind == LIST_TOP) -
+                        (command->kind == LIST_PLAIN ? 4 : 0) - !has_service,
         .operands_max = command->operand != NULL,
     };
     int operands;
     int code;
 
+    if (command->kind != LIST_TOP) /* instead of --once */
+        memcpy(&table[GS_COUNT(table) - GS_COUNT(period)], period, sizeof(period));
     if (command->operand)
         (void)snprintf(operands_text, sizeof(operands_text), "[%s]", command->operand);
     code = cli_parse(&cmd, argc, argv, &operands);
@@ -282,6 +290,7 @@ cmd_stat(int argc, char **argv)
         { "SERVICE", "service", LIST_TEXT, false },
         { "NAMESPACE", "namespace", LIST_TEXT, false },
         { "SUBSET", "subset", LIST_TEXT, false },
+        { "VERSION", "version", LIST_TEXT, false },
         { "DIRECTION", "direction", LIST_TEXT, false },
         { "CALLER", "caller", LIST_TEXT, false },
         { "NODE", "node", LIST_TEXT, false },
@@ -314,7 +323,9 @@ cmd_stat(int argc, char **argv)
         "Show requests, failures and latency of each service and subset in the whole mesh. "
         "Latency\n"
         "ends with the response headers, TOTAL with the last byte. Counts are from the start of\n"
-        "each node, the rest covers the last minute. The table adds up all nodes.\n"
+        "each process, the rest covers the last minute. The table adds up all nodes.\n"
+        "With --since or --until, all figures cover that period, also across reloads and\n"
+        "restarts. Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n"
         "CANCELLED: the caller gave up before any response. SUCCESS excludes these and failures.\n"
         "The direction \"target\" counts the attempts at each target of an external service.\n"
         "TCP: a connection is a request once it has ended or failed, and its latency is the time\n"
@@ -331,9 +342,12 @@ cmd_stat(int argc, char **argv)
 
 static const struct list_column edge_columns[] = {
     { "CALLER", "caller", LIST_TEXT, false },
+    { "CALLER VERSION", "caller_version", LIST_TEXT, false },
     { "SERVICE", "service", LIST_TEXT, false },
     { "NAMESPACE", "namespace", LIST_TEXT, false },
     { "SUBSET", "subset", LIST_TEXT, false },
+    { "VERSION", "version", LIST_TEXT, false },
+    { "PROVIDER", "provider", LIST_TEXT, false },
     { "NODE", "node", LIST_TEXT, false },
     { "RPS", "rps", LIST_RATE, false },
     { "SUCCESS", "success_rate", LIST_PERCENT, false },
@@ -353,6 +367,8 @@ static const struct list_column edge_columns[] = {
     { "CODES", "codes", LIST_ITEMS, true },
     { "FLAGS", "flags", LIST_ITEMS, true },
     { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, true },
+    { "INPUT TOKENS", "input_tokens", LIST_TEXT, true },
+    { "OUTPUT TOKENS", "output_tokens", LIST_TEXT, true },
     { "TOKENS", "tokens_by_model", LIST_ITEMS, true },
 };
 
@@ -362,8 +378,9 @@ cmd_edges(int argc, char **argv)
     static const struct list_command command = {
         "edges",
         "SERVICE",
-        "Show who calls which service in the whole mesh. Counts are from the start of each node,\n"
-        "the rest covers the last minute. SECURED: no request crossed the network without TLS.",
+        "Show who calls which service in the whole mesh. Counts are from the start of each\n"
+        "process, and the rest covers the last minute. With --since or --until, all figures cover\n"
+        "that period. SECURED: no request crossed the network without TLS.",
         edge_columns,
         GS_COUNT(edge_columns),
         "there were no requests yet",

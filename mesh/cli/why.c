@@ -92,9 +92,10 @@ print(struct ask *a, const char *id)
 
     list_print_missing(a->root);
     if (list->count == 0 && id)
-        return cli_fail(CLI_REFUSED,
-                        "successful requests are not kept, and of the others only the last 256",
-                        "no node knows the request %s", id);
+        return cli_fail(
+            CLI_REFUSED,
+            "successful requests are not kept; of the others, only the last 256 and some examples",
+            "no node knows the request %s", id);
     if (list->count == 0)
         (void)printf("no request has failed or was retried\n");
     else if (!id)
@@ -108,7 +109,14 @@ int
 cmd_why(int argc, char **argv)
 {
     struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    struct list_period period = { NULL };
+    const char *service = NULL, *ns = NULL, *path;
+    const struct cli_option table[] = {
+        LIST_PERIOD_OPTIONS(period),
+        { 0, "service", CLI_TEXT, &service, "NAME", "only requests to this service", { 0 } },
+        { 'n', "namespace", CLI_TEXT, &ns, "NS", "only requests to this namespace", { 0 } },
+        ASK_OPTIONS(a),
+    };
     const struct cli_command cmd = {
         .name = "why",
         .operands = "[REQUEST-ID]",
@@ -116,7 +124,8 @@ cmd_why(int argc, char **argv)
             "Show what happened to a request, on all nodes that it passed. The id is in the\n"
             "x-request-id header of requests to services, and of responses that the proxy makes\n"
             "itself. Its beginning is enough. Without an id, list the last requests that failed,\n"
-            "were retried, got a 4xx response, or were cancelled.",
+            "were retried, got a 4xx response, or were cancelled. Each node lists at most 256\n"
+            "failures and 256 others. It keeps examples of each kind of failure for a day.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_max = 1,
@@ -129,7 +138,9 @@ cmd_why(int argc, char **argv)
         return code;
     id = operands > 0 ? argv[1] : NULL;
     ask_open(&a);
-    code = ask_node(&a, "GET", ask_param(&a, "/api/v1/why", "id", id), GS_SLICE_NONE, ASK_MS);
+    path = ask_param(&a, list_period_path(&a, "/api/v1/why", &period), "id", id);
+    path = ask_param(&a, ask_param(&a, path, "service", service), "namespace", ns);
+    code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);
     if (code == CLI_GO_ON && !ask_print_json(&a))
         code = print(&a, id);
     return ask_close(&a, code);

@@ -183,6 +183,9 @@ struct config {
         uint32_t percent, max_mb, keep;
     } access_log;
     struct {
+        uint32_t memory_mb;
+    } history;
+    struct {
         bool llm;
     } metrics;
     struct {

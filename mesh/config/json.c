@@ -23,6 +23,7 @@ set_allocator(void)
 struct reader {
     struct gs_arena *arena;
     size_t nodes;
+    size_t nodes_max;
     const char *over; /* the limit that was exceeded; NULL: none */
 };
 
@@ -109,7 +110,7 @@ convert(struct reader *r, const json_t *v, unsigned depth)
 
     if (depth > TREE_DEPTH_MAX)
         r->over = "nested deeper than allowed";
-    else if (++r->nodes > TREE_NODES_MAX)
+    else if (++r->nodes > r->nodes_max)
         r->over = "more values than allowed";
     if (r->over)
         return NULL;
@@ -128,21 +129,21 @@ convert(struct reader *r, const json_t *v, unsigned depth)
     return r->over ? NULL : t;
 }
 
-gs_err
-tree_parse_json(struct gs_slice text, const char *file, struct gs_arena *arena, struct tree **out,
-                struct gs_problems *problems)
+static gs_err
+parse(struct gs_slice text, size_t text_max, size_t nodes_max, const char *file,
+      struct gs_arena *arena, struct tree **out, struct gs_problems *problems)
 {
     struct reader r = { .arena = arena };
     json_error_t error;
     struct tree *root;
     json_t *v;
 
-    if (text.len > TREE_TEXT_MAX) {
+    if (text.len > text_max) {
         (void)gs_problems_add(problems, GS_SEV_ERROR, CODE_YAML_LIMIT, file, 0, 0, NULL,
-                              "too large: %zu bytes; at most %u are allowed", text.len,
-                              TREE_TEXT_MAX);
+                              "too large: %zu bytes; at most %zu are allowed", text.len, text_max);
         return GS_E_MALFORMED;
     }
+    r.nodes_max = nodes_max;
     v = json_loadb(text.len > 0 ? text.ptr : "", text.len, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY,
                    &error);
     if (!v) {
@@ -161,4 +162,24 @@ tree_parse_json(struct gs_slice text, const char *file, struct gs_arena *arena, 
     }
     *out = root;
     return GS_E_OK;
+}
+
+gs_err
+tree_parse_json(struct gs_slice text, const char *file, struct gs_arena *arena, struct tree **out,
+                struct gs_problems *problems)
+{
+    return parse(text, TREE_TEXT_MAX, TREE_NODES_MAX, file, arena, out, problems);
+}
+
+struct tree *
+tree_parse_response(struct gs_slice text, struct gs_arena *arena)
+{
+    struct gs_problems problems;
+    struct tree *root = NULL;
+    gs_err e;
+
+    gs_problems_init(&problems);
+    e = parse(text, TREE_RESPONSE_MAX, TREE_RESPONSE_MAX / 8, NULL, arena, &root, &problems);
+    gs_problems_fini(&problems);
+    return e == GS_E_OK ? root : NULL;
 }

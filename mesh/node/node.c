@@ -11,6 +11,7 @@
  * only through gossip_loop_call(), and gets its events through on_event(). */
 #include "mesh/node/node.h"
 
+#include "mesh/history/recorder.h"
 #include "mesh/telemetry/stat_window.h"
 
 #include <inttypes.h>
@@ -498,6 +499,7 @@ running_free(struct running *r)
     node_pods_free(n->pods);
     faults_free(n->faults);
     log_level_free(n->log);
+    recorder_free(n->recorder);
     journal_free(n->journal);
     gossip_free(r->core);
     takeover_free(r->takeover);
@@ -570,6 +572,18 @@ allow_faults(struct running *r)
         r->node.config->node);
 }
 
+static struct recorder_state
+recorder_state(void *arg)
+{
+    static const enum recorder_role roles[] = { [NODE_ACTIVE] = RECORDER_OWNER,
+                                                [NODE_PAUSED] = RECORDER_WAITING,
+                                                [NODE_RETIRED] = RECORDER_RETIRED };
+    const struct node *n = arg;
+
+    return (struct recorder_state){ roles[n->duty], n->old_processes > 0,
+                                    (size_t)n->config->history.memory_mb << 20 };
+}
+
 static void
 start_watching(struct running *r)
 {
@@ -578,8 +592,13 @@ start_watching(struct running *r)
     location_start(n->location);
     n->health = node_services_watch(n, r->h1);
     gs_loop_arm(n->loop, &r->sample, STAT_SAMPLE_MS);
-    n->window = stat_window_new(&(struct stat_source){ n->loop, n->stat_names, n->proxy });
-    stat_window_sample(n->window);
+    n->window = stat_window_new(n->proxy);
+    n->recorder = recorder_new(&(struct recorder_options){ n->loop,
+                                                           { n->stat_names, n->proxy },
+                                                           n->journal,
+                                                           n->config->state_dir,
+                                                           recorder_state,
+                                                           n });
 }
 
 static struct running *
@@ -700,6 +719,8 @@ running_commit(struct running *r, enum supervisor_state state)
     r->hangup = gs_signal_watch(r->node.loop, SIGHUP, takeover_reload, r->takeover);
     open_gossip(r);
     r->node.duty = NODE_ACTIVE;
+    journal_add(r->node.journal, gs_clock_wall_ms(), GS_LOG_DEBUG, "process.started", NULL, 0);
+    recorder_resume(r->node.recorder);
     admin_resume(r->admin);
     node_pods_start(r->node.pods);
     if (r->node.proxy)

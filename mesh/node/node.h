@@ -68,6 +68,7 @@ struct node {
     struct proxy *proxy;   /* NULL: proxy.mode is off */
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
+    struct recorder *recorder;
     struct node_workloads *workloads;
     struct node_instances *instances;
     struct registry *registry;

@@ -1,7 +1,7 @@
 /* node_stop.c - stops a node. Start reading at begin().
  *
  *     services published as draining ─▶ all nodes use that, or ANNOUNCE_MS ─▶ the proxy drains
- *     ─▶ (leave: records withdrawn, LEFT announced) ─▶ mesh.state ─▶ admin API closed
+ *     ─▶ (leave: records withdrawn, LEFT announced) ─▶ mesh.state, history ─▶ admin API closed
  *     ─▶ (SIGTERM: restart announced) ─▶ gossip, health checks, loop
  *
  * The proxy accepts requests until other nodes have had time to use other instances. The restart is
@@ -21,6 +21,7 @@
 #include "mesh/kube/kube.h"
 #include "mesh/node/capture.h"
 #include "mesh/config/config.h"
+#include "mesh/history/recorder.h"
 #include "mesh/identity/identity.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
@@ -171,12 +172,20 @@ on_admin_closed(void *arg)
 }
 
 static void
+on_history_saved(void *arg)
+{
+    struct running *r = arg;
+
+    admin_close(r->admin, on_admin_closed, r);
+}
+
+static void
 on_saved(void *arg)
 {
     struct running *r = arg;
 
     gs_fsm_move(&r->stop.fsm, STOP_CLOSING);
-    admin_close(r->admin, on_admin_closed, r);
+    recorder_close(r->node.recorder, on_history_saved, r);
 }
 
 static void
@@ -325,6 +334,7 @@ node_stop_retire(struct running *r)
     struct node *n = &r->node;
 
     n->duty = NODE_RETIRED;
+    recorder_resume(n->recorder);
     stop_watching(r);
     node_services_unwatch(n);
     identity_retire(n->identity);

@@ -9,9 +9,15 @@
 #define LINE_BYTES_MAX 8192
 #define LOGGED_TEXT_MAX 256 /* per value, so that all fields fit into a log line */
 
+struct line {
+    uint64_t time_ms;
+    bool is_saved;
+    char text[];
+};
+
 struct journal {
-    char *lines[JOURNAL_MAX]; /* line n is at n % JOURNAL_MAX */
-    uint64_t count;           /* number of lines so far */
+    struct line *lines[JOURNAL_MAX]; /* line n is at n % JOURNAL_MAX */
+    uint64_t count;                  /* number of lines so far */
     struct gs_list followers;
 };
 
@@ -108,6 +114,44 @@ json_line(uint64_t wall_ms, const char *event, const struct journal_field *field
     return line;
 }
 
+/* The lines are kept in the order of their times, unless that would move one under a follower. */
+static void
+put_line(struct journal *j, uint64_t time_ms, struct gs_slice json, bool is_saved, bool sorts)
+{
+    struct line *line = gs_zalloc(sizeof(*line) + json.len + 1);
+    uint64_t at = j->count++;
+
+    line->time_ms = time_ms;
+    line->is_saved = is_saved;
+    memcpy(line->text, json.ptr, json.len);
+    gs_free(j->lines[at % JOURNAL_MAX]);
+    for (; sorts && at > journal_oldest(j) && journal_time_ms(j, at - 1) > time_ms; at--)
+        j->lines[at % JOURNAL_MAX] = j->lines[(at - 1) % JOURNAL_MAX];
+    j->lines[at % JOURNAL_MAX] = line;
+    GS_LIST_EACH_SAFE(n, &j->followers) {
+        struct journal_follower *f = GS_LIST_ENTRY(n, struct journal_follower, link);
+
+        f->on_line(f);
+    }
+}
+
+void
+journal_restore(struct journal *j, uint64_t time_ms, struct gs_slice json, bool is_saved)
+{
+    if (json.len <= LINE_BYTES_MAX)
+        put_line(j, time_ms, json, is_saved, gs_list_empty(&j->followers));
+}
+
+bool
+journal_mark_saved(struct journal *j, uint64_t number)
+{
+    struct line *line = j->lines[number % JOURNAL_MAX];
+    bool was_unsaved = !line->is_saved;
+
+    line->is_saved = true;
+    return was_unsaved;
+}
+
 void
 journal_add(struct journal *j, uint64_t wall_ms, enum gs_log_level level, const char *event,
             const struct journal_field *fields, size_t count)
@@ -122,13 +166,8 @@ journal_add(struct journal *j, uint64_t wall_ms, enum gs_log_level level, const 
         line = json_line(wall_ms, event, NULL, 0);
         GS_ASSERT(line);
     }
-    gs_free(j->lines[j->count % JOURNAL_MAX]);
-    j->lines[j->count++ % JOURNAL_MAX] = line;
-    GS_LIST_EACH_SAFE(n, &j->followers) {
-        struct journal_follower *f = GS_LIST_ENTRY(n, struct journal_follower, link);
-
-        f->on_line(f);
-    }
+    put_line(j, wall_ms, gs_slice_str(line), false, false);
+    gs_free(line);
 }
 
 /* ---- reading ---- */
@@ -150,7 +189,13 @@ journal_line(const struct journal *j, uint64_t number)
 {
     GS_ASSERT(number >= journal_oldest(j));
     GS_ASSERT(number < j->count);
-    return gs_slice_str(j->lines[number % JOURNAL_MAX]);
+    return gs_slice_str(j->lines[number % JOURNAL_MAX]->text);
+}
+
+uint64_t
+journal_time_ms(const struct journal *j, uint64_t number)
+{
+    return j->lines[number % JOURNAL_MAX]->time_ms;
 }
 
 void

@@ -43,6 +43,10 @@ journal_number(const char *key, uint64_t number)
 void journal_add(struct journal *j, uint64_t wall_ms, enum gs_log_level level, const char *event,
                  const struct journal_field *fields, size_t count);
 
+/* Adds a line of an earlier process, without logging it. is_saved: it is on disk already. */
+void journal_restore(struct journal *j, uint64_t time_ms, struct gs_slice json, bool is_saved);
+bool journal_mark_saved(struct journal *j, uint64_t number); /* false: it was saved before */
+
 /* ---- reading ---- */
 
 uint64_t journal_oldest(const struct journal *j);      /* number of the oldest line kept */
@@ -50,6 +54,7 @@ uint64_t journal_next_number(const struct journal *j); /* number that the next l
 /* A line as a JSON object without newline: {"time": seconds since 1970, "event": "member.up", ...}.
  * Borrowed until the next line is added. */
 struct gs_slice journal_line(const struct journal *j, uint64_t number);
+uint64_t journal_time_ms(const struct journal *j, uint64_t number);
 
 struct journal_follower { /* embedded by the reader */
     struct gs_list link;

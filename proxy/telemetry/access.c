@@ -19,13 +19,20 @@
 #define KEPT_MAX 256             /* requests for operators, per worker */
 
 struct kept {
-    char id[48];
-    char *json;
+    uint64_t time_ms, kind;
+    uint32_t stat;
+    bool is_failure, has_service;
+    char id[PROXY_REQUEST_ID_MAX + 1];
+    char json[];
 };
 
-struct kept_ring {
-    struct kept items[KEPT_MAX];
-    uint64_t count; /* so far */
+/* A flood displaces neither the first request of another kind, nor a failure. */
+enum { RING_FIRSTS, RING_FAILURES, RING_OTHERS, RINGS };
+
+struct kept_rings {
+    struct kept *items[RINGS][KEPT_MAX];
+    uint64_t counts[RINGS];   /* so far */
+    uint64_t kinds[KEPT_MAX]; /* that were seen, by their remainder */
 };
 
 struct access_log {
@@ -36,8 +43,8 @@ struct access_log {
     time_t second;      /* of `time` */
     char time[32];
     struct gs_timer timer;
-    pthread_mutex_t lock;     /* for `kept`, which the control thread reads */
-    struct kept_ring kept[2]; /* failures and retries; and the rest, which must not displace them */
+    pthread_mutex_t lock;    /* for `kept`, which the control thread reads */
+    struct kept_rings *kept; /* since the last access_log_take(); NULL: none */
 };
 
 /* ---- writing ---- */
@@ -88,38 +95,89 @@ put_line(struct access_log *l, enum access_format f, const struct access_entry *
 
 /* ---- requests that are kept ---- */
 
-static void
-keep(struct access_log *l, const struct access_entry *e, const char *json)
+static uint64_t
+kind_of(const struct access_entry *e)
 {
-    bool failed = result_classify(e->status, e->reason) == RESULT_FAILURE || e->attempts > 1;
-    struct kept_ring *ring = &l->kept[failed ? 0 : 1];
-    struct kept *k;
+    const uint64_t what[] = { e->status, e->reason, e->attempts > 1 };
+    uint64_t kind = gs_hash(what, sizeof(what), e->stat);
+    char text[GS_ADDR_TEXT];
+    const char *to = e->to && e->stat != NO_ID ? access_target_text(e->to, text) : "";
 
-    pthread_mutex_lock(&l->lock);
-    k = &ring->items[ring->count++ % KEPT_MAX];
-    gs_free(k->json);
-    k->json = gs_strdup(json);
+    return gs_hash(to, strlen(to), kind) | 1;
+}
+
+static void
+keep(struct access_log *l, const struct access_entry *e, struct gs_slice json)
+{
+    struct kept *k = gs_zalloc(sizeof(*k) + json.len + 1), **slot;
+    uint64_t *seen;
+    unsigned ring;
+
+    k->time_ms = gs_clock_wall_ms();
+    k->kind = kind_of(e);
+    k->stat = e->stat;
+    k->is_failure = result_classify(e->status, e->reason) == RESULT_FAILURE || e->attempts > 1;
+    k->has_service = e->to != NULL;
     (void)snprintf(k->id, sizeof(k->id), "%.*s", (int)e->id.len, e->id.len > 0 ? e->id.ptr : "");
+    memcpy(k->json, json.ptr, json.len);
+    pthread_mutex_lock(&l->lock);
+    if (!l->kept)
+        l->kept = gs_zalloc(sizeof(*l->kept));
+    seen = &l->kept->kinds[k->kind / 2 % KEPT_MAX];
+    ring = k->is_failure ? RING_FAILURES : RING_OTHERS;
+    if (*seen != k->kind && l->kept->counts[RING_FIRSTS] < KEPT_MAX)
+        ring = RING_FIRSTS;
+    *seen = k->kind;
+    slot = &l->kept->items[ring][l->kept->counts[ring]++ % KEPT_MAX];
+    gs_free(*slot);
+    *slot = k;
     pthread_mutex_unlock(&l->lock);
 }
 
-void
-access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j)
+/* A request that found no endpoint gets its service from its counters. */
+static void
+pass_on(const struct access_log *l, const struct kept *k, proxy_request_cb each, void *arg)
 {
-    size_t end = j->out->len + PEER_QUERY_BYTES_MAX / 2 / l->worker->opts->workers;
+    const struct stat_names *names = l->worker->opts->stat_names;
+    const struct stat_label *label = names ? stat_names_at(names, k->stat) : NULL;
+    struct proxy_request r = { k->time_ms,
+                               k->kind,
+                               k->is_failure,
+                               gs_slice_str(k->id),
+                               label ? label->ns : GS_SLICE(""),
+                               label ? label->service : GS_SLICE(""),
+                               gs_slice_str(k->json) };
+    struct gs_buf json;
 
-    if (id.len >= sizeof(l->kept->items->id))
-        id.len = sizeof(l->kept->items->id) - 1;
+    gs_buf_init(&json, 2 * ACCESS_LINE_MAX);
+    if (label && !k->has_service && stat_is_label(label->service)) {
+        (void)gs_buf_printf(&json, "%.*s,\"service\":\"%.*s/%.*s:%u\"}", (int)r.json.len - 1,
+                            r.json.ptr, GS_SLICE_FMT(r.ns), GS_SLICE_FMT(r.service), label->port);
+        r.json = gs_buf_slice(&json);
+    }
+    each(arg, &r);
+    gs_buf_fini(&json);
+}
+
+void
+access_log_take(struct access_log *l, proxy_request_cb each, void *arg)
+{
+    struct kept_rings *taken;
+
     pthread_mutex_lock(&l->lock);
-    for (const struct kept_ring *r = l->kept; r < l->kept + GS_COUNT(l->kept); r++) {
-        for (uint64_t i = 1; i <= r->count && i <= KEPT_MAX && j->out->len < end; i++) {
-            const struct kept *k = &r->items[(r->count - i) % KEPT_MAX];
+    taken = l->kept;
+    l->kept = NULL;
+    pthread_mutex_unlock(&l->lock);
+    for (unsigned ring = 0; taken && ring < RINGS; ring++) {
+        for (uint64_t i = 0; i < KEPT_MAX; i++) {
+            struct kept *k = taken->items[ring][(taken->counts[ring] + i) % KEPT_MAX];
 
-            if (gs_slice_starts(gs_slice_str(k->id), id))
-                json_raw(j, gs_slice_str(k->json));
+            if (k && each)
+                pass_on(l, k, each, arg);
+            gs_free(k);
         }
     }
-    pthread_mutex_unlock(&l->lock);
+    gs_free(taken);
 }
 
 /* ---- adding ---- */
@@ -183,7 +241,7 @@ put_entry(struct access_log *l, struct access_entry *e)
         explain(e);
         gs_buf_clear(&l->json);
         access_format_line(&l->json, ACCESS_JSON, e);
-        keep(l, e, gs_buf_cstr(&l->json));
+        keep(l, e, gs_buf_slice(&l->json));
     }
     if (s->access_format != ACCESS_OFF && e->state != ACCESS_STILL_OPEN &&
         (notable || s->access_percent >= 100 ||
@@ -237,6 +295,7 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
                                            .retries_used = x->retries_used,
                                            .too_large = x->too_large,
                                            .state = state,
+                                           .stat = x->stat,
                                            .attempts = x->attempts,
                                            .to = x->attempts > 0 ? &x->to : NULL,
                                            .tries = x->tries,
@@ -275,6 +334,7 @@ access_log_refused(struct access_log *l, enum reason r, const char *details, str
                                            .id = id,
                                            .status = reason_info(r)->status,
                                            .reason = r,
+                                           .stat = NO_ID,
                                            .details = details });
 }
 
@@ -305,8 +365,7 @@ access_log_free(struct access_log *l)
 {
     gs_buf_fini(&l->lines);
     gs_buf_fini(&l->json);
-    for (size_t i = 0; i < GS_COUNT(l->kept) * KEPT_MAX; i++)
-        gs_free(l->kept[i / KEPT_MAX].items[i % KEPT_MAX].json);
+    access_log_take(l, NULL, NULL);
     pthread_mutex_destroy(&l->lock);
     gs_free(l);
 }

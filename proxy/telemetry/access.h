@@ -56,6 +56,7 @@ struct access_entry {                  /* all borrowed */
     const struct access_target *to;            /* of the last attempt; NULL: none */
     const struct access_try *tries, *last_try; /* those that were retried; the other one, or NULL */
     const struct tokens *tokens;               /* NULL: the response had none */
+    uint32_t stat;                             /* the number of its counters; NO_ID: none */
     /* Set by access.c. */
     const char *time, *node;
     struct gs_slice node_ns; /* only for taps */
@@ -74,9 +75,8 @@ void access_log_open(struct access_log *l, const struct exchange *x, enum access
 void access_log_refused(struct access_log *l, enum reason r, const char *details,
                         struct gs_slice id);
 
-/* Writes the kept requests as JSON objects, as many as another node accepts: failures first, and
- * the newest first. id: the beginning of their request id, or empty. Control thread. */
-void access_log_json(struct access_log *l, struct gs_slice id, struct json_out *j);
+/* For proxy_take_requests(). Control thread. */
+void access_log_take(struct access_log *l, proxy_request_cb each, void *arg);
 
 /* ---- access_format.c ---- */
 

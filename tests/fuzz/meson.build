@@ -29,6 +29,7 @@ fuzz_targets = {
     'svid': [base_dep, ssl_dep, crypto_dep],
     'takeover': mesh_dep,
     'tokens': proxy_dep,
+    'history': mesh_dep,
     'traffic': mesh_dep,
     'workload': mesh_dep,
 }

@@ -36,6 +36,42 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     assert "default/agent" in bare.cli("top")[0]
 
 
+def test_history_survives_a_reload_and_a_restart(mesh):
+    app = mesh.app("tools")
+    n, peer = mesh.node([service("tools", v1=app), service("agent", v2=mesh.app("agent"))]), mesh.node()
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+
+    def counts():
+        rows = peer.json("edges", "tools", "--since", "1h", "--by", "version")["edges"]
+        return {r["version"]: (r["requests"], r["failed"]) for r in rows}
+
+    def is_remembered():
+        failed = peer.json("why", "--since", "1h", "--service", "tools")["why"]
+        events = [e["event"] for e in peer.json("events", "--all-nodes", "--since", "1h")["events"] if e["at"] == "n1"]
+        return (counts() == {"v1": (3, 1)} and [(r["status"], r["endpoint"]) for r in failed] == [(500, app.address)]
+                and events.count("history.began") == 1 and "takeover.done" in events)
+
+    n.ask(), n.ask(target="/status/500")
+    with n.client() as slow:
+        slow.send(request(target="/half")).response_head()
+        n.take_over()
+        app.release()  # the old process finishes this request
+        assert slow.take(10) == b"0123456789"
+    assert n.retired[0].wait(DEADLINE_S) == 0
+    wait_for("the history of the old process", is_remembered)
+    n.stop()
+    with open(f"{n.config['state_dir']}/history/log", "ab") as log:
+        log.write(b"\x01\x7fhalf a frame")
+    n.start()
+    wait_for("the history from the disk", is_remembered)
+    assert n.logged("history.damaged")
+    assert peer.json("stat", "--since", "3h", "--until", "2h")["stat"] == []
+    assert peer.json("why", "--until", "1h")["why"] == []
+    rows = peer.api("GET", "history?since=1h&step=1m&total=true")["history"]
+    assert [sum(r[name] for r in rows) for name in ("first_attempts", "first_failed")] == [3, 1]
+    assert "such as 20m" in peer.cli("stat", "--since", "yesterday", code=1)[1]
+
+
 @contextlib.contextmanager
 def user(uid):
     """Sockets that are created meanwhile belong to this user."""

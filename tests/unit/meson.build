@@ -72,6 +72,7 @@ unit_tests = {
     'hostile': gossip_dep,
     'liars': gossip_dep,
     'http_route': [config_dep, model_dep, proxy_dep],
+    'history': mesh_dep,
     'journal': mesh_dep,
     'json': config_dep,
     'json_out': base_dep,

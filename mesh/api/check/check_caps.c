@@ -3,8 +3,11 @@
 
 #include <inttypes.h>
 
+#include <gossamer/base/clock.h>
 #include <gossamer/stats.h>
 
+#include "mesh/config/config.h"
+#include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
 
@@ -49,6 +52,26 @@ put_nearly_full(struct check_lines *l, const struct node *n, const struct core_v
                   check_names_text(&names));
 }
 
+static void
+put_history(struct check_lines *l, const struct node *n)
+{
+    struct history_usage u = history_usage(recorder_history(n->recorder));
+    uint64_t now_s = gs_clock_wall_ms() / 1000;
+
+    if (recorder_error(n->recorder))
+        check_put(l, "node", "history", CHECK_WARNING, "df -h",
+                  "the history is not being saved: %s", recorder_error(n->recorder));
+    else if (u.dropped_s + HISTORY_KEPT_S > now_s)
+        check_put(l, "node", "history", CHECK_WARNING, "gossamer config --help",
+                  "the history is shorter than a day, because history.memory_mb is only %u",
+                  n->config->history.memory_mb);
+    else if (u.merged_s + HISTORY_KEPT_S > now_s)
+        check_put(l, "node", "history", CHECK_OK, NULL,
+                  "the history counts the quietest services as \"other\", because "
+                  "history.memory_mb is %u",
+                  n->config->history.memory_mb);
+}
+
 void
 check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
@@ -57,6 +80,7 @@ check_caps_put(struct check_lines *l, const struct node *n, const struct core_vi
 
     model_counters(n->model, &c);
     put_nearly_full(l, n, v, &c);
+    put_history(l, n);
     if (refused_ms > 0 && n->loop->now_ms < refused_ms + REFUSAL_NEWS_MS)
         check_put(l, "mesh", "records", CHECK_ERROR, HINT,
                   "this node refuses records for lack of room, so it misses policy or endpoints");

@@ -7,6 +7,11 @@
 
 #include <inttypes.h>
 
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+
+#include "mesh/history/period.h"
+#include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
 #include "mesh/telemetry/stat_window.h"
@@ -26,30 +31,53 @@ check_judge(struct check_count minute, struct check_count seconds)
     return minute.failed * 100 >= minute.requests * WARNING_PERCENT ? CHECK_WARNING : CHECK_OK;
 }
 
-struct tally {
-    const struct stat_window *window;
-    uint32_t id;
-    struct check_count cell[STAT_SPANS];
-    uint64_t all[STAT_SPANS]; /* requests of all cells so far */
+struct subset_count {
+    const struct history_key *key;
+    struct check_count spans[STAT_SPANS];
 };
 
-static void
-add_caller(void *arg, const struct stat_caller *c)
-{
-    struct tally *t = arg;
-    struct stat_recent recent;
+struct recent {
+    uint64_t seconds_since_s; /* the beginning of STAT_SECONDS */
+    GS_VEC(struct subset_count) subsets;
+    uint64_t all[STAT_SPANS]; /* requests */
+    struct tally tally;
+};
 
+static int
+compare_subsets(const struct history_key *a, const struct history_key *b)
+{
+    for (unsigned i = 0; i <= HISTORY_SUBSET; i++) {
+        int order = gs_slice_cmp(a->texts[i], b->texts[i]);
+
+        if (order != 0)
+            return order;
+    }
+    return a->port - b->port;
+}
+
+static void
+add_entry(void *arg, const struct history_entry *e)
+{
+    struct recent *t = arg;
+    size_t at;
+
+    if (e->key->direction != STAT_OUTBOUND || !tally_decode(&t->tally, e->tally))
+        return;
+    at = GS_VEC_LOWER_BOUND(&t->subsets, s, compare_subsets(s->key, e->key) < 0);
+    if (at == t->subsets.count || compare_subsets(t->subsets.items[at].key, e->key) != 0)
+        *GS_VEC_INSERT(&t->subsets, at) = (struct subset_count){ e->key };
     for (enum stat_span span = 0; span < STAT_SPANS; span++) {
-        stat_window_delta(t->window, span, t->id, c, &recent);
-        t->cell[span].requests += recent.requests;
-        t->cell[span].failed += recent.failed;
-        t->all[span] += recent.requests;
+        if (span == STAT_SECONDS && e->time_s < t->seconds_since_s)
+            continue;
+        t->subsets.items[at].spans[span].requests += tally_get(&t->tally, TALLY_REQUESTS);
+        t->subsets.items[at].spans[span].failed += tally_get(&t->tally, TALLY_FAILED);
+        t->all[span] += tally_get(&t->tally, TALLY_REQUESTS);
     }
 }
 
 /* Requests to unknown hosts, and to hosts outside the mesh, belong to no service. */
 static struct check_count
-count_unrouted(const struct tally *t, enum stat_span span)
+count_unrouted(const struct node *n, const struct recent *t, enum stat_span span)
 {
     static const enum reason reasons[] = { REASON_NO_ROUTE,
                                            REASON_DNS,
@@ -62,7 +90,7 @@ count_unrouted(const struct tally *t, enum stat_span span)
     struct proxy_counters now, then;
     struct check_count c;
 
-    stat_window_counters(t->window, span, &now, &then);
+    stat_window_counters(n->window, span, &now, &then);
     c = (struct check_count){ .requests = t->all[span] + now.egress_total - then.egress_total };
     for (size_t i = 0; i < GS_COUNT(reasons); i++)
         c.failed += now.refused[reasons[i]] - then.refused[reasons[i]];
@@ -72,26 +100,29 @@ count_unrouted(const struct tally *t, enum stat_span span)
 void
 check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS])
 {
-    struct tally t = { .window = n->window };
+    uint64_t now_ms = gs_clock_wall_ms();
+    struct recent t = { period_recent(now_ms, 10).since_ms / 1000 };
     struct check_count minute;
 
     if (!n->proxy)
         return;
-    for (t.id = 0; t.id < stat_names_end(n->stat_names); t.id++) {
-        const struct stat_label *label = stat_names_at(n->stat_names, t.id);
+    history_each(recorder_history(n->recorder), period_recent(now_ms, 60).since_ms / 1000,
+                 now_ms / 1000 + 1, add_entry, &t);
+    for (size_t i = 0; i < t.subsets.count; i++) {
+        const struct subset_count *s = &t.subsets.items[i];
+        const struct gs_slice *texts = s->key->texts;
 
-        if (!label || label->direction != STAT_OUTBOUND)
-            continue;
-        memset(t.cell, 0, sizeof(t.cell));
-        proxy_stat_callers(n->proxy, t.id, add_caller, &t);
-        minute = t.cell[STAT_MINUTE];
-        check_names_add(&by_result[check_judge(minute, t.cell[STAT_SECONDS])],
-                        "%" PRIu64 " of %" PRIu64 " to %.*s/%.*s%s%.*s", minute.failed,
-                        minute.requests, GS_SLICE_FMT(label->ns), GS_SLICE_FMT(label->service),
-                        label->subset.len > 0 ? " subset " : "", GS_SLICE_FMT(label->subset));
+        minute = s->spans[STAT_MINUTE];
+        check_names_add(
+            &by_result[check_judge(minute, s->spans[STAT_SECONDS])],
+            "%" PRIu64 " of %" PRIu64 " to %.*s/%.*s%s%.*s", minute.failed, minute.requests,
+            GS_SLICE_FMT(texts[HISTORY_NAMESPACE]), GS_SLICE_FMT(texts[HISTORY_SERVICE]),
+            texts[HISTORY_SUBSET].len > 0 ? " subset " : "", GS_SLICE_FMT(texts[HISTORY_SUBSET]));
     }
-    minute = count_unrouted(&t, STAT_MINUTE);
-    check_names_add(&by_result[check_judge(minute, count_unrouted(&t, STAT_SECONDS))],
+    gs_free(t.subsets.items);
+    gs_free(t.tally.items);
+    minute = count_unrouted(n, &t, STAT_MINUTE);
+    check_names_add(&by_result[check_judge(minute, count_unrouted(n, &t, STAT_SECONDS))],
                     "%" PRIu64 " to unknown or unreachable hosts", minute.failed);
 }
 

@@ -46,38 +46,37 @@ every_request_has_a_line(struct mesh *m)
     expect(m, count(log, "\"trace\":") >= 20);
 }
 
+static void
+put_request(void *out, const struct proxy_request *r)
+{
+    (void)gs_buf_put_slice(out, r->json);
+}
+
 /* Also without an access log. */
 static void
 failures_are_kept(struct mesh *m)
 {
     struct gs_buf out;
-    struct json_out j;
 
     gs_buf_init(&out, 1u << 20);
     (void)ask(m, &(struct ask){ .how = "ok" });
-    json_init(&j, &out);
-    proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
+    proxy_take_requests(m->nodes[0].proxy, put_request, &out);
     expect(m, out.len == 0);
     (void)ask(m, &(struct ask){ .method = "POST", .how = "reset" });
-    json_init(&j, &out);
-    proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
-    expect(m, count(gs_buf_slice(&out), "\"status\":503") == 1);
     (void)ask(m, &(struct ask){ .how = "421" });
-    for (int i = 0; i < 1000; i++) /* only the last ones are kept */
+    for (int i = 0; i < 1000; i++)
         (void)ask(m, &(struct ask){ .how = "500" });
-    gs_buf_clear(&out);
-    json_init(&j, &out);
-    proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
-    expect(m, count(gs_buf_slice(&out), "\"status\":500") == 256);
-    expect(m, count(gs_buf_slice(&out), "\"status\":503") == 0);
-    expect(m, count(gs_buf_slice(&out), "\"status\":421") == 1);
     for (int i = 0; i < 1000; i++) /* they displace no failures */
         (void)ask(m, &(struct ask){ .how = "404" });
-    gs_buf_clear(&out);
-    json_init(&j, &out);
-    proxy_requests_json(m->nodes[0].proxy, GS_SLICE(""), &j);
-    expect(m, count(gs_buf_slice(&out), "\"status\":500") == 256);
+    proxy_take_requests(m->nodes[0].proxy, put_request, &out);
+    expect(m, count(gs_buf_slice(&out), "\"status\":500,\"flag") > 256);
+    expect(m, count(gs_buf_slice(&out), "\"status\":500,\"flag") < 1000);
+    expect(m, count(gs_buf_slice(&out), "\"status\":503") > 0);
+    expect(m, count(gs_buf_slice(&out), "\"status\":421") > 0);
     expect(m, count(gs_buf_slice(&out), "\"status\":404") > 0);
+    gs_buf_clear(&out);
+    proxy_take_requests(m->nodes[0].proxy, put_request, &out);
+    expect(m, out.len == 0);
     gs_buf_fini(&out);
 }
 

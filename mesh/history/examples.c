@@ -1,0 +1,207 @@
+/* examples.c - see examples.h. */
+#include "mesh/history/examples.h"
+
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "mesh/history/history.h"
+
+#define SAMPLES_OF_A_KIND 4
+#define AGE_SHIFT_MAX 16 /* the finest thinning keeps requests that are age / 2^16 apart */
+#define MINOR_SHIFT 2    /* requests that did not fail must be four times as far apart */
+
+struct example {
+    struct proxy_request request; /* its texts follow the struct */
+    size_t bytes;
+    bool is_saved, is_new;
+    bool is_newest, is_dropped; /* only while thinning */
+};
+
+struct examples {
+    GS_VEC(struct example *) all; /* by time */
+    size_t bytes;
+};
+
+struct examples *
+examples_new(void)
+{
+    return gs_zalloc(sizeof(struct examples));
+}
+
+void
+examples_free(struct examples *e)
+{
+    if (!e)
+        return;
+    for (size_t i = 0; i < e->all.count; i++)
+        gs_free(e->all.items[i]);
+    gs_free(e->all.items);
+    gs_free(e);
+}
+
+void
+examples_add(struct examples *e, const struct proxy_request *r, bool is_saved)
+{
+    size_t bytes = sizeof(struct example) + r->id.len + r->ns.len + r->service.len + r->json.len;
+    size_t at = GS_VEC_LOWER_BOUND(&e->all, x, (*x)->request.time_ms <= r->time_ms);
+    struct example *x = gs_alloc(bytes);
+    struct gs_slice *texts[] = { &x->request.id, &x->request.ns, &x->request.service,
+                                 &x->request.json };
+    char *end = (char *)(x + 1);
+
+    *x = (struct example){ *r, bytes, is_saved, !is_saved };
+    for (size_t i = 0; i < GS_COUNT(texts); i++) {
+        if (texts[i]->len > 0)
+            memcpy(end, texts[i]->ptr, texts[i]->len);
+        texts[i]->ptr = end;
+        end += texts[i]->len;
+    }
+    *GS_VEC_INSERT(&e->all, at) = x;
+    e->bytes += bytes;
+}
+
+/* ---- thinning ---- */
+
+static int
+compare_kinds(const void *x, const void *y)
+{
+    const struct proxy_request *a = &(*(struct example *const *)x)->request;
+    const struct proxy_request *b = &(*(struct example *const *)y)->request;
+
+    if (a->kind != b->kind)
+        return a->kind > b->kind ? 1 : -1;
+    return (a->time_ms > b->time_ms) - (a->time_ms < b->time_ms);
+}
+
+/* The caller frees the result. */
+static struct example **
+sort_by_kind(const struct examples *e)
+{
+    struct example **sorted = gs_alloc((e->all.count + 1) * sizeof(struct example *));
+
+    for (size_t i = 0; i < e->all.count; i++)
+        sorted[i] = e->all.items[i];
+    qsort(sorted, e->all.count, sizeof(struct example *), compare_kinds);
+    return sorted;
+}
+
+static void
+drop(struct examples *e, struct example *x)
+{
+    e->bytes -= x->is_dropped ? 0 : x->bytes;
+    x->is_dropped = true;
+}
+
+static void
+drop_close_ones(struct examples *e, struct example **sorted, uint64_t now_ms, unsigned shift)
+{
+    const struct proxy_request *kept = NULL;
+
+    for (size_t i = 0; i < e->all.count; i++) {
+        const struct proxy_request *r = &sorted[i]->request;
+        uint64_t age_ms = now_ms > r->time_ms ? now_ms - r->time_ms : 0;
+        uint64_t gap_ms = age_ms << (r->is_failure ? 0 : MINOR_SHIFT) >> shift;
+
+        if (sorted[i]->is_dropped)
+            continue;
+        if (kept && kept->kind == r->kind && r->time_ms - kept->time_ms <= gap_ms &&
+            !sorted[i]->is_newest)
+            drop(e, sorted[i]);
+        else
+            kept = r;
+    }
+}
+
+static void
+thin_out(struct examples *e, uint64_t now_ms)
+{
+    const size_t goal = EXAMPLES_BYTES_MAX / 4 * 3;
+    struct example **sorted = sort_by_kind(e);
+    size_t newest[2] = { 0 }; /* by is_failure */
+
+    for (size_t i = e->all.count; i > 0; i--) {
+        struct example *x = e->all.items[i - 1];
+
+        x->is_newest = newest[x->request.is_failure]++ < EXAMPLES_NEWEST;
+    }
+    for (unsigned shift = AGE_SHIFT_MAX; shift > 0 && e->bytes > goal; shift--)
+        drop_close_ones(e, sorted, now_ms, shift);
+    for (size_t i = 0; i < e->all.count && e->bytes > goal; i++) {
+        if (!e->all.items[i]->request.is_failure)
+            drop(e, e->all.items[i]);
+    }
+    for (size_t i = 0; i < e->all.count && e->bytes > goal; i++)
+        drop(e, e->all.items[i]);
+    gs_free(sorted);
+}
+
+void
+examples_tick(struct examples *e, uint64_t now_ms)
+{
+    const uint64_t kept_ms = HISTORY_KEPT_S * UINT64_C(1000);
+    size_t kept = 0;
+
+    for (size_t i = 0; i < e->all.count; i++) {
+        uint64_t time_ms = e->all.items[i]->request.time_ms;
+
+        if (time_ms + kept_ms < now_ms || time_ms > now_ms + kept_ms)
+            drop(e, e->all.items[i]);
+    }
+    if (e->bytes > EXAMPLES_BYTES_MAX)
+        thin_out(e, now_ms);
+    for (size_t i = 0; i < e->all.count; i++) {
+        if (e->all.items[i]->is_dropped)
+            gs_free(e->all.items[i]);
+        else
+            e->all.items[kept++] = e->all.items[i];
+    }
+    e->all.count = kept;
+}
+
+/* ---- reading ---- */
+
+static bool
+matches(const struct examples_filter *f, const struct proxy_request *r)
+{
+    struct gs_slice id =
+        f->id.len > PROXY_REQUEST_ID_MAX ? gs_slice_head(f->id, PROXY_REQUEST_ID_MAX) : f->id;
+
+    return r->time_ms >= f->since_ms && r->time_ms < f->until_ms && gs_slice_starts(r->id, id) &&
+           (f->ns.len == 0 || gs_slice_eq(f->ns, r->ns)) &&
+           (f->service.len == 0 || gs_slice_eq(f->service, r->service));
+}
+
+void
+examples_write(const struct examples *e, const struct examples_filter *f, struct json_out *j)
+{
+    size_t written[2] = { 0 }; /* by is_failure */
+
+    for (size_t i = e->all.count; i > 0; i--) {
+        const struct proxy_request *r = &e->all.items[i - 1]->request;
+
+        if (matches(f, r) && written[r->is_failure]++ < EXAMPLES_NEWEST)
+            json_raw(j, r->json);
+    }
+}
+
+void
+examples_save(struct examples *e, enum examples_choice which, proxy_request_cb each, void *arg)
+{
+    struct example **sorted = sort_by_kind(e);
+    unsigned of_kind = 0;
+
+    for (size_t i = 0; i < e->all.count; i++) {
+        struct example *x = sorted[i];
+
+        if (i > 0 && sorted[i - 1]->request.kind != x->request.kind)
+            of_kind = 0;
+        if (which == EXAMPLES_SAMPLE ? x->is_new && of_kind++ < SAMPLES_OF_A_KIND
+                                     : which == EXAMPLES_ALL || !x->is_saved) {
+            each(arg, &x->request);
+            x->is_saved = true;
+        }
+        x->is_new = false;
+    }
+    gs_free(sorted);
+}

@@ -1,0 +1,68 @@
+/* history.h - the traffic of this node over the last day. It uses no clock and no disk.
+ *
+ *     a day ago                       an hour ago                     now
+ *     ├─ 5 min ─┼─ 5 min ─┼── ... ──┼─ 10 s ─┼─ 10 s ─┼── ... ──┼─ 10 s ─┤
+ *
+ * A step has a tally for each series that had traffic. Times are seconds since 1970, and steps
+ * begin at multiples of their length, so the steps of all nodes can be added. */
+#pragma once
+
+#include "mesh/history/tally.h"
+
+#define HISTORY_FINE_S 10
+#define HISTORY_COARSE_S 300
+#define HISTORY_FINE_KEPT_S 3600
+#define HISTORY_KEPT_S 86400
+
+enum history_text {
+    HISTORY_NAMESPACE,
+    HISTORY_SERVICE,
+    HISTORY_SUBSET,
+    HISTORY_VERSION, /* the label of the instance */
+    HISTORY_PROVIDER,
+    HISTORY_CALLER,
+    HISTORY_CALLER_VERSION,
+    HISTORY_MODEL, /* such a series has only the tokens and their times */
+    HISTORY_TEXTS
+};
+
+struct history_key { /* of a series; texts may be empty */
+    struct gs_slice texts[HISTORY_TEXTS];
+    uint16_t port;
+    enum stat_direction direction;
+    bool is_weighted; /* a version of a split; it is never merged with another one */
+};
+
+struct history_entry { /* all borrowed */
+    uint64_t time_s;   /* the beginning of its step */
+    const struct history_key *key;
+    struct gs_slice key_bytes;
+    struct gs_slice tally; /* tally_decode() */
+};
+
+struct history_usage {
+    size_t bytes, series;
+    /* When the memory cap last caused that; 0: never. */
+    uint64_t merged_s, dropped_s;
+};
+
+struct history;
+
+struct history *history_new(void);
+void history_free(struct history *h); /* accepts NULL */
+/* Adds to the step that contains this time. Keeps no argument. */
+void history_add(struct history *h, uint64_t time_s, const struct history_key *key,
+                 const struct tally *t);
+/* Joins and drops old steps. If more than max_bytes remain, it merges the quietest series into
+ * STAT_OTHER. If that is not enough, it drops the oldest steps. */
+void history_tick(struct history *h, uint64_t now_s, size_t max_bytes);
+/* Calls each() for the entries of the steps that begin in [since_s, until_s), oldest first. A
+ * series may have several entries in a step. each() must not change h. */
+void history_each(const struct history *h, uint64_t since_s, uint64_t until_s,
+                  void (*each)(void *arg, const struct history_entry *e), void *arg);
+struct history_usage history_usage(const struct history *h);
+/* The length of the step that contains this time. The same on all nodes. */
+uint32_t history_step_s(uint64_t time_s, uint64_t now_s);
+
+/* Reads history_entry.key_bytes. The texts point into them. False: they are malformed. */
+bool history_key_decode(struct gs_slice bytes, struct history_key *out) GS_MUST_CHECK;

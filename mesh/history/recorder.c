@@ -1,0 +1,406 @@
+/* recorder.c - see recorder.h. Files are written on the thread pool, one job at a time. */
+#include "mesh/history/recorder.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/work.h>
+
+#include "mesh/history/frames.h"
+#include "mesh/telemetry/journal.h"
+
+#define STEP_MS (HISTORY_FINE_S * UINT64_C(1000))
+#define LATE_MS 250 /* between reads and writes of late files, just after a take-over */
+#define PATH_BYTES_MAX 4096
+#define FILE_BYTES_MAX (1u << 30)
+#define LOG_SLACK_BYTES (4u << 20) /* the log is rewritten when it has twice its size, plus this */
+#define LATE_PREFIX "late."
+
+struct job {
+    struct gs_work work;
+    struct recorder *recorder; /* not for the pool's thread */
+    const char *dir;
+    enum { JOB_APPEND, JOB_REWRITE, JOB_LATE } kind;
+    struct gs_buf out;
+    uint64_t id;      /* JOB_LATE: of its file */
+    bool takes_late;  /* it also moves the content of late files into `in` */
+    struct gs_buf in; /* each file after its length */
+    struct gs_why error;
+};
+
+struct recorder {
+    struct recorder_options o;
+    char *dir;
+    struct history *history;
+    struct history *unsaved; /* the part of it that is not on disk */
+    struct examples *examples;
+    uint64_t began_ms;
+    uint64_t sampled_ms;     /* since 1970, like the previous one */
+    uint64_t stepped_s;      /* the step in which the last tick was */
+    uint64_t late_until_ms;  /* monotonic: until then, late files may appear */
+    uint64_t quick_until_ms; /* monotonic: until then, the timer fires every LATE_MS */
+    struct gs_timer timer;
+    size_t log_bytes, rewritten_bytes;
+    bool must_rewrite; /* the log is missing, or may end with half a frame */
+    bool is_loading;
+    struct job *job;
+    struct gs_why error;
+    enum { RECORDING, CLOSING, LAST_JOB, CLOSED } phase;
+    void (*closed)(void *arg);
+    void *closed_arg;
+};
+
+/* ---- adding ---- */
+
+static void
+add_entry(void *arg, uint64_t time_s, const struct history_key *key, const struct tally *t)
+{
+    struct recorder *r = arg;
+
+    history_add(r->history, time_s, key, t);
+    if (!r->is_loading)
+        history_add(r->unsaved, time_s, key, t);
+}
+
+static void
+add_request(void *arg, const struct proxy_request *request)
+{
+    struct recorder *r = arg;
+
+    examples_add(r->examples, request, r->is_loading);
+}
+
+static void
+add_event(void *arg, uint64_t time_ms, struct gs_slice json)
+{
+    struct recorder *r = arg;
+
+    journal_restore(r->o.journal, time_ms, json, r->is_loading);
+}
+
+static void
+set_began(void *arg, uint64_t time_ms)
+{
+    struct recorder *r = arg;
+
+    r->began_ms = time_ms < r->began_ms ? time_ms : r->began_ms;
+}
+
+static bool
+read_frames(struct recorder *r, struct gs_slice bytes)
+{
+    static const struct frames_sink sink = { add_entry, add_request, add_event, set_began };
+
+    if (frames_read(bytes, &sink, r))
+        return true;
+    LOG_WARN("history.damaged", "dir=%s why=\"the end of a file is unreadable\"", r->dir);
+    return false;
+}
+
+static void
+add_sample(void *arg, const struct sample *s)
+{
+    add_entry(arg, ((struct recorder *)arg)->sampled_ms / 1000, &s->key, s->tally);
+}
+
+/* The timer fires just after a step ends, so changes belong to the step of the previous sample. */
+static void
+sample(struct recorder *r)
+{
+    uint64_t wall_ms = gs_clock_wall_ms();
+
+    if (wall_ms - r->sampled_ms > 2 * STEP_MS) /* the clock has jumped */
+        r->sampled_ms = wall_ms;
+    sampler_changes(&r->o.from, r->o.loop->now_ms, add_sample, r);
+    r->sampled_ms = wall_ms;
+}
+
+const struct history *
+recorder_history(struct recorder *r)
+{
+    sample(r);
+    return r->history;
+}
+
+const struct examples *
+recorder_examples(struct recorder *r)
+{
+    proxy_take_requests(r->o.from.proxy, add_request, r);
+    examples_tick(r->examples, gs_clock_wall_ms());
+    return r->examples;
+}
+
+/* ---- files: on a thread of the pool, or before the node starts ---- */
+
+static const char *
+path_of(const char *dir, const char *name, char out[static PATH_BYTES_MAX])
+{
+    (void)snprintf(out, PATH_BYTES_MAX, "%s/%s", dir, name);
+    return out;
+}
+
+static void
+take_late_file(void *arg, const char *name)
+{
+    struct job *job = arg;
+    char path[PATH_BYTES_MAX];
+    struct gs_buf bytes;
+    struct gs_why why;
+
+    if (!gs_slice_starts(gs_slice_str(name), GS_SLICE(LATE_PREFIX)) ||
+        gs_slice_ends(gs_slice_str(name), GS_SLICE(".tmp")))
+        return;
+    gs_buf_init(&bytes, FILE_BYTES_MAX);
+    if (gs_file_read(path_of(job->dir, name, path), GS_FILE_REGULAR, &bytes, &why) == GS_E_OK &&
+        gs_file_delete(path, &why) == GS_E_OK)
+        tally_put_bytes(&job->in, gs_buf_slice(&bytes));
+    gs_buf_fini(&bytes);
+}
+
+static void
+write_file(struct job *job)
+{
+    char name[32] = "log", path[PATH_BYTES_MAX];
+
+    if (job->kind == JOB_LATE)
+        (void)snprintf(name, sizeof(name), LATE_PREFIX "%016" PRIx64, job->id);
+    (void)path_of(job->dir, name, path);
+    if (job->kind == JOB_APPEND) {
+        if (!gs_file_exists(path) || gs_file_append(path, gs_buf_slice(&job->out)) != GS_E_OK)
+            (void)gs_refuse(&job->error, GS_E_IO, "cannot append to %s", path);
+    } else if (gs_dir_make(job->dir, 0700, &job->error) == GS_E_OK &&
+               gs_file_write(path, gs_buf_slice(&job->out), &job->error) == GS_E_OK) {
+        job->error.text[0] = '\0';
+    }
+}
+
+static void
+run_job(struct gs_work *w)
+{
+    struct job *job = GS_CONTAINER(w, struct job, work);
+
+    if (job->out.len > 0)
+        write_file(job);
+    if (job->takes_late)
+        gs_dir_list(job->dir, take_late_file, job);
+}
+
+/* ---- saving ---- */
+
+static void save(struct recorder *r, bool is_step_over);
+
+static void
+on_job_done(struct gs_work *w)
+{
+    struct job *job = GS_CONTAINER(w, struct job, work);
+    struct recorder *r = job->recorder;
+    struct gs_slice late = gs_buf_slice(&job->in), file;
+
+    if (job->error.text[0] && !r->error.text[0])
+        LOG_WARN("history.not_saved", "why=\"%s\"", job->error.text);
+    if (job->out.len > 0)
+        r->error = job->error;
+    r->must_rewrite = r->must_rewrite || job->error.text[0];
+    while (tally_take_bytes(&late, &file))
+        (void)read_frames(r, file);
+    gs_buf_fini(&job->in);
+    gs_buf_fini(&job->out);
+    gs_free(job);
+    r->job = NULL;
+    if (r->phase != RECORDING)
+        save(r, true);
+}
+
+static void
+put_frames(struct recorder *r, struct job *job, enum examples_choice examples)
+{
+    struct journal *j = r->o.journal;
+    bool is_whole = job->kind == JOB_REWRITE;
+
+    if (is_whole)
+        frames_put_began(&job->out, r->began_ms);
+    history_tick(r->unsaved, r->sampled_ms / 1000, r->o.state(r->o.arg).max_bytes);
+    frames_put_history(&job->out, is_whole ? r->history : r->unsaved);
+    history_free(r->unsaved);
+    r->unsaved = history_new();
+    examples_save(r->examples, is_whole ? EXAMPLES_ALL : examples, frames_put_request, &job->out);
+    for (uint64_t i = journal_oldest(j); i < journal_next_number(j); i++) {
+        if (journal_mark_saved(j, i) || is_whole)
+            frames_put_event(&job->out, journal_time_ms(j, i), journal_line(j, i));
+    }
+    r->log_bytes = job->out.len + (is_whole ? 0 : r->log_bytes);
+    r->rewritten_bytes = is_whole ? r->log_bytes : r->rewritten_bytes;
+    r->must_rewrite = r->must_rewrite && !is_whole;
+}
+
+/* Starts a job, unless there is nothing to do. */
+static void
+start_job(struct recorder *r, bool writes)
+{
+    enum recorder_role role = r->o.state(r->o.arg).role;
+    bool is_last = r->phase != RECORDING || role == RECORDER_RETIRED;
+    struct job *job;
+
+    if (role == RECORDER_WAITING)
+        return;
+    job = gs_alloc(sizeof(*job));
+    *job = (struct job){ { run_job, on_job_done }, r, r->dir, JOB_APPEND };
+    gs_buf_init(&job->out, FILE_BYTES_MAX);
+    gs_buf_init(&job->in, FILE_BYTES_MAX);
+    if (role == RECORDER_RETIRED) {
+        job->kind = JOB_LATE;
+        job->id = gs_rng_next(&r->o.loop->rng);
+    } else if (r->must_rewrite || r->log_bytes > 2 * r->rewritten_bytes + LOG_SLACK_BYTES) {
+        job->kind = JOB_REWRITE;
+    }
+    if (writes)
+        put_frames(r, job, is_last ? EXAMPLES_UNSAVED : EXAMPLES_SAMPLE);
+    job->takes_late = !is_last && r->o.loop->now_ms < r->late_until_ms;
+    if (job->out.len == 0 && !job->takes_late) {
+        gs_free(job);
+        return;
+    }
+    r->job = job;
+    gs_work_start(r->o.loop, &job->work);
+}
+
+static void
+save(struct recorder *r, bool is_step_over)
+{
+    if (r->job)
+        return;
+    if (r->phase != LAST_JOB) {
+        sample(r);
+        (void)recorder_examples(r);
+        start_job(r, is_step_over || r->o.state(r->o.arg).role == RECORDER_RETIRED);
+    }
+    if (r->phase == RECORDING)
+        return;
+    r->phase = r->job ? LAST_JOB : CLOSED;
+    if (r->phase == CLOSED)
+        r->closed(r->closed_arg);
+}
+
+/* ---- time ---- */
+
+static void
+arm(struct recorder *r)
+{
+    struct recorder_state state = r->o.state(r->o.arg);
+    uint64_t now_ms = r->o.loop->now_ms, wait_ms = STEP_MS - gs_clock_wall_ms() % STEP_MS;
+
+    if (state.has_predecessors)
+        r->late_until_ms = now_ms + 2 * STEP_MS;
+    if (now_ms < r->quick_until_ms && wait_ms > LATE_MS)
+        wait_ms = LATE_MS;
+    gs_loop_arm(r->o.loop, &r->timer, wait_ms);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct recorder *r = GS_CONTAINER(t, struct recorder, timer);
+    uint64_t now_s = gs_clock_wall_ms() / 1000, step_s = now_s - now_s % HISTORY_FINE_S;
+    bool is_step_over = step_s != r->stepped_s;
+
+    if (is_step_over) {
+        r->stepped_s = step_s;
+        sample(r);
+        sampler_sweep(&r->o.from, r->o.loop->now_ms);
+        history_tick(r->history, now_s, r->o.state(r->o.arg).max_bytes);
+        history_tick(r->unsaved, now_s, r->o.state(r->o.arg).max_bytes); /* if the disk hangs */
+    }
+    save(r, is_step_over);
+    arm(r);
+}
+
+/* ---- begin and end ---- */
+
+static void
+load(struct recorder *r)
+{
+    char path[PATH_BYTES_MAX];
+    struct gs_buf bytes;
+    struct gs_why why;
+
+    gs_buf_init(&bytes, FILE_BYTES_MAX);
+    r->is_loading = true;
+    r->must_rewrite =
+        gs_file_read(path_of(r->dir, "log", path), GS_FILE_REGULAR, &bytes, &why) != GS_E_OK ||
+        !read_frames(r, gs_buf_slice(&bytes));
+    r->is_loading = false;
+    r->log_bytes = bytes.len;
+    gs_buf_fini(&bytes);
+    history_tick(r->history, r->sampled_ms / 1000, r->o.state(r->o.arg).max_bytes);
+    examples_tick(r->examples, r->sampled_ms);
+    r->rewritten_bytes = history_usage(r->history).bytes;
+}
+
+struct recorder *
+recorder_new(const struct recorder_options *o)
+{
+    struct recorder *r = gs_zalloc(sizeof(*r));
+    char path[PATH_BYTES_MAX];
+
+    r->o = *o;
+    r->dir = gs_strdup(path_of(o->state_dir, "history", path));
+    r->history = history_new();
+    r->unsaved = history_new();
+    r->examples = examples_new();
+    r->began_ms = r->sampled_ms = gs_clock_wall_ms();
+    r->late_until_ms = o->loop->now_ms + 2 * STEP_MS;
+    load(r);
+    if (r->began_ms == r->sampled_ms)
+        journal_add(o->journal, r->began_ms, GS_LOG_DEBUG, "history.began", NULL, 0);
+    gs_timer_init(&r->timer, on_timer);
+    return r;
+}
+
+void
+recorder_resume(struct recorder *r)
+{
+    struct recorder_state state = r->o.state(r->o.arg);
+
+    if (state.has_predecessors || state.role == RECORDER_RETIRED)
+        r->quick_until_ms = r->o.loop->now_ms + STEP_MS;
+    save(r, true);
+    arm(r);
+}
+
+void
+recorder_close(struct recorder *r, void (*closed)(void *arg), void *arg)
+{
+    gs_loop_disarm(r->o.loop, &r->timer);
+    r->phase = CLOSING;
+    r->closed = closed;
+    r->closed_arg = arg;
+    save(r, true);
+}
+
+void
+recorder_free(struct recorder *r)
+{
+    if (!r)
+        return;
+    GS_ASSERT(!r->job);
+    history_free(r->history);
+    history_free(r->unsaved);
+    examples_free(r->examples);
+    gs_free(r->dir);
+    gs_free(r);
+}
+
+uint64_t
+recorder_began_ms(const struct recorder *r)
+{
+    return r->began_ms;
+}
+
+const char *
+recorder_error(const struct recorder *r)
+{
+    return r->error.text[0] ? r->error.text : NULL;
+}

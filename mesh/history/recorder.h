@@ -1,0 +1,52 @@
+/* recorder.h - keeps the history, the examples and the journal of a node up to date, and saves them
+ * in state_dir/history. Control thread.
+ *
+ *     workers ─▶ every 10 s, and for each question ─▶ memory ─▶ appended to `log`
+ *     a process that was replaced ─▶ `late.ID` ─────────▲
+ *
+ * Only the process that has the lock of state_dir writes `log`. It reads and removes the other
+ * files. A process that is killed loses its last 10 s. */
+#pragma once
+
+#include "mesh/history/examples.h"
+#include "mesh/history/sampler.h"
+
+struct journal;
+
+enum recorder_role {
+    RECORDER_OWNER,
+    RECORDER_WAITING, /* a take-over is not decided yet: nothing is written */
+    RECORDER_RETIRED,
+};
+
+struct recorder_state {
+    enum recorder_role role;
+    bool has_predecessors; /* they may write files */
+    size_t max_bytes;      /* of the history in memory */
+};
+
+struct recorder_options {
+    struct gs_loop *loop;
+    struct sampler_source from;
+    struct journal *journal;
+    const char *state_dir; /* copied */
+    struct recorder_state (*state)(void *arg);
+    void *arg;
+};
+
+struct recorder;
+
+/* Reads the files, and blocks for that. Damage loses the rest of a file, and is logged. */
+struct recorder *recorder_new(const struct recorder_options *o);
+/* Starts recording. Call it again when the process has retired. */
+void recorder_resume(struct recorder *r);
+/* Saves a last time, and then calls closed(arg), maybe before this returns. */
+void recorder_close(struct recorder *r, void (*closed)(void *arg), void *arg);
+void recorder_free(struct recorder *r); /* accepts NULL */
+
+/* These include the latest requests. The result is borrowed until the loop's next turn. */
+const struct history *recorder_history(struct recorder *r);
+const struct examples *recorder_examples(struct recorder *r);
+
+uint64_t recorder_began_ms(const struct recorder *r); /* nothing is known before; since 1970 */
+const char *recorder_error(const struct recorder *r); /* of the last write; NULL: it succeeded */

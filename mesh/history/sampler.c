@@ -1,0 +1,209 @@
+/* sampler.c - see sampler.h. Each cell and model keeps the encoded tally of its last sample. */
+#include "mesh/history/sampler.h"
+
+#include <gossamer/base/alloc.h>
+
+#define TALLY_BYTES_MAX (1u << 20)
+#define CROWDED_IDLE_MS (600 * UINT64_C(1000))
+
+struct sampled {
+    uint64_t mark;       /* mark_of() the cell */
+    uint64_t changed_ms; /* when that last changed */
+    /* A worker may have been in the middle of counting a request, so the cell is read once more. */
+    bool is_settled;
+    size_t len;
+    char tally[];
+};
+
+struct reading {
+    const struct sampler_source *from;
+    uint64_t now_ms;
+    bool only_changes;
+    sample_cb each;
+    void *arg;
+    struct tally now, before;
+    struct gs_buf bytes;
+};
+
+/* It changes whenever the cell does, unless a request is in flight. */
+static uint64_t
+mark_of(const struct stat_cell *c)
+{
+    return c->requests + c->first_attempts + c->retries_denied + c->plaintext +
+           c->tcp[STAT_TCP_OPENED] + c->tcp[STAT_TCP_CLOSED];
+}
+
+/* Replaces r->now with its growth, and saves the total in *slot. */
+static struct sampled *
+take_change(struct reading *r, void **slot)
+{
+    struct sampled *s = *slot;
+    bool has_before = s && tally_decode(&r->before, gs_slice(s->tally, s->len));
+
+    gs_buf_clear(&r->bytes);
+    tally_encode(&r->now, &r->bytes);
+    *slot = s = gs_realloc(s, sizeof(*s) + r->bytes.len);
+    if (has_before)
+        tally_subtract(&r->now, &r->before);
+    else
+        memset(s, 0, sizeof(*s));
+    s->len = r->bytes.len;
+    if (s->len > 0)
+        memcpy(s->tally, r->bytes.ptr, s->len);
+    return s;
+}
+
+static struct history_key
+key_of(const struct stat_label *l, const struct stat_cell *c)
+{
+    return (struct history_key){
+        .texts = { [HISTORY_NAMESPACE] = l->ns,
+                   [HISTORY_SERVICE] = l->service,
+                   [HISTORY_SUBSET] = l->subset,
+                   [HISTORY_VERSION] = gs_slice_str(c->version),
+                   [HISTORY_PROVIDER] = gs_slice_str(c->provider),
+                   [HISTORY_CALLER] = gs_slice_str(c->caller),
+                   [HISTORY_CALLER_VERSION] = gs_slice_str(c->caller_version) },
+        .port = l->port,
+        .direction = l->direction,
+        .is_weighted = c->is_weighted,
+    };
+}
+
+static void
+read_cell(struct reading *r, const struct stat_label *l, struct stat_cell *c)
+{
+    struct sampled *s = c->sampled;
+    uint64_t active = c->active, mark = mark_of(c);
+    uint64_t closed = c->tcp[STAT_TCP_CLOSED], opened = c->tcp[STAT_TCP_OPENED];
+    bool is_still = s && s->mark == mark && active == 0;
+    struct sample sample;
+
+    if (r->only_changes && is_still && s->is_settled)
+        return;
+    sample =
+        (struct sample){ key_of(l, c), &r->now, active, opened > closed ? opened - closed : 0 };
+    tally_read_cell(&r->now, c);
+    if (r->only_changes) {
+        s = take_change(r, &c->sampled);
+        s->mark = mark;
+        s->is_settled = is_still;
+        s->changed_ms = is_still ? s->changed_ms : r->now_ms;
+    }
+    r->each(r->arg, &sample);
+    sample.active = sample.open = 0;
+    for (struct stat_model *m = c->models; m; m = m->next) {
+        tally_read_model(&r->now, m);
+        if (r->only_changes)
+            (void)take_change(r, &m->sampled);
+        sample.key.texts[HISTORY_MODEL] = gs_slice_str(m->name);
+        r->each(r->arg, &sample);
+    }
+}
+
+static void
+read_all(struct reading *r)
+{
+    const struct stat_table *t;
+
+    gs_buf_init(&r->bytes, TALLY_BYTES_MAX);
+    for (uint32_t worker = 0; (t = proxy_stat_table(r->from->proxy, worker)); worker++) {
+        for (uint32_t id = 0; id < stat_names_end(r->from->names); id++) {
+            struct stat_cell *c = stat_table_peek(t, id);
+            const struct stat_label *l = c ? stat_names_at(r->from->names, id) : NULL;
+
+            for (; l && c; c = stat_cell_next(c))
+                read_cell(r, l, c);
+        }
+    }
+    gs_buf_fini(&r->bytes);
+    gs_free(r->now.items);
+    gs_free(r->before.items);
+}
+
+void
+sampler_totals(const struct sampler_source *from, sample_cb each, void *arg)
+{
+    read_all(&(struct reading){ from, 0, false, each, arg });
+}
+
+void
+sampler_changes(const struct sampler_source *from, uint64_t now_ms, sample_cb each, void *arg)
+{
+    read_all(&(struct reading){ from, now_ms, true, each, arg });
+}
+
+/* ---- freeing ---- */
+
+static bool
+on_gone(void *proxy, uint32_t id)
+{
+    struct stat_table *t;
+
+    for (uint32_t i = 0; (t = proxy_stat_table(proxy, i)); i++) {
+        if (stat_table_is_used(t, id))
+            return false;
+    }
+    for (uint32_t i = 0; (t = proxy_stat_table(proxy, i)); i++)
+        stat_table_clear(t, id);
+    return true;
+}
+
+static bool
+is_idle(const struct stat_cell *c, uint64_t now_ms)
+{
+    const struct sampled *s = c->sampled;
+
+    return s && s->is_settled && now_ms - s->changed_ms >= CROWDED_IDLE_MS;
+}
+
+/* The cells of all workers go together. Otherwise their sum would fall, which Prometheus takes for
+ * a restart. */
+static void
+expire_if_idle(const struct proxy *p, uint32_t id, const struct stat_cell *like, uint64_t now_ms)
+{
+    const struct stat_table *t;
+
+    for (int expire = 0; expire < 2; expire++) {
+        for (uint32_t i = 0; (t = proxy_stat_table(p, i)); i++) {
+            for (struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c)) {
+                if (!stat_same_key(c, like))
+                    continue;
+                if (expire)
+                    stat_expire(c);
+                else if (!is_idle(c, now_ms))
+                    return;
+            }
+        }
+    }
+}
+
+static bool
+is_crowded(const struct stat_table *t, uint32_t id)
+{
+    size_t count = 0;
+
+    for (const struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c))
+        count++;
+    return count > STAT_CALLERS_MAX / 2 ||
+           (count > 1 && stat_table_labels(t) > STAT_LABELS_MAX / 2);
+}
+
+void
+sampler_sweep(const struct sampler_source *from, uint64_t now_ms)
+{
+    struct stat_table *t;
+
+    stat_names_reap(from->names, now_ms, on_gone, (void *)(uintptr_t)from->proxy);
+    for (uint32_t worker = 0; (t = proxy_stat_table(from->proxy, worker)); worker++) {
+        stat_table_sweep(t);
+        for (uint32_t id = 0; id < stat_names_end(from->names); id++) {
+            const struct stat_cell *c = is_crowded(t, id) ? stat_table_peek(t, id) : NULL;
+
+            for (; c; c = stat_cell_next(c)) {
+                if ((c->version[0] || c->caller_version[0]) && is_idle(c, now_ms))
+                    expire_if_idle(from->proxy, id, c, now_ms);
+            }
+        }
+    }
+}

@@ -1,0 +1,236 @@
+/* tally.c - see tally.h. */
+#include "mesh/history/tally.h"
+
+#define NUMBER_BYTES_MAX 10
+
+_Static_assert(TALLY_TOKENS + TOKENS <= TALLY_RETRIES, "ranges of ids");
+_Static_assert(TALLY_RETRIES + RETRY_CAUSES <= TALLY_LATENCY, "ranges of ids");
+_Static_assert(HIST_BUCKETS == 208, "stored histograms have these buckets");
+
+static size_t
+position(const struct tally *t, unsigned id)
+{
+    if (t->count == 0 || t->items[t->count - 1].id < id)
+        return t->count;
+    return GS_VEC_LOWER_BOUND(t, item, item->id < id);
+}
+
+void
+tally_put(struct tally *t, unsigned id, uint64_t count)
+{
+    size_t at;
+
+    if (count == 0)
+        return;
+    at = position(t, id);
+    if (at < t->count && t->items[at].id == id)
+        t->items[at].count += count;
+    else
+        *GS_VEC_INSERT(t, at) = (struct tally_item){ (uint16_t)id, count };
+}
+
+uint64_t
+tally_get(const struct tally *t, unsigned id)
+{
+    size_t at = position(t, id);
+
+    return at < t->count && t->items[at].id == id ? t->items[at].count : 0;
+}
+
+void
+tally_add(struct tally *t, const struct tally *more)
+{
+    size_t at = 0;
+
+    for (size_t i = 0; i < more->count; i++) {
+        const struct tally_item *item = &more->items[i];
+
+        while (at < t->count && t->items[at].id < item->id)
+            at++;
+        if (at < t->count && t->items[at].id == item->id)
+            t->items[at].count += item->count;
+        else
+            *GS_VEC_INSERT(t, at) = *item;
+    }
+}
+
+void
+tally_subtract(struct tally *t, const struct tally *before)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < t->count; i++) {
+        struct tally_item item = t->items[i];
+
+        item.count -= tally_get(before, item.id);
+        if (item.id >= TALLY_LATENCY && item.id < TALLY_HISTOGRAMS_END)
+            item.count &= UINT32_MAX;
+        if (item.count > 0)
+            t->items[kept++] = item;
+    }
+    t->count = kept;
+}
+
+void
+tally_histogram(const struct tally *t, unsigned first_id, struct gs_hist_sum *out)
+{
+    for (size_t i = position(t, first_id); i < t->count; i++) {
+        if (t->items[i].id >= first_id + HIST_BUCKETS)
+            return;
+        out->bucket[t->items[i].id - first_id] += t->items[i].count;
+        out->count += t->items[i].count;
+    }
+}
+
+/* ---- reasons ---- */
+
+/* A unit test verifies that no two reasons have the same id. */
+unsigned
+tally_id_of(enum reason r)
+{
+    const char *name = reason_info(r)->name;
+
+    return TALLY_REASONS + (unsigned)(gs_hash(name, strlen(name), 0) % (65536 - TALLY_REASONS));
+}
+
+/* ---- the counters of workers ---- */
+
+#define LOAD(counter) atomic_load_explicit(&(counter), memory_order_relaxed)
+
+static void
+put_histogram(struct tally *t, unsigned first_id, const struct gs_hist *h)
+{
+    for (unsigned i = 0; i < HIST_BUCKETS; i++) {
+        uint32_t count = LOAD(h->bucket[i]);
+
+        if (count > 0)
+            tally_put(t, first_id + i, count);
+    }
+}
+
+void
+tally_read_cell(struct tally *t, const struct stat_cell *c)
+{
+    t->count = 0;
+    tally_put(t, TALLY_REQUESTS, LOAD(c->requests));
+    tally_put(t, TALLY_FAILED, LOAD(c->failed));
+    tally_put(t, TALLY_CLIENT_ERRORS, LOAD(c->client_errors));
+    tally_put(t, TALLY_CANCELLED, LOAD(c->cancelled));
+    tally_put(t, TALLY_FIRST_ATTEMPTS, LOAD(c->first_attempts));
+    tally_put(t, TALLY_FIRST_FAILED, LOAD(c->first_failed));
+    tally_put(t, TALLY_RECEIVED, LOAD(c->bytes[STAT_RECEIVED]) + LOAD(c->tcp[STAT_TCP_RECEIVED]));
+    tally_put(t, TALLY_SENT, LOAD(c->bytes[STAT_SENT]) + LOAD(c->tcp[STAT_TCP_SENT]));
+    tally_put(t, TALLY_PLAINTEXT, LOAD(c->plaintext));
+    tally_put(t, TALLY_RETRIES_DENIED, LOAD(c->retries_denied));
+    tally_put(t, TALLY_OPENED, LOAD(c->tcp[STAT_TCP_OPENED]));
+    tally_put(t, TALLY_CLOSED, LOAD(c->tcp[STAT_TCP_CLOSED]));
+    tally_put(t, TALLY_CLOSED_MS, LOAD(c->tcp[STAT_TCP_CLOSED_MS]));
+    for (unsigned i = 0; i < RETRY_CAUSES; i++)
+        tally_put(t, TALLY_RETRIES + i, LOAD(c->retries[i]));
+    put_histogram(t, TALLY_LATENCY, &c->latency);
+    put_histogram(t, TALLY_TOTAL, &c->total);
+    for (unsigned i = 0; i < STAT_CODES; i++) {
+        uint32_t status = LOAD(c->codes[i].status);
+
+        if (status > 0 && status < 1000)
+            tally_put(t, TALLY_CODES + status, LOAD(c->codes[i].count));
+    }
+    for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++) {
+        uint64_t count = LOAD(c->reasons[r]);
+
+        if (count > 0)
+            tally_put(t, tally_id_of(r), count);
+    }
+}
+
+void
+tally_read_model(struct tally *t, const struct stat_model *m)
+{
+    struct gs_hist_sum ended = { .count = 0 };
+
+    t->count = 0;
+    gs_hist_sum_add(&ended, &m->times[TIME_TOTAL]);
+    tally_put(t, TALLY_MODEL_RESPONSES, ended.count);
+    for (unsigned i = 0; i < TOKENS; i++)
+        tally_put(t, TALLY_TOKENS + i, LOAD(m->tokens[i]));
+    put_histogram(t, TALLY_FIRST_TOKEN, &m->times[TIME_FIRST_TOKEN]);
+}
+
+/* ---- bytes ---- */
+
+void
+tally_put_number(struct gs_buf *out, uint64_t n)
+{
+    uint8_t bytes[NUMBER_BYTES_MAX];
+    size_t len = 0;
+
+    for (; n >= 128; n >>= 7)
+        bytes[len++] = (uint8_t)(n | 128);
+    bytes[len++] = (uint8_t)n;
+    (void)gs_buf_put(out, bytes, len);
+}
+
+void
+tally_put_bytes(struct gs_buf *out, struct gs_slice bytes)
+{
+    tally_put_number(out, bytes.len);
+    (void)gs_buf_put_slice(out, bytes);
+}
+
+bool
+tally_take_number(struct gs_slice *rest, uint64_t *n)
+{
+    uint64_t value = 0;
+
+    for (size_t i = 0; i < rest->len && i < NUMBER_BYTES_MAX; i++) {
+        uint8_t byte = (uint8_t)rest->ptr[i];
+
+        value |= (uint64_t)(byte & 127) << (7 * i);
+        if (byte < 128) {
+            *rest = (struct gs_slice){ rest->ptr + i + 1, rest->len - i - 1 };
+            *n = value;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool
+tally_take_bytes(struct gs_slice *rest, struct gs_slice *bytes)
+{
+    uint64_t len;
+
+    if (!tally_take_number(rest, &len) || len > rest->len)
+        return false;
+    *bytes = gs_slice(rest->ptr, len);
+    *rest = gs_slice_from(*rest, len);
+    return true;
+}
+
+void
+tally_encode(const struct tally *t, struct gs_buf *out)
+{
+    unsigned next_id = 0;
+
+    for (size_t i = 0; i < t->count; i++) {
+        tally_put_number(out, t->items[i].id - next_id);
+        tally_put_number(out, t->items[i].count);
+        next_id = t->items[i].id + 1u;
+    }
+}
+
+bool
+tally_decode(struct tally *t, struct gs_slice bytes)
+{
+    uint64_t next_id = 0, gap, count;
+
+    t->count = 0;
+    while (bytes.len > 0) {
+        if (!tally_take_number(&bytes, &gap) || !tally_take_number(&bytes, &count) ||
+            gap > UINT16_MAX || next_id + gap > UINT16_MAX || count == 0)
+            return false;
+        *GS_VEC_PUSH(t) = (struct tally_item){ (uint16_t)(next_id + gap), count };
+        next_id += gap + 1;
+    }
+    return true;
+}

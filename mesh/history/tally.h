@@ -1,0 +1,66 @@
+/* tally.h - a sparse set of numbered counts: the figures of some requests. Tallies can be added,
+ * including their histograms. The numbers are stored on disk, so they must never change. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/stats.h>
+
+enum tally_id {
+    TALLY_REQUESTS,
+    TALLY_FAILED,
+    TALLY_CLIENT_ERRORS,
+    TALLY_CANCELLED,
+    TALLY_FIRST_ATTEMPTS,
+    TALLY_FIRST_FAILED,
+    TALLY_RECEIVED, /* bytes of request bodies, and from TCP clients */
+    TALLY_SENT,
+    TALLY_PLAINTEXT,
+    TALLY_RETRIES_DENIED,
+    TALLY_OPENED, /* TCP connections */
+    TALLY_CLOSED,
+    TALLY_CLOSED_MS,
+    TALLY_MODEL_RESPONSES,
+    TALLY_TOKENS = 32,  /* + enum stat_tokens */
+    TALLY_RETRIES = 48, /* + enum retry_cause */
+    TALLY_LATENCY = 64, /* + gs_hist_index(); also the next two */
+    TALLY_TOTAL = TALLY_LATENCY + HIST_BUCKETS,
+    TALLY_FIRST_TOKEN = TALLY_TOTAL + HIST_BUCKETS,
+    TALLY_HISTOGRAMS_END = TALLY_FIRST_TOKEN + HIST_BUCKETS,
+    TALLY_CODES = 2048,   /* + an HTTP status */
+    TALLY_REASONS = 4096, /* tally_id_of() */
+};
+
+struct tally {
+    struct tally_item {
+        uint16_t id;
+        uint64_t count; /* never 0 */
+    } * items;          /* by id; gs_free() it */
+    size_t count, cap;
+};
+
+void tally_put(struct tally *t, unsigned id, uint64_t count); /* adds to that count */
+uint64_t tally_get(const struct tally *t, unsigned id);
+void tally_add(struct tally *t, const struct tally *more);
+/* Leaves the growth since `before`. The buckets of histograms may have wrapped around. */
+void tally_subtract(struct tally *t, const struct tally *before);
+/* Adds the histogram that begins at this id to `out`. */
+void tally_histogram(const struct tally *t, unsigned first_id, struct gs_hist_sum *out);
+
+/* The id depends on the name of the reason, so that later versions can add reasons. */
+unsigned tally_id_of(enum reason r);
+
+/* Replace t with all that a worker has counted there. */
+void tally_read_cell(struct tally *t, const struct stat_cell *c);
+void tally_read_model(struct tally *t, const struct stat_model *m);
+
+/* ---- as bytes: pairs of LEB128 numbers, the distance to the previous id and the count ---- */
+
+void tally_encode(const struct tally *t, struct gs_buf *out);
+/* Replaces t. False: the bytes are malformed. */
+bool tally_decode(struct tally *t, struct gs_slice bytes) GS_MUST_CHECK;
+
+void tally_put_number(struct gs_buf *out, uint64_t n);
+void tally_put_bytes(struct gs_buf *out, struct gs_slice bytes); /* after their length */
+/* These consume the beginning of *rest. False: it is malformed or empty. */
+bool tally_take_number(struct gs_slice *rest, uint64_t *n) GS_MUST_CHECK;
+bool tally_take_bytes(struct gs_slice *rest, struct gs_slice *bytes) GS_MUST_CHECK;

@@ -1,0 +1,505 @@
+/* traffic.c - see traffic.h. */
+#include "mesh/history/traffic.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+
+#define NAMES_MAX 256 /* of one list in a row; further ones are counted as STAT_OTHER */
+
+enum key {
+    SERVICE,
+    NAMESPACE,
+    SUBSET,
+    VERSION,
+    PROVIDER,
+    MODEL,
+    DIRECTION,
+    CALLER,
+    CALLER_VERSION,
+    NODE,
+    KEYS
+};
+static const struct {
+    const char *name;
+    unsigned option; /* that rows need to have this key */
+} keys[KEYS] = {
+    { "service", 0 },
+    { "namespace", 0 },
+    { "subset", TRAFFIC_BY_SUBSET },
+    { "version", TRAFFIC_BY_VERSION },
+    { "provider", TRAFFIC_BY_PROVIDER },
+    { "model", TRAFFIC_BY_MODEL },
+    { "direction", 0 },
+    { "caller", TRAFFIC_BY_CALLER },
+    { "caller_version", TRAFFIC_BY_CALLER_VERSION },
+    { "node", TRAFFIC_BY_NODE },
+};
+
+enum count {
+    REQUESTS,
+    FAILED,
+    CLIENT_ERRORS,
+    CANCELLED,
+    RETRIES,
+    DENIED,
+    ACTIVE,
+    INPUT,
+    OUTPUT,
+    CONNECTIONS,
+    OPEN,
+    RECEIVED,
+    SENT,
+    FIRST_ATTEMPTS,
+    FIRST_FAILED,
+    MODEL_RESPONSES,
+    RECENT,
+    RECENT_FAILED, /* or cancelled */
+    CLOSED_MS,
+    MILLI_RPS,
+    SECURED,   /* REQUESTS and OPEN, unless there was plaintext */
+    PLAINTEXT, /* version 0.2.0 leaves it out */
+    COUNTS
+};
+
+enum shown { ALWAYS = 1, FOR_TCP = 2, IN_DETAIL = 4 }; /* other nodes get all that are not 0 */
+#define DERIVED (-1)
+
+static const struct {
+    const char *name;
+    int id; /* in a tally */
+    unsigned shown;
+} counts[COUNTS] = {
+    { "requests", TALLY_REQUESTS, ALWAYS },
+    { "failed", TALLY_FAILED, ALWAYS },
+    { "client_errors", TALLY_CLIENT_ERRORS, ALWAYS },
+    { "cancelled", TALLY_CANCELLED, ALWAYS },
+    { "retries", DERIVED, ALWAYS },
+    { "retries_denied", TALLY_RETRIES_DENIED, ALWAYS },
+    { "active", DERIVED, ALWAYS },
+    { "input_tokens", TALLY_TOKENS + TOKENS_INPUT, ALWAYS },
+    { "output_tokens", TALLY_TOKENS + TOKENS_OUTPUT, ALWAYS },
+    { "connections", TALLY_OPENED, FOR_TCP },
+    { "open_connections", DERIVED, FOR_TCP },
+    { "received_bytes", TALLY_RECEIVED, FOR_TCP | IN_DETAIL },
+    { "sent_bytes", TALLY_SENT, FOR_TCP | IN_DETAIL },
+    { "first_attempts", TALLY_FIRST_ATTEMPTS, IN_DETAIL },
+    { "first_failed", TALLY_FIRST_FAILED, IN_DETAIL },
+    { "model_responses", TALLY_MODEL_RESPONSES, IN_DETAIL },
+    { "recent", DERIVED, 0 },
+    { "recent_failed", DERIVED, 0 },
+    { "closed_ms", TALLY_CLOSED_MS, 0 },
+    { "milli_rps", DERIVED, 0 },
+    { "secured_requests", DERIVED, 0 },
+    { "plaintext", DERIVED, 0 },
+};
+
+enum list { RETRIES_BY, CODES, FLAGS, GRPC, CALLERS, MODELS, REASONS, LISTS };
+static const char *const list_names[] = { "retries_by", "codes",           "flags",  "grpc_errors",
+                                          "callers",    "tokens_by_model", "reasons" };
+
+static const struct {
+    const char *name, *prefix; /* for other nodes; of its quantiles */
+    unsigned id;
+} times[] = {
+    { "latency", "", TALLY_LATENCY },
+    { "total", "total_", TALLY_TOTAL },
+    { "first_token", "first_token_", TALLY_FIRST_TOKEN },
+};
+
+struct named_count {
+    const char *name;
+    uint64_t count;
+};
+
+struct row_key {
+    struct gs_slice texts[KEYS];
+    uint64_t port, time_s;
+};
+
+struct row {
+    struct row_key key;
+    /* This node's requests are added up here first. settle() turns them into the rest. */
+    struct tally own;
+    double own_rps;
+    struct tally recent; /* also the histograms of other nodes */
+    uint64_t counts[COUNTS];
+    GS_VEC(struct named_count) lists[LISTS]; /* by name */
+};
+
+struct traffic {
+    unsigned options;
+    GS_VEC(struct row *) rows; /* by key; in the arena */
+    bool is_settled;
+    struct gs_arena arena;
+};
+
+struct traffic *
+traffic_new(unsigned options)
+{
+    struct traffic *t = gs_zalloc(sizeof(*t));
+
+    t->options = options;
+    gs_arena_init(&t->arena, NULL, 0, 65536);
+    return t;
+}
+
+void
+traffic_free(struct traffic *t)
+{
+    for (size_t i = 0; i < t->rows.count; i++) {
+        for (unsigned k = 0; k < LISTS; k++)
+            gs_free(t->rows.items[i]->lists[k].items);
+        gs_free(t->rows.items[i]->own.items);
+        gs_free(t->rows.items[i]->recent.items);
+    }
+    gs_free(t->rows.items);
+    gs_arena_fini(&t->arena);
+    gs_free(t);
+}
+
+/* ---- adding ---- */
+
+static bool
+has_key(const struct traffic *t, enum key k)
+{
+    if (k == SERVICE || k == NAMESPACE)
+        return !(t->options & TRAFFIC_ALL_SERVICES);
+    return (t->options & keys[k].option) == keys[k].option;
+}
+
+static int
+compare_keys(const struct row_key *a, const struct row_key *b)
+{
+    if (a->time_s != b->time_s)
+        return a->time_s > b->time_s ? 1 : -1;
+    for (unsigned k = 0; k < KEYS; k++) {
+        int order = gs_slice_cmp(a->texts[k], b->texts[k]);
+
+        if (order != 0)
+            return k == DIRECTION ? -order : order; /* outbound first */
+    }
+    return (a->port > b->port) - (a->port < b->port);
+}
+
+/* Beyond TRAFFIC_ROWS_MAX, requests are counted for the service STAT_OTHER. */
+static struct row *
+row_of(struct traffic *t, struct row_key key, bool is_other)
+{
+    const struct row_key other = { .texts = { GS_SLICE(STAT_OTHER) } };
+    struct row *r;
+    size_t at;
+
+    for (enum key k = 0; k < KEYS; k++) {
+        if (!has_key(t, k) || key.texts[k].len == 0)
+            key.texts[k] = GS_SLICE("");
+    }
+    key.port = t->options & TRAFFIC_ALL_SERVICES ? 0 : key.port;
+    key.time_s = t->options & TRAFFIC_BY_TIME ? key.time_s : 0;
+    at = GS_VEC_LOWER_BOUND(&t->rows, item, compare_keys(&(*item)->key, &key) < 0);
+    if (at < t->rows.count && compare_keys(&t->rows.items[at]->key, &key) == 0)
+        return t->rows.items[at];
+    if (t->rows.count >= TRAFFIC_ROWS_MAX && !is_other)
+        return row_of(t, other, true);
+    r = gs_arena_zalloc(&t->arena, sizeof(*r));
+    r->key = key;
+    for (unsigned k = 0; k < KEYS; k++)
+        r->key.texts[k] = gs_arena_copy(&t->arena, key.texts[k]);
+    *GS_VEC_INSERT(&t->rows, at) = r;
+    return r;
+}
+
+static void
+count_name(struct traffic *t, struct row *r, enum list which, struct gs_slice name, uint64_t count)
+{
+    __typeof__(&r->lists[0]) v = &r->lists[which];
+    size_t at;
+
+    if (count == 0)
+        return;
+    at = GS_VEC_LOWER_BOUND(v, item, gs_slice_cmp(gs_slice_str(item->name), name) < 0);
+    if (at < v->count && gs_slice_eq(gs_slice_str(v->items[at].name), name))
+        v->items[at].count += count;
+    else if (v->count >= NAMES_MAX && !gs_slice_eq(name, GS_SLICE(STAT_OTHER)))
+        count_name(t, r, which, GS_SLICE(STAT_OTHER), count);
+    else
+        *GS_VEC_INSERT(v, at) = (struct named_count){ gs_arena_strdup(&t->arena, name), count };
+}
+
+static struct row_key
+key_of(const struct traffic_input *in)
+{
+    const struct history_key *k = &in->sample->key;
+    const struct gs_slice *texts = k->texts;
+    bool has_subset = texts[HISTORY_SUBSET].len > 0 && k->direction != STAT_TARGET;
+
+    return (struct row_key){
+        { [SERVICE] = texts[HISTORY_SERVICE],
+          [NAMESPACE] = texts[HISTORY_NAMESPACE],
+          [SUBSET] = texts[HISTORY_SUBSET],
+          [VERSION] = texts[has_subset ? HISTORY_SUBSET : HISTORY_VERSION],
+          [PROVIDER] = texts[HISTORY_PROVIDER],
+          [MODEL] = texts[HISTORY_MODEL],
+          [DIRECTION] = gs_slice_str(stat_direction_text(k->direction)),
+          [CALLER] = texts[HISTORY_CALLER],
+          [CALLER_VERSION] = texts[HISTORY_CALLER_VERSION],
+          [NODE] = gs_slice_str(in->node) },
+        k->port,
+        in->time_s,
+    };
+}
+
+void
+traffic_add(struct traffic *t, const struct traffic_input *in)
+{
+    const struct sample *s = in->sample;
+    struct row *r = row_of(t, key_of(in), false);
+    uint64_t requests = tally_get(s->tally, TALLY_REQUESTS);
+
+    GS_ASSERT(!t->is_settled);
+    r->counts[ACTIVE] += s->active;
+    r->counts[OPEN] += s->open;
+    if (in->parts & TRAFFIC_RATES) {
+        tally_add(&r->recent, s->tally);
+        r->own_rps += in->seconds > 0 ? (double)requests / in->seconds : 0;
+    }
+    if (!(in->parts & TRAFFIC_COUNTS))
+        return;
+    tally_add(&r->own, s->tally);
+    count_name(t, r, CALLERS, s->key.texts[HISTORY_CALLER], requests);
+    count_name(t, r, MODELS, s->key.texts[HISTORY_MODEL],
+               tally_get(s->tally, TALLY_TOKENS + TOKENS_INPUT) +
+                   tally_get(s->tally, TALLY_TOKENS + TOKENS_OUTPUT));
+}
+
+static void
+count_reason(struct traffic *t, struct row *r, enum reason reason, uint64_t count)
+{
+    const struct reason_info *info = reason_info(reason);
+
+    if (t->options & TRAFFIC_DETAILED)
+        count_name(t, r, REASONS, gs_slice_str(info->name), count);
+    if (strcmp(info->flag, "-") != 0)
+        count_name(t, r, FLAGS, gs_slice_str(info->flag), count);
+    if (reason_grpc_equivalent(reason) > 0)
+        count_name(t, r, GRPC, gs_slice_str(info->name + strlen("grpc_")), count);
+}
+
+static void
+settle_names(struct traffic *t, struct row *r, const uint16_t reason_ids[REASON_COUNT])
+{
+    char code[16];
+
+    for (const struct tally_item *i = r->own.items; i && i < r->own.items + r->own.count; i++) {
+        if (i->id >= TALLY_RETRIES && i->id < TALLY_RETRIES + RETRY_CAUSES) {
+            r->counts[RETRIES] += i->count;
+            count_name(t, r, RETRIES_BY, gs_slice_str(retry_cause_text(i->id - TALLY_RETRIES)),
+                       i->count);
+        } else if (i->id >= TALLY_CODES && i->id < TALLY_REASONS) {
+            (void)snprintf(code, sizeof(code), "%d", i->id - TALLY_CODES);
+            count_name(t, r, CODES, gs_slice_str(code), i->count);
+        }
+        for (enum reason k = 0; i->id >= TALLY_REASONS && k < REASON_COUNT; k++) {
+            if (reason_ids[k] == i->id)
+                count_reason(t, r, k, i->count);
+        }
+    }
+}
+
+static void
+settle_counts(struct row *r)
+{
+    bool is_recent;
+
+    for (enum count k = 0; k < COUNTS; k++)
+        r->counts[k] += counts[k].id == DERIVED ? 0 : tally_get(&r->own, (unsigned)counts[k].id);
+    r->counts[RECENT] = tally_get(&r->recent, TALLY_REQUESTS);
+    r->counts[RECENT_FAILED] =
+        tally_get(&r->recent, TALLY_FAILED) + tally_get(&r->recent, TALLY_CANCELLED);
+    r->counts[MILLI_RPS] = (uint64_t)(r->own_rps * 1000 + 0.5);
+    is_recent = r->counts[RECENT] > 0 && r->counts[OPEN] == 0;
+    r->counts[PLAINTEXT] = tally_get(is_recent ? &r->recent : &r->own, TALLY_PLAINTEXT);
+    if (r->counts[PLAINTEXT] == 0)
+        r->counts[SECURED] = r->counts[REQUESTS] + r->counts[OPEN];
+}
+
+/* Ends the adding of this node's requests. */
+static void
+settle(struct traffic *t)
+{
+    uint16_t reason_ids[REASON_COUNT];
+
+    if (t->is_settled)
+        return;
+    t->is_settled = true;
+    for (enum reason k = 0; k < REASON_COUNT; k++)
+        reason_ids[k] = (uint16_t)tally_id_of(k);
+    for (size_t i = 0; i < t->rows.count; i++) {
+        settle_names(t, t->rows.items[i], reason_ids);
+        settle_counts(t->rows.items[i]);
+    }
+}
+
+static struct gs_slice
+text_of(const struct tree *t)
+{
+    return t && t->kind == TREE_SCALAR ? t->text : GS_SLICE("");
+}
+
+static uint64_t
+number_of(struct gs_slice text, uint64_t limit)
+{
+    uint64_t n;
+
+    return gs_slice_to_u64(text, &n) && n < limit ? n : 0;
+}
+
+void
+traffic_merge(struct traffic *t, const struct tree *row)
+{
+    const uint64_t limit = UINT64_C(1) << 48;
+    struct row_key key = { .port = number_of(text_of(tree_find(row, "port")), limit),
+                           .time_s = number_of(text_of(tree_find(row, "time")), limit) };
+    struct row *r;
+
+    settle(t);
+    for (unsigned k = 0; k < KEYS; k++)
+        key.texts[k] = text_of(tree_find(row, keys[k].name));
+    r = row_of(t, key, false);
+    for (unsigned k = 0; k < COUNTS; k++)
+        r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)), limit);
+    for (enum list k = 0; k < LISTS; k++) {
+        const struct tree *map = tree_find(row, list_names[k]);
+
+        for (size_t i = 0; map && map->kind == TREE_MAP && i < map->count; i++)
+            count_name(t, r, k, map->pairs[i].key, number_of(text_of(map->pairs[i].value), limit));
+    }
+    for (size_t k = 0; k < GS_COUNT(times); k++) {
+        struct gs_slice rest = text_of(tree_find(row, times[k].name)), index, count;
+
+        while (gs_slice_cut(&rest, ':', &index) && gs_slice_cut(&rest, ',', &count))
+            tally_put(&r->recent, times[k].id + (unsigned)number_of(index, HIST_BUCKETS),
+                      number_of(count, limit));
+    }
+}
+
+/* ---- writing ---- */
+
+/* "INDEX:COUNT," for each bucket that is not empty. */
+static void
+write_histograms(const struct row *r, struct json_out *j)
+{
+    struct gs_buf text;
+
+    gs_buf_init(&text, HIST_BUCKETS * 32);
+    for (size_t k = 0; k < GS_COUNT(times); k++) {
+        gs_buf_clear(&text);
+        for (size_t i = 0; i < r->recent.count; i++) {
+            unsigned index = r->recent.items[i].id - times[k].id;
+
+            if (index < HIST_BUCKETS)
+                (void)gs_buf_printf(&text, "%u:%" PRIu64 ",", index, r->recent.items[i].count);
+        }
+        if (text.len > 0)
+            json_kslice(j, times[k].name, gs_buf_slice(&text));
+    }
+    gs_buf_fini(&text);
+}
+
+static void
+write_quantiles(const struct row *r, struct json_out *j)
+{
+    static const unsigned percents[] = { 50, 95, 99 };
+    char name[32];
+
+    for (size_t k = 0; k < GS_COUNT(times); k++) {
+        struct gs_hist_sum h = { .count = 0 };
+
+        tally_histogram(&r->recent, times[k].id, &h);
+        if (h.count == 0 && times[k].id == TALLY_FIRST_TOKEN)
+            continue;
+        for (size_t i = 0; i < GS_COUNT(percents); i++) {
+            (void)snprintf(name, sizeof(name), "%sp%u_ms", times[k].prefix, percents[i]);
+            json_kdouble(j, name, (double)gs_hist_quantile_us(&h, percents[i] / 100.0) / 1000);
+        }
+    }
+}
+
+static void
+write_rates(const struct row *r, struct json_out *j)
+{
+    /* Without recent requests, all count. Otherwise an outage would end as 100 % success. */
+    bool is_idle = r->counts[RECENT] == 0;
+    double all = (double)r->counts[is_idle ? REQUESTS : RECENT];
+    uint64_t bad = is_idle ? r->counts[FAILED] + r->counts[CANCELLED] : r->counts[RECENT_FAILED];
+
+    json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
+    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")))
+        json_kbool(j, "secured",
+                   r->counts[PLAINTEXT] == 0 &&
+                       r->counts[SECURED] == r->counts[REQUESTS] + r->counts[OPEN]);
+    if (r->counts[CONNECTIONS] > r->counts[OPEN])
+        json_kdouble(j, "connection_mean_ms",
+                     (double)r->counts[CLOSED_MS] /
+                         (double)(r->counts[CONNECTIONS] - r->counts[OPEN]));
+    json_kdouble(j, "success_rate", all > 0 ? 1 - (double)bad / all : 1);
+    write_quantiles(r, j);
+}
+
+static void
+write_row(const struct traffic *t, const struct row *r, struct json_out *j)
+{
+    bool for_node = t->options & TRAFFIC_FOR_NODE;
+    unsigned shown = ALWAYS | (t->options & TRAFFIC_DETAILED ? IN_DETAIL : 0) |
+                     (r->counts[CONNECTIONS] + r->counts[OPEN] > 0 ? FOR_TCP : 0);
+
+    json_obj(j);
+    if (t->options & TRAFFIC_BY_TIME)
+        json_ku64(j, "time", r->key.time_s);
+    for (enum key k = 0; k < KEYS; k++) {
+        if (has_key(t, k))
+            json_kslice(j, keys[k].name, r->key.texts[k]);
+    }
+    if (has_key(t, SERVICE))
+        json_ku64(j, "port", r->key.port);
+    for (unsigned k = 0; k < COUNTS; k++) {
+        if (for_node ? r->counts[k] > 0 : (counts[k].shown & shown) != 0)
+            json_ku64(j, counts[k].name, r->counts[k]);
+    }
+    if (for_node)
+        write_histograms(r, j);
+    else
+        write_rates(r, j);
+    for (unsigned k = 0; k < LISTS; k++) {
+        if (r->lists[k].count == 0 && (for_node || (k == REASONS && !(shown & IN_DETAIL))))
+            continue;
+        json_key(j, list_names[k]);
+        json_obj(j);
+        for (size_t i = 0; i < r->lists[k].count; i++)
+            json_ku64(j, r->lists[k].items[i].name, r->lists[k].items[i].count);
+        json_obj_end(j);
+    }
+    json_obj_end(j);
+}
+
+static int
+compare_rates(const void *x, const void *y)
+{
+    const struct row *a = *(const struct row *const *)x, *b = *(const struct row *const *)y;
+
+    if (a->counts[MILLI_RPS] == b->counts[MILLI_RPS])
+        return compare_keys(&a->key, &b->key);
+    return a->counts[MILLI_RPS] > b->counts[MILLI_RPS] ? -1 : 1;
+}
+
+void
+traffic_write(struct traffic *t, struct json_out *j)
+{
+    settle(t);
+    if ((t->options & TRAFFIC_BUSIEST_FIRST) && t->rows.count > 0)
+        qsort(t->rows.items, t->rows.count, sizeof(struct row *), compare_rates);
+    for (size_t i = 0; i < t->rows.count; i++)
+        write_row(t, t->rows.items[i], j);
+}

@@ -1,0 +1,48 @@
+/* traffic.h - adds up tallies over callers, versions, steps and nodes, for stat, edges, top and the
+ * dashboard. Nodes send histograms, because quantiles cannot be added. Control thread. */
+#pragma once
+
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/tree.h>
+
+#include "mesh/history/sampler.h"
+
+enum traffic_option { /* nodes send these numbers */
+                      /* Rows are per service, port and direction, and per each of these that is set. */
+                      TRAFFIC_BY_SUBSET = 1 << 0,
+                      TRAFFIC_BY_CALLER = 1 << 1,
+                      TRAFFIC_BY_NODE = 1 << 2,
+                      TRAFFIC_BY_VERSION = 1
+                                           << 3, /* the subset, or else the label of the instance */
+                      TRAFFIC_BY_CALLER_VERSION = 1 << 4,
+                      TRAFFIC_BY_PROVIDER = 1 << 5,
+                      TRAFFIC_BY_MODEL = 1 << 6,
+                      TRAFFIC_BY_TIME = 1 << 7,
+                      TRAFFIC_ALL_SERVICES = 1 << 8,  /* one row for all services and ports */
+                      TRAFFIC_BUSIEST_FIRST = 1 << 9, /* instead of by name */
+                      TRAFFIC_DETAILED = 1 << 10,     /* with bytes, first attempts and reasons */
+                      TRAFFIC_FOR_NODE = 1 << 11,     /* write what traffic_merge() needs */
+};
+
+enum traffic_part { /* the figures of a row that a tally adds to */
+                    TRAFFIC_COUNTS = 1,
+                    TRAFFIC_RATES = 2, /* also the success rate and the quantiles */
+};
+
+struct traffic_input { /* requests of this node */
+    const char *node;
+    const struct sample *sample;
+    unsigned parts;  /* enum traffic_part */
+    double seconds;  /* TRAFFIC_RATES: the length of the row's period */
+    uint64_t time_s; /* TRAFFIC_BY_TIME */
+};
+
+struct traffic;
+
+struct traffic *traffic_new(unsigned options);
+void traffic_free(struct traffic *t);
+void traffic_add(struct traffic *t,
+                 const struct traffic_input *in); /* before any traffic_merge() */
+/* Add a row that another node has written. Members that are missing or malformed count as 0. */
+void traffic_merge(struct traffic *t, const struct tree *row);
+void traffic_write(struct traffic *t, struct json_out *j); /* into an open list; the last call */

@@ -1,0 +1,335 @@
+/* test_history.c - tallies, steps, the memory cap, examples, frames and periods. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "mesh/history/examples.h"
+#include "mesh/history/frames.h"
+#include "mesh/history/period.h"
+
+#define START_S UINT64_C(1800000000) /* a multiple of 5 minutes */
+#define PLENTY (64u << 20)
+
+static void
+add(struct history *h, uint64_t time_s, const char *service, const char *version, uint64_t requests,
+    uint64_t failed)
+{
+    struct history_key key = { .port = 80, .is_weighted = version[0] };
+    struct tally t = { 0 };
+
+    key.texts[HISTORY_SERVICE] = gs_slice_str(service);
+    key.texts[HISTORY_SUBSET] = gs_slice_str(version);
+    key.texts[HISTORY_CALLER] = GS_SLICE("default/caller");
+    for (unsigned i = 0; i < 20; i++)
+        tally_put(&t, TALLY_LATENCY + 60 + i, requests);
+    tally_put(&t, TALLY_FAILED, failed);
+    tally_put(&t, TALLY_REQUESTS, requests);
+    history_add(h, time_s, &key, &t);
+    gs_free(t.items);
+}
+
+struct sum {
+    const char *service, *version; /* NULL: any */
+    uint64_t requests, entries, oldest_s;
+};
+
+static void
+add_to_sum(void *arg, const struct history_entry *e)
+{
+    struct sum *s = arg;
+    struct tally t = { 0 };
+
+    if ((s->service && !gs_slice_eq(e->key->texts[HISTORY_SERVICE], gs_slice_str(s->service))) ||
+        (s->version && !gs_slice_eq(e->key->texts[HISTORY_SUBSET], gs_slice_str(s->version))))
+        return;
+    assert_true(tally_decode(&t, e->tally));
+    s->requests += tally_get(&t, TALLY_REQUESTS);
+    s->oldest_s = s->entries++ == 0 ? e->time_s : s->oldest_s;
+    gs_free(t.items);
+}
+
+static struct sum
+sum_of(const struct history *h, const char *service, const char *version, uint64_t since_s)
+{
+    struct sum s = { service, version };
+
+    history_each(h, since_s, UINT64_MAX, add_to_sum, &s);
+    return s;
+}
+
+static void
+reasons_have_distinct_ids_that_never_change(void **state)
+{
+    (void)state;
+    for (enum reason a = 0; a < REASON_COUNT; a++) {
+        for (enum reason b = 0; b < a; b++)
+            assert_int_not_equal(tally_id_of(a), tally_id_of(b));
+    }
+    assert_int_equal(tally_id_of(REASON_NO_ENDPOINT), 0x239e);
+}
+
+static void
+a_bucket_may_wrap_around(void **state)
+{
+    struct tally now = { 0 }, before = { 0 };
+
+    (void)state;
+    tally_put(&before, TALLY_LATENCY, UINT32_MAX - 1);
+    tally_put(&before, TALLY_FAILED, 7);
+    tally_put(&now, TALLY_LATENCY, 3);
+    tally_put(&now, TALLY_FAILED, 7);
+    tally_subtract(&now, &before);
+    assert_int_equal(now.count, 1);
+    assert_int_equal(tally_get(&now, TALLY_LATENCY), 5);
+    gs_free(now.items);
+    gs_free(before.items);
+}
+
+static void
+an_hour_is_fine_and_a_day_is_coarse(void **state)
+{
+    const uint64_t end_s = START_S + 30 * 3600;
+    struct history *h = history_new();
+    struct sum day;
+
+    (void)state;
+    add(h, START_S, "removed", "", 1, 0);
+    for (uint64_t t = START_S; t < end_s; t += 10) {
+        add(h, t, "web", "", 1, 0);
+        add(h, t + 9, "web", "", 2, 0);
+        history_tick(h, t + 10, PLENTY);
+    }
+    assert_int_equal(sum_of(h, "web", NULL, end_s - 3600).entries, 360);
+    day = sum_of(h, "web", NULL, end_s - 86400);
+    assert_int_equal(day.requests, 3 * 8640);
+    assert_int_equal(day.entries, 390 + 275); /* the fine steps cover up to 65 minutes */
+    assert_int_equal(sum_of(h, "web", NULL, 0).oldest_s, end_s - 86400 - 300);
+    assert_int_equal(history_usage(h).series, 1);
+    assert_int_equal(history_usage(h).merged_s, 0);
+    history_free(h);
+}
+
+static void
+the_quietest_series_are_merged_but_no_version_of_a_split(void **state)
+{
+    const size_t cap = 256u << 10;
+    const uint64_t steps = 200, end_s = START_S + steps * 10;
+    struct history *h = history_new();
+    char name[16];
+
+    (void)state;
+    for (uint64_t t = START_S; t < end_s; t += 10) {
+        for (int i = 0; i < 100; i++) {
+            (void)snprintf(name, sizeof(name), "quiet%d", i);
+            add(h, t, name, "", 2, 0);
+        }
+        add(h, t, "busy", "", 1000, 0);
+        add(h, t, "failing", "", 1, 1);
+        add(h, t, "split", "v1", 1, 0);
+        add(h, t, "split", "v2", 1, 0);
+        history_tick(h, t + 10, cap);
+        assert_in_range(history_usage(h).bytes, 0, cap);
+    }
+    assert_int_equal(sum_of(h, NULL, NULL, 0).requests, steps * 1203);
+    assert_int_equal(sum_of(h, "busy", NULL, 0).requests, steps * 1000);
+    assert_int_equal(sum_of(h, "failing", NULL, 0).requests, steps);
+    assert_int_equal(sum_of(h, "split", "v2", 0).requests, steps);
+    assert_true(sum_of(h, "other", NULL, 0).requests > 0);
+    assert_int_equal(sum_of(h, "other", NULL, end_s - 70).requests, 0);
+    assert_int_equal(history_usage(h).dropped_s, 0);
+    history_free(h);
+}
+
+static void
+if_merging_is_not_enough_the_oldest_steps_go(void **state)
+{
+    struct history *h = history_new();
+
+    (void)state;
+    for (uint64_t t = START_S; t < START_S + 3000; t += 10) {
+        add(h, t, "split", "v1", 1, 0);
+        add(h, t, "split", "v2", 1, 0);
+        history_tick(h, t + 10, 16384);
+        assert_in_range(history_usage(h).bytes, 0, 16384);
+    }
+    assert_true(history_usage(h).dropped_s > 0);
+    assert_true(sum_of(h, NULL, NULL, 0).oldest_s > START_S);
+    assert_int_equal(sum_of(h, "split", "v2", START_S + 2800).requests, 20);
+    history_free(h);
+}
+
+/* ---- examples ---- */
+
+static void
+add_example(struct examples *e, uint64_t time_ms, uint64_t kind, const char *service)
+{
+    char json[600];
+
+    memset(json, ' ', sizeof(json));
+    json[0] = '{';
+    json[sizeof(json) - 1] = '}';
+    examples_add(e,
+                 &(struct proxy_request){ time_ms, kind, true, GS_SLICE("id"), GS_SLICE("default"),
+                                          gs_slice_str(service), gs_slice(json, sizeof(json)) },
+                 false);
+}
+
+static size_t
+count_examples(const struct examples *e, const char *service, uint64_t since_ms, uint64_t until_ms)
+{
+    struct gs_buf out;
+    struct json_out j;
+    size_t count;
+
+    gs_buf_init(&out, PLENTY);
+    json_init(&j, &out);
+    json_arr(&j);
+    examples_write(
+        e, &(struct examples_filter){ since_ms, until_ms, .service = gs_slice_str(service) }, &j);
+    count = out.len / 600;
+    gs_buf_fini(&out);
+    return count;
+}
+
+static void
+count_one(void *count, const struct proxy_request *r)
+{
+    (void)r;
+    ++*(size_t *)count;
+}
+
+static void
+a_flood_leaves_earlier_failures(void **state)
+{
+    const uint64_t start_ms = START_S * 1000, end_ms = start_ms + 1200000;
+    struct examples *e = examples_new();
+    size_t count = 0;
+
+    (void)state;
+    add_example(e, start_ms, 1, "rare");
+    for (uint64_t t = start_ms; t < end_ms; t += 40) {
+        add_example(e, t, 2, "flood");
+        if (t % 10000 == 0)
+            examples_tick(e, t);
+    }
+    examples_tick(e, end_ms);
+    assert_int_equal(count_examples(e, "rare", 0, UINT64_MAX), 1);
+    assert_int_equal(count_examples(e, "flood", end_ms - 40 * 256, UINT64_MAX), 256);
+    for (uint64_t t = start_ms; t < end_ms; t += 60000)
+        assert_true(count_examples(e, "flood", t, t + 60000) > 0);
+    examples_save(e, EXAMPLES_SAMPLE, count_one, &count);
+    assert_int_equal(count, 1 + 4);
+    examples_save(e, EXAMPLES_UNSAVED, count_one, &count);
+    assert_in_range(count, 256, EXAMPLES_BYTES_MAX / 600);
+    examples_tick(e, end_ms + 86401000);
+    assert_int_equal(count_examples(e, "", 0, UINT64_MAX), 0);
+    examples_free(e);
+}
+
+/* ---- frames ---- */
+
+static void
+on_entry(void *h, uint64_t time_s, const struct history_key *key, const struct tally *t)
+{
+    history_add(h, time_s, key, t);
+}
+
+static void
+a_torn_file_keeps_its_whole_frames(void **state)
+{
+    struct history *h = history_new();
+    struct gs_buf file;
+    size_t wholes = 0;
+
+    (void)state;
+    add(h, START_S, "web", "v1", 3, 0);
+    add(h, START_S + 10, "web", "v1", 4, 0);
+    gs_buf_init(&file, PLENTY);
+    frames_put_history(&file, h);
+    for (size_t len = 1; len <= file.len; len++) {
+        struct history *read = history_new();
+
+        wholes += frames_read(gs_slice(file.ptr, len), &(struct frames_sink){ on_entry }, read);
+        assert_int_equal(sum_of(read, "web", "v1", 0).requests, wholes == 2 ? 7 : 3 * wholes);
+        history_free(read);
+    }
+    assert_int_equal(wholes, 2);
+    file.ptr[20] ^= 1;
+    assert_false(frames_read(gs_buf_slice(&file), &(struct frames_sink){ NULL }, NULL));
+    gs_buf_fini(&file);
+    history_free(h);
+}
+
+/* ---- periods ---- */
+
+static void
+times_are_read(void **state)
+{
+    static const struct {
+        const char *text;
+        uint64_t ms; /* 0: refused */
+    } rows[] = {
+        { "20m", (START_S - 1200) * 1000 },
+        { "1h30m", (START_S - 5400) * 1000 },
+        { "1799999999.5", START_S * 1000 - 500 },
+        { "2027-01-15T08:00:00Z", START_S * 1000 },
+        { "2027-01-15T08:00:00.25Z", START_S * 1000 + 250 },
+        { "2027-01-15 09:00+01:00", START_S * 1000 },
+        { "20" },
+        { "" },
+        { "yesterday" },
+        { "nan" },
+        { "2027-01-15" },
+        { "2027-01-15T08:00:00Zx" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        uint64_t ms = 0;
+
+        assert_int_equal(period_read_time(gs_slice_str(rows[i].text), START_S * 1000, &ms),
+                         rows[i].ms > 0);
+        assert_int_equal(ms, rows[i].ms);
+    }
+}
+
+static void
+periods_are_whole_steps(void **state)
+{
+    const uint64_t now_ms = START_S * 1000 + 4000;
+    uint64_t step_s = 0;
+    struct period p =
+        period_widen((struct period){ now_ms - 1200000, now_ms - 600000 }, now_ms, &step_s);
+
+    (void)state;
+    assert_int_equal(p.since_ms, (START_S - 1200) * 1000);
+    assert_int_equal(p.until_ms, (START_S - 590) * 1000);
+    step_s = 60;
+    p = period_widen((struct period){ now_ms - 7100000, UINT64_MAX }, now_ms, &step_s);
+    assert_int_equal(step_s, 300);
+    assert_int_equal(p.since_ms, (START_S - 7200) * 1000);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(reasons_have_distinct_ids_that_never_change),
+        cmocka_unit_test(a_bucket_may_wrap_around),
+        cmocka_unit_test(an_hour_is_fine_and_a_day_is_coarse),
+        cmocka_unit_test(the_quietest_series_are_merged_but_no_version_of_a_split),
+        cmocka_unit_test(if_merging_is_not_enough_the_oldest_steps_go),
+        cmocka_unit_test(a_flood_leaves_earlier_failures),
+        cmocka_unit_test(a_torn_file_keeps_its_whole_frames),
+        cmocka_unit_test(times_are_read),
+        cmocka_unit_test(periods_are_whole_steps),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
