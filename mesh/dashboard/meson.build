@@ -1,6 +1,30 @@
 # The files of the dashboard, which embed.py puts into the binary.
 page = files(
+    'page/api.js',
+    'page/attempts.js',
+    'page/charts.js',
+    'page/dom.js',
+    'page/events.js',
+    'page/format.js',
+    'page/graph.js',
+    'page/icon.svg',
     'page/index.html',
+    'page/layout.js',
+    'page/main.js',
+    'page/nodes.js',
+    'page/policy.js',
+    'page/requests.js',
+    'page/route.js',
+    'page/service.js',
+    'page/services.js',
+    'page/shapes.js',
+    'page/split.js',
+    'page/style.css',
+    'page/timeline.js',
+    'page/topology.js',
+    'page/traffic.js',
+    'page/viewport.js',
+    'page/widgets.js',
 )
 
 # Debian's libraries. `./run setup` unpacks dagre below the second folder, because its package

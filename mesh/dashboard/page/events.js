@@ -1,0 +1,57 @@
+// Events of all nodes, as sentences.
+
+import { h } from './dom.js';
+import { clock, duration, list } from './format.js';
+import { status, table } from './widgets.js';
+
+const SAME_WITHIN_S = 5; // nodes log one event at slightly different times
+const HIDDEN = new Set(['record.arrived', 'member.update', 'gossip.address', 'note.arrived']);
+
+const KNOWN = new Map(Object.entries({
+  'member.up': (e) => ['ok', `Node ${e.name} is alive`],
+  'member.suspect': (e) => ['degraded', `Node ${e.name} does not respond`],
+  'member.down': (e) => ['failing', `Node ${e.name} is dead`],
+  'member.left': (e) => ['idle', `Node ${e.name} left the mesh`],
+  'node.started': (e) => ['idle', `Node ${e.at} started`],
+  'history.began': (e) => ['idle', `The history of ${e.at} begins here`],
+  'config.reloaded': (e) => ['idle', `Node ${e.at} reloaded its configuration`],
+  'takeover.done': (e) => ['idle', `A new process took over on ${e.at}`],
+  'identity.enforced': () => ['idle', 'Mutual TLS is required'],
+  'keys.rotated': (e) => ['idle', `The mesh key was rotated on ${e.by}`],
+  'policy.arrived': (e) => ['idle', `${e.kind} ${e.ns}/${e.name} was changed on ${e.origin}`],
+  'policy.conflict': (e) => ['degraded', `${e.key} was changed on two nodes at once`],
+  'endpoint.ejected': (e) => ['failing', `${e.address} of ${e.service} was ejected for ${duration(Math.round(e.for_ms / 1000) * 1000)}`],
+  'endpoint.readmitted': (e) => ['ok', `${e.address} of ${e.service} was re-admitted`],
+}));
+
+function describe(event) {
+  const { time, at, event: name, ...fields } = event;
+  const details = Object.entries(fields).map(([key, value]) => `${key}=${value}`);
+  return KNOWN.get(name)?.(event) ?? [/failed|rejected|not_/.test(name) ? 'degraded' : 'idle', [name, ...details].join(' ')];
+}
+
+// Returns the events, newest first. One that several nodes logged appears once, with their names.
+export function mergeEvents(events) {
+  const merged = [];
+  const latest = new Map();
+  for (const event of events.filter((e) => !HIDDEN.has(e.event)).sort((a, b) => a.time - b.time)) {
+    const [level, text] = describe(event);
+    const key = `${text} ${event.version}`;
+    const same = latest.get(key);
+    if (same && (event.event === 'policy.arrived' || event.time - same.time < SAME_WITHIN_S)) {
+      same.nodes.add(event.at);
+    } else {
+      merged.push({ ...event, level, text, nodes: new Set([event.at]) });
+      latest.set(key, merged.at(-1));
+    }
+  }
+  return merged.reverse();
+}
+
+export function eventTable(events) {
+  return table([
+    { title: 'Time', class: 'tight', cell: (e) => h('time', clock(e.time)) },
+    { title: 'Event', cell: (e) => status(e.level, e.text) },
+    { title: 'Logged by', class: 'muted', cell: (e) => list([...e.nodes].sort(), 3) },
+  ], events);
+}

@@ -1,0 +1,189 @@
+// The graph: who calls whom, and where requests fail.
+
+import { Feed, catalog, members } from './api.js';
+import { h, patch, svg } from './dom.js';
+import { command, count, rate } from './format.js';
+import { Layout } from './layout.js';
+import { here, link, periodOptions, route, serviceLink } from './route.js';
+import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure } from './shapes.js';
+import { Topology, neighbourhood } from './topology.js';
+import { byHealth, figures, groupBy, isTrouble, services, success, sum } from './traffic.js';
+import { Viewport } from './viewport.js';
+import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
+  from './widgets.js';
+
+const DETAILED_MAX = 40; // boxes with figures; a larger graph has only names
+const BOXES_MAX = 300; // a larger mesh is shown by namespace
+const PROBLEMS_SHOWN = 4;
+const ASPECT = 2.4; // of the window that the layout aims for; constant, so resizing moves nothing
+
+const isLarge = () => services().size > BOXES_MAX;
+
+function problemsOf(boxes) {
+  return boxes.filter((b) => isTrouble(b.health)).sort((a, b) => byHealth(a.health, b.health));
+}
+
+// The line above the graph: the worst problems, or else the totals.
+function headline(boxes) {
+  const problems = problemsOf(boxes);
+  const own = boxes.filter((b) => b.kind === 'service');
+  const total = sum(own.map((b) => b.row).filter(Boolean));
+  if (problems.length === 0) {
+    return h('p.calm', total
+      ? [status('ok', 'No problems'), `${count(own.length, 'service')} · ${rate(total.rps)} · ${success(total)} success`]
+      : [status('idle', `No requests ${periodText()}`), 'Edges appear when applications call services through a node.']);
+  }
+  const more = problems.length - PROBLEMS_SHOWN;
+  return [
+    problems.slice(0, PROBLEMS_SHOWN).map((b) => h('a.problem',
+      { class: b.health.level, href: serviceLink(b), 'data-key': b.id },
+      icon(b.health.level), h('strong', b.title ?? b.name), b.health.text)),
+    more > 0 && h('a.more', { href: link(['services'], { ns: route.params.ns }) }, `${more} more`),
+  ];
+}
+
+function namespaceTiles(boxes) {
+  const tiles = [...groupBy(boxes.filter((b) => b.kind === 'service'), (b) => b.namespace)]
+    .map(([name, all]) => ({ name, all, problems: problemsOf(all), row: sum(all.map((b) => b.row).filter(Boolean)) }))
+    .map((t) => ({ ...t, level: t.problems[0]?.health.level ?? (t.row ? 'ok' : 'idle') }));
+  return h('div.tiles', tiles.sort(byHealth).map((t) => h('a.tile',
+    { class: t.level, href: here({ ns: t.name }), 'data-key': t.name },
+    status(t.level, t.name),
+    h('span', `${count(t.all.length, 'service')} · ${t.row ? rate(t.row.rps) : 'idle'}`),
+    h('span.result', t.problems.length > 0 ? count(t.problems.length, 'problem') : t.row && `${success(t.row)} success`))));
+}
+
+// Returns the part of the mesh to draw, and a note if that is not what the filters ask for.
+function select(mesh) {
+  const { ns, q } = route.params;
+  const inside = (b) => !ns || b.namespace === ns;
+  const graph = ns ? neighbourhood(mesh, inside) : mesh;
+  if (ns ? graph.boxes.length <= BOXES_MAX : !isLarge()) return { graph };
+  if (!ns && !q) return { note: `The mesh has ${count(services().size, 'service')}. Select a namespace, or search.` };
+  const rank = (a, b) => byHealth(a.health, b.health) || (a.id < b.id ? -1 : 1);
+  const found = graph.boxes.filter((b) => inside(b) && matchesSearch(b.name)).sort(rank);
+  const first = new Set(found.slice(0, DETAILED_MAX));
+  const near = neighbourhood(graph, (b) => first.has(b));
+  const kept = new Set([...first, ...near.boxes.slice(0, BOXES_MAX - first.size)]);
+  return {
+    graph: { boxes: near.boxes.filter((b) => kept.has(b)), edges: near.edges.filter((e) => kept.has(e.from) && kept.has(e.to)) },
+    note: `Showing ${first.size} of ${count(found.length, q ? 'match' : 'service', q && 'matches')} and their neighbours. Search to see others.`,
+  };
+}
+
+function legend(detailed) {
+  return h('div.legend',
+    status('failing', '5% or more failed'), status('degraded', 'degraded'),
+    detailed ? [h('span.status', icon('lock'), 'mutual TLS'), h('span', 'Edges: rate, success · p95 latency')]
+      : h('span', 'Select a namespace or a service to see its figures'));
+}
+
+export function graphView() {
+  const questions = (namespace) => [
+    figures({ namespace, by: 'caller' }),
+    figures({ namespace, by: 'version' }),
+    figures({ namespace, by: 'provider', direction: 'target' }),
+  ];
+  // In a large mesh, only the selected namespace is polled every second.
+  const narrow = () => isLarge() && route.params.ns;
+  const whole = new Feed(1000, () => catalog.data && questions());
+  const part = new Feed(1000, () => catalog.data && narrow() && questions(route.params.ns));
+  const topology = new Topology();
+  const layout = new Layout();
+  const viewport = new Viewport();
+  const [toolbar, overlay, controls] = [h('div.toolbar'), h('div.overlay'), h('div.controls')];
+  let drawnFrom = [];
+  let drawnFilter = null;
+
+  function rows() {
+    const ns = narrow() && part.current && route.params.ns;
+    const [callers, versions, providers] = whole.data.map(({ history }, i) => (ns
+      ? [...history.filter((row) => row.namespace !== ns), ...part.data[i].history] : history));
+    return { callers, versions, providers };
+  }
+
+  function drawCanvas(graph, detailed) {
+    const { ns, q } = route.params;
+    const label = detailed ? labelSize() : null;
+    const byNamespace = !detailed && !ns && new Set(graph.boxes.map((b) => b.namespace)).size > 1;
+    for (const box of graph.boxes) {
+      if (byNamespace) box.title = box.name;
+      measure(box, detailed);
+    }
+    const plan = layout.place(graph, { label, byNamespace, aspect: ASPECT });
+    const incomplete = whole.data[0].missing.length > 0 || members.data?.members.some((m) => m.state === 'dead');
+    const silence = incomplete ? 'no data' : 'idle';
+    const found = new Set(graph.boxes.filter((b) => matchesSearch(b.name)));
+    viewport.resize(plan);
+    if (drawnFilter !== `${ns} ${q}`) viewport.fit(q && !detailed && around([...found], plan));
+    drawnFilter = `${ns} ${q}`;
+    viewport.element.classList.toggle('compact', !detailed);
+    patch(viewport.content,
+      svg('g', plan.frames.map(drawFrame)),
+      svg('g', graph.edges.filter((e) => e.from !== e.to).map((e) => drawEdge(e, plan,
+        { label, silence, faded: !found.has(e.from) && !found.has(e.to) }))),
+      svg('g', graph.boxes.map((b) => drawBox(b, plan.boxes.get(b.id), { detailed, silence, faded: !found.has(b) }))),
+      svg('g', !detailed && problemsOf(graph.boxes).map((b) => drawMark(b, plan.boxes.get(b.id), viewport.scale))));
+    return found.size;
+  }
+
+  function draw(root) {
+    if (!toolbar.isConnected) root.replaceChildren(toolbar, h('div.stage', viewport.element, overlay), controls);
+    whole.everyMs = narrow() ? 15000 : isLarge() ? 3000 : 1000;
+    const from = [whole.data, part.data, catalog.data, location.hash, viewport.scale, innerWidth, root.clientHeight];
+    if (from.every((value, i) => value === drawnFrom[i])) return;
+    drawnFrom = from;
+
+    const { ns, q } = route.params;
+    const mesh = whole.data && topology.build(rows());
+    const home = ns ?? mainNamespace(mesh?.boxes ?? []);
+    for (const b of mesh?.boxes ?? []) {
+      b.title = b.namespace === home || b.isNode || b.kind === 'provider' ? b.name : `${b.name}.${b.namespace}`;
+    }
+    patch(toolbar,
+      h('div.headline', mesh && headline(mesh.boxes.filter((b) => !ns || b.namespace === ns))),
+      searchBox('Find a service'), namespaceChoice());
+    const { graph, note } = mesh ? select(mesh) : {};
+    const detailed = graph?.boxes.length <= DETAILED_MAX;
+    const visible = graph?.boxes.length > 0;
+    const button = (text, label, onclick) => h('button', { 'aria-label': label, onclick }, text);
+    viewport.element.classList.toggle('hidden', !visible);
+    patch(overlay, !mesh ? loading() : !graph ? namespaceTiles(mesh.boxes) : !visible && nothingToShow());
+    const found = visible ? drawCanvas(graph, detailed) : patch(viewport.content);
+    patch(controls, visible && legend(detailed), h('span.note', q && found === 0 ? `No service matches “${q}”.` : note),
+      visible && h('div.group',
+        button('−', 'Zoom out', () => viewport.zoom(1 / 1.3)),
+        button('+', 'Zoom in', () => viewport.zoom(1.3)),
+        button('Fit', 'Fit the graph to the window', () => viewport.fit())));
+  }
+
+  return { draw, command: () => command('edges', route.params.ns && ['-n', route.params.ns], periodOptions()) };
+}
+
+// Names need no namespace if the mesh has only one.
+function mainNamespace(boxes) {
+  const all = new Set(boxes.map((b) => b.namespace));
+  return all.size === 1 ? [...all][0] : 'default';
+}
+
+// The rectangle around these boxes, or null.
+function around(boxes, plan) {
+  if (boxes.length === 0) return null;
+  const places = boxes.map((b) => ({ ...b, ...plan.boxes.get(b.id) }));
+  const [x, y] = [Math.min(...places.map((p) => p.x)), Math.min(...places.map((p) => p.y))];
+  return {
+    x, y,
+    width: Math.max(...places.map((p) => p.x + p.width)) - x,
+    height: Math.max(...places.map((p) => p.y + p.height)) - y,
+  };
+}
+
+function nothingToShow() {
+  const { ns, q } = route.params;
+  if (services().size === 0) {
+    return empty('The mesh has no services yet', 'Add one under ', h('code', 'services'),
+      ' in the configuration of a node, or with ', h('code', 'gossamer register'), '.');
+  }
+  return empty(q ? `No service matches “${q}”` : `The namespace ${ns} has no services`,
+    h('a', { href: link(['graph']) }, 'Clear the filters'));
+}

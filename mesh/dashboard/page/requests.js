@@ -1,0 +1,110 @@
+// Failed requests (`why`) and live ones (`tap`).
+
+import { Feed, api, redraw } from './api.js';
+import { attemptsOf, levelOf, outcome, requestDetails, target, timeOf } from './attempts.js';
+import { h, patch } from './dom.js';
+import { NONE, clock, command, count, duration, list } from './format.js';
+import { link, period, periodOptions, route, setParams } from './route.js';
+import { rangeStart } from './timeline.js';
+import { services } from './traffic.js';
+import { choice, empty, limitNote, loading, matchesSearch, namespaceChoice, searchBox, status }
+  from './widgets.js';
+
+const ROWS_MAX = 100;
+const HEADINGS = ['Time', 'Result', 'Caller', 'Request', 'Instance', 'Attempts', 'Duration'];
+
+// Applications pass a request id on, so the id alone does not identify a record.
+const keyOf = (r) => [r.time, r.at, r.direction, r.host, r.id].join(' ');
+
+function matches(r) {
+  const attempts = attemptsOf(r).flatMap((a) => [a.endpoint, a.why]);
+  return matchesSearch(r.id, r.trace, r.caller, r.method, target(r), outcome(r), ...attempts);
+}
+
+function rowsOf(r) {
+  const key = keyOf(r);
+  const isOpen = route.params.open === key;
+  const level = levelOf(r);
+  const toggle = () => getSelection().isCollapsed && setParams({ open: isOpen ? null : key });
+  const reason = level === 'ok' ? r.retried && `retried after ${r.retried}` : r.why;
+  return [
+    h('tr.request', { 'data-key': key, class: isOpen && 'open', onclick: toggle },
+      h('td.tight', h('button.plain.disclose', { 'aria-expanded': String(isOpen) }, clock(timeOf(r)))),
+      h('td.tight', status(level, outcome(r))),
+      h('td', r.caller ?? NONE),
+      h('td.wrap', h('span.muted', r.method), ' ', target(r), reason && h('small', reason)),
+      h('td', r.endpoint ?? NONE, h('span.muted', [r.node && ` on ${r.node}`, r.version && `, ${r.version}`])),
+      h('td.number', count(r.attempts, 'attempt')),
+      h('td.number', duration(r.ms))),
+    isOpen && h('tr.open', { 'data-key': `${key} details` }, h('td', { colspan: HEADINGS.length }, requestDetails(r))),
+  ];
+}
+
+function serviceChoice() {
+  const inside = [...services().values()].filter((s) => !route.params.ns || s.namespace === route.params.ns);
+  const names = [...new Set(inside.map((s) => s.service))].sort();
+  return choice('service', 'Service', [['', 'All services'], ...names.map((n) => [n, n])]);
+}
+
+export function requestsView(mode) {
+  const isLive = mode === 'live';
+  const filter = () => ({ namespace: route.params.ns, service: route.params.service });
+  const tap = { id: 0, filter: null, requests: [], notes: [], paused: false };
+  const isPaused = () => tap.paused || tap.requests.some((r) => keyOf(r) === route.params.open);
+
+  function tapUrl() {
+    if (tap.filter !== JSON.stringify(filter())) {
+      Object.assign(tap, { id: Math.ceil(Math.random() * 2 ** 48), filter: JSON.stringify(filter()), requests: [] });
+    }
+    return !isPaused() && api('tap', { id: tap.id, headers: true, ...filter() });
+  }
+
+  function onTapped(data) {
+    if (!feed.current) return;
+    const nodesWith = (field) => list(data.tap.filter((r) => r[field]).map((r) => r.at));
+    tap.notes = [
+      nodesWith('refused') && `Too many taps are open on ${nodesWith('refused')}.`,
+      nodesWith('dropped') && `Some requests of ${nodesWith('dropped')} were left out. Select a service.`];
+    tap.requests = [...data.tap.filter((r) => r.time && matches(r)).reverse(), ...tap.requests].slice(0, ROWS_MAX);
+  }
+
+  const feed = isLive ? new Feed(700, tapUrl, onTapped)
+    : new Feed(2000, () => api('why', { ...period() ?? { since: rangeStart() }, ...filter() }));
+
+  function nothing() {
+    if (route.params.q) return empty('No request matches the search', 'It looks at ids, callers, paths, results and instances.');
+    return isLive ? empty('Waiting for requests', 'A request appears here when it ends, on whichever node.')
+      : empty(`No failed requests ${period() ? 'in this period' : 'on the timeline'}`,
+        'Nodes record requests that failed or were retried. They keep a limited number, so older ones may be gone.');
+  }
+
+  function draw(root) {
+    const all = (isLive ? tap.requests : [...feed.data?.why ?? []].reverse()).filter(matches);
+    const { ns, service, q } = route.params;
+    const tab = (title, path, current) => h('a', { href: link(path, { ns, service, q }), 'aria-current': current && 'page' }, title);
+    const pause = () => {
+      tap.paused = !isPaused();
+      setParams({ open: null });
+      redraw();
+    };
+    patch(root,
+      h('div.toolbar', h('h1', 'Requests'),
+        h('nav.group', tab('Failed or retried', ['requests'], !isLive), tab('Live', ['requests', 'live'], isLive)),
+        isLive && h('button', { onclick: pause }, isPaused() ? 'Resume' : 'Pause'),
+        h('span.note', tap.notes.filter(Boolean).join(' ')),
+        searchBox('Find a request'), serviceChoice(), namespaceChoice()),
+      h('section.panel', !feed.data ? loading() : all.length === 0 ? nothing() : h('div.table', h('table',
+        h('thead', h('tr', HEADINGS.map((title, i) => h('th', { scope: 'col', class: i >= 5 && 'number' }, title)))),
+        h('tbody', all.slice(0, ROWS_MAX).map(rowsOf)))),
+      limitNote(ROWS_MAX, all.length, 'request')));
+  }
+
+  function commandLine() {
+    const { ns, service, open } = route.params;
+    if (isLive) return command('tap', service, ns && ['-n', ns], '--headers');
+    const chosen = feed.data?.why.find((r) => keyOf(r) === open);
+    return chosen?.id ? command('why', chosen.id) : command('why', periodOptions());
+  }
+
+  return { draw, command: commandLine };
+}

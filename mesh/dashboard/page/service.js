@@ -1,0 +1,243 @@
+// One service: what failed, charts by version, the split, callers, endpoints and policy.
+
+import { Feed, api, now } from './api.js';
+import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
+import { chartLegend, destroyCharts, drawChart } from './charts.js';
+import { h, patch } from './dom.js';
+import { eventTable, mergeEvents } from './events.js';
+import { NONE, bytes, clock, command, count, duration, percent, rate, short } from './format.js';
+import { policyList, policyOf } from './policy.js';
+import { link, period, periodOptions, serviceLink } from './route.js';
+import { SplitEditor } from './split.js';
+import { firstTraffic, range, rangeStart } from './timeline.js';
+import { byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, isTrouble,
+  serviceHealth, services, success, sum, sumBy } from './traffic.js';
+import { empty, healthStatus, icon, limitNote, loading, panel, periodText, status, table, trafficColumns }
+  from './widgets.js';
+
+const ROWS_MAX = 50;
+const CAUSES_MAX = 6;
+const ENDPOINT_LEVELS = { healthy: 'ok', draining: 'idle', pending: 'idle' };
+
+// Charts begin with the first requests, so that a young mesh does not get an hour of empty space.
+function chartWindow() {
+  const since = Math.max(rangeStart(), Math.min(firstTraffic() ?? 0, Math.floor(now() / 60) * 60 - 120));
+  const length = now() - since;
+  const step = length <= 1200 ? 10 : length <= 3600 ? 30 : range().step / 2;
+  return { since: Math.ceil(since / step) * step, step };
+}
+
+function figureRow(total, service) {
+  const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
+  const timed = total?.requests > 0 && total;
+  const noun = service.protocol === 'tcp' ? 'connection' : 'request';
+  return h('dl.figures',
+    figure('Rate', total && rate(total.rps, service.protocol)),
+    figure('Success', timed && success(total)),
+    figure('Total', total && count(total.requests, noun)),
+    figure('Failed', total && count(total.failed, noun)),
+    ['p50', 'p95', 'p99'].map((p) => figure(`${p} latency`, timed && duration(total[`${p}_ms`]))),
+    figure('Transferred', total && bytes(total.received_bytes + total.sent_bytes)));
+}
+
+// Groups the failed attempts that the nodes recorded by instance and reason.
+function causesOf(requests) {
+  const outbound = requests.filter((r) => r.direction === 'outbound');
+  const failed = (outbound.length > 0 ? outbound : requests)
+    .flatMap((r) => attemptsOf(r).map((a) => ({ ...a, time: timeOf(r) })))
+    .filter((a) => levelOf(a) === 'failing' || a.status === 429);
+  return [...groupBy(failed, (a) => `${a.endpoint} ${outcome(a)} ${a.why}`).values()]
+    .map((all) => ({ ...all.at(-1), count: all.length }))
+    .sort((a, b) => b.count - a.count);
+}
+
+function causePanel(service, requests, total) {
+  const causes = causesOf(requests);
+  const reasons = Object.entries(total?.reasons ?? {}).filter(([name]) => name !== 'none');
+  const statuses = Object.entries(total?.codes ?? {}).filter(([code]) => code >= 500);
+  const counted = [...statuses.map(([code, n]) => [`status ${code}`, n]), ...reasons]
+    .map(([name, n]) => `${name.replaceAll('_', ' ')} (${count(n, 'request')})`).join(', ');
+  const requestsLink = (cause) => link(['requests'], { ns: service.namespace, service: service.service, q: cause.endpoint });
+  if (causes.length === 0 && failures(total) === 0) return null;
+  return panel('What failed', { class: 'causes', note: counted && `Callers got ${counted}` },
+    table([
+      { title: 'Instance', cell: (c) => h('strong', c.endpoint || 'none was chosen') },
+      { title: 'Node', cell: (c) => c.node || null },
+      { title: 'Version', cell: (c) => c.version || null },
+      { title: 'Reason', cell: (c) => status('failing', [outcome(c), c.why].filter(Boolean).join(': ')) },
+      { title: 'Last', cell: (c) => clock(c.time) },
+      { title: 'Recorded', number: true, cell: (c) => h('a', { href: requestsLink(c) }, count(c.count, 'attempt')) },
+    ], causes.slice(0, CAUSES_MAX))
+    ?? h('p.more', 'The nodes no longer have records of these requests. The versions below show where they failed.'),
+    causes.length > CAUSES_MAX && h('p.more', h('a', { href: requestsLink({}) }, `${causes.length - CAUSES_MAX} more`)));
+}
+
+function chartSpecs(service, rows) {
+  const has = (name) => rows.some((row) => row[name] > 0);
+  const ifUsed = (valueOf) => (row) => (row?.requests ? valueOf(row) ?? null : null);
+  return [
+    { title: 'Rate', value: (row) => row?.rps ?? null, format: (y) => rate(y, service.protocol) },
+    { title: 'Failed', value: ifUsed(failedShare), format: percent, atLeast: 0.01 },
+    { title: 'p95 latency', value: ifUsed((row) => row.p95_ms), format: duration },
+    has('first_token_p95_ms')
+      && { title: 'p95 time to first token', value: ifUsed((row) => row.first_token_p95_ms), format: duration },
+  ].filter(Boolean);
+}
+
+function endpointPanel(endpoints) {
+  const rated = endpoints.map((e) => ({ ...e, level: e.cooling_s ? 'degraded' : ENDPOINT_LEVELS[e.state] ?? 'failing' }));
+  const reason = (e) => [
+    e.why,
+    e.state === 'lost' && 'its node is dead',
+    e.drained_by && `drained by its ${e.drained_by}`,
+    e.ejected_until && (e.ejected_until > now() ? `too many failures; ejected until ${clock(e.ejected_until)}`
+      : 'too many failures; re-admitted after the next success'),
+    e.cooling_s && `it sent Retry-After; avoided for ${duration(e.cooling_s * 1000)}`,
+  ].filter(Boolean).join('; ');
+  return panel('Endpoints', { class: 'endpoints', note: period() && 'Their state now, not in the selected period' },
+    table([
+      { title: 'Address', cell: (e) => h('strong', e.address) },
+      { title: 'Node', cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
+      { title: 'Version', cell: (e) => e.subset || e.labels.version },
+      { title: 'State', cell: (e) => status(e.level, e.cooling_s && e.state === 'healthy' ? 'cooling down' : e.state) },
+      { title: 'Reason', cell: (e) => reason(e) || null },
+      { title: 'In flight from this node', number: true, cell: (e) => count(e.active, 'request') },
+    ], rated.sort(byHealth).slice(0, ROWS_MAX), (e) => ({ class: e.level }))
+    ?? empty('No endpoints', 'No node offers an instance of this service.'),
+    limitNote(ROWS_MAX, endpoints.length, 'endpoint'));
+}
+
+function tokenPanel(rows) {
+  const models = [...sumBy(rows, (row) => row.model)].filter(([, r]) => r.input_tokens + r.output_tokens > 0);
+  const tokens = (title, name) => ({ title, number: true, cell: ([, row]) => `${short(row[name])} tokens` });
+  return models.length > 0 && panel('Tokens by model', {}, table([
+    { title: 'Model', cell: ([name]) => h('strong', name || 'unknown') },
+    tokens('Input', 'input_tokens'), tokens('Output', 'output_tokens'),
+  ], models));
+}
+
+// rows: a map from the name to the row of the history.
+function trafficPanel(title, heading, service, rows, nameOf, extra) {
+  const items = [...rows].map(([name, row]) => ({ name, row })).sort(byText((i) => i.name));
+  if (items.length > ROWS_MAX) items.sort((a, b) => byHealth(healthOf(a.row), healthOf(b.row)));
+  return panel(title, { class: title.toLowerCase() },
+    table([{ title: heading, cell: (i) => nameOf(i.name) }, ...trafficColumns(() => service.protocol), extra],
+      items.slice(0, ROWS_MAX), (i) => ({ 'data-key': i.name, class: healthOf(i.row).level }))
+    ?? empty(`No requests ${periodText()}`, 'Only requests that pass through a node are counted.'),
+    limitNote(ROWS_MAX, items.length, heading.toLowerCase()));
+}
+
+function callerPanel(service, rows) {
+  const name = (caller) => (callerService(caller)
+    ? h('a.strong', { href: serviceLink(callerService(caller)) }, caller) : h('strong', caller));
+  return trafficPanel('Callers', 'Caller', service, sumBy(rows, (row) => row.caller), name,
+    { title: 'Mutual TLS', cell: (i) => (i.row.secured ? h('span.status', icon('lock'), 'yes') : 'no') });
+}
+
+export function serviceView(namespace = '', name = '') {
+  const filter = { namespace, service: name };
+  const providerRows = { direction: 'target', by: 'provider' };
+  const traffic = new Feed(1000, () => [{}, { by: 'version' }, { by: 'caller' }, providerRows, { by: 'model' }]
+    .map((params) => figures({ ...filter, ...params })));
+  const hasProviders = () => traffic.data?.[3].history.length > 0;
+  const series = new Feed(5000, () => {
+    const { since, step } = chartWindow();
+    return [{ by: 'version' }, providerRows].map((by) => api('history', { ...filter, since, step: `${step}s`, ...by }));
+  });
+  const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? { since: '70s' } }));
+  const endpoints = new Feed(2000, () => api('endpoints', filter));
+  const events = new Feed(5000, () => api('events', { mesh: true, since: rangeStart() }));
+  const policy = new Feed(5000, () => api('objects', { manifests: true }));
+  const split = new SplitEditor(policy);
+  let chartedFrom = [];
+
+  function changes(objects) {
+    const keys = new Set(objects.map((o) => `${o.kind}/${o.metadata.namespace}/${o.metadata.name}`));
+    return mergeEvents((events.data?.events ?? []).filter((e) => e.ns === namespace && e.service === name
+      || e.event === 'policy.arrived' && (keys.has(`${e.kind}/${e.ns}/${e.name}`) || e.ns === namespace && e.name === name)));
+  }
+
+  // The lines of the charts: one for each provider, or else for each version.
+  function lines() {
+    const [versions, providers] = series.data;
+    const source = providers.history.length > 0 ? providers : versions;
+    const groups = groupBy(source.history, (row) => row.provider || row.version || (providers.history.length > 0 ? 'other' : 'no version'));
+    return { source, groups: [...groups].sort(byText(([key]) => key)) };
+  }
+
+  function chartPanel(service) {
+    if (!series.data) return panel('History', {}, loading());
+    const { source, groups } = lines();
+    if (groups.length === 0) return panel('History', {}, empty(`No requests in the last ${range().title}`, 'Select a longer timeline below.'));
+    return panel('History', { note: chartLegend(groups.map(([key]) => (groups.length > 1 ? key : 'all requests'))) },
+      h('div.charts', chartSpecs(service, source.history).map(({ title }) => h('figure', { 'data-key': title },
+        h('figcaption', title), h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))));
+  }
+
+  function drawCharts(root, service, happened) {
+    const from = [series.data, events.data, policy.data, location.hash, document.documentElement.dataset.theme];
+    const canvases = root.querySelectorAll('canvas');
+    if (canvases.length === 0 || from.every((value, i) => value === chartedFrom[i])) return;
+    chartedFrom = from;
+    const { source: { history, since, until, step_s: step }, groups } = lines();
+    const times = [];
+    for (let time = since; time < until; time += step) times.push(time);
+    const marks = happened.filter((e) => e.event === 'policy.arrived' || e.event === 'endpoint.ejected')
+      .map((e) => ({ time: e.time, kind: e.event === 'policy.arrived' ? 'policy' : 'ejection' })).reverse();
+    const byTime = groups.map(([key, rows]) => [key, sumBy(rows, (row) => row.time)]);
+    destroyCharts();
+    chartSpecs(service, history).forEach((spec, i) => drawChart(canvases[i], {
+      ...spec, marks, since, until, step,
+      series: byTime.map(([key, rows]) => ({
+        name: key,
+        points: times.map((time) => ({ x: Math.min(time + step / 2, until), y: spec.value(rows.get(time)) })),
+      })),
+    }));
+  }
+
+  function draw(root) {
+    if (!traffic.data) return patch(root, loading());
+    const [totals, versionRows, callers, providers, models] = traffic.data.map((response) => response.history);
+    const known = services().get(`${namespace}/${name}`);
+    const service = known ?? { ...filter, subsets: [], ports: [] };
+    const total = sum(totals);
+    if (!known && !total && !firstTraffic()) {
+      return patch(root, empty(`There is no service ${name} in the namespace ${namespace}`,
+        'It may have been removed. ', h('a', { href: link(['services']) }, 'List the services')));
+    }
+    const versions = new Map([...service.subsets.map((s) => [s, null]), ...sumBy(versionRows, (row) => row.version)]);
+    const byProvider = sumBy(providers, (row) => row.provider);
+    const health = serviceHealth(known, total, hasProviders() ? byProvider : versions);
+    const instances = endpoints.data?.endpoints ?? [];
+    const objects = policyOf(policy.data?.items ?? [], service, instances);
+    const happened = changes(objects);
+    const share = { title: 'Share', number: true, cell: (i) => (i.row?.requests && total?.requests ? percent(Math.min(i.row.requests / total.requests, 1)) : null) };
+    patch(root,
+      h('div.toolbar', h('h1', name), h('span.badge', { class: isTrouble(health) && health.level }, healthStatus(health)),
+        h('span.note', [`namespace ${namespace}`, ...service.ports.map((p) => `port ${p.port}/${p.protocol}`)].join(' · ')),
+        h('a.button', { href: link(['requests'], { ns: namespace, service: name }) }, 'Failed requests'),
+        h('a.button', { href: link(['requests', 'live'], { ns: namespace, service: name }) }, 'Live requests')),
+      failed.current && causePanel(service, failed.data.why, total),
+      h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
+      chartPanel(service),
+      h('div.columns', { 'data-key': 'traffic' },
+        hasProviders() && trafficPanel('Providers', 'Provider', service, byProvider, (p) => h('strong', p)),
+        [...versions.keys()].some(Boolean) && trafficPanel('Versions', 'Version', service, versions, (v) => h('strong', v || 'none'), share),
+        service.subsets.length > 1 && policy.data && split.draw(service),
+        callerPanel(service, callers),
+        tokenPanel(models)),
+      known && endpoints.data && endpointPanel(instances),
+      h('div.columns', { 'data-key': 'policy' },
+        panel('Policy in effect', {}, !policy.data ? loading() : objects.length > 0 ? policyList(objects)
+          : empty('No policy names this service', 'Requests are balanced over its healthy endpoints, with the default retries.')),
+        panel('Changes', {}, eventTable(happened.slice(0, 10))
+          ?? empty(`No changes in the last ${range().title}`, 'Policy changes and ejections appear here.'))));
+    return drawCharts(root, service, happened);
+  }
+
+  return {
+    draw,
+    command: () => command('stat', name, '-n', namespace, periodOptions()),
+    close: () => destroyCharts({ all: true }),
+  };
+}

@@ -1,0 +1,160 @@
+// Measures and draws the boxes and edges of the graph.
+// A detailed graph has figures on every box and edge. A compact one has only names.
+
+import { cssValue, svg } from './dom.js';
+import { count, duration, percent, rate } from './format.js';
+import { here, serviceLink } from './route.js';
+import { failedShare, healthOf, isTrouble, success } from './traffic.js';
+import { glyph } from './widgets.js';
+
+const PAD = 12;
+const HEAD = 50;
+const LINE = 22;
+const COMPACT_HEIGHT = 34;
+const FONT = { name: '600 13px', compact: '500 19px', small: '600 11px' }; // as in style.css
+
+const ruler = document.createElement('canvas').getContext('2d');
+const widths = new Map();
+
+function textWidth(text, font) {
+  const key = `${font} ${text}`;
+  if (!widths.has(key)) {
+    ruler.font = `${font} ${cssValue('--sans')}`;
+    widths.set(key, Math.ceil(ruler.measureText(text).width));
+  }
+  return widths.get(key);
+}
+
+// Sizes depend on names and on the widest possible figures, never on the current ones.
+export function labelSize() {
+  return { width: textWidth('99.99% · 88.8 ms', FONT.small) + 8, height: 34 };
+}
+
+export function measure(box, detailed) {
+  if (!detailed) {
+    return Object.assign(box, { width: textWidth(box.title, FONT.compact) + 2 * PAD, height: COMPACT_HEIGHT });
+  }
+  const lines = box.versions.map((v) => textWidth(`${v.name}  100%  88.8% failed`, FONT.small) + 8);
+  const below = box.kind === 'caller' ? 'workload' : '88.88% retried';
+  const width = Math.max(textWidth(box.title, FONT.name) + 18, textWidth(below, FONT.small) + 18, ...lines);
+  return Object.assign(box, { width: width + 2 * PAD, height: HEAD + (lines.length ? lines.length * LINE + 8 : 0) });
+}
+
+const text = (x, y, className, content) => svg('text', { x, y, class: className }, content);
+
+// The problem of the box as a whole. A problem of one version is on the line of that version.
+function troubleOf(box) {
+  const own = healthOf(box.row);
+  if (isTrouble(own)) return own.text;
+  if (!isTrouble(box.health) || box.versions.some((v) => isTrouble(healthOf(v.row)))) return null;
+  return box.health.level === 'failing' ? 'down' : 'partly down';
+}
+
+function subtitle(box, silence) {
+  if (box.kind === 'caller') return box.isNode ? 'node' : 'workload';
+  if (box.kind === 'provider') return 'provider';
+  return box.row ? rate(box.row.rps, box.protocol) : silence;
+}
+
+function versionLine(box, { name, row }, i, silence) {
+  const y = HEAD + 19 + i * LINE;
+  const health = healthOf(row);
+  const share = row?.requests && box.row?.requests ? Math.min(row.requests / box.row.requests, 1) : 0;
+  return svg('g.version', { class: health.level, 'data-version': name },
+    svg('rect.share', { x: 5, y: y - 14, width: (box.width - 10) * share, height: LINE - 2, rx: 4 }),
+    svg('text', { x: PAD, y }, svg('tspan.strong', name), row && svg('tspan', { dx: 6 }, `${Math.round(share * 100)}%`)),
+    text(box.width - PAD, y, 'end result', !row ? silence : health.text ?? `${success(row)} ok`));
+}
+
+// `silence` is the word for a box or an edge without requests.
+export function drawBox(box, { x, y }, { detailed, silence, faded }) {
+  const level = box.kind === 'caller' ? 'plain' : box.health.level;
+  const indent = box.kind === 'caller' ? PAD : PAD + 18;
+  const summary = [box.kind === 'provider' ? box.name : box.id, box.health.text,
+    box.row && rate(box.row.rps, box.protocol)].filter(Boolean).join(', ');
+  return svg(box.service ? 'a.box' : 'g.box', {
+    class: `${box.kind} ${level}${faded ? ' faded' : ''}`, href: box.service && serviceLink(box),
+    transform: `translate(${x} ${y})`, 'data-key': box.id, 'aria-label': summary,
+  },
+  svg('title', summary),
+  svg('rect.outline', { width: box.width, height: box.height, rx: 8 }),
+  !detailed ? text(PAD, 23.5, 'name', box.title) : [
+    box.kind !== 'caller' && glyph(level, PAD, 11),
+    text(indent, 21.5, 'name', box.title),
+    text(indent, 38, troubleOf(box) && 'trouble', troubleOf(box) ?? subtitle(box, silence)),
+    box.versions.length > 0 && svg('path.rule', { d: `M1 ${HEAD}H${box.width - 1}` }),
+    box.versions.map((version, i) => versionLine(box, version, i, silence)),
+  ]);
+}
+
+// The points of an edge, from the side of one box to the side of the other.
+function course(edge, places, planned, label) {
+  const [from, to] = [edge.from, edge.to].map((box) => ({ ...places.get(box.id), width: box.width, height: box.height }));
+  const forward = from.x + from.width / 2 <= to.x + to.width / 2;
+  const step = forward ? 1 : -1;
+  const middle = (planned?.points ?? []).flatMap((p) => (label && p.x === planned.label.x
+    ? [{ x: p.x - (step * label.width) / 2, y: p.y }, { x: p.x + (step * label.width) / 2, y: p.y }] : [p]));
+  const side = (box, right, towards) => {
+    const centre = box.y + box.height / 2;
+    const reach = box.height / 2 - 10; // edges spread over the side, in the order in which they arrive
+    return { x: box.x + (right ? box.width : 0), y: centre + reach * Math.tanh((towards.y - centre) / 120) };
+  };
+  return [side(from, forward, middle[0] ?? to), ...middle, side(to, !forward, middle.at(-1) ?? from)];
+}
+
+function curve(points) {
+  return points.map((p, i) => {
+    if (i === 0) return `M${p.x} ${p.y}`;
+    const x = (points[i - 1].x + p.x) / 2;
+    return `C${x} ${points[i - 1].y} ${x} ${p.y} ${p.x} ${p.y}`;
+  }).join('');
+}
+
+function edgeFigures({ row, health, protocol }, silence) {
+  if (!row) return [silence];
+  if (!row.requests) return [count(row.open_connections ?? 0, 'connection')];
+  return [rate(row.rps, protocol), `${success(row)} · ${duration(row.p95_ms)}`, health.text];
+}
+
+export function drawEdge(edge, plan, { label, silence, faded }) {
+  const planned = plan.edges.get(edge.id);
+  const points = course(edge, plan.boxes, planned, label);
+  const tip = points.at(-1);
+  const back = Math.sign(points.at(-2).x - tip.x) * 7;
+  const [first, second, trouble] = edgeFigures(edge, silence);
+  const summary = [first, edge.row?.requests && `${percent(failedShare(edge.row))} failed, p95 ${duration(edge.row.p95_ms)}`,
+    edge.row?.secured && 'mutual TLS', !edge.health.share && trouble].filter(Boolean).join(', ');
+  return svg('a.edge', {
+    class: `${edge.health.level}${faded ? ' faded' : ''}${planned ? '' : ' across'}`, href: serviceLink(edge.to),
+    tabindex: -1, 'data-key': edge.id,
+  },
+  svg('title', `${edge.from.title} to ${edge.to.title}: ${summary}`),
+  svg('path.line', { d: curve([...points.slice(0, -1), { x: tip.x + back, y: tip.y }]) }),
+  svg('path.arrow', { d: `M${tip.x} ${tip.y}l${back} -4v8z` }),
+  label && planned && edgeLabel(edge, planned.label, label, first, second));
+}
+
+function edgeLabel(edge, { x, y }, size, first, second) {
+  const mark = isTrouble(edge.health) && edge.health.level;
+  const icons = [mark, edge.row?.secured && 'lock'].filter(Boolean);
+  const left = -(textWidth(first, FONT.small) + icons.length * 15) / 2;
+  const top = second ? -3 : 4;
+  return svg('g.label', { transform: `translate(${x} ${y})` },
+    svg('rect', { x: -size.width / 2, y: -size.height / 2, ...size, rx: 6 }),
+    icons.map((name, i) => glyph(name, left + i * 15, top - 10)),
+    text(left + icons.length * 15, top, 'strong', first),
+    second && text(0, 11, 'middle', second));
+}
+
+export function drawFrame({ namespace, x, y, width, height }) {
+  return svg('a.frame', { href: here({ ns: namespace }), 'data-key': `frame ${namespace}` },
+    svg('title', `Show only the namespace ${namespace}`),
+    svg('rect', { x, y, width, height, rx: 16 }), text(x + 24, y + 42, null, namespace));
+}
+
+// Marks a box in a compact graph. The mark keeps its size on the screen.
+export function drawMark(box, { x, y }, scale) {
+  const size = 1.4 / Math.min(scale, 1);
+  return svg('g.mark', { transform: `translate(${x - 4 * size} ${y + box.height / 2}) scale(${size})` },
+    svg('circle', { r: 8.5 }), glyph(box.health.level, -6, -6.5));
+}

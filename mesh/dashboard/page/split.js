@@ -1,0 +1,160 @@
+// The sliders that change the split of a service: first the difference, then the confirmations, then undo.
+
+import { api, catalog, redraw, request, settings } from './api.js';
+import { h } from './dom.js';
+import { command, count, duration } from './format.js';
+import { keyOf } from './policy.js';
+import { panel, status } from './widgets.js';
+
+const WAIT = '10s';
+
+// The weights of the rule that `gossamer split` changes, as [{ subset, weight }].
+function weightsOf(virtualService) {
+  const { http = [], tls = [], tcp = [] } = virtualService?.spec ?? {};
+  const rules = (http.length > 0 ? http : [...tls, ...tcp]).filter((r) => r.route);
+  const rule = rules.find((r) => r.route.length > 1) ?? rules.find((r) => !r.match);
+  return (rule?.route ?? []).map(({ destination, weight }) => (
+    { subset: destination.subset, weight: weight ?? (rule.route.length === 1 ? 100 : 0) }));
+}
+
+// Whole numbers in these proportions that add up to `total`. Equal ones if all weights are 0.
+function apportion(weights, total) {
+  const all = weights.reduce((a, b) => a + b, 0);
+  let [exact, given] = [0, 0];
+  return weights.map((weight) => {
+    exact += all > 0 ? (total * weight) / all : total / weights.length;
+    const part = Math.round(exact) - given;
+    given += part;
+    return part;
+  });
+}
+
+export class SplitEditor {
+  #draft = null; // { shares, before, objects, preview }; `before` and `objects` are from its start
+  #result = null; // { title, response, undo }
+  #error = null;
+  #busy = false;
+
+  // policy: the feed of all objects.
+  constructor(policy) {
+    this.policy = policy;
+  }
+
+  #post(service, weights, params) {
+    return request(api('split', params), 'POST', { service: service.service, namespace: service.namespace, weights });
+  }
+
+  async #run(action) {
+    this.#busy = true;
+    this.#error = null;
+    redraw();
+    await action().catch((error) => { this.#error = error.message; });
+    this.#busy = false;
+    this.policy.refresh();
+    catalog.refresh();
+    redraw();
+  }
+
+  #move(service, current, index, share) {
+    this.#draft ??= { before: current, objects: this.policy.data.items };
+    const others = (this.#draft.shares ?? current.shares).filter((_, i) => i !== index);
+    const shares = apportion(others, 100 - share);
+    shares.splice(index, 0, share);
+    const weights = service.subsets.map((subset, i) => ({ subset, weight: shares[i] }));
+    Object.assign(this.#draft, { shares, weights, preview: null });
+    this.#result = this.#error = null;
+    redraw();
+  }
+
+  async #preview(service) {
+    const draft = this.#draft;
+    const weights = draft?.weights;
+    if (!draft) return;
+    const outcome = await this.#post(service, weights, { dry_run: true }).catch((error) => error);
+    if (this.#draft?.weights !== weights) return; // the slider has moved on
+    if (outcome instanceof Error) this.#error = outcome.message;
+    else draft.preview = outcome;
+    redraw();
+  }
+
+  // Each write names the version that it replaces, so it never overwrites another operator's change.
+  async #apply(service) {
+    const { weights, objects, preview } = this.#draft;
+    const target = changedObject(preview);
+    const old = objects.find((o) => keyOf(o) === `${target.kind}/${target.namespace}/${target.name}`);
+    this.#draft = null;
+    const response = await this.#post(service, weights, { wait: WAIT, if_version: old?.metadata.resourceVersion ?? '0' });
+    const params = { wait: WAIT, if_version: response.applied?.[0]?.version ?? '0' };
+    const remove = () => request(api(`objects/${target.kind}/${target.namespace}/${target.name}`, params), 'DELETE');
+    const restore = () => request(api('apply', params), 'POST', { ...old, status: undefined });
+    this.#result = { title: 'Applied', response, undo: old ? restore : remove };
+  }
+
+  async #undo() {
+    this.#result = { title: 'Undone', response: await this.#result.undo() };
+  }
+
+  #difference(service) {
+    const { shares, weights, before, preview } = this.#draft;
+    const target = preview && changedObject(preview);
+    const unchanged = preview && (!target || target.state === 'unchanged');
+    const cancel = () => {
+      this.#draft = this.#error = null;
+      redraw();
+    };
+    return h('div.change', { 'data-key': 'difference' },
+      h('p', h('strong', 'Not applied yet. '), unchanged ? 'These weights are already in effect.'
+        : target && `This changes ${target.kind} ${target.namespace}/${target.name}.`),
+      h('ul.difference', service.subsets.map((subset, i) => h('li',
+        h('strong', subset), ' ', h('del', before.isSplit ? `${before.shares[i]}%` : 'no weight'), ' → ', h('ins', `${shares[i]}%`)))),
+      preview && warningsOf(preview),
+      h('code', command('split', `${service.service}.${service.namespace}`, weights.map((w) => `${w.subset}=${w.weight}`))),
+      h('div.buttons',
+        h('button.primary', { disabled: !preview || unchanged, onclick: () => this.#run(() => this.#apply(service)) }, 'Apply'),
+        h('button', { onclick: cancel }, 'Cancel')));
+  }
+
+  #confirmations() {
+    const { title, response, undo } = this.#result;
+    const level = response.confirmed === response.asked ? 'ok' : 'degraded';
+    return h('div.change', { 'data-key': 'result' },
+      h('p', status(level, `${title}. Confirmed by ${response.confirmed} of ${count(response.asked, 'node')} in ${duration(response.ms)}.`)),
+      response.laggards.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
+      warningsOf(response),
+      undo && h('div.buttons', h('button', { onclick: () => this.#run(() => this.#undo()) }, 'Undo')));
+  }
+
+  draw(service) {
+    const owner = this.policy.data.items.find((o) => keyOf(o) === service.policy);
+    const weights = owner?.kind === 'VirtualService' ? weightsOf(owner) : [];
+    const of = (subset) => weights.filter((w) => w.subset === subset).reduce((n, w) => n + w.weight, 0);
+    const current = { isSplit: weights.some((w) => w.subset), shares: apportion(service.subsets.map(of), 100) };
+    const locked = settings.data?.read_only ? 'This dashboard is read-only.'
+      : owner && owner.kind !== 'VirtualService' && `Change the weights in the ${owner.kind}.`;
+    const shares = this.#draft?.shares ?? current.shares;
+    const slider = (subset, i) => h('label.weight', h('span', subset),
+      h('input', {
+        type: 'range', min: 0, max: 100, value: shares[i], disabled: Boolean(locked) || this.#busy,
+        'data-subset': subset, 'aria-valuetext': `${shares[i]}%`,
+        oninput: (event) => this.#move(service, current, i, Number(event.target.value)),
+        onchange: () => this.#preview(service),
+      }),
+      h('output', current.isSplit || this.#draft ? `${shares[i]}%` : 'not set'));
+    const hint = current.isSplit ? 'Move a slider to see the change first' : 'No weights: all endpoints share the requests';
+    return panel('Split', { class: 'split', note: locked || hint },
+      h('div.body', service.subsets.map(slider)),
+      h('div', { role: 'status' },
+        this.#error && h('div.change', { 'data-key': 'error' }, status('failing', `Not changed: ${this.#error}`)),
+        this.#busy ? h('div.change', { 'data-key': 'busy' }, 'Waiting for the nodes to confirm…')
+          : this.#draft ? this.#difference(service) : this.#result && this.#confirmations()));
+  }
+}
+
+function changedObject(response) {
+  return response.applied?.[0] ?? response.deleted?.[0];
+}
+
+function warningsOf(response) {
+  return [response, ...response.applied ?? []].flatMap((r) => r.warnings)
+    .map((w) => h('p', status('degraded', w.message)));
+}

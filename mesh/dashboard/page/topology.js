@@ -1,0 +1,91 @@
+// Turns services and rows of the history into the boxes and edges of the graph.
+
+import { now } from './api.js';
+import { byText, callerService, groupBy, healthOf, idOf, serviceHealth, services, sum, sumBy }
+  from './traffic.js';
+
+const REMEMBER_S = 900; // an edge or a version without requests stays this long, so nothing moves
+
+const hostOf = (provider) => provider.replace(/^\w+:\/\//, '').replace(/:(80|443)$/, '');
+
+// A box is { id, kind, name, namespace, service, row, health, versions: [{ name, row }] }.
+// Its kind is service, caller (a workload or node that is no service) or provider.
+// An edge is { id, from, to, row, health, protocol }. `row` is null without requests in the period.
+export class Topology {
+  #seen = new Map();
+
+  // Returns the rows, followed by those of earlier calls that are now absent, marked as `past`.
+  #remember(kind, rows, keyOf) {
+    if (!this.#seen.has(kind)) this.#seen.set(kind, new Map());
+    const seen = this.#seen.get(kind);
+    const time = now();
+    for (const row of rows) seen.set(`${idOf(row)} ${keyOf(row)}`, { row, time });
+    for (const [key, entry] of seen) if (entry.time < time - REMEMBER_S) seen.delete(key);
+    return [...rows, ...[...seen.values()].filter((e) => e.time < time).map((e) => ({ ...e.row, past: true }))];
+  }
+
+  build({ callers, versions, providers }) {
+    const boxes = new Map();
+    const edges = [];
+    const present = (rows = []) => sum(rows.filter((row) => !row.past));
+    const add = (box) => {
+      if (!boxes.has(box.id)) boxes.set(box.id, { versions: [], row: null, health: { level: 'idle' }, ...box });
+      return boxes.get(box.id);
+    };
+    const addService = (s) => add({
+      id: idOf(s), kind: 'service', name: s.service, namespace: s.namespace, service: s.service,
+      protocol: services().get(idOf(s))?.protocol,
+    });
+    const connect = (from, to, rows) => {
+      const row = present(rows);
+      edges.push({ id: `${from.id} > ${to.id}`, from, to, row, health: healthOf(row), protocol: to.protocol });
+    };
+    const callerBox = (row) => {
+      const service = callerService(row.caller);
+      if (service) return addService(service);
+      const [namespace, name = namespace] = row.caller.split('/');
+      const isNode = namespace === 'node';
+      return add({ id: row.caller, kind: 'caller', name, isNode, namespace: isNode ? row.namespace : namespace });
+    };
+
+    for (const service of services().values()) addService(service);
+    const calls = this.#remember('callers', callers, (row) => row.caller);
+    calls.forEach(addService);
+    for (const rows of groupBy(calls, (row) => `${callerBox(row).id} ${idOf(row)}`).values()) {
+      connect(callerBox(rows[0]), addService(rows[0]), rows);
+    }
+
+    const totals = sumBy(callers, idOf);
+    const versionRows = groupBy(this.#remember('versions', versions, (row) => row.version), idOf);
+    for (const box of boxes.values()) {
+      if (box.kind !== 'service') continue;
+      const service = services().get(box.id);
+      const byVersion = groupBy(versionRows.get(box.id) ?? [], (row) => row.version);
+      const names = [...new Set([...service?.subsets ?? [], ...byVersion.keys()])].filter(Boolean);
+      const rows = new Map(names.sort(byText(String)).map((name) => [name, present(byVersion.get(name))]));
+      box.row = totals.get(box.id) ?? null;
+      box.versions = rows.size > 1 ? [...rows].map(([name, row]) => ({ name, row })) : [];
+      box.health = serviceHealth(service, box.row, rows);
+    }
+
+    const attempts = this.#remember('providers', providers, (row) => row.provider);
+    for (const [id, rows] of groupBy(attempts, (row) => `${idOf(row)}/${row.provider}`)) {
+      const { namespace, service, provider } = rows[0];
+      const row = present(rows);
+      const box = add({ id, kind: 'provider', name: hostOf(provider), namespace, service, row, health: healthOf(row) });
+      connect(addService(rows[0]), box, rows);
+    }
+    return { boxes: [...boxes.values()].sort(byId), edges: edges.sort(byId) };
+  }
+}
+
+function byId(a, b) {
+  return a.id < b.id ? -1 : 1;
+}
+
+// The boxes that `wanted` accepts, their edges, and the boxes at the other ends of those.
+export function neighbourhood({ boxes, edges }, wanted) {
+  const kept = edges.filter((e) => wanted(e.from) || wanted(e.to));
+  const ends = new Set(kept.flatMap((e) => [e.from, e.to]));
+  return { boxes: boxes.filter((b) => wanted(b) || ends.has(b)), edges: kept };
+}

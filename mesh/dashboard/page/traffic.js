@@ -1,0 +1,118 @@
+// Adds up rows of the history, and decides what counts as failing.
+
+import { api, catalog } from './api.js';
+import { count, percent } from './format.js';
+import { period } from './route.js';
+
+const FAILING_SHARE = 0.05;
+const DEGRADED_SHARE = 0.001;
+
+const COUNTS = ['requests', 'failed', 'cancelled', 'client_errors', 'retries', 'first_attempts',
+  'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
+  'open_connections'];
+const QUANTILES = ['p50_ms', 'p95_ms', 'p99_ms', 'first_token_p95_ms'];
+const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
+
+// The URL of the figures for the selected period.
+export const figures = (params) => api('history', { ...period(), ...params });
+
+export const idOf = (s) => `${s.namespace}/${s.service}`;
+
+export function groupBy(items, keyOf) {
+  const groups = new Map();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(item);
+  }
+  return groups;
+}
+
+export const byText = (textOf) => (a, b) => textOf(a).localeCompare(textOf(b), 'en', { numeric: true });
+
+// One row for several, or null for none. Quantiles cannot be added, so the highest is used.
+export function sum(rows = []) {
+  if (rows.length <= 1) return rows[0] ?? null;
+  const total = { ...rows[0], secured: rows.every((r) => r.secured) };
+  for (const name of COUNTS) total[name] = rows.reduce((n, r) => n + (r[name] ?? 0), 0);
+  for (const name of QUANTILES) {
+    total[name] = rows.reduce((n, r) => (n === undefined || r[name] > n ? r[name] : n), undefined);
+  }
+  for (const name of TALLIES) {
+    total[name] = Object.create(null);
+    for (const [key, n] of rows.flatMap((r) => Object.entries(r[name] ?? {}))) {
+      total[name][key] = (total[name][key] ?? 0) + n;
+    }
+  }
+  return total;
+}
+
+export function sumBy(rows, keyOf) {
+  return new Map([...groupBy(rows, keyOf)].map(([key, group]) => [key, sum(group)]));
+}
+
+// As in `gossamer stat`, a request that its caller cancelled is not a success.
+export const failures = (row) => (row ? row.failed + row.cancelled : 0);
+export const failedShare = (row) => (row?.requests ? failures(row) / row.requests : 0);
+export const success = (row) => percent(1 - failedShare(row));
+
+export const SEVERITY = { failing: 3, degraded: 2, ok: 1, idle: 0 };
+export const isTrouble = (health) => SEVERITY[health.level] > SEVERITY.ok;
+
+// Sorts the worst first.
+export function byHealth(a, b) {
+  return SEVERITY[b.level] - SEVERITY[a.level] || (b.share ?? 0) - (a.share ?? 0);
+}
+
+// Returns { level, text, share }.
+export function healthOf(row) {
+  if (!row?.requests) return { level: row?.open_connections ? 'ok' : 'idle' };
+  const share = failedShare(row);
+  const retried = row.first_attempts ? (row.first_failed - row.failed) / row.first_attempts : 0;
+  if (share >= DEGRADED_SHARE) {
+    return { level: share >= FAILING_SHARE ? 'failing' : 'degraded', text: `${percent(share)} failed`, share };
+  }
+  if (retried >= FAILING_SHARE) return { level: 'degraded', text: `${percent(retried)} retried` };
+  return { level: 'ok' };
+}
+
+// The worst of a service's requests, versions and endpoints. Endpoints are known only for the present.
+export function serviceHealth(service, total, versions = new Map()) {
+  const found = [healthOf(total)];
+  for (const [name, row] of versions.size > 1 ? versions : []) {
+    const health = healthOf(row);
+    if (name && isTrouble(health)) found.unshift({ ...health, text: `${name}: ${health.text}` });
+  }
+  if (!period() && service?.healthy < service?.endpoints) {
+    const down = service.endpoints - service.healthy;
+    found.push(service.healthy === 0
+      ? { level: 'failing', text: 'no healthy endpoint', share: 1 }
+      : { level: 'degraded', text: `${down} of ${count(service.endpoints, 'endpoint')} not healthy` });
+  }
+  return found.sort(byHealth)[0];
+}
+
+let indexed = { from: null, services: new Map() };
+
+// The services of the mesh by id. One with several ports has the endpoints of its worst port.
+export function services() {
+  if (indexed.from === catalog.data) return indexed.services;
+  const down = (s) => s.endpoints - s.healthy;
+  const merge = (ports) => ({
+    ...ports.reduce((worst, s) => (down(s) > down(worst) ? s : worst)),
+    protocol: ports.find((s) => s.protocol !== 'tcp')?.protocol ?? 'tcp',
+    ports,
+  });
+  const groups = [...groupBy(catalog.data.services, idOf)];
+  indexed = { from: catalog.data, services: new Map(groups.map(([id, ports]) => [id, merge(ports)])) };
+  return indexed.services;
+}
+
+export function namespaces() {
+  return [...new Set([...services().values()].map((s) => s.namespace))].sort();
+}
+
+// A caller is "NS/WORKLOAD" or "node/NAME". The workload reviews-v2 belongs to the service reviews.
+export function callerService(caller) {
+  return services().get(caller) ?? services().get(caller.replace(/-v\d+$/, ''));
+}
