@@ -2,52 +2,16 @@
 import contextlib
 import http.client
 import json
-import os
 import pathlib
-import pty
-import re
 import socket
-import subprocess
 
 import pytest
 
-from lib.gossamer import COMPLAINT, cli, documents, manifest, note, routes, service, subsets
-from lib.wait import BIN, DEADLINE_S, environment, wait_for
+from lib.dashboard import Dashboard
+from lib.gossamer import cli, documents, manifest, note, routes, service, subsets
+from lib.wait import DEADLINE_S, wait_for
 
 SPLIT = json.dumps({"service": "tools", "weights": [{"subset": "v2", "weight": 100}]})
-
-
-class Dashboard:
-
-    def __init__(self, node, *args, terminal=False, **env):
-        ours, theirs = pty.openpty() if terminal else os.pipe()
-        self.process = subprocess.Popen([BIN, "dashboard", "--socket", node.socket, *args], stdout=theirs,
-                                        stderr=subprocess.PIPE, text=True, env=environment(**env))
-        os.close(theirs)
-        self.output = open(ours)
-        self.url = self.output.readline().strip()
-        port, self.token = re.fullmatch(r"http://127\.0\.0\.1:(\d+)/#token=([0-9a-f]{32})", self.url).groups()
-        self.address = ("127.0.0.1", int(port))
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *exc):
-        self.process.terminate()
-        self.errors = self.process.communicate(timeout=DEADLINE_S)[1]
-        self.output.close()
-        assert self.process.returncode == 0 and not COMPLAINT.search(self.errors), self.errors
-
-    def open(self, path, method="GET", body=None, **headers):
-        headers = {"Authorization": "Bearer " + self.token, "Connection": "close", **headers}
-        c = http.client.HTTPConnection(*self.address, timeout=DEADLINE_S)
-        c.request(method, path, body, {k: v for k, v in headers.items() if v is not None})
-        return c.getresponse()
-
-    def status(self, *args, **kw):
-        with self.open(*args, **kw) as r:
-            r.read()
-            return r.status
 
 
 @pytest.fixture(scope="module")

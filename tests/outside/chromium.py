@@ -86,9 +86,12 @@ class Browser:
     # ---- looking ----
     def open(self, url):
         """Loads the page anew, even if only the fragment differs."""
-        self.call("Page.navigate", url="about:blank")
+        self.leave()
         self.call("Page.navigate", url=url)
         self.wait("#header nav")
+
+    def leave(self):
+        self.call("Page.navigate", url="about:blank")
 
     def go(self, fragment):
         """Changes the view, and waits until it has its data."""

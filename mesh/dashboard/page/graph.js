@@ -5,15 +5,15 @@ import { h, patch, svg } from './dom.js';
 import { command, count, rate } from './format.js';
 import { Layout } from './layout.js';
 import { here, link, periodOptions, route, serviceLink } from './route.js';
-import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure } from './shapes.js';
+import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure, styleFor } from './shapes.js';
 import { Topology, neighbourhood } from './topology.js';
 import { byHealth, figures, groupBy, isTrouble, services, success, sum } from './traffic.js';
 import { Viewport } from './viewport.js';
 import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
   from './widgets.js';
 
-const DETAILED_MAX = 40; // boxes with figures; a larger graph has only names
 const BOXES_MAX = 300; // a larger mesh is shown by namespace
+const MATCHES_MAX = 20; // of a search in a large mesh
 const PROBLEMS_SHOWN = 4;
 const ASPECT = 2.4; // of the window that the layout aims for; constant, so resizing moves nothing
 
@@ -62,7 +62,7 @@ function select(mesh) {
   if (!ns && !q) return { note: `The mesh has ${count(services().size, 'service')}. Select a namespace, or search.` };
   const rank = (a, b) => byHealth(a.health, b.health) || (a.id < b.id ? -1 : 1);
   const found = graph.boxes.filter((b) => inside(b) && matchesSearch(b.name)).sort(rank);
-  const first = new Set(found.slice(0, DETAILED_MAX));
+  const first = new Set(found.slice(0, MATCHES_MAX));
   const near = neighbourhood(graph, (b) => first.has(b));
   const kept = new Set([...first, ...near.boxes.slice(0, BOXES_MAX - first.size)]);
   return {
@@ -102,28 +102,31 @@ export function graphView() {
     return { callers, versions, providers };
   }
 
-  function drawCanvas(graph, detailed) {
+  function drawCanvas(graph) {
+    const style = styleFor(graph.boxes);
+    const detailed = Boolean(style.labels);
     const { ns, q } = route.params;
     const label = detailed ? labelSize() : null;
     const byNamespace = !detailed && !ns && new Set(graph.boxes.map((b) => b.namespace)).size > 1;
     for (const box of graph.boxes) {
       if (byNamespace) box.title = box.name;
-      measure(box, detailed);
+      measure(box, style);
     }
-    const plan = layout.place(graph, { label, byNamespace, aspect: ASPECT });
+    const plan = layout.place(graph, { ...style, label, byNamespace, aspect: ASPECT });
     const incomplete = whole.data[0].missing.length > 0 || members.data?.members.some((m) => m.state === 'dead');
     const silence = incomplete ? 'no data' : 'idle';
     const found = new Set(graph.boxes.filter((b) => matchesSearch(b.name)));
+    const problems = problemsOf(graph.boxes);
     viewport.resize(plan);
     if (drawnFilter !== `${ns} ${q}`) viewport.fit(q && !detailed && around([...found], plan));
     drawnFilter = `${ns} ${q}`;
     viewport.element.classList.toggle('compact', !detailed);
     patch(viewport.content,
-      svg('g', plan.frames.map(drawFrame)),
+      svg('g', plan.frames.map((f) => drawFrame(f, problems.find((b) => b.namespace === f.namespace)?.health.level))),
       svg('g', graph.edges.filter((e) => e.from !== e.to).map((e) => drawEdge(e, plan,
         { label, silence, faded: !found.has(e.from) && !found.has(e.to) }))),
-      svg('g', graph.boxes.map((b) => drawBox(b, plan.boxes.get(b.id), { detailed, silence, faded: !found.has(b) }))),
-      svg('g', !detailed && problemsOf(graph.boxes).map((b) => drawMark(b, plan.boxes.get(b.id), viewport.scale))));
+      svg('g', graph.boxes.map((b) => drawBox(b, plan.boxes.get(b.id), { style, silence, faded: !found.has(b) }))),
+      svg('g', !detailed && problems.map((b) => drawMark(b, plan.boxes.get(b.id), viewport.scale))));
     return found.size;
   }
 
@@ -144,13 +147,12 @@ export function graphView() {
       h('div.headline', mesh && headline(mesh.boxes.filter((b) => !ns || b.namespace === ns))),
       searchBox('Find a service'), namespaceChoice());
     const { graph, note } = mesh ? select(mesh) : {};
-    const detailed = graph?.boxes.length <= DETAILED_MAX;
     const visible = graph?.boxes.length > 0;
     const button = (text, label, onclick) => h('button', { 'aria-label': label, onclick }, text);
     viewport.element.classList.toggle('hidden', !visible);
     patch(overlay, !mesh ? loading() : !graph ? namespaceTiles(mesh.boxes) : !visible && nothingToShow());
-    const found = visible ? drawCanvas(graph, detailed) : patch(viewport.content);
-    patch(controls, visible && legend(detailed), h('span.note', q && found === 0 ? `No service matches “${q}”.` : note),
+    const found = visible ? drawCanvas(graph) : patch(viewport.content);
+    patch(controls, visible && legend(styleFor(graph.boxes).labels), h('span.note', q && found === 0 ? `No service matches “${q}”.` : note),
       visible && h('div.group',
         button('−', 'Zoom out', () => viewport.zoom(1 / 1.3)),
         button('+', 'Zoom in', () => viewport.zoom(1.3)),

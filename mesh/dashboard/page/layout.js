@@ -54,14 +54,14 @@ function connectedParts(boxes, edges) {
   return [...groupBy(boxes, find)].map(([first, all]) => ({ boxes: all, edges: edgesOf.get(first) ?? [] }));
 }
 
-function arrange({ boxes, edges }, label) {
+function arrange({ boxes, edges }, { label, gap, stride }) {
   if (edges.length === 0) {
     const [{ id, width, height }] = boxes;
     return { ...emptyBlock(), width, height, boxes: [{ id, x: 0, y: 0 }] };
   }
   const graph = new dagre.graphlib.Graph();
   const ranker = boxes.length > 80 ? 'tight-tree' : 'network-simplex'; // the second is better, but slow
-  graph.setGraph({ rankdir: 'LR', nodesep: label ? 26 : 12, edgesep: label ? 14 : 2, ranksep: label ? 40 : 48, ranker });
+  graph.setGraph({ rankdir: 'LR', nodesep: gap, edgesep: label ? 6 : 2, ranksep: stride, ranker });
   for (const b of boxes) graph.setNode(b.id, { width: b.width, height: b.height });
   for (const e of edges) graph.setEdge(e.from.id, e.to.id, { ...label, labelpos: 'c' });
   dagre.layout(graph);
@@ -82,15 +82,16 @@ export class Layout {
 
   // Boxes need a width and a height. options:
   //   label        the { width, height } to reserve on each edge, or null
+  //   gap, stride  the space within a column, and between columns
   //   byNamespace  put each namespace in a frame; edges between frames get no route
   //   aspect       of the window
   // Returns { width, height, frames, boxes: Map(id, {x, y}), edges: Map(id, { label, points }) }.
-  place({ boxes, edges }, { label, byNamespace, aspect }) {
+  place({ boxes, edges }, { label, gap, stride, byNamespace, aspect }) {
     const previous = this.#parts;
     this.#parts = new Map();
     const cached = (part) => {
-      const key = JSON.stringify([label, part.boxes.map((b) => [b.id, b.width, b.height]), part.edges.map((e) => e.id)]);
-      this.#parts.set(key, previous.get(key) ?? arrange(part, label));
+      const key = JSON.stringify([label, gap, part.boxes.map((b) => [b.id, b.width, b.height]), part.edges.map((e) => e.id)]);
+      this.#parts.set(key, previous.get(key) ?? arrange(part, { label, gap, stride }));
       return this.#parts.get(key);
     };
     const placeGroup = (group, inner, shape) => {

@@ -12,7 +12,8 @@ import { servicesView } from './services.js';
 import { drawTimeline } from './timeline.js';
 import { empty, icon, loading, status } from './widgets.js';
 
-// A view is a function that creates its feeds and returns { draw(element), command(), close() }.
+// A view is a function that creates its feeds and returns { draw(element), command() }.
+// It may also have close(), and covers() if it shows another time than the last minute.
 const VIEWS = new Map([
   ['graph', { title: 'Graph', open: graphView }],
   ['services', { title: 'Services', open: servicesView }],
@@ -104,8 +105,8 @@ function notices(stale) {
   }
   const missing = [...missingNodes()];
   return missing.length > 0 && notice('degraded', 'Incomplete figures',
-    `Requests from ${missing.length > 1 ? 'these nodes' : 'this node'} are not included: `,
-    `${list(missing.map(([name, why]) => `${name} (${why})`))}. `,
+    `${list(missing.map(([name, why]) => `Node ${name} ${why}`), 3)}. `,
+    `Requests sent from ${missing.length > 1 ? 'these nodes' : 'that node'} are not included. `,
     h('a', { href: link(['nodes']) }, 'Show the nodes'));
 }
 
@@ -138,7 +139,7 @@ function draw() {
   patch(element('notices'), notices(stale));
   document.body.classList.toggle('stale', stale.some((f) => f.data));
   element('view').ariaBusy = [...feeds].some((f) => f.source() && !f.current);
-  drawTimeline(element('timeline'));
+  drawTimeline(element('timeline'), view.covers?.());
   if (catalog.data) view.draw(element('view'));
   else patch(element('view'), !catalog.error && loading());
   patch(element('footer'), footer());

@@ -5,7 +5,7 @@ import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
 import { ago, command, count, duration, list } from './format.js';
 import { period, periodOptions } from './route.js';
-import { rangeStart } from './timeline.js';
+import { rangeStart, rangeText } from './timeline.js';
 import { SEVERITY, byHealth, byText, groupBy } from './traffic.js';
 import { empty, limitNote, loading, matchesSearch, panel, searchBox, status, table } from './widgets.js';
 
@@ -74,11 +74,15 @@ export function nodesView() {
       h('section.panel.members', memberTable(all) ?? empty('No node matches the search')),
       h('div.columns',
         panel('Findings', { note: `gossamer check on ${self}` }, checks.data ? findingList(findingsOf(...checks.data)) : loading()),
-        panel('Events', { note: period() ? 'In this period' : 'Of all nodes, newest first' },
+        panel('Events', { note: period() ? 'In this period' : `Of all nodes, in ${rangeText()}` },
           !events.data ? loading() : eventTable(happened.slice(0, EVENTS_MAX))
             ?? empty('No events', 'Nodes log changes of members, policy and endpoints. Select another period to see more.'),
           limitNote(EVENTS_MAX, happened.length, 'event'))));
   }
 
-  return { draw, command: () => [command('members'), command('check'), command('events', periodOptions())].join('; ') };
+  return {
+    draw,
+    command: () => [command('members'), command('check'), command('events', periodOptions())].join('; '),
+    covers: () => 'Now',
+  };
 }

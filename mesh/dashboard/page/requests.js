@@ -5,7 +5,7 @@ import { attemptsOf, levelOf, outcome, requestDetails, target, timeOf } from './
 import { h, patch } from './dom.js';
 import { NONE, clock, command, count, duration, list } from './format.js';
 import { link, period, periodOptions, route, setParams } from './route.js';
-import { rangeStart } from './timeline.js';
+import { rangeStart, rangeText } from './timeline.js';
 import { services } from './traffic.js';
 import { choice, empty, limitNote, loading, matchesSearch, namespaceChoice, searchBox, status }
   from './widgets.js';
@@ -74,7 +74,7 @@ export function requestsView(mode) {
   function nothing() {
     if (route.params.q) return empty('No request matches the search', 'It looks at ids, callers, paths, results and instances.');
     return isLive ? empty('Waiting for requests', 'A request appears here when it ends, on whichever node.')
-      : empty(`No failed requests ${period() ? 'in this period' : 'on the timeline'}`,
+      : empty(`No failed requests ${period() ? 'in this period' : `in ${rangeText()}`}`,
         'Nodes record requests that failed or were retried. They keep a limited number, so older ones may be gone.');
   }
 
@@ -106,5 +106,5 @@ export function requestsView(mode) {
     return chosen?.id ? command('why', chosen.id) : command('why', periodOptions());
   }
 
-  return { draw, command: commandLine };
+  return { draw, command: commandLine, covers: () => (isLive ? 'Now' : `In ${rangeText()}`) };
 }

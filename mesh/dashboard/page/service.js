@@ -9,14 +9,14 @@ import { NONE, bytes, clock, command, count, duration, percent, rate, short } fr
 import { policyList, policyOf } from './policy.js';
 import { link, period, periodOptions, serviceLink } from './route.js';
 import { SplitEditor } from './split.js';
-import { firstTraffic, range, rangeStart } from './timeline.js';
+import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
 import { byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, isTrouble,
   serviceHealth, services, success, sum, sumBy } from './traffic.js';
 import { empty, healthStatus, icon, limitNote, loading, panel, periodText, status, table, trafficColumns }
   from './widgets.js';
 
 const ROWS_MAX = 50;
-const CAUSES_MAX = 6;
+const CAUSES_MAX = 4;
 const ENDPOINT_LEVELS = { healthy: 'ok', draining: 'idle', pending: 'idle' };
 
 // Charts begin with the first requests, so that a young mesh does not get an hour of empty space.
@@ -94,7 +94,7 @@ function endpointPanel(endpoints) {
       : 'too many failures; re-admitted after the next success'),
     e.cooling_s && `it sent Retry-After; avoided for ${duration(e.cooling_s * 1000)}`,
   ].filter(Boolean).join('; ');
-  return panel('Endpoints', { class: 'endpoints', note: period() && 'Their state now, not in the selected period' },
+  return panel('Endpoints', { class: 'endpoints', note: 'As this node sees them now' },
     table([
       { title: 'Address', cell: (e) => h('strong', e.address) },
       { title: 'Node', cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
@@ -168,7 +168,7 @@ export function serviceView(namespace = '', name = '') {
   function chartPanel(service) {
     if (!series.data) return panel('History', {}, loading());
     const { source, groups } = lines();
-    if (groups.length === 0) return panel('History', {}, empty(`No requests in the last ${range().title}`, 'Select a longer timeline below.'));
+    if (groups.length === 0) return panel('History', {}, empty(`No requests in ${rangeText()}`, 'Select a longer timeline below.'));
     return panel('History', { note: chartLegend(groups.map(([key]) => (groups.length > 1 ? key : 'all requests'))) },
       h('div.charts', chartSpecs(service, source.history).map(({ title }) => h('figure', { 'data-key': title },
         h('figcaption', title), h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))));
@@ -231,7 +231,7 @@ export function serviceView(namespace = '', name = '') {
         panel('Policy in effect', {}, !policy.data ? loading() : objects.length > 0 ? policyList(objects)
           : empty('No policy names this service', 'Requests are balanced over its healthy endpoints, with the default retries.')),
         panel('Changes', {}, eventTable(happened.slice(0, 10))
-          ?? empty(`No changes in the last ${range().title}`, 'Policy changes and ejections appear here.'))));
+          ?? empty(`No changes in ${rangeText()}`, 'Policy changes and ejections appear here.'))));
     return drawCharts(root, service, happened);
   }
 

@@ -1,5 +1,4 @@
 // Measures and draws the boxes and edges of the graph.
-// A detailed graph has figures on every box and edge. A compact one has only names.
 
 import { cssValue, svg } from './dom.js';
 import { count, duration, percent, rate } from './format.js';
@@ -8,10 +7,18 @@ import { failedShare, healthOf, isTrouble, success } from './traffic.js';
 import { glyph } from './widgets.js';
 
 const PAD = 12;
-const HEAD = 50;
-const LINE = 22;
-const COMPACT_HEIGHT = 34;
+const LINE = 28;
 const FONT = { name: '600 13px', compact: '500 19px', small: '600 11px' }; // as in style.css
+
+// A graph uses the first style that allows its number of boxes. `head` is the height of a box
+// without its versions. `gap` is the space between boxes in a column, and `stride` that between columns.
+const STYLES = [
+  { most: 12, head: 50, gap: 52, stride: 48, labels: true, subtitles: true },
+  { most: 40, head: 33, gap: 8, stride: 110, labels: true },
+  { most: Infinity, head: 32, gap: 8, stride: 52 },
+];
+
+export const styleFor = (boxes) => STYLES.find((style) => boxes.length <= style.most);
 
 const ruler = document.createElement('canvas').getContext('2d');
 const widths = new Map();
@@ -27,17 +34,15 @@ function textWidth(text, font) {
 
 // Sizes depend on names and on the widest possible figures, never on the current ones.
 export function labelSize() {
-  return { width: textWidth('99.99% · 88.8 ms', FONT.small) + 8, height: 34 };
+  return { width: textWidth('99.99% · 88.8 ms', FONT.small) + 2, height: 34 };
 }
 
-export function measure(box, detailed) {
-  if (!detailed) {
-    return Object.assign(box, { width: textWidth(box.title, FONT.compact) + 2 * PAD, height: COMPACT_HEIGHT });
-  }
+export function measure(box, style) {
+  if (!style.labels) return Object.assign(box, { width: textWidth(box.title, FONT.compact) + 2 * PAD, height: style.head });
   const lines = box.versions.map((v) => textWidth(`${v.name}  100%  88.8% failed`, FONT.small) + 8);
-  const below = box.kind === 'caller' ? 'workload' : '88.88% retried';
+  const below = !style.subtitles ? '' : box.kind === 'caller' ? 'workload' : '88.88% retried';
   const width = Math.max(textWidth(box.title, FONT.name) + 18, textWidth(below, FONT.small) + 18, ...lines);
-  return Object.assign(box, { width: width + 2 * PAD, height: HEAD + (lines.length ? lines.length * LINE + 8 : 0) });
+  return Object.assign(box, { width: width + 2 * PAD, height: style.head + (lines.length ? lines.length * LINE + 9 : 0) });
 }
 
 const text = (x, y, className, content) => svg('text', { x, y, class: className }, content);
@@ -53,21 +58,23 @@ function troubleOf(box) {
 function subtitle(box, silence) {
   if (box.kind === 'caller') return box.isNode ? 'node' : 'workload';
   if (box.kind === 'provider') return 'provider';
-  return box.row ? rate(box.row.rps, box.protocol) : silence;
+  if (box.row) return rate(box.row.rps, box.protocol);
+  return box.isCalling && silence === 'idle' ? 'no callers' : silence;
 }
 
-function versionLine(box, { name, row }, i, silence) {
-  const y = HEAD + 19 + i * LINE;
+function versionLine(box, { name, row }, y, silence) {
   const health = healthOf(row);
   const share = row?.requests && box.row?.requests ? Math.min(row.requests / box.row.requests, 1) : 0;
+  const bar = { x: PAD, y: y + 5, height: 3, rx: 1.5 };
   return svg('g.version', { class: health.level, 'data-version': name },
-    svg('rect.share', { x: 5, y: y - 14, width: (box.width - 10) * share, height: LINE - 2, rx: 4 }),
+    svg('rect.whole', { ...bar, width: box.width - 2 * PAD }),
+    svg('rect.share', { ...bar, width: (box.width - 2 * PAD) * share }),
     svg('text', { x: PAD, y }, svg('tspan.strong', name), row && svg('tspan', { dx: 6 }, `${Math.round(share * 100)}%`)),
     text(box.width - PAD, y, 'end result', !row ? silence : health.text ?? `${success(row)} ok`));
 }
 
 // `silence` is the word for a box or an edge without requests.
-export function drawBox(box, { x, y }, { detailed, silence, faded }) {
+export function drawBox(box, { x, y }, { style, silence, faded }) {
   const level = box.kind === 'caller' ? 'plain' : box.health.level;
   const indent = box.kind === 'caller' ? PAD : PAD + 18;
   const summary = [box.kind === 'provider' ? box.name : box.id, box.health.text,
@@ -78,12 +85,12 @@ export function drawBox(box, { x, y }, { detailed, silence, faded }) {
   },
   svg('title', summary),
   svg('rect.outline', { width: box.width, height: box.height, rx: 8 }),
-  !detailed ? text(PAD, 23.5, 'name', box.title) : [
+  !style.labels ? text(PAD, 22.5, 'name', box.title) : [
     box.kind !== 'caller' && glyph(level, PAD, 11),
     text(indent, 21.5, 'name', box.title),
-    text(indent, 38, troubleOf(box) && 'trouble', troubleOf(box) ?? subtitle(box, silence)),
-    box.versions.length > 0 && svg('path.rule', { d: `M1 ${HEAD}H${box.width - 1}` }),
-    box.versions.map((version, i) => versionLine(box, version, i, silence)),
+    style.subtitles && text(indent, 38, troubleOf(box) && 'trouble', troubleOf(box) ?? subtitle(box, silence)),
+    box.versions.length > 0 && svg('path.rule', { d: `M1 ${style.head}H${box.width - 1}` }),
+    box.versions.map((version, i) => versionLine(box, version, style.head + 19 + i * LINE, silence)),
   ]);
 }
 
@@ -138,23 +145,23 @@ function edgeLabel(edge, { x, y }, size, first, second) {
   const mark = isTrouble(edge.health) && edge.health.level;
   const icons = [mark, edge.row?.secured && 'lock'].filter(Boolean);
   const left = -(textWidth(first, FONT.small) + icons.length * 15) / 2;
-  const top = second ? -3 : 4;
+  const top = mark ? -3 : -5; // the line runs between the texts, or behind the plate of a problem
   return svg('g.label', { transform: `translate(${x} ${y})` },
-    svg('rect', { x: -size.width / 2, y: -size.height / 2, ...size, rx: 6 }),
+    svg('rect', { x: -size.width / 2 - 3, y: -size.height / 2, width: size.width + 6, height: size.height, rx: 6 }),
     icons.map((name, i) => glyph(name, left + i * 15, top - 10)),
     text(left + icons.length * 15, top, 'strong', first),
-    second && text(0, 11, 'middle', second));
+    second && text(0, mark ? 11 : 13, 'middle', second));
 }
 
-export function drawFrame({ namespace, x, y, width, height }) {
-  return svg('a.frame', { href: here({ ns: namespace }), 'data-key': `frame ${namespace}` },
+export function drawFrame({ namespace, x, y, width, height }, level) {
+  return svg('a.frame', { class: level, href: here({ ns: namespace }), 'data-key': `frame ${namespace}` },
     svg('title', `Show only the namespace ${namespace}`),
     svg('rect', { x, y, width, height, rx: 16 }), text(x + 24, y + 42, null, namespace));
 }
 
 // Marks a box in a compact graph. The mark keeps its size on the screen.
 export function drawMark(box, { x, y }, scale) {
-  const size = 1.4 / Math.min(scale, 1);
-  return svg('g.mark', { transform: `translate(${x - 4 * size} ${y + box.height / 2}) scale(${size})` },
+  const size = 1.15 / Math.min(scale, 1);
+  return svg('g.mark', { transform: `translate(${x - 7.5 * size} ${y + box.height / 2}) scale(${size})` },
     svg('circle', { r: 8.5 }), glyph(box.health.level, -6, -6.5));
 }

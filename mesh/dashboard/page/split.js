@@ -75,6 +75,7 @@ export class SplitEditor {
     if (outcome instanceof Error) this.#error = outcome.message;
     else draft.preview = outcome;
     redraw();
+    requestAnimationFrame(() => document.querySelector('.split')?.scrollIntoView({ block: 'nearest' }));
   }
 
   // Each write names the version that it replaces, so it never overwrites another operator's change.

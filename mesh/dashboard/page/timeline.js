@@ -16,6 +16,8 @@ const RANGES = new Map([
 
 export const range = () => RANGES.get(route.params.range ?? '') ?? RANGES.get('');
 
+export const rangeText = () => `the last ${range().title.replace(/^1 /, '')}`;
+
 // The start of the first step. It is within the range, where the nodes still have short steps.
 export function rangeStart() {
   const { length, step } = range();
@@ -107,13 +109,14 @@ function slider(all) {
   h('div.labels', labels(all)));
 }
 
-export function drawTimeline(root) {
+// liveText: the time that the view covers while no period is selected.
+export function drawTimeline(root, liveText = 'The last minute') {
   const p = period();
   patch(root,
     h('div.when', p
       ? [h('strong', `${clock(p.since)} – ${clock(p.until)}`),
         h('span', `${duration((p.until - p.since) * 1000)}, ${ago(p.since, now())}`)]
-      : [h('strong', 'The last minute'), h('span', 'Select a bar to look back')]),
+      : [h('strong', liveText), h('span', 'Select a bar to look back')]),
     slider(steps()),
     h('button.live', { 'aria-pressed': String(!p), onclick: () => setParams({ since: null, until: null }) }, 'Live'),
     choice('range', 'Length of the timeline', [...RANGES].map(([value, r]) => [value, r.title])));

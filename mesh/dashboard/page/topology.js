@@ -6,6 +6,7 @@ import { byText, callerService, groupBy, healthOf, idOf, serviceHealth, services
 
 const REMEMBER_S = 900; // an edge or a version without requests stays this long, so nothing moves
 
+const byId = byText((item) => item.id);
 const hostOf = (provider) => provider.replace(/^\w+:\/\//, '').replace(/:(80|443)$/, '');
 
 // A box is { id, kind, name, namespace, service, row, health, versions: [{ name, row }] }.
@@ -38,6 +39,7 @@ export class Topology {
     });
     const connect = (from, to, rows) => {
       const row = present(rows);
+      from.isCalling ||= row !== null;
       edges.push({ id: `${from.id} > ${to.id}`, from, to, row, health: healthOf(row), protocol: to.protocol });
     };
     const callerBox = (row) => {
@@ -66,6 +68,7 @@ export class Topology {
       box.row = totals.get(box.id) ?? null;
       box.versions = rows.size > 1 ? [...rows].map(([name, row]) => ({ name, row })) : [];
       box.health = serviceHealth(service, box.row, rows);
+      if (box.health.level === 'idle' && box.isCalling) box.health = { level: 'ok' };
     }
 
     const attempts = this.#remember('providers', providers, (row) => row.provider);
@@ -77,10 +80,6 @@ export class Topology {
     }
     return { boxes: [...boxes.values()].sort(byId), edges: edges.sort(byId) };
   }
-}
-
-function byId(a, b) {
-  return a.id < b.id ? -1 : 1;
 }
 
 // The boxes that `wanted` accepts, their edges, and the boxes at the other ends of those.

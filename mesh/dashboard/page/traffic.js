@@ -28,7 +28,8 @@ export function groupBy(items, keyOf) {
   return groups;
 }
 
-export const byText = (textOf) => (a, b) => textOf(a).localeCompare(textOf(b), 'en', { numeric: true });
+const collator = new Intl.Collator('en', { numeric: true });
+export const byText = (textOf) => (a, b) => collator.compare(textOf(a), textOf(b));
 
 // One row for several, or null for none. Quantiles cannot be added, so the highest is used.
 export function sum(rows = []) {
@@ -109,7 +110,7 @@ export function services() {
 }
 
 export function namespaces() {
-  return [...new Set([...services().values()].map((s) => s.namespace))].sort();
+  return [...new Set([...services().values()].map((s) => s.namespace))].sort(byText(String));
 }
 
 // A caller is "NS/WORKLOAD" or "node/NAME". The workload reviews-v2 belongs to the service reviews.

@@ -1,0 +1,263 @@
+#!/usr/bin/python3
+"""The dashboard's page in headless Chromium, against real nodes. The rules of ../net/README.md apply."""
+import contextlib
+import json
+import os
+import re
+import signal
+import sys
+import time
+import urllib.parse
+
+import pytest
+
+from chromium import Browser, Demo
+from lib import http1
+from lib.dashboard import Dashboard
+from lib.gossamer import Mesh, cli, routes, service, subsets
+from lib.wait import CLOCK_SHIFT, wait_for
+
+MARKUP = "<img/src=x/onerror=alert(1)>"
+UNITS = {"": 1, "k": 1000, "ms": 1, "s": 1000, "%": 0.01}
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with Browser() as b:
+        yield b
+
+
+@pytest.fixture
+def page(browser):
+    """Every test also demands a clean console, and that the page calls only its own server."""
+    browser.urls.clear()
+    browser.errors.clear()
+    yield browser
+    browser.leave()
+    assert browser.errors == []
+    assert len({urllib.parse.urlsplit(u).netloc for u in browser.urls if not u.startswith("data:")}) == 1
+
+
+@pytest.fixture(scope="module")
+def demo():
+    with Demo() as d:
+        yield d
+
+
+@pytest.fixture
+def mesh():
+    with contextlib.closing(Mesh()) as m:
+        yield m
+
+
+@contextlib.contextmanager
+def dashboard_of(node, page):
+    with Dashboard(node) as dashboard:
+        yield dashboard
+        page.leave()  # before its server ends
+
+
+def ask_demo(demo, *args):
+    return json.loads(cli(*args, "--socket", demo.nodes[0]["socket"], "-o", "json")[0])
+
+
+def edges_of(page):
+    return set(page.each(".edge", "e.dataset.key"))
+
+
+def shows(text, value):
+    """True if a figure such as "12.3 ms" is the value, rounded to the digits that it has."""
+    number, unit = re.match(r"([\d,.]+) ?(k|ms|s\b|%|)", text).groups()
+    digits = len(number.partition(".")[2])
+    return abs(float(number.replace(",", "")) - value / UNITS[unit]) <= 0.5001 * 10**-digits
+
+
+def overlapping_texts(page):
+    boxes = page.each(".canvas text", "[e.textContent, e.getBoundingClientRect().toJSON()]")
+    return [(a, b) for i, (a, r) in enumerate(boxes) for b, s in boxes[:i]
+            if min(r["right"], s["right"]) - max(r["left"], s["left"]) > 1 and
+            min(r["bottom"], s["bottom"]) - max(r["top"], s["top"]) > 2]
+
+
+# ---- nodes of their own ----
+
+
+def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
+    good, bad = mesh.app("v1"), mesh.app("v2")
+    node = mesh.node([service("tools", v1=good, v2=bad)],
+                     env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-20 * 60 * 1000)})
+    mesh.apply(node, subsets("tools", "v1", "v2"), routes("tools", v1=1, v2=1))
+    bad.status = 500
+    assert 500 in {node.ask(host="tools").status for _ in range(8)}
+    bad.status, node.env = 200, {}
+    node.take_over()
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait(".calm")
+        page.click(".step.failing")
+        page.wait(".when", "min ago")
+        page.click(".problem.failing", "tools")
+        page.wait(".causes tbody tr", bad.address)
+        assert page.texts(".causes tbody td")[:4] == [bad.address, "n1", "v2", "500: the service sent this status"]
+
+
+def test_markup_is_shown_as_text(page, mesh):
+    """Nodes refuse markup in a service's name, so the test puts it into their responses."""
+    node = mesh.node([service("renamed", v1=mesh.app("v1"))])
+    script = page.call("Page.addScriptToEvaluateOnNewDocument", source=f"""
+        const markup = {json.dumps(MARKUP)}, realFetch = fetch;
+        window.fetch = async (url, options) => {{
+            const response = await realFetch(url.replaceAll(encodeURIComponent(markup), 'renamed'), options);
+            return new Response((await response.text()).replaceAll('renamed', markup), response);
+        }};""")
+
+    def is_text(selector, text=MARKUP):
+        page.wait(selector, text)
+        assert page.texts("img:not(.brand img), #view script, #view b") == []
+
+    def send():
+        node.ask(host="renamed", target="/status/500?" + MARKUP, fields=[("X-Note", "<b>bold</b>")])
+
+    with dashboard_of(node, page) as dashboard:
+        send()
+        page.open(dashboard.url)
+        is_text(".box .name")
+        is_text(".problem")
+        page.click(".box.service")
+        is_text("h1")
+        page.go("#/services")
+        is_text("td a")
+        page.go("#/requests")
+        is_text(".request", "/status/500?" + MARKUP)
+        page.go("#/requests/live")
+        send()
+        page.click(".request", MARKUP)
+        is_text(".details pre", "<b>bold</b>")
+        page.go("#/graph?ns=" + urllib.parse.quote(MARKUP))
+        is_text(".empty")
+        page.call("Page.removeScriptToEvaluateOnNewDocument", **script)
+
+
+def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):
+    node = mesh.node()
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url.partition("#")[0])
+        page.wait(".empty", "needs the token")
+        page.open(dashboard.url)
+        page.wait(".empty", "no services yet")
+        assert "token" not in page.evaluate("location.href")
+        node.stop()
+        page.wait(".notice", "Stale data")
+        node.start()
+        page.wait("body:not(.stale) #notices:empty")
+    page.errors[:] = [e for e in page.errors if not re.search("status of 50[23]", e)]
+
+
+# ---- the demo ----
+
+
+def test_the_graph_has_exactly_the_edges_of_the_demo(page, demo):
+    page.open(demo.url)
+    primary = next(s["address"] for s in demo.services if s["version"] == "primary-llm")
+    calls = {"node/n1 > default/triage", "default/triage > default/specialist", "default/specialist > default/search",
+             "default/specialist > default/store", "default/specialist > default/model"}
+    wait_for("the edges", lambda: len(edges_of(page)) > len(calls) and calls < edges_of(page))
+    (provider, ) = edges_of(page) - calls
+    assert provider.startswith("default/model > ") and primary in provider
+    assert calls == {"{caller} > {namespace}/{service}".format(**e) for e in ask_demo(demo, "edges")["edges"]}
+    assert page.each(".version", "e.dataset.version") == ["v1", "v2"]
+    assert overlapping_texts(page) == []
+    assert page.texts("#footer code") == ["gossamer edges"]
+
+
+def test_the_slider_changes_real_traffic_and_undo_restores_it(page, demo):
+    host, port = demo.nodes[0]["outbound"].split(":")
+
+    def versions():
+        with http1.Client((host, int(port))) as client:
+            return {json.loads(client.ask(host="specialist").body)["version"] for _ in range(20)}
+
+    def policy():
+        return ask_demo(demo, "get", "VirtualService", "specialist")["spec"]
+
+    before = policy()
+    page.open(demo.url)
+    page.press("Enter", on='.box[data-key="default/specialist"]')
+    page.press("End", on='input[data-subset="v2"]')
+    page.wait(".split button.primary:enabled")
+    assert page.texts(".difference li") == ["v1 90% → 0%", "v2 10% → 100%"]
+    assert policy() == before
+    page.click(".split button", "Apply")
+    page.wait(".split", "Applied. Confirmed by 5 of 5 nodes")
+    assert versions() == {"v2"}
+    page.click(".split button", "Undo")
+    page.wait(".split", "Undone. Confirmed by 5 of 5 nodes")
+    assert policy() == before and "v1" in versions()
+    page.wait(".panel", "VirtualService default/specialist was changed")
+
+
+def test_a_failing_version_appears_and_nothing_moves(page, demo):
+    page.open(demo.url)
+    wait_for("the edges", lambda: len(edges_of(page)) == 6)
+    places = page.each(".box", "e.getAttribute('transform')")
+    broken = demo.set_failing("specialist", "v2")
+    page.wait('.version.failing[data-version="v2"]', "failed")
+    page.wait(".problem.failing", "specialist")
+    assert page.each(".box", "e.getAttribute('transform')") == places and overlapping_texts(page) == []
+    page.click(".problem", "specialist")
+    page.wait(".causes tbody tr", "500")
+    assert page.texts(".causes tbody td")[0] in [s["address"] for s in broken]
+    page.click(".causes tbody a")
+    page.click(".request")
+    page.wait(".details tbody tr", "v2")
+    demo.set_failing("specialist", "v2", False)
+
+
+def test_the_numbers_are_those_of_stat(page, demo):
+    until = int(time.time()) // 10 * 10 + 10
+    period = ["--since", str(until - 300), "--until", str(until)]
+    query = f"?since={until - 300}&until={until}"
+
+    def graph_differences():
+        labels = dict(page.each(".edge", "[e.dataset.key, [...e.querySelectorAll('text')].map((t) => t.textContent)]"))
+        for e in ask_demo(demo, "edges", *period)["edges"]:
+            rate, rest = labels["{caller} > {namespace}/{service}".format(**e)]
+            yield from [(text, value) for text, value in
+                        zip([rate, *rest.split(" · ")], (e["rps"], 1 - (e["failed"] + e["cancelled"]) / e["requests"], e["p95_ms"]))
+                        if not shows(text, value)]
+
+    def service_differences():
+        shown = dict(page.each(".figures div", "[e.dataset.key, e.lastChild.textContent]"))
+        (row, ) = [r for r in ask_demo(demo, "stat", "triage", *period)["stat"] if r["direction"] == "outbound"]
+        names = {"Rate": "rps", "Total": "requests", "Failed": "failed", "p50 latency": "p50_ms",
+                 "p95 latency": "p95_ms", "p99 latency": "p99_ms"}
+        assert row["requests"] > 0
+        return [(shown[k], row[name]) for k, name in names.items() if not shows(shown[k], row[name])]
+
+    page.open(demo.url)
+    wait_for("the end of the period", lambda: time.time() > until)
+    # Requests that end just before `until` may reach the history a moment later.
+    page.go("#/graph" + query)
+    wait_for("the graph to equal edges", lambda: not list(graph_differences()), 0.2)
+    page.go("#/service/default/triage" + query)
+    wait_for("the service to equal stat", lambda: not service_differences(), 0.2)
+    # The command at the bottom of the page selects the same period.
+    command = page.texts("#footer code")[0].split()[1:]
+    assert [r["requests"] for r in ask_demo(demo, *command)["stat"]] == [
+        r["requests"] for r in ask_demo(demo, "stat", "triage", *period)["stat"]]
+
+
+def test_a_killed_node_appears(page, demo):
+    page.open(demo.url)
+    page.wait("#header", "5 of 5 nodes alive")
+    os.kill(demo.nodes[4]["pid"], signal.SIGKILL)
+    page.wait("#header", "4 of 5 nodes alive")
+    page.wait(".notice", "Node n5 is dead")
+    page.click(".notice a")
+    page.wait(".members tr.failing", "n5")
+    page.wait(".findings", "nodes are dead: n5")
+    page.wait(".panel", "Node n5 is dead")
+
+
+if __name__ == "__main__":
+    sys.exit(pytest.main([__file__, "-q", "-p", "no:cacheprovider", *sys.argv[1:]]))
