@@ -86,7 +86,7 @@ export function graphView() {
   ];
   // In a large mesh, only the selected namespace is polled every second.
   const narrow = () => isLarge() && route.params.ns;
-  const whole = new Feed(1000, () => catalog.data && questions());
+  const whole = new Feed(1000, () => questions());
   const part = new Feed(1000, () => catalog.data && narrow() && questions(route.params.ns));
   const topology = new Topology();
   const layout = new Layout();
@@ -113,6 +113,7 @@ export function graphView() {
       measure(box, style);
     }
     const plan = layout.place(graph, { ...style, label, byNamespace, aspect: ASPECT });
+    for (const box of graph.boxes) box.width = plan.boxes.get(box.id).width;
     const incomplete = whole.data[0].missing.length > 0 || members.data?.members.some((m) => m.state === 'dead');
     const silence = incomplete ? 'no data' : 'idle';
     const found = new Set(graph.boxes.filter((b) => matchesSearch(b.name)));
@@ -171,7 +172,7 @@ function mainNamespace(boxes) {
 // The rectangle around these boxes, or null.
 function around(boxes, plan) {
   if (boxes.length === 0) return null;
-  const places = boxes.map((b) => ({ ...b, ...plan.boxes.get(b.id) }));
+  const places = boxes.map((b) => plan.boxes.get(b.id));
   const [x, y] = [Math.min(...places.map((p) => p.x)), Math.min(...places.map((p) => p.y))];
   return {
     x, y,

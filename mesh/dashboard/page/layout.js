@@ -57,7 +57,7 @@ function connectedParts(boxes, edges) {
 function arrange({ boxes, edges }, { label, gap, stride }) {
   if (edges.length === 0) {
     const [{ id, width, height }] = boxes;
-    return { ...emptyBlock(), width, height, boxes: [{ id, x: 0, y: 0 }] };
+    return { ...emptyBlock(), width, height, boxes: [{ id, x: 0, y: 0, width, height }] };
   }
   const graph = new dagre.graphlib.Graph();
   const ranker = boxes.length > 80 ? 'tight-tree' : 'network-simplex'; // the second is better, but slow
@@ -65,11 +65,17 @@ function arrange({ boxes, edges }, { label, gap, stride }) {
   for (const b of boxes) graph.setNode(b.id, { width: b.width, height: b.height });
   for (const e of edges) graph.setEdge(e.from.id, e.to.id, { ...label, labelpos: 'c' });
   dagre.layout(graph);
+  const columns = groupBy(boxes, (b) => graph.node(b.id).x);
+  const placeOf = ({ id, height }) => {
+    const { x, y } = graph.node(id);
+    const width = Math.max(...columns.get(x).map((b) => b.width)); // the sides of a column are flush
+    return { id, x: x - width / 2, y: y - height / 2, width, height };
+  };
   return {
     width: graph.graph().width,
     height: graph.graph().height,
     frames: [],
-    boxes: boxes.map(({ id, width, height }) => ({ id, x: graph.node(id).x - width / 2, y: graph.node(id).y - height / 2 })),
+    boxes: boxes.map(placeOf),
     edges: edges.map((e) => {
       const { x, y, points } = graph.edge(e.from.id, e.to.id);
       return { id: e.id, label: label && { x, y }, points: points.slice(1, -1) };
@@ -85,7 +91,7 @@ export class Layout {
   //   gap, stride  the space within a column, and between columns
   //   byNamespace  put each namespace in a frame; edges between frames get no route
   //   aspect       of the window
-  // Returns { width, height, frames, boxes: Map(id, {x, y}), edges: Map(id, { label, points }) }.
+  // Returns { width, height, frames, boxes: Map(id, rectangle), edges: Map(id, { label, points }) }.
   place({ boxes, edges }, { label, gap, stride, byNamespace, aspect }) {
     const previous = this.#parts;
     this.#parts = new Map();

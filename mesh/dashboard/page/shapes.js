@@ -96,7 +96,7 @@ export function drawBox(box, { x, y }, { style, silence, faded }) {
 
 // The points of an edge, from the side of one box to the side of the other.
 function course(edge, places, planned, label) {
-  const [from, to] = [edge.from, edge.to].map((box) => ({ ...places.get(box.id), width: box.width, height: box.height }));
+  const [from, to] = [edge.from, edge.to].map((box) => places.get(box.id));
   const forward = from.x + from.width / 2 <= to.x + to.width / 2;
   const step = forward ? 1 : -1;
   const middle = (planned?.points ?? []).flatMap((p) => (label && p.x === planned.label.x
