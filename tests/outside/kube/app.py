@@ -12,6 +12,7 @@ import http.client
 import http.server
 import json
 import os
+import select
 import signal
 import socket
 import struct
@@ -30,9 +31,19 @@ def start(function, *args):
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version, disable_nagle_algorithm, wbufsize = "HTTP/1.1", True, -1
     status, served, busy, stopping = 200, [], set(), False
+    exiting = threading.Lock()
+
+    def handle_one_request(self):
+        """A request that was read gets its response, also during the exit."""
+        select.select([self.connection], [], [])
+        with self.exiting:
+            self.busy.add(self)
+        try:
+            super().handle_one_request()
+        finally:
+            self.busy.discard(self)
 
     def do_GET(self):
-        self.busy.add(self)
         url = urllib.parse.urlsplit(self.path)
         query = dict(urllib.parse.parse_qsl(url.query))
         self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -56,7 +67,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
             time.sleep(0.5)
             self.wfile.write(b"\n")
             self.wfile.flush()
-        self.busy.discard(self)
 
     do_POST = do_GET
 
@@ -81,6 +91,7 @@ def web(*ports):
     for server in servers:
         server.shutdown()
         server.server_close()
+    Handler.exiting.acquire()
     while Handler.busy:
         time.sleep(0.05)
     os._exit(0)

@@ -41,18 +41,27 @@ def article():
     stable, canary = output.count('"pod": "stable-'), output.count('"pod": "canary-')
     report("curl gets 90/10", stable + canary == 1000 and 70 <= canary <= 130, f"{stable} stable and {canary} canary of 1000")
 
-    def with_a_bad_pod(app, status, count, method):
+    def with_a_bad_pod(app, status, refusals, method):
+        """The balancer avoids a slow or failing pod, so this calls until the pod has refused enough, and then once more."""
         bad = next(p for name, p in pods.items() if name.startswith(f"{app}-"))
         bad.set_status(status)
-        return caller.count(f"http://{app}-svc/", count=count, method=method), bad.served()
+        statuses = collections.Counter()
+
+        def call():
+            refused = bad.served()
+            statuses.update(caller.count(f"http://{app}-svc/", count=100, method=method))
+            return refused >= refusals
+
+        lab.wait(f"{refusals} refusals", call)
+        return dict(statuses), bad.served()
 
     # Without a policy, the mesh retries neither status.
     for status in (409, 503):
-        statuses, refused = with_a_bad_pod("llm-gateway", status, 100, "POST")
-        report(f"a {status} is retried", statuses == {200: 100} and refused > 0, f"one pod refused {refused}, the caller got {statuses}")
+        statuses, refused = with_a_bad_pod("llm-gateway", status, 1, "POST")
+        report(f"a {status} is retried", list(statuses) == [200], f"one pod refused {refused}, the caller got {statuses}")
 
-    statuses, refused = with_a_bad_pod("tool-service", 503, 300, "GET")
-    report("a pod is ejected after 5 failures", statuses == {200: 295, 503: 5} and refused == 5, f"the caller got {statuses}")
+    statuses, refused = with_a_bad_pod("tool-service", 503, 5, "GET")
+    report("a pod is ejected after 5 failures", sorted(statuses) == [200, 503] and statuses[503] == refused == 5, f"the caller got {statuses}")
     if lab.has_mesh:
         expect("`endpoints` shows it", lambda: sorted(lab.states(lab.daemons()[1], ns, "tool-service-svc")), ["ejected", "healthy"])
 
