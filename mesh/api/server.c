@@ -21,6 +21,7 @@ struct door { /* a listener, or the other nodes; `handler` must be first */
     struct gs_listener *listener;
     uint32_t conn_count; /* limited for each door, so that TCP clients cannot lock out operators */
     enum door_kind kind;
+    bool is_loopback; /* TCP */
 };
 
 struct admin {
@@ -436,6 +437,12 @@ dispatch(struct admin_call *c)
         admin_error(c, 421, "GS0421", NULL, "another node has this address now");
         return;
     }
+    if (c->door->is_loopback && c->head.authority.len > 0 &&
+        !admin_host_is_fixed(c->head.authority)) {
+        admin_error(c, 403, "GS0403", "use localhost or an IP address in the URL",
+                    "this loopback port refuses other host names");
+        return;
+    }
     for (size_t i = 0; i < c->door->admin->routes->count; i++) {
         if (!path_fits(routes[i].path, r.path))
             continue;
@@ -664,6 +671,7 @@ static void
 door_open(struct admin *a, struct door *d, int fd, enum door_kind kind, struct h1_pool *pool)
 {
     struct gs_listener_events events = { on_accepted, NULL, d };
+    struct gs_addr bound;
 
     d->handler = (struct http_handler){ begin, NULL, on_conn_closed };
     d->opts = (struct http_server_options){ .handler = &d->handler,
@@ -674,6 +682,8 @@ door_open(struct admin *a, struct door *d, int fd, enum door_kind kind, struct h
                                             .via = "gossamer-admin" };
     d->admin = a;
     d->kind = kind;
+    d->is_loopback =
+        kind == DOOR_TCP && gs_listen_addr(fd, &bound) == GS_E_OK && gs_addr_is_loopback(&bound);
     d->listener = gs_listener_new(a->loop, fd, &events);
 }
 

@@ -63,6 +63,9 @@ void admin_close(struct admin *a, void (*closed)(void *arg), void *arg);
 /* The decoded value of ?name=..., in the arena of the request. False: absent. */
 bool admin_query(const struct admin_request *r, const char *name, struct gs_slice *value);
 struct gs_slice admin_percent_decode(struct gs_arena *arena, struct gs_slice s);
+/* Is this Host header "localhost" or an IP address? With any other name, a web page could point its
+ * own DNS name here. The port may be any, because tunnels change it. */
+bool admin_host_is_fixed(struct gs_slice authority);
 /* For a handler that responds later: left(arg) is called if the client leaves before that. The call
  * still needs its response, which may be sent from there. */
 void admin_on_left(struct admin_call *c, void (*left)(void *arg), void *arg);

@@ -20,28 +20,12 @@ access_path(const struct head *h)
     return query < 0 ? h->path : gs_slice_head(h->path, (size_t)query);
 }
 
-/* The port may be any, because `ssh -L` and `kubectl port-forward` change it. */
-static bool
-is_fixed_host(struct gs_slice authority)
-{
-    char text[HOST_BYTES_MAX + 1];
-    struct gs_slice host = { text, 0 };
-    struct gs_addr ip;
-    uint16_t port;
-
-    if (!head_split_authority(authority, text, &host.len, &port))
-        return false;
-    if (host.len > 2 && text[0] == '[')
-        host = gs_slice(text + 1, host.len - 2);
-    return gs_slice_eq(host, GS_SLICE("localhost")) || gs_addr_parse_ip(&ip, host);
-}
-
 struct access_refusal
 access_check_origin(const struct head *h)
 {
     struct gs_slice scheme = GS_SLICE("http://");
 
-    if (!is_fixed_host(h->authority))
+    if (!admin_host_is_fixed(h->authority))
         return (struct access_refusal){ 403, "open the dashboard as localhost or by IP address" };
     for (size_t i = 0; i < h->count; i++) {
         struct gs_slice origin = h->fields[i].value;

@@ -267,7 +267,7 @@ put_masked(struct access_log *l, struct access_entry e)
 static void
 put_request(struct access_log *l, struct access_entry *e)
 {
-    if (e->head && e->head->path.len > 0 && memchr(e->head->path.ptr, '?', e->head->path.len))
+    if (e->head && e->head->path.len > 0 && memchr(e->head->path.ptr, '=', e->head->path.len))
         put_masked(l, *e);
     else
         put_entry(l, e);

@@ -11,7 +11,7 @@ bool
 access_is_secret(struct gs_slice name)
 {
     static const char *const words[] = { "auth", "cookie", "credential", "jwt", "key",
-                                         "pass", "secret", "session",    "sig", "token" };
+                                         "pass", "pwd", "secret", "sessid", "session",    "sig", "token" };
 
     for (size_t w = 0; w < GS_COUNT(words); w++) {
         struct gs_slice word = gs_slice_str(words[w]);
@@ -25,24 +25,41 @@ access_is_secret(struct gs_slice name)
     return false;
 }
 
+/* The length of the "=" at text[i], also in a URL that is itself the value of a parameter. */
+static size_t
+equals_at(struct gs_slice text, size_t i)
+{
+    if (text.ptr[i] == '%' && i + 3 <= text.len)
+        return gs_slice_eq_nocase(gs_slice(text.ptr + i, 3), GS_SLICE("%3d")) ? 3 : 0;
+    return text.ptr[i] == '=';
+}
+
 struct gs_slice
 access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
 {
     size_t len = path.len < ACCESS_TEXT_MAX ? path.len : ACCESS_TEXT_MAX;
-    size_t name = 0; /* start of the current parameter; 0: not in a name */
-    bool secret = false;
+    size_t name = 0;        /* start of the current name; 0: before the first parameter */
+    size_t secret = len;    /* start of the current secret value; len: there is none */
+    bool in_query = false;  /* a value there ends only at '&' */
 
     for (size_t i = 0; i < len; i++) {
         char c = path.ptr[i];
+        size_t equals = name > 0 && secret == len ? equals_at(path, i) : 0;
+        bool starts = c == '?' || c == ';' || c == '#';
 
-        if (c == '&' || (c == '?' && !secret)) {
-            name = i + 1;
-            secret = false;
+        if (c == '&' || (starts && (secret == len || !in_query)) || (c == '/' && !in_query)) {
+            name = c == '/' ? 0 : i + 1;
+            secret = len;
+            in_query = in_query || c == '?' || c == '#';
         }
-        out[i] = secret ? '*' : c;
-        if (c == '=' && name > 0) {
-            secret = access_is_secret(gs_slice(path.ptr + name, i - name));
-            name = 0;
+        out[i] = i >= secret ? '*' : c;
+        if (equals > 0) {
+            struct gs_slice key = gs_slice(path.ptr + name, i - name);
+
+            /* "code" is the authorization code of OAuth, and the key of an Azure function. */
+            if (access_is_secret(key) || gs_slice_eq(key, GS_SLICE("code")))
+                secret = i + equals;
+            name = i + 1;
         }
     }
     return gs_slice(out, len);

@@ -73,17 +73,36 @@ matches(const struct tap_filter *f, const struct access_entry *e)
 
 /* ---- writing and reading ---- */
 
+/* A header with any name may hold a credential, or a URL that has one. */
+static struct gs_slice
+masked_value(const struct field *f, char out[static ACCESS_TEXT_MAX])
+{
+    static const char *const marks[] = { "Bearer ", "Basic ", "eyJ" /* a JWT */ };
+    struct gs_slice value = access_masked_path(f->value, out);
+    char *user = memmem(out, value.len, "://", 3), *end = out + value.len;
+    bool secret = access_is_secret(f->name) ||
+                  gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol"));
+
+    for (size_t i = 0; i < GS_COUNT(marks); i++)
+        secret = secret || memmem(out, value.len, marks[i], strlen(marks[i]));
+    for (char *at = user ? user + 3 : end; at < end && *at != '/'; at++) {
+        if (*at == '@')
+            memset(user + 3, '*', (size_t)(at - user - 3));
+    }
+    return secret ? GS_SLICE("***") : value;
+}
+
 static void
 write_headers(struct json_out *j, const struct head *h)
 {
     size_t end = j->out->len + HEADERS_BYTES_MAX;
-    char line[ACCESS_TEXT_MAX];
+    char line[ACCESS_TEXT_MAX], masked[ACCESS_TEXT_MAX];
 
     json_key(j, "headers");
     json_arr(j);
     for (size_t i = 0; i < h->count && j->out->len < end; i++) {
         const struct field *f = &h->fields[i];
-        struct gs_slice value = access_is_secret(f->name) ? GS_SLICE("***") : f->value;
+        struct gs_slice value = masked_value(f, masked);
 
         (void)snprintf(line, sizeof(line), "%.*s: %.*s", GS_SLICE_FMT(f->name),
                        GS_SLICE_FMT(value));

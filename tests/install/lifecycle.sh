@@ -42,6 +42,7 @@ node_works() {
 }
 
 "$portable" version --licenses | grep '^==== openssl 3'
+"$portable" version --licenses | grep '^==== node-dagre-layout '
 (umask 077; "$portable" keys generate >key; "$portable" keys generate >other)
 cat >own.yaml <<'END'
 gossip: { bind: "127.0.0.1:0" }

@@ -34,6 +34,11 @@ def test_open_to_everybody(node, path):
     assert node.request("HEAD", path, tcp=True) == (200, b"")
 
 
+def test_a_rebound_name_is_refused_on_loopback(node):
+    for host, status in [("evil.example:4191", 403), ("127.0.0.1:4191", 200), ("[::1]", 200)]:
+        assert node.request("GET", "/metrics", headers={"Host": host}, tcp=True)[0] == status
+
+
 @pytest.mark.parametrize("what", READS)
 def test_reads(node, what):
     """A JSON document with a member named after the path; only through the unix socket."""

@@ -24,9 +24,14 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
         assert "waiting" in tap.stderr.readline()
         bare.ask(target="/status/500"), agent.ask()
-        agent.ask(target="/status/502?q=1&api_key=hush", fields=[("Authorization", "hush")])
+        agent.ask(target="/status/502?q=1&api_key=hush", fields=[
+            ("Authorization", "hush"), ("Referer", "http://me:hush@web/a;jsessionid=hush/b?code=hush;x&q=1#access_token=hush"),
+            ("X-Next", "/login?to=%2Fa%3Fq%3D1%26token%3Dhush&q=1"), ("X-User", "Bearer hush"), ("X-Id", "eyJhush"),
+            ("Sec-WebSocket-Protocol", "realtime, hush")])
         seen = json.loads(tap.communicate(timeout=DEADLINE_S)[0])
     assert seen["path"] == "/status/502?q=1&api_key=****" and "Authorization: ***" in seen["headers"]
+    assert "Referer: http://*******@web/a;jsessionid=****/b?code=******&q=1#access_token=****" in seen["headers"]
+    assert "hush" not in json.dumps(seen)
     wait_for("the edges", lambda: edges(tools) == {("default/agent", "tools"): 2, ("node/n3", "tools"): 1})
     tools.wait_counter(2, "gossamer_responses_total", direction="inbound", caller="default/agent")
     rows = bare.json("stat", "--by", "service")["stat"]
