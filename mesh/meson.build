@@ -34,6 +34,7 @@ mesh_sources = files(
     'kube/crds.c',
     'kube/secret.c',
     'kube/services.c',
+    'kube/taint.c',
     'kube/translate.c',
     'kube/view.c',
     'kube/watch.c',

@@ -119,6 +119,8 @@ void stat_names_reserve_outside(struct stat_names *n);
  * UINT32_MAX: none. Any thread. */
 uint32_t stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice host,
                             uint16_t port);
+/* The i-th namespace that has used its quarter; empty: there are no more. */
+struct gs_slice stat_names_outside_full(const struct stat_names *n, size_t i);
 size_t stat_names_outside_used(const struct stat_names *n);
 /* NULL: unused. for (id = 0; id < stat_names_end(n); id++) */
 const struct stat_label *stat_names_at(const struct stat_names *n, uint32_t id);

@@ -14,6 +14,7 @@
 #include "mesh/api/edit.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
+#include "mesh/model/records/override_name.h"
 #include "mesh/api/object_key.h"
 #include "mesh/api/params.h"
 #include "mesh/api/parts.h"
@@ -262,15 +263,17 @@ read_split(struct edit *e, const struct tree *doc, struct split *s)
         read_weight(e, weights->items[i], &s->weights[s->count++]);
 }
 
-/* Kubernetes owns the VirtualService, so the edit writes or deletes its WeightOverride instead. */
+/* Kubernetes owns the route, so the edit writes or deletes its WeightOverride instead. */
 static void
 plan_override(struct edit *e, const struct policy_object **list)
 {
     struct model_change change = { list, 1, .force = e->force };
     struct model_key *key = gs_arena_alloc(&e->arena, sizeof(*key));
+    char *name = gs_arena_bytes(&e->arena, POLICY_KEY_TEXT);
     struct model_object present;
 
-    *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, list[0]->ns, list[0]->name };
+    *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, list[0]->ns,
+                               http_route_override_name(list[0]->kind, list[0]->name, name) };
     if (model_check_change(e->node->model, &change, &e->problems) != GS_E_OK)
         return;
     list[0] = model_override(e->node->model, list[0], &e->arena);
@@ -280,7 +283,7 @@ plan_override(struct edit *e, const struct policy_object **list)
         !list[0] && model_find_object(e->node->model, key->kind, key->ns, key->name, &present);
 }
 
-/* The VirtualService with these weights becomes the only object of the edit. */
+/* The route with these weights becomes the only object of the edit. */
 static void
 plan_split(struct edit *e)
 {

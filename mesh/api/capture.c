@@ -129,6 +129,7 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
     json_ku64(&j, "without_address", c->without_address);
     json_ku64(&j, "without_guard", c->without_guard);
     json_kstr(&j, "not_saved", c->save_error.text[0] ? c->save_error.text : NULL);
+    json_kbool(&j, "kubernetes", n->kube != NULL);
     json_key(&j, "process");
     if (c->status)
         json_tree(&j, c->status);

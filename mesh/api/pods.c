@@ -64,7 +64,8 @@ put_pods(struct check_lines *l, const struct node *n)
                   "pods have the mesh's label, but are left alone: %s", check_names_text(&alone));
     if (late.count > 0)
         check_put(l, "pods", "late", CHECK_WARNING,
-                  "restart them; if this repeats, the runtime reads another CNI folder",
+                  "restart them. On new Nodes, the taint gossamer.dev/not-ready prevents this; "
+                  "on others, the runtime may read another CNI folder",
                   "pods started without the CNI plugin, so their first connections may bypass the "
                   "mesh: %s",
                   check_names_text(&late));

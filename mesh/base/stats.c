@@ -26,6 +26,8 @@ struct outside_names { /* workers add to them; they are never released */
     uint32_t first_id;
     _Atomic uint32_t count;
     struct named all[STAT_OUTSIDE_MAX];
+    struct gs_slice full[4]; /* namespaces that have used their quarter */
+    _Atomic uint32_t full_count;
 };
 
 struct stat_names {
@@ -180,9 +182,19 @@ stat_names_outside(struct stat_names *n, struct gs_slice ns, struct gs_slice hos
         fill(l, gs_slice_str(text), &label);
         number = ++o->count;
         gs_map_put(&o->by_key, gs_slice(l->key, l->key_len), (void *)number);
+        if (o->count < STAT_OUTSIDE_MAX && !has_outside_room(o, ns)) {
+            o->full[o->full_count] = l->label.ns;
+            o->full_count++;
+        }
     }
     pthread_mutex_unlock(&o->lock);
     return o->first_id + (number > 0 ? (uint32_t)number - 1 : 0);
+}
+
+struct gs_slice
+stat_names_outside_full(const struct stat_names *n, size_t i)
+{
+    return n->outside && i < n->outside->full_count ? n->outside->full[i] : GS_SLICE_NONE;
 }
 
 size_t

@@ -1,6 +1,4 @@
 /* capture.c - `gossamer capture`. */
-#include <signal.h>
-
 #include <gossamer/base/log.h>
 
 #include "mesh/capture/process.h"
@@ -23,8 +21,6 @@ exit_code(gs_err e, const struct gs_why *why, struct gs_arena *arena)
 static int
 run(int argc, char **argv)
 {
-    /* `killall -HUP gossamer` and log rotation mean the node. */
-    static const int ignored[] = { SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE, SIGTTOU };
     struct ask a = { .format = CLI_TABLE };
     const struct cli_option table[] = { CLI_SOCKET_OPTION(a.socket) };
     const struct cli_command cmd = {
@@ -43,8 +39,7 @@ run(int argc, char **argv)
 
     if (code != CLI_GO_ON)
         return code;
-    for (size_t i = 0; i < GS_COUNT(ignored); i++)
-        signal(ignored[i], SIG_IGN);
+    cli_ignore_signals();
     gs_log_setup(GS_LOG_INFO, GS_LOG_TEXT);
     ask_open(&a);
     code = a.socket ? exit_code(process_run(a.socket, &why), &why, &a.arena)
@@ -88,6 +83,11 @@ print_capture(const struct ask *a)
     const struct tree *process = tree_find(a->root, "process");
     const struct tree *rules = ask_list(process, "rules");
 
+    if (!ask_text(process, "pid") && ask_is(a->root, "kubernetes", "true")) {
+        (void)puts("this node captures pods, which find services by the cluster's DNS\n"
+                   "  hint: gossamer endpoints pods -n NAMESPACE lists the captured pods");
+        return CLI_GOOD;
+    }
     if (!ask_text(process, "pid")) {
         (void)puts("capture is off\n  hint: sudo systemctl enable --now gossamer-capture");
         return CLI_GOOD;

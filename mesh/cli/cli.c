@@ -2,6 +2,7 @@
 #include "mesh/cli/cli.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdarg.h>
 
 #include <gossamer/base/json_out.h>
@@ -172,4 +173,16 @@ cli_finish(int code)
     if (fflush(stdout) == 0 && !ferror(stdout))
         return code;
     return cli_fail(CLI_REFUSED, NULL, "cannot write the output: %s", strerror(errno));
+}
+
+/* `killall -HUP gossamer` is meant for the node, which watches SIGHUP. Log rotation for other
+ * proxies sends SIGUSR1 or SIGUSR2. Without SIGPIPE and SIGXFSZ, write() fails instead. SIGTTOU
+ * would stop a process in the background. */
+void
+cli_ignore_signals(void)
+{
+    static const int signals[] = { SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE, SIGXFSZ, SIGTTOU };
+
+    for (size_t i = 0; i < GS_COUNT(signals); i++)
+        signal(signals[i], SIG_IGN);
 }

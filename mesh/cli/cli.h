@@ -39,6 +39,7 @@ int cli_dispatch(const char *prefix, const struct cli_entry *commands, size_t co
                  char **argv, void (*more)(struct gs_buf *out));
 /* The exit code, or CLI_REFUSED if the output could not be written. */
 int cli_finish(int code);
+void cli_ignore_signals(void); /* for a command that runs as a service */
 
 /* ---- options: one table yields parsing and --help ---- */
 

@@ -89,8 +89,9 @@ warn_of_conflicts(struct get *g)
     if (count > 0)
         (void)fprintf(stderr,
                       "%zu version%s lost against another one written at the same time: see "
-                      "--history, and gossamer rollback --to VERSION\n",
-                      count, count == 1 ? "" : "s");
+                      "--history, and gossamer rollback %s %s%s%s --to VERSION\n",
+                      count, count == 1 ? "" : "s", g->kind, g->name, g->ns ? " -n " : "",
+                      g->ns ? g->ns : "");
     return CLI_GO_ON;
 }
 

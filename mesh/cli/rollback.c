@@ -30,8 +30,9 @@ choose(struct rollback *r, const struct tree *list)
     }
     if (found)
         return found;
-    hint = gs_arena_printf(&r->change.ask.arena, "gossamer get %s %s --history lists the versions",
-                           r->kind, r->name);
+    hint = gs_arena_printf(&r->change.ask.arena,
+                           "gossamer get %s %s%s%s --history lists the versions", r->kind, r->name,
+                           r->change.ns ? " -n " : "", r->change.ns ? r->change.ns : "");
     if (r->to)
         (void)cli_fail(CLI_USAGE, hint, "rollback: %s %s has no version %s", r->kind, r->name,
                        r->to);

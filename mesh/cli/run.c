@@ -190,17 +190,6 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     return code;
 }
 
-/* A running node watches SIGHUP. Log rotation for other proxies sends SIGUSR1 or SIGUSR2. Without
- * SIGPIPE and SIGXFSZ, write() fails instead. SIGTTOU would stop a node in the background. */
-static void
-ignore_signals(void)
-{
-    static const int signals[] = { SIGHUP, SIGUSR1, SIGUSR2, SIGPIPE, SIGXFSZ, SIGTTOU };
-
-    for (size_t i = 0; i < GS_COUNT(signals); i++)
-        signal(signals[i], SIG_IGN);
-}
-
 /* The parent has executed /proc/self/exe, so `top` would show "exe". */
 static int
 attach_to_parent(void)
@@ -247,7 +236,7 @@ cmd_run(int argc, char **argv)
     int operands;
     int code = cli_parse(&cmd, argc, argv, &operands);
 
-    ignore_signals();
+    cli_ignore_signals();
     if (code == CLI_GO_ON && o.has_parent)
         code = attach_to_parent();
     if (code == CLI_GO_ON)

@@ -42,8 +42,10 @@ cmd_split(int argc, char **argv)
         .operands = "SERVICE[.NS] SUBSET=WEIGHT...",
         .help = "Split the requests for a service between its subsets, which a DestinationRule\n"
                 "defines. A subset that is not named gets none. This changes the weighted route\n"
-                "of the service's VirtualService, or creates one. If Kubernetes owns it, a\n"
-                "WeightOverride applies until the route's own weights or destinations change.",
+                "of the service's VirtualService, or creates one. If an HTTPRoute or GRPCRoute\n"
+                "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
+                "If Kubernetes owns the route, a WeightOverride applies until the route's own\n"
+                "weights or destinations change.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_min = 2,

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <time.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
@@ -29,6 +30,15 @@ kube_number(const struct tree *t, const char *path)
     uint64_t n;
 
     return gs_slice_to_u64(gs_slice_str(kube_text(t, path)), &n) ? n : 0;
+}
+
+uint64_t
+kube_time_ms(const struct tree *t, const char *path)
+{
+    struct tm parts = { 0 };
+    time_t s = strptime(kube_text(t, path), "%Y-%m-%dT%H:%M:%S", &parts) ? timegm(&parts) : 0;
+
+    return s > 0 ? (uint64_t)s * 1000 : 0;
 }
 
 bool
@@ -169,8 +179,9 @@ deliver(struct kube_request *r, enum items_result what, struct gs_arena *a)
     gs_buf_clear(&r->items.item);
     if (what == ITEMS_ENVELOPE && !(envelope = kube_parse(gs_buf_slice(&r->items.envelope), a)))
         return false;
-    /* The API has no field for this. */
-    r->lacks_permission = r->status == 403 && strstr(kube_text(envelope, "message"), "\" cannot ");
+    /* RBAC refuses a POST before the server reads the body, so its status names no object. */
+    r->lacks_permission = r->status == 403 && kube_text(envelope, "details.kind")[0] &&
+                          !kube_text(envelope, "details.name")[0];
     if (!is_success(r))
         (void)gs_refuse(&r->error, GS_E_IO, "status %u: %.230s", r->status,
                         kube_text(envelope, "message"));
@@ -269,10 +280,12 @@ send_to(struct kube_request *r, const struct gs_addr *address)
 {
     static const struct fetch_events events = { on_head, on_data, NULL, on_closed };
     struct kube_client *c = r->client;
+    const char *type =
+        strcmp(r->method, "PATCH") == 0 ? "application/json-patch+json" : "application/json";
     struct field fields[] = { { GS_SLICE("authorization") },
                               { GS_SLICE("user-agent"), GS_SLICE("gossamer") },
                               { GS_SLICE("accept"), GS_SLICE("application/json") },
-                              { GS_SLICE("content-type"), GS_SLICE("application/json") } };
+                              { GS_SLICE("content-type"), gs_slice_str(type) } };
     struct fetch_options o = { c->loop,
                                FETCH_HTTP1,
                                *address,

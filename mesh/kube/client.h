@@ -35,7 +35,7 @@ struct kube_request {
     void (*done)(struct kube_request *r); /* from the loop; not after kube_request_stop() */
     /* The result, as far as it is known. */
     unsigned status;         /* 0: no response */
-    bool lacks_permission;   /* a 403 by RBAC, and not by a quota or a namespace that is ending */
+    bool lacks_permission;   /* for a POST: a 403 by RBAC, not by a quota or an ending namespace */
     uint64_t retry_after_ms; /* 0: not given */
     uint64_t heard_ms;       /* when the last bytes arrived */
     struct gs_why error;     /* empty: the response is complete and successful */
@@ -59,6 +59,7 @@ void kube_request_stop(struct kube_request *r); /* for good; r must outlive the 
 /* Reading objects. A value that is missing, null or of another type is "", 0 or empty. */
 const char *kube_text(const struct tree *t, const char *dotted_path);
 uint64_t kube_number(const struct tree *t, const char *dotted_path);
+uint64_t kube_time_ms(const struct tree *t, const char *dotted_path); /* since 1970 */
 bool kube_is(const struct tree *t, const char *dotted_path, const char *text);
 const struct tree *kube_list(const struct tree *t, const char *dotted_path); /* never NULL */
 #define KUBE_EACH(item, t, path)                                                                   \

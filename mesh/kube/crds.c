@@ -110,15 +110,6 @@ put_into_model(struct kube *k, struct kube_policy *p)
 
 /* ---- objects of the API ---- */
 
-static uint64_t
-hlc_of(const char *timestamp)
-{
-    struct tm t = { 0 };
-    time_t s = strptime(timestamp, "%Y-%m-%dT%H:%M:%S", &t) ? timegm(&t) : 0;
-
-    return s > 0 ? (uint64_t)s * 1000 << 16 : 0;
-}
-
 static bool
 adopt_copy(struct kube_policy *p)
 {
@@ -149,7 +140,7 @@ update(struct kube *k, struct kube_policy *p, const struct tree *t, struct gs_sl
     (void)snprintf(p->uid, sizeof(p->uid), "%s", kube_text(t, "metadata.uid"));
     p->generation = kube_number(t, "metadata.generation");
     p->generation += p->generation == 0;
-    p->born_hlc = hlc_of(kube_text(t, "metadata.creationTimestamp"));
+    p->born_hlc = kube_time_ms(t, "metadata.creationTimestamp") << 16;
     put_into_model(k, p);
     if (p->refusal)
         LOG_WARN("policy.refused", "object=%s hint=\"gossamer check\"", p->key.ptr);

@@ -210,7 +210,8 @@ publish(struct kube *k)
     if (k->subsets_changed) /* activates the DestinationRules */
         (void)node_records_flush(n->records);
     if (k->pods_changed || k->subsets_changed) {
-        k->pods_due_ms = kube_select_pods(&k->view, n->pods, kube_now_ms(k));
+        k->pods_due_ms =
+            kube_select_pods(&k->view, n->pods, kube_has_just_joined(k), kube_now_ms(k));
         publish_workloads(k);
     }
     k->pods_changed = k->subsets_changed = k->addresses_changed = false;
@@ -285,6 +286,7 @@ on_batch(struct gs_timer *t)
     }
     publish(k);
     kube_writer_run(k);
+    kube_taint_run(k);
 }
 
 static void
@@ -382,6 +384,7 @@ kube_new(struct node *n, void (*on_view)(struct node *n))
     n->hides_record = kube_hides_record;
     kube_client_init(&k->client, n->loop, n->config);
     kube_writer_init(k);
+    kube_taint_init(k);
     gs_timer_init(&k->batch, on_batch);
     gs_timer_init(&k->tick, on_tick);
     load(k);
@@ -423,6 +426,7 @@ kube_stop(struct kube *k)
         kube_watch_stop(&k->sources[kind].watch);
     kube_secret_stop(&k->secret);
     kube_request_stop(&k->event);
+    kube_request_stop(&k->untaint);
 }
 
 void

@@ -24,7 +24,8 @@
 const struct kube_resource kube_resources[KUBE_KINDS] = {
     { "namespaces", "api/v1",
       "metadata{name,labels{" KUBE_MESH_LABEL ",istio*},annotations{linkerd.io/inject}}" },
-    { "nodes", "api/v1", "metadata{name},spec{podCIDRs},status{addresses{address}}" },
+    { "nodes", "api/v1",
+      "metadata{name,creationTimestamp},spec{podCIDRs,taints{key}},status{addresses{address}}" },
     { "services", "api/v1",
       "metadata{name,namespace},spec{selector,ports{name,port,targetPort,protocol,appProtocol},"
       "clusterIPs,ipFamilies,externalName,sessionAffinity,internalTrafficPolicy,"
@@ -259,6 +260,11 @@ read_node(struct kube_object *o, const struct tree *t)
     KUBE_EACH(a, t, "status.addresses")
         n->addresses.count += gs_addr_parse_ip(&n->addresses.items[n->addresses.count],
                                                gs_slice_str(kube_text(*a, "address")));
+    n->created_ms = kube_time_ms(t, "metadata.creationTimestamp");
+    for (size_t i = 0; i < kube_list(t, "spec.taints")->count; i++) {
+        if (kube_is(kube_list(t, "spec.taints")->items[i], "key", KUBE_STARTUP_TAINT))
+            n->startup_taint = i + 1;
+    }
     KUBE_EACH(range, t, "spec.podCIDRs") {
         struct cluster_subnet *s = &n->subnets.items[n->subnets.count];
 

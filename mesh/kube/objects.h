@@ -35,9 +35,13 @@ struct kube_namespace {
     const char *other_mesh; /* whose label it has; NULL: none */
 };
 
+#define KUBE_STARTUP_TAINT "gossamer.dev/not-ready"
+
 struct kube_node {
     GS_VEC(struct gs_addr) addresses;
     GS_VEC(struct cluster_subnet) subnets; /* of its pods */
+    uint64_t created_ms;
+    size_t startup_taint; /* its index in spec.taints, plus 1; 0: there is none */
 };
 
 struct kube_port {    /* only TCP */

@@ -59,6 +59,8 @@ struct kube {
     GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
     struct kube_request event;
     struct kube_policy *reported; /* the subject of `event`; NULL: it has changed */
+    struct kube_request untaint;
+    uint64_t untaint_ms; /* no attempt before this time */
 };
 
 static inline uint64_t
@@ -80,7 +82,8 @@ bool kube_is_labelled(const struct view *v, const char *ns);
 /* ---- workloads.c ---- */
 
 /* Reports all pods for capture. Returns when to call it again; 0: after the next change. */
-uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms);
+uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine,
+                          uint64_t now_ms);
 /* Its Namespace has not arrived yet, so it is unknown whether it may start without capture. */
 bool kube_awaits_namespace(const struct view *v, const struct kube_object *pod);
 /* The caller owns the reference. */
@@ -109,6 +112,13 @@ void kube_policies_fini(struct kube *k);
 
 void kube_writer_init(struct kube *k);
 void kube_writer_run(struct kube *k);
+
+/* ---- taint.c: a Node that has just joined the cluster ---- */
+
+void kube_taint_init(struct kube *k);
+void kube_taint_run(struct kube *k); /* call it regularly */
+bool kube_has_startup_taint(const struct kube *k);
+bool kube_has_just_joined(const struct kube *k);
 
 /* ---- secret.c ---- */
 

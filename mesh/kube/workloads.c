@@ -42,12 +42,12 @@ kube_awaits_namespace(const struct view *v, const struct kube_object *o)
 }
 
 uint64_t
-kube_select_pods(const struct view *v, struct node_pods *pods, uint64_t now_ms)
+kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine, uint64_t now_ms)
 {
     const struct view_range *all = &v->kinds[KUBE_POD], *spaces = &v->kinds[KUBE_NAMESPACE];
     struct pod_spec *specs = gs_calloc(all->count + 1, sizeof(*specs));
     const char **labelled = gs_calloc(spaces->count + 1, sizeof(*labelled));
-    struct pod_list list = { specs, 0, labelled, 0 };
+    struct pod_list list = { specs, 0, labelled, 0, is_new_machine };
     uint64_t due_ms = 0;
 
     for (size_t i = 0; i < spaces->count; i++) {

@@ -15,6 +15,7 @@
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/kube/parts.h"
+#include "mesh/model/records/override_name.h"
 #include "mesh/peers/roster.h"
 
 #define WRITERS 3
@@ -137,11 +138,14 @@ write_copies(struct kube *k, uint64_t wait_ms)
 static void
 delete_ended_override(struct kube *k, const struct kube_policy *p, uint64_t wait_ms)
 {
-    char key[POLICY_KEY_TEXT];
+    enum policy_kind kind = kube_resources[p->kind].policy;
+    char key[POLICY_KEY_TEXT], name[POLICY_KEY_TEXT];
     struct model_object o;
 
-    if (kube_now_ms(k) >= p->changed_ms + wait_ms &&
-        model_find_object(k->node->model, POLICY_WEIGHT_OVERRIDE, p->ns, p->name, &o) &&
+    if ((kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(kind)) &&
+        kube_now_ms(k) >= p->changed_ms + wait_ms &&
+        model_find_object(k->node->model, POLICY_WEIGHT_OVERRIDE, p->ns,
+                          http_route_override_name(kind, p->name, name), &o) &&
         o.has_ended)
         write_record(k, o.kind, gs_slice_str(policy_key(o.kind, o.ns, o.name, key)), GS_SLICE_NONE);
 }
@@ -294,8 +298,7 @@ kube_writer_run(struct kube *k)
         return;
     write_copies(k, (uint64_t)rank * TURN_MS);
     for (size_t i = 0; i < k->policies.count; i++) {
-        if (kube_resources[k->policies.items[i]->kind].policy == POLICY_VIRTUAL_SERVICE)
-            delete_ended_override(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
+        delete_ended_override(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
         if (k->policies.items[i]->exists)
             report(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
     }

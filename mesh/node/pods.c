@@ -56,7 +56,7 @@ struct node_pods {
     struct parent_status status;
     /* WAITING until the node is active and ready, and the watch has passed its pods. */
     enum { PODS_STARTING, PODS_WAITING, PODS_PLANNING } state;
-    bool has_list, has_changed;
+    bool has_list, has_changed, is_new_machine;
     void (*changed)(void *arg);
     void *arg;
     struct gs_defer update;
@@ -176,8 +176,9 @@ set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
     if (mode != pod->plan.mode || s->has_started != pod->has_started)
         pod->listed_ms = p->node->loop->now_ms;
     if (mode != pod->plan.mode)
-        pod->expects_plugin = s->is_meshed && !pod->name &&
-                              ((p->has_list && !s->has_started) || was_labelled(p, s->ns));
+        pod->expects_plugin =
+            s->is_meshed && !pod->name &&
+            ((p->has_list ? !s->has_started : p->is_new_machine) || was_labelled(p, s->ns));
     (void)snprintf(name, sizeof(name), "%s/%s", s->ns, s->name);
     set_text(&pod->name, name);
     set_text(&pod->why_not, s->why_not);
@@ -208,6 +209,7 @@ node_pods_set(struct node_pods *p, const struct pod_list *list)
 
     if (!p)
         return;
+    p->is_new_machine = list->is_new_machine;
     for (size_t i = 0; i < p->pods.count; i++)
         p->pods.items[i]->is_listed = false;
     for (const struct pod_spec *s = list->pods; s < list->pods + list->count; s++) {
@@ -234,6 +236,12 @@ node_pods_find(const struct node_pods *p, const char *uid)
     const struct pod *pod = p ? gs_map_find(&p->by_uid, gs_slice_str(uid)) : NULL;
 
     return pod && pod->capture.netns ? &pod->capture : NULL;
+}
+
+bool
+node_pods_holds_new(const struct node_pods *p)
+{
+    return p && p->state == PODS_PLANNING && p->status.has_entry && !p->status.is_uninstalled;
 }
 
 bool

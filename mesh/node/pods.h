@@ -29,6 +29,7 @@ struct pod_list { /* all borrowed */
     size_t count;
     const char *const *namespaces; /* those that have the label */
     size_t namespace_count;
+    bool is_new_machine; /* it has just joined the cluster, so its pods were meant to wait */
 };
 
 struct pod_capture {
@@ -42,6 +43,7 @@ struct pod_capture {
 void node_pods_set(struct node_pods *p, const struct pod_list *list);
 /* NULL: the pod is not captured. Borrowed until the next change. */
 const struct pod_capture *node_pods_find(const struct node_pods *p, const char *uid);
+bool node_pods_holds_new(const struct node_pods *p);      /* the CNI plugin makes new pods wait */
 bool node_pods_is_uninstalled(const struct node_pods *p); /* so all pods must leave the mesh */
 /* changed(arg) is called from the loop when results of those two have changed. It must
  * publish the workloads before it returns. */

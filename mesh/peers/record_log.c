@@ -89,7 +89,7 @@ log_record(struct line *t, const struct gossip_record *r)
     add(t, journal_text("key", r->key));
     if (r->tombstone)
         add(t, journal_number("deleted", 1));
-    log_event(t, GS_LOG_INFO, "record.arrived");
+    log_event(t, GS_LOG_DEBUG, "record.arrived"); /* each change of a pod causes one */
 }
 
 static void

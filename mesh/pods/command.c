@@ -1,6 +1,5 @@
 /* command.c - `gossamer pods`, which runs in the container of the DaemonSet. */
 #include <poll.h>
-#include <signal.h>
 #include <stdlib.h>
 
 #include <gossamer/base/clock.h>
@@ -43,7 +42,6 @@ node_arguments(const struct cli_config *options, const struct config *c, struct 
 static int
 run(int argc, char **argv)
 {
-    static const int ignored[] = { SIGUSR1, SIGUSR2, SIGPIPE, SIGTTOU };
     struct parent_options o = { .cni_conf_dir = CNI_CONF_DIR, .cni_bin_dir = CNI_BIN_DIR };
     struct cli_config options = { 0 };
     const struct cli_option table[] = {
@@ -76,8 +74,7 @@ run(int argc, char **argv)
 
     if (code != CLI_GO_ON || (code = cli_config_need(&options, &c)) != CLI_GO_ON)
         return code;
-    for (size_t i = 0; i < GS_COUNT(ignored); i++)
-        signal(ignored[i], SIG_IGN);
+    cli_ignore_signals();
     gs_log_setup(c->log.level, c->log.format);
     gs_arena_init(&arena, NULL, 0, 1024);
     o.node_arguments = node_arguments(&options, c, &arena);

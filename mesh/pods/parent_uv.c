@@ -221,6 +221,7 @@ on_entry(struct gs_timer *t)
     if (why.text[0] || !uv_is_active((uv_handle_t *)&p->conf_dir))
         gs_loop_arm(p->loop, t, ENTRY_AGAIN_MS);
     p->status.cni = why;
+    p->status.has_entry = !why.text[0];
     send_status(p);
 }
 

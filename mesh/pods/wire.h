@@ -80,6 +80,7 @@ struct parent_status {
     struct gs_why cni;     /* why the plugin is not installed; the same */
     uint64_t restored_ms;  /* monotonic; when another program last removed the entry; 0: never */
     struct gs_why removal; /* what an uninstallation has left */
+    bool has_entry;        /* the CNI entry is installed now */
     bool is_uninstalled;
 };
 

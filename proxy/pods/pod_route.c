@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
 
 #include "proxy/accept/admit.h"
 #include "proxy/accept/outbound.h"
@@ -359,9 +360,10 @@ is_knock(const struct gs_netns_ends *ends)
 /* A pod with very many connections must not take the places of other pods. A failed probe would
  * restart its container, so probes always pass. False: the connection was closed. */
 static bool
-admit(const struct pod_port *p, int fd, const struct gs_netns_ends *ends)
+admit(struct pod_port *p, int fd, const struct gs_netns_ends *ends)
 {
     struct worker *w = p->out.worker;
+    const struct pod_caller *pod;
 
     if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
             CONNECTIONS_MAX / 4 * 3 ||
@@ -369,7 +371,11 @@ admit(const struct pod_port *p, int fd, const struct gs_netns_ends *ends)
         return true;
     if (p->refs < CONNECTIONS_MAX / 16)
         return admit_has_room(w, fd);
-    counter_add(&w->counters.connections_refused, 1);
+    counter_add(&w->counters.pod_refused, 1);
+    if (!p->was_limited && (pod = workload_table_pod(w->root->workloads, p->netns)))
+        LOG_WARN("pod.connections_limited", "workload=%s connections=%u", pod->caller.name,
+                 p->refs);
+    p->was_limited = true;
     gs_fd_close(fd);
     return false;
 }

@@ -8,9 +8,10 @@
 struct pod_port {                 /* one worker's state for one pod */
     struct outbound_port out, in; /* for the pod's own connections, and for those that arrive */
     uint64_t netns;
-    uint32_t refs; /* one for each connection, and one until the listeners close */
-    bool removed;  /* the pod has left the mesh */
-    struct {       /* the last result of cluster_pod_target() */
+    uint32_t refs;    /* one for each connection, and one until the listeners close */
+    bool removed;     /* the pod has left the mesh */
+    bool was_limited; /* a connection was refused, which is logged once */
+    struct {          /* the last result of cluster_pod_target() */
         uint64_t seq;
         uint16_t port;
         struct pod_target target;

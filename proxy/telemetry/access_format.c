@@ -10,8 +10,10 @@
 bool
 access_is_secret(struct gs_slice name)
 {
-    static const char *const words[] = { "auth", "cookie", "credential", "jwt", "key",
-                                         "pass", "pwd", "secret", "sessid", "session",    "sig", "token" };
+    static const char *const words[] = {
+        "auth", "cookie", "credential", "jwt",     "key", "pass",
+        "pwd",  "secret", "sessid",     "session", "sig", "token"
+    };
 
     for (size_t w = 0; w < GS_COUNT(words); w++) {
         struct gs_slice word = gs_slice_str(words[w]);
@@ -38,9 +40,9 @@ struct gs_slice
 access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
 {
     size_t len = path.len < ACCESS_TEXT_MAX ? path.len : ACCESS_TEXT_MAX;
-    size_t name = 0;        /* start of the current name; 0: before the first parameter */
-    size_t secret = len;    /* start of the current secret value; len: there is none */
-    bool in_query = false;  /* a value there ends only at '&' */
+    size_t name = 0;       /* start of the current name; 0: before the first parameter */
+    size_t secret = len;   /* start of the current secret value; len: there is none */
+    bool in_query = false; /* a value there ends only at '&' */
 
     for (size_t i = 0; i < len; i++) {
         char c = path.ptr[i];

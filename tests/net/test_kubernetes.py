@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from lib.gossamer import manifest, route, routes, service, subsets
+from lib.gossamer import manifest, note, route, routes, service, subsets
 from lib.kube import (ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
 from lib.wait import wait_for
 
@@ -217,6 +217,67 @@ def test_split_overrides_a_route_until_its_weights_change(mesh, api):
     all_go_to(b"one")
 
 
+@pytest.mark.parametrize("kind", ["HTTPRoute", "GRPCRoute"])
+def test_split_overrides_a_route_of_gateway_api(mesh, api, kind):
+    def weighted(*weights, **rule):
+        backends = [{"name": f"web-v{i + 1}", "port": 80, "weight": w} for i, w in enumerate(weights)]
+        return {**manifest(kind, "web", {"parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
+                                         "rules": [{"backendRefs": backends, **rule}]}),
+                "apiVersion": "gateway.networking.k8s.io/v1"}
+
+    def all_go_to(name):
+        for n in (node, vm):
+            wait_for(name, lambda: {n.ask(target="/", host="web", fields=grpc).body for _ in range(10)} == {name})
+
+    grpc = [("Content-Type", "application/grpc")] * (kind == "GRPCRoute")
+    override = "web." + kind.lower()
+    api.put(kube_node("n1"), weighted(1, 0), direct("other", 204) | {"metadata": {"name": "web", "namespace": "default"}})
+    node = mesh.node(kubernetes=api.config())
+    one, two = mesh.app("one"), mesh.app("two")
+    vm = mesh.node([service("web", v1=mesh.app("unrouted")), service("web-v1", v1=one), service("web-v2", v2=two)])
+    all_go_to(b"one")
+    vm.cli("split", "web", "v2=100")
+    assert node.ask(target="/", host="web", fields=grpc).body == b"two"
+    assert f"WeightOverride {override} overrides" in node.cli("get", kind, "web")[0]
+    assert "overrides" not in node.cli("get", "vs", "web")[0] and objects(node)[override]["state"] == "active"
+    node.cli("split", "web", "web-v1=1", "web-v2=0")  # its own weights
+    assert override not in objects(node)
+
+    node.cli("split", "web", "v2=100")
+    api.put(weighted(1, 0, name="renamed"))
+    wait_for("the new name", lambda: all("renamed" in n.cli("get", kind, "web", "-o", "yaml")[0] for n in (node, vm)))
+    all_go_to(b"two")
+    *command, patch = shlex.split(findings(node)["override"]["hint"])
+    assert command[3:6] == ["patch", kind.lower(), "web"]
+    assert api.patch((kind.lower() + "s", "default", "web"), json.loads(patch))[1]["spec"] == weighted(0, 100, name="renamed")["spec"]
+    wait_for("its deletion", lambda: override not in objects(vm))
+    all_go_to(b"two")
+    api.put(weighted(1, 0))
+    all_go_to(b"one")
+
+
+def test_check_names_a_failing_service_once(mesh, api):
+    node = mesh.node([service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],
+                     kubernetes=api.config(), start=False).start()
+    found, = (c for c in node.api("GET", "check")["check"] if c["name"] == "services")
+    assert found["message"].count("has no healthy instance") == 1
+    assert "systemctl" not in node.cli("capture", "show")[0]
+
+
+def test_only_a_refusal_by_rbac_is_a_missing_permission(mesh, api):
+    def is_reported_after(count):
+        wait_for("the Event", lambda: sum(r[1] == "events" for r in api.requests) >= count)
+        return "create events" in findings(node).get("permissions", {}).get("message", "")
+
+    api.forbidden, api.details = {"events"}, {"name": "gossamer.1"}  # as for a quota
+    api.put(kube_node("n1"), routes("a", {"wrong": 1}))
+    node = mesh.node(kubernetes=api.config())
+    assert not is_reported_after(1)
+    api.details = {}
+    api.put(routes("b", {"wrong": 1}))
+    wait_for("the finding", lambda: is_reported_after(2))
+
+
 def test_the_key_and_deleted_nodes(mesh, api):
     def key():
         return base64.b64decode(api.all("secrets")[0].get("data", {}).get("mesh.key", "")).decode()
@@ -266,8 +327,14 @@ def test_session_affinity_survives_new_endpoints(mesh, api):
     web["spec"]["sessionAffinity"] = "ClientIP"
     api.put(web)
     node = mesh.node(kubernetes=api.config())
-    for count in 1, len(apps):
-        api.put(endpoint_slice("web", *((app.host, "elsewhere") for app in apps[:count])))
-        wait_for("the endpoints", lambda: len(node.states("web")) == count)
-        answers(node, "web")
-        assert node.ask(target="/", host="web").body == b"app0"
+
+    def use(chosen):
+        api.put(endpoint_slice("web", *((app.host, "elsewhere") for app in chosen)))
+        wait_for("the endpoints", lambda: set(node.states("web")) == {app.address for app in chosen})
+        mesh.apply(node, note("settled", str([app.name for app in chosen])))  # the workers use them
+
+    for first in apps[:2]:  # a hash alone would choose the same one of all endpoints each time
+        use([first])
+        answers(node, "web", first.name)
+        use(apps)
+        assert {node.ask(target="/", host="web").body.decode() for _ in range(10)} == {first.name}

@@ -4,11 +4,13 @@ import functools
 import json
 import os
 import pathlib
+import resource
 import shutil
 import signal
 import socket
 import subprocess
 import threading
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -298,6 +300,60 @@ def test_new_pods_wait_for_their_capture(machine):
     wait_for("the next try", busy.is_captured)
     machine.api.delete(new.manifest, other.manifest, late.manifest, busy.manifest)
     wait_for("all descriptors to be closed", lambda: namespaces_and_sockets() <= before)
+
+
+def test_a_node_that_has_just_joined(machine):
+    def taints():
+        return [t["key"] for t in machine.api.all("nodes")[0]["spec"]["taints"]]
+
+    def finding():
+        return [c for c in machine.node.api("GET", "check")["check"] if c["name"] == "taint"]
+
+    joined = kube.kube_node("n1", subnet="10.8.0.0/24")
+    joined["metadata"]["creationTimestamp"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    joined["spec"]["taints"] = [{"key": key, "effect": "NoSchedule"} for key in ("gpu", "gossamer.dev/not-ready", "spot")]
+    machine.api.put(joined)
+    early = Pod(machine, "early").run()
+    (machine.bin / "ptp").unlink()  # so the entry cannot be installed
+    machine.run()
+    assert early.is_captured() and "default/early" in machine.findings()["late"]
+    assert not [r for r in machine.api.requests if r[0] == "PATCH"]
+    machine.api.fail("nodes", *[422] * 1000)
+    (machine.bin / "ptp").touch()
+    assert "422" in wait_for("the finding", finding)[0]["message"]
+    machine.api.fail("nodes")
+    wait_for("the next attempt", lambda: taints() == ["gpu", "spot"])
+    assert machine.has_entry()
+    wait_for("the finding to end", lambda: not finding())
+
+
+def test_check_reports_the_shares_of_pods(machine):
+    def findings():
+        return {c["name"]: c["message"] for c in machine.node.api("GET", "check")["check"]}
+
+    count = 16384 * 3 // 4 + 10
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[1] < 19000:
+        pytest.skip("the limit of open files is too low")
+    machine.node.config["proxy"]["workers"] = 1
+    machine.node.config["egress"] = "deny"
+    machine.node.write()
+    greedy, other = Pod(machine, "greedy").run(), Pod(machine, "other").run()
+    web = kube.kube_service("web", target=PORT)
+    machine.api.put(web)
+    machine.run()
+
+    def ask(pod, host, address="192.0.2.9"):
+        with pod.inside(socket.create_connection, (address, 80), DEADLINE_S) as s:
+            s.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+            return s.recv(5) == b"HTTP/"
+
+    assert all(ask(greedy, f"h{i}.example") for i in range(127)) and "outside-hosts" not in findings()
+    assert ask(greedy, "last.example") and findings()["outside-hosts"].endswith(": default")
+    address = web["spec"]["clusterIPs"][0]
+    greedy.inside(lambda: greedy.sockets.extend(socket.create_connection((address, 80), DEADLINE_S) for _ in range(count)))
+    wait_for("the finding", lambda: "pod-connections" in findings())
+    wait_for("the log", lambda: machine.node.logged("pod.connections_limited"))
+    assert ask(other, "nobody.example")
 
 
 def test_the_entry_is_restored(machine):

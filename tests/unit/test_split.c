@@ -263,6 +263,42 @@ an_object_of_another_host_is_not_overwritten(void **state)
     assert_split(w, "web", "v1=100", "\"name\":\"web-split\"", NULL);
 }
 
+#define HTTP_ROUTE(name, rules)                                                                    \
+    "{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: " name "},"      \
+    " spec: {parentRefs: [{group: '', kind: Service, name: web}], rules: [" rules "]}}"
+#define B(name, weight) "{\"name\":\"" name "\",\"port\":80,\"weight\":" weight "}"
+
+static void
+the_backends_of_an_http_route_are_changed(void **state)
+{
+    struct world *w = *state;
+
+    set_web(w);
+    put_text(w, HTTP_ROUTE("plain", "{backendRefs: [{name: web-v1, port: 80}]}"), once);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "v1=90 v2=10", "HTTPRoute default/plain has no rule with several",
+                 "get HTTPRoute plain");
+    put_text(w,
+             HTTP_ROUTE("web", "{backendRefs: [{name: web-v1, port: 80, weight: 3}, {name: web-v2, "
+                               "port: 80, weight: 0}, {name: old, port: 80}]}"),
+             once);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "web-v1=90 v2=10",
+                 B("web-v1", "90") "," B("web-v2", "10") "," B("old", "0"), NULL);
+    assert_split(w, "web", "v2=20", B("web-v1", "60") "," B("web-v2", "20") "," B("old", "20"),
+                 NULL);
+    assert_split(w, "web", "v3=100", "its weighted rule has web-v1, web-v2, old", NULL);
+    assert_split(w, "web", "v2=50 web-v2=50", "is given twice", NULL);
+    assert_split(w, "web", "v2=1000001", "at most 1000000", NULL);
+    put_text(w,
+             HTTP_ROUTE("beta", "{matches: [{path: {value: /beta}}], backendRefs: [{name: web-v2, "
+                                "port: 80}, {name: web-v3, port: 80}]}"),
+             once);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "v2=100", "the split is ambiguous", NULL);
+    assert_split(w, "web", "v2=5 v3=95", B("web-v2", "5") "," B("web-v3", "95"), NULL);
+}
+
 static void
 shares_are_parsed(void **state)
 {
@@ -298,6 +334,7 @@ main(void)
         TEST(invalid_shares_are_rejected),
         TEST(weights_that_are_too_large_are_rejected),
         TEST(an_object_of_another_host_is_not_overwritten),
+        TEST(the_backends_of_an_http_route_are_changed),
         cmocka_unit_test(shares_are_parsed),
     };
 

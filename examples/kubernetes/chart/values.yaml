@@ -13,6 +13,9 @@ cni:
   # While gossamer is down on a node, new pods of meshed namespaces wait there.
   # With true they start without the mesh, so STRICT and AuthorizationPolicy do not protect them.
   failOpen: false
+  # Register new Nodes with the taint gossamer.dev/not-ready:NoSchedule, so that no pod starts there before gossamer.
+  # With true, gossamer removes that taint when it is ready. This allows its service account to patch every Node.
+  removeStartupTaint: false
 
 # Set this where SELinux forbids capture. Otherwise a few capabilities are enough.
 privileged: false

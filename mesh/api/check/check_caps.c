@@ -72,6 +72,23 @@ put_history(struct check_lines *l, const struct node *n)
                   n->config->history.memory_mb);
 }
 
+static void
+put_outside_shares(struct check_lines *l, const struct node *n)
+{
+    struct check_names names = { .count = 0 };
+    struct gs_slice ns;
+
+    while ((ns = stat_names_outside_full(n->stat_names, names.count)).len > 0)
+        check_names_add(&names, "%.*s", GS_SLICE_FMT(ns));
+    if (names.count > 0)
+        check_put(l, "data plane", "outside-hosts", CHECK_WARNING,
+                  "declare the hosts that matter in a ServiceEntry; an update of the DaemonSet "
+                  "resets the list",
+                  "pods of these namespaces have called %d outside hosts, so further ones are "
+                  "counted as \"" STAT_OTHER "\": %s",
+                  STAT_OUTSIDE_MAX / 4, check_names_text(&names));
+}
+
 void
 check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
@@ -81,6 +98,7 @@ check_caps_put(struct check_lines *l, const struct node *n, const struct core_vi
     model_counters(n->model, &c);
     put_nearly_full(l, n, v, &c);
     put_history(l, n);
+    put_outside_shares(l, n);
     if (refused_ms > 0 && n->loop->now_ms < refused_ms + REFUSAL_NEWS_MS)
         check_put(l, "mesh", "records", CHECK_ERROR, HINT,
                   "this node refuses records for lack of room, so it misses policy or endpoints");

@@ -100,6 +100,13 @@ put_own_objects(struct check_lines *l, const struct kube *k)
                   "replace the Secret with an empty one; a node fills it",
                   "new nodes cannot join: %s",
                   s->json.len > 0 ? s->invalid.text : "the Secret with the mesh key is missing");
+    if (kube_has_startup_taint(k) && k->untaint.error.text[0])
+        check_put(
+            l, GROUP, "taint", CHECK_ERROR,
+            "allow it to patch Nodes: the chart's value cni.removeStartupTaint does that",
+            "this Node gets no pods, because gossamer cannot remove its taint " KUBE_STARTUP_TAINT
+            ": %s",
+            k->untaint.error.text);
     if (k->save_error.text[0])
         check_put(l, GROUP, "view", CHECK_WARNING, "df -h",
                   "a restart would need the API server, because the view cannot be saved: %s",
@@ -141,6 +148,28 @@ put_limits(struct check_lines *l, const struct kube *k)
 }
 
 static void
+write_backend_patch(struct json_out *j, const struct model_object *o)
+{
+    json_arr(j);
+    for (size_t i = 0; i < o->overridden_count; i++) {
+        const struct hr_rule *r = &o->object->route.rules.items[o->overridden[i]];
+
+        for (size_t k = 0; k < r->backends.count; k++) {
+            char path[80];
+
+            (void)snprintf(path, sizeof(path), "/spec/rules/%" PRIu32 "/backendRefs/%zu/weight",
+                           o->overridden[i], k);
+            json_obj(j);
+            json_kstr(j, "op", "add"); /* it also replaces */
+            json_kstr(j, "path", path);
+            json_ku64(j, "value", r->backends.items[k].weight.n);
+            json_obj_end(j);
+        }
+    }
+    json_arr_end(j);
+}
+
+static void
 write_patch(struct json_out *j, const struct model_object *o, const struct tree *manifest)
 {
     json_arr(j);
@@ -177,17 +206,23 @@ put_override(struct check_lines *l, const struct model_object *o)
     manifest = kube_parse(gs_buf_slice(&text), &arena);
     gs_buf_fini(&text);
     json_init(&j, &text);
-    if (manifest)
+    if (policy_kind_has_parents(o->kind))
+        write_backend_patch(&j, o);
+    else if (manifest)
         write_patch(&j, o, manifest);
-    (void)gs_buf_printf(&hint, "kubectl -n %.*s patch virtualservice %.*s --type json -p '",
-                        GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+    (void)gs_buf_printf(&hint, "kubectl -n %.*s patch %s %.*s --type json -p '",
+                        GS_SLICE_FMT(o->ns),
+                        o->kind == POLICY_HTTP_ROUTE   ? "httproute"
+                        : o->kind == POLICY_GRPC_ROUTE ? "grpcroute"
+                                                       : "virtualservice",
+                        GS_SLICE_FMT(o->name));
     for (size_t i = 0; i < text.len; i++) /* a quote must not end the argument */
         (void)gs_buf_printf(&hint, text.ptr[i] == '\'' ? "\\u0027" : "%c", text.ptr[i]);
     (void)gs_buf_put_str(&hint, "'");
     check_put(l, GROUP, "override", CHECK_WARNING, gs_buf_cstr(&hint),
-              "gossamer split overrides the weights of VirtualService %.*s/%.*s, until they change "
+              "gossamer split overrides the weights of %s %.*s/%.*s, until they change "
               "in Kubernetes. This patch makes that permanent",
-              GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+              policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
     gs_buf_fini(&text);
     gs_buf_fini(&hint);
     gs_arena_fini(&arena);

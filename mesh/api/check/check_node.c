@@ -13,6 +13,7 @@
 
 #include <gossamer/base/cgroup.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
 #include <gossamer/base/problem.h>
 #include <gossamer/proxy.h>
 
@@ -323,18 +324,31 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
     struct host_target t;
     bool external = false;
     size_t failed = put_external(l, root, &external);
+    struct gs_arena arena;
+    struct gs_map seen;
 
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_map_init(&seen, gs_rng_next(&n->loop->rng));
     for (uint32_t i = 0; check_next_target(root, gs_slice_str(n->config->ns), &i, &t);) {
         struct check_share at = { .rule = 0 };
 
         if (!t.routes && effect_only_calls(n->model, t.service->id))
             continue;
         while (check_next_share(root, &t, gs_slice_str(n->config->ns), &at)) {
+            struct gs_slice ns = t.service ? t.service->ns : GS_SLICE("");
+            struct gs_slice key =
+                gs_slice_str(gs_arena_printf(&arena, "%.*s/%s", GS_SLICE_FMT(ns), at.text));
+
+            if (gs_map_find(&seen, key)) /* for another port of the service */
+                continue;
+            gs_map_put(&seen, key, &seen);
             if (names.count == 0)
                 memcpy(hint, at.hint, sizeof(at.hint));
             check_names_add(&names, "%s", at.text);
         }
     }
+    gs_map_fini(&seen);
+    gs_arena_fini(&arena);
     if (names.count > 0)
         check_put(l, "data plane", "services", CHECK_ERROR, hint, "%s", check_names_text(&names));
     else if (failed == 0)
@@ -356,6 +370,12 @@ put_limits(struct check_lines *l, const struct node *n)
                   "reached: set LimitNOFILE=",
                   now.connections_refused + now.mesh_refused - then.connections_refused -
                       then.mesh_refused);
+    if (now.pod_refused > then.pod_refused)
+        check_put(l, "data plane", "pod-connections", CHECK_ERROR,
+                  "the log names the pods as pod.connections_limited; make them reuse connections",
+                  "%" PRIu64 " connections of pods were refused in the last minute: a worker that "
+                  "is nearly full allows each pod %d",
+                  now.pod_refused - then.pod_refused, CONNECTIONS_MAX / 16);
     if (now.retries_denied > then.retries_denied)
         check_put(l, "data plane", "retries", CHECK_WARNING, "gossamer stat",
                   "%" PRIu64 " requests failed without a retry in the last minute, because too "

@@ -253,7 +253,7 @@ struct object_version { /* shared by `latest` and `active` */
     size_t host_count;
 };
 
-struct overridden { /* the record of a VirtualService as it is without its WeightOverride */
+struct overridden { /* the record of a route as it is without its WeightOverride */
     struct gs_slice value;
     struct gs_digest hash;
     uint32_t rules[OVERRIDE_RULES_MAX], count; /* see struct model_object, also for has_ended */
@@ -309,13 +309,20 @@ void object_version_unref(struct object_version *v); /* NULL is fine */
 /* Rejects a valid version and frees its decoded form; reason NULL: makes it usable again. */
 void object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason);
 
-/* overrides.c. Changes the record of the VirtualService o to what the override makes of it. by may
+/* overrides.c. The WeightOverride of a route, and the route of a WeightOverride; NULL: none. */
+#define OVERRIDE_NAME_MAX 253
+struct object *overrides_find(const struct objects *s, const struct object *route);
+struct object *overrides_target(const struct objects *s, struct gs_slice ns, struct gs_slice name);
+/* Changes the record of the route o to what the override makes of it. by may
  * be NULL. */
 void overrides_apply(struct object *by, struct object *o, struct model_record *r,
                      struct gs_arena *a);
 /* The record of o as written, to apply another override. False: o is NULL or deleted. */
 bool overrides_original(struct object *o, struct model_record *r, struct gs_arena *a);
-struct gs_slice overrides_basis(const struct virtual_service *vs, size_t rule, struct gs_arena *a);
+/* Empty: the route has no such rule. */
+struct gs_slice overrides_basis(const struct policy_object *o, size_t rule, struct gs_arena *a);
+/* An override names a backend by its position, because backends may share a name. */
+struct gs_slice overrides_backend_key(size_t i, struct gs_arena *a);
 /* Destinations keep their order. A subset that is not named stays with weight 0, so that a later
  * split can use it again. A destination without a subset is removed, because it includes all of
  * them. like: host and port of new destinations. */

@@ -173,12 +173,12 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
         return gs_refuse(why, GS_E_MALFORMED, "%.*s has another kind than its key",
                          GS_SLICE_FMT(r.key));
     gs_arena_init(&arena, NULL, 0, 4096);
-    if (o->kind == POLICY_VIRTUAL_SERVICE)
-        overrides_apply(objects_named(s, POLICY_WEIGHT_OVERRIDE, o->ns, o->name), o, &r, &arena);
+    if (o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind))
+        overrides_apply(overrides_find(s, o), o, &r, &arena);
     e = put_version(s, o, &r, why);
     o->has_ended = false;
     if (o->kind == POLICY_WEIGHT_OVERRIDE)
-        route = objects_named(s, POLICY_VIRTUAL_SERVICE, o->ns, o->name);
+        route = overrides_target(s, o->ns, o->name);
     if (overrides_original(route, &r, &arena)) {
         overrides_apply(o, route, &r, &arena);
         (void)put_version(s, route, &r, NULL);

@@ -1,5 +1,5 @@
-/* overrides.c - a WeightOverride changes the weights of the VirtualService with the same name,
- * without editing it. The model then holds the VirtualService as if it had been written that way.
+/* overrides.c - a WeightOverride changes the weights of a VirtualService, HTTPRoute or GRPCRoute
+ * without editing it. The model then holds the route as if it had been written that way.
  *
  * An override names a rule by a hash of its destinations and weights, the basis. So it survives
  * other changes of the object, and ends for good when these change. */
@@ -8,6 +8,8 @@
 #include <gossamer/base/alloc.h>
 
 #include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/http_route.h"
+#include "mesh/model/records/override_name.h"
 
 static struct vs_rule *
 rule_at(struct policy_object *o, size_t i)
@@ -15,8 +17,42 @@ rule_at(struct policy_object *o, size_t i)
     return (struct vs_rule *)(uintptr_t)vs_rule_at(&o->vs, i);
 }
 
-struct gs_slice
-overrides_basis(const struct virtual_service *vs, size_t i, struct gs_arena *a)
+struct object *
+overrides_find(const struct objects *s, const struct object *route)
+{
+    char text[POLICY_KEY_TEXT];
+    struct gs_slice name = http_route_override_name(route->kind, route->name, text);
+
+    return name.len <= OVERRIDE_NAME_MAX ? objects_named(s, POLICY_WEIGHT_OVERRIDE, route->ns, name)
+                                         : NULL;
+}
+
+struct object *
+overrides_target(const struct objects *s, struct gs_slice ns, struct gs_slice name)
+{
+    struct gs_slice route = name;
+    enum policy_kind kind = http_route_override_target(&route);
+    struct object *o = objects_named(s, kind, ns, route);
+
+    return o ? o : objects_named(s, POLICY_VIRTUAL_SERVICE, ns, name);
+}
+
+static uint64_t
+hash_backends(const struct hr_rule *r)
+{
+    uint64_t hash = 0;
+
+    for (size_t k = 0; k < r->backends.count; k++) {
+        const struct hr_backend *b = &r->backends.items[k];
+
+        hash = gs_hash(b->to.name.text.ptr, b->to.name.text.len, hash + http_route_weight(b));
+        hash = gs_hash(b->to.ns.text.ptr, b->to.ns.text.len, hash + b->to.port.n);
+    }
+    return hash;
+}
+
+static uint64_t
+hash_destinations(const struct virtual_service *vs, size_t i)
 {
     const struct vs_rule *r = vs_rule_at(vs, i);
     const char *section = vs_rule_section(vs, &i);
@@ -30,7 +66,25 @@ overrides_basis(const struct virtual_service *vs, size_t i, struct gs_arena *a)
         hash = gs_hash(d->to.host.text.ptr, d->to.host.text.len, hash + d->weight.n);
         hash = gs_hash(d->to.subset.text.ptr, d->to.subset.text.len, hash + d->to.port.number.n);
     }
-    return gs_slice_str(gs_arena_printf(a, "h%016" PRIx64, hash));
+    return hash;
+}
+
+struct gs_slice
+overrides_basis(const struct policy_object *o, size_t i, struct gs_arena *a)
+{
+    bool has_backends = policy_kind_has_parents(o->kind);
+
+    if (has_backends ? i >= o->route.rules.count : !vs_rule_at(&o->vs, i))
+        return GS_SLICE_NONE;
+    return gs_slice_str(gs_arena_printf(a, "h%016" PRIx64,
+                                        has_backends ? hash_backends(&o->route.rules.items[i])
+                                                     : hash_destinations(&o->vs, i)));
+}
+
+struct gs_slice
+overrides_backend_key(size_t i, struct gs_arena *a)
+{
+    return gs_slice_str(gs_arena_printf(a, "backend-%zu", i));
 }
 
 void
@@ -66,22 +120,56 @@ overrides_set_weights(struct vs_rule *r, struct vs_target like, const struct spl
 }
 
 static bool
-apply_rule(const struct override_rule *from, struct policy_object *o, struct gs_arena *a,
-           uint32_t *at)
+set_destinations(const struct override_rule *from, struct vs_rule *r, struct gs_arena *a)
 {
     struct split_weight *weights = gs_arena_alloc(a, from->weights.count * sizeof(*weights));
 
+    if (r->destinations.count == 0)
+        return false;
     for (size_t i = 0; i < from->weights.count; i++)
         weights[i] =
             (struct split_weight){ from->weights.items[i].name, from->weights.items[i].value.n };
-    for (*at = 0; rule_at(o, *at); ++*at) {
-        struct vs_rule *r = rule_at(o, *at);
+    overrides_set_weights(r, r->destinations.items[0].to, weights, from->weights.count, a);
+    return true;
+}
 
-        if (r->destinations.count > 0 &&
-            gs_slice_eq(overrides_basis(&o->vs, *at, a), from->basis.text)) {
-            overrides_set_weights(r, r->destinations.items[0].to, weights, from->weights.count, a);
-            return true;
+/* The override must have a valid weight for each backend. Its check ensures that not all are 0. */
+static bool
+set_backends(const struct override_rule *from, struct hr_rule *r, struct gs_arena *a)
+{
+    struct hr_backend *out = gs_arena_alloc(a, (r->backends.count + 1) * sizeof(*out));
+    size_t found = 0;
+
+    for (size_t i = 0; i < r->backends.count; i++) {
+        struct gs_slice key = overrides_backend_key(i, a);
+
+        out[i] = r->backends.items[i];
+        for (size_t k = 0; k < from->weights.count; k++) {
+            const struct policy_named_int *w = &from->weights.items[k];
+
+            if (gs_slice_eq(w->name, key) && w->value.n <= HTTP_ROUTE_WEIGHT_MAX) {
+                out[i].weight = policy_int(w->value.n);
+                found++;
+            }
         }
+    }
+    if (found != r->backends.count || found != from->weights.count)
+        return false;
+    r->backends.items = out;
+    return true;
+}
+
+static bool
+apply_rule(const struct override_rule *from, struct policy_object *o, struct gs_arena *a,
+           uint32_t *at)
+{
+    struct gs_slice basis;
+
+    for (*at = 0; (basis = overrides_basis(o, *at, a)).len > 0; ++*at) {
+        if (gs_slice_eq(basis, from->basis.text) &&
+            (policy_kind_has_parents(o->kind) ? set_backends(from, &o->route.rules.items[*at], a)
+                                              : set_destinations(from, rule_at(o, *at), a)))
+            return true;
     }
     return false;
 }
@@ -92,15 +180,16 @@ overrides_apply(struct object *by, struct object *o, struct model_record *r, str
     const struct policy_object *with =
         by && by->latest && !by->has_ended ? by->latest->object : NULL;
     struct overridden *was = o->overridden, *is = NULL;
-    struct policy_object *vs;
+    struct policy_object *route;
     struct gs_buf value;
 
     gs_buf_init(&value, OBJECT_BYTES_MAX);
-    if (with && !r->deleted && policy_decode(r->key, r->value, a, &vs, NULL) == GS_E_OK) {
+    if (with && !r->deleted && policy_decode(r->key, r->value, a, &route, NULL) == GS_E_OK) {
         is = gs_zalloc(sizeof(*is) + r->value.len);
         for (size_t i = 0; i < with->override.rules.count; i++)
-            is->count += apply_rule(&with->override.rules.items[i], vs, a, &is->rules[is->count]);
-        if (is->count == 0 || policy_encode(vs, &value) != GS_E_OK) {
+            is->count +=
+                apply_rule(&with->override.rules.items[i], route, a, &is->rules[is->count]);
+        if (is->count == 0 || policy_encode(route, &value) != GS_E_OK) {
             gs_free(is);
             is = NULL;
         }
@@ -128,7 +217,7 @@ overrides_original(struct object *o, struct model_record *r, struct gs_arena *a)
 
     if (!v || v->deleted)
         return false;
-    *r = (struct model_record){ POLICY_VIRTUAL_SERVICE,
+    *r = (struct model_record){ o->kind,
                                 o->key,
                                 gs_arena_copy(a, o->overridden ? o->overridden->value : v->value),
                                 false,

@@ -160,7 +160,7 @@ build_rule(const struct http_building *b, const struct hr_rule *from)
 
         backends[i] = (struct route_backend){ .service = r.service ? r.service->id : NO_ID,
                                               .subset = r.subset,
-                                              .weight = to->weight.place.given ? to->weight.n : 1,
+                                              .weight = http_route_weight(to),
                                               .host = gs_arena_copy(b->arena, to->to.name.text),
                                               .subset_name = GS_SLICE("") };
         if (filters)

@@ -59,6 +59,9 @@ void analyze_rate_limits(const struct analyze_set *s, struct reader *r,
 /* One that applies to all callers of a canonical host; NULL: none. */
 const struct policy_object *analyze_find_http_route(const struct analyze_set *s,
                                                     struct gs_slice host);
+/* Each of those in turn, from *at = 0. GRPCRoutes replace the HTTPRoutes. */
+const struct policy_object *analyze_next_http_route(const struct analyze_set *s,
+                                                    struct gs_slice host, size_t *at);
 /* analyze_maint.c: findings about Maintenances */
 void analyze_maintenances(const struct analyze_set *s, struct gs_problems *problems);
 /* analyze_services.c: nodes that report different things about a service */

@@ -25,16 +25,32 @@ is_child_of(const struct analyze_object *a, struct gs_slice host)
     return policy_kind_has_parents(a->o->kind) && routes_host(a, a->o->kind, host);
 }
 
-const struct policy_object *
-analyze_find_http_route(const struct analyze_set *s, struct gs_slice host)
+static const struct policy_object *
+next_of_kind(const struct analyze_set *s, enum policy_kind kind, struct gs_slice host, size_t *at)
 {
     struct gs_slice ns = gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1));
 
-    for (size_t i = 0; i < s->count; i++) {
-        if (is_child_of(&s->items[i], host) && gs_slice_eq(s->items[i].o->ns, ns))
-            return s->items[i].o;
+    while (*at < s->count) {
+        const struct analyze_object *a = &s->items[(*at)++];
+
+        if (routes_host(a, kind, host) && gs_slice_eq(a->o->ns, ns))
+            return a->o;
     }
     return NULL;
+}
+
+const struct policy_object *
+analyze_next_http_route(const struct analyze_set *s, struct gs_slice host, size_t *at)
+{
+    bool has_grpc = next_of_kind(s, POLICY_GRPC_ROUTE, host, &(size_t){ 0 });
+
+    return next_of_kind(s, has_grpc ? POLICY_GRPC_ROUTE : POLICY_HTTP_ROUTE, host, at);
+}
+
+const struct policy_object *
+analyze_find_http_route(const struct analyze_set *s, struct gs_slice host)
+{
+    return analyze_next_http_route(s, host, &(size_t){ 0 });
 }
 
 struct analyzing {

@@ -8,6 +8,8 @@
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
+#include "mesh/model/records/http_route.h"
+#include "mesh/model/records/override_name.h"
 #include "mesh/model/records/host.h"
 
 #define HTTP_PORT 80
@@ -373,7 +375,9 @@ effect_of(const struct model *m, const struct model_object *o)
 {
     struct effect e = { .state = model_state_text(o->state) };
     const char *why = o->why;
-    struct model_object route;
+    struct gs_slice name;
+    const struct object *route =
+        o->kind == POLICY_WEIGHT_OVERRIDE ? overrides_target(&m->objects, o->ns, o->name) : NULL;
     char key[POLICY_KEY_TEXT];
     struct gs_arena arena;
 
@@ -387,11 +391,12 @@ effect_of(const struct model *m, const struct model_object *o)
     }
     (void)snprintf(e.why, sizeof(e.why), "%s", why ? why : "");
     if (o->kind == POLICY_WEIGHT_OVERRIDE && o->state == MODEL_ACTIVE &&
-        !(model_find_object(m, POLICY_VIRTUAL_SERVICE, o->ns, o->name, &route) && route.overridden))
+        !(route && route->overridden))
         e = (struct effect){ "inactive", "its route has changed, or does not exist" };
+    name = http_route_override_name(o->kind, o->name, key);
     if (o->overridden && !e.why[0])
         (void)snprintf(e.why, sizeof(e.why), "WeightOverride %.*s overrides its weights",
-                       GS_SLICE_FMT(o->name));
+                       GS_SLICE_FMT(name));
     gs_arena_fini(&arena);
     return e;
 }

@@ -1,5 +1,5 @@
-/* split.c - `gossamer split web v1=90 v2=10`: changes the weights of a VirtualService, or makes a
- * new one. Start reading at model_split(). */
+/* split.c - `gossamer split web v1=90 v2=10`: changes the weights of a VirtualService, HTTPRoute
+ * or GRPCRoute, or makes a new VirtualService. Start reading at model_split(). */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -8,6 +8,8 @@
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
+#include "mesh/model/records/http_route.h"
+#include "mesh/model/records/override_name.h"
 
 #define RULE_BYTES_MAX 1000 /* of a hint */
 
@@ -310,16 +312,19 @@ find_owner(const struct splitting *s, enum sort sort)
 }
 
 static void
-refuse_rules(struct splitting *s, const struct policy_object *vs, const char *text)
+refuse_rules(struct splitting *s, const struct policy_object *o, const char *text)
 {
+    const char *kind = policy_kind_name(o->kind);
     struct gs_problem *item =
-        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT, "VirtualService %.*s/%.*s %s",
-                   GS_SLICE_FMT(vs->ns), GS_SLICE_FMT(vs->name), text);
+        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT, "%s %.*s/%.*s %s", kind,
+                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name), text);
 
-    gs_problem_hint(s->problems, item,
-                    "edit it: gossamer get VirtualService %.*s -n %.*s -o yaml > FILE; gossamer "
-                    "apply -f FILE",
-                    GS_SLICE_FMT(vs->name), GS_SLICE_FMT(vs->ns));
+    gs_problem_hint(
+        s->problems, item,
+        policy_source(o).len > 0
+            ? "kubectl edit %s %.*s -n %.*s"
+            : "edit it: gossamer get %s %.*s -n %.*s -o yaml > FILE; gossamer apply -f FILE",
+        kind, GS_SLICE_FMT(o->name), GS_SLICE_FMT(o->ns));
 }
 
 /* The only rule with several destinations; if there is none, the only rule without a match. */
@@ -430,19 +435,127 @@ make(struct splitting *s)
     return o;
 }
 
-/* An HTTPRoute or GRPCRoute takes precedence, so a split would have no effect. */
-static void
-check_http_routes(struct splitting *s)
-{
-    const struct policy_object *o = analyze_find_http_route(&s->stored, s->host);
+/* ---- an HTTPRoute or GRPCRoute, whose backends take the place of subsets ---- */
 
-    if (o)
-        gs_problem_hint(s->problems,
-                        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SPLIT,
-                                   "%s %.*s/%.*s routes this service", policy_kind_name(o->kind),
-                                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name)),
-                        "edit its weights: gossamer get %s %.*s -n %.*s -o yaml",
-                        policy_kind_name(o->kind), GS_SLICE_FMT(o->name), GS_SLICE_FMT(o->ns));
+/* The only backend with this name. For the service "web", "v2" also names "web-v2". NULL: none. */
+static const struct hr_backend *
+find_backend(const struct splitting *s, const struct hr_rule *r, struct gs_slice typed)
+{
+    const struct hr_backend *found = NULL;
+    struct gs_slice names[2] = { typed }, service, ns;
+    size_t count = 0;
+
+    name_service(s, &service, &ns);
+    names[1] = gs_slice_str(
+        gs_arena_printf(s->arena, "%.*s-%.*s", GS_SLICE_FMT(service), GS_SLICE_FMT(typed)));
+    for (size_t n = 0; n < GS_COUNT(names) && count == 0; n++) {
+        for (size_t i = 0; i < r->backends.count; i++) {
+            if (gs_slice_eq(r->backends.items[i].to.name.text, names[n])) {
+                found = &r->backends.items[i];
+                count++;
+            }
+        }
+    }
+    return count == 1 ? found : NULL;
+}
+
+static bool
+has_backends(const struct splitting *s, const struct hr_rule *r)
+{
+    for (size_t i = 0; i < s->count; i++) {
+        if (!find_backend(s, r, s->weights[i].subset))
+            return false;
+    }
+    return r->backends.count > 1;
+}
+
+/* Shares out the weights as for a VirtualService. The subsets are the positions of the backends. */
+static bool
+change_backends(struct splitting *s, struct hr_rule *r)
+{
+    struct split_weight *named = gs_arena_alloc(s->arena, s->count * sizeof(*named));
+    struct vs_rule like = { .destinations.count = r->backends.count };
+    struct splitting by_key = *s;
+    size_t errors = s->problems->errors;
+
+    like.destinations.items =
+        gs_arena_zalloc(s->arena, r->backends.count * sizeof(*like.destinations.items));
+    for (size_t i = 0; i < r->backends.count; i++) {
+        like.destinations.items[i].to.subset = policy_text(overrides_backend_key(i, s->arena));
+        like.destinations.items[i].weight.n = http_route_weight(&r->backends.items[i]);
+    }
+    for (size_t i = 0; i < s->count; i++) {
+        size_t at = (size_t)(find_backend(s, r, s->weights[i].subset) - r->backends.items);
+
+        named[i] =
+            (struct split_weight){ overrides_backend_key(at, s->arena), s->weights[i].weight };
+        if (named[i].weight > HTTP_ROUTE_WEIGHT_MAX)
+            (void)GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_VALUE,
+                             "the weight of a backend is at most %d", HTTP_ROUTE_WEIGHT_MAX);
+    }
+    by_key.weights = named;
+    check_weights(&by_key); /* "v2" and "web-v2" are the same */
+    if (!leave_rest(&by_key, &like))
+        refuse_alone(s);
+    for (size_t i = 0; i < r->backends.count; i++) {
+        const struct split_weight *w =
+            weight_of(&by_key, like.destinations.items[i].to.subset.text);
+
+        r->backends.items[i].weight = policy_int(w ? w->weight : 0);
+    }
+    return s->problems->errors == errors;
+}
+
+static void
+refuse_backends(struct splitting *s, const struct policy_object *o, const struct hr_rule *weighted)
+{
+    const char *text = "has no rule with all of these backends; its weighted rule has";
+
+    for (size_t i = 0; weighted && i < weighted->backends.count; i++)
+        text = gs_arena_printf(s->arena, "%s%s %.*s", text, i > 0 ? "," : "",
+                               GS_SLICE_FMT(weighted->backends.items[i].to.name.text));
+    refuse_rules(s, o,
+                 weighted ? text : "has no rule with several backends; add one with weight 0");
+}
+
+/* Changes the only weighted rule that has all named backends, among the routes of the service.
+ * first: one of these routes. */
+static struct policy_object *
+change_http_route(struct splitting *s, const struct policy_object *first)
+{
+    const struct policy_object *o, *found = NULL;
+    const struct hr_rule *weighted = NULL;
+    struct policy_object *copy;
+    size_t rule = 0;
+
+    for (size_t at = 0; (o = analyze_next_http_route(&s->stored, s->host, &at));) {
+        for (size_t i = 0; i < o->route.rules.count; i++) {
+            if (!weighted && o->route.rules.items[i].backends.count > 1) {
+                weighted = &o->route.rules.items[i];
+                first = o;
+            }
+            if (!has_backends(s, &o->route.rules.items[i]))
+                continue;
+            if (found) {
+                refuse_rules(s, o,
+                             "has a second rule with these backends, so the split is ambiguous");
+                return NULL;
+            }
+            found = o;
+            rule = i;
+        }
+    }
+    if (!found) {
+        refuse_backends(s, first, weighted);
+        return NULL;
+    }
+    if (policy_source(found).len > 0 &&
+        found->name.len > OVERRIDE_NAME_MAX - strlen(".httproute")) {
+        refuse_rules(s, found, "has a name that is too long for a WeightOverride");
+        return NULL;
+    }
+    copy = policy_copy(found, s->arena);
+    return change_backends(s, &copy->route.rules.items[rule]) ? copy : NULL;
 }
 
 gs_err
@@ -457,6 +570,7 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
                            .arena = arena,
                            .problems = problems };
     const struct analyze_object *owner;
+    const struct policy_object *route;
     size_t errors = problems->errors;
     struct policy_object *o = NULL;
 
@@ -465,10 +579,12 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
     analyze_add_stored(&s.stored);
     check_host(&s);
     check_weights(&s);
-    check_http_routes(&s);
-    if (problems->errors == errors && check_service(&s))
+    route = analyze_find_http_route(&s.stored, s.host); /* it takes precedence */
+    if (problems->errors == errors && route)
+        o = change_http_route(&s, route);
+    else if (problems->errors == errors && check_service(&s))
         check_subsets(&s);
-    if (problems->errors == errors) {
+    if (problems->errors == errors && !route) {
         GS_ASSERT(s.host.len > 0 && count > 0);
         owner = find_owner(&s, FOR_REQUESTS);
         if (!owner)
@@ -489,7 +605,6 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
 static void
 describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_arena *a)
 {
-    out->place.given = out->weights.place.given = true;
     out->weights.items = gs_arena_zalloc(a, r->destinations.count * sizeof(*out->weights.items));
     for (size_t i = 0; i < r->destinations.count; i++) {
         const struct vs_destination *d = &r->destinations.items[i];
@@ -504,6 +619,18 @@ describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_aren
     }
 }
 
+static void
+describe_backends(const struct hr_rule *r, struct override_rule *out, struct gs_arena *a)
+{
+    out->weights.count = r->backends.count;
+    out->weights.items = gs_arena_zalloc(a, r->backends.count * sizeof(*out->weights.items));
+    for (size_t i = 0; i < r->backends.count; i++)
+        out->weights.items[i] =
+            (struct policy_named_int){ overrides_backend_key(i, a),
+                                       { .given = true },
+                                       policy_int(http_route_weight(&r->backends.items[i])) };
+}
+
 struct policy_object *
 model_override(const struct model *m, const struct policy_object *wanted, struct gs_arena *a)
 {
@@ -514,18 +641,26 @@ model_override(const struct model *m, const struct policy_object *wanted, struct
 
     GS_ASSERT(policy_decode(o->key, o->overridden ? o->overridden->value : v->value, a, &own,
                             NULL) == GS_E_OK);
-    *out = (struct policy_object){ POLICY_WEIGHT_OVERRIDE, wanted->ns, wanted->name };
+    *out = (struct policy_object){ POLICY_WEIGHT_OVERRIDE, wanted->ns,
+                                   http_route_override_name(wanted->kind, wanted->name,
+                                                            gs_arena_bytes(a, POLICY_KEY_TEXT)) };
     w->place.given = w->rules.place.given = true;
     w->rules.items = gs_arena_zalloc(a, OVERRIDE_RULES_MAX * sizeof(*w->rules.items));
-    for (size_t i = 0; vs_rule_at(&own->vs, i) && vs_rule_at(&wanted->vs, i) &&
-                       w->rules.count < OVERRIDE_RULES_MAX;
-         i++) {
-        struct gs_slice basis = overrides_basis(&own->vs, i, a);
+    for (size_t i = 0; w->rules.count < OVERRIDE_RULES_MAX; i++) {
+        struct gs_slice basis = overrides_basis(own, i, a), now = overrides_basis(wanted, i, a);
+        struct override_rule *rule = &w->rules.items[w->rules.count];
 
-        if (gs_slice_eq(basis, overrides_basis(&wanted->vs, i, a)))
+        if (basis.len == 0 || now.len == 0)
+            break;
+        if (gs_slice_eq(basis, now))
             continue;
-        w->rules.items[w->rules.count].basis = policy_text(basis);
-        describe_rule(vs_rule_at(&wanted->vs, i), &w->rules.items[w->rules.count++], a);
+        rule->place.given = rule->weights.place.given = true;
+        rule->basis = policy_text(basis);
+        if (policy_kind_has_parents(wanted->kind))
+            describe_backends(&wanted->route.rules.items[i], rule, a);
+        else
+            describe_rule(vs_rule_at(&wanted->vs, i), rule, a);
+        w->rules.count++;
     }
     return w->rules.count > 0 ? out : NULL;
 }

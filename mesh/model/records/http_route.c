@@ -3,7 +3,11 @@
 
 #include <stdio.h>
 
+#include <stdio.h>
+
 #include <gossamer/base/scalar.h>
+
+#include "mesh/model/records/override_name.h"
 
 /* For a parent without a group, the CRD fills in its own, which has no Service. Users mean the core
  * group. */
@@ -59,4 +63,39 @@ http_route_ms(const struct policy_text *duration)
     uint64_t ns;
 
     return duration->place.given && scalar_duration_ns(duration->text, &ns) ? ns / 1000000 : 0;
+}
+
+uint32_t
+http_route_weight(const struct hr_backend *b)
+{
+    return b->weight.place.given ? b->weight.n : 1;
+}
+
+static const char *
+override_suffix(enum policy_kind kind)
+{
+    return kind == POLICY_HTTP_ROUTE ? ".httproute" : kind == POLICY_GRPC_ROUTE ? ".grpcroute" : "";
+}
+
+struct gs_slice
+http_route_override_name(enum policy_kind kind, struct gs_slice route, char out[POLICY_KEY_TEXT])
+{
+    (void)snprintf(out, POLICY_KEY_TEXT, "%.*s%s", GS_SLICE_FMT(route), override_suffix(kind));
+    return gs_slice_str(out);
+}
+
+enum policy_kind
+http_route_override_target(struct gs_slice *name)
+{
+    static const enum policy_kind kinds[] = { POLICY_HTTP_ROUTE, POLICY_GRPC_ROUTE };
+
+    for (size_t i = 0; i < GS_COUNT(kinds); i++) {
+        struct gs_slice suffix = gs_slice_str(override_suffix(kinds[i]));
+
+        if (gs_slice_ends(*name, suffix)) {
+            name->len -= suffix.len;
+            return kinds[i];
+        }
+    }
+    return POLICY_VIRTUAL_SERVICE;
 }

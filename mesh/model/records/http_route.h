@@ -11,4 +11,6 @@ bool http_route_is_for_mesh(const struct http_route *route); /* a parent is a Se
 struct gs_slice http_route_host(const struct hr_ref *to, struct gs_slice ns, char out[HOST_TEXT]);
 /* For field_visit(): the reference of a backend or a mirror; NULL for other messages. */
 const struct hr_ref *http_route_backend(enum field_type type, const void *message);
+uint32_t http_route_weight(const struct hr_backend *b);
+#define HTTP_ROUTE_WEIGHT_MAX 1000000
 uint64_t http_route_ms(const struct policy_text *duration); /* 0: none */

@@ -9,6 +9,7 @@ Its responses follow those of Kubernetes 1.34.
 """
 import base64
 import copy
+import functools
 import http.server
 import ipaddress
 import itertools
@@ -65,19 +66,22 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def serve(self):
         api, url = self.server.api, urllib.parse.urlsplit(self.path)
         parts, self.query = url.path.split("/"), dict(urllib.parse.parse_qsl(url.query))
-        self.plural = parts[-2] if self.command == "PUT" else parts[-1]
+        self.plural = parts[-2] if self.command in ("PUT", "PATCH") else parts[-1]
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         with api.changed:
             api.requests.append((self.command, self.plural, self.query))
             code = api.refusal(self.plural, parts[3], self.headers["Authorization"])
+            if not code and self.command == "PATCH":
+                assert self.headers["Content-Type"] == "application/json-patch+json"
+                return self.reply(*api.patch((self.plural, "", parts[-1]), json.loads(body)))
             if not code and self.command != "GET":
                 code, document = api.write(self.command, self.plural, parts[4], json.loads(body))
                 return self.reply(code, document)
         if code:
-            return self.reply(code, status(code))
+            return self.reply(code, {**status(code), "details": {"kind": self.plural, **api.details}})
         return self.watch(api) if "watch" in self.query else self.list(api)
 
-    do_GET = do_PUT = do_POST = serve
+    do_GET = do_PUT = do_POST = do_PATCH = serve
 
     def selects(self, o):
         path, _, value = self.query.get("fieldSelector", "").partition("=")
@@ -140,6 +144,7 @@ class ApiServer:
     last_bytes = b""  # of a watch
 
     def __init__(self, folder, host=None):
+        self.details = {}  # added to those of a refusal
         self.address, self.account = (host or new_address(), 6443), folder / "account"
         self.objects, self.history, self.requests = {}, [], []
         self.failures = {}  # plural: the statuses of its next requests
@@ -191,7 +196,7 @@ class ApiServer:
                 before = self.objects.get(key_of(o), {}).get("metadata", {})
                 o["metadata"].update(uid=o["metadata"].get("uid") or before.get("uid") or str(uuid.uuid4()),
                                      generation=before.get("generation", 0) + 1,
-                                     creationTimestamp="2026-01-01T00:00:00Z",
+                                     creationTimestamp=o["metadata"].get("creationTimestamp", "2020-01-01T00:00:00Z"),
                                      resourceVersion=str(self.version + 1),
                                      managedFields=[{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}])
                 self.objects[key_of(o)] = o
@@ -220,6 +225,20 @@ class ApiServer:
             o.setdefault("data", {})[field] = base64.b64encode(text.encode()).decode()
         self.put(o)
         return 201 if method == "POST" else 200, o
+
+    def patch(self, key, operations):
+        o = copy.deepcopy(self.objects[key])
+        for op in operations:
+            *path, last = [int(part) if part.isdigit() else part for part in op["path"].split("/")[1:]]
+            parent = functools.reduce(lambda at, part: at[part], path, o)
+            if op["op"] == "remove":
+                del parent[last]
+            elif op["op"] != "test":
+                parent[last] = op["value"]
+            elif parent[last] != op["value"]:
+                return 422, status(422)
+        self.put(o)
+        return 200, o
 
     # ---- trouble ----
     def refusal(self, plural, version, authorization):

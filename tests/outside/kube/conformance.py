@@ -1,6 +1,7 @@
 """Gateway API's conformance suite, built from its Go module. Istio's echo programs replace the suite's image."""
 import pathlib
 import re
+import shlex
 
 import counterparts
 from kube import lab
@@ -13,6 +14,36 @@ FEATURES = """Mesh HTTPRoute GRPCRoute HTTPRouteParentRefPort HTTPRouteResponseH
     MeshHTTPRouteRedirectPort MeshHTTPRouteRewritePath MeshHTTPRouteSchemeRedirect""".split()
 
 
+def install_crds():
+    lab.kubectl("apply", "--server-side", "-f", counterparts.go_source("conformance", MODULE) / "config/crd/standard")
+    lab.wait("the CRDs", lambda: lab.attempt(lab.HERE / "cluster", "kubectl", "get", "httproutes,grpcroutes")[0] == 0)
+
+
+def backends():
+    """`split` on an HTTPRoute that Kubernetes owns; needs Go, to download the CRDs"""
+    def weighted(*weights, **rule):
+        return {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "web"}, "spec": {
+            "parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
+            "rules": [{"backendRefs": [{"name": f"web-v{i + 1}", "port": 80, "weight": w} for i, w in enumerate(weights)], **rule}]}}
+
+    def seen():
+        return set(caller.count("http://web/", "pod", 30))
+
+    install_crds()
+    ns = lab.namespace("backends")
+    lab.apply(ns, lab.client("client", 1), lab.service("web"), weighted(1, 0), *(o for v in ("v1", "v2") for o in (
+        lab.pod(v, 2, "web", {"version": v}), lab.service(f"web-{v}", selector={"version": v}))))
+    caller = lab.ready(ns, 3)["client"]
+    lab.expect("the route is in effect", seen, {"v1"}, lab.DEADLINE_S)
+    lab.expect("split works on it", lambda: lab.gossamer("split", f"web.{ns}", "v2=100", node=2) and seen(), {"v2"})
+    lab.expect("get shows the override", lambda: lab.gossamer("get", "-n", ns), r"WeightOverride web\.httproute overrides")
+    lab.apply(ns, weighted(1, 0, timeouts={"request": "1s"}))
+    lab.expect("it outlasts a change of another field", lambda: (caller.count("http://web/?sleep=1.5"), seen()), ({504: 1}, {"v2"}))
+    lab.kubectl(*shlex.split(re.search(rf"kubectl (-n {ns} patch httproute .*')", lab.gossamer("check"))[1]))
+    lab.expect("the patch of check ends it", lambda: "WeightOverride" in lab.gossamer("get", "-n", ns), False)
+    lab.expect("and keeps its weights", seen, {"v2"}, 0)
+
+
 def conformance():
     """Gateway API's mesh profiles HTTP and gRPC; needs Go, and leaves conformance.yaml and .log in the build's folder `outside`"""
     suite = counterparts.go("conformance", f"{MODULE}/conformance", ("test", "-c"))
@@ -20,8 +51,7 @@ def conformance():
     source = counterparts.go_source("conformance", MODULE)
     image = re.search(r"image: (\S+)", (source / "conformance/mesh/manifests.yaml").read_text())[1]
     lab.import_image(image, *programs, f"{lab.HOME}/api.crt=/cert.crt", f"{lab.HOME}/api.key=/cert.key", "--", "server")
-    lab.kubectl("apply", "--server-side", "-f", source / "config/crd/standard")
-    lab.wait("the CRDs", lambda: lab.attempt(lab.HERE / "cluster", "kubectl", "get", "httproutes,grpcroutes")[0] == 0)
+    install_crds()
 
     ns = lab.namespace("late-crds")
     lab.apply(ns, lab.service("web"), {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "late"},

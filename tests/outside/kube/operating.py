@@ -54,6 +54,31 @@ def commands():
     expect("and no longer once it is granted", lambda: "endpointslices" in gossamer("check").lower(), False, 90)
 
 
+def permissions():
+    """the startup taint of a new Node, and the permission to create Events"""
+    rules = json.loads(kubectl("get", "clusterrole", "gossamer", "-o", "json"))["rules"]
+
+    def allow(*these):
+        kubectl("patch", "clusterrole", "gossamer", "--type=merge", "-p", json.dumps({"rules": these}))
+
+    def checks():
+        return "".join(daemon.run("gossamer", "check") for daemon in lab.daemons().values())
+
+    try:
+        allow(*(rule for rule in rules if "events" not in rule["resources"]))
+        ns = namespace("permissions")
+        apply(ns, lab.policy("VirtualService", "wrong", hosts=["web"], wrong=1))
+        expect("check names the permission to create Events", checks, "may not create events", 60)
+        kubectl("-n", ns, "delete", "virtualservice", "wrong")
+        kubectl("taint", "node", "n1", "gossamer.dev/not-ready:NoSchedule")
+        expect("check names a taint that stays", checks, "cannot remove its taint", 60)
+        allow(*rules, {"apiGroups": [""], "resources": ["nodes"], "verbs": ["patch"]})
+        expect("the node removes it when it may", lambda: "not-ready" in kubectl("get", "node", "n1", "-o", "jsonpath={.spec.taints}"), False, 60)
+    finally:
+        allow(*rules)
+        lab.attempt(lab.HERE / "cluster", "kubectl", "taint", "node", "n1", "gossamer.dev/not-ready-")
+
+
 def mesh_key():
     return base64.b64decode(kubectl("-n", SYSTEM, "get", "secret", "gossamer-key", "-o", r"jsonpath={.data.mesh\.key}")).decode()
 
