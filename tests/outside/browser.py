@@ -157,13 +157,12 @@ def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):
 
 
 def test_the_graph_has_exactly_the_edges_of_the_demo(page, demo):
-    page.open(demo.url)
-    primary = next(s["address"] for s in demo.services if s["version"] == "primary-llm")
+    """It runs before the other tests of the demo, whose own requests add an edge."""
     calls = {"node/n1 > default/triage", "default/triage > default/specialist", "default/specialist > default/search",
              "default/specialist > default/store", "default/specialist > default/model"}
-    wait_for("the edges", lambda: len(edges_of(page)) > len(calls) and calls < edges_of(page))
-    (provider, ) = edges_of(page) - calls
-    assert provider.startswith("default/model > ") and primary in provider
+    providers = {f"default/model > default/model/{s['address']}" for s in demo.services if s["service"] == "model"}
+    page.open(demo.url)
+    wait_for("the edges", lambda: edges_of(page) == calls | providers, 0.1)
     assert calls == {"{caller} > {namespace}/{service}".format(**e) for e in ask_demo(demo, "edges")["edges"]}
     assert page.each(".version", "e.dataset.version") == ["v1", "v2"]
     assert overlapping_texts(page) == []
@@ -198,7 +197,7 @@ def test_the_slider_changes_real_traffic_and_undo_restores_it(page, demo):
 
 def test_a_failing_version_appears_and_nothing_moves(page, demo):
     page.open(demo.url)
-    wait_for("the edges", lambda: len(edges_of(page)) == 6)
+    page.wait(".box.provider")
     places = page.each(".box", "e.getAttribute('transform')")
     broken = demo.set_failing("specialist", "v2")
     page.wait('.version.failing[data-version="v2"]', "failed")
@@ -211,6 +210,17 @@ def test_a_failing_version_appears_and_nothing_moves(page, demo):
     page.click(".request")
     page.wait(".details tbody tr", "v2")
     demo.set_failing("specialist", "v2", False)
+
+
+def test_a_provider_that_responds_with_429_appears(page, demo):
+    page.open(demo.url)
+    (provider, ) = demo.set_failing("model", "primary-llm")
+    page.wait(".edge .label", "got 429")
+    page.click(".problem", provider["address"])
+    page.wait(".causes tbody tr", "429")
+    page.wait("figcaption", "time to first token")
+    page.wait(".panel td", "backup-llm")
+    demo.set_failing("model", "primary-llm", False)
 
 
 def test_the_numbers_are_those_of_stat(page, demo):

@@ -1,9 +1,10 @@
 // Requests to the node, and feeds that repeat them.
 
-import { withQuery } from './route.js';
+import { period, withQuery } from './route.js';
 
 const TIMEOUT_MS = 15000;
 const REST_FACTOR = 3; // a feed rests this many times as long as its request took
+const PAST_MS = 15000; // the interval for a period that has ended
 const LATE_MS = 5000; // data is stale if its update is this late
 
 let token = '';
@@ -62,7 +63,8 @@ export class Feed {
   received = 0; // the time of `data`
   #wanted = '';
   #loaded = '';
-  #due = 0;
+  #started = 0;
+  #ended = 0;
   #busy = false;
 
   constructor(everyMs, source, onData = () => {}) {
@@ -72,11 +74,17 @@ export class Feed {
 
   // True if `data` belongs to the current URL.
   get current() {
-    return this.#loaded === String(this.source() || '');
+    return this.#loaded === JSON.stringify(this.source());
   }
 
   get late() {
-    return this.#busy && this.data !== null && performance.now() > this.#due + LATE_MS;
+    return this.#busy && this.data !== null && performance.now() > this.#started + LATE_MS;
+  }
+
+  get #rest() {
+    const isPast = this.#wanted.includes('until=') && period()?.until < this.received - 20;
+    const interval = this.error ? Math.min(this.everyMs, 2000) : isPast ? PAST_MS : this.everyMs;
+    return Math.max(interval, this.error ? 0 : REST_FACTOR * (this.#ended - this.#started));
   }
 
   refresh() {
@@ -88,28 +96,26 @@ export class Feed {
     const urls = this.source();
     if (!urls) this.error = null;
     if (!urls || this.#busy || document.hidden) return;
-    if (String(urls) === this.#wanted && performance.now() < this.#due) return;
-    const started = performance.now();
-    this.#wanted = String(urls);
-    this.#due = started;
+    if (JSON.stringify(urls) === this.#wanted && performance.now() < this.#ended + this.#rest) return;
+    this.#wanted = JSON.stringify(urls);
+    this.#started = performance.now();
     this.#busy = true;
     try {
       this.data = await (Array.isArray(urls) ? Promise.all(urls.map((u) => request(u))) : request(urls));
-      this.#loaded = String(urls);
+      this.#loaded = JSON.stringify(urls);
       this.error = null;
       this.received = now();
       this.onData(this.data);
     } catch (error) {
       this.error = error;
     }
-    const rest = this.error ? Math.min(this.everyMs, 2000) : this.everyMs;
-    this.#due = performance.now() + Math.max(rest, REST_FACTOR * (performance.now() - started));
+    this.#ended = performance.now();
     this.#busy = false;
     redraw();
   }
 }
 
 // The feeds that all views share.
-export const members = new Feed(1000, () => api('members'));
+export const members = new Feed(800, () => api('members'));
 export const catalog = new Feed(2000, () => api('services'));
 export const settings = new Feed(Infinity, () => '/dashboard.json');

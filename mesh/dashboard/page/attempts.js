@@ -47,16 +47,16 @@ export function requestDetails(request) {
     ['Recorded by', `${request.at} (${request.direction})`],
     ['First byte', request.first_ms !== undefined && duration(request.first_ms)],
     ['Size', `${bytes(request.received ?? 0)} from the caller, ${bytes(request.sent ?? 0)} to it`],
-    ['Model', request.model && `${request.model}: ${count(request.input_tokens, 'token')} in, ${count(request.output_tokens, 'token')} out`],
-    ['Retried after', request.retried],
+    ['Model', request.model
+      && `${request.model}: ${count(request.input_tokens, 'token')} in, ${count(request.output_tokens, 'token')} out`],
     ['Not retried', request.not_retried],
   ];
   return h('div.details',
     table([
       { title: 'Attempt', class: 'tight', cell: (a) => `#${a.number}` },
       { title: 'Instance', cell: (a) => a.endpoint || 'none was chosen' },
-      { title: 'Node', cell: (a) => a.node || null },
-      { title: 'Version', cell: (a) => a.version || null },
+      { title: 'Node', optional: true, cell: (a) => a.node || null },
+      { title: 'Version', optional: true, cell: (a) => a.version || null },
       { title: 'Result', cell: (a) => status(levelOf(a), [outcome(a), a.why].filter(Boolean).join(': ')) },
       { title: 'Start', number: true, cell: (a) => `+${duration(a.start_ms)}` },
       { title: 'Duration', number: true, cell: (a) => duration(a.duration_ms) },

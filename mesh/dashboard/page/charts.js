@@ -73,7 +73,8 @@ function options({ since, until, step, format, atLeast, atMost }) {
         ticks: { ...ticks, callback: minute },
       },
       y: {
-        min: 0, suggestedMax: atLeast, max: atMost, grid: { color: cssValue('--line'), drawBorder: false, drawTicks: false },
+        min: 0, suggestedMax: atLeast, max: atMost,
+        grid: { color: cssValue('--line'), drawBorder: false, drawTicks: false },
         ticks: { ...ticks, maxTicksLimit: 4, padding: 6, callback: (value) => format(value) },
       },
     },
@@ -93,7 +94,8 @@ function options({ since, until, step, format, atLeast, atMost }) {
 // spec: { series: [{ name, points: [{ x, y }] }], marks: [{ time, kind }], since, until, step,
 // format(y), atLeast, atMost }. A y of null is a gap.
 export function drawChart(canvas, spec) {
-  const chart = Chart.getChart(canvas) ?? new Chart(canvas, { type: 'line', options: options(spec), plugins: [annotations] });
+  const chart = Chart.getChart(canvas)
+    ?? new Chart(canvas, { type: 'line', options: options(spec), plugins: [annotations] });
   chart.marks = spec.marks;
   chart.options = options(spec);
   chart.data.datasets = spec.series.map(({ name, points }, i) => {

@@ -12,7 +12,7 @@ const KNOWN = new Map(Object.entries({
   'member.suspect': (e) => ['degraded', `Node ${e.name} does not respond`],
   'member.down': (e) => ['failing', `Node ${e.name} is dead`],
   'member.left': (e) => ['idle', `Node ${e.name} left the mesh`],
-  'node.started': (e) => ['idle', `Node ${e.at} started`],
+  'process.started': (e) => ['idle', `A process started on ${e.at}`],
   'history.began': (e) => ['idle', `The history of ${e.at} begins here`],
   'config.reloaded': (e) => ['idle', `Node ${e.at} reloaded its configuration`],
   'takeover.done': (e) => ['idle', `A new process took over on ${e.at}`],
@@ -20,14 +20,16 @@ const KNOWN = new Map(Object.entries({
   'keys.rotated': (e) => ['idle', `The mesh key was rotated on ${e.by}`],
   'policy.arrived': (e) => ['idle', `${e.kind} ${e.ns}/${e.name} was changed on ${e.origin}`],
   'policy.conflict': (e) => ['degraded', `${e.key} was changed on two nodes at once`],
-  'endpoint.ejected': (e) => ['failing', `${e.address} of ${e.service} was ejected for ${duration(Math.round(e.for_ms / 1000) * 1000)}`],
+  'endpoint.ejected': (e) => ['failing',
+    `${e.address} of ${e.service} was ejected for ${duration(Math.round(e.for_ms / 1000) * 1000)}`],
   'endpoint.readmitted': (e) => ['ok', `${e.address} of ${e.service} was re-admitted`],
 }));
 
 function describe(event) {
   const { time, at, event: name, ...fields } = event;
   const details = Object.entries(fields).map(([key, value]) => `${key}=${value}`);
-  return KNOWN.get(name)?.(event) ?? [/failed|rejected|not_/.test(name) ? 'degraded' : 'idle', [name, ...details].join(' ')];
+  return KNOWN.get(name)?.(event)
+    ?? [/failed|rejected|not_/.test(name) ? 'degraded' : 'idle', [name, ...details].join(' ')];
 }
 
 // Returns the events, newest first. One that several nodes logged appears once, with their names.

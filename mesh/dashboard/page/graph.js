@@ -1,19 +1,20 @@
 // The graph: who calls whom, and where requests fail.
 
-import { Feed, catalog, members } from './api.js';
+import { Feed, api, catalog, members } from './api.js';
 import { h, patch, svg } from './dom.js';
 import { command, count, rate } from './format.js';
 import { Layout } from './layout.js';
 import { here, link, periodOptions, route, serviceLink } from './route.js';
 import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure, styleFor } from './shapes.js';
 import { Topology, neighbourhood } from './topology.js';
-import { byHealth, figures, groupBy, isTrouble, services, success, sum } from './traffic.js';
+import { byHealth, figures, groupBy, idOf, isTrouble, services, success, sum } from './traffic.js';
 import { Viewport } from './viewport.js';
 import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
   from './widgets.js';
 
 const BOXES_MAX = 300; // a larger mesh is shown by namespace
 const MATCHES_MAX = 20; // of a search in a large mesh
+const PROVIDED_MAX = 20; // services whose idle providers are looked up
 const PROBLEMS_SHOWN = 4;
 const ASPECT = 2.4; // of the window that the layout aims for; constant, so resizing moves nothing
 
@@ -30,14 +31,17 @@ function headline(boxes) {
   const total = sum(own.map((b) => b.row).filter(Boolean));
   if (problems.length === 0) {
     return h('p.calm', total
-      ? [status('ok', 'No problems'), `${count(own.length, 'service')} · ${rate(total.rps)} · ${success(total)} success`]
-      : [status('idle', `No requests ${periodText()}`), 'Edges appear when applications call services through a node.']);
+      ? [status('ok', 'No problems'),
+        `${count(own.length, 'service')} · ${rate(total.rps)} · ${success(total)} success`]
+      : [status('idle', `No requests ${periodText()}`),
+        'Edges appear when applications call services through a node.']);
   }
   const more = problems.length - PROBLEMS_SHOWN;
   return [
     problems.slice(0, PROBLEMS_SHOWN).map((b) => h('a.problem',
       { class: b.health.level, href: serviceLink(b), 'data-key': b.id },
-      icon(b.health.level), h('strong', b.title ?? b.name), b.health.text)),
+      icon(b.health.level), b.kind === 'provider'
+        ? [h('strong', b.service), `${b.name}: ${b.health.text}`] : [h('strong', b.title), b.health.text])),
     more > 0 && h('a.more', { href: link(['services'], { ns: route.params.ns }) }, `${more} more`),
   ];
 }
@@ -50,7 +54,8 @@ function namespaceTiles(boxes) {
     { class: t.level, href: here({ ns: t.name }), 'data-key': t.name },
     status(t.level, t.name),
     h('span', `${count(t.all.length, 'service')} · ${t.row ? rate(t.row.rps) : 'idle'}`),
-    h('span.result', t.problems.length > 0 ? count(t.problems.length, 'problem') : t.row && `${success(t.row)} success`))));
+    h('span.result', t.problems.length > 0 ? count(t.problems.length, 'problem')
+      : t.row && `${success(t.row)} success`))));
 }
 
 // Returns the part of the mesh to draw, and a note if that is not what the filters ask for.
@@ -66,8 +71,12 @@ function select(mesh) {
   const near = neighbourhood(graph, (b) => first.has(b));
   const kept = new Set([...first, ...near.boxes.slice(0, BOXES_MAX - first.size)]);
   return {
-    graph: { boxes: near.boxes.filter((b) => kept.has(b)), edges: near.edges.filter((e) => kept.has(e.from) && kept.has(e.to)) },
-    note: `Showing ${first.size} of ${count(found.length, q ? 'match' : 'service', q && 'matches')} and their neighbours. Search to see others.`,
+    graph: {
+      boxes: near.boxes.filter((b) => kept.has(b)),
+      edges: near.edges.filter((e) => kept.has(e.from) && kept.has(e.to)),
+    },
+    note: found.length > first.size
+      && `Showing ${first.size} of ${count(found.length, 'service')} and their neighbours. Search to see others.`,
   };
 }
 
@@ -86,8 +95,10 @@ export function graphView() {
   ];
   // In a large mesh, only the selected namespace is polled every second.
   const narrow = () => isLarge() && route.params.ns;
-  const whole = new Feed(1000, () => questions());
+  const whole = new Feed(1000, () => questions(), () => targets.tick());
   const part = new Feed(1000, () => catalog.data && narrow() && questions(route.params.ns));
+  const targets = new Feed(15000, () => whole.data && [...groupBy(whole.data[2].history, idOf).values()]
+    .slice(0, PROVIDED_MAX).map(([{ namespace, service }]) => api('endpoints', { namespace, service })));
   const topology = new Topology();
   const layout = new Layout();
   const viewport = new Viewport();
@@ -99,7 +110,8 @@ export function graphView() {
     const ns = narrow() && part.current && route.params.ns;
     const [callers, versions, providers] = whole.data.map(({ history }, i) => (ns
       ? [...history.filter((row) => row.namespace !== ns), ...part.data[i].history] : history));
-    return { callers, versions, providers };
+    const endpoints = (targets.data ?? []).flatMap((response) => response.endpoints);
+    return { callers, versions, providers, targets: endpoints.filter((e) => e.node === '(external)') };
   }
 
   function drawCanvas(graph) {
@@ -110,7 +122,7 @@ export function graphView() {
     const byNamespace = !detailed && !ns && new Set(graph.boxes.map((b) => b.namespace)).size > 1;
     for (const box of graph.boxes) {
       if (byNamespace) box.title = box.name;
-      measure(box, style);
+      Object.assign(box, measure(box, style));
     }
     const plan = layout.place(graph, { ...style, label, byNamespace, aspect: ASPECT });
     for (const box of graph.boxes) box.width = plan.boxes.get(box.id).width;
@@ -124,7 +136,7 @@ export function graphView() {
     viewport.element.classList.toggle('compact', !detailed);
     patch(viewport.content,
       svg('g', plan.frames.map((f) => drawFrame(f, problems.find((b) => b.namespace === f.namespace)?.health.level))),
-      svg('g', graph.edges.filter((e) => e.from !== e.to).map((e) => drawEdge(e, plan,
+      svg('g', graph.edges.map((e) => drawEdge(e, plan,
         { label, silence, faded: !found.has(e.from) && !found.has(e.to) }))),
       svg('g', graph.boxes.map((b) => drawBox(b, plan.boxes.get(b.id), { style, silence, faded: !found.has(b) }))),
       svg('g', !detailed && problems.map((b) => drawMark(b, plan.boxes.get(b.id), viewport.scale))));
@@ -134,12 +146,13 @@ export function graphView() {
   function draw(root) {
     if (!toolbar.isConnected) root.replaceChildren(toolbar, h('div.stage', viewport.element, overlay), controls);
     whole.everyMs = narrow() ? 15000 : isLarge() ? 3000 : 1000;
-    const from = [whole.data, part.data, catalog.data, location.hash, viewport.scale, innerWidth, root.clientHeight];
+    const from = [whole.data, part.data, targets.data, catalog.data, location.hash, viewport.scale,
+      root.clientWidth, root.clientHeight];
     if (from.every((value, i) => value === drawnFrom[i])) return;
     drawnFrom = from;
 
     const { ns, q } = route.params;
-    const mesh = whole.data && topology.build(rows());
+    const mesh = whole.data && targets.data && topology.build(rows());
     const home = ns ?? mainNamespace(mesh?.boxes ?? []);
     for (const b of mesh?.boxes ?? []) {
       b.title = b.namespace === home || b.isNode || b.kind === 'provider' ? b.name : `${b.name}.${b.namespace}`;
@@ -153,7 +166,8 @@ export function graphView() {
     viewport.element.classList.toggle('hidden', !visible);
     patch(overlay, !mesh ? loading() : !graph ? namespaceTiles(mesh.boxes) : !visible && nothingToShow());
     const found = visible ? drawCanvas(graph) : patch(viewport.content);
-    patch(controls, visible && legend(styleFor(graph.boxes).labels), h('span.note', q && found === 0 ? `No service matches “${q}”.` : note),
+    patch(controls, visible && legend(styleFor(graph.boxes).labels),
+      h('span.note', q && found === 0 ? `No service matches “${q}”.` : note),
       visible && h('div.group',
         button('−', 'Zoom out', () => viewport.zoom(1 / 1.3)),
         button('+', 'Zoom in', () => viewport.zoom(1.3)),

@@ -96,13 +96,13 @@ export class Layout {
     const previous = this.#parts;
     this.#parts = new Map();
     const cached = (part) => {
-      const key = JSON.stringify([label, gap, part.boxes.map((b) => [b.id, b.width, b.height]), part.edges.map((e) => e.id)]);
+      const sizes = part.boxes.map((b) => [b.id, b.width, b.height]);
+      const key = JSON.stringify([label, gap, sizes, part.edges.map((e) => e.id)]);
       this.#parts.set(key, previous.get(key) ?? arrange(part, { label, gap, stride }));
       return this.#parts.get(key);
     };
     const placeGroup = (group, inner, shape) => {
-      const parts = connectedParts(group, inner.filter((e) => e.from !== e.to))
-        .sort((a, b) => b.boxes.length - a.boxes.length);
+      const parts = connectedParts(group, inner).sort((a, b) => b.boxes.length - a.boxes.length);
       return pack(parts.map(cached), shape, label ? GAP : GAP / 2);
     };
     const framed = ([namespace, group]) => {

@@ -4,8 +4,8 @@ import { Feed, api, members, now } from './api.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
 import { ago, command, count, duration, list } from './format.js';
-import { period, periodOptions } from './route.js';
-import { rangeStart, rangeText } from './timeline.js';
+import { period } from './route.js';
+import { rangeOptions, rangeStart, rangeText } from './timeline.js';
 import { SEVERITY, byHealth, byText, groupBy } from './traffic.js';
 import { empty, limitNote, loading, matchesSearch, panel, searchBox, status, table } from './widgets.js';
 
@@ -20,13 +20,14 @@ function memberTable(all) {
   const slowest = Math.max(...all.filter(hasRtt).map((m) => m.rtt_ms));
   const state = (m) => [m.state, m.drained_since && 'drained', m.restarting && 'restarting'].filter(Boolean).join(', ');
   const roundTrip = (m) => (m.self ? h('span.muted', 'this node') : !hasRtt(m) ? null
-    : h('span.meter', h('span', h('i', { style: `width: ${(100 * m.rtt_ms) / slowest}%` })), h('span', duration(m.rtt_ms))));
+    : h('span.meter', h('span', h('i', { style: `width: ${(100 * m.rtt_ms) / slowest}%` })),
+      h('span', duration(m.rtt_ms))));
   return table([
     { title: 'Node', cell: (m) => h('strong', m.name) },
     { title: 'State', cell: (m) => status(levelOf(m), state(m)) },
     { title: 'Changed', cell: (m) => ago(m.since, now()) },
     { title: 'Address', cell: (m) => m.address },
-    all.some((m) => m.zone) && { title: 'Zone', cell: (m) => m.zone || null },
+    { title: 'Zone', optional: true, cell: (m) => m.zone || null },
     { title: 'Version', cell: (m) => m.version },
     { title: 'Offers', number: true, cell: (m) => count(m.services ?? 0, 'service') },
     { title: 'Round trip', number: true, cell: roundTrip },
@@ -41,7 +42,8 @@ function findingsOf(check, analysis) {
   return [
     named('dead') && { level: 'failing', message: `nodes are dead: ${named('dead')}`,
       hint: 'start gossamer there; if a machine is gone for good: gossamer forget NAME' },
-    named('suspect') && { level: 'degraded', message: `nodes do not respond: ${named('suspect')}`, hint: 'gossamer rtt' },
+    named('suspect')
+      && { level: 'degraded', message: `nodes do not respond: ${named('suspect')}`, hint: 'gossamer rtt' },
     versions.length > 1 && { level: 'degraded', message: `nodes run different versions: ${list(versions)}` },
     ...check.check.map((f) => ({ ...f, level: RESULTS[f.result] ?? 'idle' })),
     ...analysis.errors.map((f) => ({ ...f, level: 'failing' })),
@@ -70,19 +72,22 @@ export function nodesView() {
     const self = members.data.members.find((m) => m.self)?.name;
     const happened = mergeEvents(events.data?.events ?? []).filter((e) => matchesSearch(e.text));
     return patch(root,
-      h('div.toolbar', h('h1', 'Nodes'), h('span.note', `As ${self} sees them now`), searchBox('Find a node or an event')),
+      h('div.toolbar', h('h1', 'Nodes'), h('span.note', `As ${self} sees them now`),
+        searchBox('Find a node or an event')),
       h('section.panel.members', memberTable(all) ?? empty('No node matches the search')),
       h('div.columns',
-        panel('Findings', { note: `gossamer check on ${self}` }, checks.data ? findingList(findingsOf(...checks.data)) : loading()),
+        panel('Findings', { note: `gossamer check on ${self}` },
+          checks.data ? findingList(findingsOf(...checks.data)) : loading()),
         panel('Events', { note: period() ? 'In this period' : `Of all nodes, in ${rangeText()}` },
           !events.data ? loading() : eventTable(happened.slice(0, EVENTS_MAX))
-            ?? empty('No events', 'Nodes log changes of members, policy and endpoints. Select another period to see more.'),
+            ?? empty('No events',
+              'Nodes log changes of members, policy and endpoints. Select another period to see more.'),
           limitNote(EVENTS_MAX, happened.length, 'event'))));
   }
 
   return {
     draw,
-    command: () => [command('members'), command('check'), command('events', periodOptions())].join('; '),
+    command: () => [command('members'), command('check'), command('events', '--all-nodes', rangeOptions())].join('; '),
     covers: () => 'Now',
   };
 }

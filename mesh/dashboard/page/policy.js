@@ -45,6 +45,7 @@ function yamlLines(value) {
 export function policyList(objects) {
   return objects.map((o) => h('details', { 'data-key': keyOf(o) },
     h('summary', h('strong', o.kind), h('span', `${o.metadata.namespace}/${o.metadata.name}`),
-      status(o.status.state === 'active' ? 'ok' : 'degraded', [o.status.state, o.status.why].filter(Boolean).join(': '))),
+      status(o.status.state === 'active' ? 'ok' : 'degraded',
+        [o.status.state, o.status.why].filter(Boolean).join(': '))),
     h('pre', yamlLines(o.spec ?? {}).join('\n'))));
 }

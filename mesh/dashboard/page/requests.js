@@ -4,8 +4,8 @@ import { Feed, api, redraw } from './api.js';
 import { attemptsOf, levelOf, outcome, requestDetails, target, timeOf } from './attempts.js';
 import { h, patch } from './dom.js';
 import { NONE, clock, command, count, duration, list } from './format.js';
-import { link, period, periodOptions, route, setParams } from './route.js';
-import { rangeStart, rangeText } from './timeline.js';
+import { NO_PERIOD, link, period, route, setParams } from './route.js';
+import { rangeOptions, rangeStart, rangeText } from './timeline.js';
 import { services } from './traffic.js';
 import { choice, empty, limitNote, loading, matchesSearch, namespaceChoice, searchBox, status }
   from './widgets.js';
@@ -72,16 +72,20 @@ export function requestsView(mode) {
     : new Feed(2000, () => api('why', { ...period() ?? { since: rangeStart() }, ...filter() }));
 
   function nothing() {
-    if (route.params.q) return empty('No request matches the search', 'It looks at ids, callers, paths, results and instances.');
+    if (route.params.q) {
+      return empty('No request matches the search', 'It covers ids, callers, paths, results and instances.');
+    }
     return isLive ? empty('Waiting for requests', 'A request appears here when it ends, on whichever node.')
       : empty(`No failed requests ${period() ? 'in this period' : `in ${rangeText()}`}`,
         'Nodes record requests that failed or were retried. They keep a limited number, so older ones may be gone.');
   }
 
   function draw(root) {
+    if (isLive && period()) location.replace(link(['requests'], route.params)); // only failures are kept
     const all = (isLive ? tap.requests : [...feed.data?.why ?? []].reverse()).filter(matches);
     const { ns, service, q } = route.params;
-    const tab = (title, path, current) => h('a', { href: link(path, { ns, service, q }), 'aria-current': current && 'page' }, title);
+    const tab = (title, path, current) => h('a',
+      { href: link(path, { ns, service, q, ...path[1] && NO_PERIOD }), 'aria-current': current && 'page' }, title);
     const pause = () => {
       tap.paused = !isPaused();
       setParams({ open: null });
@@ -103,7 +107,8 @@ export function requestsView(mode) {
     const { ns, service, open } = route.params;
     if (isLive) return command('tap', service, ns && ['-n', ns], '--headers');
     const chosen = feed.data?.why.find((r) => keyOf(r) === open);
-    return chosen?.id ? command('why', chosen.id) : command('why', periodOptions());
+    if (chosen?.id) return command('why', chosen.id);
+    return command('why', service && ['--service', service], ns && ['-n', ns], rangeOptions());
   }
 
   return { draw, command: commandLine, covers: () => (isLive ? 'Now' : `In ${rangeText()}`) };

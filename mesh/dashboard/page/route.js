@@ -6,6 +6,8 @@ export const route = { path: [], params: {} };
 
 const SHARED = ['since', 'until', 'range']; // links to other views keep these
 
+export const NO_PERIOD = { since: null, until: null };
+
 function decode(part) {
   try {
     return decodeURIComponent(part);

@@ -6,12 +6,12 @@ import { chartLegend, destroyCharts, drawChart } from './charts.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
 import { NONE, bytes, clock, command, count, duration, percent, rate, short } from './format.js';
-import { policyList, policyOf } from './policy.js';
-import { link, period, periodOptions, serviceLink } from './route.js';
+import { keyOf, policyList, policyOf } from './policy.js';
+import { NO_PERIOD, link, period, periodOptions, serviceLink } from './route.js';
 import { SplitEditor } from './split.js';
 import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
 import { byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, isTrouble,
-  serviceHealth, services, success, sum, sumBy } from './traffic.js';
+  limitedShare, providerName, serviceHealth, services, success, sum, sumBy } from './traffic.js';
 import { empty, healthStatus, icon, limitNote, loading, panel, periodText, status, table, trafficColumns }
   from './widgets.js';
 
@@ -57,19 +57,30 @@ function causePanel(service, requests, total) {
   const statuses = Object.entries(total?.codes ?? {}).filter(([code]) => code >= 500);
   const counted = [...statuses.map(([code, n]) => [`status ${code}`, n]), ...reasons]
     .map(([name, n]) => `${name.replaceAll('_', ' ')} (${count(n, 'request')})`).join(', ');
-  const requestsLink = (cause) => link(['requests'], { ns: service.namespace, service: service.service, q: cause.endpoint });
+  const requestsLink = (cause) => link(['requests'],
+    { ns: service.namespace, service: service.service, q: cause.endpoint });
+  const note = counted ? `Callers got ${counted}` : total && failures(total) === 0 && 'No caller got a failure';
   if (causes.length === 0 && failures(total) === 0) return null;
-  return panel('What failed', { class: 'causes', note: counted && `Callers got ${counted}` },
+  return panel('What failed', { class: failures(total) > 0 ? 'causes failing' : 'causes degraded', note },
     table([
       { title: 'Instance', cell: (c) => h('strong', c.endpoint || 'none was chosen') },
-      { title: 'Node', cell: (c) => c.node || null },
-      { title: 'Version', cell: (c) => c.version || null },
-      { title: 'Reason', cell: (c) => status('failing', [outcome(c), c.why].filter(Boolean).join(': ')) },
+      { title: 'Node', optional: true, cell: (c) => c.node || null },
+      { title: 'Version', optional: true, cell: (c) => c.version || null },
+      { title: 'Reason', cell: (c) => status(levelOf(c), [outcome(c), c.why].filter(Boolean).join(': ')) },
       { title: 'Last', cell: (c) => clock(c.time) },
       { title: 'Recorded', number: true, cell: (c) => h('a', { href: requestsLink(c) }, count(c.count, 'attempt')) },
     ], causes.slice(0, CAUSES_MAX))
     ?? h('p.more', 'The nodes no longer have records of these requests. The versions below show where they failed.'),
-    causes.length > CAUSES_MAX && h('p.more', h('a', { href: requestsLink({}) }, `${causes.length - CAUSES_MAX} more`)));
+    causes.length > CAUSES_MAX
+      && h('p.more', h('a', { href: requestsLink({}) }, `${causes.length - CAUSES_MAX} more`)));
+}
+
+// The attempts at each provider. The time to the first token is only in the rows of the requests.
+function attemptRows(rows) {
+  const keyOfRow = (row) => `${row.time} ${row.provider}`;
+  const requests = sumBy(rows.filter((row) => row.direction === 'outbound'), keyOfRow);
+  return rows.filter((row) => row.direction === 'target')
+    .map((row) => ({ ...row, first_token_p95_ms: requests.get(keyOfRow(row))?.first_token_p95_ms }));
 }
 
 function chartSpecs(service, rows) {
@@ -77,7 +88,8 @@ function chartSpecs(service, rows) {
   const ifUsed = (valueOf) => (row) => (row?.requests ? valueOf(row) ?? null : null);
   return [
     { title: 'Rate', value: (row) => row?.rps ?? null, format: (y) => rate(y, service.protocol) },
-    { title: 'Failed', value: ifUsed(failedShare), format: percent, atLeast: 0.01 },
+    { title: rows[0].direction === 'target' ? 'Failed or got 429' : 'Failed',
+      value: ifUsed((row) => failedShare(row) + limitedShare(row)), format: percent, atLeast: 0.01 },
     { title: 'p95 latency', value: ifUsed((row) => row.p95_ms), format: duration },
     has('first_token_p95_ms')
       && { title: 'p95 time to first token', value: ifUsed((row) => row.first_token_p95_ms), format: duration },
@@ -85,7 +97,8 @@ function chartSpecs(service, rows) {
 }
 
 function endpointPanel(endpoints) {
-  const rated = endpoints.map((e) => ({ ...e, level: e.cooling_s ? 'degraded' : ENDPOINT_LEVELS[e.state] ?? 'failing' }));
+  const level = (e) => (e.cooling_s ? 'degraded' : ENDPOINT_LEVELS[e.state] ?? 'failing');
+  const rated = endpoints.map((e) => ({ ...e, level: level(e) }));
   const reason = (e) => [
     e.why,
     e.state === 'lost' && 'its node is dead',
@@ -97,10 +110,10 @@ function endpointPanel(endpoints) {
   return panel('Endpoints', { class: 'endpoints', note: 'As this node sees them now' },
     table([
       { title: 'Address', cell: (e) => h('strong', e.address) },
-      { title: 'Node', cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
-      { title: 'Version', cell: (e) => e.subset || e.labels.version },
+      { title: 'Node', optional: true, cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
+      { title: 'Version', optional: true, cell: (e) => e.subset || e.labels.version },
       { title: 'State', cell: (e) => status(e.level, e.cooling_s && e.state === 'healthy' ? 'cooling down' : e.state) },
-      { title: 'Reason', cell: (e) => reason(e) || null },
+      { title: 'Reason', optional: true, cell: (e) => reason(e) || null },
       { title: 'In flight from this node', number: true, cell: (e) => count(e.active, 'request') },
     ], rated.sort(byHealth).slice(0, ROWS_MAX), (e) => ({ class: e.level }))
     ?? empty('No endpoints', 'No node offers an instance of this service.'),
@@ -134,15 +147,35 @@ function callerPanel(service, rows) {
     { title: 'Mutual TLS', cell: (i) => (i.row.secured ? h('span.status', icon('lock'), 'yes') : 'no') });
 }
 
+function versionPanel(service, versions, total) {
+  const share = ({ row }) => (row?.requests && total ? percent(Math.min(row.requests / total.requests, 1)) : null);
+  return trafficPanel('Versions', 'Version', service, versions, (name) => h('strong', name || 'none'),
+    { title: 'Share', number: true, cell: share });
+}
+
+function providerPanel(service, providers) {
+  const limited = ({ row }) => (limitedShare(row) > 0 ? status(healthOf(row).level, percent(limitedShare(row))) : null);
+  return trafficPanel('Providers', 'Provider', service, providers, (name) => h('strong', name),
+    { title: 'Got 429', number: true, optional: true, cell: limited });
+}
+
+function heading({ namespace, service, ports }, health) {
+  const filter = { ns: namespace, service };
+  return h('div.toolbar', h('h1', service),
+    h('span.badge', { class: isTrouble(health) && health.level }, healthStatus(health)),
+    h('span.note', [`namespace ${namespace}`, ...ports.map((p) => `port ${p.port}/${p.protocol}`)].join(' · ')),
+    h('a.button', { href: link(['requests'], filter) }, 'Failed requests'),
+    h('a.button', { href: link(['requests', 'live'], { ...filter, ...NO_PERIOD }) }, 'Live requests'));
+}
+
 export function serviceView(namespace = '', name = '') {
   const filter = { namespace, service: name };
-  const providerRows = { direction: 'target', by: 'provider' };
-  const traffic = new Feed(1000, () => [{}, { by: 'version' }, { by: 'caller' }, providerRows, { by: 'model' }]
-    .map((params) => figures({ ...filter, ...params })));
-  const hasProviders = () => traffic.data?.[3].history.length > 0;
+  const traffic = new Feed(1000, () => [undefined, 'version', 'caller', 'provider', 'model']
+    .map((by) => figures({ ...filter, by, direction: by === 'provider' && 'target' })));
   const series = new Feed(5000, () => {
     const { since, step } = chartWindow();
-    return [{ by: 'version' }, providerRows].map((by) => api('history', { ...filter, since, step: `${step}s`, ...by }));
+    return [{ by: 'version' }, { by: 'provider', direction: 'all' }]
+      .map((by) => api('history', { ...filter, since, step: `${step}s`, ...by }));
   });
   const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? { since: '70s' } }));
   const endpoints = new Feed(2000, () => api('endpoints', filter));
@@ -151,25 +184,32 @@ export function serviceView(namespace = '', name = '') {
   const split = new SplitEditor(policy);
   let chartedFrom = [];
 
+  // The events about this service's endpoints and policy. A deleted object is recognised by its name.
   function changes(objects) {
-    const keys = new Set(objects.map((o) => `${o.kind}/${o.metadata.namespace}/${o.metadata.name}`));
-    return mergeEvents((events.data?.events ?? []).filter((e) => e.ns === namespace && e.service === name
-      || e.event === 'policy.arrived' && (keys.has(`${e.kind}/${e.ns}/${e.name}`) || e.ns === namespace && e.name === name)));
+    const keys = new Set(objects.map(keyOf));
+    const isPolicy = (e) => keys.has(`${e.kind}/${e.ns}/${e.name}`) || (e.ns === namespace && e.name === name);
+    const isEndpoint = (e) => e.ns === namespace && e.service === name;
+    const all = events.data?.events ?? [];
+    return mergeEvents(all.filter((e) => (e.event === 'policy.arrived' ? isPolicy(e) : isEndpoint(e))));
   }
 
   // The lines of the charts: one for each provider, or else for each version.
   function lines() {
     const [versions, providers] = series.data;
-    const source = providers.history.length > 0 ? providers : versions;
-    const groups = groupBy(source.history, (row) => row.provider || row.version || (providers.history.length > 0 ? 'other' : 'no version'));
+    const attempts = attemptRows(providers.history);
+    const source = attempts.length > 0 ? { ...providers, history: attempts } : versions;
+    const groups = groupBy(source.history, (row) => providerName(row) || row.version || 'no version');
     return { source, groups: [...groups].sort(byText(([key]) => key)) };
   }
 
   function chartPanel(service) {
     if (!series.data) return panel('History', {}, loading());
     const { source, groups } = lines();
-    if (groups.length === 0) return panel('History', {}, empty(`No requests in ${rangeText()}`, 'Select a longer timeline below.'));
-    return panel('History', { note: chartLegend(groups.map(([key]) => (groups.length > 1 ? key : 'all requests'))) },
+    if (groups.length === 0) {
+      return panel('History', {}, empty(`No requests in ${rangeText()}`, 'Select a longer timeline below.'));
+    }
+    const names = groups.map(([key]) => (key === 'no version' && groups.length === 1 ? 'all requests' : key));
+    return panel('History', { note: chartLegend(names) },
       h('div.charts', chartSpecs(service, source.history).map(({ title }) => h('figure', { 'data-key': title },
         h('figcaption', title), h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))));
   }
@@ -206,30 +246,27 @@ export function serviceView(namespace = '', name = '') {
         'It may have been removed. ', h('a', { href: link(['services']) }, 'List the services')));
     }
     const versions = new Map([...service.subsets.map((s) => [s, null]), ...sumBy(versionRows, (row) => row.version)]);
-    const byProvider = sumBy(providers, (row) => row.provider);
-    const health = serviceHealth(known, total, hasProviders() ? byProvider : versions);
+    const byProvider = sumBy(providers, providerName);
+    const health = serviceHealth(known, total, byProvider.size > 0 ? byProvider : versions);
     const instances = endpoints.data?.endpoints ?? [];
     const objects = policyOf(policy.data?.items ?? [], service, instances);
     const happened = changes(objects);
-    const share = { title: 'Share', number: true, cell: (i) => (i.row?.requests && total?.requests ? percent(Math.min(i.row.requests / total.requests, 1)) : null) };
     patch(root,
-      h('div.toolbar', h('h1', name), h('span.badge', { class: isTrouble(health) && health.level }, healthStatus(health)),
-        h('span.note', [`namespace ${namespace}`, ...service.ports.map((p) => `port ${p.port}/${p.protocol}`)].join(' · ')),
-        h('a.button', { href: link(['requests'], { ns: namespace, service: name }) }, 'Failed requests'),
-        h('a.button', { href: link(['requests', 'live'], { ns: namespace, service: name }) }, 'Live requests')),
+      heading(service, health),
       failed.current && causePanel(service, failed.data.why, total),
       h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
       chartPanel(service),
       h('div.columns', { 'data-key': 'traffic' },
-        hasProviders() && trafficPanel('Providers', 'Provider', service, byProvider, (p) => h('strong', p)),
-        [...versions.keys()].some(Boolean) && trafficPanel('Versions', 'Version', service, versions, (v) => h('strong', v || 'none'), share),
+        byProvider.size > 0 && providerPanel(service, byProvider),
+        [...versions.keys()].some(Boolean) && versionPanel(service, versions, total),
         service.subsets.length > 1 && policy.data && split.draw(service),
         callerPanel(service, callers),
         tokenPanel(models)),
       known && endpoints.data && endpointPanel(instances),
       h('div.columns', { 'data-key': 'policy' },
         panel('Policy in effect', {}, !policy.data ? loading() : objects.length > 0 ? policyList(objects)
-          : empty('No policy names this service', 'Requests are balanced over its healthy endpoints, with the default retries.')),
+          : empty('No policy names this service',
+            'Requests are balanced over its healthy endpoints, with the default retries.')),
         panel('Changes', {}, eventTable(happened.slice(0, 10))
           ?? empty(`No changes in ${rangeText()}`, 'Policy changes and ejections appear here.'))));
     return drawCharts(root, service, happened);

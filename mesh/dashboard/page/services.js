@@ -4,7 +4,7 @@ import { Feed } from './api.js';
 import { h, patch } from './dom.js';
 import { command, count } from './format.js';
 import { periodOptions, route, serviceLink } from './route.js';
-import { SEVERITY, figures, groupBy, idOf, serviceHealth, services, sumBy } from './traffic.js';
+import { SEVERITY, figures, groupBy, idOf, providerName, serviceHealth, services, sumBy } from './traffic.js';
 import { empty, healthStatus, limitNote, loading, matchesSearch, namespaceChoice, periodText, searchBox,
   table, trafficColumns } from './widgets.js';
 
@@ -14,17 +14,19 @@ export function servicesView() {
   const traffic = new Feed(2000, () => [
     figures({ namespace: route.params.ns }),
     figures({ namespace: route.params.ns, by: 'version' }),
+    figures({ namespace: route.params.ns, by: 'provider', direction: 'target' }),
   ]);
 
   function items() {
     const totals = sumBy(traffic.data[0].history, idOf);
-    const versions = groupBy(traffic.data[1].history, idOf);
+    const versions = groupBy([...traffic.data[1].history, ...traffic.data[2].history], idOf);
     const outside = [...totals].filter(([id]) => !services().has(id));
     return [...services(), ...outside]
       .filter(([, s]) => (!route.params.ns || s.namespace === route.params.ns) && matchesSearch(s.service))
       .map(([id, s]) => {
         const row = totals.get(id);
-        return { ...s, id, row, health: serviceHealth(s, row, sumBy(versions.get(id) ?? [], (r) => r.version)) };
+        const parts = sumBy(versions.get(id) ?? [], (r) => providerName(r) || r.version);
+        return { ...s, id, row, health: serviceHealth(s, row, parts) };
       })
       .sort((a, b) => SEVERITY[b.health.level] - SEVERITY[a.health.level]);
   }
@@ -45,7 +47,8 @@ export function servicesView() {
       ? empty('The mesh has no services yet', 'Add one with ', h('code', 'gossamer register'), '.')
       : empty('No service matches the filters', 'Clear the search, or select another namespace.');
     patch(root,
-      h('div.toolbar', h('h1', 'Services'), h('span.note', `${count(all.length, 'service')}, with their requests ${periodText()}`),
+      h('div.toolbar', h('h1', 'Services'),
+        h('span.note', `${count(all.length, 'service')}, with their requests ${periodText()}`),
         searchBox('Find a service'), namespaceChoice()),
       h('section.panel', !traffic.data ? loading()
         : table(columns, all.slice(0, ROWS_MAX), (s) => ({ 'data-key': s.id, class: s.health.level })) ?? nothing,

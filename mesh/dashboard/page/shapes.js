@@ -1,9 +1,9 @@
 // Measures and draws the boxes and edges of the graph.
 
 import { cssValue, svg } from './dom.js';
-import { count, duration, percent, rate } from './format.js';
+import { duration, percent, rate } from './format.js';
 import { here, serviceLink } from './route.js';
-import { failedShare, healthOf, isTrouble, success } from './traffic.js';
+import { failedShare, healthOf, isTrouble, limitedShare, success } from './traffic.js';
 import { glyph } from './widgets.js';
 
 const PAD = 12;
@@ -38,11 +38,12 @@ export function labelSize() {
 }
 
 export function measure(box, style) {
-  if (!style.labels) return Object.assign(box, { width: textWidth(box.title, FONT.compact) + 2 * PAD, height: style.head });
+  if (!style.labels) return { width: textWidth(box.title, FONT.compact) + 2 * PAD, height: style.head };
   const lines = box.versions.map((v) => textWidth(`${v.name}  100%  88.8% failed`, FONT.small) + 8);
-  const below = !style.subtitles ? '' : box.kind === 'caller' ? 'workload' : '88.88% retried';
+  if (box.loop) lines.push(textWidth('calls itself  88.8k conn/s', FONT.small));
+  const below = !style.subtitles ? '' : box.kind === 'caller' ? 'workload' : '88.8% got 429';
   const width = Math.max(textWidth(box.title, FONT.name) + 18, textWidth(below, FONT.small) + 18, ...lines);
-  return Object.assign(box, { width: width + 2 * PAD, height: style.head + (lines.length ? lines.length * LINE + 9 : 0) });
+  return { width: width + 2 * PAD, height: style.head + (lines.length ? lines.length * LINE + 9 : 0) };
 }
 
 const text = (x, y, className, content) => svg('text', { x, y, class: className }, content);
@@ -69,7 +70,8 @@ function versionLine(box, { name, row }, y, silence) {
   return svg('g.version', { class: health.level, 'data-version': name },
     svg('rect.whole', { ...bar, width: box.width - 2 * PAD }),
     svg('rect.share', { ...bar, width: (box.width - 2 * PAD) * share }),
-    svg('text', { x: PAD, y }, svg('tspan.strong', name), row && svg('tspan', { dx: 6 }, `${Math.round(share * 100)}%`)),
+    svg('text', { x: PAD, y }, svg('tspan.strong', name),
+      row && svg('tspan', { dx: 6 }, `${Math.round(share * 100)}%`)),
     text(box.width - PAD, y, 'end result', !row ? silence : health.text ?? `${success(row)} ok`));
 }
 
@@ -89,7 +91,9 @@ export function drawBox(box, { x, y }, { style, silence, faded }) {
     box.kind !== 'caller' && glyph(level, PAD, 11),
     text(indent, 21.5, 'name', box.title),
     style.subtitles && text(indent, 38, troubleOf(box) && 'trouble', troubleOf(box) ?? subtitle(box, silence)),
-    box.versions.length > 0 && svg('path.rule', { d: `M1 ${style.head}H${box.width - 1}` }),
+    box.loop && svg('g.loop', text(PAD, box.height - 14, 'strong', 'calls itself'),
+      text(box.width - PAD, box.height - 14, 'end', edgeFigures(box.loop, silence)[0])),
+    box.height > style.head && svg('path.rule', { d: `M1 ${style.head}H${box.width - 1}` }),
     box.versions.map((version, i) => versionLine(box, version, style.head + 19 + i * LINE, silence)),
   ]);
 }
@@ -119,8 +123,9 @@ function curve(points) {
 
 function edgeFigures({ row, health, protocol }, silence) {
   if (!row) return [silence];
-  if (!row.requests) return [count(row.open_connections ?? 0, 'connection')];
-  return [rate(row.rps, protocol), `${success(row)} · ${duration(row.p95_ms)}`, health.text];
+  if (!row.requests) return [`${row.open_connections || row.active} open`];
+  const isHidden = isTrouble(health) && failedShare(row) <= limitedShare(row); // the success rate would not show it
+  return [rate(row.rps, protocol), isHidden ? health.text : `${success(row)} · ${duration(row.p95_ms)}`];
 }
 
 export function drawEdge(edge, plan, { label, silence, faded }) {
@@ -128,9 +133,10 @@ export function drawEdge(edge, plan, { label, silence, faded }) {
   const points = course(edge, plan.boxes, planned, label);
   const tip = points.at(-1);
   const back = Math.sign(points.at(-2).x - tip.x) * 7;
-  const [first, second, trouble] = edgeFigures(edge, silence);
-  const summary = [first, edge.row?.requests && `${percent(failedShare(edge.row))} failed, p95 ${duration(edge.row.p95_ms)}`,
-    edge.row?.secured && 'mutual TLS', !edge.health.share && trouble].filter(Boolean).join(', ');
+  const [first, second] = edgeFigures(edge, silence);
+  const summary = [first,
+    edge.row?.requests && `${percent(failedShare(edge.row))} failed, p95 ${duration(edge.row.p95_ms)}`,
+    edge.row?.secured && 'mutual TLS', second === edge.health.text && second].filter(Boolean).join(', ');
   return svg('a.edge', {
     class: `${edge.health.level}${faded ? ' faded' : ''}${planned ? '' : ' across'}`, href: serviceLink(edge.to),
     tabindex: -1, 'data-key': edge.id,

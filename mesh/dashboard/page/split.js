@@ -84,7 +84,8 @@ export class SplitEditor {
     const target = changedObject(preview);
     const old = objects.find((o) => keyOf(o) === `${target.kind}/${target.namespace}/${target.name}`);
     this.#draft = null;
-    const response = await this.#post(service, weights, { wait: WAIT, if_version: old?.metadata.resourceVersion ?? '0' });
+    const response = await this.#post(service, weights,
+      { wait: WAIT, if_version: old?.metadata.resourceVersion ?? '0' });
     const params = { wait: WAIT, if_version: response.applied?.[0]?.version ?? '0' };
     const remove = () => request(api(`objects/${target.kind}/${target.namespace}/${target.name}`, params), 'DELETE');
     const restore = () => request(api('apply', params), 'POST', { ...old, status: undefined });
@@ -107,19 +108,23 @@ export class SplitEditor {
       h('p', h('strong', 'Not applied yet. '), unchanged ? 'These weights are already in effect.'
         : target && `This changes ${target.kind} ${target.namespace}/${target.name}.`),
       h('ul.difference', service.subsets.map((subset, i) => h('li',
-        h('strong', subset), ' ', h('del', before.isSplit ? `${before.shares[i]}%` : 'no weight'), ' → ', h('ins', `${shares[i]}%`)))),
+        h('strong', subset), ' ',
+        h('del', before.isSplit ? `${before.shares[i]}%` : 'no weight'), ' → ', h('ins', `${shares[i]}%`)))),
       preview && warningsOf(preview),
-      h('code', command('split', `${service.service}.${service.namespace}`, weights.map((w) => `${w.subset}=${w.weight}`))),
+      h('code', command('split', `${service.service}.${service.namespace}`,
+        weights.map((w) => `${w.subset}=${w.weight}`))),
       h('div.buttons',
-        h('button.primary', { disabled: !preview || unchanged, onclick: () => this.#run(() => this.#apply(service)) }, 'Apply'),
+        h('button.primary',
+          { disabled: !preview || unchanged, onclick: () => this.#run(() => this.#apply(service)) }, 'Apply'),
         h('button', { onclick: cancel }, 'Cancel')));
   }
 
   #confirmations() {
     const { title, response, undo } = this.#result;
+    const nodes = `${response.confirmed} of ${count(response.asked, 'node')}`;
     const level = response.confirmed === response.asked ? 'ok' : 'degraded';
     return h('div.change', { 'data-key': 'result' },
-      h('p', status(level, `${title}. Confirmed by ${response.confirmed} of ${count(response.asked, 'node')} in ${duration(response.ms)}.`)),
+      h('p', status(level, `${title}. Confirmed by ${nodes} in ${duration(response.ms)}.`)),
       response.laggards.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
       warningsOf(response),
       undo && h('div.buttons', h('button', { onclick: () => this.#run(() => this.#undo()) }, 'Undo')));
@@ -141,7 +146,8 @@ export class SplitEditor {
         onchange: () => this.#preview(service),
       }),
       h('output', current.isSplit || this.#draft ? `${shares[i]}%` : 'not set'));
-    const hint = current.isSplit ? 'Move a slider to see the change first' : 'No weights: all endpoints share the requests';
+    const hint = current.isSplit ? 'Move a slider to see the change first'
+      : 'No weights: all endpoints share the requests';
     return panel('Split', { class: 'split', note: locked || hint },
       h('div.body', service.subsets.map(slider)),
       h('div', { role: 'status' },

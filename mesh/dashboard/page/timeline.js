@@ -3,20 +3,23 @@
 import { Feed, api, now, setNow } from './api.js';
 import { h, patch } from './dom.js';
 import { ago, clock, count, duration, minute } from './format.js';
-import { period, route, setParams } from './route.js';
+import { NO_PERIOD, period, periodOptions, route, setParams } from './route.js';
 import { failures, sumBy } from './traffic.js';
 import { choice, icon } from './widgets.js';
 
 // All in seconds. A range has 60 or 72 steps, and a label at each multiple of `label`.
 const RANGES = new Map([
-  ['10m', { title: '10 minutes', length: 600, step: 10, label: 120 }],
-  ['', { title: '1 hour', length: 3600, step: 60, label: 600 }],
-  ['24h', { title: '24 hours', length: 86400, step: 1200, label: 10800 }],
+  ['10m', { title: '10 minutes', age: '10m', length: 600, step: 10, label: 120 }],
+  ['', { title: '1 hour', age: '1h', length: 3600, step: 60, label: 600 }],
+  ['24h', { title: '24 hours', age: '24h', length: 86400, step: 1200, label: 10800 }],
 ]);
 
 export const range = () => RANGES.get(route.params.range ?? '') ?? RANGES.get('');
 
 export const rangeText = () => `the last ${range().title.replace(/^1 /, '')}`;
+
+// The options of a command for the selected period, or else for the whole timeline.
+export const rangeOptions = () => (period() ? periodOptions() : ['--since', range().age]);
 
 // The start of the first step. It is within the range, where the nodes still have short steps.
 export function rangeStart() {
@@ -109,15 +112,21 @@ function slider(all) {
   h('div.labels', labels(all)));
 }
 
+// The nodes keep steps of 10 s for an hour, and of 5 minutes before that. They report whole steps.
+function widened({ since, until }) {
+  const step = (time) => (time - (time % 300) + 300 < now() - 3600 ? 300 : 10);
+  return { since: since - (since % step(since)), until: Math.ceil(until / step(until)) * step(until) };
+}
+
 // liveText: the time that the view covers while no period is selected.
 export function drawTimeline(root, liveText = 'The last minute') {
-  const p = period();
+  const p = period() && widened(period());
   patch(root,
     h('div.when', p
       ? [h('strong', `${clock(p.since)} – ${clock(p.until)}`),
         h('span', `${duration((p.until - p.since) * 1000)}, ${ago(p.since, now())}`)]
       : [h('strong', liveText), h('span', 'Select a bar to look back')]),
     slider(steps()),
-    h('button.live', { 'aria-pressed': String(!p), onclick: () => setParams({ since: null, until: null }) }, 'Live'),
+    h('button.live', { 'aria-pressed': String(!p), onclick: () => setParams(NO_PERIOD) }, 'Live'),
     choice('range', 'Length of the timeline', [...RANGES].map(([value, r]) => [value, r.title])));
 }

@@ -1,16 +1,16 @@
 // Turns services and rows of the history into the boxes and edges of the graph.
 
 import { now } from './api.js';
-import { byText, callerService, groupBy, healthOf, idOf, serviceHealth, services, sum, sumBy }
-  from './traffic.js';
+import { byText, callerService, groupBy, healthOf, idOf, providerName, serviceHealth, services, sum,
+  sumBy } from './traffic.js';
 
 const REMEMBER_S = 900; // an edge or a version without requests stays this long, so nothing moves
 
 const byId = byText((item) => item.id);
-const hostOf = (provider) => provider.replace(/^\w+:\/\//, '').replace(/:(80|443)$/, '');
 
 // A box is { id, kind, name, namespace, service, row, health, versions: [{ name, row }] }.
 // Its kind is service, caller (a workload or node that is no service) or provider.
+// If it calls itself, that edge is its `loop`.
 // An edge is { id, from, to, row, health, protocol }. `row` is null without requests in the period.
 export class Topology {
   #seen = new Map();
@@ -25,7 +25,8 @@ export class Topology {
     return [...rows, ...[...seen.values()].filter((e) => e.time < time).map((e) => ({ ...e.row, past: true }))];
   }
 
-  build({ callers, versions, providers }) {
+  // `targets` are endpoints of the services that have providers. They add the providers without requests.
+  build({ callers, versions, providers, targets }) {
     const boxes = new Map();
     const edges = [];
     const present = (rows = []) => sum(rows.filter((row) => !row.past));
@@ -40,7 +41,9 @@ export class Topology {
     const connect = (from, to, rows) => {
       const row = present(rows);
       from.isCalling ||= row !== null;
-      edges.push({ id: `${from.id} > ${to.id}`, from, to, row, health: healthOf(row), protocol: to.protocol });
+      const edge = { id: `${from.id} > ${to.id}`, from, to, row, health: healthOf(row), protocol: to.protocol };
+      if (from === to) from.loop = edge;
+      else edges.push(edge);
     };
     const callerBox = (row) => {
       const service = callerService(row.caller);
@@ -71,11 +74,13 @@ export class Topology {
       if (box.health.level === 'idle' && box.isCalling) box.health = { level: 'ok' };
     }
 
-    const attempts = this.#remember('providers', providers, (row) => row.provider);
-    for (const [id, rows] of groupBy(attempts, (row) => `${idOf(row)}/${row.provider}`)) {
-      const { namespace, service, provider } = rows[0];
+    const attempts = [...this.#remember('providers', providers, (row) => row.provider),
+      ...targets.map((e) => ({ ...e, provider: e.address, past: true }))];
+    for (const [id, rows] of groupBy(attempts, (row) => `${idOf(row)}/${providerName(row)}`)) {
+      const { namespace, service } = rows[0];
       const row = present(rows);
-      const box = add({ id, kind: 'provider', name: hostOf(provider), namespace, service, row, health: healthOf(row) });
+      const name = providerName(rows[0]);
+      const box = add({ id, kind: 'provider', name, namespace, service, row, health: healthOf(row) });
       connect(addService(rows[0]), box, rows);
     }
     return { boxes: [...boxes.values()].sort(byId), edges: edges.sort(byId) };

@@ -9,7 +9,7 @@ const DEGRADED_SHARE = 0.001;
 
 const COUNTS = ['requests', 'failed', 'cancelled', 'client_errors', 'retries', 'first_attempts',
   'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
-  'open_connections'];
+  'open_connections', 'active'];
 const QUANTILES = ['p50_ms', 'p95_ms', 'p99_ms', 'first_token_p95_ms'];
 const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
 
@@ -17,6 +17,9 @@ const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
 export const figures = (params) => api('history', { ...period(), ...params });
 
 export const idOf = (s) => `${s.namespace}/${s.service}`;
+
+// The host of a provider, without the scheme and a standard port.
+export const providerName = (row) => row.provider?.replace(/^\w+:\/\//, '').replace(/:(80|443)$/, '');
 
 export function groupBy(items, keyOf) {
   const groups = new Map();
@@ -57,6 +60,9 @@ export const failures = (row) => (row ? row.failed + row.cancelled : 0);
 export const failedShare = (row) => (row?.requests ? failures(row) / row.requests : 0);
 export const success = (row) => percent(1 - failedShare(row));
 
+// A provider's 429 is a 4xx in `gossamer stat`, but it makes the mesh fail over.
+export const limitedShare = (row) => (row?.direction === 'target' ? (row.codes[429] ?? 0) / (row.requests || 1) : 0);
+
 export const SEVERITY = { failing: 3, degraded: 2, ok: 1, idle: 0 };
 export const isTrouble = (health) => SEVERITY[health.level] > SEVERITY.ok;
 
@@ -67,11 +73,13 @@ export function byHealth(a, b) {
 
 // Returns { level, text, share }.
 export function healthOf(row) {
-  if (!row?.requests) return { level: row?.open_connections ? 'ok' : 'idle' };
-  const share = failedShare(row);
+  if (!row?.requests) return { level: row?.open_connections || row?.active ? 'ok' : 'idle' };
+  const [failed, limited] = [failedShare(row), limitedShare(row)];
+  const share = failed + limited;
   const retried = row.first_attempts ? (row.first_failed - row.failed) / row.first_attempts : 0;
   if (share >= DEGRADED_SHARE) {
-    return { level: share >= FAILING_SHARE ? 'failing' : 'degraded', text: `${percent(share)} failed`, share };
+    const text = limited > failed ? `${percent(limited)} got 429` : `${percent(failed)} failed`;
+    return { level: share >= FAILING_SHARE ? 'failing' : 'degraded', text, share };
   }
   if (retried >= FAILING_SHARE) return { level: 'degraded', text: `${percent(retried)} retried` };
   return { level: 'ok' };

@@ -3,13 +3,14 @@
 import { redraw } from './api.js';
 import { svg } from './dom.js';
 
+const HELP = 'Graph. Arrow keys move it, + and - zoom, 0 fits it.';
 const MARGIN = 24;
 const SCALE = { min: 0.05, fit: 1.15, max: 2.5 };
 const DRAG_PX = 4; // a shorter move is a click
 
 export class Viewport {
   content = svg('g');
-  element = svg('svg.canvas', { tabindex: 0, role: 'group', 'aria-label': 'Graph. Arrow keys move it, + and - zoom, 0 fits it.' }, this.content);
+  element = svg('svg.canvas', { tabindex: 0, role: 'group', 'aria-label': HELP }, this.content);
   scale = 1;
   #x = 0;
   #y = 0;

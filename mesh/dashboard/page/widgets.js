@@ -3,7 +3,7 @@
 import { h, svg } from './dom.js';
 import { NONE, count, duration, rate } from './format.js';
 import { period, route, setParams } from './route.js';
-import { healthOf, isTrouble, namespaces, success } from './traffic.js';
+import { failures, healthOf, isTrouble, namespaces, success } from './traffic.js';
 
 // Paths in a square of 12. Each level of health has its own shape, so none depends on colour.
 const ICONS = {
@@ -42,10 +42,11 @@ export function panel(title, options, ...content) {
     h('header', h('h2', title), options.note && h('span.note', options.note)), content);
 }
 
-// columns: [{ title, cell(item), number }]. Returns null if there are no items.
+// columns: [{ title, cell(item), number, optional }]. An optional column is left out if it is empty.
+// Returns null if there are no items.
 export function table(columns, items, attributesOf = () => ({})) {
   if (items.length === 0) return null;
-  const shown = columns.filter(Boolean);
+  const shown = columns.filter((c) => c && (!c.optional || items.some((item) => c.cell(item))));
   const align = (column) => ({ class: column.number ? 'number' : column.class });
   return h('div.table', h('table',
     h('thead', h('tr', shown.map((c) => h('th', { scope: 'col', ...align(c) }, c.title)))),
@@ -61,7 +62,7 @@ export function trafficColumns(protocolOf) {
     column('Success', (row) => {
       const health = healthOf(row);
       if (!row.requests) return null;
-      return health.share && isTrouble(health) ? status(health.level, success(row)) : success(row);
+      return failures(row) > 0 && isTrouble(health) ? status(health.level, success(row)) : success(row);
     }),
     column('p95 latency', (row) => (row.requests ? duration(row.p95_ms) : null)),
   ];
