@@ -64,6 +64,8 @@ mesh_sources = files(
     'telemetry/evidence_wire.c',
     'telemetry/journal.c',
     'telemetry/stat_window.c',
+    'telemetry/otlp.c',
+    'telemetry/traces.c',
     'peers/confirm.c',
     'peers/confirm_list.c',
     'peers/core_view.c',
@@ -225,7 +227,7 @@ endif
 
 protobuf_sources = []
 protobuf_headers = []
-foreach name, folder : { 'health': 'node', 'workload': 'identity' }
+foreach name, folder : { 'health': 'node', 'otlp': 'telemetry', 'workload': 'identity' }
     generated = custom_target(name,
         input: folder / name + '.proto',
         output: [name + '.pb-c.c', name + '.pb-c.h'],

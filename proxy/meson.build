@@ -108,6 +108,8 @@ proxy_sources = files(
     'telemetry/llm.c',
     'telemetry/tap.c',
     'telemetry/tokens.c',
+    'telemetry/trace.c',
+    'telemetry/trace_context.c',
     'upstream/balance.c',
     'upstream/client.c',
     'upstream/client_h2.c',

@@ -6,6 +6,7 @@
 
 #include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
+#include <gossamer/spans.h>
 #include <gossamer/base/thread.h>
 
 #include "proxy/pods/pod_ports.h"
@@ -26,6 +27,9 @@ free_parts(struct proxy *p)
     gs_free(p->outbound);
     inbox_fini(&p->leaving);
     taps_fini(&p->taps);
+    while (spans_waiting(p) > 0)
+        gs_free(spans_take(p, 1));
+    (void)pthread_mutex_destroy(&p->spans.lock);
     trust_unref(p->trust);
     (void)pthread_mutex_destroy(&p->trust_lock);
     (void)pthread_mutex_destroy(&p->hints_lock);
@@ -79,6 +83,7 @@ proxy_new(const struct proxy_options *o)
     GS_ASSERT(!o->shared || o->workers == 1);
     p->opts = *o;
     taps_init(&p->taps);
+    (void)pthread_mutex_init(&p->spans.lock, NULL);
     GS_ASSERT(!o->trust || o->on_handout);
     p->trust = o->trust ? trust_ref(o->trust) : trust_new(0);
     (void)pthread_mutex_init(&p->trust_lock, NULL);

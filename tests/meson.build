@@ -17,7 +17,7 @@ net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity',
                   'routing', 'tcp', 'dashboard'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
-                  'instances', 'observing', 'takeover'],
+                  'instances', 'observing', 'takeover', 'tracing'],
     'net_capture': ['capture'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes'],

@@ -42,6 +42,7 @@ EXTRA = {
     'catalog': ('include/gossamer/model.h',),
     'host': ('mesh/build_info.h',),  # made by the build
     'identity': ('mesh/workload.pb-c.h',),  # the same
+    'telemetry': ('mesh/otlp.pb-c.h',),
     'node': ('mesh/health.pb-c.h',),
 }
 
@@ -70,6 +71,7 @@ INTERFACES = {
     'proxy.h': 'proxy',
     'route.h': 'proxy',
     'observe.h': 'proxy',
+    'spans.h': 'proxy',
     'h1.h': 'proxy',
     'h2.h': 'proxy',
     'mux.h': 'proxy',
@@ -94,7 +96,7 @@ LIBRARIES = (
     ('jansson', r'jansson\.h', ('mesh/config/json.c',)),
     ('c-ares', r'ares\.h|ares_.*\.h', ('mesh/base/os/resolve_uv.c',)),
     ('protobuf-c', r'protobuf-c/.*|.*\.pb-c\.h',
-     ('mesh/identity/spiffe.c', 'mesh/node/health_grpc.c', 'mesh/otlp.c')),
+     ('mesh/identity/spiffe.c', 'mesh/node/health_grpc.c', 'mesh/telemetry/otlp.c')),
 )
 # Everything else in angle brackets must come with the C library or the kernel, so that a new
 # dependency cannot arrive unnoticed.

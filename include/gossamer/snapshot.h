@@ -21,6 +21,7 @@
 #include <gossamer/limits.h>
 #include <gossamer/base/regex.h>
 #include <gossamer/base/slice.h>
+#include <gossamer/stats.h>
 #include <gossamer/tls.h>
 #include <gossamer/base/version.h>
 
@@ -281,11 +282,7 @@ struct subset {
 static inline struct gs_slice
 endpoint_version(const struct subset *s, const struct endpoint *e)
 {
-    for (uint32_t i = 0; s->name.len == 0 && i < e->label_count; i++) {
-        if (gs_slice_eq(e->labels[i].name, GS_SLICE("version")))
-            return e->labels[i].value;
-    }
-    return s->name;
+    return s->name.len > 0 || !e->callee ? s->name : e->callee->version;
 }
 
 enum match_kind {
@@ -517,12 +514,27 @@ struct service { /* one namespace, name and port */
     const struct route_subnet *subnets; /* the `addresses` of that entry */
 };
 
+#define WORKLOAD_NAME_LABEL "service.istio.io/workload-name"
+
+/* The name of the workload that runs an endpoint, such as a Deployment. */
+static inline struct gs_slice
+endpoint_workload(const struct service *s, const struct endpoint *e)
+{
+    for (uint32_t i = 0; i < e->label_count; i++) {
+        if (gs_slice_eq(e->labels[i].name, GS_SLICE(WORKLOAD_NAME_LABEL)))
+            return e->labels[i].value;
+    }
+    return s->name;
+}
+
 struct address_table;
 struct cluster_table;
 struct workload_table;
 struct names; /* host and port -> ids of a service and a virtual host */
 
 enum access_format { ACCESS_OFF, ACCESS_TEXT, ACCESS_JSON, ACCESS_ENVOY };
+
+#define TRACE_SHARE_ALL 1000000
 
 struct snapshot_settings { /* from the node's configuration; a time of 0: none */
     uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms;
@@ -533,6 +545,8 @@ struct snapshot_settings { /* from the node's configuration; a time of 0: none *
     uint32_t access_max_mb, access_keep; /* size of a file, 0: any; number of older files */
     uint32_t buffer_mb;                  /* see proxy/state/budget.h; 0: BUDGET_MB */
     struct gs_addr address; /* of this node: the source of requests of its applications */
+    bool traces;            /* spans are recorded */
+    uint32_t trace_share;   /* of TRACE_SHARE_ALL: requests without a decision that are sampled */
     bool llm_ignored;       /* responses are not read for metrics */
     bool egress_denied;     /* applications cannot leave the mesh through this node */
 };

@@ -19,6 +19,7 @@
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/telemetry/evidence.h"
+#include "mesh/telemetry/traces.h"
 
 /* in seconds: those that OpenTelemetry recommends, and some smaller and larger ones */
 static const double bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05,
@@ -436,6 +437,12 @@ put_proxy(struct node *n, struct gs_buf *o)
     metrics_value(o, "gossamer_evidence_refused_total", "counter",
                   "Reports of other nodes that were malformed or beyond a limit.",
                   (double)evidence_counters(n->evidence).refused);
+    metrics_value(o, "gossamer_spans_exported_total", "counter",
+                  "Spans that the collector has accepted.",
+                  (double)traces_status(n->traces).exported);
+    metrics_value(o, "gossamer_spans_rejected_total", "counter",
+                  "Spans that were dropped because the collector refused their batch.",
+                  (double)traces_status(n->traces).rejected);
     metrics_value(o, "gossamer_endpoints_ejected", "gauge", "Endpoints that are ejected now.",
                   (double)count_ejected(n));
 }

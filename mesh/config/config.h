@@ -147,6 +147,11 @@ struct config_forwards {
     size_t count;
 };
 
+struct config_pairs {
+    struct label *items; /* their texts end with a NUL */
+    size_t count;
+};
+
 struct config {
     struct config_origin *origin;
     struct gs_arena arena; /* for everything below */
@@ -188,6 +193,11 @@ struct config {
     struct {
         bool llm;
     } metrics;
+    struct {
+        const char *endpoint; /* NULL: tracing is off */
+        const char *sample;
+        struct config_pairs headers, resource; /* from the environment; the headers are secret */
+    } tracing;
     struct {
         uint64_t connect_ms, head_ms, body_idle_ms, response_ms, idle_ms, drain_ms, takeover_ms;
     } timeouts;
@@ -244,6 +254,15 @@ bool config_file_changed(const struct config *c);
 
 /* Parses kubernetes.api into the arena. False: it is not an HTTP or HTTPS URL. */
 bool config_api_server(const struct config *c, struct gs_arena *arena, struct config_target *out);
+
+struct config_collector {
+    struct config_target server;
+    const char *authority, *path;
+};
+/* Parses tracing.endpoint into the arena. False: it is not an HTTP or HTTPS URL. */
+bool config_collector(const char *url, struct gs_arena *arena, struct config_collector *out);
+/* Parses tracing.sample as a share of TRACE_SHARE_ALL. UINT32_MAX: it is not valid. */
+uint32_t config_trace_share(const char *text);
 
 /* Reads a document that only declares services: `services: [...]`, or the keys of one service.
  * node      supplies the default namespace, and the listeners that no instance may use

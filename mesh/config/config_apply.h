@@ -45,3 +45,6 @@ void config_rules_check_services(const struct config *c, struct gs_problems *pro
 typedef void (*config_walk_fn)(const struct schema_row *row, const void *object, const char *field,
                                void *arg);
 void config_walk(const struct config *c, config_walk_fn visit, void *arg);
+
+/* config_tracing.c: fills in what `tracing` leaves open from the OTEL_* variables. */
+void config_tracing_derive(struct config *c, char *const *env, struct gs_problems *problems);

@@ -90,6 +90,8 @@ config_same_settings(const struct config *a, const struct config *b)
            a->access_log.percent == b->access_log.percent &&
            a->access_log.max_mb == b->access_log.max_mb &&
            a->access_log.keep == b->access_log.keep && a->metrics.llm == b->metrics.llm &&
+           same_value(schema_find("tracing.endpoint"), a, b) &&
+           same_value(schema_find("tracing.sample"), a, b) &&
            a->identity.rotate_every_ms == b->identity.rotate_every_ms;
 }
 
@@ -289,6 +291,7 @@ config_adopt(struct config *c, struct config *fresh)
         if (row->object == SCHEMA_CONFIG && !row->restart)
             memcpy(config_member(c, row), config_member_const(fresh, row), row->bytes);
     }
+    c->tracing = fresh->tracing; /* with the members that have no row */
     c->origin = fresh->origin;
     c->file = fresh->file;
     c->file_hash = fresh->file_hash;

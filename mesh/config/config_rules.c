@@ -553,6 +553,21 @@ check_kubernetes(const struct rules *r)
         refuse_key(r, CODE_CONFIG_EITHER, "proxy.mode", "must be on with kubernetes.enabled");
 }
 
+static void
+check_tracing(const struct rules *r)
+{
+    struct config_collector collector;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 512);
+    if (r->c->tracing.endpoint && !config_collector(r->c->tracing.endpoint, &arena, &collector))
+        refuse_key(r, CODE_CONFIG_VALUE, "tracing.endpoint",
+                   "expected http://HOST[:PORT][/PATH] or https://...");
+    gs_arena_fini(&arena);
+    if (config_trace_share(r->c->tracing.sample) == UINT32_MAX)
+        refuse_key(r, CODE_CONFIG_VALUE, "tracing.sample", "expected 0% to 100%, or 0 to 1");
+}
+
 void
 config_rules_check(const struct config *c, struct gs_problems *problems)
 {
@@ -571,6 +586,7 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
         check_forward(&r, i);
     check_identity(&r);
     check_kubernetes(&r);
+    check_tracing(&r);
 }
 
 void

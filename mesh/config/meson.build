@@ -9,6 +9,7 @@ config_sources = files(
     'config_rules.c',
     'config_services.c',
     'config_show.c',
+    'config_tracing.c',
     'config_walk.c',
     'json.c',
     'schema.c',

@@ -195,13 +195,25 @@ is_needed(struct building *b, const struct kube_object *service)
 }
 
 static void
-mark_unmeshed(struct workload *w, const char *how, struct gs_arena *a)
+add_label(struct workload *w, const char *name, const char *value, struct gs_arena *a)
 {
     struct label *labels = gs_arena_alloc(a, (w->label_count + 1) * sizeof(*labels));
 
     memcpy(labels, w->labels, w->label_count * sizeof(*labels));
-    labels[w->label_count++] = (struct label){ GS_SLICE(MODEL_UNMESHED_LABEL), gs_slice_str(how) };
+    labels[w->label_count++] = (struct label){ gs_slice_str(name), gs_slice_str(value) };
     w->labels = labels;
+}
+
+/* For spans and for Istio's metrics, also on other nodes. As in Istio, the pod's own label wins. */
+static void
+name_workload(struct workload *w, struct gs_arena *a)
+{
+    for (uint32_t i = 0; i < w->label_count; i++) {
+        if (gs_slice_eq(w->labels[i].name, GS_SLICE(WORKLOAD_NAME_LABEL)))
+            return;
+    }
+    if (w->label_count < KUBE_LABELS_MAX && strlen(w->name) <= 63) /* the limit of a value */
+        add_label(w, WORKLOAD_NAME_LABEL, w->name, a);
 }
 
 static void
@@ -245,8 +257,10 @@ add_pod(struct building *b, const struct kube_object *o)
                                        { ips[0], ips[1] },
                                        p->spec.probes.items,
                                        (uint32_t)p->spec.probes.count };
+    if (capture)
+        name_workload(&w, &b->arena);
     if (capture ? !wanted : p->is_settled)
-        mark_unmeshed(&w, capture ? MODEL_UNMESHED_SOON : "true", &b->arena);
+        add_label(&w, MODEL_UNMESHED_LABEL, capture ? MODEL_UNMESHED_SOON : "true", &b->arena);
     w.port_count = (uint32_t)b->ports.count;
     if (w.port_count > 0)
         w.ports = memcpy(gs_arena_alloc(&b->arena, w.port_count * sizeof(*w.ports)), b->ports.items,

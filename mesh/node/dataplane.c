@@ -13,6 +13,7 @@
 #include "mesh/peers/peer_query.h"
 #include "mesh/host/listeners.h"
 #include "mesh/telemetry/evidence.h"
+#include "mesh/telemetry/traces.h"
 
 struct node_proxy {
     struct node *node;
@@ -97,6 +98,7 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
     gs_free(listeners);
     gs_free(forwards);
     proxy_start(n->proxy);
+    n->traces = traces_new(n->loop, c, n->proxy);
 }
 
 gs_err
@@ -139,8 +141,11 @@ node_proxy_configure(struct node *n)
             .buffer_mb = n->buffer_mb == 0 || config_is_given(c, schema_find("proxy.buffer_mb"))
                              ? c->proxy.buffer_mb
                              : n->buffer_mb,
+            .traces = c->tracing.endpoint != NULL,
+            .trace_share = config_trace_share(c->tracing.sample),
             .llm_ignored = !c->metrics.llm,
             .egress_denied = c->egress == CONFIG_EGRESS_DENY });
+    traces_configure(n->traces);
 }
 
 bool
@@ -210,6 +215,7 @@ node_proxy_free(struct node_proxy *p)
 {
     if (!p)
         return;
+    traces_free(p->node->traces);
     proxy_free(p->node->proxy);
     peer_queries_free(p->node->peers.calls);
     gs_free(p);

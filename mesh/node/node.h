@@ -74,6 +74,7 @@ struct node {
     struct registry *registry;
     struct gs_list instance_watches;
     struct evidence *evidence; /* NULL: proxy.mode is off */
+    struct traces *traces;     /* the same */
     struct gs_id id;
     struct gs_addr gossip_addr; /* as published to other nodes */
     struct location *location;

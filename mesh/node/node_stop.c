@@ -27,6 +27,7 @@
 #include "mesh/node/suspect_hints.h"
 #include "mesh/telemetry/ejections.h"
 #include "mesh/telemetry/evidence.h"
+#include "mesh/telemetry/traces.h"
 #include "mesh/node/health.h"
 #include "mesh/node/instances.h"
 #include "mesh/node/location.h"
@@ -222,11 +223,17 @@ on_all_drained(struct running *r)
 
 /* A service manager kills the old processes when this one exits, so wait for them. */
 static void
-on_drained(void *arg)
+on_traces_sent(void *arg)
 {
     struct running *r = arg;
 
     takeover_close(r->takeover, on_all_drained);
+}
+
+static void
+on_drained(void *arg)
+{
+    traces_close(((struct running *)arg)->node.traces, on_traces_sent, arg);
 }
 
 static void

@@ -23,6 +23,7 @@
 #include "proxy/exchange/pod_path.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/telemetry/details.h"
+#include "proxy/telemetry/trace.h"
 
 /* ---- the end of an attempt ---- */
 
@@ -411,6 +412,8 @@ attempt_start(struct exchange *x)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
     result_begin(x);
+    if (x->trace)
+        trace_on_attempt(x);
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
     get_connection(x, connection_for(x));
@@ -516,6 +519,7 @@ retry(struct exchange *x, const struct failure *why)
     enum reason r = why->reason;
     struct retry_decision d = decide(x, why);
     struct side *upstream = x->attempt.upstream;
+    struct access_try failed;
 
     x->retries_used = d.exhausted && r != REASON_MOVED;
     if (d.too_large) {
@@ -541,7 +545,10 @@ retry(struct exchange *x, const struct failure *why)
             stat_add(&x->cell->retries[cause_of(r)], 1);
         if (r != REASON_NONE) /* the endpoint of the session may be gone */
             x->affinity.session = 0;
-        details_on_retry(x, r);
+        failed = details_on_retry(x, r);
+        exchange_charge(x);
+        if (x->trace)
+            trace_on_retry(x, &failed);
         use_newest_snapshot(x);
         attempt_cancel(x, r == REASON_NONE ? x->attempt.grpc : r);
         x->status = 0;

@@ -7,6 +7,7 @@
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/trace.h"
 
 /* Returns how many requests of this worker use these counters. */
 static uint32_t
@@ -48,8 +49,15 @@ count_hops(struct exchange *x)
                                                       .id = FIELD_HOPS };
 }
 
-/* The trace id is that of the access log, so traces are only started if there is one. Nobody
- * records them here, hence the flag 00 (W3C Trace Context 3.2). */
+static void
+sample(struct exchange *x)
+{
+    if (x->worker->root->settings.traces)
+        trace_begin(x);
+}
+
+/* A request that is not sampled gets a trace id only for the access log. Nobody records that trace,
+ * hence the flag 00 (W3C Trace Context 3.2). */
 static void
 begin_trace(struct exchange *x)
 {
@@ -58,7 +66,7 @@ begin_trace(struct exchange *x)
     struct head *h = &x->head;
     char *value;
 
-    if (x->worker->root->settings.access_format == ACCESS_OFF || x->route.inbound ||
+    if (x->worker->root->settings.access_format == ACCESS_OFF || x->route.inbound || x->trace ||
         head_find(h, GS_SLICE("traceparent")))
         return;
     value = memcpy(gs_arena_bytes(&x->arena, sizeof(shape)), shape, sizeof(shape));
@@ -75,6 +83,7 @@ copy_head(struct exchange *x)
     struct head *h = &x->head;
 
     head_keep(h, &x->arena);
+    sample(x);
     begin_trace(x);
     if (has_request_id(h)) {
         count_hops(x);
@@ -92,6 +101,7 @@ begin_egress(struct exchange *x)
 {
     head_keep(&x->head, &x->arena);
     (void)exchange_need_id(x);
+    sample(x);
     counter_add(&x->worker->counters.egress_total, !x->route.to_own_pod);
     counter_add(&x->worker->counters.egress_open, 1);
 }
@@ -183,6 +193,7 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     x->route.is_only_proxy = route->is_only_proxy;
     x->route.retry_after_s = route->retry_after_s;
     (void)count_request(x, route, route->stat);
+    sample(x);
     exchange_fail(x, r, details);
     return &x->request;
 }
@@ -212,6 +223,7 @@ exchange_respond(struct worker *w, struct side *downstream, struct head *h,
     struct exchange *x = exchange_new_local(w, downstream, h);
 
     (void)count_request(x, route, route->stat);
+    sample(x);
     exchange_begin_response(x, REASON_NONE);
     x->status = rule_respond(route, h, exchange_need_id(x), downstream, &x->arena);
     exchange_end_response(x);

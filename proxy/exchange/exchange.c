@@ -23,6 +23,7 @@
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/trace.h"
 
 static const char *const state_names[] = { "waiting",    "sent",   "paused",
                                            "responding", "failed", "done" };
@@ -157,6 +158,8 @@ exchange_done(struct exchange *x)
         counter_sub(&w->counters.egress_open, 1);
     if (x->llm)
         llm_end(x);
+    if (x->trace)
+        trace_end(x);
     if (!x->route.to_own_pod)
         access_log_add(w->access, x);
     result_count(x);

@@ -71,6 +71,7 @@ struct exchange {
     const char *caller;          /* its name */
     const char *caller_version;  /* NULL: unknown */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    struct trace *trace;         /* NULL: it is not sampled */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
     struct access_try *tries;    /* the attempts that were retried, the first one first */

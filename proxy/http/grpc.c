@@ -62,6 +62,22 @@ grpc_status_reason(struct gs_slice text)
 }
 
 /* As gRPC clients map HTTP statuses, but timeouts and limits get their own statuses. */
+unsigned
+grpc_code_of(unsigned http_status, enum reason r)
+{
+    uint64_t code = 0;
+
+    if (r >= REASON_GRPC_CANCELLED && r <= REASON_GRPC_UNAUTHENTICATED)
+        return r - REASON_GRPC_CANCELLED + 1U;
+    if (r == REASON_CLIENT_LEFT)
+        return 1;
+    if (r != REASON_NONE && r != REASON_FAULT)
+        http_status = reason_info(r)->status;
+    if (http_status != 200)
+        (void)gs_slice_to_u64(grpc_status_for(r, http_status), &code);
+    return (unsigned)code;
+}
+
 struct gs_slice
 grpc_status_for(enum reason why, unsigned http_status)
 {

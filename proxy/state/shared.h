@@ -9,6 +9,13 @@
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 
+struct span_queue { /* proxy/telemetry/trace.c */
+    pthread_mutex_t lock;
+    struct span *first, *last;
+    size_t bytes;
+    _Atomic size_t count;
+};
+
 struct proxy {
     struct proxy_options opts;
     struct gs_addr *outbound; /* the bound addresses, by caller */
@@ -39,6 +46,7 @@ struct proxy {
     uint32_t adopted;     /* connections of the last one */
     struct coolings coolings;
     struct taps taps;
+    struct span_queue spans;
 };
 
 void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */

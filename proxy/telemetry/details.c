@@ -155,36 +155,37 @@ details_last_try(const struct exchange *x, struct access_try *out)
 }
 
 static void
-keep_try(struct exchange *x, enum reason r)
+keep_try(struct exchange *x, const struct access_try *t)
 {
-    struct access_try **end = &x->tries, *t;
+    struct access_try **end = &x->tries;
 
-    if (x->tries_ended++ >= ACCESS_TRIES_MAX)
-        return;
     while (*end)
         end = &(*end)->next;
-    t = *end = gs_arena_alloc(&x->arena, sizeof(*t));
-    *t = current_try(x, r == REASON_NONE ? x->attempt.grpc : r, x->details);
-    t->to = memcpy(gs_arena_alloc(&x->arena, sizeof(x->to)), &x->to, sizeof(x->to));
-    if (r != REASON_NONE && !x->details)
-        t->text = details_of_reason(x, r);
-    exchange_charge(x);
+    *end = memcpy(gs_arena_alloc(&x->arena, sizeof(*t)), t, sizeof(*t));
+    (*end)->to = memcpy(gs_arena_alloc(&x->arena, sizeof(x->to)), &x->to, sizeof(x->to));
 }
 
-void
+struct access_try
 details_on_retry(struct exchange *x, enum reason r)
 {
+    bool is_status = r == REASON_NONE; /* then the details are those of a gRPC status */
+    struct access_try t =
+        current_try(x, is_status ? x->attempt.grpc : r, is_status ? NULL : x->details);
     char addr[GS_ADDR_TEXT];
 
-    keep_try(x, r);
+    if (!is_status && !x->details)
+        t.text = details_of_reason(x, r);
+    if (x->tries_ended++ < ACCESS_TRIES_MAX)
+        keep_try(x, &t);
     if (!x->retried)
         x->retried = x->details;
     x->details = NULL;
     if (x->retried)
-        return;
+        return t;
     x->retried =
         gs_arena_printf(&x->arena, "%s, endpoint %s",
                         r == REASON_NONE ? gs_arena_printf(&x->arena, "status %u", x->status)
                                          : details_of_reason(x, r),
                         access_target_text(&x->to, addr));
+    return t;
 }

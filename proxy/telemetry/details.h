@@ -9,8 +9,8 @@ const char *details_of_reason(struct exchange *x, enum reason r);
 const char *details_of_subset(struct exchange *x);
 /* "FLAG text" from an error response that another node has made; NULL: it has none. */
 const char *details_of_node(struct exchange *x, const struct head *response);
-/* The attempt is retried. r: REASON_NONE if that is because of its status. */
-void details_on_retry(struct exchange *x, enum reason r);
+/* The attempt is retried. r: REASON_NONE if that is because of its status. Returns it. */
+struct access_try details_on_retry(struct exchange *x, enum reason r);
 /* The attempt that was not retried, once the exchange has ended. False: there is none. */
 bool details_last_try(const struct exchange *x, struct access_try *out);
 /* The reason in a text of details_of_node(); REASON_NONE: unknown. */

@@ -16,8 +16,8 @@ is_wanted(const struct exchange *x)
     return x->stat != NO_ID && !x->route.inbound && !x->worker->root->settings.llm_ignored;
 }
 
-static bool
-is_model_path(struct gs_slice path)
+bool
+llm_is_model_path(struct gs_slice path)
 {
     static const char *const ends[] = { "/completions", "/embeddings", "/v1/messages",
                                         "/v1/responses", "/openai/responses" };
@@ -41,6 +41,13 @@ field_starts(const struct head *h, struct gs_slice name, struct gs_slice prefix)
            gs_slice_eq_nocase(gs_slice_head(f->value, prefix.len), prefix);
 }
 
+bool
+llm_is_signed(const struct head *h)
+{
+    return field_starts(h, GS_SLICE("authorization"), GS_SLICE("AWS4-")) ||
+           head_find(h, GS_SLICE("signature"));
+}
+
 void
 llm_ask_uncompressed(struct head *h)
 {
@@ -55,13 +62,11 @@ llm_on_request(struct exchange *x)
 {
     struct head *h = &x->head;
 
-    if (!is_model_path(h->path) || !is_wanted(x))
+    if (!llm_is_model_path(h->path) || !is_wanted(x))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
-    if (field_starts(h, GS_SLICE("authorization"), GS_SLICE("AWS4-")) ||
-        head_find(h, GS_SLICE("signature")))
-        return; /* the signature may cover the header */
-    llm_ask_uncompressed(h);
+    if (!llm_is_signed(h))
+        llm_ask_uncompressed(h);
 }
 
 void

@@ -4,6 +4,8 @@
 
 #include "proxy/exchange/exchange.h"
 
+bool llm_is_model_path(struct gs_slice path);
+bool llm_is_signed(const struct head *h); /* its signature may cover any header */
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
 void llm_ask_uncompressed(struct head *h); /* the same request, for another copy of the head */

@@ -30,6 +30,7 @@ fuzz_targets = {
     'takeover': mesh_dep,
     'tokens': proxy_dep,
     'history': mesh_dep,
+    'trace_context': proxy_dep,
     'traffic': mesh_dep,
     'workload': mesh_dep,
 }

@@ -98,6 +98,8 @@ static const struct refusal refusals[] = {
     { "access_log.max_mb", "access_log: {max_mb: 1G}\n", 1, 22, "access_log.max_mb", "GS0013" },
     { "access_log.keep", "access_log: {keep: 0}\n", 1, 20, "access_log.keep", "GS0014" },
     { "metrics.llm", "metrics: {llm: maybe}\n", 1, 16, "metrics.llm", "GS0013" },
+    { "tracing.endpoint", "tracing: {endpoint: j.test:1}\n", 1, 21, "tracing.endpoint", "GS0013" },
+    { "tracing.sample", "tracing: {sample: 10}\n", 1, 19, "tracing.sample", "GS0013" },
     { "timeouts.connect", "timeouts: { connect: 1 }\n", 1, 22, "timeouts.connect", "GS0013" },
     { "timeouts.connect", "timeouts: { connect: 11m }\n", 1, 22, "timeouts.connect", "GS0014" },
     { "timeouts.head", "timeouts: { head: 1w }\n", 1, 19, "timeouts.head", "GS0013" },

@@ -41,6 +41,11 @@ ipv6: false
 #         headersSecret: { name: provider-keys, key: a }
 providers: []
 
+tracing:
+  # A collector for OTLP over HTTP, such as http://jaeger.observability.svc.cluster.local:4318. Empty: no traces.
+  endpoint: ""
+  sample: 1% # of the requests that bring no sampling decision
+
 # Further keys of gossamer.yaml(5), such as { log: { level: debug } }.
 config: {}
 

@@ -10,6 +10,7 @@
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
+#include "mesh/telemetry/traces.h"
 
 #define WARN_PERCENT 80
 #define REFUSAL_NEWS_MS 180000 /* exchanges offer a refused record again about once a minute */
@@ -89,6 +90,20 @@ put_outside_shares(struct check_lines *l, const struct node *n)
                   STAT_OUTSIDE_MAX / 4, check_names_text(&names));
 }
 
+static void
+put_traces(struct check_lines *l, const struct node *n)
+{
+    struct traces_status s = traces_status(n->traces);
+
+    if (s.error)
+        check_put(l, "node", "traces", CHECK_WARNING,
+                  "tracing.endpoint must be a collector's port for OTLP over HTTP, usually 4318",
+                  "spans do not reach the collector: %s", s.error);
+    else if (s.is_dropping)
+        check_put(l, "node", "traces", CHECK_WARNING, "lower tracing.sample",
+                  "spans are dropped, because the collector does not accept them fast enough");
+}
+
 void
 check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v)
 {
@@ -99,6 +114,7 @@ check_caps_put(struct check_lines *l, const struct node *n, const struct core_vi
     put_nearly_full(l, n, v, &c);
     put_history(l, n);
     put_outside_shares(l, n);
+    put_traces(l, n);
     if (refused_ms > 0 && n->loop->now_ms < refused_ms + REFUSAL_NEWS_MS)
         check_put(l, "mesh", "records", CHECK_ERROR, HINT,
                   "this node refuses records for lack of room, so it misses policy or endpoints");

@@ -1,0 +1,36 @@
+/* spans.h - finished spans on their way from the workers to the exporter, in a bounded queue. */
+#pragma once
+
+#include <gossamer/base/slice.h>
+
+struct proxy;
+
+#define SPAN_ATTRIBUTES_MAX 28
+#define SPANS_QUEUED_BYTES (4u << 20) /* about 4,000 spans; further ones are dropped and counted */
+
+enum span_kind { SPAN_INTERNAL = 1, SPAN_SERVER, SPAN_CLIENT }; /* as in OTLP */
+
+struct span_attribute {
+    const char *key;
+    const char *text; /* NULL: it is the number */
+    uint64_t number;
+};
+
+struct span { /* one allocation with its texts, which are printable ASCII */
+    struct span *next;
+    size_t bytes;
+    uint8_t trace[16], id[8], parent[8]; /* parent: all zero for a root */
+    uint64_t started_ns, ended_ns;       /* by gs_clock_ns() */
+    enum span_kind kind;
+    const char *name;
+    const char *service, *ns, *version; /* of the workload that it belongs to; may be empty */
+    const char *state;                  /* tracestate; may be empty */
+    const char *error;                  /* NULL: it succeeded; else a static text */
+    size_t count;
+    struct span_attribute attributes[SPAN_ATTRIBUTES_MAX];
+    char texts[];
+};
+
+/* The oldest spans as a list, at most `max`. The caller frees each with gs_free(). Any thread. */
+struct span *spans_take(struct proxy *p, size_t max);
+size_t spans_waiting(struct proxy *p);

@@ -1,0 +1,17 @@
+/* otlp.h - encodes spans as the body of an OTLP request. */
+#pragma once
+
+#include <gossamer/base/buf.h>
+#include <gossamer/spans.h>
+
+#include "mesh/config/config.h"
+
+struct otlp_source {
+    const char *node, *version;   /* of gossamer */
+    struct config_pairs resource; /* further attributes of each workload */
+    uint64_t wall_offset_ns;      /* from the times of spans to those since 1970 */
+};
+
+/* count: the length of the list. */
+void otlp_encode(const struct otlp_source *from, const struct span *list, size_t count,
+                 struct gs_buf *out);

@@ -1,0 +1,411 @@
+/* trace.c - see trace.h. The names of attributes are those of OpenTelemetry's semantic conventions.
+ * No span has a query, a body or the message of an application, and no header but the request id
+ * and tracestate. */
+#include "proxy/telemetry/trace.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/spans.h>
+
+#include "proxy/http/grpc.h"
+#include "proxy/telemetry/details.h"
+#include "proxy/telemetry/llm.h"
+#include "proxy/telemetry/tokens.h"
+#include "proxy/telemetry/trace_context.h"
+
+#define VALUE_BYTES 256 /* of one attribute */
+
+struct trace { /* in the arena of the exchange */
+    struct trace_context context;
+    struct trace_headers headers;
+    uint8_t request[8];           /* the span that contains several attempts */
+    uint8_t client[8], server[8]; /* of the current attempt */
+    const char *callee; /* "NS/NAME" of that attempt's workload, if this node runs it; else NULL */
+    const char *callee_version;
+};
+
+/* ---- the queue ---- */
+
+static void
+enqueue(struct worker *w, struct span *s)
+{
+    struct span_queue *q = &w->proxy->spans;
+    bool fits;
+
+    pthread_mutex_lock(&q->lock);
+    fits = q->bytes + s->bytes <= SPANS_QUEUED_BYTES;
+    if (fits) {
+        *(q->first ? &q->last->next : &q->first) = s;
+        q->last = s;
+        q->bytes += s->bytes;
+        q->count++;
+    }
+    pthread_mutex_unlock(&q->lock);
+    counter_add(fits ? &w->counters.spans : &w->counters.spans_dropped, 1);
+    if (!fits)
+        gs_free(s);
+}
+
+struct span *
+spans_take(struct proxy *p, size_t max)
+{
+    struct span_queue *q = &p->spans;
+    struct span *taken = NULL, **end = &taken;
+
+    pthread_mutex_lock(&q->lock);
+    for (; q->first && max > 0; max--, q->count--) {
+        *end = q->first;
+        end = &q->first->next;
+        q->bytes -= q->first->bytes;
+        q->first = q->first->next;
+    }
+    *end = NULL;
+    pthread_mutex_unlock(&q->lock);
+    return taken;
+}
+
+size_t
+spans_waiting(struct proxy *p)
+{
+    return p->spans.count;
+}
+
+/* ---- building a span ---- */
+
+struct draft { /* its texts are borrowed */
+    struct span *span;
+    struct gs_arena *arena;
+};
+
+static const char *
+text_of(const struct draft *d, struct gs_slice s)
+{
+    char *out = gs_arena_bytes(d->arena, (s.len < VALUE_BYTES ? s.len : VALUE_BYTES) + 1),
+         *at = out;
+
+    for (size_t i = 0; i < s.len && i < VALUE_BYTES; i++)
+        *at++ = s.ptr[i] >= ' ' && s.ptr[i] <= '~' ? s.ptr[i] : '?';
+    *at = '\0';
+    return out;
+}
+
+static void
+put_number(const struct draft *d, const char *key, uint64_t n)
+{
+    GS_ASSERT(d->span->count < SPAN_ATTRIBUTES_MAX);
+    d->span->attributes[d->span->count++] = (struct span_attribute){ key, NULL, n };
+}
+
+static void
+put_slice(const struct draft *d, const char *key, struct gs_slice s)
+{
+    if (s.len == 0)
+        return;
+    put_number(d, key, 0);
+    d->span->attributes[d->span->count - 1].text = text_of(d, s);
+}
+
+static void
+put_text(const struct draft *d, const char *key, const char *text)
+{
+    put_slice(d, key, gs_slice_str(text));
+}
+
+/* Copies the draft and its texts into one allocation. */
+static struct span *
+finish(const struct span *draft)
+{
+    struct span copy = *draft, *s;
+    const char **texts[5 + SPAN_ATTRIBUTES_MAX] = { &copy.name, &copy.service, &copy.ns,
+                                                    &copy.version, &copy.state };
+    size_t count = 5;
+    char *at;
+
+    copy.bytes = sizeof(copy);
+    for (size_t i = 0; i < copy.count; i++) {
+        if (copy.attributes[i].text)
+            texts[count++] = &copy.attributes[i].text;
+    }
+    for (size_t i = 0; i < count; i++)
+        copy.bytes += strlen(*texts[i]) + 1;
+    s = gs_alloc(copy.bytes);
+    at = s->texts;
+    for (size_t i = 0; i < count; i++) {
+        const char *text = *texts[i];
+
+        *texts[i] = at;
+        at = stpcpy(at, text) + 1;
+    }
+    memcpy(s, &copy, sizeof(copy));
+    return s;
+}
+
+/* ---- attributes ---- */
+
+static struct gs_slice
+path_of(const struct head *h)
+{
+    struct gs_slice rest = h->path, path = GS_SLICE("");
+
+    (void)gs_slice_cut(&rest, '?', &path);
+    return path;
+}
+
+static void
+put_http(const struct draft *d, const struct head *h, unsigned status)
+{
+    static const char *const methods[] = { "GET",   "POST",    "PUT",   "DELETE", "HEAD",
+                                           "PATCH", "OPTIONS", "TRACE", "QUERY",  "_OTHER" };
+    size_t i = 0;
+
+    while (i < GS_COUNT(methods) - 1 && !gs_slice_eq(h->method, gs_slice_str(methods[i])))
+        i++;
+    d->span->name = i < GS_COUNT(methods) - 1 ? methods[i] : "HTTP";
+    put_text(d, "http.request.method", methods[i]);
+    put_text(d, "network.protocol.version", h->http2 ? "2" : h->minor == 0 ? "1.0" : "1.1");
+    if (status > 0)
+        put_number(d, "http.response.status_code", status);
+    if (d->span->kind == SPAN_SERVER) {
+        put_slice(d, "url.path", path_of(h));
+        put_text(d, "url.scheme", "http");
+    } else {
+        put_text(d, "url.full",
+                 gs_arena_printf(d->arena, "http://%s%s", text_of(d, h->authority),
+                                 text_of(d, path_of(h))));
+    }
+}
+
+static void
+put_rpc(const struct draft *d, const struct head *h, const struct access_try *t)
+{
+    struct gs_slice method = path_of(h), service = GS_SLICE("");
+
+    method = gs_slice_from(method, method.len > 0);
+    d->span->name = text_of(d, method);
+    (void)gs_slice_cut(&method, '/', &service);
+    put_text(d, "rpc.system", "grpc");
+    put_slice(d, "rpc.service", service);
+    put_slice(d, "rpc.method", method);
+    put_number(d, "rpc.grpc.status_code", grpc_code_of(t->status, t->reason));
+}
+
+/* The provider's name is that of the API's shape. The request's body is never read, so the model
+ * is the one in the response. */
+static void
+put_model(const struct draft *d, const struct exchange *x, bool is_last)
+{
+    const struct tokens *tokens = is_last ? llm_tokens(x) : NULL;
+    struct gs_slice path = path_of(&x->head);
+
+    d->span->name = gs_slice_ends(path, GS_SLICE("/embeddings")) ? "embeddings"
+                    : gs_slice_ends(path, GS_SLICE("/completions")) &&
+                            !gs_slice_ends(path, GS_SLICE("/chat/completions"))
+                        ? "text_completion"
+                        : "chat";
+    put_text(d, "gen_ai.operation.name", d->span->name);
+    put_text(d, "gen_ai.provider.name",
+             gs_slice_ends(path, GS_SLICE("/messages")) ? "anthropic" : "openai");
+    if (!tokens)
+        return;
+    if (tokens->model[0])
+        d->span->name = gs_arena_printf(d->arena, "%s %s", d->span->name, tokens->model);
+    put_text(d, "gen_ai.response.model", tokens->model);
+    put_number(d, "gen_ai.usage.input_tokens", tokens_count(tokens, TOKENS_INPUT));
+    put_number(d, "gen_ai.usage.output_tokens", tokens_count(tokens, TOKENS_OUTPUT));
+}
+
+static void
+put_peer(const struct draft *d, const struct exchange *x, const struct access_try *t)
+{
+    const struct access_target *to = t->to;
+    char host[HOST_BYTES_MAX + 1], ip[GS_ADDR_TEXT];
+    uint16_t port;
+    size_t len;
+
+    if (head_split_authority(to && to->origin[0] ? gs_slice_str(to->origin) : x->head.authority,
+                             host, &len, &port)) {
+        put_slice(d, "server.address", gs_slice(host, len));
+        put_number(d, "server.port", port);
+    }
+    if (d->span->kind == SPAN_SERVER)
+        put_text(d, "gossamer.caller", x->caller);
+    if (!to || d->span->kind != SPAN_CLIENT)
+        return;
+    if (!to->origin[0]) {
+        put_text(d, "network.peer.address", gs_addr_ip_text(&to->addr, ip));
+        put_number(d, "network.peer.port", to->addr.port);
+    }
+    if (t->number > 1)
+        put_number(d, "http.request.resend_count", t->number - 1);
+    put_text(d, "gossamer.endpoint.node", to->node);
+    put_text(d, "gossamer.endpoint.version", to->version);
+}
+
+/* A 4xx response is an error only for the client. */
+static void
+put_error(const struct draft *d, const struct access_try *t)
+{
+    enum request_result result = result_classify(t->status, t->reason);
+
+    if (!gs_slice_eq(t->flag, GS_SLICE("-")))
+        put_slice(d, "gossamer.response_flags", t->flag);
+    if (result != RESULT_FAILURE && (result != RESULT_CLIENT_ERROR || d->span->kind == SPAN_SERVER))
+        return;
+    d->span->error = t->reason != REASON_NONE ? reason_info(t->reason)->text : "";
+    put_text(d, "error.type",
+             t->reason != REASON_NONE ? reason_info(t->reason)->name
+             : t->status > 0          ? gs_arena_printf(d->arena, "%u", t->status)
+                                      : "_OTHER");
+}
+
+/* name: "NS/NAME" or "node/NAME"; NULL: this node. */
+static void
+put_workload(const struct draft *d, const struct exchange *x, const char *name)
+{
+    struct gs_slice rest = gs_slice_str(name), ns = GS_SLICE("");
+
+    if (!name)
+        name = gs_arena_printf(d->arena, "node/%s", x->worker->opts->node);
+    (void)gs_slice_cut(&rest, '/', &ns);
+    if (!rest.ptr || gs_slice_eq(ns, GS_SLICE("node")))
+        rest = gs_slice_str(name), ns = GS_SLICE("");
+    d->span->service = text_of(d, rest);
+    d->span->ns = text_of(d, ns);
+}
+
+static void
+record(struct exchange *x, const struct access_try *t, enum span_kind kind,
+       const uint8_t id[static 8], const uint8_t parent[static 8])
+{
+    const struct field *state = head_find(&x->head, GS_SLICE("tracestate"));
+    struct span s = { .started_ns = t->started_ns, .ended_ns = t->ended_ns, .kind = kind };
+    _Alignas(16) char scratch[2048];
+    struct gs_arena arena;
+    const struct draft d = { &s, &arena };
+
+    gs_arena_init(&arena, scratch, sizeof(scratch), sizeof(scratch));
+    memcpy(s.trace, x->trace->context.trace, sizeof(s.trace));
+    memcpy(s.id, id, sizeof(s.id));
+    memcpy(s.parent, parent, sizeof(s.parent));
+    s.state = state && state->value.len <= VALUE_BYTES ? text_of(&d, state->value) : "";
+    s.version = text_of(
+        &d, gs_slice_str(kind == SPAN_SERVER ? x->trace->callee_version : x->caller_version));
+    put_workload(&d, x, kind == SPAN_SERVER ? x->trace->callee : x->caller);
+    if (x->head.is_grpc)
+        put_rpc(&d, &x->head, t);
+    else
+        put_http(&d, &x->head, t->status);
+    if (kind == SPAN_CLIENT && !x->head.idempotent && llm_is_model_path(x->head.path))
+        put_model(&d, x, gs_fsm_is(&x->fsm, X_DONE));
+    put_peer(&d, x, t);
+    put_error(&d, t);
+    put_slice(&d, "gossamer.request_id", exchange_id(x));
+    enqueue(x->worker, finish(&s));
+    gs_arena_fini(&arena);
+}
+
+/* ---- the events of an exchange ---- */
+
+static void
+make_id(struct exchange *x, uint8_t out[static 8])
+{
+    uint64_t n = gs_rng_next(&x->worker->loop->rng);
+
+    n += n == 0;
+    memcpy(out, &n, sizeof(n));
+}
+
+/* The caller's decision stands. Without one, the id decides, so that all nodes agree. */
+static bool
+is_sampled(struct exchange *x, struct trace_context *c)
+{
+    uint32_t share = x->worker->root->settings.trace_share, n;
+
+    if (c->decision != TRACE_UNDECIDED)
+        return c->decision == TRACE_SAMPLED;
+    if (exchange_is_for_node(x) || x->route.egress)
+        return false;
+    n = (uint32_t)(c->formats ? gs_hash(c->trace, sizeof(c->trace), 0)
+                              : gs_rng_next(&x->worker->loop->rng));
+    return (uint64_t)n * TRACE_SHARE_ALL >> 32 < share;
+}
+
+void
+trace_begin(struct exchange *x)
+{
+    struct trace_context c = { 0 };
+    struct trace *t;
+
+    if (trace_context_is_likely(&x->head))
+        trace_context_read(&x->head, &c);
+    if (!is_sampled(x, &c) || x->head.is_connect || x->route.to_own_pod)
+        return;
+    t = x->trace = gs_arena_zalloc(&x->arena, sizeof(*t));
+    if (c.formats == 0) {
+        make_id(x, c.trace);
+        make_id(x, c.trace + 8);
+    }
+    t->context = c;
+    make_id(x, t->request);
+    make_id(x, t->client);
+    make_id(x, t->server);
+    trace_context_write(&c, x->route.inbound ? t->server : t->client,
+                        &t->headers); /* for mirrors */
+    if (!x->route.egress && !llm_is_signed(&x->head))
+        trace_context_attach(&c, &t->headers, &x->head, &x->arena);
+}
+
+void
+trace_on_attempt(struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+    struct trace *t = x->trace;
+
+    if (x->attempts > 1) {
+        make_id(x, t->client);
+        make_id(x, t->server);
+    }
+    t->callee = !e->local
+                    ? NULL
+                    : gs_arena_printf(&x->arena, "%.*s/%.*s", GS_SLICE_FMT(x->route.service->ns),
+                                      GS_SLICE_FMT(endpoint_workload(x->route.service, e)));
+    t->callee_version = e->callee ? gs_arena_strdup(&x->arena, e->callee->version) : NULL;
+    trace_context_write(&t->context, e->local ? t->server : t->client, &t->headers);
+}
+
+static void
+record_try(struct exchange *x, const struct access_try *attempt, const uint8_t parent[static 8])
+{
+    record(x, attempt, SPAN_CLIENT, x->trace->client, parent);
+    if (x->trace->callee)
+        record(x, attempt, SPAN_SERVER, x->trace->server, x->trace->client);
+}
+
+void
+trace_on_retry(struct exchange *x, const struct access_try *failed)
+{
+    record_try(x, failed, x->trace->request);
+}
+
+void
+trace_end(struct exchange *x)
+{
+    const struct trace *t = x->trace;
+    struct access_try last = { NULL },
+                      whole = { .started_ns = x->started_ns,
+                                .ended_ns = x->worker->loop->now_ns,
+                                .status = x->status,
+                                .reason = x->reason,
+                                .flag = gs_slice_str(reason_info(x->reason)->flag) };
+    bool has_last = details_last_try(x, &last);
+
+    if (x->route.inbound) {
+        record(x, &whole, SPAN_SERVER, t->server, t->context.span);
+    } else if (x->tries_ended > 0) {
+        if (has_last)
+            record_try(x, &last, t->request);
+        record(x, &whole, SPAN_INTERNAL, t->request, t->context.span);
+    } else {
+        last.started_ns = x->started_ns; /* with an injected delay */
+        record_try(x, has_last ? &last : &whole, t->context.span);
+    }
+}

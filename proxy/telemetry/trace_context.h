@@ -1,0 +1,43 @@
+/* trace_context.h - reads and writes the headers of W3C Trace Context and of B3. Pure. */
+#pragma once
+
+#include <gossamer/head.h>
+
+enum trace_format { TRACE_W3C = 1, TRACE_B3_SINGLE = 2, TRACE_B3_MULTI = 4 };
+enum trace_decision { TRACE_UNDECIDED, TRACE_SAMPLED, TRACE_NOT_SAMPLED };
+
+struct trace_context {
+    unsigned formats; /* bits of the valid ones that the request has; 0: it has no ids */
+    enum trace_decision decision;
+    bool is_short;              /* B3: the trace id has 64 bits */
+    uint8_t flags;              /* of traceparent */
+    uint8_t trace[16], span[8]; /* of the first valid format */
+};
+
+struct trace_headers { /* the values that trace_context_attach() gives a head */
+    char traceparent[55], b3[51];
+};
+
+/* Does the request have any header of these formats? Much cheaper than reading them. */
+static inline bool
+trace_context_is_likely(const struct head *h)
+{
+    for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
+        const char *name = f->name.ptr;
+
+        if (f->name.len == 11   ? (name[0] | 0x20) == 't'
+            : f->name.len >= 10 ? name[3] == '3'
+                                : f->name.len == 2)
+            return true;
+    }
+    return false;
+}
+
+void trace_context_read(const struct head *h, struct trace_context *out);
+/* Replaces the headers in the formats of c, or else adds traceparent. They refer to *values, so
+ * each trace_context_write() changes the head and its copies. Leaves room for two more fields. */
+void trace_context_attach(const struct trace_context *c, struct trace_headers *values,
+                          struct head *h, struct gs_arena *arena);
+/* As sampled, with this span as the parent. */
+void trace_context_write(const struct trace_context *c, const uint8_t span[static 8],
+                         struct trace_headers *values);
