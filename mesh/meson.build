@@ -136,6 +136,7 @@ mesh_sources = files(
     'api/membership.c',
     'api/metrics.c',
     'api/metrics_gossip.c',
+    'api/metrics_istio.c',
     'api/metrics_text.c',
     'api/object_key.c',
     'api/objects.c',

@@ -60,10 +60,11 @@ struct stat_callee {          /* what distinguishes the endpoints of a subset in
     uint64_t hash;            /* of the texts; stat_callee_new() */
     struct gs_slice version;  /* label_version() of an instance */
     struct gs_slice provider; /* a target of `external` */
+    struct gs_slice workload; /* empty if it has the name of the service */
 };
-/* Copies the texts into the arena. NULL: both are empty. */
+/* Copies the texts into the arena. NULL: all are empty. */
 const struct stat_callee *stat_callee_new(struct gs_arena *a, struct gs_slice version,
-                                          struct gs_slice provider);
+                                          struct gs_slice provider, struct gs_slice workload);
 
 struct stat_key {
     /* Compared by address, which must differ for each version. Both must outlive the table. */
@@ -71,12 +72,21 @@ struct stat_key {
     const struct stat_callee *callee;    /* NULL: none; copied */
 };
 
+union stat_outcome { /* how an HTTP request has ended, for Istio's labels */
+    struct {
+        uint32_t status : 10, reason : 8; /* the status is 0 without a response */
+        uint32_t is_grpc : 1, retries_used : 1, is_set : 1;
+    };
+    uint32_t bits;
+};
+#define STAT_OUTCOMES 20 /* distinct ones; others are counted by the class of their status */
+
 struct stat_cell { /* one worker writes with relaxed stores */
     const char *caller, *caller_version;
     uint64_t callee_hash;
-    const char *version, *provider; /* these and caller_version are empty if there is none */
-    _Atomic bool is_expired;        /* stat_expire(); readers ignore the cell */
-    struct stat_cell *_Atomic next; /* with another key */
+    const char *version, *provider, *workload; /* these and caller_version may be empty */
+    _Atomic bool is_expired;                   /* stat_expire(); readers ignore the cell */
+    struct stat_cell *_Atomic next;            /* with another key */
     struct stat_cell *next_unlinked;
     void *sampled; /* for the control thread; gs_free() is called on it */
     struct stat_model *_Atomic models;
@@ -96,6 +106,8 @@ struct stat_cell { /* one worker writes with relaxed stores */
         _Atomic uint64_t count;
     } codes[STAT_CODES];
     _Atomic uint64_t reasons[REASON_COUNT];
+    _Atomic uint32_t outcomes[STAT_OUTCOMES]; /* union stat_outcome */
+    _Atomic uint64_t outcome_counts[STAT_OUTCOMES];
     /* In both directions: from the request headers to the response headers, and to the end. */
     struct gs_hist latency, total;
 };
@@ -162,6 +174,8 @@ void stat_table_clear(struct stat_table *t, uint32_t id);
 enum request_result stat_cell_response(struct stat_cell *c, unsigned status, enum reason r,
                                        uint64_t latency_us, uint64_t total_us);
 
+void stat_cell_outcome(struct stat_cell *c, union stat_outcome o);
+
 static inline void
 stat_add(_Atomic uint64_t *c, uint64_t n)
 {
@@ -207,11 +221,17 @@ struct stat_model_sum {
     struct gs_hist_sum times[TIMINGS];
 };
 
+struct stat_outcome_sum {
+    union stat_outcome outcome;
+    uint64_t count;
+};
+
 struct stat_caller { /* over all workers */
     const char *name;
-    const char *caller_version, *version, *provider; /* empty: none, or STAT_BY_CALLER */
+    const char *caller_version, *version, *provider, *workload; /* empty: none, or STAT_BY_CALLER */
     struct stat_sum sum;
     GS_VEC(struct stat_model_sum) models;
+    GS_VEC(struct stat_outcome_sum) outcomes;
 };
 
 typedef void (*stat_caller_cb)(void *arg, const struct stat_caller *c);

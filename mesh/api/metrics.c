@@ -21,336 +21,177 @@
 #include "mesh/telemetry/evidence.h"
 #include "mesh/telemetry/traces.h"
 
-/* in seconds: those that OpenTelemetry recommends, and some smaller and larger ones */
-static const double bounds[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05,
-                                 0.075,  0.1,   0.25,   0.5,   0.75, 1,     2.5,
-                                 5,      7.5,   10,     30,    60,   120,   240 };
+/* In seconds. Each bound costs a line for each service, so requests have few. Those of models are
+ * the ones that OpenTelemetry recommends, and some smaller and larger ones. */
+static const double few[] = { 0.001, 0.005, 0.01, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 10 };
+static const double many[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05,
+                               0.075,  0.1,   0.25,   0.5,   0.75, 1,     2.5,
+                               5,      7.5,   10,     30,    60,   120,   240 };
 
-/* Configured names need no escapes, but be safe. */
+/* For Prometheus, an empty label is the same as none. */
 static void
-put_label(struct gs_buf *o, const char *name, struct gs_slice value)
+put_optional(struct gs_buf *o, const char *before, struct gs_slice value)
 {
-    gs_buf_printf(o, "%s=\"", name);
-    for (size_t i = 0; i < value.len; i++) {
-        char c = value.ptr[i];
-
-        if (c == '"' || c == '\\')
-            gs_buf_put(o, "\\", 1);
-        gs_buf_put(o, &c, 1);
-    }
-    gs_buf_put_str(o, "\"");
+    if (value.len > 0)
+        metrics_label(o, before, value);
 }
 
-struct series;
-typedef void (*cell_writer)(struct gs_buf *o, const struct series *l, const struct stat_sum *s);
+/* Each key has series of its own. A sum would fall when the counters of an old version expire. */
+static bool
+put_labels(struct metrics_row *r)
+{
+    const struct stat_label *l = r->label;
+    struct gs_buf *o = &r->labels;
 
-struct family { /* with series for each subset and caller */
-    const char *name, *type, *help;
-    cell_writer write;
-};
+    metrics_label(o, "direction", gs_slice_str(stat_direction_text(l->direction)));
+    metrics_label(o, ",service", l->service);
+    metrics_label(o, ",namespace", l->ns);
+    gs_buf_printf(o, ",port=\"%u\"", l->port);
+    put_optional(o, ",subset", l->subset);
+    metrics_label(o, ",caller", gs_slice_str(r->key->name));
+    put_optional(o, ",caller_version", gs_slice_str(r->key->caller_version));
+    put_optional(o, ",version", gs_slice_str(r->key->version));
+    put_optional(o, ",workload", gs_slice_str(r->key->workload));
+    put_optional(o, ",provider", gs_slice_str(r->key->provider));
+    return true;
+}
 
-struct series {
-    const char *name;
-    const struct stat_label *label;
-    const struct stat_caller *caller;
-    const char *model; /* NULL: no such label */
-    struct gs_buf *out;
-    cell_writer write;
-};
+enum { REQUESTS, FAILED, CANCELLED, RETRIES_DENIED };
 
 static void
-put_labels(struct gs_buf *o, const char *name, const struct series *s)
+write_requests(struct metrics_row *r, unsigned which)
 {
-    const struct stat_label *l = s->label;
+    const struct stat_sum *s = &r->key->sum;
+    const uint64_t counts[] = { s->requests, s->failed, s->cancelled, s->retries_denied };
 
-    gs_buf_printf(o, "%s{direction=\"%s\",", name, stat_direction_text(l->direction));
-    put_label(o, "service", l->service);
-    put_label(o, ",namespace", l->ns);
-    gs_buf_printf(o, ",port=\"%u\",", l->port);
-    put_label(o, "subset", l->subset);
-    if (s->caller)
-        put_label(o, ",caller", gs_slice_str(s->caller->name));
-    if (s->model)
-        put_label(o, ",model", gs_slice_str(s->model));
+    if (which <= FAILED || counts[which] > 0)
+        metrics_count(r, "", counts[which]);
 }
 
 static void
-write_caller(void *arg, const struct stat_caller *c)
+write_responses(struct metrics_row *r, unsigned unused)
 {
-    struct series *s = arg;
+    const struct stat_sum *s = &r->key->sum;
 
-    s->caller = c;
-    s->write(s->out, s, &c->sum);
-}
-
-static void
-put_family(struct node *n, struct gs_buf *o, const struct family *f)
-{
-    metrics_family(o, f->name, f->type, f->help);
-    for (uint32_t id = 0; id < stat_names_end(n->stat_names); id++) {
-        struct series s = {
-            .label = stat_names_at(n->stat_names, id), .out = o, .name = f->name, .write = f->write
-        };
-
-        if (s.label)
-            proxy_stat_callers(n->proxy, id, write_caller, &s);
-    }
-}
-
-/* One series for all callers; scripts read it without adding. */
-static void
-put_requests(struct node *n, struct gs_buf *o)
-{
-    for (uint32_t id = 0; id < stat_names_end(n->stat_names); id++) {
-        struct series l = { .label = stat_names_at(n->stat_names, id) };
-        struct stat_sum s = { 0 };
-
-        proxy_stat(n->proxy, id, &s);
-        if (!l.label || s.requests == 0)
-            continue;
-        put_labels(o, "gossamer_requests_total", &l);
-        gs_buf_printf(o, "} %" PRIu64 "\n", s.requests);
-    }
-}
-
-static void
-write_responses(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    for (unsigned i = 0; i < STAT_CODES; i++) {
-        bool seen = false;
-
-        for (unsigned k = 0; k < i; k++) /* several rows may have the same status */
-            seen = seen || s->codes[k].status == s->codes[i].status;
-        if (s->codes[i].status == 0 || seen)
-            continue;
-        put_labels(o, l->name, l);
-        gs_buf_printf(o, ",status_code=\"%u\"} %" PRIu64 "\n", s->codes[i].status,
+    (void)unused;
+    for (unsigned i = 0; i < STAT_CODES && s->codes[i].status != 0; i++) {
+        metrics_begin(r, "");
+        gs_buf_printf(r->out, ",status_code=\"%u\"} %" PRIu64 "\n", s->codes[i].status,
                       s->codes[i].count);
     }
 }
 
 static void
-write_reasons(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+write_reasons(struct metrics_row *r, unsigned unused)
 {
+    (void)unused;
     for (unsigned i = 1; i < REASON_COUNT; i++) {
         const struct reason_info *info = reason_info((enum reason)i);
 
-        if (s->reasons[i] == 0)
+        if (r->key->sum.reasons[i] == 0)
             continue;
-        put_labels(o, l->name, l);
-        gs_buf_printf(o, ",reason=\"%s\",flag=\"%s\"} %" PRIu64 "\n", info->name, info->flag,
-                      s->reasons[i]);
+        metrics_begin(r, "");
+        gs_buf_printf(r->out, ",reason=\"%s\",flag=\"%s\"} %" PRIu64 "\n", info->name, info->flag,
+                      r->key->sum.reasons[i]);
     }
 }
 
 static void
-write_retries(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+write_retries(struct metrics_row *r, unsigned unused)
 {
+    (void)unused;
     for (unsigned i = 0; i < RETRY_CAUSES; i++) {
-        if (s->retries[i] == 0)
+        if (r->key->sum.retries[i] == 0)
             continue;
-        put_labels(o, l->name, l);
-        gs_buf_printf(o, ",cause=\"%s\"} %" PRIu64 "\n", retry_cause_text((enum retry_cause)i),
-                      s->retries[i]);
+        metrics_begin(r, "");
+        gs_buf_printf(r->out, ",cause=\"%s\"} %" PRIu64 "\n", retry_cause_text((enum retry_cause)i),
+                      r->key->sum.retries[i]);
     }
 }
 
 static void
-write_cancelled(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+write_durations(struct metrics_row *r, unsigned to_the_end)
 {
-    put_labels(o, l->name, l);
-    gs_buf_printf(o, "} %" PRIu64 "\n", s->cancelled);
+    static const struct metrics_buckets buckets = { few, GS_COUNT(few), 1e6 };
+
+    metrics_histogram(r, to_the_end ? NULL : &buckets,
+                      to_the_end ? &r->key->sum.total : &r->key->sum.latency);
 }
 
+/* which: enum stat_timing, or TIMINGS for the tokens. */
 static void
-write_failed(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
+write_models(struct metrics_row *r, unsigned which)
 {
-    put_labels(o, l->name, l);
-    gs_buf_printf(o, "} %" PRIu64 "\n", s->failed);
-}
-
-static void
-write_denied(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_labels(o, l->name, l);
-    gs_buf_printf(o, "} %" PRIu64 "\n", s->retries_denied);
-}
-
-static void
-put_histogram(struct gs_buf *o, const char *name, const struct series *l,
-              const struct gs_hist_sum *h)
-{
-    uint64_t below = 0;
-    unsigned at = 0;
-
-    for (size_t b = 0; b < GS_COUNT(bounds); b++) {
-        uint64_t us = (uint64_t)(bounds[b] * 1e6 + 0.5);
-
-        /* A bucket that contains the bound counts above it. */
-        while (at < HIST_BUCKETS && gs_hist_upper_us(at) <= us)
-            below += h->bucket[at++];
-        gs_buf_put_str(o, name);
-        put_labels(o, "_bucket", l);
-        gs_buf_printf(o, ",le=\"%g\"} %" PRIu64 "\n", bounds[b], below);
-    }
-    gs_buf_put_str(o, name);
-    put_labels(o, "_bucket", l);
-    gs_buf_printf(o, ",le=\"+Inf\"} %" PRIu64 "\n%s", h->count, name);
-    put_labels(o, "_sum", l);
-    gs_buf_printf(o, "} %.6f\n%s", (double)h->sum_us / 1e6, name);
-    put_labels(o, "_count", l);
-    gs_buf_printf(o, "} %" PRIu64 "\n", h->count);
-}
-
-static void
-write_durations(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_histogram(o, l->name, l, &s->latency);
-}
-
-static void
-write_totals(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_histogram(o, l->name, l, &s->total);
-}
-
-static void
-write_tokens(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
+    static const struct metrics_buckets buckets = { many, GS_COUNT(many), 1e6 };
     static const char *const types[TOKENS] = { "input", "output", "cached" };
-    struct series of = *l;
+    size_t common = r->labels.len;
 
-    (void)s;
-    for (size_t i = 0; i < l->caller->models.count; i++) {
-        const struct stat_model_sum *m = &l->caller->models.items[i];
+    for (size_t i = 0; i < r->key->models.count; i++) {
+        const struct stat_model_sum *m = &r->key->models.items[i];
 
-        of.model = m->name;
-        for (unsigned k = 0; k < TOKENS; k++) {
-            put_labels(o, l->name, &of);
-            gs_buf_printf(o, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
+        r->labels.len = common;
+        metrics_label(&r->labels, ",model", gs_slice_str(m->name));
+        if (which < TIMINGS && m->times[which].count > 0)
+            metrics_histogram(r, &buckets, &m->times[which]);
+        for (unsigned k = 0; which == TIMINGS && k < TOKENS; k++) {
+            metrics_begin(r, "");
+            gs_buf_printf(r->out, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
         }
     }
 }
 
-static void
-put_timings(struct gs_buf *o, const char *name, struct series l, enum stat_timing which)
-{
-    for (size_t i = 0; i < l.caller->models.count; i++) {
-        const struct stat_model_sum *m = &l.caller->models.items[i];
-
-        l.model = m->name;
-        if (m->times[which].count > 0)
-            put_histogram(o, name, &l, &m->times[which]);
-    }
-}
-
-static void
-write_first_token(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    (void)s;
-    put_timings(o, l->name, *l, TIME_FIRST_TOKEN);
-}
-
-static void
-write_gaps(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    (void)s;
-    put_timings(o, l->name, *l, TIME_GAP);
-}
-
-static void
-write_generation(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    (void)s;
-    put_timings(o, l->name, *l, TIME_TOTAL);
-}
-
 /* Services that never had a TCP connection get no series. */
 static void
-put_tcp(struct gs_buf *o, const struct series *l, const struct stat_sum *s, double value)
+write_tcp(struct metrics_row *r, unsigned which)
 {
-    if (s->tcp[STAT_TCP_OPENED] == 0)
+    const uint64_t *tcp = r->key->sum.tcp;
+
+    if (tcp[STAT_TCP_OPENED] == 0)
         return;
-    put_labels(o, l->name, l);
-    gs_buf_printf(o, "} %.15g\n", value);
+    metrics_begin(r, "");
+    gs_buf_printf(r->out, "} %.15g\n",
+                  (double)tcp[which] / (which == STAT_TCP_CLOSED_MS ? 1000 : 1));
 }
 
-static void
-write_opened(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_OPENED]);
-}
-
-static void
-write_closed(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_CLOSED]);
-}
-
-static void
-write_closed_seconds(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_CLOSED_MS] / 1000);
-}
-
-static void
-write_received(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_RECEIVED]);
-}
-
-static void
-write_sent(struct gs_buf *o, const struct series *l, const struct stat_sum *s)
-{
-    put_tcp(o, l, s, (double)s->tcp[STAT_TCP_SENT]);
-}
-
-static const struct family families[] = {
+static const struct metrics_streamed families[] = {
+    { "gossamer_requests_total", "counter", "Completed requests.", write_requests, REQUESTS },
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
     { "gossamer_requests_failed_total", "counter",
       "Requests with a 5xx status, no complete response, or an error that the status hides.",
-      write_failed },
+      write_requests, FAILED },
     { "gossamer_requests_cancelled_total", "counter",
-      "Requests that the caller gave up before any response.", write_cancelled },
+      "Requests that the caller gave up before any response.", write_requests, CANCELLED },
     { "gossamer_ended_total", "counter", "Failed requests, by reason.", write_reasons },
     { "gossamer_service_retries_total", "counter", "Retries, by service and cause.",
       write_retries },
     { "gossamer_service_retries_denied_total", "counter",
-      "Retries that the retry budget prevented, by service.", write_denied },
+      "Retries that the retry budget prevented, by service.", write_requests, RETRIES_DENIED },
     { "gossamer_response_duration_seconds", "histogram", "Time to the response headers.",
-      write_durations },
-    { "gossamer_request_duration_seconds", "histogram", "Time to the end of the response.",
-      write_totals },
+      write_durations, false },
+    { "gossamer_request_duration_seconds", "summary", "Time to the end of the response.",
+      write_durations, true },
     { "gossamer_tcp_connections_opened_total", "counter", "TCP connections that were established.",
-      write_opened },
+      write_tcp, STAT_TCP_OPENED },
     { "gossamer_tcp_connections_closed_total", "counter",
-      "Established TCP connections that have ended.", write_closed },
+      "Established TCP connections that have ended.", write_tcp, STAT_TCP_CLOSED },
     { "gossamer_tcp_connection_seconds_total", "counter",
-      "Time for which the closed TCP connections were open.", write_closed_seconds },
+      "Time for which the closed TCP connections were open.", write_tcp, STAT_TCP_CLOSED_MS },
     { "gossamer_tcp_received_bytes_total", "counter",
-      "Bytes from TCP clients, counted as they pass.", write_received },
+      "Bytes from TCP clients, counted as they pass.", write_tcp, STAT_TCP_RECEIVED },
     { "gossamer_tcp_sent_bytes_total", "counter", "Bytes to TCP clients, counted as they pass.",
-      write_sent },
+      write_tcp, STAT_TCP_SENT },
     { "gossamer_llm_tokens_total", "counter",
-      "Tokens that language models reported. Cached ones are a part of the input.", write_tokens },
+      "Tokens that language models reported. Cached ones are a part of the input.", write_models,
+      TIMINGS },
     { "gossamer_llm_time_to_first_token_seconds", "histogram",
-      "Time from the request to the first event with generated text.", write_first_token },
+      "Time from the request to the first event with generated text.", write_models,
+      TIME_FIRST_TOKEN },
     { "gossamer_llm_token_gap_seconds", "histogram", "Time between two events with generated text.",
-      write_gaps },
+      write_models, TIME_GAP },
     { "gossamer_llm_duration_seconds", "histogram",
-      "Time to the end of a response of a language model, or of an event stream.",
-      write_generation },
+      "Time to the end of a response of a language model, or of an event stream.", write_models,
+      TIME_TOTAL },
 };
-
-static void
-put_services(struct node *n, struct gs_buf *o)
-{
-    metrics_family(o, "gossamer_requests_total", "counter",
-                   "Completed requests, by service and subset.");
-    put_requests(n, o);
-    for (size_t i = 0; i < GS_COUNT(families); i++)
-        put_family(n, o, &families[i]);
-}
 
 static void
 put_causes(struct gs_buf *o, const struct proxy_counters *c)
@@ -411,8 +252,8 @@ put_usable(const struct node *n, struct gs_buf *o)
             else if (e->tier == TIER_HEALTHY && e->weight > 0)
                 usable += ejection_until_ms(atomic_load(&slot->ejection)) <= n->loop->now_ms;
         }
-        put_label(o, "gossamer_service_endpoints_usable{service", s->name);
-        put_label(o, ",namespace", s->ns);
+        metrics_label(o, "gossamer_service_endpoints_usable{service", s->name);
+        metrics_label(o, ",namespace", s->ns);
         gs_buf_printf(o, ",port=\"%u\"} %u\n", s->port, usable);
     }
     metrics_value(o, "gossamer_endpoints_unreachable", "gauge",
@@ -540,7 +381,8 @@ put_process(struct node *n, struct gs_buf *o)
                   (double)(gs_clock_wall_ms() - (n->loop->now_ms - n->started_ms)) / 1000);
 }
 
-struct scrape {
+struct asking {
+    struct node *node;
     struct admin_call *call;
     struct gs_buf out;
 };
@@ -548,29 +390,29 @@ struct scrape {
 static void
 on_gossip_put(void *arg)
 {
-    struct scrape *s = arg;
+    static const struct metrics_view view = { families, GS_COUNT(families), put_labels };
+    struct asking *a = arg;
+    struct node *n = a->node;
 
-    admin_reply(s->call, s->out.failed ? 503 : 200, "text/plain; version=0.0.4; charset=utf-8",
-                &s->out);
-    gs_free(s);
+    if (n->proxy) {
+        put_proxy(n, &a->out);
+        decisions_put_metrics(n, &a->out);
+    }
+    put_lag(n, &a->out);
+    put_node(n, &a->out);
+    metrics_identity_put(n, &a->out);
+    put_process(n, &a->out);
+    metrics_stream(n, a->call, &a->out, &view);
+    gs_free(a);
 }
 
 void
 api_metrics(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct scrape *s = gs_zalloc(sizeof(*s));
+    struct asking *a = gs_alloc(sizeof(*a));
 
     (void)r;
-    s->call = c;
-    gs_buf_init(&s->out, 64u << 20);
-    if (n->proxy) {
-        put_services(n, &s->out);
-        put_proxy(n, &s->out);
-        decisions_put_metrics(n, &s->out);
-    }
-    put_lag(n, &s->out);
-    put_node(n, &s->out);
-    metrics_identity_put(n, &s->out);
-    put_process(n, &s->out);
-    metrics_gossip_put(n, &s->out, on_gossip_put, s);
+    *a = (struct asking){ n, c };
+    gs_buf_init(&a->out, METRICS_BYTES_ANY);
+    metrics_gossip_put(n, &a->out, on_gossip_put, a);
 }

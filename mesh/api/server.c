@@ -33,9 +33,7 @@ struct admin {
     struct gs_list streams; /* streamed responses */
     uint32_t calls;         /* open; some have outlived their connection */
     size_t body_bytes;      /* of all requests */
-    uint32_t stream_count;
-    uint32_t scrapes;    /* requests for /metrics on TCP */
-    size_t scrape_bytes; /* of the last one; each builds its whole response in memory */
+    uint32_t stream_count;  /* without those on TCP, which the connections of that door limit */
     struct admin_peers peers;
     void (*quiet)(void *arg); /* see admin_pause(); NULL: nobody waits */
     void *quiet_arg;
@@ -111,7 +109,6 @@ do_free(struct gs_defer *g)
 
     a->calls--;
     a->body_bytes -= c->body.len;
-    a->scrapes -= c->scrapes;
     if (a->closed)
         gs_loop_defer(a->loop, &a->finish);
     gs_buf_fini(&c->body);
@@ -191,14 +188,11 @@ admin_reply(struct admin_call *c, unsigned status, const char *content_type, str
                       .count = GS_COUNT(fields),
                       .framing = c->head.is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true,
-                      /* Pipelined scrapes would keep this thread busy. */
-                      .close_after = c->scrapes || (status >= 400 && c->door->kind == DOOR_TCP),
+                      .close_after = status >= 400 && c->door->kind == DOOR_TCP,
                       .length = body->len };
 
     GS_ASSERT(!c->replied);
     c->replied = true;
-    if (c->scrapes)
-        c->door->admin->scrape_bytes = body->len;
     if (c->answer) {
         side_head(c->answer, &h);
         if (!c->head.is_head)
@@ -229,11 +223,14 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
                       .phrase = gs_slice_str(phrase_of(200)),
                       .fields = fields,
                       .count = GS_COUNT(fields),
-                      .framing = c->head.is_head ? FRAMING_NONE : FRAMING_CHUNKED };
+                      .framing = c->head.is_head ? FRAMING_NONE : FRAMING_CHUNKED,
+                      /* Pipelined scrapes would keep this thread busy. */
+                      .close_after = c->scrapes };
 
     GS_ASSERT(!c->replied);
     GS_ASSERT(!c->stream);
-    if (c->door->admin->stream_count >= ADMIN_CONNECTIONS_MAX / 2) { /* commands need places, too */
+    /* Commands need places, too. */
+    if (!c->scrapes && c->door->admin->stream_count >= ADMIN_CONNECTIONS_MAX / 2) {
         admin_error(c, 503, "GS0503", "end one of them", "too many clients follow this node");
         return false;
     }
@@ -248,7 +245,7 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     }
     c->stream = s;
     s->call = c;
-    c->door->admin->stream_count++;
+    c->door->admin->stream_count += !c->scrapes;
     gs_list_init(&s->link);
     gs_list_push_back(&c->door->admin->streams, &s->link);
     return true;
@@ -280,7 +277,7 @@ stream_over(struct admin_stream *s)
 
     GS_ASSERT(c->stream == s);
     gs_list_remove(&s->link);
-    c->door->admin->stream_count--;
+    c->door->admin->stream_count -= !c->scrapes;
     c->stream = NULL;
     c->replied = true;
 }
@@ -394,7 +391,7 @@ shed_readers(struct admin *a)
 
         if (conn_of_link(n)->handler != &a->tcp_door.handler)
             continue;
-        if (u.stalled && u.idle && held + u.bytes > ADMIN_HELD_BYTES / 2)
+        if (u.stalled && held + u.bytes > ADMIN_HELD_BYTES / 2)
             conn_shed(n);
         else
             held += u.bytes;
@@ -413,13 +410,8 @@ can_afford(struct admin_call *c, admin_fn fn)
         return true;
     if (c->door->kind == DOOR_PEERS)
         return admin_peers_held(&a->peers) < ADMIN_HELD_BYTES;
-    if (a->scrapes * (a->scrape_bytes > 0 ? a->scrape_bytes : ADMIN_HELD_BYTES / 8) +
-            shed_readers(a) >=
-        ADMIN_HELD_BYTES)
-        return false;
-    a->scrapes++;
     c->scrapes = true;
-    return true;
+    return shed_readers(a) < ADMIN_HELD_BYTES;
 }
 
 static void

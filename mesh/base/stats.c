@@ -299,16 +299,19 @@ stat_table_free(struct stat_table *t)
 }
 
 const struct stat_callee *
-stat_callee_new(struct gs_arena *a, struct gs_slice version, struct gs_slice provider)
+stat_callee_new(struct gs_arena *a, struct gs_slice version, struct gs_slice provider,
+                struct gs_slice workload)
 {
     struct stat_callee *c;
 
-    if (version.len + provider.len == 0)
+    if (version.len + provider.len + workload.len == 0)
         return NULL;
     c = gs_arena_alloc(a, sizeof(*c));
     c->version = gs_arena_copy(a, version);
     c->provider = gs_arena_copy(a, provider);
-    c->hash = gs_hash(c->provider.ptr, provider.len, gs_hash(c->version.ptr, version.len, 0)) | 1;
+    c->workload = gs_arena_copy(a, workload);
+    c->hash = gs_hash(c->provider.ptr, provider.len, gs_hash(c->version.ptr, version.len, 0));
+    c->hash = gs_hash(c->workload.ptr, workload.len, c->hash) | 1;
     return c;
 }
 
@@ -316,7 +319,8 @@ static struct stat_cell *
 new_cell(const struct stat_key *key)
 {
     const struct stat_callee to = key->callee ? *key->callee : (struct stat_callee){ 0 };
-    struct stat_cell *c = gs_zalloc(sizeof(*c) + to.version.len + to.provider.len + 2);
+    struct stat_cell *c =
+        gs_zalloc(sizeof(*c) + to.version.len + to.provider.len + to.workload.len + 3);
     char *at = (char *)(c + 1);
 
     c->caller = key->caller;
@@ -325,6 +329,8 @@ new_cell(const struct stat_key *key)
     c->version = copy_behind(&at, to.version).ptr;
     at++;
     c->provider = copy_behind(&at, to.provider).ptr;
+    at++;
+    c->workload = copy_behind(&at, to.workload).ptr;
     return c;
 }
 
@@ -561,6 +567,30 @@ stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t
     return result;
 }
 
+void
+stat_cell_outcome(struct stat_cell *c, union stat_outcome o)
+{
+    _Static_assert(REASON_COUNT <= 256, "a reason has 8 bits in an outcome");
+    o.is_set = true;
+    for (unsigned i = 0; i < STAT_OUTCOMES; i++) {
+        uint32_t have = atomic_load_explicit(&c->outcomes[i], memory_order_relaxed);
+
+        if (i == STAT_OUTCOMES - 6) { /* for 0, and for 100 to 500 */
+            unsigned class = o.status < 500 ? o.status / 100U : 5;
+
+            o.bits = 0;
+            o.status = class * 100 & 1023;
+            o.is_set = true;
+        }
+        if (have == 0)
+            atomic_store_explicit(&c->outcomes[i], o.bits, memory_order_relaxed);
+        else if (have != o.bits)
+            continue;
+        stat_add(&c->outcome_counts[i], 1);
+        return;
+    }
+}
+
 static void
 sum_code(struct stat_sum *s, uint32_t status, uint64_t count)
 {
@@ -616,6 +646,21 @@ sum_model(struct stat_caller *to, const struct stat_model *m)
         gs_hist_sum_add(&to->models.items[at].times[i], &m->times[i]);
 }
 
+static void
+sum_outcomes(struct stat_caller *to, const struct stat_cell *c)
+{
+    for (size_t i = 0; i < STAT_OUTCOMES && c->outcomes[i] != 0; i++) {
+        size_t at = 0;
+
+        while (at < to->outcomes.count && to->outcomes.items[at].outcome.bits != c->outcomes[i])
+            at++;
+        if (at == to->outcomes.count)
+            *GS_VEC_PUSH(&to->outcomes) =
+                (struct stat_outcome_sum){ { .bits = c->outcomes[i] }, 0 };
+        to->outcomes.items[at].count += c->outcome_counts[i];
+    }
+}
+
 static int
 compare_key(const struct stat_caller *a, const struct stat_cell *c, enum stat_grouping by)
 {
@@ -625,6 +670,7 @@ compare_key(const struct stat_caller *a, const struct stat_cell *c, enum stat_gr
         return order;
     order = strcmp(a->caller_version, c->caller_version);
     order = order != 0 ? order : strcmp(a->version, c->version);
+    order = order != 0 ? order : strcmp(a->workload, c->workload);
     return order != 0 ? order : strcmp(a->provider, c->provider);
 }
 
@@ -642,8 +688,10 @@ stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_groupin
             if (at == all.count || compare_key(&all.items[at], c, by) != 0)
                 *GS_VEC_INSERT(&all, at) =
                     (struct stat_caller){ c->caller, by_key ? c->caller_version : "",
-                                          by_key ? c->version : "", by_key ? c->provider : "" };
+                                          by_key ? c->version : "", by_key ? c->provider : "",
+                                          by_key ? c->workload : "" };
             stat_sum_add(&all.items[at].sum, c);
+            sum_outcomes(&all.items[at], c);
             for (const struct stat_model *m = c->models; m; m = m->next)
                 sum_model(&all.items[at], m);
         }
@@ -651,6 +699,7 @@ stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_groupin
     for (size_t i = 0; i < all.count; i++) {
         each(arg, &all.items[i]);
         gs_free(all.items[i].models.items);
+        gs_free(all.items[i].outcomes.items);
     }
     gs_free(all.items);
 }

@@ -249,10 +249,18 @@ use_cell(struct exchange *x, const struct stat_key *key)
 }
 
 static void
-count_bytes(struct stat_cell *c, const struct exchange *x)
+count_http(struct stat_cell *c, const struct exchange *x, enum reason r, bool retries_used)
 {
-    if (x->head.is_connect) /* tunnel.c counts them as they pass */
+    union stat_outcome o = { .bits = 0 };
+
+    if (x->head.is_connect) /* tunnel.c counts its bytes as they pass */
         return;
+    /* A local attempt without a response gets the status that another node would have sent. */
+    o.status = (x->status > 0 ? x->status : reason_info(r)->status) & 1023;
+    o.reason = r & 255;
+    o.is_grpc = x->head.is_grpc;
+    o.retries_used = retries_used;
+    stat_cell_outcome(c, o);
     stat_add(&c->bytes[STAT_RECEIVED], x->received);
     stat_add(&c->bytes[STAT_SENT], x->sent);
 }
@@ -262,6 +270,7 @@ result_count(struct exchange *x)
 {
     struct worker *w = x->worker;
     uint64_t until = x->responded_ns ? x->responded_ns : w->loop->now_ns;
+    enum reason r = x->reason;
     enum request_result result;
 
     if (!x->cell)
@@ -273,11 +282,13 @@ result_count(struct exchange *x)
     result = stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000,
                                 (w->loop->now_ns - x->started_ns) / 1000);
     count_first_attempt(x, result == RESULT_FAILURE);
-    count_bytes(x->cell, x);
     if (x->retries_used) /* in addition to x->reason */
         stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
-    if (x->details && x->reason == REASON_NONE) /* another node made the response */
-        stat_add(&x->cell->reasons[details_node_reason(x->details)], 1);
+    if (x->details && r == REASON_NONE) { /* another node made the response */
+        r = details_node_reason(x->details);
+        stat_add(&x->cell->reasons[r], 1);
+    }
+    count_http(x->cell, x, r, x->retries_used);
     stat_active(x->cell, -1);
     (void)stat_table_use(w->stats, x->stat, -1);
 }
@@ -415,7 +426,7 @@ result_end(struct exchange *x, enum reason r)
         tunnel_close(x, r);
     if (!a->cell)
         return;
-    count_bytes(a->cell, x);
+    count_http(a->cell, x, r, false);
     (void)stat_cell_response(a->cell, x->status, r,
                              ((x->responded_ns ? x->responded_ns : now_ns) - a->started_ns) / 1000,
                              (now_ns - a->started_ns) / 1000);

@@ -1,6 +1,8 @@
 /* grpc.c - see grpc.h. */
 #include "proxy/http/grpc.h"
 
+#include <gossamer/http.h>
+
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -15,9 +15,6 @@ enum reason grpc_status_reason(struct gs_slice text);
 /* The grpc-status for an error of the proxy that has this HTTP status; a static text. */
 struct gs_slice grpc_status_for(enum reason why, unsigned http_status);
 
-/* The status that a client sees after a response with this HTTP status, or 0 for none. */
-unsigned grpc_code_of(unsigned http_status, enum reason r);
-
 /* Append a text with the percent-encoding of grpc-message, or without it. */
 void grpc_message_encode(struct gs_buf *out, struct gs_slice text);
 void grpc_message_decode(struct gs_buf *out, struct gs_slice text);

@@ -6,7 +6,6 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/spans.h>
 
-#include "proxy/http/grpc.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/llm.h"
 #include "proxy/telemetry/tokens.h"

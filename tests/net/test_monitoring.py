@@ -5,7 +5,8 @@ import re
 import shutil
 
 from lib import metrics
-from lib.gossamer import service
+from lib.gossamer import routes, service, subsets
+from lib.http1 import Client, request
 from lib.issuer import Issuer
 from lib.wait import BIN, CLOCK_SHIFT, ROOT, wait_for
 
@@ -57,6 +58,56 @@ def test_a_node_with_an_expired_certificate_is_not_ready(mesh):
     wait_for("the new certificate", n.is_ready)
 
 
+KIALI_LABELS = {"reporter", "request_protocol", "response_code", "grpc_response_status", "response_flags",
+                "connection_security_policy", "destination_service", "destination_service_name", "destination_service_namespace",
+                *(f"{side}_{name}" for side in ("source", "destination") for name in (
+                    "cluster", "workload", "workload_namespace", "canonical_service", "canonical_revision", "principal"))}
+
+
+def test_istio_metrics_name_workloads_and_responses(mesh):
+    tools = service("tools", v1=mesh.app("a"))
+    tools["instances"][0]["labels"]["service.istio.io/workload-name"] = "tools-primary"
+    far, near = mesh.node([tools]), mesh.node([service("empty")])
+    mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
+    near.ask(), near.ask("POST", "/status/500", body=b"abc"), near.ask(host="empty")
+    near.ask("POST", "/", "empty", [("Content-Type", "application/grpc")], b"")
+    mesh.apply(near, subsets("tools", "v1"), routes("tools", v1=1))
+    near.ask()
+
+    def read(node):
+        return metrics.parse(node.request("GET", "/metrics/istio", tcp=True)[1].decode())
+
+    for node, reporter, security in (near, "source", "unknown"), (far, "destination", "mutual_tls"):
+        edge = {"reporter": reporter, "source_workload": "n2", "destination_workload": "tools-primary",
+                "destination_workload_namespace": "default", "destination_canonical_revision": "v1",
+                "destination_service": "tools.default.svc.cluster.local", "connection_security_policy": security}
+        wait_for("the counters", lambda: metrics.total(read(node)["istio_request_duration_milliseconds"], le="+Inf", **edge) == 3)
+        requests = read(node)["istio_requests_total"]
+        assert all(s.labels.keys() >= KIALI_LABELS for s in requests)
+        assert [metrics.total(requests, response_code=code, response_flags="-", **edge) for code in ("200", "500")] == [2, 1]
+        assert sum(s.value for s in read(node)["istio_request_bytes"] if s.name.endswith("_sum")) == 3
+    assert {(s.labels["request_protocol"], s.labels["grpc_response_status"]) for s in read(near)["istio_requests_total"]
+            if s.labels["response_flags"] == "UH"} == {("http", ""), ("grpc", "14")}
+    far.ask("POST", "/reset", body=b"")  # a crash is a failure, also for a caller on the same node
+    wait_for("the counter", lambda: metrics.total(read(far)["istio_requests_total"], reporter="destination",
+                                                  response_code="503", response_flags="UC") == 1)
+
+
+def test_metrics_are_streamed_and_small(mesh):
+    """Their size needs many parts. A reader that stops delays no other."""
+    names, app = [f"service-{i}" for i in range(300)], mesh.app("a")
+    n = mesh.node(external=[{"name": name, "targets": [f"http://{app.address}"]} for name in names])
+    with n.client() as c:
+        assert all(c.ask(host=name).status == 200 for name in names)
+    n.wait_counter(len(names), "gossamer_requests_total", direction="outbound")
+    with Client(n.admin) as stalled:
+        stalled.send(request(target="/metrics/istio", host="localhost"))
+        text = n.request("GET", "/metrics", tcp=True)[1].decode()
+        requests = metrics.parse(stalled.response().body.decode())["istio_requests_total"]
+    assert metrics.total(requests) == len(names)
+    assert sum(len(line) + 1 for line in text.splitlines() if 'direction="outbound"' in line) <= 3000 * len(names)
+
+
 def queries():
     """Each with its legend or annotations."""
     yield from re.findall(r"expr:(.*?)description:", (FOLDER / "alerts.yml").read_text(), re.S)
@@ -71,6 +122,7 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     mesh.node([service("tools", v1=app)], identity=issuer.write(mesh.folder / "a", "spiffe://x/a"))
     n = mesh.node(identity=issuer.write(mesh.folder / "b", "spiffe://x/b"))
     mesh.wait_endpoints("tools", {app.address: "healthy"})
+    mesh.apply(n, subsets("tools", "v1"), routes("tools", v1=1))
     app.raw = (b'HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n'
                b'data: {"model": "m", "choices": [{"delta": {"content": "a"}}]}\n\n')
     assert n.ask("POST", "/raw", body=b"{}").status == 200

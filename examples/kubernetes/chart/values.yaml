@@ -54,6 +54,7 @@ metrics:
   annotations: true # prometheus.io/scrape
   serviceMonitor: false # for the Prometheus Operator
   serviceMonitorLabels: {}
+  istio: false # the ServiceMonitor also scrapes /metrics/istio, as Flagger needs
 
 resources:
   requests: { cpu: 100m, memory: 64Mi }

@@ -315,15 +315,19 @@ protocol_on_port(struct gs_slice declared, uint16_t port)
 }
 
 static const struct stat_callee *
-callee_of(const struct endpoint *e, const struct stat_callee *previous, struct gs_arena *a)
+callee_of(const struct service *s, const struct endpoint *e, const struct stat_callee *previous,
+          struct gs_arena *a)
 {
     struct gs_slice version = label_version(e->labels, e->label_count);
     struct gs_slice provider = e->origin && e->origin->is_target ? e->origin->text : GS_SLICE("");
+    struct gs_slice workload = endpoint_workload(s, e);
 
+    if (gs_slice_eq(workload, s->name))
+        workload = GS_SLICE("");
     if (previous && gs_slice_eq(previous->version, version) &&
-        gs_slice_eq(previous->provider, provider))
+        gs_slice_eq(previous->workload, workload) && gs_slice_eq(previous->provider, provider))
         return previous;
-    return stat_callee_new(a, version, provider);
+    return stat_callee_new(a, version, provider, workload);
 }
 
 static void
@@ -366,7 +370,8 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
                                  : NO_ID,
                              &out[count], a);
         out[count].labels = share_labels(&sets, i);
-        out[count].callee = callee_of(&out[count], count > 0 ? out[count - 1].callee : NULL, a);
+        out[count].callee =
+            callee_of(&b->service, &out[count], count > 0 ? out[count - 1].callee : NULL, a);
         count++;
     }
     GS_ASSERT(count <= shown);

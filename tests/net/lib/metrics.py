@@ -37,7 +37,7 @@ def parse(text):
             labels = {k: v for k, v in LABEL.findall(hit[2] or "")}
             key = (hit[1], tuple(sorted(labels.items())))
             base = hit[1]
-            if types.get(family) == "histogram":
+            if types.get(family) in ("histogram", "summary"):
                 base = re.sub(r"_(bucket|sum|count)\Z", "", base)
             if key in series or base != family or family not in helps:
                 raise ValueError(f"repeated, out of place or without HELP: {line}")

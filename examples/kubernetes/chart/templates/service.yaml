@@ -27,4 +27,7 @@ spec:
       {{- include "gossamer.labels" . | nindent 6 }}
   endpoints:
     - { port: http-metrics, honorLabels: true }
+    {{- if .Values.metrics.istio }}
+    - { port: http-metrics, honorLabels: true, path: /metrics/istio }
+    {{- end }}
 {{- end }}
