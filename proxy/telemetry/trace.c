@@ -154,6 +154,8 @@ put_http(const struct draft *d, const struct head *h, unsigned status)
 {
     static const char *const methods[] = { "GET",   "POST",    "PUT",   "DELETE", "HEAD",
                                            "PATCH", "OPTIONS", "TRACE", "QUERY",  "_OTHER" };
+    char masked[ACCESS_TEXT_MAX];
+    struct gs_slice path = access_masked_path(path_of(h), masked);
     size_t i = 0;
 
     while (i < GS_COUNT(methods) - 1 && !gs_slice_eq(h->method, gs_slice_str(methods[i])))
@@ -164,12 +166,12 @@ put_http(const struct draft *d, const struct head *h, unsigned status)
     if (status > 0)
         put_number(d, "http.response.status_code", status);
     if (d->span->kind == SPAN_SERVER) {
-        put_slice(d, "url.path", path_of(h));
+        put_slice(d, "url.path", path);
         put_text(d, "url.scheme", "http");
     } else {
-        put_text(d, "url.full",
-                 gs_arena_printf(d->arena, "http://%s%s", text_of(d, h->authority),
-                                 text_of(d, path_of(h))));
+        put_text(
+            d, "url.full",
+            gs_arena_printf(d->arena, "http://%s%s", text_of(d, h->authority), text_of(d, path)));
     }
 }
 

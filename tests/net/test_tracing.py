@@ -46,7 +46,7 @@ def test_a_retry_between_nodes_is_one_trace(mesh):
     assert (client.parent, server.parent, app.requests[-1].get("X-B3-SpanId")) == (CALLER, client.id, server.id)
     assert not app.requests[-1].get("traceparent")
 
-    near.ask(host="nobody", fields=parent("4"))
+    near.ask("GET", "/a;token=hush", "nobody", fields=parent("4"))
     near.stop()  # it sends what is left
     assert spans(collector, "4" * 32, 1)[0].failed
     assert len(collector.spans) == 8 and b"hush" not in collector.bodies
