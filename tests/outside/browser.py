@@ -51,8 +51,8 @@ def mesh():
 
 
 @contextlib.contextmanager
-def dashboard_of(node, page):
-    with Dashboard(node) as dashboard:
+def dashboard_of(node, page, *args):
+    with Dashboard(node, *args) as dashboard:
         yield dashboard
         page.leave()  # before its server ends
 
@@ -136,6 +136,51 @@ def test_markup_is_shown_as_text(page, mesh):
         page.go("#/graph?ns=" + urllib.parse.quote(MARKUP))
         is_text(".empty")
         page.call("Page.removeScriptToEvaluateOnNewDocument", **script)
+
+
+def test_idle_services_appear_and_the_keyboard_zooms_and_searches(page, mesh):
+    node = mesh.node([service("tools", v1=mesh.app("v1")), service("mail", namespace="office", v1=mesh.app("v1"))])
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait(".calm", "No requests")
+        assert page.texts(".box.idle .name") == ["tools", "mail.office"]
+        fitted = page.each(".box", "e.getBoundingClientRect().width")
+        page.press("+", on=".canvas")
+        assert page.each(".box", "e.getBoundingClientRect().width") > fitted
+        for key in "/mai":
+            page.press(key)
+        assert page.texts(".box.found .name") == ["mail.office"] and page.evaluate("location.hash") == "#/graph?q=mai"
+        page.go("#/graph?ns=office")
+        assert page.texts(".box .name") == ["mail"]
+
+
+def test_undo_deletes_a_new_route_but_spares_the_change_of_another(page, mesh):
+    node = mesh.node([service("tools", v1=mesh.app("v1"), v2=mesh.app("v2"))])
+    mesh.apply(node, subsets("tools", "v1", "v2"))
+
+    def kinds():
+        return {o["kind"] for o in node.api("GET", "objects")["objects"]}
+
+    def split():
+        page.wait(".weight output", "not set")
+        page.press("End", on='input[data-subset="v2"]')
+        page.click(".split button:enabled", "Apply")
+        page.wait(".split", "Applied")
+        page.wait(".weight output", "100%")
+
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/service/default/tools")
+        split()
+        page.click(".split button", "Undo")
+        page.wait(".split", "Undone")
+        assert "VirtualService" not in kinds()
+        split()
+        node.cli("split", "tools", "v1=30", "v2=70")
+        page.click(".split button", "Undo")
+        page.wait(".split", "Not changed")
+        assert "VirtualService" in kinds()
+    page.errors[:] = [e for e in page.errors if "status of 409" not in e]
 
 
 def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):

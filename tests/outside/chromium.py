@@ -31,6 +31,8 @@ class Browser:
              f"--user-data-dir={self.profile.name}", "about:blank"],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0,
             start_new_session=True)
+        self.poll = select.poll()
+        self.poll.register(self.process.stdout, select.POLLIN)
         self.buffer, self.calls, self.session, self.urls, self.errors = b"", 0, None, [], []
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
@@ -50,7 +52,7 @@ class Browser:
     # ---- the protocol ----
     def _read(self):
         while b"\0" not in self.buffer:
-            assert select.select([self.process.stdout], [], [], DEADLINE_S)[0], "Chromium does not respond"
+            assert self.poll.poll(DEADLINE_S * 1000), "Chromium does not respond"
             data = self.process.stdout.read(1 << 20)
             assert data, "Chromium has exited"
             self.buffer += data

@@ -89,7 +89,7 @@ export class Feed {
 
   refresh() {
     this.#wanted = '';
-    this.tick();
+    return this.tick();
   }
 
   async tick() {

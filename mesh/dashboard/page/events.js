@@ -1,7 +1,7 @@
 // Events of all nodes, as sentences.
 
 import { h } from './dom.js';
-import { clock, duration, list } from './format.js';
+import { clock, count, duration } from './format.js';
 import { status, table } from './widgets.js';
 
 const SAME_WITHIN_S = 5; // nodes log one event at slightly different times
@@ -51,9 +51,10 @@ export function mergeEvents(events) {
 }
 
 export function eventTable(events) {
+  const loggedBy = ({ nodes }) => (nodes.size > 2 ? count(nodes.size, 'node') : [...nodes].sort().join(', '));
   return table([
     { title: 'Time', class: 'tight', cell: (e) => h('time', clock(e.time)) },
     { title: 'Event', cell: (e) => status(e.level, e.text) },
-    { title: 'Logged by', class: 'muted', cell: (e) => list([...e.nodes].sort(), 3) },
+    { title: 'Logged by', class: 'muted tight', cell: loggedBy },
   ], events);
 }

@@ -7,7 +7,7 @@ import { Layout } from './layout.js';
 import { here, link, periodOptions, route, serviceLink } from './route.js';
 import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure, styleFor } from './shapes.js';
 import { Topology, neighbourhood } from './topology.js';
-import { byHealth, figures, groupBy, idOf, isTrouble, services, success, sum } from './traffic.js';
+import { SEVERITY, byHealth, figures, groupBy, idOf, isTrouble, services, success, sum } from './traffic.js';
 import { Viewport } from './viewport.js';
 import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
   from './widgets.js';
@@ -20,8 +20,10 @@ const ASPECT = 2.4; // of the window that the layout aims for; constant, so resi
 
 const isLarge = () => services().size > BOXES_MAX;
 
+// The worst first. A service that calls a failing one comes later, because it is probably not the cause.
 function problemsOf(boxes) {
-  return boxes.filter((b) => isTrouble(b.health)).sort((a, b) => byHealth(a.health, b.health));
+  const rank = (box) => 2 * SEVERITY[box.health.level] + (box.callsFailing ? 0 : 1);
+  return boxes.filter((b) => isTrouble(b.health)).sort((a, b) => rank(b) - rank(a) || byHealth(a.health, b.health));
 }
 
 // The line above the graph: the worst problems, or else the totals.
@@ -129,6 +131,8 @@ export function graphView() {
     const incomplete = whole.data[0].missing.length > 0 || members.data?.members.some((m) => m.state === 'dead');
     const silence = incomplete ? 'no data' : 'idle';
     const found = new Set(graph.boxes.filter((b) => matchesSearch(b.name)));
+    const near = new Set(neighbourhood(graph, (b) => found.has(b)).boxes);
+    const emphasis = (b) => (!q ? '' : found.has(b) ? 'found' : near.has(b) ? '' : 'faded');
     const problems = problemsOf(graph.boxes);
     viewport.resize(plan);
     if (drawnFilter !== `${ns} ${q}`) viewport.fit(q && !detailed && around([...found], plan));
@@ -138,16 +142,15 @@ export function graphView() {
       svg('g', plan.frames.map((f) => drawFrame(f, problems.find((b) => b.namespace === f.namespace)?.health.level))),
       svg('g', graph.edges.map((e) => drawEdge(e, plan,
         { label, silence, faded: !found.has(e.from) && !found.has(e.to) }))),
-      svg('g', graph.boxes.map((b) => drawBox(b, plan.boxes.get(b.id), { style, silence, faded: !found.has(b) }))),
-      svg('g', !detailed && problems.map((b) => drawMark(b, plan.boxes.get(b.id), viewport.scale))));
+      svg('g', graph.boxes.map((b) => drawBox(b, plan.boxes.get(b.id), { style, silence, emphasis: emphasis(b) }))),
+      svg('g', !detailed && problems.map((b) => drawMark(b, plan.boxes.get(b.id)))));
     return found.size;
   }
 
   function draw(root) {
     if (!toolbar.isConnected) root.replaceChildren(toolbar, h('div.stage', viewport.element, overlay), controls);
     whole.everyMs = narrow() ? 15000 : isLarge() ? 3000 : 1000;
-    const from = [whole.data, part.data, targets.data, catalog.data, location.hash, viewport.scale,
-      root.clientWidth, root.clientHeight];
+    const from = [whole.data, part.data, targets.data, catalog.data, location.hash, root.clientWidth, root.clientHeight];
     if (from.every((value, i) => value === drawnFrom[i])) return;
     drawnFrom = from;
 

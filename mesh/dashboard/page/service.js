@@ -129,34 +129,45 @@ function tokenPanel(rows) {
   ], models));
 }
 
-// rows: a map from the name to the row of the history.
-function trafficPanel(title, heading, service, rows, nameOf, extra) {
+// rows: a map from the name to the row of the history. The first column shows the name.
+function trafficPanel(title, rows, columns) {
   const items = [...rows].map(([name, row]) => ({ name, row })).sort(byText((i) => i.name));
   if (items.length > ROWS_MAX) items.sort((a, b) => byHealth(healthOf(a.row), healthOf(b.row)));
-  return panel(title, { class: title.toLowerCase() },
-    table([{ title: heading, cell: (i) => nameOf(i.name) }, ...trafficColumns(() => service.protocol), extra],
-      items.slice(0, ROWS_MAX), (i) => ({ 'data-key': i.name, class: healthOf(i.row).level }))
+  return panel(title, {},
+    table(columns, items.slice(0, ROWS_MAX), (i) => ({ 'data-key': i.name, class: healthOf(i.row).level }))
     ?? empty(`No requests ${periodText()}`, 'Only requests that pass through a node are counted.'),
-    limitNote(ROWS_MAX, items.length, heading.toLowerCase()));
+    limitNote(ROWS_MAX, items.length, columns[0].title.toLowerCase()));
 }
 
 function callerPanel(service, rows) {
-  const name = (caller) => (callerService(caller)
-    ? h('a.strong', { href: serviceLink(callerService(caller)) }, caller) : h('strong', caller));
-  return trafficPanel('Callers', 'Caller', service, sumBy(rows, (row) => row.caller), name,
-    { title: 'Mutual TLS', cell: (i) => (i.row.secured ? h('span.status', icon('lock'), 'yes') : 'no') });
+  const caller = ({ name }) => (callerService(name)
+    ? h('a.strong', { href: serviceLink(callerService(name)) }, name) : h('strong', name));
+  return trafficPanel('Callers', sumBy(rows, (row) => row.caller), [
+    { title: 'Caller', cell: caller },
+    ...trafficColumns(() => service.protocol),
+    { title: 'Mutual TLS', cell: ({ row }) => (row.secured ? h('span.status', icon('lock'), 'yes') : 'no') },
+  ]);
 }
 
 function versionPanel(service, versions, total) {
   const share = ({ row }) => (row?.requests && total ? percent(Math.min(row.requests / total.requests, 1)) : null);
-  return trafficPanel('Versions', 'Version', service, versions, (name) => h('strong', name || 'none'),
-    { title: 'Share', number: true, cell: share });
+  return trafficPanel('Versions', versions, [
+    { title: 'Version', cell: ({ name }) => h('strong', name || 'none') },
+    ...trafficColumns(() => service.protocol),
+    { title: 'Share', number: true, cell: share },
+  ]);
 }
 
+// It has no success rate, because that would count a 429 as a success.
 function providerPanel(service, providers) {
-  const limited = ({ row }) => (limitedShare(row) > 0 ? status(healthOf(row).level, percent(limitedShare(row))) : null);
-  return trafficPanel('Providers', 'Provider', service, providers, (name) => h('strong', name),
-    { title: 'Got 429', number: true, optional: true, cell: limited });
+  const [rateColumn, , latencyColumn] = trafficColumns(() => service.protocol);
+  const share = (title, of) => ({
+    title, number: true, cell: ({ row }) => (of(row) > 0 ? status(healthOf(row).level, percent(of(row))) : '0%'),
+  });
+  return trafficPanel('Providers', providers, [
+    { title: 'Provider', cell: ({ name }) => h('strong', name) },
+    rateColumn, share('Failed', failedShare), share('Got 429', limitedShare), latencyColumn,
+  ]);
 }
 
 function heading({ namespace, service, ports }, health) {

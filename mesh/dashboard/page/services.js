@@ -36,7 +36,7 @@ export function servicesView() {
     { title: 'Namespace', cell: (s) => s.namespace },
     { title: 'State', cell: (s) => healthStatus(s.health) },
     { title: 'Ports', cell: (s) => s.ports?.map((p) => `${p.port}/${p.protocol}`).join(', ') },
-    { title: 'Versions', cell: (s) => s.subsets?.join(', ') || null },
+    { title: 'Versions', optional: true, cell: (s) => s.subsets?.join(', ') || null },
     { title: 'Endpoints now', number: true, cell: (s) => s.ports && `${s.healthy} of ${s.endpoints} healthy` },
     ...trafficColumns((s) => s.protocol),
   ];

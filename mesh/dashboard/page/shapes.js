@@ -75,14 +75,14 @@ function versionLine(box, { name, row }, y, silence) {
     text(box.width - PAD, y, 'end result', !row ? silence : health.text ?? `${success(row)} ok`));
 }
 
-// `silence` is the word for a box or an edge without requests.
-export function drawBox(box, { x, y }, { style, silence, faded }) {
+// `silence` is the word for a box or an edge without requests. `emphasis` is a class for a search.
+export function drawBox(box, { x, y }, { style, silence, emphasis }) {
   const level = box.kind === 'caller' ? 'plain' : box.health.level;
   const indent = box.kind === 'caller' ? PAD : PAD + 18;
   const summary = [box.kind === 'provider' ? box.name : box.id, box.health.text,
     box.row && rate(box.row.rps, box.protocol)].filter(Boolean).join(', ');
   return svg(box.service ? 'a.box' : 'g.box', {
-    class: `${box.kind} ${level}${faded ? ' faded' : ''}`, href: box.service && serviceLink(box),
+    class: `${box.kind} ${level} ${emphasis}`, href: box.service && serviceLink(box),
     transform: `translate(${x} ${y})`, 'data-key': box.id, 'aria-label': summary,
   },
   svg('title', summary),
@@ -166,8 +166,7 @@ export function drawFrame({ namespace, x, y, width, height }, level) {
 }
 
 // Marks a box in a compact graph. The mark keeps its size on the screen.
-export function drawMark(box, { x, y }, scale) {
-  const size = 1.15 / Math.min(scale, 1);
-  return svg('g.mark', { transform: `translate(${x - 7.5 * size} ${y + box.height / 2}) scale(${size})` },
-    svg('circle', { r: 8.5 }), glyph(box.health.level, -6, -6.5));
+export function drawMark(box, { x, y }) {
+  return svg('g', { transform: `translate(${x} ${y + box.height / 2})` },
+    svg('g.mark', svg('circle', { cx: -7.5, r: 8.5 }), glyph(box.health.level, -13.5, -6.5)));
 }

@@ -47,11 +47,12 @@ export class SplitEditor {
   async #run(action) {
     this.#busy = true;
     this.#error = null;
+    document.querySelector('.split [role=status]').focus(); // the button that has the focus disappears
     redraw();
     await action().catch((error) => { this.#error = error.message; });
+    await Promise.all([this.policy.refresh(), catalog.refresh()]);
     this.#busy = false;
-    this.policy.refresh();
-    catalog.refresh();
+    this.#draft = null;
     redraw();
   }
 
@@ -83,7 +84,6 @@ export class SplitEditor {
     const { weights, objects, preview } = this.#draft;
     const target = changedObject(preview);
     const old = objects.find((o) => keyOf(o) === `${target.kind}/${target.namespace}/${target.name}`);
-    this.#draft = null;
     const response = await this.#post(service, weights,
       { wait: WAIT, if_version: old?.metadata.resourceVersion ?? '0' });
     const params = { wait: WAIT, if_version: response.applied?.[0]?.version ?? '0' };
@@ -150,7 +150,7 @@ export class SplitEditor {
       : 'No weights: all endpoints share the requests';
     return panel('Split', { class: 'split', note: locked || hint },
       h('div.body', service.subsets.map(slider)),
-      h('div', { role: 'status' },
+      h('div', { role: 'status', tabindex: -1 },
         this.#error && h('div.change', { 'data-key': 'error' }, status('failing', `Not changed: ${this.#error}`)),
         this.#busy ? h('div.change', { 'data-key': 'busy' }, 'Waiting for the nodes to confirm…')
           : this.#draft ? this.#difference(service) : this.#result && this.#confirmations()));

@@ -2,7 +2,7 @@
 
 import { Feed, api, now, setNow } from './api.js';
 import { h, patch } from './dom.js';
-import { ago, clock, count, duration, minute } from './format.js';
+import { ago, clock, count, minute } from './format.js';
 import { NO_PERIOD, period, periodOptions, route, setParams } from './route.js';
 import { failures, sumBy } from './traffic.js';
 import { choice, icon } from './widgets.js';
@@ -124,7 +124,7 @@ export function drawTimeline(root, liveText = 'The last minute') {
   patch(root,
     h('div.when', p
       ? [h('strong', `${clock(p.since)} – ${clock(p.until)}`),
-        h('span', `${duration((p.until - p.since) * 1000)}, ${ago(p.since, now())}`)]
+        h('span', `Began ${ago(p.since, now())}`)]
       : [h('strong', liveText), h('span', 'Select a bar to look back')]),
     slider(steps()),
     h('button.live', { 'aria-pressed': String(!p), onclick: () => setParams(NO_PERIOD) }, 'Live'),

@@ -42,6 +42,7 @@ export class Topology {
       const row = present(rows);
       from.isCalling ||= row !== null;
       const edge = { id: `${from.id} > ${to.id}`, from, to, row, health: healthOf(row), protocol: to.protocol };
+      from.callsFailing ||= from !== to && to.kind === 'service' && edge.health.level === 'failing';
       if (from === to) from.loop = edge;
       else edges.push(edge);
     };

@@ -1,6 +1,5 @@
 // Zooms and pans the graph, with the wheel, the pointer and the keyboard.
 
-import { redraw } from './api.js';
 import { svg } from './dom.js';
 
 const HELP = 'Graph. Arrow keys move it, + and - zoom, 0 fits it.';
@@ -11,7 +10,7 @@ const DRAG_PX = 4; // a shorter move is a click
 export class Viewport {
   content = svg('g');
   element = svg('svg.canvas', { tabindex: 0, role: 'group', 'aria-label': HELP }, this.content);
-  scale = 1;
+  #scale = 1;
   #x = 0;
   #y = 0;
   #size = { width: 1, height: 1 };
@@ -30,10 +29,9 @@ export class Viewport {
   }
 
   #set(x, y, scale) {
-    const zoomed = scale !== this.scale;
-    [this.#x, this.#y, this.scale] = [x, y, scale];
+    [this.#x, this.#y, this.#scale] = [x, y, scale];
     this.content.setAttribute('transform', `translate(${x} ${y}) scale(${scale})`);
-    if (zoomed) redraw();
+    this.element.style.setProperty('--unzoom', 1.15 / Math.min(scale, 1)); // for marks that keep their size
   }
 
   #show({ x = 0, y = 0, width, height }) {
@@ -52,17 +50,17 @@ export class Viewport {
   // Shows this rectangle of the graph, or all of it.
   fit(rectangle) {
     this.#moved = Boolean(rectangle);
-    this.#show(rectangle ?? this.#size);
+    this.#show(rectangle || this.#size);
   }
 
   pan(dx, dy) {
     this.#moved = true;
-    this.#set(this.#x + dx, this.#y + dy, this.scale);
+    this.#set(this.#x + dx, this.#y + dy, this.#scale);
   }
 
   zoom(factor, x = this.#window.width / 2, y = this.#window.height / 2) {
-    const scale = Math.min(Math.max(this.scale * factor, SCALE.min), SCALE.max);
-    const ratio = scale / this.scale;
+    const scale = Math.min(Math.max(this.#scale * factor, SCALE.min), SCALE.max);
+    const ratio = scale / this.#scale;
     this.#moved = true;
     this.#set(x - (x - this.#x) * ratio, y - (y - this.#y) * ratio, scale);
   }
