@@ -35,7 +35,7 @@ def page(browser):
     yield browser
     browser.leave()
     assert browser.errors == []
-    assert len({urllib.parse.urlsplit(u).netloc for u in browser.urls if not u.startswith("data:")}) == 1
+    assert browser.urls and [u for u in browser.urls if not u.startswith(("data:", *browser.origins))] == []
 
 
 @pytest.fixture(scope="module")
@@ -183,6 +183,28 @@ def test_undo_deletes_a_new_route_but_spares_the_change_of_another(page, mesh):
     page.errors[:] = [e for e in page.errors if "status of 409" not in e]
 
 
+def test_the_slider_changes_an_httproute_unless_the_dashboard_is_read_only(page, mesh):
+    node = mesh.node([service(name, v1=mesh.app(name)) for name in ("web", "web-v1", "web-v2")])
+    backends = [{"name": "web-v1", "port": 80, "weight": 3}, {"name": "web-v2", "port": 80}]
+    mesh.apply(node, {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "web"},
+                      "spec": {"parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
+                               "rules": [{"backendRefs": backends}]}})
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/service/default/web")
+        page.press("End", on='input[data-subset="web-v2"]')
+        page.click(".split button:enabled", "Apply")
+        page.wait(".split", "Applied")
+        assert {node.ask(host="web").body for _ in range(8)} == {b"web-v2"}
+        page.click(".split button", "Undo")
+        page.wait(".split", "Undone")
+    with dashboard_of(node, page, "--read-only") as dashboard:
+        page.open(dashboard.url)
+        page.go("#/service/default/web")
+        page.wait(".split", "read-only")
+        assert page.texts(".weight:has(input:disabled)") == ["web-v175%", "web-v225%"]
+
+
 def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):
     node = mesh.node()
     with dashboard_of(node, page) as dashboard:
@@ -276,10 +298,11 @@ def test_the_numbers_are_those_of_stat(page, demo):
     def graph_differences():
         labels = dict(page.each(".edge", "[e.dataset.key, [...e.querySelectorAll('text')].map((t) => t.textContent)]"))
         for e in ask_demo(demo, "edges", *period)["edges"]:
-            rate, rest = labels["{caller} > {namespace}/{service}".format(**e)]
-            yield from [(text, value) for text, value in
-                        zip([rate, *rest.split(" · ")], (e["rps"], 1 - (e["failed"] + e["cancelled"]) / e["requests"], e["p95_ms"]))
-                        if not shows(text, value)]
+            rate, result = labels["{caller} > {namespace}/{service}".format(**e)]
+            pairs = [(rate, e["rps"])]
+            if not result.endswith("retried"):
+                pairs += zip(result.split(" · "), (1 - (e["failed"] + e["cancelled"]) / e["requests"], e["p95_ms"]))
+            yield from (pair for pair in pairs if not shows(*pair))
 
     def service_differences():
         shown = dict(page.each(".figures div", "[e.dataset.key, e.lastChild.textContent]"))

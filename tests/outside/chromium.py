@@ -34,6 +34,7 @@ class Browser:
         self.poll = select.poll()
         self.poll.register(self.process.stdout, select.POLLIN)
         self.buffer, self.calls, self.session, self.urls, self.errors = b"", 0, None, [], []
+        self.origins = set()  # of the pages that were opened
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         for domain in ("Page", "Runtime", "Log", "Network"):
@@ -89,6 +90,7 @@ class Browser:
     def open(self, url):
         """Loads the page anew, even if only the fragment differs."""
         self.leave()
+        self.origins.add(url.partition("#")[0])
         self.call("Page.navigate", url=url)
         self.wait("#header nav")
 

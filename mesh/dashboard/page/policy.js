@@ -17,7 +17,9 @@ function namesHost(host, from, { service, namespace }) {
 function applies(object, service, endpoints) {
   const { kind, spec = {}, metadata: { namespace, name } } = object;
   const isService = (ref) => ref.name === service.service && (ref.namespace ?? namespace) === service.namespace;
-  if (kind === 'WeightOverride') return service.policy === `VirtualService/${namespace}/${name}`;
+  if (kind === 'WeightOverride') {
+    return service.policy?.endsWith(`/${namespace}/${name.replace(/\.(http|grpc)route$/, '')}`);
+  }
   if (kind !== 'AuthorizationPolicy' && kind !== 'PeerAuthentication') {
     return keyOf(object) === service.policy || (spec.parentRefs ?? []).some(isService)
       || [spec.host ?? [], spec.hosts ?? []].flat().some((host) => namesHost(host, namespace, service));

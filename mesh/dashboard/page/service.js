@@ -270,7 +270,7 @@ export function serviceView(namespace = '', name = '') {
       h('div.columns', { 'data-key': 'traffic' },
         byProvider.size > 0 && providerPanel(service, byProvider),
         [...versions.keys()].some(Boolean) && versionPanel(service, versions, total),
-        service.subsets.length > 1 && policy.data && split.draw(service),
+        policy.data && split.draw(service, objects),
         callerPanel(service, callers),
         tokenPanel(models)),
       known && endpoints.data && endpointPanel(instances),

@@ -8,13 +8,18 @@ import { panel, status } from './widgets.js';
 
 const WAIT = '10s';
 
-// The weights of the rule that `gossamer split` changes, as [{ subset, weight }].
-function weightsOf(virtualService) {
-  const { http = [], tls = [], tcp = [] } = virtualService?.spec ?? {};
+// Finds the rule that `gossamer split` changes. Returns the names of its backends, or else of the
+// subsets, and their weights.
+function weightsOf(service, objects) {
+  const backends = objects.filter((o) => o.spec?.parentRefs && o.metadata.namespace === service.namespace)
+    .flatMap((route) => route.spec.rules ?? []).find((rule) => rule.backendRefs?.length > 1)?.backendRefs;
+  if (backends) return { names: backends.map((b) => b.name), weights: backends.map((b) => b.weight ?? 1) };
+  const { http = [], tls = [], tcp = [] } = objects.find((o) => keyOf(o) === service.policy)?.spec ?? {};
   const rules = (http.length > 0 ? http : [...tls, ...tcp]).filter((r) => r.route);
-  const rule = rules.find((r) => r.route.length > 1) ?? rules.find((r) => !r.match);
-  return (rule?.route ?? []).map(({ destination, weight }) => (
-    { subset: destination.subset, weight: weight ?? (rule.route.length === 1 ? 100 : 0) }));
+  const { route = [] } = rules.find((r) => r.route.length > 1) ?? rules.find((r) => !r.match) ?? {};
+  const weightOf = (subset) => route.filter((d) => d.destination.subset === subset)
+    .reduce((sum, d) => sum + (route.length === 1 ? 1 : d.weight ?? 0), 0);
+  return { names: service.subsets, weights: service.subsets.map(weightOf) };
 }
 
 // Whole numbers in these proportions that add up to `total`. Equal ones if all weights are 0.
@@ -56,12 +61,12 @@ export class SplitEditor {
     redraw();
   }
 
-  #move(service, current, index, share) {
+  #move(current, index, share) {
     this.#draft ??= { before: current, objects: this.policy.data.items };
     const others = (this.#draft.shares ?? current.shares).filter((_, i) => i !== index);
     const shares = apportion(others, 100 - share);
     shares.splice(index, 0, share);
-    const weights = service.subsets.map((subset, i) => ({ subset, weight: shares[i] }));
+    const weights = this.#draft.before.names.map((subset, i) => ({ subset, weight: shares[i] }));
     Object.assign(this.#draft, { shares, weights, preview: null });
     this.#result = this.#error = null;
     redraw();
@@ -107,7 +112,7 @@ export class SplitEditor {
     return h('div.change', { 'data-key': 'difference' },
       h('p', h('strong', 'Not applied yet. '), unchanged ? 'These weights are already in effect.'
         : target && `This changes ${target.kind} ${target.namespace}/${target.name}.`),
-      h('ul.difference', service.subsets.map((subset, i) => h('li',
+      h('ul.difference', before.names.map((subset, i) => h('li',
         h('strong', subset), ' ',
         h('del', before.isSplit ? `${before.shares[i]}%` : 'no weight'), ' → ', h('ins', `${shares[i]}%`)))),
       preview && warningsOf(preview),
@@ -130,26 +135,25 @@ export class SplitEditor {
       undo && h('div.buttons', h('button', { onclick: () => this.#run(() => this.#undo()) }, 'Undo')));
   }
 
-  draw(service) {
-    const owner = this.policy.data.items.find((o) => keyOf(o) === service.policy);
-    const weights = owner?.kind === 'VirtualService' ? weightsOf(owner) : [];
-    const of = (subset) => weights.filter((w) => w.subset === subset).reduce((n, w) => n + w.weight, 0);
-    const current = { isSplit: weights.some((w) => w.subset), shares: apportion(service.subsets.map(of), 100) };
-    const locked = settings.data?.read_only ? 'This dashboard is read-only.'
-      : owner && owner.kind !== 'VirtualService' && `Change the weights in the ${owner.kind}.`;
+  // objects: the policy of the service. Returns null if it has nothing to split.
+  draw(service, objects) {
+    const { names, weights } = weightsOf(service, objects);
+    if (names.length < 2) return null;
+    const current = { names, isSplit: weights.some(Boolean), shares: apportion(weights, 100) };
+    const locked = settings.data?.read_only && 'This dashboard is read-only';
     const shares = this.#draft?.shares ?? current.shares;
     const slider = (subset, i) => h('label.weight', h('span', subset),
       h('input', {
         type: 'range', min: 0, max: 100, value: shares[i], disabled: Boolean(locked) || this.#busy,
         'data-subset': subset, 'aria-valuetext': `${shares[i]}%`,
-        oninput: (event) => this.#move(service, current, i, Number(event.target.value)),
+        oninput: (event) => this.#move(current, i, Number(event.target.value)),
         onchange: () => this.#preview(service),
       }),
       h('output', current.isSplit || this.#draft ? `${shares[i]}%` : 'not set'));
     const hint = current.isSplit ? 'Move a slider to see the change first'
       : 'No weights: all endpoints share the requests';
     return panel('Split', { class: 'split', note: locked || hint },
-      h('div.body', service.subsets.map(slider)),
+      h('div.body', names.map(slider)),
       h('div', { role: 'status', tabindex: -1 },
         this.#error && h('div.change', { 'data-key': 'error' }, status('failing', `Not changed: ${this.#error}`)),
         this.#busy ? h('div.change', { 'data-key': 'busy' }, 'Waiting for the nodes to confirm…')
