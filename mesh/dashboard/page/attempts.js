@@ -15,7 +15,7 @@ export function levelOf(item) {
 }
 
 export function outcome(item) {
-  return [item.status || 'no response', hasFlag(item) && item.flag].filter(Boolean).join(' ');
+  return [item.status, hasFlag(item) && item.flag].filter(Boolean).join(' ') || 'no response';
 }
 
 // Each attempt gets `why`, its reason as text. Nodes of version 0.2.0 record only the last attempt.

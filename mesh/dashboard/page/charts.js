@@ -9,7 +9,7 @@ const DASHES = [[], [6, 3], [2, 3]]; // lines also differ without colour
 const TICK_STEPS = [60, 120, 300, 600, 1200, 3600, 7200, 21600];
 const MARKS = { policy: { shape: '◆', colour: '--muted' }, ejection: { shape: '✕', colour: '--failing' } };
 
-export function swatch(index) {
+function swatch(index) {
   const style = ['solid', 'dashed', 'dotted'][index % DASHES.length];
   return h('i.swatch', { style: `border-top: 2px ${style} var(--series-${index % COLOURS})` });
 }

@@ -150,7 +150,8 @@ export function graphView() {
   function draw(root) {
     if (!toolbar.isConnected) root.replaceChildren(toolbar, h('div.stage', viewport.element, overlay), controls);
     whole.everyMs = narrow() ? 15000 : isLarge() ? 3000 : 1000;
-    const from = [whole.data, part.data, targets.data, catalog.data, location.hash, root.clientWidth, root.clientHeight];
+    const from = [whole.data, part.data, targets.data, catalog.data, location.hash,
+      root.clientWidth, root.clientHeight];
     if (from.every((value, i) => value === drawnFrom[i])) return;
     drawnFrom = from;
 

@@ -53,13 +53,15 @@ function causesOf(requests) {
 
 function causePanel(service, requests, total) {
   const causes = causesOf(requests);
-  const reasons = Object.entries(total?.reasons ?? {}).filter(([name]) => name !== 'none');
-  const statuses = Object.entries(total?.codes ?? {}).filter(([code]) => code >= 500);
-  const counted = [...statuses.map(([code, n]) => [`status ${code}`, n]), ...reasons]
-    .map(([name, n]) => `${name.replaceAll('_', ' ')} (${count(n, 'request')})`).join(', ');
+  const tally = (title, entries) => entries.length > 0
+    && `${title} ${entries.map(([name, n]) => `${name.replaceAll('_', ' ')} (${count(n, 'request')})`).join(', ')}`;
+  const counted = [
+    tally('Callers got', Object.entries(total?.codes ?? {}).filter(([code]) => code >= 500)),
+    tally('Reasons:', Object.entries(total?.reasons ?? {})),
+  ].filter(Boolean).join('. ');
   const requestsLink = (cause) => link(['requests'],
     { ns: service.namespace, service: service.service, q: cause.endpoint });
-  const note = counted ? `Callers got ${counted}` : total && failures(total) === 0 && 'No caller got a failure';
+  const note = total && failures(total) === 0 ? 'No caller got a failure' : counted;
   if (causes.length === 0 && failures(total) === 0) return null;
   return panel('What failed', { class: failures(total) > 0 ? 'causes failing' : 'causes degraded', note },
     table([

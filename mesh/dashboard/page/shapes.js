@@ -27,6 +27,7 @@ function textWidth(text, font) {
   const key = `${font} ${text}`;
   if (!widths.has(key)) {
     ruler.font = `${font} ${cssValue('--sans')}`;
+    ruler.textRendering = 'geometricPrecision';
     widths.set(key, Math.ceil(ruler.measureText(text).width));
   }
   return widths.get(key);

@@ -87,10 +87,12 @@ export function healthOf(row) {
 
 // The worst of a service's requests, versions and endpoints. Endpoints are known only for the present.
 export function serviceHealth(service, total, versions = new Map()) {
-  const found = [healthOf(total)];
+  const overall = healthOf(total);
+  const found = [overall];
   for (const [name, row] of versions.size > 1 ? versions : []) {
     const health = healthOf(row);
-    if (name && isTrouble(health)) found.unshift({ ...health, text: `${name}: ${health.text}` });
+    const standsOut = health.level !== overall.level || health.share > 1.25 * overall.share;
+    if (name && isTrouble(health) && standsOut) found.push({ ...health, text: `${name}: ${health.text}` });
   }
   if (!period() && service?.healthy < service?.endpoints) {
     const down = service.endpoints - service.healthy;
