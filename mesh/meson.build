@@ -191,7 +191,7 @@ mesh_sources = files(
     'dashboard/command.c',
     'dashboard/server.c',
     'demo/addresses.c',
-    'demo/calls.c',
+    'demo/agent.c',
     'demo/cluster.c',
     'demo/load.c',
     'demo/query.c',

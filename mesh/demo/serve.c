@@ -18,7 +18,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/demo/calls.h"
+#include "mesh/demo/agent.h"
 
 #define BODY_BYTES_MAX (256 * 1024)
 #define IDLE_MS 60000
@@ -56,7 +56,7 @@ static void
 call_free(struct call *c)
 {
     gs_loop_disarm(c->serve->loop, &c->timer);
-    calls_fini(&c->calls);
+    agent_fini(&c->calls);
     gs_free(c);
 }
 
@@ -194,7 +194,7 @@ on_latency(struct gs_timer *t)
         respond(c, s->status);
     } else {
         c->calling = true;
-        calls_start(&c->calls);
+        agent_start(&c->calls);
     }
 }
 

@@ -1,4 +1,4 @@
-/* calls.h - what a sample agent does for one request: it calls other services through its node,
+/* agent.h - what a sample agent does for one request: it calls other services through its node,
  * one after the other. */
 #pragma once
 
@@ -20,7 +20,7 @@ struct calls {
     char traceparent[56];          /* of the request, passed on; may be empty */
     struct gs_buf results;         /* a JSON list */
     char failure[160];             /* of the call that failed; empty: none */
-    /* Private to calls.c. */
+    /* Private to agent.c. */
     size_t at;
     unsigned attempts, status;
     bool is_complete; /* the response has the end that its protocol demands */
@@ -29,5 +29,5 @@ struct calls {
     struct stream *stream;
 };
 
-void calls_start(struct calls *c); /* set o, done and traceparent first */
-void calls_fini(struct calls *c);  /* before calls_start(), or after `done` */
+void agent_start(struct calls *c); /* set o, done and traceparent first */
+void agent_fini(struct calls *c);  /* before agent_start(), or after `done` */

@@ -1,5 +1,5 @@
-/* calls.c - see calls.h. */
-#include "mesh/demo/calls.h"
+/* agent.c - see agent.h. */
+#include "mesh/demo/agent.h"
 
 #define BODY_BYTES_MAX (64 * 1024)
 #define CALL_MS 60000
@@ -229,7 +229,7 @@ on_timer(struct gs_timer *t)
 }
 
 void
-calls_start(struct calls *c)
+agent_start(struct calls *c)
 {
     gs_buf_init(&c->results, 2 * BODY_BYTES_MAX);
     gs_buf_init(&c->body, BODY_BYTES_MAX);
@@ -238,7 +238,7 @@ calls_start(struct calls *c)
 }
 
 void
-calls_fini(struct calls *c)
+agent_fini(struct calls *c)
 {
     gs_buf_fini(&c->results);
     gs_buf_fini(&c->body);
