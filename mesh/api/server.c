@@ -101,6 +101,21 @@ admin_query(const struct admin_request *r, const char *name, struct gs_slice *va
     return false;
 }
 
+bool
+admin_host_is_fixed(struct gs_slice authority)
+{
+    char text[HOST_BYTES_MAX + 1];
+    struct gs_slice host = { text, 0 };
+    struct gs_addr ip;
+    uint16_t port;
+
+    if (!head_split_authority(authority, text, &host.len, &port))
+        return false;
+    if (host.len > 2 && text[0] == '[')
+        host = gs_slice(text + 1, host.len - 2);
+    return gs_slice_eq(host, GS_SLICE("localhost")) || gs_addr_parse_ip(&ip, host);
+}
+
 static void
 do_free(struct gs_defer *g)
 {

@@ -309,11 +309,12 @@ void object_version_unref(struct object_version *v); /* NULL is fine */
 /* Rejects a valid version and frees its decoded form; reason NULL: makes it usable again. */
 void object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason);
 
-/* overrides.c. The WeightOverride of a route, and the route of a WeightOverride; NULL: none. */
 #define OVERRIDE_NAME_MAX 253
-struct object *overrides_find(const struct objects *s, const struct object *route);
-struct object *overrides_target(const struct objects *s, struct gs_slice ns, struct gs_slice name);
-/* Changes the record of the route o to what the override makes of it. by may
+/* objects.c. The route of the WeightOverride with this name; NULL: there is none. */
+struct object *objects_override_target(const struct objects *s, struct gs_slice ns,
+                                       struct gs_slice name);
+
+/* overrides.c. Changes the record of the route o to what the override makes of it. by may
  * be NULL. */
 void overrides_apply(struct object *by, struct object *o, struct model_record *r,
                      struct gs_arena *a);

@@ -22,6 +22,7 @@
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/host.h"
+#include "mesh/model/records/override_name.h"
 
 #define DELETED_KEPT_MAX 1024 /* transactions that arrive late refer to deleted objects */
 
@@ -158,6 +159,26 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
     return GS_E_OK;
 }
 
+static struct object *
+find_override(const struct objects *s, const struct object *route)
+{
+    char text[POLICY_KEY_TEXT];
+    struct gs_slice name = http_route_override_name(route->kind, route->name, text);
+
+    return name.len <= OVERRIDE_NAME_MAX ? objects_named(s, POLICY_WEIGHT_OVERRIDE, route->ns, name)
+                                         : NULL;
+}
+
+struct object *
+objects_override_target(const struct objects *s, struct gs_slice ns, struct gs_slice name)
+{
+    struct gs_slice route = name;
+    enum policy_kind kind = http_route_override_target(&route);
+    struct object *o = objects_named(s, kind, ns, route);
+
+    return o ? o : objects_named(s, POLICY_VIRTUAL_SERVICE, ns, name);
+}
+
 gs_err
 model_on_record(struct model *m, const struct model_record *from, struct gs_why *why)
 {
@@ -174,11 +195,11 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
                          GS_SLICE_FMT(r.key));
     gs_arena_init(&arena, NULL, 0, 4096);
     if (o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind))
-        overrides_apply(overrides_find(s, o), o, &r, &arena);
+        overrides_apply(find_override(s, o), o, &r, &arena);
     e = put_version(s, o, &r, why);
     o->has_ended = false;
     if (o->kind == POLICY_WEIGHT_OVERRIDE)
-        route = overrides_target(s, o->ns, o->name);
+        route = objects_override_target(s, o->ns, o->name);
     if (overrides_original(route, &r, &arena)) {
         overrides_apply(o, route, &r, &arena);
         (void)put_version(s, route, &r, NULL);

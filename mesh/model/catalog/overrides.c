@@ -9,32 +9,11 @@
 
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/http_route.h"
-#include "mesh/model/records/override_name.h"
 
 static struct vs_rule *
 rule_at(struct policy_object *o, size_t i)
 {
     return (struct vs_rule *)(uintptr_t)vs_rule_at(&o->vs, i);
-}
-
-struct object *
-overrides_find(const struct objects *s, const struct object *route)
-{
-    char text[POLICY_KEY_TEXT];
-    struct gs_slice name = http_route_override_name(route->kind, route->name, text);
-
-    return name.len <= OVERRIDE_NAME_MAX ? objects_named(s, POLICY_WEIGHT_OVERRIDE, route->ns, name)
-                                         : NULL;
-}
-
-struct object *
-overrides_target(const struct objects *s, struct gs_slice ns, struct gs_slice name)
-{
-    struct gs_slice route = name;
-    enum policy_kind kind = http_route_override_target(&route);
-    struct object *o = objects_named(s, kind, ns, route);
-
-    return o ? o : objects_named(s, POLICY_VIRTUAL_SERVICE, ns, name);
 }
 
 static uint64_t

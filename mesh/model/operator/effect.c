@@ -376,8 +376,9 @@ effect_of(const struct model *m, const struct model_object *o)
     struct effect e = { .state = model_state_text(o->state) };
     const char *why = o->why;
     struct gs_slice name;
-    const struct object *route =
-        o->kind == POLICY_WEIGHT_OVERRIDE ? overrides_target(&m->objects, o->ns, o->name) : NULL;
+    const struct object *route = o->kind == POLICY_WEIGHT_OVERRIDE
+                                     ? objects_override_target(&m->objects, o->ns, o->name)
+                                     : NULL;
     char key[POLICY_KEY_TEXT];
     struct gs_arena arena;
 
