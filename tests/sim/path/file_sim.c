@@ -219,7 +219,7 @@ gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *a
 {
     size_t len = strlen(path);
 
-    GS_LIST_EACH(n, &machines.here->files) {
+    GS_LIST_EACH_SAFE(n, &machines.here->files) {
         const struct file *f = GS_LIST_ENTRY(n, struct file, link);
 
         if (strncmp(f->path, path, len) == 0 && f->path[len] == '/' &&
