@@ -127,16 +127,6 @@ struct proxy_outcomes { /* of one endpoint; times are monotonic, 0: never */
 struct proxy_outcomes proxy_outcomes(const struct proxy *p, uint32_t slot);
 
 struct json_out;
-#define PROXY_REQUEST_ID_MAX 47
-struct proxy_request {  /* one that did not succeed at its first attempt; all borrowed */
-    uint64_t time_ms;   /* when it ended; since 1970 */
-    uint64_t kind;      /* the same for requests that went wrong in the same way and place */
-    bool is_failure;    /* or it was retried; otherwise it got a 4xx response or was cancelled */
-    struct gs_slice id; /* its first PROXY_REQUEST_ID_MAX bytes */
-    struct gs_slice ns, service; /* empty: unknown */
-    struct gs_slice json;        /* an object, as in the access log */
-};
-typedef void (*proxy_request_cb)(void *arg, const struct proxy_request *r);
 /* Passes on the requests since the last call. Of a flood, only the first of each kind and the
  * newest ones remain. */
 void proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg);

@@ -239,3 +239,14 @@ enum stat_grouping { STAT_BY_CALLER, STAT_BY_KEY };
 /* first: what stat_table_peek() returns for one number in the table of each worker. */
 void stat_each_caller(struct stat_cell *const *first, size_t count, enum stat_grouping by,
                       stat_caller_cb each, void *arg);
+
+#define PROXY_REQUEST_ID_MAX 47
+struct proxy_request {  /* one that did not succeed at its first attempt; all borrowed */
+    uint64_t time_ms;   /* when it ended; since 1970 */
+    uint64_t kind;      /* the same for requests that went wrong in the same way and place */
+    bool is_failure;    /* or it was retried; otherwise it got a 4xx response or was cancelled */
+    struct gs_slice id; /* its first PROXY_REQUEST_ID_MAX bytes */
+    struct gs_slice ns, service; /* empty: unknown */
+    struct gs_slice json;        /* an object, as in the access log */
+};
+typedef void (*proxy_request_cb)(void *arg, const struct proxy_request *r);

@@ -3,8 +3,8 @@
  *     GET /api/v1/events             {"events": [the latest ones]}
  *     GET /api/v1/events?follow=1    one JSON object per line: the latest ones, then new ones
  *
- * ?since= and ?until= choose a period instead of the latest EVENTS_SHOWN. ?mesh=true lists the events
- * of all nodes, each with "at", which /api/v1/journal provides.
+ * ?since= and ?until= choose a period instead of the latest EVENTS_SHOWN. ?mesh=true lists the
+ * events of all nodes, each with "at", which /api/v1/journal provides.
  *
  * If a reader falls behind the oldest stored event, its response ends with a line {"event":
  * "events.cut", "lost": N, ...}. After "events.moved", ask again: a new process has taken over. */

@@ -1,7 +1,7 @@
 /* why.c - what happened to requests that failed or were retried.
  *
- *     GET /api/v1/why[?id=&since=&until=&service=&namespace=]   {"why": [...], "missing"}: all nodes
- *     GET /api/v1/requests, /api/v1/examples                    {"why": [...]}: this node
+ *     GET /api/v1/why[?id=&since=&until=&service=&namespace=]  {"why": [...], "missing"}
+ *     GET /api/v1/requests, /api/v1/examples                   {"why": [...]}: of this node
  *
  * id: a request id, or its beginning.
  *

@@ -6,7 +6,7 @@
 #pragma once
 
 #include <gossamer/base/json_out.h>
-#include <gossamer/proxy.h>
+#include <gossamer/stats.h>
 
 #define EXAMPLES_NEWEST 256
 #define EXAMPLES_BYTES_MAX (1u << 20)

@@ -6,11 +6,12 @@
 #define PAYLOAD_BYTES_MAX (512u << 20)
 #define TIME_MAX (UINT64_C(1) << 48) /* so that no sum of times overflows */
 
-enum frame_type {                 /* each payload begins with a time */
-                  FRAME_STEP = 1, /* then the bytes of a key and of a tally, for each entry */
-                  FRAME_REQUEST, /* then kind, is_failure, and the bytes of id, ns, service and json */
-                  FRAME_EVENT, /* then its JSON */
-                  FRAME_BEGAN,
+/* Each payload begins with a time. */
+enum frame_type {
+    FRAME_STEP = 1, /* then the bytes of a key and of a tally, for each entry */
+    FRAME_REQUEST,  /* then kind, is_failure, and the bytes of id, ns, service and json */
+    FRAME_EVENT,    /* then its JSON */
+    FRAME_BEGAN,
 };
 
 static uint32_t

@@ -5,7 +5,7 @@
  * Frames do not depend on each other, so files can be concatenated. Unknown types are skipped. */
 #pragma once
 
-#include <gossamer/proxy.h>
+#include <gossamer/stats.h>
 
 #include "mesh/history/history.h"
 

@@ -7,7 +7,9 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
 #include <gossamer/base/work.h>
+#include <gossamer/proxy.h>
 
 #include "mesh/history/frames.h"
 #include "mesh/telemetry/journal.h"

@@ -8,6 +8,8 @@
  * files. A process that is killed loses its last 10 s. */
 #pragma once
 
+#include <gossamer/base/loop.h>
+
 #include "mesh/history/examples.h"
 #include "mesh/history/sampler.h"
 

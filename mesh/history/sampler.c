@@ -2,6 +2,7 @@
 #include "mesh/history/sampler.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/proxy.h>
 
 #define TALLY_BYTES_MAX (1u << 20)
 #define CROWDED_IDLE_MS (600 * UINT64_C(1000))

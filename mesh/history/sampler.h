@@ -1,9 +1,9 @@
 /* sampler.h - reads the counters of the workers. Control thread. */
 #pragma once
 
-#include <gossamer/proxy.h>
-
 #include "mesh/history/history.h"
+
+struct proxy;
 
 struct sampler_source {
     struct stat_names *names;

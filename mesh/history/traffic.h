@@ -7,21 +7,21 @@
 
 #include "mesh/history/sampler.h"
 
-enum traffic_option { /* nodes send these numbers */
-                      /* Rows are per service, port and direction, and per each of these that is set. */
-                      TRAFFIC_BY_SUBSET = 1 << 0,
-                      TRAFFIC_BY_CALLER = 1 << 1,
-                      TRAFFIC_BY_NODE = 1 << 2,
-                      TRAFFIC_BY_VERSION = 1
-                                           << 3, /* the subset, or else the label of the instance */
-                      TRAFFIC_BY_CALLER_VERSION = 1 << 4,
-                      TRAFFIC_BY_PROVIDER = 1 << 5,
-                      TRAFFIC_BY_MODEL = 1 << 6,
-                      TRAFFIC_BY_TIME = 1 << 7,
-                      TRAFFIC_ALL_SERVICES = 1 << 8,  /* one row for all services and ports */
-                      TRAFFIC_BUSIEST_FIRST = 1 << 9, /* instead of by name */
-                      TRAFFIC_DETAILED = 1 << 10,     /* with bytes, first attempts and reasons */
-                      TRAFFIC_FOR_NODE = 1 << 11,     /* write what traffic_merge() needs */
+/* Rows are per service, port and direction, and per each TRAFFIC_BY_ that is set. Nodes send these
+ * numbers. */
+enum traffic_option {
+    TRAFFIC_BY_SUBSET = 1 << 0,
+    TRAFFIC_BY_CALLER = 1 << 1,
+    TRAFFIC_BY_NODE = 1 << 2,
+    TRAFFIC_BY_VERSION = 1 << 3, /* the subset, or else the label of the instance */
+    TRAFFIC_BY_CALLER_VERSION = 1 << 4,
+    TRAFFIC_BY_PROVIDER = 1 << 5,
+    TRAFFIC_BY_MODEL = 1 << 6,
+    TRAFFIC_BY_TIME = 1 << 7,
+    TRAFFIC_ALL_SERVICES = 1 << 8,  /* one row for all services and ports */
+    TRAFFIC_BUSIEST_FIRST = 1 << 9, /* instead of by name */
+    TRAFFIC_DETAILED = 1 << 10,     /* with bytes, first attempts and reasons */
+    TRAFFIC_FOR_NODE = 1 << 11,     /* write what traffic_merge() needs */
 };
 
 enum traffic_part { /* the figures of a row that a tally adds to */

@@ -96,6 +96,7 @@ static const struct refusal refusals[] = {
     { "access_log.file", "access_log: { file: [a] }\n", 1, 21, "access_log.file", "GS0012" },
     { "access_log.percent", "access_log: {percent: 101}\n", 1, 23, "access_log.percent", "GS0014" },
     { "access_log.max_mb", "access_log: {max_mb: 1G}\n", 1, 22, "access_log.max_mb", "GS0013" },
+    { "history.memory_mb", "history: {memory_mb: 0}\n", 1, 22, "history.memory_mb", "GS0014" },
     { "access_log.keep", "access_log: {keep: 0}\n", 1, 20, "access_log.keep", "GS0014" },
     { "metrics.llm", "metrics: {llm: maybe}\n", 1, 16, "metrics.llm", "GS0013" },
     { "tracing.endpoint", "tracing: {endpoint: j.test:1}\n", 1, 21, "tracing.endpoint", "GS0013" },

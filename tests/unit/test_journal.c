@@ -59,8 +59,8 @@ the_ring_is_bounded(void **state)
         assert_int_equal(journal_next_number(journal), i + 1);
         assert_int_equal(journal_oldest(journal), i < JOURNAL_MAX ? 0 : i + 1 - JOURNAL_MAX);
     }
-    assert_last("{\"time\":1.767,\"event\":\"a.b\",\"n\":767}");
-    assert_non_null(strstr(journal_line(journal, journal_oldest(journal)).ptr, "\"n\":512"));
+    assert_last("{\"time\":4.071,\"event\":\"a.b\",\"n\":3071}");
+    assert_non_null(strstr(journal_line(journal, journal_oldest(journal)).ptr, "\"n\":2048"));
 }
 
 /* Text from a peer: quotes, newlines, invalid UTF-8, too long. */
