@@ -74,6 +74,7 @@ def descriptors():
         worked, most = call_from_each(pods, lambda _: "http://web/hosts"), count()
         lab.kubectl("-n", ns, "delete", "pods", "--all", "--wait=false")
         lab.wait("the end of the pods", lambda: not lab.on_node(1, "ls /var/lib/cni/networks/pods").count(".") > addresses, 180)
+        lab.kubectl("-n", ns, "wait", "--for=delete", "pods", "--all", "--timeout=300s")  # kubelet reports it later
         return worked, most
 
     addresses, before = lab.on_node(1, "ls /var/lib/cni/networks/pods").count("."), count()
