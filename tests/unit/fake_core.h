@@ -295,6 +295,6 @@ turn(struct gs_loop *l)
     gs_timer_init(&guard, fake_give_up);
     gs_loop_clock(l);
     gs_loop_arm(l, &guard, 20000);
-    (void)uv_run(gs_loop_uv(l), UV_RUN_ONCE);
+    (void)gs_loop_turn(l, true);
     gs_loop_disarm(l, &guard);
 }

@@ -83,7 +83,7 @@ serve(struct gs_loop *loop)
         ssize_t n = accepted < 0 ? 0 : read(accepted, request + len, sizeof(request) - len);
 
         len += n > 0 ? (size_t)n : 0;
-        (void)uv_run(gs_loop_uv(loop), UV_RUN_NOWAIT);
+        (void)gs_loop_turn(loop, false);
     }
     assert_int_equal(write(accepted, row->response.ptr, row->response.len), row->response.len);
     if (row->server == SERVER_CLOSES)
@@ -120,7 +120,7 @@ run_row(struct gs_loop *loop, struct h1_pool *pool)
     if (listener && !is_silent && row->protocol != FETCH_TCP)
         serve(loop);
     while (fetch)
-        (void)uv_run(gs_loop_uv(loop), UV_RUN_NOWAIT);
+        (void)gs_loop_turn(loop, false);
     if (listener)
         gs_listener_close(listener);
     else

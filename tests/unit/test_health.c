@@ -65,7 +65,7 @@ on_changed(void *arg, const struct health_check *check, enum health_verdict verd
 static void
 turn(void)
 {
-    (void)uv_run(gs_loop_uv(b.loop), UV_RUN_ONCE);
+    (void)gs_loop_turn(b.loop, true);
 }
 
 /* Process what is ready now, without waiting. */
@@ -73,7 +73,7 @@ static void
 pump(void)
 {
     for (int i = 0; i < 5; i++)
-        (void)uv_run(gs_loop_uv(b.loop), UV_RUN_NOWAIT);
+        (void)gs_loop_turn(b.loop, false);
 }
 
 /* Run the loop until the condition is true. An alarm ends a test that hangs. */
@@ -307,7 +307,7 @@ many_instances_are_added_and_removed(void **state)
             drop();
             break;
         default:
-            (void)uv_run(gs_loop_uv(b.loop), UV_RUN_NOWAIT);
+            (void)gs_loop_turn(b.loop, false);
         }
         while (b.accepted > CONNS_MAX / 2)
             close(b.conns[--b.accepted]);

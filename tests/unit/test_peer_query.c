@@ -231,7 +231,7 @@ turn(void)
     gs_timer_init(&tick, on_tick);
     gs_loop_clock(b.loop);
     gs_loop_arm(b.loop, &tick, LOOP_TICK_MS);
-    (void)uv_run(gs_loop_uv(b.loop), UV_RUN_ONCE);
+    (void)gs_loop_turn(b.loop, true);
     gs_loop_disarm(b.loop, &tick);
 }
 

@@ -41,7 +41,7 @@ struct waiter {
 static void
 turn(void)
 {
-    (void)uv_run(gs_loop_uv(b.node.loop), UV_RUN_ONCE);
+    (void)gs_loop_turn(b.node.loop, true);
 }
 
 static ino_t

@@ -22,12 +22,13 @@
 #define ACCEPT_WAITING_MAX 65536
 
 struct gs_listener {
-    uv_poll_t poll;
+    struct gs_poll poll;
     struct gs_loop *loop;
     struct gs_listener_events events;
     struct gs_timer retry; /* set after running out of descriptors */
-    int fd;
-    int spare_fd; /* closed to accept one more connection, which is then closed */
+    int spare_fd;          /* closed to accept one more connection, which is then closed */
+    rlim_t fd_limit;
+    uint64_t limit_ms; /* when that was read */
     bool closing;
 };
 
@@ -165,9 +166,9 @@ gs_fd_close(int fd)
 }
 
 static void
-on_closed(uv_handle_t *h)
+on_closed(struct gs_poll *p)
 {
-    gs_free(h->data);
+    gs_free(GS_CONTAINER(p, struct gs_listener, poll));
 }
 
 void
@@ -177,9 +178,8 @@ gs_listener_close(struct gs_listener *l)
         return;
     l->closing = true;
     gs_loop_disarm(l->loop, &l->retry);
-    uv_poll_stop(&l->poll);
-    uv_close((uv_handle_t *)&l->poll, on_closed);
-    close(l->fd);
+    gs_poll_close(l->loop, &l->poll);
+    close(l->poll.fd);
     if (l->spare_fd >= 0)
         close(l->spare_fd);
 }
@@ -190,7 +190,7 @@ pause_accepting(struct gs_listener *l)
 {
     if (l->events.shed)
         l->events.shed(l->events.arg);
-    uv_poll_stop(&l->poll);
+    gs_listener_pause(l);
     gs_loop_arm(l->loop, &l->retry, ACCEPT_RETRY_MS);
 }
 
@@ -201,7 +201,7 @@ shed(struct gs_listener *l)
 
     if (l->spare_fd >= 0)
         close(l->spare_fd);
-    fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC);
+    fd = accept4(l->poll.fd, NULL, NULL, SOCK_CLOEXEC);
     if (fd >= 0)
         close(fd);
     l->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -209,23 +209,28 @@ shed(struct gs_listener *l)
 }
 
 /* The kernel assigns the lowest free number, so a high one means that few descriptors are left. The
- * limit is read each time, because other processes can change it. */
+ * limit is read again in each millisecond, because other processes can change it. */
 static bool
-is_near_fd_limit(int fd, unsigned keep)
+is_near_fd_limit(struct gs_listener *l, int fd)
 {
     struct rlimit most;
 
-    return keep > 0 && getrlimit(RLIMIT_NOFILE, &most) == 0 && most.rlim_cur != RLIM_INFINITY &&
-           (rlim_t)fd + keep >= most.rlim_cur;
+    if (l->events.keep == 0)
+        return false;
+    if (l->fd_limit == 0 || l->limit_ms != l->loop->now_ms) {
+        l->fd_limit = getrlimit(RLIMIT_NOFILE, &most) == 0 ? most.rlim_cur : RLIM_INFINITY;
+        l->limit_ms = l->loop->now_ms;
+    }
+    return (rlim_t)fd + l->events.keep >= l->fd_limit;
 }
 
 /* Accept one waiting connection. False: there is none, or it cannot be accepted now. */
 static bool
 accept_one(struct gs_listener *l)
 {
-    int fd = accept4(l->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept4(l->poll.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
-    if (fd >= 0 && is_near_fd_limit(fd, l->events.keep)) {
+    if (fd >= 0 && is_near_fd_limit(l, fd)) {
         close(fd);
         pause_accepting(l);
         return false;
@@ -262,10 +267,10 @@ drop_syns(int fd)
 void
 gs_listener_accept_waiting(struct gs_listener *l)
 {
-    struct pollfd waiting = { .fd = l->fd, .events = POLLIN };
+    struct pollfd waiting = { .fd = l->poll.fd, .events = POLLIN };
     int left = ACCEPT_WAITING_MAX;
 
-    drop_syns(l->fd);
+    drop_syns(l->poll.fd);
     do {
         while (left > 0 && accept_one(l))
             left--;
@@ -273,9 +278,9 @@ gs_listener_accept_waiting(struct gs_listener *l)
 }
 
 static void
-on_acceptable(uv_poll_t *p, int status, int events)
+on_acceptable(struct gs_poll *p, int status, int events)
 {
-    struct gs_listener *l = p->data;
+    struct gs_listener *l = GS_CONTAINER(p, struct gs_listener, poll);
 
     (void)status;
     (void)events;
@@ -288,13 +293,14 @@ void
 gs_listener_pause(struct gs_listener *l)
 {
     gs_loop_disarm(l->loop, &l->retry);
-    uv_poll_stop(&l->poll);
+    (void)!gs_poll_set(l->loop, &l->poll, 0);
 }
 
 void
 gs_listener_resume(struct gs_listener *l)
 {
-    uv_poll_start(&l->poll, UV_READABLE, on_acceptable);
+    if (!gs_poll_set(l->loop, &l->poll, UV_READABLE))
+        gs_loop_arm(l->loop, &l->retry, ACCEPT_RETRY_MS);
 }
 
 static void
@@ -310,11 +316,9 @@ gs_listener_new(struct gs_loop *loop, int fd, const struct gs_listener_events *e
 
     l->loop = loop;
     l->events = *events;
-    l->fd = fd;
     l->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     gs_timer_init(&l->retry, on_retry);
-    GS_ASSERT(uv_poll_init(gs_loop_uv(loop), &l->poll, fd) == 0);
-    l->poll.data = l;
-    uv_poll_start(&l->poll, UV_READABLE, on_acceptable);
+    l->poll = (struct gs_poll){ .ready = on_acceptable, .closed = on_closed, .fd = fd };
+    gs_listener_resume(l);
     return l;
 }

@@ -1,102 +1,172 @@
-/* loop_uv.c - one turn of a loop that libuv drives:
+/* loop_uv.c - one turn of a loop:
  *
- *     prepare (settle) ─▶ poll: events feed streams and defers ─▶ check (timers, settle) ─▶ ...
+ *     settle ─▶ epoll: events feed streams and defers ─▶ libuv ─▶ timers ─▶ settle ─▶ closing
  *
- * Timers run after the poll, while libuv would run them before it. So input that arrived while the
- * loop or the machine was paused is read before a timeout counts. Otherwise thousands of connects
- * that succeeded in time would fail.
+ * Streams and listeners are in this file's epoll set. libuv does the rest, and its own epoll set is
+ * a member of ours. So it runs only in turns in which it has something to do.
  *
- * The loop settles in prepare too, because libuv runs callbacks between check and prepare, and
- * their output must not wait for the poll. */
+ * Timers run after the poll. So input that arrived while the loop or the machine was paused is read
+ * before a timeout counts. Otherwise thousands of connects that succeeded in time would fail. */
 #include "mesh/base/os/loop_uv.h"
 
+#include <limits.h>
 #include <stdatomic.h>
+#include <sys/epoll.h>
+#include <unistd.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
 
-static void
-on_due(uv_idle_t *h)
+#define EVENTS_MAX 1024
+#define FULL_TURNS_MAX 48 /* timers wait while more events may be ready, but not for ever */
+
+/* ---- polling ---- */
+
+static uint32_t
+epoll_events(int events)
 {
-    (void)h; /* an active idle handle is all that is needed */
+    return (events & UV_READABLE ? EPOLLIN : 0u) | (events & UV_WRITABLE ? EPOLLOUT : 0u) |
+           (events & UV_DISCONNECT ? EPOLLRDHUP : 0u) | (events & UV_PRIORITIZED ? EPOLLPRI : 0u);
 }
 
-static void
-on_timer(uv_timer_t *t)
+bool
+gs_poll_set(struct gs_loop *l, struct gs_poll *p, int events)
 {
-    struct gs_loop_uv *uv = t->data;
-    uint64_t due = uv->timer_at_ms;
+    struct gs_loop_uv *uv = gs_loop_uv_of(l);
+    struct epoll_event e = { epoll_events(events), { .ptr = p } };
+    int op = p->events == 0 ? EPOLL_CTL_ADD : events == 0 ? EPOLL_CTL_DEL : EPOLL_CTL_MOD;
 
-    uv->timer_at_ms = 0;
-    gs_loop_clock(&uv->loop);
-    if (due > 0 && uv->loop.now_ms > due) {
-        uint64_t late_us = (uv->loop.now_ms - due) * 1000;
-
-        if (late_us > uv->loop.lag_max_us)
-            uv->loop.lag_max_us = late_us;
+    if (p->events == events)
+        return true;
+    if (epoll_ctl(uv->epoll_fd, op, p->fd, &e) != 0) {
+        GS_ASSERT(op == EPOLL_CTL_ADD);
+        return false;
     }
-    uv->polled_ms = uv->loop.now_ms;
-    uv_idle_start(&uv->due, on_due);
+    uv->polls += (uint32_t)((op == EPOLL_CTL_ADD) - (op == EPOLL_CTL_DEL));
+    p->events = (uint8_t)events;
+    return true;
 }
 
-/* Run timers that were due before the poll. For timers that became due since, input that would stop
- * them may not have been read yet. */
-static void
-run_timers(struct gs_loop_uv *uv)
+void
+gs_poll_close(struct gs_loop *l, struct gs_poll *p)
 {
-    if (!uv_is_active((uv_handle_t *)&uv->due))
+    (void)!gs_poll_set(l, p, 0);
+    gs_list_init(&p->link);
+    gs_list_push_back(&gs_loop_uv_of(l)->closed, &p->link);
+}
+
+/* An earlier event of the same turn may have changed what p waits for. */
+static void
+report(struct gs_loop *l, struct gs_poll *p, uint32_t found)
+{
+    int events = (found & EPOLLIN ? UV_READABLE : 0) | (found & EPOLLOUT ? UV_WRITABLE : 0) |
+                 (found & EPOLLRDHUP ? UV_DISCONNECT : 0) | (found & EPOLLPRI ? UV_PRIORITIZED : 0);
+
+    events &= p->events;
+    if (p->events != 0 && (found & EPOLLERR) && !(events & UV_PRIORITIZED)) {
+        (void)!gs_poll_set(l, p, 0);
+        p->ready(p, UV_EBADF, 0);
         return;
-    uv_idle_stop(&uv->due);
-    gs_loop_clock(&uv->loop);
-    GS_ASSERT(uv->polled_ms <= uv->loop.now_ms);
-    gs_wheel_advance(&uv->loop.wheel, uv->polled_ms);
+    }
+    if (events == 0 && (found & EPOLLHUP))
+        events = p->events;
+    if (events != 0)
+        p->ready(p, 0, events);
 }
 
 static void
-arm_timer(struct gs_loop_uv *uv)
+run_closed(struct gs_loop_uv *uv)
+{
+    struct gs_list now, *n;
+
+    gs_list_init(&now);
+    gs_list_splice(&now, &uv->closed);
+    while ((n = gs_list_pop_front(&now))) {
+        struct gs_poll *p = GS_LIST_ENTRY(n, struct gs_poll, link);
+
+        p->closed(p);
+    }
+}
+
+/* ---- a turn ---- */
+
+/* Returns how many events there were; -1: a signal came first. *for_libuv: it has some. */
+static int
+poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
+{
+    struct epoll_event events[EVENTS_MAX];
+    int count = epoll_wait(uv->epoll_fd, events, EVENTS_MAX, wait_ms);
+
+    for (int i = 0; i < count; i++) {
+        if (events[i].data.ptr)
+            report(&uv->loop, events[i].data.ptr, events[i].events);
+        else
+            *for_libuv = true;
+    }
+    return count;
+}
+
+/* Runs the timers that were due before the poll. For those that became due since, input that would
+ * stop them may not have been read yet. */
+static void
+run_timers(struct gs_loop_uv *uv, uint64_t due_ms, uint64_t polled_ms)
 {
     struct gs_loop *l = &uv->loop;
-    uint64_t at = gs_wheel_next_ms(&l->wheel);
 
-    if (uv_is_active((uv_handle_t *)&uv->due))
-        return; /* the wheel advances later in this turn */
-    if (at == UINT64_MAX) {
-        if (uv->timer_at_ms != 0)
-            uv_timer_stop(&uv->timer);
-        uv->timer_at_ms = 0;
-        return;
-    }
-    /* Waking up too early is harmless, but re-arming in every turn is not free. */
-    if (uv->timer_at_ms != 0 && uv->timer_at_ms <= at)
-        return;
-    uv->timer_at_ms = at;
+    if (due_ms > 0 && (polled_ms - due_ms) * 1000 > l->lag_max_us)
+        l->lag_max_us = (polled_ms - due_ms) * 1000;
+    uv->full_turns = 0;
     gs_loop_clock(l);
-    uv_update_time(&uv->uv);
-    uv_timer_start(&uv->timer, on_timer, at > l->now_ms ? at - l->now_ms : 1, 0);
+    gs_wheel_advance(&l->wheel, polled_ms);
 }
 
-static void
-settle(struct gs_loop_uv *uv)
+/* Only the gossip thread has timers in libuv. */
+static uint64_t
+libuv_wait_ms(uv_loop_t *uv)
 {
-    gs_loop_settle(&uv->loop);
-    arm_timer(uv);
+    int ms = uv_backend_timeout(uv);
+
+    if (ms > 0) {
+        uv_update_time(uv);
+        ms = uv_backend_timeout(uv);
+    }
+    return ms < 0 ? UINT64_MAX : (uint64_t)ms;
 }
 
-static void
-on_prepare(uv_prepare_t *p)
+bool
+gs_loop_turn(struct gs_loop *l, bool may_wait)
 {
-    settle(p->data);
+    struct gs_loop_uv *uv = gs_loop_uv_of(l);
+    uint64_t due_ms, polled_ms, wait_ms, libuv_ms;
+    bool libuv_lives, for_libuv;
+    int count;
+
+    gs_loop_settle(l);
+    libuv_lives = uv_loop_alive(&uv->uv);
+    if (!libuv_lives && uv->polls == 0 && gs_list_empty(&uv->closed))
+        return false;
+    libuv_ms = libuv_lives ? libuv_wait_ms(&uv->uv) : UINT64_MAX;
+    for_libuv = libuv_ms == 0;
+    due_ms = uv->stopping ? UINT64_MAX : gs_wheel_next_ms(&l->wheel);
+    gs_loop_clock(l);
+    polled_ms = l->now_ms;
+    wait_ms = due_ms > polled_ms ? due_ms - polled_ms : 0;
+    wait_ms = libuv_ms < wait_ms ? libuv_ms : wait_ms;
+    if (!may_wait || !gs_list_empty(&uv->closed))
+        wait_ms = 0;
+    count = poll_once(uv, wait_ms < INT_MAX ? (int)wait_ms : -1, &for_libuv);
+    if (for_libuv)
+        (void)uv_run(&uv->uv, UV_RUN_NOWAIT);
+    l->turn++;
+    if (due_ms <= polled_ms && !uv->stopping && count >= 0 &&
+        (count < EVENTS_MAX || ++uv->full_turns > FULL_TURNS_MAX))
+        run_timers(uv, due_ms, polled_ms);
+    gs_loop_settle(l);
+    run_closed(uv);
+    return true;
 }
 
-static void
-on_check(uv_check_t *c)
-{
-    struct gs_loop_uv *uv = c->data;
-
-    uv->loop.turn++;
-    run_timers(uv);
-    settle(uv);
-}
+/* ---- begin and end ---- */
 
 static void
 on_stop(uv_async_t *a)
@@ -107,10 +177,6 @@ on_stop(uv_async_t *a)
         return;
     uv->stopping = true;
     uv_close((uv_handle_t *)&uv->stop, NULL);
-    uv_close((uv_handle_t *)&uv->timer, NULL);
-    uv_close((uv_handle_t *)&uv->prepare, NULL);
-    uv_close((uv_handle_t *)&uv->check, NULL);
-    uv_close((uv_handle_t *)&uv->due, NULL);
 }
 
 struct gs_loop *
@@ -120,14 +186,12 @@ gs_loop_new(const char *name, uint64_t seed)
 
     gs_loop_init(&uv->loop, name, seed);
     GS_ASSERT(uv_loop_init(&uv->uv) == 0);
-    uv_timer_init(&uv->uv, &uv->timer);
-    uv_prepare_init(&uv->uv, &uv->prepare);
-    uv_check_init(&uv->uv, &uv->check);
-    uv_idle_init(&uv->uv, &uv->due);
     GS_ASSERT(uv_async_init(&uv->uv, &uv->stop, on_stop) == 0);
-    uv->timer.data = uv->prepare.data = uv->check.data = uv->stop.data = uv;
-    uv_prepare_start(&uv->prepare, on_prepare);
-    uv_check_start(&uv->check, on_check);
+    uv->stop.data = uv;
+    gs_list_init(&uv->closed);
+    uv->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+    GS_ASSERT(epoll_ctl(uv->epoll_fd, EPOLL_CTL_ADD, uv_backend_fd(&uv->uv),
+                        &(struct epoll_event){ EPOLLIN }) == 0);
     return &uv->loop;
 }
 
@@ -139,6 +203,7 @@ gs_loop_free(struct gs_loop *l)
     if (!l)
         return;
     GS_ASSERT(uv_loop_close(&uv->uv) == 0);
+    (void)close(uv->epoll_fd);
     gs_loop_fini(l);
     gs_free(uv);
 }
@@ -146,10 +211,8 @@ gs_loop_free(struct gs_loop *l)
 void
 gs_loop_run(struct gs_loop *l)
 {
-    struct gs_loop_uv *uv = gs_loop_uv_of(l);
-
-    uv_run(&uv->uv, UV_RUN_DEFAULT);
-    settle(uv); /* output of the last close callbacks */
+    while (gs_loop_turn(l, true))
+        continue;
 }
 
 void

@@ -1,4 +1,4 @@
-/* loop_uv.h - a loop driven by libuv. For *_uv.c files only. */
+/* loop_uv.h - a loop with libuv inside. For *_uv.c files only. */
 #pragma once
 
 #include <uv.h>
@@ -8,13 +8,11 @@
 struct gs_loop_uv {
     struct gs_loop loop;
     uv_loop_t uv;
-    uv_timer_t timer;     /* drives the timer wheel */
-    uv_prepare_t prepare; /* settles the loop before the poll */
-    uv_check_t check;     /* runs timers and settles after the poll */
-    uv_idle_t due;        /* active while timers are due, so that the poll does not sleep */
     uv_async_t stop;
-    uint64_t timer_at_ms; /* when `timer` fires; 0: not armed */
-    uint64_t polled_ms;   /* time before the poll, if timers are due */
+    int epoll_fd;
+    uint32_t polls;        /* that wait for events */
+    struct gs_list closed; /* struct gs_poll, whose callback is due */
+    unsigned full_turns;   /* in a row, in which timers were put off */
     bool stopping;
 };
 
@@ -29,6 +27,24 @@ gs_loop_uv(struct gs_loop *l)
 {
     return &gs_loop_uv_of(l)->uv;
 }
+
+/* One turn. may_wait: until something happens. False: the loop has ended. */
+bool gs_loop_turn(struct gs_loop *l, bool may_wait);
+
+/* Polls a non-blocking socket as uv_poll_t does, with the same events and errors. For streams and
+ * listeners: uv_poll_t costs six more system calls for each connection. */
+struct gs_poll {
+    struct gs_list link;
+    void (*ready)(struct gs_poll *p, int status, int events); /* status < 0: it polls no more */
+    void (*closed)(struct gs_poll *p);
+    int fd;
+    uint8_t events; /* enum uv_poll_event */
+};
+
+/* False: the kernel has no room for it. Polling ends with events 0. */
+bool gs_poll_set(struct gs_loop *l, struct gs_poll *p, int events) GS_MUST_CHECK;
+/* Ends polling, and calls p->closed at the end of the turn. The caller closes the descriptor. */
+void gs_poll_close(struct gs_loop *l, struct gs_poll *p);
 
 /* stream_uv.c: a connected, non-blocking descriptor. -1: that failed; see errno. */
 int gs_connect_unix(const char *path);

@@ -1,4 +1,4 @@
-/* stream_uv.c - TCP and unix sockets. libuv only reports that a socket is ready; reads and writes
+/* stream_uv.c - TCP and unix sockets. The loop reports that a socket is ready; reads and writes
  * are direct system calls. There is one read per event, into the loop's scratch buffer.
  *
  *     reading   polled while the sink has room. If data arrives when there is none, polling stops,
@@ -32,9 +32,8 @@
 struct tcp {
     struct stream base;
     struct gs_defer failed; /* reports RESET from the loop */
-    uv_poll_t poll;
-    int fd;
-    uint8_t armed; /* libuv events being polled */
+    struct gs_poll poll;
+    uint8_t sends; /* up to 2: see before_send() */
     bool connecting;
     bool accepted;   /* accepted from a client: report its FIN even if there is unread input */
     bool fin_early;  /* that was reported */
@@ -55,31 +54,36 @@ tcp_of(struct stream *s)
     return GS_CONTAINER(s, struct tcp, base);
 }
 
-static void on_poll(uv_poll_t *p, int status, int events);
-
+/* Without room in the kernel, the stream fails as after a reset. */
 static void
 poll_set(struct tcp *t, int events)
 {
-    GS_ASSERT(t->fd >= 0);
-    if (t->armed == events)
+    GS_ASSERT(t->poll.fd >= 0);
+    if (gs_poll_set(t->base.loop, &t->poll, events))
         return;
-    t->armed = (uint8_t)events;
-    if (events)
-        uv_poll_start(&t->poll, events, on_poll);
-    else
-        uv_poll_stop(&t->poll);
+    t->broken = t->eof = true;
+    gs_loop_defer(t->base.loop, &t->failed);
+}
+
+/* Nagle's algorithm cannot delay the first write, so a connection with only one saves a system
+ * call. The option fails on unix sockets, which is fine. */
+static void
+before_send(struct tcp *t)
+{
+    if (t->sends < 2 && ++t->sends == 2)
+        setsockopt(t->poll.fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
 }
 
 static void
 poll_add(struct tcp *t, int events)
 {
-    poll_set(t, t->armed | events);
+    poll_set(t, t->poll.events | events);
 }
 
 static void
 poll_remove(struct tcp *t, int events)
 {
-    poll_set(t, t->armed & ~events);
+    poll_set(t, t->poll.events & ~events);
 }
 
 static void
@@ -114,8 +118,9 @@ finish_shutdown(struct tcp *t)
     if (!t->shut_asked || t->shut_done || t->base.queue.bytes > 0)
         return;
     t->shut_done = true;
-    shutdown(t->fd, SHUT_WR);
-    if (t->armed & UV_PRIORITIZED) /* with both directions closed, it would be reported forever */
+    shutdown(t->poll.fd, SHUT_WR);
+    if (t->poll.events &
+        UV_PRIORITIZED) /* with both directions closed, it would be reported forever */
         poll_remove(t, UV_PRIORITIZED);
 }
 
@@ -130,9 +135,10 @@ tcp_flush(struct stream *s)
         ssize_t n;
 
         m.msg_iovlen = (size_t)gs_blocks_iov(&s->queue, iov, WRITE_PIECES);
+        before_send(t);
         /* send() saves the kernel two copies from user space: 2 % of a small request. */
-        n = m.msg_iovlen == 1 ? send(t->fd, iov[0].iov_base, iov[0].iov_len, MSG_NOSIGNAL)
-                              : sendmsg(t->fd, &m, MSG_NOSIGNAL);
+        n = m.msg_iovlen == 1 ? send(t->poll.fd, iov[0].iov_base, iov[0].iov_len, MSG_NOSIGNAL)
+                              : sendmsg(t->poll.fd, &m, MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0 && errno != EAGAIN) {
@@ -171,8 +177,9 @@ write_now(struct tcp *t, const struct iovec *iov, int count, size_t total)
     for (int i = 0; i < count; i++)
         all[n + i] = iov[i];
     m.msg_iovlen = (size_t)(n + count);
+    before_send(t);
     do {
-        sent = sendmsg(t->fd, &m, MSG_NOSIGNAL);
+        sent = sendmsg(t->poll.fd, &m, MSG_NOSIGNAL);
     } while (sent < 0 && errno == EINTR);
     if (sent < 0 && errno != EAGAIN) {
         write_failed(t);
@@ -212,7 +219,7 @@ tcp_write(struct stream *s, const struct iovec *iov, int count)
         total += iov[i].iov_len;
     /* If the kernel buffer is full, everything waits for POLLOUT. Small writes wait for the end of
      * the event. Large ones are sent now, with the queue. */
-    if (!(t->armed & UV_WRITABLE) && !t->connecting && total > STREAM_JOIN_BYTES &&
+    if (!(t->poll.events & UV_WRITABLE) && !t->connecting && total > STREAM_JOIN_BYTES &&
         s->queue.bytes <= WRITE_PIECES * (BLOCK_BYTES / 2)) {
         gs_list_remove(&s->dirty);
         write_now(t, iov, count, total);
@@ -221,7 +228,7 @@ tcp_write(struct stream *s, const struct iovec *iov, int count)
     for (int i = 0; i < count; i++)
         gs_blocks_put(&s->queue, &s->loop->blocks, iov[i].iov_base, iov[i].iov_len);
     t->owes_drained = t->owes_drained || s->queue.bytes > STREAM_LOW_BYTES;
-    if (!(t->armed & UV_WRITABLE) && !t->connecting && !gs_list_linked(&s->dirty))
+    if (!(t->poll.events & UV_WRITABLE) && !t->connecting && !gs_list_linked(&s->dirty))
         gs_list_push_back(&s->loop->dirty, &s->dirty);
 }
 
@@ -241,16 +248,16 @@ tcp_resume(struct stream *s)
     struct tcp *t = tcp_of(s);
 
     if (!t->eof && !t->connecting)
-        poll_set(t, (t->armed & ~(UV_DISCONNECT | UV_PRIORITIZED)) | UV_READABLE);
+        poll_set(t, (t->poll.events & ~(UV_DISCONNECT | UV_PRIORITIZED)) | UV_READABLE);
 }
 
 static void
-on_poll_closed(uv_handle_t *h)
+on_poll_closed(struct gs_poll *p)
 {
-    struct tcp *t = h->data;
+    struct tcp *t = GS_CONTAINER(p, struct tcp, poll);
     struct stream *s = &t->base;
 
-    GS_ASSERT(t->fd < 0);
+    GS_ASSERT(t->poll.fd < 0);
     GS_ASSERT(!gs_list_linked(&s->dirty));
     gs_defer_cancel(&t->failed);
     gs_blocks_clear(&s->queue, &s->loop->blocks);
@@ -262,13 +269,12 @@ static int
 tcp_detach(struct stream *s)
 {
     struct tcp *t = tcp_of(s);
-    int fd = t->fd;
+    int fd = t->poll.fd;
 
     GS_ASSERT(s->closing);
     GS_ASSERT(fd >= 0);
-    uv_poll_stop(&t->poll);
-    uv_close((uv_handle_t *)&t->poll, on_poll_closed);
-    t->fd = -1;
+    gs_poll_close(s->loop, &t->poll);
+    t->poll.fd = -1;
     return fd;
 }
 
@@ -279,7 +285,7 @@ tcp_on_exit(struct stream *s, enum stream_end how)
     struct linger linger = { .l_onoff = how == STREAM_RESET, .l_linger = 0 };
 
     if (t->resets != linger.l_onoff)
-        setsockopt(t->fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+        setsockopt(t->poll.fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
     t->resets = linger.l_onoff;
 }
 
@@ -306,7 +312,7 @@ tcp_stale(struct stream *s)
 
     if (t->broken || t->eof)
         return true;
-    n = recv(t->fd, &c, 1, MSG_PEEK | MSG_DONTWAIT);
+    n = recv(t->poll.fd, &c, 1, MSG_PEEK | MSG_DONTWAIT);
     return n >= 0 || errno != EAGAIN;
 }
 
@@ -320,7 +326,7 @@ tcp_unread(const struct stream *s, uint64_t since)
     int unacknowledged = 0;
 
     GS_ASSERT(s->sent > since);
-    if (!t->fin || ioctl(t->fd, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged < 0)
+    if (!t->fin || ioctl(t->poll.fd, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged < 0)
         return false;
     return (uint64_t)unacknowledged >= s->sent - since;
 }
@@ -328,13 +334,13 @@ tcp_unread(const struct stream *s, uint64_t since)
 static bool
 tcp_left(const struct stream *s)
 {
-    return peer_has_closed(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
+    return peer_has_closed(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->poll.fd);
 }
 
 static bool
 tcp_here(const struct stream *s)
 {
-    return peer_is_here(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
+    return peer_is_here(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->poll.fd);
 }
 
 static struct gs_addr
@@ -344,7 +350,7 @@ tcp_peer(struct stream *s)
     socklen_t len = sizeof(sa);
     struct gs_addr a;
 
-    if (getpeername(tcp_of(s)->fd, (struct sockaddr *)&sa, &len) != 0 ||
+    if (getpeername(tcp_of(s)->poll.fd, (struct sockaddr *)&sa, &len) != 0 ||
         gs_addr_from_sockaddr(&a, (struct sockaddr *)&sa) != GS_E_OK)
         return (struct gs_addr){ 0 };
     return a;
@@ -365,19 +371,19 @@ keep_alive(int fd, int idle_s, int every_s, int probes)
 static void
 tcp_keep_alive(struct stream *s, const struct keep_alive *k)
 {
-    keep_alive(tcp_of(s)->fd, (int)k->idle_s, (int)k->interval_s, (int)k->probes);
+    keep_alive(tcp_of(s)->poll.fd, (int)k->idle_s, (int)k->interval_s, (int)k->probes);
 }
 
 static struct gs_owner
 tcp_owner(const struct stream *s)
 {
-    return peer_owner(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->fd);
+    return peer_owner(GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->poll.fd);
 }
 
 static void
 tcp_ack(struct stream *s)
 {
-    setsockopt(tcp_of(s)->fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 1 }, sizeof(int));
+    setsockopt(tcp_of(s)->poll.fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 1 }, sizeof(int));
 }
 
 static const struct stream_ops tcp_ops = {
@@ -406,7 +412,7 @@ on_connected(struct tcp *t)
     socklen_t len = sizeof(err);
 
     GS_ASSERT(t->connecting);
-    getsockopt(t->fd, SOL_SOCKET, SO_ERROR, &err, &len);
+    getsockopt(t->poll.fd, SOL_SOCKET, SO_ERROR, &err, &len);
     if (err != 0) {
         t->broken = true;
         poll_set(t, 0);
@@ -450,14 +456,14 @@ pause_reading(struct tcp *t)
 {
     int until = t->fin_early ? UV_PRIORITIZED : UV_DISCONNECT;
     char c;
-    ssize_t n = recv(t->fd, &c, 1, MSG_PEEK | MSG_DONTWAIT);
+    ssize_t n = recv(t->poll.fd, &c, 1, MSG_PEEK | MSG_DONTWAIT);
     /* A client that waits for room to write may never read, so it must get the reset now. */
     bool blocks_client = t->resets && t->owes_drained && (t->broken || t->errored);
 
     if (n > 0 && ((t->accepted && t->broken) || blocks_client))
         input_ended(t, STREAM_RESET);
     else if (n > 0 && t->accepted && !(t->fin_early && t->shut_done))
-        poll_set(t, (t->armed & ~UV_READABLE) | until);
+        poll_set(t, (t->poll.events & ~UV_READABLE) | until);
     else if (n > 0)
         poll_remove(t, UV_READABLE);
     else if (n == 0)
@@ -482,7 +488,7 @@ on_readable(struct tcp *t)
     if (room > LOOP_SCRATCH_BYTES)
         room = LOOP_SCRATCH_BYTES;
     do {
-        n = recv(t->fd, s->loop->scratch, room, 0);
+        n = recv(t->poll.fd, s->loop->scratch, room, 0);
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
         GS_ASSERT((size_t)n <= room);
@@ -517,12 +523,10 @@ on_writable(struct tcp *t)
 static void
 on_unpolled(struct tcp *t, int status, int events)
 {
-    if (status < 0)
-        t->armed = 0; /* libuv has stopped polling */
     if (status == 0 && (events & UV_DISCONNECT)) {
         GS_ASSERT(!t->fin_early);
         t->fin_early = true;
-        poll_set(t, (t->armed & ~UV_DISCONNECT) | (t->shut_done ? 0 : UV_PRIORITIZED));
+        poll_set(t, (t->poll.events & ~UV_DISCONNECT) | (t->shut_done ? 0 : UV_PRIORITIZED));
         t->base.sink_ops->ended(t->base.sink, STREAM_FIN);
         return;
     }
@@ -539,20 +543,17 @@ handle_events(struct tcp *t, int status, int events)
     if (t->base.closing)
         return;
     if (t->connecting) {
-        if (status < 0)
-            t->armed = 0; /* libuv has stopped polling */
         on_connected(t);
         return;
     }
-    if ((t->accepted || t->eof) && !(t->armed & UV_READABLE) &&
+    if ((t->accepted || t->eof) && !(t->poll.events & UV_READABLE) &&
         (status < 0 || (events & (UV_DISCONNECT | UV_PRIORITIZED)))) {
         on_unpolled(t, status, events);
         return;
     }
     if (status < 0) {
-        /* POLLERR: libuv has stopped polling. Data that arrived before the error is read first, so
+        /* POLLERR: polling has stopped. Data that arrived before the error is read first, so
          * continue polling until a read returns the error. */
-        t->armed = 0;
         t->errored = true;
         poll_set(t, UV_READABLE);
         events = UV_READABLE;
@@ -564,9 +565,9 @@ handle_events(struct tcp *t, int status, int events)
 }
 
 static void
-on_poll(uv_poll_t *p, int status, int events)
+on_poll(struct gs_poll *p, int status, int events)
 {
-    struct tcp *t = p->data;
+    struct tcp *t = GS_CONTAINER(p, struct tcp, poll);
     struct gs_loop *l = t->base.loop; /* t may be freed by its events */
 
     gs_loop_clock(l);
@@ -586,12 +587,7 @@ tcp_new(struct gs_loop *loop, int fd, const struct stream_sink_ops *ops, void *s
     gs_blocks_init(&t->base.queue);
     gs_list_init(&t->base.dirty);
     gs_defer_init(&t->failed, report_failed);
-    t->fd = fd;
-    if (uv_poll_init(gs_loop_uv(loop), &t->poll, fd) != 0) {
-        gs_free(t);
-        return NULL;
-    }
-    t->poll.data = t;
+    t->poll = (struct gs_poll){ .ready = on_poll, .closed = on_poll_closed, .fd = fd };
     return t;
 }
 
@@ -599,32 +595,10 @@ struct stream *
 stream_tcp_accept(struct gs_loop *loop, int fd, const struct stream_sink_ops *ops, void *sink)
 {
     struct tcp *t = tcp_new(loop, fd, ops, sink);
-    int one = 1;
 
-    if (!t) {
-        close(fd);
-        return NULL;
-    }
-    /* Fails on unix sockets, which is fine. */
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
     t->accepted = true;
     poll_set(t, UV_READABLE);
     return &t->base;
-}
-
-static struct tcp *
-tcp_open(struct gs_loop *loop, int fd, const struct stream_sink_ops *ops, void *sink)
-{
-    int one = 1;
-    struct tcp *t;
-
-    if (fd < 0)
-        return NULL;
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    t = tcp_new(loop, fd, ops, sink);
-    if (!t)
-        close(fd);
-    return t;
 }
 
 /* Report the result from the loop, even if the connect fails at once. */
@@ -670,12 +644,12 @@ stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
     socklen_t len = gs_addr_to_sockaddr(to, &sa);
     int fd = path->netns != 0 ? socket_in_pod(path, to->family)
                               : socket(sa.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    struct tcp *t = tcp_open(loop, fd, ops, sink);
+    struct tcp *t = fd >= 0 ? tcp_new(loop, fd, ops, sink) : NULL;
 
     if (!t)
         return NULL;
     t->connecting = !gs_blocked(to) &&
-                    (connect(t->fd, (struct sockaddr *)&sa, len) == 0 || errno == EINPROGRESS);
+                    (connect(t->poll.fd, (struct sockaddr *)&sa, len) == 0 || errno == EINPROGRESS);
     if (t->connecting)
         poll_set(t, UV_WRITABLE);
     else
@@ -711,7 +685,7 @@ stream_unix_connect(struct gs_loop *loop, const char *path, const struct stream_
 void
 stream_tcp_watch_peer(struct stream *s)
 {
-    int fd = tcp_of(s)->fd;
+    int fd = tcp_of(s)->poll.fd;
     unsigned unacknowledged_ms = STREAM_DEAD_MS;
 
     keep_alive(fd, STREAM_DEAD_MS / 2000, STREAM_DEAD_MS / 8000, 4);
