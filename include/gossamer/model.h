@@ -412,7 +412,8 @@ gs_err model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
 
 /* Frame kind of mesh.state: hashes of the names of services that are gone, the oldest first. */
 #define MODEL_FRAME_FORMER 17
-void model_former_frame(const struct model *m, struct gs_buf *out); /* replaces its content */
+/* Replaces the content of out. *at starts at 0. False: there is no more. */
+bool model_next_former_frame(const struct model *m, size_t *at, struct gs_buf *out);
 void model_restore_former(struct model *m, struct gs_slice bytes);
 
 void model_check(const struct model *m); /* checks all invariants; aborts */

@@ -650,14 +650,27 @@ struct vhost_blob *vhost_blob_new(struct stat_names *names);
 void vhost_blob_seal(struct vhost_blob *b);
 void vhost_blob_free(struct vhost_blob *b);
 
+/* Hosts with the same first label are in the same shard, so all names of a service are. Wildcards
+ * and addresses are in NAMES_SHARD_OTHER. */
+#define NAMES_SHARDS 256
+#define NAMES_SHARD_OTHER 0
+struct names_shards {
+    bool has[NAMES_SHARDS];
+};
+uint8_t names_shard(struct gs_slice host); /* ignores case */
+
 struct names *names_new(void);
+/* A table that is empty in these shards, and shares the others with `from`. Only the empty ones
+ * may be added to. Control thread. */
+struct names *names_renew(const struct names *from, const struct names_shards *empty);
 /* Add a host and the ids that it leads to; NO_ID: none. "*.b.c" stands for all longer names.
  * "HOST/NS" is only for callers of that namespace. GS_E_EXISTS if the (host, port) leads to
  * others. */
 gs_err names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service,
                  uint32_t vhost);
-/* hashes: names_hash() of the hosts of all services, sorted; copied. See snapshot_has_served(). */
-void names_set_served(struct names *n, const uint64_t *hashes, size_t count);
+void names_add_served(struct names *n, struct gs_slice host); /* see snapshot_has_served() */
+/* Adds the hosts that `before` has served, and `n` does not, to `former`. */
+void names_retire(const struct names *before, const struct names *n, struct former_names *former);
 uint64_t names_hash(struct gs_slice host); /* ignores case; the same in all versions, and never 0 */
 /* The names without a dot are those of this namespace; callers of others try their own first. Not
  * needed if all hosts are in it. */

@@ -1,6 +1,7 @@
 /* names.c - maps host and port to the ids of a service and a virtual host. The table is immutable
  * once it is published. It changes only when services or hosts with rules appear or disappear, so
- * snapshots share it. The same holds for the table that maps virtual addresses to hosts. */
+ * snapshots share it, and successive tables share the shards that did not change. Snapshots also
+ * share the table that maps virtual addresses to hosts. */
 #include <endian.h>
 
 #include <gossamer/addresses.h>
@@ -10,14 +11,20 @@
 #include <gossamer/base/vec.h>
 #include <gossamer/snapshot.h>
 
+struct shard {
+    struct gs_map ids;       /* host in lower case and 2 bytes of the port -> see pack_ids() */
+    GS_VEC(uint64_t) served; /* names_hash(), sorted */
+    struct gs_arena arena;   /* owns the keys */
+    uint32_t refs;
+    bool scoped;
+};
+
 struct names {
-    struct gs_map ids;      /* host in lower case and 2 bytes of the port -> see pack_ids() */
-    struct gs_arena arena;  /* owns the keys */
-    struct gs_slice ns;     /* see names_set_namespace(); may be empty */
-    const uint64_t *served; /* see names_set_served() */
-    size_t served_count;
-    bool wildcards; /* there are some */
-    bool scoped;    /* some hosts are for one namespace */
+    struct shard *shards[NAMES_SHARDS]; /* NULL: empty */
+    struct gs_slice ns;                 /* see names_set_namespace(); may be empty */
+    bool wildcards;                     /* there may be some */
+    bool scoped;                        /* some hosts are for one namespace */
+    char ns_bytes[HOST_BYTES_MAX];
 };
 
 _Static_assert(sizeof(uintptr_t) == 8, "two ids fit into a pointer");
@@ -39,27 +46,68 @@ make_key(char *out, struct gs_slice host, uint16_t port)
     return gs_slice(out, host.len + sizeof(port));
 }
 
+uint8_t
+names_shard(struct gs_slice host)
+{
+    uint32_t hash = 0;
+
+    if (host.len == 0 || (host.ptr[0] | 32) < 'a' || (host.ptr[0] | 32) > 'z')
+        return NAMES_SHARD_OTHER;
+    for (size_t i = 0; i < host.len && host.ptr[i] != '.' && host.ptr[i] != '/'; i++)
+        hash = hash * 31 + (uint8_t)(host.ptr[i] | 32);
+    return (uint8_t)(hash * UINT32_C(2654435761) >> 24);
+}
+
 struct names *
 names_new(void)
 {
-    struct names *n = gs_zalloc(sizeof(*n));
+    return gs_zalloc(sizeof(struct names));
+}
 
-    gs_map_init(&n->ids, gs_rng_seed_from_system());
-    gs_arena_init(&n->arena, NULL, 0, 4096);
+struct names *
+names_renew(const struct names *from, const struct names_shards *empty)
+{
+    struct names *n = names_new();
+
+    for (size_t i = 0; i < NAMES_SHARDS; i++) {
+        if (empty->has[i] || !from->shards[i])
+            continue;
+        n->shards[i] = from->shards[i];
+        n->shards[i]->refs++;
+        n->scoped = n->scoped || n->shards[i]->scoped;
+    }
+    n->wildcards = from->wildcards && !empty->has[NAMES_SHARD_OTHER];
     return n;
+}
+
+static struct shard *
+own_shard(struct names *n, struct gs_slice host)
+{
+    struct shard **s = &n->shards[names_shard(host)];
+
+    if (!*s) {
+        *s = gs_zalloc(sizeof(**s));
+        (*s)->refs = 1;
+        gs_map_init(&(*s)->ids, gs_rng_seed_from_system());
+        gs_arena_init(&(*s)->arena, NULL, 0, 512);
+    }
+    GS_ASSERT((*s)->refs == 1);
+    return *s;
 }
 
 gs_err
 names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service, uint32_t vhost)
 {
-    struct gs_slice key = make_key(gs_arena_bytes(&n->arena, host.len + sizeof(port)), host, port);
-    uintptr_t ids = (uintptr_t)gs_map_find(&n->ids, key);
+    struct shard *s = own_shard(n, host);
+    struct gs_slice key = make_key(gs_arena_bytes(&s->arena, host.len + sizeof(port)), host, port);
+    uintptr_t ids = (uintptr_t)gs_map_find(&s->ids, key);
 
     GS_ASSERT(host.len > 0);
     if (ids != 0)
         return ids == pack_ids(service, vhost) ? GS_E_OK : GS_E_EXISTS;
-    (void)gs_map_put(&n->ids, key, (void *)pack_ids(service, vhost));
-    n->scoped = n->scoped || gs_slice_find(host, '/') >= 0;
+    (void)gs_map_put(&s->ids, key, (void *)pack_ids(service, vhost));
+    s->scoped = s->scoped || gs_slice_find(host, '/') >= 0;
+    n->scoped = n->scoped || s->scoped;
     n->wildcards = n->wildcards || host.ptr[0] == '*';
     return GS_E_OK;
 }
@@ -67,18 +115,31 @@ names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service
 void
 names_set_namespace(struct names *n, struct gs_slice ns)
 {
-    if (n->ns.len == 0)
-        n->ns = gs_arena_copy(&n->arena, ns);
+    GS_ASSERT(ns.len <= sizeof(n->ns_bytes));
+    if (n->ns.len == 0 && ns.len > 0)
+        n->ns = gs_slice(memcpy(n->ns_bytes, ns.ptr, ns.len), ns.len);
 }
 
 void
 names_free(struct names *n)
 {
-    if (!n)
-        return;
-    gs_map_fini(&n->ids);
-    gs_arena_fini(&n->arena);
+    for (size_t i = 0; n && i < NAMES_SHARDS; i++) {
+        struct shard *s = n->shards[i];
+
+        if (!s || --s->refs > 0)
+            continue;
+        gs_map_fini(&s->ids);
+        gs_free(s->served.items);
+        gs_arena_fini(&s->arena);
+        gs_free(s);
+    }
     gs_free(n);
+}
+
+static uintptr_t
+find_key(const struct shard *s, struct gs_slice key)
+{
+    return s ? (uintptr_t)gs_map_find(&s->ids, key) : 0;
 }
 
 /* The longest wildcard that includes the host: for a.b.c first "*.b.c", then "*.c". *key has the
@@ -96,7 +157,7 @@ find_wildcard(const struct names *n, struct gs_slice key)
         if (key.ptr[i] != '.')
             continue;
         ((char *)(uintptr_t)rest.ptr)[0] = '*';
-        ids = (uintptr_t)gs_map_find(&n->ids, rest);
+        ids = find_key(n->shards[NAMES_SHARD_OTHER], rest);
     }
     return ids;
 }
@@ -117,6 +178,7 @@ find_ids(const struct names *n, struct gs_slice host, uint16_t port, struct gs_s
 {
     char bytes[HOST_BYTES_MAX + sizeof(port)], scoped_bytes[2 * sizeof(bytes)];
     struct gs_slice key = make_key(bytes, host, port), scoped = GS_SLICE_NONE;
+    const struct shard *shard = n->shards[names_shard(host)];
     uintptr_t ids = 0;
 
     if (n->scoped && ns.len <= HOST_BYTES_MAX) {
@@ -124,10 +186,10 @@ find_ids(const struct names *n, struct gs_slice host, uint16_t port, struct gs_s
         scoped_bytes[host.len] = '/';
         scoped = gs_slice(scoped_bytes,
                           host.len + 1 + make_key(scoped_bytes + host.len + 1, ns, port).len);
-        ids = (uintptr_t)gs_map_find(&n->ids, scoped);
+        ids = find_key(shard, scoped);
     }
     if (ids == 0)
-        ids = (uintptr_t)gs_map_find(&n->ids, key);
+        ids = find_key(shard, key);
     if (ids == 0 && scoped.len > 0)
         ids = find_wildcard(n, scoped);
     return ids != 0 ? ids : find_wildcard(n, key);
@@ -206,13 +268,35 @@ names_hash(struct gs_slice host)
     return gs_hash(make_key(key, host, 0).ptr, host.len, 0) | 1;
 }
 
-void
-names_set_served(struct names *n, const uint64_t *hashes, size_t count)
+static bool
+shard_has_served(const struct shard *s, uint64_t hash)
 {
-    if (count > 0)
-        n->served = memcpy(gs_arena_alloc(&n->arena, count * sizeof(*hashes)), hashes,
-                           count * sizeof(*hashes));
-    n->served_count = count;
+    size_t at = s ? GS_VEC_LOWER_BOUND(&s->served, item, *item < hash) : 0;
+
+    return s && at < s->served.count && s->served.items[at] == hash;
+}
+
+void
+names_add_served(struct names *n, struct gs_slice host)
+{
+    struct shard *s = own_shard(n, host);
+    uint64_t hash = names_hash(host);
+    size_t at = GS_VEC_LOWER_BOUND(&s->served, item, *item < hash);
+
+    *GS_VEC_INSERT(&s->served, at) = hash;
+}
+
+void
+names_retire(const struct names *before, const struct names *n, struct former_names *former)
+{
+    for (size_t i = 0; i < NAMES_SHARDS; i++) {
+        const struct shard *old = before->shards[i];
+
+        for (size_t k = 0; old && old != n->shards[i] && k < old->served.count; k++) {
+            if (!shard_has_served(n->shards[i], old->served.items[k]))
+                former_names_put(former, old->served.items[k]);
+        }
+    }
 }
 
 bool
@@ -237,14 +321,10 @@ former_names_put(struct former_names *f, uint64_t hash)
 static bool
 has_served(const struct snapshot *s, struct gs_slice host)
 {
-    const struct {
-        const uint64_t *items;
-        size_t count;
-    } all = { s->names->served, s->names->served_count };
     uint64_t hash = names_hash(host);
-    size_t at = GS_VEC_LOWER_BOUND(&all, item, *item < hash);
 
-    return (at < all.count && all.items[at] == hash) || former_names_has(s->former, hash);
+    return shard_has_served(s->names->shards[names_shard(host)], hash) ||
+           former_names_has(s->former, hash);
 }
 
 bool

@@ -7,16 +7,21 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/base/vec.h>
 
 #define STATE_FORMAT 1
 #define STATE_PATH_MAX 4096
+#define APPEND_MIN_BYTES 16384 /* a smaller file is replaced */
+#define CHANGES_MAX 256        /* each costs a copy of the list when the file is read */
 
 enum { /* bytes */
        MAGIC_LEN = 8,
        HEADER_LEN = MAGIC_LEN + 4 + 4 + 4,
        FRAME_LEN = 4 + 4 + 2, /* frame header */
        END_LEN = 4,           /* number of frames before it */
+       CHANGE_LEN = 4 + 4,    /* header of a change */
+       KEEP_LEN = 4 + 4,
        NODE_LEN = 3 * 8,
 };
 
@@ -165,6 +170,68 @@ add_frame(struct state_file *f, size_t *cap, const struct state_frame *frame, st
 }
 
 static gs_err
+keep_frames(struct state_file *f, size_t *cap, const struct state_file *before,
+            struct gs_slice range, struct gs_why *why)
+{
+    uint64_t first = range.len == KEEP_LEN ? get_le(range.ptr, 4) : UINT32_MAX;
+    uint64_t count = range.len == KEEP_LEN ? get_le(range.ptr + 4, 4) : 1;
+    gs_err e = GS_E_OK;
+
+    if (first + count > before->count)
+        return gs_refuse(why, GS_E_CORRUPT, "a change refers to missing frames");
+    for (uint64_t i = first; i < first + count && e == GS_E_OK; i++)
+        e = add_frame(f, cap, &before->frames[i], why);
+    return e;
+}
+
+/* Leaves f as it is if the change is damaged. */
+static gs_err
+apply_change(struct gs_slice bytes, size_t at, struct state_file *f, struct gs_why *why)
+{
+    struct state_file next = { 0 };
+    struct state_frame frame;
+    gs_err e = GS_E_OK;
+    size_t cap = 0;
+
+    while (e == GS_E_OK && at < bytes.len && (e = read_frame(bytes, &at, &frame, why)) == GS_E_OK) {
+        e = frame.kind == STATE_FRAME_KEEP ? keep_frames(&next, &cap, f, frame.bytes, why)
+                                           : add_frame(&next, &cap, &frame, why);
+    }
+    state_file_fini(e == GS_E_OK ? f : &next);
+    if (e == GS_E_OK)
+        *f = next;
+    return e;
+}
+
+static bool
+is_zero(struct gs_slice bytes)
+{
+    return bytes.len == 0 ||
+           (bytes.ptr[0] == 0 && memcmp(bytes.ptr, bytes.ptr + 1, bytes.len - 1) == 0);
+}
+
+/* After a power failure, the end of the file may be missing, or be zeros. */
+static gs_err
+read_changes(struct gs_slice bytes, size_t at, struct state_file *f, struct gs_why *why)
+{
+    for (unsigned count = 0; bytes.len - at >= CHANGE_LEN; count++) {
+        const char *header = bytes.ptr + at;
+        uint64_t end = at + CHANGE_LEN + get_le(header, 4);
+
+        if (get_le(header + 4, 4) != gs_crc32c(0, header, 4) || count == CHANGES_MAX)
+            return is_zero(gs_slice_from(bytes, at + CHANGE_LEN / 2))
+                       ? GS_E_OK
+                       : gs_refuse(why, GS_E_CORRUPT, "unexpected data at byte %zu", at);
+        if (end > bytes.len)
+            return GS_E_OK;
+        if (apply_change(gs_slice_head(bytes, end), at + CHANGE_LEN, f, why) != GS_E_OK)
+            return end == bytes.len ? GS_E_OK : GS_E_CORRUPT;
+        at = end;
+    }
+    return GS_E_OK;
+}
+
+static gs_err
 read_frames(struct gs_slice bytes, struct state_file *f, struct gs_why *why)
 {
     size_t at = HEADER_LEN;
@@ -179,9 +246,9 @@ read_frames(struct gs_slice bytes, struct state_file *f, struct gs_why *why)
         if (frame.kind == STATE_FRAME_END) {
             if (frame.bytes.len != END_LEN || get_le(frame.bytes.ptr, END_LEN) != f->count)
                 return gs_refuse(why, GS_E_CORRUPT, "missing frames");
-            return at == bytes.len
-                       ? GS_E_OK
-                       : gs_refuse(why, GS_E_CORRUPT, "unexpected data at byte %zu", at);
+            if (at < APPEND_MIN_BYTES && at < bytes.len)
+                return gs_refuse(why, GS_E_CORRUPT, "unexpected data at byte %zu", at);
+            return read_changes(bytes, at, f, why);
         }
         e = add_frame(f, &cap, &frame, why);
         if (e != GS_E_OK)
@@ -438,4 +505,130 @@ state_read_node(const struct state_file *f, struct state_node *out, struct gs_wh
         return gs_refuse(why, GS_E_CORRUPT, "invalid boot number or clock");
     }
     return gs_refuse(why, GS_E_CORRUPT, "no data about this node");
+}
+
+/* ---- saving only what has changed ---- */
+
+#define SEARCH_AHEAD 64 /* frames; lists keep their order, so a frame is rarely further away */
+
+static void
+put_range(struct state_writer *w, size_t first, size_t count)
+{
+    char range[KEEP_LEN];
+
+    put_le(range, first, 4);
+    put_le(range + 4, count, 4);
+    if (count > 0)
+        put_frame(w, STATE_FRAME_KEEP, gs_slice(range, sizeof(range)));
+}
+
+/* The position of a frame in the previous list, from `next` on. s->count: it is new. The whole
+ * rest is searched for each of the first frames that miss, and then ever more rarely. */
+static size_t
+find_saved(const struct state_saver *s, uint64_t hash, size_t next, size_t *misses)
+{
+    bool looks_far = (*misses & (*misses - 1)) == 0;
+    size_t end = looks_far || next + SEARCH_AHEAD > s->count ? s->count : next + SEARCH_AHEAD;
+
+    for (; next < end; next++) {
+        if (s->hashes[next] == hash) {
+            *misses = 0;
+            return next;
+        }
+    }
+    ++*misses;
+    return s->count;
+}
+
+static void
+put_change(struct state_writer *w, const struct state_saver *s, const struct state_list *list,
+           const uint64_t *hashes)
+{
+    size_t first = 0, next = 0, misses = 0; /* the range that is kept, in the previous list */
+
+    gs_buf_init(&w->out, STATE_BYTES_MAX);
+    (void)gs_buf_put(&w->out, (char[CHANGE_LEN]){ 0 }, CHANGE_LEN);
+    for (size_t i = 0; i < list->count; i++) {
+        size_t at = find_saved(s, hashes[i], next, &misses);
+
+        if (at != next || at == s->count) {
+            put_range(w, first, next - first);
+            first = next = at < s->count ? at : next;
+        }
+        if (at < s->count)
+            next++;
+        else
+            put_frame(w, list->frames[i].kind, list->frames[i].bytes);
+    }
+    put_range(w, first, next - first);
+    put_le(w->out.ptr, w->out.len - CHANGE_LEN, 4);
+    put_le(w->out.ptr + 4, gs_crc32c(0, w->out.ptr, 4), 4);
+}
+
+/* False: the file must be replaced. */
+static bool
+append_change(struct state_saver *s, const char *path, const struct state_list *list,
+              const uint64_t *hashes)
+{
+    struct state_writer w = { .frames = 0 };
+    size_t bytes;
+    bool good;
+
+    if (list->is_whole || s->base_bytes < APPEND_MIN_BYTES || s->changes == CHANGES_MAX ||
+        list->count > STATE_FRAMES_MAX || gs_file_bytes(path) != s->file_bytes)
+        return false;
+    put_change(&w, s, list, hashes);
+    bytes = s->file_bytes + w.out.len;
+    good = !w.out.failed && bytes <= 2 * s->base_bytes && bytes <= STATE_BYTES_MAX &&
+           gs_file_extend(path, gs_buf_slice(&w.out)) == GS_E_OK;
+    s->file_bytes = bytes;
+    s->changes++;
+    state_writer_fini(&w);
+    return good;
+}
+
+static gs_err
+replace_file(struct state_saver *s, const char *path, const struct state_list *list,
+             struct gs_why *why)
+{
+    struct state_writer w;
+    struct gs_slice bytes;
+    gs_err e;
+
+    state_writer_init(&w, list->type);
+    for (size_t i = 0; i < list->count; i++)
+        state_put(&w, list->frames[i].kind, list->frames[i].bytes);
+    e = state_end(&w, &bytes) == GS_E_OK
+            ? gs_file_write(path, bytes, why)
+            : gs_refuse(why, GS_E_LIMIT, "%s would be too large", path);
+    s->base_bytes = s->file_bytes = e == GS_E_OK ? w.out.len : 0;
+    s->changes = 0;
+    state_writer_fini(&w);
+    return e;
+}
+
+gs_err
+state_save_list(struct state_saver *s, const char *dir, const char *name,
+                const struct state_list *list, struct gs_why *why)
+{
+    char path[STATE_PATH_MAX];
+    uint64_t *hashes;
+    gs_err e = join(path, dir, name, why);
+
+    if (e != GS_E_OK)
+        return e;
+    if (!s->hashes)
+        s->seed = gs_rng_seed_from_system();
+    hashes = gs_calloc(list->count + 1, sizeof(*hashes));
+    for (size_t i = 0; i < list->count; i++) {
+        const struct state_frame *f = &list->frames[i];
+
+        hashes[i] = gs_hash(f->bytes.ptr, f->bytes.len, s->seed + f->kind);
+    }
+    if (!append_change(s, path, list, hashes))
+        e = replace_file(s, path, list, why);
+    gs_free(s->hashes);
+    s->hashes = hashes;
+    s->count = list->count;
+    return e;
 }

@@ -6,7 +6,11 @@
  *     "GSMRSTAT" format:u32 type:u32 crc:u32 | len:u32 crc:u32 kind:u16 bytes | ... | end frame
  *
  * Little endian. crc is CRC-32C over len, kind and bytes of a frame, and over the preceding bytes
- * of the header. */
+ * of the header.
+ *
+ * Changes may follow the end frame. Each is len:u32 crc:u32 and frames, and describes a whole new
+ * list: a STATE_FRAME_KEEP stands for a range of the previous list. crc covers len. The last change
+ * is ignored if it is incomplete or damaged, because a power failure may have interrupted it. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -25,7 +29,8 @@ enum {
     STATE_FRAME_NODE = 32,
     STATE_FRAME_KEYS = 33,
     STATE_FRAME_ADDRESS = 40,
-    STATE_FRAME_OBJECT = 64, /* plus an enum kube_kind */
+    STATE_FRAME_OBJECT = 64,   /* plus an enum kube_kind */
+    STATE_FRAME_KEEP = 0xfffe, /* first:u32 count:u32 */
     STATE_FRAME_END = 0xffff
 };
 
@@ -82,6 +87,28 @@ gs_err state_save(const char *dir, const char *name, struct gs_slice bytes, stru
 /* Allocates disk space for the next state_save() of that file. GS_E_IO. */
 gs_err state_reserve(const char *dir, const char *name, size_t bytes, struct gs_why *why)
     GS_MUST_CHECK;
+
+/* ---- saving only what has changed ---- */
+
+struct state_saver {  /* what a file has; zeroed: unknown */
+    uint64_t *hashes; /* of its frames; gs_free() it */
+    size_t count;
+    uint64_t seed;
+    size_t base_bytes, file_bytes;
+    unsigned changes;
+};
+
+struct state_list {
+    enum state_type type;
+    const struct state_frame *frames;
+    size_t count;
+    bool is_whole; /* append nothing, so that version 0.2.0 can read the file */
+};
+
+/* Makes the list the content of DIR/NAME, and syncs it. It appends the difference if the file is
+ * large, and otherwise replaces the file as state_save() does. GS_E_IO, GS_E_LIMIT. */
+gs_err state_save_list(struct state_saver *s, const char *dir, const char *name,
+                       const struct state_list *list, struct gs_why *why) GS_MUST_CHECK;
 
 /* ---- node.state ---- */
 

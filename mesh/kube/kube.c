@@ -36,12 +36,15 @@ static void
 run_save(struct gs_work *w)
 {
     struct view_save *s = GS_CONTAINER(w, struct view_save, work);
+    struct state_file f = { NULL };
     struct gs_slice bytes;
 
     if (state_end(&s->writer, &bytes) != GS_E_OK)
         (void)gs_refuse(&s->why, GS_E_LIMIT, "the view is too large");
-    else
-        (void)!state_save(s->kube->node->config->state_dir, VIEW_FILE, bytes, &s->why);
+    else if (state_parse(bytes, STATE_CLUSTER, &f, &s->why) == GS_E_OK)
+        (void)!state_save_list(&s->kube->saver, s->kube->node->config->state_dir, VIEW_FILE,
+                               &(struct state_list){ STATE_CLUSTER, f.frames, f.count }, &s->why);
+    state_file_fini(&f);
 }
 
 static void
@@ -437,6 +440,7 @@ kube_free(struct kube *k)
     for (size_t i = 0; i < k->deleted_nodes.count; i++)
         gs_free(k->deleted_nodes.items[i]);
     gs_free(k->deleted_nodes.items);
+    gs_free(k->saver.hashes);
     kube_policies_fini(k);
     view_fini(&k->view);
     kube_client_fini(&k->client);

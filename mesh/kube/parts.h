@@ -3,6 +3,7 @@
 
 #include <gossamer/crypto.h>
 
+#include "mesh/host/state.h"
 #include "mesh/kube/kube.h"
 #include "mesh/kube/view.h"
 #include "mesh/kube/watch.h"
@@ -54,6 +55,7 @@ struct kube {
     uint64_t pods_due_ms;     /* when a pod leaves the mesh; 0: none does */
     uint64_t save_ms;         /* when to save the view; 0: it has not changed */
     struct view_save *saving; /* NULL: no write is in progress */
+    struct state_saver saver; /* for the current save */
     struct gs_why save_error;
     GS_VEC(struct kube_policy *) policies; /* sorted by key */
     GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */

@@ -7,6 +7,7 @@
 #include <gossamer/base/fsm.h>
 #include <gossamer/gossip_loop.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/vec.h>
 #include <gossamer/base/work.h>
 
 #include "mesh/config/config.h"
@@ -50,7 +51,10 @@ struct persist {
     struct state_node now;
     uint64_t saved_boot;
     bool write_node; /* node.state as well */
-    struct state_writer writer;
+    GS_VEC(struct state_frame) frames;
+    struct gs_arena arena; /* of the model's frames */
+    bool is_last;
+    struct state_saver saver;
     struct gs_why why;
     gs_err result;
 };
@@ -60,26 +64,19 @@ struct persist {
 static gs_err
 write_mesh(struct persist *p)
 {
-    struct gossip_frame frame;
-    struct gs_slice bytes;
-    gs_err e;
+    const struct state_list list = { STATE_MESH, p->frames.items, p->frames.count, p->is_last };
 
-    for (size_t at = 0; gossip_frozen_next(p->frozen, &at, &frame);)
-        state_put(&p->writer, frame.kind, frame.bytes);
-    e = state_end(&p->writer, &bytes);
-    if (e != GS_E_OK)
-        return gs_refuse(&p->why, e, "mesh.state would be too large");
-    return state_save(p->o.node->config->state_dir, "mesh.state", bytes, &p->why);
+    return state_save_list(&p->saver, p->o.node->config->state_dir, "mesh.state", &list, &p->why);
 }
 
+/* For the whole file, which is written if a change cannot be appended. */
 static gs_err
 reserve_mesh(struct persist *p)
 {
-    size_t bytes = p->writer.out.len + p->reserving->growth_bytes + SPARE_BYTES;
-    struct gossip_frame frame;
+    size_t bytes = p->reserving->growth_bytes + SPARE_BYTES;
 
-    for (size_t at = 0; gossip_frozen_next(p->frozen, &at, &frame);)
-        bytes += FRAME_HEAD_BYTES + frame.bytes.len;
+    for (size_t i = 0; i < p->frames.count; i++)
+        bytes += FRAME_HEAD_BYTES + p->frames.items[i].bytes.len;
     return state_reserve(p->o.node->config->state_dir, "mesh.state", bytes, &p->why);
 }
 
@@ -87,11 +84,16 @@ static void
 run(struct gs_work *w)
 {
     struct persist *p = GS_CONTAINER(w, struct persist, work);
+    struct gossip_frame frame;
 
+    for (size_t at = 0; gossip_frozen_next(p->frozen, &at, &frame);)
+        *GS_VEC_PUSH(&p->frames) = (struct state_frame){ frame.kind, frame.bytes };
     p->result = p->reserving ? reserve_mesh(p) : write_mesh(p);
     gossip_frozen_free(p->frozen);
     p->frozen = NULL;
-    state_writer_fini(&p->writer);
+    gs_arena_fini(&p->arena);
+    gs_free(p->frames.items);
+    memset(&p->frames, 0, sizeof(p->frames));
     if (p->result == GS_E_OK && p->write_node)
         p->result = node_dir_save(p->o.node->config->state_dir, &p->now, &p->why);
 }
@@ -172,6 +174,13 @@ on_done(struct gs_work *w)
         next(p);
 }
 
+static void
+copy_frame(struct persist *p, uint16_t kind, const struct gs_buf *bytes)
+{
+    *GS_VEC_PUSH(&p->frames) =
+        (struct state_frame){ kind, gs_arena_copy(&p->arena, gs_buf_slice(bytes)) };
+}
+
 /* The model is at least as new as the frozen records, because it has got all their events. */
 static void
 on_frozen(struct gossip_call *c)
@@ -179,16 +188,16 @@ on_frozen(struct gossip_call *c)
     struct persist *p = GS_CONTAINER(c, struct persist, freeze);
     struct gs_buf buf;
 
-    state_writer_init(&p->writer, STATE_MESH);
+    gs_arena_init(&p->arena, NULL, 0, 4096);
     gs_buf_init(&buf, OBJECT_BYTES_MAX * 2);
     for (size_t at = 0; model_next_frame(p->o.node->model, &at, &buf);)
-        state_put(&p->writer, MODEL_FRAME_ACTIVE, gs_buf_slice(&buf));
-    model_former_frame(p->o.node->model, &buf);
-    if (buf.len > 0)
-        state_put(&p->writer, MODEL_FRAME_FORMER, gs_buf_slice(&buf));
+        copy_frame(p, MODEL_FRAME_ACTIVE, &buf);
+    for (size_t at = 0; model_next_former_frame(p->o.node->model, &at, &buf);)
+        copy_frame(p, MODEL_FRAME_FORMER, &buf);
     gs_buf_fini(&buf);
     for (size_t i = 0; i < p->o.kept_count; i++)
-        state_put(&p->writer, p->o.kept[i].kind, p->o.kept[i].bytes);
+        *GS_VEC_PUSH(&p->frames) = p->o.kept[i];
+    p->is_last = p->drained != NULL;
     p->write_node = !p->reserving && (p->drained || p->now.boot != p->saved_boot);
     p->why.text[0] = '\0';
     p->work.run = run;
@@ -268,6 +277,7 @@ persist_free(struct persist *p)
     if (!p)
         return;
     GS_ASSERT(gs_fsm_is(&p->fsm, IDLE) || gs_fsm_is(&p->fsm, CLOSED));
+    gs_free(p->saver.hashes);
     gs_free(p);
 }
 

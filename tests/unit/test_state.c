@@ -16,6 +16,8 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
 #include <gossamer/base/rng.h>
 
 #define NOW UINT64_C(1732000000000)
@@ -453,6 +455,131 @@ impossible_node_values_are_rejected(void **state)
     }
 }
 
+/* ---- saving only what has changed ---- */
+
+#define LISTED_MAX 4000
+
+struct listed {
+    uint64_t values[LISTED_MAX];
+    struct state_frame frames[LISTED_MAX];
+    size_t count;
+    struct state_saver saver;
+};
+
+static struct listed *
+listed_new(void)
+{
+    struct listed *l = calloc(1, sizeof(*l));
+
+    for (; l->count < LISTED_MAX / 2; l->count++)
+        l->values[l->count] = l->count;
+    return l;
+}
+
+static void
+listed_free(struct listed *l)
+{
+    gs_free(l->saver.hashes);
+    free(l);
+}
+
+static uint64_t
+save_listed(const struct fixture *f, struct listed *l, bool is_whole)
+{
+    for (size_t i = 0; i < l->count; i++)
+        l->frames[i] = (struct state_frame){ 1, gs_slice(&l->values[i], sizeof(uint64_t)) };
+    assert_int_equal(
+        state_save_list(&l->saver, f->dir, "mesh.state",
+                        &(struct state_list){ STATE_MESH, l->frames, l->count, is_whole }, NULL),
+        GS_E_OK);
+    return gs_file_bytes(path_of(f, "mesh.state"));
+}
+
+static void
+expect_listed(const struct fixture *f, const struct listed *l)
+{
+    struct state_file read = { NULL };
+
+    assert_int_equal(state_read(f->dir, "mesh.state", STATE_MESH, &read, NULL), GS_E_OK);
+    assert_int_equal(read.count, l->count);
+    for (size_t i = 0; i < l->count; i++)
+        assert_true(gs_slice_eq(read.frames[i].bytes, gs_slice(&l->values[i], sizeof(uint64_t))));
+    state_file_fini(&read);
+}
+
+static void
+a_small_change_is_appended(void **state)
+{
+    struct listed *l = listed_new();
+    uint64_t base = save_listed(*state, l, false), before = base, after;
+    struct gs_rng rng;
+
+    gs_rng_init(&rng, 1);
+    for (uint64_t round = 0; round < 30; round++) {
+        size_t at = gs_rng_below(&rng, (uint32_t)l->count - 100);
+
+        if (round % 3 == 0) { /* remove many */
+            l->count -= round * 3;
+            memmove(&l->values[at], &l->values[at + round * 3], (l->count - at) * sizeof(uint64_t));
+        } else if (round % 3 == 1) {
+            memmove(&l->values[at + 1], &l->values[at], (l->count++ - at) * sizeof(uint64_t));
+        }
+        l->values[at] = LISTED_MAX + round;
+        after = save_listed(*state, l, false);
+        assert_in_range(after - before, 1, 128);
+        before = after;
+        expect_listed(*state, l);
+    }
+    assert_true(save_listed(*state, l, true) < base);
+    expect_listed(*state, l);
+    assert_int_equal(unlink(path_of(*state, "mesh.state")), 0);
+    (void)save_listed(*state, l, false);
+    expect_listed(*state, l);
+    listed_free(l);
+}
+
+static gs_err
+first_value(struct gs_slice bytes, uint64_t *value)
+{
+    struct state_file read = { NULL };
+    gs_err e = state_parse(bytes, STATE_MESH, &read, NULL);
+
+    if (e == GS_E_OK)
+        memcpy(value, read.frames[0].bytes.ptr, sizeof(*value));
+    state_file_fini(&read);
+    return e;
+}
+
+static void
+only_the_last_change_may_be_torn(void **state)
+{
+    struct listed *l = listed_new();
+    uint64_t ends[3], value;
+    struct gs_buf file;
+
+    for (size_t i = 0; i < GS_COUNT(ends); i++) {
+        l->values[0] = LISTED_MAX + i;
+        ends[i] = save_listed(*state, l, false);
+    }
+    gs_buf_init(&file, STATE_BYTES_MAX);
+    assert_int_equal(gs_file_read(path_of(*state, "mesh.state"), GS_FILE_ANY, &file, NULL),
+                     GS_E_OK);
+    for (size_t len = ends[1]; len <= ends[2]; len++) {
+        assert_int_equal(first_value(gs_slice(file.ptr, len), &value), GS_E_OK);
+        assert_int_equal(value, LISTED_MAX + 1 + (len == ends[2]));
+    }
+    for (size_t at = ends[0]; at < ends[1]; at++) {
+        file.ptr[at] ^= 1;
+        assert_int_equal(first_value(gs_buf_slice(&file), &value), GS_E_CORRUPT);
+        file.ptr[at] ^= 1;
+    }
+    memset(file.ptr + ends[1], 0, ends[2] - ends[1]);
+    assert_int_equal(first_value(gs_buf_slice(&file), &value), GS_E_OK);
+    assert_int_equal(value, LISTED_MAX + 1);
+    gs_buf_fini(&file);
+    listed_free(l);
+}
+
 int
 main(void)
 {
@@ -470,6 +597,8 @@ main(void)
         cmocka_unit_test_setup_teardown(few_bad_files_are_kept, setup, teardown),
         cmocka_unit_test_setup_teardown(a_good_file_may_be_kept_too, setup, teardown),
         cmocka_unit_test_setup_teardown(a_leftover_temporary_file_is_no_obstacle, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_small_change_is_appended, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_the_last_change_may_be_torn, setup, teardown),
         cmocka_unit_test(node_state_round_trip),
         cmocka_unit_test(impossible_node_values_are_rejected),
     };

@@ -187,6 +187,17 @@ sync_dir_of(const char *path)
 }
 
 gs_err
+gs_file_extend(const char *path, struct gs_slice bytes)
+{
+    int fd = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    bool good = fd >= 0 && write_all(fd, bytes) && fdatasync(fd) == 0;
+
+    if (fd >= 0)
+        (void)close(fd);
+    return good ? GS_E_OK : GS_E_IO;
+}
+
+gs_err
 gs_file_append(const char *path, struct gs_slice bytes)
 {
     int fd =

@@ -180,19 +180,34 @@ capacity_add(struct capacity_claims *c, struct object *o, const struct object_ve
         *GS_VEC_PUSH(c) = (struct capacity_claim){ o, v, last, NULL };
 }
 
+/* False: a claim was refused. */
+static bool
+charge_all(struct capacity_claims *c, size_t *bytes)
+{
+    struct usage u = { 0 };
+    bool all_fit = true;
+
+    gs_map_init(&u.groups, gs_rng_seed_from_system());
+    gs_arena_init(&u.arena, NULL, 0, 4096);
+    for (size_t i = 0; i < c->count; i++) {
+        c->items[i].refused = charge(&u, &c->items[i].v->cost);
+        all_fit = all_fit && !c->items[i].refused;
+    }
+    gs_map_fini(&u.groups);
+    gs_arena_fini(&u.arena);
+    *bytes = u.total.bytes;
+    return all_fit;
+}
+
+/* The order matters only if some claim does not fit. */
 size_t
 capacity_decide(struct capacity_claims *c)
 {
-    struct usage u = { 0 };
+    size_t bytes = 0;
 
-    if (c->count == 0)
-        return 0;
+    if (c->count == 0 || charge_all(c, &bytes))
+        return bytes;
     qsort(c->items, c->count, sizeof(*c->items), compare_claims);
-    gs_map_init(&u.groups, gs_rng_seed_from_system());
-    gs_arena_init(&u.arena, NULL, 0, 4096);
-    for (size_t i = 0; i < c->count; i++)
-        c->items[i].refused = charge(&u, &c->items[i].v->cost);
-    gs_map_fini(&u.groups);
-    gs_arena_fini(&u.arena);
-    return u.total.bytes;
+    (void)charge_all(c, &bytes);
+    return bytes;
 }

@@ -162,7 +162,8 @@ catalog_get(struct catalog *c, const struct endpoints_key *k)
         at = dotted_lower_bound(c, k);
         *GS_VEC_INSERT(&c->dotted, at) = s;
     }
-    c->changed = true;
+    s->shard = names_shard(s->name);
+    catalog_touch(c, s);
     catalog_mark(c, s);
     return s;
 }
@@ -181,8 +182,14 @@ catalog_drop_unoffered(struct catalog *c, struct catalog_service *s)
     if (is_dotted(s))
         GS_VEC_REMOVE(&c->dotted, dotted_lower_bound(c, &k));
     GS_VEC_REMOVE(c, lower_bound(c, &k));
-    c->changed = true;
+    catalog_touch(c, s);
     service_free(s);
+}
+
+void
+catalog_touch(struct catalog *c, const struct catalog_service *s)
+{
+    c->changed = c->touched.has[s->shard] = true;
 }
 
 void

@@ -86,7 +86,9 @@ struct catalog_service { /* one namespace, name and port */
     uint64_t retry_ms;         /* when to call offers_update() again; UINT64_MAX: after a change */
     struct service_blob *blob; /* the last one built; NULL: none yet */
     uint64_t input_hash[2];    /* of everything that the blob was built from */
+    uint64_t rules_hash[2];    /* of its DestinationRules */
     bool dirty;                /* an offer changed */
+    uint8_t shard;             /* names_shard() of its name */
     uint32_t vhost;            /* id of its virtual host; NO_ID: none, it has no rules */
     char texts[];
 };
@@ -126,6 +128,7 @@ struct catalog {
     uint64_t overridden, unusable; /* see struct model_counters */
     GS_VEC(uint64_t) crowded_out;  /* sorted hashes of the records for which there is no room */
     bool changed;                  /* services were added or removed since the last flush */
+    struct names_shards touched;   /* of those services; in a flush, also of changed objects */
     bool dirty;                    /* some service is */
 };
 
@@ -138,7 +141,8 @@ struct catalog_service *catalog_find(const struct catalog *c, const struct endpo
 struct catalog_service *catalog_get(struct catalog *c, const struct endpoints_key *k);
 /* Removes a service that has no offer. */
 void catalog_drop_unoffered(struct catalog *c, struct catalog_service *s);
-void catalog_mark(struct catalog *c, struct catalog_service *s); /* as dirty */
+void catalog_mark(struct catalog *c, struct catalog_service *s);        /* as dirty */
+void catalog_touch(struct catalog *c, const struct catalog_service *s); /* its names may change */
 void catalog_check(const struct catalog *c);
 /* Sets the hint: a node or service whose name is similar to `word`, or else `otherwise`. */
 void catalog_suggest(const struct catalog *c, struct gs_slice word, enum model_target as,
@@ -301,6 +305,10 @@ struct objects {
     size_t decoded_bytes; /* the cost of the versions that fit, and of those that arrived since */
     bool changed;         /* records arrived since the last objects_activate() */
     bool activity;        /* the set of active objects changed since the last flush */
+    /* What that concerns: the hosts in these shards, the instances of any service, and the
+     * services of ServiceEntries. */
+    struct names_shards touched;
+    bool touched_instances, touched_entries;
 };
 
 /* versions.c. A new version has one reference. */
@@ -339,6 +347,8 @@ struct object *objects_named(const struct objects *s, enum policy_kind kind, str
                              struct gs_slice name);
 bool object_exists(const struct object *o); /* it is not deleted, or still active */
 void object_view(const struct object *o, struct model_object *out);
+/* index.c */
+void objects_index(struct objects *s); /* after the active objects have changed */
 /* Order of two objects of one kind, as for qsort(). As in Istio, the older one comes first; then by
  * name and namespace. */
 int object_precedence(const struct policy_object *a, uint64_t a_born_hlc,
@@ -370,6 +380,8 @@ struct ruled_host {
     uint32_t service;        /* id; NO_ID: none */
     struct vhost_blob *blob; /* the last one built */
     uint64_t input_hash[2];
+    uint8_t shard;
+    uint64_t leads_to[NAMES_SHARDS / 64]; /* a bit for the shard of each destination */
     bool used;
     char text[];
 };
@@ -430,7 +442,6 @@ struct model {
     struct objects objects;
     struct hosts hosts;
     struct external external;
-    GS_VEC(uint64_t) served; /* names_hash() of the services, sorted: compile/served.c */
     uint64_t seq;
     uint64_t now_ms; /* of the current flush */
 };

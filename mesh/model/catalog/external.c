@@ -402,8 +402,8 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
     }
     offer = offers_put(&m->catalog, m->catalog.outside, s, &e, gs_slice(&hash, sizeof(hash)));
     offer->entry = d->entry;
-    if (m->objects.activity && d->entry)
-        m->catalog.changed = true; /* its addresses are names of the service */
+    if (m->objects.touched_entries && d->entry)
+        catalog_touch(&m->catalog, s); /* its addresses are names of the service */
     offer->seq = m->external.revision;
     gs_free(e.instances);
 }

@@ -6,6 +6,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'cluster_services.c',
     'external.c',
     'maint.c',
+    'index.c',
     'objects.c',
     'offers.c',
     'local.c',

@@ -14,14 +14,12 @@
 #include "mesh/model/catalog/catalog.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 #include <gossamer/base/log.h>
 
 #include "mesh/model/records/codec.h"
-#include "mesh/model/records/host.h"
 #include "mesh/model/records/override_name.h"
 
 #define DELETED_KEPT_MAX 1024 /* transactions that arrive late refer to deleted objects */
@@ -35,6 +33,21 @@ version_ref(struct object_version *v)
     v->refs++;
     GS_ASSERT(v->refs <= 2); /* latest and active */
     return v;
+}
+
+/* Call it for a version that becomes active, and for one that stops being active. */
+static void
+touch(struct objects *s, const struct object *o)
+{
+    for (size_t i = 0; o->active && i < o->active->host_count; i++) {
+        if (o->active->hosts[i].ptr[0] == '*')
+            memset(&s->touched, true, sizeof(s->touched));
+        s->touched.has[names_shard(o->active->hosts[i])] = true;
+    }
+    if (o->kind == POLICY_SERVICE_ENTRY)
+        s->touched_entries = true;
+    if (o->kind == POLICY_MAINTENANCE || policy_kind_guards(o->kind))
+        s->touched_instances = true;
 }
 
 static void
@@ -139,7 +152,7 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
         gs_digest_eq(&o->latest->hash, &r->hash))
         return GS_E_OK;
     if (policy_kind_guards(o->kind))
-        s->activity = true; /* even a rejected version has an effect: see ../compile/guards.c */
+        s->activity = s->touched_instances = true; /* a rejected version has an effect too */
     object_version_unref(o->latest);
     if (o->active && gs_digest_eq(&o->active->hash, &r->hash)) {
         o->latest = version_ref(o->active); /* restored before its record arrived */
@@ -318,164 +331,6 @@ forget_transactions(struct objects *s)
     }
 }
 
-/* ---- active objects by host ---- */
-
-int
-object_precedence(const struct policy_object *a, uint64_t a_born, const struct policy_object *b,
-                  uint64_t b_born)
-{
-    int order;
-
-    GS_ASSERT(a->kind == b->kind);
-    if (a_born != b_born)
-        return a_born < b_born ? -1 : 1;
-    order = gs_slice_cmp(a->name, b->name);
-    return order != 0 ? order : gs_slice_cmp(a->ns, b->ns);
-}
-
-static int
-compare_hosts(const void *a, const void *b)
-{
-    const struct object_host *x = a, *y = b;
-    const struct object_version *v = x->o->active, *w = y->o->active;
-    int order = gs_slice_cmp(x->host, y->host);
-
-    return order != 0 ? order : object_precedence(v->object, v->born_hlc, w->object, w->born_hlc);
-}
-
-static void
-index_add(struct object_index *i, struct gs_slice host, const struct object *o)
-{
-    GS_ASSERT(o->active && o->active->object);
-    GS_ASSERT(host.len > 0);
-    *GS_VEC_PUSH(i) = (struct object_host){ host, o };
-}
-
-static void
-index_sort(struct object_index *i)
-{
-    if (i->count > 0)
-        qsort(i->items, i->count, sizeof(struct object_host), compare_hosts);
-}
-
-/* By all of their hosts. */
-static void
-index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
-{
-    index->count = 0;
-    for (size_t i = 0; i < s->count; i++) {
-        const struct object *o = s->items[i];
-
-        for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
-            index_add(index, o->active->hosts[h], o);
-    }
-    index_sort(index);
-}
-
-static void
-index_virtual_service(struct objects *s, const struct object *o)
-{
-    const struct virtual_service *vs = &o->active->object->vs;
-
-    for (size_t h = 0; h < vs->hosts.count && vs_is_for_mesh(vs); h++) {
-        if (vs->rules.count > 0)
-            index_add(&s->virtual_services, o->active->hosts[h], o);
-        if (vs->tls.count + vs->tcp.count > 0)
-            index_add(&s->connection_routes, o->active->hosts[h], o);
-    }
-}
-
-static void
-index_all(struct objects *s)
-{
-    index_kind(s, POLICY_HTTP_ROUTE, &s->http_routes);
-    index_kind(s, POLICY_GRPC_ROUTE, &s->grpc_routes);
-    index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
-    index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
-    s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
-    for (size_t i = 0; i < s->count; i++) {
-        const struct object *o = s->items[i];
-
-        if (o->active && o->kind == POLICY_MAINTENANCE)
-            maint_add(&s->maintenances, o->active->object, &o->active->version);
-        if (o->active && o->kind == POLICY_VIRTUAL_SERVICE)
-            index_virtual_service(s, o);
-    }
-    index_sort(&s->virtual_services);
-    index_sort(&s->connection_routes);
-    maint_sort(&s->maintenances);
-}
-
-struct object_range
-objects_of_host(const struct object_index *i, struct gs_slice host)
-{
-    size_t at = GS_VEC_LOWER_BOUND(i, x, gs_slice_cmp(x->host, host) < 0);
-    size_t end = at;
-
-    while (end < i->count && gs_slice_eq(i->items[end].host, host))
-        end++;
-    return (struct object_range){ end > at ? &i->items[at] : NULL, end - at };
-}
-
-bool
-object_has_subset(const struct destination_rule *dr, struct gs_slice subset)
-{
-    for (size_t i = 0; i < dr->subsets.count; i++) {
-        if (gs_slice_eq(dr->subsets.items[i].name.text, subset))
-            return true;
-    }
-    return false;
-}
-
-bool
-objects_define(const struct objects *s, struct gs_slice host, struct gs_slice subset)
-{
-    struct object_range range = objects_of_host(&s->destination_rules, host);
-
-    /* Wildcards sort first. They apply only without a rule for the host itself. */
-    for (size_t i = 0; range.count == 0 && i < s->destination_rules.count; i++) {
-        const struct object_host *h = &s->destination_rules.items[i];
-
-        if (h->host.ptr[0] != '*')
-            break;
-        if (host_includes(h->host, host) && object_has_subset(&h->o->active->object->dr, subset))
-            return true;
-    }
-    for (size_t i = 0; i < range.count; i++) {
-        if (object_has_subset(&range.items[i].o->active->object->dr, subset))
-            return true;
-    }
-    return false;
-}
-
-const struct policy_text *
-object_exported(const struct object *o, size_t *count)
-{
-    const struct policy_object *p = o->active->object;
-
-    if (p->kind == POLICY_SERVICE_ENTRY) {
-        *count = p->entry.exported.count;
-        return p->entry.exported.items;
-    }
-    *count = p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.count : p->dr.exported.count;
-    return p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.items : p->dr.exported.items;
-}
-
-bool
-object_is_for(const struct object *o, struct gs_slice ns)
-{
-    size_t count;
-    const struct policy_text *to = object_exported(o, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        if (gs_slice_eq(to[i].text, GS_SLICE("*")) ||
-            (ns.len > 0 && (gs_slice_eq(to[i].text, ns) ||
-                            (gs_slice_eq(to[i].text, GS_SLICE(".")) && gs_slice_eq(o->ns, ns)))))
-            return true;
-    }
-    return count == 0;
-}
-
 /* ---- deciding which version is active ---- */
 
 static void
@@ -502,14 +357,16 @@ reject(struct object *o)
 
 /* The newest version becomes active. If it is a deletion, nothing is active afterwards. */
 static void
-activate(struct object *o)
+activate(struct objects *s, struct object *o)
 {
     char version[GS_VERSION_TEXT];
 
     GS_ASSERT(o->latest && !o->latest->rejected);
     GS_ASSERT(o->active != o->latest);
+    touch(s, o);
     object_version_unref(o->active);
     o->active = o->latest->deleted ? NULL : version_ref(o->latest);
+    touch(s, o);
     o->state = MODEL_ACTIVE;
     o->why[0] = '\0';
     if (policy_kind_routes(o->kind)) /* other kinds have no effect on requests */
@@ -594,7 +451,7 @@ activate_kind(struct objects *s, enum policy_kind kind)
             set_pending(o, why);
             continue;
         }
-        activate(o);
+        activate(s, o);
         changed++;
     }
     return changed;
@@ -603,9 +460,10 @@ activate_kind(struct objects *s, enum policy_kind kind)
 /* ---- limits for all objects together ---- */
 
 static void
-deactivate(struct object *o, const char *why)
+deactivate(struct objects *s, struct object *o, const char *why)
 {
     LOG_WARN("policy.displaced", "object=%.*s why=\"%s\"", GS_SLICE_FMT(o->key), why);
+    touch(s, o);
     object_version_unref(o->active);
     o->active = NULL;
 }
@@ -631,7 +489,7 @@ admit_latest(struct objects *s)
         struct object *o = claims.items[i].o;
 
         if (claims.items[i].refused && o->active == o->latest) {
-            deactivate(o, claims.items[i].refused);
+            deactivate(s, o, claims.items[i].refused);
             changed++;
         }
         object_version_exclude(o->latest, o->key, claims.items[i].refused);
@@ -657,7 +515,7 @@ admit_former(struct objects *s)
     for (size_t i = 0; i < claims.count; i++) {
         if (!claims.items[i].refused)
             continue;
-        deactivate(claims.items[i].o, claims.items[i].refused);
+        deactivate(s, claims.items[i].o, claims.items[i].refused);
         changed++;
     }
     gs_free(claims.items);
@@ -695,7 +553,7 @@ objects_activate(struct objects *s)
     changed = admit_latest(s);
     changed += activate_kind(s, POLICY_DESTINATION_RULE);
     if (changed > 0)
-        index_all(s);
+        objects_index(s);
     changed += activate_kind(s, POLICY_VIRTUAL_SERVICE);
     changed += activate_kind(s, POLICY_HTTP_ROUTE);
     changed += activate_kind(s, POLICY_GRPC_ROUTE);
@@ -706,7 +564,7 @@ objects_activate(struct objects *s)
     changed += activate_kind(s, POLICY_SERVICE_ENTRY);
     changed += admit_former(s);
     if (changed > 0) {
-        index_all(s);
+        objects_index(s);
         s->activity = true;
     }
     changed += activate_kind(s, POLICY_WEIGHT_OVERRIDE); /* it is a part of its target */
@@ -742,10 +600,12 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
         return e;
     }
     GS_ASSERT(v->object);
+    touch(s, o);
     object_version_unref(o->active);
     o->active = v;
+    touch(s, o);
     set_pending(o, "its newest version has not arrived yet");
-    index_all(s);
+    objects_index(s);
     s->activity = s->changed = true;
     return GS_E_OK;
 }

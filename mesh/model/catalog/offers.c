@@ -145,7 +145,8 @@ offers_find(const struct catalog_service *s, const struct catalog_owner *o)
 static void
 note_outside(struct catalog *c, const struct catalog_service *s)
 {
-    c->changed = c->changed || s->offers.items[s->offers.count - 1]->owner->outside;
+    if (s->offers.items[s->offers.count - 1]->owner->outside)
+        catalog_touch(c, s);
 }
 
 static void

@@ -73,6 +73,26 @@ put_endpoints(struct gs_buf *b, const struct model *m, const struct catalog_serv
     }
 }
 
+static void
+end_hash(struct gs_buf *b, uint64_t hash[2])
+{
+    GS_ASSERT(!b->failed);
+    hash[0] = gs_hash(b->ptr, b->len, 1);
+    hash[1] = gs_hash(b->ptr, b->len, 2);
+    gs_buf_fini(b);
+}
+
+void
+build_rules_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2])
+{
+    struct gs_buf b;
+
+    gs_buf_init(&b, INPUT_BYTES_MAX);
+    resolve_rules(m, s, &b);
+    put_u64(&b, b.len); /* so that it is not empty */
+    end_hash(&b, hash);
+}
+
 void
 build_input_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2])
 {
@@ -85,12 +105,9 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
     for (size_t i = 0; slices_offer(s) && i < s->offers.count; i++) /* they may lend labels */
         (void)gs_buf_put(&b, s->offers.items[i]->hash, sizeof(s->offers.items[i]->hash));
     put_endpoints(&b, m, s);
-    resolve_rules(m, s, &b);
+    (void)gs_buf_put(&b, s->rules_hash, sizeof(s->rules_hash));
     guards_input(m, s, &b);
-    GS_ASSERT(!b.failed);
-    hash[0] = gs_hash(b.ptr, b.len, 1);
-    hash[1] = gs_hash(b.ptr, b.len, 2);
-    gs_buf_fini(&b);
+    end_hash(&b, hash);
 }
 
 /* ---- endpoints and subsets ---- */

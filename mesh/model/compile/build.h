@@ -82,11 +82,12 @@ size_t resolve_conditions(const struct vs_match *m, struct condition out[CONDITI
 
 /* ---- blobs (build.c, build_names.c) ---- */
 
-/* A hash of everything that the blob of s is built from. */
+/* A hash of everything that the blob of s is built from. It uses s->rules_hash. */
 void build_input_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2]);
+void build_rules_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2]);
 /* Builds and seals the blob, and sets the slots of its instances. */
 struct service_blob *build_blob(struct model *m, struct catalog_service *s);
-struct names *build_names(const struct model *m);
+struct names *build_names(const struct model *m); /* anew in the touched shards */
 /* Cumulative weights. NULL: all weights are equal. */
 const uint32_t *build_weights(const struct endpoint *const *list, uint32_t count,
                               struct gs_arena *a);
@@ -115,9 +116,11 @@ void hash_table_maglev(struct endpoint_group *g, uint32_t prime, uint32_t max, s
 
 /* ---- virtual hosts (hosts.c) ---- */
 
-/* Finds the hosts that have rules, and rebuilds the blobs whose input changed. Returns how many. */
+/* Finds the hosts that have rules in the touched shards, and rebuilds the blobs whose input
+ * changed. Returns how many. */
 uint32_t hosts_update(struct model *m);
-void hosts_fini(struct hosts *h); /* the snapshot hub frees the blobs */
+void hosts_check(const struct model *m); /* after a flush: no change was overlooked; aborts */
+void hosts_fini(struct hosts *h);        /* the snapshot hub frees the blobs */
 
 /* ---- parts of a blob (rules.c, actions.c) ---- */
 
@@ -174,4 +177,4 @@ bool guards_select(const struct model *m, const struct policy_object *o, const s
 
 /* ---- served.c ---- */
 
-void served_update(struct model *m); /* call it before names are published */
+void served_add(const struct model *m, const struct catalog_service *s, struct names *out);

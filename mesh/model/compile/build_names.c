@@ -22,6 +22,7 @@
 struct naming {
     const struct model *m;
     struct names *out;
+    GS_VEC(const struct catalog_service *) services; /* in the touched shards */
     struct gs_buf text;
     const char *suffixes[5]; /* of "svc.ns" */
     size_t suffix_count;
@@ -94,7 +95,7 @@ add_dotted(struct naming *n, bool near)
     const struct catalog *c = &n->m->catalog;
 
     for (size_t i = 0; i < c->dotted.count; i++) {
-        if (is_near(n, c->dotted.items[i]) == near)
+        if (c->touched.has[c->dotted.items[i]->shard] && is_near(n, c->dotted.items[i]) == near)
             add_name(n, c->dotted.items[i], "", GS_SLICE_NONE, "");
     }
 }
@@ -103,17 +104,14 @@ add_dotted(struct naming *n, bool near)
 static void
 add_unambiguous(struct naming *n)
 {
-    const struct catalog *c = &n->m->catalog;
-    const struct catalog_service **sorted =
-        gs_alloc((c->count + 1) * sizeof(const struct catalog_service *));
-    size_t end;
+    const struct catalog_service **sorted = n->services.items;
+    size_t count = n->services.count, end;
 
-    for (size_t i = 0; i < c->count; i++)
-        sorted[i] = c->items[i];
-    qsort(sorted, c->count, sizeof(const struct catalog_service *), compare_names);
-    for (size_t i = 0; i < c->count; i = end) {
+    if (count > 0)
+        qsort(sorted, count, sizeof(const struct catalog_service *), compare_names);
+    for (size_t i = 0; i < count; i = end) {
         end = i + 1;
-        while (end < c->count && gs_slice_eq(sorted[end]->name, sorted[i]->name))
+        while (end < count && gs_slice_eq(sorted[end]->name, sorted[i]->name))
             end++;
         GS_ASSERT(end > i);
         if (is_near(n, sorted[i]) || !gs_slice_eq(sorted[i]->ns, sorted[end - 1]->ns))
@@ -121,7 +119,6 @@ add_unambiguous(struct naming *n)
         for (size_t k = i; k < end; k++)
             add_name(n, sorted[k], "", GS_SLICE_NONE, ".mesh");
     }
-    gs_free(sorted);
 }
 
 /* "api.example.com", or the forms of "web.default". */
@@ -132,6 +129,10 @@ add_virtual(struct naming *n, const struct ruled_host *h)
     bool qualified = dot > 0 && gs_slice_find(h->name, '.') == dot && h->name.ptr[0] != '*';
     bool near = qualified && gs_slice_eq(gs_slice_from(h->name, (size_t)dot + 1), n->m->o.ns);
 
+    if (qualified && !near)
+        names_set_namespace(n->out, n->m->o.ns);
+    if (!n->m->catalog.touched.has[h->shard])
+        return;
     for (size_t i = 0; i < (qualified ? n->suffix_count : 1); i++) {
         gs_buf_clear(&n->text);
         (void)gs_buf_printf(&n->text, "%.*s%s", GS_SLICE_FMT(h->name), n->suffixes[i]);
@@ -142,8 +143,6 @@ add_virtual(struct naming *n, const struct ruled_host *h)
         gs_buf_clear(&n->text);
         (void)gs_buf_printf(&n->text, "%.*s.mesh", (int)dot, h->name.ptr);
         (void)names_put(n->out, gs_buf_slice(&n->text), h->port, NO_ID, h->id);
-    } else if (qualified) {
-        names_set_namespace(n->out, n->m->o.ns);
     }
 }
 
@@ -166,42 +165,58 @@ add_addresses(struct naming *n, const struct catalog_service *s)
     }
 }
 
+static void
+add_services(struct naming *n)
+{
+    const struct catalog_service *const *items = n->services.items;
+
+    for (size_t i = 0; i < n->services.count; i++) {
+        served_add(n->m, items[i], n->out);
+        if (gs_slice_find(items[i]->name, '.') < 0)
+            add_name(n, items[i], ".", items[i]->ns, ".svc");
+    }
+    add_dotted(n, true);
+    add_dotted(n, false);
+    for (size_t i = 0; i < n->services.count; i++) {
+        for (size_t k = 0; k < n->suffix_count; k++)
+            add_name(n, items[i], ".", items[i]->ns, n->suffixes[k]);
+    }
+    for (size_t i = 0; i < n->services.count; i++) {
+        if (!is_near(n, items[i]))
+            continue;
+        add_name(n, items[i], "", GS_SLICE_NONE, "");
+        add_name(n, items[i], "", GS_SLICE_NONE, ".mesh");
+    }
+    add_unambiguous(n);
+}
+
 struct names *
 build_names(const struct model *m)
 {
+    const struct catalog *c = &m->catalog;
     struct naming n = { .m = m,
-                        .out = names_new(),
+                        .out = names_renew(snapshot_current(m->o.hub)->names, &c->touched),
                         .suffixes = { "", ".svc", ".svc.cluster.local", ".mesh",
                                       host_domain_suffix() } };
 
+    GS_ASSERT(c->touched.has[NAMES_SHARD_OTHER]);
     n.suffix_count = GS_COUNT(n.suffixes) - (strcmp(n.suffixes[2], host_domain_suffix()) == 0);
     gs_buf_init(&n.text, NAME_BYTES_MAX);
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        if (gs_slice_find(m->catalog.items[i]->name, '.') < 0)
-            add_name(&n, m->catalog.items[i], ".", m->catalog.items[i]->ns, ".svc");
+    for (size_t i = 0; i < c->count; i++) {
+        if (c->touched.has[c->items[i]->shard])
+            *GS_VEC_PUSH(&n.services) = c->items[i];
     }
-    add_dotted(&n, true);
-    add_dotted(&n, false);
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        for (size_t k = 0; k < n.suffix_count; k++)
-            add_name(&n, m->catalog.items[i], ".", m->catalog.items[i]->ns, n.suffixes[k]);
-    }
-    for (size_t i = 0; i < m->catalog.count; i++) {
-        if (!is_near(&n, m->catalog.items[i])) {
-            names_set_namespace(n.out, m->o.ns);
-            continue;
-        }
-        add_name(&n, m->catalog.items[i], "", GS_SLICE_NONE, "");
-        add_name(&n, m->catalog.items[i], "", GS_SLICE_NONE, ".mesh");
-    }
-    add_unambiguous(&n);
+    /* The services are sorted by namespace. */
+    if (c->count > 0 && (!is_near(&n, c->items[0]) || !is_near(&n, c->items[c->count - 1])))
+        names_set_namespace(n.out, m->o.ns);
+    add_services(&n);
     for (size_t i = 0; i < m->hosts.count; i++) {
         if (m->hosts.items[i]->service == NO_ID)
             add_virtual(&n, m->hosts.items[i]);
     }
-    for (size_t i = 0; i < m->catalog.count; i++)
-        add_addresses(&n, m->catalog.items[i]);
-    names_set_served(n.out, m->served.items, m->served.count);
+    for (size_t i = 0; i < c->count; i++)
+        add_addresses(&n, c->items[i]);
+    gs_free(n.services.items);
     gs_buf_fini(&n.text);
     return n.out;
 }

@@ -60,6 +60,7 @@ get_host(struct hosts *h, struct gs_slice name, uint16_t port)
     memcpy(host->text, name.ptr, name.len);
     host->name = gs_slice(host->text, name.len);
     host->port = port;
+    host->shard = names_shard(name);
     host->id = take_id(h);
     *GS_VEC_INSERT(h, at) = host;
     h->changed = true;
@@ -155,16 +156,20 @@ static void
 find_hosts(struct model *m)
 {
     const struct object_index *index = &m->objects.virtual_services;
+    const bool *touched = m->catalog.touched.has;
     char text[HOST_TEXT];
 
+    m->hosts.full = m->hosts.full && m->hosts.count >= VIRTUAL_HOSTS_MAX;
     for (size_t i = 0; i < m->hosts.count; i++)
-        m->hosts.items[i]->used = false;
+        m->hosts.items[i]->used = !touched[m->hosts.items[i]->shard];
     for (size_t i = 0; i < m->catalog.count; i++) {
         struct catalog_service *s = m->catalog.items[i];
-        int len =
-            snprintf(text, sizeof(text), "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
         uint32_t before = s->vhost;
+        int len;
 
+        if (!touched[s->shard])
+            continue;
+        len = snprintf(text, sizeof(text), "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
         s->vhost = NO_ID;
         if (len > 0 && (size_t)len < sizeof(text) && m->objects.count > 0)
             use_host(m, s, gs_slice(text, (size_t)len), s->port);
@@ -173,7 +178,7 @@ find_hosts(struct model *m)
     for (size_t i = 0; i < index->count; i++) {
         const struct object_host *h = &index->items[i];
 
-        if (i > 0 && gs_slice_eq(h->host, index->items[i - 1].host))
+        if (!touched[names_shard(h->host)] || (i > 0 && gs_slice_eq(h->host, h[-1].host)))
             continue;
         if (catalog_host(&m->catalog, h->host, h->o->ns).count == 0)
             use_host(m, NULL, h->host, HTTP_PORT);
@@ -189,85 +194,94 @@ put_u64(struct gs_buf *b, uint64_t v)
     (void)gs_buf_put(b, &v, sizeof(v));
 }
 
+struct host_input {
+    const struct model *m;
+    uint16_t port;
+    struct gs_slice ns; /* of the current object */
+    struct gs_buf bytes;
+    uint64_t hash[2];
+    uint64_t leads_to[NAMES_SHARDS / 64];
+};
+
 static void
-put_resolved(struct gs_buf *b, struct resolved r)
+put_resolved(struct host_input *in, struct gs_slice host, struct resolved r)
 {
-    put_u64(b, r.service ? r.service->id : NO_ID);
-    put_u64(b, r.subset);
+    uint8_t shard = names_shard(host);
+
+    in->leads_to[shard / 64] |= UINT64_C(1) << shard % 64;
+    put_u64(&in->bytes, r.service ? r.service->id : NO_ID);
+    put_u64(&in->bytes, r.subset);
 }
 
 static void
-put_destinations(struct gs_buf *b, const struct model *m, const struct object *o, uint16_t port)
+put_target(struct host_input *in, const struct vs_target *to)
 {
-    const struct virtual_service *vs = &o->active->object->vs;
+    put_resolved(in, to->host.text, resolve_target(in->m, to, in->ns, in->port));
+}
 
+static void
+put_destinations(struct host_input *in, const struct virtual_service *vs)
+{
     for (size_t i = 0; vs_rule_at(vs, i); i++) {
         const struct vs_rule *rule = vs_rule_at(vs, i);
 
         for (size_t k = 0; k < rule->destinations.count; k++)
-            put_resolved(b, resolve_target(m, &rule->destinations.items[k].to, o->ns, port));
+            put_target(in, &rule->destinations.items[k].to);
         for (size_t k = 0; vs_mirror_at(rule, k); k++)
-            put_resolved(b, resolve_target(m, &vs_mirror_at(rule, k)->to, o->ns, port));
+            put_target(in, &vs_mirror_at(rule, k)->to);
     }
 }
-
-struct backend_input {
-    struct http_building building;
-    struct gs_buf *out;
-};
 
 static void
 put_backend(struct reader *r, enum field_type type, const void *message, void *arg)
 {
     const struct hr_ref *to = http_route_backend(type, message);
-    struct backend_input *in = arg;
+    struct host_input *in = arg;
+    char text[HOST_TEXT];
 
     (void)r;
     if (to)
-        put_resolved(in->out, http_routes_resolve(&in->building, to));
+        put_resolved(in, http_route_host(to, in->ns, text),
+                     http_routes_resolve(&(struct http_building){ in->m, in->ns, in->port }, to));
 }
 
 /* The object, and where its destinations lead. */
 static void
-put_object(struct gs_buf *b, const struct model *m, const struct object *o, uint16_t port)
+put_object(struct host_input *in, const struct object *o)
 {
-    put_u64(b, o->key.len);
-    (void)gs_buf_put_slice(b, o->key);
-    (void)gs_buf_put(b, &o->active->hash, sizeof(o->active->hash));
+    in->ns = o->ns;
+    put_u64(&in->bytes, o->key.len);
+    (void)gs_buf_put_slice(&in->bytes, o->key);
+    (void)gs_buf_put(&in->bytes, &o->active->hash, sizeof(o->active->hash));
     if (o->kind == POLICY_VIRTUAL_SERVICE)
-        put_destinations(b, m, o, port);
+        put_destinations(in, &o->active->object->vs);
     else if (policy_kind_has_parents(o->kind))
         field_visit(&(struct reader){ 0 }, kind_get(o->kind)->spec, &o->active->object->route,
-                    put_backend, &(struct backend_input){ { m, o->ns, port, NULL }, b });
+                    put_backend, in);
 }
 
-/* Did the input change? */
-static bool
-hash_input(const struct model *m, struct ruled_host *h, const struct host_policy *p)
+static struct host_input
+hash_input(const struct model *m, const struct ruled_host *h, const struct host_policy *p)
 {
-    uint64_t hash[2];
-    struct gs_buf b;
+    struct host_input in = { m, h->port };
 
-    gs_buf_init(&b, INPUT_BYTES_MAX);
-    put_u64(&b, h->id);
-    put_u64(&b, h->service);
+    gs_buf_init(&in.bytes, INPUT_BYTES_MAX);
+    put_u64(&in.bytes, h->id);
+    put_u64(&in.bytes, h->service);
     for (size_t i = 0; i < p->virtual_service_count; i++)
-        put_object(&b, m, p->virtual_services[i], h->port);
-    put_u64(&b, p->connection_route_count);
+        put_object(&in, p->virtual_services[i]);
+    put_u64(&in.bytes, p->connection_route_count);
     for (size_t i = 0; i < p->connection_route_count; i++)
-        put_object(&b, m, p->connection_routes[i], h->port);
+        put_object(&in, p->connection_routes[i]);
     for (size_t i = 0; i < p->http_routes.count; i++)
-        put_object(&b, m, p->http_routes.items[i], h->port);
+        put_object(&in, p->http_routes.items[i]);
     for (size_t i = 0; i < p->rate_limits.count; i++)
-        put_object(&b, m, p->rate_limits.items[i], h->port);
-    GS_ASSERT(!b.failed);
-    hash[0] = gs_hash(b.ptr, b.len, 1);
-    hash[1] = gs_hash(b.ptr, b.len, 2);
-    gs_buf_fini(&b);
-    if (h->blob && memcmp(hash, h->input_hash, sizeof(hash)) == 0)
-        return false;
-    memcpy(h->input_hash, hash, sizeof(hash));
-    return true;
+        put_object(&in, p->rate_limits.items[i]);
+    GS_ASSERT(!in.bytes.failed);
+    in.hash[0] = gs_hash(in.bytes.ptr, in.bytes.len, 1);
+    in.hash[1] = gs_hash(in.bytes.ptr, in.bytes.len, 2);
+    gs_buf_fini(&in.bytes);
+    return in;
 }
 
 /* Requests without a destination are counted for the service; without one, for the host. */
@@ -313,23 +327,68 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
     return b;
 }
 
+static const struct catalog_service *
+service_of(const struct model *m, const struct ruled_host *h)
+{
+    return h->service != NO_ID ? m->catalog.by_id[h->service] : NULL;
+}
+
+/* Returns whether its input has changed. */
+static bool
+rebuild_host(const struct model *m, struct ruled_host *h)
+{
+    struct host_policy p;
+    struct host_input in;
+    bool has_changed;
+
+    GS_ASSERT(policy_init(&p, m, service_of(m, h), h->name, h->port));
+    in = hash_input(m, h, &p);
+    memcpy(h->leads_to, in.leads_to, sizeof(in.leads_to));
+    has_changed = !h->blob || memcmp(in.hash, h->input_hash, sizeof(in.hash)) != 0;
+    memcpy(h->input_hash, in.hash, sizeof(in.hash));
+    if (has_changed)
+        h->blob = build_vhost(m, h, service_of(m, h), &p); /* the hub frees the former one */
+    policy_fini(&p);
+    return has_changed;
+}
+
 uint32_t
 hosts_update(struct model *m)
 {
+    uint64_t touched[NAMES_SHARDS / 64] = { 0 };
     uint32_t rebuilt = 0;
 
     find_hosts(m);
+    for (size_t i = 0; i < NAMES_SHARDS; i++)
+        touched[i / 64] |= (uint64_t)m->catalog.touched.has[i] << i % 64;
     for (size_t i = 0; i < m->hosts.count; i++) {
         struct ruled_host *h = m->hosts.items[i];
-        const struct catalog_service *s = h->service != NO_ID ? m->catalog.by_id[h->service] : NULL;
-        struct host_policy p;
+        uint64_t concerns = m->catalog.touched.has[h->shard];
 
-        GS_ASSERT(policy_init(&p, m, s, h->name, h->port));
-        if (hash_input(m, h, &p)) {
-            h->blob = build_vhost(m, h, s, &p); /* the hub frees the former one */
-            rebuilt++;
-        }
-        policy_fini(&p);
+        for (size_t k = 0; k < GS_COUNT(touched); k++)
+            concerns |= touched[k] & h->leads_to[k];
+        rebuilt += concerns != 0 && rebuild_host(m, h);
     }
     return rebuilt;
+}
+
+void
+hosts_check(const struct model *m)
+{
+    struct host_policy p;
+
+    for (size_t i = 0; i < m->hosts.count; i++) {
+        const struct ruled_host *h = m->hosts.items[i];
+
+        GS_ASSERT(policy_init(&p, m, service_of(m, h), h->name, h->port));
+        GS_ASSERT(memcmp(hash_input(m, h, &p).hash, h->input_hash, sizeof(h->input_hash)) == 0);
+        policy_fini(&p);
+    }
+    for (size_t i = 0; i < m->catalog.count && !m->hosts.full; i++) {
+        const struct catalog_service *s = m->catalog.items[i];
+        bool has_policy = policy_init(&p, m, s, GS_SLICE_NONE, s->port);
+
+        GS_ASSERT(has_policy == (s->vhost != NO_ID) || s->name.len + s->ns.len + 2 > HOST_TEXT);
+        policy_fini(&p);
+    }
 }

@@ -32,7 +32,6 @@ model_free(struct model *m)
     objects_fini(&m->objects);
     hosts_fini(&m->hosts);
     external_fini(&m->external);
-    gs_free(m->served.items);
     gs_arena_fini(&m->arena);
     gs_free(m);
 }
@@ -61,10 +60,13 @@ rebuild(struct model *m, uint64_t now_ms)
 
     for (size_t i = 0; i < c->count; i++) {
         struct catalog_service *s = c->items[i];
+        bool is_touched = c->touched.has[s->shard];
 
         if (s->dirty)
             offers_update(c, s, m->o.slots, now_ms);
-        if ((s->dirty || m->objects.activity) && !catalog_selector(s))
+        if (is_touched)
+            build_rules_hash(m, s, s->rules_hash);
+        if ((s->dirty || is_touched || m->objects.touched_instances) && !catalog_selector(s))
             rebuilt += rebuild_service(m, s);
         s->dirty = false;
     }
@@ -100,6 +102,7 @@ publish(struct model *m)
 {
     const struct catalog *c = &m->catalog;
     const struct hosts *h = &m->hosts;
+    const struct snapshot *current = snapshot_current(m->o.hub);
     struct service_blob **services = gs_calloc(c->id_cap + 1, sizeof(struct service_blob *));
     struct vhost_blob **vhosts = gs_calloc(h->ids.count + 1, sizeof(struct vhost_blob *));
     struct snapshot_parts parts = { .services = services,
@@ -117,11 +120,27 @@ publish(struct model *m)
     }
     for (size_t i = 0; i < h->count; i++)
         vhosts[h->items[i]->id] = h->items[i]->blob;
+    if (parts.names)
+        names_retire(current->names, parts.names, current->former);
     seq = snapshot_publish(m->o.hub, &parts);
     GS_ASSERT(seq > m->seq);
     gs_free(services);
     gs_free(vhosts);
     return seq;
+}
+
+/* The addresses of a ServiceEntry are in another shard than its name. A host that was left out
+ * for lack of room may be in any shard. */
+static void
+gather_touched(struct model *m)
+{
+    struct names_shards *touched = &m->catalog.touched;
+    bool is_any = m->objects.activity || m->catalog.changed;
+
+    for (size_t i = 0; i < NAMES_SHARDS; i++) {
+        touched->has[i] = touched->has[i] || m->objects.touched.has[i] ||
+                          (is_any && (m->hosts.full || i == NAMES_SHARD_OTHER));
+    }
 }
 
 struct model_flush_result
@@ -131,18 +150,19 @@ model_flush(struct model *m, uint64_t now_ms)
 
     m->now_ms = now_ms;
     tick(&m->catalog, now_ms);
-    if (m->objects.activity || m->external.changed)
+    if (m->objects.touched_entries || m->external.changed)
         external_update(m);
     if (!m->objects.activity && !m->catalog.changed && !m->catalog.dirty)
         return f;
+    gather_touched(m);
     f.rebuilt = rebuild(m, now_ms);
     if (m->objects.activity || m->catalog.changed)
         f.rebuilt += hosts_update(m);
-    if (m->catalog.changed)
-        served_update(m);
     if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed)
         f.seq = m->seq = publish(m);
     m->objects.activity = m->catalog.changed = m->catalog.dirty = m->hosts.changed = false;
+    m->objects.touched_instances = m->objects.touched_entries = false;
+    m->objects.touched = m->catalog.touched = (struct names_shards){ 0 };
     return f;
 }
 
@@ -249,10 +269,29 @@ model_state_text(enum model_state s)
     GS_UNREACHABLE("model state");
 }
 
+/* A flush looks only at what was touched. It must have the result of looking at everything. */
+static void
+check_blobs(const struct model *m)
+{
+    uint64_t hash[2];
+
+    for (size_t i = 0; i < m->catalog.count; i++) {
+        const struct catalog_service *s = m->catalog.items[i];
+
+        build_rules_hash(m, s, hash);
+        GS_ASSERT(memcmp(hash, s->rules_hash, sizeof(hash)) == 0);
+        build_input_hash(m, s, hash);
+        GS_ASSERT(memcmp(hash, s->input_hash, sizeof(hash)) == 0);
+    }
+    hosts_check(m);
+}
+
 void
 model_check(const struct model *m)
 {
     catalog_check(&m->catalog);
+    if (!m->objects.activity && !m->catalog.changed && !m->catalog.dirty && !m->external.changed)
+        check_blobs(m);
     for (size_t i = 0; i < m->objects.count; i++) {
         const struct object *o = m->objects.items[i];
 

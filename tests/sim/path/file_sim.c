@@ -138,6 +138,14 @@ gs_file_append(const char *path, struct gs_slice bytes)
     return GS_E_OK;
 }
 
+gs_err
+gs_file_extend(const char *path, struct gs_slice bytes)
+{
+    if (!machines.killed && (machines.here->disk_full || !find(machines.here, path)))
+        return GS_E_IO;
+    return gs_file_append(path, bytes);
+}
+
 unsigned
 gs_file_mode(const char *path)
 {

@@ -1,0 +1,162 @@
+/* index.c - finds the active objects by host. */
+#include "mesh/model/catalog/catalog.h"
+
+#include <stdlib.h>
+
+#include "mesh/model/records/host.h"
+
+int
+object_precedence(const struct policy_object *a, uint64_t a_born, const struct policy_object *b,
+                  uint64_t b_born)
+{
+    int order;
+
+    GS_ASSERT(a->kind == b->kind);
+    if (a_born != b_born)
+        return a_born < b_born ? -1 : 1;
+    order = gs_slice_cmp(a->name, b->name);
+    return order != 0 ? order : gs_slice_cmp(a->ns, b->ns);
+}
+
+static int
+compare_hosts(const void *a, const void *b)
+{
+    const struct object_host *x = a, *y = b;
+    const struct object_version *v = x->o->active, *w = y->o->active;
+    int order = gs_slice_cmp(x->host, y->host);
+
+    return order != 0 ? order : object_precedence(v->object, v->born_hlc, w->object, w->born_hlc);
+}
+
+static void
+index_add(struct object_index *i, struct gs_slice host, const struct object *o)
+{
+    GS_ASSERT(o->active && o->active->object);
+    GS_ASSERT(host.len > 0);
+    *GS_VEC_PUSH(i) = (struct object_host){ host, o };
+}
+
+static void
+index_sort(struct object_index *i)
+{
+    if (i->count > 0)
+        qsort(i->items, i->count, sizeof(struct object_host), compare_hosts);
+}
+
+/* By all of their hosts. */
+static void
+index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
+{
+    index->count = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        const struct object *o = s->items[i];
+
+        for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
+            index_add(index, o->active->hosts[h], o);
+    }
+    index_sort(index);
+}
+
+static void
+index_virtual_service(struct objects *s, const struct object *o)
+{
+    const struct virtual_service *vs = &o->active->object->vs;
+
+    for (size_t h = 0; h < vs->hosts.count && vs_is_for_mesh(vs); h++) {
+        if (vs->rules.count > 0)
+            index_add(&s->virtual_services, o->active->hosts[h], o);
+        if (vs->tls.count + vs->tcp.count > 0)
+            index_add(&s->connection_routes, o->active->hosts[h], o);
+    }
+}
+
+void
+objects_index(struct objects *s)
+{
+    index_kind(s, POLICY_HTTP_ROUTE, &s->http_routes);
+    index_kind(s, POLICY_GRPC_ROUTE, &s->grpc_routes);
+    index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
+    index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
+    s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        const struct object *o = s->items[i];
+
+        if (o->active && o->kind == POLICY_MAINTENANCE)
+            maint_add(&s->maintenances, o->active->object, &o->active->version);
+        if (o->active && o->kind == POLICY_VIRTUAL_SERVICE)
+            index_virtual_service(s, o);
+    }
+    index_sort(&s->virtual_services);
+    index_sort(&s->connection_routes);
+    maint_sort(&s->maintenances);
+}
+
+struct object_range
+objects_of_host(const struct object_index *i, struct gs_slice host)
+{
+    size_t at = GS_VEC_LOWER_BOUND(i, x, gs_slice_cmp(x->host, host) < 0);
+    size_t end = at;
+
+    while (end < i->count && gs_slice_eq(i->items[end].host, host))
+        end++;
+    return (struct object_range){ end > at ? &i->items[at] : NULL, end - at };
+}
+
+bool
+object_has_subset(const struct destination_rule *dr, struct gs_slice subset)
+{
+    for (size_t i = 0; i < dr->subsets.count; i++) {
+        if (gs_slice_eq(dr->subsets.items[i].name.text, subset))
+            return true;
+    }
+    return false;
+}
+
+bool
+objects_define(const struct objects *s, struct gs_slice host, struct gs_slice subset)
+{
+    struct object_range range = objects_of_host(&s->destination_rules, host);
+
+    /* Wildcards sort first. They apply only without a rule for the host itself. */
+    for (size_t i = 0; range.count == 0 && i < s->destination_rules.count; i++) {
+        const struct object_host *h = &s->destination_rules.items[i];
+
+        if (h->host.ptr[0] != '*')
+            break;
+        if (host_includes(h->host, host) && object_has_subset(&h->o->active->object->dr, subset))
+            return true;
+    }
+    for (size_t i = 0; i < range.count; i++) {
+        if (object_has_subset(&range.items[i].o->active->object->dr, subset))
+            return true;
+    }
+    return false;
+}
+
+const struct policy_text *
+object_exported(const struct object *o, size_t *count)
+{
+    const struct policy_object *p = o->active->object;
+
+    if (p->kind == POLICY_SERVICE_ENTRY) {
+        *count = p->entry.exported.count;
+        return p->entry.exported.items;
+    }
+    *count = p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.count : p->dr.exported.count;
+    return p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.items : p->dr.exported.items;
+}
+
+bool
+object_is_for(const struct object *o, struct gs_slice ns)
+{
+    size_t count;
+    const struct policy_text *to = object_exported(o, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (gs_slice_eq(to[i].text, GS_SLICE("*")) ||
+            (ns.len > 0 && (gs_slice_eq(to[i].text, ns) ||
+                            (gs_slice_eq(to[i].text, GS_SLICE(".")) && gs_slice_eq(o->ns, ns)))))
+            return true;
+    }
+    return count == 0;
+}
