@@ -39,7 +39,8 @@ class LargeMesh:
         self.calls = [((ns, rng.choice(above)), (ns, name))
                       for ns in spaces for above, tier in zip(NAMES, NAMES[1:]) for name in tier]
         self.calls += [((ns, rng.choice(NAMES[1])), (ns, rng.choice(NAMES[2]))) for ns in spaces * 3]
-        self.calls += [((ns, rng.choice(NAMES[2])), (rng.choice(spaces), "gateway")) for ns in spaces]
+        self.calls += [((rng.choice(spaces[:i]), rng.choice(NAMES[2])), (spaces[i], "gateway"))
+                       for i in range(1, len(spaces))]
         everyone = list(itertools.product(spaces, itertools.chain(*NAMES)))
         if flat:
             moved = {(ns, name): ("default", f"{name}-{ns[5:]}") for ns, name in everyone}

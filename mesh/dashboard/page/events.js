@@ -16,6 +16,7 @@ const KNOWN = new Map(Object.entries({
   'history.began': (e) => ['idle', `The history of ${e.at} begins here`],
   'config.reloaded': (e) => ['idle', `Node ${e.at} reloaded its configuration`],
   'takeover.done': (e) => ['idle', `A new process took over on ${e.at}`],
+  'mesh.ready': (e) => ['idle', `Node ${e.at} is ready`],
   'identity.enforced': () => ['idle', 'Mutual TLS is required'],
   'keys.rotated': (e) => ['idle', `The mesh key was rotated on ${e.by}`],
   'policy.arrived': (e) => ['idle', `${e.kind} ${e.ns}/${e.name} was changed on ${e.origin}`],

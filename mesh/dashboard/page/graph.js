@@ -13,7 +13,7 @@ import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searc
   from './widgets.js';
 
 const BOXES_MAX = 300; // a larger mesh is shown by namespace
-const MATCHES_MAX = 20; // of a search in a large mesh
+const MATCHES_MAX = 20; // of a search in a large graph
 const PROVIDED_MAX = 20; // services whose idle providers are looked up
 const PROBLEMS_SHOWN = 4;
 const ASPECT = 2.4; // of the window that the layout aims for; constant, so resizing moves nothing
@@ -60,12 +60,14 @@ function namespaceTiles(boxes) {
       : t.row && `${success(t.row)} success`))));
 }
 
-// Returns the part of the mesh to draw, and a note if that is not what the filters ask for.
+// Returns the part of the mesh to draw, and a note if something is left out. In a graph that is too
+// large for figures, a search shows only its matches and their neighbours.
 function select(mesh) {
   const { ns, q } = route.params;
   const inside = (b) => !ns || b.namespace === ns;
   const graph = ns ? neighbourhood(mesh, inside) : mesh;
-  if (ns ? graph.boxes.length <= BOXES_MAX : !isLarge()) return { graph };
+  const fits = ns ? graph.boxes.length <= BOXES_MAX : !isLarge();
+  if (q ? styleFor(graph.boxes).labels : fits) return { graph };
   if (!ns && !q) return { note: `The mesh has ${count(services().size, 'service')}. Select a namespace, or search.` };
   const rank = (a, b) => byHealth(a.health, b.health) || (a.id < b.id ? -1 : 1);
   const found = graph.boxes.filter((b) => inside(b) && matchesSearch(b.name)).sort(rank);
@@ -86,7 +88,7 @@ function legend(detailed) {
   return h('div.legend',
     status('failing', '5% or more failed'), status('degraded', 'degraded'),
     detailed ? [h('span.status', icon('lock'), 'mutual TLS'), h('span', 'Edges: rate, success · p95 latency')]
-      : h('span', 'Select a namespace or a service to see its figures'));
+      : h('span', 'Search, or select a namespace, to see figures'));
 }
 
 export function graphView() {
@@ -135,7 +137,7 @@ export function graphView() {
     const emphasis = (b) => (!q ? '' : found.has(b) ? 'found' : near.has(b) ? '' : 'faded');
     const problems = problemsOf(graph.boxes);
     viewport.resize(plan);
-    if (drawnFilter !== `${ns} ${q}`) viewport.fit(q && !detailed && around([...found], plan));
+    if (drawnFilter !== `${ns} ${q}`) viewport.fit();
     drawnFilter = `${ns} ${q}`;
     viewport.element.classList.toggle('compact', !detailed);
     patch(viewport.content,
@@ -185,18 +187,6 @@ export function graphView() {
 function mainNamespace(boxes) {
   const all = new Set(boxes.map((b) => b.namespace));
   return all.size === 1 ? [...all][0] : 'default';
-}
-
-// The rectangle around these boxes, or null.
-function around(boxes, plan) {
-  if (boxes.length === 0) return null;
-  const places = boxes.map((b) => plan.boxes.get(b.id));
-  const [x, y] = [Math.min(...places.map((p) => p.x)), Math.min(...places.map((p) => p.y))];
-  return {
-    x, y,
-    width: Math.max(...places.map((p) => p.x + p.width)) - x,
-    height: Math.max(...places.map((p) => p.y + p.height)) - y,
-  };
 }
 
 function nothingToShow() {

@@ -34,23 +34,19 @@ export class Viewport {
     this.element.style.setProperty('--unzoom', 1.15 / Math.min(scale, 1)); // for marks that keep their size
   }
 
-  #show({ x = 0, y = 0, width, height }) {
+  fit() {
+    const { width, height } = this.#size;
     const w = this.#window;
     const fitting = Math.min((w.width - 2 * MARGIN) / width, (w.height - 2 * MARGIN) / height, SCALE.fit);
     const scale = Math.max(fitting, SCALE.min);
-    this.#set(w.width / 2 - (x + width / 2) * scale, w.height / 2 - (y + height / 2) * scale, scale);
+    this.#moved = false;
+    this.#set((w.width - width * scale) / 2, (w.height - height * scale) / 2, scale);
   }
 
   // Sets the size of the graph.
   resize(size) {
     this.#size = size;
-    if (!this.#moved) this.#show(size);
-  }
-
-  // Shows this rectangle of the graph, or all of it.
-  fit(rectangle) {
-    this.#moved = Boolean(rectangle);
-    this.#show(rectangle || this.#size);
+    if (!this.#moved) this.fit();
   }
 
   pan(dx, dy) {
