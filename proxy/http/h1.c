@@ -1,7 +1,8 @@
 /* h1.c - parses HTTP/1 messages with llhttp; the only file that uses it. Heads and chunked bodies
  * go through the guard first, then through llhttp. Other bodies need no parser. llhttp does not see
- * request lines either, because it rejects some methods and targets. The fields of a head point
- * into the input. If the head is incomplete, they are copied once.
+ * request lines either, because it rejects some methods and targets. Of a head that arrives whole,
+ * it sees only the fields for which it has rules of its own. The fields of a head point into the
+ * input. If the head is incomplete, they are copied once.
  *
  *   HEAD ──accepted──▶ LENGTH | CHUNKS | CLOSE ──▶ DONE ──h1_next──▶ HEAD
  *     └── no body ─────────────────────────────▶
@@ -376,6 +377,14 @@ static const llhttp_settings_t settings = {
 
 /* ---- start and end ---- */
 
+/* For parse_framing(), after the guard has split the fields. */
+static const llhttp_settings_t settings_without_fields = {
+    .on_status = on_status,
+    .on_headers_complete = on_head,
+    .on_body = on_body,
+    .on_message_complete = on_complete,
+};
+
 static void
 message_start(struct codec *c)
 {
@@ -579,6 +588,24 @@ feed_request_line(struct codec *c, struct gs_slice bytes)
     return parse(c, substitute.ptr, substitute.len);
 }
 
+/* For all other fields, llhttp checks only what the guard has checked. */
+static enum reason
+parse_framing(struct codec *c)
+{
+    struct head *h = &c->store->head;
+    enum reason r = REASON_NONE;
+
+    c->parser.settings = (void *)(uintptr_t)&settings_without_fields;
+    for (struct field *f = h->fields; f < h->fields + h->count && r == REASON_NONE; f++) {
+        f->id = field_id_of(f->name);
+        if (f->id == FIELD_CONTENT_LENGTH || f->id == FIELD_TRANSFER_ENCODING ||
+            f->id == FIELD_CONNECTION || f->id == FIELD_PROXY_CONNECTION || f->id == FIELD_UPGRADE)
+            r = parse(c, f->name.ptr, f->name.len + 1 + f->value.len + 2);
+        f->value = gs_slice_trim(f->value);
+    }
+    return r == REASON_NONE ? parse(c, "\r\n", 2) : r;
+}
+
 static enum reason
 feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
 {
@@ -586,16 +613,18 @@ feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
     bool done = false;
     size_t patch = SIZE_MAX;
     enum reason r;
-    enum reason guard;
 
     if (!c->store)
         store_take(c);
     c->started = true;
-    guard = h1_guard_head(&c->guard, bytes, used, &done, &patch, c->why);
-    if (guard != REASON_NONE)
-        return guard;
-    r = request_line ? feed_request_line(c, gs_slice_head(bytes, *used))
-                     : parse_patched(c, gs_slice_head(bytes, *used), patch);
+    if (c->store->head.count == 0 &&
+        (*used = h1_guard_fields(&c->guard, bytes, c->store->fields, &c->store->head.count)) > 0) {
+        done = true;
+        r = parse_framing(c);
+    } else if ((r = h1_guard_head(&c->guard, bytes, used, &done, &patch, c->why)) == REASON_NONE) {
+        r = request_line ? feed_request_line(c, gs_slice_head(bytes, *used))
+                         : parse_patched(c, gs_slice_head(bytes, *used), patch);
+    }
     if (r != REASON_NONE)
         return r;
     if (!done) {

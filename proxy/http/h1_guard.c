@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/check.h>
+#include <gossamer/head.h>
 
 enum guard_state {
     G_START,
@@ -96,19 +97,67 @@ text_run(const char *p, size_t len)
     return i;
 }
 
-/* Number of bytes in complete, valid field lines. head_byte() decides about all others. */
+/* The length of a complete, valid field line; 0: head_byte() decides about it. */
+static inline size_t
+field_line(const char *p, size_t len, size_t *colon)
+{
+    size_t i = 0;
+
+    while (i + 4 <= len && (token_char[(uint8_t)p[i]] & token_char[(uint8_t)p[i + 1]] &
+                            token_char[(uint8_t)p[i + 2]] & token_char[(uint8_t)p[i + 3]]))
+        i += 4;
+    while (i < len && token_char[(uint8_t)p[i]])
+        i++;
+    if (i == 0 || i == len || p[i] != ':')
+        return 0;
+    *colon = i;
+    i += text_run(p + i, len - i);
+    return len - i >= 2 && p[i] == '\r' && p[i + 1] == '\n' ? i + 2 : 0;
+}
+
+/* Number of bytes in such lines. */
 static size_t
 fields_run(const char *p, size_t len)
 {
-    for (size_t line = 0, i = 0;; line = i += 2) {
-        while (i < len && token_char[(unsigned char)p[i]])
-            i++;
-        if (i == line || i == len || p[i] != ':')
-            return line;
-        i += text_run(p + i, len - i);
-        if (len - i < 2 || p[i] != '\r' || p[i + 1] != '\n')
-            return line;
-    }
+    size_t at = 0, line, colon;
+
+    while ((line = field_line(p + at, len - at, &colon)) > 0)
+        at += line;
+    return at;
+}
+
+size_t
+h1_guard_fields(struct h1_guard *g, struct gs_slice bytes, struct field *out, size_t *count)
+{
+    size_t at = 0, n = 0, line, colon;
+
+    if (g->state != G_FIELD_START)
+        return 0;
+    for (; n < HEAD_FIELDS_MAX && (line = field_line(bytes.ptr + at, bytes.len - at, &colon));
+         at += line)
+        out[n++] = (struct field){ { bytes.ptr + at, colon },
+                                   { bytes.ptr + at + colon + 1, line - colon - 3 } };
+    if (bytes.len - at < 2 || bytes.ptr[at] != '\r' || bytes.ptr[at + 1] != '\n' ||
+        g->head_bytes + at + 2 > HEAD_BYTES_MAX)
+        return 0;
+    g->head_bytes += (uint32_t)at + 2;
+    g->state = G_DONE;
+    *count = n;
+    return at + 2;
+}
+
+/* Number of bytes that target_byte() would accept, up to the one that makes the line too long. */
+static size_t
+target_run(struct h1_guard *g, const char *p, size_t len)
+{
+    size_t i = 0;
+
+    if (len > HEAD_LINE_MAX - g->line_bytes)
+        len = HEAD_LINE_MAX - g->line_bytes;
+    while (i < len && (uint8_t)p[i] > 0x20 && p[i] != 0x7f && p[i] != '#')
+        i++;
+    g->has_target = g->has_target || i > 0;
+    return i;
 }
 
 static bool
@@ -349,6 +398,8 @@ h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *don
             i += text_run(bytes.ptr + i, bytes.len - i);
         else if (g->state == G_FIELD_START)
             i += fields_run(bytes.ptr + i, bytes.len - i);
+        else if (g->state == G_TARGET)
+            i += target_run(g, bytes.ptr + i, bytes.len - i);
         else if (g->state == G_VERSION && g->digits <= 1)
             i += version_run(g, bytes.ptr + i, bytes.len - i);
         if (i < bytes.len) {

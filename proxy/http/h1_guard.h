@@ -5,6 +5,8 @@
 
 #include <gossamer/h1.h>
 
+struct field;
+
 struct h1_guard {
     uint8_t state;
     bool responses;
@@ -25,6 +27,10 @@ void h1_guard_init(struct h1_guard *g, bool responses);
  * llhttp must see as 1; else SIZE_MAX. */
 enum reason h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *done,
                           size_t *patch, struct gs_why *why);
+/* Right after the first line: checks and splits all field lines at once, up to HEAD_FIELDS_MAX.
+ * Values keep their blanks. Returns the number of bytes to the end of the head. 0: the head is
+ * incomplete or has a fault, so use h1_guard_head(). */
+size_t h1_guard_fields(struct h1_guard *g, struct gs_slice bytes, struct field *out, size_t *count);
 bool h1_guard_in_first_line(const struct h1_guard *g);
 /* Chunked bodies are checked in runs of one kind. llhttp of Debian 12 rejects some valid extensions
  * and trailers, so it gets neither. */

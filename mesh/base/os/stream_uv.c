@@ -132,13 +132,14 @@ tcp_flush(struct stream *s)
     while (s->queue.bytes > 0 && !t->connecting) {
         struct iovec iov[WRITE_PIECES];
         struct msghdr m = { .msg_iov = iov };
+        int flags = MSG_NOSIGNAL | (t->shut_asked ? MSG_MORE : 0); /* the FIN joins the data */
         ssize_t n;
 
         m.msg_iovlen = (size_t)gs_blocks_iov(&s->queue, iov, WRITE_PIECES);
         before_send(t);
         /* send() saves the kernel two copies from user space: 2 % of a small request. */
-        n = m.msg_iovlen == 1 ? send(t->poll.fd, iov[0].iov_base, iov[0].iov_len, MSG_NOSIGNAL)
-                              : sendmsg(t->poll.fd, &m, MSG_NOSIGNAL);
+        n = m.msg_iovlen == 1 ? send(t->poll.fd, iov[0].iov_base, iov[0].iov_len, flags)
+                              : sendmsg(t->poll.fd, &m, flags);
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0 && errno != EAGAIN) {
