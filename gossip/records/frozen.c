@@ -104,6 +104,7 @@ gossip_frozen_next(const struct gossip_frozen *f, size_t *at, struct gossip_fram
 
     if (i < f->versions.count) {
         *out = (struct gossip_frame){ GOSSIP_FRAME_RECORD, f->versions.items[i]->r.bytes };
+        memcpy(&out->hash, f->versions.items[i]->r.hash.bytes, sizeof(out->hash));
         return true;
     }
     i -= f->versions.count;

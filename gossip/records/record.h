@@ -58,8 +58,11 @@ struct record {
     struct gs_list changed; /* in records.changed until its event is delivered */
     struct gs_list unsent;  /* in records.unsent until it becomes a rumor */
     struct rumor rumor;
-    uint64_t key_hash;      /* of class, owner and key; identifies the record in digests */
-    bool in_digests;        /* part of the digests; old tombstones are not (store.c) */
+    uint64_t key_hash; /* of class, owner and key; identifies the record in digests */
+    bool in_digests;   /* part of the digests; old tombstones are not (store.c) */
+    /* Of a transaction's list: where its value has the key of a member that was still current. */
+    uint16_t witness_len;
+    uint32_t witness_at;
     uint64_t dead_since_ms; /* when the current tombstone was stored here */
 };
 

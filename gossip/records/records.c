@@ -76,7 +76,7 @@ drop_list(struct records *g, uint64_t id, const struct record *but)
     struct record *r = store_find(&g->store, &k);
 
     if (!r || r == but || r->current->r.kind != GOSSIP_KIND_TRANSACTION ||
-        transaction_is_needed(&g->store, r->current->r.value))
+        transaction_is_still_needed(&g->store, id, r))
         return;
     forget(g, r);
 }

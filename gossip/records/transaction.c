@@ -77,11 +77,13 @@ transaction_make(uint64_t id, const struct gs_version *when, const struct gossip
     return e;
 }
 
-bool
-transaction_is_needed(const struct store *s, struct gs_slice list)
+/* The key of a member that needs the list, inside it. Empty: there is none. */
+static struct gs_slice
+find_witness(const struct store *s, struct gs_slice list)
 {
     struct gossip_member *members = gs_calloc(APPLY_OBJECTS_MAX, sizeof(*members));
     size_t count = 0;
+    struct gs_slice found = GS_SLICE_NONE;
     bool matters = false;
 
     if (wire_read_members(list, members, APPLY_OBJECTS_MAX, &count) != GS_E_OK)
@@ -94,7 +96,33 @@ transaction_is_needed(const struct store *s, struct gs_slice list)
             matters = gs_version_cmp(&r->current->r.version, &members[i].version) <= 0;
         else /* hlc <= floor: the record was deleted and will not be accepted again */
             matters = members[i].version.hlc > s->floor_hlc;
+        if (matters)
+            found = members[i].key;
     }
     gs_free(members);
-    return matters;
+    return found;
+}
+
+bool
+transaction_is_needed(const struct store *s, struct gs_slice list)
+{
+    return find_witness(s, list).len > 0;
+}
+
+bool
+transaction_is_still_needed(const struct store *s, uint64_t id, struct record *list)
+{
+    struct gs_slice value = list->current->r.value, key;
+    const struct record *member;
+
+    if (list->witness_len > 0 && (size_t)list->witness_at + list->witness_len <= value.len) {
+        key = gs_slice(value.ptr + list->witness_at, list->witness_len);
+        member = store_find(s, &(struct store_key){ .class = GOSSIP_OPERATOR, .key = key });
+        if (member && member->current->r.transaction == id)
+            return true;
+    }
+    key = find_witness(s, value);
+    list->witness_len = (uint16_t)key.len;
+    list->witness_at = key.len > 0 ? (uint32_t)(key.ptr - value.ptr) : 0;
+    return key.len > 0;
 }

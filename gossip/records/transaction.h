@@ -16,3 +16,5 @@ gs_err transaction_make(uint64_t id, const struct gs_version *when,
     GS_MUST_CHECK;
 /* Is any member current or still expected? If not, the list is obsolete. */
 bool transaction_is_needed(const struct store *s, struct gs_slice list);
+/* The same for a stored list. It is decoded only if the member that needed it has changed. */
+bool transaction_is_still_needed(const struct store *s, uint64_t id, struct record *list);

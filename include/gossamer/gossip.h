@@ -409,6 +409,7 @@ enum gossip_frame_kind { /* frame kinds of mesh.state that the store uses */
 struct gossip_frame {
     uint16_t kind;
     struct gs_slice bytes; /* valid until the next call */
+    uint64_t hash;         /* of the bytes; 0: not known */
 };
 
 /* Everything that a restart needs, as a consistent copy that any thread can read while the store

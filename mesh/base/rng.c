@@ -1,6 +1,9 @@
 /* rng.c - xoshiro256** by Blackman and Vigna, seeded through splitmix64. */
 #include <gossamer/base/rng.h>
 
+#include <endian.h>
+#include <string.h>
+
 #include <gossamer/base/check.h>
 
 static uint64_t
@@ -61,13 +64,26 @@ gs_rng_seed_from_system(void)
     return seed;
 }
 
+/* The eight digits of a number, the lowest one in the first byte. */
+static uint64_t
+spread_hex(uint32_t bits)
+{
+    uint64_t v = bits;
+
+    v = (v | v << 16) & UINT64_C(0x0000ffff0000ffff);
+    v = (v | v << 8) & UINT64_C(0x00ff00ff00ff00ff);
+    v = (v | v << 4) & UINT64_C(0x0f0f0f0f0f0f0f0f);
+    v += ((v + UINT64_C(0x0606060606060606)) >> 4 & UINT64_C(0x0101010101010101)) * ('a' - '9' - 1);
+    return htole64(v + UINT64_C(0x3030303030303030));
+}
+
 void
 gs_rng_hex(struct gs_rng *r, char *out, size_t digits)
 {
-    for (size_t i = 0; i < digits;) {
-        size_t end = digits - i < 16 ? digits : i + 16;
+    for (size_t i = 0; i < digits; i += 16) {
+        uint64_t bits = gs_rng_next(r);
+        const uint64_t text[2] = { spread_hex((uint32_t)bits), spread_hex((uint32_t)(bits >> 32)) };
 
-        for (uint64_t bits = gs_rng_next(r); i < end; i++, bits >>= 4)
-            out[i] = "0123456789abcdef"[bits & 15];
+        memcpy(out + i, text, digits - i < sizeof(text) ? digits - i : sizeof(text));
     }
 }

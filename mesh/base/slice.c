@@ -1,6 +1,8 @@
 /* slice.c - comparing, cutting, parsing and hashing bytes. */
 #include <gossamer/base/slice.h>
 
+#include <endian.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
 
@@ -195,7 +197,7 @@ rotl(uint64_t x, int k)
     return (x << k) | (x >> (64 - k));
 }
 
-static void
+static inline void
 sip_round(struct sip *s)
 {
     s->v0 += s->v1;
@@ -210,7 +212,7 @@ sip_round(struct sip *s)
     s->v2 = rotl(s->v2, 32);
 }
 
-static void
+static inline void
 sip_word(struct sip *s, uint64_t word)
 {
     s->v3 ^= word;
@@ -246,8 +248,10 @@ gs_hash(const void *p, size_t len, uint64_t seed)
     size_t left = len;
 
     GS_ASSERT(p || len == 0);
-    for (; left >= 8; left -= 8, at += 8)
-        sip_word(&s, load_le(at, 8));
+    for (uint64_t word; left >= 8; left -= 8, at += 8) {
+        memcpy(&word, at, sizeof(word));
+        sip_word(&s, le64toh(word));
+    }
     sip_word(&s, (left > 0 ? load_le(at, left) : 0) | (uint64_t)len << 56);
     s.v2 ^= 0xff;
     sip_round(&s);

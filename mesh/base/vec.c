@@ -20,7 +20,8 @@ gs_vec_open(void *items, size_t count, size_t *cap, size_t at, size_t item_bytes
         items = gs_realloc(items, *cap * item_bytes);
     }
     place = (char *)items + at * item_bytes;
-    memmove(place + item_bytes, place, (count - at) * item_bytes);
+    if (at < count)
+        memmove(place + item_bytes, place, (count - at) * item_bytes);
     return items;
 }
 

@@ -151,6 +151,7 @@ read_frame(struct gs_slice bytes, size_t *at, struct state_frame *f, struct gs_w
     len = get_le(header, 4);
     if (len > left - FRAME_LEN)
         return gs_refuse(why, GS_E_CORRUPT, "truncated in the frame at byte %zu", *at);
+    f->hash = 0;
     f->kind = (uint16_t)get_le(header + 8, 2);
     f->bytes = gs_slice(header + FRAME_LEN, (size_t)len);
     if (get_le(header + 4, 4) != frame_crc(header, f->bytes))
@@ -623,7 +624,7 @@ state_save_list(struct state_saver *s, const char *dir, const char *name,
     for (size_t i = 0; i < list->count; i++) {
         const struct state_frame *f = &list->frames[i];
 
-        hashes[i] = gs_hash(f->bytes.ptr, f->bytes.len, s->seed + f->kind);
+        hashes[i] = f->hash != 0 ? f->hash : gs_hash(f->bytes.ptr, f->bytes.len, s->seed + f->kind);
     }
     if (!append_change(s, path, list, hashes))
         e = replace_file(s, path, list, why);

@@ -37,6 +37,7 @@ enum {
 struct state_frame {
     uint16_t kind;
     struct gs_slice bytes;
+    uint64_t hash; /* of the bytes, if it is at hand for state_save_list(); else 0 */
 };
 
 /* ---- building ---- */

@@ -87,7 +87,7 @@ run(struct gs_work *w)
     struct gossip_frame frame;
 
     for (size_t at = 0; gossip_frozen_next(p->frozen, &at, &frame);)
-        *GS_VEC_PUSH(&p->frames) = (struct state_frame){ frame.kind, frame.bytes };
+        *GS_VEC_PUSH(&p->frames) = (struct state_frame){ frame.kind, frame.bytes, frame.hash };
     p->result = p->reserving ? reserve_mesh(p) : write_mesh(p);
     gossip_frozen_free(p->frozen);
     p->frozen = NULL;

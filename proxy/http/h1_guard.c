@@ -146,20 +146,6 @@ h1_guard_fields(struct h1_guard *g, struct gs_slice bytes, struct field *out, si
     return at + 2;
 }
 
-/* Number of bytes that target_byte() would accept, up to the one that makes the line too long. */
-static size_t
-target_run(struct h1_guard *g, const char *p, size_t len)
-{
-    size_t i = 0;
-
-    if (len > HEAD_LINE_MAX - g->line_bytes)
-        len = HEAD_LINE_MAX - g->line_bytes;
-    while (i < len && (uint8_t)p[i] > 0x20 && p[i] != 0x7f && p[i] != '#')
-        i++;
-    g->has_target = g->has_target || i > 0;
-    return i;
-}
-
 static bool
 head_budget(struct h1_guard *g, size_t bytes)
 {
@@ -223,6 +209,13 @@ method_byte(struct h1_guard *g, char c, struct gs_why *why)
     return REASON_NONE;
 }
 
+/* Clients send UTF-8 unescaped. */
+static bool
+is_target_char(char c)
+{
+    return (unsigned char)c > 0x20 && c != 0x7f && c != '#';
+}
+
 static enum reason
 target_byte(struct h1_guard *g, char c, struct gs_why *why)
 {
@@ -235,7 +228,7 @@ target_byte(struct h1_guard *g, char c, struct gs_why *why)
     }
     if (c == '\r' && g->has_target)
         return reject(g, why, REASON_HTTP_VERSION, "no HTTP version in the request line");
-    if ((unsigned char)c <= 0x20 || c == 0x7f || c == '#') /* clients send UTF-8 unescaped */
+    if (!is_target_char(c))
         return reject(g, why, REASON_BAD_HEAD, "invalid byte in the request target");
     g->has_target = true;
     return REASON_NONE;
@@ -380,6 +373,24 @@ version_run(struct h1_guard *g, const char *p, size_t len)
     return rest;
 }
 
+/* The length of a whole first line of the most common kind, with its CR LF; 0: it is another. */
+static size_t
+common_line(const struct h1_guard *g, const char *p, size_t len)
+{
+    size_t i = 0, target;
+
+    len = len < HEAD_LINE_MAX ? len : HEAD_LINE_MAX;
+    if (g->responses)
+        return len >= 17 && memcmp(p, "HTTP/1.1 200 OK\r\n", 17) == 0 ? 17 : 0;
+    while (i < len && token_char[(uint8_t)p[i]])
+        i++;
+    if (i == 0 || i == len || p[i] != ' ')
+        return 0;
+    for (target = ++i; i < len && is_target_char(p[i]);)
+        i++;
+    return i > target && len - i >= 11 && memcmp(p + i, " HTTP/1.1\r\n", 11) == 0 ? i + 11 : 0;
+}
+
 enum reason
 h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *done, size_t *patch,
               struct gs_why *why)
@@ -389,6 +400,12 @@ h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *don
 
     *patch = SIZE_MAX;
     *done = false;
+    if (g->head_bytes == 0 && (*used = common_line(g, bytes.ptr, bytes.len)) > 0) {
+        g->state = G_FIELD_START;
+        g->minor = 1;
+        g->head_bytes = (uint32_t)*used;
+        return REASON_NONE;
+    }
     while (i < bytes.len && r == REASON_NONE && g->state != G_DONE) {
         size_t from = i;
         bool version = g->state == G_VERSION && g->digits == 7;
@@ -398,8 +415,6 @@ h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *don
             i += text_run(bytes.ptr + i, bytes.len - i);
         else if (g->state == G_FIELD_START)
             i += fields_run(bytes.ptr + i, bytes.len - i);
-        else if (g->state == G_TARGET)
-            i += target_run(g, bytes.ptr + i, bytes.len - i);
         else if (g->state == G_VERSION && g->digits <= 1)
             i += version_run(g, bytes.ptr + i, bytes.len - i);
         if (i < bytes.len) {

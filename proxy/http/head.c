@@ -501,7 +501,7 @@ check_host(struct head *h, const struct facts *f, struct gs_why *why)
         return refuse(why, REASON_BAD_HEAD, "Host differs from :authority");
     if (h->authority.len == 0 && f->hosts == 1)
         h->authority = f->host->value;
-    if (h->authority.len > 0 && !head_split_authority(h->authority, host, &len, &port))
+    else if (h->authority.len > 0 && !head_split_authority(h->authority, host, &len, &port))
         return refuse(why, REASON_BAD_HEAD, "malformed authority in the target");
     return REASON_NONE;
 }
