@@ -145,7 +145,7 @@ examples_tick(struct examples *e, uint64_t now_ms)
     for (size_t i = 0; i < e->all.count; i++) {
         uint64_t time_ms = e->all.items[i]->request.time_ms;
 
-        if (time_ms + kept_ms < now_ms || time_ms > now_ms + kept_ms)
+        if (time_ms + kept_ms < now_ms)
             drop(e, e->all.items[i]);
     }
     if (e->bytes > EXAMPLES_BYTES_MAX)

@@ -19,7 +19,8 @@ struct series {
     struct history_key key; /* its texts are in `bytes` */
     uint32_t number;
     uint32_t merged_into; /* a number; its own if it is not being merged */
-    size_t entry_bytes;   /* this and the next: as counted by weigh() */
+    size_t entries;       /* this and the next two: as counted by weigh() */
+    size_t entry_bytes;
     uint64_t weight;
     size_t len;
     char bytes[];
@@ -285,8 +286,8 @@ history_step_s(uint64_t time_s, uint64_t now_s)
     return end_s + HISTORY_FINE_KEPT_S < now_s ? HISTORY_COARSE_S : HISTORY_FINE_S;
 }
 
-/* True: a step was dropped, so series may be unused. Steps far in the future are from a time when
- * the clock was wrong. */
+/* True: a step was dropped, so series may be unused. Steps in the future stay, because the
+ * clock may be the one that is wrong. */
 static bool
 age_steps(struct history *h, uint64_t now_s)
 {
@@ -296,8 +297,7 @@ age_steps(struct history *h, uint64_t now_s)
         struct step old = h->steps.items[at];
         uint64_t start_s = old.time_s - old.time_s % history_step_s(old.time_s, now_s);
 
-        if (start_s + HISTORY_COARSE_S + HISTORY_KEPT_S < now_s ||
-            start_s > now_s + HISTORY_KEPT_S) {
+        if (start_s + HISTORY_COARSE_S + HISTORY_KEPT_S < now_s) {
             remove_step(h, at);
             dropped = true;
         } else if (start_s != old.time_s) {
@@ -331,7 +331,8 @@ weigh(struct history *h, uint64_t until_s)
 
     for (size_t i = 0; i < h->series.count; i++) {
         if (h->series.items[i])
-            h->series.items[i]->weight = h->series.items[i]->entry_bytes = 0;
+            h->series.items[i]->weight = h->series.items[i]->entries =
+                h->series.items[i]->entry_bytes = 0;
     }
     for (size_t i = 0; i < h->steps.count; i++) {
         struct gs_slice rest = gs_buf_slice(&h->steps.items[i].entries);
@@ -340,6 +341,7 @@ weigh(struct history *h, uint64_t until_s)
             is_used[e.number] = true;
             if (h->steps.items[i].time_s >= until_s)
                 continue;
+            h->series.items[e.number]->entries++;
             h->series.items[e.number]->entry_bytes += e.tally.len + 2;
             h->series.items[e.number]->weight += weight_of(e.tally, &t);
         }
@@ -374,8 +376,8 @@ compare_weights(const void *x, const void *y)
 
     if (a->key.is_weighted != b->key.is_weighted)
         return a->key.is_weighted ? 1 : -1;
-    if (a->weight != b->weight)
-        return a->weight > b->weight ? 1 : -1;
+    if (a->weight * b->entries != b->weight * a->entries) /* per step, so age does not count */
+        return a->weight * b->entries > b->weight * a->entries ? 1 : -1;
     return (a->number > b->number) - (a->number < b->number);
 }
 

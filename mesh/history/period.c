@@ -87,6 +87,10 @@ period_widen(struct period p, uint64_t now_ms, uint64_t *step_s)
     if (*step_s > 0)
         first_s = *step_s;
     p.since_ms -= p.since_ms % (first_s * 1000);
+    if (first_s % history_step_s(p.since_ms / 1000, now_ms / 1000) != 0) /* it is coarse now */
+        return period_widen(p, now_ms, step_s);
+    if (p.until_ms < p.since_ms)
+        p.until_ms = p.since_ms;
     if (p.until_ms != UINT64_MAX) {
         last_s = *step_s > 0 ? *step_s : history_step_s(p.until_ms / 1000, now_ms / 1000);
         p.until_ms = round_up(p.until_ms, last_s * 1000);

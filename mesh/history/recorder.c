@@ -19,6 +19,7 @@
 #define PATH_BYTES_MAX 4096
 #define FILE_BYTES_MAX (1u << 30)
 #define LOG_SLACK_BYTES (4u << 20) /* the log is rewritten when it has twice its size, plus this */
+#define RETRY_MS 300000 /* a rewrite must not keep taking the space that mesh.state needs */
 #define LATE_PREFIX "late."
 
 struct job {
@@ -47,6 +48,7 @@ struct recorder {
     struct gs_timer timer;
     size_t log_bytes, rewritten_bytes;
     bool must_rewrite; /* the log is missing, or may end with half a frame */
+    uint64_t retry_ms; /* monotonic: after a failure, the log is not written before that */
     bool is_loading;
     struct job *job;
     struct gs_why error;
@@ -116,6 +118,7 @@ sample(struct recorder *r)
 
     if (wall_ms - r->sampled_ms > 2 * STEP_MS) /* the clock has jumped */
         r->sampled_ms = wall_ms;
+    set_began(r, wall_ms);
     sampler_changes(&r->o.from, r->o.loop->now_ms, add_sample, r);
     r->sampled_ms = wall_ms;
 }
@@ -205,7 +208,10 @@ on_job_done(struct gs_work *w)
         LOG_WARN("history.not_saved", "why=\"%s\"", job->error.text);
     if (job->out.len > 0)
         r->error = job->error;
-    r->must_rewrite = r->must_rewrite || job->error.text[0];
+    if (job->error.text[0]) {
+        r->must_rewrite = true;
+        r->retry_ms = r->o.loop->now_ms + RETRY_MS;
+    }
     while (tally_take_bytes(&late, &file))
         (void)read_frames(r, file);
     gs_buf_fini(&job->in);
@@ -258,7 +264,7 @@ start_job(struct recorder *r, bool writes)
     } else if (r->must_rewrite || r->log_bytes > 2 * r->rewritten_bytes + LOG_SLACK_BYTES) {
         job->kind = JOB_REWRITE;
     }
-    if (writes)
+    if (writes && (is_last || r->o.loop->now_ms >= r->retry_ms))
         put_frames(r, job, is_last ? EXAMPLES_UNSAVED : EXAMPLES_SAMPLE);
     job->takes_late = !is_last && r->o.loop->now_ms < r->late_until_ms;
     if (job->out.len == 0 && !job->takes_late) {
@@ -393,6 +399,12 @@ recorder_free(struct recorder *r)
     examples_free(r->examples);
     gs_free(r->dir);
     gs_free(r);
+}
+
+bool
+recorder_is_saving(const struct recorder *r)
+{
+    return r->job != NULL;
 }
 
 uint64_t

@@ -188,7 +188,9 @@ compare_keys(const struct row_key *a, const struct row_key *b)
 static struct row *
 row_of(struct traffic *t, struct row_key key, bool is_other)
 {
-    const struct row_key other = { .texts = { GS_SLICE(STAT_OTHER) } };
+    const struct row_key other = { .texts = { GS_SLICE(STAT_OTHER) },
+                                   .time_s =
+                                       t->rows.count < 2 * TRAFFIC_ROWS_MAX ? key.time_s : 0 };
     struct row *r;
     size_t at;
 

@@ -20,7 +20,7 @@ enum { /* bytes */
        HEADER_LEN = MAGIC_LEN + 4 + 4 + 4,
        FRAME_LEN = 4 + 4 + 2, /* frame header */
        END_LEN = 4,           /* number of frames before it */
-       CHANGE_LEN = 4 + 4,    /* header of a change */
+       NUMBER_LEN = 4 + 4,    /* with its crc: the mark, and the header of a change */
        KEEP_LEN = 4 + 4,
        NODE_LEN = 3 * 8,
 };
@@ -205,31 +205,35 @@ apply_change(struct gs_slice bytes, size_t at, struct state_file *f, struct gs_w
 }
 
 static bool
-is_zero(struct gs_slice bytes)
+read_number(struct gs_slice bytes, size_t at, uint64_t *out)
 {
-    return bytes.len == 0 ||
-           (bytes.ptr[0] == 0 && memcmp(bytes.ptr, bytes.ptr + 1, bytes.len - 1) == 0);
+    if (bytes.len - at < NUMBER_LEN ||
+        get_le(bytes.ptr + at + 4, 4) != gs_crc32c(0, bytes.ptr + at, 4))
+        return false;
+    *out = get_le(bytes.ptr + at, 4);
+    return true;
 }
 
-/* After a power failure, the end of the file may be missing, or be zeros. */
 static gs_err
 read_changes(struct gs_slice bytes, size_t at, struct state_file *f, struct gs_why *why)
 {
-    for (unsigned count = 0; bytes.len - at >= CHANGE_LEN; count++) {
-        const char *header = bytes.ptr + at;
-        uint64_t end = at + CHANGE_LEN + get_le(header, 4);
+    uint64_t synced, len;
 
-        if (get_le(header + 4, 4) != gs_crc32c(0, header, 4) || count == CHANGES_MAX)
-            return is_zero(gs_slice_from(bytes, at + CHANGE_LEN / 2))
-                       ? GS_E_OK
-                       : gs_refuse(why, GS_E_CORRUPT, "unexpected data at byte %zu", at);
-        if (end > bytes.len)
-            return GS_E_OK;
-        if (apply_change(gs_slice_head(bytes, end), at + CHANGE_LEN, f, why) != GS_E_OK)
-            return end == bytes.len ? GS_E_OK : GS_E_CORRUPT;
+    if (at == bytes.len)
+        return GS_E_OK;
+    if (!read_number(bytes, at, &synced))
+        return gs_refuse(why, GS_E_CORRUPT, "unexpected data at byte %zu", at);
+    at += NUMBER_LEN;
+    for (unsigned count = 0; count < CHANGES_MAX && read_number(bytes, at, &len); count++) {
+        size_t end = at + NUMBER_LEN + len;
+
+        if (end > bytes.len ||
+            apply_change(gs_slice_head(bytes, end), at + NUMBER_LEN, f, why) != GS_E_OK)
+            break;
         at = end;
     }
-    return GS_E_OK;
+    return at >= synced ? GS_E_OK
+                        : gs_refuse(why, GS_E_CORRUPT, "truncated or damaged at byte %zu", at);
 }
 
 static gs_err
@@ -247,8 +251,6 @@ read_frames(struct gs_slice bytes, struct state_file *f, struct gs_why *why)
         if (frame.kind == STATE_FRAME_END) {
             if (frame.bytes.len != END_LEN || get_le(frame.bytes.ptr, END_LEN) != f->count)
                 return gs_refuse(why, GS_E_CORRUPT, "missing frames");
-            if (at < APPEND_MIN_BYTES && at < bytes.len)
-                return gs_refuse(why, GS_E_CORRUPT, "unexpected data at byte %zu", at);
             return read_changes(bytes, at, f, why);
         }
         e = add_frame(f, &cap, &frame, why);
@@ -513,6 +515,13 @@ state_read_node(const struct state_file *f, struct state_node *out, struct gs_wh
 #define SEARCH_AHEAD 64 /* frames; lists keep their order, so a frame is rarely further away */
 
 static void
+put_number(char out[NUMBER_LEN], size_t number)
+{
+    put_le(out, number, 4);
+    put_le(out + 4, gs_crc32c(0, out, 4), 4);
+}
+
+static void
 put_range(struct state_writer *w, size_t first, size_t count)
 {
     char range[KEEP_LEN];
@@ -548,7 +557,7 @@ put_change(struct state_writer *w, const struct state_saver *s, const struct sta
     size_t first = 0, next = 0, misses = 0; /* the range that is kept, in the previous list */
 
     gs_buf_init(&w->out, STATE_BYTES_MAX);
-    (void)gs_buf_put(&w->out, (char[CHANGE_LEN]){ 0 }, CHANGE_LEN);
+    (void)gs_buf_put(&w->out, (char[NUMBER_LEN]){ 0 }, NUMBER_LEN);
     for (size_t i = 0; i < list->count; i++) {
         size_t at = find_saved(s, hashes[i], next, &misses);
 
@@ -562,8 +571,7 @@ put_change(struct state_writer *w, const struct state_saver *s, const struct sta
             put_frame(w, list->frames[i].kind, list->frames[i].bytes);
     }
     put_range(w, first, next - first);
-    put_le(w->out.ptr, w->out.len - CHANGE_LEN, 4);
-    put_le(w->out.ptr + 4, gs_crc32c(0, w->out.ptr, 4), 4);
+    put_number(w->out.ptr, w->out.len - NUMBER_LEN);
 }
 
 /* False: the file must be replaced. */
@@ -572,16 +580,19 @@ append_change(struct state_saver *s, const char *path, const struct state_list *
               const uint64_t *hashes)
 {
     struct state_writer w = { .frames = 0 };
+    char mark[NUMBER_LEN];
     size_t bytes;
     bool good;
 
-    if (list->is_whole || s->base_bytes < APPEND_MIN_BYTES || s->changes == CHANGES_MAX ||
+    if (list->is_whole || s->file_bytes == s->base_bytes || s->changes == CHANGES_MAX ||
         list->count > STATE_FRAMES_MAX || gs_file_bytes(path) != s->file_bytes)
         return false;
     put_change(&w, s, list, hashes);
     bytes = s->file_bytes + w.out.len;
+    put_number(mark, bytes);
     good = !w.out.failed && bytes <= 2 * s->base_bytes && bytes <= STATE_BYTES_MAX &&
-           gs_file_extend(path, gs_buf_slice(&w.out)) == GS_E_OK;
+           gs_file_extend(path, gs_buf_slice(&w.out), s->base_bytes, gs_slice(mark, NUMBER_LEN)) ==
+               GS_E_OK;
     s->file_bytes = bytes;
     s->changes++;
     state_writer_fini(&w);
@@ -593,16 +604,22 @@ replace_file(struct state_saver *s, const char *path, const struct state_list *l
              struct gs_why *why)
 {
     struct state_writer w;
+    char mark[NUMBER_LEN];
     struct gs_slice bytes;
     gs_err e;
 
     state_writer_init(&w, list->type);
     for (size_t i = 0; i < list->count; i++)
         state_put(&w, list->frames[i].kind, list->frames[i].bytes);
-    e = state_end(&w, &bytes) == GS_E_OK
-            ? gs_file_write(path, bytes, why)
-            : gs_refuse(why, GS_E_LIMIT, "%s would be too large", path);
-    s->base_bytes = s->file_bytes = e == GS_E_OK ? w.out.len : 0;
+    e = state_end(&w, &bytes);
+    s->base_bytes = w.out.len;
+    if (w.out.len >= APPEND_MIN_BYTES && !list->is_whole) {
+        put_number(mark, w.out.len + NUMBER_LEN);
+        (void)gs_buf_put(&w.out, mark, NUMBER_LEN);
+    }
+    e = e == GS_E_OK ? gs_file_write(path, gs_buf_slice(&w.out), why)
+                     : gs_refuse(why, GS_E_LIMIT, "%s would be too large", path);
+    s->file_bytes = e == GS_E_OK ? w.out.len : s->base_bytes;
     s->changes = 0;
     state_writer_fini(&w);
     return e;

@@ -8,9 +8,14 @@
  * Little endian. crc is CRC-32C over len, kind and bytes of a frame, and over the preceding bytes
  * of the header.
  *
- * Changes may follow the end frame. Each is len:u32 crc:u32 and frames, and describes a whole new
- * list: a STATE_FRAME_KEEP stands for a range of the previous list. crc covers len. The last change
- * is ignored if it is incomplete or damaged, because a power failure may have interrupted it. */
+ * A mark and changes may follow the end frame:
+ *
+ *     end frame | synced:u32 crc:u32 | len:u32 crc:u32 frames | len:u32 crc:u32 frames | ...
+ *
+ * Each crc covers the number before it. A change describes a whole new list, in which a
+ * STATE_FRAME_KEEP stands for a range of the previous one. The mark is updated after each sync. The
+ * file must be intact up to that length. Beyond it, a power failure may have interrupted a change,
+ * which is then ignored. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -95,7 +100,7 @@ struct state_saver {  /* what a file has; zeroed: unknown */
     uint64_t *hashes; /* of its frames; gs_free() it */
     size_t count;
     uint64_t seed;
-    size_t base_bytes, file_bytes;
+    size_t base_bytes, file_bytes; /* up to the mark, and all; equal: it has no mark */
     unsigned changes;
 };
 

@@ -8,6 +8,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/snapshot.h>
 
+#include "mesh/history/recorder.h"
 #include "mesh/api/server.h"
 #include "mesh/node/node_run.h"
 #include "mesh/node/reload.h"
@@ -19,6 +20,7 @@
 #define READY_MS 3000
 #define READY_MAX_MS 20000
 #define LOAD_BYTES_PER_MS 50 /* of regular expressions, on a busy machine */
+#define HISTORY_WAIT_MS 1000
 #define POLL_MS 10
 #define FIRST_REPORT_MS 500 /* most processes have ended by then */
 
@@ -262,6 +264,10 @@ old_on_poll(struct gs_timer *poll)
 {
     struct takeover *t = GS_CONTAINER(poll, struct takeover, poll);
 
+    if (recorder_is_saving(t->node->recorder) && t->node->loop->now_ms < t->history_until_ms) {
+        gs_loop_arm(t->node->loop, &t->poll, POLL_MS); /* the new process would miss that write */
+        return;
+    }
     t->pause = (struct gossip_call){ .run = run_pause, .done = on_paused };
     gossip_loop_call(t->gossip, &t->pause);
 }
@@ -274,6 +280,7 @@ on_quiet(void *arg)
     if (!gs_fsm_is(&t->fsm, TAKEOVER_QUIETING))
         return;
     t->node->duty = NODE_PAUSED;
+    t->history_until_ms = t->node->loop->now_ms + HISTORY_WAIT_MS;
     takeover_enter(t, TAKEOVER_PAUSING, 0);
     old_on_poll(&t->poll);
 }

@@ -65,6 +65,7 @@ struct takeover {
     uint64_t reload_ms;    /* of the last SIGHUP; 0: none */
     void (*closed)(struct running *r);
     /* old.c; the gossip thread has these during a call */
+    uint64_t history_until_ms; /* how long to wait for a write of the history */
     struct gossip_call pause, resume;
     struct gossip_loop *gossip;
     struct gossip_sockets sockets; /* to resume with */

@@ -314,6 +314,17 @@ periods_are_whole_steps(void **state)
     p = period_widen((struct period){ now_ms - 7100000, UINT64_MAX }, now_ms, &step_s);
     assert_int_equal(step_s, 300);
     assert_int_equal(p.since_ms, (START_S - 7200) * 1000);
+    p = period_widen((struct period){ 1000, 2000 }, now_ms, &step_s);
+    assert_int_equal(p.since_ms, p.until_ms);
+    for (uint64_t age_s = 3500; age_s < 4100; age_s += 7) { /* other nodes widen it again */
+        uint64_t again_s;
+
+        step_s = 120;
+        p = period_widen((struct period){ now_ms - age_s * 1000, UINT64_MAX }, now_ms, &step_s);
+        again_s = step_s;
+        assert_int_equal(period_widen(p, now_ms, &again_s).since_ms, p.since_ms);
+        assert_int_equal(again_s, step_s);
+    }
 }
 
 int

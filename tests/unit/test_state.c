@@ -551,32 +551,33 @@ first_value(struct gs_slice bytes, uint64_t *value)
 }
 
 static void
-only_the_last_change_may_be_torn(void **state)
+only_a_change_that_was_not_synced_may_be_torn(void **state)
 {
     struct listed *l = listed_new();
-    uint64_t ends[3], value;
-    struct gs_buf file;
+    struct gs_buf files[3]; /* after each save */
+    struct gs_buf *last = &files[2];
+    uint64_t value;
 
-    for (size_t i = 0; i < GS_COUNT(ends); i++) {
+    for (size_t i = 0; i < GS_COUNT(files); i++) {
         l->values[0] = LISTED_MAX + i;
-        ends[i] = save_listed(*state, l, false);
+        (void)save_listed(*state, l, false);
+        gs_buf_init(&files[i], STATE_BYTES_MAX);
+        assert_int_equal(gs_file_read(path_of(*state, "mesh.state"), GS_FILE_ANY, &files[i], NULL),
+                         GS_E_OK);
     }
-    gs_buf_init(&file, STATE_BYTES_MAX);
-    assert_int_equal(gs_file_read(path_of(*state, "mesh.state"), GS_FILE_ANY, &file, NULL),
-                     GS_E_OK);
-    for (size_t len = ends[1]; len <= ends[2]; len++) {
-        assert_int_equal(first_value(gs_slice(file.ptr, len), &value), GS_E_OK);
-        assert_int_equal(value, LISTED_MAX + 1 + (len == ends[2]));
+    for (size_t at = l->saver.base_bytes + 1; at < last->len; at++) {
+        assert_int_equal(first_value(gs_slice(last->ptr, at), &value), GS_E_CORRUPT);
+        last->ptr[at] ^= 1;
+        assert_int_equal(first_value(gs_buf_slice(last), &value), GS_E_CORRUPT);
+        last->ptr[at] ^= 1;
     }
-    for (size_t at = ends[0]; at < ends[1]; at++) {
-        file.ptr[at] ^= 1;
-        assert_int_equal(first_value(gs_buf_slice(&file), &value), GS_E_CORRUPT);
-        file.ptr[at] ^= 1;
+    memcpy(last->ptr, files[1].ptr, files[1].len); /* the mark before the last sync */
+    for (size_t len = files[1].len; len <= last->len; len++) {
+        assert_int_equal(first_value(gs_slice(last->ptr, len), &value), GS_E_OK);
+        assert_int_equal(value, LISTED_MAX + 1 + (len == last->len));
     }
-    memset(file.ptr + ends[1], 0, ends[2] - ends[1]);
-    assert_int_equal(first_value(gs_buf_slice(&file), &value), GS_E_OK);
-    assert_int_equal(value, LISTED_MAX + 1);
-    gs_buf_fini(&file);
+    for (size_t i = 0; i < GS_COUNT(files); i++)
+        gs_buf_fini(&files[i]);
     listed_free(l);
 }
 
@@ -598,7 +599,8 @@ main(void)
         cmocka_unit_test_setup_teardown(a_good_file_may_be_kept_too, setup, teardown),
         cmocka_unit_test_setup_teardown(a_leftover_temporary_file_is_no_obstacle, setup, teardown),
         cmocka_unit_test_setup_teardown(a_small_change_is_appended, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_the_last_change_may_be_torn, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_a_change_that_was_not_synced_may_be_torn, setup,
+                                        teardown),
         cmocka_unit_test(node_state_round_trip),
         cmocka_unit_test(impossible_node_values_are_rejected),
     };

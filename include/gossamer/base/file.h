@@ -17,8 +17,10 @@ gs_err gs_file_read(const char *path, enum gs_file kind, struct gs_buf *out, str
 gs_err gs_file_write(const char *path, struct gs_slice bytes, struct gs_why *why) GS_MUST_CHECK;
 /* Allocates this much disk space for the next gs_file_write() of the file. GS_E_IO. */
 gs_err gs_file_reserve(const char *path, size_t bytes, struct gs_why *why) GS_MUST_CHECK;
-/* Appends to an existing file, and syncs it. After GS_E_IO, a part of the bytes may be there. */
-gs_err gs_file_extend(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
+/* Appends to an existing file and syncs it. Then overwrites the bytes at mark_at with the mark,
+ * without a sync. After GS_E_IO, a part of the bytes may be there. */
+gs_err gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, struct gs_slice mark)
+    GS_MUST_CHECK;
 /* Appends to a file, which is created with mode 0640; path NULL: standard error. GS_E_IO. */
 gs_err gs_file_append(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
 unsigned gs_file_mode(const char *path);  /* permission bits; 0: not a regular file */

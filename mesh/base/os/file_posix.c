@@ -187,10 +187,12 @@ sync_dir_of(const char *path)
 }
 
 gs_err
-gs_file_extend(const char *path, struct gs_slice bytes)
+gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, struct gs_slice mark)
 {
-    int fd = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-    bool good = fd >= 0 && write_all(fd, bytes) && fdatasync(fd) == 0;
+    int fd = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    bool good = fd >= 0 && lseek(fd, 0, SEEK_END) > 0 && write_all(fd, bytes) &&
+                fdatasync(fd) == 0 &&
+                pwrite(fd, mark.ptr, mark.len, (off_t)mark_at) == (ssize_t)mark.len;
 
     if (fd >= 0)
         (void)close(fd);

@@ -492,6 +492,8 @@ admit_latest(struct objects *s)
             deactivate(s, o, claims.items[i].refused);
             changed++;
         }
+        if (policy_kind_guards(o->kind) && !o->latest->rejected != !claims.items[i].refused)
+            s->activity = s->touched_instances = true;
         object_version_exclude(o->latest, o->key, claims.items[i].refused);
     }
     gs_free(claims.items);

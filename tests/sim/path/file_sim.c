@@ -139,11 +139,15 @@ gs_file_append(const char *path, struct gs_slice bytes)
 }
 
 gs_err
-gs_file_extend(const char *path, struct gs_slice bytes)
+gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, struct gs_slice mark)
 {
-    if (!machines.killed && (machines.here->disk_full || !find(machines.here, path)))
+    if (machines.killed)
+        return GS_E_OK;
+    if (machines.here->disk_full || !find(machines.here, path) ||
+        gs_file_append(path, bytes) != GS_E_OK)
         return GS_E_IO;
-    return gs_file_append(path, bytes);
+    memcpy((char *)(uintptr_t)find(machines.here, path)->bytes.ptr + mark_at, mark.ptr, mark.len);
+    return GS_E_OK;
 }
 
 unsigned
