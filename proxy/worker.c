@@ -377,7 +377,7 @@ on_refused(struct http_handler *h, enum reason r, const char *details, struct gs
                        port->forward ? port->forward : "the service");
         details = text;
     }
-    counter_add(&w->counters.refused[r], 1);
+    worker_count_refusal(w, r);
     access_log_refused(w->access, r, details, id);
 }
 

@@ -94,6 +94,17 @@ groups:
           summary: '{{ $labels.instance }} closes connections because it has reached a limit.'
           description: Run `gossamer check` there, and see proxy.buffer_mb.
 
+      - alert: GossamerRequestsLimited
+        expr: >-
+          increase(gossamer_requests_limited_total[2m]) + increase(gossamer_mesh_connections_refused_total[2m])
+          + increase(gossamer_pod_connections_refused_total[2m]) + increase(gossamer_retries_no_memory_total[2m])
+          + increase(gossamer_retries_too_large_total[2m]) + increase(gossamer_retries_denied_total[2m]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} refuses requests, or does not retry them, because it has reached a limit.'
+          description: Run `gossamer check` and `gossamer why` there. Both name the limit.
+
       - alert: GossamerCertificateExpiring
         expr: gossamer_identity_expiry_timestamp_seconds - time() < 15 * 60
         for: 1m

@@ -79,6 +79,18 @@ tests:
         values: 0+5x50
       - series: gossamer_buffer_shed_total
         values: 0+5x50
+      - series: gossamer_requests_limited_total
+        values: 0+5x50
+      - series: gossamer_mesh_connections_refused_total
+        values: 0+5x50
+      - series: gossamer_pod_connections_refused_total
+        values: 0+5x50
+      - series: gossamer_retries_no_memory_total
+        values: 0+5x50
+      - series: gossamer_retries_too_large_total
+        values: 0+5x50
+      - series: gossamer_retries_denied_total
+        values: 0+5x50
       - series: gossamer_identity_expiry_timestamp_seconds
         values: 1800x50
       - series: gossamer_identity_source_up
@@ -97,6 +109,7 @@ tests:
           - { labels: '{alertname="GossamerEndpointsEjected"}', value: 1 }
           - { labels: '{alertname="GossamerStateNotSaved"}', value: 1 }
           - { labels: '{alertname="GossamerOverloaded"}', value: 1 }
+          - { labels: '{alertname="GossamerRequestsLimited"}', value: 1 }
           - { labels: '{alertname="GossamerCertificateExpiring"}', value: 1 }
           - { labels: '{alertname="GossamerCertificatesNotRenewed"}', value: 1 }
 

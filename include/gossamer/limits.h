@@ -57,15 +57,13 @@
 #define PEM_FILE_CHECK_MS 2000        /* a later connection reads the files again */
 
 /* ---- exchanges ---- */
-#define REPLAY_BYTES_MAX (64 * 1024) /* request bodies up to this size are kept for retries */
-/* Bodies that are kept to fail over between external targets: prompts are often long. */
-#define FAILOVER_BYTES_MAX (4u << 20)
-#define FAILOVER_CHUNKED_BYTES (1u << 20) /* if the length is unknown */
-#define FAILOVER_BUDGET_BYTES (32u << 20) /* all of them, per worker */
-#define ATTEMPTS_MAX 3              /* the first attempt and two retries, if no rule says more */
-#define HOPS_MAX 16                 /* times that a request may pass the mesh; see count_hops() */
-#define TRIED_MAX 8                 /* endpoints that a retry avoids */
-#define RETRY_BUDGET_PERCENT 20     /* of a service's requests in about the last 10 s */
+#define REPLAY_BYTES_MAX (64 * 1024)       /* request bodies up to this size are kept for retries */
+#define REPLAY_LARGE_BYTES_MAX (32u << 20) /* the same with `retries` or a failover of targets */
+#define RECONNECTS_MAX 3        /* to the last usable endpoint, after timeouts.connect has passed */
+#define ATTEMPTS_MAX 3          /* the first attempt and two retries, if no rule says more */
+#define HOPS_MAX 16             /* times that a request may pass the mesh; see count_hops() */
+#define TRIED_MAX 8             /* endpoints that a retry avoids */
+#define RETRY_BUDGET_PERCENT 20 /* of a service's requests in about the last 10 s */
 #define RETRY_BUDGET_FLOOR_PER_S 10 /* per node, so that services with few requests can retry */
 #define RETRY_BUDGET_FLOOR_MAX 100  /* how much of it a service can accumulate */
 #define OUTLIER_ERRORS 5            /* consecutive errors before an ejection; as in Envoy */
@@ -116,7 +114,7 @@
 #define AUTHZ_CLIENTS_MAX 64  /* plaintext clients that a worker names; further ones: "other" */
 
 /* ---- memory for traffic (proxy/state/budget.h), and places on the inbound port ---- */
-#define BUDGET_MB 44 /* default of proxy.buffer_mb; the process then stays below 64 MiB */
+#define BUDGET_MB 44                   /* proxy.buffer_mb if the size of the memory is unknown */
 #define BUDGET_STEP_BYTES (128 * 1024) /* a worker reports changes of this size to the others */
 #define BUDGET_CHECK_MS 500            /* a connection without progress for this long is stalled */
 #define BUDGET_BURST_BYTES (2u << 20)  /* after a larger peak, free memory returns to the system */
@@ -153,9 +151,10 @@
 #define H2_STREAMS_MAX 256 /* per connection; HTTP/2 recommends at least 100 */
 /* Initial window of a stream, and the memory that a stalled one can use. */
 #define H2_WINDOW_BYTES (64 * 1024)
-#define H2_WINDOW_MAX (1u << 20) /* for a stream whose reader keeps up: 80 Gbit/s over 100 us */
+#define H2_WINDOW_NEAR_MAX (1u << 20) /* if the reader keeps up: 80 Gbit/s over 100 us */
+#define H2_WINDOW_MAX (16u << 20)     /* if the round trip needs it: 1.6 Gbit/s over 80 ms */
 /* Credited on receipt, so it only covers data in transit. */
-#define H2_CONNECTION_WINDOW (8u << 20)
+#define H2_CONNECTION_WINDOW (64u << 20)
 #define H2_OUT_HIGH_BYTES (256 * 1024) /* queued for a peer: stop producing frames */
 #define H2_CONGESTED_MS 100            /* after this time, open a second connection */
 #define H2_STALLED_MS 30000  /* a peer that reads nothing for this long is considered dead */

@@ -27,7 +27,7 @@
 
 #define WORKERS_AUTO_MAX 4 /* only busy nodes need more: proxy.workers */
 #define BUFFER_MIN_MB 8
-#define BUFFER_PODS_MAX_MB 1024
+#define BUFFER_AUTO_MAX_MB 1024
 
 /* Processors of the cgroup quota, rounded up. 0: no quota. */
 static unsigned
@@ -72,15 +72,17 @@ workers_auto(void)
     return n > 0 ? n : 1;
 }
 
-/* Half of the container's limit. Only the DaemonSet gets more than the usual default: elsewhere,
- * other programs may share the cgroup. */
+/* A limit above the machine's memory is no limit. Returns 0 if both are unknown. */
 static uint32_t
-buffer_auto_mb(const struct node_run_options *o)
+buffer_auto_mb(void)
 {
-    uint64_t bytes = container_memory_bytes(""), mb = bytes >> 21;
-    uint32_t most = o->has_parent ? BUFFER_PODS_MAX_MB : BUDGET_MB;
+    long pages = sysconf(_SC_PHYS_PAGES);
+    uint64_t machine = pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+    uint64_t limit = container_memory_bytes("");
+    uint64_t bytes = limit > 0 && (machine == 0 || limit < machine) ? limit / 2 : machine / 8;
+    uint64_t mb = bytes >> 20 < BUFFER_AUTO_MAX_MB ? bytes >> 20 : BUFFER_AUTO_MAX_MB;
 
-    return bytes == 0 ? 0 : mb < BUFFER_MIN_MB ? BUFFER_MIN_MB : mb < most ? (uint32_t)mb : most;
+    return bytes == 0 ? 0 : mb < BUFFER_MIN_MB ? BUFFER_MIN_MB : (uint32_t)mb;
 }
 
 /* Forks twice, so that the node becomes a child of the service manager. Returns CLI_GO_ON in the
@@ -176,7 +178,7 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.notify = &notify;
     o.sockets = &sockets;
     o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
-    o.buffer_mb = buffer_auto_mb(&o);
+    o.buffer_mb = buffer_auto_mb();
     o.ends_container = container_ends_with("", getpid());
     gs_log_queue_start();
     e = node_run(c, &o, &why);

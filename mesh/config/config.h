@@ -170,8 +170,8 @@ struct config {
     struct {
         enum config_proxy mode;
         struct gs_addr outbound, inbound;
-        uint32_t workers; /* 0: auto */
-        uint32_t buffer_mb;
+        struct gs_addr advertise;    /* family 0: that of `inbound` */
+        uint32_t workers, buffer_mb; /* 0: auto */
         struct config_forwards forward;
     } proxy;
     struct {

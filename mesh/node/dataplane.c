@@ -122,29 +122,26 @@ node_proxy_configure(struct node *n)
     const struct config *c = n->config;
 
     (void)snapshot_configure(
-        n->hub,
-        &(struct snapshot_settings){
-            .connect_ms = c->timeouts.connect_ms,
-            .head_ms = c->timeouts.head_ms,
-            .body_idle_ms = c->timeouts.body_idle_ms,
-            .stream_idle_ms = config_is_given(c, schema_find("timeouts.body_idle"))
-                                  ? c->timeouts.body_idle_ms
-                                  : 0,
-            .response_ms = c->timeouts.response_ms,
-            .idle_ms = c->timeouts.idle_ms,
-            .drain_ms = c->timeouts.drain_ms,
-            .access_format = c->access_log.format,
-            .access_percent = c->access_log.percent,
-            .access_max_mb = c->access_log.max_mb,
-            .access_keep = c->access_log.keep,
-            .address = n->gossip_addr,
-            .buffer_mb = n->buffer_mb == 0 || config_is_given(c, schema_find("proxy.buffer_mb"))
-                             ? c->proxy.buffer_mb
-                             : n->buffer_mb,
-            .traces = c->tracing.endpoint != NULL,
-            .trace_share = config_trace_share(c->tracing.sample),
-            .llm_ignored = !c->metrics.llm,
-            .egress_denied = c->egress == CONFIG_EGRESS_DENY });
+        n->hub, &(struct snapshot_settings){
+                    .connect_ms = c->timeouts.connect_ms,
+                    .head_ms = c->timeouts.head_ms,
+                    .body_idle_ms = c->timeouts.body_idle_ms,
+                    .stream_idle_ms = config_is_given(c, schema_find("timeouts.body_idle"))
+                                          ? c->timeouts.body_idle_ms
+                                          : 0,
+                    .response_ms = c->timeouts.response_ms,
+                    .idle_ms = c->timeouts.idle_ms,
+                    .drain_ms = c->timeouts.drain_ms,
+                    .access_format = c->access_log.format,
+                    .access_percent = c->access_log.percent,
+                    .access_max_mb = c->access_log.max_mb,
+                    .access_keep = c->access_log.keep,
+                    .address = n->gossip_addr,
+                    .buffer_mb = c->proxy.buffer_mb > 0 ? c->proxy.buffer_mb : n->buffer_mb,
+                    .traces = c->tracing.endpoint != NULL,
+                    .trace_share = config_trace_share(c->tracing.sample),
+                    .llm_ignored = !c->metrics.llm,
+                    .egress_denied = c->egress == CONFIG_EGRESS_DENY });
     traces_configure(n->traces);
 }
 

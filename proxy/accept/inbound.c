@@ -258,7 +258,7 @@ request_refused(struct http_handler *handler, enum reason r, const char *details
 {
     struct in_stream *is = GS_CONTAINER(handler, struct in_stream, handler);
 
-    counter_add(&is->in->worker->counters.refused[r], 1);
+    worker_count_refusal(is->in->worker, r);
     access_log_refused(is->in->worker->access, r, details, id);
 }
 
@@ -367,7 +367,9 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         return;
     }
     if (w->loop->blocks.pressure >= (l->member ? GS_PRESSURE_FULL : GS_PRESSURE_TIGHT)) {
-        counter_add(&w->counters.refused[REASON_MEMORY], 1);
+        worker_count_refusal(w, REASON_MEMORY);
+        if (l->member)
+            access_log_refused(w->access, REASON_MEMORY, NULL, GS_SLICE_NONE);
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
         return;
     }
@@ -396,7 +398,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
 static void
 on_refused(void *arg, enum reason why)
 {
-    counter_add(&((struct in_link *)arg)->in->worker->counters.refused[why], 1);
+    worker_count_refusal(((struct in_link *)arg)->in->worker, why);
 }
 
 static void

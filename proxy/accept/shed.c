@@ -8,6 +8,7 @@
 #include <gossamer/base/trim.h>
 
 #include "proxy/exchange/begin.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/mesh.h"
 #include "proxy/upstream/upstream.h"
@@ -56,9 +57,13 @@ static void
 on_shed(struct gs_defer *d)
 {
     struct worker *w = GS_CONTAINER(d, struct worker, budget.shed);
-    size_t excess = budget_excess(w), closed;
+    size_t excess, closed;
+    struct replay *r;
 
     gs_loop_free_later(w->loop, d, on_freed);
+    while ((r = budget_next_evicted(w)))
+        body_evict(r);
+    excess = budget_excess(w);
     if (excess == 0)
         return;
     if (!gs_list_empty(&w->mirrors)) { /* that may be enough */

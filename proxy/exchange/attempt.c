@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "proxy/authz/enforce.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/origin.h"
@@ -73,108 +74,6 @@ fail_exchange(struct exchange *x, enum reason r)
     exchange_fail(x, r, details);
 }
 
-/* ---- the endpoints of a retry ---- */
-
-/* A retry keeps the subset that the rule has chosen, but uses its current endpoints. Returns the
- * subset in the newest snapshot; NULL: use the one that the exchange has. */
-const struct subset *
-attempt_newest_subset(const struct exchange *x, const struct service **service)
-{
-    const struct service *previous = x->route.service, *s;
-    const struct subset *now;
-    uint32_t at;
-
-    if (x->root == x->worker->root)
-        return NULL;
-    s = snapshot_service(x->worker->root, previous->id);
-    if (!s || s == previous || !same_service(s, previous))
-        return NULL;
-    at = service_subset(s, x->route.subset->name);
-    now = at < s->subset_count ? subset_variant(&s->subsets[at], x->route.subset->selector) : NULL;
-    if (!now || now->count == 0)
-        return NULL;
-    *service = s;
-    return now;
-}
-
-static void
-use_newest_snapshot(struct exchange *x)
-{
-    struct worker *w = x->worker;
-    const struct service *service = NULL;
-    const struct subset *newest = attempt_newest_subset(x, &service);
-
-    if (!newest)
-        return;
-    GS_ASSERT(!x->route.only);
-    snapshot_pin(w->root, w->index);
-    if (x->route.rule && !x->rule_root)
-        x->rule_root = x->root;
-    else
-        snapshot_unpin(x->root, w->index);
-    x->root = w->root;
-    x->route.service = service;
-    x->route.subset = newest;
-    x->attempt.endpoint = NULL;
-}
-
-static bool
-has_other_endpoint(const struct exchange *x)
-{
-    const struct service *service;
-    const struct subset *s = attempt_newest_subset(x, &service);
-
-    if (x->route.only)
-        return false;
-    if (!s)
-        s = x->route.subset;
-    for (uint32_t i = 0; i < s->count; i++) {
-        if (!tried_has(&x->tried, s->endpoints[i]))
-            return true;
-    }
-    return false;
-}
-
-void
-attempt_end_retry(struct exchange *x)
-{
-    if (x->retry_usage)
-        usage_release(&x->retry_usage->retries);
-    x->retry_usage = NULL;
-}
-
-/* maxRetries of the connection pool. */
-static bool
-begin_retry(struct exchange *x)
-{
-    const struct upstream_options *l = &x->attempt.waiter.options;
-
-    GS_ASSERT(!x->retry_usage);
-    if (!l->usage)
-        return true;
-    if (!usage_take_retry(l->usage, l->policy))
-        return false;
-    x->retry_usage = l->usage;
-    return true;
-}
-
-static bool
-spend_retry(struct exchange *x)
-{
-    struct worker *w = x->worker;
-    struct service_state *s = worker_service(w, x->service_id);
-
-    if (begin_retry(x) &&
-        (exchange_retries(x) ||
-         retry_spend(&s->retry, &w->proxy->retry_floors[x->service_id], w->loop->now_ms)))
-        return true;
-    attempt_end_retry(x);
-    counter_add(&w->counters.retries_denied, 1);
-    if (x->cell)
-        stat_add(&x->cell->retries_denied, 1);
-    return false;
-}
-
 /* ---- sending ---- */
 
 bool
@@ -182,23 +81,6 @@ attempt_may_repeat(const struct exchange *x)
 {
     return x->head.idempotent || x->attempt.mesh || x->attempt.reused ||
            (exchange_retries(x) && exchange_retries(x)->count > 0);
-}
-
-static void
-send_body(struct exchange *x)
-{
-    struct side *up = x->attempt.upstream;
-
-    if (x->body.len > 0)
-        side_data(up, gs_buf_slice(&x->body));
-    if (x->trailers)
-        side_trailers(up, x->trailers);
-    if (x->request_ended)
-        side_end(up);
-    if (x->body.len > 0 && !attempt_may_repeat(x))
-        exchange_drop_body(x, BODY_GONE);
-    else if (x->body.len > REPLAY_BYTES_MAX + x->replay_extra_bytes)
-        exchange_drop_body(x, BODY_TOO_LARGE);
 }
 
 /* False: the exchange has failed. */
@@ -233,6 +115,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     /* A new HTTP/2 connection may get a GOAWAY before its first response, too. */
     a->reused = conn->reused || (conn->protocol == &upstream_http2 && x->resent == 0);
     a->mesh = conn->mesh;
+    a->is_full = false;
     a->protocol = conn->protocol;
     if (x->deadline_ns > 0)
         call_update_timeout(x);
@@ -246,7 +129,8 @@ attempt_send(struct exchange *x, struct upstream *conn)
     if (x->cell && (x->route.source.anonymous ||
                     (!x->attempt.endpoint->local && !upstream_is_encrypted(conn))))
         stat_add(&x->cell->plaintext, 1);
-    send_body(x);
+    x->body_unsent = (uint32_t)x->body.len;
+    body_send(x, false);
     /* Reading from the client may have stopped while there was no connection. */
     if (!x->request_ended)
         side_resume(x->downstream);
@@ -282,7 +166,7 @@ get_connection(struct exchange *x, enum pool_want want)
     enum reason r;
 
     a->upstream = NULL;
-    a->reused = a->mesh = a->has_key = a->caller_erred = false;
+    a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
@@ -452,13 +336,16 @@ static enum request_progress
 progress_of(const struct exchange *x, enum reason r)
 {
     if (gs_fsm_is(&x->fsm, X_WAITING) || r == REASON_UPSTREAM_UNREAD)
-        return REQUEST_UNPROCESSED;
+        return x->attempt.got_interim ? REQUEST_SENT : REQUEST_UNPROCESSED;
     if (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET)
         return REQUEST_SENT;
-    if (r == REASON_RESPONSE_TIMEOUT || r == REASON_MOVED)
-        return x->attempt.protocol->has_responded(x->attempt.upstream) ? REQUEST_PROCESSED
-                                                                       : REQUEST_SENT;
-    return REQUEST_PROCESSED;
+    if (r != REASON_RESPONSE_TIMEOUT && r != REASON_MOVED && r != REASON_UPSTREAM_BROKE)
+        return REQUEST_PROCESSED;
+    if (x->attempt.got_interim)
+        return REQUEST_SENT;
+    return r == REASON_UPSTREAM_BROKE || x->attempt.protocol->has_responded(x->attempt.upstream)
+               ? REQUEST_PROCESSED
+               : REQUEST_SENT;
 }
 
 struct failure {
@@ -481,14 +368,13 @@ decide(struct exchange *x, const struct failure *why)
                              .idempotent = x->head.idempotent,
                              .stale = why->stale,
                              .inbound = exchange_is_for_node(x),
-                             .responding = x->interim_sent,
-                             .others = has_other_endpoint(x),
+                             .others = retries_have_endpoint(x),
                              .resent = x->resent };
     struct retry_decision d;
 
-    attempt_end_retry(x);
+    retries_end(x);
     d = retry_decide(&f);
-    if (d.action == RETRY_OTHER && !spend_retry(x)) {
+    if (d.action == RETRY_OTHER && !retries_spend(x)) {
         f.over_budget = true;
         d = retry_decide(&f);
     }
@@ -522,10 +408,10 @@ retry(struct exchange *x, const struct failure *why)
     struct access_try failed;
 
     x->retries_used = d.exhausted && r != REASON_MOVED;
-    if (d.too_large) {
-        counter_add(&w->counters.retries_too_large, 1);
-        x->too_large = true;
-        x->body_state = BODY_GONE; /* counted once */
+    if (d.limit != RETRY_UNLIMITED && d.limit != x->not_retried) { /* counted once */
+        counter_add(&w->counters.retries_too_large, d.limit == RETRY_TOO_LARGE);
+        counter_add(&w->counters.retries_no_memory, d.limit == RETRY_NO_MEMORY);
+        x->not_retried = (uint8_t)d.limit;
     }
     switch (d.action) {
     case RETRY_GIVE_UP:
@@ -549,7 +435,7 @@ retry(struct exchange *x, const struct failure *why)
         exchange_charge(x);
         if (x->trace)
             trace_on_retry(x, &failed);
-        use_newest_snapshot(x);
+        retries_use_newest(x);
         attempt_cancel(x, r == REASON_NONE ? x->attempt.grpc : r);
         x->status = 0;
         x->has_grpc_status = false;
@@ -557,6 +443,28 @@ retry(struct exchange *x, const struct failure *why)
         return true;
     }
     return false;
+}
+
+/* timeouts.connect is short so that a failover is fast, and one lost SYN uses it up. So the last
+ * usable endpoint gets further connects, unless a policy sets the time. True: one has started. */
+static bool
+reconnect(struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    struct attempt *a = &x->attempt;
+    struct side *upstream = a->upstream;
+
+    if (x->reconnects == RECONNECTS_MAX || exchange_is_for_node(x) || x->body_state != BODY_KEPT ||
+        (s->connections && s->connections->connect_ms > 0) || a->endpoint->tier != TIER_HEALTHY ||
+        outlier_is_ejected(a->slot) || retries_have_usable(x))
+        return false;
+    x->reconnects++;
+    x->details = NULL;
+    a->upstream = NULL;
+    if (upstream)
+        side_reset(upstream, REASON_CONNECT_TIMEOUT);
+    get_connection(x, connection_for(x));
+    return true;
 }
 
 void
@@ -575,6 +483,11 @@ attempt_failed(struct exchange *x, enum reason r)
         fail_exchange(x, REASON_DEADLINE);
         return;
     }
+    /* A stream to another node is refused when the connect below it times out. */
+    if ((r == REASON_CONNECT_TIMEOUT || (r == REASON_CONNECT_REFUSED && x->reconnects > 0 &&
+                                         slot_is_unreachable(x->attempt.slot))) &&
+        reconnect(x))
+        return;
     if (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x)))
         result_failure(x, r);
     if (!retry(x, &(struct failure){ r, progress_of(x, r), stale }))
@@ -596,13 +509,17 @@ static void
 on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, attempt.timer);
+    uint64_t more_ms =
+        gs_fsm_is(&x->fsm, X_SENT) ? exchange_extension_ms(x, attempt_limit_ms(x)) : 0;
 
-    if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
+    if (more_ms > 0) {
+        gs_loop_arm(x->worker->loop, t, more_ms);
+    } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         result_trial_lasts(x);
     } else if (gs_fsm_is(&x->fsm, X_PAUSED) && x->attempts == 0) {
         exchange_start(x);
     } else if (gs_fsm_is(&x->fsm, X_PAUSED)) {
-        use_newest_snapshot(x);
+        retries_use_newest(x);
         attempt_start(x);
     } else {
         attempt_failed(x, REASON_RESPONSE_TIMEOUT);
@@ -617,21 +534,21 @@ static enum mux_outcome
 outcome_of(const struct exchange *x, const struct head *h)
 {
     const struct field *f;
+    enum mux_outcome outcome;
 
     if (!x->attempt.mesh || (h->status < 500 && h->status != 421))
         return OUTCOME_NONE;
     f = head_find(h, GS_SLICE("gossamer-outcome"));
-    return f ? mux_outcome_parse(f->value) : OUTCOME_NONE;
+    outcome = f ? mux_outcome_parse(f->value) : OUTCOME_NONE;
+    return outcome == OUTCOME_NOT_PROCESSED && x->attempt.got_interim ? OUTCOME_UNKNOWN : outcome;
 }
 
-/* Could the other node not connect to its instance? */
 static bool
-reports_unreachable(const struct head *h)
+reports_error(const struct head *h, const char *start)
 {
     const struct field *f = head_find(h, GS_SLICE("proxy-status"));
 
-    return f && (gs_slice_starts(f->value, GS_SLICE("gossamer; error=connection_refused")) ||
-                 gs_slice_starts(f->value, GS_SLICE("gossamer; error=connection_timeout")));
+    return f && gs_slice_starts(f->value, gs_slice_str(start));
 }
 
 /* True: another attempt was started. */
@@ -639,11 +556,16 @@ static bool
 node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcome)
 {
     bool stale = outcome == OUTCOME_STALE;
+    bool timed_out = reports_error(h, "gossamer; error=connection_timeout");
 
     x->details = details_of_node(x, h);
     switch (outcome) {
     case OUTCOME_NOT_PROCESSED:
-        result_failure(x, reports_unreachable(h) ? REASON_CONNECT_REFUSED : REASON_PEER_REFUSED);
+        if (timed_out && reconnect(x))
+            return true;
+        result_failure(x, timed_out || reports_error(h, "gossamer; error=connection_refused")
+                              ? REASON_CONNECT_REFUSED
+                              : REASON_PEER_REFUSED);
         return retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
     case OUTCOME_UNKNOWN:
     case OUTCOME_STALE:
@@ -665,7 +587,7 @@ key_refused(struct exchange *x)
     x->status = 401;
     x->attempt.caller_erred = origin_has_callers_key(x);
     result_response(x, x->status, REASON_KEY_REFUSED);
-    if (exchange_retries(x) && !x->affinity.session && has_other_endpoint(x) &&
+    if (exchange_retries(x) && !x->affinity.session && retries_have_endpoint(x) &&
         retry(x, &(struct failure){ REASON_KEY_REFUSED, REQUEST_PROCESSED, false }))
         return true;
     x->reason = REASON_KEY_REFUSED;
@@ -727,7 +649,7 @@ attempt_response(struct exchange *x, const struct head *h)
         gs_loop_arm(x->worker->loop, &x->attempt.timer, trial_limit_ms(x));
     else if (x->attempt.trial.token != 0) /* neither a success nor a failure */
         outlier_trial_cancelled(x->attempt.slot, &x->attempt.trial);
-    attempt_end_retry(x);
+    retries_end(x);
     gs_list_remove(&x->attempt.link);
     return false;
 }

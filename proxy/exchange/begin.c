@@ -128,8 +128,6 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     }
     if (exchange_is_balanced(x))
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
-    if (route->subset->failover)
-        origin_reserve_replay(x);
     if ((h->has_mcp_session || route->subset->balance) && exchange_is_balanced(x))
         affinity_on_request(x);
     if (route->rule && (route->rule->actions || route->service->kind == SERVICE_TARGETS))

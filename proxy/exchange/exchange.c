@@ -16,6 +16,7 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/tunnel.h"
@@ -79,7 +80,8 @@ exchange_check(const struct exchange *x)
 void
 exchange_charge(struct exchange *x)
 {
-    size_t bytes = x->body.cap + (x->arena.total > EXCHANGE_ARENA_BYTES ? x->arena.total : 0);
+    size_t bytes = x->body.cap - x->replay.bytes +
+                   (x->arena.total > EXCHANGE_ARENA_BYTES ? x->arena.total : 0);
 
     if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
         bytes = 0; /* it is being freed */
@@ -100,7 +102,7 @@ do_free(struct gs_defer *g)
     struct worker *w = x->worker;
 
     gs_arena_fini(&x->arena);
-    exchange_drop_body(x, BODY_GONE);
+    body_drop(x, BODY_GONE);
     if (w->free_exchange_count >= EXCHANGES_KEPT_MAX) {
         gs_free(x);
         return;
@@ -152,7 +154,7 @@ exchange_done(struct exchange *x)
     if (gs_timer_armed(&x->stall))
         gs_loop_disarm(w->loop, &x->stall);
     exchange_release_root(x);
-    attempt_end_retry(x);
+    retries_end(x);
     counter_sub(&w->counters.exchanges_open, 1);
     if (x->route.egress)
         counter_sub(&w->counters.egress_open, 1);
@@ -192,9 +194,9 @@ outcome_of(const struct exchange *x, enum reason r)
 {
     if (!exchange_is_for_node(x))
         return NULL;
-    if (!gs_fsm_is(&x->fsm, X_SENT) || r == REASON_UPSTREAM_UNREAD)
+    if (!gs_fsm_is(&x->fsm, X_SENT) || (r == REASON_UPSTREAM_UNREAD && !x->attempt.got_interim))
         return mux_outcome_text(OUTCOME_NOT_PROCESSED);
-    if (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_HEAD ||
+    if ((r == REASON_UPSTREAM_BROKE && !x->attempt.got_interim) || r == REASON_UPSTREAM_HEAD ||
         r == REASON_UPSTREAM_HEAD_LARGE || r == REASON_UPSTREAM_FRAMING ||
         r == REASON_UPSTREAM_UPGRADE)
         return mux_outcome_text(OUTCOME_PROCESSED); /* an invalid response */
@@ -245,6 +247,8 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
     const char *outcome = outcome_of(x, r);
     struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
 
+    if (r == REASON_MEMORY || r == REASON_LIMIT)
+        counter_add(&x->worker->counters.requests_limited, 1);
     exchange_begin_response(x, r);
     x->details = details ? gs_arena_strdup(&x->arena, gs_slice_str(details)) : NULL;
     x->status = r == REASON_FAULT ? x->fault : reason_info(r)->status;
@@ -281,33 +285,6 @@ exchange_cut(struct exchange *x, enum reason r, const char *details)
 
 /* ---- the request, from the server connection ---- */
 
-void
-exchange_drop_body(struct exchange *x, enum request_body why)
-{
-    gs_buf_fini(&x->body);
-    x->body_state = why;
-    x->worker->replay_extra_bytes -= x->replay_extra_bytes;
-    x->replay_extra_bytes = 0;
-    exchange_charge(x);
-}
-
-/* Keep body bytes to send them later or again. While there is no connection, the last read may
- * exceed REPLAY_BYTES_MAX, because room() was called before it. */
-static void
-keep_body(struct exchange *x, struct gs_slice bytes)
-{
-    if (x->body_state != BODY_KEPT)
-        return;
-    if (!gs_fsm_is(&x->fsm, X_SENT) ||
-        x->body.len + bytes.len <=
-            (is_tight(x) ? BUDGET_SMALL_BYTES : REPLAY_BYTES_MAX + x->replay_extra_bytes)) {
-        GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
-        exchange_charge(x);
-        return;
-    }
-    exchange_drop_body(x, BODY_TOO_LARGE);
-}
-
 static void
 request_data(struct side *to, struct gs_slice bytes)
 {
@@ -315,6 +292,7 @@ request_data(struct side *to, struct gs_slice bytes)
     struct side *up = x->attempt.upstream;
 
     x->received += bytes.len;
+    x->uploaded_ns = x->worker->loop->now_ns;
     x->moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)
         tunnel_received(x->tunnel, bytes);
@@ -323,13 +301,15 @@ request_data(struct side *to, struct gs_slice bytes)
     switch ((enum exchange_state)x->fsm.state) {
     case X_WAITING:
     case X_PAUSED:
-        keep_body(x, bytes);
+        body_hold(x, bytes);
         return;
     case X_SENT:
-        if (attempt_may_repeat(x))
-            keep_body(x, bytes);
-        else
-            x->body_state = BODY_GONE;
+        if (x->body_unsent > 0) {
+            body_hold(x, bytes);
+            x->body_unsent += (uint32_t)bytes.len;
+            return;
+        }
+        body_keep(x, bytes);
         break;
     case X_RESPONDING:
         break;
@@ -350,7 +330,7 @@ request_trailers(struct side *to, struct head *t)
     *x->trailers = *t;
     head_keep(x->trailers, &x->arena);
     exchange_charge(x);
-    if (up)
+    if (up && x->body_unsent == 0)
         side_trailers(up, t);
 }
 
@@ -363,9 +343,10 @@ request_end(struct side *to)
     if (x->mirrors)
         mirror_end(x);
     x->request_ended = true;
+    x->uploaded_ns = x->worker->loop->now_ns;
     if (x->response_ended)
         x->attempt.upstream = NULL; /* its connection returns to the pool */
-    if (up)
+    if (up && x->body_unsent == 0)
         side_end(up);
     check_done(x);
     exchange_check(x);
@@ -395,10 +376,14 @@ request_room(struct side *to)
 {
     struct exchange *x = of_request(to);
     struct side *up = x->attempt.upstream;
+    size_t room;
 
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED))
         return x->body.len < REPLAY_BYTES_MAX && !is_tight(x) ? REPLAY_BYTES_MAX - x->body.len : 0;
-    return up ? side_room(up) : 0;
+    room = up && x->body_unsent == 0 ? side_room(up) : 0;
+    if (room == 0)
+        x->attempt.is_full = true;
+    return room;
 }
 
 static void
@@ -414,16 +399,12 @@ request_resume(struct side *to)
         side_resume(x->attempt.upstream);
 }
 
-/* A large body that is kept only for a retry is no reason to end the request. Such bodies stop
- * growing when memory is tight. */
 static size_t
 request_held(struct side *to)
 {
     struct exchange *x = of_request(to);
-    size_t optional =
-        gs_fsm_is(&x->fsm, X_SENT) && x->body.len > BUDGET_SMALL_BYTES ? x->body.cap : 0;
 
-    return x->charged - optional + side_held(x->attempt.upstream);
+    return x->charged + side_held(x->attempt.upstream);
 }
 
 static const struct side_ops request_ops = {
@@ -448,9 +429,16 @@ response_head(struct side *to, struct head *h)
     if (attempt_response(x, h))
         return;
     if (head_is_interim(h)) {
-        x->interim_sent = true;
-        side_head(x->downstream, h);
+        if (h->status != 100 || !x->continue_sent) /* a retry gets another one */
+            side_head(x->downstream, h);
+        x->interim_sent = x->attempt.got_interim = true;
+        x->continue_sent = x->continue_sent || h->status == 100;
         return;
+    }
+    if (x->body_unsent > 0) { /* an early response does not end the request */
+        body_send(x, true);
+        if (!x->request_ended)
+            side_resume(x->downstream);
     }
     gs_fsm_move(&x->fsm, X_RESPONDING);
     if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes, without a timeout */
@@ -459,7 +447,7 @@ response_head(struct side *to, struct head *h)
     }
     x->status = h->status;
     x->responded_ns = w->loop->now_ns;
-    exchange_drop_body(x, BODY_GONE);
+    body_drop(x, BODY_GONE);
     if ((h->has_mcp_session || x->affinity.cookie) && exchange_is_balanced(x))
         affinity_on_response(x, h);
     if (x->head.is_grpc)
@@ -553,6 +541,9 @@ response_resume(struct side *to)
 {
     struct exchange *x = of_response(to);
 
+    x->attempt.is_full = false;
+    if (x->body_unsent > 0 && gs_fsm_is(&x->fsm, X_SENT))
+        body_send(x, false);
     if (!x->request_ended)
         side_resume(x->downstream);
 }
@@ -567,14 +558,45 @@ static const struct side_ops response_ops = {
     .resume = response_resume,
 };
 
+/* ---- timeouts ---- */
+
+/* A timeout counts from the last byte of the request, as in Envoy. But here it also ends an upload
+ * that the endpoint does not read. timeouts.body_idle ends one that the client does not send. */
+uint64_t
+exchange_extension_ms(const struct exchange *x, uint64_t limit_ms)
+{
+    uint64_t quiet_ms = (x->worker->loop->now_ns - x->uploaded_ns) / 1000000;
+
+    if (x->head.is_connect || x->head.framing == FRAMING_NONE)
+        return 0;
+    if (x->attempt.upstream && result_waits_for_caller(x))
+        return limit_ms;
+    return x->uploaded_ns > 0 && quiet_ms < limit_ms ? limit_ms - quiet_ms : 0;
+}
+
+/* Until the rule's timeout or the caller's deadline; 0: there is neither. */
+static uint64_t
+time_left_ms(const struct exchange *x, uint64_t rule_ms)
+{
+    uint64_t now_ns = x->worker->loop->now_ns, left_ms;
+
+    if (x->deadline_ns == 0 || x->route.inbound) /* then the other node has the timer */
+        return rule_ms;
+    left_ms = now_ns < x->deadline_ns ? (x->deadline_ns - now_ns) / 1000000 + 1 : 1;
+    return rule_ms > 0 && rule_ms < left_ms ? rule_ms : left_ms;
+}
+
 static void
 on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, timer);
+    uint64_t more_ms = exchange_extension_ms(x, x->timeout_ms);
 
     if (call_is_overdue(x)) {
         result_abandoned(x);
         exchange_cut(x, REASON_DEADLINE, NULL);
+    } else if (more_ms > 0) {
+        gs_loop_arm(x->worker->loop, t, time_left_ms(x, more_ms));
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         exchange_cut(x, REASON_RESPONSE_TIMEOUT, NULL);
     } else {
@@ -632,24 +654,13 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     return x;
 }
 
-/* Until the rule's timeout or the caller's deadline; 0: there is neither. */
-static uint64_t
-time_left_ms(const struct exchange *x)
-{
-    uint64_t rule_ms = x->route.rule ? x->route.rule->timeout_ms : 0;
-    uint64_t now_ns = x->worker->loop->now_ns, left_ms;
-
-    if (x->deadline_ns == 0 || x->route.inbound) /* then the other node has the timer */
-        return rule_ms;
-    left_ms = now_ns < x->deadline_ns ? (x->deadline_ns - now_ns) / 1000000 + 1 : 1;
-    return rule_ms > 0 && rule_ms < left_ms ? rule_ms : left_ms;
-}
-
 void
 exchange_start(struct exchange *x)
 {
-    uint64_t left_ms = time_left_ms(x);
+    uint64_t left_ms;
 
+    x->timeout_ms = x->route.rule ? x->route.rule->timeout_ms : 0;
+    left_ms = time_left_ms(x, x->timeout_ms);
     if (x->fault > 0) {
         exchange_fail(x, REASON_FAULT, NULL);
         return;

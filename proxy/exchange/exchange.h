@@ -34,9 +34,11 @@ struct attempt {
     uint32_t subset_stat;  /* finds the subset again, once the snapshot is released */
     struct dial_peer peer; /* of a connection to an origin */
     bool reused;           /* the connection has carried another exchange */
-    bool has_key;          /* the request carries the headers of a target */
-    bool caller_erred;     /* the request itself may have caused the provider's error */
-    bool mesh; /* through another node, which reports whether the request was processed */
+    bool got_interim;  /* so the endpoint has read the request, but not begun the final response */
+    bool is_full;      /* the upload waits for room in the connection */
+    bool has_key;      /* the request carries the headers of a target */
+    bool caller_erred; /* the request itself may have caused the provider's error */
+    bool mesh;         /* through another node, which reports whether the request was processed */
 };
 
 struct exchange {
@@ -59,12 +61,15 @@ struct exchange {
     char hops[2];           /* x-gossamer-hops */
     struct head *trailers;  /* of the request, kept for a retry; NULL: none */
     struct gs_buf body;     /* of the request, kept while it may be sent (again) */
+    struct replay replay;   /* the part of its memory that counts as kept for a retry */
     struct gs_timer timer;  /* timeout of the rule: for all attempts, to the end of the response */
     struct gs_timer stall;  /* timeouts.body_idle, for the response */
     struct gs_defer deferred_free;
     uint64_t started_ns;
     uint64_t deadline_ns;  /* by grpc-timeout; 0: none */
     uint64_t moved_ms;     /* when a part of either body last arrived */
+    uint64_t uploaded_ns;  /* the same for the request alone; 0: never */
+    uint64_t timeout_ms;   /* of the rule; 0: none */
     uint64_t responded_ns; /* response headers; 0: none */
     /* The client does not read fast enough: since when, or 0; and how long in all before that. */
     uint64_t blocked_since_ms, blocked_ms;
@@ -76,14 +81,17 @@ struct exchange {
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
     struct access_try *tries;    /* the attempts that were retried, the first one first */
     uint32_t tries_ended;        /* their number, also beyond ACCESS_TRIES_MAX */
-    uint32_t replay_extra_bytes; /* that `body` may keep beyond REPLAY_BYTES_MAX */
-    uint32_t charged;            /* to the budget: `body`, and what does not fit into arena_bytes */
+    uint32_t body_unsent;        /* X_SENT: bytes at the end of `body` that wait for room */
+    uint32_t
+        charged; /* to the budget: the rest of `body`, and what does not fit into arena_bytes */
     uint32_t service_id;
     uint32_t attempts;                /* started so far */
     struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */
     struct tried tried;               /* their endpoints */
     uint8_t knocks_failed;            /* they do not count as attempts */
     uint8_t resent;                   /* times to the same endpoint, after a stale connection */
+    uint8_t reconnects;               /* the same, after a connect that timed out */
+    uint8_t not_retried;              /* enum retry_limit */
     unsigned status;                  /* of the response */
     enum reason reason;               /* why it failed; REASON_NONE: it did not */
     const char *details;              /* of the error response; NULL: none */
@@ -94,10 +102,10 @@ struct exchange {
     bool request_ended, response_ended;
     bool has_grpc_status;    /* the response has given it */
     bool is_own_response;    /* the proxy has made it */
-    bool interim_sent;       /* the client got a 1xx response: no retry is possible */
+    bool interim_sent;       /* the client got a 1xx response */
+    bool continue_sent;      /* and that was a 100 */
     bool first_counted;      /* in stat_cell.first_attempts */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
-    bool too_large;          /* the size of the body prevented a retry */
     struct access_target to; /* of the last attempt, if there was one; not cleared */
     struct gs_arena arena;
     _Alignas(16) char arena_bytes[EXCHANGE_ARENA_BYTES];
@@ -159,7 +167,8 @@ void exchange_start(struct exchange *x); /* after an injected delay */
 void exchange_fail(struct exchange *x, enum reason r, const char *details);
 /* The same in any state: a response that has begun is reset. */
 void exchange_cut(struct exchange *x, enum reason r, const char *details);
-void exchange_drop_body(struct exchange *x, enum request_body why); /* it is not sent again */
+/* A timeout of limit_ms has passed. Returns how much longer it lasts because of an upload. */
+uint64_t exchange_extension_ms(const struct exchange *x, uint64_t limit_ms);
 void exchange_release_root(struct exchange *x); /* no retry is possible any more */
 
 /* attempt.c, for exchange.c */
@@ -168,7 +177,6 @@ void attempt_start(struct exchange *x);
 /* There was no response: retry, or fail the exchange. */
 void attempt_failed(struct exchange *x, enum reason r);
 void attempt_timed_out(struct exchange *x); /* the time for all attempts is over */
-void attempt_end_retry(struct exchange *x); /* it does not count as a retry any more */
 /* End the attempt. Closes the upstream connection if there is one. */
 void attempt_cancel(struct exchange *x, enum reason r);
 /* Response headers arrived. True: the request is retried, so they must not be forwarded. */
@@ -179,10 +187,19 @@ bool attempt_may_repeat(const struct exchange *x);
 
 /* For unhealthy.c. */
 void attempt_retry_elsewhere(struct exchange *x);
-const struct subset *attempt_newest_subset(const struct exchange *x,
+
+/* retries.c */
+bool retries_spend(struct exchange *x); /* false: the budget or maxRetries allows none */
+void retries_end(struct exchange *x);   /* it does not count as a retry any more */
+bool retries_have_endpoint(const struct exchange *x); /* that was not tried yet */
+bool retries_have_usable(const struct exchange *x); /* one that the balancer does not avoid, too */
+void retries_use_newest(struct exchange *x);        /* the subset of the newest snapshot */
+const struct subset *retries_newest_subset(const struct exchange *x,
                                            const struct service **service);
 
 /* result.c: what an attempt means for its endpoint */
+/* Does the endpoint wait for the rest of the request, instead of the caller for the endpoint? */
+bool result_waits_for_caller(const struct exchange *x);
 void result_count(struct exchange *x); /* the exchange has ended */
 void result_begin(struct exchange *x); /* the endpoint is chosen */
 /* The endpoint's final response headers. hidden: REASON_KEY_REFUSED, or REASON_NONE. */

@@ -173,17 +173,3 @@ origin_head(struct exchange *x)
                           &x->arena);
     return h;
 }
-
-void
-origin_reserve_replay(struct exchange *x)
-{
-    uint64_t bytes = x->head.framing == FRAMING_CHUNKED ? FAILOVER_CHUNKED_BYTES : x->head.length;
-    struct worker *w = x->worker;
-
-    if (bytes <= REPLAY_BYTES_MAX || bytes > FAILOVER_BYTES_MAX ||
-        w->replay_extra_bytes + bytes > FAILOVER_BUDGET_BYTES)
-        return;
-    x->replay_extra_bytes = (uint32_t)bytes - REPLAY_BYTES_MAX;
-    w->replay_extra_bytes += x->replay_extra_bytes;
-    gs_buf_init(&x->body, bytes + LOOP_SCRATCH_BYTES);
-}

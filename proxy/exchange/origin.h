@@ -14,5 +14,3 @@ struct head origin_without_secrets(const struct exchange *x, struct gs_arena *ar
 const struct head *origin_head(struct exchange *x);
 /* Did the origin also get a credential of the caller, which it may have refused instead? */
 bool origin_has_callers_key(const struct exchange *x);
-/* Before the body arrives: allow a large one to be kept for a failover, if the budget has room. */
-void origin_reserve_replay(struct exchange *x);

@@ -48,15 +48,23 @@ attempt_age_ns(const struct exchange *x)
 
 /* ---- the caller's share ---- */
 
-/* Does the endpoint wait for the rest of the request, instead of the caller for the endpoint? */
-static bool
-waits_for_caller(const struct exchange *x)
+/* The time of an upload depends on the client, so it is not part of the endpoint's latency. */
+static uint64_t
+latency_ns(const struct exchange *x)
+{
+    return x->uploaded_ns > x->attempt.started_ns ? x->worker->loop->now_ns - x->uploaded_ns
+                                                  : attempt_age_ns(x);
+}
+
+bool
+result_waits_for_caller(const struct exchange *x)
 {
     bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->interim_sent;
 
     return !x->request_ended && !awaits_100 && x->head.framing != FRAMING_NONE &&
            !gs_fsm_is(&x->fsm, X_WAITING) &&
-           (!x->attempt.upstream || side_room(x->attempt.upstream) > 0);
+           (!x->attempt.upstream ||
+            (!x->attempt.is_full && x->body_unsent == 0 && side_room(x->attempt.upstream) > 0));
 }
 
 /* May the endpoint have given up, or the time have run out, because of the caller? */
@@ -68,7 +76,7 @@ caller_was_slow(const struct exchange *x)
 
     if (blocked_ms >= SLOW_CALLER_MS || (blocked_ms > 0 && blocked_ms >= age_ms / 2))
         return true;
-    return waits_for_caller(x) && age_ms >= SLOW_CALLER_MS;
+    return result_waits_for_caller(x) && age_ms >= SLOW_CALLER_MS;
 }
 
 /* ---- ejection ---- */
@@ -341,9 +349,9 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     at->stale_forgiven = false;
     record_connection(x, REASON_NONE);
     if (result == BALANCE_SUCCESS)
-        balance_observe(x->worker, e, attempt_age_ns(x));
+        balance_observe(x->worker, e, latency_ns(x));
     else
-        balance_observe_error(x->worker, e, attempt_age_ns(x));
+        balance_observe_error(x->worker, e, latency_ns(x));
     if (hidden != REASON_NONE)
         evidence_of(x, at)->hidden_failure = (uint8_t)hidden;
     if (fault != OUTLIER_FAULTS && (x->attempt.caller_erred || caller_was_slow(x)))
@@ -440,9 +448,9 @@ result_abandoned(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
 
-    if (!gs_list_linked(&a->link) || waits_for_caller(x) || slot_is_unreachable(a->slot))
+    if (!gs_list_linked(&a->link) || result_waits_for_caller(x) || slot_is_unreachable(a->slot))
         return;
-    balance_abandoned(x->worker, a->endpoint, attempt_age_ns(x));
+    balance_abandoned(x->worker, a->endpoint, latency_ns(x));
     record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
 }
 
@@ -477,9 +485,9 @@ result_failure(struct exchange *x, enum reason r)
         record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
-        if (waits_for_caller(x))
+        if (result_waits_for_caller(x))
             return;
-        balance_observe_error(x->worker, a->endpoint, attempt_age_ns(x));
+        balance_observe_error(x->worker, a->endpoint, latency_ns(x));
         record_fault(x, OUTLIER_LOCAL);
         break;
     default:

@@ -54,7 +54,7 @@ attempt_on_silent_node(struct endpoint_state *at)
     gs_list_splice(&waiting, &at->awaiting);
     while ((x = next_waiting(&waiting, at))) {
         const struct service *service;
-        const struct subset *newest = attempt_newest_subset(x, &service);
+        const struct subset *newest = retries_newest_subset(x, &service);
 
         if (ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->tried))
             attempt_retry_elsewhere(x);

@@ -212,6 +212,8 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             count_padding(m, hs);
         break;
     case NGHTTP2_SETTINGS:
+        if (frame->hd.flags & NGHTTP2_FLAG_ACK)
+            m->rtt_ms = m->loop->now_ms - m->started_ms;
         m->settings_received = true;
         gs_loop_defer(m->loop, &m->changed);
         break;

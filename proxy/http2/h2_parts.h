@@ -55,7 +55,8 @@ struct h2_stream {
     uint32_t window;   /* receive window in bytes */
     uint32_t credit;   /* of the window: what the peer may still send, and what waits in `in` */
     uint32_t charged;  /* to the budget */
-    uint64_t consumed; /* bytes since the window last grew */
+    uint64_t consumed; /* bytes since a whole window was last consumed */
+    uint64_t round_ms; /* when `consumed` was last 0 */
     uint64_t opened_ns;
     uint64_t moved_ms;    /* when a head or data was last received or sent, or the sink closed it */
     uint64_t idle_ms;     /* h2_server.c ends it after so long without moving; 0: never */
@@ -95,6 +96,7 @@ struct h2 {
     uint32_t idle_frames;    /* token bucket; see h2_spend_idle_frame() */
     uint64_t idle_frames_ms; /* when it was last filled */
     uint64_t started_ms;
+    uint64_t rtt_ms;       /* until our SETTINGS were acknowledged, so maybe with a handshake */
     uint64_t idle_ms;      /* since when there is no stream */
     uint64_t last_head_ms; /* when the last headers began */
     uint64_t heard_ms;     /* when the peer last sent something; 0: never */

@@ -231,6 +231,9 @@ h2_wire_flush(struct gs_defer *t)
 
 /* ---- frames of streams ---- */
 
+#define WINDOW_ROUND_TRIPS 4 /* a window that is used up sooner may limit the rate */
+#define FAR_MS 10            /* with such a round trip, small windows grow faster */
+
 void
 h2_wire_reset(struct h2_stream *hs, uint32_t code)
 {
@@ -251,17 +254,34 @@ h2_wire_resume(struct h2_stream *hs)
     h2_flush_later(hs->h2);
 }
 
-/* The window grows while the sink keeps up. The peer may fill all windows at any time, so their sum
- * is limited. */
 static void
-grow_window(struct h2_stream *hs, struct gs_block_pool *memory)
+set_window(struct h2_stream *hs, struct gs_block_pool *memory, uint32_t bytes)
 {
-    if (hs->consumed < 2 * (uint64_t)hs->window || hs->window >= H2_WINDOW_MAX ||
-        hs->in.bytes > 0 || memory->promised_bytes + hs->window > memory->promised_max)
+    memory->promised_bytes += (size_t)bytes - hs->window; /* may wrap */
+    hs->window = bytes;
+}
+
+/* The window grows while the sink keeps up. A large one grows only if it lasts for just a few round
+ * trips, and it shrinks when the sink falls behind. The peer may fill all windows at any time, so
+ * their sum is limited, and a large one takes only a part of what is left. */
+static void
+adapt_window(struct h2_stream *hs, struct gs_block_pool *memory)
+{
+    uint64_t now_ms = hs->h2->loop->now_ms, rtt_ms = hs->h2->rtt_ms;
+    bool is_large = hs->window >= H2_WINDOW_NEAR_MAX, is_far = rtt_ms >= FAR_MS;
+    bool is_limiting = now_ms - hs->round_ms < WINDOW_ROUND_TRIPS * rtt_ms;
+    uint32_t next = hs->window * (is_limiting && !is_large && is_far ? 4 : 2);
+
+    if (is_large && hs->in.bytes > hs->window / 2)
+        set_window(hs, memory, hs->credit > H2_WINDOW_NEAR_MAX ? hs->credit : H2_WINDOW_NEAR_MAX);
+    if (hs->consumed < (uint64_t)hs->window * (is_far || is_large ? 1 : 2))
         return;
-    memory->promised_bytes += hs->window;
-    hs->window *= 2;
     hs->consumed = 0;
+    hs->round_ms = now_ms;
+    next = next < H2_WINDOW_MAX ? next : H2_WINDOW_MAX;
+    if (hs->in.bytes <= (is_large ? hs->window / 8 : 0) && (is_limiting || !is_large) &&
+        memory->promised_bytes + (next - hs->window) * (is_large ? 4 : 1) <= memory->promised_max)
+        set_window(hs, memory, next);
 }
 
 /* The sink has consumed bytes, so the peer may send more. We count the credit ourselves, because
@@ -277,10 +297,10 @@ h2_wire_consumed(struct h2_stream *hs, size_t bytes)
     hs->credit -= bytes < hs->credit ? (uint32_t)bytes : hs->credit;
     hs->consumed += bytes;
     if (m->loop->blocks.pressure == GS_PRESSURE_NONE) {
-        grow_window(hs, &m->loop->blocks);
+        adapt_window(hs, &m->loop->blocks);
         wanted = hs->window;
     }
-    if (hs->credit > wanted / 2)
+    if (hs->credit > wanted - wanted / (wanted > H2_WINDOW_NEAR_MAX ? 8 : 2))
         return;
     (void)nghttp2_submit_window_update(m->session, NGHTTP2_FLAG_NONE, hs->id,
                                        (int32_t)(wanted - hs->credit));

@@ -78,6 +78,67 @@ budget_excess(const struct worker *w)
     return total - target < own - share ? total - target : own - share;
 }
 
+/* ---- bodies that are kept for a retry ---- */
+
+static bool
+is_crowded(const struct worker *w, size_t held_bytes)
+{
+    return held_bytes + atomic_load(&w->proxy->replay_bytes) > budget_limit(w) / 16 * 15;
+}
+
+static void
+set_replay(struct worker *w, struct replay *r, size_t bytes)
+{
+    struct budget *b = &w->budget;
+
+    b->replay_bytes += bytes - r->bytes; /* may wrap */
+    r->bytes = (uint32_t)bytes;
+    if ((b->replay_bytes >= b->replay_reported + BUDGET_STEP_BYTES ||
+         b->replay_bytes + BUDGET_STEP_BYTES <= b->replay_reported) &&
+        w->loop->blocks.on_change)
+        budget_update(w);
+}
+
+/* Large bodies leave some room for small ones, which any request may need. */
+bool
+budget_keep(struct worker *w, struct replay *r, size_t bytes)
+{
+    size_t limit = budget_limit(w), more = bytes - r->bytes;
+    size_t total = atomic_fetch_add(&w->proxy->replay_bytes, more) + more;
+
+    GS_ASSERT(bytes > r->bytes);
+    if (total > limit / 2 - (bytes > REPLAY_BYTES_MAX ? limit / 64 : 0) ||
+        total + atomic_load(&w->proxy->held_bytes) > limit / 8 * 7) {
+        atomic_fetch_sub(&w->proxy->replay_bytes, more);
+        return false;
+    }
+    if (r->bytes == 0) {
+        gs_list_init(&r->link);
+        gs_list_push_back(&w->budget.replays, &r->link);
+    }
+    set_replay(w, r, bytes);
+    return true;
+}
+
+void
+budget_release(struct worker *w, struct replay *r)
+{
+    GS_ASSERT(r->bytes > 0);
+    atomic_fetch_sub(&w->proxy->replay_bytes, r->bytes);
+    gs_list_remove(&r->link);
+    set_replay(w, r, 0);
+}
+
+struct replay *
+budget_next_evicted(struct worker *w)
+{
+    if (w->budget.replay_bytes == 0 || !is_crowded(w, atomic_load(&w->proxy->held_bytes)))
+        return NULL;
+    return GS_LIST_ENTRY(w->budget.replays.next, struct replay, link);
+}
+
+/* ---- levels ---- */
+
 void
 budget_update(struct worker *w)
 {
@@ -85,25 +146,28 @@ budget_update(struct worker *w)
     struct budget *b = &w->budget;
     size_t change = charge_fixed(w) - p->reported_bytes, limit = budget_limit(w); /* may wrap */
     size_t before = atomic_fetch_add(&w->proxy->held_bytes, change), total = before + change;
+    size_t own = p->held_bytes + b->replay_bytes;
 
+    b->replay_reported = b->replay_bytes;
     p->reported_bytes = p->held_bytes;
     p->promised_max = limit / 4 / w->opts->workers;
     p->pressure = total >= limit      ? GS_PRESSURE_FULL
                   : total > limit / 2 ? GS_PRESSURE_TIGHT
                                       : GS_PRESSURE_NONE;
-    atomic_store_explicit(&w->counters.held_bytes, p->held_bytes, memory_order_relaxed);
-    if (p->held_bytes > b->recent_bytes)
-        b->recent_bytes = p->held_bytes;
+    atomic_store_explicit(&w->counters.held_bytes, own, memory_order_relaxed);
+    if (own > b->recent_bytes)
+        b->recent_bytes = own;
     if (b->recent_bytes > b->peak_bytes)
         b->peak_bytes = b->recent_bytes;
     if ((p->pressure != GS_PRESSURE_NONE || b->peak_bytes > BUDGET_BURST_BYTES) &&
         !gs_timer_armed(&b->timer))
         gs_loop_arm(w->loop, &b->timer, BUDGET_CHECK_MS);
-    if (total >= before && budget_excess(w) > 0 && !p->overrun) {
+    if (total >= before && !p->overrun && (budget_excess(w) > 0 || budget_next_evicted(w))) {
         p->overrun = true;
         gs_loop_free_later(w->loop, &b->shed, on_turn_ended);
     }
-    if ((before > limit / 8 * 7) == (total > limit / 8 * 7))
+    if ((before > limit / 8 * 7) == (total > limit / 8 * 7) &&
+        is_crowded(w, before) == is_crowded(w, total))
         return;
     for (uint32_t i = 0; i < w->opts->workers; i++)
         worker_wake(w->proxy->workers[i]);
@@ -131,6 +195,7 @@ budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
              void (*on_timer)(struct gs_timer *t))
 {
     w->budget.on_excess = on_excess;
+    gs_list_init(&w->budget.replays);
     gs_defer_init(&w->budget.shed, on_excess);
     gs_timer_init(&w->budget.timer, on_timer);
     h1_pool_charge_to(w->h1, &w->loop->blocks);

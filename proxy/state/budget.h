@@ -1,10 +1,12 @@
 /* budget.h - one limit, proxy.buffer_mb, for the memory that traffic holds in all workers: queues,
- * incomplete and large heads, kept bodies, and the streams that peers have opened.
+ * incomplete and large heads, waiting bodies, and the streams that peers have opened.
  *
- *     above 1/2   tight: small reads and windows; no mirrors, no large bodies kept for retries, no
- *                 new streams of strangers
+ *     above 1/2   tight: small reads and windows; no mirrors, no new streams of strangers
  *     above 7/8   connections are closed until 3/4 is left
  *     at 1        full: new streams, requests and large heads are refused
+ *
+ * Bodies that are kept only for a retry do not count towards these levels. They use up to half of
+ * the limit while it is free, and are dropped first when other traffic needs the room.
  *
  * Each loop counts in its gs_block_pool. Workers share their sums only in steps. */
 #pragma once
@@ -21,7 +23,14 @@ struct holder {
     void (*shed)(struct gs_list *link);
 };
 
+struct replay {          /* the memory of one body that is kept for a retry; zeroed at first */
+    struct gs_list link; /* budget.replays, while bytes > 0 */
+    uint32_t bytes;
+};
+
 struct budget {
+    struct gs_list replays;               /* oldest first */
+    size_t replay_bytes, replay_reported; /* their sum: now, and at the last update */
     struct gs_defer shed;
     void (*on_excess)(struct gs_defer *d);
     struct gs_timer timer; /* armed from the start of a burst until its memory is given back */
@@ -49,6 +58,11 @@ size_t budget_excess(const struct worker *w);
 /* May one more request start? alike: those in flight of the same caller and subset. Others are
  * refused later than the callers that fill the budget. */
 bool budget_admits(struct worker *w, uint32_t alike);
+/* The body needs this much now. False: there is no room, and nothing has changed. */
+bool budget_keep(struct worker *w, struct replay *r, size_t bytes);
+void budget_release(struct worker *w, struct replay *r);
+/* The kept body that has to make room for other traffic, or NULL. */
+struct replay *budget_next_evicted(struct worker *w);
 /* For inbound_list_holders(): shed(link) would free this much. */
 void budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
                        struct gs_list *link, void (*shed)(struct gs_list *link));

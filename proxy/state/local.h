@@ -137,7 +137,6 @@ struct worker {
     struct counts counts;
     struct budget budget;
     size_t mirror_backlog_bytes;
-    size_t replay_extra_bytes; /* the sum over its exchanges */
     struct pool *pool;
     struct dial_cache *dial_cache;
     struct mesh_out *mesh_out;
@@ -190,6 +189,14 @@ static inline void
 counter_sub(_Atomic uint64_t *c, uint64_t n)
 {
     stat_add(c, -n);
+}
+
+/* For input that never became an exchange. */
+static inline void
+worker_count_refusal(struct worker *w, enum reason r)
+{
+    counter_add(&w->counters.refused[r], 1);
+    counter_add(&w->counters.requests_limited, r == REASON_MEMORY || r == REASON_MUX_OVERLOAD);
 }
 
 void worker_tables_init(struct worker *w); /* endpoints, services and hosts */

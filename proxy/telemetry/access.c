@@ -276,6 +276,11 @@ put_request(struct access_log *l, struct access_entry *e)
 static void
 put_exchange(struct access_log *l, const struct exchange *x, enum access_state state)
 {
+    static const char *const retry_limits[] = {
+        [RETRY_TOO_LARGE] = "the request body was too large to send again",
+        [RETRY_NO_MEMORY] = "proxy.buffer_mb had no room to keep the request body",
+        [RETRY_OVER_BUDGET] = "the retry budget or maxRetries was used up",
+    };
     struct access_try last;
 
     put_request(l, &(struct access_entry){ .started_ns = x->started_ns,
@@ -293,7 +298,7 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
                                            .details = x->details,
                                            .retried = x->retried,
                                            .retries_used = x->retries_used,
-                                           .too_large = x->too_large,
+                                           .not_retried = retry_limits[x->not_retried],
                                            .state = state,
                                            .stat = x->stat,
                                            .attempts = x->attempts,

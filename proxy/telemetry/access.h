@@ -50,7 +50,8 @@ struct access_entry {                  /* all borrowed */
     unsigned status;       /* 0: no response */
     enum reason reason;
     const char *details, *retried; /* see struct exchange */
-    bool retries_used, too_large;
+    const char *not_retried;       /* the limit that prevented a retry; NULL: none */
+    bool retries_used;
     enum access_state state;
     uint32_t attempts;
     const struct access_target *to;            /* of the last attempt; NULL: none */

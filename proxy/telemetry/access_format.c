@@ -327,8 +327,7 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
     put_member(out, KEY("flag"), gs_slice_str(e->flag));
     put_member(out, KEY("why"), gs_slice_str(e->details));
     put_member(out, KEY("retried"), gs_slice_str(e->retried));
-    if (e->too_large)
-        PUT(out, KEY("not_retried") "\"the request body was too large to send again\"");
+    put_member(out, KEY("not_retried"), gs_slice_str(e->not_retried));
     put_number(out, KEY("attempts"), e->attempts, 0);
     if (e->to) {
         put_member(out, KEY("endpoint"), endpoint_text(e, addr));

@@ -337,7 +337,7 @@ on_refused(void *arg, enum reason why)
     if (failure)
         secure_refused(l->out->worker, &l->peer->mesh, why, failure);
     else
-        counter_add(&l->out->worker->counters.refused[why], 1);
+        worker_count_refusal(l->out->worker, why);
 }
 
 static void

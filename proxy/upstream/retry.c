@@ -27,8 +27,6 @@ choose(const struct retry_facts *f)
 {
     bool unprocessed = f->progress == REQUEST_UNPROCESSED;
 
-    if (f->responding)
-        return RETRY_GIVE_UP;
     if (f->stale && unprocessed && f->resent < ATTEMPTS_MAX)
         return RETRY_SAME;
     if (may_retry(f) && has_retries_left(f) && !f->over_budget)
@@ -45,11 +43,14 @@ retry_decide(const struct retry_facts *f)
     struct retry_decision d = { .action = choose(f) };
 
     if (d.action == RETRY_GIVE_UP) {
-        d.exhausted = may_retry(f) && !f->responding && f->body == BODY_KEPT && f->retries > 0 &&
-                      !has_retries_left(f);
+        d.exhausted =
+            may_retry(f) && f->body == BODY_KEPT && f->retries > 0 && !has_retries_left(f);
+        d.limit = f->over_budget ? RETRY_OVER_BUDGET : RETRY_UNLIMITED;
     } else if (f->body != BODY_KEPT) {
         d.action = RETRY_GIVE_UP;
-        d.too_large = f->body == BODY_TOO_LARGE;
+        d.limit = f->body == BODY_TOO_LARGE   ? RETRY_TOO_LARGE
+                  : f->body == BODY_NO_MEMORY ? RETRY_NO_MEMORY
+                                              : RETRY_UNLIMITED;
     }
     return d;
 }

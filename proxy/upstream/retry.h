@@ -30,7 +30,8 @@ enum request_progress {
 
 enum request_body {
     BODY_KEPT,      /* everything that arrived so far can be sent again */
-    BODY_TOO_LARGE, /* more than REPLAY_BYTES_MAX */
+    BODY_TOO_LARGE, /* more than REPLAY_BYTES_MAX or REPLAY_LARGE_BYTES_MAX */
+    BODY_NO_MEMORY, /* the budget had no room for it */
     BODY_GONE,      /* it was not kept, because the request must not be repeated */
 };
 
@@ -43,7 +44,6 @@ struct retry_facts {
     bool idempotent;
     bool stale;       /* on a reused connection, which the instance had probably closed already */
     bool inbound;     /* from another node, which can try other endpoints itself */
-    bool responding;  /* the client has got a part of a response */
     bool others;      /* there are endpoints that were not tried yet */
     bool over_budget; /* retry_spend() refused */
     unsigned resent;  /* to the same endpoint, after a stale connection */
@@ -55,10 +55,12 @@ enum retry_action {
     RETRY_OTHER, /* another endpoint, if retry_spend() allows it */
 };
 
+enum retry_limit { RETRY_UNLIMITED, RETRY_TOO_LARGE, RETRY_NO_MEMORY, RETRY_OVER_BUDGET };
+
 struct retry_decision {
     enum retry_action action;
-    bool exhausted; /* given up because all attempts or endpoints are used up */
-    bool too_large; /* given up because the body was too large to keep */
+    bool exhausted;         /* given up because all attempts or endpoints are used up */
+    enum retry_limit limit; /* given up only because of this */
 };
 
 /* Truth table: tests/unit/test_retry.c. */

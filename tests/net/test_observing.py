@@ -208,11 +208,12 @@ def test_why_masks_secrets_and_reports_a_body_too_large_to_retry(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))], access_log={"format": "json"})
     mesh.apply(n, subsets("tools", "v1"),
                routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, **route("tools", v1=1)}))
-    n.ask("POST", "/status/502?key=hush", fields=[("X-Request-Id", "big")], body=b"x" * 200_000)
+    n.ask("POST", "/status/502?key=hush", fields=[("X-Request-Id", "big")], body=b"x" * (33 << 20))
     wait_for("the access log", lambda: "?key=****" in n.tail())
     out = n.cli("why", "big")[0]
     assert "hush" not in out + n.tail() and "not retried: the request body was too large" in out
     assert "'http://tools/status/502?key=****' --from default/tools" in out
+    assert "1 requests were not retried because their bodies" in str(n.request("GET", "/api/v1/check"))
 
 
 @pytest.mark.parametrize("egress, status", [("allow", None), ("deny", 403)])

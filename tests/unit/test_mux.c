@@ -170,8 +170,8 @@ test_window_grows(void **state)
         stream_write_slice(t.s, gs_buf_slice(&all));
         pair_run(p);
         /* as much as the window allows now */
-        assert_in_range(t.s->sent - all.len, tight ? 1 : H2_WINDOW_MAX / 2 + 1,
-                        tight ? STREAM_TIGHT_BYTES : H2_WINDOW_MAX);
+        assert_in_range(t.s->sent - all.len, tight ? 1 : H2_WINDOW_NEAR_MAX / 2 + 1,
+                        tight ? STREAM_TIGHT_BYTES : H2_WINDOW_NEAR_MAX);
         tap_end(p, &t);
         gs_buf_fini(&all);
         pair_free(p);

@@ -189,13 +189,16 @@ test_truth_table(void **state)
           { RETRY_GIVE_UP } },
         { "no budget",
           { .progress = NEW, .others = true, .over_budget = true },
-          { RETRY_GIVE_UP } },
+          { RETRY_GIVE_UP, .limit = RETRY_OVER_BUDGET } },
         { "no budget, after a retry",
           { .progress = NEW, .others = true, .retries = 1, .over_budget = true },
-          { RETRY_GIVE_UP } },
+          { RETRY_GIVE_UP, .limit = RETRY_OVER_BUDGET } },
         { "the body was too large",
           { .progress = NEW, .body = BODY_TOO_LARGE, .others = true },
-          { RETRY_GIVE_UP, .too_large = true } },
+          { RETRY_GIVE_UP, .limit = RETRY_TOO_LARGE } },
+        { "there was no room for the body",
+          { .progress = NEW, .body = BODY_NO_MEMORY, .others = true },
+          { RETRY_GIVE_UP, .limit = RETRY_NO_MEMORY } },
         { "the body was not kept",
           { .progress = NEW, .body = BODY_GONE, .others = true },
           { RETRY_GIVE_UP } },
@@ -235,9 +238,6 @@ test_truth_table(void **state)
         { "used up",
           { .policy = &twice, .listed = true, .progress = NEW, .others = true, .retries = 2 },
           { RETRY_GIVE_UP, .exhausted = true } },
-        { "the client has got a 1xx response",
-          { .policy = &twice, .listed = true, .progress = SENT, .responding = true },
-          { RETRY_GIVE_UP } },
         { "a stale connection, although retryOn does not have it",
           { .policy = &twice, .progress = SENT, .idempotent = true, .stale = true },
           { RETRY_SAME } },
@@ -248,9 +248,9 @@ test_truth_table(void **state)
         struct retry_decision d = retry_decide(&rows[i].facts);
 
         if (d.action != rows[i].expected.action || d.exhausted != rows[i].expected.exhausted ||
-            d.too_large != rows[i].expected.too_large)
-            fail_msg("%s: action %d, exhausted %d, too large %d", rows[i].what, d.action,
-                     d.exhausted, d.too_large);
+            d.limit != rows[i].expected.limit)
+            fail_msg("%s: action %d, exhausted %d, limit %d", rows[i].what, d.action, d.exhausted,
+                     d.limit);
     }
 }
 

@@ -181,6 +181,50 @@ put_endpoints(struct check_lines *l, const struct node *n)
                   "these endpoints give no successful responses: %s", check_names_text(&names));
 }
 
+#define HINT_BUFFERS "if this traffic is wanted, raise proxy.buffer_mb or the memory limit"
+
+static void
+put_limits(struct check_lines *l, const struct node *n)
+{
+#define ROW(name, field, hint, text)                                                               \
+    {                                                                                              \
+        name, hint, text, offsetof(struct proxy_counters, field)                                   \
+    }
+    static const struct {
+        const char *name, *hint, *text;
+        size_t offset;
+    } rows[] = {
+        ROW("refused", requests_limited, "gossamer why",
+            "requests were refused for lack of buffers (proxy.buffer_mb) or connections"),
+        ROW("buffers", shed, HINT_BUFFERS, "connections were closed because the buffers were full"),
+        ROW("kept-bodies", retries_no_memory, HINT_BUFFERS,
+            "requests were not retried because there was no room to keep their bodies"),
+        ROW("large-bodies", retries_too_large,
+            "gossamer why; with `retries` in a VirtualService, bodies up to 32 MiB are kept",
+            "requests were not retried because their bodies were too large"),
+        ROW("mirrors", mirrors_dropped, "make sure that the mirror exists and keeps up",
+            "copies for a mirror were dropped"),
+        ROW("peer-requests", calls_refused, "run fewer commands at once",
+            "requests of other nodes to the admin API were refused"),
+        ROW("access-log-lost", access_lost,
+            "lower access_log.percent, or use a faster disk or reader",
+            "lines of the access log were lost"),
+    };
+#undef ROW
+    struct proxy_counters now, then;
+
+    stat_window_counters(n->window, STAT_MINUTE, &now, &then);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        uint64_t after, before;
+
+        memcpy(&after, (const char *)&now + rows[i].offset, sizeof(after));
+        memcpy(&before, (const char *)&then + rows[i].offset, sizeof(before));
+        if (after > before)
+            check_put(l, "data plane", rows[i].name, CHECK_WARNING, rows[i].hint,
+                      "in the last minute, %" PRIu64 " %s", after - before, rows[i].text);
+    }
+}
+
 void
 check_traffic_put(struct check_lines *l, const struct node *n, const struct survey *digests)
 {
@@ -209,4 +253,6 @@ check_traffic_put(struct check_lines *l, const struct node *n, const struct surv
     if (here[CHECK_ERROR].count + here[CHECK_WARNING].count + elsewhere.count == 0)
         check_put(l, GROUP, "requests", CHECK_OK, NULL, "requests are not failing");
     put_endpoints(l, n);
+    if (n->proxy)
+        put_limits(l, n);
 }

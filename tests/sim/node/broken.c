@@ -233,7 +233,7 @@ a_failed_check_ends_traffic(struct mesh *m)
     expect(m, ask_for(m, &m->nodes[0], 5 * SECOND) == 0); /* better than no instance */
 }
 
-/* Callers that give up early, or that are too slow for timeouts.response. */
+/* Callers that give up early, or whose upload lasts longer than timeouts.response. */
 static void
 callers_eject_nobody(struct mesh *m)
 {
@@ -245,7 +245,7 @@ callers_eject_nobody(struct mesh *m)
     for (int i = 0; i < 30; i++) {
         struct ask slow = { .method = "POST", .body = 100, .pauses_ms = 5000 };
 
-        expect(m, ask(m, &slow)->status == 504);
+        expect(m, ask(m, &slow)->status == 200);
     }
     for (uint32_t i = 0; i < m->instance_count; i++)
         expect(m, atomic_load(&node_slot(&m->nodes[0], &m->instances[i])->faults) == 0 &&

@@ -66,11 +66,11 @@ static const struct refusal said[] = {
       "HTTP/1.1 503 S\r\n$content-length: 0\r\n\r\n",
       { 503, 0 },
       { 503, 0 } },
-    { "say:HTTP/1.1 103 E\r\n\r\n|rst:7", { 503, 0 }, { 503, 0 } },
+    { "say:HTTP/1.1 103 E\r\n\r\n|rst:7", { 200, 1 }, { 503, 0 } },
     { "say:HTTP/1.1 503 S\r\ngossamer-outcome: not-processed\r\n|end", { 503, 0 }, { 503, 0 } },
-    { "say:HTTP/1.1 103 E\r\n\r\n" /* the client has got a 1xx response */
+    { "say:HTTP/1.1 103 E\r\n\r\n" /* so the instance has read the request */
       "HTTP/1.1 503 S\r\n$gossamer-outcome: not-processed\r\ncontent-length: 0\r\n\r\n",
-      { 503, 0 },
+      { 200, 1 },
       { 503, 0 } },
     { "say:HTTP/1.1 503 S\r\n$transfer-encoding: chunked\r\ntrailer: gossamer-outcome\r\n\r\n"
       "0\r\ngossamer-outcome: not-processed\r\n\r\n",

@@ -12,7 +12,9 @@ static const struct row rows[] = {
     { ANY, GONE, 200, NULL, 2, .by = RETRY_RESET },
     { "POST PATCH", GONE, 503, "connection_terminated", 1 },
     /* no retry after the response has started */
-    { "GET POST", "head_cut interim", 503, "connection_terminated", 1 },
+    { "GET POST", "head_cut", 503, "connection_terminated", 1 },
+    { "GET", "interim", 200, NULL, 2, .by = RETRY_RESET },
+    { "POST", "interim", 503, "connection_terminated", 1 },
     { "GET POST", "junk chatty", 502, "http_protocol_error", 1 },
     { "GET POST", "body_cut body_reset chunked_cut", 200, NULL, 1, .cut = true },
     /* a response of the instance is final, whatever its status */
@@ -100,9 +102,9 @@ expect_continue(struct mesh *m)
     put.how = post.how = "early_reset";
     expect(m, ask(m, &put)->status == 200);
     expect(m, ask(m, &post)->status == 503);
-    /* after 100-continue there is no retry */
+    /* 100-continue changes nothing */
     put.how = post.how = "reset";
-    expect(m, ask(m, &put)->status == 503);
+    expect(m, ask(m, &put)->status == 200);
     expect(m, ask(m, &post)->arrived == 1);
     instance_listen(&m->instances[0], false);
     put.how = post.how = NULL;
@@ -178,6 +180,26 @@ many_end_at_once(struct mesh *m)
     a->asked = 0;
     expect(m, count_of(m, 100, 200) == 100);
     expect(m, a->asked > 30);
+}
+
+/* The first two connects get no response. */
+static void
+the_last_endpoint_survives_lost_packets(struct mesh *m)
+{
+    struct machine *far = m->instances[0].machine;
+    struct call *c;
+
+    instance_listen(&m->instances[0], false);
+    far->silent = true;
+    c = ask_start(m, &(struct ask){ .method = "POST", .body = 2000 });
+    mesh_run(m, m->setup.timeouts.connect_ms * MS * 3 / 2);
+    instance_listen(&m->instances[0], true);
+    mesh_until(m, c->over);
+    expect(m, c->status == 200 && c->arrived == 1);
+    instance_listen(&m->instances[0], false);
+    mesh_run(m, SECOND);
+    c = ask(m, &(struct ask){ .method = "POST" });
+    expect(m, c->status == 503 && strstr(c->proxy_status, "connection_timeout"));
 }
 
 /* An address that drops SYNs. */
@@ -486,6 +508,8 @@ const struct scenario_of_path retry_scenarios[] = {
     { "retry.a_refused_connection", a_refused_connection, .setup = { NO_EJECTION } },
     { "retry.it_dies_and_returns", it_dies_and_returns },
     { "retry.many_end_at_once", many_end_at_once, .setup = { NO_EJECTION } },
+    { "retry.the_last_endpoint_survives_lost_packets", the_last_endpoint_survives_lost_packets,
+      .setup = { .instances = 1 } },
     { "retry.a_black_hole", a_black_hole },
     { "retry.a_stopped_instance", a_stopped_instance, .setup = { HURRIED } },
     { "retry.stale_connections", stale_connections, .setup = { NO_EJECTION } },

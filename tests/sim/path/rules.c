@@ -1,4 +1,5 @@
 /* rules.c - what a rule says about a request, besides its destination: retries and timeouts. */
+#include <stdio.h>
 #include <string.h>
 
 #include "tests/sim/path/scenarios.h"
@@ -20,17 +21,19 @@ static const struct retry_policy hurried = {
     .backoff_ms = 25,
 };
 
+static const struct retry_policy patient = { .count = 1,
+                                             .on = { .failures = ANY_FAILURE },
+                                             .attempt_ms = 20000 };
+
 #define KIB 1024u
 
 static const struct row rows[] = {
-    /* any method; also after a part of the response head, but not after a 1xx response */
+    /* any method; also after a part of the response head, or after a 1xx response */
     { "GET POST", "503 429", 200, NULL, 2, .by = RETRY_STATUS },
-    { "GET POST", "close reset head_cut", 200, NULL, 2, .by = RETRY_RESET },
-    { "GET POST", "interim", 503, "connection_terminated", 1 },
+    { "GET POST", "close reset head_cut interim", 200, NULL, 2, .by = RETRY_RESET },
     { "GET POST", "200 404 500 504", 0, NULL, 1 },
-    /* the response is forwarded if the body is too large to be sent again */
     { "POST", "503", 200, NULL, 2, 64 * KIB, .by = RETRY_STATUS },
-    { "POST", "503", 0, NULL, 1, 64 * KIB + 1 },
+    { "POST", "503", 200, NULL, 2, 900 * KIB, .by = RETRY_STATUS },
     { NULL },
 };
 
@@ -117,6 +120,77 @@ all_attempts_have_one_time(struct mesh *m)
 
     expect(m, c->status == 504 && c->arrived == 2);
     expect(m, took_ms >= 500 && took_ms < 530);
+}
+
+/* Both timeouts are shorter than the upload. They start when it ends. */
+static void
+an_upload_is_no_part_of_the_timeouts(struct mesh *m)
+{
+    struct ask a = {
+        .method = "POST", .how = "late:200", .body = 8, .pauses_ms = 700, .trickles = true
+    };
+    struct call *c = ask(m, &a);
+
+    expect(m, c->status == 200 && c->arrived == 1);
+    a.how = a.then = "hang";
+    c = ask(m, &a);
+    expect(m, c->status == 504 && c->arrived == 2 && c->arrivals[0].complete);
+}
+
+static void
+an_unread_upload_times_out(struct mesh *m)
+{
+    struct call *c;
+
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        loop_freeze(m->instances[i].loop, true);
+    c = ask(m, &(struct ask){ .method = "POST", .body = 8000 * KIB });
+    expect(m, c->status == 504 || c->cut);
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_RESPONSE_TIMEOUT] == 1);
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        loop_freeze(m->instances[i].loop, false);
+}
+
+/* The budget is 8 MiB, so three of these bodies are kept. None of them makes memory tight. */
+static void
+kept_bodies_get_half_of_the_budget(struct mesh *m)
+{
+    const struct gs_block_pool *memory = &m->nodes[0].loop->blocks;
+    struct call *calls[5];
+
+    for (size_t i = 0; i < GS_COUNT(calls); i++) {
+        calls[i] =
+            ask_start(m, &(struct ask){ .method = "POST", .how = "hang", .body = 1000 * KIB });
+        mesh_until(m, calls[i]->arrived == 1 && calls[i]->arrivals[0].complete);
+        expect(m, memory->pressure == GS_PRESSURE_NONE);
+    }
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == (i < 3 ? 200 : 504));
+    expect(m, node_counters(&m->nodes[0]).retries_no_memory == 2);
+    expect(m, node_counters(&m->nodes[0]).shed == 0);
+}
+
+/* The client's large heads need the memory. */
+static void
+kept_bodies_make_room(struct mesh *m)
+{
+    struct call *c =
+        ask_start(m, &(struct ask){ .method = "POST", .how = "hang", .body = 900 * KIB });
+    struct line *lines[70];
+    static char text[40000];
+
+    mesh_until(m, c->arrived == 1 && c->arrivals[0].complete);
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nx: %030000d", 0);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = line_open(m, &m->nodes[0]);
+        line_say(lines[i], text);
+        mesh_run(m, 10 * MS);
+    }
+    mesh_until(m, c->over);
+    expect(m, c->status == 504 && node_counters(&m->nodes[0]).retries_no_memory == 1);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
 }
 
 /* ---- faults and responses of the rule ---- */
@@ -269,6 +343,14 @@ const struct scenario_of_path rule_scenarios[] = {
       .setup = { .retries = &hurried, NO_EJECTION } },
     { "rule.all_attempts_have_one_time", all_attempts_have_one_time,
       .setup = { .retries = &hurried, .rule_timeout_ms = 500, NO_EJECTION } },
+    { "rule.an_upload_is_no_part_of_the_timeouts", an_upload_is_no_part_of_the_timeouts,
+      .setup = { .retries = &hurried, .rule_timeout_ms = 500, NO_EJECTION } },
+    { "rule.an_unread_upload_times_out", an_unread_upload_times_out, .where = ONLY_THERE,
+      .setup = { .rule_timeout_ms = 500 } },
+    { "rule.kept_bodies_get_half_of_the_budget", kept_bodies_get_half_of_the_budget,
+      .setup = { .retries = &patient, .timeouts.buffer_mb = 8, NO_EJECTION } },
+    { "rule.kept_bodies_make_room", kept_bodies_make_room, .where = ONLY_HERE,
+      .setup = { .retries = &patient, .timeouts.buffer_mb = 3, NO_EJECTION } },
     { "rule.an_abort_is_final", an_abort_is_final,
       .setup = { .retries = &some, .actions = &aborted } },
     { "rule.a_delay_is_no_part_of_the_timeout", a_delay_is_no_part_of_the_timeout,

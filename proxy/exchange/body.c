@@ -1,0 +1,109 @@
+/* body.c - see body.h. A body that is needed counts like any other buffer. One that is kept only
+ * for a retry counts apart, so it never slows other requests: see proxy/state/budget.h. */
+#include "proxy/exchange/body.h"
+
+#include "proxy/exchange/exchange.h"
+
+void
+body_drop(struct exchange *x, enum request_body why)
+{
+    gs_buf_fini(&x->body);
+    x->body_state = why;
+    x->body_unsent = 0;
+    if (x->replay.bytes > 0)
+        budget_release(x->worker, &x->replay);
+    exchange_charge(x);
+}
+
+void
+body_evict(struct replay *r)
+{
+    struct exchange *x = GS_CONTAINER(r, struct exchange, replay);
+
+    budget_release(x->worker, r);
+    if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED) || x->body_unsent > 0)
+        exchange_charge(x);
+    else
+        body_drop(x, BODY_NO_MEMORY);
+}
+
+/* May a body of this size be kept? If so, the buffer gets room for it and for one more read. */
+static bool
+allow_size(struct exchange *x, size_t bytes)
+{
+    const struct retry_policy *retries;
+    uint64_t most;
+
+    if (bytes <= REPLAY_BYTES_MAX)
+        return true;
+    retries = exchange_retries(x);
+    most = x->head.has_length ? x->head.length : REPLAY_LARGE_BYTES_MAX;
+    if (!retries || retries->count == 0 || most > REPLAY_LARGE_BYTES_MAX || bytes > most)
+        return false;
+    x->body.max = most + LOOP_SCRATCH_BYTES;
+    return true;
+}
+
+static void
+charge_as_kept(struct exchange *x)
+{
+    if (x->body.cap <= BUDGET_SMALL_BYTES || x->body.cap == x->replay.bytes ||
+        budget_keep(x->worker, &x->replay, x->body.cap))
+        exchange_charge(x);
+    else
+        body_drop(x, BODY_NO_MEMORY);
+}
+
+/* The last read may exceed the limit, because room() was called before it. */
+void
+body_hold(struct exchange *x, struct gs_slice bytes)
+{
+    if (x->body_state != BODY_KEPT)
+        return;
+    GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
+    exchange_charge(x);
+}
+
+void
+body_keep(struct exchange *x, struct gs_slice bytes)
+{
+    if (x->body_state != BODY_KEPT)
+        return;
+    if (!attempt_may_repeat(x)) {
+        x->body_state = BODY_GONE;
+    } else if (allow_size(x, x->body.len + bytes.len)) {
+        GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
+        charge_as_kept(x);
+    } else {
+        body_drop(x, BODY_TOO_LARGE);
+    }
+}
+
+/* A large body goes out in pieces, because the connection's queue would hold a second copy. */
+void
+body_send(struct exchange *x, bool all)
+{
+    struct side *up = x->attempt.upstream;
+
+    while (x->body_unsent > 0) {
+        size_t n = x->body_unsent;
+        size_t room = all || x->body.len <= REPLAY_BYTES_MAX ? n : side_room(up);
+
+        if (room == 0)
+            return;
+        side_data(up, gs_slice(x->body.ptr + x->body.len - n, n < room ? n : room));
+        x->body_unsent -= (uint32_t)(n < room ? n : room);
+    }
+    if (x->trailers)
+        side_trailers(up, x->trailers);
+    if (x->request_ended)
+        side_end(up);
+    if (x->body.len == 0)
+        return;
+    if (!attempt_may_repeat(x))
+        body_drop(x, BODY_GONE);
+    else if (!allow_size(x, x->body.len))
+        body_drop(x, BODY_TOO_LARGE);
+    else
+        charge_as_kept(x);
+}

@@ -1,0 +1,115 @@
+/* retries.c - the endpoints that a retry may use, and the limits that it counts against. */
+#include "proxy/exchange/exchange.h"
+
+/* A retry keeps the subset that the rule has chosen, but uses its current endpoints. Returns the
+ * subset in the newest snapshot; NULL: use the one that the exchange has. */
+const struct subset *
+retries_newest_subset(const struct exchange *x, const struct service **service)
+{
+    const struct service *previous = x->route.service, *s;
+    const struct subset *now;
+    uint32_t at;
+
+    if (x->root == x->worker->root)
+        return NULL;
+    s = snapshot_service(x->worker->root, previous->id);
+    if (!s || s == previous || !same_service(s, previous))
+        return NULL;
+    at = service_subset(s, x->route.subset->name);
+    now = at < s->subset_count ? subset_variant(&s->subsets[at], x->route.subset->selector) : NULL;
+    if (!now || now->count == 0)
+        return NULL;
+    *service = s;
+    return now;
+}
+
+void
+retries_use_newest(struct exchange *x)
+{
+    struct worker *w = x->worker;
+    const struct service *service = NULL;
+    const struct subset *newest = retries_newest_subset(x, &service);
+
+    if (!newest)
+        return;
+    GS_ASSERT(!x->route.only);
+    snapshot_pin(w->root, w->index);
+    if (x->route.rule && !x->rule_root)
+        x->rule_root = x->root;
+    else
+        snapshot_unpin(x->root, w->index);
+    x->root = w->root;
+    x->route.service = service;
+    x->route.subset = newest;
+    x->attempt.endpoint = NULL;
+}
+
+static bool
+has_untried(const struct exchange *x, bool usable)
+{
+    const struct service *service;
+    const struct subset *s = retries_newest_subset(x, &service);
+
+    if (x->route.only)
+        return false;
+    if (!s)
+        s = x->route.subset;
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (!tried_has(&x->tried, s->endpoints[i]) &&
+            !(usable && balance_avoids(x->worker, s->endpoints[i], &x->tried)))
+            return true;
+    }
+    return false;
+}
+
+bool
+retries_have_endpoint(const struct exchange *x)
+{
+    return has_untried(x, false);
+}
+
+bool
+retries_have_usable(const struct exchange *x)
+{
+    return has_untried(x, true);
+}
+
+void
+retries_end(struct exchange *x)
+{
+    if (x->retry_usage)
+        usage_release(&x->retry_usage->retries);
+    x->retry_usage = NULL;
+}
+
+/* maxRetries of the connection pool. */
+static bool
+begin_retry(struct exchange *x)
+{
+    const struct upstream_options *l = &x->attempt.waiter.options;
+
+    GS_ASSERT(!x->retry_usage);
+    if (!l->usage)
+        return true;
+    if (!usage_take_retry(l->usage, l->policy))
+        return false;
+    x->retry_usage = l->usage;
+    return true;
+}
+
+bool
+retries_spend(struct exchange *x)
+{
+    struct worker *w = x->worker;
+    struct service_state *s = worker_service(w, x->service_id);
+
+    if (begin_retry(x) &&
+        (exchange_retries(x) ||
+         retry_spend(&s->retry, &w->proxy->retry_floors[x->service_id], w->loop->now_ms)))
+        return true;
+    retries_end(x);
+    counter_add(&w->counters.retries_denied, 1);
+    if (x->cell)
+        stat_add(&x->cell->retries_denied, 1);
+    return false;
+}
