@@ -115,11 +115,12 @@ own_listener(const struct config *c, const struct gs_addr *to)
 }
 
 static void
-check_advertise(const struct rules *r)
+check_advertise(const struct rules *r, const char *key)
 {
-    const struct schema_row *row = row_of("gossip.advertise");
+    const struct schema_row *row = row_of(key);
+    const struct gs_addr *address = config_member_const(r->c, row);
 
-    if (r->c->gossip.advertise.family != 0 && gs_addr_is_any(&r->c->gossip.advertise))
+    if (address->family != 0 && gs_addr_is_any(address))
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, r->c, row, row->path,
                      "other nodes cannot connect to this address: use an address of this machine");
 }
@@ -575,7 +576,8 @@ config_rules_check(const struct config *c, struct gs_problems *problems)
 
     check_machine_defaults(&r);
     check_listeners(&r);
-    check_advertise(&r);
+    check_advertise(&r, "gossip.advertise");
+    check_advertise(&r, "proxy.advertise");
     check_join(&r);
     check_proxy(&r);
     check_capture(&r);

@@ -102,6 +102,12 @@ advertise_is_fixed(const struct config *c)
     return c->gossip.advertise.family != 0 || !gs_addr_is_any(&c->gossip.bind);
 }
 
+struct gs_addr
+advertise_inbound(const struct config *c)
+{
+    return c->proxy.advertise.family != 0 ? c->proxy.advertise : c->proxy.inbound;
+}
+
 bool
 advertise_is_local(const struct gs_addr *a)
 {

@@ -13,6 +13,8 @@ struct advertise_hints {
 
 bool advertise_is_fixed(const struct config *c);  /* by one of the first two rules below */
 bool advertise_is_local(const struct gs_addr *a); /* an interface has it, whatever the port */
+struct gs_addr
+advertise_inbound(const struct config *c); /* proxy.advertise, or else proxy.inbound */
 /* The address under which other nodes reach this one. The first that applies:
  *     given       gossip.advertise
  *     bind        gossip.bind, if it is not a wildcard

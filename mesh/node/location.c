@@ -153,7 +153,7 @@ pass_seeds_to_doors(const struct node *n, const struct update *u)
         struct gs_addr own = n->gossip_addr;
 
         doors[count] = u->seeds[i];
-        doors[count].port = own.port = n->config->proxy.inbound.port;
+        doors[count].port = own.port = advertise_inbound(n->config).port;
         count += doors[count].family != 0 && !gs_addr_eq(&doors[count], &own);
     }
     doors_set_seeds(n->identity->doors, doors, count);

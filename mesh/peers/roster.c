@@ -169,7 +169,7 @@ void
 roster_meta(const struct config *c, size_t services, const struct gs_addr *reached,
             const uint64_t *identity, struct gs_buf *out)
 {
-    struct gs_addr mesh = c->proxy.inbound;
+    struct gs_addr mesh = c->proxy.advertise.family != 0 ? c->proxy.advertise : c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
     struct codec_meta a = { .version = gs_slice_str(build_version()),
                             .authorizes = true,

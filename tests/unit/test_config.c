@@ -54,6 +54,7 @@ static const struct refusal refusals[] = {
     { "proxy.outbound", "proxy: { outbound: 4140 }\n", 1, 20, "proxy.outbound", "GS0013" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:4140 }\n", 1, 19, "proxy.inbound", "GS0017" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:70000 }\n", 1, 19, "proxy.inbound", "GS0013" },
+    { "proxy.advertise", "proxy: { advertise: \"0.0.0.0:1\" }\n", 1, 21, "proxy.advertise", "GS0013" },
     { "proxy.buffer_mb", "proxy: { buffer_mb: 1 }\n", 1, 21, "proxy.buffer_mb", "GS0014" },
     { "proxy.forward", "proxy: { mode: off, forward: [{ listen: 127.0.0.1:1, to: a:1 }] }\n", 1,
       30, "proxy.forward", "GS0020" },

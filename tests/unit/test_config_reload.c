@@ -64,6 +64,7 @@ static const struct {
     { "state_dir", "state_dir: /tmp/x\n" },
     { "gossip.bind", "gossip: { bind: 127.0.0.1:1 }\n" },
     { "gossip.advertise", "gossip: { advertise: 192.0.2.1:1 }\n" },
+    { "proxy.advertise", "proxy: { advertise: 192.0.2.1:1 }\n" },
     { "gossip.join", "gossip: { join: [192.0.2.1:1] }\n" },
     { "gossip.key_file", "gossip: { key_file: /tmp/k }\n" },
     { "proxy.mode", "proxy: { mode: off }\n" },

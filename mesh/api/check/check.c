@@ -11,6 +11,7 @@
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
+#include "mesh/host/advertise.h"
 #include "mesh/host/build_text.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
@@ -120,7 +121,7 @@ on_view(struct core_view *v)
                                          .done = on_part,
                                          .arg = k };
     const struct ports_options ports = {
-        .inbound_port = n->proxy ? n->config->proxy.inbound.port : 0, .done = on_part, .arg = k
+        .inbound_port = n->proxy ? advertise_inbound(n->config).port : 0, .done = on_part, .arg = k
     };
 
     (void)snprintf(path, sizeof(path), "/api/v1/ports?node=%s", gs_id_text(&n->id, id));

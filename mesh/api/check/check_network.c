@@ -9,6 +9,7 @@
 
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
+#include "mesh/host/advertise.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/ports.h"
 #include "mesh/peers/survey.h"
@@ -140,7 +141,7 @@ static void
 put_way_back(struct check_lines *l, const struct node *n, const struct survey_answer *a)
 {
     struct ports_node self = {
-        .id = n->id, .addresses = { n->config->proxy.inbound, n->gossip_addr, n->gossip_addr }
+        .id = n->id, .addresses = { advertise_inbound(n->config), n->gossip_addr, n->gossip_addr }
     };
     char text[CHECK_FIELD_TEXT];
 
