@@ -39,7 +39,8 @@ struct request {
 static void
 list(void)
 {
-    const struct scenario_of_path *const *const lists[] = { path_scenarios, whole_scenarios };
+    const struct scenario_of_path *const *const lists[] = { path_scenarios, whole_scenarios,
+                                                            long_scenarios };
     char name[PATH_NAME_MAX];
 
     (void)printf("scenarios of gossip:\n");
@@ -106,6 +107,8 @@ take_option(struct request *r, int option)
         r->path.lists = path_scenarios;
         if (!o->scenario && !path_find(optarg, &r->path))
             r->path.lists = whole_scenarios;
+        if (!o->scenario && !r->path.scenario && !path_find(optarg, &r->path))
+            r->path.lists = long_scenarios;
         if (!o->scenario && !r->path.scenario && !path_find(optarg, &r->path))
             usage_error("there is no scenario", optarg);
         break;

@@ -89,22 +89,39 @@ static const struct stream_sink_ops ops = { on_room,    on_data,      on_ended,
                                             on_drained, on_connected, on_closed };
 
 static void
-send_request(struct apply *a, struct node *n, const char *method, const char *path,
-             const char *body)
+send_to(struct apply *a, struct node *n, struct gs_addr to, const char *host, const char *method,
+        const char *path, const char *body)
 {
     struct gs_loop *loop = n->mesh->outside[n->machine->index];
-    struct gs_addr to = unix_address(n->machine, PROCESS_SOCKET);
     void (*done)(struct apply * a) = a->done;
 
     *a = (struct apply){ .done = done };
     message_init(&a->response, true, false);
     gs_buf_init(&a->body, 65536);
     gs_buf_init(&a->answer, 1 << 20);
-    gs_buf_printf(&a->body, "%s %s HTTP/1.1\r\nhost: x\r\ncontent-length: %zu\r\n\r\n%s", method,
-                  path, strlen(body), body);
+    gs_buf_printf(&a->body, "%s %s HTTP/1.1\r\nhost: %s\r\ncontent-length: %zu\r\n\r\n%s", method,
+                  path, host, strlen(body), body);
     machine_trace(n->machine, NULL, strrchr(path, '/') + 1, strlen(body), 0);
     loop_touch(loop);
     a->stream = stream_tcp_connect(loop, &to, &ops, a);
+}
+
+static void
+send_request(struct apply *a, struct node *n, const char *method, const char *path,
+             const char *body)
+{
+    send_to(a, n, unix_address(n->machine, PROCESS_SOCKET), "x", method, path, body);
+}
+
+unsigned
+operator_call(struct node *n, const char *host)
+{
+    struct apply a = { NULL };
+
+    send_to(&a, n, n->outbounds[0], host, "GET", "/", "");
+    while (!a.over && machines_step())
+        ;
+    return a.status;
 }
 
 void

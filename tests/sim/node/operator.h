@@ -21,6 +21,8 @@ void apply_start(struct apply *a, struct node *n, const char *yaml);
 void operator_post(struct apply *a, struct node *n, const char *path, const char *body);
 /* Runs time until there is a response, which is valid until the next call. */
 const char *operator_get(struct node *n, const char *path);
+/* The status of a GET through the proxy. No oracle follows it, and nothing of it is kept. */
+unsigned operator_call(struct node *n, const char *host);
 void apply_cancel(struct apply *a); /* disconnect, like Ctrl-C */
 /* Run time until there is a response. Returns the status. */
 unsigned apply(struct node *n, const char *yaml);
