@@ -25,26 +25,20 @@ is_child_of(const struct analyze_object *a, struct gs_slice host)
     return policy_kind_has_parents(a->o->kind) && routes_host(a, a->o->kind, host);
 }
 
-static const struct policy_object *
-next_of_kind(const struct analyze_set *s, enum policy_kind kind, struct gs_slice host, size_t *at)
+/* A GRPCRoute replaces HTTPRoutes only on its own port, so both kinds count. */
+const struct policy_object *
+analyze_next_http_route(const struct analyze_set *s, struct gs_slice host, size_t *at)
 {
     struct gs_slice ns = gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1));
 
     while (*at < s->count) {
         const struct analyze_object *a = &s->items[(*at)++];
 
-        if (routes_host(a, kind, host) && gs_slice_eq(a->o->ns, ns))
+        if (gs_slice_eq(a->o->ns, ns) && policy_kind_has_parents(a->o->kind) &&
+            routes_host(a, a->o->kind, host))
             return a->o;
     }
     return NULL;
-}
-
-const struct policy_object *
-analyze_next_http_route(const struct analyze_set *s, struct gs_slice host, size_t *at)
-{
-    bool has_grpc = next_of_kind(s, POLICY_GRPC_ROUTE, host, &(size_t){ 0 });
-
-    return next_of_kind(s, has_grpc ? POLICY_GRPC_ROUTE : POLICY_HTTP_ROUTE, host, at);
 }
 
 const struct policy_object *

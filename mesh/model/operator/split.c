@@ -238,7 +238,15 @@ leave_rest(struct splitting *s, const struct vs_rule *r)
         present -= weight;
     }
     if (count == s->count && s->count > 1)
-        return true; /* the weights are relative to each other */
+        return true;                        /* the weights are relative to each other */
+    if (count == s->count && others == 2) { /* the other one has weight 0 */
+        bool is_first = gs_slice_eq(r->destinations.items[0].to.subset.text, all[0].subset);
+        bool is_second = gs_slice_eq(r->destinations.items[1].to.subset.text, all[0].subset);
+
+        all[count] =
+            (struct split_weight){ r->destinations.items[is_first].to.subset.text, (uint32_t)left };
+        count += is_first != is_second && all[count].subset.len > 0;
+    }
     if (count == s->count && (!r || r->destinations.items[0].to.subset.text.len == 0)) {
         all[count].subset = only_other_subset(s);
         all[count].weight = (uint32_t)left;
@@ -518,15 +526,14 @@ refuse_backends(struct splitting *s, const struct policy_object *o, const struct
                  weighted ? text : "has no rule with several backends; add one with weight 0");
 }
 
-/* Changes the only weighted rule that has all named backends, among the routes of the service.
- * first: one of these routes. */
+/* Changes the weighted rules that have all named backends. They must be in one route of the
+ * service. first: one of its routes. */
 static struct policy_object *
 change_http_route(struct splitting *s, const struct policy_object *first)
 {
     const struct policy_object *o, *found = NULL;
     const struct hr_rule *weighted = NULL;
     struct policy_object *copy;
-    size_t rule = 0;
 
     for (size_t at = 0; (o = analyze_next_http_route(&s->stored, s->host, &at));) {
         for (size_t i = 0; i < o->route.rules.count; i++) {
@@ -536,13 +543,12 @@ change_http_route(struct splitting *s, const struct policy_object *first)
             }
             if (!has_backends(s, &o->route.rules.items[i]))
                 continue;
-            if (found) {
+            if (found && found != o) {
                 refuse_rules(s, o,
-                             "has a second rule with these backends, so the split is ambiguous");
+                             "is a second route with these backends, so the split is ambiguous");
                 return NULL;
             }
             found = o;
-            rule = i;
         }
     }
     if (!found) {
@@ -555,7 +561,13 @@ change_http_route(struct splitting *s, const struct policy_object *first)
         return NULL;
     }
     copy = policy_copy(found, s->arena);
-    return change_backends(s, &copy->route.rules.items[rule]) ? copy : NULL;
+    for (size_t i = 0; i < copy->route.rules.count; i++) {
+        struct hr_rule *rule = &copy->route.rules.items[i];
+
+        if (has_backends(s, rule) && !change_backends(s, rule))
+            return NULL;
+    }
+    return copy;
 }
 
 gs_err
