@@ -560,10 +560,9 @@ stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t
         count_code(c, status);
     if (r != REASON_NONE)
         stat_add(&c->reasons[r], 1);
-    if (status > 0) {
+    if (status > 0)
         gs_hist_add(&c->latency, latency_us);
-        gs_hist_add(&c->total, total_us);
-    }
+    gs_hist_add(&c->total, total_us); /* also the time that a caller waited in vain */
     return result;
 }
 
@@ -576,7 +575,8 @@ stat_cell_outcome(struct stat_cell *c, union stat_outcome o)
         uint32_t have = atomic_load_explicit(&c->outcomes[i], memory_order_relaxed);
 
         if (i == STAT_OUTCOMES - 6) { /* for 0, and for 100 to 500 */
-            unsigned class = o.status < 500 ? o.status / 100U : 5;
+            bool failed = result_classify(o.status, (enum reason)o.reason) == RESULT_FAILURE;
+            unsigned class = failed ? 5 : o.status / 100U;
 
             o.bits = 0;
             o.status = class * 100 & 1023;

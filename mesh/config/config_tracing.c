@@ -159,17 +159,32 @@ sample_of(struct config *c, char *const *env, struct gs_problems *problems)
     return c->tracing.sample;
 }
 
+/* A URL without its path. */
+static struct gs_slice
+origin_of(const char *url)
+{
+    const char *host = strstr(url, "://") ? strstr(url, "://") + 3 : url;
+
+    return gs_slice(url, (size_t)(host - url) + strcspn(host, "/"));
+}
+
 void
 config_tracing_derive(struct config *c, char *const *env, struct gs_problems *problems)
 {
+    const char *headers =
+        variable_of(env, "OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS");
+    const char *named = config_env(
+        env, variable_of(env, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"));
+
     if (!c->tracing.endpoint)
         c->tracing.endpoint = endpoint_of(c, env, problems);
     if (!c->tracing.endpoint)
         return;
     if (!config_is_given(c, schema_find("tracing.sample")))
         c->tracing.sample = sample_of(c, env, problems);
-    c->tracing.headers = read_pairs(
-        c, env, variable_of(env, "OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"),
-        problems);
+    if (!named || !named[0] || gs_slice_eq_nocase(origin_of(named), origin_of(c->tracing.endpoint)))
+        c->tracing.headers = read_pairs(c, env, headers, problems);
+    else if (config_env(env, headers))
+        ignore(problems, headers, "it is meant for another collector than tracing.endpoint");
     c->tracing.resource = read_pairs(c, env, "OTEL_RESOURCE_ATTRIBUTES", problems);
 }

@@ -67,7 +67,8 @@ begin_trace(struct exchange *x)
     char *value;
 
     if (x->worker->root->settings.access_format == ACCESS_OFF || x->route.inbound || x->trace ||
-        head_find(h, GS_SLICE("traceparent")))
+        head_find(h, GS_SLICE("traceparent")) || head_find(h, GS_SLICE("b3")) ||
+        head_find(h, GS_SLICE("x-b3-traceid")))
         return;
     value = memcpy(gs_arena_bytes(&x->arena, sizeof(shape)), shape, sizeof(shape));
     gs_rng_hex(rng, value + 3, 32);

@@ -225,6 +225,24 @@ explain(struct access_entry *e)
                        flag.ptr, e->retries_used ? ",URX" : "");
 }
 
+/* Kept requests go to disk. A query or a gRPC message may hold a prompt or a credential. */
+static void
+keep_without_content(struct access_log *l, struct access_entry e)
+{
+    struct head h = e.head ? *e.head : (struct head){ .count = 0 };
+    char path[ACCESS_TEXT_MAX];
+
+    if (h.path.len > 0) {
+        h.path = access_bare_path(h.path, path);
+        e.head = &h;
+    }
+    if (reason_grpc_equivalent(e.reason) > 0)
+        e.details = reason_info(e.reason)->text;
+    gs_buf_clear(&l->json);
+    access_format_line(&l->json, ACCESS_JSON, &e);
+    keep(l, &e, gs_buf_slice(&l->json));
+}
+
 static void
 put_entry(struct access_log *l, struct access_entry *e)
 {
@@ -239,9 +257,7 @@ put_entry(struct access_log *l, struct access_entry *e)
     e->flag[0] = '-';
     if (notable) {
         explain(e);
-        gs_buf_clear(&l->json);
-        access_format_line(&l->json, ACCESS_JSON, e);
-        keep(l, e, gs_buf_slice(&l->json));
+        keep_without_content(l, *e);
     }
     if (s->access_format != ACCESS_OFF && e->state != ACCESS_STILL_OPEN &&
         (notable || s->access_percent >= 100 ||
@@ -267,7 +283,8 @@ put_masked(struct access_log *l, struct access_entry e)
 static void
 put_request(struct access_log *l, struct access_entry *e)
 {
-    if (e->head && e->head->path.len > 0 && memchr(e->head->path.ptr, '=', e->head->path.len))
+    if (e->head &&
+        (gs_slice_find(e->head->path, '=') >= 0 || gs_slice_find(e->head->path, '%') >= 0))
         put_masked(l, *e);
     else
         put_entry(l, e);

@@ -88,6 +88,8 @@ void access_log_take(struct access_log *l, proxy_request_cb each, void *arg);
 bool access_is_secret(struct gs_slice name);
 /* A shortened copy of a path or URL, with stars for the values of such parameters. */
 struct gs_slice access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX]);
+/* The same with stars for the values of all parameters, which may be prompts. */
+struct gs_slice access_bare_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX]);
 void access_format_line(struct gs_buf *out, enum access_format f, const struct access_entry *e);
 void access_format_members(struct json_out *j,
                            const struct access_entry *e); /* of an open object */

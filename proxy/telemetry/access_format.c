@@ -10,10 +10,10 @@
 bool
 access_is_secret(struct gs_slice name)
 {
-    static const char *const words[] = {
-        "auth", "cookie", "credential", "jwt",     "key", "pass",
-        "pwd",  "secret", "sessid",     "session", "sig", "token"
-    };
+    static const char *const words[] = { "assertion", "auth",    "cookie", "credential",
+                                         "csrf",      "saml",    "ticket", "jwt",
+                                         "key",       "pass",    "pwd",    "secret",
+                                         "sessid",    "session", "sig",    "token" };
 
     for (size_t w = 0; w < GS_COUNT(words); w++) {
         struct gs_slice word = gs_slice_str(words[w]);
@@ -63,6 +63,24 @@ access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
                 secret = i + equals;
             name = i + 1;
         }
+    }
+    return gs_slice(out, len);
+}
+
+struct gs_slice
+access_bare_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
+{
+    size_t len = path.len < ACCESS_TEXT_MAX ? path.len : ACCESS_TEXT_MAX, at = 0;
+
+    while (at < len && path.ptr[at] != '?' && path.ptr[at] != ';' && path.ptr[at] != '#')
+        at++;
+    (void)access_masked_path(path, out);
+    for (size_t end; at < len; at = end) {
+        size_t value = at + 1; /* of a parameter without "=", too */
+
+        for (end = at + 1; end < len && path.ptr[end] != '&'; end++)
+            value = path.ptr[end] == '=' && value == at + 1 ? end + 1 : value;
+        memset(out + value, '*', end - value);
     }
     return gs_slice(out, len);
 }

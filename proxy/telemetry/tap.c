@@ -73,22 +73,36 @@ matches(const struct tap_filter *f, const struct access_entry *e)
 
 /* ---- writing and reading ---- */
 
+/* Does a word of the text begin like this, in any case? */
+static bool
+has_word(struct gs_slice text, struct gs_slice start)
+{
+    for (size_t i = 0; i + start.len <= text.len; i++) {
+        bool follows_letter =
+            i > 0 && (text.ptr[i - 1] | 32) >= 'a' && (text.ptr[i - 1] | 32) <= 'z';
+
+        if (!follows_letter && gs_slice_eq_nocase(gs_slice(text.ptr + i, start.len), start))
+            return true;
+    }
+    return false;
+}
+
 /* A header with any name may hold a credential, or a URL that has one. */
 static struct gs_slice
 masked_value(const struct field *f, char out[static ACCESS_TEXT_MAX])
 {
-    static const char *const marks[] = { "Bearer ", "Basic ", "eyJ" /* a JWT */ };
+    static const char *const marks[] = { "bearer ", "basic ", "eyj" /* a JWT */, "sk-" };
     struct gs_slice value = access_masked_path(f->value, out);
-    char *user = memmem(out, value.len, "://", 3), *end = out + value.len;
+    char *user = memmem(out, value.len, "://", 3), *at = memrchr(out, '@', value.len);
+    ptrdiff_t equals = gs_slice_find(value, '=');
     bool secret = access_is_secret(f->name) ||
-                  gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol"));
+                  gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) ||
+                  (equals > 0 && !user && gs_slice_find(value, '?') < 0 && access_is_secret(value));
 
     for (size_t i = 0; i < GS_COUNT(marks); i++)
-        secret = secret || memmem(out, value.len, marks[i], strlen(marks[i]));
-    for (char *at = user ? user + 3 : end; at < end && *at != '/'; at++) {
-        if (*at == '@')
-            memset(user + 3, '*', (size_t)(at - user - 3));
-    }
+        secret = secret || has_word(value, gs_slice_str(marks[i]));
+    if (user && at && at > user + 3)
+        memset(user + 3, '*', (size_t)(at - user - 3));
     return secret ? GS_SLICE("***") : value;
 }
 

@@ -178,7 +178,8 @@ put_http(const struct draft *d, const struct head *h, unsigned status)
 static void
 put_rpc(const struct draft *d, const struct head *h, const struct access_try *t)
 {
-    struct gs_slice method = path_of(h), service = GS_SLICE("");
+    char bare[ACCESS_TEXT_MAX];
+    struct gs_slice method = access_bare_path(path_of(h), bare), service = GS_SLICE("");
 
     method = gs_slice_from(method, method.len > 0);
     d->span->name = text_of(d, method);
