@@ -199,7 +199,7 @@ cmd_events(int argc, char **argv)
         .name = "events",
         .operands = "",
         .help =
-            "Show the last 256 events of the mesh: nodes that joined, left or failed, and changes\n"
+            "Show the last 256 events that this node saw: members that came or went, and changes\n"
             "of the policy. --since reaches further back: a node keeps 1,024 events, also across\n"
             "reloads and restarts. With -f and -o json, each line is an object.",
         .options = table,

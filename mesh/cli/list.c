@@ -3,6 +3,8 @@
 
 #include <time.h>
 
+#include "mesh/history/period.h"
+
 #define OUTPUT_BYTES_MAX (64u << 20)
 #define COLUMNS_MAX 32
 
@@ -149,4 +151,21 @@ list_print_missing(const struct tree *root)
     for (size_t i = 0; i < missing->count; i++)
         (void)fprintf(stderr, "node %s %s\n", ask_text_or(missing->items[i], "node", "?"),
                       ask_text_or(missing->items[i], "why", "?"));
+}
+
+static const char *
+time_for_node(struct ask *a, const char *text)
+{
+    uint64_t ms;
+
+    if (!text || !strchr(text, ':') || !period_read_time(gs_slice_str(text), 0, &ms))
+        return text;
+    return gs_arena_printf(&a->arena, "%.3f", (double)ms / 1000);
+}
+
+const char *
+list_period_path(struct ask *a, const char *path, const struct list_period *p)
+{
+    path = ask_param(a, path, "since", time_for_node(a, p->since));
+    return ask_param(a, path, "until", time_for_node(a, p->until));
 }

@@ -14,11 +14,8 @@ struct list_period {
     { 0, "until", CLI_TEXT, &(p).until, "TIME", "up to this time", { 0 } }
 /* clang-format on */
 
-static inline const char *
-list_period_path(struct ask *a, const char *path, const struct list_period *p)
-{
-    return ask_param(a, ask_param(a, path, "since", p->since), "until", p->until);
-}
+/* Adds ?since= and ?until=. A time without a zone is local to this command, not to the node. */
+const char *list_period_path(struct ask *a, const char *path, const struct list_period *p);
 
 enum list_form {
     LIST_TEXT,

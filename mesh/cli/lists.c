@@ -2,6 +2,7 @@
 #include "mesh/cli/list.h"
 
 #include <sys/ioctl.h>
+#include <time.h>
 #include <unistd.h>
 
 #define NAMES_MAX 1024
@@ -123,6 +124,35 @@ any_row_has(const struct tree *list, const char *key)
     return false;
 }
 
+static const char *
+local_time_text(struct gs_arena *arena, double seconds)
+{
+    time_t t = (time_t)seconds;
+    char text[32] = "?";
+    struct tm tm;
+
+    if (localtime_r(&t, &tm))
+        (void)strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", &tm);
+    return gs_arena_strdup(arena, gs_slice_str(text));
+}
+
+/* Nodes widen a period to whole steps. */
+static void
+print_period(struct listing *l)
+{
+    const struct tree *root = l->ask.root;
+
+    (void)fflush(stdout);
+    if (ask_text(root, "since"))
+        (void)fprintf(stderr, "\nFrom %s to %s.\n",
+                      local_time_text(&l->ask.arena, ask_number(root, "since")),
+                      local_time_text(&l->ask.arena, ask_number(root, "until")));
+    else if (isatty(STDOUT_FILENO) && count(l) > 0)
+        (void)fprintf(
+            stderr, "\nCounts are from the start of each process. The rest covers %.0f seconds.\n",
+            ask_number(root, "window_s"));
+}
+
 /* Rows of traffic have a node or a caller only if they are grouped by it, and connections only if
  * there were any. */
 static void
@@ -222,8 +252,11 @@ run(const struct list_command *command, int argc, char **argv)
         return watch(&l);
     ask_open(&l.ask);
     code = has_service ? fetch_list(&l) : fetch(&l, command->name, NULL, l.operand);
-    if (code == CLI_GO_ON && !ask_print_json(&l.ask))
+    if (code == CLI_GO_ON && !ask_print_json(&l.ask)) {
         print_table(&l, SIZE_MAX);
+        if (command->kind != LIST_PLAIN)
+            print_period(&l);
+    }
     return ask_close(&l.ask, code);
 }
 
@@ -326,8 +359,10 @@ cmd_stat(int argc, char **argv)
         "each process, the rest covers the last minute. The table adds up all nodes.\n"
         "With --since or --until, all figures cover that period, also across reloads and\n"
         "restarts. Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n"
+        "A process that is killed loses its last 10 s.\n"
         "CANCELLED: the caller gave up before any response. SUCCESS excludes these and failures.\n"
         "The direction \"target\" counts the attempts at each target of an external service.\n"
+        "There, a 429 is no success either.\n"
         "TCP: a connection is a request once it has ended or failed, and its latency is the time\n"
         "to connect. RECEIVED is from clients. DURATION is the mean of the closed connections.\n"
         "With -o wide, json or yaml, the default is --by node.",

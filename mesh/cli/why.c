@@ -42,10 +42,12 @@ static void
 print_request(struct ask *a, const struct tree *r)
 {
     const char *why = ask_text(r, "why"), *endpoint = ask_text(r, "endpoint");
+    bool has_flag = ask_text(r, "flag") && !ask_is(r, "flag", "-");
 
-    (void)printf("%s  node %s  %s %s  %s %s", ask_text_or(r, "time", "?"),
+    (void)printf("%s  node %s  %s %s  %s%s%s", ask_text_or(r, "time", "?"),
                  ask_text_or(r, "at", "?"), ask_text_or(r, "method", "?"), url_of(&a->arena, r),
-                 ask_text_or(r, "status", "?"), ask_text_or(r, "flag", ""));
+                 ask_text_or(r, "status", "?"), has_flag ? " " : "",
+                 has_flag ? ask_text(r, "flag") : "");
     (void)printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (ask_text(r, "retried"))
         (void)printf("    retried after: %s\n", ask_text(r, "retried"));
@@ -86,7 +88,7 @@ print_table(const struct tree *list, enum cli_format format)
 }
 
 static int
-print(struct ask *a, const char *id)
+print(struct ask *a, const char *id, bool is_filtered)
 {
     const struct tree *list = ask_list(a->root, "why");
 
@@ -97,7 +99,8 @@ print(struct ask *a, const char *id)
             "successful requests are not kept; of the others, only the last 256 and some examples",
             "no node knows the request %s", id);
     if (list->count == 0)
-        (void)printf("no request has failed or was retried\n");
+        (void)printf(is_filtered ? "no failed or retried request matches these options\n"
+                                 : "no request has failed or was retried\n");
     else if (!id)
         print_table(list, a->format);
     for (size_t i = 0; id && i < list->count; i++)
@@ -142,6 +145,6 @@ cmd_why(int argc, char **argv)
     path = ask_param(&a, ask_param(&a, path, "service", service), "namespace", ns);
     code = ask_node(&a, "GET", path, GS_SLICE_NONE, ASK_MS);
     if (code == CLI_GO_ON && !ask_print_json(&a))
-        code = print(&a, id);
+        code = print(&a, id, period.since || period.until || service || ns);
     return ask_close(&a, code);
 }

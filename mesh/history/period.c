@@ -9,6 +9,7 @@
 
 #include "mesh/history/history.h"
 
+#define DAY_MS UINT64_C(86400000)
 #define EPOCH_MIN_S 1e9 /* a smaller number is an age that lacks its unit */
 #define EPOCH_MAX_S 1e11
 
@@ -58,8 +59,13 @@ bool
 period_read_time(struct gs_slice text, uint64_t now_ms, uint64_t *out_ms)
 {
     char copy[64];
-    uint64_t age_ns;
+    uint64_t age_ns, days;
 
+    if (gs_slice_ends(text, GS_SLICE("d")) &&
+        gs_slice_to_u64(gs_slice_head(text, text.len - 1), &days)) {
+        *out_ms = days < now_ms / DAY_MS ? now_ms - days * DAY_MS : 0;
+        return true;
+    }
     if (scalar_duration_ns(text, &age_ns)) {
         *out_ms = age_ns / 1000000 < now_ms ? now_ms - age_ns / 1000000 : 0;
         return true;

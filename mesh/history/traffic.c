@@ -320,6 +320,8 @@ settle_counts(struct row *r)
     r->counts[RECENT] = tally_get(&r->recent, TALLY_REQUESTS);
     r->counts[RECENT_FAILED] =
         tally_get(&r->recent, TALLY_FAILED) + tally_get(&r->recent, TALLY_CANCELLED);
+    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("target"))) /* it has refused the work */
+        r->counts[RECENT_FAILED] += tally_get(&r->recent, TALLY_CODES + 429);
     r->counts[MILLI_RPS] = (uint64_t)(r->own_rps * 1000 + 0.5);
     is_recent = r->counts[RECENT] > 0 && r->counts[OPEN] == 0;
     r->counts[PLAINTEXT] = tally_get(is_recent ? &r->recent : &r->own, TALLY_PLAINTEXT);
@@ -436,6 +438,7 @@ write_rates(const struct row *r, struct json_out *j)
     bool is_idle = r->counts[RECENT] == 0;
     double all = (double)r->counts[is_idle ? REQUESTS : RECENT];
     uint64_t bad = is_idle ? r->counts[FAILED] + r->counts[CANCELLED] : r->counts[RECENT_FAILED];
+    char rate[32];
 
     json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
     if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")))
@@ -446,7 +449,10 @@ write_rates(const struct row *r, struct json_out *j)
         json_kdouble(j, "connection_mean_ms",
                      (double)r->counts[CLOSED_MS] /
                          (double)(r->counts[CONNECTIONS] - r->counts[OPEN]));
-    json_kdouble(j, "success_rate", all > 0 ? 1 - (double)bad / all : 1);
+    (void)snprintf(rate, sizeof(rate), "%.6g",
+                   all > (double)bad ? 1 - (double)bad / all : all == 0);
+    json_key(j, "success_rate");
+    json_raw(j, gs_slice_str(rate)); /* json_double() would show one failure in 2,001 as none */
     write_quantiles(r, j);
 }
 

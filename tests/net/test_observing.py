@@ -27,7 +27,7 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
         agent.ask(target="/status/502?q=1&api_key=hush", fields=[
             ("Authorization", "hush"), ("Referer", "http://me:hush@web/a;jsessionid=hush/b?code=hush;x&q=1#access_token=hush"),
             ("X-Next", "/login?to=%2Fa%3Fq%3D1%26token%3Dhush&q=1"), ("X-User", "Bearer hush"), ("X-Id", "eyJhush"),
-            ("Sec-WebSocket-Protocol", "realtime, hush")])
+            ("Sec-WebSocket-Protocol", "realtime, hush"), ("X-A", "bearer hush"), ("X-B", "sk-hush"), ("baggage", "api_key=hush")])
         seen = json.loads(tap.communicate(timeout=DEADLINE_S)[0])
     assert seen["path"] == "/status/502?q=1&api_key=****" and "Authorization: ***" in seen["headers"]
     assert "Referer: http://*******@web/a;jsessionid=****/b?code=******&q=1#access_token=****" in seen["headers"]
@@ -56,7 +56,7 @@ def test_history_survives_a_reload_and_a_restart(mesh):
         return (counts() == {"v1": (3, 1)} and [(r["status"], r["endpoint"]) for r in failed] == [(500, app.address)]
                 and events.count("history.began") == 1 and "takeover.done" in events)
 
-    n.ask(), n.ask(target="/status/500")
+    n.ask(), n.ask(target="/status/500?q=my+prompt&alone")
     with n.client() as slow:
         slow.send(request(target="/half")).response_head()
         n.take_over()
@@ -65,7 +65,8 @@ def test_history_survives_a_reload_and_a_restart(mesh):
     assert n.retired[0].wait(DEADLINE_S) == 0
     wait_for("the history of the old process", is_remembered)
     n.stop()
-    with open(f"{n.config['state_dir']}/history/log", "ab") as log:
+    with open(f"{n.config['state_dir']}/history/log", "r+b") as log:
+        assert b'"/status/500?q=*********&*****"' in log.read()
         log.write(b"\x01\x7fhalf a frame")
     n.start()
     wait_for("the history from the disk", is_remembered)
@@ -172,7 +173,7 @@ def test_why_explains_twenty_ways_to_fail(mesh):
     assert "FI: a fault injected" in why(request("GET", "/fault", "ruled"))
     assert "a rule sent this status" in why(request("GET", "/closed", "ruled"))
     assert "retried after: status 502" in why(request("GET", "/status/502", "ruled"))
-    assert "429 -: the service sent" in why(request("GET", "/status/429"))
+    assert "429: the service sent" in why(request("GET", "/status/429"))
     assert "closed before responding" in why(request("POST", "/reset", body=b""))
     assert "truncated its response" in why(request("GET", "/cut"))
     assert "within its response head" in why(raw, ok)

@@ -276,6 +276,7 @@ times_are_read(void **state)
         uint64_t ms; /* 0: refused */
     } rows[] = {
         { "20m", (START_S - 1200) * 1000 },
+        { "1d", (START_S - 86400) * 1000 },
         { "1h30m", (START_S - 5400) * 1000 },
         { "1799999999.5", START_S * 1000 - 500 },
         { "2027-01-15T08:00:00Z", START_S * 1000 },
