@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """How long an apply takes until five nodes have confirmed it, as a client of the API sees it."""
+import argparse
 import contextlib
 import pathlib
 import sys
@@ -10,6 +11,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "net"))
 
 from lib.gossamer import Mesh, routes, service, subsets  # noqa: E402
 
+argparse.ArgumentParser(description=__doc__).parse_args()
 with contextlib.closing(Mesh()) as mesh:
     for _ in range(5):
         mesh.node([service("tools", {"tcp": True}, v1=mesh.app("v1"), v2=mesh.app("v2"))])

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Instructions in user space for one small GET, captured and through port 4140. Needs valgrind, and private namespaces:
+"""Instructions in user space for one small GET, captured and through port 4140.
 
-    tests/net/private.py tests/bench/captured.py [build/gossamer]
-
-Exits with 1 if a captured request on an open connection costs over 3 % more, or if both processes need 12 MiB."""
+It must run under tests/net/private.py, as `./run bench captured` does.
+It exits with 1 if a captured request on an open connection costs over 3 % more, or if both processes need 12 MiB."""
+import argparse
 import contextlib
 import http.client
 import os
@@ -91,8 +91,9 @@ def main(folder):
     return int(ratios["request"] > RATIO_MAX or sum(pss) >= PSS_MAX_KIB)
 
 
+argparse.ArgumentParser(description=__doc__).parse_args()
 if not os.path.exists("/etc/gossamer-private"):
     sys.exit(os.environ.get("GOSSAMER_NOT_PRIVATE", __doc__))
-program = os.path.abspath(sys.argv[1] if len(sys.argv) > 1 else "build/gossamer")
+program = os.path.abspath(os.environ.get("GOSSAMER_BIN", "build/gossamer"))
 with tempfile.TemporaryDirectory() as name:
     sys.exit(main(pathlib.Path(name)))

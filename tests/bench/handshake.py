@@ -3,6 +3,7 @@
 
 Each connection ends after the server's first bytes. GOSSAMER_BIN names the binary.
 """
+import argparse
 import contextlib
 import pathlib
 import socket
@@ -52,6 +53,7 @@ def haproxy(stack, folder, address, files):
     return p.pid, address, files
 
 
+argparse.ArgumentParser(description=__doc__).parse_args()
 with contextlib.closing(Mesh()) as mesh, contextlib.ExitStack() as stack:
     node, ed, ec = mesh.node(proxy={"workers": 1}), mesh.folder / "ed", mesh.folder / "ec"
     ours = Issuer.of_mesh(mesh.key, node.cli("identity", "bundle")[0]).write(ed, NAME, key=Ed25519PrivateKey.generate())
