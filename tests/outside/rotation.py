@@ -4,7 +4,7 @@
     mesh     `keys rotate` every 10 s
     files    certificates that live 20 s, and a new root halfway
     spiffe   a real SPIRE with SVIDs of 20 s and a CA of 90 s; its server stops for a sixth of the time
-    upgrade  nodes of --previous without TLS are replaced one after the other
+    upgrade  nodes are taken over one after the other, from --previous to this version and back
 
 Every 15 s one node restarts and one is taken over if they can, because open connections would hide a bad certificate.
 """
@@ -141,18 +141,25 @@ class Spire(MeshKey):
 
 
 class Upgrade(MeshKey):
-    """The node of the clients is upgraded before the load starts, as that version cannot hand over."""
+    """After each take-over, every node changes the policy and reports the traffic of all."""
 
     def prepare(self):
-        self.current, gossamer.BIN = gossamer.BIN, self.options.previous
+        self.versions, self.count = [gossamer.BIN, self.options.previous], 0
+        gossamer.BIN = self.options.previous
 
     def changes(self, node):
-        return len(node.logged("identity.enforced"))
+        return self.count
 
     def step(self, second):
-        if second == 0:
-            gossamer.BIN = self.current
-            restart(self.mesh, self.mesh.nodes[2])
+        if second % 3 != 2:
+            return
+        gossamer.BIN = self.versions[self.count // 3 % 2]
+        self.mesh.nodes[self.count % 3].take_over()
+        self.count += 1
+        self.mesh.wait_endpoints("tools", {a.address: "healthy" for a in self.mesh.apps})
+        for n in self.mesh.nodes:
+            self.mesh.apply(n, gossamer.subsets("tools", "v1"), gossamer.route("tools", v1=self.count))
+            assert n.json("stat")["missing"] == []
 
 
 SCENARIOS = {"mesh": MeshKey, "files": Files, "spiffe": Spire, "upgrade": Upgrade}
