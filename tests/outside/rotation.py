@@ -158,7 +158,7 @@ class Upgrade(MeshKey):
         self.count += 1
         self.mesh.wait_endpoints("tools", {a.address: "healthy" for a in self.mesh.apps})
         for n in self.mesh.nodes:
-            self.mesh.apply(n, gossamer.subsets("tools", "v1"), gossamer.route("tools", v1=self.count))
+            self.mesh.apply(n, gossamer.subsets("tools", "v1"), gossamer.routes("tools", v1=self.count))
             assert n.json("stat")["missing"] == []
 
 

@@ -17,14 +17,52 @@ analyze_init(struct analyze_set *s, const struct model *m)
 {
     *s = (struct analyze_set){ .m = m };
     gs_arena_init(&s->arena, NULL, 0, 4096);
+    gs_map_init(&s->by_host, 0); /* only operators choose the keys */
 }
 
 void
 analyze_fini(struct analyze_set *s)
 {
     gs_free(s->items);
+    gs_map_fini(&s->by_host);
     gs_arena_fini(&s->arena);
     *s = (struct analyze_set){ 0 };
+}
+
+struct indexes { /* of the objects for one host, ascending; in the arena */
+    size_t *items, count;
+};
+
+static struct gs_slice
+key_of(struct gs_slice host)
+{
+    return gs_slice_starts(host, GS_SLICE("*")) ? GS_SLICE("*") : host;
+}
+
+static void
+index_last(struct analyze_set *s, struct gs_slice host)
+{
+    struct indexes *of = gs_map_find(&s->by_host, key_of(host));
+
+    if (!of) {
+        of = gs_arena_zalloc(&s->arena, sizeof(*of));
+        (void)gs_map_put(&s->by_host, key_of(host), of);
+    }
+    if ((of->count & (of->count - 1)) == 0) { /* it is full at each power of two */
+        size_t *more = gs_arena_alloc(&s->arena, (2 * of->count + 1) * sizeof(*more));
+
+        of->items = of->count > 0 ? memcpy(more, of->items, of->count * sizeof(*more)) : more;
+    }
+    of->items[of->count++] = s->count - 1;
+}
+
+size_t
+analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at)
+{
+    const struct indexes *of = gs_map_find(&s->by_host, key_of(host));
+    size_t found = of ? GS_VEC_LOWER_BOUND(of, i, *i < at) : 0;
+
+    return of && found < of->count ? of->items[found] : s->count;
 }
 
 void
@@ -39,6 +77,9 @@ analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_
     *at = (struct analyze_object){ .o = o, .born_hlc = born_hlc, .report = report };
     at->hosts = object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
+    for (size_t i = 0; i < (o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count);
+         i++)
+        index_last(s, at->hosts[i]);
 }
 
 void
@@ -75,10 +116,13 @@ const struct dr_subset *
 analyze_next_subset(const struct analyze_set *s, struct gs_slice host, struct analyze_cursor *at)
 {
     bool exact = false; /* then wildcards do not apply */
+    struct gs_slice key;
 
-    for (size_t i = 0; i < s->count && !exact; i++)
-        exact = is_rule_of(&s->items[i], host);
-    for (; at->object < s->count; at->object++, at->subset = 0) {
+    ANALYZE_EACH_OF(i, s, host)
+        exact = exact || is_rule_of(&s->items[i], host);
+    key = exact ? host : GS_SLICE("*");
+    for (; (at->object = analyze_next_of(s, key, at->object)) < s->count;
+         at->object++, at->subset = 0) {
         const struct analyze_object *a = &s->items[at->object];
         bool applies =
             exact ? is_rule_of(a, host)
@@ -234,7 +278,7 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
                              "%s %.*s/%.*s takes precedence over these routes",
                              policy_kind_name(route->kind), GS_SLICE_FMT(route->ns),
                              GS_SLICE_FMT(route->name));
-    for (size_t i = 0; i < s->count; i++) {
+    ANALYZE_EACH_OF(i, s, a->hosts[host]) {
         const struct analyze_object *b = &s->items[i];
 
         if (b == a || b->o->kind != POLICY_VIRTUAL_SERVICE || !has_all_callers(b->o, a->o) ||
@@ -290,10 +334,10 @@ check_rule_applies(const struct analyze_set *s, struct reader *r, const struct v
 {
     const struct policy_object *other = NULL;
 
-    for (size_t i = 0; s->m && i < s->count; i++) {
+    ANALYZE_EACH_OF(i, s, host) {
         const struct analyze_object *dr = &s->items[i];
 
-        if (!is_rule_of(dr, host) || !object_has_subset(&dr->o->dr, d->to.subset.text))
+        if (!s->m || !is_rule_of(dr, host) || !object_has_subset(&dr->o->dr, d->to.subset.text))
             continue;
         if (rule_applies(s, dr, host))
             return;
@@ -534,7 +578,7 @@ static void
 check_shadowed(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
                const struct dr_subset *subset)
 {
-    for (size_t i = 0; i < s->count; i++) {
+    ANALYZE_EACH_OF(i, s, a->hosts[0]) {
         const struct analyze_object *b = &s->items[i];
 
         if (b == a || !is_rule_of(b, a->hosts[0]) || !gs_slice_eq(b->o->ns, a->o->ns) ||

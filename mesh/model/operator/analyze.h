@@ -2,6 +2,8 @@
  * change would make of them. */
 #pragma once
 
+#include <gossamer/base/map.h>
+
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/reader.h"
 
@@ -17,6 +19,7 @@ struct analyze_set {
     struct gs_arena arena;
     struct analyze_object *items;
     size_t count, cap;
+    struct gs_map by_host; /* for analyze_next_of() */
     const struct model *m; /* services and namespaces; NULL: unknown */
 };
 
@@ -26,6 +29,13 @@ void analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t 
                  bool report);
 /* Adds all stored objects: the newest version, or the active one if the newest is rejected. */
 void analyze_add_stored(struct analyze_set *s);
+
+/* The index of the first object from `at` on that is for this canonical host, or s->count. The
+ * destinations of a route do not count. All wildcards are the same here. */
+size_t analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at);
+#define ANALYZE_EACH_OF(i, s, host)                                                                \
+    for (size_t i = analyze_next_of(s, host, 0); i < (s)->count;                                   \
+         i = analyze_next_of(s, host, i + 1))
 
 struct analyze_cursor { /* zeroed to start */
     size_t object, subset;

@@ -31,7 +31,7 @@ analyze_next_http_route(const struct analyze_set *s, struct gs_slice host, size_
 {
     struct gs_slice ns = gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1));
 
-    while (*at < s->count) {
+    while ((*at = analyze_next_of(s, host, *at)) < s->count) {
         const struct analyze_object *a = &s->items[(*at)++];
 
         if (gs_slice_eq(a->o->ns, ns) && policy_kind_has_parents(a->o->kind) &&
@@ -111,7 +111,8 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
     struct gs_slice host = http_route_host(&p->to, z->a->o->ns, text);
 
     check_reference(z, r, &p->to, ": the rules have no effect");
-    for (const struct analyze_object *b = z->s->items; b < z->s->items + z->s->count; b++) {
+    ANALYZE_EACH_OF(at, z->s, host) {
+        const struct analyze_object *b = &z->s->items[at];
         bool is_grpc = z->a->o->kind == POLICY_GRPC_ROUTE;
 
         if (b->o->kind == (is_grpc ? POLICY_HTTP_ROUTE : POLICY_GRPC_ROUTE) &&
@@ -185,7 +186,9 @@ has_rule(const struct analyze_set *s, struct gs_slice host, struct gs_slice name
 {
     bool has = false;
 
-    for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
+    ANALYZE_EACH_OF(at, s, host) {
+        const struct analyze_object *b = &s->items[at];
+
         for (size_t i = 0; routes_host(b, POLICY_VIRTUAL_SERVICE, host) && i < b->o->vs.rules.count;
              i++)
             has = has || gs_slice_eq(b->o->vs.rules.items[i].name.text, name);
@@ -216,7 +219,7 @@ analyze_rate_limits(const struct analyze_set *s, struct reader *r, const struct 
     struct analyzing z = { s, a };
     bool routed = false;
 
-    for (size_t i = 0; i < s->count; i++)
+    ANALYZE_EACH_OF(i, s, a->hosts[0])
         routed = routed || routes_host(&s->items[i], POLICY_VIRTUAL_SERVICE, a->hosts[0]);
     if (!routed)
         analyze_host(s, r, a->o, &a->o->rate.host, a->hosts[0], ": nothing is limited", true);
