@@ -23,7 +23,7 @@
 
 /* In seconds. Each bound costs a line for each service, so requests have few. Those of models are
  * the ones that OpenTelemetry recommends, and some smaller and larger ones. */
-static const double few[] = { 0.001, 0.005, 0.01, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 10 };
+static const double few[] = { 0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 10 };
 static const double many[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05,
                                0.075,  0.1,   0.25,   0.5,   0.75, 1,     2.5,
                                5,      7.5,   10,     30,    60,   120,   240 };
