@@ -72,6 +72,8 @@ datagrams_bind(const struct gs_addr *addr, bool share, int *out, struct gs_why *
     /* Set both options: an IPv6 socket also carries IPv4. */
     (void)setsockopt(fd, IPPROTO_IP, IP_RECVERR, &one, sizeof(one));
     (void)setsockopt(fd, IPPROTO_IPV6, IPV6_RECVERR, &one, sizeof(one));
+    (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){ 0 },
+                     sizeof(int)); /* despite bindv6only */
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes));
     if (share)

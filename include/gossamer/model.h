@@ -99,8 +99,9 @@ void model_set_targets(struct model *m, const struct model_target_origin *target
 
 /* When the next name of a ServiceEntry must be looked up; UINT64_MAX: none. */
 uint64_t model_lookup_due_ms(const struct model *m);
-/* That name, borrowed until the next flush. It is not due again before model_on_lookup(). */
-const char *model_take_lookup(struct model *m);
+/* That name, borrowed until the next flush. It is not due again before model_on_lookup().
+ * known: gets its current addresses, at most RESOLVED_MAX. */
+const char *model_take_lookup(struct model *m, struct gs_addr *known, uint32_t *count);
 /* After a failure, the last addresses stay in use. True: the model needs a flush. */
 bool model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r);
 

@@ -97,6 +97,23 @@ choose(uint8_t family, const struct advertise_hints *h, struct gs_addr *out)
 }
 
 bool
+advertise_needs_ipv6(const struct config *c)
+{
+    bool has_ipv4 = false, has_ipv6 = false,
+         is_named = c->gossip.advertise.family == 6 || c->gossip.bind.family == 6;
+    struct interfaces all;
+
+    all.count = gs_interfaces_list(all.items, INTERFACES_MAX);
+    for (size_t i = 0; i < all.count; i++) {
+        if (is_usable(&all, 6, &all.items[i].address))
+            *(all.items[i].address.family == 4 ? &has_ipv4 : &has_ipv6) = true;
+    }
+    for (size_t i = 0; i < c->gossip.join.count; i++)
+        is_named = is_named || c->gossip.join.items[i].address.family == 6;
+    return has_ipv6 && (!has_ipv4 || is_named);
+}
+
+bool
 advertise_is_fixed(const struct config *c)
 {
     return c->gossip.advertise.family != 0 || !gs_addr_is_any(&c->gossip.bind);
@@ -125,7 +142,7 @@ advertise_find(const struct config *c, const struct advertise_hints *h, const ch
     *how = "given";
     if (c->gossip.advertise.family != 0)
         return c->gossip.advertise;
-    *how = gs_addr_is_any(&a) ? choose(a.family, h, &a) : "bind";
+    *how = gs_addr_is_any(&a) ? choose(h->family, h, &a) : "bind";
     a.port = c->gossip.bind.port;
     return a;
 }

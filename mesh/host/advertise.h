@@ -9,12 +9,16 @@ struct advertise_hints {
     struct gs_addr seen;         /* where a peer sees this node; family 0: unknown */
     const struct gs_addr *peers; /* those of family 0 are skipped */
     size_t peer_count;
+    uint8_t family; /* of the gossip socket */
 };
 
 bool advertise_is_fixed(const struct config *c);  /* by one of the first two rules below */
 bool advertise_is_local(const struct gs_addr *a); /* an interface has it, whatever the port */
 struct gs_addr
 advertise_inbound(const struct config *c); /* proxy.advertise, or else proxy.inbound */
+/* Does a default address have to accept IPv6 too? Yes if the machine has only IPv6, or gossip.join
+ * has such an address. Otherwise no, because many firewalls filter only IPv4. */
+bool advertise_needs_ipv6(const struct config *c);
 /* The address under which other nodes reach this one. The first that applies:
  *     given       gossip.advertise
  *     bind        gossip.bind, if it is not a wildcard

@@ -11,6 +11,8 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
+#include "mesh/config/config_apply.h"
+#include "mesh/host/advertise.h"
 #include "mesh/host/dir.h"
 #include "mesh/host/notify.h"
 #include "mesh/host/port_owner.h"
@@ -162,15 +164,33 @@ open_unix(struct listeners *all, const char *path, struct gs_why *why)
     return GS_E_OK;
 }
 
+/* A default of 0.0.0.0 becomes [::], which accepts both families, where that is needed. It stays so
+ * over a take-over. */
+static struct gs_addr
+widen(const struct listeners *all, const struct config *c, const char *key, struct gs_addr given)
+{
+    const struct gs_addr both = { .family = 6, .port = given.port };
+
+    if (config_is_given(c, schema_find(key)) || !gs_addr_is_any(&given))
+        return given;
+    for (size_t i = 0; i < all->count; i++) {
+        if (gs_addr_eq(&all->items[i].addr, &both))
+            return both;
+    }
+    return advertise_needs_ipv6(c) ? both : given;
+}
+
 gs_err
 listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why)
 {
     struct listener admin = { LISTENER_ADMIN_TCP, .addr = c->admin.listen };
-    struct listener inbound = { LISTENER_INBOUND, .addr = c->proxy.inbound };
+    struct listener inbound = { LISTENER_INBOUND,
+                                .addr = widen(all, c, "proxy.inbound", c->proxy.inbound) };
+    struct gs_addr gossip = widen(all, c, "gossip.bind", c->gossip.bind);
     struct listener outbound = { LISTENER_OUTBOUND, .addr = c->proxy.outbound };
     gs_err e;
 
-    if ((e = open_gossip(all, &c->gossip.bind, why)) != GS_E_OK ||
+    if ((e = open_gossip(all, &gossip, why)) != GS_E_OK ||
         (e = open_unix(all, c->admin.socket, why)) != GS_E_OK ||
         (e = open_tcp(all, admin, "admin.listen", why)) != GS_E_OK ||
         c->proxy.mode == CONFIG_PROXY_OFF)

@@ -326,9 +326,12 @@ static void
 on_resolved(struct gs_resolve *found)
 {
     struct kube_request *r = GS_CONTAINER(found, struct lookup, resolve)->request;
+    struct gs_addr *known = &r->client->known;
 
     if (found->result == GS_RESOLVED && found->count > 0)
-        send_to(r, &found->addrs[r->client->failures % found->count]);
+        *known = found->addrs[r->client->failures % found->count];
+    if (found->result != GS_RESOLVE_UNKNOWN && known->family != 0)
+        send_to(r, known);
     else
         kube_request_fail(r, "the name of the server cannot be resolved");
 }
@@ -359,7 +362,11 @@ kube_request_start(struct kube_request *r, const char *method, const char *path,
         return;
     }
     l = gs_alloc(sizeof(*l));
-    *l = (struct lookup){ { .done = on_resolved, .port = server->port }, r };
+    *l = (struct lookup){ { .done = on_resolved,
+                            .port = server->port,
+                            .known = &r->client->known,
+                            .known_count = r->client->known.family != 0 },
+                          r };
     (void)snprintf(l->resolve.host, sizeof(l->resolve.host), "%s", server->host);
     r->lookup = &l->resolve;
     gs_resolve_start(r->client->loop, r->lookup);

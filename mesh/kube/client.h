@@ -17,7 +17,8 @@ struct kube_client {
     struct h1_pool *pool;
     struct fetch_tls tls;
     uint64_t roots_hash;
-    unsigned failures; /* chooses the next address of the server's name */
+    unsigned failures;    /* chooses the next address of the server's name */
+    struct gs_addr known; /* the last one that was chosen; family 0: none */
     struct gs_arena arena;
 };
 

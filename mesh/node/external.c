@@ -72,6 +72,7 @@ struct lookup {
     struct gs_list link;
     struct external_lookups *all;
     struct gs_resolve name;
+    struct gs_addr known[RESOLVED_MAX];
 };
 
 static void
@@ -96,10 +97,12 @@ on_resolved(struct gs_resolve *r)
 }
 
 static void
-lookup_start(struct external_lookups *l, const char *host)
+lookup_start(struct external_lookups *l)
 {
     struct lookup *q = gs_zalloc(sizeof(*q));
+    const char *host = model_take_lookup(l->node->model, q->known, &q->name.known_count);
 
+    q->name.known = q->known;
     q->all = l;
     q->name.done = on_resolved;
     (void)snprintf(q->name.host, sizeof(q->name.host), "%s", host);
@@ -123,7 +126,7 @@ external_lookups_tick(struct external_lookups *l)
                 gs_loop_arm(n->loop, &l->timer, due_ms - n->loop->now_ms);
             return;
         }
-        lookup_start(l, model_take_lookup(n->model));
+        lookup_start(l);
     }
 }
 

@@ -37,7 +37,8 @@ struct name {
 
 struct location {
     struct node *node;
-    uint16_t port;
+    uint16_t port; /* of the gossip socket */
+    uint8_t family;
     bool running;
     bool settled; /* a peer has confirmed the address; other peers do not change it */
     struct gs_interfaces *watch;
@@ -102,7 +103,7 @@ find_address(struct location *l, struct update *u)
 {
     struct node *n = l->node;
     const struct roster_node *peer = any_live_peer(n);
-    struct advertise_hints hints = { l->seen, u->seeds, u->count };
+    struct advertise_hints hints = { l->seen, u->seeds, u->count, l->family };
     char address[GS_ADDR_TEXT];
     const char *how;
 
@@ -225,7 +226,8 @@ on_resolved(struct gs_resolve *r)
     name->failed = r->result != GS_RESOLVED;
     if (r->result == GS_RESOLVE_FAILED)
         return;
-    name->count = r->count;
+    r->known = name->found;
+    name->count = r->known_count = r->count;
     memcpy(name->found, r->addrs, sizeof(name->found));
     update(name->of);
 }
@@ -294,14 +296,15 @@ location_translated(const struct location *l)
 /* ---- start and end ---- */
 
 struct location *
-location_new(struct node *n, uint16_t port)
+location_new(struct node *n, const struct gs_addr *bound)
 {
     const struct config_addrs *join = &n->config->gossip.join;
     struct location *l = gs_zalloc(sizeof(*l) + join->count * sizeof(struct name));
     struct update u = { .count = 0 };
 
     l->node = n;
-    l->port = port;
+    l->port = bound->port;
+    l->family = bound->family;
     gs_timer_init(&l->settle, on_settled);
     gs_timer_init(&l->tick, on_tick);
     for (size_t i = 0; i < join->count; i++) {

@@ -7,7 +7,7 @@
 struct node;
 
 /* Sets n->gossip_addr. port: the one that gossip is bound to. */
-struct location *location_new(struct node *n, uint16_t port);
+struct location *location_new(struct node *n, const struct gs_addr *bound);
 void location_free(struct location *l); /* accepts NULL */
 /* Calls gossip_join(), before the gossip thread starts. */
 void location_join(struct location *l, struct gossip *core);

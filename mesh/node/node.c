@@ -392,7 +392,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     node_dir_boot(c->state_dir, gs_clock_wall_ms(), &former);
     if (handed)
         former.boot = handed->boot + 1;
-    n->location = location_new(n, listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr.port);
+    n->location = location_new(n, &listeners_get(&r->listeners, LISTENER_GOSSIP_UDP)->addr);
     n->peers.members =
         roster_new(&(struct roster_options){ n->id, gs_slice_str(c->node), n->journal });
     n->records = node_records_new(n);

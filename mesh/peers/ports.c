@@ -15,11 +15,13 @@
 #include "mesh/peers/roster.h"
 
 #define PAUSE_FIRST_MS 10
+#define FULL_SIZE_BYTES 9000 /* fills a jumbo frame, too */
 
 struct connection {
     struct ports *of;
     struct stream *stream; /* NULL: closed, or never opened */
     enum port_result *result;
+    enum port_result *full_size; /* NULL: not tested on this port */
 };
 
 struct target {
@@ -74,13 +76,37 @@ static size_t
 on_room(void *sink)
 {
     (void)sink;
-    return 0;
+    return 1; /* to notice the end */
+}
+
+static void
+on_data(void *sink, struct gs_slice bytes)
+{
+    (void)bytes;
+    settle(sink, PORT_OPEN);
+}
+
+static void
+on_drained(void *sink)
+{
+    (void)sink;
 }
 
 static void
 on_connected(void *sink)
 {
-    settle(sink, PORT_OPEN);
+    struct connection *c = sink;
+    char frame[FULL_SIZE_BYTES];
+
+    /* The rest of the time must be enough to repeat a lost packet. */
+    if (!c->full_size || c->of->peers->loop->now_ms + PORTS_WAIT_MS * 2 / 3 > c->of->until_ms) {
+        settle(c, PORT_OPEN);
+        return;
+    }
+    *c->result = PORT_OPEN;
+    c->result = c->full_size;
+    memset(frame, 0xff, sizeof(frame));
+    stream_write_slice(c->stream, gs_slice(frame, sizeof(frame)));
 }
 
 static void
@@ -98,10 +124,12 @@ on_closed(void *sink)
     end_part(c->of);
 }
 
-/* Nothing is read or written. */
-static const struct stream_sink_ops sink_ops = {
-    .room = on_room, .ended = on_ended, .connected = on_connected, .closed = on_closed
-};
+static const struct stream_sink_ops sink_ops = { .room = on_room,
+                                                 .data = on_data,
+                                                 .drained = on_drained,
+                                                 .ended = on_ended,
+                                                 .connected = on_connected,
+                                                 .closed = on_closed };
 
 static void
 connect_to(struct ports *p, struct target *t)
@@ -114,6 +142,8 @@ connect_to(struct ports *p, struct target *t)
         struct connection *c = &t->connections[k];
 
         *c = (struct connection){ .of = p, .result = &t->node.results[k] };
+        if (k == PORT_GOSSIP_TCP && t->node.name[0])
+            c->full_size = &t->node.full_size;
         if (t->node.addresses[k].family != 0)
             c->stream = stream_tcp_connect(p->peers->loop, &t->node.addresses[k], &sink_ops, c);
         p->open += c->stream != NULL;

@@ -1,7 +1,10 @@
 /* ports.h - tests whether this node can reach the ports of others. Control thread.
  *
  * A TCP port gets a new connection, because firewalls usually let established ones pass. The UDP
- * port gets gossip pings. Neither makes the other node log anything. */
+ * port gets gossip pings. Neither makes the other node log anything.
+ *
+ * The gossip port also gets a frame that is too large, in packets of full size. A node closes the
+ * connection when the first of them arrives. If it does not, the path drops such packets. */
 #pragma once
 
 #include <gossamer/gossip.h>
@@ -19,6 +22,7 @@ struct ports_node {
     char name[GOSSIP_NAME_MAX + 1];       /* empty: an address of gossip.join without a member */
     struct gs_addr addresses[PORT_KINDS]; /* family 0: unknown */
     enum port_result results[PORT_KINDS];
+    enum port_result full_size; /* of packets to PORT_GOSSIP_TCP: open, silent or untested */
 };
 
 struct ports_options {

@@ -43,7 +43,8 @@ struct traces {
     uint64_t retry_after_ms;
     /* Over time. */
     uint64_t sent_ms, dropped, dropping_until_ms, exported, rejected;
-    unsigned failures; /* in a row */
+    struct gs_addr known; /* the last address of the name in `resolve`; family 0: none */
+    unsigned failures;    /* in a row */
     char error[200];
     void (*closed)(void *arg); /* not NULL while closing */
     void *closed_arg;
@@ -172,7 +173,9 @@ on_resolved(struct gs_resolve *r)
     struct traces *t = GS_CONTAINER(r, struct traces, resolve);
 
     if (r->result == GS_RESOLVED && r->count > 0)
-        send_to(t, &r->addrs[t->failures % r->count]);
+        t->known = r->addrs[t->failures % r->count];
+    if (r->result != GS_RESOLVE_UNKNOWN && t->known.family != 0)
+        send_to(t, &t->known);
     else
         on_result(t, "its name cannot be resolved");
 }
@@ -195,7 +198,12 @@ send_batch(struct traces *t)
         send_to(t, &address);
         return;
     }
-    t->resolve = (struct gs_resolve){ .done = on_resolved, .port = server->port };
+    if (t->resolve.port != server->port || strcmp(t->resolve.host, server->host) != 0)
+        t->known.family = 0;
+    t->resolve = (struct gs_resolve){ .done = on_resolved,
+                                      .port = server->port,
+                                      .known = &t->known,
+                                      .known_count = t->known.family != 0 };
     (void)snprintf(t->resolve.host, sizeof(t->resolve.host), "%s", server->host);
     gs_resolve_start(t->loop, &t->resolve);
 }

@@ -124,8 +124,11 @@ on_resolved(struct gs_resolve *r)
 static void
 refresh_name(struct cache_entry *e)
 {
-    struct gs_resolve *r = &GS_CONTAINER(e, struct cached_name, entry)->lookup;
+    struct cached_name *n = GS_CONTAINER(e, struct cached_name, entry);
+    struct gs_resolve *r = &n->lookup;
 
+    r->known = n->addrs;
+    r->known_count = n->count;
     (void)snprintf(r->host, sizeof(r->host), "%.*s", GS_SLICE_FMT(e->key));
     r->done = on_resolved;
     gs_resolve_start(e->cache->worker->loop, r);

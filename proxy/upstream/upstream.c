@@ -144,7 +144,8 @@ on_connected(void *sink)
         upstream_failed(u, REASON_CONNECT_REFUSED, "a stranger listens on the instance's port");
         return;
     }
-    if (u->probes || u->dial) /* routers on the way forget silent connections */
+    /* Routers and firewalls on the way forget silent connections. */
+    if (u->probes || u->dial || (!u->mesh && !gs_addr_is_loopback(&u->queue->at->addr)))
         stream_keep_alive(u->stream, u->probes ? &u->probing : NULL);
     if (u->protocol->fallback && tls_is_used(u->stream) && !tls_chose_http2(u->stream))
         u->protocol = u->protocol->fallback;

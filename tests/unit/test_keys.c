@@ -113,7 +113,7 @@ the_advertised_address_is_chosen(void **state)
     };
     /* Debian resolves the name of the machine to this address. */
     const struct gs_addr own = { 4, 1, { 127, 0, 1, 1 } };
-    const struct advertise_hints hints = { { 4, 1, { 198, 51, 100, 7 } }, &own, 1 };
+    const struct advertise_hints hints = { { 4, 1, { 198, 51, 100, 7 } }, &own, 1, 4 };
     char text[GS_ADDR_TEXT];
 
     (void)state;

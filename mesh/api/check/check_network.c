@@ -1,7 +1,7 @@
 /* check_network.c - ports that a firewall blocks, from this node to others and back.
  *
- *     GET /api/v1/ports?node=ID   for that node: {"inbound", "gossip_tcp", "gossip_udp"}, each
- *                                 "open", "refused", "timed out" or "not tested" */
+ *     GET /api/v1/ports?node=ID   for that node: {"inbound", "gossip_tcp", "gossip_udp",
+ *                                 "full_size"}, each "open", "refused", "timed out" or "not tested" */
 #include "mesh/api/check/check_parts.h"
 
 #include <gossamer/base/alloc.h>
@@ -42,6 +42,7 @@ on_tested(void *arg)
     json_obj(&j);
     for (size_t k = 0; k < PORT_KINDS; k++)
         json_kstr(&j, kind_keys[k], result_texts[found ? found->results[k] : PORT_UNTESTED]);
+    json_kstr(&j, "full_size", result_texts[found ? found->full_size : PORT_UNTESTED]);
     json_obj_end(&j);
     admin_reply_json(t->call, 200, &out);
     t->node->port_tests--;
@@ -119,6 +120,13 @@ put_path(struct check_lines *l, const struct node *n, const struct path *p)
         check_names_add(&found, "%u/%s (%s)", to->addresses[k].port, protocol,
                         k == PORT_GOSSIP_UDP ? "no response" : result_texts[r[k]]);
     }
+    if (to->full_size == PORT_SILENT && r[PORT_GOSSIP_UDP] == PORT_OPEN)
+        check_put(l, GROUP, "mtu", CHECK_ERROR,
+                  "lower the MTU of both interfaces to that of the path, or let ICMP pass; find it "
+                  "with ping -M do -s SIZE",
+                  "small packets from %.*s reach %s, but those of full size do not: the path has a "
+                  "smaller MTU. Large requests and responses hang",
+                  GS_SLICE_FMT(p->from), to->name);
     if (found.count == 0)
         return;
     if (fails)
@@ -153,6 +161,9 @@ put_way_back(struct check_lines *l, const struct node *n, const struct survey_an
                 self.results[k] = (enum port_result)r;
         }
     }
+    check_read_field(a, "full_size", text);
+    if (strcmp(text, result_texts[PORT_SILENT]) == 0)
+        self.full_size = PORT_SILENT;
     put_path(l, n, &(struct path){ a->node, &self, true });
 }
 

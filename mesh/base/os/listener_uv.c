@@ -5,6 +5,7 @@
 #include <linux/filter.h>
 #include <poll.h>
 #include <stdio.h>
+#include <netinet/tcp.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -32,6 +33,16 @@ struct gs_listener {
     bool closing;
 };
 
+/* A client on another host may wait for minutes, and firewalls forget silent connections. Accepted
+ * sockets inherit these options. */
+static void
+keep_alive(int fd)
+{
+    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){ 1 }, sizeof(int));
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){ KEEP_ALIVE_S }, sizeof(int));
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &(int){ KEEP_ALIVE_S / 4 }, sizeof(int));
+}
+
 int
 gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
 {
@@ -46,6 +57,10 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
         return -1;
     }
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+    if (addr->family == 6) /* [::] accepts IPv4 too, whatever net.ipv6.bindv6only is */
+        setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){ 0 }, sizeof(int));
+    if (!gs_addr_is_loopback(addr))
+        keep_alive(fd);
     if (share)
         gs_listen_share(fd);
     if (bind(fd, (struct sockaddr *)&sa, len) == 0 && listen(fd, LISTEN_BACKLOG) == 0)

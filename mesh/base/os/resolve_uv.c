@@ -6,6 +6,7 @@
 #include <ares.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/interfaces.h>
 
 #include "mesh/base/os/loop_uv.h"
 
@@ -19,6 +20,8 @@ struct gs_lookup {
     struct gs_list sockets;
     struct gs_timer timer;
     struct gs_defer finish; /* a channel cannot be destroyed in its own callback */
+    uint8_t family;         /* of the current query: 4 or 6; 0: both */
+    bool failed;            /* some query has */
 };
 
 struct lookup_socket {
@@ -121,6 +124,53 @@ copy_addresses(struct gs_resolve *r, const struct ares_addrinfo *found, int fami
     }
 }
 
+static const struct gs_addr *
+first_of(const struct gs_addr *addrs, uint32_t count, uint8_t family)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (addrs[i].family == family)
+            return &addrs[i];
+    }
+    return NULL;
+}
+
+/* Callers try the addresses in order, or use only the first family. */
+static void
+put_reachable_first(struct gs_resolve *r)
+{
+    const struct gs_addr *v4 = first_of(r->addrs, r->count, 4),
+                         *v6 = first_of(r->addrs, r->count, 6);
+    struct gs_addr all[RESOLVED_MAX], source;
+    uint32_t count = 0;
+    uint8_t first;
+
+    if (!v4 || !v6)
+        return;
+    first = !gs_interfaces_route(v4, &source) && gs_interfaces_route(v6, &source) ? 6 : 4;
+    memcpy(all, r->addrs, sizeof(all));
+    for (int pass = 0; pass < 2; pass++) {
+        for (uint32_t i = 0; i < r->count; i++) {
+            if ((all[i].family == first) == (pass == 0))
+                r->addrs[count++] = all[i];
+        }
+    }
+}
+
+static void
+set_result(struct gs_lookup *q)
+{
+    struct gs_resolve *r = q->owner;
+
+    r->result = r->count > 0 ? GS_RESOLVED : q->failed ? GS_RESOLVE_FAILED : GS_RESOLVE_UNKNOWN;
+    if (r->count == 0 || q->failed)
+        r->ttl_ms = RESOLVE_RETRY_MS;
+    for (uint32_t i = 0, fresh = r->count; q->failed && fresh > 0 && i < r->known_count; i++) {
+        if (r->count < RESOLVED_MAX && !first_of(r->addrs, fresh, r->known[i].family))
+            r->addrs[r->count++] = r->known[i];
+    }
+    put_reachable_first(r);
+}
+
 static void
 on_result(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 {
@@ -129,20 +179,28 @@ on_result(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 
     (void)timeouts;
     if (status == ARES_SUCCESS && found->nodes) {
-        r->ttl_ms = RESOLVE_TTL_MAX_MS;
         copy_addresses(r, found, AF_INET);
         copy_addresses(r, found, AF_INET6);
         for (const struct ares_addrinfo_cname *c = found->cnames; c; c = c->next)
             limit_ttl(r, c->ttl);
     }
-    if (r->count > 0)
-        r->result = GS_RESOLVED;
-    else if (status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA ||
-             status == ARES_EBADNAME)
-        r->result = GS_RESOLVE_UNKNOWN;
+    if (status != ARES_SUCCESS && status != ARES_ENOTFOUND && status != ARES_ENODATA &&
+        status != ARES_EBADNAME)
+        q->failed = true;
     if (found)
         ares_freeaddrinfo(found);
     gs_loop_defer(q->loop, &q->finish);
+}
+
+static void
+query(struct gs_lookup *q, uint8_t family)
+{
+    struct ares_addrinfo_hints hints = { .ai_flags = ARES_AI_NOSORT, .ai_socktype = SOCK_STREAM };
+
+    q->family = family;
+    hints.ai_family = family == 4 ? AF_INET : family == 6 ? AF_INET6 : AF_UNSPEC;
+    ares_getaddrinfo(q->channel, q->owner->host, NULL, &hints, on_result, q);
+    process(q, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
 }
 
 void
@@ -161,11 +219,22 @@ gs_resolve_cancel(struct gs_resolve *r)
     r->lookup = NULL;
 }
 
+/* c-ares hides that one of its two queries has failed. So a family that has vanished is queried
+ * again by itself. */
 static void
 on_finish(struct gs_defer *d)
 {
-    struct gs_resolve *r = GS_CONTAINER(d, struct gs_lookup, finish)->owner;
+    struct gs_lookup *q = GS_CONTAINER(d, struct gs_lookup, finish);
+    struct gs_resolve *r = q->owner;
 
+    for (uint8_t family = 4; family <= 6 && !q->failed; family += 2) {
+        if (family > q->family && first_of(r->known, r->known_count, family) &&
+            !first_of(r->addrs, r->count, family)) {
+            query(q, family);
+            return;
+        }
+    }
+    set_result(q);
     gs_resolve_cancel(r);
     r->done(r); /* last access: the owner may free it */
 }
@@ -177,13 +246,12 @@ gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
     struct ares_options options = {
         .timeout = TIMEOUT_MS, .tries = TRIES, .sock_state_cb = on_socket, .sock_state_cb_data = q
     };
-    struct ares_addrinfo_hints hints = { .ai_flags = ARES_AI_NOSORT, .ai_socktype = SOCK_STREAM };
 
     GS_ASSERT(!r->lookup);
     r->lookup = q;
     r->count = 0;
     r->result = GS_RESOLVE_FAILED;
-    r->ttl_ms = RESOLVE_RETRY_MS;
+    r->ttl_ms = RESOLVE_TTL_MAX_MS;
     q->owner = r;
     q->loop = l;
     gs_list_init(&q->sockets);
@@ -192,9 +260,9 @@ gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
     if (ares_init_options(&q->channel, &options,
                           ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB) !=
         ARES_SUCCESS) {
+        q->failed = true;
         gs_loop_defer(l, &q->finish);
         return;
     }
-    ares_getaddrinfo(q->channel, r->host, NULL, &hints, on_result, q);
-    process(q, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+    query(q, 0);
 }

@@ -132,12 +132,14 @@ model_lookup_due_ms(const struct model *m)
 }
 
 const char *
-model_take_lookup(struct model *m)
+model_take_lookup(struct model *m, struct gs_addr *known, uint32_t *count)
 {
     struct external_name *n = next_due(&m->external);
 
     GS_ASSERT(n);
     n->due_ms = UINT64_MAX;
+    memcpy(known, n->addrs, n->count * sizeof(*known));
+    *count = n->count;
     return n->host;
 }
 
@@ -147,7 +149,7 @@ compare_addrs(const void *a, const void *b)
     return endpoints_compare(a, b);
 }
 
-/* IPv6 addresses are used only if there are no others, because many machines cannot reach them. */
+/* Only the first family is used, because many machines cannot reach both. */
 static bool
 set_addresses(struct external_name *n, const struct gs_resolve *r)
 {
