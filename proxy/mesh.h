@@ -97,6 +97,7 @@ void api_relay_free(struct api_relay *c); /* when it is empty; or NULL */
 struct call_places {                      /* of one connection; zeroed to start */
     uint32_t open;
     uint32_t cancelled; /* they keep their places until the owner clears this, once a second */
+    uint32_t origin;    /* a hash of its address; the control thread serves origins in turn */
     bool member;        /* its requests displace those of others */
 };
 /* http_handler.begin for requests of other nodes. places: must outlive the request. */

@@ -33,6 +33,8 @@ free_parts(struct proxy *p)
     trust_unref(p->trust);
     (void)pthread_mutex_destroy(&p->trust_lock);
     (void)pthread_mutex_destroy(&p->hints_lock);
+    (void)pthread_mutex_destroy(&p->names_lock);
+    gs_free(p->names);
     gs_free(p);
 }
 
@@ -88,6 +90,7 @@ proxy_new(const struct proxy_options *o)
     p->trust = o->trust ? trust_ref(o->trust) : trust_new(0);
     (void)pthread_mutex_init(&p->trust_lock, NULL);
     (void)pthread_mutex_init(&p->hints_lock, NULL);
+    (void)pthread_mutex_init(&p->names_lock, NULL);
     p->outbound = gs_calloc(o->outbound_count, sizeof(*p->outbound));
     inbox_init(&p->leaving);
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));

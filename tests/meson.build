@@ -18,7 +18,7 @@ net_groups = {
                   'routing', 'tcp', 'dashboard'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'members', 'monitoring',
                   'instances', 'observing', 'takeover', 'tracing'],
-    'net_capture': ['capture'],
+    'net_capture': ['capture', 'networks'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes'],
 }

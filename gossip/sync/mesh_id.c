@@ -1,6 +1,7 @@
 /* mesh_id.c - chooses and compares mesh ids. When two ids meet:
  *
- *     both sides have policy    they stay apart, unless one has no id yet
+ *     both sides have policy    they stay apart, unless one has no id yet; but between nodes that
+ *                               are members of each other, the lower id wins
  *     one side has policy       the other one adopts its id
  *     neither has policy        the lower id wins
  *
@@ -60,6 +61,18 @@ mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, u
     if (our_policy != their_policy ? their_policy : ours == 0 || (theirs != 0 && theirs < ours))
         mesh_id_set(g, theirs);
     return true;
+}
+
+/* Nodes of separate meshes never become members of each other. So these two were in one mesh, and
+ * a false claim has split it. A ping with this node's id shows that the sender lists this node. */
+void
+mesh_id_reunite(struct gossip *g, uint64_t sender, uint32_t theirs, const struct wire_packet *p)
+{
+    if (theirs != 0 && theirs < g->mesh.id && (p->flags & WIRE_POLICY) &&
+        !(p->flags & WIRE_KNOCK) && p->probe.type == WIRE_PING &&
+        short_id(&p->probe.target) == short_id(&g->self) &&
+        members_find_short_id(&g->members, sender))
+        mesh_id_set(g, theirs);
 }
 
 /* No member may hold an id that this node has not heard of: all are alive and send format 2. */

@@ -3,6 +3,8 @@
 
 #include <gossamer/gossip.h>
 
+struct wire_packet;
+
 struct mesh_id {
     uint32_t preset;     /* gossip_options.new_mesh */
     uint32_t id;         /* 0: none */
@@ -16,5 +18,8 @@ void mesh_id_create(struct gossip *g); /* draws a random one */
  * packet. */
 bool mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint32_t theirs,
                      uint32_t flags) GS_MUST_CHECK;
+/* Call before that, for a datagram. It may adopt the sender's id, too. */
+void mesh_id_reunite(struct gossip *g, uint64_t sender, uint32_t theirs,
+                     const struct wire_packet *p);
 /* Gives an upgraded mesh its id. Has no deadline: probes cause a tick every period. */
 void mesh_id_tick(struct gossip *g, uint64_t now_ms);

@@ -12,6 +12,7 @@
 
 #define UNKNOWN_KEY_MS 30000 /* see may_create(); longer than any pause between probes */
 #define TIMEOUTS_MAX 3       /* see may_start_alone() */
+#define UNPROVEN_MAX 30      /* timeouts: longer than any exchange; see may_skip_exchange() */
 
 void
 readiness_init(struct readiness *s)
@@ -128,10 +129,13 @@ may_start_alone(const struct gossip *g)
 }
 
 /* If only datagrams pass, no exchange ever finishes. A former member then uses the services on its
- * disk, as it would without any peer. */
+ * disk, as it would without any peer. It waits longer for a peer that has another policy, but not
+ * forever: that peer may only claim to be ready. */
 static bool
 may_skip_exchange(const struct readiness *s)
 {
+    if (s->had_policy && !s->lost && s->timeouts >= UNPROVEN_MAX)
+        return true;
     return s->policy_matches && s->had_members && s->timeouts >= TIMEOUTS_MAX;
 }
 

@@ -56,6 +56,7 @@ struct admin_call {
     struct admin_stream *stream; /* a streamed response; NULL: none */
     void (*left)(void *arg);     /* see admin_on_left() */
     void *left_arg;
+    struct admin_turn turn; /* of another node's request; `run` is set once it has asked for one */
     bool request_over, replied, early, scrapes;
 };
 
@@ -424,9 +425,17 @@ can_afford(struct admin_call *c, admin_fn fn)
     if (c->door->kind == DOOR_UNIX || a->routes->is_urgent(fn))
         return true;
     if (c->door->kind == DOOR_PEERS)
-        return admin_peers_held(&a->peers) < ADMIN_HELD_BYTES;
+        return admin_peers_may_respond(&a->peers, c->turn.origin);
     c->scrapes = true;
     return shed_readers(a) < ADMIN_HELD_BYTES;
+}
+
+static void dispatch(struct admin_call *c);
+
+static void
+on_turn(struct admin_turn *t)
+{
+    dispatch(GS_CONTAINER(t, struct admin_call, turn));
 }
 
 static void
@@ -469,6 +478,12 @@ dispatch(struct admin_call *c)
         /* Web pages must not reach the API through a browser. */
         if (routes[i].access != ACCESS_OPEN && head_find(&c->head, GS_SLICE("origin"))) {
             admin_error(c, 403, "GS0403", NULL, "requests from web pages are refused");
+            return;
+        }
+        if (c->door->kind == DOOR_PEERS && !c->turn.run &&
+            !c->door->admin->routes->is_urgent(routes[i].fn)) {
+            c->turn.run = on_turn;
+            admin_peers_take_turn(&c->door->admin->peers, &c->turn);
             return;
         }
         if (!can_afford(c, routes[i].fn)) {
@@ -532,8 +547,9 @@ static void
 on_reset(struct side *to, enum reason why)
 {
     struct admin_call *c = call_of(to);
-    bool dispatched = c->request_over;
+    bool dispatched = c->request_over && !gs_list_linked(&c->turn.link);
 
+    gs_list_remove(&c->turn.link);
     if (!dispatched &&
         reason_info(why)->status / 100 == 4) /* without a response, it would stay open */
         admin_error(c, reason_info(why)->status, "GS0400", NULL, "%s", reason_info(why)->text);
@@ -583,6 +599,9 @@ begin(struct http_handler *handler, struct side *answer, struct head *h)
     gs_list_init(&c->deferred_free.link);
     c->head = *h;
     head_keep(&c->head, &c->arena);
+    gs_list_init(&c->turn.link);
+    if (c->door->kind == DOOR_PEERS)
+        c->turn.origin = admin_peers_cut_origin(&c->head.authority);
     if (c->door->kind == DOOR_TCP && (h->framing == FRAMING_CHUNKED || h->length > 0)) {
         c->early = c->request_over = true; /* no route of this port reads a body */
         side_reset(answer, REASON_NONE);

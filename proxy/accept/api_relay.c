@@ -4,9 +4,12 @@
  *   another node ─▶ inbound ─▶ api_relay_begin ─▶ to_control ─▶ admin API on the control thread
  *   control thread ─▶ from_control ─▶ begin_outgoing ─▶ mesh_out ─▶ another node
  *
- * The authority of an outgoing request is ID+ADDRESS of the other node. Each request has a relay,
+ * The authority of an outgoing request is ID+ADDRESS of the other node. An incoming one gets
+ * "ORIGIN+" before its authority. Each request has a relay,
  * which is freed when the request and the response have ended. */
 #include "proxy/mesh.h"
+
+#include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 
@@ -273,11 +276,14 @@ api_relay_begin(struct api_relay *c, struct call_places *places, struct side *do
                 struct head *h)
 {
     struct relay *r = relay_new(c->worker->loop, downstream);
+    char authority[128];
 
     if (h->authority.len == 0)
         return relay_fail(r, REASON_BAD_HEAD);
+    (void)snprintf(authority, sizeof(authority), "%u+%.*s", places->origin,
+                   GS_SLICE_FMT(h->authority));
     if (c->to_control && find_place(c, places))
-        r->upstream = mux_get(c->to_control, h->authority, h->path, &r->response);
+        r->upstream = mux_get(c->to_control, gs_slice_str(authority), h->path, &r->response);
     if (!r->upstream) {
         counter_add(&c->worker->counters.calls_refused, 1);
         return relay_fail(r, REASON_LIMIT);

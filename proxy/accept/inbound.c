@@ -561,6 +561,8 @@ call_begin(struct http_handler *handler, struct side *downstream, struct head *h
         trust_judge(w->trust, &l->peer, gs_clock_wall_ms()) != TRUST_KEEP)
         return api_relay_refuse(w->api_relay, downstream, REASON_PEER_REFUSED);
     l->places.member = l->member;
+    l->places.origin =
+        (uint32_t)gs_hash(l->source.addr.ip, sizeof(l->source.addr.ip), w->opts->seed);
     return api_relay_begin(w->api_relay, &l->places, downstream, h);
 }
 

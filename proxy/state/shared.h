@@ -16,6 +16,14 @@ struct span_queue { /* proxy/telemetry/trace.c */
     _Atomic size_t count;
 };
 
+#define SHARED_NAMES 1024 /* by hash; a name replaces another one in its place */
+
+struct shared_name { /* the last good lookup of any worker: proxy/upstream/dial_cache.c */
+    uint64_t hash;
+    uint32_t count;
+    struct gs_addr addrs[8];
+};
+
 struct proxy {
     struct proxy_options opts;
     struct gs_addr *outbound; /* the bound addresses, by caller */
@@ -24,6 +32,8 @@ struct proxy {
     _Atomic enum proxy_accept accepting;
     pthread_mutex_t trust_lock;
     struct trust *trust;
+    pthread_mutex_t names_lock;
+    struct shared_name *names; /* SHARED_NAMES; NULL until the first lookup */
     pthread_mutex_t hints_lock;
     struct gs_id suspect_hints[SUSPECT_HINTS_MAX];
     size_t hint_count;

@@ -104,6 +104,30 @@ dial_cache_wait(struct cache_entry *e, struct gs_defer *waiter)
 
 /* ---- names ---- */
 
+/* Saves a result for the other workers, or loads theirs. Without that, a worker that has not used a
+ * name yet would fail while the name server does. */
+static void
+share_name(struct cached_name *n, bool saves)
+{
+    struct proxy *p = n->entry.cache->worker->proxy;
+    uint64_t hash = gs_hash(n->entry.key.ptr, n->entry.key.len, p->opts.seed);
+    struct shared_name *s;
+
+    pthread_mutex_lock(&p->names_lock);
+    if (!p->names)
+        p->names = gs_calloc(SHARED_NAMES, sizeof(*p->names));
+    s = &p->names[hash % SHARED_NAMES];
+    if (saves && (n->count > 0 || s->hash == hash)) {
+        s->hash = hash;
+        s->count = n->count < GS_COUNT(s->addrs) ? n->count : GS_COUNT(s->addrs);
+        memcpy(s->addrs, n->addrs, sizeof(s->addrs));
+    } else if (!saves && s->hash == hash) {
+        n->count = s->count;
+        memcpy(n->addrs, s->addrs, sizeof(s->addrs));
+    }
+    pthread_mutex_unlock(&p->names_lock);
+}
+
 static void
 on_resolved(struct gs_resolve *r)
 {
@@ -117,6 +141,8 @@ on_resolved(struct gs_resolve *r)
     } else {
         memcpy(n->addrs, r->addrs, sizeof(n->addrs));
         n->count = r->count;
+        if (r->result != GS_RESOLVE_FAILED)
+            share_name(n, true);
     }
     refreshed(&n->entry, r->ttl_ms);
 }
@@ -127,6 +153,8 @@ refresh_name(struct cache_entry *e)
     struct cached_name *n = GS_CONTAINER(e, struct cached_name, entry);
     struct gs_resolve *r = &n->lookup;
 
+    if (n->count == 0)
+        share_name(n, false);
     r->known = n->addrs;
     r->known_count = n->count;
     (void)snprintf(r->host, sizeof(r->host), "%.*s", GS_SLICE_FMT(e->key));

@@ -87,6 +87,7 @@ unit_tests = {
     'match': [config_dep, model_dep, proxy_dep],
     'memory': base_dep,
     'peer_query': mesh_dep,
+    'turns': mesh_dep,
     'note': [config_dep, model_dep],
     'offers': [config_dep, model_dep, live_memory_dep],
     'outlier': [proxy_dep, threads_dep],

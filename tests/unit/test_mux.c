@@ -178,6 +178,39 @@ test_window_grows(void **state)
     }
 }
 
+/* With a round trip of 80 ms, the window outgrows that of a near peer. */
+static void
+test_window_follows_the_round_trip(void **state)
+{
+    struct pair *p = pair_new(NULL);
+    const struct gs_block_pool *memory = &p->loop.blocks;
+    struct gs_buf all;
+    struct tap t;
+
+    (void)state;
+    p->loop.blocks.promised_max = 128u << 20;
+    mem_loop_advance(&p->loop, 80);
+    gs_buf_init(&all, 8u << 20);
+    fill(&all, 6u << 20);
+    pair_open(p, &t);
+    pair_run(p);
+    stream_write_slice(t.s, gs_buf_slice(&all));
+    pair_run(p);
+    assert_in_range(memory->promised_bytes, 2 * H2_WINDOW_NEAR_MAX, H2_WINDOW_MAX);
+    p->taps[0].room = 0;
+    stream_write_slice(t.s, gs_buf_slice(&all));
+    pair_run(p);
+    assert_true(t.s->sent - all.len > 2 * H2_WINDOW_NEAR_MAX);
+    p->taps[0].room = SIZE_MAX;
+    stream_resume(p->taps[0].s);
+    pair_run(p);
+    assert_int_equal(p->taps[0].got.len, 2 * all.len);
+    assert_true(memory->promised_bytes <= H2_WINDOW_MAX);
+    tap_end(p, &t);
+    gs_buf_fini(&all);
+    pair_free(p);
+}
+
 /* Given  a loop without free buffers
  * When   data is sent to a reader that consumes nothing
  * Then   that stream is reset and counted, and other streams continue */
@@ -531,6 +564,7 @@ main(void)
         cmocka_unit_test(test_one_write_per_turn),
         cmocka_unit_test(test_stalled),
         cmocka_unit_test(test_window_grows),
+        cmocka_unit_test(test_window_follows_the_round_trip),
         cmocka_unit_test(test_overload),
         cmocka_unit_test(test_ends),
         cmocka_unit_test(test_end_after_unread_data),

@@ -1,7 +1,8 @@
 /* check_network.c - ports that a firewall blocks, from this node to others and back.
  *
  *     GET /api/v1/ports?node=ID   for that node: {"inbound", "gossip_tcp", "gossip_udp",
- *                                 "full_size"}, each "open", "refused", "timed out" or "not tested" */
+ *                                 "full_size"}, each "open", "refused", "timed out" or
+ *                                 "not tested" */
 #include "mesh/api/check/check_parts.h"
 
 #include <gossamer/base/alloc.h>

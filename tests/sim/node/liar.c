@@ -145,6 +145,31 @@ liar_tell(struct node *to, const struct node *victim)
     loop_touch(to->loop);
 }
 
+static void
+set_mesh(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    (void)now_ms;
+    (void)wall_ms;
+    mesh_id_set(g, 2 + gs_rng_below(&GS_CONTAINER(call, struct lie, call)->rng, 1000));
+}
+
+static void
+free_lie(struct gossip_call *call)
+{
+    gs_free(GS_CONTAINER(call, struct lie, call));
+}
+
+void
+liar_change_mesh(struct node *to)
+{
+    struct lie *l = gs_zalloc(sizeof(*l));
+
+    gs_rng_init(&l->rng, gs_rng_next(&to->mesh->rng));
+    l->call = (struct gossip_call){ .run = set_mesh, .done = free_lie };
+    gossip_loop_call(process_gossip(to->process), &l->call);
+    loop_touch(to->loop);
+}
+
 /* A node never stores a record about itself that it did not write. */
 bool
 liar_is_corrected(const struct mesh *m)

@@ -313,6 +313,16 @@ liars(struct mesh *m)
         expect(m, m->nodes[i].starts == 1 && !process_saw_clone(m->nodes[i].process));
 }
 
+static void
+false_mesh_ids_are_overcome(struct mesh *m)
+{
+    start_with_policy(m);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        liar_change_mesh(&m->nodes[i]);
+    mesh_run(m, 20 * SECOND);
+    expect_one_mesh(m, 30 * SECOND);
+}
+
 /* Call the service at the first moment at which the node is ready. */
 static unsigned
 first_status(struct mesh *m, struct node *n)
@@ -365,6 +375,7 @@ const struct scenario_of_path membership_scenarios[] = {
     SCENARIO("cloned_twice", one_new_id_per_hour, 2, NULL),
     SCENARIO("merge", a_mesh_without_policy_merges, 3, NULL),
     SCENARIO("apart", meshes_with_policy_stay_apart, 3, NULL),
+    SCENARIO("false_ids", false_mesh_ids_are_overcome, 4, NULL),
     SCENARIO("forget", forget, 4, NULL),
     SCENARIO("liars", liars, 4, "0.test"),
     { NULL },

@@ -1,0 +1,64 @@
+/* test_turns.c - requests of other nodes take turns on the control thread. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <gossamer/base/clock.h>
+
+#include "mesh/api/server_peers.h"
+#include "tests/unit/mem_loop.h"
+
+#define COST_NS 2000000
+
+static struct admin_turn *order[8];
+static size_t done;
+
+static void
+work(struct admin_turn *t)
+{
+    for (uint64_t until_ns = gs_clock_ns() + COST_NS; gs_clock_ns() < until_ns;)
+        ;
+    order[done++] = t;
+}
+
+static void
+a_flood_does_not_delay_others(void **state)
+{
+    struct admin_turn turns[6]; /* only the last one has another origin */
+    struct gs_loop loop;
+    struct admin_peers p = { .loop = &loop };
+    uint64_t rest_ns = gs_clock_ns();
+
+    (void)state;
+    mem_loop_init(&loop);
+    admin_peers_init(&p);
+    p.rest_until_ns = rest_ns;
+    for (size_t i = 0; i < GS_COUNT(turns); i++) {
+        turns[i] = (struct admin_turn){ .origin = i == 5, .run = work };
+        gs_list_init(&turns[i].link);
+        admin_peers_take_turn(&p, &turns[i]);
+        assert_true(done == 1 && p.rest_until_ns >= rest_ns + 2 * COST_NS);
+        p.rest_until_ns = loop.now_ns = gs_clock_ns() + UINT64_C(3600000000000); /* still resting */
+    }
+    gs_list_remove(&turns[2].link);
+    while (done < 5) {
+        p.rest_until_ns = 0;
+        loop.now_ns = gs_clock_ns();
+        mem_loop_advance(&loop, 100);
+    }
+    assert_ptr_equal(order[1], &turns[5]);
+    assert_ptr_equal(order[2], &turns[1]);
+    assert_ptr_equal(order[3], &turns[3]);
+    mem_loop_fini(&loop);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = { cmocka_unit_test(a_flood_does_not_delay_others) };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
