@@ -116,7 +116,7 @@ def test_markup_is_shown_as_text(page, mesh):
         assert page.texts("img:not(.brand img), #view script, #view b") == []
 
     def send():
-        node.ask(host="renamed", target="/status/500?" + MARKUP, fields=[("X-Note", "<b>bold</b>")])
+        node.ask(host="renamed", target="/status/500?<b>bold</b>=&" + MARKUP, fields=[("X-Note", "<b>bold</b>")])
 
     with dashboard_of(node, page) as dashboard:
         send()
@@ -128,7 +128,7 @@ def test_markup_is_shown_as_text(page, mesh):
         page.go("#/services")
         is_text("td a")
         page.go("#/requests")
-        is_text(".request", "/status/500?" + MARKUP)
+        is_text(".request", "/status/500?<b>bold</b>=")  # a recorded query keeps only its names
         page.go("#/requests/live")
         send()
         page.click(".request", MARKUP)
