@@ -11,6 +11,7 @@
 #define GONE_MAX (MEMBERS_MAX / 4)
 #define KEY_NOTICE_MS 1000 /* per member */
 #define KEY_SEARCH_MS 100
+#define MISSING_MS 15000  /* for a member from disk to respond, once this node is ready */
 #define UNPLACED_MS 60000 /* for a member without a record, which cannot be probed */
 
 /* ---- time ---- */
@@ -56,6 +57,24 @@ reap(struct gossip *g, uint64_t now_ms)
     t->reap_ms = more ? now_ms + REAP_EVERY_MS : UINT64_MAX;
 }
 
+/* Nobody probes a member that is only known from disk, so no suspicion would ever end it. */
+static void
+give_up_missing(struct gossip *g, uint64_t now_ms)
+{
+    struct members *t = &g->members;
+
+    if (t->missing_ms == 0)
+        t->missing_ms = now_ms + MISSING_MS;
+    if (now_ms < t->missing_ms)
+        return;
+    t->missing_ms = 0;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->items[i].state == GOSSIP_UNKNOWN && t->items[i].has_record &&
+            !t->items[i].cold->removing)
+            member_missing(g, now_ms, t->items[i].cold);
+    }
+}
+
 void
 members_tick(struct gossip *g, uint64_t now_ms)
 {
@@ -72,6 +91,8 @@ members_tick(struct gossip *g, uint64_t now_ms)
         if (now_ms >= m->grace_ms)
             member_end_grace(g, now_ms, m);
     }
+    if (g->members.by_state[GOSSIP_UNKNOWN] > 0 && g->readiness.ready)
+        give_up_missing(g, now_ms);
     if (now_ms >= g->members.reap_ms)
         reap(g, now_ms);
 }

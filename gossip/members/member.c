@@ -235,6 +235,18 @@ member_dead(struct gossip *g, uint64_t now_ms, struct member *m)
     rumor_claim(g, now_ms, m);
 }
 
+/* There is no rumor, because a node that has heard from the member knows better. */
+void
+member_missing(struct gossip *g, uint64_t now_ms, struct member *m)
+{
+    struct member_hot *h = member_hot(&g->members, m);
+    uint64_t since_ms = h->since_ms;
+
+    GS_ASSERT(h->state == GOSSIP_UNKNOWN);
+    set_state(g, now_ms, m, h->boot, h->incarnation, GOSSIP_DEAD);
+    h->since_ms = since_ms; /* so that a restart does not delay its removal */
+}
+
 /* ---- restarting ---- */
 
 /* Each boot gets one grace period. So a boot number must be backed by the member's own record, or

@@ -54,6 +54,7 @@ struct member {
     bool failed_in_grace;                 /* a probe failed during its grace period */
     uint64_t grace_ms;           /* end of the grace period of this boot; 0: not used yet */
     uint64_t acked_ms;           /* its last ack by UDP; 0: none */
+    uint64_t tcp_only_ms;        /* until then, "port unreachable" is ignored: TCP works */
     uint64_t key_notice_ms;      /* no GOSSIP_EVENT_UNKNOWN_KEY before this time */
     struct suspicion *suspicion; /* while in state SUSPECT */
     struct gs_list suspect;      /* in members.suspects */
@@ -71,6 +72,7 @@ struct members {
     struct forgotten forgotten;
     uint64_t reap_ms;       /* when to look for members to remove */
     uint64_t reaped_ms;     /* about when the last member was queued for removal */
+    uint64_t missing_ms;    /* when members that are only known from disk are dead; 0: not set */
     uint64_t key_search_ms; /* no search for the sender of an unknown key before this time */
     /* This node. */
     uint32_t incarnation;
@@ -145,6 +147,7 @@ enum member_merged member_merge(struct gossip *g, uint64_t now_ms, const struct 
                                 const struct source *from);
 /* This node's own findings. */
 void member_suspect(struct gossip *g, uint64_t now_ms, struct member *m);
+void member_missing(struct gossip *g, uint64_t now_ms, struct member *m); /* UNKNOWN to DEAD */
 void member_dead(struct gossip *g, uint64_t now_ms, struct member *m);
 /* Remove it here, without a rumor. */
 void member_evict(struct gossip *g, uint64_t now_ms, struct member *m);

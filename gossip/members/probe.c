@@ -5,9 +5,9 @@
  * this node's own health (Lifeguard, LHA-Probe).
  *
  * "Port unreachable" is stronger evidence than a missing ack, because the member's own host reports
- * it. This node then asks two others to ping the member. If they get the same error, the member is
- * dead without a suspicion. If a whole host is down, there is no such error, and the suspicion has
- * to time out. */
+ * it. This node then asks two others to ping the member. If they get the same error, and TCP is
+ * refused too, the member is dead without a suspicion. A firewall may refuse only one protocol.
+ * If a whole host is down, there is no such error, and the suspicion has to time out. */
 #include "gossip/members/probe.h"
 
 #include <string.h>
@@ -17,6 +17,7 @@
 #include "gossip/core.h"
 
 #define DEATH_CHECK_MS 500
+#define TCP_ONLY_MS 5000
 /* Of the timeout, so that the response arrives before the other node gives up. */
 #define RELAY_PERCENT 80
 #define DEAD_PER_PERIOD 3     /* dead members contacted per period */
@@ -364,13 +365,41 @@ death_check_of(struct probes *p, const struct gs_id *target)
 }
 
 static void
-death_check_start(struct gossip *g, uint64_t now_ms, struct member *m)
+death_check_end(struct gossip *g, struct death_check *check)
+{
+    if (check->used && check->stream)
+        sync_abandon(g, check->stream);
+    check->used = false;
+}
+
+/* The helpers have tested UDP. Without any, this node does that itself. */
+static void
+death_check_settle(struct gossip *g, uint64_t now_ms, struct death_check *check)
+{
+    struct member *m = members_find(&g->members, &check->target);
+
+    if (!check->tcp_refused ||
+        (check->asked > 0 ? check->count < check->asked : !check->udp_refused))
+        return;
+    death_check_end(g, check);
+    if (m)
+        member_dead(g, now_ms, m);
+}
+
+static void
+death_check_start(struct gossip *g, uint64_t now_ms, struct member *m, bool by_tcp)
 {
     struct probes *p = &g->probes;
     struct member *helpers[2];
-    struct death_check *check = NULL;
+    struct death_check *check = death_check_of(p, &m->id);
 
-    if (!member_is_live(&g->members, m) || death_check_of(p, &m->id) || member_defer_failure(m))
+    if (check) {
+        *(by_tcp ? &check->tcp_refused : &check->udp_refused) = true;
+        death_check_settle(g, now_ms, check);
+        return;
+    }
+    if (!member_is_live(&g->members, m) || (!by_tcp && now_ms < m->tcp_only_ms) ||
+        member_defer_failure(m))
         return;
     for (size_t i = 0; i < DEATH_CHECKS_MAX && !check; i++)
         check = p->death_checks[i].used ? NULL : &p->death_checks[i];
@@ -379,13 +408,13 @@ death_check_start(struct gossip *g, uint64_t now_ms, struct member *m)
     *check = (struct death_check){ .used = true,
                                    .target = m->id,
                                    .sequence = ++p->sequence,
-                                   .deadline_ms = now_ms + DEATH_CHECK_MS };
+                                   .deadline_ms = now_ms + DEATH_CHECK_MS,
+                                   .stream = by_tcp ? 0 : sync_probe(g, now_ms, &m->address),
+                                   .udp_refused = !by_tcp,
+                                   .tcp_refused = by_tcp };
     check->asked = (unsigned)members_pick(g, m, helpers, 2);
-    if (check->asked == 0) { /* no other node can confirm it */
-        check->used = false;
-        member_dead(g, now_ms, m);
-        return;
-    }
+    if (check->asked == 0 && by_tcp)
+        send_ping(g, now_ms, &m->id, &m->address, check->sequence);
     for (unsigned i = 0; i < check->asked; i++) {
         check->helpers[i] = helpers[i]->id;
         send_ping_req(g, now_ms, helpers[i], m, check->sequence);
@@ -395,19 +424,29 @@ death_check_start(struct gossip *g, uint64_t now_ms, struct member *m)
 static void
 death_check_confirm(struct gossip *g, uint64_t now_ms, struct death_check *check, uint64_t sender)
 {
-    struct member *m = members_find(&g->members, &check->target);
-
     for (unsigned i = 0; i < check->asked; i++) {
         if (short_id(&check->helpers[i]) == sender && !(check->agreed & (1u << i))) {
             check->agreed |= (uint8_t)(1u << i);
             check->count++;
         }
     }
-    if (check->count < check->asked)
-        return;
-    check->used = false;
-    if (m)
-        member_dead(g, now_ms, m);
+    death_check_settle(g, now_ms, check);
+}
+
+static void
+death_check_on_stream(struct gossip *g, uint64_t now_ms, struct death_check *check, bool good,
+                      bool gone)
+{
+    struct member *m = members_find(&g->members, &check->target);
+
+    check->stream = 0;
+    check->tcp_refused = check->tcp_refused || gone;
+    if (good && m)
+        m->tcp_only_ms = now_ms + TCP_ONLY_MS;
+    if (good)
+        death_check_end(g, check);
+    else
+        death_check_settle(g, now_ms, check);
 }
 
 /* ---- probes for other nodes ---- */
@@ -496,7 +535,7 @@ on_ack(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t sequence)
     for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
         if (p->death_checks[i].used && p->death_checks[i].sequence == sequence &&
             contains(p->death_checks[i].helpers, p->death_checks[i].asked, sender))
-            p->death_checks[i].used = false; /* another node can reach it */
+            death_check_end(g, &p->death_checks[i]); /* another node can reach it */
     }
 }
 
@@ -525,7 +564,7 @@ on_unreachable(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t sequ
 
         on_nack(g, sender, sequence);
         if (m)
-            death_check_start(g, now_ms, m);
+            death_check_start(g, now_ms, m, false);
         return;
     }
     for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
@@ -574,7 +613,16 @@ gossip_unreachable(struct gossip *g, uint64_t now_ms, const struct gs_addr *addr
             relay_reply(g, now_ms, r, WIRE_UNREACHABLE);
     }
     if (m)
-        death_check_start(g, now_ms, m);
+        death_check_start(g, now_ms, m, false);
+}
+
+void
+probe_tcp_refused(struct gossip *g, uint64_t now_ms, const struct gs_addr *address)
+{
+    struct member *m = members_at_address(&g->members, address);
+
+    if (m)
+        death_check_start(g, now_ms, m, true);
 }
 
 bool
@@ -594,6 +642,10 @@ probe_stream_done(struct gossip *g, uint64_t now_ms, uint32_t stream, bool good,
     struct probe_own *o = &g->probes.own;
     struct member *m;
 
+    for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
+        if (g->probes.death_checks[i].used && g->probes.death_checks[i].stream == stream)
+            death_check_on_stream(g, now_ms, &g->probes.death_checks[i], good, gone);
+    }
     if (o->phase != PROBE_INDIRECT || o->stream != stream)
         return;
     o->stream = 0;
@@ -604,7 +656,7 @@ probe_stream_done(struct gossip *g, uint64_t now_ms, uint32_t stream, bool good,
     o->tcp_failed = true;
     m = members_find(&g->members, &o->target);
     if (gone && m)
-        death_check_start(g, now_ms, m);
+        death_check_start(g, now_ms, m, true);
     settle_own(g, now_ms);
 }
 
@@ -628,7 +680,7 @@ step_others(struct gossip *g, uint64_t now_ms)
     }
     for (size_t i = 0; i < DEATH_CHECKS_MAX; i++) {
         if (p->death_checks[i].used && now_ms >= p->death_checks[i].deadline_ms)
-            p->death_checks[i].used = false;
+            death_check_end(g, &p->death_checks[i]);
     }
 }
 
@@ -679,7 +731,7 @@ probes_stalled(struct gossip *g, uint64_t now_ms)
         p->relays[i].used = false; /* the nodes that asked have given up */
     p->relays_end = 0;
     for (size_t i = 0; i < DEATH_CHECKS_MAX; i++)
-        p->death_checks[i].used = false;
+        death_check_end(g, &p->death_checks[i]);
     probe_health(g, +1);
 }
 
@@ -702,6 +754,7 @@ probes_check(const struct probes *p)
         GS_ASSERT(gone->count <= gone->asked);
         GS_ASSERT(gone->asked <= GS_COUNT(gone->helpers));
         /* Otherwise the check would have ended. */
-        GS_ASSERT(!gone->used || gone->count < gone->asked);
+        GS_ASSERT(!gone->used || !gone->tcp_refused || gone->asked == 0 ||
+                  gone->count < gone->asked);
     }
 }

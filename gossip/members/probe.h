@@ -3,8 +3,8 @@
  *
  *     IDLE ──period──▶ DIRECT ──no ack──▶ INDIRECT: helpers and TCP ──no ack──▶ suspect
  *                         └──── ack ──▶ IDLE ◀── ack ──┘
- *     port unreachable or TCP reset ─▶ two other nodes ping at once ─▶ all get the same
- *     error ─▶ dead */
+ *     port unreachable or TCP reset ─▶ two other nodes ping, and this one tries the other protocol
+ *     ─▶ all are refused ─▶ dead */
 #pragma once
 
 #include <gossamer/gossip.h>
@@ -48,7 +48,9 @@ struct death_check { /* two other nodes check whether a process is dead */
     uint64_t deadline_ms;
     struct gs_id helpers[2];
     unsigned asked, count;
-    uint8_t agreed; /* bit per helper */
+    uint8_t agreed;  /* bit per helper */
+    uint32_t stream; /* the test of TCP; 0: none */
+    bool udp_refused, tcp_refused;
 };
 
 struct probes {
@@ -69,6 +71,7 @@ void probes_tick(struct gossip *g, uint64_t now_ms);
 uint64_t probes_deadline_ms(const struct gossip *g);
 void probes_stalled(struct gossip *g, uint64_t now_ms);
 void probe_health(struct gossip *g, int by);
+void probe_tcp_refused(struct gossip *g, uint64_t now_ms, const struct gs_addr *address);
 /* Adds m at a random position of the current round. */
 void probe_add(struct gossip *g, const struct member *m);
 /* Ping the member now, without a timeout. It can refute a suspicion, or its host reports that the

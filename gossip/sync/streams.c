@@ -146,7 +146,7 @@ gossip_stream_closed(struct gossip *g, uint64_t now_ms, uint32_t stream, bool re
     if (probe)
         probe_stream_done(g, now_ms, stream, false, refused);
     else if (refused && !join)
-        gossip_unreachable(g, now_ms, &address);
+        probe_tcp_refused(g, now_ms, &address);
 }
 
 void

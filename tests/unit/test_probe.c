@@ -204,7 +204,7 @@ test_suspect_hint_causes_no_suspicion(void **state)
 
 /* Given  two nodes
  * When   the process of one ends
- * Then   no other node can confirm it: the first ICMP error is enough */
+ * Then   no other node can confirm it: an ICMP error and a refused connection are enough */
 static void
 test_dead_process_in_a_mesh_of_two(void **state)
 {
@@ -235,7 +235,26 @@ test_icmp_error_after_an_address_was_reused(void **state)
     cores_run(c, 3000);
     core_kill(c, 1, false);
     gossip_unreachable(c->at[0].g, c->now_ms, &c->at[1].address);
-    assert_true(all_say_dead(c, 1)); /* only two nodes: at once */
+    core_drain(c, 0);
+    assert_until(c, all_say_dead, 1, 20); /* only two nodes: as soon as TCP is refused, too */
+    cores_free(c);
+}
+
+/* Given  a firewall that refuses UDP to a node, but not TCP
+ * Then   the node stays alive */
+static void
+test_only_udp_is_refused(void **state)
+{
+    struct cores *c = cores_settled(2);
+
+    (void)state;
+    c->cut[0][1] = c->cut[1][0] = CUT_UDP;
+    for (int i = 0; i < 40; i++) {
+        gossip_unreachable(c->at[0].g, c->now_ms, &c->at[1].address);
+        core_drain(c, 0);
+        cores_run(c, 500);
+    }
+    assert_int_equal(counters(c, 0).deaths, 0);
     cores_free(c);
 }
 
@@ -432,6 +451,7 @@ main(void)
         cmocka_unit_test(test_suspect_hint_sends_a_ping),
         cmocka_unit_test(test_suspect_hint_causes_no_suspicion),
         cmocka_unit_test(test_icmp_error_after_an_address_was_reused),
+        cmocka_unit_test(test_only_udp_is_refused),
         cmocka_unit_test(test_stalled_node_accuses_no_other),
         cmocka_unit_test(test_stall_extends_suspicion),
         cmocka_unit_test(test_asked_to_probe_itself),
