@@ -47,6 +47,51 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 }
 
 static void
+put_weight(struct gs_buf *out, size_t index, struct gs_slice name, unsigned weight)
+{
+    gs_buf_printf(out, "%s%.*s=%u",
+                  index > 0      ? " "
+                  : out->len > 0 ? "; "
+                                 : "",
+                  GS_SLICE_FMT(name), weight);
+}
+
+/* "v1=90 v2=10", for each rule that has several destinations. */
+static void
+weights_json(const struct history *h, const struct gossip_record *r, struct json_out *j)
+{
+    struct policy_object *o;
+    struct gs_buf text;
+    struct gs_why why;
+
+    if (r->tombstone || policy_decode(r->key, r->value, h->arena, &o, &why) != GS_E_OK)
+        return;
+    gs_buf_init(&text, 1024);
+    for (size_t i = 0; o->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&o->vs, i); i++) {
+        const struct vs_rule *rule = vs_rule_at(&o->vs, i);
+
+        for (size_t k = 0; rule->destinations.count > 1 && k < rule->destinations.count; k++) {
+            const struct vs_destination *d = &rule->destinations.items[k];
+
+            put_weight(&text, k, d->to.subset.text.len > 0 ? d->to.subset.text : d->to.host.text,
+                       d->weight.n);
+        }
+    }
+    for (size_t i = 0; policy_kind_has_parents(o->kind) && i < o->route.rules.count; i++) {
+        const struct hr_rule *rule = &o->route.rules.items[i];
+
+        for (size_t k = 0; rule->backends.count > 1 && k < rule->backends.count; k++) {
+            const struct hr_backend *b = &rule->backends.items[k];
+
+            put_weight(&text, k, b->to.name.text, b->weight.place.given ? b->weight.n : 1);
+        }
+    }
+    if (text.len > 0)
+        json_kslice(j, "weights", gs_buf_slice(&text));
+    gs_buf_fini(&text);
+}
+
+static void
 version_json(const struct history *h, size_t i, struct json_out *j)
 {
     const struct gossip_record *r = &h->versions[i].record;
@@ -58,6 +103,7 @@ version_json(const struct history *h, size_t i, struct json_out *j)
     json_kslice(j, "writer", roster_label(h->node->peers.members, &r->version.writer, id));
     json_kstr(j, "state", r->tombstone ? "deleted" : i == 0 ? "current" : "former");
     json_kbool(j, "conflict", h->versions[i].conflict);
+    weights_json(h, r, j);
     json_obj_end(j);
 }
 

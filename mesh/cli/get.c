@@ -18,6 +18,7 @@ static const struct list_column history_columns[] = {
     { "VERSION", "version", LIST_TEXT, false }, /* in full, for rollback --to */
     { "STATE", "state", LIST_TEXT, false },     { "WRITTEN", "written_ms", LIST_AGE_MS, false },
     { "BY", "writer", LIST_TEXT, false },       { "CONFLICT", "conflict", LIST_TEXT, false },
+    { "WEIGHTS", "weights", LIST_TEXT, false },
 };
 
 struct get {

@@ -66,6 +66,10 @@ roll_back(struct rollback *r)
     code = ask_node(a, "GET", ask_param(a, path, "version", version), GS_SLICE_NONE, ASK_MS);
     if (code != CLI_GO_ON)
         return code;
+    for (size_t i = 0; format == CLI_TABLE && i < list->count; i++) {
+        if (ask_is(list->items[i], "version", version) && ask_text(list->items[i], "weights"))
+            (void)printf("weights of that version: %s\n", ask_text(list->items[i], "weights"));
+    }
     a->format = format;
     path = ask_param(a, "/api/v1/apply?settle=true", "namespace", r->change.ns);
     return change_request(&r->change, "POST", path, a->body);

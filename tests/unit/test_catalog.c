@@ -509,12 +509,12 @@ a_service_is_not_routed_to_an_empty_subset(void **state)
         { V1_V9, ALL_TO("v9"), false, "7:49" REFUSED },
         { V1_V9, ALL_TO("v9"), true, "w 7:49" FORCED },
         { "", V1_V9 "---\n" ALL_TO("v9"), false, "16:49" REFUSED "w 8:5" NO_LABELS },
-        /* Some requests succeed. */
+        /* Some requests succeed: a canary is refused, a rule with a match is not. */
         { V1_V9,
           VS_HEAD("web") "  hosts: [web]\n  http:\n  - route:\n"
                          "    - { destination: { host: web, subset: v1 }, weight: 1 }\n"
                          "    - { destination: { host: web, subset: v9 }, weight: 99 }\n",
-          false, "w 9:43 GS0203 -\n" },
+          false, "9:43" REFUSED },
         { V1_V9,
           VS_HEAD("web") "  hosts: [web]\n  http:\n"
                          "  - match: [{ uri: { exact: /x } }]\n"

@@ -460,6 +460,57 @@ check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_o
     reader_leave(r, mark);
 }
 
+static void
+check_match_ports(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
+                  const struct vs_rule *rule)
+{
+    for (size_t i = 0; i < rule->matches.count; i++) {
+        const struct vs_match *m = &rule->matches.items[i];
+        bool is_possible = m->port.n == 0 || m->gateways.count + a->o->vs.gateways.count > 0;
+
+        for (size_t h = 0; !is_possible && h < a->o->vs.hosts.count; h++) {
+            struct service_range range = catalog_host(&s->m->catalog, a->hosts[h], a->o->ns);
+
+            is_possible = range.count == 0 || catalog_port(range, m->port.n, 0);
+        }
+        if (!is_possible)
+            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->port.place,
+                                 "no request matches: no host has port %u", m->port.n);
+    }
+}
+
+/* The weights then divide the callers, of which there may be few, and not their requests. */
+static void
+check_split_by_source(const struct analyze_set *s, struct reader *r, const struct vs_rule *rule,
+                      const struct gs_slice *hosts)
+{
+    for (size_t i = 0; rule->destinations.count > 1 && i < s->count; i++) {
+        if (!is_rule_of(&s->items[i], hosts[0]) ||
+            !s->items[i].o->dr.traffic.balancer.hash.source.yes)
+            continue;
+        (void)reader_warning(
+            r, "route", CODE_POLICY_PARTLY, rule->place,
+            "consistentHash by source address keeps each caller at one destination, "
+            "so the weights are met only with many callers");
+        return;
+    }
+}
+
+static void
+check_cors_headers(struct reader *r, const struct vs_rule *rule)
+{
+    const struct vs_edits *e = &rule->headers.response;
+
+    for (size_t i = 0; rule->cors.place.given && i < e->set.count + e->add.count; i++) {
+        const struct policy_pair *p =
+            i < e->set.count ? &e->set.items[i] : &e->add.items[i - e->set.count];
+
+        if (gs_slice_eq_nocase(p->name, GS_SLICE("access-control-allow-origin")))
+            (void)reader_warning(r, "headers.response", CODE_POLICY_PARTLY, p->name_place,
+                                 "this header also allows origins that corsPolicy does not list");
+    }
+}
+
 /* A mirror that leads nowhere fails no request, so the object becomes active all the same. */
 static void
 check_mirrors(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
@@ -511,6 +562,10 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
         mark = enter_vs_rule(r, vs, i);
         check_rule(s, r, a, vs_rule_at(vs, i), hosts);
         check_mirrors(s, r, a, vs_rule_at(vs, i));
+        if (s->m)
+            check_match_ports(s, r, a, vs_rule_at(vs, i));
+        check_split_by_source(s, r, vs_rule_at(vs, i), hosts);
+        check_cors_headers(r, vs_rule_at(vs, i));
         hosts += vs_rule_at(vs, i)->destinations.count;
         reader_leave(r, mark);
     }

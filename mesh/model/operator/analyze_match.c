@@ -1,5 +1,6 @@
 /* analyze_match.c - the first match wins, so a rule has no effect if earlier rules match all of its
- * requests. Only certain cases are reported: regular expressions are not compared. */
+ * requests. A match may also ask for what no request has. Only certain cases are reported:
+ * regular expressions are not compared. */
 #include "mesh/model/operator/analyze.h"
 
 #include "mesh/model/compile/build.h"
@@ -155,13 +156,81 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
     }
 }
 
+/* ---- matches that no request meets ---- */
+
+/* The text with which every matching value begins; may be empty. */
+static struct gs_slice
+literal_of(const struct vs_text_match *m)
+{
+    struct gs_slice text;
+    enum match_kind kind = resolve_text(m, &text);
+
+    return kind == MATCH_EXACT || kind == MATCH_PREFIX ? text : GS_SLICE("");
+}
+
+static bool
+has_lower_case(struct gs_slice s)
+{
+    for (size_t i = 0; i < s.len; i++) {
+        if (s.ptr[i] >= 'a' && s.ptr[i] <= 'z')
+            return true;
+    }
+    return false;
+}
+
+/* NULL: a request may match. */
+static const char *
+why_impossible(const struct vs_match *m)
+{
+    struct gs_slice path = literal_of(&m->uri), scheme = literal_of(&m->scheme);
+
+    if (path.len > 0 && path.ptr[0] != '/' && path.ptr[0] != '*')
+        return "every path begins with '/'";
+    if (gs_slice_find(path, '?') >= 0 || gs_slice_find(path, '#') >= 0)
+        return "the uri is compared without its query; use queryParams";
+    if (!gs_slice_starts(GS_SLICE("http"), scheme))
+        return "requests reach the node with the scheme http";
+    if (has_lower_case(literal_of(&m->method)))
+        return "methods are written in capitals";
+    if (gs_slice_find(literal_of(&m->authority), '/') >= 0)
+        return "the authority is only a host and a port";
+    for (size_t i = 0; i < m->headers.count; i++) {
+        const struct vs_named_match *has = &m->headers.items[i];
+
+        for (size_t k = 0; k < m->without.count; k++) {
+            if (gs_slice_eq_nocase(has->name, m->without.items[k].name) &&
+                text_covers(&m->without.items[k].value, &has->value))
+                return "withoutHeaders excludes what headers asks for";
+        }
+    }
+    return NULL;
+}
+
+static void
+check_possible(struct reader *r, const struct vs_rule *rule)
+{
+    for (size_t i = 0; i < rule->matches.count; i++) {
+        const struct vs_match *m = &rule->matches.items[i];
+        const char *why = resolve_is_for_mesh(m) ? why_impossible(m) : NULL;
+        size_t mark = reader_enter(r, GS_SLICE("match"));
+
+        (void)reader_enter_index(r, i);
+        if (why)
+            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, m->place,
+                                 "no request matches: %s", why);
+        reader_leave(r, mark);
+    }
+}
+
 void
 analyze_matches(struct reader *r, const struct virtual_service *vs)
 {
-    for (size_t i = 1; vs_rule_at(vs, i); i++) {
+    for (size_t i = 0; vs_rule_at(vs, i); i++) {
         size_t mark = enter_vs_rule(r, vs, i);
 
-        check_rule(r, vs, i);
+        check_possible(r, vs_rule_at(vs, i));
+        if (i > 0)
+            check_rule(r, vs, i);
         reader_leave(r, mark);
     }
 }

@@ -213,6 +213,52 @@ report_failing(const struct model_change *c, const struct policy_object *vs,
                                "--force");
 }
 
+/* A destination that gets a share of a rule's requests, and has no endpoint.
+ * *at: 0 at first; later calls continue there. */
+static const struct vs_destination *
+next_empty_share(const struct analyze_set *s, const struct analyze_object *a, size_t *at)
+{
+    size_t n = a->o->vs.hosts.count;
+
+    for (size_t i = 0; vs_rule_at(&a->o->vs, i); i++) {
+        const struct vs_rule *rule = vs_rule_at(&a->o->vs, i);
+
+        for (size_t k = 0; k < rule->destinations.count; k++, n++) {
+            const struct vs_destination *d = &rule->destinations.items[k];
+
+            if (n > *at && rule->matches.count == 0 && rule->destinations.count > 1 &&
+                d->weight.n > 0 && analyze_is_empty(s, a->o, d, a->hosts[n])) {
+                *at = n;
+                return d;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* A canary without instances, unless it had a share and no instances before. */
+static const struct vs_destination *
+new_empty_share(const struct analyze_set *before, const struct analyze_set *after,
+                const struct analyze_object *a)
+{
+    const struct vs_destination *d, *old = NULL;
+
+    for (size_t at = 0; (d = next_empty_share(after, a, &at)); old = NULL) {
+        for (const struct analyze_object *b = before->items;
+             !old && b && b < before->items + before->count; b++) {
+            bool is_same = b->o->kind == a->o->kind && gs_slice_eq(b->o->ns, a->o->ns) &&
+                           gs_slice_eq(b->o->name, a->o->name);
+
+            for (size_t k = 0; is_same && (old = next_empty_share(before, b, &k)) &&
+                               !gs_slice_eq(old->to.subset.text, d->to.subset.text);)
+                continue;
+        }
+        if (!old)
+            return d;
+    }
+    return NULL;
+}
+
 /* Some requests fail. A changed DestinationRule has its own warning. */
 static void
 report_shares(const struct analyze_set *after, const struct analyze_object *a,
@@ -239,8 +285,8 @@ report_shares(const struct analyze_set *after, const struct analyze_object *a,
     }
 }
 
-/* Reports subsets without endpoints. All requests of a service may fail only by force, unless they
- * failed before the transaction. */
+/* Reports subsets without endpoints. The requests of a service, or a share of them, may fail only
+ * by force, unless they failed before the transaction. */
 static void
 check_empty(const struct model_change *c, const struct analyze_set *before,
             const struct analyze_set *after, struct gs_problems *problems)
@@ -252,6 +298,8 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
         if (a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
         failing = failing_service(after, a);
+        if (!failing)
+            failing = new_empty_share(before, after, a);
         if (failing && !failed_before(before, a->o))
             report_failing(c, a->o, failing, problems);
         else if (a->report)

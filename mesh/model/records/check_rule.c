@@ -257,6 +257,30 @@ check_replace(struct reader *r, const struct vs_replace *p)
     reader_leave(r, mark);
 }
 
+static bool
+sets_host(const struct vs_edits *e)
+{
+    for (size_t i = 0; i < e->set.count + e->add.count; i++) {
+        if (is_host_header(i < e->set.count ? e->set.items[i].name
+                                            : e->add.items[i - e->set.count].name))
+            return true;
+    }
+    return false;
+}
+
+/* Istio refuses this, too. A record of an older version stays in force. */
+static void
+check_one_host(struct reader *r, const struct vs_rule *rule)
+{
+    bool is_set = sets_host(&rule->headers.request);
+
+    for (size_t i = 0; i < rule->destinations.count; i++)
+        is_set = is_set || sets_host(&rule->destinations.items[i].headers.request);
+    reader_require(r, !r->file || !is_set || rule->rewrite.authority.text.len == 0,
+                   "rewrite.authority", rule->rewrite.authority.place,
+                   "the rule also sets the Host header: keep only one of the two");
+}
+
 static void
 check_rewrite(struct reader *r, const struct vs_rewrite *to)
 {
@@ -417,6 +441,7 @@ check_actions(struct reader *r, const struct vs_rule *rule, size_t *states)
     }
     if (rule->rewrite.place.given)
         check_rewrite(r, &rule->rewrite);
+    check_one_host(r, rule);
     if (rule->fault.place.given)
         check_fault(r, &rule->fault);
     check_headers(r, &rule->headers);

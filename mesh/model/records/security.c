@@ -317,6 +317,23 @@ check_rule(struct reader *r, const struct az_rule *rule)
     reader_require(r, !rule->to.place.given || rule->to.count > 0, "to", rule->to.place, empty);
 }
 
+static bool
+is_given(const struct az_values *v)
+{
+    return v->any.count + v->none.count > 0;
+}
+
+/* Istio refuses this, too. A record of an older version stays in force. */
+static void
+check_source(struct reader *r, const struct az_source *s)
+{
+    reader_require(r,
+                   !r->file || !is_given(&s->accounts) ||
+                       (!is_given(&s->namespaces) && !is_given(&s->principals)),
+                   NULL, s->place,
+                   "serviceAccounts cannot be combined with namespaces or principals");
+}
+
 static void
 check_mtls(struct reader *r, const struct pa_mtls *m)
 {
@@ -341,6 +358,8 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ns
         check_target(r, message, *(const struct gs_slice *)ns);
     else if (type == TYPE_az_rule)
         check_rule(r, message);
+    else if (type == TYPE_az_source)
+        check_source(r, message);
     else if (type == TYPE_az_from)
         (void)reader_missing(r, "source", ((const struct az_from *)message)->source.place,
                              "a source is required");
