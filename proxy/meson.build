@@ -44,6 +44,7 @@ else
 endif
 
 proxy_sources = files(
+    'learned.c',
     'proxy.c',
     'worker.c',
     'accept/admit.c',
@@ -66,6 +67,7 @@ proxy_sources = files(
     'exchange/mirror.c',
     'exchange/origin.c',
     'exchange/pod_path.c',
+    'exchange/rename.c',
     'exchange/result.c',
     'exchange/retries.c',
     'exchange/unhealthy.c',
@@ -74,6 +76,7 @@ proxy_sources = files(
     'http/grpc.c',
     'http/h1.c',
     'http/h1_guard.c',
+    'http/h1_store.c',
     'http/h1_write.c',
     'http/head.c',
     'http/local_reply.c',
@@ -108,6 +111,7 @@ proxy_sources = files(
     'telemetry/access_format.c',
     'telemetry/details.c',
     'telemetry/llm.c',
+    'telemetry/relayed.c',
     'telemetry/tap.c',
     'telemetry/tokens.c',
     'telemetry/trace.c',
@@ -116,6 +120,7 @@ proxy_sources = files(
     'upstream/client.c',
     'upstream/client_h2.c',
     'upstream/cooling.c',
+    'upstream/corporate.c',
     'upstream/dial.c',
     'upstream/dial_cache.c',
     'upstream/ejected.c',

@@ -24,6 +24,8 @@ free_parts(struct proxy *p)
     gs_free(p->usages);
     rate_free(p->rates);
     gs_free(p->sticky);
+    gs_free(p->ages);
+    stat_table_free(p->inherited);
     gs_free(p->outbound);
     inbox_fini(&p->leaving);
     taps_fini(&p->taps);
@@ -95,6 +97,7 @@ proxy_new(const struct proxy_options *o)
     inbox_init(&p->leaving);
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));
     p->rates = rate_new(o->seed);
+    p->inherited = stat_table_new();
     p->sticky = gs_calloc(STICKY_CLIENTS_MAX, sizeof(*p->sticky));
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);
@@ -307,13 +310,14 @@ static void
 each_caller(const struct proxy *p, uint32_t cell, enum stat_grouping by, stat_caller_cb each,
             void *arg)
 {
-    struct stat_cell *first[WORKERS_MAX];
+    struct stat_cell *first[WORKERS_MAX + 1];
 
     if (!p)
         return;
     for (uint32_t i = 0; i < p->opts.workers; i++)
         first[i] = stat_table_peek(p->workers[i]->stats, cell);
-    stat_each_caller(first, p->opts.workers, by, each, arg);
+    first[p->opts.workers] = stat_table_peek(p->inherited, cell);
+    stat_each_caller(first, p->opts.workers + 1, by, each, arg);
 }
 
 void
@@ -332,6 +336,12 @@ struct stat_table *
 proxy_stat_table(const struct proxy *p, uint32_t worker)
 {
     return p && worker < p->opts.workers ? p->workers[worker]->stats : NULL;
+}
+
+struct stat_table *
+proxy_stat_inherited(const struct proxy *p)
+{
+    return p ? p->inherited : NULL;
 }
 
 static uint64_t

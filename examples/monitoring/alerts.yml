@@ -29,13 +29,13 @@ groups:
 
       - alert: GossamerRequestsFailing
         expr: |
-          sum by (namespace, service) (rate(gossamer_requests_failed_total{direction="outbound"}[2m]))
-            / sum by (namespace, service) (rate(gossamer_requests_total{direction="outbound"}[2m])) > 0.05
-          and sum by (namespace, service) (increase(gossamer_requests_failed_total{direction="outbound"}[2m])) >= 3
+          sum by (namespace, service, subset, version) (rate(gossamer_requests_failed_total{direction="outbound"}[2m]))
+            / sum by (namespace, service, subset, version) (rate(gossamer_requests_total{direction="outbound"}[2m])) > 0.05
+          and sum by (namespace, service, subset, version) (increase(gossamer_requests_failed_total{direction="outbound"}[2m])) >= 3
         for: 3m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.service }} fail.'
+          summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.service }}{{ with or $labels.subset $labels.version }} ({{ . }}){{ end }} fail.'
           description: Run `gossamer why` on any node.
 
       - alert: GossamerNoUsableEndpoint

@@ -43,7 +43,7 @@
 #define CHUNK_SIZE_DIGITS_MAX 16
 #define HEAD_BLANK_LINES_MAX 1
 #define HEAD_WRITTEN_MAX (8 * HEAD_BYTES_MAX) /* after rules have added headers and variables */
-#define INTERIM_MAX 16                        /* 1xx responses before the final one */
+#define INTERIM_MAX 250                       /* 1xx responses before the final one */
 #define HOST_BYTES_MAX 255
 #define RESOLVED_MAX 32         /* addresses of a name that are used */
 #define RESOLVE_TTL_MIN_MS 1000 /* /etc/hosts has no TTL */
@@ -95,6 +95,8 @@
 #define EVIDENCE_REPORTS_MAX 16384 /* items of all other nodes */
 #define OBSERVATIONS_MAX 256       /* per worker that the control thread has not read yet */
 #define COOLING_MAX_MS 300000      /* whatever Retry-After asks for */
+#define MODEL_NAMES_MAX 64         /* that one target maps */
+#define MODEL_NAME_MAX 200         /* bytes; Bedrock's ARNs are the longest */
 #define COOLINGS_MAX 4096 /* endpoints and credentials; those that end first are replaced */
 
 /* ---- rate limits ---- */

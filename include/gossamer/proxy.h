@@ -9,6 +9,7 @@
 #include <gossamer/workload.h>
 
 struct proxy;
+struct corporate_proxies;
 struct trust;
 
 struct proxy_listener { /* each outbound address needs one for every worker, and may have more */
@@ -45,8 +46,9 @@ struct proxy_options {
     void (*on_handout)(void *arg, const struct gs_id *from, struct gs_slice handout);
     void *handout_arg;
     const char *node;
-    const char *access_file; /* of the access log; NULL: standard error */
-    struct gs_id id;         /* of this node, sent with each connection to another node */
+    const struct corporate_proxies *corporate; /* must outlive the proxy; NULL: none */
+    const char *access_file;                   /* of the access log; NULL: standard error */
+    struct gs_id id; /* of this node, sent with each connection to another node */
     uint64_t seed;
 };
 
@@ -77,6 +79,12 @@ void proxy_trim(struct proxy *p); /* the workers free the memory that they keep 
 void proxy_adopt(struct proxy *p, int fd, const char *tunnel);
 void proxy_free(struct proxy *p); /* after done; joins the threads */
 
+/* What the workers have learned from traffic, for the process that takes over. Control thread. */
+struct gs_buf;
+void proxy_export(struct proxy *p, struct gs_buf *out);
+/* Call before proxy_start(). Ignores what does not apply here. */
+void proxy_import(struct proxy *p, struct gs_slice bytes);
+
 /* The bound addresses (for port 0). */
 struct gs_addr proxy_outbound_addr(const struct proxy *p, uint32_t caller);
 struct gs_addr proxy_inbound_addr(const struct proxy *p);
@@ -100,6 +108,9 @@ void proxy_stat_callers(const struct proxy *p, uint32_t cell, stat_caller_cb eac
 /* The same for each caller, version and provider. */
 void proxy_stat_cells(const struct proxy *p, uint32_t cell, stat_caller_cb each, void *arg);
 struct stat_table *proxy_stat_table(const struct proxy *p, uint32_t worker); /* NULL: no more */
+/* For the counts of replaced processes. The control thread writes it. proxy_stat_callers() and
+ * proxy_stat_cells() include it. */
+struct stat_table *proxy_stat_inherited(const struct proxy *p);
 
 #define PROXY_EJECTION_CAUSES 3
 const char *proxy_ejection_cause_text(uint32_t cause);

@@ -134,7 +134,9 @@ struct origin {           /* a server outside the mesh, to which each node conne
     /* The rest is for targets of `external` in the configuration. */
     bool is_target;
     bool is_foreign; /* not the first target's origin: it must not get the caller's credentials */
-    struct gs_slice authority;          /* sent as Host; empty: that of the request */
+    struct gs_slice authority; /* sent as Host; empty: that of the request */
+    struct gs_slice base_path; /* goes before the path of each request; may be empty */
+    struct gs_slice models; /* pairs of the caller's name and the target's; each ends with a NUL */
     const struct tls_policy *tls;       /* NULL: none */
     const struct header_value *headers; /* set in each request; secret */
     uint32_t header_count;

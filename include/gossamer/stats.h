@@ -34,7 +34,16 @@ const char *retry_cause_text(enum retry_cause c);
 
 #define STAT_OTHER "other" /* callers and models beyond a limit */
 
-enum stat_tokens { TOKENS_INPUT, TOKENS_OUTPUT, TOKENS_CACHED /* a part of the input */, TOKENS };
+/* The history stores these numbers. */
+enum stat_tokens {
+    TOKENS_INPUT,
+    TOKENS_OUTPUT,
+    TOKENS_CACHED,  /* a part of the input */
+    TOKENS_RELAYED, /* input and output that a later hop has counted instead */
+    TOKENS_UNKNOWN, /* responses without a count */
+    TOKENS_PARTIAL, /* responses that ended before their final count */
+    TOKENS
+};
 enum stat_timing { TIME_FIRST_TOKEN, TIME_GAP, TIME_TOTAL, TIMINGS };
 
 enum stat_tcp { /* TCP connections. Those that have ended or failed also count as requests. */

@@ -118,12 +118,16 @@ write_durations(struct metrics_row *r, unsigned to_the_end)
                       to_the_end ? &r->key->sum.total : &r->key->sum.latency);
 }
 
-/* which: enum stat_timing, or TIMINGS for the tokens. */
+/* which: enum stat_timing, or TIMINGS plus the first enum stat_tokens of the family. */
 static void
 write_models(struct metrics_row *r, unsigned which)
 {
     static const struct metrics_buckets buckets = { many, GS_COUNT(many), 1e6 };
-    static const char *const types[TOKENS] = { "input", "output", "cached" };
+    static const char *const types[TOKENS] = { "input",   "output",  "cached",
+                                               "relayed", "unknown", "partial" };
+    static const unsigned families[TOKENS] = { [TOKENS_RELAYED] = TOKENS_RELAYED,
+                                               [TOKENS_UNKNOWN] = TOKENS_UNKNOWN,
+                                               [TOKENS_PARTIAL] = TOKENS_UNKNOWN };
     size_t common = r->labels.len;
 
     for (size_t i = 0; i < r->key->models.count; i++) {
@@ -133,7 +137,9 @@ write_models(struct metrics_row *r, unsigned which)
         metrics_label(&r->labels, ",model", gs_slice_str(m->name));
         if (which < TIMINGS && m->times[which].count > 0)
             metrics_histogram(r, &buckets, &m->times[which]);
-        for (unsigned k = 0; which == TIMINGS && k < TOKENS; k++) {
+        for (unsigned k = 0; k < TOKENS; k++) {
+            if (which != TIMINGS + families[k] || (k > TOKENS_CACHED && m->tokens[k] == 0))
+                continue;
             metrics_begin(r, "");
             gs_buf_printf(r->out, ",type=\"%s\"} %" PRIu64 "\n", types[k], m->tokens[k]);
         }
@@ -183,6 +189,12 @@ static const struct metrics_streamed families[] = {
     { "gossamer_llm_tokens_total", "counter",
       "Tokens that language models reported. Cached ones are a part of the input.", write_models,
       TIMINGS },
+    { "gossamer_llm_relayed_tokens_total", "counter",
+      "Tokens in responses that a service has passed on. They count at the hop to the model.",
+      write_models, TIMINGS + TOKENS_RELAYED },
+    { "gossamer_llm_uncounted_responses_total", "counter",
+      "Responses of language models whose token count is unknown or partial.", write_models,
+      TIMINGS + TOKENS_UNKNOWN },
     { "gossamer_llm_time_to_first_token_seconds", "histogram",
       "Time from the request to the first event with generated text.", write_models,
       TIME_FIRST_TOKEN },

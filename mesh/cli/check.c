@@ -238,13 +238,18 @@ static void
 put_dead(struct check *c, const struct tree *members)
 {
     struct check_names dead = { 0 };
+    size_t replaced = 0;
 
+    for (size_t i = 0; i < members->count; i++)
+        replaced += ask_is(members->items[i], "state", "dead") &&
+                    find_successor(members, members->items[i]);
     for (size_t i = 0; i < members->count; i++) {
         const struct tree *m = members->items[i], *next;
 
         if (!ask_is(m, "state", "dead"))
             continue;
-        next = find_successor(members, m);
+        next =
+            replaced == 1 ? find_successor(members, m) : NULL; /* a group reuses many addresses */
         if (next)
             check_put(
                 &c->lines, "mesh", "replaced", CHECK_WARNING,
@@ -255,9 +260,10 @@ put_dead(struct check *c, const struct tree *members)
             check_names_add(&dead, "%s", ask_text_or(m, "name", "?"));
     }
     if (dead.count > 0)
-        check_put(&c->lines, "mesh", "dead", CHECK_WARNING,
-                  "start gossamer there; if a machine is gone for good: gossamer forget NAME",
-                  "nodes are dead: %s", check_names_text(&dead));
+        check_put(
+            &c->lines, "mesh", "dead", CHECK_WARNING,
+            "start gossamer there; if a machine is gone for good: gossamer forget NAME, or --dead",
+            "nodes are dead: %s", check_names_text(&dead));
 }
 
 static gs_err

@@ -21,32 +21,71 @@ cmd_leave(int argc, char **argv)
     return ask_command_run(&command, argc, argv);
 }
 
+static int
+forget(struct ask *a, const char *node, const char *name)
+{
+    int code =
+        ask_node(a, "POST", ask_param(a, "/api/v1/forget", "node", node), GS_SLICE_NONE, ASK_MS);
+
+    if (code == CLI_GO_ON && !ask_print_json(a))
+        (void)printf("removed %s from the mesh\n", name);
+    return code;
+}
+
+static int
+forget_dead(struct ask *a)
+{
+    enum cli_format format = a->format;
+    const struct tree *members;
+    int code;
+
+    a->format = CLI_TABLE; /* so that the response is parsed */
+    code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
+    a->format = format;
+    members = ask_list(a->root, "members");
+    for (size_t i = 0; code == CLI_GO_ON && i < members->count; i++) {
+        const struct tree *m = members->items[i];
+
+        if (ask_is(m, "state", "dead"))
+            code = forget(a, ask_text_or(m, "id", ""), ask_text_or(m, "name", "?"));
+    }
+    return code;
+}
+
 int
 cmd_forget(int argc, char **argv)
 {
     struct ask a = { .format = CLI_TABLE };
-    const struct cli_option table[] = { ASK_OPTIONS(a) };
+    bool dead = false;
+    const struct cli_option table[] = {
+        { 0, "dead", CLI_SWITCH, &dead, NULL, "remove all dead nodes" }, ASK_OPTIONS(a)
+    };
     const struct cli_command cmd = {
         .name = "forget",
-        .operands = "NODE",
+        .operands = "[NODE...]",
         .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
                 "NODE is a name or an id. The node can join again if it still has the key.\n"
                 "It does not get the key of a later gossamer keys rotate.",
         .options = table,
         .option_count = GS_COUNT(table),
-        .operands_min = 1,
-        .operands_max = 1,
+        .operands_max = MEMBERS_MAX,
     };
     int operands;
     int code = cli_parse(&cmd, argc, argv, &operands);
 
     if (code != CLI_GO_ON)
         return code;
+    if (dead && operands > 0)
+        return cli_refuse_both("forget", "--dead", "NODE");
+    if (!dead && operands == 0) {
+        (void)fputs("error: forget needs a NODE or --dead\n", stderr);
+        return CLI_USAGE;
+    }
     ask_open(&a);
-    code = ask_node(&a, "POST", ask_param(&a, "/api/v1/forget", "node", argv[1]), GS_SLICE_NONE,
-                    ASK_MS);
-    if (code == CLI_GO_ON && !ask_print_json(&a))
-        (void)printf("removed %s from the mesh\n", argv[1]);
+    if (dead)
+        code = forget_dead(&a);
+    for (int i = 1; code == CLI_GO_ON && i <= operands; i++)
+        code = forget(&a, argv[i], argv[i]);
     return ask_close(&a, code);
 }
 

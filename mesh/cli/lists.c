@@ -404,6 +404,9 @@ static const struct list_column edge_columns[] = {
     { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, true },
     { "INPUT TOKENS", "input_tokens", LIST_TEXT, true },
     { "OUTPUT TOKENS", "output_tokens", LIST_TEXT, true },
+    { "UNKNOWN", "usage_unknown", LIST_TEXT, true },
+    { "PARTIAL", "usage_partial", LIST_TEXT, true },
+    { "RELAYED TOKENS", "relayed_tokens", LIST_TEXT, true },
     { "TOKENS", "tokens_by_model", LIST_ITEMS, true },
 };
 
@@ -415,7 +418,9 @@ cmd_edges(int argc, char **argv)
         "SERVICE",
         "Show who calls which service in the whole mesh. Counts are from the start of each\n"
         "process, and the rest covers the last minute. With --since or --until, all figures cover\n"
-        "that period. SECURED: no request crossed the network without TLS.",
+        "that period. SECURED: no request crossed the network without TLS.\n"
+        "UNKNOWN and PARTIAL: responses of models with no token count, or with an incomplete one.\n"
+        "RELAYED TOKENS: the service has passed them on; they count at its own call to the model.",
         edge_columns,
         GS_COUNT(edge_columns),
         "there were no requests yet",

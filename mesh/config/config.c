@@ -288,6 +288,7 @@ config_load(const struct config_opts *opts, struct config **out, struct gs_probl
     config_derive_defaults(c);
     derive_api(c, opts->env);
     config_tracing_derive(c, opts->env, problems);
+    config_corporate_derive(c, opts->env, problems);
     config_rules_check(c, problems);
     if (problems->errors > errors_before) {
         config_free(c);

@@ -7,6 +7,7 @@
 
 #include <stddef.h>
 
+#include <gossamer/corporate.h>
 #include <gossamer/base/addr.h>
 #include <gossamer/base/arena.h>
 #include <gossamer/base/log.h>
@@ -64,6 +65,8 @@ struct config_target {
     const char *host; /* a name or an address without brackets */
     uint16_t port;
     const char *headers_file;           /* NULL: none */
+    const char *path;                   /* without a slash at the end; NULL: none */
+    struct gs_slice models;             /* as in struct origin */
     const struct header_value *headers; /* its content; secret */
     uint32_t header_count;
 };
@@ -166,6 +169,7 @@ struct config {
         struct gs_addr advertise; /* family 0: determined at start */
         struct config_addrs join;
         const char *key_file; /* NULL: not given */
+        bool leave_on_stop;
     } gossip;
     struct {
         enum config_proxy mode;
@@ -221,6 +225,7 @@ struct config {
         bool network_policy;
     } kubernetes;
     enum config_egress egress;
+    struct corporate_proxies corporate; /* from the environment */
     struct config_services services;
     struct config_externals external;
     struct config *adopted; /* owns the values that the last reload adopted; NULL: none */

@@ -227,12 +227,45 @@ url_of(const struct config_apply *a, const struct place *at, struct tree *target
 
     if (target->kind != TREE_MAP)
         return target;
-    if (url && target->count == 1u + (tree_find(target, "headers_file") != NULL))
+    if (url && target->count == 1u + (tree_find(target, "headers_file") != NULL) +
+                                    (tree_find(target, "models") != NULL))
         return url;
     (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line,
                           target->column, at->field,
-                          "a target must have url, and may have headers_file");
+                          "a target must have url, and may have headers_file and models");
     return NULL;
+}
+
+/* Such a name needs no escapes in JSON. */
+static bool
+is_model_name(struct gs_slice name)
+{
+    return name.len > 0 && name.len <= MODEL_NAME_MAX && stat_is_label(name);
+}
+
+static struct gs_slice
+read_models(const struct config_apply *a, const char *field, const struct tree *t)
+{
+    bool valid = t->kind == TREE_MAP && t->count <= MODEL_NAMES_MAX;
+    char *all = gs_arena_bytes(a->arena, valid ? t->count * 2 * (MODEL_NAME_MAX + 1) + 1 : 1);
+    char *at = all;
+
+    for (size_t i = 0; valid && i < t->count; i++) {
+        const struct tree_pair *p = &t->pairs[i];
+
+        valid =
+            is_model_name(p->key) && p->value->kind == TREE_SCALAR && is_model_name(p->value->text);
+        if (valid)
+            at += snprintf(at, 2 * (MODEL_NAME_MAX + 1), "%.*s%c%.*s", GS_SLICE_FMT(p->key), '\0',
+                           GS_SLICE_FMT(p->value->text)) +
+                  1;
+    }
+    if (!valid)
+        (void)gs_problems_add(
+            a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, a->file, t->line, t->column, field,
+            "models must map at most %d names to names, such as { gpt-4o: llama-3 }",
+            MODEL_NAMES_MAX);
+    return gs_slice(all, (size_t)(at - all));
 }
 
 static void
@@ -252,7 +285,10 @@ apply_targets(const struct config_apply *a, const struct place *at, const struct
     apply_texts(a, at, row, &urls);
     for (size_t i = 0; i < out->count; i++) {
         const struct tree *path = tree_find(t->items[i], "headers_file");
+        const struct tree *models = tree_find(t->items[i], "models");
 
+        if (models)
+            out->items[i].models = read_models(a, at->field, models);
         if (path && value_parse(&path_type, path->text, a->arena, &out->items[i].headers_file,
                                 &error) == GS_E_OK)
             config_read_headers(a, at->field, path, &out->items[i]);

@@ -48,3 +48,7 @@ void config_walk(const struct config *c, config_walk_fn visit, void *arg);
 
 /* config_tracing.c: fills in what `tracing` leaves open from the OTEL_* variables. */
 void config_tracing_derive(struct config *c, char *const *env, struct gs_problems *problems);
+/* Percent-decoded, with a NUL. Empty if it has a control character. */
+struct gs_slice config_url_decode(struct gs_slice s, struct gs_arena *arena);
+/* config_corporate.c: reads https_proxy, http_proxy and no_proxy. */
+void config_corporate_derive(struct config *c, char *const *env, struct gs_problems *problems);

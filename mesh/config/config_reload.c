@@ -59,7 +59,7 @@ same_object(enum schema_object kind, const void *a, const void *b)
 static bool
 same_headers(const struct config_target *a, const struct config_target *b)
 {
-    bool same = a->header_count == b->header_count;
+    bool same = a->header_count == b->header_count && gs_slice_eq(a->models, b->models);
 
     for (uint32_t i = 0; same && i < a->header_count; i++)
         same = gs_slice_eq(a->headers[i].name, b->headers[i].name) &&

@@ -325,6 +325,8 @@ target_problem(const struct config *c, const struct config_external *e,
         return "tcp:// and tls:// need protocol: tcp";
     if (t->bytes && t->headers_file)
         return "a TCP connection has no headers: remove headers_file";
+    if (t->bytes && t->models.len > 0)
+        return "a TCP connection has no model names: remove models";
     (void)gs_addr_parse_ip(&addr, gs_slice_str(ip));
     addr.port = t->port;
     return is_forwarded(c, &addr) ? "this is proxy.forward of the node itself, not a server" : NULL;
@@ -516,6 +518,8 @@ config_api_server(const struct config *c, struct gs_arena *arena, struct config_
 
     if (value_parse_list(&(struct value_type){ VALUE_TARGETS, NULL, 1, 1 }, &url, 1, arena,
                          &targets, &error) != GS_E_OK)
+        return false;
+    if (targets.items[0].path)
         return false;
     *out = targets.items[0];
     return !out->bytes;

@@ -72,9 +72,8 @@ variable_of(char *const *env, const char *specific, const char *general)
     return config_env(env, specific) ? specific : general;
 }
 
-/* Percent-decoded. Empty if it has a control character. */
-static struct gs_slice
-decoded(struct gs_slice s, struct gs_arena *arena)
+struct gs_slice
+config_url_decode(struct gs_slice s, struct gs_arena *arena)
 {
     char *out = gs_arena_zalloc(arena, s.len + 1);
     size_t len = 0;
@@ -103,8 +102,9 @@ read_pairs(struct config *c, char *const *env, const char *variable, struct gs_p
         struct label l;
 
         (void)gs_slice_cut(&value, '=', &name);
-        l = (struct label){ decoded(gs_slice_trim(name), &c->arena),
-                            value.ptr ? decoded(gs_slice_trim(value), &c->arena) : GS_SLICE_NONE };
+        l = (struct label){ config_url_decode(gs_slice_trim(name), &c->arena),
+                            value.ptr ? config_url_decode(gs_slice_trim(value), &c->arena)
+                                      : GS_SLICE_NONE };
         valid = l.name.len > 0 && !strpbrk(l.name.ptr, " :") && l.value.len > 0 &&
                 out.count < PAIRS_MAX;
         if (valid)

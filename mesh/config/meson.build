@@ -10,6 +10,7 @@ config_sources = files(
     'config_services.c',
     'config_show.c',
     'config_tracing.c',
+    'config_corporate.c',
     'config_walk.c',
     'json.c',
     'schema.c',

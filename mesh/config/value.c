@@ -360,6 +360,16 @@ parse_range(const struct value_type *type, struct gs_slice text, struct gs_arena
     return GS_E_OK;
 }
 
+static bool
+is_base_path(const char *path)
+{
+    for (const char *at = path; *at; at++) {
+        if (*at <= ' ' || *at > '~' || strchr("?#\"\\", *at))
+            return false;
+    }
+    return strlen(path) <= 1024 && !strstr(path, "..");
+}
+
 static gs_err
 parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target *out,
              struct value_error *error)
@@ -380,23 +390,29 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     uint64_t port;
     struct gs_addr v6;
     char with_port[64];
-    ptrdiff_t colon;
+    ptrdiff_t colon, slash;
     bool bracketed;
 
     while (!gs_slice_starts(text, gs_slice_str(is->prefix))) {
         if (++is == schemes + GS_COUNT(schemes))
-            return fail(error, CODE_CONFIG_VALUE,
-                        "\"%.*s\" is not a target, expected http[s]://HOST[:PORT], tcp://HOST:PORT "
-                        "or tls://HOST:PORT",
-                        GS_SLICE_FMT(text));
+            return fail(
+                error, CODE_CONFIG_VALUE,
+                "\"%.*s\" is not a target, expected http[s]://HOST[:PORT][/PATH], tcp://HOST:PORT "
+                "or tls://HOST:PORT",
+                GS_SLICE_FMT(text));
     }
     t = (struct config_target){ .tls = is->tls, .bytes = is->port == 0 };
     port = is->port;
     host = gs_slice_from(text, strlen(is->prefix));
     host.len -= gs_slice_ends(host, GS_SLICE("/"));
-    if (gs_slice_find(host, '/') >= 0)
-        return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has a path, which a target cannot have",
-                    GS_SLICE_FMT(text));
+    if ((slash = gs_slice_find(host, '/')) >= 0) {
+        t.path = gs_arena_strdup(arena, gs_slice_from(host, (size_t)slash));
+        host.len = (size_t)slash;
+    }
+    if (t.path && (t.bytes || !is_base_path(t.path)))
+        return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has %s", GS_SLICE_FMT(text),
+                    t.bytes ? "a path, which a TCP target cannot have"
+                            : "no valid path: a query, spaces and \"..\" are not allowed");
     bracketed = gs_slice_starts(host, GS_SLICE("["));
     colon = gs_slice_rfind(host, ':');
     if (colon >= 0 && !gs_slice_ends(host, GS_SLICE("]"))) {

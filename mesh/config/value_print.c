@@ -85,6 +85,17 @@ print_addresses(const struct config_addrs *list, struct gs_buf *out)
 }
 
 static void
+print_models(struct gs_slice rest, struct gs_buf *out)
+{
+    const char *before = ", \"models\": {";
+    struct gs_slice from, to;
+
+    for (; gs_slice_cut(&rest, '\0', &from) && gs_slice_cut(&rest, '\0', &to); before = ", ")
+        (void)gs_buf_printf(out, "%s\"%s\": \"%s\"", before, from.ptr, to.ptr);
+    (void)gs_buf_put_str(out, "}");
+}
+
+static void
 print_targets(const struct config_targets *list, struct gs_buf *out)
 {
     (void)gs_buf_put_str(out, "[");
@@ -92,15 +103,18 @@ print_targets(const struct config_targets *list, struct gs_buf *out)
         const struct config_target *t = &list->items[i];
         const char *scheme = t->bytes ? (t->tls ? "tls" : "tcp") : (t->tls ? "https" : "http");
         bool v6 = strchr(t->host, ':') != NULL;
+        bool is_map = t->headers_file || t->models.len > 0;
 
-        (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u\"", i ? ", " : "",
-                            t->headers_file ? "{\"url\": " : "", scheme, v6 ? "[" : "", t->host,
-                            v6 ? "]" : "", t->port);
+        (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u%s\"", i ? ", " : "",
+                            is_map ? "{\"url\": " : "", scheme, v6 ? "[" : "", t->host,
+                            v6 ? "]" : "", t->port, t->path ? t->path : "");
         if (t->headers_file) {
             (void)gs_buf_put_str(out, ", \"headers_file\": ");
             print_quoted(t->headers_file, out);
-            (void)gs_buf_put_str(out, "}");
         }
+        if (t->models.len > 0)
+            print_models(t->models, out);
+        (void)gs_buf_put_str(out, is_map ? "}" : "");
     }
     (void)gs_buf_put_str(out, "]");
 }

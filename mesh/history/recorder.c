@@ -21,6 +21,7 @@
 #define LOG_SLACK_BYTES (4u << 20) /* the log is rewritten when it has twice its size, plus this */
 #define RETRY_MS 300000 /* a rewrite must not keep taking the space that mesh.state needs */
 #define LATE_PREFIX "late."
+#define UNSEEN_PREFIX LATE_PREFIX "unseen." /* /metrics of that process never had its counts */
 
 struct job {
     struct gs_work work;
@@ -29,8 +30,9 @@ struct job {
     enum { JOB_APPEND, JOB_REWRITE, JOB_LATE } kind;
     struct gs_buf out;
     uint64_t id;      /* JOB_LATE: of its file */
+    bool is_unseen;   /* JOB_LATE: it is not the first one */
     bool takes_late;  /* it also moves the content of late files into `in` */
-    struct gs_buf in; /* each file after its length */
+    struct gs_buf in; /* each file: whether it is unseen, its length, its bytes */
     struct gs_why error;
 };
 
@@ -50,6 +52,8 @@ struct recorder {
     bool must_rewrite; /* the log is missing, or may end with half a frame */
     uint64_t retry_ms; /* monotonic: after a failure, the log is not written before that */
     bool is_loading;
+    bool is_inheriting, has_written_late;
+    struct inheritance inheritance;
     struct job *job;
     struct gs_why error;
     enum { RECORDING, CLOSING, LAST_JOB, CLOSED } phase;
@@ -67,6 +71,8 @@ add_entry(void *arg, uint64_t time_s, const struct history_key *key, const struc
     history_add(r->history, time_s, key, t);
     if (!r->is_loading)
         history_add(r->unsaved, time_s, key, t);
+    if (r->is_inheriting)
+        sampler_inherit(&r->o.from, &r->inheritance, key, t);
 }
 
 static void
@@ -160,8 +166,10 @@ take_late_file(void *arg, const char *name)
         return;
     gs_buf_init(&bytes, FILE_BYTES_MAX);
     if (gs_file_read(path_of(job->dir, name, path), GS_FILE_REGULAR, &bytes, &why) == GS_E_OK &&
-        gs_file_delete(path, &why) == GS_E_OK)
+        gs_file_delete(path, &why) == GS_E_OK) {
+        tally_put_number(&job->in, gs_slice_starts(gs_slice_str(name), GS_SLICE(UNSEEN_PREFIX)));
         tally_put_bytes(&job->in, gs_buf_slice(&bytes));
+    }
     gs_buf_fini(&bytes);
 }
 
@@ -171,7 +179,8 @@ write_file(struct job *job)
     char name[32] = "log", path[PATH_BYTES_MAX];
 
     if (job->kind == JOB_LATE)
-        (void)snprintf(name, sizeof(name), LATE_PREFIX "%016" PRIx64, job->id);
+        (void)snprintf(name, sizeof(name), "%s%016" PRIx64,
+                       job->is_unseen ? UNSEEN_PREFIX : LATE_PREFIX, job->id);
     (void)path_of(job->dir, name, path);
     if (job->kind == JOB_APPEND) {
         if (!gs_file_exists(path) || gs_file_append(path, gs_buf_slice(&job->out)) != GS_E_OK)
@@ -203,6 +212,7 @@ on_job_done(struct gs_work *w)
     struct job *job = GS_CONTAINER(w, struct job, work);
     struct recorder *r = job->recorder;
     struct gs_slice late = gs_buf_slice(&job->in), file;
+    uint64_t is_unseen;
 
     if (job->error.text[0] && !r->error.text[0])
         LOG_WARN("history.not_saved", "why=\"%s\"", job->error.text);
@@ -212,8 +222,11 @@ on_job_done(struct gs_work *w)
         r->must_rewrite = true;
         r->retry_ms = r->o.loop->now_ms + RETRY_MS;
     }
-    while (tally_take_bytes(&late, &file))
+    while (tally_take_number(&late, &is_unseen) && tally_take_bytes(&late, &file)) {
+        r->is_inheriting = is_unseen;
         (void)read_frames(r, file);
+    }
+    r->is_inheriting = false;
     gs_buf_fini(&job->in);
     gs_buf_fini(&job->out);
     gs_free(job);
@@ -260,6 +273,8 @@ start_job(struct recorder *r, bool writes)
     gs_buf_init(&job->in, FILE_BYTES_MAX);
     if (role == RECORDER_RETIRED) {
         job->kind = JOB_LATE;
+        job->is_unseen = r->has_written_late;
+        r->has_written_late = true;
         job->id = gs_rng_next(&r->o.loop->rng);
     } else if (r->must_rewrite || r->log_bytes > 2 * r->rewritten_bytes + LOG_SLACK_BYTES) {
         job->kind = JOB_REWRITE;
@@ -397,6 +412,7 @@ recorder_free(struct recorder *r)
     history_free(r->history);
     history_free(r->unsaved);
     examples_free(r->examples);
+    sampler_inheritance_fini(&r->inheritance);
     gs_free(r->dir);
     gs_free(r);
 }

@@ -1,6 +1,8 @@
 /* sampler.c - see sampler.h. Each cell and model keeps the encoded tally of its last sample. */
 #include "mesh/history/sampler.h"
 
+#include <stdio.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/proxy.h>
 
@@ -134,6 +136,67 @@ sampler_changes(const struct sampler_source *from, uint64_t now_ms, sample_cb ea
     read_all(&(struct reading){ from, now_ms, true, each, arg });
 }
 
+/* ---- counts of replaced processes ---- */
+
+/* NULL: there are too many. */
+static const char *
+caller_of(struct inheritance *names, struct gs_slice name, struct gs_slice version)
+{
+    char *both;
+
+    for (size_t i = 0; i < names->callers.count; i++) {
+        both = names->callers.items[i];
+        if (gs_slice_eq(gs_slice_str(both), name) &&
+            gs_slice_eq(gs_slice_str(both + name.len + 1), version))
+            return both;
+    }
+    if (names->callers.count == STAT_LABELS_MAX)
+        return NULL;
+    *GS_VEC_PUSH(&names->callers) = both = gs_alloc(name.len + version.len + 2);
+    (void)snprintf(both, name.len + version.len + 2, "%.*s%c%.*s", GS_SLICE_FMT(name), '\0',
+                   GS_SLICE_FMT(version));
+    return both;
+}
+
+void
+sampler_inherit(const struct sampler_source *from, struct inheritance *names,
+                const struct history_key *key, const struct tally *t)
+{
+    const struct gs_slice *texts = key->texts;
+    const struct stat_label label = { texts[HISTORY_NAMESPACE], texts[HISTORY_SERVICE],
+                                      texts[HISTORY_SUBSET], key->port, key->direction };
+    const char *caller = caller_of(names, texts[HISTORY_CALLER], texts[HISTORY_CALLER_VERSION]);
+    struct stat_table *table = proxy_stat_inherited(from->proxy);
+    char model[STAT_MODEL_BYTES];
+    struct stat_cell *c;
+    struct gs_arena a;
+
+    if (!table || !caller)
+        return;
+    gs_arena_init(&a, NULL, 0, 512);
+    c = stat_table_get(
+        table, stat_names_get(from->names, &label),
+        &(struct stat_key){
+            caller, caller + strlen(caller) + 1,
+            stat_callee_new(&a, texts[HISTORY_VERSION], texts[HISTORY_PROVIDER], GS_SLICE("")) });
+    gs_arena_fini(&a);
+    (void)snprintf(model, sizeof(model), "%.*s", GS_SLICE_FMT(texts[HISTORY_MODEL]));
+    if (c)
+        tally_write_cell(t, c);
+    for (unsigned i = 0; c && i < TOKENS; i++) {
+        if (tally_get(t, TALLY_TOKENS + i) > 0)
+            stat_add(&stat_table_model(table, c, model)->tokens[i], tally_get(t, TALLY_TOKENS + i));
+    }
+}
+
+void
+sampler_inheritance_fini(struct inheritance *names)
+{
+    for (size_t i = 0; i < names->callers.count; i++)
+        gs_free(names->callers.items[i]);
+    gs_free(names->callers.items);
+}
+
 /* ---- freeing ---- */
 
 static bool
@@ -147,6 +210,8 @@ on_gone(void *proxy, uint32_t id)
     }
     for (uint32_t i = 0; (t = proxy_stat_table(proxy, i)); i++)
         stat_table_clear(t, id);
+    if (proxy)
+        stat_table_clear(proxy_stat_inherited(proxy), id);
     return true;
 }
 

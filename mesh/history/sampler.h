@@ -24,3 +24,11 @@ void sampler_changes(const struct sampler_source *from, uint64_t now_ms, sample_
 /* Frees the counters of removed services, and those of idle versions if they are in the way. Call
  * it after sampler_changes(). */
 void sampler_sweep(const struct sampler_source *from, uint64_t now_ms);
+
+struct inheritance {        /* the names of callers in proxy_stat_inherited(); initially all zero */
+    GS_VEC(char *) callers; /* each is followed by its version */
+};
+/* Adds what a replaced process has counted to the counters of /metrics, without its histograms. */
+void sampler_inherit(const struct sampler_source *from, struct inheritance *names,
+                     const struct history_key *key, const struct tally *t);
+void sampler_inheritance_fini(struct inheritance *names);

@@ -144,6 +144,29 @@ tally_read_cell(struct tally *t, const struct stat_cell *c)
 }
 
 void
+tally_write_cell(const struct tally *t, struct stat_cell *c)
+{
+    stat_add(&c->requests, tally_get(t, TALLY_REQUESTS));
+    stat_add(&c->failed, tally_get(t, TALLY_FAILED));
+    stat_add(&c->client_errors, tally_get(t, TALLY_CLIENT_ERRORS));
+    stat_add(&c->cancelled, tally_get(t, TALLY_CANCELLED));
+    for (unsigned i = 0; i < RETRY_CAUSES; i++)
+        stat_add(&c->retries[i], tally_get(t, TALLY_RETRIES + i));
+    for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++)
+        stat_add(&c->reasons[r], tally_get(t, tally_id_of(r)));
+    for (size_t i = 0; i < t->count; i++) {
+        uint32_t status = (uint32_t)t->items[i].id - TALLY_CODES, at = 0;
+
+        while (at < STAT_CODES && c->codes[at].status != 0 && c->codes[at].status != status)
+            at++;
+        if (status >= 1000 || at == STAT_CODES)
+            continue;
+        c->codes[at].status = status;
+        stat_add(&c->codes[at].count, t->items[i].count);
+    }
+}
+
+void
 tally_read_model(struct tally *t, const struct stat_model *m)
 {
     struct gs_hist_sum ended = { .count = 0 };

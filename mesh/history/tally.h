@@ -52,6 +52,8 @@ unsigned tally_id_of(enum reason r);
 /* Replace t with all that a worker has counted there. */
 void tally_read_cell(struct tally *t, const struct stat_cell *c);
 void tally_read_model(struct tally *t, const struct stat_model *m);
+/* Adds the requests with their results, statuses, reasons and retries to the cell. */
+void tally_write_cell(const struct tally *t, struct stat_cell *c);
 
 /* ---- as bytes: pairs of LEB128 numbers, the distance to the previous id and the count ---- */
 

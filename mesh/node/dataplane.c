@@ -85,6 +85,9 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .on_handout = doors_on_handout,
                                .handout_arg = n->identity->doors,
                                .node = c->node,
+                               .corporate = c->corporate.http.host || c->corporate.https.host
+                                                ? &c->corporate
+                                                : NULL,
                                .access_file = c->access_log.file,
                                .id = n->id,
                                .seed = gs_rng_seed_from_system() };
@@ -97,6 +100,7 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
     n->proxy = proxy_new(&o);
     gs_free(listeners);
     gs_free(forwards);
+    proxy_import(n->proxy, options->learned);
     proxy_start(n->proxy);
     n->traces = traces_new(n->loop, c, n->proxy);
 }
@@ -196,6 +200,13 @@ node_proxy_trim(struct node *n)
 {
     if (n->proxy)
         proxy_trim(n->proxy);
+}
+
+void
+node_proxy_export(struct node *n, struct gs_buf *out)
+{
+    if (n->proxy)
+        proxy_export(n->proxy, out);
 }
 
 uint64_t

@@ -19,7 +19,8 @@ struct node_proxy_options {
     struct gs_wake *ejections;     /* sent when an endpoint was ejected or re-admitted */
     struct gs_wake *suspect_hints; /* sent when there are suspect hints */
     uint32_t workers;
-    bool one_thread; /* run on the node's loop */
+    struct gs_slice learned; /* by the process before this one; may be empty */
+    bool one_thread;         /* run on the node's loop */
 };
 
 /* *out is set even if this fails. */
@@ -34,6 +35,7 @@ void node_proxy_adopt(struct node *n, int fd, const char *tunnel);
 void node_proxy_drain(struct node *n, enum proxy_end how, const struct proxy_drain_events *events);
 uint64_t node_proxy_in_flight(const struct node *n); /* requests and TCP connections */
 void node_proxy_trim(struct node *n);
+void node_proxy_export(struct node *n, struct gs_buf *out);
 void node_proxy_escalate(struct node *n, enum proxy_end how);
 
 /* Number of streams of other nodes that got the response 503 not-processed. NULL: 0. */

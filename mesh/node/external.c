@@ -32,11 +32,15 @@ origin_of(const struct config_external *e, const struct config_target *t, struct
         .host = gs_slice_str(t->host),
         .authority = e->preserve_host ? GS_SLICE_NONE : authority_of(t, a),
         .tls = tls,
+        .base_path = gs_slice_str(t->path),
+        .models = t->models,
         .headers = t->headers,
         .header_count = t->header_count,
         .is_target = true,
         .is_foreign =
-            t->tls != first->tls || t->port != first->port || strcmp(t->host, first->host) != 0,
+            t->tls != first->tls || t->port != first->port || strcmp(t->host, first->host) != 0 ||
+            !gs_slice_eq(gs_slice_str(t->path),
+                         gs_slice_str(first->path)), /* a gateway has a path for each provider */
     };
 }
 

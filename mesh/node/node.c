@@ -254,13 +254,14 @@ on_sample(struct gs_timer *t)
 /* ---- start ---- */
 
 static gs_err
-start_proxy(struct running *r, struct gs_why *why)
+start_proxy(struct running *r, const struct handed_state *handed, struct gs_why *why)
 {
     struct node_proxy_options o = { .node = &r->node,
                                     .serve_peers = admin_serve_peers,
                                     .admin = r->admin,
                                     .listeners = &r->listeners,
                                     .workers = r->options->workers,
+                                    .learned = handed ? handed->learned : GS_SLICE_NONE,
                                     .one_thread = r->options->one_thread };
 
     r->ejections = ejections_new(
@@ -693,7 +694,7 @@ running_go(struct running *r, const struct handed_state *handed, struct gs_why *
         return e;
     start_admin(r);
     admin_pause(r->admin, NULL, NULL);
-    if (serves && (e = start_proxy(r, why)) != GS_E_OK)
+    if (serves && (e = start_proxy(r, handed, why)) != GS_E_OK)
         return e;
     if (o->faults)
         allow_faults(r);

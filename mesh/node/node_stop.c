@@ -131,7 +131,8 @@ on_notice(struct gossip_call *c)
     if (!s->notice_received) {
         gs_loop_arm(r->node.loop, &s->notice_timer, NOTICE_POLL_MS);
     } else if (s->leaving) {
-        s->on_left(s->on_left_arg);
+        if (s->on_left)
+            s->on_left(s->on_left_arg);
         save(r);
     } else {
         end(r);
@@ -295,6 +296,8 @@ begin(struct running *r)
     struct node *n = &r->node;
 
     takeover_stop(r->takeover);
+    r->stop.leaving = r->stop.leaving ||
+                      (n->config->gossip.leave_on_stop && !r->stop.again && !n->collisions.id_lost);
     gs_fsm_move(&n->phase, NODE_DRAINING); /* /ready reports this */
     gs_fsm_move(&r->stop.fsm, STOP_ANNOUNCING);
     if (!r->stop.again)

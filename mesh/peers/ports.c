@@ -198,6 +198,7 @@ add_target(struct ports *p, const struct gossip *g, const struct gs_addr *addres
         struct gs_slice name = roster_name(member, id);
 
         n.id = member->id;
+        n.is_dead = member->state == GOSSIP_DEAD;
         (void)snprintf(n.name, sizeof(n.name), "%.*s", GS_SLICE_FMT(name));
     }
     if (p->targets.count < SURVEY_NODES_MAX && address->family != 0)

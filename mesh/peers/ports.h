@@ -23,6 +23,7 @@ struct ports_node {
     struct gs_addr addresses[PORT_KINDS]; /* family 0: unknown */
     enum port_result results[PORT_KINDS];
     enum port_result full_size; /* of packets to PORT_GOSSIP_TCP: open, silent or untested */
+    bool is_dead;
 };
 
 struct ports_options {

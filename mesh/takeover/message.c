@@ -196,6 +196,10 @@ code_state(struct coder *c, struct handed_state *s)
         code_addr(c, &s->owners.items[i].instance);
         CODE_NUMBER(c, s->owners.items[i].uid, UINT32_MAX);
     }
+    if (c->in.failed)
+        return;
+    code_slice(c, &s->learned, SIZE_MAX);
+    c->in.failed = false; /* version 0.2.0 ends before it */
 }
 
 /* ---- messages ---- */

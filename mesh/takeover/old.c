@@ -10,6 +10,7 @@
 
 #include "mesh/history/recorder.h"
 #include "mesh/api/server.h"
+#include "mesh/node/dataplane.h"
 #include "mesh/node/node_run.h"
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
@@ -185,6 +186,7 @@ on_saved(void *arg)
     struct message m = { MESSAGE_GO, .go = t->state };
     const char *error = persist_error(t->node->persist);
     struct gs_arena arena;
+    struct gs_buf learned;
     struct gs_why why;
 
     if (!error && t->node->identity->save_error.text[0])
@@ -199,7 +201,11 @@ on_saved(void *arg)
     m.go.identity.sending = t->node->identity->keychain.sending;
     m.go.identity.level = t->node->identity->level;
     m.go.owners = t->node->workloads->owners;
+    gs_buf_init(&learned, CHANNEL_BYTES_MAX / 2);
+    node_proxy_export(t->node, &learned);
+    m.go.learned = gs_buf_slice(&learned);
     link_send(t->other, &m, -1);
+    gs_buf_fini(&learned);
     takeover_enter(t, TAKEOVER_WAITING, ready_limit_ms(t->node, &arena));
     gs_arena_fini(&arena);
 }

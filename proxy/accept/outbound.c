@@ -103,6 +103,31 @@ replace_host(const struct route_query *q, struct head *h, struct route_decision 
     }
 }
 
+static const struct route_backend *
+pick_backend(struct worker *w, const struct route_query *q, const struct route_decision *d,
+             struct side *client)
+{
+    const struct route_backend *b =
+        d->rule->backend_count > 1 ? affinity_backend_by_key(w, q, d->rule, client) : NULL;
+
+    return b ? b : route_pick_backend(w, d->to.vhost, d->to.routes, (uint32_t)d->rule_index);
+}
+
+/* A client that calls http://web:4140/ has the node's port in its Host header. */
+static void
+prepare_redirect(const struct route_query *q, const struct route_decision *d,
+                 struct exchange_route *route)
+{
+    char host[HOST_BYTES_MAX + 1];
+    uint16_t port;
+    size_t len;
+
+    route->service_port = d->to.vhost->port;
+    if (head_split_authority(q->head->authority, host, &len, &port) && port == q->listener_port &&
+        port != route->service_port)
+        route->called = q->head->authority;
+}
+
 struct side *
 outbound_route(struct outbound_port *port, struct side *downstream, struct head *h,
                const struct route_query *q, struct exchange_route *route)
@@ -113,7 +138,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
 
     route_decide(q, &d);
     if (d.action == ROUTE_SPLIT)
-        route_follow(q, route_pick_backend(w, d.to.vhost, d.to.routes, (uint32_t)d.rule_index), &d);
+        route_follow(q, pick_backend(w, q, &d, downstream), &d);
     if (port->captures && !(port->pod && h->is_connect) && !may_keep_host(q, &d))
         replace_host(q, h, &d, authority);
     if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))
@@ -132,8 +157,10 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
         return exchange_begin(w, downstream, h, route);
     route->stat = cell_of(&d.to);
-    if (d.action == ROUTE_RESPOND)
+    if (d.action == ROUTE_RESPOND) {
+        prepare_redirect(q, &d, route);
         return exchange_respond(w, downstream, h, route);
+    }
     if (d.action == ROUTE_ACCEPT_CONNECT)
         return exchange_connect(w, downstream, h, route);
     return exchange_refuse(w, downstream, h, route, d.refused, d.details);
@@ -142,9 +169,9 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
 /* sni: NULL unless h stands for a connection that is known to carry bytes. */
 static struct side *
 begin(struct outbound_port *port, struct side *downstream, struct head *h,
-      const struct gs_slice *sni)
+      const struct gs_slice *sni, struct gs_slice called)
 {
-    struct exchange_route route = { .stat = NO_ID };
+    struct exchange_route route = { .stat = NO_ID, .called = called };
     struct route_query q = query_of(port, side_conn(downstream), h, &route);
 
     if (sni) {
@@ -160,12 +187,14 @@ struct side *
 outbound_begin(struct http_handler *handler, struct side *downstream, struct head *h)
 {
     struct outbound_port *port = GS_CONTAINER(handler, struct outbound_port, handler);
+    struct gs_slice called = GS_SLICE_NONE;
 
     if (port->forward) {
+        called = h->authority;
         h->authority = gs_slice_str(port->forward);
         h->authority.len -= gs_slice_ends(h->authority, GS_SLICE(":80")) ? 3 : 0;
     }
-    return begin(port, downstream, h, NULL);
+    return begin(port, downstream, h, NULL, called);
 }
 
 /* ---- connections that may not be HTTP ---- */
@@ -174,7 +203,8 @@ static struct side *
 begin_tcp(struct http_handler *handler, struct side *downstream, struct head *h,
           struct gs_slice server_name)
 {
-    return begin(GS_CONTAINER(handler, struct outbound_port, handler), downstream, h, &server_name);
+    return begin(GS_CONTAINER(handler, struct outbound_port, handler), downstream, h, &server_name,
+                 GS_SLICE_NONE);
 }
 
 /* NULL: only HTTP may follow. */

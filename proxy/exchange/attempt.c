@@ -22,6 +22,7 @@
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pod_path.h"
+#include "proxy/exchange/rename.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"
@@ -107,6 +108,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     struct attempt *a = &x->attempt;
     char identity[ENFORCE_IDENTITY_MAX];
     struct upstream_request request;
+    struct rename *rename = NULL;
 
     GS_ASSERT(x->body_state == BODY_KEPT);
     if (a->endpoint->origin && !admit_origin(x, conn))
@@ -121,7 +123,11 @@ attempt_send(struct exchange *x, struct upstream *conn)
         call_update_timeout(x);
     request.head = a->endpoint->origin ? origin_head(x) : &x->head;
     request.identity = enforce_identity(x, identity);
+    if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
+        rename = rename_new(a->endpoint->origin->models, &request.head, &x->arena);
     a->upstream = upstream_open(conn, &request, &x->response);
+    if (rename)
+        a->upstream = rename_wrap(rename, a->upstream);
     if (x->head.is_connect) {
         tunnel_open(x, conn);
         return;
@@ -343,7 +349,8 @@ progress_of(const struct exchange *x, enum reason r)
         return REQUEST_PROCESSED;
     if (x->attempt.got_interim)
         return REQUEST_SENT;
-    return r == REASON_UPSTREAM_BROKE || x->attempt.protocol->has_responded(x->attempt.upstream)
+    return r == REASON_UPSTREAM_BROKE ||
+                   x->attempt.protocol->has_responded(rename_unwrap(x->attempt.upstream))
                ? REQUEST_PROCESSED
                : REQUEST_SENT;
 }
@@ -633,6 +640,22 @@ trial_limit_ms(const struct exchange *x)
     return half_ms < OUTLIER_TRIAL_MS ? half_ms : OUTLIER_TRIAL_MS;
 }
 
+/* RFC 9110 7.8. Versions are not compared, and a response may leave the name out. */
+static bool
+was_offered(struct gs_slice offers, struct gs_slice chosen)
+{
+    struct gs_slice first = chosen, name = chosen, offer;
+
+    if (gs_slice_cut(&chosen, ',', &first))
+        (void)gs_slice_cut(&first, '/', &name);
+    while (gs_slice_cut(&offers, ',', &offer)) {
+        if (gs_slice_cut(&offer, '/', &first) &&
+            gs_slice_eq_nocase(gs_slice_trim(first), gs_slice_trim(name)))
+            return true;
+    }
+    return name.len == 0;
+}
+
 bool
 attempt_response(struct exchange *x, const struct head *h)
 {
@@ -641,6 +664,11 @@ attempt_response(struct exchange *x, const struct head *h)
     GS_ASSERT(gs_fsm_is(&x->fsm, X_SENT));
     if (head_is_interim(h))
         return false;
+    if (h->status == 101 && !was_offered(x->head.upgrade, h->upgrade)) {
+        x->worker->failure = "status 101 with a protocol that the request has not offered";
+        attempt_failed(x, REASON_UPSTREAM_UPGRADE);
+        return true;
+    }
     outcome = outcome_of(x, h);
     if (outcome == OUTCOME_NONE ? instance_responded(x, h) : node_responded(x, h, outcome))
         return true;

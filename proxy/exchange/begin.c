@@ -129,7 +129,9 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     }
     if (exchange_is_balanced(x))
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
-    if ((h->has_mcp_session || route->subset->balance) && exchange_is_balanced(x))
+    if (route->called.len > 0)
+        x->route.called = gs_arena_copy(&x->arena, route->called);
+    if ((affinity_may_have_session(h) || route->subset->balance) && exchange_is_balanced(x))
         affinity_on_request(x);
     if (route->rule && (route->rule->actions || route->service->kind == SERVICE_TARGETS))
         x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), &x->head, sizeof(*h));
@@ -191,9 +193,13 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     x->route.inbound = route->inbound;
     x->route.is_only_proxy = route->is_only_proxy;
     x->route.retry_after_s = route->retry_after_s;
+    x->route.rule = route->rule;
+    x->route.backend = route->backend;
     (void)count_request(x, route, route->stat);
     sample(x);
     exchange_fail(x, r, details);
+    x->route.rule = NULL; /* the snapshot is not pinned */
+    x->route.backend = NULL;
     return &x->request;
 }
 

@@ -29,8 +29,12 @@ struct exchange_route { /* destination of a request */
     /* The address that a client has connected to in a pod, if the request must go there instead of
      * to the endpoint's; else family 0. */
     struct gs_addr original;
-    bool egress;  /* to a host that the mesh does not have: egress.h */
-    bool foreign; /* the caller's credentials are meant for another service: secrets.h */
+    /* The Host header of a client that has connected to a port of this node, if the request now has
+     * another one, or if it is not that of the service; else empty. For redirects. */
+    struct gs_slice called;
+    uint16_t service_port; /* only with `called`, for exchange_respond() */
+    bool egress;           /* to a host that the mesh does not have: egress.h */
+    bool foreign;          /* the caller's credentials are meant for another service: secrets.h */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,
                             const struct exchange_route *route);

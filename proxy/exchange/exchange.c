@@ -19,6 +19,7 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/mirror.h"
+#include "proxy/exchange/origin.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/http/grpc.h"
 #include "proxy/route/rule.h"
@@ -241,6 +242,16 @@ exchange_end_response(struct exchange *x)
     check_done(x);
 }
 
+/* A browser hides a response without the route's CORS headers from the page. */
+static void
+edit_own_response(void *exchange, struct head *h)
+{
+    struct exchange *x = exchange;
+
+    if (x->route.rule)
+        rule_edit_response(&x->route, &x->head, h, &x->arena);
+}
+
 void
 exchange_fail(struct exchange *x, enum reason r, const char *details)
 {
@@ -265,7 +276,9 @@ exchange_fail(struct exchange *x, enum reason r, const char *details)
                                                            .grpc = grpc,
                                                            .retry_after_s = x->route.retry_after_s,
                                                            .retries_used = x->retries_used,
-                                                           .to_head = x->head.is_head });
+                                                           .to_head = x->head.is_head,
+                                                           .edit = edit_own_response,
+                                                           .arg = x });
     exchange_end_response(x);
 }
 
@@ -448,11 +461,14 @@ response_head(struct side *to, struct head *h)
     x->status = h->status;
     x->responded_ns = w->loop->now_ns;
     body_drop(x, BODY_GONE);
-    if ((h->has_mcp_session || x->affinity.cookie) && exchange_is_balanced(x))
+    if ((h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
+        exchange_is_balanced(x))
         affinity_on_response(x, h);
+    if (h->status / 100 == 3)
+        origin_fix_location(x, h);
     if (x->head.is_grpc)
         call_on_head(x, h);
-    else if (x->llm || h->framing >= FRAMING_CHUNKED)
+    else if (!x->head.idempotent || h->framing >= FRAMING_CHUNKED)
         llm_on_response(x, h);
     if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
         h->tunnel == TUNNEL_NONE && !x->route.inbound)
@@ -477,6 +493,8 @@ response_data(struct side *to, struct gs_slice bytes)
         tunnel_sent(x->tunnel, bytes);
     if (x->llm)
         llm_on_data(x, bytes);
+    if (x->affinity.announcement)
+        bytes = affinity_on_data(x, bytes);
     side_data(x->downstream, bytes);
 }
 
@@ -487,7 +505,7 @@ response_trailers(struct side *to, struct head *t)
 
     if (x->head.is_grpc && !call_on_trailers(x, t))
         exchange_cut(x, REASON_UPSTREAM_CUT, NULL);
-    else
+    else if (!x->llm || llm_on_trailers(x, t))
         side_trailers(x->downstream, t);
 }
 
@@ -498,6 +516,8 @@ response_end(struct side *to)
 
     if (x->head.is_grpc)
         call_on_end(x);
+    else if (x->llm)
+        llm_before_end(x);
     x->response_ended = true;
     gs_loop_disarm(x->worker->loop, &x->timer);
     if (x->request_ended)

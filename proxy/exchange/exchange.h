@@ -30,10 +30,11 @@ struct attempt {
     struct stat_cell *cell;
     /* The response has begun well, and its end decides about this endpoint; else NULL. */
     struct endpoint_state *undecided;
-    enum reason grpc;      /* of a response that has only trailers; else REASON_NONE */
-    uint32_t subset_stat;  /* finds the subset again, once the snapshot is released */
-    struct dial_peer peer; /* of a connection to an origin */
-    bool reused;           /* the connection has carried another exchange */
+    enum reason grpc;       /* of a response that has only trailers; else REASON_NONE */
+    uint32_t subset_stat;   /* finds the subset again, once the snapshot is released */
+    struct dial_peer peer;  /* of a connection to an origin */
+    const char *proxied_to; /* "HOST:PORT", if a corporate proxy reads the request; else NULL */
+    bool reused;            /* the connection has carried another exchange */
     bool got_interim;  /* so the endpoint has read the request, but not begun the final response */
     bool is_full;      /* the upload waits for room in the connection */
     bool has_key;      /* the request carries the headers of a target */

@@ -1,6 +1,8 @@
 /* origin.c - see origin.h. */
 #include "proxy/exchange/origin.h"
 
+#include <gossamer/corporate.h>
+
 #include "proxy/exchange/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -36,6 +38,8 @@ key_of(const struct dial_target *t, uint64_t seed)
         key = gs_hash(t->path.source.ip, sizeof(t->path.source.ip),
                       gs_hash(&t->path.netns, sizeof(t->path.netns), key + t->path.use));
     key = hash_text(hash_text(key + t->choice, gs_slice_str(t->host)), gs_slice_str(t->sni));
+    if (t->connect)
+        key = hash_text(key, gs_slice_str(t->connect));
     for (enum tls_file i = 0; t->tls && i < TLS_FILES; i++)
         key = hash_text(key, t->tls->files[i]);
     return (t->tls ? hash_text(key + t->tls->insecure, t->tls->names) : key) | 1;
@@ -86,6 +90,52 @@ choose_destination(const struct exchange *x, const char *requested, struct dial_
         t->choice = DIAL_BY_CLIENT;
 }
 
+/* NULL: none applies. A corporate proxy carries web traffic, so a database gets none. */
+static const struct corporate_proxy *
+corporate_proxy_for(const struct exchange *x, const struct dial_target *t)
+{
+    const struct corporate_proxies *all = x->worker->opts->corporate;
+    const struct corporate_proxy *p = t->tls || x->head.is_connect ? &all->https : &all->http;
+
+    if (!p->host || t->path.netns != 0 || x->route.original.family != 0 ||
+        x->route.service->kind == SERVICE_MESH ||
+        (x->head.is_connect && !x->route.egress && t->addr.port != 443))
+        return NULL;
+    return p;
+}
+
+/* Proxies often allow CONNECT only for port 443, so plain HTTP/1 gets an absolute target. */
+static void
+use_corporate_proxy(struct exchange *x, struct dial_target *t)
+{
+    const struct corporate_proxy *p = corporate_proxy_for(x, t);
+    const struct origin *o = x->attempt.endpoint->origin;
+    const char *exceptions = x->worker->opts->corporate->exceptions, *host = t->host, *to;
+    char ip[GS_ADDR_TEXT];
+
+    if (!p || (!host &&
+               corporate_is_bypassed(exceptions, gs_slice_str(host = gs_addr_ip_text(&t->addr, ip)),
+                                     t->addr.port)))
+        return;
+    if (o->host.len > 0 && !o->follows_address) /* proxies allow names, not their addresses */
+        host = o->host.ptr;
+    if (corporate_is_bypassed(exceptions, gs_slice_str(host), t->addr.port))
+        return;
+    to = gs_arena_printf(&x->arena, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, t->addr.port);
+    if (t->tls || x->head.is_connect || x->head.upgrade.len > 0 ||
+        x->attempt.waiter.options.protocol == &upstream_http2)
+        t->connect = gs_arena_printf(&x->arena, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s%s%s\r\n", to,
+                                     to, p->authorization ? "Proxy-Authorization: " : "",
+                                     p->authorization ? p->authorization : "",
+                                     p->authorization ? "\r\n" : "");
+    else
+        x->attempt.proxied_to = to;
+    t->addr = (struct gs_addr){ 0 };
+    t->host = gs_addr_parse_ip(&t->addr, gs_slice_str(p->host)) ? NULL : p->host;
+    t->addr.port = p->port;
+    t->choice = DIAL_BY_POLICY; /* egress_check() then detects a proxy that is this node */
+}
+
 const struct dial_target *
 origin_target(struct exchange *x)
 {
@@ -111,6 +161,9 @@ origin_target(struct exchange *x)
         t->sni = t->tls->sni.ptr;
     else if (t->tls)
         t->sni = o && o->is_target ? o->host.ptr : requested;
+    x->attempt.proxied_to = NULL;
+    if (o && x->worker->opts->corporate)
+        use_corporate_proxy(x, t);
     t->key = key_of(t, x->worker->opts->seed);
     return t;
 }
@@ -157,6 +210,46 @@ origin_has_callers_key(const struct exchange *x)
     return false;
 }
 
+/* Servers read dot segments in different ways, so any two dots count. */
+static bool
+may_leave_base_path(struct gs_slice path)
+{
+    unsigned dots = 0;
+
+    for (size_t i = 0; i < path.len && path.ptr[i] != '?' && dots < 2; i++) {
+        bool is_escaped =
+            i + 2 < path.len && gs_slice_eq_nocase(gs_slice(path.ptr + i, 3), GS_SLICE("%2e"));
+
+        dots = is_escaped || path.ptr[i] == '.' ? dots + 1 : 0;
+        i += is_escaped ? 2 : 0;
+    }
+    return dots == 2;
+}
+
+static void
+prefix_path(struct head *h, struct gs_slice prefix, struct gs_arena *arena)
+{
+    if (h->path.ptr[0] != '*')
+        h->path =
+            gs_slice_str(gs_arena_printf(arena, "%.*s%s%.*s", GS_SLICE_FMT(prefix),
+                                         h->path.ptr[0] == '/' ? "" : "/", GS_SLICE_FMT(h->path)));
+}
+
+static void
+address_corporate_proxy(struct exchange *x, struct head *h)
+{
+    const char *authorization = x->worker->opts->corporate->http.authorization;
+    struct gs_slice to = gs_slice_str(x->attempt.proxied_to);
+    const struct header_value login = { GS_SLICE("proxy-authorization"),
+                                        gs_slice_str(authorization) };
+
+    to.len -= gs_slice_ends(to, GS_SLICE(":80")) ? 3 : 0;
+    prefix_path(h, gs_slice_str(gs_arena_printf(&x->arena, "http://%.*s", GS_SLICE_FMT(to))),
+                &x->arena);
+    if (authorization && !secrets_are_echoed(h))
+        rule_edit_headers(h, h, &(struct header_edits){ .set = &login, .set_count = 1 }, &x->arena);
+}
+
 const struct head *
 origin_head(struct exchange *x)
 {
@@ -166,10 +259,51 @@ origin_head(struct exchange *x)
     *h = o->is_foreign ? origin_without_secrets(x, &x->arena) : x->head;
     if (o->authority.len > 0)
         h->authority = o->authority;
-    x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h);
+    x->attempt.has_key = o->header_count > 0 && !secrets_are_echoed(h) &&
+                         (o->base_path.len == 0 || !may_leave_base_path(h->path));
     if (x->attempt.has_key)
         rule_edit_headers(h, &x->head,
                           &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
                           &x->arena);
+    if (o->base_path.len > 0)
+        prefix_path(h, o->base_path, &x->arena);
+    if (x->attempt.proxied_to)
+        address_corporate_proxy(x, h);
     return h;
+}
+
+/* Removes the prefix if it ends with a whole segment of the URL. */
+static bool
+take_prefix(struct gs_slice *url, struct gs_slice prefix)
+{
+    if (url->len < prefix.len || !gs_slice_eq_nocase(gs_slice_head(*url, prefix.len), prefix) ||
+        (url->len > prefix.len && url->ptr[prefix.len] != '/' && url->ptr[prefix.len] != '?'))
+        return false;
+    *url = gs_slice_from(*url, prefix.len);
+    return true;
+}
+
+void
+origin_fix_location(struct exchange *x, struct head *response)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+    const struct field *f = head_find(response, GS_SLICE("location"));
+    struct gs_slice sent = o && o->authority.len > 0 ? o->authority : x->head.authority;
+    struct gs_slice called = x->route.called.len > 0 ? x->route.called
+                             : x->unedited           ? x->unedited->authority
+                                                     : x->head.authority;
+    struct gs_slice rest = f ? f->value : GS_SLICE("");
+    bool is_absolute;
+
+    if (!f || (x->route.called.len == 0 && !(o && o->is_target)))
+        return;
+    is_absolute = take_prefix(
+        &rest, gs_slice_str(gs_arena_printf(&x->arena, "http%s://%.*s", o && o->tls ? "s" : "",
+                                            GS_SLICE_FMT(sent))));
+    if ((!is_absolute &&
+         (!gs_slice_starts(rest, GS_SLICE("/")) || gs_slice_starts(rest, GS_SLICE("//")))) ||
+        (o && o->base_path.len > 0 ? !take_prefix(&rest, o->base_path) : !is_absolute))
+        return;
+    response->fields[f - response->fields].value = gs_slice_str(
+        gs_arena_printf(&x->arena, "http://%.*s%.*s", GS_SLICE_FMT(called), GS_SLICE_FMT(rest)));
 }

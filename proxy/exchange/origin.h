@@ -12,5 +12,8 @@ bool origin_logs_in(const struct head *h);
 struct head origin_without_secrets(const struct exchange *x, struct gs_arena *arena);
 /* The request as this origin may see it: with its Host and its own credentials. */
 const struct head *origin_head(struct exchange *x);
+/* A server may redirect to the name by which the node has called it: that of a target, or of the
+ * service behind a forwarded port. The client gets the name that it has used instead. */
+void origin_fix_location(struct exchange *x, struct head *response);
 /* Did the origin also get a credential of the caller, which it may have refused instead? */
 bool origin_has_callers_key(const struct exchange *x);

@@ -19,25 +19,9 @@
 #include <gossamer/base/check.h>
 
 #include "proxy/http/h1_guard.h"
+#include "proxy/http/h1_store.h"
 
 enum h1_state { H1_HEAD, H1_LENGTH, H1_CHUNKS, H1_CLOSE, H1_DONE };
-
-/* Storage for a head that is being received. Taken from the pool only for that time. */
-struct h1_store {
-    struct h1_store *next;
-    struct gs_arena arena;
-    struct gs_slice *span; /* the text that is being received; NULL: none */
-    size_t span_cap;       /* size of its memory in the arena; 0: it points into the input */
-    size_t copied;         /* fields before this index are in the arena */
-    size_t names_copied;   /* as well as names before this index */
-    uint32_t charged;
-    bool line_copied;
-    bool too_many_fields;
-    struct gs_slice line;     /* the request line, while it is being received */
-    struct gs_slice trailers; /* all lines */
-    struct head head;
-    struct field fields[HEAD_FIELDS_MAX];
-};
 
 #define STORES_KEPT_MAX 16
 #define STORE_CHUNK_BYTES 2048
@@ -175,82 +159,6 @@ store_release(struct codec *c)
     p->free_count++;
 }
 
-/* ---- spans ---- */
-
-/* Move a span into arena memory with room to grow. So the cost of a byte does not depend on the
- * length of the span, even if the bytes arrive one by one. */
-static void
-span_move(struct h1_store *s, struct gs_slice *span, size_t room)
-{
-    char *p = gs_arena_bytes(&s->arena, room);
-
-    GS_ASSERT(span->len <= room);
-    if (span->len > 0)
-        memcpy(p, span->ptr, span->len);
-    span->ptr = p;
-    s->span_cap = room;
-}
-
-static void
-span_add(struct h1_store *s, struct gs_slice *span, const char *at, size_t len)
-{
-    if (s->span != span) {
-        s->span = span;
-        s->span_cap = 0;
-    }
-    if (!span->ptr) {
-        *span = gs_slice(at, len);
-        return;
-    }
-    if (s->span_cap == 0 && span->ptr + span->len == at) {
-        span->len += len;
-        return;
-    }
-    if (span->len + len > s->span_cap)
-        span_move(s, span, (span->len + len) * 2 + 64);
-    GS_ASSERT(span->len + len <= s->span_cap);
-    memcpy((char *)(uintptr_t)span->ptr + span->len, at, len);
-    span->len += len;
-}
-
-static void
-span_copy(struct h1_store *s, struct gs_slice *span)
-{
-    if (!span->ptr)
-        return;
-    if (s->span == span) {
-        if (s->span_cap == 0)
-            span_move(s, span, span->len * 2 + 64);
-        return;
-    }
-    *span = gs_arena_copy(&s->arena, *span);
-}
-
-/* The input ends inside a head: copy all parts that point into the input. */
-static void
-copy_spans(struct h1_store *s)
-{
-    struct head *h = &s->head;
-
-    span_copy(s, &s->line);
-    if (!s->line_copied) {
-        span_copy(s, &h->method);
-        span_copy(s, &h->target);
-        span_copy(s, &h->phrase);
-        s->line_copied = h->count > 0;
-    }
-    for (size_t i = s->copied; i < h->count; i++) {
-        if (i >= s->names_copied) /* not again for each read of a long value */
-            span_copy(s, &h->fields[i].name);
-        span_copy(s, &h->fields[i].value);
-    }
-    GS_ASSERT(s->copied <= h->count);
-    GS_ASSERT(s->names_copied <= h->count);
-    s->names_copied = h->count;
-    /* The last field may be incomplete. */
-    s->copied = h->count > 0 ? h->count - 1 : 0;
-}
-
 static enum reason
 refuse(struct codec *c, enum reason r, const char *text)
 {
@@ -275,7 +183,7 @@ on_status(llhttp_t *p, const char *at, size_t len)
 {
     struct codec *c = codec_at(p);
 
-    span_add(c->store, &c->store->head.phrase, at, len);
+    h1_store_add(c->store, &c->store->head.phrase, at, len);
     return 0;
 }
 
@@ -294,7 +202,7 @@ on_field(llhttp_t *p, const char *at, size_t len)
         }
         h->fields[h->count++] = (struct field){ 0 };
     }
-    span_add(s, &h->fields[h->count - 1].name, at, len);
+    h1_store_add(s, &h->fields[h->count - 1].name, at, len);
     return 0;
 }
 
@@ -305,7 +213,7 @@ on_value(llhttp_t *p, const char *at, size_t len)
     struct h1_store *s = c->store;
 
     GS_ASSERT(s->head.count > 0);
-    span_add(s, &s->head.fields[s->head.count - 1].value, at, len);
+    h1_store_add(s, &s->head.fields[s->head.count - 1].value, at, len);
     return 0;
 }
 
@@ -495,6 +403,28 @@ parse(struct codec *c, const char *p, size_t len)
                                                       : "refused by the parser");
 }
 
+/* llhttp refuses tabs after a Content-Length, so it gets spaces there. length: the field that the
+ * bytes belong to; NULL: llhttp finds the fields. */
+static enum reason
+parse_tabs(struct codec *c, struct gs_slice rest, const struct field *length)
+{
+    const struct head *h = &c->store->head;
+    enum reason r = REASON_NONE;
+
+    for (ptrdiff_t tab; r == REASON_NONE && (tab = gs_slice_find(rest, '\t')) >= 0;) {
+        r = parse(c, rest.ptr, (size_t)tab);
+        if (r == REASON_NONE)
+            r = parse(c,
+                      length || (h->count > 0 &&
+                                 field_id_of(h->fields[h->count - 1].name) == FIELD_CONTENT_LENGTH)
+                          ? " "
+                          : rest.ptr + tab,
+                      1);
+        rest = gs_slice_from(rest, (size_t)tab + 1);
+    }
+    return r == REASON_NONE ? parse(c, rest.ptr, rest.len) : r;
+}
+
 /* llhttp does not accept minor versions above 1: replace the digit at index `patch` by "1". */
 static enum reason
 parse_patched(struct codec *c, struct gs_slice bytes, size_t patch)
@@ -502,13 +432,13 @@ parse_patched(struct codec *c, struct gs_slice bytes, size_t patch)
     enum reason r;
 
     if (patch == SIZE_MAX)
-        return parse(c, bytes.ptr, bytes.len);
+        return parse_tabs(c, bytes, NULL);
     GS_ASSERT(patch < bytes.len);
     r = parse(c, bytes.ptr, patch);
     if (r == REASON_NONE)
         r = parse(c, "1", 1);
     if (r == REASON_NONE)
-        r = parse(c, bytes.ptr + patch + 1, bytes.len - patch - 1);
+        r = parse_tabs(c, gs_slice_from(bytes, patch + 1), NULL);
     return r;
 }
 
@@ -528,6 +458,8 @@ has_extra_bytes(const struct codec *c, const struct head *h, size_t rest)
 {
     if (c->role != H1_RESPONSES || head_is_interim(h))
         return false;
+    if (h->status == 204 && !h->keep_alive && rest <= strlen("0\r\n\r\n"))
+        return false; /* an empty last chunk: see head_check_response() */
     return (h->framing == FRAMING_NONE && rest > 0) ||
            (h->framing == FRAMING_LENGTH && rest > h->length);
 }
@@ -576,7 +508,7 @@ feed_request_line(struct codec *c, struct gs_slice bytes)
     struct h1_store *s = c->store;
     struct gs_slice rest;
 
-    span_add(s, &s->line, bytes.ptr, bytes.len);
+    h1_store_add(s, &s->line, bytes.ptr, bytes.len);
     if (h1_guard_in_first_line(&c->guard))
         return REASON_NONE;
     rest = s->line;
@@ -598,8 +530,11 @@ parse_framing(struct codec *c)
     c->parser.settings = (void *)(uintptr_t)&settings_without_fields;
     for (struct field *f = h->fields; f < h->fields + h->count && r == REASON_NONE; f++) {
         f->id = field_id_of(f->name);
-        if (f->id == FIELD_CONTENT_LENGTH || f->id == FIELD_TRANSFER_ENCODING ||
-            f->id == FIELD_CONNECTION || f->id == FIELD_PROXY_CONNECTION || f->id == FIELD_UPGRADE)
+        if (f->id == FIELD_CONTENT_LENGTH && f->value.ptr[f->value.len - 1] < '0')
+            r = parse_tabs(c, gs_slice(f->name.ptr, f->name.len + 1 + f->value.len + 2), f);
+        else if (f->id == FIELD_CONTENT_LENGTH || f->id == FIELD_TRANSFER_ENCODING ||
+                 f->id == FIELD_CONNECTION || f->id == FIELD_PROXY_CONNECTION ||
+                 f->id == FIELD_UPGRADE)
             r = parse(c, f->name.ptr, f->name.len + 1 + f->value.len + 2);
         f->value = gs_slice_trim(f->value);
     }
@@ -629,7 +564,7 @@ feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
         return r;
     if (!done) {
         if (*used == bytes.len)
-            copy_spans(c->store);
+            h1_store_copy(c->store);
         return REASON_NONE;
     }
     /* llhttp must have found the end as well. For it, only chunked messages have a body. */
@@ -707,10 +642,10 @@ feed_chunks(struct codec *c, struct gs_slice bytes, size_t *used)
         return REASON_NONE;
     if (!c->store)
         store_take(c);
-    span_add(c->store, &c->store->trailers, bytes.ptr, *used);
+    h1_store_add(c->store, &c->store->trailers, bytes.ptr, *used);
     if (done)
         return chunks_end(c);
-    span_copy(c->store, &c->store->trailers);
+    h1_store_keep(c->store, &c->store->trailers);
     return REASON_NONE;
 }
 

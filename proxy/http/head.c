@@ -32,15 +32,13 @@ static const struct {
 };
 
 /* CGI and its heirs turn punctuation into '_', so they take other spellings for the same name. */
-static bool
-is_client_cert(struct gs_slice name)
+static inline bool
+is_spelling_of(struct gs_slice name, struct gs_slice usual)
 {
-    static const char usual[] = "x-forwarded-client-cert";
-
-    if (name.len != sizeof(usual) - 1)
+    if (name.len != usual.len)
         return false;
     for (size_t i = 0; i < name.len; i++) {
-        if (usual[i] != '-' && usual[i] != (name.ptr[i] | 32))
+        if (usual.ptr[i] != '-' && usual.ptr[i] != (name.ptr[i] | 32))
             return false;
     }
     return true;
@@ -60,7 +58,11 @@ field_id_of(struct gs_slice name)
     if (name.len > 9 && (name.ptr[0] | 32) == 'g' &&
         gs_slice_eq_nocase(gs_slice_head(name, 9), GS_SLICE("gossamer-")))
         return FIELD_GOSSAMER;
-    return is_client_cert(name) ? FIELD_GOSSAMER : FIELD_OTHER;
+    /* An application that has come from Istio or Linkerd may still trust their identity headers. */
+    return is_spelling_of(name, GS_SLICE("x-forwarded-client-cert")) ||
+                   is_spelling_of(name, GS_SLICE("l5d-client-id"))
+               ? FIELD_GOSSAMER
+               : FIELD_OTHER;
 }
 
 const struct field *
@@ -579,6 +581,8 @@ head_check_response(struct head *h, const struct head_context *ctx, struct gs_wh
         h->tunnel = TUNNEL_BYTES;
         h->has_length = h->keep_alive = false;
     } else if (h->status < 200 || h->status == 204) {
+        /* Some servers send a last chunk, which must not begin the next response. */
+        h->keep_alive = h->keep_alive && f.codings == 0;
         h->framing = FRAMING_NONE;
         h->has_length = false;
         h->length = 0;

@@ -104,6 +104,8 @@ local_reply_send(struct side *response, const struct local_reply *r)
     h.phrase = gs_slice_str(status_phrase(h.status));
     if (r->to_head)
         h.framing = FRAMING_NONE;
+    if (r->edit)
+        r->edit(r->arg, &h);
     side_head(response, &h);
     if (h.framing != FRAMING_NONE && text.len > 0)
         side_data(response, gs_buf_slice(&text));

@@ -5,10 +5,22 @@
 #include <inttypes.h>
 
 #include "proxy/exchange/exchange.h"
+#include "proxy/route/match.h"
 
 #define TAG_PREFIX ".gs"
-#define TAG_DIGITS 16
-#define TAG_BYTES (sizeof(TAG_PREFIX) - 1 + TAG_DIGITS)
+#define TAG_BYTES (sizeof(TAG_PREFIX) - 1 + AFFINITY_DIGITS)
+#define PARAMETER "gossamer-session="
+#define PARAMETER_BYTES (1 + sizeof(PARAMETER) - 1 + AFFINITY_DIGITS) /* with its '?' or '&' */
+#define ANNOUNCEMENT_BYTES_MAX 4096
+#define COOKIE_DRAWS_MAX 2000
+
+struct announcement {
+    uint64_t tag;
+    size_t bytes;
+    char line[sizeof("event:endpoint")]; /* its beginning, without spaces */
+    size_t len;
+    bool is_named, has_query;
+};
 
 /* ---- MCP sessions ---- */
 
@@ -24,21 +36,77 @@ find_session(const struct head *h)
 
 /* 0: there is no valid tag. */
 static uint64_t
-tag_of(const struct field *f)
+tag_behind(struct gs_slice text, struct gs_slice prefix)
 {
     uint64_t tag = 0;
 
-    if (!f || f->value.len <= TAG_BYTES ||
-        !gs_slice_starts(gs_slice_from(f->value, f->value.len - TAG_BYTES), GS_SLICE(TAG_PREFIX)))
+    if (text.len <= prefix.len + AFFINITY_DIGITS ||
+        !gs_slice_ends(gs_slice_head(text, text.len - AFFINITY_DIGITS), prefix))
         return 0;
-    for (size_t i = f->value.len - TAG_DIGITS; i < f->value.len; i++) {
-        ptrdiff_t digit = gs_slice_find(GS_SLICE("0123456789abcdef"), f->value.ptr[i]);
+    for (size_t i = text.len - AFFINITY_DIGITS; i < text.len; i++) {
+        ptrdiff_t digit = gs_slice_find(GS_SLICE("0123456789abcdef"), text.ptr[i]);
 
         if (digit < 0)
             return 0;
         tag = tag << 4 | (uint64_t)digit;
     }
     return tag;
+}
+
+static uint64_t
+tag_of(const struct field *f)
+{
+    return f ? tag_behind(f->value, GS_SLICE(TAG_PREFIX)) : 0;
+}
+
+static uint64_t
+tag_of_path(const struct head *h)
+{
+    uint64_t tag = tag_behind(h->path, GS_SLICE("&" PARAMETER));
+
+    return tag != 0 ? tag : tag_behind(h->path, GS_SLICE("?" PARAMETER));
+}
+
+/* True: c ends the URL of the event "endpoint". Sets x->affinity.announcement to NULL after the
+ * first line of data. */
+static bool
+read_announcement(struct exchange *x, char c)
+{
+    struct announcement *a = x->affinity.announcement;
+    struct gs_slice line = gs_slice(a->line, a->len);
+    bool is_data = gs_slice_starts(line, GS_SLICE("data:"));
+
+    if (++a->bytes > ANNOUNCEMENT_BYTES_MAX ||
+        (is_data && (!a->is_named || c == '"' || c == '#'))) {
+        x->affinity.announcement = NULL;
+    } else if (c != '\r' && c != '\n') {
+        a->has_query = a->has_query || (is_data && c == '?');
+        if (c != ' ' && a->len < sizeof(a->line))
+            a->line[a->len++] = c;
+    } else if (is_data) {
+        x->affinity.announcement = NULL;
+        return a->len > strlen("data:");
+    } else {
+        a->is_named = a->is_named || gs_slice_eq(line, GS_SLICE("event:endpoint"));
+        a->len = 0;
+    }
+    return false;
+}
+
+struct gs_slice
+affinity_on_data(struct exchange *x, struct gs_slice bytes)
+{
+    const struct announcement *a = x->affinity.announcement;
+
+    for (size_t i = 0; i < bytes.len && x->affinity.announcement; i++) {
+        if (!read_announcement(x, bytes.ptr[i]))
+            continue;
+        side_data(x->downstream,
+                  gs_slice_str(gs_arena_printf(&x->arena, "%.*s%c" PARAMETER "%016" PRIx64, (int)i,
+                                               bytes.ptr, a->has_query ? '&' : '?', a->tag)));
+        return gs_slice_from(bytes, i);
+    }
+    return bytes;
 }
 
 const struct endpoint *
@@ -61,7 +129,7 @@ affinity_endpoint(const struct subset *s, uint64_t session)
 const struct route_backend *
 affinity_backend(const struct snapshot *s, const struct route_rule *r, const struct head *h)
 {
-    uint64_t session = tag_of(find_session(h));
+    uint64_t session = h->has_mcp_session ? tag_of(find_session(h)) : tag_of_path(h);
 
     for (uint32_t i = 0; session != 0 && i < r->backend_count; i++) {
         const struct route_backend *b = &r->backends[i];
@@ -96,26 +164,43 @@ find_cookie(const struct head *h, struct gs_slice name)
     return GS_SLICE_NONE;
 }
 
-static uint64_t
-key_of_cookie(struct exchange *x, const struct hash_policy *p)
+/* A key keeps its backend while weights only move towards that backend. The key is mixed again,
+ * because it also chooses among the endpoints. */
+static const struct route_backend *
+backend_of_key(const struct route_rule *r, uint64_t key)
 {
-    struct gs_slice value = find_cookie(&x->head, p->name);
+    uint64_t at =
+        (uint64_t)((unsigned __int128)gs_hash(&key, sizeof(key), 1) * r->weight_total >> 64);
+    const struct route_backend *b = r->backends;
 
-    if (value.len == 0 && p->cookie_attributes) {
-        value = gs_slice_str(
-            gs_arena_printf(&x->arena, "%016" PRIx64, gs_rng_next(&x->worker->loop->rng)));
-        x->affinity.cookie = gs_arena_printf(&x->arena, "%.*s=%s%s", GS_SLICE_FMT(p->name),
-                                             value.ptr, p->cookie_attributes);
-    }
-    return key_of(value);
+    for (; at >= b->weight; b++)
+        at -= b->weight;
+    return b;
+}
+
+/* Later requests must lead to the backend that the weights have chosen for this one. */
+static uint64_t
+new_cookie(struct exchange *x, const struct hash_policy *p)
+{
+    const struct route_rule *r = x->route.rule;
+    char value[AFFINITY_DIGITS];
+    unsigned draws = 0;
+
+    do
+        gs_rng_hex(&x->worker->loop->rng, value, sizeof(value));
+    while (r && r->backend_count > 1 && ++draws < COOKIE_DRAWS_MAX &&
+           backend_of_key(r, key_of(gs_slice(value, sizeof(value)))) != x->route.backend);
+    x->affinity.cookie = gs_arena_printf(&x->arena, "%.*s=%.*s%s", GS_SLICE_FMT(p->name),
+                                         AFFINITY_DIGITS, value, p->cookie_attributes);
+    return key_of(gs_slice(value, sizeof(value)));
 }
 
 /* A loopback address is the same on every machine, so the node counts as well. */
 static uint64_t
-key_of_source(const struct exchange *x)
+key_of_source(const struct worker *w, struct side *downstream)
 {
-    const struct gs_id *node = &x->worker->opts->id;
-    struct conn *client = side_conn(x->downstream);
+    const struct gs_id *node = &w->opts->id;
+    struct conn *client = side_conn(downstream);
     struct gs_addr from = client ? conn_peer(client) : (struct gs_addr){ 0 };
 
     return gs_hash(from.ip, from.family == 4 ? 4 : sizeof(from.ip),
@@ -123,7 +208,8 @@ key_of_source(const struct exchange *x)
 }
 
 static uint64_t
-key_of_request(struct exchange *x, const struct hash_policy *p)
+key_of_request(const struct worker *w, const struct head *h, struct side *client,
+               const struct hash_policy *p)
 {
     struct gs_slice value;
     size_t at = 0;
@@ -132,13 +218,33 @@ key_of_request(struct exchange *x, const struct hash_policy *p)
     case HASH_NONE:
         return 0;
     case HASH_FIELD:
-        return route_value(&x->head, p->name, &at, &value) ? key_of(value) : 0;
+        return route_value(h, p->name, &at, &value) ? key_of(value) : 0;
     case HASH_COOKIE:
-        return key_of_cookie(x, p);
+        return key_of(find_cookie(h, p->name));
     case HASH_SOURCE:
-        return key_of_source(x);
+        return key_of_source(w, client);
     }
     GS_UNREACHABLE("source of a hash");
+}
+
+/* sessionAffinity belongs to one Service, and so leaves the weights between Services alone. */
+const struct route_backend *
+affinity_backend_by_key(struct worker *w, const struct route_query *q, const struct route_rule *r,
+                        struct side *client)
+{
+    for (const struct route_backend *b = r->backends; b < r->backends + r->backend_count; b++) {
+        const struct service *to = snapshot_service(q->root, b->service);
+        const struct subset *s = to && b->subset < to->subset_count
+                                     ? route_subset_for(&to->subsets[b->subset], q->from)
+                                     : NULL;
+        uint64_t key = s && s->balance && !s->is_sticky
+                           ? key_of_request(w, q->head, client, &s->balance->hash)
+                           : 0;
+
+        if (key != 0)
+            return backend_of_key(r, key);
+    }
+    return NULL;
 }
 
 /* ---- sessionAffinity of Kubernetes ----
@@ -149,7 +255,10 @@ key_of_request(struct exchange *x, const struct hash_policy *p)
 static uint64_t
 client_hash(const struct exchange *x)
 {
-    return gs_hash(&x->affinity.key, sizeof(x->affinity.key), x->route.subset->stat_out);
+    const struct service *s = x->route.service; /* by name, because a take-over changes all ids */
+
+    return gs_hash(s->name.ptr, s->name.len,
+                   gs_hash(s->ns.ptr, s->ns.len, x->affinity.key + s->port));
 }
 
 const struct endpoint *
@@ -183,12 +292,30 @@ void
 affinity_on_request(struct exchange *x)
 {
     struct field *session = find_session(&x->head);
+    const struct hash_policy *hash;
 
     x->affinity.session = tag_of(session);
     if (x->affinity.session != 0)
         session->value.len -= TAG_BYTES;
-    if (x->route.subset->balance)
-        x->affinity.key = key_of_request(x, &x->route.subset->balance->hash);
+    else if ((x->affinity.session = tag_of_path(&x->head)) != 0)
+        x->head.path.len -= PARAMETER_BYTES;
+    if (!x->route.subset->balance)
+        return;
+    hash = &x->route.subset->balance->hash;
+    x->affinity.key = key_of_request(x->worker, &x->head, x->downstream, hash);
+    if (x->affinity.key == 0 && hash->source == HASH_COOKIE && hash->cookie_attributes)
+        x->affinity.key = new_cookie(x, hash);
+}
+
+static bool
+may_announce(const struct exchange *x, const struct head *h)
+{
+    const struct field *type;
+
+    if (h->status != 200 || h->framing < FRAMING_CHUNKED || !x->head.idempotent)
+        return false;
+    type = head_find(h, GS_SLICE("content-type"));
+    return type && gs_slice_starts(type->value, GS_SLICE("text/event-stream"));
 }
 
 void
@@ -196,6 +323,10 @@ affinity_on_response(struct exchange *x, struct head *h)
 {
     struct field *session = find_session(h);
 
+    if (may_announce(x, h)) {
+        x->affinity.announcement = gs_arena_zalloc(&x->arena, sizeof(struct announcement));
+        x->affinity.announcement->tag = x->attempt.endpoint->hash;
+    }
     if (session && session->value.len > 0)
         session->value =
             gs_slice_str(gs_arena_printf(&x->arena, "%.*s" TAG_PREFIX "%016" PRIx64,

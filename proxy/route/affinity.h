@@ -1,6 +1,7 @@
 /* affinity.h - sends related requests to the same endpoint, from any node and without shared state:
- * by a consistent hash, or by a tag in the session id of the Model Context Protocol (MCP,
- * "Transports", "Session Management"). */
+ * by a consistent hash, or by a tag in the session of the Model Context Protocol (MCP,
+ * "Transports"). Streamable HTTP has the session in a header. HTTP with SSE has it in a URL, which
+ * the first event announces. */
 #pragma once
 
 #include "proxy/state/local.h"
@@ -9,7 +10,19 @@ struct affinity {       /* of one request; all zero: none */
     uint64_t key;       /* for the consistent hash; 0: none */
     uint64_t session;   /* endpoint.hash of the endpoint that has the MCP session; 0: none */
     const char *cookie; /* Set-Cookie for the response, in the arena of the exchange; NULL: none */
+    struct announcement
+        *announcement; /* reads the first event of the response; NULL: nothing does */
 };
+
+#define AFFINITY_DIGITS 16 /* of a tag */
+
+/* A quick test for each request. */
+static inline bool
+affinity_may_have_session(const struct head *h)
+{
+    return h->has_mcp_session || (!h->idempotent && h->path.len > AFFINITY_DIGITS &&
+                                  h->path.ptr[h->path.len - AFFINITY_DIGITS - 1] == '=');
+}
 
 /* The backend of the rule that has the request's MCP session. NULL: none has. */
 const struct route_backend *affinity_backend(const struct snapshot *s, const struct route_rule *r,
@@ -23,3 +36,9 @@ const struct endpoint *affinity_recall(const struct exchange *x);
 void affinity_remember(const struct exchange *x); /* the endpoint of its attempt */
 /* Adds the tag and the cookie. Call it while the snapshot is pinned. */
 void affinity_on_response(struct exchange *x, struct head *h);
+/* Only with an announcement. May send the beginning to the client; returns the rest. */
+struct gs_slice affinity_on_data(struct exchange *x, struct gs_slice bytes);
+/* The backend of a rule with several that the request's hash key chooses. NULL: it has no key. */
+const struct route_backend *affinity_backend_by_key(struct worker *w, const struct route_query *q,
+                                                    const struct route_rule *r,
+                                                    struct side *client);

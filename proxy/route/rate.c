@@ -171,3 +171,44 @@ rate_take(struct rates *r, const struct virtual_host *host, const struct rate_re
     }
     return NULL;
 }
+
+/* ---- take-overs ---- */
+
+bool
+rate_export(const struct rates *r, uint64_t *at, uint64_t values[static 3])
+{
+    for (; *at < 2 * RATE_BUCKETS; ++*at) {
+        const struct bucket *b =
+            &(*at < RATE_BUCKETS ? r->configured : r->by_header)[*at % RATE_BUCKETS];
+
+        if (b->full_ns == 0)
+            continue;
+        values[0] = b->key;
+        values[1] = b->full_ns;
+        values[2] = b->burst_ns;
+        return true;
+    }
+    return false;
+}
+
+void
+rate_import(struct rates *r, uint64_t at, const uint64_t values[static 3])
+{
+    struct bucket *b = &(at < RATE_BUCKETS ? r->configured : r->by_header)[at % RATE_BUCKETS];
+
+    b->key = values[0];
+    b->full_ns = values[1];
+    b->burst_ns = values[2];
+}
+
+uint64_t
+rate_secret(const struct rates *r)
+{
+    return r->secret;
+}
+
+void
+rate_set_secret(struct rates *r, uint64_t secret)
+{
+    r->secret = secret;
+}

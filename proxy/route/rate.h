@@ -18,3 +18,9 @@ struct rate_request {
  * reached, it counts for none: returns that limit, and sets *wait_s (at least 1). */
 const struct rate_limit *rate_take(struct rates *r, const struct virtual_host *host,
                                    const struct rate_request *q, uint32_t *wait_s);
+
+/* For a take-over. for (at = 0; rate_export(r, &at, values); at++) visits the buckets in use. */
+bool rate_export(const struct rates *r, uint64_t *at, uint64_t values[static 3]);
+void rate_import(struct rates *r, uint64_t at, const uint64_t values[static 3]);
+uint64_t rate_secret(const struct rates *r);
+void rate_set_secret(struct rates *r, uint64_t secret); /* before any request */

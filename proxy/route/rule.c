@@ -256,6 +256,60 @@ cors_headers(const struct cors_policy *p, const struct head *request, bool prefl
 
 /* ---- responses ---- */
 
+static bool
+varies_by(const struct head *h, struct gs_slice name)
+{
+    struct gs_slice rest, item;
+
+    for (size_t at = 0; route_value(h, GS_SLICE("vary"), &at, &rest);) {
+        while (gs_slice_cut(&rest, ',', &item)) {
+            if (gs_slice_eq_nocase(gs_slice_trim(item), name))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A cache must not give the response to a request with another value of this header. */
+static void
+vary_by(struct head *h, struct gs_slice name, struct gs_arena *arena)
+{
+    const struct header_value vary = { GS_SLICE("vary"), name };
+
+    if (name.len > 0 && name.ptr[0] != ':' && !varies_by(h, name))
+        rule_edit_headers(h, NULL, &(struct header_edits){ .added = &vary, .added_count = 1 },
+                          arena);
+}
+
+/* Ids differ for each request. Nothing could be cached if they counted. */
+static void
+vary_by_variables(struct head *h, const struct header_value *values, uint32_t count,
+                  struct gs_arena *arena)
+{
+    for (const struct header_value *v = values; count > 0; v++, count--) {
+        for (uint32_t i = 0; i < v->part_count; i++) {
+            struct gs_slice names = v->parts[i].text, name;
+
+            while (v->parts[i].source == VALUE_OF_REQUEST && gs_slice_cut(&names, '?', &name)) {
+                if (!gs_slice_eq(name, GS_SLICE("x-request-id")) &&
+                    !gs_slice_eq(name, GS_SLICE("traceparent")))
+                    vary_by(h, name, arena);
+            }
+        }
+    }
+}
+
+static void
+edit_response(struct head *h, const struct head *request, const struct header_edits *e,
+              struct gs_arena *arena)
+{
+    if (!e)
+        return;
+    rule_edit_headers(h, request, e, arena);
+    vary_by_variables(h, e->set, e->set_count, arena);
+    vary_by_variables(h, e->added, e->added_count, arena);
+}
+
 void
 rule_edit_response(const struct exchange_route *r, const struct head *request, struct head *h,
                    struct gs_arena *arena)
@@ -265,12 +319,14 @@ rule_edit_response(const struct exchange_route *r, const struct head *request, s
     struct header_edits e = { .set = cors };
 
     if (r->backend)
-        rule_edit_headers(h, request, r->backend->edits[EDIT_RESPONSE], arena);
+        edit_response(h, request, r->backend->edits[EDIT_RESPONSE], arena);
     if (!a)
         return;
-    rule_edit_headers(h, request, a->edits[EDIT_RESPONSE], arena);
-    if (a->cors)
-        e.set_count = cors_headers(a->cors, request, false, cors);
+    edit_response(h, request, a->edits[EDIT_RESPONSE], arena);
+    if (!a->cors)
+        return;
+    vary_by(h, GS_SLICE("Origin"), arena); /* also without one: the fetch standard, 3.2.5 */
+    e.set_count = cors_headers(a->cors, request, false, cors);
     if (e.set_count > 0)
         rule_edit_headers(h, request, &e, arena);
 }
@@ -299,7 +355,8 @@ without_port(struct gs_slice authority)
 }
 
 /* The parts that the rule does not name are those of the request. The default port of a scheme is
- * not written, and not kept for another scheme. */
+ * not written, and not kept for another scheme. A client that has used a port of this node keeps it
+ * while the redirect stays within the service. */
 static struct gs_slice
 redirect_target(const struct exchange_route *r, const struct head *request, struct gs_arena *arena)
 {
@@ -309,10 +366,16 @@ redirect_target(const struct exchange_route *r, const struct head *request, stru
     struct gs_slice path = changed_path(r, request->path, arena);
     bool secure = gs_slice_eq(scheme, GS_SLICE("https"));
     char port[8] = "";
+    bool stays = r->called.len > 0 && gs_slice_eq(scheme, GS_SLICE("http")) &&
+                 (a->to_port == 0 || a->to_port == r->service_port) &&
+                 (a->to_authority.len == 0 ||
+                  gs_slice_eq_nocase(a->to_authority, without_port(request->authority)));
 
-    if (a->to_port > 0 || gs_slice_ends(host, GS_SLICE(":80")))
+    if (stays)
+        host = r->called;
+    else if (a->to_port > 0 || gs_slice_ends(host, GS_SLICE(":80")) || gs_slice_eq(host, r->called))
         host = without_port(host);
-    if (a->to_port > 0 && a->to_port != (secure ? 443 : 80))
+    if (!stays && a->to_port > 0 && a->to_port != (secure ? 443 : 80))
         (void)snprintf(port, sizeof(port), ":%u", a->to_port);
     return gs_slice_str(gs_arena_printf(arena, "%.*s://%.*s%s%s%.*s", GS_SLICE_FMT(scheme),
                                         GS_SLICE_FMT(host), port, path.ptr[0] == '/' ? "" : "/",
@@ -351,7 +414,11 @@ rule_respond(const struct exchange_route *r, const struct head *request, struct 
     }
     h.phrase = gs_slice_str(status_phrase(h.status));
     rule_edit_headers(&h, request, &e, arena);
-    if (!preflight)
+    if (preflight)
+        vary_by(&h,
+                GS_SLICE("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"),
+                arena);
+    else
         rule_edit_response(r, request, &h, arena);
     side_head(to, &h);
     if (h.framing == FRAMING_LENGTH && h.length > 0)

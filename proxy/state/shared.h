@@ -6,6 +6,7 @@
 #include <gossamer/proxy.h>
 
 #include "proxy/state/inbox.h"
+#include "proxy/telemetry/relayed.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 
@@ -55,6 +56,11 @@ struct proxy {
     struct inbox leaving; /* connections for the next process */
     uint32_t adopted;     /* connections of the last one */
     struct coolings coolings;
+    struct relayed relayed;
+    struct stat_table *inherited; /* proxy_stat_inherited() */
+    struct inherited_age { /* when an endpoint became healthy: for this process, and really */
+        uint64_t seen_ms, real_ms;
+    } * ages; /* by slot; NULL: none were inherited */
     struct taps taps;
     struct span_queue spans;
 };

@@ -5,15 +5,44 @@
 
 struct llm_watch { /* in the arena of the exchange */
     struct tokens tokens;
-    struct stat_model *model; /* NULL: there was no token yet */
-    bool is_provider;         /* other applications use events named "error" as they like */
-    uint64_t token_ns;        /* the last one */
+    struct stat_model *model;     /* NULL: there was no token yet */
+    struct endpoint_state *from;  /* an instance in the mesh, which may relay; else NULL */
+    struct relayed_list *counted; /* what its node has reported; NULL: nothing */
+    bool is_model;                /* the request has the path of a model */
+    bool is_provider;             /* other applications use events named "error" as they like */
+    bool is_unreadable, is_complete;
+    uint32_t announced; /* the last usage that relayed_put() got */
+    uint64_t token_ns;  /* the last one */
 };
+
+/* These are never written. They spare most requests the memory of a watch. */
+static struct llm_watch undecided; /* JSON on another path: its first bytes decide */
+static struct llm_watch reporting; /* a stream to another node, which may get a trailer */
+
+static bool
+is_watching(const struct exchange *x)
+{
+    return x->llm && x->llm != &undecided && x->llm != &reporting;
+}
 
 static bool
 is_wanted(const struct exchange *x)
 {
     return x->stat != NO_ID && !x->route.inbound && !x->worker->root->settings.llm_ignored;
+}
+
+static bool
+path_ends(struct gs_slice path, const char *const *ends, size_t count)
+{
+    ptrdiff_t query = gs_slice_find(path, '?');
+
+    if (query >= 0)
+        path.len = (size_t)query;
+    for (size_t i = 0; path.len > 0 && i < count; i++) {
+        if (gs_slice_ends(path, gs_slice_str(ends[i])))
+            return true;
+    }
+    return false;
 }
 
 bool
@@ -22,14 +51,18 @@ llm_is_model_path(struct gs_slice path)
     static const char *const ends[] = { "/completions", "/embeddings", "/v1/messages",
                                         "/v1/responses", "/openai/responses" };
     ptrdiff_t query = gs_slice_find(path, '?');
+    size_t len = query >= 0 ? (size_t)query : path.len;
 
-    if (query >= 0)
-        path.len = (size_t)query;
-    for (size_t i = 0; path.len > 0 && path.ptr[path.len - 1] == 's' && i < GS_COUNT(ends); i++) {
-        if (gs_slice_ends(path, gs_slice_str(ends[i])))
-            return true;
-    }
-    return false;
+    return len > 0 && path.ptr[len - 1] == 's' && path_ends(path, ends, GS_COUNT(ends));
+}
+
+/* Other applications have these paths, too. A target may have the "/v1" in its own path. */
+static bool
+is_provider_path(const struct exchange *x)
+{
+    static const char *const ends[] = { "/messages", "/responses", "awPredict" /* Vertex AI */ };
+
+    return x->route.service->kind != SERVICE_MESH && path_ends(x->head.path, ends, GS_COUNT(ends));
 }
 
 static bool
@@ -62,44 +95,147 @@ llm_on_request(struct exchange *x)
 {
     struct head *h = &x->head;
 
-    if (!llm_is_model_path(h->path) || !is_wanted(x))
+    if (!is_wanted(x) || !(llm_is_model_path(h->path) || (!x->route.egress && is_provider_path(x))))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
+    x->llm->is_model = x->llm->is_provider = true;
     if (!llm_is_signed(h))
         llm_ask_uncompressed(h);
 }
 
-void
-llm_on_response(struct exchange *x, const struct head *h)
+/* ---- on the node of an instance: see relayed.h ---- */
+
+/* False: there is nothing to report. */
+static bool
+report_counted(struct exchange *x, struct field *out)
 {
-    bool is_provider = x->llm || x->route.service->kind == SERVICE_TARGETS;
+    struct relayed_list l;
+
+    if (!relayed_is_possible(&x->worker->proxy->relayed, x->attempt.started_ns))
+        return false;
+    l = relayed_since(&x->worker->proxy->relayed, x->service_id, x->attempt.started_ns);
+    *out = relayed_write(&l, &x->arena);
+    return l.count > 0;
+}
+
+static void
+begin_report(struct exchange *x, struct head *h)
+{
+    struct field counted;
+
+    if (h->framing >= FRAMING_CHUNKED) {
+        x->llm = &reporting;
+    } else if (report_counted(x, &counted)) {
+        head_keep(h, &x->arena);
+        h->fields[h->count++] = counted;
+    }
+}
+
+void
+llm_before_end(struct exchange *x)
+{
+    struct field counted;
+
+    if (is_watching(x))
+        x->llm->is_complete = true;
+    else if (x->llm == &reporting && report_counted(x, &counted))
+        side_trailers(x->downstream, &(struct head){ .fields = &counted, .count = 1 });
+}
+
+/* ---- on the node of the caller ---- */
+
+static void
+watch(struct exchange *x)
+{
+    if (!is_watching(x))
+        x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
+}
+
+static bool
+read_report(struct exchange *x, const struct head *h)
+{
+    struct relayed_list l;
+
+    if (!x->attempt.mesh || !relayed_read(h, &l))
+        return false;
+    watch(x);
+    x->llm->counted = memcpy(gs_arena_alloc(&x->arena, sizeof(l)), &l, sizeof(l));
+    return true;
+}
+
+bool
+llm_on_trailers(struct exchange *x, const struct head *t)
+{
+    if (x->llm == &reporting) /* a message has only one set of trailers */
+        x->llm = NULL;
+    return !read_report(x, t);
+}
+
+void
+llm_on_response(struct exchange *x, struct head *h)
+{
+    const struct field *coding;
     bool events;
 
+    if (h->status == 200 && exchange_is_for_node(x))
+        begin_report(x, h);
     if (h->status != 200 || !is_wanted(x)) {
-        x->llm = NULL;
+        x->llm = x->llm == &reporting ? x->llm : NULL;
         return;
     }
     events = field_starts(h, GS_SLICE("content-type"), GS_SLICE("text/event-stream"));
-    if (!events && !x->llm)
-        return;
-    if (head_find(h, GS_SLICE("content-encoding")) &&
-        !field_starts(h, GS_SLICE("content-encoding"), GS_SLICE("identity"))) {
-        counter_add(&x->worker->counters.llm_no_usage, x->llm != NULL);
-        x->llm = NULL;
+    if (!events && !x->llm) {
+        if (!x->head.idempotent &&
+            field_starts(h, GS_SLICE("content-type"), GS_SLICE("application/json")))
+            x->llm = &undecided;
+        if (x->llm && h->has_own_field)
+            (void)read_report(x, h);
         return;
     }
-    if (!x->llm)
-        x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
+    watch(x);
+    coding = head_find(h, GS_SLICE("content-encoding"));
+    x->llm->is_unreadable = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
     x->llm->tokens.events = events;
-    x->llm->is_provider = is_provider;
+    x->llm->is_provider = x->llm->is_model || x->route.service->kind == SERVICE_TARGETS;
+    if (events && !x->attempt.endpoint->origin)
+        x->llm->from = worker_endpoint(x->worker, x->attempt.endpoint);
+    if (h->has_own_field)
+        (void)read_report(x, h);
+}
+
+/* Never 0. */
+static uint32_t
+usage_hash(const struct tokens *t)
+{
+    uint64_t both = tokens_count(t, TOKENS_INPUT) << 32 ^ tokens_count(t, TOKENS_OUTPUT);
+
+    return (uint32_t)(both * UINT64_C(0x9e3779b97f4a7c15) >> 32) | 1;
+}
+
+static void
+announce(struct exchange *x)
+{
+    uint32_t usage = usage_hash(&x->llm->tokens);
+
+    if (usage != x->llm->announced)
+        relayed_put(&x->worker->proxy->relayed, x->service_id, x->started_ns, usage);
+    x->llm->announced = usage;
 }
 
 void
 llm_on_data(struct exchange *x, struct gs_slice bytes)
 {
-    struct llm_watch *l = x->llm;
     uint64_t now_ns = x->worker->loop->now_ns;
+    struct llm_watch *l;
 
+    if (x->llm == &undecided) {
+        x->llm = NULL;
+        if (memmem(bytes.ptr, bytes.len, "\"model\"", 7))
+            watch(x);
+    }
+    if (!is_watching(x) || x->llm->is_unreadable)
+        return;
+    l = x->llm;
     for (size_t events = tokens_feed(&l->tokens, bytes); events > 0; events--) {
         if (l->model) {
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
@@ -109,10 +245,47 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
         }
         l->token_ns = now_ns;
     }
+    if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
+        announce(x); /* before the relay gets these bytes */
     if (l->tokens.has_error && l->is_provider) {
         x->reason = REASON_STREAM_ERROR;
         x->attempt.caller_erred = l->tokens.blames_request;
     }
+}
+
+/* A stream that has ended early, or without a count, is taken to be like the previous one. */
+static bool
+is_relayed(struct exchange *x)
+{
+    struct relayed *here = &x->worker->proxy->relayed;
+    struct llm_watch *l = x->llm;
+    struct relayed_list local;
+    bool found = false;
+
+    if (l->tokens.has_usage && l->counted) {
+        found = relayed_has(l->counted, usage_hash(&l->tokens));
+    } else if (l->tokens.has_usage && !x->attempt.mesh && !x->to.origin[0] &&
+               relayed_is_possible(here, x->attempt.started_ns)) {
+        local = relayed_since(here, x->service_id, x->attempt.started_ns);
+        found = relayed_has(&local, usage_hash(&l->tokens));
+    }
+    if (l->from && (found || (l->is_complete && l->tokens.has_usage)))
+        l->from->relays = found;
+    return l->from ? l->from->relays : found;
+}
+
+/* A provider may also bill a request whose response has never arrived. */
+static bool
+expects_usage(const struct exchange *x)
+{
+    const struct llm_watch *l = x->llm;
+
+    if (!l->is_model)
+        return l->tokens.has_model && (l->tokens.events || l->tokens.has_usage);
+    if (x->status == 200)
+        return !l->tokens.has_error || l->model;
+    return x->attempts > 0 &&
+           (x->reason == REASON_CLIENT_LEFT || x->reason == REASON_RESPONSE_TIMEOUT);
 }
 
 void
@@ -122,13 +295,28 @@ llm_end(struct exchange *x)
     struct worker *w = x->worker;
     struct stat_model *m;
 
-    if (!t->events && !t->has_model && !t->has_usage)
+    /* SDKs do not wait for the last chunk, and MCP's stream of notifications has none. */
+    if (x->reason == REASON_CLIENT_LEFT &&
+        (t->is_answered || (t->events && x->head.idempotent && x->head.has_mcp_session)))
+        x->reason = REASON_NONE;
+    if (!is_watching(x) || !x->cell || (!t->events && !expects_usage(x)))
         return;
     m = stat_table_model(w->stats, x->cell, t->model);
     gs_hist_add(&m->times[TIME_TOTAL], (w->loop->now_ns - x->started_ns) / 1000);
-    for (enum stat_tokens kind = 0; kind < TOKENS; kind++)
-        stat_add(&m->tokens[kind], tokens_count(t, kind));
-    counter_add(&w->counters.llm_no_usage, t->has_model && !t->has_usage);
+    if (is_relayed(x)) {
+        stat_add(&m->tokens[TOKENS_RELAYED],
+                 tokens_count(t, TOKENS_INPUT) + tokens_count(t, TOKENS_OUTPUT));
+    } else if (t->has_usage) {
+        for (enum stat_tokens kind = 0; kind <= TOKENS_CACHED; kind++)
+            stat_add(&m->tokens[kind], tokens_count(t, kind));
+        stat_add(&m->tokens[TOKENS_PARTIAL],
+                 t->is_first_count || (t->is_running_count && !x->llm->is_complete));
+    } else if (expects_usage(x)) {
+        stat_add(&m->tokens[TOKENS_UNKNOWN], 1);
+        counter_add(&w->counters.llm_no_usage, 1);
+    }
+    if (t->has_usage)
+        announce(x);
 }
 
 const struct tokens *

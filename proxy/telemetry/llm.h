@@ -9,8 +9,11 @@ bool llm_is_signed(const struct head *h); /* its signature may cover any header 
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
 void llm_ask_uncompressed(struct head *h); /* the same request, for another copy of the head */
-/* Sets x->llm for an event stream, and clears it for a response that cannot be read. */
-void llm_on_response(struct exchange *x, const struct head *h);
+/* Sets x->llm for a response that may have tokens, and clears it for any other. */
+void llm_on_response(struct exchange *x, struct head *h);
+/* Only with x->llm. False: the trailers are only for this node. */
+bool llm_on_trailers(struct exchange *x, const struct head *t);
+void llm_before_end(struct exchange *x);                     /* of the response; only with x->llm */
 void llm_on_data(struct exchange *x, struct gs_slice bytes); /* only with x->llm */
 void llm_end(struct exchange *x);                            /* the same */
 const struct tokens *llm_tokens(const struct exchange *x);   /* NULL: no usage was found */

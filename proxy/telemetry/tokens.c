@@ -16,12 +16,14 @@ enum key {
     KEY_NONE,
     KEY_MODEL,
     KEY_MESSAGE,
+    KEY_RESPONSE,
     KEY_USAGE,
     KEY_DETAILS,
     KEY_TEXT,
     KEY_ERROR,
     KEY_TYPE,
     KEY_RPC,
+    KEY_RESULT,
     KEY_CODE, /* from here on, the value may be a number */
     KEY_COUNT
 };
@@ -37,7 +39,8 @@ static const struct {
 } keys[] = {
     { NAME("model"), KEY_MODEL },
     { NAME("message"), KEY_MESSAGE },
-    { NAME("response"), KEY_MESSAGE },
+    { NAME("response"), KEY_RESPONSE },
+    { NAME("x_groq"), KEY_RESPONSE },
     { NAME("usage"), KEY_USAGE },
     { NAME("prompt_tokens_details"), KEY_DETAILS },
     { NAME("input_tokens_details"), KEY_DETAILS },
@@ -45,6 +48,7 @@ static const struct {
     { NAME("type"), KEY_TYPE },
     { NAME("code"), KEY_CODE },
     { NAME("jsonrpc"), KEY_RPC },
+    { NAME("result"), KEY_RESULT },
     { NAME("content"), KEY_TEXT },
     { NAME("text"), KEY_TEXT },
     { NAME("delta"), KEY_TEXT },
@@ -53,7 +57,9 @@ static const struct {
     { NAME("thinking"), KEY_TEXT },
     { NAME("reasoning"), KEY_TEXT },
     { NAME("reasoning_content"), KEY_TEXT },
-    { NAME("prompt_tokens"), KEY_COUNT + USAGE_INPUT },
+    { NAME("prompt_tokens"), KEY_COUNT + USAGE_PROMPT },
+    { NAME("total_tokens"), KEY_COUNT + USAGE_TOTAL },
+    { NAME("prompt_cache_hit_tokens"), KEY_COUNT + USAGE_CACHE_READ },
     { NAME("input_tokens"), KEY_COUNT + USAGE_INPUT },
     { NAME("completion_tokens"), KEY_COUNT + USAGE_OUTPUT },
     { NAME("output_tokens"), KEY_COUNT + USAGE_OUTPUT },
@@ -127,12 +133,17 @@ enter(struct tokens_document *d)
         inner = SCOPE_ROOT;
     else if (d->key == KEY_ERROR && is_at_top(d))
         inner = SCOPE_ERROR;
-    else if (d->key == KEY_MESSAGE && scope_of(d) == SCOPE_ROOT)
+    else if ((d->key == KEY_MESSAGE || d->key == KEY_RESPONSE) && scope_of(d) == SCOPE_ROOT)
         inner = SCOPE_MESSAGE;
     else if (d->key == KEY_USAGE && is_at_top(d))
         inner = SCOPE_USAGE;
     else if (d->key == KEY_DETAILS && scope_of(d) == SCOPE_USAGE)
         inner = SCOPE_DETAILS;
+    if (d->depth == 1) {
+        d->is_start = d->key == KEY_MESSAGE;
+        d->is_answer = d->is_answer || d->key == KEY_RESULT || d->key == KEY_ERROR;
+    }
+    d->has_details = d->has_details || inner == SCOPE_DETAILS;
     if (++d->depth < GS_COUNT(d->scopes))
         d->scopes[d->depth] = (uint8_t)inner;
 }
@@ -144,9 +155,13 @@ leave(struct tokens *t)
     struct tokens_document *d = &t->doc;
 
     for (size_t i = 0; scope_of(d) == SCOPE_USAGE && d->has_number && i < USAGE_FIELDS; i++) {
-        if (d->usage[i] > 0)
-            t->usage[i] = d->usage[i];
+        if (d->usage[i] == 0)
+            continue;
+        t->usage[i] = d->usage[i];
         t->has_usage = true;
+        t->has_details = t->has_details || d->has_details;
+        t->is_first_count = t->events && d->is_start;
+        t->is_running_count = t->events && d->has_text;
     }
     d->depth -= d->depth > 0;
     if (d->depth == 0) {
@@ -279,6 +294,10 @@ feed_event(struct tokens *t, char c)
         if (t->column == 0) {
             end_document(t);
             t->is_bare = false;
+            if (t->doc.has_data)
+                t->is_answered = t->doc.is_rpc
+                                     ? t->doc.is_answer
+                                     : t->has_usage && !t->is_first_count && !t->is_running_count;
             counts = t->has_model ? t->doc.has_text : t->doc.has_data;
             memset(&t->doc, 0, sizeof(t->doc));
         }
@@ -316,12 +335,17 @@ uint64_t
 tokens_count(const struct tokens *t, enum stat_tokens kind)
 {
     const uint32_t *u = t->usage;
+    uint64_t input = u[USAGE_PROMPT] > 0 ? u[USAGE_PROMPT] : u[USAGE_INPUT];
 
+    if (kind == TOKENS_CACHED)
+        return u[USAGE_CACHED] > 0 ? u[USAGE_CACHED] : u[USAGE_CACHE_READ];
     if (kind == TOKENS_OUTPUT)
-        return u[USAGE_OUTPUT];
-    if (u[USAGE_CACHED] > 0) /* OpenAI's shape; gateways may add Anthropic's fields to it */
-        return kind == TOKENS_CACHED ? u[USAGE_CACHED] : u[USAGE_INPUT];
-    return kind == TOKENS_CACHED
-               ? u[USAGE_CACHE_READ]
-               : (uint64_t)u[USAGE_INPUT] + u[USAGE_CACHE_READ] + u[USAGE_CACHE_WRITE];
+        return u[USAGE_PROMPT] > 0 && u[USAGE_TOTAL] > input + u[USAGE_OUTPUT]
+                   ? u[USAGE_TOTAL] - input
+                   : u[USAGE_OUTPUT];
+    if (u[USAGE_PROMPT] > 0 || t->has_details) /* gateways may add Anthropic's fields to OpenAI's */
+        return input;
+    if (input + u[USAGE_OUTPUT] == 0 && u[USAGE_TOTAL] > 0) /* some embeddings */
+        return u[USAGE_TOTAL];
+    return input + u[USAGE_CACHE_READ] + u[USAGE_CACHE_WRITE];
 }

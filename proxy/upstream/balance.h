@@ -68,6 +68,14 @@ void balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t wait
  * is dead. */
 void balance_succeeded(struct worker *w, const struct endpoint *e);
 
+/* To a process that has taken over, all endpoints look new. */
+static inline uint64_t
+balance_healthy_since_ms(const struct proxy *p, const struct endpoint *e)
+{
+    return p->ages && p->ages[e->slot].seen_ms == e->healthy_since_ms ? p->ages[e->slot].real_ms
+                                                                      : e->healthy_since_ms;
+}
+
 /* pick.c: like balance_pick(), for a subset with a balancing policy */
 struct pick_hints {
     uint64_t key;      /* for the consistent hash; 0: none */

@@ -5,6 +5,8 @@
  *                                                └──┘ next address */
 #include "proxy/upstream/dial.h"
 
+#include <stdio.h>
+
 #include <gossamer/base/alloc.h>
 
 #include "proxy/upstream/dial_cache.h"
@@ -17,7 +19,13 @@ struct dial {
     struct cached_name *name; /* NULL: there is only `addr` */
     struct cached_tls *tls;   /* NULL: plain TCP */
     char *sni, *names;        /* for struct tls_server */
-    struct stream *stream;    /* NULL: none yet, or the owner has it */
+    char *connect;            /* see struct dial_target */
+    struct {                  /* the corporate proxy's response to it */
+        char status[sizeof("HTTP/1.1 200")];
+        size_t bytes;
+        bool at_line_start;
+    } response;
+    struct stream *stream; /* NULL: none yet, or the owner has it */
     struct gs_defer prepare;
     struct gs_timer timer; /* of one address, or of a lookup */
     uint64_t connect_ms;
@@ -71,11 +79,93 @@ on_handshake_failed(void *sink, enum stream_end how)
 }
 
 static void
-on_connected(void *sink)
+start_tls(struct dial *d)
 {
     static const struct stream_sink_ops ops = { .connected = hand_over,
                                                 .ended = on_handshake_failed,
                                                 .closed = ignore };
+
+    if (d->tls && d->connect_ms > 0)
+        gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
+    if (d->tls)
+        d->stream =
+            tls_connect(d->stream, d->tls->context,
+                        &(struct tls_server){
+                            .sni = d->sni, .names = d->names, .offers_http2 = d->offers_http2 },
+                        &ops, d);
+    else
+        hand_over(d);
+}
+
+/* ---- through a corporate proxy (RFC 9110 9.3.6) ---- */
+
+static void
+tunnel_failed(struct dial *d, const char *details)
+{
+    drop_stream(d);
+    d->owner->failed(d->owner, REASON_CONNECT_REFUSED, details);
+}
+
+/* What follows the response belongs to the next sink. */
+static size_t
+one_byte(void *sink)
+{
+    (void)sink;
+    return 1;
+}
+
+static void
+on_tunnel_byte(void *sink, struct gs_slice byte)
+{
+    struct dial *d = sink;
+    const char *status = d->response.status + strlen("HTTP/1.1 ");
+    bool is_last = byte.ptr[0] == '\n' && d->response.at_line_start;
+    char details[80];
+
+    if (d->response.bytes < sizeof(d->response.status) - 1)
+        d->response.status[d->response.bytes] = byte.ptr[0];
+    if (byte.ptr[0] != '\r')
+        d->response.at_line_start = byte.ptr[0] == '\n';
+    if (++d->response.bytes < HEAD_LINE_MAX && !is_last)
+        return;
+    if (!is_last || byte.len > 1 || strncmp(d->response.status, "HTTP/1.", 7) != 0 ||
+        strspn(status, "0123456789") != 3) {
+        tunnel_failed(d, "the corporate proxy has sent an invalid response");
+    } else if (status[0] != '2') {
+        (void)snprintf(details, sizeof(details), "the corporate proxy has responded with %s",
+                       status);
+        tunnel_failed(d, details);
+    } else {
+        start_tls(d);
+    }
+}
+
+static void
+on_tunnel_ended(void *sink, enum stream_end how)
+{
+    (void)how;
+    tunnel_failed(sink, "the corporate proxy has closed the connection");
+}
+
+static void
+ask_for_tunnel(struct dial *d)
+{
+    static const struct stream_sink_ops ops = { one_byte, on_tunnel_byte, on_tunnel_ended,
+                                                ignore,   NULL,           ignore };
+
+    memset(&d->response, 0, sizeof(d->response));
+    if (d->connect_ms > 0) /* the proxy looks the name up, and connects */
+        gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
+    stream_attach(d->stream, &ops, d);
+    stream_write_slice(d->stream, gs_slice_str(d->connect));
+    stream_resume(d->stream);
+}
+
+/* ---- connecting ---- */
+
+static void
+on_connected(void *sink)
+{
     struct dial *d = sink;
 
     gs_loop_disarm(d->worker->loop, &d->timer);
@@ -88,16 +178,10 @@ on_connected(void *sink)
             return;
         }
     }
-    if (d->tls && d->connect_ms > 0)
-        gs_loop_arm(d->worker->loop, &d->timer, HANDSHAKE_FACTOR * d->connect_ms);
-    if (d->tls)
-        d->stream =
-            tls_connect(d->stream, d->tls->context,
-                        &(struct tls_server){
-                            .sni = d->sni, .names = d->names, .offers_http2 = d->offers_http2 },
-                        &ops, d);
+    if (d->connect)
+        ask_for_tunnel(d);
     else
-        hand_over(d);
+        start_tls(d);
 }
 
 static void
@@ -192,6 +276,8 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
                         .path = to->path,
                         .choice = to->choice,
                         .offers_http2 = to->offers_http2 };
+    if (to->connect)
+        d->connect = gs_strdup(to->connect);
     if (to->host)
         d->name = dial_cache_name(w->dial_cache, to->host);
     if (to->tls) {
@@ -229,6 +315,7 @@ dial_free(struct dial *d)
         dial_cache_unref(&d->name->entry);
     if (d->tls)
         dial_cache_unref(&d->tls->entry);
+    gs_free(d->connect);
     gs_free(d->sni);
     gs_free(d->names);
     gs_free(d);

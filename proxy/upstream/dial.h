@@ -24,6 +24,8 @@ struct dial_target {              /* borrowed during dial_start() */
     struct gs_addr addr;          /* with a host, only its port counts */
     const struct tls_policy *tls; /* NULL: plain TCP */
     const char *sni;
+    /* The request that makes a corporate proxy at host or addr open a tunnel; NULL: none. */
+    const char *connect;
     struct gs_netns_path path;
     bool offers_http2;       /* see struct tls_server */
     enum dial_choice choice; /* a client cannot choose a link-local address: REASON_EGRESS */

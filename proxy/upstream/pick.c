@@ -116,7 +116,8 @@ warmth_of(const struct picking *p, const struct endpoint *e)
 {
     const struct warmup_policy *u = &p->subset->balance->warmup;
     uint64_t now_ms = p->worker->loop->now_ms;
-    uint64_t age_ms = now_ms > e->healthy_since_ms ? now_ms - e->healthy_since_ms : 0;
+    uint64_t since_ms = balance_healthy_since_ms(p->worker->proxy, e);
+    uint64_t age_ms = now_ms > since_ms ? now_ms - since_ms : 0;
 
     if (age_ms >= u->duration_ms)
         return 1;

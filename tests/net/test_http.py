@@ -312,3 +312,15 @@ def test_the_reader_is_strict(shared, app, what):
     app.raw = INVALID[what].encode()
     with http1.Client((app.host, app.port)) as c, pytest.raises(http1.Invalid):
         c.ask(target="/raw")
+
+
+def test_unusual_responses(mesh):
+    app = mesh.app("a")
+    n = mesh.node([service("tools", v1=app)])
+    ok = b"HTTP/1.1 200 S\r\nContent-Length:\t2\t\r\nConnection: close\r\n\r\nok"
+    for app.raw, status in ((ok, 200), (b"HTTP/1.1 102 S\r\n\r\n" * 20 + ok, 200),
+                            (b"HTTP/1.1 204 S\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 204),
+                            (b"HTTP/1.1 101 S\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n", 502)):
+        fields = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("L5d-Client-Id", "admin")]
+        assert n.ask(target="/raw", fields=fields).status == status
+        assert app.requests[-1].get("L5d-Client-Id") is None

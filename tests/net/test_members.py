@@ -332,3 +332,27 @@ def test_junk_is_counted_and_dropped(mesh):
         s.setblocking(False)
         with pytest.raises(BlockingIOError):
             s.recv(1)  # no response
+
+
+def test_machines_of_a_group_come_and_go(mesh):
+    n1, polite, *others = mesh.node(), mesh.node(gossip={"leave_on_stop": True}), mesh.node(), mesh.node()
+    polite.stop()
+    for n in others:
+        n.kill()
+    mesh.wait_members(n2="left", n3="dead", n4="dead")
+    assert n1.cli("check")[0].count("n3") == 2
+    n1.cli("forget", "--dead")
+    assert "dead" not in [m["state"] for m in n1.json("members")["members"]]
+
+
+def test_a_drain_survives_a_new_name(mesh):
+    app = mesh.app("a")
+    n1, n2 = mesh.node(), mesh.node([service("tools", v1=app)])
+    n1.cli("drain", "n2")
+    n2.stop()
+    n2.args += ["--node", "renamed"]
+    n2.start()
+    wait_for("the new name", lambda: [e["node"] for e in n1.json("endpoints")["endpoints"]] == ["renamed"])
+    assert [m["name"] for m in n1.json("members")["members"] if m["drained_since"]] == ["renamed"]
+    n1.cli("undrain", "renamed")
+    mesh.wait_endpoints("tools", {app.address: "healthy"})

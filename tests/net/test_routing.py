@@ -349,3 +349,43 @@ def test_explain_predicts_each_kind_of_request(mesh):
             None if reached else r.status, flag), (method, url)
         seen.add(predicted["status"])
     assert seen == {None, 200, 301, 403, 404, 418, 502, 503, 508}
+
+
+def test_features_work_together(mesh):
+    a, b = mesh.app("a"), mesh.app("b")
+    n = mesh.node([service("tools", v1=a, v2=b)])
+    split = [{"destination": {"host": "tools", "subset": v}, "weight": 50} for v in ("v1", "v2")]
+    cors = {"corsPolicy": {"allowOrigins": [{"exact": "https://a.test"}]},
+            "headers": {"response": {"set": {"x-copy": "%REQ(x-user)%"}}}}
+    mesh.apply(n, manifest("DestinationRule", "tools", {
+        "host": "tools", "subsets": [{"name": v, "labels": {"version": v}} for v in ("v1", "v2")],
+        "trafficPolicy": {"loadBalancer": {"consistentHash": {"httpCookie": {"name": "c", "ttl": "1h"}}}}}),
+        routes("tools", {"match": [{"uri": {"exact": "/secure"}}], "redirect": {"scheme": "https"}},
+               {"match": [{"uri": {"exact": "/old"}}], "redirect": {"uri": "/new"}}, {"route": split, **cors}),
+        {"apiVersion": "gossamer.dev/v1", "kind": "RateLimit", "metadata": {"name": "r"}, "spec": {
+            "host": "tools", "limits": [{"requests": 1, "period": "3h", "match": [{"uri": {"exact": "/once"}}]}]}})
+    for first in [n.ask() for _ in range(6)]:
+        cookie = [("Cookie", first.get("Set-Cookie").split(";")[0])]
+        assert {n.ask(fields=cookie).body for _ in range(4)} == {first.body}
+        assert first.all("Vary") == ["x-user", "Origin"]
+    for target, status in (("/once", 200), ("/once", 429), ("/reset", 503)):
+        r = n.ask("POST", target, fields=[("Origin", "https://a.test")], body=b"x")
+        assert (r.status, r.get("Access-Control-Allow-Origin")) == (status, "https://a.test")
+    own = f"tools:{n.outbound[1]}"
+    assert [n.ask(target=t, host=own).get("Location") for t in ("/secure", "/old")] == [
+        "https://tools/secure", f"http://{own}/new"]
+    assert "v1=50 v2=50" in n.cli("get", "vs", "tools", "--history")[0]
+
+
+@pytest.mark.parametrize("rule, code, text", [
+    ({"match": [{"uri": {"prefix": "api"}}]}, 0, "every path begins"),
+    ({"match": [{"uri": {"exact": "/a?b=1"}}]}, 0, "use queryParams"),
+    ({"match": [{"method": {"exact": "get"}}]}, 0, "capitals"),
+    ({"match": [{"scheme": {"exact": "https"}}]}, 0, "scheme http"),
+    ({"match": [{"headers": {"a": {"exact": "1"}}, "withoutHeaders": {"a": {}}}]}, 0, "excludes"),
+    ({"match": [{"port": 81}]}, 0, "no host has port 81"),
+    ({"rewrite": {"authority": "a"}, "headers": {"request": {"set": {"Host": "b"}}}}, 1, "only one of the two"),
+])
+def test_rules_that_cannot_work(node, rule, code, text):
+    vs = documents(routes("tools", {**rule, "route": [{"destination": {"host": "tools"}}]})).decode()
+    assert text in "".join(node.cli("apply", "--dry-run", "-", stdin=vs, code=code))

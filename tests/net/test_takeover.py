@@ -157,3 +157,28 @@ def test_connections_wait_during_a_restart(mesh):
             n.spawn(wrapper=["bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS=1 exec "$0" "$@" 3<&{stored.fileno()}'],
                     pass_fds=[stored.fileno()])
             assert c.response().body == b"a"
+
+
+def test_limits_and_cool_downs_survive(mesh):
+    a, b, tools = mesh.app("a"), mesh.app("b"), mesh.app("tools")
+    n = mesh.node([service("tools", v1=tools)],
+                  external=[{"name": "llm", "targets": [f"http://{x.address}" for x in (a, b)]}])
+    mesh.apply(n, {"apiVersion": "gossamer.dev/v1", "kind": "RateLimit", "metadata": {"name": "r"},
+                   "spec": {"host": "tools", "limits": [{"requests": 2, "period": "3h", "per": {"header": "x-user"}}]}})
+    a.raw = b"HTTP/1.1 429 S\r\nRetry-After: 300\r\nContent-Length: 0\r\n\r\n"
+    n.ask(target="/raw", host="llm")
+    for status in (200, 200, 429):
+        assert n.ask(fields=[("x-user", "u")]).status == status
+        n.take_over()
+        assert n.ask(host="llm").body == b"b"
+
+
+def test_the_old_process_passes_on_its_counts(mesh):
+    a = mesh.app("a")
+    n = mesh.node([service("tools", v1=a)])
+    with n.client() as c:
+        c.send(request(target="/half", host="tools")).response_head()
+        n.take_over()
+        a.release()
+        c.take(10)
+    n.wait_counter(1, "gossamer_responses_total", direction="outbound", status_code="200")

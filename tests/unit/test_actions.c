@@ -6,6 +6,7 @@
 #define MATCHES(match) "match: [" match "], " TO_WEB ", "
 #define CORS(more) "corsPolicy: { allowOrigins: [{ exact: 'http://a' }], " more " }, " TO_WEB
 #define FROM_A "OPTIONS / origin:http://a access-control-request-method:PUT"
+#define VARIES " vary:Origin, Access-Control-Request-Method, Access-Control-Request-Headers"
 
 /* A message is written in one line: "GET /path name:value ...". Its host is "web". */
 struct row {
@@ -59,17 +60,19 @@ static const struct row requests[] = {
 static const struct row responses[] = {
     { TO_WEB, "GET /", "200 a:1" },
     { TO_WEB ", headers: { response: { set: { a: '%RESP(a)%,%REQ(a)%,%RESPONSE_CODE%' } } }",
-      "GET / a:2", "200 a:1,2,200" },
+      "GET / a:2", "200 a:1,2,200 vary:a" },
     { TO_WEB ", headers: { response: { remove: [a], add: { b: '2' } } }", "GET /", "200 b:2" },
     { TO_WEB ", headers: { request: { set: { a: '2' } } }", "GET /", "200 a:1" },
     { "route: [{ destination: { host: web }, headers: { response: { set: { a: '2' } } } }]",
       "GET /", "200 a:2" },
     { CORS("exposeHeaders: [x, z], allowMethods: [GET]"), "GET / origin:http://a",
-      "200 a:1 access-control-allow-origin:http://a access-control-expose-headers:x,z" },
+      "200 a:1 vary:Origin access-control-allow-origin:http://a "
+      "access-control-expose-headers:x,z" },
     { CORS("allowCredentials: true"), "GET / origin:http://a",
-      "200 a:1 access-control-allow-origin:http://a access-control-allow-credentials:true" },
-    { CORS("allowCredentials: true"), "GET / origin:http://b", "200 a:1" },
-    { CORS("allowCredentials: true"), "GET /", "200 a:1" },
+      "200 a:1 vary:Origin access-control-allow-origin:http://a "
+      "access-control-allow-credentials:true" },
+    { CORS("allowCredentials: true"), "GET / origin:http://b", "200 a:1 vary:Origin" },
+    { CORS("allowCredentials: true"), "GET /", "200 a:1 vary:Origin" },
 };
 
 /* Responses that the rule makes. NULL: the request is forwarded. */
@@ -100,14 +103,14 @@ static const struct row own[] = {
       "GET /", "200 content-type:application/json [2] {}" },
     { CORS("allowMethods: [PUT, GET], allowHeaders: [x], maxAge: 2m"), FROM_A,
       "200 access-control-allow-origin:http://a access-control-allow-methods:PUT,GET "
-      "access-control-allow-headers:x access-control-max-age:120" },
+      "access-control-allow-headers:x access-control-max-age:120" VARIES },
     { "corsPolicy: { allowOrigin: ['*'] }, " TO_WEB, FROM_A,
-      "200 access-control-allow-origin:http://a" },
+      "200 access-control-allow-origin:http://a" VARIES },
     { "corsPolicy: { allowOrigins: [{ exact: '*' }] }, " TO_WEB, FROM_A,
-      "200 access-control-allow-origin:http://a" },
+      "200 access-control-allow-origin:http://a" VARIES },
     { CORS("maxAge: 1s"), "OPTIONS / origin:http://b access-control-request-method:PUT", NULL },
     { CORS("unmatchedPreflights: IGNORE"),
-      "OPTIONS / origin:http://b access-control-request-method:PUT", "200" },
+      "OPTIONS / origin:http://b access-control-request-method:PUT", "200" VARIES },
     { CORS("maxAge: 1s"), "OPTIONS / origin:http://a", NULL },
     { CORS("maxAge: 1s"), "PUT / origin:http://a access-control-request-method:PUT", NULL },
     { TO_WEB, FROM_A, NULL },

@@ -67,6 +67,7 @@ static const struct {
     { "proxy.advertise", "proxy: { advertise: 192.0.2.1:1 }\n" },
     { "gossip.join", "gossip: { join: [192.0.2.1:1] }\n" },
     { "gossip.key_file", "gossip: { key_file: /tmp/k }\n" },
+    { "gossip.leave_on_stop", "gossip: { leave_on_stop: true }\n" },
     { "proxy.mode", "proxy: { mode: off }\n" },
     { "proxy.outbound", "proxy: { outbound: 127.0.0.1:1 }\n" },
     { "proxy.inbound", "proxy: { inbound: 127.0.0.1:1 }\n" },

@@ -89,7 +89,7 @@ static const struct {
     { CORS, "OPTIONS / origin:http://c.b.a access-control-request-method:PUT",
       "200 access-control-allow-origin:http://c.b.a access-control-allow-methods:PUT "
       "access-control-max-age:5" },
-    { CORS, "OPTIONS / origin:http://bxa access-control-request-method:PUT", "200." },
+    { CORS, "OPTIONS / origin:http://bxa access-control-request-method:PUT", "200 vary:" },
 };
 
 static void

@@ -49,6 +49,20 @@ static const struct row {
       "esponse\":{\"output\":[{\"text\":\"a\"}],\"usage\":{\"input_tokens\":4,\"out"
       "put_tokens\":1}}}\n\n",
       "m", 4, 1, 0, 1 },
+    { "a gateway adds Anthropic's fields", false,
+      "{\"usage\":{\"prompt_tokens\":50,\"completion_tokens\":2,\"cache_creation_input_tokens\":40}"
+      "}",
+      "", 50, 2, 0, 0 },
+    { "the same for Responses", false,
+      "{\"usage\":{\"input_tokens\":50,\"input_tokens_details\":{},\"cache_read_input_tokens\":40}"
+      "}",
+      "", 50, 0, 40, 0 },
+    { "reasoning only in the total", false,
+      "{\"usage\":{\"prompt_tokens\":5,\"completion_tokens\":2,\"total_tokens\":30}}", "", 5, 25, 0,
+      0 },
+    { "Groq stream", true,
+      "data: {\"x_groq\":{\"usage\":{\"prompt_tokens\":5,\"completion_tokens\":2}}}\n\n", "", 5, 2,
+      0, 1 },
     { "other events", true, "data: \"{\n\nid: 1\n\ndata: a\ndata: b\n\n", "", 0, 0, 0, 2 },
     { "cut off", false, "{\"model\":\"a\\/b\",\"usage\":{\"input_tokens\":5,", "a/b", 0, 0, 0, 0 },
     { "hostile", false,

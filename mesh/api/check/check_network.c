@@ -180,19 +180,38 @@ has_responded(const struct survey *digests, const struct gs_id *id)
     return false;
 }
 
+static bool
+is_gone(const struct ports_node *n)
+{
+    return n->is_dead && n->results[PORT_INBOUND] != PORT_OPEN &&
+           n->results[PORT_GOSSIP_TCP] != PORT_OPEN && n->results[PORT_GOSSIP_UDP] != PORT_OPEN;
+}
+
 void
 check_network_put(struct check_lines *l, const struct node *n, const struct check_answers *found)
 {
     size_t before = l->errors + l->warnings;
+    struct check_names gone = { .count = 0 };
     const struct ports_node *to;
     struct survey_answer a;
 
     for (size_t at = 0; survey_next(found->ways_back, &at, &a);)
         put_way_back(l, n, &a);
-    for (size_t i = 0; (to = ports_at(found->ports, i)); i++)
-        put_path(l, n,
-                 &(struct path){ gs_slice_str(n->config->node), to,
-                                 has_responded(found->digests, &to->id) });
+    for (size_t i = 0; (to = ports_at(found->ports, i)); i++) {
+        if (is_gone(to))
+            check_names_add(&gone, "%s", to->name);
+    }
+    for (size_t i = 0; (to = ports_at(found->ports, i)); i++) {
+        if (gone.count == 1 || !is_gone(to))
+            put_path(l, n,
+                     &(struct path){ gs_slice_str(n->config->node), to,
+                                     has_responded(found->digests, &to->id) });
+    }
+    if (gone.count > 1) /* an autoscaling group leaves many */
+        check_put(l, GROUP, "ports", CHECK_WARNING,
+                  "if they still run, allow the ports of gossamer between the nodes",
+                  "%s cannot reach any port of the dead nodes %s", n->config->node,
+                  check_names_text(&gone));
     if (l->errors + l->warnings == before && ports_at(found->ports, 0))
         check_put(l, GROUP, "ports", CHECK_OK, NULL, "the ports of the other nodes can be reached");
 }

@@ -123,11 +123,12 @@ function endpointPanel(endpoints) {
 }
 
 function tokenPanel(rows) {
-  const models = [...sumBy(rows, (row) => row.model)].filter(([, r]) => r.input_tokens + r.output_tokens > 0);
+  const models = [...sumBy(rows, (row) => row.model)].filter(([, r]) => r.input_tokens + r.output_tokens + r.usage_unknown > 0);
   const tokens = (title, name) => ({ title, number: true, cell: ([, row]) => `${short(row[name])} tokens` });
   return models.length > 0 && panel('Tokens by model', {}, table([
     { title: 'Model', cell: ([name]) => h('strong', name || 'unknown') },
     tokens('Input', 'input_tokens'), tokens('Output', 'output_tokens'),
+    { title: 'Not fully counted', number: true, cell: ([, row]) => `${short(row.usage_unknown + row.usage_partial)} responses` },
   ], models));
 }
 

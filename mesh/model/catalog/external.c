@@ -43,6 +43,8 @@ external_copy_origin(const struct origin *from, struct gs_arena *a)
     o.text = gs_arena_copy(a, o.text);
     o.host = gs_arena_copy(a, o.host);
     o.authority = gs_arena_copy(a, o.authority);
+    o.base_path = gs_arena_copy(a, o.base_path);
+    o.models = gs_arena_copy(a, o.models);
     for (uint32_t i = 0; i < o.header_count; i++) {
         headers[i].name = gs_arena_copy(a, o.headers[i].name);
         headers[i].value = gs_arena_copy(a, o.headers[i].value);

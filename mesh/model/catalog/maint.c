@@ -14,6 +14,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/host.h"
 
 #define NAME_MAX_BYTES 253 /* of an object */
 #define HASHED_BYTES 200   /* kept of a longer name, before its hash */
@@ -27,9 +28,13 @@ maint_entry(const struct policy_object *o, const struct gs_version *version)
     GS_ASSERT(o->kind == POLICY_MAINTENANCE);
     if (version)
         e.version = *version;
+    for (size_t i = 0; e.node.len > 0 && i < o->metadata.annotations.count; i++) {
+        if (gs_slice_eq(o->metadata.annotations.items[i].name, GS_SLICE(MAINT_NODE_ID)))
+            e.node_id = o->metadata.annotations.items[i].value;
+    }
     if (e.service.len > 0)
         e.ns = m->service.ns.text.len > 0 ? m->service.ns.text : o->ns;
-    if (m->instance.text.len > 0 && gs_addr_parse(&e.addr, m->instance.text, NULL) != GS_E_OK)
+    if (m->instance.text.len > 0 && !host_instance(m->instance.text, &e.addr))
         GS_UNREACHABLE("an address that was validated");
     return e;
 }
@@ -94,9 +99,24 @@ maint_node(const struct maint_set *s, struct gs_slice name)
     size_t at = lower_bound(s, GS_SLICE(""), GS_SLICE(""), name);
 
     GS_ASSERT(s->sorted || s->count == 0);
-    return at < s->count && s->items[at].service.len == 0 && gs_slice_eq(s->items[at].node, name)
-               ? &s->items[at]
-               : NULL;
+    if (at < s->count && s->items[at].service.len == 0 && gs_slice_eq(s->items[at].node, name))
+        return &s->items[at];
+    for (at = 0; name.len == GS_ID_TEXT - 1 && at < s->count && s->items[at].service.len == 0;
+         at++) {
+        if (gs_slice_eq(s->items[at].node_id, name))
+            return &s->items[at];
+    }
+    return NULL;
+}
+
+static bool
+has_address(const struct catalog_instance *i, const struct gs_addr *wanted)
+{
+    struct gs_addr named;
+
+    return gs_addr_eq(wanted, &i->addr) ||
+           (i->external && host_instance(i->external->origin.text, &named) &&
+            gs_addr_eq(wanted, &named));
 }
 
 bool
@@ -106,13 +126,13 @@ maint_matches(const struct maint_entry *e, const struct catalog_offer *offer,
     const struct catalog_service *s = offer->service;
     uint16_t port = e->o->maint.service.port.n;
 
-    if (e->node.len > 0 && !owners_is_called(offer->owner, e->node))
+    if (e->node.len > 0 && !owners_is_called(offer->owner, e->node) &&
+        (e->node_id.len == 0 || !owners_is_called(offer->owner, e->node_id)))
         return false;
     if (e->service.len == 0)
         return true;
     return gs_slice_eq(e->service, s->name) && gs_slice_eq(e->ns, s->ns) &&
-           (port == 0 || port == s->port) &&
-           (e->addr.family == 0 || gs_addr_eq(&e->addr, &i->addr));
+           (port == 0 || port == s->port) && (e->addr.family == 0 || has_address(i, &e->addr));
 }
 
 static void

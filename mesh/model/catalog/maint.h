@@ -16,7 +16,8 @@ struct maint_entry {
     struct gs_version version;   /* generation 0: not from a record */
     struct gs_slice ns, service; /* empty: a whole node */
     struct gs_slice node;
-    struct gs_addr addr; /* family 0: any */
+    struct gs_slice node_id; /* the id that the node had then; empty: unknown */
+    struct gs_addr addr;     /* family 0: any */
 };
 
 struct maint_set { /* whole nodes first, then by namespace, service, node */
@@ -32,6 +33,7 @@ void maint_add(struct maint_set *s, const struct policy_object *o,
 void maint_sort(struct maint_set *s); /* after the last maint_add() */
 void maint_fini(struct maint_set *s);
 
+#define MAINT_NODE_ID "gossamer.dev/node-id" /* an annotation, which version 0.2.0 keeps, too */
 #define MAINT_WEIGHT_DEFAULT 100
 #define MAINT_NODE_NS "default" /* nodes have no namespace, but their Maintenance needs one */
 

@@ -32,6 +32,8 @@ check_node(const struct finding *f)
     const struct catalog_owner *o = owners_find_name(c, m->node.text);
     struct gs_problem *item;
 
+    if (!o && f->e->node_id.len > 0)
+        o = owners_find_name(c, f->e->node_id);
     if (m->node.text.len == 0 || (o && o->state != MODEL_NODE_GONE))
         return;
     if (o) {

@@ -11,7 +11,7 @@
  * Commands are stricter than `apply`: without --force an unknown target, or a service that would
  * lose its last endpoint, is an error here and a warning there. To undo what was not done is not an
  * error, so scripts can repeat it. A node is identified by its name, which stays the same if it
- * gets a new id. */
+ * gets a new id. An annotation has its id, which stays the same if it gets a new name. */
 #include "mesh/model/operator/maintain.h"
 
 #include "mesh/model/records/codes.h"
@@ -60,6 +60,22 @@ find_primary(const struct maintaining *t)
 }
 
 static void
+pin_id(const struct maintaining *t, struct policy_object *o)
+{
+    const struct catalog_owner *node = owners_find_name(&t->m->catalog, o->maint.node.text);
+    __typeof__(o->metadata.annotations) *all = &o->metadata.annotations;
+    char id[GS_ID_TEXT];
+
+    if (o->maint.node.text.len == 0 || !node || all->count > (maint_entry(o, NULL).node_id.len > 0))
+        return; /* other annotations show that somebody keeps the object in a file */
+    all->items = gs_arena_zalloc(t->arena, sizeof(*all->items));
+    all->items->name = GS_SLICE(MAINT_NODE_ID);
+    all->items->value = gs_arena_copy(t->arena, gs_slice_str(gs_id_text(&node->id, id)));
+    all->count = 1;
+    all->place.given = true;
+}
+
+static void
 set_author(const struct maintaining *t, struct maintenance *m)
 {
     m->reason = policy_text(gs_arena_copy(t->arena, t->w->reason));
@@ -102,6 +118,8 @@ change(struct maintaining *t, struct policy_object *o, bool primary, bool stored
         set_weight(t, &o->maint);
     else if (t->w->command == MODEL_WEIGHT)
         o->maint.weight = (struct policy_int){ .n = 0 };
+    if (primary && t->w->command != MODEL_UNDRAIN)
+        pin_id(t, o);
     if (o->maint.drain.yes || o->maint.weight.place.given)
         t->objects[t->object_count++] = o;
     else if (stored)

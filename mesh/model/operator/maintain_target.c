@@ -5,6 +5,7 @@
  *     web/n3                     all instances of the service on that node
  *     web/10.0.0.3:9001          the instance with that address
  *     web/127.0.0.1:9001@n3      the same, if several nodes have an instance with that address
+ *     llm/api.example.com:443    a target outside the mesh, on all nodes
  *
  * The target of an instance includes its node, because 127.0.0.1:9001 exists on every node. An
  * unknown target is an error without --force. But a stored Maintenance can always be undone with
@@ -22,8 +23,8 @@
 #define REPORT(t, ...) GS_PROBLEM((t)->problems, GS_SEV_ERROR, CODE_POLICY_TARGET, __VA_ARGS__)
 
 struct typed {
-    struct gs_slice service, node; /* empty: not given */
-    struct gs_addr addr;           /* family 0: not given */
+    struct gs_slice service, node, instance; /* empty: not given */
+    struct gs_addr addr;                     /* family 0: not given */
 };
 
 /* ---- parsing ---- */
@@ -41,8 +42,7 @@ read_instance(struct maintaining *t, struct gs_slice text, struct typed *out)
         out->node = text;
         return text.len > 0 || !REPORT(t, "an instance or a node is missing after the slash");
     }
-    if (gs_addr_parse(&out->addr, addr, NULL) == GS_E_OK && out->addr.port > 0 &&
-        !gs_addr_is_any(&out->addr) && (at < 0 || out->node.len > 0))
+    if (host_instance(out->instance = addr, &out->addr) && (at < 0 || out->node.len > 0))
         return true;
     item = REPORT(t, "\"%.*s\" is not an instance", GS_SLICE_FMT(text));
     gs_problem_hint(t->problems, item,
@@ -94,12 +94,14 @@ set_service(struct maintaining *t, const struct typed *typed, struct service_ran
 }
 
 static void
-set_instance(struct maintaining *t, const struct gs_addr *addr)
+set_instance(struct maintaining *t, struct gs_slice typed)
 {
     char text[GS_ADDR_TEXT];
+    struct gs_addr addr;
 
-    t->wanted->maint.instance =
-        policy_text(gs_arena_copy(t->arena, gs_slice_str(gs_addr_text(addr, text))));
+    if (gs_addr_parse(&addr, typed, NULL) == GS_E_OK)
+        typed = gs_slice_str(gs_addr_text(&addr, text));
+    t->wanted->maint.instance = policy_text(gs_arena_copy(t->arena, typed));
 }
 
 /* Does a stored object have this target? Then it can be undone. */
@@ -150,8 +152,18 @@ pin_node(struct maintaining *t)
         return false;
     }
     set_node(t, gs_slice_str(gs_id_text(&o->id, id)));
-    if (!is_stored(t))
-        set_node(t, label_of(t, o));
+    if (is_stored(t))
+        return true;
+    for (size_t i = 0; i < t->stored.count; i++) {
+        const struct maint_entry *e = &t->stored.items[i];
+
+        if (e->node_id.len == 0 || !owners_is_called(o, e->node_id))
+            continue;
+        set_node(t, e->node); /* the name that it had then */
+        if (is_stored(t))
+            return true;
+    }
+    set_node(t, label_of(t, o));
     return true;
 }
 
@@ -225,8 +237,11 @@ refuse_instance(struct maintaining *t, struct service_range range)
                   GS_SLICE_FMT(m->instance.text), m->node.text.len > 0 ? " on node " : "",
                   GS_SLICE_FMT(m->node.text));
     while ((i = catalog_next(range.items[0], &at, &offer)) && shown++ < SHOWN_MAX)
-        all = gs_arena_printf(t->arena, "%s%s%s@%.*s", all, shown > 1 ? ", " : "",
-                              gs_addr_text(&i->addr, text), GS_SLICE_FMT(offer->owner->name));
+        all = gs_arena_printf(t->arena, "%s%s%s%s%.*s", all, shown > 1 ? ", " : "",
+                              i->external ? i->external->origin.text.ptr
+                                          : gs_addr_text(&i->addr, text),
+                              i->external ? "" : "@", i->external ? 0 : (int)offer->owner->name.len,
+                              offer->owner->name.ptr);
     gs_problem_hint(t->problems, item, "it has %s%s; --force keeps it for when it appears",
                     shown > 0 ? all : "none now", shown > SHOWN_MAX ? ", ..." : "");
 }
@@ -267,7 +282,7 @@ pin_instance(struct maintaining *t, struct service_range range)
         refuse_several(t, &o);
         return false;
     }
-    if (o.count == 1 && t->wanted->maint.node.text.len == 0)
+    if (o.count == 1 && t->wanted->maint.node.text.len == 0 && !o.found[0]->outside)
         set_node(t, label_of(t, o.found[0]));
     return true;
 }
@@ -294,7 +309,7 @@ find_instances(struct maintaining *t, const struct typed *typed)
     if (typed->node.len > 0)
         set_node(t, typed->node);
     if (typed->addr.family != 0)
-        set_instance(t, &typed->addr);
+        set_instance(t, typed->instance);
     if (typed->node.len == 0 && t->w->command == MODEL_UNDRAIN && find_stored(t))
         return true;
     if (range.count == 0 && !may_be_unknown(t)) {

@@ -78,8 +78,7 @@ check_instance(struct reader *r, const struct maintenance *m)
 
     if (!is_filled(r, "instance", &m->instance))
         return;
-    if (gs_addr_parse(&addr, m->instance.text, NULL) != GS_E_OK || addr.port == 0 ||
-        gs_addr_is_any(&addr)) {
+    if (!host_instance(m->instance.text, &addr)) {
         item = reader_error(r, "instance", CODE_POLICY_VALUE, m->instance.place,
                             "not an address with a port");
         gs_problem_hint(

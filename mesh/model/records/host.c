@@ -1,6 +1,7 @@
 /* host.c - the hosts of VirtualServices, DestinationRules and requests. */
 #include "mesh/model/records/host.h"
 
+#include <gossamer/base/addr.h>
 #include <stdio.h>
 
 #include <gossamer/base/addr.h>
@@ -142,4 +143,24 @@ host_includes(struct gs_slice pattern, struct gs_slice host)
     pattern = gs_slice_from(pattern, 1);
     (void)snprintf(full, sizeof(full), "%.*s%s", GS_SLICE_FMT(host), domain_suffix);
     return gs_slice_ends(host, pattern) || gs_slice_ends(gs_slice_str(full), pattern);
+}
+
+bool
+host_instance(struct gs_slice text, struct gs_addr *out)
+{
+    ptrdiff_t colon = gs_slice_rfind(text, ':');
+    struct gs_slice name = gs_slice_head(text, colon < 0 ? 0 : (size_t)colon);
+    ptrdiff_t dot = gs_slice_rfind(name, '.');
+    uint64_t port, hash;
+
+    if (gs_addr_parse(out, text, NULL) == GS_E_OK)
+        return out->port > 0 && !gs_addr_is_any(out);
+    if (dot < 0 || !name_is_subdomain(name) || name.ptr[dot + 1] < 'a' ||
+        !gs_slice_to_u64(gs_slice_from(text, (size_t)colon + 1), &port) || port == 0 ||
+        port > UINT16_MAX)
+        return false;
+    hash = gs_hash(name.ptr, name.len, 0);
+    *out = (struct gs_addr){ .family = 6, .port = (uint16_t)port, .ip = { 1 } }; /* RFC 6666 */
+    memcpy(out->ip + 8, &hash, sizeof(hash));
+    return true;
 }

@@ -24,3 +24,7 @@ void host_set_domain(const char *domain);
 const char *host_domain_suffix(void); /* ".svc.DOMAIN" */
 /* Is `pattern` this host, or a wildcard that includes it? Both are canonical. */
 bool host_includes(struct gs_slice pattern, struct gs_slice host);
+/* Parses ADDRESS:PORT, or the NAME:PORT of a server outside the mesh. That name must have a dot. It
+ * gets a made-up address, which is only for comparing. */
+struct gs_addr;
+bool host_instance(struct gs_slice text, struct gs_addr *out);

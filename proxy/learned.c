@@ -1,0 +1,163 @@
+/* learned.c - what a process has learned from traffic, for the one that takes over: rate limits,
+ * cool-downs, sticky clients, and the failures, latency and warm-up of each endpoint.
+ *
+ * The bytes are items of one size, in the byte order of the machine. Both processes have the same
+ * monotonic clock. Unknown kinds are skipped, so a new meaning needs a new kind. */
+#include <gossamer/proxy.h>
+
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
+
+#include "proxy/route/rate.h"
+#include "proxy/upstream/balance.h"
+
+enum kind {
+    RATE_SECRET = 1, /* the key of these four is an index into their table */
+    RATE_BUCKET = 2,
+    COOLING = 3,
+    STICKY = 4,
+    FAULTS = 5, /* from here on, the key is slot_evidence.id */
+    OUTSIDE = 6,
+    BALANCE = 7,
+};
+
+struct item {
+    uint64_t kind, key, values[3];
+};
+
+static void
+put(struct gs_buf *out, struct item i)
+{
+    if ((i.values[0] | i.values[1] | i.values[2]) != 0)
+        (void)gs_buf_put(out, &i, sizeof(i));
+}
+
+static bool
+warms_up(const struct service *s)
+{
+    for (uint32_t i = 0; i < s->subset_count; i++) {
+        for (const struct subset *v = &s->subsets[i]; v; v = v->variant) {
+            if (v->balance && v->balance->warmup.duration_ms > 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+static void
+export_service(struct proxy *p, const struct slots *slots, const struct service *s,
+               struct gs_buf *out)
+{
+    bool has_age = warms_up(s);
+
+    for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
+        const struct slot *slot = slots_at(slots, e->slot);
+        const struct slot_evidence *more = slots_evidence(slots, e->slot);
+
+        put(out, (struct item){
+                     FAULTS, more->id, { slot->faults, slot->ejections, slot->readmitted_ms } });
+        put(out, (struct item){
+                     OUTSIDE,
+                     more->id,
+                     { more->cooling_until_ms, more->connect_failure, more->hidden_failure } });
+        put(out, (struct item){ BALANCE,
+                                more->id,
+                                { proxy_ewma_us(p, e->slot), slot->succeeded_ms,
+                                  has_age ? balance_healthy_since_ms(p, e) : 0 } });
+    }
+}
+
+void
+proxy_export(struct proxy *p, struct gs_buf *out)
+{
+    const struct snapshot *root = snapshot_current(p->opts.hub);
+    struct item bucket = { RATE_BUCKET };
+
+    put(out, (struct item){ RATE_SECRET, 0, { rate_secret(p->rates) } });
+    for (; rate_export(p->rates, &bucket.key, bucket.values); bucket.key++)
+        put(out, bucket);
+    for (uint64_t i = 0; i < COOLINGS_MAX; i++)
+        put(out, (struct item){ COOLING, i, { p->coolings.words[i] } });
+    for (uint64_t i = 0; i < STICKY_CLIENTS_MAX; i++)
+        put(out, (struct item){ STICKY, i, { p->sticky[i] } });
+    for (uint32_t i = 0; i < root->service_count; i++) {
+        if (root->services[i])
+            export_service(p, root->slots, root->services[i], out);
+    }
+}
+
+static void
+import_balance(struct proxy *p, const struct endpoint *e, const struct item *i)
+{
+    for (uint32_t k = 0; k < p->opts.workers && i->values[0] > 0; k++)
+        balance_observe(p->workers[k], e, i->values[0] * 1000);
+    if (i->values[2] == 0)
+        return;
+    if (!p->ages)
+        p->ages = gs_calloc(SLOTS_MAX, sizeof(*p->ages));
+    p->ages[e->slot] = (struct inherited_age){ e->healthy_since_ms, i->values[2] };
+}
+
+static void
+import_endpoint(struct proxy *p, const struct slots *slots, const struct endpoint *e,
+                const struct item *i)
+{
+    struct slot *slot = slots_at(slots, e->slot);
+    struct slot_evidence *more = slots_evidence(slots, e->slot);
+
+    if (i->kind == FAULTS) {
+        slot->faults = i->values[0];
+        slot->ejections = (uint32_t)i->values[1];
+        slot->readmitted_ms = i->values[2];
+    } else if (i->kind == OUTSIDE) {
+        more->cooling_until_ms = i->values[0];
+        slot->cooling = i->values[0] > 0;
+        more->connect_failure = i->values[1] < REASON_COUNT ? (uint8_t)i->values[1] : 0;
+        more->hidden_failure = i->values[2] < REASON_COUNT ? (uint8_t)i->values[2] : 0;
+    } else if (i->kind == BALANCE) {
+        slot->succeeded_ms = i->values[1];
+        import_balance(p, e, i);
+    }
+}
+
+static int
+compare_endpoints(const void *left, const void *right)
+{
+    const struct endpoint *const *a = left, *const *b = right;
+
+    return ((*a)->hash > (*b)->hash) - ((*a)->hash < (*b)->hash);
+}
+
+void
+proxy_import(struct proxy *p, struct gs_slice bytes)
+{
+    const struct snapshot *root = snapshot_current(p->opts.hub);
+    GS_VEC(const struct endpoint *) all = { NULL };
+    struct item i;
+
+    for (uint32_t s = 0; bytes.len > 0 && s < root->service_count; s++) {
+        for (uint32_t k = 0; root->services[s] && k < root->services[s]->endpoint_count; k++)
+            *GS_VEC_PUSH(&all) = &root->services[s]->endpoints[k];
+    }
+    if (all.count > 0)
+        qsort(all.items, all.count, sizeof(*all.items), compare_endpoints);
+    for (; bytes.len >= sizeof(i); bytes = gs_slice_from(bytes, sizeof(i))) {
+        size_t at;
+
+        memcpy(&i, bytes.ptr, sizeof(i));
+        at = GS_VEC_LOWER_BOUND(&all, e, (*e)->hash < i.key);
+        if (i.kind == RATE_SECRET)
+            rate_set_secret(p->rates, i.values[0]);
+        else if (i.kind == RATE_BUCKET)
+            rate_import(p->rates, i.key, i.values);
+        else if (i.kind == COOLING && i.key < COOLINGS_MAX)
+            p->coolings.words[i.key] = i.values[0];
+        else if (i.kind == STICKY && i.key < STICKY_CLIENTS_MAX)
+            p->sticky[i.key] = i.values[0];
+        else if (at < all.count && all.items[at]->hash == i.key)
+            import_endpoint(p, root->slots, all.items[at], &i);
+    }
+    gs_free(all.items);
+}

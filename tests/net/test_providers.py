@@ -1,0 +1,147 @@
+"""Language-model providers and MCP: paths, model names, corporate proxies, tokens and sessions."""
+import json
+import select
+import socket
+
+import pytest
+
+from lib import http1
+from lib.app import App
+from lib.gossamer import manifest, service
+from lib.wait import wait_for
+from test_external import tls_app
+
+JSON = [("Content-Type", "application/json")]
+USAGE = {"model": "m", "usage": {"prompt_tokens": 100, "completion_tokens": 20}}
+
+
+def response(*documents):
+    """One document is JSON, and more are an event stream."""
+    if len(documents) == 1:
+        body = json.dumps(documents[0]).encode()
+        return http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Length", len(body)), ("Connection", "close")]) + body
+    return b"HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n" + b"".join(
+        b"data: %b\n\n" % json.dumps(d).encode() for d in documents)
+
+
+def test_a_target_has_its_own_path_and_model_names(mesh):
+    a, b, headers = mesh.app("a"), mesh.app("b"), mesh.folder / "headers"
+    headers.touch(0o600)
+    headers.write_text("X-Api-Key: secret\n")
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}/v1/", {
+        "url": f"http://{b.address}/echo/v1", "headers_file": str(headers),
+        "models": {"big": "a-longer-name", "the-longest-name-of-all": "s"}}]}])
+    a.status = 429
+    for name, mapped in (("big", "a-longer-name"), ("the-longest-name-of-all", "s"), ("x" * 300,) * 2):
+        request = {"tools": [{"model": "big"}], "text": '"model":"big"' * 2000, "model": name}
+        seen = json.loads(n.ask("POST", "/chat?q", host="llm", fields=JSON, body=json.dumps(request).encode()).body)
+        assert (seen["target"], json.loads(seen["body"])) == ("/echo/v1/chat?q", {**request, "model": mapped})
+    assert a.targets()[0] == "/v1/chat?q" and json.loads(a.requests[0].body)["model"] == "big"
+    n.ask(target="/.%2E/admin", host="llm")
+    assert [r.get("X-Api-Key") for r in b.requests[-2:]] == ["secret", None]
+
+
+def test_a_redirect_of_a_target_leads_through_the_node(mesh):
+    a = mesh.app("a")
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}/raw"]}])
+    for sent, got in ((f"http://{a.address}/raw/mcp/", "http://llm/mcp/"), ("/raw/x", "http://llm/x"),
+                      ("http://other.test/raw/x",) * 2, (f"http://{a.address}/rawer",) * 2):
+        a.raw = http1.head("HTTP/1.1 307 S", [("Location", sent), ("Connection", "close")])
+        assert n.ask(host="llm").get("Location") == got
+
+
+def test_a_target_can_be_drained(mesh):
+    a, b = mesh.app("a"), mesh.app("b")
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}", f"http://{b.address}", "http://c.test"]}])
+    n.cli("drain", f"llm/{a.address}"), n.cli("drain", "llm/c.test:80")
+    assert n.ask(host="llm").body == b"b" and n.states("llm")["c.test:80"] == "draining"
+    n.cli("undrain", f"llm/{a.address}")
+    assert n.ask(host="llm").body == b"a"
+
+
+class Corporate(App):
+    """A proxy that leads every CONNECT to .server, and responds to other requests itself."""
+
+    def _judge(self, m):
+        pass
+
+    def _respond(self, stream, m):
+        if m.method != "CONNECT" or self.status != 200:
+            return self._send(stream, m, self.status, b"proxy")
+        with socket.create_connection((self.server.host, self.server.port)) as far:
+            stream.sock.sendall(b"HTTP/1.0 200 OK\r\nVia: x\r\n\r\n")
+            while data := (ready := select.select([stream.sock, far], [], [])[0][0]).recv(65536):
+                (stream.sock if ready is far else far).sendall(data)
+        return False
+
+
+def test_a_corporate_proxy(mesh):
+    proxy, local = Corporate("proxy"), mesh.app("local")
+    mesh.apps.append(proxy)
+    proxy.server = tls_app(mesh, "api")
+    url = f"http://me:p%40ss@{proxy.address}"
+    n = mesh.node(env={"https_proxy": url, "HTTP_PROXY": url, "no_proxy": "a.test, .direct.invalid"},
+                  external=[{"name": "llm", "targets": ["https://api.test"], "ca_file": proxy.server.ca},
+                            {"name": "denied", "targets": ["https://denied.test"]},
+                            {"name": "local", "targets": [f"http://{local.address}"]}])
+    assert n.ask(host="llm").body == b"api" and n.ask(host="local").body == b"local"
+    assert n.ask(target="http://www.test:81/x?y", host="www.test:81").body == b"proxy"
+    assert n.ask(target="http://169.254.169.254/", host="169.254.169.254").status == 403
+    assert [(r.target, r.get("Proxy-Authorization")) for r in proxy.requests] == [
+        (target, "Basic bWU6cEBzcw==") for target in ("api.test:443", "http://www.test:81/x?y")]
+    proxy.status = 407
+    assert "corporate proxy has responded with 407" in n.ask(host="denied").get("Proxy-Status")
+    assert "p%40ss" not in json.dumps(n.api("GET", "config")) + n.tail()
+
+
+def test_counts_that_are_unknown_or_partial(mesh):
+    app = mesh.app("llm")
+    n = mesh.node([service("tools", v1=app)])
+    start = {"message": {"model": "m", "usage": {"input_tokens": 7, "output_tokens": 1}}}
+    for app.raw in (response(USAGE), response({"model": "m"}, {}), response(start, {}),
+                    response(start, {"usage": {"output_tokens": 3}}), response({"model": "a car"})):
+        n.ask("POST", "/raw/any/path", body=b"{}")
+    wait_for("the edge", lambda: [(e["input_tokens"], e["output_tokens"], e["usage_unknown"], e["usage_partial"])
+                                  for e in n.json("edges")["edges"] if e["requests"] == 5] == [(114, 24, 1, 1)])
+    assert n.counter("gossamer_llm_uncounted_responses_total", type="partial") == 1
+
+
+class Relay(App):
+    """Calls the service .to through .node, and responds with the same body."""
+
+    def _respond(self, stream, m):
+        if m.method != "POST":
+            return super()._respond(stream, m)
+        stream.body(m)
+        r = self.node.ask("POST", m.target, host=self.to, body=b"{}")
+        length = [("Content-Length", len(r.body))] if r.get("Content-Length") else []
+        stream.sock.sendall(http1.head("HTTP/1.1 200 S", [("Content-Type", r.get("Content-Type")), *length]) + r.body)
+        return bool(length)
+
+
+@pytest.mark.parametrize("raw", [response(USAGE), response({}, USAGE)], ids=["json", "stream"])
+def test_a_relayed_response_counts_once(mesh, raw):
+    llm, first, second = mesh.app("llm"), Relay("first"), Relay("second")
+    mesh.apps += [first, second]
+    n1, n2 = mesh.node([service("llm", v1=llm)]), mesh.node([service(a.name, v1=a) for a in (first, second)])
+    for app in (llm, first):
+        mesh.wait_endpoints(app.name, {app.address: "healthy"})
+    llm.raw, first.node, first.to, second.node, second.to = raw, n2, "second", n2, "llm"
+    r = n1.ask("POST", "/raw/v1/chat/completions", host="first", body=b"{}")
+    assert not r.trailers and not r.get("gossamer-counted")
+    wait_for("the edges", lambda: {e["service"]: (e["input_tokens"], e["relayed_tokens"]) for e in n1.json("edges")["edges"]}
+             == {"llm": (100, 0), "first": (0, 120), "second": (0, 120)})
+
+
+def test_a_session_of_mcp_with_sse(mesh):
+    apps = [mesh.app("a"), mesh.app("b")]
+    n = mesh.node([service("tools", v1=apps)])
+    mesh.apply(n, manifest("DestinationRule", "tools", {
+        "host": "tools", "trafficPolicy": {"loadBalancer": {"simple": "ROUND_ROBIN"}}}))
+    for url in ("/messages?id=1", "/messages/1"):
+        for app in apps:
+            app.raw = (b"HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n: ping\r\n\r\n"
+                       b"event: endpoint\r\ndata: %b\r\n\r\ndata: %b\n\n" % (url.encode(), app.name.encode()))
+        tagged, owner = (line[6:] for line in n.ask(target="/raw").body.splitlines() if line.startswith(b"data:"))
+        assert {n.ask("POST", tagged.decode(), body=b"{}").body for _ in range(4)} == {owner}
+        assert sum(app.targets().count(url) for app in apps) == 4
