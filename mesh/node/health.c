@@ -18,6 +18,7 @@
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/health_grpc.h"
 
+#define BUCKETS 256
 #define RESULT_TEXT 192
 #define LOG_REASON_MS 1000 /* at most one line per instance in this time */
 
@@ -32,7 +33,7 @@ static const uint32_t probe_moves[] = {
 static const struct gs_fsm_def probe_fsm = { "probe", probe_names, probe_moves, PROBE_STATES };
 
 struct probe {
-    struct gs_list link;
+    struct gs_list link, in_bucket;
     struct health *health;
     struct health_check check;         /* owns its texts */
     struct health_check next;          /* settings for the next check; service NULL: unchanged */
@@ -56,7 +57,8 @@ struct health {
     health_checked_cb checked; /* may be NULL */
     void *arg;
     struct gs_list probes;
-    void (*closed)(void *arg); /* set: closing */
+    struct gs_list buckets[BUCKETS]; /* the same, by address */
+    void (*closed)(void *arg);       /* set: closing */
 };
 
 static void probe_start(struct probe *p);
@@ -108,11 +110,19 @@ same_settings(const struct health_check *a, const struct health_check *b)
            a->timeout_ms == b->timeout_ms && a->rise == b->rise && a->fall == b->fall;
 }
 
+static size_t
+bucket_of(const struct gs_addr *a)
+{
+    return gs_hash(a->ip, a->family == 4 ? 4 : sizeof(a->ip), a->port) % BUCKETS;
+}
+
 static struct probe *
 find(const struct health *h, const struct health_check *check)
 {
-    GS_LIST_EACH(n, &h->probes) {
-        struct probe *p = GS_LIST_ENTRY(n, struct probe, link);
+    const struct gs_list *bucket = &h->buckets[bucket_of(&check->address)];
+
+    GS_LIST_EACH(n, bucket) {
+        struct probe *p = GS_LIST_ENTRY(n, struct probe, in_bucket);
 
         if (!p->removed && same_instance(&p->check, check))
             return p;
@@ -291,6 +301,7 @@ probe_free(struct probe *p)
 
     gs_loop_disarm(h->loop, &p->timer);
     gs_list_remove(&p->link);
+    gs_list_remove(&p->in_bucket);
     check_fini(&p->check);
     check_fini(&p->next);
     gs_free(p);
@@ -410,6 +421,8 @@ health_new(struct gs_loop *loop, struct h1_pool *pool, health_changed_cb changed
     h->changed = changed;
     h->arg = arg;
     gs_list_init(&h->probes);
+    for (size_t i = 0; i < BUCKETS; i++)
+        gs_list_init(&h->buckets[i]);
     return h;
 }
 
@@ -440,6 +453,7 @@ add(struct health *h, const struct health_check *check)
     gs_timer_init(&p->timer, on_timer);
     gs_fsm_init(&p->fsm, &probe_fsm, PROBE_WAITING);
     gs_list_push_back(&h->probes, &p->link);
+    gs_list_push_back(&h->buckets[bucket_of(&check->address)], &p->in_bucket);
     probe_start(p);
 }
 
@@ -494,8 +508,10 @@ health_remove(struct health *h, const struct health_check *check)
 const char *
 health_failure(const struct health *h, struct gs_slice service, const struct gs_addr *address)
 {
-    GS_LIST_EACH(n, &h->probes) {
-        const struct probe *p = GS_LIST_ENTRY(n, struct probe, link);
+    const struct gs_list *bucket = &h->buckets[bucket_of(address)];
+
+    GS_LIST_EACH(n, bucket) {
+        const struct probe *p = GS_LIST_ENTRY(n, struct probe, in_bucket);
         struct endpoints_key key = { gs_slice_str(p->check.ns), gs_slice_str(p->check.service),
                                      p->check.port };
         char name[ENDPOINTS_KEY_TEXT];
@@ -521,6 +537,7 @@ health_close(struct health *h, void (*closed)(void *arg))
         }
         gs_loop_disarm(h->loop, &p->timer);
         gs_list_remove(&p->link);
+        gs_list_remove(&p->in_bucket);
         check_fini(&p->check);
         check_fini(&p->next);
         gs_free(p);
