@@ -48,7 +48,8 @@ put_labels(struct metrics_row *r)
     metrics_label(o, ",namespace", l->ns);
     gs_buf_printf(o, ",port=\"%u\"", l->port);
     put_optional(o, ",subset", l->subset);
-    metrics_label(o, ",caller", gs_slice_str(r->key->name));
+    if (r->key->name)
+        metrics_label(o, ",caller", gs_slice_str(r->key->name));
     put_optional(o, ",caller_version", gs_slice_str(r->key->caller_version));
     put_optional(o, ",version", gs_slice_str(r->key->version));
     put_optional(o, ",workload", gs_slice_str(r->key->workload));
@@ -160,7 +161,7 @@ write_tcp(struct metrics_row *r, unsigned which)
 }
 
 static const struct metrics_streamed families[] = {
-    { "gossamer_requests_total", "counter", "Completed requests.", write_requests, REQUESTS },
+    { "gossamer_requests_total", "counter", "Completed requests.", write_requests, REQUESTS, true },
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
     { "gossamer_requests_failed_total", "counter",
       "Requests with a 5xx status, no complete response, or an error that the status hides.",

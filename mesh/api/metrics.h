@@ -35,6 +35,7 @@ struct metrics_streamed {
     const char *name, *type, *help;
     void (*write)(struct metrics_row *r, unsigned which);
     unsigned which;
+    bool for_all_callers; /* it has only requests: sampler_requests() */
 };
 
 struct metrics_view {

@@ -7,6 +7,7 @@
 #include <gossamer/proxy.h>
 
 #include "mesh/api/server.h"
+#include "mesh/history/sampler.h"
 #include "mesh/node/node.h"
 
 #define PART_BYTES (64u << 10) /* other work of the thread runs after each part */
@@ -142,7 +143,8 @@ write_part(struct gs_timer *t)
         if (s->id == 0)
             metrics_family(&s->out, f->name, f->type, f->help);
         if (s->id < stat_names_end(names) && (s->row.label = stat_names_at(names, s->id)))
-            proxy_stat_cells(s->node->proxy, s->id, write_row, s);
+            (f->for_all_callers ? sampler_requests : proxy_stat_cells)(s->node->proxy, s->id,
+                                                                       write_row, s);
         if (++s->id >= stat_names_end(names)) {
             s->id = 0;
             s->family++;

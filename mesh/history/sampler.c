@@ -12,6 +12,7 @@
 struct sampled {
     uint64_t mark;       /* mark_of() the cell */
     uint64_t changed_ms; /* when that last changed */
+    uint64_t carried;    /* requests of expired cells with the same callee */
     /* A worker may have been in the middle of counting a request, so the cell is read once more. */
     bool is_settled;
     size_t len;
@@ -136,6 +137,42 @@ sampler_changes(const struct sampler_source *from, uint64_t now_ms, sample_cb ea
     read_all(&(struct reading){ from, now_ms, true, each, arg });
 }
 
+/* ---- requests of all callers ---- */
+
+static uint64_t
+requests_of(const struct stat_cell *c)
+{
+    return c->requests + (c->sampled ? ((const struct sampled *)c->sampled)->carried : 0);
+}
+
+void
+sampler_requests(const struct proxy *p, uint32_t id, stat_caller_cb each, void *arg)
+{
+    GS_VEC(struct {
+        const struct stat_cell *first;
+        uint64_t requests;
+    })
+    all = { NULL };
+    const struct stat_table *t = proxy_stat_inherited(p);
+
+    for (uint32_t worker = 0; t; t = proxy_stat_table(p, worker++)) {
+        for (const struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c)) {
+            size_t at = GS_VEC_LOWER_BOUND(&all, s, s->first->callee_hash < c->callee_hash);
+
+            if (at == all.count || all.items[at].first->callee_hash != c->callee_hash)
+                *GS_VEC_INSERT(&all, at) = (__typeof__(*all.items)){ c, 0 };
+            all.items[at].requests += requests_of(c);
+        }
+    }
+    for (size_t i = 0; i < all.count; i++) {
+        const struct stat_cell *c = all.items[i].first;
+
+        each(arg, &(struct stat_caller){ NULL, "", c->version, c->provider, c->workload,
+                                         .sum.requests = all.items[i].requests });
+    }
+    gs_free(all.items);
+}
+
 /* ---- counts of replaced processes ---- */
 
 /* NULL: there are too many. */
@@ -223,6 +260,22 @@ is_idle(const struct stat_cell *c, uint64_t now_ms)
     return s && s->is_settled && now_ms - s->changed_ms >= CROWDED_IDLE_MS;
 }
 
+/* So the sum of sampler_requests() does not fall while a cell of that callee is left. */
+static void
+carry_over(const struct proxy *p, uint32_t id, const struct stat_cell *expired)
+{
+    const struct stat_table *t;
+
+    for (uint32_t i = 0; (t = proxy_stat_table(p, i)); i++) {
+        for (struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c)) {
+            if (c->callee_hash != expired->callee_hash || stat_same_key(c, expired) || !c->sampled)
+                continue;
+            ((struct sampled *)c->sampled)->carried += requests_of(expired);
+            return;
+        }
+    }
+}
+
 /* The cells of all workers go together. Otherwise their sum would fall, which Prometheus takes for
  * a restart. */
 static void
@@ -235,10 +288,12 @@ expire_if_idle(const struct proxy *p, uint32_t id, const struct stat_cell *like,
             for (struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c)) {
                 if (!stat_same_key(c, like))
                     continue;
-                if (expire)
-                    stat_expire(c);
-                else if (!is_idle(c, now_ms))
+                if (!expire && !is_idle(c, now_ms))
                     return;
+                if (!expire)
+                    continue;
+                carry_over(p, id, c);
+                stat_expire(c);
             }
         }
     }

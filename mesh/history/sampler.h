@@ -25,6 +25,11 @@ void sampler_changes(const struct sampler_source *from, uint64_t now_ms, sample_
  * it after sampler_changes(). */
 void sampler_sweep(const struct sampler_source *from, uint64_t now_ms);
 
+/* Like proxy_stat_cells(), but only with sum.requests, for all callers together: the name is NULL.
+ * The sum does not fall when the counters of a caller expire. */
+void sampler_requests(const struct proxy *p, uint32_t id,
+                      void (*each)(void *arg, const struct stat_caller *c), void *arg);
+
 struct inheritance {        /* the names of callers in proxy_stat_inherited(); initially all zero */
     GS_VEC(char *) callers; /* each is followed by its version */
 };
