@@ -113,6 +113,21 @@ tests:
           - { labels: '{alertname="GossamerCertificateExpiring"}', value: 1 }
           - { labels: '{alertname="GossamerCertificatesNotRenewed"}', value: 1 }
 
+  - name: a failing canary fires, although its service hardly fails
+    interval: 30s
+    input_series:
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="web", subset="v1"}
+        values: 0+900x50
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="web", subset="v2"}
+        values: 0+100x50
+      - series: gossamer_requests_failed_total{direction="outbound", namespace="default", service="web", subset="v2"}
+        values: 0+30x50
+    promql_expr_test:
+      - expr: count by (subset) (ALERTS{alertname="GossamerRequestsFailing", alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{subset="v2"}', value: 1 }
+
   - name: the job is missing
     interval: 30s
     input_series:

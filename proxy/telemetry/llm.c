@@ -177,7 +177,7 @@ llm_on_response(struct exchange *x, struct head *h)
     const struct field *coding;
     bool events;
 
-    if (h->status == 200 && exchange_is_for_node(x))
+    if (h->status == 200 && exchange_is_for_node(x) && h->tunnel == TUNNEL_NONE)
         begin_report(x, h);
     if (h->status != 200 || !is_wanted(x)) {
         x->llm = x->llm == &reporting ? x->llm : NULL;

@@ -25,6 +25,7 @@ fuzz_targets = {
     'pod_plan': mesh_dep,
     'record': gossip_dep,
     'regex': base_dep,
+    'rename': proxy_dep,
     'state': mesh_dep,
     'svid': [base_dep, ssl_dep, crypto_dep],
     'takeover': mesh_dep,

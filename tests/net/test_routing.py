@@ -6,8 +6,9 @@ import json
 
 import pytest
 
+from lib.addresses import new_address
 from lib.gossamer import cli, documents, manifest, note, route, routes, service, subsets
-from lib.http1 import request
+from lib.http1 import Client, request
 from lib.wait import wait_for
 
 RULE = subsets("tools", "v1", "v2")
@@ -389,3 +390,13 @@ def test_features_work_together(mesh):
 def test_rules_that_cannot_work(node, rule, code, text):
     vs = documents(routes("tools", {**rule, "route": [{"destination": {"host": "tools"}}]})).decode()
     assert text in "".join(node.cli("apply", "--dry-run", "-", stdin=vs, code=code))
+
+
+def test_redirects_keep_a_forwarded_port(mesh):
+    app, port = mesh.app("a"), (new_address(), 5181)
+    n = mesh.node([service("tools", v1=app)], proxy={"forward": [{"listen": "%s:%d" % port, "to": "tools:80"}]})
+    mesh.apply(n, routes("tools", {"match": [{"uri": {"exact": "/old"}}], "redirect": {"uri": "/new"}},
+                         {"route": [{"destination": {"host": "tools"}}]}))
+    app.raw = b"HTTP/1.1 307 S\r\nLocation: http://tools/new\r\nContent-Length: 0\r\n\r\n"
+    with Client(port) as c:
+        assert [c.ask(target=t, host="here:5181").get("Location") for t in ("/old", "/raw")] == ["http://here:5181/new"] * 2

@@ -128,6 +128,7 @@ unit_tests = {
     'takeover': mesh_dep,
     'timers': base_dep,
     'tokens': proxy_dep,
+    'corporate': proxy_dep,
     'traffic': [config_dep, model_dep],
     'wire': gossip_dep,
     'workload': base_dep,
