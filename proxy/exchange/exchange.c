@@ -81,8 +81,8 @@ exchange_check(const struct exchange *x)
 void
 exchange_charge(struct exchange *x)
 {
-    size_t bytes = x->body.cap - x->replay.bytes +
-                   (x->arena.total > EXCHANGE_ARENA_BYTES ? x->arena.total : 0);
+    size_t bytes =
+        x->body.cap - x->replay.bytes + (x->arena.total > x->arena_size ? x->arena.total : 0);
 
     if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
         bytes = 0; /* it is being freed */
@@ -104,7 +104,7 @@ do_free(struct gs_defer *g)
 
     gs_arena_fini(&x->arena);
     body_drop(x, BODY_GONE);
-    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX) {
+    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES) {
         gs_free(x);
         return;
     }
@@ -644,6 +644,29 @@ on_stall(struct gs_timer *t)
 
 /* ---- begin ---- */
 
+#define MANY_EXCHANGES 512    /* in flight on one worker: most of them are long streams */
+#define ARENA_SPARE_BYTES 160 /* beside the head, for our own fields */
+#define ARENA_MORE_BYTES 512  /* each further chunk of such an arena */
+
+/* With many streams, memory matters more than the reuse of an exchange. */
+static struct exchange *
+allocate(const struct worker *w, const struct head *h)
+{
+    size_t bytes = EXCHANGE_ARENA_BYTES;
+    struct exchange *x;
+
+    if (w->counters.exchanges_open > MANY_EXCHANGES) {
+        bytes = ARENA_SPARE_BYTES + h->target.len + h->authority.len + h->path.len;
+        for (size_t i = 0; i < h->count; i++)
+            bytes += sizeof(struct field) + h->fields[i].name.len + h->fields[i].value.len;
+        if (bytes > 2 * EXCHANGE_ARENA_BYTES) /* then the budget has to count it */
+            bytes = ARENA_SPARE_BYTES;
+    }
+    x = gs_alloc(sizeof(*x) + bytes);
+    x->arena_size = (uint32_t)bytes;
+    return x;
+}
+
 struct exchange *
 exchange_new(struct worker *w, struct side *downstream, const struct head *h)
 {
@@ -653,7 +676,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
         w->free_exchanges = x->next_free;
         w->free_exchange_count--;
     } else {
-        x = gs_alloc(sizeof(*x));
+        x = allocate(w, h);
     }
     memset(x, 0, offsetof(struct exchange, to));
     x->request.ops = &request_ops;
@@ -669,7 +692,8 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     gs_timer_init(&x->stall, on_stall);
     gs_list_init(&x->deferred_free.link);
     gs_fsm_init(&x->fsm, &exchange_fsm, X_WAITING);
-    gs_arena_init(&x->arena, x->arena_bytes, sizeof(x->arena_bytes), 4096);
+    gs_arena_init(&x->arena, x->arena_bytes, x->arena_size,
+                  x->arena_size == EXCHANGE_ARENA_BYTES ? 4096 : ARENA_MORE_BYTES);
     counter_add(&w->counters.exchanges_open, 1);
     return x;
 }

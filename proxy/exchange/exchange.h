@@ -109,7 +109,8 @@ struct exchange {
     bool retries_used;       /* the last failure was not retried because no attempt was left */
     struct access_target to; /* of the last attempt, if there was one; not cleared */
     struct gs_arena arena;
-    _Alignas(16) char arena_bytes[EXCHANGE_ARENA_BYTES];
+    uint32_t arena_size; /* EXCHANGE_ARENA_BYTES, or fitted to the request; not cleared */
+    _Alignas(16) char arena_bytes[];
 };
 
 static inline bool
