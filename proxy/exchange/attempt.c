@@ -77,13 +77,6 @@ fail_exchange(struct exchange *x, enum reason r)
 
 /* ---- sending ---- */
 
-bool
-attempt_may_repeat(const struct exchange *x)
-{
-    return x->head.idempotent || x->attempt.mesh || x->attempt.reused ||
-           (exchange_retries(x) && exchange_retries(x)->count > 0);
-}
-
 /* False: the exchange has failed. */
 static bool
 admit_origin(struct exchange *x, struct upstream *conn)

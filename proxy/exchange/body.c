@@ -4,6 +4,25 @@
 
 #include "proxy/exchange/exchange.h"
 
+bool
+attempt_may_repeat(const struct exchange *x)
+{
+    return x->head.idempotent || x->attempt.mesh || x->attempt.reused ||
+           (exchange_retries(x) && exchange_retries(x)->count > 0);
+}
+
+void
+exchange_charge(struct exchange *x)
+{
+    size_t bytes =
+        x->body.cap - x->replay.bytes + (x->arena.total > x->arena_size ? x->arena.total : 0);
+
+    if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
+        bytes = 0; /* it is being freed */
+    if (bytes != x->charged)
+        gs_block_pool_charge(&x->worker->loop->blocks, &x->charged, bytes);
+}
+
 void
 body_drop(struct exchange *x, enum request_body why)
 {

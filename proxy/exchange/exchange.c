@@ -78,18 +78,6 @@ exchange_check(const struct exchange *x)
 
 /* ---- life ---- */
 
-void
-exchange_charge(struct exchange *x)
-{
-    size_t bytes =
-        x->body.cap - x->replay.bytes + (x->arena.total > x->arena_size ? x->arena.total : 0);
-
-    if (gs_fsm_is(&x->fsm, X_DONE) && !gs_list_linked(&x->deferred_free.link))
-        bytes = 0; /* it is being freed */
-    if (bytes != x->charged)
-        gs_block_pool_charge(&x->worker->loop->blocks, &x->charged, bytes);
-}
-
 static bool
 is_tight(const struct exchange *x)
 {

@@ -157,7 +157,6 @@ exchange_id(const struct exchange *x)
 /* exchange.c, for begin.c */
 struct exchange *exchange_new(struct worker *w, struct side *downstream, const struct head *h);
 void exchange_check(const struct exchange *x); /* invariants; aborts */
-void exchange_charge(struct exchange *x);      /* its memory, to the budget */
 struct gs_slice exchange_need_id(struct exchange *x);
 /* Before and after a response of the proxy itself. */
 void exchange_begin_response(struct exchange *x, enum reason r);
@@ -183,9 +182,6 @@ void attempt_timed_out(struct exchange *x); /* the time for all attempts is over
 void attempt_cancel(struct exchange *x, enum reason r);
 /* Response headers arrived. True: the request is retried, so they must not be forwarded. */
 bool attempt_response(struct exchange *x, const struct head *h);
-/* Could the request be sent again after a failure? Any request could, if another node reports that
- * it was not processed, or if a reused connection was closed before the request arrived. */
-bool attempt_may_repeat(const struct exchange *x);
 
 /* For unhealthy.c. */
 void attempt_retry_elsewhere(struct exchange *x);
@@ -212,3 +208,9 @@ void result_abandoned(struct exchange *x);          /* the caller has left */
 void result_trial_lasts(struct exchange *x);        /* its response has been good for long enough */
 void result_tunnel_moved(struct exchange *x);       /* bytes have passed, in either direction */
 void result_end(struct exchange *x, enum reason r); /* of the attempt */
+
+/* body.c */
+void exchange_charge(struct exchange *x); /* its memory, to the budget */
+/* Could the request be sent again after a failure? Any request could, if another node reports that
+ * it was not processed, or if a reused connection was closed before the request arrived. */
+bool attempt_may_repeat(const struct exchange *x);
