@@ -53,7 +53,7 @@ foreach name : [
     'record_merge',
     'snapshot_drain_active',
     'snapshot_reap',
-    'state_save',
+    'state_save_list',
     'trust_judge',
 ]
     wraps += '-Wl,--wrap=' + name

@@ -56,8 +56,8 @@ struct ssl_st;
 
 WRAP(void, attempt_failed, struct exchange *x, enum reason r);
 WRAP(gs_err, model_on_endpoints, struct model *m, const struct model_record *r, struct gs_why *why);
-WRAP(gs_err, state_save, const char *dir, const char *name, struct gs_slice bytes,
-     struct gs_why *why);
+WRAP(gs_err, state_save_list, struct state_saver *s, const char *dir, const char *name,
+     const struct state_list *list, struct gs_why *why);
 WRAP(bool, reach_set_unreachable, struct reach *r, const struct gs_id *node);
 WRAP(void, mesh_out_watch, struct mesh_out *o, struct endpoint_state *at);
 WRAP(size_t, snapshot_drain_active, const struct snapshot_hub *h, const struct gs_id *self,
@@ -96,9 +96,10 @@ __wrap_model_on_endpoints(struct model *m, const struct model_record *r, struct 
 }
 
 gs_err
-__wrap_state_save(const char *dir, const char *name, struct gs_slice bytes, struct gs_why *why)
+__wrap_state_save_list(struct state_saver *s, const char *dir, const char *name,
+                       const struct state_list *list, struct gs_why *why)
 {
-    return mutation == SAVES_NOTHING ? GS_E_OK : __real_state_save(dir, name, bytes, why);
+    return mutation == SAVES_NOTHING ? GS_E_OK : __real_state_save_list(s, dir, name, list, why);
 }
 
 bool
