@@ -22,6 +22,7 @@ struct route_query { /* all borrowed */
     bool is_forwarded;      /* by capture or proxy.forward, so it never leaves the mesh */
     bool is_bytes;          /* a CONNECT carries no HTTP, although its service could */
     struct gs_slice sni;    /* of a CONNECT that carries TLS; empty: none */
+    uint64_t session;       /* from route_take_session(); 0: none */
 };
 
 enum route_action {
@@ -47,6 +48,9 @@ struct route_decision { /* points into the snapshot */
     char details[320]; /* only set with ROUTE_REFUSE */
 };
 
+/* Removes the tag of an MCP session from the request, and returns it; 0: it has none. Call it before
+ * route_decide(), so that rules, limits and policies see the request that the server will get. */
+uint64_t route_take_session(struct head *h);
 void route_decide(const struct route_query *q, struct route_decision *d);
 
 struct route_accepts { /* what a client may send after a CONNECT, or to a forwarded port */

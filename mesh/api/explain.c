@@ -634,6 +634,7 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
                               .listener_port = n->proxy ? proxy_outbound_addr(n->proxy, 0).port : 0,
                               .is_ready = !n->proxy || proxy_is_ready(n->proxy) };
     t.query.is_bytes = admin_query(r, "sni", &t.query.sni) || a.is_bytes;
+    t.query.session = route_take_session(&a.head);
     route_decide(&t.query, &t.decision);
     t.routes = a.head.is_connect && d->action == ROUTE_FORWARD
                    ? snapshot_connection_routes(d->to.vhost, t.from->ns)

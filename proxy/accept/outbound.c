@@ -128,14 +128,30 @@ prepare_redirect(const struct route_query *q, const struct route_decision *d,
         route->called = q->head->authority;
 }
 
+/* A request that passes through keeps its tag, which may be that of another mesh. */
+static void
+take_session(struct head *h, struct route_query *q)
+{
+    struct route_decision d;
+
+    if (h->is_connect || h->target.ptr[0] != '/') { /* it may pass through */
+        route_decide(q, &d);
+        if (d.action == ROUTE_PASS_THROUGH)
+            return;
+    }
+    q->session = route_take_session(h);
+}
+
 struct side *
 outbound_route(struct outbound_port *port, struct side *downstream, struct head *h,
-               const struct route_query *q, struct exchange_route *route)
+               struct route_query *q, struct exchange_route *route)
 {
     struct worker *w = port->worker;
     char authority[AUTHORITY_TEXT];
     struct route_decision d;
 
+    if (affinity_may_have_session(h))
+        take_session(h, q);
     route_decide(q, &d);
     if (d.action == ROUTE_SPLIT)
         route_follow(q, pick_backend(w, q, &d, downstream), &d);
@@ -152,6 +168,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     route->match = d.match;
     route->backend = d.backend;
     route->foreign = d.foreign;
+    route->session = q->session;
     if (d.action == ROUTE_PASS_THROUGH)
         egress_route(route);
     if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)

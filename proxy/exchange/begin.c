@@ -116,6 +116,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     uint32_t alike;
 
     x->route = *route;
+    x->affinity.session = route->session;
     x->service_id = route->service->id;
     x->root = w->root;
     snapshot_pin(x->root, w->index);
@@ -131,7 +132,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         retry_earn(&worker_service(w, x->service_id)->retry, w->loop->now_ms);
     if (route->called.len > 0)
         x->route.called = gs_arena_copy(&x->arena, route->called);
-    if ((affinity_may_have_session(h) || route->subset->balance) && exchange_is_balanced(x))
+    if (route->subset->balance && exchange_is_balanced(x))
         affinity_on_request(x);
     if (route->rule && (route->rule->actions || route->service->kind == SERVICE_TARGETS))
         x->unedited = memcpy(gs_arena_alloc(&x->arena, sizeof(*h)), &x->head, sizeof(*h));

@@ -22,6 +22,7 @@ struct exchange_route { /* destination of a request */
     const struct route_rule *rule;       /* NULL: none */
     const struct route_match *match;     /* of the rule; NULL: it has none */
     const struct route_backend *backend; /* of the rule */
+    uint64_t session;                    /* see struct affinity */
     uint32_t retry_after_s;              /* for exchange_refuse(); 0: none */
     bool inbound;                        /* from another node, which applies the rules */
     bool is_only_proxy; /* inbound, but no other node reads the response or retries */

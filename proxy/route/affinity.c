@@ -4,6 +4,8 @@
 
 #include <inttypes.h>
 
+#include <gossamer/route.h>
+
 #include "proxy/exchange/exchange.h"
 #include "proxy/route/match.h"
 
@@ -59,12 +61,31 @@ tag_of(const struct field *f)
     return f ? tag_behind(f->value, GS_SLICE(TAG_PREFIX)) : 0;
 }
 
+/* Only the last parameter of the query is a tag. Anything before the query is the server's path. */
 static uint64_t
-tag_of_path(const struct head *h)
+tag_of_query(const struct head *h)
 {
-    uint64_t tag = tag_behind(h->path, GS_SLICE("&" PARAMETER));
+    ptrdiff_t query = gs_slice_find(h->path, '?');
 
-    return tag != 0 ? tag : tag_behind(h->path, GS_SLICE("?" PARAMETER));
+    if (query < 0 || h->idempotent)
+        return 0;
+    return tag_behind(h->path, (size_t)query + PARAMETER_BYTES == h->path.len
+                                   ? GS_SLICE("?" PARAMETER)
+                                   : GS_SLICE("&" PARAMETER));
+}
+
+uint64_t
+route_take_session(struct head *h)
+{
+    struct field *session = find_session(h);
+    uint64_t tag = tag_of(session);
+
+    if (tag != 0) /* a server would ignore blanks at the end */
+        session->value =
+            gs_slice_trim(gs_slice_head(session->value, session->value.len - TAG_BYTES));
+    else if ((tag = tag_of_query(h)) != 0)
+        h->path.len -= PARAMETER_BYTES;
+    return tag;
 }
 
 /* True: c ends the URL of the event "endpoint". Sets x->affinity.announcement to NULL after the
@@ -127,11 +148,9 @@ affinity_endpoint(const struct subset *s, uint64_t session)
 }
 
 const struct route_backend *
-affinity_backend(const struct snapshot *s, const struct route_rule *r, const struct head *h)
+affinity_backend(const struct snapshot *s, const struct route_rule *r, uint64_t session)
 {
-    uint64_t session = h->has_mcp_session ? tag_of(find_session(h)) : tag_of_path(h);
-
-    for (uint32_t i = 0; session != 0 && i < r->backend_count; i++) {
+    for (uint32_t i = 0; i < r->backend_count; i++) {
         const struct route_backend *b = &r->backends[i];
         const struct service *to = snapshot_service(s, b->service);
 
@@ -291,17 +310,8 @@ affinity_remember(const struct exchange *x)
 void
 affinity_on_request(struct exchange *x)
 {
-    struct field *session = find_session(&x->head);
-    const struct hash_policy *hash;
+    const struct hash_policy *hash = &x->route.subset->balance->hash;
 
-    x->affinity.session = tag_of(session);
-    if (x->affinity.session != 0)
-        session->value.len -= TAG_BYTES;
-    else if ((x->affinity.session = tag_of_path(&x->head)) != 0)
-        x->head.path.len -= PARAMETER_BYTES;
-    if (!x->route.subset->balance)
-        return;
-    hash = &x->route.subset->balance->hash;
     x->affinity.key = key_of_request(x->worker, &x->head, x->downstream, hash);
     if (x->affinity.key == 0 && hash->source == HASH_COOKIE && hash->cookie_attributes)
         x->affinity.key = new_cookie(x, hash);

@@ -26,8 +26,8 @@ affinity_may_have_session(const struct head *h)
 
 /* The backend of the rule that has the request's MCP session. NULL: none has. */
 const struct route_backend *affinity_backend(const struct snapshot *s, const struct route_rule *r,
-                                             const struct head *h);
-/* Sets x->affinity, and removes the tag from the session id. */
+                                             uint64_t session);
+/* Sets the key and the cookie of x->affinity. Only for a subset that has `balance`. */
 void affinity_on_request(struct exchange *x);
 /* The endpoint that has the session, also if it drains. NULL: it is gone. */
 const struct endpoint *affinity_endpoint(const struct subset *s, uint64_t session);

@@ -144,8 +144,7 @@ decide_by_rule(const struct route_query *q, struct route_decision *d)
     d->action = rule_responds(d->rule, q->head) ? ROUTE_RESPOND : ROUTE_SPLIT;
     if (d->action == ROUTE_RESPOND)
         return;
-    of_session =
-        affinity_may_have_session(q->head) ? affinity_backend(q->root, d->rule, q->head) : NULL;
+    of_session = q->session != 0 ? affinity_backend(q->root, d->rule, q->session) : NULL;
     if (of_session)
         route_follow(q, of_session, d);
     else if (d->rule->backend_count == 0)

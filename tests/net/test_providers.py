@@ -7,7 +7,7 @@ import pytest
 
 from lib import http1
 from lib.app import App
-from lib.gossamer import manifest, service
+from lib.gossamer import manifest, routes, service
 from lib.wait import wait_for
 from test_external import tls_app
 
@@ -145,3 +145,21 @@ def test_a_session_of_mcp_with_sse(mesh):
         tagged, owner = (line[6:] for line in n.ask(target="/raw").body.splitlines() if line.startswith(b"data:"))
         assert {n.ask("POST", tagged.decode(), body=b"{}").body for _ in range(4)} == {owner}
         assert sum(app.targets().count(url) for app in apps) == 4
+
+
+def test_a_forged_session_tag_evades_no_rule(mesh):
+    app, tag = mesh.app("a"), "0123456789abcdef"
+    n = mesh.node([service("tools", v1=app)])
+    closed = [{"uri": {"exact": "/admin"}}, {"queryParams": {"q": {"exact": "x"}}},
+              {"headers": {"mcp-session-id": {"exact": "banned"}}}]
+    mesh.apply(n, routes("tools", {"match": closed, "directResponse": {"status": 403}},
+                         {"route": [{"destination": {"host": "tools"}}]}))
+    for target in ("/admin?", "/?q=x&"):
+        assert n.ask("POST", f"{target}gossamer-session={tag}", body=b"").status == 403
+    for session in ("banned", "banned "):
+        assert n.ask(fields=[("Mcp-Session-Id", f"{session}.gs{tag}")]).status == 403
+    for target in ("/admin&", "/?q=x?"):  # these are no parameters
+        n.ask("POST", f"{target}gossamer-session={tag}", body=b"")
+        assert app.targets()[-1] == f"{target}gossamer-session={tag}"
+    n.ask("POST", f"http://{app.address}/?gossamer-session={tag}", host=app.address, body=b"")
+    assert app.targets()[-1] == f"/?gossamer-session={tag}"
