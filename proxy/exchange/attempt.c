@@ -334,7 +334,8 @@ cause_of(enum reason r)
 static enum request_progress
 progress_of(const struct exchange *x, enum reason r)
 {
-    if (gs_fsm_is(&x->fsm, X_WAITING) || r == REASON_UPSTREAM_UNREAD)
+    if (gs_fsm_is(&x->fsm, X_WAITING) || r == REASON_UPSTREAM_UNREAD ||
+        (r == REASON_CONNECT_REFUSED && x->attempt.proxied_to))
         return x->attempt.got_interim ? REQUEST_SENT : REQUEST_UNPROCESSED;
     if (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET)
         return REQUEST_SENT;
@@ -660,6 +661,11 @@ attempt_response(struct exchange *x, const struct head *h)
     if (h->status == 101 && !was_offered(x->head.upgrade, h->upgrade)) {
         x->worker->failure = "status 101 with a protocol that the request has not offered";
         attempt_failed(x, REASON_UPSTREAM_UPGRADE);
+        return true;
+    }
+    if (h->status == 407 && x->attempt.proxied_to) { /* as if it had refused a CONNECT */
+        x->worker->failure = "the corporate proxy has responded with 407";
+        attempt_failed(x, REASON_CONNECT_REFUSED);
         return true;
     }
     outcome = outcome_of(x, h);

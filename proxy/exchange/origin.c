@@ -40,6 +40,8 @@ key_of(const struct dial_target *t, uint64_t seed)
     key = hash_text(hash_text(key + t->choice, gs_slice_str(t->host)), gs_slice_str(t->sni));
     if (t->connect)
         key = hash_text(key, gs_slice_str(t->connect));
+    if (t->proxied_name)
+        key = hash_text(key + 1, gs_slice_str(t->proxied_name));
     for (enum tls_file i = 0; t->tls && i < TLS_FILES; i++)
         key = hash_text(key, t->tls->files[i]);
     return (t->tls ? hash_text(key + t->tls->insecure, t->tls->names) : key) | 1;
@@ -130,6 +132,7 @@ use_corporate_proxy(struct exchange *x, struct dial_target *t)
                                      p->authorization ? "\r\n" : "");
     else
         x->attempt.proxied_to = to;
+    t->proxied_name = t->choice >= DIAL_BY_WILDCARD ? t->host : NULL;
     t->addr = (struct gs_addr){ 0 };
     t->host = gs_addr_parse_ip(&t->addr, gs_slice_str(p->host)) ? NULL : p->host;
     t->addr.port = p->port;

@@ -1,6 +1,8 @@
 /* corporate.c - see corporate.h. no_proxy has no standard, so this follows curl and Go. */
 #include <gossamer/corporate.h>
 
+#include <ctype.h>
+
 #include <gossamer/base/vec.h>
 
 static bool
@@ -12,17 +14,40 @@ is_in_range(const struct gs_addr *addr, struct gs_slice text)
     return gs_addr_parse_range(&range, &bits, text) && gs_addr_in_range(addr, &range, bits);
 }
 
+/* Returns the IPv4 address that an IPv6 address stands for (RFC 4291 2.5.5), or `addr`. */
+static struct gs_addr
+unmapped(const struct gs_addr *addr)
+{
+    struct gs_addr v4 = { .family = 4 };
+
+    if (!is_in_range(addr, GS_SLICE("::ffff:0:0/96")) && !is_in_range(addr, GS_SLICE("::/96")) &&
+        !is_in_range(addr, GS_SLICE("64:ff9b::/96")))
+        return *addr;
+    memcpy(v4.ip, addr->ip + 12, 4);
+    return v4;
+}
+
+bool
+corporate_is_forbidden(const struct gs_addr *addr)
+{
+    struct gs_addr plain = unmapped(addr); /* :: and ::1 become 0.0.0.0 and 0.0.0.1 */
+
+    return is_in_range(&plain, GS_SLICE("0.0.0.0/8")) || gs_addr_is_loopback(&plain) ||
+           gs_addr_is_metadata(&plain);
+}
+
 static bool
 is_internal(const struct gs_addr *addr)
 {
     static const char *const ranges[] = { "10.0.0.0/8",    "172.16.0.0/12", "192.168.0.0/16",
                                           "100.64.0.0/10", "240.0.0.0/4",   "fc00::/7" };
+    struct gs_addr plain = unmapped(addr);
 
     for (size_t i = 0; i < GS_COUNT(ranges); i++) {
-        if (is_in_range(addr, gs_slice_str(ranges[i])))
+        if (is_in_range(&plain, gs_slice_str(ranges[i])))
             return true;
     }
-    return gs_addr_is_loopback(addr) || gs_addr_is_any(addr) || gs_addr_is_metadata(addr);
+    return corporate_is_forbidden(addr);
 }
 
 static bool
@@ -37,6 +62,27 @@ is_in_domain(struct gs_slice host, struct gs_slice domain)
            gs_slice_eq_nocase(gs_slice_from(host, at), domain);
 }
 
+/* A proxy may read 2852039166, 127.1 or 0x7f.1 as an address. No public name ends like these. */
+static bool
+is_public_name(struct gs_slice host)
+{
+    static const char *const local[] = { "localhost", "localdomain", "local",        "internal",
+                                         "svc",       "home.arpa",   "metadata.goog" };
+    ptrdiff_t dot = gs_slice_rfind(host, '.');
+
+    if (dot <= 0 || (size_t)dot + 1 == host.len || !isalpha((unsigned char)host.ptr[dot + 1]))
+        return false;
+    for (size_t i = 0; i < host.len; i++) {
+        if (!isalnum((unsigned char)host.ptr[i]) && gs_slice_find(GS_SLICE("-._"), host.ptr[i]) < 0)
+            return false;
+    }
+    for (size_t i = 0; i < GS_COUNT(local); i++) {
+        if (is_in_domain(host, gs_slice_str(local[i])))
+            return false;
+    }
+    return true;
+}
+
 bool
 corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t port)
 {
@@ -44,7 +90,8 @@ corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t por
     struct gs_addr addr;
     bool is_address = gs_addr_parse_ip(&addr, host);
 
-    if (is_address ? is_internal(&addr) : is_in_domain(host, GS_SLICE("localhost")))
+    host.len -= gs_slice_ends(host, GS_SLICE(".")) ? 1 : 0;
+    if (is_address ? is_internal(&addr) : !is_public_name(host))
         return true;
     while (gs_slice_cut(&rest, ',', &item)) {
         ptrdiff_t colon = gs_slice_rfind(item = gs_slice_trim(item), ':');

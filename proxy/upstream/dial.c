@@ -8,19 +8,22 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/corporate.h>
 
 #include "proxy/upstream/dial_cache.h"
 
-#define HANDSHAKE_FACTOR 3 /* of the connect timeout: two round trips, and computing */
+#define HANDSHAKE_FACTOR 3  /* of the connect timeout: two round trips, and computing */
+#define PROXIED_WAIT_MS 250 /* for the addresses of a name that the corporate proxy connects to */
 
 struct dial {
     struct worker *worker;
     struct dial_owner *owner;
-    struct cached_name *name; /* NULL: there is only `addr` */
-    struct cached_tls *tls;   /* NULL: plain TCP */
-    char *sni, *names;        /* for struct tls_server */
-    char *connect;            /* see struct dial_target */
-    struct {                  /* the corporate proxy's response to it */
+    struct cached_name *name;    /* NULL: there is only `addr` */
+    struct cached_name *proxied; /* see dial_target.proxied_name; NULL once it is checked */
+    struct cached_tls *tls;      /* NULL: plain TCP */
+    char *sni, *names;           /* for struct tls_server */
+    char *connect;               /* see struct dial_target */
+    struct {                     /* the corporate proxy's response to it */
         char status[sizeof("HTTP/1.1 200")];
         size_t bytes;
         bool at_line_start;
@@ -195,12 +198,13 @@ static void
 on_timer(struct gs_timer *t)
 {
     struct dial *d = GS_CONTAINER(t, struct dial, timer);
+    struct cached_name *n = d->proxied ? d->proxied : d->name;
 
     if (d->stream) {
         connect_next(d, REASON_CONNECT_TIMEOUT);
         return;
     }
-    d->name->entry.outdated = d->name->entry.refreshing; /* the lookup is slow */
+    n->entry.outdated = n->entry.refreshing; /* the lookup is slow */
     gs_defer_cancel(&d->prepare);
     gs_loop_defer(d->worker->loop, &d->prepare);
 }
@@ -233,6 +237,30 @@ connect_next(struct dial *d, enum reason last)
         gs_loop_arm(d->worker->loop, &d->timer, d->connect_ms);
 }
 
+/* False: the dial waits for the lookup, or has failed. Behind a proxy, public names often do not
+ * resolve, so a lookup that fails or is slow leaves the decision to the proxy. */
+static bool
+check_proxied(struct dial *d)
+{
+    struct cached_name *n = d->proxied;
+
+    if (dial_cache_wait(&n->entry, &d->prepare)) {
+        gs_loop_arm(d->worker->loop, &d->timer, PROXIED_WAIT_MS);
+        return false;
+    }
+    for (uint32_t i = 0; i < n->count; i++) {
+        if (corporate_is_forbidden(&n->addrs[i])) {
+            d->owner->failed(d->owner, REASON_EGRESS,
+                             "a name with a loopback or metadata address does not go to the "
+                             "corporate proxy; see no_proxy");
+            return false;
+        }
+    }
+    dial_cache_unref(&n->entry);
+    d->proxied = NULL;
+    return true;
+}
+
 static void
 prepare(struct gs_defer *defer)
 {
@@ -240,6 +268,8 @@ prepare(struct gs_defer *defer)
     struct cached_name *n = d->name;
 
     gs_loop_disarm(d->worker->loop, &d->timer);
+    if (d->proxied && !check_proxied(d))
+        return;
     if (n && dial_cache_wait(&n->entry, defer)) {
         if (n->count > 0)
             gs_loop_arm(d->worker->loop, &d->timer, RESOLVE_WAIT_MS);
@@ -278,6 +308,8 @@ dial_start(struct worker *w, const struct dial_target *to, uint64_t connect_ms,
                         .offers_http2 = to->offers_http2 };
     if (to->connect)
         d->connect = gs_strdup(to->connect);
+    if (to->proxied_name)
+        d->proxied = dial_cache_name(w->dial_cache, to->proxied_name);
     if (to->host)
         d->name = dial_cache_name(w->dial_cache, to->host);
     if (to->tls) {
@@ -311,6 +343,8 @@ dial_free(struct dial *d)
         return;
     drop_stream(d);
     gs_defer_cancel(&d->prepare);
+    if (d->proxied)
+        dial_cache_unref(&d->proxied->entry);
     if (d->name)
         dial_cache_unref(&d->name->entry);
     if (d->tls)

@@ -26,6 +26,9 @@ struct dial_target {              /* borrowed during dial_start() */
     const char *sni;
     /* The request that makes a corporate proxy at host or addr open a tunnel; NULL: none. */
     const char *connect;
+    /* The name that a client has chosen, and that the corporate proxy will look up; NULL: none. The
+     * dial fails with REASON_EGRESS if this node resolves it to a forbidden address. */
+    const char *proxied_name;
     struct gs_netns_path path;
     bool offers_http2;       /* see struct tls_server */
     enum dial_choice choice; /* a client cannot choose a link-local address: REASON_EGRESS */

@@ -11,6 +11,7 @@ import pytest
 import private
 from lib.gossamer import manifest, service
 from lib.wait import wait_for
+from test_providers import Corporate
 
 pytestmark = pytest.mark.skipif(not private.MARK.exists(), reason="these need private namespaces: " +
                                 os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"))
@@ -109,3 +110,14 @@ def test_a_failed_query_removes_no_address(mesh):
         finally:
             dns.sendto(b"", ("127.0.0.1", 53))
             server.join()
+
+
+def test_a_corporate_proxy_gets_no_name_of_a_forbidden_address(mesh):
+    proxy = Corporate("proxy")
+    mesh.apps.append(proxy)
+    hosts = "169.254.169.254 metadata.test\n127.0.0.1 here.test\n192.0.2.1 public.test"
+    with changed(f"echo '{hosts}' >>/etc/hosts", "sed -i '/\\.test$/d' /etc/hosts"):
+        n = mesh.node(env={"http_proxy": f"http://{proxy.address}"})
+        for host in ("public.test", "unknown.test", "metadata.test", "here.test:4191", "2852039166", "127.1:4191"):
+            n.ask(target=f"http://{host}/", host=host)
+    assert proxy.targets() == ["http://public.test/", "http://unknown.test/"]

@@ -83,6 +83,7 @@ def test_a_corporate_proxy(mesh):
     n = mesh.node(env={"https_proxy": url, "HTTP_PROXY": url, "no_proxy": "a.test, .direct.invalid"},
                   external=[{"name": "llm", "targets": ["https://api.test"], "ca_file": proxy.server.ca},
                             {"name": "denied", "targets": ["https://denied.test"]},
+                            {"name": "plain", "targets": ["http://plain.test", f"http://{local.address}"]},
                             {"name": "local", "targets": [f"http://{local.address}"]}])
     assert n.ask(host="llm").body == b"api" and n.ask(host="local").body == b"local"
     assert n.ask(target="http://www.test:81/x?y", host="www.test:81").body == b"proxy"
@@ -91,6 +92,7 @@ def test_a_corporate_proxy(mesh):
         (target, "Basic bWU6cEBzcw==") for target in ("api.test:443", "http://www.test:81/x?y")]
     proxy.status = 407
     assert "corporate proxy has responded with 407" in n.ask(host="denied").get("Proxy-Status")
+    assert n.ask("POST", host="plain", body=b"x").body == b"local"
     assert "p%40ss" not in json.dumps(n.api("GET", "config")) + n.tail()
 
 
