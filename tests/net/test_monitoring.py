@@ -6,7 +6,7 @@ import shutil
 
 from lib import metrics
 from lib.gossamer import routes, service, subsets
-from lib.http1 import Client, request
+from lib.http1 import StallingClient, request
 from lib.issuer import Issuer
 from lib.wait import BIN, CLOCK_SHIFT, ROOT, wait_for
 
@@ -100,7 +100,7 @@ def test_metrics_are_streamed_and_small(mesh):
     with n.client() as c:
         assert all(c.ask(host=name).status == 200 for name in names)
     n.wait_counter(len(names), "gossamer_requests_total", direction="outbound")
-    with Client(n.admin) as stalled:
+    with StallingClient(n.admin) as stalled:
         stalled.send(request(target="/metrics/istio", host="localhost"))
         text = n.request("GET", "/metrics", tcp=True)[1].decode()
         requests = metrics.parse(stalled.response().body.decode())["istio_requests_total"]

@@ -142,10 +142,14 @@ class Stream:
                 pass
             m.body, self.buffer = self.buffer, b""
         elif m.framing == "chunked":
-            while size := self._chunk_size():
-                m.body += self.take(size)
-                if self.line():
-                    raise Invalid("bytes after a chunk")
+            chunks = []
+            try:
+                while size := self._chunk_size():
+                    chunks.append(self.take(size))
+                    if self.line():
+                        raise Invalid("bytes after a chunk")
+            finally:
+                m.body += b"".join(chunks)
             m.trailers = self.fields()
         return m
 
@@ -207,3 +211,16 @@ class Client(Stream):
     def reset(self):
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.sock.close()
+
+
+class StallingClient(Client):
+    """A client that lets a large response fill its buffer, and reads it later.
+
+    When the machine is short of TCP memory, Linux shrinks a full buffer. The window then stays below
+    loopback's segments of 64 KiB, and the sender moves one window every 200 ms. Small segments fit."""
+
+    def __init__(self, address):
+        sock = socket.socket()
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
+        Stream.__init__(self, sock)
+        sock.connect(address)
