@@ -148,14 +148,26 @@ enter(struct tokens_document *d)
         d->scopes[d->depth] = (uint8_t)inner;
 }
 
+/* Some gateways send 0 for a count that they do not repeat. But a usage with a count of the cache
+ * divides the whole input anew, so there a 0 is meant. */
+static bool
+is_reported(const struct tokens_document *d, size_t field)
+{
+    bool is_share = field == USAGE_INPUT || field == USAGE_CACHE_READ || field == USAGE_CACHE_WRITE;
+
+    return d->usage[field] > 0 ||
+           (is_share && (d->numbers >> field & 1) &&
+            (d->usage[USAGE_CACHE_READ] > 0 || d->usage[USAGE_CACHE_WRITE] > 0));
+}
+
 /* Events report the totals so far, and may leave out some of them. */
 static void
 leave(struct tokens *t)
 {
     struct tokens_document *d = &t->doc;
 
-    for (size_t i = 0; scope_of(d) == SCOPE_USAGE && d->has_number && i < USAGE_FIELDS; i++) {
-        if (d->usage[i] == 0)
+    for (size_t i = 0; scope_of(d) == SCOPE_USAGE && d->numbers && i < USAGE_FIELDS; i++) {
+        if (!is_reported(d, i))
             continue;
         t->usage[i] = d->usage[i];
         t->has_usage = true;
@@ -213,7 +225,7 @@ end_number(struct tokens_document *d)
         scope_of(d) != (field == USAGE_CACHED ? SCOPE_DETAILS : SCOPE_USAGE))
         return;
     d->usage[field] = (uint32_t)d->number;
-    d->has_number = true;
+    d->numbers |= (uint8_t)(1U << field);
 }
 
 static void

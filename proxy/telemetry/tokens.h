@@ -38,7 +38,8 @@ struct tokens {  /* initially all zero, except `events` */
         uint64_t depth, number;
         uint8_t scopes[5]; /* by depth */
         uint8_t state, key, len;
-        bool has_data, has_text, has_number, has_details, blames_request;
+        uint8_t numbers; /* a bit for each field of `usage` that the document has */
+        bool has_data, has_text, has_details, blames_request;
         bool is_start; /* the usage is that of a "message" */
         bool is_answer;
         bool has_error, is_rpc; /* an error of JSON-RPC is the result of a call, as in MCP */

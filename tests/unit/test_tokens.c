@@ -63,6 +63,19 @@ static const struct row {
     { "Groq stream", true,
       "data: {\"x_groq\":{\"usage\":{\"prompt_tokens\":5,\"completion_tokens\":2}}}\n\n", "", 5, 2,
       0, 1 },
+    { "the whole input turns out to be cached", true,
+      "data: {\"message\":{\"usage\":{\"input_tokens\":2000,\"output_tokens\":1}}}\n\n"
+      "data: {\"usage\":{\"input_tokens\":0,\"cache_read_input_tokens\":2000}}\n\n",
+      "", 2000, 1, 2000, 2 },
+    { "zeros for counts that are not repeated", true,
+      "data: {\"message\":{\"usage\":{\"input_tokens\":9,\"cache_read_input_tokens\":20}}}\n\n"
+      "data: "
+      "{\"usage\":{\"input_tokens\":0,\"cache_read_input_tokens\":0,\"output_tokens\":5}}\n\n",
+      "", 29, 5, 20, 2 },
+    { "DeepSeek", false,
+      "{\"usage\":{\"prompt_tokens\":50,\"completion_tokens\":2,\"total_tokens\":52,"
+      "\"prompt_cache_hit_tokens\":40,\"prompt_cache_miss_tokens\":10}}",
+      "", 50, 2, 40, 0 },
     { "other events", true, "data: \"{\n\nid: 1\n\ndata: a\ndata: b\n\n", "", 0, 0, 0, 2 },
     { "cut off", false, "{\"model\":\"a\\/b\",\"usage\":{\"input_tokens\":5,", "a/b", 0, 0, 0, 0 },
     { "hostile", false,
