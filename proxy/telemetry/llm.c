@@ -11,8 +11,8 @@ struct llm_watch { /* in the arena of the exchange */
     bool is_model;                /* the request has the path of a model */
     bool is_provider;             /* other applications use events named "error" as they like */
     bool is_unreadable, is_complete;
-    uint32_t announced; /* the last usage that relayed_put() got */
-    uint64_t token_ns;  /* the last one */
+    struct relayed_usage announced; /* the last usage that relayed_put() got */
+    uint64_t token_ns;              /* the last one */
 };
 
 /* These are never written. They spare most requests the memory of a watch. */
@@ -105,6 +105,13 @@ llm_on_request(struct exchange *x)
 
 /* ---- on the node of an instance: see relayed.h ---- */
 
+static struct relayed_list
+counted_here(const struct exchange *x)
+{
+    return relayed_since(&x->worker->proxy->relayed,
+                         snapshot_service(x->worker->root, x->service_id), x->attempt.started_ns);
+}
+
 /* False: there is nothing to report. */
 static bool
 report_counted(struct exchange *x, struct field *out)
@@ -113,7 +120,7 @@ report_counted(struct exchange *x, struct field *out)
 
     if (!relayed_is_possible(&x->worker->proxy->relayed, x->attempt.started_ns))
         return false;
-    l = relayed_since(&x->worker->proxy->relayed, x->service_id, x->attempt.started_ns);
+    l = counted_here(x);
     *out = relayed_write(&l, &x->arena);
     return l.count > 0;
 }
@@ -203,23 +210,23 @@ llm_on_response(struct exchange *x, struct head *h)
         (void)read_report(x, h);
 }
 
-/* Never 0. */
-static uint32_t
+static struct relayed_usage
 usage_hash(const struct tokens *t)
 {
     uint64_t both = tokens_count(t, TOKENS_INPUT) << 32 ^ tokens_count(t, TOKENS_OUTPUT);
+    uint32_t counts = (uint32_t)(both * UINT64_C(0x9e3779b97f4a7c15) >> 32) | 1;
 
-    return (uint32_t)(both * UINT64_C(0x9e3779b97f4a7c15) >> 32) | 1;
+    return (struct relayed_usage){ counts, t->id != 0 ? (counts ^ t->id) | 1 : 0 };
 }
 
 static void
 announce(struct exchange *x)
 {
-    uint32_t usage = usage_hash(&x->llm->tokens);
+    struct relayed_usage usage = usage_hash(&x->llm->tokens), *last = &x->llm->announced;
 
-    if (usage != x->llm->announced)
-        relayed_put(&x->worker->proxy->relayed, x->service_id, x->started_ns, usage);
-    x->llm->announced = usage;
+    if (usage.counts != last->counts || usage.with_id != last->with_id)
+        relayed_put(&x->worker->proxy->relayed, x->service_id, x->caller, x->started_ns, usage);
+    *last = usage;
 }
 
 void
@@ -266,7 +273,7 @@ is_relayed(struct exchange *x)
         found = relayed_has(l->counted, usage_hash(&l->tokens));
     } else if (l->tokens.has_usage && !x->attempt.mesh && !x->to.origin[0] &&
                relayed_is_possible(here, x->attempt.started_ns)) {
-        local = relayed_since(here, x->service_id, x->attempt.started_ns);
+        local = counted_here(x);
         found = relayed_has(&local, usage_hash(&l->tokens));
     }
     if (l->from && (found || (l->is_complete && l->tokens.has_usage)))

@@ -3,14 +3,16 @@
  *     client ─▶ agent ─▶ model        both responses have the same usage, but only one is paid for
  *
  * A node remembers the last usages that it has counted. A response is relayed if the node of its
- * instance has counted the same usage, for another service, in a request that began later. Another
- * node lists these usages in the field gossamer-counted: a trailer, or a header if the response has
- * a length. */
+ * instance has counted the same usage, for another service, in a request that began later. Equal
+ * counts may be chance, so that request must also come from the responding service, or its response
+ * must have the same id. Another node lists these usages in the field gossamer-counted: a trailer, or
+ * a header if the response has a length. */
 #pragma once
 
 #include <stdatomic.h>
 
 #include <gossamer/head.h>
+#include <gossamer/snapshot.h>
 
 #define RELAYED_KEPT 32 /* a relayed response ends just after the original, so few are needed */
 
@@ -19,8 +21,13 @@ struct relayed { /* of a node; any thread; initially all zero */
     _Atomic uint32_t next;
     struct {
         _Atomic uint64_t started_ns;
-        _Atomic uint32_t service, usage;
+        _Atomic uint32_t service, caller, counts, with_id;
     } items[RELAYED_KEPT];
+};
+
+struct relayed_usage { /* hashes */
+    uint32_t counts;
+    uint32_t with_id; /* of the counts and the response's id; 0: it has no id */
 };
 
 struct relayed_list { /* hashes of usages */
@@ -28,12 +35,14 @@ struct relayed_list { /* hashes of usages */
     uint32_t usages[RELAYED_KEPT];
 };
 
-void relayed_put(struct relayed *r, uint32_t service, uint64_t started_ns, uint32_t usage);
-/* The usages of requests to other services that began after started_ns. */
-struct relayed_list relayed_since(struct relayed *r, uint32_t service, uint64_t started_ns);
+void relayed_put(struct relayed *r, uint32_t service, const char *caller, uint64_t started_ns,
+                 struct relayed_usage usage);
+/* The usages that `service` may have relayed in a request that began at started_ns. Accepts NULL. */
+struct relayed_list relayed_since(struct relayed *r, const struct service *service,
+                                  uint64_t started_ns);
 struct field relayed_write(const struct relayed_list *l, struct gs_arena *arena);
 bool relayed_read(const struct head *h, struct relayed_list *out); /* false: it has no such field */
-bool relayed_has(const struct relayed_list *l, uint32_t usage);
+bool relayed_has(const struct relayed_list *l, struct relayed_usage usage);
 
 /* False: relayed_since() would be empty. */
 static inline bool

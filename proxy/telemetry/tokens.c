@@ -15,6 +15,7 @@ enum scope { SCOPE_OTHER, SCOPE_ROOT, SCOPE_MESSAGE, SCOPE_USAGE, SCOPE_DETAILS,
 enum key {
     KEY_NONE,
     KEY_MODEL,
+    KEY_ID,
     KEY_MESSAGE,
     KEY_RESPONSE,
     KEY_USAGE,
@@ -38,6 +39,7 @@ static const struct {
     uint8_t key;
 } keys[] = {
     { NAME("model"), KEY_MODEL },
+    { NAME("id"), KEY_ID },
     { NAME("message"), KEY_MESSAGE },
     { NAME("response"), KEY_RESPONSE },
     { NAME("x_groq"), KEY_RESPONSE },
@@ -200,6 +202,8 @@ end_string(struct tokens *t)
         d->has_error = d->has_error || (d->key == KEY_ERROR && text.len > 0) ||
                        (d->key == KEY_TYPE && gs_slice_eq(text, GS_SLICE("error")));
     }
+    if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
+        t->id = (uint32_t)gs_hash(text.ptr, text.len, 0) | 1;
     if (d->key != KEY_MODEL || !is_at_top(d))
         return;
     t->has_model = true;

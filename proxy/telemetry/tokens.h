@@ -27,6 +27,7 @@ struct tokens {  /* initially all zero, except `events` */
     bool has_error;        /* the response, or one of its events, reports an error */
     bool blames_request;   /* that error is like a 400: a prompt that is too long, say */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
+    uint32_t id;                  /* a hash of the response's id; 0: it has none */
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
     uint8_t column; /* bytes of "data:" or "event:error" that the line begins with: see tokens.c */

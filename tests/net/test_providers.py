@@ -6,13 +6,14 @@ import socket
 import pytest
 
 from lib import http1
+from lib.addresses import new_address
 from lib.app import App
 from lib.gossamer import manifest, routes, service
 from lib.wait import wait_for
 from test_external import tls_app
 
 JSON = [("Content-Type", "application/json")]
-USAGE = {"model": "m", "usage": {"prompt_tokens": 100, "completion_tokens": 20}}
+USAGE = {"id": "1", "model": "m", "usage": {"prompt_tokens": 100, "completion_tokens": 20}}
 
 
 def response(*documents):
@@ -110,12 +111,15 @@ def test_counts_that_are_unknown_or_partial(mesh):
 
 class Relay(App):
     """Calls the service .to through .node, and responds with the same body."""
+    id, through = 1, None
 
     def _respond(self, stream, m):
         if m.method != "POST":
             return super()._respond(stream, m)
         stream.body(m)
-        r = self.node.ask("POST", m.target, host=self.to, body=b"{}")
+        with http1.Client(self.through or self.node.outbound) as c:
+            r = c.ask("POST", m.target, host=self.to, body=b"{}")
+        r.body = r.body.replace(b'"id": "1"', b'"id": "%d"' % self.id)
         length = [("Content-Length", len(r.body))] if r.get("Content-Length") else []
         stream.sock.sendall(http1.head("HTTP/1.1 200 S", [("Content-Type", r.get("Content-Type")), *length]) + r.body)
         return bool(length)
@@ -133,6 +137,18 @@ def test_a_relayed_response_counts_once(mesh, raw):
     assert not r.trailers and not r.get("gossamer-counted")
     wait_for("the edges", lambda: {e["service"]: (e["input_tokens"], e["relayed_tokens"]) for e in n1.json("edges")["edges"]}
              == {"llm": (100, 0), "first": (0, 120), "second": (0, 120)})
+
+
+@pytest.mark.parametrize("is_identified", [False, True])
+def test_equal_counts_are_a_relay_only_if_the_service_has_made_the_call(mesh, is_identified):
+    llm, agent, port = mesh.app("llm"), Relay("agent"), (new_address(), 5141)
+    mesh.apps.append(agent)
+    n = mesh.node([service("llm", v1=llm), {**service("agent", v1=agent), "outbound": "%s:%d" % port}])
+    llm.raw, agent.node, agent.to, agent.id = response(USAGE), n, "llm", 2
+    agent.through = port if is_identified else None
+    n.ask("POST", "/raw/v1/chat/completions", host="agent", body=b"{}")
+    wait_for("the edges", lambda: {e["service"]: e["input_tokens"] for e in n.json("edges")["edges"]}
+             == {"llm": 100, "agent": 0 if is_identified else 100})
 
 
 def test_a_session_of_mcp_with_sse(mesh):
