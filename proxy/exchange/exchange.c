@@ -292,6 +292,8 @@ request_data(struct side *to, struct gs_slice bytes)
     struct exchange *x = of_request(to);
     struct side *up = x->attempt.upstream;
 
+    if (x->received == 0 && bytes.len > 0 && bytes.ptr[0] == '{')
+        llm_on_body(x, bytes);
     x->received += bytes.len;
     x->uploaded_ns = x->worker->loop->now_ns;
     x->moved_ms = x->worker->loop->now_ms;

@@ -105,6 +105,7 @@ struct exchange {
     bool is_own_response;    /* the proxy has made it */
     bool interim_sent;       /* the client got a 1xx response */
     bool continue_sent;      /* and that was a 100 */
+    bool has_prompt;         /* the body looks like a request to a model: llm.h */
     bool first_counted;      /* in stat_cell.first_attempts */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
     struct access_target to; /* of the last attempt, if there was one; not cleared */

@@ -3,12 +3,14 @@
 
 #include "proxy/telemetry/tokens.h"
 
+#define PROMPT_BYTES 256
+
 struct llm_watch { /* in the arena of the exchange */
     struct tokens tokens;
     struct stat_model *model;     /* NULL: there was no token yet */
     struct endpoint_state *from;  /* an instance in the mesh, which may relay; else NULL */
     struct relayed_list *counted; /* what its node has reported; NULL: nothing */
-    bool is_model;                /* the request has the path of a model */
+    bool is_model;                /* the request is for a model, so a usage is expected */
     bool is_provider;             /* other applications use events named "error" as they like */
     bool is_unreadable, is_complete;
     struct relayed_usage announced; /* the last usage that relayed_put() got */
@@ -98,9 +100,41 @@ llm_on_request(struct exchange *x)
     if (!is_wanted(x) || !(llm_is_model_path(h->path) || (!x->route.egress && is_provider_path(x))))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
-    x->llm->is_model = x->llm->is_provider = true;
+    x->llm->is_model = llm_is_model_path(h->path); /* else llm_on_body() decides */
     if (!llm_is_signed(h))
         llm_ask_uncompressed(h);
+}
+
+/* Two different keys of a prompt must be among the first bytes. SDKs may put "model" last. */
+static bool
+is_prompt(struct gs_slice body)
+{
+    static const char *const keys[] = { "model", "messages", "role",       "prompt",
+                                        "input", "inputs",   "max_tokens", "anthropic_version" };
+    struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
+    struct gs_slice text;
+    unsigned found = 0;
+
+    while ((found & (found - 1)) == 0 && gs_slice_cut(&rest, '"', &text)) {
+        if (rest.len == 0 || rest.ptr[0] != ':')
+            continue;
+        for (size_t i = 0; i < GS_COUNT(keys); i++)
+            found |= text.len > 0 && text.ptr[0] == keys[i][0] &&
+                             gs_slice_eq(text, gs_slice_str(keys[i]))
+                         ? 1U << i
+                         : 0;
+    }
+    return (found & (found - 1)) != 0;
+}
+
+void
+llm_on_body(struct exchange *x, struct gs_slice first)
+{
+    if (!is_wanted(x) || x->status != 0 || (is_watching(x) && x->llm->is_model))
+        return;
+    x->has_prompt = is_prompt(first);
+    if (is_watching(x))
+        x->llm->is_model = x->has_prompt;
 }
 
 /* ---- on the node of an instance: see relayed.h ---- */
@@ -182,7 +216,7 @@ void
 llm_on_response(struct exchange *x, struct head *h)
 {
     const struct field *coding;
-    bool events;
+    bool events, is_compressed;
 
     if (h->status == 200 && exchange_is_for_node(x) && h->tunnel == TUNNEL_NONE)
         begin_report(x, h);
@@ -191,7 +225,9 @@ llm_on_response(struct exchange *x, struct head *h)
         return;
     }
     events = field_starts(h, GS_SLICE("content-type"), GS_SLICE("text/event-stream"));
-    if (!events && !x->llm) {
+    coding = events || x->llm || x->has_prompt ? head_find(h, GS_SLICE("content-encoding")) : NULL;
+    is_compressed = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
+    if (!events && !x->llm && !is_compressed) {
         if (!x->head.idempotent &&
             field_starts(h, GS_SLICE("content-type"), GS_SLICE("application/json")))
             x->llm = &undecided;
@@ -200,10 +236,10 @@ llm_on_response(struct exchange *x, struct head *h)
         return;
     }
     watch(x);
-    coding = head_find(h, GS_SLICE("content-encoding"));
-    x->llm->is_unreadable = coding && !gs_slice_eq_nocase(coding->value, GS_SLICE("identity"));
+    x->llm->is_unreadable = is_compressed;
+    x->llm->is_model = x->llm->is_model || (is_compressed && x->has_prompt);
     x->llm->tokens.events = events;
-    x->llm->is_provider = x->llm->is_model || x->route.service->kind == SERVICE_TARGETS;
+    x->llm->is_provider = x->llm->is_model || (events && x->route.service->kind == SERVICE_TARGETS);
     if (events && !x->attempt.endpoint->origin)
         x->llm->from = worker_endpoint(x->worker, x->attempt.endpoint);
     if (h->has_own_field)

@@ -8,6 +8,8 @@ bool llm_is_model_path(struct gs_slice path);
 bool llm_is_signed(const struct head *h); /* its signature may cover any header */
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
+/* Gets the beginning of a JSON body. It shows whether a request on another path is for a model. */
+void llm_on_body(struct exchange *x, struct gs_slice first);
 void llm_ask_uncompressed(struct head *h); /* the same request, for another copy of the head */
 /* Sets x->llm for a response that may have tokens, and clears it for any other. */
 void llm_on_response(struct exchange *x, struct head *h);

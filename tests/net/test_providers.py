@@ -1,4 +1,5 @@
 """Language-model providers and MCP: paths, model names, corporate proxies, tokens and sessions."""
+import gzip
 import json
 import select
 import socket
@@ -107,6 +108,44 @@ def test_counts_that_are_unknown_or_partial(mesh):
     wait_for("the edge", lambda: [(e["input_tokens"], e["output_tokens"], e["usage_unknown"], e["usage_partial"])
                                   for e in n.json("edges")["edges"] if e["requests"] == 5] == [(114, 24, 1, 1)])
     assert n.counter("gossamer_llm_uncounted_responses_total", type="partial") == 1
+
+
+class Canned(App):
+    """Responds to every POST with .raw."""
+
+    def _respond(self, stream, m):
+        if m.method != "POST":
+            return super()._respond(stream, m)
+        stream.body(m)
+        stream.sock.sendall(self.raw)
+        return False
+
+
+def test_only_a_prompt_has_an_unknown_count(mesh):
+    app, body = Canned("a"), gzip.compress(json.dumps(USAGE).encode())
+    mesh.apps.append(app)
+    zipped = http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Encoding", "gzip"), ("Content-Length", len(body)),
+                                           ("Connection", "close")]) + body
+    prompt, mail = b'{"messages": [{"role": "user"}]}', b'{"to": "model", "messages": []}'
+    cases = {"zipped": ("/generate", prompt, zipped, 1), "other": ("/generate", mail, zipped, 0),
+             "listed": ("/v1/embeddings", b"{}", zipped, 1), "bare": ("/messages", prompt, response({}), 1),
+             "mail": ("/v3/messages", mail, response({"id": "1"}), 0)}
+    n = mesh.node(external=[{"name": name, "targets": [f"http://{app.address}"]} for name in cases])
+    for name, (path, sent, app.raw, _) in cases.items():
+        n.ask("POST", path, host=name, fields=[("Accept-Encoding", "gzip")], body=sent)
+    assert [r.get("Accept-Encoding") for r in app.requests[:3]] == ["gzip", "gzip", "identity"]
+    wait_for("the edges", lambda: {e["service"]: e["usage_unknown"] for e in n.json("edges")["edges"] if e["requests"]}
+             == {name: case[3] for name, case in cases.items()})
+
+
+def test_an_abandoned_prompt_has_an_unknown_count(mesh):
+    app = mesh.app("llm")
+    n = mesh.node([service("tools", v1=app)])
+    with n.client() as c:
+        c.send(http1.request("POST", "/silent/v1/chat/completions", body=b"{}"))
+        wait_for("the request", lambda: app.requests)
+        c.reset()
+    wait_for("the edge", lambda: [e["usage_unknown"] for e in n.json("edges")["edges"]] == [1])
 
 
 class Relay(App):
