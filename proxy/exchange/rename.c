@@ -1,19 +1,25 @@
-/* rename.c - see rename.h. A JSON lexer that finds the first "model" of the outer object. */
+/* rename.c - see rename.h. A JSON lexer that finds each "model" of the outer object. It reads
+ * keys and names as leniently as any server does, so that a caller cannot avoid the map. */
 #include "proxy/exchange/rename.h"
 
+#include <stdlib.h>
+
 #include "proxy/telemetry/llm.h"
+
+#define ESCAPED_MAX (6 * MODEL_NAME_MAX) /* with \uXXXX for each character */
 
 struct rename {
     struct side side;
     struct side *upstream;
     struct gs_slice models;
     size_t padding; /* bytes that the announced length has beyond what is sent so far */
+    size_t longest; /* of the target's names; more padding than this is sent at once */
     bool is_padded; /* the request has a length */
-    enum { SEARCHING, BEFORE_NAME, IN_NAME, PASSING } state;
+    enum { SEARCHING, BEFORE_NAME, IN_NAME } state;
     bool in_string, is_escaped;
     uint64_t depth;
     size_t len;
-    char text[MODEL_NAME_MAX + 1]; /* the beginning of the last string; IN_NAME: it is held back */
+    char text[ESCAPED_MAX + 1]; /* the beginning of the last string; IN_NAME: it is held back */
 };
 
 static struct rename *
@@ -22,10 +28,41 @@ of_side(struct side *s)
     return GS_CONTAINER(s, struct rename, side);
 }
 
+/* The last string without escapes. Those that no name of a model has become a backslash. */
 static struct gs_slice
-name_for(struct gs_slice rest, struct gs_slice name)
+unescape(const struct rename *r, char out[static ESCAPED_MAX + 1])
 {
-    struct gs_slice from, to, otherwise = name;
+    size_t len = 0;
+
+    for (size_t i = 0; i < r->len; i++) {
+        char c = r->text[i];
+
+        if (c == '\\' && i + 5 < r->len && memcmp(r->text + i + 1, "u00", 3) == 0) {
+            c = (char)strtoul((char[]){ r->text[i + 4], r->text[i + 5], '\0' }, NULL, 16);
+            i += 5;
+        } else if (c == '\\' && ++i < r->len && r->text[i] == '/') {
+            c = '/';
+        }
+        out[len++] = c;
+    }
+    return gs_slice(out, len);
+}
+
+/* Go's servers ignore the case of a key. */
+static bool
+is_model_key(const struct rename *r)
+{
+    char plain[ESCAPED_MAX + 1];
+
+    return gs_slice_eq_nocase(unescape(r, plain), GS_SLICE("model"));
+}
+
+static struct gs_slice
+name_for(const struct rename *r)
+{
+    char plain[ESCAPED_MAX + 1];
+    struct gs_slice name = unescape(r, plain), rest = r->models;
+    struct gs_slice from, to, otherwise = gs_slice(r->text, r->len);
 
     while (gs_slice_cut(&rest, '\0', &from) && gs_slice_cut(&rest, '\0', &to)) {
         if (gs_slice_eq(from, name))
@@ -43,16 +80,41 @@ pass(struct rename *r, struct gs_slice bytes)
         side_data(r->upstream, bytes);
 }
 
+/* Sends spaces until the padding is at most `left`. */
 static void
-send_name(struct rename *r, bool is_complete)
+pad(struct rename *r, size_t left)
 {
-    struct gs_slice name = gs_slice(r->text, r->len);
+    char spaces[ESCAPED_MAX + 1];
 
-    if (is_complete)
-        name = name_for(r->models, name);
-    r->padding = r->padding + r->len - name.len;
-    r->state = PASSING;
+    if (!r->is_padded || r->padding <= left)
+        return;
+    GS_ASSERT(r->padding - left <= sizeof(spaces));
+    pass(r, gs_slice(memset(spaces, ' ', r->padding - left), r->padding - left));
+    r->padding = left;
+}
+
+/* The announced length has room for one name. A further one that does not fit becomes empty. */
+static void
+send_name(struct rename *r)
+{
+    struct gs_slice name = name_for(r);
+
+    if (r->is_padded && name.len > r->padding + r->len)
+        name.len = 0;
+    r->padding += r->is_padded ? r->len - name.len : 0;
     pass(r, name);
+    pass(r, GS_SLICE("\""));
+    pad(r, r->longest);
+    r->state = SEARCHING;
+    r->in_string = false;
+}
+
+/* For a name that is too long for any model, or that is cut off. */
+static void
+send_unchanged(struct rename *r)
+{
+    pass(r, gs_slice(r->text, r->len));
+    r->state = SEARCHING;
 }
 
 /* True: c is the quote that ends the string. */
@@ -76,8 +138,7 @@ search(struct rename *r, char c)
         r->in_string = true;
         r->len = 0;
         r->state = r->state == BEFORE_NAME ? IN_NAME : SEARCHING;
-    } else if (c == ':' && r->depth == 1 &&
-               gs_slice_eq(gs_slice(r->text, r->len), GS_SLICE("model"))) {
+    } else if (c == ':' && r->depth == 1 && is_model_key(r)) {
         r->state = BEFORE_NAME;
     } else if ((unsigned char)c > ' ') {
         r->depth += c == '{' || c == '[';
@@ -86,37 +147,42 @@ search(struct rename *r, char c)
     }
 }
 
+/* Returns the bytes that follow the name. */
+static struct gs_slice
+hold_name(struct rename *r, struct gs_slice bytes)
+{
+    size_t at = 0;
+
+    while (at < bytes.len && r->state == IN_NAME) {
+        if (r->len == sizeof(r->text))
+            send_unchanged(r);
+        else if (read_string(r, bytes.ptr[at++]))
+            send_name(r);
+    }
+    return gs_slice_from(bytes, at);
+}
+
 static void
 on_data(struct side *to, struct gs_slice bytes)
 {
     struct rename *r = of_side(to);
-    size_t at = 0;
 
-    while (at < bytes.len && r->state < IN_NAME)
-        search(r, bytes.ptr[at++]);
-    pass(r, gs_slice_head(bytes, at));
-    while (at < bytes.len && r->state == IN_NAME) {
-        if (r->len == sizeof(r->text))
-            send_name(r, false);
-        else if (read_string(r, bytes.ptr[at]))
-            send_name(r, true);
-        else
-            at++;
+    while (bytes.len > 0) {
+        size_t at = 0;
+
+        while (at < bytes.len && r->state != IN_NAME)
+            search(r, bytes.ptr[at++]);
+        pass(r, gs_slice_head(bytes, at));
+        bytes = hold_name(r, gs_slice_from(bytes, at));
     }
-    pass(r, gs_slice_from(bytes, at));
 }
 
 static void
 finish(struct rename *r)
 {
-    char spaces[2 * sizeof(r->text)];
-
     if (r->state == IN_NAME)
-        send_name(r, false);
-    GS_ASSERT(r->padding <= sizeof(spaces));
-    if (r->is_padded)
-        pass(r, gs_slice(memset(spaces, ' ', r->padding), r->padding));
-    r->is_padded = false;
+        send_unchanged(r);
+    pad(r, 0);
 }
 
 static void
@@ -194,6 +260,7 @@ rename_new(struct gs_slice models, const struct head **h, struct gs_arena *arena
                           .is_padded = (*h)->framing == FRAMING_LENGTH };
     while (gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to))
         r->padding = to.len > r->padding ? to.len : r->padding;
+    r->longest = r->padding;
     *h = longer = memcpy(gs_arena_alloc(arena, sizeof(*longer)), *h, sizeof(*longer));
     longer->length += r->is_padded ? r->padding : 0;
     return r;

@@ -43,6 +43,18 @@ def test_a_target_has_its_own_path_and_model_names(mesh):
     assert [r.get("X-Api-Key") for r in b.requests[-2:]] == ["secret", None]
 
 
+def test_a_caller_cannot_avoid_the_map_of_models(mesh):
+    app = mesh.app("a")
+    n = mesh.node(external=[{"name": "llm", "targets": [
+        {"url": f"http://{app.address}/echo", "models": {"meta/big": "B", "*": "small"}}]}])
+    for sent, names in ((r'"model":"meta\/big"', ["B"]), (r'"mod\u0065l":"m\u0065ta\u002Fbig"', ["B"]),
+                        ('"model":"x","Model":"dear"', ["small"] * 2), ('"model":"","model":"x"', ["small", ""]),
+                        ('"model":"%s"' % (r"\u0065" * 200), ["small"]),
+                        (",".join(['"model":"%s"' % ("x" * 200)] * 20), ["small"] * 20)):
+        seen = json.loads(n.ask("POST", host="llm", fields=JSON, body=b"{%b}" % sent.encode()).body)["body"]
+        assert [name for _, name in json.loads(seen, object_pairs_hook=list)] == names
+
+
 def test_a_redirect_of_a_target_leads_through_the_node(mesh):
     a = mesh.app("a")
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}/raw"]}])
