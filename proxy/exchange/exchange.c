@@ -483,8 +483,8 @@ response_data(struct side *to, struct gs_slice bytes)
         tunnel_sent(x->tunnel, bytes);
     if (x->llm)
         llm_on_data(x, bytes);
-    if (x->affinity.announcement)
-        bytes = affinity_on_data(x, bytes);
+    if (x->affinity.announcement && (bytes = affinity_on_data(x, bytes)).len == 0)
+        return;
     side_data(x->downstream, bytes);
 }
 

@@ -286,27 +286,69 @@ take_prefix(struct gs_slice *url, struct gs_slice prefix)
     return true;
 }
 
+struct origin_url
+origin_url(struct exchange *x)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+    struct gs_slice sent = o && o->authority.len > 0 ? o->authority : x->head.authority;
+    struct origin_url u = { .is_https = o && o->tls };
+    struct gs_slice port = u.is_https ? GS_SLICE(":443") : GS_SLICE(":80");
+
+    if (x->route.called.len == 0 && !(o && o->is_target))
+        return u;
+    sent.len -= gs_slice_ends(sent, port) ? port.len : 0;
+    u.authority = gs_slice_str(gs_arena_printf(&x->arena, "//%.*s", GS_SLICE_FMT(sent)));
+    if (o && o->base_path.len > 0)
+        u.base_path = gs_arena_copy(&x->arena, o->base_path);
+    return u;
+}
+
+/* The scheme and its default port are optional. */
+static bool
+take_origin(struct gs_slice *url, const struct origin_url *u)
+{
+    struct gs_slice rest = *url;
+
+    (void)take_prefix(&rest, u->is_https ? GS_SLICE("https:") : GS_SLICE("http:"));
+    if (rest.len < u->authority.len ||
+        !gs_slice_eq_nocase(gs_slice_head(rest, u->authority.len), u->authority))
+        return false;
+    rest = gs_slice_from(rest, u->authority.len);
+    if (!take_prefix(&rest, u->is_https ? GS_SLICE(":443") : GS_SLICE(":80")) &&
+        !take_prefix(&rest, GS_SLICE("")))
+        return false;
+    *url = rest;
+    return true;
+}
+
+bool
+origin_take_url(const struct origin_url *u, struct gs_slice *url)
+{
+    struct gs_slice rest = *url;
+    bool is_absolute;
+
+    if (u->authority.len == 0)
+        return false;
+    is_absolute = take_origin(&rest, u);
+    if ((!is_absolute &&
+         (!gs_slice_starts(rest, GS_SLICE("/")) || gs_slice_starts(rest, GS_SLICE("//")))) ||
+        (u->base_path.len > 0 ? !take_prefix(&rest, u->base_path) : !is_absolute))
+        return false;
+    *url = rest;
+    return true;
+}
+
 void
 origin_fix_location(struct exchange *x, struct head *response)
 {
-    const struct origin *o = x->attempt.endpoint->origin;
     const struct field *f = head_find(response, GS_SLICE("location"));
-    struct gs_slice sent = o && o->authority.len > 0 ? o->authority : x->head.authority;
+    struct origin_url u = origin_url(x);
     struct gs_slice called = x->route.called.len > 0 ? x->route.called
                              : x->unedited           ? x->unedited->authority
                                                      : x->head.authority;
-    struct gs_slice rest = f ? f->value : GS_SLICE("");
-    bool is_absolute;
+    struct gs_slice rest = f ? f->value : GS_SLICE_NONE;
 
-    if (!f || (x->route.called.len == 0 && !(o && o->is_target)))
-        return;
-    is_absolute = take_prefix(
-        &rest, gs_slice_str(gs_arena_printf(&x->arena, "http%s://%.*s", o && o->tls ? "s" : "",
-                                            GS_SLICE_FMT(sent))));
-    if ((!is_absolute &&
-         (!gs_slice_starts(rest, GS_SLICE("/")) || gs_slice_starts(rest, GS_SLICE("//")))) ||
-        (o && o->base_path.len > 0 ? !take_prefix(&rest, o->base_path) : !is_absolute))
-        return;
-    response->fields[f - response->fields].value = gs_slice_str(
-        gs_arena_printf(&x->arena, "http://%.*s%.*s", GS_SLICE_FMT(called), GS_SLICE_FMT(rest)));
+    if (rest.len > 0 && origin_take_url(&u, &rest))
+        response->fields[f - response->fields].value = gs_slice_str(gs_arena_printf(
+            &x->arena, "http://%.*s%.*s", GS_SLICE_FMT(called), GS_SLICE_FMT(rest)));
 }

@@ -12,6 +12,16 @@ bool origin_logs_in(const struct head *h);
 struct head origin_without_secrets(const struct exchange *x, struct gs_arena *arena);
 /* The request as this origin may see it: with its Host and its own credentials. */
 const struct head *origin_head(struct exchange *x);
+
+struct origin_url { /* the URL by which the node calls a server, if the client uses another one */
+    struct gs_slice authority; /* "//HOST[:PORT]" without a default port; empty: it uses the same */
+    struct gs_slice base_path;
+    bool is_https;
+};
+
+struct origin_url origin_url(struct exchange *x); /* only while the root is pinned */
+/* True: *url is below u, and now has only the path and query that a client must use. */
+bool origin_take_url(const struct origin_url *u, struct gs_slice *url);
 /* A server may redirect to the name by which the node has called it: that of a target, or of the
  * service behind a forwarded port. The client gets the name that it has used instead. */
 void origin_fix_location(struct exchange *x, struct head *response);

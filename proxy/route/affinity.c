@@ -6,7 +6,7 @@
 
 #include <gossamer/route.h>
 
-#include "proxy/exchange/exchange.h"
+#include "proxy/exchange/origin.h"
 #include "proxy/route/match.h"
 
 #define TAG_PREFIX ".gs"
@@ -14,14 +14,18 @@
 #define PARAMETER "gossamer-session="
 #define PARAMETER_BYTES (1 + sizeof(PARAMETER) - 1 + AFFINITY_DIGITS) /* with its '?' or '&' */
 #define ANNOUNCEMENT_BYTES_MAX 4096
+#define URL_BYTES_MAX 1024 /* a longer one gets no tag */
 #define COOKIE_DRAWS_MAX 2000
 
 struct announcement {
     uint64_t tag;
+    struct origin_url server;
     size_t bytes;
     char line[sizeof("event:endpoint")]; /* its beginning, without spaces */
     size_t len;
-    bool is_named, has_query;
+    bool is_named;
+    char *url; /* held back until its end; NULL: it has not begun */
+    size_t url_len;
 };
 
 /* ---- MCP sessions ---- */
@@ -88,46 +92,68 @@ route_take_session(struct head *h)
     return tag;
 }
 
-/* True: c ends the URL of the event "endpoint". Sets x->affinity.announcement to NULL after the
- * first line of data. */
+/* True: c is the first byte of the URL of the event "endpoint". Sets x->affinity.announcement to
+ * NULL if the first line of data is something else. */
 static bool
-read_announcement(struct exchange *x, char c)
+find_url(struct exchange *x, char c)
 {
     struct announcement *a = x->affinity.announcement;
     struct gs_slice line = gs_slice(a->line, a->len);
-    bool is_data = gs_slice_starts(line, GS_SLICE("data:"));
+    bool is_data = gs_slice_eq(line, GS_SLICE("data:"));
 
-    if (++a->bytes > ANNOUNCEMENT_BYTES_MAX ||
-        (is_data && (!a->is_named || c == '"' || c == '#'))) {
+    if (++a->bytes > ANNOUNCEMENT_BYTES_MAX || (is_data && !a->is_named)) {
         x->affinity.announcement = NULL;
-    } else if (c != '\r' && c != '\n') {
-        a->has_query = a->has_query || (is_data && c == '?');
-        if (c != ' ' && a->len < sizeof(a->line))
-            a->line[a->len++] = c;
     } else if (is_data) {
-        x->affinity.announcement = NULL;
-        return a->len > strlen("data:");
-    } else {
+        return c != ' ';
+    } else if (c == '\r' || c == '\n') {
         a->is_named = a->is_named || gs_slice_eq(line, GS_SLICE("event:endpoint"));
         a->len = 0;
+    } else if (c != ' ' && a->len < sizeof(a->line)) {
+        a->line[a->len++] = c;
     }
     return false;
+}
+
+/* The client must send its messages through the node, which adds a target's path again. */
+static struct gs_slice
+url_for_client(const struct announcement *a, struct gs_arena *arena)
+{
+    struct gs_slice url = gs_slice(a->url, a->url_len);
+    bool lacks_slash = origin_take_url(&a->server, &url) && !gs_slice_starts(url, GS_SLICE("/"));
+
+    return gs_slice_str(gs_arena_printf(arena, "%s%.*s%c" PARAMETER "%016" PRIx64,
+                                        lacks_slash ? "/" : "", GS_SLICE_FMT(url),
+                                        gs_slice_find(url, '?') >= 0 ? '&' : '?', a->tag));
 }
 
 struct gs_slice
 affinity_on_data(struct exchange *x, struct gs_slice bytes)
 {
-    const struct announcement *a = x->affinity.announcement;
+    struct announcement *a = x->affinity.announcement;
+    size_t at = 0;
 
-    for (size_t i = 0; i < bytes.len && x->affinity.announcement; i++) {
-        if (!read_announcement(x, bytes.ptr[i]))
-            continue;
-        side_data(x->downstream,
-                  gs_slice_str(gs_arena_printf(&x->arena, "%.*s%c" PARAMETER "%016" PRIx64, (int)i,
-                                               bytes.ptr, a->has_query ? '&' : '?', a->tag)));
-        return gs_slice_from(bytes, i);
+    for (; !a->url && at < bytes.len; at++) {
+        if (find_url(x, bytes.ptr[at])) {
+            a->url = gs_arena_bytes(&x->arena, URL_BYTES_MAX);
+            break;
+        }
+        if (!x->affinity.announcement)
+            return bytes;
     }
-    return bytes;
+    if (!a->url)
+        return bytes;
+    if (at > 0)
+        side_data(x->downstream, gs_slice_head(bytes, at));
+    while (at < bytes.len && a->url_len < URL_BYTES_MAX && !strchr("\r\n\"#", bytes.ptr[at]))
+        a->url[a->url_len++] = bytes.ptr[at++];
+    if (at == bytes.len)
+        return GS_SLICE_NONE;
+    x->affinity.announcement = NULL;
+    if (a->url_len > 0)
+        side_data(x->downstream, bytes.ptr[at] == '\r' || bytes.ptr[at] == '\n'
+                                     ? url_for_client(a, &x->arena)
+                                     : gs_slice(a->url, a->url_len));
+    return gs_slice_from(bytes, at);
 }
 
 const struct endpoint *
@@ -336,6 +362,7 @@ affinity_on_response(struct exchange *x, struct head *h)
     if (may_announce(x, h)) {
         x->affinity.announcement = gs_arena_zalloc(&x->arena, sizeof(struct announcement));
         x->affinity.announcement->tag = x->attempt.endpoint->hash;
+        x->affinity.announcement->server = origin_url(x);
     }
     if (session && session->value.len > 0)
         session->value =

@@ -36,7 +36,7 @@ const struct endpoint *affinity_recall(const struct exchange *x);
 void affinity_remember(const struct exchange *x); /* the endpoint of its attempt */
 /* Adds the tag and the cookie. Call it while the snapshot is pinned. */
 void affinity_on_response(struct exchange *x, struct head *h);
-/* Only with an announcement. May send the beginning to the client; returns the rest. */
+/* Only with an announcement. May send or hold back the beginning; returns the rest, if any. */
 struct gs_slice affinity_on_data(struct exchange *x, struct gs_slice bytes);
 /* The backend of a rule with several that the request's hash key chooses. NULL: it has no key. */
 const struct route_backend *affinity_backend_by_key(struct worker *w, const struct route_query *q,

@@ -64,6 +64,21 @@ def test_a_redirect_of_a_target_leads_through_the_node(mesh):
         assert n.ask(host="llm").get("Location") == got
 
 
+def test_urls_of_a_target_in_any_spelling(mesh):
+    proxy = Canned("proxy")
+    mesh.apps.append(proxy)
+    n = mesh.node(env={"http_proxy": f"http://{proxy.address}"}, external=[{"name": "llm", "targets": ["http://a.test/v1"]}])
+    for sent, got in (("http://a.test:80/v1/x", "/x"), ("//A.test/v1/x?y", "/x?y"), ("/v1?y", "?y"),
+                      ("http://a.test:8080/v1/x", None), ("https://a.test/v1/x", None), ("http://a.tester/v1/x", None)):
+        proxy.raw = http1.head("HTTP/1.1 307 S", [("Location", sent), ("Connection", "close")])
+        assert n.ask("POST", host="llm", body=b"").get("Location") == (f"http://llm{got}" if got else sent)
+        event = b"event: endpoint\ndata: %b\n\n" % sent.encode()
+        proxy.raw = (b"HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n"
+                     + b"".join(b"1\r\n%c\r\n" % c for c in event) + b"0\r\n\r\n")
+        url = n.ask(host="llm").body.decode().split()[-1]
+        assert url.partition("gossamer-session=")[0][:-1] == ("/" + got.lstrip("/") if got else sent)
+
+
 def test_a_target_can_be_drained(mesh):
     a, b = mesh.app("a"), mesh.app("b")
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}", f"http://{b.address}", "http://c.test"]}])
@@ -123,11 +138,12 @@ def test_counts_that_are_unknown_or_partial(mesh):
 
 
 class Canned(App):
-    """Responds to every POST with .raw."""
+    """Responds to every request with .raw."""
+
+    def _judge(self, m):
+        pass
 
     def _respond(self, stream, m):
-        if m.method != "POST":
-            return super()._respond(stream, m)
         stream.body(m)
         stream.sock.sendall(self.raw)
         return False
