@@ -15,8 +15,9 @@ struct corporate_proxies {
     const char *exceptions; /* no_proxy; may be NULL */
 };
 
-/* True if the node connects to this host itself. It always does for loopback, private and
- * link-local addresses, and for names that cannot be public. exceptions: a list of "*", domains, addresses and ranges, with commas. */
+/* True if the node connects to this host itself. It always does for loopback, private and link-
+ * local addresses, and for names that cannot be public. exceptions: a list of "*", domains,
+ * addresses and ranges, with commas. */
 bool corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t port);
 /* True for loopback and metadata addresses, which no client may reach through a proxy. */
 bool corporate_is_forbidden(const struct gs_addr *addr);

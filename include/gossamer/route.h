@@ -48,8 +48,9 @@ struct route_decision { /* points into the snapshot */
     char details[320]; /* only set with ROUTE_REFUSE */
 };
 
-/* Removes the tag of an MCP session from the request, and returns it; 0: it has none. Call it before
- * route_decide(), so that rules, limits and policies see the request that the server will get. */
+/* Removes the tag of an MCP session from the request, and returns it; 0: it has none. Call it
+ * before route_decide(), so that rules, limits and policies see the request that the server will
+ * get. */
 uint64_t route_take_session(struct head *h);
 void route_decide(const struct route_query *q, struct route_decision *d);
 

@@ -5,8 +5,8 @@
  * A node remembers the last usages that it has counted. A response is relayed if the node of its
  * instance has counted the same usage, for another service, in a request that began later. Equal
  * counts may be chance, so that request must also come from the responding service, or its response
- * must have the same id. Another node lists these usages in the field gossamer-counted: a trailer, or
- * a header if the response has a length. */
+ * must have the same id. Another node lists these usages in the field gossamer-counted: a trailer,
+ * or a header if the response has a length. */
 #pragma once
 
 #include <stdatomic.h>
@@ -37,7 +37,7 @@ struct relayed_list { /* hashes of usages */
 
 void relayed_put(struct relayed *r, uint32_t service, const char *caller, uint64_t started_ns,
                  struct relayed_usage usage);
-/* The usages that `service` may have relayed in a request that began at started_ns. Accepts NULL. */
+/* The usages that `service` may have relayed in a request that began then. Accepts NULL. */
 struct relayed_list relayed_since(struct relayed *r, const struct service *service,
                                   uint64_t started_ns);
 struct field relayed_write(const struct relayed_list *l, struct gs_arena *arena);
