@@ -365,7 +365,7 @@ process_datagram(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const stru
     seeds_heard(g, now_ms, &source);
     if (p->flags & WIRE_KNOCK)
         challenge(g, now_ms, from, o, p, PACKET_BYTES_MAX);
-    mesh_id_reunite(g, sender, o->mesh, p);
+    mesh_id_reunite(g, now_ms, sender, o->mesh, p);
     if (!mesh_id_accepts(g, now_ms, from, o->mesh, p->flags) || (p->flags & WIRE_KNOCK))
         return;
     gossip_process(g, now_ms, wall_ms, &source, p);

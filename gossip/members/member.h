@@ -49,6 +49,7 @@ struct member {
     uint8_t format;                       /* enum packet_format, according to its record */
     uint8_t account;                      /* that admitted it, + 1 (admission.c); 0: settled */
     bool proven;                          /* it has responded to this process */
+    bool predates_mesh;                   /* it was a member before this node adopted its mesh id */
     bool asked;                           /* quota.c has pinged it */
     bool removing;                        /* removed once its last event was delivered */
     bool failed_in_grace;                 /* a probe failed during its grace period */

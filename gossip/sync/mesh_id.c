@@ -1,9 +1,12 @@
 /* mesh_id.c - chooses and compares mesh ids. When two ids meet:
  *
- *     both sides have policy    they stay apart, unless one has no id yet; but between nodes that
- *                               are members of each other, the lower id wins
+ *     both sides have policy    they stay apart, unless one has no id yet
  *     one side has policy       the other one adopts its id
  *     neither has policy        the lower id wins
+ *
+ * False claims can give the nodes of one mesh different ids while it has no policy. So an adopted
+ * id is provisional for a while: see mesh_id_reunite(). After that, no packet changes the id of a
+ * node with policy.
  *
  * Nodes of the previous version have no id and fit every mesh. */
 #include "gossip/sync/mesh_id.h"
@@ -15,6 +18,8 @@
 #define INHERITED_ID 1
 #define INHERIT_WAIT_MS 10000 /* for an id that another node may have */
 #define REPORT_EVERY_MS 10000
+#define PROVISIONAL_MS 120000
+#define DISCOVERY_MS 5000 /* after adopting the id of a real mesh, its members are known by then */
 
 uint32_t
 gossip_mesh(const struct gossip *g)
@@ -40,6 +45,19 @@ mesh_id_create(struct gossip *g)
     mesh_id_set(g, g->mesh.preset != 0 ? g->mesh.preset : drawn);
 }
 
+static void
+adopt(struct gossip *g, uint64_t now_ms, uint32_t id)
+{
+    if (g->mesh.id != 0 && now_ms >= g->mesh.provisional_ms) {
+        g->mesh.former = g->mesh.id;
+        g->mesh.provisional_ms = now_ms + PROVISIONAL_MS;
+        for (size_t i = 0; i < g->members.count; i++)
+            g->members.items[i].cold->predates_mesh = true;
+    }
+    g->mesh.adopted_ms = now_ms;
+    mesh_id_set(g, id);
+}
+
 bool
 mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint32_t theirs,
                 uint32_t flags)
@@ -59,20 +77,42 @@ mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, u
         return false;
     }
     if (our_policy != their_policy ? their_policy : ours == 0 || (theirs != 0 && theirs < ours))
-        mesh_id_set(g, theirs);
+        adopt(g, now_ms, theirs);
     return true;
 }
 
-/* Nodes of separate meshes never become members of each other. So these two were in one mesh, and
- * a false claim has split it. A ping with this node's id shows that the sender lists this node. */
-void
-mesh_id_reunite(struct gossip *g, uint64_t sender, uint32_t theirs, const struct wire_packet *p)
+/* Then the adopted id is that of a real mesh, whose policy must not get into another one. */
+static bool
+has_new_members(const struct members *t)
 {
-    if (theirs != 0 && theirs < g->mesh.id && (p->flags & WIRE_POLICY) &&
-        !(p->flags & WIRE_KNOCK) && p->probe.type == WIRE_PING &&
-        short_id(&p->probe.target) == short_id(&g->self) &&
-        members_find_short_id(&g->members, sender))
-        mesh_id_set(g, theirs);
+    for (size_t i = 0; i < t->count; i++) {
+        if (!t->items[i].cold->predates_mesh && member_is_live(t, t->items[i].cold))
+            return true;
+    }
+    return false;
+}
+
+/* Return to the former id if adopting another one has cost this node a member. A ping with this
+ * node's id shows that the member still lists this node. The sender does not choose the id. */
+void
+mesh_id_reunite(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t theirs,
+                const struct wire_packet *p)
+{
+    struct mesh_id *own = &g->mesh;
+    struct member *m;
+
+    if (now_ms >= own->provisional_ms || now_ms < own->adopted_ms + DISCOVERY_MS || theirs == 0 ||
+        theirs == own->id || !(gossip_flags(g) & p->flags & WIRE_POLICY) ||
+        (p->flags & WIRE_KNOCK) || p->probe.type != WIRE_PING ||
+        short_id(&p->probe.target) != short_id(&g->self))
+        return;
+    m = members_find_short_id(&g->members, sender);
+    if (!m || !m->predates_mesh || member_hot(&g->members, m)->state == GOSSIP_ALIVE ||
+        has_new_members(&g->members))
+        return;
+    own->provisional_ms = 0;
+    mesh_id_set(g, own->former);
+    probe_now(g, now_ms, m); /* so that it returns, too */
 }
 
 /* No member may hold an id that this node has not heard of: all are alive and send format 2. */

@@ -9,7 +9,10 @@ struct mesh_id {
     uint32_t preset;     /* gossip_options.new_mesh */
     uint32_t id;         /* 0: none */
     uint64_t inherit_ms; /* when a mesh without an id gets one; 0: not planned */
-    uint64_t report_ms;  /* no GOSSIP_EVENT_OTHER_MESH before this time */
+    uint64_t adopted_ms;
+    uint64_t provisional_ms; /* until then, the node may return to `former` */
+    uint32_t former;
+    uint64_t report_ms; /* no GOSSIP_EVENT_OTHER_MESH before this time */
 };
 
 void mesh_id_set(struct gossip *g, uint32_t id);
@@ -18,8 +21,8 @@ void mesh_id_create(struct gossip *g); /* draws a random one */
  * packet. */
 bool mesh_id_accepts(struct gossip *g, uint64_t now_ms, const struct gs_addr *from, uint32_t theirs,
                      uint32_t flags) GS_MUST_CHECK;
-/* Call before that, for a datagram. It may adopt the sender's id, too. */
-void mesh_id_reunite(struct gossip *g, uint64_t sender, uint32_t theirs,
+/* Call before that, for a datagram. It may undo the adoption of an id. */
+void mesh_id_reunite(struct gossip *g, uint64_t now_ms, uint64_t sender, uint32_t theirs,
                      const struct wire_packet *p);
 /* Gives an upgraded mesh its id. Has no deadline: probes cause a tick every period. */
 void mesh_id_tick(struct gossip *g, uint64_t now_ms);

@@ -21,6 +21,7 @@ struct lie {
     struct gs_version version; /* forged */
     struct gossip *g;
     uint64_t now_ms, wall_ms;
+    uint32_t mesh;
 };
 
 static const struct gs_addr nowhere = { 4, 4190, { 10, 9, 9, 200 } };
@@ -146,11 +147,19 @@ liar_tell(struct node *to, const struct node *victim)
 }
 
 static void
+claim_mesh(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    (void)wall_ms;
+    GS_ASSERT(mesh_id_accepts(g, now_ms, &nowhere, GS_CONTAINER(call, struct lie, call)->mesh,
+                              WIRE_POLICY));
+}
+
+static void
 set_mesh(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
     (void)now_ms;
     (void)wall_ms;
-    mesh_id_set(g, 2 + gs_rng_below(&GS_CONTAINER(call, struct lie, call)->rng, 1000));
+    mesh_id_set(g, GS_CONTAINER(call, struct lie, call)->mesh);
 }
 
 static void
@@ -159,15 +168,27 @@ free_lie(struct gossip_call *call)
     gs_free(GS_CONTAINER(call, struct lie, call));
 }
 
-void
-liar_change_mesh(struct node *to)
+static void
+call_with_mesh(struct node *n, struct gossip_call call, uint32_t id)
 {
     struct lie *l = gs_zalloc(sizeof(*l));
 
-    gs_rng_init(&l->rng, gs_rng_next(&to->mesh->rng));
-    l->call = (struct gossip_call){ .run = set_mesh, .done = free_lie };
-    gossip_loop_call(process_gossip(to->process), &l->call);
-    loop_touch(to->loop);
+    l->mesh = id;
+    l->call = call;
+    gossip_loop_call(process_gossip(n->process), &l->call);
+    loop_touch(n->loop);
+}
+
+void
+liar_claim_mesh(struct node *to, uint32_t id)
+{
+    call_with_mesh(to, (struct gossip_call){ .run = claim_mesh, .done = free_lie }, id);
+}
+
+void
+liar_move_to_mesh(struct node *n, uint32_t id)
+{
+    call_with_mesh(n, (struct gossip_call){ .run = set_mesh, .done = free_lie }, id);
 }
 
 /* A node never stores a record about itself that it did not write. */

@@ -1,5 +1,7 @@
 /* membership.c - who and where a node is: first starts, new addresses, clones, other meshes,
  * liars. */
+#include <stdio.h>
+
 #include <gossamer/gossip.h>
 
 #include "tests/sim/node/gossip_sim.h"
@@ -313,14 +315,85 @@ liars(struct mesh *m)
         expect(m, m->nodes[i].starts == 1 && !process_saw_clone(m->nodes[i].process));
 }
 
+/* Each node from `first` on gets a policy of its own. They must be isolated. */
+static void
+apply_notes(struct mesh *m, uint32_t first)
+{
+    static struct apply notes[MACHINES_MAX];
+    char text[128];
+
+    for (uint32_t i = first; i < m->node_count; i++) {
+        (void)snprintf(text, sizeof(text),
+                       "apiVersion: gossamer.dev/v1\nkind: Note\nmetadata: { name: n%u }\n"
+                       "spec: { text: b }\n",
+                       i);
+        notes[i] = (struct apply){ NULL };
+        apply_start(&notes[i], &m->nodes[i], text);
+    }
+    for (uint32_t i = first; i < m->node_count; i++)
+        mesh_until(m, notes[i].over);
+}
+
+/* With some seeds, the first node keeps its id. */
 static void
 false_mesh_ids_are_overcome(struct mesh *m)
 {
-    start_with_policy(m);
+    converge_within(m, 5 * SECOND);
+    mesh_run(m, 200 * SECOND);
     for (uint32_t i = 0; i < m->node_count; i++)
-        liar_change_mesh(&m->nodes[i]);
-    mesh_run(m, 20 * SECOND);
+        isolate(&m->nodes[i], true);
+    for (uint32_t i = m->setup.seed % 2; i < m->node_count; i++)
+        liar_claim_mesh(&m->nodes[i], 2 + gs_rng_below(&m->rng, 1000));
+    mesh_run(m, 10 * MS);
+    apply_notes(m, 0);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        isolate(&m->nodes[i], false);
+    mesh_run(m, 60 * SECOND);
     expect_one_mesh(m, 30 * SECOND);
+}
+
+/* The member may be a liar, or have joined two meshes at once. Older nodes could not follow it. */
+static void
+a_mesh_does_not_follow_a_member(struct mesh *m)
+{
+    uint32_t id;
+
+    start_with_policy(m);
+    mesh_run(m, 200 * SECOND);
+    id = gossip_mesh(core_of(&m->nodes[0]));
+    liar_move_to_mesh(&m->nodes[2], 2);
+    mesh_run(m, 60 * SECOND);
+    expect(m, gossip_mesh(core_of(&m->nodes[0])) == id && gossip_mesh(core_of(&m->nodes[1])) == id);
+}
+
+/* Nodes 0 and 1 are a mesh without policy. At the same time, each meets another mesh. */
+static void
+two_meshes_are_not_bridged(struct mesh *m)
+{
+    uint64_t policies[2];
+
+    converge_within(m, 5 * SECOND);
+    for (uint32_t i = 0; i < 4; i++)
+        isolate(&m->nodes[i], true);
+    for (uint32_t i = 2; i < 4; i++) {
+        wipe(&m->nodes[i]);
+        node_start(&m->nodes[i]);
+        mesh_run(m, 7 * SECOND);
+        expect(m, post(&m->nodes[i], "/api/v1/open") == 200);
+    }
+    apply_notes(m, 2);
+    for (uint32_t i = 0; i < 2; i++) {
+        policies[i] = process_policy(m->nodes[i + 2].process);
+        machines_cut(m->nodes[i].machine, m->nodes[i + 2].machine, false);
+        machines_cut(m->nodes[i + 2].machine, m->nodes[i].machine, false);
+    }
+    mesh_until(m, process_policy(m->nodes[0].process) == policies[0] &&
+                      process_policy(m->nodes[1].process) == policies[1]);
+    for (uint32_t i = 0; i < 4; i++)
+        isolate(&m->nodes[i], false);
+    mesh_run(m, 150 * SECOND);
+    for (uint32_t i = 0; i < 4; i++)
+        expect(m, process_policy(m->nodes[i].process) == policies[i % 2]);
 }
 
 /* Call the service at the first moment at which the node is ready. */
@@ -375,7 +448,10 @@ const struct scenario_of_path membership_scenarios[] = {
     SCENARIO("cloned_twice", one_new_id_per_hour, 2, NULL),
     SCENARIO("merge", a_mesh_without_policy_merges, 3, NULL),
     SCENARIO("apart", meshes_with_policy_stay_apart, 3, NULL),
-    SCENARIO("false_ids", false_mesh_ids_are_overcome, 4, NULL),
+    { "node.members.false_ids", false_mesh_ids_are_overcome, .where = ONLY_EVERYWHERE, .seeds = 2,
+      .setup = { WHOLE, .nodes = 4, .instances = 4 } },
+    SCENARIO("stray_member", a_mesh_does_not_follow_a_member, 3, NULL),
+    SCENARIO("no_bridge", two_meshes_are_not_bridged, 4, NULL),
     SCENARIO("forget", forget, 4, NULL),
     SCENARIO("liars", liars, 4, "0.test"),
     { NULL },
