@@ -292,7 +292,7 @@ h2_wire_consumed(struct h2_stream *hs, size_t bytes)
     struct h2 *m = hs->h2;
     uint32_t wanted = STREAM_TIGHT_BYTES;
 
-    if (!hs->in_session || !h2_running(m))
+    if (!hs->in_session || !h2_running(m) || hs->input != INPUT_OPEN)
         return;
     hs->credit -= bytes < hs->credit ? (uint32_t)bytes : hs->credit;
     hs->consumed += bytes;

@@ -29,6 +29,13 @@ do_free(struct gs_defer *g)
     gs_cache_free(&hs->base.loop->blocks.cache, hs);
 }
 
+/* The peer can send no more, so other windows may grow instead. Call this once. */
+static void
+return_window(const struct h2_stream *hs)
+{
+    pool_of(hs)->promised_bytes -= hs->window - H2_WINDOW_BYTES;
+}
+
 /* Free the stream when HTTP/2 has closed it and its sink has got `closed`. */
 static void
 maybe_free(struct h2_stream *hs)
@@ -47,7 +54,8 @@ maybe_free(struct h2_stream *hs)
     gs_blocks_clear(&hs->in, pool_of(hs));
     gs_blocks_clear(&hs->base.queue, pool_of(hs));
     gs_block_pool_charge(pool_of(hs), &hs->charged, 0);
-    pool_of(hs)->promised_bytes -= hs->window - H2_WINDOW_BYTES;
+    if (hs->input == INPUT_OPEN)
+        return_window(hs);
     gs_loop_free_later(m->loop, &hs->deferred_free, do_free);
     h2_maybe_ended(m);
 }
@@ -181,6 +189,7 @@ h2_stream_ended(struct h2_stream *hs)
     if (hs->input != INPUT_OPEN) /* h2_serve() has reported it */
         return;
     hs->input = INPUT_ENDED;
+    return_window(hs);
     work_later(hs);
 }
 

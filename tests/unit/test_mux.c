@@ -206,6 +206,9 @@ test_window_follows_the_round_trip(void **state)
     pair_run(p);
     assert_int_equal(p->taps[0].got.len, 2 * all.len);
     assert_true(memory->promised_bytes <= H2_WINDOW_MAX);
+    stream_shutdown(t.s); /* the response may take minutes, but no more input can arrive */
+    pair_run(p);
+    assert_int_equal(memory->promised_bytes, 0);
     tap_end(p, &t);
     gs_buf_fini(&all);
     pair_free(p);
