@@ -468,9 +468,21 @@ reconnect(struct exchange *x)
     return true;
 }
 
-void
-attempt_failed(struct exchange *x, enum reason r)
+/* An endpoint that sent an interim response has read the request, whatever it claims later. */
+static enum reason
+credible_reason(const struct exchange *x, enum reason r)
 {
+    bool denies =
+        r == REASON_UPSTREAM_UNREAD || cause_of(r) == RETRY_CONNECT || cause_of(r) == RETRY_REFUSED;
+
+    return denies && gs_fsm_is(&x->fsm, X_SENT) && x->attempt.got_interim ? REASON_UPSTREAM_RESET
+                                                                          : r;
+}
+
+void
+attempt_failed(struct exchange *x, enum reason reported)
+{
+    enum reason r = credible_reason(x, reported);
     bool stale = gs_fsm_is(&x->fsm, X_SENT) && x->attempt.reused &&
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
@@ -498,9 +510,11 @@ attempt_failed(struct exchange *x, enum reason r)
 void
 attempt_timed_out(struct exchange *x)
 {
-    uint64_t lasted_ns = x->worker->loop->now_ns - x->attempt.started_ns;
+    const struct attempt *a = &x->attempt;
+    uint64_t lasted_ns =
+        x->worker->loop->now_ns - (a->resent_ns > a->started_ns ? a->resent_ns : a->started_ns);
 
-    /* The last attempt may have just started. Then its endpoint is not the cause. */
+    /* The last attempt may have just started or got its body. Then its endpoint is not to blame. */
     if (x->attempt.slot && 2 * lasted_ns >= x->worker->loop->now_ns - x->started_ns)
         result_failure(x, REASON_RESPONSE_TIMEOUT);
     fail_exchange(x, REASON_RESPONSE_TIMEOUT);
@@ -510,8 +524,9 @@ static void
 on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, attempt.timer);
-    uint64_t more_ms =
-        gs_fsm_is(&x->fsm, X_SENT) ? exchange_extension_ms(x, attempt_limit_ms(x)) : 0;
+    uint64_t more_ms = gs_fsm_is(&x->fsm, X_SENT)
+                           ? exchange_extension_ms(x, attempt_uploaded_ns(x), attempt_limit_ms(x))
+                           : 0;
 
     if (more_ms > 0) {
         gs_loop_arm(x->worker->loop, t, more_ms);

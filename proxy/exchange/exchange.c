@@ -183,7 +183,7 @@ outcome_of(const struct exchange *x, enum reason r)
 {
     if (!exchange_is_for_node(x))
         return NULL;
-    if (!gs_fsm_is(&x->fsm, X_SENT) || (r == REASON_UPSTREAM_UNREAD && !x->attempt.got_interim))
+    if (!gs_fsm_is(&x->fsm, X_SENT) || r == REASON_UPSTREAM_UNREAD)
         return mux_outcome_text(OUTCOME_NOT_PROCESSED);
     if ((r == REASON_UPSTREAM_BROKE && !x->attempt.got_interim) || r == REASON_UPSTREAM_HEAD ||
         r == REASON_UPSTREAM_HEAD_LARGE || r == REASON_UPSTREAM_FRAMING ||
@@ -315,6 +315,8 @@ request_data(struct side *to, struct gs_slice bytes)
         body_keep(x, bytes);
         break;
     case X_RESPONDING:
+        if (x->body_unsent > 0)
+            return;
         break;
     default:
         return;
@@ -427,6 +429,7 @@ response_head(struct side *to, struct head *h)
 {
     struct exchange *x = of_response(to);
     struct worker *w = x->worker;
+    uint32_t refused_bytes;
 
     GS_ASSERT(gs_fsm_is(&x->fsm, X_SENT));
     if (attempt_response(x, h))
@@ -434,11 +437,11 @@ response_head(struct side *to, struct head *h)
     if (head_is_interim(h)) {
         if (h->status != 100 || !x->continue_sent) /* a retry gets another one */
             side_head(x->downstream, h);
-        x->interim_sent = x->attempt.got_interim = true;
+        x->attempt.got_interim = true;
         x->continue_sent = x->continue_sent || h->status == 100;
         return;
     }
-    if (x->body_unsent > 0) { /* an early response does not end the request */
+    if (x->body_unsent > 0 && h->status < 300) { /* the instance may still read the request */
         body_send(x, true);
         if (!x->request_ended)
             side_resume(x->downstream);
@@ -450,7 +453,9 @@ response_head(struct side *to, struct head *h)
     }
     x->status = h->status;
     x->responded_ns = w->loop->now_ns;
+    refused_bytes = x->body_unsent;
     body_drop(x, BODY_GONE);
+    x->body_unsent = refused_bytes;
     if ((h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
         exchange_is_balanced(x))
         affinity_on_response(x, h);
@@ -467,7 +472,7 @@ response_head(struct side *to, struct head *h)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
     exchange_release_root(x);
     /* An instance that closes the connection may not read the rest of the request. */
-    h->close_after = !x->request_ended && !h->keep_alive;
+    h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
     exchange_check(x);
     side_head(x->downstream, h);
 }
@@ -510,9 +515,13 @@ response_end(struct side *to)
         llm_before_end(x);
     x->response_ended = true;
     gs_loop_disarm(x->worker->loop, &x->timer);
-    if (x->request_ended)
+    if (x->request_ended && x->body_unsent == 0)
         x->attempt.upstream = NULL; /* its connection returns to the pool */
     side_end(x->downstream);
+    if (x->body_unsent > 0 && !x->request_ended) { /* discard the rest of a refused request */
+        x->request_ended = true;
+        side_reset(x->downstream, REASON_NONE);
+    }
     check_done(x);
 }
 
@@ -552,8 +561,10 @@ response_resume(struct side *to)
     struct exchange *x = of_response(to);
 
     x->attempt.is_full = false;
-    if (x->body_unsent > 0 && gs_fsm_is(&x->fsm, X_SENT))
+    if (x->body_unsent > 0 && gs_fsm_is(&x->fsm, X_SENT)) {
+        x->attempt.resent_ns = x->worker->loop->now_ns;
         body_send(x, false);
+    }
     if (!x->request_ended)
         side_resume(x->downstream);
 }
@@ -570,18 +581,26 @@ static const struct side_ops response_ops = {
 
 /* ---- timeouts ---- */
 
-/* A timeout counts from the last byte of the request, as in Envoy. But here it also ends an upload
- * that the endpoint does not read. timeouts.body_idle ends one that the client does not send. */
-uint64_t
-exchange_extension_ms(const struct exchange *x, uint64_t limit_ms)
+/* Does timeouts.body_idle end the request if its client sends no more? */
+static bool
+has_idle_limit(const struct exchange *x)
 {
-    uint64_t quiet_ms = (x->worker->loop->now_ns - x->uploaded_ns) / 1000000;
+    return !x->head.is_grpc && !gs_fsm_is(&x->fsm, X_RESPONDING) &&
+           x->worker->root->settings.body_idle_ms > 0;
+}
+
+/* A timeout counts from the last byte of the request, as in Envoy. But here it also ends an upload
+ * that the endpoint does not read. It waits for a silent client only if another limit ends that. */
+uint64_t
+exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t limit_ms)
+{
+    uint64_t quiet_ms = (x->worker->loop->now_ns - uploaded_ns) / 1000000;
 
     if (x->head.is_connect || x->head.framing == FRAMING_NONE)
         return 0;
-    if (x->attempt.upstream && result_waits_for_caller(x))
+    if (x->attempt.upstream && has_idle_limit(x) && result_waits_for_caller(x))
         return limit_ms;
-    return x->uploaded_ns > 0 && quiet_ms < limit_ms ? limit_ms - quiet_ms : 0;
+    return uploaded_ns > 0 && quiet_ms < limit_ms ? limit_ms - quiet_ms : 0;
 }
 
 /* Until the rule's timeout or the caller's deadline; 0: there is neither. */
@@ -600,7 +619,7 @@ static void
 on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, timer);
-    uint64_t more_ms = exchange_extension_ms(x, x->timeout_ms);
+    uint64_t more_ms = exchange_extension_ms(x, x->uploaded_ns, x->timeout_ms);
 
     if (call_is_overdue(x)) {
         result_abandoned(x);

@@ -26,6 +26,7 @@ struct attempt {
     struct outlier_trial trial; /* set if this attempt tests an ejected endpoint */
     struct gs_timer timer;      /* its timeout, or X_PAUSED: the pause before the next one */
     uint64_t started_ns;
+    uint64_t resent_ns; /* when a part of a kept body last got room in the connection */
     /* Counts it as an inbound request of a local instance, or for its target; NULL: neither. */
     struct stat_cell *cell;
     /* The response has begun well, and its end decides about this endpoint; else NULL. */
@@ -82,7 +83,9 @@ struct exchange {
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
     struct access_try *tries;    /* the attempts that were retried, the first one first */
     uint32_t tries_ended;        /* their number, also beyond ACCESS_TRIES_MAX */
-    uint32_t body_unsent;        /* X_SENT: bytes at the end of `body` that wait for room */
+    /* X_SENT: bytes at the end of `body` that wait for room. X_RESPONDING: the instance refused the
+     * request before it got them, so it gets no more. */
+    uint32_t body_unsent;
     uint32_t
         charged; /* to the budget: the rest of `body`, and what does not fit into arena_bytes */
     uint32_t service_id;
@@ -103,8 +106,7 @@ struct exchange {
     bool request_ended, response_ended;
     bool has_grpc_status;    /* the response has given it */
     bool is_own_response;    /* the proxy has made it */
-    bool interim_sent;       /* the client got a 1xx response */
-    bool continue_sent;      /* and that was a 100 */
+    bool continue_sent;      /* the client got a 100 response */
     bool has_prompt;         /* the body looks like a request to a model: llm.h */
     bool first_counted;      /* in stat_cell.first_attempts */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
@@ -125,6 +127,13 @@ static inline bool
 exchange_is_balanced(const struct exchange *x)
 {
     return !x->route.only;
+}
+
+/* When the attempt last sent a part of the body, from the client or from memory; 0: never. */
+static inline uint64_t
+attempt_uploaded_ns(const struct exchange *x)
+{
+    return x->attempt.resent_ns > x->uploaded_ns ? x->attempt.resent_ns : x->uploaded_ns;
 }
 
 /* Does another node read the response, and decide about retries? */
@@ -170,7 +179,7 @@ void exchange_fail(struct exchange *x, enum reason r, const char *details);
 /* The same in any state: a response that has begun is reset. */
 void exchange_cut(struct exchange *x, enum reason r, const char *details);
 /* A timeout of limit_ms has passed. Returns how much longer it lasts because of an upload. */
-uint64_t exchange_extension_ms(const struct exchange *x, uint64_t limit_ms);
+uint64_t exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t limit_ms);
 void exchange_release_root(struct exchange *x); /* no retry is possible any more */
 
 /* attempt.c, for exchange.c */

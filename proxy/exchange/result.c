@@ -52,14 +52,15 @@ attempt_age_ns(const struct exchange *x)
 static uint64_t
 latency_ns(const struct exchange *x)
 {
-    return x->uploaded_ns > x->attempt.started_ns ? x->worker->loop->now_ns - x->uploaded_ns
-                                                  : attempt_age_ns(x);
+    uint64_t sent_ns = attempt_uploaded_ns(x);
+
+    return sent_ns > x->attempt.started_ns ? x->worker->loop->now_ns - sent_ns : attempt_age_ns(x);
 }
 
 bool
 result_waits_for_caller(const struct exchange *x)
 {
-    bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->interim_sent;
+    bool awaits_100 = x->head.expects_100 && x->received == 0 && !x->continue_sent;
 
     return !x->request_ended && !awaits_100 && x->head.framing != FRAMING_NONE &&
            !gs_fsm_is(&x->fsm, X_WAITING) &&

@@ -172,6 +172,37 @@ silence_ends_no_call(struct mesh *m)
     expect(m, put->status == 408);
 }
 
+/* No idle limit ends such a call, so the route's timeout must. */
+static void
+a_quiet_call_times_out(struct mesh *m)
+{
+    struct call *c = ask(m, &(struct ask){ .method = "POST", .body = 10, .pauses_ms = 300000 });
+
+    expect(m, c->grpc_status == 4 && c->over_ns - c->asked_ns < 600 * MS);
+}
+
+static void
+a_flowing_response_times_out(struct mesh *m)
+{
+    struct call *c =
+        ask(m, &(struct ask){
+                   .method = "PUT", .body = 10, .pauses_ms = 300000, .how = "early_dribble:100" });
+
+    expect(m, c->cut && c->over_ns - c->asked_ns < 600 * MS);
+}
+
+static const struct retry_policy on_refusal = { .count = 2, .on.failures = RETRY_ON_REFUSED };
+
+static void
+a_refusal_after_an_interim_response_is_a_reset(struct mesh *m)
+{
+    for (int i = 0; i < 4; i++) { /* on new and on reused connections */
+        struct call *c = call(m, "hint:50");
+
+        expect(m, c->status == 503 && c->arrived == 1);
+    }
+}
+
 static void
 a_flowing_response_keeps_a_quiet_request(struct mesh *m)
 {
@@ -393,6 +424,13 @@ const struct scenario_of_path http2_scenarios[] = {
     { "grpc.full_connections_get_company", full_connections_get_company,
       .setup = { GRPC, .instances = 1 } },
     { "grpc.silence_ends_no_call", silence_ends_no_call, .setup = { GRPC } },
+    { "grpc.a_quiet_call_times_out", a_quiet_call_times_out,
+      .setup = { GRPC, .rule_timeout_ms = 500 } },
+    { "http2.a_flowing_response_times_out", a_flowing_response_times_out,
+      .setup = { .clients = HTTP2_CLIENTS, .rule_timeout_ms = 500 } },
+    { "http2.a_refusal_after_an_interim_response_is_a_reset",
+      a_refusal_after_an_interim_response_is_a_reset,
+      .setup = { NO_EJECTION, .protocol = WORKLOAD_HTTP2, .retries = &on_refusal } },
     { "http2.a_flowing_response_keeps_a_quiet_request", a_flowing_response_keeps_a_quiet_request,
       .setup = { GRPC } },
     { "http1.a_flowing_response_keeps_a_quiet_request", a_flowing_response_keeps_a_quiet_request,

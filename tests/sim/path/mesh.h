@@ -31,7 +31,7 @@
 enum place { HERE, THERE, EVERYWHERE, PLACES };
 
 /* What an instance does with a request, as text: "ok", "503", "reset", "late:300" ... See the table
- * in instance.c. */
+ * in deeds.c. */
 struct deed {
     const struct deed_kind *kind;
     uint64_t number;

@@ -151,6 +151,59 @@ an_unread_upload_times_out(struct mesh *m)
         loop_freeze(m->instances[i].loop, false);
 }
 
+/* The client sends no body before a 100, so it is the instance that is late. */
+static void
+a_hint_is_no_continue(struct mesh *m)
+{
+    struct call *c = call_new(m, &(struct ask){ .method = "POST", .how = "hint", .body = 5 });
+    struct line *l = line_open(m, &m->nodes[0]);
+    uint64_t since_ns = machines.now_ns;
+    char text[160];
+
+    (void)snprintf(text, sizeof(text),
+                   "POST / HTTP/1.1\r\nhost: tools\r\nx-call: %u\r\nexpect: 100-continue\r\n"
+                   "content-length: 5\r\n\r\n",
+                   (unsigned)c->id);
+    line_say(l, text);
+    mesh_until(m, l->answers == 1);
+    expect(m, l->answer.status == 504 && l->over_ns < since_ns + 600 * MS);
+    line_close(l);
+}
+
+static void
+a_kept_body_is_no_part_of_the_attempts_time(struct mesh *m)
+{
+    struct call *c =
+        ask(m, &(struct ask){
+                   .method = "POST", .how = "close", .then = "slow_read:40", .body = 4000 * KIB });
+
+    expect(m, c->status == 200 && c->arrived == 2 && c->over_ns - c->asked_ns > 600 * MS);
+}
+
+/* The second instance refuses the request at its head. The client has sent all of it, or half. */
+static void
+a_refused_body_is_not_queued(struct mesh *m)
+{
+    const struct gs_block_pool *memory = &m->nodes[0].loop->blocks;
+
+    for (int half = 0; half < 2; half++) {
+        struct call *c = ask_start(m, &(struct ask){ .method = "POST",
+                                                     .how = half ? "impatient" : "close",
+                                                     .then = "refuse:413",
+                                                     .body = 8000 * KIB,
+                                                     .pauses_ms = half ? 5000 : 0 });
+        size_t most = 0;
+
+        mesh_until(m, c->arrived == 2);
+        while (!c->over && machines_step())
+            most = memory->used_bytes > most ? memory->used_bytes : most;
+        expect(m, c->status == 413 && !c->cut && most < 2000 * KIB);
+        mesh_run(m, 2 * SECOND);
+        expect(m, node_counters(&m->nodes[0]).exchanges_open == 0);
+        expect(m, instance_conns(c->arrivals[1].at) == 0 && count_of(m, 10, 200) == 10);
+    }
+}
+
 /* The budget is 8 MiB, so three of these bodies are kept. None of them makes memory tight. */
 static void
 kept_bodies_get_half_of_the_budget(struct mesh *m)
@@ -347,6 +400,12 @@ const struct scenario_of_path rule_scenarios[] = {
       .setup = { .retries = &hurried, .rule_timeout_ms = 500, NO_EJECTION } },
     { "rule.an_unread_upload_times_out", an_unread_upload_times_out, .where = ONLY_THERE,
       .setup = { .rule_timeout_ms = 500 } },
+    { "rule.a_hint_is_no_continue", a_hint_is_no_continue, .setup = { .rule_timeout_ms = 500 } },
+    { "rule.a_kept_body_is_no_part_of_the_attempts_time",
+      a_kept_body_is_no_part_of_the_attempts_time, .where = ONLY_HERE,
+      .setup = { .retries = &hurried, NO_EJECTION } },
+    { "rule.a_refused_body_is_not_queued", a_refused_body_is_not_queued,
+      .setup = { .retries = &some, NO_EJECTION } },
     { "rule.kept_bodies_get_half_of_the_budget", kept_bodies_get_half_of_the_budget,
       .setup = { .retries = &patient, .timeouts.buffer_mb = 8, NO_EJECTION } },
     { "rule.kept_bodies_make_room", kept_bodies_make_room, .where = ONLY_HERE,

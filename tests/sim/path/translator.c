@@ -135,10 +135,13 @@ send_head(struct hop *h)
 static void
 cut(struct hop *h)
 {
+    /* After a 102, it falsely claims that it has not processed the request. */
+    uint32_t code = h->output.status == 102 ? NGHTTP2_REFUSED_STREAM : NGHTTP2_CANCEL;
+
     h->cuts = true;
     if (h->id > 0 && (!h->output.response || h->output.state == MESSAGE_HEAD ||
                       h->output.state == MESSAGE_WRONG))
-        (void)nghttp2_submit_rst_stream(h->session->h2, 0, h->id, NGHTTP2_CANCEL);
+        (void)nghttp2_submit_rst_stream(h->session->h2, 0, h->id, code);
 }
 
 static void
