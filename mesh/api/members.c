@@ -168,6 +168,7 @@ self_json(struct json_out *j, const struct asking *a)
     json_kdouble(j, "rtt_ms", 0);
     json_ku64(j, "incarnation", a->view.incarnation);
     json_kstr(j, "version", build_version());
+    json_kstr(j, "commit", build_commit());
     json_ku64(j, "services", snapshot_current(n->hub)->workloads->services.count);
     json_ku64(j, "config", snapshot_current(n->hub)->seq);
     json_kstr(j, "zone", n->config->zone ? n->config->zone : "");
@@ -193,6 +194,8 @@ member_json(struct json_out *j, const struct node *node, const struct row *r)
     json_ku64(j, "incarnation", r->v ? r->v->incarnation : n->incarnation);
     if (n->has_meta) {
         json_kslice(j, "version", n->version);
+        if (n->commit.len > 0)
+            json_kslice(j, "commit", n->commit);
         json_ku64(j, "services", n->services);
         json_kslice(j, "zone", n->zone);
         if (n->inbound.len > 0)

@@ -487,6 +487,7 @@ cmd_members(int argc, char **argv)
         { "RTT", "rtt_ms", LIST_MS, false },
         { "INCARNATION", "incarnation", LIST_TEXT, true },
         { "VERSION", "version", LIST_TEXT, false },
+        { "COMMIT", "commit", LIST_TEXT, true },
         { "SERVICES", "services", LIST_TEXT, false },
         { "ZONE", "zone", LIST_TEXT, false },
         { "DRAINED", "drained_since", LIST_AGE, false },

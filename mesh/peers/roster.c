@@ -159,10 +159,23 @@ read_meta(struct entry *e, const struct gossip_node *g)
     e->n.address = g->address;
     e->n.has_meta = codec_read_meta(e->meta, &e->arena, &a) == GS_E_OK;
     e->n.version = a.version;
+    e->n.commit = a.commit;
     e->n.authorizes = a.authorizes;
     e->n.zone = a.zone;
     e->n.inbound = a.inbound;
     e->n.services = a.services;
+}
+
+/* A packager may set any text, but other nodes accept only a short word. */
+static struct gs_slice
+commit_word(void)
+{
+    const char *commit = build_commit();
+    size_t len = 0;
+
+    while (len < 40 && commit[len] > ' ' && commit[len] <= '~')
+        len++;
+    return gs_slice(commit, len);
 }
 
 void
@@ -172,6 +185,7 @@ roster_meta(const struct config *c, size_t services, const struct gs_addr *reach
     struct gs_addr mesh = c->proxy.advertise.family != 0 ? c->proxy.advertise : c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
     struct codec_meta a = { .version = gs_slice_str(build_version()),
+                            .commit = commit_word(),
                             .authorizes = true,
                             .zone = gs_slice_str(c->zone ? c->zone : ""),
                             .services = (uint32_t)services };

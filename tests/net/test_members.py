@@ -44,6 +44,7 @@ def test_members(three):
             "n3": ("alive", 0, n.name == "n3")}
         assert rows["n1"]["zone"] == "eu-1a" and rows["n1"]["address"] == "%s:%d" % three.nodes[0].gossip
     assert "n3" in three.nodes[0].cli("members")[0]
+    assert len({m["commit"] for m in rows.values()}) == 1 and "COMMIT" in n.cli("members", "-o", "wide")[0]
 
 
 def test_round_trips(three):

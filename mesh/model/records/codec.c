@@ -32,6 +32,7 @@ enum {
     CODEC_ABOUT_SERVICES = 4, /* number of services that it hosts */
     CODEC_ABOUT_IDENTITY = 5, /* to 9: enum meta_identity */
     CODEC_ABOUT_AUTHORIZES = 15, /* 1: it enforces security policy */
+    CODEC_ABOUT_COMMIT = 16,     /* from which its program was built */
 
     /* In mesh.state: the active version of a policy object. */
     CODEC_ACTIVE_KEY = 1,
@@ -505,14 +506,14 @@ policy_copy(const struct policy_object *o, struct gs_arena *arena)
 gs_err
 codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
 {
+    size_t count = (a->version.len > 0) + (a->commit.len > 0);
     msgpack_packer p;
-    size_t count = 0;
 
     for (unsigned i = 0; i < META_IDENTITY_FIELDS; i++)
         count += a->identity[i] > 0;
     msgpack_packer_init(&p, out, on_bytes);
-    (void)msgpack_pack_map(&p, count + (a->version.len > 0) + (a->zone.len > 0) +
-                                   (a->inbound.len > 0) + (a->services > 0) + a->authorizes);
+    (void)msgpack_pack_map(&p, count + (a->zone.len > 0) + (a->inbound.len > 0) +
+                                   (a->services > 0) + a->authorizes);
     put_text_field(&p, CODEC_ABOUT_VERSION, a->version);
     put_text_field(&p, CODEC_ABOUT_ZONE, a->zone);
     put_text_field(&p, CODEC_ABOUT_INBOUND, a->inbound);
@@ -524,6 +525,7 @@ codec_put_meta(const struct codec_meta *a, struct gs_buf *out)
     }
     if (a->authorizes)
         put_uint_field(&p, CODEC_ABOUT_AUTHORIZES, 1);
+    put_text_field(&p, CODEC_ABOUT_COMMIT, a->commit);
     return out->failed ? GS_E_LIMIT : GS_E_OK;
 }
 
@@ -548,6 +550,7 @@ codec_read_meta(struct gs_slice bytes, struct gs_arena *arena, struct codec_meta
 
     if (e == GS_E_OK) {
         a.version = get_word_field(&d, &u.data, CODEC_ABOUT_VERSION);
+        a.commit = get_word_field(&d, &u.data, CODEC_ABOUT_COMMIT);
         a.authorizes = get_uint_field(&d, &u.data, CODEC_ABOUT_AUTHORIZES, UINT32_MAX) > 0;
         a.zone = get_word_field(&d, &u.data, CODEC_ABOUT_ZONE);
         a.inbound = get_word_field(&d, &u.data, CODEC_ABOUT_INBOUND);

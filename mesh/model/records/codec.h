@@ -33,7 +33,7 @@ enum meta_identity {                 /* mesh/identity; all are 0 for a node that
 };
 
 struct codec_meta {
-    struct gs_slice version, zone, inbound; /* empty: not said */
+    struct gs_slice version, commit, zone, inbound; /* empty: not published */
     uint32_t services;
     bool authorizes;
     uint64_t identity[META_IDENTITY_FIELDS];
