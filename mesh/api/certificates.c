@@ -244,10 +244,10 @@ check_keys(struct check_lines *l, const struct identity *i)
 {
     const struct holder *rival = identity_rival(i);
 
-    if (key_files_is_outdated(i))
-        check_put(l, GROUP, "key-file", CHECK_WARNING, "gossamer keys export",
-                  "%s has a retired key. This node does not need it, but new nodes cannot join "
-                  "with it. Replace it, and reload",
+    if (key_files_is_outdated(i)) /* every rotation ends like this, so it is no warning */
+        check_put(l, GROUP, "key-file", CHECK_OK, NULL,
+                  "the key in %s is retired, so this node uses the one in state_dir. A new node or "
+                  "an empty disk needs the output of gossamer keys export",
                   i->o.config->gossip.key_file);
     if (i->save_error.text[0])
         check_put(l, GROUP, "keys-state", CHECK_ERROR, "df -h", "the mesh key cannot be saved: %s",

@@ -87,6 +87,8 @@ def test_rotate_export_and_ban(mesh):
     key = mesh.folder / "next"
     assert "NEW KEY" in b.cli("keys", "rotate", "--to", write_key(key, None))[0]
     wait_for("the key", lambda: all(n.cli("keys", "export")[0] == key.read_text() for n in (a, c)))
+    assert [(c["result"], "keys export" in c["message"]) for c in b.json("check")["check"]
+            if c["name"].startswith("key")][-1:] == [("ok", True)]
     assert "already used" in a.cli("keys", "rotate", "--to", mesh.key, code=1)[1]
     assert "cannot ban itself" in a.cli("ban", "n1", code=1)[1]
     assert c.ask().status == 200
