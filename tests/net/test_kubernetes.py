@@ -322,7 +322,7 @@ def test_check_reports_the_limits_of_the_mesh(mesh, api):
     wait_for("the error", lambda: limits() == {"limits": "warning", "endpoints": "error"})
 
 
-def test_session_affinity_survives_new_endpoints(mesh, api):
+def test_session_affinity_survives_new_endpoints_and_reloads(mesh, api):
     apps, web = [mesh.app(f"app{i}") for i in range(8)], kube_service("web")
     web["spec"]["sessionAffinity"] = "ClientIP"
     api.put(web)
@@ -337,4 +337,6 @@ def test_session_affinity_survives_new_endpoints(mesh, api):
         use([first])
         answers(node, "web", first.name)
         use(apps)
+        assert {node.ask(target="/", host="web").body.decode() for _ in range(10)} == {first.name}
+        node.take_over()
         assert {node.ask(target="/", host="web").body.decode() for _ in range(10)} == {first.name}

@@ -123,6 +123,7 @@ unit_tests = {
     'snapshot': base_dep,
     'split': [config_dep, model_dep],
     'readiness': gossip_dep,
+    'sampler': mesh_dep,
     'state': mesh_dep,
     'sync': gossip_dep,
     'takeover': mesh_dep,

@@ -257,6 +257,8 @@ mistakes_are_reported(void **state)
         { ALLOW("from: []"), "GS0106" },
         { ALLOW("from: [{}]"), "GS0105" },
         { ALLOW(FROM("principals: []")), "GS0106" },
+        { ALLOW(FROM("serviceAccounts: [a], namespaces: [b]")), "GS0106 spec.rules[0].from[0]" },
+        { ALLOW(FROM("notServiceAccounts: [a], notPrincipals: [td/ns/b/sa/c]")), "GS0106" },
         { ALLOW(FROM("ipBlocks: [10.0.0.0/33]")), "GS0106" },
         { ALLOW(TO("ports: [80]")), "GS0104" },
         { ALLOW(TO("paths: ['/{**}/{*}']")), "GS0106" },
