@@ -3,6 +3,7 @@
 #pragma once
 
 #include <gossamer/base/addr.h>
+#include <gossamer/base/arena.h>
 
 struct corporate_proxy {
     const char *host; /* a name or an address without brackets; NULL: there is no proxy */
@@ -21,3 +22,23 @@ struct corporate_proxies {
 bool corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t port);
 /* True for loopback and metadata addresses, which no client may reach through a proxy. */
 bool corporate_is_forbidden(const struct gs_addr *addr);
+
+/* ---- tunnels (RFC 9110 9.3.6) ---- */
+
+/* "HOST:PORT", with brackets for IPv6. */
+const char *corporate_authority(const char *host, uint16_t port, struct gs_arena *arena);
+/* The request that makes the proxy open a tunnel to that authority. */
+const char *corporate_connect(const struct corporate_proxy *p, const char *authority,
+                              struct gs_arena *arena);
+
+struct corporate_response { /* to that request; initially all zero */
+    char status[sizeof("HTTP/1.1 200")];
+    size_t bytes;
+    bool at_line_start;
+};
+
+#define CORPORATE_FAILURE_TEXT 64
+/* Pass one byte at a time, because what follows the response belongs to the tunnel. True: it is
+ * complete, and `failure` is empty if the tunnel is open. */
+bool corporate_read(struct corporate_response *r, struct gs_slice byte,
+                    char failure[static CORPORATE_FAILURE_TEXT]);

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/corporate.h>
 #include <gossamer/h2.h>
 
 struct fetch {
@@ -21,6 +22,8 @@ struct fetch {
     struct gs_buf request; /* sent once it is connected */
     struct h1 codec;
     const struct fetch_tls *tls;
+    struct gs_buf connect; /* for a corporate proxy; empty: none, or the tunnel is open */
+    struct corporate_response tunnel;
     /* FETCH_HTTP2 */
     struct h2 *session;
     struct side reply;
@@ -70,6 +73,7 @@ fetch_free(struct fetch *f)
     if (f->protocol == FETCH_HTTP1)
         h1_fini(&f->codec);
     gs_buf_wipe(&f->request); /* it may have a token */
+    gs_buf_wipe(&f->connect);
     gs_free(f);
 }
 
@@ -130,6 +134,8 @@ sink_room(void *sink)
 {
     struct fetch *f = sink;
 
+    if (f->connect.len > 0)
+        return 1;
     return f->events->room ? f->events->room(f->arg) : LOOP_SCRATCH_BYTES;
 }
 
@@ -141,13 +147,38 @@ fetch_resume(struct fetch *f)
 }
 
 static void
+start_tls(struct fetch *f)
+{
+    stream_tcp_watch_peer(f->stream);
+    f->stream = tls_connect(f->stream, f->tls->context,
+                            &(struct tls_server){ .sni = f->tls->name, .names = f->tls->name },
+                            f->stream->sink_ops, f);
+}
+
+static void
+read_tunnel(struct fetch *f, struct gs_slice byte)
+{
+    char failure[CORPORATE_FAILURE_TEXT];
+
+    if (!corporate_read(&f->tunnel, byte, failure))
+        return;
+    gs_buf_wipe(&f->connect);
+    if (failure[0])
+        end(f, failure);
+    else
+        start_tls(f);
+}
+
+static void
 sink_data(void *sink, struct gs_slice bytes)
 {
     struct fetch *f = sink;
     struct gs_why why = { "" };
     size_t used;
 
-    if (h1_feed(&f->codec, bytes, &used, &why) != REASON_NONE)
+    if (f->connect.len > 0)
+        read_tunnel(f, bytes);
+    else if (h1_feed(&f->codec, bytes, &used, &why) != REASON_NONE)
         end(f, why.text[0] ? why.text : "the response is not HTTP");
 }
 
@@ -175,11 +206,12 @@ sink_connected(void *sink)
 {
     struct fetch *f = sink;
 
+    if (f->connect.len > 0) {
+        stream_write_slice(f->stream, gs_buf_slice(&f->connect));
+        return;
+    }
     if (f->tls && !tls_is_used(f->stream)) {
-        stream_tcp_watch_peer(f->stream);
-        f->stream = tls_connect(f->stream, f->tls->context,
-                                &(struct tls_server){ .sni = f->tls->name, .names = f->tls->name },
-                                f->stream->sink_ops, f);
+        start_tls(f);
         return;
     }
     f->connected = true;
@@ -213,6 +245,10 @@ start_http1(struct fetch *f, const struct fetch_options *o, const struct head *h
             &(struct field){ .name = GS_SLICE("connection"), .value = GS_SLICE("close") });
         gs_buf_put_slice(&f->request, o->body);
         GS_ASSERT(!f->request.failed);
+    }
+    if (o->connect) {
+        gs_buf_init(&f->connect, HEAD_WRITTEN_MAX);
+        GS_ASSERT(o->tls && gs_buf_put_str(&f->connect, o->connect) == GS_E_OK);
     }
     f->stream = connect_to(o, &sink_ops, f);
     if (f->stream && o->socket) /* it is connected at once, without an event */

@@ -46,6 +46,7 @@ struct fetch_options { /* borrowed until fetch_start() returns, except for event
     const char *socket;          /* the path of a unix socket instead; NULL: use the address */
     struct h1_pool *pool;        /* for FETCH_HTTP1 */
     const struct fetch_tls *tls; /* for FETCH_HTTP1 to an address; NULL: plaintext */
+    const char *connect;         /* with tls: corporate_connect(), if the address is a proxy */
     /* Uses method, authority, path, fields and te_trailers. Not CONNECT. */
     struct head request;
     struct gs_slice body;

@@ -35,6 +35,7 @@ struct traces {
     /* The current request. */
     struct gs_arena arena;
     struct config_collector collector;
+    struct corporate_proxy through; /* its strings are in the arena; no host: none */
     struct gs_resolve resolve;
     struct fetch_tls tls;
     struct fetch *fetch;
@@ -130,12 +131,31 @@ cancel(struct traces *t)
 
 /* ---- a request ---- */
 
+/* As for requests of applications, only TLS gets a tunnel. `fields` has room for one more. */
+static void
+address_proxy(struct traces *t, struct fetch_options *o)
+{
+    const struct config_collector *c = &t->collector;
+
+    if (o->tls) {
+        o->connect = corporate_connect(
+            &t->through, corporate_authority(c->server.host, c->server.port, &t->arena), &t->arena);
+        return;
+    }
+    o->request.path =
+        gs_slice_str(gs_arena_printf(&t->arena, "http://%s%s", c->authority, c->path));
+    if (t->through.authorization)
+        o->request.fields[o->request.count++] =
+            (struct field){ GS_SLICE("proxy-authorization"),
+                            gs_slice_str(t->through.authorization) };
+}
+
 static void
 send_to(struct traces *t, const struct gs_addr *address)
 {
     static const struct fetch_events events = { .head = on_head, .closed = on_closed };
     const struct config_pairs *headers = &t->config->tracing.headers;
-    struct field *fields = gs_arena_alloc(&t->arena, (headers->count + 3) * sizeof(*fields));
+    struct field *fields = gs_arena_alloc(&t->arena, (headers->count + 4) * sizeof(*fields));
     struct fetch_options o = { t->loop,
                                FETCH_HTTP1,
                                *address,
@@ -159,6 +179,8 @@ send_to(struct traces *t, const struct gs_addr *address)
     *fields++ = (struct field){ GS_SLICE("traceparent"), GS_SLICE(NOT_SAMPLED) };
     for (size_t i = 0; i < headers->count; i++)
         fields[i] = (struct field){ headers->items[i].name, headers->items[i].value };
+    if (t->through.host)
+        address_proxy(t, &o);
     t->tls.name = t->collector.server.host;
     if (!o.tls || t->tls.context ||
         tls_context_new(system_roots, &t->tls.context, &wrong, &why) == GS_E_OK)
@@ -180,31 +202,49 @@ on_resolved(struct gs_resolve *r)
         on_result(t, "its name cannot be resolved");
 }
 
+/* Sets t->through. Returns the collector, or the proxy that leads to it. */
+static struct config_target
+first_hop(struct traces *t)
+{
+    const struct corporate_proxies *all = &t->config->corporate;
+    const struct config_target *to = &t->collector.server;
+    const struct corporate_proxy *p = to->tls ? &all->https : &all->http;
+
+    t->through = (struct corporate_proxy){ NULL };
+    if (!p->host || corporate_is_bypassed(all->exceptions, gs_slice_str(to->host), to->port))
+        return *to;
+    t->through.host = gs_arena_strdup(&t->arena, gs_slice_str(p->host));
+    if (p->authorization)
+        t->through.authorization = gs_arena_strdup(&t->arena, gs_slice_str(p->authorization));
+    return (struct config_target){ .host = t->through.host, .port = p->port };
+}
+
 static void
 send_batch(struct traces *t)
 {
-    const struct config_target *server = &t->collector.server;
+    struct config_target server;
     struct gs_addr address;
 
     gs_arena_reset(&t->arena);
     GS_ASSERT(config_collector(t->config->tracing.endpoint, &t->arena, &t->collector));
+    server = first_hop(t);
     t->is_busy = true;
     t->status = 0;
     t->retry_after_ms = 0;
     t->sent_ms = t->loop->now_ms;
     gs_loop_arm(t->loop, &t->timer, TIMEOUT_MS); /* also for the body of the response */
-    if (gs_addr_parse_ip(&address, gs_slice_str(server->host))) {
-        address.port = server->port;
+    if (gs_addr_parse_ip(&address, gs_slice_str(server.host))) {
+        address.port = server.port;
         send_to(t, &address);
         return;
     }
-    if (t->resolve.port != server->port || strcmp(t->resolve.host, server->host) != 0)
+    if (t->resolve.port != server.port || strcmp(t->resolve.host, server.host) != 0)
         t->known.family = 0;
     t->resolve = (struct gs_resolve){ .done = on_resolved,
-                                      .port = server->port,
+                                      .port = server.port,
                                       .known = &t->known,
                                       .known_count = t->known.family != 0 };
-    (void)snprintf(t->resolve.host, sizeof(t->resolve.host), "%s", server->host);
+    (void)snprintf(t->resolve.host, sizeof(t->resolve.host), "%s", server.host);
     gs_resolve_start(t->loop, &t->resolve);
 }
 

@@ -123,13 +123,10 @@ use_corporate_proxy(struct exchange *x, struct dial_target *t)
         host = o->host.ptr;
     if (corporate_is_bypassed(exceptions, gs_slice_str(host), t->addr.port))
         return;
-    to = gs_arena_printf(&x->arena, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, t->addr.port);
+    to = corporate_authority(host, t->addr.port, &x->arena);
     if (t->tls || x->head.is_connect || x->head.upgrade.len > 0 ||
         x->attempt.waiter.options.protocol == &upstream_http2)
-        t->connect = gs_arena_printf(&x->arena, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s%s%s\r\n", to,
-                                     to, p->authorization ? "Proxy-Authorization: " : "",
-                                     p->authorization ? p->authorization : "",
-                                     p->authorization ? "\r\n" : "");
+        t->connect = corporate_connect(p, to, &x->arena);
     else
         x->attempt.proxied_to = to;
     t->proxied_name = t->choice >= DIAL_BY_WILDCARD ? t->host : NULL;

@@ -2,8 +2,10 @@
 #include <gossamer/corporate.h>
 
 #include <ctype.h>
+#include <stdio.h>
 
 #include <gossamer/base/vec.h>
+#include <gossamer/limits.h>
 
 static bool
 is_in_range(const struct gs_addr *addr, struct gs_slice text)
@@ -106,4 +108,45 @@ corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t por
             return true;
     }
     return false;
+}
+
+/* ---- tunnels ---- */
+
+const char *
+corporate_authority(const char *host, uint16_t port, struct gs_arena *arena)
+{
+    return gs_arena_printf(arena, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, port);
+}
+
+const char *
+corporate_connect(const struct corporate_proxy *p, const char *authority, struct gs_arena *arena)
+{
+    return gs_arena_printf(arena, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s%s%s\r\n", authority,
+                           authority, p->authorization ? "Proxy-Authorization: " : "",
+                           p->authorization ? p->authorization : "",
+                           p->authorization ? "\r\n" : "");
+}
+
+bool
+corporate_read(struct corporate_response *r, struct gs_slice byte,
+               char failure[static CORPORATE_FAILURE_TEXT])
+{
+    const char *status = r->status + strlen("HTTP/1.1 ");
+    bool is_last = byte.ptr[0] == '\n' && r->at_line_start;
+
+    if (r->bytes < sizeof(r->status) - 1)
+        r->status[r->bytes] = byte.ptr[0];
+    if (byte.ptr[0] != '\r')
+        r->at_line_start = byte.ptr[0] == '\n';
+    if (++r->bytes < HEAD_LINE_MAX && !is_last)
+        return false;
+    failure[0] = '\0';
+    if (!is_last || byte.len > 1 || strncmp(r->status, "HTTP/1.", 7) != 0 ||
+        strspn(status, "0123456789") != 3)
+        (void)snprintf(failure, CORPORATE_FAILURE_TEXT,
+                       "the corporate proxy has sent an invalid response");
+    else if (status[0] != '2')
+        (void)snprintf(failure, CORPORATE_FAILURE_TEXT, "the corporate proxy has responded with %s",
+                       status);
+    return true;
 }

@@ -5,8 +5,6 @@
  *                                                └──┘ next address */
 #include "proxy/upstream/dial.h"
 
-#include <stdio.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/corporate.h>
 
@@ -18,17 +16,13 @@
 struct dial {
     struct worker *worker;
     struct dial_owner *owner;
-    struct cached_name *name;    /* NULL: there is only `addr` */
-    struct cached_name *proxied; /* see dial_target.proxied_name; NULL once it is checked */
-    struct cached_tls *tls;      /* NULL: plain TCP */
-    char *sni, *names;           /* for struct tls_server */
-    char *connect;               /* see struct dial_target */
-    struct {                     /* the corporate proxy's response to it */
-        char status[sizeof("HTTP/1.1 200")];
-        size_t bytes;
-        bool at_line_start;
-    } response;
-    struct stream *stream; /* NULL: none yet, or the owner has it */
+    struct cached_name *name;           /* NULL: there is only `addr` */
+    struct cached_name *proxied;        /* see dial_target.proxied_name; NULL once it is checked */
+    struct cached_tls *tls;             /* NULL: plain TCP */
+    char *sni, *names;                  /* for struct tls_server */
+    char *connect;                      /* see struct dial_target */
+    struct corporate_response response; /* to that */
+    struct stream *stream;              /* NULL: none yet, or the owner has it */
     struct gs_defer prepare;
     struct gs_timer timer; /* of one address, or of a lookup */
     uint64_t connect_ms;
@@ -121,26 +115,14 @@ static void
 on_tunnel_byte(void *sink, struct gs_slice byte)
 {
     struct dial *d = sink;
-    const char *status = d->response.status + strlen("HTTP/1.1 ");
-    bool is_last = byte.ptr[0] == '\n' && d->response.at_line_start;
-    char details[80];
+    char failure[CORPORATE_FAILURE_TEXT];
 
-    if (d->response.bytes < sizeof(d->response.status) - 1)
-        d->response.status[d->response.bytes] = byte.ptr[0];
-    if (byte.ptr[0] != '\r')
-        d->response.at_line_start = byte.ptr[0] == '\n';
-    if (++d->response.bytes < HEAD_LINE_MAX && !is_last)
+    if (!corporate_read(&d->response, byte, failure))
         return;
-    if (!is_last || byte.len > 1 || strncmp(d->response.status, "HTTP/1.", 7) != 0 ||
-        strspn(status, "0123456789") != 3) {
-        tunnel_failed(d, "the corporate proxy has sent an invalid response");
-    } else if (status[0] != '2') {
-        (void)snprintf(details, sizeof(details), "the corporate proxy has responded with %s",
-                       status);
-        tunnel_failed(d, details);
-    } else {
+    if (failure[0])
+        tunnel_failed(d, failure);
+    else
         start_tls(d);
-    }
 }
 
 static void

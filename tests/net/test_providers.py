@@ -125,6 +125,18 @@ def test_a_corporate_proxy(mesh):
     assert "p%40ss" not in json.dumps(n.api("GET", "config")) + n.tail()
 
 
+@pytest.mark.parametrize("scheme, target", [("http", "http://api.test/v1/traces"), ("https", "api.test:443")])
+def test_traces_use_the_corporate_proxy(mesh, scheme, target):
+    proxy = Corporate("proxy")
+    mesh.apps.append(proxy)
+    proxy.server = tls_app(mesh, "api")
+    n = mesh.node([service("tools", v1=mesh.app("a"))], tracing={"endpoint": f"{scheme}://api.test", "sample": "100%"},
+                  env={f"{scheme}_proxy": f"http://me:p%40ss@{proxy.address}", "SSL_CERT_FILE": str(proxy.server.ca)})
+    n.ask()
+    wait_for("the spans", lambda: n.counter("gossamer_spans_exported_total") > 0)
+    assert (proxy.targets()[0], proxy.requests[0].get("Proxy-Authorization")) == (target, "Basic bWU6cEBzcw==")
+
+
 def test_counts_that_are_unknown_or_partial(mesh):
     app = mesh.app("llm")
     n = mesh.node([service("tools", v1=app)])
