@@ -152,6 +152,56 @@ an_invalid_grpc_backend_is_unavailable(void **state)
     world_fini(&w);
 }
 
+/* The first manifest is older than the second. */
+static void
+rules_without_effect_are_reported(void **state)
+{
+    static const char *const cases[][3] = {
+        { "", RULES(ALL_TO("a") "," ALL_TO("b")),
+          "this rule is never used: rules[0] of default/r" },
+        { "", A_OR_B(PREFIX("/x/"), "path: { type: PathPrefix, value: /x }"), "is never used" },
+        { "", A_OR_B(HEADER, "headers: [{ name: h, type: Exact, value: x }]"), "is never used" },
+        { "", A_OR_B(QUERY, QUERY "}, {" HEADER), "a match is never used" },
+        { "", GRPC_A_OR_B(METHOD("service: p.S"), METHOD("service: p.S")), "is never used" },
+        { "", A_OR_B(PREFIX("/"), PREFIX("/x")), NULL },
+        { "", A_OR_B(PREFIX("/x"), "path: { type: Exact, value: /x }"), NULL },
+        { "", A_OR_B(QUERY, "queryParams: [{ name: Q, value: x }]"), NULL },
+        { "", A_OR_B("", "method: GET"), NULL },
+        { NAMED("z", ALL_TO("a")), RULES(ALL_TO("b")), "rules[0] of default/z" },
+        { NAMED("z, namespace: shop", ALL_TO("a")), RULES(ALL_TO("b")), NULL },
+        { HTTP_ROUTE("z", PARENT(", port: 80") "rules: [" ALL_TO("a") "]"), RULES(ALL_TO("b")),
+          NULL },
+        { "",
+          FILTER("CORS, cors: {} }, { type: ResponseHeaderModifier, responseHeaderModifier: "
+                 "{ set: [{ name: Access-Control-Allow-Origin, value: '*' }] }"),
+          "also allows origins" },
+        { OBJECT("networking.istio.io", "DestinationRule", "a",
+                 "host: a, trafficPolicy: { loadBalancer: { consistentHash: { useSourceIp: true } "
+                 "} }"),
+          RULES("{ backendRefs: [{ name: a, port: 80 }, { name: b, port: 80 }] }"),
+          "by source address" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        struct reading r = { 0 };
+        struct world w;
+
+        world_init(&w);
+        set_web(&w);
+        if (cases[i][0][0])
+            put_text(&w, cases[i][0], (struct deed){ 0 });
+        put_text(&w, cases[i][1], (struct deed){ 0 });
+        (void)model_flush(w.model, 1000);
+        gs_problems_init(&r.problems);
+        model_analyze(w.model, &r.problems);
+        if (cases[i][2] ? !reading_says(&r, cases[i][2]) : reading_says(&r, "never used") != NULL)
+            fail_msg("%s%s", cases[i][0], cases[i][1]);
+        gs_problems_fini(&r.problems);
+        world_fini(&w);
+    }
+}
+
 static void
 mistakes_are_reported(void **state)
 {
@@ -202,6 +252,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_are_routed),
         cmocka_unit_test(an_invalid_grpc_backend_is_unavailable),
+        cmocka_unit_test(rules_without_effect_are_reported),
         cmocka_unit_test(mistakes_are_reported),
     };
 

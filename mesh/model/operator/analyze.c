@@ -480,16 +480,15 @@ check_match_ports(const struct analyze_set *s, struct reader *r, const struct an
 }
 
 /* The weights then divide the callers, of which there may be few, and not their requests. */
-static void
-check_split_by_source(const struct analyze_set *s, struct reader *r, const struct vs_rule *rule,
-                      const struct gs_slice *hosts)
+void
+analyze_split_by_source(const struct analyze_set *s, struct reader *r, const char *field,
+                        struct policy_place at, struct gs_slice host)
 {
-    for (size_t i = 0; rule->destinations.count > 1 && i < s->count; i++) {
-        if (!is_rule_of(&s->items[i], hosts[0]) ||
-            !s->items[i].o->dr.traffic.balancer.hash.source.yes)
+    ANALYZE_EACH_OF(i, s, host) {
+        if (!is_rule_of(&s->items[i], host) || !s->items[i].o->dr.traffic.balancer.hash.source.yes)
             continue;
         (void)reader_warning(
-            r, "route", CODE_POLICY_PARTLY, rule->place,
+            r, field, CODE_POLICY_PARTLY, at,
             "consistentHash by source address keeps each caller at one destination, "
             "so the weights are met only with many callers");
         return;
@@ -564,7 +563,8 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
         check_mirrors(s, r, a, vs_rule_at(vs, i));
         if (s->m)
             check_match_ports(s, r, a, vs_rule_at(vs, i));
-        check_split_by_source(s, r, vs_rule_at(vs, i), hosts);
+        if (vs_rule_at(vs, i)->destinations.count > 1)
+            analyze_split_by_source(s, r, "route", vs_rule_at(vs, i)->place, hosts[0]);
         check_cors_headers(r, vs_rule_at(vs, i));
         hosts += vs_rule_at(vs, i)->destinations.count;
         reader_leave(r, mark);

@@ -61,6 +61,9 @@ void analyze_matches(struct reader *r, const struct virtual_service *vs);
 void analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
                   const struct policy_text *host, struct gs_slice canonical, const char *effect,
                   bool needed);
+/* For a rule with several destinations. Warns if the host has a hash by the caller's address. */
+void analyze_split_by_source(const struct analyze_set *s, struct reader *r, const char *field,
+                             struct policy_place at, struct gs_slice host);
 /* analyze_routes.c: HTTPRoutes, GRPCRoutes and RateLimits */
 void analyze_http_route(const struct analyze_set *s, struct reader *r,
                         const struct analyze_object *a);

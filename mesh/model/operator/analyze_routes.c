@@ -87,9 +87,9 @@ check_reference(const struct analyzing *z, struct reader *r, const struct hr_ref
     check_port(z, r, host, &to->port, effect);
 }
 
-/* Does the route have this parent, or one that shares a port with it? */
+/* Does the route have this parent, or one that shares a port with it? wholly: all of its ports. */
 static bool
-shares_parent(const struct policy_object *o, struct gs_slice host, uint16_t port)
+shares_parent(const struct policy_object *o, struct gs_slice host, uint16_t port, bool wholly)
 {
     char text[HOST_TEXT];
 
@@ -97,7 +97,7 @@ shares_parent(const struct policy_object *o, struct gs_slice host, uint16_t port
         const struct hr_parent *p = &o->route.parents.items[i];
 
         if (http_route_is_service(p) && gs_slice_eq(http_route_host(&p->to, o->ns, text), host) &&
-            (port == 0 || p->to.port.n == 0 || port == p->to.port.n))
+            ((port == 0 && !wholly) || p->to.port.n == 0 || port == p->to.port.n))
             return true;
     }
     return false;
@@ -117,7 +117,7 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
 
         if (b->o->kind == (is_grpc ? POLICY_HTTP_ROUTE : POLICY_GRPC_ROUTE) &&
             !(is_grpc && b->report) && gs_slice_eq(b->o->ns, z->a->o->ns) &&
-            shares_parent(b->o, host, p->to.port.n))
+            shares_parent(b->o, host, p->to.port.n, false))
             gs_problem_hint(r->problems,
                             reader_problem(r, GS_SEV_WARNING, CODE_POLICY_TAKEN, p->place,
                                            is_grpc ? "this route replaces HTTPRoute %.*s/%.*s"
@@ -144,12 +144,172 @@ can_respond(const struct hr_rule *rule)
     return can;
 }
 
+/* ---- matches that get no requests ----
+ *
+ * The most specific match wins, so only an equal one hides another: that of an older route, or an
+ * earlier one of the same route. */
+
+static bool
+is_same_text(const struct policy_text *a, const struct policy_text *b, struct gs_slice otherwise)
+{
+    return gs_slice_eq(a->place.given ? a->text : otherwise, b->place.given ? b->text : otherwise);
+}
+
+static struct gs_slice
+path_of(const struct hr_path *p)
+{
+    struct gs_slice value = p->value.place.given ? p->value.text : GS_SLICE("/");
+
+    if (!p->type.place.given || gs_slice_eq(p->type.text, GS_SLICE("PathPrefix")))
+        value.len -= gs_slice_ends(value, GS_SLICE("/"));
+    return value;
+}
+
+/* Does b have each of a's conditions? Both have `count`. */
+static bool
+has_conditions(const struct hr_condition *a, const struct hr_condition *b, size_t count,
+               bool (*is_same_name)(struct gs_slice, struct gs_slice))
+{
+    bool found = true;
+
+    for (size_t i = 0; found && i < count; i++) {
+        found = false;
+        for (size_t k = 0; !found && k < count; k++)
+            found = is_same_name(a[i].name.text, b[k].name.text) &&
+                    is_same_text(&a[i].type, &b[k].type, GS_SLICE("Exact")) &&
+                    gs_slice_eq(a[i].value.text, b[k].value.text);
+    }
+    return found;
+}
+
+static bool
+is_same_match(const struct hr_match *a, const struct hr_match *b)
+{
+    return gs_slice_eq(path_of(&a->path), path_of(&b->path)) &&
+           is_same_text(&a->path.type, &b->path.type, GS_SLICE("PathPrefix")) &&
+           gs_slice_eq(a->method.text, b->method.text) &&
+           is_same_text(&a->grpc.type, &b->grpc.type, GS_SLICE("Exact")) &&
+           gs_slice_eq(a->grpc.service.text, b->grpc.service.text) &&
+           gs_slice_eq(a->grpc.method.text, b->grpc.method.text) &&
+           a->headers.count == b->headers.count && a->query.count == b->query.count &&
+           has_conditions(a->headers.items, b->headers.items, a->headers.count,
+                          gs_slice_eq_nocase) &&
+           has_conditions(a->query.items, b->query.items, a->query.count, gs_slice_eq);
+}
+
+static const struct hr_match every_request;
+
+/* The first of the `end` first rules that has this match; SIZE_MAX: none. */
+static size_t
+rule_with(const struct http_route *route, size_t end, const struct hr_match *m)
+{
+    for (size_t i = 0; i < end; i++) {
+        const struct hr_rule *rule = &route->rules.items[i];
+
+        for (size_t k = 0; k == 0 || k < rule->matches.count; k++) {
+            if (is_same_match(rule->matches.count > 0 ? &rule->matches.items[k] : &every_request,
+                              m))
+                return i;
+        }
+    }
+    return SIZE_MAX;
+}
+
+/* Does b come before a, wherever a applies? The order of two new routes is not known yet. */
+static bool
+precedes(const struct analyze_object *b, const struct analyze_object *a)
+{
+    char text[HOST_TEXT];
+
+    if (b->born_hlc >= a->born_hlc || b->o->kind != a->o->kind || !gs_slice_eq(b->o->ns, a->o->ns))
+        return false;
+    for (size_t i = 0; i < a->o->route.parents.count; i++) {
+        const struct hr_parent *p = &a->o->route.parents.items[i];
+
+        if (http_route_is_service(p) &&
+            !shares_parent(b->o, http_route_host(&p->to, a->o->ns, text), p->to.port.n, true))
+            return false;
+    }
+    return true;
+}
+
+static void
+check_hidden(const struct analyzing *z, struct reader *r, const struct hr_rule *rule,
+             const struct hr_match *m)
+{
+    const struct policy_object *by = z->a->o;
+    size_t at = rule_with(&by->route, (size_t)(rule - by->route.rules.items), m);
+
+    ANALYZE_EACH_OF(i, z->s, z->a->hosts[0]) {
+        if (at == SIZE_MAX && precedes(&z->s->items[i], z->a)) {
+            by = z->s->items[i].o;
+            at = rule_with(&by->route, by->route.rules.count, m);
+        }
+    }
+    if (at != SIZE_MAX)
+        gs_problem_hint(
+            r->problems,
+            reader_problem(
+                r, GS_SEV_WARNING, CODE_POLICY_UNREACHED,
+                rule->matches.count > 1 ? m->place : rule->place,
+                "%s is never used: rules[%zu] of %.*s/%.*s matches the same requests first",
+                rule->matches.count > 1 ? "a match" : "this rule", at, GS_SLICE_FMT(by->ns),
+                GS_SLICE_FMT(by->name)),
+            "to divide the requests, put all backends into one rule");
+}
+
+/* ---- features that work against each other ---- */
+
+static bool
+allows_origin(const struct hr_header *headers, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (gs_slice_eq_nocase(headers[i].name.text, GS_SLICE("access-control-allow-origin")))
+            return true;
+    }
+    return false;
+}
+
+static void
+check_cors(struct reader *r, const struct hr_rule *rule)
+{
+    bool has_cors = false, has_header = false;
+
+    for (size_t i = 0; i < rule->filters.count; i++) {
+        const struct hr_edits *e = &rule->filters.items[i].response;
+
+        has_cors = has_cors || rule->filters.items[i].cors.place.given;
+        has_header = has_header || allows_origin(e->set.items, e->set.count) ||
+                     allows_origin(e->add.items, e->add.count);
+    }
+    if (has_cors && has_header)
+        (void)reader_warning(r, "filters", CODE_POLICY_PARTLY, rule->place,
+                             "the header Access-Control-Allow-Origin also allows origins that the "
+                             "CORS filter does not list");
+}
+
+static void
+check_rule(const struct analyzing *z, struct reader *r, const struct hr_rule *rule)
+{
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; z->a->host_count > 0 && (i == 0 || i < rule->matches.count); i++)
+        check_hidden(z, r, rule,
+                     rule->matches.count > 0 ? &rule->matches.items[i] : &every_request);
+    check_cors(r, rule);
+    if (rule->backends.count > 1)
+        analyze_split_by_source(z->s, r, "backendRefs", rule->place,
+                                http_route_host(&rule->backends.items[0].to, z->a->o->ns, text));
+}
+
 static void
 check_part(struct reader *r, enum field_type type, const void *message, void *arg)
 {
     const struct hr_ref *to = http_route_backend(type, message);
     const struct policy_place *at = message;
 
+    if (field_base(type) == TYPE_hr_rule)
+        check_rule(arg, r, message);
     if (to)
         check_reference(arg, r, to,
                         type == TYPE_hr_ref       ? ": nothing is mirrored"
