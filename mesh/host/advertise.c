@@ -125,6 +125,14 @@ advertise_inbound(const struct config *c)
     return c->proxy.advertise.family != 0 ? c->proxy.advertise : c->proxy.inbound;
 }
 
+size_t
+advertise_seed_ports(const struct config *c, uint16_t out[static 2])
+{
+    out[0] = c->proxy.inbound.port;
+    out[1] = advertise_inbound(c).port;
+    return out[0] == out[1] ? 1 : 2;
+}
+
 bool
 advertise_is_local(const struct gs_addr *a)
 {

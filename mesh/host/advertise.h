@@ -19,6 +19,9 @@ advertise_inbound(const struct config *c); /* proxy.advertise, or else proxy.inb
 /* Does a default address have to accept IPv6 too? Yes if the machine has only IPv6, or gossip.join
  * has such an address. Otherwise no, because many firewalls filter only IPv4. */
 bool advertise_needs_ipv6(const struct config *c);
+/* The inbound ports that a seed may have; returns their number. Nodes with one configuration have
+ * the same port, but a mapped port may be this node's alone. */
+size_t advertise_seed_ports(const struct config *c, uint16_t out[static 2]);
 /* The address under which other nodes reach this one. The first that applies:
  *     given       gossip.advertise
  *     bind        gossip.bind, if it is not a wildcard

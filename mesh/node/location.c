@@ -143,18 +143,18 @@ on_updated(struct gossip_call *c)
     gs_free(GS_CONTAINER(c, struct update, call));
 }
 
-/* Nodes with one configuration have the same inbound port. */
 static void
 pass_seeds_to_doors(const struct node *n, const struct update *u)
 {
-    struct gs_addr doors[GOSSIP_SEEDS_MAX];
-    size_t count = 0;
+    struct gs_addr doors[2 * GOSSIP_SEEDS_MAX];
+    uint16_t ports[2];
+    size_t count = 0, port_count = advertise_seed_ports(n->config, ports);
 
-    for (size_t i = 0; i < u->count; i++) {
+    for (size_t i = 0; i < u->count * port_count; i++) {
         struct gs_addr own = n->gossip_addr;
 
-        doors[count] = u->seeds[i];
-        doors[count].port = own.port = advertise_inbound(n->config).port;
+        doors[count] = u->seeds[i / port_count];
+        doors[count].port = own.port = ports[i % port_count];
         count += doors[count].family != 0 && !gs_addr_eq(&doors[count], &own);
     }
     doors_set_seeds(n->identity->doors, doors, count);

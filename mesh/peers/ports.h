@@ -29,7 +29,7 @@ struct ports_node {
 struct ports_options {
     /* This member; copied. NULL: all members and seeds, up to SURVEY_NODES_MAX. */
     const struct gs_id *only;
-    /* Of this node. A seed with the same gossip port is assumed to have the same inbound port. */
+    /* Is assumed for a seed with this node's gossip port. 0: unknown, so it is not tested. */
     uint16_t inbound_port;
     void (*done)(void *arg); /* called once from the loop, after at most PORTS_WAIT_MS */
     void *arg;

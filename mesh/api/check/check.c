@@ -120,9 +120,11 @@ on_view(struct core_view *v)
                                          .nodes_max = WAYS_BACK,
                                          .done = on_part,
                                          .arg = k };
-    const struct ports_options ports = {
-        .inbound_port = n->proxy ? advertise_inbound(n->config).port : 0, .done = on_part, .arg = k
-    };
+    uint16_t inbound[2];
+    bool is_known = n->proxy && advertise_seed_ports(n->config, inbound) == 1;
+    const struct ports_options ports = { .inbound_port = is_known ? inbound[0] : 0,
+                                         .done = on_part,
+                                         .arg = k };
 
     (void)snprintf(path, sizeof(path), "/api/v1/ports?node=%s", gs_id_text(&n->id, id));
     k->parts_open = 3;
