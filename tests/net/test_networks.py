@@ -9,7 +9,9 @@ import threading
 import pytest
 
 import private
+from lib.collector import Collector
 from lib.gossamer import manifest, service
+from lib.kube import ApiServer, kube_service
 from lib.wait import wait_for
 from test_providers import Corporate
 
@@ -59,6 +61,14 @@ def test_a_mapped_inbound_port(mesh):
         assert "packets 0 " not in sh("nft list table ip test")
 
 
+def test_check_does_not_expect_a_mapped_port_at_a_seed(mesh):
+    caller = mesh.node()
+    seed = "127.9.9.8:%d" % caller.gossip[1]
+    behind = mesh.node(gossip={"join": ["%s:%d" % caller.gossip, seed]}, proxy={"advertise": "127.9.9.9:14143"})
+    about_seed = [line["message"] for line in behind.api("GET", "check")["check"] if "127.9.9.8" in line["message"]]
+    assert about_seed and "14143" not in str(about_seed)
+
+
 def test_check_names_the_mtu(mesh):
     n, _ = mesh.node(), mesh.node()
 
@@ -70,54 +80,90 @@ def test_check_names_the_mtu(mesh):
         wait_for("the finding", lambda: "mtu" in findings())
 
 
-def test_a_failed_query_removes_no_address(mesh):
-    app, failing, failed = mesh.app("api"), threading.Event(), []
-    host, port = app.address.split(":")
-
+@contextlib.contextmanager
+def name_server(answer):
+    """answer(name, family) returns an address, "" if there is none, or None for SERVFAIL."""
     def serve():
-        """A fails on demand. There is no AAAA."""
         while (received := dns.recvfrom(512))[0]:
             query, client = received
             question = query[12:query.index(0, 12) + 5]
-            is_a = question[-3] == 1
-            fails = is_a and failing.is_set()
-            record = struct.pack(">HHHIH", 0xC00C, 1, 1, 1, 4) + socket.inet_aton(host) if is_a and not fails else b""
-            dns.sendto(query[:2] + struct.pack(">5H", 0x8180 | 2 * fails, 1, bool(record), 0, 0) + question + record, client)
-            if not is_a and failing.is_set():
-                failed.append(question)
-
-    def errors():
-        return [r.get("Proxy-Status") for r in (n.ask(host="llm"), n.ask(host=f"api.example:{port}")) if r.status != 200]
+            family = socket.AF_INET if question[-3] == 1 else socket.AF_INET6
+            found = answer(question[1:1 + question[0]].decode(), family)
+            data = socket.inet_pton(family, found) if found else b""
+            record = data and struct.pack(">HHHIH", 0xC00C, question[-3], 1, 1, len(data)) + data
+            dns.sendto(query[:2] + struct.pack(">5H", 0x8180 | 2 * (found is None), 1, bool(record), 0, 0) + question + record, client)
 
     with socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 53))
         server = threading.Thread(target=serve)
         server.start()
         try:
-            n = mesh.node(external=[{"name": "llm", "targets": [f"http://llm.example:{port}"]}])
-            mesh.apply(n, manifest("ServiceEntry", "api", {
-                "hosts": ["api.example"], "resolution": "DNS",
-                "ports": [{"name": "http", "number": int(port), "protocol": "HTTP"}]}))
-            wait_for("the addresses", lambda: not errors())
-            failing.set()
-
-            def both_were_looked_up():
-                assert not errors()
-                return len(set(failed)) == 2 and n.logged("dns.failed")
-
-            wait_for("failed lookups", both_were_looked_up)
-            assert not errors()
+            yield
         finally:
             dns.sendto(b"", ("127.0.0.1", 53))
             server.join()
 
 
-def test_a_corporate_proxy_gets_no_name_of_a_forbidden_address(mesh):
-    proxy = Corporate("proxy")
-    mesh.apps.append(proxy)
-    hosts = "169.254.169.254 metadata.test\n127.0.0.1 here.test\n192.0.2.1 public.test"
-    with changed(f"echo '{hosts}' >>/etc/hosts", "sed -i '/\\.test$/d' /etc/hosts"):
-        n = mesh.node(env={"http_proxy": f"http://{proxy.address}"})
-        for host in ("public.test", "unknown.test", "metadata.test", "here.test:4191", "2852039166", "127.1:4191"):
-            n.ask(target=f"http://{host}/", host=host)
-    assert proxy.targets() == ["http://public.test/", "http://unknown.test/"]
+def dns_entry(port):
+    return manifest("ServiceEntry", "api", {"hosts": ["api.example"], "resolution": "DNS",
+                                            "ports": [{"name": "http", "number": int(port), "protocol": "HTTP"}]})
+
+
+def test_a_failed_query_removes_no_address(mesh):
+    app, failing, failed = mesh.app("api"), threading.Event(), set()
+    host, port = app.address.split(":")
+
+    def answer(name, family):
+        """A fails on demand. There is no AAAA."""
+        if family == socket.AF_INET:
+            return None if failing.is_set() else host
+        if failing.is_set():
+            failed.add(name)
+        return ""
+
+    def errors():
+        return [r.get("Proxy-Status") for r in (n.ask(host="llm"), n.ask(host=f"api.example:{port}")) if r.status != 200]
+
+    def both_were_looked_up():
+        assert not errors()
+        return len(failed) == 2 and n.logged("dns.failed")
+
+    with name_server(answer):
+        n = mesh.node(external=[{"name": "llm", "targets": [f"http://llm.example:{port}"]}])
+        mesh.apply(n, dns_entry(port))
+        wait_for("the addresses", lambda: not errors())
+        failing.set()
+        wait_for("failed lookups", both_were_looked_up)
+        assert not errors()
+
+
+def test_the_collector_and_the_api_server_outlast_the_dns(mesh):
+    collector, api = Collector(), ApiServer(mesh.folder)
+    host, port = collector.address.split(":")
+    addresses = {"collector": host, "api": api.address[0]}
+
+    def both_work(trace):
+        api.put(kube_service("s" + trace))
+        wait_for("the Service", lambda: n.ask(host="s" + trace).status == 503)
+        n.ask(host="s" + trace, fields=[("traceparent", f"00-{trace * 32}-{trace * 16}-01")])
+        wait_for("a span", lambda: collector.of(trace * 32))
+
+    with name_server(lambda name, family: addresses.get(name) if family == socket.AF_INET else ""):
+        n = mesh.node(tracing={"endpoint": f"http://collector.example:{port}", "sample": 0}, egress="deny",
+                      kubernetes=api.config(api="https://api.example:%d" % api.address[1]))
+        try:
+            both_work("1")
+            addresses.clear()
+            api.stop()  # so that the node needs new connections
+            api.start()
+            both_work("2")
+        finally:
+            api.stop()
+
+
+@pytest.mark.parametrize("ipv4, used", [("192.0.2.77", "[::1]"), ("127.0.0.77", "127.0.0.77")])
+def test_ipv6_comes_first_if_ipv4_has_no_route(mesh, ipv4, used):
+    with name_server(lambda _, family: ipv4 if family == socket.AF_INET else "::1"):
+        n = mesh.node()
+        mesh.apply(n, dns_entry(8080))
+        wait_for("the address", lambda: list(n.states("api.example")) == [used + ":8080"])

@@ -119,6 +119,38 @@ test_restart_alone(void **state)
     cores_free(c);
 }
 
+/* Given  a restarted node, and a peer that claims to be ready with another policy
+ * When   that peer never sends its policy
+ * Then   the node waits for a minute, and becomes ready only if it has a saved policy */
+static void
+test_a_peer_that_only_claims_to_be_ready(void **state)
+{
+    const struct wire_packet claim = { .flags = WIRE_READY | WIRE_POLICY,
+                                       .has_roots = true,
+                                       .roots = { 1, 1 } };
+
+    (void)state;
+    for (int has_policy = 0; has_policy < 2; has_policy++) {
+        struct cores *c = cores_with_intruder(2);
+
+        if (has_policy)
+            (void)core_put(c, 0, "k", GS_SLICE("v"), false);
+        core_kill(c, 0, false);
+        core_kill(c, 1, false);
+        core_new(c, 0, 101);
+        core_restore(c, 0);
+        core_join(c, 0, 1);
+        intruder_prove(c, 2, 0);
+        for (unsigned s = 0; s < 90; s++) {
+            assert_true(s > 50 || !is_open(c, 0));
+            intruder_send(c, 2, 0, &claim);
+            cores_run(c, 1000);
+        }
+        assert_int_equal(is_open(c, 0), has_policy);
+        cores_free(c);
+    }
+}
+
 /* Given  a mesh with policy, whose nodes have all stopped
  * When   all restart at once
  * Then   all become ready after READY_WAIT_MS, and no policy is lost */
@@ -437,6 +469,7 @@ main(void)
         cmocka_unit_test(test_a_peer_replaces_lost_policy),
         cmocka_unit_test(test_node_is_ready_with_all_services),
         cmocka_unit_test(test_restart_without_streams),
+        cmocka_unit_test(test_a_peer_that_only_claims_to_be_ready),
         cmocka_unit_test(test_restart_of_all),
         cmocka_unit_test(test_restart_of_all_with_policy_on_one_disk),
         cmocka_unit_test(test_restart_without_policy),

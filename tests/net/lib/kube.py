@@ -161,7 +161,7 @@ class ApiServer:
 
     def _certify(self, issuer):
         key, pem = ec.generate_private_key(ec.SECP256R1()), self.account.parent / "api.pem"
-        names = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(self.address[0]))])
+        names = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(self.address[0])), x509.DNSName("api.example")])
         pem.write_bytes(issuer.sign(name("api"), key, 86400, names).public_bytes(PEM) + key.private_bytes(
             PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
         (self.account / "ca.crt").write_bytes(issuer.root.public_bytes(PEM))
