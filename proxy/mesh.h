@@ -35,6 +35,8 @@ bool mesh_out_probe(struct mesh_out *o, const struct mesh_target *to);
 /* A request waits for an endpoint of another node, and at->watched is not linked. Until none waits
  * any more, the node counts as unreachable if it stops responding to PING frames. */
 void mesh_out_watch(struct mesh_out *o, struct endpoint_state *at);
+/* When anything last arrived from the node; 0: there is no connection. */
+uint64_t mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node);
 /* The node did not accept a stream in time. Drain all connections to it on which nothing was
  * received since then. */
 void mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_ms);

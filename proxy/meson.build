@@ -62,6 +62,7 @@ proxy_sources = files(
     'exchange/begin.c',
     'exchange/body.c',
     'exchange/call.c',
+    'exchange/canary.c',
     'exchange/egress.c',
     'exchange/exchange.c',
     'exchange/mirror.c',

@@ -438,6 +438,17 @@ struct retry_policy {        /* `retries` of a rule */
     bool other_groups;   /* prefer localities that were not tried */
 };
 
+enum rollout_role { ROLLOUT_STABLE, ROLLOUT_CANARY, ROLLOUT_ROLES };
+
+struct route_rollout {                   /* a Rollout has set the weights of a rule */
+    uint32_t backends[ROLLOUT_ROLES];    /* indexes */
+    uint32_t own_weights[ROLLOUT_ROLES]; /* as the route has them */
+    uint32_t stats[ROLLOUT_ROLES];       /* counter cells of this step; UINT32_MAX: not judged */
+    /* While this version has no usable endpoint, the other gets its requests. May be neither. */
+    enum rollout_role optional;
+    uint64_t slow_ms; /* a later response is counted as STAT_MARK_SLOW; 0: none is */
+};
+
 struct route_rule {
     struct gs_slice name;
     struct gs_slice origin;            /* "ai/tools rules[1]" of an HTTPRoute, "tcp[0]"; or empty */
@@ -450,6 +461,7 @@ struct route_rule {
     uint64_t timeout_ms;
     const struct retry_policy *retries;  /* NULL: the default (proxy/upstream/retry.h) */
     const struct route_actions *actions; /* NULL: none */
+    const struct route_rollout *rollout; /* NULL: none */
 };
 
 struct route_table {        /* the rules of one policy object */
@@ -492,6 +504,7 @@ struct virtual_host {
     uint32_t connection_table_count;
     const struct rate_limit *limits;
     uint32_t limit_count;
+    const struct route_rollout *rollout; /* of one of its rules; all have the same counter cells */
 };
 
 enum service_kind {

@@ -15,6 +15,9 @@ enum stat_direction {
     STAT_OUTBOUND, /* requests of this node's applications, after all retries */
     STAT_INBOUND,  /* requests to its instances */
     STAT_TARGET,   /* attempts at one target of `external`, which the label has as its subset */
+    /* First attempts for the judge of a rollout. The label has the run as its service, the step as
+     * its port, and the enum rollout_role as its subset: "0" or "1". Users see none of these. */
+    STAT_ROLLOUT,
 };
 const char *stat_direction_text(enum stat_direction d);
 
@@ -60,8 +63,16 @@ struct stat_model { /* responses of one language model */
     void *sampled;               /* as in struct stat_cell */
     char name[STAT_MODEL_BYTES]; /* empty: an event stream without a model */
     _Atomic uint64_t tokens[TOKENS];
+    _Atomic uint64_t squares[2]; /* of the input and output tokens of each response */
     struct gs_hist times[TIMINGS];
 };
+
+/* STAT_ROLLOUT counts attempts that were still open after STAT_OPEN_MS << i, in marks[i]. */
+#define STAT_OPEN_MS 250
+enum { STAT_MARK_SLOW = 12, STAT_MARKS };
+
+#define STAT_SCORE_ONE 10000 /* x-gossamer-score: 1 */
+enum stat_score { SCORE_COUNT, SCORE_SUM, SCORE_SQUARES, SCORE_INVALID, SCORES };
 
 enum stat_bytes { STAT_RECEIVED, STAT_SENT, STAT_BYTES }; /* bodies of requests and responses */
 
@@ -104,6 +115,8 @@ struct stat_cell { /* one worker writes with relaxed stores */
     /* First attempts that have ended here, whether or not a retry followed; those that failed. */
     _Atomic uint64_t first_attempts, first_failed;
     _Atomic uint64_t bytes[STAT_BYTES];
+    _Atomic uint64_t random; /* requests that weights have assigned, with a chance below 100 % */
+    _Atomic uint64_t scores[SCORES], marks[STAT_MARKS];
     _Atomic bool is_weighted;   /* a rule with several backends has sent a request here */
     _Atomic uint64_t plaintext; /* attempts that crossed the network without TLS */
     _Atomic uint64_t retries[RETRY_CAUSES];

@@ -142,7 +142,8 @@ write_part(struct gs_timer *t)
 
         if (s->id == 0)
             metrics_family(&s->out, f->name, f->type, f->help);
-        if (s->id < stat_names_end(names) && (s->row.label = stat_names_at(names, s->id)))
+        if (s->id < stat_names_end(names) && (s->row.label = stat_names_at(names, s->id)) &&
+            s->row.label->direction != STAT_ROLLOUT)
             (f->for_all_callers ? sampler_requests : proxy_stat_cells)(s->node->proxy, s->id,
                                                                        write_row, s);
         if (++s->id >= stat_names_end(names)) {

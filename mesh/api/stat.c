@@ -66,7 +66,8 @@ api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *
  *     GET /api/v1/history[?since=&until=&step=&by=KEY,...&direction=&caller=&total=true]
  *
  * All figures cover the period, which is the last minute by default. With a step, rows have a time.
- * With total=true, services are added up. All take ?namespace= and ?service=.
+ * With total=true, services are added up. samples=true is for `compare`.
+ * All take ?namespace= and ?service=.
  *
  *     GET /api/v1/traffic/VIEW    for the node that adds them up; VIEW `period` takes ?options= and
  *                                 ?directions= as numbers */
@@ -262,13 +263,13 @@ read_history_view(struct admin_call *c, const struct admin_request *r, struct vi
     struct gs_slice rest = GS_SLICE(""), word;
     struct value_error error;
     uint32_t index = 0;
-    bool is_total = false;
+    bool is_total = false, has_samples = false;
 
     if (!params_value(c, r, "direction", &directions, &index) ||
-        !params_switch(c, r, "total", &is_total))
+        !params_switch(c, r, "total", &is_total) || !params_switch(c, r, "samples", &has_samples))
         return false;
     v->directions = index > STAT_TARGET ? ALL_DIRECTIONS : 1u << index;
-    v->options |= is_total ? TRAFFIC_ALL_SERVICES : 0;
+    v->options |= (is_total ? TRAFFIC_ALL_SERVICES : 0) | (has_samples ? TRAFFIC_SAMPLES : 0);
     for ((void)admin_query(r, "by", &rest); rest.len > 0 && gs_slice_cut(&rest, ',', &word);) {
         if (value_parse(&keys, word, r->arena, &index, &error) != GS_E_OK) {
             admin_error(c, 400, "GS0400", error.hint.text, "by: %s", error.why.text);

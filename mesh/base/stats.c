@@ -728,7 +728,7 @@ retry_cause_text(enum retry_cause c)
 const char *
 stat_direction_text(enum stat_direction d)
 {
-    static const char *const texts[] = { "outbound", "inbound", "target" };
+    static const char *const texts[] = { "outbound", "inbound", "target", "rollout" };
 
     GS_ASSERT(d < GS_COUNT(texts));
     return texts[d];

@@ -208,7 +208,7 @@ sampler_inherit(const struct sampler_source *from, struct inheritance *names,
     struct stat_cell *c;
     struct gs_arena a;
 
-    if (!table || !caller)
+    if (!table || !caller || key->direction == STAT_ROLLOUT)
         return;
     gs_arena_init(&a, NULL, 0, 512);
     c = stat_table_get(

@@ -125,6 +125,11 @@ tally_read_cell(struct tally *t, const struct stat_cell *c)
     tally_put(t, TALLY_OPENED, LOAD(c->tcp[STAT_TCP_OPENED]));
     tally_put(t, TALLY_CLOSED, LOAD(c->tcp[STAT_TCP_CLOSED]));
     tally_put(t, TALLY_CLOSED_MS, LOAD(c->tcp[STAT_TCP_CLOSED_MS]));
+    tally_put(t, TALLY_RANDOM, LOAD(c->random));
+    for (unsigned i = 0; i < SCORES; i++)
+        tally_put(t, TALLY_SCORES + i, LOAD(c->scores[i]));
+    for (unsigned i = 0; i < STAT_MARKS; i++)
+        tally_put(t, TALLY_MARKS + i, LOAD(c->marks[i]));
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         tally_put(t, TALLY_RETRIES + i, LOAD(c->retries[i]));
     put_histogram(t, TALLY_LATENCY, &c->latency);
@@ -174,6 +179,8 @@ tally_read_model(struct tally *t, const struct stat_model *m)
     t->count = 0;
     gs_hist_sum_add(&ended, &m->times[TIME_TOTAL]);
     tally_put(t, TALLY_MODEL_RESPONSES, ended.count);
+    for (unsigned i = 0; i < GS_COUNT(m->squares); i++)
+        tally_put(t, TALLY_SQUARES + i, LOAD(m->squares[i]));
     for (unsigned i = 0; i < TOKENS; i++)
         tally_put(t, TALLY_TOKENS + i, LOAD(m->tokens[i]));
     put_histogram(t, TALLY_FIRST_TOKEN, &m->times[TIME_FIRST_TOKEN]);

@@ -20,12 +20,16 @@ enum tally_id {
     TALLY_CLOSED,
     TALLY_CLOSED_MS,
     TALLY_MODEL_RESPONSES,
+    TALLY_RANDOM,
+    TALLY_SCORES = 20,  /* + enum stat_score */
+    TALLY_SQUARES = 28, /* + TOKENS_INPUT or TOKENS_OUTPUT */
     TALLY_TOKENS = 32,  /* + enum stat_tokens */
     TALLY_RETRIES = 48, /* + enum retry_cause */
     TALLY_LATENCY = 64, /* + gs_hist_index(); also the next two */
     TALLY_TOTAL = TALLY_LATENCY + HIST_BUCKETS,
     TALLY_FIRST_TOKEN = TALLY_TOTAL + HIST_BUCKETS,
     TALLY_HISTOGRAMS_END = TALLY_FIRST_TOKEN + HIST_BUCKETS,
+    TALLY_MARKS = 1024,   /* + an index of stat_cell.marks */
     TALLY_CODES = 2048,   /* + an HTTP status */
     TALLY_REASONS = 4096, /* tally_id_of() */
 };

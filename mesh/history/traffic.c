@@ -20,6 +20,7 @@ enum key {
     CALLER,
     CALLER_VERSION,
     NODE,
+    LABEL,
     KEYS
 };
 static const struct {
@@ -36,6 +37,7 @@ static const struct {
     { "caller", TRAFFIC_BY_CALLER },
     { "caller_version", TRAFFIC_BY_CALLER_VERSION },
     { "node", TRAFFIC_BY_NODE },
+    { "label", TRAFFIC_SAMPLES },
 };
 
 enum count {
@@ -58,6 +60,13 @@ enum count {
     FIRST_ATTEMPTS,
     FIRST_FAILED,
     MODEL_RESPONSES,
+    RANDOM,
+    SCORED,
+    SCORE_TOTAL,
+    SCORE_TOTAL_SQUARES,
+    SCORES_INVALID,
+    INPUT_SQUARES,
+    OUTPUT_SQUARES,
     RECENT,
     RECENT_FAILED, /* or cancelled */
     CLOSED_MS,
@@ -67,7 +76,8 @@ enum count {
     COUNTS
 };
 
-enum shown { ALWAYS = 1, FOR_TCP = 2, IN_DETAIL = 4 }; /* other nodes get all that are not 0 */
+/* Other nodes get all that are not 0. */
+enum shown { ALWAYS = 1, FOR_TCP = 2, IN_DETAIL = 4, AS_SAMPLES = 8 };
 #define DERIVED (-1)
 
 static const struct {
@@ -94,6 +104,13 @@ static const struct {
     { "first_attempts", TALLY_FIRST_ATTEMPTS, IN_DETAIL },
     { "first_failed", TALLY_FIRST_FAILED, IN_DETAIL },
     { "model_responses", TALLY_MODEL_RESPONSES, IN_DETAIL },
+    { "random", TALLY_RANDOM, AS_SAMPLES },
+    { "scores", TALLY_SCORES + SCORE_COUNT, AS_SAMPLES },
+    { "score_sum", TALLY_SCORES + SCORE_SUM, AS_SAMPLES },
+    { "score_squares", TALLY_SCORES + SCORE_SQUARES, AS_SAMPLES },
+    { "scores_invalid", TALLY_SCORES + SCORE_INVALID, AS_SAMPLES },
+    { "input_squares", TALLY_SQUARES + TOKENS_INPUT, AS_SAMPLES },
+    { "output_squares", TALLY_SQUARES + TOKENS_OUTPUT, AS_SAMPLES },
     { "recent", DERIVED, 0 },
     { "recent_failed", DERIVED, 0 },
     { "closed_ms", TALLY_CLOSED_MS, 0 },
@@ -253,7 +270,8 @@ key_of(const struct traffic_input *in)
           [DIRECTION] = gs_slice_str(stat_direction_text(k->direction)),
           [CALLER] = texts[HISTORY_CALLER],
           [CALLER_VERSION] = texts[HISTORY_CALLER_VERSION],
-          [NODE] = gs_slice_str(in->node) },
+          [NODE] = gs_slice_str(in->node),
+          [LABEL] = texts[HISTORY_VERSION] },
         k->port,
         in->time_s,
     };
@@ -378,8 +396,9 @@ traffic_merge(struct traffic *t, const struct tree *row)
     for (unsigned k = 0; k < KEYS; k++)
         key.texts[k] = text_of(tree_find(row, keys[k].name));
     r = row_of(t, key, false);
-    for (unsigned k = 0; k < COUNTS; k++)
-        r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)), limit);
+    for (unsigned k = 0; k < COUNTS; k++) /* sums of squares are larger */
+        r->counts[k] += number_of(text_of(tree_find(row, counts[k].name)),
+                                  counts[k].shown == AS_SAMPLES ? INT64_MAX : limit);
     for (enum list k = 0; k < LISTS; k++) {
         const struct tree *map = tree_find(row, list_names[k]);
 
@@ -467,6 +486,7 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
 {
     bool for_node = t->options & TRAFFIC_FOR_NODE;
     unsigned shown = ALWAYS | (t->options & TRAFFIC_DETAILED ? IN_DETAIL : 0) |
+                     (t->options & TRAFFIC_SAMPLES ? AS_SAMPLES : 0) |
                      (r->counts[CONNECTIONS] + r->counts[OPEN] > 0 ? FOR_TCP : 0);
 
     json_obj(j);
@@ -482,9 +502,9 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
         if (for_node ? r->counts[k] > 0 : (counts[k].shown & shown) != 0)
             json_ku64(j, counts[k].name, r->counts[k]);
     }
-    if (for_node)
+    if (for_node || (shown & AS_SAMPLES))
         write_histograms(r, j);
-    else
+    if (!for_node)
         write_rates(r, j);
     for (unsigned k = 0; k < LISTS; k++) {
         if (r->lists[k].count == 0 && (for_node || (k == REASONS && !(shown & IN_DETAIL))))

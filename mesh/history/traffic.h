@@ -22,6 +22,8 @@ enum traffic_option {
     TRAFFIC_BUSIEST_FIRST = 1 << 9, /* instead of by name */
     TRAFFIC_DETAILED = 1 << 10,     /* with bytes, first attempts and reasons */
     TRAFFIC_FOR_NODE = 1 << 11,     /* write what traffic_merge() needs */
+    /* By the label of the instance too, with histograms and sums of squares: for `compare`. */
+    TRAFFIC_SAMPLES = 1 << 12,
 };
 
 enum traffic_part { /* the figures of a row that a tally adds to */

@@ -453,6 +453,7 @@ response_head(struct side *to, struct head *h)
     }
     x->status = h->status;
     x->responded_ns = w->loop->now_ns;
+    result_read_score(x, h);
     refused_bytes = x->body_unsent;
     body_drop(x, BODY_GONE);
     x->body_unsent = refused_bytes;
@@ -498,6 +499,7 @@ response_trailers(struct side *to, struct head *t)
 {
     struct exchange *x = of_response(to);
 
+    result_read_score(x, t);
     if (x->head.is_grpc && !call_on_trailers(x, t))
         exchange_cut(x, REASON_UPSTREAM_CUT, NULL);
     else if (!x->llm || llm_on_trailers(x, t))

@@ -78,6 +78,7 @@ struct exchange {
     const char *caller;          /* its name */
     const char *caller_version;  /* NULL: unknown */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    struct canary_watch *canary; /* NULL: no rollout judges it */
     struct trace *trace;         /* NULL: it is not sampled */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
     const char *retried;         /* why the first attempt failed; NULL: there was no other */
@@ -92,6 +93,7 @@ struct exchange {
     uint32_t attempts;                /* started so far */
     struct subset_usage *retry_usage; /* it is counted there as a retry; NULL: it is not */
     struct tried tried;               /* their endpoints */
+    uint16_t score;                   /* see result_read_score() */
     uint8_t knocks_failed;            /* they do not count as attempts */
     uint8_t resent;                   /* times to the same endpoint, after a stale connection */
     uint8_t reconnects;               /* the same, after a connect that timed out */
@@ -208,8 +210,9 @@ const struct subset *retries_newest_subset(const struct exchange *x,
 /* result.c: what an attempt means for its endpoint */
 /* Does the endpoint wait for the rest of the request, instead of the caller for the endpoint? */
 bool result_waits_for_caller(const struct exchange *x);
-void result_count(struct exchange *x); /* the exchange has ended */
-void result_begin(struct exchange *x); /* the endpoint is chosen */
+void result_read_score(struct exchange *x, const struct head *h); /* headers or trailers */
+void result_count(struct exchange *x);                            /* the exchange has ended */
+void result_begin(struct exchange *x);                            /* the endpoint is chosen */
 /* The endpoint's final response headers. hidden: REASON_KEY_REFUSED, or REASON_NONE. */
 void result_response(struct exchange *x, unsigned status, enum reason hidden);
 void result_failure(struct exchange *x, enum reason r); /* no response, or an invalid one */

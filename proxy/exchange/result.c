@@ -10,6 +10,10 @@
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/exchange.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "proxy/exchange/canary.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/telemetry/details.h"
 
@@ -253,8 +257,42 @@ use_cell(struct exchange *x, const struct stat_key *key)
     if (x->cell)
         stat_active(x->cell, -1);
     x->cell = c;
-    if (x->route.rule && x->route.rule->backend_count > 1)
-        atomic_store_explicit(&c->is_weighted, true, memory_order_relaxed);
+    if (!x->route.rule || x->route.rule->backend_count <= 1)
+        return;
+    atomic_store_explicit(&c->is_weighted, true, memory_order_relaxed);
+    if (x->attempts == 1 && x->route.backend->weight < x->route.rule->weight_total)
+        stat_add(&c->random, 1);
+}
+
+#define NO_SCORE 0 /* else exchange.score is 1 more than the score */
+#define INVALID_SCORE UINT16_MAX
+
+void
+result_read_score(struct exchange *x, const struct head *h)
+{
+    const struct field *f = head_find(h, GS_SLICE("x-gossamer-score"));
+    char text[32], *end;
+    double score;
+
+    if (!f)
+        return;
+    (void)snprintf(text, sizeof(text), "%.*s", GS_SLICE_FMT(f->value));
+    score = strtod(text, &end);
+    x->score = end > text && end == text + f->value.len && score >= 0 && score <= 1
+                   ? (uint16_t)(score * STAT_SCORE_ONE + 1.5)
+                   : INVALID_SCORE;
+}
+
+static void
+count_score(struct stat_cell *c, uint64_t score)
+{
+    if (score == INVALID_SCORE) {
+        stat_add(&c->scores[SCORE_INVALID], 1);
+        return;
+    }
+    stat_add(&c->scores[SCORE_COUNT], 1);
+    stat_add(&c->scores[SCORE_SUM], score - 1);
+    stat_add(&c->scores[SCORE_SQUARES], (score - 1) * (score - 1));
 }
 
 static void
@@ -291,6 +329,8 @@ result_count(struct exchange *x)
     result = stat_cell_response(x->cell, x->status, x->reason, (until - x->started_ns) / 1000,
                                 (w->loop->now_ns - x->started_ns) / 1000);
     count_first_attempt(x, result == RESULT_FAILURE);
+    if (x->score != NO_SCORE)
+        count_score(x->cell, x->score);
     if (x->retries_used) /* in addition to x->reason */
         stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
     if (x->details && r == REASON_NONE) { /* another node made the response */
@@ -300,6 +340,21 @@ result_count(struct exchange *x)
     count_http(x->cell, x, r, x->retries_used);
     stat_active(x->cell, -1);
     (void)stat_table_use(w->stats, x->stat, -1);
+}
+
+/* For a rollout. What this node, another node or the caller has caused counts for no version. */
+static void
+judge(struct exchange *x, unsigned status, enum reason r)
+{
+    enum request_result result = result_classify(status, r);
+
+    if (r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
+        r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
+        (result == RESULT_CANCELLED ? result_waits_for_caller(x)
+                                    : result == RESULT_FAILURE && caller_was_slow(x)))
+        canary_ignore(x);
+    else
+        canary_end(x, result);
 }
 
 /* ---- the events of an attempt ---- */
@@ -313,6 +368,8 @@ result_begin(struct exchange *x)
 
     GS_ASSERT(!a->cell);
     use_cell(x, &key);
+    if (x->route.rule && x->route.rule->rollout)
+        canary_begin(x);
     a->subset_stat = x->route.subset->stat_out;
     if (e->origin)
         a->cell = stat_table_get(x->worker->stats, e->origin->stat, &key);
@@ -347,6 +404,10 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
 
     if (x->route.egress)
         return;
+    if (x->canary)
+        canary_on_response(x, latency_ns(x));
+    if (x->canary && (x->tunnel || status == 101)) /* it may last for days */
+        canary_end(x, RESULT_SUCCESS);
     at->stale_forgiven = false;
     record_connection(x, REASON_NONE);
     if (result == BALANCE_SUCCESS)
@@ -428,6 +489,8 @@ result_end(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     uint64_t now_ns = x->worker->loop->now_ns;
 
+    if (x->canary)
+        judge(x, x->status, r);
     if (a->undecided && !x->tunnel)
         decide(x, a->undecided, r);
     a->undecided = NULL;
@@ -460,6 +523,8 @@ result_failure(struct exchange *x, enum reason r)
 {
     struct attempt *a = &x->attempt;
 
+    if (x->canary)
+        judge(x, 0, r);
     if (x->route.egress || slot_is_unreachable(a->slot))
         return; /* the latter is a failure of the node or the network: see reach.c */
     switch (r) {

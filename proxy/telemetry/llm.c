@@ -352,6 +352,8 @@ llm_end(struct exchange *x)
     } else if (t->has_usage) {
         for (enum stat_tokens kind = 0; kind <= TOKENS_CACHED; kind++)
             stat_add(&m->tokens[kind], tokens_count(t, kind));
+        for (enum stat_tokens kind = 0; kind < GS_COUNT(m->squares); kind++)
+            stat_add(&m->squares[kind], tokens_count(t, kind) * tokens_count(t, kind));
         stat_add(&m->tokens[TOKENS_PARTIAL],
                  t->is_first_count || (t->is_running_count && !x->llm->is_complete));
     } else if (expects_usage(x)) {

@@ -491,6 +491,20 @@ mesh_out_probe(struct mesh_out *o, const struct mesh_target *to)
     return false;
 }
 
+uint64_t
+mesh_out_heard_ms(const struct mesh_out *o, const struct gs_id *node)
+{
+    uint64_t heard_ms = 0;
+
+    GS_LIST_EACH(n, &o->links) {
+        const struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+
+        if (gs_id_eq(&l->peer->node, node) && h2_heard_ms(l->mux) > heard_ms)
+            heard_ms = h2_heard_ms(l->mux);
+    }
+    return heard_ms;
+}
+
 void
 mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_ms)
 {

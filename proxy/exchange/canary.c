@@ -1,0 +1,124 @@
+/* canary.c - see canary.h. */
+#include "proxy/exchange/canary.h"
+
+struct canary_watch { /* in the arena of the exchange */
+    struct exchange *exchange;
+    struct stat_cell *cell; /* NULL: the first attempt has ended */
+    struct gs_timer timer;
+    struct gs_id node;
+    uint64_t started_ms, slow_ms;
+    unsigned mark; /* the next one */
+    bool is_remote, has_response;
+};
+
+/* ---- versions without a usable endpoint ---- */
+
+static bool
+is_usable(struct worker *w, const struct route_backend *b)
+{
+    const struct service *to = snapshot_service(w->root, b->service);
+    const struct subset *s = to && b->subset < to->subset_count ? &to->subsets[b->subset] : NULL;
+
+    for (uint32_t i = 0; s && i < s->count && s->endpoints[i]->tier == TIER_HEALTHY; i++) {
+        if (!slot_is_unreachable(worker_slot(w, s->endpoints[i])))
+            return true;
+    }
+    return false;
+}
+
+const struct route_backend *
+canary_divert(struct worker *w, const struct route_rule *rule, const struct route_backend *chosen)
+{
+    const struct route_rollout *r = rule->rollout;
+    const struct route_backend *other;
+
+    if (r->optional == ROLLOUT_ROLES || chosen != &rule->backends[r->backends[r->optional]])
+        return NULL;
+    other = &rule->backends[r->backends[r->optional == ROLLOUT_STABLE]];
+    return !is_usable(w, chosen) && is_usable(w, other) ? other : NULL;
+}
+
+/* ---- counting ---- */
+
+/* It takes a second or two to detect a partition. Until then, a missing response counts only if the
+ * node has sent anything else. */
+static bool
+is_node_missing(const struct canary_watch *c)
+{
+    const struct exchange *x = c->exchange;
+
+    return c->is_remote && (slot_is_unreachable(x->attempt.slot) ||
+                            (!c->has_response &&
+                             mesh_out_heard_ms(x->worker->mesh_out, &c->node) <= c->started_ms));
+}
+
+static void
+on_still_open(struct gs_timer *t)
+{
+    struct canary_watch *c = GS_CONTAINER(t, struct canary_watch, timer);
+    struct exchange *x = c->exchange;
+
+    if (!is_node_missing(c) && !result_waits_for_caller(x) && x->blocked_since_ms == 0)
+        stat_add(&c->cell->marks[c->mark], 1);
+    if (++c->mark < STAT_MARK_SLOW)
+        gs_loop_arm(x->worker->loop, t, (uint64_t)STAT_OPEN_MS << (c->mark - 1));
+}
+
+void
+canary_begin(struct exchange *x)
+{
+    const struct route_rollout *r = x->route.rule->rollout;
+    const struct endpoint *e = x->attempt.endpoint;
+    bool is_canary = x->route.backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]];
+    struct stat_cell *cell =
+        stat_table_get(x->worker->stats, r->stats[is_canary], &(struct stat_key){ "" });
+
+    if (!cell || x->canary || x->route.is_diverted)
+        return;
+    atomic_store_explicit(&cell->is_weighted, true, memory_order_relaxed);
+    stat_active(cell, 1);
+    x->canary = gs_arena_alloc(&x->arena, sizeof(*x->canary));
+    *x->canary = (struct canary_watch){ .exchange = x,
+                                        .cell = cell,
+                                        .node = e->owner,
+                                        .started_ms = x->worker->loop->now_ms,
+                                        .slow_ms = r->slow_ms,
+                                        .is_remote = !e->local && !e->origin };
+    gs_timer_init(&x->canary->timer, on_still_open);
+    gs_loop_arm(x->worker->loop, &x->canary->timer, STAT_OPEN_MS);
+}
+
+void
+canary_on_response(struct exchange *x, uint64_t latency_ns)
+{
+    struct canary_watch *c = x->canary;
+
+    if (c->cell && c->slow_ms > 0 && latency_ns / 1000000 >= c->slow_ms)
+        stat_add(&c->cell->marks[STAT_MARK_SLOW], 1);
+    c->has_response = true;
+}
+
+void
+canary_end(struct exchange *x, enum request_result result)
+{
+    struct canary_watch *c = x->canary;
+
+    if (c->cell && (result == RESULT_SUCCESS || !is_node_missing(c))) {
+        stat_add(&c->cell->requests, 1);
+        stat_add(&c->cell->failed, result == RESULT_FAILURE || result == RESULT_CANCELLED);
+        stat_add(&c->cell->client_errors, result == RESULT_CLIENT_ERROR);
+    }
+    canary_ignore(x);
+}
+
+void
+canary_ignore(struct exchange *x)
+{
+    struct canary_watch *c = x->canary;
+
+    if (!c->cell)
+        return;
+    gs_loop_disarm(x->worker->loop, &c->timer);
+    stat_active(c->cell, -1);
+    c->cell = NULL;
+}

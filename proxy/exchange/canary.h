@@ -1,0 +1,16 @@
+/* canary.h - the requests of a rule whose weights a Rollout has set. Their first attempts are
+ * counted for the judge (mesh/rollout/judge.h), for the stable version and the canary alike. */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+
+/* Returns the backend that gets the request instead of the one that the weights chose, or NULL. */
+const struct route_backend *canary_divert(struct worker *w, const struct route_rule *rule,
+                                          const struct route_backend *chosen);
+
+void
+canary_begin(struct exchange *x); /* the first endpoint is chosen, and the rule has a rollout */
+/* The others need x->canary. They do nothing after the first attempt has been counted. */
+void canary_on_response(struct exchange *x, uint64_t latency_ns);
+void canary_end(struct exchange *x, enum request_result result);
+void canary_ignore(struct exchange *x); /* the result does not depend on the version */
