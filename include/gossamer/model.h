@@ -277,6 +277,13 @@ gs_err model_split(const struct model *m, struct gs_slice host, struct gs_slice 
                    const struct split_weight *weights, size_t count, struct gs_arena *arena,
                    struct policy_object **out, struct gs_problems *problems) GS_MUST_CHECK;
 
+/* Fills in all that `split` writes and deletes, in the arena. That is the route, or its
+ * WeightOverride if Kubernetes owns it, and a DestinationRule if the service has no subsets.
+ * out->force is read. Arguments as for model_split(). */
+gs_err model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                          const struct split_weight *weights, size_t count, struct gs_arena *arena,
+                          struct model_change *out, struct gs_problems *problems) GS_MUST_CHECK;
+
 /* For a changed copy that model_split() has made: the WeightOverride with the same effect, in the
  * arena. NULL: these are the VirtualService's own weights. */
 struct policy_object *model_override(const struct model *m, const struct policy_object *wanted,

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <gossamer/base/json_out.h>
+#include <gossamer/policy_rollout.h>
 #include <gossamer/policy_values.h>
 #include <gossamer/base/problem.h>
 #include <gossamer/base/tree.h>
@@ -26,6 +27,8 @@ enum policy_kind {
     POLICY_WEIGHT_OVERRIDE = 27,
     POLICY_AUTHORIZATION = 28,
     POLICY_PEER_AUTHENTICATION = 29,
+    POLICY_ROLLOUT = 30,
+    POLICY_ROLLOUT_DECISION = 31,
 };
 
 /* ---- messages: each begins with its place, where `given` is true even for {} ---- */
@@ -709,6 +712,8 @@ struct policy_object {
         struct note note;
         struct weight_override override;
         struct maintenance maint;
+        struct rollout_spec rollout;
+        struct rollout_decision decision;
     };
 };
 

@@ -12,9 +12,9 @@
 #include "mesh/config/json.h"
 #include "mesh/config/value.h"
 #include "mesh/api/edit.h"
+#include "mesh/model/operator/rollout.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
-#include "mesh/model/records/override_name.h"
 #include "mesh/api/object_key.h"
 #include "mesh/api/params.h"
 #include "mesh/api/parts.h"
@@ -263,42 +263,18 @@ read_split(struct edit *e, const struct tree *doc, struct split *s)
         read_weight(e, weights->items[i], &s->weights[s->count++]);
 }
 
-/* Kubernetes owns the route, so the edit writes or deletes its WeightOverride instead. */
-static void
-plan_override(struct edit *e, const struct policy_object **list)
-{
-    struct model_change change = { list, 1, .force = e->force };
-    struct model_key *key = gs_arena_alloc(&e->arena, sizeof(*key));
-    char *name = gs_arena_bytes(&e->arena, POLICY_KEY_TEXT);
-    struct model_object present;
-
-    *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, list[0]->ns,
-                               http_route_override_name(list[0]->kind, list[0]->name, name) };
-    if (model_check_change(e->node->model, &change, &e->problems) != GS_E_OK)
-        return;
-    list[0] = model_override(e->node->model, list[0], &e->arena);
-    e->object_count = list[0] != NULL;
-    e->deletes = key;
-    e->delete_count =
-        !list[0] && model_find_object(e->node->model, key->kind, key->ns, key->name, &present);
-}
-
-/* The route with these weights becomes the only object of the edit. */
 static void
 plan_split(struct edit *e)
 {
-    const struct policy_object **list = gs_arena_zalloc(&e->arena, sizeof(*list));
     const struct split *s = e->plan_arg;
-    struct policy_object *made;
+    struct model_change change = { .force = e->force };
 
-    if (model_split(e->node->model, s->service, s->ns, s->weights, s->count, &e->arena, &made,
-                    &e->problems) != GS_E_OK)
+    if (model_split_change(e->node->model, s->service, s->ns, s->weights, s->count, &e->arena,
+                           &change, &e->problems) != GS_E_OK)
         return;
-    list[0] = made;
-    e->objects = list;
-    e->object_count = 1;
-    if (policy_source(made).len > 0)
-        plan_override(e, list);
+    rollout_end_by_split(e->node->model, s->service, s->ns, e->node->config->node, &e->arena,
+                         &change);
+    edit_set_change(e, &change);
 }
 
 void

@@ -59,6 +59,15 @@ edit_free(struct edit *e)
     gs_free(e);
 }
 
+void
+edit_set_change(struct edit *e, const struct model_change *c)
+{
+    e->objects = c->objects;
+    e->object_count = c->object_count;
+    e->deletes = c->deletes;
+    e->delete_count = c->delete_count;
+}
+
 static struct admin_call *
 take_call(struct edit *e)
 {
@@ -141,6 +150,13 @@ refuse_why(struct edit *e, unsigned status, const char *code, const char *hint,
 
 /* ---- operations ---- */
 
+/* `split` may write these beside its route. if_version does not apply to them. */
+static bool
+is_companion(const struct edit *e, enum policy_kind kind)
+{
+    return e->plan && (kind == POLICY_DESTINATION_RULE || kind == POLICY_ROLLOUT_DECISION);
+}
+
 static void
 list_outcomes(struct edit *e)
 {
@@ -179,7 +195,7 @@ make_ops(struct edit *e)
         ops[i].key = gs_slice_str(
             gs_arena_strdup(&e->arena, gs_slice_str(policy_key(k->kind, k->ns, k->name, key))));
         ops[i].remove = i >= e->object_count;
-        ops[i].if_version = e->conditional ? &e->if_version : NULL;
+        ops[i].if_version = e->conditional && !is_companion(e, k->kind) ? &e->if_version : NULL;
         ops[i].settle = e->settle;
         if (ops[i].remove)
             continue;
@@ -203,6 +219,8 @@ is_countable(struct edit *e)
     if (count > APPLY_OBJECTS_MAX)
         (void)gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, NULL, 0, 0, NULL,
                               "%zu objects are too many: %d at most", count, APPLY_OBJECTS_MAX);
+    for (size_t i = 0; i < e->object_count; i++)
+        count -= is_companion(e, e->objects[i]->kind);
     if (e->conditional && count != 1)
         (void)gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
                               "if_version needs a single object, but there are %zu", count);

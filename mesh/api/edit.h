@@ -77,6 +77,7 @@ struct edit {
 
 struct edit *edit_new(struct node *n, struct admin_call *c);
 void edit_free(struct edit *e);
+void edit_set_change(struct edit *e, const struct model_change *c); /* for a plan */
 /* Checks, writes, waits and responds; then the edit frees itself. It is refused if e->problems
  * has errors already. */
 void edit_run(struct edit *e);

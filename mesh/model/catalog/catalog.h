@@ -300,7 +300,7 @@ struct objects {
     /* Active ones. VirtualServices with http rules are in the first index, and those with tls or
      * tcp rules in the second. */
     struct object_index virtual_services, connection_routes, destination_rules;
-    struct object_index http_routes, grpc_routes, rate_limits;
+    struct object_index http_routes, grpc_routes, rate_limits, rollouts;
     struct maint_set maintenances; /* active ones */
     size_t decoded_bytes; /* the cost of the versions that fit, and of those that arrived since */
     bool changed;         /* records arrived since the last objects_activate() */
@@ -343,6 +343,8 @@ void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */
 uint32_t objects_activate(struct objects *s);
 struct object *objects_find(const struct objects *s, struct gs_slice key);
+/* The position of the first object whose key is not lower. */
+size_t objects_lower_bound(const struct objects *s, struct gs_slice key);
 struct object *objects_named(const struct objects *s, enum policy_kind kind, struct gs_slice ns,
                              struct gs_slice name);
 bool object_exists(const struct object *o); /* it is not deleted, or still active */
@@ -362,6 +364,10 @@ struct object_range {
 struct object_range objects_of_host(const struct object_index *i, struct gs_slice host);
 /* Does an active DestinationRule of any namespace define the subset for a canonical host? */
 bool objects_define(const struct objects *s, struct gs_slice host, struct gs_slice subset);
+/* `split` and rollouts write a DestinationRule with this annotation for a service without subsets.
+ * It has a subset for each value of the label "version", and hides no other rule. */
+#define VERSION_RULE "gossamer.dev/versions"
+bool object_is_version_rule(const struct policy_object *o);
 bool object_has_subset(const struct destination_rule *dr, struct gs_slice subset);
 /* The canonical hosts of an object, in `arena`; see struct object_version. */
 struct gs_slice *object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count);

@@ -76,6 +76,7 @@ objects_index(struct objects *s)
     index_kind(s, POLICY_HTTP_ROUTE, &s->http_routes);
     index_kind(s, POLICY_GRPC_ROUTE, &s->grpc_routes);
     index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
+    index_kind(s, POLICY_ROLLOUT, &s->rollouts);
     index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
     s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
     for (size_t i = 0; i < s->count; i++) {
@@ -100,6 +101,14 @@ objects_of_host(const struct object_index *i, struct gs_slice host)
     while (end < i->count && gs_slice_eq(i->items[end].host, host))
         end++;
     return (struct object_range){ end > at ? &i->items[at] : NULL, end - at };
+}
+
+bool
+object_is_version_rule(const struct policy_object *o)
+{
+    return o->kind == POLICY_DESTINATION_RULE && o->metadata.annotations.count == 1 &&
+           gs_slice_eq(o->metadata.annotations.items[0].name, GS_SLICE(VERSION_RULE)) &&
+           !o->dr.traffic.place.given;
 }
 
 bool

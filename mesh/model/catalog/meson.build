@@ -12,6 +12,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'local.c',
     'overrides.c',
     'owners.c',
+    'progress.c',
     'versions.c',
 ),
     implicit_include_directories: false,

@@ -59,8 +59,8 @@ object_free(struct object *o)
     gs_free(o);
 }
 
-static size_t
-lower_bound(const struct objects *s, struct gs_slice key)
+size_t
+objects_lower_bound(const struct objects *s, struct gs_slice key)
 {
     return GS_VEC_LOWER_BOUND(s, o, gs_slice_cmp((*o)->key, key) < 0);
 }
@@ -68,7 +68,7 @@ lower_bound(const struct objects *s, struct gs_slice key)
 struct object *
 objects_find(const struct objects *s, struct gs_slice key)
 {
-    size_t at = lower_bound(s, key);
+    size_t at = objects_lower_bound(s, key);
 
     return at < s->count && gs_slice_eq(s->items[at]->key, key) ? s->items[at] : NULL;
 }
@@ -87,7 +87,7 @@ static gs_err
 object_get(struct objects *s, struct gs_slice key, struct object **out, struct gs_why *why)
 {
     struct object *o = objects_find(s, key);
-    size_t at = lower_bound(s, key);
+    size_t at = objects_lower_bound(s, key);
     gs_err e;
 
     if (o) {
@@ -235,6 +235,7 @@ objects_fini(struct objects *s)
     gs_free(s->http_routes.items);
     gs_free(s->grpc_routes.items);
     gs_free(s->rate_limits.items);
+    gs_free(s->rollouts.items);
     gs_free(s->destination_rules.items);
     maint_fini(&s->maintenances);
     *s = (struct objects){ 0 };
@@ -560,6 +561,8 @@ objects_activate(struct objects *s)
     changed += activate_kind(s, POLICY_HTTP_ROUTE);
     changed += activate_kind(s, POLICY_GRPC_ROUTE);
     changed += activate_kind(s, POLICY_RATE_LIMIT);
+    changed += activate_kind(s, POLICY_ROLLOUT);
+    changed += activate_kind(s, POLICY_ROLLOUT_DECISION);
     changed += activate_kind(s, POLICY_AUTHORIZATION);
     changed += activate_kind(s, POLICY_PEER_AUTHENTICATION);
     changed += activate_kind(s, POLICY_MAINTENANCE);

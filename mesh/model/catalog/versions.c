@@ -38,6 +38,24 @@ parent_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     return out;
 }
 
+/* NULL: objects of this kind do not have exactly one. */
+static const struct policy_text *
+only_host(const struct policy_object *o)
+{
+    switch (o->kind) {
+    case POLICY_DESTINATION_RULE:
+        return &o->dr.host;
+    case POLICY_RATE_LIMIT:
+        return &o->rate.host;
+    case POLICY_ROLLOUT:
+        return &o->rollout.host;
+    case POLICY_ROLLOUT_DECISION:
+        return &o->decision.host;
+    default:
+        return NULL;
+    }
+}
+
 struct gs_slice *
 object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count)
 {
@@ -48,11 +66,9 @@ object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *coun
     *count = 0;
     if (policy_kind_has_parents(o->kind))
         return parent_hosts(o, arena, count);
-    if (o->kind == POLICY_DESTINATION_RULE || o->kind == POLICY_RATE_LIMIT) {
-        const struct policy_text *host = o->kind == POLICY_RATE_LIMIT ? &o->rate.host : &o->dr.host;
-
+    if (only_host(o)) {
         out = gs_arena_alloc(arena, sizeof(*out));
-        *out = gs_arena_copy(arena, host_canonical(host->text, o->ns, text));
+        *out = gs_arena_copy(arena, host_canonical(only_host(o)->text, o->ns, text));
         *count = 1;
         return out;
     }

@@ -165,6 +165,22 @@ const struct route_actions *http_filters_build(const struct http_building *b,
 /* Sets the limits of a virtual host. */
 void rates_build(const struct object_list *objects, struct gs_arena *a, struct virtual_host *out);
 
+/* ---- Rollouts (rollouts.c) ---- */
+
+struct rollout;
+/* The Rollout that may set weights: the oldest that is running, or else the last that has ended. */
+bool rollouts_current(const struct model *m, const struct catalog_service *s, struct rollout *out);
+/* Appends what rollouts_apply() depends on, apart from the routes. */
+void rollouts_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
+/* Sets the weights of the rules of a new virtual host. */
+void rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
+                    struct virtual_host *out);
+/* The rules of all tables by number; then NULL. */
+const struct route_rule *rollouts_rule_at(const struct virtual_host *v, size_t i);
+/* The index of the backend for a version of the service; UINT32_MAX: none. */
+uint32_t rollouts_backend(const struct route_rule *rule, const struct catalog_service *s,
+                          struct gs_slice version);
+
 /* ---- AuthorizationPolicies and PeerAuthentications (guards.c) ---- */
 
 /* Appends the hashes of the objects that may apply to the local instances of a service. */

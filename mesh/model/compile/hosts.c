@@ -277,6 +277,8 @@ hash_input(const struct model *m, const struct ruled_host *h, const struct host_
         put_object(&in, p->http_routes.items[i]);
     for (size_t i = 0; i < p->rate_limits.count; i++)
         put_object(&in, p->rate_limits.items[i]);
+    if (h->service != NO_ID)
+        rollouts_input(m, m->catalog.by_id[h->service], &in.bytes);
     GS_ASSERT(!in.bytes.failed);
     in.hash[0] = gs_hash(in.bytes.ptr, in.bytes.len, 1);
     in.hash[1] = gs_hash(in.bytes.ptr, in.bytes.len, 2);
@@ -323,6 +325,8 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
                                .connection_tables = tables + count,
                                .connection_table_count = (uint32_t)p->connection_route_count };
     rates_build(&p->rate_limits, &b->arena, &b->vhost);
+    if (s)
+        rollouts_apply(m, s, &b->arena, &b->vhost);
     vhost_blob_seal(b);
     return b;
 }

@@ -10,6 +10,7 @@ model_compile_lib = static_library('model_compile', files(
     'http_filters.c',
     'http_routes.c',
     'rates.c',
+    'rollouts.c',
     'model.c',
     'outside.c',
     'resolve.c',

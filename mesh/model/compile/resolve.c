@@ -223,7 +223,8 @@ find_rule(struct walk *w, struct gs_slice ns)
 {
     const struct object *o = walk_next(w);
 
-    while (o && (is_selective(o) || !gs_slice_eq(o->ns, ns) || !object_is_for(o, w->m->o.ns)))
+    while (o && (is_selective(o) || object_is_version_rule(o->active->object) ||
+                 !gs_slice_eq(o->ns, ns) || !object_is_for(o, w->m->o.ns)))
         o = walk_next(w);
     GS_ASSERT(!o || o->kind == POLICY_DESTINATION_RULE);
     return o;
@@ -266,6 +267,19 @@ resolve_first_rule(const struct model *m, const struct catalog_service *s)
     return first_rule(&w, m, s, &ns);
 }
 
+/* Its subsets come after those of all other rules. NULL: there is none. */
+static const struct object *
+version_rule(const struct model *m, const struct catalog_service *s)
+{
+    const struct object *o;
+    struct walk w;
+
+    walk_init(&w, m, &m->objects.destination_rules, s);
+    while ((o = walk_next(&w)) && !object_is_version_rule(o->active->object))
+        continue;
+    return o;
+}
+
 static void
 put_rule(struct gs_buf *out, const struct object *o)
 {
@@ -284,6 +298,8 @@ resolve_rules(const struct model *m, const struct catalog_service *s, struct gs_
         put_rule(out, o);
     for (size_t i = resolve_selective_rules(m, s, selective); i-- > 0;)
         put_rule(out, selective[i]);
+    if (version_rule(m, s))
+        put_rule(out, version_rule(m, s));
 }
 
 /* Returns the index; `count`: there is no such subset. */
@@ -320,7 +336,7 @@ resolve_general_subsets(const struct model *m, const struct catalog_service *s,
 
     for (const struct object *o = first_rule(&w, m, s, &ns); o; o = next_rule(&w, ns))
         count = add_subsets(o, out, count);
-    return count;
+    return version_rule(m, s) ? add_subsets(version_rule(m, s), out, count) : count;
 }
 
 size_t

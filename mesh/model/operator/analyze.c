@@ -75,6 +75,8 @@ analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_
         return; /* it has no effect */
     at = GS_VEC_PUSH(s);
     *at = (struct analyze_object){ .o = o, .born_hlc = born_hlc, .report = report };
+    if (object_is_version_rule(o)) /* it comes last, and no operator maintains it */
+        *at = (struct analyze_object){ .o = o, .born_hlc = UINT64_MAX };
     at->hosts = object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
     for (size_t i = 0; i < (o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count);

@@ -4,6 +4,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "mesh/model/operator/analyze.h"
+#include "mesh/model/operator/rollout.h"
 #include "mesh/model/records/codes.h"
 
 static bool
@@ -400,6 +401,7 @@ model_check_change(const struct model *m, const struct model_change *c,
 
     if (c->object_count > 0) /* deleting is always possible */
         check_capacity(m, c, problems);
+    rollout_check_change(m, c, problems);
     analyze_init(&before, m);
     analyze_init(&after, m);
     analyze_add_stored(&before);

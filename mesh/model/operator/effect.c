@@ -8,6 +8,7 @@
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
+#include "mesh/model/operator/rollout.h"
 #include "mesh/model/records/http_route.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/model/records/host.h"
@@ -343,6 +344,20 @@ why_maintenance(const struct subject *j)
 }
 
 static const char *
+why_rollout(const struct subject *j)
+{
+    struct rollout r;
+
+    progress_read(j->m, j->stored, &r);
+    if (r.state == ROLLOUT_PENDING)
+        return rollout_obstacle(j->m, &r, j->arena);
+    return r.state == ROLLOUT_RUNNING
+               ? NULL
+               : gs_arena_printf(j->arena, "%s: %.*s", progress_state_text(r.state, 0),
+                                 GS_SLICE_FMT(r.last->reason.text));
+}
+
+static const char *
 why_object(const struct subject *j)
 {
     const struct objects *all = &j->m->objects;
@@ -365,6 +380,8 @@ why_object(const struct subject *j)
         return why_security(j);
     case POLICY_MAINTENANCE:
         return why_maintenance(j);
+    case POLICY_ROLLOUT:
+        return why_rollout(j);
     default: /* a Note is only meant to be stored */
         return NULL;
     }

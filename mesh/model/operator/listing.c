@@ -313,6 +313,8 @@ write_hosts(const struct policy_object *o, struct json_out *j)
         json_slice(j, o->vs.hosts.items[i].text);
     if (o->kind == POLICY_RATE_LIMIT)
         json_slice(j, o->rate.host.text);
+    if (o->kind == POLICY_ROLLOUT)
+        json_slice(j, o->rollout.host.text);
     for (size_t i = 0; policy_kind_has_parents(o->kind) && i < o->route.parents.count; i++)
         json_slice(j, o->route.parents.items[i].to.name.text);
     json_arr_end(j);
@@ -363,7 +365,8 @@ model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice
         char version[GS_VERSION_TEXT];
         struct effect e;
 
-        if ((kind != POLICY_NONE && o.kind != kind) || (ns.len > 0 && !gs_slice_eq(o.ns, ns)))
+        if ((kind == POLICY_NONE ? o.kind == POLICY_ROLLOUT_DECISION : o.kind != kind) ||
+            (ns.len > 0 && !gs_slice_eq(o.ns, ns)))
             continue;
         e = effect_of(m, &o);
         json_obj(j);

@@ -5,7 +5,7 @@
 
 #include <gossamer/base/buf.h>
 
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/operator/versions.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/model/records/http_route.h"
@@ -23,6 +23,7 @@ struct splitting {
     struct gs_arena *arena;
     struct gs_problems *problems;
     struct analyze_set stored;
+    const struct policy_object *versions; /* versions_add_rule() */
 };
 
 enum sort { FOR_REQUESTS, FOR_CONNECTIONS, SORTS }; /* http rules; tls and tcp rules */
@@ -117,8 +118,7 @@ check_service(struct splitting *s)
     return false;
 }
 
-/* No DestinationRule defines any subset: shows one that does. By convention, the label "version" of
- * an instance has the name of its subset. */
+/* No DestinationRule defines any subset, and no instance has the label "version". */
 static void
 refuse_undefined(struct splitting *s)
 {
@@ -131,7 +131,7 @@ refuse_undefined(struct splitting *s)
     name_service(s, &name, &ns);
     gs_buf_init(&rule, RULE_BYTES_MAX);
     (void)gs_buf_printf(&rule,
-                        "apply this DestinationRule, with the labels of your instances:\n"
+                        "label the instances with version, or apply a rule with their labels:\n"
                         "    apiVersion: networking.istio.io/v1\n"
                         "    kind: DestinationRule\n"
                         "    metadata: { name: %.*s, namespace: %.*s }\n"
@@ -162,8 +162,9 @@ check_subsets(struct splitting *s)
 
         if (analyze_defines(&s->stored, s->host, s->weights[i].subset))
             continue;
-        item = GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET,
-                          "no DestinationRule defines subset \"%.*s\" of %.*s",
+        item = GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_SUBSET, "%s \"%.*s\" of %.*s",
+                          s->versions ? "no instance has version"
+                                      : "no DestinationRule defines subset",
                           GS_SLICE_FMT(s->weights[i].subset), GS_SLICE_FMT(s->typed));
         analyze_hint_subset(&s->stored, s->problems, item, s->host, s->weights[i].subset);
     }
@@ -377,6 +378,26 @@ has_other_host(const struct splitting *s, const struct policy_object *o, const s
     return false;
 }
 
+/* Without this, each release would leave a destination and a subset behind. */
+static void
+drop_former_versions(const struct splitting *s, struct vs_rule *r)
+{
+    const struct destination_rule *dr = &s->versions->dr;
+    size_t kept = 0;
+
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        const struct vs_destination *d = &r->destinations.items[i];
+        bool is_former = d->weight.n == 0 && !weight_of(s, d->to.subset.text);
+
+        for (size_t k = 0; k < dr->subsets.count && is_former; k++)
+            is_former = !gs_slice_eq(dr->subsets.items[k].name.text, d->to.subset.text) ||
+                        !versions_has_instance(s->m, s->host, &dr->subsets.items[k]);
+        if (!is_former)
+            r->destinations.items[kept++] = *d;
+    }
+    r->destinations.count = kept;
+}
+
 static bool
 change_rule(struct splitting s, struct policy_object *o, enum sort sort)
 {
@@ -394,6 +415,8 @@ change_rule(struct splitting s, struct policy_object *o, enum sort sort)
         return false;
     }
     overrides_set_weights(r, r->destinations.items[0].to, s.weights, s.count, s.arena);
+    if (s.versions)
+        drop_former_versions(&s, r);
     return true;
 }
 
@@ -570,46 +593,57 @@ change_http_route(struct splitting *s, const struct policy_object *first)
     return copy;
 }
 
+/* NULL: an error was added. */
+static struct policy_object *
+split_route(struct splitting *s, struct gs_slice ns)
+{
+    struct split_weight *named = gs_arena_alloc(s->arena, (s->count + 1) * sizeof(*named));
+    const struct analyze_object *owner;
+    const struct policy_object *route;
+    size_t errors = s->problems->errors;
+    struct policy_object *o = NULL;
+
+    for (size_t i = 0; i < s->count; i++)
+        named[i] = (struct split_weight){ versions_subset(s->weights[i].subset, s->arena),
+                                          s->weights[i].weight };
+    s->weights = named;
+    s->host = host_canonical(s->typed, ns, s->host_text);
+    analyze_init(&s->stored, s->m);
+    analyze_add_stored(&s->stored);
+    check_host(s);
+    check_weights(s);
+    route = analyze_find_http_route(&s->stored, s->host); /* it takes precedence */
+    if (!route)
+        s->versions = versions_add_rule(&s->stored, s->host, s->arena);
+    if (s->problems->errors == errors && route)
+        o = change_http_route(s, route);
+    else if (s->problems->errors == errors && check_service(s))
+        check_subsets(s);
+    if (s->problems->errors == errors && !route) {
+        GS_ASSERT(s->host.len > 0 && s->count > 0);
+        owner = find_owner(s, FOR_REQUESTS);
+        if (!owner)
+            owner = find_owner(s, FOR_CONNECTIONS);
+        o = owner ? change(s, owner) : make(s);
+    }
+    analyze_fini(&s->stored);
+    if (o && policy_validate(o, s->problems) == GS_E_OK)
+        return o;
+    GS_ASSERT(s->problems->errors > errors);
+    return NULL;
+}
+
 gs_err
 model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
             const struct split_weight *weights, size_t count, struct gs_arena *arena,
             struct policy_object **out, struct gs_problems *problems)
 {
-    struct splitting s = { .m = m,
-                           .typed = host,
-                           .weights = weights,
-                           .count = count,
-                           .arena = arena,
-                           .problems = problems };
-    const struct analyze_object *owner;
-    const struct policy_object *route;
-    size_t errors = problems->errors;
-    struct policy_object *o = NULL;
+    struct splitting s = { m, host, .weights = weights, count, arena, problems };
+    struct policy_object *o = split_route(&s, ns);
 
-    s.host = host_canonical(host, ns, s.host_text);
-    analyze_init(&s.stored, m);
-    analyze_add_stored(&s.stored);
-    check_host(&s);
-    check_weights(&s);
-    route = analyze_find_http_route(&s.stored, s.host); /* it takes precedence */
-    if (problems->errors == errors && route)
-        o = change_http_route(&s, route);
-    else if (problems->errors == errors && check_service(&s))
-        check_subsets(&s);
-    if (problems->errors == errors && !route) {
-        GS_ASSERT(s.host.len > 0 && count > 0);
-        owner = find_owner(&s, FOR_REQUESTS);
-        if (!owner)
-            owner = find_owner(&s, FOR_CONNECTIONS);
-        o = owner ? change(&s, owner) : make(&s);
-    }
-    analyze_fini(&s.stored);
-    if (o && policy_validate(o, problems) == GS_E_OK) {
+    if (o)
         *out = o;
-        return GS_E_OK;
-    }
-    GS_ASSERT(problems->errors > errors);
-    return GS_E_INVALID;
+    return o ? GS_E_OK : GS_E_INVALID;
 }
 
 /* ---- a WeightOverride instead of a change ---- */
@@ -675,4 +709,34 @@ model_override(const struct model *m, const struct policy_object *wanted, struct
         w->rules.count++;
     }
     return w->rules.count > 0 ? out : NULL;
+}
+
+gs_err
+model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                   const struct split_weight *weights, size_t count, struct gs_arena *arena,
+                   struct model_change *out, struct gs_problems *problems)
+{
+    struct splitting s = { m, host, .weights = weights, count, arena, problems };
+    const struct policy_object **list = gs_arena_zalloc(arena, 2 * sizeof(*list));
+    const struct policy_object *route = split_route(&s, ns);
+    struct model_key *key = gs_arena_alloc(arena, sizeof(*key));
+    size_t at = s.versions != NULL;
+    struct model_object present;
+
+    if (!route)
+        return GS_E_INVALID;
+    list[0] = s.versions;
+    list[at] = route;
+    *out = (struct model_change){ list, at + 1, key, .force = out->force };
+    if (policy_source(route).len == 0)
+        return GS_E_OK;
+    if (model_check_change(m, out, problems) != GS_E_OK)
+        return GS_E_INVALID;
+    *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, route->ns,
+                               http_route_override_name(route->kind, route->name,
+                                                        gs_arena_bytes(arena, POLICY_KEY_TEXT)) };
+    list[at] = model_override(m, route, arena);
+    out->object_count = at + (list[at] != NULL);
+    out->delete_count = !list[at] && model_find_object(m, key->kind, key->ns, key->name, &present);
+    return GS_E_OK;
 }

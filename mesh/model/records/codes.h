@@ -21,6 +21,7 @@
 #define CODE_POLICY_PORT "GS0117"        /* the service does not have the port */
 #define CODE_POLICY_NOT_FOUND "GS0118"   /* the object to delete does not exist */
 #define CODE_POLICY_SPLIT "GS0119"       /* ambiguous split */
+#define CODE_POLICY_ROLLOUT "GS0132"     /* a rollout cannot start or change */
 #define CODE_POLICY_TARGET "GS0130"      /* the target of a Maintenance is unknown or ambiguous */
 #define CODE_POLICY_NOBODY "GS0131"      /* no endpoint of a service is left for new requests */
 

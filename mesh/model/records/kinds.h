@@ -28,3 +28,5 @@ void check_peer_authentication(struct reader *r, const struct policy_object *o);
 void check_weight_override(struct reader *r, const struct policy_object *o);
 void check_note(struct reader *r, const struct policy_object *o);
 void check_maintenance(struct reader *r, const struct policy_object *o);
+void check_rollout(struct reader *r, const struct policy_object *o);
+void check_rollout_decision(struct reader *r, const struct policy_object *o);

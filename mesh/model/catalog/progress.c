@@ -1,0 +1,158 @@
+/* progress.c - see progress.h. */
+#include "mesh/model/catalog/progress.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/map.h>
+
+#include "mesh/model/catalog/catalog.h"
+
+#define STEP_MS 180000
+
+/* An object of Kubernetes has other versions on VMs than in the cluster. */
+static void
+name_run(const struct object *o, char out[ROLLOUT_RUN_TEXT])
+{
+    const struct policy_metadata *meta = &o->active->object->metadata;
+    char text[GS_VERSION_TEXT];
+    struct gs_slice of = gs_slice_str(gs_version_text(&o->active->version, text));
+
+    for (size_t i = 0; i < meta->annotations.count; i++) {
+        if (gs_slice_eq(meta->annotations.items[i].name, GS_SLICE(ROLLOUT_RUN)))
+            of = meta->annotations.items[i].value;
+    }
+    (void)snprintf(out, ROLLOUT_RUN_TEXT, "%016" PRIx64,
+                   gs_hash(of.ptr, of.len, gs_hash(o->key.ptr, o->key.len, 0)));
+}
+
+const struct rollout_decision *
+progress_next_decision(const struct model *m, const struct rollout *r, size_t *at,
+                       uint64_t *time_ms)
+{
+    const struct objects *s = &m->objects;
+    char text[POLICY_KEY_TEXT];
+    struct gs_slice prefix = gs_slice_str(
+        policy_key(POLICY_ROLLOUT_DECISION, r->object->ns, gs_slice_str(r->run), text));
+
+    for (size_t i = objects_lower_bound(s, prefix) + *at;
+         i < s->count && gs_slice_starts(s->items[i]->key, prefix); i++) {
+        const struct object_version *v = s->items[i]->active;
+
+        ++*at;
+        if (!v)
+            continue;
+        *time_ms = gs_hlc_ms(v->version.hlc);
+        return &v->object->decision;
+    }
+    return NULL;
+}
+
+/* Of equal ones, the first has the reason. */
+static bool
+outranks(const struct rollout_decision *d, uint64_t time_ms, const struct rollout *r)
+{
+    const struct rollout_decision *last = r->last;
+
+    if (d->state.n != last->state.n)
+        return d->state.n > last->state.n;
+    if (d->state.n == ROLLOUT_RUNNING && d->step.n != last->step.n)
+        return d->step.n > last->step.n;
+    if (d->state.n == ROLLOUT_RUNNING && d->pauses.n != last->pauses.n)
+        return d->pauses.n > last->pauses.n;
+    if (d->stable.place.given != last->stable.place.given)
+        return d->stable.place.given;
+    if (d->settled.n != last->settled.n)
+        return d->settled.n < last->settled.n;
+    return time_ms < r->decided_ms;
+}
+
+static uint32_t
+higher(uint32_t a, uint32_t b)
+{
+    return a > b ? a : b;
+}
+
+void
+progress_read(const struct model *m, const struct object *o, struct rollout *out)
+{
+    static const struct rollout_decision none;
+    const struct rollout_spec *spec = &o->active->object->rollout;
+    const struct rollout_decision *d;
+    uint64_t time_ms;
+
+    *out = (struct rollout){ .stored = o,
+                             .object = o->active->object,
+                             .steps = { 5, 25, 50 },
+                             .step_count = spec->steps.count > 0 ? (uint32_t)spec->steps.count : 3,
+                             .step_ms = spec->step_time.ms > 0 ? spec->step_time.ms : STEP_MS,
+                             .last = &none };
+    name_run(o, out->run);
+    for (size_t i = 0; i < spec->steps.count; i++)
+        out->steps[i] = spec->steps.items[i].n;
+    for (size_t at = 0; (d = progress_next_decision(m, out, &at, &time_ms));) {
+        out->decisions++;
+        out->promotions += d->state.n == ROLLOUT_PROMOTED;
+        out->step = higher(out->step, d->step.n < out->step_count ? d->step.n : 0);
+        out->pauses = higher(out->pauses, d->pauses.n);
+        out->settled = higher(out->settled, d->settled.n);
+        if (!outranks(d, time_ms, out))
+            continue;
+        out->last = d;
+        out->decided_ms = time_ms;
+    }
+    out->state = (enum rollout_state)out->last->state.n;
+}
+
+bool
+progress_next(const struct model *m, size_t *at, struct rollout *out)
+{
+    if (*at >= m->objects.rollouts.count)
+        return false;
+    progress_read(m, m->objects.rollouts.items[(*at)++].o, out);
+    return true;
+}
+
+size_t
+progress_orphans(const struct model *m, struct model_object *out, size_t max)
+{
+    const struct objects *s = &m->objects;
+    const struct gs_slice prefix = GS_SLICE("RolloutDecision/");
+    char run[ROLLOUT_RUN_TEXT];
+    size_t count = 0;
+
+    for (size_t i = objects_lower_bound(s, prefix);
+         i < s->count && count < max && gs_slice_starts(s->items[i]->key, prefix); i++) {
+        const struct object *o = s->items[i];
+        struct object_range owners;
+        bool has_owner = false;
+
+        if (!o->active)
+            continue;
+        owners = objects_of_host(&s->rollouts, o->active->hosts[0]);
+        for (size_t k = 0; k < owners.count && !has_owner; k++) {
+            name_run(owners.items[k].o, run);
+            has_owner = gs_slice_starts(o->name, gs_slice_str(run));
+        }
+        if (!has_owner)
+            object_view(o, &out[count++]);
+    }
+    return count;
+}
+
+uint32_t
+progress_percent(const struct rollout *r)
+{
+    if (r->state == ROLLOUT_PROMOTED || r->state == ROLLOUT_KEPT)
+        return 100;
+    return r->state == ROLLOUT_RUNNING ? r->steps[r->step] : 0;
+}
+
+const char *
+progress_state_text(enum rollout_state s, uint32_t pauses)
+{
+    static const char *const texts[] = { "pending",  "running",     "refused", "ended",
+                                         "promoted", "rolled-back", "promoted" };
+
+    return s == ROLLOUT_RUNNING && pauses % 2 == 1 ? "paused" : texts[s];
+}

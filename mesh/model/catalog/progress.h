@@ -1,0 +1,50 @@
+/* progress.h - the state of a Rollout, as a function of its decisions. Their order does not matter,
+ * so nodes that have the same records agree. */
+#pragma once
+
+#include <gossamer/model.h>
+
+#define ROLLOUT_RUN_TEXT 17
+
+struct object;
+
+struct rollout { /* borrowed until the model changes */
+    const struct object *stored;
+    const struct policy_object *object;
+    char run[ROLLOUT_RUN_TEXT]; /* the same on all nodes; new for each version of the object */
+    uint32_t steps[ROLLOUT_STEPS_MAX], step_count; /* these two with their defaults */
+    uint64_t step_ms;
+
+    enum rollout_state state;
+    uint32_t step, pauses, settled; /* the highest of any decision */
+    uint32_t decisions, promotions; /* how many there are */
+    /* The decision that sets the state, and its time since 1970. All zero while it is pending. */
+    const struct rollout_decision *last;
+    uint64_t decided_ms;
+};
+
+/* o: an active Rollout. */
+void progress_read(const struct model *m, const struct object *o, struct rollout *out);
+/* All active ones, by host and then by age: for (size_t at = 0; progress_next(m, &at, &r);) */
+bool progress_next(const struct model *m, size_t *at, struct rollout *out);
+/* The decisions of a rollout in no order, from *at = 0; then NULL. */
+const struct rollout_decision *progress_next_decision(const struct model *m,
+                                                      const struct rollout *r, size_t *at,
+                                                      uint64_t *time_ms);
+/* Decisions whose Rollout was deleted or replaced, or has not arrived. Returns how many. */
+size_t progress_orphans(const struct model *m, struct model_object *out, size_t max);
+
+static inline bool
+progress_is_paused(const struct rollout *r)
+{
+    return r->state == ROLLOUT_RUNNING && r->pauses % 2 == 1;
+}
+/* After a rollback: may the route's own weights still send requests to the canary? */
+static inline bool
+progress_is_unsettled(const struct rollout *r)
+{
+    return r->state == ROLLOUT_ROLLED_BACK && r->settled <= r->promotions;
+}
+uint32_t progress_percent(const struct rollout *r); /* of the canary */
+/* "pending", "running", "paused", "refused", "ended", "promoted" or "rolled-back" */
+const char *progress_state_text(enum rollout_state s, uint32_t pauses);

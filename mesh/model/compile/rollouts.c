@@ -1,0 +1,142 @@
+/* rollouts.c - a Rollout overrides the weights of the rules that have both of its versions. It does
+ * so only while their own weights are those that it has found at its start. So an operator's change
+ * takes effect on each node at once, before any node has recorded that the rollout has ended. */
+#include "mesh/model/compile/build.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/stats.h>
+
+#include "mesh/model/catalog/progress.h"
+
+bool
+rollouts_current(const struct model *m, const struct catalog_service *s, struct rollout *out)
+{
+    struct object_list all = { 0 };
+    bool found = false;
+    struct rollout r;
+
+    resolve_objects(m, &m->objects.rollouts, s, GS_SLICE_NONE, &all);
+    for (size_t i = 0; i < all.count && !(found && out->state == ROLLOUT_RUNNING); i++) {
+        progress_read(m, all.items[i], &r);
+        if (!r.last->stable.place.given || r.state == ROLLOUT_REFUSED ||
+            (found && r.state != ROLLOUT_RUNNING && r.decided_ms < out->decided_ms))
+            continue;
+        *out = r;
+        found = true;
+    }
+    gs_free(all.items);
+    return found;
+}
+
+void
+rollouts_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
+{
+    struct rollout r;
+
+    if (rollouts_current(m, s, &r))
+        (void)gs_buf_printf(out, "%s %d %u %u %u %u %u %.*s %.*s", r.run, r.state, r.step,
+                            r.settled, r.promotions, r.last->stable_weight.n,
+                            r.last->canary_weight.n, GS_SLICE_FMT(r.last->stable.text),
+                            GS_SLICE_FMT(r.last->canary.text));
+}
+
+const struct route_rule *
+rollouts_rule_at(const struct virtual_host *v, size_t i)
+{
+    for (uint32_t k = 0; k < v->table_count + v->connection_table_count; k++) {
+        const struct route_table *t =
+            k < v->table_count ? &v->tables[k] : &v->connection_tables[k - v->table_count];
+
+        if (i < t->rule_count)
+            return &t->rules[i];
+        i -= t->rule_count;
+    }
+    return NULL;
+}
+
+/* As for `split`, "v2" names a subset, or the backend "v2" or "SERVICE-v2" of an HTTPRoute. */
+uint32_t
+rollouts_backend(const struct route_rule *rule, const struct catalog_service *s,
+                 struct gs_slice version)
+{
+    for (uint32_t i = 0; i < rule->backend_count; i++) {
+        const struct route_backend *b = &rule->backends[i];
+        struct gs_slice name = b->subset_name.len > 0 ? b->subset_name : b->host;
+
+        if (gs_slice_eq(name, version) ||
+            (b->subset_name.len == 0 && name.len == s->name.len + 1 + version.len &&
+             gs_slice_starts(name, s->name) && name.ptr[s->name.len] == '-' &&
+             gs_slice_ends(name, version)))
+            return i;
+    }
+    return UINT32_MAX;
+}
+
+/* False: the rollout has no effect on the rule. */
+static bool
+match_rule(const struct rollout *r, const struct route_rule *rule, const struct catalog_service *s,
+           struct route_rollout *out)
+{
+    uint32_t stable = rollouts_backend(rule, s, r->last->stable.text);
+    uint32_t canary = rollouts_backend(rule, s, r->last->canary.text);
+    bool is_as_found;
+
+    if (stable == UINT32_MAX || canary == UINT32_MAX || stable == canary)
+        return false;
+    *out = (struct route_rollout){
+        .backends = { stable, canary },
+        .own_weights = { rule->backends[stable].weight, rule->backends[canary].weight },
+        .stats = { NO_ID, NO_ID },
+        .optional = r->state == ROLLOUT_RUNNING ? ROLLOUT_CANARY : ROLLOUT_ROLES,
+        .slow_ms = r->object->rollout.max_latency.ms,
+    };
+    if ((uint64_t)out->own_weights[0] + out->own_weights[1] != rule->weight_total)
+        return false;
+    is_as_found = out->own_weights[ROLLOUT_STABLE] == r->last->stable_weight.n &&
+                  out->own_weights[ROLLOUT_CANARY] == r->last->canary_weight.n;
+    if (!progress_is_unsettled(r))
+        return r->state == ROLLOUT_RUNNING && is_as_found;
+    if (r->promotions == 0 || out->own_weights[ROLLOUT_STABLE] > 0)
+        return is_as_found;
+    out->optional = ROLLOUT_STABLE; /* after the concurrent promotion, it may have been stopped */
+    return true;
+}
+
+static uint32_t
+stat_cell(const struct model *m, const struct rollout *r, enum rollout_role role)
+{
+    struct stat_label label = { .ns = r->object->ns,
+                                .service = gs_slice_str(r->run),
+                                .subset = gs_slice_str(role == ROLLOUT_CANARY ? "1" : "0"),
+                                .port = (uint16_t)r->step,
+                                .direction = STAT_ROLLOUT };
+
+    return stat_names_get(m->o.stat_names, &label);
+}
+
+void
+rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
+               struct virtual_host *out)
+{
+    struct route_rollout with;
+    struct rollout r;
+
+    if (!rollouts_current(m, s, &r))
+        return;
+    for (size_t i = 0; rollouts_rule_at(out, i); i++) {
+        struct route_rule *rule = (struct route_rule *)(uintptr_t)rollouts_rule_at(out, i);
+        size_t bytes = rule->backend_count * sizeof(*rule->backends);
+        struct route_backend *backends;
+
+        if (!match_rule(&r, rule, s, &with))
+            continue;
+        for (enum rollout_role k = 0; k < ROLLOUT_ROLES && r.state == ROLLOUT_RUNNING; k++)
+            with.stats[k] = stat_cell(m, &r, k);
+        backends = memcpy(gs_arena_alloc(a, bytes), rule->backends, bytes); /* rules share them */
+        backends[with.backends[ROLLOUT_CANARY]].weight = progress_percent(&r);
+        backends[with.backends[ROLLOUT_STABLE]].weight = 100 - progress_percent(&r);
+        rule->backends = backends;
+        rule->weight_total = 100;
+        out->rollout = rule->rollout = memcpy(gs_arena_alloc(a, sizeof(with)), &with, sizeof(with));
+    }
+}

@@ -1,0 +1,574 @@
+/* rollout.c - see rollout.h. */
+#include "mesh/model/operator/rollout.h"
+
+#include <inttypes.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "mesh/model/compile/build.h"
+#include "mesh/model/operator/versions.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
+
+#define NONE UINT32_MAX
+
+static struct service_range
+services_of(const struct model *m, struct gs_slice host, struct gs_slice ns)
+{
+    char text[HOST_TEXT];
+
+    return catalog_host(&m->catalog, host_canonical(host, ns, text), ns);
+}
+
+struct rule_cursor { /* zeroed to start */
+    size_t port, rule;
+};
+
+/* The compiled rules for all ports of a service; then NULL. */
+static const struct route_rule *
+next_rule(const struct model *m, struct service_range of, struct rule_cursor *at)
+{
+    const struct snapshot *root = snapshot_current(m->o.hub);
+
+    for (; at->port < of.count; at->port++, at->rule = 0) {
+        uint32_t id = of.items[at->port]->vhost;
+        const struct route_rule *rule = id < root->vhost_count && root->vhosts[id]
+                                            ? rollouts_rule_at(root->vhosts[id], at->rule++)
+                                            : NULL;
+
+        if (rule)
+            return rule;
+    }
+    return NULL;
+}
+
+static uint32_t
+own_weight(const struct route_rule *rule, uint32_t backend)
+{
+    for (size_t k = 0; rule->rollout && k < ROLLOUT_ROLES; k++) {
+        if (rule->rollout->backends[k] == backend)
+            return rule->rollout->own_weights[k];
+    }
+    return rule->backends[backend].weight;
+}
+
+/* ---- the health of a version ---- */
+
+static struct gs_slice
+version_of(const struct catalog_instance *i, struct gs_arena *a)
+{
+    for (uint32_t k = 0; k < i->label_count; k++) {
+        if (gs_slice_eq(i->labels[k].name, GS_SLICE("version")))
+            return versions_subset(i->labels[k].value, a);
+    }
+    return GS_SLICE("");
+}
+
+/* version empty: of all instances. Those of a withdrawn node count: it may be partitioned. */
+static enum version_health
+health_in(const struct model *m, const struct catalog_service *s, struct gs_slice version,
+          struct gs_arena *a)
+{
+    const struct dr_subset *subsets[SUBSETS_MAX], *subset = NULL;
+    enum version_health health = VERSION_DOWN;
+
+    for (size_t i = resolve_subsets(m, s, subsets); i-- > 0;)
+        subset = gs_slice_eq(subsets[i]->name.text, version) ? subsets[i] : subset;
+    for (size_t k = 0; k < s->offers.count; k++) {
+        const struct catalog_offer *offer = s->offers.items[k];
+
+        for (const struct catalog_instance *i = offer->instances;
+             i < offer->instances + offer->count; i++) {
+            struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
+            enum endpoint_tier tier = maint_tier(&w, i->tier);
+
+            if ((!i->shown && !offer->owner->withdrawn) ||
+                !(subset || version.len == 0 ? catalog_selects(subset, i->labels, i->label_count)
+                                             : gs_slice_eq(version_of(i, a), version)))
+                continue;
+            if (i->shown && tier == TIER_HEALTHY && maint_is_open(&w))
+                return VERSION_HEALTHY;
+            if (!i->shown || (tier != TIER_UNHEALTHY && tier != TIER_PENDING))
+                health = VERSION_AWAY;
+        }
+    }
+    return health;
+}
+
+static enum version_health
+health_of(const struct model *m, struct service_range of, struct gs_slice version)
+{
+    enum version_health best = VERSION_DOWN, health;
+    const struct route_rule *rule;
+    struct gs_arena a;
+
+    for (struct rule_cursor at = { 0 }; (rule = next_rule(m, of, &at));) {
+        uint32_t i = rollouts_backend(rule, of.items[0], version);
+
+        if (i != NONE && rule->backends[i].subset_name.len == 0) /* a backend of an HTTPRoute */
+            return rule->backends[i].service == NO_ID
+                       ? VERSION_DOWN
+                       : health_in(m, m->catalog.by_id[rule->backends[i].service], GS_SLICE(""),
+                                   NULL);
+    }
+    gs_arena_init(&a, NULL, 0, 512);
+    for (size_t i = 0; i < of.count; i++) {
+        health = health_in(m, of.items[i], version, &a);
+        best = health < best ? health : best;
+    }
+    gs_arena_fini(&a);
+    return best;
+}
+
+/* ---- facts ---- */
+
+static bool
+has_ended(const struct rollout *r)
+{
+    return r->state > ROLLOUT_RUNNING;
+}
+
+/* Running ones come first, then the oldest pending one, then the one that ended last. */
+static bool
+find_first(const struct model *m, struct service_range of, struct rollout *out)
+{
+    struct object_list all = { 0 };
+    bool found = false;
+    struct rollout r;
+
+    if (of.count > 0)
+        resolve_objects(m, &m->objects.rollouts, of.items[0], GS_SLICE_NONE, &all);
+    for (size_t i = 0; i < all.count; i++) {
+        progress_read(m, all.items[i], &r);
+        if (!found || (has_ended(out) ? !has_ended(&r) || r.decided_ms > out->decided_ms
+                                      : !has_ended(&r) && r.state > out->state))
+            *out = r;
+        found = true;
+    }
+    gs_free(all.items);
+    return found;
+}
+
+bool
+rollout_find(const struct model *m, struct gs_slice host, struct gs_slice ns, struct rollout *out)
+{
+    char text[HOST_TEXT];
+    struct object_range named =
+        objects_of_host(&m->objects.rollouts, host_canonical(host, ns, text));
+
+    if (find_first(m, services_of(m, host, ns), out))
+        return true;
+    if (named.count > 0) /* the service has no instance left */
+        progress_read(m, named.items[named.count - 1].o, out);
+    return named.count > 0;
+}
+
+struct rollout_facts
+rollout_facts(const struct model *m, const struct rollout *r)
+{
+    struct service_range of = services_of(m, r->object->rollout.host.text, r->object->ns);
+    struct rollout_facts f = { r->object->ns, r->object->rollout.host.text,
+                               .health = { VERSION_AWAY, VERSION_AWAY } };
+    const struct route_rule *rule;
+    struct rollout first;
+    bool is_current;
+
+    if (of.count == 0)
+        return f;
+    f.ns = of.items[0]->ns;
+    f.service = of.items[0]->name;
+    f.has_service = true;
+    f.is_second = !has_ended(r) && find_first(m, of, &first) && first.stored != r->stored;
+    is_current = rollouts_current(m, of.items[0], &first) && first.stored == r->stored;
+    for (struct rule_cursor at = { 0 }; is_current && (rule = next_rule(m, of, &at));) {
+        f.is_in_effect = f.is_in_effect || rule->rollout;
+        if (rule->rollout && progress_is_unsettled(r))
+            f.needs_settling |= r->promotions > 0 || rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
+    }
+    if (r->last->stable.place.given) {
+        f.health[ROLLOUT_STABLE] = health_of(m, of, r->last->stable.text);
+        f.health[ROLLOUT_CANARY] = health_of(m, of, r->last->canary.text);
+    }
+    return f;
+}
+
+/* ---- the start ---- */
+
+struct start {
+    const struct model *m;
+    const struct policy_object *o;
+    struct service_range of;
+    struct gs_arena *arena;
+    struct gs_problems *problems;
+    struct gs_slice versions[ROLLOUT_ROLES];
+    uint32_t weights[ROLLOUT_ROLES];
+    bool is_routed; /* the rules have both versions already, with these weights */
+};
+
+static struct gs_problem *
+refuse(struct start *s, const char *field, struct policy_place at, const char *text)
+{
+    return gs_problems_add(s->problems, GS_SEV_ERROR, CODE_POLICY_ROLLOUT, s->o->file,
+                           s->o->file ? at.line : 0, at.column, s->o->file ? field : NULL, "%s",
+                           text);
+}
+
+/* The rule that `split` would change; NULL: the service has none. */
+static const struct route_rule *
+main_rule(const struct start *s)
+{
+    const struct route_rule *rule, *weighted = NULL, *general = NULL;
+
+    for (struct rule_cursor at = { 0 }; (rule = next_rule(s->m, s->of, &at));) {
+        if (rule->backend_count > 1 &&
+            rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_CANARY]) != NONE)
+            return rule;
+        if (rule->backend_count > 1 && !weighted)
+            weighted = rule;
+        if (rule->backend_count == 1 && rule->match_count == 0 && !general)
+            general = rule;
+    }
+    return weighted ? weighted : general;
+}
+
+/* Adds a version that gets requests now. *count: how many differ from the canary. */
+static void
+add_present(struct start *s, struct gs_slice version, size_t *count)
+{
+    if (version.len == 0 || gs_slice_eq(version, s->versions[ROLLOUT_CANARY]) ||
+        (*count > 0 && gs_slice_eq(version, s->versions[ROLLOUT_STABLE])))
+        return;
+    s->versions[ROLLOUT_STABLE] = gs_arena_copy(s->arena, version);
+    ++*count;
+}
+
+/* Without a route by version, every subset or label that has an instance gets requests. */
+static size_t
+count_unrouted(struct start *s)
+{
+    const struct dr_subset *subsets[SUBSETS_MAX];
+    size_t defined = resolve_subsets(s->m, s->of.items[0], subsets), count = 0;
+    const struct catalog_instance *i;
+
+    for (struct catalog_cursor at = { 0 }; (i = catalog_next(s->of.items[0], &at, NULL));) {
+        for (size_t k = 0; k < defined; k++) {
+            if (catalog_selects(subsets[k], i->labels, i->label_count))
+                add_present(s, subsets[k]->name.text, &count);
+        }
+        if (defined == 0)
+            add_present(s, version_of(i, s->arena), &count);
+    }
+    return count;
+}
+
+/* Returns why there is no single stable version; NULL: it was found. */
+static const char *
+find_stable(struct start *s)
+{
+    struct gs_slice from = versions_subset(s->o->rollout.from.text, s->arena);
+    const struct route_rule *rule = main_rule(s);
+    uint32_t canary =
+        rule ? rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_CANARY]) : NONE;
+    bool by_version = rule && (rule->backends[0].subset_name.len > 0 || canary != NONE);
+    size_t count = by_version ? 0 : count_unrouted(s);
+
+    for (uint32_t i = 0; by_version && i < rule->backend_count; i++) {
+        const struct route_backend *b = &rule->backends[i];
+
+        if (i != canary && own_weight(rule, i) > 0)
+            add_present(s, b->subset_name.len > 0 ? b->subset_name : b->host, &count);
+    }
+    if (from.len > 0 && (!by_version || count == 1)) {
+        if (by_version && rollouts_backend(rule, s->of.items[0], from) !=
+                              rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_STABLE]))
+            return "the version to start from gets no requests";
+        s->versions[ROLLOUT_STABLE] = from;
+        return NULL;
+    }
+    if (count == 0)
+        return "no other version gets requests, so there is nothing to compare it with";
+    return count > 1 ? "several other versions get requests, so none is the stable one" : NULL;
+}
+
+static void
+read_weights(struct start *s)
+{
+    const struct route_rule *rule;
+    size_t count = 0;
+    bool agree = true;
+
+    for (struct rule_cursor at = { 0 }; (rule = next_rule(s->m, s->of, &at));) {
+        uint32_t stable = rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_STABLE]);
+        uint32_t canary = rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_CANARY]);
+
+        if (stable == NONE || canary == NONE)
+            continue;
+        agree = agree && (count++ == 0 || (s->weights[ROLLOUT_STABLE] == own_weight(rule, stable) &&
+                                           s->weights[ROLLOUT_CANARY] == own_weight(rule, canary)));
+        s->weights[ROLLOUT_STABLE] = own_weight(rule, stable);
+        s->weights[ROLLOUT_CANARY] = own_weight(rule, canary);
+    }
+    s->is_routed = count > 0 && agree;
+    if (s->is_routed)
+        return;
+    s->weights[ROLLOUT_STABLE] = 100;
+    s->weights[ROLLOUT_CANARY] = 0;
+}
+
+static bool
+check_health(struct start *s, enum rollout_role role)
+{
+    const struct rollout_spec *spec = &s->o->rollout;
+
+    if (health_of(s->m, s->of, s->versions[role]) == VERSION_HEALTHY)
+        return true;
+    gs_problem_hint(
+        s->problems,
+        refuse(s, role == ROLLOUT_CANARY ? "spec.to" : "spec.from",
+               role == ROLLOUT_CANARY ? spec->to.place : spec->from.place,
+               gs_arena_printf(s->arena, "version %.*s of %.*s has no healthy instance",
+                               GS_SLICE_FMT(s->versions[role]), GS_SLICE_FMT(spec->host.text))),
+        "gossamer endpoints %.*s", GS_SLICE_FMT(spec->host.text));
+    return false;
+}
+
+/* False: an error was added. */
+static bool
+prepare_start(struct start *s)
+{
+    const struct rollout_spec *spec = &s->o->rollout;
+    struct split_weight all = { versions_subset(spec->to.text, s->arena), 100 };
+    struct policy_object *promoted;
+    const char *wrong;
+
+    s->of = services_of(s->m, spec->host.text, s->o->ns);
+    s->versions[ROLLOUT_CANARY] = all.subset;
+    if (s->of.count == 0) {
+        catalog_suggest(&s->m->catalog, spec->host.text, MODEL_TARGET_SERVICE,
+                        "gossamer services lists them", s->problems,
+                        refuse(s, "spec.host", spec->host.place,
+                               gs_arena_printf(s->arena, "there is no service \"%.*s\"",
+                                               GS_SLICE_FMT(spec->host.text))));
+        return false;
+    }
+    /* The promotion must be possible. This also finds an unknown version. */
+    if (model_split(s->m, spec->host.text, s->o->ns, &all, 1, s->arena, &promoted, s->problems) !=
+            GS_E_OK ||
+        !check_health(s, ROLLOUT_CANARY))
+        return false;
+    if ((wrong = find_stable(s))) {
+        gs_problem_hint(s->problems, refuse(s, "spec.to", spec->to.place, wrong),
+                        "first send all requests to the stable version: gossamer split %.*s "
+                        "VERSION=100",
+                        GS_SLICE_FMT(spec->host.text));
+        return false;
+    }
+    read_weights(s);
+    return check_health(s, ROLLOUT_STABLE);
+}
+
+const char *
+rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena *a)
+{
+    struct gs_problems problems;
+    struct start s = { m, r->object, .arena = a, .problems = &problems };
+    const char *why;
+
+    gs_problems_init(&problems);
+    why = prepare_start(&s) ? NULL : gs_arena_strdup(a, gs_slice_str(problems.items[0].message));
+    gs_problems_fini(&problems);
+    return why;
+}
+
+static bool
+is_unchanged(const struct model *m, const struct policy_object *o)
+{
+    const struct object *stored = objects_named(&m->objects, o->kind, o->ns, o->name);
+    struct gs_buf value;
+    bool is_same;
+
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    is_same = stored && stored->active && policy_encode(o, &value) == GS_E_OK &&
+              gs_slice_eq(stored->active->value, gs_buf_slice(&value));
+    gs_buf_fini(&value);
+    return is_same;
+}
+
+/* Does the change have a Rollout for the same service before the one at `at`? */
+static bool
+follows_another(const struct model *m, const struct model_change *c, size_t at)
+{
+    const struct policy_object *o = c->objects[at];
+    struct service_range of = services_of(m, o->rollout.host.text, o->ns);
+
+    for (size_t i = 0; i < at && of.count > 0; i++) {
+        o = c->objects[i];
+        if (o->kind == POLICY_ROLLOUT &&
+            services_of(m, o->rollout.host.text, o->ns).items == of.items)
+            return true;
+    }
+    return false;
+}
+
+static bool
+changes_routes(const struct model_change *c)
+{
+    for (size_t i = 0; i < c->object_count; i++) {
+        enum policy_kind kind = c->objects[i]->kind;
+
+        if (kind == POLICY_VIRTUAL_SERVICE || kind == POLICY_DESTINATION_RULE ||
+            policy_kind_has_parents(kind))
+            return true;
+    }
+    return false;
+}
+
+/* A Rollout that cannot start may be corrected. */
+static bool
+is_in_the_way(const struct model *m, const struct policy_object *o, struct gs_arena *a)
+{
+    struct rollout other;
+
+    return rollout_find(m, o->rollout.host.text, o->ns, &other) && !has_ended(&other) &&
+           (other.state != ROLLOUT_PENDING || !rollout_obstacle(m, &other, a) ||
+            other.stored != objects_named(&m->objects, o->kind, o->ns, o->name));
+}
+
+/* A Rollout that comes with its route or its subsets is checked when those are in effect. Until it
+ * can start, it is pending. */
+void
+rollout_check_change(const struct model *m, const struct model_change *c,
+                     struct gs_problems *problems)
+{
+    struct gs_arena a;
+
+    gs_arena_init(&a, NULL, 0, 4096);
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct policy_object *o = c->objects[i];
+        struct start s = { m, o, .arena = &a, .problems = problems };
+
+        if (o->kind != POLICY_ROLLOUT || is_unchanged(m, o))
+            continue;
+        if (follows_another(m, c, i) || is_in_the_way(m, o, &a))
+            gs_problem_hint(problems,
+                            refuse(&s, "spec.host", o->rollout.host.place,
+                                   "another rollout of this service has not ended yet"),
+                            "wait for it, or end it: gossamer rollout abort %.*s",
+                            GS_SLICE_FMT(o->rollout.host.text));
+        else if (!changes_routes(c))
+            (void)prepare_start(&s);
+    }
+    gs_arena_fini(&a);
+}
+
+/* ---- decisions ---- */
+
+static struct policy_text
+copy_text(struct gs_arena *a, struct gs_slice text)
+{
+    return policy_text(gs_slice_str(gs_arena_strdup(a, text)));
+}
+
+static struct policy_object *
+new_decision(const struct rollout *r, const struct rollout_move *move, struct gs_arena *a)
+{
+    struct policy_object *o = gs_arena_zalloc(a, sizeof(*o));
+    const char *reason = move->reason ? move->reason : "";
+
+    o->kind = POLICY_ROLLOUT_DECISION;
+    o->ns = gs_arena_copy(a, r->object->ns);
+    o->decision = (struct rollout_decision){
+        .place.given = true,
+        .host = copy_text(a, r->object->rollout.host.text),
+        .state = policy_int(move->state),
+        .step = policy_int(move->step > 0 ? move->step : r->step),
+        .pauses = policy_int(move->pauses > 0 ? move->pauses : r->pauses),
+        .settled = policy_int(move->settled),
+        .stable = copy_text(a, r->last->stable.text),
+        .canary = copy_text(a, r->last->canary.text),
+        .stable_weight = r->last->stable_weight,
+        .canary_weight = r->last->canary_weight,
+        .members = r->last->members,
+        .reason = copy_text(a, gs_slice(reason, strnlen(reason, ROLLOUT_REASON_MAX))),
+        .node = copy_text(a, gs_slice_str(move->node)),
+    };
+    return o;
+}
+
+static void
+add_decision(const struct rollout *r, struct policy_object *o, struct gs_arena *a,
+             struct model_change *c)
+{
+    const struct policy_object **list = gs_arena_alloc(a, (c->object_count + 1) * sizeof(*list));
+    struct gs_buf value;
+
+    gs_buf_init(&value, OBJECT_BYTES_MAX);
+    GS_ASSERT(policy_encode(o, &value) == GS_E_OK);
+    o->name = gs_slice_str(
+        gs_arena_printf(a, "%s-%08" PRIx32, r->run, (uint32_t)gs_hash(value.ptr, value.len, 0)));
+    gs_buf_fini(&value);
+    for (size_t i = 0; i < c->object_count; i++)
+        list[i] = c->objects[i];
+    list[c->object_count++] = o;
+    c->objects = list;
+}
+
+/* Makes one version's 100 % permanent. The other one stays in the route, with weight 0. */
+static gs_err
+plan_route(const struct model *m, const struct rollout *r, const struct rollout_decision *d,
+           enum rollout_role winner, struct gs_arena *a, struct model_change *out,
+           struct gs_problems *problems)
+{
+    const struct split_weight weights[] = { { d->stable.text, winner == ROLLOUT_STABLE ? 100 : 0 },
+                                            { d->canary.text,
+                                              winner == ROLLOUT_CANARY ? 100 : 0 } };
+
+    return model_split_change(m, d->host.text, r->object->ns, weights, GS_COUNT(weights), a, out,
+                              problems);
+}
+
+gs_err
+rollout_plan(const struct model *m, const struct rollout *r, const struct rollout_move *move,
+             struct gs_arena *a, struct model_change *out, struct gs_problems *problems)
+{
+    struct policy_object *o = new_decision(r, move, a);
+    struct rollout_decision *d = &o->decision;
+    struct start s = { m, r->object, .arena = a, .problems = problems };
+    gs_err e = GS_E_OK;
+
+    *out = (struct model_change){ .force = out->force };
+    if (r->state == ROLLOUT_PENDING && move->state == ROLLOUT_RUNNING) {
+        if (!prepare_start(&s))
+            return GS_E_INVALID;
+        d->stable = copy_text(a, s.versions[ROLLOUT_STABLE]);
+        d->canary = copy_text(a, s.versions[ROLLOUT_CANARY]);
+        d->stable_weight = policy_int(s.weights[ROLLOUT_STABLE]);
+        d->canary_weight = policy_int(s.weights[ROLLOUT_CANARY]);
+        d->members = policy_int(move->members);
+        if (!s.is_routed)
+            e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
+    } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {
+        e = plan_route(m, r, d, ROLLOUT_CANARY, a, out, problems);
+    } else if (move->settled > 0) {
+        e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
+    }
+    if (e == GS_E_OK)
+        add_decision(r, o, a, out);
+    return e;
+}
+
+void
+rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                     const char *node, struct gs_arena *a, struct model_change *c)
+{
+    struct service_range of = services_of(m, host, ns);
+    struct rollout_move move = { .settled = ROLLOUT_RELEASED, .node = node };
+    struct rollout r;
+
+    if (of.count == 0 || !rollouts_current(m, of.items[0], &r) ||
+        (r.state != ROLLOUT_RUNNING && !progress_is_unsettled(&r)))
+        return;
+    move.state = r.state == ROLLOUT_RUNNING ? ROLLOUT_ENDED : r.state;
+    move.reason = r.state == ROLLOUT_RUNNING ? "an operator has changed the weights" : NULL;
+    add_decision(&r, new_decision(&r, &move, a), a, c);
+}

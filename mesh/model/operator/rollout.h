@@ -1,0 +1,45 @@
+/* rollout.h - what the model contributes to a rollout: whether it can start, the state of its route
+ * and its versions, and the objects that record a decision. Call model_flush() first. */
+#pragma once
+
+#include "mesh/model/catalog/progress.h"
+
+enum version_health {
+    VERSION_HEALTHY, /* at least one instance is */
+    VERSION_AWAY,    /* none is, but some are drained or on lost nodes: it is not to blame */
+    VERSION_DOWN,
+};
+
+struct rollout_facts {
+    struct gs_slice ns, service; /* as written, if the service is unknown */
+    bool has_service;
+    bool is_in_effect;   /* it overrides the weights of a rule */
+    bool needs_settling; /* it is rolled back, and the route's own weights must follow */
+    bool is_second;      /* another rollout of the service is running, or is ahead of it */
+    enum version_health health[ROLLOUT_ROLES]; /* once it has started */
+};
+struct rollout_facts rollout_facts(const struct model *m, const struct rollout *r);
+
+/* The rollout of a service that has not ended, or else the one that ended last. host: as typed. */
+bool rollout_find(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                  struct rollout *out);
+/* Why a pending rollout cannot start, in the arena. NULL: it can. */
+const char *rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena *a);
+/* Adds an error for each new Rollout of a change that could not start. */
+void rollout_check_change(const struct model *m, const struct model_change *c,
+                          struct gs_problems *problems);
+
+struct rollout_move { /* a decision to make */
+    enum rollout_state state;
+    uint32_t step, pauses, settled; /* 0 leaves each as it is */
+    uint32_t members;               /* only for the start */
+    const char *reason, *node;
+};
+/* Fills in one transaction, in the arena: the decision, and the change of the route that goes with
+ * it. out->force is read. GS_E_INVALID: an error was added. */
+gs_err rollout_plan(const struct model *m, const struct rollout *r, const struct rollout_move *move,
+                    struct gs_arena *a, struct model_change *out, struct gs_problems *problems)
+    GS_MUST_CHECK;
+/* Adds the decision that ends the service's rollout to the result of model_split_change(). */
+void rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                          const char *node, struct gs_arena *a, struct model_change *c);

@@ -1,0 +1,139 @@
+/* versions.c - see versions.h. */
+#include "mesh/model/operator/versions.h"
+
+#define VERSION_LABEL GS_SLICE("version")
+
+struct gs_slice
+versions_subset(struct gs_slice version, struct gs_arena *a)
+{
+    char *name = gs_arena_bytes(a, version.len + 1);
+
+    for (size_t i = 0; i < version.len; i++)
+        name[i] = (char)(version.ptr[i] == '.' || version.ptr[i] == '_' ? '-' : version.ptr[i]);
+    name[version.len] = '\0';
+    return gs_slice(name, version.len);
+}
+
+bool
+versions_has_instance(const struct model *m, struct gs_slice host, const struct dr_subset *subset)
+{
+    struct service_range range = catalog_host(&m->catalog, host, GS_SLICE_NONE);
+    const struct catalog_instance *i;
+
+    for (size_t k = 0; k < range.count; k++) {
+        for (struct catalog_cursor at = { 0 }; (i = catalog_next(range.items[k], &at, NULL));) {
+            if (catalog_selects(subset, i->labels, i->label_count))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
+is_routed_to(const struct analyze_set *s, struct gs_slice subset, struct gs_slice host)
+{
+    for (const struct analyze_object *a = s->items; a < s->items + s->count; a++) {
+        const struct virtual_service *vs = &a->o->vs;
+        const struct gs_slice *to = NULL;
+
+        if (a->o->kind != POLICY_VIRTUAL_SERVICE)
+            continue;
+        to = a->hosts + vs->hosts.count;
+        for (size_t i = 0; vs_rule_at(vs, i); i++) {
+            const struct vs_rule *r = vs_rule_at(vs, i);
+
+            for (size_t k = 0; k < r->destinations.count; k++, to++) {
+                if (gs_slice_eq(*to, host) &&
+                    gs_slice_eq(r->destinations.items[k].to.subset.text, subset))
+                    return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Sorted, so that all nodes write the same rule. */
+static void
+add_version(struct destination_rule *dr, struct gs_slice version, struct gs_arena *a)
+{
+    struct gs_slice name = versions_subset(version, a);
+    struct dr_subset *all = dr->subsets.items;
+    struct policy_pair *label;
+    size_t at = dr->subsets.count;
+
+    if (version.len == 0 || object_has_subset(dr, name) || at == ROUTE_BACKENDS_MAX)
+        return;
+    for (dr->subsets.count++; at > 0 && gs_slice_cmp(all[at - 1].name.text, name) > 0; at--)
+        all[at] = all[at - 1];
+    label = gs_arena_alloc(a, sizeof(*label));
+    *label = (struct policy_pair){ VERSION_LABEL, .value = gs_arena_copy(a, version),
+                                   .place.given = true };
+    all[at] = (struct dr_subset){ .place.given = true,
+                                  .name = policy_text(name),
+                                  .labels = { { .given = true }, label, 1 } };
+}
+
+static struct policy_object *
+empty_rule(const struct catalog_service *s, struct gs_arena *a)
+{
+    static struct policy_pair mark = { { VERSION_RULE, sizeof(VERSION_RULE) - 1 },
+                                       .value = { "true", 4 },
+                                       .place.given = true };
+    struct policy_object *o = gs_arena_zalloc(a, sizeof(*o));
+
+    o->kind = POLICY_DESTINATION_RULE;
+    o->ns = gs_arena_copy(a, s->ns);
+    o->name = gs_slice_str(gs_arena_printf(a, "%.*s-versions", GS_SLICE_FMT(s->name)));
+    o->metadata.place.given = o->metadata.annotations.place.given = true;
+    o->metadata.annotations.items = &mark;
+    o->metadata.annotations.count = 1;
+    o->dr.place.given = o->dr.subsets.place.given = true;
+    o->dr.host = policy_text(gs_arena_copy(a, s->name));
+    o->dr.subsets.items = gs_arena_alloc(a, ROUTE_BACKENDS_MAX * sizeof(*o->dr.subsets.items));
+    return o;
+}
+
+static void
+add_instances(struct destination_rule *dr, const struct catalog_service *s, struct gs_arena *a)
+{
+    const struct catalog_instance *i;
+
+    for (struct catalog_cursor at = { 0 }; (i = catalog_next(s, &at, NULL));) {
+        for (uint32_t k = 0; k < i->label_count; k++) {
+            if (gs_slice_eq(i->labels[k].name, VERSION_LABEL))
+                add_version(dr, i->labels[k].value, a);
+        }
+    }
+}
+
+const struct policy_object *
+versions_add_rule(struct analyze_set *stored, struct gs_slice host, struct gs_arena *a)
+{
+    struct service_range range = catalog_host(&stored->m->catalog, host, GS_SLICE_NONE);
+    struct analyze_object *former = NULL;
+    struct analyze_cursor at = { 0 };
+    const struct dr_subset *d;
+    struct model_object taken;
+    struct policy_object *o;
+
+    if (range.count == 0)
+        return NULL;
+    o = empty_rule(range.items[0], a);
+    while ((d = analyze_next_subset(stored, host, &at))) {
+        former = &stored->items[at.object];
+        if (!object_is_version_rule(former->o) || d->labels.count != 1)
+            return NULL;
+        if (is_routed_to(stored, d->name.text, host))
+            add_version(&o->dr, d->labels.items[0].value, a);
+    }
+    for (size_t i = 0; i < range.count; i++)
+        add_instances(&o->dr, range.items[i], a);
+    if (o->dr.subsets.count == 0 ||
+        (!former && model_find_object(stored->m, o->kind, o->ns, o->name, &taken)))
+        return NULL;
+    if (former)
+        former->o = o;
+    else
+        analyze_add(stored, o, UINT64_MAX, false);
+    return o;
+}

@@ -1,0 +1,63 @@
+/* check_rollout.c - checks of Rollout and RolloutDecision beyond the types and limits of
+ * fields.def. */
+#include <gossamer/base/label.h>
+
+#include "mesh/model/records/checks.h"
+#include "mesh/model/records/codes.h"
+
+#define STEP_MS_MIN 1000
+#define STEP_MS_MAX (12 * UINT64_C(3600000)) /* the history keeps the counts for a day */
+
+static void
+check_version(struct reader *r, const char *field, const struct policy_text *t)
+{
+    if (t->place.given)
+        reader_require(r, t->text.len > 0 && label_check_value(t->text, NULL) == GS_E_OK, field,
+                       t->place, "not a valid version: use letters, digits, '-', '_' and '.'");
+}
+
+static void
+check_steps(struct reader *r, const struct rollout_spec *spec)
+{
+    for (size_t i = 0; i < spec->steps.count; i++) {
+        const struct policy_int *step = &spec->steps.items[i];
+        const char *wrong = NULL;
+
+        if (step->n < 1 || step->n > 99)
+            wrong = "a step is from 1 to 99 percent; promotion to 100 follows the last one";
+        else if (i > 0 && step->n <= step[-1].n)
+            wrong = "each step must be higher than the one before it";
+        if (!wrong || step->place.reported)
+            continue;
+        gs_problem_hint(r->problems,
+                        reader_error(r, "steps", CODE_POLICY_VALUE, step->place, wrong),
+                        "use steps such as 5, 25, 50");
+        return;
+    }
+}
+
+void
+check_rollout(struct reader *r, const struct policy_object *o)
+{
+    const struct rollout_spec *spec = &o->rollout;
+
+    check_host(r, "host", &spec->host);
+    (void)reader_missing(r, "to", spec->to.place, "the new version is required, such as v2");
+    check_version(r, "to", &spec->to);
+    check_version(r, "from", &spec->from);
+    if (spec->from.place.given)
+        reader_require(r, !gs_slice_eq(spec->from.text, spec->to.text), "from", spec->from.place,
+                       "must differ from the new version");
+    check_steps(r, spec);
+    if (spec->step_time.place.given)
+        reader_require(r, spec->step_time.ms >= STEP_MS_MIN && spec->step_time.ms <= STEP_MS_MAX,
+                       "stepTime", spec->step_time.place, "must be from 1s to 12h");
+}
+
+void
+check_rollout_decision(struct reader *r, const struct policy_object *o)
+{
+    check_host(r, "host", &o->decision.host);
+    check_version(r, "stable", &o->decision.stable);
+    check_version(r, "canary", &o->decision.canary);
+}
