@@ -32,6 +32,8 @@ static const struct cli_entry commands[] = {
     { "get", cmd_get, "list the routing policy" },
     { "delete", cmd_delete, "delete routing policy" },
     { "split", cmd_split, "split requests between the versions of a service" },
+    { "compare", cmd_compare, "show whether a version is better or worse" },
+    { "rollout", cmd_rollout, "release a new version, with an automatic rollback" },
     { "rollback", cmd_rollback, "restore the previous version of an object" },
     { .help = "Manage instances" },
     { "register", cmd_register, "add an instance of a service on this node" },

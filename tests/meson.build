@@ -20,7 +20,7 @@ net_groups = {
                   'instances', 'observing', 'takeover', 'tracing'],
     'net_capture': ['capture', 'networks'],
     'net_pods': ['pods'],
-    'net_kubernetes': ['kubernetes'],
+    'net_kubernetes': ['kubernetes', 'rollouts'],
 }
 
 if is_variable('gossamer')

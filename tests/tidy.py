@@ -31,8 +31,8 @@ LAYERS = {
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
-MESH_LAYERS = ('fetch', 'host', 'telemetry', 'history', 'peers', 'identity', 'capture', 'pods',
-               'node', 'kube', 'api')
+MESH_LAYERS = ('fetch', 'host', 'telemetry', 'history', 'rollout', 'peers', 'identity', 'capture',
+               'pods', 'node', 'kube', 'api')
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 # Single headers a layer may include although their layer is not on its list: the proxy sees the
 # mesh as one immutable snapshot and nothing else of the model.
@@ -57,6 +57,7 @@ FOLDERS = (  # first match wins
     ('mesh/node/node.c', 'mesh'),  # these start and stop everything else
     ('mesh/node/node_', 'mesh'),
     ('mesh/pods/command.c', 'mesh'),
+    ('mesh/rollout/command', 'mesh'),
     *(('mesh/%s/' % name, name) for name in MESH_LAYERS),
     ('gossip/', 'gossip'),
     ('proxy/', 'proxy'),

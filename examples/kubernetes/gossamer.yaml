@@ -57,7 +57,7 @@ rules:
     resources: [httproutes, grpcroutes]
     verbs: [list, watch]
   - apiGroups: [gossamer.dev]
-    resources: [ratelimits]
+    resources: [ratelimits, rollouts]
     verbs: [list, watch]
   - apiGroups: [networking.istio.io]
     resources: [virtualservices, destinationrules, serviceentries]

@@ -49,6 +49,7 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
     { "httproutes", NULL, POLICY, POLICY_HTTP_ROUTE },
     { "grpcroutes", NULL, POLICY, POLICY_GRPC_ROUTE },
     { "ratelimits", NULL, POLICY, POLICY_RATE_LIMIT },
+    { "rollouts", NULL, POLICY, POLICY_ROLLOUT },
 };
 
 /* ---- the kept fields ---- */

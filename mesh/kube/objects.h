@@ -17,7 +17,7 @@ enum kube_kind { /* the saved view has these numbers */
                  KUBE_SLICE,
                  KUBE_POD,
                  KUBE_POLICY, /* the first of the CRDs */
-                 KUBE_KINDS = KUBE_POLICY + 8
+                 KUBE_KINDS = KUBE_POLICY + 9
 };
 
 struct kube_resource {

@@ -1,5 +1,8 @@
 /* translate.c - from a policy object of the API to a record value. It is validated like a file of
  * `gossamer apply`. */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include <gossamer/base/json_out.h>
 
 #include "mesh/config/json.h"
@@ -23,6 +26,13 @@ begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, 
     json_key(j, "annotations");
     json_obj(j);
     json_kstr(j, POLICY_SOURCE, source);
+    if (kind == POLICY_ROLLOUT) {
+        char run[96];
+
+        (void)snprintf(run, sizeof(run), "%.60s-%" PRIu64, kube_text(t, "metadata.uid"),
+                       kube_number(t, "metadata.generation"));
+        json_kstr(j, ROLLOUT_RUN, run);
+    }
     for (size_t i = 0; annotations && annotations->kind == TREE_MAP && i < annotations->count; i++)
         json_kslice(j, annotations->pairs[i].key.ptr, annotations->pairs[i].value->text);
     json_obj_end(j);

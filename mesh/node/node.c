@@ -12,6 +12,7 @@
 #include "mesh/node/node.h"
 
 #include "mesh/history/recorder.h"
+#include "mesh/node/decider.h"
 #include "mesh/telemetry/stat_window.h"
 
 #include <inttypes.h>
@@ -500,6 +501,7 @@ running_free(struct running *r)
     node_pods_free(n->pods);
     faults_free(n->faults);
     log_level_free(n->log);
+    decider_free(n->decider);
     recorder_free(n->recorder);
     journal_free(n->journal);
     gossip_free(r->core);
@@ -600,6 +602,7 @@ start_watching(struct running *r)
                                                            n->config->state_dir,
                                                            recorder_state,
                                                            n });
+    n->decider = decider_new(n);
 }
 
 static struct running *

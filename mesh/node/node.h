@@ -69,6 +69,7 @@ struct node {
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
     struct recorder *recorder;
+    struct decider *decider;
     struct node_workloads *workloads;
     struct node_instances *instances;
     struct registry *registry;

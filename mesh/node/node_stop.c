@@ -25,6 +25,7 @@
 #include "mesh/identity/identity.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/node/suspect_hints.h"
+#include "mesh/node/decider.h"
 #include "mesh/telemetry/ejections.h"
 #include "mesh/telemetry/evidence.h"
 #include "mesh/telemetry/traces.h"
@@ -281,6 +282,7 @@ stop_watching(struct running *r)
     r->stop.refused_before = node_proxy_refused(r->proxy);
     supervisor_stop(&r->supervisor);
     kube_stop(n->kube);
+    decider_stop(n->decider);
     location_stop(n->location);
     capture_stop(n->capture);
     node_pods_stop(n->pods);

@@ -24,6 +24,7 @@
 #include "mesh/peers/record_log.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/roster.h"
+#include "mesh/node/decider.h"
 #include "mesh/telemetry/evidence.h"
 
 #define FLUSHES_PER_S 20
@@ -172,6 +173,8 @@ node_records_flush(struct node_records *r)
     publish_own(n);
     capture_on_change(n->capture);
     node_pods_update(n->pods);
+    if (f.activated > 0)
+        decider_on_change(n->decider);
     if (f.seq > 0)
         reap_later(r);
     if (n->on_flushed)

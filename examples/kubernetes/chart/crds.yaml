@@ -135,3 +135,19 @@ spec:
       storage: true
       subresources: { status: {} }
       schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: rollouts.gossamer.dev
+  labels: { app.kubernetes.io/name: gossamer }
+spec:
+  group: gossamer.dev
+  scope: Namespaced
+  names: { kind: Rollout, plural: rollouts }
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      subresources: { status: {} }
+      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }

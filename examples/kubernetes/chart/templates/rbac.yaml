@@ -21,7 +21,7 @@ rules:
         "networking.istio.io" (list "virtualservices" "destinationrules" "serviceentries")
         "security.istio.io" (list "authorizationpolicies" "peerauthentications")
         "gateway.networking.k8s.io" (list "httproutes" "grpcroutes")
-        "gossamer.dev" (list "ratelimits") }}
+        "gossamer.dev" (list "ratelimits" "rollouts") }}
   - apiGroups: [{{ $group }}]
     resources: [{{ join ", " $kinds }}]
     verbs: [list, watch]

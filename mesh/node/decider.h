@@ -1,0 +1,26 @@
+/* decider.h - drives the rollouts of the mesh, and logs their progress. Control thread.
+ *
+ *     every 2 s: ask all nodes for counts ─▶ judge ─▶ a RolloutDecision ─▶ gossip ─▶ all nodes
+ *
+ * The live member with the lowest id does this. Any other one takes over when no lower one has
+ * asked it for a few seconds. Two nodes may decide at once: see mesh/model/catalog/progress.h. */
+#pragma once
+
+#include "mesh/rollout/runs.h"
+
+struct node;
+struct decider;
+
+struct decider *decider_new(struct node *n);
+void decider_stop(struct decider *d); /* these three accept NULL */
+void decider_free(struct decider *d);
+void decider_on_change(struct decider *d); /* after a flush that has activated objects */
+
+/* Another node has asked for counts, in order to decide. */
+void decider_on_asked(struct decider *d, const struct gs_id *by);
+/* The name of the node that decides, as far as this one knows. Borrowed. */
+struct gs_slice decider_name(const struct decider *d, char out[GS_ID_TEXT]);
+void decider_count(struct decider *d, struct runs *out); /* those of this node */
+/* What the judge needs for a running rollout. False: the counts are for another step. */
+bool decider_input(const struct decider *d, const struct rollout *r, const struct runs *c,
+                   struct judge_input *out);

@@ -1,0 +1,357 @@
+/* command_compare.c - `gossamer compare`: asks for the history, and prints compare.h's results. */
+#include <math.h>
+#include <stdio.h>
+
+#include <gossamer/base/json_out.h>
+
+#include "mesh/cli/list.h"
+#include "mesh/rollout/compare.h"
+
+#define SERVICES_COMPARED_MAX 8
+#define NOTES_MAX 8
+#define OUTPUT_BYTES_MAX (16u << 20)
+
+static const struct {
+    const char *key, *title, *unit;
+    double scale; /* for people */
+    int decimals;
+} metrics[METRICS] = {
+    { "success_rate", "success", " %", 100, 2 },
+    { "p50_ms", "latency p50", " ms", 1, 1 },
+    { "p95_ms", "latency p95", " ms", 1, 1 },
+    { "first_token_p50_ms", "first token p50", " ms", 1, 1 },
+    { "input_tokens", "input tokens per request", "", 1, 1 },
+    { "output_tokens", "output tokens per request", "", 1, 1 },
+    { "score", "score", "", 1, 3 },
+};
+
+struct asking {
+    struct ask ask;
+    struct list_period period;
+    const char *ns;
+    struct comparison c;
+    const struct tree *first; /* the first response */
+    double anonymous;         /* calls to models whose caller no node has identified */
+    const char *notes[NOTES_MAX];
+    size_t note_count;
+};
+
+/* ---- asking ---- */
+
+static int
+ask_history(struct asking *s, const char *query, const char *key, const char *value, const char *ns)
+{
+    struct ask *a = &s->ask;
+    const char *path = gs_arena_printf(&a->arena, "/api/v1/history?samples=true&%s", query);
+    int code;
+
+    path = list_period_path(a, ask_param(a, ask_param(a, path, key, value), "namespace", ns),
+                            &s->period);
+    code = ask_node(a, "GET", path, GS_SLICE_NONE, ASK_MS);
+    if (code == CLI_GO_ON && !a->root)
+        return cli_fail(CLI_REFUSED, NULL, "the node's response cannot be read");
+    s->first = s->first ? s->first : a->root;
+    return code;
+}
+
+/* "web.ai" is the service of that name, or else "web" in the namespace "ai". */
+static int
+ask_requests(struct asking *s, const char **name, const struct tree **rows)
+{
+    const char *dot = strrchr(*name, '.');
+    int code = ask_history(s, "by=version", "service", *name, s->ns);
+
+    if (code == CLI_GO_ON && dot && !s->ns && ask_list(s->ask.root, "history")->count == 0) {
+        *name = gs_arena_printf(&s->ask.arena, "%.*s", (int)(dot - *name), *name);
+        code = ask_history(s, "by=version", "service", *name, dot + 1);
+    }
+    if (code == CLI_GO_ON)
+        *rows = ask_list(s->ask.root, "history");
+    return code;
+}
+
+/* as: see compare_add_requests(). */
+static int
+ask_service(struct asking *s, const char *typed, const char *as)
+{
+    const char *name = typed, *ns;
+    const struct tree *rows = NULL;
+    int code = ask_requests(s, &name, &rows);
+
+    if (code != CLI_GO_ON)
+        return code;
+    if (rows->count == 0)
+        return cli_fail(CLI_REFUSED, "gossamer edges --since 1h",
+                        "no node has sent a request to %s in that time", typed);
+    ns = ask_text_or(rows->items[0], "namespace", "");
+    for (size_t i = 0; i < rows->count; i++) {
+        if (!ask_is(rows->items[i], "namespace", ns))
+            return cli_fail(CLI_REFUSED, "add -n NAMESPACE", "several namespaces have a service %s",
+                            name);
+        compare_add_requests(&s->c, rows->items[i], as);
+    }
+    code = ask_history(s, "total=true&by=caller_version", "caller",
+                       gs_arena_printf(&s->ask.arena, "%s/%s", ns, name), NULL);
+    rows = ask_list(s->ask.root, "history");
+    for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++)
+        compare_add_calls(&s->c, rows->items[i], as);
+    return code;
+}
+
+/* Calls that count for a node may be those of the service. */
+static int
+ask_anonymous(struct asking *s, const char *service)
+{
+    int code = ask_history(s, "by=caller", "direction", "outbound", NULL);
+    const struct tree *rows = ask_list(s->ask.root, "history");
+
+    for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++) {
+        const struct tree *row = rows->items[i];
+
+        if (strncmp(ask_text_or(row, "caller", ""), "node/", 5) == 0 &&
+            !ask_is(row, "service", service) && ask_number(row, "input_tokens") > 0)
+            s->anonymous += ask_number(row, "model_responses");
+    }
+    return code;
+}
+
+/* ---- notes ---- */
+
+static void
+note(struct asking *s, bool applies, const char *text)
+{
+    GS_ASSERT(s->note_count < NOTES_MAX);
+    if (applies)
+        s->notes[s->note_count++] = text;
+}
+
+static void
+find_notes(struct asking *s)
+{
+    const struct comparison *c = &s->c;
+    struct gs_arena *a = &s->ask.arena;
+    double invalid = 0, uncounted = 0, relayed = 0, unknown = c->unattributed;
+    bool is_random = true;
+
+    for (size_t i = 0; i < c->versions.count; i++) {
+        const struct version_figures *v = &c->versions.items[i];
+
+        is_random = is_random && v->random >= 0.95 * v->requests;
+        invalid += v->scores_invalid;
+        uncounted += compare_usage(c, i)->uncounted;
+        relayed += compare_usage(c, i)->relayed;
+    }
+    unknown += s->anonymous;
+    note(s, c->versions.count < 2,
+         "There is nothing to compare: fewer than two versions had requests. Versions are subsets, "
+         "or values of the label `version`. For the backends of an HTTPRoute, name each service.");
+    note(s, c->versions.count >= 2 && !is_random,
+         "The groups were not chosen at random: a header, another condition or the load balancer "
+         "picked the version for some requests, or only one version got them for a while. A "
+         "difference may come from the requests. For a fair test, use gossamer split and --since.");
+    note(s, unknown > 0,
+         gs_arena_printf(a,
+                         "%.0f calls to models count for no version, because the node cannot tell "
+                         "which one made them. Give each version its own label `version`, and run "
+                         "it as its own user, systemd unit or pod.",
+                         unknown));
+    note(s, uncounted > 0,
+         gs_arena_printf(a,
+                         "%.0f responses of models had no complete token count. With OpenAI's "
+                         "streams, set stream_options.include_usage.",
+                         uncounted));
+    note(s, relayed > 0,
+         gs_arena_printf(
+             a, "%.0f tokens are left out. They count for a service that relays the calls.",
+             relayed));
+    note(
+        s, invalid > 0,
+        gs_arena_printf(a, "%.0f values of x-gossamer-score were no number from 0 to 1.", invalid));
+    note(s, c->unversioned > 0 && c->versions.count > 0,
+         gs_arena_printf(a, "%.0f requests went to no instance with a version.", c->unversioned));
+}
+
+/* ---- output ---- */
+
+static void
+write_number(struct json_out *j, const char *key, double value)
+{
+    char text[32];
+
+    (void)snprintf(text, sizeof(text), "%.6g", value);
+    json_key(j, key);
+    json_raw(j, gs_slice_str(isfinite(value) ? text : "null"));
+}
+
+static void
+write_differences(const struct comparison *c, size_t version, struct json_out *j)
+{
+    json_key(j, "differences");
+    json_obj(j);
+    for (enum metric m = 0; m < METRICS; m++) {
+        struct interval i = compare_interval(c, version, m);
+
+        json_key(j, metrics[m].key);
+        json_obj(j);
+        write_number(j, "difference", compare_value(c, version, m) - compare_value(c, 0, m));
+        write_number(j, "low", i.is_known ? i.low : NAN);
+        write_number(j, "high", i.is_known ? i.high : NAN);
+        json_kstr(j, "verdict", compare_verdict(i, m));
+        json_obj_end(j);
+    }
+    json_obj_end(j);
+}
+
+static void
+write_json(const struct asking *s, struct json_out *j)
+{
+    const struct comparison *c = &s->c;
+
+    json_obj(j);
+    json_kdouble(j, "since", ask_number(s->first, "since"));
+    json_kdouble(j, "until", ask_number(s->first, "until"));
+    json_key(j, "versions");
+    json_arr(j);
+    for (size_t i = 0; i < c->versions.count; i++) {
+        json_obj(j);
+        json_kstr(j, "version", c->versions.items[i].name);
+        json_ku64(j, "requests", (uint64_t)c->versions.items[i].requests);
+        for (enum metric m = 0; m < METRICS; m++)
+            write_number(j, metrics[m].key, compare_value(c, i, m));
+        if (i > 0)
+            write_differences(c, i, j);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+    json_key(j, "notes");
+    json_arr(j);
+    for (size_t i = 0; i < s->note_count; i++)
+        json_str(j, s->notes[i]);
+    json_arr_end(j);
+    json_key(j, "missing");
+    json_tree(j, ask_list(s->first, "missing"));
+    json_obj_end(j);
+}
+
+/* NULL: there is no value. */
+static const char *
+value_text(struct gs_arena *a, double value, enum metric m)
+{
+    return isnan(value) ? NULL
+                        : gs_arena_printf(a, "%.*f%s", metrics[m].decimals,
+                                          value * metrics[m].scale, metrics[m].unit);
+}
+
+static const char *
+interval_text(struct gs_arena *a, struct interval i, enum metric m)
+{
+    return !i.is_known ? NULL
+                       : gs_arena_printf(a, "%+.*f to %+.*f%s", metrics[m].decimals,
+                                         i.low * metrics[m].scale, metrics[m].decimals,
+                                         i.high * metrics[m].scale, metrics[m].unit);
+}
+
+/* The first version beside another one, or alone. */
+static void
+render_table(struct asking *s, size_t other, struct gs_buf *out)
+{
+    const struct comparison *c = &s->c;
+    const struct version_figures *x = &c->versions.items[0], *y = &c->versions.items[other];
+    struct gs_arena *a = &s->ask.arena;
+    const char *const headers[] = { "", x->name, y->name, "DIFFERENCE (95 % INTERVAL)",
+                                    gs_arena_printf(a, "%s IS", y->name) };
+    struct cli_table t;
+
+    cli_table_init(&t, headers, other > 0 ? GS_COUNT(headers) : 2);
+    cli_table_row(&t, (const char *[]){ "requests", gs_arena_printf(a, "%.0f", x->requests),
+                                        gs_arena_printf(a, "%.0f", y->requests), NULL, NULL });
+    for (enum metric m = 0; m < METRICS; m++) {
+        struct interval i = compare_interval(c, other, m);
+        const char *const cells[] = { metrics[m].title, value_text(a, compare_value(c, 0, m), m),
+                                      value_text(a, compare_value(c, other, m), m),
+                                      interval_text(a, i, m), compare_verdict(i, m) };
+
+        if (cells[1] || cells[2])
+            cli_table_row(&t, cells);
+    }
+    cli_table_render(&t, cli_colour(stdout), out);
+    cli_table_fini(&t);
+}
+
+static void
+put_wrapped(struct gs_buf *out, const char *text)
+{
+    struct gs_slice rest = gs_slice_str(text), word;
+    size_t column = 0;
+
+    while (gs_slice_cut(&rest, ' ', &word)) {
+        column = column > 0 && column + word.len < 96 ? column + 1 : 0;
+        (void)gs_buf_printf(out, "%s%.*s", column > 0 ? " " : "\n", GS_SLICE_FMT(word));
+        column += word.len;
+    }
+    (void)gs_buf_put_str(out, "\n");
+}
+
+static void
+print(struct asking *s)
+{
+    struct json_out j;
+    struct gs_buf out;
+
+    gs_buf_init(&out, OUTPUT_BYTES_MAX);
+    if (s->ask.format >= CLI_JSON) {
+        json_init(&j, &out);
+        write_json(s, &j);
+        cli_print_json(s->ask.format, gs_buf_slice(&out));
+    } else {
+        for (size_t i = s->c.versions.count > 1; i < s->c.versions.count; i++) {
+            (void)gs_buf_put_str(&out, i > 1 ? "\n" : "");
+            render_table(s, i, &out);
+        }
+        for (size_t i = 0; i < s->note_count; i++)
+            put_wrapped(&out, s->notes[i]);
+        cli_print(gs_buf_slice(&out));
+        list_print_missing(s->first);
+    }
+    gs_buf_fini(&out);
+}
+
+int
+cmd_compare(int argc, char **argv)
+{
+    struct asking s = { .period.since = "1h" };
+    const struct cli_option table[] = {
+        LIST_PERIOD_OPTIONS(s.period),
+        { 'n', "namespace", CLI_TEXT, &s.ns, "NS", "namespace", { 0 } },
+        ASK_OPTIONS(s.ask),
+    };
+    const struct cli_command cmd = {
+        "compare",
+        "SERVICE[.NS]...",
+        "Show the versions of a service side by side, over the last hour by default. Each\n"
+        "difference from the first version has a 95 % interval and a verdict. Calls to models\n"
+        "count for the version that made them. The score is the mean of the response header\n"
+        "or trailer x-gossamer-score. With several services, each one is a version.",
+        table,
+        GS_COUNT(table),
+        1,
+        SERVICES_COMPARED_MAX
+    };
+    int operands, code = cli_parse(&cmd, argc, argv, &operands);
+
+    if (code != CLI_GO_ON)
+        return code;
+    ask_open(&s.ask);
+    s.c.arena = &s.ask.arena;
+    for (int i = 1; i <= operands && code == CLI_GO_ON; i++)
+        code = ask_service(&s, argv[i], operands > 1 ? argv[i] : NULL);
+    if (code == CLI_GO_ON && s.c.versions.count > 0 && s.c.unattributed == 0 &&
+        compare_usage(&s.c, 0) == &s.c.versions.items[0].own)
+        code = ask_anonymous(&s, argv[1]);
+    if (code == CLI_GO_ON) {
+        find_notes(&s);
+        print(&s);
+    }
+    compare_fini(&s.c);
+    return ask_close(&s.ask, code);
+}

@@ -1,0 +1,260 @@
+/* compare.c - see compare.h. */
+#include "mesh/rollout/compare.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/stats.h>
+
+#include "mesh/model/operator/versions.h"
+
+#define ONE_CALL 1.05 /* calls per request, with some room for those at the edges of the period */
+
+void
+compare_fini(struct comparison *c)
+{
+    gs_free(c->versions.items);
+}
+
+/* ---- reading ---- */
+
+static struct gs_slice
+text_of(const struct tree *row, const char *key)
+{
+    const struct tree *t = tree_find(row, key);
+
+    return t && t->kind == TREE_SCALAR ? t->text : GS_SLICE("");
+}
+
+static double
+number_of(const struct tree *row, const char *key)
+{
+    uint64_t n;
+
+    return gs_slice_to_u64(text_of(row, key), &n) ? (double)n : 0;
+}
+
+static void
+add_histogram(struct gs_hist_sum *h, struct gs_slice rest)
+{
+    struct gs_slice index, count;
+    uint64_t i, n;
+
+    while (gs_slice_cut(&rest, ':', &index) && gs_slice_cut(&rest, ',', &count) &&
+           gs_slice_to_u64(index, &i) && gs_slice_to_u64(count, &n) && i < HIST_BUCKETS) {
+        h->bucket[i] += n;
+        h->count += n;
+    }
+}
+
+static void
+add_usage(struct usage *u, const struct tree *row)
+{
+    u->responses += number_of(row, "model_responses");
+    u->tokens[TOKENS_INPUT] += number_of(row, "input_tokens");
+    u->tokens[TOKENS_OUTPUT] += number_of(row, "output_tokens");
+    u->squares[TOKENS_INPUT] += number_of(row, "input_squares");
+    u->squares[TOKENS_OUTPUT] += number_of(row, "output_squares");
+    u->uncounted += number_of(row, "usage_unknown") + number_of(row, "usage_partial");
+    u->relayed += number_of(row, "relayed_tokens");
+    add_histogram(&u->first_token, text_of(row, "first_token"));
+}
+
+/* The subset "1-2-0" and the label "1.2.0" are the same version. */
+static struct version_figures *
+version_named(struct comparison *c, struct gs_slice name, struct gs_slice label)
+{
+    bool is_label = gs_slice_eq(versions_subset(label, c->arena), name);
+    const char *text = gs_arena_strdup(c->arena, is_label ? label : name);
+    size_t at = GS_VEC_LOWER_BOUND(&c->versions, v, strverscmp(v->name, text) < 0);
+
+    if (at == c->versions.count || strcmp(c->versions.items[at].name, text) != 0)
+        *GS_VEC_INSERT(&c->versions, at) =
+            (struct version_figures){ text, gs_arena_strdup(c->arena, label) };
+    return &c->versions.items[at];
+}
+
+void
+compare_add_requests(struct comparison *c, const struct tree *row, const char *as)
+{
+    struct gs_slice name = as ? gs_slice_str(as) : text_of(row, "version");
+    struct gs_slice label = text_of(row, "label");
+    struct version_figures *v;
+
+    if (name.len == 0) {
+        c->unversioned += number_of(row, "requests");
+        return;
+    }
+    v = version_named(c, name, label);
+    if (v->label && !v->label[0]) /* requests that found no instance have no label */
+        v->label = gs_arena_strdup(c->arena, label);
+    else if (v->label && label.len > 0 && !gs_slice_eq(label, gs_slice_str(v->label)))
+        v->label = NULL;
+    v->requests += number_of(row, "requests");
+    v->unsuccessful += number_of(row, "failed") + number_of(row, "cancelled");
+    v->random += number_of(row, "random");
+    v->scores += number_of(row, "scores");
+    v->score_sum += number_of(row, "score_sum") / STAT_SCORE_ONE;
+    v->score_squares += number_of(row, "score_squares") / STAT_SCORE_ONE / STAT_SCORE_ONE;
+    v->scores_invalid += number_of(row, "scores_invalid");
+    add_histogram(&v->latency, text_of(row, "latency"));
+    add_usage(&v->own, row);
+}
+
+void
+compare_add_calls(struct comparison *c, const struct tree *row, const char *as)
+{
+    struct gs_slice label = text_of(row, "caller_version");
+    struct version_figures *found = NULL;
+    size_t count = 0;
+
+    for (size_t i = 0; i < c->versions.count; i++) {
+        struct version_figures *v = &c->versions.items[i];
+
+        if (as ? strcmp(v->name, as) == 0
+               : label.len > 0 && v->label && gs_slice_eq(label, gs_slice_str(v->label))) {
+            found = v;
+            count++;
+        }
+    }
+    if (count == 1)
+        add_usage(&found->calls, row);
+    else
+        c->unattributed += number_of(row, "model_responses");
+}
+
+/* ---- figures ---- */
+
+static bool
+has_usage(const struct usage *u)
+{
+    return u->tokens[TOKENS_INPUT] + u->tokens[TOKENS_OUTPUT] + u->uncounted + u->relayed > 0;
+}
+
+const struct usage *
+compare_usage(const struct comparison *c, size_t version)
+{
+    for (size_t i = 0; i < c->versions.count; i++) {
+        if (has_usage(&c->versions.items[i].calls))
+            return &c->versions.items[version].calls;
+    }
+    return &c->versions.items[version].own;
+}
+
+/* The node does not know which calls belong to the same request. With several calls for each, the
+ * variance is taken to be as large as if their number varied as much as it is large. */
+static struct mean
+tokens_per_request(const struct comparison *c, size_t version, enum stat_tokens kind)
+{
+    const struct usage *u = compare_usage(c, version);
+    double requests = c->versions.items[version].requests;
+    double calls = u->responses / requests, mean = u->tokens[kind] / requests;
+    double square = u->squares[kind] / requests;
+    bool is_one_each = calls <= ONE_CALL && calls >= 1 / ONE_CALL;
+
+    return (struct mean){ mean, is_one_each ? square * calls - mean * mean : square * (1 + calls),
+                          requests };
+}
+
+static struct mean
+score_of(const struct version_figures *v)
+{
+    double mean = v->score_sum / v->scores;
+
+    return (struct mean){ mean, (v->score_squares - mean * v->score_sum) / fmax(v->scores - 1, 1),
+                          v->scores };
+}
+
+/* NULL: the metric is no quantile. */
+static const struct gs_hist_sum *
+histogram_of(const struct comparison *c, size_t version, enum metric m)
+{
+    const struct version_figures *v = &c->versions.items[version];
+
+    if (m == METRIC_FIRST_TOKEN)
+        return v->own.first_token.count > 0 ? &v->own.first_token : &v->calls.first_token;
+    return m == METRIC_P50 || m == METRIC_P95 ? &v->latency : NULL;
+}
+
+static bool
+has_tokens(const struct comparison *c)
+{
+    for (size_t i = 0; i < c->versions.count; i++) {
+        if (compare_usage(c, i)->tokens[TOKENS_INPUT] + compare_usage(c, i)->tokens[TOKENS_OUTPUT] >
+            0)
+            return true;
+    }
+    return false;
+}
+
+double
+compare_value(const struct comparison *c, size_t version, enum metric m)
+{
+    const struct version_figures *v = &c->versions.items[version];
+    const struct gs_hist_sum *h = histogram_of(c, version, m);
+
+    if (h)
+        return h->count > 0 ? (double)gs_hist_quantile_us(h, m == METRIC_P95 ? 0.95 : 0.5) / 1000
+                            : NAN;
+    if (m == METRIC_SCORE)
+        return v->scores > 0 ? score_of(v).value : NAN;
+    if (v->requests == 0 || (m != METRIC_SUCCESS && !has_tokens(c)))
+        return NAN;
+    return m == METRIC_SUCCESS ? 1 - v->unsuccessful / v->requests
+                               : tokens_per_request(c, version, m - METRIC_INPUT).value;
+}
+
+/* Calls that are missing from one version would make it look cheaper. */
+static bool
+has_complete_tokens(const struct comparison *c, size_t version)
+{
+    const struct usage *u = compare_usage(c, version);
+
+    return c->unattributed + u->uncounted <= u->responses / 100 && u->relayed == 0;
+}
+
+/* Scores are often 0 or 1, and a sample may have only one of them. One more of each keeps the
+ * interval from being too narrow then. Agresti and Caffo (2000). */
+static struct mean
+padded_score(const struct version_figures *v)
+{
+    struct mean mean = score_of(v);
+
+    mean.variance = score_of(&(struct version_figures){ .scores = v->scores + 2,
+                                                        .score_sum = v->score_sum + 1,
+                                                        .score_squares = v->score_squares + 1 })
+                        .variance;
+    return mean;
+}
+
+struct interval
+compare_interval(const struct comparison *c, size_t version, enum metric m)
+{
+    const struct version_figures *a = &c->versions.items[0], *b = &c->versions.items[version];
+    struct interval us;
+
+    if (isnan(compare_value(c, 0, m)) || isnan(compare_value(c, version, m)))
+        return (struct interval){ false };
+    if (m == METRIC_SUCCESS)
+        return interval_of_shares((struct share){ a->requests - a->unsuccessful, a->requests },
+                                  (struct share){ b->requests - b->unsuccessful, b->requests });
+    if (m == METRIC_SCORE)
+        return interval_of_means(padded_score(a), padded_score(b));
+    if (m == METRIC_INPUT || m == METRIC_OUTPUT)
+        return has_complete_tokens(c, 0) && has_complete_tokens(c, version)
+                   ? interval_of_means(tokens_per_request(c, 0, m - METRIC_INPUT),
+                                       tokens_per_request(c, version, m - METRIC_INPUT))
+                   : (struct interval){ false };
+    us = interval_of_quantiles(histogram_of(c, 0, m), histogram_of(c, version, m),
+                               m == METRIC_P95 ? 0.95 : 0.5);
+    return (struct interval){ us.is_known, us.low / 1000, us.high / 1000 };
+}
+
+const char *
+compare_verdict(struct interval i, enum metric m)
+{
+    if (!i.is_known || (i.low <= 0 && i.high >= 0))
+        return "not enough data";
+    return (i.low > 0) == (m == METRIC_SUCCESS || m == METRIC_SCORE) ? "better" : "worse";
+}

@@ -1,0 +1,56 @@
+/* compare.h - the versions of a service side by side, from rows of /api/v1/history?samples=true.
+ * Pure. Each version is compared with the first one. */
+#pragma once
+
+#include <gossamer/base/arena.h>
+#include <gossamer/base/tree.h>
+#include <gossamer/base/vec.h>
+
+#include "mesh/rollout/interval.h"
+
+enum metric {
+    METRIC_SUCCESS, /* from 0 to 1 */
+    METRIC_P50,     /* these three in milliseconds */
+    METRIC_P95,
+    METRIC_FIRST_TOKEN,
+    METRIC_INPUT, /* tokens per request */
+    METRIC_OUTPUT,
+    METRIC_SCORE, /* from 0 to 1 */
+    METRICS
+};
+
+struct usage { /* of some responses of models */
+    double responses, tokens[2], squares[2];
+    double uncounted, relayed;
+    struct gs_hist_sum first_token;
+};
+
+struct version_figures {
+    const char *name;
+    const char *label; /* `version` of its instances; "": none; NULL: they have several */
+    double requests, unsuccessful, random;
+    double scores, score_sum, score_squares, scores_invalid;
+    struct gs_hist_sum latency;
+    struct usage own;   /* in its responses */
+    struct usage calls; /* in the responses to its calls; these count if there are any */
+};
+
+struct comparison {                          /* initially zero, except for the arena */
+    struct gs_arena *arena;                  /* for all texts */
+    GS_VEC(struct version_figures) versions; /* in the order of their names: v9 before v10 */
+    double unversioned;                      /* requests that belong to no version */
+    double unattributed;                     /* calls to models, likewise */
+};
+
+void compare_fini(struct comparison *c);
+/* A row of requests to the service. as: the name of its version; NULL: that of the row. */
+void compare_add_requests(struct comparison *c, const struct tree *row, const char *as);
+/* A row of the service's own calls, by caller_version. Add these last. */
+void compare_add_calls(struct comparison *c, const struct tree *row, const char *as);
+
+double compare_value(const struct comparison *c, size_t version, enum metric m); /* NaN: none */
+/* Of the value of that version minus that of the first one. */
+struct interval compare_interval(const struct comparison *c, size_t version, enum metric m);
+/* "better", "worse" or "not enough data" */
+const char *compare_verdict(struct interval i, enum metric m);
+const struct usage *compare_usage(const struct comparison *c, size_t version);

@@ -1,0 +1,31 @@
+/* interval.h - 95 % confidence intervals for the difference between two versions, b minus a. The
+ * requests are taken to be independent. */
+#pragma once
+
+#include <stdbool.h>
+
+#include <gossamer/base/hist.h>
+
+struct interval {
+    bool is_known; /* false: there are too few samples, and the numbers are 0 */
+    double low, high;
+};
+
+struct share {
+    double count, of;
+};
+/* Newcombe, "Interval estimation for the difference between independent proportions" (1998), method
+ * 11: from the Wilson intervals of both, with continuity correction. */
+struct interval interval_of_shares(struct share a, struct share b);
+
+struct mean {
+    double value, variance; /* of one sample */
+    double count;
+};
+/* Welch's interval. It needs 30 samples of each. */
+struct interval interval_of_means(struct mean a, struct mean b);
+
+/* For the quantile q, in microseconds. It uses the order statistics of each histogram and the outer
+ * edges of their buckets, so it holds for any distribution, and is wider than necessary. */
+struct interval interval_of_quantiles(const struct gs_hist_sum *a, const struct gs_hist_sum *b,
+                                      double q);

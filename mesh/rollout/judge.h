@@ -1,0 +1,47 @@
+/* judge.h - decides about a running rollout, from the first attempts at both versions. A pure
+ * function that may be asked as often as one likes.
+ *
+ * If both versions are equally good, a failure belongs to the canary with the probability of its
+ * share of the requests, whatever else is going on. The judge multiplies the likelihood ratios of
+ * "the canary is r times as likely to fail" over all failures, and averages over several r. By
+ * Ville's inequality, that product ever reaches 1/alpha with a probability of at most alpha.
+ * Source: Robbins, "Statistical methods related to the law of the iterated logarithm" (1970). */
+#pragma once
+
+#include <gossamer/stats.h>
+
+#include "mesh/model/operator/rollout.h"
+
+#define JUDGE_REQUESTS_MIN 100 /* finished canary requests that each step needs */
+#define JUDGE_DOWN_MS 10000    /* the canary may have no healthy instance for less than this */
+
+enum judge_count {
+    JUDGE_FINISHED,
+    JUDGE_FAILED,
+    JUDGE_CLIENT_ERRORS,
+    JUDGE_MARKS, /* + an index of stat_cell.marks */
+    JUDGE_COUNTS = JUDGE_MARKS + STAT_MARKS
+};
+
+struct judge_input {
+    uint64_t counts[ROLLOUT_STEPS_MAX][ROLLOUT_ROLES][JUDGE_COUNTS]; /* of all nodes */
+    uint32_t percents[ROLLOUT_STEPS_MAX], step;
+    uint64_t age_ms, step_ms;  /* of this step; how long it must last */
+    uint64_t max_latency_ms;   /* 0: no limit */
+    uint32_t answers, members; /* nodes whose counts are included; all of them */
+    bool is_paused;
+    struct gs_slice versions[ROLLOUT_ROLES];
+    enum version_health health[ROLLOUT_ROLES];
+    uint64_t down_ms; /* for how long the canary has been VERSION_DOWN */
+};
+
+struct verdict {
+    enum { JUDGE_WAIT, JUDGE_PASS /* this step */, JUDGE_ROLL_BACK } action;
+    char reason[ROLLOUT_REASON_MAX]; /* with its numbers; no full stop */
+};
+struct verdict judge(const struct judge_input *in);
+
+uint64_t judge_total(const struct judge_input *in, enum rollout_role role, enum judge_count which);
+/* By how much the canary's failure rate may exceed that of the stable version, from 0 to 1: the
+ * upper end of a 95 % interval. */
+double judge_unnoticed(const struct judge_input *in);

@@ -1,0 +1,139 @@
+/* runs.c - see runs.h. */
+#include "mesh/rollout/runs.h"
+
+#include <gossamer/base/alloc.h>
+
+#define NUMBER_MAX (UINT64_C(1) << 40) /* so that the sum of all members cannot overflow */
+
+void
+runs_fini(struct runs *c)
+{
+    for (size_t i = 0; i < c->count; i++)
+        gs_free(c->items[i].steps);
+    gs_free(c->items);
+    *c = (struct runs){ 0 };
+}
+
+static size_t
+position(const struct runs *c, struct gs_slice run)
+{
+    return GS_VEC_LOWER_BOUND(c, item, gs_slice_cmp(gs_slice_str(item->run), run) < 0);
+}
+
+static struct run_counts *
+find(const struct runs *c, struct gs_slice run)
+{
+    size_t at = position(c, run);
+
+    return at < c->count && gs_slice_eq(gs_slice_str(c->items[at].run), run) ? &c->items[at] : NULL;
+}
+
+const struct run_counts *
+runs_find(const struct runs *c, const char *run)
+{
+    return find(c, gs_slice_str(run));
+}
+
+void
+runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms)
+{
+    size_t at = position(c, gs_slice_str(r->run));
+    struct run_counts *to = GS_VEC_INSERT(c, at);
+
+    *to = (struct run_counts){
+        .answers = 1, .decisions = r->decisions, .step = r->step, .age_ms = age_ms
+    };
+    memcpy(to->run, r->run, sizeof(to->run));
+    if (r->state == ROLLOUT_RUNNING)
+        to->steps = gs_calloc(r->step + 1, sizeof(*to->steps));
+}
+
+struct reading {
+    struct runs *counts;
+    struct tally tally;
+};
+
+static void
+add_entry(void *arg, const struct history_entry *e)
+{
+    struct reading *r = arg;
+    const struct history_key *key = e->key;
+    struct run_counts *to =
+        key->direction == STAT_ROLLOUT ? find(r->counts, key->texts[HISTORY_SERVICE]) : NULL;
+    uint64_t *counts;
+
+    if (!to || !to->steps || key->port > to->step || !tally_decode(&r->tally, e->tally))
+        return;
+    counts = to->steps[key->port][gs_slice_eq(key->texts[HISTORY_SUBSET], GS_SLICE("1"))];
+    counts[JUDGE_FINISHED] += tally_get(&r->tally, TALLY_REQUESTS);
+    counts[JUDGE_FAILED] += tally_get(&r->tally, TALLY_FAILED);
+    counts[JUDGE_CLIENT_ERRORS] += tally_get(&r->tally, TALLY_CLIENT_ERRORS);
+    for (unsigned i = 0; i < STAT_MARKS; i++)
+        counts[JUDGE_MARKS + i] += tally_get(&r->tally, TALLY_MARKS + i);
+}
+
+/* The series are named after run and step, so no clock matters. */
+void
+runs_add_history(struct runs *c, const struct history *h)
+{
+    struct reading r = { c };
+
+    history_each(h, 0, UINT64_MAX, add_entry, &r);
+    gs_free(r.tally.items);
+}
+
+static uint64_t
+number_of(const struct tree *t)
+{
+    uint64_t n;
+
+    return t && t->kind == TREE_SCALAR && gs_slice_to_u64(t->text, &n) && n < NUMBER_MAX ? n : 0;
+}
+
+static uint64_t *
+number_at(const struct run_counts *r, size_t i)
+{
+    return r->steps && i / JUDGE_COUNTS / ROLLOUT_ROLES <= r->step
+               ? &r->steps[i / JUDGE_COUNTS / ROLLOUT_ROLES][i / JUDGE_COUNTS % ROLLOUT_ROLES]
+                          [i % JUDGE_COUNTS]
+               : NULL;
+}
+
+void
+runs_merge(struct runs *c, const struct tree *item)
+{
+    const struct tree *run = tree_find(item, "run"), *steps = tree_find(item, "steps");
+    struct run_counts *to = run && run->kind == TREE_SCALAR ? find(c, run->text) : NULL;
+    uint64_t age_ms = number_of(tree_find(item, "age_ms"));
+    uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
+
+    if (!to)
+        return;
+    to->answers++;
+    to->decisions = decisions > to->decisions ? decisions : to->decisions;
+    if (number_of(tree_find(item, "step")) == to->step && age_ms > to->age_ms)
+        to->age_ms = age_ms;
+    for (size_t i = 0; steps && steps->kind == TREE_SEQ && i < steps->count && number_at(to, i);
+         i++)
+        *number_at(to, i) += number_of(steps->items[i]);
+}
+
+void
+runs_write(const struct runs *c, struct json_out *j)
+{
+    for (const struct run_counts *r = c->items; r && r < c->items + c->count; r++) {
+        json_obj(j);
+        json_kstr(j, "run", r->run);
+        json_ku64(j, "decisions", r->decisions);
+        if (r->steps) {
+            json_ku64(j, "step", r->step);
+            json_ku64(j, "age_ms", r->age_ms);
+            json_key(j, "steps");
+            json_arr(j);
+            for (size_t i = 0; number_at(r, i); i++)
+                json_u64(j, *number_at(r, i));
+            json_arr_end(j);
+        }
+        json_obj_end(j);
+    }
+}

@@ -1,0 +1,38 @@
+/* runs.h - the counts of rollouts: those of this node from its history, plus what other nodes send.
+ *
+ *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...]}]}
+ *
+ * `steps` has the JUDGE_COUNTS numbers of each role of each step, while the rollout runs. */
+#pragma once
+
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/tree.h>
+#include <gossamer/base/vec.h>
+
+#include "mesh/history/history.h"
+#include "mesh/rollout/judge.h"
+
+#define COUNTS_PATH "/api/v1/rollout-counts"
+
+struct run_counts {
+    char run[ROLLOUT_RUN_TEXT];
+    uint32_t answers;   /* from nodes that know this run, including this node */
+    uint32_t decisions; /* the most that one of them has */
+    uint32_t step;      /* on this node */
+    uint64_t age_ms;    /* of that step: the longest time for which a node has known it */
+    /* NULL: it is not running on this node */
+    uint64_t (*steps)[ROLLOUT_ROLES][JUDGE_COUNTS];
+};
+
+struct runs { /* vec.h, by run; initially zero */
+    struct run_counts *items;
+    size_t count, cap;
+};
+
+void runs_fini(struct runs *c);
+void runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms);
+void runs_add_history(struct runs *c, const struct history *h);
+/* Adds an item from another node. What is malformed or unknown is ignored. */
+void runs_merge(struct runs *c, const struct tree *item);
+void runs_write(const struct runs *c, struct json_out *j); /* the items, into an open list */
+const struct run_counts *runs_find(const struct runs *c, const char *run); /* NULL: none */

@@ -1,0 +1,88 @@
+"""rollout and compare. The judge and the faults are tested in tests/unit and tests/sim/node."""
+import json
+import subprocess
+
+from lib import http1
+from lib.gossamer import service
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
+
+
+def two_versions(mesh):
+    old, new = mesh.app("old"), mesh.app("new")
+    caller = mesh.node(services=[service("tools", v1=old)])
+    return caller, mesh.node(services=[service("tools", **{"2.0": new})]), new
+
+
+def responders(node, count=100, target="/"):
+    with node.client() as c:
+        return {c.ask(target=target, host="tools").body for _ in range(count)}
+
+
+def run_rollout(node, caller):
+    """Send requests until `rollout start` exits. Returns its status and output."""
+    command = [BIN, "rollout", "start", "tools", "--to", "2.0", "--steps", "50", "--step-time", "1s"]
+    with subprocess.Popen([*command, "--socket", node.socket], stdout=subprocess.PIPE, text=True,
+                          env=environment()) as p:
+        try:
+            wait_for("the rollout to end", lambda: responders(caller) and p.poll() is not None)
+        finally:
+            p.kill()
+        return p.returncode, p.communicate(timeout=DEADLINE_S)[0]
+
+
+def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
+    caller, other, new = two_versions(mesh)
+    new.status = 500
+    code, out = run_rollout(other, caller)
+    assert code == 1 and "requests to 2-0 failed" in out, out
+    wait_for("the event", lambda: caller.logged("rollout.rolled_back", service="tools"))
+    assert caller.counter("gossamer_rollout_changed_timestamp_seconds", state="rolled-back") > 0
+    assert "rolled-back" in caller.cli("rollout", "status", "tools")[0]
+    mesh.wait_endpoints("tools", {new.address: "healthy"})
+    assert responders(caller) == {b"old"}
+
+    new.status = 200
+    code, out = run_rollout(other, caller)
+    assert code == 0 and "could have gone unnoticed" in out, out
+    mesh.wait_endpoints("tools", {new.address: "healthy"})
+    other.cli("delete", "rollout", "tools")
+    assert responders(caller) == {b"new"}
+
+
+def test_commands_and_refusals(mesh):
+    caller, other, _ = two_versions(mesh)
+
+    def state():
+        return caller.json("rollout", "status", "tools")["rollouts"][0]["state"]
+
+    def start(*args, code=0):
+        return caller.cli("rollout", "start", "tools", "--no-wait", *args, code=code)[1]
+
+    assert 'no instance has version "v3"' in start("--to", "v3", code=1)
+    assert "higher than the one before" in start("--to", "2.0", "--steps", "25,5", code=1)
+    assert [o["kind"] for o in caller.api("GET", "objects")["objects"]] == ["Note"]
+    start("--to", "2.0")
+    assert "has not ended" in start("--to", "2.0", code=1)
+    wait_for("the start", lambda: state() == "running")
+    assert "not enough traffic" in caller.cli("rollout", "status", "tools")[0]
+    for command, result in (("pause", "paused"), ("resume", "running"), ("abort", "rolled-back")):
+        caller.cli("rollout", command, "tools")
+        assert state() == result
+    assert "is over" in other.cli("rollout", "promote", "tools", code=1)[1]
+    start("--to", "2.0")
+    wait_for("the start", lambda: state() == "running")
+    caller.cli("split", "tools", "v1=100")
+    assert state() == "ended" and responders(caller) == {b"old"}
+
+
+def test_compare_reads_scores_from_headers_and_trailers(mesh):
+    caller, other, new = two_versions(mesh)
+    mesh.apps[0].raw = http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("X-Gossamer-Score", "0.25")])
+    new.raw = (http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) +
+               http1.chunked(b"x", [("x-gossamer-score", "0.75")]))
+    caller.cli("split", "tools", "v1=50", "2.0=50")
+    responders(caller, target="/raw")
+    doc = json.loads(other.cli("compare", "tools", "-o", "json")[0])
+    assert [(v["version"], v["score"]) for v in doc["versions"]] == [("2.0", 0.75), ("v1", 0.25)]
+    assert doc["versions"][1]["differences"]["score"]["verdict"] == "worse" and not doc["notes"]
+    assert "worse" in other.cli("compare", "tools")[0]
