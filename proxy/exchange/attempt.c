@@ -201,14 +201,17 @@ attempt_limit_ms(const struct exchange *x)
                                                           : x->worker->root->settings.response_ms;
 }
 
-static void
-copy_text(char *out, size_t size, struct gs_slice s)
+static const char *
+copy_text(struct exchange *x, size_t most, struct gs_slice s)
 {
-    size_t len = s.len < size ? s.len : size - 1;
+    size_t len = s.len < most ? s.len : most;
+    char *out;
 
-    if (len > 0)
-        memcpy(out, s.ptr, len);
+    if (len == 0)
+        return "";
+    out = memcpy(gs_arena_bytes(&x->arena, len + 1), s.ptr, len);
     out[len] = '\0';
+    return out;
 }
 
 static void
@@ -224,13 +227,13 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     a->endpoint = e;
     x->tried.limited = false;
     x->to.addr = e->addr;
-    copy_text(x->to.node, sizeof(x->to.node), e->origin ? GS_SLICE_NONE : e->node);
-    copy_text(x->to.origin, sizeof(x->to.origin),
-              x->route.egress ? x->head.authority
-              : e->origin     ? e->origin->text
-                              : GS_SLICE_NONE);
-    copy_text(x->to.service, sizeof(x->to.service), e->service);
-    copy_text(x->to.version, sizeof(x->to.version), endpoint_version(x->route.subset, e));
+    x->to.node = copy_text(x, ACCESS_NODE_MAX, e->origin ? GS_SLICE_NONE : e->node);
+    x->to.origin = copy_text(x, ACCESS_NAME_MAX,
+                             x->route.egress ? x->head.authority
+                             : e->origin     ? e->origin->text
+                                             : GS_SLICE_NONE);
+    x->to.service = copy_text(x, ACCESS_NAME_MAX, e->service);
+    x->to.version = copy_text(x, ACCESS_VERSION_MAX, endpoint_version(x->route.subset, e));
     a->started_ns = w->loop->now_ns;
     a->slot = slots_at(x->root->slots, e->slot);
     atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
@@ -731,6 +734,7 @@ attempt_init(struct exchange *x)
     gs_list_init(&x->attempt.link);
     gs_list_init(&x->attempt.admitted);
     x->tried.head = &x->head;
+    x->to = (struct access_target){ .node = "", .service = "", .origin = "", .version = "" };
     gs_list_init(&x->attempt.waiter.link);
     x->attempt.waiter.ready = on_ready;
     gs_list_init(&x->attempt.knock.link);

@@ -655,7 +655,7 @@ on_stall(struct gs_timer *t)
 
 /* ---- begin ---- */
 
-#define MANY_EXCHANGES 512    /* in flight on one worker: most of them are long streams */
+#define MANY_EXCHANGES 256    /* in flight on one worker: most of them are long streams */
 #define ARENA_SPARE_BYTES 160 /* beside the head, for our own fields */
 #define ARENA_MORE_BYTES 512  /* each further chunk of such an arena */
 

@@ -112,7 +112,7 @@ struct exchange {
     bool has_prompt;         /* the body looks like a request to a model: llm.h */
     bool first_counted;      /* in stat_cell.first_attempts */
     bool retries_used;       /* the last failure was not retried because no attempt was left */
-    struct access_target to; /* of the last attempt, if there was one; not cleared */
+    struct access_target to; /* of the last attempt, if there was one */
     struct gs_arena arena;
     uint32_t arena_size; /* EXCHANGE_ARENA_BYTES, or fitted to the request; not cleared */
     _Alignas(16) char arena_bytes[];

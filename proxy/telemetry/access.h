@@ -8,11 +8,17 @@
 
 struct access_log; /* of one worker */
 
-struct access_target { /* an endpoint; texts may be cut off */
+#define ACCESS_NODE_MAX 39 /* longer texts of a target are cut off */
+#define ACCESS_VERSION_MAX 63
+#define ACCESS_NAME_MAX 95
+
+struct access_target { /* an endpoint; the texts are in the arena of the exchange */
     struct gs_addr addr;
-    char node[40], service[96];
-    char origin[96];  /* "HOST:PORT" of a server outside the mesh, which has no node; else empty */
-    char version[64]; /* the subset that a rule chose, or else the label `version`; may be empty */
+    const char *node, *service;
+    const char
+        *origin; /* "HOST:PORT" of a server outside the mesh, which has no node; else empty */
+    const char
+        *version; /* the subset that a rule chose, or else the label `version`; may be empty */
 };
 
 #define ACCESS_TRIES_MAX 16 /* of a request with more retries, these and the last are reported */
