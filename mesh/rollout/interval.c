@@ -5,6 +5,7 @@
 
 #define Z 1.959964 /* 95 % of a normal distribution lie within this many standard deviations */
 #define MEAN_SAMPLES_MIN 30
+#define SKEW_SAMPLES 5 /* tokens and scores are skewed, so small samples get a wider interval */
 
 static struct interval
 wilson(struct share s)
@@ -43,6 +44,7 @@ interval_of_means(struct mean a, struct mean b)
         return (struct interval){ false };
     margin = (Z + (Z * Z * Z + Z) / (4 * freedom)) *
              sqrt(fmax(a.variance, 0) / a.count + fmax(b.variance, 0) / b.count);
+    margin *= 1 + SKEW_SAMPLES / freedom;
     return (struct interval){ true, b.value - a.value - margin, b.value - a.value + margin };
 }
 

@@ -42,6 +42,8 @@ has_more(const struct judge_input *in, enum judge_count which, double alpha)
     static const double risks[] = { 2, 4, 16, 128 };
     double evidence = 0;
 
+    if (judge_total(in, ROLLOUT_CANARY, which) == 0)
+        return false;
     for (size_t k = 0; k < GS_COUNT(risks); k++) {
         double log_ratio = 0;
 

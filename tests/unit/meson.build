@@ -75,6 +75,7 @@ unit_tests = {
     'http_route': [config_dep, model_dep, proxy_dep],
     'history': mesh_dep,
     'journal': mesh_dep,
+    'judge': mesh_dep,
     'json': config_dep,
     'json_out': base_dep,
     'keys': mesh_dep,

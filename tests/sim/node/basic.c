@@ -46,21 +46,10 @@ const struct scenario_of_path basic_scenarios[] = {
 };
 
 const struct scenario_of_path *const whole_scenarios[] = {
-    basic_scenarios,
-    external_scenarios,
-    balancing_scenarios,
-    broken_scenarios,
-    fault_scenarios,
-    partition_scenarios,
-    trust_scenarios,
-    authorization_scenarios,
-    regression_scenarios,
-    evidence_scenarios,
-    diagnosis_scenarios,
-    membership_scenarios,
-    takeover_scenarios,
-    whole_tunnel_scenarios,
-    instance_scenarios,
-    whole_chaos_scenarios,
-    NULL,
+    basic_scenarios,    external_scenarios,      balancing_scenarios,
+    broken_scenarios,   fault_scenarios,         partition_scenarios,
+    trust_scenarios,    authorization_scenarios, regression_scenarios,
+    evidence_scenarios, diagnosis_scenarios,     membership_scenarios,
+    takeover_scenarios, whole_tunnel_scenarios,  instance_scenarios,
+    rollout_scenarios,  whole_chaos_scenarios,   NULL,
 };

@@ -10,6 +10,7 @@
 #include <gossamer/model.h>
 
 #include "mesh/config/config.h"
+#include "mesh/model/operator/rollout.h"
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"
 #include "mesh/node/node_run.h"
@@ -313,6 +314,18 @@ process_policy(const struct process *p)
         hash = gs_hash(s.version.writer.bytes, sizeof(s.version.writer.bytes), hash);
     }
     return hash;
+}
+
+const char *
+process_rollout(const struct process *p, uint32_t *percent)
+{
+    struct rollout r;
+
+    if (!rollout_find(p->running->node.model, GS_SLICE("tools"), GS_SLICE("default"), &r))
+        return "";
+    if (percent)
+        *percent = progress_percent(&r);
+    return progress_state_text(r.state, r.pauses);
 }
 
 uint64_t

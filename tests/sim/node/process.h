@@ -52,6 +52,8 @@ uint64_t process_boot_of(const struct process *p, const char *name); /* 0: not a
 uint64_t process_boot(const struct process *p);                      /* its own */
 /* A hash of all policy objects, their versions and states. */
 uint64_t process_policy(const struct process *p);
+/* The state of the rollout of the service, as in `rollout status`; "": there is none. */
+const char *process_rollout(const struct process *p, uint32_t *percent);
 /* How many conflicts it lists for an operator's record. */
 uint32_t process_conflicts(const struct process *p, const char *key);
 /* The latest number of a writer (ledger.h) that this node has; 0: none. */

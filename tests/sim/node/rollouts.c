@@ -1,0 +1,432 @@
+/* rollouts.c - rollouts in a mesh of five nodes. Each node has one instance of each version, unless
+ * a scenario removes some. */
+#include <signal.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/trouble.h"
+
+#define NODES 5
+#define ALL 0x1f /* one bit per node */
+#define ROLLOUT(name, more)                                                                        \
+    "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: " name " }\n"                   \
+    "spec: { host: tools, to: v2, steps: [20, 50], stepTime: 10s" more " }\n"
+#define ADOPT_NS (100 * MS) /* from a record to the workers */
+
+/* ---- traffic, and the oracle for requests after a rollback ---- */
+
+static struct traffic {
+    struct mesh *mesh;
+    uint64_t generation; /* ends the requests of an earlier start */
+    unsigned nodes;      /* that send */
+    uint32_t turn;
+    const void *heard_by[NODES]; /* the process that knows of the rollback */
+    uint64_t heard_ns[NODES];
+    struct call *late[8192]; /* sent by such a process */
+    size_t late_count;
+} traffic;
+
+static bool
+is_in(const struct node *n, const char *state)
+{
+    return n->process && strcmp(process_rollout(n->process, NULL), state) == 0;
+}
+
+static bool
+are_all(const struct mesh *m, unsigned nodes, const char *state)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (nodes >> i & 1 && !is_in(&m->nodes[i], state))
+            return false;
+    }
+    return true;
+}
+
+static void
+send_next(void *arg, uint64_t generation)
+{
+    struct traffic *t = arg;
+    uint32_t i = t->turn++ % NODES;
+    struct node *n;
+    struct call *c;
+
+    if (generation != t->generation)
+        return;
+    machines_at(machines.now_ns + 25 * MS, send_next, t, generation);
+    n = &t->mesh->nodes[i];
+    if (!is_in(n, "rolled-back") || t->heard_by[i] != n->process) {
+        t->heard_by[i] = is_in(n, "rolled-back") ? n->process : NULL;
+        t->heard_ns[i] = machines.now_ns;
+    }
+    if (!n->process || !(t->nodes >> i & 1))
+        return;
+    c = ask_start(t->mesh, &(struct ask){ .node = n, .leaves_ms = t->turn % 3 == 0 ? 700 : 30000 });
+    if (machines.now_ns > t->heard_ns[i] + ADOPT_NS && t->late_count < GS_COUNT(t->late))
+        t->late[t->late_count++] = c;
+}
+
+static void
+start_traffic(struct mesh *m, unsigned nodes)
+{
+    traffic = (struct traffic){ m, traffic.generation + 1, nodes };
+    send_next(&traffic, traffic.generation);
+}
+
+static void
+stop_traffic(struct mesh *m)
+{
+    traffic.generation++;
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < traffic.late_count; i++) {
+        for (uint32_t k = 0; k < traffic.late[i]->arrived; k++)
+            expect(m, traffic.late[i]->arrivals[k].at->version == 1);
+    }
+}
+
+/* Every node sends all requests to this version, also without the Rollout. */
+static void
+expect_version(struct mesh *m, uint32_t version)
+{
+    struct apply a = { NULL };
+
+    for (int round = 0; round < 2; round++) {
+        mesh_run(m, 15 * SECOND);
+        converge_within(m, 30 * SECOND);
+        for (uint32_t i = 0; i < 20 * NODES; i++) {
+            const struct call *c = ask(m, &(struct ask){ .node = &m->nodes[i % NODES] });
+
+            expect(m, c->status == 200 && c->arrivals[0].at->version == version);
+        }
+        operator_post(&a, &m->nodes[0], "/api/v1/delete", ROLLOUT("tools", ""));
+        mesh_until(m, a.over);
+    }
+}
+
+/* ---- steps of the scenarios ---- */
+
+static void
+set_mood(struct mesh *m, uint32_t version, const char *mood)
+{
+    for (uint32_t i = 0; i < m->instance_count; i++) {
+        if (m->instances[i].version == version)
+            instance_mood(&m->instances[i], mood);
+    }
+}
+
+/* Only these nodes keep their instance of the version. */
+static void
+keep_instances(struct mesh *m, uint32_t version, unsigned nodes)
+{
+    for (uint32_t i = 0; i < m->instance_count; i++) {
+        if (m->instances[i].version == version)
+            m->instances[i].listed = nodes >> m->instances[i].machine->index & 1;
+    }
+    mesh_publish(m);
+}
+
+static void
+start_rollout(struct mesh *m, const char *manifest)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[gs_rng_below(&m->rng, NODES)], manifest) == 200);
+    mesh_until(m, are_all(m, ALL, "running"));
+}
+
+static unsigned
+post(struct mesh *m, uint32_t node, const char *path, const char *body)
+{
+    struct apply a = { NULL };
+
+    operator_post(&a, &m->nodes[node], path, body);
+    mesh_until(m, a.over);
+    return a.status;
+}
+
+#define COMMAND(m, node, name)                                                                     \
+    post(m, node, "/api/v1/rollouts/" name "?wait=0s", "{\"service\":\"tools\"}")
+
+static void
+partition(unsigned side, bool on)
+{
+    for (uint32_t i = 0; i < NODES * NODES; i++) {
+        if ((side >> i / NODES & 1) != (side >> i % NODES & 1))
+            machines_cut(&machines.at[i / NODES], &machines.at[i % NODES], on);
+    }
+}
+
+static uint32_t
+decider_of(struct mesh *m)
+{
+    const char *name;
+
+    mesh_run(m, 3 * SECOND);
+    name = strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "\"decider\":\"n");
+    expect(m, name);
+    return name ? (uint32_t)(name[12] - '0') : 0;
+}
+
+/* ---- scenarios ---- */
+
+static void
+harm_is_rolled_back(struct mesh *m)
+{
+    static const char *const moods[] = {
+        "503", "reset", "hang", "dribble:1000", "404", "late:400"
+    };
+
+    for (size_t i = 0; i < GS_COUNT(moods); i++) {
+        start_rollout(m, i % 2 == 0 ? ROLLOUT("tools", ", from: v1")
+                                    : ROLLOUT("tools", ", maxLatency: 300ms"));
+        expect(m, COMMAND(m, 0, "pause") == 200);
+        set_mood(m, 2, moods[i]);
+        start_traffic(m, ALL);
+        mesh_until(m, are_all(m, ALL, "rolled-back"));
+        mesh_run(m, SECOND);
+        stop_traffic(m);
+        expect(m, traffic.late_count > 0);
+        set_mood(m, 2, "ok");
+    }
+    expect_version(m, 1);
+}
+
+static void
+an_unhealthy_canary_fails_no_request(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    for (uint32_t i = NODES; i < m->instance_count; i++)
+        instance_listen(&m->instances[i], false);
+    mesh_run(m, 3 * SECOND);
+    expect(m, count_of(m, 100, 200) == 100);
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+}
+
+/* It never promotes for lack of data. The counts survive the deciding node, and a take-over. */
+static void
+the_decider_dies(struct mesh *m)
+{
+    uint32_t dead, percent = 0;
+
+    start_rollout(m, ROLLOUT("tools", ""));
+    mesh_run(m, 60 * SECOND);
+    expect(m, strstr(operator_get(&m->nodes[1], "/api/v1/rollouts"), "not enough traffic"));
+    dead = decider_of(m);
+    start_traffic(m, ALL & ~(1u << dead));
+    mesh_run(m, 10 * SECOND); /* 64 of the 100 requests */
+    stop_traffic(m);
+    node_kill(&m->nodes[dead]);
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (i != dead)
+            (void)whole_take_over(&m->nodes[i]);
+        mesh_run(m, 3 * SECOND);
+    }
+    start_traffic(m, ALL);
+    mesh_run(m, 12 * SECOND);
+    (void)process_rollout(m->nodes[(dead + 1) % NODES].process, &percent);
+    expect(m, percent == 50);
+    mesh_until(m, are_all(m, ALL & ~(1u << dead), "promoted"));
+    stop_traffic(m);
+    node_start(&m->nodes[dead]);
+    expect_version(m, 2);
+}
+
+/* For longer than it takes to withdraw the endpoints of a lost node. */
+static void
+the_canary_is_cut_off(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    keep_instances(m, 2, 0x10);
+    start_rollout(m, ROLLOUT("tools", ""));
+    start_traffic(m, ALL);
+    mesh_run(m, 2 * SECOND);
+    partition(0x10, true);
+    mesh_run(m, 30 * SECOND);
+    stop_traffic(m);
+    mesh_run(m, 650 * SECOND);
+    expect(m, count_of(m, 100, 200) == 100);
+    expect(m, are_all(m, ALL, "running"));
+    partition(0x10, false);
+    converge_within(m, 60 * SECOND);
+    start_traffic(m, ALL);
+    mesh_until(m, are_all(m, ALL, "promoted"));
+    stop_traffic(m);
+}
+
+static void
+an_outage_of_both_versions(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, COMMAND(m, 0, "pause") == 200);
+    start_traffic(m, ALL);
+    for (int i = 0; i < 3; i++) {
+        mesh_run(m, 5 * SECOND);
+        set_mood(m, 1, i == 1 ? "hang" : "503");
+        set_mood(m, 2, i == 1 ? "hang" : "503");
+        mesh_run(m, 8 * SECOND);
+        set_mood(m, 1, "ok");
+        set_mood(m, 2, "ok");
+    }
+    mesh_run(m, 40 * SECOND);
+    expect(m, COMMAND(m, 1, "resume") == 200);
+    mesh_until(m, are_all(m, ALL, "promoted"));
+    stop_traffic(m);
+}
+
+static void
+promote_and_abort_at_once(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], m->setup.seed % 2 ? whole_split(90, 10) : whole_split(100, 0)) ==
+                  200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    partition(0x03, true);
+    expect(m, COMMAND(m, 0, "abort") == 200);
+    expect(m, COMMAND(m, 4, "promote") == 200);
+    mesh_run(m, 10 * SECOND);
+}
+
+static void
+a_rollback_wins(struct mesh *m)
+{
+    promote_and_abort_at_once(m);
+    start_traffic(m, ALL);
+    partition(0x03, false);
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+    mesh_run(m, 5 * SECOND);
+    stop_traffic(m);
+    expect_version(m, 1);
+}
+
+static void
+the_old_version_is_gone(struct mesh *m)
+{
+    promote_and_abort_at_once(m);
+    keep_instances(m, 1, 0);
+    mesh_run(m, 5 * SECOND);
+    partition(0x03, false);
+    mesh_until(m, is_in(&m->nodes[4], "rolled-back"));
+    for (int i = 0; i < 20; i++)
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[4] })->status == 200);
+    mesh_until(m, are_all(m, ALL, "promoted"));
+    expect_version(m, 2);
+}
+
+static void
+an_operator_changes_the_weights(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, apply(&m->nodes[1], whole_split(90, 10)) == 200); /* no change */
+    mesh_run(m, 10 * SECOND);
+    expect(m, are_all(m, ALL, "running"));
+    expect(m, apply(&m->nodes[2], whole_split(0, 100)) == 200);
+    for (int i = 0; i < 20; i++)
+        expect(m, get(m)->arrivals[0].at->version == 2);
+    mesh_until(m, are_all(m, ALL, "ended"));
+    expect_version(m, 2);
+    mesh_run(m, 630 * SECOND);
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/objects?kind=rd"), "RolloutDecision"));
+}
+
+static void
+two_start_at_once(struct mesh *m)
+{
+    const char *status;
+
+    converge_within(m, 10 * SECOND);
+    partition(0x03, true);
+    expect(m, post(m, 0, "/api/v1/apply?wait=0s", ROLLOUT("first", "")) == 200);
+    expect(m, post(m, 4, "/api/v1/apply?wait=0s", ROLLOUT("tools", "")) == 200);
+    mesh_until(m, are_all(m, 0x1c, "running") && are_all(m, 0x03, "pending"));
+    partition(0x03, false);
+    mesh_run(m, 30 * SECOND);
+    status = operator_get(&m->nodes[0], "/api/v1/rollouts");
+    expect(m, strstr(status, "\"refused\"") && are_all(m, ALL, "running"));
+}
+
+/* ---- random faults ---- */
+
+static void
+split_mesh(struct mesh *m, uint32_t node, bool on)
+{
+    (void)m;
+    partition(1u << node | 1u << (node + 1) % NODES, on);
+}
+
+static void
+reload(struct mesh *m, uint32_t node, bool on)
+{
+    if (on && m->nodes[node].process)
+        whole_signal(&m->nodes[node], SIGHUP);
+}
+
+static void
+take_over(struct mesh *m, uint32_t node, bool on)
+{
+    if (on && m->nodes[node].process && !process_is_stopping(m->nodes[node].process))
+        (void)whole_take_over(&m->nodes[node]);
+}
+
+static void
+restart(struct mesh *m, uint32_t node, bool on)
+{
+    if (on && m->nodes[node].process)
+        whole_restart(&m->nodes[node]);
+}
+
+static void
+jump_clock(struct mesh *m, uint32_t node, bool on)
+{
+    int64_t most_s = gs_rng_below(&m->rng, 4) == 0 ? 7200 : 20;
+
+    machines.at[node].clock_ns =
+        on ? ((int64_t)gs_rng_below(&m->rng, (uint32_t)most_s) - most_s / 2) * (int64_t)SECOND : 0;
+}
+
+static void
+chaos(struct mesh *m)
+{
+    static const struct trouble troubles[] = {
+        { "kill", trouble_kill, 8000 },       { "partition", split_mesh, 15000 },
+        { "cut off", trouble_cut_off, 9000 }, { "cut one", trouble_cut_one_way, 5000 },
+        { "hang", trouble_hang, 3000 },       { "reload", reload, 5000 },
+        { "take over", take_over, 5000 },     { "restart", restart, 10000 },
+        { "clock", jump_clock, 10000 },
+    };
+    static const char *const moods[] = { "ok", "503", "ok", "reset", "ok", "hang" };
+    const char *mood = moods[m->setup.seed % GS_COUNT(moods)];
+    bool is_good = strcmp(mood, "ok") == 0;
+
+    converge_within(m, 10 * SECOND);
+    keep_instances(m, 2, 1 + gs_rng_below(&m->rng, ALL));
+    keep_instances(m, 1, 1 + gs_rng_below(&m->rng, ALL));
+    start_rollout(m, ROLLOUT("tools", ""));
+    start_traffic(m, ALL);
+    troubles_strike(m, troubles, GS_COUNT(troubles), gs_rng_below(&m->rng, 12) * SECOND);
+    set_mood(m, 2, mood);
+    troubles_strike(m, troubles, GS_COUNT(troubles), 40 * SECOND);
+    converge_within(m, 60 * SECOND);
+    mesh_until(m, are_all(m, ALL, "promoted") || are_all(m, ALL, "rolled-back"));
+    mesh_run(m, SECOND);
+    stop_traffic(m);
+    expect(m, are_all(m, ALL, is_good ? "promoted" : "rolled-back"));
+    set_mood(m, 2, "ok");
+    expect_version(m, is_good ? 2 : 1);
+}
+
+#define FIVE .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = NODES, .instances = 2 * NODES }
+
+const struct scenario_of_path rollout_scenarios[] = {
+    { "rollout.harm_is_rolled_back", harm_is_rolled_back, FIVE },
+    { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
+    { "rollout.the_decider_dies", the_decider_dies, FIVE },
+    { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
+    { "rollout.an_outage_of_both_versions", an_outage_of_both_versions, FIVE },
+    { "rollout.a_rollback_wins", a_rollback_wins, FIVE, .seeds = 2 },
+    { "rollout.the_old_version_is_gone", the_old_version_is_gone, FIVE },
+    { "rollout.an_operator_changes_the_weights", an_operator_changes_the_weights, FIVE },
+    { "rollout.two_start_at_once", two_start_at_once, FIVE },
+    { "rollout.chaos", chaos, FIVE, .seeds = 2 },
+    { NULL },
+};

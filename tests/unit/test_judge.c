@@ -1,0 +1,292 @@
+/* test_judge.c - the judge of a rollout on made-up traffic, and the intervals of `compare`. With
+ * JUDGE_REPORT=1, it prints the figures. */
+#include <math.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include <gossamer/base/rng.h>
+
+#include "mesh/rollout/compare.h"
+#include "mesh/rollout/judge.h"
+
+#define SEEDS 1000
+#define TICK_S 2
+#define REPORT(...) (getenv("JUDGE_REPORT") ? (void)printf(__VA_ARGS__) : (void)0)
+
+static struct gs_rng rng;
+
+static double
+uniform(void)
+{
+    return (double)((gs_rng_next(&rng) >> 11) + 1) / 9007199254740992.0;
+}
+
+/* By the gaps between events, which is fast if they are rare. */
+static uint64_t
+binomial(uint64_t n, double p)
+{
+    uint64_t count = 0;
+
+    if (p <= 0 || p >= 1)
+        return p <= 0 ? 0 : n;
+    for (double at = 0; (at += floor(log(uniform()) / log1p(-p)) + 1) <= (double)n;)
+        count++;
+    return count;
+}
+
+static struct judge_input
+fresh_input(void)
+{
+    return (struct judge_input){ .percents = { 5, 25, 50 },
+                                 .step_ms = 180000,
+                                 .answers = 3,
+                                 .members = 5,
+                                 .versions = { GS_SLICE("v1"), GS_SLICE("v2") } };
+}
+
+/* ---- whole rollouts ---- */
+
+struct row {
+    const char *name;
+    uint32_t rps;
+    double stable, canary; /* failure rates */
+    /* So many times a minute, both versions fail at this rate for up to so many ticks. */
+    double outages, outage_rate;
+    uint32_t outage_ticks;
+    double rolled_back_min, rolled_back_max;
+    uint64_t harm_max; /* the median of failed canary requests; 0: any */
+};
+
+/* True: it was rolled back. The weights spread requests evenly, as the proxy does. */
+static bool
+roll_out(const struct row *r, uint64_t *harm)
+{
+    struct judge_input in = fresh_input();
+    double owed = uniform();
+    uint32_t outage = 0;
+
+    for (;;) {
+        uint64_t all = (uint64_t)r->rps * TICK_S, counts[ROLLOUT_ROLES];
+        const double rates[] = { r->stable, r->canary };
+        struct verdict v;
+
+        owed += (double)all * in.percents[in.step] / 100;
+        owed -= (double)(counts[ROLLOUT_CANARY] = (uint64_t)owed);
+        counts[ROLLOUT_STABLE] = all - counts[ROLLOUT_CANARY];
+        if (outage == 0 && uniform() < r->outages * TICK_S / 60)
+            outage = 1 + gs_rng_below(&rng, r->outage_ticks);
+        for (size_t k = 0; k < ROLLOUT_ROLES; k++) {
+            in.counts[in.step][k][JUDGE_FINISHED] += counts[k];
+            in.counts[in.step][k][JUDGE_FAILED] +=
+                binomial(counts[k], outage > 0 ? r->outage_rate : rates[k]);
+        }
+        outage -= outage > 0;
+        in.age_ms += TICK_S * 1000;
+        v = judge(&in);
+        *harm = judge_total(&in, ROLLOUT_CANARY, JUDGE_FAILED);
+        if (v.action == JUDGE_ROLL_BACK || (v.action == JUDGE_PASS && in.step == 2))
+            return v.action == JUDGE_ROLL_BACK;
+        if (v.action == JUDGE_PASS) {
+            in.step++;
+            in.age_ms = 0;
+        }
+    }
+}
+
+static int
+compare_numbers(const void *a, const void *b)
+{
+    return (*(const uint64_t *)a > *(const uint64_t *)b) -
+           (*(const uint64_t *)a < *(const uint64_t *)b);
+}
+
+static void
+bad_versions_are_rolled_back_and_good_ones_are_not(void **state)
+{
+    static const struct row rows[] = {
+        { "alike", 100, 0.02, 0.02, .rolled_back_max = 0.015 },
+        { "slightly worse", 100, 0.001, 0.008, .rolled_back_min = 0.95, 1, 15 },
+        { "broken", 100, 0.005, 0.5, .rolled_back_min = 1, 1, 15 },
+        { "outages", 100, 0.001, 0.001, 0.3, 1, 30, .rolled_back_max = 0.015 },
+        { "bursts", 100, 0.001, 0.001, 2, 0.3, 2, .rolled_back_max = 0.015 },
+        { "worse, bursts", 100, 0.005, 0.1, 2, 0.3, 2, .rolled_back_min = 0.99, 1 },
+        { "alike", 1, 0.02, 0.02, .rolled_back_max = 0.015 },
+        { "slightly worse", 1, 0.001, 0.008, .rolled_back_max = 1 }, /* too few requests */
+        { "broken", 1, 0.005, 0.5, .rolled_back_min = 1, 1, 15 },
+        { "outages", 1, 0.001, 0.001, 0.3, 1, 30, .rolled_back_max = 0.015 },
+    };
+
+    (void)state;
+    for (const struct row *r = rows; r < rows + GS_COUNT(rows); r++) {
+        uint64_t harm[SEEDS];
+        double rolled_back = 0;
+
+        for (uint64_t seed = 0; seed < SEEDS; seed++) {
+            gs_rng_init(&rng, seed);
+            rolled_back += roll_out(r, &harm[seed]);
+        }
+        rolled_back /= SEEDS;
+        qsort(harm, SEEDS, sizeof(*harm), compare_numbers);
+        REPORT("%-15s %3u/s %5.1f %% %5.1f %%: rolled back %5.1f %%, median harm %llu\n", r->name,
+               r->rps, 100 * r->stable, 100 * r->canary, 100 * rolled_back,
+               (unsigned long long)harm[SEEDS / 2]);
+        assert_true(rolled_back >= r->rolled_back_min && rolled_back <= r->rolled_back_max);
+        assert_true(r->harm_max == 0 || harm[SEEDS / 2] <= r->harm_max);
+    }
+}
+
+/* ---- single verdicts ---- */
+
+static struct judge_input
+passing_input(void)
+{
+    struct judge_input in = fresh_input();
+
+    in.age_ms = in.step_ms;
+    in.counts[0][ROLLOUT_STABLE][JUDGE_FINISHED] = 1900;
+    in.counts[0][ROLLOUT_CANARY][JUDGE_FINISHED] = 100;
+    return in;
+}
+
+#define EXPECT(change, wanted, text)                                                               \
+    do {                                                                                           \
+        struct judge_input in = passing_input();                                                   \
+        uint64_t *stable = in.counts[0][ROLLOUT_STABLE], *canary = in.counts[0][ROLLOUT_CANARY];   \
+        struct verdict v;                                                                          \
+                                                                                                   \
+        (void)stable, (void)canary, (change);                                                      \
+        v = judge(&in);                                                                            \
+        if (v.action != (wanted) || !strstr(v.reason, text))                                       \
+            fail_msg("%s: %d: %s", #change, v.action, v.reason);                                   \
+    } while (0)
+
+static void
+a_step_waits_and_explains_why(void **state)
+{
+    (void)state;
+    EXPECT((void)0, JUDGE_PASS, "up to 4.61 percentage points more could have gone unnoticed");
+    EXPECT(in.age_ms -= 4500, JUDGE_WAIT, "another 5s");
+    EXPECT(canary[JUDGE_FINISHED] = 99, JUDGE_WAIT, "v2 has finished 99 of the 100");
+    EXPECT(stable[JUDGE_FINISHED] = 0, JUDGE_WAIT, "v1 has finished 0");
+    EXPECT(in.members = 6, JUDGE_WAIT, "only 3 of 6 nodes");
+    EXPECT(in.is_paused = true, JUDGE_WAIT, "paused");
+    EXPECT((in.health[1] = VERSION_AWAY, in.down_ms = 99000), JUDGE_WAIT, "v2 has no healthy");
+    EXPECT((stable[JUDGE_FAILED] = 1900, canary[JUDGE_FAILED] = 100), JUDGE_WAIT, "both versions");
+}
+
+static void
+each_kind_of_harm_rolls_back(void **state)
+{
+    const unsigned two_s = JUDGE_MARKS + 3, slow = JUDGE_MARKS + STAT_MARK_SLOW;
+
+    (void)state;
+    EXPECT(canary[JUDGE_FAILED] = 7, JUDGE_ROLL_BACK, "7 of 100 requests to v2 failed (7 %)");
+    EXPECT((canary[JUDGE_FAILED] = 7, in.is_paused = true, in.answers = 1), JUDGE_ROLL_BACK, "");
+    EXPECT((canary[JUDGE_FAILED] = 7, in.health[0] = VERSION_DOWN), JUDGE_WAIT, "waits for a");
+    EXPECT(canary[JUDGE_CLIENT_ERRORS] = 50, JUDGE_ROLL_BACK, "4xx");
+    EXPECT((canary[JUDGE_FINISHED] = 0, canary[two_s] = 5), JUDGE_ROLL_BACK, "still open after 2s");
+    EXPECT((stable[JUDGE_MARKS] = 500, canary[two_s] = 100), JUDGE_PASS, ""); /* not 8 times */
+    EXPECT((in.max_latency_ms = 50, canary[slow] = 20), JUDGE_ROLL_BACK, "longer than 50ms");
+    EXPECT((canary[slow] = 20, stable[slow] = 380), JUDGE_PASS, "");
+    EXPECT(canary[slow] = 5, JUDGE_PASS, "");
+    EXPECT((in.health[1] = VERSION_DOWN, in.down_ms = 10000), JUDGE_ROLL_BACK, "for 10s");
+}
+
+/* ---- compare ---- */
+
+static double
+normal(void)
+{
+    return sqrt(-2 * log(uniform())) * cos(2 * M_PI * uniform());
+}
+
+struct version {
+    uint32_t requests;
+    double failures, latency_ms, tokens, score; /* the true rate, median and means */
+    double more_calls; /* the chance that a request makes a further call to a model */
+};
+
+/* Latency and tokens are log-normal. The calls of one request have the same size. */
+static void
+sample(struct version_figures *to, const struct version *v)
+{
+    for (uint32_t i = 0; i < v->requests; i++) {
+        double tokens = v->tokens * (1 - v->more_calls) * exp(0.5 * normal() - 0.125);
+        double score = uniform() < v->score;
+
+        to->requests++;
+        to->unsuccessful += uniform() < v->failures;
+        to->latency.bucket[gs_hist_index((uint64_t)(v->latency_ms * 1000 * exp(normal())))]++;
+        to->latency.count++;
+        to->scores++;
+        to->score_sum += score;
+        to->score_squares += score;
+        do {
+            to->calls.responses++;
+            to->calls.tokens[TOKENS_INPUT] += tokens;
+            to->calls.squares[TOKENS_INPUT] += tokens * tokens;
+        } while (uniform() < v->more_calls);
+    }
+}
+
+static void
+intervals_cover_the_true_difference(void **state)
+{
+    static const struct version pairs[][2] = {
+        { { 950, 0.01, 100, 500, 0.9 }, { 50, 0.03, 130, 800, 0.95 } },
+        { { 400, 0.2, 20, 100, 0.5 }, { 400, 0.2, 20, 100, 0.5 } },
+        { { 300, 0, 900, 2000, 0.7, 0.7 }, { 150, 0.001, 700, 1500, 0.6, 0.3 } },
+    };
+    static struct version_figures figures[2];
+    const struct comparison c = { .versions = { figures, 2 } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(pairs); i++) {
+        const struct version *a = &pairs[i][0], *b = &pairs[i][1];
+        const double truth[METRICS] = {
+            [METRIC_SUCCESS] = a->failures - b->failures,
+            [METRIC_P50] = b->latency_ms - a->latency_ms,
+            [METRIC_P95] = (b->latency_ms - a->latency_ms) * exp(1.644854),
+            [METRIC_INPUT] = b->tokens - a->tokens,
+            [METRIC_SCORE] = b->score - a->score,
+        };
+        unsigned known[METRICS] = { 0 }, missed[METRICS] = { 0 };
+
+        for (uint64_t seed = 0; seed < SEEDS; seed++) {
+            gs_rng_init(&rng, seed);
+            memset(figures, 0, sizeof(figures));
+            sample(&figures[0], a);
+            sample(&figures[1], b);
+            for (enum metric m = 0; m < METRICS; m++) {
+                struct interval in = compare_interval(&c, 1, m);
+
+                known[m] += in.is_known;
+                missed[m] += in.is_known && (truth[m] < in.low || truth[m] > in.high);
+            }
+        }
+        for (enum metric m = 0; m < METRICS; m++) {
+            REPORT("pair %zu, metric %d: %u intervals, %u missed\n", i, m, known[m], missed[m]);
+            assert_true(known[m] == SEEDS || m == METRIC_FIRST_TOKEN || m == METRIC_P95);
+            assert_true(missed[m] <= SEEDS / 20);
+        }
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(bad_versions_are_rolled_back_and_good_ones_are_not),
+        cmocka_unit_test(a_step_waits_and_explains_why),
+        cmocka_unit_test(each_kind_of_harm_rolls_back),
+        cmocka_unit_test(intervals_cover_the_true_difference),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
