@@ -1,5 +1,5 @@
 /* writer.c - what one node does for the whole mesh: it copies policy into gossip for VMs, reports
- * refusals as Events, and removes the members of deleted Nodes.
+ * refusals and the results of rollouts as Events, and removes the members of deleted Nodes.
  *
  * The writer is the live member with the lowest id that is a Node. Its watch may be stale, so the
  * next two do whatever is still undone after a few seconds. Each action can be repeated. */
@@ -15,6 +15,7 @@
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/kube/parts.h"
+#include "mesh/model/operator/rollout.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/peers/roster.h"
 
@@ -166,9 +167,52 @@ effect_of(const struct kube_policy *p)
                : "Until it is fixed, what it selects is STRICT.";
 }
 
+struct event {
+    const char *reason, *why, *effect; /* why is NULL if there is nothing to report */
+    bool is_normal, is_pending;
+};
+
+static struct event
+rollout_event(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
+{
+    static const struct event events[] = {
+        [ROLLOUT_PENDING] = { "Pending", NULL, "The rollout starts when that is resolved.",
+                              .is_pending = true },
+        [ROLLOUT_REFUSED] = { "Refused", NULL, "To try again, delete it and apply it again." },
+        [ROLLOUT_ENDED] = { "Ended", NULL, "The route's own weights apply." },
+        [ROLLOUT_PROMOTED] = { "Promoted", NULL, "The new version gets all requests.", true },
+        [ROLLOUT_ROLLED_BACK] = { "RolledBack", NULL, "The stable version gets all requests." },
+        [ROLLOUT_KEPT] = { "Promoted", NULL, "The new version gets all requests." },
+    };
+    struct event e = { NULL };
+    struct rollout r;
+
+    for (size_t at = 0; progress_next(m, &at, &r);) {
+        if (r.state == ROLLOUT_RUNNING || !gs_slice_eq(r.object->ns, p->ns) ||
+            !gs_slice_eq(r.object->name, p->name))
+            continue;
+        e = events[r.state];
+        e.why = e.is_pending ? rollout_obstacle(m, &r, a) : gs_arena_strdup(a, r.last->reason.text);
+    }
+    return e;
+}
+
+static struct event
+event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
+{
+    enum policy_kind kind = kube_resources[p->kind].policy;
+    struct model_object o;
+
+    if (p->refusal)
+        return (struct event){ "Refused", p->refusal, effect_of(p) };
+    if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
+        return (struct event){ "Pending", o.why, effect_of(p), .is_pending = true };
+    return kind == POLICY_ROLLOUT ? rollout_event(m, p, a) : (struct event){ NULL };
+}
+
 /* Its name depends only on its content, so the server drops a second one. */
 static void
-write_event(struct json_out *j, const struct kube *k, const struct kube_policy *p, const char *why)
+write_event(struct json_out *j, const struct kube *k, const struct kube_policy *p, struct event e)
 {
     enum policy_kind kind = kube_resources[p->kind].policy;
     time_t now = (time_t)(gs_clock_wall_ms() / 1000);
@@ -194,9 +238,9 @@ write_event(struct json_out *j, const struct kube *k, const struct kube_policy *
     json_kstr(j, "component", "gossamer");
     json_kstr(j, "host", k->node->config->node);
     json_obj_end(j);
-    json_kstr(j, "type", "Warning");
-    json_kstr(j, "reason", p->refusal ? "Refused" : "Pending");
-    (void)snprintf(text, sizeof(text), "%s. %s", why, effect_of(p));
+    json_kstr(j, "type", e.is_normal ? "Normal" : "Warning");
+    json_kstr(j, "reason", e.reason);
+    (void)snprintf(text, sizeof(text), "%s. %s", e.why, e.effect);
     json_kstr(j, "message", text);
     (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&now, &t));
     json_kstr(j, "firstTimestamp", text);
@@ -206,23 +250,19 @@ write_event(struct json_out *j, const struct kube *k, const struct kube_policy *
 }
 
 static void
-report(struct kube *k, struct kube_policy *p, uint64_t wait_ms)
+report(struct kube *k, struct kube_policy *p, struct event e, uint64_t wait_ms)
 {
-    const char *why = p->refusal;
-    struct model_object o;
+    const char *why = e.why;
     struct gs_buf body;
     struct json_out j;
     char path[128];
     uint64_t hash;
 
-    if (!why &&
-        model_find_object(k->node->model, kube_resources[p->kind].policy, p->ns, p->name, &o))
-        why = o.why;
     hash = why ? gs_hash(why, strlen(why), gs_hash(p->uid, strlen(p->uid), p->generation)) : 0;
     if (hash != p->event_hash && k->reported == p)
         k->reported = NULL;
     if (hash != p->event_hash)
-        p->event_ms = kube_now_ms(k) + wait_ms + (p->refusal ? 0 : PENDING_MS);
+        p->event_ms = kube_now_ms(k) + wait_ms + (e.is_pending ? PENDING_MS : 0);
     p->event_hash = hash;
     if (!why || kube_now_ms(k) < p->event_ms || k->event.is_active)
         return;
@@ -230,7 +270,7 @@ report(struct kube *k, struct kube_policy *p, uint64_t wait_ms)
     k->reported = p;
     gs_buf_init(&body, 16384);
     json_init(&j, &body);
-    write_event(&j, k, p, why);
+    write_event(&j, k, p, e);
     (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(p->ns));
     kube_request_start(&k->event, "POST", path, gs_buf_slice(&body));
     gs_buf_fini(&body);
@@ -290,6 +330,7 @@ void
 kube_writer_run(struct kube *k)
 {
     unsigned rank = rank_of(k);
+    struct gs_arena arena;
 
     if (k->node->duty != NODE_ACTIVE || !gs_fsm_is(&k->node->phase, NODE_READY))
         return;
@@ -297,11 +338,16 @@ kube_writer_run(struct kube *k)
     if (rank >= WRITERS)
         return;
     write_copies(k, (uint64_t)rank * TURN_MS);
+    (void)node_records_flush(k->node->records);
+    gs_arena_init(&arena, NULL, 0, 4096);
     for (size_t i = 0; i < k->policies.count; i++) {
-        delete_ended_override(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
-        if (k->policies.items[i]->exists)
-            report(k, k->policies.items[i], (uint64_t)rank * TURN_MS);
+        struct kube_policy *p = k->policies.items[i];
+
+        delete_ended_override(k, p, (uint64_t)rank * TURN_MS);
+        if (p->exists)
+            report(k, p, event_of(k->node->model, p, &arena), (uint64_t)rank * TURN_MS);
     }
+    gs_arena_fini(&arena);
 }
 
 void

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/json_out.h>
+#include <gossamer/snapshot.h>
 
 #include "mesh/cli/list.h"
 #include "mesh/rollout/compare.h"
@@ -70,6 +71,59 @@ ask_requests(struct asking *s, const char **name, const struct tree **rows)
     return code;
 }
 
+static int
+ask_calls(struct asking *s, const char *ns, const char *caller, const char *as)
+{
+    int code = ask_history(s, "total=true&by=caller_version", "caller",
+                           gs_arena_printf(&s->ask.arena, "%s/%s", ns, caller), NULL);
+    const struct tree *rows = ask_list(s->ask.root, "history");
+
+    for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++)
+        compare_add_calls(&s->c, rows->items[i], as);
+    return code;
+}
+
+/* The position of the first endpoint with this label, or their count. */
+static size_t
+find_labelled(const struct tree *endpoints, const char *label, const char *value)
+{
+    size_t at = 0;
+
+    while (at < endpoints->count &&
+           !ask_is(tree_find(endpoints->items[at], "labels"), label, value))
+        at++;
+    return at;
+}
+
+/* A pod calls under the name of its Deployment, which only a current endpoint shows. */
+static int
+ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const char *as)
+{
+    struct ask *a = &s->ask;
+    const char *path = ask_param(a, "/api/v1/endpoints", "service", service);
+    int code = ask_node(a, "GET", ask_param(a, path, "namespace", ns), GS_SLICE_NONE, ASK_MS);
+    const struct tree *all = ask_list(a->root, "endpoints");
+    bool has_pods = false;
+
+    for (size_t i = 0; code == CLI_GO_ON && i < all->count; i++) {
+        const char *name = ask_text(tree_find(all->items[i], "labels"), WORKLOAD_NAME_LABEL);
+
+        has_pods = has_pods || name;
+        if (name && strcmp(name, service) != 0 &&
+            find_labelled(all, WORKLOAD_NAME_LABEL, name) == i)
+            code = ask_calls(s, ns, name, as);
+    }
+    for (size_t i = 0; i < s->c.versions.count; i++) {
+        struct version_figures *v = &s->c.versions.items[i];
+
+        if (as ? strcmp(v->name, as) == 0 && all->count == 0
+               : has_pods && v->label && v->label[0] &&
+                     find_labelled(all, "version", v->label) == all->count)
+            v->has_lost_calls = v->calls.responses == 0;
+    }
+    return code;
+}
+
 /* as: see compare_add_requests(). */
 static int
 ask_service(struct asking *s, const char *typed, const char *as)
@@ -90,12 +144,8 @@ ask_service(struct asking *s, const char *typed, const char *as)
                             name);
         compare_add_requests(&s->c, rows->items[i], as);
     }
-    code = ask_history(s, "total=true&by=caller_version", "caller",
-                       gs_arena_printf(&s->ask.arena, "%s/%s", ns, name), NULL);
-    rows = ask_list(s->ask.root, "history");
-    for (size_t i = 0; code == CLI_GO_ON && i < rows->count; i++)
-        compare_add_calls(&s->c, rows->items[i], as);
-    return code;
+    code = ask_calls(s, ns, name, as);
+    return code == CLI_GO_ON ? ask_calls_of_pods(s, ns, name, as) : code;
 }
 
 /* Calls that count for a node may be those of the service. */
@@ -131,12 +181,13 @@ find_notes(struct asking *s)
     const struct comparison *c = &s->c;
     struct gs_arena *a = &s->ask.arena;
     double invalid = 0, uncounted = 0, relayed = 0, unknown = c->unattributed;
-    bool is_random = true;
+    bool is_random = true, has_lost = false;
 
     for (size_t i = 0; i < c->versions.count; i++) {
         const struct version_figures *v = &c->versions.items[i];
 
         is_random = is_random && v->random >= 0.95 * v->requests;
+        has_lost = has_lost || (v->has_lost_calls && compare_usage(c, i) == &v->calls);
         invalid += v->scores_invalid;
         uncounted += compare_usage(c, i)->uncounted;
         relayed += compare_usage(c, i)->relayed;
@@ -155,6 +206,9 @@ find_notes(struct asking *s)
                          "which one made them. Give each version its own label `version`, and run "
                          "it as its own user, systemd unit or pod.",
                          unknown));
+    note(s, has_lost,
+         "A version has no instance any more, so its calls to models cannot be found. Compare the "
+         "versions before you remove one.");
     note(s, uncounted > 0,
          gs_arena_printf(a,
                          "%.0f responses of models had no complete token count. With OpenAI's "

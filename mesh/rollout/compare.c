@@ -199,6 +199,8 @@ compare_value(const struct comparison *c, size_t version, enum metric m)
                             : NAN;
     if (m == METRIC_SCORE)
         return v->scores > 0 ? score_of(v).value : NAN;
+    if (m != METRIC_SUCCESS && v->has_lost_calls && compare_usage(c, version) == &v->calls)
+        return NAN;
     if (v->requests == 0 || (m != METRIC_SUCCESS && !has_tokens(c)))
         return NAN;
     return m == METRIC_SUCCESS ? 1 - v->unsuccessful / v->requests

@@ -31,8 +31,9 @@ struct version_figures {
     double requests, unsuccessful, random;
     double scores, score_sum, score_squares, scores_invalid;
     struct gs_hist_sum latency;
-    struct usage own;   /* in its responses */
-    struct usage calls; /* in the responses to its calls; these count if there are any */
+    struct usage own;    /* in its responses */
+    struct usage calls;  /* in the responses to its calls; these count if there are any */
+    bool has_lost_calls; /* its pods are gone, and with them the name of the caller */
 };
 
 struct comparison {                          /* initially zero, except for the arena */

@@ -256,6 +256,23 @@ def test_split_overrides_a_route_of_gateway_api(mesh, api, kind):
     all_go_to(b"one")
 
 
+def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api):
+    def message(reason):
+        return wait_for(reason, lambda: [e["message"] for e in api.all("events") if e["reason"] == reason])[-1]
+
+    api.forbidden.add("rollouts")
+    api.put(kube_node("n1"), subsets("web", "v1", "v2"), routes("web", v1=100),
+            manifest("Rollout", "web", {"host": "web", "to": "v2"}))
+    node = mesh.node(kubernetes=api.config())
+    assert "rollouts" in findings(node)["permissions"]["message"]
+    api.forbidden.clear()
+    assert "The rollout starts when" in message("Pending")
+    mesh.node([service("web", v1=mesh.app("one"), v2=mesh.app("two"))])
+    wait_for("the start", lambda: node.logged("rollout.started"))
+    node.cli("rollout", "abort", "web")
+    assert "an operator has aborted it" in message("RolledBack")
+
+
 def test_check_names_a_failing_service_once(mesh, api):
     node = mesh.node([service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],
                      kubernetes=api.config(), start=False).start()

@@ -1,4 +1,4 @@
-# Stand-ins for Istio's CRDs, and gossamer's own RateLimit. They have no schema, because the API server would drop
+# Stand-ins for Istio's CRDs, and gossamer's own RateLimit and Rollout. They have no schema, because the API server would drop
 # every field that a schema lacks; gossamer validates the objects. Use `kubectl create`, which never overwrites a CRD.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

@@ -3,11 +3,15 @@
     app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count; finishes its requests on SIGTERM
     app.py grpc              gRPC health on port 9000
     app.py ask-grpc TARGET   one call and one stream
+    app.py version HOST PORT BEHAVIOR   a version to roll out: good, bad, hangs, or asks=WORDS, which calls a model
+    app.py grpc-version HOST PORT BEHAVIOR   the same with gRPC: good or bad
+    app.py press URL...      requests to each http:// or grpc:// URL until the input ends; $PROXY is an optional address
     app.py call URL N METHOD SECONDS [HOST]   N requests, each on a new connection; prints the results
     app.py load URL METHOD   requests until the input ends; prints the counts for each line of input
     app.py sniff WORD...     counts TCP payload on eth0 until the input ends
 """
 import collections
+import contextlib
 import http.client
 import http.server
 import json
@@ -20,6 +24,7 @@ import sys
 import threading
 import time
 import urllib.parse
+import urllib.request
 
 
 def start(function, *args):
@@ -117,6 +122,92 @@ def ask_grpc(target):
     print(stub.Check(request, timeout=10), next(stub.Watch(request, timeout=10)))
 
 
+class Version(Handler):
+    behavior = "good"
+
+    def do_GET(self):
+        """Its health check always passes. A path that ends in /completions makes it a model."""
+        prompt = self.rfile.read(int(self.headers.get("content-length", 0)))
+        behavior, _, words = ("good" if self.path == "/healthz" else self.behavior).partition("=")
+        body = {"pod": socket.gethostname()}
+        if self.path.endswith("/completions"):
+            body = {"model": "m", "usage": {"prompt_tokens": len(prompt.split()), "completion_tokens": 5}}
+        elif behavior == "hangs":
+            time.sleep(3600)
+        elif behavior == "asks":
+            urllib.request.urlopen("http://model/v1/chat/completions", b"word " * int(words)).read()
+        self.send_response(503 if behavior == "bad" else 200)
+        self.send_header("content-type", "application/json")
+        self.send_header("content-length", len(json.dumps(body)))
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+    do_POST = do_GET
+
+
+def version(host, port, behavior):
+    Version.behavior = behavior
+    Server((host, int(port)), Version).serve_forever()
+
+
+def grpc_version(host, port, behavior):
+    import concurrent.futures
+    import grpc
+
+    def respond(_, context):
+        return context.abort(grpc.StatusCode.INTERNAL, "broken") if behavior == "bad" else b"hello"
+
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), [
+        grpc.method_handlers_generic_handler("test.Greeter", {"Greet": grpc.unary_unary_rpc_method_handler(respond)})])
+    server.add_insecure_port(f"{host}:{port}")
+    server.start()
+    server.wait_for_termination()
+
+
+def press(*urls):
+    """About 20 requests a second to each. A request that hangs stays open, and another client takes its place.
+    Prints the outcomes since the last time for each line of input."""
+    outcomes, lock = collections.defaultdict(collections.Counter), threading.Lock()
+
+    def by_grpc(channel):
+        import grpc
+
+        try:
+            return channel.unary_unary("/test.Greeter/Greet")(b"", timeout=30) and 200
+        except grpc.RpcError as e:
+            return e.code().name
+
+    def by_http(url, address):
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=3600)) as connection:
+            return request(connection, url, "GET", {"Host": url.split("/")[2]})["status"]
+
+    def once(host, function, *args):
+        status = function(*args)
+        with lock:
+            outcomes[host][status] += 1
+
+    def client(url):
+        host = url.split("/")[2]
+        address = os.environ.get("PROXY") or f"{socket.gethostbyname(host)}:80"
+        how = (by_http, url, address)
+        if url.startswith("grpc:"):
+            import grpc
+
+            how = (by_grpc, grpc.insecure_channel(address, [("grpc.default_authority", host), ("grpc.enable_http_proxy", 0),
+                                                            ("grpc.max_reconnect_backoff_ms", 1000)]))
+        while True:
+            start(once, host, *how).join(0.2)
+            time.sleep(0.05)
+
+    for url in urls:
+        start(client, url)
+    for _ in sys.stdin:
+        with lock:
+            print(json.dumps(outcomes), flush=True)
+            outcomes.clear()
+    os._exit(0)
+
+
 def request(connection, url, method, headers=()):
     try:
         connection.request(method, "/" + url.split("/", 3)[3], headers=dict(headers))
@@ -195,4 +286,4 @@ def sniff(*words):
     print(json.dumps(counts))
 
 
-{f.__name__.replace("_", "-"): f for f in (web, grpc, ask_grpc, call, load, sniff)}[sys.argv[1]](*sys.argv[2:])
+{f.__name__.replace("_", "-"): f for f in (web, grpc, ask_grpc, version, grpc_version, press, call, load, sniff)}[sys.argv[1]](*sys.argv[2:])

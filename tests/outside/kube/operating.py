@@ -167,19 +167,19 @@ def uninstall():
 
 def helm():
     """the chart: existing CRDs, providers, `egress: deny`, upgrade and uninstall"""
-    crds = ["virtualservices.networking.istio.io", "ratelimits.gossamer.dev"]
+    crds = ["virtualservices.networking.istio.io", "ratelimits.gossamer.dev", "rollouts.gossamer.dev"]
     values = {"egress": "deny", "providers": [{"name": "llm", "namespace": "helm", "targets": [
         {"url": f"http://{meanings.OUTSIDE}", "headersSecret": {"name": "provider-keys", "key": "a"}}]}]}
     release = ["gossamer", lab.EXAMPLE / "chart", "-n", SYSTEM, "--wait", "--timeout=120s"]
     remove_manifests()
     try:
-        kubectl("delete", "crd", crds[1])
+        kubectl("delete", "crd", *crds[1:])
         kubectl("patch", "crd", crds[0], "--type=merge", "-p", '{"spec": {"names": {"shortNames": ["theirs"]}}}')
         kubectl("apply", "-f", lab.EXAMPLE / "namespace.yaml")
         kubectl("-n", SYSTEM, "create", "secret", "generic", "provider-keys", "--from-literal=a=Authorization: Bearer secret")
         lab.cluster("helm", "install", *release, "-f", "-", data=json.dumps(values))
         expect("a missing CRD is created, and an existing one is kept",
-               lambda: kubectl("get", "crd", *crds, "-o", "jsonpath={.items[*].spec.names}"), "theirs.*RateLimit", 0)
+               lambda: kubectl("get", "crd", *crds, "-o", "jsonpath={.items[*].spec.names}"), "theirs.*RateLimit.*Rollout", 0)
         lab.wait_for_mesh()
         ns, pods, callers = changes.web_and_clients("helm", STRICT, changes.stranger(), service("llm", selector=None))
         with meanings.outside_servers():
