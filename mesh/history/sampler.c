@@ -274,6 +274,13 @@ carry_over(const struct proxy *p, uint32_t id, const struct stat_cell *expired)
             return;
         }
     }
+    for (struct stat_cell *c = stat_table_peek(proxy_stat_inherited(p), id); c;
+         c = stat_cell_next(c)) {
+        if (c->callee_hash == expired->callee_hash) {
+            stat_add(&c->requests, requests_of(expired));
+            return;
+        }
+    }
 }
 
 /* The cells of all workers go together. Otherwise their sum would fall, which Prometheus takes for
