@@ -38,6 +38,28 @@ canary_divert(struct worker *w, const struct route_rule *rule, const struct rout
     return !is_usable(w, chosen) && is_usable(w, other) ? other : NULL;
 }
 
+/* Headers were already changed for the canary's backend, so both must change none. */
+struct gs_slice
+canary_replacement(const struct exchange *x)
+{
+    const struct route_rule *rule = x->route.rule;
+    const struct subset *s = x->route.subset;
+    const struct route_backend *stable, *canary;
+
+    if (!rule || x->affinity.session)
+        return GS_SLICE_NONE;
+    stable = &rule->backends[rule->rollout->backends[ROLLOUT_STABLE]];
+    canary = &rule->backends[rule->rollout->backends[ROLLOUT_CANARY]];
+    if (!gs_slice_eq(s->name, canary->subset_name) || stable->service != canary->service ||
+        stable->edits[EDIT_REQUEST] || canary->edits[EDIT_REQUEST])
+        return GS_SLICE_NONE;
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (!slot_is_unreachable(worker_slot(x->worker, s->endpoints[i])))
+            return GS_SLICE_NONE;
+    }
+    return stable->subset_name;
+}
+
 /* ---- counting ---- */
 
 /* It takes a second or two to detect a partition. Until then, a missing response counts only if the

@@ -1,21 +1,24 @@
 /* retries.c - the endpoints that a retry may use, and the limits that it counts against. */
+#include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
 
 /* A retry keeps the subset that the rule has chosen, but uses its current endpoints. Returns the
- * subset in the newest snapshot; NULL: use the one that the exchange has. */
+ * subset in the newest snapshot; NULL: use the one that the exchange has. Only a canary whose nodes
+ * are unreachable is replaced. */
 const struct subset *
 retries_newest_subset(const struct exchange *x, const struct service **service)
 {
     const struct service *previous = x->route.service, *s;
+    struct gs_slice instead = x->canary ? canary_replacement(x) : GS_SLICE_NONE;
     const struct subset *now;
     uint32_t at;
 
-    if (x->root == x->worker->root)
+    if (x->root == x->worker->root && instead.len == 0)
         return NULL;
     s = snapshot_service(x->worker->root, previous->id);
-    if (!s || s == previous || !same_service(s, previous))
+    if (!s || (s == previous && instead.len == 0) || !same_service(s, previous))
         return NULL;
-    at = service_subset(s, x->route.subset->name);
+    at = service_subset(s, instead.len > 0 ? instead : x->route.subset->name);
     now = at < s->subset_count ? subset_variant(&s->subsets[at], x->route.subset->selector) : NULL;
     if (!now || now->count == 0)
         return NULL;
@@ -38,6 +41,11 @@ retries_use_newest(struct exchange *x)
         x->rule_root = x->root;
     else
         snapshot_unpin(x->root, w->index);
+    if (newest->stat_out != x->stat) {
+        (void)stat_table_use(w->stats, newest->stat_out, 1);
+        (void)stat_table_use(w->stats, x->stat, -1);
+        x->stat = newest->stat_out;
+    }
     x->root = w->root;
     x->route.service = service;
     x->route.subset = newest;

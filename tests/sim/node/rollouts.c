@@ -129,6 +129,7 @@ static void
 start_rollout(struct mesh *m, const char *manifest)
 {
     converge_within(m, 10 * SECOND);
+    m->has_rollout = true;
     expect(m, apply(&m->nodes[gs_rng_below(&m->rng, NODES)], manifest) == 200);
     mesh_until(m, are_all(m, ALL, "running"));
 }
@@ -250,6 +251,23 @@ the_canary_is_cut_off(struct mesh *m)
     start_traffic(m, ALL);
     mesh_until(m, are_all(m, ALL, "promoted"));
     stop_traffic(m);
+}
+
+/* The oracle `killed` applies. */
+static void
+the_only_canary_is_killed(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    keep_instances(m, 2, 0x10);
+    start_rollout(m, ROLLOUT("tools", ""));
+    instance_mood(&m->instances[NODES + 4], "late:300");
+    m->only_kills = true;
+    start_traffic(m, 0x0f);
+    mesh_run(m, 3 * SECOND);
+    node_kill(&m->nodes[4]);
+    mesh_run(m, 20 * SECOND);
+    stop_traffic(m);
+    expect(m, are_all(m, 0x0f, "running"));
 }
 
 static void
@@ -422,6 +440,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
+    { "rollout.the_only_canary_is_killed", the_only_canary_is_killed, FIVE },
     { "rollout.an_outage_of_both_versions", an_outage_of_both_versions, FIVE },
     { "rollout.a_rollback_wins", a_rollback_wins, FIVE, .seeds = 2 },
     { "rollout.the_old_version_is_gone", the_old_version_is_gone, FIVE },

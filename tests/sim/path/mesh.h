@@ -204,6 +204,7 @@ struct mesh {
     struct gs_rng rng;            /* the scenario's */
     uint64_t changed_ns;          /* last change of the usable instances */
     bool only_kills;              /* no other faults: GETs to living nodes must succeed */
+    bool has_rollout;             /* from version 1 to 2 */
     uint32_t dying;               /* killed processes that are not freed yet */
     const char *more_config;      /* of whole nodes; may be NULL */
     const char *more_services;    /* items of `services`, after those of the instances */

@@ -31,12 +31,13 @@ judge_twice(struct mesh *m, const struct call *c)
                   (unsigned long long)c->id, executed);
 }
 
-/* A retry stays in the version that the rule has chosen. */
+/* A retry stays in the version that the rule has chosen, except that it may leave a canary. */
 static void
 judge_rule(struct mesh *m, const struct call *c)
 {
     for (uint32_t i = 1; c->ruled && i < c->arrived; i++) {
-        if (c->arrivals[i].at->version != c->arrivals[0].at->version)
+        if (c->arrivals[i].at->version != c->arrivals[0].at->version &&
+            !(m->has_rollout && c->arrivals[i].at->version == 1))
             mesh_fail(m, PATH_RULE, "%s %llu went from version %u to %u", c->method,
                       (unsigned long long)c->id, c->arrivals[0].at->version,
                       c->arrivals[i].at->version);
@@ -110,6 +111,19 @@ is_usable(const struct node *from, const struct instance *i)
            !(i->machine->cut >> from->machine->index & 1);
 }
 
+/* The version that the rule has chosen; 0: unknown. */
+static uint32_t
+version_of(const struct mesh *m, const struct call *c)
+{
+    char text[GS_ADDR_TEXT];
+
+    for (uint32_t i = 0; i < m->instance_count && c->arrived == 0; i++) {
+        if (says(c, gs_addr_text(&m->instances[i].address, text)))
+            return m->instances[i].version;
+    }
+    return c->arrived > 0 ? c->arrivals[0].at->version : 0;
+}
+
 /* A request fails only if its attempts, the endpoints or the retry budget are exhausted, if its
  * response had started, or if it may have been executed. */
 static void
@@ -125,7 +139,7 @@ judge_gave_up(struct mesh *m, const struct call *c)
         const struct instance *at = &m->instances[i];
 
         if (!at->listed || at->tier != TIER_HEALTHY || came_to(c, at) ||
-            (c->ruled && c->arrived > 0 && at->version != c->arrivals[0].at->version))
+            (c->ruled && version_of(m, c) != 0 && at->version != version_of(m, c)))
             continue;
         count = count_endpoints(c->node, at, &used);
         if (is_usable(c->node, at) && (used > 0 || !m->setup.program))
