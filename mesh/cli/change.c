@@ -17,6 +17,11 @@ print_objects(struct change *c, const char *list_name)
         const char *state = ask_text_or(o, "state", list_name);
         bool would = c->dry_run && strcmp(state, "unchanged") != 0;
 
+        if (ask_is(o, "kind", "RolloutDecision")) {
+            (void)printf("Rollout: the decision %s recorded; see %s\n", would ? "would be" : "is",
+                         cli_hint(&c->ask.arena, "gossamer rollout status"));
+            continue;
+        }
         if (c->ask.format != CLI_WIDE)
             version = ask_short_version(&c->ask.arena, version);
         (void)printf("%s %s/%s: %s%s%s%s%s%s\n", ask_text_or(o, "kind", "?"),

@@ -103,6 +103,8 @@ print_text(const struct tree *root)
         print_retries(tree_find(rule, "retries"));
     if (rule)
         print_changes(rule, "changes", "change");
+    if (ask_text(rule, "rollout"))
+        (void)printf("rollout  sets these weights: gossamer rollout status\n");
     print_backends(ask_list(rule ? rule : route, "backends"));
     for (size_t i = 0; i < answers->count; i++) {
         const struct tree *a = answers->items[i];

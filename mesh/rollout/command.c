@@ -316,7 +316,7 @@ cmd_start(int argc, char **argv)
     if (code == CLI_GO_ON && a->format < CLI_JSON)
         (void)printf(s.change.dry_run
                          ? "The rollout of %s to %s could start. Nothing was changed.\n"
-                         : "Rolling %s out to %s. It goes on without this command.\n",
+                         : "The rollout of %s to %s goes on even if this command ends.\n",
                      argv[1], s.to);
     if (code == CLI_GO_ON && (s.detach || s.change.dry_run))
         (void)ask_print_json(a);

@@ -9,6 +9,7 @@
 
 #include "mesh/model/operator/versions.h"
 
+#define HOP_MS 1      /* an instance on another node may be so much slower, whatever its version */
 #define ONE_CALL 1.05 /* calls per request, with some room for those at the edges of the period */
 
 void
@@ -250,7 +251,7 @@ compare_interval(const struct comparison *c, size_t version, enum metric m)
                    : (struct interval){ false };
     us = interval_of_quantiles(histogram_of(c, 0, m), histogram_of(c, version, m),
                                m == METRIC_P95 ? 0.95 : 0.5);
-    return (struct interval){ us.is_known, us.low / 1000, us.high / 1000 };
+    return (struct interval){ us.is_known, us.low / 1000 - HOP_MS, us.high / 1000 + HOP_MS };
 }
 
 const char *

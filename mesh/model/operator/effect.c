@@ -387,6 +387,22 @@ why_object(const struct subject *j)
     }
 }
 
+/* Does a running rollout set the weights for one of the route's hosts? */
+static bool
+is_rolling_out(const struct model *m, const struct object *route)
+{
+    size_t hosts = route->kind == POLICY_VIRTUAL_SERVICE  ? route->active->object->vs.hosts.count
+                   : policy_kind_has_parents(route->kind) ? route->active->host_count
+                                                          : 0;
+    struct rollout r;
+
+    for (size_t i = 0; i < hosts && m->objects.rollouts.count > 0; i++) {
+        if (rollout_find(m, route->active->hosts[i], route->ns, &r) && r.state == ROLLOUT_RUNNING)
+            return true;
+    }
+    return false;
+}
+
 struct effect
 effect_of(const struct model *m, const struct model_object *o)
 {
@@ -406,6 +422,8 @@ effect_of(const struct model *m, const struct model_object *o)
 
         why = why_object(&(struct subject){ m, stored, o->active, &arena });
         e.state = why ? "inactive" : e.state;
+        if (!why && is_rolling_out(m, stored))
+            why = "a Rollout overrides its weights";
     }
     (void)snprintf(e.why, sizeof(e.why), "%s", why ? why : "");
     if (o->kind == POLICY_WEIGHT_OVERRIDE && o->state == MODEL_ACTIVE &&

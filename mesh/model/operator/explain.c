@@ -305,6 +305,8 @@ write_rule(const struct snapshot *s, const struct route_rule *r, uint32_t index,
         json_kslice(j, "name", r->name);
     if (r->origin.len > 0)
         json_kslice(j, "origin", r->origin);
+    if (r->rollout)
+        json_kbool(j, "rollout", true);
     write_matches(r, j);
     if (r->timeout_ms > 0)
         json_ku64(j, "timeout_ms", r->timeout_ms);
