@@ -14,6 +14,7 @@ page = files(
     'page/nodes.js',
     'page/policy.js',
     'page/requests.js',
+    'page/rollout.js',
     'page/route.js',
     'page/service.js',
     'page/services.js',

@@ -205,6 +205,54 @@ def test_the_slider_changes_an_httproute_unless_the_dashboard_is_read_only(page,
         assert page.texts(".weight:has(input:disabled)") == ["web-v175%", "web-v225%"]
 
 
+def test_a_rollout_is_shown_and_the_slider_ends_it(page, mesh):
+    old, new = mesh.app("old"), mesh.app("new")
+    node = mesh.node([service("web", v1=old, **{"2.0": new})])
+
+    def responders():
+        return {node.ask(target="/", host="web").body for _ in range(20)}
+
+    def slide(key):
+        page.press(key, on='input[data-subset="2-0"]')
+        page.wait(".split button.primary:enabled")
+
+    def click(button, result):
+        page.click(".split button", button)
+        page.wait(".split", result)
+
+    def start():
+        node.cli("rollout", "start", "web", "--to", "2.0", "--steps", "25,50", "--no-wait")
+        page.wait(".rollout", "Waiting: not enough traffic")
+
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/service/default/web")
+        slide("End")  # there is no DestinationRule yet
+        click("Apply", "Applied")
+        assert responders() == {b"new"}
+        click("Undo", "Undone")
+        assert "VirtualService" not in node.cli("get")[0]
+
+        start()
+        assert page.texts(".progress [aria-current]") == ["25%"]
+        page.wait(".weight", "2-025%")
+        page.wait("summary", "VirtualService")
+        slide("End")
+        page.wait(".split", "This ends the rollout")
+        click("Apply", "The rollout has ended")
+        page.wait(".rollout tbody tr", "an operator has changed the weights")
+        assert responders() == {b"new"}
+        click("Undo", "Undone")
+        assert responders() == {b"old"}
+
+        start()
+        old.raw, new.raw = (http1.head(f"HTTP/1.1 {status} S", [("Content-Length", 0)]) for status in (200, 500))
+        wait_for("the rollback", lambda: node.ask(target="/raw", host="web") and node.logged("rollout.rolled_back"))
+        page.wait(".rollout tbody tr", "requests to 2-0 failed")
+        page.wait(".panel", "The rollout of web to 2.0 was rolled back")
+        assert not any("RolloutDecision" in text for text in page.texts(".panel"))
+
+
 def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):
     node = mesh.node()
     with dashboard_of(node, page) as dashboard:

@@ -7,7 +7,12 @@ import { period, setParams } from './route.js';
 const COLOURS = 6; // --series-0 and so on in style.css
 const DASHES = [[], [6, 3], [2, 3]]; // lines also differ without colour
 const TICK_STEPS = [60, 120, 300, 600, 1200, 3600, 7200, 21600];
-const MARKS = { policy: { shape: '◆', colour: '--muted' }, ejection: { shape: '✕', colour: '--failing' } };
+const MARKS = { // the most important first
+  rollback: { shape: '▼', colour: '--failing', name: 'rollback' },
+  rollout: { shape: '▲', colour: '--accent', name: 'rollout' },
+  policy: { shape: '◆', colour: '--muted', name: 'policy change' },
+  ejection: { shape: '✕', colour: '--failing', name: 'ejection' },
+};
 
 function swatch(index) {
   const style = ['solid', 'dashed', 'dotted'][index % DASHES.length];
@@ -17,7 +22,7 @@ function swatch(index) {
 export function chartLegend(names) {
   return h('span.legend',
     names.map((name, i) => h('span', swatch(i), name)),
-    h('span', `${MARKS.policy.shape} policy change`), h('span', `${MARKS.ejection.shape} ejection`));
+    Object.values(MARKS).map((m) => h('span', `${m.shape} ${m.name}`)));
 }
 
 const annotations = {
@@ -32,15 +37,15 @@ const annotations = {
     }
     ctx.font = `10px ${cssValue('--sans')}`;
     ctx.textAlign = 'center';
-    let free = 0; // a shape is left out if it would cover the previous one
-    for (const { time, kind } of marks.filter((m) => m.time >= x.min)) {
+    const taken = []; // a shape is left out if it would cover another one
+    for (const { time, kind } of Object.keys(MARKS).flatMap((k) => marks.filter((m) => m.kind === k && m.time >= x.min))) {
       ctx.fillStyle = cssValue(MARKS[kind].colour);
       ctx.globalAlpha = 0.35;
       ctx.fillRect(Math.round(pixel(time)), area.top, 1, area.height);
       ctx.globalAlpha = 1;
-      if (pixel(time) < free) continue;
+      if (taken.some((other) => Math.abs(pixel(time) - other) < 10)) continue;
       ctx.fillText(MARKS[kind].shape, pixel(time), area.top - 3);
-      free = pixel(time) + 10;
+      taken.push(pixel(time));
     }
     ctx.restore();
   },

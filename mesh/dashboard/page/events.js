@@ -7,6 +7,9 @@ import { status, table } from './widgets.js';
 const SAME_WITHIN_S = 5; // nodes log one event at slightly different times
 const HIDDEN = new Set(['record.arrived', 'member.update', 'gossip.address', 'note.arrived']);
 
+const isShown = (e) => !HIDDEN.has(e.event) && e.kind !== 'RolloutDecision';
+const rolloutOf = (e) => `The rollout of ${e.service} to ${e.version}`;
+
 const KNOWN = new Map(Object.entries({
   'member.up': (e) => ['ok', `Node ${e.name} is alive`],
   'member.suspect': (e) => ['degraded', `Node ${e.name} does not respond`],
@@ -24,6 +27,14 @@ const KNOWN = new Map(Object.entries({
   'endpoint.ejected': (e) => ['failing',
     `${e.address} of ${e.service} was ejected for ${duration(Math.round(e.for_ms / 1000) * 1000)}`],
   'endpoint.readmitted': (e) => ['ok', `${e.address} of ${e.service} was re-admitted`],
+  'rollout.started': (e) => ['idle', `${rolloutOf(e)} started with ${e.percent}%`],
+  'rollout.step': (e) => ['idle', `${rolloutOf(e)} went on to ${e.percent}%: ${e.why}`],
+  'rollout.paused': (e) => ['idle', `${rolloutOf(e)} was paused`],
+  'rollout.resumed': (e) => ['idle', `${rolloutOf(e)} was resumed`],
+  'rollout.refused': (e) => ['degraded', `${rolloutOf(e)} was refused: ${e.why}`],
+  'rollout.ended': (e) => ['idle', `${rolloutOf(e)} ended: ${e.why}`],
+  'rollout.promoted': (e) => ['ok', `${rolloutOf(e)} was promoted: ${e.why}`],
+  'rollout.rolled_back': (e) => ['failing', `${rolloutOf(e)} was rolled back: ${e.why}`],
 }));
 
 function describe(event) {
@@ -37,7 +48,7 @@ function describe(event) {
 export function mergeEvents(events) {
   const merged = [];
   const latest = new Map();
-  for (const event of events.filter((e) => !HIDDEN.has(e.event)).sort((a, b) => a.time - b.time)) {
+  for (const event of events.filter(isShown).sort((a, b) => a.time - b.time)) {
     const [level, text] = describe(event);
     const key = `${text} ${event.version}`;
     const same = latest.get(key);

@@ -17,6 +17,7 @@ function namesHost(host, from, { service, namespace }) {
 function applies(object, service, endpoints) {
   const { kind, spec = {}, metadata: { namespace, name } } = object;
   const isService = (ref) => ref.name === service.service && (ref.namespace ?? namespace) === service.namespace;
+  if (kind === 'RolloutDecision' || (kind === 'Rollout' && object.status.state === 'inactive')) return false;
   if (kind === 'WeightOverride') {
     return service.policy?.endsWith(`/${namespace}/${name.replace(/\.(http|grpc)route$/, '')}`);
   }

@@ -1,4 +1,4 @@
-// One service: what failed, charts by version, the split, callers, endpoints and policy.
+// One service: what failed, charts by version, the rollout, the split, callers, endpoints and policy.
 
 import { Feed, api, now } from './api.js';
 import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
@@ -7,6 +7,7 @@ import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
 import { NONE, bytes, clock, command, count, duration, percent, rate, short } from './format.js';
 import { keyOf, policyList, policyOf } from './policy.js';
+import { rolloutPanel } from './rollout.js';
 import { NO_PERIOD, link, period, periodOptions, serviceLink } from './route.js';
 import { SplitEditor } from './split.js';
 import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
@@ -96,6 +97,11 @@ function chartSpecs(service, rows) {
     has('first_token_p95_ms')
       && { title: 'p95 time to first token', value: ifUsed((row) => row.first_token_p95_ms), format: duration },
   ].filter(Boolean);
+}
+
+function markOf(event) {
+  const kinds = { 'policy.arrived': 'policy', 'endpoint.ejected': 'ejection', 'rollout.rolled_back': 'rollback' };
+  return kinds[event] ?? (event.startsWith('rollout.') && 'rollout');
 }
 
 function endpointPanel(endpoints) {
@@ -195,7 +201,12 @@ export function serviceView(namespace = '', name = '') {
   const endpoints = new Feed(2000, () => api('endpoints', filter));
   const events = new Feed(5000, () => api('events', { mesh: true, since: rangeStart() }));
   const policy = new Feed(5000, () => api('objects', { manifests: true }));
-  const split = new SplitEditor(policy);
+  let rolloutState;
+  const rollouts = new Feed(2000, () => api('rollouts', filter), ({ rollouts: [r] }) => {
+    if (r?.state !== rolloutState) policy.refresh(); // a decision may change the route
+    rolloutState = r?.state;
+  });
+  const split = new SplitEditor(policy, rollouts);
   let chartedFrom = [];
 
   // The events about this service's endpoints and policy. A deleted object is recognised by its name.
@@ -236,8 +247,7 @@ export function serviceView(namespace = '', name = '') {
     const { source: { history, since, until, step_s: step }, groups } = lines();
     const times = [];
     for (let time = since; time < until; time += step) times.push(time);
-    const marks = happened.filter((e) => e.event === 'policy.arrived' || e.event === 'endpoint.ejected')
-      .map((e) => ({ time: e.time, kind: e.event === 'policy.arrived' ? 'policy' : 'ejection' })).reverse();
+    const marks = happened.map((e) => ({ time: e.time, kind: markOf(e.event) })).filter((m) => m.kind).reverse();
     const byTime = groups.map(([key, rows]) => [key, sumBy(rows, (row) => row.time)]);
     destroyCharts();
     chartSpecs(service, history).forEach((spec, i) => drawChart(canvases[i], {
@@ -269,11 +279,12 @@ export function serviceView(namespace = '', name = '') {
       heading(service, health),
       failed.current && causePanel(service, failed.data.why, total),
       h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
+      rollouts.data?.rollouts.map(rolloutPanel),
       chartPanel(service),
       h('div.columns', { 'data-key': 'traffic' },
         byProvider.size > 0 && providerPanel(service, byProvider),
         [...versions.keys()].some(Boolean) && versionPanel(service, versions, total),
-        policy.data && split.draw(service, objects),
+        policy.data && split.draw(service, objects, instances),
         callerPanel(service, callers),
         tokenPanel(models)),
       known && endpoints.data && endpointPanel(instances),
@@ -282,7 +293,7 @@ export function serviceView(namespace = '', name = '') {
           : empty('No policy names this service',
             'Requests are balanced over its healthy endpoints, with the default retries.')),
         panel('Changes', {}, eventTable(happened.slice(0, 10))
-          ?? empty(`No changes in ${rangeText()}`, 'Policy changes and ejections appear here.'))));
+          ?? empty(`No changes in ${rangeText()}`, 'Policy changes, rollouts and ejections appear here.'))));
     return drawCharts(root, service, happened);
   }
 

@@ -4,13 +4,23 @@ import { api, catalog, redraw, request, settings } from './api.js';
 import { h } from './dom.js';
 import { command, count, duration } from './format.js';
 import { keyOf } from './policy.js';
+import { isRunning } from './rollout.js';
 import { panel, status } from './widgets.js';
 
 const WAIT = '10s';
+const COMPANIONS = ['DestinationRule', 'RolloutDecision']; // `split` may write these beside its route
+
+// Unless a DestinationRule of the user defines subsets, `split` makes them from the label `version`.
+function subsetsOf(service, objects, endpoints) {
+  const isMade = objects.some((o) => o.metadata.annotations?.['gossamer.dev/versions']);
+  if (service.subsets.length > 0 && !isMade) return service.subsets;
+  const versions = endpoints.map((e) => e.labels.version?.replace(/[._]/g, '-')).filter(Boolean);
+  return [...new Set([...service.subsets, ...versions])].sort();
+}
 
 // Finds the rule that `gossamer split` changes. Returns the names of its backends, or else of the
 // subsets, and their weights.
-function weightsOf(service, objects) {
+function weightsOf(service, objects, endpoints) {
   const backends = objects.filter((o) => o.spec?.parentRefs && o.metadata.namespace === service.namespace)
     .flatMap((route) => route.spec.rules ?? []).find((rule) => rule.backendRefs?.length > 1)?.backendRefs;
   if (backends) return { names: backends.map((b) => b.name), weights: backends.map((b) => b.weight ?? 1) };
@@ -19,7 +29,14 @@ function weightsOf(service, objects) {
   const { route = [] } = rules.find((r) => r.route.length > 1) ?? rules.find((r) => !r.match) ?? {};
   const weightOf = (subset) => route.filter((d) => d.destination.subset === subset)
     .reduce((sum, d) => sum + (route.length === 1 ? 1 : d.weight ?? 0), 0);
-  return { names: service.subsets, weights: service.subsets.map(weightOf) };
+  const names = subsetsOf(service, objects, endpoints);
+  return { names, weights: names.map(weightOf) };
+}
+
+// A rollout overrides the weights of the route.
+function rolloutWeights(names, { stable, canary, percent }) {
+  const is = (name, version) => name === version || name.startsWith(`${version}.`) || version.startsWith(`${name}.`);
+  return names.map((name) => (is(name, canary) ? percent : is(name, stable) ? 100 - percent : 0));
 }
 
 // Whole numbers in these proportions that add up to `total`. Equal ones if all weights are 0.
@@ -40,9 +57,9 @@ export class SplitEditor {
   #error = null;
   #busy = false;
 
-  // policy: the feed of all objects.
-  constructor(policy) {
-    this.policy = policy;
+  // The feeds of all objects, and of the service's rollout.
+  constructor(policy, rollouts) {
+    Object.assign(this, { policy, rollouts });
   }
 
   #post(service, weights, params) {
@@ -55,7 +72,7 @@ export class SplitEditor {
     document.querySelector('.split [role=status]').focus(); // the button that has the focus disappears
     redraw();
     await action().catch((error) => { this.#error = error.message; });
-    await Promise.all([this.policy.refresh(), catalog.refresh()]);
+    await Promise.all([this.policy.refresh(), this.rollouts.refresh(), catalog.refresh()]);
     this.#busy = false;
     this.#draft = null;
     redraw();
@@ -88,13 +105,22 @@ export class SplitEditor {
   async #apply(service) {
     const { weights, objects, preview } = this.#draft;
     const target = changedObject(preview);
+    const endsRollout = this.#endsRollout(preview);
+    if (!target) { // Kubernetes owns the route, and it has these weights already
+      this.#result = { title: 'Applied', endsRollout, response: await this.#post(service, weights, { wait: WAIT }) };
+      return;
+    }
     const old = objects.find((o) => keyOf(o) === `${target.kind}/${target.namespace}/${target.name}`);
     const response = await this.#post(service, weights,
       { wait: WAIT, if_version: old?.metadata.resourceVersion ?? '0' });
-    const params = { wait: WAIT, if_version: response.applied?.[0]?.version ?? '0' };
+    const params = { wait: WAIT, if_version: appliedRoute(response)?.version ?? '0' };
     const remove = () => request(api(`objects/${target.kind}/${target.namespace}/${target.name}`, params), 'DELETE');
     const restore = () => request(api('apply', params), 'POST', { ...old, status: undefined });
-    this.#result = { title: 'Applied', response, undo: old ? restore : remove };
+    this.#result = { title: 'Applied', endsRollout, response, undo: old ? restore : remove };
+  }
+
+  #endsRollout(preview) {
+    return isRunning(this.rollouts.data?.rollouts[0]) && preview?.applied?.some((o) => o.kind === 'RolloutDecision');
   }
 
   async #undo() {
@@ -104,14 +130,16 @@ export class SplitEditor {
   #difference(service) {
     const { shares, weights, before, preview } = this.#draft;
     const target = preview && changedObject(preview);
-    const unchanged = preview && (!target || target.state === 'unchanged');
+    const keepsRoute = !target || target.state === 'unchanged';
+    const unchanged = preview && keepsRoute && !preview.applied?.some((o) => o.kind === 'RolloutDecision');
     const cancel = () => {
       this.#draft = this.#error = null;
       redraw();
     };
     return h('div.change', { 'data-key': 'difference' },
       h('p', h('strong', 'Not applied yet. '), unchanged ? 'These weights are already in effect.'
-        : target && `This changes ${target.kind} ${target.namespace}/${target.name}.`),
+        : !keepsRoute && `This changes ${target.kind} ${target.namespace}/${target.name}.`),
+      this.#endsRollout(preview) && h('p', status('degraded', 'This ends the rollout. Nothing is rolled back automatically then.')),
       h('ul.difference', before.names.map((subset, i) => h('li',
         h('strong', subset), ' ',
         h('del', before.isSplit ? `${before.shares[i]}%` : 'no weight'), ' → ', h('ins', `${shares[i]}%`)))),
@@ -125,20 +153,23 @@ export class SplitEditor {
   }
 
   #confirmations() {
-    const { title, response, undo } = this.#result;
+    const { title, response, undo, endsRollout } = this.#result;
     const nodes = `${response.confirmed} of ${count(response.asked, 'node')}`;
     const level = response.confirmed === response.asked ? 'ok' : 'degraded';
     return h('div.change', { 'data-key': 'result' },
       h('p', status(level, `${title}. Confirmed by ${nodes} in ${duration(response.ms)}.`)),
       response.laggards.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
       warningsOf(response),
+      endsRollout && h('p', 'The rollout has ended.', undo && ' Undo restores the route, but does not resume the rollout.'),
       undo && h('div.buttons', h('button', { onclick: () => this.#run(() => this.#undo()) }, 'Undo')));
   }
 
   // objects: the policy of the service. Returns null if it has nothing to split.
-  draw(service, objects) {
-    const { names, weights } = weightsOf(service, objects);
+  draw(service, objects, endpoints) {
+    const { names, weights: own } = weightsOf(service, objects, endpoints);
     if (names.length < 2) return null;
+    const rollout = this.rollouts.data?.rollouts.find(isRunning);
+    const weights = rollout ? rolloutWeights(names, rollout) : own;
     const current = { names, isSplit: weights.some(Boolean), shares: apportion(weights, 100) };
     const locked = settings.data?.read_only && 'This dashboard is read-only';
     const shares = this.#draft?.shares ?? current.shares;
@@ -150,8 +181,8 @@ export class SplitEditor {
         onchange: () => this.#preview(service),
       }),
       h('output', current.isSplit || this.#draft ? `${shares[i]}%` : 'not set'));
-    const hint = current.isSplit ? 'Move a slider to see the change first'
-      : 'No weights: all endpoints share the requests';
+    const hint = rollout ? 'A rollout sets these weights. Changing them ends it'
+      : current.isSplit ? 'Move a slider to see the change first' : 'No weights: all endpoints share the requests';
     return panel('Split', { class: 'split', note: locked || hint },
       h('div.body', names.map(slider)),
       h('div', { role: 'status', tabindex: -1 },
@@ -161,8 +192,12 @@ export class SplitEditor {
   }
 }
 
+function appliedRoute(response) {
+  return response.applied?.find((o) => !COMPANIONS.includes(o.kind));
+}
+
 function changedObject(response) {
-  return response.applied?.[0] ?? response.deleted?.[0];
+  return appliedRoute(response) ?? response.deleted?.[0];
 }
 
 function warningsOf(response) {
