@@ -105,6 +105,14 @@ groups:
           summary: '{{ $labels.instance }} refuses requests, or does not retry them, because it has reached a limit.'
           description: Run `gossamer check` and `gossamer why` there. Both name the limit.
 
+      # It lasts for 30 minutes, or until the Rollout is replaced or deleted.
+      - alert: GossamerRolloutRolledBack
+        expr: time() - max by (namespace, service, version) (gossamer_rollout_changed_timestamp_seconds{state="rolled-back"}) < 30 * 60
+        labels: { severity: warning }
+        annotations:
+          summary: 'Version {{ $labels.version }} of {{ $labels.service }} was rolled back.'
+          description: Run `gossamer rollout status {{ $labels.service }} -n {{ $labels.namespace }}` for the reason.
+
       - alert: GossamerCertificateExpiring
         expr: gossamer_identity_expiry_timestamp_seconds - time() < 15 * 60
         for: 1m

@@ -128,6 +128,26 @@ tests:
         exp_samples:
           - { labels: '{subset="v2"}', value: 1 }
 
+  - name: a rollback fires once for all nodes, and for 30 minutes
+    interval: 1m
+    input_series:
+      - series: gossamer_rollout_changed_timestamp_seconds{instance="a1", namespace="default", service="web", version="v2", state="rolled-back"}
+        values: _x5 300x50
+      - series: gossamer_rollout_changed_timestamp_seconds{instance="a2", namespace="default", service="web", version="v2", state="rolled-back"}
+        values: _x5 300x50
+      - series: gossamer_rollout_changed_timestamp_seconds{instance="a1", namespace="default", service="tools", version="v2", state="promoted"}
+        values: _x5 300x50
+    alert_rule_test:
+      - alertname: GossamerRolloutRolledBack
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { namespace: default, service: web, version: v2, severity: warning }
+            exp_annotations:
+              summary: Version v2 of web was rolled back.
+              description: Run `gossamer rollout status web -n default` for the reason.
+      - alertname: GossamerRolloutRolledBack
+        eval_time: 36m
+
   - name: the job is missing
     interval: 30s
     input_series:

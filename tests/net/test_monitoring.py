@@ -5,7 +5,7 @@ import re
 import shutil
 
 from lib import metrics
-from lib.gossamer import routes, service, subsets
+from lib.gossamer import manifest, routes, service, subsets
 from lib.http1 import StallingClient, request
 from lib.issuer import Issuer
 from lib.wait import BIN, CLOCK_SHIFT, ROOT, wait_for
@@ -130,6 +130,8 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     assert n.ask("POST", "/raw", body=b"{}").status == 502
     n.wait_counter(1, "gossamer_ended_total", flag="UPE")  # the other node has detected it
     n.wait_counter(2, "gossamer_requests_total")
+    mesh.apply(n, subsets("later", "v1"), manifest("Rollout", "later", {"host": "later", "to": "v1"}))
+    n.cli("rollout", "abort", "later")
     samples = sum(metrics.parse(n.request("GET", "/metrics")[1].decode()).values(), [metrics.Sample("up", {}, 1)])
     for query in queries():
         used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query)
