@@ -40,12 +40,13 @@ cmd_split(int argc, char **argv)
     const struct cli_command cmd = {
         .name = "split",
         .operands = "SERVICE[.NS] SUBSET=WEIGHT...",
-        .help = "Split the requests for a service between its subsets, which a DestinationRule\n"
-                "defines. A subset that is not named gets none. This changes the weighted route\n"
+        .help = "Split the requests for a service between its versions. These are the subsets of\n"
+                "its DestinationRule, or else the values of the label `version`.\n"
+                "A version that is not named gets none. This changes the weighted route\n"
                 "of the service's VirtualService, or creates one. If an HTTPRoute or GRPCRoute\n"
                 "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
                 "If Kubernetes owns the route, a WeightOverride applies until the route's own\n"
-                "weights or destinations change.",
+                "weights or destinations change. A split ends a running rollout.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_min = 2,

@@ -534,6 +534,108 @@ rotate(struct tour *t, struct result *r, unsigned unused)
     add_load(t, r, &c);
 }
 
+/* ---- rollouts ---- */
+
+static unsigned
+rollout_is_on(const struct cluster *c, const char *states)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 1; i <= c->nodes; i++)
+        count += query_count(c, i, "rollouts", "rollouts", "state", states, NULL);
+    return count;
+}
+
+static bool
+has_ended(struct tour *t, unsigned unused)
+{
+    (void)unused;
+    tour_sleep(t, 100); /* a node asks all others for each status */
+    return rollout_is_on(&t->cluster, "promoted|rolled-back|ended") == t->cluster.nodes;
+}
+
+static void
+print_reason(struct tour *t)
+{
+    struct gs_why why;
+    const struct tree *all;
+    struct ask a;
+
+    (void)query(&a, &t->cluster, EDITOR, "GET", "/api/v1/rollouts", GS_SLICE_NONE, &why);
+    all = ask_list(a.root, "rollouts");
+    for (struct gs_slice part,
+         rest = gs_slice_str(all->count > 0 ? ask_text_or(all->items[0], "reason", "") : "");
+         rest.len > 0 && gs_slice_cut(&rest, ';', &part);)
+        tour_print(t, "    %.*s\n", GS_SLICE_FMT(gs_slice_trim(part)));
+    (void)ask_close(&a, CLI_GOOD);
+}
+
+/* Sends requests until the nodes have decided, and promises this state on all of them. */
+static void
+roll_out(struct tour *t, struct result *r, const char *options, const char *state,
+         struct load_count *c)
+{
+    struct change change;
+    char body[256];
+    double ms;
+
+    (void)snprintf(body, sizeof(body),
+                   "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: specialist }\n"
+                   "spec: { host: specialist, to: v2%s }\n",
+                   options);
+    post(t, EDITOR, "/api/v1/apply?wait=30s", body, r, &change);
+    load_start(&t->load, RATE_COUNTED);
+    ms = r->failure[0] ? 0 : tour_wait(t, has_ended, 0, LIMIT_MS);
+    load_stop(&t->load, c);
+    report_add(r, "decided_ms", ms, MEASURED, 0);
+    report_add(r, "decided_on", rollout_is_on(&t->cluster, state), IS, t->cluster.nodes);
+    tour_print(t, "  The nodes %s after %.0f ms:\n",
+               rollout_is_on(&t->cluster, "promoted") > 0 ? "promoted v2" : "rolled v2 back", ms);
+    print_reason(t);
+}
+
+static void
+signal_v2(struct tour *t, int signum)
+{
+    const struct cluster *c = &t->cluster;
+
+    for (unsigned i = c->nodes; i < c->count; i++) {
+        if (c->processes[i].pid > 0 && strcmp(c->processes[i].app->version, "v2") == 0)
+            (void)kill(c->processes[i].pid, signum);
+    }
+}
+
+static void
+release_bad(struct tour *t, struct result *r, unsigned unused)
+{
+    struct change change;
+    struct load_count c;
+
+    (void)unused;
+    split(t, EDITOR, 0, "30s", r, &change);
+    tour_print(t, "  Now v2 has a bug: it responds 500, but its health checks pass.\n");
+    signal_v2(t, SIGUSR1);
+    tour_command(t, EDITOR, "rollout start specialist --to v2");
+    roll_out(t, r, "", "rolled-back", &c);
+    signal_v2(t, SIGUSR2);
+    report_add(r, "requests", (double)c.offered, MEASURED, 0);
+    report_add(r, "failed", (double)c.failed, AT_LEAST, 1);
+    print_load(t, &c);
+}
+
+/* The steps are large so that they end soon. And if a slow machine stalls one instance, all clients
+ * together are then too few to prove that v2 hangs. */
+static void
+release_good(struct tour *t, struct result *r, unsigned unused)
+{
+    struct load_count c;
+
+    (void)unused;
+    tour_command(t, EDITOR, "rollout start specialist --to v2 --steps 50,75 --step-time 1s");
+    roll_out(t, r, ", steps: [50, 75], stepTime: 1s", "promoted", &c);
+    add_load(t, r, &c);
+}
+
 /* ---- a provider that is rate limited ---- */
 
 /* It stays so, which the dashboard then shows. */
@@ -577,12 +679,13 @@ const struct step steps[TOUR_STEPS] = {
     { "meet", "The nodes find each other", meet, 0 },
     { "canary-0", "Define two versions of the specialist, and send all requests to v1", canary, 0 },
     { "canary-10", "Canary release: send 10 % of the requests to v2", canary, 10 },
-    { "canary-50", "Canary release: send half of the requests to v2", canary, 50 },
     { "canary-100", "Canary release: send all requests to v2", canary, 100 },
     { "eject", "One instance of v2 fails", eject, 0 },
     { "kill", "A node is killed under load", kill_node, 0 },
     { "return", "The node returns", return_node, 0 },
     { "partition", "The network splits the mesh in two, and heals", partition, 0 },
     { "rotate", "The mesh key and all certificates are replaced under load", rotate, 0 },
+    { "release-bad", "A bad release is rolled back automatically", release_bad, 0 },
+    { "release-good", "The bug is fixed, and the next release is promoted", release_good, 0 },
     { "provider", "The first model provider starts to respond 429", limit_provider, 0 },
 };

@@ -205,6 +205,7 @@ stay(struct tour *t)
     tour_command(t, 1, "edges");
     tour_command(t, 1, "stat model");
     tour_command(t, 1, "why");
+    tour_command(t, 1, "rollout status specialist");
     tour_command(t, 1, "split specialist v1=50 v2=50");
     tour_print(t, "  $ curl -x http://%s http://triage/\n\nThe dashboard is at %s\n",
                gs_addr_text(&outbound, text), t->cluster.url);

@@ -6,7 +6,7 @@
 #include "mesh/demo/load.h"
 #include "mesh/demo/report.h"
 
-#define TOUR_STEPS 11
+#define TOUR_STEPS 12
 
 struct tour_options {
     unsigned nodes;

@@ -92,6 +92,22 @@ def test_the_grpc_example(copy, tmp_path):
     assert "unavailable:" in dict(outputs)["gossamer stat greeter -o wide"]
 
 
+def test_the_experiment_example(copy, tmp_path):
+    """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has openai."""
+    python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
+    if subprocess.run([python, "-c", "import importlib.util as u; assert u.find_spec('openai')"], capture_output=True).returncode:
+        pytest.skip("openai is not installed: examples/experiment was not tested")
+    folder, _ = copy("experiment")
+    for path in folder.iterdir():
+        path.write_text(path.read_text().replace("/tmp/gossamer-experiment", str(tmp_path / "s")))
+    script = "\n".join(re.findall(r"^    (\S.*)", (folder / "README.md").read_text(), re.M))
+    path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
+    p = subprocess.run(["timeout", str(2 * DEADLINE_S), "sh", "-c", script], cwd=folder, capture_output=True, text=True,
+                       env=environment(PATH=path, no_proxy=""))
+    for row in r"input tokens per request .* worse", r"score .* better":
+        assert re.search(row, p.stdout), p.stdout + p.stderr
+
+
 def test_the_systemd_example(copy, tmp_path):
     """On the first of its machines. Alone, it cannot find the others, so the operator opens it."""
     folder, host = copy("systemd")
@@ -145,7 +161,8 @@ def test_the_systemd_unit(tmp_path, name, threshold):
 
 def test_the_example_manifests():
     assert " 0 warnings" in cli("analyze", str(EXAMPLES / "manifests"), str(EXAMPLES / "limits"),
-                                str(EXAMPLES / "authorization"), str(EXAMPLES / "grpc" / "canary.yaml"))[0]
+                                str(EXAMPLES / "authorization"), str(EXAMPLES / "rollout"),
+                                str(EXAMPLES / "grpc" / "canary.yaml"))[0]
 
 
 # ---- guides ----
@@ -160,7 +177,7 @@ def test_guides_use_commands_that_exist():
         for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = line.partition("#")[0].split()
             assert words[0] in commands, (path, line)
-            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys") else words[:1]
+            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") else words[:1]
             options = {w for w in words if w.startswith("--")} - {"--help"}
             if options:
                 text = cli(*command, "--help")[0]
@@ -212,7 +229,7 @@ def broken_promises(steps):
 def test_the_demo_keeps_its_promises(demo):
     p = demo("--auto", "--json")
     steps = json.loads(p.communicate()[0])["demo"]
-    assert len(steps) == 11 and all(step["promised"] for step in steps)
+    assert len(steps) == 12 and all(step["promised"] for step in steps)
     assert not broken_promises(steps)
     assert all(step["held"] for step in steps)
     assert p.returncode == 0
@@ -239,7 +256,7 @@ def test_the_demo_shows_who_calls_whom(demo):
 def test_the_demo_ends_cleanly(demo):
     p = demo("--auto", "--nodes", "3")
     assert p.stdout.readline().startswith("http://127.")
-    assert any("[2/11]" in line for line in p.stdout)
+    assert any("[2/12]" in line for line in p.stdout)
     p.send_signal(signal.SIGINT)
     p.communicate()
     assert p.returncode == 1
