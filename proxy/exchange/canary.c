@@ -63,15 +63,21 @@ canary_replacement(const struct exchange *x)
 /* ---- counting ---- */
 
 /* It takes a second or two to detect a partition. Until then, a missing response counts only if the
- * node has sent anything else. */
+ * node sends anything else. It gets a PING while a request waits. */
 static bool
 is_node_missing(const struct canary_watch *c)
 {
-    const struct exchange *x = c->exchange;
+    const struct worker *w = c->exchange->worker;
+    uint64_t heard_ms;
 
-    return c->is_remote && (slot_is_unreachable(x->attempt.slot) ||
-                            (!c->has_response &&
-                             mesh_out_heard_ms(x->worker->mesh_out, &c->node) <= c->started_ms));
+    if (!c->is_remote)
+        return false;
+    if (slot_is_unreachable(c->exchange->attempt.slot))
+        return true;
+    if (c->has_response)
+        return false;
+    heard_ms = mesh_out_heard_ms(w->mesh_out, &c->node);
+    return heard_ms <= c->started_ms || w->loop->now_ms - heard_ms >= REACH_SILENT_MS;
 }
 
 static void
@@ -80,6 +86,10 @@ on_still_open(struct gs_timer *t)
     struct canary_watch *c = GS_CONTAINER(t, struct canary_watch, timer);
     struct exchange *x = c->exchange;
 
+    if (is_node_missing(c) && STAT_OPEN_MS << c->mark >= REACH_SILENT_MS) {
+        canary_ignore(x); /* also if the node returns */
+        return;
+    }
     if (!is_node_missing(c) && !result_waits_for_caller(x) && x->blocked_since_ms == 0)
         stat_add(&c->cell->marks[c->mark], 1);
     if (++c->mark < STAT_MARK_SLOW)
@@ -125,7 +135,9 @@ canary_end(struct exchange *x, enum request_result result)
 {
     struct canary_watch *c = x->canary;
 
-    if (c->cell && (result == RESULT_SUCCESS || !is_node_missing(c))) {
+    /* A caller that leaves at once has not waited for this version. */
+    if (c->cell && (result == RESULT_SUCCESS || !is_node_missing(c)) &&
+        (result != RESULT_CANCELLED || c->mark > 0)) {
         stat_add(&c->cell->requests, 1);
         stat_add(&c->cell->failed, result == RESULT_FAILURE || result == RESULT_CANCELLED);
         stat_add(&c->cell->client_errors, result == RESULT_CLIENT_ERROR);

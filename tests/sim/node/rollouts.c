@@ -176,12 +176,14 @@ harm_is_rolled_back(struct mesh *m)
         "503", "reset", "hang", "dribble:1000", "404", "late:400"
     };
 
+    converge_within(m, 10 * SECOND);
+    keep_instances(m, 2, 0x10); /* so that each failure is reported by another node */
     for (size_t i = 0; i < GS_COUNT(moods); i++) {
         start_rollout(m, i % 2 == 0 ? ROLLOUT("tools", ", from: v1")
                                     : ROLLOUT("tools", ", maxLatency: 300ms"));
         expect(m, COMMAND(m, 0, "pause") == 200);
         set_mood(m, 2, moods[i]);
-        start_traffic(m, ALL);
+        start_traffic(m, 0x0f);
         mesh_until(m, are_all(m, ALL, "rolled-back"));
         mesh_run(m, SECOND);
         stop_traffic(m);
@@ -322,7 +324,7 @@ the_old_version_is_gone(struct mesh *m)
     keep_instances(m, 1, 0);
     mesh_run(m, 5 * SECOND);
     partition(0x03, false);
-    mesh_until(m, is_in(&m->nodes[4], "rolled-back"));
+    mesh_until(m, process_policy(m->nodes[0].process) == process_policy(m->nodes[4].process));
     for (int i = 0; i < 20; i++)
         expect(m, ask(m, &(struct ask){ .node = &m->nodes[4] })->status == 200);
     mesh_until(m, are_all(m, ALL, "promoted"));
@@ -433,10 +435,12 @@ chaos(struct mesh *m)
     expect_version(m, is_good ? 2 : 1);
 }
 
-#define FIVE .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = NODES, .instances = 2 * NODES }
+#define FIVE                                                                                       \
+    .where = ONLY_EVERYWHERE, .setup WHOLE, .setup.nodes = NODES, .setup.instances = 2 * NODES
 
 const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.harm_is_rolled_back", harm_is_rolled_back, FIVE },
+    { "rollout.harm_with_http2", harm_is_rolled_back, FIVE, .setup.protocol = WORKLOAD_HTTP2 },
     { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
