@@ -20,7 +20,7 @@ import tempfile
 LIMITS = {
     'gossip': 8,
     'proxy': 5,
-    'mesh': 13,
+    'mesh': 8,
     'mesh/base': 3,
     'mesh/demo': 2,
     'mesh/identity': 3,

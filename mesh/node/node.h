@@ -103,9 +103,6 @@ struct node {
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };
 
-/* Why this node accepts no changes from operators; NULL: it does. The text has no subject: "is
- * shutting down and ...". *hint: what to do instead. */
-const char *node_refuses(const struct node *n, const char **hint);
 /* Leave the mesh: withdraw all records of this node, and stop as after SIGTERM. Calls left(arg)
  * when other nodes have received this, at most one second later. Not allowed in NODE_DRAINING. */
 void node_leave(struct node *n, void (*left)(void *arg), void *arg);
@@ -113,6 +110,10 @@ void node_leave(struct node *n, void (*left)(void *arg), void *arg);
 void node_start_again(struct node *n);
 
 /* ---- records.c ---- */
+
+/* Why this node accepts no changes from operators; NULL: it does. The text has no subject: "is
+ * shutting down and ...". *hint: what to do instead. */
+const char *node_refuses(const struct node *n, const char **hint);
 
 /* Waits until all workers use a change, and it is on disk. */
 struct node_commit {

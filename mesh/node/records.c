@@ -438,6 +438,29 @@ node_records_on_event(struct node_records *r, const struct gossip_event *e)
 
 /* ---- commits ---- */
 
+const char *
+node_refuses(const struct node *n, const char **hint)
+{
+    if (n->duty != NODE_ACTIVE) {
+        *hint = "try again";
+        return "accepts no changes while a new process takes over";
+    }
+    switch ((enum node_phase)n->phase.state) {
+    case NODE_READY:
+        *hint = "apply it at another node";
+        return n->collisions.id_lost ? "accepts no changes because it is a clone" : NULL;
+    case NODE_NOT_READY:
+        *hint = "apply it at a node that is ready, or wait until `gossamer check` reports that "
+                "this one is";
+        return "accepts no changes because it has not received the policy of the mesh from another "
+               "node yet";
+    case NODE_DRAINING:
+        *hint = "apply it at another node, or here after its restart";
+        return "is shutting down and accepts no changes";
+    }
+    GS_UNREACHABLE("node phase");
+}
+
 static void
 commits_check(struct node_records *r)
 {
