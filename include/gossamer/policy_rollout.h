@@ -5,7 +5,8 @@
 
 #define ROLLOUT_STEPS_MAX 16
 #define ROLLOUT_REASON_MAX 400
-/* Kubernetes nodes add this annotation. It changes with the uid and the generation. */
+/* A new value of this annotation runs the same spec again. `rollout start` sets it to the time, and
+ * Kubernetes nodes to the uid and the generation. */
 #define ROLLOUT_RUN "gossamer.dev/run"
 
 struct rollout_spec {

@@ -444,9 +444,9 @@ struct route_rollout {                   /* a Rollout has set the weights of a r
     uint32_t backends[ROLLOUT_ROLES];    /* indexes */
     uint32_t own_weights[ROLLOUT_ROLES]; /* as the route has them */
     uint32_t stats[ROLLOUT_ROLES];       /* counter cells of this step; UINT32_MAX: not judged */
-    /* While this version has no usable endpoint, the other gets its requests. May be neither. */
-    enum rollout_role optional;
-    uint64_t slow_ms; /* a later response is counted as STAT_MARK_SLOW; 0: none is */
+    bool has_fallback;   /* while a version has no usable endpoint, the other gets its requests */
+    bool is_rolled_back; /* so the canary does not keep its sessions either */
+    uint64_t slow_ms;    /* a later response is counted as STAT_MARK_SLOW; 0: none is */
 };
 
 struct route_rule {

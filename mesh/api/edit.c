@@ -416,8 +416,16 @@ static void
 put(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 {
     struct gossip_ask *a = GS_CONTAINER(c, struct gossip_ask, call);
+    size_t at = a->edit->object_count - 1; /* of a decision, which rollout_plan() wants apart */
+    bool is_apart = a->count > 1 && a->edit->plan && a->edit->object_count > 0 &&
+                    a->ops[at].kind == POLICY_ROLLOUT_DECISION;
+    const size_t bounds[] = { 0, is_apart ? at : 0, is_apart ? at + 1 : 0, a->count };
 
-    a->error = gossip_put(g, now_ms, wall_ms, a->ops, a->count, a->results, &a->why);
+    for (size_t i = 0; i + 1 < GS_COUNT(bounds) && a->error == GS_E_OK; i++) {
+        if (bounds[i + 1] > bounds[i])
+            a->error = gossip_put(g, now_ms, wall_ms, a->ops + bounds[i], bounds[i + 1] - bounds[i],
+                                  a->results + bounds[i], &a->why);
+    }
 }
 
 static void

@@ -78,6 +78,8 @@ compare_times(const void *x, const void *y)
 {
     const struct timed *a = x, *b = y;
 
+    if (a->d->state.n != b->d->state.n) /* the one that wins comes last */
+        return a->d->state.n > b->d->state.n ? 1 : -1;
     return (a->time_ms > b->time_ms) - (a->time_ms < b->time_ms);
 }
 
@@ -161,7 +163,11 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     json_kslice(j, "reason", r->last->reason.text);
     if (r->state == ROLLOUT_PENDING) {
         obstacle = rollout_obstacle(s->node->model, r, &s->arena);
-        json_kstr(j, "waiting", obstacle ? obstacle : "it starts when most nodes have it");
+        if (!obstacle && runs_find(&s->counts, r->run))
+            obstacle = gs_arena_printf(
+                &s->arena, "most nodes must be reachable and support rollouts; %u of %u are",
+                runs_find(&s->counts, r->run)->answers, decider_members(s->node));
+        json_kstr(j, "waiting", obstacle ? obstacle : "it is about to start");
     } else if (r->state == ROLLOUT_RUNNING) {
         write_judged(s, r, j);
     }
@@ -182,7 +188,6 @@ finish_status(void *arg, struct json_out *j)
     const struct model *m = s->node->model;
     struct rollout r;
 
-    (void)node_records_flush(s->node->records);
     json_key(j, "rollouts");
     json_arr(j);
     if (s->service.len > 0 &&
@@ -199,10 +204,10 @@ finish_status(void *arg, struct json_out *j)
 }
 
 static bool
-is_any_running(const struct runs *c)
+is_any_open(const struct runs *c)
 {
     for (size_t i = 0; i < c->count; i++) {
-        if (c->items[i].steps)
+        if (c->items[i].steps || c->items[i].decisions == 0)
             return true;
     }
     return false;
@@ -228,7 +233,7 @@ api_rollouts(struct node *n, struct admin_call *c, const struct admin_request *r
     s->service = gs_arena_copy(&s->arena, service);
     s->ns = gs_arena_copy(&s->arena, ns);
     decider_count(n->decider, &s->counts);
-    if (is_any_running(&s->counts)) {
+    if (is_any_open(&s->counts)) {
         gather_start(
             n, c, &(struct gather){ "counts", COUNTS_PATH, NULL, merge_counts, finish_status, s });
         return;
@@ -285,7 +290,6 @@ plan_command(struct edit *e)
     const char *why = "the service has no rollout";
     struct rollout r;
 
-    (void)node_records_flush(e->node->records);
     if (!rollout_find(e->node->model, o->service, o->ns, &r) ||
         (why = why_not(e, &r, o->command))) {
         gs_problem_hint(&e->problems,
@@ -296,6 +300,11 @@ plan_command(struct edit *e)
     }
     if (o->command <= RESUME && progress_is_paused(&r) == (o->command == PAUSE))
         return;
+    move.corrects_route = o->command == ABORT && r.last->canary_weight.n > 0;
+    if (r.state == ROLLOUT_PENDING) {
+        move.state = ROLLOUT_ENDED;
+        move.reason = "an operator has aborted it before it began, so no weight was changed";
+    }
     move.pauses = o->command <= RESUME ? r.pauses + 1 : 0;
     if (rollout_plan(e->node->model, &r, &move, &e->arena, &change, &e->problems) == GS_E_OK)
         edit_set_change(e, &change);

@@ -121,6 +121,36 @@ ask_result(const struct ask *a)
                     a->body.len);
 }
 
+int
+ask_service_name(struct ask *a, const char **name, const char **ns)
+{
+    const char *dot = strchr(*name, '.'), *typed = *name;
+    const struct tree *found;
+    int code;
+
+    if (!dot)
+        return CLI_GO_ON;
+    code =
+        ask_node(a, "GET",
+                 ask_param(a, ask_param(a, "/api/v1/services", "service", typed), "namespace", *ns),
+                 GS_SLICE_NONE, ASK_MS);
+    if (code != CLI_GO_ON)
+        return code;
+    found = ask_list(a->root, "services");
+    if (found->count > 0) {
+        *ns = ask_text(found->items[0], "namespace");
+        return CLI_GO_ON;
+    }
+    dot = strstr(dot + 1, ".svc");
+    if (dot && (dot[4] == '.' || dot[4] == '\0'))
+        typed = gs_arena_printf(&a->arena, "%.*s", (int)(dot - typed), typed);
+    dot = strrchr(typed, '.');
+    *name = gs_arena_printf(&a->arena, "%.*s", (int)(dot - typed), typed);
+    if (strcmp(dot, ".mesh") != 0)
+        *ns = dot + 1;
+    return CLI_GO_ON;
+}
+
 bool
 ask_print_json(const struct ask *a)
 {

@@ -46,6 +46,11 @@ struct ask_command { /* one request, and one line of output */
 };
 int ask_command_run(const struct ask_command *c, int argc, char **argv); /* returns the exit code */
 
+/* Turns "web.ai", "web.ai.svc.cluster.local" or "web.mesh" into a name and a namespace, unless a
+ * service has the dots in its name. *ns may be NULL, and then stays so for a short name. Returns as
+ * ask_node(). */
+int ask_service_name(struct ask *a, const char **name, const char **ns);
+
 /* ---- paths, in the arena ---- */
 
 /* PATH?name=value or PATH&name=value, encoded; the same path if the value is NULL. */

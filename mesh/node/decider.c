@@ -29,8 +29,8 @@ struct watched { /* what this process has seen of a run; all times are monotonic
     enum rollout_state state;
     uint32_t step, pauses;
     uint64_t step_ms; /* since when */
+    uint64_t down_ms; /* for how long in all only the canary had no healthy instance */
     /* Since when the following holds; 0: it does not. */
-    uint64_t down_ms;    /* the canary has no healthy instance */
     uint64_t changed_ms; /* the route has other weights */
     uint64_t gone_ms;    /* the stable version has no healthy instance */
 };
@@ -156,7 +156,9 @@ observe(struct decider *d)
         if (!w || (r.state > ROLLOUT_RUNNING && !progress_is_unsettled(&r)))
             continue;
         f = rollout_facts(d->node->model, &r);
-        track(d, &w->down_ms, f.health[ROLLOUT_CANARY] == VERSION_DOWN);
+        if (f.health[ROLLOUT_CANARY] == VERSION_DOWN &&
+            f.health[ROLLOUT_STABLE] == VERSION_HEALTHY && gs_fsm_is(&d->node->phase, NODE_READY))
+            w->down_ms += TICK_MS;
         track(d, &w->gone_ms, f.health[ROLLOUT_STABLE] != VERSION_HEALTHY);
         track(d, &w->changed_ms, r.state == ROLLOUT_RUNNING && f.has_service && !f.is_in_effect);
         has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling;
@@ -166,9 +168,8 @@ observe(struct decider *d)
 
 /* ---- counts ---- */
 
-/* Those that can be asked. Dead ones count, because they may be beyond a partition. */
-static uint32_t
-count_members(const struct node *n)
+uint32_t
+decider_members(const struct node *n)
 {
     const struct roster_node *r;
     uint32_t count = 1;
@@ -182,7 +183,7 @@ count_members(const struct node *n)
 static uint32_t
 members_for(const struct decider *d, const struct rollout *r)
 {
-    uint32_t now = count_members(d->node);
+    uint32_t now = decider_members(d->node);
 
     return r->state == ROLLOUT_RUNNING && r->last->members.n < now ? r->last->members.n : now;
 }
@@ -200,7 +201,8 @@ decider_count(struct decider *d, struct runs *out)
         is_running = is_running || r.state == ROLLOUT_RUNNING;
     }
     if (is_running)
-        runs_add_history(out, recorder_history(d->node->recorder));
+        runs_add_traffic(out, recorder_history(d->node->recorder), gs_clock_wall_ms() / 1000,
+                         &(struct sampler_source){ d->node->stat_names, d->node->proxy });
 }
 
 bool
@@ -222,9 +224,10 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
                                  .is_paused = progress_is_paused(r),
                                  .versions = { r->last->stable.text, r->last->canary.text },
                                  .health = { f.health[0], f.health[1] },
-                                 .down_ms = w ? lasted_ms(d, w->down_ms) : 0 };
+                                 .down_ms = w ? w->down_ms : 0 };
     memcpy(out->percents, r->steps, sizeof(out->percents));
-    memcpy(out->counts, of->steps, (r->step + 1) * sizeof(*of->steps));
+    memcpy(out->recent, of->steps[0], sizeof(out->recent));
+    memcpy(out->counts, of->steps + 1, (r->step + 1) * sizeof(*of->steps));
     return true;
 }
 
@@ -297,6 +300,16 @@ write_change(struct decider *d, const struct model_change *c)
     free_writing(&w->call);
 }
 
+/* The decision goes first, so that a rollback does not wait for a large route. */
+static void
+write_apart(struct decider *d, struct model_change c)
+{
+    if (c.object_count > 0 && c.objects[c.object_count - 1]->kind == POLICY_ROLLOUT_DECISION)
+        write_change(d, &(struct model_change){ &c.objects[--c.object_count], 1 });
+    if (c.object_count + c.delete_count > 0)
+        write_change(d, &c);
+}
+
 /* If that is not possible, the next tick tries again. The status explains a start that fails. */
 static void
 make_move(struct decider *d, const struct rollout *r, struct rollout_move move)
@@ -309,7 +322,7 @@ make_move(struct decider *d, const struct rollout *r, struct rollout_move move)
     gs_arena_init(&arena, NULL, 0, 4096);
     gs_problems_init(&problems);
     if (rollout_plan(d->node->model, r, &move, &arena, &change, &problems) == GS_E_OK)
-        write_change(d, &change);
+        write_apart(d, change);
     else if (r->state != ROLLOUT_PENDING)
         LOG_WARN("rollout.blocked", "object=%.*s/%.*s why=\"%s\"", GS_SLICE_FMT(r->object->ns),
                  GS_SLICE_FMT(r->object->name), problems.items[0].message);
@@ -351,7 +364,7 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
         move = (struct rollout_move){ ROLLOUT_REFUSED,
                                       .reason = "another rollout of this service had not ended" };
     else if (r->state == ROLLOUT_PENDING)
-        move = (struct rollout_move){ ROLLOUT_RUNNING, .members = count_members(d->node),
+        move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
     else if (r->state == ROLLOUT_RUNNING && f.is_in_effect)
         decide_running(d, r, c, is_informed);
@@ -359,7 +372,8 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
         move =
             (struct rollout_move){ ROLLOUT_ENDED, .reason = "an operator has changed the weights" };
     else if (f.needs_settling && f.health[ROLLOUT_STABLE] == VERSION_HEALTHY)
-        move = (struct rollout_move){ ROLLOUT_ROLLED_BACK, .settled = r->promotions + 1 };
+        move = (struct rollout_move){ ROLLOUT_ROLLED_BACK, .corrects_route = f.routes_to_canary,
+                                      .settled = f.routes_to_canary ? 0 : r->promotions + 1 };
     else if (f.needs_settling && r->promotions > 0 && f.health[ROLLOUT_STABLE] == VERSION_DOWN &&
              lasted_ms(d, w->gone_ms) >= GONE_MS)
         move = (struct rollout_move){ ROLLOUT_KEPT,
@@ -398,7 +412,6 @@ on_answers(void *arg)
     struct survey_answer a;
     struct rollout r;
 
-    (void)node_records_flush(d->node->records);
     decider_count(d, &counts);
     for (size_t at = 0; survey_next(d->survey, &at, &a);) {
         if (a.status == 200)
@@ -434,29 +447,30 @@ ask_all(struct decider *d)
     (void)snprintf(path, sizeof(path), COUNTS_PATH "?by=%s", gs_id_text(&d->node->id, id));
     d->survey = survey_start(
         &d->node->peers,
-        &(struct survey_options){ path, ASK_MS, count_members(d->node), on_answers, d });
+        &(struct survey_options){ path, ASK_MS, decider_members(d->node), on_answers, d });
 }
 
 /* Returns whether there are any. */
 static bool
 sweep_orphans(struct decider *d)
 {
-    struct model_object all[ORPHANS_MAX];
+    struct orphan all[ORPHANS_MAX];
     struct model_key old[ORPHANS_MAX];
     struct model_change change = { .deletes = old };
     size_t count = progress_orphans(d->node->model, all, GS_COUNT(all));
+    bool is_due;
 
     track(d, &d->orphans_ms, count > 0);
-    if (lasted_ms(d, d->orphans_ms) < ORPHANS_MS + rank_of(d->node) * TICK_MS ||
-        !may_decide(d->node))
-        return count > 0;
-    for (size_t i = 0; i < count; i++) {
-        if (gs_hlc_ms(all[i].version.hlc) + ORPHANS_MS < gs_clock_wall_ms())
-            old[change.delete_count++] = (struct model_key){ all[i].kind, all[i].ns, all[i].name };
+    is_due = lasted_ms(d, d->orphans_ms) >= ORPHANS_MS + rank_of(d->node) * TICK_MS;
+    for (size_t i = 0; i < count && may_decide(d->node); i++) {
+        /* Otherwise a Rollout that is changed back would find its old decisions. */
+        if ((all[i].is_replaced && d->is_deciding) ||
+            (is_due && all[i].time_ms + ORPHANS_MS < gs_clock_wall_ms()))
+            old[change.delete_count++] = all[i].key;
     }
     if (change.delete_count > 0)
         write_change(d, &change);
-    return true;
+    return count > 0;
 }
 
 static void
@@ -466,7 +480,6 @@ on_tick(struct gs_timer *t)
     unsigned rank = rank_of(d->node);
     bool has_work;
 
-    (void)node_records_flush(d->node->records);
     has_work = observe(d);
     track(d, &d->asked_ms, has_work);
     d->is_deciding = has_work && may_decide(d->node) &&
@@ -498,7 +511,7 @@ decider_name(const struct decider *d, char out[GS_ID_TEXT])
 void
 decider_on_change(struct decider *d)
 {
-    struct model_object orphan;
+    struct orphan orphan;
 
     if (!d || d->is_stopped)
         return;

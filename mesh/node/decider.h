@@ -20,6 +20,8 @@ void decider_on_change(struct decider *d); /* after a flush that has activated o
 void decider_on_asked(struct decider *d, const struct gs_id *by);
 /* The name of the node that decides, as far as this one knows. Borrowed. */
 struct gs_slice decider_name(const struct decider *d, char out[GS_ID_TEXT]);
+/* The nodes that can be asked. Dead ones count, because they may be beyond a partition. */
+uint32_t decider_members(const struct node *n);
 void decider_count(struct decider *d, struct runs *out); /* those of this node */
 /* What the judge needs for a running rollout. False: the counts are for another step. */
 bool decider_input(const struct decider *d, const struct rollout *r, const struct runs *c,

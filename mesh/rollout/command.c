@@ -5,6 +5,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits.h>
+#include <gossamer/policy_rollout.h>
 
 #include "mesh/cli/change.h"
 #include "mesh/cli/list.h"
@@ -210,8 +211,7 @@ write_manifest(struct start *s, const char *service, struct json_out *j)
     json_kstr(j, "name", service);
     json_key(j, "annotations");
     json_obj(j);
-    json_kstr(j, "gossamer.dev/started",
-              gs_arena_printf(a, "%llu", (unsigned long long)gs_clock_wall_ms()));
+    json_kstr(j, ROLLOUT_RUN, gs_arena_printf(a, "%llu", (unsigned long long)gs_clock_wall_ms()));
     json_obj_end(j);
     json_obj_end(j);
     json_key(j, "spec");
@@ -304,6 +304,7 @@ cmd_start(int argc, char **argv)
         1
     };
     struct ask *a = &s.change.ask;
+    const char *service;
     int operands, code = cli_parse(&cmd, argc, argv, &operands);
 
     if (code != CLI_GO_ON)
@@ -312,7 +313,10 @@ cmd_start(int argc, char **argv)
         return cli_fail(CLI_USAGE, "gossamer rollout start SERVICE --to v2",
                         "rollout start: --to is required");
     ask_open(a);
-    code = send_manifest(&s, argv[1]);
+    service = argv[1];
+    code = ask_service_name(a, &service, &s.change.ns);
+    if (code == CLI_GO_ON)
+        code = send_manifest(&s, service);
     if (code == CLI_GO_ON && a->format < CLI_JSON)
         (void)printf(s.change.dry_run
                          ? "The rollout of %s to %s could start. Nothing was changed.\n"
@@ -321,7 +325,7 @@ cmd_start(int argc, char **argv)
     if (code == CLI_GO_ON && (s.detach || s.change.dry_run))
         (void)ask_print_json(a);
     else if (code == CLI_GO_ON)
-        code = watch_to_the_end(a, argv[1], s.change.ns);
+        code = watch_to_the_end(a, service, s.change.ns);
     return ask_close(a, code);
 }
 

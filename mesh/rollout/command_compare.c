@@ -9,7 +9,7 @@
 #include "mesh/rollout/compare.h"
 
 #define SERVICES_COMPARED_MAX 8
-#define NOTES_MAX 8
+#define NOTES_MAX 10
 #define OUTPUT_BYTES_MAX (16u << 20)
 
 static const struct {
@@ -33,6 +33,7 @@ struct asking {
     struct comparison c;
     const struct tree *first; /* the first response */
     double anonymous;         /* calls to models whose caller no node has identified */
+    double changed_s;         /* compare_last_change() */
     const char *notes[NOTES_MAX];
     size_t note_count;
 };
@@ -43,7 +44,7 @@ static int
 ask_history(struct asking *s, const char *query, const char *key, const char *value, const char *ns)
 {
     struct ask *a = &s->ask;
-    const char *path = gs_arena_printf(&a->arena, "/api/v1/history?samples=true&%s", query);
+    const char *path = gs_arena_printf(&a->arena, "/api/v1/history?%s", query);
     int code;
 
     path = list_period_path(a, ask_param(a, ask_param(a, path, key, value), "namespace", ns),
@@ -55,26 +56,20 @@ ask_history(struct asking *s, const char *query, const char *key, const char *va
     return code;
 }
 
-/* "web.ai" is the service of that name, or else "web" in the namespace "ai". */
 static int
-ask_requests(struct asking *s, const char **name, const struct tree **rows)
+ask_changes(struct asking *s, const char *name, const char *ns)
 {
-    const char *dot = strrchr(*name, '.');
-    int code = ask_history(s, "by=version", "service", *name, s->ns);
+    int code = ask_history(s, "total=true&by=version&step=10s", "service", name, ns);
 
-    if (code == CLI_GO_ON && dot && !s->ns && ask_list(s->ask.root, "history")->count == 0) {
-        *name = gs_arena_printf(&s->ask.arena, "%.*s", (int)(dot - *name), *name);
-        code = ask_history(s, "by=version", "service", *name, dot + 1);
-    }
     if (code == CLI_GO_ON)
-        *rows = ask_list(s->ask.root, "history");
+        s->changed_s = compare_last_change(ask_list(s->ask.root, "history"));
     return code;
 }
 
 static int
 ask_calls(struct asking *s, const char *ns, const char *caller, const char *as)
 {
-    int code = ask_history(s, "total=true&by=caller_version", "caller",
+    int code = ask_history(s, "samples=true&total=true&by=caller_version", "caller",
                            gs_arena_printf(&s->ask.arena, "%s/%s", ns, caller), NULL);
     const struct tree *rows = ask_list(s->ask.root, "history");
 
@@ -128,12 +123,15 @@ ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const c
 static int
 ask_service(struct asking *s, const char *typed, const char *as)
 {
-    const char *name = typed, *ns;
-    const struct tree *rows = NULL;
-    int code = ask_requests(s, &name, &rows);
+    const char *name = typed, *ns = s->ns;
+    int code = ask_service_name(&s->ask, &name, &ns);
+    const struct tree *rows;
 
+    if (code == CLI_GO_ON)
+        code = ask_history(s, "samples=true&by=version", "service", name, ns);
     if (code != CLI_GO_ON)
         return code;
+    rows = ask_list(s->ask.root, "history");
     if (rows->count == 0)
         return cli_fail(CLI_REFUSED, "gossamer edges --since 1h",
                         "no node has sent a request to %s in that time", typed);
@@ -144,6 +142,8 @@ ask_service(struct asking *s, const char *typed, const char *as)
                             name);
         compare_add_requests(&s->c, rows->items[i], as);
     }
+    if (!as && (code = ask_changes(s, name, ns)) != CLI_GO_ON)
+        return code;
     code = ask_calls(s, ns, name, as);
     return code == CLI_GO_ON ? ask_calls_of_pods(s, ns, name, as) : code;
 }
@@ -197,9 +197,15 @@ find_notes(struct asking *s)
          "There is nothing to compare: fewer than two versions had requests. Versions are subsets, "
          "or values of the label `version`. For the backends of an HTTPRoute, name each service.");
     note(s, c->versions.count >= 2 && !is_random,
-         "The groups were not chosen at random: a header, another condition or the load balancer "
+         "The groups were not chosen at random: a header, a mirror or the load balancer "
          "picked the version for some requests, or only one version got them for a while. A "
          "difference may come from the requests. For a fair test, use gossamer split and --since.");
+    note(s, s->changed_s > 0,
+         gs_arena_printf(a,
+                         "The shares of the versions changed during this period. So a difference "
+                         "may come from the time, such as an outage while one version had few "
+                         "requests. The shares are steady with --since %.0fs.",
+                         fmax(ask_number(s->first, "until") - s->changed_s - 20, 1)));
     note(s, unknown > 0,
          gs_arena_printf(a,
                          "%.0f calls to models count for no version, because the node cannot tell "

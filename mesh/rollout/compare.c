@@ -9,8 +9,9 @@
 
 #include "mesh/model/operator/versions.h"
 
-#define HOP_MS 1      /* an instance on another node may be so much slower, whatever its version */
-#define ONE_CALL 1.05 /* calls per request, with some room for those at the edges of the period */
+#define HOP_MS 1 /* an instance on another node may be so much slower, whatever its version */
+#define CLUSTERED_CALLS 20
+#define IN_FLIGHT 0.002 /* this part of the calls and requests may lie outside the period */
 
 void
 compare_fini(struct comparison *c)
@@ -125,6 +126,56 @@ compare_add_calls(struct comparison *c, const struct tree *row, const char *as)
         c->unattributed += number_of(row, "model_responses");
 }
 
+/* ---- changes of the shares ---- */
+
+struct step_count {
+    double time_s, all, of_version;
+};
+
+static struct step_count
+next_step(const struct tree *rows, size_t *at, struct gs_slice version)
+{
+    struct step_count s = { number_of(rows->items[*at], "time") };
+
+    for (; *at < rows->count && number_of(rows->items[*at], "time") == s.time_s; ++*at) {
+        double requests = number_of(rows->items[*at], "requests");
+
+        s.all += requests;
+        s.of_version += gs_slice_eq(text_of(rows->items[*at], "version"), version) ? requests : 0;
+    }
+    return s;
+}
+
+/* By more than 2 points and 4 standard deviations. */
+static bool
+shares_differ(struct step_count a, struct step_count b)
+{
+    double share = (a.of_version + b.of_version) / (a.all + b.all);
+
+    return a.all > 0 && b.all > 0 &&
+           fabs(a.of_version / a.all - b.of_version / b.all) >
+               0.02 + 4 * sqrt(share * (1 - share) * (1 / a.all + 1 / b.all));
+}
+
+double
+compare_last_change(const struct tree *rows)
+{
+    struct step_count stretch = { 0 };
+    double changed_s = 0;
+
+    for (size_t at = 0; at < rows->count;) {
+        struct step_count s = next_step(rows, &at, text_of(rows->items[0], "version"));
+
+        if (shares_differ(stretch, s)) {
+            changed_s = s.time_s;
+            stretch = (struct step_count){ 0 };
+        }
+        stretch.all += s.all;
+        stretch.of_version += s.of_version;
+    }
+    return changed_s;
+}
+
 /* ---- figures ---- */
 
 static bool
@@ -143,18 +194,22 @@ compare_usage(const struct comparison *c, size_t version)
     return &c->versions.items[version].own;
 }
 
-/* The node does not know which calls belong to the same request. With several calls for each, the
- * variance is taken to be as large as if their number varied as much as it is large. */
+/* The node does not know which calls belong to the same request. Unless their number is a multiple
+ * of the requests, the variance allows for CLUSTERED_CALLS in some, and none in others. */
 static struct mean
 tokens_per_request(const struct comparison *c, size_t version, enum stat_tokens kind)
 {
     const struct usage *u = compare_usage(c, version);
     double requests = c->versions.items[version].requests;
     double calls = u->responses / requests, mean = u->tokens[kind] / requests;
-    double square = u->squares[kind] / requests;
-    bool is_one_each = calls <= ONE_CALL && calls >= 1 / ONE_CALL;
+    double square = u->squares[kind] / requests, each = fmax(round(calls), 1);
+    bool is_regular = fabs(u->responses / each - requests) <= requests * IN_FLIGHT;
 
-    return (struct mean){ mean, is_one_each ? square * calls - mean * mean : square * (1 + calls),
+    if (u == &c->versions.items[version].own) /* one at most */
+        return (struct mean){ mean, square - mean * mean, requests };
+    return (struct mean){ mean,
+                          is_regular ? square * calls - mean * mean
+                                     : square * fmax(CLUSTERED_CALLS, 2 * calls),
                           requests };
 }
 

@@ -49,6 +49,10 @@ void compare_add_requests(struct comparison *c, const struct tree *row, const ch
 /* A row of the service's own calls, by caller_version. Add these last. */
 void compare_add_calls(struct comparison *c, const struct tree *row, const char *as);
 
+/* rows: requests by time and version. Returns the time of the last step in which the shares of the
+ * versions changed; 0: they never did. */
+double compare_last_change(const struct tree *rows);
+
 double compare_value(const struct comparison *c, size_t version, enum metric m); /* NaN: none */
 /* Of the value of that version minus that of the first one. */
 struct interval compare_interval(const struct comparison *c, size_t version, enum metric m);

@@ -10,9 +10,22 @@
 #include "mesh/rollout/interval.h"
 
 #define ALPHA 0.01         /* false alarms about failures, in a whole rollout */
-#define ALPHA_OTHERS 0.001 /* the same for each of the three other tests */
-#define HANG_DOUBLINGS 3   /* a request hangs if it lasts 8 times as long as 99 % of stable ones */
-#define HANG_SAMPLES_MIN 20
+#define ALPHA_OTHERS 0.001 /* the same for each of the other tests */
+#define HANG_DOUBLINGS 3   /* a request hangs if it lasts 8 times as long as stable ones */
+#define OPEN_FACTOR 4      /* a canary that is only slower has more open requests, too */
+#define DOUBT_MIN 0.002    /* a difference of rates that holds a step back, if it is significant */
+
+enum span { WHOLE, STEP, RECENT, SPANS };
+static const struct {
+    double alpha; /* a factor */
+    const char *text;
+} spans[SPANS] = { { 1, "" }, { 0.1, "in this step, " }, { 0.0001, "in the last seconds, " } };
+
+struct test {
+    enum judge_count counts[ROLLOUT_ROLES]; /* that are compared */
+    double alpha;
+    enum span span;
+};
 
 uint64_t
 judge_total(const struct judge_input *in, enum rollout_role role, enum judge_count which)
@@ -24,101 +37,181 @@ judge_total(const struct judge_input *in, enum rollout_role role, enum judge_cou
     return total;
 }
 
-/* A slow canary finishes fewer requests than its weight, and sticky clients may send it more. The
- * higher share is the one in its favor. */
-static double
-share_of(const struct judge_input *in, uint32_t step)
+static uint32_t
+first_step(const struct judge_input *in, enum span span)
 {
-    double canary = (double)in->counts[step][ROLLOUT_CANARY][JUDGE_FINISHED];
-    double all = canary + (double)in->counts[step][ROLLOUT_STABLE][JUDGE_FINISHED];
+    return span == WHOLE ? 0 : in->step;
+}
 
-    return fmax(in->percents[step] / 100.0, all > 0 ? canary / all : 0);
+static double
+count_at(const struct judge_input *in, enum span span, uint32_t step, enum rollout_role role,
+         enum judge_count which)
+{
+    return (double)(span == RECENT ? in->recent[role][which] : in->counts[step][role][which]);
+}
+
+static double
+count_in(const struct judge_input *in, enum span span, enum rollout_role role,
+         enum judge_count which)
+{
+    return span == WHOLE ? (double)judge_total(in, role, which)
+                         : count_at(in, span, in->step, role, which);
+}
+
+static double
+share_at(const struct judge_input *in, enum span span, uint32_t step)
+{
+    double sent[ROLLOUT_ROLES];
+
+    for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++)
+        sent[k] =
+            count_at(in, span, step, k, JUDGE_FINISHED) + count_at(in, span, step, k, JUDGE_OPEN);
+    return sent[ROLLOUT_CANARY] / fmax(sent[ROLLOUT_STABLE] + sent[ROLLOUT_CANARY], 1);
+}
+
+/* With sessions and sticky clients, the canary's share differs from its weight, and grows over
+ * time. The higher share is the one in its favor. */
+static double
+share_of(const struct judge_input *in, enum span span, uint32_t step)
+{
+    double share = fmax(share_at(in, span, step),
+                        step < in->step ? in->percents[step] / 100.0 : share_at(in, RECENT, step));
+
+    return share > 0 ? share : in->percents[step] / 100.0;
 }
 
 /* Does the canary have significantly more of these events than its share? */
 static bool
-has_more(const struct judge_input *in, enum judge_count which, double alpha)
+has_more(const struct judge_input *in, const struct test *t)
 {
     static const double risks[] = { 2, 4, 16, 128 };
     double evidence = 0;
 
-    if (judge_total(in, ROLLOUT_CANARY, which) == 0)
+    if (count_in(in, t->span, ROLLOUT_CANARY, t->counts[ROLLOUT_CANARY]) == 0)
         return false;
     for (size_t k = 0; k < GS_COUNT(risks); k++) {
         double log_ratio = 0;
 
-        for (uint32_t i = 0; i <= in->step; i++) {
-            double canary = (double)in->counts[i][ROLLOUT_CANARY][which];
-            double all = canary + (double)in->counts[i][ROLLOUT_STABLE][which];
+        for (uint32_t i = first_step(in, t->span); i <= in->step; i++) {
+            double canary = count_at(in, t->span, i, ROLLOUT_CANARY, t->counts[ROLLOUT_CANARY]);
+            double all =
+                canary + count_at(in, t->span, i, ROLLOUT_STABLE, t->counts[ROLLOUT_STABLE]);
 
-            log_ratio += canary * log(risks[k]) - all * log1p(share_of(in, i) * (risks[k] - 1));
+            log_ratio +=
+                canary * log(risks[k]) - all * log1p(share_of(in, t->span, i) * (risks[k] - 1));
         }
         evidence += exp(fmin(log_ratio, 50)) / (double)GS_COUNT(risks);
     }
-    return evidence >= 1 / alpha;
+    return evidence * t->alpha * spans[t->span].alpha >= 1;
 }
 
-/* The mark from which a request counts as hanging; STAT_MARK_SLOW: none. */
-static unsigned
-hang_mark(const struct judge_input *in)
+static struct share
+rate_of(const struct judge_input *in, enum span span, enum rollout_role role,
+        enum judge_count which)
 {
-    uint64_t finished = judge_total(in, ROLLOUT_STABLE, JUDGE_FINISHED);
+    double count = count_in(in, span, role, which), of = count_in(in, span, role, JUDGE_FINISHED);
 
-    for (unsigned i = 0; finished >= HANG_SAMPLES_MIN && i + HANG_DOUBLINGS < STAT_MARK_SLOW; i++) {
-        if (judge_total(in, ROLLOUT_STABLE, JUDGE_MARKS + i) * 100 <= finished)
-            return i + HANG_DOUBLINGS;
-    }
-    return STAT_MARK_SLOW;
+    if (which == JUDGE_OPEN || which >= JUDGE_MARKS)
+        of += count_in(in, span, role, JUDGE_OPEN);
+    return (struct share){ count, fmax(of, count) };
 }
 
-/* "v2: 7 of 120 requests failed (5.8 %); v1: 2 of 2280 (0.088 %)" */
+/* "7 of 120 requests to v2 failed (5.83 %), against 2 of 2280 to v1 (0.0877 %)" */
 static void
-describe(const struct judge_input *in, enum judge_count which, const char *what, struct verdict *v)
+describe(const struct judge_input *in, enum span span, enum judge_count which, const char *what,
+         struct verdict *v)
 {
-    uint64_t count[ROLLOUT_ROLES], of[ROLLOUT_ROLES];
-    double percent[ROLLOUT_ROLES];
+    struct share stable = rate_of(in, span, ROLLOUT_STABLE, which);
+    struct share canary = rate_of(in, span, ROLLOUT_CANARY, which);
 
-    for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++) {
-        count[k] = judge_total(in, k, which);
-        of[k] = judge_total(in, k, JUDGE_FINISHED);
-        of[k] = of[k] > count[k] ? of[k] : count[k]; /* those that hang have not finished */
-        percent[k] = of[k] > 0 ? 100.0 * (double)count[k] / (double)of[k] : 0;
+    (void)snprintf(
+        v->reason, sizeof(v->reason),
+        "%s%.0f of %.0f requests to %.*s %s (%.3g %%), against %.0f of %.0f to %.*s "
+        "(%.3g %%)",
+        spans[span].text, canary.count, canary.of, GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]), what,
+        100 * canary.count / fmax(canary.of, 1), stable.count, stable.of,
+        GS_SLICE_FMT(in->versions[ROLLOUT_STABLE]), 100 * stable.count / fmax(stable.of, 1));
+}
+
+static void
+add_reason(struct verdict *v, const char *text, struct gs_slice name)
+{
+    size_t len = strlen(v->reason);
+
+    (void)snprintf(v->reason + len, sizeof(v->reason) - len, "; %s%.*s", text, GS_SLICE_FMT(name));
+}
+
+static bool
+find_hang(const struct judge_input *in, enum span span, struct verdict *v)
+{
+    char what[96], time[32];
+
+    for (unsigned i = HANG_DOUBLINGS; i < STAT_MARK_SLOW; i++) {
+        const enum judge_count mark = JUDGE_MARKS + i;
+
+        if (!has_more(in, &(struct test){ { mark - HANG_DOUBLINGS, mark }, ALPHA_OTHERS, span }))
+            continue;
+        (void)snprintf(what, sizeof(what), "were still open after %s",
+                       scalar_duration_text((uint64_t)STAT_OPEN_MS << i, time));
+        describe(in, span, mark, what, v);
+        return true;
     }
-    (void)snprintf(v->reason, sizeof(v->reason),
-                   "%" PRIu64 " of %" PRIu64 " requests to %.*s %s (%.3g %%), against %" PRIu64
-                   " of %" PRIu64 " to %.*s (%.3g %%)",
-                   count[1], of[1], GS_SLICE_FMT(in->versions[1]), what, percent[1], count[0],
-                   of[0], GS_SLICE_FMT(in->versions[0]), percent[0]);
+    return false;
+}
+
+static bool
+find_harm_in(const struct judge_input *in, enum span span, struct verdict *v)
+{
+    const enum judge_count slow = JUDGE_MARKS + STAT_MARK_SLOW, refused = JUDGE_CLIENT_ERRORS;
+    char what[96], time[32];
+
+    if (has_more(in, &(struct test){ { JUDGE_FAILED, JUDGE_FAILED }, ALPHA, span })) {
+        describe(in, span, JUDGE_FAILED, "failed", v);
+    } else if (has_more(in, &(struct test){ { refused, refused }, ALPHA_OTHERS, span })) {
+        describe(in, span, refused, "got a 4xx status", v);
+    } else if (has_more(in, &(struct test){ { slow, slow }, ALPHA_OTHERS, span }) &&
+               count_in(in, span, ROLLOUT_CANARY, slow) * 20 >
+                   count_in(in, span, ROLLOUT_CANARY, JUDGE_FINISHED)) {
+        (void)snprintf(what, sizeof(what), "took longer than %s",
+                       scalar_duration_text(in->max_latency_ms, time));
+        describe(in, span, slow, what, v);
+    } else {
+        /* Recent marks may belong to older requests, of which nothing is known. */
+        return span != RECENT && find_hang(in, span, v);
+    }
+    return true;
 }
 
 static bool
 find_harm(const struct judge_input *in, struct verdict *v)
 {
-    const enum judge_count slow = JUDGE_MARKS + STAT_MARK_SLOW;
-    unsigned hang = hang_mark(in);
-    char what[96], time[32];
+    char time[32];
 
-    if (has_more(in, JUDGE_FAILED, ALPHA)) {
-        describe(in, JUDGE_FAILED, "failed", v);
-    } else if (hang < STAT_MARK_SLOW && has_more(in, JUDGE_MARKS + hang, ALPHA_OTHERS)) {
-        (void)snprintf(what, sizeof(what), "were still open after %s",
-                       scalar_duration_text((uint64_t)STAT_OPEN_MS << hang, time));
-        describe(in, JUDGE_MARKS + hang, what, v);
-    } else if (has_more(in, JUDGE_CLIENT_ERRORS, ALPHA_OTHERS)) {
-        describe(in, JUDGE_CLIENT_ERRORS, "got a 4xx status", v);
-    } else if (has_more(in, slow, ALPHA_OTHERS) &&
-               judge_total(in, ROLLOUT_CANARY, slow) * 20 >
-                   judge_total(in, ROLLOUT_CANARY, JUDGE_FINISHED)) {
-        (void)snprintf(what, sizeof(what), "took longer than %s",
-                       scalar_duration_text(in->max_latency_ms, time));
-        describe(in, slow, what, v);
-    } else if (in->health[ROLLOUT_CANARY] == VERSION_DOWN && in->down_ms >= JUDGE_DOWN_MS) {
-        (void)snprintf(v->reason, sizeof(v->reason), "%.*s has had no healthy instance for %s",
-                       GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]),
-                       scalar_duration_text(in->down_ms / 1000 * 1000, time));
-    } else {
-        return false;
+    for (enum span span = 0; span < SPANS; span++) {
+        if (find_harm_in(in, span, v))
+            return true;
     }
+    if (in->down_ms < JUDGE_DOWN_MS)
+        return false;
+    (void)snprintf(v->reason, sizeof(v->reason), "%.*s has had no healthy instance for %s",
+                   GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]),
+                   scalar_duration_text(in->down_ms, time));
+    return true;
+}
+
+/* The canary seems worse in this step, but the evidence does not suffice for a rollback. */
+static bool
+is_in_doubt(const struct judge_input *in, enum judge_count which, const char *what,
+            struct verdict *v)
+{
+    struct share stable = rate_of(in, STEP, ROLLOUT_STABLE, which);
+
+    if (which == JUDGE_OPEN)
+        stable.count = fmin(stable.count * OPEN_FACTOR, stable.of);
+    if (interval_of_shares(stable, rate_of(in, STEP, ROLLOUT_CANARY, which)).low < DOUBT_MIN)
+        return false;
+    describe(in, STEP, which, what, v);
+    add_reason(v, "that needs more data, or an operator's decision", GS_SLICE(""));
     return true;
 }
 
@@ -150,8 +243,10 @@ must_wait(const struct judge_input *in, struct verdict *v)
     else if (in->age_ms < in->step_ms)
         (void)snprintf(v->reason, sizeof(v->reason), "this step lasts for another %s",
                        scalar_duration_text((in->step_ms - in->age_ms + 999) / 1000 * 1000, time));
-    else if (judge_total(in, ROLLOUT_CANARY, JUDGE_FAILED) * 2 >
-             judge_total(in, ROLLOUT_CANARY, JUDGE_FINISHED))
+    else if (is_in_doubt(in, JUDGE_FAILED, "failed", v) ||
+             is_in_doubt(in, JUDGE_OPEN, "are still open", v))
+        return true;
+    else if (in->counts[in->step][ROLLOUT_CANARY][JUDGE_FAILED] * 2 > finished)
         (void)snprintf(v->reason, sizeof(v->reason),
                        "most requests fail with both versions, so there is nothing to compare");
     else
@@ -163,23 +258,21 @@ struct verdict
 judge(const struct judge_input *in)
 {
     struct verdict v = { JUDGE_WAIT };
-    size_t len;
+    char text[96];
 
     if (find_harm(in, &v)) {
-        len = strlen(v.reason);
         if (in->health[ROLLOUT_STABLE] == VERSION_HEALTHY)
             v.action = JUDGE_ROLL_BACK;
         else
-            (void)snprintf(v.reason + len, sizeof(v.reason) - len,
-                           "; the rollback waits for a healthy instance of %.*s",
-                           GS_SLICE_FMT(in->versions[ROLLOUT_STABLE]));
+            add_reason(&v, "the rollback waits for a healthy instance of ",
+                       in->versions[ROLLOUT_STABLE]);
     } else if (!must_wait(in, &v)) {
         v.action = JUDGE_PASS;
-        describe(in, JUDGE_FAILED, "failed", &v);
-        len = strlen(v.reason);
-        (void)snprintf(v.reason + len, sizeof(v.reason) - len,
-                       "; up to %.2f percentage points more could have gone unnoticed",
+        describe(in, WHOLE, JUDGE_FAILED, "failed", &v);
+        (void)snprintf(text, sizeof(text),
+                       "up to %.2f percentage points more could have gone unnoticed",
                        100 * judge_unnoticed(in));
+        add_reason(&v, text, GS_SLICE(""));
     }
     return v;
 }
@@ -187,12 +280,8 @@ judge(const struct judge_input *in)
 double
 judge_unnoticed(const struct judge_input *in)
 {
-    struct share failed[ROLLOUT_ROLES];
-    struct interval more;
+    struct interval more = interval_of_shares(rate_of(in, WHOLE, ROLLOUT_STABLE, JUDGE_FAILED),
+                                              rate_of(in, WHOLE, ROLLOUT_CANARY, JUDGE_FAILED));
 
-    for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++)
-        failed[k] = (struct share){ (double)judge_total(in, k, JUDGE_FAILED),
-                                    (double)judge_total(in, k, JUDGE_FINISHED) };
-    more = interval_of_shares(failed[ROLLOUT_STABLE], failed[ROLLOUT_CANARY]);
     return more.is_known ? fmax(more.high, 0) : 1;
 }

@@ -5,6 +5,8 @@
  * share of the requests, whatever else is going on. The judge multiplies the likelihood ratios of
  * "the canary is r times as likely to fail" over all failures, and averages over several r. By
  * Ville's inequality, that product ever reaches 1/alpha with a probability of at most alpha.
+ * A common outage leaves the product so low that it would hide later harm. So the judge also
+ * tests the current step and the last seconds alone, with a much smaller alpha.
  * Source: Robbins, "Statistical methods related to the law of the iterated logarithm" (1970). */
 #pragma once
 
@@ -13,10 +15,12 @@
 #include "mesh/model/operator/rollout.h"
 
 #define JUDGE_REQUESTS_MIN 100 /* finished canary requests that each step needs */
-#define JUDGE_DOWN_MS 10000    /* the canary may have no healthy instance for less than this */
+#define JUDGE_RECENT_S 30
+#define JUDGE_DOWN_MS 10000 /* in all, the canary may be down for less than this */
 
 enum judge_count {
     JUDGE_FINISHED,
+    JUDGE_OPEN,
     JUDGE_FAILED,
     JUDGE_CLIENT_ERRORS,
     JUDGE_MARKS, /* + an index of stat_cell.marks */
@@ -25,6 +29,7 @@ enum judge_count {
 
 struct judge_input {
     uint64_t counts[ROLLOUT_STEPS_MAX][ROLLOUT_ROLES][JUDGE_COUNTS]; /* of all nodes */
+    uint64_t recent[ROLLOUT_ROLES][JUDGE_COUNTS]; /* the last JUDGE_RECENT_S of this step */
     uint32_t percents[ROLLOUT_STEPS_MAX], step;
     uint64_t age_ms, step_ms;  /* of this step; how long it must last */
     uint64_t max_latency_ms;   /* 0: no limit */
@@ -32,7 +37,7 @@ struct judge_input {
     bool is_paused;
     struct gs_slice versions[ROLLOUT_ROLES];
     enum version_health health[ROLLOUT_ROLES];
-    uint64_t down_ms; /* for how long the canary has been VERSION_DOWN */
+    uint64_t down_ms; /* for how long in all only the canary has been VERSION_DOWN */
 };
 
 struct verdict {

@@ -45,40 +45,71 @@ runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms)
     };
     memcpy(to->run, r->run, sizeof(to->run));
     if (r->state == ROLLOUT_RUNNING)
-        to->steps = gs_calloc(r->step + 1, sizeof(*to->steps));
+        to->steps = gs_calloc(r->step + 2, sizeof(*to->steps));
 }
 
 struct reading {
-    struct runs *counts;
+    struct runs *runs;
+    uint64_t recent_s; /* since when */
     struct tally tally;
 };
+
+/* NULL: the series is not of a running rollout. */
+static struct run_counts *
+owner_of(const struct reading *r, const struct history_key *key, bool *is_canary)
+{
+    struct run_counts *of =
+        key->direction == STAT_ROLLOUT ? find(r->runs, key->texts[HISTORY_SERVICE]) : NULL;
+
+    *is_canary = gs_slice_eq(key->texts[HISTORY_SUBSET], GS_SLICE("1"));
+    return of && of->steps && key->port <= of->step ? of : NULL;
+}
+
+static void
+add_tally(uint64_t *counts, const struct tally *t)
+{
+    counts[JUDGE_FINISHED] += tally_get(t, TALLY_REQUESTS);
+    counts[JUDGE_FAILED] += tally_get(t, TALLY_FAILED);
+    counts[JUDGE_CLIENT_ERRORS] += tally_get(t, TALLY_CLIENT_ERRORS);
+    for (unsigned i = 0; i < STAT_MARKS; i++)
+        counts[JUDGE_MARKS + i] += tally_get(t, TALLY_MARKS + i);
+}
 
 static void
 add_entry(void *arg, const struct history_entry *e)
 {
     struct reading *r = arg;
-    const struct history_key *key = e->key;
-    struct run_counts *to =
-        key->direction == STAT_ROLLOUT ? find(r->counts, key->texts[HISTORY_SERVICE]) : NULL;
-    uint64_t *counts;
+    bool is_canary;
+    struct run_counts *to = owner_of(r, e->key, &is_canary);
 
-    if (!to || !to->steps || key->port > to->step || !tally_decode(&r->tally, e->tally))
+    if (!to || !tally_decode(&r->tally, e->tally))
         return;
-    counts = to->steps[key->port][gs_slice_eq(key->texts[HISTORY_SUBSET], GS_SLICE("1"))];
-    counts[JUDGE_FINISHED] += tally_get(&r->tally, TALLY_REQUESTS);
-    counts[JUDGE_FAILED] += tally_get(&r->tally, TALLY_FAILED);
-    counts[JUDGE_CLIENT_ERRORS] += tally_get(&r->tally, TALLY_CLIENT_ERRORS);
-    for (unsigned i = 0; i < STAT_MARKS; i++)
-        counts[JUDGE_MARKS + i] += tally_get(&r->tally, TALLY_MARKS + i);
+    add_tally(to->steps[1 + e->key->port][is_canary], &r->tally);
+    if (e->key->port == to->step && e->time_s >= r->recent_s)
+        add_tally(to->steps[0][is_canary], &r->tally);
 }
 
-/* The series are named after run and step, so no clock matters. */
-void
-runs_add_history(struct runs *c, const struct history *h)
+static void
+add_open(void *arg, const struct sample *s)
 {
-    struct reading r = { c };
+    bool is_canary;
+    struct run_counts *to = owner_of(arg, &s->key, &is_canary);
+
+    if (to)
+        to->steps[1 + s->key.port][is_canary][JUDGE_OPEN] += s->active;
+    if (to && s->key.port == to->step)
+        to->steps[0][is_canary][JUDGE_OPEN] += s->active;
+}
+
+/* The series are named after run and step, so a wrong clock affects only the recent counts. */
+void
+runs_add_traffic(struct runs *c, const struct history *h, uint64_t now_s,
+                 const struct sampler_source *open)
+{
+    struct reading r = { c, now_s - JUDGE_RECENT_S };
 
     history_each(h, 0, UINT64_MAX, add_entry, &r);
+    sampler_totals(open, add_open, &r);
     gs_free(r.tally.items);
 }
 
@@ -93,7 +124,7 @@ number_of(const struct tree *t)
 static uint64_t *
 number_at(const struct run_counts *r, size_t i)
 {
-    return r->steps && i / JUDGE_COUNTS / ROLLOUT_ROLES <= r->step
+    return r->steps && i / JUDGE_COUNTS / ROLLOUT_ROLES <= r->step + 1
                ? &r->steps[i / JUDGE_COUNTS / ROLLOUT_ROLES][i / JUDGE_COUNTS % ROLLOUT_ROLES]
                           [i % JUDGE_COUNTS]
                : NULL;
@@ -106,15 +137,16 @@ runs_merge(struct runs *c, const struct tree *item)
     struct run_counts *to = run && run->kind == TREE_SCALAR ? find(c, run->text) : NULL;
     uint64_t age_ms = number_of(tree_find(item, "age_ms"));
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
+    bool is_same_step = to && number_of(tree_find(item, "step")) == to->step;
 
     if (!to)
         return;
     to->answers++;
     to->decisions = decisions > to->decisions ? decisions : to->decisions;
-    if (number_of(tree_find(item, "step")) == to->step && age_ms > to->age_ms)
+    if (is_same_step && age_ms > to->age_ms)
         to->age_ms = age_ms;
-    for (size_t i = 0; steps && steps->kind == TREE_SEQ && i < steps->count && number_at(to, i);
-         i++)
+    for (size_t i = is_same_step ? 0 : ROLLOUT_ROLES * JUDGE_COUNTS;
+         steps && steps->kind == TREE_SEQ && i < steps->count && number_at(to, i); i++)
         *number_at(to, i) += number_of(steps->items[i]);
 }
 

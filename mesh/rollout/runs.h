@@ -2,14 +2,15 @@
  *
  *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...]}]}
  *
- * `steps` has the JUDGE_COUNTS numbers of each role of each step, while the rollout runs. */
+ * While a rollout runs, `steps` has the JUDGE_COUNTS numbers of each role: first the recent ones,
+ * then those of each step. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/tree.h>
 #include <gossamer/base/vec.h>
 
-#include "mesh/history/history.h"
+#include "mesh/history/sampler.h"
 #include "mesh/rollout/judge.h"
 
 #define COUNTS_PATH "/api/v1/rollout-counts"
@@ -20,7 +21,7 @@ struct run_counts {
     uint32_t decisions; /* the most that one of them has */
     uint32_t step;      /* on this node */
     uint64_t age_ms;    /* of that step: the longest time for which a node has known it */
-    /* NULL: it is not running on this node */
+    /* The recent counts, then those of each step. NULL: it is not running on this node. */
     uint64_t (*steps)[ROLLOUT_ROLES][JUDGE_COUNTS];
 };
 
@@ -31,7 +32,8 @@ struct runs { /* vec.h, by run; initially zero */
 
 void runs_fini(struct runs *c);
 void runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms);
-void runs_add_history(struct runs *c, const struct history *h);
+void runs_add_traffic(struct runs *c, const struct history *h, uint64_t now_s,
+                      const struct sampler_source *open);
 /* Adds an item from another node. What is malformed or unknown is ignored. */
 void runs_merge(struct runs *c, const struct tree *item);
 void runs_write(const struct runs *c, struct json_out *j); /* the items, into an open list */

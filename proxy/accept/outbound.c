@@ -106,7 +106,7 @@ replace_host(const struct route_query *q, struct head *h, struct route_decision 
 
 static const struct route_backend *
 pick_backend(struct worker *w, const struct route_query *q, const struct route_decision *d,
-             struct side *client, struct exchange_route *route)
+             struct side *client)
 {
     const struct route_backend *instead;
     const struct route_backend *b =
@@ -115,7 +115,6 @@ pick_backend(struct worker *w, const struct route_query *q, const struct route_d
     if (!b)
         b = route_pick_backend(w, d->to.vhost, d->to.routes, (uint32_t)d->rule_index);
     instead = d->rule->rollout ? canary_divert(w, d->rule, b) : NULL;
-    route->is_diverted = instead != NULL;
     return instead ? instead : b;
 }
 
@@ -160,7 +159,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         take_session(h, q);
     route_decide(q, &d);
     if (d.action == ROUTE_SPLIT)
-        route_follow(q, pick_backend(w, q, &d, downstream, route), &d);
+        route_follow(q, pick_backend(w, q, &d, downstream), &d);
     if (port->captures && !(port->pod && h->is_connect) && !may_keep_host(q, &d))
         replace_host(q, h, &d, authority);
     if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))

@@ -1,6 +1,8 @@
 /* canary.c - see canary.h. */
 #include "proxy/exchange/canary.h"
 
+#define TUNNEL_MS 1000 /* a tunnel may last for days, so it has succeeded after this time */
+
 struct canary_watch { /* in the arena of the exchange */
     struct exchange *exchange;
     struct stat_cell *cell; /* NULL: the first attempt has ended */
@@ -8,7 +10,7 @@ struct canary_watch { /* in the arena of the exchange */
     struct gs_id node;
     uint64_t started_ms, slow_ms;
     unsigned mark; /* the next one */
-    bool is_remote, has_response;
+    bool is_remote, has_response, is_tunnel;
 };
 
 /* ---- versions without a usable endpoint ---- */
@@ -30,12 +32,10 @@ const struct route_backend *
 canary_divert(struct worker *w, const struct route_rule *rule, const struct route_backend *chosen)
 {
     const struct route_rollout *r = rule->rollout;
-    const struct route_backend *other;
+    bool is_canary = chosen == &rule->backends[r->backends[ROLLOUT_CANARY]];
+    const struct route_backend *other = &rule->backends[r->backends[!is_canary]];
 
-    if (r->optional == ROLLOUT_ROLES || chosen != &rule->backends[r->backends[r->optional]])
-        return NULL;
-    other = &rule->backends[r->backends[r->optional == ROLLOUT_STABLE]];
-    return !is_usable(w, chosen) && is_usable(w, other) ? other : NULL;
+    return r->has_fallback && !is_usable(w, chosen) && is_usable(w, other) ? other : NULL;
 }
 
 /* Headers were already changed for the canary's backend, so both must change none. */
@@ -77,7 +77,7 @@ is_node_missing(const struct canary_watch *c)
     if (c->has_response)
         return false;
     heard_ms = mesh_out_heard_ms(w->mesh_out, &c->node);
-    return heard_ms <= c->started_ms || w->loop->now_ms - heard_ms >= REACH_SILENT_MS;
+    return heard_ms < c->started_ms || w->loop->now_ms - heard_ms >= REACH_SILENT_MS;
 }
 
 static void
@@ -90,7 +90,12 @@ on_still_open(struct gs_timer *t)
         canary_ignore(x); /* also if the node returns */
         return;
     }
-    if (!is_node_missing(c) && !result_waits_for_caller(x) && x->blocked_since_ms == 0)
+    if (c->is_tunnel && STAT_OPEN_MS << c->mark >= TUNNEL_MS) {
+        canary_end(x, RESULT_SUCCESS);
+        return;
+    }
+    if (!c->is_tunnel && !is_node_missing(c) && !result_waits_for_caller(x) &&
+        x->blocked_since_ms == 0)
         stat_add(&c->cell->marks[c->mark], 1);
     if (++c->mark < STAT_MARK_SLOW)
         gs_loop_arm(x->worker->loop, t, (uint64_t)STAT_OPEN_MS << (c->mark - 1));
@@ -105,7 +110,9 @@ canary_begin(struct exchange *x)
     struct stat_cell *cell =
         stat_table_get(x->worker->stats, r->stats[is_canary], &(struct stat_key){ "" });
 
-    if (!cell || x->canary || x->route.is_diverted)
+    /* Both versions must be counted over the same time. */
+    if (!cell || x->canary ||
+        !is_usable(x->worker, &x->route.rule->backends[r->backends[!is_canary]]))
         return;
     atomic_store_explicit(&cell->is_weighted, true, memory_order_relaxed);
     stat_active(cell, 1);
@@ -121,13 +128,14 @@ canary_begin(struct exchange *x)
 }
 
 void
-canary_on_response(struct exchange *x, uint64_t latency_ns)
+canary_on_response(struct exchange *x, unsigned status, uint64_t latency_ns)
 {
     struct canary_watch *c = x->canary;
 
     if (c->cell && c->slow_ms > 0 && latency_ns / 1000000 >= c->slow_ms)
         stat_add(&c->cell->marks[STAT_MARK_SLOW], 1);
     c->has_response = true;
+    c->is_tunnel = x->tunnel || status == 101;
 }
 
 void

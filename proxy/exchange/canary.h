@@ -13,6 +13,6 @@ canary_begin(struct exchange *x); /* the first endpoint is chosen, and the rule 
 /* The others need x->canary. Only the first attempt is counted. */
 /* The name of the stable subset, if a retry should go there; else empty. */
 struct gs_slice canary_replacement(const struct exchange *x);
-void canary_on_response(struct exchange *x, uint64_t latency_ns);
+void canary_on_response(struct exchange *x, unsigned status, uint64_t latency_ns);
 void canary_end(struct exchange *x, enum request_result result);
 void canary_ignore(struct exchange *x); /* the result does not depend on the version */

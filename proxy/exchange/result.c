@@ -347,14 +347,9 @@ static void
 judge(struct exchange *x, unsigned status, enum reason r)
 {
     enum request_result result = result_classify(status, r);
-    /* Another node reports a failure of its instance with details. Otherwise the link has ended. */
-    bool lost_link =
-        x->attempt.mesh && status == 0 && !x->details && !x->head.is_connect &&
-        (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET || r == REASON_UPSTREAM_UNREAD);
 
-    if (lost_link || r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING ||
-        r == REASON_MOVED || r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED ||
-        r == REASON_DETECTED ||
+    if (r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
+        r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
         (result == RESULT_CANCELLED ? result_waits_for_caller(x)
                                     : result == RESULT_FAILURE && caller_was_slow(x)))
         canary_ignore(x);
@@ -410,9 +405,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     if (x->route.egress)
         return;
     if (x->canary)
-        canary_on_response(x, latency_ns(x));
-    if (x->canary && (x->tunnel || status == 101)) /* it may last for days */
-        canary_end(x, RESULT_SUCCESS);
+        canary_on_response(x, status, latency_ns(x));
     at->stale_forgiven = false;
     record_connection(x, REASON_NONE);
     if (result == BALANCE_SUCCESS)

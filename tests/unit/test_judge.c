@@ -61,6 +61,7 @@ struct row {
     uint32_t outage_ticks;
     double rolled_back_min, rolled_back_max;
     uint64_t harm_max; /* the median of failed canary requests; 0: any */
+    uint32_t first_outage_ticks;
 };
 
 /* True: it was rolled back. The weights spread requests evenly, as the proxy does. */
@@ -69,7 +70,8 @@ roll_out(const struct row *r, uint64_t *harm)
 {
     struct judge_input in = fresh_input();
     double owed = uniform();
-    uint32_t outage = 0;
+    uint64_t past[JUDGE_RECENT_S / TICK_S][ROLLOUT_ROLES][JUDGE_COUNTS] = { 0 };
+    uint32_t outage = r->first_outage_ticks;
 
     for (;;) {
         uint64_t all = (uint64_t)r->rps * TICK_S, counts[ROLLOUT_ROLES];
@@ -82,9 +84,17 @@ roll_out(const struct row *r, uint64_t *harm)
         if (outage == 0 && uniform() < r->outages * TICK_S / 60)
             outage = 1 + gs_rng_below(&rng, r->outage_ticks);
         for (size_t k = 0; k < ROLLOUT_ROLES; k++) {
-            in.counts[in.step][k][JUDGE_FINISHED] += counts[k];
-            in.counts[in.step][k][JUDGE_FAILED] +=
-                binomial(counts[k], outage > 0 ? r->outage_rate : rates[k]);
+            uint64_t *oldest = past[in.age_ms / 1000 / TICK_S % GS_COUNT(past)][k];
+            const uint64_t now[] = {
+                [JUDGE_FINISHED] = counts[k],
+                [JUDGE_FAILED] = binomial(counts[k], outage > 0 ? r->outage_rate : rates[k]),
+            };
+
+            for (size_t i = 0; i < GS_COUNT(now); i++) {
+                in.counts[in.step][k][i] += now[i];
+                in.recent[k][i] += now[i] - oldest[i];
+                oldest[i] = now[i];
+            }
         }
         outage -= outage > 0;
         in.age_ms += TICK_S * 1000;
@@ -95,6 +105,8 @@ roll_out(const struct row *r, uint64_t *harm)
         if (v.action == JUDGE_PASS) {
             in.step++;
             in.age_ms = 0;
+            memset(past, 0, sizeof(past));
+            memset(in.recent, 0, sizeof(in.recent));
         }
     }
 }
@@ -116,6 +128,7 @@ bad_versions_are_rolled_back_and_good_ones_are_not(void **state)
         { "outages", 100, 0.001, 0.001, 0.3, 1, 30, .rolled_back_max = 0.015 },
         { "bursts", 100, 0.001, 0.001, 2, 0.3, 2, .rolled_back_max = 0.015 },
         { "worse, bursts", 100, 0.005, 0.1, 2, 0.3, 2, .rolled_back_min = 0.99, 1 },
+        { "after an outage", 100, 0.001, 0.2, 0, 1, .rolled_back_min = 1, 1, 700, 60 },
         { "alike", 1, 0.02, 0.02, .rolled_back_max = 0.015 },
         { "slightly worse", 1, 0.001, 0.008, .rolled_back_max = 1 }, /* too few requests */
         { "broken", 1, 0.005, 0.5, .rolled_back_min = 1, 1, 15 },
@@ -174,9 +187,11 @@ a_step_waits_and_explains_why(void **state)
     EXPECT(in.age_ms -= 4500, JUDGE_WAIT, "another 5s");
     EXPECT(canary[JUDGE_FINISHED] = 99, JUDGE_WAIT, "v2 has finished 99 of the 100");
     EXPECT(stable[JUDGE_FINISHED] = 0, JUDGE_WAIT, "v1 has finished 0");
+    EXPECT(canary[JUDGE_OPEN] = 40, JUDGE_WAIT, "40 of 140 requests to v2 are still open");
+    EXPECT((canary[JUDGE_OPEN] = 12, stable[JUDGE_OPEN] = 100), JUDGE_PASS, "");
     EXPECT(in.members = 6, JUDGE_WAIT, "only 3 of 6 nodes");
     EXPECT(in.is_paused = true, JUDGE_WAIT, "paused");
-    EXPECT((in.health[1] = VERSION_AWAY, in.down_ms = 99000), JUDGE_WAIT, "v2 has no healthy");
+    EXPECT(in.health[1] = VERSION_AWAY, JUDGE_WAIT, "v2 has no healthy");
     EXPECT((stable[JUDGE_FAILED] = 1900, canary[JUDGE_FAILED] = 100), JUDGE_WAIT, "both versions");
 }
 
@@ -190,12 +205,17 @@ each_kind_of_harm_rolls_back(void **state)
     EXPECT((canary[JUDGE_FAILED] = 7, in.is_paused = true, in.answers = 1), JUDGE_ROLL_BACK, "");
     EXPECT((canary[JUDGE_FAILED] = 7, in.health[0] = VERSION_DOWN), JUDGE_WAIT, "waits for a");
     EXPECT(canary[JUDGE_CLIENT_ERRORS] = 50, JUDGE_ROLL_BACK, "4xx");
-    EXPECT((canary[JUDGE_FINISHED] = 0, canary[two_s] = 5), JUDGE_ROLL_BACK, "still open after 2s");
-    EXPECT((stable[JUDGE_MARKS] = 500, canary[two_s] = 100), JUDGE_PASS, ""); /* not 8 times */
+    EXPECT((canary[JUDGE_FINISHED] = 0, canary[JUDGE_OPEN] = 9, canary[two_s] = 5), JUDGE_ROLL_BACK,
+           "still open after 2s");
+    EXPECT((stable[JUDGE_MARKS] = 1900, canary[two_s] = 100), JUDGE_PASS, ""); /* not 8 times */
+    EXPECT((stable[JUDGE_MARKS] = 95, canary[two_s] = 40), JUDGE_ROLL_BACK,
+           "open"); /* long polls */
+    EXPECT((stable[JUDGE_FINISHED] = 9900, stable[JUDGE_FAILED] = 200, canary[JUDGE_FAILED] = 28),
+           JUDGE_ROLL_BACK, "failed"); /* sessions keep most requests on the stable version */
     EXPECT((in.max_latency_ms = 50, canary[slow] = 20), JUDGE_ROLL_BACK, "longer than 50ms");
     EXPECT((canary[slow] = 20, stable[slow] = 380), JUDGE_PASS, "");
     EXPECT(canary[slow] = 5, JUDGE_PASS, "");
-    EXPECT((in.health[1] = VERSION_DOWN, in.down_ms = 10000), JUDGE_ROLL_BACK, "for 10s");
+    EXPECT(in.down_ms = 10000, JUDGE_ROLL_BACK, "for 10s");
 }
 
 /* ---- compare ---- */
@@ -209,6 +229,7 @@ normal(void)
 struct version {
     uint32_t requests;
     double failures, latency_ms, tokens, score; /* the true rate, median and means */
+    double idle;                                /* the chance that a request calls no model */
     double more_calls; /* the chance that a request makes a further call to a model */
 };
 
@@ -217,7 +238,8 @@ static void
 sample(struct version_figures *to, const struct version *v)
 {
     for (uint32_t i = 0; i < v->requests; i++) {
-        double tokens = v->tokens * (1 - v->more_calls) * exp(0.5 * normal() - 0.125);
+        double tokens =
+            v->tokens * (1 - v->more_calls) / (1 - v->idle) * exp(0.5 * normal() - 0.125);
         double score = uniform() < v->score;
 
         to->requests++;
@@ -227,6 +249,8 @@ sample(struct version_figures *to, const struct version *v)
         to->scores++;
         to->score_sum += score;
         to->score_squares += score;
+        if (uniform() < v->idle)
+            continue;
         do {
             to->calls.responses++;
             to->calls.tokens[TOKENS_INPUT] += tokens;
@@ -241,7 +265,9 @@ intervals_cover_the_true_difference(void **state)
     static const struct version pairs[][2] = {
         { { 950, 0.01, 100, 500, 0.9 }, { 50, 0.03, 130, 800, 0.95 } },
         { { 400, 0.2, 20, 100, 0.5 }, { 400, 0.2, 20, 100, 0.5 } },
-        { { 300, 0, 900, 2000, 0.7, 0.7 }, { 150, 0.001, 700, 1500, 0.6, 0.3 } },
+        { { 300, 0, 900, 2000, 0.7, 0, 0.7 }, { 150, 0.001, 700, 1500, 0.6, 0, 0.3 } },
+        { { 400, 0, 50, 90, 0.5, 0.8, 0.8 },
+          { 400, 0, 50, 90, 0.5, 0.8, 0.8 } }, /* one on average */
     };
     static struct version_figures figures[2];
     const struct comparison c = { .versions = { figures, 2 } };
@@ -273,7 +299,7 @@ intervals_cover_the_true_difference(void **state)
         for (enum metric m = 0; m < METRICS; m++) {
             REPORT("pair %zu, metric %d: %u intervals, %u missed\n", i, m, known[m], missed[m]);
             assert_true(known[m] == SEEDS || m == METRIC_FIRST_TOKEN || m == METRIC_P95);
-            assert_true(missed[m] <= SEEDS / 20);
+            assert_true(missed[m] <= 64); /* 50, and twice its standard deviation */
         }
     }
 }

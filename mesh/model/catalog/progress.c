@@ -10,20 +10,47 @@
 
 #define STEP_MS 180000
 
-/* An object of Kubernetes has other versions on VMs than in the cluster. */
+static uint64_t
+add_text(uint64_t hash, struct gs_slice text)
+{
+    return gs_hash(text.len > 0 ? text.ptr : "", text.len, hash);
+}
+
+/* The first half names the object, and the second its spec. So labels do not start a new run. An
+ * object of Kubernetes has another creation time on VMs than in the cluster. */
+static void
+name_run_as(const struct object *o, const struct policy_object *as, char out[ROLLOUT_RUN_TEXT])
+{
+    const struct policy_metadata *meta = &as->metadata;
+    const struct rollout_spec *spec = &as->rollout;
+    uint64_t object = add_text(policy_source(as).len > 0 ? 0 : o->active->born_hlc, o->key);
+    uint64_t hash = add_text(spec->step_time.ms, spec->host.text);
+
+    hash = add_text(add_text(hash, spec->to.text) + spec->max_latency.ms, spec->from.text);
+    for (size_t i = 0; i < spec->steps.count; i++)
+        hash = add_text(hash + spec->steps.items[i].n, GS_SLICE("%"));
+    for (size_t i = 0; i < meta->annotations.count; i++) {
+        if (gs_slice_eq(meta->annotations.items[i].name, GS_SLICE(ROLLOUT_RUN)))
+            hash = add_text(hash, meta->annotations.items[i].value);
+    }
+    (void)snprintf(out, ROLLOUT_RUN_TEXT, "%08" PRIx32 "%08" PRIx32, (uint32_t)object,
+                   (uint32_t)hash);
+}
+
 static void
 name_run(const struct object *o, char out[ROLLOUT_RUN_TEXT])
 {
-    const struct policy_metadata *meta = &o->active->object->metadata;
-    char text[GS_VERSION_TEXT];
-    struct gs_slice of = gs_slice_str(gs_version_text(&o->active->version, text));
+    name_run_as(o, o->active->object, out);
+}
 
-    for (size_t i = 0; i < meta->annotations.count; i++) {
-        if (gs_slice_eq(meta->annotations.items[i].name, GS_SLICE(ROLLOUT_RUN)))
-            of = meta->annotations.items[i].value;
-    }
-    (void)snprintf(out, ROLLOUT_RUN_TEXT, "%016" PRIx64,
-                   gs_hash(of.ptr, of.len, gs_hash(o->key.ptr, o->key.len, 0)));
+bool
+progress_is_same_run(const struct object *o, const struct policy_object *replacement)
+{
+    char before[ROLLOUT_RUN_TEXT], after[ROLLOUT_RUN_TEXT];
+
+    name_run(o, before);
+    name_run_as(o, replacement, after);
+    return strcmp(before, after) == 0;
 }
 
 const struct rollout_decision *
@@ -114,7 +141,7 @@ progress_next(const struct model *m, size_t *at, struct rollout *out)
 }
 
 size_t
-progress_orphans(const struct model *m, struct model_object *out, size_t max)
+progress_orphans(const struct model *m, struct orphan *out, size_t max)
 {
     const struct objects *s = &m->objects;
     const struct gs_slice prefix = GS_SLICE("RolloutDecision/");
@@ -125,7 +152,7 @@ progress_orphans(const struct model *m, struct model_object *out, size_t max)
          i < s->count && count < max && gs_slice_starts(s->items[i]->key, prefix); i++) {
         const struct object *o = s->items[i];
         struct object_range owners;
-        bool has_owner = false;
+        bool has_owner = false, is_replaced = false;
 
         if (!o->active)
             continue;
@@ -133,9 +160,13 @@ progress_orphans(const struct model *m, struct model_object *out, size_t max)
         for (size_t k = 0; k < owners.count && !has_owner; k++) {
             name_run(owners.items[k].o, run);
             has_owner = gs_slice_starts(o->name, gs_slice_str(run));
+            is_replaced |= gs_slice_starts(o->name, gs_slice(run, ROLLOUT_RUN_TEXT / 2)) &&
+                           o->active->version.hlc < owners.items[k].o->active->version.hlc;
         }
         if (!has_owner)
-            object_view(o, &out[count++]);
+            out[count++] = (struct orphan){ { o->kind, o->ns, o->name },
+                                            gs_hlc_ms(o->active->version.hlc),
+                                            is_replaced };
     }
     return count;
 }

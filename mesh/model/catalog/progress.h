@@ -11,7 +11,7 @@ struct object;
 struct rollout { /* borrowed until the model changes */
     const struct object *stored;
     const struct policy_object *object;
-    char run[ROLLOUT_RUN_TEXT]; /* the same on all nodes; new for each version of the object */
+    char run[ROLLOUT_RUN_TEXT];                    /* the same on all nodes; new for each spec */
     uint32_t steps[ROLLOUT_STEPS_MAX], step_count; /* these two with their defaults */
     uint64_t step_ms;
 
@@ -25,14 +25,21 @@ struct rollout { /* borrowed until the model changes */
 
 /* o: an active Rollout. */
 void progress_read(const struct model *m, const struct object *o, struct rollout *out);
+bool progress_is_same_run(const struct object *o, const struct policy_object *replacement);
 /* All active ones, by host and then by age: for (size_t at = 0; progress_next(m, &at, &r);) */
 bool progress_next(const struct model *m, size_t *at, struct rollout *out);
 /* The decisions of a rollout in no order, from *at = 0; then NULL. */
 const struct rollout_decision *progress_next_decision(const struct model *m,
                                                       const struct rollout *r, size_t *at,
                                                       uint64_t *time_ms);
-/* Decisions whose Rollout was deleted or replaced, or has not arrived. Returns how many. */
-size_t progress_orphans(const struct model *m, struct model_object *out, size_t max);
+
+struct orphan { /* a decision whose Rollout was deleted or changed, or has not arrived */
+    struct model_key key;
+    uint64_t time_ms;
+    bool is_replaced; /* its Rollout has certainly changed */
+};
+size_t progress_orphans(const struct model *m, struct orphan *out,
+                        size_t max); /* returns how many */
 
 static inline bool
 progress_is_paused(const struct rollout *r)

@@ -168,6 +168,8 @@ void rates_build(const struct object_list *objects, struct gs_arena *a, struct v
 /* ---- Rollouts (rollouts.c) ---- */
 
 struct rollout;
+/* The Rollouts in the namespace of the service, oldest first. out must be empty. */
+void rollouts_of(const struct model *m, const struct catalog_service *s, struct object_list *out);
 /* The Rollout that may set weights: the oldest that is running, or else the last that has ended. */
 bool rollouts_current(const struct model *m, const struct catalog_service *s, struct rollout *out);
 /* Appends what rollouts_apply() depends on, apart from the routes. */

@@ -8,6 +8,16 @@
 
 #include "mesh/model/catalog/progress.h"
 
+void
+rollouts_of(const struct model *m, const struct catalog_service *s, struct object_list *out)
+{
+    resolve_objects(m, &m->objects.rollouts, s, GS_SLICE_NONE, out);
+    for (size_t i = out->count; i-- > 0;) {
+        if (!gs_slice_eq(out->items[i]->ns, s->ns))
+            GS_VEC_REMOVE(out, i);
+    }
+}
+
 bool
 rollouts_current(const struct model *m, const struct catalog_service *s, struct rollout *out)
 {
@@ -15,7 +25,7 @@ rollouts_current(const struct model *m, const struct catalog_service *s, struct 
     bool found = false;
     struct rollout r;
 
-    resolve_objects(m, &m->objects.rollouts, s, GS_SLICE_NONE, &all);
+    rollouts_of(m, s, &all);
     for (size_t i = 0; i < all.count && !(found && out->state == ROLLOUT_RUNNING); i++) {
         progress_read(m, all.items[i], &r);
         if (!r.last->stable.place.given || r.state == ROLLOUT_REFUSED ||
@@ -87,18 +97,21 @@ match_rule(const struct rollout *r, const struct route_rule *rule, const struct 
         .backends = { stable, canary },
         .own_weights = { rule->backends[stable].weight, rule->backends[canary].weight },
         .stats = { NO_ID, NO_ID },
-        .optional = r->state == ROLLOUT_RUNNING ? ROLLOUT_CANARY : ROLLOUT_ROLES,
+        .has_fallback = r->state == ROLLOUT_RUNNING,
+        .is_rolled_back = r->state == ROLLOUT_ROLLED_BACK,
         .slow_ms = r->object->rollout.max_latency.ms,
     };
     if ((uint64_t)out->own_weights[0] + out->own_weights[1] != rule->weight_total)
         return false;
     is_as_found = out->own_weights[ROLLOUT_STABLE] == r->last->stable_weight.n &&
                   out->own_weights[ROLLOUT_CANARY] == r->last->canary_weight.n;
+    if (out->is_rolled_back && out->own_weights[ROLLOUT_CANARY] == 0)
+        return r->settled != ROLLOUT_RELEASED;
     if (!progress_is_unsettled(r))
         return r->state == ROLLOUT_RUNNING && is_as_found;
     if (r->promotions == 0 || out->own_weights[ROLLOUT_STABLE] > 0)
         return is_as_found;
-    out->optional = ROLLOUT_STABLE; /* after the concurrent promotion, it may have been stopped */
+    out->has_fallback = true; /* after the concurrent promotion, the old version may be gone */
     return true;
 }
 

@@ -96,28 +96,44 @@ health_in(const struct model *m, const struct catalog_service *s, struct gs_slic
 }
 
 static enum version_health
-health_of(const struct model *m, struct service_range of, struct gs_slice version)
+health_on_port(const struct model *m, struct catalog_service *const *s, struct gs_slice version,
+               struct gs_arena *a)
 {
-    enum version_health best = VERSION_DOWN, health;
     const struct route_rule *rule;
-    struct gs_arena a;
 
-    for (struct rule_cursor at = { 0 }; (rule = next_rule(m, of, &at));) {
-        uint32_t i = rollouts_backend(rule, of.items[0], version);
+    for (struct rule_cursor at = { 0 };
+         (rule = next_rule(m, (struct service_range){ s, 1 }, &at));) {
+        uint32_t i = rollouts_backend(rule, *s, version);
+        uint32_t id = i != NONE ? rule->backends[i].service : NO_ID;
 
         if (i != NONE && rule->backends[i].subset_name.len == 0) /* a backend of an HTTPRoute */
-            return rule->backends[i].service == NO_ID
-                       ? VERSION_DOWN
-                       : health_in(m, m->catalog.by_id[rule->backends[i].service], GS_SLICE(""),
-                                   NULL);
+            return id < m->catalog.id_cap && m->catalog.by_id[id]
+                       ? health_in(m, m->catalog.by_id[id], GS_SLICE(""), a)
+                       : VERSION_DOWN;
     }
+    return health_in(m, *s, version, a);
+}
+
+/* The worst of all ports, apart from those on which the other version is down, too. */
+static enum version_health
+health_of(const struct model *m, struct service_range of, struct gs_slice version,
+          struct gs_slice other)
+{
+    enum version_health worst = VERSION_HEALTHY;
+    size_t ports = 0;
+    struct gs_arena a;
+
     gs_arena_init(&a, NULL, 0, 512);
     for (size_t i = 0; i < of.count; i++) {
-        health = health_in(m, of.items[i], version, &a);
-        best = health < best ? health : best;
+        enum version_health health = health_on_port(m, &of.items[i], version, &a);
+
+        if (health == VERSION_DOWN && health_on_port(m, &of.items[i], other, &a) == VERSION_DOWN)
+            continue;
+        worst = health > worst ? health : worst;
+        ports++;
     }
     gs_arena_fini(&a);
-    return best;
+    return ports > 0 ? worst : VERSION_DOWN;
 }
 
 /* ---- facts ---- */
@@ -137,7 +153,7 @@ find_first(const struct model *m, struct service_range of, struct rollout *out)
     struct rollout r;
 
     if (of.count > 0)
-        resolve_objects(m, &m->objects.rollouts, of.items[0], GS_SLICE_NONE, &all);
+        rollouts_of(m, of.items[0], &all);
     for (size_t i = 0; i < all.count; i++) {
         progress_read(m, all.items[i], &r);
         if (!found || (has_ended(out) ? !has_ended(&r) || r.decided_ms > out->decided_ms
@@ -171,7 +187,8 @@ rollout_facts(const struct model *m, const struct rollout *r)
                                .health = { VERSION_AWAY, VERSION_AWAY } };
     const struct route_rule *rule;
     struct rollout first;
-    bool is_current;
+    struct gs_slice stable = r->last->stable.text, canary = r->last->canary.text;
+    bool is_current, has_changed = false;
 
     if (of.count == 0)
         return f;
@@ -182,12 +199,16 @@ rollout_facts(const struct model *m, const struct rollout *r)
     is_current = rollouts_current(m, of.items[0], &first) && first.stored == r->stored;
     for (struct rule_cursor at = { 0 }; is_current && (rule = next_rule(m, of, &at));) {
         f.is_in_effect = f.is_in_effect || rule->rollout;
-        if (rule->rollout && progress_is_unsettled(r))
-            f.needs_settling |= r->promotions > 0 || rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
+        f.routes_to_canary |= rule->rollout && rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
+        has_changed |= !rule->rollout && rollouts_backend(rule, of.items[0], stable) != NONE &&
+                       rollouts_backend(rule, of.items[0], canary) != NONE;
     }
-    if (r->last->stable.place.given) {
-        f.health[ROLLOUT_STABLE] = health_of(m, of, r->last->stable.text);
-        f.health[ROLLOUT_CANARY] = health_of(m, of, r->last->canary.text);
+    f.needs_settling = f.is_in_effect && progress_is_unsettled(r) &&
+                       (r->promotions > 0 || r->last->canary_weight.n > 0);
+    f.is_in_effect = f.is_in_effect && !has_changed;
+    if (stable.len > 0) {
+        f.health[ROLLOUT_STABLE] = health_of(m, of, stable, canary);
+        f.health[ROLLOUT_CANARY] = health_of(m, of, canary, stable);
     }
     return f;
 }
@@ -320,7 +341,7 @@ check_health(struct start *s, enum rollout_role role)
 {
     const struct rollout_spec *spec = &s->o->rollout;
 
-    if (health_of(s->m, s->of, s->versions[role]) == VERSION_HEALTHY)
+    if (health_of(s->m, s->of, s->versions[role], s->versions[!role]) == VERSION_HEALTHY)
         return true;
     gs_problem_hint(
         s->problems,
@@ -351,10 +372,16 @@ prepare_start(struct start *s)
                                                GS_SLICE_FMT(spec->host.text))));
         return false;
     }
+    if (!gs_slice_eq(s->of.items[0]->ns, s->o->ns)) {
+        gs_problem_hint(s->problems,
+                        refuse(s, "spec.host", spec->host.place,
+                               "a Rollout must be in the namespace of its service"),
+                        "set metadata.namespace to %.*s", GS_SLICE_FMT(s->of.items[0]->ns));
+        return false;
+    }
     /* The promotion must be possible. This also finds an unknown version. */
     if (model_split(s->m, spec->host.text, s->o->ns, &all, 1, s->arena, &promoted, s->problems) !=
-            GS_E_OK ||
-        !check_health(s, ROLLOUT_CANARY))
+        GS_E_OK)
         return false;
     if ((wrong = find_stable(s))) {
         gs_problem_hint(s->problems, refuse(s, "spec.to", spec->to.place, wrong),
@@ -364,7 +391,7 @@ prepare_start(struct start *s)
         return false;
     }
     read_weights(s);
-    return check_health(s, ROLLOUT_STABLE);
+    return check_health(s, ROLLOUT_CANARY) && check_health(s, ROLLOUT_STABLE);
 }
 
 const char *
@@ -381,17 +408,11 @@ rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena
 }
 
 static bool
-is_unchanged(const struct model *m, const struct policy_object *o)
+is_same_run(const struct model *m, const struct policy_object *o)
 {
     const struct object *stored = objects_named(&m->objects, o->kind, o->ns, o->name);
-    struct gs_buf value;
-    bool is_same;
 
-    gs_buf_init(&value, OBJECT_BYTES_MAX);
-    is_same = stored && stored->active && policy_encode(o, &value) == GS_E_OK &&
-              gs_slice_eq(stored->active->value, gs_buf_slice(&value));
-    gs_buf_fini(&value);
-    return is_same;
+    return stored && stored->active && progress_is_same_run(stored, o);
 }
 
 /* Does the change have a Rollout for the same service before the one at `at`? */
@@ -423,6 +444,32 @@ changes_routes(const struct model_change *c)
     return false;
 }
 
+/* With new routes, only the new version can be checked, and only if it is no backend. */
+static void
+check_canary(struct start *s, const struct model_change *c)
+{
+    const struct rollout_spec *spec = &s->o->rollout;
+    char text[HOST_TEXT], other[HOST_TEXT];
+    struct gs_slice host = host_canonical(spec->host.text, s->o->ns, text);
+
+    s->of = services_of(s->m, spec->host.text, s->o->ns);
+    s->versions[0] = s->versions[1] = versions_subset(spec->to.text, s->arena);
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct policy_object *o = c->objects[i];
+        bool is_rule = o->kind == POLICY_DESTINATION_RULE &&
+                       gs_slice_eq(host_canonical(o->dr.host.text, o->ns, other), host);
+
+        for (size_t k = 0; is_rule && k < o->dr.subsets.count; k++) {
+            if (gs_slice_eq(o->dr.subsets.items[k].name.text, s->versions[0]) &&
+                versions_has_instance(s->m, host, &o->dr.subsets.items[k]))
+                return;
+        }
+        if (policy_kind_has_parents(o->kind))
+            return;
+    }
+    (void)check_health(s, ROLLOUT_CANARY);
+}
+
 /* A Rollout that cannot start may be corrected. */
 static bool
 is_in_the_way(const struct model *m, const struct policy_object *o, struct gs_arena *a)
@@ -434,8 +481,8 @@ is_in_the_way(const struct model *m, const struct policy_object *o, struct gs_ar
             other.stored != objects_named(&m->objects, o->kind, o->ns, o->name));
 }
 
-/* A Rollout that comes with its route or its subsets is checked when those are in effect. Until it
- * can start, it is pending. */
+/* A Rollout that comes with its route or its subsets is checked fully when those are in effect.
+ * Until it can start, it is pending. */
 void
 rollout_check_change(const struct model *m, const struct model_change *c,
                      struct gs_problems *problems)
@@ -447,7 +494,7 @@ rollout_check_change(const struct model *m, const struct model_change *c,
         const struct policy_object *o = c->objects[i];
         struct start s = { m, o, .arena = &a, .problems = problems };
 
-        if (o->kind != POLICY_ROLLOUT || is_unchanged(m, o))
+        if (o->kind != POLICY_ROLLOUT || is_same_run(m, o))
             continue;
         if (follows_another(m, c, i) || is_in_the_way(m, o, &a))
             gs_problem_hint(problems,
@@ -455,7 +502,9 @@ rollout_check_change(const struct model *m, const struct model_change *c,
                                    "another rollout of this service has not ended yet"),
                             "wait for it, or end it: gossamer rollout abort %.*s",
                             GS_SLICE_FMT(o->rollout.host.text));
-        else if (!changes_routes(c))
+        else if (changes_routes(c))
+            check_canary(&s, c);
+        else
             (void)prepare_start(&s);
     }
     gs_arena_fini(&a);
@@ -549,10 +598,10 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
             e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
     } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {
         e = plan_route(m, r, d, ROLLOUT_CANARY, a, out, problems);
-    } else if (move->settled > 0) {
+    } else if (move->corrects_route) {
         e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
     }
-    if (e == GS_E_OK)
+    if (e == GS_E_OK && (move->reason || move->settled > 0))
         add_decision(r, o, a, out);
     return e;
 }
@@ -566,7 +615,8 @@ rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slic
     struct rollout r;
 
     if (of.count == 0 || !rollouts_current(m, of.items[0], &r) ||
-        (r.state != ROLLOUT_RUNNING && !progress_is_unsettled(&r)))
+        (r.state != ROLLOUT_RUNNING && r.state != ROLLOUT_ROLLED_BACK) ||
+        r.settled == ROLLOUT_RELEASED)
         return;
     move.state = r.state == ROLLOUT_RUNNING ? ROLLOUT_ENDED : r.state;
     move.reason = r.state == ROLLOUT_RUNNING ? "an operator has changed the weights" : NULL;

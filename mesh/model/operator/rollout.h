@@ -1,5 +1,5 @@
 /* rollout.h - what the model contributes to a rollout: whether it can start, the state of its route
- * and its versions, and the objects that record a decision. Call model_flush() first. */
+ * and its versions, and the objects that record a decision. Routes are as of the last flush. */
 #pragma once
 
 #include "mesh/model/catalog/progress.h"
@@ -13,9 +13,10 @@ enum version_health {
 struct rollout_facts {
     struct gs_slice ns, service; /* as written, if the service is unknown */
     bool has_service;
-    bool is_in_effect;   /* it overrides the weights of a rule */
-    bool needs_settling; /* it is rolled back, and the route's own weights must follow */
-    bool is_second;      /* another rollout of the service is running, or is ahead of it */
+    bool is_in_effect;     /* it overrides the weights of all rules with both versions */
+    bool routes_to_canary; /* the route's own weights give the canary a share */
+    bool needs_settling;   /* it is rolled back, and the route's own weights must follow */
+    bool is_second;        /* another rollout of the service is running, or is ahead of it */
     enum version_health health[ROLLOUT_ROLES]; /* once it has started */
 };
 struct rollout_facts rollout_facts(const struct model *m, const struct rollout *r);
@@ -33,10 +34,12 @@ struct rollout_move { /* a decision to make */
     enum rollout_state state;
     uint32_t step, pauses, settled; /* 0 leaves each as it is */
     uint32_t members;               /* only for the start */
-    const char *reason, *node;
+    bool corrects_route;            /* with a rollback: the canary loses its own weight */
+    const char *reason, *node;      /* without a reason or `settled`, only the route changes */
 };
-/* Fills in one transaction, in the arena: the decision, and the change of the route that goes with
- * it. out->force is read. GS_E_INVALID: an error was added. */
+/* Fills in the change of the route that goes with a decision, and then the decision, in the arena.
+ * Write the decision by itself: in a transaction, it would keep the route pending on a node that
+ * does not know its kind. out->force is read. GS_E_INVALID: an error was added. */
 gs_err rollout_plan(const struct model *m, const struct rollout *r, const struct rollout_move *move,
                     struct gs_arena *a, struct model_change *out, struct gs_problems *problems)
     GS_MUST_CHECK;

@@ -204,6 +204,51 @@ an_unhealthy_canary_fails_no_request(struct mesh *m)
     mesh_until(m, are_all(m, ALL, "rolled-back"));
 }
 
+static void
+a_canary_keeps_crashing(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    for (int round = 0; round < 8; round++) {
+        for (uint32_t i = NODES; i < m->instance_count; i++)
+            instance_listen(&m->instances[i], round % 2 == 1);
+        mesh_run(m, round % 2 == 1 ? 3 * SECOND : 7 * SECOND);
+    }
+    expect(m, are_all(m, ALL, "rolled-back"));
+}
+
+static void
+the_stable_version_dies(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    keep_instances(m, 1, 0);
+    mesh_run(m, 20 * SECOND);
+    expect(m, count_of(m, 100, 200) == 100);
+    expect(m, COMMAND(m, 0, "abort") == 422 && are_all(m, ALL, "running"));
+}
+
+/* Neither a new label nor deleting the Rollout brings the canary back. */
+static void
+an_abort_lasts(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, COMMAND(m, 0, "abort") == 200);
+    expect(m, apply(&m->nodes[0], ROLLOUT("tools, labels: { team: ai }", "")) == 200);
+    expect(m, are_all(m, ALL, "rolled-back"));
+    expect(m, post(m, 0, "/api/v1/delete", ROLLOUT("tools", "")) == 200);
+    expect_version(m, 1);
+}
+
+static void
+only_its_own_namespace(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], "apiVersion: gossamer.dev/v1\nkind: Rollout\n"
+                                  "metadata: { name: x, namespace: other }\n"
+                                  "spec: { host: tools.default, to: v2 }\n") == 422);
+}
+
 /* It never promotes for lack of data. The counts survive the deciding node, and a take-over. */
 static void
 the_decider_dies(struct mesh *m)
@@ -442,6 +487,10 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.harm_is_rolled_back", harm_is_rolled_back, FIVE },
     { "rollout.harm_with_http2", harm_is_rolled_back, FIVE, .setup.protocol = WORKLOAD_HTTP2 },
     { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
+    { "rollout.a_canary_keeps_crashing", a_canary_keeps_crashing, FIVE },
+    { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
+    { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
+    { "rollout.only_its_own_namespace", only_its_own_namespace, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },
     { "rollout.the_only_canary_is_killed", the_only_canary_is_killed, FIVE },
