@@ -98,8 +98,8 @@ def test_a_refused_connection_is_made_elsewhere(mesh):
     a.stop()
     assert {n.ask("POST", body=b"x").body for _ in range(20)} == {b"b"}
     b.stop()
-    m = n.ask("POST", body=b"x")
-    assert m.status == 503 and "UF" in m.get("Proxy-Status")
+    # A POST on a kept connection fails with UC if the FIN of b has not reached the node yet.
+    wait_for("a refused connection", lambda: "UF" in n.ask("POST", body=b"x").get("Proxy-Status"))
 
 
 # ---- ejection ----
