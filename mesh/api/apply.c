@@ -273,7 +273,7 @@ plan_split(struct edit *e)
                            &change, &e->problems) != GS_E_OK)
         return;
     rollout_end_by_split(e->node->model, s->service, s->ns, e->node->config->node, &e->arena,
-                         &change);
+                         &change, &e->problems);
     edit_set_change(e, &change);
 }
 

@@ -104,7 +104,8 @@ write_decisions(struct status *s, const struct rollout *r, struct json_out *j)
         json_obj(j);
         json_kdouble(j, "time", (double)all[i].time_ms / 1000);
         json_kstr(j, "state", progress_state_text(then.state, d->pauses.n));
-        json_ku64(j, "percent", progress_percent(&then));
+        if (progress_sets_percent(&then))
+            json_ku64(j, "percent", progress_percent(&then));
         json_kslice(j, "node", d->node.text);
         json_kslice(j, "reason", d->reason.text);
         json_obj_end(j);
@@ -150,7 +151,8 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     json_kstr(j, "state", progress_state_text(r->state, r->pauses));
     json_kslice(j, "stable", r->last->stable.text);
     json_kslice(j, "canary", r->last->canary.place.given ? r->last->canary.text : spec->to.text);
-    json_ku64(j, "percent", progress_percent(r));
+    if (progress_sets_percent(r))
+        json_ku64(j, "percent", progress_percent(r));
     json_ku64(j, "step", r->state == ROLLOUT_PENDING ? 0 : r->step + 1);
     json_key(j, "steps");
     json_arr(j);
@@ -163,7 +165,8 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     json_kslice(j, "reason", r->last->reason.text);
     if (r->state == ROLLOUT_PENDING) {
         obstacle = rollout_obstacle(s->node->model, r, &s->arena);
-        if (!obstacle && runs_find(&s->counts, r->run))
+        if (!obstacle && runs_find(&s->counts, r->run) &&
+            2 * runs_find(&s->counts, r->run)->answers <= decider_members(s->node))
             obstacle = gs_arena_printf(
                 &s->arena, "most nodes must be reachable and support rollouts; %u of %u are",
                 runs_find(&s->counts, r->run)->answers, decider_members(s->node));

@@ -18,8 +18,8 @@ print_objects(struct change *c, const char *list_name)
         bool would = c->dry_run && strcmp(state, "unchanged") != 0;
 
         if (ask_is(o, "kind", "RolloutDecision")) {
-            (void)printf("Rollout: the decision %s recorded; see %s\n", would ? "would be" : "is",
-                         cli_hint(&c->ask.arena, "gossamer rollout status"));
+            if (c->decision)
+                (void)printf("the rollout %s %s\n", would ? "would be" : "is", c->decision);
             continue;
         }
         if (c->ask.format != CLI_WIDE)

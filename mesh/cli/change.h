@@ -8,7 +8,8 @@ struct change {
     bool allow_unsupported; /* only with files */
     const char *ns, *if_version;
     bool force, dry_run, no_wait;
-    uint64_t timeout_ms; /* 0: not given */
+    uint64_t timeout_ms;  /* 0: not given */
+    const char *decision; /* what a RolloutDecision of the change means: "paused"; may be NULL */
 };
 
 /* Rows of a table, not code. */

@@ -269,7 +269,7 @@ canary(struct tour *t, struct result *r, unsigned v2_percent)
     report_add_near(r, "v1_percent", 100.0 * (double)c.v1 / (double)c.offered, 100 - v2_percent,
                     POINTS);
     report_add_near(r, "v2_percent", 100.0 * (double)c.v2 / (double)c.offered, v2_percent, POINTS);
-    tour_print(t, "  %u nodes use it after %.0f ms. v1 got %llu requests, v2 got %llu.\n",
+    tour_print(t, "  %u nodes used the split after %.0f ms. v1 got %llu requests, v2 got %llu.\n",
                change.confirmed, change.ms, (unsigned long long)c.v1, (unsigned long long)c.v2);
     note_failure(r, &during);
     c.offered += during.offered;
@@ -342,7 +342,8 @@ eject(struct tour *t, struct result *r, unsigned unused)
     report_add(r, "at_once", (double)c.at_once, MEASURED, 0);
     report_add(r, "failed", (double)c.failed, AT_MOST, (double)failures_at_most(&c));
     report_add(r, "failed_after", (double)(c.failed - then.failed), MEASURED, 0);
-    tour_print(t, "  It was ejected after %.0f ms, by %u of the 2 nodes that call it.\n", ms, by);
+    tour_print(t, "  The instance was ejected after %.0f ms, by %u of the 2 nodes that call it.\n",
+               ms, by);
     print_load(t, &c);
 }
 
@@ -372,7 +373,7 @@ kill_node(struct tour *t, struct result *r, unsigned unused)
     load_stop(&t->load, &c);
     report_add(r, "known_ms", ms, MEASURED, 0);
     report_add(r, "known", dead_to_all(t, node), IS, 1);
-    tour_print(t, "  All other nodes knew that n%u was dead after %.0f ms.\n", node, ms);
+    tour_print(t, "  All other nodes detected that n%u was dead after %.0f ms.\n", node, ms);
     add_load(t, r, &c);
 }
 
@@ -506,8 +507,8 @@ partition(struct tour *t, struct result *r, unsigned unused)
     tour_print(
         t,
         "  The larger side detected the partition after %.0f ms. Both sides accepted a change.\n"
-        "  %.0f ms after it healed, all nodes used the later change and listed the other as "
-        "lost.\n",
+        "  %.0f ms after it healed, all nodes used the later change and reported the "
+        "conflict.\n",
         cut_ms, heal_ms);
     add_load(t, r, &c);
 }
@@ -656,8 +657,7 @@ limit_provider(struct tour *t, struct result *r, unsigned unused)
     (void)tour_wait(t, has_offered, (unsigned)c.offered + COUNTED / 2, LIMIT_MS);
     load_stop(&t->load, &c);
     report_add(r, "by_backup", (double)c.backup, AT_LEAST, 1);
-    tour_print(t,
-               "  The mesh sent %llu model calls to the second provider. No agent had to know.\n",
+    tour_print(t, "  The mesh sent %llu model calls to the second provider. No agent saw a 429.\n",
                (unsigned long long)c.backup);
     add_load(t, r, &c);
 }

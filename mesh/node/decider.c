@@ -96,9 +96,9 @@ log_progress(const struct decider *d, const struct rollout *r, const struct watc
         journal_text("service", f.service),
         journal_text("ns", f.ns),
         journal_text("version", r->object->rollout.to.text),
-        journal_number("percent", progress_percent(r)),
         journal_text("by", r->last->node.text),
         journal_text("why", r->last->reason.text),
+        journal_number("percent", progress_percent(r)),
     };
 
     if (r->state == ROLLOUT_RUNNING && before->state == ROLLOUT_PENDING)
@@ -108,7 +108,7 @@ log_progress(const struct decider *d, const struct rollout *r, const struct watc
     if (event)
         journal_add(d->node->journal, gs_clock_wall_ms(),
                     r->state == ROLLOUT_ROLLED_BACK ? GS_LOG_WARN : GS_LOG_INFO, event, fields,
-                    GS_COUNT(fields));
+                    GS_COUNT(fields) - !progress_sets_percent(r));
 }
 
 /* A run that has progressed before this process sees it was logged by the former process. Returns

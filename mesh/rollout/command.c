@@ -45,9 +45,10 @@ print_decisions(const struct tree *r, size_t first)
         const struct tree *d = all->items[i];
 
         print_time(ask_number(d, "time"));
-        (void)printf("%-11s  %s gets %.0f %%: %s\n", ask_text_or(d, "state", "?"),
-                     ask_text_or(r, "canary", "?"), ask_number(d, "percent"),
-                     ask_text_or(d, "reason", ""));
+        (void)printf("%-11s  ", ask_text_or(d, "state", "?"));
+        if (ask_text(d, "percent"))
+            (void)printf("%s gets %s %%: ", ask_text_or(r, "canary", "?"), ask_text(d, "percent"));
+        (void)printf("%s\n", ask_text_or(d, "reason", ""));
     }
 }
 
@@ -61,7 +62,8 @@ print_status(struct ask *a, const struct tree *r)
                  ask_text_or(r, "service", "?"), ask_text_or(r, "namespace", "?"), stable,
                  stable[0] ? " to " : "", canary, ask_text_or(r, "state", "?"));
     for (size_t i = 0; i < steps->count; i++)
-        (void)printf((double)i + 1 == ask_number(r, "step") ? " [%s %%]" : " %s %%",
+        (void)printf((double)i + 1 == ask_number(r, "step") && ask_text(r, "decider") ? " [%s %%]"
+                                                                                      : " %s %%",
                      steps->items[i]->text.ptr);
     (void)printf(", at least %s each\n",
                  list_age_text(&a->arena, ask_number(r, "step_time_ms") / 1000));
@@ -69,16 +71,17 @@ print_status(struct ask *a, const struct tree *r)
         (void)printf("latency   at most %s ms, for 95 %% of requests\n",
                      ask_text(r, "max_latency_ms"));
     if (ask_text(r, "canary_requests"))
-        (void)printf("failed    %s: %s of %s first attempts; %s: %s of %s\n"
-                     "margin    %s could fail up to %.2f percentage points more often, unnoticed\n",
-                     canary, ask_text_or(r, "canary_failed", "?"), ask_text(r, "canary_requests"),
-                     stable, ask_text_or(r, "stable_failed", "?"),
-                     ask_text_or(r, "stable_requests", "?"), canary,
-                     ask_number(r, "unnoticed_percent"));
+        (void)printf("failed    %s: %s of %s first attempts; %s: %s of %s\n", canary,
+                     ask_text_or(r, "canary_failed", "?"), ask_text(r, "canary_requests"), stable,
+                     ask_text_or(r, "stable_failed", "?"), ask_text_or(r, "stable_requests", "?"));
+    if (ask_number(r, "canary_requests") > 0)
+        (void)printf(
+            "margin    a failure rate up to %.2f points above that of %s could go unnoticed\n",
+            ask_number(r, "unnoticed_percent"), stable);
     if (ask_text(r, "waiting"))
         (void)printf("waiting   %s\n", ask_text(r, "waiting"));
     if (ask_text(r, "decider"))
-        (void)printf("decider   %s\n", ask_text(r, "decider"));
+        (void)printf("decider   node %s gathers the counts\n", ask_text(r, "decider"));
     if (ask_list(r, "decisions")->count > 0)
         (void)printf("\n");
     print_decisions(r, 0);
@@ -258,7 +261,13 @@ cmd_start(int argc, char **argv)
     struct start s = { 0 };
     const struct cli_option table[] = {
         { 0, "to", CLI_TEXT, &s.to, "VERSION", "the new version", { 0 } },
-        { 0, "from", CLI_TEXT, &s.from, "VERSION", "the stable one, if that is not clear", { 0 } },
+        { 0,
+          "from",
+          CLI_TEXT,
+          &s.from,
+          "VERSION",
+          "the stable version (default: the one in use)",
+          { 0 } },
         { 0,
           "steps",
           CLI_TEXT,
@@ -271,14 +280,14 @@ cmd_start(int argc, char **argv)
           CLI_VALUE,
           &s.step_ms,
           "TIME",
-          "the least time for each step (3m)",
+          "minimum duration of each step (3m)",
           { .kind = VALUE_DURATION, .min = 1000, .max = 43200000 } },
         { 0,
           "max-latency",
           CLI_VALUE,
           &s.latency_ms,
           "TIME",
-          "also roll back if the new version alone exceeds this p95",
+          "roll back if only the new version's p95 is above this",
           { .kind = VALUE_DURATION, .min = 1, .max = 3600000 } },
         { 0, "no-wait", CLI_SWITCH, &s.detach, NULL, "return at once", { 0 } },
         { 0, "dry-run", CLI_SWITCH, &s.change.dry_run, NULL, "check it, but start nothing", { 0 } },
@@ -296,7 +305,7 @@ cmd_start(int argc, char **argv)
         "SERVICE[.NS] --to VERSION",
         "Send more and more requests to a new version, and compare it with the stable one.\n"
         "The nodes roll it back as soon as it fails more often, and promote it after the last\n"
-        "step. Exits with 0 when it is promoted, and with 1 otherwise. The rollout goes on\n"
+        "step. Exits with 0 when it is promoted, and with 1 otherwise. The rollout continues\n"
         "if you interrupt this command. Versions are subsets, or values of the label `version`.",
         table,
         GS_COUNT(table),
@@ -320,7 +329,7 @@ cmd_start(int argc, char **argv)
     if (code == CLI_GO_ON && a->format < CLI_JSON)
         (void)printf(s.change.dry_run
                          ? "The rollout of %s to %s could start. Nothing was changed.\n"
-                         : "The rollout of %s to %s goes on even if this command ends.\n",
+                         : "The rollout of %s to %s continues even if this command ends.\n",
                      argv[1], s.to);
     if (code == CLI_GO_ON && (s.detach || s.change.dry_run))
         (void)ask_print_json(a);
@@ -386,7 +395,7 @@ static const struct cli_entry commands[] = {
     { "start", cmd_start, "release a new version step by step, and wait for the result" },
     { "status", cmd_status, "show its progress, and the reason for each decision" },
     { "pause", cmd_order, "stay at this step; it can still be rolled back" },
-    { "resume", cmd_order, "go on after a pause" },
+    { "resume", cmd_order, "continue after a pause" },
     { "promote", cmd_order, "send all requests to the new version now" },
     { "abort", cmd_order, "send all requests back to the stable version" },
 };
@@ -397,7 +406,7 @@ cmd_order(int argc, char **argv)
     struct change c = { 0 };
     const struct cli_option table[] = { CHANGE_OPTIONS(c) };
     const char *command = argv[0];
-    char name[32], path[64], help[128];
+    char name[32], done[32], path[64], help[128];
     const struct cli_command cmd = { name, "SERVICE[.NS]", help, table, GS_COUNT(table), 1, 1 };
     struct gs_buf body;
     struct json_out j;
@@ -408,6 +417,8 @@ cmd_order(int argc, char **argv)
             (void)snprintf(help, sizeof(help), "For the rollout of a service: %s.",
                            commands[i].help);
     }
+    (void)snprintf(done, sizeof(done), "%s%s", command, strcmp(command, "abort") == 0 ? "ed" : "d");
+    c.decision = done;
     (void)snprintf(name, sizeof(name), "rollout %s", command);
     (void)snprintf(path, sizeof(path), "/api/v1/rollouts/%s", command);
     if ((code = cli_parse(&cmd, argc, argv, &operands)) != CLI_GO_ON)

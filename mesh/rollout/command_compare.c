@@ -133,7 +133,8 @@ ask_service(struct asking *s, const char *typed, const char *as)
         return code;
     rows = ask_list(s->ask.root, "history");
     if (rows->count == 0)
-        return cli_fail(CLI_REFUSED, "gossamer edges --since 1h",
+        return cli_fail(CLI_REFUSED,
+                        "gossamer edges --since 1h; for an HTTPRoute, name each backend",
                         "no node has sent a request to %s in that time", typed);
     ns = ask_text_or(rows->items[0], "namespace", "");
     for (size_t i = 0; i < rows->count; i++) {
@@ -181,6 +182,7 @@ find_notes(struct asking *s)
     const struct comparison *c = &s->c;
     struct gs_arena *a = &s->ask.arena;
     double invalid = 0, uncounted = 0, relayed = 0, unknown = c->unattributed;
+    double steady_s = ask_number(s->first, "until") - s->changed_s - 20; /* two steps */
     bool is_random = true, has_lost = false;
 
     for (size_t i = 0; i < c->versions.count; i++) {
@@ -204,8 +206,8 @@ find_notes(struct asking *s)
          gs_arena_printf(a,
                          "The shares of the versions changed during this period. So a difference "
                          "may come from the time, such as an outage while one version had few "
-                         "requests. The shares are steady with --since %.0fs.",
-                         fmax(ask_number(s->first, "until") - s->changed_s - 20, 1)));
+                         "requests. Choose a period with steady shares, with --since %s.",
+                         steady_s >= 30 ? gs_arena_printf(a, "%.0fs", steady_s) : "and --until"));
     note(s, unknown > 0,
          gs_arena_printf(a,
                          "%.0f calls to models count for no version, because the node cannot tell "
@@ -308,7 +310,8 @@ interval_text(struct gs_arena *a, struct interval i, enum metric m)
     return !i.is_known ? NULL
                        : gs_arena_printf(a, "%+.*f to %+.*f%s", metrics[m].decimals,
                                          i.low * metrics[m].scale, metrics[m].decimals,
-                                         i.high * metrics[m].scale, metrics[m].unit);
+                                         i.high * metrics[m].scale,
+                                         m == METRIC_SUCCESS ? " points" : metrics[m].unit);
 }
 
 /* The first version beside another one, or alone. */

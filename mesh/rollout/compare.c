@@ -11,7 +11,7 @@
 
 #define HOP_MS 1 /* an instance on another node may be so much slower, whatever its version */
 #define CLUSTERED_CALLS 20
-#define IN_FLIGHT 0.002 /* this part of the calls and requests may lie outside the period */
+#define IN_FLIGHT 3 /* so many calls or requests may lie outside the period; at most 1 % */
 
 void
 compare_fini(struct comparison *c)
@@ -161,10 +161,13 @@ double
 compare_last_change(const struct tree *rows)
 {
     struct step_count stretch = { 0 };
+    struct gs_slice version = GS_SLICE("");
     double changed_s = 0;
 
+    for (size_t i = 0; i < rows->count && version.len == 0; i++)
+        version = text_of(rows->items[i], "version");
     for (size_t at = 0; at < rows->count;) {
-        struct step_count s = next_step(rows, &at, text_of(rows->items[0], "version"));
+        struct step_count s = next_step(rows, &at, version);
 
         if (shares_differ(stretch, s)) {
             changed_s = s.time_s;
@@ -203,12 +206,13 @@ tokens_per_request(const struct comparison *c, size_t version, enum stat_tokens 
     double requests = c->versions.items[version].requests;
     double calls = u->responses / requests, mean = u->tokens[kind] / requests;
     double square = u->squares[kind] / requests, each = fmax(round(calls), 1);
-    bool is_regular = fabs(u->responses / each - requests) <= requests * IN_FLIGHT;
+    bool is_regular = fabs(u->responses / each - requests) <=
+                      c->versions.items[version].unsuccessful + fmin(IN_FLIGHT, requests / 100);
 
     if (u == &c->versions.items[version].own) /* one at most */
         return (struct mean){ mean, square - mean * mean, requests };
     return (struct mean){ mean,
-                          is_regular ? square * calls - mean * mean
+                          is_regular ? square * fmax(each, calls) - mean * mean
                                      : square * fmax(CLUSTERED_CALLS, 2 * calls),
                           requests };
 }

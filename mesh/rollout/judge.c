@@ -270,7 +270,7 @@ judge(const struct judge_input *in)
         v.action = JUDGE_PASS;
         describe(in, WHOLE, JUDGE_FAILED, "failed", &v);
         (void)snprintf(text, sizeof(text),
-                       "up to %.2f percentage points more could have gone unnoticed",
+                       "a rate up to %.2f points higher could have gone unnoticed",
                        100 * judge_unnoticed(in));
         add_reason(&v, text, GS_SLICE(""));
     }

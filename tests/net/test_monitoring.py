@@ -130,8 +130,10 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     assert n.ask("POST", "/raw", body=b"{}").status == 502
     n.wait_counter(1, "gossamer_ended_total", flag="UPE")  # the other node has detected it
     n.wait_counter(2, "gossamer_requests_total")
-    mesh.apply(n, subsets("later", "v1"), manifest("Rollout", "later", {"host": "later", "to": "v1"}))
-    n.cli("rollout", "abort", "later")
+    mesh.node([service("next", v1=app, v2=mesh.app("v2"))], identity=issuer.write(mesh.folder / "c", "spiffe://x/c"))
+    mesh.apply(n, manifest("Rollout", "next", {"host": "next", "to": "v2"}))
+    wait_for("the rollout", lambda: n.logged("rollout.started"))
+    n.cli("rollout", "abort", "next")
     samples = sum(metrics.parse(n.request("GET", "/metrics")[1].decode()).values(), [metrics.Sample("up", {}, 1)])
     for query in queries():
         used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query)

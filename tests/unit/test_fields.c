@@ -249,6 +249,8 @@ every_field_makes_a_difference(void **state)
 
         for (size_t k = 0; k < GS_COUNT(without_effect); k++)
             listed = listed || strcmp(without_effect[k], rows[i].row) == 0;
+        if (rows[i].message == TYPE_rollout_spec || rows[i].message == TYPE_rollout_decision)
+            continue; /* they act over time: tests/sim/node/rollouts.c */
         counts[t.verdicts[i]]++;
         if (t.verdicts[i] == NO_CASE || listed != (t.verdicts[i] == SAME)) {
             print_error("%s %s\n", rows[i].row, texts[t.verdicts[i]]);

@@ -183,7 +183,7 @@ static void
 a_step_waits_and_explains_why(void **state)
 {
     (void)state;
-    EXPECT((void)0, JUDGE_PASS, "up to 4.61 percentage points more could have gone unnoticed");
+    EXPECT((void)0, JUDGE_PASS, "up to 4.61 points higher could have gone unnoticed");
     EXPECT(in.age_ms -= 4500, JUDGE_WAIT, "another 5s");
     EXPECT(canary[JUDGE_FINISHED] = 99, JUDGE_WAIT, "v2 has finished 99 of the 100");
     EXPECT(stable[JUDGE_FINISHED] = 0, JUDGE_WAIT, "v1 has finished 0");

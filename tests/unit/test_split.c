@@ -126,13 +126,24 @@ a_rule_that_defines_the_subsets_is_suggested(void **state)
 {
     struct world *w = *state;
 
-    set_web(w);
+    set_service(w, "default", "web", 80, NULL, 0);
     (void)model_flush(w->model, 1000);
     assert_split(w, "web", "v1=90 v2=10", "no DestinationRule defines the subsets of web",
                  "- { name: v2, labels: { version: v2 } }");
     put_text(w, strchr(last_hint, '\n') + 1, once);
     (void)model_flush(w->model, 1000);
     assert_split(w, "web", "v1=90 v2=10", D("v1", "90") "," D("v2", "10"), NULL);
+}
+
+static void
+versions_come_from_labels_without_a_rule(void **state)
+{
+    struct world *w = *state;
+
+    set_web(w);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "v1=90 v2=10", D("v1", "90") "," D("v2", "10"), NULL);
+    assert_split(w, "web", "v1=90 v22=10", "no instance has version \"v22\"", "v2");
 }
 
 /* "v2=10" must never send all requests to v2. */
@@ -326,6 +337,8 @@ main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_virtual_service_is_created_if_there_is_none),
         TEST(a_rule_that_defines_the_subsets_is_suggested),
+        TEST(the_protocol_decides_which_rules_are_written),
+        TEST(versions_come_from_labels_without_a_rule),
         TEST(the_protocol_decides_which_rules_are_written),
         TEST(the_existing_weighted_route_is_changed),
         TEST(subsets_that_are_not_named_share_the_rest),

@@ -33,7 +33,7 @@ export function rolloutPanel(r) {
     table([
       { title: 'Time', class: 'tight', cell: (d) => h('time', clock(d.time)) },
       { title: 'Decision', class: 'tight', cell: stateOf },
-      { title: `Share of ${r.canary}`, class: 'tight', cell: (d) => (d.state === 'ended' ? null : `${d.percent}%`) },
+      { title: `Share of ${r.canary}`, class: 'tight', cell: (d) => (d.percent === undefined ? null : `${d.percent}%`) },
       { title: 'Reason', cell: (d) => d.reason },
       { title: 'Node', class: 'muted tight', cell: (d) => d.node },
     ], [...r.decisions].reverse()));

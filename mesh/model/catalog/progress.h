@@ -52,6 +52,11 @@ progress_is_unsettled(const struct rollout *r)
 {
     return r->state == ROLLOUT_ROLLED_BACK && r->settled <= r->promotions;
 }
-uint32_t progress_percent(const struct rollout *r); /* of the canary */
+uint32_t progress_percent(const struct rollout *r); /* of the canary, if the following is true */
+static inline bool
+progress_sets_percent(const struct rollout *r)
+{
+    return r->state == ROLLOUT_RUNNING || r->state >= ROLLOUT_PROMOTED;
+}
 /* "pending", "running", "paused", "refused", "ended", "promoted" or "rolled-back" */
 const char *progress_state_text(enum rollout_state s, uint32_t pauses);

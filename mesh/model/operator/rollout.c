@@ -307,7 +307,7 @@ find_stable(struct start *s)
         return NULL;
     }
     if (count == 0)
-        return "no other version gets requests, so there is nothing to compare it with";
+        return "no other version gets requests, so there is no stable version";
     return count > 1 ? "several other versions get requests, so none is the stable one" : NULL;
 }
 
@@ -608,7 +608,8 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
 
 void
 rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
-                     const char *node, struct gs_arena *a, struct model_change *c)
+                     const char *node, struct gs_arena *a, struct model_change *c,
+                     struct gs_problems *problems)
 {
     struct service_range of = services_of(m, host, ns);
     struct rollout_move move = { .settled = ROLLOUT_RELEASED, .node = node };
@@ -621,4 +622,8 @@ rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slic
     move.state = r.state == ROLLOUT_RUNNING ? ROLLOUT_ENDED : r.state;
     move.reason = r.state == ROLLOUT_RUNNING ? "an operator has changed the weights" : NULL;
     add_decision(&r, new_decision(&r, &move, a), a, c);
+    if (r.state == ROLLOUT_RUNNING)
+        (void)GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_ROLLOUT,
+                         "this ends the rollout of %.*s to %.*s", GS_SLICE_FMT(host),
+                         GS_SLICE_FMT(r.object->rollout.to.text));
 }

@@ -45,4 +45,5 @@ gs_err rollout_plan(const struct model *m, const struct rollout *r, const struct
     GS_MUST_CHECK;
 /* Adds the decision that ends the service's rollout to the result of model_split_change(). */
 void rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
-                          const char *node, struct gs_arena *a, struct model_change *c);
+                          const char *node, struct gs_arena *a, struct model_change *c,
+                          struct gs_problems *problems);

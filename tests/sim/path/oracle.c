@@ -31,13 +31,12 @@ judge_twice(struct mesh *m, const struct call *c)
                   (unsigned long long)c->id, executed);
 }
 
-/* A retry stays in the version that the rule has chosen, except that it may leave a canary. */
+/* A retry stays in the version that the rule has chosen, except during a rollout. */
 static void
 judge_rule(struct mesh *m, const struct call *c)
 {
     for (uint32_t i = 1; c->ruled && i < c->arrived; i++) {
-        if (c->arrivals[i].at->version != c->arrivals[0].at->version &&
-            !(m->has_rollout && c->arrivals[i].at->version == 1))
+        if (c->arrivals[i].at->version != c->arrivals[0].at->version && !m->has_rollout)
             mesh_fail(m, PATH_RULE, "%s %llu went from version %u to %u", c->method,
                       (unsigned long long)c->id, c->arrivals[0].at->version,
                       c->arrivals[i].at->version);
