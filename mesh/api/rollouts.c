@@ -167,9 +167,11 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
         obstacle = rollout_obstacle(s->node->model, r, &s->arena);
         if (!obstacle && runs_find(&s->counts, r->run) &&
             2 * runs_find(&s->counts, r->run)->answers <= decider_members(s->node))
-            obstacle = gs_arena_printf(
-                &s->arena, "most nodes must be reachable and support rollouts; %u of %u are",
-                runs_find(&s->counts, r->run)->answers, decider_members(s->node));
+            obstacle =
+                gs_arena_printf(&s->arena,
+                                "only %u of %u nodes respond and support rollouts; "
+                                "gossamer forget --dead removes those that are gone",
+                                runs_find(&s->counts, r->run)->answers, decider_members(s->node));
         json_kstr(j, "waiting", obstacle ? obstacle : "it is about to start");
     } else if (r->state == ROLLOUT_RUNNING) {
         write_judged(s, r, j);

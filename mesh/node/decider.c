@@ -48,6 +48,7 @@ struct decider {
     struct gs_id asker;    /* the last node with a lower id that has asked */
     uint64_t asked_ms;     /* when it did, or when the work began */
     uint64_t orphans_ms;   /* since when there are some; 0: there are none */
+    uint64_t observed_ms;  /* the last tick */
     bool is_deciding, is_stopped;
 };
 
@@ -146,9 +147,11 @@ update_watched(struct decider *d)
 static bool
 observe(struct decider *d)
 {
+    uint64_t passed_ms = lasted_ms(d, d->observed_ms);
     bool has_work = false;
     struct rollout r;
 
+    d->observed_ms = d->node->loop->now_ms;
     for (size_t at = 0; progress_next(d->node->model, &at, &r);) {
         struct watched *w = find(&d->watched, r.run);
         struct rollout_facts f;
@@ -158,7 +161,7 @@ observe(struct decider *d)
         f = rollout_facts(d->node->model, &r);
         if (f.health[ROLLOUT_CANARY] == VERSION_DOWN &&
             f.health[ROLLOUT_STABLE] == VERSION_HEALTHY && gs_fsm_is(&d->node->phase, NODE_READY))
-            w->down_ms += TICK_MS;
+            w->down_ms += passed_ms < TICK_MS ? passed_ms : TICK_MS;
         track(d, &w->gone_ms, f.health[ROLLOUT_STABLE] != VERSION_HEALTHY);
         track(d, &w->changed_ms, r.state == ROLLOUT_RUNNING && f.has_service && !f.is_in_effect);
         has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling;

@@ -59,25 +59,25 @@ count_in(const struct judge_input *in, enum span span, enum rollout_role role,
 }
 
 static double
-share_at(const struct judge_input *in, enum span span, uint32_t step)
+share_at(const struct judge_input *in, enum span span, uint32_t step, enum judge_count which)
 {
-    double sent[ROLLOUT_ROLES];
+    double canary = count_at(in, span, step, ROLLOUT_CANARY, which);
 
-    for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++)
-        sent[k] =
-            count_at(in, span, step, k, JUDGE_FINISHED) + count_at(in, span, step, k, JUDGE_OPEN);
-    return sent[ROLLOUT_CANARY] / fmax(sent[ROLLOUT_STABLE] + sent[ROLLOUT_CANARY], 1);
+    return canary / fmax(canary + count_at(in, span, step, ROLLOUT_STABLE, which), 1);
 }
 
-/* With sessions and sticky clients, the canary's share differs from its weight, and grows over
- * time. The higher share is the one in its favor. */
+/* With sessions and sticky clients, the canary's share is below its weight, and grows. The highest
+ * estimate is the one in its favor. Only failures are compared with less than the weight, because
+ * new sessions may well have more 4xx responses or long requests than old ones. */
 static double
-share_of(const struct judge_input *in, enum span span, uint32_t step)
+share_of(const struct judge_input *in, const struct test *t, uint32_t step)
 {
-    double share = fmax(share_at(in, span, step),
-                        step < in->step ? in->percents[step] / 100.0 : share_at(in, RECENT, step));
+    double share = fmax(share_at(in, t->span, step, JUDGE_STARTED),
+                        share_at(in, t->span, step, JUDGE_FINISHED));
 
-    return share > 0 ? share : in->percents[step] / 100.0;
+    if (step == in->step && t->counts[ROLLOUT_CANARY] == JUDGE_FAILED)
+        return fmax(share, share_at(in, RECENT, step, JUDGE_STARTED));
+    return fmax(share, in->percents[step] / 100.0);
 }
 
 /* Does the canary have significantly more of these events than its share? */
@@ -97,8 +97,7 @@ has_more(const struct judge_input *in, const struct test *t)
             double all =
                 canary + count_at(in, t->span, i, ROLLOUT_STABLE, t->counts[ROLLOUT_STABLE]);
 
-            log_ratio +=
-                canary * log(risks[k]) - all * log1p(share_of(in, t->span, i) * (risks[k] - 1));
+            log_ratio += canary * log(risks[k]) - all * log1p(share_of(in, t, i) * (risks[k] - 1));
         }
         evidence += exp(fmin(log_ratio, 50)) / (double)GS_COUNT(risks);
     }
@@ -195,7 +194,7 @@ find_harm(const struct judge_input *in, struct verdict *v)
         return false;
     (void)snprintf(v->reason, sizeof(v->reason), "%.*s has had no healthy instance for %s",
                    GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]),
-                   scalar_duration_text(in->down_ms, time));
+                   scalar_duration_text(in->down_ms / 1000 * 1000, time));
     return true;
 }
 

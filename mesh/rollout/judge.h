@@ -15,10 +15,11 @@
 #include "mesh/model/operator/rollout.h"
 
 #define JUDGE_REQUESTS_MIN 100 /* finished canary requests that each step needs */
-#define JUDGE_RECENT_S 30
+#define JUDGE_RECENT_S 10
 #define JUDGE_DOWN_MS 10000 /* in all, the canary may be down for less than this */
 
 enum judge_count {
+    JUDGE_STARTED, /* also those that turn out not to count */
     JUDGE_FINISHED,
     JUDGE_OPEN,
     JUDGE_FAILED,

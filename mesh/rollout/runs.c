@@ -68,6 +68,7 @@ owner_of(const struct reading *r, const struct history_key *key, bool *is_canary
 static void
 add_tally(uint64_t *counts, const struct tally *t)
 {
+    counts[JUDGE_STARTED] += tally_get(t, TALLY_FIRST_ATTEMPTS);
     counts[JUDGE_FINISHED] += tally_get(t, TALLY_REQUESTS);
     counts[JUDGE_FAILED] += tally_get(t, TALLY_FAILED);
     counts[JUDGE_CLIENT_ERRORS] += tally_get(t, TALLY_CLIENT_ERRORS);
@@ -97,8 +98,6 @@ add_open(void *arg, const struct sample *s)
 
     if (to)
         to->steps[1 + s->key.port][is_canary][JUDGE_OPEN] += s->active;
-    if (to && s->key.port == to->step)
-        to->steps[0][is_canary][JUDGE_OPEN] += s->active;
 }
 
 /* The series are named after run and step, so a wrong clock affects only the recent counts. */

@@ -115,6 +115,7 @@ canary_begin(struct exchange *x)
         !is_usable(x->worker, &x->route.rule->backends[r->backends[!is_canary]]))
         return;
     atomic_store_explicit(&cell->is_weighted, true, memory_order_relaxed);
+    stat_add(&cell->first_attempts, 1);
     stat_active(cell, 1);
     x->canary = gs_arena_alloc(&x->arena, sizeof(*x->canary));
     *x->canary = (struct canary_watch){ .exchange = x,

@@ -180,7 +180,7 @@ affinity_backend(const struct snapshot *s, const struct route_rule *r, uint64_t 
         const struct route_backend *b = &r->backends[i];
         const struct service *to = snapshot_service(s, b->service);
 
-        if (r->rollout && r->rollout->is_rolled_back && b->weight == 0)
+        if (r->rollout && r->rollout->is_rolled_back && i == r->rollout->backends[ROLLOUT_CANARY])
             continue; /* the server there does not know the session, so the client starts another */
         if (to && b->subset < to->subset_count &&
             affinity_endpoint(&to->subsets[b->subset], session))

@@ -86,6 +86,7 @@ roll_out(const struct row *r, uint64_t *harm)
         for (size_t k = 0; k < ROLLOUT_ROLES; k++) {
             uint64_t *oldest = past[in.age_ms / 1000 / TICK_S % GS_COUNT(past)][k];
             const uint64_t now[] = {
+                [JUDGE_STARTED] = counts[k],
                 [JUDGE_FINISHED] = counts[k],
                 [JUDGE_FAILED] = binomial(counts[k], outage > 0 ? r->outage_rate : rates[k]),
             };
@@ -212,6 +213,12 @@ each_kind_of_harm_rolls_back(void **state)
            "open"); /* long polls */
     EXPECT((stable[JUDGE_FINISHED] = 9900, stable[JUDGE_FAILED] = 200, canary[JUDGE_FAILED] = 28),
            JUDGE_ROLL_BACK, "failed"); /* sessions keep most requests on the stable version */
+    EXPECT((stable[JUDGE_FINISHED] = 9900, in.percents[0] = 50, stable[JUDGE_CLIENT_ERRORS] = 18,
+            canary[JUDGE_CLIENT_ERRORS] = 19),
+           JUDGE_PASS, ""); /* one for each new session */
+    EXPECT((in.percents[0] = 1, stable[JUDGE_STARTED] = canary[JUDGE_STARTED] = 1900,
+            stable[JUDGE_MARKS] = canary[two_s] = 30),
+           JUDGE_PASS, ""); /* its node was lost */
     EXPECT((in.max_latency_ms = 50, canary[slow] = 20), JUDGE_ROLL_BACK, "longer than 50ms");
     EXPECT((canary[slow] = 20, stable[slow] = 380), JUDGE_PASS, "");
     EXPECT(canary[slow] = 5, JUDGE_PASS, "");

@@ -114,26 +114,25 @@ health_on_port(const struct model *m, struct catalog_service *const *s, struct g
     return health_in(m, *s, version, a);
 }
 
-/* The worst of all ports, apart from those on which the other version is down, too. */
+/* The canary must serve each port that the stable version serves. A rollback needs only one. */
 static enum version_health
-health_of(const struct model *m, struct service_range of, struct gs_slice version,
-          struct gs_slice other)
+health_of(const struct model *m, struct service_range of,
+          const struct gs_slice versions[ROLLOUT_ROLES], enum rollout_role role)
 {
-    enum version_health worst = VERSION_HEALTHY;
-    size_t ports = 0;
+    enum version_health best = VERSION_DOWN, worst = VERSION_HEALTHY;
     struct gs_arena a;
 
     gs_arena_init(&a, NULL, 0, 512);
     for (size_t i = 0; i < of.count; i++) {
-        enum version_health health = health_on_port(m, &of.items[i], version, &a);
+        enum version_health health = health_on_port(m, &of.items[i], versions[role], &a);
 
-        if (health == VERSION_DOWN && health_on_port(m, &of.items[i], other, &a) == VERSION_DOWN)
-            continue;
-        worst = health > worst ? health : worst;
-        ports++;
+        best = health < best ? health : best;
+        if (role == ROLLOUT_CANARY && health > worst &&
+            health_on_port(m, &of.items[i], versions[ROLLOUT_STABLE], &a) != VERSION_DOWN)
+            worst = health;
     }
     gs_arena_fini(&a);
-    return ports > 0 ? worst : VERSION_DOWN;
+    return worst > best ? worst : best;
 }
 
 /* ---- facts ---- */
@@ -206,10 +205,8 @@ rollout_facts(const struct model *m, const struct rollout *r)
     f.needs_settling = f.is_in_effect && progress_is_unsettled(r) &&
                        (r->promotions > 0 || r->last->canary_weight.n > 0);
     f.is_in_effect = f.is_in_effect && !has_changed;
-    if (stable.len > 0) {
-        f.health[ROLLOUT_STABLE] = health_of(m, of, stable, canary);
-        f.health[ROLLOUT_CANARY] = health_of(m, of, canary, stable);
-    }
+    for (enum rollout_role k = 0; k < ROLLOUT_ROLES && stable.len > 0; k++)
+        f.health[k] = health_of(m, of, (struct gs_slice[]){ stable, canary }, k);
     return f;
 }
 
@@ -341,7 +338,7 @@ check_health(struct start *s, enum rollout_role role)
 {
     const struct rollout_spec *spec = &s->o->rollout;
 
-    if (health_of(s->m, s->of, s->versions[role], s->versions[!role]) == VERSION_HEALTHY)
+    if (health_of(s->m, s->of, s->versions, role) == VERSION_HEALTHY)
         return true;
     gs_problem_hint(
         s->problems,
@@ -599,7 +596,12 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
     } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {
         e = plan_route(m, r, d, ROLLOUT_CANARY, a, out, problems);
     } else if (move->corrects_route) {
-        e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
+        struct gs_problems ignored; /* nothing may prevent a rollback */
+
+        gs_problems_init(&ignored);
+        if (plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
+            *out = (struct model_change){ .force = out->force };
+        gs_problems_fini(&ignored);
     }
     if (e == GS_E_OK && (move->reason || move->settled > 0))
         add_decision(r, o, a, out);

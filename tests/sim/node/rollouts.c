@@ -307,7 +307,8 @@ the_only_canary_is_killed(struct mesh *m)
     converge_within(m, 10 * SECOND);
     keep_instances(m, 2, 0x10);
     start_rollout(m, ROLLOUT("tools", ""));
-    instance_mood(&m->instances[NODES + 4], "late:300");
+    set_mood(m, 1, "late:300");
+    set_mood(m, 2, "late:300");
     m->only_kills = true;
     start_traffic(m, 0x0f);
     mesh_run(m, 3 * SECOND);
