@@ -530,7 +530,8 @@ parse_framing(struct codec *c)
     c->parser.settings = (void *)(uintptr_t)&settings_without_fields;
     for (struct field *f = h->fields; f < h->fields + h->count && r == REASON_NONE; f++) {
         f->id = field_id_of(f->name);
-        if (f->id == FIELD_CONTENT_LENGTH && f->value.ptr[f->value.len - 1] < '0')
+        if (f->id == FIELD_CONTENT_LENGTH && f->value.len > 0 &&
+            f->value.ptr[f->value.len - 1] < '0')
             r = parse_tabs(c, gs_slice(f->name.ptr, f->name.len + 1 + f->value.len + 2), f);
         else if (f->id == FIELD_CONTENT_LENGTH || f->id == FIELD_TRANSFER_ENCODING ||
                  f->id == FIELD_CONNECTION || f->id == FIELD_PROXY_CONNECTION ||
