@@ -233,10 +233,14 @@ gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *a
 
     GS_LIST_EACH_SAFE(n, &machines.here->files) {
         const struct file *f = GS_LIST_ENTRY(n, struct file, link);
+        char *copy; /* the callback may delete the file */
 
-        if (strncmp(f->path, path, len) == 0 && f->path[len] == '/' &&
-            !strchr(f->path + len + 1, '/'))
-            name(arg, f->path + len + 1);
+        if (strncmp(f->path, path, len) != 0 || f->path[len] != '/' ||
+            strchr(f->path + len + 1, '/'))
+            continue;
+        copy = gs_slice_dup(gs_slice_str(f->path + len + 1));
+        name(arg, copy);
+        gs_free(copy);
     }
 }
 
