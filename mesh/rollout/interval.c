@@ -18,6 +18,13 @@ wilson(struct share s)
                               p == 1 ? 1 : (middle + 1 + above) / (2 * (n + Z * Z)) };
 }
 
+/* hypot() would need glibc 2.35. */
+static double
+length(double x, double y)
+{
+    return sqrt(x * x + y * y);
+}
+
 struct interval
 interval_of_shares(struct share a, struct share b)
 {
@@ -30,8 +37,8 @@ interval_of_shares(struct share a, struct share b)
     y = wilson(b);
     pa = a.count / a.of;
     pb = b.count / b.of;
-    return (struct interval){ true, pb - pa - hypot(pb - y.low, x.high - pa),
-                              pb - pa + hypot(y.high - pb, pa - x.low) };
+    return (struct interval){ true, pb - pa - length(pb - y.low, x.high - pa),
+                              pb - pa + length(y.high - pb, pa - x.low) };
 }
 
 /* Student's t for the smaller sample: Abramowitz and Stegun 26.7.5, to the first order. */
