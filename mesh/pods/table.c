@@ -20,8 +20,7 @@
 static struct pod *
 find(const struct table *t, const char *uid)
 {
-    EACH_POD(p, t)
-    {
+    EACH_POD(p, t) {
         if (strcmp(p->plan.uid, uid) == 0)
             return p;
     }
@@ -119,7 +118,7 @@ send_reports(struct gs_defer *d)
         gs_channel_send(t->node,
                         &(struct gs_message){ WIRE_REPORTS, -1, gs_buf_slice(&t->reports) });
         EACH_POD(p, t)
-        send_listeners(p);
+            send_listeners(p);
     }
     gs_buf_fini(&t->reports);
 }
@@ -259,8 +258,7 @@ on_scan(struct gs_timer *timer)
     struct scan s = { 0 };
     bool has_run = false;
 
-    EACH_POD(p, t)
-    {
+    EACH_POD(p, t) {
         if (is_missing(p)) {
             if (!has_run)
                 scan_run(&s);
@@ -324,8 +322,7 @@ table_set_duty(struct table *t, enum table_duty duty)
 {
     t->duty = duty;
     gs_loop_disarm(t->loop, &t->scan);
-    EACH_POD(p, t)
-    {
+    EACH_POD(p, t) {
         if (duty == TABLE_RETIRED) /* a copy here would make pods wait if the new parent dies */
             sandbox_close_sockets(&p->box);
         reconcile(p);
@@ -340,8 +337,7 @@ table_set_node(struct table *t, struct gs_channel *node)
 {
     t->node = node;
     gs_buf_fini(&t->reports);
-    EACH_POD(p, t)
-    {
+    EACH_POD(p, t) {
         p->has_plan = false;
         p->announced = 0;
         report(p);
@@ -367,8 +363,7 @@ table_plan(struct table *t, const struct pod_plan *plan)
 bool
 table_is_served(const struct table *t)
 {
-    EACH_POD(p, t)
-    {
+    EACH_POD(p, t) {
         if (p->has_plan && p->report.netns && p->plan.served != p->report.netns)
             return false;
     }
@@ -418,8 +413,7 @@ table_plugin_left(struct table *t, const struct gs_channel *plugin)
 {
     bool has_waited = false;
 
-    EACH_POD(p, t)
-    {
+    EACH_POD(p, t) {
         if (p->plugin == plugin) {
             p->plugin = NULL;
             has_waited = true;
@@ -435,7 +429,7 @@ table_set_successor(struct table *t, struct gs_channel *successor)
 {
     t->successor = successor;
     EACH_POD(p, t)
-    hand_over(p);
+        hand_over(p);
 }
 
 void
@@ -479,7 +473,7 @@ void
 table_clear(struct table *t)
 {
     EACH_POD(p, t)
-    drop(p);
+        drop(p);
     table_set_duty(t, TABLE_WAITING);
 }
 
