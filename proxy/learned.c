@@ -1,5 +1,5 @@
 /* learned.c - what a process has learned from traffic, for the one that takes over: rate limits,
- * cool-downs, sticky clients, and the failures, latency and warm-up of each endpoint.
+ * cool-downs, sticky clients, and the errors, latency and warm-up of each endpoint.
  *
  * The bytes are items of one size, in the byte order of the machine. Both processes have the same
  * monotonic clock. Unknown kinds are skipped, so a new meaning needs a new kind. */
@@ -21,7 +21,10 @@ enum kind {
     FAULTS = 5, /* from here on, the key is slot_evidence.id */
     OUTSIDE = 6,
     BALANCE = 7,
+    RATES = 8, /* in units of 1 / RATE_UNITS */
 };
+
+#define RATE_UNITS 1e6
 
 struct item {
     uint64_t kind, key, values[3];
@@ -47,7 +50,7 @@ warms_up(const struct service *s)
 }
 
 static void
-export_service(struct proxy *p, const struct slots *slots, const struct service *s,
+export_service(struct proxy *p, const struct slots *slots, const struct service *s, uint64_t now_ms,
                struct gs_buf *out)
 {
     bool has_age = warms_up(s);
@@ -55,6 +58,7 @@ export_service(struct proxy *p, const struct slots *slots, const struct service 
     for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
         const struct slot *slot = slots_at(slots, e->slot);
         const struct slot_evidence *more = slots_evidence(slots, e->slot);
+        struct balance_rates rates = balance_rates(p, slot, e, now_ms);
 
         put(out, (struct item){
                      FAULTS, more->id, { slot->faults, slot->ejections, slot->readmitted_ms } });
@@ -66,11 +70,15 @@ export_service(struct proxy *p, const struct slots *slots, const struct service 
                                 more->id,
                                 { proxy_ewma_us(p, e->slot), slot->succeeded_ms,
                                   has_age ? balance_healthy_since_ms(p, e) : 0 } });
+        put(out, (struct item){ RATES,
+                                more->id,
+                                { (uint64_t)(rates.errors * RATE_UNITS),
+                                  (uint64_t)(rates.failures * RATE_UNITS) } });
     }
 }
 
 void
-proxy_export(struct proxy *p, struct gs_buf *out)
+proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
 {
     const struct snapshot *root = snapshot_current(p->opts.hub);
     struct item bucket = { RATE_BUCKET };
@@ -84,7 +92,7 @@ proxy_export(struct proxy *p, struct gs_buf *out)
         put(out, (struct item){ STICKY, i, { p->sticky[i] } });
     for (uint32_t i = 0; i < root->service_count; i++) {
         if (root->services[i])
-            export_service(p, root->slots, root->services[i], out);
+            export_service(p, root->slots, root->services[i], now_ms, out);
     }
 }
 
@@ -119,6 +127,12 @@ import_endpoint(struct proxy *p, const struct slots *slots, const struct endpoin
     } else if (i->kind == BALANCE) {
         slot->succeeded_ms = i->values[1];
         import_balance(p, e, i);
+    } else if (i->kind == RATES) {
+        struct balance_rates rates = { (double)i->values[0] / RATE_UNITS,
+                                       (double)i->values[1] / RATE_UNITS };
+
+        for (uint32_t k = 0; k < p->opts.workers; k++)
+            balance_set_rates(p->workers[k], e, rates);
     }
 }
 

@@ -374,24 +374,13 @@ proxy_counters(const struct proxy *p, struct proxy_counters *out)
         add_counters(out, &p->workers[i]->counters);
 }
 
-/* NULL: the worker has not used the endpoint. It may have the state of an earlier one. */
-static const struct endpoint_state *
-state_of(const struct proxy *p, uint32_t worker, uint32_t slot)
-{
-    const struct endpoint_state *at =
-        atomic_load_explicit(&p->workers[worker]->endpoints[slot], memory_order_acquire);
-    const struct slot *s = slots_at(snapshot_current(p->opts.hub)->slots, slot);
-
-    return at && atomic_load(&at->generation) == atomic_load(&s->generation) ? at : NULL;
-}
-
 uint64_t
 proxy_ewma_us(const struct proxy *p, uint32_t slot)
 {
     uint64_t max_us = 0;
 
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = state_of(p, i, slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, slot);
         uint64_t us = at ? read_counter(&at->ewma_us) : 0;
 
         if (us > max_us)
@@ -406,13 +395,13 @@ proxy_outcomes(const struct proxy *p, uint32_t slot)
     struct proxy_outcomes o = { 0 };
 
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = state_of(p, i, slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, slot);
 
         if (at && at->good_ms > o.good_ms)
             o.good_ms = at->good_ms;
     }
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = state_of(p, i, slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, slot);
 
         if (!at || at->fruitless_ms < o.good_ms)
             continue;

@@ -81,7 +81,7 @@ void proxy_free(struct proxy *p); /* after done; joins the threads */
 
 /* What the workers have learned from traffic, for the process that takes over. Control thread. */
 struct gs_buf;
-void proxy_export(struct proxy *p, struct gs_buf *out);
+void proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out);
 /* Call before proxy_start(). Ignores what does not apply here. */
 void proxy_import(struct proxy *p, struct gs_slice bytes);
 

@@ -206,7 +206,7 @@ void
 node_proxy_export(struct node *n, struct gs_buf *out)
 {
     if (n->proxy)
-        proxy_export(n->proxy, out);
+        proxy_export(n->proxy, n->loop->now_ms, out);
 }
 
 uint64_t

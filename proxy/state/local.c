@@ -45,7 +45,8 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     gs_free(at->service);
     memset((char *)at + offsetof(struct endpoint_state, slot), 0,
            sizeof(*at) - offsetof(struct endpoint_state, slot));
-    at->ewma_us = at->good_ms = at->fruitless_ms = 0;
+    at->ewma_us = at->good_ms = at->fruitless_ms = at->counted_ms = 0;
+    at->error_rate = at->failure_rate = 0;
     at->client_errors = at->cancelled = 0;
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
     at->slot = e->slot;
@@ -60,6 +61,16 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         at->service[e->service.len] = '\0';
     }
     return at;
+}
+
+const struct endpoint_state *
+proxy_endpoint(const struct proxy *p, uint32_t worker, uint32_t slot)
+{
+    const struct endpoint_state *at =
+        atomic_load_explicit(&p->workers[worker]->endpoints[slot], memory_order_acquire);
+    const struct slot *s = slots_at(snapshot_current(p->opts.hub)->slots, slot);
+
+    return at && atomic_load(&at->generation) == atomic_load(&s->generation) ? at : NULL;
 }
 
 static void

@@ -51,9 +51,13 @@ struct endpoint_state {
     /* For `check`: when it last gave a good response, and what it has given since then. */
     _Atomic uint64_t good_ms, fruitless_ms;
     _Atomic uint32_t client_errors, cancelled, last_status;
-    struct pool_queue queue; /* of caller 0; queue.more has the other callers' queues */
-    struct gs_list awaiting; /* attempt.link: attempts without response headers */
-    struct gs_list watched;  /* see mesh_out_watch() */
+    /* Shares of the recent attempts, from 0 to 1: see balance_count(). A take-over reads them. */
+    _Atomic double error_rate;   /* without a successful response */
+    _Atomic double failure_rate; /* the same without client errors, so at most error_rate */
+    _Atomic uint64_t counted_ms; /* the last attempt that they include */
+    struct pool_queue queue;     /* of caller 0; queue.more has the other callers' queues */
+    struct gs_list awaiting;     /* attempt.link: attempts without response headers */
+    struct gs_list watched;      /* see mesh_out_watch() */
     /* All members from here on are reset when the slot gets another endpoint. */
     uint32_t slot;
     bool stale_forgiven; /* the last connection was stale; see attempt.c */
@@ -63,12 +67,8 @@ struct endpoint_state {
     uint64_t ewma_at_ns;
     uint64_t success_ns;       /* latency of the last successful response */
     uint64_t waiting_since_ns; /* when `awaiting` last got its first attempt */
-    /* Shares of the recent attempts, from 0 to 1: see balance_count(). */
-    double error_rate;      /* without a successful response */
-    double failure_rate;    /* the same without client errors, so at most error_rate */
-    uint64_t counted_ms;    /* the last attempt that they include */
-    uint64_t abandoned_ms;  /* the last cancellation that counted as a failure */
-    double failure_cost_ns; /* see balance_failed(); 0 after a success */
+    uint64_t abandoned_ms;     /* the last cancellation that counted as a failure */
+    double failure_cost_ns;    /* see balance_failed(); 0 after a success */
     uint64_t failed_at_ns;
     uint64_t early_trial_ms; /* the last one: see ejected.c */
     struct gs_addr addr, mesh;
@@ -204,6 +204,8 @@ void worker_tables_init(struct worker *w); /* endpoints, services and hosts */
 void worker_tables_fini(struct worker *w);
 void worker_wake(struct worker *w); /* any thread */
 struct endpoint_state *worker_endpoint(struct worker *w, const struct endpoint *e);
+/* Control thread. NULL: that worker has not used the endpoint that has the slot now. */
+const struct endpoint_state *proxy_endpoint(const struct proxy *p, uint32_t worker, uint32_t slot);
 struct service_state *worker_service(struct worker *w, uint32_t id);
 struct host_state *worker_host(struct worker *w, uint32_t id);
 

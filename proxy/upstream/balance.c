@@ -36,16 +36,20 @@
 
 /* ---- error rates ---- */
 
+static bool
+is_outdated(const struct slot *s, const struct endpoint *e, uint64_t counted_ms, uint64_t now_ms)
+{
+    return now_ms > counted_ms + RATE_KEPT_MS || e->healthy_since_ms > counted_ms ||
+           atomic_load_explicit(&s->readmitted_ms, memory_order_relaxed) >= counted_ms;
+}
+
 /* The endpoint's state, without rates from before it was re-admitted or became healthy. */
 static const struct endpoint_state *
 rates_of(struct worker *w, const struct endpoint *e)
 {
     struct endpoint_state *at = worker_endpoint(w, e);
 
-    if (at->error_rate > 0 &&
-        (w->loop->now_ms - at->counted_ms > RATE_KEPT_MS || e->healthy_since_ms > at->counted_ms ||
-         atomic_load_explicit(&worker_slot(w, e)->readmitted_ms, memory_order_relaxed) >=
-             at->counted_ms))
+    if (at->error_rate > 0 && is_outdated(worker_slot(w, e), e, at->counted_ms, w->loop->now_ms))
         at->error_rate = at->failure_rate = 0;
     return at;
 }
@@ -111,6 +115,33 @@ balance_count(struct worker *w, struct endpoint_state *at, enum balance_result r
     at->failure_rate = next_rate(at->failure_rate, result == BALANCE_FAILURE);
     at->counted_ms = w->loop->now_ms;
     GS_ASSERT(at->failure_rate <= at->error_rate);
+}
+
+struct balance_rates
+balance_rates(const struct proxy *p, const struct slot *s, const struct endpoint *e,
+              uint64_t now_ms)
+{
+    struct balance_rates highest = { 0 };
+
+    for (uint32_t i = 0; i < p->opts.workers; i++) {
+        const struct endpoint_state *at = proxy_endpoint(p, i, e->slot);
+
+        if (!at || is_outdated(s, e, at->counted_ms, now_ms))
+            continue;
+        highest.errors = fmax(highest.errors, at->error_rate);
+        highest.failures = fmax(highest.failures, at->failure_rate);
+    }
+    return highest;
+}
+
+void
+balance_set_rates(struct worker *w, const struct endpoint *e, struct balance_rates rates)
+{
+    struct endpoint_state *at = worker_endpoint(w, e);
+
+    at->error_rate = fmin(rates.errors, 1);
+    at->failure_rate = fmin(rates.failures, at->error_rate);
+    at->counted_ms = w->loop->now_ms;
 }
 
 /* ---- costs ---- */

@@ -68,6 +68,15 @@ void balance_abandoned(struct worker *w, const struct endpoint *e, uint64_t wait
  * is dead. */
 void balance_succeeded(struct worker *w, const struct endpoint *e);
 
+/* For a take-over: the error rates of endpoint_state. */
+struct balance_rates {
+    double errors, failures;
+};
+/* The highest ones of any worker. Control thread. s: the endpoint's slot. */
+struct balance_rates balance_rates(const struct proxy *p, const struct slot *s,
+                                   const struct endpoint *e, uint64_t now_ms);
+void balance_set_rates(struct worker *w, const struct endpoint *e, struct balance_rates rates);
+
 /* To a process that has taken over, all endpoints look new. */
 static inline uint64_t
 balance_healthy_since_ms(const struct proxy *p, const struct endpoint *e)

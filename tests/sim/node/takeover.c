@@ -247,6 +247,17 @@ it_remembers_what_is_broken(struct mesh *m)
     expect(m, atomic_load(&node_slot(&m->nodes[0], down)->faults) == 0);
 }
 
+/* Such an instance is never ejected, and it is the fastest one. */
+static void
+it_remembers_error_rates(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    instance_mood(&m->instances[m->setup.seed % 2], "404");
+    (void)count_of(m, 300, 200);
+    take_over(m, 0);
+    expect(m, count_of(m, 30, 200) >= 26);
+}
+
 /* The only instance moves to another address. */
 static void
 removed_instances_drain(struct mesh *m)
@@ -514,6 +525,7 @@ const struct scenario_of_path takeover_scenarios[] = {
     SCENARIO(connections_move_on, 1, .nodes = 1, .instances = 1),
     SCENARIO(every_apply_is_confirmed, 2, .nodes = 3, .instances = 1),
     SCENARIO(it_remembers_what_is_broken, 1, .nodes = 2, .instances = 4),
+    SCENARIO(it_remembers_error_rates, 2, .nodes = 2, .instances = 2),
     SCENARIO(removed_instances_drain, 1, .nodes = 2, .instances = 3),
     SCENARIO(tls_is_turned_on, 2, .nodes = 2, .instances = 1, .identity = "mode: off"),
     SCENARIO(the_inbound_port_changes, 1, .nodes = 2, .instances = 1),
