@@ -3,7 +3,7 @@ import json
 import subprocess
 
 from lib import http1
-from lib.gossamer import service
+from lib.gossamer import note, service
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
 
 
@@ -18,12 +18,15 @@ def responders(node, count=100, target="/"):
         return {c.ask(target=target, host="tools").body for _ in range(count)}
 
 
-def run_rollout(node, caller):
+def run_rollout(mesh, node, caller):
     """Send requests until `rollout start` exits. Returns its status and output."""
     command = [BIN, "rollout", "start", "tools", "--to", "2.0", "--steps", "50", "--step-time", "1s"]
     with subprocess.Popen([*command, "--socket", node.socket], stdout=subprocess.PIPE, text=True,
                           env=environment()) as p:
         try:
+            # Without the route, both versions are one pool, and the bad instance would be ejected.
+            wait_for("the route", lambda: caller.logged("policy.active", object="VirtualService/default/tools"))
+            mesh.apply(caller, note("routed", "yes"))
             wait_for("the rollout to end", lambda: responders(caller) and p.poll() is not None)
         finally:
             p.kill()
@@ -33,7 +36,7 @@ def run_rollout(node, caller):
 def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
     caller, other, new = two_versions(mesh)
     new.status = 500
-    code, out = run_rollout(other, caller)
+    code, out = run_rollout(mesh, other, caller)
     assert code == 1 and "requests to 2-0 failed" in out, out
     wait_for("the event", lambda: caller.logged("rollout.rolled_back", service="tools"))
     assert caller.counter("gossamer_rollout_changed_timestamp_seconds", state="rolled-back") > 0
@@ -42,7 +45,7 @@ def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
     assert responders(caller) == {b"old"}
 
     new.status = 200
-    code, out = run_rollout(other, caller)
+    code, out = run_rollout(mesh, other, caller)
     assert code == 0 and "could have gone unnoticed" in out, out
     mesh.wait_endpoints("tools", {new.address: "healthy"})
     other.cli("delete", "rollout", "tools")
