@@ -149,7 +149,7 @@ def rollouts():
     apply(ns, rollout("good", "v9"))
     expect("an Event explains why a Rollout cannot start", lambda: events("good"), "^Pending: .*v9", 30)
     apply(ns, *map(rollout, APPLIED))
-    expect("the command starts one", lambda: lab.gossamer(*START, "-n", ns), "^Rolling labelled out", 0)
+    expect("the command starts one", lambda: lab.gossamer(*START, "-n", ns), "^The rollout of labelled to v2 continues", 0)
     try:
         check_cases(status, kill, lambda: pressure(*caller.enter(), python, "/app.py"))
         expect("an Event reports the rollback", lambda: events("bad"), r"^RolledBack: \d+ of \d+ requests", 30)
