@@ -243,7 +243,7 @@ member_missing(struct gossip *g, uint64_t now_ms, struct member *m)
     uint64_t since_ms = h->since_ms;
 
     GS_ASSERT(h->state == GOSSIP_UNKNOWN);
-    set_state(g, now_ms, m, h->boot, h->incarnation, GOSSIP_DEAD);
+    set_state(g, now_ms, m, h->boot, h->incarnation, m->had_left ? GOSSIP_LEFT : GOSSIP_DEAD);
     h->since_ms = since_ms; /* so that a restart does not delay its removal */
 }
 

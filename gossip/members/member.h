@@ -49,10 +49,11 @@ struct member {
     uint8_t format;                       /* enum packet_format, according to its record */
     uint8_t account;                      /* that admitted it, + 1 (admission.c); 0: settled */
     bool proven;                          /* it has responded to this process */
-    bool predates_mesh;                   /* it was a member before this node adopted its mesh id */
-    bool asked;                           /* quota.c has pinged it */
-    bool removing;                        /* removed once its last event was delivered */
-    bool failed_in_grace;                 /* a probe failed during its grace period */
+    bool had_left;               /* according to the disk; used while its state is unknown */
+    bool predates_mesh;          /* it was a member before this node adopted its mesh id */
+    bool asked;                  /* quota.c has pinged it */
+    bool removing;               /* removed once its last event was delivered */
+    bool failed_in_grace;        /* a probe failed during its grace period */
     uint64_t grace_ms;           /* end of the grace period of this boot; 0: not used yet */
     uint64_t acked_ms;           /* its last ack by UDP; 0: none */
     uint64_t tcp_only_ms;        /* until then, "port unreachable" is ignored: TCP works */
@@ -148,7 +149,7 @@ enum member_merged member_merge(struct gossip *g, uint64_t now_ms, const struct 
                                 const struct source *from);
 /* This node's own findings. */
 void member_suspect(struct gossip *g, uint64_t now_ms, struct member *m);
-void member_missing(struct gossip *g, uint64_t now_ms, struct member *m); /* UNKNOWN to DEAD */
+void member_missing(struct gossip *g, uint64_t now_ms, struct member *m); /* to DEAD or LEFT */
 void member_dead(struct gossip *g, uint64_t now_ms, struct member *m);
 /* Remove it here, without a rumor. */
 void member_evict(struct gossip *g, uint64_t now_ms, struct member *m);

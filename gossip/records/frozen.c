@@ -5,6 +5,7 @@
  *     GOSSIP_FRAME_FLOOR    store.floor_hlc, 8 bytes little endian
  *     GOSSIP_FRAME_MESH     the mesh id, 4 bytes big endian
  *     GOSSIP_FRAME_DEAD     id of a member, and since when it is dead: wall clock, big endian
+ *     GOSSIP_FRAME_LEFT     the same for a member that has left
  *     GOSSIP_FRAME_LOST     empty: an earlier file was damaged, and no peer has replaced it yet
  *
  * Without GOSSIP_FRAME_DEAD, a node that restarts often would never remove dead members. */
@@ -58,13 +59,15 @@ add_mesh(struct gossip_frozen *f, uint32_t id)
 }
 
 static void
-add_dead(struct gossip_frozen *f, const struct gs_id *id, uint64_t since_wall_ms)
+add_gone(struct gossip_frozen *f, const struct member_hot *h, uint64_t wall_ahead_ms)
 {
+    bool has_left = h->state == GOSSIP_LEFT || (h->state == GOSSIP_UNKNOWN && h->cold->had_left);
     struct small_frame *frame = GS_VEC_PUSH(&f->others);
 
-    *frame = (struct small_frame){ .kind = GOSSIP_FRAME_DEAD, .len = DEAD_BYTES };
-    memcpy(frame->bytes, id->bytes, GS_ID_BYTES);
-    wire_put_u64(frame->bytes + GS_ID_BYTES, since_wall_ms);
+    *frame = (struct small_frame){ .kind = has_left ? GOSSIP_FRAME_LEFT : GOSSIP_FRAME_DEAD,
+                                   .len = DEAD_BYTES };
+    memcpy(frame->bytes, h->cold->id.bytes, GS_ID_BYTES);
+    wire_put_u64(frame->bytes + GS_ID_BYTES, h->since_ms + wall_ahead_ms);
 }
 
 struct gossip_frozen *
@@ -92,7 +95,7 @@ gossip_freeze(const struct gossip *g)
         const struct member_hot *h = &g->members.items[i];
 
         if (h->has_record && !member_is_presumed_alive(h))
-            add_dead(f, &h->cold->id, h->since_ms + s->wall_ahead_ms);
+            add_gone(f, h, s->wall_ahead_ms);
     }
     return f;
 }
@@ -144,8 +147,8 @@ restore_floor(struct store *s, struct gs_slice bytes, struct gs_why *why)
 }
 
 static gs_err
-restore_dead(struct members *t, uint64_t now_ms, uint64_t wall_ms, struct gs_slice bytes,
-             struct gs_why *why)
+restore_gone(struct members *t, uint64_t now_ms, uint64_t wall_ms, bool has_left,
+             struct gs_slice bytes, struct gs_why *why)
 {
     uint64_t since_ms, age_ms;
     struct member *m;
@@ -158,8 +161,10 @@ restore_dead(struct members *t, uint64_t now_ms, uint64_t wall_ms, struct gs_sli
     since_ms = wire_u64(bytes.ptr + GS_ID_BYTES);
     age_ms = wall_ms > since_ms ? wall_ms - since_ms : 0;
     m = members_find(t, &id);
-    if (m && member_hot(t, m)->state == GOSSIP_UNKNOWN)
-        member_hot(t, m)->since_ms = now_ms - (age_ms < DEAD_KEPT_MS ? age_ms : DEAD_KEPT_MS);
+    if (!m || member_hot(t, m)->state != GOSSIP_UNKNOWN)
+        return GS_E_OK;
+    member_hot(t, m)->since_ms = now_ms - (age_ms < DEAD_KEPT_MS ? age_ms : DEAD_KEPT_MS);
+    m->had_left = has_left;
     return GS_E_OK;
 }
 
@@ -198,7 +203,8 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
     case GOSSIP_FRAME_FLOOR:
         return restore_floor(&g->records.store, bytes, why);
     case GOSSIP_FRAME_DEAD:
-        return restore_dead(&g->members, now_ms, wall_ms, bytes, why);
+    case GOSSIP_FRAME_LEFT:
+        return restore_gone(&g->members, now_ms, wall_ms, kind == GOSSIP_FRAME_LEFT, bytes, why);
     case GOSSIP_FRAME_LOST:
         gossip_set_policy_lost(g);
         return GS_E_OK;
@@ -217,7 +223,7 @@ gossip_frame_is_of_member(uint16_t kind, struct gs_slice bytes)
 {
     struct wire_record w;
 
-    return kind == GOSSIP_FRAME_DEAD ||
+    return kind == GOSSIP_FRAME_DEAD || kind == GOSSIP_FRAME_LEFT ||
            (kind == GOSSIP_FRAME_RECORD && wire_read_record(bytes, &w) == GS_E_OK &&
             w.r.class == GOSSIP_OWNER);
 }

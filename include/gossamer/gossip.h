@@ -401,9 +401,11 @@ uint64_t gossip_hlc(const struct gossip *g); /* highest clock given out or seen:
 enum gossip_frame_kind { /* frame kinds of mesh.state that the store uses */
                          GOSSIP_FRAME_RECORD = 1, /* one version, current or former */
                          GOSSIP_FRAME_FLOOR = 2,
-                         GOSSIP_FRAME_DEAD = 3, /* when a member died or left */
+                         GOSSIP_FRAME_DEAD = 3, /* when a member died */
                          GOSSIP_FRAME_MESH = 4, /* the mesh id, 4 bytes big endian */
                          GOSSIP_FRAME_LOST = 5, /* empty; see gossip_set_policy_lost() */
+                         GOSSIP_FRAME_LEFT =
+                             6, /* when a member left; 0.2.0 writes GOSSIP_FRAME_DEAD */
 };
 
 struct gossip_frame {

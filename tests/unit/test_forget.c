@@ -164,6 +164,34 @@ test_restarts_do_not_delay_removal(void **state)
     cores_free(c);
 }
 
+/* Given  a node that has left
+ * When   both other nodes restart, twice
+ * Then   they do not take it for dead, and remove it an hour after it has left */
+static void
+test_restarts_do_not_turn_left_into_dead(void **state)
+{
+    struct cores *c = slow_cores(3);
+
+    (void)state;
+    gossip_leave(c->at[2].g, c->now_ms);
+    core_drain(c, 2);
+    assert_until(c, all_say_left, 2, 600000);
+    core_kill(c, 2, false);
+    for (uint64_t boot = 101; boot <= 102; boot++) {
+        for (unsigned i = 0; i < 2; i++)
+            core_kill(c, i, false);
+        for (unsigned i = 0; i < 2; i++) {
+            core_new(c, i, boot);
+            core_restore(c, i);
+            core_join(c, i, 1 - i);
+        }
+        cores_run(c, 1000);
+    }
+    assert_until(c, all_say_left, 2, 600000);
+    assert_until(c, all_have_forgotten, 2, LEFT_KEPT_MS + 600000);
+    cores_free(c);
+}
+
 /* The state file lists dead members. Invalid data in it does no harm. */
 static void
 test_state_file_lists_dead_members(void **state)
@@ -347,6 +375,7 @@ main(void)
         cmocka_unit_test(test_removal_of_member_without_node_record),
         cmocka_unit_test(test_late_joiner_removes_dead_member_on_time),
         cmocka_unit_test(test_restarts_do_not_delay_removal),
+        cmocka_unit_test(test_restarts_do_not_turn_left_into_dead),
         cmocka_unit_test(test_state_file_lists_dead_members),
         cmocka_unit_test(test_short_lived_members_leak_nothing),
         cmocka_unit_test(test_removed_members_are_not_added_again),
