@@ -86,7 +86,8 @@ admit_origin(struct exchange *x, struct upstream *conn)
 
     x->attempt.peer = upstream_peer(conn);
     r = egress_check(x, &details);
-    conn->last = conn->last || r != REASON_NONE || origin_logs_in(&x->head);
+    if (r != REASON_NONE || origin_logs_in(&x->head))
+        pool_retire(x->worker->pool, conn);
     if (r == REASON_NONE)
         return true;
     upstream_stream_ended(conn);

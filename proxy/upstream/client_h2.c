@@ -56,7 +56,7 @@ on_request_closed(void *arg)
     struct client_h2 *c = arg;
 
     if (awaits_server(c) && c->up.worker->loop->now_ms - c->asked_ms >= H2_SILENT_MS)
-        c->up.last = true;
+        pool_retire(c->up.worker->pool, &c->up);
     upstream_stream_ended(&c->up);
 }
 
@@ -126,7 +126,6 @@ start(struct upstream *u)
 static void
 close_session(struct upstream *u)
 {
-    u->last = true;
     h2_close(of_upstream(u)->h2);
 }
 

@@ -131,11 +131,28 @@ sweep_arm(struct pool *p)
         gs_loop_arm(p->worker->loop, &p->sweep, next_ms);
 }
 
+/* ---- which connections are available ---- */
+
+static bool
+is_available(const struct upstream *c)
+{
+    return !c->last && c->streams < c->streams_max && !upstream_is_closing(c);
+}
+
+static void
+begin_idle(struct pool *p, struct upstream *c)
+{
+    gs_list_push_back(&p->by_age[kind_of(c)], &c->by_age);
+    c->queue->idle_count++;
+    counter_add(&p->worker->counters.upstream_idle, 1);
+    if (c->idle_ms > 0)
+        gs_loop_arm(p->worker->loop, &c->timer, c->idle_ms);
+    sweep_arm(p);
+}
+
 static void
 end_idle(struct pool *p, struct upstream *c)
 {
-    if (!gs_list_linked(&c->by_age))
-        return;
     GS_ASSERT(c->queue->idle_count > 0);
     gs_list_remove(&c->by_age);
     c->queue->idle_count--;
@@ -144,22 +161,31 @@ end_idle(struct pool *p, struct upstream *c)
         gs_loop_disarm(p->worker->loop, &c->timer);
 }
 
+/* No other function adds a connection to the lists or removes it. */
 void
-pool_withdraw(struct pool *p, struct upstream *c)
+pool_update(struct pool *p, struct upstream *c)
 {
+    bool available = is_available(c), idle = available && c->streams == 0;
+
     gs_list_remove(&c->available);
-    end_idle(p, c);
+    if (available)
+        gs_list_push_front(&c->queue->available, &c->available);
+    if (idle && !gs_list_linked(&c->by_age))
+        begin_idle(p, c);
+    else if (!idle && gs_list_linked(&c->by_age))
+        end_idle(p, c);
 }
 
-/* It closes as soon as its streams have ended. */
-static void
-retire(struct pool *p, struct upstream *c)
+void
+pool_retire(struct pool *p, struct upstream *c)
 {
     c->last = true;
-    pool_withdraw(p, c);
+    pool_update(p, c);
     if (c->streams == 0)
         upstream_close(c);
 }
+
+/* ---- idle connections ---- */
 
 static void
 sweep_kind(struct pool *p, int kind)
@@ -209,6 +235,7 @@ check_idle(const struct pool *p, int kind)
 
         GS_ASSERT(c->idle_since_ms >= last_ms); /* sweep_kind() relies on the order */
         GS_ASSERT(gs_list_linked(&c->available));
+        GS_ASSERT(is_available(c));
         GS_ASSERT(c->streams == 0);
         GS_ASSERT(c->mesh == (kind == POOL_MESH));
         GS_ASSERT(q->idle_count > 0);
@@ -324,24 +351,16 @@ move_connection(struct upstream *c, const struct upstream_options *l, bool alway
     return true;
 }
 
-static bool
-has_free_stream(const struct upstream *c)
-{
-    return !c->last && c->streams < c->streams_max && !upstream_is_closing(c);
-}
-
 static void
 take_stream(struct pool *p, struct upstream *c, const struct pool_waiter *w)
 {
     uint32_t max = w->options.policy ? w->options.policy->requests_per_connection : 0;
 
-    GS_ASSERT(has_free_stream(c));
-    end_idle(p, c);
+    GS_ASSERT(is_available(c));
     c->streams++;
     c->requests++;
     c->last = max > 0 && c->requests >= max;
-    if (!has_free_stream(c))
-        gs_list_remove(&c->available);
+    pool_update(p, c);
 }
 
 /* ---- connecting ---- */
@@ -354,7 +373,7 @@ start_connect(struct pool *p, struct pool_queue *q, const struct upstream_option
 {
     if (!take_connection(q, l)) {
         if (!gs_list_empty(&q->available)) /* the waiter needs a new one */
-            retire(p, first_available(q));
+            pool_retire(p, first_available(q));
         return CONNECT_LIMITED;
     }
     if (!upstream_connect(p->worker, q, l)) {
@@ -390,7 +409,7 @@ find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
         /* Look for a FIN that the loop has not read yet. */
         if ((now - c->idle_since_ms < check_after_ms && !c->doubtful) || !upstream_is_stale(c))
             return c;
-        retire(p, c);
+        pool_retire(p, c);
     }
     return NULL;
 }
@@ -533,27 +552,6 @@ find_starved(struct pool_queue *q, const struct subset_usage *usage, uint32_t op
     return found;
 }
 
-static void
-keep_available(struct pool *p, struct upstream *c)
-{
-    struct pool_queue *q = c->queue;
-
-    if (p->closing || c->is_tunnel || (c->streams == 0 && q->idle_count >= POOL_IDLE_MAX)) {
-        retire(p, c);
-        return;
-    }
-    gs_list_remove(&c->available);
-    gs_list_push_front(&q->available, &c->available);
-    if (c->streams > 0)
-        return;
-    gs_list_push_back(&p->by_age[kind_of(c)], &c->by_age);
-    q->idle_count++;
-    counter_add(&p->worker->counters.upstream_idle, 1);
-    if (c->idle_ms > 0)
-        gs_loop_arm(p->worker->loop, &c->timer, c->idle_ms);
-    sweep_arm(p);
-}
-
 /* The first waiters get its free streams. If any are left, it stays available. */
 void
 pool_stream_freed(struct pool *p, struct upstream *c)
@@ -562,16 +560,16 @@ pool_stream_freed(struct pool *p, struct upstream *c)
     struct pool_waiter *w = find_waiter(q, c->reused);
     bool checked = w && c->reused && w->want == POOL_CHECKED;
 
-    if (c->last || ((checked || c->doubtful) && upstream_is_stale(c))) {
-        retire(p, c);
+    if (c->last || upstream_is_closing(c) || ((checked || c->doubtful) && upstream_is_stale(c))) {
+        pool_retire(p, c);
         serve_waiters(p, q);
         return;
     }
     if (w && c->reused && w->options.usage && find_starved(q, w->options.usage, q->open - 1)) {
-        retire(p, c); /* pool_closed() passes its place on */
+        pool_retire(p, c); /* pool_closed() passes its place on */
         return;
     }
-    for (; w; w = find_waiter(q, c->reused)) {
+    for (; w && is_available(c); w = find_waiter(q, c->reused)) {
         waiter_remove(p, w);
         if (take_request(w)) {
             (void)move_connection(c, &w->options, true);
@@ -580,10 +578,12 @@ pool_stream_freed(struct pool *p, struct upstream *c)
         } else {
             w->ready(w, NULL, REASON_OVERFLOW);
         }
-        if (!has_free_stream(c))
-            return;
     }
-    keep_available(p, c);
+    if (is_available(c) && !gs_list_linked(&c->by_age) &&
+        (p->closing || c->is_tunnel || (c->streams == 0 && q->idle_count >= POOL_IDLE_MAX)))
+        pool_retire(p, c);
+    else
+        pool_update(p, c);
 }
 
 void
@@ -599,18 +599,18 @@ pool_connected(struct pool *p, struct upstream *c)
 void
 pool_resize(struct pool *p, struct upstream *c, uint32_t streams_max)
 {
-    bool was_full = !has_free_stream(c);
+    bool was_full = !is_available(c);
 
     if (streams_max == 0) {
-        retire(p, c);
+        pool_retire(p, c);
         serve_waiters(p, c->queue);
         return;
     }
     c->streams_max = c->queue->streams_each = streams_max;
-    if (!has_free_stream(c))
-        gs_list_remove(&c->available);
-    else if (was_full)
+    if (was_full && is_available(c))
         pool_stream_freed(p, c);
+    else
+        pool_update(p, c);
 }
 
 /* As many waiters fail as the connection would have served. */

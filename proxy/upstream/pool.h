@@ -38,6 +38,8 @@ enum reason pool_acquire(struct pool *p, const struct endpoint *e, uint32_t call
                          enum pool_want want, struct pool_waiter *waiter, struct upstream **out);
 /* The request does not need a connection any more: it has ended, or is sent again. */
 void pool_cancel(struct pool *p, struct pool_waiter *waiter);
+/* The connection gets no more requests, and closes as soon as its streams have ended. */
+void pool_retire(struct pool *p, struct upstream *u);
 
 /* For upstream.c. */
 void pool_connected(struct pool *p, struct upstream *u);
@@ -45,5 +47,6 @@ void pool_connected(struct pool *p, struct upstream *u);
 void pool_connect_failed(struct pool *p, struct pool_queue *q, enum reason why);
 void pool_stream_freed(struct pool *p, struct upstream *u); /* one of its streams has become free */
 void pool_resize(struct pool *p, struct upstream *u, uint32_t streams_max); /* 0: no more */
-void pool_withdraw(struct pool *p, struct upstream *u); /* it gives out no more streams */
+/* Its state has changed, so it may have become available, idle, or neither. */
+void pool_update(struct pool *p, struct upstream *u);
 void pool_closed(struct pool *p, struct upstream *u);

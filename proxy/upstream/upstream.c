@@ -52,7 +52,7 @@ upstream_close(struct upstream *u)
     if (upstream_is_closing(u))
         return;
     gs_fsm_move(&u->fsm, UPSTREAM_CLOSING);
-    pool_withdraw(u->worker->pool, u);
+    pool_update(u->worker->pool, u);
     gs_loop_disarm(u->worker->loop, &u->timer);
     dial_free(u->dial);
     u->dial = NULL;

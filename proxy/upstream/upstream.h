@@ -60,16 +60,16 @@ struct upstream {
     const struct upstream_protocol *protocol;
     struct worker *worker;
     struct stream *stream;  /* NULL while `dial` connects */
-    uint32_t streams;       /* that the pool has given out */
-    uint32_t streams_max;   /* at the same time; 0: it is not ready */
     uint32_t streams_limit; /* of the policy; 0: none */
     bool mesh;              /* the peer is another node */
     bool reused;            /* it has carried another exchange */
-    bool last;              /* it gives out no more streams, and closes after the current ones */
     bool doubtful;          /* check it before reuse, even if it was just released */
     bool is_tunnel;         /* it carries one TCP connection */
     struct gs_fsm fsm;
-    /* For pool.c. */
+    /* For pool.c. The first three decide whether it is available: see pool_update(). */
+    uint32_t streams;     /* that the pool has given out */
+    uint32_t streams_max; /* at the same time; 0: it is not ready */
+    bool last;            /* it gives out no more streams, and closes after the current ones */
     struct pool_queue *queue;
     struct subset_usage *usage; /* where it is counted; NULL: nowhere */
     struct gs_list available;   /* in pool_queue.available, while it has a stream to give out */

@@ -299,6 +299,31 @@ dns_round_robin_uses_one_address(struct mesh *m)
     follow_a_name(m, "DNS_ROUND_ROBIN", 1 << 1);
 }
 
+/* The server may take the whole connection for that user's (RFC 4559). */
+static void
+a_login_is_not_shared(struct mesh *m)
+{
+    static char text[128];
+    struct instance *provider = &m->instances[0];
+    struct call *login;
+    uint32_t accepted;
+
+    (void)snprintf(text, sizeof(text),
+                   "external: [{ name: tools, protocol: http2, targets: ['http://0.test:%u'] }]\n",
+                   provider->address.port);
+    provider->listed = false;
+    m->more_config = text;
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+    accepted = provider->accepted;
+    expect(m, get(m)->status == 200);
+    login = ask_start(m, &(struct ask){ .how = "hold", .fields = "authorization: NTLM x\r\n" });
+    mesh_until(m, login->arrived > 0);
+    expect(m, get(m)->status == 200 && provider->accepted == accepted + 2);
+    instance_release(provider);
+    mesh_until(m, login->status == 200);
+}
+
 #define SCENARIO(run)                                                                              \
     {                                                                                              \
         "external." #run, run, .where = ONLY_EVERYWHERE, .setup = {                                \
@@ -321,5 +346,7 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(no_request_fails_while_one_provider_works),
     SCENARIO(dns_uses_all_addresses),
     SCENARIO(dns_round_robin_uses_one_address),
+    { "external.a_login_is_not_shared", a_login_is_not_shared, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 1, .instances = 1, .protocol = WORKLOAD_HTTP2 } },
     { NULL },
 };

@@ -525,6 +525,21 @@ translator_serve(struct instance *i, int fd,
 }
 
 void
+translator_set(struct instance *i, enum translator_setting id, uint32_t value)
+{
+    loop_touch(i->loop);
+    GS_LIST_EACH(l, &i->mesh->sessions) {
+        struct session *s = GS_LIST_ENTRY(l, struct session, link);
+
+        if (s->instance != i)
+            continue;
+        GS_ASSERT(nghttp2_submit_settings(s->h2, 0, &(nghttp2_settings_entry){ id, value }, 1) ==
+                  0);
+        touch(s);
+    }
+}
+
+void
 translator_abort(struct instance *i)
 {
     GS_LIST_EACH(l, &i->mesh->sessions) {

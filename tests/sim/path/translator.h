@@ -15,4 +15,13 @@ struct stream *translator_open(struct mesh *m, struct gs_loop *loop, const struc
 /* Serve a connection of the instance. on_stream() must attach a sink. */
 void translator_serve(struct instance *i, int fd,
                       void (*on_stream)(struct instance *i, struct stream *s));
+enum translator_setting { /* RFC 9113 6.5.2 */
+                          SETTING_TABLE_BYTES = 1,
+                          SETTING_STREAMS = 3,
+                          SETTING_WINDOW_BYTES,
+                          SETTING_FRAME_BYTES,
+                          SETTING_HEAD_BYTES,
+};
+/* Send SETTINGS on all open connections of the instance. */
+void translator_set(struct instance *i, enum translator_setting id, uint32_t value);
 void translator_abort(struct instance *i); /* all its connections */
