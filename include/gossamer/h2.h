@@ -34,6 +34,7 @@ struct h2_options {
     void *arg;
     /* Of one received head, or trailers. A stream with more is reset. 0: as for HTTP/1. */
     uint32_t header_bytes_max, header_fields_max;
+    uint32_t resets_max; /* clients: it drains when it has reset so many streams; 0: never */
     /* It carries the requests of applications, so heads must pass the checks of head.h. */
     bool forwards;
     bool shared;       /* the peer is a node: it passes on the resets of many clients */
@@ -62,7 +63,9 @@ void *h2_arg(const struct h2 *m); /* of its options */
  * response. It is valid until `reply` gets its end or reset. NULL: no more streams are possible. */
 struct side *h2_request(struct h2 *m, const struct head *h, struct side *reply);
 /* The same with one more field, which may be NULL. A request beyond h2_open_room() waits in the
- * session. If the response ends before the request, reset(REASON_NONE) follows its end. */
+ * session. If the response ends before the request, reset(REASON_NONE) follows its end. With the
+ * option `forwards`, it never returns NULL. A request that cannot be sent is reset instead: with
+ * REASON_HEAD_TOO_LARGE if its head or trailers exceed the limit that the server has announced. */
 struct side *h2_forward(struct h2 *m, const struct head *h, const struct field *extra,
                         struct side *reply);
 bool h2_has_responded(struct side *request); /* the final head has arrived */
@@ -121,7 +124,7 @@ enum reason h2_failure(const struct h2 *m);
 const char *h2_tls_failure(const struct h2 *m); /* a static text; NULL: TLS was not refused */
 struct stream *h2_below(const struct h2 *m);    /* NULL: closed */
 bool h2_idle(const struct h2 *m);               /* it has no stream and is not closing */
-/* Output has been waiting for the peer for H2_CONGESTED_MS. */
+/* The peer has not read, or has kept the window of the connection closed, for H2_CONGESTED_MS. */
 bool h2_congested(const struct h2 *m);
 void h2_check(const struct h2 *m); /* checks invariants; aborts */
 

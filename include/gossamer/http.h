@@ -24,6 +24,8 @@ struct side_ops {
     void (*resume)(struct side *to);
     size_t (*held)(struct side *to);       /* bytes that a reset would free; NULL: none */
     struct conn *(*conn)(struct side *to); /* of the client that gets a response; NULL: none */
+    /* Is this head, or are these trailers, within the limit of the client? NULL: it has none. */
+    bool (*accepts)(struct side *to, const struct head *h);
 };
 
 /* Embedded in the receiver. */
@@ -86,6 +88,12 @@ static inline struct conn *
 side_conn(struct side *response)
 {
     return response->ops->conn ? response->ops->conn(response) : NULL;
+}
+
+static inline bool
+side_accepts(struct side *response, const struct head *h)
+{
+    return !response->ops->accepts || response->ops->accepts(response, h);
 }
 
 /* For `data` of a side that ignores the body. */

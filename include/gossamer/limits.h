@@ -177,10 +177,17 @@
 #define H2_IDLE_FRAMES_PER_S 200  /* (CVE-2019-9512, -9515, -9518) */
 #define H2_RESETS_BURST 20000     /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
 #define H2_RESETS_PER_S 5000      /* causes one, so a low limit would affect other clients */
-#define REACH_PROBE_MS 500        /* between attempts to connect to an unreachable node */
-#define REACH_WATCH_MS 250        /* a request waits this long before its node gets a PING */
-#define REACH_SILENT_MS 1000      /* for the response to it, or timeouts.connect if longer */
-#define MESH_SWEEP_MS 1000        /* between checks for idle and stalled connections */
+/* A request with a larger head gets a connection to itself. Servers such as nginx announce no limit,
+ * and close the connection when a head exceeds theirs. */
+#define H2_SHARED_HEAD_BYTES 8192
+/* Streams that we reset before a connection is replaced. Servers take more for an attack, and close
+ * the connection: Netty after 200, nghttp2 after 1,000. */
+#define H2_RESETS_SENT_MAX 100
+#define MUX_RESETS_SENT_MAX (H2_RESETS_BURST / 2) /* the same for another node */
+#define REACH_PROBE_MS 500   /* between attempts to connect to an unreachable node */
+#define REACH_WATCH_MS 250   /* a request waits this long before its node gets a PING */
+#define REACH_SILENT_MS 1000 /* for the response to it, or timeouts.connect if longer */
+#define MESH_SWEEP_MS 1000   /* between checks for idle and stalled connections */
 #define MESH_HANDOFF_MAX 256 /* accepted connections that were not yet passed to another worker */
 #define PEER_QUERY_BYTES_MAX (4u << 20) /* response of another node */
 #define PEER_QUERY_GRACE_MS 300 /* for network latency, added to the timeout of a response */

@@ -157,6 +157,16 @@ protocol_for(const struct exchange *x)
     return http2 ? &upstream_http2 : &upstream_http1;
 }
 
+/* Another node takes any head that this one takes, and makes this decision for its instance. */
+static bool
+needs_own_connection(const struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+
+    return (e->local || e->origin) && (head_list_bytes(&x->head) > H2_SHARED_HEAD_BYTES ||
+                                       (e->origin && origin_logs_in(&x->head)));
+}
+
 static void
 get_connection(struct exchange *x, enum pool_want want)
 {
@@ -172,6 +182,8 @@ get_connection(struct exchange *x, enum pool_want want)
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->pool, &a->waiter);
     a->waiter.options.protocol = protocol_for(x);
+    a->waiter.options.is_exclusive =
+        a->waiter.options.protocol == &upstream_http2 && needs_own_connection(x);
     a->waiter.options.policy = s->connections;
     a->waiter.options.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
     a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX

@@ -435,10 +435,15 @@ response_head(struct side *to, struct head *h)
     if (attempt_response(x, h))
         return;
     if (head_is_interim(h)) {
-        if (h->status != 100 || !x->continue_sent) /* a retry gets another one */
+        /* A retry gets another 100. */
+        if ((h->status != 100 || !x->continue_sent) && side_accepts(x->downstream, h))
             side_head(x->downstream, h);
         x->attempt.got_interim = true;
         x->continue_sent = x->continue_sent || h->status == 100;
+        return;
+    }
+    if (!side_accepts(x->downstream, h)) { /* the client might close its whole connection */
+        exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
         return;
     }
     if (x->body_unsent > 0 && h->status < 300) { /* the instance may still read the request */
@@ -500,7 +505,9 @@ response_trailers(struct side *to, struct head *t)
     struct exchange *x = of_response(to);
 
     result_read_score(x, t);
-    if (x->head.is_grpc && !call_on_trailers(x, t))
+    if (!side_accepts(x->downstream, t))
+        exchange_cut(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+    else if (x->head.is_grpc && !call_on_trailers(x, t))
         exchange_cut(x, REASON_UPSTREAM_CUT, NULL);
     else if (!x->llm || llm_on_trailers(x, t))
         side_trailers(x->downstream, t);
@@ -537,6 +544,8 @@ response_reset(struct side *to, enum reason why)
         x->request_ended = true;
         side_reset(x->downstream, REASON_NONE);
         check_done(x);
+    } else if (why == REASON_HEAD_TOO_LARGE) { /* no endpoint has failed */
+        exchange_cut(x, why, "it exceeds the endpoint's SETTINGS_MAX_HEADER_LIST_SIZE");
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         if (!call_is_overdue(x))
             x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);

@@ -171,11 +171,16 @@ origin_target(struct exchange *x)
 bool
 origin_logs_in(const struct head *h)
 {
-    const struct field *f = head_find(h, GS_SLICE("authorization"));
-    struct gs_slice rest = f ? f->value : GS_SLICE_NONE, scheme;
+    for (size_t i = 0; i < h->count; i++) {
+        struct gs_slice rest = h->fields[i].value, scheme;
 
-    return gs_slice_cut(&rest, ' ', &scheme) && (gs_slice_eq_nocase(scheme, GS_SLICE("NTLM")) ||
-                                                 gs_slice_eq_nocase(scheme, GS_SLICE("Negotiate")));
+        if (gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("authorization")) &&
+            gs_slice_cut(&rest, ' ', &scheme) &&
+            (gs_slice_eq_nocase(scheme, GS_SLICE("NTLM")) ||
+             gs_slice_eq_nocase(scheme, GS_SLICE("Negotiate"))))
+            return true;
+    }
+    return false;
 }
 
 /* The rule is applied again, because it may have copied a credential anywhere. */

@@ -85,6 +85,8 @@ grpc_status_for(enum reason why, unsigned http_status)
 {
     if (why == REASON_NO_BACKEND || why == REASON_UPSTREAM_CUT)
         return GS_SLICE("14");
+    if (why == REASON_HEAD_TOO_LARGE || why == REASON_CLIENT_HEAD_LIMIT)
+        return GS_SLICE("8"); /* RESOURCE_EXHAUSTED, as gRPC itself reports it */
     switch (http_status) {
     case 400:
     case 508:

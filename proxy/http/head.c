@@ -615,6 +615,28 @@ head_check_trailers(struct head *t)
 
 /* ---- HTTP/2 ---- */
 
+#define LISTED_BYTES(name, value_bytes) (sizeof(name) - 1 + (value_bytes) + 32)
+
+size_t
+head_list_bytes(const struct head *h)
+{
+    size_t bytes = h->status > 0 ? LISTED_BYTES(":status", 3) : 0, digits = 1;
+
+    if (h->method.len > 0)
+        bytes = LISTED_BYTES(":method", h->method.len) + LISTED_BYTES(":scheme", 5) +
+                LISTED_BYTES(":authority", h->authority.len) + LISTED_BYTES(":path", h->path.len) +
+                (h->te_trailers || h->is_grpc ? LISTED_BYTES("te", 8) : 0);
+    for (size_t i = 0; i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
+        if (!f->dropped && f->id != FIELD_HOST)
+            bytes += LISTED_BYTES("", f->name.len + f->value.len);
+    }
+    for (uint64_t n = h->length; n >= 10; n /= 10)
+        digits++;
+    return bytes + (h->has_length ? LISTED_BYTES("content-length", digits) : 0);
+}
+
 /* RFC 9113 8.2.3. Rules and HTTP/1.1 servers expect one field. */
 static void
 join_cookies(struct head *h, struct gs_arena *arena)

@@ -200,7 +200,6 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
     struct h2 *m = arg;
     struct h2_stream *hs;
 
-    (void)session;
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
         return headers_complete(m, frame);
@@ -215,6 +214,8 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
         if (frame->hd.flags & NGHTTP2_FLAG_ACK)
             m->rtt_ms = m->loop->now_ms - m->started_ms;
         m->settings_received = true;
+        m->peer_head_bytes =
+            nghttp2_session_get_remote_settings(session, NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE);
         gs_loop_defer(m->loop, &m->changed);
         break;
     case NGHTTP2_PING:
@@ -350,6 +351,10 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
     case NGHTTP2_HEADERS:
     case NGHTTP2_DATA:
         content_sent(m, frame);
+        break;
+    case NGHTTP2_RST_STREAM:
+        if (m->resets_left > 0 && --m->resets_left == 0)
+            h2_drain(m);
         break;
     default:
         break;

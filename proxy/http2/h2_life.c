@@ -200,6 +200,8 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->large_frames = o->large_frames;
     m->role = o->role;
     m->last_id = INT32_MAX;
+    m->resets_left = o->resets_max;
+    m->peer_head_bytes = UINT32_MAX;
     m->internal = o->internal;
     m->idle_frames = H2_IDLE_FRAMES_BURST;
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;

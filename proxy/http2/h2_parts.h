@@ -60,7 +60,7 @@ struct h2_stream {
     uint64_t opened_ns;
     uint64_t moved_ms;    /* when a head or data was last received or sent, or the sink closed it */
     uint64_t idle_ms;     /* h2_server.c ends it after so long without moving; 0: never */
-    enum reason failure;  /* why we have reset it: the response is invalid */
+    enum reason failure;  /* why we have reset it: the response is invalid, or we cannot send */
     enum stream_end lost; /* HS_LOST: how */
     enum h2_input input;
     enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
@@ -70,6 +70,7 @@ struct h2_stream {
     bool drained_due;          /* report `drained` when the queue is at STREAM_LOW_BYTES */
     bool output_ended;         /* END_STREAM follows the queue */
     bool end_sent;             /* and has been sent */
+    bool is_reset;             /* we have submitted RST_STREAM */
     bool refused;              /* server: the rest of the request is dropped */
 };
 
@@ -88,13 +89,15 @@ struct h2 {
     struct gs_fsm fsm;
     enum h2_role role;
     const char *tls_failure;
-    enum reason why;         /* why it ends */
-    enum reason violation;   /* detected inside a callback of nghttp2 */
-    uint32_t stream_count;   /* streams in the session */
-    int32_t last_id;         /* of the final GOAWAY; before that, INT32_MAX */
-    uint32_t partial_heads;  /* streams whose headers are incomplete */
-    uint32_t idle_frames;    /* token bucket; see h2_spend_idle_frame() */
-    uint64_t idle_frames_ms; /* when it was last filled */
+    enum reason why;          /* why it ends */
+    enum reason violation;    /* detected inside a callback of nghttp2 */
+    uint32_t stream_count;    /* streams in the session */
+    int32_t last_id;          /* of the final GOAWAY; before that, INT32_MAX */
+    uint32_t partial_heads;   /* streams whose headers are incomplete */
+    uint32_t idle_frames;     /* token bucket; see h2_spend_idle_frame() */
+    uint64_t idle_frames_ms;  /* when it was last filled */
+    uint32_t resets_left;     /* see h2_options.resets_max; 0: they are not counted */
+    uint32_t peer_head_bytes; /* its SETTINGS_MAX_HEADER_LIST_SIZE; UINT32_MAX: none */
     uint64_t started_ms;
     uint64_t rtt_ms;       /* until our SETTINGS were acknowledged, so maybe with a handshake */
     uint64_t idle_ms;      /* since when there is no stream */
@@ -156,8 +159,10 @@ void h2_wire_reset(struct h2_stream *hs, uint32_t code);
 void h2_wire_resume(struct h2_stream *hs); /* there is more data, or the end, to send */
 void h2_wire_consumed(struct h2_stream *hs, size_t bytes);
 void h2_wire_respond(struct h2_stream *hs, const struct head *h); /* also an interim response */
-/* extra: one more field, or NULL. Returns NULL if no more streams are possible. */
+/* extra: one more field, or NULL. For the result, see h2_forward(). */
 struct h2_stream *h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra);
+/* Is it within the limit that the peer has announced? extra: as above. */
+bool h2_wire_fits(const struct h2 *m, const struct head *h, const struct field *extra);
 /* Error codes of HTTP/2 (RFC 9113 7). */
 #define H2_CODE_NONE 0x0
 #define H2_CODE_INTERNAL 0x2
@@ -173,6 +178,8 @@ void h2_stream_ended(struct h2_stream *hs);        /* END_STREAM was received */
 void h2_stream_response(struct h2_stream *hs);     /* of a tunnel: hs->head is its final response */
 void h2_stream_left_session(struct h2_stream *hs); /* HTTP/2 has closed the stream */
 void h2_stream_sent(struct h2_stream *hs, size_t bytes); /* these have left the queue */
+/* Reset a stream that is opening or open. Its sink gets `ended`, as after a reset by the peer. */
+void h2_stream_lose(struct h2_stream *hs, uint32_t code);
 /* Free a stream that has no sink, at the end of the turn. */
 void h2_stream_drop(struct h2_stream *hs);
 static inline struct h2_stream *

@@ -92,7 +92,7 @@ loss_reason(const struct h2_request *c)
         return REASON_CLIENT_LEFT;
     if (m->tls_failure)
         return m->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS;
-    if (c->head_done)
+    if (c->head_done && hs->failure != REASON_HEAD_TOO_LARGE)
         return REASON_UPSTREAM_CUT;
     if (m->forwards && (hs->refusal.unprocessed || hs->refusal.unsent))
         return REASON_UPSTREAM_UNREAD;
@@ -192,7 +192,7 @@ request_new(struct h2_stream *hs, const struct side_ops *ops)
 static bool
 has_output(const struct h2_request *c)
 {
-    return !c->hs->output_ended && !stream_of(c)->closing;
+    return !c->hs->output_ended && !stream_of(c)->closing && !gs_fsm_is(&c->hs->fsm, HS_LOST);
 }
 
 static void
@@ -282,6 +282,12 @@ response_conn(struct side *to)
     return request_of(to)->hs->h2->conn;
 }
 
+static bool
+response_accepts(struct side *to, const struct head *h)
+{
+    return h2_wire_fits(request_of(to)->hs->h2, h, NULL);
+}
+
 static const struct side_ops response_ops = {
     .head = response_head,
     .data = output_data,
@@ -291,6 +297,7 @@ static const struct side_ops response_ops = {
     .room = output_room,
     .resume = input_resume,
     .conn = response_conn,
+    .accepts = response_accepts,
 };
 
 void
@@ -362,6 +369,19 @@ request_reset(struct side *to, enum reason why)
 }
 
 static void
+request_trailers(struct side *to, struct head *t)
+{
+    struct h2_stream *hs = request_of(to)->hs;
+
+    if (h2_wire_fits(hs->h2, t, NULL)) {
+        output_trailers(to, t);
+    } else if (gs_fsm_is(&hs->fsm, HS_OPENING) || gs_fsm_is(&hs->fsm, HS_OPEN)) {
+        hs->failure = REASON_HEAD_TOO_LARGE;
+        h2_stream_lose(hs, H2_CODE_CANCEL);
+    }
+}
+
+static void
 request_end(struct side *to)
 {
     request_of(to)->request_ended = true;
@@ -376,7 +396,7 @@ request_held(struct side *to)
 
 static const struct side_ops request_ops = {
     .data = output_data,
-    .trailers = output_trailers,
+    .trailers = request_trailers,
     .end = request_end,
     .reset = request_reset,
     .room = output_room,

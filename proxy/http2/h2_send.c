@@ -199,6 +199,18 @@ on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *fram
     return 0;
 }
 
+/* One upload that a server does not read can use up the window of the whole connection. */
+static void
+note_blocking(struct h2 *m)
+{
+    bool has_window = nghttp2_session_get_remote_window_size(m->session) > 0;
+
+    if (has_window && !nghttp2_session_want_write(m->session))
+        m->blocked_ms = 0;
+    else if ((!has_window || below_full(m)) && m->blocked_ms == 0)
+        m->blocked_ms = m->loop->now_ms;
+}
+
 void
 h2_wire_flush(struct gs_defer *t)
 {
@@ -220,10 +232,7 @@ h2_wire_flush(struct gs_defer *t)
         h2_end(m, REASON_OWN_FAULT, stream_abort);
         return;
     }
-    if (!nghttp2_session_want_write(m->session))
-        m->blocked_ms = 0;
-    else if (below_full(m) && m->blocked_ms == 0)
-        m->blocked_ms = m->loop->now_ms;
+    note_blocking(m);
     /* True after a final GOAWAY was sent or an error was found. */
     if (!nghttp2_session_want_read(m->session) && !nghttp2_session_want_write(m->session))
         h2_finish(m);
@@ -234,11 +243,14 @@ h2_wire_flush(struct gs_defer *t)
 #define WINDOW_ROUND_TRIPS 4 /* a window that is used up sooner may limit the rate */
 #define FAR_MS 10            /* with such a round trip, small windows grow faster */
 
+/* The first reset of a request that is not sent yet only cancels it. A second one would be sent for
+ * a stream that the server has never seen, which ends the whole connection (RFC 9113 6.4). */
 void
 h2_wire_reset(struct h2_stream *hs, uint32_t code)
 {
-    if (!hs->in_session || !h2_running(hs->h2))
+    if (!hs->in_session || !h2_running(hs->h2) || hs->is_reset)
         return;
+    hs->is_reset = true;
     (void)nghttp2_submit_rst_stream(hs->h2->session, NGHTTP2_FLAG_NONE, hs->id, code);
     h2_flush_later(hs->h2);
 }
@@ -363,6 +375,14 @@ submit_request(struct h2_stream *hs, const struct head *h, const struct field *e
     return id;
 }
 
+bool
+h2_wire_fits(const struct h2 *m, const struct head *h, const struct field *extra)
+{
+    return !m->forwards || m->peer_head_bytes == UINT32_MAX ||
+           head_list_bytes(h) + (extra ? extra->name.len + extra->value.len + 32 : 0) <=
+               m->peer_head_bytes;
+}
+
 struct h2_stream *
 h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra)
 {
@@ -370,18 +390,24 @@ h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra)
     int32_t id;
 
     GS_ASSERT(m->role == H2_CLIENT);
-    if (m->forwards ? m->draining : h2_open_room(m) == 0)
+    if (!m->forwards && h2_open_room(m) == 0)
         return NULL;
     hs = h2_stream_new(m, HS_OPENING);
     hs->output_ended = h->framing == FRAMING_NONE;
-    id = submit_request(hs, h, extra);
-    if (id <= 0) { /* all stream ids are used up: another connection is needed */
-        m->draining = true;
+    if (!h2_wire_fits(m, h, extra)) {
+        hs->failure = REASON_HEAD_TOO_LARGE;
+    } else if (!m->draining && (id = submit_request(hs, h, extra)) > 0) {
+        h2_stream_enter_session(hs, id);
+        h2_flush_later(m);
+        return hs;
+    } else { /* it drains, or all stream ids are used up: another connection is needed */
+        m->draining = hs->refusal.unsent = true;
+    }
+    if (!m->forwards) {
         h2_stream_drop(hs);
         return NULL;
     }
-    h2_stream_enter_session(hs, id);
-    h2_flush_later(m);
+    h2_stream_lose(hs, H2_CODE_CANCEL);
     return hs;
 }
 

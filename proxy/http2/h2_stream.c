@@ -87,6 +87,16 @@ h2_stream_drop(struct h2_stream *hs)
     maybe_free(hs);
 }
 
+void
+h2_stream_lose(struct h2_stream *hs, uint32_t code)
+{
+    h2_wire_reset(hs, code);
+    gs_blocks_clear(&hs->in, pool_of(hs));
+    gs_fsm_move(&hs->fsm, HS_LOST);
+    hs->lost = STREAM_RESET;
+    work_later(hs);
+}
+
 /* ---- input ---- */
 
 /* Pass as many bytes to the sink as it has room for; returns their number. */
@@ -153,11 +163,7 @@ buffer(struct h2_stream *hs, struct gs_slice bytes)
 
     if (m->loop->blocks.pressure == GS_PRESSURE_FULL) {
         h2_refused(m, REASON_MUX_OVERLOAD);
-        h2_wire_reset(hs, H2_CODE_ENHANCE_YOUR_CALM);
-        gs_blocks_clear(&hs->in, pool_of(hs));
-        gs_fsm_move(&hs->fsm, HS_LOST);
-        hs->lost = STREAM_RESET;
-        work_later(hs);
+        h2_stream_lose(hs, H2_CODE_ENHANCE_YOUR_CALM);
         return;
     }
     gs_blocks_put(&hs->in, pool_of(hs), bytes.ptr, bytes.len);

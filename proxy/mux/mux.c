@@ -175,15 +175,17 @@ mux_new(const struct mux_options *o)
     struct mux_options *copy = gs_alloc(sizeof(*copy));
 
     *copy = *o;
-    return h2_new(&(struct h2_options){ .loop = o->loop,
-                                        .role = o->role,
-                                        .events = &events,
-                                        .arg = copy,
-                                        .header_bytes_max = MUX_HEADER_BYTES_MAX,
-                                        .header_fields_max = MUX_HEADER_FIELDS_MAX,
-                                        .shared = !o->internal,
-                                        .large_frames = true,
-                                        .internal = o->internal });
+    return h2_new(&(struct h2_options){
+        .loop = o->loop,
+        .role = o->role,
+        .events = &events,
+        .arg = copy,
+        .header_bytes_max = MUX_HEADER_BYTES_MAX,
+        .header_fields_max = MUX_HEADER_FIELDS_MAX,
+        .resets_max = o->role == H2_CLIENT && !o->internal ? MUX_RESETS_SENT_MAX : 0,
+        .shared = !o->internal,
+        .large_frames = true,
+        .internal = o->internal });
 }
 
 void

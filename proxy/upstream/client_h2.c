@@ -31,8 +31,8 @@ is_stale(struct upstream *u)
 {
     struct client_h2 *c = of_upstream(u);
 
-    return h2_streams_allowed(c->h2) == 0 || u->requests >= REQUESTS_MAX - H2_STREAMS_MAX ||
-           (u->mesh && stream_stale(u->stream));
+    return h2_streams_allowed(c->h2) == 0 || h2_congested(c->h2) ||
+           u->requests >= REQUESTS_MAX - H2_STREAMS_MAX || (u->mesh && stream_stale(u->stream));
 }
 
 static struct side *
@@ -42,7 +42,6 @@ open_stream(struct upstream *u, const struct upstream_request *r, struct side *r
     struct side *request =
         h2_forward(c->h2, r->head, r->identity.name.len > 0 ? &r->identity : NULL, response);
 
-    GS_ASSERT(request); /* the pool has called is_stale() */
     if (!awaits_server(c))
         c->asked_ms = u->worker->loop->now_ms;
     return request;
@@ -111,8 +110,13 @@ start(struct upstream *u)
     struct client_h2 *c = of_upstream(u);
     struct gs_loop *loop = u->worker->loop;
 
-    c->h2 = h2_new(&(struct h2_options){
-        .loop = loop, .role = H2_CLIENT, .events = &events, .arg = c, .forwards = true });
+    c->h2 = h2_new(
+        &(struct h2_options){ .loop = loop,
+                              .role = H2_CLIENT,
+                              .events = &events,
+                              .arg = c,
+                              .resets_max = u->mesh ? MUX_RESETS_SENT_MAX : H2_RESETS_SENT_MAX,
+                              .forwards = true });
     stream_attach(u->stream, &h2_sink_ops, c->h2);
     h2_start(c->h2, u->stream);
     if (!u->probes) /* its streams may be silent for days */

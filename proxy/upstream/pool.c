@@ -70,7 +70,7 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
 static uint64_t
 key_of(const struct upstream_options *l)
 {
-    uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key + l->path_key;
+    uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key + l->path_key + l->is_exclusive;
 
     return l->protocol->streams > 1 ? ~key : key;
 }

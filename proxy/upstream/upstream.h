@@ -54,6 +54,8 @@ struct upstream_options {
      * same key share connections. */
     const struct gs_addr *address, *source;
     uint64_t path_key;
+    /* The request could harm others on its connection, which therefore carries one at a time. */
+    bool is_exclusive;
 };
 
 struct upstream {

@@ -4,6 +4,7 @@
  * everything must work again. oracle.c checks each request. */
 #include "tests/sim/path/flow.h"
 #include "tests/sim/path/scenarios.h"
+#include "tests/sim/path/translator.h"
 #include "tests/sim/path/trouble.h"
 
 #define SECONDS 60
@@ -61,6 +62,39 @@ ask_as_any_caller(struct mesh *m, struct ask *a)
     ask_anything(m, a);
     if (m->setup.two_callers)
         a->caller = (uint32_t)gs_rng_below(&m->rng, 2);
+}
+
+static void
+ask_with_padding(struct mesh *m, struct ask *a)
+{
+    static const char *const fields[] = { "x-pad: 400\r\n", "x-pad: 9000\r\n", "x-pad: 30000\r\n",
+                                          "x-pad-trailers: 7000\r\n", "x-pad-trailers: 30000\r\n" };
+    uint32_t which = gs_rng_below(&m->rng, 8 * GS_COUNT(fields));
+
+    ask_anything(m, a);
+    a->fields = which < GS_COUNT(fields) ? fields[which] : NULL;
+    m->response_headers = gs_rng_below(&m->rng, 8) == 0 ? a->fields : NULL;
+    a->leaves_ms = a->leaves_ms > 0 ? a->leaves_ms : 5000; /* a window may stay closed */
+}
+
+/* The instances use all the freedom that HTTP/2 gives a server. */
+static void
+odd_servers(struct mesh *m)
+{
+    struct load l = { m, ask_with_padding, REQUESTS, 50 * MS };
+
+    machines.split_ppm = 100000;
+    machines.jitter_ns = MS;
+    m->changed_ns = UINT64_MAX; /* attempts get lost on the way, so no oracle can count them */
+    calls_start(&l, 30);
+    while (l.left > 0) {
+        mesh_run(m, gs_rng_below(&m->rng, 100) * MS);
+        translator_misbehave(&m->instances[gs_rng_below(&m->rng, m->instance_count)], &m->rng);
+    }
+    calls_wait(&l);
+    m->response_headers = NULL;
+    mesh_run(m, 2 * POOL_HTTP2_IDLE_MS * MS);
+    troubles_are_over(m);
 }
 
 static void
@@ -133,5 +167,11 @@ const struct scenario_of_path chaos_scenarios[] = {
                  .timeouts = { .response_ms = 2000 },
                  .clients = HTTP2_CLIENTS,
                  .actions = &mirrors_and_faults } },
+    { "path.chaos_with_odd_servers", odd_servers, .where = ONLY_EVERYWHERE, .seeds = 2,
+      .setup = { .nodes = 2,
+                 .instances = 6,
+                 NO_EJECTION,
+                 .clients = HTTP2_CLIENTS,
+                 .protocol = WORKLOAD_GRPC } },
     { NULL },
 };

@@ -48,9 +48,10 @@ struct instance {
     uint32_t version;        /* 1; the second half of the instances has 2 */
     enum endpoint_tier tier; /* as its owner publishes it */
     bool listed;
-    bool unready;     /* it fails HTTP health checks */
-    bool nowhere;     /* the address of its node is not known */
-    struct deed mood; /* for requests without a deed */
+    bool unready;              /* it fails HTTP health checks */
+    bool nowhere;              /* the address of its node is not known */
+    bool keeps_windows_closed; /* its next HTTP/2 connections send no WINDOW_UPDATE */
+    struct deed mood;          /* for requests without a deed */
     struct gs_listener *listener;
     struct gs_list conns, parties; /* of HTTP; of flow.h */
     uint32_t asked, held, accepted;

@@ -34,13 +34,103 @@ a_lower_limit_of_streams(struct mesh *m)
     (void)hold(m, (struct ask){ 0 });
     late = ask_start(m, &(struct ask){ .how = "late:100" });
     mesh_until(m, late->arrived > 0);
-    translator_set(&m->instances[0], SETTING_STREAMS, 1);
+    translator_set(m, &m->instances[0], SETTING_STREAMS, 1);
     mesh_until(m, late->over);
     expect(m, get(m)->status == 200 && m->instances[0].accepted == 2);
     expect_complete(m, first);
 }
 
+static void
+set(struct mesh *m, struct instance *i, enum translator_setting id, uint32_t value)
+{
+    translator_set(m, i, id, value);
+    mesh_run(m, 10 * MS);
+}
+
+static void
+a_head_above_the_announced_limit_fails_alone(struct mesh *m)
+{
+    struct call *held = hold(m, (struct ask){ 0 }), *large;
+
+    set(m, &m->instances[0], SETTING_HEAD_BYTES, 4000);
+    for (int i = 0; i < 2 * OUTLIER_ERRORS; i++) {
+        large = ask(m, &(struct ask){ .fields = "x-pad: 5000\r\n" });
+        expect(m, large->status == 431 && large->arrived == 0);
+    }
+    expect(m, strstr(large->proxy_status, "SETTINGS_MAX_HEADER_LIST_SIZE"));
+    large = ask(m, &(struct ask){ .method = "POST",
+                                  .body = 10,
+                                  .chunked = true,
+                                  .fields = "x-pad-trailers: 5000\r\n" });
+    expect(m, large->status == 431);
+    expect(m, ask(m, &(struct ask){ .fields = "x-pad: 3000\r\n" })->status == 200);
+    expect(m, m->instances[0].accepted == 1 && node_stat(&m->nodes[0]).failed == 0);
+    expect_complete(m, held);
+}
+
+static void
+a_large_head_gets_its_own_connection(struct mesh *m)
+{
+    struct call *held = hold(m, (struct ask){ 0 });
+    struct call *large = hold(m, (struct ask){ .fields = "x-pad: 10000\r\n" });
+
+    expect(m, ask(m, &(struct ask){ .fields = "x-pad: 30000\r\n" })->status == 503);
+    expect_complete(m, held);
+    expect_complete(m, large);
+}
+
+static void
+a_response_above_the_clients_limit_fails_alone(struct mesh *m)
+{
+    struct call *held = hold(m, (struct ask){ 0 });
+
+    set(m, NULL, SETTING_HEAD_BYTES, 4000);
+    m->response_headers = "x-pad: 5000\r\n";
+    expect(m, count_of(m, 2 * OUTLIER_ERRORS, 406) == 2 * OUTLIER_ERRORS);
+    m->response_headers = "x-pad-trailers: 5000\r\n";
+    expect(m, ask(m, &(struct ask){ .method = "POST", .fields = GRPC_FIELDS })->grpc_status == 8);
+    m->response_headers = NULL;
+    expect(m, node_stat(&m->nodes[0]).failed == 0);
+    expect_complete(m, held);
+}
+
+static void
+cancelled_requests_end_no_others(struct mesh *m)
+{
+    struct call *held = hold(m, (struct ask){ 0 });
+
+    for (int i = 0; i < 450; i++) {
+        (void)ask(m, &(struct ask){ .how = "hang", .leaves_ms = 10 });
+        expect(m, get(m)->status == 200); /* a silent connection would be replaced anyway */
+    }
+    expect_complete(m, held);
+}
+
+/* The instance reads nothing, so the first upload takes the whole window of the connection. */
+static void
+a_closed_window_stalls_no_later_request(struct mesh *m)
+{
+    struct call *stalled;
+
+    m->instances[0].keeps_windows_closed = true;
+    stalled = ask_start(m, &(struct ask){ .method = "POST", .body = 200000, .leaves_ms = 5000 });
+    mesh_run(m, SECOND);
+    expect(m, ask(m, &(struct ask){ .method = "POST", .body = 10 })->status == 200);
+    expect(m, !stalled->over);
+    mesh_until(m, stalled->over);
+}
+
 const struct scenario_of_path shared_scenarios[] = {
     { "shared.a_lower_limit_of_streams", a_lower_limit_of_streams, .setup = { ONE_INSTANCE } },
+    { "shared.a_head_above_the_announced_limit_fails_alone",
+      a_head_above_the_announced_limit_fails_alone, .setup = { ONE_INSTANCE } },
+    { "shared.a_large_head_gets_its_own_connection", a_large_head_gets_its_own_connection,
+      .setup = { ONE_INSTANCE } },
+    { "shared.a_response_above_the_clients_limit_fails_alone",
+      a_response_above_the_clients_limit_fails_alone, .setup = { ONE_INSTANCE } },
+    { "shared.cancelled_requests_end_no_others", cancelled_requests_end_no_others,
+      .setup = { ONE_INSTANCE } },
+    { "shared.a_closed_window_stalls_no_later_request", a_closed_window_stalls_no_later_request,
+      .setup = { ONE_INSTANCE } },
     { NULL },
 };

@@ -8,6 +8,8 @@
 
 #define BYTES_MAX (64u << 20)
 #define FIELDS_MAX 32
+#define HEAD_BYTES_DEFAULT 16000 /* for a peer that announces no limit */
+#define RESETS_MAX 200
 
 struct session {
     struct gs_list link; /* mesh.sessions */
@@ -19,7 +21,9 @@ struct session {
     void (*on_stream)(struct instance *i, struct stream *s);
     struct gs_addr to;
     struct gs_defer work, deferred_free;
-    bool connected, going_away;
+    size_t head_bytes; /* of the last head that it received */
+    uint32_t resets;   /* received */
+    bool connected, going_away, has_failed;
 };
 
 struct hop { /* one stream */
@@ -50,6 +54,15 @@ nv(struct gs_slice name, struct gs_slice value)
 
 /* ---- from text to frames ---- */
 
+static nghttp2_nv
+padding(uint64_t bytes)
+{
+    static char text[60000];
+
+    GS_ASSERT(bytes <= sizeof(text));
+    return nv(GS_SLICE("x-padding"), gs_slice(memset(text, '~', bytes), bytes));
+}
+
 static ssize_t
 on_read(nghttp2_session *h2, int32_t id, uint8_t *buf, size_t length, uint32_t *flags,
         nghttp2_data_source *source, void *arg)
@@ -57,7 +70,8 @@ on_read(nghttp2_session *h2, int32_t id, uint8_t *buf, size_t length, uint32_t *
     struct hop *h = source->ptr;
     struct iovec iov = { NULL, 0 };
     char sum[24];
-    nghttp2_nv trailer;
+    nghttp2_nv trailers[2];
+    uint64_t pad = message_number(&h->output, "x-pad-trailers");
 
     if (gs_blocks_iov(&h->base.queue, &iov, 1) > 0) {
         length = iov.iov_len < length ? iov.iov_len : length;
@@ -72,10 +86,11 @@ on_read(nghttp2_session *h2, int32_t id, uint8_t *buf, size_t length, uint32_t *
     if (h->output.trailer == 0 && !h->grpc_status[0])
         return 0;
     (void)snprintf(sum, sizeof(sum), "%llu", (unsigned long long)h->output.trailer);
-    trailer = h->grpc_status[0] ? nv(GS_SLICE("grpc-status"), gs_slice_str(h->grpc_status))
-                                : nv(GS_SLICE("x-sum"), gs_slice_str(sum));
+    trailers[1] = padding(pad);
+    trailers[0] = h->grpc_status[0] ? nv(GS_SLICE("grpc-status"), gs_slice_str(h->grpc_status))
+                                    : nv(GS_SLICE("x-sum"), gs_slice_str(sum));
     *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-    GS_ASSERT(nghttp2_submit_trailer(h2, id, &trailer, 1) == 0);
+    GS_ASSERT(nghttp2_submit_trailer(h2, id, trailers, pad > 0 ? 2 : 1) == 0);
     return 0;
 }
 
@@ -89,8 +104,11 @@ add_fields(const struct message *m, nghttp2_nv *out, size_t count)
         line.len--;
         (void)gs_slice_cut(&line, ':', &name);
         GS_ASSERT(count < FIELDS_MAX);
-        if (!gs_slice_eq(name, GS_SLICE("host")) && !gs_slice_eq(name, GS_SLICE("connection")) &&
-            !gs_slice_eq(name, GS_SLICE("transfer-encoding")))
+        if (gs_slice_eq(name, GS_SLICE("x-pad")))
+            out[count++] = padding(message_number(m, "x-pad"));
+        else if (!gs_slice_eq(name, GS_SLICE("host")) &&
+                 !gs_slice_eq(name, GS_SLICE("connection")) &&
+                 !gs_slice_eq(name, GS_SLICE("transfer-encoding")))
             out[count++] = nv(name, gs_slice_trim(line));
     }
     return count;
@@ -238,6 +256,7 @@ on_begin_headers(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
     struct session *s = arg;
     struct hop *h;
 
+    s->head_bytes = 0;
     if (!s->instance || frame->headers.cat != NGHTTP2_HCAT_REQUEST)
         return 0;
     h = hop_new(s);
@@ -252,10 +271,14 @@ on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint8_t *name_b
 {
     struct hop *h = nghttp2_session_get_stream_user_data(h2, frame->hd.stream_id);
     struct gs_slice name = gs_slice(name_bytes, name_len), value = gs_slice(value_bytes, value_len);
+    uint32_t most = nghttp2_session_get_local_settings(h2, NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE);
+    struct session *s = arg;
 
     (void)flags;
-    (void)arg;
-    if (!h)
+    s->head_bytes += name.len + value.len + 32;
+    if (s->head_bytes > (most == UINT32_MAX ? HEAD_BYTES_DEFAULT : most))
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
+    if (!h || gs_slice_eq(name, GS_SLICE("x-padding")))
         return 0;
     if (gs_slice_eq(name, GS_SLICE(":status")))
         (void)gs_buf_printf(&h->line, "HTTP/1.1 %.*s S\r\n", GS_SLICE_FMT(value));
@@ -294,13 +317,15 @@ static int
 on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
     struct hop *h = nghttp2_session_get_stream_user_data(h2, frame->hd.stream_id);
+    struct session *s = arg;
     bool ends = (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) &&
                 (frame->hd.flags & NGHTTP2_FLAG_END_STREAM);
 
     if (frame->hd.type == NGHTTP2_GOAWAY)
-        ((struct session *)arg)->going_away = true;
-    if (frame->hd.type == NGHTTP2_PING &&
-        ((struct session *)arg)->instance) /* as gRPC servers do */
+        s->going_away = true;
+    s->resets += frame->hd.type == NGHTTP2_RST_STREAM;
+    if (s->instance && ((frame->hd.type == NGHTTP2_PING && !(frame->hd.flags & NGHTTP2_FLAG_ACK)) ||
+                        s->resets > RESETS_MAX))
         return nghttp2_session_terminate_session(h2, NGHTTP2_ENHANCE_YOUR_CALM);
     if (h && frame->hd.type == NGHTTP2_HEADERS && !h->headed)
         put_head(h, ends);
@@ -341,6 +366,15 @@ on_stream_close(nghttp2_session *h2, int32_t id, uint32_t code, void *arg)
         h->broken = true;
     }
     touch(arg);
+    return 0;
+}
+
+static int
+on_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
+{
+    (void)h2;
+    if (frame->hd.type == NGHTTP2_GOAWAY && frame->goaway.error_code != NGHTTP2_NO_ERROR)
+        ((struct session *)arg)->has_failed = true;
     return 0;
 }
 
@@ -413,6 +447,10 @@ on_work(struct gs_defer *d)
     while ((n = nghttp2_session_mem_send(s->h2, &bytes)) > 0)
         stream_write_slice(s->below, gs_slice(bytes, (size_t)n));
     GS_ASSERT(n == 0);
+    if (s->has_failed) {
+        stream_flush(s->below);
+        stream_close(s->below);
+    }
 }
 
 static void
@@ -469,14 +507,20 @@ session_new(struct mesh *m, struct gs_loop *loop, struct instance *i)
     struct session *s = gs_zalloc(sizeof(*s));
     nghttp2_settings_entry streams = { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, INSTANCE_STREAMS };
     nghttp2_session_callbacks *c;
+    nghttp2_option *o;
 
+    GS_ASSERT(nghttp2_option_new(&o) == 0);
+    nghttp2_option_set_no_auto_window_update(o, i && i->keeps_windows_closed);
     GS_ASSERT(nghttp2_session_callbacks_new(&c) == 0);
     nghttp2_session_callbacks_set_on_begin_headers_callback(c, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(c, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(c, on_frame);
+    nghttp2_session_callbacks_set_on_frame_send_callback(c, on_sent);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, on_chunk);
     nghttp2_session_callbacks_set_on_stream_close_callback(c, on_stream_close);
-    GS_ASSERT((i ? nghttp2_session_server_new : nghttp2_session_client_new)(&s->h2, c, s) == 0);
+    GS_ASSERT((i ? nghttp2_session_server_new2 : nghttp2_session_client_new2)(&s->h2, c, s, o) ==
+              0);
+    nghttp2_option_del(o);
     nghttp2_session_callbacks_del(c);
     GS_ASSERT(nghttp2_submit_settings(s->h2, 0, &streams, i ? 1 : 0) == 0);
     s->loop = loop;
@@ -525,16 +569,57 @@ translator_serve(struct instance *i, int fd,
 }
 
 void
-translator_set(struct instance *i, enum translator_setting id, uint32_t value)
+translator_set(struct mesh *m, struct instance *i, enum translator_setting id, uint32_t value)
 {
-    loop_touch(i->loop);
-    GS_LIST_EACH(l, &i->mesh->sessions) {
+    GS_LIST_EACH(l, &m->sessions) {
         struct session *s = GS_LIST_ENTRY(l, struct session, link);
 
         if (s->instance != i)
             continue;
-        GS_ASSERT(nghttp2_submit_settings(s->h2, 0, &(nghttp2_settings_entry){ id, value }, 1) ==
-                  0);
+        (void)nghttp2_submit_settings(s->h2, 0, &(nghttp2_settings_entry){ id, value }, 1);
+        loop_touch(s->loop);
+        touch(s);
+    }
+}
+
+void
+translator_misbehave(struct instance *i, struct gs_rng *r)
+{
+    static const nghttp2_settings_entry settings[] = {
+        { SETTING_STREAMS, 0 },
+        { SETTING_STREAMS, 1 },
+        { SETTING_STREAMS, 2 },
+        { SETTING_STREAMS, 1000 },
+        { SETTING_WINDOW_BYTES, 100 },
+        { SETTING_WINDOW_BYTES, 0 },
+        { SETTING_WINDOW_BYTES, 1 << 24 },
+        { SETTING_TABLE_BYTES, 0 },
+        { SETTING_FRAME_BYTES, 1 << 20 },
+        { SETTING_HEAD_BYTES, 300 },
+        { SETTING_HEAD_BYTES, 60000 },
+    };
+
+    loop_touch(i->loop);
+    GS_LIST_EACH(l, &i->mesh->sessions) {
+        struct session *s = GS_LIST_ENTRY(l, struct session, link);
+        uint32_t what = gs_rng_below(r, 2 * GS_COUNT(settings));
+
+        if (s->instance != i)
+            continue;
+        if (what < GS_COUNT(settings))
+            (void)nghttp2_submit_settings(s->h2, 0, &settings[what], 1);
+        else if (what % 8 == 0)
+            go_away(s);
+        else if (what % 8 == 1)
+            (void)nghttp2_submit_shutdown_notice(s->h2);
+        else if (what % 8 == 2)
+            (void)nghttp2_submit_ping(s->h2, 0, NULL);
+        else if (what % 8 == 3 && !gs_list_empty(&s->hops))
+            (void)nghttp2_submit_rst_stream(s->h2, 0,
+                                            GS_LIST_ENTRY(s->hops.next, struct hop, link)->id,
+                                            NGHTTP2_ENHANCE_YOUR_CALM);
+        else if (what % 8 == 4)
+            (void)nghttp2_session_terminate_session(s->h2, NGHTTP2_INTERNAL_ERROR);
         touch(s);
     }
 }

@@ -3,8 +3,11 @@
  * oracles apply to both versions. It uses nghttp2, but no HTTP/2 code of the product.
  *
  * A message that is cut or malformed becomes RST_STREAM, and "connection: close" becomes GOAWAY. A
- * gRPC response gets the trailer grpc-status: that of its header x-grpc-status, or 0. An instance
- * that gets a PING hangs up. */
+ * gRPC response gets the trailer grpc-status: that of its header x-grpc-status, or 0.
+ * "x-pad: N" becomes a field of N bytes, and "x-pad-trailers: N" adds one to the trailers.
+ *
+ * It closes the connection for the same reasons as real peers: a head above its limit, and for an
+ * instance also a PING (gRPC) or 200 resets (Netty). */
 #pragma once
 
 #include "tests/sim/path/mesh.h"
@@ -22,6 +25,8 @@ enum translator_setting { /* RFC 9113 6.5.2 */
                           SETTING_FRAME_BYTES,
                           SETTING_HEAD_BYTES,
 };
-/* Send SETTINGS on all open connections of the instance. */
-void translator_set(struct instance *i, enum translator_setting id, uint32_t value);
+/* Do something that HTTP/2 allows on each connection of the instance, whatever is in flight. */
+void translator_misbehave(struct instance *i, struct gs_rng *r);
+/* Send SETTINGS on all open connections of the instance; NULL: of the clients. */
+void translator_set(struct mesh *m, struct instance *i, enum translator_setting id, uint32_t value);
 void translator_abort(struct instance *i); /* all its connections */
