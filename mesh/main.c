@@ -58,6 +58,7 @@ static const struct cli_entry commands[] = {
 int
 main(int argc, char **argv)
 {
+    tls_count_memory();
 #ifdef GS_PORTABLE
     tls_ignore_host_config();
 #endif

@@ -44,6 +44,7 @@ void
 mesh_out_on_trust(struct mesh_out *o);   /* end the connections that the worker's trust forbids */
 void mesh_out_close(struct mesh_out *o); /* each connection closes when it has no streams left */
 void mesh_out_abort(struct mesh_out *o);
+void mesh_out_list_holders(struct mesh_out *o); /* for the budget */
 bool mesh_out_empty(const struct mesh_out *o);
 
 /* ---- reach.c: nodes that cannot be reached ---- */

@@ -466,6 +466,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->conns);
     gs_list_init(&w->stream_conns);
     gs_list_init(&w->lingering);
+    gs_list_init(&w->sessions);
     gs_list_init(&w->mirrors);
     gs_list_init(&w->admitted);
     w->pool = pool_new(w);

@@ -115,6 +115,8 @@ void h2_abort(struct h2 *m, enum reason why); /* closes at once; streams are res
 /* Call about once a second. Ends streams that the peer keeps half closed, and connections that are
  * stalled, silent, or without a stream for idle_ms. */
 void h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms);
+size_t
+h2_held(const struct h2 *m); /* bytes that closing would free, without those of its streams */
 /* What the connection holds besides its open tunnels. */
 struct conn_usage h2_usage(const struct h2 *m);
 uint32_t h2_streams(const struct h2 *m);

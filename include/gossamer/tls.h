@@ -9,6 +9,9 @@ enum tls_file { TLS_ROOTS, TLS_CERTIFICATE, TLS_KEY, TLS_REVOKED, TLS_FILES };
  * another OpenSSL: it may have unknown options, or load modules of that version. */
 void tls_ignore_host_config(void);
 
+/* Before the first use of OpenSSL. From then on, streams charge what it allocates to their loop. */
+void tls_count_memory(void);
+
 struct tls_context; /* what a client trusts and presents; immutable */
 
 /* pem: borrowed; one with a NULL ptr is not used. Without TLS_ROOTS, those of the system are

@@ -2,6 +2,8 @@
  * block. */
 #include <gossamer/base/blocks.h>
 
+#include <stdatomic.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
@@ -19,6 +21,7 @@ gs_block_pool_fini(struct gs_block_pool *p)
 {
     GS_ASSERT(p->used_bytes == 0);
     GS_ASSERT(p->held_bytes == 0);
+    GS_ASSERT(p->state_bytes == 0);
     gs_block_pool_trim(p);
 }
 
@@ -51,6 +54,18 @@ gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes)
     GS_ASSERT(*charged <= p->held_bytes);
     set_held(p, p->held_bytes - *charged + bytes);
     *charged = (uint32_t)bytes;
+}
+
+void
+gs_block_pool_charge_library(struct gs_block_pool *p, struct gs_library_use *u, size_t state_max)
+{
+    size_t state = u->bytes < state_max ? u->bytes : state_max;
+    size_t all = atomic_load_explicit(&p->state_bytes, memory_order_relaxed);
+
+    atomic_store_explicit(&p->state_bytes, all - u->state + state, memory_order_relaxed);
+    u->state = (uint32_t)state;
+    if (u->rest != u->bytes - state)
+        gs_block_pool_charge(p, &u->rest, u->bytes - state);
 }
 
 size_t

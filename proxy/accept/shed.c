@@ -34,6 +34,8 @@ shed(struct worker *w, size_t bytes)
         budget_add_holder(w, conn_usage(n), HOLDER_USUAL, n, conn_shed);
     inbound_list_holders(w->inbound);
     client_list_holders(w);
+    client_h2_list_holders(w);
+    mesh_out_list_holders(w->mesh_out);
     if (bytes > 0 && b->holders.count > 0)
         qsort(b->holders.items, b->holders.count, sizeof(struct holder), compare_holders);
     for (size_t freed = 0; freed < bytes && closed < b->holders.count; closed++) {

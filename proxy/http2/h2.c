@@ -99,6 +99,12 @@ deliver_head(struct h2 *m, struct h2_stream *hs)
     hs->moved_ms = m->loop->now_ms;
     if (gs_fsm_is(&hs->fsm, HS_HEADERS)) {
         request_complete(m, hs);
+    } else if (hs->head->refused != REASON_NONE) { /* the trailers of a request */
+        h2_request_cancel(hs, hs->head->refused);
+    } else if (gs_fsm_is(&hs->fsm, HS_OPENING) && hs->head->head.status < 200 &&
+               ++hs->interim > INTERIM_MAX) {
+        hs->failure = REASON_UPSTREAM_HEAD;
+        h2_stream_lose(hs, H2_CODE_ENHANCE_YOUR_CALM);
     } else if (gs_fsm_is(&hs->fsm, HS_OPEN) && !hs->kept) {
         hs->kept = h2_head_take(hs); /* trailers follow the input that still waits */
         h2_head_charge(m, hs->kept);
@@ -109,16 +115,14 @@ deliver_head(struct h2 *m, struct h2_stream *hs)
     }
 }
 
-static int
+static void
 headers_complete(struct h2 *m, const nghttp2_frame *frame)
 {
     struct h2_stream *hs = find_stream(m, frame->hd.stream_id);
     bool ends_stream = frame->hd.flags & NGHTTP2_FLAG_END_STREAM;
 
     if (!hs)
-        return 0;
-    if (hs->head && hs->head->head.status / 100 == 1 && spend(m, 1) != 0)
-        return NGHTTP2_ERR_CALLBACK_FAILURE; /* there may be any number of interim responses */
+        return;
     if (hs->head) {
         hs->head->ends_stream = ends_stream;
         h2_head_describe(hs);
@@ -127,7 +131,6 @@ headers_complete(struct h2 *m, const nghttp2_frame *frame)
     }
     if (ends_stream)
         h2_stream_ended(hs);
-    return 0;
 }
 
 /* ---- receiving frames ---- */
@@ -202,13 +205,16 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 
     switch (frame->hd.type) {
     case NGHTTP2_HEADERS:
-        return headers_complete(m, frame);
+        headers_complete(m, frame);
+        break;
     case NGHTTP2_DATA:
         hs = find_stream(m, frame->hd.stream_id);
         if (hs && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
             h2_stream_ended(hs);
         else if (hs && frame->data.padlen > 0 && gs_fsm_is(&hs->fsm, HS_OPEN) && !hs->refused)
             count_padding(m, hs);
+        if (frame->hd.length > 0 && frame->hd.length == frame->data.padlen)
+            return spend(m, 1); /* it has only padding */
         break;
     case NGHTTP2_SETTINGS:
         if (frame->hd.flags & NGHTTP2_FLAG_ACK)
@@ -415,35 +421,55 @@ void
 h2_wire_free(struct h2 *m)
 {
     nghttp2_session_del(m->session);
+    h2_charge(m);
     gs_free(m->spare);
 }
 
 /* ---- creation ---- */
 
+struct allocation { /* precedes what nghttp2 gets, because it frees without a size */
+    _Alignas(max_align_t) size_t bytes;
+};
+
 static void *
-mem_alloc(size_t size, void *cache)
+mem_alloc(size_t size, void *arg)
 {
-    return gs_cache_alloc(cache, size);
+    struct h2 *m = arg;
+    struct allocation *a = gs_cache_alloc(&m->loop->blocks.cache, sizeof(*a) + size);
+
+    m->library.bytes += a->bytes = sizeof(*a) + size;
+    return a + 1;
 }
 
 static void
-mem_free(void *p, void *cache)
+mem_free(void *p, void *arg)
 {
-    gs_cache_free(cache, p);
+    struct allocation *a = p;
+    struct h2 *m = arg;
+
+    if (!a)
+        return;
+    m->library.bytes -= a[-1].bytes;
+    gs_cache_free(&m->loop->blocks.cache, a - 1);
 }
 
 static void *
 mem_calloc(size_t n, size_t size, void *arg)
 {
-    (void)arg;
-    return gs_calloc(n, size);
+    GS_ASSERT(size == 0 || n <= SIZE_MAX / 2 / size);
+    return memset(mem_alloc(n * size, arg), 0, n * size);
 }
 
 static void *
 mem_realloc(void *p, size_t size, void *arg)
 {
-    (void)arg;
-    return gs_realloc(p, size);
+    size_t before = p ? ((struct allocation *)p)[-1].bytes - sizeof(struct allocation) : 0;
+    void *moved = mem_alloc(size, arg);
+
+    if (p)
+        memcpy(moved, p, before < size ? before : size);
+    mem_free(p, arg);
+    return moved;
 }
 
 static nghttp2_session_callbacks *
@@ -498,15 +524,15 @@ h2_new(const struct h2_options *o)
     struct h2 *m = gs_zalloc(sizeof(*m));
     nghttp2_session_callbacks *callbacks = callbacks_new();
     nghttp2_option *options = options_new(o);
-    nghttp2_mem mem = { &o->loop->blocks.cache, mem_alloc, mem_free, mem_calloc, mem_realloc };
+    nghttp2_mem mem = { m, mem_alloc, mem_free, mem_calloc, mem_realloc };
     int (*make)(nghttp2_session **, const nghttp2_session_callbacks *, void *,
                 const nghttp2_option *, nghttp2_mem *) =
         o->role == H2_SERVER ? nghttp2_session_server_new3 : nghttp2_session_client_new3;
 
+    h2_life_init(m, o);
     GS_ASSERT(make(&m->session, callbacks, m, options, &mem) == 0);
     nghttp2_session_callbacks_del(callbacks);
     nghttp2_option_del(options);
-    h2_life_init(m, o);
     return m;
 }
 

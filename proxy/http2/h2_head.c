@@ -33,12 +33,13 @@ h2_head_free(struct h2 *m, struct h2_head *h)
 }
 
 struct h2_head *
-h2_head_copy(const struct head *from)
+h2_head_copy(struct h2 *m, const struct head *from)
 {
     struct h2_head *h = head_new(NULL, 0);
 
     h->head = *from;
     head_keep(&h->head, &h->arena);
+    gs_block_pool_charge(&m->loop->blocks, &h->charged, sizeof(*h) + h->arena.total);
     return h;
 }
 
@@ -104,7 +105,7 @@ refuse_head(struct h2_stream *hs, enum reason why)
 
     if (h->refused == REASON_NONE)
         h->refused = why;
-    if (m->forwards && gs_fsm_is(&hs->fsm, HS_HEADERS) && h->bytes <= 2 * m->header_bytes_max)
+    if (m->forwards && m->role == H2_SERVER && h->bytes <= 2 * m->header_bytes_max)
         return true;
     hs->failure = REASON_UPSTREAM_HEAD_LARGE;
     h2_refused(m, REASON_MUX_HEADERS);
@@ -116,10 +117,12 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
 {
     struct h2 *m = hs->h2;
     struct h2_head *h = hs->head;
+    bool ends_request = m->forwards && m->role == H2_SERVER && !gs_fsm_is(&hs->fsm, HS_HEADERS);
+    size_t most = ends_request ? TRAILER_BYTES_MAX : m->header_bytes_max;
 
     GS_ASSERT(h);
     h->bytes += name.len + value.len;
-    if (name.len == 0 || h->refused != REASON_NONE || h->bytes > m->header_bytes_max ||
+    if (name.len == 0 || h->refused != REASON_NONE || h->bytes > most ||
         h->head.count == m->header_fields_max)
         return refuse_head(hs, REASON_HEAD_TOO_LARGE);
     if (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)

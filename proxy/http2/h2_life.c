@@ -39,6 +39,16 @@ h2_flush_later(struct h2 *m)
         gs_loop_at_turn_end(m->loop, &m->flush);
 }
 
+/* A client's connection without streams may be closed for its state, too. */
+void
+h2_charge(struct h2 *m)
+{
+    size_t usual = BUDGET_SESSION_BYTES + m->stream_count * BUDGET_SESSION_STREAM_BYTES;
+
+    gs_block_pool_charge_library(&m->loop->blocks, &m->library,
+                                 m->conn && m->stream_count == 0 ? 0 : usual);
+}
+
 /* ---- the end ---- */
 
 static void
@@ -236,6 +246,12 @@ h2_arg(const struct h2 *m)
     return m->arg;
 }
 
+size_t
+h2_held(const struct h2 *m)
+{
+    return h2_running(m) ? stream_held(m->below) + m->library.rest : 0;
+}
+
 struct conn_usage
 h2_usage(const struct h2 *m)
 {
@@ -245,13 +261,12 @@ h2_usage(const struct h2 *m)
         return u;
     u.stalled = m->below->queue.bytes > 0 && m->below->sent == m->stalled_sent &&
                 m->loop->now_ms - m->stalled_ms >= BUDGET_CHECK_MS;
-    u.bytes = stream_held(m->below);
+    u.bytes = h2_held(m);
     GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&m->streams) {
         const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
         if (hs->request || !gs_fsm_is(&hs->fsm, HS_OPEN))
-            u.bytes += hs->charged + (hs->head ? hs->head->charged : 0) +
-                       (hs->kept ? hs->kept->charged : 0) + gs_blocks_held(&hs->base.queue);
+            u.bytes += hs->charged + h2_stream_held(hs);
     }
     return u;
 }

@@ -62,6 +62,7 @@ struct h2_stream {
     uint64_t idle_ms;     /* h2_server.c ends it after so long without moving; 0: never */
     enum reason failure;  /* why we have reset it: the response is invalid, or we cannot send */
     enum stream_end lost; /* HS_LOST: how */
+    uint32_t interim;     /* responses so far */
     enum h2_input input;
     enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
     bool in_session;           /* the HTTP/2 session has this stream */
@@ -81,7 +82,8 @@ struct h2 {
     struct conn *conn;     /* of a client of the proxy; else NULL */
     struct h2_head *spare; /* for the next head; may be NULL */
     struct nghttp2_session *session;
-    struct stream *below; /* NULL before the start and after the end */
+    struct gs_library_use library; /* of `session` */
+    struct stream *below;          /* NULL before the start and after the end */
     struct gs_list streams;
     struct gs_defer flush;
     struct gs_defer changed; /* reports events->changed */
@@ -129,6 +131,7 @@ void h2_life_init(struct h2 *m, const struct h2_options *o);
 bool h2_running(const struct h2 *m);
 bool h2_has_large_frames(const struct h2 *m);
 void h2_flush_later(struct h2 *m);
+void h2_charge(struct h2 *m); /* what nghttp2 holds now, to the budget */
 void h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s));
 void h2_maybe_ended(struct h2 *m);                 /* after a stream has left h2->streams */
 void h2_peer_error(struct h2 *m, enum reason why); /* counts it and aborts the connection */
@@ -178,6 +181,7 @@ void h2_stream_ended(struct h2_stream *hs);        /* END_STREAM was received */
 void h2_stream_response(struct h2_stream *hs);     /* of a tunnel: hs->head is its final response */
 void h2_stream_left_session(struct h2_stream *hs); /* HTTP/2 has closed the stream */
 void h2_stream_sent(struct h2_stream *hs, size_t bytes); /* these have left the queue */
+size_t h2_stream_held(const struct h2_stream *hs); /* its queues and heads, also while it closes */
 /* Reset a stream that is opening or open. Its sink gets `ended`, as after a reset by the peer. */
 void h2_stream_lose(struct h2_stream *hs, uint32_t code);
 /* Free a stream that has no sink, at the end of the turn. */
@@ -196,7 +200,7 @@ bool h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice val
 void h2_head_charge(struct h2 *m, struct h2_head *h); /* it is large, or is kept */
 void h2_head_describe(struct h2_stream *hs);        /* sets the flags and the framing of hs->head */
 struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the caller frees it */
-struct h2_head *h2_head_copy(const struct head *from);
+struct h2_head *h2_head_copy(struct h2 *m, const struct head *from);
 void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 
 /* ---- h2_request.c ---- */

@@ -209,7 +209,7 @@ output_trailers(struct side *to, struct head *t)
 
     GS_ASSERT(!hs->trailers);
     if (has_output(request_of(to)))
-        hs->trailers = h2_head_copy(t);
+        hs->trailers = h2_head_copy(hs->h2, t);
 }
 
 static void

@@ -226,6 +226,7 @@ h2_wire_flush(struct gs_defer *t)
         append_output(m, bytes, (size_t)n);
     write_output(m);
     stream_flush(m->below);
+    h2_charge(m);
     if (n < 0) {
         if (m->violation == REASON_MUX_FLOOD)
             h2_peer_error(m, m->violation);
@@ -320,6 +321,14 @@ h2_wire_consumed(struct h2_stream *hs, size_t bytes)
     h2_flush_later(m);
 }
 
+/* Heads have no flow control, so one turn can queue any number of them. */
+static void
+charge_if_large(struct h2 *m)
+{
+    if (m->library.bytes > (size_t)m->library.state + m->library.rest + BUDGET_STEP_BYTES)
+        h2_charge(m);
+}
+
 void
 h2_wire_respond(struct h2_stream *hs, const struct head *h)
 {
@@ -341,6 +350,7 @@ h2_wire_respond(struct h2_stream *hs, const struct head *h)
         (void)nghttp2_submit_response(session, hs->id, f.items, f.count,
                                       h->framing == FRAMING_NONE ? NULL : &body);
     gs_arena_fini(&arena);
+    charge_if_large(hs->h2);
     h2_flush_later(hs->h2);
 }
 
@@ -398,6 +408,7 @@ h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra)
         hs->failure = REASON_HEAD_TOO_LARGE;
     } else if (!m->draining && (id = submit_request(hs, h, extra)) > 0) {
         h2_stream_enter_session(hs, id);
+        charge_if_large(m);
         h2_flush_later(m);
         return hs;
     } else { /* it drains, or all stream ids are used up: another connection is needed */

@@ -10,7 +10,6 @@
 #include "proxy/http2/h2_parts.h"
 
 #define SWEEP_MS 1000
-#define SESSION_BYTES (16 * 1024) /* of nghttp2, with its tables */
 
 struct h2_server {
     struct conn conn;
@@ -19,7 +18,6 @@ struct h2_server {
     struct gs_timer sweep;
     struct gs_defer deferred_free;
     uint64_t retired_ms; /* when the first GOAWAY was sent */
-    uint32_t charged;
 };
 
 struct refusal { /* a handler that only responds with an error */
@@ -145,7 +143,6 @@ on_closed(void *arg, enum reason why)
 
     (void)why;
     gs_loop_disarm(loop, &c->sweep);
-    gs_block_pool_charge(&loop->blocks, &c->charged, 0);
     gs_list_remove(&c->conn.link);
     if (c->conn.handler->conn_closed)
         c->conn.handler->conn_closed(c->conn.handler);
@@ -213,7 +210,7 @@ abort_conn(struct conn *base, enum reason why)
 static size_t
 held_by(struct h2_stream *hs)
 {
-    return stream_held(&hs->base) + h2_request_held(hs) + (hs->kept ? hs->kept->charged : 0);
+    return h2_stream_held(hs) + h2_request_held(hs);
 }
 
 static bool
@@ -238,6 +235,13 @@ usage_of_streams(struct h2 *m)
     return (struct conn_usage){ .bytes = stalled > 0 ? stalled : all, .stalled = stalled > 0 };
 }
 
+/* Resets cannot be sent, so they would free nothing. */
+static bool
+is_blocked(const struct h2 *m)
+{
+    return h2_running(m) && m->below->queue.bytes >= H2_OUT_HIGH_BYTES;
+}
+
 /* A connection may carry the calls of many clients. So it loses only its large streams, if it has
  * any, and one with only small streams stays. */
 static struct conn_usage
@@ -248,10 +252,10 @@ usage(struct conn *base)
 
     if (!h2_running(c->h2))
         return (struct conn_usage){ 0 };
-    if (u.bytes > 0)
+    if (u.bytes > 0 && !is_blocked(c->h2))
         return u;
-    whole.bytes = stream_held(base->stream) +
-                  (whole.idle || whole.stalled || c->h2->partial_heads > 0 ? c->charged : 0);
+    whole.bytes = h2_held(c->h2) + u.bytes;
+    whole.stalled = whole.stalled || u.stalled || h2_congested(c->h2);
     return whole;
 }
 
@@ -261,7 +265,7 @@ shed(struct conn *base)
     struct h2 *m = of_conn(base)->h2;
     struct conn_usage u = usage_of_streams(m);
 
-    if (u.bytes == 0) {
+    if (u.bytes == 0 || is_blocked(m)) {
         abort_conn(base, REASON_MEMORY);
         return;
     }
@@ -274,8 +278,6 @@ shed(struct conn *base)
             h2_wire_reset(hs, H2_CODE_ENHANCE_YOUR_CALM);
         h2_request_cancel(hs, REASON_MEMORY);
     }
-    if (h2_running(m) && m->below->queue.bytes >= H2_OUT_HIGH_BYTES)
-        abort_conn(base, REASON_MEMORY); /* the resets cannot be sent, so they free nothing */
 }
 
 static bool
@@ -322,7 +324,6 @@ h2_server_start(struct conn *from, const struct http_server_options *opts,
     gs_list_init(&c->deferred_free.link);
     gs_timer_init(&c->sweep, on_sweep);
     gs_loop_arm(s->loop, &c->sweep, SWEEP_MS);
-    gs_block_pool_charge(&s->loop->blocks, &c->charged, SESSION_BYTES);
     stream_attach(s, &h2_sink_ops, c->h2);
     h2_start(c->h2, s);
     stream_keep_alive(s, NULL);        /* its streams may be silent for days */

@@ -361,7 +361,16 @@ hs_stale(struct stream *s)
 static size_t
 hs_held(const struct stream *s)
 {
-    return gs_blocks_held(&h2_stream_of((struct stream *)(uintptr_t)s)->in);
+    const struct h2_stream *hs = h2_stream_of((struct stream *)(uintptr_t)s);
+
+    return gs_blocks_held(&hs->in) + (hs->head ? hs->head->charged : 0) +
+           (hs->kept ? hs->kept->charged : 0) + (hs->trailers ? hs->trailers->charged : 0);
+}
+
+size_t
+h2_stream_held(const struct h2_stream *hs)
+{
+    return gs_blocks_held(&hs->base.queue) + hs_held(&hs->base);
 }
 
 static const struct stream_ops hs_ops = { hs_write, hs_flush, hs_shutdown, hs_resume,

@@ -28,7 +28,7 @@ static size_t
 fixed_bytes_of(const struct worker *w)
 {
     return w->counters.connections_open * CONNECTION_BYTES +
-           w->counters.exchanges_open * REQUEST_BYTES;
+           w->counters.exchanges_open * REQUEST_BYTES + w->loop->blocks.state_bytes;
 }
 
 /* Connections and requests have a fixed size, and shedding buffers does not free it. So only a
@@ -54,6 +54,12 @@ budget_admits(struct worker *w, uint32_t alike)
         total += bytes > max ? bytes - max : 0;
     }
     return total < (alike > BUDGET_FEW_REQUESTS ? limit : limit + limit / 16);
+}
+
+bool
+budget_keeps_idle(const struct worker *w)
+{
+    return w->loop->blocks.state_bytes < charged_max(w);
 }
 
 /* Returns what the worker holds. */

@@ -1,5 +1,6 @@
 /* budget.h - one limit, proxy.buffer_mb, for the memory that traffic holds in all workers: queues,
- * incomplete and large heads, waiting bodies, and the streams that peers have opened.
+ * incomplete and large heads, waiting bodies, the streams that peers have opened, what nghttp2 and
+ * OpenSSL allocate, and the kernel's buffers of sockets (mesh/base/os/socket_memory.h).
  *
  *     above 1/2   tight: small reads and windows; no mirrors, no new streams of strangers
  *     above 7/8   connections are closed until 3/4 is left
@@ -58,6 +59,8 @@ size_t budget_excess(const struct worker *w);
 /* May one more request start? alike: those in flight of the same caller and subset. Others are
  * refused later than the callers that fill the budget. */
 bool budget_admits(struct worker *w, uint32_t alike);
+/* Is there room for more idle connections with the state of TLS or HTTP/2? */
+bool budget_keeps_idle(const struct worker *w);
 /* The body needs this much now. False: there is no room, and nothing has changed. */
 bool budget_keep(struct worker *w, struct replay *r, size_t bytes);
 void budget_release(struct worker *w, struct replay *r);

@@ -133,6 +133,7 @@ struct worker {
     struct gs_list conns;                   /* of clients */
     struct gs_list stream_conns;            /* streams of other nodes to local instances */
     struct gs_list lingering; /* of client.c: they send the rest of an ended exchange */
+    struct gs_list sessions;  /* of client_h2.c */
     struct gs_list mirrors;   /* copies of requests, in flight */
     struct gs_list admitted;  /* attempt.admitted: requests in flight that guards apply to */
     struct counts counts;

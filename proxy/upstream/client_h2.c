@@ -9,9 +9,10 @@
 #define REQUESTS_MAX (1u << 30) /* stream ids end at 2^31 */
 
 struct client_h2 {
-    struct upstream up; /* first member */
-    struct h2 *h2;      /* NULL: closed */
-    uint64_t asked_ms;  /* the first request since the server last sent anything */
+    struct upstream up;  /* first member */
+    struct h2 *h2;       /* NULL: closed */
+    struct gs_list link; /* worker.sessions */
+    uint64_t asked_ms;   /* the first request since the server last sent anything */
 };
 
 static struct client_h2 *
@@ -98,6 +99,7 @@ on_closed(void *arg, enum reason why)
 
     on_ended(c, why);
     c->h2 = NULL;
+    gs_list_remove(&c->link);
     upstream_closed(&c->up);
 }
 
@@ -117,6 +119,8 @@ start(struct upstream *u)
                               .arg = c,
                               .resets_max = u->mesh ? MUX_RESETS_SENT_MAX : H2_RESETS_SENT_MAX,
                               .forwards = true });
+    gs_list_init(&c->link);
+    gs_list_push_back(&u->worker->sessions, &c->link);
     stream_attach(u->stream, &h2_sink_ops, c->h2);
     h2_start(c->h2, u->stream);
     if (!u->probes) /* its streams may be silent for days */
@@ -125,6 +129,23 @@ start(struct upstream *u)
     if (u->idle_ms == 0 && !u->mesh)
         u->idle_ms = POOL_HTTP2_IDLE_MS;
     gs_loop_arm(loop, &u->timer, H2_SETTINGS_MS);
+}
+
+static void
+shed(struct gs_list *link)
+{
+    h2_abort(GS_LIST_ENTRY(link, struct client_h2, link)->h2, REASON_MEMORY);
+}
+
+void
+client_h2_list_holders(struct worker *w)
+{
+    GS_LIST_EACH(n, &w->sessions) {
+        const struct h2 *m = GS_LIST_ENTRY(n, struct client_h2, link)->h2;
+
+        budget_add_holder(w, (struct conn_usage){ h2_held(m), h2_congested(m) }, HOLDER_SHARED, n,
+                          shed);
+    }
 }
 
 static void

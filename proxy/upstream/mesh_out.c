@@ -266,6 +266,24 @@ mesh_out_abort(struct mesh_out *o)
         h2_abort(GS_LIST_ENTRY(n, struct link, in_all)->mux, REASON_DRAINING);
 }
 
+static void
+shed_link(struct gs_list *link)
+{
+    h2_abort(GS_LIST_ENTRY(link, struct link, in_all)->mux, REASON_MEMORY);
+}
+
+/* The queue of a link that is not congested empties by itself. */
+void
+mesh_out_list_holders(struct mesh_out *o)
+{
+    GS_LIST_EACH(n, &o->links) {
+        const struct h2 *m = GS_LIST_ENTRY(n, struct link, in_all)->mux;
+
+        if (h2_congested(m))
+            budget_add_holder(o->worker, h2_usage(m), HOLDER_SHARED, n, shed_link);
+    }
+}
+
 /* ---- peers ---- */
 
 static void

@@ -552,6 +552,16 @@ find_starved(struct pool_queue *q, const struct subset_usage *usage, uint32_t op
     return found;
 }
 
+static bool
+is_worth_keeping(const struct pool *p, const struct upstream *c)
+{
+    uint32_t idle = c->streams == 0 ? c->queue->idle_count : 0;
+
+    if (p->closing || c->is_tunnel || idle >= POOL_IDLE_MAX)
+        return false;
+    return idle == 0 || (!c->dial && c->protocol->streams == 1) || budget_keeps_idle(p->worker);
+}
+
 /* The first waiters get its free streams. If any are left, it stays available. */
 void
 pool_stream_freed(struct pool *p, struct upstream *c)
@@ -579,8 +589,7 @@ pool_stream_freed(struct pool *p, struct upstream *c)
             w->ready(w, NULL, REASON_OVERFLOW);
         }
     }
-    if (is_available(c) && !gs_list_linked(&c->by_age) &&
-        (p->closing || c->is_tunnel || (c->streams == 0 && q->idle_count >= POOL_IDLE_MAX)))
+    if (is_available(c) && !gs_list_linked(&c->by_age) && !is_worth_keeping(p, c))
         pool_retire(p, c);
     else
         pool_update(p, c);

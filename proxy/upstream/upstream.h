@@ -41,6 +41,7 @@ extern const struct upstream_protocol upstream_http2; /* client_h2.c */
 
 /* For the budget: adds the connections that still have output, but no exchange any more. */
 void client_list_holders(struct worker *w);
+void client_h2_list_holders(struct worker *w); /* what the streams of a connection share */
 
 struct upstream_options {
     const struct upstream_protocol *protocol;

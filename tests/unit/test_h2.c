@@ -333,14 +333,15 @@ a_head_may_be_as_large_as_in_http1(void **state)
 }
 
 static void
-endless_interim_responses_are_a_flood(void **state)
+endless_interim_responses_end_their_stream(void **state)
 {
     (void)state;
     post((struct head){ 0 });
-    for (unsigned i = 0; i <= H2_IDLE_FRAMES_BURST; i++)
+    for (unsigned i = 0; i <= INTERIM_MAX; i++)
         respond(103, FRAMING_NONE, NULL);
     run();
-    assert_int_equal(client.why, REASON_MUX_FLOOD);
+    assert_non_null(strstr(gs_buf_cstr(&client.events), "103 none;reset;"));
+    assert_true(h2_idle(client.session));
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -356,7 +357,7 @@ main(void)
         TEST(a_slow_server_stops_the_client),
         TEST(a_body_that_is_shorter_than_its_length_is_reset),
         TEST(a_head_may_be_as_large_as_in_http1),
-        TEST(endless_interim_responses_are_a_flood),
+        TEST(endless_interim_responses_end_their_stream),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

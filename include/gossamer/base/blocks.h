@@ -29,7 +29,8 @@ struct gs_block_pool {
     size_t used_bytes; /* in all queues of this pool */
     size_t held_bytes; /* their whole blocks, and what gs_block_pool_charge() has added */
     size_t promised_bytes, promised_max; /* receive windows beyond their initial size */
-    enum gs_pressure pressure;           /* set by the owner of on_change */
+    _Atomic size_t state_bytes; /* see gs_block_pool_charge_library(); any thread may read it */
+    enum gs_pressure pressure;  /* set by the owner of on_change */
     bool overrun; /* the same: read no more in this turn, because only its end frees memory */
     /* Called when held_bytes is BUDGET_STEP_BYTES away from reported_bytes, which it updates. It
      * must not change any queue. May be NULL. */
@@ -37,6 +38,11 @@ struct gs_block_pool {
     void *arg;
     size_t reported_bytes;
     struct gs_cache cache; /* for small blocks, and for other small objects of the loop */
+};
+
+struct gs_library_use {   /* what a library holds for one connection; zeroed at first */
+    size_t bytes;         /* the owner keeps it up to date */
+    uint32_t state, rest; /* its two parts, as they were last charged */
 };
 
 struct gs_blocks {
@@ -49,6 +55,10 @@ void gs_block_pool_fini(struct gs_block_pool *p);
 void gs_block_pool_trim(struct gs_block_pool *p); /* frees what it keeps for reuse */
 /* An object holds this much now. *charged: its former amount, initially 0; it is updated. */
 void gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes);
+/* Up to state_max bytes are the usual state of a connection that is in use, and count in
+ * state_bytes. The rest counts in held_bytes, and is a reason to close the connection. */
+void gs_block_pool_charge_library(struct gs_block_pool *p, struct gs_library_use *u,
+                                  size_t state_max);
 size_t gs_blocks_held(const struct gs_blocks *q); /* the memory of its blocks */
 
 void gs_blocks_init(struct gs_blocks *q);

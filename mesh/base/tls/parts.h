@@ -14,13 +14,14 @@ struct tls {
     struct stream base;
     struct stream *lower;
     SSL *ssl;
-    char *names;              /* of struct tls_server; between nodes, the caller */
-    struct trust *trust;      /* between nodes, until the handshake ends; else NULL */
-    struct trust_peer peer;   /* between nodes */
-    enum reason refusal;      /* between nodes */
-    struct gs_slice arriving; /* input that is borrowed during on_data() */
-    struct gs_blocks unread;  /* what was left of it when the sink had no room */
-    struct tls_batch *batch;  /* collects records during a large write; else NULL */
+    struct gs_library_use library; /* of `ssl` */
+    char *names;                   /* of struct tls_server; between nodes, the caller */
+    struct trust *trust;           /* between nodes, until the handshake ends; else NULL */
+    struct trust_peer peer;        /* between nodes */
+    enum reason refusal;           /* between nodes */
+    struct gs_slice arriving;      /* input that is borrowed during on_data() */
+    struct gs_blocks unread;       /* what was left of it when the sink had no room */
+    struct tls_batch *batch;       /* collects records during a large write; else NULL */
     struct gs_defer pump_soon;
     enum { INPUT_HANDSHAKE, INPUT_OPEN, INPUT_EOF, INPUT_FAILED } input;
     enum { OUTPUT_OPEN, OUTPUT_ENDING, OUTPUT_ENDED } output;

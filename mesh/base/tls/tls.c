@@ -6,6 +6,7 @@
  * OpenSSL reads and writes through a BIO of ours, because its memory BIOs grow without a limit. */
 #include <gossamer/tls.h>
 
+#include <malloc.h>
 #include <pthread.h>
 
 #include "mesh/base/tls/parts.h"
@@ -25,6 +26,62 @@ tls_take_error(const char *otherwise)
 
     ERR_clear_error();
     return text ? text : otherwise;
+}
+
+/* ---- memory ---- */
+
+static _Thread_local size_t
+    allocated; /* by OpenSSL in this thread, less what it has freed; wraps */
+
+static void
+counted_free(void *p, const char *file, int line)
+{
+    (void)file;
+    (void)line;
+    allocated -= malloc_usable_size(p);
+    gs_free(p);
+}
+
+static void *
+counted_realloc(void *p, size_t bytes, const char *file, int line)
+{
+    if (bytes == 0) {
+        counted_free(p, file, line);
+        return NULL;
+    }
+    allocated -= malloc_usable_size(p);
+    p = gs_realloc(p, bytes);
+    allocated += malloc_usable_size(p);
+    return p;
+}
+
+static void *
+counted_alloc(size_t bytes, const char *file, int line)
+{
+    void *p = gs_alloc(bytes);
+
+    (void)file;
+    (void)line;
+    allocated += malloc_usable_size(p);
+    return p;
+}
+
+void
+tls_count_memory(void)
+{
+    (void)CRYPTO_set_mem_functions(counted_alloc, counted_realloc, counted_free);
+}
+
+/* before: the value of `allocated` before the calls for this stream. Handshakes are limited in
+ * number and time, so all their memory counts as state. */
+static void
+charge(struct tls *t, size_t before)
+{
+    ptrdiff_t bytes = (ptrdiff_t)(t->library.bytes + allocated - before);
+
+    t->library.bytes = bytes > 0 ? (size_t)bytes : 0;
+    gs_block_pool_charge_library(&t->base.loop->blocks, &t->library,
+                                 t->input == INPUT_HANDSHAKE ? UINT32_MAX : BUDGET_TLS_BYTES);
 }
 
 /* ---- the BIO ---- */
@@ -161,10 +218,12 @@ on_stalled(struct tls *t, int error)
 static void
 handshake(struct tls *t)
 {
+    size_t before = allocated;
     int result;
 
     ERR_clear_error();
     result = SSL_do_handshake(t->ssl);
+    charge(t, before);
     if (result != 1 && t->mutual && BIO_number_read(SSL_get_rbio(t->ssl)) > HANDSHAKE_BYTES_MAX) {
         t->refusal = REASON_TLS_PROTOCOL;
         on_stalled(t, SSL_ERROR_SSL);
@@ -204,7 +263,7 @@ on_info(const SSL *ssl, int where, int alert)
 static bool
 read_records(struct tls *t)
 {
-    size_t room = t->base.sink_ops->room(t->base.sink), total = 0, len;
+    size_t room = t->base.sink_ops->room(t->base.sink), total = 0, before = allocated, len;
     char plain[LOOP_SCRATCH_BYTES];
 
     if (room == 0)
@@ -220,6 +279,8 @@ read_records(struct tls *t)
         else
             t->read_error = read_error_of(t);
     }
+    if (allocated != before)
+        charge(t, before);
     if (total > 0) {
         t->base.sink_ops->data(t->base.sink, gs_slice(plain, total));
         return true;
@@ -308,6 +369,8 @@ on_closed(void *sink)
     gs_blocks_clear(&t->unread, &t->base.loop->blocks);
     gs_blocks_clear(&t->base.queue, &t->base.loop->blocks);
     SSL_free(t->ssl);
+    t->library.bytes = 0;
+    charge(t, allocated);
     t->base.sink_ops->closed(t->base.sink);
     gs_free(t->names);
     gs_free((void *)(uintptr_t)t->peer.principal.ptr);
@@ -448,6 +511,14 @@ tls_stale(struct stream *s)
            has_input(t) || stream_stale(t->lower);
 }
 
+static size_t
+tls_held(const struct stream *s)
+{
+    const struct tls *t = tls_of((struct stream *)(uintptr_t)s);
+
+    return gs_blocks_held(&t->unread) + t->library.rest;
+}
+
 static struct stream *
 tls_lower(struct stream *s)
 {
@@ -463,6 +534,7 @@ static const struct stream_ops tls_ops = {
     .abort = tls_abort,
     .stale = tls_stale,
     .lower = tls_lower,
+    .held = tls_held,
 };
 
 struct tls *
@@ -470,6 +542,7 @@ tls_new(struct stream *lower, SSL_CTX *context)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     struct tls *t = gs_zalloc(sizeof(*t));
+    size_t before = allocated;
     BIO *bio;
 
     pthread_once(&once, make_bio_method);
@@ -485,6 +558,7 @@ tls_new(struct stream *lower, SSL_CTX *context)
     gs_list_init(&t->base.dirty);
     gs_defer_init(&t->pump_soon, on_pump_soon);
     stream_attach(lower, &lower_ops, t);
+    charge(t, before);
     return t;
 }
 

@@ -272,6 +272,8 @@ flood(struct line *l, unsigned kind, uint32_t id)
         frame(l, PING, 0, 0, zeros);
     else if (kind == 4)
         frame(l, SETTINGS, 0, 0, GS_SLICE(""));
+    else if (kind == 7)
+        frame(l, DATA, PADDED, 1, gs_slice_head(zeros, 1));
     else if (kind == 5)
         frame(l, DATA, 0, 1, GS_SLICE(""));
     else
@@ -283,7 +285,7 @@ static void
 floods_end_the_connection(struct mesh *m)
 {
     loop_freeze(m->outside[1], true);
-    for (unsigned kind = 0; kind < 7; kind++) {
+    for (unsigned kind = 0; kind < 8; kind++) {
         struct line *l = http2_line(m);
 
         m->nodes[0].raw_requests += 3000;
@@ -294,7 +296,7 @@ floods_end_the_connection(struct mesh *m)
         expect(m, node_counters(&m->nodes[0]).exchanges_open == 0);
         line_close(l);
     }
-    expect(m, node_counters(&m->nodes[0]).refused[REASON_HTTP2_FLOOD] >= 6);
+    expect(m, node_counters(&m->nodes[0]).refused[REASON_HTTP2_FLOOD] >= 7);
     loop_freeze(m->outside[1], false);
     expect(m, get(m)->status == 200);
 }
@@ -406,6 +408,61 @@ zero_windows_stay_within_the_budget(struct mesh *m)
     line_close(l);
 }
 
+/* The error response repeats the request's id, and heads have no flow control. */
+static void
+unread_heads_stay_within_the_budget(struct mesh *m)
+{
+    static char block[15 + 14 + 3 + 16000] = "\x82\x86\x84\x01\x0a"
+                                             "a.b.c.mesh"
+                                             "\x00\x0cx-request-id\x7f\x81\x7c";
+    struct line *l = http2_line(m);
+
+    line_stops_reading(l);
+    memset(block + sizeof(block) - 16000, '~', 16000);
+    for (uint32_t id = 1; id < 2 * H2_STREAMS_MAX && !l->ended; id += 2) {
+        frame(l, HEADERS, END_HEADERS | END_STREAM, id, gs_slice(block, sizeof(block)));
+        mesh_run(m, MS);
+    }
+    expect(m, node_counters(&m->nodes[0]).shed == 1 &&
+                  node_counters(&m->nodes[0]).connections_open == 0);
+    line_close(l);
+}
+
+/* Their exchanges have ended, so only the streams hold them. */
+static void
+complete_responses_stay_within_the_budget(struct mesh *m)
+{
+    struct line *l = http2_line(m);
+
+    frame(l, SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
+    for (uint32_t id = 1; id < 2 * H2_STREAMS_MAX; id += 2) {
+        begin_call(l, call_new(m, &(struct ask){ .how = "bytes:10000" }), "\x82", END_STREAM, id);
+        mesh_run(m, 5 * MS);
+        expect(m, m->nodes[0].loop->blocks.pressure != GS_PRESSURE_FULL);
+    }
+    expect(m, node_counters(&m->nodes[0]).shed > 0 && !l->ended);
+    line_close(l);
+}
+
+static void
+the_limits_of_http1_apply(struct mesh *m)
+{
+    struct call *c = ask(m, &(struct ask){ .method = "POST",
+                                           .body = 10,
+                                           .chunked = true,
+                                           .fields = "x-pad-trailers: 9000\r\n" });
+
+    expect(m, c->status == 431);
+    c = ask_start(m, &(struct ask){ .method = "POST", .how = "hold" });
+    mesh_until(m, c->arrived > 0);
+    for (int i = 0; i <= INTERIM_MAX; i++) {
+        expect(m, !c->over);
+        instance_say(&m->instances[0], "HTTP/1.1 103 Early Hints\r\n\r\n");
+        mesh_run(m, 10 * MS);
+    }
+    expect(m, c->status == 502);
+}
+
 const struct scenario_of_path http2_scenarios[] = {
     { "http2.on_both_sides", cuts_show, .rows = rows,
       .setup = { NO_EJECTION, .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS } },
@@ -448,5 +505,11 @@ const struct scenario_of_path http2_scenarios[] = {
       .where = ONLY_HERE },
     { "http2.zero_windows_stay_within_the_budget", zero_windows_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { GRPC, .timeouts.buffer_mb = 4 } },
+    { "http2.unread_heads_stay_within_the_budget", unread_heads_stay_within_the_budget,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
+    { "http2.complete_responses_stay_within_the_budget", complete_responses_stay_within_the_budget,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
+    { "http2.the_limits_of_http1_apply", the_limits_of_http1_apply,
+      .setup = { .protocol = WORKLOAD_HTTP2, .clients = HTTP2_CLIENTS, .instances = 1 } },
     { NULL },
 };
