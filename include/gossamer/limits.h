@@ -34,6 +34,14 @@
 /* Idle time before a long-lived connection is probed. NAT forgets a half-closed one after 60 s. */
 #define KEEP_ALIVE_S 45
 
+/* ---- the kernel's buffers of a worker's sockets (mesh/base/os/socket_memory.h) ---- */
+#define SOCKET_STEP_BYTES (64 * 1024)     /* read or written between two measurements, at most */
+#define SOCKET_MEASURE_MS 50              /* between those of a socket that holds anything */
+#define SOCKET_UNSENT_BYTES (128 * 1024)  /* that wait for the peer's window: 100 us at 10 Gbit/s */
+#define SOCKET_RECEIVE_BYTES (256 * 1024) /* the receive buffer for a near peer: one read */
+#define SOCKET_NEAR_US 250                /* with this round trip, that buffer allows 6 Gbit/s */
+#define SOCKET_CLOSED_MS 120000 /* for a peer to read after we have closed; about as in Linux */
+
 /* ---- HTTP/1 heads ---- */
 #define HEAD_BYTES_MAX (64 * 1024) /* whole head; larger ones get 431 */
 #define HEAD_LINE_MAX 16384        /* request line; longer ones get 414 */

@@ -21,6 +21,8 @@ gs_loop_init(struct gs_loop *l, const char *name, uint64_t seed)
     gs_list_init(&l->dirty);
     gs_list_init(&l->event_ends);
     gs_list_init(&l->turn_ends);
+    gs_list_init(&l->sockets);
+    gs_list_init(&l->remains);
     gs_rng_init(&l->rng, seed);
 }
 

@@ -32,6 +32,11 @@ shed(struct worker *w, size_t bytes)
 
     GS_LIST_EACH(n, &w->conns)
         budget_add_holder(w, conn_usage(n), HOLDER_USUAL, n, conn_shed);
+    GS_LIST_EACH(n, &w->loop->remains) {
+        const struct stream_remains *r = GS_LIST_ENTRY(n, struct stream_remains, link);
+
+        budget_add_holder(w, (struct conn_usage){ r->bytes, r->stalled }, HOLDER_USUAL, n, r->shed);
+    }
     inbound_list_holders(w->inbound);
     client_list_holders(w);
     client_h2_list_holders(w);
@@ -41,7 +46,7 @@ shed(struct worker *w, size_t bytes)
     for (size_t freed = 0; freed < bytes && closed < b->holders.count; closed++) {
         const struct holder *h = &b->holders.items[closed];
 
-        h->shed(h->link); /* nothing is freed before the end of the turn */
+        h->shed(h->link); /* frees no other holder before the end of the turn */
         freed += h->bytes;
     }
     gs_free(b->holders.items);

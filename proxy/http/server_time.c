@@ -219,7 +219,7 @@ shed(struct conn *base)
 {
     struct server_conn *c = of_conn(base);
     bool can_respond =
-        c->charged == 0 && stream_held(c->conn.stream) == 0 && !c->opts->client_drains;
+        c->charged == 0 && !stream_has_unsent(c->conn.stream) && !c->opts->client_drains;
 
     if (can_respond && gs_fsm_is(&c->fsm, CONN_HEAD))
         server_refuse(c, REASON_MEMORY, NULL);

@@ -122,6 +122,7 @@ unit_tests = {
     'selectors': [config_dep, model_dep, proxy_dep],
     'slice': base_dep,
     'snapshot': base_dep,
+    'sockets': base_dep,
     'split': [config_dep, model_dep],
     'readiness': gossip_dep,
     'sampler': mesh_dep,

@@ -24,6 +24,9 @@ struct gs_loop {     /* embedded in the struct that drives it */
     struct gs_list frees;
     struct gs_list dirty; /* streams whose output is flushed at the end of the event */
     struct gs_list event_ends, turn_ends;
+    struct gs_list sockets;       /* see mesh/base/os/socket_memory.h */
+    struct gs_timer socket_timer; /* measures them */
+    struct gs_list remains;       /* struct stream_remains */
     struct gs_rng rng;
     uint64_t lag_max_us; /* longest timer delay in this minute */
     const char *name;    /* "worker0": for metrics and logs */

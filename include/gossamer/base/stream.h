@@ -73,6 +73,14 @@ struct stream {
     uint8_t closing;        /* closed or aborted; only sink.closed follows */
 };
 
+/* The socket of a closed stream, while its peer has not taken the last output. */
+struct stream_remains {
+    struct gs_list link;                /* loop.remains */
+    size_t bytes;                       /* charged to the budget */
+    bool stalled;                       /* for BUDGET_CHECK_MS */
+    void (*shed)(struct gs_list *link); /* resets the connection, and frees this struct at once */
+};
+
 void stream_write(struct stream *s, const struct iovec *iov, int count);
 void stream_write_slice(struct stream *s, struct gs_slice bytes);
 void stream_flush(struct stream *s);
@@ -101,7 +109,7 @@ void stream_keep_alive(struct stream *s, const struct keep_alive *k);
 /* What the peer gets if this process dies: STREAM_EOF, the default, or STREAM_RESET. Bytes without
  * a framing need the reset, or they would look complete. stream_close() still sends FIN. */
 void stream_end_on_exit(struct stream *s, enum stream_end how);
-size_t stream_held(struct stream *s); /* the memory of its queues, in bytes */
+size_t stream_held(struct stream *s); /* the memory of its queues, also in the kernel, in bytes */
 /* Is there output that closing would lose? */
 bool stream_has_unsent(struct stream *s);
 /* The owner of the peer's socket; GS_OWNER_NONE: unknown, or not on this host. System calls. */
@@ -138,5 +146,5 @@ struct stream *stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns
 struct stream *stream_unix_connect(struct gs_loop *loop, const char *path,
                                    const struct stream_sink_ops *ops, void *sink);
 /* Detect within STREAM_DEAD_MS that the peer's host is gone, even if nothing is being sent. For
- * long-lived connections. */
+ * long-lived connections between nodes, whose sink always has room. */
 void stream_tcp_watch_peer(struct stream *s);

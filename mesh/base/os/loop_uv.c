@@ -17,6 +17,8 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
 
+#include "mesh/base/os/socket_memory.h"
+
 #define EVENTS_MAX 1024
 #define FULL_TURNS_MAX 48 /* timers wait while more events may be ready, but not for ever */
 
@@ -204,6 +206,7 @@ gs_loop_free(struct gs_loop *l)
         return;
     GS_ASSERT(uv_loop_close(&uv->uv) == 0);
     (void)close(uv->epoll_fd);
+    socket_memory_stop(l);
     gs_loop_fini(l);
     gs_free(uv);
 }

@@ -26,6 +26,7 @@
 
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/base/os/peer.h"
+#include "mesh/base/os/socket_memory.h"
 
 #define WRITE_PIECES 16
 
@@ -33,6 +34,7 @@ struct tcp {
     struct stream base;
     struct gs_defer failed; /* reports RESET from the loop */
     struct gs_poll poll;
+    struct socket_memory memory;
     uint8_t sends; /* up to 2: see before_send() */
     bool connecting;
     bool accepted;   /* accepted from a client: report its FIN even if there is unread input */
@@ -150,6 +152,7 @@ tcp_flush(struct stream *s)
         if (n > 0) {
             s->sent += (uint64_t)n;
             gs_blocks_consume(&s->queue, &s->loop->blocks, (size_t)n);
+            socket_memory_moved(s->loop, &t->memory, (size_t)n);
         }
         if (n < 0 || s->queue.bytes > 0) {
             t->owes_drained = t->owes_drained || s->queue.bytes > STREAM_LOW_BYTES;
@@ -189,6 +192,7 @@ write_now(struct tcp *t, const struct iovec *iov, int count, size_t total)
     if (sent < 0)
         sent = 0;
     s->sent += (uint64_t)sent;
+    socket_memory_moved(s->loop, &t->memory, (size_t)sent);
     skip = (size_t)sent;
     gs_blocks_consume(&s->queue, &s->loop->blocks, skip < before ? skip : before);
     skip -= skip < before ? skip : before;
@@ -266,17 +270,23 @@ on_poll_closed(struct gs_poll *p)
     gs_free(t);
 }
 
+static void
+stop_polling(struct tcp *t)
+{
+    GS_ASSERT(t->base.closing);
+    GS_ASSERT(t->poll.fd >= 0);
+    gs_poll_close(t->base.loop, &t->poll);
+    t->poll.fd = -1;
+}
+
 static int
 tcp_detach(struct stream *s)
 {
     struct tcp *t = tcp_of(s);
-    int fd = t->poll.fd;
 
-    GS_ASSERT(s->closing);
-    GS_ASSERT(fd >= 0);
-    gs_poll_close(s->loop, &t->poll);
-    t->poll.fd = -1;
-    return fd;
+    stop_polling(t);
+    socket_memory_forget(s->loop, &t->memory);
+    return t->memory.fd;
 }
 
 static void
@@ -294,7 +304,8 @@ static void
 tcp_close(struct stream *s)
 {
     tcp_on_exit(s, STREAM_EOF);
-    close(tcp_detach(s));
+    stop_polling(tcp_of(s));
+    socket_memory_close(s->loop, &tcp_of(s)->memory);
 }
 
 static void
@@ -387,6 +398,12 @@ tcp_ack(struct stream *s)
     setsockopt(tcp_of(s)->poll.fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 1 }, sizeof(int));
 }
 
+static size_t
+tcp_held(const struct stream *s)
+{
+    return GS_CONTAINER((struct stream *)(uintptr_t)s, struct tcp, base)->memory.charged;
+}
+
 static const struct stream_ops tcp_ops = {
     .write = tcp_write,
     .flush = tcp_flush,
@@ -404,6 +421,7 @@ static const struct stream_ops tcp_ops = {
     .owner = tcp_owner,
     .ack = tcp_ack,
     .peer = tcp_peer,
+    .held = tcp_held,
 };
 
 static void
@@ -461,6 +479,8 @@ pause_reading(struct tcp *t)
     /* A client that waits for room to write may never read, so it must get the reset now. */
     bool blocks_client = t->resets && t->owes_drained && (t->broken || t->errored);
 
+    if (n > 0)
+        socket_memory_watch(t->base.loop, &t->memory);
     if (n > 0 && ((t->accepted && t->broken) || blocks_client))
         input_ended(t, STREAM_RESET);
     else if (n > 0 && t->accepted && !(t->fin_early && t->shut_done))
@@ -493,6 +513,7 @@ on_readable(struct tcp *t)
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
         GS_ASSERT((size_t)n <= room);
+        socket_memory_moved(s->loop, &t->memory, (size_t)n);
         s->sink_ops->data(s->sink, gs_slice(s->loop->scratch, (size_t)n));
         return;
     }
@@ -588,6 +609,7 @@ tcp_new(struct gs_loop *loop, int fd, const struct stream_sink_ops *ops, void *s
     gs_blocks_init(&t->base.queue);
     gs_list_init(&t->base.dirty);
     gs_defer_init(&t->failed, report_failed);
+    socket_memory_init(&t->memory, fd);
     t->poll = (struct gs_poll){ .ready = on_poll, .closed = on_poll_closed, .fd = fd };
     return t;
 }
@@ -689,6 +711,7 @@ stream_tcp_watch_peer(struct stream *s)
     int fd = tcp_of(s)->poll.fd;
     unsigned unacknowledged_ms = STREAM_DEAD_MS;
 
+    tcp_of(s)->memory.is_always_read = true;
     keep_alive(fd, STREAM_DEAD_MS / 2000, STREAM_DEAD_MS / 8000, 4);
     setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unacknowledged_ms, sizeof(unacknowledged_ms));
 }

@@ -1,0 +1,195 @@
+/* socket_memory.c - see socket_memory.h. */
+#include "mesh/base/os/socket_memory.h"
+
+#include <linux/sock_diag.h>
+#include <linux/sockios.h>
+#include <linux/tcp.h>
+#include <netinet/in.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/stream.h>
+
+struct closed_socket {
+    struct stream_remains remains;
+    struct socket_memory memory;
+    struct gs_loop *loop;
+    uint64_t moved_ms;  /* when its output last got less */
+    int unacknowledged; /* bytes, at that time */
+};
+
+static int
+queued_bytes(int fd, unsigned long which)
+{
+    int bytes = 0;
+
+    return ioctl(fd, which, &bytes) == 0 ? bytes : 0;
+}
+
+/* ---- limits ---- */
+
+static bool
+is_near(int fd)
+{
+    struct tcp_info info = { .tcpi_min_rtt = UINT32_MAX };
+
+    (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) });
+    return info.tcpi_min_rtt < SOCKET_NEAR_US;
+}
+
+/* Linux lets each buffer grow to megabytes, which only a long round trip needs. The limit for output
+ * leaves what is in transit alone. A receive buffer never shrinks here, because the kernel would
+ * drop packets that it has invited. It doubles the size that it is given. */
+static void
+set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
+{
+    bool tight = l->blocks.pressure != GS_PRESSURE_NONE;
+    uint32_t unsent = tight ? STREAM_TIGHT_BYTES : SOCKET_UNSENT_BYTES;
+    uint32_t wanted = tight ? SOCKET_RECEIVE_BYTES / 2 : SOCKET_RECEIVE_BYTES;
+
+    if (m->limits == (tight ? BUFFERS_TIGHT : BUFFERS_USUAL))
+        return;
+    m->limits = tight ? BUFFERS_TIGHT : BUFFERS_USUAL;
+    (void)setsockopt(m->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
+    wanted = (wanted > receive_bytes ? wanted : receive_bytes) / 2;
+    if (!m->is_always_read && is_near(m->fd))
+        (void)setsockopt(m->fd, SOL_SOCKET, SO_RCVBUF, &wanted, sizeof(wanted));
+}
+
+/* ---- sockets that are closed, but still have output ---- */
+
+static void
+free_closed(struct closed_socket *c)
+{
+    socket_memory_forget(c->loop, &c->memory);
+    gs_list_remove(&c->remains.link);
+    (void)close(c->memory.fd);
+    gs_free(c);
+}
+
+static void
+reset_closed(struct gs_list *link)
+{
+    struct closed_socket *c = GS_LIST_ENTRY(link, struct closed_socket, remains.link);
+
+    (void)setsockopt(c->memory.fd, SOL_SOCKET, SO_LINGER, &(struct linger){ 1, 0 },
+                     sizeof(struct linger));
+    free_closed(c);
+}
+
+static void
+check_closed(struct closed_socket *c)
+{
+    int unacknowledged = queued_bytes(c->memory.fd, SIOCOUTQ);
+    uint64_t now_ms = c->loop->now_ms;
+
+    if (unacknowledged != c->unacknowledged)
+        c->moved_ms = now_ms;
+    c->unacknowledged = unacknowledged;
+    c->remains.bytes = c->memory.charged;
+    c->remains.stalled = now_ms - c->moved_ms >= BUDGET_CHECK_MS;
+    if (c->memory.charged == 0 || unacknowledged == 0)
+        free_closed(c);
+    else if (now_ms - c->moved_ms >= SOCKET_CLOSED_MS)
+        reset_closed(&c->remains.link);
+}
+
+/* ---- measuring ---- */
+
+static void
+measure(struct gs_loop *l, struct socket_memory *m)
+{
+    uint32_t info[SK_MEMINFO_VARS] = { 0 };
+
+    (void)getsockopt(m->fd, SOL_SOCKET, SO_MEMINFO, info, &(socklen_t){ sizeof(info) });
+    m->unmeasured = 0;
+    gs_block_pool_charge(&l->blocks, &m->charged,
+                         (size_t)info[SK_MEMINFO_RMEM_ALLOC] + info[SK_MEMINFO_WMEM_QUEUED]);
+    if (!m->is_closed)
+        set_limits(l, m, info[SK_MEMINFO_RCVBUF]);
+}
+
+static void
+on_timer(struct gs_timer *t)
+{
+    struct gs_loop *l = GS_CONTAINER(t, struct gs_loop, socket_timer);
+
+    GS_LIST_EACH_SAFE(n, &l->sockets) {
+        struct socket_memory *m = GS_LIST_ENTRY(n, struct socket_memory, link);
+
+        measure(l, m);
+        if (m->is_closed)
+            check_closed(GS_CONTAINER(m, struct closed_socket, memory));
+        else if (m->charged == 0)
+            gs_list_remove(n);
+    }
+    if (!gs_list_empty(&l->sockets))
+        gs_loop_arm(l, t, SOCKET_MEASURE_MS);
+}
+
+void
+socket_memory_init(struct socket_memory *m, int fd)
+{
+    *m = (struct socket_memory){ .fd = fd };
+    gs_list_init(&m->link);
+}
+
+void
+socket_memory_watch(struct gs_loop *l, struct socket_memory *m)
+{
+    if (!l->blocks.on_change)
+        return;
+    if (m->unmeasured >= SOCKET_STEP_BYTES)
+        measure(l, m);
+    if (gs_list_linked(&m->link))
+        return;
+    gs_list_push_back(&l->sockets, &m->link);
+    if (gs_timer_armed(&l->socket_timer))
+        return;
+    gs_timer_init(&l->socket_timer, on_timer);
+    gs_loop_arm(l, &l->socket_timer, SOCKET_MEASURE_MS);
+}
+
+void
+socket_memory_forget(struct gs_loop *l, struct socket_memory *m)
+{
+    gs_list_remove(&m->link);
+    if (m->charged > 0)
+        gs_block_pool_charge(&l->blocks, &m->charged, 0);
+}
+
+/* With unread input, close() resets the connection, which frees everything. After SHUT_RDWR, later
+ * input resets it too. */
+void
+socket_memory_close(struct gs_loop *l, struct socket_memory *m)
+{
+    bool has_output = gs_list_linked(&m->link) && l->blocks.on_change &&
+                      (m->charged > SOCKET_STEP_BYTES || queued_bytes(m->fd, SIOCOUTQNSD) > 1);
+    struct closed_socket *c;
+
+    socket_memory_forget(l, m);
+    if (!has_output || queued_bytes(m->fd, SIOCINQ) > 0) {
+        (void)close(m->fd);
+        return;
+    }
+    (void)shutdown(m->fd, SHUT_RDWR);
+    c = gs_alloc(sizeof(*c));
+    *c = (struct closed_socket){ .remains.shed = reset_closed, .loop = l, .moved_ms = l->now_ms };
+    gs_list_init(&c->remains.link);
+    gs_list_push_back(&l->remains, &c->remains.link);
+    socket_memory_init(&c->memory, m->fd);
+    c->memory.is_closed = true;
+    socket_memory_watch(l, &c->memory);
+    measure(l, &c->memory);
+    check_closed(c);
+}
+
+void
+socket_memory_stop(struct gs_loop *l)
+{
+    while (!gs_list_empty(&l->remains))
+        free_closed(GS_LIST_ENTRY(l->remains.next, struct closed_socket, remains.link));
+    gs_loop_disarm(l, &l->socket_timer);
+}

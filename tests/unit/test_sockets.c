@@ -1,0 +1,234 @@
+/* test_sockets.c - the budget of a loop counts what the kernel and OpenSSL hold for its streams. */
+#include <netinet/in.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include <gossamer/base/listener.h>
+#include <gossamer/tls.h>
+
+#include "mesh/base/os/loop_uv.h"
+
+#define TURNS_MAX 1000 /* each waits at most until the next measurement */
+#define RUN_UNTIL(condition)                                                                       \
+    do {                                                                                           \
+        for (int turn = 0; turn < TURNS_MAX && !(condition); turn++)                               \
+            run_one_turn();                                                                        \
+        assert_true(condition);                                                                    \
+    } while (0)
+
+static struct gs_loop *loop;
+static struct gs_timer tick;
+static struct stream *stream; /* NULL: closed */
+static int peer;
+static size_t room;
+static char bytes[LOOP_SCRATCH_BYTES];
+
+static void
+on_tick(struct gs_timer *t)
+{
+    (void)t;
+}
+
+static void
+run_one_turn(void)
+{
+    gs_loop_arm(loop, &tick, LOOP_TICK_MS);
+    (void)gs_loop_turn(loop, true);
+}
+
+static size_t
+on_room(void *sink)
+{
+    (void)sink;
+    return room;
+}
+
+static void
+on_data(void *sink, struct gs_slice data)
+{
+    (void)sink;
+    (void)data;
+}
+
+static void
+on_nothing(void *arg)
+{
+    (void)arg;
+}
+
+static void
+on_closed(void *sink)
+{
+    (void)sink;
+    stream = NULL;
+}
+
+static const struct stream_sink_ops ops = { on_room, on_data, NULL, on_nothing, NULL, on_closed };
+
+static int
+setup(void **state)
+{
+    struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int listener = socket(AF_INET, SOCK_STREAM, 0);
+
+    (void)state;
+    peer = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &(int){ 32768 }, sizeof(int)), 0);
+    assert_int_equal(bind(listener, (struct sockaddr *)&at, sizeof(at)), 0);
+    assert_int_equal(listen(listener, 1), 0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &(socklen_t){ sizeof(at) }), 0);
+    assert_int_equal(connect(peer, (struct sockaddr *)&at, sizeof(at)), 0);
+    loop = gs_loop_new("test", 1);
+    loop->blocks.on_change = on_nothing;
+    gs_timer_init(&tick, on_tick);
+    stream = stream_tcp_accept(loop, accept4(listener, NULL, NULL, SOCK_NONBLOCK), &ops, NULL);
+    room = 0;
+    return close(listener);
+}
+
+static int
+teardown(void **state)
+{
+    (void)state;
+    if (stream)
+        stream_abort(stream);
+    gs_loop_stop(loop);
+    gs_loop_run(loop);
+    gs_loop_free(loop); /* aborts if anything is still charged */
+    return close(peer);
+}
+
+static size_t
+kernel_bytes(void)
+{
+    return loop->blocks.held_bytes - (stream ? gs_blocks_held(&stream->queue) : 0);
+}
+
+/* Returns how many bytes the peer has read; with its FIN or reset, *end is the result of recv(). */
+static size_t
+read_available(ssize_t *end)
+{
+    size_t total = 0;
+
+    while ((*end = recv(peer, bytes, sizeof(bytes), MSG_DONTWAIT)) > 0)
+        total += (size_t)*end;
+    return total;
+}
+
+static void
+output_that_nobody_reads_is_limited_and_counted(void **state)
+{
+    size_t got = 0;
+    ssize_t end;
+
+    (void)state;
+    while (stream_room(stream) > 0)
+        stream_write_slice(stream, gs_slice(bytes, SOCKET_STEP_BYTES));
+    assert_in_range(stream->sent, SOCKET_UNSENT_BYTES, 4 * SOCKET_UNSENT_BYTES);
+    RUN_UNTIL(kernel_bytes() >= SOCKET_UNSENT_BYTES / 2);
+    assert_int_equal(stream_held(stream), loop->blocks.held_bytes);
+    RUN_UNTIL((got += read_available(&end)) == stream->sent && loop->blocks.held_bytes == 0);
+    assert_true(gs_list_empty(&loop->sockets));
+}
+
+static void
+input_that_nobody_reads_is_limited_and_counted(void **state)
+{
+    (void)state;
+    room = sizeof(bytes);
+    for (ssize_t sent = 0, n; sent<64 << 20; sent += n> 0 ? n : 0) { /* the buffer would grow */
+        n = send(peer, bytes, sizeof(bytes), MSG_DONTWAIT);
+        (void)gs_loop_turn(loop, false);
+    }
+    room = 0;
+    while (send(peer, bytes, sizeof(bytes), MSG_DONTWAIT) > 0)
+        (void)gs_loop_turn(loop, false);
+    RUN_UNTIL(kernel_bytes() >= SOCKET_RECEIVE_BYTES / 4);
+    for (int i = 0; i < 2 * SOCKET_MEASURE_MS / LOOP_TICK_MS; i++)
+        run_one_turn();
+    assert_in_range(kernel_bytes(), 1, 3 * SOCKET_RECEIVE_BYTES);
+    room = sizeof(bytes);
+    stream_resume(stream);
+    RUN_UNTIL(kernel_bytes() == 0);
+}
+
+static struct stream_remains *
+close_with_output(void)
+{
+    stream_write_slice(stream, gs_slice(bytes, SOCKET_UNSENT_BYTES));
+    assert_int_equal(stream->sent, SOCKET_UNSENT_BYTES);
+    stream_close(stream);
+    RUN_UNTIL(!stream);
+    assert_false(gs_list_empty(&loop->remains));
+    assert_true(kernel_bytes() > 0);
+    return GS_LIST_ENTRY(loop->remains.next, struct stream_remains, link);
+}
+
+static void
+a_closed_socket_counts_until_its_output_is_read(void **state)
+{
+    size_t got = 0;
+    ssize_t end = 1;
+
+    (void)state;
+    (void)close_with_output();
+    RUN_UNTIL((got += read_available(&end), end == 0));
+    assert_int_equal(got, SOCKET_UNSENT_BYTES);
+    RUN_UNTIL(gs_list_empty(&loop->remains) && kernel_bytes() == 0);
+}
+
+static void
+a_closed_socket_can_be_reset(void **state)
+{
+    struct stream_remains *r = close_with_output();
+    ssize_t end;
+
+    (void)state;
+    assert_int_equal(r->bytes, kernel_bytes());
+    r->shed(&r->link);
+    assert_int_equal(kernel_bytes(), 0);
+    assert_true(read_available(&end) < SOCKET_UNSENT_BYTES);
+    assert_int_equal(end, -1);
+}
+
+/* The handshake never ends, so OpenSSL keeps its buffers. */
+static void
+openssl_is_counted(void **state)
+{
+    struct gs_slice pem[TLS_FILES] = { 0 };
+    struct tls_context *context;
+    enum tls_file wrong;
+    struct gs_why why;
+
+    (void)state;
+    assert_int_equal(tls_context_new(pem, &context, &wrong, &why), GS_E_OK);
+    stream = tls_connect(stream, context, &(struct tls_server){ .sni = "a" }, &ops, NULL);
+    tls_context_free(context);
+    RUN_UNTIL(loop->blocks.state_bytes > 2 * BLOCK_BYTES);
+    stream_abort(stream);
+    RUN_UNTIL(!stream);
+    assert_int_equal(loop->blocks.state_bytes, 0);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(output_that_nobody_reads_is_limited_and_counted),
+        TEST(input_that_nobody_reads_is_limited_and_counted),
+        TEST(a_closed_socket_counts_until_its_output_is_read),
+        TEST(a_closed_socket_can_be_reset),
+        TEST(openssl_is_counted),
+    };
+
+    tls_count_memory();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
