@@ -4,6 +4,7 @@
 fuzz_targets = {
     'h1': proxy_dep,
     'http2': proxy_dep,
+    'http2_client': proxy_dep,
     'mux': proxy_dep,
     'yaml': config_dep,
     'cgroup': mesh_dep,
