@@ -24,6 +24,10 @@ net_groups = {
 }
 
 if is_variable('gossamer')
+    with_a_bug = executable('gossamer_with_a_bug', 'net/wrong_belief.c',
+        objects: gossamer.extract_all_objects(recursive: false),
+        dependencies: mesh_dep,
+        link_args: '-Wl,--wrap=body_writer_data')
     foreach name, files_of : net_groups
         paths = []
         foreach f : files_of
@@ -43,7 +47,7 @@ if is_variable('gossamer')
                 'CLOCK_SHIFT_LIB': clock_shift.full_path(),
                 'PYTHONDONTWRITEBYTECODE': '1',
             },
-            depends: [gossamer, gossamer_cni, clock_shift],
+            depends: [gossamer, gossamer_cni, clock_shift, with_a_bug],
             suite: ['net', name],
             priority: 2,
             timeout: 900)

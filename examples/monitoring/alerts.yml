@@ -105,6 +105,14 @@ groups:
           summary: '{{ $labels.instance }} refuses requests, or does not retry them, because it has reached a limit.'
           description: Run `gossamer check` and `gossamer why` there. Both name the limit.
 
+      # A single one fires it, for an hour.
+      - alert: GossamerAssertionFailed
+        expr: increase(gossamer_contained_assertions_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'A bug in gossamer has reset a connection on {{ $labels.instance }}.'
+          description: Run `gossamer check` there, and please report the log lines with assertion.contained.
+
       # It lasts for 30 minutes, or until the Rollout is replaced or deleted.
       - alert: GossamerRolloutRolledBack
         expr: time() - max by (namespace, service, version) (gossamer_rollout_changed_timestamp_seconds{state="rolled-back"}) < 30 * 60

@@ -79,6 +79,8 @@ tests:
         values: 0+5x50
       - series: gossamer_buffer_shed_total
         values: 0+5x50
+      - series: gossamer_contained_assertions_total
+        values: 0x19 1x30
       - series: gossamer_requests_limited_total
         values: 0+5x50
       - series: gossamer_mesh_connections_refused_total
@@ -108,6 +110,7 @@ tests:
           - { labels: '{alertname="GossamerMemberDead"}', value: 1 }
           - { labels: '{alertname="GossamerEndpointsEjected"}', value: 1 }
           - { labels: '{alertname="GossamerStateNotSaved"}', value: 1 }
+          - { labels: '{alertname="GossamerAssertionFailed"}', value: 1 }
           - { labels: '{alertname="GossamerOverloaded"}', value: 1 }
           - { labels: '{alertname="GossamerRequestsLimited"}', value: 1 }
           - { labels: '{alertname="GossamerCertificateExpiring"}', value: 1 }

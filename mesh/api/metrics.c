@@ -283,6 +283,9 @@ put_proxy(struct node *n, struct gs_buf *o)
 #define X(type, field, name, help) metrics_value(o, name, #type, help, (double)c.field);
 #include <gossamer/metrics.def>
 #undef X
+    metrics_value(o, "gossamer_contained_assertions_total", "counter",
+                  "Failed assertions that ended one connection instead of the process.",
+                  (double)gs_contained().count);
     put_causes(o, &c);
     put_usable(n, o);
     metrics_value(o, "gossamer_endpoint_ejections_shared_total", "counter",

@@ -56,8 +56,14 @@ gs_loop_flush(struct gs_loop *l)
 
     while (!gs_list_empty(&l->event_ends))
         run_all(&l->event_ends);
-    while ((n = gs_list_pop_front(&l->dirty)))
-        stream_flush(GS_LIST_ENTRY(n, struct stream, dirty));
+    while ((n = gs_list_pop_front(&l->dirty))) {
+        struct stream *s = GS_LIST_ENTRY(n, struct stream, dirty);
+
+        if (s->failed)
+            s->sink_ops->ended(s->sink, STREAM_RESET);
+        else
+            stream_flush(s);
+    }
 }
 
 static void

@@ -9,6 +9,7 @@ base_sources = files(
     'check.c',
     'cluster/cluster.c',
     'cluster/pod_target.c',
+    'contain.c',
     'err.c',
     'fsm.c',
     'hist.c',

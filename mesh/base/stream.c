@@ -6,7 +6,7 @@
 void
 stream_write(struct stream *s, const struct iovec *iov, int count)
 {
-    if (!s->closing)
+    if (!s->closing && !s->failed)
         s->ops->write(s, iov, count);
 }
 
@@ -22,6 +22,8 @@ stream_write_slice(struct stream *s, struct gs_slice bytes)
 void
 stream_flush(struct stream *s)
 {
+    if (s->failed)
+        return;
     gs_list_remove(&s->dirty);
     if (!s->closing)
         s->ops->flush(s);
@@ -30,7 +32,7 @@ stream_flush(struct stream *s)
 void
 stream_shutdown(struct stream *s)
 {
-    if (!s->closing)
+    if (!s->closing && !s->failed)
         s->ops->shutdown(s);
 }
 
@@ -48,7 +50,7 @@ stream_close(struct stream *s)
         return;
     s->closing = 1;
     gs_list_remove(&s->dirty);
-    s->ops->close(s);
+    (s->failed ? s->ops->abort : s->ops->close)(s);
 }
 
 void
@@ -59,6 +61,17 @@ stream_abort(struct stream *s)
     s->closing = 1;
     gs_list_remove(&s->dirty);
     s->ops->abort(s);
+}
+
+/* gs_loop_flush() reports it. */
+void
+stream_fail(struct stream *s)
+{
+    if (s->closing || s->failed)
+        return;
+    s->failed = 1;
+    if (!gs_list_linked(&s->dirty))
+        gs_list_push_back(&s->loop->dirty, &s->dirty);
 }
 
 int
@@ -74,7 +87,7 @@ stream_detach(struct stream *s)
 bool
 stream_stale(struct stream *s)
 {
-    return s->closing || s->ops->stale(s);
+    return s->closing || s->failed || s->ops->stale(s);
 }
 
 bool

@@ -76,6 +76,7 @@ def manual(top):
         ("3", "the node cannot be reached"), ("4", "timeout"),
         ("5", "conflict: the object has another version than the expected one")))
     body += ".SH ENVIRONMENT\n" + item("GOSSAMER_SOCKET", "", "admin socket of the node to ask")
+    body += item("GOSSAMER_ABORT", "", "for tests: a node aborts on any failed assertion, also on one about a single connection")
     body += item("NO_COLOR", "", "no colors")
     page("gossamer", 1, "a service mesh in a single binary", f"{body}.SH SEE ALSO\ngossamer.yaml(5)\n")
 

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <gossamer/base/buf.h>
+#include <gossamer/base/contain.h>
 #include <gossamer/limits.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
@@ -159,6 +160,7 @@ report_bad_config(const struct cli_config *options)
 static int
 run_node(struct config *c, const struct cli_config *options, struct node_run_options o)
 {
+    const char *abort_always = getenv("GOSSAMER_ABORT"); /* for tests */
     struct listeners sockets = { NULL };
     struct gs_problems ignored;
     struct config_opts source;
@@ -180,6 +182,8 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
     o.buffer_mb = buffer_auto_mb();
     o.ends_container = container_ends_with("", getpid());
+    if (!abort_always || !abort_always[0])
+        gs_contain_start();
     gs_log_queue_start();
     e = node_run(c, &o, &why);
     signal(SIGHUP, SIG_IGN); /* the end of its loop has restored the default */

@@ -104,7 +104,11 @@ attempt_send(struct exchange *x, struct upstream *conn)
     struct upstream_request request;
     struct rename *rename = NULL;
 
-    GS_ASSERT(x->body_state == BODY_KEPT);
+    if (!GS_HOLDS(x->body_state == BODY_KEPT)) {
+        upstream_stream_ended(conn);
+        fail_exchange(x, REASON_OWN_FAULT);
+        return;
+    }
     if (a->endpoint->origin && !admit_origin(x, conn))
         return;
     gs_fsm_move(&x->fsm, X_SENT);
@@ -502,7 +506,10 @@ attempt_failed(struct exchange *x, enum reason reported)
     bool stale = gs_fsm_is(&x->fsm, X_SENT) && x->attempt.reused &&
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
-    GS_ASSERT(r != REASON_NONE);
+    if (!GS_HOLDS(r != REASON_NONE)) {
+        fail_exchange(x, REASON_OWN_FAULT);
+        return;
+    }
     if (r == REASON_OVERFLOW || r == REASON_EGRESS || r == REASON_DENIED) { /* no endpoint failed */
         fail_exchange(x, r);
         return;

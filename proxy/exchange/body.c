@@ -74,13 +74,15 @@ charge_as_kept(struct exchange *x)
 }
 
 /* The last read may exceed the limit, because room() was called before it. */
-void
+bool
 body_hold(struct exchange *x, struct gs_slice bytes)
 {
     if (x->body_state != BODY_KEPT)
-        return;
-    GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
+        return true;
+    if (!GS_HOLDS(gs_buf_put_slice(&x->body, bytes) == GS_E_OK))
+        return false;
     exchange_charge(x);
+    return true;
 }
 
 void
@@ -90,8 +92,8 @@ body_keep(struct exchange *x, struct gs_slice bytes)
         return;
     if (!attempt_may_repeat(x)) {
         x->body_state = BODY_GONE;
-    } else if (allow_size(x, x->body.len + bytes.len)) {
-        GS_ASSERT(gs_buf_put_slice(&x->body, bytes) == GS_E_OK);
+    } else if (allow_size(x, x->body.len + bytes.len) &&
+               GS_HOLDS(gs_buf_put_slice(&x->body, bytes) == GS_E_OK)) {
         charge_as_kept(x);
     } else {
         body_drop(x, BODY_TOO_LARGE);

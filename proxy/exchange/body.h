@@ -6,7 +6,8 @@
 struct exchange;
 struct replay;
 
-void body_hold(struct exchange *x, struct gs_slice bytes); /* they cannot be sent yet */
+/* They cannot be sent yet. False: they are lost because of a bug, so the exchange must fail. */
+bool body_hold(struct exchange *x, struct gs_slice bytes);
 void body_keep(struct exchange *x, struct gs_slice bytes); /* they are being sent */
 /* Sends exchange.body_unsent as far as the connection has room, or all of it. The end of the
  * request follows, if it has arrived. */

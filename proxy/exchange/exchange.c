@@ -66,14 +66,17 @@ exchange_check(const struct exchange *x)
     GS_ASSERT(!(waiting || sent || paused) || x->root); /* a retry needs it */
     GS_ASSERT(!(waiting || sent) || x->attempt.slot);
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING) || !x->root);
-    GS_ASSERT(!paused || gs_timer_armed(&x->attempt.timer));
-    GS_ASSERT(!(waiting || sent) || x->attempts > 0);
     GS_ASSERT(gs_list_linked(&x->attempt.link) == ((waiting || sent) && exchange_is_balanced(x)));
-    GS_ASSERT(waiting || sent || x->attempt.undecided || x->attempt.trial.token == 0);
-    GS_ASSERT(!x->retries_used || x->attempts > 1);
-    GS_ASSERT(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE));
     GS_ASSERT(x->body_state != BODY_KEPT || x->root || gs_fsm_is(&x->fsm, X_FAILED) ||
               gs_fsm_is(&x->fsm, X_DONE));
+    if (GS_HOLDS(!paused || gs_timer_armed(&x->attempt.timer)) &&
+        GS_HOLDS(!(waiting || sent) || x->attempts > 0) &&
+        GS_HOLDS(waiting || sent || x->attempt.undecided || x->attempt.trial.token == 0) &&
+        GS_HOLDS(!x->retries_used || x->attempts > 1) &&
+        GS_HOLDS(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE)))
+        return;
+    if (!gs_fsm_is(&x->fsm, X_DONE) && side_conn(x->downstream)) /* a mirror has a timeout */
+        stream_fail(side_conn(x->downstream)->stream);
 }
 
 /* ---- life ---- */
@@ -240,8 +243,8 @@ edit_own_response(void *exchange, struct head *h)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
 }
 
-void
-exchange_fail(struct exchange *x, enum reason r, const char *details)
+static void
+respond_with_error(struct exchange *x, enum reason r, const char *details)
 {
     const char *outcome = outcome_of(x, r);
     struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
@@ -274,7 +277,7 @@ void
 exchange_cut(struct exchange *x, enum reason r, const char *details)
 {
     if (!gs_fsm_is(&x->fsm, X_RESPONDING)) {
-        exchange_fail(x, r, details);
+        respond_with_error(x, r, details);
         return;
     }
     if (details)
@@ -282,6 +285,12 @@ exchange_cut(struct exchange *x, enum reason r, const char *details)
     if (!x->head.is_grpc || !call_end_with(x, r))
         side_reset(x->downstream, r);
     exchange_abandon(x, r);
+}
+
+void
+exchange_fail(struct exchange *x, enum reason r, const char *details)
+{
+    exchange_cut(x, GS_HOLDS(!gs_fsm_is(&x->fsm, X_RESPONDING)) ? r : REASON_OWN_FAULT, details);
 }
 
 /* ---- the request, from the server connection ---- */
@@ -304,12 +313,15 @@ request_data(struct side *to, struct gs_slice bytes)
     switch ((enum exchange_state)x->fsm.state) {
     case X_WAITING:
     case X_PAUSED:
-        body_hold(x, bytes);
+        if (!body_hold(x, bytes))
+            exchange_fail(x, REASON_OWN_FAULT, NULL);
         return;
     case X_SENT:
         if (x->body_unsent > 0) {
-            body_hold(x, bytes);
-            x->body_unsent += (uint32_t)bytes.len;
+            if (body_hold(x, bytes))
+                x->body_unsent += (uint32_t)bytes.len;
+            else
+                exchange_fail(x, REASON_OWN_FAULT, NULL);
             return;
         }
         body_keep(x, bytes);
@@ -431,7 +443,10 @@ response_head(struct side *to, struct head *h)
     struct worker *w = x->worker;
     uint32_t refused_bytes;
 
-    GS_ASSERT(gs_fsm_is(&x->fsm, X_SENT));
+    if (!GS_HOLDS(!gs_fsm_is(&x->fsm, X_RESPONDING))) {
+        exchange_cut(x, REASON_OWN_FAULT, NULL);
+        return;
+    }
     if (attempt_response(x, h))
         return;
     if (head_is_interim(h)) {
@@ -546,6 +561,8 @@ response_reset(struct side *to, enum reason why)
         check_done(x);
     } else if (why == REASON_HEAD_TOO_LARGE) { /* no endpoint has failed */
         exchange_cut(x, why, "it exceeds the endpoint's SETTINGS_MAX_HEADER_LIST_SIZE");
+    } else if (why == REASON_OWN_FAULT) {
+        exchange_cut(x, why, NULL);
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         if (!call_is_overdue(x))
             x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);

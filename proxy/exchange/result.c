@@ -350,6 +350,7 @@ judge(struct exchange *x, unsigned status, enum reason r)
 
     if (r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
         r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
+        r == REASON_OWN_FAULT ||
         (result == RESULT_CANCELLED ? result_waits_for_caller(x)
                                     : result == RESULT_FAILURE && caller_was_slow(x)))
         canary_ignore(x);

@@ -7,7 +7,8 @@ body_writer_data(struct body_writer *w, struct stream *s, struct gs_slice bytes)
     char line[H1_CHUNK_LINE];
     struct iovec iov[3];
 
-    GS_ASSERT(!w->ended);
+    if (!STREAM_HOLDS(s, !w->ended))
+        return;
     if (bytes.len == 0)
         return; /* an empty chunk would end the body */
     if (!w->chunked) {
@@ -26,11 +27,13 @@ body_writer_trailers(struct body_writer *w, struct stream *s, struct h1_pool *po
 {
     struct gs_buf *out = h1_pool_buf(pool);
 
-    GS_ASSERT(!w->ended);
+    if (!STREAM_HOLDS(s, !w->ended))
+        return;
     if (!w->chunked)
         return;
     h1_write_last_chunk(out, t);
-    GS_ASSERT(!out->failed);
+    if (!STREAM_HOLDS(s, !out->failed))
+        return;
     stream_write_slice(s, gs_buf_slice(out));
     w->ended = true;
 }

@@ -16,7 +16,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/blocks.h>
-#include <gossamer/base/check.h>
+#include <gossamer/base/contain.h>
 
 #include "proxy/http/h1_guard.h"
 #include "proxy/http/h1_store.h"
@@ -170,6 +170,22 @@ refuse(struct codec *c, enum reason r, const char *text)
     return r;
 }
 
+/* After a contained assertion. Whoever feeds the codec then ends the connection. */
+static enum reason
+own_fault(struct codec *c)
+{
+    snprintf(c->why->text, sizeof(c->why->text), "%s", reason_info(REASON_OWN_FAULT)->text);
+    c->rejected = REASON_OWN_FAULT;
+    return REASON_OWN_FAULT;
+}
+
+static int
+stop_parser(struct codec *c)
+{
+    (void)own_fault(c);
+    return -1;
+}
+
 /* ---- llhttp callbacks ---- */
 
 static struct codec *
@@ -212,7 +228,8 @@ on_value(llhttp_t *p, const char *at, size_t len)
     struct codec *c = codec_at(p);
     struct h1_store *s = c->store;
 
-    GS_ASSERT(s->head.count > 0);
+    if (!GS_HOLDS(s->head.count > 0))
+        return stop_parser(c);
     h1_store_add(s, &s->head.fields[s->head.count - 1].value, at, len);
     return 0;
 }
@@ -221,9 +238,11 @@ static int
 on_value_complete(llhttp_t *p)
 {
     struct codec *c = codec_at(p);
-    struct field *f = &c->store->head.fields[c->store->head.count - 1];
+    struct field *f;
 
-    GS_ASSERT(c->store->head.count > 0);
+    if (!GS_HOLDS(c->store->head.count > 0))
+        return stop_parser(c);
+    f = &c->store->head.fields[c->store->head.count - 1];
     if (!f->value.ptr)
         f->value = GS_SLICE(""); /* empty, but present */
     f->value = gs_slice_trim(f->value);
@@ -240,8 +259,9 @@ on_head(llhttp_t *p)
     struct head_context ctx = { .request_is_head = c->request_is_head,
                                 .upgrade_allowed = c->upgrade_allowed };
 
-    GS_ASSERT(c->state == H1_HEAD);
     GS_ASSERT(h->count <= HEAD_FIELDS_MAX);
+    if (!GS_HOLDS(c->state == H1_HEAD))
+        return stop_parser(c);
     h->minor = c->guard.minor == 0 ? 0 : 1;
     if (c->role == H1_REQUESTS) {
         c->rejected = (uint8_t)head_check_request(h, c->why);
@@ -261,7 +281,8 @@ on_body(llhttp_t *p, const char *at, size_t len)
 {
     struct codec *c = codec_at(p);
 
-    GS_ASSERT(c->state == H1_CHUNKS); /* llhttp gets no other bodies */
+    if (!GS_HOLDS(c->state == H1_CHUNKS)) /* llhttp gets no other bodies */
+        return stop_parser(c);
     c->ops->data(c->sink, gs_slice(at, len));
     return 0;
 }
@@ -433,7 +454,8 @@ parse_patched(struct codec *c, struct gs_slice bytes, size_t patch)
 
     if (patch == SIZE_MAX)
         return parse_tabs(c, bytes, NULL);
-    GS_ASSERT(patch < bytes.len);
+    if (!GS_HOLDS(patch < bytes.len))
+        return own_fault(c);
     r = parse(c, bytes.ptr, patch);
     if (r == REASON_NONE)
         r = parse(c, "1", 1);
@@ -472,8 +494,8 @@ head_done(struct codec *c, size_t rest)
     enum framing framing = h->framing;
     uint64_t length = h->length;
 
-    GS_ASSERT(c->state == H1_HEAD);
-    GS_ASSERT(framing != FRAMING_CLOSE || c->role == H1_RESPONSES);
+    if (!GS_HOLDS(c->state == H1_HEAD && (framing != FRAMING_CLOSE || c->role == H1_RESPONSES)))
+        return own_fault(c);
     if (c->role == H1_RESPONSES && head_is_interim(h)) {
         if (++c->interim > INTERIM_MAX)
             return refuse(c, REASON_BAD_HEAD, "too many interim responses");
@@ -581,8 +603,7 @@ add_trailer(struct h1_store *s, struct gs_slice line)
     ptrdiff_t colon = gs_slice_find(line, ':');
     struct field *f;
 
-    GS_ASSERT(colon > 0);
-    if (s->head.count == HEAD_FIELDS_MAX)
+    if (!GS_HOLDS(colon > 0) || s->head.count == HEAD_FIELDS_MAX)
         return GS_E_LIMIT;
     f = &s->fields[s->head.count++];
     f->name = gs_slice_head(line, (size_t)colon);

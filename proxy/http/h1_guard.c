@@ -11,7 +11,7 @@
 #include <endian.h>
 #include <stdio.h>
 
-#include <gossamer/base/check.h>
+#include <gossamer/base/contain.h>
 #include <gossamer/head.h>
 
 enum guard_state {
@@ -616,7 +616,8 @@ h1_guard_chunks(struct h1_guard *g, struct gs_slice bytes, size_t *used, enum h1
     }
     if (r == REASON_NONE && g->head_bytes > TRAILER_BYTES_MAX)
         r = reject_chunk(g, why, "trailers are too large");
-    GS_ASSERT(i > 0); /* else the caller would loop forever */
+    if (!GS_HOLDS(i > 0)) /* the caller would loop forever */
+        r = reject(g, why, REASON_OWN_FAULT, "the parser is stuck");
     GS_ASSERT(i <= bytes.len);
     *used = i;
     *done = g->state == G_DONE;

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
-#include <gossamer/base/check.h>
+#include <gossamer/base/contain.h>
 
 static const struct {
     struct gs_slice name;
@@ -524,8 +524,8 @@ head_check_request(struct head *h, struct gs_why *why)
     struct facts f = { 0 };
     enum reason r;
 
-    GS_ASSERT(h->method.len > 0);
-    GS_ASSERT(h->target.len > 0);
+    if (!GS_HOLDS(h->method.len > 0 && h->target.len > 0))
+        return refuse(why, REASON_OWN_FAULT, "the head was read wrongly");
     h->is_request = true;
     h->framing = FRAMING_NONE;
     h->is_head = gs_slice_eq(h->method, GS_SLICE("HEAD"));
@@ -543,9 +543,9 @@ head_check_request(struct head *h, struct gs_why *why)
         return r;
     if ((r = check_framing(h, &f, why)) != REASON_NONE)
         return r;
-    GS_ASSERT(h->path.len > 0);
-    GS_ASSERT(h->framing != FRAMING_CLOSE); /* only for responses */
-    GS_ASSERT(h->framing != FRAMING_LENGTH || h->has_length);
+    if (!GS_HOLDS(h->path.len > 0 && h->framing != FRAMING_CLOSE) || /* only for responses */
+        !GS_HOLDS(h->framing != FRAMING_LENGTH || h->has_length))
+        return refuse(why, REASON_OWN_FAULT, "the head was read wrongly");
     if (h->is_connect && (h->framing == FRAMING_CHUNKED || h->length > 0))
         return refuse(why, REASON_BAD_HEAD, "CONNECT with a body");
     if (h->is_connect) {
@@ -593,8 +593,9 @@ head_check_response(struct head *h, const struct head_context *ctx, struct gs_wh
         h->framing = FRAMING_CLOSE;
         h->keep_alive = false;
     }
-    GS_ASSERT(h->framing == FRAMING_NONE || !ctx->request_is_head);
-    GS_ASSERT(h->framing != FRAMING_LENGTH || h->has_length);
+    if (!GS_HOLDS(h->framing == FRAMING_NONE || !ctx->request_is_head) ||
+        !GS_HOLDS(h->framing != FRAMING_LENGTH || h->has_length))
+        return refuse(why, REASON_OWN_FAULT, "the head was read wrongly");
     return REASON_NONE;
 }
 

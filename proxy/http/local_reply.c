@@ -63,10 +63,16 @@ make_grpc(struct head *h, const struct local_reply *r, struct gs_buf *text)
     h->http2 = true; /* so HTTP/1.1 adds the length */
 }
 
+static const struct reason_info *
+info_of(enum reason r)
+{
+    return reason_info(GS_HOLDS(reason_info(r)->status > 0) ? r : REASON_OWN_FAULT);
+}
+
 void
 local_reply_send(struct side *response, const struct local_reply *r)
 {
-    const struct reason_info *info = reason_info(r->reason);
+    const struct reason_info *info = info_of(r->reason);
     struct field fields[7] = { 0 };
     struct head h = { .status = r->status > 0 ? r->status : info->status,
                       .framing = FRAMING_LENGTH,
@@ -75,8 +81,6 @@ local_reply_send(struct side *response, const struct local_reply *r)
     struct gs_buf text;
     char seconds[12];
 
-    GS_ASSERT(info->status > 0);
-    GS_ASSERT(info->error);
     GS_ASSERT(r->via);
     gs_buf_init(&status, 1024);
     gs_buf_init(&text, 1024);

@@ -179,19 +179,22 @@ message_ended(struct server_conn *c)
     if (c->request_state == REQUEST_RECEIVING)
         return;
     c->request = NULL;
-    GS_ASSERT(c->request_state == REQUEST_ENDED || !c->keep_alive);
+    if (!STREAM_HOLDS(c->conn.stream, c->request_state == REQUEST_ENDED || !c->keep_alive))
+        return;
     if (!c->keep_alive || (c->conn.draining && !c->connecting)) {
         server_linger(c);
         return;
     }
     if (c->feeding) /* conn_feed() calls this again when the codec has returned */
         return;
-    if (c->connecting && pass_tunnel_on(c))
+    if (c->conn.stream->failed || (c->connecting && pass_tunnel_on(c)))
         return;
     if (c->eof && c->pipelined.len == 0) {
         server_linger(c);
         return;
     }
+    if (!STREAM_HOLDS(c->conn.stream, h1_done(&c->codec)))
+        return;
     gs_fsm_move(&c->fsm, CONN_IDLE);
     h1_next(&c->codec);
     c->sent_before = c->conn.stream->sent;
@@ -242,8 +245,8 @@ on_data(void *sink, struct gs_slice bytes)
 {
     struct server_conn *c = sink;
 
-    GS_ASSERT(c->request_state != REQUEST_ENDED);
-    GS_ASSERT(bytes.len > 0);
+    if (!STREAM_HOLDS(c->conn.stream, c->request_state != REQUEST_ENDED && bytes.len > 0))
+        return;
     c->input_ms = c->loop->now_ms;
     c->expects_100 = false;
     if (c->request)
@@ -264,7 +267,8 @@ on_end(void *sink)
 {
     struct server_conn *c = sink;
 
-    GS_ASSERT(c->request_state != REQUEST_ENDED);
+    if (!STREAM_HOLDS(c->conn.stream, c->request_state != REQUEST_ENDED))
+        return;
     c->request_state = REQUEST_ENDED;
     if (gs_fsm_is(&c->fsm, CONN_BUSY))
         server_arm_busy(c, 0);
@@ -307,8 +311,9 @@ server_refuse(struct server_conn *c, enum reason r, const char *details)
 static void
 switch_protocol(struct server_conn *c)
 {
-    GS_ASSERT(c->request);
-    GS_ASSERT(c->request_state == REQUEST_ENDED);
+    if (!STREAM_HOLDS(c->conn.stream,
+                      c->request && c->request_state == REQUEST_ENDED && h1_done(&c->codec)))
+        return;
     c->switched = true;
     c->keep_alive = false;
     c->request_state = REQUEST_RECEIVING;
@@ -350,7 +355,8 @@ response_head(struct side *to, struct head *h)
     struct gs_buf *out = h1_pool_buf(c->opts->pool);
     enum framing framing;
 
-    GS_ASSERT(c->response_state == RESPONSE_AWAITED);
+    if (!STREAM_HOLDS(c->conn.stream, c->response_state == RESPONSE_AWAITED))
+        return;
     if (c->expects_100) {
         c->expects_100 = false;
         c->input_ms = c->loop->now_ms;
@@ -359,7 +365,8 @@ response_head(struct side *to, struct head *h)
         return; /* HTTP/1.0 has no interim responses */
     framing = frame_response(c, h);
     h1_write_response(out, h, c->minor, c->keep_alive, framing, GS_SLICE(""));
-    GS_ASSERT(!out->failed);
+    if (!STREAM_HOLDS(c->conn.stream, !out->failed))
+        return;
     stream_write_slice(c->conn.stream, gs_buf_slice(out));
     c->connecting = h->tunnel == TUNNEL_HTTP;
     if (c->connecting) {
@@ -393,7 +400,8 @@ response_data(struct side *to, struct gs_slice bytes)
 {
     struct server_conn *c = conn_of(to);
 
-    GS_ASSERT(c->response_state == RESPONSE_STREAMING);
+    if (!STREAM_HOLDS(c->conn.stream, c->response_state == RESPONSE_STREAMING))
+        return;
     body_writer_data(&c->body, c->conn.stream, bytes);
     if (c->request_state == REQUEST_RECEIVING && !c->switched)
         c->input_ms = c->loop->now_ms; /* a quiet request does not end a response that flows */
@@ -405,7 +413,8 @@ response_trailers(struct side *to, struct head *t)
 {
     struct server_conn *c = conn_of(to);
 
-    GS_ASSERT(c->response_state == RESPONSE_STREAMING);
+    if (!STREAM_HOLDS(c->conn.stream, c->response_state == RESPONSE_STREAMING))
+        return;
     body_writer_trailers(&c->body, c->conn.stream, c->opts->pool, t);
 }
 
@@ -414,7 +423,7 @@ response_end(struct side *to)
 {
     struct server_conn *c = conn_of(to);
 
-    GS_ASSERT(c->response_state == RESPONSE_STREAMING);
+    (void)STREAM_HOLDS(c->conn.stream, c->response_state == RESPONSE_STREAMING);
     body_writer_end(&c->body, c->conn.stream);
     c->response_state = RESPONSE_ENDED;
     if (c->switched) {
@@ -504,10 +513,11 @@ linger_input(struct server_conn *c, size_t bytes)
 static void
 keep_pipelined(struct server_conn *c, struct gs_slice rest)
 {
-    GS_ASSERT(c->pipelined.len == 0);
+    if (!STREAM_HOLDS(c->conn.stream, c->pipelined.len == 0))
+        return;
     gs_buf_init(&c->pipelined, LOOP_SCRATCH_BYTES);
     if (rest.len > 0)
-        GS_ASSERT(gs_buf_put_slice(&c->pipelined, rest) == GS_E_OK);
+        (void)STREAM_HOLDS(c->conn.stream, gs_buf_put_slice(&c->pipelined, rest) == GS_E_OK);
     gs_block_pool_charge(&c->loop->blocks, &c->charged, c->pipelined.cap);
 }
 
@@ -658,7 +668,8 @@ feed_pipelined(struct gs_defer *d)
 
     if (!gs_fsm_is(&c->fsm, CONN_IDLE) && !(c->switched && gs_fsm_is(&c->fsm, CONN_BUSY)))
         return;
-    GS_ASSERT(rest.len > 0 || c->switched);
+    if (c->conn.stream->failed || !STREAM_HOLDS(c->conn.stream, rest.len > 0 || c->switched))
+        return;
     c->pipelined = (struct gs_buf){ 0 };
     gs_block_pool_charge(&c->loop->blocks, &c->charged, 0);
     if (rest.len > 0)

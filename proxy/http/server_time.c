@@ -159,7 +159,7 @@ void
 server_try_hand_over(struct server_conn *c)
 {
     stream_flush(c->conn.stream);
-    if (c->pipelined.len > 0) {
+    if (c->pipelined.len > 0 || c->conn.stream->failed) {
         conn_drain(&c->conn.link);
     } else if (c->conn.stream->queue.bytes > 0) {
         c->input_ms = c->loop->now_ms;

@@ -90,6 +90,8 @@ loss_reason(const struct h2_request *c)
 
     if (m->role == H2_SERVER)
         return REASON_CLIENT_LEFT;
+    if (hs->base.failed)
+        return REASON_OWN_FAULT;
     if (m->tls_failure)
         return m->why == REASON_TLS_OTHER_NODE ? REASON_MISDIRECTED : REASON_TLS;
     if (c->head_done && hs->failure != REASON_HEAD_TOO_LARGE)
@@ -116,7 +118,8 @@ sink_data(void *sink, struct gs_slice bytes)
 {
     struct h2_request *c = sink;
 
-    GS_ASSERT(c->head_done || c->hs->h2->role == H2_SERVER);
+    if (!STREAM_HOLDS(stream_of(c), c->head_done || c->hs->h2->role == H2_SERVER))
+        return;
     if (c->peer)
         side_data(c->peer, bytes);
 }
@@ -207,7 +210,8 @@ output_trailers(struct side *to, struct head *t)
 {
     struct h2_stream *hs = request_of(to)->hs;
 
-    GS_ASSERT(!hs->trailers);
+    if (!STREAM_HOLDS(&hs->base, !hs->trailers))
+        return;
     if (has_output(request_of(to)))
         hs->trailers = h2_head_copy(hs->h2, t);
 }
@@ -238,7 +242,8 @@ response_head(struct side *to, struct head *h)
 {
     struct h2_request *c = request_of(to);
 
-    GS_ASSERT(!c->head_done);
+    if (!STREAM_HOLDS(stream_of(c), !c->head_done))
+        return;
     c->head_done = !head_is_interim(h);
     c->hs->moved_ms = stream_of(c)->loop->now_ms;
     c->hs->output_ended = c->head_done && h->framing == FRAMING_NONE;
@@ -250,8 +255,7 @@ response_end(struct side *to)
 {
     struct h2_request *c = request_of(to);
 
-    GS_ASSERT(c->head_done);
-    GS_ASSERT(!c->response_ended);
+    (void)STREAM_HOLDS(stream_of(c), c->head_done && !c->response_ended);
     c->response_ended = true;
     output_end(to);
     maybe_close(c);
@@ -441,7 +445,8 @@ h2_request_response(struct h2_stream *hs)
     enum reason r = REASON_NONE;
     struct gs_why why;
 
-    GS_ASSERT(!c->head_done);
+    if (!STREAM_HOLDS(stream_of(c), !c->head_done))
+        return;
     if (hs->h2->forwards)
         r = head_check_http2_response(h, &context, &why);
     if (r != REASON_NONE) {

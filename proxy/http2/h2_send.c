@@ -171,8 +171,8 @@ on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *fram
     size_t left = length;
 
     (void)session;
-    GS_ASSERT(frame->data.padlen == 0);
-    GS_ASSERT(length <= hs->base.queue.bytes);
+    if (!GS_HOLDS(frame->data.padlen == 0 && length <= hs->base.queue.bytes))
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     if (length > STREAM_HIGH_BYTES) {
         if (below_full(m))
             return NGHTTP2_ERR_WOULDBLOCK;

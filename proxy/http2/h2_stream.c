@@ -106,7 +106,7 @@ pass_on(struct h2_stream *hs, struct gs_slice bytes)
     struct stream *s = &hs->base;
     size_t done = 0;
 
-    while (done < bytes.len && !s->closing && !gs_fsm_is(&hs->fsm, HS_LOST)) {
+    while (done < bytes.len && !s->closing && !s->failed && !gs_fsm_is(&hs->fsm, HS_LOST)) {
         size_t n = s->sink_ops->room(s->sink);
 
         if (n == 0)
@@ -129,7 +129,7 @@ deliver(struct h2_stream *hs)
 {
     struct stream *s = &hs->base;
 
-    while (hs->in.bytes > 0 && !s->closing) {
+    while (hs->in.bytes > 0 && !s->closing && !s->failed) {
         size_t room = s->sink_ops->room(s->sink);
         struct gs_slice bytes = gs_slice(s->loop->scratch, 0);
 
@@ -268,7 +268,8 @@ hs_write(struct stream *s, const struct iovec *iov, int count)
 {
     struct h2_stream *hs = h2_stream_of(s);
 
-    GS_ASSERT(!hs->output_ended);
+    if (!STREAM_HOLDS(s, !hs->output_ended))
+        return;
     if (!hs->in_session || gs_fsm_is(&hs->fsm, HS_LOST))
         return; /* the sink gets `ended`, or has got it */
     for (int i = 0; i < count; i++)
@@ -291,7 +292,8 @@ hs_shutdown(struct stream *s)
 {
     struct h2_stream *hs = h2_stream_of(s);
 
-    GS_ASSERT(!hs->output_ended);
+    if (!STREAM_HOLDS(s, !hs->output_ended))
+        return;
     hs->output_ended = true;
     if (hs->in_session)
         h2_wire_resume(hs);
@@ -420,7 +422,7 @@ on_work(struct gs_defer *d)
             s->sink_ops->connected(s->sink);
     }
     deliver(hs);
-    if (!s->closing)
+    if (!s->closing && !s->failed)
         report_end(hs);
     if (!s->closing && hs->drained_due && s->queue.bytes <= STREAM_LOW_BYTES) {
         hs->drained_due = false;

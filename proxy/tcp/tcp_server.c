@@ -438,7 +438,8 @@ sink_data(void *sink, struct gs_slice bytes)
     if (is_relaying(c)) {
         side_data(c->request, bytes);
     } else if (!gs_fsm_is(&c->fsm, TCP_ENDING)) {
-        GS_ASSERT(gs_buf_put_slice(&c->input, bytes) == GS_E_OK);
+        if (!STREAM_HOLDS(c->conn.stream, gs_buf_put_slice(&c->input, bytes) == GS_E_OK))
+            return;
         gs_block_pool_charge(&c->loop->blocks, &c->charged, c->input.cap);
         if (!content_is_known(c->content))
             detect(c);

@@ -79,8 +79,8 @@ client_fail(struct client_conn *c, enum reason why)
     struct side *response = c->response;
     bool responded = c->progress == RESPONSE_ENDED;
 
-    GS_ASSERT(c->busy);
-    GS_ASSERT(responded || why != REASON_NONE);
+    if (!GS_HOLDS(c->busy && (responded || why != REASON_NONE)) || c->up.stream->failed)
+        why = REASON_OWN_FAULT;
     upstream_close(&c->up);
     if (response)
         side_reset(response, responded ? REASON_NONE : why);
@@ -158,7 +158,8 @@ on_direction_ended(struct client_conn *c)
         upstream_close(&c->up);
         return;
     }
-    GS_ASSERT(c->up.stream->queue.bytes == 0 || c->up.mesh || !c->up.stream->closing);
+    if (c->up.stream->failed || !STREAM_HOLDS(c->up.stream, h1_done(&c->codec)))
+        return;
     c->busy = false;
     h1_next(&c->codec);
     upstream_stream_ended(&c->up);
@@ -169,7 +170,7 @@ on_direction_ended(struct client_conn *c)
 static void
 switch_protocol(struct client_conn *c)
 {
-    GS_ASSERT(c->request_ended);
+    (void)STREAM_HOLDS(c->up.stream, c->request_ended);
     c->switched = true;
     c->request_ended = false;
     c->body = (struct body_writer){ 0 };
@@ -217,7 +218,8 @@ on_end(void *sink)
 {
     struct client_conn *c = sink;
 
-    GS_ASSERT(c->progress == RESPONSE_HEADERS);
+    if (!STREAM_HOLDS(c->up.stream, c->progress == RESPONSE_HEADERS))
+        return;
     c->progress = RESPONSE_ENDED;
     if (c->response)
         side_end(c->response);
@@ -232,7 +234,8 @@ request_data(struct side *to, struct gs_slice bytes)
 {
     struct client_conn *c = conn_of(to);
 
-    GS_ASSERT(!c->request_ended);
+    if (!STREAM_HOLDS(c->up.stream, !c->request_ended))
+        return;
     body_writer_data(&c->body, c->up.stream, bytes);
 }
 
@@ -241,7 +244,8 @@ request_trailers(struct side *to, struct head *t)
 {
     struct client_conn *c = conn_of(to);
 
-    GS_ASSERT(!c->request_ended);
+    if (!STREAM_HOLDS(c->up.stream, !c->request_ended))
+        return;
     body_writer_trailers(&c->body, c->up.stream, c->up.worker->h1, t);
 }
 
@@ -250,7 +254,8 @@ request_end(struct side *to)
 {
     struct client_conn *c = conn_of(to);
 
-    GS_ASSERT(!c->request_ended);
+    if (!STREAM_HOLDS(c->up.stream, !c->request_ended))
+        return;
     body_writer_end(&c->body, c->up.stream);
     c->request_ended = true;
     if (c->switched)
@@ -313,7 +318,8 @@ send_head(struct client_conn *c, const struct upstream_request *r)
     c->upgrade = h->upgrade.len > 0;
     h1_expect(&c->codec, h->is_head);
     h1_write_request(out, h, h->authority, r->identity.name.len > 0 ? &r->identity : NULL);
-    GS_ASSERT(!out->failed);
+    if (!STREAM_HOLDS(c->up.stream, !out->failed))
+        return;
     stream_write_slice(c->up.stream, gs_buf_slice(out));
 }
 

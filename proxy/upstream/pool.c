@@ -407,7 +407,8 @@ find_available(struct pool *p, struct pool_queue *q, enum pool_want want,
         if (!move_connection(c, l, false))
             return NULL;
         /* Look for a FIN that the loop has not read yet. */
-        if ((now - c->idle_since_ms < check_after_ms && !c->doubtful) || !upstream_is_stale(c))
+        if (GS_HOLDS(is_available(c)) &&
+            ((now - c->idle_since_ms < check_after_ms && !c->doubtful) || !upstream_is_stale(c)))
             return c;
         pool_retire(p, c);
     }

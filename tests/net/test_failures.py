@@ -2,11 +2,17 @@
 
 When and how often is tested in simulated time. Here the node does each of it at all.
 """
+import concurrent.futures
+import pathlib
+import re
+import signal
+import threading
+
 import pytest
 
 from lib.gossamer import CHECK, routes, service, subsets
-from lib.http1 import head
-from lib.wait import wait_for
+from lib.http1 import Cut, head, request
+from lib.wait import BIN, wait_for
 
 ON_DEMAND = {**CHECK, "interval": "1h"}  # one check at the start, and then none
 
@@ -180,3 +186,57 @@ def test_a_cool_down_holds_on_all_nodes_for_that_key(mesh, kind):
     wait_for("n2 to list it", lambda: "cooling for" in n2.cli("endpoints")[0])
     assert {n2.ask(fields=[("X-Api-Key", "a")]).body for _ in range(20)} == {b"other"}
     wait_for("another key to get there", lambda: n2.ask(fields=[("X-Api-Key", "b")]).body == b"limited")
+
+
+# ---- bugs of the node ----
+
+
+@pytest.fixture
+def buggy(monkeypatch):
+    """Nodes run the program with wrong_belief.c. Request it before `mesh`, which it must outlive."""
+    program = pathlib.Path(BIN).parent / "tests" / "gossamer_with_a_bug"
+    if not program.exists():
+        pytest.skip(f"{program} is not built")
+    monkeypatch.setattr("lib.gossamer.BIN", str(program))
+    monkeypatch.setattr("lib.gossamer.COMPLAINT", re.compile(r"\w+Sanitizer|runtime error:"))
+
+
+def test_a_failed_assertion_ends_only_its_connection(buggy, mesh):
+    def load():
+        with near.client() as c:
+            while not done.is_set():
+                statuses.append(c.ask("POST", "/echo", body=b"fine").status)
+
+    app, statuses, done = mesh.app("a"), [], threading.Event()
+    app.raw = b"HTTP/1.1 200 S\r\nContent-Length: 5\r\n\r\nBREAK"
+    far = mesh.node([service("tools", v1=app)], env={"GOSSAMER_ABORT": ""})
+    near = mesh.node(env={"GOSSAMER_ABORT": ""})
+    mesh.wait_endpoints("tools", {app.address: "healthy"})
+    with concurrent.futures.ThreadPoolExecutor() as pool, near.client() as held:
+        clients = [pool.submit(load) for _ in range(4)]
+        try:
+            held.send(request(target="/half"))
+            for _ in range(10):
+                before = len(statuses)
+                wait_for("more load", lambda: len(statuses) > before + 8 or any(c.done() for c in clients))
+                assert near.ask("POST", "/echo", body=b"BREAK").status == 500  # towards the other node
+                with pytest.raises(Cut):
+                    far.ask("POST", "/raw", body=b"")  # towards a client
+        finally:
+            done.set()
+        app.release()
+        assert held.response().body == b"0123456789" and not any(c.exception() for c in clients)
+    assert set(statuses) == {200}
+    for n in near, far:
+        assert n.counter("gossamer_contained_assertions_total") == 10
+        assert [x["at"].rpartition("/")[2].split(":")[0] for x in n.logged("assertion.contained")] == ["body_writer.c"]
+        finding, = (x for x in n.api("GET", "check")["check"] if x["name"] == "assertions")
+        assert finding["result"] == "warning" and "10 assertions" in str(finding)
+
+
+def test_under_test_a_failed_assertion_aborts(buggy, mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    with pytest.raises(Cut):
+        n.ask("POST", "/echo", body=b"BREAK")
+    n.wait(-signal.SIGABRT)
+    assert "assertion failed at" in n.log_file.read_text()

@@ -13,6 +13,7 @@
 #include <sys/uio.h>
 
 #include <gossamer/base/addr.h>
+#include <gossamer/base/contain.h>
 #include <gossamer/base/loop.h>
 
 struct stream;
@@ -71,6 +72,7 @@ struct stream {
     uint64_t sent;          /* bytes that the kernel has accepted */
     struct gs_list dirty;   /* in loop->dirty until the next flush */
     uint8_t closing;        /* closed or aborted; only sink.closed follows */
+    uint8_t failed;         /* see stream_fail() */
 };
 
 /* The socket of a closed stream, while its peer has not taken the last output. */
@@ -88,6 +90,9 @@ void stream_shutdown(struct stream *s);
 void stream_resume(struct stream *s);
 void stream_close(struct stream *s); /* allowed in any state and twice; ends with sink.closed */
 void stream_abort(struct stream *s);
+/* Something is wrong with the state of its user. The stream takes no more output and passes on no more
+ * input. At the end of the event, the sink gets ended(RESET), and closing resets the connection. */
+void stream_fail(struct stream *s);
 /* Like stream_close(), but the connection stays open, and the caller gets its descriptor. Only for
  * streams of stream_tcp_accept() without queued output. */
 int stream_detach(struct stream *s);
@@ -146,5 +151,5 @@ struct stream *stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns
 struct stream *stream_unix_connect(struct gs_loop *loop, const char *path,
                                    const struct stream_sink_ops *ops, void *sink);
 /* Detect within STREAM_DEAD_MS that the peer's host is gone, even if nothing is being sent. For
- * long-lived connections between nodes, whose sink always has room. */
+ * long-lived connections whose sink always has room. */
 void stream_tcp_watch_peer(struct stream *s);

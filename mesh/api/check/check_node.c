@@ -13,6 +13,7 @@
 
 #include <gossamer/base/cgroup.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/contain.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/problem.h>
 #include <gossamer/proxy.h>
@@ -107,8 +108,15 @@ put_process(struct check_lines *l, const struct node *n)
 {
     struct log_level_now now = log_level_now(n->log);
     struct check_names blocked = { .count = 0 };
+    struct gs_contained bugs = gs_contained();
     struct rlimit most;
 
+    if (bugs.count > 0)
+        check_put(l, "node", "assertions", CHECK_WARNING,
+                  "please report the log lines with assertion.contained",
+                  "a bug has reset single connections: %" PRIu64
+                  " assertions failed, the last at %s:%d",
+                  bugs.count, bugs.last->file, bugs.last->line);
     if (getrlimit(RLIMIT_NOFILE, &most) == 0 && most.rlim_cur < DESCRIPTORS_LOW)
         check_put(l, "node", "descriptors", CHECK_WARNING, "systemctl edit gossamer",
                   "the node may open only %llu files, and a request takes two: set LimitNOFILE=",

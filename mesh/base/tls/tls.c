@@ -296,7 +296,7 @@ pump(struct tls *t)
 
     if (t->input == INPUT_HANDSHAKE)
         handshake(t);
-    while (!s->closing && !t->failure && t->input == INPUT_OPEN && read_records(t))
+    while (!s->closing && !s->failed && !t->failure && t->input == INPUT_OPEN && read_records(t))
         ;
     if (s->closing || t->input == INPUT_FAILED)
         return;

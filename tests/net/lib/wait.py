@@ -26,5 +26,6 @@ def wait_for(what, condition, pause_s=0.01):
 
 
 def environment(**more):
-    """The environment for a program under test, without the GOSSAMER_* variables of the test run."""
-    return {**{k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}, **more}
+    """The environment for a program under test, without the GOSSAMER_* variables of the test run.
+    A node aborts on every failed assertion."""
+    return {**{k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}, "GOSSAMER_ABORT": "1", **more}

@@ -64,6 +64,7 @@ foreach name : [
     'service_subset',
     'snapshot_adopt',
     'stream_end_on_exit',
+    'stream_write_slice',
 ]
     wraps += '-Wl,--wrap=' + name
 endforeach

@@ -14,15 +14,16 @@
 
 enum mutation {
     SOUND,
-    MIXES_UP,     /* a request is sent with the head of the previous one */
-    SWALLOWS,     /* each piece of a body loses its last byte */
-    REPEATS_ALL,  /* a POST counts as idempotent */
-    FORGETS_RULE, /* a retry goes to any version */
-    GIVES_UP,     /* failed requests are not retried */
-    KEEPS_PINS,   /* previous snapshots are never unpinned */
-    COUNTS_NONE,  /* retries are not counted */
-    FORGIVES_ALL, /* faults are not counted */
-    DIES_QUIETLY, /* the TCP connections of a killed process end with FIN */
+    MIXES_UP,      /* a request is sent with the head of the previous one */
+    SWALLOWS,      /* each piece of a body loses its last byte */
+    REPEATS_ALL,   /* a POST counts as idempotent */
+    FORGETS_RULE,  /* a retry goes to any version */
+    GIVES_UP,      /* failed requests are not retried */
+    KEEPS_PINS,    /* previous snapshots are never unpinned */
+    COUNTS_NONE,   /* retries are not counted */
+    FORGIVES_ALL,  /* faults are not counted */
+    FAILS_STREAMS, /* contained assertions fail, on all kinds of streams */
+    DIES_QUIETLY,  /* the TCP connections of a killed process end with FIN */
 };
 
 static enum mutation mutation;
@@ -37,6 +38,7 @@ WRAP(void, body_writer_data, struct body_writer *w, struct stream *s, struct gs_
 WRAP(struct side *, exchange_begin, struct worker *w, struct side *answer, struct head *h,
      const struct exchange_route *route);
 WRAP(void, stream_end_on_exit, struct stream *s, enum stream_end how);
+WRAP(void, stream_write_slice, struct stream *s, struct gs_slice bytes);
 WRAP(void, attempt_failed, struct exchange *x, enum reason r);
 WRAP(struct snapshot *, snapshot_adopt, struct snapshot_hub *h, uint32_t worker);
 WRAP(uint32_t, service_subset, const struct service *s, struct gs_slice name);
@@ -124,6 +126,23 @@ __wrap_stream_end_on_exit(struct stream *s, enum stream_end how)
     __real_stream_end_on_exit(s, mutation == DIES_QUIETLY ? STREAM_EOF : how);
 }
 
+#define FAILED_STREAMS 200
+
+static uint32_t writes, failed_streams;
+
+void
+__wrap_stream_write_slice(struct stream *s, struct gs_slice bytes)
+{
+    bool is_of_node = s->loop->blocks.on_change != NULL;
+
+    if (mutation == FAILS_STREAMS && is_of_node && failed_streams < FAILED_STREAMS &&
+        ++writes % 13 == 0) {
+        failed_streams++;
+        stream_fail(s);
+    }
+    __real_stream_write_slice(s, bytes);
+}
+
 /* ---- the cases ---- */
 
 static void
@@ -160,13 +179,37 @@ CASE(rest, "retry.the_catalog_changes@here", KEEPS_PINS, PATH_REST)
 CASE(counts, "retry.rows@there", COUNTS_NONE, PATH_COUNTS)
 CASE(expected, "eject.out_after_five_in_a_row@there", FORGIVES_ALL, PATH_EXPECTED)
 
+/* Here no oracle may fail: nothing is misdelivered, looks complete, or stays behind. */
+static void
+failed_streams_do_no_harm(void **state)
+{
+    static const char *const scenarios[] = { "path.chaos_with_rules", "path.chaos_with_detection",
+                                             "path.chaos_with_odd_servers" };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(scenarios); i++) {
+        struct path_run r = { .lists = path_scenarios, .seed = 1 };
+        struct path_result result;
+
+        assert_true(path_find(scenarios[i], &r));
+        mutation = FAILS_STREAMS;
+        failed_streams = 0;
+        result = path_run(&r, NULL);
+        mutation = SOUND;
+        assert_string_equal(result.why, "");
+        assert_int_equal(failed_streams, FAILED_STREAMS);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(crossed), cmocka_unit_test(truncated), cmocka_unit_test(twice),
-        cmocka_unit_test(rule),    cmocka_unit_test(gave_up),   cmocka_unit_test(rest),
-        cmocka_unit_test(counts),  cmocka_unit_test(expected),  cmocka_unit_test(early_fin),
+        cmocka_unit_test(crossed),   cmocka_unit_test(truncated),
+        cmocka_unit_test(twice),     cmocka_unit_test(rule),
+        cmocka_unit_test(gave_up),   cmocka_unit_test(rest),
+        cmocka_unit_test(counts),    cmocka_unit_test(expected),
+        cmocka_unit_test(early_fin), cmocka_unit_test(failed_streams_do_no_harm),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
