@@ -62,6 +62,7 @@ gossip_new(const struct gossip_options *o)
     rumors_init(&g->rumors);
     syncs_init(&g->syncs);
     readiness_init(&g->readiness);
+    g->readiness.needs_majority = !o->has_other_source;
     outbox_init(&g->outbox);
     g->admission = (struct admission){ .seed = o->seed, .audit_ms = UINT64_MAX };
     if (o->address.family == 0)

@@ -7,6 +7,7 @@
  *     GOSSIP_FRAME_DEAD     id of a member, and since when it is dead: wall clock, big endian
  *     GOSSIP_FRAME_LEFT     the same for a member that has left
  *     GOSSIP_FRAME_LOST     empty: an earlier file was damaged, and no peer has replaced it yet
+ *     GOSSIP_FRAME_NEW      empty: this node has never been ready, so the rest may be incomplete
  *
  * Without GOSSIP_FRAME_DEAD, a node that restarts often would never remove dead members. */
 #include <string.h>
@@ -89,6 +90,8 @@ gossip_freeze(const struct gossip *g)
         add_mesh(f, g->mesh.id);
     if (g->readiness.lost)
         *GS_VEC_PUSH(&f->others) = (struct small_frame){ .kind = GOSSIP_FRAME_LOST };
+    if (g->readiness.is_new)
+        *GS_VEC_PUSH(&f->others) = (struct small_frame){ .kind = GOSSIP_FRAME_NEW };
     if (s->floor_hlc > 0)
         add_floor(f, s->floor_hlc);
     for (size_t i = 0; s->wall_ahead_ms > 0 && i < g->members.count; i++) {
@@ -207,6 +210,9 @@ gossip_restore(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint16_t kin
         return restore_gone(&g->members, now_ms, wall_ms, kind == GOSSIP_FRAME_LEFT, bytes, why);
     case GOSSIP_FRAME_LOST:
         gossip_set_policy_lost(g);
+        return GS_E_OK;
+    case GOSSIP_FRAME_NEW:
+        g->readiness.is_new = true;
         return GS_E_OK;
     case GOSSIP_FRAME_MESH:
         if (bytes.len != MESH_BYTES)

@@ -12,6 +12,7 @@
 
 #define UNKNOWN_KEY_MS 30000 /* see may_create(); longer than any pause between probes */
 #define TIMEOUTS_MAX 3       /* see may_start_alone() */
+#define ALONE_WAITS 5        /* the same; a name server may need some seconds */
 #define UNPROVEN_MAX 30      /* timeouts: longer than any exchange; see may_skip_exchange() */
 
 void
@@ -25,6 +26,7 @@ become_ready(struct gossip *g)
 {
     g->readiness.ready = true;
     g->readiness.lost = false;
+    g->readiness.is_new = false;
     g->records.filling = false;
     g->readiness.create_ms = UINT64_MAX;
     g->readiness.wait_until_ms = UINT64_MAX;
@@ -69,19 +71,18 @@ void
 readiness_join(struct gossip *g, uint64_t now_ms)
 {
     struct readiness *s = &g->readiness;
-    bool has_state;
 
     GS_ASSERT(!s->started);
     s->started = true;
-    s->had_policy = has_policy(g);
-    s->had_members = g->members.count > 0 || g->mesh.id != 0;
-    has_state = s->had_policy || s->had_members;
+    s->had_policy = !s->is_new && has_policy(g);
+    s->had_members = !s->is_new && (g->members.count > 0 || g->mesh.id != 0);
+    s->is_new = !s->had_policy && !s->had_members;
     s->wait_until_ms = now_ms + READY_WAIT_MS;
     s->create_ms = now_ms + CREATE_WAIT_MS;
     g->records.filling = !s->had_policy || s->lost;
     if (s->lost)
         return;
-    if (g->members.count == 0 && (has_state ? gossip_other_seeds(g) : g->seeds.count) == 0)
+    if (g->members.count == 0 && (s->is_new ? g->seeds.count : gossip_other_seeds(g)) == 0)
         gossip_open(g, now_ms);
 }
 
@@ -114,20 +115,6 @@ readiness_exchanged(struct gossip *g)
         become_ready(g);
 }
 
-/* May this node become ready without a ready peer? Yes, with policy from its own disk, or if it
- * was a member and no peer has any policy. Peers that are not ready count only after some time,
- * because a ready peer may still appear. */
-static bool
-may_start_alone(const struct gossip *g)
-{
-    const struct readiness *s = &g->readiness;
-
-    if (s->lost)
-        return false;
-    return s->had_policy || (!s->policy_seen && s->had_members) ||
-           (!s->lost_seen && (has_policy(g) || !s->policy_seen) && s->timeouts >= TIMEOUTS_MAX);
-}
-
 /* If only datagrams pass, no exchange ever finishes. A former member then uses the services on its
  * disk, as it would without any peer. It waits longer for a peer that has another policy, but not
  * forever: that peer may only claim to be ready. */
@@ -145,8 +132,48 @@ is_all_new(const struct gossip *g)
 {
     const struct readiness *s = &g->readiness;
 
-    return !s->ready && !s->had_policy && !s->had_members && !s->lost && !s->policy_seen &&
-           !s->ready_peer_seen && !s->lost_seen && g->mesh.id == 0;
+    return s->is_new && !s->lost && !s->policy_seen && !s->ready_peer_seen && !s->lost_seen &&
+           !has_policy(g) && g->mesh.id == 0;
+}
+
+/* The seeds that do not respond may be a mesh with policy. */
+bool
+gossip_lacks_majority(const struct gossip *g)
+{
+    struct gossip_quorum q;
+
+    if (!is_all_new(g) || !g->readiness.needs_majority)
+        return false;
+    q = gossip_quorum(g);
+    return q.nodes > 0 && 2 * q.responded <= q.nodes;
+}
+
+/* The members of a mesh knock at its seeds, also if this node's key is retired. */
+static bool
+sees_another_key(const struct gossip *g, uint64_t now_ms)
+{
+    return g->n.unknown_key_ms != 0 && now_ms <= g->n.unknown_key_ms + UNKNOWN_KEY_MS;
+}
+
+/* May this node become ready without a ready peer? A former member may, with policy from its own
+ * disk, or if no peer has any policy. Peers that are not ready count only after some time, because
+ * a ready peer may still appear. A new node gets here if the one with the lowest id has created no
+ * mesh, for example because it has other seeds. */
+static bool
+may_start_alone(const struct gossip *g, uint64_t now_ms)
+{
+    const struct readiness *s = &g->readiness;
+
+    if (s->lost)
+        return false;
+    if (s->had_policy || (s->had_members && !s->policy_seen))
+        return true;
+    if (s->lost_seen)
+        return false;
+    if (!s->needs_majority && s->waits >= ALONE_WAITS && !sees_another_key(g, now_ms))
+        return true;
+    return s->timeouts >= TIMEOUTS_MAX &&
+           (s->had_members ? has_policy(g) : is_all_new(g) && !gossip_lacks_majority(g));
 }
 
 /* Of several new nodes, the one with the lowest id creates the mesh. It first finishes its
@@ -158,7 +185,7 @@ is_first_of_several(const struct gossip *g)
         const struct member *lowest = g->members.items[i].cold;
 
         if (member_is_live(&g->members, lowest))
-            return short_id(&g->self) < short_id(&lowest->id) &&
+            return short_id(&g->self) < short_id(&lowest->id) && !gossip_lacks_majority(g) &&
                    (g->readiness.create_ms == UINT64_MAX ||
                     (seeds_all_responded(g) && syncs_are_idle(g)));
     }
@@ -166,8 +193,7 @@ is_first_of_several(const struct gossip *g)
 }
 
 /* Should this new node create the mesh? If it is its only seed, it may be the rebuilt first node
- * of a mesh. So it waits for the knocks of the members, even if it cannot read them because its
- * key is retired. */
+ * of a mesh. So it waits for the knocks of the members. */
 static bool
 may_create(const struct gossip *g, uint64_t now_ms)
 {
@@ -176,7 +202,7 @@ may_create(const struct gossip *g, uint64_t now_ms)
     if (members_live(&g->members) > 0)
         return is_first_of_several(g);
     return g->readiness.create_ms == UINT64_MAX && gossip_other_seeds(g) == 0 &&
-           (g->n.unknown_key_ms == 0 || now_ms > g->n.unknown_key_ms + UNKNOWN_KEY_MS);
+           !sees_another_key(g, now_ms);
 }
 
 void
@@ -190,8 +216,9 @@ readiness_tick(struct gossip *g, uint64_t now_ms)
         gossip_open(g, now_ms);
     if (s->ready || now_ms < s->wait_until_ms)
         return;
+    s->waits++;
     s->timeouts += s->peer_seen;
-    if (s->ready_peer_seen ? may_skip_exchange(s) : may_start_alone(g))
+    if (s->ready_peer_seen ? may_skip_exchange(s) : may_start_alone(g, now_ms))
         gossip_open(g, now_ms);
     else
         s->wait_until_ms = now_ms + READY_WAIT_MS;
@@ -215,5 +242,6 @@ readiness_check(const struct readiness *s)
     GS_ASSERT(!s->ready || s->wait_until_ms == UINT64_MAX);
     GS_ASSERT(!s->ready || s->started);
     GS_ASSERT(!s->ready || !s->lost);
+    GS_ASSERT(!s->ready || !s->is_new);
     GS_ASSERT(!s->reported || s->ready);
 }

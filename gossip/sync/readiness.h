@@ -9,9 +9,12 @@ struct readiness {
     bool reported;          /* the event was delivered */
     bool had_policy;        /* policy was restored from disk */
     bool had_members;       /* members or a mesh id were restored from disk */
+    bool is_new;            /* it has never been ready, so what it restored does not count */
+    bool needs_majority;    /* of the seeds, to create a mesh */
     bool lost;              /* see gossip_set_policy_lost(); false once it is ready */
     bool lost_seen;         /* a peer has lost its policy */
-    unsigned timeouts;      /* how often READY_WAIT_MS passed without success */
+    unsigned waits;         /* how often READY_WAIT_MS passed without success */
+    unsigned timeouts;      /* the same, since a peer responded */
     bool ready_peer_seen;   /* a ready peer responded; wait for its records */
     bool policy_matches;    /* the last ready peer that responded has the same policy */
     bool policy_seen;       /* a peer has policy */

@@ -78,6 +78,44 @@ gossip_other_seeds(const struct gossip *g)
     return count;
 }
 
+void
+gossip_set_seed_nodes(struct gossip *g, size_t count)
+{
+    g->seeds.nodes = count;
+}
+
+/* The short id of the live node at a seed; 0: there is none. */
+static uint64_t
+node_at(const struct gossip *g, const struct seed *s)
+{
+    const struct member *m = members_at_address(&g->members, &s->address);
+
+    if (is_self(g, s))
+        return short_id(&g->self);
+    return m ? short_id(&m->id) : is_live(g, s->node) ? s->node : 0;
+}
+
+struct gossip_quorum
+gossip_quorum(const struct gossip *g)
+{
+    struct gossip_quorum q = { 0 };
+    uint64_t seen[GOSSIP_SEEDS_MAX];
+
+    for (size_t i = 0; i < g->seeds.count; i++) {
+        uint64_t node = node_at(g, &g->seeds.items[i]);
+        size_t at = 0;
+
+        while (at < q.responded && seen[at] != node)
+            at++;
+        q.nodes += at == q.responded;
+        if (node != 0 && at == q.responded)
+            seen[q.responded++] = node;
+    }
+    if (g->seeds.nodes != 0 && g->seeds.nodes < q.nodes)
+        q.nodes = g->seeds.nodes;
+    return q;
+}
+
 bool
 seeds_all_responded(const struct gossip *g)
 {

@@ -15,6 +15,7 @@ struct seed {
 struct seeds {
     struct seed items[GOSSIP_SEEDS_MAX];
     size_t count;
+    size_t nodes;               /* see gossip_set_seed_nodes(); 0: each seed is a node */
     size_t stream_at, knock_at; /* the next ones to try */
     uint64_t retry_ms;          /* when to contact peers again */
     uint64_t backoff_ms;

@@ -78,6 +78,8 @@ struct gossip_options {
     uint64_t seed;    /* for the core's random numbers */
     struct gossip_tuning tuning;
     uint32_t new_mesh; /* the id of a mesh that this node creates, above 1; 0: a random one */
+    /* The node gets its policy from elsewhere too, so it needs no majority to create a mesh. */
+    bool has_other_source;
 };
 
 struct gossip *gossip_new(const struct gossip_options *o);
@@ -132,6 +134,12 @@ struct gossip_node gossip_self(const struct gossip *g);
  * Copies the seeds. A seed of family 0 stands for a name that is not resolved yet. */
 void gossip_join(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count);
 void gossip_set_seeds(struct gossip *g, uint64_t now_ms, const struct gs_addr *seeds, size_t count);
+/* The seeds belong to at most this many nodes, because a name may have two addresses of each. */
+void gossip_set_seed_nodes(struct gossip *g, size_t count);
+struct gossip_quorum {
+    size_t responded, nodes; /* of the nodes at the seeds; both include this one if it is a seed */
+};
+struct gossip_quorum gossip_quorum(const struct gossip *g);
 /* How many seeds are not this node itself. */
 size_t gossip_other_seeds(const struct gossip *g);
 /* Announce a new address of this node. */
@@ -163,10 +171,13 @@ void gossip_inherit(struct gossip *g, uint64_t now_ms, const struct gossip_node 
 
 /* Does this node have the current policy and services of the mesh? It becomes ready when
  *     - it has all records of a ready peer
- *     - no ready peer responds for READY_WAIT_MS, and it has policy from disk or no peer has any
+ *     - it was ready before, no ready peer responds for READY_WAIT_MS, and it has policy from disk
+ *       or no peer has any
  *     - it has no seeds and remembers no members: it creates a mesh
- *     - it reaches only new nodes and has the lowest id, or is its only seed: it creates a mesh */
+ *     - more than half of the seeds' nodes have responded, all are new, and it has the lowest id:
+ *       it creates a mesh */
 bool gossip_is_ready(const struct gossip *g);
+bool gossip_lacks_majority(const struct gossip *g);  /* it is new, and waits for more seeds */
 void gossip_open(struct gossip *g, uint64_t now_ms); /* become ready without waiting */
 /* The disk has lost policy, or may have. Only a ready peer or gossip_open() then makes this node
  * ready, also after further restarts. Call before gossip_join(). */
@@ -406,6 +417,7 @@ enum gossip_frame_kind { /* frame kinds of mesh.state that the store uses */
                          GOSSIP_FRAME_LOST = 5, /* empty; see gossip_set_policy_lost() */
                          GOSSIP_FRAME_LEFT =
                              6, /* when a member left; 0.2.0 writes GOSSIP_FRAME_DEAD */
+                         GOSSIP_FRAME_NEW = 7, /* empty: this node has never been ready */
 };
 
 struct gossip_frame {

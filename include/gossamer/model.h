@@ -70,7 +70,7 @@ void model_instances_in_use(const struct model *m, struct gs_buf *out);
 /* Publishing is off at first. While it is off, model_next_own() returns nothing. */
 void model_set_published(struct model *m, bool published);
 /* Publish the services before that, with all instances pending. Other nodes then respond with 503
- * instead of 404. Only for a new node: it would replace the records of a former run. */
+ * instead of 404. Without this, gossip would withdraw the records of a former run. */
 void model_announce_services(struct model *m);
 /* Publishes all services as draining, also those that a former run of this node left behind, and
  * even if publishing was off. Does not change how this node itself uses them. */

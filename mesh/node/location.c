@@ -55,6 +55,7 @@ struct update {
     struct gossip_call call;
     struct gs_addr address, seeds[GOSSIP_SEEDS_MAX + 1]; /* one more for find_address() */
     size_t count;
+    size_t nodes; /* at the seeds, at most */
 };
 
 static void
@@ -63,6 +64,19 @@ add_seed(struct update *u, struct gs_addr a, uint16_t port)
     a.port = a.port ? a.port : port;
     if (u->count < GOSSIP_SEEDS_MAX)
         u->seeds[u->count++] = a;
+}
+
+/* A name may have an A and an AAAA record for each node. One without a result counts as a node. */
+static size_t
+count_nodes(const struct name *name)
+{
+    size_t v4 = 0;
+
+    for (size_t i = 0; i < name->count; i++)
+        v4 += name->found[i].family == 4;
+    if (name->count == 0)
+        return 1;
+    return 2 * v4 > name->count ? v4 : name->count - v4;
 }
 
 /* If there are too many, every name gets its share. */
@@ -75,12 +89,15 @@ list_seeds(const struct location *l, struct update *u)
         if (!join->items[i].name)
             add_seed(u, join->items[i].address, l->port);
     }
+    u->nodes = u->count;
+    for (size_t i = 0; i < l->name_count; i++)
+        u->nodes += count_nodes(&l->names[i]);
     for (size_t k = 0; k < RESOLVED_MAX; k++) {
         for (size_t i = 0; i < l->name_count; i++) {
             if (k < l->names[i].count)
                 add_seed(u, l->names[i].found[k], l->port);
             else if (k == 0)
-                add_seed(u, (struct gs_addr){ 0 }, 0);
+                add_seed(u, (struct gs_addr){ 0 }, (uint16_t)(i + 1)); /* each counts */
         }
     }
 }
@@ -135,6 +152,7 @@ run_update(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wa
     (void)wall_ms;
     gossip_set_address(g, now_ms, &u->address);
     gossip_set_seeds(g, now_ms, u->seeds, u->count);
+    gossip_set_seed_nodes(g, u->nodes);
 }
 
 static void

@@ -209,9 +209,7 @@ restore(struct running *r)
         state_keep(dir, "mesh.state", gs_clock_wall_ms(), &why);
         LOG_WARN("state.kept", "file=mesh.state left_out=%zu why=\"%s\"", left_out, why.text);
     }
-    if (e == GS_E_NOT_FOUND && !node_dir_had_state(dir))
-        model_announce_services(r->node.model);
-    else if (e != GS_E_OK || left_out > 0)
+    if (e == GS_E_NOT_FOUND ? node_dir_had_state(dir) : e != GS_E_OK || left_out > 0)
         gossip_set_policy_lost(r->core);
     drain_restored(r);
     return e == GS_E_OK && left_out == 0;
@@ -338,6 +336,7 @@ make_core(struct running *r, const struct state_node *former)
                                                    .meta = gs_buf_slice(&meta),
                                                    .keys = &keys,
                                                    .new_mesh = r->node.kube ? KUBE_MESH_ID : 0,
+                                                   .has_other_source = r->node.kube != NULL,
                                                    .session = gs_rng_seed_from_system(),
                                                    .seed = gs_rng_seed_from_system() });
     gs_buf_fini(&meta);
@@ -383,6 +382,7 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
     e = handed ? node_services_restore(n, &handed->former, why) : node_services_set(n, why);
     if (e != GS_E_OK)
         return e;
+    model_announce_services(n->model);
     if (!restore(r) && handed)
         return gs_refuse(why, GS_E_CORRUPT,
                          "the new process cannot read all of mesh.state; see the log");
@@ -401,7 +401,11 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
                   "another node\" hint=\"to serve without that policy: gossamer open\"",
                   c->node);
     else if (gs_fsm_is(&n->phase, NODE_NOT_READY))
-        LOG_INFO("node.not_ready", "node=%s why=\"waiting for the policy of the mesh\"", c->node);
+        LOG_INFO("node.not_ready", "node=%s why=\"waiting for %s\" hint=\"gossamer check\"",
+                 c->node,
+                 gossip_lacks_majority(r->core)
+                     ? "a node of the mesh, or for more than half of the nodes in gossip.join"
+                     : "the policy of the mesh");
     (void)node_records_flush(n->records);
     if (handed)
         takeover_restore_ejections(n, handed);

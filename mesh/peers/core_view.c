@@ -21,6 +21,8 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
     v->ready = gossip_is_ready(g);
     v->mesh = gossip_mesh(g);
     v->other_seeds = gossip_other_seeds(g);
+    v->lacks_majority = gossip_lacks_majority(g);
+    v->quorum = gossip_quorum(g);
     v->incarnation = gossip_self(g).incarnation;
     v->restarting = gossip_self(g).restarting;
     for (size_t at = 0; gossip_next_node(g, &at, &n);) {

@@ -23,6 +23,8 @@ struct core_view {
     bool ready;
     uint32_t mesh; /* its id; 0: none */
     size_t other_seeds;
+    bool lacks_majority;
+    struct gossip_quorum quorum;
     uint32_t incarnation;         /* of this node */
     bool restarting;              /* it has announced a restart */
     struct core_view_node *nodes; /* other nodes, by id */

@@ -244,6 +244,71 @@ test_two_joiners_at_once(void **state)
     cores_free(c);
 }
 
+static void
+join_all(struct cores *c, unsigned i, unsigned seeds, size_t nodes)
+{
+    struct gs_addr all[CORES_MAX];
+
+    for (unsigned k = 0; k < seeds; k++)
+        all[k] = core_address(k);
+    gossip_join(c->at[i].g, c->now_ms, all, seeds);
+    gossip_set_seed_nodes(c->at[i].g, nodes);
+    core_drain(c, i);
+}
+
+/* Given  new nodes with the same seeds, some of which do not respond
+ * When   minutes pass, and the nodes restart with their disks
+ * Then   they create a mesh only if they are more than half of the nodes at the seeds */
+static void
+test_new_nodes_need_a_majority(void **state)
+{
+    static const struct {
+        unsigned started, seeds, nodes;
+        bool creates;
+    } rows[] = {
+        { 1, 1, 0, true },  { 1, 2, 0, false }, { 2, 3, 0, true }, { 2, 4, 0, false },
+        { 2, 5, 0, false }, { 3, 5, 0, true },  { 3, 1, 0, true }, /* only one is a seed */
+        { 2, 6, 3, true },  { 2, 8, 4, false },                    /* A and AAAA records */
+    };
+
+    (void)state;
+    for (size_t r = 0; r < GS_COUNT(rows); r++) {
+        struct cores *c = cores_new(8);
+
+        for (uint64_t boot = 100; boot < 102; boot++) {
+            for (unsigned i = 0; i < rows[r].started; i++) {
+                core_new(c, i, boot);
+                core_restore(c, i);
+                join_all(c, i, rows[r].seeds, rows[r].nodes);
+            }
+            cores_run(c, rows[r].creates ? CREATE_WAIT_MS + 500 : 60000);
+            for (unsigned i = 0; i < rows[r].started; i++) {
+                assert_int_equal(is_open(c, i), rows[r].creates);
+                assert_int_equal(gossip_lacks_majority(c->at[i].g), !rows[r].creates);
+            }
+            for (unsigned i = 0; i < rows[r].started; i++)
+                core_kill(c, i, false);
+        }
+        cores_free(c);
+    }
+}
+
+/* Given  a new node that has its policy from Kubernetes
+ * When   no other seed responds
+ * Then   it first waits for a ready peer, and then becomes ready alone */
+static void
+test_another_source_needs_no_majority(void **state)
+{
+    struct cores *c = cores_new(3);
+
+    (void)state;
+    core_new(c, 0, 100);
+    c->at[0].g->readiness.needs_majority = false;
+    join_all(c, 0, 3, 0);
+    assert_in_range(cores_until(c, is_open, 0, 60000), 2 * CREATE_WAIT_MS, 6 * READY_WAIT_MS);
+    cores_free(c);
+}
+
 /* Given  a restarted node with policy and a new one without, which start at once
  * When   they communicate
  * Then   the new one does not become ready before it has the policy */
@@ -474,6 +539,8 @@ main(void)
         cmocka_unit_test(test_restart_of_all_with_policy_on_one_disk),
         cmocka_unit_test(test_restart_without_policy),
         cmocka_unit_test(test_two_joiners_at_once),
+        cmocka_unit_test(test_new_nodes_need_a_majority),
+        cmocka_unit_test(test_another_source_needs_no_majority),
         cmocka_unit_test(test_joining_node_waits_for_a_restored_one),
         cmocka_unit_test(test_node_is_not_ready_with_old_policy),
         cmocka_unit_test(test_node_becomes_ready_while_policy_changes),

@@ -109,6 +109,12 @@ check_alone_put(struct check_lines *l, const struct node *n, const struct core_v
                       : "start another node; only if the mesh has no other node: gossamer open",
                   "this node is alone: no node of gossip.join%s responds",
                   v->count == 0 ? "" : " and no former member");
+    else if (v->lacks_majority && !is_alone(v))
+        check_put(l, "mesh", "majority", CHECK_WARNING,
+                  "start more of these nodes; only if they have never been a mesh: gossamer open",
+                  "new nodes create a mesh when more than half of the nodes in gossip.join "
+                  "respond, but only %zu of %zu do",
+                  v->quorum.responded, v->quorum.nodes);
 }
 
 static void

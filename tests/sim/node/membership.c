@@ -426,6 +426,57 @@ ready_means_that_calls_work(struct mesh *m)
     expect(m, process_is_ready(next) && first_status(m, caller) == 200);
 }
 
+static void
+restarts_never_cause_404(struct mesh *m)
+{
+    struct node *host = &m->nodes[m->instances[0].machine->index];
+    struct node *caller = &m->nodes[(host->machine->index + 1) % m->node_count];
+
+    converge_within(m, 5 * SECOND);
+    mesh_run(m, SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        node_kill(&m->nodes[i]);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        node_start(&m->nodes[(caller->machine->index + i) % m->node_count]);
+        mesh_run(m, MS * (1 + gs_rng_below(&m->rng, 300)));
+    }
+    expect(m, first_status(m, caller) != 404);
+    converge_within(m, 10 * SECOND);
+    node_kill(host);
+    node_start(host);
+    for (uint32_t i = 0; i < 200 && !process_is_ready(host->process); i++)
+        expect(m, ask(m, &(struct ask){ .node = caller })->status != 404);
+}
+
+/* Two machines are rebuilt while the three others cannot be reached. */
+static void
+a_minority_creates_no_mesh(struct mesh *m)
+{
+    start_with_policy(m);
+    for (uint32_t i = 0; i < 2; i++) {
+        wipe(&m->nodes[i]);
+        isolate(&m->nodes[i], true);
+    }
+    machines_cut(m->nodes[0].machine, m->nodes[1].machine, false);
+    machines_cut(m->nodes[1].machine, m->nodes[0].machine, false);
+    for (int starts = 0; starts < 2; starts++) { /* the second time, they remember each other */
+        for (uint32_t i = 0; i < 2; i++) {
+            if (starts > 0)
+                node_kill(&m->nodes[i]);
+            node_start(&m->nodes[i]);
+        }
+        mesh_run(m, 20 * SECOND);
+        for (uint32_t i = 0; i < 2; i++)
+            expect(m, process_members(m->nodes[i].process) == 1 &&
+                          !process_is_ready(m->nodes[i].process));
+    }
+    for (uint32_t i = 0; i < 2; i++)
+        isolate(&m->nodes[i], false);
+    mesh_until(m, process_is_ready(m->nodes[0].process));
+    expect(m, process_policy(m->nodes[0].process) == process_policy(m->nodes[2].process));
+    expect_one_mesh(m, 30 * SECOND);
+}
+
 #define SCENARIO(name, run, count, seed_name)                                                      \
     {                                                                                              \
         "node.members." name, run, .where = ONLY_EVERYWHERE, .setup = {                            \
@@ -439,6 +490,9 @@ ready_means_that_calls_work(struct mesh *m)
 const struct scenario_of_path membership_scenarios[] = {
     { "node.members.ready", ready_means_that_calls_work, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .instances = 1 } },
+    { "node.members.restarts", restarts_never_cause_404, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .instances = 1 } },
+    SCENARIO("minority", a_minority_creates_no_mesh, 5, "0-1-2-3-4.test"),
     SCENARIO("any_order", any_order, 3, "0-1-2.test"),
     SCENARIO("any_order_one_seed", any_order, 3, "0.test"),
     SCENARIO("rebuilt", the_first_node_is_rebuilt, 3, "0.test"),
