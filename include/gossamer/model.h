@@ -351,6 +351,10 @@ bool model_find_object(const struct model *m, enum policy_kind kind, struct gs_s
                        struct gs_slice name, struct model_object *out);
 /* All objects by kind, namespace and name: for (size_t at = 0; model_next_object(m, &at, &o);) */
 bool model_next_object(const struct model *m, size_t *at, struct model_object *out);
+/* Why an object from Kubernetes does not reach the callers of other namespaces, although it is
+ * written for them. NULL: it has all of its effect. */
+const char *model_why_confined(const struct model *m, enum policy_kind kind, struct gs_slice ns,
+                               struct gs_slice name, struct gs_arena *a);
 const char *model_state_text(enum model_state s); /* "active", "pending", "rejected" */
 
 struct model_drain {          /* of a whole node; borrowed until the next change */

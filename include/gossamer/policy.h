@@ -737,6 +737,7 @@ gs_err policy_key_parse(struct gs_slice key, enum policy_kind *kind, struct gs_s
 #define POLICY_SOURCE "gossamer.dev/source"
 #define POLICY_SOURCE_CLUSTER "kubernetes"
 #define POLICY_SOURCE_CLOSED "kubernetes-refused" /* it closes what a refused policy selects */
+#define POLICY_TRUSTED "gossamer.dev/trusted" /* it is from one of kubernetes.trusted_namespaces */
 struct gs_slice policy_source(const struct policy_object *o); /* empty: an operator applied it */
 
 /* Checks what types and limits cannot express: sums, names, regular expressions. Used for manifests

@@ -50,6 +50,11 @@ struct config_addrs {
     size_t count;
 };
 
+struct config_names {
+    const char *const *items;
+    size_t count;
+};
+
 struct config_label {
     const char *name, *value;
 };
@@ -223,6 +228,7 @@ struct config {
         const char *key_secret; /* NULL: the key is a file, as on a VM */
         const char *domain;
         bool network_policy;
+        struct config_names trusted_namespaces; /* "*": all */
     } kubernetes;
     enum config_egress egress;
     struct corporate_proxies corporate; /* from the environment */

@@ -415,6 +415,7 @@ apply_row(const struct config_apply *a, const struct place *at, const struct sch
         apply_targets(a, at, row, t);
         return;
     case VALUE_ADDRESSES:
+    case VALUE_NAMES:
         if (!tree_is_null(t))
             apply_texts(a, at, row, t);
         return;
@@ -506,7 +507,7 @@ config_apply_text(const struct config_apply *a, struct config *c, const struct s
 
     GS_ASSERT(!schema_in_list(row));
     GS_ASSERT(origin->source == CONFIG_ENV || origin->source == CONFIG_FLAG);
-    if (row->value.kind == VALUE_ADDRESSES)
+    if (row->value.kind == VALUE_ADDRESSES || row->value.kind == VALUE_NAMES)
         e = parse_list(row, text, a->arena, out, &error);
     else
         e = value_parse(&row->value, text, a->arena, out, &error);

@@ -504,6 +504,26 @@ parse_targets(const struct gs_slice *texts, size_t count, struct gs_arena *arena
     return GS_E_OK;
 }
 
+static gs_err
+parse_names(const struct gs_slice *texts, size_t count, struct gs_arena *arena, void *out,
+            struct value_error *error)
+{
+    const char **items = gs_arena_alloc(arena, count * sizeof(*items));
+    struct config_names list = { items, count };
+
+    for (size_t i = 0; i < count; i++) {
+        items[i] = "*";
+        if (!gs_slice_eq(texts[i], GS_SLICE("*")) &&
+            value_parse(&(struct value_type){ VALUE_LABEL, NULL, 1, 63 }, texts[i], arena,
+                        &items[i], error) != GS_E_OK) {
+            error->item = i;
+            return GS_E_INVALID;
+        }
+    }
+    memcpy(out, &list, sizeof(list));
+    return GS_E_OK;
+}
+
 gs_err
 value_parse_list(const struct value_type *type, const struct gs_slice *texts, size_t count,
                  struct gs_arena *arena, void *out, struct value_error *error)
@@ -515,6 +535,8 @@ value_parse_list(const struct value_type *type, const struct gs_slice *texts, si
     }
     if (type->kind == VALUE_ADDRESSES)
         return parse_addresses(type, texts, count, arena, out, error);
+    if (type->kind == VALUE_NAMES)
+        return parse_names(texts, count, arena, out, error);
     GS_ASSERT(type->kind == VALUE_TARGETS);
     return parse_targets(texts, count, arena, out, error);
 }

@@ -21,6 +21,7 @@ enum value_kind {
     VALUE_ADDRESS,   /* struct gs_addr   192.0.2.1:80, [2001:db8::1]:80, *:80 */
     VALUE_RANGE,     /* struct config_range     10.0.0.0/8 */
     VALUE_ADDRESSES, /* struct config_addrs     list; from environment and flags: a,b */
+    VALUE_NAMES,     /* struct config_names     list of labels or "*"; likewise */
     VALUE_TARGETS,   /* struct config_targets   list of SCHEME://HOST[:PORT] */
     VALUE_LABELS,    /* struct config_labels    map of strings */
     VALUE_LIST,      /* items and count         a list of objects; see config_apply.c */
@@ -44,7 +45,7 @@ struct value_error {
  * returns GS_E_OK, or GS_E_INVALID with *error */
 gs_err value_parse(const struct value_type *type, struct gs_slice text, struct gs_arena *arena,
                    void *out, struct value_error *error) GS_MUST_CHECK;
-/* The same for a list of type VALUE_ADDRESSES or VALUE_TARGETS. */
+/* The same for a list of type VALUE_ADDRESSES, VALUE_NAMES or VALUE_TARGETS. */
 gs_err value_parse_list(const struct value_type *type, const struct gs_slice *texts, size_t count,
                         struct gs_arena *arena, void *out, struct value_error *error) GS_MUST_CHECK;
 /* Checks a label as Kubernetes does. Plain scalars that YAML 1.1 reads as number, boolean or null

@@ -35,6 +35,8 @@ value_present(const struct value_type *type, const void *value)
         return ((const struct config_range *)value)->base.family != 0;
     case VALUE_ADDRESSES:
         return ((const struct config_addrs *)value)->count > 0;
+    case VALUE_NAMES:
+        return ((const struct config_names *)value)->count > 0;
     case VALUE_TARGETS:
         return ((const struct config_targets *)value)->count > 0;
     case VALUE_LABELS:
@@ -93,6 +95,17 @@ print_models(struct gs_slice rest, struct gs_buf *out)
     for (; gs_slice_cut(&rest, '\0', &from) && gs_slice_cut(&rest, '\0', &to); before = ", ")
         (void)gs_buf_printf(out, "%s\"%s\": \"%s\"", before, from.ptr, to.ptr);
     (void)gs_buf_put_str(out, "}");
+}
+
+static void
+print_names(const struct config_names *names, struct gs_buf *out)
+{
+    (void)gs_buf_put_str(out, "[");
+    for (size_t i = 0; i < names->count; i++) {
+        (void)gs_buf_put_str(out, i > 0 ? ", " : "");
+        print_quoted(names->items[i], out);
+    }
+    (void)gs_buf_put_str(out, "]");
 }
 
 static void
@@ -199,6 +212,9 @@ value_print(const struct value_type *type, const void *value, struct gs_buf *out
     case VALUE_ADDRESSES:
         print_addresses(value, out);
         return;
+    case VALUE_NAMES:
+        print_names(value, out);
+        return;
     case VALUE_TARGETS:
         print_targets(value, out);
         return;
@@ -223,6 +239,7 @@ value_describe(const struct value_type *type, struct gs_buf *out)
         [VALUE_BOOL] = "true|false",
         [VALUE_ADDRESS] = "ADDRESS:PORT",
         [VALUE_ADDRESSES] = "[HOST[:PORT], ...]",
+        [VALUE_NAMES] = "[NAME, ...]",
         [VALUE_RANGE] = "ADDRESS/BITS",
         [VALUE_TARGETS] = "[http|https|tcp|tls://HOST[:PORT], ...]",
         [VALUE_LABELS] = "{NAME: \"VALUE\", ...}",

@@ -171,7 +171,9 @@ kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o
                 &arena, "{\"metadata\":{\"name\":\"%s\",\"namespace\":\"%s\"},\"tooLarge\":true}",
                 o->name, o->ns)),
             &arena);
-    if (kube_translate(kube_resources[kind].policy, t, &value, &refusal) == GS_E_NOT_FOUND)
+    if (kube_translate(kube_resources[kind].policy, t,
+                       &k->node->config->kubernetes.trusted_namespaces, &value,
+                       &refusal) == GS_E_NOT_FOUND)
         kube_delete_policy(k, kind, o);
     else
         update(k, get(k, kind, key_of(kind, o, key)), t, gs_buf_slice(&value),

@@ -580,6 +580,7 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     struct gs_buf text;
 
     if (!name_is_subdomain(gs_slice_str(name)) ||
+        (kind == KUBE_SERVICE && !name_is_label(gs_slice_str(name))) || /* "web.other" is taken */
         (kind > KUBE_NODE && !name_is_label(gs_slice_str(ns))))
         return NULL;
     o = gs_zalloc(sizeof(*o));

@@ -98,7 +98,8 @@ bool kube_reselect(const struct view *v, const struct kube_object *service);
 /* Converts an object of the view to a record value.
  * returns  GS_E_NOT_FOUND: it is only for gateways. GS_E_INVALID: `refusal` names the field, and
  *          value is empty, or for a security policy one that closes what it selects. */
-gs_err kube_translate(enum policy_kind kind, const struct tree *t, struct gs_buf *value,
+gs_err kube_translate(enum policy_kind kind, const struct tree *t,
+                      const struct config_names *trusted, struct gs_buf *value,
                       struct gs_buf *refusal) GS_MUST_CHECK;
 
 /* ---- crds.c ---- */

@@ -103,8 +103,24 @@ add_nodes(struct cluster_table *t, const struct view_range *nodes)
     }
 }
 
+/* Whoever can write the status of a Service must not get the calls to another one's ClusterIP. */
+static struct cluster_table *
+list_cluster_ips(const struct view_range *services)
+{
+    struct cluster_table *t = cluster_new();
+
+    for (size_t i = 0; i < services->count; i++) {
+        const struct gs_addr *ips = services->items[i]->service.ips;
+
+        for (size_t k = 0; k < 2 && ips[k].family != 0; k++)
+            cluster_add(t, &ips[k], NULL);
+    }
+    cluster_seal(t);
+    return t;
+}
+
 static void
-add_service(struct cluster_table *t, const struct kube_object *o)
+add_service(struct cluster_table *t, const struct kube_object *o, const struct cluster_table *taken)
 {
     char host[2 * HOST_BYTES_MAX];
 
@@ -114,7 +130,8 @@ add_service(struct cluster_table *t, const struct kube_object *o)
     for (size_t i = 0; i < o->service.balancers.count; i++) { /* as kube-proxy does */
         const struct kube_balancer *b = &o->service.balancers.items[i];
 
-        cluster_add(t, &b->ip, b->is_proxy || o->service.is_node_local ? NULL : host);
+        if (!cluster_contains(taken, &b->ip))
+            cluster_add(t, &b->ip, b->is_proxy || o->service.is_node_local ? NULL : host);
     }
 }
 
@@ -147,11 +164,12 @@ struct cluster_table *
 kube_addresses(const struct view *v)
 {
     const struct view_range *slices = &v->kinds[KUBE_SLICE];
-    struct cluster_table *t = cluster_new();
+    struct cluster_table *t = cluster_new(), *taken = list_cluster_ips(&v->kinds[KUBE_SERVICE]);
 
     add_nodes(t, &v->kinds[KUBE_NODE]);
     for (size_t i = 0; i < v->kinds[KUBE_SERVICE].count; i++)
-        add_service(t, v->kinds[KUBE_SERVICE].items[i]);
+        add_service(t, v->kinds[KUBE_SERVICE].items[i], taken);
+    cluster_unref(taken);
     for (size_t i = 0; i < slices->count; i++) { /* many CNIs do not use the subnets of the Nodes */
         const struct kube_slice *s = &slices->items[i]->slice;
         const struct kube_object *of =

@@ -11,8 +11,21 @@
 #define FINDINGS_SHOWN 3
 #define GATEWAY_LABEL "gateway.networking.k8s.io/gateway-name"
 
+static bool
+is_trusted(const struct config_names *trusted, const struct tree *t)
+{
+    for (size_t i = 0; trusted && i < trusted->count; i++) {
+        if (strcmp(trusted->items[i], "*") == 0 ||
+            kube_is(t, "metadata.namespace", trusted->items[i]))
+            return true;
+    }
+    return false;
+}
+
+/* The object carries the trust in its namespace, so VMs need no setting. trusted may be NULL. */
 static void
-begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, const char *source)
+begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, const char *source,
+               const struct config_names *trusted)
 {
     const struct tree *annotations = tree_at(t, "metadata.annotations");
 
@@ -26,6 +39,8 @@ begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, 
     json_key(j, "annotations");
     json_obj(j);
     json_kstr(j, POLICY_SOURCE, source);
+    if (is_trusted(trusted, t) && !policy_kind_guards(kind))
+        json_kstr(j, POLICY_TRUSTED, "true");
     if (kind == POLICY_ROLLOUT) {
         char run[96];
 
@@ -140,7 +155,7 @@ encode_closed(enum policy_kind kind, const struct tree *t, bool has_scope, struc
 
     gs_buf_init(&text, TREE_TEXT_MAX);
     json_init(&j, &text);
-    begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED);
+    begin_manifest(&j, kind, t, POLICY_SOURCE_CLOSED, NULL);
     json_key(&j, "spec");
     json_obj(&j);
     if (has_scope && spec)
@@ -171,8 +186,8 @@ is_for_gateways(enum policy_kind kind, const struct tree *t)
 }
 
 gs_err
-kube_translate(enum policy_kind kind, const struct tree *t, struct gs_buf *value,
-               struct gs_buf *refusal)
+kube_translate(enum policy_kind kind, const struct tree *t, const struct config_names *trusted,
+               struct gs_buf *value, struct gs_buf *refusal)
 {
     struct json_out j;
     struct gs_buf text;
@@ -185,7 +200,7 @@ kube_translate(enum policy_kind kind, const struct tree *t, struct gs_buf *value
     } else {
         gs_buf_init(&text, TREE_TEXT_MAX);
         json_init(&j, &text);
-        begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER);
+        begin_manifest(&j, kind, t, POLICY_SOURCE_CLUSTER, trusted);
         copy_member(&j, t, "spec");
         if (encode(&j, value, refusal))
             return value->len > 0 ? GS_E_OK : GS_E_NOT_FOUND;

@@ -201,13 +201,21 @@ static struct event
 event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
 {
     enum policy_kind kind = kube_resources[p->kind].policy;
+    const char *confined = model_why_confined(m, kind, p->ns, p->name, a);
     struct model_object o;
 
     if (p->refusal)
         return (struct event){ "Refused", p->refusal, effect_of(p) };
     if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
         return (struct event){ "Pending", o.why, effect_of(p), .is_pending = true };
-    return kind == POLICY_ROLLOUT ? rollout_event(m, p, a) : (struct event){ NULL };
+    if (kind == POLICY_ROLLOUT)
+        return rollout_event(m, p, a);
+    return (
+        struct event){ "Confined", confined,
+                       "So the object does not apply to callers in other namespaces. If that "
+                       "is intended, set exportTo: [\".\"]. If not, move the object, or add its "
+                       "namespace to gossamer's kubernetes.trusted_namespaces.",
+                       .is_pending = true };
 }
 
 /* Its name depends only on its content, so the server drops a second one. */

@@ -188,6 +188,23 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
     wait_for("the copies to be deleted", lambda: set(objects(vm)) == {"settled"})
 
 
+def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
+    def within(ns, o):
+        return {**o, "metadata": {**o["metadata"], "namespace": ns}}
+
+    app = mesh.app("web")
+    api.put(kube_node("n1"), kube_service("web", "shop"), endpoint_slice("web", (app.host, ""), ns="shop"),
+            kube_service("web.shop", "evil"), within("evil", direct("web.shop", 201)), within("edge", direct("api.example", 202)))
+    node = mesh.node(kubernetes=api.config(trusted_namespaces=["edge"]))
+    vm = mesh.node()
+    for n in (node, vm):
+        answers(n, "api.example", status=202)
+        assert wait_for("the finding", lambda: findings(n).get("confined"))["message"].endswith(": VirtualService evil/web.shop")
+    assert node.ask(target="/", host="web.shop").body == b"web"
+    event, = wait_for("the Event", lambda: api.all("events"))
+    assert (event["reason"], event["involvedObject"]["namespace"]) == ("Confined", "evil")
+
+
 def test_split_overrides_a_route_until_its_weights_change(mesh, api):
     def all_go_to(name):
         for n in (node, vm):

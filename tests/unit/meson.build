@@ -129,6 +129,7 @@ unit_tests = {
     'state': mesh_dep,
     'sync': gossip_dep,
     'takeover': mesh_dep,
+    'tenants': [config_dep, model_dep, proxy_dep],
     'timers': base_dep,
     'tokens': proxy_dep,
     'corporate': proxy_dep,

@@ -143,6 +143,8 @@ static const struct refusal refusals[] = {
     { "kubernetes.domain", "kubernetes: { domain: a/b }\n", 1, 23, "kubernetes.domain", "GS0013" },
     { "kubernetes.network_policy", "kubernetes: { network_policy: 2 }\n", 1, 31,
       "kubernetes.network_policy", "GS0013" },
+    { "kubernetes.trusted_namespaces", "kubernetes: { trusted_namespaces: ['*', a.b] }\n", 1, 41,
+      "kubernetes.trusted_namespaces", "GS0013" },
     { "identity.mode",
       "identity: { mode: spiffe }\nkubernetes: { api: https://a, enabled: true }\n",
       1, 19, "identity.mode", "GS0020" },

@@ -84,6 +84,7 @@ static const struct {
     { "kubernetes.key_secret", "kubernetes: { key_secret: a }\n" },
     { "kubernetes.domain", "kubernetes: { domain: a }\n" },
     { "kubernetes.network_policy", "kubernetes: { network_policy: false }\n" },
+    { "kubernetes.trusted_namespaces", "kubernetes: { trusted_namespaces: [a] }\n" },
 };
 
 #define FILES(certificate, key, bundle)                                                            \

@@ -425,6 +425,24 @@ place_of(const struct view *v, const char *ip)
 }
 
 static void
+a_tenant_cannot_take_the_address_or_name_of_a_service(void **state)
+{
+    struct view v = { .changed = ignore };
+
+    (void)state;
+    view_put(&v, KUBE_SERVICE, json("{" META ",'spec':{'clusterIPs':['10.96.0.1']}}"), 0);
+    view_put(&v, KUBE_SERVICE,
+             json("{'metadata':{'name':'a','namespace':'a'},'status':{'loadBalancer':"
+                  "{'ingress':[{'ip':'10.96.0.1'},{'ip':'192.0.2.1'}]}}}"),
+             0);
+    assert_string_equal(place_of(&v, "10.96.0.1"), "a.default.svc");
+    assert_string_equal(place_of(&v, "192.0.2.1"), "a.a.svc");
+    assert_null(
+        kube_object_new(KUBE_SERVICE, json("{'metadata':{'name':'a.default','namespace':'a'}}")));
+    view_fini(&v);
+}
+
+static void
 a_tenant_cannot_move_an_address_into_the_cluster(void **state)
 {
     struct view v = { .changed = ignore };
@@ -480,7 +498,7 @@ translated(enum policy_kind kind, const char *spec, const char **refusal)
     gs_buf_init(&value, OBJECT_BYTES_MAX);
     gs_buf_init(&why, 1000);
     gs_buf_init(&text, OBJECT_BYTES_MAX);
-    e = kube_translate(kind, json(TEXT("{" META ",%s}", spec)), &value, &why);
+    e = kube_translate(kind, json(TEXT("{" META ",%s}", spec)), NULL, &value, &why);
     assert_int_equal(e == GS_E_INVALID, why.len > 0);
     if (value.len > 0) {
         (void)policy_key(kind, GS_SLICE("default"), GS_SLICE("a"), key);
@@ -591,6 +609,7 @@ main(void)
         cmocka_unit_test(a_large_pod_takes_little_memory),
         cmocka_unit_test_setup_teardown(a_namespace_leaves_room_for_others, world_setup,
                                         world_teardown),
+        cmocka_unit_test(a_tenant_cannot_take_the_address_or_name_of_a_service),
         cmocka_unit_test(a_tenant_cannot_move_an_address_into_the_cluster),
         cmocka_unit_test(a_new_pod_waits_for_its_namespace),
         cmocka_unit_test(a_refused_policy_names_its_field_and_opens_nothing),

@@ -27,6 +27,10 @@ networkPolicy: true
 # With deny, meshed pods reach only the cluster, the providers, and the hosts of ServiceEntries.
 egress: allow
 
+# A VirtualService, DestinationRule, ServiceEntry or RateLimit affects callers in other namespaces only for services of its own
+# namespace. Objects in istio-system, and in these namespaces, may affect all callers. ["*"] trusts every namespace, as Istio does.
+trustedNamespaces: []
+
 clusterDomain: cluster.local
 # Set this if the first address of each node is an IPv6 address.
 ipv6: false

@@ -228,6 +228,28 @@ put_override(struct check_lines *l, const struct model_object *o)
     gs_arena_fini(&arena);
 }
 
+static void
+put_confined(struct check_lines *l, const struct model *m)
+{
+    struct check_names names = { .count = 0 };
+    struct model_object o;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    for (size_t at = 0; model_next_object(m, &at, &o);) {
+        if (o.from_cluster && model_why_confined(m, o.kind, o.ns, o.name, &arena))
+            check_names_add(&names, "%s %.*s/%.*s", policy_kind_name(o.kind), GS_SLICE_FMT(o.ns),
+                            GS_SLICE_FMT(o.name));
+    }
+    gs_arena_fini(&arena);
+    if (names.count > 0)
+        check_put(l, GROUP, "confined", CHECK_WARNING,
+                  "kubectl get events -A --field-selector reason=Confined",
+                  "these objects do not apply to callers in other namespaces, because their hosts "
+                  "are not services of their own namespace: %s",
+                  check_names_text(&names));
+}
+
 void
 check_kubernetes_put(struct check_lines *l, const struct node *n)
 {
@@ -239,6 +261,7 @@ check_kubernetes_put(struct check_lines *l, const struct node *n)
         if (o.overridden && o.from_cluster && o.object)
             put_override(l, &o);
     }
+    put_confined(l, n->model);
     if (!k || k->is_stopped)
         return;
     put_watches(l, k);

@@ -340,7 +340,7 @@ dotted_host(const struct catalog *c, struct gs_slice host, struct gs_slice near_
         bool near = gs_slice_eq(c->dotted.items[i]->ns, near_ns);
         const struct catalog_offer *outside = external_offer(c->dotted.items[i]);
 
-        if (!near && outside && outside->entry && !object_is_for(outside->entry, near_ns))
+        if (!near && outside && outside->entry && !object_is_for(outside->entry, NULL, near_ns))
             continue;
         if (found.count == 0 || near)
             found = range_at(&c->dotted.items[i], c->dotted.count - i);

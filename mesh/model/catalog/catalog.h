@@ -267,6 +267,7 @@ struct object {
     struct gs_slice key;
     enum policy_kind kind;
     struct gs_slice ns, name;      /* parts of key */
+    struct gs_slice root_ns;       /* of the model */
     struct object_version *latest; /* NULL: restored, and its record has not arrived yet */
     struct object_version *active; /* NULL: none */
     struct overridden *overridden; /* NULL: `latest` is as written */
@@ -362,8 +363,10 @@ struct object_range {
 };
 /* The active objects with a host, by precedence. */
 struct object_range objects_of_host(const struct object_index *i, struct gs_slice host);
-/* Does an active DestinationRule of any namespace define the subset for a canonical host? */
-bool objects_define(const struct objects *s, struct gs_slice host, struct gs_slice subset);
+/* Does an active DestinationRule define the subset for a canonical host? Rules of all namespaces
+ * count, except those that a tenant other than ns has for a host that is not its own. */
+bool objects_define(const struct objects *s, struct gs_slice ns, struct gs_slice host,
+                    struct gs_slice subset);
 /* `split` and rollouts write a DestinationRule with this annotation for a service without subsets.
  * It has a subset for each value of the label "version", and hides no other rule. */
 #define VERSION_RULE "gossamer.dev/versions"
@@ -372,10 +375,29 @@ bool object_has_subset(const struct destination_rule *dr, struct gs_slice subset
 /* The canonical hosts of an object, in `arena`; see struct object_version. */
 struct gs_slice *object_hosts(const struct policy_object *o, struct gs_arena *arena, size_t *count);
 
-/* Do the rules of an object apply to callers of the namespace (exportTo)? An empty one: to those of
- * all namespaces. */
-bool object_is_for(const struct object *o, struct gs_slice ns);
-const struct policy_text *object_exported(const struct object *o, size_t *count);
+/* ---- whose calls an object may affect (tenants.c) ----
+ *
+ * Objects must be active. A service may be NULL, for a host without one. */
+
+/* Is it from Kubernetes, and from a namespace that is not trusted? */
+bool policy_is_of_tenant(const struct policy_object *o, struct gs_slice root_ns);
+bool object_is_of_tenant(const struct object *o);
+bool catalog_is_private(const struct catalog_service *s); /* a tenant's ServiceEntry defines it */
+bool catalog_is_owned_by(const struct catalog_service *s, struct gs_slice ns);
+/* May it affect only the calls that its own namespace makes to the service? */
+bool object_is_confined(const struct object *o, const struct catalog_service *s);
+
+struct audience { /* namespaces of callers, written as in exportTo; none: all */
+    struct gs_slice own;
+    const struct policy_text *items;
+    size_t count;
+};
+/* Its exportTo, as far as it is not confined. A ServiceEntry needs no service. */
+struct audience object_audience(const struct object *o, const struct catalog_service *s);
+struct gs_slice audience_at(struct audience a, size_t i);
+bool audience_has(struct audience a, struct gs_slice ns); /* ns empty: does it have all? */
+bool audience_covers(struct audience wide, struct audience a);
+bool object_is_for(const struct object *o, const struct catalog_service *s, struct gs_slice ns);
 
 /* ---- virtual hosts (../compile/hosts.c) ---- */
 

@@ -268,16 +268,19 @@ add_entry_endpoint(struct drafts *all, struct draft d, const struct se_port *p,
         add_endpoint(all, d, detail, addr, port);
 }
 
-/* "db" and "db.shop.svc.cluster.local" are named like services of the mesh. */
+/* "db" and "db.shop.svc.cluster.local" are named like services of the mesh. A tenant adds no
+ * service, and no port, to another namespace. */
 static struct endpoints_key
-key_of_host(struct gs_slice written, struct gs_slice ns, struct gs_arena *a)
+key_of_host(struct gs_slice written, const struct object *entry, struct gs_arena *a)
 {
+    struct gs_slice ns = entry->ns;
     char text[HOST_TEXT];
     struct gs_slice host = gs_arena_copy(a, host_canonical(written, ns, text));
     ptrdiff_t dot = gs_slice_rfind(host, '.');
 
     written.len -= gs_slice_ends(written, GS_SLICE("."));
-    if (gs_slice_eq_nocase(host, written) || dot <= 0)
+    if (gs_slice_eq_nocase(host, written) || dot <= 0 ||
+        (object_is_of_tenant(entry) && !gs_slice_eq(gs_slice_from(host, (size_t)dot + 1), ns)))
         return (struct endpoints_key){ ns, host };
     return (struct endpoints_key){ gs_slice_from(host, (size_t)dot + 1),
                                    gs_slice_head(host, (size_t)dot) };
@@ -298,7 +301,7 @@ add_entry_service(struct drafts *all, const struct object *o, struct gs_slice ho
                   const struct se_port *p)
 {
     const struct service_entry *se = &o->active->object->entry;
-    struct draft d = { .key = key_of_host(host, o->ns, &all->external->arena),
+    struct draft d = { .key = key_of_host(host, o, &all->external->arena),
                        .entry = o,
                        .protocol = gs_slice_str(workload_protocol_text(protocol_of_port(p))) };
     bool by_request = host.ptr[0] == '*';
@@ -306,7 +309,7 @@ add_entry_service(struct drafts *all, const struct object *o, struct gs_slice ho
     if (gs_slice_eq_nocase(p->protocol.text, GS_SLICE("udp")))
         return;
     d.key.port = p->number.n;
-    d.hidden = !object_is_for(o, all->ns);
+    d.hidden = !object_is_for(o, NULL, all->ns);
     add_service(all, d);
     for (size_t i = 0; i < se->endpoints.count; i++)
         add_entry_endpoint(all, d, p, &se->endpoints.items[i]);
@@ -338,13 +341,17 @@ compare_keys(const struct endpoints_key *a, const struct endpoints_key *b)
     return order != 0 ? order : (int)a->port - (int)b->port;
 }
 
-/* Within a service: the configuration first, then visible ServiceEntries, the older one first. */
+/* Within a service: the configuration first, then visible ServiceEntries, the older one first. A
+ * tenant's entries come last, because they would hide the service from other namespaces. */
 static int
 compare_drafts(const void *left, const void *right)
 {
     const struct draft *a = left, *b = right;
     int order = compare_keys(&a->key, &b->key);
 
+    if (order == 0)
+        order = (a->entry && object_is_of_tenant(a->entry)) -
+                (b->entry && object_is_of_tenant(b->entry));
     if (order == 0)
         order = a->hidden - b->hidden;
     if (order == 0 && a->entry && b->entry)
@@ -372,20 +379,6 @@ identify(const struct draft *d, size_t index, struct gs_arena *a)
     return true;
 }
 
-/* Do all callers that may use the first entry also see the other one? */
-static bool
-may_merge(const struct object *first, const struct object *other)
-{
-    size_t count;
-    const struct policy_text *to = object_exported(first, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        if (!object_is_for(other, gs_slice_eq(to[i].text, GS_SLICE(".")) ? first->ns : to[i].text))
-            return false;
-    }
-    return count > 0 || object_is_for(other, GS_SLICE_NONE);
-}
-
 static void
 put_offer(struct model *m, struct catalog_service *s, const struct draft *d, size_t count)
 {
@@ -394,8 +387,9 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
     struct catalog_offer *offer;
 
     for (size_t i = 0; i < count && (d->entry || !d[i].entry); i++) {
-        if (d[i].entry && !may_merge(d->entry, d[i].entry))
-            continue;
+        if (d[i].entry &&
+            !audience_covers(object_audience(d[i].entry, NULL), object_audience(d->entry, NULL)))
+            continue; /* some callers of the first entry must not see it */
         if (d[i].entry)
             hash = gs_hash(&d[i].entry->active->hash, sizeof(struct gs_digest), hash);
         if (!d[i].detail || e.count == SERVICE_ENDPOINTS_MAX || !identify(d, i, &m->external.arena))

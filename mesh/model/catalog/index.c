@@ -121,51 +121,42 @@ object_has_subset(const struct destination_rule *dr, struct gs_slice subset)
     return false;
 }
 
+/* By names alone, so that all nodes agree. */
+static bool
+counts(const struct object *rule, struct gs_slice ns, struct gs_slice host)
+{
+    struct gs_slice host_ns = gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1));
+
+    return !object_is_of_tenant(rule) || gs_slice_eq(rule->ns, ns) ||
+           gs_slice_eq(rule->ns, host_ns);
+}
+
+static bool
+defines(const struct object *rule, struct gs_slice ns, struct gs_slice host, struct gs_slice subset)
+{
+    return counts(rule, ns, host) && object_has_subset(&rule->active->object->dr, subset);
+}
+
 bool
-objects_define(const struct objects *s, struct gs_slice host, struct gs_slice subset)
+objects_define(const struct objects *s, struct gs_slice ns, struct gs_slice host,
+               struct gs_slice subset)
 {
     struct object_range range = objects_of_host(&s->destination_rules, host);
+    bool is_named = false;
 
+    for (size_t i = 0; i < range.count; i++) {
+        if (defines(range.items[i].o, ns, host, subset))
+            return true;
+        is_named = is_named || counts(range.items[i].o, ns, host);
+    }
     /* Wildcards sort first. They apply only without a rule for the host itself. */
-    for (size_t i = 0; range.count == 0 && i < s->destination_rules.count; i++) {
+    for (size_t i = 0; !is_named && i < s->destination_rules.count; i++) {
         const struct object_host *h = &s->destination_rules.items[i];
 
         if (h->host.ptr[0] != '*')
             break;
-        if (host_includes(h->host, host) && object_has_subset(&h->o->active->object->dr, subset))
-            return true;
-    }
-    for (size_t i = 0; i < range.count; i++) {
-        if (object_has_subset(&range.items[i].o->active->object->dr, subset))
+        if (host_includes(h->host, host) && defines(h->o, ns, host, subset))
             return true;
     }
     return false;
-}
-
-const struct policy_text *
-object_exported(const struct object *o, size_t *count)
-{
-    const struct policy_object *p = o->active->object;
-
-    if (p->kind == POLICY_SERVICE_ENTRY) {
-        *count = p->entry.exported.count;
-        return p->entry.exported.items;
-    }
-    *count = p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.count : p->dr.exported.count;
-    return p->kind == POLICY_VIRTUAL_SERVICE ? p->vs.exported.items : p->dr.exported.items;
-}
-
-bool
-object_is_for(const struct object *o, struct gs_slice ns)
-{
-    size_t count;
-    const struct policy_text *to = object_exported(o, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        if (gs_slice_eq(to[i].text, GS_SLICE("*")) ||
-            (ns.len > 0 && (gs_slice_eq(to[i].text, ns) ||
-                            (gs_slice_eq(to[i].text, GS_SLICE(".")) && gs_slice_eq(o->ns, ns)))))
-            return true;
-    }
-    return count == 0;
 }

@@ -3,6 +3,7 @@ model_catalog_lib = static_library('model_catalog', files(
     'capacity.c',
     'catalog.c',
     'slices.c',
+    'tenants.c',
     'cluster_services.c',
     'external.c',
     'maint.c',

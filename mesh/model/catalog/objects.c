@@ -84,8 +84,9 @@ objects_named(const struct objects *s, enum policy_kind kind, struct gs_slice ns
 
 /* Finds or adds an object. */
 static gs_err
-object_get(struct objects *s, struct gs_slice key, struct object **out, struct gs_why *why)
+object_get(struct model *m, struct gs_slice key, struct object **out, struct gs_why *why)
 {
+    struct objects *s = &m->objects;
     struct object *o = objects_find(s, key);
     size_t at = objects_lower_bound(s, key);
     gs_err e;
@@ -97,6 +98,7 @@ object_get(struct objects *s, struct gs_slice key, struct object **out, struct g
     o = gs_zalloc(sizeof(*o) + key.len + 1);
     memcpy(o->key_bytes, key.ptr, key.len);
     o->key = gs_slice(o->key_bytes, key.len);
+    o->root_ns = m->o.root_ns;
     e = policy_key_parse(o->key, &o->kind, &o->ns, &o->name);
     if (e != GS_E_OK) {
         gs_free(o);
@@ -199,7 +201,7 @@ model_on_record(struct model *m, const struct model_record *from, struct gs_why 
     struct model_record r = *from;
     struct gs_arena arena;
     struct object *o, *route = NULL;
-    gs_err e = object_get(s, r.key, &o, why);
+    gs_err e = object_get(m, r.key, &o, why);
 
     if (e != GS_E_OK)
         return e;
@@ -397,7 +399,8 @@ undefined_subset(const struct objects *s, const struct object_version *v)
         for (size_t k = 0; k < vs_rule_at(vs, i)->destinations.count; k++, at++) {
             const struct vs_destination *d = &vs_rule_at(vs, i)->destinations.items[k];
 
-            if (d->to.subset.text.len > 0 && !objects_define(s, v->hosts[at], d->to.subset.text))
+            if (d->to.subset.text.len > 0 &&
+                !objects_define(s, v->object->ns, v->hosts[at], d->to.subset.text))
                 return d;
         }
     }
@@ -599,7 +602,7 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
     v = object_version_new(&r);
     e = v->rejected
             ? gs_refuse(why, GS_E_MALFORMED, "%.*s: %.180s", GS_SLICE_FMT(a.key), v->rejected)
-            : object_get(s, a.key, &o, why);
+            : object_get(m, a.key, &o, why);
     if (e != GS_E_OK) {
         object_version_unref(v);
         return e;

@@ -555,6 +555,8 @@ build_variant(const struct subsetting *z, const struct object *rule, const struc
     *match = build_match(a, 0, &callers);
     match->name = gs_slice_str(
         gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(rule->ns), GS_SLICE_FMT(rule->name)));
+    if (object_is_confined(rule, z->s)) /* an ejection holds for all callers */
+        out->outliers = base->outliers;
     out->selector = gs_hash(rule->key.ptr, rule->key.len, 0) | 1;
     out->stat_out = base->stat_out;
     out->stat_in = base->stat_in;

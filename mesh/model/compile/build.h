@@ -27,14 +27,17 @@ void resolve_rules(const struct model *m, const struct catalog_service *s, struc
 const struct object *resolve_first_rule(const struct model *m, const struct catalog_service *s);
 const struct dr_traffic *resolve_service_traffic(const struct model *m,
                                                  const struct catalog_service *s);
-/* The DestinationRules with a workloadSelector for a service, by precedence. Returns how many. */
+/* Is the DestinationRule only for callers in its namespace, or for some of them? */
+bool resolve_is_selective(const struct model *m, const struct object *o,
+                          const struct catalog_service *s);
+/* Those rules for a service, by precedence. Returns how many. */
 #define SELECTIVE_RULES_MAX 16
 size_t resolve_selective_rules(const struct model *m, const struct catalog_service *s,
                                const struct object *out[SELECTIVE_RULES_MAX]);
 /* The subsets of a service that all callers have. Returns how many. */
 size_t resolve_general_subsets(const struct model *m, const struct catalog_service *s,
                                const struct dr_subset *out[SUBSETS_MAX]);
-/* The same, followed by those that only rules with a workloadSelector define. */
+/* The same, followed by those that only selective rules define. */
 size_t resolve_subsets(const struct model *m, const struct catalog_service *s,
                        const struct dr_subset *out[SUBSETS_MAX]);
 struct traffic { /* the sections of trafficPolicy that apply; NULL: defaults */
@@ -163,7 +166,8 @@ const struct route_actions *http_filters_build(const struct http_building *b,
                                                const struct hr_filter *items, size_t count);
 
 /* Sets the limits of a virtual host. */
-void rates_build(const struct object_list *objects, struct gs_arena *a, struct virtual_host *out);
+void rates_build(const struct object_list *objects, const struct catalog_service *s,
+                 struct gs_arena *a, struct virtual_host *out);
 
 /* ---- Rollouts (rollouts.c) ---- */
 

@@ -28,14 +28,29 @@ struct naming {
     size_t suffix_count;
 };
 
+struct target { /* of a name */
+    uint16_t port;
+    uint32_t service, vhost;
+};
+
 static void
-put_scoped(struct naming *n, const struct catalog_service *s, struct gs_slice host,
-           struct gs_slice ns)
+put_scoped(struct naming *n, struct target t, struct gs_slice host, struct gs_slice ns)
 {
     char text[2 * NAME_BYTES_MAX];
 
     (void)snprintf(text, sizeof(text), "%.*s/%.*s", GS_SLICE_FMT(host), GS_SLICE_FMT(ns));
-    (void)names_put(n->out, gs_slice_str(text), s->port, s->id, s->vhost);
+    (void)names_put(n->out, gs_slice_str(text), t.port, t.service, t.vhost);
+}
+
+/* GS_E_EXISTS: it is for all namespaces, and an earlier target has the host. */
+static gs_err
+put_for(struct naming *n, struct target t, struct gs_slice host, struct audience to)
+{
+    if (audience_has(to, GS_SLICE_NONE))
+        return names_put(n->out, host, t.port, t.service, t.vhost);
+    for (size_t i = 0; i < to.count; i++)
+        put_scoped(n, t, host, audience_at(to, i));
+    return GS_E_OK;
 }
 
 /* A ServiceEntry is only for the namespaces of its exportTo. If an earlier service has the host,
@@ -43,19 +58,13 @@ put_scoped(struct naming *n, const struct catalog_service *s, struct gs_slice ho
 static void
 put_host(struct naming *n, const struct catalog_service *s, struct gs_slice host)
 {
-    const struct object *entry = outside_entry(s) ? external_offer(s)->entry : NULL;
-    const struct policy_text *to;
-    size_t count;
+    struct target t = { s->port, s->id, s->vhost };
+    struct audience to = { .count = 0 };
 
-    if (!entry || object_is_for(entry, GS_SLICE_NONE)) {
-        if (names_put(n->out, host, s->port, s->id, s->vhost) == GS_E_EXISTS &&
-            external_is_domain(s))
-            put_scoped(n, s, host, s->ns);
-        return;
-    }
-    to = object_exported(entry, &count);
-    for (size_t i = 0; i < count; i++)
-        put_scoped(n, s, host, gs_slice_eq(to[i].text, GS_SLICE(".")) ? entry->ns : to[i].text);
+    if (outside_entry(s))
+        to = object_audience(external_offer(s)->entry, NULL);
+    if (put_for(n, t, host, to) == GS_E_EXISTS && external_is_domain(s))
+        put_scoped(n, t, host, s->ns);
 }
 
 static void
@@ -100,13 +109,17 @@ add_dotted(struct naming *n, bool near)
     }
 }
 
-/* After sorting by name, services with the same name are adjacent. */
+/* After sorting by name, services with the same name are adjacent. It changes n->services. */
 static void
 add_unambiguous(struct naming *n)
 {
     const struct catalog_service **sorted = n->services.items;
-    size_t count = n->services.count, end;
+    size_t count = 0, end;
 
+    for (size_t i = 0; i < n->services.count; i++) {
+        if (!catalog_is_private(sorted[i]))
+            sorted[count++] = sorted[i];
+    }
     if (count > 0)
         qsort(sorted, count, sizeof(const struct catalog_service *), compare_names);
     for (size_t i = 0; i < count; i = end) {
@@ -118,6 +131,19 @@ add_unambiguous(struct naming *n)
             continue;
         for (size_t k = i; k < end; k++)
             add_name(n, sorted[k], "", GS_SLICE_NONE, ".mesh");
+    }
+}
+
+/* The name must not hide a wildcard from callers that have no VirtualService for the host. */
+static void
+put_virtual(struct naming *n, const struct ruled_host *h, struct gs_slice name)
+{
+    struct object_range all = objects_of_host(&n->m->objects.virtual_services, h->name);
+
+    for (size_t i = 0; i < all.count; i++) {
+        if (catalog_host(&n->m->catalog, h->name, all.items[i].o->ns).count == 0)
+            (void)put_for(n, (struct target){ h->port, NO_ID, h->id }, name,
+                          object_audience(all.items[i].o, NULL));
     }
 }
 
@@ -136,13 +162,13 @@ add_virtual(struct naming *n, const struct ruled_host *h)
     for (size_t i = 0; i < (qualified ? n->suffix_count : 1); i++) {
         gs_buf_clear(&n->text);
         (void)gs_buf_printf(&n->text, "%.*s%s", GS_SLICE_FMT(h->name), n->suffixes[i]);
-        (void)names_put(n->out, gs_buf_slice(&n->text), h->port, NO_ID, h->id);
+        put_virtual(n, h, gs_buf_slice(&n->text));
     }
     if (near) {
-        (void)names_put(n->out, gs_slice_head(h->name, (size_t)dot), h->port, NO_ID, h->id);
+        put_virtual(n, h, gs_slice_head(h->name, (size_t)dot));
         gs_buf_clear(&n->text);
         (void)gs_buf_printf(&n->text, "%.*s.mesh", (int)dot, h->name.ptr);
-        (void)names_put(n->out, gs_buf_slice(&n->text), h->port, NO_ID, h->id);
+        put_virtual(n, h, gs_buf_slice(&n->text));
     }
 }
 

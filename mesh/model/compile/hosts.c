@@ -125,7 +125,7 @@ policy_init(struct host_policy *p, const struct model *m, const struct catalog_s
             GS_VEC_REMOVE(&p->rate_limits, i);
     }
     return p->virtual_service_count + p->connection_route_count + p->http_routes.count +
-               p->rate_limits.count >
+               (s ? p->rate_limits.count : 0) >
            0;
 }
 
@@ -178,7 +178,8 @@ find_hosts(struct model *m)
     for (size_t i = 0; i < index->count; i++) {
         const struct object_host *h = &index->items[i];
 
-        if (!touched[names_shard(h->host)] || (i > 0 && gs_slice_eq(h->host, h[-1].host)))
+        if (!touched[names_shard(h->host)] ||
+            (i > 0 && gs_slice_eq(h->host, h[-1].host) && gs_slice_eq(h->o->ns, h[-1].o->ns)))
             continue;
         if (catalog_host(&m->catalog, h->host, h->o->ns).count == 0)
             use_host(m, NULL, h->host, HTTP_PORT);
@@ -268,6 +269,9 @@ hash_input(const struct model *m, const struct ruled_host *h, const struct host_
     gs_buf_init(&in.bytes, INPUT_BYTES_MAX);
     put_u64(&in.bytes, h->id);
     put_u64(&in.bytes, h->service);
+    if (h->service != NO_ID)
+        put_u64(&in.bytes, catalog_is_owned_by(m->catalog.by_id[h->service],
+                                               m->catalog.by_id[h->service]->ns));
     for (size_t i = 0; i < p->virtual_service_count; i++)
         put_object(&in, p->virtual_services[i]);
     put_u64(&in.bytes, p->connection_route_count);
@@ -299,6 +303,19 @@ stat_cell(const struct model *m, const struct ruled_host *h, const struct object
     return stat_names_get(m->o.stat_names, &label);
 }
 
+static void
+set_callers(struct route_table *t, struct audience to, struct gs_arena *a)
+{
+    struct gs_slice *out;
+
+    if (audience_has(to, GS_SLICE_NONE))
+        return;
+    t->namespaces = out = gs_arena_alloc(a, to.count * sizeof(*out));
+    t->namespace_count = (uint32_t)to.count;
+    for (size_t i = 0; i < to.count; i++)
+        out[i] = gs_arena_copy(a, audience_at(to, i));
+}
+
 static struct vhost_blob *
 build_vhost(const struct model *m, const struct ruled_host *h, const struct catalog_service *s,
             const struct host_policy *p)
@@ -310,10 +327,14 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
                                       sizeof(*tables));
     uint32_t count = s ? http_routes_build(m, s, &p->http_routes, &b->arena, tables) : 0;
 
-    for (size_t i = 0; i < p->virtual_service_count; i++)
-        tables[count++] = build_routes(m, p->virtual_services[i], h->port, &b->arena);
-    for (size_t i = 0; i < p->connection_route_count; i++)
+    for (size_t i = 0; i < p->virtual_service_count; i++, count++) {
+        tables[count] = build_routes(m, p->virtual_services[i], h->port, &b->arena);
+        set_callers(&tables[count], object_audience(p->virtual_services[i], s), &b->arena);
+    }
+    for (size_t i = 0; i < p->connection_route_count; i++) {
         tables[count + i] = build_connection_routes(m, p->connection_routes[i], h->port, &b->arena);
+        set_callers(&tables[count + i], object_audience(p->connection_routes[i], s), &b->arena);
+    }
     b->vhost =
         (struct virtual_host){ .id = h->id,
                                .name = gs_arena_copy(&b->arena, h->name),
@@ -324,7 +345,7 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
                                .table_count = count,
                                .connection_tables = tables + count,
                                .connection_table_count = (uint32_t)p->connection_route_count };
-    rates_build(&p->rate_limits, &b->arena, &b->vhost);
+    rates_build(&p->rate_limits, s, &b->arena, &b->vhost);
     if (s)
         rollouts_apply(m, s, &b->arena, &b->vhost);
     vhost_blob_seal(b);
@@ -372,6 +393,8 @@ hosts_update(struct model *m)
         for (size_t k = 0; k < GS_COUNT(touched); k++)
             concerns |= touched[k] & h->leads_to[k];
         rebuilt += concerns != 0 && rebuild_host(m, h);
+        /* Its names depend on whom its VirtualServices are for. */
+        m->hosts.changed |= h->service == NO_ID && m->objects.touched.has[h->shard];
     }
     return rebuilt;
 }

@@ -266,7 +266,8 @@ build_table(const struct model *m, const struct catalog_service *s,
         .rules = rules,
         .rule_count = (uint32_t)all.count,
         .namespaces = ns,
-        .namespace_count = !gs_slice_eq(first->ns, s->ns), /* a consumer's routes */
+        .namespace_count = !gs_slice_eq(first->ns, s->ns) /* a consumer's routes */ ||
+                           object_is_confined(first, s),
         .gateway_api = true,
         .grpc = first->kind == POLICY_GRPC_ROUTE,
     };

@@ -47,8 +47,26 @@ build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t p
     return out;
 }
 
+/* Limits it to the callers of one namespace. A match for another one gets "~", which none has. */
+static void
+confine(struct rate_limit *l, struct gs_slice ns, struct gs_arena *a, uint16_t port)
+{
+    struct route_match *own = gs_arena_alloc(a, (l->match_count + 1) * sizeof(*own));
+
+    own[0] = build_match(a, port, &(struct vs_match){ .source_ns.text = ns });
+    ns = own[0].source_ns;
+    for (uint32_t i = 0; i < l->match_count; i++) {
+        own[i] = l->matches[i];
+        own[i].source_ns =
+            own[i].source_ns.len == 0 || gs_slice_eq(own[i].source_ns, ns) ? ns : GS_SLICE("~");
+    }
+    l->matches = own;
+    l->match_count += l->match_count == 0;
+}
+
 void
-rates_build(const struct object_list *objects, struct gs_arena *a, struct virtual_host *out)
+rates_build(const struct object_list *objects, const struct catalog_service *s, struct gs_arena *a,
+            struct virtual_host *out)
 {
     struct rate_limit *limits;
     size_t count = 0;
@@ -59,7 +77,14 @@ rates_build(const struct object_list *objects, struct gs_arena *a, struct virtua
         return;
     out->limits = limits = gs_arena_alloc(a, count * sizeof(*limits));
     for (size_t i = 0; i < objects->count; i++) {
-        for (size_t k = 0; k < objects->items[i]->active->object->rate.limits.count; k++)
-            limits[out->limit_count++] = build_limit(a, objects->items[i], k, out->port);
+        const struct object *o = objects->items[i];
+
+        for (size_t k = 0; k < o->active->object->rate.limits.count; k++) {
+            struct rate_limit l = build_limit(a, o, k, out->port);
+
+            if (object_is_confined(o, s))
+                confine(&l, o->ns, a, out->port);
+            limits[out->limit_count++] = l;
+        }
     }
 }

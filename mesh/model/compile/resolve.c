@@ -150,6 +150,18 @@ resolve_objects(const struct model *m, const struct object_index *index,
         *GS_VEC_PUSH(out) = o;
 }
 
+/* A tenant gets only one place among the tables of a service that is not its own. */
+static bool
+is_redundant(const struct object *o, const struct catalog_service *s,
+             const struct object *const *earlier, size_t count)
+{
+    for (size_t i = 0; i < count && object_is_confined(o, s); i++) {
+        if (object_is_for(earlier[i], s, o->ns))
+            return true;
+    }
+    return object_is_confined(o, s) && !object_is_for(o, s, o->ns);
+}
+
 size_t
 resolve_policies(const struct model *m, const struct object_index *index,
                  const struct catalog_service *s, struct gs_slice host,
@@ -160,10 +172,13 @@ resolve_policies(const struct model *m, const struct object_index *index,
     struct walk w;
 
     walk_host(&w, m, index, s, host);
-    while (count < ROUTE_TABLES_MAX && (o = walk_next(&w))) {
+    while ((o = walk_next(&w))) {
+        bool is_for_all = object_is_for(o, s, GS_SLICE_NONE);
+
         GS_ASSERT(o->kind == POLICY_VIRTUAL_SERVICE);
-        out[count++] = o;
-        if (object_is_for(o, GS_SLICE_NONE))
+        if (is_for_all || (count < ROUTE_TABLES_MAX - 1 && !is_redundant(o, s, out, count)))
+            out[count++] = o;
+        if (is_for_all)
             break; /* the others apply to nobody */
     }
     return count;
@@ -189,30 +204,57 @@ resolve_policy(const struct model *m, const struct catalog_service *s)
     }
     gs_free(routes.items);
     for (size_t i = 0; i < count && !found; i++)
-        found = object_is_for(objects[i], m->o.ns) ? objects[i] : NULL;
+        found = object_is_for(objects[i], s, m->o.ns) ? objects[i] : NULL;
     return found;
 }
 
 /* ---- DestinationRules ---- */
 
 static bool
-is_selective(const struct object *o)
+has_selector(const struct object *o)
 {
     return o->active->object->dr.selector.labels.count > 0;
 }
 
+/* Can it be a rule for all callers? See first_rule(). */
+static bool
+is_general(const struct model *m, const struct object *o, const struct catalog_service *s)
+{
+    return !has_selector(o) && !object_is_confined(o, s) && object_is_for(o, s, m->o.ns) &&
+           (gs_slice_eq(o->ns, m->o.ns) || gs_slice_eq(o->ns, s->ns) ||
+            gs_slice_eq(o->ns, m->o.root_ns));
+}
+
+/* A node of Kubernetes has callers of many namespaces, and each of them may have its own rules. */
+bool
+resolve_is_selective(const struct model *m, const struct object *o, const struct catalog_service *s)
+{
+    return has_selector(o) || (policy_source(o->active->object).len > 0 && !is_general(m, o, s) &&
+                               object_is_for(o, s, o->ns));
+}
+
+/* Confined rules come last, so that they displace no others. Within a namespace, those with a
+ * selector come first. */
 size_t
 resolve_selective_rules(const struct model *m, const struct catalog_service *s,
                         const struct object *out[SELECTIVE_RULES_MAX])
 {
+    unsigned ranks = 1; /* a bit for each one that occurs */
     const struct object *o;
     size_t count = 0;
     struct walk w;
 
-    walk_init(&w, m, &m->objects.destination_rules, s);
-    while (count < SELECTIVE_RULES_MAX && (o = walk_next(&w))) {
-        if (is_selective(o))
-            out[count++] = o;
+    for (unsigned rank = 0; ranks >> rank != 0; rank++) {
+        walk_init(&w, m, &m->objects.destination_rules, s);
+        while (count < SELECTIVE_RULES_MAX && (o = walk_next(&w))) {
+            unsigned own = 2u * object_is_confined(o, s) + !has_selector(o);
+
+            if (!resolve_is_selective(m, o, s))
+                continue;
+            ranks |= 1u << own;
+            if (own == rank)
+                out[count++] = o;
+        }
     }
     return count;
 }
@@ -223,8 +265,8 @@ find_rule(struct walk *w, struct gs_slice ns)
 {
     const struct object *o = walk_next(w);
 
-    while (o && (is_selective(o) || object_is_version_rule(o->active->object) ||
-                 !gs_slice_eq(o->ns, ns) || !object_is_for(o, w->m->o.ns)))
+    while (o && (!gs_slice_eq(o->ns, ns) || object_is_version_rule(o->active->object) ||
+                 !is_general(w->m, o, w->s)))
         o = walk_next(w);
     GS_ASSERT(!o || o->kind == POLICY_DESTINATION_RULE);
     return o;
@@ -296,8 +338,10 @@ resolve_rules(const struct model *m, const struct catalog_service *s, struct gs_
 
     for (const struct object *o = first_rule(&w, m, s, &ns); o; o = next_rule(&w, ns))
         put_rule(out, o);
-    for (size_t i = resolve_selective_rules(m, s, selective); i-- > 0;)
+    for (size_t i = resolve_selective_rules(m, s, selective); i-- > 0;) {
+        (void)gs_buf_put_str(out, object_is_confined(selective[i], s) ? "confined " : "some ");
         put_rule(out, selective[i]);
+    }
     if (version_rule(m, s))
         put_rule(out, version_rule(m, s));
 }

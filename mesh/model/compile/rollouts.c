@@ -13,7 +13,7 @@ rollouts_of(const struct model *m, const struct catalog_service *s, struct objec
 {
     resolve_objects(m, &m->objects.rollouts, s, GS_SLICE_NONE, out);
     for (size_t i = out->count; i-- > 0;) {
-        if (!gs_slice_eq(out->items[i]->ns, s->ns))
+        if (!gs_slice_eq(out->items[i]->ns, s->ns) || object_is_confined(out->items[i], s))
             GS_VEC_REMOVE(out, i);
     }
 }

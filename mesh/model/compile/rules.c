@@ -147,26 +147,6 @@ build_backends(const struct model *m, uint16_t port, const struct object *o,
 }
 
 /* The namespaces whose callers may use the rules; none: all. */
-static const struct gs_slice *
-build_namespaces(struct gs_arena *a, const struct object *o, uint32_t *count)
-{
-    size_t exported;
-    const struct policy_text *to = object_exported(o, &exported);
-    struct gs_slice *out;
-
-    *count = 0;
-    if (object_is_for(o, GS_SLICE_NONE))
-        return NULL;
-    *count = (uint32_t)exported;
-    out = gs_arena_alloc(a, *count * sizeof(*out));
-    for (uint32_t i = 0; i < *count; i++) {
-        struct gs_slice ns = to[i].text;
-
-        out[i] = gs_arena_copy(a, gs_slice_eq(ns, GS_SLICE(".")) ? o->ns : ns);
-    }
-    return out;
-}
-
 /* From `count` rules, numbered as by vs_rule_at(). */
 static struct route_table
 build_table(const struct model *m, const struct object *o, size_t first, size_t count,
@@ -197,7 +177,6 @@ build_table(const struct model *m, const struct object *o, size_t first, size_t 
         hosts += from->destinations.count;
     }
     GS_ASSERT(hosts <= o->active->hosts + o->active->host_count);
-    out.namespaces = build_namespaces(a, o, &out.namespace_count);
     out.policy = gs_slice_str(gs_arena_printf(a, "%s %.*s/%.*s %s", policy_kind_name(o->kind),
                                               GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
                                               gs_version_text(&o->active->version, version)));

@@ -268,6 +268,19 @@ check_protocol(const struct analyze_set *s, struct reader *r, const struct analy
                              "the tcp and tls rules have no effect: this is an HTTP service");
 }
 
+/* Is `b` a tenant's, and without effect on the callers of `a`? */
+static bool
+is_confined(const struct analyze_set *s, const struct policy_object *b,
+            const struct analyze_object *a, size_t host)
+{
+    struct service_range ports;
+
+    if (!s->m || !policy_is_of_tenant(b, s->m->o.root_ns) || gs_slice_eq(b->ns, a->o->ns))
+        return false;
+    ports = catalog_host(&s->m->catalog, a->hosts[host], a->o->ns);
+    return ports.count == 0 || !catalog_is_owned_by(ports.items[0], b->ns);
+}
+
 /* Another VirtualService that has the host and precedes this one. */
 static void
 check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
@@ -284,7 +297,7 @@ check_taken(const struct analyze_set *s, struct reader *r, const struct analyze_
         const struct analyze_object *b = &s->items[i];
 
         if (b == a || b->o->kind != POLICY_VIRTUAL_SERVICE || !has_all_callers(b->o, a->o) ||
-            !compete(&a->o->vs, &b->o->vs) ||
+            !compete(&a->o->vs, &b->o->vs) || is_confined(s, b->o, a, host) ||
             object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) > 0)
             continue;
         for (size_t h = 0; h < b->o->vs.hosts.count; h++) {
@@ -319,14 +332,14 @@ analyze_hint_subset(const struct analyze_set *s, struct gs_problems *problems,
 }
 
 /* Does this node use a DestinationRule? Only if it is in the namespace of the node or the service,
- * or in the root namespace. */
+ * or in the root namespace. One from Kubernetes also applies to the callers of its namespace. */
 static bool
 rule_applies(const struct analyze_set *s, const struct analyze_object *dr, struct gs_slice host)
 {
     struct service_range range = catalog_host(&s->m->catalog, host, dr->o->ns);
 
-    return dr->o->dr.selector.labels.count > 0 || gs_slice_eq(dr->o->ns, s->m->o.ns) ||
-           gs_slice_eq(dr->o->ns, s->m->o.root_ns) ||
+    return dr->o->dr.selector.labels.count > 0 || policy_source(dr->o).len > 0 ||
+           gs_slice_eq(dr->o->ns, s->m->o.ns) || gs_slice_eq(dr->o->ns, s->m->o.root_ns) ||
            (range.count > 0 && gs_slice_eq(dr->o->ns, range.items[0]->ns));
 }
 

@@ -96,19 +96,6 @@ leads_anywhere(const struct subject *j)
     return false;
 }
 
-static bool
-has_same_callers(const struct subject *j, const struct object *other)
-{
-    size_t count;
-    const struct policy_text *to = object_exported(j->stored, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        if (!object_is_for(other, gs_slice_eq(to[i].text, GS_SLICE(".")) ? j->o->ns : to[i].text))
-            return false;
-    }
-    return count > 0 || object_is_for(other, GS_SLICE_NONE);
-}
-
 /* A VirtualService of the index that takes all callers of this one; NULL: none. */
 static const struct object *
 find_older(const struct subject *j, const struct object_index *index,
@@ -118,7 +105,7 @@ find_older(const struct subject *j, const struct object_index *index,
     size_t count = resolve_policies(j->m, index, s, host, all);
 
     for (size_t i = 0; i < count && all[i] != j->stored; i++) {
-        if (has_same_callers(j, all[i]))
+        if (audience_covers(object_audience(all[i], s), object_audience(j->stored, s)))
             return all[i];
     }
     return NULL;
@@ -215,7 +202,7 @@ why_selective_rule(const struct subject *j, const struct catalog_service *s)
             return preceded_by(j, all[i]);
     }
     return gs_arena_printf(
-        j->arena, "the service has %d other rules with a workloadSelector, which is the limit",
+        j->arena, "the service has %d other rules for only some callers, which is the limit",
         SELECTIVE_RULES_MAX);
 }
 
@@ -230,7 +217,7 @@ why_destination_rule(const struct subject *j, const struct catalog_service *s, s
         return no_service(j, host);
     if (dr->subsets.count == 0 && !dr->traffic.place.given)
         return "it has neither subsets nor a trafficPolicy";
-    if (dr->selector.labels.count > 0)
+    if (resolve_is_selective(j->m, j->stored, s))
         return why_selective_rule(j, s);
     if (resolve_service_traffic(j->m, s) == &dr->traffic)
         return NULL;

@@ -33,6 +33,9 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
   {{- $_ := mergeOverwrite $config (dict "admin" (dict "listen" "[::]:4191") "gossip" (dict "bind" "[::]:4190")
                                          "proxy" (dict "inbound" "[::]:4143")) }}
 {{- end }}
+{{- with .Values.trustedNamespaces }}
+  {{- $_ := set $config.kubernetes "trusted_namespaces" . }}
+{{- end }}
 {{- with .Values.tracing }}
   {{- if .endpoint }}
     {{- $_ := set $config "tracing" . }}

@@ -1,0 +1,258 @@
+/* test_tenants.c - whose calls an object from Kubernetes affects. The service "web" is in the
+ * namespace "shop". This node's own namespace is "default", which is a tenant like any other. */
+#include "tests/unit/models.h"
+
+#include <gossamer/workload.h>
+
+#include "proxy/route/match.h"
+
+#define OBJECT(api, kind, ns, name, annotations, spec)                                             \
+    "---\napiVersion: " api "/v1\nkind: " kind "\nmetadata: { name: " name ", namespace: " ns      \
+    ", annotations: { " annotations " } }\nspec: { " spec " }\n"
+#define KUBE POLICY_SOURCE ": " POLICY_SOURCE_CLUSTER
+#define TRUSTED KUBE ", " POLICY_TRUSTED ": 'true'"
+#define OPERATOR ""
+#define ISTIO "networking.istio.io"
+
+#define VS_AS(name, by, ns, hosts, more)                                                           \
+    OBJECT(ISTIO, "VirtualService", ns, name, by,                                                  \
+           "hosts: [" hosts "], http: [{ directResponse: { status: 204 } }]" more)
+#define VS(by, ns, hosts) VS_AS("a", by, ns, hosts, "")
+#define TCP(by, ns, host)                                                                          \
+    OBJECT(ISTIO, "VirtualService", ns, "a", by,                                                   \
+           "hosts: [" host "], tcp: [{ route: [{ destination: { host: thief } }] }]")
+#define DR(by, ns, host, more)                                                                     \
+    OBJECT(ISTIO, "DestinationRule", ns, "a", by,                                                  \
+           "host: " host ", trafficPolicy: { connectionPool: { tcp: { maxConnections: 1 } }, "     \
+           "outlierDetection: { consecutive5xxErrors: 1 } }" more)
+#define ENTRY_AS(name, by, ns, host, port)                                                         \
+    OBJECT(ISTIO, "ServiceEntry", ns, name, by,                                                    \
+           "hosts: [" host "], resolution: STATIC, addresses: [192.0.2.7], ports: [{ name: a, "    \
+           "number: " port ", protocol: HTTP }], endpoints: [{ address: 192.0.2.1 }]")
+#define ENTRY(by, ns, host) ENTRY_AS("a", by, ns, host, "80")
+#define LIMIT(by, ns, host, more)                                                                  \
+    OBJECT("gossamer.dev", "RateLimit", ns, "a", by,                                               \
+           "host: " host ", limits: [{ requests: 1" more " }]")
+#define ROUTE(by, ns, parent)                                                                      \
+    OBJECT("gateway.networking.k8s.io", "HTTPRoute", ns, "a", by,                                  \
+           "parentRefs: [{ group: '', kind: Service, " parent " }]")
+
+#define ALL "default evil shop third "
+
+static const char *const namespaces[] = { "default", "evil", "shop", "third" };
+
+static bool
+has_routes(struct host_target t, const struct caller *from)
+{
+    return t.routes || snapshot_connection_routes(t.vhost, from->ns);
+}
+
+static bool
+has_entry(struct host_target t, const struct caller *from)
+{
+    (void)from;
+    return t.service && t.service->has_entry;
+}
+
+static bool
+has_service(struct host_target t, const struct caller *from)
+{
+    (void)from;
+    return t.service && !t.service->has_entry;
+}
+
+static bool
+has_pool(struct host_target t, const struct caller *from)
+{
+    return t.service && route_subset_for(&t.service->subsets[SUBSET_ALL], from)->connections;
+}
+
+static bool
+ejects(struct host_target t, const struct caller *from)
+{
+    return t.service && route_subset_for(&t.service->subsets[SUBSET_ALL], from)->outliers;
+}
+
+static bool
+is_limited(struct host_target t, const struct caller *from)
+{
+    const struct rate_limit *l = t.vhost && t.vhost->limit_count > 0 ? t.vhost->limits : NULL;
+
+    return l && (l->match_count == 0 || l->matches->source_ns.len == 0 ||
+                 gs_slice_eq(l->matches->source_ns, from->ns));
+}
+
+static const struct {
+    const char *manifests, *host;
+    bool (*is_affected)(struct host_target t, const struct caller *from);
+    const char *affected;
+    bool is_reported;
+} rows[] = {
+    { VS(KUBE, "evil", "web.shop"), "web.shop.svc", has_routes, "evil ", true },
+    { VS(KUBE, "default", "web.shop"), "web.shop.svc", has_routes, "default ", true },
+    { VS(KUBE, "shop", "web"), "web.shop.svc", has_routes, ALL },
+    { VS(KUBE, "istio-system", "web.shop"), "web.shop.svc", has_routes, ALL },
+    { VS(TRUSTED, "evil", "web.shop"), "web.shop.svc", has_routes, ALL },
+    { VS(OPERATOR, "evil", "web.shop"), "web.shop.svc", has_routes, ALL },
+    { VS(KUBE, "evil", "thief, web.shop"), "web.shop.svc", has_routes, "evil ", true },
+    { VS(KUBE, "evil", "thief, web.shop"), "thief.evil.svc", has_routes, ALL, true },
+    { VS(KUBE, "evil", "'*.cluster.local'"), "web.shop.svc", has_routes, "evil ", true },
+    { VS(KUBE, "shop", "'*.shop.svc.cluster.local'"), "web.shop.svc", has_routes, ALL },
+    { VS(KUBE, "evil", "api.example.com"), "api.example.com", has_routes, "evil ", true },
+    { VS(KUBE, "evil", "api.evil"), "api.evil", has_routes, "evil ", true },
+    { VS_AS("a", KUBE, "evil", "web.shop", ", exportTo: [third]"), "web.shop", has_routes, "",
+      true },
+    { VS_AS("a", KUBE, "evil", "web.shop", ", exportTo: [.]"), "web.shop", has_routes, "evil " },
+    { TCP(KUBE, "evil", "web.shop"), "web.shop.svc", has_routes, "evil ", true },
+    { ENTRY(OPERATOR, "evil", "x.com") VS(KUBE, "evil", "x.com"), "x.com", has_routes, "evil ",
+      true },
+    /* A tenant's host hides neither a wildcard nor another namespace's routes. */
+    { VS(KUBE, "evil", "a.x.com") ENTRY(TRUSTED, "third", "'*.x.com'"), "a.x.com", has_entry,
+      "default shop third ", true },
+    { ENTRY(KUBE, "evil", "x.com") VS(KUBE, "evil", "x.com") VS(TRUSTED, "third", "x.com"), "x.com",
+      has_routes, ALL, true },
+
+    { ENTRY(KUBE, "evil", "x.com"), "x.com", has_entry, "evil ", true },
+    { ENTRY(KUBE, "evil", "x.com"), "192.0.2.7", has_entry, "evil ", true },
+    { ENTRY(KUBE, "evil", "'*.com'"), "x.com", has_entry, "evil ", true },
+    { ENTRY(KUBE, "default", "db"), "db", has_entry, "default ", true },
+    { ENTRY(KUBE, "evil", "web.shop"), "web.shop", has_entry, "evil ", true },
+    { ENTRY(KUBE, "evil", "db.shop.svc.cluster.local"), "db.shop", has_entry, "evil ", true },
+    { ENTRY(KUBE, "evil", "web"), "web.mesh", has_service, ALL, true },
+    { ENTRY(KUBE, "evil", "web.shop") VS(KUBE, "shop", "web"), "web.shop.svc", has_routes, ALL,
+      true },
+    { ENTRY(KUBE, "istio-system", "x.com"), "x.com", has_entry, ALL },
+    { ENTRY(TRUSTED, "evil", "x.com"), "x.com", has_entry, ALL },
+    { ENTRY(KUBE, "evil", "x.com") ENTRY_AS("b", OPERATOR, "evil", "x.com", "80"), "x.com",
+      has_entry, ALL, true },
+
+    { DR(KUBE, "default", "web.shop", ""), "web.shop", has_pool, "default ", true },
+    { DR(KUBE, "default", "'*.local'", ""), "web.shop", has_pool, "default ", true },
+    { DR(KUBE, "evil", "web.shop", ""), "web.shop", has_pool, "evil ", true },
+    { DR(KUBE, "evil", "web.shop", ""), "web.shop", ejects, "", true },
+    { DR(KUBE, "shop", "web", ""), "web.shop", ejects, ALL },
+    { DR(KUBE, "shop", "web", ", exportTo: [.]"), "web.shop", has_pool, "shop " },
+    { DR(KUBE, "istio-system", "web.shop", ""), "web.shop", has_pool, ALL },
+    { DR(OPERATOR, "default", "web.shop", ""), "web.shop", has_pool, ALL },
+    { ENTRY(OPERATOR, "evil", "x.com") DR(KUBE, "evil", "x.com", ""), "x.com", has_pool, "evil ",
+      true },
+    { ENTRY(KUBE, "evil", "x.com") DR(KUBE, "evil", "x.com", ""), "x.com", ejects, "evil ", true },
+
+    { LIMIT(KUBE, "evil", "web.shop", ""), "web.shop", is_limited, "evil ", true },
+    { LIMIT(KUBE, "evil", "web.shop", ", match: [{ sourceNamespace: third }]"), "web.shop",
+      is_limited, "", true },
+    { LIMIT(KUBE, "shop", "web", ""), "web.shop", is_limited, ALL },
+    { LIMIT(OPERATOR, "evil", "web.shop", ""), "web.shop", is_limited, ALL },
+
+    { ROUTE(KUBE, "evil", "name: web, namespace: shop"), "web.shop", has_routes, "evil " },
+    { ROUTE(KUBE, "shop", "name: web"), "web.shop", has_routes, ALL },
+    { ENTRY(OPERATOR, "evil", "db") ROUTE(KUBE, "evil", "name: db"), "db.evil", has_routes, "evil ",
+      true },
+};
+
+static void
+begin(struct world *w)
+{
+    static const char *const versions[] = { "v1" };
+
+    world_init(w);
+    set_service(w, "shop", "web", 80, versions, 1);
+    set_service(w, "evil", "thief", 80, versions, 1);
+    (void)model_flush(w->model, 1000);
+}
+
+static void
+put(struct world *w, const char *manifests)
+{
+    put_text(w, manifests, (struct deed){ 0 });
+    (void)model_flush(w->model, 1000);
+    model_check(w->model);
+}
+
+static struct host_target
+find_from(const struct world *w, const char *host, const char *ns)
+{
+    return snapshot_find(snapshot_current(w->hub), gs_slice_str(host), 80, gs_slice_str(ns));
+}
+
+static void
+objects_affect_only_whom_they_may(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const char *affected = "";
+        bool is_reported = false;
+        struct model_object o;
+        struct gs_arena a;
+        struct world w;
+
+        begin(&w);
+        put(&w, rows[i].manifests);
+        gs_arena_init(&a, NULL, 0, 1024);
+        for (size_t k = 0; k < GS_COUNT(namespaces); k++) {
+            struct caller from = { .ns = gs_slice_str(namespaces[k]) };
+
+            if (rows[i].is_affected(find_from(&w, rows[i].host, namespaces[k]), &from))
+                affected = gs_arena_printf(&a, "%s%s ", affected, namespaces[k]);
+        }
+        for (size_t at = 0; model_next_object(w.model, &at, &o);)
+            is_reported = is_reported || model_why_confined(w.model, o.kind, o.ns, o.name, &a);
+        if (strcmp(affected, rows[i].affected) != 0 || is_reported != rows[i].is_reported)
+            fail_msg("row %zu: \"%s\", reported %d\n%s", i, affected, is_reported,
+                     rows[i].manifests);
+        gs_arena_fini(&a);
+        world_fini(&w);
+    }
+}
+
+static void
+a_tenant_displaces_no_routes_of_the_owner(void **state)
+{
+    struct world w;
+    char text[512];
+
+    (void)state;
+    begin(&w);
+    for (unsigned i = 0; i < 140; i++) {
+        (void)snprintf(text, sizeof(text), VS_AS("a%u", KUBE, "evil%u", "web.shop", ""), i,
+                       i < 70 ? 0 : i);
+        put(&w, text);
+    }
+    put(&w, VS(KUBE, "shop", "web"));
+    assert_non_null(strstr(find_from(&w, "web.shop", "third").routes->policy.ptr, " shop/a "));
+    assert_non_null(strstr(find_from(&w, "web.shop", "evil70").routes->policy.ptr, "evil70/"));
+    world_fini(&w);
+}
+
+#define TO(destination)                                                                            \
+    OBJECT(ISTIO, "VirtualService", "shop", "a", KUBE,                                             \
+           "hosts: [web], http: [{ route: [{ destination: { " destination " } }] }]")
+
+static void
+a_tenant_changes_no_destination_of_another(void **state)
+{
+    struct model_object o;
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    put(&w, DR(KUBE, "evil", "web.shop", ", subsets: [{ name: v2 }]") TO("host: web, subset: v2"));
+    assert_true(
+        model_find_object(w.model, POLICY_VIRTUAL_SERVICE, GS_SLICE("shop"), GS_SLICE("a"), &o));
+    assert_int_equal(o.state, MODEL_PENDING);
+    put(&w, ENTRY(KUBE, "evil", "db.shop.svc.cluster.local") TO("host: db"));
+    assert_int_equal(find_from(&w, "web.shop", "third").routes->rules->backends->service, NO_ID);
+    world_fini(&w);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(objects_affect_only_whom_they_may),
+        cmocka_unit_test(a_tenant_displaces_no_routes_of_the_owner),
+        cmocka_unit_test(a_tenant_changes_no_destination_of_another),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
