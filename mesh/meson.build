@@ -28,6 +28,7 @@ mesh_sources = files(
     'pods/wire.c',
     'fetch/fetch.c',
     'kube/client.c',
+    'kube/ignored.c',
     'kube/items.c',
     'kube/kube.c',
     'kube/objects.c',

@@ -53,17 +53,16 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-  - apiGroups: [gateway.networking.k8s.io]
-    resources: [httproutes, grpcroutes]
-    verbs: [list, watch]
-  - apiGroups: [gossamer.dev]
-    resources: [ratelimits, rollouts]
-    verbs: [list, watch]
-  - apiGroups: [networking.istio.io]
-    resources: [virtualservices, destinationrules, serviceentries]
-    verbs: [list, watch]
-  - apiGroups: [security.istio.io]
-    resources: [authorizationpolicies, peerauthentications]
+  # All kinds, because gossamer also reports the objects that it does not apply.
+  - apiGroups:
+      - networking.istio.io
+      - security.istio.io
+      - telemetry.istio.io
+      - extensions.istio.io
+      - gateway.networking.k8s.io
+      - gateway.networking.x-k8s.io
+      - gossamer.dev
+    resources: ["*"]
     verbs: [list, watch]
   - apiGroups: [""]
     resources: [events]

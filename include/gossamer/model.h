@@ -144,6 +144,7 @@ gs_err model_set_cluster_service(struct model *m, const struct model_cluster_ser
 #define MODEL_NAMESPACE_ENDPOINTS_MAX 16384 /* each counts once for each port */
 /* Does an active DestinationRule define subsets for this host, "NAME.NS"? */
 bool model_has_subsets(const struct model *m, struct gs_slice host);
+bool model_has_pods(const struct model *m, struct gs_slice ns); /* meshed ones, on any node */
 
 /* ---- other nodes ---- */
 

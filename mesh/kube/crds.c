@@ -62,7 +62,7 @@ drop_if_gone(struct kube *k, struct kube_policy *p)
 {
     if (p->exists || p->copy.len > 0)
         return;
-    if (k->reported == p)
+    if (k->reported == &p->report)
         k->reported = NULL;
     GS_VEC_REMOVE(&k->policies, lower_bound(k, p->key));
     policy_free(p);

@@ -3,8 +3,8 @@
 
 #include <gossamer/limits.h>
 
-#define ENVELOPE_BYTES_MAX (64 * 1024)
-#define PART_BYTES_MAX (128 * 1024) /* of annotations or labels, which precede the name */
+#define ENVELOPE_BYTES_MAX (512 * 1024) /* the list of API groups is all envelope */
+#define PART_BYTES_MAX (128 * 1024)     /* of annotations or labels, which precede the name */
 #define TOO_LARGE "\"tooLarge\":true}"
 
 void

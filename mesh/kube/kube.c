@@ -301,6 +301,7 @@ on_tick(struct gs_timer *t)
 
     gs_loop_arm(k->node->loop, t, TICK_MS);
     on_batch(&k->batch);
+    kube_ignored_run(k);
     if (kube_now_ms(k) >= k->save_ms)
         save(k);
     if (k->is_attached && k->node->duty == NODE_ACTIVE)
@@ -390,6 +391,7 @@ kube_new(struct node *n, void (*on_view)(struct node *n))
     kube_client_init(&k->client, n->loop, n->config);
     kube_writer_init(k);
     kube_taint_init(k);
+    kube_ignored_init(k);
     gs_timer_init(&k->batch, on_batch);
     gs_timer_init(&k->tick, on_tick);
     load(k);
@@ -397,6 +399,7 @@ kube_new(struct node *n, void (*on_view)(struct node *n))
     gs_loop_arm(n->loop, &k->tick, TICK_MS);
     for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
         start_watch(k, kind);
+    kube_ignored_run(k);
     if (n->config->kubernetes.key_secret)
         kube_secret_start(&k->secret, &k->client);
     return k;
@@ -430,6 +433,7 @@ kube_stop(struct kube *k)
     for (enum kube_kind kind = 0; kind < KUBE_KINDS; kind++)
         kube_watch_stop(&k->sources[kind].watch);
     kube_secret_stop(&k->secret);
+    kube_ignored_stop(k);
     kube_request_stop(&k->event);
     kube_request_stop(&k->untaint);
 }
@@ -444,6 +448,7 @@ kube_free(struct kube *k)
     gs_free(k->deleted_nodes.items);
     gs_free(k->saver.hashes);
     kube_policies_fini(k);
+    kube_ignored_fini(k);
     view_fini(&k->view);
     kube_client_fini(&k->client);
     gs_free(k);

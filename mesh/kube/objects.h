@@ -7,6 +7,7 @@
 #include "mesh/node/pods.h"
 
 #define KUBE_MESH_LABEL "gossamer.dev/mesh"
+#define KUBE_GATEWAY_LABEL "gateway.networking.k8s.io/gateway-name"
 #define KUBE_PORTS_MAX 256                      /* of a Service */
 #define KUBE_LABELS_MAX (POLICY_LABELS_MAX - 1) /* of a pod that are published */
 

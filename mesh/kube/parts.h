@@ -19,6 +19,11 @@ struct kube_secret {
     uint64_t update_ms; /* no update before this time */
 };
 
+struct kube_report { /* the Event that describes an object */
+    uint64_t hash;   /* of its content; 0: there is nothing to report */
+    uint64_t due_ms;
+};
+
 struct kube_policy { /* an object of the API, or only its copy in gossip */
     enum kube_kind kind;
     struct gs_slice key, ns, name;
@@ -30,7 +35,7 @@ struct kube_policy { /* an object of the API, or only its copy in gossip */
     bool value_closes, copy_closes; /* see POLICY_SOURCE_CLOSED */
     char *refusal;                  /* NULL: `value` is the newest version */
     uint64_t changed_ms, copy_ms, written_ms;
-    uint64_t event_hash, event_ms; /* of the Event that describes it; when that is due */
+    struct kube_report report;
     char key_bytes[];
 };
 
@@ -40,12 +45,54 @@ struct kube_source { /* the watch of one kind */
     bool follows_copies; /* the model has policy from gossip, because the watch was not current */
 };
 
+#define KUBE_OTHER_KINDS_MAX 64
+#define KUBE_IGNORED_MAX 4096 /* of one kind */
+
+enum kube_concern {
+    KUBE_CONCERNS_GATEWAYS,
+    KUBE_CONCERNS_MESHED_GATEWAYS, /* it selects their pods, which may be in the mesh */
+    KUBE_CONCERNS_NAMESPACE,       /* its pods; in the root namespace, all pods */
+    KUBE_CONCERNS_ALL,
+};
+
+struct kube_ignored { /* an object that gossamer does not apply */
+    char ns[64], uid[40];
+    uint32_t epoch; /* see struct kube_watch */
+    enum kube_concern concern;
+    bool restricts; /* access */
+    struct kube_report report;
+    char name[];
+};
+
+struct kube_other { /* a kind of Istio or of the Gateway API */
+    struct kube *kube;
+    char api[320], name[64], plural[64], path[400];
+    uint32_t round, applied_round; /* the last ones with any version, and with one that is read */
+    bool is_applied;               /* it has a struct kube_source instead */
+    bool has_more;                 /* than KUBE_IGNORED_MAX */
+    struct kube_watch watch;       /* zeroed until it is needed */
+    GS_VEC(struct kube_ignored *) objects; /* sorted by namespace and name */
+};
+
+struct kube_discovery { /* asks the server for its kinds, in rounds */
+    struct kube_request request;
+    uint32_t round;
+    uint64_t due_ms;              /* of the next round */
+    GS_VEC(const char *) apis;    /* "GROUP/VERSION", in the arena */
+    size_t asked;                 /* of these, in this round */
+    bool has_gap;                 /* a request of this round has failed */
+    struct gs_why failure, error; /* of this round, and of the last one; empty: none */
+    GS_VEC(struct kube_other *) kinds;
+    struct gs_arena arena;
+};
+
 struct kube {
     struct node *node;
     void (*on_view)(struct node *n);
     struct kube_client client;
     struct kube_source sources[KUBE_KINDS];
     struct kube_secret secret;
+    struct kube_discovery discovery;
     struct view view;
     bool has_saved; /* the view was read from state_dir */
     bool has_view, is_attached, is_stopped;
@@ -60,7 +107,7 @@ struct kube {
     GS_VEC(struct kube_policy *) policies; /* sorted by key */
     GS_VEC(char *) deleted_nodes;          /* their members are still in the mesh */
     struct kube_request event;
-    struct kube_policy *reported; /* the subject of `event`; NULL: it has changed */
+    struct kube_report *reported; /* that of `event`; NULL: it has changed */
     struct kube_request untaint;
     uint64_t untaint_ms; /* no attempt before this time */
 };
@@ -110,6 +157,16 @@ void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_o
 void kube_sync_policies(struct kube *k, enum kube_kind kind);
 bool kube_hides_record(struct node *n, const struct model_record *r); /* see struct node */
 void kube_policies_fini(struct kube *k);
+
+/* ---- ignored.c ---- */
+
+void kube_ignored_init(struct kube *k);
+void kube_ignored_run(struct kube *k); /* call it regularly */
+void kube_ignored_stop(struct kube *k);
+void kube_ignored_fini(struct kube *k);
+/* Does the object concern meshed pods? */
+bool kube_ignored_matters(const struct kube *k, const struct kube_other *kind,
+                          const struct kube_ignored *o);
 
 /* ---- writer.c: the duties of one node for the whole mesh ---- */
 

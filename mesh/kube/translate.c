@@ -9,7 +9,6 @@
 #include "mesh/kube/parts.h"
 
 #define FINDINGS_SHOWN 3
-#define GATEWAY_LABEL "gateway.networking.k8s.io/gateway-name"
 
 static bool
 is_trusted(const struct config_names *trusted, const struct tree *t)
@@ -123,7 +122,7 @@ write_scope(struct json_out *j, const struct tree *spec)
     json_obj(j);
     json_key(j, "matchLabels");
     json_obj(j);
-    json_kstr(j, GATEWAY_LABEL, kube_text(target, "name"));
+    json_kstr(j, KUBE_GATEWAY_LABEL, kube_text(target, "name"));
     json_obj_end(j);
     json_obj_end(j);
 }

@@ -1,5 +1,5 @@
 /* writer.c - what one node does for the whole mesh: it copies policy into gossip for VMs, reports
- * refusals and the results of rollouts as Events, and removes the members of deleted Nodes.
+ * what is not applied and the results of rollouts as Events, and removes the members of deleted Nodes.
  *
  * The writer is the live member with the lowest id that is a Node. Its watch may be stale, so the
  * next two do whatever is still undone after a few seconds. Each action can be repeated. */
@@ -218,11 +218,18 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
                        .is_pending = true };
 }
 
+struct subject { /* of an Event */
+    const char *api, *kind;
+    struct gs_slice ns, name; /* ns: empty if it has none */
+    const char *uid;
+    uint64_t generation;
+    struct kube_report *report;
+};
+
 /* Its name depends only on its content, so the server drops a second one. */
 static void
-write_event(struct json_out *j, const struct kube *k, const struct kube_policy *p, struct event e)
+write_event(struct json_out *j, const struct kube *k, const struct subject *p, struct event e)
 {
-    enum policy_kind kind = kube_resources[p->kind].policy;
     time_t now = (time_t)(gs_clock_wall_ms() / 1000);
     char text[1200];
     struct tm t;
@@ -230,13 +237,13 @@ write_event(struct json_out *j, const struct kube *k, const struct kube_policy *
     json_obj(j);
     json_key(j, "metadata");
     json_obj(j);
-    (void)snprintf(text, sizeof(text), "gossamer.%016" PRIx64, p->event_hash);
+    (void)snprintf(text, sizeof(text), "gossamer.%016" PRIx64, p->report->hash);
     json_kstr(j, "name", text);
     json_obj_end(j);
     json_key(j, "involvedObject");
     json_obj(j);
-    json_kstr(j, "apiVersion", policy_kind_api(kind));
-    json_kstr(j, "kind", policy_kind_name(kind));
+    json_kstr(j, "apiVersion", p->api);
+    json_kstr(j, "kind", p->kind);
     json_kslice(j, "namespace", p->ns);
     json_kslice(j, "name", p->name);
     json_kstr(j, "uid", p->uid);
@@ -258,8 +265,9 @@ write_event(struct json_out *j, const struct kube *k, const struct kube_policy *
 }
 
 static void
-report(struct kube *k, struct kube_policy *p, struct event e, uint64_t wait_ms)
+report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms)
 {
+    struct gs_slice ns = p->ns.len > 0 ? p->ns : GS_SLICE("default");
     const char *why = e.why;
     struct gs_buf body;
     struct json_out j;
@@ -267,21 +275,50 @@ report(struct kube *k, struct kube_policy *p, struct event e, uint64_t wait_ms)
     uint64_t hash;
 
     hash = why ? gs_hash(why, strlen(why), gs_hash(p->uid, strlen(p->uid), p->generation)) : 0;
-    if (hash != p->event_hash && k->reported == p)
+    if (hash != p->report->hash && k->reported == p->report)
         k->reported = NULL;
-    if (hash != p->event_hash)
-        p->event_ms = kube_now_ms(k) + wait_ms + (e.is_pending ? PENDING_MS : 0);
-    p->event_hash = hash;
-    if (!why || kube_now_ms(k) < p->event_ms || k->event.is_active)
+    if (hash != p->report->hash)
+        p->report->due_ms = kube_now_ms(k) + wait_ms + (e.is_pending ? PENDING_MS : 0);
+    p->report->hash = hash;
+    if (!why || kube_now_ms(k) < p->report->due_ms || k->event.is_active)
         return;
-    p->event_ms = kube_now_ms(k) + EVENT_RETRY_MS;
-    k->reported = p;
+    p->report->due_ms = kube_now_ms(k) + EVENT_RETRY_MS;
+    k->reported = p->report;
     gs_buf_init(&body, 16384);
     json_init(&j, &body);
     write_event(&j, k, p, e);
-    (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(p->ns));
+    (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(ns));
     kube_request_start(&k->event, "POST", path, gs_buf_slice(&body));
     gs_buf_fini(&body);
+}
+
+static void
+report_policy(struct kube *k, struct kube_policy *p, struct gs_arena *a, uint64_t wait_ms)
+{
+    enum policy_kind kind = kube_resources[p->kind].policy;
+
+    report(k,
+           &(struct subject){ policy_kind_api(kind), policy_kind_name(kind), p->ns, p->name, p->uid,
+                              p->generation, &p->report },
+           event_of(k->node->model, p, a), wait_ms);
+}
+
+static void
+report_ignored(struct kube *k, struct kube_other *kind, struct gs_arena *a, uint64_t wait_ms)
+{
+    const char *why = gs_arena_printf(a, "gossamer does not apply %s of %s", kind->name, kind->api);
+
+    for (size_t i = 0; i < kind->objects.count; i++) {
+        struct kube_ignored *o = kind->objects.items[i];
+
+        report(k,
+               &(struct subject){ kind->api, kind->name, gs_slice_str(o->ns), gs_slice_str(o->name),
+                                  o->uid, o->restricts, &o->report },
+               (struct event){ "Ignored", kube_ignored_matters(k, kind, o) ? why : NULL,
+                               o->restricts ? "Calls that the object would refuse are allowed."
+                                            : "The object has no effect on meshed pods." },
+               wait_ms);
+    }
 }
 
 static void
@@ -292,7 +329,7 @@ on_reported(struct kube_request *r)
     if (r->status / 100 != 2 && r->status != 409)
         return;
     if (k->reported)
-        k->reported->event_ms = kube_now_ms(k) + EVENT_AGAIN_MS;
+        k->reported->due_ms = kube_now_ms(k) + EVENT_AGAIN_MS;
     kube_writer_run(k);
 }
 
@@ -353,8 +390,10 @@ kube_writer_run(struct kube *k)
 
         delete_ended_override(k, p, (uint64_t)rank * TURN_MS);
         if (p->exists)
-            report(k, p, event_of(k->node->model, p, &arena), (uint64_t)rank * TURN_MS);
+            report_policy(k, p, &arena, (uint64_t)rank * TURN_MS);
     }
+    for (size_t i = 0; i < k->discovery.kinds.count; i++)
+        report_ignored(k, k->discovery.kinds.items[i], &arena, (uint64_t)rank * TURN_MS);
     gs_arena_fini(&arena);
 }
 

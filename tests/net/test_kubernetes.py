@@ -188,6 +188,38 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
     wait_for("the copies to be deleted", lambda: set(objects(vm)) == {"settled"})
 
 
+def test_objects_that_are_not_applied_are_reported(mesh, api):
+    def other(group, kind, name, ns="default", **spec):
+        return {"apiVersion": group if "/" in group else group + "/v1", "kind": kind, "spec": spec,
+                "metadata": {"name": name, **({"namespace": ns} if ns else {})}}
+
+    def named(finding):
+        return findings(node).get(finding, {}).get("message", "").partition(": ")[2]
+
+    security, networking, gateway = "security.istio.io", "networking.istio.io", "gateway.networking.k8s.io"
+    errors = [other(security, "RequestAuthentication", "tokens"), other(security, "Future", "root", "istio-system"),
+              other(networking, "Sidecar", "closed", outboundTrafficPolicy={"mode": "REGISTRY_ONLY"})]
+    warnings = [other(gateway, "TCPRoute", "tcp", "plain", parentRefs=[{"kind": "Service", "name": "db"}]),
+                other("gateway.networking.x-k8s.io", "XFuture", "everywhere", None), other("gossamer.dev/v2", "RateLimit", "later")]
+    api.versions["ratelimits"] = ["v2"]
+    api.forbidden.add("telemetries")
+    api.put(kube_node("n1"), namespace("default", meshed=True), direct("a", 201), kube_service("a"), *errors, *warnings,
+            other("telemetry.istio.io", "Telemetry", "unseen"), other(security, "RequestAuthentication", "unmeshed", "plain"),
+            other(security, "RequestAuthentication", "ingress", "istio-system", selector={"matchLabels": {"istio": "ingressgateway"}}),
+            other(gateway, "TCPRoute", "edge", parentRefs=[{"name": "edge"}]), other(gateway, "Gateway", "edge"),
+            other("example.com", "AuthPolicy", "foreign"))
+    node = mesh.node(kubernetes=api.config())
+    wait_for("the Events", lambda: len(api.all("events")) >= 6)
+    assert set(named("unenforced").split(", ")) == {"RequestAuthentication default/tokens", "Future istio-system/root", "Sidecar default/closed"}
+    assert set(named("ignored").split(", ")) == {"TCPRoute plain/tcp", "XFuture everywhere", "RateLimit default/later"}
+    assert [findings(node)[name]["result"] for name in ("unenforced", "ignored")] == ["error", "warning"]
+    assert "telemetries" in findings(node)["permissions"]["message"]
+    assert {(e["reason"], e["involvedObject"]["name"]) for e in api.all("events")} == {
+        ("Ignored", o["metadata"]["name"]) for o in errors + warnings}
+    api.delete(*errors)
+    wait_for("the error to end", lambda: not named("unenforced"))
+
+
 def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
     def within(ns, o):
         return {**o, "metadata": {**o["metadata"], "namespace": ns}}

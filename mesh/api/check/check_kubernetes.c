@@ -41,6 +41,12 @@ put_watches(struct check_lines *l, const struct kube *k)
         judge(&all, &k->sources[kind].watch);
     if (k->node->config->kubernetes.key_secret)
         judge(&all, &k->secret.watch);
+    for (size_t i = 0; i < k->discovery.kinds.count; i++) {
+        const struct kube_watch *w = &k->discovery.kinds.items[i]->watch;
+
+        if (w->error.text[0] && w->last_status == 403)
+            judge(&all, w);
+    }
     if (k->secret.update.status == 403)
         check_names_add(&all.forbidden, "update secrets");
     if (k->event.status == 403 && k->event.lacks_permission)
@@ -229,6 +235,40 @@ put_override(struct check_lines *l, const struct model_object *o)
 }
 
 static void
+put_ignored(struct check_lines *l, const struct kube *k)
+{
+    const char *hint = "kubectl get events -A --field-selector reason=Ignored";
+    const char *error = k->discovery.error.text;
+    struct check_names restricting = { .count = 0 }, others = { .count = 0 };
+
+    for (size_t i = 0; i < k->discovery.kinds.count; i++) {
+        const struct kube_other *kind = k->discovery.kinds.items[i];
+
+        for (size_t n = 0; n < kind->objects.count; n++) {
+            const struct kube_ignored *o = kind->objects.items[n];
+
+            if (kube_ignored_matters(k, kind, o))
+                check_names_add(o->restricts ? &restricting : &others, "%s %s%s%s", kind->name,
+                                o->ns, o->ns[0] ? "/" : "", o->name);
+        }
+        if (kind->has_more)
+            check_names_add(&others, "every %s beyond the first %d", kind->name, KUBE_IGNORED_MAX);
+        if (!error[0] && kind->watch.last_status != 403)
+            error = kind->watch.error.text;
+    }
+    if (restricting.count > 0)
+        check_put(l, GROUP, "unenforced", CHECK_ERROR, hint,
+                  "gossamer does not apply these objects, so it allows calls that they refuse: %s",
+                  check_names_text(&restricting));
+    if (others.count > 0)
+        check_put(l, GROUP, "ignored", CHECK_WARNING, hint,
+                  "gossamer does not apply these objects: %s", check_names_text(&others));
+    if (error[0])
+        check_put(l, GROUP, "kinds", CHECK_WARNING, "kubectl api-resources",
+                  "cannot look for objects of kinds that gossamer does not apply: %s", error);
+}
+
+static void
 put_confined(struct check_lines *l, const struct model *m)
 {
     struct check_names names = { .count = 0 };
@@ -267,6 +307,7 @@ check_kubernetes_put(struct check_lines *l, const struct node *n)
     put_watches(l, k);
     put_own_objects(l, k);
     put_limits(l, k);
+    put_ignored(l, k);
     put_namespaces(l, &k->view.kinds[KUBE_NAMESPACE]);
     for (size_t i = 0; i < k->policies.count; i++) {
         if (k->policies.items[i]->refusal)

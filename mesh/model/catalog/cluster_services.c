@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/cluster.h>
 
 #include "mesh/model/catalog/catalog.h"
 
@@ -136,4 +137,11 @@ model_has_subsets(const struct model *m, struct gs_slice host)
             return true;
     }
     return false;
+}
+
+bool
+model_has_pods(const struct model *m, struct gs_slice ns)
+{
+    return catalog_find(&m->catalog,
+                        &(struct endpoints_key){ ns, GS_SLICE(POD_SERVICE), POD_INBOUND_PORT });
 }

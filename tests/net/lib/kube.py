@@ -68,6 +68,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         parts, self.query = url.path.split("/"), dict(urllib.parse.parse_qsl(url.query))
         self.plural = parts[-2] if self.command in ("PUT", "PATCH") else parts[-1]
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if parts[1] == "apis" and len(parts) <= 4:
+            return self.reply(200, api.discover("/".join(parts[2:])))
         with api.changed:
             api.requests.append((self.command, self.plural, self.query))
             code = api.refusal(self.plural, parts[3], self.headers["Authorization"])
@@ -214,6 +216,15 @@ class ApiServer:
     def all(self, plural):
         with self.changed:
             return [o for key, o in self.objects.items() if key[0] == plural]
+
+    def discover(self, api):
+        """The kinds of all objects that have an apiVersion. api: GROUP/VERSION, or "" for the list of groups."""
+        with self.changed:
+            kinds = {(o["apiVersion"], o["kind"], key[0]) for key, o in self.objects.items() if "/" in o.get("apiVersion", "")}
+        apis = sorted({tuple(kind[0].split("/")) for kind in kinds})
+        if api:
+            return {"resources": [{"name": plural + sub, "kind": kind} for at, kind, plural in kinds if at == api for sub in ("", "/status")]}
+        return {"groups": [{"name": group, "versions": [{"version": v} for g, v in apis if g == group]} for group in dict(apis)]}
 
     def write(self, method, plural, ns, o):
         o["kind"], o["metadata"]["namespace"] = plural[:-1].title(), ns

@@ -17,15 +17,17 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-  {{- range $group, $kinds := dict
-        "networking.istio.io" (list "virtualservices" "destinationrules" "serviceentries")
-        "security.istio.io" (list "authorizationpolicies" "peerauthentications")
-        "gateway.networking.k8s.io" (list "httproutes" "grpcroutes")
-        "gossamer.dev" (list "ratelimits" "rollouts") }}
-  - apiGroups: [{{ $group }}]
-    resources: [{{ join ", " $kinds }}]
+  # All kinds, because gossamer also reports the objects that it does not apply.
+  - apiGroups:
+      - networking.istio.io
+      - security.istio.io
+      - telemetry.istio.io
+      - extensions.istio.io
+      - gateway.networking.k8s.io
+      - gateway.networking.x-k8s.io
+      - gossamer.dev
+    resources: ["*"]
     verbs: [list, watch]
-  {{- end }}
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
