@@ -237,7 +237,8 @@ check_ports(struct check_lines *l, const struct config *c, const struct tree *ru
     check_tcp(l, running, "admin.listen", &c->admin.listen);
     if (c->proxy.mode == CONFIG_PROXY_OFF)
         return;
-    check_tcp(l, running, "proxy.outbound", &c->proxy.outbound);
+    if (config_has_proxy_port(c))
+        check_tcp(l, running, "proxy.outbound", &c->proxy.outbound);
     check_tcp(l, running, "proxy.inbound", &c->proxy.inbound);
     for (size_t i = 0; i < c->services.count; i++)
         check_tcp(l, running, "services[].outbound", &c->services.items[i].outbound);

@@ -263,6 +263,9 @@ void config_free(struct config *c);
 /* Does the file have another content now? False if it cannot be read. Blocks on disk I/O. */
 bool config_file_changed(const struct config *c);
 
+/* On Kubernetes, proxy.outbound is open only if it is given. Its clients would get the node's
+ * identity, although they are outside the mesh. */
+bool config_has_proxy_port(const struct config *c);
 /* Parses kubernetes.api into the arena. False: it is not an HTTP or HTTPS URL. */
 bool config_api_server(const struct config *c, struct gs_arena *arena, struct config_target *out);
 

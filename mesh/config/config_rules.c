@@ -510,6 +510,12 @@ check_identity(const struct rules *r)
 }
 
 bool
+config_has_proxy_port(const struct config *c)
+{
+    return !c->kubernetes.enabled || config_is_given(c, row_of("proxy.outbound"));
+}
+
+bool
 config_api_server(const struct config *c, struct gs_arena *arena, struct config_target *out)
 {
     struct gs_slice url = gs_slice_str(c->kubernetes.api);

@@ -195,7 +195,8 @@ listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why
         (e = open_tcp(all, admin, "admin.listen", why)) != GS_E_OK ||
         c->proxy.mode == CONFIG_PROXY_OFF)
         return e;
-    e = open_tcp(all, outbound, "proxy.outbound", why);
+    if (config_has_proxy_port(c))
+        e = open_tcp(all, outbound, "proxy.outbound", why);
     for (size_t i = 0; i < c->services.count && e == GS_E_OK; i++) {
         outbound.addr = c->services.items[i].outbound;
         if (outbound.addr.family == 0)

@@ -520,7 +520,8 @@ report_started(struct running *r, uint32_t workers)
 
     if (n->proxy) {
         o = proxy_outbound_addr(n->proxy, 0);
-        (void)gs_addr_text(&o, outbound);
+        if (config_has_proxy_port(c))
+            (void)gs_addr_text(&o, outbound);
         o = proxy_inbound_addr(n->proxy);
         (void)gs_addr_text(&o, inbound);
     }

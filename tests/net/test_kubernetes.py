@@ -3,6 +3,7 @@ import base64
 import functools
 import json
 import shlex
+import subprocess
 
 import pytest
 
@@ -218,6 +219,19 @@ def test_objects_that_are_not_applied_are_reported(mesh, api):
         ("Ignored", o["metadata"]["name"]) for o in errors + warnings}
     api.delete(*errors)
     wait_for("the error to end", lambda: not named("unenforced"))
+
+
+def test_the_proxy_port_is_open_only_if_it_is_given(mesh, api):
+    def listening():
+        lines = subprocess.run(["ss", "-Htlnp"], capture_output=True, text=True).stdout.splitlines()
+        return {line.split()[3].rpartition(":")[2] for line in lines if f"pid={node.process.pid}," in line}
+
+    node = mesh.node(kubernetes=api.config())
+    assert "proxy.outbound" in findings(node)["ports"]["message"]
+    others = listening() - {node.config["proxy"].pop("outbound").rpartition(":")[2]}
+    node.write()
+    node.take_over()
+    assert listening() == others and len(others) == 3 and "ports" not in findings(node)
 
 
 def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):

@@ -119,6 +119,28 @@ put_own_objects(struct check_lines *l, const struct kube *k)
                   k->save_error.text);
 }
 
+/* These settings let callers reach pods without being pods themselves. */
+static void
+put_side_doors(struct check_lines *l, const struct config *c)
+{
+    struct check_names keys = { .count = 0 };
+
+    if (config_has_proxy_port(c))
+        check_names_add(&keys, "proxy.outbound");
+    if (c->proxy.forward.count > 0)
+        check_names_add(&keys, "proxy.forward");
+    for (size_t i = 0; i < c->services.count; i++) {
+        if (c->services.items[i].outbound.family != 0)
+            check_names_add(&keys, "services[%zu].outbound", i);
+    }
+    if (c->identity.mode == CONFIG_IDENTITY_OFF)
+        check_names_add(&keys, "identity.mode: off");
+    if (keys.count > 0)
+        check_put(l, GROUP, "ports", CHECK_WARNING, "remove that from the configuration",
+                  "callers outside the mesh can get past STRICT or NetworkPolicy, because of %s",
+                  check_names_text(&keys));
+}
+
 static bool
 is_left_out(const struct kube_object *o)
 {
@@ -306,6 +328,7 @@ check_kubernetes_put(struct check_lines *l, const struct node *n)
         return;
     put_watches(l, k);
     put_own_objects(l, k);
+    put_side_doors(l, n->config);
     put_limits(l, k);
     put_ignored(l, k);
     put_namespaces(l, &k->view.kinds[KUBE_NAMESPACE]);
