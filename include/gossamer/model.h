@@ -36,7 +36,8 @@ struct model_instance {
     struct gs_addr addr;
     const struct policy_pair *labels;
     size_t label_count;
-    bool leaving; /* draining for all nodes, this one included */
+    bool leaving;        /* draining for all nodes, this one included */
+    const char *account; /* its service account; NULL: not known */
 };
 
 struct model_service {

@@ -89,7 +89,8 @@ struct local_instance {
     const struct label *labels;
     uint32_t label_count;
     const struct workload_check *check;
-    bool leaving; /* WORKLOAD_DRAINING */
+    bool leaving;        /* WORKLOAD_DRAINING */
+    const char *account; /* NULL: not known */
 };
 
 struct local_service { /* one namespace, name and port */

@@ -141,8 +141,12 @@ derive_services(struct workload_table *t, size_t ports)
             s->hash = hash_port(s->hash, w, p);
             if (p->address.family != 0)
                 instances[(size_t)(s->instances - instances) + s->instance_count++] =
-                    (struct local_instance){ p->address, w->labels, w->label_count, &p->check,
-                                             w->state == WORKLOAD_DRAINING };
+                    (struct local_instance){ p->address,
+                                             w->labels,
+                                             w->label_count,
+                                             &p->check,
+                                             w->state == WORKLOAD_DRAINING,
+                                             w->account };
         }
     }
 }

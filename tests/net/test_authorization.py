@@ -1,6 +1,7 @@
 """AuthorizationPolicy, callers and places, with real users and sockets."""
 import contextlib
 import os
+import re
 import socket
 import struct
 
@@ -11,6 +12,20 @@ from lib.wait import wait_for
 
 MESH = {"identity": {"mode": "mesh", "trust_domain": "example.org"}}
 CERT = "X-Forwarded-Client-Cert"
+
+
+def test_analyze_warns_of_a_principal_that_nobody_has(mesh):
+    known = ["cluster.local/ns/default/sa/web", "cluster.local/ns/shop/sa/till", "cluster.local/node/n2", "cluster.local/ns/shop/*",
+             "partner.example/ns/theirs/sa/any"]
+    unknown = ["cluster.local/ns/shop/sa/checkout", "cluster.local/ns/default/sa/till", "cluster.local/node/n3", "cluster.local/shop/till",
+               "example.org/ns/shop/sa/tlil"]
+    node = mesh.node([service("web", v1=mesh.app("web"))])
+    mesh.node([service("checkout", v1=mesh.app("checkout"), namespace="shop") | {"identity": {"service_account": "till"}}])
+    sources = [{"principals": known}, {"serviceAccounts": ["web", "shop/till"]}, {"serviceAccounts": ["till"]},
+               {"notPrincipals": unknown[:1]}, *({"principals": [p]} for p in unknown)]
+    mesh.apply(node, manifest("AuthorizationPolicy", "callers", {"rules": [{"from": [{"source": s} for s in sources]}]}))
+    out = "".join(node.cli("analyze"))
+    assert re.findall(r"GS0232.*from\[(\d)\]", out) == [str(i) for i in range(2, len(sources))], out
 
 
 def test_policy_decides_by_caller(mesh):

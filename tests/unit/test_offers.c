@@ -86,7 +86,7 @@ static void
 unknown_fields_are_skipped(void **state)
 {
     static const char text[] =
-        "\x83\x01\xa5later\x02\x91\x84" ADDRESS "\x02\x09\x03\x92\xa1x\xa1y\x04\xa1z\x50\xa1q";
+        "\x83\x01\xa5later\x02\x91\x84" ADDRESS "\x02\x09\x03\x92\xa1x\xa1y\x40\xa1z\x50\xa1q";
     struct world *w = *state;
     const struct endpoint *e;
 

@@ -43,6 +43,7 @@ struct catalog_instance {
     struct gs_addr addr;
     const struct label *labels;
     uint32_t label_count;
+    uint32_t account;            /* as in the record, which does not repeat it */
     uint32_t slot;               /* in the current blob; CATALOG_NO_SLOT: not in it */
     enum endpoint_tier reported; /* by its node */
     enum endpoint_tier tier;     /* in effect; set by offers_update(), like the next two */

@@ -122,7 +122,7 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
         }
         e->instances[i] =
             (struct endpoints_instance){ from->addr, r ? published_tier(w, r, from) : TIER_DRAINING,
-                                         labels, count };
+                                         labels, count, .account = from->account };
     }
     return e;
 }
@@ -171,6 +171,7 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
         if (find_address(e, &from->addr))
             continue;
         to->addr = from->addr;
+        to->account = from->account ? endpoints_account(gs_slice_str(from->account)) : 0;
         to->tier = TIER_DRAINING; /* the longest encoding, to check the size */
         to->labels = gs_arena_zalloc(arena, (from->label_count + 1) * sizeof(*to->labels));
         to->label_count = from->label_count;

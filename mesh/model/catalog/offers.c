@@ -43,6 +43,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
     *to = (struct catalog_instance){ .addr = from->addr,
                                      .labels = p->labels,
                                      .label_count = (uint32_t)from->label_count,
+                                     .account = from->account,
                                      .slot = CATALOG_NO_SLOT,
                                      .reported = from->tier,
                                      .external = from->external,

@@ -1,5 +1,7 @@
 /* analyze_security.c - AuthorizationPolicies and PeerAuthentications that protect less than they
  * seem to. */
+#include <gossamer/workload.h>
+
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/records/codes.h"
@@ -64,6 +66,111 @@ check_ports(struct reader *r, enum field_type type, const void *message, void *s
     }
 }
 
+/* ---- principals ---- */
+
+/* Nodes of earlier versions publish no accounts, so their instances may have any. */
+static bool
+may_have(const struct catalog_offer *offer, uint32_t account)
+{
+    for (size_t i = 0; i < offer->count; i++) {
+        if (offer->instances[i].account == account || offer->instances[0].account == 0)
+            return !offer->instances[i].external && !offer->instances[i].host;
+    }
+    return false;
+}
+
+static bool
+has_account(const struct model *m, struct gs_slice ns, struct gs_slice name)
+{
+    const struct workload_table *own = snapshot_current(m->o.hub)->workloads;
+
+    for (size_t i = 0; own && i < own->count; i++) { /* also those without an instance */
+        if (gs_slice_eq(gs_slice_str(own->items[i].ns), ns) &&
+            gs_slice_eq(gs_slice_str(own->items[i].account), name))
+            return true;
+    }
+    for (size_t i = 0; i < m->catalog.count; i++) {
+        const struct catalog_service *s = m->catalog.items[i];
+
+        for (size_t k = 0; gs_slice_eq(s->ns, ns) && k < s->offers.count; k++) {
+            if (may_have(s->offers.items[k], endpoints_account(name)))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
+has_namespace(const struct catalog *c, struct gs_slice ns)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (gs_slice_eq(c->items[i]->ns, ns))
+            return true;
+    }
+    return false;
+}
+
+/* DOMAIN/ns/NS/sa/NAME or DOMAIN/node/NAME. Another domain than cluster.local may be that of
+ * another mesh, so it counts only with a namespace of this one. */
+static bool
+is_unknown_principal(const struct model *m, const struct authz_value *v)
+{
+    struct gs_slice rest = v->text, parts[6];
+    size_t count = 0;
+
+    while (count < GS_COUNT(parts) && gs_slice_cut(&rest, '/', &parts[count]))
+        count++;
+    if (count == 5 && gs_slice_eq(parts[1], GS_SLICE("ns")) &&
+        gs_slice_eq(parts[3], GS_SLICE("sa")))
+        return !has_account(m, parts[2], parts[4]) &&
+               (v->own_domain || has_namespace(&m->catalog, parts[2]));
+    if (count == 3 && gs_slice_eq(parts[1], GS_SLICE("node")))
+        return v->own_domain && !owners_find_name(&m->catalog, parts[2]);
+    return v->own_domain;
+}
+
+struct policy_of {
+    const struct model *m;
+    struct gs_slice ns;
+};
+
+static void
+check_caller(struct reader *r, const struct policy_of *of, enum authz_key key, const char *field,
+             const struct policy_text *text)
+{
+    struct gs_slice name = text->text, ns = of->ns;
+    struct authz_value v;
+
+    if ((key != AUTHZ_PRINCIPAL && key != AUTHZ_ACCOUNT) || security_value(key, text->text, &v) ||
+        v.form != AUTHZ_EXACT)
+        return;
+    if (key == AUTHZ_ACCOUNT && gs_slice_find(name, '/') >= 0)
+        (void)gs_slice_cut(&name, '/', &ns);
+    if (key == AUTHZ_ACCOUNT ? has_account(of->m, ns, name) : !is_unknown_principal(of->m, &v))
+        return;
+    gs_problem_hint(r->problems,
+                    reader_warning(r, field, CODE_POLICY_NO_CALLER, text->place,
+                                   "no known workload has this identity"),
+                    "check the spelling, unless the workload is not running, or has no instance "
+                    "and is on another node");
+}
+
+static void
+check_callers(struct reader *r, enum field_type type, const void *message, void *of)
+{
+    struct security_field fields[SECURITY_FIELDS_MAX];
+    size_t count = security_fields(type, message, fields);
+
+    for (const struct security_field *f = fields; f < fields + count; f++) {
+        for (size_t i = 0; i < f->values->any.count; i++)
+            check_caller(r, of, f->key, f->name, &f->values->any.items[i]);
+        for (size_t i = 0; i < f->values->none.count; i++)
+            check_caller(r, of, f->key, f->not_name, &f->values->none.items[i]);
+    }
+}
+
+/* ---- TCP services ---- */
+
 struct http_field {   /* what a part of a rule says about requests and ports */
     const char *name; /* of its first field that only HTTP has; NULL: none */
     struct policy_place place;
@@ -115,6 +222,8 @@ check_on_tcp(struct reader *r, const struct authorization *a, const struct az_ru
                     "limit the rule to HTTP services with ports, or the policy with a selector");
 }
 
+/* ---- PeerAuthentications ---- */
+
 /* Does `wide` select every instance that `narrow` selects, in the same scope? */
 static bool
 covers(const struct az_selector *wide, const struct az_selector *narrow)
@@ -160,6 +269,9 @@ analyze_security(const struct analyze_set *s, struct reader *r, const struct ana
         check_shadowed(s, r, a);
     if (!s->m)
         return;
+    if (o->kind == POLICY_AUTHORIZATION)
+        field_visit(r, TYPE_authorization, &o->authz, check_callers,
+                    &(struct policy_of){ s->m, o->ns });
     find_selected(s->m, o, &selected);
     if (selected.example == 0) {
         gs_problem_hint(r->problems,

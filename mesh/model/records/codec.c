@@ -52,7 +52,8 @@ enum {
     CODEC_ENDPOINTS_MORE = 5,        /* list of such maps for the other ports, sorted */
     CODEC_INSTANCE_ADDRESS = 1, /* as its own node connects to it: 4 or 16 bytes of IP, 2 of port */
     CODEC_INSTANCE_TIER = 2, /* absent: healthy; 1 unhealthy, 2 draining, 4 pending; others: as 1 */
-    CODEC_INSTANCE_LABELS = 3, /* list: name, value, name, value ... sorted by name */
+    CODEC_INSTANCE_LABELS = 3,  /* list: name, value, name, value ... sorted by name */
+    CODEC_INSTANCE_ACCOUNT = 4, /* endpoints_account(); absent: unknown, or as the one before */
 };
 
 /* ---- writing ---- */
@@ -655,7 +656,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     memcpy(bytes, i->addr.ip, len);
     bytes[len++] = (uint8_t)(i->addr.port >> 8);
     bytes[len++] = (uint8_t)i->addr.port;
-    (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0));
+    (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0) +
+                                  (i->account != 0));
     put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len);
     if (i->tier != TIER_HEALTHY)
         put_uint_field(p, CODEC_INSTANCE_TIER, i->tier);
@@ -665,6 +667,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
             put_text(p, i->labels[l].value);
         }
     }
+    if (i->account != 0)
+        put_uint_field(p, CODEC_INSTANCE_ACCOUNT, i->account);
 }
 
 /* repeats: how many ports in a row, up to this one, have the labels of the one before. The caller
@@ -683,6 +687,8 @@ put_port(msgpack_packer *p, const struct endpoints *e, unsigned repeats, size_t 
             struct endpoints_instance instance = e->instances[i];
 
             instance.label_count = repeats > 0 ? 0 : instance.label_count;
+            if (i > 0 && instance.account == e->instances[i - 1].account)
+                instance.account = 0;
             put_instance(p, &instance);
         }
     }
@@ -734,6 +740,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     out->tier =
         tier <= TIER_DRAINING || tier == TIER_PENDING ? (enum endpoint_tier)tier : TIER_UNHEALTHY;
     get_pairs(d, map, CODEC_INSTANCE_LABELS, &out->labels, &out->label_count);
+    out->account = (uint32_t)get_uint_field(d, map, CODEC_INSTANCE_ACCOUNT, UINT32_MAX);
 }
 
 static void

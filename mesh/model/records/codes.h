@@ -43,8 +43,9 @@
 #define CODE_POLICY_PARTLY "GS0229"     /* a setting that is applied only in part */
 #define CODE_POLICY_SKIPPED                                                                        \
     "GS0222" /* an object is not applied, because it needs what is unsupported */
-#define CODE_POLICY_TWICE "GS0230" /* several Maintenances have the same target */
-#define CODE_POLICY_IDLE "GS0231"  /* a Maintenance without any effect */
+#define CODE_POLICY_NO_CALLER "GS0232" /* a principal that no workload has */
+#define CODE_POLICY_TWICE "GS0230"     /* several Maintenances have the same target */
+#define CODE_POLICY_IDLE "GS0231"      /* a Maintenance without any effect */
 
 /* Notes */
 #define CODE_POLICY_NOT_CAPTURED "GS0250" /* a host that only the proxy port leads to */

@@ -84,6 +84,12 @@ endpoints_record_parse(struct gs_slice key, struct endpoints_key *out, struct gs
     return GS_E_OK;
 }
 
+uint32_t
+endpoints_account(struct gs_slice name)
+{
+    return (uint32_t)gs_hash(name.ptr, name.len, 0) | 1;
+}
+
 int
 endpoints_compare(const struct gs_addr *a, const struct gs_addr *b)
 {

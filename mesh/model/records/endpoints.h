@@ -11,6 +11,7 @@ struct endpoints_instance {
     size_t label_count;
     const struct external_instance *external;    /* never in a record: see catalog/external.c */
     const struct model_cluster_endpoint *listed; /* the same: see catalog/slices.c */
+    uint32_t account; /* endpoints_account() of its service account; 0: not known */
 };
 
 struct endpoints { /* of one port */
@@ -40,6 +41,7 @@ const char *endpoints_record_key(const struct endpoints_key *k, char out[ENDPOIN
 gs_err endpoints_record_parse(struct gs_slice key, struct endpoints_key *out, struct gs_why *why)
     GS_MUST_CHECK;
 
+uint32_t endpoints_account(struct gs_slice name); /* a hash, never 0; only for diagnosis */
 int endpoints_compare(const struct gs_addr *a, const struct gs_addr *b); /* as for qsort() */
 bool endpoints_same_labels(const struct endpoints *a, const struct endpoints *b); /* in order */
 /* Sorts instances by address and labels by name. */
