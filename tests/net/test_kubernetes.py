@@ -347,6 +347,8 @@ def test_check_names_a_failing_service_once(mesh, api):
 def test_only_a_refusal_by_rbac_is_a_missing_permission(mesh, api):
     def is_reported_after(count):
         wait_for("the Event", lambda: sum(r[1] == "events" for r in api.requests) >= count)
+        api.put(kube_service(f"later{count}"))  # the refusal arrives before this
+        answers(node, f"later{count}", status=503)
         return "create events" in findings(node).get("permissions", {}).get("message", "")
 
     api.forbidden, api.details = {"events"}, {"name": "gossamer.1"}  # as for a quota

@@ -353,7 +353,28 @@ def test_check_reports_the_shares_of_pods(machine):
     greedy.inside(lambda: greedy.sockets.extend(socket.create_connection((address, 80), DEADLINE_S) for _ in range(count)))
     wait_for("the finding", lambda: "pod-connections" in findings())
     wait_for("the log", lambda: machine.node.logged("pod.connections_limited"))
-    assert ask(other, "nobody.example")
+    assert ask(other, "nobody.example") and not reaches(greedy, other.ip)
+    assert reaches(None, greedy.ip, PROBE_PORT)  # else kubelet would restart it
+
+
+def test_a_new_pod_may_get_the_namespace_number_of_a_released_one(machine):
+    def number(pod):
+        return os.stat(f"/proc/{pod.process.pid}/ns/net").st_ino
+
+    former, web = Pod(machine, "former").run(), Pod(machine, "web").run()
+    machine.run()
+    former.manifest["metadata"]["labels"]["gossamer.dev/mesh"] = "disabled"
+    machine.api.put(former.manifest)
+    wait_for("the release", lambda: "table inet" not in former.rules() and not former.is_captured())
+    free = number(former)
+    former.end()
+    wait_for("the end of its namespace", lambda: "pod2" not in sh("ip -brief link"))
+    new = next((pod for pod in (Pod(machine, f"new{i}") for i in range(20)) if number(pod) == free), None)
+    if not new:
+        pytest.skip("another process has got the number")
+    plugin = new.add()
+    machine.api.put(new.manifest)
+    assert plugin.wait() == 0 and new.call(web.ip).is_proxied
 
 
 def test_the_entry_is_restored(machine):
@@ -377,8 +398,8 @@ def test_the_entry_is_restored(machine):
 
 
 def test_a_node_that_is_not_ready_holds_only_meshed_pods(machine):
-    machine.node.config["gossip"]["join"] = ["127.0.0.1:9"]
-    machine.node.write()
+    machine.node.state.mkdir(parents=True, exist_ok=True)
+    (machine.node.state / "mesh.state").write_text("damaged")
     new, plain = Pod(machine, "new"), Pod(machine, "plain", "plain")
     machine.api.put(new.manifest, plain.manifest)
     parent = machine.start()

@@ -189,6 +189,29 @@ a_pod_is_named_after_its_controller(void **state)
     }
 }
 
+/* Rules in the pod's namespace would see none of its connections, so it would only seem guarded. */
+static void
+pods_with_a_network_stack_of_their_own_are_not_captured(void **state)
+{
+    static const struct {
+        const char *runtime;
+        bool is_captured;
+    } rows[] = { { "gvisor", false },    { "runsc-kvm", false }, { "kata", false },
+                 { "kata-qemu", false }, { "nvidia", true },     { "", true } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct kube_object *whole = kube_object_new(
+            KUBE_POD, json(TEXT("{" META ",'spec':{'runtimeClassName':'%s'}}", rows[i].runtime)));
+        struct kube_object *saved = kube_object_new(KUBE_POD, json(whole->text.ptr));
+
+        assert_int_equal(!whole->pod->spec.why_not, rows[i].is_captured);
+        assert_int_equal(!saved->pod->spec.why_not, rows[i].is_captured);
+        kube_object_free(whole);
+        kube_object_free(saved);
+    }
+}
+
 static void
 the_kept_fields_describe_a_pod(void **state)
 {
@@ -601,6 +624,7 @@ main(void)
         cmocka_unit_test(an_object_beyond_a_limit_keeps_its_name),
         cmocka_unit_test(the_protocol_of_a_port),
         cmocka_unit_test(a_pod_is_named_after_its_controller),
+        cmocka_unit_test(pods_with_a_network_stack_of_their_own_are_not_captured),
         cmocka_unit_test(the_kept_fields_describe_a_pod),
         cmocka_unit_test_setup_teardown(the_endpoints_of_a_service, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(a_meshed_pod_gets_no_plaintext, world_setup,

@@ -2,6 +2,9 @@
  * instance is a pod on another node. */
 #include <string.h>
 
+#include <gossamer/base/file.h>
+#include <gossamer/base/listener.h>
+
 #include "tests/sim/path/netns_sim.h"
 #include "tests/sim/path/scenarios.h"
 
@@ -203,6 +206,53 @@ a_connection_of_another_node_outlives_the_label(struct mesh *m)
     line_close(l);
 }
 
+/* The calling pod ends, and the kernel gives the number of its namespace to the next one. All pods
+ * of a machine share an address here, so the new listener needs another port. Returns that port. */
+static uint16_t
+replace_the_caller(struct mesh *m)
+{
+    struct node *n = &m->nodes[0];
+    struct gs_addr at = n->machine->address;
+    int fd;
+
+    at.port = POD_OUTBOUND_PORT + 100;
+    fd = gs_listen_tcp(&at, false, NULL);
+    GS_ASSERT(fd >= 0);
+    proxy_pod_remove(n->proxy, CALLER_NETNS);
+    proxy_pod_add(n->proxy, CALLER_NETNS, &fd, 1);
+    mesh_run(m, 10 * MS);
+    return at.port;
+}
+
+static void
+a_new_pod_inherits_no_knock(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m);
+    expect(m, call(m, m->instances[0].address).status == 200);
+    forbid(m, 0, REJECTED);
+    l = open_at(m, &m->nodes[0], replace_the_caller(m), m->instances[0].address);
+    expect(m, post(m, l).at == NULL);
+    line_close(l);
+}
+
+/* The listener of a removed pod stays for a moment, and applies no policy. */
+static void
+a_new_pod_ends_the_listener_of_the_former(struct mesh *m)
+{
+    struct gs_addr former = m->nodes[0].machine->address;
+    int fd;
+
+    begin(m);
+    (void)replace_the_caller(m);
+    former.port = POD_OUTBOUND_PORT;
+    fd = gs_listen_tcp(&former, false, NULL);
+    expect(m, fd >= 0);
+    if (fd >= 0)
+        gs_fd_close(fd);
+}
+
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
 
 const struct scenario_of_path pod_scenarios[] = {
@@ -215,5 +265,8 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_removed_pod_keeps_its_connections", a_removed_pod_keeps_its_connections, IN_PODS },
     { "pods.a_connection_of_another_node_outlives_the_label",
       a_connection_of_another_node_outlives_the_label, IN_PODS },
+    { "pods.a_new_pod_inherits_no_knock", a_new_pod_inherits_no_knock, IN_PODS },
+    { "pods.a_new_pod_ends_the_listener_of_the_former", a_new_pod_ends_the_listener_of_the_former,
+      IN_PODS },
     { NULL },
 };
