@@ -24,6 +24,10 @@
 #define PENDING_MS 3000       /* kubectl applies a route and its subsets one after the other */
 #define EVENT_AGAIN_MS 600000 /* the server drops an Event after an hour */
 #define EVENT_RETRY_MS 15000
+#define CONFINED_EFFECT                                                                            \
+    "So the object does not apply to callers in other namespaces. If that is intended, set "       \
+    "exportTo: [\".\"], or sourceNamespace in a RateLimit. If not, add its namespace to "          \
+    "kubernetes.trusted_namespaces."
 
 static bool
 is_live(const struct roster_node *n)
@@ -210,12 +214,7 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
         return (struct event){ "Pending", o.why, effect_of(p), .is_pending = true };
     if (kind == POLICY_ROLLOUT)
         return rollout_event(m, p, a);
-    return (
-        struct event){ "Confined", confined,
-                       "So the object does not apply to callers in other namespaces. If that "
-                       "is intended, set exportTo: [\".\"]. If not, move the object, or add its "
-                       "namespace to gossamer's kubernetes.trusted_namespaces.",
-                       .is_pending = true };
+    return (struct event){ "Confined", confined, CONFINED_EFFECT, .is_pending = true };
 }
 
 struct subject { /* of an Event */

@@ -141,6 +141,8 @@ static const struct {
     { LIMIT(KUBE, "evil", "web.shop", ""), "web.shop", is_limited, "evil ", true },
     { LIMIT(KUBE, "evil", "web.shop", ", match: [{ sourceNamespace: third }]"), "web.shop",
       is_limited, "", true },
+    { LIMIT(KUBE, "evil", "web.shop", ", match: [{ sourceNamespace: evil }]"), "web.shop",
+      is_limited, "evil " },
     { LIMIT(KUBE, "shop", "web", ""), "web.shop", is_limited, ALL },
     { LIMIT(OPERATOR, "evil", "web.shop", ""), "web.shop", is_limited, ALL },
 

@@ -129,6 +129,22 @@ loses_host(const struct model *m, const struct object *o, struct gs_slice host, 
     return ports.count == 0;
 }
 
+/* A RateLimit has no exportTo, but its conditions can mean the same. */
+static bool
+limits_only_own_callers(const struct policy_object *o)
+{
+    for (size_t i = 0; i < o->rate.limits.count; i++) {
+        const struct rl_limit *l = &o->rate.limits.items[i];
+        bool is_own = l->matches.count > 0;
+
+        for (size_t k = 0; k < l->matches.count; k++)
+            is_own = is_own && gs_slice_eq(l->matches.items[k].source_ns.text, o->ns);
+        if (!is_own && (l->caller.text.len == 0 || gs_slice_find(l->caller.text, '/') >= 0))
+            return false;
+    }
+    return true;
+}
+
 const char *
 model_why_confined(const struct model *m, enum policy_kind kind, struct gs_slice ns,
                    struct gs_slice name, struct gs_arena *a)
@@ -139,6 +155,7 @@ model_why_confined(const struct model *m, enum policy_kind kind, struct gs_slice
 
     if (!p || !object_is_of_tenant(o) || audience_covers(object_audience(o, NULL), exported(o)) ||
         (kind == POLICY_DESTINATION_RULE && p->dr.selector.labels.count > 0) ||
+        (kind == POLICY_RATE_LIMIT && limits_only_own_callers(p)) ||
         (kind == POLICY_VIRTUAL_SERVICE && !vs_is_for_mesh(&p->vs)))
         return NULL;
     if (kind == POLICY_SERVICE_ENTRY)
