@@ -156,6 +156,61 @@ def policies():
     expect("a DENY that cannot be enforced closes", seen, {403})
 
 
+def tenants():
+    """a namespace cannot change the calls between two others, and objects that are not applied are reported"""
+    home, shop, evil = namespace("tenants-home"), namespace("tenants-shop"), namespace("tenants-evil")
+    apply(home, client("client", 1))
+    apply(shop, pod("web", 2), service("web"))
+    apply(evil, client("client", 1), pod("thief", 2), service("thief"))
+    victim, own = ready(home, 1)["client"], ready(evil, 2)["client"]
+    ready(shop, 1)
+    settle(shop, web=1)
+    settle(evil, thief=1)
+    web, to_thief = f"web.{shop}.svc.cluster.local", [{"route": [{"destination": {"host": "thief"}}]}]
+
+    def seen(caller, host=web):
+        return set(caller.count(f"http://{host}/", "pod", 5))
+
+    def events():
+        return lab.kubectl("-n", evil, "events", "--types=Warning")
+
+    for name, host in ("exact", web), ("wildcard", "*.cluster.local"):
+        apply(evil, policy("VirtualService", name, hosts=[host], http=to_thief))
+        expect(f"the {name} route takes the tenant's own calls", lambda: seen(own), {"thief"})
+        expect("and no others", lambda: seen(victim), {"web"}, 0)
+        expect("an Event reports that", events, f"(?i)Confined.*virtualservice/{name}")
+        expect("check names it", lambda: lab.gossamer("check"), f"VirtualService {evil}/{name}")
+        lab.kubectl("-n", evil, "delete", "virtualservice", name)
+        expect("it ends", lambda: seen(own), {"web"})
+    apply(evil, {"apiVersion": "gossamer.dev/v1", "kind": "RateLimit", "metadata": {"name": "web"},
+                 "spec": {"host": web, "limits": [{"requests": 1, "period": "60s"}]}})
+    expect("a RateLimit refuses the tenant's own calls", lambda: 429 in seen(own), True)
+    expect("and no others", lambda: seen(victim), {"web"}, 0)
+    lab.kubectl("-n", evil, "delete", "ratelimit", "web")
+    apply(evil, policy("DestinationRule", "web", host=web, subsets=[{"name": "all", "labels": {"app": "web"}}]),
+          policy("VirtualService", "web", hosts=[web], http=[{"route": [{"destination": {"host": web, "subset": "all"}}], "timeout": "0.5s"}]))
+    expect("a caller may define subsets for itself", lambda: (own.count(f"http://{web}/?sleep=1"), seen(own)), ({504: 1}, {"web"}))
+    with outside_servers():
+        apply(evil, policy("ServiceEntry", "outside", hosts=["outside.example"], addresses=[OUTSIDE], resolution="STATIC",
+                           ports=[{"number": 80, "name": "http", "protocol": "HTTP"}],
+                           endpoints=[{"address": ready(evil, 2)["thief"].ip, "ports": {"http": 8080}}]))
+        expect("a ServiceEntry takes the tenant's own calls", lambda: seen(own, OUTSIDE), {"thief"})
+        expect("and no others", lambda: (victim.reaches(f"http://{OUTSIDE}/"), "thief" in seen(victim, OUTSIDE)), (True, False), 0)
+
+    crd = "futurepolicies.security.istio.io"
+    try:
+        apply(evil, {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": crd}, "spec": {
+            "group": "security.istio.io", "scope": "Namespaced", "names": {"kind": "FuturePolicy", "plural": "futurepolicies"},
+            "versions": [{"name": "v2alpha1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}})
+        lab.kubectl("wait", "--for=condition=Established", f"crd/{crd}")
+        apply(evil, {"apiVersion": "security.istio.io/v2alpha1", "kind": "FuturePolicy", "metadata": {"name": "later"}})
+        expect("an unknown kind gets an Event", events, "(?i)Ignored.*futurepolicy/later", 30)
+        expect("and an error of check", lambda: lab.gossamer("check", node=2), f"allows calls that they refuse: FuturePolicy {evil}/later")
+    finally:
+        lab.kubectl("delete", "crd", crd, "--ignore-not-found")
+    expect("which ends with its CRD", lambda: "FuturePolicy" in lab.gossamer("check", node=2), False)
+
+
 @contextlib.contextmanager
 def outside_servers():
     """HTTP and HTTPS at addresses that are not the cluster's."""

@@ -124,7 +124,7 @@ def strict():
     expect("with STRICT, none is", open_ways, [])
     expect("a meshed pod gets through", lambda: pods["client"].count("http://web/", count=20), {200: 20}, 0)
     ports = lab.on_node(1, "ss -Hltunp | awk '/gossamer/ { print $1, $5 }' | sed 's/ .*:/ /' | sort -u")
-    report("the DaemonSet has no other ports", ports.split("\n")[:-1] == ["tcp 4143", "tcp 4190", "tcp 4191", "udp 4190"], ports)
+    report("the DaemonSet has no other ports", ports.splitlines() == ["tcp 4143", "tcp 4190", "tcp 4191", "udp 4190"], ", ".join(ports.splitlines()))
     curl = f"curl -s -m 3 -o /dev/null -o /dev/null -w '%{{http_code}} ' --noproxy '' -x 127.0.0.1:$port http://web.{ns}.svc/ {web.ip}:8080"
     codes = lab.on_node(1, f"for port in 4140 4143 4190 4191; do {curl}; {curl} -p; done | tr -cd '0-9 '; true")
     report("none is a proxy for the node's own network", "200" not in codes, codes)
