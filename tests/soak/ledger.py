@@ -1,0 +1,63 @@
+"""What a run has offered and what went wrong, and the bodies that every party can check."""
+import asyncio
+import collections
+import random
+import re
+import time
+import traceback
+import zlib
+
+offered = collections.Counter()  # (party, kind, protocol): how often
+faults = collections.defaultdict(lambda: collections.defaultdict(list))  # check: {what: [details]}
+began = time.monotonic()
+
+# Bodies are parts of one event stream, so a node reads those of a provider as tokens.
+EVENT = b'data: {"choices":[{"delta":{"content":"%016x"}}]}   \n\n'
+EVENTS = 4099
+TEXT = b"".join(EVENT % random.Random(i).getrandbits(64) for i in range(EVENTS))
+
+
+def body(call, size, start=0):
+    """Bytes start to start + size of the body that belongs to this call's id."""
+    at = (zlib.crc32(call.encode()) % EVENTS * (len(TEXT) // EVENTS) + start) % len(TEXT)
+    part = TEXT[at:at + size]
+    return part if len(part) == size else part + body(call, size - len(part), start + len(part))
+
+
+async def send_body(out, call, size):
+    for start in range(0, size, 65536):
+        await out.send(body(call, min(65536, size - start), start))
+
+
+def log(text):
+    print(f"{time.monotonic() - began:6.1f} s  {text}", flush=True)
+
+
+def fault(check, what, details=""):
+    """The first fault of each sort is printed at once."""
+    text, cases = f"{what}: {details}".rstrip(": "), faults[check][re.sub(r"[\d.:]{4,}|\bn\d", "", what)]
+    if not cases:
+        log(f"FAULT: {text}")
+    cases.append(f"at {time.monotonic() - began:.1f} s: {text}")
+
+
+def spawn(coroutine, tasks):
+    """Starts a task, which is in the set while it runs. An exception in it fails the run."""
+
+    def on_done(task):
+        tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()):
+            fault("harness", f"{type(error).__name__} in the soak test", "".join(traceback.format_exception(error)))
+
+    task = asyncio.create_task(coroutine)
+    tasks.add(task)
+    task.add_done_callback(on_done)
+    return task
+
+
+def deck(rng, cards):
+    """Deals all cards in a random order, again and again. So even a short run has each of them."""
+    cards = list(cards)
+    while cards:
+        rng.shuffle(cards)
+        yield from cards

@@ -1,0 +1,273 @@
+"""The mesh: its servers and nodes, the changes during a run, and the measurement of memory."""
+import asyncio
+import contextlib
+import os
+import pathlib
+import re
+import signal
+import ssl
+import subprocess
+import time
+
+from ledger import deck, fault, log, offered
+from lib.addresses import new_address
+from lib.gossamer import Mesh, documents, manifest, route, routes, subsets
+from lib.wait import wait_for
+from servers import Hostile, Server
+
+BUFFER_MB = 32
+ALLOWANCE_MB = 12  # for code that is paged in, the heap's fragments, statistics and logs
+WORKERS = {"n1": 2, "n2": 1, "n3": 3}
+PROTOCOLS = ("http", "http2", "grpc", "tcp", "auto")
+TIMEOUTS = {"connect": "30s", "head": "30s", "body_idle": "40s", "idle": "5m"}
+HEALTH = {"tcp": True, "interval": "1s", "timeout": "5m"}
+CHANGES = ("apply", "register", "sighup", "take_over")
+
+
+class Cluster:
+
+    def __init__(self, dealer):
+        self.mesh, self.dealer, self.servers = Mesh(), dealer, []
+        self.folder, self.nodes = self.mesh.folder, self.mesh.nodes
+        self.spares, self.registered = {}, set()
+        self.idle, self.peaks, self.owners = {}, {}, {}
+
+    def server(self, name, **more):
+        host = more.pop("host", None) or new_address()
+        self.servers.append(Hostile(self.dealer, name, host, **more) if name.startswith("bad") else
+                            Server(name, host, **more))
+        return self.servers[-1]
+
+    def provider(self, name, alpn, **more):
+        """Returns the target. Each has its own key, and all certificates are in one file."""
+        host, path, tls = new_address(), self.folder / name, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-out", f"{path}.pem", "-keyout",
+                        f"{path}.key", "-subj", f"/CN={name}", "-addext", f"subjectAltName=IP:{host}"],
+                       check=True, capture_output=True)
+        tls.load_cert_chain(f"{path}.pem", f"{path}.key")
+        tls.set_alpn_protocols(alpn)
+        with open(self.folder / "ca.pem", "a") as bundle:
+            bundle.write(path.with_suffix(".pem").read_text())
+        path.touch(0o600)
+        path.write_text(f"X-Api-Key: key-of-{name}\n")
+        server = self.server(name, host=host, tls=tls, key=f"key-of-{name}", **more)
+        return {"url": f"https://{server.address}", "headers_file": str(path)}
+
+    def externals(self):
+        both, old = ["h2", "http/1.1"], ["http/1.1"]
+        targets = {
+            "good-llm": [self.provider("good-llm", both)],
+            "good-llm1": [self.provider("good-llm1", old)],
+            "failover": [self.provider("refusing", both, status="503"), self.provider("good-reserve", both)],
+            "bad-llm": [self.provider("bad-llm", both), {**self.provider("bad-reserve", both), "models": {"*": "m"}}],
+            "bad-llm1": [{**self.provider("bad-llm1", old), "models": {"big": "a-longer-name"}}],
+            "bad-tls": [f"https://{self.server('bad-tls').address}"],
+        }
+        return [{"name": name, "protocol": "auto", "ca_file": str(self.folder / "ca.pem"), "targets": value}
+                for name, value in targets.items()]
+
+    async def start(self):
+        """Each service has instances on two nodes. The third node has one that comes and goes."""
+        external, names, services = self.externals(), list(WORKERS), {name: [] for name in WORKERS}
+        for i, (sort, protocol) in enumerate((s, p) for s in ("good", "bad") for p in PROTOCOLS):
+            service = f"{sort}-{protocol}"
+            for k, node in enumerate((names * 2)[i % 3:i % 3 + 3]):
+                address = self.server(f"{service}@{node}").address
+                if k == 2:
+                    self.spares[service] = (names.index(node), address)
+                    continue
+                services[node].append({"name": service, "protocol": protocol, "instances": [
+                    {"address": address, "labels": {"version": f"v{k + 1}"}, "health": HEALTH}]})
+        for server in self.servers:
+            await server.start()
+        for name, workers in WORKERS.items():
+            n = self.mesh.node(services[name], start=False, name=name, external=external, timeouts=TIMEOUTS,
+                               proxy={"workers": workers, "buffer_mb": BUFFER_MB}, history={"memory_mb": 1},
+                               access_log={"format": "json", "percent": 0, "keep": 1,
+                                           "file": str(self.folder / name / "failed-requests")})
+            n.forwards = {s: (n.host, 6000 + i) for i, s in enumerate([*self.spares, *(e["name"] for e in external)])}
+            n.config["proxy"]["forward"] = [{"listen": "%s:%d" % at, "to": f"{s}:80"} for s, at in n.forwards.items()]
+            n.starting = False
+            n.write()
+            await asyncio.to_thread(n.start)
+        await asyncio.to_thread(self.settle, [s for listed in services.values() for s in listed])
+
+    def settle(self, services):
+        self.mesh.wait_members()
+        for s in services:
+            self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
+        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares))
+        self.idle = {n.name: (status_mb(n.process.pid, "VmRSS"), len(descriptors(n.process.pid))) for n in self.nodes}
+
+    # ---- changes; each runs in a thread ----
+
+    async def change(self, rng, stop, kinds, pause_s):
+        for name in deck(rng, kinds):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(stop.wait(), pause_s * rng.uniform(0.5, 1.5))
+            if stop.is_set():
+                return
+            try:
+                await asyncio.to_thread(getattr(self, name), rng, rng.choice(self.nodes))
+                offered["change", name, "mesh"] += 1
+            except (AssertionError, OSError, subprocess.TimeoutExpired) as e:
+                fault("changes", f"{name} has failed", f"{e!s:.600}")
+
+    def apply(self, rng, node):
+        node.api("POST", "apply?wait=0s", documents(*policy(rng, rng.choice(list(self.spares)))))
+
+    def register(self, rng, _):
+        service = rng.choice(list(self.spares))
+        index, address = self.spares[service]
+        self.registered ^= {service}
+        options = ["--protocol", service.partition("-")[2], "--label", "version=v1"]
+        self.nodes[index].cli(*(["register", *options] if service in self.registered else ["deregister"]),
+                              service, address, "--no-wait")
+
+    def sighup(self, rng, node):
+        before = len(node.logged("config.reloaded"))
+        node.config["timeouts"]["idle"] = f"{rng.randrange(300, 900)}s"
+        node.config["metrics"] = {"llm": rng.random() < 0.8}
+        node.write()
+        node.signal("HUP")
+        wait_for("the reload", lambda: len(node.logged("config.reloaded")) > before or not node.runs(), 0.1)
+
+    def take_over(self, _, node):
+        """On a slow machine, the old process may give up and go on serving. That is no fault."""
+        done, failed, old = len(node.logged("takeover.done")), len(node.logged("takeover.failed")), node.process
+        node.starting = True
+        node.retired.append(old)
+        try:
+            new = node.spawn("--take-over").process
+            wait_for("the take-over", lambda: len(node.logged("takeover.done")) > done or new.poll() is not None, 0.1)
+            if new.returncode in (1, -signal.SIGKILL):
+                why = wait_for("its reason", lambda: node.logged("takeover.failed")[failed:], 0.1)[0]["why"]
+                assert re.search("in time|too long", why), why
+                node.process = node.retired.pop()
+                return log(f"{node.name}: no take-over: {why}")
+        finally:
+            node.starting = False
+        log(f"{node.name}: process {new.pid} has replaced {old.pid}")
+
+    # ---- checks ----
+
+    def processes(self):
+        return [(n, p) for n in self.nodes for p in (*n.retired, n.process) if p]
+
+    def have_crashed(self):
+        """Only a replaced process may have exited."""
+        return any(p.poll() or p.poll() == 0 and p not in n.retired for n, p in self.processes() if not n.starting)
+
+    def measure(self):
+        """Each process has its own budget. A socket that it has closed still counts while it holds data."""
+        pids = {p.pid: n for n, p in self.processes() if p.poll() is None}
+        inodes = {target: pid for pid in pids for target in descriptors(pid)}
+        listing = subprocess.run(["ss", "-tmneHO"], capture_output=True, text=True, check=True).stdout
+        kernel, owners = dict.fromkeys(pids, 0), {}
+        for *ends, inode, memory in re.findall(r"^\S+ +\d+ +\d+ +(\S+) +(\S+) .*?ino:(\d+).*?skmem:\((.*?)\)", listing, re.M):
+            pid = self.owners.get(tuple(ends)) if inode == "0" else inodes.get(f"socket:[{inode}]")
+            if pid in kernel:
+                owners[tuple(ends)] = pid
+                kernel[pid] += sum(map(int, re.findall(r"\b[rwf](\d+)", memory))) / 2**20
+        self.owners = owners
+        for pid, n in pids.items():
+            now, most = (status_mb(pid, field) - self.idle[n.name][0] for field in ("VmRSS", "VmHWM"))
+            self.peaks[n.name] = max(self.peaks.get(n.name, (0, 0)), (now, kernel[pid]), (most, 0), key=sum)
+
+    def leftovers(self):
+        """What the nodes still hold without traffic. Connections between nodes stay open for a minute."""
+        found = [f"the replaced process {p.pid} of {n.name} still runs"
+                 for n in self.nodes for p in n.retired if p.poll() is None]
+        for n in self.nodes:
+            now = metrics(n)
+            now["descriptors"] = len(descriptors(n.process.pid)) - self.idle[n.name][1] - now["mesh_open_connections"]
+            now["busy upstream connections"] = now["upstream_open_connections"] - now["upstream_idle_connections"]
+            limits = {"tcp_open_connections": 0, "exchanges_open": 0, "mirror_requests_open": 0, "queued_bytes": 0,
+                      "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40}
+            found += [f"{n.name}: {name} is {now[name]:.0f}" for name, most in limits.items() if now[name] > most]
+        return found
+
+    def check_idle(self):
+        end = time.monotonic() + 120
+        while (found := self.leftovers()) and time.monotonic() < end:
+            time.sleep(0.5)
+        for text in found:
+            fault("idle again", text)
+        for n in self.nodes:
+            if count := metrics(n).get("contained_assertions_total"):
+                fault("assertions", f"{n.name} counts contained assertions", count)
+
+    def stop(self):
+        for n in (n for n in self.nodes if n.process):
+            if not n.runs():
+                fault("processes", f"{n.name} has stopped during the run", f"pid {n.process.pid}")
+            n.process.terminate()
+        for n, p in self.processes():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                p.wait(120)
+            p.kill()
+            if p.wait() != 0:
+                fault("processes", f"a process of {n.name} has exited with {p.returncode}", f"pid {p.pid}")
+        for n in (n for n in self.nodes if n.process):
+            for line in n.log_file.read_text(errors="replace").splitlines():
+                if "assertion" in line:
+                    fault("assertions", f"{n.name} has logged an assertion", line)
+                if re.search(r"\w+Sanitizer|runtime error:", line):
+                    fault("sanitizers", f"{n.name} has logged a report", line)
+        for path in self.folder.glob("sanitizer.*"):
+            fault("sanitizers", f"the report {path}", path.read_text(errors="replace")[:3000])
+
+
+def policy(rng, service):
+    """For a well-behaved service, only policy under which every checked call must succeed."""
+    def some(**choices):
+        return {key: rng.choice(values) for key, values in choices.items() if rng.random() < 0.5}
+
+    bad, protocol, weight = service.startswith("bad"), service.partition("-")[2], rng.choice((0, 10, 50, 100))
+    limits, times = ((1, 3, 20), ("0.05s", "0.5s", "2s")) if bad else ((5000,), ("300s",))
+    rule = {**route(service, v1=weight, v2=100 - weight), **some(
+        timeout=times, headers=[{"request": {"set": {"x-policy": "1"}}, "response": {"add": {"x-policy": "2"}}}],
+        mirror=[{"host": f"{sort}-{protocol}"} for sort in ("good", "bad")],
+        retries=[{"attempts": n, "perTryTimeout": t, "retryOn": "5xx,reset,refused-stream,unavailable"}
+                 for n in (1, 3) for t in times],
+        fault=[{"delay": {"fixedDelay": "0.05s", "percentage": {"value": 20}}}] +
+        [{"abort": {"httpStatus": 503, "percentage": {"value": 20}}}] * bad)}
+    http = some(http1MaxPendingRequests=limits, http2MaxRequests=limits, maxRequestsPerConnection=(1, 5, 100),
+                maxConcurrentStreams=(2, 50), idleTimeout=times, h2UpgradePolicy=("UPGRADE", "DO_NOT_UPGRADE"))
+    traffic = some(connectionPool=[{"tcp": {"maxConnections": rng.choice(limits)}, "http": http}],
+                   outlierDetection=[{"consecutive5xxErrors": 2, "baseEjectionTime": "1s"}])
+    traffic["loadBalancer"] = rng.choice(({"simple": "LEAST_REQUEST"}, {"simple": "ROUND_ROBIN"},
+                                          {"consistentHash": {"httpHeaderName": "x-soak-id"}}))
+    denied = {"from": [{"source": {"namespaces": ["other"]}}]}
+    if protocol in ("http", "http2", "grpc") or bad and rng.random() < 0.1:  # this denies all TCP
+        denied = {"to": [{"operation": {"paths": [rng.choice(("/secret", "/mcp" if bad else "/secret/*"))]}}]}
+    return [
+        subsets(service, "v1", "v2", trafficPolicy=traffic),
+        routes(service, rule) if protocol != "tcp" else
+        manifest("VirtualService", service, {"hosts": [service], "tcp": [{"route": rule["route"]}]}),
+        manifest("AuthorizationPolicy", service, {"targetRefs": [{"kind": "Service", "name": service}],
+                                                  "action": "DENY", "rules": [denied]}),
+        manifest("PeerAuthentication", "default", {"mtls": {"mode": rng.choice(("STRICT", "PERMISSIVE"))}}),
+        manifest("RateLimit", service, {"host": service, "limits": [
+            {"name": "all", "requests": rng.choice((20, 10**6)) if bad else 10**6}]}),
+    ]
+
+
+def metrics(node):
+    text = node.request("GET", "/metrics", tcp=True)[1].decode()
+    return {name: float(value) for name, value in re.findall(r"^gossamer_(\w+) (\S+)$", text, re.M)}
+
+
+def status_mb(pid, field):
+    with contextlib.suppress(OSError, TypeError):  # the process has ended
+        return int(re.search(rf"{field}:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
+    return 0
+
+
+def descriptors(pid):
+    targets = []
+    with contextlib.suppress(OSError):
+        for entry in os.scandir(f"/proc/{pid}/fd"):
+            with contextlib.suppress(FileNotFoundError):
+                targets.append(os.readlink(entry))
+    return targets

@@ -1,0 +1,172 @@
+"""Instances and providers. Each one serves all protocols, and detects them by the first bytes.
+
+A request has an id and names the size of its response. The response repeats the id, and its body
+follows from the id. With x-soak-echo, the body is that of the request instead.
+"""
+import asyncio
+import collections
+import contextlib
+import random
+import zlib
+
+from behaviours import BYTES, HTTP, KINDS, Turn
+from ledger import deck, fault, offered, send_body, spawn
+from wire import *  # noqa: F403
+
+HEADER_LIST_BYTES = 16384
+
+
+class Server:
+    """A well-behaved one. With a key it is a provider, and with a status it refuses every request."""
+
+    head_bytes_max = 2 * HEADER_LIST_BYTES
+
+    def __init__(self, name, host, tls=None, key=None, status=None):
+        self.name, self.host, self.tls, self.key, self.status = name, host, tls, key, status
+        self.address, self.tasks = f"{host}:8000", set()
+
+    async def start(self):
+        self.listener = await asyncio.start_server(
+            lambda *ends: spawn(self.serve(Link(*ends)), self.tasks) and None, self.host, 8000, ssl=self.tls,
+            limit=LINE_MAX, backlog=4096, ssl_handshake_timeout=self.tls and 300)
+
+    def disconnect(self):
+        for task in self.tasks:
+            task.cancel()
+
+    async def serve(self, link):
+        try:
+            start = await link.reader.readexactly(1)  # a health check sends nothing
+            if start == b"P":
+                start += await link.reader.readexactly(1)
+            if start == b"PR":
+                await link.reader.readexactly(len(PREFACE) - 2)
+                await self.serve_http2(link)
+            elif start.isalpha():
+                while await self.serve_http1(Http1(link, start)):
+                    start = b""
+            else:
+                await self.serve_bytes(link, "tls" if start == b"\x16" else "tcp")
+        except ENDED:
+            pass
+        except asyncio.CancelledError:
+            link.reset()
+        finally:
+            link.close()
+
+    async def serve_http1(self, message):
+        """Returns whether the connection can carry another request."""
+        request = await message.head()
+        if request.get("upgrade") == "websocket":
+            message.send_head({":status": "101", "connection": "upgrade", "upgrade": "websocket"})
+            return await self.serve_bytes(message.link, "websocket")
+        await self.respond(message, request, "http1")
+        return not message.left and not message.reads_chunks and not message.link.lost()
+
+    async def serve_http2(self, link):
+        """Like Go's server, it closes a connection that sends far more than the announced size of a head."""
+        callers = set()
+
+        async def serve_stream(stream):
+            with contextlib.suppress(*ENDED):
+                request = await stream.head()
+                callers.add(request.get("x-soak-id", "").partition("-")[0])
+                if {"checked", "hostile"} <= callers:
+                    offered["checked", "shared_connection", "http2"] += 1
+                await self.respond(stream, request, "grpc" if "grpc" in request.get("content-type", "") else "http2")
+            del session.streams[stream.id]
+
+        session = Session(link, {MAX_STREAMS: 100, MAX_HEADER_LIST: HEADER_LIST_BYTES},
+                          lambda stream: spawn(serve_stream(stream), self.tasks))
+        session.head_bytes_max = self.head_bytes_max
+        if "a head of" in (why := await session.run()):
+            fault("checked calls", "a node has ignored SETTINGS_MAX_HEADER_LIST_SIZE", f"{self.name} has closed: {why}")
+
+    def turn(self, out, request, protocol, rng=None):
+        call, size = request.get("x-soak-id", ""), request.get("x-soak-size", "")
+        if request.get("x-api-key", self.key) != self.key:
+            fault("delivery", "a provider's key has reached another server", f"{call} at {self.name}")
+        head = {":status": "200", "x-soak-id": call, "x-soak-from": self.name, "x-soak-checked": 1,
+                "content-type": "application/grpc" if protocol == "grpc" else "text/event-stream"}
+        size = int(size) if size.isdigit() and request[":method"] != "HEAD" else 0
+        return Turn(rng, call, out, head, size, {"x-soak-end": call, **({"grpc-status": 0} if protocol == "grpc" else {})})
+
+    async def respond(self, out, request, protocol):
+        t, crc = self.turn(out, request, protocol), 0
+        if "x-soak-echo" in request:
+            t.begin()
+            while data := await out.read():
+                await out.send(data)
+            return await out.finish(t.trailers)
+        while data := await out.read():
+            crc = zlib.crc32(data, crc)
+        if self.status or request[":method"] == "HEAD":
+            return out.send_head({":status": self.status or "200"}, end=True)
+        if "x-soak-length" in request:
+            t.head["content-length"], t.trailers = t.size, None
+        await asyncio.sleep(zlib.crc32(t.id.encode()) % 4 * 0.01)  # so that requests overlap
+        await t.whole({"x-soak-crc": crc, "x-soak-key": int("x-api-key" in request)})
+
+    async def greet(self, link):
+        """The client's first line has an id and a size. The server's line adds its name."""
+        call, _, size = (await link.reader.readuntil(b"\n")).decode("latin1").strip("\0\n").partition(" ")
+        link.write(f"{call} {self.name}\n".encode("latin1"))
+        return call, int(size) if size.isascii() and size.isdigit() and len(size) < 9 else 0
+
+    async def serve_bytes(self, link, protocol):
+        """Sends the body, echoes until the client has half-closed, and ends with a last word."""
+        await send_body(link, *await self.greet(link))
+        while data := await link.read():
+            await link.send(data)
+        await link.send(b"end")
+
+
+class Hostile(Server):
+    """It responds well to about half of the requests, so that its connections carry several at once."""
+
+    head_bytes_max = 2**24
+
+    def __init__(self, dealer, *args, **more):
+        super().__init__(*args, **more)
+        self.dealer, self.party = dealer, "provider" if self.key else "instance"
+
+    async def serve_http2(self, link):
+        if self.dealer.rng.random() < 0.1 and await self.act(Turn(self.dealer.rng, "", link, {}, 0), "preface"):
+            return
+        await super().serve_http2(link)
+
+    async def act(self, t, protocol, request=None):
+        """Returns whether it has misbehaved."""
+        if not (name := self.dealer.deal(self.party, protocol)):
+            return False
+        offered[self.party, name, protocol] += 1
+        while request and name not in ("never_read", "early_response", "refused_stream") and await request.read():
+            pass
+        await KINDS["server", name][0](t)
+        return True
+
+    async def respond(self, out, request, protocol):
+        t = self.turn(out, request, protocol, self.dealer.rng)
+        if t.pick(True, False) or request[":method"] == "HEAD" or not await self.act(t, protocol, out):
+            await super().respond(out, request, protocol)
+
+    async def serve_bytes(self, link, protocol):
+        call, size = ("", 0) if protocol == "tls" else await self.greet(link)
+        await self.act(Turn(self.dealer.rng, call, link, {}, size), protocol)
+
+
+class Dealer:
+    """Chooses the kinds for all hostile servers."""
+
+    PROTOCOLS = {"instance": (*HTTP, *BYTES, "preface", "tls"), "provider": (*HTTP, "preface")}
+
+    def __init__(self, seed, names):
+        self.rng, cards = random.Random(f"{seed} servers"), collections.defaultdict(list)
+        self.planned = [(party, name, protocol) for party, protocols in self.PROTOCOLS.items() for name in names
+                        for protocol in KINDS["server", name][1] if protocol in protocols]
+        for party, name, protocol in self.planned:
+            cards[party, protocol].append(name)
+        self.decks = {key: deck(self.rng, names) for key, names in cards.items()}
+
+    def deal(self, party, protocol):
+        return next(self.decks.get((party, protocol), iter(())), None)
