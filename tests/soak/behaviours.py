@@ -4,6 +4,7 @@ It gets a Turn, in which `out` is the message (or the connection, for bytes) and
 a well-behaved peer would send. Most kinds are the same for a request and for a response.
 """
 import asyncio
+import contextlib
 import dataclasses
 import random
 
@@ -123,6 +124,21 @@ async def never_read(t):
     t.out.reset()
 
 
+@kind("client", *HTTP, *BYTES)
+async def crowd(t):
+    """Many connections do the same: they read no download or echo, or never end a large head."""
+    if t.head and t.pick(True, False, False):
+        t.head["x-large"] = "~" * 60000
+        await t.link.send(t.raw_head()[:-1])
+    else:
+        t.size = t.pick(0, 2 << 20)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(2):
+                await t.whole({"x-soak-echo": 1} if t.size else {})
+    await asyncio.sleep(3)
+    t.link.reset()
+
+
 @kind("client server", *HTTP, *BYTES)
 async def trickle(t):
     if t.head and not t.session:
@@ -238,7 +254,7 @@ async def odd_json(t):
 @kind("server", *HTTP)
 async def interim(t):
     for _ in range(t.pick(1, 3, 300, 5000)):
-        t.out.send_head({":status": t.pick("100", "102", "103"), "link": "~" * t.pick(1, 1, 1, 9000)})
+        t.out.send_head({":status": t.pick("100", "102", "103"), "link": "~" * t.pick(1, 1, 1, 1, 9000, 60000)})
         await t.link.send(b"")
     await t.whole()
 
@@ -389,7 +405,7 @@ async def wrong_frame(t):
 @kind("client", *H2)
 async def many_streams(t):
     """Beyond the limit. They are reset at once or later, or their large responses are not read."""
-    head, resets = {**t.head, **t.pick({}, {"x-soak-size": 300000}, {"x-request-id": "~" * 12000})}, t.pick(0, 1)
+    head, resets = {**t.head, "x-soak-size": t.pick(0, 300000)}, t.pick(True, False)
     t.session.deaf_s = t.pick(0, 2)
     for _ in range(t.pick(1, 3)):
         streams = [t.session.open() for _ in range(t.pick(20, 20, 300))]
@@ -402,6 +418,19 @@ async def many_streams(t):
         for stream in streams:
             stream.reset()
     t.link.reset()
+
+
+@kind("client", "http2")
+async def unread_heads(t):
+    """A node's own error response repeats the request's id. Resets then make room for more streams."""
+    t.session.deaf_s, head = 60, block({**t.head, ":authority": "none.mesh", "x-request-id": "~" * 60000})
+    for _ in range(t.pick(1, 1, 6)):
+        streams = [t.session.open() for _ in range(200)]
+        for stream in streams:
+            await t.link.send(head_frames(stream.id, head, True))
+        await asyncio.sleep(0.3)
+        for stream in streams:
+            stream.reset()
 
 
 # ---- the start of a connection ----

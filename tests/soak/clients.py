@@ -7,6 +7,7 @@
 import asyncio
 import contextlib
 import itertools
+import random
 import struct
 import zlib
 
@@ -15,6 +16,7 @@ from ledger import body, fault, offered, send_body, spawn
 from wire import *  # noqa: F403
 
 CALL_S = 90  # only ends a checked call that hangs
+CROWDS = (10, 10, 10, 30, 150)  # connections
 # The services that take each protocol. Their names begin with good- or bad-.
 SERVICES = {"http1": ("http", "http2", "auto", "llm"), "http2": ("http2", "http", "auto", "llm", "llm1"),
             "grpc": ("grpc", "auto", "llm"), "websocket": ("http", "auto"), "tcp": ("tcp", "auto")}
@@ -216,16 +218,21 @@ async def behave(sort, rng, nodes, cards, stop):
 
 
 async def misbehave(rng, nodes, cards):
-    for name, protocol in cards:
-        service = rng.choice(("good-", "good-", "bad-")) + rng.choice(SERVICES.get(protocol, ("tcp",)))
-        with Caller("hostile", rng, rng.choice(nodes), service, protocol) as c, contextlib.suppress(*ENDED):
+    async def connection(c, name):
+        with c, contextlib.suppress(*ENDED):
             async with asyncio.timeout(50):
                 await misbehave_once(c, name)
+
+    for name, protocol in cards:
+        service = rng.choice(("good-", "good-", "bad-")) + rng.choice(SERVICES.get(protocol, ("tcp",)))
+        node, seed = rng.choice(nodes), rng.random()
+        await asyncio.gather(*(connection(Caller("hostile", random.Random(seed), node, service, protocol), name)
+                               for _ in range(rng.choice(CROWDS) if name == "crowd" else 1)))
         await asyncio.sleep(rng.random() * 0.3)
 
 
 async def misbehave_once(c, name):
-    call, size = c.new_id(), 8 << 20 if name == "never_read" else c.size()
+    call, size = c.new_id(), 8 << 20 if name in ("never_read", "crowd") else c.size()
     if c.protocol == "mesh":
         c.link = await Link.connect(c.node.inbound)
     else:

@@ -34,10 +34,13 @@ def arguments():
     parser.add_argument("--sanitize", action="store_true", help="build and use the program with ASan and UBSan")
     parser.add_argument("--only", metavar="KIND,...", type=lambda text: text.split(","), default=names,
                         help="only these kinds of misbehaviour")
+    parser.add_argument("--without", metavar="KIND,...", type=lambda text: text.split(","), default=[],
+                        help="all kinds except these")
     parser.add_argument("--no-changes", action="store_true", help="no changes of policy or instances, and no reloads")
     args = parser.parse_args()
-    if unknown := set(args.only) - set(names):
+    if unknown := {*args.only, *args.without} - set(names):
         parser.error(f"unknown kind: {', '.join(sorted(unknown))}; --help lists the kinds")
+    args.only = set(args.only) - set(args.without)
     if not os.access(BIN, os.X_OK):
         parser.error(f"{BIN} is not a program")
     args.is_sanitized = b"__asan_init" in pathlib.Path(BIN).read_bytes()
@@ -82,7 +85,8 @@ async def load(args, cluster):
             break
         if now > report:
             report += 60
-            log(", ".join(f"{n} {party}" for party, n in totals().items()))
+            log(", ".join(f"{n} {party}" for party, n in totals().items()) +
+                "".join(f"; no {' '.join(key)} yet" for key in missing[:3]))
         await asyncio.gather(asyncio.to_thread(cluster.measure), asyncio.sleep(0.5))
     stop.set()
     for task in hostile | (polite if crashed else set()):
