@@ -129,6 +129,8 @@ async def crowd(t):
     """Many connections do the same: they read no download or echo, or never end a large head."""
     if t.head and t.pick(True, False, False):
         t.head["x-large"] = "~" * 60000
+        if t.session:
+            t.session.deaf_s = 60  # an acknowledgement would complete the frame
         await t.link.send(t.raw_head()[:-1])
     else:
         t.size = t.pick(0, 2 << 20)
