@@ -183,7 +183,8 @@ class Cluster:
             now["descriptors"] = len(descriptors(n.process.pid)) - self.idle[n.name][1] - now["mesh_open_connections"]
             now["busy upstream connections"] = now["upstream_open_connections"] - now["upstream_idle_connections"]
             limits = {"tcp_open_connections": 0, "exchanges_open": 0, "mirror_requests_open": 0, "queued_bytes": 0,
-                      "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40}
+                      "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40,
+                      "buffer_bytes": BUFFER_MB * 2**20 / 8}
             found += [f"{n.name}: {name} is {now[name]:.0f}" for name, most in limits.items() if now[name] > most]
         return found
 
@@ -194,7 +195,9 @@ class Cluster:
         for text in found:
             fault("idle again", text)
         for n in self.nodes:
-            if count := metrics(n).get("contained_assertions_total"):
+            now, full = metrics(n), len(n.logged("proxy.buffers_full"))
+            log(f"{n.name} holds {now['buffer_bytes'] / 1024:.0f} KiB now; its buffers were full in {full} seconds")
+            if count := now.get("contained_assertions_total"):
                 fault("assertions", f"{n.name} counts contained assertions", count)
 
     def stop(self):

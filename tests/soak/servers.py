@@ -14,12 +14,13 @@ from ledger import deck, fault, offered, send_body, spawn
 from wire import *  # noqa: F403
 
 HEADER_LIST_BYTES = 16384
+RETIRING_STREAM = 3001  # servers limit the requests of a connection, and end it gracefully
 
 
 class Server:
     """A well-behaved one. With a key it is a provider, and with a status it refuses every request."""
 
-    head_bytes_max = 2 * HEADER_LIST_BYTES
+    limits = 2 * HEADER_LIST_BYTES, 1000  # the bytes of a head, as in Go; resets, as in nghttp2
 
     def __init__(self, name, host, tls=None, key=None, status=None):
         self.name, self.host, self.tls, self.key, self.status = name, host, tls, key, status
@@ -64,10 +65,11 @@ class Server:
         return not message.left and not message.reads_chunks and not message.link.lost()
 
     async def serve_http2(self, link):
-        """Like Go's server, it closes a connection that sends far more than the announced size of a head."""
         callers = set()
 
         async def serve_stream(stream):
+            if stream.id == RETIRING_STREAM:
+                link.write(frame(GOAWAY, 0, 0, words(LAST_ID, 0)))
             with contextlib.suppress(*ENDED):
                 request = await stream.head()
                 callers.add(request.get("x-soak-id", "").partition("-")[0])
@@ -78,9 +80,10 @@ class Server:
 
         session = Session(link, {MAX_STREAMS: 100, MAX_HEADER_LIST: HEADER_LIST_BYTES},
                           lambda stream: spawn(serve_stream(stream), self.tasks))
-        session.head_bytes_max = self.head_bytes_max
-        if "a head of" in (why := await session.run()):
-            fault("checked calls", "a node has ignored SETTINGS_MAX_HEADER_LIST_SIZE", f"{self.name} has closed: {why}")
+        session.head_bytes_max, session.resets_max = self.limits
+        if isinstance(why := await session.run(), Abused):
+            link.write(frame(GOAWAY, 0, 0, words(session.last_id, 1)))
+            fault("checked calls", f"a well-behaved server had to close a connection after {why}", self.name)
 
     def turn(self, out, request, protocol, rng=None):
         call, size = request.get("x-soak-id", ""), request.get("x-soak-size", "")
@@ -124,7 +127,7 @@ class Server:
 class Hostile(Server):
     """It responds well to about half of the requests, so that its connections carry several at once."""
 
-    head_bytes_max = 2**24
+    limits = 2**24, 2**24
 
     def __init__(self, dealer, *args, **more):
         super().__init__(*args, **more)

@@ -20,7 +20,7 @@ from lib.wait import BIN  # noqa: E402
 from nodes import ALLOWANCE_MB, BUFFER_MB, CHANGES, Cluster  # noqa: E402
 from servers import Dealer  # noqa: E402
 
-CHECKED, WITNESSES, HOSTILE = 12, 16, 40  # clients at a time
+CHECKED, WITNESSES, HOSTILE = 24, 16, 40  # clients at a time
 EXTRA_S = 240  # a slow machine may need longer to offer every kind
 CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "changes", "memory", "idle again",
           "coverage", "harness")

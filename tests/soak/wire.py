@@ -27,6 +27,10 @@ class Unprocessed(Broken):
     """GOAWAY reports that the request was not processed. Clients send such a request again."""
 
 
+class Abused(Broken):
+    """The peer has exceeded a limit, at which common servers close the whole connection."""
+
+
 ENDED = (Broken, OSError, EOFError, asyncio.LimitOverrunError)
 
 
@@ -262,7 +266,8 @@ class Session:
         self.decoder = hpack.Decoder(max_header_list_size=2**24)
         self.decoder.max_allowed_table_size = 2**32
         self.window = self.initial_window = 65535
-        self.going_away, self.deaf_s, self.head_bytes_max = False, 0, 2**24
+        self.going_away, self.deaf_s, self.resets = False, 0, 0
+        self.head_bytes_max = self.resets_max = 2**24
         link.write((b"" if on_request else PREFACE) + settings(announced) + frame(WINDOW, 0, 0, words(2**24)))
 
     def open(self):
@@ -270,8 +275,8 @@ class Session:
         return Stream(self, self.last_id)
 
     async def run(self):
-        """Returns why it has ended."""
-        why = "closed"
+        """Returns the error that has ended it."""
+        why = None
         try:
             for turn in range(2**62):
                 if self.deaf_s or turn % 64 == 0:
@@ -279,10 +284,10 @@ class Session:
                     await asyncio.sleep(pause)
                 self.on_frame(*await self.read_frame())
         except (*ENDED, hpack.HPACKError) as e:
-            why = repr(e)
+            why = e
         finally:
             for stream in self.streams.values():
-                stream.fail(Broken(f"the connection has ended: {why:.80}"))
+                stream.fail(Broken(f"the connection has ended: {why!r:.80}"))
         return why
 
     async def read_frame(self):
@@ -295,6 +300,9 @@ class Session:
 
     def on_frame(self, kind, flags, number, payload):
         stream = self.streams.get(number)
+        self.resets += kind == RST
+        if self.resets > self.resets_max:
+            raise Abused("too many resets")
         if kind == HEADERS:
             stream = self.on_head(stream, number, self.decoder.decode(payload, raw=True))
         elif kind == DATA and payload:
@@ -313,8 +321,7 @@ class Session:
 
     def on_head(self, stream, number, fields):
         if (size := sum(len(k) + len(v) + 32 for k, v in fields)) > self.head_bytes_max:
-            self.link.write(frame(GOAWAY, 0, 0, words(number, 1)))
-            raise Broken(f"a head of {size} bytes")
+            raise Abused(f"a head of {size} bytes, far above SETTINGS_MAX_HEADER_LIST_SIZE")
         if self.on_request and number > self.last_id:
             self.last_id, stream = number, Stream(self, number)
             self.on_request(stream)
