@@ -162,8 +162,8 @@ async def trickle(t):
 async def garbage(t):
     t.unchecked()
     data = bytearray(t.raw_head() if t.head else PREFACE)
-    for _ in range(t.pick(1, 3, 30)):  # the id stays as it is
-        data[t.rng.randrange(20)] = t.rng.randrange(256)
+    for _ in range(t.pick(1, 3, 30)):  # the ids of call and stream stay, or this would be another call's response
+        data[t.pick(*range(5), *range(9, 20))] = t.rng.randrange(256)
     if t.pick(True, False):
         t.begin()
     await t.link.send(t.pick(bytes(data), t.rng.randbytes(t.pick(1, 9, 70000))))

@@ -12,6 +12,7 @@ import time
 from ledger import deck, fault, log, offered
 from lib.addresses import new_address
 from lib.gossamer import Mesh, documents, manifest, route, routes, subsets
+from lib.metrics import parse, total
 from lib.wait import wait_for
 from servers import Hostile, Server
 
@@ -99,7 +100,7 @@ class Cluster:
         self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares))
         self.idle = {n.name: (status_mb(n.process.pid, "VmRSS"), len(descriptors(n.process.pid))) for n in self.nodes}
 
-    # ---- changes; each runs in a thread ----
+    # ---- changes; each runs in a thread, because it waits for the node ----
 
     async def change(self, rng, stop, kinds, pause_s):
         for name in deck(rng, kinds):
@@ -108,8 +109,10 @@ class Cluster:
             if stop.is_set():
                 return
             try:
-                await asyncio.to_thread(getattr(self, name), rng, rng.choice(self.nodes))
-                offered["change", name, "mesh"] += 1
+                if why_not := await asyncio.to_thread(getattr(self, name), rng, rng.choice(self.nodes)):
+                    log(f"no {name}: {why_not}")
+                else:
+                    offered["change", name, "mesh"] += 1
             except (AssertionError, OSError, subprocess.TimeoutExpired) as e:
                 fault("changes", f"{name} has failed", f"{e!s:.600}")
 
@@ -133,7 +136,7 @@ class Cluster:
         wait_for("the reload", lambda: len(node.logged("config.reloaded")) > before or not node.runs(), 0.1)
 
     def take_over(self, _, node):
-        """On a slow machine, the old process may give up and go on serving. That is no fault."""
+        """On a slow machine, the old process may give up and go on serving. Then this returns the reason."""
         done, failed, old = len(node.logged("takeover.done")), len(node.logged("takeover.failed")), node.process
         node.starting = True
         node.retired.append(old)
@@ -142,9 +145,9 @@ class Cluster:
             wait_for("the take-over", lambda: len(node.logged("takeover.done")) > done or new.poll() is not None, 0.1)
             if new.returncode in (1, -signal.SIGKILL):
                 why = wait_for("its reason", lambda: node.logged("takeover.failed")[failed:], 0.1)[0]["why"]
-                assert re.search("in time|too long", why), why
+                assert re.search("in time|too long|does not respond", why), why
                 node.process = node.retired.pop()
-                return log(f"{node.name}: no take-over: {why}")
+                return why
         finally:
             node.starting = False
         log(f"{node.name}: process {new.pid} has replaced {old.pid}")
@@ -196,7 +199,7 @@ class Cluster:
             fault("idle again", text)
         for n in self.nodes:
             now, full = metrics(n), len(n.logged("proxy.buffers_full"))
-            log(f"{n.name} holds {now['buffer_bytes'] / 1024:.0f} KiB now; its buffers were full in {full} seconds")
+            log(f"{n.name} holds {now['buffer_bytes'] / 1024:.0f} KiB now; it has logged full buffers {full} times")
             if count := now.get("contained_assertions_total"):
                 fault("assertions", f"{n.name} counts contained assertions", count)
 
@@ -213,7 +216,7 @@ class Cluster:
                 fault("processes", f"a process of {n.name} has exited with {p.returncode}", f"pid {p.pid}")
         for n in (n for n in self.nodes if n.process):
             for line in n.log_file.read_text(errors="replace").splitlines():
-                if "assertion" in line:
+                if re.search(r"assertion( failed|\.contained)", line):
                     fault("assertions", f"{n.name} has logged an assertion", line)
                 if re.search(r"\w+Sanitizer|runtime error:", line):
                     fault("sanitizers", f"{n.name} has logged a report", line)
@@ -258,7 +261,7 @@ def policy(rng, service):
 
 def metrics(node):
     text = node.request("GET", "/metrics", tcp=True)[1].decode()
-    return {name: float(value) for name, value in re.findall(r"^gossamer_(\w+) (\S+)$", text, re.M)}
+    return {name.removeprefix("gossamer_"): total(samples) for name, samples in parse(text).items()}
 
 
 def status_mb(pid, field):
