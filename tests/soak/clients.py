@@ -109,6 +109,8 @@ class Caller:
             return await self.call_bytes(call)
         if self.sort == "checked" and self.session and (self.protocol == "grpc" or self.rng.random() < 0.2):
             return await self.call_stream(call)
+        if self.sort == "witness" and self.session:  # calls begin while others misbehave or end
+            await asyncio.sleep(self.rng.random() * 0.5)
         message, size, sent = self.message(), self.size(), self.rng.choice((0, self.size()))
         if self.sort == "witness" and self.rng.random() < 0.05:
             sent = 3 << 20  # for a server that does not read
@@ -210,7 +212,7 @@ async def behave(sort, rng, nodes, cards, stop):
             for _ in range(rng.choice((1, 2, 6))):
                 if not c.reusable or stop.is_set() or c.session and c.session.going_away:
                     break
-                calls = [c.new_id() for _ in range(rng.choice((1, 3, 6)) if c.session else 1)]
+                calls = [c.new_id() for _ in range(rng.choice((1, 3, 6) if sort == "checked" else (3, 12)) if c.session else 1)]
                 await asyncio.gather(*(c.judged(c.call(call), call) for call in calls))
                 offered["witness", "calls", c.protocol] += len(calls) * (sort == "witness")
                 await asyncio.sleep(rng.choice((0, 0.01, 0.1)))
@@ -231,6 +233,14 @@ async def misbehave(rng, nodes, cards):
         await asyncio.sleep(rng.random() * 0.3)
 
 
+async def accompany(c):
+    """Ordinary requests on the same connection. They meet the state that it has left in the worker's pool."""
+    for pause in 0, 0.01, 0.1:
+        await asyncio.sleep(pause)
+        with contextlib.suppress(*ENDED):
+            c.message().send_head(c.request(c.new_id(), 100, "GET"), end=True)
+
+
 async def misbehave_once(c, name):
     call, size = c.new_id(), 8 << 20 if name in ("never_read", "crowd") else c.size()
     if c.protocol == "mesh":
@@ -241,6 +251,8 @@ async def misbehave_once(c, name):
         await c.open_bytes(call, size)
     out, head = (c.message(), c.request(call, size)) if c.protocol in HTTP else (c.link, {})
     offered["client", name, c.protocol] += 1
+    if c.session and name not in ("crowd", "unread_heads") and c.rng.random() < 0.7:
+        spawn(accompany(c), c.tasks)
     await KINDS["client", name][0](Turn(c.rng, call, out, head, c.size()))
     async with asyncio.timeout(c.rng.choice((0.05, 1, 1))):
         while await (out if c.session else c.link).read():
