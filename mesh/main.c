@@ -1,4 +1,6 @@
 /* main.c - the commands. A new one is a row here and a file in cli/. */
+#include <sys/prctl.h>
+
 #include <gossamer/tls.h>
 
 #include "mesh/cli/cli.h"
@@ -58,6 +60,8 @@ static const struct cli_entry commands[] = {
 int
 main(int argc, char **argv)
 {
+    /* No core dump: keys and credentials are all over the heap, and even in registers. */
+    (void)prctl(PR_SET_DUMPABLE, 0);
     tls_count_memory();
 #ifdef GS_PORTABLE
     tls_ignore_host_config();

@@ -45,7 +45,6 @@ thread_main(void *arg)
 {
     struct worker *w = arg;
 
-    pthread_setname_np(pthread_self(), w->loop->name);
     gs_loop_run(w->loop);
     return NULL;
 }
@@ -124,17 +123,6 @@ proxy_accept(struct proxy *p, enum proxy_accept whose)
 {
     if (atomic_exchange(&p->accepting, whose) != whose)
         wake_workers(p);
-}
-
-bool
-proxy_is_alive(struct proxy *p)
-{
-    bool alive = true;
-
-    for (uint32_t i = 0; i < p->opts.workers; i++)
-        alive = !atomic_exchange(&p->workers[i]->pinged, true) && alive;
-    wake_workers(p);
-    return alive || p->drain.done; /* some have stopped */
 }
 
 struct gs_addr

@@ -348,7 +348,6 @@ on_wake(void *arg)
 
     if (w->stopped)
         return;
-    atomic_store(&w->pinged, false);
     adopt_newer(w);
     budget_update(w);
     if (atomic_exchange(&w->trim_requested, false))

@@ -376,7 +376,6 @@ thread_main(void *arg)
 {
     struct gossip_loop *l = arg;
 
-    pthread_setname_np(pthread_self(), l->io.loop->name);
     gs_loop_run(l->io.loop);
     gs_wake_send(l->ended_wake); /* last touch */
     return NULL;

@@ -57,8 +57,6 @@ void proxy_start(struct proxy *p); /* starts the threads */
 /* Connections wait in the backlog until this is called, or a little longer than READY_WAIT_MS. */
 enum proxy_accept { PROXY_ACCEPT_NONE, PROXY_ACCEPT_NODES, PROXY_ACCEPT_ALL };
 void proxy_accept(struct proxy *p, enum proxy_accept whose);
-/* Have all workers run since the last call? Wakes them. */
-bool proxy_is_alive(struct proxy *p);
 
 /* Serve the listeners of a captured pod: those on POD_OUTBOUND_PORT and POD_INBOUND_PORT of
  * base/netns.h. Takes the descriptors. A connection is accepted only while proxy_accept() allows

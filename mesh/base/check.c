@@ -14,6 +14,7 @@
 #define PANIC_FRAMES_MAX 48
 #define PANIC_WRITE_S 10
 
+void (*gs_on_panic)(const char *file, int line, const char *what);
 static _Thread_local int panicking;
 
 /* The first backtrace() call loads libgcc, which allocates memory. So make it at startup. */
@@ -55,6 +56,8 @@ gs_panic(const char *file, int line, const char *what)
     if (panicking++ > 0) /* an assertion may fail in here as well */
         abort();
     (void)alarm(PANIC_WRITE_S); /* ends the process even if nobody reads standard error */
+    if (gs_on_panic)
+        gs_on_panic(file, line, what);
     put("gossamer: assertion failed at ");
     put(file);
     put(":");

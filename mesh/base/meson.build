@@ -22,6 +22,7 @@ base_sources = files(
     'pack.c',
     'path.c',
     'problem.c',
+    'pulse.c',
     'reason.c',
     'regex/parse.c',
     'regex/regex.c',

@@ -20,9 +20,11 @@
 #include "mesh/cli/cli.h"
 #include "mesh/config/config.h"
 #include "mesh/host/container.h"
+#include "mesh/host/crashes.h"
 #include "mesh/host/dir.h"
 #include "mesh/host/listeners.h"
 #include "mesh/host/notify.h"
+#include "mesh/host/watchdog.h"
 #include "mesh/node/node_run.h"
 #include "mesh/pods/wire.h"
 
@@ -120,10 +122,18 @@ report_code(int *report, char code)
     *report = -1;
 }
 
+struct start {
+    const struct config *config;
+    int report; /* see detach() */
+};
+
 static void
-on_started(void *report)
+on_started(void *arg)
 {
-    report_code(report, CLI_GOOD);
+    struct start *s = arg;
+
+    crashes_open(s->config->state_dir);
+    report_code(&s->report, CLI_GOOD);
     gs_trim();
 }
 
@@ -185,9 +195,12 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     if (!abort_always || !abort_always[0])
         gs_contain_start();
     gs_log_queue_start();
+    watchdog_start(o.has_parent ? WATCHDOG_LIMIT_MS : 0);
     e = node_run(c, &o, &why);
     signal(SIGHUP, SIG_IGN); /* the end of its loop has restored the default */
+    crashes_close();
     gs_log_queue_flush();
+    watchdog_stop();
     if (e != GS_E_OK)
         code = cli_fail(CLI_REFUSED, NULL, "cannot %s node %s: %s",
                         o.take_over ? "take over" : "start", c->node, why.text);
@@ -211,8 +224,8 @@ int
 cmd_run(int argc, char **argv)
 {
     struct cli_config options = { 0 };
-    int report = -1;
-    struct node_run_options o = { .started = on_started, .arg = &report };
+    struct start start = { .report = -1 };
+    struct node_run_options o = { .started = on_started, .arg = &start };
     bool detaches = false;
     const struct value_type one = { .kind = VALUE_UINT, .min = 1, .max = 1 };
     uint32_t threads = 0;
@@ -251,12 +264,13 @@ cmd_run(int argc, char **argv)
         report_bad_config(&options);
     if (code != CLI_GO_ON)
         return code;
+    start.config = c;
     o.one_thread = threads == 1;
     if (detaches || (o.take_over && getenv("MAINPID"))) /* ExecReload must exit */
-        code = detach(&report);
+        code = detach(&start.report);
     if (code == CLI_GO_ON)
         code = run_node(c, &options, o);
-    report_code(&report, CLI_REFUSED);
+    report_code(&start.report, CLI_REFUSED);
     config_free(c);
     return code;
 }

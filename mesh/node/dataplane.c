@@ -149,12 +149,6 @@ node_proxy_configure(struct node *n)
     traces_configure(n->traces);
 }
 
-bool
-node_proxy_is_alive(const struct node *n)
-{
-    return !n->proxy || proxy_is_alive(n->proxy);
-}
-
 size_t
 node_proxy_suspect_hints(struct node *n, struct gs_id out[static SUSPECT_HINTS_MAX])
 {

@@ -29,7 +29,6 @@ gs_err node_proxy_start(const struct node_proxy_options *o, struct node_proxy **
 /* Apply timeouts.* of the configuration. Allowed before the proxy starts. */
 void node_proxy_configure(struct node *n);
 /* These act like their counterparts in proxy.h, but also for a node without a proxy. */
-bool node_proxy_is_alive(const struct node *n);
 size_t node_proxy_suspect_hints(struct node *n, struct gs_id out[static SUSPECT_HINTS_MAX]);
 void node_proxy_adopt(struct node *n, int fd, const char *tunnel);
 void node_proxy_drain(struct node *n, enum proxy_end how, const struct proxy_drain_events *events);

@@ -24,6 +24,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/proxy.h>
 #include <gossamer/base/work.h>
 
@@ -45,6 +46,7 @@
 #include "mesh/kube/kube.h"
 #include "mesh/model/records/host.h"
 #include "mesh/peers/peer_query.h"
+#include "mesh/host/crashes.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/instances.h"
@@ -56,6 +58,7 @@
 #include "mesh/node/services.h"
 #include "mesh/node/workloads.h"
 #include "mesh/host/notify.h"
+#include "mesh/host/watchdog.h"
 #include "mesh/takeover/message.h"
 #include "mesh/takeover/takeover.h"
 #include "mesh/peers/roster.h"
@@ -143,6 +146,7 @@ on_event(void *arg, const struct gossip_event *e)
 {
     struct running *r = arg;
 
+    gs_pulse_beat();
     identity_on_event(r->node.identity, e);
     node_records_on_event(r->node.records, e);
     location_on_event(r->node.location, e);
@@ -224,6 +228,7 @@ on_sample(struct gs_timer *t)
 
     stat_window_sample(r->node.window);
     slots_reap(r->node.slots); /* slots whose last connection was closed */
+    crashes_update();
     gs_loop_arm(r->node.loop, &r->sample, STAT_SAMPLE_MS);
 }
 
@@ -700,6 +705,7 @@ running_go(struct running *r, const struct handed_state *handed, struct gs_why *
 void
 running_commit(struct running *r, enum supervisor_state state)
 {
+    watchdog_serve(r->node.notify);
     r->term = gs_signal_watch(r->node.loop, SIGTERM, node_stop_on_signal, r);
     r->interrupt = gs_signal_watch(r->node.loop, SIGINT, node_stop_on_signal, r);
     r->hangup = gs_signal_watch(r->node.loop, SIGHUP, takeover_reload, r->takeover);

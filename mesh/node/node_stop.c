@@ -38,7 +38,9 @@
 #include "mesh/node/pods.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/running.h"
+#include "mesh/host/crashes.h"
 #include "mesh/host/notify.h"
+#include "mesh/host/watchdog.h"
 #include "mesh/node/services.h"
 #include "mesh/node/node_run.h"
 #include "mesh/takeover/takeover.h"
@@ -346,6 +348,7 @@ node_stop_retire(struct running *r)
     struct node *n = &r->node;
 
     n->duty = NODE_RETIRED;
+    watchdog_serve(NULL);
     recorder_resume(n->recorder);
     stop_watching(r);
     node_services_unwatch(n);
@@ -420,6 +423,7 @@ node_stop_on_signal(void *arg, int signum)
     } else if (r->stop.signals > 2) {
         LOG_WARN("node.stopped", "signal=%d why=\"third signal to stop\"", signum);
         gs_log_queue_flush();
+        crashes_close();
         _exit(1);
     }
 }

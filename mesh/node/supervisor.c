@@ -1,15 +1,16 @@
 /* supervisor.c - see supervisor.h. */
 #include "mesh/node/supervisor.h"
 
+#include <stdio.h>
+
 #include "mesh/config/config.h"
 #include "mesh/host/notify.h"
 #include "mesh/identity/identity.h"
-#include "mesh/node/dataplane.h"
+#include "mesh/node/node.h"
 #include "mesh/node/reload.h"
 #include "mesh/peers/roster.h"
 
 #define TICK_MS 1000
-#define PINGS_PER_TIMEOUT 4
 #define START_ALONE_MS 5000 /* see has_started() */
 #define START_MAX_MS 60000  /* below the TimeoutStartSec= of systemd */
 
@@ -107,32 +108,13 @@ supervisor_reloaded(struct supervisor *s)
     supervisor_update(s);
 }
 
-/* ---- the watchdog: all threads must run ---- */
-
-static void
-on_ping(struct gossip_call *c)
-{
-    struct supervisor *s = GS_CONTAINER(c, struct supervisor, ping);
-
-    c->done = NULL;
-    if (s->state != SUPERVISOR_OFF && node_proxy_is_alive(s->node))
-        notify_send(s->node->notify, "WATCHDOG=1");
-}
-
 static void
 on_tick(struct gs_timer *t)
 {
     struct supervisor *s = GS_CONTAINER(t, struct supervisor, tick);
-    struct node *n = s->node;
-    uint64_t every_ms = n->notify->watchdog_ms / PINGS_PER_TIMEOUT;
 
     supervisor_update(s);
-    if (every_ms > 0 && !s->ping.done && n->loop->now_ms >= s->ping_ms) {
-        s->ping_ms = n->loop->now_ms + every_ms;
-        s->ping = (struct gossip_call){ .done = on_ping };
-        gossip_loop_call(n->peers.gossip, &s->ping);
-    }
-    gs_loop_arm(n->loop, t, every_ms > 0 && every_ms < TICK_MS ? every_ms : TICK_MS);
+    gs_loop_arm(s->node->loop, t, TICK_MS);
 }
 
 void

@@ -1,8 +1,7 @@
-/* supervisor.h - reports readiness and status to the service manager, and serves its watchdog.
- * Control thread. */
+/* supervisor.h - reports readiness and status to the service manager. Control thread. */
 #pragma once
 
-#include <gossamer/gossip_loop.h>
+#include <gossamer/base/loop.h>
 
 struct node;
 
@@ -16,8 +15,6 @@ struct supervisor { /* zeroed: not started, so nothing is reported */
         SUPERVISOR_RELOADING
     } state;
     struct gs_timer tick;
-    struct gossip_call ping; /* done is set until the gossip thread has run it */
-    uint64_t ping_ms;        /* when the watchdog is due */
     char status[400];
 };
 

@@ -6,6 +6,7 @@
 #include <gossamer/base/log.h>
 
 #include "mesh/cli/ask.h"
+#include "mesh/host/watchdog.h"
 #include "mesh/pods/parent.h"
 
 #define CNI_CONF_DIR "/host/etc/cni/net.d"
@@ -81,7 +82,9 @@ run(int argc, char **argv)
     o.state_dir = c->state_dir;
     o.admin_socket = c->admin.socket;
     o.pod_uid = getenv("POD_UID");
+    watchdog_start(WATCHDOG_LIMIT_MS);
     code = parent_run(&o, &why) == GS_E_OK ? CLI_GOOD : cli_fail(CLI_REFUSED, NULL, "%s", why.text);
+    watchdog_stop();
     gs_arena_fini(&arena);
     config_free(c);
     return code;

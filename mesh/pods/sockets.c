@@ -7,6 +7,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/netns.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/base/thread.h>
 
 #include "mesh/pods/rules.h"
@@ -112,11 +113,14 @@ serve(void *arg)
     int fd;
 
     while (gs_netns_receive(s->ends[0], &r, &fd)) {
+        gs_pulse_set("sockets", GS_PULSE_WORK);
         r.error = fd >= 0 ? EINVAL : create(s, &r, &fd);
         (void)gs_netns_send(s->ends[0], &r, r.error ? -1 : fd); /* else the node times out */
         if (fd >= 0)
             close(fd);
+        gs_pulse_set("sockets", GS_PULSE_IDLE);
     }
+    gs_pulse_end();
     return NULL;
 }
 

@@ -173,7 +173,7 @@ struct worker {
     enum proxy_end end;
     bool draining, stopped;    /* draining: the listeners of applications are closed */
     pthread_mutex_t wake_lock; /* for `wake`: other threads may use it while this one closes it */
-    _Atomic bool drain_requested, trim_requested, pinged;
+    _Atomic bool drain_requested, trim_requested;
     struct inbox adopted;
     struct trust *trust;                   /* changes only between two events: secure.h */
     GS_VEC(char *) principals;             /* by caller; NULL: not needed yet */

@@ -1,6 +1,7 @@
 """A new process takes over, and sockets come from a service manager. The logic is in the simulator."""
 import json
 import os
+import resource
 import select
 import signal
 import socket
@@ -142,6 +143,34 @@ def test_a_reload_under_systemd(mesh):
             signal.pidfd_send_signal(new, signal.SIGTERM)
         manager.wait("STOPPING")
         assert select.select([new], [], [], DEADLINE_S)[0]
+
+
+def test_check_reports_why_the_node_died(mesh):
+    """Also: a supervised node ends if it is stopped, and a crash leaves no core dump."""
+    def findings():
+        return sorted(x["message"] for x in n.api("GET", "check")["check"] if x["name"] == "crashes")
+
+    n = mesh.node()
+    n.take_over()
+    n.stop()
+    assert not n.start().retired[0].wait(DEADLINE_S) and not findings()
+    for _ in range(2):
+        n.kill()
+        n.start()
+    n.kill()
+    with Manager(mesh.folder / "notify") as manager:
+        n.env = {**manager.env, "WATCHDOG_USEC": "2000000"}
+        most = resource.getrlimit(resource.RLIMIT_CORE)[1]
+        n.spawn(cwd=mesh.folder, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, (most, most)))
+        wait_for("the start", n.is_ready)
+        manager.wait("WATCHDOG")
+        n.signal("STOP")
+        end = wait_for("its end", lambda: os.waitid(os.P_PID, n.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+    assert (end.si_code, end.si_status) == (os.CLD_KILLED, signal.SIGABRT)  # not CLD_DUMPED
+    n.wait(-signal.SIGABRT)
+    n.env = {}
+    hang, kills = n.start() and findings()
+    assert "1 time " in hang and "hang: the whole process" in hang and "3 times" in kills and "kill: " in kills
 
 
 def test_connections_wait_during_a_restart(mesh):

@@ -66,6 +66,7 @@ unit_tests = {
     ],
     'h1': proxy_dep,
     'h2': proxy_dep,
+    'hang': mesh_dep,
     'health': mesh_dep,
     'kube': mesh_dep,
     'hlc': gossip_dep,

@@ -3,5 +3,5 @@
 
 #include <pthread.h>
 
-/* Start a thread that receives no signals. Panics if there is none left. */
+/* Start a thread that receives only fatal signals. Panics if there is none left. */
 void gs_thread_start(pthread_t *t, void *(*run)(void *arg), void *arg);

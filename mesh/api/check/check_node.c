@@ -20,6 +20,7 @@
 
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
+#include "mesh/host/crashes.h"
 #include "mesh/host/log_level.h"
 #include "mesh/model/operator/effect.h"
 #include "mesh/node/faults.h"
@@ -129,6 +130,35 @@ put_process(struct check_lines *l, const struct node *n)
     if (blocked.count > 0)
         check_put(l, "node", "faults", CHECK_WARNING, "gossamer debug unblock --all",
                   "gossamer debug block cuts this node off from %s", check_names_text(&blocked));
+}
+
+/* One line for each cause, the latest first. */
+static void
+put_crashes(struct check_lines *l, const struct node *n)
+{
+    struct crash all[CRASHES_MAX];
+    size_t count = crashes_list(all);
+    uint64_t now_ms = gs_clock_wall_ms();
+
+    for (size_t i = 0; i < count; i++) {
+        uint64_t minutes = now_ms > all[i].wall_ms ? (now_ms - all[i].wall_ms) / 60000 : 0;
+        size_t times = 1;
+
+        for (size_t k = i + 1; all[i].cause[0] && k < count; k++) {
+            if (strcmp(all[k].cause, all[i].cause) == 0) {
+                all[k].cause[0] = '\0';
+                times++;
+            }
+        }
+        if (all[i].cause[0])
+            check_put(l, "node", "crashes", CHECK_WARNING,
+                      n->pods ? "read the log of the gossamer pod; try kubectl logs --previous, too"
+                              : "journalctl -u gossamer --since yesterday",
+                      "the node died %s%zu time%s in the last day, last %" PRIu64 "h%02" PRIu64
+                      "m ago, of a %s",
+                      count == CRASHES_MAX ? "at least " : "", times, times == 1 ? "" : "s",
+                      minutes / 60, minutes % 60, all[i].cause);
+    }
 }
 
 /* That is normal for a while. After a day, it is probably a pool that never reconnects. */
@@ -441,6 +471,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     registry_errors(n->registry, put_rejected_file, l);
     put_outdated(l, n->config);
     put_process(l, n);
+    put_crashes(l, n);
     put_old_processes(l, n);
     put_state(l, n);
     check_identity_put(l, n);

@@ -11,6 +11,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/base/thread.h>
 
 #define RESERVED_BYTES (256u << 10) /* for the program log, if the access log shares its queue */
@@ -22,6 +23,7 @@ struct queue {
     pthread_mutex_t lock;
     pthread_cond_t filled, written; /* initialised with the thread */
     bool has_thread;
+    struct gs_pulse *pulse; /* of the thread; NULL until it runs */
     struct gs_log_file file;
     struct gs_buf waiting, writing; /* `writing` belongs to the thread */
     uint64_t queued_bytes, done_bytes;
@@ -46,8 +48,11 @@ run(void *arg)
         struct gs_buf lines;
         bool good;
 
+        gs_pulse_set("log", GS_PULSE_IDLE);
+        q->pulse = gs_pulse_own;
         while (q->waiting.len == 0)
             pthread_cond_wait(&q->filled, &q->lock);
+        gs_pulse_set("log", GS_PULSE_WORK);
         lines = q->waiting;
         q->waiting = q->writing;
         q->writing = lines;
@@ -94,6 +99,8 @@ put(struct queue *q, const char *path, struct gs_slice lines, size_t max_bytes)
         return false;
     GS_ASSERT(gs_buf_put_slice(&q->waiting, lines) == GS_E_OK);
     q->queued_bytes += lines.len;
+    if (q->pulse && lines.len > 0) /* the thread also hangs if it does not wake up */
+        q->pulse->duty = GS_PULSE_WORK;
     pthread_cond_signal(&q->filled);
     return true;
 }
@@ -121,6 +128,7 @@ wait_for_file(struct queue *q)
 {
     if (gs_clock_ns() >= q->pause_until_ns && !wait_until_written(q, FILE_WAIT_MS))
         q->pause_until_ns = gs_clock_ns() + FILE_PAUSE_MS * UINT64_C(1000000);
+    gs_pulse_beat();
 }
 
 /* ---- public ---- */

@@ -9,13 +9,13 @@
  * before a timeout counts. Otherwise thousands of connects that succeeded in time would fail. */
 #include "mesh/base/os/loop_uv.h"
 
-#include <limits.h>
 #include <stdatomic.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/base/os/socket_memory.h"
 
@@ -100,6 +100,7 @@ poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
     int count = epoll_wait(uv->epoll_fd, events, EVENTS_MAX, wait_ms);
 
     for (int i = 0; i < count; i++) {
+        gs_pulse_beat();
         if (events[i].data.ptr)
             report(&uv->loop, events[i].data.ptr, events[i].events);
         else
@@ -156,7 +157,7 @@ gs_loop_turn(struct gs_loop *l, bool may_wait)
     wait_ms = libuv_ms < wait_ms ? libuv_ms : wait_ms;
     if (!may_wait || !gs_list_empty(&uv->closed))
         wait_ms = 0;
-    count = poll_once(uv, wait_ms < INT_MAX ? (int)wait_ms : -1, &for_libuv);
+    count = poll_once(uv, wait_ms < GS_PULSE_MS ? (int)wait_ms : GS_PULSE_MS, &for_libuv);
     if (for_libuv)
         (void)uv_run(&uv->uv, UV_RUN_NOWAIT);
     l->turn++;
@@ -214,8 +215,10 @@ gs_loop_free(struct gs_loop *l)
 void
 gs_loop_run(struct gs_loop *l)
 {
+    gs_pulse_set(l->name, GS_PULSE_LOOP);
     while (gs_loop_turn(l, true))
-        continue;
+        gs_pulse_beat();
+    gs_pulse_end();
 }
 
 void

@@ -5,6 +5,8 @@
 #include <pthread.h>
 #include <unistd.h>
 
+#include <gossamer/base/pulse.h>
+
 #define TIMEOUT_S 1 /* the parent needs microseconds, unless its container is throttled */
 
 union rights {
@@ -90,6 +92,7 @@ gs_netns_socket(uint64_t netns, uint8_t family, enum gs_netns_use use)
         pthread_mutex_lock(&lock);
         error = round_trip((struct gs_netns_request){ 0, netns, family, use }, &fd);
         pthread_mutex_unlock(&lock);
+        gs_pulse_beat();
     }
     errno = error;
     return fd;

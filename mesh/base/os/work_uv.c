@@ -2,6 +2,7 @@
 #include <gossamer/base/work.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/base/os/loop_uv.h"
 
@@ -59,7 +60,9 @@ on_run(uv_work_t *uv)
 {
     struct request *r = uv->data;
 
+    gs_pulse_set("pool", GS_PULSE_WORK);
     r->work->run(r->work);
+    gs_pulse_set("pool", GS_PULSE_IDLE);
 }
 
 static void

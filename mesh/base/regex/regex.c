@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/limits.h>
 
 #include "mesh/base/regex/parse.h"
@@ -134,6 +135,7 @@ gs_regex_compile(struct gs_slice pattern, struct gs_arena *arena, const struct g
     if (e == GS_E_OK)
         *out = link_program(p, arena);
     gs_free(p);
+    gs_pulse_beat();
     return e;
 }
 

@@ -12,6 +12,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/stats.h>
 
 #define INPUT_BYTES_MAX (16u << 20)
@@ -608,5 +609,6 @@ build_blob(struct model *m, struct catalog_service *s)
     build_subsets(m, s, b);
     GS_ASSERT(b->service.subset_count > 0);
     service_blob_seal(b);
+    gs_pulse_beat();
     return b;
 }

@@ -58,10 +58,12 @@ spec:
           readinessProbe:
             exec: { command: [gossamer, pods, ready] }
             timeoutSeconds: 5
+          # The node ends itself if it hangs. This probe is for one that hangs while it starts again.
           livenessProbe:
             httpGet: { path: /live, port: 4191 }
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 5
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             {{- toYaml .Values.resources | nindent 12 }}

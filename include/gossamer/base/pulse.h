@@ -1,0 +1,40 @@
+/* pulse.h - each thread shows here that it makes progress. The watchdog reads that: see
+ * mesh/host/watchdog.h. No function takes a lock. */
+#pragma once
+
+#include <stdatomic.h>
+#include <stdint.h>
+
+#define PULSES_MAX 256 /* more than a node has threads */
+
+enum gs_pulse_duty {
+    GS_PULSE_LOOP, /* runs a loop, so it beats every GS_PULSE_MS and never blocks */
+    GS_PULSE_WORK, /* has work, and may wait for a disk or a reader */
+    GS_PULSE_IDLE, /* waits for work */
+};
+#define GS_PULSE_MS 1000
+
+struct gs_pulse {
+    _Alignas(64) _Atomic uint32_t beats; /* only its thread writes it */
+    _Atomic int tid;                     /* 0: this entry is free */
+    _Atomic enum gs_pulse_duty duty;
+    const char *_Atomic name;
+};
+
+extern struct gs_pulse gs_pulses[PULSES_MAX];
+extern _Thread_local struct gs_pulse *gs_pulse_own; /* NULL: this thread is not watched */
+
+/* Has this thread watched, or changes its duty. name: never freed. */
+void gs_pulse_set(const char *name, enum gs_pulse_duty duty);
+void gs_pulse_end(void);
+
+/* Call it after each piece of a task that may take seconds in all. */
+static inline void
+gs_pulse_beat(void)
+{
+    struct gs_pulse *p = gs_pulse_own;
+
+    if (p)
+        atomic_store_explicit(&p->beats, atomic_load_explicit(&p->beats, memory_order_relaxed) + 1,
+                              memory_order_relaxed);
+}

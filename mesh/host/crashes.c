@@ -1,0 +1,260 @@
+/* crashes.c - see crashes.h. Each process creates a file, locks it, and deletes it when it stops.
+ * So a file that is not locked stands for a process that has died:
+ *
+ *     BOOT_ID OOM_KILLS     as the process last saw them, padded to HEAD_BYTES
+ *     CAUSE                 from the process itself, or else from the first one that finds the file
+ *
+ * The time of the file is that of the cause. */
+#include "mesh/host/crashes.h"
+
+#include <errno.h>
+#include <execinfo.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <gossamer/base/clock.h>
+#include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
+
+#define HEAD_BYTES 64
+#define BOOT_ID_BYTES 36
+#define KEEP_MS (24 * 3600 * UINT64_C(1000))
+#define FRAMES_MAX 48
+
+static const struct {
+    int number;
+    const char *cause;
+} fatal[] = { { SIGABRT, "crash: SIGABRT" }, { SIGSEGV, "crash: SIGSEGV" },
+              { SIGBUS, "crash: SIGBUS" },   { SIGFPE, "crash: SIGFPE" },
+              { SIGILL, "crash: SIGILL" },   { SIGTRAP, "crash: SIGTRAP" },
+              { SIGSYS, "crash: SIGSYS" } };
+
+static struct sigaction former[GS_COUNT(fatal)]; /* a sanitizer has handlers, too */
+static _Atomic int own_fd = -1;
+static atomic_flag is_noted = ATOMIC_FLAG_INIT;
+static _Thread_local bool has_panicked;
+static char dir[PATH_MAX], own_path[PATH_MAX + 48], own_head[HEAD_BYTES + 1];
+static bool others_run; /* old processes, at the last look */
+
+/* ---- in a process that dies ---- */
+
+/* True: this is the first cause. */
+static bool
+record(const char *cause)
+{
+    if (atomic_flag_test_and_set(&is_noted))
+        return false;
+    (void)!pwrite(own_fd, cause, strlen(cause), HEAD_BYTES);
+    return true;
+}
+
+static void
+print(const char *text)
+{
+    (void)!write(STDERR_FILENO, text, strlen(text));
+}
+
+void
+crashes_note(const char *cause)
+{
+    if (!record(cause))
+        return;
+    print("gossamer: ");
+    print(cause);
+    print("\n");
+}
+
+static void
+on_panic(const char *file, int line, const char *what)
+{
+    char cause[sizeof(((struct crash *)0)->cause)];
+
+    (void)snprintf(cause, sizeof(cause), "crash: assertion failed at %s:%d: %s", file, line, what);
+    (void)record(cause);
+    has_panicked = true;
+}
+
+/* A fault happens again after the return, and then meets the former handler. */
+static void
+on_fatal(int number, siginfo_t *info, void *context)
+{
+    void *frames[FRAMES_MAX];
+    size_t i = 0;
+
+    (void)context;
+    while (fatal[i].number != number)
+        i++;
+    (void)sigaction(number, &former[i], NULL);
+    if (info->si_code == SI_TIMER) /* see watchdog.c */
+        crashes_note("hang: the whole process did not run, as after SIGSTOP");
+    else if (info->si_code == SI_USER)
+        crashes_note("kill: another process sent a signal that aborts");
+    else
+        crashes_note(fatal[i].cause);
+    if (!has_panicked) {
+        print("backtrace:\n");
+        backtrace_symbols_fd(frames, backtrace(frames, FRAMES_MAX), STDERR_FILENO);
+    }
+    if (info->si_code <= 0 || number == SIGTRAP || number == SIGSYS)
+        (void)raise(number);
+}
+
+void
+crashes_catch(void)
+{
+    struct sigaction a = { .sa_sigaction = on_fatal, .sa_flags = SA_SIGINFO | SA_ONSTACK };
+
+    gs_on_panic = on_panic;
+    for (size_t i = 0; i < GS_COUNT(fatal); i++)
+        (void)sigaction(fatal[i].number, &a, &former[i]);
+}
+
+/* ---- the files of other processes ---- */
+
+static void
+read_head(char out[HEAD_BYTES + 1])
+{
+    char boot[BOOT_ID_BYTES + 1] = "";
+    const char *kills = NULL;
+    struct gs_buf text;
+
+    gs_buf_init(&text, 65536);
+    if (gs_file_read("/proc/sys/kernel/random/boot_id", GS_FILE_ANY, &text, NULL) == GS_E_OK)
+        (void)snprintf(boot, sizeof(boot), "%s", gs_buf_cstr(&text));
+    gs_buf_clear(&text);
+    if (gs_file_read("/proc/vmstat", GS_FILE_ANY, &text, NULL) == GS_E_OK)
+        kills = strstr(gs_buf_cstr(&text), "\noom_kill ");
+    (void)snprintf(out, HEAD_BYTES + 1, "%-36s %26llu\n", boot,
+                   kills ? strtoull(strchr(kills, ' '), NULL, 10) : 0);
+    gs_buf_fini(&text);
+}
+
+/* SIGKILL leaves no trace, except in the kernel's count of processes that it killed for memory. */
+static const char *
+guess_cause(const char *head)
+{
+    char now[HEAD_BYTES + 1];
+
+    read_head(now);
+    if (memcmp(head, now, BOOT_ID_BYTES) != 0)
+        return "kill: the machine went down while the node ran";
+    if (memcmp(head, now, HEAD_BYTES) != 0)
+        return "kill: out of memory, since the kernel killed a process for memory at that time";
+    return "kill: SIGKILL, or another signal that the node cannot report";
+}
+
+/* False: its process runs, or it is no file of ours. */
+static bool
+read_crash(const char *path, struct crash *c)
+{
+    int fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    char head[HEAD_BYTES] = "";
+    struct stat st;
+    bool has_died = fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &st) == 0 &&
+                    S_ISREG(st.st_mode) && st.st_nlink == 1;
+
+    if (has_died && pread(fd, c->cause, sizeof(c->cause) - 1, HEAD_BYTES) > 0) {
+        c->wall_ms = (uint64_t)st.st_mtim.tv_sec * 1000 + (uint64_t)st.st_mtim.tv_nsec / 1000000;
+    } else if (has_died) {
+        (void)!pread(fd, head, HEAD_BYTES, 0);
+        (void)snprintf(c->cause, sizeof(c->cause), "%s", guess_cause(head));
+        (void)!pwrite(fd, c->cause, strlen(c->cause), HEAD_BYTES);
+        c->wall_ms = gs_clock_wall_ms();
+    }
+    if (fd >= 0)
+        close(fd);
+    for (char *at = c->cause; *at; at++)
+        *at = *at >= ' ' && *at <= '~' ? *at : '?';
+    return has_died;
+}
+
+struct listing {
+    struct crash items[CRASHES_MAX + 1];
+    size_t count;
+};
+
+static void
+on_name(void *arg, const char *name)
+{
+    struct listing *l = arg;
+    struct crash c = { 0 };
+    char path[sizeof(own_path)];
+    size_t at;
+
+    (void)snprintf(c.file, sizeof(c.file), "%s", name);
+    (void)snprintf(path, sizeof(path), "%s/%s", dir, c.file);
+    if (name[0] == '.' || strcmp(path, own_path) == 0)
+        return;
+    if (!read_crash(path, &c)) {
+        others_run = true;
+        return;
+    }
+    for (at = l->count++; at > 0 && l->items[at - 1].wall_ms < c.wall_ms; at--)
+        l->items[at] = l->items[at - 1];
+    l->items[at] = c;
+    if (l->count > CRASHES_MAX || c.wall_ms + KEEP_MS < gs_clock_wall_ms()) {
+        (void)snprintf(path, sizeof(path), "%s/%s", dir, l->items[--l->count].file);
+        gs_file_remove(path);
+    }
+}
+
+size_t
+crashes_list(struct crash out[static CRASHES_MAX])
+{
+    struct listing l = { .count = 0 };
+
+    others_run = false;
+    if (dir[0])
+        gs_dir_list(dir, on_name, &l);
+    memcpy(out, l.items, l.count * sizeof(*out));
+    return l.count;
+}
+
+/* ---- the file of this process ---- */
+
+void
+crashes_update(void)
+{
+    struct crash found[CRASHES_MAX];
+    char head[HEAD_BYTES + 1];
+
+    if (others_run)
+        (void)crashes_list(found);
+    if (own_fd < 0)
+        return;
+    read_head(head);
+    if (strcmp(head, own_head) != 0 && pwrite(own_fd, head, HEAD_BYTES, 0) == HEAD_BYTES)
+        memcpy(own_head, head, sizeof(head));
+}
+
+/* Only the process that has just become active creates a file, so nobody sees it unlocked. */
+void
+crashes_open(const char *state_dir)
+{
+    if (own_fd >= 0)
+        return;
+    (void)snprintf(dir, sizeof(dir), "%s/" CRASHES_DIR, state_dir);
+    (void)snprintf(own_path, sizeof(own_path), "%s/%" PRIu64 "-%d", dir, gs_clock_wall_ms(),
+                   (int)getpid());
+    (void)mkdir(dir, 0700);
+    own_fd = open(own_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (own_fd < 0 || flock(own_fd, LOCK_EX | LOCK_NB) != 0)
+        LOG_WARN("crashes.not_recorded", "file=%s why=\"%s\"", own_path, strerror(errno));
+    others_run = true;
+    crashes_update();
+}
+
+void
+crashes_close(void)
+{
+    if (own_fd >= 0)
+        gs_file_remove(own_path);
+}

@@ -1,0 +1,27 @@
+/* crashes.h - records why a process of this node ended without a stop: a crash, a kill or a hang. */
+#pragma once
+
+#include <stddef.h>
+#include <stdint.h>
+
+#define CRASHES_DIR "runs" /* in state_dir */
+#define CRASHES_MAX 32     /* older ones are deleted, also within a day */
+
+struct crash {
+    uint64_t wall_ms; /* for a kill: when another process noticed it */
+    char cause[192];  /* starts with "crash: ", "kill: " or "hang: " */
+    char file[32];
+};
+
+/* From now on, fatal signals and failed assertions are noted. */
+void crashes_catch(void);
+/* Prints why this process is about to end, and records it. Only the first call has an effect. Safe
+ * in a signal handler. */
+void crashes_note(const char *cause);
+
+/* The rest is for the control thread. The end of this process counts from open until close. */
+void crashes_open(const char *state_dir);
+void crashes_close(void);
+void crashes_update(void); /* every few seconds */
+/* Those of the last day, the latest first. */
+size_t crashes_list(struct crash out[static CRASHES_MAX]);
