@@ -22,7 +22,6 @@ base_sources = files(
     'pack.c',
     'path.c',
     'problem.c',
-    'pulse.c',
     'reason.c',
     'regex/parse.c',
     'regex/regex.c',

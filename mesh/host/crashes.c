@@ -22,7 +22,6 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
-#include <gossamer/base/pulse.h>
 
 #define HEAD_BYTES 64
 #define BOOT_ID_BYTES 36

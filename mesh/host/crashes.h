@@ -1,4 +1,4 @@
-/* crashes.h - records why a process of this node ended without a stop: a crash, a kill or a hang. */
+/* crashes.h - records why a process of this node has died: a crash, a kill or a hang. */
 #pragma once
 
 #include <stddef.h>

@@ -19,7 +19,7 @@ import time
 import counterparts  # noqa: F401 (it adds lib to the path)
 from lib import gossamer
 from lib.wait import BIN, wait_for
-from transparent import ADDRESSES, SKIPPED, attempt, report, results, sh, until, vm
+from transparent import SKIPPED, attempt, report, results, sh, until, vm
 
 MACHINE, LIMIT_S, WATCHDOG_S = "hangs", 15, 10
 CONFIG = b"""proxy: { workers: 2 }
@@ -108,7 +108,7 @@ def retire():
 def replace(stack):
     vm("image", "curl")
     stack.callback(vm, "rm", MACHINE)
-    vm("up", MACHINE, ADDRESSES["a"][:-1] + "77")
+    vm("up", MACHINE, "10.52.0.77")
     until(MACHINE, "systemctl is-system-running --wait | grep -E 'running|degraded'")
     sh(MACHINE, "cat >gossamer; chmod +x gossamer; ./gossamer install", pathlib.Path(BIN).read_bytes())
     sh(MACHINE, "cat >/etc/gossamer/gossamer.yaml; systemd-run -q python3 -m http.server 8080; systemctl start gossamer", CONFIG)

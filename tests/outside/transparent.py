@@ -273,8 +273,9 @@ def main():
     return 0 if all(results) else 1
 
 
-try:
-    sys.exit(main())
-except counterparts.Missing as e:
-    print(f"skipped: {e}")
-    sys.exit(SKIPPED)
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except counterparts.Missing as e:
+        print(f"skipped: {e}")
+        sys.exit(SKIPPED)
