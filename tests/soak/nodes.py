@@ -99,6 +99,7 @@ class Cluster:
             self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
         self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares))
         self.idle = {n.name: (status_mb(n.process.pid, "VmRSS"), len(descriptors(n.process.pid))) for n in self.nodes}
+        assert all(count for _, count in self.idle.values()), "cannot list the descriptors of the nodes"
 
     # ---- changes; each runs in a thread, because it waits for the node ----
 

@@ -6,7 +6,9 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/arena.h>
 #include <gossamer/base/check.h>
+#include <gossamer/base/regex.h>
 
 #include "mesh/host/hang.h"
 
@@ -109,6 +111,26 @@ states_are_read(void **state)
     }
 }
 
+/* Otherwise a client could get a node replaced, with many long values in one read. */
+static void
+a_thread_that_matches_expressions_beats(void **state)
+{
+    const struct gs_regex *re;
+    struct gs_arena arena;
+    struct gs_why why;
+    uint32_t before;
+
+    (void)state;
+    gs_arena_init(&arena, NULL, 0, 4096);
+    gs_pulse_set("test", GS_PULSE_LOOP);
+    assert_int_equal(gs_regex_compile(gs_slice_str("a*"), &arena, &re, &why), GS_E_OK);
+    before = gs_pulse_own->beats;
+    assert_true(gs_regex_match(re, gs_slice_str("aaa"), NULL));
+    assert_int_not_equal(gs_pulse_own->beats, before);
+    gs_pulse_end();
+    gs_arena_fini(&arena);
+}
+
 int
 main(void)
 {
@@ -116,6 +138,7 @@ main(void)
         cmocka_unit_test(each_behavior_is_judged),
         cmocka_unit_test(a_paused_machine_is_no_hang),
         cmocka_unit_test(states_are_read),
+        cmocka_unit_test(a_thread_that_matches_expressions_beats),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -224,5 +224,6 @@ gs_regex_match(const struct gs_regex *re, struct gs_slice value, uint64_t *steps
 
     if (steps)
         *steps += own;
+    gs_pulse_beat(); /* one read can bring many requests, and each may meet many expressions */
     return matches;
 }
