@@ -573,6 +573,19 @@ struct former_names { /* of services that are gone; the control thread writes, a
 bool former_names_has(const struct former_names *f, uint64_t hash);
 void former_names_put(struct former_names *f, uint64_t hash); /* may replace the oldest one */
 
+/* Local instances and origins that their service no longer lists. Connections to them may last for
+ * days, so they keep a current guard. They have only the members that policy reads. */
+struct unlisted {
+    uint32_t roots; /* control thread: live roots that have it */
+    uint32_t count;
+    const struct unlisted_endpoint {
+        struct endpoint endpoint;
+        uint32_t service_id; /* that it had */
+    } * items;
+    uint64_t policy_hash;
+    struct gs_arena arena;
+};
+
 struct snapshot_pin {
     _Atomic uint64_t count; /* written only by its worker */
 } __attribute__((aligned(64)));
@@ -591,6 +604,7 @@ struct snapshot {
     const struct cluster_table *cluster;    /* NULL: this node is not part of Kubernetes */
     struct snapshot_settings settings;
     uint32_t workers;
+    struct unlisted *unlisted; /* NULL: none was made yet */
     struct snapshot_pin pins[];
 };
 
@@ -706,7 +720,8 @@ struct snapshot_parts { /* blobs by id, NULL: unused */
     uint32_t service_count;
     struct vhost_blob *const *vhosts;
     uint32_t vhost_count;
-    struct names *names; /* NULL: keep the current table */
+    struct names *names;       /* NULL: keep the current table */
+    struct unlisted *unlisted; /* the same */
 };
 /* Publish a new root and return its seq. snapshot_reap() later frees blobs that no live root
  * lists. */

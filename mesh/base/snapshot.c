@@ -42,6 +42,7 @@ struct snapshot_hub {
     struct workload_table *workloads; /* the same, which has the reference */
     struct address_table *addresses;  /* the same */
     struct cluster_table *cluster;    /* the same */
+    struct unlisted *unlisted;        /* the same */
     struct caller_ids caller_ids;
     struct snapshot_settings settings;
     uint64_t seq;
@@ -207,6 +208,10 @@ root_free(struct snapshot_hub *h, struct root *r)
         if (b && --b->roots == 0)
             vhost_blob_free(b);
     }
+    if (r->snapshot->unlisted && --r->snapshot->unlisted->roots == 0) {
+        gs_arena_fini(&r->snapshot->unlisted->arena);
+        gs_free(r->snapshot->unlisted);
+    }
     names_unref(r->names);
     workload_table_unref(r->workloads);
     addresses_unref(r->addresses);
@@ -259,6 +264,9 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
     s->addresses = r->addresses = addresses_ref(h->addresses);
     s->cluster = r->cluster = cluster_ref(h->cluster);
+    s->unlisted = h->unlisted = p->unlisted ? p->unlisted : h->unlisted;
+    if (s->unlisted)
+        s->unlisted->roots++;
     s->settings = h->settings;
     s->workers = h->workers;
     s->seq = ++h->seq;

@@ -5,6 +5,8 @@
 
 #include <gossamer/base/log.h>
 #include <gossamer/base/path.h>
+#include <gossamer/cluster.h>
+#include <gossamer/workload.h>
 
 #include "proxy/accept/callers.h"
 #include "proxy/exchange/begin.h"
@@ -118,17 +120,39 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
         exchange_cut(x, v.result == AUTHZ_DENIED ? REASON_DENIED : REASON_PLAINTEXT, why);
 }
 
-/* The endpoint of the attempt in the current snapshot. NULL: it was removed. */
+/* The endpoint of the attempt in the current snapshot. NULL: policy does not protect it. */
 static const struct endpoint *
 current_endpoint(const struct exchange *x)
 {
     const struct service *s = snapshot_service(x->worker->root, x->service_id);
+    const struct unlisted *t = x->worker->root->unlisted;
 
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
         if (worker_slot(x->worker, &s->endpoints[i]) == x->attempt.slot)
             return &s->endpoints[i];
     }
+    for (uint32_t i = 0; t && i < t->count; i++) {
+        const struct endpoint *e = &t->items[i].endpoint;
+
+        if (slots_at(x->worker->root->slots, e->slot) == x->attempt.slot &&
+            e->generation == x->attempt.slot->generation)
+            return e;
+    }
     return NULL;
+}
+
+/* For a call to the address of a pod, the endpoint that a new call would get. A Service that
+ * selects the pod may have been created since, or may have got a policy. NULL: there is none. */
+static const struct endpoint *
+current_pod_endpoint(const struct exchange *x)
+{
+    const struct snapshot *root = x->worker->root;
+    const struct workload_pod *pod =
+        x->route.original.family != 0 && x->route.only && !x->route.egress
+            ? workload_table_pod_at(root->workloads, &x->route.original)
+            : NULL;
+
+    return pod ? cluster_pod_target(root, pod->netns, x->route.original.port).endpoint : NULL;
 }
 
 /* In a mesh without TLS, requests of nodes are not worth counting. */
@@ -197,9 +221,8 @@ enforce_admit(struct exchange *x)
 }
 
 static void
-decide_again(struct exchange *x)
+decide_again(struct exchange *x, const struct endpoint *e)
 {
-    const struct endpoint *e = current_endpoint(x);
     struct authz_source from = source_of(x);
     struct authz_guard copy;
     struct authz_verdict v;
@@ -221,7 +244,7 @@ has_changed_guards(const struct snapshot *root, const struct snapshot *previous)
         if (s && s->guarded && s != snapshot_service(previous, i))
             return true;
     }
-    return false;
+    return root->unlisted != previous->unlisted;
 }
 
 void
@@ -237,13 +260,17 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
     while ((n = gs_list_pop_front(&open))) {
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
+        const struct endpoint *of_pod = current_pod_endpoint(x);
         const char *details;
         enum reason r = egress_check(x, &details);
 
         gs_list_push_back(&w->admitted, n);
         if (r != REASON_NONE)
             exchange_cut(x, r, details);
-        else if (s && s->guarded && s != snapshot_service(previous, x->service_id))
-            decide_again(x);
+        else if (of_pod)
+            decide_again(x, of_pod);
+        else if (w->root->unlisted != previous->unlisted ||
+                 (s && s->guarded && s != snapshot_service(previous, x->service_id)))
+            decide_again(x, current_endpoint(x));
     }
 }

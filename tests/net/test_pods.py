@@ -485,6 +485,25 @@ def test_a_machine_that_cannot_capture(machine):
 # ---- where connections go ----
 
 
+def test_policy_reaches_open_connections_to_a_pod(machine):
+    """By the policy of a Service that is newer than the connection; and by labels, in an old process."""
+    client, web, db = (Pod(machine, name).run() for name in ("client", "web", "db"))
+    old = machine.run()
+    by_service, by_labels = client.call(web.ip), client.call(db.ip)
+    machine.api.put(kube.kube_service("web", target=PORT, port_name="tcp"), manifest(
+        "AuthorizationPolicy", "web", {"targetRefs": [{"group": "", "kind": "Service", "name": "web"}]}))
+    with pytest.raises(ConnectionResetError):
+        by_service.socket.recv(1)
+    machine.run()
+    wait_for("a new record", Pod(machine, "late").run().is_captured)
+    assert by_labels.works()
+    machine.api.put(manifest("AuthorizationPolicy", "db", {"selector": {"matchLabels": {"app": "db"}}}))
+    with pytest.raises(ConnectionResetError):
+        by_labels.socket.recv(1)
+    old.terminate()
+    assert old.wait(DEADLINE_S) == 0
+
+
 def test_modes_of_ports_without_a_service(machine):
     web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()

@@ -320,24 +320,51 @@ model_set_health(struct model *m, struct gs_slice ns, struct gs_slice name, uint
     return GS_E_NOT_FOUND;
 }
 
+/* The record lacks the labels of a pod, but policies select by them. So it keeps those it had. */
 static void
-follow_service(struct model *m, const struct endpoints_key *k, const struct endpoints *e)
+keep_labels(const struct catalog_offer *known, struct model_instance *to, struct gs_arena *arena)
 {
-    struct model_instance *instances = gs_calloc(e->count + 1, sizeof(*instances));
+    const struct catalog_instance *was = known->instances;
+    struct policy_pair *labels;
+
+    while (was < known->instances + known->count && !gs_addr_eq(&was->addr, &to->addr))
+        was++;
+    if (was == known->instances + known->count)
+        return;
+    labels = gs_arena_zalloc(arena, (to->label_count + was->label_count + 1) * sizeof(*labels));
+    for (size_t i = 0; i < to->label_count; i++)
+        labels[i] = to->labels[i];
+    for (const struct label *l = was->labels; l < was->labels + was->label_count; l++) {
+        if (!is_published(known->service, l))
+            labels[to->label_count++] =
+                (struct policy_pair){ .name = gs_arena_copy(arena, l->name),
+                                      .value = gs_arena_copy(arena, l->value) };
+    }
+    to->labels = labels;
+}
+
+static void
+follow_service(struct model *m, const struct endpoints_key *k, const struct endpoints *e,
+               struct gs_arena *arena)
+{
+    struct model_instance *instances = gs_arena_alloc(arena, (e->count + 1) * sizeof(*instances));
     struct model_service s = { k->ns, k->name, e->port, e->protocol, instances, e->count };
+    const struct catalog_offer *known =
+        find_offer(&m->catalog, &(struct endpoints_key){ k->ns, k->name, e->port });
 
     for (size_t i = 0; i < e->count; i++) {
         const struct endpoints_instance *from = &e->instances[i];
 
         instances[i] =
             (struct model_instance){ from->addr, from->labels, from->label_count, false };
+        if (known)
+            keep_labels(known, &instances[i], arena);
     }
     if (model_set_service(m, &s, NULL) == GS_E_OK) {
         for (size_t i = 0; i < e->count; i++)
             (void)model_set_health(m, k->ns, k->name, e->port, &instances[i].addr,
                                    e->instances[i].tier);
     }
-    gs_free(instances);
 }
 
 void
@@ -356,7 +383,7 @@ model_follow_own(struct model *m, const struct model_record *r)
                endpoints_check(&e, NULL) == GS_E_OK) {
         offers_remove_ports(&m->catalog, &m->catalog.self->id, &k, &e);
         for (const struct endpoints *port = &e; port; port = port->next)
-            follow_service(m, &k, port);
+            follow_service(m, &k, port, &arena);
     }
     gs_arena_fini(&arena);
 }

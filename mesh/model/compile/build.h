@@ -193,6 +193,10 @@ uint32_t rollouts_backend(const struct route_rule *rule, const struct catalog_se
 void guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
 /* Sets the guards of the local ones among the endpoints of the blob. */
 void guards_build(const struct model *m, struct service_blob *b, struct endpoint *endpoints);
+bool guards_protect(const struct model *m, const struct endpoint *e); /* can it have a guard? */
+uint64_t guards_policy_hash(const struct model *m); /* of all objects that guards are made of */
+/* unlisted.c: the table for the next snapshot, once all blobs are built. NULL: no change. */
+struct unlisted *unlisted_build(const struct model *m);
 /* Does the object apply to this instance? */
 bool guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
                    const struct endpoint *e);

@@ -55,6 +55,21 @@ guards_input(const struct model *m, const struct catalog_service *s, struct gs_b
     }
 }
 
+uint64_t
+guards_policy_hash(const struct model *m)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < m->objects.count; i++) {
+        const struct object *o = m->objects.items[i];
+        const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
+
+        if (may_apply(m, o, o->ns))
+            hash = gs_hash(&v->hash, sizeof(v->hash), gs_hash(o->key.ptr, o->key.len, hash));
+    }
+    return hash;
+}
+
 /* The service whose policy protects the endpoint: s, unless a workloadSelector took it from another
  * one. */
 static const struct service *
@@ -391,8 +406,8 @@ build_guard(struct building *b, const struct endpoint *e)
 }
 
 /* As in Istio, policy does not protect pods that are not in the mesh. */
-static bool
-is_protected(const struct model *m, const struct endpoint *e)
+bool
+guards_protect(const struct model *m, const struct endpoint *e)
 {
     return (e->local || e->origin) && !gs_id_eq(&e->owner, &m->catalog.cluster->id) &&
            slices_unmeshed(e->labels, e->label_count).len == 0;
@@ -405,7 +420,7 @@ guards_build(const struct model *m, struct service_blob *blob, struct endpoint *
     uint32_t local = 0;
 
     for (uint32_t i = 0; i < blob->service.endpoint_count; i++) {
-        if (!is_protected(m, &endpoints[i]))
+        if (!guards_protect(m, &endpoints[i]))
             continue;
         if (local++ == 0)
             find_candidates(&b);

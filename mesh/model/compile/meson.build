@@ -16,6 +16,7 @@ model_compile_lib = static_library('model_compile', files(
     'resolve.c',
     'rules.c',
     'served.c',
+    'unlisted.c',
 ),
     implicit_include_directories: false,
     include_directories: inc,

@@ -98,7 +98,7 @@ tick(struct catalog *c, uint64_t now_ms)
 }
 
 static uint64_t
-publish(struct model *m)
+publish(struct model *m, struct unlisted *unlisted)
 {
     const struct catalog *c = &m->catalog;
     const struct hosts *h = &m->hosts;
@@ -108,7 +108,8 @@ publish(struct model *m)
     struct snapshot_parts parts = { .services = services,
                                     .vhosts = vhosts,
                                     .vhost_count = (uint32_t)h->ids.count,
-                                    .names = c->changed || h->changed ? build_names(m) : NULL };
+                                    .names = c->changed || h->changed ? build_names(m) : NULL,
+                                    .unlisted = unlisted };
     uint64_t seq;
 
     for (uint32_t id = 0; id < c->id_cap; id++) {
@@ -147,6 +148,7 @@ struct model_flush_result
 model_flush(struct model *m, uint64_t now_ms)
 {
     struct model_flush_result f = { .activated = objects_activate(&m->objects) };
+    struct unlisted *unlisted;
 
     m->now_ms = now_ms;
     tick(&m->catalog, now_ms);
@@ -158,8 +160,9 @@ model_flush(struct model *m, uint64_t now_ms)
     f.rebuilt = rebuild(m, now_ms);
     if (m->objects.activity || m->catalog.changed)
         f.rebuilt += hosts_update(m);
-    if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed)
-        f.seq = m->seq = publish(m);
+    unlisted = unlisted_build(m);
+    if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed || unlisted)
+        f.seq = m->seq = publish(m, unlisted);
     m->objects.activity = m->catalog.changed = m->catalog.dirty = m->hosts.changed = false;
     m->objects.touched_instances = m->objects.touched_entries = false;
     m->objects.touched = m->catalog.touched = (struct names_shards){ 0 };

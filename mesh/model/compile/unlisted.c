@@ -1,0 +1,105 @@
+/* unlisted.c - guards for the endpoints that their service has dropped: see struct unlisted. One
+ * stays in the table until its slot is released, which needs the end of its last connection. */
+#include <gossamer/base/alloc.h>
+
+#include "mesh/model/compile/build.h"
+
+struct dropped {
+    struct unlisted_endpoint *items;
+    size_t count, cap;
+};
+
+static const struct service *
+next_service(const struct model *m, uint32_t id)
+{
+    return id < m->catalog.id_cap && m->catalog.by_id[id] ? &m->catalog.by_id[id]->blob->service
+                                                          : NULL;
+}
+
+static bool
+is_dropped(const struct model *m, uint32_t service_id, const struct endpoint *e)
+{
+    const struct service *s = next_service(m, service_id);
+
+    for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
+        if (s->endpoints[i].slot == e->slot)
+            return false;
+    }
+    return slots_at(m->o.slots, e->slot)->generation == e->generation;
+}
+
+/* Adds those of the current snapshot that the next one lacks. */
+static void
+find_dropped(const struct model *m, const struct snapshot *root, struct dropped *out)
+{
+    for (uint32_t id = 0; id < root->service_count; id++) {
+        const struct service *s = root->services[id];
+
+        for (uint32_t i = 0; s && s != next_service(m, id) && i < s->endpoint_count; i++) {
+            if (guards_protect(m, &s->endpoints[i]) && is_dropped(m, id, &s->endpoints[i]))
+                *GS_VEC_PUSH(out) = (struct unlisted_endpoint){ s->endpoints[i], id };
+        }
+    }
+}
+
+static struct endpoint
+copy_with_guard(const struct model *m, const struct endpoint *from, struct gs_arena *a)
+{
+    static const struct origin origins[] = { { .is_target = false }, { .is_target = true } };
+    struct label *labels = gs_arena_alloc(a, (from->label_count + 1) * sizeof(*labels));
+    struct endpoint e = { .addr = from->addr,
+                          .slot = from->slot,
+                          .generation = from->generation,
+                          .local = from->local,
+                          .origin = from->origin ? &origins[from->origin->is_target] : NULL,
+                          .service = gs_arena_copy(a, from->service),
+                          .labels = labels,
+                          .label_count = from->label_count };
+    struct gs_slice rest = e.service;
+    struct service s = { .id = NO_ID };
+    uint64_t port = 0;
+
+    for (uint32_t i = 0; i < e.label_count; i++)
+        labels[i] = (struct label){ gs_arena_copy(a, from->labels[i].name),
+                                    gs_arena_copy(a, from->labels[i].value) };
+    (void)gs_slice_cut(&rest, '/', &s.ns);
+    s.name = gs_slice_head(rest, (size_t)gs_slice_rfind(rest, ':'));
+    (void)!gs_slice_to_u64(gs_slice_from(rest, s.name.len + 1), &port);
+    s.port = (uint16_t)port;
+    e.guard = model_guard(m, &s, &e, a);
+    return e;
+}
+
+struct unlisted *
+unlisted_build(const struct model *m)
+{
+    const struct snapshot *root = snapshot_current(m->o.hub);
+    const struct unlisted *former = root->unlisted ? root->unlisted : &(struct unlisted){ 0 };
+    struct dropped all = { NULL };
+    struct unlisted_endpoint *items;
+    struct unlisted *t = NULL;
+    uint64_t policy_hash;
+    size_t added;
+
+    find_dropped(m, root, &all); /* first, because a worker uses the first match */
+    added = all.count;
+    for (uint32_t i = 0; i < former->count; i++) {
+        if (is_dropped(m, former->items[i].service_id, &former->items[i].endpoint))
+            *GS_VEC_PUSH(&all) = former->items[i];
+    }
+    policy_hash = all.count > 0 && (added > 0 || m->objects.activity) ? guards_policy_hash(m)
+                                                                      : former->policy_hash;
+    if (added > 0 || policy_hash != former->policy_hash) {
+        t = gs_zalloc(sizeof(*t));
+        gs_arena_init(&t->arena, NULL, 0, 1024);
+        t->items = items = gs_arena_alloc(&t->arena, all.count * sizeof(*items));
+        t->count = (uint32_t)all.count;
+        t->policy_hash = policy_hash;
+        for (size_t i = 0; i < all.count; i++)
+            items[i] =
+                (struct unlisted_endpoint){ copy_with_guard(m, &all.items[i].endpoint, &t->arena),
+                                            all.items[i].service_id };
+    }
+    gs_free(all.items);
+    return t;
+}
