@@ -100,7 +100,8 @@ head_is_interim(const struct head *h)
 }
 
 enum field_id field_id_of(struct gs_slice name);
-bool head_has_grpc_type(const struct head *h);          /* application/grpc, but not gRPC-Web */
+bool field_is_identity(struct gs_slice name);  /* instances take the caller from that header */
+bool head_has_grpc_type(const struct head *h); /* application/grpc, but not gRPC-Web */
 bool head_method_is_idempotent(struct gs_slice method); /* RFC 9110 9.2.2 */
 
 /* Check a parsed head. Fills in framing, authority, path and flags, and marks hop-by-hop fields as

@@ -44,6 +44,14 @@ is_spelling_of(struct gs_slice name, struct gs_slice usual)
     return true;
 }
 
+/* An application that has come from Istio or Linkerd may still trust their identity headers. */
+inline bool
+field_is_identity(struct gs_slice name)
+{
+    return is_spelling_of(name, GS_SLICE("x-forwarded-client-cert")) ||
+           is_spelling_of(name, GS_SLICE("l5d-client-id"));
+}
+
 enum field_id
 field_id_of(struct gs_slice name)
 {
@@ -58,11 +66,7 @@ field_id_of(struct gs_slice name)
     if (name.len > 9 && (name.ptr[0] | 32) == 'g' &&
         gs_slice_eq_nocase(gs_slice_head(name, 9), GS_SLICE("gossamer-")))
         return FIELD_GOSSAMER;
-    /* An application that has come from Istio or Linkerd may still trust their identity headers. */
-    return is_spelling_of(name, GS_SLICE("x-forwarded-client-cert")) ||
-                   is_spelling_of(name, GS_SLICE("l5d-client-id"))
-               ? FIELD_GOSSAMER
-               : FIELD_OTHER;
+    return field_is_identity(name) ? FIELD_GOSSAMER : FIELD_OTHER;
 }
 
 const struct field *

@@ -99,6 +99,12 @@ detect_http_server(struct gs_slice bytes)
 }
 
 bool
+detect_may_be_http_server(struct gs_slice bytes)
+{
+    return detect_http_server(bytes) || gs_slice_starts(GS_SLICE("HTTP/1."), bytes);
+}
+
+bool
 detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
 {
     struct gs_slice rest = at_most(bytes, DETECT_BYTES_MAX);
@@ -122,6 +128,56 @@ detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
         return true;
     }
     return bytes.len >= DETECT_BYTES_MAX;
+}
+
+/* ---- HTTP that looks like bytes ---- */
+
+/* Python also splits a request line at control characters, and at the blanks of Latin-1. A NUL
+ * marks a binary protocol, whose first message may well contain such a line. */
+static bool
+read_first_line(struct detect_disguise *d, char c)
+{
+    const struct gs_slice version = GS_SLICE("HTTP/");
+
+    if (c == '\n' || c == '\0')
+        d->state = c == '\n' ? DISGUISE_NAME : DISGUISE_REST;
+    memmove(d->text, d->text + 1, version.len);
+    d->text[version.len] = c;
+    return (signed char)d->text[0] <= ' ' && d->text[0] != '\0' &&
+           gs_slice_eq_nocase(gs_slice(d->text + 1, version.len), version);
+}
+
+static bool
+read_header_name(struct detect_disguise *d, char c)
+{
+    if (c == ':' || (d->len > 0 && is_blank(c)) || d->len == sizeof(d->text)) {
+        d->state = DISGUISE_REST;
+        return field_is_identity(gs_slice(d->text, d->len));
+    }
+    if (!is_blank(c))
+        d->text[d->len++] = c;
+    return false;
+}
+
+bool
+detect_disguise(struct detect_disguise *d, struct gs_slice bytes)
+{
+    for (const char *c = bytes.ptr; c < bytes.ptr + bytes.len; c++) {
+        if (d->state == DISGUISE_START && (signed char)*c > ' ')
+            d->state = is_token(*c) ? DISGUISE_FIRST_LINE : DISGUISE_REST;
+        else if (d->state == DISGUISE_START && *c == '\0')
+            d->state = DISGUISE_REST;
+        if (d->state == DISGUISE_FIRST_LINE) {
+            if (read_first_line(d, *c))
+                return true;
+        } else if (d->state != DISGUISE_START && (*c == '\n' || *c == '\r')) {
+            d->state = DISGUISE_NAME;
+            d->len = 0;
+        } else if (d->state == DISGUISE_NAME && read_header_name(d, *c)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- TLS ---- */

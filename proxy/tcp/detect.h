@@ -1,5 +1,6 @@
-/* detect.h - recognizes a protocol by the first bytes of a connection. All functions are pure. Each
- * takes everything that has arrived so far, and reads at most DETECT_BYTES_MAX of it. */
+/* detect.h - recognizes a protocol by the first bytes of a connection. All functions are pure. Except
+ * for the last one, each takes everything that has arrived so far, and reads at most
+ * DETECT_BYTES_MAX of it. */
 #pragma once
 
 #include <gossamer/base/slice.h>
@@ -26,6 +27,7 @@ enum content detect_client(struct gs_slice bytes);
 /* Has an HTTP server sent these bytes, before any request? An HTTP/2 server begins with SETTINGS,
  * and an HTTP/1 server may send 408. */
 bool detect_http_server(struct gs_slice bytes);
+bool detect_may_be_http_server(struct gs_slice bytes); /* also if more bytes could make it one */
 /* Reads the Host header of an HTTP/1 request, in lower case and without the port. It is empty if
  * the first DETECT_BYTES_MAX bytes have no valid one. False: more bytes are needed. */
 bool detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
@@ -33,3 +35,19 @@ bool detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
  * if the message is malformed or too long. False: more bytes are needed.
  * source    RFC 8446 4.1.2 and 5.1, RFC 6066 3 */
 bool detect_server_name(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
+
+/* No detector can wait for ever, or be as lenient as every server. So a client can make a request
+ * look like bytes. This reads on while those bytes are passed. */
+struct detect_disguise { /* zeroed at first */
+    enum {
+        DISGUISE_START,
+        DISGUISE_FIRST_LINE, /* `text` has its last bytes */
+        DISGUISE_NAME,       /* `text` is the start of a later line */
+        DISGUISE_REST, /* of a line that does not matter; start here to allow a request line */
+    } state;
+    uint8_t len;
+    char text[sizeof("x-forwarded-client-cert")];
+};
+/* Takes the client's next bytes. True: they complete a request line, or the name of a header that
+ * identifies a caller. They must not be passed on. */
+bool detect_disguise(struct detect_disguise *d, struct gs_slice bytes);

@@ -44,6 +44,9 @@ struct tcp_conn {
     uint32_t charged;               /* for `input` */
     struct gs_fsm fsm;
     enum content content;
+    /* Until the server has shown another protocol, it may read the client's bytes as HTTP. */
+    enum { SERVER_SILENT, SERVER_HTTP, SERVER_OTHER } server;
+    struct detect_disguise disguise;
     bool refused; /* the exchange has failed before the content was known */
     bool eof;     /* all input was read */
     bool request_ended, response_ended;
@@ -158,11 +161,23 @@ begin_exchange(struct tcp_conn *c, struct gs_slice server_name)
     side_end(request); /* as in HTTP/1, it continues after the 200 */
 }
 
+/* False: the connection was reset. */
+static bool
+pass(struct tcp_conn *c, struct gs_slice bytes)
+{
+    if (c->server != SERVER_OTHER && detect_disguise(&c->disguise, bytes)) {
+        reset(c, REASON_DENIED);
+        return false;
+    }
+    side_data(c->request, bytes);
+    return true;
+}
+
 static void
 pass_input(struct tcp_conn *c)
 {
-    if (c->input.len > 0)
-        side_data(c->request, gs_buf_slice(&c->input));
+    if (c->input.len > 0 && !pass(c, gs_buf_slice(&c->input)))
+        return;
     drop_input(c);
     if (!c->eof) {
         stream_resume(c->conn.stream);
@@ -237,9 +252,10 @@ detect(struct tcp_conn *c)
     char name[HOST_BYTES_MAX + 1] = "";
 
     if (content == CONTENT_HTTP && c->opts.relays_connect &&
-        gs_slice_starts(input, GS_SLICE("CONNECT ")))
+        gs_slice_starts(input, GS_SLICE("CONNECT "))) {
         content = CONTENT_BYTES;
-    else if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
+        c->disguise.state = DISGUISE_REST;
+    } else if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
         content = CONTENT_PENDING;
     else if (content == CONTENT_HTTP && c->opts.serves_host && !detect_host(input, name))
         content = CONTENT_PENDING;
@@ -340,6 +356,8 @@ server_spoke(struct tcp_conn *c, struct gs_slice bytes)
                                                                          : CONTENT_BYTES);
         gs_loop_defer(c->loop, &c->step);
     }
+    if (c->server == SERVER_SILENT)
+        c->server = detect_may_be_http_server(bytes) ? SERVER_HTTP : SERVER_OTHER;
     return c->content != CONTENT_HTTP;
 }
 
@@ -436,7 +454,7 @@ sink_data(void *sink, struct gs_slice bytes)
         c->first_byte_ms = c->loop->now_ms;
     c->received += bytes.len;
     if (is_relaying(c)) {
-        side_data(c->request, bytes);
+        (void)pass(c, bytes);
     } else if (!gs_fsm_is(&c->fsm, TCP_ENDING)) {
         if (!STREAM_HOLDS(c->conn.stream, gs_buf_put_slice(&c->input, bytes) == GS_E_OK))
             return;
@@ -555,6 +573,7 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     c->loop = s->loop;
     c->opts = *o;
     c->content = o->detects_http || o->reads_name ? CONTENT_PENDING : CONTENT_BYTES;
+    c->server = o->detects_http && !o->serves_host ? SERVER_SILENT : SERVER_OTHER;
     gs_buf_init(&c->input, LOOP_SCRATCH_BYTES); /* the HTTP server may have read that much */
     gs_fsm_init(&c->fsm, &tcp_fsm, TCP_IDLE);
     gs_timer_init(&c->timer, on_timer);

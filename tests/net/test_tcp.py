@@ -98,6 +98,45 @@ def test_the_protocol_is_detected(pair):
     assert "accepts the tunnel" not in here.cli("explain", "CONNECT", "mysql:11211")[0]
 
 
+def test_a_request_cannot_pass_as_bytes(pair):
+    _, there, host = pair
+    forged = b"\r\nX-Forwarded-Client-Cert: forged\r\n\r\n"
+    for start, rest in (b"PURGE", b" / HTTP/1.1" + forged), (b"GET /\0", b" HTTP/1.1" + forged):
+        opened = there.counter("gossamer_tcp_connections_opened_total", service="web")
+        with connect(host, 7003) as s, pytest.raises(ConnectionResetError):
+            s.sendall(start)
+            wait_for("bytes", lambda: there.counter("gossamer_tcp_connections_opened_total", service="web") > opened)
+            s.sendall(rest)
+            s.recv(1)
+    with connect(host, 7002) as s:  # this server has shown that it speaks another protocol
+        assert s.recv(4) == b"220\n" and echoes(s, forged)
+
+
+def test_policy_reaches_connections_to_removed_endpoints(mesh):
+    """Local and from another node, to a target, and in an old process."""
+    host, servers = new_address(), {"v1": Echo(), "v2": Echo()}
+    outside = {"name": "out", "port": 7003, "protocol": "tcp", "targets": [f"tcp://{Echo().address}"]}
+    there = mesh.node([tcp("db", 7001, v1=servers["v1"]), tcp("log", 7002, v2=servers["v2"])], external=[outside],
+                      proxy={"forward": forward(host, db=7001, out=7003)})
+    mesh.node(proxy={"forward": forward(host, log=7002)})
+    mesh.wait_endpoints("log", there.states("log"))
+    with connect(host, 7001) as old, contextlib.ExitStack() as stack:
+        assert echoes(old)
+        there.take_over()
+        local, remote, target = (stack.enter_context(connect(host, port)) for port in (7001, 7002, 7003))
+        assert echoes(local) and echoes(remote) and echoes(target)
+        there.config.update(services=[], external=[])
+        there.write()
+        there.signal("HUP")
+        wait_for("their removal", lambda: not there.states("db") and not there.states("log"))
+        for spec, cut, kept in ({"selector": {"matchLabels": {"version": "v1"}}}, [old, local], [remote, target]), ({}, [remote, target], []):
+            mesh.apply(there, manifest("AuthorizationPolicy", "deny", spec))
+            for s in cut:
+                with pytest.raises(ConnectionResetError):
+                    s.recv(1)
+            assert all(map(echoes, kept))
+
+
 def test_the_server_name_chooses_the_version(shared, pair):
     here, _, host = pair
 

@@ -160,12 +160,48 @@ a_malformed_hello_has_no_name(void **state)
     assert_string_equal(name, "");
 }
 
+static void
+requests_are_found_in_bytes(void **state)
+{
+#define TEXT(text)                                                                                 \
+    {                                                                                              \
+        text, sizeof(text) - 1                                                                     \
+    }
+    static const struct {
+        struct gs_slice harmless, last; /* `last` is empty if all bytes may pass */
+    } texts[] = {
+        { TEXT("PURGE / HTTP"), TEXT("/") },
+        { TEXT("\r\n\fGET\f/\1\xa0http"), TEXT("/") },
+        { TEXT("GET /\0 HTTP/1.1\r\nX-Forwarded-Client-Cert"), TEXT(":") },
+        { TEXT("GET /\r\na: b\r \tx_forwarded_client_cert"), TEXT(" ") },
+        { TEXT("PROXY UNKNOWN\r\nGET / HTTP/1.1\r\n\r\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":") },
+        { TEXT("\x16\3\1 / HTTP/1.1\nx-forwarded-client-cert"), TEXT(":") },
+        { TEXT("PROXY UNKNOWN\r\nGET / HTTP/1.1\r\nx-forwarded-for: a\r\n\r\n") },
+        { TEXT("*2\r\n$4\r\nECHO\r\n$14\r\nGET / HTTP/1.1\r\n") },
+        { TEXT("\0\0\0\x0eGET / HTTP/1.1") },
+        { TEXT("<13>web: GET / HTTP/1.1\n<13>web: x-forwarded-client-cert: a\n") },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(texts); i++) {
+        struct detect_disguise whole = { 0 }, pieces = { 0 };
+
+        assert_false(detect_disguise(&whole, texts[i].harmless));
+        for (size_t k = 0; k < texts[i].harmless.len; k++)
+            assert_false(detect_disguise(&pieces, gs_slice(texts[i].harmless.ptr + k, 1)));
+        if (texts[i].last.len > 0 &&
+            !(detect_disguise(&whole, texts[i].last) && detect_disguise(&pieces, texts[i].last)))
+            fail_msg("text %zu has passed", i);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(clients_are_recognized),
         cmocka_unit_test(a_long_line_does_not_hide_a_request),
+        cmocka_unit_test(requests_are_found_in_bytes),
         cmocka_unit_test(http_servers_are_recognized),
         cmocka_unit_test(server_names_are_read_from_any_pieces),
         cmocka_unit_test(a_malformed_hello_has_no_name),
