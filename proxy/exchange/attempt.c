@@ -122,7 +122,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     request.head = a->endpoint->origin ? origin_head(x) : &x->head;
     request.identity = enforce_identity(x, identity);
     if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
-        rename = rename_new(a->endpoint->origin->models, &request.head, &x->arena);
+        rename = rename_new(a->endpoint->origin, &request.head, &x->arena);
     a->upstream = upstream_open(conn, &request, &x->response);
     if (rename)
         a->upstream = rename_wrap(rename, a->upstream);
@@ -319,6 +319,11 @@ attempt_start(struct exchange *x)
         trace_on_attempt(x);
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
+    if (e->origin && e->origin->models.len > 0 && e->origin->header_count > 0 &&
+        !rename_can_read(&x->head)) {
+        exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
+        return;
+    }
     get_connection(x, connection_for(x));
 }
 

@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include <gossamer/snapshot.h>
+
 #include "proxy/telemetry/llm.h"
 
 #define ESCAPED_MAX (6 * MODEL_NAME_MAX) /* with \uXXXX for each character */
@@ -16,6 +18,7 @@ struct rename {
     size_t longest; /* of the target's names; more padding than this is sent at once */
     bool is_padded; /* the request has a length */
     enum { SEARCHING, BEFORE_NAME, IN_NAME } state;
+    enum { BODY_NEW, BODY_BRACE, BODY_JSON, BODY_OTHER } body; /* see sniff() */
     bool in_string, is_escaped;
     uint64_t depth;
     size_t len;
@@ -162,11 +165,34 @@ hold_name(struct rename *r, struct gs_slice bytes)
     return gs_slice_from(bytes, at);
 }
 
-static void
-on_data(struct side *to, struct gs_slice bytes)
+/* A body that is not declared as JSON counts as JSON if it begins like an object with a key. That
+ * includes UTF-16 and UTF-32, which Python detects. Returns the bytes from that key on. */
+static struct gs_slice
+sniff(struct rename *r, struct gs_slice bytes)
 {
-    struct rename *r = of_side(to);
+    size_t at = 0;
 
+    for (; at < bytes.len && r->body < BODY_JSON; at++) {
+        char c = bytes.ptr[at];
+
+        if (r->body == BODY_BRACE && c == '"') {
+            r->body = BODY_JSON;
+            r->depth = 1;
+            break;
+        }
+        if (r->body == BODY_NEW && c == '{')
+            r->body = BODY_BRACE;
+        else if ((signed char)c > ' ') /* else a blank, or a part of a byte order mark */
+            r->body = BODY_OTHER;
+    }
+    at = r->body == BODY_OTHER ? bytes.len : at;
+    pass(r, gs_slice_head(bytes, at));
+    return gs_slice_from(bytes, at);
+}
+
+static void
+read_json(struct rename *r, struct gs_slice bytes)
+{
     while (bytes.len > 0) {
         size_t at = 0;
 
@@ -175,6 +201,22 @@ on_data(struct side *to, struct gs_slice bytes)
         pass(r, gs_slice_head(bytes, at));
         bytes = hold_name(r, gs_slice_from(bytes, at));
     }
+}
+
+/* Only UTF-16 and UTF-32 have a NUL in JSON, and the lexer cannot read them. So it is replaced with
+ * a byte that leaves no valid text. */
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    struct rename *r = of_side(to);
+    ptrdiff_t nul;
+
+    bytes = sniff(r, bytes);
+    for (; (nul = gs_slice_find(bytes, '\0')) >= 0; bytes = gs_slice_from(bytes, (size_t)nul + 1)) {
+        read_json(r, gs_slice_head(bytes, (size_t)nul));
+        read_json(r, GS_SLICE("\1"));
+    }
+    read_json(r, bytes);
 }
 
 static void
@@ -231,34 +273,74 @@ static const struct side_ops ops = { .data = on_data,
                                      .resume = resume,
                                      .held = held };
 
+static bool
+has_body(const struct head *h)
+{
+    return h->framing == FRAMING_CHUNKED || h->length > 0;
+}
+
+static bool
+is_utf8(struct gs_slice type)
+{
+    struct gs_slice value, name;
+
+    while (gs_slice_cut(&type, ';', &value)) {
+        if (!gs_slice_cut(&value, '=', &name) ||
+            !gs_slice_eq_nocase(gs_slice_trim(name), GS_SLICE("charset")))
+            continue;
+        value = gs_slice_trim(value);
+        if (value.len >= 2 && value.ptr[0] == '"')
+            value = gs_slice(value.ptr + 1, value.len - 2);
+        if (!gs_slice_eq_nocase(value, GS_SLICE("utf-8")) &&
+            !gs_slice_eq_nocase(value, GS_SLICE("utf8")) &&
+            !gs_slice_eq_nocase(value, GS_SLICE("us-ascii")) &&
+            !gs_slice_eq_nocase(value, GS_SLICE("iso-8859-1")))
+            return false;
+    }
+    return true;
+}
+
+bool
+rename_can_read(const struct head *h)
+{
+    for (const struct field *f = h->fields; has_body(h) && f < h->fields + h->count; f++) {
+        if (gs_slice_eq_nocase(f->name, GS_SLICE("content-encoding"))
+                ? f->value.len > 0 && !gs_slice_eq_nocase(f->value, GS_SLICE("identity"))
+                : gs_slice_eq_nocase(f->name, GS_SLICE("content-type")) && !is_utf8(f->value))
+            return false;
+    }
+    return true;
+}
+
 /* `curl -d` declares a form, so on a model's path any type but an upload counts as JSON. */
 static bool
-may_change(const struct head *h)
+is_declared_json(const struct head *h)
 {
     const struct field *f = head_find(h, GS_SLICE("content-type"));
     struct gs_slice type = f && f->value.len > 0 ? f->value : GS_SLICE("");
 
-    return (h->framing == FRAMING_CHUNKED || h->length > 0) && !llm_is_signed(h) &&
-           !head_find(h, GS_SLICE("content-encoding")) &&
-           !head_find(h, GS_SLICE("content-digest")) &&
-           (memmem(type.ptr, type.len, "json", 4) ||
-            (llm_is_model_path(h->path) && !gs_slice_starts(type, GS_SLICE("multipart/"))));
+    return memmem(type.ptr, type.len, "json", 4) ||
+           (llm_is_model_path(h->path) && !gs_slice_starts(type, GS_SLICE("multipart/")));
 }
 
+/* Spaces would damage a body that is no JSON. So an undeclared one gets no room for longer names. */
 struct rename *
-rename_new(struct gs_slice models, const struct head **h, struct gs_arena *arena)
+rename_new(const struct origin *target, const struct head **h, struct gs_arena *arena)
 {
-    struct gs_slice from, to;
+    bool is_json = is_declared_json(*h);
+    bool is_exempt = !is_json || llm_is_signed(*h) || head_find(*h, GS_SLICE("content-digest"));
+    struct gs_slice models = target->models, from, to;
     struct head *longer;
     struct rename *r;
 
-    if (!may_change(*h))
+    if (!has_body(*h) || !rename_can_read(*h) || (is_exempt && target->header_count == 0))
         return NULL;
     r = gs_arena_alloc(arena, sizeof(*r));
     *r = (struct rename){ .side.ops = &ops,
                           .models = gs_arena_copy(arena, models),
-                          .is_padded = (*h)->framing == FRAMING_LENGTH };
-    while (gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to))
+                          .is_padded = (*h)->framing == FRAMING_LENGTH,
+                          .body = is_json ? BODY_JSON : BODY_NEW };
+    while (is_json && gs_slice_cut(&models, '\0', &from) && gs_slice_cut(&models, '\0', &to))
         r->padding = to.len > r->padding ? to.len : r->padding;
     r->longest = r->padding;
     *h = longer = memcpy(gs_arena_alloc(arena, sizeof(*longer)), *h, sizeof(*longer));

@@ -6,11 +6,15 @@
 
 #include <gossamer/http.h>
 
+struct origin;
 struct rename;
 
-/* models: as in struct origin; copied. Changes *h to a head with the new length. NULL: the request
- * has no body that can be changed. */
-struct rename *rename_new(struct gs_slice models, const struct head **h, struct gs_arena *arena);
+/* False: the body is compressed, or has another character set than UTF-8. */
+bool rename_can_read(const struct head *h);
+/* Changes *h to a head with the new length. NULL: the request has no body that can be changed.
+ * A caller chooses its headers. So they exempt a body only if the target has no key of its own. */
+struct rename *rename_new(const struct origin *target, const struct head **h,
+                          struct gs_arena *arena);
 /* Returns the side that gets the request instead of `upstream`. */
 struct side *rename_wrap(struct rename *r, struct side *upstream);
 struct side *rename_unwrap(struct side *s); /* any other side is returned as it is */

@@ -1,6 +1,9 @@
 /* secrets.c - see secrets.h. */
 #include "proxy/route/secrets.h"
 
+#include <ctype.h>
+
+#include <gossamer/base/path.h>
 #include <gossamer/base/vec.h>
 
 /* ---- where credentials may go ---- */
@@ -70,12 +73,84 @@ secrets_are_added(const struct service *s)
 
 /* ---- what they look like ---- */
 
+#define SHORT_WORD_BYTES 4
+#define TOKEN_BYTES_MIN 20 /* "sk-SK" is a language */
+
+static bool
+starts_nocase(struct gs_slice text, struct gs_slice start)
+{
+    return text.len >= start.len && gs_slice_eq_nocase(gs_slice_head(text, start.len), start);
+}
+
+/* Words end at anything but a letter, and in "camelCase". */
+static bool
+is_word_boundary(struct gs_slice name, size_t at)
+{
+    unsigned char before = at > 0 ? (unsigned char)name.ptr[at - 1] : 0;
+    unsigned char after = at < name.len ? (unsigned char)name.ptr[at] : 0;
+
+    return !isalpha(before) || !isalpha(after) || (islower(before) && isupper(after));
+}
+
+/* A word must be one of these, or end like a long one: "apiKey" and "authtoken" do, but not
+ * "monkey" or "max_tokens". Logs mask more, but here a mistake changes the request. */
+static bool
+has_secret_name(struct gs_slice name)
+{
+    static const char *const words[] = {
+        "accesskey", "apikey",        "appkey",    "assertion", "auth",       "authentication",
+        "authkey",   "authorization", "bearer",    "cookie",    "credential", "credentials",
+        "csrf",      "hmac",          "jwt",       "key",       "oauth",      "otp",
+        "pass",      "passphrase",    "passwd",    "password",  "privatekey", "pwd",
+        "saml",      "secret",        "secretkey", "sessid",    "session",    "sessionid",
+        "sig",       "signature",     "ticket",    "token",     "xsrf",
+    };
+
+    if (gs_slice_eq_nocase(name, GS_SLICE("sec-websocket-key")) ||
+        gs_slice_eq_nocase(name, GS_SLICE("idempotency-key")) ||
+        gs_slice_eq_nocase(name, GS_SLICE("mcp-session-id"))) /* any target may have set it */
+        return false;
+    for (size_t end = 1; end <= name.len; end++) {
+        for (size_t i = 0; i < GS_COUNT(words) && is_word_boundary(name, end); i++) {
+            struct gs_slice word = gs_slice_str(words[i]);
+
+            if (word.len <= end && starts_nocase(gs_slice_from(name, end - word.len), word) &&
+                (word.len > SHORT_WORD_BYTES || is_word_boundary(name, end - word.len)))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
+has_secret_value(struct gs_slice value)
+{
+    return starts_nocase(value, GS_SLICE("bearer ")) || starts_nocase(value, GS_SLICE("basic ")) ||
+           (value.len >= TOKEN_BYTES_MIN &&
+            (gs_slice_starts(value, GS_SLICE("eyJ")) /* a JWT */ ||
+             gs_slice_starts(value, GS_SLICE("sk-")) || gs_slice_starts(value, GS_SLICE("AIza"))));
+}
+
+/* Some servers also split at ';'. "code" is the key of an Azure function. plain: room for rest. */
+static bool
+is_secret_parameter(struct gs_slice rest, char *plain)
+{
+    struct gs_slice value, name;
+
+    rest = path_decode(rest, PATH_OF_NAME, plain);
+    while (gs_slice_cut(&rest, ';', &value)) {
+        if (gs_slice_cut(&value, '=', &name) && value.len > 0 &&
+            (has_secret_name(name) || has_secret_value(value) ||
+             gs_slice_eq_nocase(name, GS_SLICE("code"))))
+            return true;
+    }
+    return false;
+}
+
 /* Some providers take their key as a query parameter. */
 static struct gs_slice
 without_keys(struct gs_slice rest, struct gs_arena *a)
 {
-    static const char *const keys[] = { "key=",   "api_key=",      "api-key=",         "apikey=",
-                                        "token=", "access_token=", "subscription-key=" };
     char *out = gs_arena_bytes(a, rest.len), *end;
     struct gs_slice part = rest;
     char separator = '?';
@@ -83,15 +158,7 @@ without_keys(struct gs_slice rest, struct gs_arena *a)
     (void)gs_slice_cut(&rest, '?', &part);
     end = mempcpy(out, part.ptr, part.len);
     while (gs_slice_cut(&rest, '&', &part)) {
-        bool is_key = false;
-
-        for (size_t i = 0; i < GS_COUNT(keys); i++) {
-            struct gs_slice key = gs_slice_str(keys[i]);
-
-            if (part.len >= key.len && gs_slice_eq_nocase(gs_slice_head(part, key.len), key))
-                is_key = true;
-        }
-        if (is_key)
+        if (is_secret_parameter(part, end))
             continue;
         *end++ = separator;
         end = mempcpy(end, part.ptr, part.len);
@@ -129,8 +196,13 @@ secrets_remove(struct head *h, struct gs_arena *arena)
         bool in_protocol = gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) &&
                            memmem(f->value.ptr, f->value.len, "api-key", 7); /* as for OpenAI */
 
-        if (!secrets_is_credential(f->name) && !in_protocol)
-            kept[count++] = *f;
+        if (secrets_is_credential(f->name) || has_secret_name(f->name) ||
+            has_secret_value(f->value) || in_protocol)
+            continue;
+        kept[count] = *f;
+        if (starts_nocase(f->value, GS_SLICE("http")) || starts_nocase(f->value, GS_SLICE("/")))
+            kept[count].value = without_keys(f->value, arena); /* as in Referer */
+        count++;
     }
     h->fields = kept;
     h->count = count;

@@ -12,10 +12,11 @@ bool secrets_may_move(const struct host_target *called, struct gs_slice authorit
 /* The same for a mirror's copy of a request that goes to `from`. */
 bool secrets_may_copy(const struct service *from, struct gs_slice authority,
                       const struct service *to);
+/* Is it one that servers commonly authenticate by? secrets_remove() removes more. */
 bool secrets_is_credential(struct gs_slice header_name);
 /* Does this node add a key of its own to requests for the service? */
 bool secrets_are_added(const struct service *s);
-/* Remove the headers and query parameters that hold credentials. h then refers to the arena, and
+/* Remove the headers and query parameters that look like credentials. h then refers to the arena, and
  * its former fields are unchanged. */
 void secrets_remove(struct head *h, struct gs_arena *arena);
 /* Does the request ask the server to send its headers back (TRACE, RFC 9110 9.3.8)? */

@@ -1,6 +1,7 @@
 /* fuzz_rename.c - request bodies whose model is renamed. The result has the announced length, and
  * does not depend on the pieces. */
 #include <gossamer/base/buf.h>
+#include <gossamer/snapshot.h>
 
 #include "proxy/exchange/rename.h"
 #include "tests/fuzz/fuzz.h"
@@ -27,16 +28,19 @@ static void
 run(struct sink *s, struct gs_slice body, size_t piece)
 {
     static const struct side_ops ops = { .data = on_data, .end = on_end };
-    const struct head *h = &(struct head){ .path = GS_SLICE("/completions"),
-                                           .framing = FRAMING_LENGTH,
-                                           .length = body.len };
+    const struct head *h =
+        &(struct head){ .path = body.len % 2 ? GS_SLICE("/completions") : GS_SLICE("/"),
+                        .framing = FRAMING_LENGTH,
+                        .length = body.len };
+    const struct origin target = { .models = GS_SLICE("a\0a-longer-name\0*\0b\0"),
+                                   .header_count = 1 };
     struct gs_arena arena;
     struct side *side;
 
     s->side.ops = &ops;
     gs_buf_init(&s->got, body.len + 1024);
     gs_arena_init(&arena, NULL, 0, 1024);
-    side = rename_wrap(rename_new(GS_SLICE("a\0a-longer-name\0*\0b\0"), &h, &arena), &s->side);
+    side = rename_wrap(rename_new(&target, &h, &arena), &s->side);
     for (size_t at = 0; at < body.len; at += piece)
         side_data(side, gs_slice(body.ptr + at, piece));
     side_end(side);

@@ -55,6 +55,45 @@ def test_a_caller_cannot_avoid_the_map_of_models(mesh):
         assert [name for _, name in json.loads(seen, object_pairs_hook=list)] == names
 
 
+def test_no_header_avoids_the_map_of_a_target_with_a_key(mesh):
+    app, headers = mesh.app("a"), mesh.folder / "headers"
+    headers.touch(0o600)
+    headers.write_text("X-Api-Key: secret\n")
+    n = mesh.node(external=[{"name": "llm", "targets": [
+        {"url": f"http://{app.address}", "headers_file": str(headers), "models": {"*": "small"}}]}])
+
+    def sent(body, *fields):
+        status = n.ask("POST", "/v1/completion%73/", host="llm", fields=fields, body=body).status
+        return app.requests[-1].body if status == 200 else status
+
+    dear = '{"model": "expensive"}'
+    for fields in ([*JSON, ("Signature", "x")], [*JSON, ("Content-Encoding", "identity")], [*JSON, ("Content-Digest", "x")],
+                   [*JSON, ("Authorization", "AWS4-x")], [("Content-Type", "multipart/x")], [("Content-Type", "a/JSON")], []):
+        for encoding in "utf-8", "utf-8-sig":
+            assert json.loads(sent(dear.encode(encoding), *fields)) == {"model": "small"}
+    for encoding in "utf-16", "utf-16-be", "utf-32":
+        with pytest.raises(ValueError):
+            json.loads(sent(dear.encode(encoding)))
+    assert sent(gzip.compress(dear.encode()), ("Content-Encoding", "identity"), ("Content-Encoding", "gzip")) == 403
+    assert sent(dear.encode(), ("Content-Type", "application/json; charset=utf-7")) == 403
+    for upload in b"--b\r\n\r\n%b\0\r\n--b--" % dear.encode(), b"\0\0\0\x18ftyp\0":
+        assert sent(upload, ("Content-Type", "multipart/form-data; boundary=b")) == upload
+
+
+def test_what_looks_like_a_credential_stays_with_the_first_target(mesh):
+    a, b = mesh.app("a"), mesh.app("b")
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}", f"http://{b.address}"]}])
+    a.status = 429
+    secret = [(name, "hush") for name in ("X-Goog-Key", "X-Auth-User", "X-Password", "X-Amz-Signature", "AccessKeyId", "X-Session-Id")]
+    secret += [("X-A", "Bearer hush"), ("X-B", "sk-hush" + "0" * 20), ("Referer", "http://a/?token=hush")]
+    harmless = [("Idempotency-Key", "1"), ("Mcp-Session-Id", "1"), ("Accept-Language", "sk-SK"), ("X-Author", "1")]
+    query = "k%65y=hush&max_tokens=1&clientSecret=hush&sig=hush&a=1;pwd=hush&code=hush&b=Basic%20hush&design=1"
+    assert n.ask("POST", "/?" + query, host="llm", fields=secret + harmless).body == b"b"
+    assert a.targets() + b.targets() == ["/?" + query, "/?max_tokens=1&design=1"]
+    assert all(a.requests[0].get(k) == v for k, v in secret) and "hush" not in str(b.requests[0].fields)
+    assert all(b.requests[0].get(k) == v for k, v in harmless)
+
+
 def test_a_redirect_of_a_target_leads_through_the_node(mesh):
     a = mesh.app("a")
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{a.address}/raw"]}])
