@@ -24,6 +24,7 @@ free_parts(struct proxy *p)
     gs_free(p->usages);
     rate_free(p->rates);
     gs_free(p->sticky);
+    gs_free(p->counted);
     gs_free(p->ages);
     stat_table_free(p->inherited);
     gs_free(p->outbound);
@@ -98,6 +99,7 @@ proxy_new(const struct proxy_options *o)
     p->rates = rate_new(o->seed);
     p->inherited = stat_table_new();
     p->sticky = gs_calloc(STICKY_CLIENTS_MAX, sizeof(*p->sticky));
+    p->counted = gs_calloc(ROLLOUT_KEYS_MAX, sizeof(*p->counted));
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);
     read_addresses(p);

@@ -218,6 +218,7 @@
 #define SERVICE_PORTS_MAX 256 /* of one service on one node; they share a record */
 #define SERVICE_ENDPOINTS_MAX 4096
 #define GROUPS_MAX 100 /* priorities or localities of a subset; a request may look at each */
+#define ROLLOUT_KEYS_MAX 65536   /* sessions and hash keys; one that is displaced counts again */
 #define STICKY_CLIENTS_MAX 32768 /* pairs of client and Service; others go by their hash alone */
 #define HASH_TABLE_MAX 65537 /* entries for consistent hashing, rebuilt at each change; a prime */
 #define LOST_KEPT_MS (600 * UINT64_C(1000)) /* endpoints of a dead node; it may be a partition */

@@ -447,6 +447,7 @@ struct route_rollout {                   /* a Rollout has set the weights of a r
     bool has_fallback;   /* while a version has no usable endpoint, the other gets its requests */
     bool is_rolled_back; /* so the canary does not keep its sessions either */
     uint64_t slow_ms;    /* a later response is counted as STAT_MARK_SLOW; 0: none is */
+    uint64_t step_id;    /* a hash of the run and the step */
 };
 
 struct route_rule {

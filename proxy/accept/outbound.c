@@ -106,14 +106,13 @@ replace_host(const struct route_query *q, struct head *h, struct route_decision 
 
 static const struct route_backend *
 pick_backend(struct worker *w, const struct route_query *q, const struct route_decision *d,
-             struct side *client)
+             struct side *client, uint64_t *key)
 {
-    const struct route_backend *instead;
-    const struct route_backend *b =
-        d->rule->backend_count > 1 ? affinity_backend_by_key(w, q, d->rule, client) : NULL;
+    const struct route_backend *b, *instead;
 
-    if (!b)
-        b = route_pick_backend(w, d->to.vhost, d->to.routes, (uint32_t)d->rule_index);
+    *key = d->rule->backend_count > 1 ? affinity_rule_key(w, q, d->rule, client) : 0;
+    b = *key != 0 ? affinity_backend_of_key(d->rule, *key)
+                  : route_pick_backend(w, d->to.vhost, d->to.routes, (uint32_t)d->rule_index);
     instead = d->rule->rollout ? canary_divert(w, d->rule, b) : NULL;
     return instead ? instead : b;
 }
@@ -159,7 +158,9 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
         take_session(h, q);
     route_decide(q, &d);
     if (d.action == ROUTE_SPLIT)
-        route_follow(q, pick_backend(w, q, &d, downstream), &d);
+        route_follow(q, pick_backend(w, q, &d, downstream, &route->steered_by), &d);
+    else if (q->session != 0)
+        route->steered_by = affinity_session_key(h);
     if (port->captures && !(port->pod && h->is_connect) && !may_keep_host(q, &d))
         replace_host(q, h, &d, authority);
     if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))

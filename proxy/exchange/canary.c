@@ -9,6 +9,7 @@ struct canary_watch { /* in the arena of the exchange */
     struct gs_timer timer;
     struct gs_id node;
     uint64_t started_ms, slow_ms;
+    uint64_t key;  /* of its session or hash key, in this step and version; 0: it has none */
     unsigned mark; /* the next one */
     bool is_remote, has_response, is_tunnel;
 };
@@ -62,6 +63,26 @@ canary_replacement(const struct exchange *x)
 
 /* ---- counting ---- */
 
+enum event { EVENT_STARTED, EVENT_FINISHED, EVENT_FAILED, EVENT_CLIENT_ERROR, EVENT_MARKS };
+#define EVENT_BITS (EVENT_MARKS + STAT_MARKS)
+_Static_assert(EVENT_BITS <= 32, "the rest of a word identifies the key");
+
+/* The weights have assigned a session or a key only once, so each event counts once for it. A word
+ * of the table has the upper bits of the key, and a bit for each event that was counted. */
+static void
+count_once(const struct canary_watch *c, unsigned event, _Atomic uint64_t *counter)
+{
+    _Atomic uint64_t *word = &c->exchange->worker->proxy->counted[c->key % ROLLOUT_KEYS_MAX];
+    uint64_t was = c->key != 0 ? atomic_load(word) : 0, bits;
+
+    do {
+        bits = was >> EVENT_BITS == c->key >> EVENT_BITS ? was : c->key >> EVENT_BITS << EVENT_BITS;
+        if (bits >> event & 1)
+            return;
+    } while (c->key != 0 && !atomic_compare_exchange_weak(word, &was, bits | UINT64_C(1) << event));
+    stat_add(counter, 1);
+}
+
 /* It takes a second or two to detect a partition. Until then, a missing response counts only if the
  * node sends anything else. It gets a PING while a request waits. */
 static bool
@@ -96,7 +117,7 @@ on_still_open(struct gs_timer *t)
     }
     if (!c->is_tunnel && !is_node_missing(c) && !result_waits_for_caller(x) &&
         x->blocked_since_ms == 0)
-        stat_add(&c->cell->marks[c->mark], 1);
+        count_once(c, EVENT_MARKS + c->mark, &c->cell->marks[c->mark]);
     if (++c->mark < STAT_MARK_SLOW)
         gs_loop_arm(x->worker->loop, t, (uint64_t)STAT_OPEN_MS << (c->mark - 1));
 }
@@ -115,7 +136,6 @@ canary_begin(struct exchange *x)
         !is_usable(x->worker, &x->route.rule->backends[r->backends[!is_canary]]))
         return;
     atomic_store_explicit(&cell->is_weighted, true, memory_order_relaxed);
-    stat_add(&cell->first_attempts, 1);
     stat_active(cell, 1);
     x->canary = gs_arena_alloc(&x->arena, sizeof(*x->canary));
     *x->canary = (struct canary_watch){ .exchange = x,
@@ -124,6 +144,10 @@ canary_begin(struct exchange *x)
                                         .started_ms = x->worker->loop->now_ms,
                                         .slow_ms = r->slow_ms,
                                         .is_remote = !e->local && !e->origin };
+    if (x->route.steered_by != 0)
+        x->canary->key = gs_hash(&x->route.steered_by, sizeof(x->route.steered_by),
+                                 r->step_id + is_canary + x->worker->opts->seed);
+    count_once(x->canary, EVENT_STARTED, &cell->first_attempts);
     gs_timer_init(&x->canary->timer, on_still_open);
     gs_loop_arm(x->worker->loop, &x->canary->timer, STAT_OPEN_MS);
 }
@@ -134,7 +158,7 @@ canary_on_response(struct exchange *x, unsigned status, uint64_t latency_ns)
     struct canary_watch *c = x->canary;
 
     if (c->cell && c->slow_ms > 0 && latency_ns / 1000000 >= c->slow_ms)
-        stat_add(&c->cell->marks[STAT_MARK_SLOW], 1);
+        count_once(c, EVENT_MARKS + STAT_MARK_SLOW, &c->cell->marks[STAT_MARK_SLOW]);
     c->has_response = true;
     c->is_tunnel = x->tunnel || status == 101;
 }
@@ -147,9 +171,11 @@ canary_end(struct exchange *x, enum request_result result)
     /* A caller that leaves at once has not waited for this version. */
     if (c->cell && (result == RESULT_SUCCESS || !is_node_missing(c)) &&
         (result != RESULT_CANCELLED || c->mark > 0)) {
-        stat_add(&c->cell->requests, 1);
-        stat_add(&c->cell->failed, result == RESULT_FAILURE || result == RESULT_CANCELLED);
-        stat_add(&c->cell->client_errors, result == RESULT_CLIENT_ERROR);
+        count_once(c, EVENT_FINISHED, &c->cell->requests);
+        if (result == RESULT_FAILURE || result == RESULT_CANCELLED)
+            count_once(c, EVENT_FAILED, &c->cell->failed);
+        if (result == RESULT_CLIENT_ERROR)
+            count_once(c, EVENT_CLIENT_ERROR, &c->cell->client_errors);
     }
     canary_ignore(x);
 }

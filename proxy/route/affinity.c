@@ -92,6 +92,15 @@ route_take_session(struct head *h)
     return tag;
 }
 
+uint64_t
+affinity_session_key(const struct head *h)
+{
+    const struct field *session = find_session(h);
+    struct gs_slice id = session ? session->value : h->path;
+
+    return gs_hash(id.ptr, id.len, 0) | 1;
+}
+
 /* True: c is the first byte of the URL of the event "endpoint". Sets x->affinity.announcement to
  * NULL if the first line of data is something else. */
 static bool
@@ -213,8 +222,8 @@ find_cookie(const struct head *h, struct gs_slice name)
 
 /* A key keeps its backend while weights only move towards that backend. The key is mixed again,
  * because it also chooses among the endpoints. */
-static const struct route_backend *
-backend_of_key(const struct route_rule *r, uint64_t key)
+const struct route_backend *
+affinity_backend_of_key(const struct route_rule *r, uint64_t key)
 {
     uint64_t at =
         (uint64_t)((unsigned __int128)gs_hash(&key, sizeof(key), 1) * r->weight_total >> 64);
@@ -236,7 +245,7 @@ new_cookie(struct exchange *x, const struct hash_policy *p)
     do
         gs_rng_hex(&x->worker->loop->rng, value, sizeof(value));
     while (r && r->backend_count > 1 && ++draws < COOKIE_DRAWS_MAX &&
-           backend_of_key(r, key_of(gs_slice(value, sizeof(value)))) != x->route.backend);
+           affinity_backend_of_key(r, key_of(gs_slice(value, sizeof(value)))) != x->route.backend);
     x->affinity.cookie = gs_arena_printf(&x->arena, "%.*s=%.*s%s", GS_SLICE_FMT(p->name),
                                          AFFINITY_DIGITS, value, p->cookie_attributes);
     return key_of(gs_slice(value, sizeof(value)));
@@ -275,9 +284,9 @@ key_of_request(const struct worker *w, const struct head *h, struct side *client
 }
 
 /* sessionAffinity belongs to one Service, and so leaves the weights between Services alone. */
-const struct route_backend *
-affinity_backend_by_key(struct worker *w, const struct route_query *q, const struct route_rule *r,
-                        struct side *client)
+uint64_t
+affinity_rule_key(struct worker *w, const struct route_query *q, const struct route_rule *r,
+                  struct side *client)
 {
     for (const struct route_backend *b = r->backends; b < r->backends + r->backend_count; b++) {
         const struct service *to = snapshot_service(q->root, b->service);
@@ -289,9 +298,9 @@ affinity_backend_by_key(struct worker *w, const struct route_query *q, const str
                            : 0;
 
         if (key != 0)
-            return backend_of_key(r, key);
+            return key;
     }
-    return NULL;
+    return 0;
 }
 
 /* ---- sessionAffinity of Kubernetes ----

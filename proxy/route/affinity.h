@@ -38,7 +38,9 @@ void affinity_remember(const struct exchange *x); /* the endpoint of its attempt
 void affinity_on_response(struct exchange *x, struct head *h);
 /* Only with an announcement. May send or hold back the beginning; returns the rest, if any. */
 struct gs_slice affinity_on_data(struct exchange *x, struct gs_slice bytes);
-/* The backend of a rule with several that the request's hash key chooses. NULL: it has no key. */
-const struct route_backend *affinity_backend_by_key(struct worker *w, const struct route_query *q,
-                                                    const struct route_rule *r,
-                                                    struct side *client);
+/* A hash of the request's MCP session, after route_take_session(). */
+uint64_t affinity_session_key(const struct head *h);
+/* The hash key that chooses among the backends of a rule. 0: the request has none. */
+uint64_t affinity_rule_key(struct worker *w, const struct route_query *q,
+                           const struct route_rule *r, struct side *client);
+const struct route_backend *affinity_backend_of_key(const struct route_rule *r, uint64_t key);

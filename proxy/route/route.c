@@ -362,7 +362,8 @@ route_pick_backend(struct worker *w, const struct virtual_host *vhost, const str
             state->weyl[i] = gs_rng_next(&w->loop->rng);
         state->seeded = true;
     }
-    state->weyl[rule % 4] += WEYL_STEP;
+    /* A client could predict the sequence, and send its bad requests only to a canary. */
+    state->weyl[rule % 4] += r->rollout ? gs_rng_next(&w->loop->rng) : WEYL_STEP;
     at = (uint64_t)(((unsigned __int128)state->weyl[rule % 4] * r->weight_total) >> 64);
     GS_ASSERT(at < r->weight_total);
     for (uint32_t i = 0; i < r->backend_count; i++) {

@@ -3,7 +3,7 @@ import json
 import subprocess
 
 from lib import http1
-from lib.gossamer import note, service
+from lib.gossamer import manifest, note, routes, service, subsets
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
 
 
@@ -50,6 +50,28 @@ def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
     mesh.wait_endpoints("tools", {new.address: "healthy"})
     other.cli("delete", "rollout", "tools")
     assert responders(caller) == {b"new"}
+
+
+def test_a_session_or_a_key_counts_once(mesh):
+    def status():
+        return n.json("rollout", "status", "tools")["rollouts"][0]
+
+    def fail_on_the_canary(fields):
+        assert {n.ask(target="/status/500", fields=fields).status for _ in range(30)} == {500}
+
+    old, new = mesh.app("old"), mesh.app("new")
+    new.raw = b"HTTP/1.1 200 S\r\nMcp-Session-Id: 1\r\nConnection: close\r\n\r\n"
+    n = mesh.node([service("tools", v1=old, v2=new)])
+    balancing = {"loadBalancer": {"consistentHash": {"httpHeaderName": "user"}}, "outlierDetection": {"consecutive5xxErrors": 0}}
+    mesh.apply(n, subsets("tools", "v1", "v2", trafficPolicy=balancing), routes("tools", v1=100, v2=0),
+               manifest("Rollout", "tools", {"host": "tools", "to": "v2", "steps": [50], "stepTime": "1h"}))
+    user = wait_for("a key of the canary", lambda: next(
+        (f for f in ([("user", str(i))] for i in range(50)) if n.ask(fields=f).body == b"new"), None))
+    session = n.ask(target="/raw", fields=user).get("Mcp-Session-Id")
+    fail_on_the_canary(user)
+    fail_on_the_canary([("Mcp-Session-Id", session)])
+    counts = wait_for("both failures", lambda: (s := status())["canary_failed"] >= 2 and s)
+    assert (counts["canary_requests"], counts["canary_failed"], counts["state"]) == (2, 2, "running")
 
 
 def test_commands_and_refusals(mesh):

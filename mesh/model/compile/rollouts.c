@@ -100,6 +100,7 @@ match_rule(const struct rollout *r, const struct route_rule *rule, const struct 
         .has_fallback = r->state == ROLLOUT_RUNNING,
         .is_rolled_back = r->state == ROLLOUT_ROLLED_BACK,
         .slow_ms = r->object->rollout.max_latency.ms,
+        .step_id = gs_hash(r->run, strlen(r->run), r->step),
     };
     if ((uint64_t)out->own_weights[0] + out->own_weights[1] != rule->weight_total)
         return false;
