@@ -30,6 +30,27 @@ route_text_matches(const struct text_match *m, struct gs_slice value)
     GS_UNREACHABLE("match kind");
 }
 
+/* Compares a name or a value of the query as it was sent, and as a server decodes it. */
+static bool
+query_text_matches(const struct text_match *m, struct gs_slice sent)
+{
+    char plain[HEAD_LINE_MAX];
+    size_t len = 0, i = 0;
+
+    if (route_text_matches(m, sent))
+        return true;
+    if (gs_slice_find(sent, '%') < 0 && gs_slice_find(sent, '+') < 0)
+        return false;
+    for (; i < sent.len && len < sizeof(plain); i++) {
+        int high = sent.ptr[i] == '%' && i + 2 < sent.len ? gs_hex_value(sent.ptr[i + 1]) : -1;
+        int low = high >= 0 ? gs_hex_value(sent.ptr[i + 2]) : -1;
+
+        plain[len++] = low >= 0 ? (char)(high << 4 | low) : sent.ptr[i] == '+' ? ' ' : sent.ptr[i];
+        i += low >= 0 ? 2 : 0;
+    }
+    return route_text_matches(m, gs_slice(plain, len));
+}
+
 /* *at: where the next parameter begins; initially 0. */
 static bool
 query_value(struct gs_slice path, struct gs_slice name, size_t *at, struct gs_slice *value)
@@ -42,7 +63,7 @@ query_value(struct gs_slice path, struct gs_slice name, size_t *at, struct gs_sl
         (void)gs_slice_cut(&rest, '&', value);
         *at += value->len + 1;
         (void)gs_slice_cut(value, '=', &key); /* without "=", the value is empty */
-        if (gs_slice_eq(key, name))
+        if (query_text_matches(&(struct text_match){ MATCH_EXACT, .text = name }, key))
             return true;
     }
     return false;
@@ -94,13 +115,31 @@ field_matches(const struct field_match *m, const struct head *h)
     bool missing = true;
 
     for (size_t at = 0; route_value(h, m->name, &at, &value); missing = false) {
-        if (route_text_matches(&m->value, value))
+        if (m->name.ptr[0] == '?' ? query_text_matches(&m->value, value)
+                                  : route_text_matches(&m->value, value))
             return !m->without;
     }
     if (!m->without)
         return false;
     return !missing || m->value.kind == MATCH_PRESENT ||
            !route_text_matches(&m->value, GS_SLICE(""));
+}
+
+/* CGI and its heirs read X_Plan as X-Plan. */
+static bool
+other_spelling_matches(const struct field_match *m, const struct head *h)
+{
+    for (const struct field *f = h->fields; !m->without && f < h->fields + h->count; f++) {
+        size_t i = 0;
+
+        while (f->name.len == m->name.len && i < f->name.len &&
+               (m->name.ptr[i] == '-' ? f->name.ptr[i] == '_' || f->name.ptr[i] == '-'
+                                      : (f->name.ptr[i] | 32) == (m->name.ptr[i] | 32)))
+            i++;
+        if (i == m->name.len && route_text_matches(&m->value, f->value))
+            return true;
+    }
+    return false;
 }
 
 static bool
@@ -140,6 +179,7 @@ struct subject {
     struct gs_slice sent; /* without the query */
     struct gs_slice read; /* in `reading`; empty: it cannot be read, and meets every condition */
     unsigned reading;
+    bool any_spelling; /* of the names of headers */
 };
 
 /* A condition that spells out an escape, a parameter or "//" would never match the normal form. */
@@ -177,7 +217,8 @@ match_holds(const struct route_match *m, const struct caller *from, const struct
     if (m->other.len > 0 || !uri_matches(&m->uri, path) || !source_matches(m, from))
         return false;
     for (uint32_t i = 0; i < m->field_count; i++) {
-        if (!field_matches(&m->fields[i], h))
+        if (!field_matches(&m->fields[i], h) &&
+            !(path->any_spelling && other_spelling_matches(&m->fields[i], h)))
             return false;
     }
     return true;
@@ -297,7 +338,7 @@ route_may_match(const struct route_table *t, struct gs_slice name, const struct 
                 const struct head *h)
 {
     struct gs_slice sent = path_without_query(h->path);
-    struct subject path = { sent, sent, PATH_NORMAL };
+    struct subject path = { sent, sent, PATH_NORMAL, .any_spelling = name.len == 0 };
     struct path_readings all;
     int rule, match;
 

@@ -1,6 +1,9 @@
 /* access_format.c - the formats of the access log. They avoid printf(), which would cost more than
  * the rest of a request in user space. */
 #include "proxy/telemetry/access.h"
+
+#include <gossamer/base/path.h>
+
 #include "proxy/telemetry/tokens.h"
 
 #define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)
@@ -56,7 +59,9 @@ access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
         }
         out[i] = i >= secret ? '*' : c;
         if (equals > 0) {
-            struct gs_slice key = gs_slice(path.ptr + name, i - name);
+            char plain[ACCESS_TEXT_MAX];
+            struct gs_slice key =
+                path_decode(gs_slice(path.ptr + name, i - name), PATH_OF_NAME, plain);
 
             /* "code" is the authorization code of OAuth, and the key of an Azure function. */
             if (access_is_secret(key) || gs_slice_eq(key, GS_SLICE("code")))

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include <gossamer/base/path.h>
+
 #include "proxy/telemetry/access.h"
 
 #define HEADERS_BYTES_MAX 8192 /* of one request; further headers are left out */
@@ -94,10 +96,12 @@ masked_value(const struct field *f, char out[static ACCESS_TEXT_MAX])
     static const char *const marks[] = { "bearer ", "basic ", "eyj" /* a JWT */, "sk-" };
     struct gs_slice value = access_masked_path(f->value, out);
     char *user = memmem(out, value.len, "://", 3), *at = memrchr(out, '@', value.len);
+    char plain[ACCESS_TEXT_MAX];
     ptrdiff_t equals = gs_slice_find(value, '=');
     bool secret = access_is_secret(f->name) ||
                   gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) ||
-                  (equals > 0 && !user && gs_slice_find(value, '?') < 0 && access_is_secret(value));
+                  (equals > 0 && !user && gs_slice_find(value, '?') < 0 &&
+                   access_is_secret(path_decode(value, PATH_OF_NAME, plain)));
 
     for (size_t i = 0; i < GS_COUNT(marks); i++)
         secret = secret || has_word(value, gs_slice_str(marks[i]));

@@ -27,7 +27,8 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
         agent.ask(target="/status/502?q=1&api_key=hush", fields=[
             ("Authorization", "hush"), ("Referer", "http://me:hush@web/a;jsessionid=hush/b?code=hush;x&q=1#access_token=hush"),
             ("X-Next", "/login?to=%2Fa%3Fq%3D1%26token%3Dhush&q=1"), ("X-User", "Bearer hush"), ("X-Id", "eyJhush"),
-            ("Sec-WebSocket-Protocol", "realtime, hush"), ("X-A", "bearer hush"), ("X-B", "sk-hush"), ("baggage", "api_key=hush")])
+            ("Sec-WebSocket-Protocol", "realtime, hush"), ("X-A", "bearer hush"), ("X-B", "sk-hush"), ("baggage", "api_key=hush"),
+            ("X-C", "p%61ss=hush"), ("X-D", "/?p%61ssword=hush&%2574oken=hush&c%6fde=hush")])
         seen = json.loads(tap.communicate(timeout=DEADLINE_S)[0])
     assert seen["path"] == "/status/502?q=1&api_key=****" and "Authorization: ***" in seen["headers"]
     assert "Referer: http://*******@web/a;jsessionid=****/b?code=******&q=1#access_token=****" in seen["headers"]

@@ -400,3 +400,14 @@ def test_redirects_keep_a_forwarded_port(mesh):
     app.raw = b"HTTP/1.1 307 S\r\nLocation: http://tools/new\r\nContent-Length: 0\r\n\r\n"
     with Client(port) as c:
         assert [c.ask(target=t, host="here:5181").get("Location") for t in ("/old", "/raw")] == ["http://here:5181/new"] * 2
+
+
+def test_no_spelling_avoids_a_rule_or_a_limit(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    mesh.apply(n, routes("tools", {"match": [{"queryParams": {"debug": {"exact": "all"}}}], "directResponse": {"status": 403}},
+                         {"route": [{"destination": {"host": "tools"}}]}),
+               manifest("RateLimit", "r", {"host": "tools", "limits": [{"requests": 1, "period": "3h", "match": [
+                   {"queryParams": {"mode": {"exact": "slow"}}}, {"headers": {"x-mode": {"exact": "slow"}}}]}]}))
+    assert [n.ask(target=f"/?{q}").status for q in ("d%65bug=all", "debug=%61ll", "debug=%61l", "mode=slow", "m%6Fde=sl%6fw")] == [
+        403, 403, 200, 200, 429]
+    assert n.ask(fields=[("X_Mode", "slow")]).status == 429

@@ -25,6 +25,8 @@ enum path_reading {
     PATH_READINGS = 2048,       /* the number of combinations */
     PATH_NORMAL = PATH_READINGS /* like 0, but only unreserved characters are decoded */
 };
+/* For path_decode(): all that any server may decode in the name of a parameter. */
+#define PATH_OF_NAME (PATH_DECODE_SEPARATORS | PATH_DECODE_TWICE | PATH_KEEP_MARKS | PATH_FOLD)
 
 /* One reading of a path. The query is removed.
  * out       room for path.len + 1 bytes
