@@ -33,14 +33,6 @@ are_allowed(struct node *n, struct admin_call *c)
 
 /* ---- nodes ---- */
 
-static bool
-is_called(const struct roster_node *n, struct gs_slice text)
-{
-    char id[GS_ID_TEXT];
-
-    return gs_slice_eq(n->name, text) || gs_slice_eq(gs_slice_str(gs_id_text(&n->id, id)), text);
-}
-
 static void
 refuse_name(struct node *n, struct admin_call *c, const struct admin_request *r,
             struct gs_slice text)
@@ -80,7 +72,7 @@ find_node(struct node *n, struct admin_call *c, const struct admin_request *r)
     for (size_t i = 0; roster_next(n->peers.members, &i, &at);) {
         bool is_up = at->state == GOSSIP_ALIVE || at->state == GOSSIP_SUSPECT;
 
-        if (!is_called(at, text))
+        if (!roster_means(n->peers.members, text, at->name, &at->id))
             continue;
         all++;
         if (!found || (is_up && up == 0))
@@ -169,10 +161,8 @@ find_blocked(struct node *n, struct admin_call *c, const struct admin_request *r
     }
     for (size_t i = 0; i < n->faults->count; i++) {
         struct fault *f = &n->faults->items[i];
-        char id[GS_ID_TEXT];
 
-        if (gs_slice_eq(text, gs_slice_str(f->name)) ||
-            gs_slice_eq(text, gs_slice_str(gs_id_text(&f->id, id))))
+        if (roster_means(n->peers.members, text, gs_slice_str(f->name), &f->id))
             return f;
     }
     admin_error(c, 404, "GS0404", "gossamer debug blocks lists the blocked nodes",

@@ -16,6 +16,7 @@
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
+#include "mesh/peers/roster.h"
 
 #define WAIT_MS 4000
 #define ID_PREFIX_MIN 8
@@ -37,11 +38,17 @@ api_keys_export(struct node *n, struct admin_call *c, const struct admin_request
 /* ---- the request ---- */
 
 static bool
-is_named(struct gs_slice word, const char *name, const struct gs_id *id)
+is_named(const struct node *n, struct gs_slice word, const char *name, const struct gs_id *id)
 {
+    const struct keychain *k = &n->identity->keychain;
     char text[GS_ID_TEXT];
+    struct gs_id typed;
 
-    return gs_slice_eq(word, gs_slice_str(name)) ||
+    for (size_t i = 0; i < k->holders.count && gs_id_parse(&typed, word) == GS_E_OK; i++) {
+        if (gs_id_eq(&typed, &k->holders.items[i].member.id)) /* it may be no member any more */
+            return gs_id_eq(&typed, id);
+    }
+    return roster_means(n->peers.members, word, gs_slice_str(name), id) ||
            (word.len >= ID_PREFIX_MIN && gs_slice_starts(gs_slice_str(gs_id_text(id, text)), word));
 }
 
@@ -50,12 +57,12 @@ static bool
 find_member(const struct node *n, struct admin_call *c, struct gs_slice word, struct gs_id *out)
 {
     const struct keychain *k = &n->identity->keychain;
-    size_t self = is_named(word, n->config->node, &n->id), found = 0, banned = 0;
+    size_t self = is_named(n, word, n->config->node, &n->id), found = 0, banned = 0;
 
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct holder *h = &k->holders.items[i];
 
-        if (!is_named(word, h->name, &h->member.id))
+        if (!is_named(n, word, h->name, &h->member.id))
             continue;
         if (found == 0) /* so a node that is not banned yet wins over one that is */
             *out = h->member.id;

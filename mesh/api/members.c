@@ -125,8 +125,9 @@ drain_json(struct json_out *j, const struct node *n, struct gs_slice name, const
 {
     char object[POLICY_KEY_TEXT], text[GS_ID_TEXT];
     struct model_drain d;
-    bool drained = model_find_drain(n->model, name, &d) ||
-                   model_find_drain(n->model, gs_slice_str(gs_id_text(id, text)), &d);
+    bool drained =
+        (roster_means(n->peers.members, name, name, id) && model_find_drain(n->model, name, &d)) ||
+        model_find_drain(n->model, gs_slice_str(gs_id_text(id, text)), &d);
 
     json_key(j, "drained_since");
     if (drained)
@@ -313,7 +314,8 @@ on_rtt(struct core_view *v)
     json_key(&j, "rtt");
     json_arr(&j);
     for (size_t i = 0; i < count; i++) {
-        bool named = a->name && gs_slice_eq(rows[i].n->name, gs_slice_str(a->name));
+        bool named = a->name && roster_means(a->node->peers.members, gs_slice_str(a->name),
+                                             rows[i].n->name, &rows[i].n->id);
 
         if (!named && (a->name || !is_there(&rows[i])))
             continue;

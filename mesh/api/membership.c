@@ -19,7 +19,9 @@ struct change {
     struct admin_call *admin;
     struct gs_slice name; /* valid as long as the call */
     struct gs_id id;
-    size_t gone, live; /* nodes that the name fits */
+    struct gs_id meant; /* `name`, if that has the form of an id */
+    bool is_id;         /* a member has it, so it means no other node */
+    size_t gone, live;  /* nodes that the name fits */
 };
 
 static void
@@ -85,10 +87,7 @@ api_open(struct node *n, struct admin_call *c, const struct admin_request *r)
 static void
 count_match(struct change *c, const struct gossip_node *n)
 {
-    char id[GS_ID_TEXT];
-
-    if (!gs_slice_eq(n->name, c->name) &&
-        !gs_slice_eq(gs_slice_str(gs_id_text(&n->id, id)), c->name))
+    if (!gs_id_eq(&n->id, &c->meant) && (c->is_id || !gs_slice_eq(n->name, c->name)))
         return;
     if (n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT) {
         c->live++;
@@ -107,6 +106,11 @@ run_forget(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t
     struct gossip_node n = gossip_self(g);
 
     (void)wall_ms;
+    if (gs_id_parse(&c->meant, c->name) == GS_E_OK)
+        c->is_id = gs_id_eq(&c->meant, &n.id);
+    for (size_t at = 0; gossip_next_node(g, &at, &n);)
+        c->is_id = c->is_id || gs_id_eq(&c->meant, &n.id);
+    n = gossip_self(g);
     count_match(c, &n);
     for (size_t at = 0; gossip_next_node(g, &at, &n);)
         count_match(c, &n);

@@ -88,6 +88,18 @@ roster_find(const struct roster *r, const struct gs_id *id)
     return e ? &e->n : NULL;
 }
 
+bool
+roster_means(const struct roster *r, struct gs_slice word, struct gs_slice name,
+             const struct gs_id *id)
+{
+    struct gs_id typed;
+
+    if (gs_id_parse(&typed, word) == GS_E_OK &&
+        (gs_id_eq(&typed, id) || gs_id_eq(&typed, &r->o.self) || find(r, &typed)))
+        return gs_id_eq(&typed, id);
+    return gs_slice_eq(word, name);
+}
+
 struct gs_slice
 roster_label(const struct roster *r, const struct gs_id *id, char out[GS_ID_TEXT])
 {

@@ -54,6 +54,10 @@ const struct roster_node *roster_find(const struct roster *r, const struct gs_id
 /* The name of a node if it is valid by the rules of `node:`, else its id, in out. Names are checked
  * because any member can send any bytes, and they are printed on operators' terminals. */
 struct gs_slice roster_name(const struct gossip_node *g, char out[GS_ID_TEXT]);
+/* Does an operator's word mean the node with this name and id? The id of a member never means
+ * another node, which may have chosen it as its name. */
+bool roster_means(const struct roster *r, struct gs_slice word, struct gs_slice name,
+                  const struct gs_id *id);
 /* The name of a node for log lines, also for this node; its id if the name is unknown; "-" for no
  * id. The string belongs to the roster or is in out. r: may be NULL. */
 struct gs_slice roster_label(const struct roster *r, const struct gs_id *id, char out[GS_ID_TEXT]);

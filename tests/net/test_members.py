@@ -309,6 +309,28 @@ def test_equal_names_are_reported(mesh):
     assert [m["id"] for m in n1.json("members")["members"] if m["maintenance"]] == [rows[0]["id"]]
 
 
+def test_an_id_never_means_the_node_that_has_it_as_its_name(mesh):
+    def ids(key, value=True):
+        return [m["id"] for m in n1.json("members")["members"] if m[key] and value in (True, m[key])]
+
+    n1, victim = mesh.node(args=["--allow-faults"]), mesh.node()
+    (meant, ) = ids("name", victim.name)
+    thief = mesh.node(name=meant)
+    (other, ) = ids("name", meant)
+    assert [r["node"] for r in n1.json("rtt", meant)["rtt"]] == [victim.name]
+    for operand in meant, other:
+        n1.cli("drain", operand)
+        assert ids("maintenance") == [operand]
+        n1.cli("undrain", operand)
+    assert victim.name in n1.cli("debug", "block", meant)[0]
+    n1.cli("debug", "unblock", meant)
+    assert f"{victim.name}:banned" in {f"{r['node']}:{r['new_key']}" for r in n1.json("keys", "rotate", "--dry-run", "--without", meant)["keys"]}
+    thief.cli("leave")
+    thief.wait()
+    mesh.wait_members(**{meant: "left"})
+    assert "is not dead" in n1.cli("forget", meant, code=1)[1]
+
+
 def test_a_wrong_clock_is_reported(mesh):
     """An hour ahead. Later edits by others win all the same."""
     n1 = mesh.node()

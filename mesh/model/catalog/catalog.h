@@ -187,7 +187,8 @@ struct catalog_owner *owners_find(const struct catalog *c, const struct gs_id *i
 struct catalog_owner *owners_get(struct catalog *c, const struct gs_id *id); /* finds or adds */
 /* By name. If several nodes have it, one that is up. NULL: none. */
 const struct catalog_owner *owners_find_name(const struct catalog *c, struct gs_slice name);
-bool owners_is_called(const struct catalog_owner *o, struct gs_slice name); /* or has that id */
+/* Or has that id. The id of a known node never means another one. */
+bool owners_is_called(const struct catalog *c, const struct catalog_owner *o, struct gs_slice name);
 size_t owners_count_up(const struct catalog *c,
                        struct gs_slice name); /* live nodes with that name */
 /* Removes a node that has no offers and is not known. */

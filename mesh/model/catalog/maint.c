@@ -126,8 +126,8 @@ maint_matches(const struct maint_entry *e, const struct catalog_offer *offer,
     const struct catalog_service *s = offer->service;
     uint16_t port = e->o->maint.service.port.n;
 
-    if (e->node.len > 0 && !owners_is_called(offer->owner, e->node) &&
-        (e->node_id.len == 0 || !owners_is_called(offer->owner, e->node_id)))
+    if (e->node.len > 0 && !owners_is_called(s->catalog, offer->owner, e->node) &&
+        (e->node_id.len == 0 || !owners_is_called(s->catalog, offer->owner, e->node_id)))
         return false;
     if (e->service.len == 0)
         return true;
@@ -165,7 +165,7 @@ maint_find_effect(const struct maint_set *s, const struct catalog_offer *offer,
     if (s->count > 0) {
         GS_ASSERT(s->sorted);
         node = maint_node(s, offer->owner->name);
-        if (!node)
+        if (!node || !owners_is_called(svc->catalog, offer->owner, offer->owner->name))
             node = maint_node(s, gs_slice_str(gs_id_text(&offer->owner->id, id)));
         if (node)
             add_effect(&w, node);

@@ -425,7 +425,8 @@ is_too_far(const struct catalog_offer *offer, const struct catalog_instance *i)
     const struct catalog_offer *listed = slices_offer(offer->service);
 
     return listed && listed->is_node_local && !offer->owner->self && !offer->owner->outside &&
-           !(i->host && owners_is_called(offer->service->catalog->self, gs_slice_str(i->host)));
+           !(i->host && owners_is_called(offer->service->catalog, offer->service->catalog->self,
+                                         gs_slice_str(i->host)));
 }
 
 static struct target

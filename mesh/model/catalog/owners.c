@@ -74,30 +74,32 @@ owners_get(struct catalog *c, const struct gs_id *id)
     return o;
 }
 
+/* A node chooses its name, so it may choose the id of another one. */
 bool
-owners_is_called(const struct catalog_owner *o, struct gs_slice name)
+owners_is_called(const struct catalog *c, const struct catalog_owner *o, struct gs_slice name)
 {
     struct gs_id id;
 
-    return gs_slice_eq(o->name, name) ||
-           (gs_id_parse(&id, name) == GS_E_OK && gs_id_eq(&id, &o->id));
+    if (gs_id_parse(&id, name) == GS_E_OK && (gs_id_eq(&id, &c->self->id) || owners_find(c, &id)))
+        return gs_id_eq(&id, &o->id);
+    return gs_slice_eq(o->name, name);
 }
 
 static bool
-has_name(const struct catalog_owner *o, struct gs_slice name)
+has_name(const struct catalog *c, const struct catalog_owner *o, struct gs_slice name)
 {
-    return o->known && owners_is_called(o, name);
+    return o->known && owners_is_called(c, o, name);
 }
 
 const struct catalog_owner *
 owners_find_name(const struct catalog *c, struct gs_slice name)
 {
-    const struct catalog_owner *found = has_name(c->self, name) ? c->self : NULL;
+    const struct catalog_owner *found = has_name(c, c->self, name) ? c->self : NULL;
 
     for (size_t i = 0; i < c->owners.count; i++) {
         const struct catalog_owner *o = c->owners.items[i];
 
-        if (has_name(o, name) && (!found || o->state == MODEL_NODE_UP))
+        if (has_name(c, o, name) && (!found || o->state == MODEL_NODE_UP))
             found = o;
     }
     return found;
@@ -106,10 +108,11 @@ owners_find_name(const struct catalog *c, struct gs_slice name)
 size_t
 owners_count_up(const struct catalog *c, struct gs_slice name)
 {
-    size_t count = has_name(c->self, name);
+    size_t count = has_name(c, c->self, name);
 
     for (size_t i = 0; i < c->owners.count; i++)
-        count += c->owners.items[i]->state == MODEL_NODE_UP && has_name(c->owners.items[i], name);
+        count +=
+            c->owners.items[i]->state == MODEL_NODE_UP && has_name(c, c->owners.items[i], name);
     return count;
 }
 

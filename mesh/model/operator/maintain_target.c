@@ -129,7 +129,8 @@ label_of(const struct maintaining *t, const struct catalog_owner *o)
 {
     char id[GS_ID_TEXT];
 
-    if (owners_count_up(&t->m->catalog, o->name) <= (size_t)(o->self || o->state == MODEL_NODE_UP))
+    if (owners_is_called(&t->m->catalog, o, o->name) &&
+        owners_count_up(&t->m->catalog, o->name) <= (size_t)(o->self || o->state == MODEL_NODE_UP))
         return o->name;
     return gs_arena_copy(t->arena, gs_slice_str(gs_id_text(&o->id, id)));
 }
@@ -157,7 +158,7 @@ pin_node(struct maintaining *t)
     for (size_t i = 0; i < t->stored.count; i++) {
         const struct maint_entry *e = &t->stored.items[i];
 
-        if (e->node_id.len == 0 || !owners_is_called(o, e->node_id))
+        if (e->node_id.len == 0 || !owners_is_called(&t->m->catalog, o, e->node_id))
             continue;
         set_node(t, e->node); /* the name that it had then */
         if (is_stored(t))
