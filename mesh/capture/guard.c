@@ -2,6 +2,7 @@
 #include "mesh/capture/guard.h"
 
 #include <ctype.h>
+#include <dirent.h>
 #include <errno.h>
 #include <glob.h>
 #include <limits.h>
@@ -344,8 +345,44 @@ scan_command_line(const char *pid, struct gs_buf *text, struct guard_ports *out)
         guard_scan_ssh(read_file(path, text), out);
 }
 
+/* OpenSSH shows "sshd: USER@pts/0" or "sshd: USER [priv]", but "sshd: PATH [listener] ...". */
+static bool
+is_session(struct gs_slice title)
+{
+    return gs_slice_starts(title, GS_SLICE("sshd: ")) &&
+           !memmem(title.ptr, title.len, "[listener]", strlen("[listener]"));
+}
+
+/* Marks the ports of the process's own sockets. False: they cannot be read. That needs all the
+ * capabilities that it has, or CAP_SYS_PTRACE, and the unit has neither. */
+static bool
+scan_sockets(const struct ssh_search *s, const char *pid)
+{
+    char path[64], link[64], want[64];
+    const struct dirent *e;
+    bool could_read = false;
+    DIR *fds;
+
+    (void)snprintf(path, sizeof(path), "/proc/%.20s/fd", pid);
+    for (fds = opendir(path); fds && (e = readdir(fds));) {
+        ssize_t len = readlinkat(dirfd(fds), e->d_name, link, sizeof(link));
+
+        could_read = could_read || len > 0;
+        for (size_t i = 0; len > 0 && i < s->host->listeners.count; i++) {
+            (void)snprintf(want, sizeof(want), "socket:[%u]", s->host->listeners.items[i].inode);
+            if (gs_slice_eq(gs_slice(link, (size_t)len), gs_slice_str(want)))
+                mark(s->found, s->host->listeners.items[i].address.port);
+        }
+    }
+    if (fds)
+        (void)closedir(fds);
+    return could_read;
+}
+
 /* Any user can give a setuid program this name and any command line. So the real user must be root,
- * and a port counts only if root listens on it, in the cgroup of the process. */
+ * and a port counts only if root listens on it, in the cgroup of the process. If its sockets cannot
+ * be read, all such ports count. A session of sshd is left out then, because its cgroup also has
+ * the programs that root starts there. */
 static void
 scan_process(void *arg, const char *pid)
 {
@@ -360,12 +397,16 @@ scan_process(void *arg, const char *pid)
     status = read_of_process(pid, "status", &text);
     if (gs_slice_starts(status, GS_SLICE("Name:\tsshd\n")) &&
         strstr(gs_buf_cstr(&text), "\nUid:\t0\t")) {
+        bool takes_all = !scan_sockets(s, pid) && gs_cgroup_available(NULL) == GS_E_OK &&
+                         !is_session(read_of_process(pid, "cmdline", &text));
+
         named = (struct guard_ports){ { 0 } };
         scan_command_line(pid, &text, &named);
         for (size_t i = 0; i < s->host->listeners.count; i++) {
             const struct guard_listener *l = &s->host->listeners.items[i];
 
-            if (l->uid == 0 && guard_ports_has(&named, l->address.port) &&
+            if (l->uid == 0 &&
+                ((takes_all && l->cgroup != 0) || guard_ports_has(&named, l->address.port)) &&
                 is_in_cgroup(pid, l->cgroup, &text))
                 mark(s->found, l->address.port);
         }

@@ -60,5 +60,5 @@ void guard_find(const struct guard_host *h, const struct gs_addr *instance,
 
 /* Adds the ports in an sshd_config, a socket unit, or a command line. Pure. */
 void guard_scan_ssh(struct gs_slice text, struct guard_ports *out);
-/* Port 22, and those in sshd's files and on the command lines of its processes. */
+/* Port 22, those on which sshd listens, and those in its files and on its command lines. */
 void guard_read_ssh(const struct guard_host *h, struct guard_ports *out);

@@ -445,6 +445,18 @@ def test_sshd_may_move_to_a_guarded_port(mesh, reaches, capture):
                 assert "dport 8009" in sh("nft list ruleset")
 
 
+def test_the_kernel_knows_where_sshd_listens(mesh, reaches, capture):
+    """No file and no argument has the port."""
+    node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)],
+                     capture={"guard": True}, start=False).start()
+    (mesh.folder / "sshd").symlink_to(shutil.which("cat"))
+    with socket.create_server(("", 8008)) as own, socket.create_server(("", 8009), backlog=1024), \
+            subprocess.Popen([mesh.folder / "sshd"], stdin=subprocess.PIPE, pass_fds=[own.fileno()]):
+        capture.start(node.socket)
+        wait_for("the guard", lambda: not reaches(HERE, 8009))
+        assert reaches(HERE, 8008)
+
+
 def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, reaches, capture):
     app = Echo(b"hi", address=("0.0.0.0", 8006))
     node = mesh.node([tcp("db", 5432, "127.0.0.1:8006")], capture={"guard": True})
