@@ -386,20 +386,6 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
         make_move(d, r, move);
 }
 
-static void
-merge_answer(struct runs *c, struct gs_slice body)
-{
-    const struct tree *root, *list;
-    struct gs_arena arena;
-
-    gs_arena_init(&arena, NULL, 0, 4096);
-    root = tree_parse_response(body, &arena);
-    list = root ? tree_find(root, "counts") : NULL;
-    for (size_t i = 0; list && list->kind == TREE_SEQ && i < list->count; i++)
-        runs_merge(c, list->items[i]);
-    gs_arena_fini(&arena);
-}
-
 static bool
 may_decide(const struct node *n)
 {
@@ -418,7 +404,7 @@ on_answers(void *arg)
     decider_count(d, &counts);
     for (size_t at = 0; survey_next(d->survey, &at, &a);) {
         if (a.status == 200)
-            merge_answer(&counts, a.body);
+            runs_merge_response(&counts, a.body);
     }
     survey_free(d->survey);
     d->survey = NULL;

@@ -3,6 +3,8 @@
 
 #include <gossamer/base/alloc.h>
 
+#include "mesh/config/json.h"
+
 #define NUMBER_MAX (UINT64_C(1) << 40) /* so that the sum of all members cannot overflow */
 
 void
@@ -147,6 +149,29 @@ runs_merge(struct runs *c, const struct tree *item)
     for (size_t i = is_same_step ? 0 : ROLLOUT_ROLES * JUDGE_COUNTS;
          steps && steps->kind == TREE_SEQ && i < steps->count && number_at(to, i); i++)
         *number_at(to, i) += number_of(steps->items[i]);
+}
+
+void
+runs_merge_response(struct runs *c, struct gs_slice body)
+{
+    const struct tree *root, *list;
+    struct gs_arena arena;
+    bool *seen;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    seen = gs_arena_zalloc(&arena, c->count + 1);
+    root = tree_parse_response(body, &arena);
+    list = root ? tree_find(root, "counts") : NULL;
+    for (size_t i = 0; list && list->kind == TREE_SEQ && i < list->count; i++) {
+        const struct tree *run = tree_find(list->items[i], "run");
+        const struct run_counts *of = run && run->kind == TREE_SCALAR ? find(c, run->text) : NULL;
+
+        if (!of || seen[of - c->items])
+            continue;
+        seen[of - c->items] = true;
+        runs_merge(c, list->items[i]);
+    }
+    gs_arena_fini(&arena);
 }
 
 void
