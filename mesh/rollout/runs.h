@@ -36,7 +36,7 @@ void runs_add_traffic(struct runs *c, const struct history *h, uint64_t now_s,
                       const struct sampler_source *open);
 /* Adds an item from another node. What is malformed or unknown is ignored. */
 void runs_merge(struct runs *c, const struct tree *item);
-/* The same for all items of one node's response. Each run counts once, however often it is there. */
+/* The same for all items of one node's response. A run that it repeats counts once. */
 void runs_merge_response(struct runs *c, struct gs_slice body);
 void runs_write(const struct runs *c, struct json_out *j); /* the items, into an open list */
 const struct run_counts *runs_find(const struct runs *c, const char *run); /* NULL: none */

@@ -323,7 +323,7 @@ is_declared_json(const struct head *h)
            (llm_is_model_path(h->path) && !gs_slice_starts(type, GS_SLICE("multipart/")));
 }
 
-/* Spaces would damage a body that is no JSON. So an undeclared one gets no room for longer names. */
+/* Spaces would damage a body that is no JSON. So an undeclared one gets no more room. */
 struct rename *
 rename_new(const struct origin *target, const struct head **h, struct gs_arena *arena)
 {

@@ -16,8 +16,8 @@ bool secrets_may_copy(const struct service *from, struct gs_slice authority,
 bool secrets_is_credential(struct gs_slice header_name);
 /* Does this node add a key of its own to requests for the service? */
 bool secrets_are_added(const struct service *s);
-/* Remove the headers and query parameters that look like credentials. h then refers to the arena, and
- * its former fields are unchanged. */
+/* Remove the headers and query parameters that look like credentials. h then refers to the arena,
+ * and its former fields are unchanged. */
 void secrets_remove(struct head *h, struct gs_arena *arena);
 /* Does the request ask the server to send its headers back (TRACE, RFC 9110 9.3.8)? */
 bool secrets_are_echoed(const struct head *h);

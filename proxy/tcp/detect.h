@@ -1,6 +1,5 @@
-/* detect.h - recognizes a protocol by the first bytes of a connection. All functions are pure. Except
- * for the last one, each takes everything that has arrived so far, and reads at most
- * DETECT_BYTES_MAX of it. */
+/* detect.h - recognizes a protocol by the first bytes of a connection. All functions but the last
+ * are pure, take everything that has arrived so far, and read at most DETECT_BYTES_MAX of it. */
 #pragma once
 
 #include <gossamer/base/slice.h>
