@@ -1,5 +1,5 @@
-/* crashes.c - see crashes.h. Each process creates a file, locks it, and deletes it when it stops.
- * So a file that is not locked stands for a process that has died:
+/* crashes.c - see crashes.h. Each process creates a file in state_dir, locks it, and deletes it
+ * when it stops. So a file that is not locked stands for a process that has died:
  *
  *     BOOT_ID OOM_KILLS     as the process last saw them, padded to HEAD_BYTES
  *     CAUSE                 from the process itself, or else from the first one that finds the file
@@ -24,6 +24,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
 
+#define PREFIX "run." /* no folder, because root must not follow a link of the node's user */
 #define HEAD_BYTES 64
 #define BOOT_ID_BYTES 36
 #define KEEP_MS (24 * 3600 * UINT64_C(1000))
@@ -191,7 +192,7 @@ on_name(void *arg, const char *name)
 
     (void)snprintf(c.file, sizeof(c.file), "%s", name);
     (void)snprintf(path, sizeof(path), "%s/%s", dir, c.file);
-    if (name[0] == '.' || strcmp(path, own_path) == 0)
+    if (strncmp(name, PREFIX, strlen(PREFIX)) != 0 || strcmp(path, own_path) == 0)
         return;
     if (!read_crash(path, &c)) {
         others_run = true;
@@ -241,10 +242,9 @@ crashes_open(const char *state_dir)
 {
     if (own_fd >= 0)
         return;
-    (void)snprintf(dir, sizeof(dir), "%s/" CRASHES_DIR, state_dir);
-    (void)snprintf(own_path, sizeof(own_path), "%s/%" PRIu64 "-%d", dir, gs_clock_wall_ms(),
-                   (int)getpid());
-    (void)mkdir(dir, 0700);
+    (void)snprintf(dir, sizeof(dir), "%s", state_dir);
+    (void)snprintf(own_path, sizeof(own_path), "%s/" PREFIX "%" PRIu64 "-%d", dir,
+                   gs_clock_wall_ms(), (int)getpid());
     own_fd = open(own_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (own_fd < 0 || flock(own_fd, LOCK_EX | LOCK_NB) != 0)
         LOG_WARN("crashes.not_recorded", "file=%s why=\"%s\"", own_path, strerror(errno));

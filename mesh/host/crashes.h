@@ -4,13 +4,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define CRASHES_DIR "runs" /* in state_dir */
-#define CRASHES_MAX 32     /* older ones are deleted, also within a day */
+#define CRASHES_MAX 32 /* older ones are deleted, also within a day */
 
 struct crash {
     uint64_t wall_ms; /* for a kill: when another process noticed it */
     char cause[192];  /* starts with "crash: ", "kill: " or "hang: " */
-    char file[32];
+    char file[40];
 };
 
 /* From now on, fatal signals and failed assertions are noted. */

@@ -7,6 +7,7 @@
  * thread neither logs nor allocates, because the thread that hangs may hold those locks. */
 #include "mesh/host/watchdog.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
@@ -16,6 +17,7 @@
 
 #include <gossamer/base/check.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/log.h>
 #include <gossamer/base/thread.h>
 
 #include "mesh/host/crashes.h"
@@ -38,6 +40,7 @@ static struct {
     uint64_t limit_ms;
     struct notify notify;
     timer_t timers[TIMERS];
+    int timer_count; /* that could be created */
     struct hang_thread threads[PULSES_MAX];
 } dog = { .lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER };
 
@@ -50,8 +53,9 @@ timespec_of(uint64_t ms)
 static void
 arm(int timer, uint64_t ms)
 {
-    (void)timer_settime(dog.timers[timer], 0, &(struct itimerspec){ .it_value = timespec_of(ms) },
-                        NULL);
+    if (dog.timer_count == TIMERS)
+        (void)timer_settime(dog.timers[timer], 0,
+                            &(struct itimerspec){ .it_value = timespec_of(ms) }, NULL);
 }
 
 static struct gs_slice
@@ -147,10 +151,13 @@ run(void *arg)
 void
 watchdog_start(uint64_t limit_ms)
 {
-    for (int i = 0; i < TIMERS; i++) {
-        struct sigevent e = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = timer_signals[i] };
+    for (int *i = &dog.timer_count; *i < TIMERS; ++*i) {
+        struct sigevent e = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = timer_signals[*i] };
 
-        GS_ASSERT(timer_create(CLOCK_MONOTONIC, &e, &dog.timers[i]) == 0);
+        if (timer_create(CLOCK_MONOTONIC, &e, &dog.timers[*i]) != 0) {
+            LOG_WARN("watchdog.no_timer", "why=\"%s; a stopped process stays\"", strerror(errno));
+            break;
+        }
     }
     crashes_catch();
     dog.limit_ms = limit_ms;
@@ -177,6 +184,6 @@ watchdog_stop(void)
     pthread_cond_signal(&dog.changed);
     pthread_mutex_unlock(&dog.lock);
     pthread_join(dog.thread, NULL);
-    for (int i = 0; i < TIMERS; i++)
+    for (int i = 0; i < dog.timer_count; i++)
         (void)timer_delete(dog.timers[i]);
 }

@@ -631,7 +631,7 @@ running_new(struct config *c, const struct node_run_options *o)
 }
 
 /* For loops, listeners and state files, and some for connections. */
-#define DESCRIPTORS_MIN(workers) (50 + 11 * (workers))
+#define DESCRIPTORS_MIN(workers) (52 + 11 * (workers))
 
 static gs_err
 raise_descriptor_limit(uint32_t needed, struct gs_why *why)

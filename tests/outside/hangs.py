@@ -93,7 +93,7 @@ def expect_end(what, pid, cause):
     seconds = time.monotonic() - start
     finding = next((x for x in attempt(MACHINE, "gossamer check")[1].splitlines() if "died" in x and cause in x), "")
     report(what, seconds < LIMIT_S and bool(finding), f"{seconds:.1f} s; {finding or 'check does not report it'}")
-    sh(MACHINE, "for f in /var/lib/gossamer/runs/*; do flock -n $f rm $f || true; done")
+    sh(MACHINE, "for f in /var/lib/gossamer/run.*; do flock -n $f rm $f || true; done")
 
 
 def retire():
@@ -188,7 +188,7 @@ def disk(stack):
     subprocess.run(f"truncate -s 64M {image}; mkfs.ext4 -q {image}; mkdir {folder}; mount {image} {folder}", shell=True, check=True)
     stack.callback(subprocess.run, ["umount", "-l", folder])
     with supervised("30 s without a disk", mesh, state_dir=str(folder / "state")) as node, contextlib.ExitStack() as frozen:
-        (folder / "state/runs/dead").touch()  # `check` writes its cause, on the control thread
+        (folder / "state/run.dead").touch()  # `check` writes its cause, on the control thread
         subprocess.run(["fsfreeze", "-f", folder], check=True)
         frozen.callback(subprocess.run, ["fsfreeze", "-u", folder])
         for command, text in (["apply", "-f", "-"], gossamer.documents(gossamer.note("a", "b"))), (["check"], b""):

@@ -155,7 +155,7 @@ put_crashes(struct check_lines *l, const struct node *n)
                       n->pods ? "read the log of the gossamer pod; try kubectl logs --previous, too"
                               : "journalctl -u gossamer --since yesterday",
                       "the node died %s%zu time%s in the last day, last %" PRIu64 "h%02" PRIu64
-                      "m ago, of a %s",
+                      "m ago (%s)",
                       count == CRASHES_MAX ? "at least " : "", times, times == 1 ? "" : "s",
                       minutes / 60, minutes % 60, all[i].cause);
     }
