@@ -31,7 +31,7 @@ route_text_matches(const struct text_match *m, struct gs_slice value)
 }
 
 /* Compares a name or a value of the query as it was sent, and as a server decodes it. */
-static bool
+__attribute__((noinline)) static bool
 query_text_matches(const struct text_match *m, struct gs_slice sent)
 {
     char plain[HEAD_LINE_MAX];

@@ -132,18 +132,23 @@ detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
 
 /* ---- HTTP that looks like bytes ---- */
 
-/* Python also splits a request line at control characters, and at the blanks of Latin-1. A NUL
- * marks a binary protocol, whose first message may well contain such a line. */
+/* Python also splits a request line at control characters, and at the blanks of Latin-1. */
+static bool
+may_be_blank(char c)
+{
+    return (signed char)c <= ' ' && c != '\0';
+}
+
 static bool
 read_first_line(struct detect_disguise *d, char c)
 {
     const struct gs_slice version = GS_SLICE("HTTP/");
 
-    if (c == '\n' || c == '\0')
-        d->state = c == '\n' ? DISGUISE_NAME : DISGUISE_REST;
+    if (c == '\n')
+        d->state = DISGUISE_NAME;
     memmove(d->text, d->text + 1, version.len);
     d->text[version.len] = c;
-    return (signed char)d->text[0] <= ' ' && d->text[0] != '\0' &&
+    return may_be_blank(d->text[0]) &&
            gs_slice_eq_nocase(gs_slice(d->text + 1, version.len), version);
 }
 
@@ -163,10 +168,10 @@ bool
 detect_disguise(struct detect_disguise *d, struct gs_slice bytes)
 {
     for (const char *c = bytes.ptr; c < bytes.ptr + bytes.len; c++) {
-        if (d->state == DISGUISE_START && (signed char)*c > ' ')
-            d->state = is_token(*c) ? DISGUISE_FIRST_LINE : DISGUISE_REST;
-        else if (d->state == DISGUISE_START && *c == '\0')
-            d->state = DISGUISE_REST;
+        if (d->state == DISGUISE_START && !may_be_blank(*c))
+            d->state = DISGUISE_METHOD;
+        if (d->state == DISGUISE_METHOD && !is_token(*c))
+            d->state = may_be_blank(*c) ? DISGUISE_FIRST_LINE : DISGUISE_REST;
         if (d->state == DISGUISE_FIRST_LINE) {
             if (read_first_line(d, *c))
                 return true;

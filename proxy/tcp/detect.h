@@ -40,6 +40,7 @@ bool detect_server_name(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 
 struct detect_disguise { /* zeroed at first */
     enum {
         DISGUISE_START,
+        DISGUISE_METHOD,
         DISGUISE_FIRST_LINE, /* `text` has its last bytes */
         DISGUISE_NAME,       /* `text` is the start of a later line */
         DISGUISE_REST, /* of a line that does not matter; start here to allow a request line */

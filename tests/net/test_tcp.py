@@ -101,7 +101,7 @@ def test_the_protocol_is_detected(pair):
 def test_a_request_cannot_pass_as_bytes(pair):
     _, there, host = pair
     forged = b"\r\nX-Forwarded-Client-Cert: forged\r\n\r\n"
-    for start, rest in (b"PURGE", b" / HTTP/1.1" + forged), (b"GET /\0", b" HTTP/1.1" + forged):
+    for start, rest in (b"PURGE", b" / HTTP/1.1" + forged), (b"GET\0", b" / HTTP/1.1" + forged):
         opened = there.counter("gossamer_tcp_connections_opened_total", service="web")
         with connect(host, 7003) as s, pytest.raises(ConnectionResetError):
             s.sendall(start)

@@ -172,7 +172,8 @@ requests_are_found_in_bytes(void **state)
     } texts[] = {
         { TEXT("PURGE / HTTP"), TEXT("/") },
         { TEXT("\r\n\fGET\f/\1\xa0http"), TEXT("/") },
-        { TEXT("GET /\0 HTTP/1.1\r\nX-Forwarded-Client-Cert"), TEXT(":") },
+        { TEXT("GET /?\0 HTTP"), TEXT("/") },
+        { TEXT("G\0 / HTTP/1.1\r\nX-Forwarded-Client-Cert"), TEXT(":") },
         { TEXT("GET /\r\na: b\r \tx_forwarded_client_cert"), TEXT(" ") },
         { TEXT("PROXY UNKNOWN\r\nGET / HTTP/1.1\r\n\r\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":") },
         { TEXT("\x16\3\1 / HTTP/1.1\nx-forwarded-client-cert"), TEXT(":") },
