@@ -159,7 +159,7 @@ def test_check_reports_why_the_node_died(mesh):
         n.start()
     n.kill()
     with Manager(mesh.folder / "notify") as manager:
-        n.env = {**manager.env, "WATCHDOG_USEC": "2000000"}
+        n.env = {**manager.env, "WATCHDOG_USEC": "2000000", "FDSTORE": "0"}
         most = resource.getrlimit(resource.RLIMIT_CORE)[1]
         n.spawn(cwd=mesh.folder, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, (most, most)))
         wait_for("the start", n.is_ready)
