@@ -159,13 +159,15 @@ def test_check_reports_why_the_node_died(mesh):
         n.start()
     n.kill()
     with Manager(mesh.folder / "notify") as manager:
-        n.env = {**manager.env, "WATCHDOG_USEC": "2000000", "FDSTORE": "0"}
+        n.env = {**manager.env, "WATCHDOG_USEC": "2000000"}
         most = resource.getrlimit(resource.RLIMIT_CORE)[1]
         n.spawn(cwd=mesh.folder, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CORE, (most, most)))
         wait_for("the start", n.is_ready)
         manager.wait("WATCHDOG")
         n.signal("STOP")
         end = wait_for("its end", lambda: os.waitid(os.P_PID, n.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+    for kept in manager.stored:
+        kept.close()
     assert (end.si_code, end.si_status) == (os.CLD_KILLED, signal.SIGABRT)  # not CLD_DUMPED
     n.wait(-signal.SIGABRT)
     n.env = {}
