@@ -126,14 +126,21 @@ may_skip_exchange(const struct readiness *s)
     return s->policy_matches && s->had_members && s->timeouts >= TIMEOUTS_MAX;
 }
 
-/* Is there no sign that a mesh exists? After a loss of policy, an empty one would open it. */
+/* Is this node new, and without a sign of any policy? After a loss of policy, an empty mesh would
+ * open it. */
 static bool
-is_all_new(const struct gossip *g)
+sees_no_policy(const struct gossip *g)
 {
     const struct readiness *s = &g->readiness;
 
-    return s->is_new && !s->lost && !s->policy_seen && !s->ready_peer_seen && !s->lost_seen &&
-           !has_policy(g) && g->mesh.id == 0;
+    return s->is_new && !s->lost && !s->lost_seen && !s->policy_seen && !has_policy(g);
+}
+
+/* Is there no sign that a mesh exists? */
+static bool
+is_all_new(const struct gossip *g)
+{
+    return sees_no_policy(g) && !g->readiness.ready_peer_seen && g->mesh.id == 0;
 }
 
 /* The seeds that do not respond may be a mesh with policy. */
@@ -142,7 +149,7 @@ gossip_lacks_majority(const struct gossip *g)
 {
     struct gossip_quorum q;
 
-    if (!is_all_new(g) || !g->readiness.needs_majority)
+    if (!sees_no_policy(g) || !g->readiness.needs_majority)
         return false;
     q = gossip_quorum(g);
     return q.nodes > 0 && 2 * q.responded <= q.nodes;
@@ -157,8 +164,8 @@ sees_another_key(const struct gossip *g, uint64_t now_ms)
 
 /* May this node become ready without a ready peer? A former member may, with policy from its own
  * disk, or if no peer has any policy. Peers that are not ready count only after some time, because
- * a ready peer may still appear. A new node gets here if the one with the lowest id has created no
- * mesh, for example because it has other seeds. */
+ * a ready peer may still appear. A new node gets here if the one with the lowest id has other
+ * seeds, or has crashed just after it created the mesh. */
 static bool
 may_start_alone(const struct gossip *g, uint64_t now_ms)
 {
@@ -173,7 +180,7 @@ may_start_alone(const struct gossip *g, uint64_t now_ms)
     if (!s->needs_majority && s->waits >= ALONE_WAITS && !sees_another_key(g, now_ms))
         return true;
     return s->timeouts >= TIMEOUTS_MAX &&
-           (s->had_members ? has_policy(g) : is_all_new(g) && !gossip_lacks_majority(g));
+           (s->had_members ? has_policy(g) : sees_no_policy(g) && !gossip_lacks_majority(g));
 }
 
 /* Of several new nodes, the one with the lowest id creates the mesh. It first finishes its

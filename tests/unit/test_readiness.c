@@ -293,6 +293,25 @@ test_new_nodes_need_a_majority(void **state)
     }
 }
 
+/* Given  a new node that has learned the id of a mesh, whose creator has crashed before it saved
+ * When   that one starts again as a new node
+ * Then   both become ready */
+static void
+test_the_creator_crashes(void **state)
+{
+    struct cores *c = cores_new(2);
+
+    (void)state;
+    for (unsigned i = 0; i < 2; i++) {
+        core_new(c, i, 100);
+        join_all(c, i, 2, 0);
+    }
+    mesh_id_set(c->at[1].g, 77);
+    assert_until(c, is_open, 0, 5 * READY_WAIT_MS);
+    assert_until(c, is_open, 1, READY_WAIT_MS);
+    cores_free(c);
+}
+
 /* Given  a new node that has its policy from Kubernetes
  * When   no other seed responds
  * Then   it first waits for a ready peer, and then becomes ready alone */
@@ -540,6 +559,7 @@ main(void)
         cmocka_unit_test(test_restart_without_policy),
         cmocka_unit_test(test_two_joiners_at_once),
         cmocka_unit_test(test_new_nodes_need_a_majority),
+        cmocka_unit_test(test_the_creator_crashes),
         cmocka_unit_test(test_another_source_needs_no_majority),
         cmocka_unit_test(test_joining_node_waits_for_a_restored_one),
         cmocka_unit_test(test_node_is_not_ready_with_old_policy),
