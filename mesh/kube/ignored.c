@@ -1,6 +1,6 @@
 /* ignored.c - finds the objects of Istio and of the Gateway API that gossamer does not apply.
  *
- *     GET /apis ─▶ GET /apis/GROUP/VERSION ─▶ a watch for each kind that has no other ─▶ Events, check
+ *     GET /apis ─▶ GET /apis/GROUP/VERSION ─▶ a watch for each kind that has no other one
  *
  * The kinds come from the server, so those of later releases are found too. A watch of the CRDs
  * would notify us, but it would send their schemas, many megabytes, to every node. */

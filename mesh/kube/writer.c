@@ -1,5 +1,5 @@
 /* writer.c - what one node does for the whole mesh: it copies policy into gossip for VMs, reports
- * what is not applied and the results of rollouts as Events, and removes the members of deleted Nodes.
+ * problems and the results of rollouts as Events, and removes the members of deleted Nodes.
  *
  * The writer is the live member with the lowest id that is a Node. Its watch may be stale, so the
  * next two do whatever is still undone after a few seconds. Each action can be repeated. */

@@ -394,7 +394,8 @@ struct audience { /* namespaces of callers, written as in exportTo; none: all */
     const struct policy_text *items;
     size_t count;
 };
-/* Its exportTo, as far as it is not confined. A ServiceEntry needs no service. */
+struct audience object_exported(const struct object *o); /* as written */
+/* The same, as far as it is not confined. A ServiceEntry needs no service. */
 struct audience object_audience(const struct object *o, const struct catalog_service *s);
 struct gs_slice audience_at(struct audience a, size_t i);
 bool audience_has(struct audience a, struct gs_slice ns); /* ns empty: does it have all? */
@@ -459,7 +460,15 @@ void external_update(struct model *m);
 /* Is its name a domain of a ServiceEntry, without the forms of a service in the mesh? */
 bool external_is_domain(const struct catalog_service *s);
 /* NULL: the instances of nodes are used. They replace a ServiceEntry, but not the configuration. */
-const struct catalog_offer *external_offer(const struct catalog_service *s);
+static inline const struct catalog_offer *
+external_offer(const struct catalog_service *s)
+{
+    const struct catalog_offer *last =
+        s->offers.count > 0 ? s->offers.items[s->offers.count - 1] : NULL;
+
+    return last && last->owner->outside && (s->offers.count == 1 || !last->entry) ? last : NULL;
+}
+
 struct origin external_copy_origin(const struct origin *from, struct gs_arena *a);
 const struct tls_policy *external_copy_tls(const struct tls_policy *from, struct gs_arena *a);
 

@@ -457,15 +457,6 @@ external_update(struct model *m)
     gs_free(all.items);
 }
 
-const struct catalog_offer *
-external_offer(const struct catalog_service *s)
-{
-    const struct catalog_offer *last =
-        s->offers.count > 0 ? s->offers.items[s->offers.count - 1] : NULL;
-
-    return last && last->owner->outside && (s->offers.count == 1 || !last->entry) ? last : NULL;
-}
-
 bool
 external_is_domain(const struct catalog_service *s)
 {

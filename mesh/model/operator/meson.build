@@ -7,6 +7,7 @@ model_operator_lib = static_library('model_operator', files(
     'analyze_security.c',
     'analyze_services.c',
     'change.c',
+    'confined.c',
     'effect.c',
         'explain.c',
     'explain_rule.c',

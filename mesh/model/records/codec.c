@@ -13,48 +13,10 @@
 #include <gossamer/base/pack.h>
 #include <gossamer/policy.h>
 
+#include "mesh/model/records/codec_numbers.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/model/records/kinds.h"
-
-/* The fields of records that are not manifests, stored as msgpack maps. A number is never reused.
- * Unknown fields are skipped. A field that has its default is left out, so equal content has equal
- * bytes. Encodings are canonical (pack.h). */
-enum {
-    /* The value of a policy object. Kind, namespace and name are in the record's key. */
-    CODEC_OBJECT_METADATA = 1,
-    CODEC_OBJECT_SPEC = 2,
-
-    /* What a node publishes about itself (`about` in gossip). Every field may be absent. */
-    CODEC_ABOUT_VERSION = 1, /* of its program */
-    CODEC_ABOUT_ZONE = 2,
-    CODEC_ABOUT_INBOUND = 3,  /* "10.0.0.1:4143", where its services are called; absent: no proxy */
-    CODEC_ABOUT_SERVICES = 4, /* number of services that it hosts */
-    CODEC_ABOUT_IDENTITY = 5, /* to 9: enum meta_identity */
-    CODEC_ABOUT_AUTHORIZES = 15, /* 1: it enforces security policy */
-    CODEC_ABOUT_COMMIT = 16,     /* from which its program was built */
-
-    /* In mesh.state: the active version of a policy object. */
-    CODEC_ACTIVE_KEY = 1,
-    CODEC_ACTIVE_VALUE = 2,
-    CODEC_ACTIVE_GENERATION = 3,
-    CODEC_ACTIVE_HLC = 4,
-    CODEC_ACTIVE_WRITER = 5,
-    CODEC_ACTIVE_BORN = 6,
-    CODEC_ACTIVE_HASH = 7,
-
-    /* The instances of one service on one node. The record's key is "NS/NAME". Its map
-     * describes the lowest port. */
-    CODEC_ENDPOINTS_PROTOCOL = 1,    /* absent: http */
-    CODEC_ENDPOINTS_INSTANCES = 2,   /* list, sorted by address: family, IP, port */
-    CODEC_ENDPOINTS_PORT = 3,        /* absent: 80 */
-    CODEC_ENDPOINTS_SAME_LABELS = 4, /* 1: the instances have those of the port before, in order */
-    CODEC_ENDPOINTS_MORE = 5,        /* list of such maps for the other ports, sorted */
-    CODEC_INSTANCE_ADDRESS = 1, /* as its own node connects to it: 4 or 16 bytes of IP, 2 of port */
-    CODEC_INSTANCE_TIER = 2, /* absent: healthy; 1 unhealthy, 2 draining, 4 pending; others: as 1 */
-    CODEC_INSTANCE_LABELS = 3,  /* list: name, value, name, value ... sorted by name */
-    CODEC_INSTANCE_ACCOUNT = 4, /* endpoints_account(); absent: unknown, or as the one before */
-};
 
 /* ---- writing ---- */
 

@@ -1,0 +1,64 @@
+/* confined.c - explains what a tenant's object loses; see ../catalog/tenants.c. */
+#include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/host.h"
+
+static bool
+loses_host(const struct model *m, const struct object *o, struct gs_slice host, struct gs_arena *a)
+{
+    struct service_range ports;
+
+    if (host.ptr[0] == '*')
+        return !gs_slice_ends(host, gs_slice_str(gs_arena_printf(a, ".%.*s%s", GS_SLICE_FMT(o->ns),
+                                                                 host_domain_suffix())));
+    ports = catalog_host(&m->catalog, host, o->ns);
+    /* The Gateway API defines a route for a service of another namespace as only for its own. */
+    if (policy_kind_has_parents(o->kind) &&
+        (ports.count == 0 || !gs_slice_eq(ports.items[0]->ns, o->ns)))
+        return false;
+    for (size_t i = 0; i < ports.count; i++) {
+        if (object_is_confined(o, ports.items[i]))
+            return true;
+    }
+    return ports.count == 0;
+}
+
+/* A RateLimit has no exportTo, but its conditions can mean the same. */
+static bool
+limits_only_own_callers(const struct policy_object *o)
+{
+    for (size_t i = 0; i < o->rate.limits.count; i++) {
+        const struct rl_limit *l = &o->rate.limits.items[i];
+        bool is_own = l->matches.count > 0;
+
+        for (size_t k = 0; k < l->matches.count; k++)
+            is_own = is_own && gs_slice_eq(l->matches.items[k].source_ns.text, o->ns);
+        if (!is_own && (l->caller.text.len == 0 || gs_slice_find(l->caller.text, '/') >= 0))
+            return false;
+    }
+    return true;
+}
+
+const char *
+model_why_confined(const struct model *m, enum policy_kind kind, struct gs_slice ns,
+                   struct gs_slice name, struct gs_arena *a)
+{
+    const struct object *o = objects_named(&m->objects, kind, ns, name);
+    const struct policy_object *p = o && o->active ? o->active->object : NULL;
+    size_t count;
+
+    if (!p || !object_is_of_tenant(o) ||
+        audience_covers(object_audience(o, NULL), object_exported(o)) ||
+        (kind == POLICY_DESTINATION_RULE && p->dr.selector.labels.count > 0) ||
+        (kind == POLICY_RATE_LIMIT && limits_only_own_callers(p)) ||
+        (kind == POLICY_VIRTUAL_SERVICE && !vs_is_for_mesh(&p->vs)))
+        return NULL;
+    if (kind == POLICY_SERVICE_ENTRY)
+        return "the hosts of a ServiceEntry belong to no namespace";
+    count = kind == POLICY_VIRTUAL_SERVICE ? p->vs.hosts.count : o->active->host_count;
+    for (size_t i = 0; i < count; i++) {
+        if (loses_host(m, o, o->active->hosts[i], a))
+            return gs_arena_printf(a, "%.*s is no service of the namespace %.*s",
+                                   GS_SLICE_FMT(o->active->hosts[i]), GS_SLICE_FMT(ns));
+    }
+    return NULL;
+}
