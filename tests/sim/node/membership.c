@@ -69,14 +69,14 @@ wipe(struct node *n)
 static void
 start_in_any_order(struct mesh *m)
 {
-    for (uint32_t started = 0; started < m->node_count;) {
+    for (uint32_t started = 0; started != (1u << m->node_count) - 1;) {
         struct node *n = any_node(m);
 
-        if (n->process)
+        if (started >> n->machine->index & 1) /* it may still wait for its state_dir */
             continue;
         mesh_run(m, gs_rng_below(&m->rng, 2) * MS * gs_rng_below(&m->rng, 7000));
         node_start(n);
-        started++;
+        started |= 1u << n->machine->index;
     }
 }
 
