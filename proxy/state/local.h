@@ -39,7 +39,8 @@ struct pool_queue {
     uint32_t streams_each;    /* that its last connection could carry at once; 0: unknown */
     uint64_t dial_key;        /* of the target and the protocol; 0: plain HTTP/1 */
     uint32_t idle_count, connecting, waiting;
-    uint32_t open; /* connections in any state */
+    uint32_t open;    /* connections in any state */
+    uint32_t retired; /* those of them with upstream.is_retired */
 };
 void pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller);
 

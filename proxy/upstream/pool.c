@@ -179,6 +179,10 @@ pool_update(struct pool *p, struct upstream *c)
 void
 pool_retire(struct pool *p, struct upstream *c)
 {
+    if (!c->last && c->streams > 0) {
+        c->is_retired = true;
+        c->queue->retired++;
+    }
     c->last = true;
     pool_update(p, c);
     if (c->streams == 0)
@@ -326,13 +330,14 @@ take_pending(const struct upstream_options *l, uint32_t caller)
            fair_take(l->usage, FAIR_PENDING, p->max_pending, caller);
 }
 
-/* May the subset have one more connection to this endpoint? */
+/* May the subset have one more connection to this endpoint? A retired one cannot serve the waiters,
+ * and its last stream may stay for days. */
 static bool
 take_connection(struct pool_queue *q, const struct upstream_options *l)
 {
     if (!l->usage || usage_take(&l->usage->connections, l->policy->max_connections))
         return true;
-    return q->open == 0 && l->tunnel_key == 0 && usage_take(&l->usage->connections, 0);
+    return q->open == q->retired && l->tunnel_key == 0 && usage_take(&l->usage->connections, 0);
 }
 
 /* Count a connection of another subset for this one. False: that is not allowed. */
@@ -655,6 +660,7 @@ pool_closed(struct pool *p, struct upstream *c)
         usage_release(&c->usage->connections);
     p->open--;
     q->open--;
+    q->retired -= c->is_retired;
     counter_sub(&p->worker->counters.upstream_open, 1);
     atomic_fetch_sub_explicit(&slot_of(p, q)->pooled, 1, memory_order_release);
     starved = c->usage ? find_starved(q, c->usage, q->open) : NULL;

@@ -73,6 +73,7 @@ struct upstream {
     uint32_t streams;     /* that the pool has given out */
     uint32_t streams_max; /* at the same time; 0: it is not ready */
     bool last;            /* it gives out no more streams, and closes after the current ones */
+    bool is_retired;      /* it became `last` with open streams, and not by a limit of policy */
     struct pool_queue *queue;
     struct subset_usage *usage; /* where it is counted; NULL: nowhere */
     struct gs_list available;   /* in pool_queue.available, while it has a stream to give out */
