@@ -15,6 +15,7 @@
 #include "proxy/exchange/exchange.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/call.h"
@@ -709,6 +710,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
 {
     struct exchange *x = w->free_exchanges;
 
+    gs_pulse_beat(); /* one read can bring hundreds of requests with large heads */
     if (x) {
         w->free_exchanges = x->next_free;
         w->free_exchange_count--;

@@ -74,6 +74,7 @@ secrets_are_added(const struct service *s)
 /* ---- what they look like ---- */
 
 #define SHORT_WORD_BYTES 4
+#define NAME_BYTES_MAX 128 /* a longer name is taken for a secret, because searching it is slow */
 #define TOKEN_BYTES_MIN 20 /* "sk-SK" is a language */
 
 static bool
@@ -105,17 +106,23 @@ has_secret_name(struct gs_slice name)
         "saml",      "secret",        "secretkey", "sessid",    "session",    "sessionid",
         "sig",       "signature",     "ticket",    "token",     "xsrf",
     };
+    char lower[NAME_BYTES_MAX];
 
     if (gs_slice_eq_nocase(name, GS_SLICE("sec-websocket-key")) ||
         gs_slice_eq_nocase(name, GS_SLICE("idempotency-key")) ||
         gs_slice_eq_nocase(name, GS_SLICE("mcp-session-id"))) /* any target may have set it */
         return false;
-    for (size_t end = 1; end <= name.len; end++) {
-        for (size_t i = 0; i < GS_COUNT(words) && is_word_boundary(name, end); i++) {
-            struct gs_slice word = gs_slice_str(words[i]);
+    if (name.len > NAME_BYTES_MAX)
+        return true;
+    for (size_t i = 0; i < name.len; i++)
+        lower[i] = (char)tolower((unsigned char)name.ptr[i]);
+    for (size_t i = 0; i < GS_COUNT(words) && name.len >= strlen("key"); i++) {
+        size_t len = strlen(words[i]), at = 0;
 
-            if (word.len <= end && starts_nocase(gs_slice_from(name, end - word.len), word) &&
-                (word.len > SHORT_WORD_BYTES || is_word_boundary(name, end - word.len)))
+        for (const char *found; (found = memmem(lower + at, name.len - at, words[i], len)); at++) {
+            at = (size_t)(found - lower);
+            if (is_word_boundary(name, at + len) &&
+                (len > SHORT_WORD_BYTES || is_word_boundary(name, at)))
                 return true;
         }
     }
