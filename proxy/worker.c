@@ -390,7 +390,7 @@ on_conn_closed(struct http_handler *h)
 }
 
 /* Copy values that only this thread can read to the counters. The timer is armed only while there
- * are clients, so that an idle worker sleeps. */
+ * are clients or queued bytes, so that an idle worker sleeps. */
 static void
 on_sample(struct gs_timer *t)
 {
@@ -401,7 +401,7 @@ on_sample(struct gs_timer *t)
     atomic_store_explicit(&w->counters.loop_lag_us, w->loop->lag_max_us, memory_order_relaxed);
     w->loop->lag_max_us = 0;
     budget_update(w);
-    if (!gs_list_empty(&w->conns))
+    if (!gs_list_empty(&w->conns) || w->loop->blocks.used_bytes > 0)
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
 }
 
