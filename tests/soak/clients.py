@@ -15,7 +15,7 @@ from behaviours import BYTES, H2, HTTP, KINDS, Turn
 from ledger import body, fault, offered, send_body, spawn
 from wire import *  # noqa: F403
 
-CALL_S = 90  # only ends a checked call that hangs
+CALL_S = 90  # only ends a checked call that hangs; a stream gets it for each message
 CROWDS = (10, 10, 10, 30, 150)  # connections
 # The services that take each protocol. Their names begin with good- or bad-.
 SERVICES = {"http1": ("http", "http2", "auto", "llm"), "http2": ("http2", "http", "auto", "llm", "llm1"),
@@ -40,6 +40,7 @@ class Caller:
     def __init__(self, sort, rng, node, service, protocol):
         self.sort, self.rng, self.node, self.service, self.protocol = sort, rng, node, service, protocol
         self.link, self.session, self.tasks, self.reusable = None, None, set(), True
+        self.timeouts = {}
         self.entry = rng.choice(("forward", "connect") + ("proxy", "proxy") * (protocol != "tcp"))
 
     def __str__(self):
@@ -164,6 +165,7 @@ class Caller:
                 demand(data := await stream.read(), f"the stream ends early: {stream.trailers.get('grpc-message')}", Broken)
                 got += data
             demand(got == sent and head.get("x-soak-id") == call, "the stream has wrong bytes")
+            self.progress(call)
             await asyncio.sleep(self.rng.choice((0, 0, 0.02, 0.3)))
         await stream.finish()
         demand(not await stream.read(), "the stream has too many bytes")
@@ -185,14 +187,18 @@ class Caller:
         for start in range(self.rng.choice((1, 3, 10))):
             await self.link.send(sent := body(call, self.rng.choice((1, 100, 40000)), start))
             demand(await self.link.reader.readexactly(len(sent)) == sent, "the connection has wrong bytes")
+            self.progress(call)
             await asyncio.sleep(self.rng.choice((0, 0.02, 0.3)))
         await self.link.finish()
         demand(await self.link.reader.read() == b"end", "the bytes after a half-close are wrong")
         self.count(server)
 
+    def progress(self, call):
+        self.timeouts[call].reschedule(asyncio.get_running_loop().time() + CALL_S)
+
     async def judged(self, step, call):
         try:
-            async with asyncio.timeout(CALL_S if self.sort == "checked" else 4):
+            async with asyncio.timeout(CALL_S if self.sort == "checked" else 4) as self.timeouts[call]:
                 return await step
         except Unprocessed:
             pass
