@@ -130,6 +130,7 @@
 #define BUDGET_BURST_BYTES (2u << 20)  /* after a larger peak, free memory returns to the system */
 #define BUDGET_SMALL_BYTES                                                                         \
     4096 /* requests and bodies up to this size are accepted and kept anyway */
+#define BUDGET_WAITING_BYTES (16 * 1024)  /* a request with no more may just wait for its server */
 #define BUDGET_STRANGER_BYTES (24 * 1024) /* reserved for each stream of a peer that is no member */
 #define BUDGET_STREAM_BYTES 1536          /* the state of a stream that a peer has opened */
 #define BUDGET_LINK_BYTES (32 * 1024)     /* the state of a connection of such a peer */

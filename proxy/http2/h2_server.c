@@ -208,7 +208,7 @@ abort_conn(struct conn *base, enum reason why)
 }
 
 static size_t
-held_by(struct h2_stream *hs)
+held_by(const struct h2_stream *hs)
 {
     return h2_stream_held(hs) + h2_request_held(hs);
 }
@@ -216,7 +216,8 @@ held_by(struct h2_stream *hs)
 static bool
 is_stalled(const struct h2_stream *hs)
 {
-    return hs->base.loop->now_ms - hs->moved_ms >= BUDGET_CHECK_MS;
+    return hs->base.loop->now_ms - hs->moved_ms >= BUDGET_CHECK_MS &&
+           (hs->base.queue.bytes > 0 || held_by(hs) > BUDGET_WAITING_BYTES);
 }
 
 /* The streams that hold more than their state. If some of those are stalled, only these. */

@@ -1,9 +1,12 @@
 /* budget.c - see budget.h. */
 #include "proxy/state/budget.h"
 
+#include <gossamer/base/trim.h>
+
 #include "proxy/state/local.h"
 
 #define STALLED_FACTOR 32
+#define TRIM_DELAY_MS 20      /* more is often freed soon */
 #define CONNECTION_BYTES 1280 /* about */
 #define REQUEST_BYTES 5120
 
@@ -143,6 +146,43 @@ budget_next_evicted(struct worker *w)
     return GS_LIST_ENTRY(w->budget.replays.next, struct replay, link);
 }
 
+/* ---- the heap ----
+ *
+ * malloc() keeps what a worker frees, while sockets and other workers may use that part of the
+ * budget again. So all workers together keep at most an eighth of the limit in this way. */
+
+static size_t
+heap_bytes_of(const struct worker *w)
+{
+    const struct budget *b = &w->budget;
+
+    return w->loop->blocks.held_bytes - w->loop->blocks.kernel_bytes - b->fixed_bytes +
+           fixed_bytes_of(w) + b->replay_bytes;
+}
+
+static void
+on_trim(struct gs_timer *t)
+{
+    struct worker *w = GS_CONTAINER(t, struct worker, budget.trim);
+
+    w->budget.heap_peak_bytes = heap_bytes_of(w);
+    gs_cache_trim(&w->loop->blocks.cache);
+    gs_trim_heap();
+}
+
+static void
+watch_heap(struct worker *w)
+{
+    struct budget *b = &w->budget;
+    size_t bytes = heap_bytes_of(w);
+
+    if (bytes > b->heap_peak_bytes)
+        b->heap_peak_bytes = bytes;
+    else if (b->heap_peak_bytes - bytes > budget_limit(w) / 8 / w->opts->workers &&
+             !gs_timer_armed(&b->trim))
+        gs_loop_arm(w->loop, &b->trim, TRIM_DELAY_MS);
+}
+
 /* ---- levels ---- */
 
 void
@@ -154,6 +194,7 @@ budget_update(struct worker *w)
     size_t before = atomic_fetch_add(&w->proxy->held_bytes, change), total = before + change;
     size_t own = p->held_bytes + b->replay_bytes;
 
+    watch_heap(w);
     b->replay_reported = b->replay_bytes;
     p->reported_bytes = p->held_bytes;
     p->promised_max = limit / 4 / w->opts->workers;
@@ -183,7 +224,8 @@ void
 budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
                   struct gs_list *link, void (*shed)(struct gs_list *link))
 {
-    struct holder h = { (uint64_t)u.bytes * class * (u.stalled ? STALLED_FACTOR : 1), u.bytes,
+    bool hoards = u.stalled && (u.idle || u.bytes > BUDGET_WAITING_BYTES);
+    struct holder h = { (uint64_t)u.bytes * class * (hoards ? STALLED_FACTOR : 1), u.bytes,
                         w->budget.holders.count, link, shed };
 
     if (u.bytes > 0)
@@ -204,6 +246,7 @@ budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
     gs_list_init(&w->budget.replays);
     gs_defer_init(&w->budget.shed, on_excess);
     gs_timer_init(&w->budget.timer, on_timer);
+    gs_timer_init(&w->budget.trim, on_trim);
     h1_pool_charge_to(w->h1, &w->loop->blocks);
     w->loop->blocks.on_change = on_change;
     w->loop->blocks.arg = w;
@@ -217,6 +260,7 @@ budget_stop(struct worker *w)
 
     gs_defer_cancel(&w->budget.shed);
     gs_loop_disarm(w->loop, &w->budget.timer);
+    gs_loop_disarm(w->loop, &w->budget.trim);
     atomic_fetch_sub(&w->proxy->held_bytes, p->reported_bytes);
     p->held_bytes -= w->budget.fixed_bytes;
     p->reported_bytes = 0;

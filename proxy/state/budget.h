@@ -36,6 +36,8 @@ struct budget {
     void (*on_excess)(struct gs_defer *d);
     struct gs_timer timer; /* armed from the start of a burst until its memory is given back */
     size_t peak_bytes, recent_bytes; /* the highest use in this burst, and since the last timer */
+    struct gs_timer trim;            /* armed when the heap has shrunk much */
+    size_t heap_peak_bytes;          /* the highest use of the heap since it was last trimmed */
     size_t fixed_bytes;              /* charged for connections and requests */
     GS_VEC(struct holder) holders;   /* while shedding */
 };

@@ -26,8 +26,9 @@ enum gs_pressure {
 struct gs_block_pool {
     struct gs_block *free;
     size_t free_count;
-    size_t used_bytes; /* in all queues of this pool */
-    size_t held_bytes; /* their whole blocks, and what gs_block_pool_charge() has added */
+    size_t used_bytes;   /* in all queues of this pool */
+    size_t held_bytes;   /* their whole blocks, and what gs_block_pool_charge() has added */
+    size_t kernel_bytes; /* the part of that which is in the buffers of sockets */
     size_t promised_bytes, promised_max; /* receive windows beyond their initial size */
     _Atomic size_t state_bytes; /* see gs_block_pool_charge_library(); any thread may read it */
     enum gs_pressure pressure;  /* set by the owner of on_change */

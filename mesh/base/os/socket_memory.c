@@ -99,14 +99,20 @@ check_closed(struct closed_socket *c)
 /* ---- measuring ---- */
 
 static void
+charge(struct gs_loop *l, struct socket_memory *m, size_t bytes)
+{
+    l->blocks.kernel_bytes += bytes - m->charged; /* may wrap */
+    gs_block_pool_charge(&l->blocks, &m->charged, bytes);
+}
+
+static void
 measure(struct gs_loop *l, struct socket_memory *m)
 {
     uint32_t info[SK_MEMINFO_VARS] = { 0 };
 
     (void)getsockopt(m->fd, SOL_SOCKET, SO_MEMINFO, info, &(socklen_t){ sizeof(info) });
     m->unmeasured = 0;
-    gs_block_pool_charge(&l->blocks, &m->charged,
-                         (size_t)info[SK_MEMINFO_RMEM_ALLOC] + info[SK_MEMINFO_WMEM_QUEUED]);
+    charge(l, m, (size_t)info[SK_MEMINFO_RMEM_ALLOC] + info[SK_MEMINFO_WMEM_QUEUED]);
     if (!m->is_closed)
         set_limits(l, m, info[SK_MEMINFO_RCVBUF]);
 }
@@ -157,7 +163,7 @@ socket_memory_forget(struct gs_loop *l, struct socket_memory *m)
 {
     gs_list_remove(&m->link);
     if (m->charged > 0)
-        gs_block_pool_charge(&l->blocks, &m->charged, 0);
+        charge(l, m, 0);
 }
 
 /* With unread input, close() resets the connection, which frees everything. After SHUT_RDWR, later

@@ -259,6 +259,30 @@ hoarders_are_closed(struct mesh *m)
         line_close(lines[i]);
 }
 
+/* It keeps its body for a retry, and makes no progress. The hoarders are too new to be stalled. */
+static void
+a_small_request_may_wait(struct mesh *m)
+{
+    struct call *waiting =
+        ask_start(m, &(struct ask){ .method = "PUT", .body = 4000, .how = "late:5000" });
+    struct line *lines[HOARDERS];
+    char text[100];
+
+    for (size_t i = 0; i < HOARDERS; i++) {
+        if (i % 25 == 0)
+            mesh_run(m, 600 * MS);
+        lines[i] = line_open(m, &m->nodes[0]);
+        line_stops_reading(lines[i]);
+        (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                       (unsigned long long)call_new(m, &(struct ask){ .how = "bytes:300000" })->id);
+        line_say(lines[i], text);
+    }
+    mesh_until(m, waiting->over);
+    expect(m, waiting->status == 200 && node_counters(&m->nodes[0]).shed > 0);
+    for (size_t i = 0; i < HOARDERS; i++)
+        line_close(lines[i]);
+}
+
 /* Together they are much larger than the budget, but their clients read. */
 static void
 large_transfers_share_the_budget(struct mesh *m)
@@ -292,6 +316,8 @@ const struct scenario_of_path limit_scenarios[] = {
     { "budget.hanging_requests_are_limited", hanging_requests_are_limited, .where = ONLY_HERE,
       .setup = { SMALL_BUDGET } },
     { "budget.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_BUDGET } },
+    { "budget.a_small_request_may_wait", a_small_request_may_wait, .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 1, .clients = HTTP2_CLIENTS } },
     { "budget.large_transfers_share_it", large_transfers_share_the_budget,
       .setup = { SMALL_BUDGET } },
     { "limit.a_slow_head", a_slow_head, .setup = { LIMITED } },
