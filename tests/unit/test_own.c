@@ -85,7 +85,8 @@ a_node_that_is_not_ready_publishes_nothing(void **state)
     expect(w, "ai/llm.v2", "9001:0");
     expect(w, "default/web", "9001:0 9002:4");
     expect_nothing(w);
-    model_set_published(w->model, false);
+    model_announce_services(w->model);
+    model_set_published(w->model, false); /* as in an old process, which would read "pending" */
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
     expect_nothing(w);
     model_set_published(w->model, true);

@@ -34,6 +34,7 @@ model_set_published(struct model *m, bool published)
     if (published && !w->published)
         mark_stale(w);
     w->published = published;
+    w->announced = w->announced && published;
 }
 
 void
