@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -72,24 +73,30 @@ on_closed(void *sink)
 static const struct stream_sink_ops ops = { on_room, on_data, NULL, on_nothing, NULL, on_closed };
 
 static int
-setup(void **state)
+connect_peer(void)
 {
     struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     int listener = socket(AF_INET, SOCK_STREAM, 0);
 
-    (void)state;
     peer = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &(int){ 32768 }, sizeof(int)), 0);
     assert_int_equal(bind(listener, (struct sockaddr *)&at, sizeof(at)), 0);
     assert_int_equal(listen(listener, 1), 0);
     assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &(socklen_t){ sizeof(at) }), 0);
     assert_int_equal(connect(peer, (struct sockaddr *)&at, sizeof(at)), 0);
+    stream = stream_tcp_accept(loop, accept4(listener, NULL, NULL, SOCK_NONBLOCK), &ops, NULL);
+    return close(listener);
+}
+
+static int
+setup(void **state)
+{
+    (void)state;
     loop = gs_loop_new("test", 1);
     loop->blocks.on_change = on_nothing;
     gs_timer_init(&tick, on_tick);
-    stream = stream_tcp_accept(loop, accept4(listener, NULL, NULL, SOCK_NONBLOCK), &ops, NULL);
     room = 0;
-    return close(listener);
+    return connect_peer();
 }
 
 static int
@@ -197,6 +204,23 @@ a_closed_socket_can_be_reset(void **state)
     assert_int_equal(end, -1);
 }
 
+static void
+closed_sockets_leave_descriptors_for_others(void **state)
+{
+    int first_peer = peer;
+    struct rlimit usual;
+
+    (void)state;
+    (void)close_with_output();
+    assert_int_equal(connect_peer(), 0);
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 8, usual.rlim_max }), 0);
+    (void)close_with_output();
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+    assert_ptr_equal(loop->remains.next, loop->remains.prev);
+    assert_int_equal(close(first_peer), 0);
+}
+
 /* The handshake never ends, so OpenSSL keeps its buffers. */
 static void
 openssl_is_counted(void **state)
@@ -226,6 +250,7 @@ main(void)
         TEST(input_that_nobody_reads_is_limited_and_counted),
         TEST(a_closed_socket_counts_until_its_output_is_read),
         TEST(a_closed_socket_can_be_reset),
+        TEST(closed_sockets_leave_descriptors_for_others),
         TEST(openssl_is_counted),
     };
 

@@ -6,6 +6,7 @@
 #include <linux/tcp.h>
 #include <netinet/in.h>
 #include <sys/ioctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -39,9 +40,9 @@ is_near(int fd)
     return info.tcpi_min_rtt < SOCKET_NEAR_US;
 }
 
-/* Linux lets each buffer grow to megabytes, which only a long round trip needs. The limit for output
- * leaves what is in transit alone. A receive buffer never shrinks here, because the kernel would
- * drop packets that it has invited. It doubles the size that it is given. */
+/* Linux lets each buffer grow to megabytes, which only a long round trip needs. The limit for
+ * output leaves what is in transit alone. A receive buffer never shrinks here, because the kernel
+ * would drop packets that it has invited. It doubles the size that it is given. */
 static void
 set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
 {
@@ -174,12 +175,17 @@ socket_memory_close(struct gs_loop *l, struct socket_memory *m)
     bool has_output = gs_list_linked(&m->link) && l->blocks.on_change &&
                       (m->charged > SOCKET_STEP_BYTES || queued_bytes(m->fd, SIOCOUTQNSD) > 1);
     struct closed_socket *c;
+    struct rlimit files;
 
     socket_memory_forget(l, m);
     if (!has_output || queued_bytes(m->fd, SIOCINQ) > 0) {
         (void)close(m->fd);
         return;
     }
+    /* The kernel assigns the lowest free number, so half of all descriptors are in use. */
+    if (!gs_list_empty(&l->remains) && getrlimit(RLIMIT_NOFILE, &files) == 0 &&
+        (rlim_t)m->fd >= files.rlim_cur / 2)
+        reset_closed(l->remains.next);
     (void)shutdown(m->fd, SHUT_RDWR);
     c = gs_alloc(sizeof(*c));
     *c = (struct closed_socket){ .remains.shed = reset_closed, .loop = l, .moved_ms = l->now_ms };

@@ -2,7 +2,7 @@
  * loop. With cgroup v2, they count towards the memory limit of the process.
  *
  * The kernel is asked after every SOCKET_STEP_BYTES that pass. A socket whose buffers may not be
- * empty is also asked every SOCKET_MEASURE_MS. So an idle one costs nothing, and is charged nothing.
+ * empty is also asked every SOCKET_MEASURE_MS. So an idle one is neither asked nor charged.
  * All functions do nothing on a loop without a budget. */
 #pragma once
 
@@ -32,7 +32,7 @@ socket_memory_moved(struct gs_loop *l, struct socket_memory *m, size_t bytes)
 }
 
 void socket_memory_forget(struct gs_loop *l, struct socket_memory *m); /* the socket stays open */
-/* Close it with a FIN. If the kernel still has output to send, the socket stays in loop.remains until
- * that is done. Otherwise its memory would be out of reach for minutes. */
+/* Close it with a FIN. If the kernel still has output to send, the socket stays in loop.remains
+ * until that is done. Otherwise its memory would be out of reach for minutes. */
 void socket_memory_close(struct gs_loop *l, struct socket_memory *m);
 void socket_memory_stop(struct gs_loop *l); /* leaves all such sockets to the kernel */
