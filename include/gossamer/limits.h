@@ -189,11 +189,11 @@
 #define H2_IDLE_FRAMES_PER_S 200  /* (CVE-2019-9512, -9515, -9518) */
 #define H2_RESETS_BURST 20000     /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
 #define H2_RESETS_PER_S 5000      /* causes one, so a low limit would affect other clients */
-/* A request with a larger head gets a connection to itself. Servers such as nginx announce no limit,
- * and close the connection when a head exceeds theirs. */
+/* Larger heads get other connections. Servers such as nginx announce no limit, and close the
+ * connection when a head exceeds theirs. */
 #define H2_SHARED_HEAD_BYTES 8192
 /* Streams that we reset before a connection is replaced. Servers take more for an attack, and close
- * the connection: Netty after 200, nghttp2 after 1,000. */
+ * the connection: Netty after 200, nghttp2 after 1,000. Open streams may double the number. */
 #define H2_RESETS_SENT_MAX 100
 #define MUX_RESETS_SENT_MAX (H2_RESETS_BURST / 2) /* the same for another node */
 #define REACH_PROBE_MS 500   /* between attempts to connect to an unreachable node */

@@ -162,13 +162,15 @@ protocol_for(const struct exchange *x)
 }
 
 /* Another node takes any head that this one takes, and makes this decision for its instance. */
-static bool
-needs_own_connection(const struct exchange *x)
+static void
+limit_sharing(const struct exchange *x, struct upstream_options *o)
 {
     const struct endpoint *e = x->attempt.endpoint;
+    bool is_shared = o->protocol == &upstream_http2 && (e->local || e->origin);
+    size_t bytes = is_shared ? head_list_bytes(&x->head) : 0;
 
-    return (e->local || e->origin) && (head_list_bytes(&x->head) > H2_SHARED_HEAD_BYTES ||
-                                       (e->origin && origin_logs_in(&x->head)));
+    o->head_kib = bytes > H2_SHARED_HEAD_BYTES ? (uint16_t)(bytes / 1024) : 0;
+    o->is_exclusive = is_shared && e->origin && origin_logs_in(&x->head);
 }
 
 static void
@@ -186,8 +188,7 @@ get_connection(struct exchange *x, enum pool_want want)
         gs_fsm_move(&x->fsm, X_WAITING);
     pool_cancel(x->worker->pool, &a->waiter);
     a->waiter.options.protocol = protocol_for(x);
-    a->waiter.options.is_exclusive =
-        a->waiter.options.protocol == &upstream_http2 && needs_own_connection(x);
+    limit_sharing(x, &a->waiter.options);
     a->waiter.options.policy = s->connections;
     a->waiter.options.dial = a->endpoint->origin || s->tls ? origin_target(x) : NULL;
     a->waiter.options.usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX

@@ -294,6 +294,7 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
                                             NGHTTP2_INTERNAL_ERROR);
         return 0;
     }
+    m->sent_id = frame->hd.stream_id;
     GS_LIST_EACH_SAFE(n, &m->streams) {
         struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
@@ -304,6 +305,23 @@ on_not_sent(nghttp2_session *session, const nghttp2_frame *frame, int err, void 
         }
     }
     return 0;
+}
+
+/* nghttp2 keeps them until a stream is free, which may take days. Another connection is faster. */
+void
+h2_wire_withdraw(struct h2 *m)
+{
+    GS_LIST_EACH_SAFE(n, &m->streams) {
+        struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
+
+        if (!hs->in_session || hs->id <= m->sent_id)
+            continue;
+        (void)nghttp2_session_set_stream_user_data(m->session, hs->id, NULL);
+        h2_wire_reset(hs, H2_CODE_CANCEL);
+        hs->refusal.unsent = true;
+        leave_session(hs);
+    }
+    m->draining = true; /* so that they do not pile up in its queue */
 }
 
 static enum reason
@@ -355,11 +373,15 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             (void)nghttp2_submit_ping(session, NGHTTP2_FLAG_NONE, NULL);
         break;
     case NGHTTP2_HEADERS:
+        if (frame->headers.cat == NGHTTP2_HCAT_REQUEST)
+            m->sent_id = frame->hd.stream_id;
+        content_sent(m, frame);
+        break;
     case NGHTTP2_DATA:
         content_sent(m, frame);
         break;
     case NGHTTP2_RST_STREAM:
-        if (m->resets_left > 0 && --m->resets_left == 0)
+        if (m->resets_max > 0 && ++m->resets == m->resets_max)
             h2_drain(m);
         break;
     default:
@@ -511,7 +533,9 @@ options_new(const struct h2_options *of)
 #ifdef GS_NGHTTP2_LIMITS /* since 1.61, and in Debian 12's security update of 1.52 */
     nghttp2_option_set_stream_reset_rate_limit(o, of->internal ? UINT32_MAX : H2_RESETS_BURST,
                                                of->internal ? UINT32_MAX : H2_RESETS_PER_S);
-    nghttp2_option_set_max_continuations(o, H2_CONTINUATIONS_MAX);
+    /* A response that is too large should fail alone, and not end the connection. */
+    nghttp2_option_set_max_continuations(o, of->role == H2_SERVER ? H2_CONTINUATIONS_MAX
+                                                                  : 16 * H2_CONTINUATIONS_MAX);
 #else
     (void)of;
 #endif
@@ -557,15 +581,18 @@ h2_wire_start(struct h2 *m)
     h2_flush_later(m);
 }
 
+/* Each open stream may still be reset. */
 static uint32_t
 streams_allowed(const struct h2 *m)
 {
+    uint32_t ours = m->resets_max > 0 ? 2 * m->resets_max - m->resets : H2_STREAMS_MAX;
     uint32_t theirs =
         nghttp2_session_get_remote_settings(m->session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
 
     if (m->draining || !h2_running(m))
         return 0;
-    return m->settings_received && theirs < H2_STREAMS_MAX ? theirs : H2_STREAMS_MAX;
+    ours = ours < H2_STREAMS_MAX ? ours : H2_STREAMS_MAX;
+    return m->settings_received && theirs < ours ? theirs : ours;
 }
 
 uint32_t

@@ -39,14 +39,17 @@ h2_flush_later(struct h2 *m)
         gs_loop_at_turn_end(m->loop, &m->flush);
 }
 
-/* A client's connection without streams may be closed for its state, too. */
+/* The budget has admitted the exchanges of a client. Without one, its connection may be closed for
+ * its state, too. */
 void
 h2_charge(struct h2 *m)
 {
     size_t usual = BUDGET_SESSION_BYTES + m->stream_count * BUDGET_SESSION_STREAM_BYTES;
+    bool is_in_use = !m->conn;
 
-    gs_block_pool_charge_library(&m->loop->blocks, &m->library,
-                                 m->conn && m->stream_count == 0 ? 0 : usual);
+    for (struct gs_list *n = m->streams.next; n != &m->streams && !is_in_use; n = n->next)
+        is_in_use = h2_request_has_peer(GS_LIST_ENTRY(n, struct h2_stream, link));
+    gs_block_pool_charge_library(&m->loop->blocks, &m->library, is_in_use ? usual : 0);
 }
 
 /* ---- the end ---- */
@@ -210,7 +213,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->large_frames = o->large_frames;
     m->role = o->role;
     m->last_id = INT32_MAX;
-    m->resets_left = o->resets_max;
+    m->resets_max = o->resets_max;
     m->peer_head_bytes = UINT32_MAX;
     m->internal = o->internal;
     m->idle_frames = H2_IDLE_FRAMES_BURST;

@@ -98,7 +98,9 @@ struct h2 {
     uint32_t partial_heads;   /* streams whose headers are incomplete */
     uint32_t idle_frames;     /* token bucket; see h2_spend_idle_frame() */
     uint64_t idle_frames_ms;  /* when it was last filled */
-    uint32_t resets_left;     /* see h2_options.resets_max; 0: they are not counted */
+    uint32_t resets_max;      /* see h2_options */
+    uint32_t resets;          /* that it has sent */
+    int32_t sent_id;          /* requests with a higher id are still in the queue of nghttp2 */
     uint32_t peer_head_bytes; /* its SETTINGS_MAX_HEADER_LIST_SIZE; UINT32_MAX: none */
     uint64_t started_ms;
     uint64_t rtt_ms;       /* until our SETTINGS were acknowledged, so maybe with a handshake */
@@ -148,6 +150,7 @@ enum reason h2_wire_feed(struct h2 *m, struct gs_slice bytes);
  * meanwhile are still processed. */
 void h2_wire_shutdown_notice(struct h2 *m);
 void h2_wire_goaway(struct h2 *m);    /* the second one: later streams are not processed */
+void h2_wire_withdraw(struct h2 *m);  /* the requests that the server's limit holds back */
 void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes after it */
 void h2_wire_free(struct h2 *m);
 
@@ -208,6 +211,7 @@ void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe an interim one */
 /* Servers: end the request now. Its handler may still respond, if it has not begun to. */
 void h2_request_cancel(struct h2_stream *hs, enum reason why);
+bool h2_request_has_peer(const struct h2_stream *hs);
 size_t h2_request_held(const struct h2_stream *hs); /* by its handler, in bytes */
 /* Which side keeps a stream from moving, as the reason for a timeout. REASON_NONE: the request is
  * complete, and the response is up to the service. */

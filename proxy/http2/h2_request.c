@@ -348,6 +348,12 @@ h2_request_held(const struct h2_stream *hs)
     return hs->request ? side_held(hs->request->peer) : 0;
 }
 
+bool
+h2_request_has_peer(const struct h2_stream *hs)
+{
+    return hs->request && hs->request->peer;
+}
+
 enum reason
 h2_request_stalled_by(const struct h2_stream *hs)
 {

@@ -234,6 +234,9 @@ h2_wire_flush(struct gs_defer *t)
         return;
     }
     note_blocking(m);
+    if (m->forwards && m->role == H2_CLIENT && !below_full(m) &&
+        nghttp2_session_get_next_stream_id(m->session) > (uint32_t)m->sent_id + 2)
+        h2_wire_withdraw(m);
     /* True after a final GOAWAY was sent or an error was found. */
     if (!nghttp2_session_want_read(m->session) && !nghttp2_session_want_write(m->session))
         h2_finish(m);

@@ -149,7 +149,7 @@ budget_next_evicted(struct worker *w)
 /* ---- the heap ----
  *
  * malloc() keeps what a worker frees, while sockets and other workers may use that part of the
- * budget again. So all workers together keep at most an eighth of the limit in this way. */
+ * budget again. So all workers together keep at most 1/16 of the limit in this way. */
 
 static size_t
 heap_bytes_of(const struct worker *w)
@@ -178,7 +178,7 @@ watch_heap(struct worker *w)
 
     if (bytes > b->heap_peak_bytes)
         b->heap_peak_bytes = bytes;
-    else if (b->heap_peak_bytes - bytes > budget_limit(w) / 8 / w->opts->workers &&
+    else if (b->heap_peak_bytes - bytes > budget_limit(w) / 16 / w->opts->workers &&
              !gs_timer_armed(&b->trim))
         gs_loop_arm(w->loop, &b->trim, TRIM_DELAY_MS);
 }

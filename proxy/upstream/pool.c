@@ -70,7 +70,8 @@ queue_of(struct endpoint_state *at, uint32_t caller, uint64_t dial_key)
 static uint64_t
 key_of(const struct upstream_options *l)
 {
-    uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key + l->path_key + l->is_exclusive;
+    uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key + l->path_key + l->is_exclusive +
+                   2u * l->head_kib;
 
     return l->protocol->streams > 1 ? ~key : key;
 }
@@ -565,7 +566,8 @@ is_worth_keeping(const struct pool *p, const struct upstream *c)
 
     if (p->closing || c->is_tunnel || idle >= POOL_IDLE_MAX)
         return false;
-    return idle == 0 || (!c->dial && c->protocol->streams == 1) || budget_keeps_idle(p->worker);
+    return (idle == 0 && !c->has_large_heads) || (!c->dial && c->protocol->streams == 1) ||
+           budget_keeps_idle(p->worker);
 }
 
 /* The first waiters get its free streams. If any are left, it stays available. */

@@ -281,6 +281,7 @@ upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_optio
         policy->idle_ms == 0 && o->dial && o->dial->tls ? POOL_TLS_IDLE_MS : policy->idle_ms;
     u->expires_ms = policy->lifetime_ms > 0 ? w->loop->now_ms + policy->lifetime_ms : 0;
     u->streams_limit = o->is_exclusive ? 1 : policy->streams_max;
+    u->has_large_heads = o->head_kib > 0;
     u->probes = policy->keeps_alive;
     u->probing = policy->keep_alive;
     u->dial_owner = (struct dial_owner){ on_dialed, on_dial_failed };

@@ -55,8 +55,10 @@ struct upstream_options {
      * same key share connections. */
     const struct gs_addr *address, *source;
     uint64_t path_key;
-    /* The request could harm others on its connection, which therefore carries one at a time. */
-    bool is_exclusive;
+    /* HTTP/2: a server may close the connection for a large head. So these share one only with
+     * others of the same size. 0: the head is not large. */
+    uint16_t head_kib;
+    bool is_exclusive; /* HTTP/2: it logs in, so its connection carries one request at a time */
 };
 
 struct upstream {
@@ -73,6 +75,7 @@ struct upstream {
     uint32_t streams;     /* that the pool has given out */
     uint32_t streams_max; /* at the same time; 0: it is not ready */
     bool last;            /* it gives out no more streams, and closes after the current ones */
+    bool has_large_heads; /* see upstream_options.head_kib */
     bool is_retired;      /* it became `last` with open streams, and not by a limit of policy */
     struct pool_queue *queue;
     struct subset_usage *usage; /* where it is counted; NULL: nowhere */

@@ -444,6 +444,23 @@ complete_responses_stay_within_the_budget(struct mesh *m)
     line_close(l);
 }
 
+/* Each has a stream whose head never ends. No exchange begins, so none can be refused. */
+static void
+sessions_stay_within_the_budget(struct mesh *m)
+{
+    struct line *lines[150];
+
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = http2_line(m);
+        frame(lines[i], HEADERS, 0, 1, GS_SLICE("\x82\x86\x84"));
+        mesh_run(m, 5 * MS);
+    }
+    expect(m, m->nodes[0].loop->blocks.state_bytes < 1u << 20);
+    expect(m, node_counters(&m->nodes[0]).shed > 0 && get(m)->status == 200);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+}
+
 static void
 the_limits_of_http1_apply(struct mesh *m)
 {
@@ -507,6 +524,8 @@ const struct scenario_of_path http2_scenarios[] = {
       .where = ONLY_HERE, .setup = { GRPC, .timeouts.buffer_mb = 4 } },
     { "http2.unread_heads_stay_within_the_budget", unread_heads_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
+    { "http2.sessions_stay_within_the_budget", sessions_stay_within_the_budget, .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.complete_responses_stay_within_the_budget", complete_responses_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.the_limits_of_http1_apply", the_limits_of_http1_apply,

@@ -1,5 +1,7 @@
 /* shared.c - HTTP/2 connections that carry the requests of many callers. One caller, or one
  * response, must not end the others. */
+#include <gossamer/base/pulse.h>
+
 #include "tests/sim/path/scenarios.h"
 #include "tests/sim/path/translator.h"
 
@@ -69,11 +71,13 @@ a_head_above_the_announced_limit_fails_alone(struct mesh *m)
 }
 
 static void
-a_large_head_gets_its_own_connection(struct mesh *m)
+large_heads_get_other_connections(struct mesh *m)
 {
     struct call *held = hold(m, (struct ask){ 0 });
     struct call *large = hold(m, (struct ask){ .fields = "x-pad: 10000\r\n" });
 
+    expect(m, ask(m, &(struct ask){ .fields = "x-pad: 10000\r\n" })->status == 200);
+    expect(m, m->instances[0].accepted == 2);
     expect(m, ask(m, &(struct ask){ .fields = "x-pad: 30000\r\n" })->status == 503);
     expect_complete(m, held);
     expect_complete(m, large);
@@ -106,6 +110,61 @@ cancelled_requests_end_no_others(struct mesh *m)
     expect_complete(m, held);
 }
 
+static void
+many_cancelled_at_once_end_no_others(struct mesh *m)
+{
+    struct call *held = hold(m, (struct ask){ 0 });
+
+    set(m, &m->instances[0], SETTING_STREAMS, 1000);
+    for (int i = 0; i < 250; i++)
+        (void)ask_start(m, &(struct ask){ .how = "hang", .leaves_ms = 500 });
+    mesh_until(m, m->calls_open == 1);
+    mesh_run(m, SECOND);
+    expect_complete(m, held);
+}
+
+/* Some requests reach the node in the same turn as the SETTINGS. */
+static void
+no_request_waits_behind_a_lower_limit(struct mesh *m)
+{
+    for (int i = 0; i < 40; i++) {
+        struct call *held = hold(m, (struct ask){ 0 });
+        struct call *next = ask_start(m, &(struct ask){ .method = "POST", .body = 10 });
+
+        translator_set(m, &m->instances[0], SETTING_STREAMS, 1);
+        mesh_run(m, SECOND);
+        expect(m, next->over && next->status == 200);
+        expect_complete(m, held);
+        set(m, &m->instances[0], SETTING_STREAMS, 100);
+    }
+}
+
+static void
+a_huge_response_head_fails_alone(struct mesh *m)
+{
+    struct call *held = hold(m, (struct ask){ 0 });
+
+    m->response_headers = "x-pad: 60000\r\nx-pad: 60000\r\nx-pad: 60000\r\nx-pad: 60000\r\n";
+    expect(m, get(m)->status == 502);
+    m->response_headers = NULL;
+    expect_complete(m, held);
+}
+
+/* One read can bring hundreds of requests, whose work must not look like a hang. */
+static void
+each_request_shows_progress(struct mesh *m)
+{
+    uint32_t beats;
+
+    expect(m, get(m)->status == 200);
+    gs_pulse_set("sim", GS_PULSE_LOOP);
+    beats = gs_pulse_own->beats;
+    (void)get(m);
+    beats = gs_pulse_own->beats - beats;
+    gs_pulse_end();
+    expect(m, beats > 0);
+}
+
 /* The instance reads nothing, so the first upload takes the whole window of the connection. */
 static void
 a_closed_window_stalls_no_later_request(struct mesh *m)
@@ -124,7 +183,7 @@ const struct scenario_of_path shared_scenarios[] = {
     { "shared.a_lower_limit_of_streams", a_lower_limit_of_streams, .setup = { ONE_INSTANCE } },
     { "shared.a_head_above_the_announced_limit_fails_alone",
       a_head_above_the_announced_limit_fails_alone, .setup = { ONE_INSTANCE } },
-    { "shared.a_large_head_gets_its_own_connection", a_large_head_gets_its_own_connection,
+    { "shared.large_heads_get_other_connections", large_heads_get_other_connections,
       .setup = { ONE_INSTANCE } },
     { "shared.a_response_above_the_clients_limit_fails_alone",
       a_response_above_the_clients_limit_fails_alone, .setup = { ONE_INSTANCE } },
@@ -133,6 +192,14 @@ const struct scenario_of_path shared_scenarios[] = {
     { "shared.cancelled_requests_use_up_no_connections", cancelled_requests_end_no_others,
       .setup = { ONE_INSTANCE,
                  .connections = &(const struct connection_policy){ .max_connections = 1 } } },
+    { "shared.many_cancelled_at_once_end_no_others", many_cancelled_at_once_end_no_others,
+      .setup = { ONE_INSTANCE } },
+    { "shared.no_request_waits_behind_a_lower_limit", no_request_waits_behind_a_lower_limit,
+      .where = ONLY_HERE, .setup = { ONE_INSTANCE } },
+    { "shared.a_huge_response_head_fails_alone", a_huge_response_head_fails_alone,
+      .where = ONLY_HERE, .setup = { ONE_INSTANCE } },
+    { "shared.each_request_shows_progress", each_request_shows_progress, .where = ONLY_HERE,
+      .setup = { ONE_INSTANCE } },
     { "shared.a_closed_window_stalls_no_later_request", a_closed_window_stalls_no_later_request,
       .setup = { ONE_INSTANCE } },
     { NULL },

@@ -510,6 +510,7 @@ session_new(struct mesh *m, struct gs_loop *loop, struct instance *i)
     nghttp2_option *o;
 
     GS_ASSERT(nghttp2_option_new(&o) == 0);
+    nghttp2_option_set_max_send_header_block_length(o, 1 << 20);
     nghttp2_option_set_no_auto_window_update(o, i && i->keeps_windows_closed);
     GS_ASSERT(nghttp2_session_callbacks_new(&c) == 0);
     nghttp2_session_callbacks_set_on_begin_headers_callback(c, on_begin_headers);
