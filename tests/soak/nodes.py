@@ -16,7 +16,7 @@ from lib.metrics import parse, total
 from lib.wait import wait_for
 from servers import Hostile, Server
 
-BUFFER_MB = 32
+BUFFER_MB = 64
 ALLOWANCE_MB = 12  # for code that is paged in, the heap's fragments, statistics and logs
 WORKERS = {"n1": 2, "n2": 1, "n3": 3}
 PROTOCOLS = ("http", "http2", "grpc", "tcp", "auto")
