@@ -1,6 +1,6 @@
-/* wrong_belief.c - turns the program into one with a bug, for test_failures.py. The linker puts this
- * function before the real one (--wrap). A body that begins with BREAK makes its connection believe
- * that the body has ended. */
+/* wrong_belief.c - turns the program into one with a bug, for test_failures.py. The linker puts
+ * this function before the real one (--wrap). A body that begins with BREAK makes its connection
+ * believe that the body has ended. */
 #include "proxy/http/body_writer.h"
 
 void __real_body_writer_data(struct body_writer *w, struct stream *s, struct gs_slice bytes);

@@ -1,6 +1,6 @@
 /* contain.h - assertions about one connection. If one fails in a node, that connection is reset and
- * the node goes on. Use them only where going on is safe for memory, and can neither misdeliver bytes
- * nor skip a policy. Everywhere else, use GS_ASSERT.
+ * the node goes on. Use them only where going on is safe for memory, and can neither misdeliver
+ * bytes nor skip a policy. Everywhere else, use GS_ASSERT.
  *
  *     if (!STREAM_HOLDS(c->stream, c->state == SENDING))
  *         return;
@@ -19,8 +19,8 @@ struct gs_assertion {
     _Atomic bool logged;
 };
 
-/* Until this is called, a failure aborts as with GS_ASSERT. Only a node calls it, before it starts its
- * threads. So tests, simulators and fuzzers abort. */
+/* Until this is called, a failure aborts as with GS_ASSERT. Only a node calls it, before it starts
+ * its threads. So tests, simulators and fuzzers abort. */
 void gs_contain_start(void);
 /* Aborts, or counts the failure and logs its location once. Returns false. Any thread. */
 bool gs_contain(struct gs_assertion *a) __attribute__((cold));

@@ -90,8 +90,8 @@ void stream_shutdown(struct stream *s);
 void stream_resume(struct stream *s);
 void stream_close(struct stream *s); /* allowed in any state and twice; ends with sink.closed */
 void stream_abort(struct stream *s);
-/* Something is wrong with the state of its user. The stream takes no more output and passes on no more
- * input. At the end of the event, the sink gets ended(RESET), and closing resets the connection. */
+/* Something is wrong with the state of its user. The stream takes no more output and passes on no
+ * more input. After the event, the sink gets ended(RESET), and closing resets the connection. */
 void stream_fail(struct stream *s);
 /* Like stream_close(), but the connection stays open, and the caller gets its descriptor. Only for
  * streams of stream_tcp_accept() without queued output. */
