@@ -46,7 +46,6 @@ base_sources = files(
     'tls/trust.c',
     'tree.c',
     'trim.c',
-    'vec.c',
     'version.c',
     'workload.c',
 )

@@ -280,32 +280,6 @@ on_end(void *sink)
 
 static const struct h1_sink_ops codec_ops = { on_head, on_data, on_trailers, on_end };
 
-/* ---- rejected requests ---- */
-
-/* Malformed input: respond with the reason, and close. */
-void
-server_refuse(struct server_conn *c, enum reason r, const char *details)
-{
-    char id[REQUEST_ID_BYTES];
-
-    h1_fini(&c->codec);
-    local_reply_make_id(&c->loop->rng, id);
-    if (c->conn.handler->refused)
-        c->conn.handler->refused(c->conn.handler, r, details, gs_slice(id, sizeof(id)));
-    if (gs_fsm_is(&c->fsm, CONN_IDLE))
-        gs_fsm_move(&c->fsm, CONN_HEAD);
-    c->keep_alive = false;
-    c->minor = 1;
-    c->is_head = false;
-    c->response_state = RESPONSE_AWAITED;
-    local_reply_send(&c->response, &(struct local_reply){ .reason = r,
-                                                          .details = details,
-                                                          .via = c->opts->via,
-                                                          .id = gs_slice(id, sizeof(id)),
-                                                          .outcome = c->opts->refused_outcome });
-    server_linger(c);
-}
-
 /* ---- the response, from the handler ---- */
 
 static void

@@ -1,4 +1,5 @@
-/* server_time.c - timeouts of a client's connection, and its part in a drain and in budgets. */
+/* server_time.c - timeouts and refusals on a client's connection; its part in a drain and in
+ * budgets. */
 #include "proxy/http/server_parts.h"
 
 #include <gossamer/base/alloc.h>
@@ -191,6 +192,32 @@ server_conn_resume(struct server_conn *c, const char *tunnel)
 {
     c->conn.destination = tunnel[0] != '\0' ? gs_strdup(tunnel) : NULL;
     server_arm(c, c->opts->idle_ms);
+}
+
+/* ---- rejected requests ---- */
+
+/* Malformed input: respond with the reason, and close. */
+void
+server_refuse(struct server_conn *c, enum reason r, const char *details)
+{
+    char id[REQUEST_ID_BYTES];
+
+    h1_fini(&c->codec);
+    local_reply_make_id(&c->loop->rng, id);
+    if (c->conn.handler->refused)
+        c->conn.handler->refused(c->conn.handler, r, details, gs_slice(id, sizeof(id)));
+    if (gs_fsm_is(&c->fsm, CONN_IDLE))
+        gs_fsm_move(&c->fsm, CONN_HEAD);
+    c->keep_alive = false;
+    c->minor = 1;
+    c->is_head = false;
+    c->response_state = RESPONSE_AWAITED;
+    local_reply_send(&c->response, &(struct local_reply){ .reason = r,
+                                                          .details = details,
+                                                          .via = c->opts->via,
+                                                          .id = gs_slice(id, sizeof(id)),
+                                                          .outcome = c->opts->refused_outcome });
+    server_linger(c);
 }
 
 /* ---- budgets ---- */
