@@ -353,8 +353,9 @@ is_session(struct gs_slice title)
            !memmem(title.ptr, title.len, "[listener]", strlen("[listener]"));
 }
 
-/* Marks the ports of the process's own sockets. False: they cannot be read. That needs all the
- * capabilities that it has, or CAP_SYS_PTRACE, and the unit has neither. */
+/* Marks the ports of root's sockets in the process. A setuid program also inherits those of its
+ * caller. False: they cannot be read. That needs all the capabilities that the process has, or
+ * CAP_SYS_PTRACE, and the unit has neither. */
 static bool
 scan_sockets(const struct ssh_search *s, const char *pid)
 {
@@ -369,9 +370,11 @@ scan_sockets(const struct ssh_search *s, const char *pid)
 
         could_read = could_read || len > 0;
         for (size_t i = 0; len > 0 && i < s->host->listeners.count; i++) {
-            (void)snprintf(want, sizeof(want), "socket:[%u]", s->host->listeners.items[i].inode);
-            if (gs_slice_eq(gs_slice(link, (size_t)len), gs_slice_str(want)))
-                mark(s->found, s->host->listeners.items[i].address.port);
+            const struct guard_listener *l = &s->host->listeners.items[i];
+
+            (void)snprintf(want, sizeof(want), "socket:[%u]", l->inode);
+            if (l->uid == 0 && gs_slice_eq(gs_slice(link, (size_t)len), gs_slice_str(want)))
+                mark(s->found, l->address.port);
         }
     }
     if (fds)

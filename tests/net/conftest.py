@@ -1,5 +1,6 @@
 """Fixtures: nodes and applications for one test, or for all tests of a file."""
 import contextlib
+import os
 import pathlib
 import sys
 
@@ -22,6 +23,19 @@ def shared():
     """For the whole file. A test leaves it as it was."""
     with contextlib.closing(Mesh()) as m:
         yield m
+
+
+@pytest.fixture
+def cgroup():
+    """A new cgroup v2 that is a slice; removed with all below it."""
+    roots = [r for r in map(pathlib.Path, ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")) if (r / "cgroup.controllers").exists()]
+    if not roots or os.geteuid() != 0 or not os.access(roots[0] / "cgroup.procs", os.W_OK):
+        pytest.skip("this user cannot create cgroups: what depends on them was not tested")
+    top = roots[0] / f"gossamer{os.getpid()}.slice"
+    top.mkdir()
+    yield top
+    for folder, _, _ in os.walk(top, topdown=False):
+        os.rmdir(folder)
 
 
 @pytest.hookimpl(hookwrapper=True)

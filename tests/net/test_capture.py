@@ -457,6 +457,31 @@ def test_the_kernel_knows_where_sshd_listens(mesh, reaches, capture):
         assert reaches(HERE, 8008)
 
 
+def test_a_forged_sshd_does_not_lift_the_guard(mesh, cgroup, reaches, capture):
+    """Any user can give a setuid program that name, arguments and sockets. Some programs then make root their real user."""
+    ports = range(8011, 8015)
+    node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in ports], capture={"guard": True}, start=False).start()
+    (mesh.folder / "sshd").symlink_to(shutil.which("sh"))
+    with contextlib.ExitStack() as stack:
+
+        def forge(*args, **popen):
+            p = subprocess.Popen([mesh.folder / "sshd", "-pc", "echo; read x", *args],
+                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, **popen)
+            assert stack.enter_context(p).stdout.readline()
+
+        listeners = {port: stack.enter_context(socket.create_server(("", port), backlog=1024)) for port in ports}
+        own = stack.enter_context(socket.create_server(("::1", 8014), family=socket.AF_INET6))
+        for s in listeners[8013], own:
+            os.fchown(s.fileno(), 4242, 0)
+        forge("-p", "8011", preexec_fn=lambda: os.setresuid(4242, 0, 0))  # its real user is not root
+        forge("-p", "8012", preexec_fn=lambda: (cgroup / "cgroup.procs").write_text("0"))  # the listener is in another cgroup
+        forge("-p", "8013")  # the listener is not root's
+        forge(pass_fds=[own.fileno()])  # it has inherited the user's socket with that port
+        capture.start(node.socket)
+        wait_for("the guard", lambda: (node.api("GET", "capture")["process"] or {}).get("guarded"))
+        assert [port for port in ports if reaches(HERE, port)] == []
+
+
 def test_systemd_keeps_the_rules_and_the_plan_survives_a_reboot(mesh, reaches, capture):
     app = Echo(b"hi", address=("0.0.0.0", 8006))
     node = mesh.node([tcp("db", 5432, "127.0.0.1:8006")], capture={"guard": True})

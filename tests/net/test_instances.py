@@ -2,7 +2,6 @@
 import concurrent.futures
 import contextlib
 import os
-import pathlib
 import socket
 import subprocess
 import sys
@@ -80,19 +79,6 @@ def test_files_in_services_d(mesh):
     n.signal("HUP")
     wait_for("the report", lambda: any("web.yaml:3:9" in r["why"] for r in n.logged("services.rejected")))
     assert n.ask(host="web").status == 200
-
-
-@pytest.fixture
-def cgroup():
-    """A new cgroup v2 that is a slice; removed with all below it."""
-    roots = [r for r in map(pathlib.Path, ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")) if (r / "cgroup.controllers").exists()]
-    if not roots or os.geteuid() != 0 or not os.access(roots[0] / "cgroup.procs", os.W_OK):
-        pytest.skip("this user cannot create cgroups: identity by cgroup was not tested")
-    top = roots[0] / f"gossamer{os.getpid()}.slice"
-    top.mkdir()
-    yield top
-    for folder, _, _ in os.walk(top, topdown=False):
-        os.rmdir(folder)
 
 
 def socket_in(cgroup):
