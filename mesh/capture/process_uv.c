@@ -12,6 +12,7 @@
 #include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <gossamer/base/channel.h>
@@ -31,6 +32,7 @@
 #define BUSY_MS 100    /* another program writes the hosts file */
 #define READY_MS 5000  /* a node that hangs must not block the boot */
 #define PAUSE_FACTOR 4 /* times the duration of the last change, which grows with the routes */
+#define TICK_MS 500    /* see limit_lingering() */
 #define STORE_NAME "nftables"
 
 static const int signal_numbers[] = { SIGINT, SIGTERM };
@@ -193,11 +195,8 @@ on_received(void *arg, const struct gs_message *m)
         take_plan(p, m->bytes);
     else if (m->type == PLAN_MESSAGE_COMPLETE)
         p->complete = true;
-    if (m->fd >= 0) { /* a copy here would make calls to a stopped node wait */
-        (void)setsockopt(m->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ 0 },
-                         sizeof(struct linger));
+    if (m->fd >= 0) /* a copy here would make calls to a stopped node wait */
         (void)close(m->fd);
-    }
     apply_within(p, 0);
 }
 
@@ -285,10 +284,35 @@ on_signal(void *arg, int signum)
 }
 
 static void
+on_tick(int signum)
+{
+    (void)signum;
+}
+
+/* The node can send a socket with SO_LINGER, whose last close waits as long as the node likes.
+ * Clearing the option is not enough, because the kernel itself closes surplus descriptors inside
+ * recvmsg(). Any signal ends such a wait, so a timer sends one until the process exits. */
+static void
+limit_lingering(void)
+{
+    struct sigaction action = { .sa_handler = on_tick, .sa_flags = SA_RESTART };
+    struct sigevent event = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGURG };
+    struct timespec every = { .tv_nsec = TICK_MS * 1000000L };
+    timer_t timer;
+
+    if (sigaction(SIGURG, &action, NULL) != 0 ||
+        timer_create(CLOCK_MONOTONIC, &event, &timer) != 0 ||
+        timer_settime(timer, 0, &(struct itimerspec){ every, every }, NULL) != 0)
+        LOG_WARN("capture.no_timer", "why=\"%s; the node can stall this process\"",
+                 strerror(errno));
+}
+
+static void
 start(struct process *p)
 {
     int error;
 
+    limit_lingering();
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         p->signals[i] = gs_signal_watch(p->loop, signal_numbers[i], on_signal, p);
     p->interfaces = gs_interfaces_watch(p->loop, on_interfaces, p);

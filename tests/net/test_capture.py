@@ -364,6 +364,34 @@ def test_the_node_is_not_trusted(mesh, capture):
             assert names() == {"web": "240.66.1.1"} and "dport" not in sh("nft list ruleset")
 
 
+def test_a_lingering_socket_does_not_stall_the_process(mesh, capture):
+    """Closing such a socket waits for a peer that never reads. The kernel closes the second one of a message."""
+
+    def lingering():
+        s = socket.create_connection(deaf.getsockname())
+        s.setblocking(False)
+        with contextlib.suppress(BlockingIOError):
+            while s.send(bytes(1 << 20)):
+                pass
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 3600))
+        return s
+
+    plan = b"range 240.66.0.0/16\nlistener 127.0.0.1:1\nhost 240.66.1.1 web\n"
+    with socket.socket(socket.AF_UNIX) as server, socket.create_server(("127.0.0.1", 0)) as deaf:
+        server.bind(str(mesh.folder / "evil"))
+        server.listen()
+        server.settimeout(DEADLINE_S)
+        capture.start(server.getsockname())
+        with server.accept()[0] as link:
+            capture.process.send_signal(signal.SIGSTOP)  # so that it gets the last copies
+            os.waitid(os.P_PID, capture.process.pid, os.WSTOPPED)
+            with lingering() as first, lingering() as second:
+                socket.send_fds(link, [struct.pack("II", 0, 1)], [first.fileno(), second.fileno()])
+            link.sendall(struct.pack("II", len(plan), 2) + plan)
+            capture.process.send_signal(signal.SIGCONT)
+            wait_names("web")
+
+
 def test_another_user_cannot_pose_as_the_node(mesh, capture):
     node = mesh.node([service("web", v1=mesh.app("web"))])
     capture.start(node.socket)
