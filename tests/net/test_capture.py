@@ -408,6 +408,44 @@ def test_another_user_cannot_pose_as_the_node(mesh, capture):
         wait_for("the refusal", lambda: "capture.refused" in capture.log.read_text())
 
 
+def test_a_stranger_on_the_device_of_an_address_gets_no_request(mesh):
+    """The node caches the device of an instance's address. This address comes late, and then moves."""
+    address = ("10.9.1.1", 8010)
+
+    def listener(uid, device):
+        s = socket.socket()
+        os.fchown(s.fileno(), uid, 0)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
+        s.bind(address)
+        s.listen(1024)
+        return s
+
+    def wait_state(state):
+        wait_for(state, lambda: list(node.states("web").values()) == [state])
+
+    try:
+        with socket.socket() as probe:
+            os.fchown(probe.fileno(), 4242, 0)
+    except OSError:
+        pytest.skip("this user namespace has no second user")
+    web = {**tcp("web", 80, "%s:%d" % address, "http"), "listener_uid": 4242}
+    web["instances"][0]["health"] |= {"fall": 1, "rise": 1}
+    node = mesh.node([web], start=False).start()
+    sh("ip link add first up type veth peer name second; ip link set second up")
+    try:
+        for device in "first", "second":
+            sh(f"ip address add {address[0]}/32 dev {device}")
+            with listener(4242, device):
+                wait_state("healthy")
+            with listener(4243, device):
+                assert node.ask(host="web").status == 503
+                wait_state("unhealthy")
+            sh(f"ip address flush dev {device}")
+    finally:
+        sh("ip link delete first")
+
+
 # ---- the guard ----
 
 
