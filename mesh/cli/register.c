@@ -130,16 +130,27 @@ put_body(struct instance *in, struct gs_buf *out)
 /* ---- a node that does not respond ---- */
 
 /* The node's user controls its files and folders, so root must not follow them with its own
- * privileges. False: the path is missing, or that has failed. */
+ * privileges. The owner of a folder controls all paths through it. So this takes the last user on
+ * the path other than root, and stops at that user's link. False: the path is missing, or the
+ * change has failed. */
 static bool
-become_owner_of(const char *path)
+become_owner_of(struct gs_arena *a, const char *path)
 {
-    struct stat st;
+    struct stat st, root, owner = { .st_uid = 0 };
+    size_t len = strlen(path);
 
-    if (lstat(path, &st) != 0)
+    if (stat("/", &root) != 0) /* in a user namespace, the machine's root has another id */
         return false;
-    return geteuid() != 0 || st.st_uid == 0 ||
-           (setgroups(0, NULL) == 0 && setegid(st.st_gid) == 0 && seteuid(st.st_uid) == 0);
+    for (size_t end = 1; end <= len && !S_ISLNK(owner.st_mode); end++) {
+        if ((end == len || path[end] == '/') &&
+            lstat(gs_arena_strdup(a, gs_slice(path, end)), &st) == 0 && st.st_uid != 0 &&
+            st.st_uid != root.st_uid)
+            owner = st;
+    }
+    if (geteuid() == 0 && owner.st_uid != 0 &&
+        (setgroups(0, NULL) != 0 || setegid(owner.st_gid) != 0 || seteuid(owner.st_uid) != 0))
+        return false;
+    return lstat(path, &st) == 0;
 }
 
 /* Sets state_dir and ns. False: no node is known to use this socket. */
@@ -154,7 +165,8 @@ find_node(struct ask *a, struct config *node)
         slash = strrchr(file = CONFIG_SYSTEM_FILE, '/'); /* systemd has removed the note */
     /* The folder comes first: its owner could replace the file after it was examined. */
     folder = gs_arena_printf(&a->arena, "%.*s.", slash ? (int)(slash + 1 - file) : 0, file);
-    if (!become_owner_of(folder) || !become_owner_of(file) || eaccess(file, R_OK) != 0)
+    if (!become_owner_of(&a->arena, folder) || !become_owner_of(&a->arena, file) ||
+        eaccess(file, R_OK) != 0)
         return false;
     node->state_dir = cli_config_peek(file, "state_dir", &a->arena);
     node->state_dir = node->state_dir ? node->state_dir : CONFIG_SYSTEM_STATE;
@@ -162,7 +174,7 @@ find_node(struct ask *a, struct config *node)
     node->ns = node->ns ? node->ns : "default";
     folder = gs_arena_printf(&a->arena, "%s/.", node->state_dir);
     return name_is_label(gs_slice_str(node->ns)) &&
-           (become_owner_of(folder) || errno == ENOENT || geteuid() != 0);
+           (become_owner_of(&a->arena, folder) || errno == ENOENT || geteuid() != 0);
 }
 
 static gs_err

@@ -66,6 +66,36 @@ def test_commands_work_while_the_node_is_stopped(mesh):
     wait_for("the new instance", lambda: n.states("web") == {new.address: "healthy"})
 
 
+@pytest.mark.parametrize("attack", [None, "note", "link as note", "link in state_dir", "link as state_dir"])
+def test_root_does_not_write_where_the_user_of_a_stopped_node_points(mesh, attack):
+    """Units run `register` as root. Only `home` and its contents belong to the node's user."""
+    home, victim = mesh.folder / "home", mesh.folder / "victim"
+    state, sock = home / "state", (home if attack in ("note", "link as note") else mesh.folder) / "admin.sock"
+    note = sock.with_suffix(".sock.node")
+    for folder in mesh.folder, home, victim:
+        folder.mkdir(exist_ok=True)
+        folder.chmod(0o755)
+    if attack == "link as note":
+        note.symlink_to(mesh.folder / "note of root")
+    note.write_text(f"state_dir: {victim if note.parent == home else state}\n")
+    note.chmod(0o644)
+    if attack == "link as state_dir":
+        state.symlink_to(victim)
+    else:
+        state.mkdir()
+    if attack == "link in state_dir":
+        (state / "registered").symlink_to(victim)
+    try:
+        for path in home, *home.iterdir():
+            os.lchown(path, 4242, 4242)
+    except OSError:
+        pytest.skip("this user cannot give files to another: the privileges of `register` were not tested")
+
+    cli("register", "web", "127.0.0.1:9001", "--socket", str(sock), code=3 if attack else 0)
+    assert not list(victim.iterdir())
+    assert attack or {(f.stat().st_uid, f.stat().st_gid) for f in state.rglob("*")} == {(4242, 4242)}
+
+
 def test_files_in_services_d(mesh):
     n, app = mesh.node(), mesh.app("a")
     file = n.folder / "services.d" / "web.yaml"
