@@ -118,6 +118,7 @@ unit_tests = {
     'route': proxy_dep,
     'rules': [config_dep, model_dep, proxy_dep],
     'rumor': gossip_dep,
+    'crashes': mesh_dep,
     'credentials': [base_dep, crypto_dep],
     'crypto': gossip_dep,
     'selectors': [config_dep, model_dep, proxy_dep],
