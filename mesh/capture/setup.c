@@ -236,7 +236,8 @@ setup_remove(struct setup *s)
     s->hosts_busy = 0;
     do
         apply_names(s, &(struct plan){ .bits = 0 });
-    while (s->hosts_busy > 0 && s->hosts_busy < SETUP_BUSY_TRIES && usleep(200000) == 0);
+    while (s->hosts_busy > 0 && s->hosts_busy < SETUP_BUSY_TRIES &&
+           (usleep(200000) == 0 || errno == EINTR));
     apply_route(s, NULL);
     return !s->hosts_stale && !s->routes_stale;
 }
