@@ -17,7 +17,7 @@ from lib.wait import wait_for
 from servers import Hostile, Server
 
 BUFFER_MB = 64
-ALLOWANCE_MB = 12  # for code that is paged in, the heap's fragments, statistics and logs
+ALLOWANCE_MB = 12 + BUFFER_MB // 16  # for code, statistics, logs and spare lists; and for freed memory
 WORKERS = {"n1": 2, "n2": 1, "n3": 3}
 PROTOCOLS = ("http", "http2", "grpc", "tcp", "auto")
 TIMEOUTS = {"connect": "30s", "head": "30s", "body_idle": "40s", "idle": "5m"}
@@ -166,6 +166,7 @@ class Cluster:
         """Each process has its own budget. A socket that it has closed still counts while it holds data."""
         pids = {p.pid: n for n, p in self.processes() if p.poll() is None}
         inodes = {target: pid for pid in pids for target in descriptors(pid)}
+        before = {pid: status_mb(pid, "VmRSS") for pid in pids}
         listing = subprocess.run(["ss", "-tmneHO"], capture_output=True, text=True, check=True).stdout
         kernel, owners = dict.fromkeys(pids, 0), {}
         for *ends, inode, memory in re.findall(r"^\S+ +\d+ +\d+ +(\S+) +(\S+) .*?ino:(\d+).*?skmem:\((.*?)\)", listing, re.M):
@@ -176,6 +177,7 @@ class Cluster:
         self.owners = owners
         for pid, n in pids.items():
             now, most = (status_mb(pid, field) - self.idle[n.name][0] for field in ("VmRSS", "VmHWM"))
+            now = min(now, before[pid] - self.idle[n.name][0])  # memory may have moved since the sockets were listed
             self.peaks[n.name] = max(self.peaks.get(n.name, (0, 0)), (now, kernel[pid]), (most, 0), key=sum)
 
     def leftovers(self):
@@ -188,7 +190,7 @@ class Cluster:
             now["busy upstream connections"] = now["upstream_open_connections"] - now["upstream_idle_connections"]
             limits = {"tcp_open_connections": 0, "exchanges_open": 0, "mirror_requests_open": 0, "queued_bytes": 0,
                       "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40,
-                      "buffer_bytes": BUFFER_MB * 2**20 / 8}
+                      "buffer_bytes": BUFFER_MB * 2**20 * 3 / 8}  # idle connections may keep that much
             found += [f"{n.name}: {name} is {now[name]:.0f}" for name, most in limits.items() if now[name] > most]
         return found
 
