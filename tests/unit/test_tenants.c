@@ -247,6 +247,107 @@ a_tenant_changes_no_destination_of_another(void **state)
     world_fini(&w);
 }
 
+/* A ServiceEntry for hN.NAME.x, with ports from 80 on. */
+static void
+put_entry(struct world *w, const char *ns, const char *name, const unsigned size[3], uint64_t born)
+{
+    struct gs_buf b;
+
+    gs_buf_init(&b, 1 << 16);
+    (void)gs_buf_printf(&b,
+                        "apiVersion: " ISTIO "/v1\nkind: ServiceEntry\nmetadata: { name: %s, "
+                        "namespace: %s, annotations: { " KUBE
+                        " } }\nspec:\n  resolution: STATIC\n  hosts:\n",
+                        name, ns);
+    for (unsigned i = 0; i < size[0]; i++)
+        (void)gs_buf_printf(&b, "  - h%u.%s.x\n", i, name);
+    (void)gs_buf_put_str(&b, "  ports:\n");
+    for (unsigned i = 0; i < size[1]; i++)
+        (void)gs_buf_printf(&b, "  - { name: p%u, number: %u }\n", i, 80 + i);
+    (void)gs_buf_put_str(&b, "  endpoints:\n");
+    for (unsigned i = 0; i < size[2]; i++)
+        (void)gs_buf_printf(&b, "  - address: 192.0.2.%u\n", i);
+    (void)gs_buf_put(&b, "", 1);
+    put_text(w, b.ptr, (struct deed){ .born_hlc = born });
+    gs_buf_fini(&b);
+}
+
+static void
+a_tenant_displaces_no_entries_of_others(void **state)
+{
+    static const unsigned small[] = { 1, 1, 1 }; /* hosts, ports, endpoints */
+    static const struct {
+        unsigned size[3], count;
+        const char *why;
+    } large[] = { { { 64, 64, 1 }, 2, "8192 services" }, { { 4, 4, 256 }, 16, "65536 endpoints" } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(large); i++) {
+        for (int is_trusted = 0; is_trusted < 2; is_trusted++) {
+            const char *ns = is_trusted ? "istio-system" : "shop";
+            struct model_object o;
+            struct world w;
+
+            begin(&w);
+            for (unsigned k = 0; k < large[i].count; k++)
+                put_entry(&w, "evil", (char[]){ 'e', (char)('z' - k), 0 }, large[i].size, 1);
+            put_entry(&w, ns, "new", is_trusted ? (unsigned[]){ 3, 64, 1 } : small, 2);
+            (void)model_flush(w.model, 1000);
+            assert_non_null(find_from(&w, "h0.new.x", ns).service);
+            assert_true(model_find_object(w.model, POLICY_SERVICE_ENTRY, GS_SLICE("evil"),
+                                          GS_SLICE("ez"), &o));
+            assert_int_equal(o.state, MODEL_REJECTED);
+            assert_non_null(strstr(o.why, large[i].why));
+            world_fini(&w);
+        }
+    }
+}
+
+#define FOUR(text) text text text text
+
+static enum model_state
+state_in(const struct world *w, enum policy_kind kind, const char *ns)
+{
+    struct model_object o;
+
+    assert_true(model_find_object(w->model, kind, gs_slice_str(ns), GS_SLICE("a"), &o));
+    return o.state;
+}
+
+static void
+a_tenant_displaces_no_limit_of_the_owner(void **state)
+{
+#define COMPLEX ", match: [" FOUR("{ uri: { regex: '.{900}' } },") "]"
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    put(&w, LIMIT(KUBE, "evil", "web.shop", COMPLEX));
+    assert_int_equal(state_in(&w, POLICY_RATE_LIMIT, "evil"), MODEL_ACTIVE);
+    put(&w, LIMIT(KUBE, "shop", "web", COMPLEX));
+    assert_int_equal(state_in(&w, POLICY_RATE_LIMIT, "shop"), MODEL_ACTIVE);
+    assert_int_equal(state_in(&w, POLICY_RATE_LIMIT, "evil"), MODEL_REJECTED);
+    world_fini(&w);
+}
+
+static void
+a_wildcard_counts_for_each_service(void **state)
+{
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    put(&w, OBJECT(ISTIO, "VirtualService", "evil", "a", KUBE,
+                   "hosts: ['*.x'], http: [{ directResponse: { status: 204 }, match: [{ uri: { "
+                   "regex: '.{900}' } }] }]"));
+    assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_ACTIVE);
+    put_entry(&w, "evil", "many", (unsigned[]){ 16, 64, 1 }, 1);
+    (void)model_flush(w.model, 1000);
+    model_check(w.model);
+    assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_REJECTED);
+    world_fini(&w);
+}
+
 int
 main(void)
 {
@@ -254,6 +355,9 @@ main(void)
         cmocka_unit_test(objects_affect_only_whom_they_may),
         cmocka_unit_test(a_tenant_displaces_no_routes_of_the_owner),
         cmocka_unit_test(a_tenant_changes_no_destination_of_another),
+        cmocka_unit_test(a_tenant_displaces_no_entries_of_others),
+        cmocka_unit_test(a_tenant_displaces_no_limit_of_the_owner),
+        cmocka_unit_test(a_wildcard_counts_for_each_service),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,8 @@
-/* capacity.c - decides which routes and RateLimits fit. Start reading at capacity_decide().
+/* capacity.c - decides which routes, RateLimits and ServiceEntries fit. Start reading at
+ * capacity_decide().
  *
- * The result depends on the objects alone, not on their order of arrival or on services. Other
- * kinds have no cost here: without them, access control or TLS could be lost. */
+ * The result does not depend on the order of arrival. Services matter only for the wildcards of
+ * tenants. Other kinds have no cost here: without them, access control or TLS could be lost. */
 #include "mesh/model/catalog/capacity.h"
 
 #include <stdlib.h>
@@ -15,8 +16,13 @@
 
 #define BUILT_DIV 4       /* rules in a snapshot take about this part of their decoded size */
 #define ORIGIN_BYTES 2560 /* the regex for a CORS origin with a star */
+#define ENTRY_SERVICES_MAX 8192
+#define ENTRY_ENDPOINTS_MAX 65536
+#define TENANT_SHARES 64 /* a tenant gets this part of the room before others get more */
 #define QUOTED(text) #text
 #define NUMBER(limit) QUOTED(limit)
+
+_Static_assert(ENTRY_SERVICES_MAX == EXTERNAL_SERVICES_MAX, "the message needs a plain number");
 
 /* ---- the cost of one object ---- */
 
@@ -83,11 +89,32 @@ make_groups(struct object_version *v)
     return out;
 }
 
+/* Each port of each host is a service, with its own copy of the endpoints. A name that the node
+ * must resolve counts like a service. */
+static void
+add_entry(struct policy_cost *cost, const struct object_version *v)
+{
+    const struct service_entry *se = &v->object->entry;
+
+    cost->services = se->hosts.count * se->ports.count;
+    cost->endpoints = cost->services * (se->endpoints.count > 0 ? se->endpoints.count : 1);
+    cost->bytes = v->decoded.total;
+    for (size_t i = 0; i < se->endpoints.count; i++) {
+        const struct se_endpoint *e = &se->endpoints.items[i];
+
+        for (size_t k = 0; k < e->labels.count; k++)
+            cost->bytes += cost->services * (sizeof(struct label) + e->labels.items[k].name.len +
+                                             e->labels.items[k].value.len);
+    }
+    if (se_resolution(se) == SE_DNS && se->endpoints.count > cost->services)
+        cost->services = se->endpoints.count;
+}
+
 struct policy_cost
 capacity_measure(struct object_version *v)
 {
     const struct policy_object *o = v->object;
-    struct policy_cost cost = { 0 };
+    struct policy_cost cost = { .may_be_of_tenant = policy_is_of_tenant(o, GS_SLICE_NONE) };
     size_t hosts = v->host_count;
 
     if (o->kind == POLICY_VIRTUAL_SERVICE) { /* they are never merged */
@@ -96,11 +123,22 @@ capacity_measure(struct object_version *v)
         cost.groups = make_groups(v);
         cost.group_count = hosts;
     } else {
+        if (o->kind == POLICY_SERVICE_ENTRY)
+            add_entry(&cost, v);
         return cost;
     }
     if (hosts > 0)
         field_visit(&(struct reader){ 0 }, kind_get(o->kind)->spec, &o->place, add_part, &cost);
     cost.rules += cost.rules == 0; /* a route without rules has an empty one */
+    for (size_t i = 0; i < hosts; i++) {
+        struct gs_slice host = v->hosts[i];
+
+        cost.wildcard_bytes += host.ptr[0] == '*' ? v->decoded.total / BUILT_DIV : 0;
+        cost.wildcard_regex_bytes += host.ptr[0] == '*' ? cost.regex_bytes : 0;
+        cost.is_foreign =
+            o->kind == POLICY_RATE_LIMIT &&
+            !gs_slice_eq(gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1)), o->ns);
+    }
     cost.regex_bytes *= hosts;
     cost.bytes = v->decoded.total + hosts * (v->decoded.total / BUILT_DIV);
     return cost;
@@ -109,8 +147,8 @@ capacity_measure(struct object_version *v)
 /* ---- all objects together ---- */
 
 struct usage {
-    struct policy_cost total;
-    struct gs_map groups; /* name -> struct policy_cost */
+    struct policy_cost total, entries; /* no route displaces a ServiceEntry */
+    struct gs_map groups;              /* name -> struct policy_cost */
     struct gs_arena arena;
 };
 
@@ -124,6 +162,25 @@ group_of(struct usage *u, struct gs_slice name)
         (void)gs_map_put(&u->groups, name, group);
     }
     return group;
+}
+
+/* Like charge(), but for a ServiceEntry. */
+static const char *
+charge_entry(struct policy_cost *used, const struct policy_cost *cost)
+{
+    if (used->services + cost->services > ENTRY_SERVICES_MAX)
+        return "the ServiceEntries of the mesh would have more than " NUMBER(
+            ENTRY_SERVICES_MAX) " services (hosts times ports) or names to resolve";
+    if (used->endpoints + cost->endpoints > ENTRY_ENDPOINTS_MAX)
+        return "the ServiceEntries of the mesh would have more than " NUMBER(
+            ENTRY_ENDPOINTS_MAX) " endpoints (for each host and port)";
+    if (used->bytes + cost->bytes > (size_t)POLICY_RULES_MB << 20)
+        return "the ServiceEntries of the mesh would take more than " NUMBER(
+            POLICY_RULES_MB) " MiB";
+    used->services += cost->services;
+    used->endpoints += cost->endpoints;
+    used->bytes += cost->bytes;
+    return NULL;
 }
 
 /* Returns why the cost does not fit, or else adds it and returns NULL. */
@@ -155,13 +212,30 @@ charge(struct usage *u, const struct policy_cost *cost)
     return NULL;
 }
 
-/* RateLimits come first, so that no route displaces one. Then the older object comes first. */
+/* Adds the cost to what the tenant has asked for, and returns whether that is within its share. */
+static bool
+add_to_share(struct policy_cost *asked, const struct policy_cost *cost)
+{
+    asked->services += cost->services;
+    asked->endpoints += cost->endpoints;
+    asked->bytes += cost->bytes;
+    asked->regex_bytes += cost->regex_bytes;
+    return asked->services <= ENTRY_SERVICES_MAX / TENANT_SHARES &&
+           asked->endpoints <= ENTRY_ENDPOINTS_MAX / TENANT_SHARES &&
+           asked->bytes <= (POLICY_RULES_MB << 20) / TENANT_SHARES &&
+           asked->regex_bytes <= (POLICY_REGEX_MB << 20) / TENANT_SHARES;
+}
+
+/* Within a rank, RateLimits come before routes, so that no route displaces one.
+ * Then the older object comes first. */
 static int
 compare_claims(const void *a, const void *b)
 {
     const struct capacity_claim *x = a, *y = b;
     int order = x->last - y->last;
 
+    if (order == 0)
+        order = (int)x->rank - (int)y->rank;
     if (order == 0)
         order = (y->o->kind == POLICY_RATE_LIMIT) - (x->o->kind == POLICY_RATE_LIMIT);
     if (order == 0)
@@ -190,8 +264,19 @@ charge_all(struct capacity_claims *c, size_t *bytes)
     gs_map_init(&u.groups, gs_rng_seed_from_system());
     gs_arena_init(&u.arena, NULL, 0, 4096);
     for (size_t i = 0; i < c->count; i++) {
-        c->items[i].refused = charge(&u, &c->items[i].v->cost);
-        all_fit = all_fit && !c->items[i].refused;
+        struct capacity_claim *claim = &c->items[i];
+        struct policy_cost cost = claim->v->cost;
+
+        if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {
+            cost.bytes += c->services * cost.wildcard_bytes;
+            cost.regex_bytes += c->services * cost.wildcard_regex_bytes;
+            claim->rank = cost.is_foreign                                   ? CLAIM_FOREIGN
+                          : add_to_share(group_of(&u, claim->o->ns), &cost) ? CLAIM_IN_SHARE
+                                                                            : CLAIM_BEYOND_SHARE;
+        }
+        claim->refused = claim->o->kind == POLICY_SERVICE_ENTRY ? charge_entry(&u.entries, &cost)
+                                                                : charge(&u, &cost);
+        all_fit = all_fit && !claim->refused;
     }
     gs_map_fini(&u.groups);
     gs_arena_fini(&u.arena);
@@ -207,7 +292,11 @@ capacity_decide(struct capacity_claims *c)
 
     if (c->count == 0 || charge_all(c, &bytes))
         return bytes;
-    qsort(c->items, c->count, sizeof(*c->items), compare_claims);
-    (void)charge_all(c, &bytes);
+    for (size_t i = 0; i < c->count; i++)
+        c->items[i].rank = CLAIM_TRUSTED;     /* shares must not depend on the order given */
+    for (int round = 0; round < 2; round++) { /* the first one sets the ranks */
+        qsort(c->items, c->count, sizeof(*c->items), compare_claims);
+        (void)charge_all(c, &bytes);
+    }
     return bytes;
 }

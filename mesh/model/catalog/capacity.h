@@ -12,6 +12,10 @@ struct policy_cost {               /* all zero: these limits do not apply to the
     size_t bytes, regex_bytes;     /* estimated, for all of its hosts */
     const struct gs_slice *groups; /* a request passes all objects of a group */
     size_t group_count;
+    size_t services, endpoints;                  /* of a ServiceEntry */
+    size_t wildcard_bytes, wildcard_regex_bytes; /* for each service that wildcards cover */
+    bool is_foreign;                             /* see CLAIM_FOREIGN */
+    bool may_be_of_tenant;                       /* it is, unless it is in the root namespace */
 };
 
 struct capacity_claim {
@@ -19,11 +23,18 @@ struct capacity_claim {
     const struct object_version *v;
     bool last;           /* it gets only the room that the others leave */
     const char *refused; /* the reason, a static text; NULL: it fits */
+    enum {
+        CLAIM_TRUSTED,
+        CLAIM_IN_SHARE, /* of a tenant, like the next ones */
+        CLAIM_BEYOND_SHARE,
+        CLAIM_FOREIGN, /* a RateLimit for a host outside its namespace */
+    } rank;
 };
 
 struct capacity_claims { /* vec.h */
     struct capacity_claim *items;
     size_t count, cap;
+    size_t services; /* that a tenant's wildcard may cover; each has a copy of the rules */
 };
 
 /* Of a valid version. The groups are in its arena. */

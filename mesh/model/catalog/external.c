@@ -9,11 +9,15 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/rng.h>
 
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/host.h"
 
 #define NORMAL_WEIGHT 100
+/* capacity.c limits the endpoints as written. This limits the further addresses of their names. */
+#define FURTHER_ADDRESSES_MAX (SLOTS_MAX / 8)
 
 struct draft { /* one endpoint of a service, or with a NULL detail only the service */
     struct endpoints_key key;
@@ -22,6 +26,7 @@ struct draft { /* one endpoint of a service, or with a NULL detail only the serv
     struct endpoints_instance instance;
     struct external_instance *detail;
     bool hidden; /* not exported to this node's namespace */
+    bool is_of_tenant;
     size_t order;
 };
 
@@ -30,6 +35,7 @@ struct drafts {
     size_t count, cap;
     struct external *external;
     struct gs_slice ns; /* of this node */
+    size_t further[2];  /* addresses; [1]: of tenants */
 };
 
 /* ---- the configuration ---- */
@@ -262,8 +268,10 @@ add_entry_endpoint(struct drafts *all, struct draft d, const struct se_port *p,
     d.instance.label_count = e->labels.count;
     if (!gs_addr_parse_ip(&addr, e->address.text) && se_resolution(se) == SE_DNS)
         n = use_name(all->external, e->address.text);
-    for (uint32_t i = 0; n && i < n->count; i++)
-        add_endpoint(all, d, detail, n->addrs[i], port);
+    for (uint32_t i = 0; n && i < n->count; i++) {
+        if (i == 0 || ++all->further[d.is_of_tenant] <= FURTHER_ADDRESSES_MAX)
+            add_endpoint(all, d, detail, n->addrs[i], port);
+    }
     if (!n || n->count == 0)
         add_endpoint(all, d, detail, addr, port);
 }
@@ -303,6 +311,7 @@ add_entry_service(struct drafts *all, const struct object *o, struct gs_slice ho
     const struct service_entry *se = &o->active->object->entry;
     struct draft d = { .key = key_of_host(host, o, &all->external->arena),
                        .entry = o,
+                       .is_of_tenant = object_is_of_tenant(o),
                        .protocol = gs_slice_str(workload_protocol_text(protocol_of_port(p))) };
     bool by_request = host.ptr[0] == '*';
 
@@ -323,7 +332,7 @@ add_entry(struct drafts *all, const struct object *o)
 {
     const struct service_entry *se = &o->active->object->entry;
 
-    for (size_t h = 0; h < se->hosts.count && all->count < SLOTS_MAX / 2; h++) {
+    for (size_t h = 0; h < se->hosts.count; h++) {
         for (size_t p = 0; p < se->ports.count; p++)
             add_entry_service(all, o, se->hosts.items[h].text, &se->ports.items[p]);
     }
@@ -350,8 +359,7 @@ compare_drafts(const void *left, const void *right)
     int order = compare_keys(&a->key, &b->key);
 
     if (order == 0)
-        order = (a->entry && object_is_of_tenant(a->entry)) -
-                (b->entry && object_is_of_tenant(b->entry));
+        order = a->is_of_tenant - b->is_of_tenant;
     if (order == 0)
         order = a->hidden - b->hidden;
     if (order == 0 && a->entry && b->entry)
@@ -360,39 +368,50 @@ compare_drafts(const void *left, const void *right)
     return order != 0 ? order : (a->order > b->order) - (a->order < b->order);
 }
 
+struct repeated {               /* an origin within one service */
+    const struct object *entry; /* the first one that has it */
+    unsigned count;
+    bool is_unlabelled;
+};
+
 /* Sets detail->key. Targets may repeat an origin with other credentials; ServiceEntries that repeat
  * an endpoint mean the same one. False: it is such a repetition. */
 static bool
-identify(const struct draft *d, size_t index, struct gs_arena *a)
+identify(const struct draft *d, struct gs_map *seen, struct gs_arena *a)
 {
-    struct external_instance *e = d[index].detail;
-    unsigned before = 0;
+    struct gs_slice text = d->detail->origin.text;
+    struct repeated *r = gs_map_find(seen, text);
 
-    for (size_t i = 0; i < index; i++) {
-        if (!d[i].detail || !gs_slice_eq(d[i].detail->origin.text, e->origin.text))
-            continue;
-        if (d[i].entry && (d[i].entry != d[index].entry || d[i].instance.label_count == 0))
-            return false;
-        before++;
+    if (!r) {
+        r = gs_arena_alloc(a, sizeof(*r));
+        *r = (struct repeated){ d->entry };
+        (void)gs_map_put(seen, text, r);
     }
-    e->key = gs_arena_printf(a, "%s#%u", e->origin.text.ptr, before);
+    if (r->entry && (r->entry != d->entry || r->is_unlabelled))
+        return false;
+    r->is_unlabelled = d->instance.label_count == 0;
+    d->detail->key = gs_arena_printf(a, "%s#%u", text.ptr, r->count++);
     return true;
 }
 
 static void
-put_offer(struct model *m, struct catalog_service *s, const struct draft *d, size_t count)
+put_offer(struct model *m, struct catalog_service *s, const struct draft *d, size_t count,
+          uint64_t seed)
 {
     struct endpoints e = { d->protocol, gs_calloc(count, sizeof(*e.instances)), 0 };
     uint64_t hash = d->entry ? 0 : m->external.config_revision;
     struct catalog_offer *offer;
+    struct gs_map seen;
 
+    gs_map_init(&seen, seed);
     for (size_t i = 0; i < count && (d->entry || !d[i].entry); i++) {
         if (d[i].entry &&
             !audience_covers(object_audience(d[i].entry, NULL), object_audience(d->entry, NULL)))
             continue; /* some callers of the first entry must not see it */
         if (d[i].entry)
             hash = gs_hash(&d[i].entry->active->hash, sizeof(struct gs_digest), hash);
-        if (!d[i].detail || e.count == SERVICE_ENDPOINTS_MAX || !identify(d, i, &m->external.arena))
+        if (!d[i].detail || e.count == SERVICE_ENDPOINTS_MAX ||
+            !identify(&d[i], &seen, &m->external.arena))
             continue;
         hash = gs_hash(d[i].detail->key, strlen(d[i].detail->key), hash);
         e.instances[e.count] = d[i].instance;
@@ -404,20 +423,22 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
         catalog_touch(&m->catalog, s); /* its addresses are names of the service */
     offer->seq = m->external.revision;
     gs_free(e.instances);
+    gs_map_fini(&seen);
 }
 
 static void
 put_offers(struct model *m, const struct drafts *all)
 {
-    for (size_t i = 0, count = 0, end; i < all->count; i = end) {
+    uint64_t seed = gs_rng_seed_from_system();
+
+    for (size_t i = 0, end; i < all->count; i = end) {
         const struct draft *d = &all->items[i];
-        struct catalog_service *s =
-            count++ < EXTERNAL_SERVICES_MAX ? catalog_get(&m->catalog, &d->key) : NULL;
+        struct catalog_service *s = catalog_get(&m->catalog, &d->key);
 
         for (end = i; end < all->count && compare_keys(&all->items[end].key, &d->key) == 0;)
             end++;
         if (s)
-            put_offer(m, s, d, end - i);
+            put_offer(m, s, d, end - i, seed);
         else
             LOG_ERROR("service.left_out", "service=%.*s why=\"there are too many services\"",
                       GS_SLICE_FMT(d->key.name));
@@ -440,9 +461,11 @@ external_update(struct model *m)
         if (m->objects.items[i]->kind == POLICY_SERVICE_ENTRY && m->objects.items[i]->active)
             add_entry(&all, m->objects.items[i]);
     }
-    if (all.count >= SLOTS_MAX / 2)
-        LOG_ERROR("service.left_out", "why=\"ServiceEntries have more than %d endpoints\"",
-                  SLOTS_MAX / 2);
+    if (all.further[0] > FURTHER_ADDRESSES_MAX || all.further[1] > FURTHER_ADDRESSES_MAX)
+        LOG_ERROR("endpoint.left_out",
+                  "why=\"the names of ServiceEntries have more than %d further addresses, so some "
+                  "use only their first\"",
+                  FURTHER_ADDRESSES_MAX);
     if (all.count > 0)
         qsort(all.items, all.count, sizeof(*all.items), compare_drafts);
     put_offers(m, &all);

@@ -477,7 +477,7 @@ deactivate(struct objects *s, struct object *o, const char *why)
 static uint32_t
 admit_latest(struct objects *s)
 {
-    struct capacity_claims claims = { 0 };
+    struct capacity_claims claims = { .services = s->services };
     uint32_t changed = 0;
     size_t arrived;
 
@@ -508,7 +508,7 @@ admit_latest(struct objects *s)
 static uint32_t
 admit_former(struct objects *s)
 {
-    struct capacity_claims claims = { 0 };
+    struct capacity_claims claims = { .services = s->services };
     uint32_t changed = 0;
 
     for (size_t i = 0; i < s->count; i++) {

@@ -144,6 +144,20 @@ gather_touched(struct model *m)
     }
 }
 
+/* The cost of a tenant's wildcard depends on the number of services. A power of two seldom changes.
+ * Returns how many objects have changed. */
+static uint32_t
+follow_service_count(struct model *m)
+{
+    size_t rounded = 64;
+
+    while (rounded < m->catalog.count)
+        rounded *= 2;
+    m->objects.changed |= rounded != m->objects.services;
+    m->objects.services = rounded;
+    return objects_activate(&m->objects);
+}
+
 struct model_flush_result
 model_flush(struct model *m, uint64_t now_ms)
 {
@@ -154,6 +168,7 @@ model_flush(struct model *m, uint64_t now_ms)
     tick(&m->catalog, now_ms);
     if (m->objects.touched_entries || m->external.changed)
         external_update(m);
+    f.activated += follow_service_count(m);
     if (!m->objects.activity && !m->catalog.changed && !m->catalog.dirty)
         return f;
     gather_touched(m);

@@ -347,13 +347,14 @@ report_refused(const struct model_change *c, const struct capacity_claim *claim,
     const struct policy_object *p = replacement(c, &o);
     struct gs_problem *item;
 
-    if (!p && claim->v->rejected)
-        return; /* it did not fit before either */
+    if (!p && (claim->v->rejected || claim->rank != CLAIM_TRUSTED))
+        return; /* it did not fit before either, or it is a tenant's and must give way */
     item = gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, p ? p->file : NULL,
                            p ? p->place.line : 0, p ? p->place.column : 0, p ? "spec" : NULL,
                            "no room for %s %.*s/%.*s: %s", policy_kind_name(o.kind),
                            GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), claim->refused);
-    gs_problem_hint(problems, item, "delete unused rules, or use prefixes instead of regexes");
+    if (o.kind != POLICY_SERVICE_ENTRY)
+        gs_problem_hint(problems, item, "delete unused rules, or use prefixes instead of regexes");
 }
 
 /* --force does not apply, because every node would reject the object. */
