@@ -15,6 +15,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/pulse.h>
 
 #include "gossip/records/transaction.h"
 
@@ -60,6 +61,7 @@ enqueue(struct records *g, struct record *r)
 static void
 forget(struct records *g, struct record *r)
 {
+    gs_pulse_beat();
     gs_list_remove(&r->changed);
     gs_list_remove(&r->unsent);
     gs_list_remove(&r->rumor.link);
@@ -262,6 +264,7 @@ merge_version(struct records *g, uint64_t now_ms, uint64_t wall_ms, struct versi
     const struct record *r = store_find(&g->store, &k);
     enum gossip_merged outcome = GOSSIP_STALE;
 
+    gs_pulse_beat();
     if (v->r.version.generation > records_ceiling(wall_ms)) {
         g->refused++;
         notices_put(&g->notices, GOSSIP_EVENT_REFUSED, v->r.key, &v->r.version, sender, 0);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/kube/parts.h"
 
@@ -77,6 +78,7 @@ kube_put_service(const struct view *v, struct model *m, const char *ns, struct g
     struct gs_arena arena;
     gs_err e;
 
+    gs_pulse_beat();
     gs_arena_init(&arena, NULL, 0, 4096);
     if (o)
         fill(v, o, &out, &arena);

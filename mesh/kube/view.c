@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/kube/client.h"
 
@@ -58,6 +59,7 @@ remove_at(struct view *v, enum kube_kind kind, size_t at)
 {
     struct kube_object *o = v->kinds[kind].items[at];
 
+    gs_pulse_beat();
     GS_VEC_REMOVE(&v->kinds[kind], at);
     v->changed(v, kind, o, NULL);
     kube_object_free(o);
@@ -98,6 +100,7 @@ view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epo
     struct view_range *all = &v->kinds[kind];
     size_t at;
 
+    gs_pulse_beat();
     if (o && !has_room(v, o)) {
         kube_object_free(o);
         o = kube_object_shortened(kind, t);

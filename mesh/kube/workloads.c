@@ -5,6 +5,7 @@
  *     must be captured, but never was       a pending instance, so that it gets no plaintext
  *     any other                             published as unmeshed, if other nodes need that */
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/kube/parts.h"
 #include "mesh/node/workloads.h"
@@ -109,6 +110,7 @@ find_services(const struct view *v, const struct kube_object *o)
     struct view_range services = view_within(v, KUBE_SERVICE, o->ns, NULL);
     struct kube_pod *p = o->pod;
 
+    gs_pulse_beat();
     p->services.count = 0;
     p->has_services = true;
     for (size_t i = 0; i < services.count; i++) {
@@ -231,6 +233,7 @@ add_pod(struct building *b, const struct kube_object *o)
                           GS_UID_NONE };
     bool wanted = must_be_captured(b->view, o);
 
+    gs_pulse_beat();
     p->is_settled |= capture || !wanted;
     if (!p->has_services)
         find_services(b->view, o);

@@ -12,6 +12,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/kube/parts.h"
@@ -273,6 +274,7 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
     char path[128];
     uint64_t hash;
 
+    gs_pulse_beat();
     hash = why ? gs_hash(why, strlen(why), gs_hash(p->uid, strlen(p->uid), p->generation)) : 0;
     if (hash != p->report->hash && k->reported == p->report)
         k->reported = NULL;

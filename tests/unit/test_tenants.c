@@ -2,6 +2,7 @@
  * namespace "shop". This node's own namespace is "default", which is a tenant like any other. */
 #include "tests/unit/models.h"
 
+#include <gossamer/base/pulse.h>
 #include <gossamer/workload.h>
 
 #include "proxy/route/match.h"
@@ -348,6 +349,31 @@ a_wildcard_counts_for_each_service(void **state)
     world_fini(&w);
 }
 
+/* One small object can cause work for every service, and the watchdog must see it advance. */
+static void
+work_for_each_service_counts_as_progress(void **state)
+{
+    struct gs_problems problems;
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    put_entry(&w, "istio-system", "many", (unsigned[]){ 100, 1, 1 }, 1);
+    (void)model_flush(w.model, 1000);
+    gs_pulse_set("test", GS_PULSE_LOOP);
+    gs_pulse_own->beats = 0;
+    put_text(&w, VS(OPERATOR, "shop", "'*.x'"), (struct deed){ 0 });
+    (void)model_flush(w.model, 1000);
+    assert_true(gs_pulse_own->beats >= 100);
+    gs_pulse_own->beats = 0;
+    gs_problems_init(&problems);
+    model_analyze(w.model, &problems);
+    assert_true(gs_pulse_own->beats >= 100);
+    gs_problems_fini(&problems);
+    gs_pulse_end();
+    world_fini(&w);
+}
+
 int
 main(void)
 {
@@ -358,6 +384,7 @@ main(void)
         cmocka_unit_test(a_tenant_displaces_no_entries_of_others),
         cmocka_unit_test(a_tenant_displaces_no_limit_of_the_owner),
         cmocka_unit_test(a_wildcard_counts_for_each_service),
+        cmocka_unit_test(work_for_each_service_counts_as_progress),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

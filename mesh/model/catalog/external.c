@@ -10,6 +10,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/map.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/base/rng.h>
 
 #include "mesh/model/catalog/catalog.h"
@@ -109,6 +110,7 @@ static void
 drop_unused_names(struct external *x)
 {
     for (size_t i = x->names.count; i-- > 0;) {
+        gs_pulse_beat();
         if (x->names.items[i].used) {
             x->names.items[i].used = false;
             continue;
@@ -315,6 +317,7 @@ add_entry_service(struct drafts *all, const struct object *o, struct gs_slice ho
                        .protocol = gs_slice_str(workload_protocol_text(protocol_of_port(p))) };
     bool by_request = host.ptr[0] == '*';
 
+    gs_pulse_beat();
     if (gs_slice_eq_nocase(p->protocol.text, GS_SLICE("udp")))
         return;
     d.key.port = p->number.n;
@@ -403,6 +406,7 @@ put_offer(struct model *m, struct catalog_service *s, const struct draft *d, siz
     struct catalog_offer *offer;
     struct gs_map seen;
 
+    gs_pulse_beat();
     gs_map_init(&seen, seed);
     for (size_t i = 0; i < count && (d->entry || !d[i].entry); i++) {
         if (d[i].entry &&

@@ -4,6 +4,7 @@
 #include "mesh/model/catalog/catalog.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/cluster.h>
 #include <gossamer/limits.h>
 
@@ -261,6 +262,7 @@ model_set_service(struct model *m, const struct model_service *from, struct gs_w
     struct gs_arena arena;
     gs_err failed;
 
+    gs_pulse_beat();
     gs_arena_init(&arena, NULL, 0, 4096);
     failed = prepare(c, from, &arena, &e, why);
     if (failed == GS_E_OK && !(s = catalog_get(c, &k)))
@@ -429,6 +431,7 @@ encode(struct catalog *c, const struct local_record *r, struct service_range por
     const struct endpoints *e;
     struct gs_arena arena;
 
+    gs_pulse_beat();
     gs_arena_init(&arena, NULL, 0, 4096);
     e = list_ports(c, r, ports, &arena);
     gs_buf_clear(&c->local.value);

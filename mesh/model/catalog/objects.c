@@ -18,6 +18,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/override_name.h"
@@ -315,6 +316,7 @@ is_complete(const struct objects *s, const struct object_version *v, size_t *arr
 {
     const struct transaction *t;
 
+    gs_pulse_beat();
     if (v->transaction == 0)
         return true;
     t = find_transaction(s, v->transaction);
@@ -329,6 +331,7 @@ forget_transactions(struct objects *s)
     for (size_t i = s->transactions.count; i-- > 0;) {
         const struct transaction *t = &s->transactions.items[i];
 
+        gs_pulse_beat();
         if (count_latest(s, t->id) == 0 && count_arrived(s, t) == t->count)
             forget_transaction(s, i);
     }

@@ -2,6 +2,7 @@
 #include "mesh/model/catalog/catalog.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/http_route.h"
 
@@ -100,6 +101,7 @@ version_decode(struct object_version *v, struct gs_slice key)
     struct gs_why why;
     gs_err e;
 
+    gs_pulse_beat();
     GS_ASSERT(!v->object);
     if (v->deleted)
         return;

@@ -501,6 +501,7 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     const struct endpoint **list =
         gs_arena_alloc(&b->arena, members * sizeof(const struct endpoint *));
 
+    gs_pulse_beat();
     *out = (struct subset){ .name = from ? gs_arena_copy(&b->arena, from->name.text) : GS_SLICE(""),
                             .endpoints = list,
                             .others = list + count,

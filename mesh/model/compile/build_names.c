@@ -14,6 +14,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/host.h"
 
@@ -46,6 +47,7 @@ put_scoped(struct naming *n, struct target t, struct gs_slice host, struct gs_sl
 static gs_err
 put_for(struct naming *n, struct target t, struct gs_slice host, struct audience to)
 {
+    gs_pulse_beat();
     if (audience_has(to, GS_SLICE_NONE))
         return names_put(n->out, host, t.port, t.service, t.vhost);
     for (size_t i = 0; i < to.count; i++)

@@ -5,6 +5,7 @@
  * AuthorizationPolicy denies all requests there, and a PeerAuthentication is STRICT. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/path.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/cluster.h>
 
 #include "mesh/model/compile/build.h"
@@ -238,6 +239,7 @@ build_policy(const struct building *b, const struct object *o)
     struct compiling c = { .arena = b->arena, .ns = o->ns };
     size_t targets;
 
+    gs_pulse_beat();
     for (size_t i = 0; i < a->rules.count; i++) {
         rules[i] = build_rule(&c, &a->rules.items[i]);
         rules[i].name = name_of(b, o, gs_arena_printf(b->arena, "rules[%zu]", i));
@@ -420,6 +422,7 @@ guards_build(const struct model *m, struct service_blob *blob, struct endpoint *
     uint32_t local = 0;
 
     for (uint32_t i = 0; i < blob->service.endpoint_count; i++) {
+        gs_pulse_beat();
         if (!guards_protect(m, &endpoints[i]))
             continue;
         if (local++ == 0)

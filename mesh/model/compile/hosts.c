@@ -7,6 +7,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/stats.h>
 
 #include "mesh/model/records/http_route.h"
@@ -144,6 +145,7 @@ use_host(struct model *m, struct catalog_service *s, struct gs_slice name, uint1
         policy_init(&p, m, s, name, port) ? get_host(&m->hosts, name, port) : NULL;
 
     policy_fini(&p);
+    gs_pulse_beat();
     if (!host)
         return;
     host->used = true;
@@ -366,6 +368,7 @@ rebuild_host(const struct model *m, struct ruled_host *h)
     struct host_input in;
     bool has_changed;
 
+    gs_pulse_beat();
     GS_ASSERT(policy_init(&p, m, service_of(m, h), h->name, h->port));
     in = hash_input(m, h, &p);
     memcpy(h->leads_to, in.leads_to, sizeof(in.leads_to));

@@ -3,6 +3,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/compile/build.h"
 
@@ -42,6 +43,7 @@ rebuild_service(struct model *m, struct catalog_service *s)
 {
     uint64_t hash[2];
 
+    gs_pulse_beat();
     build_input_hash(m, s, hash);
     if (s->blob && memcmp(hash, s->input_hash, sizeof(hash)) == 0)
         return false;
@@ -62,6 +64,7 @@ rebuild(struct model *m, uint64_t now_ms)
         struct catalog_service *s = c->items[i];
         bool is_touched = c->touched.has[s->shard];
 
+        gs_pulse_beat();
         if (s->dirty)
             offers_update(c, s, m->o.slots, now_ms);
         if (is_touched)
@@ -211,6 +214,7 @@ model_counters(const struct model *m, struct model_counters *out)
     for (size_t k = 0; k < c->count; k++) {
         struct catalog_cursor at = { 0 };
 
+        gs_pulse_beat();
         out->endpoints += c->items[k]->shown;
         out->largest = c->items[k]->shown > out->largest ? c->items[k]->shown : out->largest;
         out->left_out += c->items[k]->left_out + c->items[k]->without_slot;
@@ -245,6 +249,7 @@ model_next_object(const struct model *m, size_t *at, struct model_object *out)
     while (*at < m->objects.count) {
         const struct object *o = m->objects.items[(*at)++];
 
+        gs_pulse_beat();
         if (!object_exists(o))
             continue;
         object_view(o, out);

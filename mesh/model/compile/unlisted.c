@@ -1,6 +1,7 @@
 /* unlisted.c - guards for the endpoints that their service has dropped: see struct unlisted. One
  * stays in the table until its slot is released, which needs the end of its last connection. */
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/compile/build.h"
 
@@ -59,6 +60,7 @@ copy_with_guard(const struct model *m, const struct endpoint *from, struct gs_ar
     struct service s = { .id = NO_ID };
     uint64_t port = 0;
 
+    gs_pulse_beat();
     for (uint32_t i = 0; i < e.label_count; i++)
         labels[i] = (struct label){ gs_arena_copy(a, from->labels[i].name),
                                     gs_arena_copy(a, from->labels[i].value) };

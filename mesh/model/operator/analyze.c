@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
@@ -197,6 +198,7 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     const struct catalog_service *near;
     struct gs_problem *item;
 
+    gs_pulse_beat();
     if (!s->m || canonical.ptr[0] == '*' ||
         catalog_host(&s->m->catalog, canonical, o->ns).count > 0 || has_entry(s, canonical))
         return;
@@ -723,6 +725,7 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
         const struct analyze_object *a = &s->items[i];
         struct reader r;
 
+        gs_pulse_beat();
         if (!a->report || a->o->kind == POLICY_MAINTENANCE)
             continue;
         analyze_reader(&r, a->o, problems);

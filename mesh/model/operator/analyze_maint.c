@@ -1,6 +1,9 @@
 /* analyze_maint.c - Maintenances with an unknown target, without any effect, or that leave a
  * service without endpoints. Every kind of finding is reported once for each object. */
 #include "mesh/model/operator/analyze.h"
+
+#include <gossamer/base/pulse.h>
+
 #include "mesh/model/records/codes.h"
 
 #define SHOWN_MAX 3
@@ -120,6 +123,7 @@ tally(const struct finding *f, struct tally *t)
 {
     const struct catalog *c = &f->s->m->catalog;
 
+    gs_pulse_beat();
     for (size_t i = 0; i < c->count; i++) {
         const struct catalog_service *s = c->items[i];
 

@@ -3,6 +3,8 @@
  * regular expressions are not compared. */
 #include "mesh/model/operator/analyze.h"
 
+#include <gossamer/base/pulse.h>
+
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
@@ -130,6 +132,7 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
     const struct vs_rule *rule = vs_rule_at(vs, at);
     size_t covered = 0, by = SIZE_MAX;
 
+    gs_pulse_beat();
     if (rule->matches.count == 0) {
         by = covered_by(vs, at, &everything);
         if (by != SIZE_MAX)

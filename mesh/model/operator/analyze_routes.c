@@ -1,6 +1,8 @@
 /* analyze_routes.c - findings about HTTPRoutes, GRPCRoutes and RateLimits. */
 #include "mesh/model/operator/analyze.h"
 
+#include <gossamer/base/pulse.h>
+
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/http_route.h"
 #include "mesh/model/records/kinds.h"
@@ -293,6 +295,7 @@ check_rule(const struct analyzing *z, struct reader *r, const struct hr_rule *ru
 {
     char text[HOST_TEXT];
 
+    gs_pulse_beat();
     for (size_t i = 0; z->a->host_count > 0 && (i == 0 || i < rule->matches.count); i++)
         check_hidden(z, r, rule,
                      rule->matches.count > 0 ? &rule->matches.items[i] : &every_request);

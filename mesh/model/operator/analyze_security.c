@@ -1,5 +1,6 @@
 /* analyze_security.c - AuthorizationPolicies and PeerAuthentications that protect less than they
  * seem to. */
+#include <gossamer/base/pulse.h>
 #include <gossamer/workload.h>
 
 #include "mesh/model/compile/build.h"
@@ -161,6 +162,7 @@ check_callers(struct reader *r, enum field_type type, const void *message, void 
     struct security_field fields[SECURITY_FIELDS_MAX];
     size_t count = security_fields(type, message, fields);
 
+    gs_pulse_beat();
     for (const struct security_field *f = fields; f < fields + count; f++) {
         for (size_t i = 0; i < f->values->any.count; i++)
             check_caller(r, of, f->key, f->name, &f->values->any.items[i]);

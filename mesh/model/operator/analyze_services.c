@@ -1,6 +1,8 @@
 /* analyze_services.c - services about which nodes disagree, or that are too large. */
 #include "mesh/model/operator/analyze.h"
 
+#include <gossamer/base/pulse.h>
+
 #include "mesh/model/records/codes.h"
 
 static size_t
@@ -70,6 +72,7 @@ void
 analyze_services(const struct model *m, struct gs_problems *problems)
 {
     for (size_t i = 0; i < m->catalog.count; i++) {
+        gs_pulse_beat();
         check_protocol(m->catalog.items[i], problems);
         check_room(m->catalog.items[i], problems);
         check_selection(m->catalog.items[i], problems);

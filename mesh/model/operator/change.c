@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/operator/rollout.h"
@@ -115,6 +116,7 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
         const struct analyze_object *a = &after->items[i];
         size_t at;
 
+        gs_pulse_beat();
         if (a->report || a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
         at = a->o->vs.hosts.count;
@@ -296,6 +298,7 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
         const struct analyze_object *a = &after->items[i];
         const struct vs_destination *failing;
 
+        gs_pulse_beat();
         if (a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
         failing = failing_service(after, a);

@@ -1,4 +1,5 @@
 /* listing.c - the JSON lists of services, endpoints and objects for the admin API. */
+#include <gossamer/base/pulse.h>
 #include <gossamer/reason.h>
 #include <gossamer/model.h>
 
@@ -90,6 +91,7 @@ model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice n
         struct catalog_cursor at = { 0 };
         uint64_t healthy = 0;
 
+        gs_pulse_beat();
         if (!wanted(s, ns, name))
             continue;
         while ((e = catalog_next(s, &at, &offer))) {
@@ -290,6 +292,7 @@ model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice 
         struct catalog_cursor at = { 0 };
         struct subsets subsets;
 
+        gs_pulse_beat();
         if (!wanted(s, ns, name))
             continue;
         subsets.count = resolve_subsets(m, s, subsets.items);

@@ -13,6 +13,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/pulse.h>
 #include <gossamer/limits.h>
 
 #include "mesh/model/records/checks.h"
@@ -587,6 +588,7 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
     const struct kind *k;
     struct head h;
 
+    gs_pulse_beat();
     if (read_head(l, doc, implied, &h) != GS_E_OK)
         return;
     k = kind_find(h.group, h.kind);
