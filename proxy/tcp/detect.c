@@ -99,12 +99,6 @@ detect_http_server(struct gs_slice bytes)
 }
 
 bool
-detect_may_be_http_server(struct gs_slice bytes)
-{
-    return detect_http_server(bytes) || gs_slice_starts(GS_SLICE("HTTP/1."), bytes);
-}
-
-bool
 detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
 {
     struct gs_slice rest = at_most(bytes, DETECT_BYTES_MAX);
@@ -132,24 +126,82 @@ detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1])
 
 /* ---- HTTP that looks like bytes ---- */
 
-/* Python also splits a request line at control characters, and at the blanks of Latin-1. */
+/* Python also splits a request line at some control characters, and at the blanks of Latin-1. */
 static bool
 may_be_blank(char c)
 {
-    return (signed char)c <= ' ' && c != '\0';
+    return c != '\0' && strchr(" \t\n\v\f\r\x1c\x1d\x1e\x1f\x85\xa0", c);
+}
+
+static bool
+is_at_version(const struct detect_disguise *d)
+{
+    return d->words > 1 &&
+           gs_slice_eq_nocase(at_most(gs_slice(d->text, d->len), 5), GS_SLICE("HTTP/"));
+}
+
+/* HTTP/0.9 has no version, and some servers take any word as a method. */
+static bool
+may_be_request_line(const struct detect_disguise *d)
+{
+    if (d->is_odd_method)
+        return d->words == 3 && is_at_version(d) && d->text[d->len - 1] >= '0' &&
+               d->text[d->len - 1] <= '9';
+    return d->is_common_method || is_at_version(d) || d->has_path;
+}
+
+static void
+end_word(struct detect_disguise *d, char blank)
+{
+    d->in_word = false;
+    if (d->words > 1)
+        return;
+    d->is_proxy_line = gs_slice_eq(gs_slice(d->text, d->len), GS_SLICE("PROXY"));
+    d->text[d->len] = ' ';
+    d->is_common_method = blank != '\n' && may_be_common_method(gs_slice(d->text, d->len + 1u));
 }
 
 static bool
 read_first_line(struct detect_disguise *d, char c)
 {
-    const struct gs_slice version = GS_SLICE("HTTP/");
+    if (may_be_blank(c)) {
+        if (d->in_word)
+            end_word(d, c);
+        if (c == '\n' && d->words == 1 && d->len == 1 && d->text[0] == '\0')
+            *d = (struct detect_disguise){ DISGUISE_PROXY };
+        else if (c == '\n' && d->is_proxy_line && !may_be_request_line(d))
+            *d = (struct detect_disguise){ .follows_proxy = true };
+        else if (c == '\n' && d->words > 0)
+            *d = (struct detect_disguise){ may_be_request_line(d) ? DISGUISE_NAME : DISGUISE_NONE };
+        return false;
+    }
+    if (!d->in_word) {
+        d->in_word = true;
+        d->words += d->words < UINT8_MAX;
+        d->len = 0;
+    }
+    d->has_path |= d->words == 2 && c == '/' && (d->len == 0 || d->text[d->len - 1] == ':');
+    d->is_odd_method |= d->words == 1 && !is_token(c);
+    if (d->len < sizeof(d->text) - 1)
+        d->text[d->len++] = c;
+    return !d->follows_proxy && !d->is_odd_method &&
+           (d->words == 3 || d->has_path || d->is_common_method) && is_at_version(d);
+}
 
-    if (c == '\n')
-        d->state = DISGUISE_NAME;
-    memmove(d->text, d->text + 1, version.len);
-    d->text[version.len] = c;
-    return may_be_blank(d->text[0]) &&
-           gs_slice_eq_nocase(gs_slice(d->text + 1, version.len), version);
+/* Version 2 begins with empty lines and a line with a zero byte, which have been read. Its header
+ * goes on with the rest of the signature, two bytes, and the length of what follows. */
+static void
+read_proxy_header(struct detect_disguise *d, char c)
+{
+    const struct gs_slice signature = GS_SLICE("QUIT\n");
+    size_t at = d->proxy_at++;
+
+    if (at == signature.len + 2 || at == signature.len + 3)
+        d->proxy_bytes = d->proxy_bytes << 8 | (unsigned char)c;
+    if (at < signature.len && c != signature.ptr[at])
+        d->state = DISGUISE_NONE;
+    else if (at == signature.len + 3 + d->proxy_bytes)
+        *d = (struct detect_disguise){ .follows_proxy = true };
 }
 
 static bool
@@ -164,21 +216,34 @@ read_header_name(struct detect_disguise *d, char c)
     return false;
 }
 
+/* Once a line may be a request, a response proves nothing: in HTTP/0.9 it has no status line. */
+void
+detect_disguise_on_server(struct detect_disguise *d, struct gs_slice bytes)
+{
+    bool is_http =
+        detect_http_server(bytes) || (bytes.len > 0 && gs_slice_starts(GS_SLICE("HTTP/1."), bytes));
+
+    if (is_http && d->state == DISGUISE_NONE)
+        d->state = DISGUISE_REST;
+    else if (!is_http && d->state < DISGUISE_NAME)
+        d->state = DISGUISE_NONE;
+}
+
 bool
 detect_disguise(struct detect_disguise *d, struct gs_slice bytes)
 {
-    for (const char *c = bytes.ptr; c < bytes.ptr + bytes.len; c++) {
-        if (d->state == DISGUISE_START && !may_be_blank(*c))
-            d->state = DISGUISE_METHOD;
-        if (d->state == DISGUISE_METHOD && !is_token(*c))
-            d->state = may_be_blank(*c) ? DISGUISE_FIRST_LINE : DISGUISE_REST;
+    for (size_t i = 0; i < bytes.len && d->state != DISGUISE_NONE; i++) {
+        char c = bytes.ptr[i];
+
         if (d->state == DISGUISE_FIRST_LINE) {
-            if (read_first_line(d, *c))
+            if (read_first_line(d, c))
                 return true;
-        } else if (d->state != DISGUISE_START && (*c == '\n' || *c == '\r')) {
+        } else if (d->state == DISGUISE_PROXY) {
+            read_proxy_header(d, c);
+        } else if (c == '\n' || c == '\r') {
             d->state = DISGUISE_NAME;
             d->len = 0;
-        } else if (d->state == DISGUISE_NAME && read_header_name(d, *c)) {
+        } else if (d->state == DISGUISE_NAME && read_header_name(d, c)) {
             return true;
         }
     }

@@ -1,4 +1,4 @@
-/* detect.h - recognizes a protocol by the first bytes of a connection. All functions but the last
+/* detect.h - recognizes a protocol by the first bytes of a connection. Most functions
  * are pure, take everything that has arrived so far, and read at most DETECT_BYTES_MAX of it. */
 #pragma once
 
@@ -26,7 +26,6 @@ enum content detect_client(struct gs_slice bytes);
 /* Has an HTTP server sent these bytes, before any request? An HTTP/2 server begins with SETTINGS,
  * and an HTTP/1 server may send 408. */
 bool detect_http_server(struct gs_slice bytes);
-bool detect_may_be_http_server(struct gs_slice bytes); /* also if more bytes could make it one */
 /* Reads the Host header of an HTTP/1 request, in lower case and without the port. It is empty if
  * the first DETECT_BYTES_MAX bytes have no valid one. False: more bytes are needed. */
 bool detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
@@ -36,18 +35,24 @@ bool detect_host(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
 bool detect_server_name(struct gs_slice bytes, char out[static HOST_BYTES_MAX + 1]);
 
 /* No detector can wait for ever, or be as lenient as every server. So a client can make a request
- * look like bytes. This reads on while those bytes are passed. */
+ * look like bytes. This reads on while those bytes are passed. Their first line decides: if no
+ * HTTP server would accept it, the rest may contain anything. */
 struct detect_disguise { /* zeroed at first */
     enum {
-        DISGUISE_START,
-        DISGUISE_METHOD,
-        DISGUISE_FIRST_LINE, /* `text` has its last bytes */
+        DISGUISE_FIRST_LINE, /* `text` is the start of its last word */
+        DISGUISE_PROXY,      /* in a binary header of the PROXY protocol */
         DISGUISE_NAME,       /* `text` is the start of a later line */
         DISGUISE_REST, /* of a line that does not matter; start here to allow a request line */
+        DISGUISE_NONE, /* it is another protocol */
     } state;
-    uint8_t len;
+    uint32_t proxy_at, proxy_bytes; /* of a binary header */
+    uint8_t words, len;
+    bool in_word, is_odd_method, is_common_method, is_proxy_line, has_path;
+    bool follows_proxy; /* after a PROXY header, a request line is allowed */
     char text[sizeof("x-forwarded-client-cert")];
 };
+/* Takes the server's first bytes. */
+void detect_disguise_on_server(struct detect_disguise *d, struct gs_slice bytes);
 /* Takes the client's next bytes. True: they complete a request line, or the name of a header that
  * identifies a caller. They must not be passed on. */
 bool detect_disguise(struct detect_disguise *d, struct gs_slice bytes);

@@ -44,11 +44,10 @@ struct tcp_conn {
     uint32_t charged;               /* for `input` */
     struct gs_fsm fsm;
     enum content content;
-    /* Until the server has shown another protocol, it may read the client's bytes as HTTP. */
-    enum { SERVER_SILENT, SERVER_HTTP, SERVER_OTHER } server;
     struct detect_disguise disguise;
-    bool refused; /* the exchange has failed before the content was known */
-    bool eof;     /* all input was read */
+    bool awaits_server; /* its first bytes, for `disguise` */
+    bool refused;       /* the exchange has failed before the content was known */
+    bool eof;           /* all input was read */
     bool request_ended, response_ended;
 };
 
@@ -165,7 +164,7 @@ begin_exchange(struct tcp_conn *c, struct gs_slice server_name)
 static bool
 pass(struct tcp_conn *c, struct gs_slice bytes)
 {
-    if (c->server != SERVER_OTHER && detect_disguise(&c->disguise, bytes)) {
+    if (detect_disguise(&c->disguise, bytes)) {
         reset(c, REASON_DENIED);
         return false;
     }
@@ -254,7 +253,8 @@ detect(struct tcp_conn *c)
     if (content == CONTENT_HTTP && c->opts.relays_connect &&
         gs_slice_starts(input, GS_SLICE("CONNECT "))) {
         content = CONTENT_BYTES;
-        c->disguise.state = DISGUISE_REST;
+        if (c->disguise.state != DISGUISE_NONE)
+            c->disguise.state = DISGUISE_REST;
     } else if (content == CONTENT_TLS && c->opts.reads_name && !detect_server_name(input, name))
         content = CONTENT_PENDING;
     else if (content == CONTENT_HTTP && c->opts.serves_host && !detect_host(input, name))
@@ -356,8 +356,9 @@ server_spoke(struct tcp_conn *c, struct gs_slice bytes)
                                                                          : CONTENT_BYTES);
         gs_loop_defer(c->loop, &c->step);
     }
-    if (c->server == SERVER_SILENT)
-        c->server = detect_may_be_http_server(bytes) ? SERVER_HTTP : SERVER_OTHER;
+    if (c->awaits_server)
+        detect_disguise_on_server(&c->disguise, bytes);
+    c->awaits_server = false;
     return c->content != CONTENT_HTTP;
 }
 
@@ -573,7 +574,8 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     c->loop = s->loop;
     c->opts = *o;
     c->content = o->detects_http || o->reads_name ? CONTENT_PENDING : CONTENT_BYTES;
-    c->server = o->detects_http && !o->serves_host ? SERVER_SILENT : SERVER_OTHER;
+    c->awaits_server = o->detects_http && !o->serves_host;
+    c->disguise.state = c->awaits_server ? DISGUISE_FIRST_LINE : DISGUISE_NONE;
     gs_buf_init(&c->input, LOOP_SCRATCH_BYTES); /* the HTTP server may have read that much */
     gs_fsm_init(&c->fsm, &tcp_fsm, TCP_IDLE);
     gs_timer_init(&c->timer, on_timer);

@@ -169,6 +169,7 @@ requests_are_found_in_bytes(void **state)
     }
     static const struct {
         struct gs_slice harmless, last; /* `last` is empty if all bytes may pass */
+        const char *response;           /* comes after the first line */
     } texts[] = {
         { TEXT("PURGE / HTTP"), TEXT("/") },
         { TEXT("\r\n\fGET\f/\1\xa0http"), TEXT("/") },
@@ -176,20 +177,40 @@ requests_are_found_in_bytes(void **state)
         { TEXT("G\0 / HTTP/1.1\r\nX-Forwarded-Client-Cert"), TEXT(":") },
         { TEXT("GET /\r\na: b\r \tx_forwarded_client_cert"), TEXT(" ") },
         { TEXT("PROXY UNKNOWN\r\nGET / HTTP/1.1\r\n\r\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":") },
+        { TEXT("\r\n\r\n\0\r\nQUIT\n\x21\x11\0\3a\nbGET / HTTP/1.1\nl5d-client-id"), TEXT(":") },
+        { TEXT("PURGE /\xc3\xa0/a HTTP"), TEXT("/") },
+        { TEXT("PURGE http://a/\nl5d-client-id"), TEXT(":") },
+        { TEXT("PROXY a:\xa0/ HTTP/1.1\nl5d-client-id"), TEXT(":") },
+        { TEXT("PURGE / RTSP/1.0\nl5d-client-id"), TEXT(":") },
+        { TEXT("GET /\r\n\r\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":"), "hello" },
+        { TEXT("junk\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":"), "HTTP/1.1 400" },
         { TEXT("\x16\3\1 / HTTP/1.1\nx-forwarded-client-cert"), TEXT(":") },
         { TEXT("PROXY UNKNOWN\r\nGET / HTTP/1.1\r\nx-forwarded-for: a\r\n\r\n") },
         { TEXT("*2\r\n$4\r\nECHO\r\n$14\r\nGET / HTTP/1.1\r\n") },
         { TEXT("\0\0\0\x0eGET / HTTP/1.1") },
         { TEXT("<13>web: GET / HTTP/1.1\n<13>web: x-forwarded-client-cert: a\n") },
+        { TEXT("\x93\xaaweb\xce\x81\xa3log\xd9 - - \"GET / HTTP/1.1\" 200\nl5d-client-id: a") },
+        { TEXT("{\"a\":\"GET / HTTP/1.1\"}\nl5d-client-id: a") },
+        { TEXT("ts=1 req=\"GET / HTTP/1.1\" status=200\nl5d-client-id: a") },
+        { TEXT("a.txt\0\0ustar  \0GET / HTTP/1.1\r\nx-forwarded-client-cert: a\r\n\r\n") },
+        { TEXT("\x1f\0\0data\nheaders:\n    x-forwarded-client-cert: a\n") },
+        { TEXT("PROXY UNKNOWN\r\nset a 0 0 16\r\nl5d-client-id: a\r\n") },
     };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(texts); i++) {
         struct detect_disguise whole = { 0 }, pieces = { 0 };
+        struct gs_slice text = texts[i].harmless;
 
-        assert_false(detect_disguise(&whole, texts[i].harmless));
-        for (size_t k = 0; k < texts[i].harmless.len; k++)
-            assert_false(detect_disguise(&pieces, gs_slice(texts[i].harmless.ptr + k, 1)));
+        if (!texts[i].response && detect_disguise(&whole, text))
+            fail_msg("text %zu was refused", i);
+        for (size_t k = 0; k < text.len; k++) {
+            assert_false(detect_disguise(&pieces, gs_slice(text.ptr + k, 1)));
+            if (texts[i].response && (ptrdiff_t)k == gs_slice_find(text, '\n'))
+                detect_disguise_on_server(&pieces, gs_slice_str(texts[i].response));
+        }
+        if (texts[i].response)
+            whole = pieces;
         if (texts[i].last.len > 0 &&
             !(detect_disguise(&whole, texts[i].last) && detect_disguise(&pieces, texts[i].last)))
             fail_msg("text %zu has passed", i);
