@@ -177,6 +177,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     route->session = q->session;
     if (d.action == ROUTE_PASS_THROUGH)
         egress_route(route);
+    route->needs_entry = route->service && route->service->kind == SERVICE_ENTRY;
     if (d.action == ROUTE_FORWARD || d.action == ROUTE_PASS_THROUGH)
         return exchange_begin(w, downstream, h, route);
     route->stat = cell_of(&d.to);

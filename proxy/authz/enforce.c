@@ -252,21 +252,26 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
 {
     struct gs_list open; /* ending one exchange may end others: its mirrors */
     struct gs_list *n;
+    bool new_guards = !gs_list_empty(&w->admitted) && has_changed_guards(w->root, previous);
+    bool new_egress = w->root->names != previous->names ||
+                      w->root->settings.egress_denied != previous->settings.egress_denied;
 
-    if (gs_list_empty(&w->admitted) || !has_changed_guards(w->root, previous))
+    if (!new_guards && !new_egress)
         return;
     gs_list_init(&open);
     gs_list_splice(&open, &w->admitted);
     while ((n = gs_list_pop_front(&open))) {
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
-        const struct endpoint *of_pod = current_pod_endpoint(x);
-        const char *details;
-        enum reason r = egress_check(x, &details);
+        const struct endpoint *of_pod = new_guards ? current_pod_endpoint(x) : NULL;
+        const char *details = NULL;
+        enum reason r = new_guards ? egress_check(x, &details) : REASON_NONE;
 
         gs_list_push_back(&w->admitted, n);
         if (r != REASON_NONE)
             exchange_cut(x, r, details);
+        else if (new_egress && egress_is_revoked(x))
+            exchange_cut(x, REASON_EGRESS, "no ServiceEntry allows this open call");
         else if (of_pod)
             decide_again(x, of_pod);
         else if (w->root->unlisted != previous->unlisted ||

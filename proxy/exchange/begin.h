@@ -36,6 +36,7 @@ struct exchange_route { /* destination of a request */
     struct gs_slice called;
     uint16_t service_port; /* only with `called`, for exchange_respond() */
     bool egress;           /* to a host that the mesh does not have: egress.h */
+    bool needs_entry;      /* with `egress: deny`, only a ServiceEntry allows it */
     bool foreign;          /* the caller's credentials are meant for another service: secrets.h */
 };
 struct side *exchange_begin(struct worker *w, struct side *downstream, struct head *h,

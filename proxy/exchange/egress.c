@@ -1,7 +1,10 @@
 /* egress.c - see egress.h. */
 #include "proxy/exchange/egress.h"
 
+#include <stdio.h>
+
 #include <gossamer/addresses.h>
+#include <gossamer/cluster.h>
 
 #include "proxy/exchange/exchange.h"
 
@@ -64,4 +67,50 @@ egress_check(const struct exchange *x, const char **details)
     else if (peer->is_here && peer->is_chosen && x->route.source.remote)
         *details = "a client on another host cannot choose an address of this machine";
     return *details ? REASON_DENIED : REASON_NONE;
+}
+
+/* ---- open calls ---- */
+
+static bool
+has_entry(const struct exchange *x, struct gs_slice host, uint16_t port)
+{
+    const struct snapshot *root = x->worker->root;
+    struct gs_slice ns = root->workloads->listeners[0].caller.ns;
+    struct gs_slice caller = gs_slice_str(worker_caller(x->worker, x->route.caller)->name);
+    const struct service *s;
+
+    if (x->route.caller != 0)
+        (void)gs_slice_cut(&caller, '/', &ns);
+    s = snapshot_find(root, host, port, ns).service;
+    return s && s->has_entry;
+}
+
+/* Has the service of the call remained? The call may have released its own snapshot. */
+static bool
+has_same_service(const struct exchange *x)
+{
+    const struct service *s = snapshot_service(x->worker->root, x->service_id);
+    char text[ACCESS_NAME_MAX];
+
+    if (s)
+        (void)snprintf(text, sizeof(text), "%.*s/%.*s:%u", GS_SLICE_FMT(s->ns),
+                       GS_SLICE_FMT(s->name), s->port);
+    return s && strncmp(text, x->to.service, sizeof(text) - 1) == 0;
+}
+
+bool
+egress_is_revoked(const struct exchange *x)
+{
+    const struct exchange_route *r = &x->route;
+    const struct snapshot *root = x->worker->root;
+    char host[HOST_BYTES_MAX + 1];
+    uint16_t port;
+    size_t len;
+
+    if (!r->needs_entry || !(root->settings.egress_denied || r->source.remote))
+        return false;
+    if (r->egress && r->source.netns != 0)
+        return !cluster_contains(root->cluster, &r->original);
+    return !has_same_service(x) && !(head_split_authority(x->head.authority, host, &len, &port) &&
+                                     has_entry(x, gs_slice(host, len), port != 0 ? port : 80));
 }

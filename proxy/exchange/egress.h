@@ -15,3 +15,5 @@ void egress_route(struct exchange_route *route); /* sets the destination of such
 /* May the attempt use its connection? Call it for each request, and again when policy changes.
  * *details: a constant text about the refusal, or NULL. */
 enum reason egress_check(const struct exchange *x, const char **details);
+/* For an open call, after a new snapshot. Would a new one be refused for leaving the mesh? */
+bool egress_is_revoked(const struct exchange *x);

@@ -227,6 +227,7 @@ begin_outside(struct pod_port *p, struct side *downstream, struct head *h,
         name = gs_slice_str(gs_addr_ip_text(to, ip));
     if (w->opts->stat_names)
         route->stat = stat_names_outside(w->opts->stat_names, q->from->ns, name, to->port);
+    route->needs_entry = true;
     if (!w->root->settings.egress_denied)
         return pass_through(w, downstream, h, route);
     (void)snprintf(details, sizeof(details),

@@ -1,4 +1,5 @@
 """Services outside the mesh, and TLS to endpoints. Failover and DNS are in tests/sim/node."""
+import contextlib
 import json
 import socket
 import ssl
@@ -9,7 +10,7 @@ import pytest
 
 from lib.app import pattern
 from lib.gossamer import documents, manifest, routes, service
-from lib.wait import wait_for
+from lib.wait import DEADLINE_S, wait_for
 
 
 def certificate(folder, name, names):
@@ -178,6 +179,34 @@ def test_an_entry_allows_a_tunnel_despite_egress_deny(shared, api):
         with context.wrap_socket(c.sock.dup(), server_hostname="api.test") as s:
             s.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
             assert s.recv(1000).endswith(b"api")
+
+
+def test_egress_deny_reaches_open_tunnels(mesh):
+    app, n = mesh.app("app"), mesh.node()
+    mesh.apply(n, entry("kept.test", app, 443, "TCP"), entry("gone.test", app, 443, "TCP"))
+
+    def tunnel(to):
+        s = socket.create_connection(n.outbound, DEADLINE_S)
+        s.sendall(f"CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n\r\n".encode())
+        assert s.recv(1000).startswith(b"HTTP/1.1 200")
+        return s
+
+    def is_cut(s):
+        with contextlib.suppress(ConnectionResetError):
+            return s.recv(1) == b""
+        return True
+
+    with tunnel(app.address) as passed, tunnel("kept.test:443") as kept, \
+            tunnel("gone.test:443") as gone:
+        n.config["egress"] = "deny"
+        n.write()
+        n.signal("HUP")
+        assert is_cut(passed)
+        mesh.apply(n, dict(entry("other.test", app, 443, "TCP"),
+                           metadata=entry("gone.test", app)["metadata"]))
+        assert is_cut(gone)
+        kept.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+        assert kept.recv(1000).startswith(b"HTTP/1.1 200")
 
 
 def test_addresses_and_export_of_an_entry(shared, api):
