@@ -374,6 +374,24 @@ work_for_each_service_counts_as_progress(void **state)
     world_fini(&w);
 }
 
+static void
+the_namespace_mesh_takes_no_short_name(void **state)
+{
+    static const char *const versions[] = { "v1" };
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    set_service(&w, "default", "db", 80, versions, 1);
+    set_service(&w, "mesh", "db", 80, versions, 1);
+    set_service(&w, "mesh", "alone", 80, versions, 1);
+    (void)model_flush(w.model, 1000);
+    assert_true(gs_slice_eq(find_from(&w, "db.mesh", "default").service->ns, GS_SLICE("default")));
+    assert_true(gs_slice_eq(find_from(&w, "db.mesh.svc", "default").service->ns, GS_SLICE("mesh")));
+    assert_non_null(find_from(&w, "alone.mesh", "default").service);
+    world_fini(&w);
+}
+
 int
 main(void)
 {
@@ -385,6 +403,7 @@ main(void)
         cmocka_unit_test(a_tenant_displaces_no_limit_of_the_owner),
         cmocka_unit_test(a_wildcard_counts_for_each_service),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
+        cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

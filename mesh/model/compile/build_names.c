@@ -206,7 +206,8 @@ add_services(struct naming *n)
     add_dotted(n, true);
     add_dotted(n, false);
     for (size_t i = 0; i < n->services.count; i++) {
-        for (size_t k = 0; k < n->suffix_count; k++)
+        /* In a namespace named "mesh", svc.ns would be svc.mesh, which has its own rules. */
+        for (size_t k = gs_slice_eq(items[i]->ns, GS_SLICE("mesh")); k < n->suffix_count; k++)
             add_name(n, items[i], ".", items[i]->ns, n->suffixes[k]);
     }
     for (size_t i = 0; i < n->services.count; i++) {
