@@ -16,6 +16,7 @@
 #include <gossamer/gossip_loop.h>
 
 #include "mesh/kube/parts.h"
+#include "mesh/model/operator/effect.h"
 #include "mesh/model/operator/rollout.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/peers/roster.h"
@@ -159,7 +160,7 @@ delete_ended_override(struct kube *k, const struct kube_policy *p, uint64_t wait
 /* ---- Events ---- */
 
 static const char *
-effect_of(const struct kube_policy *p)
+outcome_of(const struct kube_policy *p)
 {
     if (!p->refusal)
         return "This version takes effect when that is resolved.";
@@ -207,12 +208,16 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
 {
     enum policy_kind kind = kube_resources[p->kind].policy;
     const char *confined = model_why_confined(m, kind, p->ns, p->name, a);
+    const char *left_out = effect_why_left_out(m, kind, p->ns, p->name, a);
     struct model_object o;
 
     if (p->refusal)
-        return (struct event){ "Refused", p->refusal, effect_of(p) };
+        return (struct event){ "Refused", p->refusal, outcome_of(p) };
     if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
-        return (struct event){ "Pending", o.why, effect_of(p), .is_pending = true };
+        return (struct event){ "Pending", o.why, outcome_of(p), .is_pending = true };
+    if (left_out)
+        return (struct event){ "LeftOut", left_out, "The object has no effect.",
+                               .is_pending = true };
     if (kind == POLICY_ROLLOUT)
         return rollout_event(m, p, a);
     return (struct event){ "Confined", confined, CONFINED_EFFECT, .is_pending = true };

@@ -392,6 +392,31 @@ the_namespace_mesh_takes_no_short_name(void **state)
     world_fini(&w);
 }
 
+static void
+a_rule_beyond_the_limit_is_reported(void **state)
+{
+    struct gs_problems problems;
+    struct world w;
+    char text[512];
+    size_t found = 0;
+
+    (void)state;
+    begin(&w);
+    for (unsigned i = 1; i <= 17; i++) {
+        (void)snprintf(text, sizeof(text), DR(KUBE, "t%u", "web.shop", ""), i);
+        put(&w, text);
+    }
+    gs_problems_init(&problems);
+    model_analyze(w.model, &problems);
+    for (size_t i = 0; i < problems.count; i++)
+        found += strstr(problems.items[i].message, "t17/a") &&
+                 strstr(problems.items[i].message, "16 other rules");
+    assert_int_equal(found, 1);
+    assert_int_equal(problems.count, 1);
+    gs_problems_fini(&problems);
+    world_fini(&w);
+}
+
 int
 main(void)
 {
@@ -404,6 +429,7 @@ main(void)
         cmocka_unit_test(a_wildcard_counts_for_each_service),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
+        cmocka_unit_test(a_rule_beyond_the_limit_is_reported),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

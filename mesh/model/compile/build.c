@@ -530,6 +530,12 @@ build_subset(const struct subsetting *z, const struct dr_traffic *of_service,
     outside_subset(z->s, &traffic, out, &b->arena);
 }
 
+uint64_t
+build_selector(const struct object *rule)
+{
+    return gs_hash(rule->key.ptr, rule->key.len, 0) | 1;
+}
+
 /* For the callers that a rule selects. Its trafficPolicy replaces that of the other rules, but
  * their subsets remain. general: the subset as they define it, if they do. Returns NULL if
  * these callers do not have the subset. */
@@ -559,7 +565,7 @@ build_variant(const struct subsetting *z, const struct object *rule, const struc
         gs_arena_printf(a, "%.*s/%.*s", GS_SLICE_FMT(rule->ns), GS_SLICE_FMT(rule->name)));
     if (object_is_confined(rule, z->s)) /* an ejection holds for all callers */
         out->outliers = base->outliers;
-    out->selector = gs_hash(rule->key.ptr, rule->key.len, 0) | 1;
+    out->selector = build_selector(rule);
     out->stat_out = base->stat_out;
     out->stat_in = base->stat_in;
     return out;

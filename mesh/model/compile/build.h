@@ -32,6 +32,7 @@ bool resolve_is_selective(const struct model *m, const struct object *o,
                           const struct catalog_service *s);
 /* Those rules for a service, by precedence. Returns how many. */
 #define SELECTIVE_RULES_MAX 16
+uint64_t build_selector(const struct object *rule); /* for subset.selector; in build.c */
 size_t resolve_selective_rules(const struct model *m, const struct catalog_service *s,
                                const struct object *out[SELECTIVE_RULES_MAX]);
 /* The subsets of a service that all callers have. Returns how many. */

@@ -8,6 +8,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
+#include "mesh/model/operator/effect.h"
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
@@ -764,8 +765,14 @@ model_analyze(const struct model *m, struct gs_problems *problems)
 
     analyze_init(&s, m);
     for (size_t at = 0; model_next_object(m, &at, &o);) {
+        const char *left_out = effect_why_left_out(m, o.kind, o.ns, o.name, &s.arena);
+
         if (o.object)
             analyze_add(&s, o.object, o.born_hlc, true);
+        if (left_out)
+            (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, NULL, 0, 0,
+                                  policy_kind_name(o.kind), "%.*s/%.*s has no effect: %s",
+                                  GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), left_out);
         if (o.state != MODEL_ACTIVE)
             (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_PENDING, NULL, 0, 0,
                                   policy_kind_name(o.kind), "%.*s/%.*s is %s: %s",
