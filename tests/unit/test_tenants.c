@@ -332,21 +332,29 @@ a_tenant_displaces_no_limit_of_the_owner(void **state)
 }
 
 static void
-a_wildcard_counts_for_each_service(void **state)
+rules_count_for_each_service_and_port(void **state)
 {
-    struct world w;
+#define ROUTES(hosts)                                                                              \
+    OBJECT(ISTIO, "VirtualService", "evil", "a", KUBE,                                             \
+           "hosts: [" hosts "], http: [{ directResponse: { status: 204 }, "                        \
+           "match: [{ uri: { regex: '.{900}' } }] }]")
+    static const char *const routes[] = {
+        ROUTES("'*.x'"), ROUTES("h0.a.x, h1.a.x, h2.a.x, h3.a.x, h4.a.x, h5.a.x")
+    };
 
     (void)state;
-    begin(&w);
-    put(&w, OBJECT(ISTIO, "VirtualService", "evil", "a", KUBE,
-                   "hosts: ['*.x'], http: [{ directResponse: { status: 204 }, match: [{ uri: { "
-                   "regex: '.{900}' } }] }]"));
-    assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_ACTIVE);
-    put_entry(&w, "evil", "many", (unsigned[]){ 16, 64, 1 }, 1);
-    (void)model_flush(w.model, 1000);
-    model_check(w.model);
-    assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_REJECTED);
-    world_fini(&w);
+    for (size_t i = 0; i < GS_COUNT(routes); i++) {
+        struct world w;
+
+        begin(&w);
+        put(&w, routes[i]);
+        assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_ACTIVE);
+        put_entry(&w, "evil", "a", (unsigned[]){ 16, 64, 1 }, 1);
+        (void)model_flush(w.model, 1000);
+        model_check(w.model);
+        assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_REJECTED);
+        world_fini(&w);
+    }
 }
 
 /* One small object can cause work for every service, and the watchdog must see it advance. */
@@ -426,7 +434,7 @@ main(void)
         cmocka_unit_test(a_tenant_changes_no_destination_of_another),
         cmocka_unit_test(a_tenant_displaces_no_entries_of_others),
         cmocka_unit_test(a_tenant_displaces_no_limit_of_the_owner),
-        cmocka_unit_test(a_wildcard_counts_for_each_service),
+        cmocka_unit_test(rules_count_for_each_service_and_port),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
         cmocka_unit_test(a_rule_beyond_the_limit_is_reported),

@@ -1,7 +1,7 @@
 /* capacity.c - decides which routes, RateLimits and ServiceEntries fit. Start reading at
  * capacity_decide().
  *
- * The result does not depend on the order of arrival. Services matter only for the wildcards of
+ * The result does not depend on the order of arrival. Services matter only for the rules of
  * tenants. Other kinds have no cost here: without them, access control or TLS could be lost. */
 #include "mesh/model/catalog/capacity.h"
 
@@ -19,6 +19,7 @@
 #define ENTRY_SERVICES_MAX 8192
 #define ENTRY_ENDPOINTS_MAX 65536
 #define TENANT_SHARES 64 /* a tenant gets this part of the room before others get more */
+#define FEW_PORTS 4      /* a host with no more counts once */
 #define QUOTED(text) #text
 #define NUMBER(limit) QUOTED(limit)
 
@@ -116,6 +117,7 @@ capacity_measure(struct object_version *v)
     const struct policy_object *o = v->object;
     struct policy_cost cost = { .may_be_of_tenant = policy_is_of_tenant(o, GS_SLICE_NONE) };
     size_t hosts = v->host_count;
+    struct gs_slice *kept;
 
     if (o->kind == POLICY_VIRTUAL_SERVICE) { /* they are never merged */
         hosts = vs_is_for_mesh(&o->vs) ? o->vs.hosts.count : 0;
@@ -130,17 +132,19 @@ capacity_measure(struct object_version *v)
     if (hosts > 0)
         field_visit(&(struct reader){ 0 }, kind_get(o->kind)->spec, &o->place, add_part, &cost);
     cost.rules += cost.rules == 0; /* a route without rules has an empty one */
+    cost.copy_bytes = v->decoded.total / BUILT_DIV;
+    cost.copy_regex_bytes = cost.regex_bytes;
+    cost.hosts = kept = gs_arena_alloc(&v->arena, hosts * sizeof(*kept));
+    cost.host_count = hosts;
     for (size_t i = 0; i < hosts; i++) {
-        struct gs_slice host = v->hosts[i];
+        struct gs_slice host = kept[i] = gs_arena_copy(&v->arena, v->hosts[i]);
 
-        cost.wildcard_bytes += host.ptr[0] == '*' ? v->decoded.total / BUILT_DIV : 0;
-        cost.wildcard_regex_bytes += host.ptr[0] == '*' ? cost.regex_bytes : 0;
         cost.is_foreign =
             o->kind == POLICY_RATE_LIMIT &&
             !gs_slice_eq(gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1)), o->ns);
     }
     cost.regex_bytes *= hosts;
-    cost.bytes = v->decoded.total + hosts * (v->decoded.total / BUILT_DIV);
+    cost.bytes = v->decoded.total + hosts * cost.copy_bytes;
     return cost;
 }
 
@@ -212,6 +216,43 @@ charge(struct usage *u, const struct policy_cost *cost)
     return NULL;
 }
 
+static size_t
+round_services(const struct catalog *c)
+{
+    size_t rounded = 64;
+
+    while (rounded < c->count)
+        rounded *= 2;
+    return rounded;
+}
+
+uint64_t
+capacity_catalog_hash(const struct catalog *c)
+{
+    uint64_t hash = round_services(c);
+
+    for (size_t i = FEW_PORTS; i < c->count; i++) {
+        const struct catalog_service *s = c->items[i], *before = c->items[i - FEW_PORTS];
+
+        if (gs_slice_eq(s->name, before->name) && gs_slice_eq(s->ns, before->ns))
+            hash = gs_hash(s->name.ptr, s->name.len, gs_hash(s->ns.ptr, s->ns.len, hash));
+    }
+    return hash;
+}
+
+/* A tenant can multiply its rules with wildcards, or with hosts that have many ports. */
+static void
+add_copies(struct policy_cost *cost, const struct catalog *c, struct gs_slice ns)
+{
+    for (size_t i = 0; c && i < cost->host_count; i++) {
+        size_t copies = cost->hosts[i].ptr[0] == '*' ? round_services(c)
+                                                     : catalog_host(c, cost->hosts[i], ns).count;
+
+        cost->bytes += copies > FEW_PORTS ? (copies - 1) * cost->copy_bytes : 0;
+        cost->regex_bytes += copies > FEW_PORTS ? (copies - 1) * cost->copy_regex_bytes : 0;
+    }
+}
+
 /* Adds the cost to what the tenant has asked for, and returns whether that is within its share. */
 static bool
 add_to_share(struct policy_cost *asked, const struct policy_cost *cost)
@@ -268,8 +309,7 @@ charge_all(struct capacity_claims *c, size_t *bytes)
         struct policy_cost cost = claim->v->cost;
 
         if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {
-            cost.bytes += c->services * cost.wildcard_bytes;
-            cost.regex_bytes += c->services * cost.wildcard_regex_bytes;
+            add_copies(&cost, c->catalog, claim->o->ns);
             claim->rank = cost.is_foreign                                   ? CLAIM_FOREIGN
                           : add_to_share(group_of(&u, claim->o->ns), &cost) ? CLAIM_IN_SHARE
                                                                             : CLAIM_BEYOND_SHARE;

@@ -4,6 +4,7 @@
 
 #include <gossamer/policy.h>
 
+struct catalog;
 struct object;
 struct object_version;
 
@@ -12,10 +13,12 @@ struct policy_cost {               /* all zero: these limits do not apply to the
     size_t bytes, regex_bytes;     /* estimated, for all of its hosts */
     const struct gs_slice *groups; /* a request passes all objects of a group */
     size_t group_count;
-    size_t services, endpoints;                  /* of a ServiceEntry */
-    size_t wildcard_bytes, wildcard_regex_bytes; /* for each service that wildcards cover */
-    bool is_foreign;                             /* see CLAIM_FOREIGN */
-    bool may_be_of_tenant;                       /* it is, unless it is in the root namespace */
+    size_t services, endpoints;          /* of a ServiceEntry */
+    size_t copy_bytes, copy_regex_bytes; /* each port of each host has a copy of the rules */
+    const struct gs_slice *hosts;
+    size_t host_count;
+    bool is_foreign;       /* see CLAIM_FOREIGN */
+    bool may_be_of_tenant; /* it is, unless it is in the root namespace */
 };
 
 struct capacity_claim {
@@ -34,13 +37,15 @@ struct capacity_claim {
 struct capacity_claims { /* vec.h */
     struct capacity_claim *items;
     size_t count, cap;
-    size_t services; /* that a tenant's wildcard may cover; each has a copy of the rules */
+    const struct catalog *catalog; /* for the copies of the rules of tenants; may be NULL */
 };
 
-/* Of a valid version. The groups are in its arena. */
+/* Of a valid version. The groups and hosts are in its arena. */
 struct policy_cost capacity_measure(struct object_version *v);
 /* Ignores a version without a cost. */
 void capacity_add(struct capacity_claims *c, struct object *o, const struct object_version *v,
                   bool last);
 /* Sorts the claims and sets `refused`. Returns the bytes of those that fit. */
 size_t capacity_decide(struct capacity_claims *c);
+/* A hash of what capacity_decide() reads of the catalog. It seldom changes. */
+uint64_t capacity_catalog_hash(const struct catalog *c);

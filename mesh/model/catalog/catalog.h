@@ -306,9 +306,10 @@ struct objects {
     struct object_index http_routes, grpc_routes, rate_limits, rollouts;
     struct maint_set maintenances; /* active ones */
     size_t decoded_bytes; /* the cost of the versions that fit, and of those that arrived since */
-    size_t services;      /* of the catalog, rounded up; see struct capacity_claims */
-    bool changed;         /* records arrived since the last objects_activate() */
-    bool activity;        /* the set of active objects changed since the last flush */
+    const struct catalog *catalog;
+    uint64_t catalog_hash; /* capacity_catalog_hash(), when it was last read */
+    bool changed;          /* records arrived since the last objects_activate() */
+    bool activity;         /* the set of active objects changed since the last flush */
     /* What that concerns: the hosts in these shards, the instances of any service, and the
      * services of ServiceEntries. */
     struct names_shards touched;

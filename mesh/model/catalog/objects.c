@@ -480,7 +480,7 @@ deactivate(struct objects *s, struct object *o, const char *why)
 static uint32_t
 admit_latest(struct objects *s)
 {
-    struct capacity_claims claims = { .services = s->services };
+    struct capacity_claims claims = { .catalog = s->catalog };
     uint32_t changed = 0;
     size_t arrived;
 
@@ -511,7 +511,7 @@ admit_latest(struct objects *s)
 static uint32_t
 admit_former(struct objects *s)
 {
-    struct capacity_claims claims = { .services = s->services };
+    struct capacity_claims claims = { .catalog = s->catalog };
     uint32_t changed = 0;
 
     for (size_t i = 0; i < s->count; i++) {

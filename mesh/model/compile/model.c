@@ -20,6 +20,7 @@ model_new(const struct model_options *o)
     m->o.ns = gs_arena_copy(&m->arena, o->ns);
     m->o.root_ns = gs_arena_copy(&m->arena, o->root_ns);
     catalog_init(&m->catalog, o);
+    m->objects.catalog = &m->catalog;
     external_init(&m->external);
     return m;
 }
@@ -147,17 +148,14 @@ gather_touched(struct model *m)
     }
 }
 
-/* The cost of a tenant's wildcard depends on the number of services. A power of two seldom changes.
- * Returns how many objects have changed. */
+/* The cost of a tenant's rules depends on the services. Returns how many objects have changed. */
 static uint32_t
-follow_service_count(struct model *m)
+follow_services(struct model *m)
 {
-    size_t rounded = 64;
+    uint64_t hash = capacity_catalog_hash(&m->catalog);
 
-    while (rounded < m->catalog.count)
-        rounded *= 2;
-    m->objects.changed |= rounded != m->objects.services;
-    m->objects.services = rounded;
+    m->objects.changed |= hash != m->objects.catalog_hash;
+    m->objects.catalog_hash = hash;
     return objects_activate(&m->objects);
 }
 
@@ -171,7 +169,8 @@ model_flush(struct model *m, uint64_t now_ms)
     tick(&m->catalog, now_ms);
     if (m->objects.touched_entries || m->external.changed)
         external_update(m);
-    f.activated += follow_service_count(m);
+    if (m->catalog.changed)
+        f.activated += follow_services(m);
     if (!m->objects.activity && !m->catalog.changed && !m->catalog.dirty)
         return f;
     gather_touched(m);
