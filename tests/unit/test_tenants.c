@@ -353,8 +353,25 @@ rules_count_for_each_service_and_port(void **state)
         (void)model_flush(w.model, 1000);
         model_check(w.model);
         assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_REJECTED);
+        put_text(&w, ENTRY(KUBE, "evil", "x.com"), (struct deed){ .deleted = true });
+        (void)model_flush(w.model, 1000);
+        assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "evil"), MODEL_ACTIVE);
         world_fini(&w);
     }
+}
+
+static void
+an_entry_can_be_deleted_while_routes_name_it(void **state)
+{
+    struct world w;
+
+    (void)state;
+    begin(&w);
+    put(&w, ENTRY(KUBE, "evil", "x.com") VS(KUBE, "shop", "x.com"));
+    put_text(&w, ENTRY(KUBE, "evil", "x.com"), (struct deed){ .deleted = true });
+    (void)model_flush(w.model, 1000);
+    assert_null(find_from(&w, "x.com", "evil").service);
+    world_fini(&w);
 }
 
 /* One small object can cause work for every service, and the watchdog must see it advance. */
@@ -435,6 +452,7 @@ main(void)
         cmocka_unit_test(a_tenant_displaces_no_entries_of_others),
         cmocka_unit_test(a_tenant_displaces_no_limit_of_the_owner),
         cmocka_unit_test(rules_count_for_each_service_and_port),
+        cmocka_unit_test(an_entry_can_be_deleted_while_routes_name_it),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
         cmocka_unit_test(a_rule_beyond_the_limit_is_reported),

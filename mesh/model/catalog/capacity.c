@@ -240,13 +240,26 @@ capacity_catalog_hash(const struct catalog *c)
     return hash;
 }
 
+/* catalog_host() cannot be used, because offers may still refer to a ServiceEntry that is gone. */
+static size_t
+count_ports(const struct catalog *c, struct gs_slice host, struct gs_slice ns)
+{
+    size_t own = catalog_named(c, ns, host).count;
+    ptrdiff_t dot = gs_slice_rfind(host, '.');
+
+    return own > 0 || dot <= 0 ? own
+                               : catalog_named(c, gs_slice_from(host, (size_t)dot + 1),
+                                               gs_slice_head(host, (size_t)dot))
+                                     .count;
+}
+
 /* A tenant can multiply its rules with wildcards, or with hosts that have many ports. */
 static void
 add_copies(struct policy_cost *cost, const struct catalog *c, struct gs_slice ns)
 {
     for (size_t i = 0; c && i < cost->host_count; i++) {
-        size_t copies = cost->hosts[i].ptr[0] == '*' ? round_services(c)
-                                                     : catalog_host(c, cost->hosts[i], ns).count;
+        size_t copies =
+            cost->hosts[i].ptr[0] == '*' ? round_services(c) : count_ports(c, cost->hosts[i], ns);
 
         cost->bytes += copies > FEW_PORTS ? (copies - 1) * cost->copy_bytes : 0;
         cost->regex_bytes += copies > FEW_PORTS ? (copies - 1) * cost->copy_regex_bytes : 0;
