@@ -1,5 +1,7 @@
 /* confined.c - explains what a tenant's object loses; see ../catalog/tenants.c. */
 #include "mesh/model/catalog/catalog.h"
+#include "mesh/model/compile/build.h"
+#include "mesh/model/operator/effect.h"
 #include "mesh/model/records/host.h"
 
 static bool
@@ -59,6 +61,37 @@ model_why_confined(const struct model *m, enum policy_kind kind, struct gs_slice
         if (loses_host(m, o, o->active->hosts[i], a))
             return gs_arena_printf(a, "%.*s is no service of the namespace %.*s",
                                    GS_SLICE_FMT(o->active->hosts[i]), GS_SLICE_FMT(ns));
+    }
+    return NULL;
+}
+
+const char *
+effect_why_no_place(struct gs_arena *a)
+{
+    return gs_arena_printf(
+        a, "the service has %d other rules for only some callers, which is the limit",
+        SELECTIVE_RULES_MAX);
+}
+
+/* It reads the blobs, so that asking for each rule of a service is not quadratic. */
+const char *
+effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,
+                    struct gs_slice name, struct gs_arena *a)
+{
+    const struct object *o = objects_named(&m->objects, kind, ns, name);
+    struct service_range ports = { NULL };
+
+    if (kind == POLICY_DESTINATION_RULE && o && o->active)
+        ports = catalog_host(&m->catalog, o->active->hosts[0], ns);
+    for (size_t i = 0; i < ports.count; i++) {
+        const struct catalog_service *s = ports.items[i];
+        const struct subset *v = s->blob ? s->blob->service.subsets[SUBSET_ALL].variant : NULL;
+        size_t others = 0;
+
+        for (; v; v = v->variant)
+            others += v->selector != build_selector(o);
+        if (others == SELECTIVE_RULES_MAX && resolve_is_selective(m, o, s))
+            return effect_why_no_place(a);
     }
     return NULL;
 }

@@ -179,37 +179,6 @@ why_http_route(const struct subject *j, const struct catalog_service *s, struct 
     return is_in(j, &routes) ? NULL : why;
 }
 
-static const char *
-why_no_place(struct gs_arena *a)
-{
-    return gs_arena_printf(
-        a, "the service has %d other rules for only some callers, which is the limit",
-        SELECTIVE_RULES_MAX);
-}
-
-/* It reads the blobs, so that asking for each rule of a service is not quadratic. */
-const char *
-effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,
-                    struct gs_slice name, struct gs_arena *a)
-{
-    const struct object *o = objects_named(&m->objects, kind, ns, name);
-    struct service_range ports = { NULL };
-
-    if (kind == POLICY_DESTINATION_RULE && o && o->active)
-        ports = catalog_host(&m->catalog, o->active->hosts[0], ns);
-    for (size_t i = 0; i < ports.count; i++) {
-        const struct catalog_service *s = ports.items[i];
-        const struct subset *v = s->blob ? s->blob->service.subsets[SUBSET_ALL].variant : NULL;
-        size_t others = 0;
-
-        for (; v; v = v->variant)
-            others += v->selector != build_selector(o);
-        if (others == SELECTIVE_RULES_MAX && resolve_is_selective(m, o, s))
-            return why_no_place(a);
-    }
-    return NULL;
-}
-
 /* A caller gets the first rule that selects it. */
 static const char *
 why_selective_rule(const struct subject *j, const struct catalog_service *s)
@@ -232,7 +201,7 @@ why_selective_rule(const struct subject *j, const struct catalog_service *s)
         if (shared == other->labels.count && gs_slice_eq(all[i]->ns, j->o->ns))
             return preceded_by(j, all[i]);
     }
-    return why_no_place(j->arena);
+    return effect_why_no_place(j->arena);
 }
 
 static const char *

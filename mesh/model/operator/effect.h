@@ -14,5 +14,6 @@ struct effect effect_of(const struct model *m, const struct model_object *o);
 /* Why a DestinationRule has no place among the rules of its service. NULL: it has one. */
 const char *effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,
                                 struct gs_slice name, struct gs_arena *a);
+const char *effect_why_no_place(struct gs_arena *a); /* its text */
 /* Is the service with this id configured without any instance? Then it only names a caller. */
 bool effect_only_calls(const struct model *m, uint32_t service);
