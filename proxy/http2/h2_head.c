@@ -112,18 +112,22 @@ refuse_head(struct h2_stream *hs, enum reason why)
     return false;
 }
 
+static bool
+ends_request(const struct h2_stream *hs)
+{
+    return hs->h2->forwards && hs->h2->role == H2_SERVER && !gs_fsm_is(&hs->fsm, HS_HEADERS);
+}
+
 bool
 h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
 {
     struct h2 *m = hs->h2;
     struct h2_head *h = hs->head;
-    bool ends_request = m->forwards && m->role == H2_SERVER && !gs_fsm_is(&hs->fsm, HS_HEADERS);
-    size_t most = ends_request ? TRAILER_BYTES_MAX : m->header_bytes_max;
 
     GS_ASSERT(h);
     h->bytes += name.len + value.len;
-    if (name.len == 0 || h->refused != REASON_NONE || h->bytes > most ||
-        h->head.count == m->header_fields_max)
+    if (name.len == 0 || h->refused != REASON_NONE || h->bytes > m->header_bytes_max ||
+        h->head.count == m->header_fields_max || (h->bytes > TRAILER_BYTES_MAX && ends_request(hs)))
         return refuse_head(hs, REASON_HEAD_TOO_LARGE);
     if (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)
         return refuse_head(hs, REASON_MEMORY);

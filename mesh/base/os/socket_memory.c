@@ -31,13 +31,15 @@ queued_bytes(int fd, unsigned long which)
 
 /* ---- limits ---- */
 
-static bool
-is_near(int fd)
+#define UNSENT_BYTES_PER_US 50 /* of the round trip; less slows the start of a distant download */
+
+static uint32_t
+round_trip_us(int fd)
 {
     struct tcp_info info = { .tcpi_min_rtt = UINT32_MAX };
 
     (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) });
-    return info.tcpi_min_rtt < SOCKET_NEAR_US;
+    return info.tcpi_min_rtt;
 }
 
 /* Linux lets each buffer grow to megabytes, which only a long round trip needs. The limit for
@@ -49,13 +51,17 @@ set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_by
     bool tight = l->blocks.pressure != GS_PRESSURE_NONE;
     uint32_t unsent = tight ? STREAM_TIGHT_BYTES : SOCKET_UNSENT_BYTES;
     uint32_t wanted = tight ? SOCKET_RECEIVE_BYTES / 2 : SOCKET_RECEIVE_BYTES;
+    uint32_t rtt_us;
 
     if (m->limits == (tight ? BUFFERS_TIGHT : BUFFERS_USUAL))
         return;
     m->limits = tight ? BUFFERS_TIGHT : BUFFERS_USUAL;
+    rtt_us = round_trip_us(m->fd);
+    if (!tight && rtt_us < INT32_MAX / UNSENT_BYTES_PER_US && rtt_us * UNSENT_BYTES_PER_US > unsent)
+        unsent = rtt_us * UNSENT_BYTES_PER_US;
     (void)setsockopt(m->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
     wanted = (wanted > receive_bytes ? wanted : receive_bytes) / 2;
-    if (!m->is_always_read && is_near(m->fd))
+    if (!m->is_always_read && rtt_us < SOCKET_NEAR_US)
         (void)setsockopt(m->fd, SOL_SOCKET, SO_RCVBUF, &wanted, sizeof(wanted));
 }
 
