@@ -303,7 +303,9 @@ is_utf8(struct gs_slice type)
 bool
 rename_can_read(const struct head *h)
 {
-    for (const struct field *f = h->fields; has_body(h) && f < h->fields + h->count; f++) {
+    for (size_t i = 0; has_body(h) && i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
         if (gs_slice_eq_nocase(f->name, GS_SLICE("content-encoding"))
                 ? f->value.len > 0 && !gs_slice_eq_nocase(f->value, GS_SLICE("identity"))
                 : gs_slice_eq_nocase(f->name, GS_SLICE("content-type")) && !is_utf8(f->value))

@@ -67,7 +67,7 @@ def test_commands_work_while_the_node_is_stopped(mesh):
 
 
 @pytest.mark.parametrize("attack", [None, "note", "link as note", "link in state_dir", "link as state_dir"])
-def test_root_does_not_write_where_the_user_of_a_stopped_node_points(mesh, attack):
+def test_root_does_not_write_where_the_user_of_a_stopped_node_points(mesh, attack, monkeypatch):
     """Units run `register` as root. Only `home` and its contents belong to the node's user."""
     home, victim = mesh.folder / "home", mesh.folder / "victim"
     state, sock = home / "state", (home if attack in ("note", "link as note") else mesh.folder) / "admin.sock"
@@ -91,6 +91,7 @@ def test_root_does_not_write_where_the_user_of_a_stopped_node_points(mesh, attac
     except OSError:
         pytest.skip("this user cannot give files to another: the privileges of `register` were not tested")
 
+    monkeypatch.setenv("LSAN_OPTIONS", "detect_leaks=0")  # it cannot attach to a process that has changed its user
     cli("register", "web", "127.0.0.1:9001", "--socket", str(sock), code=3 if attack else 0)
     assert not list(victim.iterdir())
     assert attack or {(f.stat().st_uid, f.stat().st_gid) for f in state.rglob("*")} == {(4242, 4242)}
