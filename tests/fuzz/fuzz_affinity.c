@@ -118,7 +118,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     if (size == 0)
         return 0;
-    read_session(text);
+    if (gs_slice_find(text, '\0') < 0) /* both codecs refuse it in a header */
+        read_session(text);
     read_path(text);
     read_key(text, (struct hash_policy){ HASH_COOKIE, GS_SLICE("c") });
     read_key(text, (struct hash_policy){ HASH_FIELD, GS_SLICE("?user") });
