@@ -444,7 +444,9 @@ h2_check(const struct h2 *m)
         GS_ASSERT(!hs->in_session || h2_running(m));
         GS_ASSERT(!hs->deferred || hs->in_session);
         GS_ASSERT(hs->window <= H2_WINDOW_MAX);
-        GS_ASSERT(hs->in.bytes <= hs->window || gs_fsm_is(&hs->fsm, HS_CLOSING));
+        /* nghttp2 delivers the frame that exceeds the window, and its reset may have to wait. */
+        GS_ASSERT(hs->in.bytes <= hs->window + H2_LARGE_FRAME_BYTES ||
+                  gs_fsm_is(&hs->fsm, HS_CLOSING));
         count += hs->in_session;
         partial_heads += hs->head != NULL;
     }
