@@ -73,7 +73,8 @@ class Link:
             with contextlib.suppress(OSError):
                 self.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER,
                                                                 struct.pack("ii", 1, 0))
-        self.writer.transport.abort()
+        with contextlib.suppress(AttributeError):  # Python 3.11, if a close has just written its last bytes
+            self.writer.transport.abort()
 
 
 def lines(fields):
