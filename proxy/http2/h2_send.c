@@ -217,6 +217,7 @@ h2_wire_flush(struct gs_defer *t)
     struct h2 *m = GS_CONTAINER(t, struct h2, flush);
     const uint8_t *bytes;
     ssize_t n = 1;
+    bool had_room; /* for all that nghttp2 was allowed to send */
 
     GS_ASSERT(m->output_bytes == 0);
     if (!h2_running(m) || m->finished_ms > 0)
@@ -224,6 +225,7 @@ h2_wire_flush(struct gs_defer *t)
     GS_ASSERT(m->below);
     while (!below_full(m) && (n = nghttp2_session_mem_send(m->session, &bytes)) > 0)
         append_output(m, bytes, (size_t)n);
+    had_room = n == 0 && !below_full(m);
     write_output(m);
     stream_flush(m->below);
     h2_charge(m);
@@ -234,7 +236,7 @@ h2_wire_flush(struct gs_defer *t)
         return;
     }
     note_blocking(m);
-    if (m->forwards && m->role == H2_CLIENT && !below_full(m) &&
+    if (m->forwards && m->role == H2_CLIENT && had_room &&
         nghttp2_session_get_next_stream_id(m->session) > (uint32_t)m->sent_id + 2)
         h2_wire_withdraw(m);
     /* True after a final GOAWAY was sent or an error was found. */

@@ -180,7 +180,7 @@ pool_update(struct pool *p, struct upstream *c)
 void
 pool_retire(struct pool *p, struct upstream *c)
 {
-    if (!c->last && c->streams > 0) {
+    if (!c->last && c->streams > 0 && c->streams_max > 1) {
         c->is_retired = true;
         c->queue->retired++;
     }

@@ -76,7 +76,7 @@ struct upstream {
     uint32_t streams_max; /* at the same time; 0: it is not ready */
     bool last;            /* it gives out no more streams, and closes after the current ones */
     bool has_large_heads; /* see upstream_options.head_kib */
-    bool is_retired;      /* it became `last` with open streams, and not by a limit of policy */
+    bool is_retired;      /* it is shared, and became `last` while in use, but not by policy */
     struct pool_queue *queue;
     struct subset_usage *usage; /* where it is counted; NULL: nowhere */
     struct gs_list available;   /* in pool_queue.available, while it has a stream to give out */

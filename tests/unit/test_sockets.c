@@ -219,6 +219,18 @@ closed_sockets_leave_descriptors_for_others(void **state)
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
     assert_ptr_equal(loop->remains.next, loop->remains.prev);
     assert_int_equal(close(first_peer), 0);
+
+    first_peer = peer; /* but none is freed while the budget closes others */
+    assert_int_equal(connect_peer(), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 8, usual.rlim_max }), 0);
+    stream_write_slice(stream, gs_slice(bytes, SOCKET_UNSENT_BYTES));
+    loop->blocks.overrun = true;
+    stream_close(stream);
+    loop->blocks.overrun = false;
+    RUN_UNTIL(!stream);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+    assert_ptr_not_equal(loop->remains.next, loop->remains.prev);
+    assert_int_equal(close(first_peer), 0);
 }
 
 /* The handshake never ends, so OpenSSL keeps its buffers. */

@@ -188,9 +188,10 @@ socket_memory_close(struct gs_loop *l, struct socket_memory *m)
         (void)close(m->fd);
         return;
     }
-    /* The kernel assigns the lowest free number, so half of all descriptors are in use. */
-    if (!gs_list_empty(&l->remains) && getrlimit(RLIMIT_NOFILE, &files) == 0 &&
-        (rlim_t)m->fd >= files.rlim_cur / 2)
+    /* The kernel assigns the lowest free number, so half of all descriptors are in use. During
+     * an overrun, the budget holds pointers to the remains, and closes them itself. */
+    if (!gs_list_empty(&l->remains) && !l->blocks.overrun &&
+        getrlimit(RLIMIT_NOFILE, &files) == 0 && (rlim_t)m->fd >= files.rlim_cur / 2)
         reset_closed(l->remains.next);
     (void)shutdown(m->fd, SHUT_RDWR);
     c = gs_alloc(sizeof(*c));
