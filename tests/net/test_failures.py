@@ -208,7 +208,7 @@ def test_a_failed_assertion_ends_only_its_connection(buggy, mesh):
                 statuses.append(c.ask("POST", "/echo", body=b"fine").status)
 
     app, statuses, done = mesh.app("a"), [], threading.Event()
-    app.raw = b"HTTP/1.1 200 S\r\nContent-Length: 5\r\n\r\nBREAK"
+    app.raw = b"HTTP/1.1 200 S\r\nContent-Length: 5\r\nConnection: close\r\n\r\nBREAK"
     far = mesh.node([service("tools", v1=app)], env={"GOSSAMER_ABORT": ""})
     near = mesh.node(env={"GOSSAMER_ABORT": ""})
     mesh.wait_endpoints("tools", {app.address: "healthy"})
