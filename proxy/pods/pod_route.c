@@ -58,6 +58,13 @@ other_target(struct worker *w, const struct gs_addr *to)
     return local ? cluster_pod_target(w->root, local->netns, to->port) : directory_find(w, to);
 }
 
+/* A port without a Service. With a policy, an early connection could be denied in vain. */
+static bool
+connects_at_once(const struct endpoint *e)
+{
+    return e && e->addr.port == POD_INBOUND_PORT && !(e->guard && e->guard->policy_count > 0);
+}
+
 static struct side *
 begin_at_pod(struct worker *w, struct side *downstream, struct head *h,
              struct exchange_route *route, struct pod_target t)
@@ -148,6 +155,7 @@ plan_inbound(struct pod_port *p, const struct gs_netns_ends *ends, struct tcp_op
     if (own_target(p, ends->original.port).endpoint)
         accepts = route_accepts_at_pod(own_target(p, ends->original.port).endpoint);
     o->begin = begin_inbound_tcp;
+    o->connects_at_once = connects_at_once(own_target(p, ends->original.port).endpoint);
     o->detects_http = accepts.http;
     return accepts.tcp;
 }
@@ -316,7 +324,8 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
         o->serves_host = serves_host;
     }
     o->begin = begin_outbound;
-    o->relays_connect = true;
+    o->connects_at_once = connects_at_once(t.endpoint);
+    o->relays_connect = !t.endpoint;
     o->detects_http = accepts.http;
     o->reads_name = accepts.reads_sni;
     o->has_rules = accepts.has_rules;

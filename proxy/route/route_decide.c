@@ -272,13 +272,12 @@ route_accepts(const struct route_query *q)
     return accepts_of(q, &d.to);
 }
 
-/* Only the pod's own node examines the bytes. Without a Service, only a policy needs that. */
+/* Only the pod's own node examines the bytes. Without a Service, any protocol may follow. */
 struct route_accepts
 route_accepts_at_pod(const struct endpoint *e)
 {
     if (e->addr.port == POD_INBOUND_PORT)
-        return (struct route_accepts){ .http = e->guard && e->guard->policy_count > 0,
-                                       .tcp = true };
+        return (struct route_accepts){ .http = e->local, .tcp = true };
     return (struct route_accepts){ .http = e->protocol != WORKLOAD_TCP,
                                    .tcp = e->protocol == WORKLOAD_TCP ||
                                           e->protocol == WORKLOAD_AUTO };

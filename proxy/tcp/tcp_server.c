@@ -160,11 +160,20 @@ begin_exchange(struct tcp_conn *c, struct gs_slice server_name)
     side_end(request); /* as in HTTP/1, it continues after the 200 */
 }
 
+/* As bytes, anything that a server may take as a request would avoid the rules. */
+static bool
+is_disguised(struct tcp_conn *c, struct gs_slice bytes)
+{
+    return detect_disguise(&c->disguise, bytes) ||
+           (c->opts.has_rules &&
+            (c->disguise.state == DISGUISE_NAME || c->disguise.state == DISGUISE_REST));
+}
+
 /* False: the connection was reset. */
 static bool
 pass(struct tcp_conn *c, struct gs_slice bytes)
 {
-    if (detect_disguise(&c->disguise, bytes)) {
+    if (is_disguised(c, bytes)) {
         reset(c, REASON_DENIED);
         return false;
     }
@@ -180,6 +189,8 @@ pass_input(struct tcp_conn *c)
     drop_input(c);
     if (!c->eof) {
         stream_resume(c->conn.stream);
+    } else if (!c->request_ended && is_disguised(c, GS_SLICE("\n"))) { /* a FIN ends a line, too */
+        reset(c, REASON_DENIED);
     } else if (!c->request_ended) {
         c->request_ended = true;
         side_end(c->request);
@@ -587,6 +598,6 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     stream_end_on_exit(s, STREAM_RESET);
     gs_loop_defer(c->loop, &c->step);
     if (!content_is_known(c->content) && !o->respond)
-        gs_loop_arm(c->loop, &c->timer, DETECT_MS);
+        gs_loop_arm(c->loop, &c->timer, o->connects_at_once ? 0 : DETECT_MS);
     return &c->conn;
 }

@@ -16,7 +16,8 @@ struct tcp_options { /* copied */
      * the connection carries bytes, and begin() gets the host as server_name. It may be empty. */
     bool (*serves_host)(struct conn *c, struct gs_slice host);
     bool detects_http;
-    bool relays_connect; /* a client that begins with CONNECT carries bytes, for an HTTP proxy */
+    bool relays_connect;   /* a client that begins with CONNECT carries bytes, for an HTTP proxy */
+    bool connects_at_once; /* a server that speaks first does not wait for the detection */
     bool reads_name;
     bool has_rules; /* so the client's first bytes may lead to another service */
 };

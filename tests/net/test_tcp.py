@@ -215,3 +215,19 @@ def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
         n.kill()
         with pytest.raises(ConnectionResetError):
             kept.recv(1)
+
+
+def test_http_0_9_avoids_no_route(mesh):
+    host = new_address()
+    node = mesh.node([tcp("web", 7001, "auto", v1=Echo())], proxy={"forward": forward(host, web=7001)})
+    with connect(host, 7001) as s:
+        assert echoes(s, b"GET key\r\n")
+    mesh.apply(node, manifest("VirtualService", "web", {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]}))
+    for line in b"GET /admin\r\n", b"GET admin\r\n", b"GET /admin":
+        with connect(host, 7001) as s, pytest.raises(ConnectionResetError):
+            s.sendall(line)
+            if not line.endswith(b"\n"):
+                s.shutdown(socket.SHUT_WR)
+            s.recv(1) if line.endswith(b"\n") else read_all(s)
+    with connect(host, 7001) as s:
+        assert echoes(s, b"*1\r\n$4\r\nPING\r\n")
