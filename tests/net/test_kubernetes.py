@@ -242,13 +242,15 @@ def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
     api.put(kube_node("n1"), kube_service("web", "shop"), endpoint_slice("web", (app.host, ""), ns="shop"),
             kube_service("web.shop", "evil"), within("evil", direct("web.shop", 201)), within("edge", direct("api.example", 202)))
     node = mesh.node(kubernetes=api.config(trusted_namespaces=["edge"]))
+    api.put(*(within("shop", manifest("DestinationRule", f"r{i}", {"host": "web", "workloadSelector": {"matchLabels": {"app": f"a{i}"}}}))
+              for i in range(17)))
     vm = mesh.node()
     for n in (node, vm):
         answers(n, "api.example", status=202)
         assert wait_for("the finding", lambda: findings(n).get("confined"))["message"].endswith(": VirtualService evil/web.shop")
     assert node.ask(target="/", host="web.shop").body == b"web"
-    event, = wait_for("the Event", lambda: api.all("events"))
-    assert (event["reason"], event["involvedObject"]["namespace"]) == ("Confined", "evil")
+    wait_for("the Events", lambda: len(api.all("events")) > 1)
+    assert sorted((e["reason"], e["involvedObject"]["namespace"]) for e in api.all("events")) == [("Confined", "evil"), ("LeftOut", "shop")]
 
 
 def test_split_overrides_a_route_until_its_weights_change(mesh, api):
