@@ -14,6 +14,7 @@
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
 #include "proxy/mesh.h"
+#include "proxy/state/secure.h"
 #include "proxy/tcp/tcp_server.h"
 
 #include <stdio.h>
@@ -353,6 +354,19 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
                            destination, &is->in->worker->stream_conns);
 }
 
+/* The caller's node tests NetworkPolicy, so only nodes may reach pods. With SPIRE, a VM shows the
+ * certificate of a service. Its address counts instead; that of a Node is shared with pods. */
+static bool
+is_side_door(const struct in_link *l, const struct gs_addr *to)
+{
+    const struct worker *w = l->in->worker;
+
+    return !l->member && l->peer.level == TRUST_ISSUED &&
+           workload_table_pod_at(w->root->workloads, to) &&
+           (cluster_contains(w->root->cluster, &l->peer.address) ||
+            !trust_has_address(w->trust, &l->peer.address, TRUST_ISSUED));
+}
+
 static void
 on_opened(void *arg, struct stream *s, const struct mux_request *r)
 {
@@ -378,6 +392,13 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
         gs_free(is);
         counter_add(&w->counters.mesh_misdirected, 1);
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
+        return;
+    }
+    if (is_side_door(l, &is->addr)) {
+        gs_free(is);
+        secure_refused(w, &l->peer.address, REASON_TLS_NOT_MEMBER,
+                       "only nodes may reach pods, and no member has the ID of this certificate");
+        mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
         return;
     }
     is->link = l;

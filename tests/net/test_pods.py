@@ -19,6 +19,8 @@ import pytest
 import private
 from lib import kube, wait
 from lib.gossamer import manifest
+from lib.http1 import Client
+from lib.issuer import Issuer, secure
 from lib.wait import BIN, DEADLINE_S, environment
 
 PLUGIN = pathlib.Path(BIN).with_name("gossamer-cni")
@@ -544,3 +546,65 @@ def test_calls_that_leave_the_cluster(machine):
         assert arrives_unchanged(b"GET /a b HTTP/1.1\r\nX : odd\r\nHOST: Api.Example.com:8000\r\n\r\n")
         assert arrives_unchanged(b"CONNECT example.com:443 HTTP/1.1\r\nHost: example.com:443\r\n\r\n")
     wait_for("the edges", lambda: all(name in machine.node.cli("edges")[0] for name in ("api.example.com", "192.0.2.9")))
+
+
+def test_no_identity_is_forged_at_a_port_without_a_service(machine):
+    client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    machine.run()
+    for port, caller in enumerate((client, plain), 9000):
+        with web.inside(socket.create_server, ("", port)) as listener, \
+                caller.inside(socket.create_connection, (web.ip, port), DEADLINE_S) as s:
+            listener.settimeout(DEADLINE_S)
+            s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\nX-Forwarded-Client-Cert: forged\r\n\r\n")
+            seen = b""
+            for _ in range(2):  # the first connection may be empty
+                if not seen:
+                    with listener.accept()[0] as server, contextlib.suppress(ConnectionError):
+                        seen = server.recv(1000)
+            assert seen.startswith(b"GET") and b"forged" not in seen and (b"spiffe://" in seen) == (caller is client)
+
+
+def test_only_nodes_reach_pods_with_issued_certificates(machine, mesh):
+    issuer, node, web = Issuer(), machine.node, Pod(machine, "web").run()
+    machine.api.put(kube.kube_node("n1", "127.0.0.1", "10.8.0.0/24"))
+    node.config["identity"] = issuer.write(machine.folder / "svid", "spiffe://cluster.local/node/n1")
+    sh(f"chown -R {NODE_UID} {machine.folder / 'svid'}; chmod 600 {machine.folder / 'svid/key'}")
+    node.write()
+    machine.run()
+
+    def is_accepted(files):
+        fields = {":method": "CONNECT", ":authority": f"{web.ip}:{PORT}", "gossamer-service": "default/pods:4142",
+                  "gossamer-stream": "1", "gossamer-caller": "node/n1"}
+        block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
+        with Client(node.inbound) as c:
+            c.sock = secure(c.sock, files)
+            c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + b"\0\0%c\1\4\0\0\0\1" % len(block) + block)
+            while True:
+                header = c.take(9)
+                payload = c.take(int.from_bytes(header[:3], "big"))
+                if header[3] == 1:
+                    return payload[0] == 0x88  # status 200 in HPACK
+
+    member = issuer.write(machine.folder / "member", "spiffe://cluster.local/node/n2")
+    key = shutil.copy(mesh.key, machine.folder / "member/mesh.key")
+    mesh.node(start=False, identity=member, gossip={"key_file": str(key)}).start()
+    wait_for("the member to pass", lambda: is_accepted(member))
+    assert not is_accepted(issuer.write(machine.folder / "other", "spiffe://cluster.local/ns/default/sa/other"))
+
+
+def test_egress_deny_ends_an_open_connection_of_a_pod(machine):
+    sh("ip address add 192.0.2.9/32 dev pods")
+    client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
+    parent = machine.run()
+    inside = client.call(web.ip)
+    with socket.create_server(("192.0.2.9", 8000)) as outside, \
+            client.inside(socket.create_connection, ("192.0.2.9", 8000), DEADLINE_S) as s:
+        outside.settimeout(DEADLINE_S)
+        s.sendall(b"\0")
+        with outside.accept()[0] as server, pytest.raises(ConnectionResetError):
+            server.recv(1)
+            machine.node.config["egress"] = "deny"
+            machine.node.write()
+            os.kill(children(parent)[0], signal.SIGHUP)
+            s.recv(1)
+    assert inside.works()
