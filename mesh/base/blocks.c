@@ -104,7 +104,7 @@ block_give(struct gs_block_pool *p, struct gs_block *b)
 {
     set_held(p, p->held_bytes - b->size);
     if (b->size != BLOCK_BYTES || p->free_count >= BLOCKS_KEPT_MAX) {
-        gs_cache_free(&p->cache, b);
+        gs_cache_free(&p->cache, b, b->size);
         return;
     }
     b->next = p->free;

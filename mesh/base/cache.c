@@ -1,7 +1,6 @@
 /* cache.c - one free list for each size. The first word of a kept allocation points to the next. */
 #include <gossamer/base/cache.h>
 
-#include <malloc.h>
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
@@ -30,13 +29,10 @@ gs_cache_zalloc(struct gs_cache *c, size_t bytes)
 }
 
 void
-gs_cache_free(struct gs_cache *c, void *p)
+gs_cache_free(struct gs_cache *c, void *p, size_t bytes)
 {
-    size_t steps;
+    size_t steps = (bytes + GS_CACHE_STEP_BYTES - 1) / GS_CACHE_STEP_BYTES;
 
-    if (!p)
-        return;
-    steps = malloc_usable_size(p) / GS_CACHE_STEP_BYTES;
     if (GS_ASAN || steps == 0 || steps >= GS_CACHE_SIZES ||
         c->bytes + steps * GS_CACHE_STEP_BYTES > CACHE_KEPT_BYTES) {
         gs_free(p);

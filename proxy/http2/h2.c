@@ -472,7 +472,7 @@ mem_free(void *p, void *arg)
     if (!a)
         return;
     m->library.bytes -= a[-1].bytes;
-    gs_cache_free(&m->loop->blocks.cache, a - 1);
+    gs_cache_free(&m->loop->blocks.cache, a - 1, a[-1].bytes);
 }
 
 static void *

@@ -33,7 +33,7 @@ do_free(struct gs_defer *g)
 {
     struct h2_request *c = GS_CONTAINER(g, struct h2_request, deferred_free);
 
-    gs_cache_free(c->cache, c);
+    gs_cache_free(c->cache, c, sizeof(*c));
 }
 
 /* Server: the handler gets no further event once both messages have ended. */

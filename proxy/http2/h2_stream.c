@@ -26,7 +26,7 @@ do_free(struct gs_defer *g)
 {
     struct h2_stream *hs = GS_CONTAINER(g, struct h2_stream, deferred_free);
 
-    gs_cache_free(&hs->base.loop->blocks.cache, hs);
+    gs_cache_free(&hs->base.loop->blocks.cache, hs, sizeof(*hs));
 }
 
 /* The peer can send no more, so other windows may grow instead. Call this once. */

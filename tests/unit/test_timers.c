@@ -154,7 +154,7 @@ test_cache_reuses_memory_within_its_limit(void **state)
         for (size_t i = 0; i < COUNT; i++) {
             for (size_t k = 0; k < (i * 7 + round) % 1200; k++)
                 assert_int_equal(pieces[i][k], (unsigned char)i);
-            gs_cache_free(&cache, pieces[i]);
+            gs_cache_free(&cache, pieces[i], (i * 7 + round) % 1200);
         }
         assert_in_range(cache.bytes, GS_ASAN ? 0 : CACHE_KEPT_BYTES / 2, CACHE_KEPT_BYTES);
     }

@@ -17,5 +17,6 @@ struct gs_cache { /* a zeroed one is empty */
 
 void *gs_cache_alloc(struct gs_cache *c, size_t bytes);  /* not cleared; any size */
 void *gs_cache_zalloc(struct gs_cache *c, size_t bytes); /* cleared */
-void gs_cache_free(struct gs_cache *c, void *p);         /* NULL is allowed */
-void gs_cache_trim(struct gs_cache *c);                  /* frees all that it keeps */
+/* bytes: as for the allocation. Asking malloc for the size would cost more than the rest. */
+void gs_cache_free(struct gs_cache *c, void *p, size_t bytes);
+void gs_cache_trim(struct gs_cache *c); /* frees all that it keeps */
