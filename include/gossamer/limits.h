@@ -181,14 +181,15 @@
 #define MUX_CONNECTIONS_MAX 4096  /* per process, both directions */
 #define MUX_HEADER_BYTES_MAX 8192 /* names and values per stream; ours need less than 1 KiB */
 #define MUX_HEADER_FIELDS_MAX 32
-#define H2_SETTINGS_MAX 32        /* entries per frame (CVE-2020-11080) */
-#define H2_CONTINUATIONS_MAX 8    /* CONTINUATION frames after a HEADERS frame (CVE-2024-28182) */
-#define H2_ACKS_MAX 256           /* unsent acks of PING and SETTINGS (CVE-2019-9512, -9515) */
-#define H2_FRAMES_QUEUED_MAX 4096 /* unsent frames without data */
-#define H2_IDLE_FRAMES_BURST 2000 /* frames without data: PING, SETTINGS, empty DATA, ... */
-#define H2_IDLE_FRAMES_PER_S 200  /* (CVE-2019-9512, -9515, -9518) */
-#define H2_RESETS_BURST 20000     /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
-#define H2_RESETS_PER_S 5000      /* causes one, so a low limit would affect other clients */
+#define H2_SETTINGS_MAX 32     /* entries per frame (CVE-2020-11080) */
+#define H2_CONTINUATIONS_MAX 8 /* CONTINUATION frames after a HEADERS frame (CVE-2024-28182) */
+#define H2_ACKS_MAX 256        /* unsent acks of PING and SETTINGS (CVE-2019-9512, -9515) */
+#define H2_HEADS_AT_ONCE_BYTES 65536 /* decoded from one read; then other clients get a turn */
+#define H2_FRAMES_QUEUED_MAX 4096    /* unsent frames without data */
+#define H2_IDLE_FRAMES_BURST 2000    /* frames without data: PING, SETTINGS, empty DATA, ... */
+#define H2_IDLE_FRAMES_PER_S 200     /* (CVE-2019-9512, -9515, -9518) */
+#define H2_RESETS_BURST 20000        /* RST_STREAM (CVE-2023-44487). Each client that disconnects */
+#define H2_RESETS_PER_S 5000         /* causes one, so a low limit would affect other clients */
 /* Larger heads get other connections. Servers such as nginx announce no limit, and close the
  * connection when a head exceeds theirs. */
 #define H2_SHARED_HEAD_BYTES 8192

@@ -74,7 +74,13 @@ on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *n
         return 0;
     if (!h2_head_put(hs, gs_slice(name, namelen), gs_slice(value, valuelen)))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
-    return 0;
+    /* HPACK fits megabytes of heads into one read, and rules and policy examine them all. */
+    m->head_bytes += namelen + valuelen;
+    if (m->head_bytes <= H2_HEADS_AT_ONCE_BYTES || !m->forwards || m->role != H2_SERVER ||
+        !h2_running(m))
+        return 0;
+    gs_loop_arm(m->loop, &m->resume, 1);
+    return NGHTTP2_ERR_PAUSE;
 }
 
 static void
@@ -393,10 +399,11 @@ on_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 /* ---- the connection ---- */
 
 enum reason
-h2_wire_feed(struct h2 *m, struct gs_slice bytes)
+h2_wire_feed(struct h2 *m, struct gs_slice *bytes)
 {
-    ssize_t n = nghttp2_session_mem_recv(m->session, (const uint8_t *)bytes.ptr, bytes.len);
+    ssize_t n = nghttp2_session_mem_recv(m->session, (const uint8_t *)bytes->ptr, bytes->len);
 
+    *bytes = gs_slice_from(*bytes, n >= 0 && gs_timer_armed(&m->resume) ? (size_t)n : bytes->len);
     if (n == NGHTTP2_ERR_BAD_CLIENT_MAGIC)
         return REASON_MUX_PREFACE;
     if (n == NGHTTP2_ERR_CALLBACK_FAILURE && m->violation != REASON_NONE)

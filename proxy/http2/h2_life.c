@@ -83,6 +83,7 @@ h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s))
     m->why = why;
     m->draining = true;
     gs_defer_cancel(&m->flush);
+    gs_loop_disarm(m->loop, &m->resume);
     gs_loop_defer(m->loop, &m->changed); /* reported to the owner before the sinks of the streams */
     GS_LIST_EACH_SAFE(n, &m->streams) {
         struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
@@ -133,28 +134,50 @@ on_changed(struct gs_defer *d)
 
 /* ---- the stream below ---- */
 
+static bool
+is_paused(const struct h2 *m)
+{
+    return gs_timer_armed(&m->resume);
+}
+
+/* A stalled stream must not block the others, so it does not matter here. Another node's stream is
+ * read a little longer, because a full budget would reset it with all of its requests. */
 static size_t
 below_room(void *sink)
 {
-    (void)sink;
-    return LOOP_SCRATCH_BYTES; /* always: a stalled stream must not block the others */
+    const struct h2 *m = sink;
+
+    return is_paused(m) && (!m->shared || m->unread.bytes >= LOOP_SCRATCH_BYTES)
+               ? 0
+               : LOOP_SCRATCH_BYTES;
+}
+
+/* Returns the bytes that have to wait. */
+static struct gs_slice
+feed(struct h2 *m, struct gs_slice bytes)
+{
+    enum reason why;
+
+    if (!h2_running(m) || m->finished_ms > 0)
+        return GS_SLICE_NONE;
+    why = h2_wire_feed(m, &bytes);
+    if (why != REASON_NONE)
+        h2_peer_error(m, why);
+    h2_flush_later(m);
+    return bytes;
 }
 
 static void
 below_data(void *sink, struct gs_slice bytes)
 {
     struct h2 *m = sink;
-    enum reason why;
 
-    if (!h2_running(m))
-        return;
     m->heard_ms = m->loop->now_ms;
-    if (m->finished_ms > 0)
-        return;
-    why = h2_wire_feed(m, bytes);
-    if (why != REASON_NONE)
-        h2_peer_error(m, why);
-    h2_flush_later(m);
+    m->head_bytes = 0;
+    if (!is_paused(m))
+        bytes = feed(m, bytes);
+    if (bytes.len > 0)
+        gs_blocks_put(&m->unread, &m->loop->blocks, bytes.ptr, bytes.len);
 }
 
 static void
@@ -163,6 +186,9 @@ below_ended(void *sink, enum stream_end how)
     struct h2 *m = sink;
     enum reason why = how == STREAM_REFUSED ? REASON_CONNECT_REFUSED : REASON_UPSTREAM_CLOSED;
 
+    m->eof_due = how == STREAM_EOF && is_paused(m);
+    if (m->eof_due || how == STREAM_FIN)
+        return;
     if (how == STREAM_EOF && m->stream_count == 0)
         why = m->settings_received ? REASON_NONE : REASON_MUX_PREFACE;
     if (mutual_refusal(m->below) != REASON_NONE) {
@@ -171,6 +197,28 @@ below_ended(void *sink, enum stream_end how)
         h2_refused(m, why);
     }
     h2_end(m, why, stream_close);
+}
+
+static void
+on_resume(struct gs_timer *t)
+{
+    struct h2 *m = GS_CONTAINER(t, struct h2, resume);
+
+    m->head_bytes = 0;
+    do {
+        struct iovec iov = { (char[1]){ 0 }, 0 };
+        struct gs_slice rest;
+
+        (void)gs_blocks_iov(&m->unread, &iov, 1);
+        rest = feed(m, gs_slice(iov.iov_base, iov.iov_len));
+        gs_blocks_consume(&m->unread, &m->loop->blocks, iov.iov_len - rest.len);
+    } while (m->unread.bytes > 0 && !is_paused(m));
+    if (is_paused(m) || !h2_running(m))
+        return;
+    if (m->eof_due)
+        below_ended(m, STREAM_EOF);
+    else
+        stream_resume(m->below);
 }
 
 static void
@@ -192,6 +240,7 @@ below_closed(void *sink)
 
     GS_ASSERT(gs_fsm_is(&m->fsm, H2_ENDING));
     m->below = NULL;
+    gs_blocks_clear(&m->unread, &m->loop->blocks);
     h2_maybe_ended(m);
 }
 
@@ -219,6 +268,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->idle_frames = H2_IDLE_FRAMES_BURST;
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
     gs_list_init(&m->streams);
+    gs_timer_init(&m->resume, on_resume);
     gs_list_init(&m->deferred_free.link);
     gs_defer_init(&m->flush, h2_wire_flush);
     gs_defer_init(&m->changed, on_changed);
@@ -252,7 +302,7 @@ h2_arg(const struct h2 *m)
 size_t
 h2_held(const struct h2 *m)
 {
-    return h2_running(m) ? stream_held(m->below) + m->library.rest : 0;
+    return h2_running(m) ? stream_held(m->below) + gs_blocks_held(&m->unread) + m->library.rest : 0;
 }
 
 struct conn_usage

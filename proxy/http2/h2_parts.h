@@ -85,6 +85,9 @@ struct h2 {
     struct gs_library_use library; /* of `session` */
     struct stream *below;          /* NULL before the start and after the end */
     struct gs_list streams;
+    struct gs_blocks unread; /* input that waits for `resume` */
+    struct gs_timer resume;  /* armed while reading pauses: see H2_HEADS_AT_ONCE_BYTES */
+    size_t head_bytes;       /* decoded since the last read or pause */
     struct gs_defer flush;
     struct gs_defer changed; /* reports events->changed */
     struct gs_defer deferred_free;
@@ -115,6 +118,7 @@ struct h2 {
     uint32_t header_bytes_max, header_fields_max;  /* see h2_options */
     bool forwards, shared, large_frames, internal; /* the same */
     bool settings_received;
+    bool eof_due;     /* follows `unread` */
     bool draining;    /* no new streams */
     bool awaits_ping; /* h2_retire(): the peer may not have seen the GOAWAY yet */
 };
@@ -144,8 +148,9 @@ bool h2_spend_idle_frames(struct h2 *m, uint32_t count);
 /* ---- h2.c ---- */
 
 void h2_wire_start(struct h2 *m); /* sends SETTINGS */
-/* Returns REASON_NONE, or which rule the peer broke. */
-enum reason h2_wire_feed(struct h2 *m, struct gs_slice bytes);
+/* Returns REASON_NONE, or which rule the peer broke. If it arms m->resume, *bytes keeps the rest,
+ * and another call must follow, even without bytes. */
+enum reason h2_wire_feed(struct h2 *m, struct gs_slice *bytes);
 /* A first GOAWAY (RFC 9113 6.8): the peer should open no more streams, but those that it has opened
  * meanwhile are still processed. */
 void h2_wire_shutdown_notice(struct h2 *m);

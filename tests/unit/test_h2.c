@@ -26,6 +26,8 @@ struct party { /* one end of a session, and of its only request */
 
 static struct gs_loop loop;
 static struct party client, server;
+static bool forwards;      /* both sessions belong to a proxy */
+static unsigned not_found; /* requests that its server has got; each gets 404 */
 
 static struct party *
 party_of(struct side *s)
@@ -107,7 +109,11 @@ on_request(void *arg, struct stream *s, struct head *h)
     static struct http_handler handler = { .begin = on_begin };
 
     (void)arg;
-    h2_serve(s, h, &handler);
+    not_found += forwards;
+    if (forwards)
+        h2_refuse(s, &(struct head){ .status = 404 });
+    else
+        h2_serve(s, h, &handler);
 }
 
 static void
@@ -144,15 +150,16 @@ party_init(struct party *p, enum h2_role role)
 
     *p = (struct party){ .side.ops = &ops, .room = SIZE_MAX };
     gs_buf_init(&p->events, 1u << 20);
-    p->session =
-        h2_new(&(struct h2_options){ .loop = &loop, .role = role, .events = &events, .arg = p });
+    p->session = h2_new(&(struct h2_options){
+        .loop = &loop, .role = role, .events = &events, .arg = p, .forwards = forwards });
     p->end = mem_end_new(&loop, &h2_sink_ops, p->session, &p->gone);
 }
 
 static int
 setup(void **state)
 {
-    (void)state;
+    forwards = *state != NULL;
+    not_found = 0;
     mem_loop_init(&loop);
     party_init(&client, H2_CLIENT);
     party_init(&server, H2_SERVER);
@@ -344,7 +351,69 @@ endless_interim_responses_end_their_stream(void **state)
     assert_true(h2_idle(client.session));
 }
 
+static void
+submit_requests(unsigned count, size_t field_bytes)
+{
+    static char value[60000];
+    struct field f = { .name = GS_SLICE("x-large"), .value = gs_slice(value, field_bytes) };
+    struct head h = { .method = GS_SLICE("POST"),
+                      .authority = GS_SLICE("tools"),
+                      .path = GS_SLICE("/"),
+                      .fields = &f,
+                      .count = 1 };
+
+    memset(value, '~', sizeof(value));
+    run();
+    for (unsigned i = 0; i < count; i++)
+        side_end(h2_request(client.session, &h, &client.side));
+}
+
+/* HPACK repeats the field for one byte, so all requests arrive in one read, before the FIN. */
+static void
+compressed_heads_do_not_keep_the_loop(void **state)
+{
+    const unsigned at_once = H2_HEADS_AT_ONCE_BYTES / 2000;
+
+    (void)state;
+    submit_requests(200, 2000);
+    server.end->eof_due = true;
+    run();
+    assert_in_range(not_found, at_once - 2, at_once);
+    for (unsigned turns = 0, before; server.session; turns++) {
+        assert_in_range(turns, 0, 1000);
+        before = not_found;
+        mem_loop_advance(&loop, 1);
+        run();
+        assert_in_range(not_found - before, 0, at_once + 1);
+    }
+    assert_int_equal(not_found, 200);
+}
+
+static void
+drop_output(struct stream *s)
+{
+    gs_blocks_clear(&s->queue, &loop.blocks);
+}
+
+/* The kernel takes all output at once, but only after the session has stopped for lack of room. */
+static void
+requests_that_wait_for_room_are_not_withdrawn(void **state)
+{
+    struct stream_ops ops = mem_ops;
+
+    (void)state;
+    submit_requests(3 * H2_OUT_HIGH_BYTES / 60000, 60000);
+    ops.flush = drop_output;
+    client.end->base.ops = &ops;
+    mem_loop_turn(&loop);
+    client.end->base.ops = &mem_ops;
+    expect(&client, "");
+    h2_abort(client.session, REASON_NONE);
+    run();
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define PROXY_TEST(name) cmocka_unit_test_prestate_setup_teardown(name, setup, teardown, &loop)
 
 int
 main(void)
@@ -358,6 +427,8 @@ main(void)
         TEST(a_body_that_is_shorter_than_its_length_is_reset),
         TEST(a_head_may_be_as_large_as_in_http1),
         TEST(endless_interim_responses_end_their_stream),
+        PROXY_TEST(compressed_heads_do_not_keep_the_loop),
+        PROXY_TEST(requests_that_wait_for_room_are_not_withdrawn),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
