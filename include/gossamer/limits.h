@@ -134,7 +134,7 @@
 #define BUDGET_STRANGER_BYTES (24 * 1024) /* reserved for each stream of a peer that is no member */
 #define BUDGET_STREAM_BYTES 1536          /* the state of a stream that a peer has opened */
 #define BUDGET_LINK_BYTES (32 * 1024)     /* the state of a connection of such a peer */
-#define BUDGET_SESSION_BYTES (48 * 1024)  /* the usual state of an HTTP/2 session in nghttp2 */
+#define BUDGET_SESSION_BYTES (54 * 1024)  /* the usual state of an HTTP/2 session */
 #define BUDGET_SESSION_STREAM_BYTES 512   /* and of each of its streams */
 #define BUDGET_TLS_BYTES (96 * 1024) /* the same for OpenSSL, with certificates and two records */
 #define LINKS_PER_ADDRESS_MAX 512    /* per worker; a member needs one per worker and caller */

@@ -86,6 +86,19 @@ on_shed(struct gs_defer *d)
 }
 
 static void
+trim(struct worker *w)
+{
+    exchange_pool_free(w);
+    budget_trim(w);
+}
+
+static void
+on_trim(struct gs_timer *t)
+{
+    trim(GS_CONTAINER(t, struct worker, budget.trim));
+}
+
+static void
 on_timer(struct gs_timer *t)
 {
     struct worker *w = GS_CONTAINER(t, struct worker, budget.timer);
@@ -95,8 +108,7 @@ on_timer(struct gs_timer *t)
     if (w->budget.peak_bytes > BUDGET_BURST_BYTES &&
         w->budget.recent_bytes < w->budget.peak_bytes / 4) {
         w->budget.peak_bytes = 0;
-        gs_cache_trim(&w->loop->blocks.cache); /* its pieces would hold pages of the heap */
-        gs_trim_heap();
+        trim(w);
     }
     w->budget.recent_bytes = 0;
     budget_update(w);
@@ -105,15 +117,13 @@ on_timer(struct gs_timer *t)
 void
 shed_start(struct worker *w)
 {
-    budget_start(w, on_shed, on_timer);
+    budget_start(w, on_shed, on_timer, on_trim);
 }
 
 void
 shed_spare(struct worker *w)
 {
-    exchange_pool_free(w);
-    gs_block_pool_trim(&w->loop->blocks);
+    trim(w);
     gs_trim_buffer(w->loop->scratch, LOOP_SCRATCH_BYTES);
     gs_trim_stack(); /* TLS decrypts there */
-    gs_trim_heap();
 }

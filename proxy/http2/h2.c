@@ -450,6 +450,7 @@ void
 h2_wire_free(struct h2 *m)
 {
     nghttp2_session_del(m->session);
+    m->library.bytes = 0;
     h2_charge(m);
     gs_free(m->spare);
 }
@@ -561,6 +562,7 @@ h2_new(const struct h2_options *o)
         o->role == H2_SERVER ? nghttp2_session_server_new3 : nghttp2_session_client_new3;
 
     h2_life_init(m, o);
+    m->library.bytes = sizeof(*m) + h2_head_size(m);
     GS_ASSERT(make(&m->session, callbacks, m, options, &mem) == 0);
     nghttp2_session_callbacks_del(callbacks);
     nghttp2_option_del(options);

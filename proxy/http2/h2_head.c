@@ -45,6 +45,12 @@ h2_head_copy(struct h2 *m, const struct head *from)
 
 /* ---- receiving ---- */
 
+size_t
+h2_head_size(const struct h2 *m)
+{
+    return sizeof(struct h2_head) + m->header_fields_max * sizeof(struct field) + TEXT_BYTES;
+}
+
 void
 h2_head_start(struct h2_stream *hs)
 {
@@ -140,8 +146,7 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
 void
 h2_head_charge(struct h2 *m, struct h2_head *h)
 {
-    gs_block_pool_charge(&m->loop->blocks, &h->charged,
-                         sizeof(*h) + m->header_fields_max * sizeof(struct field) + h->bytes);
+    gs_block_pool_charge(&m->loop->blocks, &h->charged, h2_head_size(m) - TEXT_BYTES + h->bytes);
 }
 
 void

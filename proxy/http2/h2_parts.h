@@ -82,7 +82,7 @@ struct h2 {
     struct conn *conn;     /* of a client of the proxy; else NULL */
     struct h2_head *spare; /* for the next head; may be NULL */
     struct nghttp2_session *session;
-    struct gs_library_use library; /* of `session` */
+    struct gs_library_use library; /* of `session`, with this struct and `spare` */
     struct stream *below;          /* NULL before the start and after the end */
     struct gs_list streams;
     struct gs_blocks unread; /* input that waits for `resume` */
@@ -202,6 +202,7 @@ h2_stream_of(struct stream *s)
 
 /* ---- h2_head.c ---- */
 
+size_t h2_head_size(const struct h2 *m);  /* of one that is received, without long fields */
 void h2_head_start(struct h2_stream *hs); /* does nothing if headers are being received */
 /* False: the headers are far too large, or a name is empty. The caller then resets the stream. */
 bool h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value);

@@ -8,7 +8,7 @@
 #define STALLED_FACTOR 32
 #define TRIM_DELAY_MS 20      /* more is often freed soon */
 #define CONNECTION_BYTES 1280 /* about */
-#define REQUEST_BYTES 5120
+#define REQUEST_BYTES 5120    /* with its connection to an endpoint */
 
 /* The output of the turn is sent. What is still queued now really waits for a peer. */
 static void
@@ -30,7 +30,7 @@ budget_limit(const struct worker *w)
 static size_t
 fixed_bytes_of(const struct worker *w)
 {
-    return w->counters.connections_open * CONNECTION_BYTES +
+    return (w->counters.connections_open + w->counters.upstream_idle) * CONNECTION_BYTES +
            w->counters.exchanges_open * REQUEST_BYTES + w->loop->blocks.state_bytes;
 }
 
@@ -149,7 +149,7 @@ budget_next_evicted(struct worker *w)
 /* ---- the heap ----
  *
  * malloc() keeps what a worker frees, while sockets and other workers may use that part of the
- * budget again. So all workers together keep at most 1/16 of the limit in this way. */
+ * budget again. So all workers together keep at most 1/32 of the limit in this way. */
 
 static size_t
 heap_bytes_of(const struct worker *w)
@@ -160,13 +160,11 @@ heap_bytes_of(const struct worker *w)
            fixed_bytes_of(w) + b->replay_bytes;
 }
 
-static void
-on_trim(struct gs_timer *t)
+void
+budget_trim(struct worker *w)
 {
-    struct worker *w = GS_CONTAINER(t, struct worker, budget.trim);
-
     w->budget.heap_peak_bytes = heap_bytes_of(w);
-    gs_cache_trim(&w->loop->blocks.cache);
+    gs_block_pool_trim(&w->loop->blocks); /* its pieces would hold pages of the heap */
     gs_trim_heap();
 }
 
@@ -178,7 +176,7 @@ watch_heap(struct worker *w)
 
     if (bytes > b->heap_peak_bytes)
         b->heap_peak_bytes = bytes;
-    else if (b->heap_peak_bytes - bytes > budget_limit(w) / 16 / w->opts->workers &&
+    else if (b->heap_peak_bytes - bytes > budget_limit(w) / 32 / w->opts->workers &&
              !gs_timer_armed(&b->trim))
         gs_loop_arm(w->loop, &b->trim, TRIM_DELAY_MS);
 }
@@ -240,7 +238,7 @@ on_change(void *worker)
 
 void
 budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
-             void (*on_timer)(struct gs_timer *t))
+             void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t))
 {
     w->budget.on_excess = on_excess;
     gs_list_init(&w->budget.replays);

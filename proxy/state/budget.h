@@ -48,9 +48,11 @@ enum holder_class {                    /* multiplies the bytes to give the rank 
                     HOLDER_STRANGER = 64 * 1024,
 };
 
-/* on_excess: gets budget.shed after a turn that left an excess. on_timer: gets budget.timer. */
+/* on_excess: gets budget.shed after a turn that left an excess. on_timer: gets budget.timer.
+ * on_trim: gets budget.trim; it frees what is kept for reuse, and calls budget_trim(). */
 void budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
-                  void (*on_timer)(struct gs_timer *t));
+                  void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t));
+void budget_trim(struct worker *w); /* returns free memory to the system */
 void budget_stop(struct worker *w);
 /* Call when the limit, or the use by other workers, may have changed. Closes nothing at once. */
 void budget_update(struct worker *w);
