@@ -59,6 +59,7 @@ struct route_accepts { /* what a client may send after a CONNECT, or to a forwar
     bool is_unknown;   /* the node is ready, and the mesh has no such host and port */
     bool reads_sni;    /* the decision about TCP depends on route_query.sni */
     bool has_rules;    /* what the client sends may lead to another service */
+    bool needs_http;   /* it has HTTP routes, or limits that depend on the request */
 };
 struct route_accepts route_accepts(const struct route_query *q);
 /* The same for a connection to the address of a pod; e is from cluster.h. */

@@ -250,7 +250,8 @@ serve_tcp(struct outbound_port *port, struct conn *client, const char *destinati
                                                 .begin = begin_tcp,
                                                 .detects_http = accepts.http,
                                                 .reads_name = accepts.reads_sni,
-                                                .has_rules = accepts.has_rules },
+                                                .has_rules = accepts.has_rules,
+                                                .needs_http = accepts.needs_http },
                          destination, conns);
     c->captured = client->captured;
     return c;

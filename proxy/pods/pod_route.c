@@ -329,6 +329,7 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
     o->detects_http = accepts.http;
     o->reads_name = accepts.reads_sni;
     o->has_rules = accepts.has_rules;
+    o->needs_http = accepts.needs_http;
     return accepts.tcp;
 }
 

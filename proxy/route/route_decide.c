@@ -176,6 +176,18 @@ decide_connection(const struct route_query *q, struct route_decision *d)
     d->action = ROUTE_SPLIT;
 }
 
+static bool
+limits_requests(const struct virtual_host *host)
+{
+    for (uint32_t i = 0; host && i < host->limit_count; i++) {
+        const struct rate_limit *l = &host->limits[i];
+
+        if (l->match_count > 0 || l->route.len > 0 || l->per_header.len > 0)
+            return true;
+    }
+    return false;
+}
+
 static struct route_accepts
 accepts_of(const struct route_query *q, const struct host_target *to)
 {
@@ -190,6 +202,7 @@ accepts_of(const struct route_query *q, const struct host_target *to)
     a.reads_sni =
         a.tcp && route_table_reads_sni(snapshot_connection_routes(to->vhost, q->from->ns), q->from);
     a.has_rules = a.reads_sni || (a.http && to->routes);
+    a.needs_http = a.http && (to->routes || limits_requests(to->vhost));
     return a;
 }
 

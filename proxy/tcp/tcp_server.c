@@ -165,7 +165,7 @@ static bool
 is_disguised(struct tcp_conn *c, struct gs_slice bytes)
 {
     return detect_disguise(&c->disguise, bytes) ||
-           (c->opts.has_rules &&
+           (c->opts.needs_http &&
             (c->disguise.state == DISGUISE_NAME || c->disguise.state == DISGUISE_REST));
 }
 

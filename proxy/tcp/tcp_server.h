@@ -19,7 +19,8 @@ struct tcp_options { /* copied */
     bool relays_connect;   /* a client that begins with CONNECT carries bytes, for an HTTP proxy */
     bool connects_at_once; /* a server that speaks first does not wait for the detection */
     bool reads_name;
-    bool has_rules; /* so the client's first bytes may lead to another service */
+    bool has_rules;  /* so the client's first bytes may lead to another service */
+    bool needs_http; /* so bytes that may be a request are refused */
 };
 
 /* Takes over the events of the stream. destination: "HOST:PORT"; copied. conns: the list that the

@@ -217,12 +217,15 @@ def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
             kept.recv(1)
 
 
-def test_http_0_9_avoids_no_route(mesh):
+@pytest.mark.parametrize("kind, spec", [
+    ("VirtualService", {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]}),
+    ("RateLimit", {"host": "web", "limits": [{"requests": 100, "match": [{"uri": {"prefix": "/admin"}}]}]})])
+def test_http_0_9_avoids_no_rule(mesh, kind, spec):
     host = new_address()
     node = mesh.node([tcp("web", 7001, "auto", v1=Echo())], proxy={"forward": forward(host, web=7001)})
     with connect(host, 7001) as s:
         assert echoes(s, b"GET key\r\n")
-    mesh.apply(node, manifest("VirtualService", "web", {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]}))
+    mesh.apply(node, manifest(kind, "web", spec))
     for line in b"GET /admin\r\n", b"GET admin\r\n", b"GET /admin":
         with connect(host, 7001) as s, pytest.raises(ConnectionResetError):
             s.sendall(line)
