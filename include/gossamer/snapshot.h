@@ -673,6 +673,7 @@ void service_blob_free(struct service_blob *b); /* only if no root lists it */
 struct vhost_blob {
     struct virtual_host vhost; /* first member */
     struct gs_arena arena;
+    struct shared_use *shared;
     uint32_t roots;
     struct stat_names *stat_names;
 };
@@ -710,6 +711,17 @@ void names_free(struct names *n); /* if it was not published */
 struct snapshot_hub; /* the current root, older live ones, and which root each worker uses */
 struct snapshot_hub *snapshot_hub_new(struct slots *slots, uint32_t workers);
 void snapshot_hub_free(struct snapshot_hub *h); /* call after all workers have stopped */
+
+struct shared_table {         /* rules that several virtual hosts may use */
+    struct route_table table; /* without rules if it is new: the caller then builds it */
+    struct gs_arena arena;
+    struct gs_slice key;
+    struct snapshot_hub *hub;
+    uint32_t blobs;
+};
+/* Finds or adds the table with this key, which is copied. It is freed with its last blob. */
+struct shared_table *vhost_blob_share(struct vhost_blob *b, struct snapshot_hub *h,
+                                      struct gs_slice key);
 /* Called after each publish, to wake worker `w`. */
 void snapshot_hub_on_publish(struct snapshot_hub *h, void (*wake)(void *arg, uint32_t w),
                              void *arg);

@@ -12,6 +12,8 @@
 #include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/cluster.h>
 #include <gossamer/stats.h>
 #include <gossamer/workload.h>
@@ -19,6 +21,11 @@
 struct shared_names { /* a name table and the number of live roots that use it */
     struct names *names;
     uint32_t roots;
+};
+
+struct shared_use { /* in the arena of a vhost_blob */
+    struct shared_table *table;
+    struct shared_use *next;
 };
 
 struct root {            /* the control thread's part of a snapshot */
@@ -36,6 +43,7 @@ struct snapshot_hub {
     _Atomic(struct snapshot *) current;
     struct slots *slots;
     struct former_names *former;
+    struct gs_map tables; /* key -> struct shared_table */
     struct gs_list roots;
     size_t live;
     struct shared_names *names;       /* of the newest root */
@@ -128,6 +136,35 @@ vhost_blob_new(struct stat_names *names)
     return b;
 }
 
+struct shared_table *
+vhost_blob_share(struct vhost_blob *b, struct snapshot_hub *h, struct gs_slice key)
+{
+    struct shared_use *use = gs_arena_alloc(&b->arena, sizeof(*use));
+    struct shared_table *t = gs_map_find(&h->tables, key);
+
+    if (!t) {
+        t = gs_zalloc(sizeof(*t));
+        gs_arena_init(&t->arena, NULL, 0, 512);
+        t->key = gs_arena_copy(&t->arena, key);
+        t->hub = h;
+        (void)gs_map_put(&h->tables, t->key, t);
+    }
+    t->blobs++;
+    *use = (struct shared_use){ t, b->shared };
+    b->shared = use;
+    return t;
+}
+
+static void
+release_table(struct shared_table *t)
+{
+    if (--t->blobs > 0)
+        return;
+    (void)gs_map_remove(&t->hub->tables, t->key);
+    gs_arena_fini(&t->arena);
+    gs_free(t);
+}
+
 void
 vhost_blob_seal(struct vhost_blob *b)
 {
@@ -148,6 +185,8 @@ vhost_blob_free(struct vhost_blob *b)
         stat_names_unref(b->stat_names, b->vhost.stat_out);
     for (size_t i = 0; b->vhost.rollout && i < ROLLOUT_ROLES; i++)
         stat_names_unref(b->stat_names, b->vhost.rollout->stats[i]);
+    for (struct shared_use *use = b->shared; use; use = use->next)
+        release_table(use->table);
     gs_arena_fini(&b->arena);
     gs_free(b);
 }
@@ -162,6 +201,7 @@ snapshot_hub_new(struct slots *slots, uint32_t workers)
     h->slots = slots;
     h->former = gs_zalloc(sizeof(*h->former));
     h->workers = workers;
+    gs_map_init(&h->tables, gs_rng_seed_from_system());
     gs_list_init(&h->roots);
     caller_ids_init(&h->caller_ids);
     (void)snapshot_publish(h, &(struct snapshot_parts){ .names = names_new() });
@@ -229,6 +269,7 @@ snapshot_hub_free(struct snapshot_hub *h)
         return;
     while (!gs_list_empty(&h->roots))
         root_free(h, GS_LIST_ENTRY(h->roots.next, struct root, link));
+    gs_map_fini(&h->tables);
     caller_ids_fini(&h->caller_ids);
     gs_free(h->former);
     gs_free(h);

@@ -360,6 +360,84 @@ rules_count_for_each_service_and_port(void **state)
     }
 }
 
+#define SHARED(rules)                                                                              \
+    OBJECT(ISTIO, "VirtualService", "shop", "a", OPERATOR, "hosts: ['*.x'], http: [" rules "]")
+
+static const struct route_rule *
+rules_of(const struct world *w, const char *host, uint16_t port)
+{
+    return find_target(w, host, port).routes->rules;
+}
+
+/* Services that appear later share them too. */
+static void
+the_services_of_a_wildcard_share_its_rules(void **state)
+{
+    static const struct {
+        const char *manifest;
+        bool differs_81, differs_82; /* from port 80 */
+    } shared[] = {
+        { SHARED("{ route: [{ destination: { host: web } }] }") },
+        { SHARED("{ match: [{ port: 81 }], directResponse: { status: 204 } }"), true },
+        { SHARED("{ route: [{ destination: { host: h0.a.x } }] }"), true, true },
+        { SHARED("{ redirect: { derivePort: FROM_REQUEST_PORT, scheme: https } }"), true, true },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(shared); i++) {
+        const struct route_rule *first;
+        struct world w;
+
+        begin(&w);
+        put_entry(&w, "istio-system", "a", (unsigned[]){ 2, 3, 1 }, 1);
+        put(&w, shared[i].manifest);
+        put_entry(&w, "istio-system", "later", (unsigned[]){ 1, 3, 1 }, 1);
+        (void)model_flush(w.model, 1000);
+        first = rules_of(&w, "h0.a.x", 80);
+        assert_ptr_equal(rules_of(&w, "h1.a.x", 80), first);
+        assert_ptr_equal(rules_of(&w, "h0.later.x", 80), first);
+        assert_int_equal(rules_of(&w, "h0.later.x", 81) != first, shared[i].differs_81);
+        assert_int_equal(rules_of(&w, "h0.later.x", 82) != first, shared[i].differs_82);
+        world_fini(&w);
+    }
+}
+
+/* With 1,024 services on 64 ports. One copy of these regexes fits, but 500 do not. */
+static void
+rules_of_an_operator_count_for_each_copy(void **state)
+{
+#define COSTLY "{ match: [" FOUR("{ uri: { regex: '.{900}' } },") "], redirect: { scheme: https"
+    static const struct {
+        const char *redirect;
+        unsigned ports; /* in matches */
+        enum model_state want;
+    } copies[] = { { "", 0, MODEL_ACTIVE },
+                   { "", 1000, MODEL_REJECTED },
+                   { ", derivePort: FROM_REQUEST_PORT", 0, MODEL_REJECTED } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(copies); i++) {
+        struct gs_buf rules, text;
+        struct world w;
+
+        gs_buf_init(&rules, 1 << 16);
+        gs_buf_init(&text, 1 << 16);
+        for (unsigned k = 0; k < copies[i].ports; k++)
+            (void)gs_buf_printf(&rules, "%s{ port: %u }%s", k % 10 ? "" : "{ match: [", k + 1,
+                                k % 10 < 9 ? "," : "], directResponse: { status: 204 } },");
+        (void)gs_buf_printf(&text, SHARED("%s" COSTLY "%s } }"), gs_buf_cstr(&rules),
+                            copies[i].redirect);
+        begin(&w);
+        put(&w, gs_buf_cstr(&text));
+        put_entry(&w, "istio-system", "a", (unsigned[]){ 16, 64, 1 }, 1);
+        (void)model_flush(w.model, 1000);
+        assert_int_equal(state_in(&w, POLICY_VIRTUAL_SERVICE, "shop"), copies[i].want);
+        gs_buf_fini(&rules);
+        gs_buf_fini(&text);
+        world_fini(&w);
+    }
+}
+
 static void
 an_entry_can_be_deleted_while_routes_name_it(void **state)
 {
@@ -452,6 +530,8 @@ main(void)
         cmocka_unit_test(a_tenant_displaces_no_entries_of_others),
         cmocka_unit_test(a_tenant_displaces_no_limit_of_the_owner),
         cmocka_unit_test(rules_count_for_each_service_and_port),
+        cmocka_unit_test(the_services_of_a_wildcard_share_its_rules),
+        cmocka_unit_test(rules_of_an_operator_count_for_each_copy),
         cmocka_unit_test(an_entry_can_be_deleted_while_routes_name_it),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),

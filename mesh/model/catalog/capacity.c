@@ -1,12 +1,13 @@
 /* capacity.c - decides which routes, RateLimits and ServiceEntries fit. Start reading at
  * capacity_decide().
  *
- * The result does not depend on the order of arrival. Services matter only for the rules of
- * tenants. Other kinds have no cost here: without them, access control or TLS could be lost. */
+ * The result does not depend on the order of arrival. Services matter only in
+ * add_copies(). Other kinds have no cost here: without them, access control or TLS could be lost. */
 #include "mesh/model/catalog/capacity.h"
 
 #include <stdlib.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/regex.h>
 #include <gossamer/base/rng.h>
@@ -77,6 +78,33 @@ add_part(struct reader *r, enum field_type type, const void *message, void *arg)
         cost->regex_bytes += gs_slice_find(cors->origins.items[i].text, '*') > 0 ? ORIGIN_BYTES : 0;
 }
 
+/* Hosts share the rules of a VirtualService, unless those treat their ports differently. */
+static void
+add_ports(struct policy_cost *cost, struct object_version *v)
+{
+    const struct virtual_service *vs = &v->object->vs;
+    uint64_t seen[65536 / 64] = { 0 };
+    GS_VEC(uint16_t) ports = { 0 };
+
+    for (size_t i = 0; vs_rule_at(vs, i); i++) {
+        const struct vs_rule *rule = vs_rule_at(vs, i);
+
+        cost->uses_port |=
+            gs_slice_eq_nocase(rule->redirect.derive_port.text, GS_SLICE("FROM_REQUEST_PORT"));
+        for (size_t k = 0; k < rule->matches.count; k++) {
+            uint16_t port = (uint16_t)rule->matches.items[k].port.n;
+
+            if (port != 0 && !(seen[port / 64] >> port % 64 & 1))
+                *GS_VEC_PUSH(&ports) = port;
+            seen[port / 64] |= UINT64_C(1) << port % 64;
+        }
+    }
+    if ((cost->port_count = ports.count) > 0)
+        cost->ports = memcpy(gs_arena_alloc(&v->arena, ports.count * sizeof(uint16_t)), ports.items,
+                             ports.count * sizeof(uint16_t));
+    gs_free(ports.items);
+}
+
 /* A request passes all RateLimits of its host, and the HTTPRoutes of one namespace. */
 static const struct gs_slice *
 make_groups(struct object_version *v)
@@ -116,11 +144,12 @@ capacity_measure(struct object_version *v)
 {
     const struct policy_object *o = v->object;
     struct policy_cost cost = { .may_be_of_tenant = policy_is_of_tenant(o, GS_SLICE_NONE) };
-    size_t hosts = v->host_count;
+    size_t hosts = v->host_count, copies;
     struct gs_slice *kept;
 
     if (o->kind == POLICY_VIRTUAL_SERVICE) { /* they are never merged */
         hosts = vs_is_for_mesh(&o->vs) ? o->vs.hosts.count : 0;
+        add_ports(&cost, v);
     } else if (policy_kind_has_parents(o->kind) || o->kind == POLICY_RATE_LIMIT) {
         cost.groups = make_groups(v);
         cost.group_count = hosts;
@@ -143,8 +172,11 @@ capacity_measure(struct object_version *v)
             o->kind == POLICY_RATE_LIMIT &&
             !gs_slice_eq(gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1)), o->ns);
     }
-    cost.regex_bytes *= hosts;
-    cost.bytes = v->decoded.total + hosts * cost.copy_bytes;
+    copies = hosts;
+    if (hosts > 0 && cost.port_count > FEW_PORTS && cost.port_count > hosts)
+        copies = cost.port_count;
+    cost.regex_bytes *= copies;
+    cost.bytes = v->decoded.total + copies * cost.copy_bytes;
     return cost;
 }
 
@@ -253,11 +285,12 @@ count_ports(const struct catalog *c, struct gs_slice host, struct gs_slice ns)
                                      .count;
 }
 
-/* A tenant can multiply its rules with wildcards, or with hosts that have many ports. */
+/* For rules that may need a copy for each service of a wildcard, and each port of a host. A tenant
+ * could cause that with destinations that have many ports. */
 static void
 add_copies(struct policy_cost *cost, const struct catalog *c, struct gs_slice ns)
 {
-    for (size_t i = 0; c && i < cost->host_count; i++) {
+    for (size_t i = 0; i < cost->host_count; i++) {
         size_t copies =
             cost->hosts[i].ptr[0] == '*' ? round_services(c) : count_ports(c, cost->hosts[i], ns);
 
@@ -320,9 +353,11 @@ charge_all(struct capacity_claims *c, size_t *bytes)
     for (size_t i = 0; i < c->count; i++) {
         struct capacity_claim *claim = &c->items[i];
         struct policy_cost cost = claim->v->cost;
+        bool is_of_tenant = cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns);
 
-        if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {
+        if (is_of_tenant || cost.uses_port)
             add_copies(&cost, c->catalog, claim->o->ns);
+        if (is_of_tenant) {
             claim->rank = cost.is_foreign                                   ? CLAIM_FOREIGN
                           : add_to_share(group_of(&u, claim->o->ns), &cost) ? CLAIM_IN_SHARE
                                                                             : CLAIM_BEYOND_SHARE;

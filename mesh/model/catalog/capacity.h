@@ -14,9 +14,12 @@ struct policy_cost {               /* all zero: these limits do not apply to the
     const struct gs_slice *groups; /* a request passes all objects of a group */
     size_t group_count;
     size_t services, endpoints;          /* of a ServiceEntry */
-    size_t copy_bytes, copy_regex_bytes; /* each port of each host has a copy of the rules */
+    size_t copy_bytes, copy_regex_bytes; /* of one copy of the rules */
     const struct gs_slice *hosts;
     size_t host_count;
+    const uint16_t *ports; /* those that the matches of a VirtualService name, each once */
+    size_t port_count;
+    bool uses_port;        /* a redirect has the port of the request */
     bool is_foreign;       /* see CLAIM_FOREIGN */
     bool may_be_of_tenant; /* it is, unless it is in the root namespace */
 };
@@ -37,7 +40,7 @@ struct capacity_claim {
 struct capacity_claims { /* vec.h */
     struct capacity_claim *items;
     size_t count, cap;
-    const struct catalog *catalog; /* for the copies of the rules of tenants; may be NULL */
+    const struct catalog *catalog; /* for the copies of rules */
 };
 
 /* Of a valid version. The groups and hosts are in its arena. */

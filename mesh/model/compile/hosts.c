@@ -1,6 +1,7 @@
 /* hosts.c - virtual hosts: the hosts and ports that have rules. There is one for each service that
  * a route or a RateLimit applies to, and one on port 80 for each other host of a VirtualService. As
- * for services, a blob is rebuilt if the hash of its input changed. */
+ * for services, a blob is rebuilt if the hash of its input changed. Blobs share the tables of
+ * VirtualServices, because one wildcard can cover every service. */
 #include "mesh/model/compile/build.h"
 
 #include <stdio.h>
@@ -318,6 +319,32 @@ set_callers(struct route_table *t, struct audience to, struct gs_arena *a)
         out[i] = gs_arena_copy(a, audience_at(to, i));
 }
 
+typedef struct route_table (*build_fn)(const struct model *m, const struct object *o, uint16_t port,
+                                       struct gs_arena *a);
+
+/* The key has all that the rules are built from. */
+static struct route_table
+share_table(const struct model *m, const struct ruled_host *h, const struct catalog_service *s,
+            const struct object *o, build_fn build, struct vhost_blob *b)
+{
+    struct host_input in = { m, h->port };
+    struct shared_table *shared;
+    struct route_table out;
+
+    gs_buf_init(&in.bytes, INPUT_BYTES_MAX);
+    put_u64(&in.bytes, build == build_routes);
+    put_u64(&in.bytes, build_depends_on_port(o, h->port) ? h->port : 0);
+    put_object(&in, o);
+    GS_ASSERT(!in.bytes.failed);
+    shared = vhost_blob_share(b, m->o.hub, gs_buf_slice(&in.bytes));
+    gs_buf_fini(&in.bytes);
+    if (!shared->table.rules)
+        shared->table = build(m, o, h->port, &shared->arena);
+    out = shared->table;
+    set_callers(&out, object_audience(o, s), &b->arena);
+    return out;
+}
+
 static struct vhost_blob *
 build_vhost(const struct model *m, const struct ruled_host *h, const struct catalog_service *s,
             const struct host_policy *p)
@@ -329,14 +356,11 @@ build_vhost(const struct model *m, const struct ruled_host *h, const struct cata
                                       sizeof(*tables));
     uint32_t count = s ? http_routes_build(m, s, &p->http_routes, &b->arena, tables) : 0;
 
-    for (size_t i = 0; i < p->virtual_service_count; i++, count++) {
-        tables[count] = build_routes(m, p->virtual_services[i], h->port, &b->arena);
-        set_callers(&tables[count], object_audience(p->virtual_services[i], s), &b->arena);
-    }
-    for (size_t i = 0; i < p->connection_route_count; i++) {
-        tables[count + i] = build_connection_routes(m, p->connection_routes[i], h->port, &b->arena);
-        set_callers(&tables[count + i], object_audience(p->connection_routes[i], s), &b->arena);
-    }
+    for (size_t i = 0; i < p->virtual_service_count; i++)
+        tables[count++] = share_table(m, h, s, p->virtual_services[i], build_routes, b);
+    for (size_t i = 0; i < p->connection_route_count; i++)
+        tables[count + i] =
+            share_table(m, h, s, p->connection_routes[i], build_connection_routes, b);
     b->vhost =
         (struct virtual_host){ .id = h->id,
                                .name = gs_arena_copy(&b->arena, h->name),

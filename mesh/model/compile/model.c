@@ -148,7 +148,7 @@ gather_touched(struct model *m)
     }
 }
 
-/* The cost of a tenant's rules depends on the services. Returns how many objects have changed. */
+/* The cost of some rules depends on the services. Returns how many objects have changed. */
 static uint32_t
 follow_services(struct model *m)
 {

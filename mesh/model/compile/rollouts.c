@@ -128,6 +128,17 @@ stat_cell(const struct model *m, const struct rollout *r, enum rollout_role role
     return stat_names_get(m->o.stat_names, &label);
 }
 
+/* Other hosts may use the same rules. */
+static void
+copy_rules(const struct route_table *tables, uint32_t count, struct gs_arena *a)
+{
+    for (struct route_table *t = (struct route_table *)(uintptr_t)tables; count > 0; t++, count--) {
+        size_t bytes = t->rule_count * sizeof(*t->rules);
+
+        t->rules = memcpy(gs_arena_alloc(a, bytes + sizeof(*t->rules)), t->rules, bytes);
+    }
+}
+
 void
 rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
                struct virtual_host *out)
@@ -137,6 +148,8 @@ rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs
 
     if (!rollouts_current(m, s, &r))
         return;
+    copy_rules(out->tables, out->table_count, a);
+    copy_rules(out->connection_tables, out->connection_table_count, a);
     for (size_t i = 0; rollouts_rule_at(out, i); i++) {
         struct route_rule *rule = (struct route_rule *)(uintptr_t)rollouts_rule_at(out, i);
         size_t bytes = rule->backend_count * sizeof(*rule->backends);

@@ -146,7 +146,6 @@ build_backends(const struct model *m, uint16_t port, const struct object *o,
     out->backend_count = (uint32_t)from->destinations.count;
 }
 
-/* The namespaces whose callers may use the rules; none: all. */
 /* From `count` rules, numbered as by vs_rule_at(). */
 static struct route_table
 build_table(const struct model *m, const struct object *o, size_t first, size_t count,
@@ -199,4 +198,16 @@ build_connection_routes(const struct model *m, const struct object *o, uint16_t 
 
     t.for_connections = true;
     return t;
+}
+
+bool
+build_depends_on_port(const struct object *o, uint16_t port)
+{
+    const struct policy_cost *cost = &o->active->cost;
+
+    for (size_t i = 0; i < cost->port_count; i++) {
+        if (cost->ports[i] == port)
+            return true;
+    }
+    return cost->uses_port;
 }

@@ -364,7 +364,7 @@ report_refused(const struct model_change *c, const struct capacity_claim *claim,
 static void
 check_capacity(const struct model *m, const struct model_change *c, struct gs_problems *problems)
 {
-    struct capacity_claims claims = { 0 };
+    struct capacity_claims claims = { .catalog = &m->catalog };
     struct object_version **previews = gs_calloc(c->object_count, sizeof(struct object_version *));
     struct gs_arena arena;
 
