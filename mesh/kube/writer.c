@@ -216,7 +216,7 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
     if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
         return (struct event){ "Pending", o.why, outcome_of(p), .is_pending = true };
     if (left_out)
-        return (struct event){ "LeftOut", left_out, "The object has no effect.",
+        return (struct event){ "LeftOut", left_out, "What exceeds the limit has no effect there.",
                                .is_pending = true };
     if (kind == POLICY_ROLLOUT)
         return rollout_event(m, p, a);

@@ -235,12 +235,16 @@ def test_the_proxy_port_is_open_only_if_it_is_given(mesh, api):
 
 
 def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
+    """Also: the 64th tenant of a host is reported."""
     def within(ns, o):
         return {**o, "metadata": {**o["metadata"], "namespace": ns}}
 
     app = mesh.app("web")
     api.put(kube_node("n1"), kube_service("web", "shop"), endpoint_slice("web", (app.host, ""), ns="shop"),
             kube_service("web.shop", "evil"), within("evil", direct("web.shop", 201)), within("edge", direct("api.example", 202)))
+    full = direct("full.example", 203)
+    full["spec"]["exportTo"] = ["."]
+    api.put(*(within(f"t{i:02}", full) for i in range(64)))
     node = mesh.node(kubernetes=api.config(trusted_namespaces=["edge"]))
     api.put(*(within("shop", manifest("DestinationRule", f"r{i}", {"host": "web", "workloadSelector": {"matchLabels": {"app": f"a{i}"}}}))
               for i in range(17)))
@@ -249,8 +253,11 @@ def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
         answers(n, "api.example", status=202)
         assert wait_for("the finding", lambda: findings(n).get("confined"))["message"].endswith(": VirtualService evil/web.shop")
     assert node.ask(target="/", host="web.shop").body == b"web"
-    wait_for("the Events", lambda: len(api.all("events")) > 1)
-    assert sorted((e["reason"], e["involvedObject"]["namespace"]) for e in api.all("events")) == [("Confined", "evil"), ("LeftOut", "shop")]
+    wait_for("the Events", lambda: len(api.all("events")) >= 3)
+    confined, rule, route = sorted((e["reason"], e["involvedObject"]["namespace"]) for e in api.all("events"))
+    assert (confined, rule, route[0]) == (("Confined", "evil"), ("LeftOut", "shop"), "LeftOut")
+    finding, = (x["message"] for x in node.api("GET", "check")["check"] if x["name"] == "left-out")
+    assert f"VirtualService {route[1]}/full.example (full.example has 63 other" in finding
 
 
 def test_split_overrides_a_route_until_its_weights_change(mesh, api):

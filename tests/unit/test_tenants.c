@@ -5,6 +5,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/workload.h>
 
+#include "mesh/model/operator/effect.h"
 #include "proxy/route/match.h"
 
 #define OBJECT(api, kind, ns, name, annotations, spec)                                             \
@@ -178,6 +179,24 @@ find_from(const struct world *w, const char *host, const char *ns)
     return snapshot_find(snapshot_current(w->hub), gs_slice_str(host), 80, gs_slice_str(ns));
 }
 
+/* Returns how many findings of `analyze` have both texts. */
+static size_t
+count_findings(const struct world *w, const char *text, const char *other)
+{
+    struct gs_problems problems;
+    size_t found = 0;
+
+    gs_problems_init(&problems);
+    model_analyze(w->model, &problems);
+    for (size_t i = 0; i < problems.count; i++) {
+        const char *message = problems.items[i].message;
+
+        found += strstr(message, text) && strstr(message, other);
+    }
+    gs_problems_fini(&problems);
+    return found;
+}
+
 static void
 objects_affect_only_whom_they_may(void **state)
 {
@@ -224,6 +243,7 @@ a_tenant_displaces_no_routes_of_the_owner(void **state)
     put(&w, VS(KUBE, "shop", "web"));
     assert_non_null(strstr(find_from(&w, "web.shop", "third").routes->policy.ptr, " shop/a "));
     assert_non_null(strstr(find_from(&w, "web.shop", "evil70").routes->policy.ptr, "evil70/"));
+    assert_int_equal(count_findings(&w, "does not fit", ""), 8); /* 71 namespaces */
     world_fini(&w);
 }
 
@@ -496,28 +516,59 @@ the_namespace_mesh_takes_no_short_name(void **state)
 }
 
 static void
-a_rule_beyond_the_limit_is_reported(void **state)
+put_numbered(struct world *w, const char *manifest, unsigned n, struct deed d)
 {
-    struct gs_problems problems;
-    struct world w;
     char text[512];
-    size_t found = 0;
+
+    (void)snprintf(text, sizeof(text), "%s", manifest);
+    for (char *at; (at = strstr(text, "NNN"));)
+        memcpy(at, (char[]){ '0' + n / 100, '0' + n / 10 % 10, '0' + n % 10 }, 3);
+    put_text(w, text, d);
+    (void)model_flush(w->model, 1000);
+}
+
+static void
+an_object_beyond_a_limit_is_reported_until_it_fits(void **state)
+{
+    static const struct {
+        const char *manifest; /* NNN: its number */
+        unsigned limit;
+        const char *why, *state;
+    } limits[] = {
+        { VS(KUBE, "tNNN", "web.shop"), 63, "web.shop has 63 other VirtualServices", "inactive" },
+        { VS(KUBE, "tNNN", "x.com"), 63, "x.com has 63 other", "inactive" },
+        { VS(KUBE, "tNNN", "'*.shop.svc.cluster.local'"), 63, "a host in *.shop.", "inactive" },
+        { VS(KUBE, "tNNN", "nNNN.com, web.shop"), 63, "web.shop has 63 other", "active" },
+        { TCP(KUBE, "tNNN", "web.shop"), 63, "web.shop has 63 other", "inactive" },
+        { DR(KUBE, "tNNN", "web.shop", ""), 16, "has 16 other DestinationRules", "inactive" },
+        { DR(KUBE, "tNNN", "'*.local'", ""), 16, "a host in *.local has 16 other", "inactive" },
+        { OBJECT(ISTIO, "DestinationRule", "shop", "tNNN", KUBE,
+                 "host: web, subsets: [{ name: vNNN }]"),
+          127, "web.shop has 127 subsets", "inactive" },
+    };
 
     (void)state;
-    begin(&w);
-    for (unsigned i = 1; i <= 17; i++) {
-        (void)snprintf(text, sizeof(text), DR(KUBE, "t%u", "web.shop", ""), i);
-        put(&w, text);
+    for (size_t i = 0; i < GS_COUNT(limits); i++) {
+        struct model_object o, last;
+        struct world w;
+        char name[16];
+
+        begin(&w);
+        for (unsigned k = 0; k <= limits[i].limit; k++) {
+            if (k == limits[i].limit)
+                assert_int_equal(count_findings(&w, "does not fit", ""), 0);
+            put_numbered(&w, limits[i].manifest, k, (struct deed){ 0 });
+        }
+        (void)snprintf(name, sizeof(name), "t%03u", limits[i].limit);
+        assert_int_equal(count_findings(&w, "does not fit", ""), 1);
+        assert_int_equal(count_findings(&w, name, limits[i].why), 1);
+        for (size_t at = 0; model_next_object(w.model, &at, &o);)
+            last = o;
+        assert_string_equal(effect_of(w.model, &last).state, limits[i].state);
+        put_numbered(&w, limits[i].manifest, 0, (struct deed){ .deleted = true });
+        assert_int_equal(count_findings(&w, "does not fit", ""), 0);
+        world_fini(&w);
     }
-    gs_problems_init(&problems);
-    model_analyze(w.model, &problems);
-    for (size_t i = 0; i < problems.count; i++)
-        found += strstr(problems.items[i].message, "t17/a") &&
-                 strstr(problems.items[i].message, "16 other rules");
-    assert_int_equal(found, 1);
-    assert_int_equal(problems.count, 1);
-    gs_problems_fini(&problems);
-    world_fini(&w);
 }
 
 int
@@ -535,7 +586,7 @@ main(void)
         cmocka_unit_test(an_entry_can_be_deleted_while_routes_name_it),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),
-        cmocka_unit_test(a_rule_beyond_the_limit_is_reported),
+        cmocka_unit_test(an_object_beyond_a_limit_is_reported_until_it_fits),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

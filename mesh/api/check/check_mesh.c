@@ -9,6 +9,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/crypto.h>
 
+#include "mesh/model/operator/effect.h"
 #include "mesh/node/location.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
@@ -242,6 +243,27 @@ put_objects(struct check_lines *l, const struct node *n, enum model_state state,
                   check_names_text(&names));
 }
 
+static void
+put_left_out(struct check_lines *l, const struct model *m)
+{
+    struct check_names names = { .count = 0 };
+    struct model_object o;
+    struct gs_arena arena;
+
+    gs_arena_init(&arena, NULL, 0, 4096);
+    for (size_t at = 0; model_next_object(m, &at, &o);) {
+        const char *why = effect_why_left_out(m, o.kind, o.ns, o.name, &arena);
+
+        if (why)
+            check_names_add(&names, "%s %.*s/%.*s (%s)", policy_kind_name(o.kind),
+                            GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), why);
+    }
+    gs_arena_fini(&arena);
+    if (names.count > 0)
+        check_put(l, "policy", "left-out", CHECK_WARNING, "gossamer analyze",
+                  "a service has no room for these objects: %s", check_names_text(&names));
+}
+
 void
 check_policy_put(struct check_lines *l, const struct node *n, const struct check_answers *found)
 {
@@ -253,6 +275,7 @@ check_policy_put(struct check_lines *l, const struct node *n, const struct check
                 "not used yet, so the previous version applies");
     put_objects(l, n, MODEL_REJECTED, CHECK_ERROR, "gossamer version",
                 "this node cannot use them, but others may");
+    put_left_out(l, n->model);
     differing(n, found->digests, &other);
     for (size_t at = 0; survey_next(found->digests, &at, &a);) {
         unknown += a.status != 200;

@@ -265,6 +265,8 @@ struct overridden { /* the record of a route as it is without its WeightOverride
     uint32_t rules[OVERRIDE_RULES_MAX], count; /* see struct model_object, also for has_ended */
 };
 
+enum left_out { LEFT_OUT_OBJECT, LEFT_OUT_SUBSET, LEFT_OUT_KINDS }; /* see ../compile/left_out.c */
+
 struct object {
     struct gs_slice key;
     enum policy_kind kind;
@@ -273,6 +275,8 @@ struct object {
     struct object_version *latest; /* NULL: restored, and its record has not arrived yet */
     struct object_version *active; /* NULL: none */
     struct overridden *overridden; /* NULL: `latest` is as written */
+    uint64_t left_out[LEFT_OUT_KINDS]
+                     [NAMES_SHARDS / 64]; /* a bit for the shard of each such host */
     bool has_ended;
     enum model_state state;
     char why[256];

@@ -126,6 +126,17 @@ uint32_t hosts_update(struct model *m);
 void hosts_check(const struct model *m); /* after a flush: no change was overlooked; aborts */
 void hosts_fini(struct hosts *h);        /* the snapshot hub frees the blobs */
 
+/* ---- objects beyond the limits of a service (left_out.c) ---- */
+
+void left_out_forget(struct model *m, const uint64_t shards[NAMES_SHARDS / 64]);
+/* used, count: the result of resolve_policies(). host: also for a service. */
+void left_out_find_routes(struct model *m, const struct object_index *index,
+                          const struct catalog_service *s, struct gs_slice host,
+                          const struct object *const *used, size_t count);
+void left_out_find_rules(struct model *m, const struct catalog_service *s); /* DestinationRules */
+/* A host of the active object for which that is left out; empty: none. */
+struct gs_slice left_out_host(const struct object *o, enum left_out what);
+
 /* ---- parts of a blob (rules.c, actions.c) ---- */
 
 /* The http rules of a VirtualService for a port, and its tls and tcp rules. */

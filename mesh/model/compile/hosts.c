@@ -145,6 +145,10 @@ use_host(struct model *m, struct catalog_service *s, struct gs_slice name, uint1
     struct ruled_host *host =
         policy_init(&p, m, s, name, port) ? get_host(&m->hosts, name, port) : NULL;
 
+    left_out_find_routes(m, &m->objects.virtual_services, s, name, p.virtual_services,
+                         p.virtual_service_count);
+    left_out_find_routes(m, &m->objects.connection_routes, s, name, p.connection_routes,
+                         p.connection_route_count);
     policy_fini(&p);
     gs_pulse_beat();
     if (!host)
@@ -174,6 +178,7 @@ find_hosts(struct model *m)
             continue;
         len = snprintf(text, sizeof(text), "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
         s->vhost = NO_ID;
+        left_out_find_rules(m, s);
         if (len > 0 && (size_t)len < sizeof(text) && m->objects.count > 0)
             use_host(m, s, gs_slice(text, (size_t)len), s->port);
         m->hosts.changed = m->hosts.changed || s->vhost != before;
@@ -410,9 +415,10 @@ hosts_update(struct model *m)
     uint64_t touched[NAMES_SHARDS / 64] = { 0 };
     uint32_t rebuilt = 0;
 
-    find_hosts(m);
     for (size_t i = 0; i < NAMES_SHARDS; i++)
         touched[i / 64] |= (uint64_t)m->catalog.touched.has[i] << i % 64;
+    left_out_forget(m, touched);
+    find_hosts(m);
     for (size_t i = 0; i < m->hosts.count; i++) {
         struct ruled_host *h = m->hosts.items[i];
         uint64_t concerns = m->catalog.touched.has[h->shard];

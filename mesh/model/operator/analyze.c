@@ -771,7 +771,7 @@ model_analyze(const struct model *m, struct gs_problems *problems)
             analyze_add(&s, o.object, o.born_hlc, true);
         if (left_out)
             (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, NULL, 0, 0,
-                                  policy_kind_name(o.kind), "%.*s/%.*s has no effect: %s",
+                                  policy_kind_name(o.kind), "%.*s/%.*s does not fit: %s",
                                   GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name), left_out);
         if (o.state != MODEL_ACTIVE)
             (void)gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_PENDING, NULL, 0, 0,

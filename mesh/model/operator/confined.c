@@ -66,32 +66,25 @@ model_why_confined(const struct model *m, enum policy_kind kind, struct gs_slice
 }
 
 const char *
-effect_why_no_place(struct gs_arena *a)
-{
-    return gs_arena_printf(
-        a, "the service has %d other rules for only some callers, which is the limit",
-        SELECTIVE_RULES_MAX);
-}
-
-/* It reads the blobs, so that asking for each rule of a service is not quadratic. */
-const char *
 effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,
                     struct gs_slice name, struct gs_arena *a)
 {
     const struct object *o = objects_named(&m->objects, kind, ns, name);
-    struct service_range ports = { NULL };
+    struct gs_slice host;
 
-    if (kind == POLICY_DESTINATION_RULE && o && o->active)
-        ports = catalog_host(&m->catalog, o->active->hosts[0], ns);
-    for (size_t i = 0; i < ports.count; i++) {
-        const struct catalog_service *s = ports.items[i];
-        const struct subset *v = s->blob ? s->blob->service.subsets[SUBSET_ALL].variant : NULL;
-        size_t others = 0;
-
-        for (; v; v = v->variant)
-            others += v->selector != build_selector(o);
-        if (others == SELECTIVE_RULES_MAX && resolve_is_selective(m, o, s))
-            return effect_why_no_place(a);
-    }
+    if (!o || !o->active)
+        return NULL;
+    host = left_out_host(o, LEFT_OUT_OBJECT);
+    if (host.len > 0)
+        return gs_arena_printf(
+            a, "%s%.*s has %d other %ss for only some callers, which is the limit",
+            host.ptr[0] == '*' ? "a host in " : "", GS_SLICE_FMT(host),
+            kind == POLICY_VIRTUAL_SERVICE ? ROUTE_TABLES_MAX - 1 : SELECTIVE_RULES_MAX,
+            policy_kind_name(kind));
+    host = left_out_host(o, LEFT_OUT_SUBSET);
+    if (host.len > 0)
+        return gs_arena_printf(a, "%s%.*s has %d subsets, which is the limit",
+                               host.ptr[0] == '*' ? "a host in " : "", GS_SLICE_FMT(host),
+                               SUBSETS_MAX - 1);
     return NULL;
 }

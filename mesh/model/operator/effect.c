@@ -35,6 +35,12 @@ preceded_by(const struct subject *j, const struct object *other)
                            GS_SLICE_FMT(other->ns), GS_SLICE_FMT(other->name));
 }
 
+static const char *
+no_room(const struct subject *j)
+{
+    return effect_why_left_out(j->m, j->o->kind, j->o->ns, j->o->name, j->arena);
+}
+
 /* Frees the list. */
 static bool
 is_in(const struct subject *j, struct object_list *list)
@@ -96,19 +102,21 @@ leads_anywhere(const struct subject *j)
     return false;
 }
 
-/* A VirtualService of the index that takes all callers of this one; NULL: none. */
-static const struct object *
-find_older(const struct subject *j, const struct object_index *index,
-           const struct catalog_service *s, struct gs_slice host)
+/* Another VirtualService of the index may take all callers of this one, or the last place. */
+static const char *
+why_no_table(const struct subject *j, const struct object_index *index,
+             const struct catalog_service *s, struct gs_slice host)
 {
     const struct object *all[ROUTE_TABLES_MAX];
     size_t count = resolve_policies(j->m, index, s, host, all);
 
-    for (size_t i = 0; i < count && all[i] != j->stored; i++) {
+    for (size_t i = 0; i < count; i++) {
+        if (all[i] == j->stored)
+            return NULL;
         if (audience_covers(object_audience(all[i], s), object_audience(j->stored, s)))
-            return all[i];
+            return i == ROUTE_TABLES_MAX - 1 && no_room(j) ? no_room(j) : preceded_by(j, all[i]);
     }
-    return NULL;
+    return no_room(j);
 }
 
 static const char *
@@ -116,6 +124,7 @@ why_http_rules(const struct subject *j, const struct catalog_service *s, struct 
 {
     const struct object *other = NULL;
     struct object_list routes = { 0 };
+    const char *why;
 
     if (s && !offers_carry_http(s))
         return "http rules do not apply to a service with the protocol tcp";
@@ -124,24 +133,18 @@ why_http_rules(const struct subject *j, const struct catalog_service *s, struct 
     for (size_t i = 0; s && i < routes.count && !other; i++)
         other = gs_slice_eq(routes.items[i]->ns, s->ns) ? routes.items[i] : NULL;
     gs_free(routes.items);
-    if (!other)
-        other = find_older(j, &j->m->objects.virtual_services, s, host);
-    if (other)
-        return preceded_by(j, other);
-    return s || leads_anywhere(j) ? NULL : no_service(j, host);
+    why = other ? preceded_by(j, other) : why_no_table(j, &j->m->objects.virtual_services, s, host);
+    return why || s || leads_anywhere(j) ? why : no_service(j, host);
 }
 
 static const char *
 why_connection_rules(const struct subject *j, const struct catalog_service *s, struct gs_slice host)
 {
-    const struct object *other;
-
     if (!s)
         return no_service(j, host);
     if (!offers_carry_bytes(s))
         return "tcp and tls rules do not apply to an HTTP service";
-    other = find_older(j, &j->m->objects.connection_routes, s, host);
-    return other ? preceded_by(j, other) : NULL;
+    return why_no_table(j, &j->m->objects.connection_routes, s, host);
 }
 
 static const char *
@@ -201,7 +204,7 @@ why_selective_rule(const struct subject *j, const struct catalog_service *s)
         if (shared == other->labels.count && gs_slice_eq(all[i]->ns, j->o->ns))
             return preceded_by(j, all[i]);
     }
-    return effect_why_no_place(j->arena);
+    return no_room(j);
 }
 
 static const char *
@@ -407,6 +410,8 @@ effect_of(const struct model *m, const struct model_object *o)
 
         why = why_object(&(struct subject){ m, stored, o->active, &arena });
         e.state = why ? "inactive" : e.state;
+        if (!why) /* it may still lack room at one of its services */
+            why = effect_why_left_out(m, o->kind, o->ns, o->name, &arena);
         if (!why && is_rolling_out(m, stored))
             why = "a Rollout overrides its weights";
     }

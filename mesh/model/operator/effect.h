@@ -11,9 +11,8 @@ struct effect {
 /* The state of an object as users see it. An inactive one becomes active by itself, for example
  * when its service appears. */
 struct effect effect_of(const struct model *m, const struct model_object *o);
-/* Why a DestinationRule has no place among the rules of its service. NULL: it has one. */
+/* Why one of its services has no room for an object, or for a part of it. NULL: all have room. */
 const char *effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,
                                 struct gs_slice name, struct gs_arena *a);
-const char *effect_why_no_place(struct gs_arena *a); /* its text */
 /* Is the service with this id configured without any instance? Then it only names a caller. */
 bool effect_only_calls(const struct model *m, uint32_t service);
