@@ -1,8 +1,8 @@
 /* capacity.c - decides which routes, RateLimits and ServiceEntries fit. Start reading at
  * capacity_decide().
  *
- * The result does not depend on the order of arrival. Services matter only in
- * add_copies(). Other kinds have no cost here: without them, access control or TLS could be lost. */
+ * The result does not depend on the order of arrival. Services matter only in add_copies().
+ * Other kinds have no cost here: without them, access control or TLS could be lost. */
 #include "mesh/model/catalog/capacity.h"
 
 #include <stdlib.h>

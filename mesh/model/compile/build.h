@@ -144,7 +144,7 @@ struct route_table build_routes(const struct model *m, const struct object *o, u
                                 struct gs_arena *a);
 struct route_table build_connection_routes(const struct model *m, const struct object *o,
                                            uint16_t port, struct gs_arena *a);
-/* False: the rules are the same as for any other port with that result and the same destinations. */
+/* Apart from their destinations, the rules are the same for all ports with the result false. */
 bool build_depends_on_port(const struct object *o, uint16_t port);
 struct route_match build_match(struct gs_arena *a, uint16_t port, const struct vs_match *from);
 struct gs_slice build_lower(struct gs_arena *a, struct gs_slice s); /* a copy in lower case */
