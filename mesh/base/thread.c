@@ -2,11 +2,14 @@
 #include <gossamer/base/thread.h>
 
 #include <signal.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <unistd.h>
 
 #include <gossamer/base/check.h>
 #include <gossamer/base/pulse.h>
+
+#define SIGNAL_STACK_BYTES (128 << 10) /* it takes no memory until a signal arrives */
 
 void
 gs_thread_start(pthread_t *t, void *(*run)(void *arg), void *arg)
@@ -22,6 +25,40 @@ gs_thread_start(pthread_t *t, void *(*run)(void *arg), void *arg)
     GS_ASSERT(pthread_sigmask(SIG_SETMASK, &before, NULL) == 0);
 }
 
+/* ---- stacks for signals ---- */
+
+static pthread_key_t stack_key; /* frees the stack when its thread ends */
+
+static void
+free_stack(void *stack)
+{
+    (void)sigaltstack(&(stack_t){ .ss_flags = SS_DISABLE }, NULL);
+    (void)munmap(stack, SIGNAL_STACK_BYTES);
+}
+
+static void
+create_key(void)
+{
+    GS_ASSERT(pthread_key_create(&stack_key, free_stack) == 0);
+}
+
+void
+gs_thread_add_signal_stack(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    stack_t s;
+
+    if (sigaltstack(NULL, &s) != 0 || !(s.ss_flags & SS_DISABLE))
+        return; /* it has one, perhaps from a sanitizer */
+    s = (stack_t){ .ss_size = SIGNAL_STACK_BYTES };
+    s.ss_sp = mmap(NULL, s.ss_size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (s.ss_sp == MAP_FAILED)
+        return;
+    (void)pthread_once(&once, create_key);
+    (void)pthread_setspecific(stack_key, s.ss_sp);
+    (void)sigaltstack(&s, NULL);
+}
+
 /* ---- pulses ---- */
 
 struct gs_pulse gs_pulses[PULSES_MAX];
@@ -33,6 +70,7 @@ claim(const char *name)
 {
     if (gettid() != getpid())
         (void)prctl(PR_SET_NAME, name);
+    gs_thread_add_signal_stack();
     for (struct gs_pulse *p = gs_pulses; p < gs_pulses + PULSES_MAX; p++) {
         if (atomic_compare_exchange_strong(&p->tid, &(int){ 0 }, gettid()))
             return p;

@@ -23,6 +23,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
+#include <gossamer/base/thread.h>
 
 #define PREFIX "run." /* no folder, because root must not follow a link of the node's user */
 #define HEAD_BYTES 64
@@ -47,13 +48,15 @@ static bool others_run; /* old processes, at the last look */
 
 /* ---- in a process that dies ---- */
 
-/* True: this is the first cause. */
+/* True: this is the first cause. The watchdog's thread does not have own_fd: see watchdog.c. */
 static bool
 record(const char *cause)
 {
     if (atomic_flag_test_and_set(&is_noted))
         return false;
-    (void)!pwrite(own_fd, cause, strlen(cause), HEAD_BYTES);
+    if (pwrite(own_fd, cause, strlen(cause), HEAD_BYTES) < 0 && own_fd >= 0)
+        (void)!pwrite(open(own_path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK), cause,
+                      strlen(cause), HEAD_BYTES);
     return true;
 }
 
@@ -113,6 +116,7 @@ crashes_catch(void)
 {
     struct sigaction a = { .sa_sigaction = on_fatal, .sa_flags = SA_SIGINFO | SA_ONSTACK };
 
+    gs_thread_add_signal_stack();
     gs_on_panic = on_panic;
     for (size_t i = 0; i < GS_COUNT(fatal); i++)
         (void)sigaction(fatal[i].number, &a, &former[i]);

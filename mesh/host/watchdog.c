@@ -12,6 +12,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -26,7 +27,8 @@
 
 #define SAMPLE_MS 1000
 #define PINGS_PER_LIMIT 4
-#define REPORT_MS 1000 /* for the cause and the backtrace to be written */
+#define REPORT_MS 1000  /* for the cause and the backtrace to be written */
+#define RANGE_UNSHARE 2 /* CLOSE_RANGE_UNSHARE, which older C libraries lack */
 
 /* SIGABRT records the cause, but a stopped process needs SIGCONT for that. */
 enum { TIMER_ABORT, TIMER_CONTINUE, TIMER_KILL, TIMERS };
@@ -124,12 +126,24 @@ report_alive(uint64_t limit_ms, const struct notify *n)
         notify_send(n, "WATCHDOG=1");
 }
 
+/* Callers can use up the descriptors of the process, and this thread needs one for each sample and
+ * each message. So it takes a table of its own, with only the standard streams (Linux 5.9).
+ * ThreadSanitizer would confuse the two tables. */
+static void
+take_own_descriptors(void)
+{
+#if defined(SYS_close_range) && !defined(__SANITIZE_THREAD__)
+    (void)syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, RANGE_UNSHARE);
+#endif
+}
+
 static void *
 run(void *arg)
 {
     uint64_t sampled_ms = gs_clock_ns() / 1000000;
 
     (void)arg;
+    take_own_descriptors();
     pthread_mutex_lock(&dog.lock);
     while (dog.is_running) {
         uint64_t now_ms = gs_clock_ns() / 1000000, every_ms = dog.limit_ms / PINGS_PER_LIMIT;

@@ -1,6 +1,8 @@
 """A new process takes over, and sockets come from a service manager. The logic is in the simulator."""
 import json
 import os
+import pathlib
+import re
 import resource
 import select
 import signal
@@ -143,6 +145,21 @@ def test_a_reload_under_systemd(mesh):
             signal.pidfd_send_signal(new, signal.SIGTERM)
         manager.wait("STOPPING")
         assert select.select([new], [], [], DEADLINE_S)[0]
+
+
+def test_the_watchdog_needs_no_free_descriptor(mesh):
+    release = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+    with Manager(mesh.folder / "notify") as manager:
+        n = mesh.node(env={**manager.env, "FDSTORE": "0", "WATCHDOG_USEC": "2000000"})
+        if "libtsan" in pathlib.Path(f"/proc/{n.process.pid}/maps").read_text() or release < (5, 9):
+            pytest.skip("here the watchdog has no descriptors of its own")
+        most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE, (4, most))
+        while select.select([manager], [], [], 0)[0]:
+            manager.recv(4096)
+        for _ in range(2):  # the first one may have had its socket already
+            manager.wait("WATCHDOG")
+        resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE, (most, most))
 
 
 def test_check_reports_why_the_node_died(mesh):

@@ -9,6 +9,7 @@ import ctypes
 import os
 import pathlib
 import platform
+import resource
 import signal
 import socket
 import subprocess
@@ -121,6 +122,10 @@ def replace(stack):
             if name == "log":
                 sh(MACHINE, "systemctl kill -s HUP gossamer")  # so that it has a line to write
             expect_end(f"{how} {name}", pid, f"hang: thread {name} was {'spinning' if how == 'spin' else 'blocked'}")
+    (pid, ) = processes()
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (8, 8))
+    inject(thread_of(pid, "worker1"), "block")
+    expect_end("block worker1 without a free descriptor", pid, "hang: thread worker1 was blocked")
     (pid, ) = processes()
     os.kill(pid, signal.SIGSTOP)
     expect_end("SIGSTOP", pid, "hang: the whole process")

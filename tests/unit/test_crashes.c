@@ -4,10 +4,12 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
 
 #include <gossamer/base/check.h>
+#include <gossamer/base/pulse.h>
 
 #include "mesh/host/crashes.h"
 #include "tests/unit/panics.h"
@@ -26,6 +28,35 @@ static void
 fault(void)
 {
     *(volatile char *)mmap(NULL, 1, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) = 1;
+}
+
+static void
+overflow(void)
+{
+    static void (*volatile again)(void) = overflow;
+    volatile char frame[256] = "";
+
+    (void)setrlimit(RLIMIT_STACK, &(struct rlimit){ 1 << 20, 1 << 20 });
+    again();
+    frame[0]++;
+}
+
+/* A new thread has no stack for signals. */
+static void
+overflow_in_a_watched_thread(void)
+{
+    (void)sigaltstack(&(stack_t){ .ss_flags = SS_DISABLE }, NULL);
+    gs_pulse_set("test", GS_PULSE_LOOP);
+    overflow();
+}
+
+/* As in the watchdog's thread. */
+static void
+abort_without_descriptors(void)
+{
+    for (int fd = STDERR_FILENO + 1; fd < 1024; fd++)
+        close(fd);
+    abort();
 }
 
 static void
@@ -73,7 +104,10 @@ static const struct {
 } deaths[] = {
     { fail_assertion, SIGABRT, "crash: assertion failed at " __FILE__ },
     { fault, SIGSEGV, "crash: SIGSEGV" },
+    { overflow, SIGSEGV, "crash: SIGSEGV" },
+    { overflow_in_a_watched_thread, SIGSEGV, "crash: SIGSEGV" },
     { abort, SIGABRT, "crash: SIGABRT" },
+    { abort_without_descriptors, SIGABRT, "crash: SIGABRT" },
     { get_aborted, SIGABRT, "kill: another process sent" },
     { get_killed, SIGKILL, "kill: SIGKILL" },
     { lose_power, SIGKILL, "kill: the machine went down" },
