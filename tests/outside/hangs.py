@@ -184,7 +184,8 @@ def throttle(stack, minutes):
             time.sleep(1)
         print(*(x for x in load.communicate()[0].splitlines() if x.startswith(("finished", "requests"))), sep="\n")
         stat = dict(x.split() for x in (group / "cpu.stat").read_text().splitlines())
-        report("it was throttled", int(stat["nr_throttled"]) > int(stat["nr_periods"]) * 0.9, f"{stat['nr_throttled']} of {stat['nr_periods']} periods")
+        periods = max(int(stat["nr_periods"]), minutes * 600)  # a load that ends early does not pass
+        report("it was throttled", int(stat["nr_throttled"]) > periods * 0.9, f"{stat['nr_throttled']} of {periods} periods")
 
 
 def disk(stack):

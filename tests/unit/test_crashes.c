@@ -137,12 +137,22 @@ run_and_die(size_t i)
 }
 
 static void
+set_age(const struct crash *all, size_t count, time_t hours)
+{
+    struct timespec then[2] = { { 0 }, { .tv_sec = time(NULL) - hours * 3600 } };
+    char path[128];
+
+    for (const struct crash *c = all; c < all + count; c++) {
+        (void)snprintf(path, sizeof(path), "%s/%s", dir, c->file);
+        assert_int_equal(utimensat(AT_FDCWD, path, then, 0), 0);
+    }
+}
+
+static void
 test_each_death_has_its_cause_for_a_day(void **state)
 {
-    struct timespec yesterday[2] = { { 0 }, { .tv_sec = time(NULL) - 25 * 3600 } };
     struct crash found[CRASHES_MAX];
     pid_t pids[GS_COUNT(deaths)];
-    char path[128];
 
     (void)state;
     assert_non_null(mkdtemp(dir));
@@ -157,9 +167,10 @@ test_each_death_has_its_cause_for_a_day(void **state)
             i++;
         if (!strstr(c->cause, deaths[i].cause))
             fail_msg("\"%s\" lacks \"%s\"", c->cause, deaths[i].cause);
-        (void)snprintf(path, sizeof(path), "%s/%s", dir, c->file);
-        assert_int_equal(utimensat(AT_FDCWD, path, yesterday, 0), 0);
     }
+    set_age(found, GS_COUNT(deaths), 23);
+    assert_int_equal(crashes_list(found), GS_COUNT(deaths));
+    set_age(found, GS_COUNT(deaths), 25);
     assert_int_equal(crashes_list(found), 0);
     crashes_close();
     assert_int_equal(rmdir(dir), 0);

@@ -5,6 +5,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/workload.h>
 
+#include "mesh/model/compile/build.h"
 #include "mesh/model/operator/effect.h"
 #include "proxy/route/match.h"
 
@@ -483,11 +484,12 @@ work_for_each_service_counts_as_progress(void **state)
     begin(&w);
     put_entry(&w, "istio-system", "many", (unsigned[]){ 100, 1, 1 }, 1);
     (void)model_flush(w.model, 1000);
+    put(&w, VS(OPERATOR, "shop", "'*.x'"));
     gs_pulse_set("test", GS_PULSE_LOOP);
     gs_pulse_own->beats = 0;
-    put_text(&w, VS(OPERATOR, "shop", "'*.x'"), (struct deed){ 0 });
-    (void)model_flush(w.model, 1000);
-    assert_true(gs_pulse_own->beats >= 100);
+    memset(&w.model->catalog.touched, true, sizeof(w.model->catalog.touched));
+    (void)hosts_update(w.model); /* alone, because the other steps of a flush beat too */
+    assert_true(gs_pulse_own->beats >= 2 * 100); /* to find each host, and to build it */
     gs_pulse_own->beats = 0;
     gs_problems_init(&problems);
     model_analyze(w.model, &problems);

@@ -174,18 +174,23 @@ def tenants():
     def events():
         return lab.kubectl("-n", evil, "events", "--types=Warning")
 
+    def expect_confined(kind, name):
+        """The victim is on node 1. Its calls prove something only once that node has the object."""
+        expect("check names it", lambda: lab.gossamer("check", node=1), f"{kind} {evil}/{name}")
+
     for name, host in ("exact", web), ("wildcard", "*.cluster.local"):
         apply(evil, policy("VirtualService", name, hosts=[host], http=to_thief))
         expect(f"the {name} route takes the tenant's own calls", lambda: seen(own), {"thief"})
-        expect("and no others", lambda: seen(victim), {"web"}, 0)
+        expect_confined("VirtualService", name)
+        expect("it takes no other calls", lambda: seen(victim), {"web"}, 0)
         expect("an Event reports that", events, f"(?i)Confined.*virtualservice/{name}")
-        expect("check names it", lambda: lab.gossamer("check"), f"VirtualService {evil}/{name}")
         lab.kubectl("-n", evil, "delete", "virtualservice", name)
         expect("it ends", lambda: seen(own), {"web"})
     apply(evil, {"apiVersion": "gossamer.dev/v1", "kind": "RateLimit", "metadata": {"name": "web"},
                  "spec": {"host": web, "limits": [{"requests": 1, "period": "60s"}]}})
     expect("a RateLimit refuses the tenant's own calls", lambda: 429 in seen(own), True)
-    expect("and no others", lambda: seen(victim), {"web"}, 0)
+    expect_confined("RateLimit", "web")
+    expect("it refuses no other calls", lambda: seen(victim), {"web"}, 0)
     lab.kubectl("-n", evil, "delete", "ratelimit", "web")
     apply(evil, policy("DestinationRule", "web", host=web, subsets=[{"name": "all", "labels": {"app": "web"}}]),
           policy("VirtualService", "web", hosts=[web], http=[{"route": [{"destination": {"host": web, "subset": "all"}}], "timeout": "0.5s"}]))
@@ -195,7 +200,8 @@ def tenants():
                            ports=[{"number": 80, "name": "http", "protocol": "HTTP"}],
                            endpoints=[{"address": ready(evil, 2)["thief"].ip, "ports": {"http": 8080}}]))
         expect("a ServiceEntry takes the tenant's own calls", lambda: seen(own, OUTSIDE), {"thief"})
-        expect("and no others", lambda: (victim.reaches(f"http://{OUTSIDE}/"), "thief" in seen(victim, OUTSIDE)), (True, False), 0)
+        expect_confined("ServiceEntry", "outside")
+        expect("it takes no other calls", lambda: (victim.reaches(f"http://{OUTSIDE}/"), "thief" in seen(victim, OUTSIDE)), (True, False), 0)
 
     crd = "futurepolicies.security.istio.io"
     try:

@@ -127,7 +127,7 @@ def strict():
     report("the DaemonSet has no other ports", ports.splitlines() == ["tcp 4143", "tcp 4190", "tcp 4191", "udp 4190"], ", ".join(ports.splitlines()))
     curl = f"curl -s -m 3 -o /dev/null -o /dev/null -w '%{{http_code}} ' --noproxy '' -x 127.0.0.1:$port http://web.{ns}.svc/ {web.ip}:8080"
     codes = lab.on_node(1, f"for port in 4140 4143 4190 4191; do {curl}; {curl} -p; done | tr -cd '0-9 '; true")
-    report("none is a proxy for the node's own network", "200" not in codes, codes)
+    report("none is a proxy for the node's own network", "000" in codes and "200" not in codes, codes)
     apply(ns, pod("late", 1, **probes))
     report("probes pass, also of a new pod", not any(p.restarts for p in ready(ns, 3).values()))
 
