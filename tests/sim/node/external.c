@@ -299,14 +299,11 @@ dns_round_robin_uses_one_address(struct mesh *m)
     follow_a_name(m, "DNS_ROUND_ROBIN", 1 << 1);
 }
 
-/* The server may take the whole connection for that user's (RFC 4559). */
 static void
-a_login_is_not_shared(struct mesh *m)
+use_http2_provider(struct mesh *m)
 {
     static char text[128];
     struct instance *provider = &m->instances[0];
-    struct call *login;
-    uint32_t accepted;
 
     (void)snprintf(text, sizeof(text),
                    "external: [{ name: tools, protocol: http2, targets: ['http://0.test:%u'] }]\n",
@@ -315,6 +312,17 @@ a_login_is_not_shared(struct mesh *m)
     m->more_config = text;
     mesh_publish(m);
     mesh_run(m, 5 * SECOND);
+}
+
+/* The server may take the whole connection for that user's (RFC 4559). */
+static void
+a_login_is_not_shared(struct mesh *m)
+{
+    struct instance *provider = &m->instances[0];
+    struct call *login;
+    uint32_t accepted;
+
+    use_http2_provider(m);
     accepted = provider->accepted;
     expect(m, get(m)->status == 200);
     login = ask_start(m, &(struct ask){ .how = "hold", .fields = "authorization: NTLM x\r\n" });
@@ -322,6 +330,29 @@ a_login_is_not_shared(struct mesh *m)
     expect(m, get(m)->status == 200 && provider->accepted == accepted + 2);
     instance_release(provider);
     mesh_until(m, login->status == 200);
+}
+
+/* Its connection serves nobody else, but it must not be replaced as a retired one is. */
+static void
+a_login_counts_for_max_connections(struct mesh *m)
+{
+    const struct ask login = { .how = "hold", .fields = "authorization: NTLM x\r\n" };
+    struct instance *provider = &m->instances[0];
+    struct call *first, *second;
+
+    use_http2_provider(m);
+    expect(m, apply(&m->nodes[0], "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
+                                  "metadata: { name: tools }\nspec: { host: tools, trafficPolicy: "
+                                  "{ connectionPool: { tcp: { maxConnections: 1 } } } }\n") == 200);
+    first = ask_start(m, &login);
+    mesh_until(m, first->arrived > 0);
+    second = ask_start(m, &login);
+    mesh_run(m, SECOND / 2);
+    expect(m, second->arrived == 0);
+    instance_release(provider);
+    mesh_until(m, first->status == 200 && second->arrived > 0);
+    instance_release(provider);
+    mesh_until(m, second->status == 200);
 }
 
 #define SCENARIO(run)                                                                              \
@@ -347,6 +378,9 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(dns_uses_all_addresses),
     SCENARIO(dns_round_robin_uses_one_address),
     { "external.a_login_is_not_shared", a_login_is_not_shared, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 1, .instances = 1, .protocol = WORKLOAD_HTTP2 } },
+    { "external.a_login_counts_for_max_connections", a_login_counts_for_max_connections,
+      .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 1, .instances = 1, .protocol = WORKLOAD_HTTP2 } },
     { NULL },
 };
