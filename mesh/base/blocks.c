@@ -103,7 +103,8 @@ static void
 block_give(struct gs_block_pool *p, struct gs_block *b)
 {
     set_held(p, p->held_bytes - b->size);
-    if (b->size != BLOCK_BYTES || p->free_count >= BLOCKS_KEPT_MAX) {
+    if (b->size != BLOCK_BYTES || p->free_count >= BLOCKS_KEPT_MAX ||
+        p->pressure != GS_PRESSURE_NONE) {
         gs_cache_free(&p->cache, b, b->size);
         return;
     }

@@ -96,7 +96,8 @@ do_free(struct gs_defer *g)
 
     gs_arena_fini(&x->arena);
     body_drop(x, BODY_GONE);
-    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES) {
+    if (w->free_exchange_count >= EXCHANGES_KEPT_MAX || x->arena_size != EXCHANGE_ARENA_BYTES ||
+        is_tight(x)) {
         gs_free(x);
         return;
     }
