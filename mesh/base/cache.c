@@ -18,6 +18,7 @@ gs_cache_alloc(struct gs_cache *c, size_t bytes)
     if (!p)
         return gs_alloc(steps * GS_CACHE_STEP_BYTES);
     c->free[steps] = *p;
+    gs_cache_prefetch(*p, steps * GS_CACHE_STEP_BYTES);
     c->bytes -= steps * GS_CACHE_STEP_BYTES;
     return p;
 }

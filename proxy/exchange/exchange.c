@@ -715,6 +715,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     if (x) {
         w->free_exchanges = x->next_free;
         w->free_exchange_count--;
+        gs_cache_prefetch(x->next_free, offsetof(struct exchange, to));
     } else {
         x = allocate(w, h);
     }

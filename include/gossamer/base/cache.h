@@ -20,3 +20,11 @@ void *gs_cache_zalloc(struct gs_cache *c, size_t bytes); /* cleared */
 /* bytes: as for the allocation. Asking malloc for the size would cost more than the rest. */
 void gs_cache_free(struct gs_cache *c, void *p, size_t bytes);
 void gs_cache_trim(struct gs_cache *c); /* frees all that it keeps */
+
+/* For the next object of a free list, or NULL. After a burst, it has left the processor's cache. */
+static inline void
+gs_cache_prefetch(const void *p, size_t bytes)
+{
+    for (size_t at = 0; p && at < bytes; at += 64)
+        __builtin_prefetch((const char *)p + at, 1);
+}
