@@ -70,9 +70,7 @@ on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *n
 
     (void)session;
     (void)flags;
-    if (!hs || !hs->head)
-        return 0;
-    if (!h2_head_put(hs, gs_slice(name, namelen), gs_slice(value, valuelen)))
+    if (hs && hs->head && !h2_head_put(hs, gs_slice(name, namelen), gs_slice(value, valuelen)))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     /* HPACK fits megabytes of heads into one read, and rules and policy examine them all. */
     m->head_bytes += namelen + valuelen;

@@ -173,9 +173,10 @@ below_data(void *sink, struct gs_slice bytes)
     struct h2 *m = sink;
 
     m->heard_ms = m->loop->now_ms;
-    m->head_bytes = 0;
-    if (!is_paused(m))
+    if (!is_paused(m)) {
+        m->head_bytes = 0;
         bytes = feed(m, bytes);
+    }
     if (bytes.len > 0)
         gs_blocks_put(&m->unread, &m->loop->blocks, bytes.ptr, bytes.len);
 }
@@ -203,6 +204,7 @@ static void
 on_resume(struct gs_timer *t)
 {
     struct h2 *m = GS_CONTAINER(t, struct h2, resume);
+    bool has_decoded = m->head_bytes > 0;
 
     m->head_bytes = 0;
     do {
@@ -215,10 +217,12 @@ on_resume(struct gs_timer *t)
     } while (m->unread.bytes > 0 && !is_paused(m));
     if (is_paused(m) || !h2_running(m))
         return;
-    if (m->eof_due)
-        below_ended(m, STREAM_EOF);
-    else
+    if (!m->eof_due)
         stream_resume(m->below);
+    else if (has_decoded) /* the last responses go first */
+        gs_loop_arm(m->loop, t, 1);
+    else
+        below_ended(m, STREAM_EOF);
 }
 
 static void

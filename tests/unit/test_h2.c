@@ -387,6 +387,37 @@ compressed_heads_do_not_keep_the_loop(void **state)
         assert_in_range(not_found - before, 0, at_once + 1);
     }
     assert_int_equal(not_found, 200);
+    assert_int_equal(client.events.len, 200 * strlen("404 none;end after 0;"));
+}
+
+/* nghttp2 decodes and checks them all the same. */
+static void
+trailers_of_refused_requests_count_too(void **state)
+{
+    static char value[2000];
+    struct field fields[25];
+    struct head h = { .method = GS_SLICE("POST"),
+                      .authority = GS_SLICE("tools"),
+                      .path = GS_SLICE("/"),
+                      .framing = FRAMING_CHUNKED };
+
+    (void)state;
+    memset(value, '~', sizeof(value));
+    for (size_t i = 0; i < GS_COUNT(fields); i++)
+        fields[i] =
+            (struct field){ .name = GS_SLICE("x-large"), .value = gs_slice(value, sizeof(value)) };
+    run();
+    for (int i = 0; i < 2; i++) {
+        struct side *request = h2_request(client.session, &h, &client.side);
+
+        side_trailers(request, &(struct head){ .fields = fields, .count = GS_COUNT(fields) });
+        side_end(request);
+    }
+    run();
+    assert_int_equal(h2_sink_ops.room(server.session), 0);
+    mem_loop_advance(&loop, 100);
+    run();
+    assert_int_not_equal(h2_sink_ops.room(server.session), 0);
 }
 
 static void
@@ -428,6 +459,7 @@ main(void)
         TEST(a_head_may_be_as_large_as_in_http1),
         TEST(endless_interim_responses_end_their_stream),
         PROXY_TEST(compressed_heads_do_not_keep_the_loop),
+        PROXY_TEST(trailers_of_refused_requests_count_too),
         PROXY_TEST(requests_that_wait_for_room_are_not_withdrawn),
     };
 
