@@ -397,7 +397,8 @@ struct route_actions {
     struct gs_slice body;
     bool redirects; /* to these; an empty one is that of the request */
     struct gs_slice to_scheme, to_authority;
-    uint16_t to_port; /* 0: that of to_authority, or of the request */
+    uint16_t to_port;     /* 0: that of to_authority, or of the request */
+    bool to_service_port; /* instead of to_port: the port of the virtual host */
     /* Faults, injected to test clients. */
     uint32_t delay_share, abort_share;
     uint64_t delay_ms;

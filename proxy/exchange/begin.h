@@ -34,7 +34,7 @@ struct exchange_route { /* destination of a request */
     /* The Host header of a client that has connected to a port of this node, if the request now has
      * another one, or if it is not that of the service; else empty. For redirects. */
     struct gs_slice called;
-    uint16_t service_port; /* only with `called`, for exchange_respond() */
+    uint16_t service_port; /* only for a redirect of exchange_respond() */
     bool egress;           /* to a host that the mesh does not have: egress.h */
     bool needs_entry;      /* with `egress: deny`, only a ServiceEntry allows it */
     bool foreign;          /* the caller's credentials are meant for another service: secrets.h */

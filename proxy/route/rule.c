@@ -365,18 +365,19 @@ redirect_target(const struct exchange_route *r, const struct head *request, stru
     struct gs_slice host = a->to_authority.len > 0 ? a->to_authority : request->authority;
     struct gs_slice path = changed_path(r, request->path, arena);
     bool secure = gs_slice_eq(scheme, GS_SLICE("https"));
+    uint16_t to_port = a->to_service_port ? r->service_port : a->to_port;
     char port[8] = "";
     bool stays = r->called.len > 0 && gs_slice_eq(scheme, GS_SLICE("http")) &&
-                 (a->to_port == 0 || a->to_port == r->service_port) &&
+                 (to_port == 0 || to_port == r->service_port) &&
                  (a->to_authority.len == 0 ||
                   gs_slice_eq_nocase(a->to_authority, without_port(request->authority)));
 
     if (stays)
         host = r->called;
-    else if (a->to_port > 0 || gs_slice_ends(host, GS_SLICE(":80")) || gs_slice_eq(host, r->called))
+    else if (to_port > 0 || gs_slice_ends(host, GS_SLICE(":80")) || gs_slice_eq(host, r->called))
         host = without_port(host);
-    if (!stays && a->to_port > 0 && a->to_port != (secure ? 443 : 80))
-        (void)snprintf(port, sizeof(port), ":%u", a->to_port);
+    if (!stays && to_port > 0 && to_port != (secure ? 443 : 80))
+        (void)snprintf(port, sizeof(port), ":%u", to_port);
     return gs_slice_str(gs_arena_printf(arena, "%.*s://%.*s%s%s%.*s", GS_SLICE_FMT(scheme),
                                         GS_SLICE_FMT(host), port, path.ptr[0] == '/' ? "" : "/",
                                         GS_SLICE_FMT(path)));

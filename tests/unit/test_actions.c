@@ -123,7 +123,7 @@ static struct exchange_route
 find_route(struct world *w, const char *rule, const struct head *request)
 {
     static uint64_t generation;
-    struct exchange_route r = { 0 };
+    struct exchange_route r = { .service_port = 80 };
     const struct route_table *t;
     char text[1024];
     int match, found;

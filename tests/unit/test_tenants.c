@@ -401,7 +401,7 @@ the_services_of_a_wildcard_share_its_rules(void **state)
         { SHARED("{ route: [{ destination: { host: web } }] }") },
         { SHARED("{ match: [{ port: 81 }], directResponse: { status: 204 } }"), true },
         { SHARED("{ route: [{ destination: { host: h0.a.x } }] }"), true, true },
-        { SHARED("{ redirect: { derivePort: FROM_REQUEST_PORT, scheme: https } }"), true, true },
+        { SHARED("{ redirect: { derivePort: FROM_REQUEST_PORT, scheme: https } }") },
     };
 
     (void)state;
@@ -434,7 +434,7 @@ rules_of_an_operator_count_for_each_copy(void **state)
         enum model_state want;
     } copies[] = { { "", 0, MODEL_ACTIVE },
                    { "", 1000, MODEL_REJECTED },
-                   { ", derivePort: FROM_REQUEST_PORT", 0, MODEL_REJECTED } };
+                   { ", derivePort: FROM_REQUEST_PORT", 0, MODEL_ACTIVE } };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(copies); i++) {

@@ -89,8 +89,6 @@ add_ports(struct policy_cost *cost, struct object_version *v)
     for (size_t i = 0; vs_rule_at(vs, i); i++) {
         const struct vs_rule *rule = vs_rule_at(vs, i);
 
-        cost->uses_port |=
-            gs_slice_eq_nocase(rule->redirect.derive_port.text, GS_SLICE("FROM_REQUEST_PORT"));
         for (size_t k = 0; k < rule->matches.count; k++) {
             uint16_t port = (uint16_t)rule->matches.items[k].port.n;
 
@@ -173,8 +171,10 @@ capacity_measure(struct object_version *v)
             !gs_slice_eq(gs_slice_from(host, (size_t)(gs_slice_rfind(host, '.') + 1)), o->ns);
     }
     copies = hosts;
-    if (hosts > 0 && cost.port_count > FEW_PORTS && cost.port_count > hosts)
-        copies = cost.port_count;
+    for (size_t i = 0; i < hosts && cost.port_count > FEW_PORTS; i++) {
+        if (v->hosts[i].ptr[0] == '*' && cost.port_count > copies)
+            copies = cost.port_count;
+    }
     cost.regex_bytes *= copies;
     cost.bytes = v->decoded.total + copies * cost.copy_bytes;
     return cost;
@@ -353,11 +353,9 @@ charge_all(struct capacity_claims *c, size_t *bytes)
     for (size_t i = 0; i < c->count; i++) {
         struct capacity_claim *claim = &c->items[i];
         struct policy_cost cost = claim->v->cost;
-        bool is_of_tenant = cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns);
 
-        if (is_of_tenant || cost.uses_port)
+        if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {
             add_copies(&cost, c->catalog, claim->o->ns);
-        if (is_of_tenant) {
             claim->rank = cost.is_foreign                                   ? CLAIM_FOREIGN
                           : add_to_share(group_of(&u, claim->o->ns), &cost) ? CLAIM_IN_SHARE
                                                                             : CLAIM_BEYOND_SHARE;

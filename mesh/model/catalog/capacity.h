@@ -19,7 +19,6 @@ struct policy_cost {               /* all zero: these limits do not apply to the
     size_t host_count;
     const uint16_t *ports; /* those that the matches of a VirtualService name, each once */
     size_t port_count;
-    bool uses_port;        /* a redirect has the port of the request */
     bool is_foreign;       /* see CLAIM_FOREIGN */
     bool may_be_of_tenant; /* it is, unless it is in the root namespace */
 };

@@ -131,8 +131,7 @@ build_cors(struct gs_arena *a, const struct vs_cors *from)
 #define REDIRECT_STATUS 301
 
 static void
-build_redirect(struct gs_arena *a, uint16_t port, const struct vs_redirect *from,
-               struct route_actions *out)
+build_redirect(struct gs_arena *a, const struct vs_redirect *from, struct route_actions *out)
 {
     out->redirects = true;
     out->status = from->code.n > 0 ? from->code.n : REDIRECT_STATUS;
@@ -145,8 +144,8 @@ build_redirect(struct gs_arena *a, uint16_t port, const struct vs_redirect *from
         out->path = gs_arena_copy(a, from->prefix.text);
     }
     out->to_port = from->port.n;
-    if (gs_slice_eq_nocase(from->derive_port.text, GS_SLICE("FROM_REQUEST_PORT")))
-        out->to_port = port;
+    out->to_service_port =
+        gs_slice_eq_nocase(from->derive_port.text, GS_SLICE("FROM_REQUEST_PORT"));
 }
 
 /* In millionths. */
@@ -235,7 +234,7 @@ build_actions(const struct model *m, struct gs_slice ns, struct gs_arena *a, uin
     build_mirrors(m, ns, port, from, a, out);
     out->cors = build_cors(a, &from->cors);
     if (from->redirect.place.given) {
-        build_redirect(a, port, &from->redirect, out);
+        build_redirect(a, &from->redirect, out);
     } else if (from->response.place.given) {
         out->status = from->response.status.n;
         out->body = build_body(a, &from->response.body);

@@ -209,5 +209,5 @@ build_depends_on_port(const struct object *o, uint16_t port)
         if (cost->ports[i] == port)
             return true;
     }
-    return cost->uses_port;
+    return false;
 }

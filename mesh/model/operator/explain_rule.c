@@ -79,7 +79,10 @@ explain_actions(const struct route_actions *a, struct json_out *j)
     if (a->redirects)
         add(&c, "redirects with status %u to %s://%s%s%.0u", a->status,
             a->to_scheme.len > 0 ? a->to_scheme.ptr : "http",
-            a->to_authority.len > 0 ? a->to_authority.ptr : "HOST", a->to_port > 0 ? ":" : "",
+            a->to_authority.len > 0 ? a->to_authority.ptr : "HOST",
+            a->to_service_port ? ":PORT"
+            : a->to_port > 0   ? ":"
+                               : "",
             a->to_port);
     else if (a->status > 0)
         add(&c, "responds with status %u and %zu bytes", a->status, a->body.len);
