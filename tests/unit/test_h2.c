@@ -1,5 +1,6 @@
 /* test_h2.c - requests with bodies and trailers, as gRPC sends them, between two sessions. The
  * test_mux*.c files cover tunnels, flow control and hostile peers. */
+#include <malloc.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -443,6 +444,24 @@ requests_that_wait_for_room_are_not_withdrawn(void **state)
     run();
 }
 
+/* The streams below are not the sessions'. With a sanitizer, malloc reports nothing. */
+static void
+idle_sessions_are_charged_for_all_their_memory(void **state)
+{
+    size_t charged, heap;
+
+    (void)state;
+    submit_requests(1, 1);
+    run();
+    gs_block_pool_trim(&loop.blocks);
+    charged = loop.blocks.state_bytes + loop.blocks.held_bytes;
+    heap = mallinfo2().uordblks;
+    h2_abort(client.session, REASON_NONE);
+    run();
+    gs_block_pool_trim(&loop.blocks);
+    assert_in_range(heap - mallinfo2().uordblks, 0, charged + 2 * sizeof(struct mem_end));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 #define PROXY_TEST(name) cmocka_unit_test_prestate_setup_teardown(name, setup, teardown, &loop)
 
@@ -460,6 +479,7 @@ main(void)
         TEST(endless_interim_responses_end_their_stream),
         PROXY_TEST(compressed_heads_do_not_keep_the_loop),
         PROXY_TEST(trailers_of_refused_requests_count_too),
+        PROXY_TEST(idle_sessions_are_charged_for_all_their_memory),
         PROXY_TEST(requests_that_wait_for_room_are_not_withdrawn),
     };
 

@@ -129,6 +129,13 @@ test_blocks(void **state)
         assert_int_equal(pool.held_bytes, gs_blocks_held(&q));
     }
     gs_blocks_clear(&q, &pool);
+    assert_true(pool.free_count > 0);
+
+    gs_block_pool_trim(&pool); /* spare blocks are not counted, so a tight budget keeps none */
+    pool.pressure = GS_PRESSURE_TIGHT;
+    gs_blocks_put(&q, &pool, piece, sizeof(piece));
+    gs_blocks_clear(&q, &pool);
+    assert_int_equal(pool.free_count, 0);
     gs_block_pool_fini(&pool);
 }
 

@@ -1,6 +1,7 @@
 /* limits.c - each timeout, and the reason that it reports. */
 #include <string.h>
 
+#include "proxy/state/local.h"
 #include "tests/sim/path/scenarios.h"
 
 #define LIMITED                                                                                    \
@@ -312,7 +313,55 @@ hanging_requests_are_limited(struct mesh *m)
     expect(m, get(m)->status == 200);
 }
 
+/* Too small a burst for budget.timer. Its exchanges are kept for reuse, until the heap is trimmed. */
+static void
+freed_memory_is_returned(struct mesh *m)
+{
+    const struct worker *w = m->nodes[0].proxy->workers[0];
+
+    for (int i = 0; i < 100; i++)
+        (void)ask_start(m, &(struct ask){ .how = "late:1500" });
+    mesh_until(m, m->calls_open == 0);
+    mesh_run(m, 10 * MS);
+    expect(m, w->free_exchange_count > 0);
+    mesh_run(m, 3 * SECOND);
+    expect(m, w->free_exchange_count == 0);
+}
+
+static void
+idle_connections_to_instances_are_charged(struct mesh *m)
+{
+    struct worker *w = m->nodes[0].proxy->workers[0];
+
+    expect(m, get(m)->status == 200);
+    mesh_until(m, w->counters.connections_open == 0);
+    budget_update(w);
+    expect(m, w->counters.upstream_idle == 1 && w->budget.fixed_bytes > 0);
+}
+
+/* The queue stands for that of a mirror, or of another node's stream. */
+static void
+queued_bytes_are_sampled_without_clients(struct mesh *m)
+{
+    struct gs_block_pool *pool = &m->nodes[0].proxy->workers[0]->loop->blocks;
+    struct gs_blocks queue = { 0 };
+
+    gs_blocks_put(&queue, pool, "x", 1);
+    expect(m, get(m)->status == 200);
+    mesh_run(m, 3 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).queued_bytes == 1);
+    gs_blocks_clear(&queue, pool);
+    mesh_run(m, 3 * SECOND);
+    expect(m, node_counters(&m->nodes[0]).queued_bytes == 0);
+}
+
 const struct scenario_of_path limit_scenarios[] = {
+    { "budget.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
+      .setup = { SMALL_BUDGET } },
+    { "budget.idle_connections_to_instances_are_charged", idle_connections_to_instances_are_charged,
+      .where = ONLY_HERE },
+    { "budget.queued_bytes_are_sampled_without_clients", queued_bytes_are_sampled_without_clients,
+      .where = ONLY_HERE },
     { "budget.hanging_requests_are_limited", hanging_requests_are_limited, .where = ONLY_HERE,
       .setup = { SMALL_BUDGET } },
     { "budget.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_BUDGET } },
