@@ -86,7 +86,7 @@ static const struct row own[] = {
     { "redirect: { scheme: https, port: 8443 }", "GET /", "301 location:https://web:8443/" },
     { "redirect: { port: 80 }", "GET /", "301 location:http://web/" },
     { "redirect: { derivePort: FROM_REQUEST_PORT, scheme: https }", "GET /",
-      "301 location:https://web:80/" },
+      "301 location:https://web:8080/" },
     { "redirect: { derivePort: FROM_PROTOCOL_DEFAULT, authority: x }", "GET /",
       "301 location:http://x/" },
     { "directResponse: { status: 200, body: { bytes: aGk/Pw== } }", "GET /",
@@ -123,7 +123,7 @@ static struct exchange_route
 find_route(struct world *w, const char *rule, const struct head *request)
 {
     static uint64_t generation;
-    struct exchange_route r = { .service_port = 80 };
+    struct exchange_route r = { .service_port = 8080 }; /* the rules were built for port 80 */
     const struct route_table *t;
     char text[1024];
     int match, found;

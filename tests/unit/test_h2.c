@@ -391,7 +391,7 @@ compressed_heads_do_not_keep_the_loop(void **state)
     assert_int_equal(client.events.len, 200 * strlen("404 none;end after 0;"));
 }
 
-/* nghttp2 decodes and checks them all the same. */
+/* nghttp2 decodes and checks trailers even if the request was refused. */
 static void
 trailers_of_refused_requests_count_too(void **state)
 {
@@ -444,7 +444,8 @@ requests_that_wait_for_room_are_not_withdrawn(void **state)
     run();
 }
 
-/* The streams below are not the sessions'. With a sanitizer, malloc reports nothing. */
+/* The sessions are not charged for their transport streams. With a sanitizer, mallinfo2() does not
+ * see the allocations. */
 static void
 idle_sessions_are_charged_for_all_their_memory(void **state)
 {

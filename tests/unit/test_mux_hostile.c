@@ -440,6 +440,26 @@ test_window_overrun(void **state)
     attack_free(a);
 }
 
+/* The reset waits for the end of the turn. Until then, the stream holds more than its window. */
+static void
+test_the_frame_beyond_a_window_breaks_no_invariant(void **state)
+{
+    struct attack *a = attack_new(true);
+    static const char bytes[16000];
+
+    (void)state;
+    a->pair->room = 0;
+    put(a, SETTINGS, 1, 0, GS_SLICE_NONE);
+    put_connect(a, 1, NULL);
+    strike(a);
+    for (unsigned i = 0; i < 10; i++)
+        put(a, DATA, 0, 1, gs_slice(bytes, sizeof(bytes)));
+    h2_sink_ops.data(a->server.mux, gs_buf_slice(&a->out));
+    assert_true(a->loop.blocks.used_bytes > H2_WINDOW_BYTES);
+    h2_check(a->server.mux);
+    attack_free(a);
+}
+
 /* A window that overflows (of a stream and of the connection), and an increment of zero. */
 static void
 test_window_updates(void **state)
@@ -568,13 +588,21 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_no_preface),       cmocka_unit_test(test_silence),
-        cmocka_unit_test(test_floods),           cmocka_unit_test(test_slow_pings),
-        cmocka_unit_test(test_rapid_reset),      cmocka_unit_test(test_too_many_streams),
-        cmocka_unit_test(test_headers),          cmocka_unit_test(test_endless_header),
-        cmocka_unit_test(test_continuations),    cmocka_unit_test(test_window_overrun),
-        cmocka_unit_test(test_window_updates),   cmocka_unit_test(test_violations),
-        cmocka_unit_test(test_unread_responses), cmocka_unit_test(test_unread_refusals),
+        cmocka_unit_test(test_no_preface),
+        cmocka_unit_test(test_silence),
+        cmocka_unit_test(test_floods),
+        cmocka_unit_test(test_slow_pings),
+        cmocka_unit_test(test_rapid_reset),
+        cmocka_unit_test(test_too_many_streams),
+        cmocka_unit_test(test_headers),
+        cmocka_unit_test(test_endless_header),
+        cmocka_unit_test(test_continuations),
+        cmocka_unit_test(test_window_overrun),
+        cmocka_unit_test(test_the_frame_beyond_a_window_breaks_no_invariant),
+        cmocka_unit_test(test_window_updates),
+        cmocka_unit_test(test_violations),
+        cmocka_unit_test(test_unread_responses),
+        cmocka_unit_test(test_unread_refusals),
         cmocka_unit_test(test_data_after_close),
     };
 

@@ -432,8 +432,10 @@ rules_of_an_operator_count_for_each_copy(void **state)
         const char *redirect;
         unsigned ports; /* in matches */
         enum model_state want;
+        bool is_exact; /* its host is no wildcard */
     } copies[] = { { "", 0, MODEL_ACTIVE },
                    { "", 1000, MODEL_REJECTED },
+                   { "", 1000, MODEL_ACTIVE, true },
                    { ", derivePort: FROM_REQUEST_PORT", 0, MODEL_ACTIVE } };
 
     (void)state;
@@ -448,6 +450,8 @@ rules_of_an_operator_count_for_each_copy(void **state)
                                 k % 10 < 9 ? "," : "], directResponse: { status: 204 } },");
         (void)gs_buf_printf(&text, SHARED("%s" COSTLY "%s } }"), gs_buf_cstr(&rules),
                             copies[i].redirect);
+        if (copies[i].is_exact)
+            *(char *)memchr(text.ptr, '*', text.len) = 'a';
         begin(&w);
         put(&w, gs_buf_cstr(&text));
         put_entry(&w, "istio-system", "a", (unsigned[]){ 16, 64, 1 }, 1);

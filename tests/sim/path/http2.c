@@ -335,7 +335,8 @@ ambiguous_requests_are_refused(struct mesh *m)
     memset(bomb + 16, 'v', 3968);
     memset(bomb + 16 + 3968, 0xbe, sizeof(bomb) - 16 - 3968); /* each repeats that field */
     frame(l, HEADERS, END_HEADERS | END_STREAM, id, gs_slice(bomb, sizeof(bomb)));
-    mesh_until(m, node_counters(&m->nodes[0]).refused[REASON_HEAD_TOO_LARGE] == 1); /* a pause */
+    /* The refusal follows a pause in reading. */
+    mesh_until(m, node_counters(&m->nodes[0]).refused[REASON_HEAD_TOO_LARGE] == 1);
     expect(m, !l->ended && m->instances[0].accepted == 0);
     line_close(l);
 }
