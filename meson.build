@@ -33,7 +33,8 @@ add_project_arguments(
     '-fno-omit-frame-pointer',
     '-fstack-protector-strong',
     language: 'c')
-# With `-z now`, the PLT is only a detour. On x86, gcc would clear small structs with `rep stos`.
+# `-z now` binds all symbols at startup, so calls can skip the PLT. On x86, `rep stos` is slow for
+# small structs.
 add_project_arguments(cc.get_supported_arguments('-fno-plt',
     '-mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign'), language: 'c')
 add_project_link_arguments('-Wl,-z,relro', '-Wl,-z,now', language: 'c')

@@ -24,7 +24,7 @@ LIMITS = {
     'mesh/base': 3,
     'mesh/demo': 2,
     'mesh/identity': 3,
-    'mesh/model': 7,
+    'mesh/model': 5,
     'mesh/node': 2,
 }
 PRODUCT = ('gossip/', 'proxy/', 'mesh/')

@@ -219,7 +219,7 @@ on_resume(struct gs_timer *t)
         return;
     if (!m->eof_due)
         stream_resume(m->below);
-    else if (has_decoded) /* the last responses go first */
+    else if (has_decoded) /* flush the last responses before handling the EOF */
         gs_loop_arm(m->loop, t, 1);
     else
         below_ended(m, STREAM_EOF);

@@ -21,7 +21,7 @@ void *gs_cache_zalloc(struct gs_cache *c, size_t bytes); /* cleared */
 void gs_cache_free(struct gs_cache *c, void *p, size_t bytes);
 void gs_cache_trim(struct gs_cache *c); /* frees all that it keeps */
 
-/* For the next object of a free list, or NULL. After a burst, it has left the processor's cache. */
+/* Prefetches the next object of a free list, which is often cold after a burst. p may be NULL. */
 static inline void
 gs_cache_prefetch(const void *p, size_t bytes)
 {

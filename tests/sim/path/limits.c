@@ -313,7 +313,7 @@ hanging_requests_are_limited(struct mesh *m)
     expect(m, get(m)->status == 200);
 }
 
-/* Too small a burst for budget.timer. Its exchanges are kept for reuse, until the heap is trimmed. */
+/* The burst is too small for budget.timer. Its exchanges are kept until the heap is trimmed. */
 static void
 freed_memory_is_returned(struct mesh *m)
 {
@@ -339,7 +339,7 @@ idle_connections_to_instances_are_charged(struct mesh *m)
     expect(m, w->counters.upstream_idle == 1 && w->budget.fixed_bytes > 0);
 }
 
-/* The queue stands for that of a mirror, or of another node's stream. */
+/* This queue simulates the queue of a mirror or of another node's stream. */
 static void
 queued_bytes_are_sampled_without_clients(struct mesh *m)
 {
