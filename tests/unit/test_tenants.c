@@ -463,6 +463,45 @@ rules_of_an_operator_count_for_each_copy(void **state)
     }
 }
 
+/* With 1,024 services. A rule without subsets may carry TLS, and is never rejected. */
+static void
+the_subsets_of_a_wildcard_count_for_each_service(void **state)
+{
+    static const struct {
+        const char *by, *host;
+        unsigned subsets;
+        enum model_state want;
+    } rules[] = { { KUBE, "*.x", 0, MODEL_ACTIVE },
+                  { KUBE, "*.x", 2, MODEL_ACTIVE },
+                  { KUBE, "*.x", 20, MODEL_REJECTED },
+                  { KUBE, "h0.a.x", 20, MODEL_ACTIVE },
+                  { OPERATOR, "*.x", 20, MODEL_ACTIVE } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rules); i++) {
+        struct gs_buf subsets, text;
+        struct world w;
+
+        gs_buf_init(&subsets, 1 << 16);
+        gs_buf_init(&text, 1 << 16);
+        for (unsigned k = 0; k < rules[i].subsets; k++)
+            (void)gs_buf_printf(&subsets, "{ name: v%u, labels: { version: v%u } },", k, k);
+        (void)gs_buf_printf(
+            &text, OBJECT(ISTIO, "DestinationRule", "evil", "a", "%s", "host: '%s', subsets: [%s]"),
+            rules[i].by, rules[i].host, gs_buf_cstr(&subsets));
+        begin(&w);
+        put(&w, gs_buf_cstr(&text));
+        (void)model_flush(w.model, 1000);
+        assert_int_equal(state_in(&w, POLICY_DESTINATION_RULE, "evil"), MODEL_ACTIVE);
+        put_entry(&w, "istio-system", "a", (unsigned[]){ 16, 64, 1 }, 1);
+        (void)model_flush(w.model, 1000);
+        assert_int_equal(state_in(&w, POLICY_DESTINATION_RULE, "evil"), rules[i].want);
+        gs_buf_fini(&subsets);
+        gs_buf_fini(&text);
+        world_fini(&w);
+    }
+}
+
 static void
 an_entry_can_be_deleted_while_routes_name_it(void **state)
 {
@@ -589,6 +628,7 @@ main(void)
         cmocka_unit_test(rules_count_for_each_service_and_port),
         cmocka_unit_test(the_services_of_a_wildcard_share_its_rules),
         cmocka_unit_test(rules_of_an_operator_count_for_each_copy),
+        cmocka_unit_test(the_subsets_of_a_wildcard_count_for_each_service),
         cmocka_unit_test(an_entry_can_be_deleted_while_routes_name_it),
         cmocka_unit_test(work_for_each_service_counts_as_progress),
         cmocka_unit_test(the_namespace_mesh_takes_no_short_name),

@@ -2,7 +2,8 @@
  * capacity_decide().
  *
  * The result does not depend on the order of arrival. Services matter only in add_copies().
- * Other kinds have no cost here: without them, access control or TLS could be lost. */
+ * Other kinds have no cost here: without them, access control or TLS could be lost. The exception
+ * is a tenant's DestinationRule with a wildcard and subsets. */
 #include "mesh/model/catalog/capacity.h"
 
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 
 #define BUILT_DIV 4       /* rules in a snapshot take about this part of their decoded size */
 #define ORIGIN_BYTES 2560 /* the regex for a CORS origin with a star */
+#define SUBSET_BYTES 1024 /* in a snapshot, about */
 #define ENTRY_SERVICES_MAX 8192
 #define ENTRY_ENDPOINTS_MAX 65536
 #define TENANT_SHARES 64 /* a tenant gets this part of the room before others get more */
@@ -103,6 +105,21 @@ add_ports(struct policy_cost *cost, struct object_version *v)
     gs_free(ports.items);
 }
 
+/* Each service of a wildcard gets each subset, and again for each rule for only some callers. */
+static void
+add_subsets(struct policy_cost *cost, struct object_version *v)
+{
+    size_t count = v->object->dr.subsets.count;
+    static const struct gs_slice any = GS_SLICE("*");
+
+    if (!cost->may_be_of_tenant || count == 0 || v->hosts[0].ptr[0] != '*')
+        return;
+    cost->copy_bytes = count * (1 + SELECTIVE_RULES_MAX) * SUBSET_BYTES;
+    cost->bytes = v->decoded.total;
+    cost->hosts = &any;
+    cost->host_count = 1;
+}
+
 /* A request passes all RateLimits of its host, and the HTTPRoutes of one namespace. */
 static const struct gs_slice *
 make_groups(struct object_version *v)
@@ -154,6 +171,8 @@ capacity_measure(struct object_version *v)
     } else {
         if (o->kind == POLICY_SERVICE_ENTRY)
             add_entry(&cost, v);
+        else if (o->kind == POLICY_DESTINATION_RULE)
+            add_subsets(&cost, v);
         return cost;
     }
     if (hosts > 0)

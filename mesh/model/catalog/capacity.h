@@ -8,6 +8,8 @@ struct catalog;
 struct object;
 struct object_version;
 
+#define SELECTIVE_RULES_MAX 16 /* DestinationRules of one service for only some callers */
+
 struct policy_cost {               /* all zero: these limits do not apply to the object */
     size_t rules, states;          /* for each of its hosts; states: of regexes */
     size_t bytes, regex_bytes;     /* estimated, for all of its hosts */

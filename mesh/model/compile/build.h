@@ -30,9 +30,8 @@ const struct dr_traffic *resolve_service_traffic(const struct model *m,
 /* Is the DestinationRule only for callers in its namespace, or for some of them? */
 bool resolve_is_selective(const struct model *m, const struct object *o,
                           const struct catalog_service *s);
-/* Those rules for a service, by precedence. Returns how many. */
-#define SELECTIVE_RULES_MAX 16
 uint64_t build_selector(const struct object *rule); /* for subset.selector; in build.c */
+/* Those rules for a service, by precedence. Returns how many. */
 size_t resolve_selective_rules(const struct model *m, const struct catalog_service *s,
                                const struct object *out[SELECTIVE_RULES_MAX]);
 /* The subsets of a service that all callers have. Returns how many. */
