@@ -128,6 +128,9 @@ struct stream *h2_below(const struct h2 *m);    /* NULL: closed */
 bool h2_idle(const struct h2 *m);               /* it has no stream and is not closing */
 /* The peer has not read, or has kept the window of the connection closed, for H2_CONGESTED_MS. */
 bool h2_congested(const struct h2 *m);
+/* Has the peer left our output unread for BUDGET_CHECK_MS? A used-up window does not count, because
+ * the callers can cause that. */
+bool h2_is_unread(const struct h2 *m);
 void h2_check(const struct h2 *m); /* checks invariants; aborts */
 
 /* ---- clients of the proxy (h2_server.c) ---- */

@@ -370,6 +370,13 @@ h2_congested(const struct h2 *m)
     return m->blocked_ms != 0 && m->loop->now_ms - m->blocked_ms >= H2_CONGESTED_MS;
 }
 
+bool
+h2_is_unread(const struct h2 *m)
+{
+    return h2_running(m) && m->below->queue.bytes > 0 && m->blocked_ms != 0 &&
+           m->loop->now_ms - m->blocked_ms >= BUDGET_CHECK_MS;
+}
+
 void
 h2_drain(struct h2 *m)
 {

@@ -256,7 +256,8 @@ usage(struct conn *base)
     if (u.bytes > 0 && !is_blocked(c->h2))
         return u;
     whole.bytes = h2_held(c->h2) + u.bytes;
-    whole.stalled = whole.stalled || u.stalled || h2_congested(c->h2);
+    whole.stalled =
+        whole.stalled || u.stalled || (c->h2->shared ? h2_is_unread(c->h2) : h2_congested(c->h2));
     return whole;
 }
 

@@ -143,7 +143,7 @@ client_h2_list_holders(struct worker *w)
     GS_LIST_EACH(n, &w->sessions) {
         const struct h2 *m = GS_LIST_ENTRY(n, struct client_h2, link)->h2;
 
-        budget_add_holder(w, (struct conn_usage){ h2_held(m), h2_congested(m) }, HOLDER_SHARED, n,
+        budget_add_holder(w, (struct conn_usage){ h2_held(m), h2_is_unread(m) }, HOLDER_SHARED, n,
                           shed);
     }
 }

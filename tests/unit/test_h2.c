@@ -463,6 +463,22 @@ idle_sessions_are_charged_for_all_their_memory(void **state)
     assert_in_range(heap - mallinfo2().uordblks, 0, charged + 2 * sizeof(struct mem_end));
 }
 
+/* The budget would close it, with the requests of all callers, before the callers that hoard. */
+static void
+a_busy_server_is_not_stalled(void **state)
+{
+    (void)state;
+    submit_requests(3 * H2_OUT_HIGH_BYTES / 60000, 60000);
+    mem_loop_turn(&loop);
+    mem_loop_advance(&loop, BUDGET_CHECK_MS - 1);
+    assert_true(h2_congested(client.session));
+    assert_false(h2_is_unread(client.session));
+    mem_loop_advance(&loop, 1);
+    assert_true(h2_is_unread(client.session));
+    h2_abort(client.session, REASON_NONE);
+    run();
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 #define PROXY_TEST(name) cmocka_unit_test_prestate_setup_teardown(name, setup, teardown, &loop)
 
@@ -481,6 +497,7 @@ main(void)
         PROXY_TEST(compressed_heads_do_not_keep_the_loop),
         PROXY_TEST(trailers_of_refused_requests_count_too),
         PROXY_TEST(idle_sessions_are_charged_for_all_their_memory),
+        PROXY_TEST(a_busy_server_is_not_stalled),
         PROXY_TEST(requests_that_wait_for_room_are_not_withdrawn),
     };
 
