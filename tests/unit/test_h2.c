@@ -460,7 +460,8 @@ idle_sessions_are_charged_for_all_their_memory(void **state)
     h2_abort(client.session, REASON_NONE);
     run();
     gs_block_pool_trim(&loop.blocks);
-    assert_in_range(heap - mallinfo2().uordblks, 0, charged + 2 * sizeof(struct mem_end));
+    assert_in_range(heap - mallinfo2().uordblks, 0,
+                    charged + charged / 16 /* malloc's headers */ + 2 * sizeof(struct mem_end));
 }
 
 /* The budget would close it, with the requests of all callers, before the callers that hoard. */
