@@ -177,6 +177,11 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if ((habits & 4) && !gs_list_empty(&conns))
             conn_drain(conns.next);
     }
+    for (size_t i = 0; i < 4 * size && !gone && !e->base.closing; i++) { /* large heads pause it */
+        if (e->base.sink_ops->room(e->base.sink) > 0)
+            break;
+        mem_loop_advance(&loop, 10);
+    }
     if (!gone && !e->base.closing)
         e->base.sink_ops->ended(e->base.sink, STREAM_EOF);
     mem_loop_turn(&loop);
