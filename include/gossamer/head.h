@@ -100,8 +100,13 @@ head_is_interim(const struct head *h)
 }
 
 enum field_id field_id_of(struct gs_slice name);
-bool field_is_identity(struct gs_slice name);  /* instances take the caller from that header */
-bool head_has_grpc_type(const struct head *h); /* application/grpc, but not gRPC-Web */
+bool field_is_identity(struct gs_slice name); /* instances take the caller from that header */
+/* May a server take them for one name? CGI, WSGI and PHP ignore case, and turn punctuation into '_'. */
+bool field_names_alike(struct gs_slice a, struct gs_slice b);
+/* The server will not see it, and it has no meaning for this hop either. So no rule may rely on it:
+ * Connection names it, or only nodes may write it. */
+bool field_is_void(const struct field *f);
+bool head_has_grpc_type(const struct head *h);          /* application/grpc, but not gRPC-Web */
 bool head_method_is_idempotent(struct gs_slice method); /* RFC 9110 9.2.2 */
 
 /* Check a parsed head. Fills in framing, authority, path and flags, and marks hop-by-hop fields as

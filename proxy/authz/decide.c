@@ -187,19 +187,6 @@ lists_line(const struct authz_condition *c, bool blocks, struct gs_slice line, e
     return lists_text(c, line, equal);
 }
 
-/* CGI and WSGI servers do not tell '_' from '-'. */
-static bool
-is_same_in_cgi(struct gs_slice a, struct gs_slice b)
-{
-    for (size_t i = 0; a.len == b.len && i < a.len; i++) {
-        bool dashes = (a.ptr[i] == '-' || a.ptr[i] == '_') && (b.ptr[i] == '-' || b.ptr[i] == '_');
-
-        if (!dashes && !gs_slice_eq_nocase(gs_slice(a.ptr + i, 1), gs_slice(b.ptr + i, 1)))
-            return false;
-    }
-    return a.len == b.len;
-}
-
 /* Servers use the first line of a repeated header, the last one, or all of them joined. */
 static bool
 lists_lines(const struct authz_condition *c, bool blocks, const struct head *h, equal_fn same_name)
@@ -232,7 +219,7 @@ lists_header(const struct authz_condition *c, bool blocks, const struct head *h)
         return h->upgrade.len > 0 && lists_line(c, blocks, h->upgrade, gs_slice_eq_nocase);
     if (lists_lines(c, blocks, h, gs_slice_eq_nocase) == blocks)
         return blocks;
-    return lists_lines(c, blocks, h, is_same_in_cgi);
+    return lists_lines(c, blocks, h, field_names_alike);
 }
 
 static bool

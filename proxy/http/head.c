@@ -69,6 +69,31 @@ field_id_of(struct gs_slice name)
     return field_is_identity(name) ? FIELD_GOSSAMER : FIELD_OTHER;
 }
 
+static char
+cgi_char(char c)
+{
+    if ((c | 32) >= 'a' && (c | 32) <= 'z')
+        return (char)(c | 32);
+    return c >= '0' && c <= '9' ? c : '_';
+}
+
+bool
+field_names_alike(struct gs_slice a, struct gs_slice b)
+{
+    for (size_t i = 0; a.len == b.len && i < a.len; i++) {
+        if (cgi_char(a.ptr[i]) != cgi_char(b.ptr[i]))
+            return false;
+    }
+    return a.len == b.len;
+}
+
+bool
+field_is_void(const struct field *f)
+{
+    return f->dropped && (f->id == FIELD_OTHER || f->id == FIELD_GOSSAMER ||
+                          f->id == FIELD_X_REQUEST_ID || f->id == FIELD_MCP_SESSION);
+}
+
 const struct field *
 head_find(const struct head *h, struct gs_slice name)
 {

@@ -107,6 +107,24 @@ bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint6
     return b;
 }
 
+/* NULL: it is missing, or its lines differ, so that a server might use any of them. */
+static const struct field *
+find_header(const struct head *h, struct gs_slice name)
+{
+    const struct field *found = NULL;
+
+    for (size_t i = 0; i < h->count; i++) {
+        const struct field *f = &h->fields[i];
+
+        if (!field_names_alike(f->name, name) || field_is_void(f))
+            continue;
+        if (found && !gs_slice_eq(found->value, f->value))
+            return NULL;
+        found = f;
+    }
+    return found;
+}
+
 /* NULL: the limit does not apply. */
 static struct bucket *
 bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request *q)
@@ -119,7 +137,7 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         return NULL;
     if (l->per_caller)
         key = gs_hash(q->from->name, strlen(q->from->name), key);
-    header = l->per_header.len > 0 ? head_find(q->head, l->per_header) : NULL;
+    header = l->per_header.len > 0 ? find_header(q->head, l->per_header) : NULL;
     if (header)
         b = bucket_of_value(r, l, gs_hash(header->value.ptr, header->value.len, key ^ r->secret),
                             q->now_ns);

@@ -98,7 +98,7 @@ route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_sl
     while (*at < h->count) {
         const struct field *f = &h->fields[(*at)++];
 
-        if (gs_slice_eq_nocase(f->name, name)) {
+        if (gs_slice_eq_nocase(f->name, name) && !field_is_void(f)) {
             *value = f->value;
             return true;
         }
@@ -125,18 +125,41 @@ field_matches(const struct field_match *m, const struct head *h)
            !route_text_matches(&m->value, GS_SLICE(""));
 }
 
-/* CGI and its heirs read X_Plan as X-Plan. */
+static bool
+upper_case_matches(const struct text_match *m, struct gs_slice method)
+{
+    char upper[32];
+
+    if (method.len > sizeof(upper))
+        return route_text_matches(m, method);
+    for (size_t i = 0; i < method.len; i++)
+        upper[i] = (char)(method.ptr[i] - (method.ptr[i] >= 'a' && method.ptr[i] <= 'z' ? 32 : 0));
+    return route_text_matches(m, gs_slice(upper, method.len));
+}
+
+/* Only a positive condition sees the items of "a, b", because values such as dates have commas. */
+static bool
+line_matches(const struct field_match *m, struct gs_slice line)
+{
+    struct gs_slice rest = line, item;
+
+    while (!m->without && gs_slice_cut(&rest, ',', &item) && item.len < line.len) {
+        if (route_text_matches(&m->value, gs_slice_trim(item)))
+            return true;
+    }
+    return route_text_matches(&m->value, line) != m->without;
+}
+
+/* Servers may read "post" as POST, X_Plan as X-Plan, and only one of several lines or items. */
 static bool
 other_spelling_matches(const struct field_match *m, const struct head *h)
 {
-    for (const struct field *f = h->fields; !m->without && f < h->fields + h->count; f++) {
-        size_t i = 0;
+    if (gs_slice_eq(m->name, GS_SLICE(":method")))
+        return upper_case_matches(&m->value, h->method) != m->without;
+    for (size_t i = 0; m->name.ptr[0] != ':' && m->name.ptr[0] != '?' && i < h->count; i++) {
+        const struct field *f = &h->fields[i];
 
-        while (f->name.len == m->name.len && i < f->name.len &&
-               (m->name.ptr[i] == '-' ? f->name.ptr[i] == '_' || f->name.ptr[i] == '-'
-                                      : (f->name.ptr[i] | 32) == (m->name.ptr[i] | 32)))
-            i++;
-        if (i == m->name.len && route_text_matches(&m->value, f->value))
+        if (field_names_alike(f->name, m->name) && !field_is_void(f) && line_matches(m, f->value))
             return true;
     }
     return false;
@@ -179,7 +202,7 @@ struct subject {
     struct gs_slice sent; /* without the query */
     struct gs_slice read; /* in `reading`; empty: it cannot be read, and meets every condition */
     unsigned reading;
-    bool any_spelling; /* of the names of headers */
+    bool any_spelling; /* of the method and the headers */
 };
 
 /* A condition that spells out an escape, a parameter or "//" would never match the normal form. */

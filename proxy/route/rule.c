@@ -12,15 +12,19 @@
 
 /* ---- headers ---- */
 
+/* In a request, another spelling of the name could stand in for the header. */
 static bool
-is_replaced(const struct header_edits *e, struct gs_slice name)
+is_replaced(const struct header_edits *e, const struct head *h, struct gs_slice name)
 {
+    bool (*is_same)(struct gs_slice, struct gs_slice) =
+        h->is_request ? field_names_alike : gs_slice_eq_nocase;
+
     for (uint32_t i = 0; i < e->removed_count; i++) {
-        if (gs_slice_eq_nocase(e->removed[i], name))
+        if (is_same(e->removed[i], name))
             return true;
     }
     for (uint32_t i = 0; i < e->set_count; i++) {
-        if (gs_slice_eq_nocase(e->set[i].name, name))
+        if (is_same(e->set[i].name, name))
             return true;
     }
     return false;
@@ -110,7 +114,7 @@ rule_edit_headers(struct head *h, const struct head *request, const struct heade
                                           sizeof(*h->fields));
     h->count = 0;
     for (size_t i = 0; i < before.count; i++) {
-        if (!is_replaced(e, before.fields[i].name))
+        if (!is_replaced(e, h, before.fields[i].name))
             h->fields[h->count++] = before.fields[i];
     }
     put_headers(h, e->set, e->set_count, &editing);

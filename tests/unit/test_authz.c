@@ -139,7 +139,7 @@ static const struct {
     { DENY(WHEN("request.headers[x]", "notValues: [a]")), "GET / x:a", "GET /|GET / x:a x:b" },
     { ALLOW(WHEN("request.headers[x]", "notValues: ['*']")), "GET /", "GET / x:" },
     { DENY(WHEN("request.headers[x-role]", "values: [admin]")), "GET / x-role:u,admins",
-      "GET / x-role:u,admin|GET / x-role:u,\tadmin,v|GET / X_role:admin" },
+      "GET / x-role:u,admin|GET / x-role:u,\tadmin,v|GET / X_role:admin|GET / x.role:admin" },
     { ALLOW(WHEN("request.headers[x-role]", "values: [u, 'a,b']")), "GET / x-role:a,b",
       "GET / x_role:u|GET / x-role:u x_role:admin|GET / x-role:u,admin" },
     { DENY(WHEN("request.headers[upgrade]", "values: [websocket]")), "GET /|GET / upgrade:x",

@@ -117,6 +117,65 @@ no_spelling_of_a_path_avoids_a_limit(void **state)
     }
 }
 
+/* request: as in messages.h. It is read as a node does, so Connection has its effect. */
+static bool
+passes(const char *request)
+{
+    struct field fields[8];
+    struct gs_why why;
+    struct head h;
+    uint32_t wait_s;
+
+    read_message(request, &h, fields);
+    for (size_t i = 0; i < h.count; i++)
+        fields[i].id = field_id_of(fields[i].name);
+    h.target = h.path;
+    assert_int_equal(head_check_request(&h, &why), REASON_NONE);
+    return !rate_take(rates, host,
+                      &(struct rate_request){ &(struct caller){ .name = "" }, NULL, &h, 0 },
+                      &wait_s);
+}
+
+#define ONE_WITH(match) LIMITS("{ requests: 1, match: [{ " match " }] }")
+
+static void
+no_spelling_of_a_header_avoids_a_limit(void **state)
+{
+    static const struct {
+        const char *limit, *passed[3], *refused[4];
+    } rows[] = {
+        { ONE_WITH("method: { exact: POST }"), { "POST /", "get /" }, { "post /" } },
+        { ONE_WITH("headers: { x-a: { exact: b } }"),
+          { "GET / x-a:b", "GET / x-a:c,d" },
+          { "GET / x-a:b,b", "GET / x.a:b" } },
+        { ONE_WITH("withoutHeaders: { x-a: { exact: b } }"),
+          { "GET /", "GET / x-a:b" },
+          { "GET / x-a:b connection:x-a", "GET / x-a:b x-a:c", "GET / x_a:b",
+            "GET / x-a:b x_a:c" } },
+        { ONE_WITH("withoutHeaders: { x-forwarded-client-cert: { exact: b } }"),
+          { "GET /" },
+          { "GET / x-forwarded-client-cert:b" } },
+        { ONE_WITH("headers: { upgrade: { exact: b } }"),
+          { "GET / upgrade:b" },
+          { "GET / upgrade:b connection:upgrade" } },
+        { LIMITS("{ requests: 1, per: { header: x-k } }"),
+          { "GET / x-k:a", "GET /", "GET / x-k:b x-k:b" },
+          { "GET / x-k:1 connection:x-k x_k:a", "GET / x-k:2 x-k:a", "GET / x-k:3 x_k:a" } },
+    };
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        rates = rate_new(1);
+        apply(*state, rows[i].limit);
+        for (size_t k = 0; k < GS_COUNT(rows[i].passed) && rows[i].passed[k]; k++)
+            assert_true(passes(rows[i].passed[k]));
+        for (size_t k = 0; k < GS_COUNT(rows[i].refused) && rows[i].refused[k]; k++) {
+            if (passes(rows[i].refused[k]))
+                fail_msg("%s avoids %s", rows[i].refused[k], rows[i].limit);
+        }
+        rate_free(rates);
+    }
+}
+
 static void
 a_flood_of_values_resets_no_allowance(void **state)
 {
@@ -206,6 +265,8 @@ main(void)
         cmocka_unit_test_setup_teardown(new_values_have_their_own_allowance_after_a_flood,
                                         world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(no_spelling_of_a_path_avoids_a_limit, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(no_spelling_of_a_header_avoids_a_limit, world_setup,
                                         world_teardown),
         cmocka_unit_test(mistakes_are_reported),
     };
