@@ -184,8 +184,10 @@ read_first_line(struct detect_disguise *d, char c)
     d->is_odd_method |= d->words == 1 && !is_token(c);
     if (d->len < sizeof(d->text) - 1)
         d->text[d->len++] = c;
-    return !d->follows_proxy && !d->is_odd_method &&
-           (d->words == 3 || d->has_path || d->is_common_method) && is_at_version(d);
+    if (d->follows_proxy) /* HPACK would hide an identity header */
+        return d->is_common_method && gs_slice_eq(gs_slice(d->text, d->len), GS_SLICE("HTTP/2"));
+    return !d->is_odd_method && (d->words == 3 || d->has_path || d->is_common_method) &&
+           is_at_version(d);
 }
 
 /* Version 2 begins with empty lines and a line with a zero byte, which have been read. Its header

@@ -48,7 +48,7 @@ struct detect_disguise { /* zeroed at first */
     uint32_t proxy_at, proxy_bytes; /* of a binary header */
     uint8_t words, len;
     bool in_word, is_odd_method, is_common_method, is_proxy_line, has_path;
-    bool follows_proxy; /* after a PROXY header, a request line is allowed */
+    bool follows_proxy; /* after a PROXY header, a request line of HTTP/1 is allowed */
     char text[sizeof("x-forwarded-client-cert")];
 };
 /* Takes the server's first bytes. */

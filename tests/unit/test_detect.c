@@ -180,6 +180,7 @@ requests_are_found_in_bytes(void **state)
         { TEXT("\r\n\r\n\0\r\nQUIT\n\x21\x11\0\3a\nbGET / HTTP/1.1\nl5d-client-id"), TEXT(":") },
         { TEXT("PURGE /\xc3\xa0/a HTTP"), TEXT("/") },
         { TEXT("PURGE http://a/\nl5d-client-id"), TEXT(":") },
+        { TEXT("PROXY UNKNOWN\r\nPRI * HTTP/"), TEXT("2") },
         { TEXT("PROXY a:\xa0/ HTTP/1.1\nl5d-client-id"), TEXT(":") },
         { TEXT("PURGE / RTSP/1.0\nl5d-client-id"), TEXT(":") },
         { TEXT("GET /\r\n\r\nGET / HTTP/1.1\nl5d-client-id"), TEXT(":"), "hello" },
