@@ -44,7 +44,7 @@ void
 mesh_out_on_trust(struct mesh_out *o);   /* end the connections that the worker's trust forbids */
 void mesh_out_close(struct mesh_out *o); /* each connection closes when it has no streams left */
 void mesh_out_abort(struct mesh_out *o);
-void mesh_out_list_holders(struct mesh_out *o); /* for the budget */
+void mesh_out_list_holders(struct mesh_out *o, struct holders *to); /* for the budget */
 bool mesh_out_empty(const struct mesh_out *o);
 
 /* ---- reach.c: nodes that cannot be reached ---- */
@@ -83,7 +83,7 @@ void inbound_drain(struct inbound *in);    /* send GOAWAY; the peers finish thei
 /* The same, but finish handshakes, and serve streams that cross the GOAWAY. */
 void inbound_retire(struct inbound *in);
 void inbound_abort(struct inbound *in);
-void inbound_list_holders(struct inbound *in); /* calls budget_add_holder() */
+void inbound_list_holders(struct inbound *in, struct holders *to);
 bool inbound_empty(const struct inbound *in);
 /* For comparisons between workers: the number of streams, then of connections. Any thread. */
 uint64_t inbound_load(const struct inbound *in);

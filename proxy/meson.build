@@ -101,6 +101,7 @@ proxy_sources = files(
     'route/secrets.c',
     'state/budget.c',
     'state/directory.c',
+    'state/holders.c',
     'state/inbox.c',
     'state/local.c',
     'state/observe.c',

@@ -10,10 +10,17 @@ struct conn;
 struct http_handler;
 
 struct conn_usage {
-    size_t bytes; /* that closing it would free */
-    bool stalled; /* it has sent nothing for BUDGET_CHECK_MS, as far as these calls have seen */
-    bool idle;    /* no request is in flight */
+    size_t bytes;        /* that closing it would free */
+    uint64_t stalled_ms; /* how long it has waited for its peer to read, or to complete a head */
+    uint64_t quiet_ms;   /* how long nothing has moved, maybe because of the server */
+    bool idle;           /* no request is in flight */
+    bool shared;         /* it carries the requests of many clients */
 };
+
+typedef void (*conn_shed_cb)(struct gs_list *link);
+/* shed(link) ends that stream. It may be called until the end of the turn. */
+typedef void (*conn_stream_cb)(struct conn_usage u, struct gs_list *link, conn_shed_cb shed,
+                               void *arg);
 
 /* None of these frees the connection before the end of the turn. */
 struct conn_protocol {
@@ -24,6 +31,8 @@ struct conn_protocol {
     void (*abort)(struct conn *c, enum reason why); /* why: for the requests in flight */
     void (*shed)(struct conn *c);                   /* free its memory, with a 503 if possible */
     struct conn_usage (*usage)(struct conn *c);
+    /* The streams that can be shed alone, which `usage` leaves out. May be NULL. */
+    void (*list_streams)(struct conn *c, conn_stream_cb on_stream, void *arg);
     bool (*waits_for_client)(struct conn *c); /* and not for a response */
 };
 

@@ -115,8 +115,9 @@ void h2_abort(struct h2 *m, enum reason why); /* closes at once; streams are res
 /* Call about once a second. Ends streams that the peer keeps half closed, and connections that are
  * stalled, silent, or without a stream for idle_ms. */
 void h2_sweep(struct h2 *m, uint64_t idle_ms, uint64_t hello_ms);
-size_t
-h2_held(const struct h2 *m); /* bytes that closing would free, without those of its streams */
+/* What the connection holds besides its streams. A used-up window does not make it stalled, because
+ * the callers can cause that. */
+struct conn_usage h2_own_usage(const struct h2 *m);
 /* What the connection holds besides its open tunnels. */
 struct conn_usage h2_usage(const struct h2 *m);
 uint32_t h2_streams(const struct h2 *m);
@@ -128,9 +129,6 @@ struct stream *h2_below(const struct h2 *m);    /* NULL: closed */
 bool h2_idle(const struct h2 *m);               /* it has no stream and is not closing */
 /* The peer has not read, or has kept the window of the connection closed, for H2_CONGESTED_MS. */
 bool h2_congested(const struct h2 *m);
-/* Has the peer left our output unread for BUDGET_CHECK_MS? A used-up window does not count, because
- * the callers can cause that. */
-bool h2_is_unread(const struct h2 *m);
 void h2_check(const struct h2 *m); /* checks invariants; aborts */
 
 /* ---- clients of the proxy (h2_server.c) ---- */

@@ -407,7 +407,7 @@ shed_readers(struct admin *a)
 
         if (conn_of_link(n)->handler != &a->tcp_door.handler)
             continue;
-        if (u.stalled && held + u.bytes > ADMIN_HELD_BYTES / 2)
+        if (u.stalled_ms >= BUDGET_CHECK_MS && held + u.bytes > ADMIN_HELD_BYTES / 2)
             conn_shed(n);
         else
             held += u.bytes;

@@ -3,11 +3,22 @@
 
 #include <gossamer/limits.h>
 
+static void
+note_progress(struct stream *s)
+{
+    if (s->sent < s->due)
+        return;
+    s->due = s->sent + (s->queue.bytes < STREAM_HIGH_BYTES ? s->queue.bytes : STREAM_HIGH_BYTES);
+    s->due_ms = s->loop->now_ms;
+}
+
 void
 stream_write(struct stream *s, const struct iovec *iov, int count)
 {
-    if (!s->closing && !s->failed)
-        s->ops->write(s, iov, count);
+    if (s->closing || s->failed)
+        return;
+    s->ops->write(s, iov, count);
+    note_progress(s);
 }
 
 void
@@ -178,4 +189,19 @@ stream_held(struct stream *s)
         return 0;
     return gs_blocks_held(&s->queue) + (s->ops->held ? s->ops->held(s) : 0) +
            (s->ops->lower ? stream_held(s->ops->lower(s)) : 0);
+}
+
+uint64_t
+stream_stalled_ms(struct stream *s)
+{
+    if (s->queue.bytes == 0)
+        return 0;
+    note_progress(s);
+    return s->loop->now_ms - s->due_ms;
+}
+
+uint64_t
+stream_quiet_ms(const struct stream *s, uint64_t input_ms)
+{
+    return s->loop->now_ms - (input_ms > s->due_ms ? input_ms : s->due_ms);
 }

@@ -449,24 +449,31 @@ shed_link(struct gs_list *link)
     h2_abort(GS_LIST_ENTRY(link, struct in_link, link)->mux, REASON_MEMORY);
 }
 
-void
-inbound_list_holders(struct inbound *in)
+static uint64_t
+caller_of(struct conn *c)
 {
-    struct worker *w = in->worker;
+    const struct in_stream *is = GS_CONTAINER(c->handler, struct in_stream, handler);
+    const struct gs_addr *node = &is->link->peer.address;
 
-    GS_LIST_EACH(n, &w->stream_conns) {
+    return is->link->member ? gs_hash(node->ip, sizeof(node->ip), (uintptr_t)is->caller)
+                            : HOLDER_STRANGER;
+}
+
+void
+inbound_list_holders(struct inbound *in, struct holders *to)
+{
+    GS_LIST_EACH(n, &in->worker->stream_conns) {
         const struct in_stream *is =
             GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
         struct conn_usage u = conn_usage(n);
 
         u.bytes += is->charged + (u.idle ? BUDGET_STREAM_BYTES : 0);
-        budget_add_holder(w, u, is->link->member ? HOLDER_USUAL : HOLDER_STRANGER, n, conn_shed);
+        holders_add_conn(to, conn_of_link(n), u, caller_of);
     }
     GS_LIST_EACH(n, &in->links) {
         const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
 
-        budget_add_holder(w, h2_usage(l->mux), l->member ? HOLDER_SHARED : HOLDER_STRANGER, n,
-                          shed_link);
+        holders_add(to, l->member ? HOLDER_NODE : HOLDER_STRANGER, h2_usage(l->mux), n, shed_link);
     }
 }
 

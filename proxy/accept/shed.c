@@ -1,8 +1,6 @@
 /* shed.c - see shed.h. */
 #include "proxy/accept/shed.h"
 
-#include <stdlib.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/trim.h>
@@ -11,46 +9,59 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/mesh.h"
-#include "proxy/upstream/upstream.h"
+#include "proxy/pods/pod_route.h"
+#include "proxy/upstream/pool.h"
 
-static int
-compare_holders(const void *a, const void *b)
+/* A caller is a pod, a service with its own port, a local user in one cgroup, or another host. */
+static uint64_t
+caller_of(struct conn *c)
 {
-    const struct holder *x = a, *y = b;
+    const struct outbound_port *port = GS_CONTAINER(c->handler, struct outbound_port, handler);
+    struct gs_owner owner;
+    struct gs_addr peer;
 
-    if (x->rank != y->rank)
-        return x->rank > y->rank ? -1 : 1;
-    return (x->order > y->order) - (x->order < y->order);
+    if (port->pod ? port == &port->pod->out : port->caller > 0 && !port->forward)
+        return (uintptr_t)port;
+    owner = port->pod ? GS_OWNER_NONE : conn_owner(c);
+    if (owner.uid != GS_UID_NONE)
+        return gs_hash(&owner.uid, sizeof(owner.uid), owner.cgroup);
+    peer = conn_peer(c);
+    return gs_hash(peer.ip, sizeof(peer.ip), 0);
 }
 
-/* With 0 bytes, it only notes which connections make progress. Returns how many it has closed. */
+static void
+list_holders(struct worker *w, struct holders *to)
+{
+    GS_LIST_EACH(n, &w->conns)
+        holders_add_conn(to, conn_of_link(n), conn_usage(n), caller_of);
+    GS_LIST_EACH(n, &w->loop->remains) {
+        const struct stream_remains *r = GS_LIST_ENTRY(n, struct stream_remains, link);
+        struct conn_usage u = { .bytes = r->bytes, .stalled_ms = w->loop->now_ms - r->moved_ms };
+
+        holders_add(to, HOLDER_ENDED, u, n, r->shed);
+    }
+    inbound_list_holders(w->inbound, to);
+    client_list_holders(w, to);
+    client_h2_list_holders(w, to);
+    mesh_out_list_holders(w->mesh_out, to);
+}
+
+/* Returns how many connections and streams it has closed. */
 static size_t
 shed(struct worker *w, size_t bytes)
 {
-    struct budget *b = &w->budget;
+    struct holders holders = { 0 };
     size_t closed = 0;
 
-    GS_LIST_EACH(n, &w->conns)
-        budget_add_holder(w, conn_usage(n), HOLDER_USUAL, n, conn_shed);
-    GS_LIST_EACH(n, &w->loop->remains) {
-        const struct stream_remains *r = GS_LIST_ENTRY(n, struct stream_remains, link);
-
-        budget_add_holder(w, (struct conn_usage){ r->bytes, r->stalled }, HOLDER_USUAL, n, r->shed);
-    }
-    inbound_list_holders(w->inbound);
-    client_list_holders(w);
-    client_h2_list_holders(w);
-    mesh_out_list_holders(w->mesh_out);
-    if (bytes > 0 && b->holders.count > 0)
-        qsort(b->holders.items, b->holders.count, sizeof(struct holder), compare_holders);
-    for (size_t freed = 0; freed < bytes && closed < b->holders.count; closed++) {
-        const struct holder *h = &b->holders.items[closed];
+    list_holders(w, &holders);
+    holders_sort(&holders);
+    for (size_t freed = 0; freed < bytes && closed < holders.all.count; closed++) {
+        const struct holder *h = &holders.all.items[closed];
 
         h->shed(h->link); /* frees no other holder before the end of the turn */
-        freed += h->bytes;
+        freed += h->usage.bytes;
     }
-    gs_free(b->holders.items);
-    memset(&b->holders, 0, sizeof(b->holders));
+    gs_free(holders.all.items);
     return closed;
 }
 
@@ -64,7 +75,7 @@ static void
 on_shed(struct gs_defer *d)
 {
     struct worker *w = GS_CONTAINER(d, struct worker, budget.shed);
-    size_t excess, closed;
+    size_t excess, freed, closed;
     struct replay *r;
 
     gs_loop_free_later(w->loop, d, on_freed);
@@ -77,7 +88,10 @@ on_shed(struct gs_defer *d)
         mirror_drop_all(w, REASON_MEMORY);
         return;
     }
-    closed = shed(w, excess);
+    freed = pool_shed_idle(w->pool, excess);
+    if (freed >= excess)
+        return;
+    closed = shed(w, excess - freed);
     counter_add(&w->counters.shed, closed);
     GS_LOG_AT_MOST(
         1, GS_LOG_WARN, "proxy.buffers_full",
@@ -103,8 +117,6 @@ on_timer(struct gs_timer *t)
 {
     struct worker *w = GS_CONTAINER(t, struct worker, budget.timer);
 
-    if (w->loop->blocks.pressure != GS_PRESSURE_NONE)
-        (void)shed(w, 0);
     if (w->budget.peak_bytes > BUDGET_BURST_BYTES &&
         w->budget.recent_bytes < w->budget.peak_bytes / 4) {
         w->budget.peak_bytes = 0;

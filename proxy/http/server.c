@@ -591,8 +591,10 @@ conn_feed(struct server_conn *c, struct gs_slice bytes)
 
     if (c->preface_bytes != PREFACE_DECIDED && c->opts->http2 && becomes_http2(c, bytes))
         return;
-    if (first)
+    if (first) {
         gs_fsm_move(&c->fsm, CONN_HEAD);
+        c->input_ms = c->loop->now_ms;
+    }
     if (c->conn.destination) /* inside a tunnel, a CONNECT is meant for the service */
         h1_forbid_connect(&c->codec);
     c->feeding = true;

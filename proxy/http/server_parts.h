@@ -27,11 +27,10 @@ struct server_conn {
     struct gs_timer timer; /* its meaning depends on the state */
     struct gs_defer next;  /* reads from `pipelined` */
     struct gs_defer deferred_free;
-    struct gs_buf pipelined;        /* start of the next request, received with this one */
-    uint64_t input_ms;              /* when the client last sent input */
-    uint64_t sent_before;           /* stream->sent when the timer was armed */
-    uint64_t progress, progress_ms; /* as conn_usage() saw it last */
-    uint32_t charged;               /* for `pipelined` */
+    struct gs_buf pipelined; /* start of the next request, received with this one */
+    uint64_t input_ms;       /* when the client last sent input */
+    uint64_t sent_before;    /* stream->sent when the timer was armed */
+    uint32_t charged;        /* for `pipelined` */
     uint32_t linger_bytes;
     struct gs_fsm fsm;
     uint8_t request_state;

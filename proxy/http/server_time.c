@@ -226,19 +226,17 @@ static struct conn_usage
 usage(struct conn *base)
 {
     struct server_conn *c = of_conn(base);
-    uint64_t progress;
+    struct stream *s = base->stream;
+    struct conn_usage u = { .idle = !gs_fsm_is(&c->fsm, CONN_BUSY) };
 
     if (gs_fsm_is(&c->fsm, CONN_CLOSING))
         return (struct conn_usage){ 0 };
-    progress = c->conn.stream->sent + c->input_ms;
-    if (progress != c->progress || c->progress_ms == 0)
-        c->progress_ms = c->loop->now_ms;
-    c->progress = progress;
-    return (struct conn_usage){ .bytes = c->charged + h1_held(&c->codec) +
-                                         stream_held(c->conn.stream) + side_held(c->request),
-                                .stalled = gs_fsm_is(&c->fsm, CONN_HEAD) ||
-                                           c->loop->now_ms - c->progress_ms >= BUDGET_CHECK_MS,
-                                .idle = !gs_fsm_is(&c->fsm, CONN_BUSY) };
+    u.bytes = c->charged + h1_held(&c->codec) + stream_held(s) + side_held(c->request);
+    u.stalled_ms = stream_stalled_ms(s);
+    u.quiet_ms = stream_quiet_ms(s, c->input_ms);
+    if (u.idle && u.bytes > 0 && u.stalled_ms < u.quiet_ms) /* no server is involved */
+        u.stalled_ms = u.quiet_ms;
+    return u;
 }
 
 static void
@@ -264,7 +262,7 @@ waits_for_client(struct conn *base)
     if (gs_fsm_is(&c->fsm, CONN_CLOSING) || (c->relays && gs_fsm_is(&c->fsm, CONN_BUSY)))
         return false;
     if (c->conn.stream->queue.bytes > 0)
-        return usage(base).stalled;
+        return stream_stalled_ms(base->stream) >= BUDGET_CHECK_MS;
     return !gs_fsm_is(&c->fsm, CONN_BUSY) ||
            (c->request_state == REQUEST_RECEIVING && !c->switched &&
             c->loop->now_ms - c->input_ms >= BUDGET_CHECK_MS);

@@ -303,22 +303,28 @@ h2_arg(const struct h2 *m)
     return m->arg;
 }
 
-size_t
-h2_held(const struct h2 *m)
+struct conn_usage
+h2_own_usage(const struct h2 *m)
 {
-    return h2_running(m) ? stream_held(m->below) + gs_blocks_held(&m->unread) + m->library.rest : 0;
+    struct conn_usage u = { .idle = h2_idle(m), .shared = m->shared || !m->conn };
+
+    if (!h2_running(m))
+        return u;
+    u.bytes = stream_held(m->below) + gs_blocks_held(&m->unread) + m->library.rest;
+    u.stalled_ms = stream_stalled_ms(m->below);
+    u.quiet_ms = stream_quiet_ms(m->below, m->heard_ms);
+    if (m->partial_heads > 0 && u.stalled_ms < m->loop->now_ms - m->last_head_ms)
+        u.stalled_ms = m->loop->now_ms - m->last_head_ms;
+    return u;
 }
 
 struct conn_usage
 h2_usage(const struct h2 *m)
 {
-    struct conn_usage u = { .idle = h2_idle(m) };
+    struct conn_usage u = h2_own_usage(m);
 
     if (!h2_running(m))
         return u;
-    u.stalled = m->below->queue.bytes > 0 && m->below->sent == m->stalled_sent &&
-                m->loop->now_ms - m->stalled_ms >= BUDGET_CHECK_MS;
-    u.bytes = h2_held(m);
     GS_LIST_EACH(n, (struct gs_list *)(uintptr_t)&m->streams) {
         const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
@@ -368,13 +374,6 @@ bool
 h2_congested(const struct h2 *m)
 {
     return m->blocked_ms != 0 && m->loop->now_ms - m->blocked_ms >= H2_CONGESTED_MS;
-}
-
-bool
-h2_is_unread(const struct h2 *m)
-{
-    return h2_running(m) && m->below->queue.bytes > 0 && m->blocked_ms != 0 &&
-           m->loop->now_ms - m->blocked_ms >= BUDGET_CHECK_MS;
 }
 
 void

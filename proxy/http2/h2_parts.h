@@ -174,6 +174,7 @@ void h2_wire_respond(struct h2_stream *hs, const struct head *h); /* also an int
 struct h2_stream *h2_wire_request(struct h2 *m, const struct head *h, const struct field *extra);
 /* Is it within the limit that the peer has announced? extra: as above. */
 bool h2_wire_fits(const struct h2 *m, const struct head *h, const struct field *extra);
+bool h2_wire_has_window(const struct h2_stream *hs); /* for sending */
 /* Error codes of HTTP/2 (RFC 9113 7). */
 #define H2_CODE_NONE 0x0
 #define H2_CODE_INTERNAL 0x2

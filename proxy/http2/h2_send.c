@@ -106,7 +106,7 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf, size_t length, uint3
 
     (void)buf;
     (void)arg;
-    if (n == 0 && !hs->output_ended) {
+    if (hs->is_reset || (n == 0 && !hs->output_ended)) {
         hs->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
@@ -171,7 +171,7 @@ on_send_data(nghttp2_session *session, nghttp2_frame *frame, const uint8_t *fram
     size_t left = length;
 
     (void)session;
-    if (!GS_HOLDS(frame->data.padlen == 0 && length <= hs->base.queue.bytes))
+    if (hs->is_reset || !GS_HOLDS(frame->data.padlen == 0 && length <= hs->base.queue.bytes))
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
     if (length > STREAM_HIGH_BYTES) {
         if (below_full(m))
@@ -257,6 +257,10 @@ h2_wire_reset(struct h2_stream *hs, uint32_t code)
     if (!hs->in_session || !h2_running(hs->h2) || hs->is_reset)
         return;
     hs->is_reset = true;
+    /* The frame may have to wait for the peer. The memory must not. */
+    gs_blocks_clear(&hs->base.queue, &hs->base.loop->blocks);
+    h2_head_free(hs->h2, hs->trailers);
+    hs->trailers = NULL;
     (void)nghttp2_submit_rst_stream(hs->h2->session, NGHTTP2_FLAG_NONE, hs->id, code);
     h2_flush_later(hs->h2);
 }
@@ -270,6 +274,12 @@ h2_wire_resume(struct h2_stream *hs)
         (void)nghttp2_session_resume_data(hs->h2->session, hs->id);
     hs->deferred = false;
     h2_flush_later(hs->h2);
+}
+
+bool
+h2_wire_has_window(const struct h2_stream *hs)
+{
+    return nghttp2_session_get_stream_remote_window_size(hs->h2->session, hs->id) > 0;
 }
 
 static void

@@ -10,6 +10,7 @@
 #include "proxy/http2/h2_parts.h"
 
 #define SWEEP_MS 1000
+#define REUSE_MS 2000 /* a client that was active so recently may be sending its next request */
 
 struct h2_server {
     struct conn conn;
@@ -213,72 +214,71 @@ held_by(const struct h2_stream *hs)
     return h2_stream_held(hs) + h2_request_held(hs);
 }
 
+/* Resets could not be sent to this client. Another node always reads, so it is only slow. */
 static bool
-is_stalled(const struct h2_stream *hs)
+is_shed_whole(const struct h2 *m)
 {
-    return hs->base.loop->now_ms - hs->moved_ms >= BUDGET_CHECK_MS &&
-           (hs->base.queue.bytes > 0 || held_by(hs) > BUDGET_WAITING_BYTES);
+    return !m->shared && m->below->queue.bytes >= H2_OUT_HIGH_BYTES;
 }
 
-/* The streams that hold more than their state. If some of those are stalled, only these. */
-static struct conn_usage
-usage_of_streams(struct h2 *m)
-{
-    size_t all = 0, stalled = 0;
-
-    GS_LIST_EACH(n, &m->streams) {
-        size_t bytes = held_by(stream_of_link(n));
-
-        bytes = bytes > BUDGET_STREAM_BYTES ? bytes : 0;
-        all += bytes;
-        stalled += is_stalled(stream_of_link(n)) ? bytes : 0;
-    }
-    return (struct conn_usage){ .bytes = stalled > 0 ? stalled : all, .stalled = stalled > 0 };
-}
-
-/* Resets cannot be sent, so they would free nothing. */
-static bool
-is_blocked(const struct h2 *m)
-{
-    return h2_running(m) && m->below->queue.bytes >= H2_OUT_HIGH_BYTES;
-}
-
-/* A connection may carry the calls of many clients. So it loses only its large streams, if it has
- * any, and one with only small streams stays. */
 static struct conn_usage
 usage(struct conn *base)
 {
-    struct h2_server *c = of_conn(base);
-    struct conn_usage u = usage_of_streams(c->h2), whole = h2_usage(c->h2);
+    struct h2 *m = of_conn(base)->h2;
+    struct conn_usage u = h2_own_usage(m);
 
-    if (!h2_running(c->h2))
-        return (struct conn_usage){ 0 };
-    if (u.bytes > 0 && !is_blocked(c->h2))
-        return u;
-    whole.bytes = h2_held(c->h2) + u.bytes;
-    whole.stalled =
-        whole.stalled || u.stalled || (c->h2->shared ? h2_is_unread(c->h2) : h2_congested(c->h2));
-    return whole;
+    if (u.idle && u.quiet_ms < REUSE_MS)
+        u.quiet_ms = 0;
+    if (h2_running(m) && is_shed_whole(m)) {
+        GS_LIST_EACH(n, &m->streams)
+            u.bytes += held_by(stream_of_link(n));
+    }
+    return u;
 }
 
+/* An idle client gets GOAWAY, so that it can repeat a request that is in transit. */
 static void
 shed(struct conn *base)
 {
     struct h2 *m = of_conn(base)->h2;
-    struct conn_usage u = usage_of_streams(m);
 
-    if (u.bytes == 0 || is_blocked(m)) {
+    if (!h2_idle(m) || stream_has_unsent(m->below)) {
         abort_conn(base, REASON_MEMORY);
         return;
     }
-    GS_LIST_EACH_SAFE(n, &m->streams) {
-        struct h2_stream *hs = stream_of_link(n);
+    h2_wire_terminate(m);
+    h2_wire_flush(&m->flush);
+    h2_close(m);
+}
 
-        if (held_by(hs) <= BUDGET_STREAM_BYTES || (u.stalled && !is_stalled(hs)))
+static void
+shed_stream(struct gs_list *link)
+{
+    struct h2_stream *hs = stream_of_link(link);
+
+    if (hs->base.queue.bytes > 0)
+        h2_wire_reset(hs, H2_CODE_ENHANCE_YOUR_CALM);
+    h2_request_cancel(hs, REASON_MEMORY);
+}
+
+/* A connection may carry the calls of many clients, so each stream is judged alone. In another
+ * node's connection, a stream with an open window only waits for the other streams. */
+static void
+list_streams(struct conn *base, conn_stream_cb on_stream, void *arg)
+{
+    struct h2 *m = of_conn(base)->h2;
+
+    if (!h2_running(m) || is_shed_whole(m))
+        return;
+    GS_LIST_EACH(n, &m->streams) {
+        struct h2_stream *hs = stream_of_link(n);
+        struct conn_usage u = { .bytes = held_by(hs), .quiet_ms = m->loop->now_ms - hs->moved_ms };
+
+        if (u.bytes <= BUDGET_STREAM_BYTES)
             continue;
-        if (hs->base.queue.bytes > 0)
-            h2_wire_reset(hs, H2_CODE_ENHANCE_YOUR_CALM);
-        h2_request_cancel(hs, REASON_MEMORY);
+        if (!m->shared || !h2_wire_has_window(hs))
+            u.stalled_ms = stream_stalled_ms(&hs->base);
+        on_stream(u, n, shed_stream, arg);
     }
 }
 
@@ -288,10 +288,10 @@ waits_for_client(struct conn *base)
     struct h2 *m = of_conn(base)->h2;
 
     GS_LIST_EACH(n, &m->streams) {
-        const struct h2_stream *hs = stream_of_link(n);
+        struct h2_stream *hs = stream_of_link(n);
 
-        if (!gs_fsm_is(&hs->fsm, HS_HEADERS) && (hs->base.queue.bytes == 0 || !is_stalled(hs)))
-            return h2_usage(m).stalled;
+        if (!gs_fsm_is(&hs->fsm, HS_HEADERS) && stream_stalled_ms(&hs->base) < BUDGET_CHECK_MS)
+            return h2_own_usage(m).stalled_ms >= BUDGET_CHECK_MS;
     }
     return h2_running(m);
 }
@@ -308,6 +308,7 @@ h2_server_start(struct conn *from, const struct http_server_options *opts,
                                                    .abort = abort_conn,
                                                    .shed = shed,
                                                    .usage = usage,
+                                                   .list_streams = list_streams,
                                                    .waits_for_client = waits_for_client };
     struct h2_server *c = gs_zalloc(sizeof(*c));
     struct stream *s = from->stream;

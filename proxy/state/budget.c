@@ -5,7 +5,6 @@
 
 #include "proxy/state/local.h"
 
-#define STALLED_FACTOR 32
 #define TRIM_DELAY_MS 20      /* more is often freed soon */
 #define CONNECTION_BYTES 1280 /* about */
 #define REQUEST_BYTES 5120    /* with its connection to an endpoint */
@@ -34,65 +33,73 @@ fixed_bytes_of(const struct worker *w)
            w->counters.exchanges_open * REQUEST_BYTES + w->loop->blocks.state_bytes;
 }
 
-/* Connections and requests have a fixed size, and shedding buffers does not free it. So only a
- * part of the limit is charged for them, and budget_admits() limits the rest. */
+/* The buffers of all workers, and at most fixed_max of their connections and requests. */
 static size_t
-charged_max(const struct worker *w)
+used_bytes(const struct worker *w, size_t fixed_max)
 {
-    return budget_limit(w) / 8 * 3 / w->opts->workers;
+    size_t fixed = atomic_load(&w->proxy->fixed_bytes);
+
+    return atomic_load(&w->proxy->held_bytes) + (fixed < fixed_max ? fixed : fixed_max);
+}
+
+/* How far the use is above the level for closing, with `more` bytes; 0: it is not. */
+static size_t
+overdraft(const struct worker *w, size_t more)
+{
+    size_t limit = budget_limit(w), used = used_bytes(w, limit / 2) + more;
+
+    return used > limit / 4 * 3 ? used - limit / 4 * 3 : 0;
 }
 
 bool
 budget_admits(struct worker *w, uint32_t alike)
 {
-    size_t max = charged_max(w), limit = budget_limit(w), total;
+    size_t limit = budget_limit(w), total = atomic_load(&w->proxy->held_bytes);
 
-    if (w->budget.fixed_bytes < max &&
-        fixed_bytes_of(w) > w->budget.fixed_bytes + BUDGET_STEP_BYTES)
+    if (fixed_bytes_of(w) > w->budget.fixed_bytes + BUDGET_STEP_BYTES)
         budget_update(w);
-    total = atomic_load(&w->proxy->held_bytes);
-    for (uint32_t i = 0; i < w->opts->workers; i++) {
-        size_t bytes = fixed_bytes_of(w->proxy->workers[i]);
-
-        total += bytes > max ? bytes - max : 0;
-    }
+    for (uint32_t i = 0; i < w->opts->workers; i++)
+        total += fixed_bytes_of(w->proxy->workers[i]);
     return total < (alike > BUDGET_FEW_REQUESTS ? limit : limit + limit / 16);
 }
 
 bool
 budget_keeps_idle(const struct worker *w)
 {
-    return w->loop->blocks.state_bytes < charged_max(w);
+    return w->loop->blocks.state_bytes < budget_limit(w) / 8 * 3 / w->opts->workers;
 }
 
-/* Returns what the worker holds. */
-static size_t
-charge_fixed(struct worker *w)
+static struct worker *
+fullest_worker(struct worker *w)
 {
-    size_t bytes = fixed_bytes_of(w), max = charged_max(w);
-
-    w->loop->blocks.held_bytes -= w->budget.fixed_bytes;
-    w->budget.fixed_bytes = bytes < max ? bytes : max;
-    return w->loop->blocks.held_bytes += w->budget.fixed_bytes;
+    for (uint32_t i = 0; i < w->opts->workers; i++) {
+        if (w->proxy->workers[i]->budget.held_bytes > w->budget.held_bytes)
+            w = w->proxy->workers[i];
+    }
+    return w;
 }
 
+/* The fullest worker most likely has the hoarders. Others join in if it does not keep up. */
 size_t
-budget_excess(const struct worker *w)
+budget_excess(struct worker *w)
 {
+    size_t over = overdraft(w, 0), excess = over + budget_limit(w) / 16;
     size_t total = atomic_load(&w->proxy->held_bytes), own = w->loop->blocks.held_bytes;
-    size_t target = budget_limit(w) / 4 * 3, share = target / w->opts->workers;
+    size_t share = (total - excess) / w->opts->workers;
 
-    if (total <= budget_limit(w) / 8 * 7 || own <= share)
+    if (over == 0 || total < excess || own <= share) /* others may have just freed theirs */
         return 0;
-    return total - target < own - share ? total - target : own - share;
+    if (over < budget_limit(w) / 16 && fullest_worker(w) != w)
+        return 0;
+    return excess < own - share ? excess : own - share;
 }
 
 /* ---- bodies that are kept for a retry ---- */
 
 static bool
-is_crowded(const struct worker *w, size_t held_bytes)
+is_crowded(const struct worker *w)
 {
-    return held_bytes + atomic_load(&w->proxy->replay_bytes) > budget_limit(w) / 16 * 15;
+    return overdraft(w, atomic_load(&w->proxy->replay_bytes)) > budget_limit(w) / 16;
 }
 
 static void
@@ -108,7 +115,8 @@ set_replay(struct worker *w, struct replay *r, size_t bytes)
         budget_update(w);
 }
 
-/* Large bodies leave some room for small ones, which any request may need. */
+/* Large bodies leave some room for small ones, which any request may need. A small one also
+ * replaces older ones, because most retries follow soon. */
 bool
 budget_keep(struct worker *w, struct replay *r, size_t bytes)
 {
@@ -117,7 +125,7 @@ budget_keep(struct worker *w, struct replay *r, size_t bytes)
 
     GS_ASSERT(bytes > r->bytes);
     if (total > limit / 2 - (bytes > REPLAY_BYTES_MAX ? limit / 64 : 0) ||
-        total + atomic_load(&w->proxy->held_bytes) > limit / 8 * 7) {
+        (bytes > limit / 64 && overdraft(w, total) > 0)) {
         atomic_fetch_sub(&w->proxy->replay_bytes, more);
         return false;
     }
@@ -141,7 +149,7 @@ budget_release(struct worker *w, struct replay *r)
 struct replay *
 budget_next_evicted(struct worker *w)
 {
-    if (w->budget.replay_bytes == 0 || !is_crowded(w, atomic_load(&w->proxy->held_bytes)))
+    if (w->budget.replay_bytes <= budget_limit(w) / 16 / w->opts->workers || !is_crowded(w))
         return NULL;
     return GS_LIST_ENTRY(w->budget.replays.next, struct replay, link);
 }
@@ -154,10 +162,9 @@ budget_next_evicted(struct worker *w)
 static size_t
 heap_bytes_of(const struct worker *w)
 {
-    const struct budget *b = &w->budget;
+    const struct gs_block_pool *p = &w->loop->blocks;
 
-    return w->loop->blocks.held_bytes - w->loop->blocks.kernel_bytes - b->fixed_bytes +
-           fixed_bytes_of(w) + b->replay_bytes;
+    return p->held_bytes - p->kernel_bytes + fixed_bytes_of(w) + w->budget.replay_bytes;
 }
 
 void
@@ -183,18 +190,32 @@ watch_heap(struct worker *w)
 
 /* ---- levels ---- */
 
+/* Adds the changes of this worker to the sums of all. False: its use has fallen. */
+static bool
+report(struct worker *w, size_t held, size_t fixed)
+{
+    struct gs_block_pool *p = &w->loop->blocks;
+    size_t before = p->reported_bytes + w->budget.fixed_bytes;
+
+    atomic_fetch_add(&w->proxy->held_bytes, held - p->reported_bytes); /* may wrap */
+    atomic_fetch_add(&w->proxy->fixed_bytes, fixed - w->budget.fixed_bytes);
+    w->budget.held_bytes = p->reported_bytes = held;
+    w->budget.fixed_bytes = fixed;
+    return held + fixed >= before;
+}
+
 void
 budget_update(struct worker *w)
 {
     struct gs_block_pool *p = &w->loop->blocks;
     struct budget *b = &w->budget;
-    size_t change = charge_fixed(w) - p->reported_bytes, limit = budget_limit(w); /* may wrap */
-    size_t before = atomic_fetch_add(&w->proxy->held_bytes, change), total = before + change;
-    size_t own = p->held_bytes + b->replay_bytes;
+    bool was_crowded = is_crowded(w);
+    bool grows = report(w, p->held_bytes, fixed_bytes_of(w));
+    size_t limit = budget_limit(w), total = used_bytes(w, limit / 8 * 3);
+    size_t own = p->held_bytes + b->fixed_bytes + b->replay_bytes;
 
     watch_heap(w);
     b->replay_reported = b->replay_bytes;
-    p->reported_bytes = p->held_bytes;
     p->promised_max = limit / 4 / w->opts->workers;
     p->pressure = total >= limit      ? GS_PRESSURE_FULL
                   : total > limit / 2 ? GS_PRESSURE_TIGHT
@@ -207,27 +228,16 @@ budget_update(struct worker *w)
     if ((p->pressure != GS_PRESSURE_NONE || b->peak_bytes > BUDGET_BURST_BYTES) &&
         !gs_timer_armed(&b->timer))
         gs_loop_arm(w->loop, &b->timer, BUDGET_CHECK_MS);
-    if (total >= before && !p->overrun && (budget_excess(w) > 0 || budget_next_evicted(w))) {
+    if (grows && !p->overrun && (budget_excess(w) > 0 || budget_next_evicted(w))) {
         p->overrun = true;
         gs_loop_free_later(w->loop, &b->shed, on_turn_ended);
     }
-    if ((before > limit / 8 * 7) == (total > limit / 8 * 7) &&
-        is_crowded(w, before) == is_crowded(w, total))
+    if (overdraft(w, 0) > 0 && fullest_worker(w) != w) /* it may have no events of its own */
+        worker_wake(fullest_worker(w));
+    if (was_crowded == is_crowded(w))
         return;
     for (uint32_t i = 0; i < w->opts->workers; i++)
         worker_wake(w->proxy->workers[i]);
-}
-
-void
-budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
-                  struct gs_list *link, void (*shed)(struct gs_list *link))
-{
-    bool hoards = u.stalled && (u.idle || u.bytes > BUDGET_WAITING_BYTES);
-    struct holder h = { (uint64_t)u.bytes * class * (hoards ? STALLED_FACTOR : 1), u.bytes,
-                        w->budget.holders.count, link, shed };
-
-    if (u.bytes > 0)
-        *GS_VEC_PUSH(&w->budget.holders) = h;
 }
 
 static void
@@ -259,9 +269,7 @@ budget_stop(struct worker *w)
     gs_defer_cancel(&w->budget.shed);
     gs_loop_disarm(w->loop, &w->budget.timer);
     gs_loop_disarm(w->loop, &w->budget.trim);
-    atomic_fetch_sub(&w->proxy->held_bytes, p->reported_bytes);
-    p->held_bytes -= w->budget.fixed_bytes;
-    p->reported_bytes = 0;
+    (void)report(w, 0, 0);
     p->on_change = NULL;
     p->overrun = false;
     p->pressure = GS_PRESSURE_NONE;

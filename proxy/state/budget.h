@@ -3,26 +3,25 @@
  * OpenSSL allocate, and the kernel's buffers of sockets (mesh/base/os/socket_memory.h).
  *
  *     above 1/2   tight: small reads and windows; no mirrors, no new streams of strangers
- *     above 7/8   connections are closed until 3/4 is left
+ *     above 3/4   connections and streams are closed until 11/16 is left (holders.h)
  *     at 1        full: new streams, requests and large heads are refused
  *
+ * The last quarter is a reserve for gaps in the heap, and for what arrives between two measurements.
+ * Connections and requests also have a fixed size, which shedding buffers does not free. It counts
+ * towards each level only in part, so that buffers always have room; budget_admits() limits it.
+ *
  * Bodies that are kept only for a retry do not count towards these levels. They use up to half of
- * the limit while it is free, and are dropped first when other traffic needs the room.
+ * the limit while it is free, and the oldest are dropped when other traffic needs the room. They
+ * always keep 1/16, so that a flood does not prevent the failovers of others.
  *
  * Each loop counts in its gs_block_pool. Workers share their sums only in steps. */
 #pragma once
 
 #include <gossamer/http.h>
-#include <gossamer/base/vec.h>
+
+#include "proxy/state/holders.h"
 
 struct worker;
-
-struct holder {
-    uint64_t rank; /* the highest one is closed first */
-    size_t bytes, order;
-    struct gs_list *link;
-    void (*shed)(struct gs_list *link);
-};
 
 struct replay {          /* the memory of one body that is kept for a retry; zeroed at first */
     struct gs_list link; /* budget.replays, while bytes > 0 */
@@ -38,14 +37,8 @@ struct budget {
     size_t peak_bytes, recent_bytes; /* the highest use in this burst, and since the last timer */
     struct gs_timer trim;            /* armed when the heap has shrunk much */
     size_t heap_peak_bytes;          /* the highest use of the heap since it was last trimmed */
-    size_t fixed_bytes;              /* charged for connections and requests */
-    GS_VEC(struct holder) holders;   /* while shedding */
-};
-
-enum holder_class {                    /* multiplies the bytes to give the rank */
-                    HOLDER_SHARED = 1, /* a member's connection, which carries many requests */
-                    HOLDER_USUAL = 64,
-                    HOLDER_STRANGER = 64 * 1024,
+    _Atomic size_t held_bytes;       /* in buffers, at the last update; other workers read it */
+    size_t fixed_bytes;              /* of connections and requests, at the last update */
 };
 
 /* on_excess: gets budget.shed after a turn that left an excess. on_timer: gets budget.timer.
@@ -58,7 +51,7 @@ void budget_stop(struct worker *w);
 void budget_update(struct worker *w);
 size_t budget_limit(const struct worker *w); /* bytes, for all workers */
 /* The bytes that this worker has to free. One that uses less than its share keeps all of it. */
-size_t budget_excess(const struct worker *w);
+size_t budget_excess(struct worker *w);
 #define BUDGET_FEW_REQUESTS 256 /* in flight on one worker; these are always admitted */
 /* May one more request start? alike: those in flight of the same caller and subset. Others are
  * refused later than the callers that fill the budget. */
@@ -70,6 +63,3 @@ bool budget_keep(struct worker *w, struct replay *r, size_t bytes);
 void budget_release(struct worker *w, struct replay *r);
 /* The kept body that has to make room for other traffic, or NULL. */
 struct replay *budget_next_evicted(struct worker *w);
-/* For inbound_list_holders(): shed(link) would free this much. */
-void budget_add_holder(struct worker *w, struct conn_usage u, enum holder_class class,
-                       struct gs_list *link, void (*shed)(struct gs_list *link));

@@ -40,8 +40,8 @@ struct proxy {
     size_t hint_count;
     _Atomic uint32_t mesh_connections;
     _Atomic bool outlier_lock;
-    _Atomic size_t held_bytes, replay_bytes; /* see budget.h */
-    struct retry_floor *retry_floors;        /* SERVICES_MAX; unused pages take no memory */
+    _Atomic size_t held_bytes, fixed_bytes, replay_bytes; /* see budget.h */
+    struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
     struct rates *rates;
     _Atomic uint64_t *sticky;    /* STICKY_CLIENTS_MAX: see route/affinity.c */
     _Atomic uint64_t *counted;   /* ROLLOUT_KEYS_MAX: see exchange/canary.c */

@@ -39,9 +39,8 @@ struct tcp_conn {
     struct gs_defer deferred_free;
     struct gs_buf input; /* that the handler has not got yet */
     uint64_t received;   /* bytes */
-    uint64_t first_byte_ms;
-    uint64_t progress, progress_ms; /* as conn_usage() saw it last */
-    uint32_t charged;               /* for `input` */
+    uint64_t first_byte_ms, last_byte_ms;
+    uint32_t charged; /* for `input` */
     struct gs_fsm fsm;
     enum content content;
     struct detect_disguise disguise;
@@ -464,6 +463,7 @@ sink_data(void *sink, struct gs_slice bytes)
 
     if (c->received == 0)
         c->first_byte_ms = c->loop->now_ms;
+    c->last_byte_ms = c->loop->now_ms;
     c->received += bytes.len;
     if (is_relaying(c)) {
         (void)pass(c, bytes);
@@ -541,12 +541,10 @@ usage(struct conn *base)
 
     if (gs_fsm_is(&c->fsm, TCP_CLOSING))
         return (struct conn_usage){ 0 };
-    if (base->stream->sent + c->received != c->progress || c->progress_ms == 0)
-        c->progress_ms = c->loop->now_ms;
-    c->progress = base->stream->sent + c->received;
     return (struct conn_usage){
         .bytes = c->charged + stream_held(base->stream) + side_held(c->request),
-        .stalled = c->loop->now_ms - c->progress_ms >= BUDGET_CHECK_MS,
+        .stalled_ms = stream_stalled_ms(base->stream),
+        .quiet_ms = stream_quiet_ms(base->stream, c->last_byte_ms),
         .idle = !c->request,
     };
 }

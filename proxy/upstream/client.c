@@ -109,14 +109,14 @@ shed_lingering(struct gs_list *link)
 }
 
 void
-client_list_holders(struct worker *w)
+client_list_holders(struct worker *w, struct holders *to)
 {
     GS_LIST_EACH(n, &w->lingering) {
         const struct client_conn *c = GS_LIST_ENTRY(n, struct client_conn, link);
         struct conn_usage u = { .bytes = stream_held(c->up.stream),
-                                .stalled = w->loop->now_ms - c->sent_ms >= BUDGET_CHECK_MS };
+                                .stalled_ms = stream_stalled_ms(c->up.stream) };
 
-        budget_add_holder(w, u, HOLDER_USUAL, n, shed_lingering);
+        holders_add(to, HOLDER_ENDED, u, n, shed_lingering);
     }
 }
 

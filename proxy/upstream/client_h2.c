@@ -138,13 +138,12 @@ shed(struct gs_list *link)
 }
 
 void
-client_h2_list_holders(struct worker *w)
+client_h2_list_holders(struct worker *w, struct holders *to)
 {
     GS_LIST_EACH(n, &w->sessions) {
         const struct h2 *m = GS_LIST_ENTRY(n, struct client_h2, link)->h2;
 
-        budget_add_holder(w, (struct conn_usage){ h2_held(m), h2_is_unread(m) }, HOLDER_SHARED, n,
-                          shed);
+        holders_add(to, HOLDER_NODE, h2_own_usage(m), n, shed);
     }
 }
 

@@ -274,13 +274,13 @@ shed_link(struct gs_list *link)
 
 /* The queue of a link that is not congested empties by itself. */
 void
-mesh_out_list_holders(struct mesh_out *o)
+mesh_out_list_holders(struct mesh_out *o, struct holders *to)
 {
     GS_LIST_EACH(n, &o->links) {
         const struct h2 *m = GS_LIST_ENTRY(n, struct link, in_all)->mux;
 
         if (h2_congested(m))
-            budget_add_holder(o->worker, h2_usage(m), HOLDER_SHARED, n, shed_link);
+            holders_add(to, HOLDER_NODE, h2_usage(m), n, shed_link);
     }
 }
 

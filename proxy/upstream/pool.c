@@ -192,6 +192,13 @@ pool_retire(struct pool *p, struct upstream *c)
 
 /* ---- idle connections ---- */
 
+/* It has the state of TLS or of HTTP/2. */
+static bool
+has_large_state(const struct upstream *c)
+{
+    return c->dial || c->protocol->streams > 1;
+}
+
 static void
 sweep_kind(struct pool *p, int kind)
 {
@@ -226,6 +233,22 @@ pool_drop_stale_streams(struct pool *p)
         if (upstream_is_stale(c))
             upstream_close(c);
     }
+}
+
+size_t
+pool_shed_idle(struct pool *p, size_t bytes)
+{
+    size_t freed = 0;
+
+    for (int kind = 0; kind < POOL_KINDS; kind++) {
+        GS_LIST_EACH_SAFE(n, &p->by_age[kind]) {
+            if (freed < bytes && has_large_state(of_age(n))) {
+                upstream_close(of_age(n));
+                freed += BUDGET_LINK_BYTES;
+            }
+        }
+    }
+    return freed;
 }
 
 static uint32_t
@@ -566,7 +589,7 @@ is_worth_keeping(const struct pool *p, const struct upstream *c)
 
     if (p->closing || c->is_tunnel || idle >= POOL_IDLE_MAX)
         return false;
-    return (idle == 0 && !c->has_large_heads) || (!c->dial && c->protocol->streams == 1) ||
+    return (idle == 0 && !c->has_large_heads) || !has_large_state(c) ||
            budget_keeps_idle(p->worker);
 }
 

@@ -26,6 +26,8 @@ struct pool *pool_new(struct worker *w);
 void pool_free(struct pool *p);  /* after pool_close(), when it is empty */
 void pool_close(struct pool *p); /* idle connections now, others when they are released */
 bool pool_empty(const struct pool *p);
+/* Closes idle connections with TLS or HTTP/2, to free that much. Returns the estimated bytes. */
+size_t pool_shed_idle(struct pool *p, size_t bytes);
 void pool_check(struct pool *p); /* invariants; aborts */
 
 /* Close idle streams on connections to other nodes that accept no more requests. */

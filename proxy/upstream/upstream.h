@@ -40,8 +40,9 @@ extern const struct upstream_protocol upstream_http1; /* client.c */
 extern const struct upstream_protocol upstream_http2; /* client_h2.c */
 
 /* For the budget: adds the connections that still have output, but no exchange any more. */
-void client_list_holders(struct worker *w);
-void client_h2_list_holders(struct worker *w); /* what the streams of a connection share */
+void client_list_holders(struct worker *w, struct holders *to);
+void client_h2_list_holders(struct worker *w,
+                            struct holders *to); /* what the streams of a connection share */
 
 struct upstream_options {
     const struct upstream_protocol *protocol;

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/path.h>
 #include <gossamer/h2.h>
 
 #include "tests/unit/mem_loop.h"
@@ -27,8 +28,9 @@ struct party { /* one end of a session, and of its only request */
 
 static struct gs_loop loop;
 static struct party client, server;
-static bool forwards;      /* both sessions belong to a proxy */
-static unsigned not_found; /* requests that its server has got; each gets 404 */
+static bool forwards;         /* both sessions belong to a proxy */
+static unsigned not_found;    /* requests that its server has got; each gets 404 */
+static size_t examined_bytes; /* of their paths */
 
 static struct party *
 party_of(struct side *s)
@@ -108,8 +110,12 @@ static void
 on_request(void *arg, struct stream *s, struct head *h)
 {
     static struct http_handler handler = { .begin = on_begin };
+    struct path_readings all;
+    struct gs_slice reading;
 
     (void)arg;
+    for (path_readings_init(&all, h->path); path_next_reading(&all, &reading);) /* as policy does */
+        examined_bytes += reading.len;
     not_found += forwards;
     if (forwards)
         h2_refuse(s, &(struct head){ .status = 404 });
@@ -161,6 +167,7 @@ setup(void **state)
 {
     forwards = *state != NULL;
     not_found = 0;
+    examined_bytes = 0;
     mem_loop_init(&loop);
     party_init(&client, H2_CLIENT);
     party_init(&server, H2_SERVER);
@@ -464,20 +471,52 @@ idle_sessions_are_charged_for_all_their_memory(void **state)
                     charged + charged / 16 /* malloc's headers */ + 2 * sizeof(struct mem_end));
 }
 
-/* The budget would close it, with the requests of all callers, before the callers that hoard. */
 static void
-a_busy_server_is_not_stalled(void **state)
+a_trickle_does_not_hide_a_stall(void **state)
 {
+    struct stream *s = &client.end->base;
+
     (void)state;
     submit_requests(3 * H2_OUT_HIGH_BYTES / 60000, 60000);
     mem_loop_turn(&loop);
-    mem_loop_advance(&loop, BUDGET_CHECK_MS - 1);
-    assert_true(h2_congested(client.session));
-    assert_false(h2_is_unread(client.session));
-    mem_loop_advance(&loop, 1);
-    assert_true(h2_is_unread(client.session));
+    for (uint64_t ms = 100; ms <= 300; ms += 100) {
+        mem_loop_advance(&loop, 100);
+        s->sent += 1000;
+        assert_int_equal(h2_own_usage(client.session).stalled_ms, ms);
+    }
+    s->sent += STREAM_HIGH_BYTES;
+    assert_int_equal(h2_own_usage(client.session).stalled_ms, 0);
+    assert_true(h2_own_usage(client.session).shared);
     h2_abort(client.session, REASON_NONE);
     run();
+}
+
+/* The connection is blocked, so RST_STREAM waits behind a frame that nghttp2 has prepared. */
+static void
+a_reset_frees_the_queue_at_once(void **state)
+{
+    static char body[60000];
+    struct head h = { .method = GS_SLICE("POST"),
+                      .authority = GS_SLICE("tools"),
+                      .path = GS_SLICE("/"),
+                      .framing = FRAMING_CHUNKED };
+    struct side *requests[20];
+
+    (void)state;
+    run();
+    for (size_t i = 0; i < GS_COUNT(requests); i++) {
+        requests[i] = h2_request(client.session, &h, &client.side);
+        side_data(requests[i], gs_slice(body, sizeof(body)));
+        side_end(requests[i]);
+    }
+    mem_loop_turn(&loop);
+    assert_true(loop.blocks.used_bytes > client.end->base.queue.bytes);
+    for (size_t i = 0; i < GS_COUNT(requests); i++)
+        side_reset(requests[i], REASON_MEMORY);
+    mem_loop_turn(&loop);
+    assert_int_equal(loop.blocks.used_bytes, client.end->base.queue.bytes);
+    run();
+    assert_non_null(client.session);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -498,7 +537,8 @@ main(void)
         PROXY_TEST(compressed_heads_do_not_keep_the_loop),
         PROXY_TEST(trailers_of_refused_requests_count_too),
         PROXY_TEST(idle_sessions_are_charged_for_all_their_memory),
-        PROXY_TEST(a_busy_server_is_not_stalled),
+        PROXY_TEST(a_trickle_does_not_hide_a_stall),
+        PROXY_TEST(a_reset_frees_the_queue_at_once),
         PROXY_TEST(requests_that_wait_for_room_are_not_withdrawn),
     };
 

@@ -144,6 +144,17 @@ output_that_nobody_reads_is_limited_and_counted(void **state)
     assert_true(gs_list_empty(&loop->sockets));
 }
 
+/* Otherwise hundreds of new connections could each hide 64 KiB from the budget. */
+static void
+a_tight_budget_measures_at_once(void **state)
+{
+    (void)state;
+    loop->blocks.pressure = GS_PRESSURE_TIGHT;
+    assert_int_equal(send(peer, bytes, 20000, 0), 20000);
+    stream_write_slice(stream, gs_slice(bytes, STREAM_TIGHT_BYTES));
+    assert_true(kernel_bytes() >= STREAM_TIGHT_BYTES);
+}
+
 static void
 input_that_nobody_reads_is_limited_and_counted(void **state)
 {
@@ -258,6 +269,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_tight_budget_measures_at_once),
         TEST(output_that_nobody_reads_is_limited_and_counted),
         TEST(input_that_nobody_reads_is_limited_and_counted),
         TEST(a_closed_socket_counts_until_its_output_is_read),

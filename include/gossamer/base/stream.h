@@ -70,6 +70,7 @@ struct stream {
     struct gs_loop *loop;
     struct gs_blocks queue; /* output that the kernel has not accepted yet */
     uint64_t sent;          /* bytes that the kernel has accepted */
+    uint64_t due, due_ms;   /* what `sent` has to reach, and since when: see stream_stalled_ms() */
     struct gs_list dirty;   /* in loop->dirty until the next flush */
     uint8_t closing;        /* closed or aborted; only sink.closed follows */
     uint8_t failed;         /* see stream_fail() */
@@ -79,7 +80,7 @@ struct stream {
 struct stream_remains {
     struct gs_list link;                /* loop.remains */
     size_t bytes;                       /* charged to the budget */
-    bool stalled;                       /* for BUDGET_CHECK_MS */
+    uint64_t moved_ms;                  /* when its output last got less */
     void (*shed)(struct gs_list *link); /* resets the connection, and frees this struct at once */
 };
 
@@ -115,6 +116,11 @@ void stream_keep_alive(struct stream *s, const struct keep_alive *k);
  * a framing need the reset, or they would look complete. stream_close() still sends FIN. */
 void stream_end_on_exit(struct stream *s, enum stream_end how);
 size_t stream_held(struct stream *s); /* the memory of its queues, also in the kernel, in bytes */
+/* How long the first STREAM_HIGH_BYTES of the queue have waited; 0 if it is empty. A peer that takes
+ * only a few bytes does not reset this time. */
+uint64_t stream_stalled_ms(struct stream *s);
+/* The time since output last moved, or since input_ms if that is later. */
+uint64_t stream_quiet_ms(const struct stream *s, uint64_t input_ms);
 /* Is there output that closing would lose? */
 bool stream_has_unsent(struct stream *s);
 /* The owner of the peer's socket; GS_OWNER_NONE: unknown, or not on this host. System calls. */

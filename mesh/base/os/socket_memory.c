@@ -17,8 +17,7 @@ struct closed_socket {
     struct stream_remains remains;
     struct socket_memory memory;
     struct gs_loop *loop;
-    uint64_t moved_ms;  /* when its output last got less */
-    int unacknowledged; /* bytes, at that time */
+    int unacknowledged; /* bytes, at remains.moved_ms */
 };
 
 static int
@@ -93,13 +92,12 @@ check_closed(struct closed_socket *c)
     uint64_t now_ms = c->loop->now_ms;
 
     if (unacknowledged != c->unacknowledged)
-        c->moved_ms = now_ms;
+        c->remains.moved_ms = now_ms;
     c->unacknowledged = unacknowledged;
     c->remains.bytes = c->memory.charged;
-    c->remains.stalled = now_ms - c->moved_ms >= BUDGET_CHECK_MS;
     if (c->memory.charged == 0 || unacknowledged == 0)
         free_closed(c);
-    else if (now_ms - c->moved_ms >= SOCKET_CLOSED_MS)
+    else if (now_ms - c->remains.moved_ms >= SOCKET_CLOSED_MS)
         reset_closed(&c->remains.link);
 }
 
@@ -154,7 +152,7 @@ socket_memory_watch(struct gs_loop *l, struct socket_memory *m)
 {
     if (!l->blocks.on_change)
         return;
-    if (m->unmeasured >= SOCKET_STEP_BYTES)
+    if (m->unmeasured >= (l->blocks.pressure == GS_PRESSURE_NONE ? SOCKET_STEP_BYTES : 0))
         measure(l, m);
     if (gs_list_linked(&m->link))
         return;
@@ -195,7 +193,8 @@ socket_memory_close(struct gs_loop *l, struct socket_memory *m)
         reset_closed(l->remains.next);
     (void)shutdown(m->fd, SHUT_RDWR);
     c = gs_alloc(sizeof(*c));
-    *c = (struct closed_socket){ .remains.shed = reset_closed, .loop = l, .moved_ms = l->now_ms };
+    *c = (struct closed_socket){ .remains = { .moved_ms = l->now_ms, .shed = reset_closed },
+                                 .loop = l };
     gs_list_init(&c->remains.link);
     gs_list_push_back(&l->remains, &c->remains.link);
     socket_memory_init(&c->memory, m->fd);

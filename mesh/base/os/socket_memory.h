@@ -3,6 +3,7 @@
  *
  * The kernel is asked after every SOCKET_STEP_BYTES that pass. A socket whose buffers may not be
  * empty is also asked every SOCKET_MEASURE_MS. So an idle one is neither asked nor charged.
+ * While memory is tight, it is asked in much smaller steps.
  * All functions do nothing on a loop without a budget. */
 #pragma once
 

@@ -1,6 +1,7 @@
 /* http2.c - HTTP/2 and gRPC on both sides of a node, and the known floods. */
 #include <string.h>
 
+#include "proxy/state/local.h"
 #include "tests/sim/path/scenarios.h"
 
 #define GRPC .protocol = WORKLOAD_GRPC, .clients = HTTP2_CLIENTS
@@ -408,6 +409,28 @@ zero_windows_stay_within_the_budget(struct mesh *m)
     line_close(l);
 }
 
+/* The flood is only milliseconds old. An upload on the same connection keeps its small body. */
+static void
+streams_are_shed_one_by_one(struct mesh *m)
+{
+    struct call *c = call_new(m, &(struct ask){ .method = "PUT", .body = 3000, .how = "hold" });
+    struct line *l = http2_line(m);
+    char body[3000];
+
+    frame(l, SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
+    begin_call(l, c, "\x02\x03PUT", 0, 1);
+    body_fill(body, sizeof(body), c->id * 8, 0);
+    frame(l, DATA, END_STREAM, 1, gs_slice(body, sizeof(body)));
+    mesh_until(m, c->arrived == 1 && c->arrivals[0].complete);
+    for (uint32_t id = 3; id < 300; id += 2)
+        begin_call(l, call_new(m, &(struct ask){ .how = "bytes:1000000" }), "\x82", END_STREAM, id);
+    mesh_until(m, node_counters(&m->nodes[0]).shed > 0);
+    mesh_run(m, SECOND);
+    instance_release(c->arrivals[0].at);
+    mesh_until(m, c->arrivals[0].answered);
+    line_close(l);
+}
+
 /* The error response repeats the request's id, and heads have no flow control. */
 static void
 unread_heads_stay_within_the_budget(struct mesh *m)
@@ -459,6 +482,29 @@ sessions_stay_within_the_budget(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).shed > 0 && get(m)->status == 200);
     for (size_t i = 0; i < GS_COUNT(lines); i++)
         line_close(lines[i]);
+}
+
+/* Idle connections to instances go before any client. An idle client gets GOAWAY and a FIN. */
+static void
+idle_connections_are_shed_without_harm(struct mesh *m)
+{
+    const struct worker *w = m->nodes[0].proxy->workers[0];
+    struct line *lines[150];
+    uint64_t closed = 0;
+
+    expect(m, get(m)->status == 200);
+    mesh_until(m, w->counters.upstream_idle == 1);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = http2_line(m);
+        mesh_run(m, 5 * MS);
+        expect(m, w->counters.shed == 0 || w->counters.upstream_idle == 0);
+    }
+    mesh_run(m, 100 * MS);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        closed += lines[i]->ended && lines[i]->how == STREAM_EOF;
+        line_close(lines[i]);
+    }
+    expect(m, closed > 0 && closed == w->counters.shed);
 }
 
 static void
@@ -522,6 +568,10 @@ const struct scenario_of_path http2_scenarios[] = {
       .where = ONLY_HERE },
     { "http2.zero_windows_stay_within_the_budget", zero_windows_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { GRPC, .timeouts.buffer_mb = 4 } },
+    { "http2.streams_are_shed_one_by_one", streams_are_shed_one_by_one, .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 2 } },
+    { "http2.idle_connections_are_shed_without_harm", idle_connections_are_shed_without_harm,
+      .where = ONLY_HERE, .setup = { .protocol = WORKLOAD_HTTP2, .timeouts.buffer_mb = 2 } },
     { "http2.unread_heads_stay_within_the_budget", unread_heads_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.sessions_stay_within_the_budget", sessions_stay_within_the_budget, .where = ONLY_HERE,

@@ -284,6 +284,62 @@ a_small_request_may_wait(struct mesh *m)
         line_close(lines[i]);
 }
 
+static struct line *
+download_without_reading(struct mesh *m, uint32_t caller)
+{
+    struct line *l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[caller]);
+    char text[100];
+
+    line_stops_reading(l);
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)call_new(m, &(struct ask){ .how = "bytes:900000" })->id);
+    line_say(l, text);
+    return l;
+}
+
+/* Its download is the largest holder, and has waited longest. But another caller fills the budget. */
+static void
+another_caller_may_pause(struct mesh *m)
+{
+    struct line *paused = download_without_reading(m, 1), *lines[3 * HOARDERS];
+
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = download_without_reading(m, 0);
+        mesh_run(m, 20 * MS);
+    }
+    expect(m, node_counters(&m->nodes[0]).shed > 0);
+    paused->deaf = false;
+    loop_touch(paused->loop);
+    stream_resume(paused->stream);
+    mesh_until(m, paused->answers == 1);
+    line_close(paused);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+}
+
+/* The buffers are just below the level for closing. Then many requests need room for their state. */
+static void
+hoarders_make_room_for_requests(struct mesh *m)
+{
+    struct line *lines[HOARDERS];
+    struct call *calls[400];
+
+    for (size_t i = 0; i < HOARDERS; i++) {
+        lines[i] = download_without_reading(m, 0);
+        mesh_run(m, 20 * MS);
+    }
+    for (size_t i = 0; i < GS_COUNT(calls); i++) {
+        calls[i] = ask_start(m, &(struct ask){ .how = "late:2000" });
+        mesh_run(m, MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, calls[i]->status == 200);
+    expect(m, node_counters(&m->nodes[0]).shed > 0);
+    for (size_t i = 0; i < HOARDERS; i++)
+        line_close(lines[i]);
+}
+
 /* Together they are much larger than the budget, but their clients read. */
 static void
 large_transfers_share_the_budget(struct mesh *m)
@@ -367,6 +423,10 @@ const struct scenario_of_path limit_scenarios[] = {
     { "budget.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_BUDGET } },
     { "budget.a_small_request_may_wait", a_small_request_may_wait, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 1, .clients = HTTP2_CLIENTS } },
+    { "budget.another_caller_may_pause", another_caller_may_pause,
+      .setup = { .timeouts.buffer_mb = 4, .two_callers = true, NO_EJECTION } },
+    { "budget.hoarders_make_room_for_requests", hoarders_make_room_for_requests, .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 4 } },
     { "budget.large_transfers_share_it", large_transfers_share_the_budget,
       .setup = { SMALL_BUDGET } },
     { "limit.a_slow_head", a_slow_head, .setup = { LIMITED } },

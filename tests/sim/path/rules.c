@@ -246,6 +246,26 @@ kept_bodies_make_room(struct mesh *m)
         line_close(lines[i]);
 }
 
+static void
+a_flood_prevents_no_retry(struct mesh *m)
+{
+    struct line *lines[160];
+    static char text[40000];
+
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nx: %030000d", 0);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = line_open(m, &m->nodes[0]);
+        line_say(lines[i], text);
+        mesh_run(m, 20 * MS);
+        if (node_counters(&m->nodes[0]).shed > 0)
+            expect(m, ask(m, &(struct ask){ .method = "POST", .how = "close", .body = 60 * KIB })
+                              ->status == 200);
+    }
+    expect(m, node_counters(&m->nodes[0]).shed > 0);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+}
+
 /* ---- faults and responses of the rule ---- */
 
 static const struct route_actions aborted = { .abort_share = SHARE_ALL, .abort_status = 418 };
@@ -410,6 +430,8 @@ const struct scenario_of_path rule_scenarios[] = {
       .setup = { .retries = &patient, .timeouts.buffer_mb = 8, NO_EJECTION } },
     { "rule.kept_bodies_make_room", kept_bodies_make_room, .where = ONLY_HERE,
       .setup = { .retries = &patient, .timeouts.buffer_mb = 3, NO_EJECTION } },
+    { "rule.a_flood_prevents_no_retry", a_flood_prevents_no_retry, .where = ONLY_HERE,
+      .setup = { .retries = &patient, .timeouts.buffer_mb = 5, NO_EJECTION } },
     { "rule.an_abort_is_final", an_abort_is_final,
       .setup = { .retries = &some, .actions = &aborted } },
     { "rule.a_delay_is_no_part_of_the_timeout", a_delay_is_no_part_of_the_timeout,

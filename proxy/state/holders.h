@@ -1,0 +1,43 @@
+/* holders.h - the order in which a worker closes connections and streams when memory is short:
+ *
+ *     1. those of strangers at the port for nodes
+ *     2. those of the callers that hold most of the memory
+ *     3. those of the smallest callers, which together hold at most a quarter
+ *
+ * Within each group, the rank is the bytes times the time that they have waited. So a flood is
+ * recognized after a few milliseconds, and a large transfer that moves ranks low. Tor also closes
+ * by the age of queued data (Jansen et al., "The Sniper Attack", NDSS 2014). */
+#pragma once
+
+#include <gossamer/base/vec.h>
+#include <gossamer/conn.h>
+
+enum { /* in place of a caller */
+       HOLDER_STRANGER,
+       HOLDER_NODE,  /* a connection that all callers share */
+       HOLDER_ENDED, /* the last output of an exchange that has ended */
+};
+
+struct holder {
+    struct conn_usage usage;
+    uint64_t caller; /* one of the above, or a hash */
+    struct gs_list *link;
+    conn_shed_cb shed; /* gets `link` */
+    /* Private to holders.c. */
+    size_t order, caller_order, caller_bytes;
+    enum { GROUP_STRANGERS, GROUP_LARGE, GROUP_SMALL } group;
+};
+
+struct holders { /* zeroed at first; the owner frees all.items */
+    GS_VEC(struct holder) all;
+};
+
+/* shed(link) would free u.bytes. Does nothing if that is 0. */
+void holders_add(struct holders *to, uint64_t caller, struct conn_usage u, struct gs_list *link,
+                 conn_shed_cb shed);
+/* The same for a client's connection, and for each stream in it that can be closed alone.
+ * caller_of is called only if there is something to add, so the connection is still open. */
+void holders_add_conn(struct holders *to, struct conn *c, struct conn_usage u,
+                      uint64_t (*caller_of)(struct conn *c));
+/* Afterwards, all.items[0] is the first to close. The values of the hashes have no effect. */
+void holders_sort(struct holders *h);

@@ -1,0 +1,108 @@
+/* test_holders.c - who is closed first when memory is short. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <gossamer/base/alloc.h>
+
+#include "proxy/state/local.h"
+
+#define KIB 1024
+#define A 100 /* callers */
+#define B 200
+#define C 300
+
+static void
+holders_are_ordered(void **state)
+{
+    static const struct {
+        const char *rule;
+        struct {
+            uint64_t caller;
+            struct conn_usage usage;
+        } holders[4]; /* in the order of closing */
+    } rows[] = {
+        { "a fresh hoarder goes before a larger transfer that moves",
+          { { A, { 100 * KIB, .stalled_ms = 60 } }, { A, { 500 * KIB, .stalled_ms = 1 } } } },
+        { "without a wait, the size decides", { { A, { 9 * KIB } }, { A, { 8 * KIB } } } },
+        { "a wait for the server counts less, and only for a while",
+          { { A, { 99 * KIB, .stalled_ms = 300 } },
+            { A, { 99 * KIB, .quiet_ms = 600000 } },
+            { A, { 999 * KIB } } } },
+        { "a small request may wait for its server",
+          { { A, { 17 * KIB } }, { A, { 16 * KIB, .quiet_ms = 600000 } } } },
+        { "a busy shared connection goes last, and a dead one first",
+          { { HOLDER_NODE, { 500 * KIB, .stalled_ms = 20000, .shared = true } },
+            { A, { 500 * KIB } },
+            { HOLDER_NODE, { 500 * KIB, .stalled_ms = 1000, .shared = true } } } },
+        { "a small caller is spared, however long it has waited",
+          { { A, { 300 * KIB } },
+            { A, { 1 * KIB } },
+            { B, { 100 * KIB, .stalled_ms = 600000 } } } },
+        { "small callers keep only a quarter together",
+          { { C, { 21 * KIB, .stalled_ms = 500 } },
+            { A, { 59 * KIB } },
+            { B, { 20 * KIB, .stalled_ms = 900 } } } },
+        { "a stranger goes first",
+          { { HOLDER_STRANGER, { 1 * KIB } }, { A, { 900 * KIB, .stalled_ms = UINT64_MAX } } } },
+    };
+    struct gs_list links[4];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct holders h = { 0 };
+
+        for (size_t k = GS_COUNT(links); k-- > 0;)
+            holders_add(&h, rows[i].holders[k].caller, rows[i].holders[k].usage, &links[k], NULL);
+        holders_sort(&h);
+        assert_in_range(h.all.count, 2, 3);
+        for (size_t k = 0; k < h.all.count; k++) {
+            if (h.all.items[k].link != &links[k])
+                fail_msg("not so: %s", rows[i].rule);
+        }
+        gs_free(h.all.items);
+    }
+}
+
+/* The budget is 64 MiB, so closing begins above 48, and ends at 44. */
+static void
+the_fullest_worker_closes_first(void **state)
+{
+    static const struct {
+        size_t fixed, held[2], excess[2]; /* MiB */
+    } rows[] = {
+        { 0, { 47, 1 }, { 0, 0 } },  { 0, { 48, 1 }, { 5, 0 } },  { 0, { 23, 26 }, { 0, 4 } },
+        { 0, { 25, 28 }, { 3, 6 } }, { 30, { 18, 1 }, { 5, 0 } }, { 60, { 15, 1 }, { 0, 0 } },
+    };
+    static struct snapshot root = { .settings.buffer_mb = 64 };
+    static struct proxy proxy = { .opts.workers = 2 };
+    static struct worker workers[2];
+    static struct gs_loop loops[2];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        proxy.fixed_bytes = rows[i].fixed << 20;
+        proxy.held_bytes = (rows[i].held[0] + rows[i].held[1]) << 20;
+        for (size_t k = 0; k < 2; k++) {
+            workers[k] = (struct worker){ &proxy, &proxy.opts, &loops[k], .root = &root };
+            workers[k].budget.held_bytes = loops[k].blocks.held_bytes = rows[i].held[k] << 20;
+            proxy.workers[k] = &workers[k];
+        }
+        for (size_t k = 0; k < 2; k++)
+            assert_int_equal(budget_excess(&workers[k]), rows[i].excess[k] << 20);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(holders_are_ordered),
+        cmocka_unit_test(the_fullest_worker_closes_first),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
