@@ -118,7 +118,8 @@
 #define AUTHZ_VALUES_MAX 4096 /* per field; lists of addresses are long */
 #define AUTHZ_TARGETS_MAX 16  /* as in Istio */
 #define PATH_READ_MAX (HEAD_LINE_MAX + POLICY_URL_MAX) /* after a rewrite */
-#define PATH_READINGS_MAX 64  /* of one path; a more ambiguous one counts against its request */
+#define PATH_READINGS_MAX 64 /* of one path; a more ambiguous one counts against its request */
+#define PATH_READINGS_BYTES_MAX 65536 /* the same for their total length, which rules examine */
 #define AUTHZ_JOINED_MAX 8192 /* all lines of a repeated header; more count against the request */
 #define AUTHZ_COUNTS_MAX 4096 /* rules, services and results per worker; further ones: "other" */
 #define AUTHZ_CLIENTS_MAX 64  /* plaintext clients that a worker names; further ones: "other" */

@@ -1,6 +1,8 @@
 /* path.c - see path.h. Decodes into the output, then removes segments in place. */
 #include <gossamer/base/path.h>
 
+_Thread_local size_t path_work_bytes;
+
 /* ---- characters ---- */
 
 /* The byte that the escape at this position encodes; -1: there is no escape. */
@@ -324,8 +326,10 @@ path_next_reading(struct path_readings *r, struct gs_slice *out)
         return true;
     }
     *out = GS_SLICE_NONE;
-    if (r->count <= PATH_READINGS_MAX && r->path.len <= PATH_READ_MAX)
+    if (r->count <= PATH_READINGS_MAX && r->path.len <= PATH_READ_MAX &&
+        r->count * r->path.len <= PATH_READINGS_BYTES_MAX)
         *out = path_read(r->path, r->reading, r->text, &r->matters);
+    path_work_bytes += r->path.len;
     if (gs_slice_find(*out, '\0') >= 0 || depends_on_order(r)) /* servers may stop at a NUL */
         *out = GS_SLICE_NONE;
     r->done = out->len == 0;

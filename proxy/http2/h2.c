@@ -5,6 +5,8 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include <gossamer/base/path.h>
+
 #include "proxy/http2/h2_parts.h"
 
 #define WASTED_STREAM_FRAMES 4 /* a stream that is reset at once counts as so many idle frames */
@@ -89,7 +91,10 @@ request_complete(struct h2 *m, struct h2_stream *hs)
         hs->refused = true;
         h2_stream_drop(hs);
     } else if (m->events->request) {
+        size_t before = path_work_bytes;
+
         m->events->request(m->arg, &hs->base, &hs->head->head);
+        m->head_bytes += path_work_bytes - before; /* policy examines each reading of the path */
     } else {
         h2_refuse(&hs->base, &(struct head){ .status = 501 });
     }

@@ -398,6 +398,29 @@ compressed_heads_do_not_keep_the_loop(void **state)
     assert_int_equal(client.events.len, 200 * strlen("404 none;end after 0;"));
 }
 
+static void
+ambiguous_paths_do_not_keep_the_loop(void **state)
+{
+    static char path[8000] = "//a/%61;b/%2f\\c/";
+    struct head h = { .method = GS_SLICE("GET"),
+                      .authority = GS_SLICE("tools"),
+                      .path = gs_slice(path, sizeof(path)) };
+
+    (void)state;
+    memset(path + strlen(path), 'a', sizeof(path) - strlen(path));
+    run();
+    for (int i = 0; i < 4; i++)
+        side_end(h2_request(client.session, &h, &client.side));
+    run();
+    assert_int_equal(not_found, 1);
+    assert_in_range(examined_bytes, sizeof(path), PATH_READINGS_BYTES_MAX);
+    for (int turns = 0; turns < 100; turns++) {
+        mem_loop_advance(&loop, 1);
+        run();
+    }
+    assert_int_equal(not_found, 4);
+}
+
 /* nghttp2 decodes and checks trailers even if the request was refused. */
 static void
 trailers_of_refused_requests_count_too(void **state)
@@ -539,6 +562,7 @@ main(void)
         PROXY_TEST(idle_sessions_are_charged_for_all_their_memory),
         PROXY_TEST(a_trickle_does_not_hide_a_stall),
         PROXY_TEST(a_reset_frees_the_queue_at_once),
+        PROXY_TEST(ambiguous_paths_do_not_keep_the_loop),
         PROXY_TEST(requests_that_wait_for_room_are_not_withdrawn),
     };
 
