@@ -12,7 +12,7 @@ import struct
 import zlib
 
 from behaviours import BYTES, H2, HTTP, KINDS, Turn
-from ledger import body, fault, offered, send_body, spawn
+from ledger import body, deck, fault, offered, send_body, spawn
 from wire import *  # noqa: F403
 
 CALL_S = 90  # only ends a checked call that hangs; a stream gets it for each message
@@ -223,6 +223,15 @@ async def behave(sort, rng, nodes, cards, stop):
                 offered["witness", "calls", c.protocol] += len(calls) * (sort == "witness")
                 await asyncio.sleep(rng.choice((0, 0.01, 0.1)))
         await asyncio.sleep(0.02)
+
+
+def start(sort, seed, count, nodes, stop, tasks):
+    """Starts that many checked clients or witnesses."""
+    targets = CHECKED if sort == "checked" else WITNESSED
+    targets = targets + 2 * [t for t in targets if t[1] not in H2]  # these make fewer calls
+    cards = deck(random.Random(f"{seed} {sort}"), targets)
+    for i in range(count):
+        spawn(behave(sort, random.Random(f"{seed} {sort} {i}"), nodes, cards, stop), tasks)
 
 
 async def misbehave(rng, nodes, cards):

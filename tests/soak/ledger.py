@@ -9,6 +9,8 @@ import zlib
 
 offered = collections.Counter()  # (party, kind, protocol): how often
 faults = collections.defaultdict(lambda: collections.defaultdict(list))  # check: {what: [details]}
+arrivals = {}  # the id of a checked call: when a well-behaved server got it, and which
+outbox = None  # a list in a process that passes its faults on
 began = time.monotonic()
 
 # Bodies are parts of one event stream, so a node reads those of a provider as tokens.
@@ -33,8 +35,16 @@ def log(text):
     print(f"{time.monotonic() - began:6.1f} s  {text}", flush=True)
 
 
+def arrival(call):
+    """Shows whether a call that failed was late at the server or on its way back."""
+    at, server = arrivals.get(call, (0, None))
+    return f"; {server} got it at {at - began:.1f} s" if server else ""
+
+
 def fault(check, what, details=""):
     """The first fault of each sort is printed at once."""
+    if outbox is not None:
+        return outbox.append((check, what, details))
     text, cases = f"{what}: {details}".rstrip(": "), faults[check][re.sub(r"[\d.:]{4,}|\bn\d", "", what)]
     if not cases:
         log(f"FAULT: {text}")

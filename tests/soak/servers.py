@@ -7,10 +7,11 @@ import asyncio
 import collections
 import contextlib
 import random
+import time
 import zlib
 
 from behaviours import BYTES, HTTP, KINDS, Turn
-from ledger import deck, fault, offered, send_body, spawn
+from ledger import arrivals, deck, fault, offered, send_body, spawn
 from wire import *  # noqa: F403
 
 HEADER_LIST_BYTES = 16384
@@ -96,6 +97,8 @@ class Server:
 
     async def respond(self, out, request, protocol):
         t, crc = self.turn(out, request, protocol), 0
+        if t.id.startswith("checked") and self.name.startswith("good"):
+            arrivals[t.id] = time.monotonic(), self.name
         if "x-soak-echo" in request:
             t.begin()
             while data := await out.read():

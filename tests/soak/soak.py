@@ -13,8 +13,9 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "net"))
 
+import checked  # noqa: E402
 import clients  # noqa: E402
-from behaviours import BYTES, H2, HTTP, KINDS  # noqa: E402
+from behaviours import BYTES, HTTP, KINDS  # noqa: E402
 from ledger import deck, fault, faults, log, offered, spawn  # noqa: E402
 from lib.wait import BIN  # noqa: E402
 from nodes import ALLOWANCE_MB, BUFFER_MB, CHANGES, Cluster  # noqa: E402
@@ -63,10 +64,8 @@ async def load(args, cluster):
     planned = [*cluster.dealer.planned, *(("client", *card) for card in cards),
                *(("checked", *card) for card in clients.CHECKED),
                *(("checked", where, p) for where in ("local", "remote") for p in (*HTTP, *BYTES))]
-    for sort, count, targets in ("checked", CHECKED, clients.CHECKED), ("witness", WITNESSES, clients.WITNESSED):
-        targets = deck(rng(sort), targets + 2 * [t for t in targets if t[1] not in H2])  # these make fewer calls
-        for i in range(count):
-            spawn(clients.behave(sort, rng(f"{sort} {i}"), nodes, targets, stop), polite)
+    spawn(checked.run(args.seed, CHECKED, nodes, stop), polite)
+    clients.start("witness", args.seed, WITNESSES, nodes, stop, polite)
     dealt = deck(rng("hostile"), cards)
     for i in range(HOSTILE):
         spawn(clients.misbehave(rng(f"hostile {i}"), nodes, dealt), hostile)

@@ -194,7 +194,7 @@ class Stream:
     def __init__(self, session, number):
         self.session, self.link, self.id = session, session.link, number
         self.events, self.changed, self.trailers = collections.deque(), asyncio.Event(), {}
-        self.credit, self.error = 0, None  # the window for sending is the initial one plus the credit
+        self.credit, self.error = 0, session.error  # the window for sending is the initial one plus the credit
         session.streams[number] = self
 
     def put(self, event):
@@ -267,7 +267,7 @@ class Session:
         self.decoder = hpack.Decoder(max_header_list_size=2**24)
         self.decoder.max_allowed_table_size = 2**32
         self.window = self.initial_window = 65535
-        self.going_away, self.deaf_s, self.resets = False, 0, 0
+        self.going_away, self.deaf_s, self.resets, self.error = False, 0, 0, None
         self.head_bytes_max = self.resets_max = 2**24
         link.write((b"" if on_request else PREFACE) + settings(announced) + frame(WINDOW, 0, 0, words(2**24)))
 
@@ -280,15 +280,16 @@ class Session:
         why = None
         try:
             for turn in range(2**62):
-                if self.deaf_s or turn % 64 == 0:
+                if self.deaf_s or turn % 1024 == 0:  # a turn of the loop may take 0.3 s
                     pause, self.deaf_s = self.deaf_s, 0
                     await asyncio.sleep(pause)
                 self.on_frame(*await self.read_frame())
         except (*ENDED, hpack.HPACKError) as e:
             why = e
         finally:
+            self.error = Broken(f"the connection has ended: {why!r:.80}")
             for stream in self.streams.values():
-                stream.fail(Broken(f"the connection has ended: {why!r:.80}"))
+                stream.fail(self.error)
         return why
 
     async def read_frame(self):
