@@ -273,7 +273,7 @@ gs_err split_weight_parse(struct gs_slice text, struct split_weight *out, struct
     GS_MUST_CHECK;
 /* Makes the VirtualService that gives `host` these weights, in `arena`: a changed copy of the one
  * that has the host, or a new one. ns: the namespace of a short name. An error if the present one
- * has several weighted routes, a subset is not defined, or all weights are 0.
+ * has no rule to change, a subset is not defined, or all weights are 0.
  * returns   GS_E_OK or GS_E_INVALID */
 gs_err model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
                    const struct split_weight *weights, size_t count, struct gs_arena *arena,

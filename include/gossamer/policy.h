@@ -657,21 +657,6 @@ struct note {
     struct policy_text text;
 };
 
-/* ---- WeightOverride: other weights for the VirtualService with the same name ---- */
-
-#define OVERRIDE_RULES_MAX 4
-
-struct override_rule {
-    struct policy_place place;
-    struct policy_text basis; /* a hash of the rule's own destinations and weights */
-    POLICY_LIST(struct policy_named_int) weights; /* by subset; others get 0 */
-};
-
-struct weight_override {
-    struct policy_place place;
-    POLICY_LIST(struct override_rule) rules;
-};
-
 /* ---- Maintenance ---- */
 
 struct maint_service {

@@ -1,4 +1,4 @@
-/* policy_rollout.h - the messages of a Rollout and of its decisions, for policy.h. */
+/* policy_rollout.h - a Rollout, its decisions and a WeightOverride, for policy.h. */
 #pragma once
 
 #include <gossamer/policy_values.h>
@@ -44,4 +44,19 @@ struct rollout_decision {
     struct policy_int stable_weight, canary_weight; /* the route's own, at the start */
     struct policy_int members;                      /* with a proxy, at the start */
     struct policy_text reason, node;
+};
+
+/* ---- WeightOverride: other weights for the VirtualService with the same name ---- */
+
+#define OVERRIDE_RULES_MAX 256 /* older nodes accept 4 */
+
+struct override_rule {
+    struct policy_place place;
+    struct policy_text basis; /* a hash of the rule's own destinations and weights */
+    POLICY_LIST(struct policy_named_int) weights; /* by subset; others get 0 */
+};
+
+struct weight_override {
+    struct policy_place place;
+    POLICY_LIST(struct override_rule) rules;
 };

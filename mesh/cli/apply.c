@@ -47,7 +47,7 @@ cmd_apply(int argc, char **argv)
                 "Maintenances. All objects take effect together, or none. Kubernetes' own kinds\n"
                 "are skipped. The command returns when every node uses the change.\n\n"
                 "With -n, an object that names another namespace is an error.\n\n"
-                "A change that sends all requests of a service to a subset without instances is\n"
+                "A change that moves requests to a version without healthy instances is\n"
                 "only made with --force.",
         .options = table,
         .option_count = GS_COUNT(table),

@@ -46,7 +46,9 @@ cmd_split(int argc, char **argv)
                 "of the service's VirtualService, or creates one. If an HTTPRoute or GRPCRoute\n"
                 "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
                 "If Kubernetes owns the route, a WeightOverride applies until the route's own\n"
-                "weights or destinations change. A split ends a running rollout.",
+                "weights or destinations change. A split ends a running rollout.\n\n"
+                "Other rules that lead to the same versions change too. A rule that pins certain\n"
+                "callers to one version stays, and a warning names it.",
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_min = 2,

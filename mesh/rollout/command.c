@@ -251,6 +251,8 @@ send_manifest(struct start *s, const char *service)
             ? ask_node(a, "POST", ask_param(a, path, "dry_run", s->change.dry_run ? "true" : NULL),
                        gs_buf_slice(&body), ASK_MS)
             : cli_fail(CLI_USAGE, "--steps 5,25,50", "rollout start: --steps needs percentages");
+    for (size_t i = 0; code == CLI_GO_ON && i < ask_list(a->root, "applied")->count; i++)
+        (void)ask_print_findings(ask_list(a->root, "applied")->items[i], "warnings", stderr);
     gs_buf_fini(&body);
     return code;
 }

@@ -202,16 +202,17 @@ ambiguous_targets_are_rejected(void **state)
                             "    - { destination: { host: web, subset: v2 }, weight: 1 }\n",
              once);
     (void)model_flush(w->model, 1000);
-    assert_split(
-        w, "web", "v1=1 v2=1", "has several weighted routes",
-        "gossamer get VirtualService web -n default -o yaml > FILE; gossamer apply -f FILE");
+    assert_split(w, "web", "v1=1 v2=3",
+                 D("v2", "3") "]},{\"route\":[" D("v1", "1") "," D("v2", "3"), NULL);
     put_text(w,
              VS_HEAD("web") "  hosts: [web]\n  http:\n  - route:\n"
                             "    - { destination: { host: web, subset: v1 }, weight: 1 }\n"
                             "    - { destination: { host: other }, weight: 1 }\n",
              (struct deed){ .generation = 2 });
     (void)model_flush(w->model, 1000);
-    assert_split(w, "web", "v1=1 v2=1", "routes to other hosts", NULL);
+    assert_split(
+        w, "web", "v1=1 v2=1", "routes to other hosts",
+        "gossamer get VirtualService web -n default -o yaml > FILE; gossamer apply -f FILE");
     put_text(w,
              VS_HEAD("web") "  hosts: [web]\n  http:\n"
                             "  - match: [{ uri: { prefix: /a } }]\n"
@@ -310,6 +311,130 @@ the_backends_of_an_http_route_are_changed(void **state)
     assert_split(w, "web", "v2=5 v3=95", B("web-v2", "5") "," B("web-v3", "95"), NULL);
 }
 
+#define VS(name, rules) VS_HEAD(name) "  hosts: [" name "]\n  http: [" rules "]\n---\n"
+#define TO(subset) "route: [{destination: {host: web, subset: " subset "}}]},"
+#define MIX(a, b) "route: [" D("v1", a) "," D("v2", b) "]},"
+#define PATH(prefix) "{match: [{uri: {prefix: " prefix "}}], "
+#define TESTERS "{match: [{headers: {x: {exact: a}}}], "
+#define REST "{"
+#define BACKENDS(a, b) "{backendRefs: [" B("web-v1", a) "," B("web-v2", b) "]},"
+
+static void
+start_world(struct world *w, const char *manifests)
+{
+    world_init(w);
+    set_web(w);
+    set_service(w, "default", "web-v1", 80, (const char *[]){ "v1" }, 1);
+    set_service(w, "default", "web-v2", 80, (const char *[]){ "v2" }, 1);
+    set_health(w, "default", "web-v2", 80, 0, TIER_HEALTHY);
+    put_text(w, WEB_DR, once);
+    put_text(w, manifests, once);
+    (void)model_flush(w->model, 1000);
+}
+
+/* Each row runs with the changed route, and again with its WeightOverride. */
+static void
+other_rules_follow_or_are_named(void **state)
+{
+    static const struct {
+        const char *manifests, *moved; /* for each rule, y: its second destination gets all */
+        const char *named;
+    } rows[] = {
+        { VS("web", PATH("/a") TO("v1") REST TO("v1")), "yy" },
+        { VS("web", PATH("/a") MIX("50", "50") REST MIX("90", "10")), "yy" },
+        { VS("web", PATH("/a") MIX("100", "0") REST TO("v1")), "yy" },
+        { VS("web", PATH("/a") TO("v1") PATH("/b") TO("v1") PATH("/c") TO("v1") PATH("/d") TO("v1")
+                        REST TO("v1")),
+          "yyyyy" },
+        { VS("web", TESTERS TO("v2") REST MIX("90", "10")), "ny" },
+        { VS("web", TESTERS TO("v1") PATH("/a") TO("v1") REST TO("v1")), "nyy", "web http[0]" },
+        { VS("web", TESTERS MIX("100", "0") REST TO("v1")), "yn", "web http[1]" },
+        { VS("web", PATH("/a") TO("v1") REST MIX("90", "10")), "ny", "web http[0]" },
+        { VS("web", PATH("/2") TO("v2") PATH("/1") TO("v1") REST TO("v1")), "nny", "web http[1]" },
+        { VS("web", REST TO("v1")) VS("shop", REST TO("v1")), "y", "default/shop http[0]" },
+        { HTTP_ROUTE("web", BACKENDS("1", "0") "{backendRefs: [" B("web-v1", "1") "]}"), "yn",
+          "HTTPRoute default/web rules[1]" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < 2 * GS_COUNT(rows); i++) {
+        const char *moved = rows[i / 2].moved, *named = rows[i / 2].named;
+        struct gs_problems problems;
+        struct policy_object *o;
+        struct gs_arena arena;
+        struct world w;
+
+        start_world(&w, rows[i / 2].manifests);
+        gs_problems_init(&problems);
+        gs_arena_init(&arena, NULL, 0, 1024);
+        assert_int_equal(model_split(w.model, GS_SLICE("web"), GS_SLICE("default"),
+                                     &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena, &o,
+                                     &problems),
+                         GS_E_OK);
+        put_object(&w, i % 2 ? model_override(w.model, o, &arena) : o, (struct deed){ 2 });
+        (void)model_flush(w.model, 1000);
+        for (size_t k = 0; moved[k]; k++) {
+            const struct route_rule *r = &find_routes(&w, "web", 80)->rules[k];
+
+            if ((r->backend_count == 2 && r->backends[0].weight == 0) != (moved[k] == 'y'))
+                fail_msg("run %zu, rule %zu", i, k);
+        }
+        if (problems.count != (named != NULL) ||
+            (named && !strstr(problems.items[0].message, named)))
+            fail_msg("run %zu: %s", i, problems.count > 0 ? problems.items[0].message : "silent");
+        gs_arena_fini(&arena);
+        gs_problems_fini(&problems);
+        world_fini(&w);
+    }
+}
+
+/* v1 is unhealthy, and v2 is healthy. */
+static void
+requests_do_not_move_to_a_version_that_is_down(void **state)
+{
+#define GONE(a, b) HTTP_ROUTE("web", "{backendRefs: [" B("gone", a) "," B("web-v2", b) "]}")
+    static const struct {
+        const char *before, *after;
+        bool needs_force;
+    } rows[] = {
+        { WEB_VS("0", "100"), WEB_VS("100", "0"), true },
+        { WEB_VS("10", "90"), WEB_VS("20", "80"), true },
+        { WEB_VS("20", "80"), WEB_VS("10", "90"), false },
+        { WEB_VS("100", "0"), VS("web", PATH("/a") TO("v1") REST TO("v1")), false },
+        { WEB_VS("0", "100"), VS("web", PATH("/a") TO("v1") REST TO("v2")), true },
+        { "", WEB_VS("100", "0"), true },
+        { "", WEB_VS("0", "100"), false },
+        { WEB_VS("0", "100"),
+          DR_HEAD("web") "  host: web\n  subsets:\n" SUBSET(
+              "v1") "  - { name: v2, labels: { version: v1 } }",
+          true },
+        { HTTP_ROUTE("web", BACKENDS("0", "1")), HTTP_ROUTE("web", BACKENDS("1", "0")), true },
+        { GONE("0", "1"), GONE("1", "0"), true },
+        { GONE("1", "1"), GONE("1", "1"), false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < 2 * GS_COUNT(rows); i++) {
+        struct model_change c = { .force = i % 2 };
+        struct reading r;
+        struct world w;
+
+        start_world(&w, rows[i / 2].before);
+        set_health(&w, "default", "web", 80, 0, TIER_UNHEALTHY);
+        set_health(&w, "default", "web-v1", 80, 0, TIER_UNHEALTHY);
+        (void)model_flush(w.model, 1000);
+        reading_init(&r, rows[i / 2].after, strlen(rows[i / 2].after));
+        c.objects = (const struct policy_object *const *)r.m.objects;
+        c.object_count = r.m.count;
+        if ((model_check_change(w.model, &c, &r.problems) != GS_E_OK) !=
+                (rows[i / 2].needs_force && !c.force) ||
+            (reading_says(&r, "no healthy instance") != NULL) != rows[i / 2].needs_force)
+            fail_msg("run %zu", i);
+        reading_fini(&r);
+        world_fini(&w);
+    }
+}
+
 static void
 shares_are_parsed(void **state)
 {
@@ -348,6 +473,8 @@ main(void)
         TEST(weights_that_are_too_large_are_rejected),
         TEST(an_object_of_another_host_is_not_overwritten),
         TEST(the_backends_of_an_http_route_are_changed),
+        cmocka_unit_test(other_rules_follow_or_are_named),
+        cmocka_unit_test(requests_do_not_move_to_a_version_that_is_down),
         cmocka_unit_test(shares_are_parsed),
     };
 

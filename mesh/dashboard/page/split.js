@@ -26,7 +26,7 @@ function weightsOf(service, objects, endpoints) {
   if (backends) return { names: backends.map((b) => b.name), weights: backends.map((b) => b.weight ?? 1) };
   const { http = [], tls = [], tcp = [] } = objects.find((o) => keyOf(o) === service.policy)?.spec ?? {};
   const rules = (http.length > 0 ? http : [...tls, ...tcp]).filter((r) => r.route);
-  const { route = [] } = rules.find((r) => r.route.length > 1) ?? rules.find((r) => !r.match) ?? {};
+  const { route = [] } = rules.findLast((r) => r.route.length > 1) ?? rules.find((r) => !r.match) ?? {};
   const weightOf = (subset) => route.filter((d) => d.destination.subset === subset)
     .reduce((sum, d) => sum + (route.length === 1 ? 1 : d.weight ?? 0), 0);
   const names = subsetsOf(service, objects, endpoints);

@@ -339,6 +339,10 @@ void overrides_apply(struct object *by, struct object *o, struct model_record *r
 bool overrides_original(struct object *o, struct model_record *r, struct gs_arena *a);
 /* Empty: the route has no such rule. */
 struct gs_slice overrides_basis(const struct policy_object *o, size_t rule, struct gs_arena *a);
+/* Does the rule match on headers, the query or the caller? */
+bool overrides_selects_callers(const struct vs_rule *r);
+/* Is its only destination meant for certain callers, or does that have headers of its own? */
+bool overrides_is_pinned(const struct vs_rule *r);
 /* An override names a backend by its position, because backends may share a name. */
 struct gs_slice overrides_backend_key(size_t i, struct gs_arena *a);
 /* Destinations keep their order. A subset that is not named stays with weight 0, so that a later

@@ -30,14 +30,37 @@ hash_backends(const struct hr_rule *r)
     return hash;
 }
 
+bool
+overrides_selects_callers(const struct vs_rule *r)
+{
+    for (size_t i = 0; i < r->matches.count; i++) {
+        const struct vs_match *m = &r->matches.items[i];
+
+        if (m->headers.count + m->query.count + m->source_labels.count + m->source_ns.text.len > 0)
+            return true;
+    }
+    return false;
+}
+
+bool
+overrides_is_pinned(const struct vs_rule *r)
+{
+    return r->destinations.count == 1 &&
+           (overrides_selects_callers(r) || r->destinations.items[0].headers.place.given);
+}
+
 static uint64_t
 hash_destinations(const struct virtual_service *vs, size_t i)
 {
     const struct vs_rule *r = vs_rule_at(vs, i);
     const char *section = vs_rule_section(vs, &i);
-    /* Rules with a match often have the same single destination as the general one. */
-    uint64_t hash =
-        gs_hash(section, strlen(section), r->destinations.count == 1 && r->matches.count > 0);
+    /* Rules with a match often have the same single destination as the general one. A pinned
+     * one must not get the weights that are meant for another. */
+    bool is_special = r->destinations.count == 1 && r->matches.count > 0;
+    uint64_t hash = gs_hash(section, strlen(section),
+                            !is_special              ? 0
+                            : overrides_is_pinned(r) ? 1
+                                                     : 2);
 
     for (size_t k = 0; k < r->destinations.count; k++) {
         const struct vs_destination *d = &r->destinations.items[k];

@@ -6,6 +6,7 @@
 
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/operator/rollout.h"
+#include "mesh/model/operator/shares.h"
 #include "mesh/model/records/codes.h"
 
 static bool
@@ -288,25 +289,43 @@ report_shares(const struct analyze_set *after, const struct analyze_object *a,
     }
 }
 
+static bool
+is_active(const struct model *m, const struct policy_object *o)
+{
+    struct model_object stored;
+
+    return model_find_object(m, o->kind, o->ns, o->name, &stored) && stored.state == MODEL_ACTIVE;
+}
+
 /* Reports subsets without endpoints. The requests of a service, or a share of them, may fail only
  * by force, unless they failed before the transaction. */
 static void
 check_empty(const struct model_change *c, const struct analyze_set *before,
             const struct analyze_set *after, struct gs_problems *problems)
 {
+    bool has_subsets = false;
+
+    for (size_t i = 0; i < c->object_count; i++)
+        has_subsets = has_subsets || c->objects[i]->kind == POLICY_DESTINATION_RULE;
     for (size_t i = 0; i < after->count; i++) {
         const struct analyze_object *a = &after->items[i];
         const struct vs_destination *failing;
 
         gs_pulse_beat();
+        if (a->report && policy_kind_has_parents(a->o->kind))
+            shares_check_health(c, before, after, a, problems);
         if (a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
         failing = failing_service(after, a);
         if (!failing)
             failing = new_empty_share(before, after, a);
-        if (failing && !failed_before(before, a->o))
+        if (failing && !failed_before(before, a->o)) {
             report_failing(c, a->o, failing, problems);
-        else if (a->report)
+            continue;
+        }
+        if (a->report || (has_subsets && is_active(after->m, a->o)))
+            shares_check_health(c, before, after, a, problems);
+        if (a->report)
             report_shares(after, a, problems);
     }
 }

@@ -6,6 +6,7 @@
 #include <gossamer/base/alloc.h>
 
 #include "mesh/model/compile/build.h"
+#include "mesh/model/operator/split.h"
 #include "mesh/model/operator/versions.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
@@ -220,6 +221,7 @@ struct start {
     struct gs_problems *problems;
     struct gs_slice versions[ROLLOUT_ROLES];
     uint32_t weights[ROLLOUT_ROLES];
+    struct split_plan promotion;
     bool is_routed; /* the rules have both versions already, with these weights */
 };
 
@@ -235,18 +237,19 @@ refuse(struct start *s, const char *field, struct policy_place at, const char *t
 static const struct route_rule *
 main_rule(const struct start *s)
 {
-    const struct route_rule *rule, *weighted = NULL, *general = NULL;
+    const struct route_rule *rule, *both = NULL, *weighted = NULL, *general = NULL;
 
     for (struct rule_cursor at = { 0 }; (rule = next_rule(s->m, s->of, &at));) {
         if (rule->backend_count > 1 &&
-            rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_CANARY]) != NONE)
-            return rule;
-        if (rule->backend_count > 1 && !weighted)
+            rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_CANARY]) != NONE &&
+            !(both && both->match_count == 0))
+            both = rule;
+        if (rule->backend_count > 1 && !(weighted && weighted->match_count == 0))
             weighted = rule;
         if (rule->backend_count == 1 && rule->match_count == 0 && !general)
             general = rule;
     }
-    return weighted ? weighted : general;
+    return both ? both : weighted ? weighted : general;
 }
 
 /* Adds a version that gets requests now. *count: how many differ from the canary. */
@@ -326,7 +329,7 @@ read_weights(struct start *s)
         s->weights[ROLLOUT_STABLE] = own_weight(rule, stable);
         s->weights[ROLLOUT_CANARY] = own_weight(rule, canary);
     }
-    s->is_routed = count > 0 && agree;
+    s->is_routed = count > 0 && agree && !s->promotion.adds_destinations;
     if (s->is_routed)
         return;
     s->weights[ROLLOUT_STABLE] = 100;
@@ -356,7 +359,6 @@ prepare_start(struct start *s)
 {
     const struct rollout_spec *spec = &s->o->rollout;
     struct split_weight all = { versions_subset(spec->to.text, s->arena), 100 };
-    struct policy_object *promoted;
     const char *wrong;
 
     s->of = services_of(s->m, spec->host.text, s->o->ns);
@@ -377,8 +379,8 @@ prepare_start(struct start *s)
         return false;
     }
     /* The promotion must be possible. This also finds an unknown version. */
-    if (model_split(s->m, spec->host.text, s->o->ns, &all, 1, s->arena, &promoted, s->problems) !=
-        GS_E_OK)
+    if (split_plan(s->m, spec->host.text, s->o->ns, &all, 1, &s->promotion, s->arena, NULL,
+                   s->problems) != GS_E_OK)
         return false;
     if ((wrong = find_stable(s))) {
         gs_problem_hint(s->problems, refuse(s, "spec.to", spec->to.place, wrong),
@@ -387,6 +389,10 @@ prepare_start(struct start *s)
                         GS_SLICE_FMT(spec->host.text));
         return false;
     }
+    s->promotion = (struct split_plan){ s->versions[ROLLOUT_STABLE] }; /* more rules may follow */
+    if (split_plan(s->m, spec->host.text, s->o->ns, &all, 1, &s->promotion, s->arena, NULL,
+                   s->problems) != GS_E_OK)
+        return false;
     read_weights(s);
     return check_health(s, ROLLOUT_CANARY) && check_health(s, ROLLOUT_STABLE);
 }
@@ -501,8 +507,8 @@ rollout_check_change(const struct model *m, const struct model_change *c,
                             GS_SLICE_FMT(o->rollout.host.text));
         else if (changes_routes(c))
             check_canary(&s, c);
-        else
-            (void)prepare_start(&s);
+        else if (prepare_start(&s))
+            split_rules_warn(&s.promotion, problems);
     }
     gs_arena_fini(&a);
 }
@@ -561,16 +567,25 @@ add_decision(const struct rollout *r, struct policy_object *o, struct gs_arena *
 
 /* Makes one version's 100 % permanent. The other one stays in the route, with weight 0. */
 static gs_err
-plan_route(const struct model *m, const struct rollout *r, const struct rollout_decision *d,
+plan_route(const struct model *m, const struct rollout *r, struct rollout_decision *d,
            enum rollout_role winner, struct gs_arena *a, struct model_change *out,
            struct gs_problems *problems)
 {
     const struct split_weight weights[] = { { d->stable.text, winner == ROLLOUT_STABLE ? 100 : 0 },
                                             { d->canary.text,
                                               winner == ROLLOUT_CANARY ? 100 : 0 } };
+    struct split_plan plan = { d->stable.text };
+    gs_err e = split_plan(m, d->host.text, r->object->ns, weights, GS_COUNT(weights), &plan, a, out,
+                          problems);
 
-    return model_split_change(m, d->host.text, r->object->ns, weights, GS_COUNT(weights), a, out,
-                              problems);
+    if (e == GS_E_OK && plan.left_alone && winner == ROLLOUT_CANARY) {
+        const char *reason =
+            gs_arena_printf(a, "%.*s; %s", GS_SLICE_FMT(d->reason.text), plan.left_alone);
+
+        d->reason = copy_text(a, gs_slice(reason, strnlen(reason, ROLLOUT_REASON_MAX)));
+        split_rules_warn(&plan, problems);
+    }
+    return e;
 }
 
 gs_err

@@ -1,5 +1,7 @@
 /* split.c - `gossamer split web v1=90 v2=10`: changes the weights of a VirtualService, HTTPRoute
  * or GRPCRoute, or makes a new VirtualService. Start reading at model_split(). */
+#include "mesh/model/operator/split.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -22,6 +24,7 @@ struct splitting {
     size_t count;
     struct gs_arena *arena;
     struct gs_problems *problems;
+    struct split_plan *plan;
     struct analyze_set stored;
     const struct policy_object *versions; /* versions_add_rule() */
 };
@@ -336,48 +339,6 @@ refuse_rules(struct splitting *s, const struct policy_object *o, const char *tex
         kind, GS_SLICE_FMT(o->name), GS_SLICE_FMT(o->ns));
 }
 
-/* The only rule with several destinations; if there is none, the only rule without a match. */
-static struct vs_rule *
-pick_rule(struct splitting *s, struct policy_object *o, enum sort sort)
-{
-    struct vs_rule *weighted = NULL, *general = NULL;
-    size_t weighted_count = 0, general_count = 0;
-
-    for (size_t i = 0; i < count_rules(&o->vs, sort); i++) {
-        struct vs_rule *r = sort == FOR_REQUESTS  ? &o->vs.rules.items[i]
-                            : i < o->vs.tls.count ? &o->vs.tls.items[i]
-                                                  : &o->vs.tcp.items[i - o->vs.tls.count];
-
-        if (r->destinations.count > 1) {
-            weighted = r;
-            weighted_count++;
-        } else if (r->matches.count == 0 && r->destinations.count > 0) {
-            general = r;
-            general_count++;
-        }
-    }
-    if (weighted_count > 1)
-        refuse_rules(s, o, "has several weighted routes, so the split is ambiguous");
-    else if (weighted_count == 0 && general_count != 1)
-        refuse_rules(s, o, "has no weighted route, and no single one without a match");
-    else
-        return weighted_count == 1 ? weighted : general;
-    return NULL;
-}
-
-static bool
-has_other_host(const struct splitting *s, const struct policy_object *o, const struct vs_rule *r)
-{
-    char text[HOST_TEXT];
-
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        if (!gs_slice_eq(host_canonical(r->destinations.items[i].to.host.text, o->ns, text),
-                         s->host))
-            return true;
-    }
-    return false;
-}
-
 /* Without this, each release would leave a destination and a subset behind. */
 static void
 drop_former_versions(const struct splitting *s, struct vs_rule *r)
@@ -398,25 +359,38 @@ drop_former_versions(const struct splitting *s, struct vs_rule *r)
     r->destinations.count = kept;
 }
 
+/* o: a copy of `stored`. */
 static bool
-change_rule(struct splitting s, struct policy_object *o, enum sort sort)
+change_rules(struct splitting s, const struct policy_object *stored, struct policy_object *o,
+             enum sort sort)
 {
-    struct vs_rule *r = pick_rule(&s, o, sort);
+    size_t first = sort == FOR_REQUESTS ? 0 : o->vs.rules.count;
+    const struct split_rules all = { stored, first, first + count_rules(&o->vs, sort), s.host };
+    size_t at = split_rules_main(&all);
 
-    if (!r)
+    if (at == SIZE_MAX) {
+        refuse_rules(&s, o, "has no weighted route, and none without a match");
         return false;
-    if (has_other_host(&s, o, r)) {
+    }
+    if (split_rules_has_other_host(&all, vs_rule_at(&o->vs, at))) {
         refuse_rules(&s, o, "also routes to other hosts in that rule");
         return false;
     }
-    GS_ASSERT(r->destinations.count > 0);
-    if (!leave_rest(&s, r)) { /* it changes the weights, so `s` is a copy */
+    if (!leave_rest(&s, vs_rule_at(&o->vs, at))) { /* it changes the weights, so `s` is a copy */
         refuse_alone(&s);
         return false;
     }
-    overrides_set_weights(r, r->destinations.items[0].to, s.weights, s.count, s.arena);
-    if (s.versions)
-        drop_former_versions(&s, r);
+    for (size_t i = all.first; i < all.end; i++) {
+        struct vs_rule *r = (struct vs_rule *)(uintptr_t)vs_rule_at(&o->vs, i);
+        size_t before = r->destinations.count;
+
+        if (i != at && !split_rules_follows(&all, r, s.weights, s.count, s.plan->stable))
+            continue;
+        overrides_set_weights(r, r->destinations.items[0].to, s.weights, s.count, s.arena);
+        s.plan->adds_destinations |= r->destinations.count > before;
+        if (s.versions)
+            drop_former_versions(&s, r);
+    }
     return true;
 }
 
@@ -427,7 +401,7 @@ change(struct splitting *s, const struct analyze_object *owner)
     struct policy_object *o = policy_copy(owner->o, s->arena);
 
     for (enum sort sort = 0; sort < SORTS; sort++) {
-        if (find_owner(s, sort) == owner && !change_rule(*s, o, sort))
+        if (find_owner(s, sort) == owner && !change_rules(*s, owner->o, o, sort))
             return NULL;
     }
     return o;
@@ -626,6 +600,8 @@ split_route(struct splitting *s, struct gs_slice ns)
             owner = find_owner(s, FOR_CONNECTIONS);
         o = owner ? change(s, owner) : make(s);
     }
+    if (o)
+        s->plan->left_alone = split_rules_left_alone(&s->stored, o, s->arena);
     analyze_fini(&s->stored);
     if (o && policy_validate(o, s->problems) == GS_E_OK)
         return o;
@@ -638,9 +614,11 @@ model_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
             const struct split_weight *weights, size_t count, struct gs_arena *arena,
             struct policy_object **out, struct gs_problems *problems)
 {
-    struct splitting s = { m, host, .weights = weights, count, arena, problems };
+    struct split_plan plan = { 0 };
+    struct splitting s = { m, host, .weights = weights, count, arena, problems, &plan };
     struct policy_object *o = split_route(&s, ns);
 
+    split_rules_warn(&plan, problems);
     if (o)
         *out = o;
     return o ? GS_E_OK : GS_E_INVALID;
@@ -712,11 +690,11 @@ model_override(const struct model *m, const struct policy_object *wanted, struct
 }
 
 gs_err
-model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,
-                   const struct split_weight *weights, size_t count, struct gs_arena *arena,
-                   struct model_change *out, struct gs_problems *problems)
+split_plan(const struct model *m, struct gs_slice host, struct gs_slice ns,
+           const struct split_weight *weights, size_t count, struct split_plan *plan,
+           struct gs_arena *arena, struct model_change *out, struct gs_problems *problems)
 {
-    struct splitting s = { m, host, .weights = weights, count, arena, problems };
+    struct splitting s = { m, host, .weights = weights, count, arena, problems, plan };
     const struct policy_object **list = gs_arena_zalloc(arena, 2 * sizeof(*list));
     const struct policy_object *route = split_route(&s, ns);
     struct model_key *key = gs_arena_alloc(arena, sizeof(*key));
@@ -725,11 +703,17 @@ model_split_change(const struct model *m, struct gs_slice host, struct gs_slice 
 
     if (!route)
         return GS_E_INVALID;
+    if (!out)
+        return GS_E_OK;
     list[0] = s.versions;
     list[at] = route;
     *out = (struct model_change){ list, at + 1, key, .force = out->force };
     if (policy_source(route).len == 0)
         return GS_E_OK;
+    if (route->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&route->vs, OVERRIDE_RULES_MAX)) {
+        refuse_rules(&s, route, "has too many rules for a WeightOverride");
+        return GS_E_INVALID;
+    }
     if (model_check_change(m, out, problems) != GS_E_OK)
         return GS_E_INVALID;
     *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, route->ns,
@@ -739,4 +723,17 @@ model_split_change(const struct model *m, struct gs_slice host, struct gs_slice 
     out->object_count = at + (list[at] != NULL);
     out->delete_count = !list[at] && model_find_object(m, key->kind, key->ns, key->name, &present);
     return GS_E_OK;
+}
+
+gs_err
+model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                   const struct split_weight *weights, size_t count, struct gs_arena *arena,
+                   struct model_change *out, struct gs_problems *problems)
+{
+    struct split_plan plan = { 0 };
+    gs_err e = split_plan(m, host, ns, weights, count, &plan, arena, out, problems);
+
+    if (e == GS_E_OK)
+        split_rules_warn(&plan, problems);
+    return e;
 }

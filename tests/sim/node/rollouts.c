@@ -240,6 +240,29 @@ an_abort_lasts(struct mesh *m)
     expect_version(m, 1);
 }
 
+/* The first rule gets all requests here, and does not have the canary. */
+static void
+other_rules_take_part(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    expect(m, apply(&m->nodes[0],
+                    "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
+                    "metadata: { name: tools }\nspec:\n  hosts: [tools]\n  http:\n"
+                    "  - match: [{ method: { exact: GET } }]\n"
+                    "    route: [{ destination: &v1 { host: tools, subset: v1 } }]\n"
+                    "  - { match: [{ headers: { old: {} } }], route: [{ destination: *v1 }] }\n"
+                    "  - route:\n    - { destination: *v1, weight: 90 }\n"
+                    "    - { destination: { host: tools, subset: v2 }, weight: 10 }\n") == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    start_traffic(m, ALL);
+    mesh_run(m, 40 * SECOND);
+    stop_traffic(m);
+    expect(m, are_all(m, ALL, "promoted"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "default/tools http[1]"));
+    expect_version(m, 2);
+}
+
 static void
 only_its_own_namespace(struct mesh *m)
 {
@@ -491,6 +514,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.a_canary_keeps_crashing", a_canary_keeps_crashing, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
+    { "rollout.other_rules_take_part", other_rules_take_part, FIVE },
     { "rollout.only_its_own_namespace", only_its_own_namespace, FIVE },
     { "rollout.the_decider_dies", the_decider_dies, FIVE },
     { "rollout.the_canary_is_cut_off", the_canary_is_cut_off, FIVE },

@@ -1,0 +1,203 @@
+/* shares.c - see shares.h. */
+#include "mesh/model/operator/shares.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
+
+#include "mesh/model/records/checks.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
+#include "mesh/model/records/http_route.h"
+
+#define ROUNDING 1e-9
+
+/* Turns the weights of the last `count` shares into parts. */
+static void
+normalize(struct route_shares *all, size_t count)
+{
+    double total = 0;
+
+    for (size_t i = all->count - count; i < all->count; i++)
+        total += all->items[i].part;
+    for (size_t i = all->count - count; i < all->count && total > 0; i++)
+        all->items[i].part /= total;
+}
+
+void
+shares_add(struct route_shares *out, const struct policy_object *o, struct gs_arena *a)
+{
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; o->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&o->vs, i); i++) {
+        const struct vs_rule *r = vs_rule_at(&o->vs, i);
+
+        for (size_t k = 0; k < r->destinations.count; k++) {
+            const struct vs_destination *d = &r->destinations.items[k];
+
+            *GS_VEC_PUSH(out) = (struct route_share){
+                i, gs_arena_copy(a, host_canonical(d->to.host.text, o->ns, text)),
+                d->to.subset.text, d->to.subset.text.len > 0 ? d->to.subset : d->to.host,
+                r->destinations.count == 1 ? 1 : d->weight.n
+            };
+        }
+        normalize(out, r->destinations.count);
+    }
+    if (!policy_kind_has_parents(o->kind) || !http_route_is_for_mesh(&o->route))
+        return;
+    for (size_t i = 0; i < o->route.rules.count; i++) {
+        const struct hr_rule *r = &o->route.rules.items[i];
+
+        for (size_t k = 0; k < r->backends.count; k++) {
+            const struct hr_backend *b = &r->backends.items[k];
+
+            *GS_VEC_PUSH(out) =
+                (struct route_share){ i, gs_arena_copy(a, http_route_host(&b->to, o->ns, text)),
+                                      GS_SLICE(""), b->to.name, http_route_weight(b) };
+        }
+        normalize(out, r->backends.count);
+    }
+}
+
+bool
+shares_same_target(const struct route_share *a, const struct route_share *b)
+{
+    return gs_slice_eq(a->subset, b->subset) && gs_slice_eq(a->host, b->host);
+}
+
+const char *
+shares_rule_text(const struct policy_object *o, size_t rule, struct gs_arena *a)
+{
+    const char *section =
+        o->kind == POLICY_VIRTUAL_SERVICE ? vs_rule_section(&o->vs, &rule) : "rules";
+
+    return gs_arena_printf(a, "%s %.*s/%.*s %s[%zu]", policy_kind_name(o->kind),
+                           GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name), section, rule);
+}
+
+/* ---- requests that move to a destination without healthy instances ---- */
+
+enum health { HEALTHY, UNHEALTHY, NO_INSTANCE, NO_SUBSET, HEALTHS };
+
+struct routing { /* of one route, before or after the change */
+    const struct analyze_set *set;
+    struct gs_slice ns;
+    struct route_shares shares;
+    double parts[HEALTHS]; /* the sums over all rules */
+};
+
+static enum health
+health_of(const struct routing *r, const struct route_share *to)
+{
+    struct service_range range = { 0 };
+    const struct dr_subset *subset = NULL;
+    enum health health = NO_INSTANCE;
+    const struct catalog_instance *e;
+
+    gs_pulse_beat();
+    for (struct analyze_cursor at = { 0 };
+         to->subset.len > 0 && !(subset && gs_slice_eq(subset->name.text, to->subset));) {
+        if (!(subset = analyze_next_subset(r->set, to->host, &at)))
+            return NO_SUBSET;
+    }
+    if (to->host.len > 0)
+        range = catalog_host(&r->set->m->catalog, to->host, r->ns);
+    for (size_t i = 0; i < range.count; i++) {
+        for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
+            if (!catalog_selects(subset, e->labels, e->label_count))
+                continue;
+            if (e->tier == TIER_HEALTHY)
+                return HEALTHY;
+            health = UNHEALTHY;
+        }
+    }
+    return health;
+}
+
+static void
+add_up(struct routing *r)
+{
+    for (size_t i = 0; i < r->shares.count; i++)
+        r->parts[health_of(r, &r->shares.items[i])] += r->shares.items[i].part;
+}
+
+/* Returns whether any rule has this destination. *part: the sum of what it gets. */
+static bool
+find_part(const struct routing *r, const struct route_share *to, double *part)
+{
+    bool found = false;
+
+    *part = 0;
+    for (size_t i = 0; i < r->shares.count; i++) {
+        if (shares_same_target(&r->shares.items[i], to)) {
+            *part += r->shares.items[i].part;
+            found = true;
+        }
+    }
+    return found;
+}
+
+/* Without an earlier version of the route, requests went to its host. */
+static void
+read_former(struct routing *was, const struct analyze_object *route, struct gs_arena *a)
+{
+    const struct policy_object *o = route->o;
+    struct model_object stored;
+
+    if (model_find_object(was->set->m, o->kind, o->ns, o->name, &stored) && stored.active)
+        shares_add(&was->shares, stored.active, a);
+    else if (route->host_count > 0)
+        *GS_VEC_PUSH(&was->shares) = (struct route_share){ .host = route->hosts[0], .part = 1 };
+    add_up(was);
+}
+
+/* A new destination without any instance has its own warning: it may be deployed later. */
+static bool
+is_harmful(const struct routing *was, const struct routing *is, const struct route_share *to)
+{
+    enum health health = health_of(is, to);
+    double before, after;
+    bool was_listed;
+
+    if (to->part == 0 || health == HEALTHY || was->parts[HEALTHY] == 0)
+        return false;
+    was_listed = find_part(was, to, &before);
+    (void)find_part(is, to, &after);
+    if (after < before + ROUNDING && health_of(was, to) != HEALTHY)
+        return false;
+    return health == UNHEALTHY || (health == NO_INSTANCE && was_listed &&
+                                   is->parts[HEALTHY] < was->parts[HEALTHY] - ROUNDING);
+}
+
+void
+shares_check_health(const struct model_change *c, const struct analyze_set *before,
+                    const struct analyze_set *after, const struct analyze_object *route,
+                    struct gs_problems *problems)
+{
+    struct routing was = { before, route->o->ns }, is = { after, route->o->ns };
+    struct gs_arena a;
+
+    gs_arena_init(&a, NULL, 0, 1024);
+    shares_add(&is.shares, route->o, &a);
+    add_up(&is);
+    if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0)
+        read_former(&was, route, &a);
+    for (size_t i = 0; i < is.shares.count && was.shares.count > 0; i++) {
+        const struct route_share *to = &is.shares.items[i];
+        struct gs_problem *item;
+
+        if (!is_harmful(&was, &is, to))
+            continue;
+        item =
+            gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
+                            route->o->file, to->name.place.line, to->name.place.column, NULL,
+                            "%s moves requests to %.*s, which has no healthy instance",
+                            shares_rule_text(route->o, to->rule, &a), GS_SLICE_FMT(to->name.text));
+        if (!c->force)
+            gs_problem_hint(problems, item,
+                            "start an instance, correct the weights, or use --force");
+        break;
+    }
+    gs_free(was.shares.items);
+    gs_free(is.shares.items);
+    gs_arena_fini(&a);
+}

@@ -1,0 +1,27 @@
+/* shares.h - where the rules of a route send requests, in one form for all kinds of routes. */
+#pragma once
+
+#include "mesh/model/operator/analyze.h"
+
+struct route_share {
+    size_t rule;                  /* of a VirtualService: as for vs_rule_at() */
+    struct gs_slice host, subset; /* canonical; the subset may be empty */
+    struct policy_text name;      /* the subset, or else the host as it is written */
+    double part;                  /* of the rule's requests, from 0 to 1 */
+};
+
+struct route_shares { /* vec.h */
+    struct route_share *items;
+    size_t count, cap;
+};
+
+/* Appends the destinations of a route. Other objects have none. The hosts are in the arena. */
+void shares_add(struct route_shares *out, const struct policy_object *o, struct gs_arena *a);
+bool shares_same_target(const struct route_share *a, const struct route_share *b);
+/* "VirtualService default/web http[0]", in the arena. */
+const char *shares_rule_text(const struct policy_object *o, size_t rule, struct gs_arena *a);
+/* Reports if the change moves requests of this route from healthy instances to a destination
+ * without any. That is an error unless the change is forced. route: an object of `after`. */
+void shares_check_health(const struct model_change *c, const struct analyze_set *before,
+                         const struct analyze_set *after, const struct analyze_object *route,
+                         struct gs_problems *problems);

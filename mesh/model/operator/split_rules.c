@@ -1,0 +1,190 @@
+/* split_rules.c - which rules a split changes, and which ones it leaves alone. */
+#include "mesh/model/operator/split.h"
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/pulse.h>
+
+#include "mesh/model/operator/shares.h"
+#include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
+
+#define NAMED_MAX 16 /* further rules are only counted */
+
+bool
+split_rules_has_other_host(const struct split_rules *all, const struct vs_rule *r)
+{
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        if (!gs_slice_eq(host_canonical(r->destinations.items[i].to.host.text, all->o->ns, text),
+                         all->host))
+            return true;
+    }
+    return false;
+}
+
+/* The last weighted rule, which is the most general one; or else the rule without a match. */
+size_t
+split_rules_main(const struct split_rules *all)
+{
+    size_t weighted = SIZE_MAX, general = SIZE_MAX;
+
+    for (size_t i = all->first; i < all->end; i++) {
+        const struct vs_rule *r = vs_rule_at(&all->o->vs, i);
+
+        if (r->destinations.count > 1)
+            weighted = i;
+        else if (r->destinations.count == 1 && r->matches.count == 0 && general == SIZE_MAX)
+            general = i;
+    }
+    return weighted != SIZE_MAX ? weighted : general;
+}
+
+static bool
+gets_requests(const struct vs_rule *r, size_t i)
+{
+    return i < r->destinations.count &&
+           (r->destinations.count == 1 || r->destinations.items[i].weight.n > 0);
+}
+
+static size_t
+index_of(const struct vs_rule *r, struct gs_slice subset)
+{
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        if (gs_slice_eq(r->destinations.items[i].to.subset.text, subset))
+            return i;
+    }
+    return SIZE_MAX;
+}
+
+/* Does `wide` send requests to each subset that `r` sends requests to? */
+static bool
+is_within(const struct vs_rule *r, const struct vs_rule *wide)
+{
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        if (gets_requests(r, i) &&
+            !gets_requests(wide, index_of(wide, r->destinations.items[i].to.subset.text)))
+            return false;
+    }
+    return true;
+}
+
+/* With /v1 for v1 and /v2 for v2, the paths choose the version. */
+static bool
+has_path_to_other(const struct split_rules *all, struct gs_slice subset)
+{
+    for (size_t i = all->first; i < all->end; i++) {
+        const struct vs_rule *r = vs_rule_at(&all->o->vs, i);
+
+        if (r->destinations.count == 1 && r->destinations.items[0].to.subset.text.len > 0 &&
+            index_of(r, subset) != 0 && !overrides_is_pinned(r) &&
+            !split_rules_has_other_host(all, r))
+            return true;
+    }
+    return false;
+}
+
+bool
+split_rules_follows(const struct split_rules *all, const struct vs_rule *r,
+                    const struct split_weight *weights, size_t count, struct gs_slice stable)
+{
+    const struct vs_rule *leader = vs_rule_at(&all->o->vs, split_rules_main(all));
+    struct gs_slice only;
+    size_t listed = 0;
+
+    if (r->destinations.count == 0 || split_rules_has_other_host(all, r))
+        return false;
+    for (size_t i = 0; i < count; i++)
+        listed += index_of(r, weights[i].subset) != SIZE_MAX;
+    if (r->destinations.count > 1)
+        return listed == count || is_within(r, leader);
+    only = r->destinations.items[0].to.subset.text;
+    if (overrides_is_pinned(r) || overrides_selects_callers(leader) || has_path_to_other(all, only))
+        return false;
+    return is_within(leader, r) || (stable.len > 0 && gs_slice_eq(only, stable));
+}
+
+/* ---- rules that are left alone ---- */
+
+static double
+part_in(const struct route_shares *all, const struct route_share *to)
+{
+    double part = 0;
+
+    for (size_t i = GS_VEC_LOWER_BOUND(all, s, s->rule < to->rule);
+         i < all->count && all->items[i].rule == to->rule; i++)
+        part += shares_same_target(&all->items[i], to) ? all->items[i].part : 0;
+    return part;
+}
+
+/* The destination that loses the most requests of a rule. NULL: none loses any. */
+static const struct route_share *
+find_former(const struct route_shares *was, const struct route_shares *is)
+{
+    const struct route_share *found = NULL;
+    double most = 0;
+
+    for (size_t i = 0; i < was->count; i++) {
+        double lost = was->items[i].part - part_in(is, &was->items[i]);
+
+        if (lost > most) {
+            most = lost;
+            found = &was->items[i];
+        }
+    }
+    return found;
+}
+
+const char *
+split_rules_left_alone(const struct analyze_set *stored, const struct policy_object *changed,
+                       struct gs_arena *a)
+{
+    struct route_shares was = { 0 }, is = { 0 }, other = { 0 };
+    const struct policy_object *own = NULL;
+    const struct route_share *former;
+    struct model_object found;
+    const char *text = "";
+    size_t count = 0;
+
+    if (model_find_object(stored->m, changed->kind, changed->ns, changed->name, &found))
+        own = found.object ? found.object : found.active;
+    if (!own)
+        return NULL;
+    shares_add(&was, own, a);
+    shares_add(&is, changed, a);
+    former = find_former(&was, &is);
+    for (size_t i = 0; former && i < stored->count; i++, other.count = 0) {
+        const struct policy_object *o = stored->items[i].o;
+
+        gs_pulse_beat();
+        shares_add(&other, o, a);
+        for (size_t k = 0; k < other.count; k++) {
+            const struct route_share *to = &other.items[k];
+
+            if (to->part > 0 && shares_same_target(to, former) &&
+                (o != own || (part_in(&is, to) == to->part && to->part != part_in(&is, former))) &&
+                ++count <= NAMED_MAX)
+                text = gs_arena_printf(a, "%s%s%s", text, count > 1 ? ", " : "",
+                                       shares_rule_text(o, to->rule, a));
+        }
+    }
+    if (count > NAMED_MAX)
+        text = gs_arena_printf(a, "%s and %zu more", text, count - NAMED_MAX);
+    text = count > 0 ? gs_arena_printf(a, "%.*s keeps the requests of %s",
+                                       GS_SLICE_FMT(former->name.text), text)
+                     : NULL;
+    gs_free(was.items);
+    gs_free(is.items);
+    gs_free(other.items);
+    return text;
+}
+
+void
+split_rules_warn(const struct split_plan *plan, struct gs_problems *problems)
+{
+    if (plan->left_alone)
+        gs_problem_hint(
+            problems,
+            GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_PARTLY, "%s", plan->left_alone),
+            "edit each such rule before you stop that version");
+}
