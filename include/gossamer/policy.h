@@ -342,6 +342,13 @@ struct hr_timeouts {
     struct policy_text request, backend; /* "0s": none */
 };
 
+struct hr_retry {
+    struct policy_place place;
+    POLICY_LIST(struct policy_int) codes;
+    struct policy_int count; /* after the first attempt */
+    struct policy_text backoff;
+};
+
 struct hr_rule {
     struct policy_place place;
     struct policy_text name;
@@ -349,6 +356,7 @@ struct hr_rule {
     POLICY_LIST(struct hr_filter) filters;
     POLICY_LIST(struct hr_backend) backends;
     struct hr_timeouts timeouts;
+    struct hr_retry retry;
 };
 
 struct http_route {
@@ -753,6 +761,10 @@ struct manifest_options {
     bool allow_unsupported;
 };
 
+/* With allow_unsupported, skips a file that has no trace of an object. Call it before parsing,
+ * because such a file need not be valid YAML. False: the file must be read. */
+bool manifest_skip_file(struct manifest *m, struct gs_slice text, const struct manifest_options *o,
+                        struct gs_problems *problems);
 void manifest_init(struct manifest *m);
 void manifest_fini(struct manifest *m);
 /* Reads the documents of one file and adds their objects. It can be called for several files. docs

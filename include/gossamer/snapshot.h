@@ -435,6 +435,7 @@ struct retry_policy {        /* `retries` of a rule */
     struct retry_on on;
     uint64_t attempt_ms; /* limit of one attempt, until the response headers; 0: none */
     uint64_t backoff_ms; /* before the first retry, at most; later ones wait longer */
+    bool waits_backoff;  /* each pause is longer by backoff_ms, which is then the minimum */
     bool same_endpoints; /* do not prefer endpoints that were not tried */
     bool other_groups;   /* prefer localities that were not tried */
 };

@@ -86,6 +86,8 @@ read_file(struct edit *e, struct gs_slice name, struct gs_slice bytes, struct gs
 
     if (name.len > 0)
         o.file = gs_arena_strdup(&e->arena, name);
+    if (manifest_skip_file(&e->manifest, bytes, &o, &e->problems))
+        return;
     gs_arena_init(&arena, NULL, 0, 65536);
     if (tree_parse_yaml(bytes, o.file, &arena, &docs, &e->problems) == GS_E_OK &&
         manifest_read(&e->manifest, &docs, &o, &e->problems) != GS_E_OK)

@@ -20,6 +20,8 @@ read_file(struct manifest *m, struct gs_problems *problems, const struct files_i
     struct gs_arena arena;
 
     o.file = f->name;
+    if (manifest_skip_file(m, f->bytes, &o, problems))
+        return;
     gs_arena_init(&arena, NULL, 0, 65536);
     if (tree_parse_yaml(f->bytes, f->name, &arena, &docs, problems) == GS_E_OK &&
         manifest_read(m, &docs, &o, problems) != GS_E_OK)
@@ -135,10 +137,13 @@ print_findings(const struct manifest *m, const struct gs_problems *problems, enu
         cli_print_json(format, gs_buf_slice(&out));
     } else {
         cli_problems_print(problems, &out);
-        (void)gs_buf_printf(&out, "%zu object%s, %zu error%s, %zu warning%s\n", m->count,
+        (void)gs_buf_printf(&out, "%zu object%s, %zu error%s, %zu warning%s", m->count,
                             m->count == 1 ? "" : "s", problems->errors,
                             problems->errors == 1 ? "" : "s", problems->warnings,
                             problems->warnings == 1 ? "" : "s");
+        if (m->skipped_count > 0)
+            (void)gs_buf_printf(&out, ", %zu skipped", m->skipped_count);
+        (void)gs_buf_put_str(&out, "\n");
         cli_print(gs_buf_slice(&out));
     }
     gs_buf_fini(&out);

@@ -22,6 +22,10 @@ print_objects(struct change *c, const char *list_name)
                 (void)printf("the rollout %s %s\n", would ? "would be" : "is", c->decision);
             continue;
         }
+        if (!ask_text_or(o, "kind", "")[0]) { /* it is no manifest */
+            (void)printf("%s: %s\n", ask_text_or(o, "file", "-"), state);
+            continue;
+        }
         if (c->ask.format != CLI_WIDE)
             version = ask_short_version(&c->ask.arena, version);
         (void)printf("%s %s/%s: %s%s%s%s%s%s\n", ask_text_or(o, "kind", "?"),

@@ -118,6 +118,36 @@ at_tab(struct gs_slice text, size_t index)
     return at < text.len && text.ptr[at] == '\t';
 }
 
+/* An alias does not count: in a single line, it has no anchor. */
+static bool
+is_valid_line(struct gs_slice line)
+{
+    yaml_event_type_t type = YAML_NO_EVENT;
+    yaml_parser_t parser;
+    yaml_event_t ev;
+
+    if (!yaml_parser_initialize(&parser))
+        gs_panic(__FILE__, __LINE__, "out of memory");
+    yaml_parser_set_input_string(&parser, (const unsigned char *)line.ptr, line.len);
+    while (type != YAML_STREAM_END_EVENT && type != YAML_ALIAS_EVENT &&
+           yaml_parser_parse(&parser, &ev)) {
+        type = ev.type;
+        yaml_event_delete(&ev);
+    }
+    yaml_parser_delete(&parser);
+    return type == YAML_STREAM_END_EVENT;
+}
+
+static void
+hint_quotes(struct loader *l, struct gs_problem *item, const yaml_mark_t *at)
+{
+    struct gs_slice value = yaml_text_find_unquoted(l->text, at->line, is_valid_line);
+
+    if (value.len > 0)
+        gs_problem_hint(l->problems, item, "if this is text, put it in single quotes: '%.*s'",
+                        GS_SLICE_FMT(value));
+}
+
 static void
 refuse_syntax(struct loader *l)
 {
@@ -141,6 +171,8 @@ refuse_syntax(struct loader *l)
                       p->problem, p->context, p->context_mark.line + 1);
     if (at_tab(l->text, at->index))
         gs_problem_hint(l->problems, item, "YAML does not allow tabs for indentation: use spaces");
+    else
+        hint_quotes(l, item, at);
 }
 
 /* ---- events, nodes, anchors ---- */
@@ -209,10 +241,14 @@ build_alias(struct loader *l, const yaml_event_t *ev, unsigned depth, struct ext
         return NULL;
     }
     if (!a || !a->tree) {
-        (void)refuse(l, CODE_YAML_ALIAS, (unsigned)mark->line + 1, column_of(mark),
-                     a ? "alias \"*%s\" is part of the node that it refers to"
-                       : "alias \"*%s\" has no anchor before it",
-                     name);
+        struct gs_problem *item =
+            refuse(l, CODE_YAML_ALIAS, (unsigned)mark->line + 1, column_of(mark),
+                   a ? "alias \"*%s\" is part of the node that it refers to"
+                     : "alias \"*%s\" has no anchor before it",
+                   name);
+
+        if (!a)
+            hint_quotes(l, item, mark);
         return NULL;
     }
     GS_ASSERT(a->extent.nodes > 0);

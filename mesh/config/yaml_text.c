@@ -99,3 +99,73 @@ yaml_text_prepare(struct gs_slice *text)
         text->ptr = copy;
     return copy;
 }
+
+/* ---- values that need quotes ---- */
+
+#define LINE_BYTES_MAX 400 /* these two bound the time that a hint takes */
+#define TRIES_MAX 64
+
+static bool
+may_begin(struct gs_slice line, size_t at)
+{
+    struct gs_slice before = gs_slice_head(line, at);
+
+    while (gs_slice_ends(before, GS_SLICE(" ")))
+        before.len--;
+    return line.ptr[at] != ' ' && before.len > 0 &&
+           strchr(before.len < at ? ":-,[" : ",[", before.ptr[before.len - 1]);
+}
+
+static bool
+may_end(struct gs_slice line, size_t at)
+{
+    return line.ptr[at - 1] != ' ' && (at == line.len || strchr(",]} \r", line.ptr[at]));
+}
+
+/* Quotes would also hide a bracket or a quote that is not closed, or a mistake in a map. */
+static bool
+may_be_text(struct gs_slice value)
+{
+    int depth = 0;
+
+    for (size_t i = 0; i < value.len && depth >= 0; i++) {
+        char c = value.ptr[i];
+
+        if (c == '\'' || c == '"' || gs_slice_control(gs_slice_from(value, i)))
+            return false;
+        depth += (c == '[' || c == '{') - (c == ']' || c == '}');
+    }
+    return depth == 0 && !(strchr("[{", value.ptr[0]) && gs_slice_find(value, ' ') >= 0);
+}
+
+struct gs_slice
+yaml_text_find_unquoted(struct gs_slice text, size_t number, bool (*is_valid)(struct gs_slice line))
+{
+    struct gs_slice line = GS_SLICE_NONE;
+    char quoted[LINE_BYTES_MAX + 3];
+    unsigned tries = 0;
+
+    for (size_t i = 0; i <= number; i++) {
+        if (!gs_slice_cut(&text, '\n', &line))
+            return GS_SLICE_NONE;
+    }
+    if (line.len == 0 || line.len > LINE_BYTES_MAX || is_valid(line))
+        return GS_SLICE_NONE;
+    for (size_t len = 1; len < line.len; len++) { /* the shortest value first */
+        for (size_t at = 1; at + len <= line.len && tries < TRIES_MAX; at++) {
+            struct gs_slice value = gs_slice(line.ptr + at, len),
+                            rest = gs_slice_from(line, at + len);
+
+            if (len > 2 && value.ptr[0] == '"' && value.ptr[len - 1] == '"') /* as in "\d+" */
+                value = gs_slice(value.ptr + 1, len - 2);
+            if (!may_end(line, at + len) || !may_begin(line, at) || !may_be_text(value))
+                continue;
+            tries++;
+            if (snprintf(quoted, sizeof(quoted), "%.*s'x'%.*s", (int)at, line.ptr,
+                         GS_SLICE_FMT(rest)) < (int)sizeof(quoted) &&
+                is_valid(gs_slice_str(quoted)))
+                return value;
+        }
+    }
+    return GS_SLICE_NONE;
+}

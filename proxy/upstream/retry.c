@@ -97,7 +97,7 @@ retry_pause_ms(const struct retry_policy *p, unsigned retry, uint64_t random)
     uint64_t steps = retry < 4 ? (1u << retry) - 1 : 10;
 
     GS_ASSERT(retry > 0);
-    return random % (p->backoff_ms * steps + 1);
+    return (p->waits_backoff ? p->backoff_ms : 0) + random % (p->backoff_ms * steps + 1);
 }
 
 /* ---- the budget ---- */

@@ -290,6 +290,24 @@ def test_allow_unsupported(node):
         node.cli("apply", "--allow-unsupported", "-", stdin=documents(refused).decode(), code=1)
 
 
+def test_a_folder_with_other_files(node, tmp_path):
+    others = {"values": "proxy: { replicas: 3 }", "Chart": "{ apiVersion: v2, name: tools }",
+              "patch": "[{ op: remove, path: /spec }]", "template": "{{- if .Values.x }}\nkind: Job",
+              "kustomization": "patches: [{ target: { kind: VirtualService } }]",
+              "istio": "{ apiVersion: install.istio.io/v1alpha1, kind: IstioOperator }"}
+    for name, text in others.items():
+        (tmp_path / f"{name}.yaml").write_text(text)
+    (tmp_path / "rule.yaml").write_bytes(documents(RULE))
+    node.cli("analyze", str(tmp_path), code=1)
+    assert "6 skipped" in node.cli("analyze", "--allow-unsupported", str(tmp_path))[0]
+    assert node.cli("apply", "--allow-unsupported", str(tmp_path))[0].count(": skipped") == 6
+    for text in ("kind: AuthorizationPolicy", "apiVersion: security.istio.io/v1", "[{ kind: PeerAuthentication }]",
+                 "{ apiVersion: security.istio.io/v1, kind: RequestAuthentication }",
+                 "{ apiVersion: networking.istio.io/v1, kind: VirtualServce }", "{ kind: VirtualServce, spec: {} }",
+                 "kind: AuthorizationPolicy\n  spec: {"):
+        node.cli("analyze", "--allow-unsupported", "-", stdin=text, code=1)
+
+
 def test_sarif_without_a_node(tmp_path):
     file = tmp_path / "a b.yaml"
     file.write_text("apiVersion: gossamer.dev/v1\nkind: Note\nmetadata: { name: a }\nspec: { text: a, txet: b }\n")

@@ -308,6 +308,7 @@ items:
     parentRefs: *parent
     rules:
     - timeouts: { backendRequest: 1s }
+      retry: { codes: [502], attempts: 3, backoff: 1s }
       backendRefs:
       - name: api
         namespace: other

@@ -126,6 +126,7 @@ unit_tests = {
     'slice': base_dep,
     'snapshot': base_dep,
     'sockets': base_dep,
+    'findings': [config_dep, model_dep],
     'split': [config_dep, model_dep],
     'readiness': gossip_dep,
     'sampler': mesh_dep,

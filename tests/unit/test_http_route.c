@@ -1,6 +1,8 @@
 /* test_http_route.c - HTTPRoutes and GRPCRoutes, from the manifest to the messages. */
 #include "tests/unit/messages.h"
 
+#include "proxy/upstream/retry.h"
+
 #define PARENT(more) "parentRefs: [{ kind: Service, name: web, namespace: default" more " }], "
 #define NAMED(name, rules) HTTP_ROUTE(name, PARENT("") "rules: [" rules "]")
 #define RULES(rules) NAMED("r", rules)
@@ -203,6 +205,24 @@ rules_without_effect_are_reported(void **state)
 }
 
 static void
+each_attempt_has_the_backend_timeout(void **state)
+{
+    struct world *w = *state;
+    const struct route_rule *r;
+
+    set_web(w);
+    put_text(w,
+             RULES("{ retry: { codes: [502, 599], backoff: 1s }, "
+                   "timeouts: { request: 9s, backendRequest: 2s }, " TO("web") " }"),
+             (struct deed){ 0 });
+    (void)model_flush(w->model, 1000);
+    r = find_routes(w, "web", 80)->rules;
+    assert_true(r->timeout_ms == 9000 && r->retries->attempt_ms == 2000 && r->retries->count == 2);
+    assert_true(retry_on_has(&r->retries->on, 599) && !retry_on_has(&r->retries->on, 503));
+    assert_int_equal(retry_pause_ms(r->retries, 1, 0), 1000);
+}
+
+static void
 mistakes_are_reported(void **state)
 {
     static const char *const mistakes[][2] = {
@@ -210,7 +230,9 @@ mistakes_are_reported(void **state)
         { RULES("{ timeouts: { request: 0.5s } }"), "GS0106 spec.rules[0].timeouts.request" },
         { RULES("{ timeouts: { request: 1s, backendRequest: 1s1ms } }"),
           "GS0106 spec.rules[0].timeouts.backendRequest" },
-        { RULES("{ retry: { attempts: 2 } }"), "GS0103 spec.rules[0].retry" },
+        { RULES("{ sessionPersistence: {} }"), "GS0103 spec.rules[0].sessionPersistence" },
+        { RULES("{ retry: { codes: [200] } }"), "GS0106 spec.rules[0].retry.codes" },
+        { RULES("{ retry: { backoff: 0.5s } }"), "GS0106 spec.rules[0].retry.backoff" },
         { A_OR_B("", "method: get"), "GS0106 spec.rules[1].matches[0].method" },
         { A_OR_B("", PREFIX("/a/..")), "GS0106 spec.rules[1].matches[0].path.value" },
         { A_OR_B("", "path: { type: RegularExpression, value: ( }"), "GS0114 spec.rules[1]" },
@@ -253,6 +275,8 @@ main(void)
         cmocka_unit_test(requests_are_routed),
         cmocka_unit_test(an_invalid_grpc_backend_is_unavailable),
         cmocka_unit_test(rules_without_effect_are_reported),
+        cmocka_unit_test_setup_teardown(each_attempt_has_the_backend_timeout, world_setup,
+                                        world_teardown),
         cmocka_unit_test(mistakes_are_reported),
     };
 

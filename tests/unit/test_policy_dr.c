@@ -302,7 +302,7 @@ unreachable_rules_are_reported(void **state)
                        "    route: [{ destination: { host: a } }]\n"
                        "  - match: [{ headers: { x-a: {} } }]\n"
                        "    route: [{ destination: { host: b } }]\n"
-                       "  - match: [{ uri: { regex: '/a.*' } }]\n"
+                       "  - match: [{ uri: { regex: '/a.*c' } }]\n"
                        "    route: [{ destination: { host: b } }]\n"
                        "  - match: [{ uri: { exact: /ab } }]\n"
                        "    route: [{ destination: { host: b } }]\n"

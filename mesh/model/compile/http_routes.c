@@ -6,8 +6,10 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/buf.h>
 
 #include "mesh/model/records/http_route.h"
+#include "mesh/model/records/retry_on.h"
 
 static bool
 is_attached(const struct object *o, const struct catalog_service *s)
@@ -139,6 +141,34 @@ build_conditions(struct gs_arena *a, const struct hr_match *from)
 
 /* ---- rules ---- */
 
+/* GEP-1731: errors of the connection and timeouts of an attempt are retried too, and `backoff` is
+ * a minimum. */
+static const struct retry_policy *
+build_retry(struct gs_arena *a, const struct hr_rule *rule)
+{
+    const struct hr_retry *from = &rule->retry;
+    struct retry_policy *out = gs_arena_zalloc(a, sizeof(*out));
+    struct gs_buf text;
+
+    gs_buf_init(&text, OBJECT_BYTES_MAX);
+    (void)gs_buf_put_str(&text, "reset");
+    out->on.failures = RETRY_ON_CONNECT | RETRY_ON_REFUSED | RETRY_ON_RESET;
+    for (size_t i = 0; i < from->codes.count; i++) {
+        uint32_t code = from->codes.items[i].n;
+
+        GS_ASSERT(code / 64 < GS_COUNT(out->on.statuses)); /* it was validated */
+        out->on.statuses[code / 64] |= UINT64_C(1) << code % 64;
+        (void)gs_buf_printf(&text, ",%u", code);
+    }
+    out->on_text = gs_arena_copy(a, gs_buf_slice(&text));
+    gs_buf_fini(&text);
+    out->count = from->count.place.given ? from->count.n : RETRY_COUNT;
+    out->attempt_ms = http_route_ms(&rule->timeouts.backend);
+    out->waits_backoff = from->backoff.place.given;
+    out->backoff_ms = out->waits_backoff ? http_route_ms(&from->backoff) : RETRY_BACKOFF_MS;
+    return out;
+}
+
 static struct route_rule
 build_rule(const struct http_building *b, const struct hr_rule *from)
 {
@@ -150,7 +180,9 @@ build_rule(const struct http_building *b, const struct hr_rule *from)
                               .actions =
                                   http_filters_build(b, from->filters.items, from->filters.count) };
 
-    if (out.timeout_ms == 0) /* a timeout is not retried, so the shorter one decides */
+    if (from->retry.place.given)
+        out.retries = build_retry(b->arena, from);
+    if (out.timeout_ms == 0 || out.retries) /* without retries, the shorter timeout decides */
         out.timeout_ms = http_route_ms(&from->timeouts.request);
     for (size_t i = 0; i < from->backends.count; i++) {
         const struct hr_backend *to = &from->backends.items[i];

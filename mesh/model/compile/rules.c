@@ -94,8 +94,6 @@ build_matches(struct gs_arena *a, uint16_t port, const struct vs_rule *r)
     return out;
 }
 
-#define RETRY_BACKOFF_MS 25 /* Istio's default */
-
 static const struct retry_policy *
 build_retries(struct gs_arena *a, const struct vs_retries *from)
 {

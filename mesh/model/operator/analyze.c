@@ -467,6 +467,11 @@ check_rule(const struct analyze_set *s, struct reader *r, const struct analyze_o
         size_t inner = reader_enter_index(r, k);
 
         check_destination(s, r, a, d, hosts[k]);
+        if (rule->destinations.count > 1 && !d->weight.place.given && !d->weight.place.reported)
+            gs_problem_hint(r->problems,
+                            reader_warning(r, NULL, CODE_POLICY_UNREACHED, d->to.host.place,
+                                           "this destination is never used: it has no weight"),
+                            "add a weight; write weight: 0 if that is intended");
         if (rule->destinations.count == 1 && d->weight.place.given && d->weight.n != 100) {
             (void)reader_enter(r, GS_SLICE("weight"));
             (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_ONE_WEIGHT, d->weight.place,
@@ -510,21 +515,6 @@ analyze_split_by_source(const struct analyze_set *s, struct reader *r, const cha
             "consistentHash by source address keeps each caller at one destination, "
             "so the weights are met only with many callers");
         return;
-    }
-}
-
-static void
-check_cors_headers(struct reader *r, const struct vs_rule *rule)
-{
-    const struct vs_edits *e = &rule->headers.response;
-
-    for (size_t i = 0; rule->cors.place.given && i < e->set.count + e->add.count; i++) {
-        const struct policy_pair *p =
-            i < e->set.count ? &e->set.items[i] : &e->add.items[i - e->set.count];
-
-        if (gs_slice_eq_nocase(p->name, GS_SLICE("access-control-allow-origin")))
-            (void)reader_warning(r, "headers.response", CODE_POLICY_PARTLY, p->name_place,
-                                 "this header also allows origins that corsPolicy does not list");
     }
 }
 
@@ -583,7 +573,7 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
             check_match_ports(s, r, a, vs_rule_at(vs, i));
         if (vs_rule_at(vs, i)->destinations.count > 1)
             analyze_split_by_source(s, r, "route", vs_rule_at(vs, i)->place, hosts[0]);
-        check_cors_headers(r, vs_rule_at(vs, i));
+        analyze_rule_settings(r, vs_rule_at(vs, i));
         hosts += vs_rule_at(vs, i)->destinations.count;
         reader_leave(r, mark);
     }
@@ -707,6 +697,7 @@ check_dr(const struct analyze_set *s, struct reader *r, const struct analyze_obj
     reader_leave(r, mark);
     if (s->m && has_https_target(catalog_host(&s->m->catalog, a->hosts[0], a->o->ns)))
         field_visit(r, TYPE_destination_rule, dr, check_target_tls, NULL);
+    analyze_traffic_settings(s, r, a);
     mark = reader_enter(r, GS_SLICE("subsets"));
     for (size_t i = 0; i < dr->subsets.count; i++) {
         size_t inner = reader_enter_index(r, i);

@@ -75,6 +75,10 @@ const struct policy_object *analyze_find_http_route(const struct analyze_set *s,
 /* Each of those in turn, from *at = 0. GRPCRoutes replace the HTTPRoutes. */
 const struct policy_object *analyze_next_http_route(const struct analyze_set *s,
                                                     struct gs_slice host, size_t *at);
+/* analyze_settings.c: settings that undo others, in a rule and in a DestinationRule */
+void analyze_rule_settings(struct reader *r, const struct vs_rule *rule);
+void analyze_traffic_settings(const struct analyze_set *s, struct reader *r,
+                              const struct analyze_object *a);
 /* analyze_maint.c: findings about Maintenances */
 void analyze_maintenances(const struct analyze_set *s, struct gs_problems *problems);
 /* analyze_services.c: nodes that report different things about a service */

@@ -1,6 +1,6 @@
 /* analyze_match.c - the first match wins, so a rule has no effect if earlier rules match all of its
  * requests. A match may also ask for what no request has. Only certain cases are reported:
- * regular expressions are not compared. */
+ * of a regular expression, only the literal beginning is compared. */
 #include "mesh/model/operator/analyze.h"
 
 #include <gossamer/base/pulse.h>
@@ -10,28 +10,75 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
+struct literal {
+    struct gs_slice text; /* every matching value begins with it; may be empty */
+    enum match_kind kind; /* MATCH_REGEX only if it is not the same as a simpler kind */
+};
+
+static struct literal
+literal_of(const struct vs_text_match *m)
+{
+    struct gs_slice text, rest;
+    enum match_kind kind = resolve_text(m, &text);
+    size_t len = 0;
+
+    if (kind != MATCH_REGEX)
+        return (struct literal){ kind == MATCH_PRESENT ? GS_SLICE("") : text, kind };
+    if (text.len == 0 || gs_slice_find(text, '|') >= 0)
+        return (struct literal){ GS_SLICE(""), kind };
+    text = gs_slice_from(text, text.ptr[0] == '^');
+    while (len < text.len && (unsigned char)text.ptr[len] < 0x80 &&
+           !strchr("\\.+*?()[]{}^$", text.ptr[len]))
+        len++;
+    rest = gs_slice_from(text, len);
+    rest.len -= gs_slice_ends(rest, GS_SLICE("$"));
+    if (rest.len == 0)
+        kind = MATCH_EXACT;
+    else if (gs_slice_eq(rest, GS_SLICE(".*")) || gs_slice_eq(rest, GS_SLICE("(.*)")))
+        kind = MATCH_PREFIX;
+    else if (len > 0 && strchr("*?{", rest.ptr[0])) /* the last character is optional */
+        len--;
+    return (struct literal){ gs_slice_head(text, len), kind };
+}
+
+static bool
+text_covers_by(const struct vs_text_match *a, const struct vs_text_match *b,
+               bool (*is_same)(struct gs_slice, struct gs_slice))
+{
+    struct literal wide = literal_of(a), narrow = literal_of(b);
+
+    if (wide.kind == MATCH_PREFIX)
+        return narrow.text.len >= wide.text.len &&
+               is_same(gs_slice_head(narrow.text, wide.text.len), wide.text);
+    if (wide.kind == MATCH_REGEX)
+        return gs_slice_eq(a->regex.text, b->regex.text);
+    return wide.kind == MATCH_PRESENT ||
+           (wide.kind == narrow.kind && is_same(wide.text, narrow.text));
+}
+
 static bool
 text_covers(const struct vs_text_match *a, const struct vs_text_match *b)
 {
-    struct gs_slice wide, narrow;
-    enum match_kind of_a = resolve_text(a, &wide), of_b = resolve_text(b, &narrow);
+    return text_covers_by(a, b, gs_slice_eq);
+}
 
-    if (of_a == MATCH_PRESENT)
-        return true;
-    if (of_a == MATCH_PREFIX && (of_b == MATCH_EXACT || of_b == MATCH_PREFIX))
-        return gs_slice_starts(narrow, wide);
-    return of_a == of_b && gs_slice_eq(wide, narrow);
+static bool
+ignores_case(const struct vs_match *m)
+{
+    return m->ignore_uri_case.yes && !m->uri.regex.place.given;
 }
 
 /* Every path begins with a slash, so the prefix "/" matches all. */
 static bool
-is_any_path(const struct vs_text_match *uri)
+path_covers(const struct vs_match *a, const struct vs_match *b)
 {
-    struct gs_slice text;
-    enum match_kind kind = resolve_text(uri, &text);
+    struct literal wide = literal_of(&a->uri);
 
-    return kind == MATCH_PRESENT ||
-           (kind == MATCH_PREFIX && (text.len == 0 || gs_slice_eq(text, GS_SLICE("/"))));
+    if (wide.kind == MATCH_PRESENT ||
+        (wide.kind == MATCH_PREFIX && gs_slice_starts(GS_SLICE("/"), wide.text)))
+        return true;
+    return ignores_case(a) ? text_covers_by(&a->uri, &b->uri, gs_slice_eq_nocase)
+                           : !ignores_case(b) && text_covers(&a->uri, &b->uri);
 }
 
 static bool
@@ -49,15 +96,42 @@ has_condition_like(const struct condition *list, size_t count, const struct cond
     return false;
 }
 
-/* Are the conditions for the caller the same, or does a have none? */
+/* Does b have all of a's conditions for the caller? */
 static bool
 source_covers(const struct vs_match *a, const struct vs_match *b)
 {
-    return (a->source_ns.text.len == 0 || gs_slice_eq(a->source_ns.text, b->source_ns.text)) &&
-           a->source_labels.count == 0; /* labels are not compared */
+    bool found = a->source_ns.text.len == 0 || gs_slice_eq(a->source_ns.text, b->source_ns.text);
+
+    for (size_t i = 0; found && i < a->source_labels.count; i++) {
+        const struct policy_pair *label = &a->source_labels.items[i];
+
+        found = false;
+        for (size_t k = 0; !found && k < b->source_labels.count; k++)
+            found = gs_slice_eq(label->name, b->source_labels.items[k].name) &&
+                    gs_slice_eq(label->value, b->source_labels.items[k].value);
+    }
+    return found;
 }
 
-/* Subnets are not compared. */
+static bool
+subnets_cover(const struct vs_match *a, const struct vs_match *b)
+{
+    bool found = b->subnets.count > 0;
+
+    for (size_t i = 0; found && i < b->subnets.count; i++) {
+        struct route_subnet wide, narrow;
+
+        found = false;
+        if (!gs_addr_parse_range(&narrow.addr, &narrow.bits, b->subnets.items[i].text))
+            break;
+        for (size_t k = 0; !found && k < a->subnets.count; k++)
+            found = gs_addr_parse_range(&wide.addr, &wide.bits, a->subnets.items[k].text) &&
+                    wide.bits <= narrow.bits &&
+                    gs_addr_in_range(&narrow.addr, &wide.addr, wide.bits);
+    }
+    return found || a->subnets.count == 0;
+}
+
 static bool
 connection_covers(const struct vs_match *a, const struct vs_match *b)
 {
@@ -70,7 +144,7 @@ connection_covers(const struct vs_match *a, const struct vs_match *b)
             found = host_includes(a->sni_hosts.items[k].text, b->sni_hosts.items[i].text);
         covered += found;
     }
-    return a->subnets.count == 0 &&
+    return subnets_cover(a, b) &&
            (a->sni_hosts.count == 0 || (covered > 0 && covered == b->sni_hosts.count));
 }
 
@@ -81,10 +155,8 @@ covers(const struct vs_match *a, const struct vs_match *b)
     struct condition of_a[CONDITIONS_MAX], of_b[CONDITIONS_MAX];
     size_t a_count = resolve_conditions(a, of_a), b_count = resolve_conditions(b, of_b);
 
-    if ((!is_any_path(&a->uri) &&
-         (!text_covers(&a->uri, &b->uri) || a->ignore_uri_case.yes != b->ignore_uri_case.yes)) ||
-        (a->port.place.given && a->port.n != b->port.n) || !resolve_is_for_mesh(a) ||
-        !source_covers(a, b) || !connection_covers(a, b))
+    if (!path_covers(a, b) || (a->port.place.given && a->port.n != b->port.n) ||
+        !resolve_is_for_mesh(a) || !source_covers(a, b) || !connection_covers(a, b))
         return false;
     for (size_t i = 0; i < a_count; i++) {
         if (!has_condition_like(of_b, b_count, &of_a[i]))
@@ -161,16 +233,6 @@ check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
 
 /* ---- matches that no request meets ---- */
 
-/* The text with which every matching value begins; may be empty. */
-static struct gs_slice
-literal_of(const struct vs_text_match *m)
-{
-    struct gs_slice text;
-    enum match_kind kind = resolve_text(m, &text);
-
-    return kind == MATCH_EXACT || kind == MATCH_PREFIX ? text : GS_SLICE("");
-}
-
 static bool
 has_lower_case(struct gs_slice s)
 {
@@ -185,7 +247,7 @@ has_lower_case(struct gs_slice s)
 static const char *
 why_impossible(const struct vs_match *m)
 {
-    struct gs_slice path = literal_of(&m->uri), scheme = literal_of(&m->scheme);
+    struct gs_slice path = literal_of(&m->uri).text, scheme = literal_of(&m->scheme).text;
 
     if (path.len > 0 && path.ptr[0] != '/' && path.ptr[0] != '*')
         return "every path begins with '/'";
@@ -193,9 +255,9 @@ why_impossible(const struct vs_match *m)
         return "the uri is compared without its query; use queryParams";
     if (!gs_slice_starts(GS_SLICE("http"), scheme))
         return "requests reach the node with the scheme http";
-    if (has_lower_case(literal_of(&m->method)))
+    if (has_lower_case(literal_of(&m->method).text))
         return "methods are written in capitals";
-    if (gs_slice_find(literal_of(&m->authority), '/') >= 0)
+    if (gs_slice_find(literal_of(&m->authority).text, '/') >= 0)
         return "the authority is only a host and a port";
     for (size_t i = 0; i < m->headers.count; i++) {
         const struct vs_named_match *has = &m->headers.items[i];

@@ -6,6 +6,7 @@ model_operator_lib = static_library('model_operator', files(
     'analyze_routes.c',
     'analyze_security.c',
     'analyze_services.c',
+    'analyze_settings.c',
     'change.c',
     'confined.c',
     'effect.c',

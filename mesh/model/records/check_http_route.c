@@ -97,6 +97,7 @@ static const struct form {
     { TYPE_hr_condition, "value", REQUIRED, ANY_TEXT },
     { TYPE_hr_timeouts, "request", OPTIONAL, DURATION },
     { TYPE_hr_timeouts, "backendRequest", OPTIONAL, DURATION },
+    { TYPE_hr_retry, "backoff", OPTIONAL, DURATION },
     { TYPE_hr_filter, "type", REQUIRED, NULL,
       "RequestHeaderModifier ResponseHeaderModifier RequestMirror RequestRedirect URLRewrite CORS "
       "ExtensionRef" },
@@ -303,6 +304,12 @@ check_rule(struct reader *r, const struct hr_rule *rule)
     if (request_ms > 0 && http_route_ms(&rule->timeouts.backend) > request_ms)
         wrong(r, "timeouts.backendRequest", rule->timeouts.backend.place,
               "must not be longer than request");
+    for (size_t i = 0; i < rule->retry.codes.count; i++) {
+        const struct policy_int *code = &rule->retry.codes.items[i];
+
+        if (!code->place.reported && (code->n < 400 || code->n > 599))
+            wrong(r, "retry.codes", code->place, "must be a status from 400 to 599");
+    }
 }
 
 struct checking {

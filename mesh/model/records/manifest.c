@@ -70,7 +70,10 @@ static const char *const mesh_kinds[] = {
 /* Unsupported kinds that are known not to be about security. */
 #define SKIPPABLE_KINDS                                                                            \
     "Sidecar EnvoyFilter WasmPlugin WorkloadEntry WorkloadGroup ProxyConfig Telemetry "            \
-    "TCPRoute TLSRoute UDPRoute TrafficSplit ServiceProfile"
+    "TCPRoute TLSRoute UDPRoute TrafficSplit ServiceProfile IstioOperator HTTPRouteGroup "         \
+    "BackendLBPolicy XBackendTrafficPolicy BackendTrafficPolicy EnvoyProxy GatewayParameters "     \
+    "IngressRoute IngressRouteTCP IngressRouteUDP TraefikService HTTPProxy Mapping "               \
+    "ServiceRouter ServiceSplitter ServiceResolver"
 
 struct loading {
     struct manifest *m;
@@ -379,8 +382,8 @@ refuse_kind(struct loading *l, const struct head *h)
     bool own = in_group(h->group, OWN_GROUP);
     struct gs_problem *item;
 
-    if (!own &&
-        (is_one_of(h->kind, mesh_kinds, GS_COUNT(mesh_kinds)) || !in_group(h->group, "istio.io"))) {
+    if (!own && (is_one_of(h->kind, mesh_kinds, GS_COUNT(mesh_kinds)) ||
+                 is_among(h->kind, "IstioOperator") || !in_group(h->group, "istio.io"))) {
         item = reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_KIND, h->kind_place,
                               "kind %.*s (%.*s) is not supported in this version",
                               GS_SLICE_FMT(h->kind), GS_SLICE_FMT(h->api_version));
@@ -582,6 +585,66 @@ is_our_list(const struct head *h)
                                          is_one_of(item, mesh_kinds, GS_COUNT(mesh_kinds)));
 }
 
+/* ---- other files of a folder, such as Helm's values ---- */
+
+static bool
+contains(struct gs_slice text, const char *word)
+{
+    return text.len > 0 && memmem(text.ptr, text.len, word, strlen(word));
+}
+
+static bool
+mentions_mesh(struct gs_slice text)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < GS_COUNT(mesh_groups); i++)
+        found = found || contains(text, mesh_groups[i]);
+    for (size_t i = 0; i < GS_COUNT(mesh_kinds); i++)
+        found = found || contains(text, mesh_kinds[i]);
+    return found;
+}
+
+/* An object with a missing or misspelt apiVersion or kind must remain an error. */
+static bool
+resembles_object(const struct tree *doc)
+{
+    const struct tree *api = tree_find(doc, "apiVersion"), *kind = tree_find(doc, "kind");
+    const struct tree *either = api ? api : kind, *items = tree_find(doc, "items");
+
+    for (size_t i = 0; doc->kind == TREE_SEQ && i < doc->count; i++) {
+        if (resembles_object(doc->items[i]))
+            return true;
+    }
+    return (api && kind) || tree_find(doc, "spec") || tree_at(doc, "metadata.name") ||
+           (items && resembles_object(items)) ||
+           (either && either->kind == TREE_SCALAR && mentions_mesh(either->text));
+}
+
+static void
+skip_other(struct loading *l, const struct tree *doc)
+{
+    (void)reader_warning(&l->r, NULL, CODE_POLICY_DOCUMENT, reader_place(doc),
+                         "not a manifest: it is skipped");
+    skip(l, doc, &(struct head){ GS_SLICE(""), GS_SLICE("") });
+}
+
+bool
+manifest_skip_file(struct manifest *m, struct gs_slice text, const struct manifest_options *o,
+                   struct gs_problems *problems)
+{
+    struct loading l = { m, o, { .file = o->file, .problems = problems } };
+    bool is_template = contains(text, "{{");
+
+    if (!o->allow_unsupported || text.len == 0 || memchr(text.ptr, '\0', text.len) /* UTF-16 */ ||
+        mentions_mesh(text) || (!is_template && contains(text, "kind")))
+        return false;
+    skip_other(&l, &(struct tree){ .kind = TREE_MAP, .line = 1, .column = 1 });
+    return true;
+}
+
+/* ---- reading ---- */
+
 static void
 read_document(struct loading *l, const struct tree *doc, const struct head *implied)
 {
@@ -589,6 +652,10 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
     struct head h;
 
     gs_pulse_beat();
+    if (l->o->allow_unsupported && l->lists == 0 && !resembles_object(doc)) {
+        skip_other(l, doc);
+        return;
+    }
     if (read_head(l, doc, implied, &h) != GS_E_OK)
         return;
     k = kind_find(h.group, h.kind);

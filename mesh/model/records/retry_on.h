@@ -7,6 +7,8 @@
 
 /* If `retries` does not have it (Istio's default). */
 #define RETRY_ON_DEFAULT "connect-failure,refused-stream,unavailable,cancelled"
+#define RETRY_BACKOFF_MS 25 /* Istio's default */
+#define RETRY_COUNT 2       /* the same, for an HTTPRoute */
 
 /* GS_E_INVALID: *wrong is the first item that is not known. */
 gs_err retry_on_parse(struct gs_slice text, struct retry_on *out, struct gs_slice *wrong)

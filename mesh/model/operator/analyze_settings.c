@@ -1,0 +1,147 @@
+/* analyze_settings.c - settings that undo other settings. */
+#include "mesh/model/operator/analyze.h"
+
+#include "mesh/model/compile/build.h"
+#include "mesh/model/records/codes.h"
+
+/* ---- a rule of a VirtualService ---- */
+
+static void
+check_cors_headers(struct reader *r, const struct vs_rule *rule)
+{
+    const struct vs_edits *e = &rule->headers.response;
+
+    for (size_t i = 0; rule->cors.place.given && i < e->set.count + e->add.count; i++) {
+        const struct policy_pair *p =
+            i < e->set.count ? &e->set.items[i] : &e->add.items[i - e->set.count];
+
+        if (gs_slice_eq_nocase(p->name, GS_SLICE("access-control-allow-origin")))
+            (void)reader_warning(r, "headers.response", CODE_POLICY_PARTLY, p->name_place,
+                                 "this header also allows origins that corsPolicy does not list");
+    }
+}
+
+void
+analyze_rule_settings(struct reader *r, const struct vs_rule *rule)
+{
+    check_cors_headers(r, rule);
+    if (rule->timeout.ms > 0 && rule->retries.attempt.ms > rule->timeout.ms)
+        gs_problem_hint(r->problems,
+                        reader_warning(r, "retries.perTryTimeout", CODE_POLICY_NO_EFFECT,
+                                       rule->retries.attempt.place,
+                                       "has no effect: timeout ends the request first"),
+                        "timeout covers all attempts, so make it longer than perTryTimeout");
+}
+
+/* ---- trafficPolicy ---- */
+
+static bool
+hashes_by_zone(struct traffic t)
+{
+    return t.outliers && t.balancer && t.balancer->hash.place.given &&
+           !t.balancer->locality.place.given;
+}
+
+/* NULL: all sections are kept, or replaced on purpose. */
+static const char *
+lost_section(struct traffic outer, struct traffic t)
+{
+    if (outer.tls && !t.tls)
+        return "tls";
+    if (outer.outliers && !t.outliers)
+        return "outlierDetection";
+    if (outer.pool && !t.pool)
+        return "connectionPool";
+    if (outer.balancer && !t.balancer)
+        return "loadBalancer";
+    if (outer.balancer && outer.balancer->hash.place.given && !t.balancer->hash.place.given &&
+        !t.balancer->simple.place.given)
+        return "consistentHash";
+    return NULL;
+}
+
+/* t: what applies to a subset or a port. outer: what would apply without its own settings. */
+static void
+check_level(struct reader *r, struct policy_place at, struct traffic outer, struct traffic t)
+{
+    const char *lost = lost_section(outer, t);
+
+    if (hashes_by_zone(t) && !(hashes_by_zone(outer) && outer.balancer == t.balancer))
+        gs_problem_hint(
+            r->problems,
+            reader_warning(
+                r, NULL, CODE_POLICY_PARTLY, at,
+                "outlierDetection makes callers prefer their own zone, so consistentHash "
+                "gives a key another instance in each zone"),
+            "add localityLbSetting: { enabled: false } to loadBalancer, or true to keep this");
+    if (lost)
+        gs_problem_hint(r->problems,
+                        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, at,
+                                       "these settings do not inherit %s", lost),
+                        "repeat %s here", lost);
+}
+
+/* subset NULL: the policy of the whole service. */
+static void
+check_policy(struct reader *r, const struct destination_rule *dr, const struct dr_subset *subset)
+{
+    const struct dr_traffic *own = subset ? &subset->traffic : &dr->traffic;
+    struct traffic general = resolve_traffic(&dr->traffic, subset, 0);
+    size_t mark = reader_enter(r, GS_SLICE("trafficPolicy"));
+
+    check_level(r, own->place, resolve_traffic(subset ? &dr->traffic : NULL, NULL, 0), general);
+    (void)reader_enter(r, GS_SLICE("portLevelSettings"));
+    for (size_t i = 0; i < own->ports.count; i++) {
+        const struct dr_port *p = &own->ports.items[i];
+        size_t inner = reader_enter_index(r, i);
+
+        check_level(r, p->place, general, resolve_traffic(&dr->traffic, subset, p->port.number.n));
+        reader_leave(r, inner);
+    }
+    reader_leave(r, mark);
+}
+
+static bool
+has_general_policy(const struct policy_object *o)
+{
+    return o->kind == POLICY_DESTINATION_RULE && o->dr.traffic.place.given &&
+           o->dr.selector.labels.count + o->dr.exported.count == 0;
+}
+
+static void
+check_shadowed(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
+{
+    ANALYZE_EACH_OF(i, s, a->hosts[0]) {
+        const struct analyze_object *b = &s->items[i];
+
+        if (!has_general_policy(b->o) || !gs_slice_eq(b->hosts[0], a->hosts[0]) ||
+            !gs_slice_eq(b->o->ns, a->o->ns) ||
+            object_precedence(b->o, b->born_hlc, a->o, a->born_hlc) >= 0)
+            continue;
+        gs_problem_hint(
+            r->problems,
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_SHADOWED, a->o->dr.traffic.place,
+                           "trafficPolicy has no effect: that of DestinationRule %.*s/%.*s applies",
+                           GS_SLICE_FMT(b->o->ns), GS_SLICE_FMT(b->o->name)),
+            "put all settings for this host into one rule");
+        return;
+    }
+}
+
+void
+analyze_traffic_settings(const struct analyze_set *s, struct reader *r,
+                         const struct analyze_object *a)
+{
+    const struct destination_rule *dr = &a->o->dr;
+
+    if (has_general_policy(a->o))
+        check_shadowed(s, r, a);
+    check_policy(r, dr, NULL);
+    for (size_t i = 0; i < dr->subsets.count; i++) {
+        size_t mark = reader_enter(r, GS_SLICE("subsets"));
+
+        (void)reader_enter_index(r, i);
+        check_policy(r, dr, &dr->subsets.items[i]);
+        reader_leave(r, mark);
+    }
+}
