@@ -1,5 +1,5 @@
 /* learned.c - what a process has learned from traffic, for the one that takes over: rate limits,
- * cool-downs, sticky clients, and the errors, latency and warm-up of each endpoint.
+ * cool-downs, sticky clients, DNS answers, and the errors, latency and warm-up of each endpoint.
  *
  * The bytes are items of one size, in the byte order of the machine. Both processes have the same
  * monotonic clock. Unknown kinds are skipped, so a new meaning needs a new kind. */
@@ -12,16 +12,19 @@
 
 #include "proxy/route/rate.h"
 #include "proxy/upstream/balance.h"
+#include "proxy/upstream/dial_cache.h"
 
 enum kind {
     RATE_SECRET = 1, /* the key of these four is an index into their table */
     RATE_BUCKET = 2,
     COOLING = 3,
     STICKY = 4,
-    FAULTS = 5, /* from here on, the key is slot_evidence.id */
+    FAULTS = 5, /* the key of these four is slot_evidence.id */
     OUTSIDE = 6,
     BALANCE = 7,
     RATES = 8, /* in units of 1 / RATE_UNITS */
+    NAMES_SEED = 9,
+    NAME_ADDRESS = 10, /* the key is shared_name.hash; the family, then the 16 bytes */
 };
 
 #define RATE_UNITS 1e6
@@ -77,12 +80,29 @@ export_service(struct proxy *p, const struct slots *slots, const struct service 
     }
 }
 
+static void
+export_names(struct proxy *p, struct gs_buf *out)
+{
+    put(out, (struct item){ NAMES_SEED, 0, { p->names_seed } });
+    pthread_mutex_lock(&p->names_lock);
+    for (const struct shared_name *s = p->names; s && s < p->names + SHARED_NAMES; s++) {
+        for (uint32_t k = 0; k < s->count; k++) {
+            struct item i = { NAME_ADDRESS, s->hash, { s->addrs[k].family } };
+
+            memcpy(&i.values[1], s->addrs[k].ip, sizeof(s->addrs[k].ip));
+            put(out, i);
+        }
+    }
+    pthread_mutex_unlock(&p->names_lock);
+}
+
 void
 proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
 {
     const struct snapshot *root = snapshot_current(p->opts.hub);
     struct item bucket = { RATE_BUCKET };
 
+    export_names(p, out);
     put(out, (struct item){ RATE_SECRET, 0, { rate_secret(p->rates) } });
     for (; rate_export(p->rates, &bucket.key, bucket.values); bucket.key++)
         put(out, bucket);
@@ -94,6 +114,19 @@ proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
         if (root->services[i])
             export_service(p, root->slots, root->services[i], now_ms, out);
     }
+}
+
+static void
+import_address(struct proxy *p, const struct item *i)
+{
+    struct shared_name *s = dial_cache_shared(p, i->key);
+    struct gs_addr addr = { .family = i->values[0] == 4 ? 4 : 6 };
+
+    memcpy(addr.ip, &i->values[1], sizeof(addr.ip));
+    if (s->hash != i->key)
+        *s = (struct shared_name){ .hash = i->key };
+    if (s->count < GS_COUNT(s->addrs))
+        s->addrs[s->count++] = addr;
 }
 
 static void
@@ -170,6 +203,10 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
             p->coolings.words[i.key] = i.values[0];
         else if (i.kind == STICKY && i.key < STICKY_CLIENTS_MAX)
             p->sticky[i.key] = i.values[0];
+        else if (i.kind == NAMES_SEED)
+            p->names_seed = i.values[0];
+        else if (i.kind == NAME_ADDRESS)
+            import_address(p, &i);
         else if (at < all.count && all.items[at]->hash == i.key)
             import_endpoint(p, root->slots, all.items[at], &i);
     }

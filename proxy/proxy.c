@@ -93,6 +93,7 @@ proxy_new(const struct proxy_options *o)
     (void)pthread_mutex_init(&p->trust_lock, NULL);
     (void)pthread_mutex_init(&p->hints_lock, NULL);
     (void)pthread_mutex_init(&p->names_lock, NULL);
+    p->names_seed = o->seed;
     p->outbound = gs_calloc(o->outbound_count, sizeof(*p->outbound));
     inbox_init(&p->leaving);
     p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));

@@ -105,6 +105,12 @@ uint64_t model_lookup_due_ms(const struct model *m);
 const char *model_take_lookup(struct model *m, struct gs_addr *known, uint32_t *count);
 /* After a failure, the last addresses stay in use. True: the model needs a flush. */
 bool model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r);
+/* The name at this index, with its current addresses; all borrowed. NULL: there are no more. */
+const char *model_name_at(const struct model *m, size_t at, const struct gs_addr **addrs,
+                          uint32_t *count);
+/* Takes such a name from the former process. The next flush drops it if no object has it. */
+void model_restore_name(struct model *m, const char *host, const struct gs_addr *addrs,
+                        uint32_t count);
 
 /* ---- Kubernetes Services ---- */
 

@@ -4,8 +4,22 @@
 
 #include <limits.h>
 #include <stdio.h>
+#include <string.h>
 
 #include <gossamer/base/file.h>
+
+int
+gs_file_standard_fd(const char *path)
+{
+    static const char *const names[] = { "/dev/stdout", "/dev/stderr",     "/dev/fd/1",
+                                         "/dev/fd/2",   "/proc/self/fd/1", "/proc/self/fd/2" };
+
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        if (strcmp(path, names[i]) == 0)
+            return i % 2 == 0 ? 1 : 2;
+    }
+    return -1;
+}
 
 /* FILE becomes FILE.1, FILE.1 becomes FILE.2, and so on. False: FILE could not be renamed. */
 static bool

@@ -411,6 +411,11 @@ start_store(struct running *r, uint32_t workers, const struct handed_state *hand
                  gossip_lacks_majority(r->core)
                      ? "a node of the mesh, or for more than half of the nodes in gossip.join"
                      : "the policy of the mesh");
+    for (size_t i = 0; handed && i < handed->names.count; i++) {
+        const struct handed_name *name = &handed->names.items[i];
+
+        model_restore_name(n->model, name->host, name->addrs, name->count);
+    }
     (void)node_records_flush(n->records);
     if (handed)
         takeover_restore_ejections(n, handed);

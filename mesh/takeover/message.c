@@ -170,6 +170,15 @@ code_service(struct coder *c, struct local_service *s)
 }
 
 static void
+code_name(struct coder *c, struct handed_name *n)
+{
+    code_text(c, &n->host, HOST_BYTES_MAX);
+    CODE_COUNT(c, n->addrs, n->count, RESOLVED_MAX);
+    for (uint32_t i = 0; i < n->count; i++)
+        code_addr(c, writable(&n->addrs[i]));
+}
+
+static void
 code_state(struct coder *c, struct handed_state *s)
 {
     struct local_services *services = &s->former.services;
@@ -199,7 +208,12 @@ code_state(struct coder *c, struct handed_state *s)
     if (c->in.failed)
         return;
     code_slice(c, &s->learned, SIZE_MAX);
-    c->in.failed = false; /* version 0.2.0 ends before it */
+    CODE_COUNT(c, s->names.items, s->names.count, SLOTS_MAX);
+    for (size_t i = 0; i < s->names.count && !c->in.failed; i++)
+        code_name(c, &s->names.items[i]);
+    if (c->in.failed)
+        s->names.count = 0;
+    c->in.failed = false; /* older versions end before one of these two */
 }
 
 /* ---- messages ---- */

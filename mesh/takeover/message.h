@@ -41,6 +41,12 @@ struct handed_ejection {
     uint32_t times;
 };
 
+struct handed_name { /* of a ServiceEntry with resolution DNS */
+    const char *host;
+    const struct gs_addr *addrs;
+    uint32_t count;
+};
+
 struct handed_state { /* what the state files do not have */
     uint64_t boot;
     bool has_policy;
@@ -56,6 +62,10 @@ struct handed_state { /* what the state files do not have */
     struct former_identity identity;
     struct instance_owners owners;
     struct gs_slice learned; /* proxy_export(); version 0.2.0 sends none */
+    struct {
+        struct handed_name *items; /* older versions send none */
+        size_t count;
+    } names;
 };
 
 struct message {

@@ -180,6 +180,23 @@ ready_limit_ms(const struct node *n, struct gs_arena *arena)
 }
 
 static void
+list_names(const struct model *m, struct gs_arena *a, struct handed_state *out)
+{
+    struct handed_name n;
+    size_t count = 0, bytes = 0;
+
+    while (model_name_at(m, count, &n.addrs, &n.count))
+        count++;
+    out->names.items = gs_arena_alloc(a, (count + 1) * sizeof(n));
+    out->names.count = 0;
+    for (size_t i = 0; i < count && bytes < CHANNEL_BYTES_MAX / 8; i++) { /* GO must fit */
+        n.host = model_name_at(m, i, &n.addrs, &n.count);
+        out->names.items[out->names.count++] = n;
+        bytes += strlen(n.host) + (n.count + 1) * sizeof(*n.addrs);
+    }
+}
+
+static void
 on_saved(void *arg)
 {
     struct takeover *t = arg;
@@ -198,6 +215,7 @@ on_saved(void *arg)
     gs_arena_init(&arena, NULL, 0, 1024);
     m.go.former = node_services_export(t->node, &arena);
     list_ejections(t->node, &arena, &m.go);
+    list_names(t->node->model, &arena, &m.go);
     m.go.identity.sending = t->node->identity->keychain.sending;
     m.go.identity.level = t->node->identity->level;
     m.go.owners = t->node->workloads->owners;

@@ -17,7 +17,7 @@ struct span_queue { /* proxy/telemetry/trace.c */
     _Atomic size_t count;
 };
 
-#define SHARED_NAMES 1024 /* by hash; a name replaces another one in its place */
+#define SHARED_NAMES 1024 /* by hash; a name replaces another one if its places are taken */
 
 struct shared_name { /* the last good lookup of any worker: proxy/upstream/dial_cache.c */
     uint64_t hash;
@@ -33,6 +33,7 @@ struct proxy {
     _Atomic enum proxy_accept accepting;
     pthread_mutex_t trust_lock;
     struct trust *trust;
+    uint64_t names_seed;
     pthread_mutex_t names_lock;
     struct shared_name *names; /* SHARED_NAMES; NULL until the first lookup */
     pthread_mutex_t hints_lock;

@@ -104,19 +104,33 @@ dial_cache_wait(struct cache_entry *e, struct gs_defer *waiter)
 
 /* ---- names ---- */
 
+#define SHARED_PLACES 8 /* that a name may have */
+
+struct shared_name *
+dial_cache_shared(struct proxy *p, uint64_t hash)
+{
+    if (!p->names)
+        p->names = gs_calloc(SHARED_NAMES, sizeof(*p->names));
+    for (size_t i = 0; i < SHARED_PLACES; i++) {
+        struct shared_name *s = &p->names[(hash % SHARED_NAMES + i) % SHARED_NAMES];
+
+        if (s->hash == hash || s->hash == 0)
+            return s;
+    }
+    return &p->names[hash % SHARED_NAMES];
+}
+
 /* Saves a result for the other workers, or loads theirs. Without that, a worker that has not used a
  * name yet would fail while the name server does. */
 static void
 share_name(struct cached_name *n, bool saves)
 {
     struct proxy *p = n->entry.cache->worker->proxy;
-    uint64_t hash = gs_hash(n->entry.key.ptr, n->entry.key.len, p->opts.seed);
+    uint64_t hash = gs_hash(n->entry.key.ptr, n->entry.key.len, p->names_seed);
     struct shared_name *s;
 
     pthread_mutex_lock(&p->names_lock);
-    if (!p->names)
-        p->names = gs_calloc(SHARED_NAMES, sizeof(*p->names));
-    s = &p->names[hash % SHARED_NAMES];
+    s = dial_cache_shared(p, hash);
     if (saves && (n->count > 0 || s->hash == hash)) {
         s->hash = hash;
         s->count = n->count < GS_COUNT(s->addrs) ? n->count : GS_COUNT(s->addrs);

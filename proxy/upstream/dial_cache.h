@@ -52,3 +52,6 @@ void dial_cache_unref(struct cache_entry *e);
 bool dial_cache_wait(struct cache_entry *e, struct gs_defer *waiter);
 /* Has the name moved away from this address? Ignores the port, and does not wait for a refresh. */
 bool dial_cache_has_moved(struct cached_name *n, struct gs_addr addr);
+/* The place for a name in the table of all workers. It may hold another name. Needs names_lock
+ * once the workers run. */
+struct shared_name *dial_cache_shared(struct proxy *p, uint64_t hash);

@@ -83,3 +83,13 @@ def test_logrotate_may_send_any_usual_signal(mesh):
         assert n.ask(target="/" + name).status == 200
     n.stop()
     assert "/WINCH" in file.read_text()
+
+
+def test_standard_output_is_a_socket(mesh):
+    """Like the journal's, it cannot be opened by its path."""
+    reader, writer = socket.socketpair()
+    with reader, writer, reader.makefile() as lines:
+        reader.settimeout(20)
+        n = start(mesh, "/dev/stdout", stdout=writer)
+        assert any("tools" in line for line in lines)
+        n.stop()

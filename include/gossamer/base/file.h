@@ -21,6 +21,9 @@ gs_err gs_file_reserve(const char *path, size_t bytes, struct gs_why *why) GS_MU
  * without a sync. After GS_E_IO, a part of the bytes may be there. */
 gs_err gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, struct gs_slice mark)
     GS_MUST_CHECK;
+/* 1 for /dev/stdout, 2 for /dev/stderr, else -1. gs_file_append() writes to that descriptor,
+ * because a socket or another user's pipe cannot be opened by its path. */
+int gs_file_standard_fd(const char *path);
 /* Appends to a file, which is created with mode 0640; path NULL: standard error. GS_E_IO. */
 gs_err gs_file_append(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
 unsigned gs_file_mode(const char *path);  /* permission bits; 0: not a regular file */

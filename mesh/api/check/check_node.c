@@ -11,6 +11,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <gossamer/base/file.h>
 #include <gossamer/base/cgroup.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/contain.h>
@@ -224,7 +225,8 @@ put_access_log(struct check_lines *l, const struct node *n)
         return;
     (void)snprintf(dir, sizeof(dir), "%s", file);
     stat_window_counters(n->window, STAT_MINUTE, &now, &then);
-    if (access(file, W_OK) != 0 && (errno != ENOENT || access(dirname(dir), W_OK) != 0))
+    if (gs_file_standard_fd(file) < 0 && access(file, W_OK) != 0 &&
+        (errno != ENOENT || access(dirname(dir), W_OK) != 0))
         check_put(l, "node", "access-log", CHECK_WARNING,
                   "change access_log.file; under systemd, use a file in /var/log/gossamer (the "
                   "unit's LogsDirectory)",

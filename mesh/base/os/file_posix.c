@@ -202,12 +202,14 @@ gs_file_extend(const char *path, struct gs_slice bytes, size_t mark_at, struct g
 gs_err
 gs_file_append(const char *path, struct gs_slice bytes)
 {
+    int standard = path ? gs_file_standard_fd(path) : STDERR_FILENO;
     int fd =
-        path ? open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0640)
-             : STDERR_FILENO;
+        standard >= 0
+            ? standard
+            : open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0640);
     bool good = fd >= 0 && write_all(fd, bytes);
 
-    if (path && fd >= 0)
+    if (standard < 0 && fd >= 0)
         (void)close(fd);
     return good ? GS_E_OK : GS_E_IO;
 }

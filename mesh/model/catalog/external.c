@@ -193,6 +193,28 @@ model_on_lookup(struct model *m, uint64_t now_ms, const struct gs_resolve *r)
     return x->changed;
 }
 
+const char *
+model_name_at(const struct model *m, size_t at, const struct gs_addr **addrs, uint32_t *count)
+{
+    if (at >= m->external.names.count)
+        return NULL;
+    *addrs = m->external.names.items[at].addrs;
+    *count = m->external.names.items[at].count;
+    return m->external.names.items[at].host;
+}
+
+void
+model_restore_name(struct model *m, const char *host, const struct gs_addr *addrs, uint32_t count)
+{
+    struct external_name *n = use_name(&m->external, gs_slice_str(host));
+
+    GS_ASSERT(count <= GS_COUNT(n->addrs));
+    memcpy(n->addrs, addrs, count * sizeof(*addrs));
+    n->count = count;
+    n->used = false;
+    m->external.changed = true;
+}
+
 /* ---- drafts ---- */
 
 static void

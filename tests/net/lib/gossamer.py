@@ -105,7 +105,7 @@ class Node:
         with open(self.log_file, "ab") as log:
             self.process = subprocess.Popen([*wrapper, BIN, "run", "-c", str(self.file), *self.args, *args],
                                             stdin=subprocess.DEVNULL,
-                                            stdout=log,
+                                            stdout=popen.pop("stdout", log),
                                             stderr=stderr or log,
                                             env=environment(**self.env),
                                             **popen)

@@ -288,6 +288,32 @@ follow_a_name(struct mesh *m, const char *resolution, uint32_t at_first)
 }
 
 static void
+take_over_without_dns(struct mesh *m, const char *resolution, uint32_t used)
+{
+    machines.moving_name = "1-2.test";
+    use_entry(m, resolution);
+    expect(m, instances_used(m) == used);
+    machines.moving_name = "no.server";
+    for (int i = 0; i < 2; i++) { /* the process in between gets no request */
+        (void)whole_take_over(&m->nodes[0]);
+        mesh_run(m, 5 * SECOND);
+    }
+    expect(m, instances_used(m) == used);
+}
+
+static void
+a_reload_keeps_resolved_endpoints(struct mesh *m)
+{
+    take_over_without_dns(m, "DNS", 1 << 1 | 1 << 2);
+}
+
+static void
+a_reload_keeps_resolved_names(struct mesh *m)
+{
+    take_over_without_dns(m, "DNS_ROUND_ROBIN", 1 << 1);
+}
+
+static void
 dns_uses_all_addresses(struct mesh *m)
 {
     follow_a_name(m, "DNS", 1 << 1 | 1 << 2);
@@ -375,6 +401,8 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(long_prompts_fail_over),
     SCENARIO(an_mcp_session_does_not_fail_over),
     SCENARIO(no_request_fails_while_one_provider_works),
+    SCENARIO(a_reload_keeps_resolved_endpoints),
+    SCENARIO(a_reload_keeps_resolved_names),
     SCENARIO(dns_uses_all_addresses),
     SCENARIO(dns_round_robin_uses_one_address),
     { "external.a_login_is_not_shared", a_login_is_not_shared, .where = ONLY_EVERYWHERE,
