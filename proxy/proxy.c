@@ -25,6 +25,7 @@ free_parts(struct proxy *p)
     rate_free(p->rates);
     gs_free(p->sticky);
     gs_free(p->counted);
+    gs_free(p->brakes);
     gs_free(p->ages);
     stat_table_free(p->inherited);
     gs_free(p->outbound);
@@ -100,6 +101,7 @@ proxy_new(const struct proxy_options *o)
     p->rates = rate_new(o->seed);
     p->inherited = stat_table_new();
     p->sticky = gs_calloc(STICKY_CLIENTS_MAX, sizeof(*p->sticky));
+    p->brakes = gs_calloc(ROLLOUT_BRAKES_MAX, sizeof(*p->brakes));
     p->counted = gs_calloc(ROLLOUT_KEYS_MAX, sizeof(*p->counted));
     p->usages = gs_calloc(STAT_CELLS_MAX, sizeof(*p->usages));
     atomic_store(&p->ready, o->ready);

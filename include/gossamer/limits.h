@@ -221,6 +221,8 @@
 #define SERVICE_PORTS_MAX 256 /* of one service on one node; they share a record */
 #define SERVICE_ENDPOINTS_MAX 4096
 #define GROUPS_MAX 100 /* priorities or localities of a subset; a request may look at each */
+#define ROLLOUT_BRAKES_MAX 1024  /* by hash; only canaries that fail at the same time compete */
+#define ROLLOUT_BRAKE_PERCENT 1  /* the share of a canary that keeps failing */
 #define ROLLOUT_KEYS_MAX 65536   /* sessions and hash keys; one that is displaced counts again */
 #define STICKY_CLIENTS_MAX 32768 /* pairs of client and Service; others go by their hash alone */
 #define HASH_TABLE_MAX 65537 /* entries for consistent hashing, rebuilt at each change; a prime */

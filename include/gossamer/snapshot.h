@@ -446,6 +446,7 @@ struct route_rollout {                   /* a Rollout has set the weights of a r
     uint32_t backends[ROLLOUT_ROLES];    /* indexes */
     uint32_t own_weights[ROLLOUT_ROLES]; /* as the route has them */
     uint32_t stats[ROLLOUT_ROLES];       /* counter cells of this step; UINT32_MAX: not judged */
+    uint32_t braked[ROLLOUT_ROLES];      /* the same while the brake is on: see canary.h */
     bool has_fallback;   /* while a version has no usable endpoint, the other gets its requests */
     bool is_rolled_back; /* so the canary does not keep its sessions either */
     uint64_t slow_ms;    /* a later response is counted as STAT_MARK_SLOW; 0: none is */

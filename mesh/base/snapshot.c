@@ -171,8 +171,10 @@ vhost_blob_seal(struct vhost_blob *b)
     GS_ASSERT(b->vhost.table_count + b->vhost.connection_table_count + b->vhost.limit_count > 0);
     if (b->stat_names)
         stat_names_ref(b->stat_names, b->vhost.stat_out);
-    for (size_t i = 0; b->vhost.rollout && i < ROLLOUT_ROLES; i++)
+    for (size_t i = 0; b->vhost.rollout && i < ROLLOUT_ROLES; i++) {
         stat_names_ref(b->stat_names, b->vhost.rollout->stats[i]);
+        stat_names_ref(b->stat_names, b->vhost.rollout->braked[i]);
+    }
 }
 
 void
@@ -183,8 +185,10 @@ vhost_blob_free(struct vhost_blob *b)
     GS_ASSERT(b->roots == 0);
     if (b->stat_names)
         stat_names_unref(b->stat_names, b->vhost.stat_out);
-    for (size_t i = 0; b->vhost.rollout && i < ROLLOUT_ROLES; i++)
+    for (size_t i = 0; b->vhost.rollout && i < ROLLOUT_ROLES; i++) {
         stat_names_unref(b->stat_names, b->vhost.rollout->stats[i]);
+        stat_names_unref(b->stat_names, b->vhost.rollout->braked[i]);
+    }
     for (struct shared_use *use = b->shared; use; use = use->next)
         release_table(use->table);
     gs_arena_fini(&b->arena);

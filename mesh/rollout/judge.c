@@ -15,11 +15,14 @@
 #define OPEN_FACTOR 4      /* a canary that is only slower has more open requests, too */
 #define DOUBT_MIN 0.002    /* a difference of rates that holds a step back, if it is significant */
 
-enum span { WHOLE, STEP, RECENT, SPANS };
+enum span { WHOLE, STEP, RECENT, BRAKED, SPANS };
 static const struct {
     double alpha; /* a factor */
     const char *text;
-} spans[SPANS] = { { 1, "" }, { 0.1, "in this step, " }, { 0.0001, "in the last seconds, " } };
+} spans[SPANS] = { { 1, "" },
+                   { 0.1, "in this step, " },
+                   { 0.0001, "in the last seconds, " },
+                   { 0.0001, "at a reduced share, " } };
 
 struct test {
     enum judge_count counts[ROLLOUT_ROLES]; /* that are compared */
@@ -47,6 +50,8 @@ static double
 count_at(const struct judge_input *in, enum span span, uint32_t step, enum rollout_role role,
          enum judge_count which)
 {
+    if (span == BRAKED)
+        return (double)in->braked[role][which];
     return (double)(span == RECENT ? in->recent[role][which] : in->counts[step][role][which]);
 }
 
@@ -75,6 +80,8 @@ share_of(const struct judge_input *in, const struct test *t, uint32_t step)
     double share = fmax(share_at(in, t->span, step, JUDGE_STARTED),
                         share_at(in, t->span, step, JUDGE_FINISHED));
 
+    if (t->span == BRAKED)
+        return fmax(share, ROLLOUT_BRAKE_PERCENT / 100.0);
     if (step == in->step && t->counts[ROLLOUT_CANARY] == JUDGE_FAILED)
         return fmax(share, share_at(in, RECENT, step, JUDGE_STARTED));
     return fmax(share, in->percents[step] / 100.0);
@@ -176,7 +183,7 @@ find_harm_in(const struct judge_input *in, enum span span, struct verdict *v)
         describe(in, span, slow, what, v);
     } else {
         /* Recent marks may belong to older requests, of which nothing is known. */
-        return span != RECENT && find_hang(in, span, v);
+        return span < RECENT && find_hang(in, span, v);
     }
     return true;
 }
@@ -214,6 +221,16 @@ is_in_doubt(const struct judge_input *in, enum judge_count which, const char *wh
     return true;
 }
 
+/* The brake keeps the failures of a broken canary few, which must not get it promoted. */
+static bool
+is_still_braked(const struct judge_input *in)
+{
+    const uint64_t *canary = in->braked[ROLLOUT_CANARY];
+
+    return in->braked[ROLLOUT_STABLE][JUDGE_STARTED] > 0 &&
+           2 * canary[JUDGE_FAILED] >= canary[JUDGE_FINISHED];
+}
+
 /* True: the step cannot end yet. */
 static bool
 must_wait(const struct judge_input *in, struct verdict *v)
@@ -248,6 +265,10 @@ must_wait(const struct judge_input *in, struct verdict *v)
     else if (in->counts[in->step][ROLLOUT_CANARY][JUDGE_FAILED] * 2 > finished)
         (void)snprintf(v->reason, sizeof(v->reason),
                        "most requests fail with both versions, so there is nothing to compare");
+    else if (is_still_braked(in))
+        (void)snprintf(v->reason, sizeof(v->reason),
+                       "several requests to %.*s have just failed in a row",
+                       GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]));
     else
         return false;
     return true;

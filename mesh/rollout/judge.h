@@ -31,6 +31,8 @@ enum judge_count {
 struct judge_input {
     uint64_t counts[ROLLOUT_STEPS_MAX][ROLLOUT_ROLES][JUDGE_COUNTS]; /* of all nodes */
     uint64_t recent[ROLLOUT_ROLES][JUDGE_COUNTS]; /* the last JUDGE_RECENT_S of this step */
+    /* Of the last 2 * JUDGE_RECENT_S, while a brake was on: see proxy/exchange/canary.h. */
+    uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
     uint32_t percents[ROLLOUT_STEPS_MAX], step;
     uint64_t age_ms, step_ms;  /* of this step; how long it must last */
     uint64_t max_latency_ms;   /* 0: no limit */

@@ -64,7 +64,7 @@ owner_of(const struct reading *r, const struct history_key *key, bool *is_canary
         key->direction == STAT_ROLLOUT ? find(r->runs, key->texts[HISTORY_SERVICE]) : NULL;
 
     *is_canary = gs_slice_eq(key->texts[HISTORY_SUBSET], GS_SLICE("1"));
-    return of && of->steps && key->port <= of->step ? of : NULL;
+    return of && of->steps ? of : NULL;
 }
 
 static void
@@ -87,7 +87,10 @@ add_entry(void *arg, const struct history_entry *e)
 
     if (!to || !tally_decode(&r->tally, e->tally))
         return;
-    add_tally(to->steps[1 + e->key->port][is_canary], &r->tally);
+    if (e->key->port == ROLLOUT_STEPS_MAX + to->step && e->time_s + JUDGE_RECENT_S >= r->recent_s)
+        add_tally(to->braked[is_canary], &r->tally);
+    if (e->key->port <= to->step)
+        add_tally(to->steps[1 + e->key->port][is_canary], &r->tally);
     if (e->key->port == to->step && e->time_s >= r->recent_s)
         add_tally(to->steps[0][is_canary], &r->tally);
 }
@@ -98,7 +101,7 @@ add_open(void *arg, const struct sample *s)
     bool is_canary;
     struct run_counts *to = owner_of(arg, &s->key, &is_canary);
 
-    if (to)
+    if (to && s->key.port <= to->step)
         to->steps[1 + s->key.port][is_canary][JUDGE_OPEN] += s->active;
 }
 
@@ -135,6 +138,7 @@ void
 runs_merge(struct runs *c, const struct tree *item)
 {
     const struct tree *run = tree_find(item, "run"), *steps = tree_find(item, "steps");
+    const struct tree *braked = tree_find(item, "braked");
     struct run_counts *to = run && run->kind == TREE_SCALAR ? find(c, run->text) : NULL;
     uint64_t age_ms = number_of(tree_find(item, "age_ms"));
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
@@ -149,6 +153,10 @@ runs_merge(struct runs *c, const struct tree *item)
     for (size_t i = is_same_step ? 0 : ROLLOUT_ROLES * JUDGE_COUNTS;
          steps && steps->kind == TREE_SEQ && i < steps->count && number_at(to, i); i++)
         *number_at(to, i) += number_of(steps->items[i]);
+    if (!is_same_step || !braked || braked->kind != TREE_SEQ)
+        return;
+    for (size_t i = 0; i < braked->count && i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
+        to->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS] += number_of(braked->items[i]);
 }
 
 void
@@ -188,6 +196,11 @@ runs_write(const struct runs *c, struct json_out *j)
             json_arr(j);
             for (size_t i = 0; number_at(r, i); i++)
                 json_u64(j, *number_at(r, i));
+            json_arr_end(j);
+            json_key(j, "braked");
+            json_arr(j);
+            for (size_t i = 0; i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
+                json_u64(j, r->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS]);
             json_arr_end(j);
         }
         json_obj_end(j);

@@ -1,9 +1,9 @@
 /* runs.h - the counts of rollouts: those of this node from its history, plus what other nodes send.
  *
- *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...]}]}
+ *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...], "braked": [...]}]}
  *
  * While a rollout runs, `steps` has the JUDGE_COUNTS numbers of each role: first the recent ones,
- * then those of each step. */
+ * then those of each step. `braked` has one more such set; older nodes send none. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
@@ -23,6 +23,7 @@ struct run_counts {
     uint64_t age_ms;    /* of that step: the longest time for which a node has known it */
     /* The recent counts, then those of each step. NULL: it is not running on this node. */
     uint64_t (*steps)[ROLLOUT_ROLES][JUDGE_COUNTS];
+    uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS]; /* see struct judge_input */
 };
 
 struct runs { /* vec.h, by run; initially zero */

@@ -113,7 +113,7 @@ pick_backend(struct worker *w, const struct route_query *q, const struct route_d
     *key = d->rule->backend_count > 1 ? affinity_rule_key(w, q, d->rule, client) : 0;
     b = *key != 0 ? affinity_backend_of_key(d->rule, *key)
                   : route_pick_backend(w, d->to.vhost, d->to.routes, (uint32_t)d->rule_index);
-    instead = d->rule->rollout ? canary_divert(w, d->rule, b) : NULL;
+    instead = d->rule->rollout ? canary_divert(w, d->rule, b, *key) : NULL;
     return instead ? instead : b;
 }
 

@@ -9,10 +9,74 @@ struct canary_watch { /* in the arena of the exchange */
     struct gs_timer timer;
     struct gs_id node;
     uint64_t started_ms, slow_ms;
-    uint64_t key;  /* of its session or hash key, in this step and version; 0: it has none */
+    uint64_t key; /* of its session or hash key, in this step and version; 0: it has none */
+    uint64_t step_id;
     unsigned mark; /* the next one */
     bool is_remote, has_response, is_tunnel;
+    bool is_canary, is_braked; /* when it began */
 };
+
+/* ---- the brake ---- */
+
+#define BRAKE_FAILURES 5
+#define BRAKE_MS 4000       /* the judge looks twice in this time */
+#define BRAKE_RELIEF_MS 500 /* for each failure of the stable version */
+
+/* The upper bits of a word are those of the step's id. The state is in the others: the number of
+ * failures in a row, or from BRAKE_FAILURES on the time at which the brake ends. */
+#define BRAKE_STATE ((UINT64_C(1) << 44) - 1)
+
+static uint64_t
+brake_state(const struct worker *w, uint64_t word, uint64_t step_id)
+{
+    uint64_t state = word & BRAKE_STATE;
+    bool is_over = state >= BRAKE_FAILURES && state <= w->loop->now_ms;
+
+    return is_over || (word ^ step_id) > BRAKE_STATE ? 0 : state;
+}
+
+static bool
+is_braked(const struct worker *w, const struct route_rollout *r)
+{
+    uint64_t word = atomic_load(&w->proxy->brakes[r->step_id % ROLLOUT_BRAKES_MAX]);
+
+    return brake_state(w, word, r->step_id) >= BRAKE_FAILURES;
+}
+
+/* A success that began before the brake does not release it. Failures of the stable version do, bit
+ * by bit. Otherwise the judge would see only the worst-looking start of a common outage. */
+static void
+update_brake(const struct canary_watch *c, enum request_result result)
+{
+    const struct worker *w = c->exchange->worker;
+    _Atomic uint64_t *word = &w->proxy->brakes[c->step_id % ROLLOUT_BRAKES_MAX];
+    uint64_t was = atomic_load(word), next;
+
+    do {
+        uint64_t state = brake_state(w, was, c->step_id);
+
+        if (!c->is_canary)
+            next = state > w->loop->now_ms + BRAKE_RELIEF_MS ? state - BRAKE_RELIEF_MS : 0;
+        else if (result != RESULT_FAILURE)
+            next = state < BRAKE_FAILURES || c->is_braked ? 0 : state;
+        else if (state + 1 == BRAKE_FAILURES)
+            next = (w->loop->now_ms + BRAKE_MS) & BRAKE_STATE;
+        else
+            next = state + (state < BRAKE_FAILURES);
+        if (next == state)
+            return;
+    } while (!atomic_compare_exchange_weak(word, &was, (c->step_id & ~BRAKE_STATE) | next));
+}
+
+/* The weight of the canary is its percentage. */
+static bool
+passes_brake(struct worker *w, const struct route_backend *canary, uint64_t key)
+{
+    uint64_t draw =
+        key != 0 ? gs_hash(&key, sizeof(key), w->opts->seed) : gs_rng_next(&w->loop->rng);
+
+    return canary->weight == 0 || draw % canary->weight < ROLLOUT_BRAKE_PERCENT;
+}
 
 /* ---- versions without a usable endpoint ---- */
 
@@ -30,13 +94,16 @@ is_usable(struct worker *w, const struct route_backend *b)
 }
 
 const struct route_backend *
-canary_divert(struct worker *w, const struct route_rule *rule, const struct route_backend *chosen)
+canary_divert(struct worker *w, const struct route_rule *rule, const struct route_backend *chosen,
+              uint64_t key)
 {
     const struct route_rollout *r = rule->rollout;
     bool is_canary = chosen == &rule->backends[r->backends[ROLLOUT_CANARY]];
     const struct route_backend *other = &rule->backends[r->backends[!is_canary]];
+    bool is_held = is_canary && is_braked(w, r) && !passes_brake(w, chosen, key);
 
-    return r->has_fallback && !is_usable(w, chosen) && is_usable(w, other) ? other : NULL;
+    return r->has_fallback && (is_held || !is_usable(w, chosen)) && is_usable(w, other) ? other
+                                                                                        : NULL;
 }
 
 /* Headers were already changed for the canary's backend, so both must change none. */
@@ -68,8 +135,9 @@ enum event { EVENT_STARTED, EVENT_FINISHED, EVENT_FAILED, EVENT_CLIENT_ERROR, EV
 _Static_assert(EVENT_BITS <= 32, "the rest of a word identifies the key");
 
 /* The weights have assigned a session or a key only once, so each event counts once for it. A word
- * of the table has the upper bits of the key, and a bit for each event that was counted. */
-static void
+ * of the table has the upper bits of the key, and a bit for each event that was counted.
+ * False: this one was counted before. */
+static bool
 count_once(const struct canary_watch *c, unsigned event, _Atomic uint64_t *counter)
 {
     _Atomic uint64_t *word = &c->exchange->worker->proxy->counted[c->key % ROLLOUT_KEYS_MAX];
@@ -78,9 +146,10 @@ count_once(const struct canary_watch *c, unsigned event, _Atomic uint64_t *count
     do {
         bits = was >> EVENT_BITS == c->key >> EVENT_BITS ? was : c->key >> EVENT_BITS << EVENT_BITS;
         if (bits >> event & 1)
-            return;
+            return false;
     } while (c->key != 0 && !atomic_compare_exchange_weak(word, &was, bits | UINT64_C(1) << event));
     stat_add(counter, 1);
+    return true;
 }
 
 /* It takes a second or two to detect a partition. Until then, a missing response counts only if the
@@ -128,8 +197,9 @@ canary_begin(struct exchange *x)
     const struct route_rollout *r = x->route.rule->rollout;
     const struct endpoint *e = x->attempt.endpoint;
     bool is_canary = x->route.backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]];
-    struct stat_cell *cell =
-        stat_table_get(x->worker->stats, r->stats[is_canary], &(struct stat_key){ "" });
+    bool braked = is_braked(x->worker, r);
+    struct stat_cell *cell = stat_table_get(
+        x->worker->stats, (braked ? r->braked : r->stats)[is_canary], &(struct stat_key){ "" });
 
     /* Both versions must be counted over the same time. */
     if (!cell || x->canary ||
@@ -143,10 +213,13 @@ canary_begin(struct exchange *x)
                                         .node = e->owner,
                                         .started_ms = x->worker->loop->now_ms,
                                         .slow_ms = r->slow_ms,
+                                        .step_id = r->step_id,
+                                        .is_canary = is_canary,
+                                        .is_braked = braked,
                                         .is_remote = !e->local && !e->origin };
     if (x->route.steered_by != 0)
         x->canary->key = gs_hash(&x->route.steered_by, sizeof(x->route.steered_by),
-                                 r->step_id + is_canary + x->worker->opts->seed);
+                                 r->step_id + is_canary + 2u * braked + x->worker->opts->seed);
     count_once(x->canary, EVENT_STARTED, &cell->first_attempts);
     gs_timer_init(&x->canary->timer, on_still_open);
     gs_loop_arm(x->worker->loop, &x->canary->timer, STAT_OPEN_MS);
@@ -171,9 +244,13 @@ canary_end(struct exchange *x, enum request_result result)
     /* A caller that leaves at once has not waited for this version. */
     if (c->cell && (result == RESULT_SUCCESS || !is_node_missing(c)) &&
         (result != RESULT_CANCELLED || c->mark > 0)) {
+        bool has_failed = result == RESULT_FAILURE || result == RESULT_CANCELLED;
+
         count_once(c, EVENT_FINISHED, &c->cell->requests);
-        if (result == RESULT_FAILURE || result == RESULT_CANCELLED)
-            count_once(c, EVENT_FAILED, &c->cell->failed);
+        if (has_failed && count_once(c, EVENT_FAILED, &c->cell->failed))
+            update_brake(c, RESULT_FAILURE);
+        if (!has_failed && c->is_canary)
+            update_brake(c, result);
         if (result == RESULT_CLIENT_ERROR)
             count_once(c, EVENT_CLIENT_ERROR, &c->cell->client_errors);
     }

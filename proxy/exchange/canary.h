@@ -1,12 +1,17 @@
 /* canary.h - the requests of a rule whose weights a Rollout has set. Their first attempts are
- * counted for the judge (mesh/rollout/judge.h), for the stable version and the canary alike. */
+ * counted for the judge (mesh/rollout/judge.h), for the stable version and the canary alike.
+ *
+ * A verdict takes seconds, so each node also has a brake. After a few failures in a row, the canary
+ * gets only ROLLOUT_BRAKE_PERCENT of the requests, until one of these succeeds or the time is up.
+ * Meanwhile both versions are counted apart, so the brake does not distort the other counts. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"
 
-/* Returns the backend that gets the request instead of the one that the weights chose, or NULL. */
+/* Returns the backend that gets the request instead of the one that the weights chose, or NULL.
+ * key: the hash by which they chose, or 0. */
 const struct route_backend *canary_divert(struct worker *w, const struct route_rule *rule,
-                                          const struct route_backend *chosen);
+                                          const struct route_backend *chosen, uint64_t key);
 
 void
 canary_begin(struct exchange *x); /* the first endpoint is chosen, and the rule has a rollout */

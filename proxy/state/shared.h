@@ -45,6 +45,7 @@ struct proxy {
     struct retry_floor *retry_floors; /* SERVICES_MAX; unused pages take no memory */
     struct rates *rates;
     _Atomic uint64_t *sticky;    /* STICKY_CLIENTS_MAX: see route/affinity.c */
+    _Atomic uint64_t *brakes;    /* ROLLOUT_BRAKES_MAX: see exchange/canary.c */
     _Atomic uint64_t *counted;   /* ROLLOUT_KEYS_MAX: see exchange/canary.c */
     struct subset_usage *usages; /* STAT_CELLS_MAX; by subset.stat_out */
     struct worker *workers[WORKERS_MAX];

@@ -311,10 +311,31 @@ intervals_cover_the_true_difference(void **state)
     }
 }
 
+static void
+a_braked_canary_is_not_promoted(void **state)
+{
+    struct judge_input in = fresh_input();
+    uint64_t *stable = in.braked[ROLLOUT_STABLE], *canary = in.braked[ROLLOUT_CANARY];
+
+    (void)state;
+    in.age_ms = in.step_ms;
+    in.counts[0][ROLLOUT_STABLE][JUDGE_FINISHED] = 95000;
+    in.counts[0][ROLLOUT_CANARY][JUDGE_FINISHED] = 5000;
+    stable[JUDGE_STARTED] = stable[JUDGE_FINISHED] = 500;
+    assert_int_equal(judge(&in).action, JUDGE_WAIT);
+    canary[JUDGE_STARTED] = canary[JUDGE_FINISHED] = 5;
+    assert_int_equal(judge(&in).action, JUDGE_PASS);
+    canary[JUDGE_FAILED] = 5;
+    assert_int_equal(judge(&in).action, JUDGE_ROLL_BACK);
+    stable[JUDGE_FAILED] = 500;
+    assert_int_equal(judge(&in).action, JUDGE_WAIT);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_braked_canary_is_not_promoted),
         cmocka_unit_test(bad_versions_are_rolled_back_and_good_ones_are_not),
         cmocka_unit_test(a_step_waits_and_explains_why),
         cmocka_unit_test(each_kind_of_harm_rolls_back),

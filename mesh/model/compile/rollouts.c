@@ -97,6 +97,7 @@ match_rule(const struct rollout *r, const struct route_rule *rule, const struct 
         .backends = { stable, canary },
         .own_weights = { rule->backends[stable].weight, rule->backends[canary].weight },
         .stats = { NO_ID, NO_ID },
+        .braked = { NO_ID, NO_ID },
         .has_fallback = r->state == ROLLOUT_RUNNING,
         .is_rolled_back = r->state == ROLLOUT_ROLLED_BACK,
         .slow_ms = r->object->rollout.max_latency.ms,
@@ -116,13 +117,14 @@ match_rule(const struct rollout *r, const struct route_rule *rule, const struct 
     return true;
 }
 
+/* series: the step, plus ROLLOUT_STEPS_MAX for the time in which the brake is on. */
 static uint32_t
-stat_cell(const struct model *m, const struct rollout *r, enum rollout_role role)
+stat_cell(const struct model *m, const struct rollout *r, enum rollout_role role, uint32_t series)
 {
     struct stat_label label = { .ns = r->object->ns,
                                 .service = gs_slice_str(r->run),
                                 .subset = gs_slice_str(role == ROLLOUT_CANARY ? "1" : "0"),
-                                .port = (uint16_t)r->step,
+                                .port = (uint16_t)series,
                                 .direction = STAT_ROLLOUT };
 
     return stat_names_get(m->o.stat_names, &label);
@@ -157,8 +159,10 @@ rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs
 
         if (!match_rule(&r, rule, s, &with))
             continue;
-        for (enum rollout_role k = 0; k < ROLLOUT_ROLES && r.state == ROLLOUT_RUNNING; k++)
-            with.stats[k] = stat_cell(m, &r, k);
+        for (enum rollout_role k = 0; k < ROLLOUT_ROLES && r.state == ROLLOUT_RUNNING; k++) {
+            with.stats[k] = stat_cell(m, &r, k, r.step);
+            with.braked[k] = stat_cell(m, &r, k, ROLLOUT_STEPS_MAX + r.step);
+        }
         backends = memcpy(gs_arena_alloc(a, bytes), rule->backends, bytes); /* rules share them */
         backends[with.backends[ROLLOUT_CANARY]].weight = progress_percent(&r);
         backends[with.backends[ROLLOUT_STABLE]].weight = 100 - progress_percent(&r);

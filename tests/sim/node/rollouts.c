@@ -1,6 +1,7 @@
 /* rollouts.c - rollouts in a mesh of five nodes. Each node has one instance of each version, unless
  * a scenario removes some. */
 #include <signal.h>
+#include <stdio.h>
 
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
@@ -434,6 +435,67 @@ two_start_at_once(struct mesh *m)
     expect(m, strstr(status, "\"refused\"") && are_all(m, ALL, "running"));
 }
 
+/* ---- 1,000 requests a second ---- */
+
+/* Returns how many of them fail. */
+static unsigned
+flood(struct mesh *m, unsigned seconds)
+{
+    static struct call *calls[4000];
+    unsigned failed = 0;
+
+    GS_ASSERT(seconds * 1000 <= GS_COUNT(calls));
+    for (unsigned i = 0; i < seconds * 1000; i++) {
+        calls[i] = ask_start(m, &(struct ask){ .node = &m->nodes[i % NODES] });
+        mesh_run(m, MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+    for (unsigned i = 0; i < seconds * 1000; i++)
+        failed += calls[i]->status != 200;
+    return failed;
+}
+
+static void
+start_flood(struct mesh *m)
+{
+    static const unsigned percents[] = { 5, 50, 99, 25 };
+    char text[256];
+
+    (void)snprintf(text, sizeof(text),
+                   "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: tools }\n"
+                   "spec: { host: tools, to: v2, steps: [%u] }\n",
+                   percents[m->setup.seed % GS_COUNT(percents)]);
+    start_rollout(m, text);
+    mesh_run(m, gs_rng_below(&m->rng, 2000) * MS); /* any time between two looks of the judge */
+    expect(m, flood(m, 1) == 0);
+}
+
+static void
+a_broken_canary_costs_little(struct mesh *m)
+{
+    start_flood(m);
+    set_mood(m, 2, "500");
+    expect(m, flood(m, 4) <= 100);
+    expect(m, are_all(m, ALL, "rolled-back"));
+}
+
+static void
+the_brake_blames_no_common_outage(struct mesh *m)
+{
+    start_flood(m);
+    set_mood(m, 1, "500");
+    set_mood(m, 2, "500");
+    (void)flood(m, 2);
+    set_mood(m, 1, "ok");
+    set_mood(m, 2, "ok");
+    expect(m, flood(m, 3) == 0);
+    mesh_run(m, 200 * SECOND);
+    /* By chance, the canary seems worse in one run of 40. Without traffic, the step then waits. */
+    expect(m, are_all(m, ALL, "promoted") ||
+                  (are_all(m, ALL, "running") &&
+                   strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "needs more data")));
+}
+
 /* ---- random faults ---- */
 
 static void
@@ -524,6 +586,8 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.the_old_version_is_gone", the_old_version_is_gone, FIVE },
     { "rollout.an_operator_changes_the_weights", an_operator_changes_the_weights, FIVE },
     { "rollout.two_start_at_once", two_start_at_once, FIVE },
+    { "rollout.a_broken_canary_costs_little", a_broken_canary_costs_little, FIVE, .seeds = 2 },
+    { "rollout.the_brake_blames_no_common_outage", the_brake_blames_no_common_outage, FIVE },
     { "rollout.chaos", chaos, FIVE, .seeds = 2 },
     { NULL },
 };
