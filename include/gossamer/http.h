@@ -26,6 +26,9 @@ struct side_ops {
     struct conn *(*conn)(struct side *to); /* of the client that gets a response; NULL: none */
     /* Is this head, or are these trailers, within the limit of the client? NULL: it has none. */
     bool (*accepts)(struct side *to, const struct head *h);
+    /* The other end has sent a keep-alive ping: reset the message if this end is frozen. No event
+     * follows before the call returns. NULL: this end cannot be tested. */
+    void (*probe)(struct side *to);
 };
 
 /* Embedded in the receiver. */
@@ -81,6 +84,13 @@ static inline size_t
 side_held(struct side *to)
 {
     return to && to->ops->held ? to->ops->held(to) : 0;
+}
+
+static inline void
+side_probe(struct side *to)
+{
+    if (to && to->ops->probe)
+        to->ops->probe(to);
 }
 
 /* NULL: no client gets this response, as with a mirror. */

@@ -175,7 +175,10 @@
 #define H2_STALLED_MS 30000  /* a peer that reads nothing for this long is considered dead */
 #define H2_SETTINGS_MS 10000 /* for a server's first SETTINGS; a JVM that starts needs seconds */
 #define H2_SILENT_MS 1000 /* a server that ignores all requests for so long gets a new connection */
-#define H2_GOAWAY_MS 2000 /* from the first GOAWAY to the final one, if the client is silent */
+#define H2_PROBE_MS 20000 /* for the response to a keep-alive probe; gRPC's default */
+#define H2_PROBE_QUIET_MS 900  /* before such a probe; gRPC's shortest interval is 1 s */
+#define H2_PROBE_PAUSE_MS 5000 /* between the probes that an application gets on a connection */
+#define H2_GOAWAY_MS 2000      /* from the first GOAWAY to the final one, if the client is silent */
 #define MUX_STREAM_IDLE_MS 30000  /* a stream that is kept for the next request */
 #define MUX_IDLE_MS 60000         /* a connection without streams */
 #define MUX_SERVER_IDLE_MS 90000  /* used if the client side did not close the connection by then */

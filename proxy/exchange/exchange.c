@@ -426,6 +426,12 @@ request_held(struct side *to)
     return x->charged + side_held(x->attempt.upstream);
 }
 
+static void
+request_probe(struct side *to)
+{
+    side_probe(of_request(to)->attempt.upstream);
+}
+
 static const struct side_ops request_ops = {
     .data = request_data,
     .trailers = request_trailers,
@@ -434,6 +440,7 @@ static const struct side_ops request_ops = {
     .room = request_room,
     .resume = request_resume,
     .held = request_held,
+    .probe = request_probe,
 };
 
 /* ---- the response, from the upstream connection ---- */
@@ -599,6 +606,12 @@ response_resume(struct side *to)
         side_resume(x->downstream);
 }
 
+static void
+response_probe(struct side *to)
+{
+    side_probe(of_response(to)->downstream);
+}
+
 static const struct side_ops response_ops = {
     .head = response_head,
     .data = response_data,
@@ -607,6 +620,7 @@ static const struct side_ops response_ops = {
     .reset = response_reset,
     .room = response_room,
     .resume = response_resume,
+    .probe = response_probe,
 };
 
 /* ---- timeouts ---- */

@@ -10,6 +10,7 @@
 #include "proxy/http2/h2_parts.h"
 
 #define WASTED_STREAM_FRAMES 4 /* a stream that is reset at once counts as so many idle frames */
+#define PROBE_DATA "liveness"  /* of a PING that another node passes on */
 
 /* Returns the result for a callback of nghttp2. */
 static int
@@ -206,6 +207,19 @@ count_padding(struct h2 *m, struct h2_stream *hs)
     h2_wire_consumed(hs, 0);
 }
 
+static void
+on_ping(struct h2 *m, const nghttp2_ping *ping)
+{
+    bool is_probe = memcmp(ping->opaque_data, PROBE_DATA, sizeof(ping->opaque_data)) == 0;
+
+    if (!(ping->hd.flags & NGHTTP2_FLAG_ACK)) {
+        if (is_probe || !m->to_node)
+            h2_probe_on_ping(m);
+    } else if (m->awaits_ping && !is_probe) {
+        h2_wire_goaway(m);
+    }
+}
+
 static int
 on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
@@ -226,16 +240,17 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             return spend(m, 1); /* it has only padding */
         break;
     case NGHTTP2_SETTINGS:
-        if (frame->hd.flags & NGHTTP2_FLAG_ACK)
+        if ((frame->hd.flags & NGHTTP2_FLAG_ACK) && !m->settings_acknowledged) {
             m->rtt_ms = m->loop->now_ms - m->started_ms;
+            m->settings_acknowledged = true;
+        }
         m->settings_received = true;
         m->peer_head_bytes =
             nghttp2_session_get_remote_settings(session, NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE);
         gs_loop_defer(m->loop, &m->changed);
         break;
     case NGHTTP2_PING:
-        if (m->awaits_ping && (frame->hd.flags & NGHTTP2_FLAG_ACK))
-            h2_wire_goaway(m);
+        on_ping(m, &frame->ping);
         break;
     case NGHTTP2_GOAWAY:
         m->draining = true;
@@ -446,6 +461,16 @@ h2_ping(struct h2 *m)
     if (!h2_running(m))
         return;
     (void)nghttp2_submit_ping(m->session, NGHTTP2_FLAG_NONE, NULL);
+    h2_flush_later(m);
+}
+
+void
+h2_wire_probe(struct h2 *m)
+{
+    if (m->to_node)
+        (void)nghttp2_submit_ping(m->session, NGHTTP2_FLAG_NONE, (const uint8_t *)PROBE_DATA);
+    else
+        (void)nghttp2_submit_settings(m->session, NGHTTP2_FLAG_NONE, NULL, 0);
     h2_flush_later(m);
 }
 

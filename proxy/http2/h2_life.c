@@ -84,6 +84,7 @@ h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s))
     m->draining = true;
     gs_defer_cancel(&m->flush);
     gs_loop_disarm(m->loop, &m->resume);
+    gs_loop_disarm(m->loop, &m->probe);
     gs_loop_defer(m->loop, &m->changed); /* reported to the owner before the sinks of the streams */
     GS_LIST_EACH_SAFE(n, &m->streams) {
         struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
@@ -263,6 +264,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->header_fields_max = o->header_fields_max > 0 ? o->header_fields_max : HEAD_FIELDS_MAX;
     m->forwards = o->forwards;
     m->shared = o->shared;
+    m->to_node = o->to_node || o->shared;
     m->large_frames = o->large_frames;
     m->role = o->role;
     m->last_id = INT32_MAX;
@@ -273,6 +275,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
     gs_list_init(&m->streams);
     gs_timer_init(&m->resume, on_resume);
+    h2_probe_init(m);
     gs_list_init(&m->deferred_free.link);
     gs_defer_init(&m->flush, h2_wire_flush);
     gs_defer_init(&m->changed, on_changed);

@@ -71,6 +71,7 @@ struct h2_stream {
     bool drained_due;          /* report `drained` when the queue is at STREAM_LOW_BYTES */
     bool output_ended;         /* END_STREAM follows the queue */
     bool end_sent;             /* and has been sent */
+    bool is_probed;            /* its other end uses keep-alive pings */
     bool is_reset;             /* we have submitted RST_STREAM */
     bool refused;              /* server: the rest of the request is dropped */
 };
@@ -85,9 +86,11 @@ struct h2 {
     struct gs_library_use library; /* of `session`, with this struct and `spare` */
     struct stream *below;          /* NULL before the start and after the end */
     struct gs_list streams;
-    struct gs_blocks unread; /* input that waits for `resume` */
-    struct gs_timer resume;  /* armed while reading pauses: see H2_HEADS_AT_ONCE_BYTES */
-    size_t head_bytes;       /* decoded since the last read or pause */
+    struct gs_blocks unread;       /* input that waits for `resume` */
+    struct gs_timer resume;        /* armed while reading pauses: see H2_HEADS_AT_ONCE_BYTES */
+    size_t head_bytes;             /* decoded since the last read or pause */
+    struct gs_timer probe;         /* see h2_probe.c */
+    uint64_t pinged_ms, probed_ms; /* the last ping that was passed on, and our last probe */
     struct gs_defer flush;
     struct gs_defer changed; /* reports events->changed */
     struct gs_defer deferred_free;
@@ -115,9 +118,9 @@ struct h2 {
     uint64_t stalled_sent; /* below->sent at that time */
     uint64_t finished_ms;  /* when the last frame and FIN were sent; 0: not yet */
     size_t output_bytes;   /* output of this turn, in the loop's scratch buffer */
-    uint32_t header_bytes_max, header_fields_max;  /* see h2_options */
-    bool forwards, shared, large_frames, internal; /* the same */
-    bool settings_received;
+    uint32_t header_bytes_max, header_fields_max;           /* see h2_options */
+    bool forwards, shared, large_frames, internal, to_node; /* the same */
+    bool settings_received, settings_acknowledged;
     bool eof_due;     /* follows `unread` */
     bool draining;    /* no new streams */
     bool awaits_ping; /* h2_retire(): the peer may not have seen the GOAWAY yet */
@@ -157,6 +160,7 @@ void h2_wire_shutdown_notice(struct h2 *m);
 void h2_wire_goaway(struct h2 *m);    /* the second one: later streams are not processed */
 void h2_wire_withdraw(struct h2 *m);  /* the requests that the server's limit holds back */
 void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes after it */
+void h2_wire_probe(struct h2 *m);     /* a frame that the peer must acknowledge */
 void h2_wire_free(struct h2 *m);
 
 /* ---- h2_send.c ---- */
@@ -213,12 +217,19 @@ struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the ca
 struct h2_head *h2_head_copy(struct h2 *m, const struct head *from);
 void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 
+/* ---- h2_probe.c ---- */
+
+void h2_probe_init(struct h2 *m);
+void h2_probe_on_ping(struct h2 *m);       /* passes it on to the other end of each quiet stream */
+void h2_probe_start(struct h2_stream *hs); /* see side_ops.probe */
+
 /* ---- h2_request.c ---- */
 
 void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe an interim one */
 /* Servers: end the request now. Its handler may still respond, if it has not begun to. */
 void h2_request_cancel(struct h2_stream *hs, enum reason why);
 bool h2_request_has_peer(const struct h2_stream *hs);
+void h2_request_probe_peer(const struct h2_stream *hs);
 size_t h2_request_held(const struct h2_stream *hs); /* by its handler, in bytes */
 /* Which side keeps a stream from moving, as the reason for a timeout. REASON_NONE: the request is
  * complete, and the response is up to the service. */

@@ -235,6 +235,18 @@ input_resume(struct side *to)
     stream_resume(stream_of(request_of(to)));
 }
 
+static void
+probe(struct side *to)
+{
+    h2_probe_start(request_of(to)->hs);
+}
+
+void
+h2_request_probe_peer(const struct h2_stream *hs)
+{
+    side_probe(hs->request ? hs->request->peer : NULL);
+}
+
 /* ---- server: the response, from the handler ---- */
 
 static void
@@ -300,6 +312,7 @@ static const struct side_ops response_ops = {
     .reset = response_reset,
     .room = output_room,
     .resume = input_resume,
+    .probe = probe,
     .conn = response_conn,
     .accepts = response_accepts,
 };
@@ -411,6 +424,7 @@ static const struct side_ops request_ops = {
     .reset = request_reset,
     .room = output_room,
     .resume = input_resume,
+    .probe = probe,
     .held = request_held,
 };
 

@@ -118,6 +118,7 @@ start(struct upstream *u)
                               .events = &events,
                               .arg = c,
                               .resets_max = u->mesh ? MUX_RESETS_SENT_MAX : H2_RESETS_SENT_MAX,
+                              .to_node = u->mesh,
                               .forwards = true });
     gs_list_init(&c->link);
     gs_list_push_back(&u->worker->sessions, &c->link);

@@ -3,6 +3,7 @@
 
 #include "proxy/state/local.h"
 #include "tests/sim/path/scenarios.h"
+#include "tests/sim/path/translator.h"
 
 #define GRPC .protocol = WORKLOAD_GRPC, .clients = HTTP2_CLIENTS
 #define WITH_DEADLINE GRPC_FIELDS "grpc-timeout: 200m\r\n"
@@ -373,6 +374,48 @@ a_request_behind_the_final_goaway_is_not_executed(struct mesh *m)
     line_close(l);
 }
 
+/* The instance closes its connection if it gets a PING. */
+static void
+pings_find_a_frozen_server(struct mesh *m)
+{
+    struct line *l = http2_line(m);
+
+    begin_call(l, call_new(m, &(struct ask){ .how = "hold" }), "\x82", END_STREAM, 1);
+    for (int i = 0; i < 30; i++) {
+        mesh_run(m, 2 * SECOND);
+        frame(l, PING, 0, 0, GS_SLICE("12345678"));
+    }
+    mesh_run(m, SECOND);
+    loop_freeze(m->instances[0].loop, true);
+    mesh_run(m, 60 * SECOND); /* without a ping, it may wait */
+    frame(l, PING, 0, 0, GS_SLICE("12345678"));
+    mesh_run(m, (H2_PROBE_MS - 100) * MS);
+    expect(m, m->instances[0].asked == 1 && node_counters(&m->nodes[0]).exchanges_open == 1);
+    mesh_run(m, 200 * MS);
+    expect(m, node_stat(&m->nodes[0]).failed == 1 && !l->ended);
+    loop_freeze(m->instances[0].loop, false);
+    line_close(l);
+}
+
+/* The line acknowledges nothing. The other client answers the probe. */
+static void
+pings_find_a_frozen_client(struct mesh *m)
+{
+    struct call *alive = ask_start(m, &(struct ask){ .how = "hold" });
+    struct line *l = http2_line(m);
+
+    begin_call(l, call_new(m, &(struct ask){ .how = "hold" }), "\x82", END_STREAM, 1);
+    mesh_run(m, 40 * SECOND);
+    expect(m, m->instances[0].held == 2);
+    translator_ping(&m->instances[0]);
+    mesh_run(m, (H2_PROBE_MS + 100) * MS);
+    expect(m, node_stat(&m->nodes[0]).cancelled == 1);
+    instance_release(&m->instances[0]);
+    mesh_until(m, alive->over);
+    expect(m, alive->status == 200);
+    line_close(l);
+}
+
 static void
 padding_does_not_use_up_the_window(struct mesh *m)
 {
@@ -563,6 +606,10 @@ const struct scenario_of_path http2_scenarios[] = {
       .setup = { .instances = 1 } },
     { "http2.a_request_behind_the_final_goaway_is_not_executed",
       a_request_behind_the_final_goaway_is_not_executed, .where = ONLY_HERE,
+      .setup = { GRPC, .instances = 1 } },
+    { "grpc.pings_find_a_frozen_server", pings_find_a_frozen_server, .where = ONLY_THERE,
+      .setup = { GRPC, .instances = 1 } },
+    { "grpc.pings_find_a_frozen_client", pings_find_a_frozen_client,
       .setup = { GRPC, .instances = 1 } },
     { "http2.padding_does_not_use_up_the_window", padding_does_not_use_up_the_window,
       .where = ONLY_HERE },

@@ -626,6 +626,20 @@ translator_misbehave(struct instance *i, struct gs_rng *r)
 }
 
 void
+translator_ping(struct instance *i)
+{
+    loop_touch(i->loop);
+    GS_LIST_EACH(l, &i->mesh->sessions) {
+        struct session *s = GS_LIST_ENTRY(l, struct session, link);
+
+        if (s->instance == i) {
+            (void)nghttp2_submit_ping(s->h2, 0, NULL);
+            touch(s);
+        }
+    }
+}
+
+void
 translator_abort(struct instance *i)
 {
     GS_LIST_EACH(l, &i->mesh->sessions) {

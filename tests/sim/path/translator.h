@@ -29,4 +29,5 @@ enum translator_setting { /* RFC 9113 6.5.2 */
 void translator_misbehave(struct instance *i, struct gs_rng *r);
 /* Send SETTINGS on all open connections of the instance; NULL: of the clients. */
 void translator_set(struct mesh *m, struct instance *i, enum translator_setting id, uint32_t value);
+void translator_ping(struct instance *i);  /* on all its connections */
 void translator_abort(struct instance *i); /* all its connections */
