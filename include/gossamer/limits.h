@@ -45,7 +45,8 @@
 /* ---- HTTP/1 heads ---- */
 #define HEAD_BYTES_MAX (64 * 1024) /* whole head; larger ones get 431 */
 #define HEAD_LINE_MAX 16384        /* request line; longer ones get 414 */
-#define HEAD_FIELDS_MAX 100        /* more fields get 431 */
+#define HEAD_FIELDS_MAX 500        /* more get 431; in HTTP/2, each of 180 cookies may be a field */
+#define HEAD_OPTIONS_MAX 100       /* names in Connection; each is compared with all fields */
 #define TRAILER_BYTES_MAX 8192
 #define CHUNK_EXT_BYTES_MAX 4096 /* per message; unlimited extensions are CVE-2024-22019 */
 #define CHUNK_SIZE_DIGITS_MAX 16
@@ -163,7 +164,8 @@
 #define POOL_CONNECTS_MAX 1024   /* pending connects per endpoint and worker */
 
 /* ---- HTTP/2, and the transport between nodes ---- */
-#define H2_STREAMS_MAX 256 /* per connection; HTTP/2 recommends at least 100 */
+#define H2_STREAMS_MAX 256          /* per connection; HTTP/2 recommends at least 100 */
+#define H2_CLIENT_STREAMS_MAX 16384 /* to which that grows for an application that uses them */
 /* Initial window of a stream, and the memory that a stalled one can use. */
 #define H2_WINDOW_BYTES (64 * 1024)
 #define H2_WINDOW_NEAR_MAX (1u << 20) /* if the reader keeps up: 80 Gbit/s over 100 us */

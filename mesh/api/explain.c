@@ -105,7 +105,7 @@ read_header(struct admin_call *c, struct asked *a, struct gs_slice text)
     if (colon <= 0)
         return bad(c, NULL, "a header is not valid: ?header=NAME:%20VALUE");
     if (a->head.count == HEAD_FIELDS_MAX)
-        return bad(c, NULL, "there are more than 100 headers");
+        return bad(c, NULL, "there are more than 500 headers");
     f = (struct field){ .name = gs_slice_trim(gs_slice_head(text, (size_t)colon)),
                         .value = gs_slice_trim(gs_slice_from(text, (size_t)colon + 1)) };
     f.id = field_id_of(f.name);

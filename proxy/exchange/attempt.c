@@ -96,6 +96,13 @@ admit_origin(struct exchange *x, struct upstream *conn)
     return false;
 }
 
+/* Without another endpoint, a request that is not executed uses all its attempts at this one. */
+static bool
+may_resend(const struct exchange *x)
+{
+    return x->resent == 0 || (x->resent + x->attempts < ATTEMPTS_MAX && !retries_have_endpoint(x));
+}
+
 static void
 attempt_send(struct exchange *x, struct upstream *conn)
 {
@@ -113,7 +120,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
         return;
     gs_fsm_move(&x->fsm, X_SENT);
     /* A new HTTP/2 connection may get a GOAWAY before its first response, too. */
-    a->reused = conn->reused || (conn->protocol == &upstream_http2 && x->resent == 0);
+    a->reused = conn->reused || (conn->protocol == &upstream_http2 && may_resend(x));
     a->mesh = conn->mesh;
     a->is_full = false;
     a->protocol = conn->protocol;
@@ -140,6 +147,14 @@ attempt_send(struct exchange *x, struct upstream *conn)
         side_resume(x->downstream);
 }
 
+/* Apache HttpClient offers TLS with each GET (RFC 2817), and does not need it. */
+static bool
+is_optional(struct gs_slice upgrade)
+{
+    return gs_slice_starts(upgrade, GS_SLICE("TLS/")) ||
+           gs_slice_starts(upgrade, GS_SLICE("HTTP/"));
+}
+
 /* A gRPC server always speaks HTTP/2, whatever its service declares. A request of another node
  * arrives in the version that the policy has chosen there. With TLS, ALPN decides in the end. */
 static const struct upstream_protocol *
@@ -150,7 +165,7 @@ protocol_for(const struct exchange *x)
     const struct head *h = &x->head;
     bool http2 = e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC;
 
-    if (h->is_connect || h->upgrade.len > 0)
+    if (h->is_connect || (h->upgrade.len > 0 && !(http2 && is_optional(h->upgrade))))
         http2 = false;
     else if (x->route.inbound || x->route.egress || h->is_grpc)
         http2 = http2 || h->http2;

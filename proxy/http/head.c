@@ -213,7 +213,7 @@ head_split_authority(struct gs_slice a, char *out, size_t *len, uint16_t *port)
 
 struct facts { /* the fields that decide framing and routing */
     const struct field *host, *length, *coding, *upgrade;
-    unsigned hosts, lengths, codings;
+    unsigned hosts, lengths, codings, options;
     bool variant;
 };
 
@@ -233,9 +233,9 @@ drop_named(struct head *h, struct gs_slice name)
 }
 
 /* Read a Connection field: "close", "keep-alive", and names of other hop-by-hop fields, which are
- * dropped. False if it names a field that framing or routing depends on. */
+ * dropped. False if it names a field that framing or routing depends on, or too many. */
 static bool
-read_connection(struct head *h, struct gs_slice value)
+read_connection(struct head *h, struct gs_slice value, struct facts *facts)
 {
     struct gs_slice part;
 
@@ -248,7 +248,7 @@ read_connection(struct head *h, struct gs_slice value)
         else if (token_is(part, "keep-alive"))
             h->keep_alive = h->keep_alive || h->minor == 0;
         else if (token_is(part, "content-length") || token_is(part, "transfer-encoding") ||
-                 token_is(part, "host"))
+                 token_is(part, "host") || ++facts->options > HEAD_OPTIONS_MAX)
             return false;
         else
             drop_named(h, part);
@@ -354,7 +354,7 @@ read_fields(struct head *h, struct facts *facts)
         read_field(h, &h->fields[i], facts);
     for (size_t i = 0; i < h->count; i++) {
         if (h->fields[i].id == FIELD_CONNECTION)
-            valid = read_connection(h, h->fields[i].value) && valid;
+            valid = read_connection(h, h->fields[i].value, facts) && valid;
     }
     /* "close" applies even if another Connection field has "keep-alive". */
     if (has_option(h, "close"))
@@ -563,7 +563,7 @@ head_check_request(struct head *h, struct gs_why *why)
     h->is_grpc = !h->idempotent && head_has_grpc_type(h);
     if (!read_fields(h, &f))
         return refuse(why, REASON_BAD_HEAD,
-                      "Connection names a field that framing or routing depends on");
+                      "Connection names too many fields, or one that framing or routing needs");
     if (gs_slice_eq(h->method, GS_SLICE("PRI"))) /* the next hop would take it for HTTP/2 */
         return refuse(why, REASON_BAD_HEAD, "the method PRI is reserved for HTTP/2");
     if ((r = check_target(h, why)) != REASON_NONE)
@@ -598,7 +598,7 @@ head_check_response(struct head *h, const struct head_context *ctx, struct gs_wh
         return refuse(why, REASON_UPSTREAM_HEAD, "status is not a number from 100 to 999");
     if (!read_fields(h, &f))
         return refuse(why, REASON_UPSTREAM_HEAD,
-                      "Connection names a field that framing or routing depends on");
+                      "Connection names too many fields, or one that framing or routing needs");
     if (check_framing(h, &f, why) != REASON_NONE)
         return REASON_UPSTREAM_HEAD;
     if (h->status == 101 && !ctx->upgrade_allowed)

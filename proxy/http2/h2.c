@@ -426,8 +426,9 @@ h2_wire_feed(struct h2 *m, struct gs_slice *bytes)
         return REASON_MUX_PREFACE;
     if (n == NGHTTP2_ERR_CALLBACK_FAILURE && m->violation != REASON_NONE)
         return m->violation;
-    if (n == NGHTTP2_ERR_FLOODED || (!m->internal && nghttp2_session_get_outbound_queue_size(
-                                                         m->session) > H2_FRAMES_QUEUED_MAX))
+    if (n == NGHTTP2_ERR_FLOODED ||
+        (!m->internal && nghttp2_session_get_outbound_queue_size(m->session) >
+                             H2_FRAMES_QUEUED_MAX + 2 * m->stream_count))
         return REASON_MUX_FLOOD;
     return n < 0 ? REASON_MUX_PROTOCOL : REASON_NONE;
 }
@@ -471,6 +472,15 @@ h2_wire_probe(struct h2 *m)
         (void)nghttp2_submit_ping(m->session, NGHTTP2_FLAG_NONE, (const uint8_t *)PROBE_DATA);
     else
         (void)nghttp2_submit_settings(m->session, NGHTTP2_FLAG_NONE, NULL, 0);
+    h2_flush_later(m);
+}
+
+void
+h2_wire_allow_streams(struct h2 *m, uint32_t count)
+{
+    const nghttp2_settings_entry setting = { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, count };
+
+    (void)nghttp2_submit_settings(m->session, NGHTTP2_FLAG_NONE, &setting, 1);
     h2_flush_later(m);
 }
 

@@ -4,6 +4,7 @@
 #include "proxy/http2/h2_parts.h"
 
 #define TEXT_BYTES 1024 /* enough for most heads */
+#define USUAL_FIELDS 64 /* the same; more move to the arena */
 
 /* With room for that many fields, and for TEXT_BYTES. */
 static struct h2_head *
@@ -45,10 +46,16 @@ h2_head_copy(struct h2 *m, const struct head *from)
 
 /* ---- receiving ---- */
 
+static size_t
+usual_fields(const struct h2 *m)
+{
+    return m->header_fields_max < USUAL_FIELDS ? m->header_fields_max : USUAL_FIELDS;
+}
+
 size_t
 h2_head_size(const struct h2 *m)
 {
-    return sizeof(struct h2_head) + m->header_fields_max * sizeof(struct field) + TEXT_BYTES;
+    return sizeof(struct h2_head) + usual_fields(m) * sizeof(struct field) + TEXT_BYTES;
 }
 
 void
@@ -58,7 +65,7 @@ h2_head_start(struct h2_stream *hs)
 
     if (hs->head)
         return;
-    hs->head = head_new(m->spare, m->header_fields_max);
+    hs->head = head_new(m->spare, usual_fields(m));
     m->spare = NULL;
     m->partial_heads++;
     m->last_head_ms = m->loop->now_ms;
@@ -86,6 +93,9 @@ keep_field(struct h2_head *to, struct gs_slice name, struct gs_slice value)
 
     value = gs_arena_copy(&to->arena, value);
     if (name.ptr[0] != ':') {
+        if (h->count == USUAL_FIELDS)
+            h->fields = memcpy(gs_arena_alloc(&to->arena, HEAD_FIELDS_MAX * sizeof(*f)), h->fields,
+                               USUAL_FIELDS * sizeof(*f));
         f = &h->fields[h->count++];
         *f = (struct field){ gs_arena_copy(&to->arena, name), value, field_id_of(name), false };
         if (f->id == FIELD_CONTENT_LENGTH)
@@ -138,7 +148,8 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
     if (h->bytes > BUDGET_STREAM_BYTES && m->loop->blocks.pressure == GS_PRESSURE_FULL)
         return refuse_head(hs, REASON_MEMORY);
     keep_field(h, name, value);
-    if (h->bytes > TEXT_BYTES) /* only one head is received at a time */
+    if (h->bytes > TEXT_BYTES ||
+        h->head.count > USUAL_FIELDS) /* only one head is received at a time */
         h2_head_charge(m, h);
     return true;
 }
@@ -146,7 +157,10 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
 void
 h2_head_charge(struct h2 *m, struct h2_head *h)
 {
-    gs_block_pool_charge(&m->loop->blocks, &h->charged, h2_head_size(m) - TEXT_BYTES + h->bytes);
+    size_t more = h->head.count > USUAL_FIELDS ? HEAD_FIELDS_MAX * sizeof(struct field) : 0;
+
+    gs_block_pool_charge(&m->loop->blocks, &h->charged,
+                         h2_head_size(m) - TEXT_BYTES + h->bytes + more);
 }
 
 void

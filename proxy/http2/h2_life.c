@@ -262,6 +262,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->arg = o->arg;
     m->header_bytes_max = o->header_bytes_max > 0 ? o->header_bytes_max : HEAD_BYTES_MAX;
     m->header_fields_max = o->header_fields_max > 0 ? o->header_fields_max : HEAD_FIELDS_MAX;
+    GS_ASSERT(m->header_fields_max <= HEAD_FIELDS_MAX);
     m->forwards = o->forwards;
     m->shared = o->shared;
     m->to_node = o->to_node || o->shared;

@@ -161,6 +161,7 @@ void h2_wire_goaway(struct h2 *m);    /* the second one: later streams are not p
 void h2_wire_withdraw(struct h2 *m);  /* the requests that the server's limit holds back */
 void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes after it */
 void h2_wire_probe(struct h2 *m);     /* a frame that the peer must acknowledge */
+void h2_wire_allow_streams(struct h2 *m, uint32_t count);
 void h2_wire_free(struct h2 *m);
 
 /* ---- h2_send.c ---- */

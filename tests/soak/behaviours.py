@@ -83,7 +83,7 @@ class Turn:
 
     def large_fields(self):
         """A tilde has a long Huffman code, so a node sends it as it is."""
-        size, count = self.pick(7000, 15000, 17000, 40000, 60000, 66000, 140000), self.pick(1, 1, 4, 90, 150)
+        size, count = self.pick(7000, 15000, 17000, 40000, 60000, 66000, 140000), self.pick(1, 1, 4, 90, 600)
         name = self.pick("x-large", "cookie", "x-request-id", "grpc-message", "location")
         return {f"{name}{i or ''}": "~" * (size // count) for i in range(count)}
 

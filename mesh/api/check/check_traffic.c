@@ -197,6 +197,8 @@ put_limits(struct check_lines *l, const struct node *n)
         ROW("refused", requests_limited, "gossamer why",
             "requests were refused for lack of buffers (proxy.buffer_mb) or connections"),
         ROW("buffers", shed, HINT_BUFFERS, "connections were closed because the buffers were full"),
+        ROW("streams", refused[REASON_HTTP2_STREAMS], "spread the calls over several channels",
+            "calls took the last stream of an HTTP/2 connection, so later ones had to wait"),
         ROW("kept-bodies", retries_no_memory, HINT_BUFFERS,
             "requests were not retried because there was no room to keep their bodies"),
         ROW("large-bodies", retries_too_large,

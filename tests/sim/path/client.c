@@ -228,7 +228,7 @@ on_connected(void *sink)
     struct client *k = sink;
     const struct call *c = k->call;
     char framing[128] = "";
-    char head[512];
+    char head[2048];
 
     k->call->counts = 1 + count_mirrors(c->node);
     if (c->chunked)

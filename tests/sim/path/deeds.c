@@ -17,7 +17,7 @@ static void
 write_head(struct visit *v, unsigned status, const char *framing)
 {
     const char *more = v->at->mesh->response_headers;
-    char head[512];
+    char head[2048];
 
     v->arrival->status = status;
     (void)snprintf(head, sizeof(head),

@@ -160,6 +160,44 @@ full_connections_get_company(struct mesh *m)
     expect(m, m->instances[0].accepted == 5);
 }
 
+static void
+one_channel_carries_many_streams(struct mesh *m)
+{
+    expect(m, get(m)->status == 200);
+    for (int i = 0; i < 3 * H2_STREAMS_MAX; i++)
+        (void)ask_start(m, &(struct ask){ .how = "hold" });
+    mesh_until(m, m->instances[0].held == 3 * H2_STREAMS_MAX);
+    expect(m, node_counters(&m->nodes[0]).connections_total == 1);
+}
+
+static void
+a_refused_stream_gets_all_attempts(struct mesh *m)
+{
+    m->instances[0].refuses_streams = true;
+    instance_mood(&m->instances[0], "early_reset");
+    expect(m, call(m, NULL)->status == 503 && m->instances[0].asked == ATTEMPTS_MAX);
+}
+
+static void
+an_optional_upgrade_is_dropped(struct mesh *m)
+{
+    expect(
+        m,
+        ask(m, &(struct ask){ .fields = "connection: upgrade\r\nupgrade: TLS/1.2\r\n" })->status ==
+            200);
+}
+
+static void
+many_fields_pass(struct mesh *m)
+{
+    static char fields[200 * 6 + 1];
+
+    for (size_t at = 0; at + 1 < sizeof(fields); at += 6)
+        memcpy(fields + at, "a: b\r\n", 6);
+    m->response_headers = fields;
+    expect(m, ask(m, &(struct ask){ .fields = fields })->status == 200);
+}
+
 /* The client pauses for 5 minutes, while the response comes or does not. */
 static void
 silence_ends_no_call(struct mesh *m)
@@ -586,6 +624,13 @@ const struct scenario_of_path http2_scenarios[] = {
     { "grpc.each_call_is_balanced", each_call_is_balanced, .setup = { GRPC } },
     { "grpc.full_connections_get_company", full_connections_get_company,
       .setup = { GRPC, .instances = 1 } },
+    { "grpc.one_channel_carries_many_streams", one_channel_carries_many_streams,
+      .setup = { GRPC, .instances = 1 } },
+    { "http2.a_refused_stream_gets_all_attempts", a_refused_stream_gets_all_attempts,
+      .setup = { .protocol = WORKLOAD_HTTP2, .instances = 1 } },
+    { "http2.an_optional_upgrade_is_dropped", an_optional_upgrade_is_dropped,
+      .setup = { .protocol = WORKLOAD_HTTP2 } },
+    { "http2.many_fields_pass", many_fields_pass, .setup = { GRPC } },
     { "grpc.silence_ends_no_call", silence_ends_no_call, .setup = { GRPC } },
     { "grpc.a_quiet_call_times_out", a_quiet_call_times_out,
       .setup = { GRPC, .rule_timeout_ms = 500 } },

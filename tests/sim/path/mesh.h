@@ -51,6 +51,7 @@ struct instance {
     bool unready;              /* it fails HTTP health checks */
     bool nowhere;              /* the address of its node is not known */
     bool keeps_windows_closed; /* its next HTTP/2 connections send no WINDOW_UPDATE */
+    bool refuses_streams;      /* its resets have the code REFUSED_STREAM */
     struct deed mood;          /* for requests without a deed */
     struct gs_listener *listener;
     struct gs_list conns, parties; /* of HTTP; of flow.h */

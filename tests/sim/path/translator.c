@@ -156,6 +156,8 @@ cut(struct hop *h)
     /* After a 102, it falsely claims that it has not processed the request. */
     uint32_t code = h->output.status == 102 ? NGHTTP2_REFUSED_STREAM : NGHTTP2_CANCEL;
 
+    if (h->session->instance && h->session->instance->refuses_streams)
+        code = NGHTTP2_REFUSED_STREAM;
     h->cuts = true;
     if (h->id > 0 && (!h->output.response || h->output.state == MESSAGE_HEAD ||
                       h->output.state == MESSAGE_WRONG))
