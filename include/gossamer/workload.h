@@ -21,6 +21,8 @@ struct workload_check {
     uint32_t rise, fall; /* consecutive results that change the status */
     bool is_reported;    /* by the source, as `tier`; the node runs no check */
     enum endpoint_tier tier;
+    uint16_t port; /* 0: that of the instance */
+    bool is_off;   /* the instance counts as healthy */
 };
 
 struct workload_port {   /* makes the workload an instance of a service in its namespace */

@@ -24,6 +24,7 @@ struct instance {
     const char *service, *address, *ns, *protocol, *health, *cgroup, *account;
     uint32_t port, uid;    /* 0 and CONFIG_UINT_NONE: not given */
     uint32_t listener_uid; /* the same */
+    uint32_t health_port;  /* 0: not given */
     struct cli_texts labels;
     uint64_t timeout_ms;
     bool no_wait;
@@ -61,6 +62,10 @@ put_instance(struct instance *in, struct json_out *j)
         json_kstr(j, "http", in->health);
     else if (in->health && strncmp(in->health, "grpc", 4) == 0)
         json_kstr(j, "grpc", in->health[4] ? in->health + 5 : "true");
+    else if (in->health && strcmp(in->health, "off") == 0)
+        json_kbool(j, "enabled", false);
+    if (in->health_port != 0)
+        json_ku64(j, "port", in->health_port);
     json_obj_end(j);
     json_obj_end(j);
 }
@@ -348,10 +353,11 @@ check_options(const struct instance *in)
             return cli_fail(CLI_USAGE, "--label version=v2", "--label: \"%s\" is not NAME=VALUE",
                             in->labels.items[i]);
     }
-    if (h && h[0] != '/' && !value_among("tcp|grpc", h) && strncmp(h, "grpc:", 5) != 0)
+    if (h && h[0] != '/' && !value_among("tcp|grpc|off", h) && strncmp(h, "grpc:", 5) != 0)
         return cli_fail(CLI_USAGE, "--health /healthz",
-                        "--health: \"%s\" is not a path, grpc, grpc:NAME or tcp", h);
-    if (!in->address && (h || in->labels.count > 0 || (!in->cgroup && in->uid == CONFIG_UINT_NONE)))
+                        "--health: \"%s\" is not a path, grpc, grpc:NAME, tcp or off", h);
+    if (!in->address && (h || in->health_port != 0 || in->labels.count > 0 ||
+                         (!in->cgroup && in->uid == CONFIG_UINT_NONE)))
         return cli_fail(CLI_USAGE,
                         "add the address of the instance; a caller that serves nothing takes only "
                         "--cgroup or --uid",
@@ -387,8 +393,15 @@ cmd_register(int argc, char **argv)
           CLI_TEXT,
           &in.health,
           "CHECK",
-          "an HTTP path, grpc, grpc:NAME or tcp (default)",
+          "an HTTP path, grpc, grpc:NAME, tcp (default) or off",
           { 0 } },
+        { 0,
+          "health-port",
+          CLI_VALUE,
+          &in.health_port,
+          "PORT",
+          "port for the check (that of ADDRESS)",
+          { VALUE_UINT, NULL, 1, 65535 } },
         { 0,
           "cgroup",
           CLI_TEXT,

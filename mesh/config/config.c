@@ -246,7 +246,7 @@ config_derive_defaults(struct config *c)
             struct config_instance *in = &s->instances.items[n];
 
             if (!config_is_given(in, tcp))
-                in->health.tcp = !in->health.http && !in->health.grpc;
+                in->health.tcp = in->health.enabled && !in->health.http && !in->health.grpc;
         }
     }
     for (size_t i = 0; i < c->external.count; i++) {

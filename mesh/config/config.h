@@ -96,7 +96,8 @@ struct config_instance {
         const char *http; /* path; NULL: no HTTP check */
         const char *grpc; /* a gRPC service; "" or "true": the whole server; NULL: no gRPC check */
         const char *host; /* NULL: the name of the service */
-        bool tcp;
+        bool enabled, tcp;
+        uint32_t port; /* CONFIG_UINT_NONE: that of the instance */
         uint64_t interval_ms, timeout_ms;
         uint32_t rise, fall;
     } health;

@@ -179,7 +179,23 @@ check_health(const struct rules *r, const struct config_instance *in, const char
                      "must be true or the name of a gRPC service");
     else if (is_tcp && !in->health.tcp)
         (void)report(r, GS_SEV_ERROR, CODE_CONFIG_VALUE, in, tcp, at,
-                     "must be true: health checks cannot be turned off");
+                     "must be true; to turn the check off, write enabled: false");
+}
+
+static void
+check_health_off(const struct rules *r, const struct config_instance *in, const char *field)
+{
+    static const char *const keys[] = { "port",     "http",    "grpc", "host", "tcp",
+                                        "interval", "timeout", "rise", "fall" };
+    char path[64], at[CONFIG_FIELD_MAX + 32];
+
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        (void)snprintf(path, sizeof(path), "services[].instances[].health.%s", keys[i]);
+        (void)snprintf(at, sizeof(at), "%s.health.%s", field, keys[i]);
+        if (config_is_given(in, row_of(path)))
+            (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in, row_of(path), at,
+                         "has no effect with enabled: false; remove one of the two");
+    }
 }
 
 static void
@@ -191,7 +207,10 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
     char at[CONFIG_FIELD_MAX + 16];
     struct gs_problem *item;
 
-    check_health(r, in, field);
+    if (in->health.enabled)
+        check_health(r, in, field);
+    else
+        check_health_off(r, in, field);
     if (in->address.family == 0)
         return;
     (void)snprintf(at, sizeof(at), "%s.address", field);

@@ -47,6 +47,8 @@ end(struct fetch *f, const char *error)
     f->upstream = NULL;
     if (f->session)
         h2_abort(f->session, REASON_NONE);
+    else if (f->protocol == FETCH_TCP)
+        stream_abort(f->stream);
     else
         stream_close(f->stream);
 }
@@ -225,6 +227,8 @@ sink_connected(void *sink)
 static struct stream *
 connect_to(const struct fetch_options *o, const struct stream_sink_ops *ops, void *sink)
 {
+    if (o->protocol == FETCH_TCP)
+        return stream_tcp_test(o->loop, &o->address, ops, sink);
     return o->socket ? stream_unix_connect(o->loop, o->socket, ops, sink)
                      : stream_tcp_connect(o->loop, &o->address, ops, sink);
 }

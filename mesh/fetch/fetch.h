@@ -14,7 +14,7 @@
 struct fetch;
 
 enum fetch_protocol {
-    FETCH_TCP,   /* only connect */
+    FETCH_TCP,   /* only test the port: see stream_tcp_test() */
     FETCH_HTTP1, /* HTTP/1.1 */
     FETCH_HTTP2, /* with prior knowledge, as gRPC */
 };

@@ -19,7 +19,7 @@
 #include "mesh/node/health_grpc.h"
 
 #define BUCKETS 256
-#define RESULT_TEXT 192
+#define RESULT_TEXT 208
 #define LOG_REASON_MS 1000 /* at most one line per instance in this time */
 
 enum probe_state { PROBE_WAITING, PROBE_CHECKING, PROBE_CLOSING, PROBE_STATES };
@@ -107,7 +107,8 @@ same_settings(const struct health_check *a, const struct health_check *b)
 {
     return same_text(a->http, b->http) && a->http2 == b->http2 && same_text(a->grpc, b->grpc) &&
            same_text(a->host, b->host) && a->interval_ms == b->interval_ms &&
-           a->timeout_ms == b->timeout_ms && a->rise == b->rise && a->fall == b->fall;
+           a->timeout_ms == b->timeout_ms && a->rise == b->rise && a->fall == b->fall &&
+           a->other_port == b->other_port && a->is_off == b->is_off;
 }
 
 static size_t
@@ -225,18 +226,22 @@ probe_finish(struct probe *p, bool passed, const struct fetch_result *r, const c
     const struct health_check *c = &p->check;
     const struct health *h = p->health;
     const char *refusal = h->checked && !p->removed ? h->checked(h->arg, c, passed) : NULL;
-    char why[RESULT_TEXT];
+    char why[RESULT_TEXT], port[16] = "";
 
+    if (c->other_port != 0)
+        (void)snprintf(port, sizeof(port), " on port %u", c->other_port);
     passed = passed && !refusal;
     if (refusal)
         (void)snprintf(why, sizeof(why), "%.150s", refusal);
+    else if (c->is_off)
+        (void)snprintf(why, sizeof(why), "turned off");
     else if ((r && !r->connected) || (!c->http && !c->grpc))
-        (void)snprintf(why, sizeof(why), "connect: %.80s", result);
+        (void)snprintf(why, sizeof(why), "connect%s: %.80s", port, result);
     else if (c->http)
-        (void)snprintf(why, sizeof(why), "GET %.100s: %.80s", c->http, result);
+        (void)snprintf(why, sizeof(why), "GET %.100s%s: %.80s", c->http, port, result);
     else
-        (void)snprintf(why, sizeof(why), "gRPC health%s%.90s: %.80s", c->grpc[0] ? " of " : "",
-                       c->grpc, result);
+        (void)snprintf(why, sizeof(why), "gRPC health%s%.90s%s: %.80s", c->grpc[0] ? " of " : "",
+                       c->grpc, port, result);
     if (!passed) {
         log_reason(p, why);
         memcpy(p->failure, why, sizeof(why));
@@ -363,8 +368,15 @@ probe_start(struct probe *p)
     };
     struct health *h = p->health;
     char service[HOST_BYTES_MAX + 8];
+    struct gs_addr address = check->address;
     struct gs_buf body;
 
+    if (check->is_off) { /* results come only from the loop */
+        gs_loop_arm(h->loop, &p->timer, 1);
+        return;
+    }
+    if (check->other_port != 0)
+        address.port = check->other_port;
     gs_buf_init(&body, HEALTH_GRPC_BYTES_MAX);
     if (check->grpc)
         health_grpc_request(check->grpc, &body);
@@ -375,7 +387,7 @@ probe_start(struct probe *p)
         .protocol = check->grpc || (check->http && check->http2) ? FETCH_HTTP2
                     : check->http                                ? FETCH_HTTP1
                                                                  : FETCH_TCP,
-        .address = check->address,
+        .address = address,
         .pool = h->pool,
         .request = { .method = gs_slice_str(check->grpc ? "POST" : "GET"),
                      .authority = gs_slice_str(check->host         ? check->host
@@ -403,7 +415,11 @@ on_timer(struct gs_timer *t)
 {
     struct probe *p = GS_CONTAINER(t, struct probe, timer);
 
-    if (gs_fsm_is(&p->fsm, PROBE_WAITING)) {
+    if (p->check.is_off) { /* health.checked must still follow the owner of the port */
+        p->begun_ms = p->health->loop->now_ms;
+        gs_fsm_move(&p->fsm, PROBE_CHECKING);
+        on_closed(p, &(struct fetch_result){ .connected = true });
+    } else if (gs_fsm_is(&p->fsm, PROBE_WAITING)) {
         probe_start(p);
     } else if (gs_fsm_is(&p->fsm, PROBE_CHECKING)) {
         fetch_cancel(p->fetch);

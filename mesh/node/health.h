@@ -18,6 +18,8 @@ struct health_check { /* texts are copied */
     const char *host; /* of the request; NULL: the service, as its callers name it */
     uint64_t interval_ms, timeout_ms;
     uint32_t rise, fall; /* consecutive results that change the status */
+    uint16_t other_port; /* is asked instead of that of `address`; 0: none */
+    bool is_off;         /* each check passes without a connection */
 };
 
 enum health_verdict {

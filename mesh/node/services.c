@@ -187,6 +187,8 @@ watch_service(struct health *h, const struct local_service *s)
         check.timeout_ms = how->timeout_ms;
         check.rise = how->rise;
         check.fall = how->fall;
+        check.other_port = how->port;
+        check.is_off = how->is_off;
         if (!s->instances[i].leaving && !how->is_reported)
             health_put(h, &check);
     }

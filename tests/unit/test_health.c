@@ -28,7 +28,7 @@ static struct {
     struct gs_listener *listener;
     struct gs_addr addr;
     int conns[CONNS_MAX]; /* accepted and kept open */
-    size_t accepted;
+    size_t accepted, checked;
     const char *answer; /* NULL: no response */
     char why[256];      /* the last one */
     struct told told[32];
@@ -60,6 +60,16 @@ on_changed(void *arg, const struct health_check *check, enum health_verdict verd
     t->verdict = verdict;
     t->rise = check->rise;
     (void)snprintf(t->http, sizeof(t->http), "%s", check->http ? check->http : "");
+}
+
+static const char *
+on_checked(void *arg, const struct health_check *check, bool passed)
+{
+    (void)arg;
+    (void)check;
+    (void)passed;
+    b.checked++;
+    return NULL;
 }
 
 static void
@@ -125,6 +135,7 @@ health_setup(void **state)
     b.loop = gs_loop_new("test", 1);
     b.pool = h1_pool_new();
     b.health = health_new(b.loop, b.pool, on_changed, &b);
+    health_on_checked(b.health, on_checked);
     assert_int_equal(gs_addr_parse(&any, GS_SLICE("127.0.0.1:0"), NULL), GS_E_OK);
     fd = gs_listen_tcp(&any, false, NULL);
     assert_true(fd >= 0);
@@ -172,13 +183,13 @@ new_settings_apply_at_once_and_keep_the_verdict(void **state)
 
     (void)state;
     put(NULL, 3600000, 1000, 1);
-    UNTIL(b.told_count == 1 && b.accepted == 1);
+    UNTIL(b.told_count == 1 && b.checked == 1);
     assert_int_equal(b.told[0].verdict, HEALTH_UP);
     put(NULL, 3600000, 1000, 1);
     for (int i = 0; i < 3; i++)
         put(NULL, 20, 1000, 1);
-    before = b.accepted;
-    UNTIL(b.accepted >= before + 3); /* it continues at the new interval */
+    before = b.checked;
+    UNTIL(b.checked >= before + 3); /* it continues at the new interval */
     b.answer = ill;
     put("/ill", 20, 1000, 1);
     UNTIL(b.told_count == 2);
@@ -205,10 +216,10 @@ a_running_check_is_ignored_after_new_settings(void **state)
     put("/silent", 3600000, 600000, 1);
     UNTIL(b.accepted == 3);
     put(NULL, 3600000, 600000, 1); /* without a path: another type of check */
-    UNTIL(b.accepted == 4);
+    UNTIL(b.checked == 2);
     put("/silent", 3600000, 600000, 1);
     put("/again", 3600000, 600000, 1); /* the later one counts */
-    UNTIL(b.accepted == 5);
+    UNTIL(b.accepted == 4);
     assert_int_equal(b.told_count, 1);
 }
 
@@ -241,7 +252,7 @@ removed_instances_are_not_reported(void **state)
     put(NULL, 3600000, 1000, 1);
     drop(); /* while it connects */
     put("/silent", 3600000, 600000, 1);
-    UNTIL(b.accepted == 2);
+    UNTIL(b.accepted == 1);
     pump();
     drop(); /* while it waits for the response */
     b.answer = well;
@@ -318,6 +329,45 @@ many_instances_are_added_and_removed(void **state)
     b.told_count = 0;
     UNTIL(b.told_count == 1);
     assert_string_equal(b.told[0].http, "/last");
+}
+
+/* MariaDB blocks a host after 100 connections without a login. A check reaches accept() only if
+ * this process is paused in the middle of it. */
+static void
+the_server_does_not_see_a_tcp_check(void **state)
+{
+    (void)state;
+    put(NULL, 1, 600000, 1);
+    UNTIL(b.checked >= 20);
+    assert_int_equal(b.told[0].verdict, HEALTH_UP);
+    assert_in_range(b.accepted, 0, 2);
+}
+
+static void
+a_check_can_ask_another_port_or_be_off(void **state)
+{
+    struct health_check c = {
+        "default", "web",    80, b.addr, "/primary", .interval_ms = 20, .timeout_ms = 600000,
+        .rise = 1, .fall = 1
+    };
+    char expected[64];
+
+    (void)state;
+    b.answer = ill;
+    c.address.port = 1; /* nobody listens there */
+    c.other_port = b.addr.port;
+    health_put(b.health, &c);
+    UNTIL(b.told_count == 1);
+    (void)snprintf(expected, sizeof(expected), "GET /primary on port %u: status 503", b.addr.port);
+    assert_string_equal(b.why, expected);
+    c.is_off = true;
+    health_put(b.health, &c);
+    UNTIL(b.checked >= 4);
+    assert_int_equal(health_get(b.health, &c), HEALTH_UP);
+    assert_int_equal(b.accepted, 1);
+    c.is_off = false;
+    health_put(b.health, &c);
+    UNTIL(health_get(b.health, &c) == HEALTH_DOWN);
 }
 
 /* An application may refuse names that it does not know. */
@@ -443,6 +493,8 @@ main(void)
         HEALTH(removed_instances_are_not_reported),
         HEALTH(the_last_failure_is_kept),
         HEALTH(many_instances_are_added_and_removed),
+        HEALTH(the_server_does_not_see_a_tcp_check),
+        HEALTH(a_check_can_ask_another_port_or_be_off),
         HEALTH(the_host_is_that_of_callers),
     };
 

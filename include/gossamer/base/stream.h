@@ -148,7 +148,11 @@ struct stream *stream_tcp_accept(struct gs_loop *loop, int fd, const struct stre
  * errno. */
 struct stream *stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
                                   const struct stream_sink_ops *ops, void *sink);
-/* The same from inside a pod (netns.h). */
+/* The same, only to test the port. If the sink aborts the stream when it is connected, the
+ * handshake is never completed, and the server's accept() does not return it. */
+struct stream *stream_tcp_test(struct gs_loop *loop, const struct gs_addr *to,
+                               const struct stream_sink_ops *ops, void *sink);
+/* Like stream_tcp_connect(), from inside a pod (netns.h). */
 struct gs_netns_path;
 struct stream *stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
                                      const struct gs_addr *to, const struct stream_sink_ops *ops,

@@ -652,21 +652,19 @@ socket_in_pod(const struct gs_netns_path *path, uint8_t family)
     return -1;
 }
 
-struct stream *
-stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
-                   const struct stream_sink_ops *ops, void *sink)
+static int
+socket_for(const struct gs_addr *to)
 {
-    return stream_tcp_connect_by(loop, &(struct gs_netns_path){ 0 }, to, ops, sink);
+    return socket(to->family == 4 ? AF_INET : AF_INET6, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC,
+                  0);
 }
 
-struct stream *
-stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
-                      const struct gs_addr *to, const struct stream_sink_ops *ops, void *sink)
+static struct stream *
+connect_socket(struct gs_loop *loop, int fd, const struct gs_addr *to,
+               const struct stream_sink_ops *ops, void *sink)
 {
     struct sockaddr_storage sa;
     socklen_t len = gs_addr_to_sockaddr(to, &sa);
-    int fd = path->netns != 0 ? socket_in_pod(path, to->family)
-                              : socket(sa.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     struct tcp *t = fd >= 0 ? tcp_new(loop, fd, ops, sink) : NULL;
 
     if (!t)
@@ -678,6 +676,34 @@ stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
     else
         refuse_later(t);
     return &t->base;
+}
+
+struct stream *
+stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
+                   const struct stream_sink_ops *ops, void *sink)
+{
+    return connect_socket(loop, socket_for(to), to, ops, sink);
+}
+
+struct stream *
+stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
+                      const struct gs_addr *to, const struct stream_sink_ops *ops, void *sink)
+{
+    int fd = path->netns != 0 ? socket_in_pod(path, to->family) : socket_for(to);
+
+    return connect_socket(loop, fd, to, ops, sink);
+}
+
+/* Without quick acknowledgements, Linux holds back the last packet of the handshake for 200 ms. */
+struct stream *
+stream_tcp_test(struct gs_loop *loop, const struct gs_addr *to, const struct stream_sink_ops *ops,
+                void *sink)
+{
+    int fd = socket_for(to);
+
+    if (fd >= 0)
+        setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &(int){ 0 }, sizeof(int));
+    return connect_socket(loop, fd, to, ops, sink);
 }
 
 int

@@ -409,6 +409,14 @@ stream_tcp_accept(struct gs_loop *loop, int fd, const struct stream_sink_ops *op
     return &t->base;
 }
 
+/* A simulated server does accept it. */
+struct stream *
+stream_tcp_test(struct gs_loop *loop, const struct gs_addr *to, const struct stream_sink_ops *ops,
+                void *sink)
+{
+    return stream_tcp_connect(loop, to, ops, sink);
+}
+
 struct stream *
 stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to,
                    const struct stream_sink_ops *ops, void *sink)
