@@ -38,6 +38,7 @@ struct model_instance {
     size_t label_count;
     bool leaving;        /* draining for all nodes, this one included */
     const char *account; /* its service account; NULL: not known */
+    enum exclusion when_unhealthy;
 };
 
 struct model_service {
@@ -67,6 +68,10 @@ gs_err model_set_health(struct model *m, struct gs_slice ns, struct gs_slice nam
  * or that still has requests in flight. The callback of snapshot_hub_on_adopt() is called when one
  * of the latter has ended. Processes of different versions exchange this text. */
 void model_instances_in_use(const struct model *m, struct gs_buf *out);
+/* The next flush ends the requests and connections of a local instance that the current snapshot
+ * no longer lists. port 0: on all ports. False: that changes nothing. */
+bool model_close_instance(struct model *m, const char *ns, const char *name, uint16_t port,
+                          const struct gs_addr *addr);
 
 /* Publishing is off at first. While it is off, model_next_own() returns nothing. */
 void model_set_published(struct model *m, bool published);

@@ -114,6 +114,13 @@ bool workload_port_is_tcp(uint16_t port); /* by convention, so `auto` needs no d
 
 enum endpoint_tier { TIER_HEALTHY, TIER_UNHEALTHY, TIER_DRAINING, TIER_LOST, TIER_PENDING };
 
+/* `when_unhealthy` of a service. Records and take-overs have these numbers. */
+enum exclusion {
+    EXCLUDE_NONE, /* it is used if nothing better is left */
+    EXCLUDE_NEW,  /* it gets no new requests or connections */
+    EXCLUDE_ALL,  /* its node also ends the open ones */
+};
+
 struct endpoint_maintenance { /* set by operators; empty strings: not set */
     bool closed;              /* the whole service is drained */
     struct gs_slice drained_by, weighted_by;
@@ -150,6 +157,7 @@ struct endpoint {
     enum endpoint_tier tier;
     enum workload_protocol protocol; /* as its own node declares it */
     bool local;                      /* an instance of this node; reached without another node */
+    uint8_t excluded;                /* enum exclusion, as it applies now */
     uint16_t weight;                 /* percent of the normal weight; 0: no new requests */
     uint8_t priority;                /* those with a lower one are preferred */
     uint64_t hash;                   /* slot_evidence.id */
@@ -528,6 +536,7 @@ struct service { /* one namespace, name and port */
     enum service_kind kind;
     enum workload_protocol protocol; /* as most nodes declare it */
     bool guarded;                    /* an endpoint has a guard */
+    bool closes;                     /* a local endpoint has EXCLUDE_ALL */
     bool has_entry;                  /* a ServiceEntry describes it */
     uint32_t subnet_count;
     const struct route_subnet *subnets; /* the `addresses` of that entry */

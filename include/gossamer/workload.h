@@ -23,6 +23,7 @@ struct workload_check {
     enum endpoint_tier tier;
     uint16_t port; /* 0: that of the instance */
     bool is_off;   /* the instance counts as healthy */
+    enum exclusion when_unhealthy;
 };
 
 struct workload_port {   /* makes the workload an instance of a service in its namespace */
@@ -93,6 +94,7 @@ struct local_instance {
     const struct workload_check *check;
     bool leaving;        /* WORKLOAD_DRAINING */
     const char *account; /* NULL: not known */
+    enum exclusion when_unhealthy;
 };
 
 struct local_service { /* one namespace, name and port */

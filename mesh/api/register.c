@@ -7,6 +7,7 @@
  *
  *     register    SAVING ─▶ CHECKING ──healthy──▶ RESERVING ─▶ ANNOUNCING ─▶ 200
  *     deregister  SAVING ─▶ DRAINING ──no requests left──────▶ ANNOUNCING ─▶ 200
+ *                              └─ ?close, after `wait` ─▶ CLOSING ─┘
  *
  * 504: the change is saved, but `wait` ran out. 503: the node stops or is being replaced; repeat
  * the request. Nodes that do not confirm cause warnings. */
@@ -30,16 +31,18 @@
 #define WAIT_MS 60000
 #define RECHECK_MIN_MS 50 /* an application that is starting is checked more often than usual */
 #define RECHECK_MAX_MS 500
-#define CODE_LATER "GS0504" /* the change takes effect later, here or on another node */
-#define CODE_STAYS "GS0409" /* the instance still gets requests */
+#define CLOSING_MS (ANNOUNCE_MS + 1000) /* the instance may still be draining */
+#define CODE_LATER "GS0504"             /* the change takes effect later, here or on another node */
+#define CODE_STAYS "GS0409"             /* the instance still gets requests */
 
-enum step { SAVING, CHECKING, RESERVING, DRAINING, ANNOUNCING };
+enum step { SAVING, CHECKING, RESERVING, DRAINING, CLOSING, ANNOUNCING };
 
 struct request {
     struct node *node;
     struct admin_call *call;
     struct gs_arena *arena; /* of the call */
     bool adds;
+    bool closes; /* what is left after wait_ms */
     enum step step;
     struct config *body;
     struct instance_key key; /* borrows from body */
@@ -51,7 +54,7 @@ struct request {
     struct registry_job *job;
     struct announce *announce;
     struct instance_watch watch;
-    struct gs_timer deadline, recheck;
+    struct gs_timer deadline, recheck, reclose;
     struct gs_problems problems;
 };
 
@@ -66,6 +69,7 @@ request_free(struct request *q)
     gs_list_remove(&q->watch.link);
     gs_loop_disarm(q->node->loop, &q->deadline);
     gs_loop_disarm(q->node->loop, &q->recheck);
+    gs_loop_disarm(q->node->loop, &q->reclose);
     gs_problems_fini(&q->problems);
     config_free(q->body);
     gs_free(q);
@@ -143,12 +147,20 @@ on_deadline(struct gs_timer *t)
     struct request *q = GS_CONTAINER(t, struct request, deadline);
     const char *why = failure_of(q);
 
+    if (q->closes && q->step == DRAINING) {
+        q->step = CLOSING;
+        gs_loop_arm(q->node->loop, t, CLOSING_MS);
+        gs_loop_arm(q->node->loop, &q->reclose, 1);
+        return;
+    }
     if (q->adds)
         fail(q, 504, "it gets requests as soon as it is healthy; gossamer deregister undoes this",
              gs_arena_printf(q->arena, "%s is registered, but not healthy: %s", q->label,
                              why ? why : "it has not passed enough health checks yet"));
     else
-        fail(q, 504, "repeat the command to wait longer; stopping the instance now cuts them",
+        fail(q, 504,
+             q->closes ? "a replaced process has not closed them; gossamer check lists it"
+                       : "repeat the command to wait longer, or add --close to end them",
              gs_arena_printf(q->arena, "%s is deregistered, but still has requests or connections",
                              q->label));
 }
@@ -178,6 +190,7 @@ announce(struct request *q)
     const char *record = gs_arena_printf(q->arena, "%s/%s", q->key.ns, q->key.service);
 
     q->step = ANNOUNCING;
+    gs_loop_disarm(q->node->loop, &q->reclose);
     gs_loop_disarm(q->node->loop, &q->deadline);
     if (gs_fsm_is(&q->node->phase, NODE_NOT_READY)) {
         gs_problem_hint(&q->problems,
@@ -248,13 +261,22 @@ on_checked(struct instance_watch *w, const struct health_check *check, bool pass
 /* ---- waiting until its requests have ended ---- */
 
 static void
+on_reclose(struct gs_timer *t)
+{
+    struct request *q = GS_CONTAINER(t, struct request, reclose);
+
+    gs_loop_arm(q->node->loop, t, RECHECK_MIN_MS);
+    node_instances_close(q->node, &q->key);
+}
+
+static void
 on_use_changed(struct instance_watch *w)
 {
     struct request *q = GS_CONTAINER(w, struct request, watch);
     const struct workload *found = NULL;
     struct gs_buf in_use;
 
-    if (q->step != DRAINING)
+    if (q->step != DRAINING && q->step != CLOSING)
         return;
     if (instance_find(q->node->workloads->table, &q->key, &found)) {
         if (found->state == WORKLOAD_DECLARED)
@@ -278,7 +300,7 @@ on_saved(void *arg, const char *error)
     q->job = NULL;
     if (error) {
         fail(q, 507, "gossamer check", error);
-    } else if (q->wait_ms == 0) {
+    } else if (q->wait_ms == 0 && !q->closes) {
         respond(q);
     } else if (q->key.address.family == 0) {
         announce(q);
@@ -347,6 +369,7 @@ read_body(struct request *q, struct gs_slice text)
                          "%s still gets requests, because %s declares it", q->label,
                          declared_in(q));
         q->wait_ms = 0;
+        q->closes = false;
         return true;
     }
     fail(q, 409, "edit that file, or use gossamer drain",
@@ -357,13 +380,12 @@ read_body(struct request *q, struct gs_slice text)
 static struct request *
 request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    static const char *const names[] = { "wait" };
     static const struct value_type duration = { VALUE_DURATION, NULL, 0, 86400000 };
     uint64_t wait_ms = WAIT_MS;
+    bool closes = false;
     struct request *q;
 
-    if (!params_known(c, r, names, GS_COUNT(names)) ||
-        !params_value(c, r, "wait", &duration, &wait_ms))
+    if (!params_switch(c, r, "close", &closes) || !params_value(c, r, "wait", &duration, &wait_ms))
         return NULL;
     q = gs_alloc(sizeof(*q));
     *q = (struct request){
@@ -372,12 +394,14 @@ request_new(struct node *n, struct admin_call *c, const struct admin_request *r)
         r->arena,
         .began_ms = n->loop->now_ms,
         .wait_ms = wait_ms,
+        .closes = closes,
         .recheck_ms = RECHECK_MIN_MS,
         .watch = { .checked = on_checked, .use_changed = on_use_changed, .stopped = on_stopped }
     };
     gs_problems_init(&q->problems);
     gs_timer_init(&q->deadline, on_deadline);
     gs_timer_init(&q->recheck, on_recheck);
+    gs_timer_init(&q->reclose, on_reclose);
     gs_list_init(&q->watch.link);
     gs_list_push_back(&n->instance_watches, &q->watch.link);
     admin_on_left(c, on_left, q);
@@ -404,7 +428,8 @@ other_protocol(const struct request *q, const struct local_service *s)
 void
 api_register(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct request *q = request_new(n, c, r);
+    static const char *const names[] = { "wait" };
+    struct request *q = params_known(c, r, names, GS_COUNT(names)) ? request_new(n, c, r) : NULL;
     const struct local_service *other;
     struct workload_table *t;
     struct gs_why why;
@@ -471,11 +496,13 @@ warn_not_registered(struct request *q)
 void
 api_deregister(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct request *q = request_new(n, c, r);
+    static const char *const names[] = { "wait", "close" };
+    struct request *q = params_known(c, r, names, GS_COUNT(names)) ? request_new(n, c, r) : NULL;
 
     if (!q || !read_body(q, r->body))
         return;
-    if (!q->existed && q->wait_ms > 0 && !instance_find(n->workloads->table, &q->key, NULL))
+    if (!q->existed && (q->wait_ms > 0 || q->closes) &&
+        !instance_find(n->workloads->table, &q->key, NULL))
         warn_not_registered(q);
     q->job = registry_remove(n->registry, q->name, on_saved, q);
 }

@@ -77,9 +77,9 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                             c->host ? c->host : "",
                             w->cgroup ? w->cgroup : "",
                             p->reserved_cgroup ? p->reserved_cgroup : "" };
-    const uint64_t numbers[] = { w->uid,          p->protocol, c->interval_ms, c->timeout_ms,
-                                 c->rise,         c->fall,     w->state,       p->is_reserved,
-                                 p->reserved_uid, c->tier,     c->port,        c->is_off };
+    const uint64_t numbers[] = { w->uid,  p->protocol, c->interval_ms,   c->timeout_ms,   c->rise,
+                                 c->fall, w->state,    p->is_reserved,   p->reserved_uid, c->tier,
+                                 c->port, c->is_off,   c->when_unhealthy };
 
     for (size_t i = 0; i < GS_COUNT(texts); i++)
         hash = gs_hash(texts[i], strlen(texts[i]) + 1, hash);
@@ -147,7 +147,8 @@ derive_services(struct workload_table *t, size_t ports)
                                              w->label_count,
                                              &p->check,
                                              w->state == WORKLOAD_DRAINING,
-                                             w->account };
+                                             w->account,
+                                             p->check.when_unhealthy };
         }
     }
 }

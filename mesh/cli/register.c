@@ -15,19 +15,20 @@
 #include "mesh/cli/ask.h"
 #include "mesh/host/registration.h"
 
-#define WAIT_MS 60000 /* less than the 90 s that systemd allows for a start or a stop */
+#define WAIT_MS 60000  /* less than the 90 s that systemd allows for a start or a stop */
+#define CLOSE_MS 10000 /* for --close after the timeout, even if the node reloads then */
 #define RETRY_US 50000
 
 struct instance {
     struct ask ask;
     const char *command;
-    const char *service, *address, *ns, *protocol, *health, *cgroup, *account;
+    const char *service, *address, *ns, *protocol, *health, *cgroup, *account, *when_unhealthy;
     uint32_t port, uid;    /* 0 and CONFIG_UINT_NONE: not given */
     uint32_t listener_uid; /* the same */
     uint32_t health_port;  /* 0: not given */
     struct cli_texts labels;
     uint64_t timeout_ms;
-    bool no_wait;
+    bool no_wait, closes;
     const struct tree *last_refusal; /* with warnings of a node that stopped; NULL: none */
 };
 
@@ -114,6 +115,8 @@ put_body(struct instance *in, struct gs_buf *out)
         json_ku64(&j, "port", in->port);
     if (in->protocol)
         json_kstr(&j, "protocol", in->protocol);
+    if (in->when_unhealthy)
+        json_kstr(&j, "when_unhealthy", in->when_unhealthy);
     put_listener(in, &j);
     json_key(&j, "identity");
     json_obj(&j);
@@ -262,15 +265,17 @@ ask_until_taken(struct instance *in, struct gs_slice body, struct gs_why *why)
 {
     struct ask *a = &in->ask;
     uint64_t now_ms = gs_clock_ns() / 1000000, end_ms = now_ms + in->timeout_ms;
+    uint64_t extra_ms = in->closes ? CLOSE_MS : 0;
 
-    for (; now_ms < end_ms; now_ms = gs_clock_ns() / 1000000) {
-        unsigned long long wait_ms = in->no_wait ? 0 : end_ms - now_ms;
+    for (; now_ms < end_ms + extra_ms; now_ms = gs_clock_ns() / 1000000) {
+        unsigned long long wait_ms = in->no_wait || now_ms > end_ms ? 0 : end_ms - now_ms;
         gs_err e = ask_try(a, "GET", "/live", GS_SLICE_NONE, ASK_MS, why); /* is it frozen? */
 
         if (e == GS_E_OK)
             e = ask_try(a, "POST",
-                        gs_arena_printf(&a->arena, "/api/v1/%s?wait=%llums", in->command, wait_ms),
-                        body, wait_ms + ASK_MS, why);
+                        gs_arena_printf(&a->arena, "/api/v1/%s?wait=%llums%s", in->command, wait_ms,
+                                        in->closes ? "&close=true" : ""),
+                        body, wait_ms + extra_ms + ASK_MS, why);
         if (e == GS_E_OK ? a->status != 503 : e != GS_E_IO && e != GS_E_MALFORMED)
             return e;
         if (e == GS_E_OK && ask_list(a->root, "warnings")->count > 0)
@@ -356,7 +361,7 @@ check_options(const struct instance *in)
     if (h && h[0] != '/' && !value_among("tcp|grpc|off", h) && strncmp(h, "grpc:", 5) != 0)
         return cli_fail(CLI_USAGE, "--health /healthz",
                         "--health: \"%s\" is not a path, grpc, grpc:NAME, tcp or off", h);
-    if (!in->address && (h || in->health_port != 0 || in->labels.count > 0 ||
+    if (!in->address && (h || in->when_unhealthy || in->health_port != 0 || in->labels.count > 0 ||
                          (!in->cgroup && in->uid == CONFIG_UINT_NONE)))
         return cli_fail(CLI_USAGE,
                         "add the address of the instance; a caller that serves nothing takes only "
@@ -402,6 +407,13 @@ cmd_register(int argc, char **argv)
           "PORT",
           "port for the check (that of ADDRESS)",
           { VALUE_UINT, NULL, 1, 65535 } },
+        { 0,
+          "when-unhealthy",
+          CLI_TEXT,
+          &in.when_unhealthy,
+          "WHAT",
+          "avoid it (default), refuse new connections, close all",
+          { 0 } },
         { 0,
           "cgroup",
           CLI_TEXT,
@@ -469,6 +481,13 @@ cmd_deregister(int argc, char **argv)
           "PORT",
           "only for this port of the service",
           { VALUE_UINT, NULL, 1, 65535 } },
+        { 0,
+          "close",
+          CLI_SWITCH,
+          &in.closes,
+          NULL,
+          "end what is left after the timeout; with --no-wait, now",
+          { 0 } },
         SHARED_OPTIONS(in),
     };
     const struct cli_command cmd = {
@@ -479,7 +498,8 @@ cmd_deregister(int argc, char **argv)
             "when its requests and connections have ended. Then it is safe to stop the instance.\n"
             "Repeating it is safe. Without ADDRESS, remove a caller that serves nothing.\n\n"
             "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
-            "If requests remain after the timeout, it exits with 4. In a unit, write:\n"
+            "If requests remain after the timeout, it exits with 4. With --close, it ends them\n"
+            "instead, as the pools of database clients need. In a unit, write:\n"
             "  ExecStop=+/usr/bin/gossamer deregister web 127.0.0.1:8080",
         .options = table,
         .option_count = GS_COUNT(table),

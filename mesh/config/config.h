@@ -38,6 +38,7 @@ enum config_identity {
 };
 enum config_proxy { CONFIG_PROXY_ON, CONFIG_PROXY_OFF };
 enum config_egress { CONFIG_EGRESS_ALLOW, CONFIG_EGRESS_DENY };
+enum config_unhealthy { CONFIG_AVOID, CONFIG_REFUSE, CONFIG_CLOSE };
 enum config_protocol { CONFIG_HTTP, CONFIG_HTTP2, CONFIG_GRPC, CONFIG_TCP, CONFIG_AUTO };
 
 struct config_addr {        /* an item of gossip.join */
@@ -113,6 +114,7 @@ struct config_service {
     const char *name, *ns;
     uint32_t port;
     enum config_protocol protocol;
+    enum config_unhealthy when_unhealthy;
     struct gs_addr outbound;     /* family 0: none */
     const char *listener_cgroup; /* NULL: not given */
     uint32_t listener_uid;       /* CONFIG_UINT_NONE: not given */

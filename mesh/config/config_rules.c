@@ -211,6 +211,11 @@ check_instance(const struct rules *r, const struct config_service *s, size_t n, 
         check_health(r, in, field);
     else
         check_health_off(r, in, field);
+    (void)snprintf(at, sizeof(at), "%s.health.enabled", field);
+    if (!in->health.enabled && s->when_unhealthy != CONFIG_AVOID)
+        (void)report(r, GS_SEV_ERROR, CODE_CONFIG_EITHER, in,
+                     row_of("services[].instances[].health.enabled"), at,
+                     "when_unhealthy needs a health check; remove one of the two");
     if (in->address.family == 0)
         return;
     (void)snprintf(at, sizeof(at), "%s.address", field);

@@ -83,6 +83,14 @@ drop_finished(struct instance_watch *watch)
     gs_buf_fini(&in_use);
 }
 
+void
+node_instances_close(struct node *n, const struct instance_key *k)
+{
+    n->on_close_instance(n, k);
+    if (model_close_instance(n->model, k->ns, k->service, k->port, &k->address))
+        node_records_flush_later(n->records);
+}
+
 /* ---- changes ---- */
 
 static void

@@ -11,6 +11,7 @@
 #include "mesh/node/services.h"
 
 struct gs_buf;
+struct instance_key;
 struct node_instances;
 
 struct node_instances *node_instances_new(struct node *n);
@@ -19,6 +20,9 @@ void node_instances_free(struct node_instances *i); /* accepts NULL */
 struct services_change node_instances_update(struct node *n);
 /* The same for the first table after a take-over. */
 void node_instances_taken_over(struct node *n, const struct former_services *former);
+/* Ends the requests and connections of an instance, also in replaced processes. A process that has
+ * not withdrawn the instance yet does nothing, so repeat the call while it is in use. */
+void node_instances_close(struct node *n, const struct instance_key *k);
 /* The node stops or was replaced: change nothing more, and call instance_watch.stopped. */
 void node_instances_stop(struct node *n);
 

@@ -611,6 +611,7 @@ running_new(struct config *c, const struct node_run_options *o)
     }
     r->takeover = takeover_new(r);
     r->node.on_takeover = takeover_serve;
+    r->node.on_close_instance = takeover_close_instance;
     r->node.notify = o->notify;
     r->node.buffer_mb = o->buffer_mb;
     r->config = c;

@@ -15,6 +15,7 @@ struct faults;
 struct gossip_event;
 struct health;
 struct health_check;
+struct instance_key;
 struct journal;
 struct log_level;
 struct node_reload;
@@ -98,7 +99,8 @@ struct node {
     struct gs_list old_reports; /* struct old_process; only valid if there are any */
     struct gs_list old_uses;    /* struct old_use, of those that have reported it */
     void (*on_takeover)(struct node *n, int fd); /* a new process has connected; takes fd */
-    uint32_t buffer_mb;                          /* see struct node_run_options */
+    void (*on_close_instance)(struct node *n, const struct instance_key *k); /* for old processes */
+    uint32_t buffer_mb; /* see struct node_run_options */
     struct notify *notify;
     struct faults *faults; /* NULL: not allowed (run --allow-faults) */
 };

@@ -85,7 +85,8 @@ instance_of(const struct local_instance *in, struct gs_arena *arena)
 
     for (size_t l = 0; l < in->label_count; l++)
         pairs[l] = (struct policy_pair){ .name = in->labels[l].name, .value = in->labels[l].value };
-    return (struct model_instance){ in->address, pairs, in->label_count, in->leaving, in->account };
+    return (struct model_instance){ in->address, pairs,       in->label_count,
+                                    in->leaving, in->account, in->when_unhealthy };
 }
 
 static bool

@@ -45,7 +45,7 @@ struct services_change node_services_change(struct node *n, const struct local_s
 /* ---- a take-over: start with the services of the old process, then reload ---- */
 
 struct former_services {
-    struct local_services services; /* only names, ports, protocols, addresses and labels */
+    struct local_services services; /* without checks and service accounts */
     struct gs_slice verdicts;       /* one byte, an enum health_verdict, for each instance */
 };
 

@@ -126,6 +126,9 @@ node_workloads_protocol(enum config_protocol p)
 static struct workload
 workload_of(const struct config_service *s, const struct config_instance *in, struct gs_arena *a)
 {
+    static const enum exclusion exclusions[] = {
+        [CONFIG_AVOID] = EXCLUDE_NONE, [CONFIG_REFUSE] = EXCLUDE_NEW, [CONFIG_CLOSE] = EXCLUDE_ALL
+    };
     struct label *labels = gs_arena_alloc(a, (in->labels.count + 1) * sizeof(*labels));
     struct workload_port *port = gs_arena_alloc(a, sizeof(*port));
     bool names_listener = s->listener_uid != CONFIG_UINT_NONE || s->listener_cgroup;
@@ -145,7 +148,7 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
                    in->health.host, in->health.interval_ms, in->health.timeout_ms, in->health.rise,
                    in->health.fall,
                    .port = in->health.port != CONFIG_UINT_NONE ? (uint16_t)in->health.port : 0,
-                   .is_off = !in->health.enabled },
+                   .is_off = !in->health.enabled, .when_unhealthy = exclusions[s->when_unhealthy] },
         .owner = GS_UID_NONE,
         .is_reserved = reserved_uid != CONFIG_UINT_NONE || reserved_cgroup,
         .reserved_uid = reserved_uid != CONFIG_UINT_NONE ? reserved_uid : GS_UID_NONE,
@@ -416,6 +419,7 @@ workload_of_former(const struct local_service *s, const char *account,
 
     *port = (struct workload_port){ s->name,     s->port,         s->protocol,
                                     in->address, .owner = o->uid, .owner_cgroup = o->cgroup };
+    port->check.when_unhealthy = in->when_unhealthy;
     return (struct workload){ s->ns,         s->name,         account,
                               in->labels,    in->label_count, GS_UID_NONE,
                               .ports = port, .port_count = 1, .lapsed = true };

@@ -1,6 +1,6 @@
 /* links.c - connections between the processes of a node, and their use after a take-over.
  *
- *     newest ── EVENT, KEYS, STOP ──▶ each retired one
+ *     newest ── EVENT, KEYS, CLOSE, STOP ──▶ each retired one
  *            ◀── CONNECTION, REPORT, IN_USE, BYE ──
  *
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
@@ -225,6 +225,12 @@ takeover_on_keys(struct takeover *t)
 }
 
 void
+takeover_close_instance(struct node *n, const struct instance_key *k)
+{
+    send_to_older(running_of(n)->takeover, &(struct message){ MESSAGE_CLOSE, .instance = *k });
+}
+
+void
 takeover_pass(struct takeover *t, int fd, const char *tunnel)
 {
     if (gs_fsm_is(&t->fsm, TAKEOVER_RETIRED) && t->other)
@@ -346,6 +352,8 @@ on_newer_message(struct link *l, const struct message *m, int *fd)
         node_records_follow(t->node->records, &m->event);
     } else if (m->type == MESSAGE_KEYS && !identity_follow(t->node->identity, m->keys)) {
         on_newer_ended(l, GS_E_MALFORMED);
+    } else if (m->type == MESSAGE_CLOSE) {
+        node_instances_close(t->node, &m->instance);
     } else if (m->type == MESSAGE_STOP) {
         node_stop_limit(t->running);
     } else if (m->type == MESSAGE_FOLLOW && *fd < 0) {

@@ -179,6 +179,17 @@ code_name(struct coder *c, struct handed_name *n)
 }
 
 static void
+code_exclusions(struct coder *c, const struct local_services *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        struct local_instance *instances = writable(all->items[i].instances);
+
+        for (size_t k = 0; k < all->items[i].instance_count; k++)
+            CODE_NUMBER(c, instances[k].when_unhealthy, EXCLUDE_ALL);
+    }
+}
+
+static void
 code_state(struct coder *c, struct handed_state *s)
 {
     struct local_services *services = &s->former.services;
@@ -213,7 +224,8 @@ code_state(struct coder *c, struct handed_state *s)
         code_name(c, &s->names.items[i]);
     if (c->in.failed)
         s->names.count = 0;
-    c->in.failed = false; /* older versions end before one of these two */
+    code_exclusions(c, services);
+    c->in.failed = false; /* earlier versions end before these */
 }
 
 /* ---- messages ---- */
@@ -270,6 +282,12 @@ code_message(struct coder *c, struct message *m)
         CODE_NUMBER(c, m->report.pid, INT32_MAX);
         CODE_NUMBER(c, m->report.retired_ms, INT64_MAX);
         CODE_NUMBER(c, m->report.in_flight, INT64_MAX);
+        break;
+    case MESSAGE_CLOSE:
+        code_text(c, &m->instance.ns, HOST_BYTES_MAX);
+        code_text(c, &m->instance.service, HOST_BYTES_MAX);
+        code_addr(c, &m->instance.address);
+        CODE_NUMBER(c, m->instance.port, UINT16_MAX);
         break;
     case MESSAGE_EVENT:
         code_event(c, &m->event);

@@ -27,6 +27,7 @@ enum message_type {                     /* +: with a descriptor */
                     MESSAGE_FOLLOW =
                         11, /* + the other end of an OLDER, which replaces this connection */
                     MESSAGE_STOP = 12,
+                    MESSAGE_CLOSE = 18, /* node_instances_close() */
                     /* From a retired process: */
                     MESSAGE_CONNECTION = 13, /* + of an application; .text has its tunnel */
                     MESSAGE_BYE = 14,        /* nothing follows, so close the connection */
@@ -85,6 +86,7 @@ struct message {
             uint64_t pid, retired_ms, in_flight;
         } report;
         struct gossip_event event;
+        struct instance_key instance;
         struct gs_slice keys; /* identity_export() */
     };
 };

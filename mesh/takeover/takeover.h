@@ -6,6 +6,7 @@
 
 struct gossip_event;
 struct handed_state;
+struct instance_key;
 struct node;
 struct running;
 struct takeover;
@@ -24,6 +25,7 @@ void takeover_on_view(struct takeover *t); /* kube_has_view() has become true */
 /* Pass changes on to the old processes. */
 void takeover_on_event(struct takeover *t, const struct gossip_event *e);
 void takeover_on_keys(struct takeover *t);
+void takeover_close_instance(struct node *n, const struct instance_key *k);
 /* Pass a connection of an application to the process that serves them now. Takes the descriptor. */
 void takeover_pass(struct takeover *t, int fd, const char *tunnel);
 /* Handles SIGHUP. A new process may have read the configuration too early, so it reloads as

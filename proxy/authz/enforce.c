@@ -214,6 +214,10 @@ enforce_admit(struct exchange *x)
 
     if (!e)
         e = x->attempt.endpoint;
+    if (e->excluded != EXCLUDE_NONE) { /* it was chosen before that was known */
+        exchange_cut(x, REASON_EXCLUDED, NULL);
+        return false;
+    }
     gs_list_push_back(&x->worker->admitted, &x->attempt.admitted);
     if (e->local && is_plaintext(x) && !(e->guard && e->guard->strict))
         count_plaintext(x, e);
@@ -227,6 +231,11 @@ decide_again(struct exchange *x, const struct endpoint *e)
     struct authz_guard copy;
     struct authz_verdict v;
 
+    if (e && e->excluded == EXCLUDE_ALL) {
+        exchange_cut(x, REASON_EXCLUDED,
+                     "closed by when_unhealthy: close, or by deregister --close");
+        return;
+    }
     if (!e || !e->guard)
         return;
     v = authz_decide(guard_of(x, e, &copy), &from, secure_trust_domain(x->worker), &x->head)
@@ -241,7 +250,7 @@ has_changed_guards(const struct snapshot *root, const struct snapshot *previous)
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
 
-        if (s && s->guarded && s != snapshot_service(previous, i))
+        if (s && (s->guarded || s->closes) && s != snapshot_service(previous, i))
             return true;
     }
     return root->unlisted != previous->unlisted;
@@ -275,7 +284,7 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
         else if (of_pod)
             decide_again(x, of_pod);
         else if (w->root->unlisted != previous->unlisted ||
-                 (s && s->guarded && s != snapshot_service(previous, x->service_id)))
+                 (s && (s->guarded || s->closes) && s != snapshot_service(previous, x->service_id)))
             decide_again(x, current_endpoint(x));
     }
 }

@@ -176,7 +176,7 @@ affinity_endpoint(const struct subset *s, uint64_t session)
         const struct endpoint *e = s->others[i];
 
         if (e->hash == session && (e->tier == TIER_HEALTHY || e->tier == TIER_DRAINING) &&
-            !(e->maintenance && e->maintenance->closed))
+            e->excluded == EXCLUDE_NONE && !(e->maintenance && e->maintenance->closed))
             return e;
     }
     return NULL;

@@ -50,6 +50,7 @@ struct catalog_instance {
     bool shown;                  /* it is an endpoint of the service */
     bool overridden;             /* successes override a claim that its node is dead */
     bool recovered;              /* its node has just reported it healthy */
+    uint8_t when_unhealthy;      /* enum exclusion */
     uint64_t healthy_since_ms;
     const struct external_instance *external; /* NULL: a node hosts it */
     /* Only for endpoints of EndpointSlices; see struct model_cluster_endpoint */
@@ -61,6 +62,16 @@ struct catalog_instance {
     bool passed;  /* one succeeded */
     bool leaving; /* draining, whatever the checks find */
 };
+
+/* Only the report of its node counts, so a drain or a lost node cannot lift an exclusion. A pending
+ * instance may not have been checked yet, so it keeps its connections. */
+static inline enum exclusion
+catalog_exclusion(const struct catalog_instance *i)
+{
+    if (i->reported == TIER_PENDING && i->when_unhealthy != EXCLUDE_NONE)
+        return EXCLUDE_NEW;
+    return i->reported == TIER_UNHEALTHY ? (enum exclusion)i->when_unhealthy : EXCLUDE_NONE;
+}
 
 struct catalog_offer {
     struct gs_list link; /* in owner->offers */
@@ -492,5 +503,6 @@ struct model {
     struct hosts hosts;
     struct external external;
     uint64_t seq;
-    uint64_t now_ms; /* of the current flush */
+    uint64_t now_ms;          /* of the current flush */
+    GS_VEC(uint32_t) closing; /* slots of model_close_instance(), until the next flush */
 };

@@ -91,6 +91,8 @@ published_tier(const struct local *w, const struct local_record *r,
 {
     if (!w->published || (!i->passed && !(w->draining && r->former && !i->checked)))
         return TIER_PENDING;
+    if (catalog_exclusion(i) != EXCLUDE_NONE) /* a draining one would be a last resort */
+        return i->reported;
     return w->draining || i->leaving ? TIER_DRAINING : i->reported;
 }
 
@@ -123,8 +125,12 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
                 labels[count++] = (struct policy_pair){ .name = l->name, .value = l->value };
         }
         e->instances[i] =
-            (struct endpoints_instance){ from->addr, r ? published_tier(w, r, from) : TIER_DRAINING,
-                                         labels, count, .account = from->account };
+            (struct endpoints_instance){ from->addr,
+                                         r ? published_tier(w, r, from) : TIER_DRAINING,
+                                         labels,
+                                         count,
+                                         .account = from->account,
+                                         .when_unhealthy = from->when_unhealthy };
     }
     return e;
 }
@@ -173,6 +179,7 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
         if (find_address(e, &from->addr))
             continue;
         to->addr = from->addr;
+        to->when_unhealthy = from->when_unhealthy;
         to->account = from->account ? endpoints_account(gs_slice_str(from->account)) : 0;
         to->tier = TIER_DRAINING; /* the longest encoding, to check the size */
         to->labels = gs_arena_zalloc(arena, (from->label_count + 1) * sizeof(*to->labels));
@@ -358,8 +365,8 @@ follow_service(struct model *m, const struct endpoints_key *k, const struct endp
     for (size_t i = 0; i < e->count; i++) {
         const struct endpoints_instance *from = &e->instances[i];
 
-        instances[i] =
-            (struct model_instance){ from->addr, from->labels, from->label_count, false };
+        instances[i] = (struct model_instance){ from->addr, from->labels, from->label_count,
+                                                .when_unhealthy = from->when_unhealthy };
         if (known)
             keep_labels(known, &instances[i], arena);
     }

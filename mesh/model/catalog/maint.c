@@ -205,7 +205,7 @@ maint_count(const struct maint_set *s, const struct catalog_service *svc)
         struct maint_effect w = maint_find_effect(s, offer, i);
         enum endpoint_tier tier = maint_tier(&w, i->tier);
 
-        if (tier == TIER_PENDING || !maint_is_open(&w))
+        if (tier == TIER_PENDING || !maint_is_open(&w) || catalog_exclusion(i) != EXCLUDE_NONE)
             continue;
         n.any++;
         n.ordinary += tier < TIER_DRAINING;

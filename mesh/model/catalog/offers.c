@@ -46,6 +46,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
                                      .account = from->account,
                                      .slot = CATALOG_NO_SLOT,
                                      .reported = from->tier,
+                                     .when_unhealthy = (uint8_t)from->when_unhealthy,
                                      .external = from->external,
                                      .tier = TIER_PENDING };
     for (size_t l = 0; l < from->label_count; l++) {

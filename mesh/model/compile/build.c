@@ -68,7 +68,7 @@ put_endpoints(struct gs_buf *b, const struct model *m, const struct catalog_serv
         w = maint_find_effect(&m->objects.maintenances, offer, i);
         affected = w.drained || w.weighted;
         put_u64(b, (uint64_t)(i - offer->instances) << 8 | (uint64_t)affected << 7 |
-                       (uint64_t)i->tier);
+                       (uint64_t)catalog_exclusion(i) << 5 | (uint64_t)i->tier);
         if (affected)
             put_effect(b, &w);
     }
@@ -290,6 +290,7 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
             atomic_load_explicit(&slots_at(m->o.slots, i->slot)->generation, memory_order_relaxed),
         .tier = maint_tier(&w, i->tier),
         .local = offer->owner->self,
+        .excluded = (uint8_t)catalog_exclusion(i),
         .hash = slots_evidence(m->o.slots, i->slot)->id,
         .healthy_since_ms = i->healthy_since_ms,
         .weight = maint_is_open(&w) ? w.weight : 0,
@@ -375,6 +376,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         }
         copy_texts(&texts, offer->owner, a);
         out[count] = build_endpoint(m, offer, i, &sources);
+        b->service.closes |= out[count].local && out[count].excluded == EXCLUDE_ALL;
         out[count].service = service;
         out[count].protocol = protocol_on_port(offer->protocol, s->port);
         out[count].node = texts.node;
@@ -408,7 +410,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
 static bool
 is_open(const struct endpoint *e)
 {
-    return e->tier != TIER_PENDING && e->weight > 0;
+    return e->tier != TIER_PENDING && e->weight > 0 && e->excluded == EXCLUDE_NONE;
 }
 
 /* The best tier with an open endpoint, and how many it has. *members counts all endpoints. */

@@ -35,6 +35,7 @@ model_free(struct model *m)
     hosts_fini(&m->hosts);
     external_fini(&m->external);
     gs_arena_fini(&m->arena);
+    gs_free(m->closing.items);
     gs_free(m);
 }
 
@@ -178,6 +179,7 @@ model_flush(struct model *m, uint64_t now_ms)
     if (m->objects.activity || m->catalog.changed)
         f.rebuilt += hosts_update(m);
     unlisted = unlisted_build(m);
+    m->closing.count = 0;
     if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed || unlisted)
         f.seq = m->seq = publish(m, unlisted);
     m->objects.activity = m->catalog.changed = m->catalog.dirty = m->hosts.changed = false;

@@ -52,6 +52,7 @@ copy_with_guard(const struct model *m, const struct endpoint *from, struct gs_ar
                           .slot = from->slot,
                           .generation = from->generation,
                           .local = from->local,
+                          .excluded = from->excluded,
                           .origin = from->origin ? &origins[from->origin->is_target] : NULL,
                           .service = gs_arena_copy(a, from->service),
                           .labels = labels,
@@ -72,6 +73,35 @@ copy_with_guard(const struct model *m, const struct endpoint *from, struct gs_ar
     return e;
 }
 
+bool
+model_close_instance(struct model *m, const char *ns, const char *name, uint16_t port,
+                     const struct gs_addr *addr)
+{
+    const struct unlisted *t = snapshot_current(m->o.hub)->unlisted;
+    struct endpoints_key k;
+
+    for (uint32_t i = 0; t && i < t->count; i++) {
+        const struct endpoint *e = &t->items[i].endpoint;
+
+        if (e->local && e->excluded != EXCLUDE_ALL && gs_addr_eq(&e->addr, addr) &&
+            endpoints_key_parse(e->service, &k, NULL) == GS_E_OK && (port == 0 || port == k.port) &&
+            gs_slice_eq(k.ns, gs_slice_str(ns)) && gs_slice_eq(k.name, gs_slice_str(name)))
+            *GS_VEC_PUSH(&m->closing) = e->slot;
+    }
+    m->catalog.dirty |= m->closing.count > 0;
+    return m->closing.count > 0;
+}
+
+static struct unlisted_endpoint
+carry_over(const struct model *m, struct unlisted_endpoint item)
+{
+    for (size_t i = 0; i < m->closing.count; i++) {
+        if (m->closing.items[i] == item.endpoint.slot)
+            item.endpoint.excluded = EXCLUDE_ALL;
+    }
+    return item;
+}
+
 struct unlisted *
 unlisted_build(const struct model *m)
 {
@@ -87,11 +117,11 @@ unlisted_build(const struct model *m)
     added = all.count;
     for (uint32_t i = 0; i < former->count; i++) {
         if (is_dropped(m, former->items[i].service_id, &former->items[i].endpoint))
-            *GS_VEC_PUSH(&all) = former->items[i];
+            *GS_VEC_PUSH(&all) = carry_over(m, former->items[i]);
     }
     policy_hash = all.count > 0 && (added > 0 || m->objects.activity) ? guards_policy_hash(m)
                                                                       : former->policy_hash;
-    if (added > 0 || policy_hash != former->policy_hash) {
+    if (added > 0 || m->closing.count > 0 || policy_hash != former->policy_hash) {
         t = gs_zalloc(sizeof(*t));
         gs_arena_init(&t->arena, NULL, 0, 1024);
         t->items = items = gs_arena_alloc(&t->arena, all.count * sizeof(*items));

@@ -619,7 +619,7 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     bytes[len++] = (uint8_t)(i->addr.port >> 8);
     bytes[len++] = (uint8_t)i->addr.port;
     (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0) +
-                                  (i->account != 0));
+                                  (i->account != 0) + (i->when_unhealthy != EXCLUDE_NONE));
     put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len);
     if (i->tier != TIER_HEALTHY)
         put_uint_field(p, CODEC_INSTANCE_TIER, i->tier);
@@ -631,6 +631,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     }
     if (i->account != 0)
         put_uint_field(p, CODEC_INSTANCE_ACCOUNT, i->account);
+    if (i->when_unhealthy != EXCLUDE_NONE)
+        put_uint_field(p, CODEC_INSTANCE_WHEN_UNHEALTHY, i->when_unhealthy);
 }
 
 /* repeats: how many ports in a row, up to this one, have the labels of the one before. The caller
@@ -689,6 +691,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     struct gs_slice s = get_bin_field(d, map, CODEC_INSTANCE_ADDRESS, 4 + PORT_BYTES,
                                       sizeof(out->addr.ip) + PORT_BYTES);
     uint64_t tier = get_uint_field(d, map, CODEC_INSTANCE_TIER, UINT64_MAX);
+    uint64_t exclusion = get_uint_field(d, map, CODEC_INSTANCE_WHEN_UNHEALTHY, UINT64_MAX);
     size_t len = s.len > PORT_BYTES ? s.len - PORT_BYTES : 0;
 
     if (len != 4 && len != sizeof(out->addr.ip)) {
@@ -703,6 +706,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
         tier <= TIER_DRAINING || tier == TIER_PENDING ? (enum endpoint_tier)tier : TIER_UNHEALTHY;
     get_pairs(d, map, CODEC_INSTANCE_LABELS, &out->labels, &out->label_count);
     out->account = (uint32_t)get_uint_field(d, map, CODEC_INSTANCE_ACCOUNT, UINT32_MAX);
+    out->when_unhealthy = exclusion <= EXCLUDE_ALL ? (enum exclusion)exclusion : EXCLUDE_NEW;
 }
 
 static void

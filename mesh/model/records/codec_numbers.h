@@ -38,4 +38,5 @@ enum {
     CODEC_INSTANCE_TIER = 2, /* absent: healthy; 1 unhealthy, 2 draining, 4 pending; others: as 1 */
     CODEC_INSTANCE_LABELS = 3,  /* list: name, value, name, value ... sorted by name */
     CODEC_INSTANCE_ACCOUNT = 4, /* endpoints_account(); absent: unknown, or as the one before */
+    CODEC_INSTANCE_WHEN_UNHEALTHY = 5, /* absent: avoid; 1 refuse, 2 close; others: as 1 */
 };

@@ -12,6 +12,7 @@ struct endpoints_instance {
     const struct external_instance *external;    /* never in a record: see catalog/external.c */
     const struct model_cluster_endpoint *listed; /* the same: see catalog/slices.c */
     uint32_t account; /* endpoints_account() of its service account; 0: not known */
+    enum exclusion when_unhealthy;
 };
 
 struct endpoints { /* of one port */

@@ -298,6 +298,135 @@ a_take_over_while_it_drains(struct mesh *m)
     expect(m, a.status == 200);
 }
 
+/* The connections are in three processes. Those of another instance stay. */
+static void
+deregister_closes_what_is_left(struct mesh *m)
+{
+    struct instance *old = &m->instances[0], *new = &m->instances[2];
+    struct apply a = { NULL };
+    struct flow *open[3], *other;
+
+    start_empty(m);
+    expect(m, add(old) == 200);
+    for (size_t i = 0; i < GS_COUNT(open); i++) {
+        if (i > 0)
+            take_over(m);
+        mesh_run(m, SECOND);
+        open[i] = flow_hold(m, (struct flow_plan){ &m->nodes[i % 2] });
+    }
+    expect(m, add(new) == 200);
+    operator_post(&a, node_of(old), "/api/v1/deregister?wait=9s&close=true", body_of(old, "tools"));
+    mesh_run(m, 4 * SECOND);
+    other = flow_hold(m, (struct flow_plan){ &m->nodes[1] });
+    expect(m, !a.over && flow_works(m, open[2]));
+    mesh_until(m, a.over && m->dying == 0);
+    for (size_t i = 0; i < GS_COUNT(open); i++)
+        expect(m, open[i]->client.reset && open[i]->server->reset);
+    expect(m, a.status == 200 && flow_works(m, other) && add(old) == 200);
+    a = post(node_of(new), "/api/v1/deregister?wait=0&close=true", body_of(new, "tools"));
+    expect(m, a.status == 200 && other->server->reset);
+    other = flow_hold(m, (struct flow_plan){ &m->nodes[1] }); /* the first close is forgotten */
+    expect(m,
+           post(node_of(old), "/api/v1/deregister?wait=5s", body_of(old, "tools")).status == 504);
+    flow_finish(m, other);
+}
+
+/* The check asks the port of instance c, so a keeps accepting connections while it is unhealthy. */
+static void
+add_primary(struct mesh *m, const char *when_unhealthy)
+{
+    char body[512], address[GS_ADDR_TEXT];
+
+    (void)snprintf(body, sizeof(body),
+                   "{\"name\": \"tools\", \"protocol\": \"%s\", \"when_unhealthy\": \"%s\", "
+                   "\"instances\": [{\"address\": \"%s\", "
+                   "\"health\": {\"port\": %u, \"interval\": \"100ms\"}}]}",
+                   workload_protocol_text(m->setup.protocol), when_unhealthy,
+                   gs_addr_text(&m->instances[0].address, address), m->instances[2].address.port);
+    expect(m, post(&m->nodes[0], "/api/v1/register", body).status == 200);
+}
+
+static void
+set_primary(struct mesh *m, bool is_primary)
+{
+    instance_listen(&m->instances[2], is_primary);
+    mesh_run(m, 2 * SECOND);
+}
+
+static void
+each_choice_for_unhealthy_instances(struct mesh *m)
+{
+    static const struct {
+        const char *choice;
+        bool accepts, keeps;
+    } rows[] = { { "avoid", true, true }, { "refuse", false, true }, { "close", false, false } };
+
+    start_empty(m);
+    for (size_t r = 0; r < GS_COUNT(rows); r++) {
+        struct flow *open[4];
+
+        add_primary(m, rows[r].choice);
+        for (size_t i = 0; i < GS_COUNT(open); i++) {
+            if (i == 2)
+                take_over(m);
+            mesh_run(m, SECOND);
+            open[i] = flow_hold(m, (struct flow_plan){ &m->nodes[i % 2] });
+            expect(m, flow_works(m, open[0]) && flow_works(m, open[i]));
+        }
+        set_primary(m, false);
+        for (size_t i = 0; i < GS_COUNT(open); i++) {
+            expect(m, flow_is_complete(flow_run(m, &(struct flow_plan){ &m->nodes[i % 2] })) ==
+                          rows[r].accepts);
+            expect(m, rows[r].keeps ? flow_works(m, open[i])
+                                    : open[i]->client.reset && open[i]->server->reset);
+            if (rows[r].keeps)
+                flow_finish(m, open[i]);
+        }
+        set_primary(m, true);
+    }
+}
+
+static void
+expect_refusals(struct mesh *m, struct node *from)
+{
+    uint32_t asked = m->instances[0].asked;
+
+    for (int i = 0; i < 100; i++) {
+        (void)ask(m, &(struct ask){ .node = from });
+        mesh_run(m, MS);
+    }
+    expect(m, m->instances[0].asked == asked);
+}
+
+/* Not from a node that has missed the change, nor while the instance drains. */
+static void
+a_refusing_instance_gets_no_request(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+    struct call *open[2];
+    struct apply a = { NULL };
+
+    start_empty(m);
+    keep_service(m);
+    add_primary(m, "close");
+    for (size_t k = 0; k < GS_COUNT(open); k++)
+        open[k] = ask_start(m, &(struct ask){ .node = &m->nodes[k], .how = "late:9000" });
+    mesh_run(m, SECOND);
+    instance_listen(&m->instances[2], false);
+    mesh_until(m, open[0]->status != 0);
+    expect_refusals(m, &m->nodes[1]);
+    expect(m, open[0]->status == 503 && open[1]->status == 503);
+    expect(m, node_stat(&m->nodes[0]).reasons[REASON_EXCLUDED] > 0);
+    set_primary(m, true);
+    expect(m, all_reach(m, i));
+    set_primary(m, false);
+    loop_freeze(m->nodes[1].loop, true); /* so the drain takes its full time */
+    start_removing(&a, i);
+    expect_refusals(m, &m->nodes[0]);
+    loop_freeze(m->nodes[1].loop, false);
+    mesh_until(m, a.over);
+}
+
 static void
 a_silent_node_causes_a_warning(struct mesh *m)
 {
@@ -590,6 +719,9 @@ const struct scenario_of_path instance_scenarios[] = {
     NAMED(both_can_be_repeated_and_last, .protocol = WORKLOAD_HTTP),
     NAMED(deregister_waits_for_requests, .protocol = WORKLOAD_HTTP),
     NAMED(a_take_over_while_it_drains, .protocol = WORKLOAD_TCP),
+    NAMED(deregister_closes_what_is_left, .protocol = WORKLOAD_TCP),
+    NAMED(each_choice_for_unhealthy_instances, .protocol = WORKLOAD_TCP),
+    NAMED(a_refusing_instance_gets_no_request, .protocol = WORKLOAD_HTTP),
     NAMED(a_silent_node_causes_a_warning, .protocol = WORKLOAD_HTTP),
     NAMED(a_broken_file_changes_nothing, .protocol = WORKLOAD_HTTP),
     NAMED(cgroups_tell_services_apart, MESH),
