@@ -113,13 +113,8 @@ enum workload_protocol workload_protocol_of(struct gs_slice text); /* unknown: W
 bool workload_port_is_tcp(uint16_t port); /* by convention, so `auto` needs no detection */
 
 enum endpoint_tier { TIER_HEALTHY, TIER_UNHEALTHY, TIER_DRAINING, TIER_LOST, TIER_PENDING };
-
-/* `when_unhealthy` of a service. Records and take-overs have these numbers. */
-enum exclusion {
-    EXCLUDE_NONE, /* it is used if nothing better is left */
-    EXCLUDE_NEW,  /* it gets no new requests or connections */
-    EXCLUDE_ALL,  /* its node also ends the open ones */
-};
+/* `when_unhealthy`: avoid, refuse and close. Records and take-overs have these numbers. */
+enum exclusion { EXCLUDE_NONE, EXCLUDE_NEW, EXCLUDE_ALL };
 
 struct endpoint_maintenance { /* set by operators; empty strings: not set */
     bool closed;              /* the whole service is drained */

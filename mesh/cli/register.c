@@ -370,6 +370,15 @@ check_options(const struct instance *in)
     return CLI_GO_ON;
 }
 
+static const char register_help[] =
+    "Add an instance that listens on ADDRESS, such as 127.0.0.1:8080, to this node. The\n"
+    "command returns when the instance is healthy and all nodes use it. The instance\n"
+    "stays until gossamer deregister, also over restarts. Repeating it is safe.\n\n"
+    "Without ADDRESS, give a name to a caller that serves nothing, such as a cron job.\n\n"
+    "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
+    "If the instance is not healthy in time, it exits with 4. In a unit, write:\n"
+    "  ExecStartPost=+/usr/bin/gossamer register web 127.0.0.1:8080 --health /healthz";
+
 int
 cmd_register(int argc, char **argv)
 {
@@ -441,14 +450,7 @@ cmd_register(int argc, char **argv)
     const struct cli_command cmd = {
         .name = "register",
         .operands = "SERVICE [ADDRESS]",
-        .help =
-            "Add an instance that listens on ADDRESS, such as 127.0.0.1:8080, to this node. The\n"
-            "command returns when the instance is healthy and all nodes use it. The instance\n"
-            "stays until gossamer deregister, also over restarts. Repeating it is safe.\n\n"
-            "Without ADDRESS, give a name to a caller that serves nothing, such as a cron job.\n\n"
-            "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
-            "If the instance is not healthy in time, it exits with 4. In a unit, write:\n"
-            "  ExecStartPost=+/usr/bin/gossamer register web 127.0.0.1:8080 --health /healthz",
+        .help = register_help,
         .options = table,
         .option_count = GS_COUNT(table),
         .operands_min = 1,

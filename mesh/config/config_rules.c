@@ -182,11 +182,11 @@ check_health(const struct rules *r, const struct config_instance *in, const char
                      "must be true; to turn the check off, write enabled: false");
 }
 
+/* Keys with a default are allowed, because `config show` prints them. */
 static void
 check_health_off(const struct rules *r, const struct config_instance *in, const char *field)
 {
-    static const char *const keys[] = { "port",     "http",    "grpc", "host", "tcp",
-                                        "interval", "timeout", "rise", "fall" };
+    static const char *const keys[] = { "port", "http", "grpc", "host", "tcp" };
     char path[64], at[CONFIG_FIELD_MAX + 32];
 
     for (size_t i = 0; i < GS_COUNT(keys); i++) {

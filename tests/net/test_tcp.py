@@ -83,6 +83,25 @@ def test_a_reset_reaches_a_client_that_only_writes(mesh):
                 client.sendall(bytes(64 << 20))
 
 
+def test_connections_follow_the_primary(mesh):
+    host, old, new = new_address(), Echo(b"1"), Echo(b"2")
+    role = Echo(address=(old.listener.getsockname()[0], 5182))
+    n = mesh.node(proxy={"forward": forward(host, db=7001)})
+
+    def expect_reset(greeting, change):
+        with connect(host, 7001) as s:
+            assert s.recv(1) == greeting
+            change()
+            with pytest.raises(ConnectionResetError):
+                s.recv(1)
+
+    register = "register", "--port", "7001", "--protocol", "tcp", "db"
+    n.cli(*register, old.address, "--health-port", "5182", "--when-unhealthy", "close")
+    expect_reset(b"1", role.stop)
+    n.cli(*register, new.address, "--health", "off")
+    expect_reset(b"2", lambda: n.cli("deregister", "db", new.address, "--close", "--no-wait"))
+
+
 def test_the_protocol_is_detected(pair):
     here, there, host = pair
     with connect(host, 7007) as s:  # an HTTP/2 server speaks first, but is no TCP service

@@ -284,11 +284,16 @@ test_show_yaml(void **state)
                                  "    namespace: \"default\"\n"
                                  "    port: 80\n"
                                  "    protocol: http\n"
+                                 "    when_unhealthy: avoid\n"
                                  "    instances:\n"
                                  "      - address: 127.0.0.1:1\n"
                                  "        labels: {\"a\": \"1.0\", \"b/c\": \"\"}\n"
                                  "        health:\n"
+                                 "          enabled: true\n"
                                  "          tcp: true\n"));
+    assert_loads(SERVICE "  instances: [{ address: 127.0.0.1:1, health: { enabled: false } }]\n");
+    (void)snprintf(text, sizeof(text), "%s", shown(CONFIG_SHOW_YAML, &first));
+    assert_loads(text);
     assert_loads("");
     (void)snprintf(text, sizeof(text), "%s", shown(CONFIG_SHOW_YAML, &first));
     assert_loads(text);
