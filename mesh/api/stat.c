@@ -161,8 +161,10 @@ count(struct node *n, const struct counting *question)
     k->traffic = traffic_new(k->view.options | (k->step_s > 0 ? TRAFFIC_BY_TIME : 0));
     history_each(recorder_history(n->recorder), k->period.since_ms / 1000,
                  until_ms < k->now_ms ? until_ms / 1000 : k->now_ms / 1000 + 1, add_entry, k);
-    if (until_ms > k->now_ms && k->step_s == 0)
+    if (until_ms > k->now_ms && k->step_s == 0) {
         sampler_totals(&(struct sampler_source){ n->stat_names, n->proxy }, add_total, k);
+        sampler_carried(&(struct sampler_source){ n->stat_names, n->proxy }, add_total, k);
+    }
     gs_free(k->tally.items);
     return k;
 }

@@ -144,6 +144,12 @@ recorder_examples(struct recorder *r)
     return r->examples;
 }
 
+void
+recorder_follow_open(struct recorder *r, struct carried *all, struct gs_slice report)
+{
+    sampler_follow_open(&r->o.from, &r->inheritance, all, report);
+}
+
 /* ---- files: on a thread of the pool, or before the node starts ---- */
 
 static const char *

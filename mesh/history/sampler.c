@@ -195,21 +195,21 @@ caller_of(struct inheritance *names, struct gs_slice name, struct gs_slice versi
     return both;
 }
 
-void
-sampler_inherit(const struct sampler_source *from, struct inheritance *names,
-                const struct history_key *key, const struct tally *t)
+/* NULL: it is not counted. */
+static struct stat_cell *
+inherited_cell(const struct sampler_source *from, struct inheritance *names,
+               const struct history_key *key)
 {
     const struct gs_slice *texts = key->texts;
     const struct stat_label label = { texts[HISTORY_NAMESPACE], texts[HISTORY_SERVICE],
                                       texts[HISTORY_SUBSET], key->port, key->direction };
     const char *caller = caller_of(names, texts[HISTORY_CALLER], texts[HISTORY_CALLER_VERSION]);
     struct stat_table *table = proxy_stat_inherited(from->proxy);
-    char model[STAT_MODEL_BYTES];
     struct stat_cell *c;
     struct gs_arena a;
 
     if (!table || !caller || key->direction == STAT_ROLLOUT)
-        return;
+        return NULL;
     gs_arena_init(&a, NULL, 0, 512);
     c = stat_table_get(
         table, stat_names_get(from->names, &label),
@@ -217,7 +217,18 @@ sampler_inherit(const struct sampler_source *from, struct inheritance *names,
             caller, caller + strlen(caller) + 1,
             stat_callee_new(&a, texts[HISTORY_VERSION], texts[HISTORY_PROVIDER], GS_SLICE("")) });
     gs_arena_fini(&a);
-    (void)snprintf(model, sizeof(model), "%.*s", GS_SLICE_FMT(texts[HISTORY_MODEL]));
+    return c;
+}
+
+void
+sampler_inherit(const struct sampler_source *from, struct inheritance *names,
+                const struct history_key *key, const struct tally *t)
+{
+    struct stat_table *table = proxy_stat_inherited(from->proxy);
+    struct stat_cell *c = inherited_cell(from, names, key);
+    char model[STAT_MODEL_BYTES];
+
+    (void)snprintf(model, sizeof(model), "%.*s", GS_SLICE_FMT(key->texts[HISTORY_MODEL]));
     if (c)
         tally_write_cell(t, c);
     for (unsigned i = 0; c && i < TOKENS; i++) {
@@ -234,6 +245,113 @@ sampler_inheritance_fini(struct inheritance *names)
     gs_free(names->callers.items);
 }
 
+/* ---- what replaced processes have in flight ---- */
+
+static void
+add_open(void *history, const struct sample *s)
+{
+    struct tally t = { NULL };
+
+    if (s->active == 0)
+        return;
+    tally_put(&t, TALLY_REQUESTS, s->active);
+    tally_put(&t, TALLY_PLAINTEXT, tally_get(s->tally, TALLY_PLAINTEXT));
+    tally_put(&t, TALLY_OPENED, s->open);
+    history_add(history, 0, &s->key, &t);
+    gs_free(t.items);
+}
+
+static void
+put_open(void *out, const struct history_entry *e)
+{
+    tally_put_bytes(out, e->key_bytes);
+    tally_put_bytes(out, e->tally);
+}
+
+void
+sampler_write_open(const struct sampler_source *from, struct gs_buf *out)
+{
+    struct history *h = history_new();
+
+    sampler_totals(from, add_open, h);
+    history_each(h, 0, UINT64_MAX, put_open, out);
+    history_free(h);
+}
+
+static struct carried
+read_open(const struct sampler_source *from, struct inheritance *names, struct gs_slice report)
+{
+    struct gs_slice key_bytes, tally_bytes;
+    struct carried all = { NULL };
+    struct tally t = { NULL };
+    struct history_key key;
+
+    while (tally_take_bytes(&report, &key_bytes) && tally_take_bytes(&report, &tally_bytes) &&
+           history_key_decode(key_bytes, &key) && tally_decode(&t, tally_bytes)) {
+        struct carried_cell c = { inherited_cell(from, names, &key),
+                                  (uint32_t)tally_get(&t, TALLY_REQUESTS),
+                                  (uint32_t)tally_get(&t, TALLY_OPENED) };
+
+        if (!c.cell || c.active == 0)
+            continue;
+        c.cell->active += c.active;
+        c.cell->tcp[STAT_TCP_OPENED] += c.open;
+        c.cell->plaintext |= c.open > 0 && tally_get(&t, TALLY_PLAINTEXT) > 0;
+        *GS_VEC_PUSH(&all) = c;
+    }
+    gs_free(t.items);
+    return all;
+}
+
+/* Several items may have the same cell, so each step covers all of them before the next. */
+void
+sampler_follow_open(const struct sampler_source *from, struct inheritance *names,
+                    struct carried *all, struct gs_slice report)
+{
+    struct carried former = *all;
+
+    for (size_t i = 0; i < former.count; i++)
+        former.items[i].opened = former.items[i].cell->tcp[STAT_TCP_OPENED];
+    *all = read_open(from, names, report);
+    for (size_t i = 0; i < former.count; i++) {
+        const struct carried_cell *c = &former.items[i];
+        uint64_t reported = c->cell->tcp[STAT_TCP_OPENED] - c->opened;
+        uint64_t still_open = reported < c->open ? reported : c->open;
+
+        c->cell->active -= c->active;
+        c->cell->tcp[STAT_TCP_OPENED] -= still_open; /* they were counted before */
+        c->cell->tcp[STAT_TCP_CLOSED] += c->open - still_open;
+    }
+    gs_free(former.items);
+}
+
+void
+sampler_carried(const struct sampler_source *from, sample_cb each, void *arg)
+{
+    const struct stat_table *table = proxy_stat_inherited(from->proxy);
+    struct tally t = { NULL };
+
+    for (uint32_t id = 0; table && id < stat_names_end(from->names); id++) {
+        const struct stat_cell *c = stat_table_peek(table, id);
+        const struct stat_label *l = c ? stat_names_at(from->names, id) : NULL;
+
+        for (; l && c; c = stat_cell_next(c)) {
+            uint64_t opened = c->tcp[STAT_TCP_OPENED];
+
+            t.count = 0;
+            tally_put(&t, TALLY_RECEIVED, c->tcp[STAT_TCP_RECEIVED]);
+            tally_put(&t, TALLY_SENT, c->tcp[STAT_TCP_SENT]);
+            tally_put(&t, TALLY_PLAINTEXT, c->plaintext);
+            tally_put(&t, TALLY_OPENED, opened);
+            tally_put(&t, TALLY_CLOSED_MS, c->tcp[STAT_TCP_CLOSED_MS]);
+            if (c->active > 0 || opened > 0)
+                each(arg, &(struct sample){ key_of(l, c), &t, c->active,
+                                            opened - c->tcp[STAT_TCP_CLOSED] });
+        }
+    }
+    gs_free(t.items);
+}
+
 /* ---- freeing ---- */
 
 static bool
@@ -241,6 +359,8 @@ on_gone(void *proxy, uint32_t id)
 {
     struct stat_table *t;
 
+    if (proxy && stat_table_is_used(proxy_stat_inherited(proxy), id))
+        return false;
     for (uint32_t i = 0; (t = proxy_stat_table(proxy, i)); i++) {
         if (stat_table_is_used(t, id))
             return false;

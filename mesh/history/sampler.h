@@ -37,3 +37,20 @@ struct inheritance {        /* the names of callers in proxy_stat_inherited(); i
 void sampler_inherit(const struct sampler_source *from, struct inheritance *names,
                      const struct history_key *key, const struct tally *t);
 void sampler_inheritance_fini(struct inheritance *names);
+
+struct carried { /* what one replaced process has in flight; initially all zero */
+    struct carried_cell {
+        struct stat_cell *cell; /* of proxy_stat_inherited(); it stays while `active` is not 0 */
+        uint32_t active, open;
+        uint64_t opened; /* the cell's count before an update */
+    } * items;
+    size_t count, cap;
+};
+/* Appends a report of the requests and connections that this process has in flight. */
+void sampler_write_open(const struct sampler_source *from, struct gs_buf *out);
+/* Replaces *all with such a report. Its connections count as opened, and as closed when a later
+ * report lacks them. An empty report frees *all. */
+void sampler_follow_open(const struct sampler_source *from, struct inheritance *names,
+                         struct carried *all, struct gs_slice report);
+/* Like sampler_totals(), for what replaced processes have in flight, and for their connections. */
+void sampler_carried(const struct sampler_source *from, sample_cb each, void *arg);

@@ -126,6 +126,8 @@ tally_read_cell(struct tally *t, const struct stat_cell *c)
     tally_put(t, TALLY_CLOSED, LOAD(c->tcp[STAT_TCP_CLOSED]));
     tally_put(t, TALLY_CLOSED_MS, LOAD(c->tcp[STAT_TCP_CLOSED_MS]));
     tally_put(t, TALLY_RANDOM, LOAD(c->random));
+    tally_put(t, TALLY_TCP_RECEIVED, LOAD(c->tcp[STAT_TCP_RECEIVED]));
+    tally_put(t, TALLY_TCP_SENT, LOAD(c->tcp[STAT_TCP_SENT]));
     for (unsigned i = 0; i < SCORES; i++)
         tally_put(t, TALLY_SCORES + i, LOAD(c->scores[i]));
     for (unsigned i = 0; i < STAT_MARKS; i++)
@@ -155,6 +157,9 @@ tally_write_cell(const struct tally *t, struct stat_cell *c)
     stat_add(&c->failed, tally_get(t, TALLY_FAILED));
     stat_add(&c->client_errors, tally_get(t, TALLY_CLIENT_ERRORS));
     stat_add(&c->cancelled, tally_get(t, TALLY_CANCELLED));
+    stat_add(&c->tcp[STAT_TCP_RECEIVED], tally_get(t, TALLY_TCP_RECEIVED));
+    stat_add(&c->tcp[STAT_TCP_SENT], tally_get(t, TALLY_TCP_SENT));
+    stat_add(&c->tcp[STAT_TCP_CLOSED_MS], tally_get(t, TALLY_CLOSED_MS));
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         stat_add(&c->retries[i], tally_get(t, TALLY_RETRIES + i));
     for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++)

@@ -21,6 +21,8 @@ enum tally_id {
     TALLY_CLOSED_MS,
     TALLY_MODEL_RESPONSES,
     TALLY_RANDOM,
+    TALLY_TCP_RECEIVED, /* the part of TALLY_RECEIVED that is from TCP clients */
+    TALLY_TCP_SENT,
     TALLY_SCORES = 20,  /* + enum stat_score */
     TALLY_SQUARES = 28, /* + TOKENS_INPUT or TOKENS_OUTPUT */
     TALLY_TOKENS = 32,  /* + enum stat_tokens */
@@ -56,7 +58,8 @@ unsigned tally_id_of(enum reason r);
 /* Replace t with all that a worker has counted there. */
 void tally_read_cell(struct tally *t, const struct stat_cell *c);
 void tally_read_model(struct tally *t, const struct stat_model *m);
-/* Adds the requests with their results, statuses, reasons and retries to the cell. */
+/* Adds the requests with their results, statuses, reasons and retries to the cell, and the bytes
+ * and durations of TCP connections. */
 void tally_write_cell(const struct tally *t, struct stat_cell *c);
 
 /* ---- as bytes: pairs of LEB128 numbers, the distance to the previous id and the count ---- */

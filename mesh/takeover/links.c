@@ -1,7 +1,7 @@
 /* links.c - connections between the processes of a node, and their use after a take-over.
  *
  *     newest ── EVENT, KEYS, CLOSE, STOP ──▶ each retired one
- *            ◀── CONNECTION, REPORT, IN_USE, BYE ──
+ *            ◀── CONNECTION, REPORT, OPEN, IN_USE, BYE ──
  *
  * A process closes a connection when it has read BYE, so no descriptor is lost in transit. */
 #include <signal.h>
@@ -182,6 +182,8 @@ link_close(struct link *l)
     gs_list_remove(&l->in_all);
     gs_list_remove(&l->use.link);
     gs_free(l->use.text);
+    if (l->carried.count > 0)
+        recorder_follow_open(t->node->recorder, &l->carried, GS_SLICE(""));
     if (l->to_older && t->node->duty == NODE_ACTIVE)
         node_use_changed(t->node);
     gs_free(l);
@@ -268,6 +270,8 @@ on_older_message(struct link *l, const struct message *m, int *fd)
         l->report.pid = m->report.pid;
         l->report.retired_ms = m->report.retired_ms;
         l->report.in_flight = m->report.in_flight;
+    } else if (m->type == MESSAGE_OPEN && l->of->node->recorder) {
+        recorder_follow_open(l->of->node->recorder, &l->carried, m->open);
     } else if (m->type == MESSAGE_IN_USE) {
         gs_list_remove(&l->use.link);
         gs_list_push_back(&l->of->node->old_uses, &l->use.link);
@@ -290,6 +294,18 @@ const struct link_ops older_ops = { on_older_message, on_older_ended };
 
 /* ---- in a retired process ---- */
 
+static void
+report_open(struct takeover *t)
+{
+    struct gs_buf open;
+
+    gs_buf_init(&open, CHANNEL_BYTES_MAX / 2);
+    sampler_write_open(&(struct sampler_source){ t->node->stat_names, t->node->proxy }, &open);
+    if (t->other)
+        link_send(t->other, &(struct message){ MESSAGE_OPEN, .open = gs_buf_slice(&open) }, -1);
+    gs_buf_fini(&open);
+}
+
 /* Database pools keep it alive for days. Most requests end soon, so trims become rarer. */
 static void
 on_report(struct gs_timer *report)
@@ -303,6 +319,7 @@ on_report(struct gs_timer *report)
                   &(struct message){ MESSAGE_REPORT, .report = { (uint64_t)getpid(), retired_ms,
                                                                  node_proxy_in_flight(t->node) } },
                   -1);
+    report_open(t);
     if (age_ms >= REPORT_MS && now_ms >= t->trim_ms) {
         t->trim_ms = now_ms + (age_ms < TRIM_MAX_MS ? age_ms : TRIM_MAX_MS);
         node_proxy_trim(t->node);
@@ -364,6 +381,7 @@ on_newer_message(struct link *l, const struct message *m, int *fd)
         node_stop_within(t->running, m->limit_ms);
         t->use_hash = 0;
         report_use(&t->use);
+        report_open(t);
         *fd = -1;
     }
 }

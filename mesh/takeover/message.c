@@ -289,6 +289,9 @@ code_message(struct coder *c, struct message *m)
         code_addr(c, &m->instance.address);
         CODE_NUMBER(c, m->instance.port, UINT16_MAX);
         break;
+    case MESSAGE_OPEN:
+        code_slice(c, &m->open, SIZE_MAX);
+        break;
     case MESSAGE_EVENT:
         code_event(c, &m->event);
         break;

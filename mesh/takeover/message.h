@@ -34,6 +34,7 @@ enum message_type {                     /* +: with a descriptor */
                     MESSAGE_RELOAD = 15,     /* it has got SIGHUP */
                     MESSAGE_REPORT = 16,     /* for `check` */
                     MESSAGE_IN_USE = 17, /* .text: model_instances_in_use(), after each change */
+                    MESSAGE_OPEN = 19,   /* with each REPORT, and after FOLLOW */
 };
 
 struct handed_ejection {
@@ -88,6 +89,7 @@ struct message {
         struct gossip_event event;
         struct instance_key instance;
         struct gs_slice keys; /* identity_export() */
+        struct gs_slice open; /* sampler_write_open() */
     };
 };
 

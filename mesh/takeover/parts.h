@@ -4,6 +4,7 @@
 #include <gossamer/base/channel.h>
 
 #include "mesh/config/config.h"
+#include "mesh/history/recorder.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/running.h"
 #include "mesh/takeover/message.h"
@@ -44,6 +45,7 @@ struct link { /* a connection to another process of this node */
     bool to_older;
     struct old_process report; /* of that process */
     struct old_use use;        /* the same */
+    struct carried carried;    /* the same */
     int follow_fd;             /* for its FOLLOW, if the take-over succeeds; -1: none */
 };
 

@@ -10,7 +10,7 @@
 #include "tests/sim/node/process.h"
 #include "tests/sim/path/listener_sim.h"
 
-static char last_response[16384];
+static char last_response[65536];
 
 static size_t
 on_room(void *sink)

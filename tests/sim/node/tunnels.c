@@ -1,5 +1,7 @@
 /* tunnels.c - TCP connections under policies, key changes and take-overs. Node 0 has the instance
  * v1, node 1 has v2. */
+#include <stdlib.h>
+
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
@@ -125,6 +127,53 @@ it_outlives_take_overs_and_rotations(struct mesh *m)
     expect(m, flows_wait(m) == GS_COUNT(all));
 }
 
+static uint64_t
+metric(struct node *n, const char *name)
+{
+    uint64_t sum = 0;
+
+    for (const char *at = operator_get(n, "/metrics"); (at = strstr(at, name)); at++)
+        sum += strtoull(strchr(at, '}') + 1, NULL, 10);
+    return sum;
+}
+
+static void
+expect_connections(struct node *n, unsigned opened, unsigned closed)
+{
+    char open[32];
+
+    (void)snprintf(open, sizeof(open), "\"open_connections\":%u", opened - closed);
+    mesh_run(n->mesh, 30 * SECOND);
+    expect(n->mesh, metric(n, "gossamer_tcp_connections_opened_total{") == opened);
+    expect(n->mesh, metric(n, "gossamer_tcp_connections_closed_total{") == closed);
+    expect(n->mesh, strstr(operator_get(n, "/api/v1/edges"), open));
+    expect(n->mesh, opened == closed || strstr(operator_get(n, "/api/v1/edges?since=10s"), open));
+}
+
+static void
+it_is_counted_after_take_overs(struct mesh *m)
+{
+    struct node *n = &m->nodes[1];
+    struct flow *all[4];
+    uint64_t got;
+
+    converge_within(m, 10 * SECOND);
+    for (unsigned i = 0; i < GS_COUNT(all); i++) {
+        all[i] = flow_hold(m, (struct flow_plan){ n });
+        if (i % 2 == 1)
+            (void)whole_take_over(n);
+        expect_connections(n, i + 1, 0);
+    }
+    got = all[0]->client.got;
+    expect(m, flow_works(m, all[0]));
+    mesh_run(m, 30 * SECOND);
+    expect(m, metric(n, "gossamer_tcp_sent_bytes_total{") == all[0]->client.got - got);
+    for (unsigned i = 0; i < GS_COUNT(all); i++) {
+        flow_finish(m, all[i]);
+        expect_connections(n, GS_COUNT(all), i + 1);
+    }
+}
+
 static void
 a_ban_closes_it(struct mesh *m)
 {
@@ -197,6 +246,7 @@ const struct scenario_of_path whole_tunnel_scenarios[] = {
     SCENARIO(silence_lifts_no_policy, AUTO, .nodes = 2, .instances = 1),
     SCENARIO(it_outlives_take_overs_and_rotations, TCP, .nodes = 2, .instances = 1, MESH),
     SCENARIO(an_idle_timeout_of_zero_is_none, TCP, .nodes = 2, .instances = 1),
+    SCENARIO(it_is_counted_after_take_overs, TCP, .nodes = 2, .instances = 1),
     SCENARIO(a_ban_closes_it, TCP, .nodes = 3, .instances = 1, MESH),
     SCENARIO(rules_choose_the_version, TCP, .nodes = 2, .instances = 2),
     { "tcp.rules_after_detection", rules_choose_the_version, .where = ONLY_EVERYWHERE,
