@@ -69,6 +69,7 @@ base_os_sources = files(
     'os/permission.c',
     'os/random.c',
     'os/resolve_uv.c',
+    'os/silence.c',
     'os/socket_memory.c',
     'os/stream_uv.c',
     'os/work_uv.c',

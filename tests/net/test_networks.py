@@ -9,10 +9,12 @@ import threading
 import pytest
 
 import private
+from lib.addresses import new_address
 from lib.collector import Collector
 from lib.gossamer import manifest, service
 from lib.kube import ApiServer, kube_service
-from lib.wait import wait_for
+from lib.tcp import connect
+from lib.wait import DEADLINE_S, wait_for
 from test_providers import Corporate
 
 pytestmark = pytest.mark.skipif(not private.MARK.exists(), reason="these need private namespaces: " +
@@ -67,6 +69,29 @@ def test_check_does_not_expect_a_mapped_port_at_a_seed(mesh):
     behind = mesh.node(gossip={"join": ["%s:%d" % caller.gossip, seed]}, proxy={"advertise": "127.9.9.9:14143"})
     about_seed = [line["message"] for line in behind.api("GET", "check")["check"] if "127.9.9.8" in line["message"]]
     assert about_seed and "14143" not in str(about_seed)
+
+
+def test_a_vanished_peer_is_noticed_and_one_that_does_not_read_is_kept(mesh):
+    host = new_address()
+    with socket.create_server((new_address(), 5181)) as listener, contextlib.ExitStack() as stack:
+        mesh.node(proxy={"forward": [{"listen": f"{host}:7001", "to": "db:7001"}]}, external=[
+            {"name": "db", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}])
+        (writer, deaf), (client, lost_server), (lost_client, server) = [
+            (stack.enter_context(connect(host, 7001)), stack.enter_context(listener.accept()[0])) for _ in range(3)]
+        writer.settimeout(0.2)  # a pause that is too short only makes the case easier
+        with contextlib.suppress(TimeoutError):
+            writer.sendall(bytes(64 << 20))
+        with rule("filter hook input", f"tcp sport {lost_server.getpeername()[1]} tcp dport 5181 drop; "
+                  f"tcp sport 7001 tcp dport {lost_client.getsockname()[1]} drop"):
+            for s in client, server:
+                s.settimeout(DEADLINE_S)
+                s.sendall(b"?")
+            for s in client, server:
+                with pytest.raises(ConnectionResetError):
+                    s.recv(1)
+        writer.settimeout(DEADLINE_S)
+        deaf.sendall(b"!")
+        assert writer.recv(1) == b"!"
 
 
 def test_check_names_the_mtu(mesh):

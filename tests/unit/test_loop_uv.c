@@ -1,4 +1,5 @@
 /* test_loop_uv.c - input that arrived in time is handled before timeouts. */
+#include <netinet/tcp.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,6 +11,8 @@
 #include <gossamer/limits.h>
 #include <gossamer/base/loop.h>
 #include <gossamer/base/resolve.h>
+
+#include "mesh/base/os/silence.h"
 
 #define DEADLINE_MS 20
 #define STANDSTILL_MS 60
@@ -293,6 +296,33 @@ names_are_resolved(void **state)
     assert_int_equal(look_up(&l, "no..name"), GS_RESOLVE_UNKNOWN);
 }
 
+static void
+only_a_peer_that_owes_an_acknowledgement_is_suspect(void **state)
+{
+    static const struct {
+        uint32_t unacked, sent_ago_ms, acked_ago_ms;
+        uint8_t probes;
+        bool is_suspect;
+    } rows[] = {
+        { 1, 2000, 9000, 0, true },      /* a query to a host that is gone */
+        { 9, 0, 30, 0, false },          /* a transfer */
+        { 0, 900000, 100000, 0, false }, /* a closed window, between two probes */
+        { 0, 900000, 200000, 1, false }, /* one probe was lost */
+        { 0, 900000, 300000, 2, true },
+        { 3, 60010, 60000, 0, false }, /* it responds, but has no memory for the data */
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct tcp_info info = { .tcpi_unacked = rows[i].unacked,
+                                 .tcpi_last_data_sent = rows[i].sent_ago_ms,
+                                 .tcpi_last_ack_recv = rows[i].acked_ago_ms,
+                                 .tcpi_probes = rows[i].probes };
+
+        assert_int_equal(silence_is_suspect(&info), rows[i].is_suspect);
+    }
+}
+
 int
 main(void)
 {
@@ -302,6 +332,7 @@ main(void)
         cmocka_unit_test(a_timeout_fires_without_input),
         cmocka_unit_test(idle_time_does_not_count_as_lag),
         cmocka_unit_test(no_timer_fires_early),
+        cmocka_unit_test(only_a_peer_that_owes_an_acknowledgement_is_suspect),
         cmocka_unit_test(names_are_resolved),
     };
 

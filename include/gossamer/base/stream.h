@@ -110,7 +110,8 @@ bool stream_peer_left(const struct stream *s);
 /* Is the peer on this host? False if that is unknown. */
 bool stream_peer_is_here(const struct stream *s);
 struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
-/* The stream may be idle for hours: detect a peer that vanishes without a reset. k may be NULL. */
+/* The stream may be idle for hours: detect a peer that vanishes without a reset, also while output
+ * waits for it. k may be NULL. */
 void stream_keep_alive(struct stream *s, const struct keep_alive *k);
 /* What the peer gets if this process dies: STREAM_EOF, the default, or STREAM_RESET. Bytes without
  * a framing need the reset, or they would look complete. stream_close() still sends FIN. */

@@ -26,6 +26,7 @@
 
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/base/os/peer.h"
+#include "mesh/base/os/silence.h"
 #include "mesh/base/os/socket_memory.h"
 
 #define WRITE_PIECES 16
@@ -35,8 +36,10 @@ struct tcp {
     struct gs_defer failed; /* reports RESET from the loop */
     struct gs_poll poll;
     struct socket_memory memory;
-    uint8_t sends; /* up to 2: see before_send() */
+    struct silence *silence; /* NULL: none */
+    uint8_t sends;           /* up to 2: see before_send() */
     bool connecting;
+    bool keeps_alive;
     bool accepted;   /* accepted from a client: report its FIN even if there is unread input */
     bool fin_early;  /* that was reported */
     bool refused;    /* connect(2) itself failed */
@@ -67,11 +70,19 @@ poll_set(struct tcp *t, int events)
     gs_loop_defer(t->base.loop, &t->failed);
 }
 
+static void
+watch_output(struct tcp *t)
+{
+    if (t->keeps_alive && !t->silence)
+        silence_watch(&t->silence, &t->base, t->poll.fd);
+}
+
 /* Nagle's algorithm cannot delay the first write, so a connection with only one saves a system
  * call. The option fails on unix sockets, which is fine. */
 static void
 before_send(struct tcp *t)
 {
+    watch_output(t);
     if (t->sends < 2 && ++t->sends == 2)
         setsockopt(t->poll.fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
 }
@@ -120,6 +131,7 @@ finish_shutdown(struct tcp *t)
     if (!t->shut_asked || t->shut_done || t->base.queue.bytes > 0)
         return;
     t->shut_done = true;
+    watch_output(t);
     shutdown(t->poll.fd, SHUT_WR);
     if (t->poll.events &
         UV_PRIORITIZED) /* with both directions closed, it would be reported forever */
@@ -275,6 +287,8 @@ stop_polling(struct tcp *t)
 {
     GS_ASSERT(t->base.closing);
     GS_ASSERT(t->poll.fd >= 0);
+    silence_stop(&t->silence);
+    t->keeps_alive = false;
     gs_poll_close(t->base.loop, &t->poll);
     t->poll.fd = -1;
 }
@@ -383,6 +397,7 @@ keep_alive(int fd, int idle_s, int every_s, int probes)
 static void
 tcp_keep_alive(struct stream *s, const struct keep_alive *k)
 {
+    tcp_of(s)->keeps_alive = true;
     keep_alive(tcp_of(s)->poll.fd, (int)k->idle_s, (int)k->interval_s, (int)k->probes);
 }
 

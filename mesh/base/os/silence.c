@@ -1,0 +1,76 @@
+/* silence.c - see silence.h. */
+#include "mesh/base/os/silence.h"
+
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/stream.h>
+
+#define CHECK_MS 5000
+#define SILENT_CHECKS_MAX 6
+
+struct silence {
+    struct silence **slot;
+    const struct stream *stream;
+    int fd;
+    unsigned silent_checks; /* in a row */
+    struct gs_timer timer;
+};
+
+/* A live peer with a closed window acknowledges each probe or retransmission, but those may be
+ * minutes apart. One probe may get lost. */
+bool
+silence_is_suspect(const struct tcp_info *i)
+{
+    return i->tcpi_last_ack_recv >= CHECK_MS &&
+           (i->tcpi_probes > 1 ||
+            (i->tcpi_unacked > 0 && i->tcpi_last_data_sent < i->tcpi_last_ack_recv));
+}
+
+void
+silence_stop(struct silence **slot)
+{
+    if (!*slot)
+        return;
+    gs_loop_disarm((*slot)->stream->loop, &(*slot)->timer);
+    gs_free(*slot);
+    *slot = NULL;
+}
+
+/* Disconnecting makes the socket report a reset. It also drops unread input, so that is delivered
+ * first, unless the other side waits for room to write and may never read. */
+static void
+on_check(struct gs_timer *timer)
+{
+    struct silence *w = GS_CONTAINER(timer, struct silence, timer);
+    int waiting = 0, unread = 0;
+    struct tcp_info info;
+
+    if (ioctl(w->fd, SIOCOUTQ, &waiting) != 0 || waiting == 0 ||
+        ioctl(w->fd, SIOCINQ, &unread) != 0 ||
+        getsockopt(w->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) }) != 0) {
+        silence_stop(w->slot);
+        return;
+    }
+    w->silent_checks = silence_is_suspect(&info) ? w->silent_checks + 1 : 0;
+    if (w->silent_checks >= SILENT_CHECKS_MAX && (unread == 0 || w->stream->queue.bytes > 0)) {
+        (void)connect(w->fd, &(struct sockaddr){ .sa_family = AF_UNSPEC }, sizeof(struct sockaddr));
+        silence_stop(w->slot);
+    } else {
+        gs_loop_arm(w->stream->loop, timer, CHECK_MS);
+    }
+}
+
+void
+silence_watch(struct silence **slot, const struct stream *s, int fd)
+{
+    struct silence *w = *slot = gs_alloc(sizeof(*w));
+
+    *w = (struct silence){ slot, s, fd };
+    gs_timer_init(&w->timer, on_check);
+    gs_loop_arm(s->loop, &w->timer, CHECK_MS);
+}
