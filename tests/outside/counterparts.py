@@ -2,6 +2,7 @@
 import hashlib
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -89,4 +90,20 @@ def guest_files():
     shutil.copy(go("grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl"), folder / "grpcurl")
     _run("go", "build", "-o", "get-go", "get.go", cwd=folder, env={**os.environ, "CGO_ENABLED": "0"})
     _run("musl-gcc", "-static", "-o", "get-musl", "get.c", cwd=folder)
+    return folder
+
+
+def debian(*packages):
+    """A folder with the files of Debian packages, and of their missing dependencies. Installing would start servers."""
+    folder = _cached(packages[0], " ".join(packages))
+    if not (folder / "complete").exists():
+        folder.mkdir(exist_ok=True)
+        simulate = "apt-get", "install", "-s", "--no-install-recommends", *packages
+        _run(*simulate)
+        missing = re.findall(r"^Inst (\S+) \(", subprocess.check_output(simulate, text=True), re.M)
+        _run("apt-get", "download", *{*packages, *missing}, cwd=folder)
+        for archive in folder.glob("*.deb"):
+            _run("dpkg-deb", "-x", archive, folder)
+            archive.unlink()
+        (folder / "complete").touch()
     return folder
