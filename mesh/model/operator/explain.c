@@ -163,6 +163,8 @@ write_reason(const struct endpoint *e, const struct model_runtime *run, struct j
         write_cause(j, "it was given weight 0", w->weighted_by);
     else if (w && w->drained_by.len > 0 && e->tier == TIER_DRAINING)
         write_cause(j, "it is drained", w->drained_by);
+    else if (e->tier == TIER_UNHEALTHY && e->excluded != EXCLUDE_NONE)
+        write_failure(e, run, "its node reports it as unhealthy", "; see when_unhealthy", j);
     else if (e->tier == TIER_UNHEALTHY)
         write_failure(e, run, "its node reports it as unhealthy", ", and others are healthy", j);
     else if (e->tier == TIER_DRAINING)
