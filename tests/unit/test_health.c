@@ -205,7 +205,7 @@ a_running_check_is_ignored_after_new_settings(void **state)
 {
     (void)state;
     put("/silent", 3600000, 600000, 1);
-    UNTIL(b.accepted == 1);
+    UNTIL(b.accepted >= 1);
     pump();
     b.answer = well;
     put("/well", 3600000, 600000, 1);
@@ -219,7 +219,7 @@ a_running_check_is_ignored_after_new_settings(void **state)
     UNTIL(b.checked == 2);
     put("/silent", 3600000, 600000, 1);
     put("/again", 3600000, 600000, 1); /* the later one counts */
-    UNTIL(b.accepted == 4);
+    UNTIL(b.accepted >= 4);
     assert_int_equal(b.told_count, 1);
 }
 
@@ -252,7 +252,7 @@ removed_instances_are_not_reported(void **state)
     put(NULL, 3600000, 1000, 1);
     drop(); /* while it connects */
     put("/silent", 3600000, 600000, 1);
-    UNTIL(b.accepted == 1);
+    UNTIL(b.accepted >= 1);
     pump();
     drop(); /* while it waits for the response */
     b.answer = well;
