@@ -12,19 +12,24 @@
 
 /* ---- headers ---- */
 
-/* In a request, another spelling of the name could stand in for the header. */
+/* In a request, x_user could stand in for x-user. But a rule that names x_user means only that. */
+static bool
+names_header(struct gs_slice wanted, const struct head *h, struct gs_slice name)
+{
+    return gs_slice_eq_nocase(wanted, name) ||
+           (h->is_request && field_names_alike(wanted, name) && gs_slice_find(wanted, '_') < 0 &&
+            gs_slice_find(wanted, '.') < 0);
+}
+
 static bool
 is_replaced(const struct header_edits *e, const struct head *h, struct gs_slice name)
 {
-    bool (*is_same)(struct gs_slice, struct gs_slice) =
-        h->is_request ? field_names_alike : gs_slice_eq_nocase;
-
     for (uint32_t i = 0; i < e->removed_count; i++) {
-        if (is_same(e->removed[i], name))
+        if (names_header(e->removed[i], h, name))
             return true;
     }
     for (uint32_t i = 0; i < e->set_count; i++) {
-        if (is_same(e->set[i].name, name))
+        if (names_header(e->set[i].name, h, name))
             return true;
     }
     return false;

@@ -47,6 +47,7 @@ static const struct row requests[] = {
     { TO_WEB ", headers: { request: { remove: [A] } }", "GET / a:1 b:2 A:3", "GET web / b:2" },
     { TO_WEB ", headers: { request: { remove: [a-b], set: { c-d: x } } }",
       "GET / A_b:1 c.d:2 cxd:3", "GET web / cxd:3 c-d:x" },
+    { TO_WEB ", headers: { request: { remove: [a_b] } }", "GET / A_b:1 a-b:2", "GET web / a-b:2" },
     { TO_WEB ", headers: { request: { set: { A: '100%%' } } }", "GET / a:1 b:2 a:3",
       "GET web / b:2 a:100%" },
     { TO_WEB ", headers: { request: { add: { a: 2 b } } }", "GET / a:1", "GET web / a:1 a:2 b" },
