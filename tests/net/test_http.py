@@ -165,7 +165,7 @@ DUBIOUS = {
     "zero byte": ("X-A: b\0\r\n", 400),
     "unknown coding": ("Transfer-Encoding: gzip, chunked\r\n", 501),
     "large field": (f"X-A: {'x' * 70000}\r\n", 431),
-    "many fields": ("X-A: b\r\n" * 100, 431),
+    "many fields": ("X-A: b\r\n" * 500, 431),
 }
 
 

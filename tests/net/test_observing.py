@@ -181,7 +181,7 @@ def test_why_explains_twenty_ways_to_fail(mesh):
     assert "content-length" in why(raw, ok + b"Content-Length: x\r\n\r\n").lower()
     assert "chunk" in why(raw, ok + b"Transfer-Encoding: chunked\r\n\r\nz\r\n")
     assert "Host" in why(request(fields=[("Host", "again")]))
-    assert "431 DPE" in why(request(fields=[("A", "b")] * 200))
+    assert "431 DPE" in why(request(fields=[("A", "b")] * 600))
     assert "came back" in why(request(fields=[("X-Gossamer-Hops", "16")]))
     assert "outside the mesh" in why(request("GET", f"http://{gone.address}/", gone.address))
     caller.ask(host="limited")

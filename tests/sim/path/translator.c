@@ -7,7 +7,7 @@
 #include <gossamer/base/buf.h>
 
 #define BYTES_MAX (64u << 20)
-#define FIELDS_MAX 32
+#define FIELDS_MAX 256
 #define HEAD_BYTES_DEFAULT 16000 /* for a peer that announces no limit */
 #define RESETS_MAX 200
 
