@@ -17,7 +17,7 @@ from lib.wait import wait_for
 from servers import Hostile, Server
 
 BUFFER_MB = 64
-ALLOWANCE_MB = 12 + BUFFER_MB // 16  # for code, statistics, logs and spare lists; and for freed memory
+ALLOWANCE_MB = 12  # for code, policy, statistics and logs, and for the time between two measurements
 WORKERS = {"n1": 2, "n2": 1, "n3": 3}
 PROTOCOLS = ("http", "http2", "grpc", "tcp", "auto")
 TIMEOUTS = {"connect": "30s", "head": "30s", "body_idle": "40s", "idle": "5m"}
