@@ -84,7 +84,6 @@ proxy_sources = files(
     'http/server.c',
     'http/server_time.c',
     'http2/h2.c',
-    'http2/h2_probe.c',
     'http2/h2_request.c',
     'http2/h2_head.c',
     'http2/h2_life.c',

@@ -101,7 +101,7 @@ head_is_interim(const struct head *h)
 
 enum field_id field_id_of(struct gs_slice name);
 bool field_is_identity(struct gs_slice name); /* instances take the caller from that header */
-/* May a server take them for one name? CGI, WSGI and PHP ignore case, and turn punctuation into '_'. */
+/* May a server take them for one name? CGI and WSGI ignore case, and turn punctuation into '_'. */
 bool field_names_alike(struct gs_slice a, struct gs_slice b);
 /* The server will not see it, and it has no meaning for this hop either. So no rule may rely on it:
  * Connection names it, or only nodes may write it. */

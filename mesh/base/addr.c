@@ -246,3 +246,10 @@ gs_addr_in_range(const struct gs_addr *a, const struct gs_addr *range, uint8_t b
     return a->family == range->family && memcmp(a->ip, range->ip, bytes) == 0 &&
            (rest == 0 || (a->ip[bytes] ^ range->ip[bytes]) >> (8 - rest) == 0);
 }
+
+uint64_t
+gs_owner_hash(struct gs_owner owner, const struct gs_addr *addr)
+{
+    return owner.uid != GS_UID_NONE ? gs_hash(&owner.uid, sizeof(owner.uid), owner.cgroup)
+                                    : gs_hash(addr->ip, sizeof(addr->ip), 0);
+}

@@ -2,8 +2,6 @@
  * block. */
 #include <gossamer/base/blocks.h>
 
-#include <stdatomic.h>
-
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
 
@@ -60,9 +58,8 @@ void
 gs_block_pool_charge_library(struct gs_block_pool *p, struct gs_library_use *u, size_t state_max)
 {
     size_t state = u->bytes < state_max ? u->bytes : state_max;
-    size_t all = atomic_load_explicit(&p->state_bytes, memory_order_relaxed);
 
-    atomic_store_explicit(&p->state_bytes, all - u->state + state, memory_order_relaxed);
+    gs_block_pool_add_state(p, (ptrdiff_t)state - (ptrdiff_t)u->state);
     u->state = (uint32_t)state;
     if (u->rest != u->bytes - state)
         gs_block_pool_charge(p, &u->rest, u->bytes - state);

@@ -467,7 +467,7 @@ inbound_list_holders(struct inbound *in, struct holders *to)
             GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
         struct conn_usage u = conn_usage(n);
 
-        u.bytes += is->charged + (u.idle ? BUDGET_STREAM_BYTES : 0);
+        u.bytes += is->charged;
         holders_add_conn(to, conn_of_link(n), u, caller_of);
     }
     GS_LIST_EACH(n, &in->links) {

@@ -17,16 +17,12 @@ static uint64_t
 caller_of(struct conn *c)
 {
     const struct outbound_port *port = GS_CONTAINER(c->handler, struct outbound_port, handler);
-    struct gs_owner owner;
     struct gs_addr peer;
 
     if (port->pod ? port == &port->pod->out : port->caller > 0 && !port->forward)
         return (uintptr_t)port;
-    owner = port->pod ? GS_OWNER_NONE : conn_owner(c);
-    if (owner.uid != GS_UID_NONE)
-        return gs_hash(&owner.uid, sizeof(owner.uid), owner.cgroup);
     peer = conn_peer(c);
-    return gs_hash(peer.ip, sizeof(peer.ip), 0);
+    return gs_owner_hash(port->pod ? GS_OWNER_NONE : conn_owner(c), &peer);
 }
 
 static void
@@ -38,7 +34,7 @@ list_holders(struct worker *w, struct holders *to)
         const struct stream_remains *r = GS_LIST_ENTRY(n, struct stream_remains, link);
         struct conn_usage u = { .bytes = r->bytes, .stalled_ms = w->loop->now_ms - r->moved_ms };
 
-        holders_add(to, HOLDER_ENDED, u, n, r->shed);
+        holders_add(to, r->peer_hash(n), u, n, r->shed);
     }
     inbound_list_holders(w->inbound, to);
     client_list_holders(w, to);
@@ -51,11 +47,11 @@ static size_t
 shed(struct worker *w, size_t bytes)
 {
     struct holders holders = { 0 };
-    size_t closed = 0;
+    size_t closed = 0, most;
 
     list_holders(w, &holders);
-    holders_sort(&holders);
-    for (size_t freed = 0; freed < bytes && closed < holders.all.count; closed++) {
+    most = holders_sort(&holders, w->loop->blocks.held_bytes);
+    for (size_t freed = 0; freed < bytes && closed < most; closed++) {
         const struct holder *h = &holders.all.items[closed];
 
         h->shed(h->link); /* frees no other holder before the end of the turn */

@@ -214,7 +214,7 @@ on_ping(struct h2 *m, const nghttp2_ping *ping)
 
     if (!(ping->hd.flags & NGHTTP2_FLAG_ACK)) {
         if (is_probe || !m->to_node)
-            h2_probe_on_ping(m);
+            h2_request_on_ping(m);
     } else if (m->awaits_ping && !is_probe) {
         h2_wire_goaway(m);
     }

@@ -276,7 +276,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
     gs_list_init(&m->streams);
     gs_timer_init(&m->resume, on_resume);
-    h2_probe_init(m);
+    gs_timer_init(&m->probe, h2_request_on_silence);
     gs_list_init(&m->deferred_free.link);
     gs_defer_init(&m->flush, h2_wire_flush);
     gs_defer_init(&m->changed, on_changed);
@@ -333,7 +333,7 @@ h2_usage(const struct h2 *m)
         const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
         if (hs->request || !gs_fsm_is(&hs->fsm, HS_OPEN))
-            u.bytes += hs->charged + h2_stream_held(hs);
+            u.bytes += h2_stream_held(hs);
     }
     return u;
 }

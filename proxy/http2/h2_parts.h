@@ -54,7 +54,7 @@ struct h2_stream {
     int32_t id;
     uint32_t window;   /* receive window in bytes */
     uint32_t credit;   /* of the window: what the peer may still send, and what waits in `in` */
-    uint32_t charged;  /* to the budget */
+    uint32_t charged;  /* to the budget, once it only waits for the peer */
     uint64_t consumed; /* bytes since a whole window was last consumed */
     uint64_t round_ms; /* when `consumed` was last 0 */
     uint64_t opened_ns;
@@ -89,7 +89,7 @@ struct h2 {
     struct gs_blocks unread;       /* input that waits for `resume` */
     struct gs_timer resume;        /* armed while reading pauses: see H2_HEADS_AT_ONCE_BYTES */
     size_t head_bytes;             /* decoded since the last read or pause */
-    struct gs_timer probe;         /* see h2_probe.c */
+    struct gs_timer probe;         /* for the response to a keep-alive probe */
     uint64_t pinged_ms, probed_ms; /* the last ping that was passed on, and our last probe */
     struct gs_defer flush;
     struct gs_defer changed; /* reports events->changed */
@@ -218,19 +218,14 @@ struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the ca
 struct h2_head *h2_head_copy(struct h2 *m, const struct head *from);
 void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 
-/* ---- h2_probe.c ---- */
-
-void h2_probe_init(struct h2 *m);
-void h2_probe_on_ping(struct h2 *m);       /* passes it on to the other end of each quiet stream */
-void h2_probe_start(struct h2_stream *hs); /* see side_ops.probe */
-
 /* ---- h2_request.c ---- */
 
 void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe an interim one */
 /* Servers: end the request now. Its handler may still respond, if it has not begun to. */
 void h2_request_cancel(struct h2_stream *hs, enum reason why);
 bool h2_request_has_peer(const struct h2_stream *hs);
-void h2_request_probe_peer(const struct h2_stream *hs);
+void h2_request_on_ping(struct h2 *m); /* passes it on to the other end of each quiet stream */
+void h2_request_on_silence(struct gs_timer *t);     /* h2.probe */
 size_t h2_request_held(const struct h2_stream *hs); /* by its handler, in bytes */
 /* Which side keeps a stream from moving, as the reason for a timeout. REASON_NONE: the request is
  * complete, and the response is up to the service. */

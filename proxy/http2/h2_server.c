@@ -79,7 +79,7 @@ refuse(struct h2_server *c, struct stream *s, struct head *h, enum reason why, c
     h2_serve(s, h, &r.handler);
 }
 
-/* At the limit, a gRPC client queues its calls without an error. Another node would connect again. */
+/* At the limit, a gRPC client queues its calls without an error. A node connects again. */
 static void
 allow_more_streams(struct h2_server *c)
 {
@@ -289,8 +289,6 @@ list_streams(struct conn *base, conn_stream_cb on_stream, void *arg)
         struct h2_stream *hs = stream_of_link(n);
         struct conn_usage u = { .bytes = held_by(hs), .quiet_ms = m->loop->now_ms - hs->moved_ms };
 
-        if (u.bytes <= BUDGET_STREAM_BYTES)
-            continue;
         if (!m->shared || !h2_wire_has_window(hs))
             u.stalled_ms = stream_stalled_ms(&hs->base);
         on_stream(u, n, shed_stream, arg);

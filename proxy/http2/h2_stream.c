@@ -53,11 +53,25 @@ maybe_free(struct h2_stream *hs)
     gs_list_remove(&hs->link);
     gs_blocks_clear(&hs->in, pool_of(hs));
     gs_blocks_clear(&hs->base.queue, pool_of(hs));
-    gs_block_pool_charge(pool_of(hs), &hs->charged, 0);
+    if (hs->charged > 0)
+        gs_block_pool_charge(pool_of(hs), &hs->charged, 0);
+    else if (m->role == H2_SERVER)
+        gs_block_pool_add_state(pool_of(hs), -BUDGET_STREAM_BYTES);
     if (hs->input == INPUT_OPEN)
         return_window(hs);
     gs_loop_free_later(m->loop, &hs->deferred_free, do_free);
     h2_maybe_ended(m);
+}
+
+/* The budget limits the state of requests by admission. What outlasts its request counts like a
+ * buffer, so that it can be shed. */
+static void
+charge_remains(struct h2_stream *hs)
+{
+    if (!hs->in_session || hs->h2->role != H2_SERVER || hs->charged > 0)
+        return;
+    gs_block_pool_add_state(pool_of(hs), -BUDGET_STREAM_BYTES);
+    gs_block_pool_charge(pool_of(hs), &hs->charged, BUDGET_STREAM_BYTES);
 }
 
 static void
@@ -84,6 +98,7 @@ h2_stream_drop(struct h2_stream *hs)
     hs->base.closing = 1;
     hs->reported = REPORTED_CLOSED;
     hs->moved_ms = hs->h2->loop->now_ms;
+    charge_remains(hs);
     maybe_free(hs);
 }
 
@@ -372,7 +387,7 @@ hs_held(const struct stream *s)
 size_t
 h2_stream_held(const struct h2_stream *hs)
 {
-    return gs_blocks_held(&hs->base.queue) + hs_held(&hs->base);
+    return hs->charged + gs_blocks_held(&hs->base.queue) + hs_held(&hs->base);
 }
 
 static const struct stream_ops hs_ops = { hs_write, hs_flush, hs_shutdown, hs_resume,
@@ -413,6 +428,7 @@ on_work(struct gs_defer *d)
             hs->reported = REPORTED_CLOSED;
             s->sink_ops->closed(s->sink);
         }
+        charge_remains(hs);
         maybe_free(hs);
         return;
     }
@@ -449,7 +465,7 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
     hs->moved_ms = hs->round_ms = m->loop->now_ms;
     hs->window = hs->credit = H2_WINDOW_BYTES;
     if (m->role == H2_SERVER)
-        gs_block_pool_charge(pool_of(hs), &hs->charged, BUDGET_STREAM_BYTES);
+        gs_block_pool_add_state(pool_of(hs), BUDGET_STREAM_BYTES);
     gs_list_init(&hs->link);
     gs_list_push_back(&m->streams, &hs->link);
     return hs;

@@ -6,7 +6,7 @@
  *     above 3/4   connections and streams are closed until 11/16 is left (holders.h)
  *     at 1        full: new streams, requests and large heads are refused
  *
- * The last quarter is a reserve for gaps in the heap, and for what arrives between two measurements.
+ * The last quarter is a reserve for gaps in the heap, and for what arrives between measurements.
  * Connections and requests also have a fixed size, which shedding buffers does not free. It counts
  * towards each level only in part, so that buffers always have room; budget_admits() limits it.
  *

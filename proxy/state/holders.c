@@ -79,12 +79,9 @@ by_rank(const void *a, const void *b)
     return COMPARE(y_rank, x_rank) ?: COMPARE(x->order, y->order);
 }
 
-/* Returns the bytes of all callers. */
-static size_t
+static void
 sum_by_caller(struct holder *items, size_t count)
 {
-    size_t total = 0;
-
     qsort(items, count, sizeof(*items), by_caller);
     for (size_t first = 0, end; first < count; first = end) {
         size_t bytes = 0;
@@ -95,27 +92,27 @@ sum_by_caller(struct holder *items, size_t count)
             items[i].caller_bytes = bytes;
             items[i].caller_order = items[first].order;
         }
-        total += bytes;
     }
-    return total;
 }
 
-void
-holders_sort(struct holders *h)
+size_t
+holders_sort(struct holders *h, size_t held_bytes)
 {
     struct holder *items = h->all.items;
-    size_t count = h->all.count, total, so_far = 0;
+    size_t count = h->all.count, spared = 0, so_far = 0;
 
     if (count == 0)
-        return;
-    total = sum_by_caller(items, count);
+        return 0;
+    sum_by_caller(items, count);
     qsort(items, count, sizeof(*items), by_caller_bytes);
     for (size_t i = 0; i < count; i++) {
         if (i == 0 || items[i].caller != items[i - 1].caller)
             so_far += items[i].caller_bytes;
         items[i].group = items[i].caller == HOLDER_STRANGER ? GROUP_STRANGERS
-                         : so_far > total / 4               ? GROUP_LARGE
+                         : so_far > held_bytes / 4          ? GROUP_LARGE
                                                             : GROUP_SMALL;
+        spared += items[i].group == GROUP_SMALL;
     }
     qsort(items, count, sizeof(*items), by_rank);
+    return count - spared;
 }

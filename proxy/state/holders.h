@@ -2,7 +2,8 @@
  *
  *     1. those of strangers at the port for nodes
  *     2. those of the callers that hold most of the memory
- *     3. those of the smallest callers, which together hold at most a quarter
+ *
+ * The smallest callers are spared, as long as they hold at most a quarter together.
  *
  * Within each group, the rank is the bytes times the time that they have waited. So a flood is
  * recognized after a few milliseconds, and a large transfer that moves ranks low. Tor also closes
@@ -14,8 +15,7 @@
 
 enum { /* in place of a caller */
        HOLDER_STRANGER,
-       HOLDER_NODE,  /* a connection that all callers share */
-       HOLDER_ENDED, /* the last output of an exchange that has ended */
+       HOLDER_NODE, /* a connection that all callers share */
 };
 
 struct holder {
@@ -39,5 +39,6 @@ void holders_add(struct holders *to, uint64_t caller, struct conn_usage u, struc
  * caller_of is called only if there is something to add, so the connection is still open. */
 void holders_add_conn(struct holders *to, struct conn *c, struct conn_usage u,
                       uint64_t (*caller_of)(struct conn *c));
-/* Afterwards, all.items[0] is the first to close. The values of the hashes have no effect. */
-void holders_sort(struct holders *h);
+/* Sorts all.items, and returns how many of the first ones may be closed. The values of the hashes
+ * have no effect. held_bytes: all buffers of the worker, also those that no holder would free. */
+size_t holders_sort(struct holders *h, size_t held_bytes);

@@ -116,7 +116,7 @@ client_list_holders(struct worker *w, struct holders *to)
         struct conn_usage u = { .bytes = stream_held(c->up.stream),
                                 .stalled_ms = stream_stalled_ms(c->up.stream) };
 
-        holders_add(to, HOLDER_ENDED, u, n, shed_lingering);
+        holders_add(to, (uintptr_t)c->up.queue, u, n, shed_lingering); /* by endpoint */
     }
 }
 

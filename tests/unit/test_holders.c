@@ -24,6 +24,7 @@ holders_are_ordered(void **state)
             uint64_t caller;
             struct conn_usage usage;
         } holders[4]; /* in the order of closing */
+        size_t spared, unlisted_bytes;
     } rows[] = {
         { "a fresh hoarder goes before a larger transfer that moves",
           { { A, { 100 * KIB, .stalled_ms = 60 } }, { A, { 500 * KIB, .stalled_ms = 1 } } } },
@@ -39,13 +40,17 @@ holders_are_ordered(void **state)
             { A, { 500 * KIB } },
             { HOLDER_NODE, { 500 * KIB, .stalled_ms = 1000, .shared = true } } } },
         { "a small caller is spared, however long it has waited",
-          { { A, { 300 * KIB } },
-            { A, { 1 * KIB } },
-            { B, { 100 * KIB, .stalled_ms = 600000 } } } },
+          { { A, { 300 * KIB } }, { A, { 1 * KIB } }, { B, { 100 * KIB, .stalled_ms = 600000 } } },
+          1 },
         { "small callers keep only a quarter together",
           { { C, { 21 * KIB, .stalled_ms = 500 } },
             { A, { 59 * KIB } },
-            { B, { 20 * KIB, .stalled_ms = 900 } } } },
+            { B, { 20 * KIB, .stalled_ms = 900 } } },
+          1 },
+        { "nobody pays for memory that closing would not free",
+          { { A, { 9 * KIB } }, { B, { 8 * KIB } } },
+          2,
+          100 * KIB },
         { "a stranger goes first",
           { { HOLDER_STRANGER, { 1 * KIB } }, { A, { 900 * KIB, .stalled_ms = UINT64_MAX } } } },
     };
@@ -54,10 +59,13 @@ holders_are_ordered(void **state)
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         struct holders h = { 0 };
+        size_t held = rows[i].unlisted_bytes;
 
-        for (size_t k = GS_COUNT(links); k-- > 0;)
+        for (size_t k = GS_COUNT(links); k-- > 0;) {
             holders_add(&h, rows[i].holders[k].caller, rows[i].holders[k].usage, &links[k], NULL);
-        holders_sort(&h);
+            held += rows[i].holders[k].usage.bytes;
+        }
+        assert_int_equal(holders_sort(&h, held), h.all.count - rows[i].spared);
         assert_in_range(h.all.count, 2, 3);
         for (size_t k = 0; k < h.all.count; k++) {
             if (h.all.items[k].link != &links[k])

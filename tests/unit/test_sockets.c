@@ -204,11 +204,14 @@ a_closed_socket_counts_until_its_output_is_read(void **state)
 static void
 a_closed_socket_can_be_reset(void **state)
 {
+    struct gs_addr addr = stream_peer_addr(stream);
+    uint64_t caller = gs_owner_hash(stream_peer_owner(stream), &addr);
     struct stream_remains *r = close_with_output();
     ssize_t end;
 
     (void)state;
     assert_int_equal(r->bytes, kernel_bytes());
+    assert_int_equal(r->peer_hash(&r->link), caller);
     r->shed(&r->link);
     assert_int_equal(kernel_bytes(), 0);
     assert_true(read_available(&end) < SOCKET_UNSENT_BYTES);

@@ -42,3 +42,5 @@ bool gs_addr_covers(const struct gs_addr *bound, const struct gs_addr *to);
 socklen_t gs_addr_to_sockaddr(const struct gs_addr *a, struct sockaddr_storage *out);
 /* ::ffff:1.2.3.4 (IPv4 on an IPv6 socket) becomes 1.2.3.4, so that each host has one address. */
 gs_err gs_addr_from_sockaddr(struct gs_addr *a, const struct sockaddr *sa) GS_MUST_CHECK;
+/* Identifies a peer by its user and cgroup, or by its IP address if those are not known. */
+uint64_t gs_owner_hash(struct gs_owner owner, const struct gs_addr *addr);

@@ -2,6 +2,7 @@
  * has not accepted yet. Bytes are copied in once and written with writev. */
 #pragma once
 
+#include <stdatomic.h>
 #include <stddef.h>
 #include <sys/uio.h>
 
@@ -68,3 +69,12 @@ void gs_blocks_put(struct gs_blocks *q, struct gs_block_pool *p, const void *byt
 /* Get up to max pieces from the front. Returns how many. Valid until the next change. */
 int gs_blocks_iov(const struct gs_blocks *q, struct iovec *iov, int max);
 void gs_blocks_consume(struct gs_blocks *q, struct gs_block_pool *p, size_t len);
+
+/* Counts memory of a fixed size, which shedding buffers does not free. bytes: negative to undo. */
+static inline void
+gs_block_pool_add_state(struct gs_block_pool *p, ptrdiff_t bytes)
+{
+    size_t all = atomic_load_explicit(&p->state_bytes, memory_order_relaxed);
+
+    atomic_store_explicit(&p->state_bytes, all + (size_t)bytes, memory_order_relaxed);
+}

@@ -57,7 +57,8 @@ struct path_readings {
 void path_readings_init(struct path_readings *r, struct gs_slice path);
 /* False: there are no more. *out is valid until the next call. It is empty if the path cannot be
  * read safely: it has a NUL, more than PATH_READ_MAX bytes or more than PATH_READINGS_MAX
- * readings, those exceed PATH_READINGS_BYTES_MAX, or it matters whether a server first decodes it or first removes segments. */
+ * readings, those exceed PATH_READINGS_BYTES_MAX, or it matters whether a server first decodes
+ * it or first removes segments. */
 bool path_next_reading(struct path_readings *r, struct gs_slice *out);
 /* The bytes that path_next_reading() has decoded on this thread, as a measure of work. It wraps. */
 extern _Thread_local size_t path_work_bytes;

@@ -78,9 +78,10 @@ struct stream {
 
 /* The socket of a closed stream, while its peer has not taken the last output. */
 struct stream_remains {
-    struct gs_list link;                /* loop.remains */
-    size_t bytes;                       /* charged to the budget */
-    uint64_t moved_ms;                  /* when its output last got less */
+    struct gs_list link;                         /* loop.remains */
+    size_t bytes;                                /* charged to the budget */
+    uint64_t moved_ms;                           /* when its output last got less */
+    uint64_t (*peer_hash)(struct gs_list *link); /* of its user and cgroup, or else its host */
     void (*shed)(struct gs_list *link); /* resets the connection, and frees this struct at once */
 };
 
@@ -117,8 +118,8 @@ void stream_keep_alive(struct stream *s, const struct keep_alive *k);
  * a framing need the reset, or they would look complete. stream_close() still sends FIN. */
 void stream_end_on_exit(struct stream *s, enum stream_end how);
 size_t stream_held(struct stream *s); /* the memory of its queues, also in the kernel, in bytes */
-/* How long the first STREAM_HIGH_BYTES of the queue have waited; 0 if it is empty. A peer that takes
- * only a few bytes does not reset this time. */
+/* How long the first STREAM_HIGH_BYTES of the queue have waited; 0 if it is empty. A peer that
+ * takes only a few bytes does not reset this time. */
 uint64_t stream_stalled_ms(struct stream *s);
 /* The time since output last moved, or since input_ms if that is later. */
 uint64_t stream_quiet_ms(const struct stream *s, uint64_t input_ms);

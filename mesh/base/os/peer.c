@@ -221,3 +221,16 @@ gs_netns_is_from_host_root(const struct gs_netns_ends *ends)
     return find_client(&ends->original, &ends->client, 0, &a) && socket_of(&a)->idiag_inode != 0 &&
            socket_of(&a)->idiag_uid == 0;
 }
+
+struct gs_addr
+peer_address(int fd)
+{
+    struct sockaddr_storage sa;
+    socklen_t len = sizeof(sa);
+    struct gs_addr a;
+
+    if (getpeername(fd, (struct sockaddr *)&sa, &len) != 0 ||
+        gs_addr_from_sockaddr(&a, (struct sockaddr *)&sa) != GS_E_OK)
+        return (struct gs_addr){ 0 };
+    return a;
+}

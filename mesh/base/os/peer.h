@@ -12,3 +12,4 @@ bool peer_has_closed(int fd);
 bool peer_is_here(int fd);
 /* The owner of its socket; GS_OWNER_NONE: unknown. */
 struct gs_owner peer_owner(int fd);
+struct gs_addr peer_address(int fd); /* family 0: unknown */

@@ -13,10 +13,13 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/stream.h>
 
+#include "mesh/base/os/peer.h"
+
 struct closed_socket {
     struct stream_remains remains;
     struct socket_memory memory;
     struct gs_loop *loop;
+    uint64_t peer_hash; /* 0: not needed yet */
     int unacknowledged; /* bytes, at remains.moved_ms */
 };
 
@@ -83,6 +86,20 @@ reset_closed(struct gs_list *link)
     (void)setsockopt(c->memory.fd, SOL_SOCKET, SO_LINGER, &(struct linger){ 1, 0 },
                      sizeof(struct linger));
     free_closed(c);
+}
+
+static uint64_t
+hash_peer(struct gs_list *link)
+{
+    struct closed_socket *c = GS_LIST_ENTRY(link, struct closed_socket, remains.link);
+    struct gs_owner owner;
+    struct gs_addr addr;
+
+    if (c->peer_hash != 0)
+        return c->peer_hash;
+    owner = peer_owner(c->memory.fd);
+    addr = peer_address(c->memory.fd);
+    return c->peer_hash = gs_owner_hash(owner, &addr);
 }
 
 static void
@@ -193,8 +210,10 @@ socket_memory_close(struct gs_loop *l, struct socket_memory *m)
         reset_closed(l->remains.next);
     (void)shutdown(m->fd, SHUT_RDWR);
     c = gs_alloc(sizeof(*c));
-    *c = (struct closed_socket){ .remains = { .moved_ms = l->now_ms, .shed = reset_closed },
-                                 .loop = l };
+    *c = (struct closed_socket){
+        .remains = { .moved_ms = l->now_ms, .peer_hash = hash_peer, .shed = reset_closed },
+        .loop = l
+    };
     gs_list_init(&c->remains.link);
     gs_list_push_back(&l->remains, &c->remains.link);
     socket_memory_init(&c->memory, m->fd);

@@ -372,14 +372,7 @@ tcp_here(const struct stream *s)
 static struct gs_addr
 tcp_peer(struct stream *s)
 {
-    struct sockaddr_storage sa;
-    socklen_t len = sizeof(sa);
-    struct gs_addr a;
-
-    if (getpeername(tcp_of(s)->poll.fd, (struct sockaddr *)&sa, &len) != 0 ||
-        gs_addr_from_sockaddr(&a, (struct sockaddr *)&sa) != GS_E_OK)
-        return (struct gs_addr){ 0 };
-    return a;
+    return peer_address(tcp_of(s)->poll.fd);
 }
 
 static void

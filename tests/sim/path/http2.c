@@ -548,6 +548,27 @@ complete_responses_stay_within_the_budget(struct mesh *m)
     line_close(l);
 }
 
+/* Only END_STREAM waits for the window. One open request on each line keeps its session in use. */
+static void
+ended_streams_stay_within_the_budget(struct mesh *m)
+{
+    struct line *lines[3];
+
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = http2_line(m);
+        frame(lines[i], SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
+        for (uint32_t id = 1; id < 2 * H2_STREAMS_MAX; id += 2) {
+            begin_call(lines[i], call_new(m, &(struct ask){ .how = id == 1 ? "hold" : "bytes:0" }),
+                       "\x82", END_STREAM, id);
+            mesh_run(m, 2 * MS);
+        }
+    }
+    expect(m, node_counters(&m->nodes[0]).shed > 0 &&
+                  node_counters(&m->nodes[0]).exchanges_open == GS_COUNT(lines));
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+}
+
 /* Each has a stream whose head never ends. No exchange begins, so none can be refused. */
 static void
 sessions_stay_within_the_budget(struct mesh *m)
@@ -664,6 +685,8 @@ const struct scenario_of_path http2_scenarios[] = {
       .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.idle_connections_are_shed_without_harm", idle_connections_are_shed_without_harm,
       .where = ONLY_HERE, .setup = { .protocol = WORKLOAD_HTTP2, .timeouts.buffer_mb = 2 } },
+    { "http2.ended_streams_stay_within_the_budget", ended_streams_stay_within_the_budget,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 1 } },
     { "http2.unread_heads_stay_within_the_budget", unread_heads_stay_within_the_budget,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.sessions_stay_within_the_budget", sessions_stay_within_the_budget, .where = ONLY_HERE,

@@ -297,7 +297,17 @@ download_without_reading(struct mesh *m, uint32_t caller)
     return l;
 }
 
-/* Its download is the largest holder, and has waited longest. But another caller fills the budget. */
+static void
+expect_whole_download(struct mesh *m, struct line *paused)
+{
+    paused->deaf = false;
+    loop_touch(paused->loop);
+    stream_resume(paused->stream);
+    mesh_until(m, paused->answers == 1);
+    line_close(paused);
+}
+
+/* Its download is the largest, and has waited longest. But another caller fills the budget. */
 static void
 another_caller_may_pause(struct mesh *m)
 {
@@ -308,16 +318,27 @@ another_caller_may_pause(struct mesh *m)
         mesh_run(m, 20 * MS);
     }
     expect(m, node_counters(&m->nodes[0]).shed > 0);
-    paused->deaf = false;
-    loop_touch(paused->loop);
-    stream_resume(paused->stream);
-    mesh_until(m, paused->answers == 1);
-    line_close(paused);
+    expect_whole_download(m, paused);
     for (size_t i = 0; i < GS_COUNT(lines); i++)
         line_close(lines[i]);
 }
 
-/* The buffers are just below the level for closing. Then many requests need room for their state. */
+/* Each holds little more than its state. Together they use up the budget. */
+static void
+small_streams_cost_no_other_caller(struct mesh *m)
+{
+    struct line *paused = download_without_reading(m, 1);
+
+    for (int i = 0; i < 1500; i++) {
+        (void)ask_start(m, &(struct ask){ .method = "PUT", .body = 400, .how = "late:5000" });
+        mesh_run(m, MS);
+    }
+    expect(m, node_counters(&m->nodes[0]).requests_limited > 0);
+    expect_whole_download(m, paused);
+    mesh_until(m, m->calls_open == 0);
+}
+
+/* The buffers are just below the level for closing. Then many new requests need room. */
 static void
 hoarders_make_room_for_requests(struct mesh *m)
 {
@@ -427,6 +448,9 @@ const struct scenario_of_path limit_scenarios[] = {
       .setup = { .timeouts.buffer_mb = 4, .two_callers = true, NO_EJECTION } },
     { "budget.hoarders_make_room_for_requests", hoarders_make_room_for_requests, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 4 } },
+    { "budget.small_streams_cost_no_other_caller", small_streams_cost_no_other_caller,
+      .where = ONLY_HERE,
+      .setup = { .timeouts.buffer_mb = 8, .two_callers = true, .clients = HTTP2_CLIENTS } },
     { "budget.large_transfers_share_it", large_transfers_share_the_budget,
       .setup = { SMALL_BUDGET } },
     { "limit.a_slow_head", a_slow_head, .setup = { LIMITED } },
