@@ -49,6 +49,7 @@ struct conn {
         uint16_t host_bytes;
         struct gs_addr original; /* in a pod; host_bytes is 0 unless a Service has it */
     } captured; /* the two parts of `destination`, which then decides instead of the requests */
+    uint64_t to_netns; /* of the pod of this node whose address the client has called; else 0 */
     bool draining;
     /* Private to conn.c: the kernel is asked once per connection. */
     bool here_asked, here, owner_asked;

@@ -326,7 +326,7 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
 /* ---- streams ---- */
 
 /* This node's own declaration decides whether the bytes are examined, and whether it takes them. */
-static void
+static struct conn *
 serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
 {
     struct route_accepts accepts = { .http = is->endpoint->protocol == WORKLOAD_AUTO, .tcp = true };
@@ -342,16 +342,15 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
         read_client(is->link, r->client, &is->source);
     if (!accepts.tcp) {
         mux_accept(s);
-        server_serve(s, &is->opts, &is->in->worker->stream_conns);
-        return;
+        return server_conn_base(server_serve(s, &is->opts, &is->in->worker->stream_conns));
     }
     h2_hold_tunnel(s);
-    (void)tcp_server_start(s,
-                           &(struct tcp_options){ .http = &is->opts,
-                                                  .begin = connection_begin,
-                                                  .respond = h2_answer_tunnel,
-                                                  .detects_http = accepts.http },
-                           destination, &is->in->worker->stream_conns);
+    return tcp_server_start(s,
+                            &(struct tcp_options){ .http = &is->opts,
+                                                   .begin = connection_begin,
+                                                   .respond = h2_answer_tunnel,
+                                                   .detects_http = accepts.http },
+                            destination, &is->in->worker->stream_conns);
 }
 
 /* The caller's node tests NetworkPolicy, so only nodes may reach pods. With SPIRE, a VM shows the
@@ -409,7 +408,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     is->caller = callers_label(w, r->caller);
     streams_changed(in, 1);
     if (r->is_tcp) {
-        serve_tcp(is, s, r);
+        serve_tcp(is, s, r)->to_netns = is->netns;
         return;
     }
     mux_accept(s);

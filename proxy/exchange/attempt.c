@@ -60,6 +60,7 @@ fail_exchange(struct exchange *x, enum reason r)
     char addr[GS_ADDR_TEXT];
     const struct endpoint *e = x->attempt.endpoint;
 
+    pod_path_on_failure(x, r);
     if (!e) {
         exchange_fail(x, r, NULL);
         return;

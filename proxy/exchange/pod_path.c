@@ -123,3 +123,14 @@ pod_path_prepare(struct exchange *x)
     knock_await(x->worker, x->route.source.netns, to, &x->attempt.knock);
     return false;
 }
+
+void
+pod_path_on_failure(struct exchange *x, enum reason r)
+{
+    struct conn *client = side_conn(x->downstream);
+
+    if (client && x->route.original.family != 0 && !x->head.is_connect &&
+        !exchange_is_for_node(x) &&
+        (r == REASON_CONNECT_REFUSED || r == REASON_CONNECT_TIMEOUT || r == REASON_NETWORK_POLICY))
+        conn_drain(&client->link);
+}

@@ -12,3 +12,6 @@ const struct endpoint *pod_path_avoid_denied(struct exchange *x, const struct en
 bool pod_path_may_try_other(struct exchange *x);
 /* How the attempt connects to its endpoint, which must be local or have an origin. */
 struct gs_netns_path pod_path_of(const struct exchange *x);
+/* Call it before the error response. If the client has chosen an address that cannot be reached,
+ * its connection ends with that response, so that it resolves the name again. */
+void pod_path_on_failure(struct exchange *x, enum reason r);

@@ -49,18 +49,26 @@ close_port(struct pod_port *p)
     unref(p);
 }
 
-/* The next connections of the pod's clients are no longer captured. */
+static void
+drain_conns_of(const struct pod_port *p, struct gs_list *conns)
+{
+    GS_LIST_EACH_SAFE(n, conns) {
+        const struct conn *c = conn_of_link(n);
+
+        if (c->handler == &p->out.handler || c->handler == &p->in.handler ||
+            c->to_netns == p->netns)
+            conn_drain(n);
+    }
+}
+
+/* Clients connect again: to the pod's replacement, or to the same pod without capture. */
 static void
 on_lingered(struct gs_timer *t)
 {
     struct pod_port *p = GS_CONTAINER(t, struct pod_port, timer);
 
-    GS_LIST_EACH_SAFE(n, &p->out.worker->conns) {
-        const struct http_handler *h = conn_of_link(n)->handler;
-
-        if (h == &p->out.handler || h == &p->in.handler)
-            conn_drain(n);
-    }
+    drain_conns_of(p, &p->out.worker->conns);
+    drain_conns_of(p, &p->out.worker->stream_conns);
     close_port(p);
 }
 

@@ -356,6 +356,10 @@ describe(const struct pod_port *p, const struct gs_netns_ends *ends, struct conn
         c->captured.host_bytes = (uint16_t)strlen(host);
         (void)snprintf(text, sizeof(text), "%s:%u", host, c->captured.port);
     } else {
+        const struct workload_pod *to =
+            from ? workload_table_pod_at(root->workloads, &ends->original) : NULL;
+
+        c->to_netns = to ? to->netns : 0;
         (void)gs_addr_text(&ends->original, text);
     }
     c->destination = gs_strdup(text);
@@ -413,6 +417,7 @@ pod_route_serve(struct pod_port *p, int fd, enum pod_content content)
         c = tcp_server_start(client.stream, &o, client.destination, &w->conns);
         c->captured = client.captured;
         c->peer = client.peer;
+        c->to_netns = client.to_netns;
     } else {
         struct server_conn *http = server_serve(client.stream, o.http, &w->conns);
 

@@ -608,3 +608,30 @@ def test_egress_deny_ends_an_open_connection_of_a_pod(machine):
             os.kill(children(parent)[0], signal.SIGHUP)
             s.recv(1)
     assert inside.works()
+
+
+def serve(pod, port, response):
+    """A server on IPv4 alone. It sends response(bytes, the client's address) for whatever arrives."""
+    def talk(s, client):
+        with s, contextlib.suppress(OSError):
+            while data := s.recv(4096):
+                s.sendall(response(data, client[0]))
+
+    def accept():
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=talk, args=listener.accept(), daemon=True).start()
+
+    pod.sockets.append(listener := pod.inside(socket.create_server, ("", port)))
+    threading.Thread(target=accept, daemon=True).start()
+
+
+def test_a_connection_to_an_address_ends_with_its_pod(machine):
+    client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
+    serve(web, 9000, lambda *_: b"HTTP/1.1 204 No Content\r\n\r\n")
+    machine.run()
+    with client.inside(socket.create_connection, (web.ip, 9000), DEADLINE_S) as s:
+        s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
+        assert s.recv(1000).startswith(b"HTTP/1.1 204")
+        machine.api.delete(web.manifest)
+        assert s.recv(1) == b""

@@ -253,6 +253,55 @@ a_new_pod_ends_the_listener_of_the_former(struct mesh *m)
         gs_fd_close(fd);
 }
 
+static void
+a_connection_to_an_address_ends_with_its_pod(struct mesh *m)
+{
+    struct line *to_gone, *to_other, *to_service;
+
+    begin(m);
+    to_gone = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[0].address);
+    expect(m, post(m, to_gone).status == 200);
+    to_other = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[1].address);
+    expect(m, post(m, to_other).status == 200);
+    to_service = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, CLUSTER_IP);
+    expect(m, post(m, to_service).status == 200);
+    proxy_pod_remove(m->nodes[1].proxy, CALLER_NETNS + 1);
+    mesh_run(m, 2 * SECOND);
+    expect(m, to_gone->ended && !to_other->ended && !to_service->ended);
+    line_close(to_gone);
+    line_close(to_other);
+    line_close(to_service);
+}
+
+static void
+a_connection_to_an_address_ends_with_its_server(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m);
+    instance_listen(&m->instances[0], false);
+    l = open_at(m, &m->nodes[1], POD_INBOUND_PORT, m->instances[0].address);
+    expect(m, post(m, l).status == 503);
+    mesh_run(m, 100 * MS);
+    expect(m, l->ended);
+    line_close(l);
+}
+
+static void
+a_connection_to_an_address_ends_with_its_node(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m);
+    l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[0].address);
+    expect(m, post(m, l).status == 200);
+    machines_cut(m->nodes[0].machine, m->nodes[1].machine, true);
+    mesh_run(m, 60 * SECOND);
+    expect(m, l->ended);
+    machines_cut(m->nodes[0].machine, m->nodes[1].machine, false);
+    line_close(l);
+}
+
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
 
 const struct scenario_of_path pod_scenarios[] = {
@@ -268,5 +317,11 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_new_pod_inherits_no_knock", a_new_pod_inherits_no_knock, IN_PODS },
     { "pods.a_new_pod_ends_the_listener_of_the_former", a_new_pod_ends_the_listener_of_the_former,
       IN_PODS },
+    { "pods.a_connection_to_an_address_ends_with_its_pod",
+      a_connection_to_an_address_ends_with_its_pod, IN_PODS },
+    { "pods.a_connection_to_an_address_ends_with_its_server",
+      a_connection_to_an_address_ends_with_its_server, IN_PODS },
+    { "pods.a_connection_to_an_address_ends_with_its_node",
+      a_connection_to_an_address_ends_with_its_node, IN_PODS },
     { NULL },
 };
