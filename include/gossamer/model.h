@@ -128,8 +128,9 @@ struct model_cluster_endpoint { /* of an EndpointSlice */
     struct gs_addr addr;        /* family 0: only the port, for an ExternalName */
     enum endpoint_tier tier;    /* healthy, draining or pending */
     const char *host;           /* the name of its node, or the ExternalName; may be "" */
-    const char *zone;           /* may be "" */
+    const char *zone;           /* its locality; may be "" */
     bool is_expected;           /* its node will publish it, if that node is a member */
+    bool is_near;               /* this node prefers it, by trafficDistribution */
 };
 
 struct model_cluster_port {
@@ -157,6 +158,11 @@ gs_err model_set_cluster_service(struct model *m, const struct model_cluster_ser
 /* Does an active DestinationRule define subsets for this host, "NAME.NS"? */
 bool model_has_subsets(const struct model *m, struct gs_slice host);
 bool model_has_pods(const struct model *m, struct gs_slice ns); /* meshed ones, on any node */
+
+/* The name and the locality of this node. Both end with a NUL, and last until the next change. */
+struct gs_slice model_own_name(const struct model *m);
+struct gs_slice model_own_zone(const struct model *m);
+bool model_set_own_zone(struct model *m, struct gs_slice zone); /* copied; false: no change */
 
 /* ---- other nodes ---- */
 

@@ -172,7 +172,7 @@ self_json(struct json_out *j, const struct asking *a)
     json_kstr(j, "commit", build_commit());
     json_ku64(j, "services", snapshot_current(n->hub)->workloads->services.count);
     json_ku64(j, "config", snapshot_current(n->hub)->seq);
-    json_kstr(j, "zone", n->config->zone ? n->config->zone : "");
+    json_kslice(j, "zone", model_own_zone(n->model));
     json_kstr(j, "inbound", n->proxy ? gs_addr_text(&n->config->proxy.inbound, inbound) : NULL);
     json_kbool(j, "restarting", a->view.restarting);
     drain_json(j, n, gs_slice_str(n->config->node), &n->id);

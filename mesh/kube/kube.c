@@ -146,6 +146,8 @@ apply(struct kube *k, const struct kube_object *before, const struct kube_object
     if (o->kind == KUBE_NAMESPACE) {
         on_namespace(k, o->name);
     } else if (o->kind == KUBE_NODE) {
+        k->zones_changed |=
+            now && strcmp(before ? before->node.locality : "", now->node.locality) != 0;
         k->addresses_changed = true;
     } else if (o->kind == KUBE_SERVICE) {
         put_service(k, o->ns, gs_slice_str(o->name));
@@ -197,11 +199,38 @@ publish_workloads(void *arg)
         node_workloads_publish(n->workloads, NULL);
 }
 
+const char *
+kube_zone(const struct node *n)
+{
+    const struct kube_object *own =
+        n->kube ? view_find(&n->kube->view, KUBE_NODE, "", gs_slice_str(n->config->node)) : NULL;
+
+    if (n->config->zone)
+        return n->config->zone;
+    return own ? own->node.locality : "";
+}
+
+/* The model and gossip start with kube_zone(). This passes on later changes. */
+static void
+publish_own_zone(struct node *n)
+{
+    if (!n->peers.gossip || !model_set_own_zone(n->model, gs_slice_str(kube_zone(n))))
+        return;
+    node_publish_meta(n);
+    node_records_flush_later(n->records);
+}
+
 static void
 publish(struct kube *k)
 {
     struct node *n = k->node;
 
+    publish_own_zone(n);
+    for (size_t i = 0; k->zones_changed && i < k->view.kinds[KUBE_SERVICE].count; i++) {
+        const struct kube_object *o = k->view.kinds[KUBE_SERVICE].items[i];
+
+        put_service(k, o->ns, gs_slice_str(o->name));
+    }
     if (k->addresses_changed) {
         struct cluster_table *t = kube_addresses(&k->view);
 
@@ -217,7 +246,7 @@ publish(struct kube *k)
             kube_select_pods(&k->view, n->pods, kube_has_just_joined(k), kube_now_ms(k));
         publish_workloads(k);
     }
-    k->pods_changed = k->subsets_changed = k->addresses_changed = false;
+    k->pods_changed = k->subsets_changed = k->addresses_changed = k->zones_changed = false;
 }
 
 static void

@@ -33,3 +33,6 @@ bool kube_has_view(const struct kube *k);
 void kube_attach(struct kube *k);
 void kube_stop(struct kube *k); /* policy then comes from the copies in gossip, as on a VM */
 void kube_free(struct kube *k); /* after the loop has ended */
+
+/* The locality of this node: as configured, or else from the labels of its Node. May be "". */
+const char *kube_zone(const struct node *n);

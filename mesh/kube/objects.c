@@ -11,6 +11,7 @@
     ((items) = gs_arena_zalloc(arena, (count) * sizeof(*(items)) + 1))
 #define PROBES_MAX 64     /* different ports of a pod */
 #define EXCLUDED_MAX 1024 /* ports or ranges of one annotation */
+#define HINTS_MAX 8       /* of one kind, for an endpoint; the API allows no more */
 
 #define MIRROR "kubernetes.io/config.mirror"
 #define PROBE "{httpGet{port},tcpSocket{port},grpc{port}}"
@@ -25,14 +26,16 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
     { "namespaces", "api/v1",
       "metadata{name,labels{" KUBE_MESH_LABEL ",istio*},annotations{linkerd.io/inject}}" },
     { "nodes", "api/v1",
-      "metadata{name,creationTimestamp},spec{podCIDRs,taints{key}},status{addresses{address}}" },
+      "metadata{name,creationTimestamp,labels{topology.*}},"
+      "spec{podCIDRs,taints{key}},status{addresses{address}}" },
     { "services", "api/v1",
       "metadata{name,namespace},spec{selector,ports{name,port,targetPort,protocol,appProtocol},"
       "clusterIPs,ipFamilies,externalName,sessionAffinity,internalTrafficPolicy,"
       "publishNotReadyAddresses},status{loadBalancer{ingress{ip,ipMode}}},tooLarge" },
     { "endpointslices", "apis/discovery.k8s.io/v1",
       "metadata{name,namespace,labels{kubernetes.io/service-name}},ports{name,port,protocol},"
-      "endpoints{addresses,conditions,nodeName,zone,targetRef{kind}},tooLarge" },
+      "endpoints{addresses,conditions,nodeName,zone,hints{forNodes{name},forZones{name}},"
+      "targetRef{kind}},tooLarge" },
     { "pods", "api/v1",
       "metadata{name,namespace,uid,labels,deletionTimestamp,ownerReferences{kind,name,controller},"
       "annotations{gossamer.dev/*,traffic.sidecar.istio.io/*,ambient.istio.io/redirection," MIRROR
@@ -251,11 +254,28 @@ read_namespace(struct kube_object *o, const struct tree *t)
         o->namespace.other_mesh = "Linkerd";
 }
 
+/* Other nodes accept only a short word as a locality. */
+static const char *
+topology(const struct tree *t, const char *label)
+{
+    const char *value = metadata(t, "labels", label);
+    size_t len = 0;
+
+    while (len < 63 && value[len] > ' ' && value[len] <= '~' && value[len] != '/')
+        len++;
+    return value[len] ? "" : value;
+}
+
 static void
 read_node(struct kube_object *o, const struct tree *t)
 {
     struct kube_node *n = &o->node;
+    const char *subzone = topology(t, "topology.istio.io/subzone");
 
+    n->zone = copy(o, topology(t, "topology.kubernetes.io/zone"));
+    n->locality = gs_arena_printf(
+        &o->arena, "%s%s%s%s%s", topology(t, "topology.kubernetes.io/region"),
+        n->zone[0] || subzone[0] ? "/" : "", n->zone, subzone[0] ? "/" : "", subzone);
     NEW_ARRAY(&o->arena, n->addresses.items, kube_list(t, "status.addresses")->count);
     NEW_ARRAY(&o->arena, n->subnets.items, kube_list(t, "spec.podCIDRs")->count);
     KUBE_EACH(a, t, "status.addresses")
@@ -331,6 +351,22 @@ kube_selects(const struct kube_service *s, const struct kube_pod *p)
     return s->selector.count > 0;
 }
 
+static const char *
+read_hint(struct kube_object *o, const struct tree *list)
+{
+    const char *names = "";
+
+    for (size_t i = 0; i < list->count && i < HINTS_MAX; i++)
+        names = gs_arena_printf(&o->arena, "%s %.253s", names, kube_text(list->items[i], "name"));
+    return names;
+}
+
+bool
+kube_is_hinted_for(const struct kube_hints *h, enum kube_hint kind, const char *name)
+{
+    return name[0] && is_one_of(gs_slice_str(name), h->names[kind]);
+}
+
 /* As kube-proxy: a terminating endpoint that still serves is used if no other is ready. */
 static void
 read_slice(struct kube_object *o, const struct tree *t)
@@ -344,6 +380,7 @@ read_slice(struct kube_object *o, const struct tree *t)
     NEW_ARRAY(&o->arena, s->ports.items, kube_list(t, "ports")->count);
     add_ports(o, t, "port", &s->ports);
     NEW_ARRAY(&o->arena, s->endpoints.items, kube_list(t, "endpoints")->count);
+    NEW_ARRAY(&o->arena, s->hints, kube_list(t, "endpoints")->count);
     KUBE_EACH(from, t, "endpoints") {
         const struct tree *addresses = kube_list(*from, "addresses");
         struct model_cluster_endpoint e = { .tier = TIER_PENDING };
@@ -360,7 +397,12 @@ read_slice(struct kube_object *o, const struct tree *t)
             e.tier = TIER_DRAINING;
         e.addr = ips[0];
         e.host = copy(o, kube_text(*from, "nodeName"));
-        e.zone = copy(o, kube_text(*from, "zone"));
+        e.zone = kube_is(*from, "zone", "")
+                     ? ""
+                     : gs_arena_printf(&o->arena, "/%s", kube_text(*from, "zone"));
+        s->hints[s->endpoints.count] =
+            (struct kube_hints){ { read_hint(o, kube_list(*from, "hints.forNodes")),
+                                   read_hint(o, kube_list(*from, "hints.forZones")) } };
         e.is_expected = kube_is(*from, "targetRef.kind", "Pod");
         s->endpoints.items[s->endpoints.count++] = e;
     }

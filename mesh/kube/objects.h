@@ -41,6 +41,8 @@ struct kube_namespace {
 struct kube_node {
     GS_VEC(struct gs_addr) addresses;
     GS_VEC(struct cluster_subnet) subnets; /* of its pods */
+    const char *zone;                      /* its label; may be "" */
+    const char *locality; /* "REGION/ZONE/SUBZONE", without empty parts at the end */
     uint64_t created_ms;
     size_t startup_taint; /* its index in spec.taints, plus 1; 0: there is none */
 };
@@ -86,10 +88,17 @@ struct kube_service {
     enum kube_excess excess; /* also set by services.c */
 };
 
+enum kube_hint { KUBE_FOR_NODES, KUBE_FOR_ZONES, KUBE_HINTS }; /* by precedence */
+
+struct kube_hints {                /* who should use an endpoint */
+    const char *names[KUBE_HINTS]; /* separated by blanks; may be "" */
+};
+
 struct kube_slice {
     struct kube_ports ports;
     /* With port 0. is_expected: it is a pod. */
     GS_VEC(struct model_cluster_endpoint) endpoints;
+    struct kube_hints *hints; /* for each endpoint */
 };
 
 struct kube_pod {
@@ -131,6 +140,7 @@ struct kube_object *kube_object_new(enum kube_kind kind, const struct tree *t);
 struct kube_object *kube_object_shortened(enum kube_kind kind, const struct tree *t);
 void kube_object_free(struct kube_object *o); /* NULL is fine */
 
+bool kube_is_hinted_for(const struct kube_hints *h, enum kube_hint kind, const char *name);
 bool kube_selects(const struct kube_service *s, const struct kube_pod *p);
 /* The port at which a pod serves a port of a Service; 0: it has none with that name. */
 uint16_t kube_target_port(const struct kube_port *port, const struct kube_pod *p);

@@ -97,7 +97,7 @@ struct kube {
     bool has_saved; /* the view was read from state_dir */
     bool has_view, is_attached, is_stopped;
     bool is_applied; /* the node has the view, and gets each change */
-    bool pods_changed, subsets_changed, addresses_changed;
+    bool pods_changed, subsets_changed, addresses_changed, zones_changed;
     struct gs_timer batch, tick;
     uint64_t pods_due_ms;     /* when a pod leaves the mesh; 0: none does */
     uint64_t save_ms;         /* when to save the view; 0: it has not changed */

@@ -24,11 +24,62 @@ count_endpoints(struct view_range slices)
     return count;
 }
 
+struct preference { /* this node prefers the endpoints with this hint */
+    enum kube_hint kind;
+    const char *name; /* "": none */
+};
+
+/* As in kube-proxy, all ready endpoints need such a hint, and one of them must be for this node. */
+static bool
+is_usable(struct view_range slices, struct preference p)
+{
+    bool any = false;
+
+    for (size_t i = 0; i < slices.count; i++) {
+        const struct kube_slice *s = &slices.items[i]->slice;
+
+        for (size_t k = 0; k < s->endpoints.count; k++) {
+            if (s->endpoints.items[k].tier != TIER_HEALTHY)
+                continue;
+            if (!s->hints[k].names[p.kind][0])
+                return false;
+            any |= kube_is_hinted_for(&s->hints[k], p.kind, p.name);
+        }
+    }
+    return any;
+}
+
+static struct preference
+preference_of(const struct view *v, struct view_range slices, struct gs_slice node)
+{
+    const struct kube_object *own = view_find(v, KUBE_NODE, "", node);
+    const struct preference all[] = { { KUBE_FOR_NODES, node.ptr },
+                                      { KUBE_FOR_ZONES, own ? own->node.zone : "" } };
+
+    for (size_t i = 0; i < GS_COUNT(all); i++) {
+        if (is_usable(slices, all[i]))
+            return all[i];
+    }
+    return (struct preference){ .name = "" };
+}
+
+/* A slice has only the zone. */
+static const char *
+locality_of(const struct view *v, const struct model_cluster_endpoint *e)
+{
+    const struct kube_object *o = view_find(v, KUBE_NODE, "", gs_slice_str(e->host));
+
+    return o && o->node.locality[0] ? o->node.locality : e->zone;
+}
+
 /* A slice has the target port under the name of the Service's port. */
 static struct model_cluster_port
-port_of(const struct kube_service *s, const struct kube_port *p, struct view_range slices,
-        bool is_labelled, struct gs_arena *a)
+port_of(const struct view *v, const struct kube_object *o, const struct kube_port *p,
+        struct preference near, struct gs_arena *a)
 {
+    struct view_range slices = view_within(v, KUBE_SLICE, o->ns, o->name);
+    const struct kube_service *s = &o->service;
+    bool is_labelled = kube_is_labelled(v, o->ns);
     struct model_cluster_endpoint *all =
         gs_arena_alloc(a, (count_endpoints(slices) + 1) * sizeof(*all));
     size_t count = 0;
@@ -44,6 +95,8 @@ port_of(const struct kube_service *s, const struct kube_port *p, struct view_ran
         for (size_t k = 0; target != 0 && k < slice->endpoints.count; k++) {
             all[count] = slice->endpoints.items[k];
             all[count].addr.port = target;
+            all[count].zone = locality_of(v, &all[count]);
+            all[count].is_near = kube_is_hinted_for(&slice->hints[k], near.kind, near.name);
             all[count].is_expected &= is_labelled && s->selector.count > 0;
             count += all[count].addr.family == s->family;
         }
@@ -52,16 +105,17 @@ port_of(const struct kube_service *s, const struct kube_port *p, struct view_ran
 }
 
 static void
-fill(const struct view *v, const struct kube_object *o, struct model_cluster_service *out,
-     struct gs_arena *a)
+fill(const struct view *v, const struct kube_object *o, struct gs_slice node,
+     struct model_cluster_service *out, struct gs_arena *a)
 {
     struct view_range slices = view_within(v, KUBE_SLICE, o->ns, o->name);
     const struct kube_service *s = &o->service;
     struct model_cluster_port *ports = gs_arena_alloc(a, (s->ports.count + 1) * sizeof(*ports));
+    struct preference near = preference_of(v, slices, node);
     bool fits = count_endpoints(slices) * s->ports.count <= MODEL_NAMESPACE_ENDPOINTS_MAX;
 
     for (size_t i = 0; i < s->ports.count; i++) /* the model refuses it without reading them */
-        ports[i] = fits ? port_of(s, &s->ports.items[i], slices, kube_is_labelled(v, o->ns), a)
+        ports[i] = fits ? port_of(v, o, &s->ports.items[i], near, a)
                         : (struct model_cluster_port){ .endpoint_count =
                                                            MODEL_NAMESPACE_ENDPOINTS_MAX + 1 };
     out->ports = ports;
@@ -81,7 +135,7 @@ kube_put_service(const struct view *v, struct model *m, const char *ns, struct g
     gs_pulse_beat();
     gs_arena_init(&arena, NULL, 0, 4096);
     if (o)
-        fill(v, o, &out, &arena);
+        fill(v, o, model_own_name(m), &out, &arena);
     e = model_set_cluster_service(m, &out);
     if (out.port_count > 0)
         o->service.excess = e == GS_E_LIMIT ? KUBE_EXCESS_PORTS

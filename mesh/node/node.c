@@ -284,7 +284,7 @@ start_model(struct running *r, uint32_t workers)
     struct node *n = &r->node;
     struct model_options o = { .id = r->node.id,
                                .node = gs_slice_str(c->node),
-                               .zone = gs_slice_str(c->zone ? c->zone : ""),
+                               .zone = gs_slice_str(kube_zone(n)),
                                .ns = gs_slice_str(c->ns),
                                .root_ns = gs_slice_str(c->root_namespace) };
 

@@ -249,7 +249,8 @@ node_meta(const struct node *n, struct gs_buf *out)
     struct codec_meta meta = { .services = 0 };
 
     identity_meta(n->identity, &meta);
-    roster_meta(n->config, n->workloads ? n->workloads->table->services.count : 0, &n->gossip_addr,
+    roster_meta(n->config, model_own_zone(n->model),
+                n->workloads ? n->workloads->table->services.count : 0, &n->gossip_addr,
                 meta.identity, out);
 }
 

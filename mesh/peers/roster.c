@@ -191,15 +191,15 @@ commit_word(void)
 }
 
 void
-roster_meta(const struct config *c, size_t services, const struct gs_addr *reached,
-            const uint64_t *identity, struct gs_buf *out)
+roster_meta(const struct config *c, struct gs_slice zone, size_t services,
+            const struct gs_addr *reached, const uint64_t *identity, struct gs_buf *out)
 {
     struct gs_addr mesh = c->proxy.advertise.family != 0 ? c->proxy.advertise : c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
     struct codec_meta a = { .version = gs_slice_str(build_version()),
                             .commit = commit_word(),
                             .authorizes = true,
-                            .zone = gs_slice_str(c->zone ? c->zone : ""),
+                            .zone = zone,
                             .services = (uint32_t)services };
 
     memcpy(a.identity, identity, sizeof(a.identity));
@@ -209,7 +209,7 @@ roster_meta(const struct config *c, size_t services, const struct gs_addr *reach
     }
     if (c->proxy.mode == CONFIG_PROXY_ON)
         a.inbound = gs_slice_str(gs_addr_text(&mesh, inbound));
-    GS_ASSERT(codec_put_meta(&a, out) == GS_E_OK); /* schema.def limits the zone to 63 bytes */
+    GS_ASSERT(codec_put_meta(&a, out) == GS_E_OK); /* the zone has at most 191 bytes */
 }
 
 /* ---- duplicate names ---- */

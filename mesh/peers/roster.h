@@ -64,5 +64,5 @@ struct gs_slice roster_label(const struct roster *r, const struct gs_id *id, cha
 
 /* Append this node's metadata to out, at most GOSSIP_META_MAX bytes.
  * reached: an address under which other nodes reach this host. identity: see struct codec_meta. */
-void roster_meta(const struct config *c, size_t services, const struct gs_addr *reached,
-                 const uint64_t *identity, struct gs_buf *out);
+void roster_meta(const struct config *c, struct gs_slice zone, size_t services,
+                 const struct gs_addr *reached, const uint64_t *identity, struct gs_buf *out);

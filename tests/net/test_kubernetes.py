@@ -61,6 +61,25 @@ def test_services_and_their_names(mesh, api):
     wait_for("the Service to be gone", lambda: not node.states("web"))
 
 
+def test_a_node_has_the_zone_of_its_labels(mesh, api):
+    def located(name, zone):
+        o = kube_node(name)
+        o["metadata"]["labels"] = {"topology.kubernetes.io/region": "eu", "topology.kubernetes.io/zone": zone}
+        return o
+
+    api.put(located("in-a", "a"), located("in-b", "b"), kube_service("web"),
+            endpoint_slice("web", *((mesh.app(zone).host, f"in-{zone}") for zone in "ab")),
+            manifest("DestinationRule", "web", {"host": "web", "trafficPolicy": {
+                "loadBalancer": {"simple": "ROUND_ROBIN", "localityLbSetting": {"enabled": True}}}}))
+    node, other = mesh.node(kubernetes=api.config()), mesh.node(kubernetes=api.config())
+    for zone in "ab":
+        api.put(located(node.name, zone))
+        wait_for("the zone", lambda: f"eu/{zone}" in [m.get("zone") for m in other.api("GET", "members")["members"]])
+        wait_for("near calls", lambda: {node.ask(target="/", host="web").body.decode() for _ in range(10)} == {zone})
+    node.take_over()
+    assert {node.ask(target="/", host="web").body for _ in range(10)} == {b"b"}
+
+
 def test_only_unmeshed_pods_get_plaintext(mesh, api):
     plain, meshed, vm_app = mesh.app("plain"), mesh.app("meshed"), mesh.app("vm")
     api.put(namespace("default", meshed=True), kube_service("web"), kube_service("db", selector=None),

@@ -347,6 +347,43 @@ the_endpoints_of_a_service(void **state)
     view_fini(&v);
 }
 
+#define FOR(kind, name) "'for" kind "':[{'name':'other'},{'name':'" name "'}]"
+
+static void
+hints_are_used_as_by_kube_proxy(void **state)
+{
+    static const struct {
+        const char *first, *second, *priorities;
+    } rows[] = {
+        { FOR("Zones", "a"), FOR("Zones", "b"), "01" },
+        { FOR("Zones", "b"), FOR("Zones", "a"), "10" },
+        { FOR("Zones", "b"), FOR("Zones", "c"), "00" },
+        { FOR("Zones", "a"), "", "00" },
+        { FOR("Zones", "a") "," FOR("Nodes", "n2"), FOR("Zones", "a") "," FOR("Nodes", "n1"),
+          "10" },
+        { FOR("Zones", "a") "," FOR("Nodes", "n2"), FOR("Zones", "b") "," FOR("Nodes", "n3"),
+          "01" },
+    };
+    struct view v = { .changed = ignore };
+    struct world *w = *state;
+
+    view_put(&v, KUBE_NODE,
+             json("{'metadata':{'name':'n1','labels':{'topology.kubernetes.io/zone':'a'}}}"), 0);
+    put_service(&v, "");
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct endpoint *e;
+
+        put_slice(&v, "a",
+                  TEXT("{'addresses':['10.0.0.1'],'hints':{%s}},"
+                       "{'addresses':['10.0.0.2'],'hints':{%s}}",
+                       rows[i].first, rows[i].second));
+        (void)endpoints_of(w, &v, 1);
+        e = snapshot_current(w->hub)->services[0]->endpoints;
+        assert_string_equal(TEXT("%d%d", e[0].priority, e[1].priority), rows[i].priorities);
+    }
+    view_fini(&v);
+}
+
 static void
 a_meshed_pod_gets_no_plaintext(void **state)
 {
@@ -628,6 +665,8 @@ main(void)
         cmocka_unit_test(the_kept_fields_describe_a_pod),
         cmocka_unit_test_setup_teardown(the_endpoints_of_a_service, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(a_meshed_pod_gets_no_plaintext, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(hints_are_used_as_by_kube_proxy, world_setup,
                                         world_teardown),
         cmocka_unit_test(no_object_stops_a_watch_or_hides),
         cmocka_unit_test(a_large_pod_takes_little_memory),

@@ -56,7 +56,7 @@ struct catalog_instance {
     /* Only for endpoints of EndpointSlices; see struct model_cluster_endpoint */
     const char *host, *zone;
     enum { LISTED_UNKNOWN, LISTED_MESHED, LISTED_UNMESHED, LISTED_LOST } use;
-    bool is_expected;
+    bool is_expected, is_near;
     /* Only for instances of this node */
     bool checked; /* a health check has ended */
     bool passed;  /* one succeeded */
@@ -82,6 +82,7 @@ struct catalog_offer {
     uint64_t hash[2];                 /* of the record's value */
     uint64_t boot, seq;               /* version of the record; 0 for this node's offers */
     bool has_affinity, is_node_local; /* of a Kubernetes Service */
+    bool has_near;                    /* one of its endpoints has is_near */
     size_t count;
     struct catalog_instance instances[]; /* followed by their labels and texts */
 };
@@ -238,6 +239,9 @@ struct catalog_offer *slices_offer(const struct catalog_service *s); /* NULL: it
 /* The value of MODEL_UNMESHED_LABEL; empty: there is none. */
 struct gs_slice slices_unmeshed(const struct label *labels, uint32_t count);
 bool slices_is_unmeshed(const struct catalog_offer *offer, const struct catalog_instance *i);
+/* Does this node prefer other endpoints of the Service? */
+bool slices_is_far(const struct catalog_service *s, const struct catalog_offer *offer,
+                   const struct catalog_instance *i);
 /* Sets `use` of the endpoints of slices, and lends them the labels of other offers. */
 void slices_match(struct catalog_service *s, uint64_t now_ms);
 void slices_drop_labels(const struct catalog_service *s); /* before an offer is freed */

@@ -41,7 +41,7 @@ fill(const struct model_cluster_port *p, struct endpoints *e)
         e->instances[e->count++] = e->instances[i];
         hash =
             hash_text(gs_addr_text(&from->addr, text), hash + from->tier * 2 + from->is_expected);
-        hash = hash_text(from->host, hash_text(from->zone, hash));
+        hash = hash_text(from->host, hash_text(from->zone, hash + from->is_near));
     }
     return hash;
 }
@@ -62,6 +62,9 @@ put_port(struct catalog *c, const struct model_cluster_service *from,
     offer = offers_put(c, c->cluster, s, &e, gs_slice(&hash, sizeof(hash)));
     offer->has_affinity = from->has_affinity;
     offer->is_node_local = from->is_node_local;
+    offer->has_near = false;
+    for (size_t i = 0; i < offer->count; i++)
+        offer->has_near |= offer->instances[i].is_near;
     gs_free(e.instances);
 }
 

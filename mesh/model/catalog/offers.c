@@ -58,6 +58,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
         to->host = pack_text(p, gs_slice_str(from->listed->host)).ptr;
         to->zone = pack_text(p, gs_slice_str(from->listed->zone)).ptr;
         to->is_expected = from->listed->is_expected;
+        to->is_near = from->listed->is_near;
     }
 }
 

@@ -192,6 +192,32 @@ model_set_node(struct model *m, uint64_t now_ms, const struct model_node *n)
     mark_services(c, o);
 }
 
+struct gs_slice
+model_own_name(const struct model *m)
+{
+    return m->catalog.self->name;
+}
+
+struct gs_slice
+model_own_zone(const struct model *m)
+{
+    return m->catalog.self->zone;
+}
+
+bool
+model_set_own_zone(struct model *m, struct gs_slice zone)
+{
+    struct catalog *c = &m->catalog;
+
+    if (gs_slice_eq(c->self->zone, zone))
+        return false;
+    owners_set_name(c->self, c->self->name, zone);
+    m->o.zone = c->self->zone;
+    for (size_t i = 0; i < c->count; i++)
+        catalog_mark(c, c->items[i]);
+    return true;
+}
+
 void
 model_remove_node(struct model *m, const struct gs_id *id)
 {

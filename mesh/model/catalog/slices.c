@@ -68,6 +68,19 @@ find_listed(struct catalog_offer *listed, const struct catalog_owner *owner,
     return owner->state == MODEL_NODE_UP || !i->host[0] || runs_on(i, owner) ? i : NULL;
 }
 
+bool
+slices_is_far(const struct catalog_service *s, const struct catalog_offer *offer,
+              const struct catalog_instance *i)
+{
+    struct catalog_offer *listed = slices_offer(s);
+
+    if (!listed || !listed->has_near)
+        return false;
+    if (offer != listed)
+        i = find_listed(listed, offer->owner, &i->addr);
+    return !i || !i->is_near;
+}
+
 static void
 match_offer(struct catalog_offer *listed, const struct catalog_offer *offer)
 {

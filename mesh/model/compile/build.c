@@ -101,6 +101,7 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
 
     gs_buf_init(&b, INPUT_BYTES_MAX);
     put_u64(&b, s->id);
+    put_text(&b, m->o.zone);
     if (external_offer(s)) /* it may have no endpoint of its own */
         (void)gs_buf_put(&b, external_offer(s)->hash, sizeof(external_offer(s)->hash));
     for (size_t i = 0; slices_offer(s) && i < s->offers.count; i++) /* they may lend labels */
@@ -381,6 +382,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         out[count].protocol = protocol_on_port(offer->protocol, s->port);
         out[count].node = texts.node;
         out[count].zone = texts.zone;
+        out[count].priority = slices_is_far(s, offer, i);
         if (i->host)
             outside_listed(i, &out[count], a);
         if (i->external)
