@@ -162,6 +162,35 @@ upstream_failed(struct upstream *u, enum reason why, const char *details)
     u->worker->failure = NULL;
 }
 
+static void
+on_replaced_closed(void *sink)
+{
+    (void)sink;
+}
+
+/* The application may listen in one family only. Without the mesh, its client would now try that
+ * one. False: no connect has started. */
+static bool
+connect_in_own_family(struct upstream *u)
+{
+    static const struct stream_sink_ops replaced_ops = { .closed = on_replaced_closed };
+    const struct gs_addr *to = &u->queue->at->addr;
+    const struct workload_pod *pod = workload_table_pod_at(u->worker->root->workloads, to);
+    struct gs_netns_path path = { pod ? pod->netns : 0,
+                                  GS_NETNS_INBOUND,
+                                  { .family = to->family == 4 ? 6 : 4 } };
+    struct stream *s =
+        pod ? stream_tcp_connect_by(u->worker->loop, &path, to, u->stream->sink_ops, u) : NULL;
+
+    u->tries_other_family = false;
+    if (!s)
+        return false;
+    stream_attach(u->stream, &replaced_ops, NULL);
+    stream_close(u->stream);
+    u->stream = s;
+    return true;
+}
+
 /* Another node reports a more precise reason than the kernel. */
 static void
 on_refused(void *sink, enum stream_end how)
@@ -171,6 +200,8 @@ on_refused(void *sink, enum stream_end how)
     char details[DETAILS_NODE_MAX + 1];
 
     (void)how;
+    if (u->tries_other_family && connect_in_own_family(u))
+        return;
     if (r.unsent)
         upstream_failed(u, REASON_NONE, NULL);
     else if (r.response && u->is_tunnel)
@@ -235,12 +266,17 @@ connect_local(struct upstream *u, const struct upstream_options *o)
     const struct gs_addr *instance = &u->queue->at->addr;
     const struct workload_pod *pod =
         o->source ? workload_table_pod_at(u->worker->root->workloads, instance) : NULL;
+    struct gs_addr to;
 
     if (!pod)
         return stream_tcp_connect(u->worker->loop, instance, &connecting_ops, u);
+    to = pod->ips[pod->ips[0].family != o->source->family];
+    to.port = o->address->port;
+    u->tries_other_family = to.family != 0 && to.family == o->source->family &&
+                            to.family != o->address->family && gs_addr_eq(o->address, instance);
     return stream_tcp_connect_by(
         u->worker->loop, &(struct gs_netns_path){ pod->netns, GS_NETNS_INBOUND, *o->source },
-        o->address, &connecting_ops, u);
+        u->tries_other_family ? &to : o->address, &connecting_ops, u);
 }
 
 static struct stream *

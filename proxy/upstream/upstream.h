@@ -65,12 +65,13 @@ struct upstream_options {
 struct upstream {
     const struct upstream_protocol *protocol;
     struct worker *worker;
-    struct stream *stream;  /* NULL while `dial` connects */
-    uint32_t streams_limit; /* of the policy; 0: none */
-    bool mesh;              /* the peer is another node */
-    bool reused;            /* it has carried another exchange */
-    bool doubtful;          /* check it before reuse, even if it was just released */
-    bool is_tunnel;         /* it carries one TCP connection */
+    struct stream *stream;   /* NULL while `dial` connects */
+    uint32_t streams_limit;  /* of the policy; 0: none */
+    bool mesh;               /* the peer is another node */
+    bool reused;             /* it has carried another exchange */
+    bool doubtful;           /* check it before reuse, even if it was just released */
+    bool is_tunnel;          /* it carries one TCP connection */
+    bool tries_other_family; /* it connects to a pod in the caller's family, not the endpoint's */
     struct gs_fsm fsm;
     /* For pool.c. The first three decide whether it is available: see pool_update(). */
     uint32_t streams;     /* that the pool has given out */

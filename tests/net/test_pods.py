@@ -635,3 +635,15 @@ def test_a_connection_to_an_address_ends_with_its_pod(machine):
         assert s.recv(1000).startswith(b"HTTP/1.1 204")
         machine.api.delete(web.manifest)
         assert s.recv(1) == b""
+
+
+def test_a_service_with_both_families(machine):
+    client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
+    client.inside(sh, "ip -6 route add default via fd00:8::1")
+    serve(web, 9000, lambda _, source: f"{source} 0".encode())
+    machine.api.put(kube.kube_service("web", clusterIPs=["10.96.9.9", "fd00:96::9"], ipFamilies=["IPv4", "IPv6"],
+                                      ports=[{"name": f"tcp-{p}", "port": p} for p in (PORT, 9000)]))
+    machine.run()
+    wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
+    assert [client.call(ip, port).source for port in (PORT, 9000) for ip in ("10.96.9.9", "fd00:96::9")] == [
+        client.ip, client.ip6, client.ip, "192.0.0.8"]

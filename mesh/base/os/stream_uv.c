@@ -640,6 +640,15 @@ refuse_later(struct tcp *t)
     gs_loop_defer(t->base.loop, &t->failed);
 }
 
+/* For a caller of the other family (RFC 7600, RFC 6666). The kernel would choose the pod's own
+ * address, which the application may trust. */
+static struct gs_addr
+dummy_address(uint8_t family)
+{
+    return family == 4 ? (struct gs_addr){ 4, 0, { 192, 0, 0, 8 } }
+                       : (struct gs_addr){ 6, 0, { 1, [15] = 1 } };
+}
+
 /* The kernel then chooses the port in connect(), where it knows the destination. */
 static int
 socket_in_pod(const struct gs_netns_path *path, uint8_t family)
@@ -649,8 +658,10 @@ socket_in_pod(const struct gs_netns_path *path, uint8_t family)
     struct sockaddr_storage sa;
     socklen_t len;
 
-    if (fd < 0 || source.family != family || gs_addr_is_loopback(&source))
+    if (fd < 0 || source.family == 0 || gs_addr_is_loopback(&source))
         return fd;
+    if (source.family != family)
+        source = dummy_address(family);
     source.port = 0;
     len = gs_addr_to_sockaddr(&source, &sa);
     setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &one, sizeof(one));
