@@ -179,6 +179,22 @@ put_inbound(struct nft *t, const struct pod_plan *p)
     redirect(t, POD_INBOUND_PORT);
 }
 
+static void
+mark_replies(struct nft *t)
+{
+    struct netlink_request *r;
+
+    nft_rule(t);
+    conntrack(t, NFTA_CT_DREG, NFT_CT_MARK);
+    is(t, NFT_CMP_EQ, MARK_DELIVERY);
+    conntrack(t, NFTA_CT_DREG, NFT_CT_DIRECTION);
+    nft_compare(t, NFT_CMP_EQ, &(uint8_t){ IP_CT_DIR_REPLY }, 1);
+    nft_set_register(t, NFT_REG_1, &(uint32_t){ MARK_REPLY }, sizeof(uint32_t));
+    r = nft_expression(t, "meta");
+    netlink_put_be32(r, NFTA_META_KEY, NFT_META_MARK);
+    netlink_put_be32(r, NFTA_META_SREG, NFT_REG_1);
+}
+
 /* These stay in every mode, because open connections depend on them. */
 static void
 put_deliveries(struct nft *t)
@@ -196,15 +212,10 @@ put_deliveries(struct nft *t)
     nft_rule(t);
     meta_is(t, NFT_META_MARK, MARK_DELIVERY);
     conntrack(t, NFTA_CT_SREG, NFT_CT_MARK);
-    nft_rule(t);
-    conntrack(t, NFTA_CT_DREG, NFT_CT_MARK);
-    is(t, NFT_CMP_EQ, MARK_DELIVERY);
-    conntrack(t, NFTA_CT_DREG, NFT_CT_DIRECTION);
-    nft_compare(t, NFT_CMP_EQ, &(uint8_t){ IP_CT_DIR_REPLY }, 1);
-    nft_set_register(t, NFT_REG_1, &(uint32_t){ MARK_REPLY }, sizeof(uint32_t));
-    r = nft_expression(t, "meta");
-    netlink_put_be32(r, NFTA_META_KEY, NFT_META_MARK);
-    netlink_put_be32(r, NFTA_META_SREG, NFT_REG_1);
+    mark_replies(t);
+
+    chain(t, "inner", "filter", NF_INET_PRE_ROUTING, PRIORITY_MANGLE);
+    mark_replies(t);
 }
 
 static void

@@ -5,6 +5,7 @@
  *       in     new connections to a listening port go to :4142
  *       apart  a delivery has the caller's address, so it gets a conntrack zone of its own
  *       back   marks the replies to a delivery, which a routing rule then keeps in the pod
+ *       inner  the same for replies from an inner network, to which the pod forwards a port
  *     table inet gossamer_guard      stays until the pod leaves the mesh
  *       keep   keeps NAT on, so that clients see the end of a dead process's connections
  *       in     refuses connections that were not redirected, except kubelet's probes */

@@ -647,3 +647,19 @@ def test_a_service_with_both_families(machine):
     wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
     assert [client.call(ip, port).source for port in (PORT, 9000) for ip in ("10.96.9.9", "fd00:96::9")] == [
         client.ip, client.ip6, client.ip, "192.0.0.8"]
+
+
+def test_a_port_that_a_pod_forwards_to_an_inner_network(machine):
+    """With the rules of Docker in a pod."""
+    client, web, inner = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "inner")
+    rule = f"fib daddr type local tcp dport 9000 dnat to 172.17.0.2:{PORT}"
+    web.inside(sh, f"""set -e; ip link add inner up type veth peer name outer netns {inner.process.pid}
+        ip address add 172.17.0.1/24 dev inner; echo 1 >/proc/sys/net/ipv4/ip_forward
+        nft 'table ip docker {{ chain a {{ type nat hook prerouting priority -100; {rule}; }}
+                                chain b {{ type nat hook output priority -100; {rule}; }}; }}'""")
+    inner.inside(sh, """ip link set eth0 down; ip link set outer up; ip address add 172.17.0.2/24 dev outer
+                        ip route replace default via 172.17.0.1""")
+    assert client.call(web.ip, 9000).source == client.ip
+    machine.run()
+    call = client.call(web.ip, 9000)
+    assert call.source == client.ip and call.is_proxied and call.works()
