@@ -51,6 +51,7 @@ struct conn {
     } captured; /* the two parts of `destination`, which then decides instead of the requests */
     uint64_t to_netns; /* of the pod of this node whose address the client has called; else 0 */
     bool draining;
+    bool only_tls; /* see tcp_options */
     /* Private to conn.c: the kernel is asked once per connection. */
     bool here_asked, here, owner_asked;
     struct gs_owner owner;

@@ -138,6 +138,7 @@ struct model_cluster_port {
     enum workload_protocol protocol;
     const struct model_cluster_endpoint *endpoints;
     size_t endpoint_count;
+    bool may_be_tls; /* only its name suggests HTTP */
 };
 
 struct model_cluster_service {

@@ -60,6 +60,7 @@ struct route_accepts { /* what a client may send after a CONNECT, or to a forwar
     bool reads_sni;    /* the decision about TCP depends on route_query.sni */
     bool has_rules;    /* what the client sends may lead to another service */
     bool needs_http;   /* it has HTTP routes, or limits that depend on the request */
+    bool only_tls;     /* without `tcp`: a pod may still send TLS */
 };
 struct route_accepts route_accepts(const struct route_query *q);
 /* The same for a connection to the address of a pod; e is from cluster.h. */

@@ -56,6 +56,7 @@ struct slot_evidence {                 /* the part of a slot that successful req
     _Atomic uint8_t connect_failure;
     /* The same for a failure that the status of a response hides; 0 after a success. */
     _Atomic uint8_t hidden_failure;
+    _Atomic bool speaks_http; /* with endpoint.may_be_tls: a plain request has got 2xx */
 };
 
 /* slot.ejection: the end of the ejection in ms, x 4, plus a state: ejected, or tested by one
@@ -155,6 +156,7 @@ struct endpoint {
     uint8_t excluded;                /* enum exclusion, as it applies now */
     uint16_t weight;                 /* percent of the normal weight; 0: no new requests */
     uint8_t priority;                /* those with a lower one are preferred */
+    bool may_be_tls;                 /* as in its service */
     uint64_t hash;                   /* slot_evidence.id */
     uint64_t healthy_since_ms;
     const struct authz_guard *guard; /* of a local instance or an origin; NULL: none */
@@ -533,6 +535,7 @@ struct service { /* one namespace, name and port */
     bool guarded;                    /* an endpoint has a guard */
     bool closes;                     /* a local endpoint has EXCLUDE_ALL */
     bool has_entry;                  /* a ServiceEntry describes it */
+    bool may_be_tls;                 /* only the name of a Kubernetes port suggests HTTP */
     uint32_t subnet_count;
     const struct route_subnet *subnets; /* the `addresses` of that entry */
 };

@@ -220,6 +220,7 @@ add_ports(struct kube_object *o, const struct tree *t, const char *number, struc
         else if (p.target == 0)
             p.target_name = copy(o, target);
         p.protocol = protocol_of(*from, &p);
+        p.may_be_tls = p.protocol < WORKLOAD_TCP && kube_is(*from, "appProtocol", "");
         out->items[out->count++] = p;
     }
 }

@@ -53,6 +53,7 @@ struct kube_port {    /* only TCP */
     uint16_t target;         /* of a Service; 0: see target_name */
     const char *target_name; /* a port of the pod */
     enum workload_protocol protocol;
+    bool may_be_tls; /* only its name suggests HTTP */
 };
 
 struct kube_ports {

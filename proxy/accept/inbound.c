@@ -329,28 +329,30 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
 static struct conn *
 serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
 {
-    struct route_accepts accepts = { .http = is->endpoint->protocol == WORKLOAD_AUTO, .tcp = true };
+    struct route_accepts accepts = route_accepts_at_pod(is->endpoint);
+    struct tcp_options o = { &is->opts, connection_begin, .only_tls = accepts.only_tls };
+    struct gs_list *conns = &is->in->worker->stream_conns;
     char destination[HOST_BYTES_MAX + 8];
 
-    if (cluster_is_pod_service(is->name, is->port))
-        accepts = route_accepts_at_pod(is->endpoint);
+    if (!cluster_is_pod_service(is->name, is->port)) {
+        accepts.http = is->endpoint->protocol == WORKLOAD_AUTO || o.only_tls;
+        accepts.tcp = true;
+    }
     (void)snprintf(destination, sizeof(destination), "%.*s.%.*s:%u", GS_SLICE_FMT(is->name),
                    GS_SLICE_FMT(is->ns), is->port);
     is->is_tcp = true;
     is->opts.refused_outcome = NULL;
     if (r->client.len > 0)
         read_client(is->link, r->client, &is->source);
-    if (!accepts.tcp) {
+    o.detects_http = accepts.http;
+    o.respond = accepts.tcp ? h2_answer_tunnel : NULL;
+    if (accepts.tcp)
+        h2_hold_tunnel(s);
+    else
         mux_accept(s);
-        return server_conn_base(server_serve(s, &is->opts, &is->in->worker->stream_conns));
-    }
-    h2_hold_tunnel(s);
-    return tcp_server_start(s,
-                            &(struct tcp_options){ .http = &is->opts,
-                                                   .begin = connection_begin,
-                                                   .respond = h2_answer_tunnel,
-                                                   .detects_http = accepts.http },
-                            destination, &is->in->worker->stream_conns);
+    if (accepts.tcp || o.only_tls)
+        return tcp_server_start(s, &o, destination, conns);
+    return server_conn_base(server_serve(s, &is->opts, conns));
 }
 
 /* The caller's node tests NetworkPolicy, so only nodes may reach pods. With SPIRE, a VM shows the

@@ -532,7 +532,8 @@ attempt_failed(struct exchange *x, enum reason reported)
         fail_exchange(x, REASON_OWN_FAULT);
         return;
     }
-    if (r == REASON_OVERFLOW || r == REASON_EGRESS || r == REASON_DENIED) { /* no endpoint failed */
+    if (r == REASON_OVERFLOW || r == REASON_EGRESS || r == REASON_DENIED ||
+        (r == REASON_MISDIRECTED && tunnel_is_unexpected(x))) { /* no endpoint failed */
         fail_exchange(x, r);
         return;
     }

@@ -408,6 +408,8 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     if (x->canary)
         canary_on_response(x, status, latency_ns(x));
     at->stale_forgiven = false;
+    if (e->may_be_tls && status / 100 == 2 && !x->tunnel && !evidence_of(x, at)->speaks_http)
+        evidence_of(x, at)->speaks_http = true;
     record_connection(x, REASON_NONE);
     if (result == BALANCE_SUCCESS)
         balance_observe(x->worker, e, latency_ns(x));

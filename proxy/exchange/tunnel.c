@@ -29,6 +29,28 @@ without_http_limits(const struct connection_policy *from, struct gs_arena *arena
     return p;
 }
 
+static bool
+needs_http(const struct subset *s)
+{
+    return (s->connections &&
+            (s->connections->max_pending > 0 || s->connections->max_requests > 0)) ||
+           (s->balance &&
+            (s->balance->hash.source == HASH_FIELD || s->balance->hash.source == HASH_COOKIE));
+}
+
+/* An instance that takes both would believe an identity header that a client has hidden in TLS. */
+bool
+tunnel_may_be_tls(const struct exchange *x)
+{
+    if (slots_evidence(x->root->slots, x->attempt.endpoint->slot)->speaks_http)
+        x->worker->failure = "it has responded to plain HTTP; for TLS, set appProtocol: https";
+    else if (x->route.subset->tls || (!x->route.inbound && needs_http(x->route.subset)))
+        x->worker->failure = "its DestinationRule needs HTTP; for TLS, set appProtocol: https";
+    else
+        return true;
+    return false;
+}
+
 void
 tunnel_prepare(struct exchange *x)
 {

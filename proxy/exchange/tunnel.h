@@ -5,6 +5,15 @@
 
 #include "proxy/exchange/exchange.h"
 
+/* Is this TLS to a port whose name suggests HTTP? */
+static inline bool
+tunnel_is_unexpected(const struct exchange *x)
+{
+    return x->head.is_connect && side_conn(x->downstream) && side_conn(x->downstream)->only_tls;
+}
+
+bool tunnel_may_be_tls(const struct exchange *x); /* for the next function */
+
 /* Does the endpoint's own node declare the protocol that this exchange has, HTTP or TCP? If not, it
  * sets worker.failure. Applies to every exchange. */
 static inline bool
@@ -12,6 +21,8 @@ tunnel_suits_endpoint(const struct exchange *x)
 {
     const struct endpoint *e = x->attempt.endpoint;
 
+    if (tunnel_is_unexpected(x) && e->may_be_tls)
+        return tunnel_may_be_tls(x);
     if (x->head.is_connect == (e->protocol == WORKLOAD_TCP) || e->protocol == WORKLOAD_AUTO ||
         (e->origin && !e->origin->is_target))
         return true;

@@ -157,7 +157,8 @@ plan_inbound(struct pod_port *p, const struct gs_netns_ends *ends, struct tcp_op
     o->begin = begin_inbound_tcp;
     o->connects_at_once = connects_at_once(own_target(p, ends->original.port).endpoint);
     o->detects_http = accepts.http;
-    return accepts.tcp;
+    o->only_tls = accepts.only_tls;
+    return accepts.tcp || accepts.only_tls;
 }
 
 /* ---- leaving the cluster ---- */
@@ -330,7 +331,8 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
     o->reads_name = accepts.reads_sni;
     o->has_rules = accepts.has_rules;
     o->needs_http = accepts.needs_http;
-    return accepts.tcp;
+    o->only_tls = accepts.only_tls;
+    return accepts.tcp || accepts.only_tls;
 }
 
 /* ---- new connections ---- */

@@ -198,9 +198,12 @@ accepts_of(const struct route_query *q, const struct host_target *to)
     if (to->service) {
         a.http = to->service->protocol != WORKLOAD_TCP;
         a.tcp = !a.http || to->service->protocol == WORKLOAD_AUTO;
+        a.only_tls = !a.tcp && to->service->may_be_tls && !to->routes &&
+                     !(to->vhost && to->vhost->limit_count > 0);
     }
     a.reads_sni =
-        a.tcp && route_table_reads_sni(snapshot_connection_routes(to->vhost, q->from->ns), q->from);
+        (a.tcp || a.only_tls) &&
+        route_table_reads_sni(snapshot_connection_routes(to->vhost, q->from->ns), q->from);
     a.has_rules = a.reads_sni || (a.http && to->routes);
     a.needs_http = a.http && (to->routes || limits_requests(to->vhost));
     return a;
@@ -213,7 +216,7 @@ decide_connect(const struct route_query *q, struct route_decision *d)
 
     if (!q->is_bytes && q->sni.len == 0 && (accepts.http || accepts.reads_sni))
         d->action = ROUTE_ACCEPT_CONNECT;
-    else if (accepts.tcp)
+    else if (accepts.tcp || accepts.only_tls)
         decide_connection(q, d);
     else
         refuse(d, REASON_NO_ROUTE, "%.*s is declared as HTTP, and takes no TCP connections",
@@ -292,8 +295,9 @@ route_accepts_at_pod(const struct endpoint *e)
     if (e->addr.port == POD_INBOUND_PORT)
         return (struct route_accepts){ .http = e->local, .tcp = true };
     return (struct route_accepts){ .http = e->protocol != WORKLOAD_TCP,
-                                   .tcp = e->protocol == WORKLOAD_TCP ||
-                                          e->protocol == WORKLOAD_AUTO };
+                                   .tcp =
+                                       e->protocol == WORKLOAD_TCP || e->protocol == WORKLOAD_AUTO,
+                                   .only_tls = e->may_be_tls && e->protocol < WORKLOAD_TCP };
 }
 
 bool

@@ -164,7 +164,7 @@ static bool
 is_disguised(struct tcp_conn *c, struct gs_slice bytes)
 {
     return detect_disguise(&c->disguise, bytes) ||
-           (c->opts.needs_http &&
+           ((c->opts.needs_http || c->opts.only_tls) &&
             (c->disguise.state == DISGUISE_NAME || c->disguise.state == DISGUISE_REST));
 }
 
@@ -233,7 +233,7 @@ on_step(struct gs_defer *d)
 static void
 set_content(struct tcp_conn *c, enum content content)
 {
-    c->content = content;
+    c->content = c->opts.only_tls && content != CONTENT_TLS ? CONTENT_HTTP : content;
     gs_loop_disarm(c->loop, &c->timer);
 }
 
@@ -260,8 +260,10 @@ detect(struct tcp_conn *c)
     enum content content = detect_client(input);
     char name[HOST_BYTES_MAX + 1] = "";
 
-    if (content == CONTENT_HTTP && c->opts.relays_connect &&
-        gs_slice_starts(input, GS_SLICE("CONNECT "))) {
+    if (c->opts.only_tls && input.ptr[0] != TLS_HANDSHAKE) {
+        content = CONTENT_HTTP;
+    } else if (content == CONTENT_HTTP && c->opts.relays_connect &&
+               gs_slice_starts(input, GS_SLICE("CONNECT "))) {
         content = CONTENT_BYTES;
         if (c->disguise.state != DISGUISE_NONE)
             c->disguise.state = DISGUISE_REST;
@@ -308,8 +310,11 @@ on_timer(struct gs_timer *t)
         advance(c);
     } else if (c->refused) {
         reset(c, REASON_NONE);
-    } else if (gs_fsm_is(&c->fsm, TCP_IDLE)) { /* the server may be the one that speaks first */
-        begin_exchange(c, GS_SLICE_NONE);
+    } else if (c->opts.only_tls && c->received == 0) { /* as the HTTP server ends a silent client */
+        stop(c, REASON_NONE);
+        stream_close(c->conn.stream);
+    } else if (gs_fsm_is(&c->fsm, TCP_IDLE) && !c->opts.only_tls) {
+        begin_exchange(c, GS_SLICE_NONE); /* the server may be the one that speaks first */
     }
     await_content(c);
 }
@@ -561,6 +566,17 @@ waits_for_client(struct conn *base)
 
 /* ---- start ---- */
 
+static void
+await_first_byte(struct tcp_conn *c)
+{
+    const struct http_server_options *http = c->opts.http;
+
+    if (!c->opts.only_tls)
+        gs_loop_arm(c->loop, &c->timer, c->opts.connects_at_once ? 0 : DETECT_MS);
+    else if (http->head_ms > 0 || http->idle_ms > 0)
+        gs_loop_arm(c->loop, &c->timer, http->head_ms > 0 ? http->head_ms : http->idle_ms);
+}
+
 struct conn *
 tcp_server_start(struct stream *s, const struct tcp_options *o, const char *destination,
                  struct gs_list *conns)
@@ -578,6 +594,7 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     c->conn = (struct conn){ .protocol = &protocol,
                              .stream = s,
                              .handler = o->http->handler,
+                             .only_tls = o->only_tls,
                              .destination = gs_strdup(destination) };
     c->response.ops = &response_ops;
     c->loop = s->loop;
@@ -596,6 +613,6 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     stream_end_on_exit(s, STREAM_RESET);
     gs_loop_defer(c->loop, &c->step);
     if (!content_is_known(c->content) && !o->respond)
-        gs_loop_arm(c->loop, &c->timer, o->connects_at_once ? 0 : DETECT_MS);
+        await_first_byte(c);
     return &c->conn;
 }

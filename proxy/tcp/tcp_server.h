@@ -21,6 +21,7 @@ struct tcp_options { /* copied */
     bool reads_name;
     bool has_rules;  /* so the client's first bytes may lead to another service */
     bool needs_http; /* so bytes that may be a request are refused */
+    bool only_tls;   /* with detects_http: whatever does not begin like TLS is HTTP */
 };
 
 /* Takes over the events of the stream. destination: "HOST:PORT"; copied. conns: the list that the

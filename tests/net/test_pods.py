@@ -663,3 +663,34 @@ def test_a_port_that_a_pod_forwards_to_an_inner_network(machine):
     machine.run()
     call = client.call(web.ip, 9000)
     assert call.source == client.ip and call.is_proxied and call.works()
+
+
+def test_the_name_of_a_port_is_a_hint(machine):
+    def ask(address, data, caller=None):
+        with (caller or client).inside(socket.create_connection, address, DEADLINE_S) as s, contextlib.suppress(ConnectionError):
+            s.sendall(data)
+            return s.recv(1000)
+
+    hello, request = b"\x16\x03\x01\0\1\0", b"GET / HTTP/1.1\r\nHost: web\r\n\r\n"
+    client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    for port in 9000, 9001:
+        serve(web, port, lambda data, _: b"HTTP/1.1 204 No Content\r\n\r\n" if data.startswith(b"GET") else data)
+    machine.api.put(kube.kube_service("web", clusterIPs=["10.96.9.9"], ports=[
+        {"name": "http", "port": 9000}, {"name": "http-declared", "port": 9001, "appProtocol": "http"}]))
+    machine.run()
+    wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
+    service, pod = ("10.96.9.9", 9000), (web.ip, 9000)
+    assert ask(service, hello) == ask(pod, hello) == ask(pod, hello, plain) == hello
+    assert b" 400 " in ask(("10.96.9.9", 9001), hello) and b" 400 " in ask(service, b"\0\1\2\r\n\r\n")
+    assert not ask(service, b"\x16\x03" + request)
+    for kind, spec in {
+            "VirtualService": {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]},
+            "RateLimit": {"host": "web", "limits": [{"requests": 1000, "period": "1s"}]},
+            "DestinationRule": {"host": "web", "trafficPolicy": {"connectionPool": {"http": {"http2MaxRequests": 9}}}},
+            "AuthorizationPolicy": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]}}.items():
+        machine.api.put(manifest(kind, "web", spec))
+        wait_for(f"the {kind}", lambda: ask(service, hello) != hello)
+        machine.api.delete(manifest(kind, "web", spec))
+        wait_for(f"the end of the {kind}", lambda: ask(service, hello) == hello)
+    assert b" 204 " in ask(service, request)
+    assert not any((ask(service, hello), ask(pod, hello), ask(pod, hello, plain)))

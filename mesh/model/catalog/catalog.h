@@ -79,10 +79,10 @@ struct catalog_offer {
     struct catalog_service *service;
     const struct object *entry; /* the first ServiceEntry that it comes from; NULL: none */
     struct gs_slice protocol;
-    uint64_t hash[2];                 /* of the record's value */
-    uint64_t boot, seq;               /* version of the record; 0 for this node's offers */
-    bool has_affinity, is_node_local; /* of a Kubernetes Service */
-    bool has_near;                    /* one of its endpoints has is_near */
+    uint64_t hash[2];   /* of the record's value */
+    uint64_t boot, seq; /* version of the record; 0 for this node's offers */
+    bool has_affinity, is_node_local, may_be_tls; /* of a Kubernetes Service */
+    bool has_near;                                /* one of its endpoints has is_near */
     size_t count;
     struct catalog_instance instances[]; /* followed by their labels and texts */
 };

@@ -58,10 +58,11 @@ put_port(struct catalog *c, const struct model_cluster_service *from,
 
     GS_ASSERT(s); /* there is room */
     e.instances = gs_calloc(p->endpoint_count + 1, sizeof(*e.instances));
-    hash = fill(p, &e) * 4 + from->has_affinity * 2u + from->is_node_local;
+    hash = fill(p, &e) * 8 + p->may_be_tls * 4u + from->has_affinity * 2u + from->is_node_local;
     offer = offers_put(c, c->cluster, s, &e, gs_slice(&hash, sizeof(hash)));
     offer->has_affinity = from->has_affinity;
     offer->is_node_local = from->is_node_local;
+    offer->may_be_tls = p->may_be_tls;
     offer->has_near = false;
     for (size_t i = 0; i < offer->count; i++)
         offer->has_near |= offer->instances[i].is_near;

@@ -380,6 +380,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         b->service.closes |= out[count].local && out[count].excluded == EXCLUDE_ALL;
         out[count].service = service;
         out[count].protocol = protocol_on_port(offer->protocol, s->port);
+        out[count].may_be_tls = b->service.may_be_tls;
         out[count].node = texts.node;
         out[count].zone = texts.zone;
         out[count].priority = slices_is_far(s, offer, i);
@@ -616,6 +617,7 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.kind = outside_kind(s);
     if (s->offers.count > 0)
         b->service.protocol = protocol_on_port(offers_protocol(s, NULL), s->port);
+    b->service.may_be_tls = slices_offer(s) && slices_offer(s)->may_be_tls && !external_offer(s);
     build_endpoints(m, s, b);
     build_subsets(m, s, b);
     GS_ASSERT(b->service.subset_count > 0);

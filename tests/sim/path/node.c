@@ -40,6 +40,7 @@ build_endpoint(struct node *n, struct gs_arena *a, const char *service, const st
     e->generation = atomic_load(&slots_at(n->slots, e->slot)->generation);
     e->tier = from->tier;
     e->weight = 100;
+    e->may_be_tls = n->mesh->setup.pods;
     e->protocol = n->mesh->setup.protocol;
     e->local = from->machine == n->machine;
     e->owner = id_of(from->machine);
@@ -202,6 +203,7 @@ publish(struct node *n)
     b->service.ns = GS_SLICE("default");
     b->service.name = GS_SLICE("tools");
     b->service.port = 80;
+    b->service.may_be_tls = m->setup.pods;
     b->service.protocol = m->setup.protocol;
     b->service.endpoints = e;
     b->service.endpoint_count = count;

@@ -302,6 +302,30 @@ a_connection_to_an_address_ends_with_its_node(struct mesh *m)
     line_close(l);
 }
 
+static void
+refused_tls_ejects_nothing(struct mesh *m)
+{
+    struct line *l;
+    uint32_t accepted;
+
+    begin(m);
+    for (uint32_t i = 0; i < 2; i++) /* only their own nodes see these responses */
+        expect(m, call(m, m->instances[i].address).status == 200);
+    accepted = m->instances[0].accepted + m->instances[1].accepted;
+    for (uint32_t i = 0; i < 40; i++) {
+        l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT,
+                    i % 4 ? CLUSTER_IP : m->instances[0].address);
+        line_say(l, "\x16\x03\x01");
+        l->to->raw_requests++; /* a connection counts as one */
+        mesh_until(m, l->ended);
+        expect(m, l->heard == 0);
+        line_close(l);
+    }
+    expect(m, m->instances[0].accepted + m->instances[1].accepted == accepted);
+    for (uint32_t i = 0; i < 2; i++)
+        expect(m, !node_ejects(&m->nodes[0], &m->instances[i]));
+}
+
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
 
 const struct scenario_of_path pod_scenarios[] = {
@@ -323,5 +347,6 @@ const struct scenario_of_path pod_scenarios[] = {
       a_connection_to_an_address_ends_with_its_server, IN_PODS },
     { "pods.a_connection_to_an_address_ends_with_its_node",
       a_connection_to_an_address_ends_with_its_node, IN_PODS },
+    { "pods.refused_tls_ejects_nothing", refused_tls_ejects_nothing, IN_PODS },
     { NULL },
 };
