@@ -123,6 +123,8 @@ on_accept_timer(struct gs_timer *t)
 /* ---- drain ---- */
 
 #define RETIRE_GRACE_MS 5000 /* for other nodes to move to the next process */
+#define UNUSED_MAX_MS 30000  /* of a TCP connection, in an old pod of the DaemonSet */
+#define UNUSED_CHECK_MS 1000
 
 static void
 worker_stop(struct worker *w)
@@ -224,10 +226,30 @@ abort_connections(struct worker *w)
     mesh_out_abort(w->mesh_out);
 }
 
+/* Kubernetes waits for the old pod, and would cut these connections in the end, maybe in use. */
+static void
+abort_unused(struct gs_list *conns)
+{
+    GS_LIST_EACH_SAFE(n, conns) {
+        struct conn *c = conn_of_link(n);
+
+        if (c->protocol->unused_ms && c->protocol->unused_ms(c) >= UNUSED_MAX_MS)
+            conn_abort(n);
+    }
+}
+
 static void
 on_drain_timer(struct gs_timer *t)
 {
-    abort_connections(GS_CONTAINER(t, struct worker, drain_timer));
+    struct worker *w = GS_CONTAINER(t, struct worker, drain_timer);
+
+    if (w->end != PROXY_RETIRE) {
+        abort_connections(w);
+        return;
+    }
+    gs_loop_arm(w->loop, t, UNUSED_CHECK_MS);
+    abort_unused(&w->conns);
+    abort_unused(&w->stream_conns);
 }
 
 static void
@@ -276,6 +298,8 @@ drain_start(struct worker *w, enum proxy_end how)
     } else if (how == PROXY_RETIRE) {
         inbound_retire(w->inbound);
         gs_loop_arm(w->loop, &w->retire_timer, RETIRE_GRACE_MS);
+        if (w->root->cluster && w->root->workloads->pods.count > 0)
+            gs_loop_arm(w->loop, &w->drain_timer, UNUSED_CHECK_MS);
     } else {
         inbound_drain(w->inbound);
         GS_LIST_EACH_SAFE(n, &w->conns)

@@ -34,6 +34,8 @@ struct conn_protocol {
     /* The streams that can be shed alone, which `usage` leaves out. May be NULL. */
     void (*list_streams)(struct conn *c, conn_stream_cb on_stream, void *arg);
     bool (*waits_for_client)(struct conn *c); /* and not for a response */
+    /* How long a TCP connection has been quiet while it awaits no response. May be NULL. */
+    uint64_t (*unused_ms)(struct conn *c);
 };
 
 struct conn {

@@ -40,13 +40,15 @@ struct tcp_conn {
     struct gs_buf input; /* that the handler has not got yet */
     uint64_t received;   /* bytes */
     uint64_t first_byte_ms, last_byte_ms;
-    uint32_t charged; /* for `input` */
+    uint64_t unused_since_ms; /* the server's last byte, or the start */
+    uint32_t charged;         /* for `input` */
     struct gs_fsm fsm;
     enum content content;
     struct detect_disguise disguise;
     bool awaits_server; /* its first bytes, for `disguise` */
     bool refused;       /* the exchange has failed before the content was known */
     bool eof;           /* all input was read */
+    bool client_spoke_last;
     bool request_ended, response_ended;
 };
 
@@ -382,6 +384,8 @@ response_data(struct side *to, struct gs_slice bytes)
 {
     struct tcp_conn *c = of_response(to);
 
+    c->unused_since_ms = c->loop->now_ms;
+    c->client_spoke_last = false;
     if (server_spoke(c, bytes))
         stream_write_slice(c->conn.stream, bytes);
 }
@@ -469,6 +473,7 @@ sink_data(void *sink, struct gs_slice bytes)
     if (c->received == 0)
         c->first_byte_ms = c->loop->now_ms;
     c->last_byte_ms = c->loop->now_ms;
+    c->client_spoke_last = true;
     c->received += bytes.len;
     if (is_relaying(c)) {
         (void)pass(c, bytes);
@@ -564,6 +569,18 @@ waits_for_client(struct conn *base)
            (!content_is_known(c->content) || gs_fsm_is(&c->fsm, TCP_ENDING));
 }
 
+/* A client that has spoken last may wait for the result of a long query. */
+static uint64_t
+unused_ms(struct conn *base)
+{
+    struct tcp_conn *c = of_conn(base);
+
+    if (!gs_fsm_is(&c->fsm, TCP_OPEN) || c->client_spoke_last || c->eof ||
+        stream_has_unsent(base->stream))
+        return 0;
+    return c->loop->now_ms - c->unused_since_ms;
+}
+
 /* ---- start ---- */
 
 static void
@@ -586,7 +603,8 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
                                                    .abort = abort_conn,
                                                    .shed = shed,
                                                    .usage = usage,
-                                                   .waits_for_client = waits_for_client };
+                                                   .waits_for_client = waits_for_client,
+                                                   .unused_ms = unused_ms };
     static const struct stream_sink_ops sink_ops = { sink_room,    sink_data, sink_ended,
                                                      sink_drained, NULL,      sink_closed };
     struct tcp_conn *c = gs_zalloc(sizeof(*c));
@@ -599,6 +617,7 @@ tcp_server_start(struct stream *s, const struct tcp_options *o, const char *dest
     c->response.ops = &response_ops;
     c->loop = s->loop;
     c->opts = *o;
+    c->unused_since_ms = c->loop->now_ms;
     c->content = o->detects_http || o->reads_name ? CONTENT_PENDING : CONTENT_BYTES;
     c->awaits_server = o->detects_http && !o->serves_host;
     c->disguise.state = c->awaits_server ? DISGUISE_FIRST_LINE : DISGUISE_NONE;

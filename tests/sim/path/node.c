@@ -227,7 +227,7 @@ node_init(struct mesh *m, uint32_t index)
     n->mesh = m;
     n->machine = &machines.at[index];
     n->outbounds[0] = at_port(n->machine, OUTBOUND_PORT);
-    n->outbounds[1] = at_port(n->machine, OUTBOUND_PORT + 1);
+    n->outbounds[1] = at_port(n->machine, OUTBOUND_PORT + (m->setup.pods ? 10 : 1));
 }
 
 static int

@@ -5,6 +5,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/listener.h>
 
+#include "tests/sim/path/flow.h"
 #include "tests/sim/path/netns_sim.h"
 #include "tests/sim/path/scenarios.h"
 
@@ -326,7 +327,51 @@ refused_tls_ejects_nothing(struct mesh *m)
         expect(m, !node_ejects(&m->nodes[0], &m->instances[i]));
 }
 
+static void
+on_retired(void *node)
+{
+    ((struct node *)node)->drained = true;
+}
+
+static void
+ends_only_unused_connections(struct mesh *m, struct node *n)
+{
+    const struct script holds = { 10, .holds = true };
+    struct flow *unused, *used, *waiting;
+
+    m->instances[1].listed = false;
+    begin(m);
+    unused = flow_start(m, &(struct flow_plan){ .client = holds, .server = holds });
+    used = flow_start(m, &(struct flow_plan){ .client = holds, .server = holds });
+    waiting = flow_start(m, &(struct flow_plan){ .client = holds, .server = { .holds = true } });
+    mesh_run(m, SECOND);
+    n->drains = true;
+    proxy_drain(n->proxy, PROXY_RETIRE,
+                &(struct proxy_drain_events){ n->loop, on_retired, NULL, n });
+    for (uint32_t i = 0; i < 3; i++) {
+        mesh_run(m, 20 * SECOND);
+        expect(m, flow_works(m, used) && !waiting->client.reset);
+        expect(m, unused->client.reset == (i > 0));
+    }
+    proxy_escalate(n->proxy, PROXY_ABORT);
+    mesh_run(m, SECOND);
+}
+
+static void
+an_update_of_the_callers_node(struct mesh *m)
+{
+    ends_only_unused_connections(m, &m->nodes[0]);
+}
+
+static void
+an_update_of_the_servers_node(struct mesh *m)
+{
+    ends_only_unused_connections(m, &m->nodes[1]);
+}
+
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
+#define TCP_IN_PODS                                                                                \
+    .where = ONLY_THERE, .setup = { .pods = true, .instances = 3, .protocol = WORKLOAD_TCP }
 
 const struct scenario_of_path pod_scenarios[] = {
     { "pods.the_application_sees_the_caller", the_application_sees_the_caller, IN_PODS },
@@ -348,5 +393,7 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_connection_to_an_address_ends_with_its_node",
       a_connection_to_an_address_ends_with_its_node, IN_PODS },
     { "pods.refused_tls_ejects_nothing", refused_tls_ejects_nothing, IN_PODS },
+    { "pods.an_update_of_the_callers_node", an_update_of_the_callers_node, TCP_IN_PODS },
+    { "pods.an_update_of_the_servers_node", an_update_of_the_servers_node, TCP_IN_PODS },
     { NULL },
 };
