@@ -48,7 +48,7 @@ struct tcp_conn {
     bool awaits_server; /* its first bytes, for `disguise` */
     bool refused;       /* the exchange has failed before the content was known */
     bool eof;           /* all input was read */
-    bool client_spoke_last;
+    bool client_spoke_last, is_tls;
     bool request_ended, response_ended;
 };
 
@@ -470,8 +470,10 @@ sink_data(void *sink, struct gs_slice bytes)
 {
     struct tcp_conn *c = sink;
 
-    if (c->received == 0)
+    if (c->received == 0) {
         c->first_byte_ms = c->loop->now_ms;
+        c->is_tls = bytes.len > 0 && bytes.ptr[0] == TLS_HANDSHAKE;
+    }
     c->last_byte_ms = c->loop->now_ms;
     c->client_spoke_last = true;
     c->received += bytes.len;
@@ -569,13 +571,14 @@ waits_for_client(struct conn *base)
            (!content_is_known(c->content) || gs_fsm_is(&c->fsm, TCP_ENDING));
 }
 
-/* A client that has spoken last may wait for the result of a long query. */
+/* A client that has spoken last may wait for the result of a long query. With HTTPS, the server's
+ * last bytes may be only a session ticket, or the headers of a slow response. */
 static uint64_t
 unused_ms(struct conn *base)
 {
     struct tcp_conn *c = of_conn(base);
 
-    if (!gs_fsm_is(&c->fsm, TCP_OPEN) || c->client_spoke_last || c->eof ||
+    if (!gs_fsm_is(&c->fsm, TCP_OPEN) || c->client_spoke_last || c->is_tls || c->eof ||
         stream_has_unsent(base->stream))
         return 0;
     return c->loop->now_ms - c->unused_since_ms;

@@ -337,12 +337,13 @@ static void
 ends_only_unused_connections(struct mesh *m, struct node *n)
 {
     const struct script holds = { 10, .holds = true };
-    struct flow *unused, *used, *waiting;
+    struct flow *unused, *used, *waiting, *tls;
 
     m->instances[1].listed = false;
     begin(m);
     unused = flow_start(m, &(struct flow_plan){ .client = holds, .server = holds });
     used = flow_start(m, &(struct flow_plan){ .client = holds, .server = holds });
+    tls = flow_start(m, &(struct flow_plan){ .client = holds, .server = holds, .hello = "tools" });
     waiting = flow_start(m, &(struct flow_plan){ .client = holds, .server = { .holds = true } });
     mesh_run(m, SECOND);
     n->drains = true;
@@ -350,7 +351,7 @@ ends_only_unused_connections(struct mesh *m, struct node *n)
                 &(struct proxy_drain_events){ n->loop, on_retired, NULL, n });
     for (uint32_t i = 0; i < 3; i++) {
         mesh_run(m, 20 * SECOND);
-        expect(m, flow_works(m, used) && !waiting->client.reset);
+        expect(m, flow_works(m, used) && !waiting->client.reset && !tls->client.reset);
         expect(m, unused->client.reset == (i > 0));
     }
     proxy_escalate(n->proxy, PROXY_ABORT);
