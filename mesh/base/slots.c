@@ -1,11 +1,12 @@
 /* slots.c - stable numbers for endpoints. All slots are in one anonymous mapping that never moves.
  * The control thread owns everything except the atomics. */
+#include <gossamer/slots.h>
+
 #include <sys/mman.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
-#include <gossamer/snapshot.h>
 
 struct slot_key { /* the rest of a slot */
     struct slot_evidence evidence;
