@@ -557,14 +557,14 @@ ended_streams_stay_within_the_budget(struct mesh *m)
     for (size_t i = 0; i < GS_COUNT(lines); i++) {
         lines[i] = http2_line(m);
         frame(lines[i], SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
-        for (uint32_t id = 1; id < 2 * H2_STREAMS_MAX; id += 2) {
+        for (uint32_t id = 1; id < 2 * H2_STREAMS_MAX && !lines[i]->ended; id += 2) {
             begin_call(lines[i], call_new(m, &(struct ask){ .how = id == 1 ? "hold" : "bytes:0" }),
                        "\x82", END_STREAM, id);
             mesh_run(m, 2 * MS);
         }
     }
-    expect(m, node_counters(&m->nodes[0]).shed > 0 &&
-                  node_counters(&m->nodes[0]).exchanges_open == GS_COUNT(lines));
+    expect(m, node_counters(&m->nodes[0]).shed > 0);
+    expect(m, m->nodes[0].loop->blocks.state_bytes + m->nodes[0].loop->blocks.held_bytes < 1 << 20);
     for (size_t i = 0; i < GS_COUNT(lines); i++)
         line_close(lines[i]);
 }
