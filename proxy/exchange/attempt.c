@@ -186,6 +186,8 @@ limit_sharing(const struct exchange *x, struct upstream_options *o)
     size_t bytes = is_shared ? head_list_bytes(&x->head) : 0;
 
     o->head_kib = bytes > H2_SHARED_HEAD_BYTES ? (uint16_t)(bytes / 1024) : 0;
+    if (is_shared && x->head.count > HEAD_FIELDS_USUAL) /* as if it were larger than any other */
+        o->head_kib += HEAD_WRITTEN_MAX / 1024;
     o->is_exclusive = is_shared && e->origin && origin_logs_in(&x->head);
 }
 

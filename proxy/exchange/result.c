@@ -547,7 +547,7 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
     case REASON_UPSTREAM_RESET:
-        if (caller_was_slow(x))
+        if (caller_was_slow(x) || x->head.count > HEAD_FIELDS_USUAL)
             return;
         record_fault(x, OUTLIER_LOCAL);
         break;

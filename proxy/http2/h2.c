@@ -22,6 +22,16 @@ spend(struct h2 *m, uint32_t idle_frames)
     return NGHTTP2_ERR_CALLBACK_FAILURE;
 }
 
+/* One frame can move all streams in the tree. So a client gets either a tree or many streams. */
+static int
+check_priority(struct h2 *m, const nghttp2_priority_spec *p)
+{
+    if (p->stream_id == 0 && !p->exclusive)
+        return 0;
+    m->has_dependencies = true;
+    return m->streams_max > H2_STREAMS_MAX ? spend(m, UINT32_MAX) : 0;
+}
+
 static void
 leave_session(struct h2_stream *hs)
 {
@@ -51,6 +61,9 @@ on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg
 
     if (frame->hd.type != NGHTTP2_HEADERS)
         return 0;
+    if ((frame->hd.flags & NGHTTP2_FLAG_PRIORITY) &&
+        check_priority(m, &frame->headers.pri_spec) != 0)
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
     if (m->role == H2_SERVER && frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
         hs = h2_stream_new(m, HS_HEADERS);
         h2_stream_enter_session(hs, frame->hd.stream_id);
@@ -165,6 +178,9 @@ on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
         if (hd->length > 0 || (hd->flags & NGHTTP2_FLAG_END_STREAM))
             return 0;
         break;
+    case NGHTTP2_GOAWAY:
+    case NGHTTP2_SETTINGS: /* these two may visit every stream */
+        return spend(m, hd->length > 0 ? m->streams_max / H2_STREAMS_MAX : 1);
     default:
         break;
     }
@@ -249,6 +265,8 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             nghttp2_session_get_remote_settings(session, NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE);
         gs_loop_defer(m->loop, &m->changed);
         break;
+    case NGHTTP2_PRIORITY:
+        return check_priority(m, &frame->priority.pri_spec);
     case NGHTTP2_PING:
         on_ping(m, &frame->ping);
         break;
@@ -480,6 +498,7 @@ h2_wire_allow_streams(struct h2 *m, uint32_t count)
 {
     const nghttp2_settings_entry setting = { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, count };
 
+    m->streams_max = count;
     (void)nghttp2_submit_settings(m->session, NGHTTP2_FLAG_NONE, &setting, 1);
     h2_flush_later(m);
 }

@@ -268,6 +268,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->to_node = o->to_node || o->shared;
     m->large_frames = o->large_frames;
     m->role = o->role;
+    m->streams_max = H2_STREAMS_MAX;
     m->last_id = INT32_MAX;
     m->resets_max = o->resets_max;
     m->peer_head_bytes = UINT32_MAX;

@@ -100,6 +100,7 @@ struct h2 {
     enum reason why;          /* why it ends */
     enum reason violation;    /* detected inside a callback of nghttp2 */
     uint32_t stream_count;    /* streams in the session */
+    uint32_t streams_max;     /* servers: as last announced */
     int32_t last_id;          /* of the final GOAWAY; before that, INT32_MAX */
     uint32_t partial_heads;   /* streams whose headers are incomplete */
     uint32_t idle_frames;     /* token bucket; see h2_spend_idle_frame() */
@@ -121,9 +122,10 @@ struct h2 {
     uint32_t header_bytes_max, header_fields_max;           /* see h2_options */
     bool forwards, shared, large_frames, internal, to_node; /* the same */
     bool settings_received, settings_acknowledged;
-    bool eof_due;     /* follows `unread` */
-    bool draining;    /* no new streams */
-    bool awaits_ping; /* h2_retire(): the peer may not have seen the GOAWAY yet */
+    bool has_dependencies; /* the client orders its streams in a tree (RFC 7540 5.3) */
+    bool eof_due;          /* follows `unread` */
+    bool draining;         /* no new streams */
+    bool awaits_ping;      /* h2_retire(): the peer may not have seen the GOAWAY yet */
 };
 
 /* Counts a rejected stream or connection. */

@@ -18,8 +18,7 @@ struct h2_server {
     const struct http_server_options *opts;
     struct gs_timer sweep;
     struct gs_defer deferred_free;
-    uint32_t streams_max; /* as last announced */
-    uint64_t retired_ms;  /* when the first GOAWAY was sent */
+    uint64_t retired_ms; /* when the first GOAWAY was sent */
 };
 
 struct refusal { /* a handler that only responds with an error */
@@ -83,11 +82,13 @@ refuse(struct h2_server *c, struct stream *s, struct head *h, enum reason why, c
 static void
 allow_more_streams(struct h2_server *c)
 {
-    if (c->h2->shared)
+    struct h2 *m = c->h2;
+
+    if (m->shared)
         return;
-    if (c->streams_max < H2_CLIENT_STREAMS_MAX)
-        h2_wire_allow_streams(c->h2, c->streams_max *= 2);
-    else if (c->h2->stream_count == c->streams_max)
+    if (m->streams_max < H2_CLIENT_STREAMS_MAX && !m->has_dependencies)
+        h2_wire_allow_streams(m, m->streams_max * 2);
+    else if (m->stream_count == m->streams_max)
         count_refused(c, REASON_HTTP2_STREAMS, NULL, GS_SLICE_NONE);
 }
 
@@ -99,7 +100,7 @@ on_request(void *arg, struct stream *s, struct head *h)
     struct gs_why why = { "" };
     enum reason r = hs->head->refused;
 
-    if (c->h2->stream_count > c->streams_max / 2)
+    if (c->h2->stream_count > c->h2->streams_max / 2)
         allow_more_streams(c);
     if (r == REASON_NONE)
         r = head_check_http2_request(h, &hs->head->arena, &why);
@@ -330,7 +331,6 @@ h2_server_start(struct conn *from, const struct http_server_options *opts,
     gs_list_init(&c->conn.link);
     gs_list_push_back(&from->link, &c->conn.link); /* before `from` */
     c->opts = opts;
-    c->streams_max = H2_STREAMS_MAX;
     c->h2 = h2_new(&(struct h2_options){ .loop = s->loop,
                                          .role = H2_SERVER,
                                          .events = &events,

@@ -191,11 +191,20 @@ static void
 many_fields_pass(struct mesh *m)
 {
     static char fields[200 * 6 + 1];
+    uint32_t accepted;
 
     for (size_t at = 0; at + 1 < sizeof(fields); at += 6)
         memcpy(fields + at, "a: b\r\n", 6);
     m->response_headers = fields;
     expect(m, ask(m, &(struct ask){ .fields = fields })->status == 200);
+    for (int i = 0; i < 30; i++) /* Node.js takes only 128 */
+        (void)ask(
+            m, &(struct ask){ .method = "PUT", .how = "reset", .then = "reset", .fields = fields });
+    expect(m, !node_ejects(&m->nodes[0], &m->instances[0]) &&
+                  !node_ejects(&m->nodes[0], &m->instances[1]));
+    accepted = m->instances[0].accepted + m->instances[1].accepted;
+    expect(m, get(m)->status == 200 &&
+                  m->instances[0].accepted + m->instances[1].accepted == accepted + 1);
 }
 
 /* The client pauses for 5 minutes, while the response comes or does not. */
@@ -266,9 +275,20 @@ a_stalled_response_is_cut_if_wanted(struct mesh *m)
 
 /* ---- floods ---- */
 
-enum { DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PING = 6, WINDOW_UPDATE = 8, CONTINUATION };
-enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4, PADDED = 8 };
+enum {
+    DATA,
+    HEADERS,
+    PRIORITY,
+    RST_STREAM,
+    SETTINGS,
+    PING = 6,
+    GOAWAY,
+    WINDOW_UPDATE,
+    CONTINUATION
+};
+enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4, PADDED = 8, HAS_PRIORITY = 32 };
 #define GET "\x82\x86\x84\x01\x05tools"
+#define UNKNOWN "\x82\x86\x84\x01\x0ax.y.z.mesh"
 
 static void
 frame(struct line *l, uint8_t type, uint8_t flags, uint32_t id, struct gs_slice payload)
@@ -410,6 +430,30 @@ a_request_behind_the_final_goaway_is_not_executed(struct mesh *m)
     mesh_run(m, 100 * MS);
     expect(m, behind->arrived == 0 && !l->ended);
     line_close(l);
+}
+
+/* Each of these frames may cost work for every stream. Few streams allow hundreds of them. */
+static void
+many_streams_allow_fewer_costly_frames(struct mesh *m)
+{
+    for (unsigned kind = 0; kind < 6; kind++) {
+        bool has_many = kind % 2 == 1;
+        struct line *l = http2_line(m);
+
+        frame(l, SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
+        m->nodes[0].raw_requests += H2_STREAMS_MAX;
+        for (uint32_t id = 1; id < (has_many ? 400 : 40); id += 2)
+            frame(l, HEADERS, END_HEADERS | END_STREAM, id, GS_SLICE(UNKNOWN));
+        if (kind / 2 == 0)
+            frame(l, PRIORITY, 0, 3, GS_SLICE("\x80\0\0\0\0"));
+        if (kind / 2 == 1)
+            frame(l, HEADERS, END_HEADERS | HAS_PRIORITY, 401, GS_SLICE("\0\0\0\1\0" UNKNOWN));
+        for (int i = 0; kind / 2 == 2 && i < H2_IDLE_FRAMES_BURST * 3 / 4; i++)
+            frame(l, GOAWAY, 0, 0, GS_SLICE("\0\0\0\0\0\0\0\0"));
+        mesh_run(m, 100 * MS);
+        expect(m, l->ended == has_many);
+        line_close(l);
+    }
 }
 
 /* The instance closes its connection if it gets a PING. */
@@ -677,6 +721,8 @@ const struct scenario_of_path http2_scenarios[] = {
       .setup = { GRPC, .instances = 1 } },
     { "grpc.pings_find_a_frozen_client", pings_find_a_frozen_client,
       .setup = { GRPC, .instances = 1 } },
+    { "http2.many_streams_allow_fewer_costly_frames", many_streams_allow_fewer_costly_frames,
+      .where = ONLY_HERE },
     { "http2.padding_does_not_use_up_the_window", padding_does_not_use_up_the_window,
       .where = ONLY_HERE },
     { "http2.zero_windows_stay_within_the_budget", zero_windows_stay_within_the_budget,
