@@ -175,8 +175,8 @@ void stat_table_free(struct stat_table *t);
 /* For the worker; NULL if there is no id. */
 struct stat_cell *stat_table_get(struct stat_table *t, uint32_t id, const struct stat_key *key);
 /* For the worker: a request starts (1) or stops (-1) using the number, which is not released
- * meanwhile. Returns how many use it then; 0 if there is no id. */
-uint32_t stat_table_use(struct stat_table *t, uint32_t id, int by);
+ * meanwhile. */
+void stat_table_use(struct stat_table *t, uint32_t id, int by);
 size_t stat_table_labels(const struct stat_table *t); /* of STAT_LABELS_MAX */
 bool stat_table_is_used(const struct stat_table *t, uint32_t id);
 /* For the worker. name: copied; shorter than STAT_MODEL_BYTES. */

@@ -390,16 +390,15 @@ stat_table_get(struct stat_table *t, uint32_t id, const struct stat_key *key)
     return add_cell(t, id, key);
 }
 
-uint32_t
+void
 stat_table_use(struct stat_table *t, uint32_t id, int by)
 {
     uint32_t users;
 
     if (id >= STAT_CELLS_MAX)
-        return 0;
+        return;
     users = atomic_load_explicit(&t->numbers[id].users, memory_order_relaxed) + (uint32_t)by;
     atomic_store_explicit(&t->numbers[id].users, users, memory_order_release);
-    return users;
 }
 
 size_t

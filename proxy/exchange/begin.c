@@ -9,8 +9,7 @@
 #include "proxy/telemetry/llm.h"
 #include "proxy/telemetry/trace.h"
 
-/* Returns how many requests of this worker use these counters. */
-static uint32_t
+static void
 count_request(struct exchange *x, const struct exchange_route *route, uint32_t stat)
 {
     if (route->inbound) {
@@ -20,7 +19,7 @@ count_request(struct exchange *x, const struct exchange_route *route, uint32_t s
         x->caller_version = worker_caller(x->worker, route->caller)->version;
     }
     x->stat = stat;
-    return stat_table_use(x->worker->stats, stat, 1);
+    stat_table_use(x->worker->stats, stat, 1);
 }
 
 static bool
@@ -113,7 +112,6 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
 {
     struct exchange *x = exchange_new(w, downstream, h);
     struct rule_fault fault;
-    uint32_t alike;
 
     x->route = *route;
     x->affinity.session = route->session;
@@ -121,11 +119,10 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     x->root = w->root;
     snapshot_pin(x->root, w->index);
     if (route->egress) {
-        alike = count_request(x, route, route->stat);
+        count_request(x, route, route->stat);
         begin_egress(x);
     } else {
-        alike = count_request(x, route,
-                              route->inbound ? route->subset->stat_in : route->subset->stat_out);
+        count_request(x, route, route->inbound ? route->subset->stat_in : route->subset->stat_out);
         copy_head(x);
     }
     if (exchange_is_balanced(x))
@@ -141,7 +138,8 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         return &x->request;
     }
     exchange_charge(x);
-    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS && !budget_admits(w, alike)) {
+    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
+        !budget_admits(w, x->caller, x->stat, &x->alike)) {
         exchange_fail(x, REASON_MEMORY, NULL);
         return &x->request;
     }

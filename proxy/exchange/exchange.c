@@ -150,6 +150,8 @@ exchange_done(struct exchange *x)
     exchange_release_root(x);
     retries_end(x);
     counter_sub(&w->counters.exchanges_open, 1);
+    if (x->alike)
+        (*x->alike)--;
     if (x->route.egress)
         counter_sub(&w->counters.egress_open, 1);
     if (x->llm)

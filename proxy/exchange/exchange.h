@@ -77,6 +77,7 @@ struct exchange {
     uint64_t blocked_since_ms, blocked_ms;
     const char *caller;          /* its name */
     const char *caller_version;  /* NULL: unknown */
+    uint32_t *alike;             /* see budget_admits(); NULL: not counted */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
     struct canary_watch *canary; /* NULL: no rollout judges it */
     struct trace *trace;         /* NULL: it is not sampled */

@@ -339,7 +339,7 @@ result_count(struct exchange *x)
     }
     count_http(x->cell, x, r, x->retries_used);
     stat_active(x->cell, -1);
-    (void)stat_table_use(w->stats, x->stat, -1);
+    stat_table_use(w->stats, x->stat, -1);
 }
 
 /* For a rollout. What this node, another node or the caller has caused counts for no version. */

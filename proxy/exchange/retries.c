@@ -42,8 +42,8 @@ retries_use_newest(struct exchange *x)
     else
         snapshot_unpin(x->root, w->index);
     if (newest->stat_out != x->stat) {
-        (void)stat_table_use(w->stats, newest->stat_out, 1);
-        (void)stat_table_use(w->stats, x->stat, -1);
+        stat_table_use(w->stats, newest->stat_out, 1);
+        stat_table_use(w->stats, x->stat, -1);
         x->stat = newest->stat_out;
     }
     x->root = w->root;

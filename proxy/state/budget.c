@@ -51,16 +51,23 @@ overdraft(const struct worker *w, size_t more)
     return used > limit / 4 * 3 ? used - limit / 4 * 3 : 0;
 }
 
+/* Buffers count only a little against other callers. They may be those of the busiest one. */
 bool
-budget_admits(struct worker *w, uint32_t alike)
+budget_admits(struct worker *w, const char *caller, uint32_t stat, uint32_t **alike)
 {
     size_t limit = budget_limit(w), total = atomic_load(&w->proxy->held_bytes);
+    uint64_t hash = caller ? gs_hash(caller, strlen(caller), w->opts->seed) : 0;
+    bool is_busy;
 
+    *alike = &w->budget.alike[(hash + stat) % GS_COUNT(w->budget.alike)];
+    is_busy = ++**alike > BUDGET_FEW_REQUESTS;
+    if (!is_busy && total > limit / 32)
+        total = limit / 32;
     if (fixed_bytes_of(w) > w->budget.fixed_bytes + BUDGET_STEP_BYTES)
         budget_update(w);
     for (uint32_t i = 0; i < w->opts->workers; i++)
         total += fixed_bytes_of(w->proxy->workers[i]);
-    return total < (alike > BUDGET_FEW_REQUESTS ? limit : limit + limit / 16);
+    return total < (is_busy ? limit : limit + limit / 16);
 }
 
 bool

@@ -39,6 +39,7 @@ struct budget {
     size_t heap_peak_bytes;          /* the highest use of the heap since it was last trimmed */
     _Atomic size_t held_bytes;       /* in buffers, at the last update; other workers read it */
     size_t fixed_bytes;              /* of connections and requests, at the last update */
+    uint32_t alike[1024];            /* requests in flight, by a hash of caller and subset */
 };
 
 /* on_excess: gets budget.shed after a turn that left an excess. on_timer: gets budget.timer.
@@ -53,9 +54,10 @@ size_t budget_limit(const struct worker *w); /* bytes, for all workers */
 /* The bytes that this worker has to free. One that uses less than its share keeps all of it. */
 size_t budget_excess(struct worker *w);
 #define BUDGET_FEW_REQUESTS 256 /* in flight on one worker; these are always admitted */
-/* May one more request start? alike: those in flight of the same caller and subset. Others are
- * refused later than the callers that fill the budget. */
-bool budget_admits(struct worker *w, uint32_t alike);
+/* May one more request start? Those that fill the budget are refused before those of other callers,
+ * or for other subsets. caller: its name, or NULL. stat: the number of the subset's counters.
+ * Sets *alike to a count, which must be decremented when the request ends, also a refused one. */
+bool budget_admits(struct worker *w, const char *caller, uint32_t stat, uint32_t **alike);
 /* Is there room for more idle connections with the state of TLS or HTTP/2? */
 bool budget_keeps_idle(const struct worker *w);
 /* The body needs this much now. False: there is no room, and nothing has changed. */

@@ -327,15 +327,23 @@ another_caller_may_pause(struct mesh *m)
 static void
 small_streams_cost_no_other_caller(struct mesh *m)
 {
-    struct line *paused = download_without_reading(m, 1);
+    struct line *paused = download_without_reading(m, 1), *heads[30];
 
     for (int i = 0; i < 1500; i++) {
         (void)ask_start(m, &(struct ask){ .method = "PUT", .body = 400, .how = "late:5000" });
         mesh_run(m, MS);
     }
     expect(m, node_counters(&m->nodes[0]).requests_limited > 0);
+    for (size_t i = 0; i < GS_COUNT(heads); i++) { /* too few buffers to be shed */
+        heads[i] = line_open(m, &m->nodes[0]);
+        line_say(heads[i], "GET / HTTP/1.1\r\nx: ");
+    }
+    mesh_run(m, 100 * MS);
+    expect(m, ask(m, &(struct ask){ .caller = 1 })->status == 200);
     expect_whole_download(m, paused);
     mesh_until(m, m->calls_open == 0);
+    for (size_t i = 0; i < GS_COUNT(heads); i++)
+        line_close(heads[i]);
 }
 
 /* The buffers are just below the level for closing. Then many new requests need room. */
