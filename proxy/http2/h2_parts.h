@@ -72,6 +72,8 @@ struct h2_stream {
     bool output_ended;         /* END_STREAM follows the queue */
     bool end_sent;             /* and has been sent */
     bool is_probed;            /* its other end uses keep-alive pings */
+    bool is_unframed;          /* it carries a TCP connection, whose every byte counts */
+    bool reset_due;            /* RST_STREAM follows the queue */
     bool is_reset;             /* we have submitted RST_STREAM */
     bool refused;              /* server: the rest of the request is dropped */
 };

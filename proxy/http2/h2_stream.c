@@ -195,7 +195,8 @@ h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
     hs->moved_ms = hs->h2->loop->now_ms;
     if (gs_fsm_is(&hs->fsm, HS_CLOSING) || gs_fsm_is(&hs->fsm, HS_LOST)) {
         h2_wire_consumed(hs, bytes.len);
-        h2_wire_reset(hs, H2_CODE_CANCEL); /* the sink had ended it normally */
+        if (!hs->reset_due || !h2_wire_has_window(hs)) /* a peer that writes may never read */
+            h2_wire_reset(hs, H2_CODE_CANCEL);
         return;
     }
     if (hs->in.bytes == 0)
@@ -274,7 +275,7 @@ h2_stream_sent(struct h2_stream *hs, size_t bytes)
     hs->base.sent += bytes;
     hs->moved_ms = hs->h2->loop->now_ms;
     gs_blocks_consume(&hs->base.queue, pool_of(hs), bytes);
-    if (hs->drained_due && hs->base.queue.bytes <= STREAM_LOW_BYTES)
+    if ((hs->drained_due || hs->reset_due) && hs->base.queue.bytes <= STREAM_LOW_BYTES)
         work_later(hs);
 }
 
@@ -357,13 +358,26 @@ hs_close(struct stream *s)
         h2_wire_reset(hs, H2_CODE_NONE);
 }
 
+/* The last bytes before a reset often give its reason, so they are sent first. h2_life.c ends the
+ * wait for a peer that does not take them. */
 static void
 hs_abort(struct stream *s)
 {
     struct h2_stream *hs = h2_stream_of(s);
 
+    hs->reset_due =
+        hs->is_unframed && s->queue.bytes > 0 && pool_of(hs)->pressure == GS_PRESSURE_NONE;
     end(hs);
-    h2_wire_reset(hs, hs->h2->conn ? H2_CODE_INTERNAL : H2_CODE_CANCEL);
+    if (!hs->reset_due)
+        h2_wire_reset(hs, hs->h2->conn ? H2_CODE_INTERNAL : H2_CODE_CANCEL);
+    else if (hs->in.bytes > 0) /* a blocked writer continues, and gets the reset for that */
+        h2_wire_consumed(hs, hs->in.bytes);
+}
+
+static void
+hs_on_exit(struct stream *s, enum stream_end how)
+{
+    h2_stream_of(s)->is_unframed = how == STREAM_RESET;
 }
 
 static bool
@@ -390,8 +404,9 @@ h2_stream_held(const struct h2_stream *hs)
     return hs->charged + gs_blocks_held(&hs->base.queue) + hs_held(&hs->base);
 }
 
-static const struct stream_ops hs_ops = { hs_write, hs_flush, hs_shutdown, hs_resume,
-                                          hs_close, hs_abort, hs_stale,    .held = hs_held };
+static const struct stream_ops hs_ops = { hs_write,  hs_flush,        hs_shutdown,
+                                          hs_resume, hs_close,        hs_abort,
+                                          hs_stale,  .held = hs_held, .on_exit = hs_on_exit };
 
 /* ---- events ---- */
 
@@ -424,6 +439,8 @@ on_work(struct gs_defer *d)
 
     if (gs_fsm_is(&hs->fsm, HS_CLOSING)) {
         gs_blocks_clear(&hs->in, pool_of(hs));
+        if (hs->reset_due && s->queue.bytes == 0)
+            h2_wire_reset(hs, H2_CODE_CANCEL);
         if (hs->reported != REPORTED_CLOSED) {
             hs->reported = REPORTED_CLOSED;
             s->sink_ops->closed(s->sink);

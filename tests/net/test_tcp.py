@@ -67,6 +67,24 @@ def test_bytes_half_close_and_reset(pair):
     assert r.status == 404 and b"is a TCP service" in r.body
 
 
+def test_bytes_arrive_before_the_reset_of_a_client(mesh):
+    host = new_address()
+    with socket.create_server((new_address(), 5181)) as listener:
+        n = mesh.node(proxy={"forward": forward(host, out=7001)}, external=[
+            {"name": "out", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}])
+        with connect(host, 7001) as client, listener.accept()[0] as server:
+            server.settimeout(DEADLINE_S)
+            server.sendall(b"hello")
+            client.recv(1)  # closing with unread input sends a reset
+            n.freeze()
+            client.sendall(b"bye")
+            client.close()
+            n.signal("CONT")
+            assert server.recv(9) == b"bye"
+            with pytest.raises(ConnectionResetError):
+                server.recv(1)
+
+
 def test_a_reset_reaches_a_client_that_only_writes(mesh):
     host = new_address()
     with socket.create_server((new_address(), 5181)) as listener:

@@ -567,6 +567,13 @@ on_unpolled(struct tcp *t, int status, int events)
         input_ended(t, STREAM_RESET);
 }
 
+/* The input of a client that has reset its connection matters only if it is relayed as bytes. */
+static bool
+reads_until_error(const struct tcp *t)
+{
+    return t->resets && !t->eof && t->base.sink_ops->room(t->base.sink) > 0;
+}
+
 static void
 handle_events(struct tcp *t, int status, int events)
 {
@@ -577,7 +584,7 @@ handle_events(struct tcp *t, int status, int events)
         return;
     }
     if ((t->accepted || t->eof) && !(t->poll.events & UV_READABLE) &&
-        (status < 0 || (events & (UV_DISCONNECT | UV_PRIORITIZED)))) {
+        (status < 0 ? !reads_until_error(t) : (events & (UV_DISCONNECT | UV_PRIORITIZED)))) {
         on_unpolled(t, status, events);
         return;
     }

@@ -58,7 +58,25 @@ resets_are_passed_on(struct mesh *m)
         flows_abort(f->server->at);
         expect(m, !flow_works(m, f) && f->client.reset);
     }
-    expect(m, stat_of(m).failed == 4 && !node_ejects(&m->nodes[0], &m->instances[0]));
+    /* A reset after the client's FIN is no failure. */
+    expect(m, stat_of(m).failed == 2 && !node_ejects(&m->nodes[0], &m->instances[0]));
+}
+
+/* Also those that wait for the window of a stream between nodes. */
+static void
+bytes_arrive_before_the_reset(struct mesh *m)
+{
+    const struct script resets = { H2_WINDOW_BYTES + 1000, .after_eof = true, .resets = true };
+
+    EACH_WAY(way)
+    {
+        struct flow *f = flow_run(m, &(struct flow_plan){ .way = way, .server = resets });
+
+        expect(m, f->client.reset && f->client.got == resets.bytes);
+        f = flow_run(m, &(struct flow_plan){ .way = way, .client = resets });
+        mesh_run(m, SECOND);
+        expect(m, f->server->reset && f->server->got == resets.bytes);
+    }
 }
 
 /* Both write, and neither reads. */
@@ -479,6 +497,7 @@ const struct scenario_of_path tunnel_scenarios[] = {
     { "tcp.detected_by_a_greeting", without_faults_all_are_complete,
       .setup = { AUTO, .greets = true } },
     SCENARIO(resets_are_passed_on, TCP),
+    SCENARIO(bytes_arrive_before_the_reset, TCP),
     SCENARIO(a_reset_reaches_a_blocked_writer, TCP),
     SCENARIO(a_killed_node_resets_both_sides, TCP),
     SCENARIO(no_timeout_and_no_change_ends_it, TCP, SHORT),
