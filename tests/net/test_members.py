@@ -4,6 +4,7 @@
 """
 import json
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -363,7 +364,7 @@ def test_machines_of_a_group_come_and_go(mesh):
     for n in others:
         n.kill()
     mesh.wait_members(n2="left", n3="dead", n4="dead")
-    assert n1.cli("check")[0].count("n3") == 2
+    assert len(re.findall(r"\bn3\b", n1.cli("check")[0])) == 2  # a random path may contain it too
     n1.cli("forget", "--dead")
     assert "dead" not in [m["state"] for m in n1.json("members")["members"]]
 
