@@ -46,7 +46,7 @@
 #define HEAD_BYTES_MAX (64 * 1024) /* whole head; larger ones get 431 */
 #define HEAD_LINE_MAX 16384        /* request line; longer ones get 414 */
 #define HEAD_FIELDS_MAX 500        /* more get 431; in HTTP/2, each of 180 cookies may be a field */
-#define HEAD_FIELDS_USUAL 100      /* servers may reset a request with more, or its connection */
+#define HEAD_FIELDS_USUAL 80       /* nodes add some, and many servers reset above 100 */
 #define HEAD_OPTIONS_MAX 100       /* names in Connection; each is compared with all fields */
 #define TRAILER_BYTES_MAX 8192
 #define CHUNK_EXT_BYTES_MAX 4096 /* per message; unlimited extensions are CVE-2024-22019 */

@@ -197,7 +197,8 @@ many_fields_pass(struct mesh *m)
         memcpy(fields + at, "a: b\r\n", 6);
     m->response_headers = fields;
     expect(m, ask(m, &(struct ask){ .fields = fields })->status == 200);
-    for (int i = 0; i < 30; i++) /* Node.js takes only 128 */
+    fields[95 * 6] = '\0'; /* more than 100, with those that HTTP/2 and the nodes add */
+    for (int i = 0; i < 30; i++)
         (void)ask(
             m, &(struct ask){ .method = "PUT", .how = "reset", .then = "reset", .fields = fields });
     expect(m, !node_ejects(&m->nodes[0], &m->instances[0]) &&
