@@ -428,6 +428,8 @@ sweep_streams(struct h2 *m)
         uint64_t most =
             hs->base.queue.bytes > 0 || hs->input != INPUT_OPEN ? H2_STALLED_MS : LINGER_MS;
 
+        if (hs->reset_due && m->loop->blocks.pressure != GS_PRESSURE_NONE)
+            most = 0;
         if (gs_fsm_is(&hs->fsm, HS_CLOSING) && hs->in_session && now - hs->moved_ms >= most)
             h2_wire_reset(hs, H2_CODE_CANCEL);
     }

@@ -58,8 +58,10 @@ resets_are_passed_on(struct mesh *m)
         flows_abort(f->server->at);
         expect(m, !flow_works(m, f) && f->client.reset);
     }
-    /* A reset after the client's FIN is no failure. */
+    /* A reset after the client's FIN is no failure, if the server has responded. */
     expect(m, stat_of(m).failed == 2 && !node_ejects(&m->nodes[0], &m->instances[0]));
+    (void)flow_run(m, &(struct flow_plan){ .server = { .after_eof = true, .resets = true } });
+    expect(m, stat_of(m).failed == 3);
 }
 
 /* Also those that wait for the window of a stream between nodes. */
@@ -77,6 +79,32 @@ bytes_arrive_before_the_reset(struct mesh *m)
         mesh_run(m, SECOND);
         expect(m, f->server->reset && f->server->got == resets.bytes);
     }
+}
+
+/* Such bytes have no caller any more, so others would be closed to make room. */
+static void
+bytes_before_a_reset_yield_to_the_budget(struct mesh *m)
+{
+    const struct gs_block_pool *pool = &m->nodes[0].loop->blocks;
+    const struct flow_plan unread = { .client = { 5000000 }, .server = { .deaf_ms = 20000 } };
+    struct flow *f = flow_start(m, &unread);
+    struct line *heads[200];
+    size_t count = 0;
+
+    mesh_run(m, SECOND);
+    stream_abort(f->client.stream);
+    mesh_run(m, 2 * SECOND);
+    expect(m, node_counters(&m->nodes[1]).exchanges_open == 1);
+    for (; count < GS_COUNT(heads) && pool->pressure == GS_PRESSURE_NONE; count++) {
+        heads[count] = line_open(m, &m->nodes[0]);
+        line_say(heads[count], "GET / HTTP/1.1\r\nx: ");
+        mesh_run(m, MS);
+    }
+    mesh_run(m, 2 * SECOND);
+    expect(m, node_counters(&m->nodes[1]).exchanges_open == 0);
+    while (count > 0)
+        line_close(heads[--count]);
+    expect(m, flows_wait(m) == 0);
 }
 
 /* Both write, and neither reads. */
@@ -498,6 +526,8 @@ const struct scenario_of_path tunnel_scenarios[] = {
       .setup = { AUTO, .greets = true } },
     SCENARIO(resets_are_passed_on, TCP),
     SCENARIO(bytes_arrive_before_the_reset, TCP),
+    { "tcp.bytes_before_a_reset_yield_to_the_budget", bytes_before_a_reset_yield_to_the_budget,
+      .setup = { TCP, .instances = 1, .timeouts.buffer_mb = 4 }, .where = ONLY_THERE },
     SCENARIO(a_reset_reaches_a_blocked_writer, TCP),
     SCENARIO(a_killed_node_resets_both_sides, TCP),
     SCENARIO(no_timeout_and_no_change_ends_it, TCP, SHORT),
