@@ -9,7 +9,6 @@ import ctypes
 import os
 import pathlib
 import platform
-import resource
 import signal
 import socket
 import subprocess
@@ -123,7 +122,8 @@ def replace(stack):
                 sh(MACHINE, "systemctl kill -s HUP gossamer")  # so that it has a line to write
             expect_end(f"{how} {name}", pid, f"hang: thread {name} was {'spinning' if how == 'spin' else 'blocked'}")
     (pid, ) = processes()
-    resource.prlimit(pid, resource.RLIMIT_NOFILE, (8, 8))
+    owner = os.stat(f"/proc/{pid}")  # root may lack CAP_SYS_RESOURCE
+    subprocess.run(["prlimit", f"--pid={pid}", "--nofile=8"], user=owner.st_uid, group=owner.st_gid, check=True)
     inject(thread_of(pid, "worker1"), "block")
     expect_end("block worker1 without a free descriptor", pid, "hang: thread worker1 was blocked")
     (pid, ) = processes()
