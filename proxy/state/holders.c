@@ -84,13 +84,17 @@ sum_by_caller(struct holder *items, size_t count)
 {
     qsort(items, count, sizeof(*items), by_caller);
     for (size_t first = 0, end; first < count; first = end) {
-        size_t bytes = 0;
+        size_t bytes = 0, stalled = 0;
 
-        for (end = first; end < count && items[end].caller == items[first].caller; end++)
+        for (end = first; end < count && items[end].caller == items[first].caller; end++) {
             bytes += items[end].usage.bytes;
+            stalled += items[end].usage.stalled_ms > 0 ? items[end].usage.bytes : 0;
+        }
         for (size_t i = first; i < end; i++) {
             items[i].caller_bytes = bytes;
             items[i].caller_order = items[first].order;
+            if (stalled > bytes / 2 && items[i].usage.stalled_ms == 0)
+                items[i].usage.quiet_ms = 0;
         }
     }
 }

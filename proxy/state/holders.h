@@ -7,7 +7,8 @@
  *
  * Within each group, the rank is the bytes times the time that they have waited. So a flood is
  * recognized after a few milliseconds, and a large transfer that moves ranks low. Tor also closes
- * by the age of queued data (Jansen et al., "The Sniper Attack", NDSS 2014). */
+ * by the age of queued data (Jansen et al., "The Sniper Attack", NDSS 2014).
+ * If most of a caller's bytes wait for the caller itself, its waits for servers do not count. */
 #pragma once
 
 #include <gossamer/base/vec.h>

@@ -33,6 +33,8 @@ holders_are_ordered(void **state)
           { { A, { 99 * KIB, .stalled_ms = 300 } },
             { A, { 99 * KIB, .quiet_ms = 600000 } },
             { A, { 999 * KIB } } } },
+        { "a flood of downloads does not end an upload to a busy server",
+          { { A, { 500 * KIB, .stalled_ms = 20 } }, { A, { 300 * KIB, .quiet_ms = 1600 } } } },
         { "a small request may wait for its server",
           { { A, { 17 * KIB } }, { A, { 16 * KIB, .quiet_ms = 600000 } } } },
         { "a busy shared connection goes last, and a dead one first",
