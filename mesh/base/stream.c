@@ -177,7 +177,7 @@ stream_room(const struct stream *s)
     size_t high = tight ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
 
     _Static_assert(STREAM_TIGHT_BYTES > STREAM_LOW_BYTES, "without room, drained() must follow");
-    if (s->queue.bytes == 0 && !tight)
+    if (s->queue.bytes == 0 && !tight && !s->loop->blocks.frugal)
         return LOOP_SCRATCH_BYTES;
     return s->queue.bytes >= high ? 0 : high - s->queue.bytes;
 }

@@ -227,6 +227,7 @@ budget_update(struct worker *w)
     p->pressure = total >= limit      ? GS_PRESSURE_FULL
                   : total > limit / 2 ? GS_PRESSURE_TIGHT
                                       : GS_PRESSURE_NONE;
+    p->frugal = used_bytes(w, 0) > limit / 8;
     atomic_store_explicit(&w->counters.held_bytes, own, memory_order_relaxed);
     if (own > b->recent_bytes)
         b->recent_bytes = own;
@@ -278,6 +279,6 @@ budget_stop(struct worker *w)
     gs_loop_disarm(w->loop, &w->budget.trim);
     (void)report(w, 0, 0);
     p->on_change = NULL;
-    p->overrun = false;
+    p->overrun = p->frugal = false;
     p->pressure = GS_PRESSURE_NONE;
 }

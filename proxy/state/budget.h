@@ -2,6 +2,7 @@
  * incomplete and large heads, waiting bodies, the streams that peers have opened, what nghttp2 and
  * OpenSSL allocate, and the kernel's buffers of sockets (mesh/base/os/socket_memory.h).
  *
+ *     above 1/8   frugal: smaller buffers, so that the start of a burst leaves room for the rest
  *     above 1/2   tight: small reads and windows; no mirrors, no new streams of strangers
  *     above 3/4   connections and streams are closed until 11/16 is left (holders.h)
  *     at 1        full: new streams, requests and large heads are refused

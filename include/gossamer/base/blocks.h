@@ -33,6 +33,7 @@ struct gs_block_pool {
     size_t promised_bytes, promised_max; /* receive windows beyond their initial size */
     _Atomic size_t state_bytes; /* see gs_block_pool_charge_library(); any thread may read it */
     enum gs_pressure pressure;  /* set by the owner of on_change */
+    bool frugal;  /* the same: many buffers are in use, so those for near peers stay small */
     bool overrun; /* the same: read no more in this turn, because only its end frees memory */
     /* Called when held_bytes is BUDGET_STEP_BYTES away from reported_bytes, which it updates. It
      * must not change any queue. May be NULL. */

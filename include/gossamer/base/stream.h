@@ -138,7 +138,7 @@ stream_attach(struct stream *s, const struct stream_sink_ops *ops, void *sink)
     s->sink = sink;
 }
 /* Bytes that may be written now; 0: pause until sink.drained(). This is LOOP_SCRATCH_BYTES if
- * nothing is queued, else at most STREAM_HIGH_BYTES. It is less while memory is tight. */
+ * nothing is queued, else at most STREAM_HIGH_BYTES. It is less while memory is short. */
 size_t stream_room(const struct stream *s);
 
 /* ---- TCP and unix sockets (stream_uv.c) ---- */

@@ -51,13 +51,16 @@ static void
 set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
 {
     bool tight = l->blocks.pressure != GS_PRESSURE_NONE;
-    uint32_t unsent = tight ? STREAM_TIGHT_BYTES : SOCKET_UNSENT_BYTES;
-    uint32_t wanted = tight ? SOCKET_RECEIVE_BYTES / 2 : SOCKET_RECEIVE_BYTES;
+    enum socket_limits limits = tight              ? BUFFERS_TIGHT
+                                : l->blocks.frugal ? BUFFERS_FRUGAL
+                                                   : BUFFERS_USUAL;
+    uint32_t unsent = limits == BUFFERS_USUAL ? SOCKET_UNSENT_BYTES : STREAM_TIGHT_BYTES;
+    uint32_t wanted = limits == BUFFERS_USUAL ? SOCKET_RECEIVE_BYTES : SOCKET_RECEIVE_BYTES / 2;
     uint32_t rtt_us;
 
-    if (m->limits == (tight ? BUFFERS_TIGHT : BUFFERS_USUAL))
+    if (m->limits == limits)
         return;
-    m->limits = tight ? BUFFERS_TIGHT : BUFFERS_USUAL;
+    m->limits = limits;
     rtt_us = round_trip_us(m->fd);
     if (!tight && rtt_us < INT32_MAX / UNSENT_BYTES_PER_US && rtt_us * UNSENT_BYTES_PER_US > unsent)
         unsent = rtt_us * UNSENT_BYTES_PER_US;

@@ -10,12 +10,14 @@
 #include <gossamer/base/loop.h>
 #include <gossamer/limits.h>
 
+enum socket_limits { BUFFERS_DEFAULT, BUFFERS_TIGHT, BUFFERS_FRUGAL, BUFFERS_USUAL };
+
 struct socket_memory {
     struct gs_list link; /* loop.sockets, while its buffers may not be empty */
     int fd;
     uint32_t charged;
     uint32_t unmeasured; /* bytes that were read or written since the kernel was asked */
-    enum { BUFFERS_DEFAULT, BUFFERS_TIGHT, BUFFERS_USUAL } limits : 8;
+    enum socket_limits limits : 8;
     bool is_always_read; /* so its receive buffer needs no limit */
     bool is_closed;
 };
