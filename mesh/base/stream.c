@@ -150,6 +150,15 @@ stream_end_on_exit(struct stream *s, enum stream_end how)
 }
 
 bool
+stream_read_rest(struct stream *s, struct gs_slice *bytes)
+{
+    if (s->closing || s->failed || !s->ops->rest || s->loop->blocks.pressure != GS_PRESSURE_NONE)
+        return false;
+    *bytes = gs_slice(s->loop->scratch, s->ops->rest(s));
+    return bytes->len > 0;
+}
+
+bool
 stream_has_unsent(struct stream *s)
 {
     return s->queue.bytes > 0 || (s->ops->lower && s->ops->lower(s)->queue.bytes > 0);

@@ -95,7 +95,7 @@ server_close(struct server_conn *c, enum reason why, bool abort)
     server_reset_request(c, why); /* first: an error response may arm the timer */
     gs_loop_disarm(c->loop, &c->timer);
     gs_defer_cancel(&c->next);
-    if (c->relays) /* a server may send an error message just before its reset */
+    if (c->switched) /* a server may send an error message just before its reset */
         stream_flush(c->conn.stream);
     if (abort)
         stream_abort(c->conn.stream);
@@ -293,6 +293,7 @@ switch_protocol(struct server_conn *c)
     c->request_state = REQUEST_RECEIVING;
     c->response_state = RESPONSE_STREAMING;
     h1_switch(&c->codec);
+    stream_end_on_exit(c->conn.stream, STREAM_RESET);
     stream_keep_alive(c->conn.stream, NULL);
     gs_loop_disarm(c->loop, &c->timer);
     gs_loop_defer(c->loop, &c->next); /* input or its end may have arrived before */
@@ -349,8 +350,6 @@ response_head(struct side *to, struct head *h)
         c->preface_bytes = 0;
     }
     c->relays = h->tunnel == TUNNEL_BYTES && h->status == 200;
-    if (c->relays)
-        stream_end_on_exit(c->conn.stream, STREAM_RESET);
     if (h->tunnel == TUNNEL_BYTES)
         switch_protocol(c);
     else if (!head_is_interim(h))
@@ -675,7 +674,11 @@ sink_ended(void *sink, enum stream_end how)
 {
     struct server_conn *c = sink;
     bool owes = !c->switched && (gs_fsm_is(&c->fsm, CONN_BUSY) || c->conn.stream->queue.bytes > 0);
+    struct gs_slice rest;
 
+    while (how == STREAM_RESET && c->switched && c->request_state == REQUEST_RECEIVING &&
+           c->pipelined.len == 0 && stream_read_rest(c->conn.stream, &rest))
+        sink_data(c, rest);
     if (how == STREAM_RESET || (owes && stream_peer_left(c->conn.stream))) {
         count_incomplete(c);
         server_close(c, REASON_CLIENT_LEFT, true);

@@ -137,6 +137,26 @@ pass_on(struct h2_stream *hs, struct gs_slice bytes)
     return done;
 }
 
+/* Moves waiting input to the loop's scratch buffer; returns the number of bytes. */
+static size_t
+take_input(struct h2_stream *hs, size_t most)
+{
+    size_t len = 0;
+
+    while (hs->in.bytes > 0 && len < most) {
+        struct iovec iov;
+        size_t n = most - len;
+
+        (void)gs_blocks_iov(&hs->in, &iov, 1);
+        if (n > iov.iov_len)
+            n = iov.iov_len;
+        memcpy(hs->base.loop->scratch + len, iov.iov_base, n);
+        gs_blocks_consume(&hs->in, pool_of(hs), n);
+        len += n;
+    }
+    return len;
+}
+
 /* Pass on input that had to wait. It is copied to the loop's scratch buffer first, because the sink
  * may close the stream, which frees the blocks, while it still reads. */
 static void
@@ -150,19 +170,7 @@ deliver(struct h2_stream *hs)
 
         if (room == 0)
             return; /* the sink calls resume when it has room */
-        if (room > LOOP_SCRATCH_BYTES)
-            room = LOOP_SCRATCH_BYTES;
-        while (hs->in.bytes > 0 && bytes.len < room) {
-            struct iovec iov;
-            size_t n = room - bytes.len;
-
-            (void)gs_blocks_iov(&hs->in, &iov, 1);
-            if (n > iov.iov_len)
-                n = iov.iov_len;
-            memcpy(s->loop->scratch + bytes.len, iov.iov_base, n);
-            gs_blocks_consume(&hs->in, pool_of(hs), n);
-            bytes.len += n;
-        }
+        bytes.len = take_input(hs, room < LOOP_SCRATCH_BYTES ? room : LOOP_SCRATCH_BYTES);
         hs->moved_ms = s->loop->now_ms;
         h2_wire_consumed(hs, bytes.len);
         s->sink_ops->data(s->sink, bytes);
@@ -192,13 +200,13 @@ h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
     if (hs->refused || gs_fsm_is(&hs->fsm, HS_HEADERS) || gs_fsm_is(&hs->fsm, HS_OPENING) ||
         hs->input != INPUT_OPEN)
         return; /* a reset was submitted, by us or by nghttp2 */
-    hs->moved_ms = hs->h2->loop->now_ms;
     if (gs_fsm_is(&hs->fsm, HS_CLOSING) || gs_fsm_is(&hs->fsm, HS_LOST)) {
         h2_wire_consumed(hs, bytes.len);
         if (!hs->reset_due || !h2_wire_has_window(hs)) /* a peer that writes may never read */
             h2_wire_reset(hs, H2_CODE_CANCEL);
         return;
     }
+    hs->moved_ms = hs->h2->loop->now_ms;
     if (hs->in.bytes == 0)
         n = pass_on(hs, bytes);
     if (n < bytes.len && gs_fsm_is(&hs->fsm, HS_OPEN))
@@ -257,7 +265,7 @@ h2_stream_left_session(struct h2_stream *hs)
         }
         hs->lost = gs_fsm_is(&hs->fsm, HS_OPENING) ? STREAM_REFUSED : STREAM_RESET;
         gs_fsm_move(&hs->fsm, HS_LOST);
-        if (!hs->connected_due) /* else the sink had no chance to read it */
+        if (!hs->connected_due && !hs->is_unframed) /* else the sink still reads it */
             gs_blocks_clear(&hs->in, pool_of(hs));
         break;
     default:
@@ -380,6 +388,12 @@ hs_on_exit(struct stream *s, enum stream_end how)
     h2_stream_of(s)->is_unframed = how == STREAM_RESET;
 }
 
+static size_t
+hs_rest(struct stream *s)
+{
+    return take_input(h2_stream_of(s), LOOP_SCRATCH_BYTES);
+}
+
 static bool
 hs_stale(struct stream *s)
 {
@@ -404,9 +418,10 @@ h2_stream_held(const struct h2_stream *hs)
     return hs->charged + gs_blocks_held(&hs->base.queue) + hs_held(&hs->base);
 }
 
-static const struct stream_ops hs_ops = { hs_write,  hs_flush,        hs_shutdown,
-                                          hs_resume, hs_close,        hs_abort,
-                                          hs_stale,  .held = hs_held, .on_exit = hs_on_exit };
+static const struct stream_ops hs_ops = { hs_write,       hs_flush,        hs_shutdown,
+                                          hs_resume,      hs_close,        hs_abort,
+                                          hs_stale,       .held = hs_held, .on_exit = hs_on_exit,
+                                          .rest = hs_rest };
 
 /* ---- events ---- */
 

@@ -48,6 +48,7 @@ struct tcp_conn {
     bool awaits_server; /* its first bytes, for `disguise` */
     bool refused;       /* the exchange has failed before the content was known */
     bool eof;           /* all input was read */
+    bool reset_due;     /* the client has reset the connection; its bytes are passed on first */
     bool client_spoke_last, is_tls;
     bool request_ended, response_ended;
 };
@@ -183,12 +184,24 @@ pass(struct tcp_conn *c, struct gs_slice bytes)
 }
 
 static void
+pass_reset(struct tcp_conn *c)
+{
+    struct gs_slice rest;
+
+    while (c->request && !c->request_ended && stream_read_rest(c->conn.stream, &rest))
+        (void)pass(c, rest);
+    reset(c, REASON_CLIENT_LEFT);
+}
+
+static void
 pass_input(struct tcp_conn *c)
 {
     if (c->input.len > 0 && !pass(c, gs_buf_slice(&c->input)))
         return;
     drop_input(c);
-    if (!c->eof) {
+    if (c->reset_due) {
+        pass_reset(c);
+    } else if (!c->eof) {
         stream_resume(c->conn.stream);
     } else if (!c->request_ended && is_disguised(c, GS_SLICE("\n"))) { /* a FIN ends a line, too */
         reset(c, REASON_DENIED);
@@ -465,6 +478,15 @@ sink_room(void *sink)
     return content_is_known(c->content) || c->opts.respond ? 0 : DETECT_BYTES_MAX - c->input.len;
 }
 
+static bool
+keep_input(struct tcp_conn *c, struct gs_slice bytes)
+{
+    if (!STREAM_HOLDS(c->conn.stream, gs_buf_put_slice(&c->input, bytes) == GS_E_OK))
+        return false;
+    gs_block_pool_charge(&c->loop->blocks, &c->charged, c->input.cap);
+    return true;
+}
+
 static void
 sink_data(void *sink, struct gs_slice bytes)
 {
@@ -477,15 +499,24 @@ sink_data(void *sink, struct gs_slice bytes)
     c->last_byte_ms = c->loop->now_ms;
     c->client_spoke_last = true;
     c->received += bytes.len;
-    if (is_relaying(c)) {
+    if (is_relaying(c))
         (void)pass(c, bytes);
-    } else if (!gs_fsm_is(&c->fsm, TCP_ENDING)) {
-        if (!STREAM_HOLDS(c->conn.stream, gs_buf_put_slice(&c->input, bytes) == GS_E_OK))
-            return;
-        gs_block_pool_charge(&c->loop->blocks, &c->charged, c->input.cap);
-        if (!content_is_known(c->content))
-            detect(c);
-    }
+    else if (!gs_fsm_is(&c->fsm, TCP_ENDING) && keep_input(c, bytes) &&
+             !content_is_known(c->content))
+        detect(c);
+}
+
+/* After a reset: has the client left bytes for a server that is not connected yet? */
+static bool
+has_early_bytes(struct tcp_conn *c)
+{
+    struct gs_slice first;
+
+    if (c->conn.stream->failed || c->opts.respond || c->opts.only_tls ||
+        c->content == CONTENT_HTTP || gs_fsm_is(&c->fsm, TCP_ENDING))
+        return false;
+    return c->input.len > 0 || (content_is_known(c->content) &&
+                                stream_read_rest(c->conn.stream, &first) && keep_input(c, first));
 }
 
 static void
@@ -493,10 +524,13 @@ sink_ended(void *sink, enum stream_end how)
 {
     struct tcp_conn *c = sink;
 
-    if (how == STREAM_RESET) {
+    if (how == STREAM_RESET && is_relaying(c)) {
+        pass_reset(c);
+    } else if (how == STREAM_RESET && !has_early_bytes(c)) {
         reset(c, REASON_CLIENT_LEFT);
-    } else if (how == STREAM_EOF) {
+    } else if (how != STREAM_FIN) {
         c->eof = true;
+        c->reset_due = how == STREAM_RESET;
         if (!content_is_known(c->content))
             set_content(c, CONTENT_BYTES);
         advance(c);

@@ -63,7 +63,7 @@ close_stream(struct upstream *u)
     gs_list_remove(&c->link);
     c->response = NULL;
     c->busy = false;
-    if (u->is_tunnel) /* the client may have sent its last words just before its reset */
+    if (c->switched) /* the client may have sent its last words just before its reset */
         stream_flush(u->stream);
     /* The peer must not mistake a cancelled request for a complete one. HTTP/1.1 prevents that. */
     if (unsent || (cancelled && (u->mesh || c->switched)))
@@ -174,6 +174,7 @@ switch_protocol(struct client_conn *c)
     c->switched = true;
     c->request_ended = false;
     c->body = (struct body_writer){ 0 };
+    stream_end_on_exit(c->up.stream, STREAM_RESET);
     if (!c->up.probes)
         stream_keep_alive(c->up.stream, NULL);
 }
@@ -330,7 +331,6 @@ begin_tunnel(struct client_conn *c)
     c->request_ended = true;
     switch_protocol(c);
     h1_switch(&c->codec);
-    stream_end_on_exit(c->up.stream, STREAM_RESET);
 }
 
 static struct side *
@@ -423,7 +423,10 @@ sink_ended(void *sink, enum stream_end how)
 {
     struct client_conn *c = sink;
     struct gs_why why = { "" };
+    struct gs_slice rest;
 
+    while (how == STREAM_RESET && c->switched && stream_read_rest(c->up.stream, &rest))
+        sink_data(c, rest);
     if (!c->busy) {
         upstream_close(&c->up);
         return;

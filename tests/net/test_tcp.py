@@ -1,10 +1,12 @@
 """TCP services, forwarded ports and detection. The logic is in the simulator."""
 import contextlib
+import fcntl
 import json
 import socket
 import ssl
 import struct
 import subprocess
+import termios
 
 import pytest
 
@@ -83,6 +85,55 @@ def test_bytes_arrive_before_the_reset_of_a_client(mesh):
             assert server.recv(9) == b"bye"
             with pytest.raises(ConnectionResetError):
                 server.recv(1)
+
+
+def reset(s):
+    s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    s.close()
+
+
+def bytes_before_reset(s):
+    count = 0
+    s.settimeout(DEADLINE_S)
+    with pytest.raises(ConnectionResetError):
+        while part := s.recv(1 << 20):
+            count += len(part)
+    return count
+
+
+@pytest.mark.parametrize("protocol", ["tcp", "auto", "http"])
+def test_a_reset_drops_no_acknowledged_bytes(mesh, protocol):
+    host, upgrade = new_address(), b"Connection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+    with socket.create_server((new_address(), 5181)) as listener:
+        listener.settimeout(DEADLINE_S)
+        address = "%s:%d" % listener.getsockname()
+        mesh.node([{"name": "db", "port": 7001, "protocol": protocol,
+                    "instances": [{"address": address, "health": {"enabled": False}}]}])
+        n = mesh.node(proxy={"forward": forward(host, db=7001)})
+        mesh.wait_endpoints("db", {address: "healthy"})
+        for direction in 1, -1:
+            client = connect(host, 7001)
+            client.sendall(b"GET / HTTP/1.1\r\nHost: db\r\n" + upgrade if protocol == "http" else b"\0")
+            with client, listener.accept()[0] as server:
+                server.recv(4096)
+                server.sendall(b"HTTP/1.1 101 OK\r\n" + upgrade if protocol == "http" else b"\0")
+                client.recv(4096)
+                (writer, reader), sent = (client, server)[::direction], 0
+                writer.settimeout(0.2)  # a pause that is too short only makes the case easier
+                with contextlib.suppress(TimeoutError):
+                    while sent < 64 << 20:
+                        sent += writer.send(bytes(1 << 16))
+                sent -= struct.unpack("i", fcntl.ioctl(writer, termios.TIOCOUTQ, bytes(4)))[0]
+                reset(writer)
+                assert bytes_before_reset(reader) >= sent
+        if protocol != "http":  # before the node has reached the server
+            n.freeze()
+            client = connect(host, 7001)
+            client.sendall(b"note")
+            reset(client)
+            n.signal("CONT")
+            with listener.accept()[0] as server:
+                assert bytes_before_reset(server) == 4
 
 
 def test_a_reset_reaches_a_client_that_only_writes(mesh):

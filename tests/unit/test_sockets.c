@@ -1,4 +1,5 @@
 /* test_sockets.c - the budget of a loop counts what the kernel and OpenSSL hold for its streams. */
+#include <errno.h>
 #include <netinet/in.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -144,6 +145,17 @@ output_that_nobody_reads_is_limited_and_counted(void **state)
     assert_true(gs_list_empty(&loop->sockets));
 }
 
+static void
+a_burst_gets_small_buffers(void **state)
+{
+    (void)state;
+    loop->blocks.frugal = true;
+    while (stream_room(stream) > 0)
+        stream_write_slice(stream, gs_slice(bytes, stream_room(stream)));
+    RUN_UNTIL(kernel_bytes() > 0);
+    assert_in_range(stream->sent + stream->queue.bytes, 1, 3 * STREAM_HIGH_BYTES);
+}
+
 /* Otherwise hundreds of new connections could each hide 64 KiB from the budget. */
 static void
 a_tight_budget_measures_at_once(void **state)
@@ -218,6 +230,53 @@ a_closed_socket_can_be_reset(void **state)
     assert_int_equal(end, -1);
 }
 
+/* Returns the size of the output. */
+static size_t
+reset_with_output(void)
+{
+    size_t total;
+
+    stream_end_on_exit(stream, STREAM_RESET);
+    while (stream_room(stream) > 0)
+        stream_write_slice(stream, gs_slice(bytes, SOCKET_STEP_BYTES));
+    total = stream->sent + stream->queue.bytes;
+    stream_abort(stream);
+    RUN_UNTIL(!stream);
+    return total;
+}
+
+static void
+a_reset_follows_the_output(void **state)
+{
+    size_t total = reset_with_output(), got = 0;
+    ssize_t end;
+
+    (void)state;
+    assert_true(loop->blocks.held_bytes > STREAM_HIGH_BYTES);
+    for (int turn = 0; turn < TURNS_MAX && (got += read_available(&end), errno == EAGAIN); turn++)
+        run_one_turn();
+    assert_int_equal(errno, ECONNRESET);
+    assert_int_equal(got, total);
+    assert_int_equal(loop->blocks.held_bytes, 0);
+}
+
+static void
+a_reset_does_not_wait_for_a_peer_that_only_writes(void **state)
+{
+    (void)state;
+    (void)reset_with_output();
+    RUN_UNTIL(send(peer, "x", 1, MSG_NOSIGNAL) < 0);
+}
+
+static void
+a_reset_does_not_wait_while_memory_is_tight(void **state)
+{
+    (void)state;
+    loop->blocks.pressure = GS_PRESSURE_TIGHT;
+    (void)reset_with_output();
+    assert_int_equal(loop->blocks.held_bytes, 0);
+}
+
 static void
 closed_sockets_leave_descriptors_for_others(void **state)
 {
@@ -277,6 +336,10 @@ main(void)
         TEST(input_that_nobody_reads_is_limited_and_counted),
         TEST(a_closed_socket_counts_until_its_output_is_read),
         TEST(a_closed_socket_can_be_reset),
+        TEST(a_burst_gets_small_buffers),
+        TEST(a_reset_follows_the_output),
+        TEST(a_reset_does_not_wait_for_a_peer_that_only_writes),
+        TEST(a_reset_does_not_wait_while_memory_is_tight),
         TEST(closed_sockets_leave_descriptors_for_others),
         TEST(openssl_is_counted),
     };

@@ -60,7 +60,8 @@ struct stream_ops {
     void (*ack)(struct stream *s);                          /* see stream_ack(); NULL: not needed */
     size_t (*held)(const struct stream *s);                 /* memory besides `queue`; NULL: none */
     void (*on_exit)(struct stream *s, enum stream_end how); /* see stream_end_on_exit(); or NULL */
-    int (*detach)(struct stream *s); /* see stream_detach(); NULL: it has no descriptor */
+    int (*detach)(struct stream *s);  /* see stream_detach(); NULL: it has no descriptor */
+    size_t (*rest)(struct stream *s); /* fills loop->scratch for stream_read_rest(); or NULL */
 };
 
 struct stream {
@@ -115,8 +116,12 @@ struct gs_addr stream_peer_addr(struct stream *s); /* family 0: unknown */
  * waits for it. k may be NULL. */
 void stream_keep_alive(struct stream *s, const struct keep_alive *k);
 /* What the peer gets if this process dies: STREAM_EOF, the default, or STREAM_RESET. Bytes without
- * a framing need the reset, or they would look complete. stream_close() still sends FIN. */
+ * a framing need the reset, or they would look complete. stream_close() still sends FIN.
+ * With STREAM_RESET, stream_abort() also sends the queued output first, unless memory is tight. */
 void stream_end_on_exit(struct stream *s, enum stream_end how);
+/* After ended(RESET): gets the next part of the input that had arrived before, although the sink
+ * had no room. It is in loop->scratch. False: there is no more, or memory is tight. */
+bool stream_read_rest(struct stream *s, struct gs_slice *bytes);
 size_t stream_held(struct stream *s); /* the memory of its queues, also in the kernel, in bytes */
 /* How long the first STREAM_HIGH_BYTES of the queue have waited; 0 if it is empty. A peer that
  * takes only a few bytes does not reset this time. */

@@ -1,6 +1,7 @@
 /* socket_memory.c - see socket_memory.h. */
 #include "mesh/base/os/socket_memory.h"
 
+#include <errno.h>
 #include <linux/sock_diag.h>
 #include <linux/sockios.h>
 #include <linux/tcp.h>
@@ -19,8 +20,9 @@ struct closed_socket {
     struct stream_remains remains;
     struct socket_memory memory;
     struct gs_loop *loop;
-    uint64_t peer_hash; /* 0: not needed yet */
-    int unacknowledged; /* bytes, at remains.moved_ms */
+    struct gs_blocks output; /* that the kernel has not accepted yet */
+    uint64_t peer_hash;      /* 0: not needed yet */
+    int unacknowledged;      /* bytes, at remains.moved_ms */
 };
 
 static int
@@ -77,6 +79,7 @@ free_closed(struct closed_socket *c)
 {
     socket_memory_forget(c->loop, &c->memory);
     gs_list_remove(&c->remains.link);
+    gs_blocks_clear(&c->output, &c->loop->blocks);
     (void)close(c->memory.fd);
     gs_free(c);
 }
@@ -106,18 +109,34 @@ hash_peer(struct gs_list *link)
 }
 
 static void
+send_output(struct closed_socket *c)
+{
+    struct iovec iov;
+
+    while (gs_blocks_iov(&c->output, &iov, 1) > 0) {
+        ssize_t n = send(c->memory.fd, iov.iov_base, iov.iov_len, MSG_NOSIGNAL);
+
+        if (n < 0 && errno == EAGAIN)
+            return;
+        gs_blocks_consume(&c->output, &c->loop->blocks, n < 0 ? c->output.bytes : (size_t)n);
+    }
+}
+
+/* A peer that writes may be blocked, and read only after it has got the reset. */
+static void
 check_closed(struct closed_socket *c)
 {
-    int unacknowledged = queued_bytes(c->memory.fd, SIOCOUTQ);
+    int unacknowledged = queued_bytes(c->memory.fd, SIOCOUTQ) + (int)c->output.bytes;
     uint64_t now_ms = c->loop->now_ms;
 
     if (unacknowledged != c->unacknowledged)
         c->remains.moved_ms = now_ms;
     c->unacknowledged = unacknowledged;
-    c->remains.bytes = c->memory.charged;
-    if (c->memory.charged == 0 || unacknowledged == 0)
+    c->remains.bytes = c->memory.charged + gs_blocks_held(&c->output);
+    if (c->remains.bytes == 0 || unacknowledged == 0)
         free_closed(c);
-    else if (now_ms - c->remains.moved_ms >= SOCKET_CLOSED_MS)
+    else if (now_ms - c->remains.moved_ms >=
+             (queued_bytes(c->memory.fd, SIOCINQ) > 0 ? BUDGET_CHECK_MS : SOCKET_CLOSED_MS))
         reset_closed(&c->remains.link);
 }
 
@@ -150,6 +169,8 @@ on_timer(struct gs_timer *t)
     GS_LIST_EACH_SAFE(n, &l->sockets) {
         struct socket_memory *m = GS_LIST_ENTRY(n, struct socket_memory, link);
 
+        if (m->is_closed)
+            send_output(GS_CONTAINER(m, struct closed_socket, memory));
         measure(l, m);
         if (m->is_closed)
             check_closed(GS_CONTAINER(m, struct closed_socket, memory));
@@ -191,6 +212,32 @@ socket_memory_forget(struct gs_loop *l, struct socket_memory *m)
         charge(l, m, 0);
 }
 
+static void
+keep_closed(struct gs_loop *l, int fd, struct gs_blocks output)
+{
+    struct closed_socket *c;
+    struct rlimit files;
+
+    /* The kernel assigns the lowest free number, so half of all descriptors are in use. During
+     * an overrun, the budget holds pointers to the remains, and closes them itself. */
+    if (!gs_list_empty(&l->remains) && !l->blocks.overrun &&
+        getrlimit(RLIMIT_NOFILE, &files) == 0 && (rlim_t)fd >= files.rlim_cur / 2)
+        reset_closed(l->remains.next);
+    c = gs_alloc(sizeof(*c));
+    *c = (struct closed_socket){
+        .remains = { .moved_ms = l->now_ms, .peer_hash = hash_peer, .shed = reset_closed },
+        .loop = l,
+        .output = output
+    };
+    gs_list_init(&c->remains.link);
+    gs_list_push_back(&l->remains, &c->remains.link);
+    socket_memory_init(&c->memory, fd);
+    c->memory.is_closed = true;
+    socket_memory_watch(l, &c->memory);
+    measure(l, &c->memory);
+    check_closed(c);
+}
+
 /* With unread input, close() resets the connection, which frees everything. After SHUT_RDWR, later
  * input resets it too. */
 void
@@ -198,32 +245,28 @@ socket_memory_close(struct gs_loop *l, struct socket_memory *m)
 {
     bool has_output = gs_list_linked(&m->link) && l->blocks.on_change &&
                       (m->charged > SOCKET_STEP_BYTES || queued_bytes(m->fd, SIOCOUTQNSD) > 1);
-    struct closed_socket *c;
-    struct rlimit files;
 
     socket_memory_forget(l, m);
     if (!has_output || queued_bytes(m->fd, SIOCINQ) > 0) {
         (void)close(m->fd);
         return;
     }
-    /* The kernel assigns the lowest free number, so half of all descriptors are in use. During
-     * an overrun, the budget holds pointers to the remains, and closes them itself. */
-    if (!gs_list_empty(&l->remains) && !l->blocks.overrun &&
-        getrlimit(RLIMIT_NOFILE, &files) == 0 && (rlim_t)m->fd >= files.rlim_cur / 2)
-        reset_closed(l->remains.next);
     (void)shutdown(m->fd, SHUT_RDWR);
-    c = gs_alloc(sizeof(*c));
-    *c = (struct closed_socket){
-        .remains = { .moved_ms = l->now_ms, .peer_hash = hash_peer, .shed = reset_closed },
-        .loop = l
-    };
-    gs_list_init(&c->remains.link);
-    gs_list_push_back(&l->remains, &c->remains.link);
-    socket_memory_init(&c->memory, m->fd);
-    c->memory.is_closed = true;
-    socket_memory_watch(l, &c->memory);
-    measure(l, &c->memory);
-    check_closed(c);
+    keep_closed(l, m->fd, (struct gs_blocks){ 0 });
+}
+
+void
+socket_memory_reset(struct gs_loop *l, int fd, struct gs_blocks *output)
+{
+    if (!l->blocks.on_change || l->blocks.pressure != GS_PRESSURE_NONE || l->blocks.overrun ||
+        (output->bytes == 0 && queued_bytes(fd, SIOCOUTQNSD) == 0)) {
+        (void)close(fd);
+        return;
+    }
+    /* Only the timer sends the output, so the kernel should accept as much as it can. */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ INT32_MAX }, sizeof(int));
+    keep_closed(l, fd, *output);
+    gs_blocks_init(output);
 }
 
 void

@@ -38,4 +38,7 @@ void socket_memory_forget(struct gs_loop *l, struct socket_memory *m); /* the so
 /* Close it with a FIN. If the kernel still has output to send, the socket stays in loop.remains
  * until that is done. Otherwise its memory would be out of reach for minutes. */
 void socket_memory_close(struct gs_loop *l, struct socket_memory *m);
+/* The same for a socket whose close() sends a reset. The peer first gets what the kernel holds, and
+ * then `output`, which is taken over. While memory is tight, the socket is closed at once. */
+void socket_memory_reset(struct gs_loop *l, int fd, struct gs_blocks *output);
 void socket_memory_stop(struct gs_loop *l); /* leaves all such sockets to the kernel */

@@ -325,8 +325,23 @@ tcp_close(struct stream *s)
 static void
 tcp_abort(struct stream *s)
 {
+    struct tcp *t = tcp_of(s);
+    bool delivers = t->resets && !t->broken && !s->failed;
+
     tcp_on_exit(s, STREAM_RESET);
-    close(tcp_detach(s));
+    (void)tcp_detach(s);
+    if (delivers)
+        socket_memory_reset(s->loop, t->memory.fd, &s->queue);
+    else
+        close(t->memory.fd);
+}
+
+static size_t
+tcp_rest(struct stream *s)
+{
+    ssize_t n = recv(tcp_of(s)->poll.fd, s->loop->scratch, LOOP_SCRATCH_BYTES, 0);
+
+    return n > 0 ? (size_t)n : 0;
 }
 
 static bool
@@ -430,6 +445,7 @@ static const struct stream_ops tcp_ops = {
     .ack = tcp_ack,
     .peer = tcp_peer,
     .held = tcp_held,
+    .rest = tcp_rest,
 };
 
 static void
