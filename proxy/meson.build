@@ -85,6 +85,7 @@ proxy_sources = files(
     'http/server_time.c',
     'http2/h2.c',
     'http2/h2_request.c',
+    'http2/h2_block.c',
     'http2/h2_head.c',
     'http2/h2_life.c',
     'http2/h2_send.c',

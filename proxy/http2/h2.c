@@ -507,6 +507,7 @@ void
 h2_wire_free(struct h2 *m)
 {
     nghttp2_session_del(m->session);
+    gs_buf_fini(&m->block.fields);
     m->library.bytes = 0;
     h2_charge(m);
     gs_free(m->spare);
@@ -600,7 +601,7 @@ options_new(const struct h2_options *of)
                                                of->internal ? UINT32_MAX : H2_RESETS_PER_S);
     /* A response that is too large should fail alone, and not end the connection. */
     nghttp2_option_set_max_continuations(o, of->role == H2_SERVER ? H2_CONTINUATIONS_MAX
-                                                                  : 16 * H2_CONTINUATIONS_MAX);
+                                                                  : H2_BLOCK_FRAMES_MAX);
 #else
     (void)of;
 #endif

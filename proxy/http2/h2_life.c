@@ -169,11 +169,36 @@ feed(struct h2 *m, struct gs_slice bytes)
 }
 
 static void
+on_frames(struct gs_slice frames, void *arg)
+{
+    (void)feed(arg, frames); /* only the session of a server pauses */
+}
+
+static void
+feed_responses(struct h2 *m, struct gs_slice bytes)
+{
+    size_t before = m->block.fields.cap;
+
+    if (!h2_running(m) || m->finished_ms > 0)
+        return;
+    if (!h2_block_feed(&m->block, bytes, on_frames, m) && h2_running(m))
+        h2_peer_error(m, REASON_MUX_PROTOCOL);
+    if (m->block.fields.cap != before) {
+        m->library.bytes += m->block.fields.cap - before; /* may wrap */
+        h2_charge(m);
+    }
+}
+
+static void
 below_data(void *sink, struct gs_slice bytes)
 {
     struct h2 *m = sink;
 
     m->heard_ms = m->loop->now_ms;
+    if (m->role == H2_CLIENT && m->forwards && !m->to_node) {
+        feed_responses(m, bytes);
+        return;
+    }
     if (!is_paused(m)) {
         m->head_bytes = 0;
         bytes = feed(m, bytes);

@@ -5,6 +5,8 @@
 #include <gossamer/base/fsm.h>
 #include <gossamer/h2.h>
 
+#include "proxy/http2/h2_block.h"
+
 #define H2_FRAME_BYTES 16384 /* RFC 9113 4.2 */
 /* The receiver makes one system call for each frame of a body. */
 #define H2_LARGE_FRAME_BYTES LOOP_SCRATCH_BYTES
@@ -88,6 +90,7 @@ struct h2 {
     struct gs_library_use library; /* of `session`, with this struct and `spare` */
     struct stream *below;          /* NULL before the start and after the end */
     struct gs_list streams;
+    struct h2_block block;         /* for the input from an instance or a provider */
     struct gs_blocks unread;       /* input that waits for `resume` */
     struct gs_timer resume;        /* armed while reading pauses: see H2_HEADS_AT_ONCE_BYTES */
     size_t head_bytes;             /* decoded since the last read or pause */

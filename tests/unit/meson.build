@@ -49,6 +49,7 @@ unit_tests = {
     'config_load': config_dep,
     'config_reload': mesh_dep,
     'detect': proxy_dep,
+    'h2_block': proxy_dep,
     'holders': proxy_dep,
     'trace_context': [config_dep, proxy_dep],
     'edit': mesh_dep,
