@@ -39,9 +39,9 @@ struct probe {
     struct health_check next;          /* settings for the next check; service NULL: unchanged */
     struct fetch *fetch;               /* NULL while waiting */
     struct health_grpc_response *grpc; /* NULL: no gRPC check is running */
-    struct gs_timer timer;             /* the next check, or the timeout of a gRPC check */
+    struct gs_timer timer;             /* the next check, or the timeout of a body */
     struct gs_fsm fsm;
-    uint64_t begun_ms;
+    uint64_t begun_ms, body_bytes;
     uint32_t passes, failures; /* consecutive */
     bool known, healthy;       /* the status; unknown before the first result */
     bool was_healthy;          /* it was healthy at least once */
@@ -252,7 +252,7 @@ probe_finish(struct probe *p, bool passed, const struct fetch_result *r, const c
 
 /* ---- one check ---- */
 
-/* Only the status counts. */
+/* Only the status counts. The body is still read, because a server logs a broken pipe. */
 static void
 on_head(void *arg, const struct head *h)
 {
@@ -260,8 +260,19 @@ on_head(void *arg, const struct head *h)
     char status[24];
 
     (void)snprintf(status, sizeof(status), "status %u", h->status);
-    fetch_cancel(p->fetch);
+    p->body_bytes = 0;
+    gs_loop_arm(p->health->loop, &p->timer, p->check.interval_ms / 2 + 1);
     probe_finish(p, h->status < 400, NULL, status);
+}
+
+static void
+on_data(void *arg, struct gs_slice bytes)
+{
+    struct probe *p = arg;
+
+    p->body_bytes += bytes.len;
+    if (p->body_bytes > LINGER_BYTES)
+        fetch_cancel(p->fetch);
 }
 
 /* on_closed() reports the result. */
@@ -358,7 +369,9 @@ on_closed(void *arg, const struct fetch_result *r)
 static void
 probe_start(struct probe *p)
 {
-    static const struct fetch_events events = { .head = on_head, .closed = on_closed };
+    static const struct fetch_events events = { .head = on_head,
+                                                .data = on_data,
+                                                .closed = on_closed };
     static const struct fetch_events grpc_events = { on_grpc_fields, on_grpc_data, on_grpc_fields,
                                                      on_closed };
     const struct health_check *check = &p->check;
@@ -421,9 +434,10 @@ on_timer(struct gs_timer *t)
         on_closed(p, &(struct fetch_result){ .connected = true });
     } else if (gs_fsm_is(&p->fsm, PROBE_WAITING)) {
         probe_start(p);
-    } else if (gs_fsm_is(&p->fsm, PROBE_CHECKING)) {
+    } else {
         fetch_cancel(p->fetch);
-        probe_finish(p, false, NULL, "the response did not end in time");
+        if (gs_fsm_is(&p->fsm, PROBE_CHECKING))
+            probe_finish(p, false, NULL, "the response did not end in time");
     }
 }
 
@@ -477,10 +491,10 @@ add(struct health *h, const struct health_check *check)
 static void
 abandon(struct probe *p)
 {
-    if (gs_fsm_is(&p->fsm, PROBE_CLOSING))
-        return;
-    gs_fsm_move(&p->fsm, PROBE_CLOSING);
-    fetch_cancel(p->fetch);
+    if (!gs_fsm_is(&p->fsm, PROBE_CLOSING))
+        gs_fsm_move(&p->fsm, PROBE_CLOSING);
+    if (p->fetch) /* NULL: the check is turned off */
+        fetch_cancel(p->fetch);
 }
 
 void

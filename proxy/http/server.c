@@ -474,9 +474,13 @@ sink_room(void *sink)
     }
 }
 
+/* Many clients read an early response only after their whole upload. LINGER_MS limits that, but it
+ * does not apply while output waits. */
 static void
 linger_input(struct server_conn *c, size_t bytes)
 {
+    if (!c->switched && c->conn.stream->queue.bytes == 0)
+        return;
     c->linger_bytes += (uint32_t)bytes;
     if (c->linger_bytes > LINGER_BYTES)
         server_close(c, REASON_NONE, true);
@@ -669,17 +673,25 @@ sink_data(void *sink, struct gs_slice bytes)
         conn_feed(c, bytes);
 }
 
+bool
+server_is_abandoned(const struct server_conn *c)
+{
+    bool owes = (gs_fsm_is(&c->fsm, CONN_BUSY) && c->response_state != RESPONSE_ENDED) ||
+                c->conn.stream->queue.bytes > 0;
+
+    return owes && !c->switched && stream_peer_left(c->conn.stream);
+}
+
 static void
 sink_ended(void *sink, enum stream_end how)
 {
     struct server_conn *c = sink;
-    bool owes = !c->switched && (gs_fsm_is(&c->fsm, CONN_BUSY) || c->conn.stream->queue.bytes > 0);
     struct gs_slice rest;
 
     while (how == STREAM_RESET && c->switched && c->request_state == REQUEST_RECEIVING &&
            c->pipelined.len == 0 && stream_read_rest(c->conn.stream, &rest))
         sink_data(c, rest);
-    if (how == STREAM_RESET || (owes && stream_peer_left(c->conn.stream))) {
+    if (how == STREAM_RESET || server_is_abandoned(c)) {
         count_incomplete(c);
         server_close(c, REASON_CLIENT_LEFT, true);
     } else if (how == STREAM_EOF) {

@@ -54,6 +54,9 @@ struct server_conn {
 };
 
 /* server.c */
+/* After a FIN: has the client left before the end of its response? After that end, the server still
+ * gets the rest of the upload. */
+bool server_is_abandoned(const struct server_conn *c);
 /* why: for the handler, if a request is in flight. */
 void server_close(struct server_conn *c, enum reason why, bool abort);
 void server_linger(struct server_conn *c);

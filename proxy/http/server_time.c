@@ -28,7 +28,7 @@ body_timer(struct server_conn *c)
     uint64_t idle = c->loop->now_ms - c->input_ms;
     enum reason why = REASON_BODY_TIMEOUT;
 
-    if (c->shut && !c->switched && stream_peer_left(c->conn.stream)) {
+    if (c->shut && server_is_abandoned(c)) {
         server_close(c, REASON_CLIENT_LEFT, true);
         return;
     }

@@ -1,0 +1,104 @@
+"""Servers that respond early, slowly, or with very large headers."""
+import socket
+
+import pytest
+
+from lib.addresses import new_address
+from lib.http1 import request
+from lib.wait import DEADLINE_S
+
+UPLOAD = b"POST / HTTP/1.1\r\nHost: web\r\nContent-Length: %d\r\n\r\n"
+
+
+@pytest.fixture
+def listener():
+    with socket.create_server((new_address(), 5181)) as s:
+        s.settimeout(DEADLINE_S)
+        yield s
+
+
+def offer(mesh, listener, protocol="http"):
+    address = "%s:%d" % listener.getsockname()
+    node = mesh.node([{"name": "web", "protocol": protocol,
+                       "instances": [{"address": address, "health": {"enabled": False}}]}])
+    mesh.wait_endpoints("web", {address: "healthy"})
+    return node
+
+
+def accept(listener):
+    s = listener.accept()[0]
+    s.settimeout(DEADLINE_S)
+    return s
+
+
+def test_an_upload_outlives_a_client_that_has_its_response(mesh, listener):
+    node, size = offer(mesh, listener), 2 << 20
+    with node.client() as c:
+        c.send(UPLOAD % size)
+        with accept(listener) as server:
+            server.recv(4096)
+            server.sendall(b"HTTP/1.1 202 OK\r\nContent-Length: 0\r\n\r\n")
+            assert c.response_head().status == 202
+            c.sock.setblocking(False)
+            unsent = unread = size
+            while unread:
+                try:
+                    while unsent:
+                        unsent -= c.sock.send(bytes(unsent))
+                    c.sock.close()
+                except BlockingIOError:
+                    pass
+                node.request("GET", "/live")  # the server is slower than the node
+                part = server.recv(16384)
+                assert part, f"{unread} bytes are missing"
+                unread -= len(part)
+
+
+def test_a_client_may_finish_a_refused_upload(mesh, listener):
+    with offer(mesh, listener).client() as c:
+        c.send(UPLOAD % (8 << 20))
+        with accept(listener) as server:
+            server.recv(4096)
+            server.sendall(b"HTTP/1.1 413 No\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+            c.sock.sendall(bytes(8 << 20))
+            assert c.response_head().status == 413
+
+
+def test_a_health_check_reads_the_body(mesh, listener):
+    address, health = "%s:%d" % listener.getsockname(), {"http": "/", "interval": "5m", "timeout": "5m", "rise": 1}
+    mesh.node([{"name": "web", "instances": [{"address": address, "health": health}]}], start=False).spawn()
+    with accept(listener) as server:
+        server.recv(4096)
+        server.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\n")
+        for _ in range(3):
+            mesh.wait_endpoints("web", {address: "healthy"})
+            server.sendall(b"x")
+        assert server.recv(1) == b""
+
+
+def test_a_huge_field_fails_only_its_stream(mesh, listener):
+    def frame(kind, flags, stream, payload=b""):
+        return len(payload).to_bytes(3, "big") + bytes((kind, flags)) + stream.to_bytes(4, "big") + payload
+
+    def next_stream():
+        while True:
+            header = reader.read(9)
+            reader.read(int.from_bytes(header[:3], "big"))
+            if header[3] == 1:
+                return int.from_bytes(header[5:], "big")
+
+    huge = b"\x7f\x80\x80\x05" + b"v" * (127 + (5 << 14))
+    with offer(mesh, listener, "http2").client() as c:
+        c.send(request("POST", "/", "web"))
+        with accept(listener) as server, server.makefile("rb") as reader:
+            reader.read(24)
+            server.sendall(frame(4, 0, 0))
+            for field in b"\x40\1a" + huge, b"\0" + huge + huge, b"\x1f\x28" + huge:
+                stream, block = next_stream(), field + b"\x40\4kept\3yes"  # the last field enters the table
+                server.sendall(frame(1, 1, stream, b"\x88") +
+                               b"".join(frame(9, 0, stream, block[i:i + 16000]) for i in range(0, len(block), 16000)) +
+                               frame(9, 4, stream))
+                assert c.response().status == 502
+                c.send(request("POST", "/", "web"))
+            server.sendall(frame(1, 5, next_stream(), b"\x88\xbe"))
+            assert c.response().get("kept") == "yes"
