@@ -572,12 +572,13 @@ def test_only_nodes_reach_pods_with_issued_certificates(machine, mesh):
     node.write()
     machine.run()
 
-    def is_accepted(files):
+    def is_accepted(files, host="127.0.0.1"):
         fields = {":method": "CONNECT", ":authority": f"{web.ip}:{PORT}", "gossamer-service": "default/pods:4142",
                   "gossamer-stream": "1", "gossamer-caller": "node/n1"}
         block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
         with Client(node.inbound) as c:
-            c.sock = secure(c.sock, files)
+            c.sock.close()
+            c.sock = secure(socket.create_connection(node.inbound, DEADLINE_S, (host, 0)), files)
             c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + b"\0\0%c\1\4\0\0\0\1" % len(block) + block)
             while True:
                 header = c.take(9)
@@ -587,9 +588,11 @@ def test_only_nodes_reach_pods_with_issued_certificates(machine, mesh):
 
     member = issuer.write(machine.folder / "member", "spiffe://cluster.local/node/n2")
     key = shutil.copy(mesh.key, machine.folder / "member/mesh.key")
-    mesh.node(start=False, identity=member, gossip={"key_file": str(key)}).start()
+    vm = mesh.node(start=False, identity=member, gossip={"key_file": str(key)}).start()
     wait_for("the member to pass", lambda: is_accepted(member))
-    assert not is_accepted(issuer.write(machine.folder / "other", "spiffe://cluster.local/ns/default/sa/other"))
+    other = issuer.write(machine.folder / "other", "spiffe://cluster.local/ns/default/sa/other")
+    assert not is_accepted(other)
+    assert is_accepted(other, vm.host)  # with SPIRE, a VM shows the certificate of a service
 
 
 def test_egress_deny_ends_an_open_connection_of_a_pod(machine):

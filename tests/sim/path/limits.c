@@ -346,6 +346,21 @@ small_streams_cost_no_other_caller(struct mesh *m)
         line_close(heads[i]);
 }
 
+/* Only the node of the instance has a small budget. */
+static void
+inbound_requests_are_admitted_by_caller(struct mesh *m)
+{
+    m->setup.timeouts.buffer_mb = 8;
+    (void)snapshot_configure(m->nodes[1].hub, &m->setup.timeouts);
+    for (int i = 0; i < 1500; i++) {
+        (void)ask_start(m, &(struct ask){ .how = "late:5000" });
+        mesh_run(m, MS);
+    }
+    expect(m, node_counters(&m->nodes[1]).requests_limited > 0);
+    expect(m, ask(m, &(struct ask){ .caller = 1 })->status == 200);
+    mesh_until(m, m->calls_open == 0);
+}
+
 /* The buffers are just below the level for closing. Then many new requests need room. */
 static void
 hoarders_make_room_for_requests(struct mesh *m)
@@ -459,6 +474,12 @@ const struct scenario_of_path limit_scenarios[] = {
     { "budget.small_streams_cost_no_other_caller", small_streams_cost_no_other_caller,
       .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 8, .two_callers = true, .clients = HTTP2_CLIENTS } },
+    { "budget.inbound_requests_are_admitted_by_caller", inbound_requests_are_admitted_by_caller,
+      .where = ONLY_THERE,
+      .setup = { .two_callers = true,
+                 .instances = 1,
+                 .protocol = WORKLOAD_HTTP2,
+                 .clients = HTTP2_CLIENTS } },
     { "budget.large_transfers_share_it", large_transfers_share_the_budget,
       .setup = { SMALL_BUDGET } },
     { "limit.a_slow_head", a_slow_head, .setup = { LIMITED } },

@@ -177,6 +177,21 @@ plaintext_and_probes_arrive(struct mesh *m)
     }
 }
 
+/* Its server may be one that speaks first. */
+static void
+a_port_without_a_service_connects_at_once(struct mesh *m)
+{
+    struct gs_addr to = m->instances[0].address;
+    struct line *l;
+
+    begin(m);
+    to.port++;
+    l = open_at(m, &m->nodes[1], POD_INBOUND_PORT, to);
+    mesh_run(m, DETECT_MS / 2 * MS);
+    expect(m, netns_sim.last.netns == CALLER_NETNS + 1);
+    line_close(l);
+}
+
 static void
 a_removed_pod_keeps_its_connections(struct mesh *m)
 {
@@ -381,6 +396,8 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_dropped_endpoint_is_avoided", a_dropped_endpoint_is_avoided, IN_PODS },
     { "pods.a_changed_policy_applies_within_10_s", a_changed_policy_applies_within_10_s, IN_PODS },
     { "pods.plaintext_and_probes_arrive", plaintext_and_probes_arrive, IN_PODS },
+    { "pods.a_port_without_a_service_connects_at_once", a_port_without_a_service_connects_at_once,
+      IN_PODS },
     { "pods.a_removed_pod_keeps_its_connections", a_removed_pod_keeps_its_connections, IN_PODS },
     { "pods.a_connection_of_another_node_outlives_the_label",
       a_connection_of_another_node_outlives_the_label, IN_PODS },
