@@ -1,11 +1,12 @@
 /* capture.c - capture in the API.
  *
  *     POST /api/v1/capture   the capture process connects; then the messages of plan.h follow
- *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "instances", ...} */
+ *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...} */
 #include "mesh/api/capture.h"
 
 #include <gossamer/base/json_out.h>
 
+#include "mesh/api/check/check_parts.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
@@ -108,6 +109,28 @@ put_instances(struct json_out *j, const struct node *n, const struct snapshot *r
     json_arr_end(j);
 }
 
+static void
+put_refused(struct json_out *j, const struct node *n)
+{
+    char address[GS_ADDR_TEXT];
+
+    json_key(j, "refused");
+    json_arr(j);
+    for (const struct refusals *r = n->refusals; r < n->refusals + UNSERVED_SCOPES; r++) {
+        for (size_t i = 0; r->list && i < r->list->count; i++) {
+            const struct unserved_port *p = &r->list->items[i];
+
+            json_obj(j);
+            json_kslice(j, "service", p->name);
+            json_kslice(j, "namespace", p->ns);
+            json_kstr(j, "address", gs_addr_text(&p->address, address));
+            json_kstr(j, "why", p->why);
+            json_obj_end(j);
+        }
+    }
+    json_arr_end(j);
+}
+
 void
 api_capture(struct node *n, struct admin_call *call, const struct admin_request *r)
 {
@@ -120,6 +143,7 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
     json_init(&j, &out);
     json_obj(&j);
     put_hosts(&j, c);
+    put_refused(&j, n);
     put_instances(&j, n, snapshot_current(n->hub));
     json_kstr(
         &j, "range",
@@ -137,6 +161,34 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
         json_nil(&j);
     json_obj_end(&j);
     admin_reply_json(call, 200, &out);
+}
+
+/* ---- check ---- */
+
+void
+check_refusals_put(struct check_lines *l, const struct node *n)
+{
+    for (const struct refusals *r = n->refusals; r < n->refusals + UNSERVED_SCOPES; r++) {
+        bool in_pods = r->scope == UNSERVED_PODS;
+        const char *group = in_pods ? "pods" : "capture";
+
+        if (r->state == REFUSALS_OVERDUE)
+            check_put(l, group, "refusals", CHECK_WARNING,
+                      in_pods ? "if this lasts, delete the gossamer pod of this node"
+                              : "sudo systemctl restart gossamer-capture",
+                      "the list of refused services may be outdated: the privileged process "
+                      "hangs, or has an older version");
+        else if (r->list && r->list->omitted > 0)
+            check_put(l, group, "refusals", CHECK_WARNING,
+                      "delete unused services; see gossamer capture show",
+                      "too many addresses have no endpoint, so connect() succeeds at %zu of them",
+                      r->list->omitted);
+        else if (r->list && r->list->count > 0)
+            check_put(l, group, "refusals", CHECK_OK, NULL,
+                      "addresses that refuse connect() for lack of an endpoint: %zu; see gossamer "
+                      "capture show",
+                      r->list->count);
+    }
 }
 
 /* ---- analyze ---- */

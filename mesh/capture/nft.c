@@ -27,9 +27,9 @@ put_message(struct netlink_request *r, uint16_t type, uint16_t flags)
     netlink_label(r, "nf_tables");
 }
 
-/* The first attribute of tables, chains and rules is the name of the table. */
-static void
-put_object(struct nft *t, uint8_t type, uint16_t flags)
+/* The first attribute of tables, chains, rules and sets is the name of the table. */
+void
+nft_object(struct nft *t, uint8_t type, uint16_t flags)
 {
     put_message(&t->request, NFNL_SUBSYS_NFTABLES << 8 | type, flags);
     netlink_put_text(&t->request, NFTA_TABLE_NAME, t->table);
@@ -39,7 +39,7 @@ void
 nft_table(struct nft *t, const char *table, enum nft_lifetime lifetime)
 {
     t->table = table;
-    put_object(t, NFT_MSG_NEWTABLE, NLM_F_CREATE);
+    nft_object(t, NFT_MSG_NEWTABLE, NLM_F_CREATE);
     if (lifetime == NFT_LASTING)
         return;
     netlink_put_be32(&t->request, NFTA_TABLE_FLAGS, NFT_TABLE_F_OWNER);
@@ -50,7 +50,7 @@ void
 nft_delete_table(struct nft *t, const char *table)
 {
     t->table = table;
-    put_object(t, NFT_MSG_DELTABLE, 0);
+    nft_object(t, NFT_MSG_DELTABLE, 0);
 }
 
 void
@@ -94,7 +94,7 @@ nft_find_table(int fd, const char *table)
     int error;
 
     netlink_request_init(&t.request);
-    put_object(&t, NFT_MSG_GETTABLE, 0);
+    nft_object(&t, NFT_MSG_GETTABLE, 0);
     error = netlink_send(fd, &t.request, NULL, NULL);
     netlink_request_fini(&t.request);
     return error;
@@ -129,7 +129,7 @@ void
 nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority)
 {
     t->chain = name;
-    put_object(t, NFT_MSG_NEWCHAIN, NLM_F_CREATE);
+    nft_object(t, NFT_MSG_NEWCHAIN, NLM_F_CREATE);
     netlink_put_text(&t->request, NFTA_CHAIN_NAME, name);
     netlink_put_text(&t->request, NFTA_CHAIN_TYPE, type);
     netlink_nest(&t->request, NFTA_CHAIN_HOOK);
@@ -141,14 +141,14 @@ nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int 
 void
 nft_flush_chain(struct nft *t)
 {
-    put_object(t, NFT_MSG_DELRULE, 0);
+    nft_object(t, NFT_MSG_DELRULE, 0);
     netlink_put_text(&t->request, NFTA_RULE_CHAIN, t->chain);
 }
 
 void
 nft_rule(struct nft *t)
 {
-    put_object(t, NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND);
+    nft_object(t, NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND);
     netlink_put_text(&t->request, NFTA_RULE_CHAIN, t->chain);
     netlink_nest(&t->request, NFTA_RULE_EXPRESSIONS);
 }
@@ -211,9 +211,15 @@ meta_equals(struct nft *t, uint32_t key, const void *value, size_t bytes)
 void
 nft_load(struct nft *t, uint32_t header, size_t offset, size_t bytes)
 {
+    nft_load_into(t, NFT_REG_1, header, offset, bytes);
+}
+
+void
+nft_load_into(struct nft *t, uint32_t number, uint32_t header, size_t offset, size_t bytes)
+{
     struct netlink_request *r = nft_expression(t, "payload");
 
-    netlink_put_be32(r, NFTA_PAYLOAD_DREG, NFT_REG_1);
+    netlink_put_be32(r, NFTA_PAYLOAD_DREG, number);
     netlink_put_be32(r, NFTA_PAYLOAD_BASE, header);
     netlink_put_be32(r, NFTA_PAYLOAD_OFFSET, (uint32_t)offset);
     netlink_put_be32(r, NFTA_PAYLOAD_LEN, (uint32_t)bytes);
@@ -296,13 +302,20 @@ nft_tcp(struct nft *t)
     (void)gs_buf_put_str(t->text, "meta l4proto tcp ");
 }
 
-void
-nft_syn(struct nft *t)
+static void
+is_syn(struct nft *t)
 {
     nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1);
     nft_mask(t, &(uint8_t){ TH_SYN | TH_ACK }, 1);
     equals(t, &(uint8_t){ TH_SYN }, 1);
     (void)gs_buf_put_str(t->text, "tcp flags syn / syn,ack ");
+}
+
+void
+nft_tcp_syn(struct nft *t)
+{
+    meta_equals(t, NFT_META_L4PROTO, &(uint8_t){ IPPROTO_TCP }, 1);
+    is_syn(t);
 }
 
 void
@@ -312,7 +325,7 @@ nft_tcp_syn_to(struct nft *t, uint16_t port)
     nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offsetof(struct tcphdr, dest), sizeof(port));
     equals(t, &(uint16_t){ htons(port) }, sizeof(port));
     (void)gs_buf_printf(t->text, "tcp dport %u ", port);
-    nft_syn(t);
+    is_syn(t);
 }
 
 /* ---- actions ---- */

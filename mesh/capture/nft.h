@@ -31,6 +31,8 @@ void nft_delete_table(struct nft *t, const char *table);
 void nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority);
 void nft_flush_chain(struct nft *t); /* removes the rules that the current chain has so far */
 void nft_rule(struct nft *t);
+/* Starts another message about the table. type: NFT_MSG_*. The caller adds the attributes. */
+void nft_object(struct nft *t, uint8_t type, uint16_t flags);
 /* Frees the transaction. If it fails, nothing has changed, and why names what the kernel lacks. */
 gs_err nft_commit(struct nft *t, int fd, struct gs_why *why) GS_MUST_CHECK;
 
@@ -41,7 +43,7 @@ void nft_from_loopback(struct nft *t);
 void nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits);
 void nft_to_this_host(struct nft *t);
 void nft_tcp(struct nft *t);
-void nft_syn(struct nft *t); /* after nft_tcp(): the first packet of a connection */
+void nft_tcp_syn(struct nft *t); /* the first packet of a connection */
 void nft_tcp_syn_to(struct nft *t, uint16_t port);
 
 /* ---- actions ---- */
@@ -60,4 +62,5 @@ void nft_load(struct nft *t, uint32_t header, size_t offset, size_t bytes); /* N
 void nft_load_meta(struct nft *t, uint32_t key);                            /* NFT_META_* */
 void nft_mask(struct nft *t, const uint8_t *bits, size_t bytes);
 void nft_compare(struct nft *t, uint32_t op, const void *value, size_t bytes); /* NFT_CMP_* */
+void nft_load_into(struct nft *t, uint32_t number, uint32_t header, size_t offset, size_t bytes);
 void nft_set_register(struct nft *t, uint32_t number, const void *value, size_t bytes);

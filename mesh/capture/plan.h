@@ -22,6 +22,8 @@ enum plan_message {
     PLAN_MESSAGE_COMPLETE = 3, /* from the node: the last plan has all names that it knows of */
     PLAN_MESSAGE_STATUS = 4,   /* from the capture process, as JSON: see setup_status() */
     PLAN_MESSAGE_APPLIED = 5,  /* from the capture process, once for each plan */
+    PLAN_MESSAGE_REFUSE = 6,   /* from the node: see refused.h; unlike the plan, it is not saved */
+    PLAN_MESSAGE_REFUSING = 7, /* from the capture process, once for each of those */
 };
 
 struct plan_host {

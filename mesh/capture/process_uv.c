@@ -5,7 +5,7 @@
  *     routes have changed ───────┘
  *
  * The process connects to the node, so it has no socket that others could reach. What it has set up
- * stays while the node is away. */
+ * stays while the node is away, except for the refusals. */
 #include "mesh/capture/process.h"
 
 #include <errno.h>
@@ -33,6 +33,7 @@
 #define READY_MS 5000  /* a node that hangs must not block the boot */
 #define PAUSE_FACTOR 4 /* times the duration of the last change, which grows with the routes */
 #define TICK_MS 500    /* see limit_lingering() */
+#define RELOAD_MS 1000 /* refusals outlast their node for that long, so a reload leaves no gap */
 #define STORE_NAME "nftables"
 
 static const int signal_numbers[] = { SIGINT, SIGTERM };
@@ -52,7 +53,7 @@ struct process {
     unsigned unconfirmed; /* plans that have had no APPLIED yet */
     struct gs_buf status; /* as sent last */
     uint64_t rest_until_ms;
-    struct gs_timer connect, apply, overdue;
+    struct gs_timer connect, apply, overdue, end_refusals;
     struct gs_signal *signals[GS_COUNT(signal_numbers)];
     struct gs_interfaces *interfaces;
     uv_fs_event_t etc;
@@ -181,6 +182,23 @@ take_plan(struct process *p, struct gs_slice text)
 /* ---- the node ---- */
 
 static void
+take_refusals(struct process *p, struct gs_slice message)
+{
+    gs_loop_disarm(p->loop, &p->end_refusals);
+    setup_set_refused(&p->setup, message);
+    gs_channel_send(p->node, &(struct gs_message){ PLAN_MESSAGE_REFUSING, -1 });
+}
+
+static void
+on_end_refusals(struct gs_timer *t)
+{
+    struct process *p = GS_CONTAINER(t, struct process, end_refusals);
+
+    setup_set_refused(&p->setup, GS_SLICE(""));
+    apply_within(p, 0);
+}
+
+static void
 on_received(void *arg, const struct gs_message *m)
 {
     struct process *p = arg;
@@ -195,6 +213,8 @@ on_received(void *arg, const struct gs_message *m)
         take_plan(p, m->bytes);
     else if (m->type == PLAN_MESSAGE_COMPLETE)
         p->complete = true;
+    else if (m->type == PLAN_MESSAGE_REFUSE)
+        take_refusals(p, m->bytes);
     if (m->fd >= 0) /* a copy here would make calls to a stopped node wait */
         (void)close(m->fd);
     apply_within(p, 0);
@@ -221,6 +241,8 @@ on_ended(void *arg, gs_err e)
     p->heard = false;
     p->unconfirmed = 0;
     gs_buf_clear(&p->status);
+    if (p->setup.refused.count > 0 && !gs_timer_armed(&p->end_refusals))
+        gs_loop_arm(p->loop, &p->end_refusals, RELOAD_MS);
     connect_later(p, e == GS_E_MALFORMED ? EPROTO : ECONNRESET);
 }
 
@@ -266,6 +288,7 @@ on_signal(void *arg, int signum)
 {
     struct process *p = arg;
 
+    setup_set_refused(&p->setup, GS_SLICE("")); /* the next process may fail to start */
     if (signum == SIGINT || !p->notify.has_store) {
         p->left_something = !setup_remove(&p->setup);
         notify_store(&p->notify, STORE_NAME, -1);
@@ -276,6 +299,7 @@ on_signal(void *arg, int signum)
     gs_loop_disarm(p->loop, &p->connect);
     gs_loop_disarm(p->loop, &p->apply);
     gs_loop_disarm(p->loop, &p->overdue);
+    gs_loop_disarm(p->loop, &p->end_refusals);
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         gs_signal_close(p->signals[i]);
     gs_interfaces_close(p->interfaces);
@@ -323,6 +347,7 @@ start(struct process *p)
     gs_timer_init(&p->connect, on_connect);
     gs_timer_init(&p->apply, on_apply);
     gs_timer_init(&p->overdue, on_overdue);
+    gs_timer_init(&p->end_refusals, on_end_refusals);
     gs_loop_arm(p->loop, &p->overdue, READY_MS);
     load_plan(p);
     on_connect(&p->connect);

@@ -44,8 +44,16 @@ report(struct setup *s, enum setup_part part, gs_err e, const struct gs_why *why
 /* ---- the table ---- */
 
 static void
-put_capture_rules(struct nft *t, const struct plan *p)
+put_capture_rules(struct nft *t, const struct plan *p, const struct refused *refused)
 {
+    refused_put_sets(t);
+    refused_put_keys(t, refused);
+    nft_rule(t); /* the node cannot close an address outside the range */
+    nft_from_loopback(t);
+    nft_to_range(t, &p->range, p->bits);
+    nft_tcp_syn(t);
+    refused_put_reset(t, p->range.family);
+
     nft_rule(t);
     nft_from_loopback(t);
     nft_to_range(t, &p->range, p->bits);
@@ -94,7 +102,7 @@ write_table(struct setup *s, unsigned with, struct gs_why *why)
     nft_begin(&t, SETUP_TABLE, &s->rules);
     nft_chain(&t, "capture", "filter", NF_INET_PRE_ROUTING, CHAIN_PRIORITY);
     if (with & WITH_CAPTURE)
-        put_capture_rules(&t, &s->plan);
+        put_capture_rules(&t, &s->plan, &s->refused);
     if (with & WITH_GUARD)
         put_guard_rules(&t, &s->guarded);
     e = nft_commit(&t, s->nft_fd, why);
@@ -269,6 +277,18 @@ setup_set_plan(struct setup *s, struct gs_slice text)
     return true;
 }
 
+void
+setup_set_refused(struct setup *s, struct gs_slice message)
+{
+    refused_fini(&s->refused);
+    if (!refused_read(message, &s->refused))
+        LOG_WARN("capture.bad_message", "bytes=%zu", message.len);
+    if (!(s->installed & WITH_CAPTURE) && !s->table_stale)
+        return;
+    if (refused_replace(s->nft_fd, SETUP_TABLE, &s->refused, NULL) != GS_E_OK)
+        s->table_stale = true;
+}
+
 /* With that flag, a socket can send from the address of another host. */
 static bool
 is_local_listener(int fd)
@@ -374,6 +394,7 @@ setup_fini(struct setup *s)
     gs_free(s->text);
     gs_free(s->wanted.addresses.items);
     gs_free(s->guarded.items);
+    refused_fini(&s->refused);
     gs_buf_fini(&s->rules);
     gs_buf_fini(&s->omitted);
 }

@@ -4,6 +4,7 @@
 
 #include "mesh/capture/guard.h"
 #include "mesh/capture/plan.h"
+#include "mesh/capture/refused.h"
 
 #define SETUP_TABLE "gossamer"
 #define SETUP_BUSY_TRIES 10
@@ -27,6 +28,7 @@ struct setup {
     bool table_stale;
     unsigned installed;  /* which halves of the table the kernel has */
     unsigned hosts_busy; /* tries in a row that have found another writer */
+    struct refused refused;
     struct guard_set wanted;
     struct guard_ports ssh;
     struct guard_addresses guarded;      /* `wanted` without the ports of sshd */
@@ -42,6 +44,8 @@ gs_err setup_init(struct setup *s, int nft_fd, struct gs_why *why) GS_MUST_CHECK
 void setup_fini(struct setup *s); /* the table goes with the last copy of its socket */
 /* Copies the text. False: it was refused, and the former plan stays. */
 bool setup_set_plan(struct setup *s, struct gs_slice text);
+/* Takes effect at once. A malformed message ends all refusals, as an empty one does. */
+void setup_set_refused(struct setup *s, struct gs_slice message);
 /* Lets a listener of the node accept connections to the range. Does not take the descriptor. */
 void setup_prepare_listener(struct setup *s, int fd);
 /* True: call it again in a second, because something has failed or instances are guarded. */

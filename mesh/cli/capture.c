@@ -69,6 +69,17 @@ clean(int argc, char **argv)
     return code;
 }
 
+static void
+print_refused(const struct tree *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        const struct tree *r = all->items[i];
+
+        (void)printf("refused: connect() to %s.%s at %s, because %s\n", ask_text(r, "service"),
+                     ask_text(r, "namespace"), ask_text(r, "address"), ask_text(r, "why"));
+    }
+}
+
 static int
 print_capture(const struct ask *a)
 {
@@ -86,6 +97,7 @@ print_capture(const struct ask *a)
     if (!ask_text(process, "pid") && ask_is(a->root, "kubernetes", "true")) {
         (void)puts("this node captures pods, which find services by the cluster's DNS\n"
                    "  hint: gossamer endpoints pods -n NAMESPACE lists the captured pods");
+        print_refused(ask_list(a->root, "refused"));
         return CLI_GOOD;
     }
     if (!ask_text(process, "pid")) {
@@ -100,6 +112,7 @@ print_capture(const struct ask *a)
             (void)printf("left out: %.*s, because %.*s\n", GS_SLICE_FMT(omitted->pairs[k].key),
                          GS_SLICE_FMT(omitted->pairs[k].value->text));
     }
+    print_refused(ask_list(a->root, "refused"));
     (void)puts("\nrules of the nftables table inet " SETUP_TABLE ":");
     for (size_t i = 0; i < rules->count; i++)
         (void)printf("  %.*s\n", GS_SLICE_FMT(rules->items[i]->text));

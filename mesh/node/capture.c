@@ -324,6 +324,7 @@ on_real_names(struct real_names *r)
 static void
 detach(struct capture *c)
 {
+    refusals_stop(&c->node->refusals[UNSERVED_CAPTURE]);
     if (c->process)
         gs_channel_close(c->process);
     c->process = NULL;
@@ -348,6 +349,8 @@ on_received(void *arg, const struct gs_message *m)
         c->unconfirmed--;
         wake_waiting(c);
     }
+    if (m->type == PLAN_MESSAGE_REFUSING)
+        refusals_on_applied(&c->node->refusals[UNSERVED_CAPTURE]);
     if (m->type != PLAN_MESSAGE_STATUS)
         return;
     gs_arena_reset(&c->status_arena);
@@ -385,6 +388,7 @@ capture_attach(struct capture *c, int fd)
             gs_channel_send(process,
                             &(struct gs_message){ PLAN_MESSAGE_LISTENER, gs_fd_dup(l->fd) });
     }
+    refusals_start(c->node, UNSERVED_CAPTURE, process, PLAN_MESSAGE_REFUSE);
     real_names_start(&c->real);
     capture_on_change(c);
 }

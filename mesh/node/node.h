@@ -8,6 +8,7 @@
 
 #include "mesh/node/collisions.h"
 #include "mesh/node/persist.h"
+#include "mesh/node/refusals.h"
 #include "mesh/peers/peers.h"
 
 struct config;
@@ -86,6 +87,7 @@ struct node {
     /* Gets each policy record of gossip. True: the model must not get it. May be NULL. */
     bool (*hides_record)(struct node *n, const struct model_record *r);
     struct collisions collisions;
+    struct refusals refusals[UNSERVED_SCOPES];
     uint64_t started_ms;                /* monotonic */
     struct gs_fsm phase;                /* enum node_phase */
     bool policy_lost;                   /* why it is not ready: mesh.state was damaged */
@@ -152,12 +154,14 @@ void node_records_flush_later(struct node_records *r); /* soon, but at a limited
 /* Call after the events of a change were applied. Publishes a snapshot, saves the state, and calls
  * c->done when all workers have adopted the snapshot and the state is on disk. */
 void node_commit(struct node *n, struct node_commit *c);
-/* Call c->done when all workers have adopted the current snapshot; never before this returns. */
+/* Call c->done when all workers have adopted the current snapshot, and the kernel has its refusals;
+ * never before this returns. */
 void node_when_adopted(struct node *n, struct node_commit *c);
 /* Call c->done when no request of this node to a draining instance of `owner` is in flight; maybe
  * before this returns. Remove c->link from its list to stop this. */
 void node_when_drained(struct node *n, const struct gs_id *owner, struct node_commit *c);
-/* A worker has adopted a newer snapshot, or ended a request to a draining instance. Any thread. */
+/* A worker has adopted a newer snapshot or ended a request to a draining instance, or the refusals
+ * have advanced. Any thread. */
 void node_records_adopted(void *records);
 void node_use_changed(struct node *n);                    /* calls instance_watch.use_changed */
 void node_meta(const struct node *n, struct gs_buf *out); /* appends this node's metadata */

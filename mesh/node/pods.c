@@ -475,6 +475,8 @@ on_message(void *arg, const struct gs_message *m)
 
     if (m->type == WIRE_LISTENER) {
         take_listener(p, m);
+    } else if (m->type == WIRE_REFUSING) {
+        refusals_on_applied(&p->node->refusals[UNSERVED_PODS]);
     } else if (m->type == WIRE_STATUS) {
         GS_ASSERT(m->bytes.len == sizeof(p->status));
         memcpy(&p->status, m->bytes.ptr, sizeof(p->status));
@@ -574,6 +576,8 @@ node_pods_start(struct node_pods *p)
     update_listeners(p); /* before the old process passes on its connections */
     p->state = PODS_WAITING;
     send_message(p, WIRE_ACTIVE, GS_SLICE(""));
+    if (p->parent)
+        refusals_start(p->node, UNSERVED_PODS, p->parent, WIRE_REFUSE);
     node_pods_update(p);
 }
 
@@ -583,6 +587,7 @@ node_pods_stop(struct node_pods *p)
     if (!p || !p->parent)
         return;
     send_message(p, p->node->duty == NODE_RETIRED ? WIRE_RETIRED : WIRE_STOPPING, GS_SLICE(""));
+    refusals_stop(&p->node->refusals[UNSERVED_PODS]);
     gs_channel_close(p->parent);
     p->parent = NULL;
     gs_defer_cancel(&p->update);

@@ -173,6 +173,7 @@ node_records_flush(struct node_records *r)
     publish_own(n);
     capture_on_change(n->capture);
     node_pods_update(n->pods);
+    (void)refusals_update(n);
     if (f.activated > 0)
         decider_on_change(n->decider);
     if (f.seq > 0)
@@ -465,7 +466,7 @@ node_refuses(const struct node *n, const char **hint)
 static void
 commits_check(struct node_records *r)
 {
-    uint64_t adopted = snapshot_adopted_by_all(r->node->hub);
+    uint64_t adopted = refusals_update(r->node);
 
     GS_LIST_EACH_SAFE(n, &r->commits) {
         struct node_commit *c = GS_LIST_ENTRY(n, struct node_commit, link);

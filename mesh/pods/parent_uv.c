@@ -281,11 +281,15 @@ on_serving_message(struct parent *p, const struct gs_message *m)
 {
     char uid[POD_UID_TEXT];
     struct pod_plan plan;
+    struct refused refused;
 
     if (m->type == WIRE_PLAN && wire_read_plan(m->bytes, &plan)) {
         table_plan(&p->table, &plan);
     } else if (m->type == WIRE_FORGET && wire_read_uid(m->bytes, uid)) {
         table_forget(&p->table, uid);
+    } else if (m->type == WIRE_REFUSE && refused_read(m->bytes, &refused)) {
+        table_refuse(&p->table, refused);
+        send_text(p->table.node, WIRE_REFUSING, "");
     } else if (m->type == WIRE_COMPLETE) {
         if (!p->status.proof.text[0])
             table_set_duty(&p->table, p->status.is_uninstalled ? TABLE_REMOVING : TABLE_CAPTURING);
@@ -342,6 +346,7 @@ on_node_ended(void *arg, gs_err e)
         gs_trim();
     } else if (gs_fsm_is(&p->fsm, SERVING) && ++p->crashes <= CRASHES_MAX) {
         LOG_ERROR("node.exited", "status=%d why=\"it is started again\"", code);
+        table_end_refusals(&p->table);
         table_set_duty(&p->table, TABLE_WAITING);
         start_node(p);
     } else {

@@ -15,6 +15,7 @@
 #include <gossamer/base/netns.h>
 
 #include "mesh/capture/nft.h"
+#include "mesh/capture/refused.h"
 
 #define LOOPBACK_DEVICE 1
 #define PRIORITY_RAW (-300)
@@ -95,8 +96,7 @@ static void
 new_connection(struct nft *t)
 {
     nft_rule(t);
-    nft_tcp(t);
-    nft_syn(t);
+    nft_tcp_syn(t);
 }
 
 static void
@@ -137,6 +137,14 @@ accept_subnet(struct nft *t, struct cluster_subnet s)
     nft_accept(t);
 }
 
+static void
+refuse_unserved(struct nft *t, uint8_t family)
+{
+    new_connection(t);
+    nft_to_range(t, &(struct gs_addr){ family }, 0);
+    refused_put_reset(t, family);
+}
+
 /* ---- chains ---- */
 
 static void
@@ -162,6 +170,8 @@ put_outbound(struct nft *t, const struct rules *rules)
     accept_ports(t, &p->excluded_outbound, NULL);
     for (uint32_t i = 0; i < p->subnet_count; i++)
         accept_subnet(t, p->subnets[i]);
+    refuse_unserved(t, 4);
+    refuse_unserved(t, 6);
     new_connection(t);
     redirect(t, POD_OUTBOUND_PORT);
     netlink_label(&t->request, "nft_redir");
@@ -255,6 +265,7 @@ rules_write(int fd, const struct rules *rules, struct gs_why *why)
     nft_table(&t, RULES_GUARD_TABLE, NFT_LASTING);
     put_guard(&t, rules);
     nft_table(&t, RULES_TABLE, NFT_OWNED);
+    refused_put_sets(&t);
     put_outbound(&t, rules);
     put_inbound(&t, rules->plan);
     put_deliveries(&t);

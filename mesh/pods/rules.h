@@ -1,7 +1,8 @@
 /* rules.h - the nftables tables of a pod.
  *
  *     table inet gossamer            ends with its socket, so that no pod waits for a dead process
- *       out    new connections of the pod go to loopback:4141, except those of the node
+ *       out    new connections of the pod go to loopback:4141, except those of the node;
+ *              those to an address in the sets of capture/refused.h are reset
  *       in     new connections to a listening port go to :4142
  *       apart  a delivery has the caller's address, so it gets a conntrack zone of its own
  *       back   marks the replies to a delivery, which a routing rule then keeps in the pod

@@ -8,6 +8,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 
+#include "mesh/pods/rules.h"
 #include "mesh/pods/scan.h"
 
 #define SCAN_SOON_MS 10 /* collects the plans that arrive together */
@@ -56,6 +57,7 @@ close_box(struct pod *p)
     sandbox_close(&p->box);
     p->applied = p->announced = p->report.netns = 0;
     p->report.is_timely = false;
+    p->sets = SETS_UNKNOWN;
     memset(p->report.ips, 0, sizeof(p->report.ips));
     p->pid = 0;
 }
@@ -176,6 +178,8 @@ apply(struct pod *p, const struct pod_plan *plan, struct gs_why *why)
     if (p->applied == hash)
         return GS_E_OK;
     p->applied = 0;
+    if (!had_rules)
+        p->sets = SETS_EMPTY;
     if ((e = sandbox_apply(&p->box, plan, why)) != GS_E_OK) {
         if (!had_rules)
             sandbox_close_sockets(&p->box);
@@ -196,6 +200,21 @@ writes_rules(const struct table *t)
     return t->duty != TABLE_WAITING && t->duty != TABLE_RETIRED;
 }
 
+/* A pod works without the refusals, so a failure is only logged. The next scan tries again. */
+static void
+write_refusals(struct pod *p)
+{
+    struct gs_why why;
+
+    if (!has_rules(p) || p->sets == SETS_CURRENT ||
+        (p->sets == SETS_EMPTY && (!p->has_plan || p->plan.served != p->box.netns)))
+        return;
+    if (refused_replace(p->box.nftables, RULES_TABLE, &p->table->refused, &why) == GS_E_OK)
+        p->sets = SETS_CURRENT;
+    else
+        LOG_WARN("refusal.failed", "uid=%s why=\"%s\"", p->plan.uid, why.text);
+}
+
 /* A pod outside the mesh may still have a guard, if it has left while no parent ran. */
 static void
 reconcile(struct pod *p)
@@ -211,6 +230,7 @@ reconcile(struct pod *p)
         p->is_clean = false;
         if (p->box.netns)
             e = apply(p, &plan, &why);
+        write_refusals(p);
     } else if (p->box.netns && plan.guard == GUARD_OFF) {
         e = sandbox_clean(&p->box, &why);
         p->is_clean = e == GS_E_OK;
@@ -360,6 +380,37 @@ table_plan(struct table *t, const struct pod_plan *plan)
         scan_soon(t);
 }
 
+/* Each pod gets only the difference, so the cost does not grow with the length of the list. */
+void
+table_refuse(struct table *t, struct refused list)
+{
+    struct refused removed = refused_without(&t->refused, &list);
+    struct refused added = refused_without(&list, &t->refused);
+
+    refused_fini(&t->refused);
+    t->refused = list;
+    EACH_POD(p, t) {
+        if (p->sets == SETS_CURRENT && has_rules(p) &&
+            refused_change(p->box.nftables, RULES_TABLE, &removed, &added) != GS_E_OK)
+            p->sets = SETS_UNKNOWN;
+        if (writes_rules(t))
+            write_refusals(p);
+    }
+    refused_fini(&removed);
+    refused_fini(&added);
+}
+
+void
+table_end_refusals(struct table *t)
+{
+    refused_fini(&t->refused);
+    EACH_POD(p, t) {
+        p->sets = SETS_UNKNOWN;
+        write_refusals(p);
+        p->sets = SETS_EMPTY;
+    }
+}
+
 bool
 table_is_served(const struct table *t)
 {
@@ -474,6 +525,7 @@ table_clear(struct table *t)
 {
     EACH_POD(p, t)
         drop(p);
+    refused_fini(&t->refused);
     table_set_duty(t, TABLE_WAITING);
 }
 

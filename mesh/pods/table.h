@@ -8,6 +8,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/channel.h>
 
+#include "mesh/capture/refused.h"
 #include "mesh/pods/sockets.h"
 
 struct pod {
@@ -21,6 +22,11 @@ struct pod {
     uint64_t applied;   /* the hash of the plan that is in effect; 0: none */
     uint64_t announced; /* the namespace whose listeners the node has; 0: none */
     bool is_clean;      /* it is outside the mesh, and has no rules of an earlier process */
+    enum {
+        SETS_UNKNOWN,
+        SETS_EMPTY, /* until the workers serve the pod; its connections wait instead */
+        SETS_CURRENT,
+    } sets; /* compared with table.refused */
     struct pod_report report;
     struct gs_channel *plugin; /* waits for CONTROL_START; NULL: none */
 };
@@ -30,6 +36,7 @@ struct table {
     struct gs_list pods;
     size_t count;
     struct sockets sockets;
+    struct refused refused;
     struct gs_channel *node, *successor; /* borrowed; NULL: none */
     /* Only the parent of the active node writes rules. */
     enum table_duty {
@@ -51,6 +58,9 @@ void table_set_duty(struct table *t, enum table_duty duty);
 /* Sends it all pods. NULL: the node has exited. Its pods stay captured for the next one. */
 void table_set_node(struct table *t, struct gs_channel *node);
 void table_plan(struct table *t, const struct pod_plan *plan);
+/* Replaces the addresses that all pods refuse. Takes the list. */
+void table_refuse(struct table *t, struct refused list);
+void table_end_refusals(struct table *t);    /* also those that an older parent has written */
 bool table_is_served(const struct table *t); /* do the workers serve all captured pods? */
 void table_forget(struct table *t, const char *uid);
 

@@ -172,6 +172,62 @@ def test_register_returns_when_the_name_works(mesh, capture):
     assert "proxy port" in here.cli("register", "my.app", app.address)[1]
 
 
+def is_refused(host, port=5432):
+    try:
+        connect(host, port).close()
+    except ConnectionError as e:
+        return isinstance(e, ConnectionRefusedError)
+    return False
+
+
+def test_a_tcp_service_without_endpoints_refuses_connections(mesh, capture):
+    app = Echo(b"hi")
+    here = mesh.node([tcp("db", 5432, "127.0.0.1:1"), tcp("web", 80, "127.0.0.1:2", "http"), tcp("spare", 5432, Echo(b"ho").address)],
+                     start=False).start()
+    there = mesh.node()
+    capture.start(here.socket)
+    wait_names("db", "web")
+    wait_for("the refusal", lambda: is_refused("db"))
+    assert f"db.default at {names()['db']}:5432, because none of its endpoints is ready" in here.cli("capture", "show")[0]
+    assert ask("web").status == 503
+    here.take_over()
+    assert is_refused("db")
+    wait_for("the new process", lambda: here.api("GET", "capture")["process"])
+
+    # Each command returns when the kernel has its effect.
+    there.cli("register", "db", app.address, "--port", "5432", "--protocol", "tcp")
+    with connect("db", 5432) as s:
+        assert s.recv(2) == b"hi"
+        there.cli("weight", f"db/{app.address}", "0", "--force")
+        assert is_refused("db")
+        s.sendall(b"ping")
+        assert s.recv(4) == b"ping"
+    mesh.apply(there, manifest("VirtualService", "db", {"hosts": ["db"], "tcp": [{"route": [{"destination": {"host": "spare"}}]}]}))
+    with connect("db", 5432) as s:
+        assert s.recv(2) == b"ho"
+
+    capture.process.send_signal(signal.SIGSTOP)
+    try:
+        here.cli("delete", "virtualservice", "db")
+        assert "outdated" in findings(here)["refusals"]
+    finally:
+        capture.process.send_signal(signal.SIGCONT)
+    wait_for("the refusal", lambda: is_refused("db") and "refusals" not in findings(here))
+    here.kill()
+    wait_for("the refusal to end with its node", lambda: names()["db"] not in sh("nft list ruleset"))
+
+
+def test_nothing_is_refused_before_the_first_health_check(mesh, capture):
+    with socket.create_server(("127.0.0.1", 0)) as slow:
+        db = tcp("db", 5432, "127.0.0.1:%d" % slow.getsockname()[1])
+        db["instances"][0]["health"] = {"http": "/", "interval": "100ms", "timeout": "5m"}
+        node = mesh.node([db], start=False).start()
+        capture.start(node.socket)
+        wait_names("db")
+        assert not node.api("GET", "capture")["refused"] and not is_refused("db")
+    wait_for("the refusal", lambda: is_refused("db"))
+
+
 def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
     node, other = mesh.node([service("web", v1=mesh.app("web"))]), Echo(address=("0.0.0.0", 80))
     original = HOSTS.read_text()
@@ -181,6 +237,7 @@ def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
         assert RESOLV.read_text() == "nameserver 127.0.0.1\n"
         rules = [line.strip() for line in sh("nft flush ruleset; nft list ruleset").splitlines() if "daddr" in line]
         assert rules == node.json("capture", "show")["process"]["rules"] == [
+            'iif "lo" ip daddr 240.66.0.0/16 tcp flags syn / syn,ack ip daddr . tcp dport @refused4 reject with tcp reset',
             'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp tproxy ip to %s:%d accept' % node.outbound,
             'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp reject with tcp reset',
             "ip daddr 240.66.0.0/16 drop"]
@@ -361,7 +418,11 @@ def test_the_node_is_not_trusted(mesh, capture):
                 assert "listener" in send(1, b"", [s.fileno()])
                 assert not s.getsockopt(socket.SOL_IP, socket.IP_TRANSPARENT)
                 assert "listener" not in send(1, b"", [local.fileno()])
-            assert names() == {"web": "240.66.1.1"} and "dport" not in sh("nft list ruleset")
+            assert names() == {"web": "240.66.1.1"} and "dport 22" not in sh("nft list ruleset")
+            key = struct.pack("!B16sH", 4, socket.inet_aton("127.0.0.1"), local.getsockname()[1])
+            link.sendall(struct.pack("II", len(key), 6) + key)
+            wait_for("the refusal of a real address", lambda: "127.0.0.1 . " in sh("nft list ruleset"))
+            assert not is_refused(*local.getsockname())
 
 
 def test_a_lingering_socket_does_not_stall_the_process(mesh, capture):

@@ -132,7 +132,7 @@ class Pod:
         return "redirect to :4141" in self.rules()
 
     def is_guarded(self):
-        return "reject with tcp reset" in self.rules()
+        return any("reject with tcp reset" in rule and "@refused" not in rule for rule in self.rules().splitlines())
 
     def call(self, host, port=PORT):
         self.sockets.append(self.inside(socket.create_connection, (host, port), DEADLINE_S))
@@ -340,7 +340,7 @@ def test_check_reports_the_shares_of_pods(machine):
     machine.node.config["egress"] = "deny"
     machine.node.write()
     greedy, other = Pod(machine, "greedy").run(), Pod(machine, "other").run()
-    web = kube.kube_service("web", target=PORT)
+    web = kube.kube_service("other", target=PORT)
     machine.api.put(web)
     machine.run()
 
@@ -697,3 +697,88 @@ def test_the_name_of_a_port_is_a_hint(machine):
         wait_for(f"the end of the {kind}", lambda: ask(service, hello) == hello)
     assert b" 204 " in ask(service, request)
     assert not any((ask(service, hello), ask(pod, hello), ask(pod, hello, plain)))
+
+
+# ---- Services without endpoints ----
+
+DB_IPS = ["10.96.9.9", "fd00:96::9"]
+
+
+def is_refused(pod, host=DB_IPS[0], port=80):
+    try:
+        pod.inside(socket.create_connection, (host, port), DEADLINE_S).close()
+    except ConnectionError as e:
+        return isinstance(e, ConnectionRefusedError)
+    return False
+
+
+def empty_db(machine):
+    """Returns a client."""
+    client = Pod(machine, "client").run()
+    client.inside(sh, "ip -6 route add default via fd00:8::1")
+    machine.api.put(kube.kube_service("db", target=PORT, port_name="tcp", clusterIPs=DB_IPS, ipFamilies=["IPv4", "IPv6"]))
+    return client
+
+
+def set_ready(pod, ready):
+    pod.manifest["status"]["conditions"][0]["status"] = str(ready)
+    pod.machine.api.put(pod.manifest)
+
+
+def test_a_service_without_endpoints_refuses_connections(machine):
+    client = empty_db(machine)
+    machine.run()
+    assert all(is_refused(client, ip) for ip in DB_IPS)
+    assert "db.default at [fd00:96::9]:80, because it has no endpoint" in machine.node.cli("capture", "show")[0]
+    new = Pod(machine, "new")
+    machine.api.put(new.manifest)
+    assert new.add().wait() == 0 and is_refused(new)
+
+    def connection(ip):
+        with contextlib.suppress(ConnectionRefusedError):
+            return client.call(ip, 80)
+
+    db, calls = Pod(machine, "db").run(), []
+    for ip in DB_IPS:
+        set_ready(db, True)
+        calls.append(wait_for("the first connection, which must work", lambda: connection(ip), pause_s=0.001))
+        set_ready(db, False)
+        wait_for("the refusal", lambda: is_refused(client, ip) and is_refused(new))
+    assert all(c.works() for c in calls) and "refusals" not in machine.findings()
+
+    machine.api.put(kube.kube_service("new", target=PORT, port_name="tcp"), manifest("VirtualService", "db", {
+        "hosts": ["db"], "exportTo": ["."], "tcp": [{"route": [{"destination": {"host": "new"}}]}]}))
+    wait_for("the route", lambda: reaches(client, DB_IPS[0], 80))
+
+
+def test_refusals_outlast_an_update_but_not_their_node(machine):
+    client = empty_db(machine)
+    old, new = machine.run(), machine.start()
+    assert wait_for("the update", lambda: not is_refused(client) and "gap" or not children(old) and "done", pause_s=0.002) == "done"
+    old.terminate()
+    assert old.wait(DEADLINE_S) == 0 and is_refused(client)
+    db = Pod(machine, "db").run()
+    wait_for("the endpoint", lambda: reaches(client, DB_IPS[0], 80))
+    set_ready(db, False)
+    wait_for("the refusal", lambda: is_refused(client))
+
+    os.kill(children(new)[0], signal.SIGSTOP)
+    (machine.node.state / "mesh.state").write_text("damaged")  # so the next node does not become ready
+    os.kill(children(new)[0], signal.SIGKILL)
+    wait_for("another node", lambda: len(machine.node.logged("node.started")) == 3)
+    assert not is_refused(client) and not machine.node.api("GET", "capture")["refused"]
+    machine.node.cli("open")
+    wait_for("the refusal", lambda: is_refused(client))
+
+
+def test_more_empty_services_than_the_kernel_gets(machine):
+    client = empty_db(machine)
+    many = [kube.kube_service(f"s{i}", "plain", clusterIPs=[f"10.95.0.{i}", f"fd00:95::{i}"],
+                              ports=[{"name": f"p{p}", "port": p} for p in range(1, 251)]) for i in range(1, 10)]
+    machine.api.put(*many)
+    machine.run()
+    assert "406 of them" in machine.findings()["refusals"]
+    assert all(is_refused(client, ip) for ip in [*DB_IPS, "10.95.0.9", "fd00:95::7"])
+    machine.api.delete(*many)
+    wait_for("the end", lambda: "10.95." not in (rules := client.rules()) and "fd00:95" not in rules)
+    assert is_refused(client) and not machine.node.logged("refusal.failed")

@@ -19,7 +19,7 @@ SKIPPED = 77
 MODES = {"ptp": ("nftables", 2), "bridge": ("iptables", 3)}  # CNI: mode of kube-proxy, nodes
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
 PARTS = {part.__name__.replace("_", "-"): part for part in [
-    traffic.smoke, *BASIC, meanings.capture, meanings.services, meanings.policies, meanings.tenants, meanings.egress,
+    traffic.smoke, *BASIC, meanings.capture, meanings.services, meanings.empty, meanings.policies, meanings.tenants, meanings.egress,
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
     conformance.backends, changes.power, operating.uninstall, operating.helm, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes

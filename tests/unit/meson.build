@@ -37,6 +37,7 @@ unit_tests = {
     'capacity': [config_dep, model_dep, proxy_dep, live_memory_dep],
     'capture': mesh_dep,
     'pods': mesh_dep,
+    'refusals': mesh_dep,
     'catalog': [config_dep, model_dep],
     'cli': mesh_dep,
     'cli_ask': mesh_dep,

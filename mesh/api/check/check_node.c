@@ -479,6 +479,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     check_identity_put(l, n);
     if (n->pods)
         check_pods_put(l, n);
+    check_refusals_put(l, n);
     if (!n->proxy)
         return;
     put_instances(l, n, snapshot_current(n->hub));

@@ -34,6 +34,7 @@ void check_alone_put(struct check_lines *l, const struct node *n, const struct c
 void check_membership_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_identity_put(struct check_lines *l, const struct node *n); /* certificates.c */
 void check_pods_put(struct check_lines *l, const struct node *n);     /* pods.c; needs node.pods */
+void check_refusals_put(struct check_lines *l, const struct node *n); /* capture.c */
 void check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_policy_put(struct check_lines *l, const struct node *n,

@@ -109,6 +109,28 @@ def services():
     expect("a terminating pod serves while it is the last", lambda: seen("http://leaving/"), {"leaving"}, 0)
 
 
+def empty():
+    """connect() is refused while a Service has no endpoint and no route"""
+    ns = namespace("empty")
+    ports = [{"name": name, "port": port, "targetPort": 8080} for name, port in (("http", 80), ("tcp", 81))]
+    apply(ns, STRICT, client("client", 1), service("late", ports=ports, ipFamilyPolicy="PreferDualStack"))
+    caller = ready(ns, 1)["client"]
+    ips = lab.items("services", "-n", ns)[0]["spec"]["clusterIPs"]
+
+    def refused(*ports):
+        return {"refused" in caller.run("bash", "-c", f": </dev/tcp/{ip}/{port}") for ip in ips for port in ports}
+
+    expect("an empty Service refuses", lambda: refused(80, 81), {True})
+    expect("capture show has the reason", lambda: lab.gossamer("capture", "show"), f"late.{ns} .* it has no endpoint")
+    apply(ns, pod("late", 2))
+    expect("its first pod ends that", lambda: refused(80, 81), {False}, lab.DEADLINE_S)
+    expect("the first call then works", lambda: caller.reaches("http://late:81/"), True, 0)
+    lab.kubectl("-n", ns, "delete", "pod", "late")
+    expect("it refuses again without the pod", lambda: refused(80, 81), {True})
+    apply(ns, policy("VirtualService", "late", hosts=["late"], http=[{"directResponse": {"status": 418}}]))
+    expect("an HTTP route opens only the HTTP port", lambda: (caller.count("http://late/"), refused(81)), ({418: 1}, {True}))
+
+
 def weighted(v1, v2, field="weight"):
     return policy("VirtualService", "web", hosts=["web"], http=[{"route": [
         {"destination": {"host": "web", "subset": subset}, field: weight} for subset, weight in (("v1", v1), ("v2", v2))]}])

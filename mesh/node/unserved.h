@@ -1,0 +1,32 @@
+/* unserved.h - finds the addresses of services that nothing could serve: they have no endpoint that
+ * the proxy would try, and no route for any caller on this node. Pure. */
+#pragma once
+
+#include <gossamer/snapshot.h>
+
+enum unserved_scope {
+    UNSERVED_PODS,    /* the cluster's addresses of all Services, as with kube-proxy */
+    UNSERVED_CAPTURE, /* the virtual addresses of TCP services; HTTP clients get a 503 instead */
+    UNSERVED_SCOPES,
+};
+
+struct unserved_port {
+    struct gs_addr address;
+    struct gs_slice ns, name; /* of the service */
+    const char *why;
+    size_t rank; /* within its namespace */
+};
+
+struct unserved { /* in the order of refused.h */
+    struct unserved_port *items;
+    size_t count, cap;
+    size_t omitted; /* beyond the limits, from the namespaces that have the most */
+    struct gs_arena arena;
+};
+
+struct unserved *unserved_new(void);    /* empty */
+void unserved_free(struct unserved *u); /* accepts NULL */
+/* Fills an empty list, which does not borrow the snapshot. ns: of the node. */
+void unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_scope scope,
+                   struct gs_slice ns);
+bool unserved_has(const struct unserved *u, const struct gs_addr *a);
