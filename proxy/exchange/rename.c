@@ -6,6 +6,7 @@
 
 #include <gossamer/snapshot.h>
 
+#include "proxy/telemetry/json_scan.h"
 #include "proxy/telemetry/llm.h"
 
 #define ESCAPED_MAX (6 * MODEL_NAME_MAX) /* with \uXXXX for each character */
@@ -190,14 +191,33 @@ sniff(struct rename *r, struct gs_slice bytes)
     return gs_slice_from(bytes, at);
 }
 
+/* Has the effect of search() on the text of a string. Returns its length, without the last byte of
+ * the input. So single bytes take the slow way, which the fuzzer compares. */
+static size_t
+skim_string(struct rename *r, struct gs_slice bytes)
+{
+    const char *end = bytes.ptr + bytes.len - 1, *p = json_scan_text(bytes.ptr, end);
+    size_t len, room = sizeof(r->text) - r->len;
+
+    while (end - p >= 2 && *p == '\\')
+        p = json_scan_text(p + 2, end);
+    len = (size_t)(p - bytes.ptr);
+    memcpy(r->text + r->len, bytes.ptr, len < room ? len : room);
+    r->len += len < room ? len : room;
+    return len;
+}
+
 static void
 read_json(struct rename *r, struct gs_slice bytes)
 {
     while (bytes.len > 0) {
         size_t at = 0;
 
-        while (at < bytes.len && r->state != IN_NAME)
+        while (at < bytes.len && r->state != IN_NAME) {
+            if (r->in_string && !r->is_escaped)
+                at += skim_string(r, gs_slice_from(bytes, at));
             search(r, bytes.ptr[at++]);
+        }
         pass(r, gs_slice_head(bytes, at));
         bytes = hold_name(r, gs_slice_from(bytes, at));
     }

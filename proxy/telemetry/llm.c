@@ -4,6 +4,7 @@
 #include "proxy/telemetry/tokens.h"
 
 #define PROMPT_BYTES 256
+#define BUSY_GAP_NS 1000000000 /* for a slower stream, memory matters more than speed */
 
 struct llm_watch { /* in the arena of the exchange */
     struct tokens tokens;
@@ -282,6 +283,8 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
     for (size_t events = tokens_feed(&l->tokens, bytes); events > 0; events--) {
         if (l->model) {
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
+            if (!l->tokens.prefix && now_ns - l->token_ns < BUSY_GAP_NS)
+                l->tokens.prefix = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.prefix));
         } else {
             l->model = stat_table_model(x->worker->stats, x->cell, l->tokens.model);
             gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->started_ns) / 1000);

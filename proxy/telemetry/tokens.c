@@ -5,6 +5,8 @@
 
 #include <gossamer/base/check.h>
 
+#include "proxy/telemetry/json_scan.h"
+
 #define LINE_DATA 5
 #define LINE_OTHER 6
 #define LINE_EVENT 7 /* plus the bytes of EVENT_ERROR */
@@ -75,8 +77,10 @@ static const struct {
 static uint8_t
 key_of(struct gs_slice name)
 {
+#pragma GCC unroll 64 /* leaves comparisons with constants */
     for (size_t i = 0; i < GS_COUNT(keys); i++) {
-        if (gs_slice_eq(keys[i].name, name))
+        if (name.len == keys[i].name.len &&
+            memcmp(name.ptr, keys[i].name.ptr, keys[i].name.len) == 0)
             return keys[i].key;
     }
     return KEY_NONE;
@@ -185,13 +189,12 @@ leave(struct tokens *t)
 }
 
 static void
-end_string(struct tokens *t)
+end_string(struct tokens *t, struct gs_slice text)
 {
     struct tokens_document *d = &t->doc;
-    struct gs_slice text = gs_slice(t->text, d->len);
 
     d->state = IN_SPACE;
-    if (d->key == KEY_TEXT && d->len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
+    if (d->key == KEY_TEXT && text.len > 0 && (d->depth < 2 || d->scopes[2] != SCOPE_MESSAGE))
         d->has_text = true;
     if (scope_of(d) == SCOPE_ERROR) /* not "error": null, {} or [] */
         d->has_error = true;
@@ -204,13 +207,12 @@ end_string(struct tokens *t)
     }
     if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
         t->id = (uint32_t)gs_hash(text.ptr, text.len, 0) | 1;
-    if (d->key != KEY_MODEL || !is_at_top(d))
+    if (d->key != KEY_MODEL || t->model[0] || !is_at_top(d))
         return;
     t->has_model = true;
     if (text.len == sizeof(t->text) || !stat_is_label(text))
         text = GS_SLICE(STAT_OTHER);
-    if (!t->model[0])
-        memcpy(t->model, text.ptr, text.len);
+    memcpy(t->model, text.ptr, text.len);
 }
 
 static void
@@ -238,7 +240,7 @@ feed_string(struct tokens *t, char c)
     struct tokens_document *d = &t->doc;
 
     if (d->state == IN_STRING && c == '"') {
-        end_string(t);
+        end_string(t, gs_slice(t->text, d->len));
     } else if (d->state == IN_STRING && c == '\\') {
         d->state = IN_ESCAPE;
     } else {
@@ -246,6 +248,16 @@ feed_string(struct tokens *t, char c)
             t->text[d->len++] = d->state == IN_ESCAPE && c != '/' ? '\\' : c;
         d->state = IN_STRING;
     }
+}
+
+static inline void
+feed_mark(struct tokens *t, char c)
+{
+    if (c == '{' || c == '[')
+        enter(&t->doc);
+    else if (c == '}' || c == ']')
+        leave(t);
+    t->doc.key = KEY_NONE;
 }
 
 static void
@@ -273,12 +285,117 @@ feed_json(struct tokens *t, char c)
     } else if (c == ':') {
         d->key = key_of(gs_slice(t->text, d->len));
     } else if ((unsigned char)c > ' ') {
-        if (c == '{' || c == '[')
-            enter(d);
-        else if (c == '}' || c == ']')
-            leave(t);
-        d->key = KEY_NONE;
+        feed_mark(t, c);
     }
+}
+
+/* ---- the fast way: it has the effect of feed_json(), and stops before any control character ---- */
+
+static const char *
+skim_string(struct tokens *t, const char *p, const char *end)
+{
+    const char *stop = json_scan_text(p, end);
+    size_t len = (size_t)(stop - p), room = sizeof(t->text) - t->doc.len;
+
+    len = len < room ? len : room;
+    memcpy(t->text + t->doc.len, p, len);
+    t->doc.len += (uint8_t)len;
+    return stop;
+}
+
+/* Commas, words and numbers. They only end a value, unless its key is that of a number. */
+static const bool is_filler[UINT8_MAX + 1] = { ['+' ... '9'] = true, ['a' ... 'z'] = true };
+
+static struct gs_slice
+shortened(struct gs_slice text)
+{
+    return gs_slice(text.ptr, text.len < STAT_MODEL_BYTES ? text.len : STAT_MODEL_BYTES);
+}
+
+/* Reads whole strings where they are. Only the last one is copied, because a colon may follow.
+ * Stops before generated text. */
+static const char *
+skim_values(struct tokens *t, const char *p, const char *end)
+{
+    struct tokens_document *d = &t->doc;
+    struct gs_slice text = gs_slice(t->text, d->len);
+    bool in_error = scope_of(d) == SCOPE_ERROR;
+
+    while (p < end && !in_error) {
+        if (*p == '"') {
+            const char *quote = json_scan_text(p + 1, end);
+
+            if (end - quote < 2 || *quote != '"' || d->key == KEY_TEXT)
+                break;
+            text = gs_slice(p + 1, (size_t)(quote - p - 1));
+            if (d->key != KEY_NONE)
+                end_string(t, shortened(text));
+            p = quote + 2;
+            if (quote[1] == ':')
+                d->key = key_of(text);
+            else if (quote[1] == ',')
+                d->key = KEY_NONE;
+            else
+                p--;
+        } else if (is_filler[(uint8_t)*p] && d->key < KEY_CODE) {
+            d->key = KEY_NONE;
+            while (++p < end && is_filler[(uint8_t)*p])
+                continue;
+        } else if (*p == '{' || *p == '[' || *p == '}' || *p == ']') {
+            feed_mark(t, *p++);
+            in_error = scope_of(d) == SCOPE_ERROR;
+        } else if (*p == ' ') {
+            p++;
+        } else {
+            break;
+        }
+    }
+    d->len = (uint8_t)shortened(text).len;
+    memmove(t->text, text.ptr, d->len);
+    return p;
+}
+
+/* Events usually repeat everything before their text. Without a usage, reading that part again
+ * would only lead to the same state of the document. */
+static const char *
+skim_line(struct tokens *t, const char *p, const char *end)
+{
+    static const struct tokens_document empty;
+    struct tokens_prefix *last = memcmp(&t->doc, &empty, sizeof(empty)) == 0 ? t->prefix : NULL;
+    size_t len;
+
+    t->column = LINE_DATA;
+    t->after_cr = false;
+    if (last && last->len > 0 && last->len <= (size_t)(end - p) &&
+        memcmp(p, last->bytes, last->len) == 0) {
+        memcpy(&t->doc, &last->doc, sizeof(t->doc));
+        return p + last->len;
+    }
+    if (!last || (unsigned char)*p < ' ')
+        return p;
+    t->doc.has_data = true;
+    len = (size_t)(skim_values(t, p, end) - p); /* stops at the first number of a usage */
+    if (p + len < end && p[len] == '"' && t->doc.key == KEY_TEXT && len < sizeof(last->bytes)) {
+        feed_json(t, p[len++]);
+        memcpy(last->bytes, p, last->len = len);
+        memcpy(&last->doc, &t->doc, sizeof(t->doc));
+    }
+    return p + len;
+}
+
+/* Returns the first byte that needs the slow way. */
+static const char *
+skim(struct tokens *t, const char *p, const char *end)
+{
+    if (t->events && t->column == 0 && !t->is_bare && end - p > LINE_DATA &&
+        memcmp(p, "data:", LINE_DATA) == 0)
+        p = skim_line(t, p + LINE_DATA, end);
+    if ((t->events && t->column != LINE_DATA) || (unsigned char)*p < ' ')
+        return p;
+    t->doc.has_data = t->events;
+    return t->doc.state == IN_SPACE    ? skim_values(t, p, end)
+           : t->doc.state == IN_STRING ? skim_string(t, p, end)
+                                       : p;
 }
 
 /* ---- events ---- */
@@ -339,6 +456,8 @@ tokens_feed(struct tokens *t, struct gs_slice bytes)
     size_t events = 0;
 
     for (size_t i = 0; i < bytes.len; i++) {
+        if (i + 1 < bytes.len) /* so single bytes take the slow way, which the fuzzer compares */
+            i = (size_t)(skim(t, bytes.ptr + i, bytes.ptr + bytes.len - 1) - bytes.ptr);
         if (t->events)
             events += feed_event(t, bytes.ptr[i]);
         else

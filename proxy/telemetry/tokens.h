@@ -1,5 +1,5 @@
 /* tokens.h - finds model, token usage and errors in a response of a language model while it passes.
- * Keeps no more than one short string, and accepts any bytes in any pieces.
+ * Keeps only a few hundred bytes, and accepts any bytes in any pieces.
  *
  * Shapes: OpenAI (chat, completions, embeddings, responses) and Anthropic (messages), as one JSON
  * document or as server-sent events (WHATWG HTML 9.2). */
@@ -28,6 +28,7 @@ struct tokens {  /* initially all zero, except `events` */
     bool blames_request;   /* that error is like a 400: a prompt that is too long, say */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
     uint32_t id;                  /* a hash of the response's id; 0: it has none */
+    struct tokens_prefix *prefix; /* zeroed memory that makes a stream cheaper, or NULL */
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
     uint8_t column; /* bytes of "data:" or "event:error" that the line begins with: see tokens.c */
@@ -46,6 +47,12 @@ struct tokens {  /* initially all zero, except `events` */
         bool has_error, is_rpc; /* an error of JSON-RPC is the result of a call, as in MCP */
     } doc;
     char text[STAT_MODEL_BYTES]; /* beginning of the last string */
+};
+
+struct tokens_prefix { /* the beginning of an earlier event, and the state after it */
+    struct tokens_document doc;
+    size_t len;
+    char bytes[304];
 };
 
 /* Returns how many events with generated text have ended in these bytes. In a stream that names no

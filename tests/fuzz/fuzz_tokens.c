@@ -1,23 +1,38 @@
 /* fuzz_tokens.c - responses of language models. The model is always a valid label, and the result
- * does not depend on the pieces. */
+ * does not depend on the pieces. Single bytes take the slow way, and larger pieces the fast one. */
 #include <gossamer/base/check.h>
 
 #include "proxy/telemetry/tokens.h"
 #include "tests/fuzz/fuzz.h"
 
+static size_t
+feed(struct tokens *t, const uint8_t *data, size_t size, size_t step)
+{
+    struct tokens_prefix prefix = { .len = 0 };
+    size_t events = 0;
+
+    t->prefix = &prefix;
+    for (size_t i = 0; i < size; i += step)
+        events += tokens_feed(t, gs_slice(data + i, size - i < step ? size - i : step));
+    t->prefix = NULL;
+    memset(t->text + t->doc.len, 0, sizeof(t->text) - t->doc.len); /* unused */
+    return events;
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    for (int stream = 0; stream < 2; stream++) {
-        struct tokens whole = { .events = stream }, pieces = whole;
-        size_t events = tokens_feed(&whole, gs_slice(data, size));
+    for (int way = 0; way < 4; way++) {
+        struct tokens slow, fast;
 
-        for (size_t i = 0; i < size; i++)
-            events -= tokens_feed(&pieces, gs_slice(data + i, 1));
-        GS_ASSERT(events == 0);
-        GS_ASSERT(memchr(whole.model, 0, sizeof(whole.model)));
-        GS_ASSERT(stat_is_label(gs_slice_str(whole.model)));
-        GS_ASSERT(memcmp(whole.usage, pieces.usage, sizeof(whole.usage)) == 0);
+        memset(&slow, 0, sizeof(slow));
+        memset(&fast, 0, sizeof(fast));
+        slow.events = fast.events = way % 2;
+        GS_ASSERT(feed(&slow, data, size, 1) ==
+                  feed(&fast, data, size, way < 2 ? size : 2 + size % 40));
+        GS_ASSERT(memcmp(&slow, &fast, sizeof(slow)) == 0);
+        GS_ASSERT(memchr(fast.model, 0, sizeof(fast.model)));
+        GS_ASSERT(stat_is_label(gs_slice_str(fast.model)));
     }
     return 0;
 }
