@@ -152,8 +152,11 @@ attempt_send(struct exchange *x, struct upstream *conn)
 static bool
 is_optional(struct gs_slice upgrade)
 {
-    return gs_slice_starts(upgrade, GS_SLICE("TLS/")) ||
-           gs_slice_starts(upgrade, GS_SLICE("HTTP/"));
+    struct gs_slice name;
+
+    return gs_slice_cut(&upgrade, '/', &name) &&
+           (gs_slice_eq_nocase(name, GS_SLICE("tls")) ||
+            gs_slice_eq_nocase(name, GS_SLICE("http")) || gs_slice_eq_nocase(name, GS_SLICE("h2")));
 }
 
 /* A gRPC server always speaks HTTP/2, whatever its service declares. A request of another node

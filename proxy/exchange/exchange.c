@@ -574,8 +574,8 @@ response_reset(struct side *to, enum reason why)
         exchange_cut(x, why, "it exceeds the endpoint's SETTINGS_MAX_HEADER_LIST_SIZE");
     } else if (why == REASON_OWN_FAULT) {
         exchange_cut(x, why, NULL);
-    } else if (x->tunnel && x->request_ended && x->sent > 0) { /* a usual reply to a FIN */
-        exchange_cut(x, REASON_CLIENT_LEFT, NULL);
+    } else if (x->request_ended && (x->tunnel ? x->sent > 0 : x->status == 101)) {
+        exchange_cut(x, REASON_CLIENT_LEFT, NULL); /* a usual reply to a FIN */
     } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
         if (!call_is_overdue(x))
             x->details = details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);

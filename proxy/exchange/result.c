@@ -135,13 +135,21 @@ count_fault(struct exchange *x, const struct subject *to, enum outlier_fault f)
     }
 }
 
+/* An upgrade needs HTTP/1.1, which such an endpoint does not have to speak. */
+static bool
+asks_http2_for_upgrade(const struct exchange *x, const struct endpoint *e)
+{
+    return x->head.upgrade.len > 0 && x->attempt.waiter.options.protocol == &upstream_http1 &&
+           (e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC);
+}
+
 static void
 record_fault(struct exchange *x, enum outlier_fault f)
 {
     struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->attempt.subset_stat };
     struct subject to;
 
-    if (!exchange_is_balanced(x) || !find_subject(x, &to))
+    if (!exchange_is_balanced(x) || !find_subject(x, &to) || asks_http2_for_upgrade(x, to.endpoint))
         return;
     outlier_counts(to.subset, x->attempt.slot, f, o.failures);
     count_fault(x, &to, f);
@@ -547,9 +555,10 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
     case REASON_UPSTREAM_RESET:
-        if (caller_was_slow(x) || x->head.count > HEAD_FIELDS_USUAL)
+        if (caller_was_slow(x))
             return;
-        record_fault(x, OUTLIER_LOCAL);
+        if (x->head.count <= HEAD_FIELDS_USUAL)
+            record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
         if (result_waits_for_caller(x))

@@ -413,6 +413,10 @@ response_reset(struct side *to, enum reason why)
     struct server_conn *c = conn_of(to);
 
     ignore_request(c);
+    if (why == REASON_UPSTREAM_CUT) { /* the client first gets what the server has sent */
+        stream_end_on_exit(c->conn.stream, STREAM_RESET);
+        stream_flush(c->conn.stream);
+    }
     if (why == REASON_NONE && !(c->relays && c->conn.stream->queue.bytes == 0))
         message_ended(c);
     else
@@ -516,7 +520,7 @@ busy_input_over(struct server_conn *c)
         (void)h1_feed_eof(&c->codec, &why);
         message_ended(c);
     } else if (c->request_state != REQUEST_RECEIVING) {
-        server_arm(c, LEFT_FIRST_MS);
+        server_watch_leaving(c);
     } else if (c->response_state == RESPONSE_ENDED) {
         server_linger(c);
     } else {
@@ -673,15 +677,6 @@ sink_data(void *sink, struct gs_slice bytes)
         conn_feed(c, bytes);
 }
 
-bool
-server_is_abandoned(const struct server_conn *c)
-{
-    bool owes = (gs_fsm_is(&c->fsm, CONN_BUSY) && c->response_state != RESPONSE_ENDED) ||
-                c->conn.stream->queue.bytes > 0;
-
-    return owes && !c->switched && stream_peer_left(c->conn.stream);
-}
-
 static void
 sink_ended(void *sink, enum stream_end how)
 {
@@ -699,7 +694,7 @@ sink_ended(void *sink, enum stream_end how)
     } else { /* the rest of its requests can still be read */
         c->shut = true;
         if (gs_fsm_is(&c->fsm, CONN_BUSY))
-            server_arm(c, LEFT_FIRST_MS);
+            server_watch_leaving(c);
     }
 }
 

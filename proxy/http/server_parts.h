@@ -54,9 +54,6 @@ struct server_conn {
 };
 
 /* server.c */
-/* After a FIN: has the client left before the end of its response? After that end, the server still
- * gets the rest of the upload. */
-bool server_is_abandoned(const struct server_conn *c);
 /* why: for the handler, if a request is in flight. */
 void server_close(struct server_conn *c, enum reason why, bool abort);
 void server_linger(struct server_conn *c);
@@ -70,3 +67,7 @@ extern const struct conn_protocol server_protocol;
 void server_refuse_silently(struct server_conn *c, enum reason r); /* counts it, and closes */
 void server_on_timer(struct gs_timer *t);
 void server_try_hand_over(struct server_conn *c); /* in IDLE */
+/* After a FIN: has the client left before the end of its response? After that end, the server still
+ * gets the rest of the upload. */
+bool server_is_abandoned(const struct server_conn *c);
+void server_watch_leaving(struct server_conn *c); /* arms the timer, to ask that again */

@@ -4,6 +4,8 @@
 
 #include <gossamer/base/alloc.h>
 
+#define LEFT_AT_ONCE_MS 20
+
 /* The request has ended, and the client should be reading the response. */
 static void
 slow_client_timer(struct server_conn *c)
@@ -20,6 +22,29 @@ slow_client_timer(struct server_conn *c)
     }
     /* While nothing waits, watch_client() arms the timer again. */
     server_arm_busy(c, waits ? c->input_ms + most - c->loop->now_ms : 0);
+}
+
+/* A client that closes right after its request has not given up. It just needs no response. */
+static bool
+has_just_sent(const struct server_conn *c)
+{
+    return gs_fsm_is(&c->fsm, CONN_BUSY) && c->response_state == RESPONSE_AWAITED &&
+           c->loop->now_ms - c->input_ms < LEFT_AT_ONCE_MS;
+}
+
+void
+server_watch_leaving(struct server_conn *c)
+{
+    server_arm(c, has_just_sent(c) ? LEFT_CHECK_MS : LEFT_FIRST_MS);
+}
+
+bool
+server_is_abandoned(const struct server_conn *c)
+{
+    bool owes = (gs_fsm_is(&c->fsm, CONN_BUSY) && c->response_state != RESPONSE_ENDED) ||
+                c->conn.stream->queue.bytes > 0;
+
+    return owes && !c->switched && !has_just_sent(c) && stream_peer_left(c->conn.stream);
 }
 
 static void

@@ -279,7 +279,7 @@ h2_request_on_ping(struct h2 *m)
     GS_LIST_EACH(n, &m->streams) {
         const struct h2_stream *hs = GS_LIST_ENTRY(n, struct h2_stream, link);
 
-        if (hs->request && now_ms - hs->moved_ms >= H2_PROBE_QUIET_MS)
+        if (hs->request && stream_quiet_ms(&hs->base, hs->opened_ns / 1000000) >= H2_PROBE_QUIET_MS)
             side_probe(hs->request->peer);
     }
 }

@@ -265,7 +265,8 @@ h2_stream_left_session(struct h2_stream *hs)
         }
         hs->lost = gs_fsm_is(&hs->fsm, HS_OPENING) ? STREAM_REFUSED : STREAM_RESET;
         gs_fsm_move(&hs->fsm, HS_LOST);
-        if (!hs->connected_due && !hs->is_unframed) /* else the sink still reads it */
+        /* The sink of a tunnel still reads a response, or the bytes of a TCP connection. */
+        if (hs->request || (hs->h2->role == H2_SERVER && !hs->is_unframed))
             gs_blocks_clear(&hs->in, pool_of(hs));
         break;
     default:

@@ -425,13 +425,14 @@ sink_ended(void *sink, enum stream_end how)
     struct gs_why why = { "" };
     struct gs_slice rest;
 
-    while (how == STREAM_RESET && c->switched && stream_read_rest(c->up.stream, &rest))
+    c->keep_alive = false;
+    while (how == STREAM_RESET && c->progress == RESPONSE_HEADERS &&
+           stream_read_rest(c->up.stream, &rest))
         sink_data(c, rest);
     if (!c->busy) {
         upstream_close(&c->up);
         return;
     }
-    c->keep_alive = false;
     if (how == STREAM_EOF)
         (void)h1_feed_eof(&c->codec, &why); /* the end of a response without a length */
     if (upstream_is_closing(&c->up))

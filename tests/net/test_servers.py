@@ -64,6 +64,22 @@ def test_a_client_may_finish_a_refused_upload(mesh, listener):
             assert c.response_head().status == 413
 
 
+def test_a_slow_client_gets_all_of_a_cut_response(mesh, listener):
+    there, here = offer(mesh, listener), mesh.node()
+    mesh.wait_endpoints("web", there.states("web"))
+    with here.client() as c:
+        c.send(request("GET", "/", "web"))
+        with accept(listener) as server:
+            server.recv(4096)
+            server.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + bytes(400000))
+        got = 0
+        with pytest.raises(ConnectionResetError):
+            while part := c.sock.recv(4096):
+                got += part.count(0)
+                here.request("GET", "/live")  # the client is slower than the nodes
+        assert got == 400000
+
+
 def test_a_health_check_reads_the_body(mesh, listener):
     address, health = "%s:%d" % listener.getsockname(), {"http": "/", "interval": "5m", "timeout": "5m", "rise": 1}
     mesh.node([{"name": "web", "instances": [{"address": address, "health": health}]}], start=False).spawn()

@@ -178,13 +178,19 @@ a_refused_stream_gets_all_attempts(struct mesh *m)
     expect(m, call(m, NULL)->status == 503 && m->instances[0].asked == ATTEMPTS_MAX);
 }
 
+#define UPGRADE(to) "connection: upgrade\r\nupgrade: " to "\r\n"
+
 static void
 an_optional_upgrade_is_dropped(struct mesh *m)
 {
-    expect(
-        m,
-        ask(m, &(struct ask){ .fields = "connection: upgrade\r\nupgrade: TLS/1.2\r\n" })->status ==
-            200);
+    static const char *const offers[] = { UPGRADE("TLS/1.2"), UPGRADE("tls"), UPGRADE("h2") };
+
+    for (size_t i = 0; i < GS_COUNT(offers); i++)
+        expect(m, ask(m, &(struct ask){ .fields = offers[i] })->status == 200);
+    for (int i = 0; i < 30; i++) /* one that cannot work ejects nothing */
+        expect(m, ask(m, &(struct ask){ .fields = UPGRADE("websocket") })->status >= 500);
+    expect(m, !node_ejects(&m->nodes[0], &m->instances[0]) &&
+                  !node_ejects(&m->nodes[0], &m->instances[1]));
 }
 
 static void
@@ -480,6 +486,25 @@ pings_find_a_frozen_server(struct mesh *m)
     line_close(l);
 }
 
+static void
+pings_work_while_the_client_sends(struct mesh *m)
+{
+    struct call *c = call_new(m, &(struct ask){ .method = "POST", .body = 1000 });
+    struct line *l = http2_line(m);
+    char byte;
+
+    begin_call(l, c, "\x83", 0, 1);
+    mesh_run(m, 10 * SECOND);
+    loop_freeze(m->instances[0].loop, true);
+    body_fill(&byte, 1, c->id * 8, 0);
+    frame(l, DATA, 0, 1, gs_slice(&byte, 1));
+    frame(l, PING, 0, 0, GS_SLICE("12345678"));
+    mesh_run(m, (H2_PROBE_MS + 100) * MS);
+    expect(m, node_stat(&m->nodes[0]).failed == 1);
+    loop_freeze(m->instances[0].loop, false);
+    line_close(l);
+}
+
 /* The line acknowledges nothing. The other client answers the probe. */
 static void
 pings_find_a_frozen_client(struct mesh *m)
@@ -720,6 +745,8 @@ const struct scenario_of_path http2_scenarios[] = {
       .setup = { GRPC, .instances = 1 } },
     { "grpc.pings_find_a_frozen_server", pings_find_a_frozen_server, .where = ONLY_THERE,
       .setup = { GRPC, .instances = 1 } },
+    { "grpc.pings_work_while_the_client_sends", pings_work_while_the_client_sends,
+      .where = ONLY_THERE, .setup = { GRPC, .instances = 1 } },
     { "grpc.pings_find_a_frozen_client", pings_find_a_frozen_client,
       .setup = { GRPC, .instances = 1 } },
     { "http2.many_streams_allow_fewer_costly_frames", many_streams_allow_fewer_costly_frames,

@@ -455,7 +455,40 @@ queued_bytes_are_sampled_without_clients(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).queued_bytes == 0);
 }
 
+/* They eject nothing, but the balancer still learns from them. */
+static void
+many_fields_avoid_a_broken_instance(struct mesh *m)
+{
+    static char fields[(HEAD_FIELDS_USUAL + 5) * 6 + 1];
+
+    for (size_t at = 0; at + 1 < sizeof(fields); at += 6)
+        memcpy(fields + at, "a: b\r\n", 6);
+    instance_mood(&m->instances[0], "reset");
+    for (int i = 0; i < 100; i++)
+        (void)ask(m, &(struct ask){ .method = "POST", .fields = fields });
+    expect(m, m->instances[0].asked < 20);
+}
+
+/* No connection to the instance is open yet. */
+static void
+a_client_that_needs_no_response(struct mesh *m)
+{
+    struct call *c = call_new(m, &(struct ask){ .method = "POST", .how = "hold" });
+    struct line *l = line_open(m, &m->nodes[0]);
+    char text[100];
+
+    (void)snprintf(text, sizeof(text), "POST / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)c->id);
+    line_say(l, text);
+    stream_flush(l->stream);
+    line_close(l);
+    mesh_run(m, 2 * SECOND);
+    expect(m, c->arrived == 1 && node_counters(&m->nodes[0]).exchanges_open == 0);
+}
+
 const struct scenario_of_path limit_scenarios[] = {
+    { "limit.many_fields_avoid_a_broken_instance", many_fields_avoid_a_broken_instance },
+    { "limit.a_client_that_needs_no_response", a_client_that_needs_no_response },
     { "budget.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
       .setup = { SMALL_BUDGET } },
     { "budget.idle_connections_to_instances_are_charged", idle_connections_to_instances_are_charged,
