@@ -282,6 +282,7 @@ class Node(Process):
 
 class HAProxy(Process):
     """`tls` is the side that uses mutual TLS: "bind" or "server". `alpn` is the protocol of that side."""
+    options = ""
 
     def __init__(self, address, to, prefix=(), workers=2, connections=9900, tls="", alpn="http/1.1", h2c=False):
         self.address, name = address, f"haproxy-{address}"
@@ -298,6 +299,7 @@ defaults
   timeout server 600s
   option forwardfor
   http-reuse always
+  {self.options}
 listen proxy
   bind {address} {sides['bind']}
   server app {to} {sides['server']}

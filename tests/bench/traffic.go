@@ -76,8 +76,15 @@ func serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
+	event := `data: {"model":"m","choices":[{"index":0,"delta":{"content":"word"}}]}` + "\n\n"
+	if query.Has("full") { // with the fields that providers send in each event
+		event = `data: {"id":"chatcmpl-0123456789abcdefghijklmnopqrs","object":"chat.completion.chunk",` +
+			`"created":1798300000,"model":"model-2026-08-06","service_tier":"default",` +
+			`"system_fingerprint":"fp_0123456789","choices":[{"index":0,"delta":{"content":" word"},` +
+			`"logprobs":null,"finish_reason":null}],"usage":null}` + "\n\n"
+	}
 	for i := number("events"); i > 0 && r.Context().Err() == nil; i-- {
-		io.WriteString(w, `data: {"model":"m","choices":[{"index":0,"delta":{"content":"word"}}]}`+"\n\n")
+		io.WriteString(w, event)
 		w.(http.Flusher).Flush()
 		time.Sleep(time.Duration(number("every")) * time.Millisecond)
 	}
