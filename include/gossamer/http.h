@@ -183,6 +183,7 @@ struct local_reply {
     uint32_t retry_after_s; /* 0: no Retry-After */
     bool retries_used;      /* add the flag for exhausted retries */
     bool to_head;           /* response to HEAD: no body */
+    bool is_json;           /* the caller is the SDK of a model provider */
     void (*edit)(void *arg, struct head *h); /* may change the headers; may be NULL */
     void *arg;
 };

@@ -6,8 +6,11 @@
 #include <stdio.h>
 
 #include <gossamer/base/buf.h>
+#include <gossamer/base/json_out.h>
 
 #include "proxy/http/grpc.h"
+
+#define SDK_WAIT_MAX_S 60 /* some SDKs sleep for any Retry-After, even for a day */
 
 static void
 put_quoted(struct gs_buf *out, const char *s)
@@ -63,6 +66,50 @@ make_grpc(struct head *h, const struct local_reply *r, struct gs_buf *text)
     h->http2 = true; /* so HTTP/1.1 adds the length */
 }
 
+/* Source: docs.anthropic.com/en/api/errors. */
+static const char *
+error_type(unsigned status)
+{
+    switch (status) {
+    case 401:
+        return "authentication_error";
+    case 403:
+        return "permission_error";
+    case 404:
+        return "not_found_error";
+    case 413:
+        return "request_too_large";
+    case 429:
+        return "rate_limit_error";
+    case 504:
+        return "timeout_error";
+    default:
+        return status < 500 ? "invalid_request_error" : "api_error";
+    }
+}
+
+/* One shape suits the SDKs of both OpenAI and Anthropic. */
+static void
+make_json(struct head *h, const struct reason_info *info, struct gs_buf *text)
+{
+    struct gs_buf line = *text;
+    struct json_out j;
+
+    gs_buf_init(text, 6 * line.len + 256);
+    json_init(&j, text);
+    json_obj(&j);
+    json_kstr(&j, "type", "error");
+    json_key(&j, "error");
+    json_obj(&j);
+    json_kstr(&j, "type", error_type(h->status));
+    json_kstr(&j, "code", info->name);
+    json_kslice(&j, "message", gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0)));
+    json_obj_end(&j);
+    json_obj_end(&j);
+    gs_buf_fini(&line);
+    h->fields[1].value = GS_SLICE("application/json");
+}
+
 static const struct reason_info *
 info_of(enum reason r)
 {
@@ -73,7 +120,7 @@ void
 local_reply_send(struct side *response, const struct local_reply *r)
 {
     const struct reason_info *info = info_of(r->reason);
-    struct field fields[7] = { 0 };
+    struct field fields[8] = { 0 };
     struct head h = { .status = r->status > 0 ? r->status : info->status,
                       .framing = FRAMING_LENGTH,
                       .has_length = true };
@@ -101,6 +148,11 @@ local_reply_send(struct side *response, const struct local_reply *r)
         fields[h.count++] =
             (struct field){ .name = GS_SLICE("retry-after"), .value = gs_slice_str(seconds) };
     }
+    if (r->retry_after_s > SDK_WAIT_MAX_S)
+        fields[h.count++] =
+            (struct field){ .name = GS_SLICE("x-should-retry"), .value = GS_SLICE("false") };
+    if (r->is_json && r->grpc.len == 0)
+        make_json(&h, info, &text);
     if (r->grpc.len > 0)
         make_grpc(&h, r, &text);
     else
