@@ -68,11 +68,15 @@ struct origin {           /* a server outside the mesh, to which each node conne
     bool is_foreign; /* not the first target's origin: it must not get the caller's credentials */
     struct gs_slice authority; /* sent as Host; empty: that of the request */
     struct gs_slice base_path; /* goes before the path of each request; may be empty */
+    struct gs_slice query;     /* is added to each request; without the "?"; may be empty */
+    struct gs_slice name;      /* replaces `text` in statistics; may be empty */
     struct gs_slice models; /* pairs of the caller's name and the target's; each ends with a NUL */
     const struct tls_policy *tls;       /* NULL: none */
     const struct header_value *headers; /* set in each request; secret */
     uint32_t header_count;
     uint32_t stat; /* counter cell of the attempts */
+
+    uint64_t first_token_ms; /* then a model call goes to the next target; 0: no limit */
 };
 
 struct endpoint {

@@ -20,10 +20,12 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/egress.h"
+#include "proxy/exchange/failover.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pod_path.h"
 #include "proxy/exchange/rename.h"
 #include "proxy/exchange/tunnel.h"
+#include "proxy/exchange/upgrade.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"
 
@@ -35,6 +37,8 @@ attempt_cancel(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     struct side *upstream = a->upstream;
 
+    if (x->failover)
+        failover_on_attempt_end(x, r);
     result_end(x, r);
     a->upstream = NULL;
     x->worker->failure = NULL; /* it does not apply to the next attempt */
@@ -131,7 +135,7 @@ attempt_send(struct exchange *x, struct upstream *conn)
     request.identity = enforce_identity(x, identity);
     if (a->endpoint->origin && a->endpoint->origin->models.len > 0)
         rename = rename_new(a->endpoint->origin, &request.head, &x->arena);
-    a->upstream = upstream_open(conn, &request, &x->response);
+    a->upstream = upstream_open(conn, &request, x->failover ? failover_open(x) : &x->response);
     if (rename)
         a->upstream = rename_wrap(rename, a->upstream);
     if (x->head.is_connect) {
@@ -148,17 +152,6 @@ attempt_send(struct exchange *x, struct upstream *conn)
         side_resume(x->downstream);
 }
 
-/* Apache HttpClient offers TLS with each GET (RFC 2817), and does not need it. */
-static bool
-is_optional(struct gs_slice upgrade)
-{
-    struct gs_slice name;
-
-    return gs_slice_cut(&upgrade, '/', &name) &&
-           (gs_slice_eq_nocase(name, GS_SLICE("tls")) ||
-            gs_slice_eq_nocase(name, GS_SLICE("http")) || gs_slice_eq_nocase(name, GS_SLICE("h2")));
-}
-
 /* A gRPC server always speaks HTTP/2, whatever its service declares. A request of another node
  * arrives in the version that the policy has chosen there. With TLS, ALPN decides in the end. */
 static const struct upstream_protocol *
@@ -169,7 +162,7 @@ protocol_for(const struct exchange *x)
     const struct head *h = &x->head;
     bool http2 = e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC;
 
-    if (h->is_connect || (h->upgrade.len > 0 && !(http2 && is_optional(h->upgrade))))
+    if (h->is_connect || (h->upgrade.len > 0 && !(http2 && upgrade_is_optional(h->upgrade))))
         http2 = false;
     else if (x->route.inbound || x->route.egress || h->is_grpc)
         http2 = http2 || h->http2;
@@ -202,6 +195,8 @@ get_connection(struct exchange *x, enum pool_want want)
     struct upstream *conn = NULL;
     enum reason r;
 
+    if (x->failover) /* the request is sent again on a new connection */
+        failover_on_attempt_end(x, REASON_NONE);
     a->upstream = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = false;
     a->peer.addr.family = 0;
@@ -327,6 +322,8 @@ attempt_start(struct exchange *x)
     GS_ASSERT(a->trial.token == 0);
     if (!e)
         e = choose_endpoint(x, again ? &(struct tried){ .head = &x->head } : &x->tried);
+    if (e && x->failover)
+        e = failover_pick(x, e);
     if (e && x->route.source.netns != 0)
         e = pod_path_avoid_denied(x, e);
     if (!e) {
@@ -341,8 +338,7 @@ attempt_start(struct exchange *x)
         trace_on_attempt(x);
     if ((e->local || e->origin) && !enforce_admit(x))
         return;
-    if (e->origin && e->origin->models.len > 0 && e->origin->header_count > 0 &&
-        !rename_can_read(&x->head)) {
+    if (e->origin && e->origin->models.len > 0 && !rename_can_read(&x->head)) {
         exchange_fail(x, REASON_DENIED, "this target maps models; send UTF-8 without compression");
         return;
     }
@@ -371,6 +367,9 @@ cause_of(enum reason r)
         return RETRY_UNHEALTHY;
     case REASON_NONE:
     case REASON_KEY_REFUSED:
+    case REASON_NO_CREDIT:
+    case REASON_ACCOUNT_REFUSED:
+    case REASON_STREAM_ERROR:
         return RETRY_STATUS;
     default:
         return RETRY_RESET;
@@ -399,7 +398,8 @@ progress_of(const struct exchange *x, enum reason r)
 struct failure {
     enum reason reason; /* REASON_NONE: a response whose status the rule retries */
     enum request_progress progress;
-    bool stale; /* on a reused connection that was probably closed before */
+    bool stale;     /* on a reused connection that was probably closed before */
+    bool is_listed; /* whatever `retryOn` has */
 };
 
 static struct retry_decision
@@ -407,8 +407,7 @@ decide(struct exchange *x, const struct failure *why)
 {
     const struct retry_policy *policy = exchange_retries(x);
     struct retry_facts f = { .policy = policy,
-                             .listed = why->reason == REASON_NONE ||
-                                       why->reason == REASON_KEY_REFUSED ||
+                             .listed = why->reason == REASON_NONE || why->is_listed ||
                                        retry_lists_failure(policy, why->reason),
                              .retries = x->attempts - 1,
                              .progress = why->progress,
@@ -479,6 +478,8 @@ retry(struct exchange *x, const struct failure *why)
             stat_add(&x->cell->retries[cause_of(r)], 1);
         if (r != REASON_NONE) /* the endpoint of the session may be gone */
             x->affinity.session = 0;
+        if (x->failover)
+            failover_on_retry(x, r);
         failed = details_on_retry(x, r);
         exchange_charge(x);
         if (x->trace)
@@ -647,30 +648,22 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
     return retry(x, &(struct failure){ REASON_UPSTREAM_HEAD, REQUEST_PROCESSED, false });
 }
 
-/* Any other target has another key. True: the request goes there. */
-static bool
-key_refused(struct exchange *x)
+bool
+attempt_fail_over(struct exchange *x, enum reason r)
 {
-    x->status = 401;
-    x->attempt.caller_erred = origin_has_callers_key(x);
-    result_response(x, x->status, REASON_KEY_REFUSED);
-    if (exchange_retries(x) && !x->affinity.session && retries_have_endpoint(x) &&
-        retry(x, &(struct failure){ REASON_KEY_REFUSED, REQUEST_PROCESSED, false }))
-        return true;
-    x->reason = REASON_KEY_REFUSED;
-    return false;
+    return exchange_retries(x) && !x->affinity.session && retries_have_endpoint(x) &&
+           retry(x, &(struct failure){ r, REQUEST_PROCESSED, .is_listed = true });
 }
 
-/* True: the rule retries this response of the instance. */
-static bool
-instance_responded(struct exchange *x, const struct head *h)
+bool
+attempt_judge_status(struct exchange *x, const struct head *h)
 {
     const struct retry_policy *policy = exchange_retries(x);
     enum reason grpc = x->head.is_grpc && h->status == 200 ? call_read_status(x, h) : REASON_NONE;
     unsigned status = grpc != REASON_NONE ? reason_grpc_equivalent(grpc) : h->status;
 
     if (status == 401 && x->attempt.has_key)
-        return key_refused(x);
+        return failover_on_refusal(x, status, REASON_KEY_REFUSED);
     x->attempt.grpc = grpc;
     if (grpc != REASON_NONE)
         x->attempt.caller_erred = call_is_overdue(x);
@@ -700,22 +693,6 @@ trial_limit_ms(const struct exchange *x)
     return half_ms < OUTLIER_TRIAL_MS ? half_ms : OUTLIER_TRIAL_MS;
 }
 
-/* RFC 9110 7.8. Versions are not compared, and a response may leave the name out. */
-static bool
-was_offered(struct gs_slice offers, struct gs_slice chosen)
-{
-    struct gs_slice first = chosen, name = chosen, offer;
-
-    if (gs_slice_cut(&chosen, ',', &first))
-        (void)gs_slice_cut(&first, '/', &name);
-    while (gs_slice_cut(&offers, ',', &offer)) {
-        if (gs_slice_cut(&offer, '/', &first) &&
-            gs_slice_eq_nocase(gs_slice_trim(first), gs_slice_trim(name)))
-            return true;
-    }
-    return name.len == 0;
-}
-
 bool
 attempt_response(struct exchange *x, const struct head *h)
 {
@@ -724,7 +701,7 @@ attempt_response(struct exchange *x, const struct head *h)
     GS_ASSERT(gs_fsm_is(&x->fsm, X_SENT));
     if (head_is_interim(h))
         return false;
-    if (h->status == 101 && !was_offered(x->head.upgrade, h->upgrade)) {
+    if (h->status == 101 && !upgrade_was_offered(x->head.upgrade, h->upgrade)) {
         x->worker->failure = "status 101 with a protocol that the request has not offered";
         attempt_failed(x, REASON_UPSTREAM_UPGRADE);
         return true;
@@ -735,7 +712,9 @@ attempt_response(struct exchange *x, const struct head *h)
         return true;
     }
     outcome = outcome_of(x, h);
-    if (outcome == OUTCOME_NONE ? instance_responded(x, h) : node_responded(x, h, outcome))
+    if (outcome != OUTCOME_NONE ? node_responded(x, h, outcome)
+        : x->failover           ? failover_on_response(x, h)
+                                : attempt_judge_status(x, h))
         return true;
     gs_loop_disarm(x->worker->loop, &x->attempt.timer);
     if (x->attempt.trial.token != 0 && x->attempt.undecided) /* a stream may last for hours */

@@ -4,6 +4,7 @@
 #include "proxy/exchange/call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/exchange/failover.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/llm.h"
@@ -147,6 +148,8 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
         call_begin(x);
     else if (!h->idempotent)
         llm_on_request(x);
+    if (route->service->kind == SERVICE_TARGETS)
+        failover_begin(x);
     fault = rule_fault(route->rule, &w->loop->rng);
     x->fault = fault.status;
     if (fault.delay_ms > 0) {

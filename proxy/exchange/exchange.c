@@ -19,6 +19,7 @@
 
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/call.h"
+#include "proxy/exchange/failover.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/tunnel.h"
@@ -252,6 +253,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
 {
     const char *outcome = outcome_of(x, r);
     struct gs_slice grpc = r == REASON_FAULT ? x->route.rule->actions->abort_grpc : GS_SLICE_NONE;
+    bool is_json = failover_is_model_call(&x->head);
 
     if (r == REASON_MEMORY || r == REASON_LIMIT)
         counter_add(&x->worker->counters.requests_limited, 1);
@@ -272,6 +274,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
                                                            .retry_after_s = x->route.retry_after_s,
                                                            .retries_used = x->retries_used,
                                                            .to_head = x->head.is_head,
+                                                           .is_json = is_json,
                                                            .edit = edit_own_response,
                                                            .arg = x });
     exchange_end_response(x);
@@ -281,7 +284,8 @@ void
 exchange_cut(struct exchange *x, enum reason r, const char *details)
 {
     if (!gs_fsm_is(&x->fsm, X_RESPONDING)) {
-        respond_with_error(x, r, details);
+        if (!x->failover || !failover_on_own_error(x, r))
+            respond_with_error(x, r, details);
         return;
     }
     if (details)

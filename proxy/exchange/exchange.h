@@ -79,6 +79,7 @@ struct exchange {
     const char *caller_version;  /* NULL: unknown */
     uint32_t *alike;             /* see budget_admits(); NULL: not counted */
     struct llm_watch *llm;       /* reads the response; NULL: nothing does */
+    struct failover *failover;   /* NULL: it is no model call to a target */
     struct canary_watch *canary; /* NULL: no rollout judges it */
     struct trace *trace;         /* NULL: it is not sampled */
     struct tunnel_state *tunnel; /* of a TCP connection, while it is open; else NULL */
@@ -196,6 +197,11 @@ void attempt_cancel(struct exchange *x, enum reason r);
 /* Response headers arrived. True: the request is retried, so they must not be forwarded. */
 bool attempt_response(struct exchange *x, const struct head *h);
 
+/* For failover.c: retries whatever `retryOn` lists. False: that is not possible. */
+bool attempt_fail_over(struct exchange *x, enum reason r);
+/* Records a response of an instance by its status. True: the rule retries it. */
+bool attempt_judge_status(struct exchange *x, const struct head *h);
+
 /* For unhealthy.c. */
 void attempt_retry_elsewhere(struct exchange *x);
 
@@ -214,7 +220,7 @@ bool result_waits_for_caller(const struct exchange *x);
 void result_read_score(struct exchange *x, const struct head *h); /* headers or trailers */
 void result_count(struct exchange *x);                            /* the exchange has ended */
 void result_begin(struct exchange *x);                            /* the endpoint is chosen */
-/* The endpoint's final response headers. hidden: REASON_KEY_REFUSED, or REASON_NONE. */
+/* The endpoint's final response headers. hidden: a failure of its account, or REASON_NONE. */
 void result_response(struct exchange *x, unsigned status, enum reason hidden);
 void result_failure(struct exchange *x, enum reason r); /* no response, or an invalid one */
 bool result_forgive_stale(struct exchange *x);      /* false: the lost connection is a failure */

@@ -194,9 +194,31 @@ origin_without_secrets(const struct exchange *x, struct gs_arena *arena)
     if (x->unedited && !rule_edit_request(&route, &h, arena))
         h.path = GS_SLICE("/");
     secrets_remove(&h, arena);
-    if (x->llm)
+    if (x->llm || x->failover)
         llm_ask_uncompressed(&h);
     return h;
+}
+
+static bool
+chooses_account(struct gs_slice header)
+{
+    return gs_slice_eq_nocase(header, GS_SLICE("openai-organization")) ||
+           gs_slice_eq_nocase(header, GS_SLICE("openai-project")) ||
+           gs_slice_eq_nocase(header, GS_SLICE("x-goog-user-project"));
+}
+
+/* A server may decode the name of a parameter, so any escape counts. */
+static bool
+query_chooses_account(struct gs_slice path)
+{
+    static const char *const parts[] = { "key=", "token=", "roject=", "%" };
+    ptrdiff_t at = gs_slice_find(path, '?');
+
+    for (size_t i = 0; at >= 0 && i < GS_COUNT(parts); i++) {
+        if (memmem(path.ptr + at, path.len - (size_t)at, parts[i], strlen(parts[i])))
+            return true;
+    }
+    return false;
 }
 
 bool
@@ -204,8 +226,11 @@ origin_has_callers_key(const struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
 
-    for (size_t i = 0; !o->is_foreign && i < x->head.count; i++) {
-        bool kept = secrets_is_credential(x->head.fields[i].name);
+    if (!o || (o->header_count > 0 && !x->attempt.has_key) || query_chooses_account(x->head.path))
+        return true;
+    for (size_t i = 0; i < x->head.count; i++) {
+        struct gs_slice name = x->head.fields[i].name;
+        bool kept = secrets_is_credential(name) ? !o->is_foreign : chooses_account(name);
 
         for (uint32_t k = 0; kept && k < o->header_count; k++)
             kept = !gs_slice_eq_nocase(o->headers[k].name, x->head.fields[i].name);
@@ -240,6 +265,39 @@ prefix_path(struct head *h, struct gs_slice prefix, struct gs_arena *arena)
                                          h->path.ptr[0] == '/' ? "" : "/", GS_SLICE_FMT(h->path)));
 }
 
+static bool
+has_parameter(struct gs_slice query, struct gs_slice parameter)
+{
+    struct gs_slice wanted = parameter, pair, name;
+
+    (void)gs_slice_cut(&parameter, '=', &wanted);
+    while (gs_slice_cut(&query, '&', &pair)) {
+        if (gs_slice_cut(&pair, '=', &name) && gs_slice_eq_nocase(name, wanted))
+            return true;
+    }
+    return false;
+}
+
+/* The target's parameters replace the caller's that have the same name. */
+static void
+add_query(struct head *h, struct gs_slice query, struct gs_arena *arena)
+{
+    char *start = gs_arena_bytes(arena, h->path.len + query.len + 2), *at;
+    struct gs_slice rest = h->path, part = rest;
+
+    (void)gs_slice_cut(&rest, '?', &part);
+    at = mempcpy(start, part.ptr, part.len);
+    *at++ = '?';
+    at = mempcpy(at, query.ptr, query.len);
+    while (gs_slice_cut(&rest, '&', &part)) {
+        if (part.len == 0 || has_parameter(query, part))
+            continue;
+        *at++ = '&';
+        at = mempcpy(at, part.ptr, part.len);
+    }
+    h->path = gs_slice(start, (size_t)(at - start));
+}
+
 static void
 address_corporate_proxy(struct exchange *x, struct head *h)
 {
@@ -272,6 +330,8 @@ origin_head(struct exchange *x)
                           &x->arena);
     if (o->base_path.len > 0)
         prefix_path(h, o->base_path, &x->arena);
+    if (o->query.len > 0 && h->path.ptr[0] != '*')
+        add_query(h, o->query, &x->arena);
     if (x->attempt.proxied_to)
         address_corporate_proxy(x, h);
     return h;

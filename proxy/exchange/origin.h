@@ -25,5 +25,5 @@ bool origin_take_url(const struct origin_url *u, struct gs_slice *url);
 /* A server may redirect to the name by which the node has called it: that of a target, or of the
  * service behind a forwarded port. The client gets the name that it has used instead. */
 void origin_fix_location(struct exchange *x, struct head *response);
-/* Did the origin also get a credential of the caller, which it may have refused instead? */
+/* May the caller have chosen the key or the account that the origin has refused? */
 bool origin_has_callers_key(const struct exchange *x);

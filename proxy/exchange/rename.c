@@ -350,12 +350,11 @@ struct rename *
 rename_new(const struct origin *target, const struct head **h, struct gs_arena *arena)
 {
     bool is_json = is_declared_json(*h);
-    bool is_exempt = !is_json || llm_is_signed(*h) || head_find(*h, GS_SLICE("content-digest"));
     struct gs_slice models = target->models, from, to;
     struct head *longer;
     struct rename *r;
 
-    if (!has_body(*h) || !rename_can_read(*h) || (is_exempt && target->header_count == 0))
+    if (!has_body(*h) || !rename_can_read(*h))
         return NULL;
     r = gs_arena_alloc(arena, sizeof(*r));
     *r = (struct rename){ .side.ops = &ops,

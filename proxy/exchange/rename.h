@@ -12,7 +12,7 @@ struct rename;
 /* False: the body is compressed, or has another character set than UTF-8. */
 bool rename_can_read(const struct head *h);
 /* Changes *h to a head with the new length. NULL: the request has no body that can be changed.
- * A caller chooses its headers. So they exempt a body only if the target has no key of its own. */
+ * A caller chooses its headers. So none exempts a body, not even a signature. */
 struct rename *rename_new(const struct origin *target, const struct head **h,
                           struct gs_arena *arena);
 /* Returns the side that gets the request instead of `upstream`. */

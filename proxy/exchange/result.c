@@ -486,7 +486,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         return;
     if (x->status < 400 && grpc == 0) {
         balance_count(x->worker, at, BALANCE_SUCCESS);
-        if ((x->llm || x->attempt.has_key) && evidence_of(x, at)->hidden_failure != REASON_NONE)
+        if ((x->llm || x->failover || x->attempt.has_key) &&
+            evidence_of(x, at)->hidden_failure != REASON_NONE)
             evidence_of(x, at)->hidden_failure = REASON_NONE;
     }
     record_success(x);
@@ -523,7 +524,8 @@ result_abandoned(struct exchange *x)
 
     if (!gs_list_linked(&a->link) || result_waits_for_caller(x) || slot_is_unreachable(a->slot))
         return;
-    balance_abandoned(x->worker, a->endpoint, latency_ns(x));
+    if (!x->failover) /* else silence.c moves only this caller */
+        balance_abandoned(x->worker, a->endpoint, latency_ns(x));
     record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
 }
 

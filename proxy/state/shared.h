@@ -9,6 +9,7 @@
 #include "proxy/telemetry/relayed.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
+#include "proxy/upstream/silence.h"
 
 struct span_queue { /* proxy/telemetry/trace.c */
     pthread_mutex_t lock;
@@ -59,6 +60,7 @@ struct proxy {
     struct inbox leaving; /* connections for the next process */
     uint32_t adopted;     /* connections of the last one */
     struct coolings coolings;
+    struct silences silences;
     struct relayed relayed;
     struct stat_table *inherited; /* proxy_stat_inherited() */
     struct inherited_age { /* when an endpoint became healthy: for this process, and really */

@@ -1,0 +1,408 @@
+/* failover.c - see failover.h. Start reading at failover_on_response().
+ *
+ *     the error blames      next target          counts for ejection
+ *     the request           only at a fallback   no
+ *     a stored id, a model  yes                  no
+ *     the server            yes                  if it is no 429
+ *     the account           yes                  unless the caller has chosen the account */
+#include "proxy/exchange/failover.h"
+
+#include "proxy/exchange/origin.h"
+#include "proxy/exchange/preview.h"
+#include "proxy/route/rule.h"
+#include "proxy/telemetry/llm.h"
+
+#define CLIENT_KINDS 64 /* of one caller, so that its headers cannot fill the table of silence.h */
+
+/* How much an error helps the caller. It gets the first error of the highest rank. */
+enum rank { RANK_NONE, RANK_NOT_STORED, RANK_NO_MODEL, RANK_FINAL, RANK_RETRYABLE };
+
+struct kept_error {
+    enum rank rank;
+    struct preview *response; /* NULL: the node makes a response from `reason` */
+    enum reason reason;
+    const char *target;
+};
+
+struct failover {            /* in the arena of the exchange */
+    struct preview *preview; /* of the current attempt; NULL: its request is not sent */
+    uint64_t caller;         /* a hash; 0: silence is not tracked */
+    uint64_t key;            /* of the caller and the current target, for silence.h */
+    bool has_callers_key;    /* the current target got it */
+    struct kept_error kept;
+};
+
+/* ---- which requests ---- */
+
+static struct gs_slice
+path_of(const struct head *h)
+{
+    ptrdiff_t query = gs_slice_find(h->path, '?');
+
+    return query < 0 ? h->path : gs_slice_head(h->path, (size_t)query);
+}
+
+static bool
+names_stored_object(const struct head *h)
+{
+    static const char *const parts[] = { "/responses/resp", "/conversations/conv_",
+                                         "/completions/chatcmpl" };
+    struct gs_slice path = path_of(h);
+
+    for (size_t i = 0; path.len > 0 && i < GS_COUNT(parts); i++) {
+        if (memmem(path.ptr, path.len, parts[i], strlen(parts[i])))
+            return true;
+    }
+    return false;
+}
+
+/* Other APIs use these statuses differently: a 402 of a payment service must not be sent again. */
+bool
+failover_is_model_call(const struct head *h)
+{
+    static const char *const ends[] = { ":generateContent",      ":streamGenerateContent",
+                                        ":rawPredict",           ":streamRawPredict",
+                                        "/images/generations",   "/audio/speech",
+                                        "/audio/transcriptions", "/responses/compact" };
+    struct gs_slice path = path_of(h);
+
+    if (llm_is_model_path(path) || gs_slice_eq(path, GS_SLICE("/responses")))
+        return true;
+    for (size_t i = 0; i < GS_COUNT(ends); i++) {
+        if (gs_slice_ends(path, gs_slice_str(ends[i])))
+            return true;
+    }
+    return names_stored_object(h) || head_find(h, GS_SLICE("anthropic-version"));
+}
+
+/* Applications without an identity share one name. Their SDK and the magnitude of its timeout,
+ * which those of OpenAI and Anthropic send, separate most of them. */
+static uint64_t
+hash_caller(const struct exchange *x)
+{
+    const struct field *agent = head_find(&x->head, GS_SLICE("user-agent"));
+    const struct field *timeout = head_find(&x->head, GS_SLICE("x-stainless-read-timeout"));
+    uint64_t kind = agent ? gs_hash(agent->value.ptr, agent->value.len, 0) : 0, seconds = 0;
+    const char *name = x->caller ? x->caller : "";
+    struct gs_slice rest, whole;
+
+    if (!timeout)
+        timeout = head_find(&x->head, GS_SLICE("x-stainless-timeout"));
+    rest = timeout ? timeout->value : GS_SLICE_NONE;
+    if (gs_slice_cut(&rest, '.', &whole) && gs_slice_to_u64(whole, &seconds))
+        kind += 64 - (uint64_t)__builtin_clzll(seconds | 1);
+    return gs_hash(name, strlen(name), x->worker->opts->seed + kind % CLIENT_KINDS) | 1;
+}
+
+void
+failover_begin(struct exchange *x)
+{
+    struct head *h = &x->head;
+
+    if (!exchange_is_balanced(x) || x->affinity.session || h->is_grpc || h->is_connect ||
+        h->upgrade.len > 0 || !failover_is_model_call(h))
+        return;
+    x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
+    if (x->route.subset->count > 1 && !h->idempotent)
+        x->failover->caller = hash_caller(x);
+    if (!x->llm && !llm_is_signed(h))
+        llm_ask_uncompressed(h);
+}
+
+/* ---- silent targets ---- */
+
+static uint64_t
+key_of(const struct exchange *x, const struct endpoint *e)
+{
+    return gs_hash(&e->hash, sizeof(e->hash), x->failover->caller);
+}
+
+static bool
+is_silent(const struct exchange *x, const struct endpoint *e)
+{
+    return x->failover->caller != 0 &&
+           silence_passes_over(&x->worker->proxy->silences, key_of(x, e), x->worker->loop->now_ms);
+}
+
+/* The best target that is neither tried nor silent, even if it is ejected; NULL: none. */
+static const struct endpoint *
+find_next(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    const struct endpoint *best = NULL;
+    unsigned best_cost = 0;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+        unsigned cost = e->priority + (balance_avoids(x->worker, e, &x->tried) ? 256u : 0);
+
+        if (!tried_has(&x->tried, e) && !is_silent(x, e) && (!best || cost < best_cost)) {
+            best = e;
+            best_cost = cost;
+        }
+    }
+    return best;
+}
+
+const struct endpoint *
+failover_pick(struct exchange *x, const struct endpoint *picked)
+{
+    const struct endpoint *next = is_silent(x, picked) ? find_next(x) : NULL;
+    const struct endpoint *e = next ? next : picked;
+    struct failover *f = x->failover;
+    char addr[GS_ADDR_TEXT];
+
+    if (next && x->attempt.trial.token != 0)
+        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+    if (next && f->kept.rank == RANK_NONE)
+        f->kept =
+            (struct kept_error){ RANK_RETRYABLE, NULL, REASON_RESPONSE_TIMEOUT,
+                                 gs_arena_printf(&x->arena, "%s", endpoint_address(picked, addr)) };
+    if (!f->kept.response && f->kept.reason == REASON_RESPONSE_TIMEOUT && is_silent(x, e))
+        f->kept.rank = RANK_NONE; /* its real response replaces the assumed timeout */
+    if (f->caller != 0) {
+        f->key = key_of(x, e);
+        silence_on_call(&x->worker->proxy->silences, f->key, x->worker->loop->now_ms);
+    }
+    return e;
+}
+
+/* A slow response is better than none. So the time is limited only if another target can serve. */
+static uint64_t
+first_token_ms(const struct exchange *x)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+    const struct endpoint *next = o && o->first_token_ms > 0 ? find_next(x) : NULL;
+
+    if (!next || balance_avoids(x->worker, next, &x->tried) || names_stored_object(&x->head))
+        return 0;
+    return o->first_token_ms;
+}
+
+struct side *
+failover_open(struct exchange *x)
+{
+    x->failover->has_callers_key = origin_has_callers_key(x);
+    x->failover->preview = preview_new(x, first_token_ms(x));
+    return &x->failover->preview->side;
+}
+
+static void
+record_silence(struct exchange *x, const struct preview *p, enum reason r)
+{
+    struct silences *all = &x->worker->proxy->silences;
+    uint64_t now_ms = x->worker->loop->now_ms, waited_ms = preview_waited_ms(p);
+    bool gave_up =
+        r == REASON_RESPONSE_TIMEOUT || (r == REASON_CLIENT_LEFT && waited_ms >= SILENCE_MIN_MS);
+
+    if (gave_up && !p->has_ended && waited_ms > p->longest_ms) {
+        if (!result_waits_for_caller(x) && x->blocked_since_ms == 0)
+            silence_on_nothing(all, x->failover->key, waited_ms, now_ms);
+    } else if (p->has_content || p->has_ended) {
+        silence_on_content(all, x->failover->key, p->longest_ms, now_ms);
+    }
+}
+
+/* ---- errors ---- */
+
+/* REASON_NONE: the error is not about the account. A caller's wrong key is its own mistake. */
+static enum reason
+refusal_of(const struct exchange *x, enum blame b)
+{
+    if (b == BLAME_KEY && x->attempt.has_key)
+        return REASON_KEY_REFUSED;
+    if (b == BLAME_CREDIT)
+        return REASON_NO_CREDIT;
+    return b == BLAME_ACCOUNT ? REASON_ACCOUNT_REFUSED : REASON_NONE;
+}
+
+static enum rank
+rank_of(const struct preview *p)
+{
+    unsigned status = p->head.status;
+
+    if (p->blame == BLAME_STORED)
+        return RANK_NOT_STORED;
+    if (p->blame == BLAME_MODEL)
+        return status >= 500 || status == 429 || status == 408 ? RANK_RETRYABLE : RANK_NO_MODEL;
+    return p->blame == BLAME_SERVER ? RANK_RETRYABLE : RANK_FINAL;
+}
+
+void
+failover_on_retry(struct exchange *x, enum reason r)
+{
+    struct preview *p = x->failover->preview;
+    bool is_judged = p && p->blame != BLAME_NOBODY;
+    struct kept_error e = { is_judged ? rank_of(p) : RANK_RETRYABLE, NULL, r, x->to.origin };
+
+    if (is_judged && (p->has_ended || p->tokens.has_error))
+        e.response = p;
+    else if (reason_info(r)->status == 0)
+        e.reason = REASON_UPSTREAM_BROKE;
+    if (e.rank > x->failover->kept.rank)
+        x->failover->kept = e;
+}
+
+/* r: how the last attempt has ended. */
+static void
+send_kept(struct exchange *x, enum reason r)
+{
+    struct kept_error e = x->failover->kept;
+    struct head *h = e.response ? &e.response->head : NULL;
+
+    x->failover->kept.rank = RANK_NONE;
+    attempt_cancel(x, r);
+    x->to.origin = e.target;
+    if (!h) {
+        exchange_fail(x, e.reason,
+                      gs_arena_printf(&x->arena, "%s, endpoint %s, and no fallback could serve",
+                                      reason_info(e.reason)->text, e.target));
+        return;
+    }
+    if (!side_accepts(x->downstream, h)) {
+        exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+        return;
+    }
+    exchange_begin_response(x, e.reason);
+    x->is_own_response = false;
+    x->status = h->status;
+    x->sent = e.response->len;
+    if (h->framing != FRAMING_NONE) {
+        h->framing = FRAMING_LENGTH;
+        h->has_length = true;
+        h->length = e.response->len;
+    }
+    if (x->route.rule)
+        rule_edit_response(&x->route, &x->head, h, &x->arena);
+    side_head(x->downstream, h);
+    if (e.response->len > 0)
+        side_data(x->downstream, gs_slice(e.response->body, e.response->len));
+    side_end(x->downstream);
+    exchange_end_response(x);
+}
+
+bool
+failover_on_own_error(struct exchange *x, enum reason r)
+{
+    const struct kept_error *e = &x->failover->kept;
+
+    if (r == REASON_DENIED
+            ? e->rank < RANK_FINAL
+            : e->rank < RANK_RETRYABLE || !e->response || reason_info(r)->status < 500)
+        return false;
+    send_kept(x, r);
+    return true;
+}
+
+static void
+record_refusal(struct exchange *x, unsigned status, enum reason r)
+{
+    x->status = status;
+    x->attempt.caller_erred = origin_has_callers_key(x);
+    result_response(x, status, r);
+}
+
+bool
+failover_on_refusal(struct exchange *x, unsigned status, enum reason r)
+{
+    record_refusal(x, status, r);
+    if (attempt_fail_over(x, r))
+        return true;
+    x->reason = r;
+    return false;
+}
+
+static bool
+is_at_fallback(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (s->endpoints[i]->priority < x->attempt.endpoint->priority)
+            return true;
+    }
+    return false;
+}
+
+/* A fallback may refuse what the first target accepts, such as a long prompt. Then even an ejected
+ * target gets the request: it either serves it, or returns an error that the caller can retry. */
+static bool
+wants_next(const struct exchange *x, const struct preview *p)
+{
+    if (p->blame == BLAME_STORED) /* even a silent target may be the only one that has it */
+        return true;
+    if (!find_next(x)) /* a silent target is better than a broken fallback */
+        return is_at_fallback(x) &&
+               (refusal_of(x, p->blame) != REASON_NONE ||
+                (p->head.status >= 500 && outlier_is_ejected(x->attempt.slot)));
+    if (p->blame == BLAME_REQUEST || (p->blame == BLAME_KEY && !x->attempt.has_key))
+        return is_at_fallback(x) && x->failover->kept.rank != RANK_NOT_STORED;
+    return true;
+}
+
+/* Returns the reason with which the attempt ends. */
+static enum reason
+record_error(struct exchange *x, const struct preview *p)
+{
+    enum reason r = refusal_of(x, p->blame);
+
+    if (r != REASON_NONE) {
+        record_refusal(x, p->head.status, r);
+        return r;
+    }
+    r = p->head.status < 400 ? REASON_STREAM_ERROR : REASON_NONE;
+    x->status = p->head.status;
+    x->attempt.caller_erred = p->blame != BLAME_SERVER;
+    result_response(x, x->status, REASON_NONE);
+    if (p->blame == BLAME_SERVER && (x->status == 429 || x->status == 503))
+        cooling_on_response(x->worker, x->attempt.endpoint, &x->head, &p->head);
+    return r;
+}
+
+bool
+failover_on_response(struct exchange *x, const struct head *h)
+{
+    struct preview *p = x->failover->preview;
+    enum reason r = REASON_NONE;
+
+    if (p->blame == BLAME_NOBODY)
+        return attempt_judge_status(x, h);
+    if (h->status == 404 && names_stored_object(&x->head))
+        p->blame = BLAME_STORED;
+    if (h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST) &&
+        (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
+        if (attempt_judge_status(x, h)) /* `retries` of the rule decides */
+            return true;
+    } else {
+        r = record_error(x, p);
+        if (wants_next(x, p) && attempt_fail_over(x, r))
+            return true;
+    }
+    x->status = h->status;
+    x->reason = r;
+    if (x->failover->kept.rank < rank_of(p) ||
+        (rank_of(p) == RANK_RETRYABLE && !x->failover->kept.response))
+        return false;
+    send_kept(x, r);
+    return true;
+}
+
+void
+failover_on_attempt_end(struct exchange *x, enum reason r)
+{
+    struct failover *f = x->failover;
+    struct preview *p = f->preview;
+
+    if (!p)
+        return;
+    f->preview = NULL;
+    preview_stop(p);
+    if (r == REASON_STREAM_ERROR && p->blame != BLAME_NOBODY && p->blame != BLAME_SERVER)
+        x->attempt.caller_erred = refusal_of(x, p->blame) == REASON_NONE || f->has_callers_key;
+    if (p->head.status >= 300 || p->blame != BLAME_NOBODY)
+        return;
+    if (f->caller != 0)
+        record_silence(x, p, r);
+    if (r == REASON_CLIENT_LEFT && !p->has_content && !p->has_ended)
+        x->status = 0; /* headers alone are no success */
+}

@@ -1,0 +1,21 @@
+/* failover.h - decides which target of an `external` service gets a model call, and which error its
+ * caller gets if all fail. Except for the first three functions, x->failover must be set. */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+
+bool failover_is_model_call(const struct head *request);
+void failover_begin(struct exchange *x); /* sets x->failover for a model call */
+/* A target has refused the key or the account. True: the request goes to the next target. */
+bool failover_on_refusal(struct exchange *x, unsigned status, enum reason r);
+
+/* Returns `picked`, or another target if that one has been silent for this caller. */
+const struct endpoint *failover_pick(struct exchange *x, const struct endpoint *picked);
+/* The request is being sent. Returns the side that receives the response. */
+struct side *failover_open(struct exchange *x);
+/* Judges a final response. True: the request is retried, or the caller got an earlier error. */
+bool failover_on_response(struct exchange *x, const struct head *h);
+void failover_on_retry(struct exchange *x, enum reason r); /* before the attempt ends */
+void failover_on_attempt_end(struct exchange *x, enum reason r);
+/* The node is about to send its own error. True: the caller got an earlier error instead. */
+bool failover_on_own_error(struct exchange *x, enum reason r);

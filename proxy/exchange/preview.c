@@ -1,0 +1,264 @@
+/* preview.c - see preview.h. Each call to the exchange may end the attempt, and so stop this. */
+#include "proxy/exchange/preview.h"
+
+#define HELD_BYTES_MAX (128 * 1024) /* the first events of a response may repeat all its tools */
+#define ERROR_BODY_MS 1000          /* after that, an error is judged by what has arrived */
+#define ERROR_KEY_BYTES 64          /* an error in a 200 response shows within its first bytes */
+
+static struct preview *
+of_side(struct side *s)
+{
+    return GS_CONTAINER(s, struct preview, side);
+}
+
+static struct gs_loop *
+loop_of(const struct preview *p)
+{
+    return p->exchange->worker->loop;
+}
+
+uint64_t
+preview_waited_ms(const struct preview *p)
+{
+    uint64_t quiet_ms = loop_of(p)->now_ms - p->content_ms;
+    uint64_t sent_ms = (loop_of(p)->now_ns - attempt_uploaded_ns(p->exchange)) / 1000000;
+
+    return sent_ms < quiet_ms ? sent_ms : quiet_ms;
+}
+
+/* Returns the bytes that do not fit. */
+static struct gs_slice
+hold(struct preview *p, struct gs_slice bytes)
+{
+    size_t n = bytes.len < HELD_BYTES_MAX - p->len ? bytes.len : HELD_BYTES_MAX - p->len;
+
+    if (p->len + n > p->cap) {
+        char *former = p->body;
+
+        p->cap = 2 * p->len + n < HELD_BYTES_MAX ? 2 * p->len + n : HELD_BYTES_MAX;
+        p->body = gs_arena_bytes(&p->exchange->arena, p->cap);
+        if (p->len > 0)
+            memcpy(p->body, former, p->len);
+        exchange_charge(p->exchange);
+    }
+    if (n > 0)
+        memcpy(p->body + p->len, bytes.ptr, n);
+    p->len += n;
+    return gs_slice_from(bytes, n);
+}
+
+static void
+judge(struct preview *p, struct gs_slice body)
+{
+    p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
+    if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
+        p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
+}
+
+/* Passes on what is held. True: the exchange wants the rest, too. */
+static bool
+release(struct preview *p)
+{
+    if (p->state != PREVIEW_HOLDING)
+        return p->state != PREVIEW_STOPPED;
+    p->state = PREVIEW_PASSING;
+    gs_loop_disarm(loop_of(p), &p->timer);
+    if (p->head.status >= 400 || p->tokens.has_error)
+        judge(p, gs_slice(p->body, p->len));
+    side_head(&p->exchange->response, &p->head);
+    if (p->state == PREVIEW_PASSING && p->len > 0)
+        side_data(&p->exchange->response, gs_slice(p->body, p->len));
+    return p->state == PREVIEW_PASSING;
+}
+
+static bool
+field_starts(const struct field *f, struct gs_slice prefix)
+{
+    return f && f->value.len >= prefix.len &&
+           gs_slice_eq_nocase(gs_slice_head(f->value, prefix.len), prefix);
+}
+
+static void
+on_head(struct side *to, struct head *h)
+{
+    struct preview *p = of_side(to);
+    struct exchange *x = p->exchange;
+    const struct field *coding = head_find(h, GS_SLICE("content-encoding"));
+
+    if (head_is_interim(h)) {
+        side_head(&x->response, h);
+        return;
+    }
+    p->head.status = h->status;
+    p->is_compressed = coding && !field_starts(coding, GS_SLICE("identity"));
+    p->tokens.events =
+        field_starts(head_find(h, GS_SLICE("content-type")), GS_SLICE("text/event-stream"));
+    if (h->status < 400 && (h->status != 200 || !gs_timer_armed(&p->timer))) {
+        p->state = PREVIEW_PASSING;
+        gs_loop_disarm(loop_of(p), &p->timer);
+        side_head(&x->response, h);
+        return;
+    }
+    p->state = PREVIEW_HOLDING;
+    p->head = *h;
+    head_keep(&p->head, &x->arena);
+    exchange_charge(x);
+    gs_loop_disarm(loop_of(p), &x->attempt.timer);
+    if (h->status >= 400)
+        gs_loop_arm(loop_of(p), &p->timer, ERROR_BODY_MS);
+}
+
+/* Providers keep a connection alive with comments, empty events, or blanks before a document. */
+static bool
+find_content(struct preview *p, struct gs_slice bytes)
+{
+    if (p->is_compressed)
+        return true;
+    if (p->tokens.events)
+        return tokens_feed(&p->tokens, bytes) > 0 && !p->tokens.has_error;
+    while (bytes.len > 0 && (unsigned char)bytes.ptr[0] <= ' ')
+        bytes = gs_slice_from(bytes, 1);
+    if (memmem(bytes.ptr, bytes.len < ERROR_KEY_BYTES ? bytes.len : ERROR_KEY_BYTES, "\"error\"",
+               7))
+        (void)tokens_feed(&p->tokens, bytes);
+    return bytes.len > 0 && !p->tokens.has_error;
+}
+
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    struct preview *p = of_side(to);
+
+    if (!p->has_content && p->head.status < 400 && !p->tokens.has_error && bytes.len > 0) {
+        p->has_content = find_content(p, bytes);
+        if (p->tokens.has_error)
+            judge(p, bytes);
+    }
+    if (p->has_content) {
+        if (loop_of(p)->now_ms - p->content_ms > p->longest_ms &&
+            preview_waited_ms(p) > p->longest_ms)
+            p->longest_ms = preview_waited_ms(p);
+        p->content_ms = loop_of(p)->now_ms;
+    } else if (p->state == PREVIEW_HOLDING) {
+        bytes = hold(p, bytes);
+        if (bytes.len == 0 && !p->tokens.has_error)
+            return;
+    }
+    if ((p->state == PREVIEW_PASSING || release(p)) && bytes.len > 0)
+        side_data(&p->exchange->response, bytes);
+}
+
+static void
+on_trailers(struct side *to, struct head *t)
+{
+    struct preview *p = of_side(to);
+
+    p->has_ended = true;
+    if (release(p))
+        side_trailers(&p->exchange->response, t);
+}
+
+static void
+on_end(struct side *to)
+{
+    struct preview *p = of_side(to);
+    struct exchange *x = p->exchange;
+
+    p->has_ended = true;
+    if (p->state == PREVIEW_HOLDING && x->request_ended && x->body_unsent == 0)
+        x->attempt.upstream = NULL; /* its connection returns to the pool, also before a retry */
+    if (release(p))
+        side_end(&x->response);
+}
+
+static void
+on_reset(struct side *to, enum reason why)
+{
+    struct preview *p = of_side(to);
+    struct exchange *x = p->exchange;
+
+    if (p->state == PREVIEW_STOPPED)
+        return;
+    x->attempt.upstream = NULL;
+    if (p->state == PREVIEW_HOLDING && p->head.status < 400)
+        side_reset(&x->response, why == REASON_OWN_FAULT ? why : REASON_UPSTREAM_BROKE);
+    else if (release(p))
+        side_reset(&x->response, why);
+}
+
+static size_t
+room(struct side *to)
+{
+    return side_room(&of_side(to)->exchange->response);
+}
+
+static void
+resume(struct side *to)
+{
+    side_resume(&of_side(to)->exchange->response);
+}
+
+static void
+probe(struct side *to)
+{
+    side_probe(&of_side(to)->exchange->response);
+}
+
+/* Only this target has the conversation, or it would have refused the request at once. */
+static bool
+is_follow_up(const struct exchange *x)
+{
+    static const char *const fields[] = { "\"previous_response_id\":\"",
+                                          "\"previous_response_id\": \"", "\"conv_",
+                                          "\"encrypted_content\":" };
+
+    for (size_t i = 0; x->body.len > 0 && i < GS_COUNT(fields); i++) {
+        if (memmem(x->body.ptr, x->body.len, fields[i], strlen(fields[i])))
+            return true;
+    }
+    return false;
+}
+
+/* If no other target can get the request, it keeps waiting for this target. */
+static void
+on_timer(struct gs_timer *t)
+{
+    struct preview *p = GS_CONTAINER(t, struct preview, timer);
+    uint64_t waited_ms = result_waits_for_caller(p->exchange) ? 0 : preview_waited_ms(p);
+
+    if (p->head.status < 400 && waited_ms < p->limit_ms)
+        gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
+    else if (p->head.status >= 400 || is_follow_up(p->exchange) ||
+             !attempt_fail_over(p->exchange, REASON_RESPONSE_TIMEOUT))
+        (void)release(p);
+}
+
+struct preview *
+preview_new(struct exchange *x, uint64_t limit_ms)
+{
+    static const struct side_ops ops = { .head = on_head,
+                                         .data = on_data,
+                                         .trailers = on_trailers,
+                                         .end = on_end,
+                                         .reset = on_reset,
+                                         .room = room,
+                                         .resume = resume,
+                                         .probe = probe };
+    struct preview *p = gs_arena_zalloc(&x->arena, sizeof(*p));
+
+    p->side.ops = &ops;
+    p->exchange = x;
+    p->limit_ms = limit_ms;
+    p->content_ms = loop_of(p)->now_ms;
+    gs_timer_init(&p->timer, on_timer);
+    if (limit_ms > 0)
+        gs_loop_arm(loop_of(p), &p->timer, limit_ms);
+    return p;
+}
+
+void
+preview_stop(struct preview *p)
+{
+    p->state = PREVIEW_STOPPED;
+    gs_loop_disarm(loop_of(p), &p->timer);
+}

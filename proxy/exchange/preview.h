@@ -1,0 +1,31 @@
+/* preview.h - reads the beginning of a target's response before the exchange gets it. An error is
+ * held until its body shows whom it blames. With `first_token`, a good response is held until it
+ * has content. Any other response passes at once.
+ *
+ *     upstream connection ─▶ struct preview ─▶ exchange */
+#pragma once
+
+#include "proxy/exchange/blame.h"
+#include "proxy/exchange/exchange.h"
+#include "proxy/telemetry/tokens.h"
+
+struct preview { /* of one attempt; in the arena of the exchange */
+    struct side side;
+    struct exchange *exchange;
+    enum { PREVIEW_WAITING, PREVIEW_HOLDING, PREVIEW_PASSING, PREVIEW_STOPPED } state;
+    struct head head; /* only its status, unless it was held */
+    char *body;       /* the part that was held */
+    size_t len, cap;
+    enum blame blame;
+    bool has_content, has_ended;
+    bool is_compressed;
+    uint64_t limit_ms;   /* for the first content; 0: none */
+    uint64_t content_ms; /* when content last arrived, or else when the attempt began */
+    uint64_t longest_ms; /* wait for content */
+    struct gs_timer timer;
+    struct tokens tokens; /* up to the first content */
+};
+
+struct preview *preview_new(struct exchange *x, uint64_t limit_ms);
+void preview_stop(struct preview *p);
+uint64_t preview_waited_ms(const struct preview *p); /* for content, since the request was sent */

@@ -1,0 +1,29 @@
+/* upgrade.c - see upgrade.h. */
+#include "proxy/exchange/upgrade.h"
+
+/* Apache HttpClient offers TLS with each GET (RFC 2817), and does not need it. */
+bool
+upgrade_is_optional(struct gs_slice upgrade)
+{
+    struct gs_slice name;
+
+    return gs_slice_cut(&upgrade, '/', &name) &&
+           (gs_slice_eq_nocase(name, GS_SLICE("tls")) ||
+            gs_slice_eq_nocase(name, GS_SLICE("http")) || gs_slice_eq_nocase(name, GS_SLICE("h2")));
+}
+
+/* RFC 9110 7.8. Versions are not compared, and a response may leave the name out. */
+bool
+upgrade_was_offered(struct gs_slice offers, struct gs_slice chosen)
+{
+    struct gs_slice first = chosen, name = chosen, offer;
+
+    if (gs_slice_cut(&chosen, ',', &first))
+        (void)gs_slice_cut(&first, '/', &name);
+    while (gs_slice_cut(&offers, ',', &offer)) {
+        if (gs_slice_cut(&offer, '/', &first) &&
+            gs_slice_eq_nocase(gs_slice_trim(first), gs_slice_trim(name)))
+            return true;
+    }
+    return name.len == 0;
+}

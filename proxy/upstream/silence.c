@@ -1,0 +1,105 @@
+/* silence.c - see silence.h. The table is a set-associative cache without a lock. A record that is
+ * evicted, or that two workers update at once, costs at most a few more silent calls. */
+#include "proxy/upstream/silence.h"
+
+#include <stddef.h>
+
+#include <gossamer/limits.h>
+
+#define WAYS 8
+#define CALLS_MIN 3 /* silent calls in a row */
+
+static struct silence *
+set_of(struct silences *all, uint64_t key)
+{
+    return &all->records[key % (SILENCE_RECORDS / WAYS) * WAYS];
+}
+
+static struct silence *
+find(struct silences *all, uint64_t key)
+{
+    struct silence *set = set_of(all, key);
+
+    for (size_t i = 0; i < WAYS; i++) {
+        if (set[i].key == key)
+            return &set[i];
+    }
+    return NULL;
+}
+
+static uint64_t
+used_ms(const struct silence *s)
+{
+    return s->trial_ms > 0 ? s->trial_ms : s->calls > 0 ? s->round_ms : s->content_ms;
+}
+
+static struct silence *
+put(struct silences *all, uint64_t key)
+{
+    struct silence *set = set_of(all, key), *s = find(all, key);
+
+    if (s)
+        return s;
+    s = set;
+    for (size_t i = 1; i < WAYS; i++)
+        s = used_ms(&set[i]) < used_ms(s) ? &set[i] : s;
+    s->content_ms = s->trial_ms = 0;
+    s->slowest_ms = 0;
+    s->calls = s->trials = 0;
+    s->key = key;
+    return s;
+}
+
+void
+silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms)
+{
+    struct silence *s = put(all, key);
+    uint32_t decayed_ms = s->slowest_ms / 8 * 7;
+
+    s->slowest_ms = waited_ms > decayed_ms ? (uint32_t)waited_ms : decayed_ms;
+    s->content_ms = now_ms;
+    if (s->calls == 0 && s->trial_ms == 0)
+        return;
+    s->trial_ms = 0;
+    s->calls = s->trials = 0;
+}
+
+/* Calls that are cancelled together prove nothing. So one must begin after another has ended. */
+void
+silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms)
+{
+    uint64_t began_ms = now_ms - waited_ms;
+    struct silence *s = put(all, key);
+
+    if (s->trial_ms > 0 || began_ms < s->content_ms ||
+        (waited_ms <= s->slowest_ms && began_ms < s->content_ms + OUTLIER_MAX_MS))
+        return;
+    if (s->calls == 0)
+        s->round_ms = now_ms;
+    if (s->calls < CALLS_MIN)
+        s->calls++;
+    if (s->calls >= CALLS_MIN && began_ms >= s->round_ms)
+        s->trial_ms = now_ms + OUTLIER_BASE_MS;
+}
+
+bool
+silence_passes_over(struct silences *all, uint64_t key, uint64_t now_ms)
+{
+    const struct silence *s = find(all, key);
+
+    return s && s->trial_ms > now_ms;
+}
+
+void
+silence_on_call(struct silences *all, uint64_t key, uint64_t now_ms)
+{
+    struct silence *s = find(all, key);
+    uint64_t pause_ms;
+
+    if (!s || s->trial_ms == 0 || s->trial_ms > now_ms)
+        return;
+    pause_ms = (uint64_t)2 * OUTLIER_BASE_MS << s->trials % 16;
+    s->trial_ms = now_ms + (pause_ms < OUTLIER_MAX_MS ? pause_ms : OUTLIER_MAX_MS);
+    if (pause_ms < OUTLIER_MAX_MS)
+        s->trials++;
+}

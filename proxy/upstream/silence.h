@@ -1,0 +1,34 @@
+/* silence.h - detects targets that leave model calls without content. Only the caller decides how
+ * long is too long. So each caller has its own record for each target, and moves only itself.
+ *
+ *     in use ──several calls end in silence──▶ passed over ──time is over──▶ one trial
+ *        ▲                                          ▲                          │    │
+ *        └───────────any call gets content──────────┼──────────────────────────┘    │
+ *                                                   └────────for twice as long──────┘ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define SILENCE_RECORDS 1024
+#define SILENCE_MIN_MS 250 /* a caller that leaves sooner has only cancelled its call */
+
+struct silence {
+    _Atomic uint64_t key;        /* a hash of the target and the caller */
+    _Atomic uint64_t content_ms; /* when a call last ended with content */
+    _Atomic uint64_t round_ms;   /* when the first silent call since then ended */
+    _Atomic uint64_t trial_ms;   /* when the next trial is due; 0: the target is in use */
+    _Atomic uint32_t slowest_ms; /* the longest recent wait that led to content */
+    _Atomic uint16_t calls, trials;
+};
+
+struct silences { /* of a node; any thread; initially all zero */
+    struct silence records[SILENCE_RECORDS];
+};
+
+/* A call has ended. waited_ms: its longest wait for content, or else its final wait. */
+void silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
+void silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
+bool silence_passes_over(struct silences *all, uint64_t key, uint64_t now_ms);
+/* A call goes to the target. If a trial is due, this call is that trial. */
+void silence_on_call(struct silences *all, uint64_t key, uint64_t now_ms);
