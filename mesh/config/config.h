@@ -72,6 +72,8 @@ struct config_target {
     uint16_t port;
     const char *headers_file;           /* NULL: none */
     const char *path;                   /* without a slash at the end; NULL: none */
+    const char *query;                  /* without the "?"; NULL: none */
+    const char *name;                   /* NULL: none */
     struct gs_slice models;             /* as in struct origin */
     const struct header_value *headers; /* its content; secret */
     uint32_t header_count;
@@ -139,6 +141,7 @@ struct config_external {
     struct config_targets targets;
     const char *ca_file; /* NULL: the certificates of the system */
     bool preserve_host;
+    uint64_t first_token_ms; /* 0: no limit */
 };
 
 struct config_externals {

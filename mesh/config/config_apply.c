@@ -227,12 +227,13 @@ url_of(const struct config_apply *a, const struct place *at, struct tree *target
 
     if (target->kind != TREE_MAP)
         return target;
-    if (url && target->count == 1u + (tree_find(target, "headers_file") != NULL) +
+    if (url && target->count == 1u + (tree_find(target, "name") != NULL) +
+                                    (tree_find(target, "headers_file") != NULL) +
                                     (tree_find(target, "models") != NULL))
         return url;
     (void)gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_UNKNOWN, a->file, target->line,
                           target->column, at->field,
-                          "a target must have url, and may have headers_file and models");
+                          "a target must have url, and may have name, headers_file and models");
     return NULL;
 }
 
@@ -273,6 +274,7 @@ apply_targets(const struct config_apply *a, const struct place *at, const struct
               const struct tree *t)
 {
     static const struct value_type path_type = { VALUE_PATH, NULL, 1, 4095 };
+    static const struct value_type name_type = { VALUE_HOST, NULL, 1, 63 };
     const struct config_targets *out = config_member(at->object, row);
     struct tree urls = *t;
     struct value_error error;
@@ -286,7 +288,13 @@ apply_targets(const struct config_apply *a, const struct place *at, const struct
     for (size_t i = 0; i < out->count; i++) {
         const struct tree *path = tree_find(t->items[i], "headers_file");
         const struct tree *models = tree_find(t->items[i], "models");
+        const struct tree *name = tree_find(t->items[i], "name");
 
+        if (name && name->kind != TREE_SCALAR)
+            (void)wrong_kind(a, at->field, name, "a single value");
+        else if (name && value_parse(&name_type, name->text, a->arena, &out->items[i].name,
+                                     &error) != GS_E_OK)
+            report(a, at->field, name, &error);
         if (models)
             out->items[i].models = read_models(a, at->field, models);
         if (path && value_parse(&path_type, path->text, a->arena, &out->items[i].headers_file,

@@ -351,6 +351,14 @@ target_problem(const struct config *c, const struct config_external *e,
         return "a TCP connection has no headers: remove headers_file";
     if (t->bytes && t->models.len > 0)
         return "a TCP connection has no model names: remove models";
+    if (e->first_token_ms > 0 && (t->bytes || e->protocol == CONFIG_GRPC))
+        return "first_token applies only to model calls over HTTP: remove it";
+    if (e->first_token_ms > 0 && e->targets.count == 1)
+        return "first_token needs a second target";
+    for (const struct config_target *other = e->targets.items; t->name && other < t; other++) {
+        if (other->name && strcmp(other->name, t->name) == 0)
+            return "another target of this service has the same name";
+    }
     (void)gs_addr_parse_ip(&addr, gs_slice_str(ip));
     addr.port = t->port;
     return is_forwarded(c, &addr) ? "this is proxy.forward of the node itself, not a server" : NULL;
@@ -549,7 +557,7 @@ config_api_server(const struct config *c, struct gs_arena *arena, struct config_
     if (value_parse_list(&(struct value_type){ VALUE_TARGETS, NULL, 1, 1 }, &url, 1, arena,
                          &targets, &error) != GS_E_OK)
         return false;
-    if (targets.items[0].path)
+    if (targets.items[0].path || targets.items[0].query)
         return false;
     *out = targets.items[0];
     return !out->bytes;

@@ -34,7 +34,7 @@ config_collector(const char *url, struct gs_arena *arena, struct config_collecto
                          &targets, &error) != GS_E_OK)
         return false;
     out->server = targets.items[0];
-    return !out->server.bytes;
+    return !out->server.bytes && !out->server.query;
 }
 
 uint32_t

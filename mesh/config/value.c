@@ -370,6 +370,30 @@ is_base_path(const char *path)
     return strlen(path) <= 1024 && !strstr(path, "..");
 }
 
+/* Moves the query and the path from *rest to t. Returns what is wrong with them, or NULL. */
+static const char *
+cut_path(struct gs_slice *rest, struct gs_arena *arena, struct config_target *t)
+{
+    ptrdiff_t at = gs_slice_find(*rest, '?');
+
+    if (at >= 0) {
+        t->query = gs_arena_strdup(arena, gs_slice_from(*rest, (size_t)at + 1));
+        rest->len = (size_t)at;
+    }
+    rest->len -= gs_slice_ends(*rest, GS_SLICE("/"));
+    if ((at = gs_slice_find(*rest, '/')) >= 0) {
+        t->path = gs_arena_strdup(arena, gs_slice_from(*rest, (size_t)at));
+        rest->len = (size_t)at;
+    }
+    if (t->bytes && (t->path || t->query))
+        return "a path, which a TCP target cannot have";
+    if (t->path && !is_base_path(t->path))
+        return "no valid path: spaces, \"#\" and \"..\" are not allowed";
+    if (t->query && (!t->query[0] || !is_base_path(t->query)))
+        return "no valid query, such as ?api-version=2024-10-21";
+    return NULL;
+}
+
 static gs_err
 parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target *out,
              struct value_error *error)
@@ -390,7 +414,8 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     uint64_t port;
     struct gs_addr v6;
     char with_port[64];
-    ptrdiff_t colon, slash;
+    const char *problem;
+    ptrdiff_t colon;
     bool bracketed;
 
     while (!gs_slice_starts(text, gs_slice_str(is->prefix))) {
@@ -404,15 +429,8 @@ parse_target(struct gs_slice text, struct gs_arena *arena, struct config_target 
     t = (struct config_target){ .tls = is->tls, .bytes = is->port == 0 };
     port = is->port;
     host = gs_slice_from(text, strlen(is->prefix));
-    host.len -= gs_slice_ends(host, GS_SLICE("/"));
-    if ((slash = gs_slice_find(host, '/')) >= 0) {
-        t.path = gs_arena_strdup(arena, gs_slice_from(host, (size_t)slash));
-        host.len = (size_t)slash;
-    }
-    if (t.path && (t.bytes || !is_base_path(t.path)))
-        return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has %s", GS_SLICE_FMT(text),
-                    t.bytes ? "a path, which a TCP target cannot have"
-                            : "no valid path: a query, spaces and \"..\" are not allowed");
+    if ((problem = cut_path(&host, arena, &t)))
+        return fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has %s", GS_SLICE_FMT(text), problem);
     bracketed = gs_slice_starts(host, GS_SLICE("["));
     colon = gs_slice_rfind(host, ':');
     if (colon >= 0 && !gs_slice_ends(host, GS_SLICE("]"))) {

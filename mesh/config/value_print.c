@@ -116,11 +116,14 @@ print_targets(const struct config_targets *list, struct gs_buf *out)
         const struct config_target *t = &list->items[i];
         const char *scheme = t->bytes ? (t->tls ? "tls" : "tcp") : (t->tls ? "https" : "http");
         bool v6 = strchr(t->host, ':') != NULL;
-        bool is_map = t->headers_file || t->models.len > 0;
+        bool is_map = t->name || t->headers_file || t->models.len > 0;
 
-        (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u%s\"", i ? ", " : "",
+        (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u%s%s%s\"", i ? ", " : "",
                             is_map ? "{\"url\": " : "", scheme, v6 ? "[" : "", t->host,
-                            v6 ? "]" : "", t->port, t->path ? t->path : "");
+                            v6 ? "]" : "", t->port, t->path ? t->path : "", t->query ? "?" : "",
+                            t->query ? t->query : "");
+        if (t->name)
+            (void)gs_buf_printf(out, ", \"name\": \"%s\"", t->name);
         if (t->headers_file) {
             (void)gs_buf_put_str(out, ", \"headers_file\": ");
             print_quoted(t->headers_file, out);

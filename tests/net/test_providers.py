@@ -43,6 +43,32 @@ def test_a_target_has_its_own_path_and_model_names(mesh):
     assert [r.get("X-Api-Key") for r in b.requests[-2:]] == ["secret", None]
 
 
+def test_a_target_has_a_query_and_a_name(mesh):
+    a = mesh.app("a")
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{a.address}/d/?api-version=1", "name": "azure"}]}])
+    for target in "/x", "/x?", "/x?a=b&api-version=2&c":
+        n.ask(target=target, host="llm")
+    assert a.targets() == ["/d/x?api-version=1"] * 2 + ["/d/x?api-version=1&a=b&c"]
+    wait_for("the name", lambda: "azure" in json.dumps(n.json("stat")))
+
+
+def test_check_names_a_target_that_is_out_of_credit(mesh):
+    a, b = mesh.app("a"), mesh.app("b")
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{a.address}", "name": "main"}, f"http://{b.address}"]}])
+    a.status = 402
+    assert n.ask("POST", "/v1/messages", host="llm", body=b"{}").body == b"b"
+    assert "llm at main (the account at the provider is out of credit)" in json.dumps(n.api("GET", "check"))
+
+
+def test_own_errors_suit_the_sdks(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    mesh.apply(n, manifest("RateLimit", "tools", {"host": "tools", "limits": [{"requests": 1, "period": "24h"}]}))
+    _, r, other = (n.ask("POST", path, body=b"{}") for path in ("/", "/v1/chat/completions", "/"))
+    assert (r.status, r.get("X-Should-Retry"), r.get("Content-Type")) == (429, "false", "application/json")
+    assert json.loads(r.body) == {"type": "error", "error": {
+        "type": "rate_limit_error", "code": "rate_limited", "message": other.body.decode().strip()}}
+
+
 def test_a_caller_cannot_avoid_the_map_of_models(mesh):
     app = mesh.app("a")
     n = mesh.node(external=[{"name": "llm", "targets": [
@@ -55,12 +81,13 @@ def test_a_caller_cannot_avoid_the_map_of_models(mesh):
         assert [name for _, name in json.loads(seen, object_pairs_hook=list)] == names
 
 
-def test_no_header_avoids_the_map_of_a_target_with_a_key(mesh):
+@pytest.mark.parametrize("has_key", [False, True])
+def test_no_header_avoids_the_map_of_models(mesh, has_key):
     app, headers = mesh.app("a"), mesh.folder / "headers"
     headers.touch(0o600)
     headers.write_text("X-Api-Key: secret\n")
     n = mesh.node(external=[{"name": "llm", "targets": [
-        {"url": f"http://{app.address}", "headers_file": str(headers), "models": {"*": "small"}}]}])
+        {"url": f"http://{app.address}", "models": {"*": "small"}, **({"headers_file": str(headers)} if has_key else {})}]}])
 
     def sent(body, *fields):
         status = n.ask("POST", "/v1/completion%73/", host="llm", fields=fields, body=body).status

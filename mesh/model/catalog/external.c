@@ -51,6 +51,8 @@ external_copy_origin(const struct origin *from, struct gs_arena *a)
     o.host = gs_arena_copy(a, o.host);
     o.authority = gs_arena_copy(a, o.authority);
     o.base_path = gs_arena_copy(a, o.base_path);
+    o.query = gs_arena_copy(a, o.query);
+    o.name = gs_arena_copy(a, o.name);
     o.models = gs_arena_copy(a, o.models);
     for (uint32_t i = 0; i < o.header_count; i++) {
         headers[i].name = gs_arena_copy(a, o.headers[i].name);
@@ -236,6 +238,8 @@ add_endpoint(struct drafts *all, struct draft d, struct external_instance detail
     detail.origin.text =
         gs_slice_str(addr.family != 0 ? gs_addr_text(&addr, text)
                                       : gs_arena_printf(a, "%.*s:%u", GS_SLICE_FMT(host), port));
+    if (detail.origin.is_target && detail.origin.name.len == 0)
+        detail.origin.name = detail.origin.text;
     detail.origin = external_copy_origin(&detail.origin, a);
     d.instance.addr = addr;
     d.detail = gs_arena_alloc(a, sizeof(detail));

@@ -339,7 +339,7 @@ callee_of(const struct service *s, const struct endpoint *e, const struct stat_c
           struct gs_arena *a)
 {
     struct gs_slice version = label_version(e->labels, e->label_count);
-    struct gs_slice provider = e->origin && e->origin->is_target ? e->origin->text : GS_SLICE("");
+    struct gs_slice provider = e->origin && e->origin->is_target ? e->origin->name : GS_SLICE("");
     struct gs_slice workload = endpoint_workload(s, e);
 
     if (gs_slice_eq(workload, s->name))
@@ -389,7 +389,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         if (i->external)
             outside_endpoint(i->external,
                              i->external->origin.is_target
-                                 ? stat_cell(m, s, i->external->origin.text, STAT_TARGET)
+                                 ? stat_cell(m, s, i->external->origin.name, STAT_TARGET)
                                  : NO_ID,
                              &out[count], a);
         out[count].labels = share_labels(&sets, i);

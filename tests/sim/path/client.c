@@ -237,10 +237,10 @@ on_connected(void *sink)
     else if (c->body > 0 || strcmp(c->method, "POST") == 0)
         (void)snprintf(framing, sizeof(framing), "content-length: %llu\r\n",
                        (unsigned long long)c->body);
-    (void)snprintf(head, sizeof(head),
-                   "%s /call HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s%s%s\r\n", c->method,
-                   (unsigned long long)c->id, framing, k->ask.fields ? k->ask.fields : "",
-                   k->ask.expects ? "expect: 100-continue\r\n" : "");
+    (void)snprintf(
+        head, sizeof(head), "%s %s HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%s%s%s\r\n",
+        c->method, k->ask.path ? k->ask.path : "/call", (unsigned long long)c->id, framing,
+        k->ask.fields ? k->ask.fields : "", k->ask.expects ? "expect: 100-continue\r\n" : "");
     stream_write_slice(k->stream, gs_slice_str(head));
     if (!k->ask.expects)
         send_body(k);

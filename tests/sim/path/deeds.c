@@ -273,6 +273,54 @@ do_error_event(struct visit *v)
     visit_next(v);
 }
 
+static void
+write_error(struct visit *v, const char *code)
+{
+    char body[128], framing[64];
+    int len = snprintf(body, sizeof(body), "{\"error\":{\"code\":\"%s\"}}", code);
+
+    v->arrival->length = (uint64_t)len;
+    v->arrival->answered = v->arrival->is_text = true;
+    (void)snprintf(framing, sizeof(framing), "content-length: %d", len);
+    write_head(v, (unsigned)v->deed.number, framing);
+    visit_write(v, body);
+    visit_next(v);
+}
+
+static void
+do_no_credit(struct visit *v)
+{
+    write_error(v, "insufficient_quota");
+}
+
+static void
+do_no_model(struct visit *v)
+{
+    write_error(v, "model_not_found");
+}
+
+static void
+do_not_stored(struct visit *v)
+{
+    write_error(v, "previous_response_not_found");
+}
+
+static void
+do_no_token(struct visit *v)
+{
+    v->arrival->is_text = true;
+    write_head(v, (unsigned)v->deed.number,
+               "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    visit_write(v, "18\r\n:\n\ndata: {\"model\":\"m\"}\n\n\r\n");
+}
+
+static void
+do_one_token(struct visit *v)
+{
+    do_no_token(v);
+    visit_write(v, "14\r\ndata: {\"text\":\"a\"}\n\n\r\n");
+}
+
 /* Announces keep-alive, but closes after the response: the next request may be in transit. */
 static void
 do_goodbye(struct visit *v)
@@ -431,6 +479,11 @@ static const struct deed_kind kinds[] = {
     { "body_reset", do_body_reset, false, true, true },
     { "chunked", do_chunked, false, true },
     { "error_event", do_error_event, false, true },
+    { "no_credit", do_no_credit, false, true }, /* these five have a status */
+    { "no_model", do_no_model, false, true },
+    { "not_stored", do_not_stored, false, true },
+    { "no_token", do_no_token, false, true, true }, /* an event without text, then it hangs */
+    { "one_token", do_one_token, false, true, true },
     { "lie", do_lie, false, true },
     { "bytes", do_bytes, false, true, true }, /* so many bytes, as fast as possible */
     { "chunked_cut", do_chunked_cut, false, true, true },

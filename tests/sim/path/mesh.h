@@ -127,6 +127,7 @@ struct call {
 
 struct ask {
     const char *method;     /* NULL: GET */
+    const char *path;       /* NULL: /call */
     const char *how, *then; /* deeds; NULL: the instance's mood */
     uint64_t body;
     bool chunked;

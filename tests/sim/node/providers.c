@@ -1,0 +1,226 @@
+/* providers.c - model calls to two targets of `external`: errors, silence and follow-ups. */
+#include "tests/sim/node/whole.h"
+
+#define CHAT .method = "POST", .path = "/v1/chat/completions", .body = 300
+#define IMPATIENT "x-stainless-read-timeout: 2\r\n"
+
+static void
+use_providers(struct mesh *m, const char *first_token)
+{
+    static const struct retry_policy any_method; /* for the oracles */
+    static char text[256];
+
+    (void)snprintf(text, sizeof(text),
+                   "external: [{ name: tools, first_token: %s, protocol: %s,\n"
+                   "  targets: ['http://0.test:%u', 'http://0.test:%u'] }]\n",
+                   first_token, m->setup.protocol == WORKLOAD_HTTP2 ? "http2" : "http",
+                   m->instances[0].address.port, m->instances[1].address.port);
+    converge_within(m, 10 * SECOND);
+    m->instances[0].listed = m->instances[1].listed = false;
+    m->more_config = text;
+    m->setup.retries = &any_method;
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+}
+
+static void
+set_moods(struct mesh *m, const char *first, const char *second)
+{
+    instance_mood(&m->instances[0], first);
+    instance_mood(&m->instances[1], second);
+}
+
+/* Returns how many calls have succeeded. */
+static unsigned
+repeat(struct mesh *m, unsigned count, struct ask a)
+{
+    unsigned good = 0;
+
+    while (count-- > 0) {
+        const struct call *c = ask(m, &a);
+
+        good += c->status == 200 && !c->cut && c->arrivals[c->arrived - 1].answered;
+        mesh_run(m, 50 * MS);
+    }
+    return good;
+}
+
+static bool
+first_is_used(struct mesh *m)
+{
+    uint32_t before = m->instances[0].asked;
+
+    return repeat(m, 10, (struct ask){ CHAT, .how = "ok" }) == 10 &&
+           m->instances[0].asked == before + 10;
+}
+
+static void
+an_empty_account_is_ejected(struct mesh *m)
+{
+    use_providers(m, "0s");
+    expect(m, ask(m, &(struct ask){ .method = "POST", .how = "402" })->status == 402);
+    set_moods(m, "no_credit:400", "ok");
+    expect(m, repeat(m, 30, (struct ask){ CHAT }) == 30);
+    expect(m, m->instances[0].asked <= OUTLIER_ERRORS + 1);
+    mesh_run(m, 2 * OUTLIER_BASE_MS * MS);
+    expect(m, first_is_used(m));
+}
+
+static void
+no_caller_ejects_a_target(struct mesh *m)
+{
+    static const struct ask asks[] = {
+        { CHAT, .how = "no_model:404" },
+        { CHAT, .how = "no_model:503" },
+        { CHAT, .how = "not_stored:400" },
+        { CHAT, .how = "402", .fields = "authorization: mine\r\n" },
+        { CHAT, .how = "no_credit:429", .fields = "openai-project: empty\r\n" },
+        { .path = "/v1/responses/resp_1", .how = "404" },
+    };
+
+    use_providers(m, "0s");
+    for (size_t i = 0; i < GS_COUNT(asks); i++)
+        expect(m, repeat(m, 20, asks[i]) == 20 && first_is_used(m));
+    expect(m, repeat(m, 20, (struct ask){ CHAT, .how = "400" }) == 0 && first_is_used(m));
+}
+
+static void
+the_caller_gets_the_useful_error(struct mesh *m)
+{
+    static const struct {
+        const char *first, *second;
+        unsigned status;
+    } rows[] = { { "429", "400", 429 },
+                 { "529", "no_model:404", 529 },
+                 { "429", "reset", 429 },
+                 { "500", "not_stored:400", 500 },
+                 { "reset", "401", 503 },
+                 { "429", "402", 429 },
+                 { "not_stored:400", "429", 429 },
+                 { "not_stored:400", "422", 422 },
+                 { "not_stored:400", "reset", 503 },
+                 { "no_token:500", "ok", 200 } };
+
+    use_providers(m, "0s");
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        set_moods(m, rows[i].first, rows[i].second);
+        expect(m, ask(m, &(struct ask){ CHAT })->status == rows[i].status);
+        expect(m, first_is_used(m));
+    }
+    set_moods(m, "limited:20", "400"); /* the later calls begin at the fallback */
+    for (int i = 0; i < 3; i++)
+        expect(m, ask(m, &(struct ask){ CHAT })->status == 429);
+    set_moods(m, "ok", "not_stored:400");
+    expect(m, repeat(m, 3, (struct ask){ CHAT }) == 3);
+}
+
+static void
+a_silent_target_is_passed_over(struct mesh *m)
+{
+    static const char *const moods[] = { "hang", "no_token:200", "one_token:200" };
+
+    use_providers(m, "0s");
+    for (size_t i = 0; i < GS_COUNT(moods); i++) {
+        set_moods(m, moods[i], "late:500");
+        expect(m, repeat(m, 20, (struct ask){ CHAT, .leaves_ms = 2000 }) == 17);
+        expect(m, repeat(m, 100, (struct ask){ CHAT, .leaves_ms = 2000 }) == 99);
+        mesh_run(m, OUTLIER_MAX_MS * MS);
+        expect(m, first_is_used(m));
+    }
+}
+
+static void
+a_silent_target_is_the_last_resort(struct mesh *m)
+{
+    use_providers(m, "0s");
+    set_moods(m, "hang", "400");
+    expect(m, repeat(m, 3, (struct ask){ CHAT, .leaves_ms = 2000 }) == 0);
+    expect(m, ask(m, &(struct ask){ CHAT })->status == 504 && m->instances[0].asked == 3);
+    set_moods(m, "422", "not_stored:400");
+    expect(m, ask(m, &(struct ask){ CHAT })->status == 422);
+    set_moods(m, "ok", "402");
+    expect(m, repeat(m, 1, (struct ask){ CHAT }) == 1 && first_is_used(m));
+}
+
+static void
+impatience_moves_no_other_caller(struct mesh *m)
+{
+    use_providers(m, "0s");
+    set_moods(m, "late:180000", "ok");
+    expect(m, repeat(m, 9, (struct ask){ CHAT, .leaves_ms = 2000, .fields = IMPATIENT }) == 6);
+    for (int i = 0; i < 4; i++) {
+        const struct call *c = ask_start(m, &(struct ask){ CHAT });
+
+        mesh_run(m, 181 * SECOND);
+        expect(m, c->status == 200 && c->arrivals[0].at->index == 0);
+    }
+    /* This impatient caller looks the same as the patient one. */
+    expect(m, repeat(m, 9, (struct ask){ CHAT, .leaves_ms = 2000 }) == 0 && first_is_used(m));
+}
+
+static void
+a_late_first_token_fails_over(struct mesh *m)
+{
+    static const char *const moods[] = { "hang", "no_token:200", "error_event", "no_credit:200" };
+
+    use_providers(m, "2s");
+    for (size_t i = 0; i < GS_COUNT(moods); i++) {
+        const struct call *c = ask(m, &(struct ask){ CHAT, .how = moods[i], .then = "late:5000" });
+
+        expect(m, c->status == 200 && c->arrived == 2 && first_is_used(m));
+    }
+    expect(m, ask(m, &(struct ask){ CHAT, .how = "late:1500", .pauses_ms = 3000 })->arrived == 1);
+    set_moods(m, "hang", "ok");
+    m->instances[0].asked = 0;
+    expect(m, repeat(m, 20, (struct ask){ CHAT, .fields = IMPATIENT }) == 20);
+    expect(m, m->instances[0].asked == 3 && first_is_used(m));
+}
+
+/* Only the oracles judge this. */
+static void
+anything_at_any_time(struct mesh *m)
+{
+    static const char *const moods[] = {
+        "ok",       "400",         "429",           "503",           "no_credit:400",
+        "reset",    "early_reset", "impatient:429", "impatient:400", "not_stored:400",
+        "hang",     "error_event", "no_token:200",  "no_token:500",  "impatient:500",
+        "body_cut", "goodbye",     "interim",       "chunked",       "bytes:200000"
+    };
+
+    use_providers(m, gs_rng_below(&m->rng, 2) ? "1s" : "0s");
+    for (int i = 0; i < 200; i++) {
+        struct ask a = { CHAT, .leaves_ms = 1 + gs_rng_below(&m->rng, 4000) };
+
+        a.how = moods[gs_rng_below(&m->rng, GS_COUNT(moods))];
+        a.then = moods[gs_rng_below(&m->rng, GS_COUNT(moods))];
+        a.body = i % 7 == 0 ? 200000 : 300;
+        a.pauses_ms = i % 5 == 0 ? 2500 : 0;
+        (void)ask_start(m, &a);
+        mesh_run(m, gs_rng_below(&m->rng, 1000) * MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+}
+
+#define SCENARIO(run, suffix, version)                                                             \
+    {                                                                                              \
+        "providers." #run suffix, run, .where = ONLY_EVERYWHERE, .setup = {                        \
+            WHOLE,                                                                                 \
+            .nodes = 1,                                                                            \
+            .instances = 2,                                                                        \
+            .protocol = version                                                                    \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path provider_scenarios[] = {
+    SCENARIO(an_empty_account_is_ejected, "", WORKLOAD_HTTP),
+    SCENARIO(no_caller_ejects_a_target, "", WORKLOAD_HTTP),
+    SCENARIO(the_caller_gets_the_useful_error, "", WORKLOAD_HTTP),
+    SCENARIO(the_caller_gets_the_useful_error, "_h2", WORKLOAD_HTTP2),
+    SCENARIO(a_silent_target_is_passed_over, "", WORKLOAD_HTTP),
+    SCENARIO(a_silent_target_is_the_last_resort, "", WORKLOAD_HTTP),
+    SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),
+    SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),
+    SCENARIO(anything_at_any_time, "", WORKLOAD_HTTP),
+    SCENARIO(anything_at_any_time, "_h2", WORKLOAD_HTTP2),
+    { NULL },
+};
