@@ -55,7 +55,7 @@ drain_conns_of(const struct pod_port *p, struct gs_list *conns)
     GS_LIST_EACH_SAFE(n, conns) {
         const struct conn *c = conn_of_link(n);
 
-        if (c->handler == &p->out.handler || c->handler == &p->in.handler ||
+        if ((p->removed && c->handler == &p->out.handler) || c->handler == &p->in.handler ||
             c->to_netns == p->netns)
             conn_drain(n);
     }
@@ -63,12 +63,18 @@ drain_conns_of(const struct pod_port *p, struct gs_list *conns)
 
 /* Clients connect again: to the pod's replacement, or to the same pod without capture. */
 static void
+drain_conns(const struct pod_port *p)
+{
+    drain_conns_of(p, &p->out.worker->conns);
+    drain_conns_of(p, &p->out.worker->stream_conns);
+}
+
+static void
 on_lingered(struct gs_timer *t)
 {
     struct pod_port *p = GS_CONTAINER(t, struct pod_port, timer);
 
-    drain_conns_of(p, &p->out.worker->conns);
-    drain_conns_of(p, &p->out.worker->stream_conns);
+    drain_conns(p);
     close_port(p);
 }
 
@@ -185,16 +191,28 @@ pod_ports_post(struct worker *w, enum pod_change change, uint64_t netns, int fd)
     worker_wake(w);
 }
 
+/* One open TCP connection delays the removal of a deleted pod. Its other clients must not wait. */
+static void
+drain_if_leaving(struct pod_port *p, const struct pod_caller *pod)
+{
+    bool was_leaving = p->is_leaving;
+
+    p->is_leaving = pod && pod->is_leaving;
+    if (p->is_leaving && !was_leaving && !p->removed)
+        drain_conns(p);
+}
+
 static void
 follow(struct worker *w, struct pod_port *p)
 {
     struct gs_listener_events events = { on_accepted, admit_out_of_descriptors, &p->out,
                                          DESCRIPTORS_KEPT };
+    const struct pod_caller *pod = workload_table_pod(w->root->workloads, p->netns);
 
     configure(p, &p->out, w);
     configure(p, &p->in, w);
-    if (gs_timer_armed(&w->accept_timer) ||
-        (!p->removed && !workload_table_pod(w->root->workloads, p->netns)))
+    drain_if_leaving(p, pod);
+    if (gs_timer_armed(&w->accept_timer) || (!p->removed && !pod))
         return;
     for (struct outbound_socket *s = p->sockets.items; s < p->sockets.items + p->sockets.count; s++)
         s->listener = s->listener ? s->listener : gs_listener_new(w->loop, s->fd, &events);

@@ -8,6 +8,7 @@ import resource
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import threading
 import time
@@ -630,10 +631,13 @@ def serve(pod, port, response):
 
 
 def test_a_connection_to_an_address_ends_with_its_pod(machine):
+    """Also while the node keeps the pod for an open TCP connection."""
     client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
     serve(web, 9000, lambda *_: b"HTTP/1.1 204 No Content\r\n\r\n")
     machine.run()
-    with client.inside(socket.create_connection, (web.ip, 9000), DEADLINE_S) as s:
+    other = client.call(web.ip)
+    other.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # a deleted pod acknowledges no FIN
+    with other.socket, client.inside(socket.create_connection, (web.ip, 9000), DEADLINE_S) as s:
         s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
         assert s.recv(1000).startswith(b"HTTP/1.1 204")
         machine.api.delete(web.manifest)
