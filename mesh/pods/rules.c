@@ -20,8 +20,10 @@
 #define LOOPBACK_DEVICE 1
 #define PRIORITY_RAW (-300)
 #define PRIORITY_MANGLE (-150)
-#define PRIORITY_NAT (-110) /* before the NAT rules of other programs */
+#define PRIORITY_NAT (-110)   /* before the NAT rules of other programs */
+#define PRIORITY_LATE_NAT 200 /* after them */
 #define DELIVERY_ZONE 1
+#define FORWARD_TIMEOUT_MS 30000 /* longer than the result of a knock is valid */
 
 /* ---- matches ---- */
 
@@ -59,10 +61,10 @@ conntrack_has(struct nft *t, uint32_t key, uint32_t bit)
 }
 
 static void
-to_ports(struct nft *t, struct port_range ports)
+port_within(struct nft *t, size_t offset, struct port_range ports)
 {
     nft_tcp(t);
-    nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offsetof(struct tcphdr, dest), sizeof(uint16_t));
+    nft_load(t, NFT_PAYLOAD_TRANSPORT_HEADER, offset, sizeof(uint16_t));
     nft_compare(t, NFT_CMP_GTE, &(uint16_t){ htons(ports.first) }, sizeof(uint16_t));
     nft_compare(t, NFT_CMP_LTE, &(uint16_t){ htons(ports.last) }, sizeof(uint16_t));
 }
@@ -122,7 +124,7 @@ accept_ports(struct nft *t, const struct port_ranges *ports, const struct gs_add
         nft_rule(t);
         if (source)
             from_address(t, source);
-        to_ports(t, ports->items[i]);
+        port_within(t, offsetof(struct tcphdr, dest), ports->items[i]);
         nft_accept(t);
     }
 }
@@ -254,6 +256,136 @@ put_guard(struct nft *t, const struct rules *rules)
     nft_reset(t);
 }
 
+/* ---- ports that the pod forwards ---- */
+
+/* The kernel stores the types of a map only so that nft(8) can print it. */
+enum { TYPE_BITS = 6, TYPE_IPV4 = 7, TYPE_IPV6 = 8, TYPE_PORT = 13 };
+
+/* A map from a caller, address and port to the address and port after the pod's NAT. */
+static const struct forwards {
+    const char *name;
+    uint8_t nfproto, type;
+    uint8_t words;                /* the registers of 32 bits that an address fills */
+    uint32_t source, destination; /* NFT_CT_* */
+} forwards[] = {
+    { "forwards4", NFPROTO_IPV4, TYPE_IPV4, 1, NFT_CT_SRC_IP, NFT_CT_DST_IP },
+    { "forwards6", NFPROTO_IPV6, TYPE_IPV6, 4, NFT_CT_SRC_IP6, NFT_CT_DST_IP6 },
+};
+
+#define REGISTER_KEY NFT_REG32_00
+#define REGISTER_TARGET NFT_REG32_09
+
+static void
+put_map(struct nft *t, const struct forwards *f)
+{
+    struct netlink_request *r = &t->request;
+    const uint32_t timeout_be64[2] = { 0, htonl(FORWARD_TIMEOUT_MS) };
+    uint32_t target = (uint32_t)f->type << TYPE_BITS | TYPE_PORT;
+
+    nft_object(t, NFT_MSG_NEWSET, NLM_F_CREATE);
+    netlink_put_text(r, NFTA_SET_NAME, f->name);
+    netlink_put_be32(r, NFTA_SET_ID, 0); /* required, although rules use the name */
+    netlink_put_be32(r, NFTA_SET_FLAGS, NFT_SET_MAP | NFT_SET_EVAL | NFT_SET_TIMEOUT);
+    netlink_put(r, NFTA_SET_TIMEOUT, timeout_be64, sizeof(timeout_be64));
+    netlink_put_be32(r, NFTA_SET_GC_INTERVAL, FORWARD_TIMEOUT_MS);
+    netlink_put_be32(r, NFTA_SET_KEY_TYPE, (uint32_t)f->type << 2 * TYPE_BITS | target);
+    netlink_put_be32(r, NFTA_SET_KEY_LEN, (2u * f->words + 1) * NFT_REG32_SIZE);
+    netlink_put_be32(r, NFTA_SET_DATA_TYPE, target);
+    netlink_put_be32(r, NFTA_SET_DATA_LEN, (f->words + 1u) * NFT_REG32_SIZE);
+}
+
+static void
+load_tuple(struct nft *t, uint32_t to_register, uint8_t direction, uint32_t key)
+{
+    struct netlink_request *r = nft_expression(t, "ct");
+
+    netlink_put_be32(r, NFTA_CT_DREG, to_register);
+    netlink_put_be32(r, NFTA_CT_KEY, key);
+    netlink_put(r, NFTA_CT_DIRECTION, &direction, 1);
+}
+
+static void
+load_key(struct nft *t, const struct forwards *f)
+{
+    nft_load_meta(t, NFT_META_NFPROTO);
+    nft_compare(t, NFT_CMP_EQ, &f->nfproto, 1);
+    load_tuple(t, REGISTER_KEY, IP_CT_DIR_ORIGINAL, f->source);
+    load_tuple(t, REGISTER_KEY + f->words, IP_CT_DIR_ORIGINAL, f->destination);
+    load_tuple(t, REGISTER_KEY + 2u * f->words, IP_CT_DIR_ORIGINAL, NFT_CT_PROTO_DST);
+}
+
+/* Ends a rule. op: NFT_DYNSET_OP_*. */
+static void
+on_knock(struct nft *t, const struct forwards *f, uint32_t op)
+{
+    struct netlink_request *r;
+
+    port_within(t, offsetof(struct tcphdr, source),
+                (struct port_range){ KNOCK_PORT_FIRST, KNOCK_PORT_LAST });
+    load_key(t, f);
+    load_tuple(t, REGISTER_TARGET, IP_CT_DIR_REPLY, f->source);
+    load_tuple(t, REGISTER_TARGET + f->words, IP_CT_DIR_REPLY, NFT_CT_PROTO_SRC);
+    r = nft_expression(t, "dynset");
+    netlink_put_text(r, NFTA_DYNSET_SET_NAME, f->name);
+    netlink_put_be32(r, NFTA_DYNSET_OP, op);
+    netlink_put_be32(r, NFTA_DYNSET_SREG_KEY, REGISTER_KEY);
+    netlink_put_be32(r, NFTA_DYNSET_SREG_DATA, REGISTER_TARGET);
+}
+
+/* The chain translates nothing. It has the type nat so that it gets only first packets. */
+static void
+put_learning(struct nft *t, const char *name, unsigned hook)
+{
+    chain(t, name, "nat", hook, PRIORITY_NAT);
+    for (size_t i = 0; i < GS_COUNT(forwards); i++) {
+        nft_rule(t);
+        on_knock(t, &forwards[i], NFT_DYNSET_OP_DELETE); /* an update would keep the old target */
+    }
+    nft_rule(t);
+    nft_tcp_syn_to(t, POD_INBOUND_PORT);
+    nft_accept(t);
+    for (size_t i = 0; i < GS_COUNT(forwards); i++) {
+        nft_rule(t);
+        conntrack_has(t, NFT_CT_STATUS, IPS_DST_NAT);
+        on_knock(t, &forwards[i], NFT_DYNSET_OP_ADD);
+    }
+}
+
+static void
+follow_knock(struct nft *t, const struct forwards *f)
+{
+    struct netlink_request *r;
+
+    nft_rule(t);
+    meta_is(t, NFT_META_MARK, MARK_DELIVERY);
+    nft_tcp(t);
+    load_key(t, f);
+    r = nft_expression(t, "lookup");
+    netlink_put_text(r, NFTA_LOOKUP_SET, f->name);
+    netlink_put_be32(r, NFTA_LOOKUP_SREG, REGISTER_KEY);
+    netlink_put_be32(r, NFTA_LOOKUP_DREG, NFT_REG32_00);
+    r = nft_expression(t, "nat");
+    netlink_label(r, "nft_nat");
+    netlink_put_be32(r, NFTA_NAT_TYPE, NFT_NAT_DNAT);
+    netlink_put_be32(r, NFTA_NAT_FAMILY, f->nfproto);
+    netlink_put_be32(r, NFTA_NAT_REG_ADDR_MIN, NFT_REG32_00);
+    netlink_put_be32(r, NFTA_NAT_REG_PROTO_MIN, NFT_REG32_00 + f->words);
+}
+
+static void
+put_forwards(struct nft *t)
+{
+    chain(t, "follow", "nat", NF_INET_LOCAL_OUT, PRIORITY_LATE_NAT);
+    for (size_t i = 0; i < GS_COUNT(forwards); i++) {
+        put_map(t, &forwards[i]);
+        follow_knock(t, &forwards[i]);
+    }
+    put_learning(t, "learn_local", NF_INET_LOCAL_IN);
+    put_learning(t, "learn_forwarded", NF_INET_POST_ROUTING);
+}
+
+/* ---- tables ---- */
+
 gs_err
 rules_write(int fd, const struct rules *rules, struct gs_why *why)
 {
@@ -269,6 +401,7 @@ rules_write(int fd, const struct rules *rules, struct gs_why *why)
     put_outbound(&t, rules);
     put_inbound(&t, rules->plan);
     put_deliveries(&t);
+    put_forwards(&t);
     gs_buf_fini(&no_text);
     return nft_commit(&t, fd, why);
 }

@@ -7,6 +7,8 @@
  *       apart  a delivery has the caller's address, so it gets a conntrack zone of its own
  *       back   marks the replies to a delivery, which a routing rule then keeps in the pod
  *       inner  the same for replies from an inner network, to which the pod forwards a port
+ *       learn_local, learn_forwarded   record where the pod's own NAT rules have sent a knock
+ *       follow sends that caller's deliveries there too, because they skip NAT in prerouting
  *     table inet gossamer_guard      stays until the pod leaves the mesh
  *       keep   keeps NAT on, so that clients see the end of a dead process's connections
  *       in     refuses connections that were not redirected, except kubelet's probes */

@@ -672,6 +672,38 @@ def test_a_port_that_a_pod_forwards_to_an_inner_network(machine):
     assert call.source == client.ip and call.is_proxied and call.works()
 
 
+def test_a_port_that_a_pod_forwards_only_for_packets_from_outside(machine):
+    """The pod has no rule in the output hook. Its rules depend on the caller, and then change."""
+    def forward(*rules):
+        text = "".join(f"iif eth0 tcp dport 9000 {rule};" for rule in rules)
+        web.inside(sh, f"nft 'table inet own; delete table inet own; table inet own {{ chain a {{ type nat hook prerouting priority -100; {text} }}; }}'")
+
+    def source(caller, ip):
+        call = caller.call(ip, 9000)
+        assert call.is_proxied
+        return call.source
+
+    client, other, web = (Pod(machine, name).run() for name in ("client", "other", "web"))
+    inner = Pod(machine, "inner")
+    web.inside(sh, f"""set -e; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
+        ip link add inner up type veth peer name outer netns {inner.process.pid}
+        ip address add 172.17.0.1/24 dev inner; ip address add fd17::1/64 dev inner nodad
+        echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding""")
+    inner.inside(sh, """ip link set eth0 down; ip link set outer up; ip address add 172.17.0.2/24 dev outer
+        ip address add fd17::2/64 dev outer nodad; ip route replace default via 172.17.0.1; ip route add default via fd17::1""")
+    serve(web, 9001, lambda *_: b"redirected 0")
+    forward(f"ip saddr {other.ip} redirect to 9001", f"dnat ip to 172.17.0.2:{PORT}", f"dnat ip6 to [fd17::2]:{PORT}")
+    assert client.call(web.ip6, 9000).source == client.ip6
+    machine.run()
+    assert [source(caller, web.ip) for caller in (client, other, client)] == [client.ip, "redirected", client.ip]
+    assert source(client, web.ip6) == client.ip6 and web.is_captured()
+    forward("redirect to 9001")
+    wait_for("the changed rule", lambda: source(client, web.ip) == "redirected")
+    forward()
+    serve(web, 9000, lambda *_: b"itself 0")
+    wait_for("the pod's own listener", lambda: source(other, web.ip) == "itself")
+
+
 def test_the_name_of_a_port_is_a_hint(machine):
     def ask(address, data, caller=None):
         with (caller or client).inside(socket.create_connection, address, DEADLINE_S) as s, contextlib.suppress(ConnectionError):
