@@ -2,6 +2,7 @@
 import base64
 import json
 import pathlib
+import re
 import shutil
 import sys
 
@@ -114,21 +115,30 @@ def vm():
 
 
 def ingress():
-    """Traefik in front, as a meshed pod: STRICT and routes apply to its calls"""
-    traefik = counterparts.conda("traefik=3")
-    front = namespace("ingress-front")
-    kubectl("create", "clusterrolebinding", front, "--clusterrole=cluster-admin", f"--serviceaccount={front}:default")
+    """the how-to's application, and Traefik in front of it: STRICT and routes apply to its calls"""
+    def share(text, count):
+        """The canary's percentage, to the nearest ten."""
+        versions = re.findall(r'"version":"(.*?)"', text)
+        return round(100 * versions.count("v1.1.0") / count, -1) if len(versions) == count else text[-300:]
+
+    def from_outside():
+        return share(on_node(0, "curl -sSm9 --fail-early -H 'Host: agent.example' 'http://10.89.255.12:30080/[1-200]'"), 200)
+
+    lab.import_image("traefik:v3.7", f"{counterparts.conda('traefik=3.7')}/bin/traefik=/usr/bin/traefik", "/usr/bin/true")  # brings ld.so
+    ns, traefik = namespace("ai-agents"), lab.ROOT / "examples/ingress/traefik.yaml"
+    kubectl("apply", "-f", lab.EXAMPLE / "app.yaml", "-f", lab.EXAMPLE / "article.yaml")
+    apply(ns, STRICT)
+    kubectl("-n", ns, "wait", "--for=condition=Available", "deploy", "--all", "--timeout=2m")
+    expect("the caller logs 90/10", lambda: share(kubectl("-n", ns, "logs", "deploy/caller", "--tail=100"), 100), 10, 60)
     try:
-        apply(front, service("traefik", type="NodePort", ports=[{"port": 80, "targetPort": 8000, "nodePort": 30080}]),
-              pod("traefik", 1, command=[f"{traefik}/bin/traefik", "--providers.kubernetesingress", "--entrypoints.web.address=:8000",
-                                         "--providers.kubernetesingress.nativeLBByDefault", "--global.checknewversion=false"], folders=[traefik]))
-        rule = {"host": "shop.example", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}}]}}
-        changes.web_and_clients("ingress", STRICT, meanings.SUBSETS, meanings.weighted(0, 100),
-                                {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "web"}, "spec": {"rules": [rule]}})
-        calls = "curl -sSm9 -H 'Host: shop.example' 'http://10.89.255.12:30080/?[1-30]'"
-        expect("30 calls from outside follow the route", lambda: on_node(0, calls).count('"pod": "v2"'), 30, 60)
+        kubectl("apply", "-f", traefik)
+        kubectl("-n", "gossamer-example-ingress", "rollout", "status", "deploy/traefik", "--timeout=2m")
+        expect("calls from outside get 90/10", from_outside, 10, 60)
+        gossamer("split", "ai-agent-svc.ai-agents", "stable=0", "canary=100")
+        expect("they follow `split`", from_outside, 100)
     finally:
-        kubectl("delete", "clusterrolebinding", front)
+        gossamer("delete", "WeightOverride", "ai-agent", "-n", ns)
+        kubectl("delete", "-f", traefik)
 
 
 def remove_manifests():
