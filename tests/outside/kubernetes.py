@@ -1,10 +1,9 @@
 #!/usr/bin/python3
 """Tests the DaemonSet on a real Kubernetes cluster, which it starts on this machine.
 
-Without a PART, it runs all parts in both modes. If a cluster is already running in $KUBE_HOME, it uses and keeps that one.
+Without a PART, it runs all parts in all modes. If a cluster is already running in $KUBE_HOME, it uses and keeps that one.
 """
 import argparse
-import os
 import pathlib
 import signal
 import subprocess
@@ -16,10 +15,10 @@ import counterparts
 from kube import changes, conformance, lab, meanings, operating, releases, size, traffic
 
 SKIPPED = 77
-MODES = {"ptp": ("nftables", 2), "bridge": ("iptables", 3)}  # CNI: mode of kube-proxy, nodes
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
 PARTS = {part.__name__.replace("_", "-"): part for part in [
-    traffic.smoke, *BASIC, meanings.capture, meanings.services, meanings.empty, meanings.policies, meanings.tenants, meanings.egress,
+    traffic.smoke, *BASIC, traffic.ipv6, meanings.capture, meanings.services, meanings.empty, meanings.policies,
+    meanings.tenants, meanings.egress,
     operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
     changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
     conformance.backends, changes.power, operating.uninstall, operating.helm, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
@@ -30,7 +29,8 @@ def parse_arguments():
     parser = argparse.ArgumentParser(prog="./run outside kubernetes", description=__doc__, epilog=f"parts:\n{listing}",
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help="`basic` stands for the parts from article to network-policy")
-    parser.add_argument("--mode", choices=MODES, help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes")
+    parser.add_argument("--mode", choices=lab.MODES,
+                        help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes; dual-stack: ptp with IPv4 and IPv6")
     parser.add_argument("--image", type=pathlib.Path, help="the result of ./run image; by default, the build is packed")
     parser.add_argument("--keep", action="store_true", help="keep the cluster of the first mode, and the pods of the last part")
     parser.add_argument("--no-mesh", action="store_true", help="do not install gossamer, to see the parts fail")
@@ -56,11 +56,10 @@ def run_part(part, skipped):
 
 
 def run_parts(args, skipped):
-    lab.import_host_image()
     lab.has_mesh = not args.no_mesh
     lab.image = args.image or lab.image
     if not args.image and lab.has_mesh:
-        lab.run(lab.ROOT / "mesh/install/release", "pack", lab.HOME, pathlib.Path(counterparts.BIN).resolve().parent)
+        lab.pack()
     if lab.has_mesh:
         lab.install()
     else:
@@ -79,22 +78,12 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))  # removes the cluster
     if status := subprocess.run([lab.HERE / "cluster", "install"]).returncode:
         return status
-    if lab.HOME.exists():
-        run_parts(args, skipped)
-    else:
-        for mode in [args.mode] if args.mode else list(MODES)[:1 if args.keep else None]:
-            proxy, nodes = MODES[mode]
-            print(f"==== {mode}, {proxy}", flush=True)
-            try:
-                status, output = lab.attempt(lab.HERE / "cluster", "up", nodes, env={**os.environ, "KUBE_CNI": mode, "KUBE_PROXY": proxy})
-                if status:
-                    skipped.append(f"the cluster does not start: {' '.join(output.split())[-300:]}")
-                    break
-                print(output, end="")
+    try:
+        for mode in [args.mode] if args.mode else list(lab.MODES)[:1 if args.keep or lab.HOME.exists() else None]:
+            with lab.running(mode, args.keep):
                 run_parts(args, skipped)
-            finally:
-                if not args.keep:
-                    lab.cluster("down")
+    except counterparts.Missing as e:
+        skipped.append(e)
     print(f"{lab.results.count(True)} passed, {lab.results.count(False)} failed", *(f"SKIPPED {why}" for why in skipped), sep="\n")
     return 1 if False in lab.results else SKIPPED if skipped else 0
 

@@ -58,8 +58,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         elif url.path == "/":
             self.served.append(self.command)
         time.sleep(float(query.get("sleep", 0)))
-        body = json.dumps({"pod": socket.gethostname(), "peer": self.client_address[0], "port": self.server.server_address[1],
-                           "served": len(self.served), "key": self.headers.get("authorization")}).encode() + b"\n"
+        body = json.dumps({"pod": socket.gethostname(), "peer": self.client_address[0].removeprefix("::ffff:"),
+                           "port": self.server.server_address[1], "served": len(self.served), "key": self.headers.get("authorization")}).encode() + b"\n"
         repeats = 2 * int(query.get("seconds", 0))
         self.send_response(self.status if url.path == "/" else 200)
         self.send_header("content-length", len(body) + repeats)
@@ -81,6 +81,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 128
+
+    def __init__(self, address, handler):
+        if not address[0] and socket.has_dualstack_ipv6():
+            self.address_family = socket.AF_INET6
+        super().__init__(address, handler)
 
     def server_bind(self):  # without the lookup of its own name
         super(http.server.HTTPServer, self).server_bind()

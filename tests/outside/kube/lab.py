@@ -9,6 +9,8 @@ import re
 import subprocess
 import time
 
+import counterparts
+
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 EXAMPLE = ROOT / "examples" / "kubernetes"
@@ -16,6 +18,7 @@ HOME = pathlib.Path(os.environ.get("KUBE_HOME", "/tmp/gossamer-kube"))
 SYSTEM, LABEL = "gossamer-system", "gossamer.dev/mesh"
 APP = ["python3", "/app.py"]
 DEADLINE_S = 90
+MODES = {"ptp": ("ptp", "nftables", "ipv4", 2), "bridge": ("bridge", "iptables", "ipv4", 3), "dual-stack": ("ptp", "nftables", "dual", 2)}
 
 results = []
 namespaces = []  # of the current part
@@ -72,6 +75,28 @@ def run(*args, **kw):
 
 def cluster(*args, **kw):
     return run(HERE / "cluster", *args, **kw)
+
+
+@contextlib.contextmanager
+def running(mode, keep=False):
+    """Starts a cluster, and removes it at the end. If one is already running, it uses and keeps that one."""
+    cni, proxy, stack, count = MODES[mode]
+    exists = HOME.exists()
+    try:
+        if not exists:
+            status, output = attempt(HERE / "cluster", "up", count, env={**os.environ, "KUBE_CNI": cni, "KUBE_PROXY": proxy, "KUBE_STACK": stack})
+            if status:
+                raise counterparts.Missing(f"the cluster does not start: {' '.join(output.split())[-300:]}")
+            print(f"==== {mode}, {proxy}\n{output}", end="", flush=True)
+        import_host_image()
+        yield
+    finally:
+        if not exists and not keep:
+            cluster("down")
+
+
+def is_dual_stack():
+    return (HOME / "stack").read_text() == "dual\n"
 
 
 def kubectl(*args, **kw):
@@ -143,6 +168,7 @@ class Pod:
     def __init__(self, item):
         self.item, self.name, self.uid = item, item["metadata"]["name"], item["metadata"]["uid"]
         self.ip, self.node = item["status"].get("podIP"), int(item["spec"].get("nodeName", "n0")[1:])
+        self.ips = [entry["ip"] for entry in item["status"].get("podIPs", [])]
         self.is_ready = any(c["type"] == "Ready" and c["status"] == "True" for c in item["status"].get("conditions", []))
         self.restarts = sum(c["restartCount"] for c in item["status"].get("containerStatuses", []))
 
@@ -329,6 +355,10 @@ def wait_for_mesh():
 
 def logs():
     return attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "logs", "-l", "app.kubernetes.io/name=gossamer", "--prefix", "--tail=12")[1]
+
+
+def pack():
+    run(ROOT / "mesh/install/release", "pack", HOME, pathlib.Path(counterparts.BIN).resolve().parent)
 
 
 def install():

@@ -132,6 +132,32 @@ def strict():
     report("probes pass, also of a new pod", not any(p.restarts for p in ready(ns, 3).values()))
 
 
+def ipv6():
+    """in the mode dual-stack: each kind of Service keeps the client's address, and STRICT holds for IPv6"""
+    if not lab.is_dual_stack():
+        print("       only in the mode dual-stack")
+        return
+    ns = namespace("ipv6")
+    families = {"four-six": ["IPv4", "IPv6"], "six-four": ["IPv6", "IPv4"], "six": ["IPv6"]}
+    apply(ns, client("far", 1), client("near", 2), client("stranger", 1, labels={lab.LABEL: "disabled"}), pod("web", 2),
+          *(service(name, "web", ipFamilies=f, ipFamilyPolicy="RequireDualStack" if f[1:] else "SingleStack") for name, f in families.items()))
+    pods = ready(ns, 4)
+    settle(ns, **dict.fromkeys(families, 1))
+    ways = [(ip, 80) for s in lab.items("services", "-n", ns) for ip in s["spec"]["clusterIPs"]] + [*itertools.product(pods["web"].ips, (8080, 9090))]
+
+    def peers(name):
+        return [pods[name].call(f"http://[{ip}]:{port}/" if ":" in ip else f"http://{ip}:{port}/")[0].get("peer") for ip, port in ways]
+
+    def own(name):
+        return [pods[name].ips[":" in ip] for ip, _ in ways]
+
+    expect(f"an unmeshed pod keeps its address on all {len(ways)} ways", lambda: peers("stranger"), own("stranger"))
+    apply(ns, lab.STRICT)
+    expect("STRICT closes them", lambda: peers("stranger"), [None] * len(ways))
+    for name in "near", "far":
+        expect(f"the meshed pod `{name}` gets through, with its address", lambda: peers(name), own(name), 0)
+
+
 def network_policy():
     """NetworkPolicy, imitated by rules on the nodes, gives the same verdicts as without the mesh"""
     ns = namespace("network-policy", {})
