@@ -9,6 +9,10 @@
 
 #include "mesh/capture/netlink.h"
 
+/* The kernel stores the types of a set only so that nft(8) can print it. */
+enum { NFT_TYPE_IPV4 = 7, NFT_TYPE_IPV6 = 8, NFT_TYPE_PORT = 13 };
+#define NFT_TYPE_JOIN(first, next) ((uint32_t)(first) << 6 | (next))
+
 struct nft {
     struct netlink_request request;
     const char *table, *chain; /* borrowed */

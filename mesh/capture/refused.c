@@ -10,18 +10,16 @@
 #include <gossamer/base/alloc.h>
 
 #define KEYS_PER_MESSAGE 1024 /* an attribute holds less than 64 KiB */
-/* The numbers by which `nft list` formats a key. */
-#define TYPE_IPV4 7
-#define TYPE_IPV6 8
-#define TYPE_WITH_PORT(type) ((type) << 6 | 13)
 
 static const struct set {
     uint8_t family;
     const char *name;
     uint32_t type, ip_offset, ip_bytes;
 } sets[] = {
-    { 4, "refused4", TYPE_WITH_PORT(TYPE_IPV4), offsetof(struct iphdr, daddr), 4 },
-    { 6, "refused6", TYPE_WITH_PORT(TYPE_IPV6), offsetof(struct ip6_hdr, ip6_dst), 16 },
+    { 4, "refused4", NFT_TYPE_JOIN(NFT_TYPE_IPV4, NFT_TYPE_PORT), offsetof(struct iphdr, daddr),
+      4 },
+    { 6, "refused6", NFT_TYPE_JOIN(NFT_TYPE_IPV6, NFT_TYPE_PORT), offsetof(struct ip6_hdr, ip6_dst),
+      16 },
 };
 
 /* ---- lists ---- */

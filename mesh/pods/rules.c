@@ -258,9 +258,6 @@ put_guard(struct nft *t, const struct rules *rules)
 
 /* ---- ports that the pod forwards ---- */
 
-/* The kernel stores the types of a map only so that nft(8) can print it. */
-enum { TYPE_BITS = 6, TYPE_IPV4 = 7, TYPE_IPV6 = 8, TYPE_PORT = 13 };
-
 /* A map from a caller, address and port to the address and port after the pod's NAT. */
 static const struct forwards {
     const char *name;
@@ -268,8 +265,8 @@ static const struct forwards {
     uint8_t words;                /* the registers of 32 bits that an address fills */
     uint32_t source, destination; /* NFT_CT_* */
 } forwards[] = {
-    { "forwards4", NFPROTO_IPV4, TYPE_IPV4, 1, NFT_CT_SRC_IP, NFT_CT_DST_IP },
-    { "forwards6", NFPROTO_IPV6, TYPE_IPV6, 4, NFT_CT_SRC_IP6, NFT_CT_DST_IP6 },
+    { "forwards4", NFPROTO_IPV4, NFT_TYPE_IPV4, 1, NFT_CT_SRC_IP, NFT_CT_DST_IP },
+    { "forwards6", NFPROTO_IPV6, NFT_TYPE_IPV6, 4, NFT_CT_SRC_IP6, NFT_CT_DST_IP6 },
 };
 
 #define REGISTER_KEY NFT_REG32_00
@@ -280,7 +277,7 @@ put_map(struct nft *t, const struct forwards *f)
 {
     struct netlink_request *r = &t->request;
     const uint32_t timeout_be64[2] = { 0, htonl(FORWARD_TIMEOUT_MS) };
-    uint32_t target = (uint32_t)f->type << TYPE_BITS | TYPE_PORT;
+    uint32_t addresses = NFT_TYPE_JOIN(f->type, f->type);
 
     nft_object(t, NFT_MSG_NEWSET, NLM_F_CREATE);
     netlink_put_text(r, NFTA_SET_NAME, f->name);
@@ -288,9 +285,9 @@ put_map(struct nft *t, const struct forwards *f)
     netlink_put_be32(r, NFTA_SET_FLAGS, NFT_SET_MAP | NFT_SET_EVAL | NFT_SET_TIMEOUT);
     netlink_put(r, NFTA_SET_TIMEOUT, timeout_be64, sizeof(timeout_be64));
     netlink_put_be32(r, NFTA_SET_GC_INTERVAL, FORWARD_TIMEOUT_MS);
-    netlink_put_be32(r, NFTA_SET_KEY_TYPE, (uint32_t)f->type << 2 * TYPE_BITS | target);
+    netlink_put_be32(r, NFTA_SET_KEY_TYPE, NFT_TYPE_JOIN(addresses, NFT_TYPE_PORT));
     netlink_put_be32(r, NFTA_SET_KEY_LEN, (2u * f->words + 1) * NFT_REG32_SIZE);
-    netlink_put_be32(r, NFTA_SET_DATA_TYPE, target);
+    netlink_put_be32(r, NFTA_SET_DATA_TYPE, NFT_TYPE_JOIN(f->type, NFT_TYPE_PORT));
     netlink_put_be32(r, NFTA_SET_DATA_LEN, (f->words + 1u) * NFT_REG32_SIZE);
 }
 
