@@ -31,9 +31,9 @@
 #define WAIT_MS 60000
 #define RECHECK_MIN_MS 50 /* an application that is starting is checked more often than usual */
 #define RECHECK_MAX_MS 500
-#define CLOSING_MS (ANNOUNCE_MS + 1000) /* the instance may still be draining */
-#define CODE_LATER "GS0504"             /* the change takes effect later, here or on another node */
-#define CODE_STAYS "GS0409"             /* the instance still gets requests */
+#define CLOSING_MS 3000     /* for replaced processes to close their connections */
+#define CODE_LATER "GS0504" /* the change takes effect later, here or on another node */
+#define CODE_STAYS "GS0409" /* the instance still gets requests */
 
 enum step { SAVING, CHECKING, RESERVING, DRAINING, CLOSING, ANNOUNCING };
 
@@ -151,6 +151,7 @@ on_deadline(struct gs_timer *t)
         q->step = CLOSING;
         gs_loop_arm(q->node->loop, t, CLOSING_MS);
         gs_loop_arm(q->node->loop, &q->reclose, 1);
+        node_instances_withdraw(q->node, &q->key);
         return;
     }
     if (q->adds)

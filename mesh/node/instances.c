@@ -161,6 +161,14 @@ node_instances_update(struct node *n)
 }
 
 void
+node_instances_withdraw(struct node *n, const struct instance_key *k)
+{
+    n->workloads->closing = k;
+    (void)node_instances_update(n);
+    n->workloads->closing = NULL;
+}
+
+void
 node_instances_taken_over(struct node *n, const struct former_services *former)
 {
     node_services_replace(n, former);

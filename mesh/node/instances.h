@@ -20,6 +20,8 @@ void node_instances_free(struct node_instances *i); /* accepts NULL */
 struct services_change node_instances_update(struct node *n);
 /* The same for the first table after a take-over. */
 void node_instances_taken_over(struct node *n, const struct former_services *former);
+/* Withdraws a draining instance now, without waiting for the requests of other nodes. */
+void node_instances_withdraw(struct node *n, const struct instance_key *k);
 /* Ends the requests and connections of an instance, also in replaced processes. A process that has
  * not withdrawn the instance yet does nothing, so repeat the call while it is in use. */
 void node_instances_close(struct node *n, const struct instance_key *k);

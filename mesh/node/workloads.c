@@ -334,6 +334,9 @@ add_leaving(struct builder *b, const struct node_workloads *w, const struct work
         if (owner_of(&b->owners, &p->address).device != 0)
             forget_owner(&copy, &b->arena);
         copy.lapsed = has_lapsed(w, &copy);
+        if (w->closing &&
+            instance_find(&(struct workload_table){ .items = &copy, .count = 1 }, w->closing, NULL))
+            copy.departure = w->drained;
         copy.state = copy.departure <= w->drained ? WORKLOAD_WITHDRAWN : WORKLOAD_DRAINING;
         *GS_VEC_PUSH(&b->all) = copy;
     }

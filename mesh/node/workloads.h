@@ -46,8 +46,9 @@ struct node_workloads {
     GS_VEC(struct gs_addr) outbounds; /* the proxy's listeners, which need a restart to change */
     GS_VEC(struct workload_source) sources; /* by kind and name */
     struct instance_owners owners;
-    uint64_t changes; /* number of the last table; see workload.departure */
-    uint64_t drained; /* workloads that left up to this change are withdrawn */
+    uint64_t changes;                   /* number of the last table; see workload.departure */
+    uint64_t drained;                   /* workloads that left up to this change are withdrawn */
+    const struct instance_key *closing; /* is withdrawn too; set only during an update */
 };
 
 /* Its only source is the configuration file, and it has no table yet. */

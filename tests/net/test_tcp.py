@@ -171,6 +171,22 @@ def test_connections_follow_the_primary(mesh):
     expect_reset(b"2", lambda: n.cli("deregister", "db", new.address, "--close", "--no-wait"))
 
 
+def test_close_does_not_wait_for_another_instance(mesh):
+    host, apps = new_address(), {"one": (7001, Echo(b"1")), "two": (7002, Echo(b"2"))}
+    there = mesh.node()
+    mesh.node(proxy={"forward": forward(host, one=7001, two=7002)})
+    for name, (port, app) in apps.items():
+        there.cli("register", "--port", str(port), "--protocol", "tcp", name, app.address)
+        mesh.wait_endpoints(name, {app.address: "healthy"})
+    with connect(host, 7001) as kept, connect(host, 7002) as closed:
+        assert kept.recv(1) + closed.recv(1) == b"12"
+        there.cli("deregister", "one", apps["one"][1].address, "--no-wait")
+        there.cli("deregister", "two", apps["two"][1].address, "--close", "--no-wait")
+        with pytest.raises(ConnectionResetError):
+            closed.recv(1)
+        assert echoes(kept)
+
+
 def test_the_protocol_is_detected(pair):
     here, there, host = pair
     with connect(host, 7007) as s:  # an HTTP/2 server speaks first, but is no TCP service
