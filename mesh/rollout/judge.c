@@ -157,6 +157,9 @@ find_hang(const struct judge_input *in, enum span span, struct verdict *v)
 
         if (!has_more(in, &(struct test){ { mark - HANG_DOUBLINGS, mark }, ALPHA_OTHERS, span }))
             continue;
+        /* The earlier marks of the stable version may be too old for this span. */
+        if (span == BRAKED && !has_more(in, &(struct test){ { mark, mark }, ALPHA_OTHERS, span }))
+            continue;
         (void)snprintf(what, sizeof(what), "were still open after %s",
                        scalar_duration_text((uint64_t)STAT_OPEN_MS << i, time));
         describe(in, span, mark, what, v);
@@ -183,7 +186,7 @@ find_harm_in(const struct judge_input *in, enum span span, struct verdict *v)
         describe(in, span, slow, what, v);
     } else {
         /* Recent marks may belong to older requests, of which nothing is known. */
-        return span < RECENT && find_hang(in, span, v);
+        return span != RECENT && find_hang(in, span, v);
     }
     return true;
 }

@@ -11,7 +11,8 @@ struct canary_watch { /* in the arena of the exchange */
     uint64_t started_ms, slow_ms;
     uint64_t key; /* of its session or hash key, in this step and version; 0: it has none */
     uint64_t step_id;
-    unsigned mark; /* the next one */
+    uint64_t streak_id; /* see count_for_key(); only if it has a key */
+    unsigned mark;      /* the next one */
     bool is_remote, has_response, is_tunnel;
     bool is_canary, is_braked; /* when it began */
 };
@@ -26,6 +27,20 @@ struct canary_watch { /* in the arena of the exchange */
  * failures in a row, or from BRAKE_FAILURES on the time at which the brake ends. */
 #define BRAKE_STATE ((UINT64_C(1) << 44) - 1)
 
+/* Each step has these words. There is a silence for each version. */
+enum brake_word {
+    WORD_FAILURES,
+    WORD_CLIENT_ERRORS,
+    WORD_SILENCE,
+    WORDS = WORD_SILENCE + ROLLOUT_ROLES
+};
+
+static _Atomic uint64_t *
+brake_word(const struct worker *w, uint64_t step_id, enum brake_word which)
+{
+    return &w->proxy->brakes[step_id % (ROLLOUT_BRAKES_MAX / WORDS) * WORDS + which];
+}
+
 static uint64_t
 brake_state(const struct worker *w, uint64_t word, uint64_t step_id)
 {
@@ -35,21 +50,61 @@ brake_state(const struct worker *w, uint64_t word, uint64_t step_id)
     return is_over || (word ^ step_id) > BRAKE_STATE ? 0 : state;
 }
 
+/* A silence begins with a request, and ends with any response of that version or after BRAKE_MS.
+ * Its state is the time at which it began, followed by the number of requests. */
+#define SILENCE_MS 40
+#define SILENCE_BITS 3
+#define SILENCE_REQUESTS ((1u << SILENCE_BITS) - 1)
+
+static uint64_t
+silence_state(const struct worker *w, uint64_t word, uint64_t step_id)
+{
+    uint64_t state = word & BRAKE_STATE;
+    bool is_over = (state >> SILENCE_BITS) + BRAKE_MS <= w->loop->now_ms;
+
+    return is_over || (word ^ step_id) > BRAKE_STATE ? 0 : state;
+}
+
+/* If two workers race, one request is not counted, which does no harm. */
+static void
+extend_silence(const struct worker *w, uint64_t step_id, enum rollout_role role)
+{
+    _Atomic uint64_t *word = brake_word(w, step_id, WORD_SILENCE + role);
+    uint64_t was = atomic_load(word), state = silence_state(w, was, step_id);
+
+    if (state == 0)
+        state = w->loop->now_ms << SILENCE_BITS & BRAKE_STATE;
+    if ((state & SILENCE_REQUESTS) < SILENCE_REQUESTS)
+        (void)atomic_compare_exchange_strong(word, &was, (step_id & ~BRAKE_STATE) | (state + 1));
+}
+
+/* The number of requests in a silence that has lasted for SILENCE_MS; else 0. */
+static uint64_t
+count_silent(const struct worker *w, uint64_t step_id, enum rollout_role role)
+{
+    uint64_t state = silence_state(w, *brake_word(w, step_id, WORD_SILENCE + role), step_id);
+
+    return (state >> SILENCE_BITS) + SILENCE_MS <= w->loop->now_ms ? state & SILENCE_REQUESTS : 0;
+}
+
 static bool
 is_braked(const struct worker *w, const struct route_rollout *r)
 {
-    uint64_t word = atomic_load(&w->proxy->brakes[r->step_id % ROLLOUT_BRAKES_MAX]);
-
-    return brake_state(w, word, r->step_id) >= BRAKE_FAILURES;
+    for (enum brake_word i = 0; i < WORD_SILENCE; i++) {
+        if (brake_state(w, *brake_word(w, r->step_id, i), r->step_id) >= BRAKE_FAILURES)
+            return true;
+    }
+    return count_silent(w, r->step_id, ROLLOUT_CANARY) == SILENCE_REQUESTS &&
+           count_silent(w, r->step_id, ROLLOUT_STABLE) == 0;
 }
 
 /* A success that began before the brake does not release it. Failures of the stable version do, bit
  * by bit. Otherwise the judge would see only the worst-looking start of a common outage. */
 static void
-update_brake(const struct canary_watch *c, enum request_result result)
+update_brake(const struct canary_watch *c, enum brake_word which, bool is_bad)
 {
     const struct worker *w = c->exchange->worker;
-    _Atomic uint64_t *word = &w->proxy->brakes[c->step_id % ROLLOUT_BRAKES_MAX];
+    _Atomic uint64_t *word = brake_word(w, c->step_id, which);
     uint64_t was = atomic_load(word), next;
 
     do {
@@ -57,7 +112,7 @@ update_brake(const struct canary_watch *c, enum request_result result)
 
         if (!c->is_canary)
             next = state > w->loop->now_ms + BRAKE_RELIEF_MS ? state - BRAKE_RELIEF_MS : 0;
-        else if (result != RESULT_FAILURE)
+        else if (!is_bad)
             next = state < BRAKE_FAILURES || c->is_braked ? 0 : state;
         else if (state + 1 == BRAKE_FAILURES)
             next = (w->loop->now_ms + BRAKE_MS) & BRAKE_STATE;
@@ -76,6 +131,38 @@ passes_brake(struct worker *w, const struct route_backend *canary, uint64_t key)
         key != 0 ? gs_hash(&key, sizeof(key), w->opts->seed) : gs_rng_next(&w->loop->rng);
 
     return canary->weight == 0 || draw % canary->weight < ROLLOUT_BRAKE_PERCENT;
+}
+
+/* ---- hash keys that keep failing ----
+ *
+ * A key counts once, so a few keys neither start the brake nor bring a verdict. Instead, a key that
+ * keeps failing leaves the canary for the rest of the step. The judge has counted its failure. */
+
+#define KEY_FAILURES 3
+
+/* The word of a key is this id plus its failures in a row. */
+static uint64_t
+streak_id(const struct worker *w, const struct route_rollout *r, uint64_t key)
+{
+    return gs_hash(&key, sizeof(key), ~r->step_id + w->opts->seed);
+}
+
+static bool
+has_left(const struct worker *w, const struct route_rollout *r, uint64_t key)
+{
+    uint64_t id = key != 0 ? streak_id(w, r, key) : 0;
+
+    return key != 0 && w->proxy->counted[id % ROLLOUT_KEYS_MAX] - id == KEY_FAILURES;
+}
+
+static void
+count_for_key(const struct worker *w, uint64_t id, bool has_failed)
+{
+    _Atomic uint64_t *word = &w->proxy->counted[id % ROLLOUT_KEYS_MAX];
+    uint64_t was = atomic_load(word), streak = was - id <= KEY_FAILURES ? was - id : 0;
+
+    if (streak < KEY_FAILURES && (has_failed || streak > 0))
+        (void)atomic_compare_exchange_strong(word, &was, has_failed ? id + streak + 1 : 0);
 }
 
 /* ---- versions without a usable endpoint ---- */
@@ -100,7 +187,8 @@ canary_divert(struct worker *w, const struct route_rule *rule, const struct rout
     const struct route_rollout *r = rule->rollout;
     bool is_canary = chosen == &rule->backends[r->backends[ROLLOUT_CANARY]];
     const struct route_backend *other = &rule->backends[r->backends[!is_canary]];
-    bool is_held = is_canary && is_braked(w, r) && !passes_brake(w, chosen, key);
+    bool is_held =
+        is_canary && (has_left(w, r, key) || (is_braked(w, r) && !passes_brake(w, chosen, key)));
 
     return r->has_fallback && (is_held || !is_usable(w, chosen)) && is_usable(w, other) ? other
                                                                                         : NULL;
@@ -201,8 +289,8 @@ canary_begin(struct exchange *x)
     struct stat_cell *cell = stat_table_get(
         x->worker->stats, (braked ? r->braked : r->stats)[is_canary], &(struct stat_key){ "" });
 
-    /* Both versions must be counted over the same time. */
-    if (!cell || x->canary ||
+    /* Both versions must be counted over the same time, and a key for only one of them. */
+    if (!cell || x->canary || has_left(x->worker, r, x->route.steered_by) ||
         !is_usable(x->worker, &x->route.rule->backends[r->backends[!is_canary]]))
         return;
     atomic_store_explicit(&cell->is_weighted, true, memory_order_relaxed);
@@ -217,10 +305,13 @@ canary_begin(struct exchange *x)
                                         .is_canary = is_canary,
                                         .is_braked = braked,
                                         .is_remote = !e->local && !e->origin };
-    if (x->route.steered_by != 0)
+    if (x->route.steered_by != 0) {
+        x->canary->streak_id = streak_id(x->worker, r, x->route.steered_by);
         x->canary->key = gs_hash(&x->route.steered_by, sizeof(x->route.steered_by),
                                  r->step_id + is_canary + 2u * braked + x->worker->opts->seed);
-    count_once(x->canary, EVENT_STARTED, &cell->first_attempts);
+    }
+    if (count_once(x->canary, EVENT_STARTED, &cell->first_attempts))
+        extend_silence(x->worker, r->step_id, is_canary);
     gs_timer_init(&x->canary->timer, on_still_open);
     gs_loop_arm(x->worker->loop, &x->canary->timer, STAT_OPEN_MS);
 }
@@ -232,6 +323,8 @@ canary_on_response(struct exchange *x, unsigned status, uint64_t latency_ns)
 
     if (c->cell && c->slow_ms > 0 && latency_ns / 1000000 >= c->slow_ms)
         count_once(c, EVENT_MARKS + STAT_MARK_SLOW, &c->cell->marks[STAT_MARK_SLOW]);
+    if (c->cell)
+        *brake_word(x->worker, c->step_id, WORD_SILENCE + c->is_canary) = 0;
     c->has_response = true;
     c->is_tunnel = x->tunnel || status == 101;
 }
@@ -248,11 +341,16 @@ canary_end(struct exchange *x, enum request_result result)
 
         count_once(c, EVENT_FINISHED, &c->cell->requests);
         if (has_failed && count_once(c, EVENT_FAILED, &c->cell->failed))
-            update_brake(c, RESULT_FAILURE);
+            update_brake(c, WORD_FAILURES, true);
         if (!has_failed && c->is_canary)
-            update_brake(c, result);
-        if (result == RESULT_CLIENT_ERROR)
-            count_once(c, EVENT_CLIENT_ERROR, &c->cell->client_errors);
+            update_brake(c, WORD_FAILURES, false);
+        if (result == RESULT_CLIENT_ERROR &&
+            count_once(c, EVENT_CLIENT_ERROR, &c->cell->client_errors))
+            update_brake(c, WORD_CLIENT_ERRORS, true);
+        if (result == RESULT_SUCCESS && c->is_canary)
+            update_brake(c, WORD_CLIENT_ERRORS, false);
+        if (c->key != 0 && c->is_canary)
+            count_for_key(x->worker, c->streak_id, has_failed);
     }
     canary_ignore(x);
 }

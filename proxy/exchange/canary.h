@@ -3,7 +3,8 @@
  *
  * A verdict takes seconds, so each node also has a brake. After a few failures in a row, the canary
  * gets only ROLLOUT_BRAKE_PERCENT of the requests, until one of these succeeds or the time is up.
- * Meanwhile both versions are counted apart, so the brake does not distort the other counts. */
+ * Meanwhile both versions are counted apart, so the brake does not distort the other counts.
+ * The same happens after 4xx responses in a row, and while only the canary does not respond. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"

@@ -355,10 +355,12 @@ static void
 judge(struct exchange *x, unsigned status, enum reason r)
 {
     enum request_result result = result_classify(status, r);
+    bool is_dropped =
+        r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_RESET;
 
     if (r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
         r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
-        r == REASON_OWN_FAULT ||
+        r == REASON_OWN_FAULT || (is_dropped && x->head.count > HEAD_FIELDS_USUAL) ||
         (result == RESULT_CANCELLED ? result_waits_for_caller(x)
                                     : result == RESULT_FAILURE && caller_was_slow(x)))
         canary_ignore(x);

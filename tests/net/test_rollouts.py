@@ -72,6 +72,8 @@ def test_a_session_or_a_key_counts_once(mesh):
     fail_on_the_canary([("Mcp-Session-Id", session)])
     counts = wait_for("both failures", lambda: (s := status())["canary_failed"] >= 2 and s)
     assert (counts["canary_requests"], counts["canary_failed"], counts["state"]) == (2, 2, "running")
+    assert n.ask(fields=user).body == b"old"  # only the key that failed has left the canary
+    assert b"new" in {n.ask(fields=[("user", str(i))]).body for i in range(50)}
 
 
 def test_commands_and_refusals(mesh):

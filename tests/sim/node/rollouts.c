@@ -446,7 +446,7 @@ flood(struct mesh *m, unsigned seconds)
 
     GS_ASSERT(seconds * 1000 <= GS_COUNT(calls));
     for (unsigned i = 0; i < seconds * 1000; i++) {
-        calls[i] = ask_start(m, &(struct ask){ .node = &m->nodes[i % NODES] });
+        calls[i] = ask_start(m, &(struct ask){ .node = &m->nodes[i % NODES], .leaves_ms = 20000 });
         mesh_run(m, MS);
     }
     mesh_until(m, m->calls_open == 0);
@@ -471,20 +471,55 @@ start_flood(struct mesh *m)
 }
 
 static void
-a_broken_canary_costs_little(struct mesh *m)
+expect_few_failures(struct mesh *m, const char *mood)
 {
     start_flood(m);
-    set_mood(m, 2, "500");
+    set_mood(m, 2, mood);
     expect(m, flood(m, 4) <= 100);
     expect(m, are_all(m, ALL, "rolled-back"));
 }
 
 static void
+a_broken_canary_costs_little(struct mesh *m)
+{
+    expect_few_failures(m, "500");
+}
+
+static void
+a_hanging_canary_costs_little(struct mesh *m)
+{
+    expect_few_failures(m, "hang");
+}
+
+static void
+a_refusing_canary_costs_little(struct mesh *m)
+{
+    expect_few_failures(m, "404");
+}
+
+static void
+too_many_fields_count_for_no_version(struct mesh *m)
+{
+    char fields[1024] = "";
+
+    for (size_t i = 0; i < HEAD_FIELDS_USUAL; i++)
+        memcpy(fields + 6 * i, "x: 1\r\n", 7);
+    start_rollout(m, ROLLOUT("tools", ""));
+    set_mood(m, 2, "reset");
+    for (int i = 0; i < 150; i++)
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i % NODES], .fields = fields });
+    mesh_run(m, 5 * SECOND);
+    expect(m, are_all(m, ALL, "running"));
+}
+
+static void
 the_brake_blames_no_common_outage(struct mesh *m)
 {
+    static const char *const moods[] = { "late:3000", "500", "404" };
+
     start_flood(m);
-    set_mood(m, 1, "500");
-    set_mood(m, 2, "500");
+    set_mood(m, 1, moods[m->setup.seed % GS_COUNT(moods)]);
+    set_mood(m, 2, moods[m->setup.seed % GS_COUNT(moods)]);
     (void)flood(m, 2);
     set_mood(m, 1, "ok");
     set_mood(m, 2, "ok");
@@ -587,7 +622,11 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.an_operator_changes_the_weights", an_operator_changes_the_weights, FIVE },
     { "rollout.two_start_at_once", two_start_at_once, FIVE },
     { "rollout.a_broken_canary_costs_little", a_broken_canary_costs_little, FIVE, .seeds = 2 },
-    { "rollout.the_brake_blames_no_common_outage", the_brake_blames_no_common_outage, FIVE },
+    { "rollout.a_hanging_canary_costs_little", a_hanging_canary_costs_little, FIVE },
+    { "rollout.a_refusing_canary_costs_little", a_refusing_canary_costs_little, FIVE },
+    { "rollout.too_many_fields_count_for_no_version", too_many_fields_count_for_no_version, FIVE },
+    { "rollout.the_brake_blames_no_common_outage", the_brake_blames_no_common_outage, FIVE,
+      .seeds = 3 },
     { "rollout.chaos", chaos, FIVE, .seeds = 2 },
     { NULL },
 };
