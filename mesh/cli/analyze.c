@@ -235,6 +235,7 @@ cmd_analyze(int argc, char **argv)
     o.ns = gs_slice_str(ns ? ns : "default");
     o.only_ns = ns != NULL;
     files_init(&files);
+    files.allow_unsupported = o.allow_unsupported;
     code = files_add_all(&files, "analyze", &names, argv + 1, operands);
     if (code == CLI_GO_ON)
         code = analyze_files(&files, o, a.format);

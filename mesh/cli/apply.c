@@ -18,6 +18,7 @@ send_files(struct change *c, const char *command, const struct cli_texts *names,
     int code;
 
     files_init(&files);
+    files.allow_unsupported = c->allow_unsupported;
     path = ask_param(&c->ask, gs_arena_printf(&c->ask.arena, "/api/v1/%s", command), "namespace",
                      c->ns);
     path = ask_param(&c->ask, path, "allow_unsupported", c->allow_unsupported ? "true" : NULL);

@@ -10,11 +10,13 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits.h>
+#include <gossamer/policy.h>
 #include <gossamer/base/vec.h>
 
 #include "mesh/api/parts.h"
 
 #define FILES_MAX 1024 /* of a folder */
+#define SKIPPED_BYTES_MAX (64u << 20)
 
 void
 files_init(struct files *f)
@@ -44,13 +46,29 @@ too_many_bytes(const char *command)
                     "%s: the files are too large: %u bytes at most", command, ADMIN_BODY_MAX);
 }
 
+static bool
+will_be_skipped(const struct files *f, struct gs_slice bytes)
+{
+    const struct manifest_options o = { .allow_unsupported = f->allow_unsupported };
+    struct gs_problems problems;
+    struct manifest m;
+    bool is_skipped;
+
+    manifest_init(&m);
+    gs_problems_init(&problems);
+    is_skipped = manifest_skip_file(&m, bytes, &o, &problems);
+    gs_problems_fini(&problems);
+    manifest_fini(&m);
+    return is_skipped;
+}
+
 static int
 read_whole(struct files *f, const char *command, const char *name, int fd)
 {
     struct gs_buf bytes;
     int code = CLI_GO_ON;
 
-    gs_buf_init(&bytes, ADMIN_BODY_MAX + 65536);
+    gs_buf_init(&bytes, (f->allow_unsupported ? SKIPPED_BYTES_MAX : ADMIN_BODY_MAX) + 65536);
     while (code == CLI_GO_ON) {
         char *at = gs_buf_reserve(&bytes, 65536);
         ssize_t n = at ? read(fd, at, 65536) : 0;
@@ -60,14 +78,18 @@ read_whole(struct files *f, const char *command, const char *name, int fd)
         if (n < 0)
             code = cli_fail(CLI_REFUSED, NULL, "%s: cannot read %s: %s", command, name,
                             strerror(errno));
-        else if (!at || f->bytes + bytes.len + (size_t)n > ADMIN_BODY_MAX)
+        else if (!at)
             code = too_many_bytes(command);
         else if (n == 0)
             break;
         else
             gs_buf_commit(&bytes, (size_t)n);
     }
-    if (code == CLI_GO_ON)
+    if (code == CLI_GO_ON && will_be_skipped(f, gs_buf_slice(&bytes)))
+        add(f, name, GS_SLICE("{}")); /* this is skipped and counted in its place */
+    else if (code == CLI_GO_ON && f->bytes + bytes.len > ADMIN_BODY_MAX)
+        code = too_many_bytes(command);
+    else if (code == CLI_GO_ON)
         add(f, name, gs_buf_slice(&bytes));
     gs_buf_fini(&bytes);
     return code;

@@ -22,6 +22,7 @@ struct files {
     size_t count, cap; /* vec.h */
     size_t bytes;
     bool stdin_read;
+    bool allow_unsupported; /* files that will be skipped do not count towards the size limit */
 };
 
 void files_init(struct files *f);

@@ -143,7 +143,9 @@ hint_quotes(struct loader *l, struct gs_problem *item, const yaml_mark_t *at)
 {
     struct gs_slice value = yaml_text_find_unquoted(l->text, at->line, is_valid_line);
 
-    if (value.len > 0)
+    if (value.len > 0 && gs_slice_find(value, '\'') >= 0)
+        gs_problem_hint(l->problems, item, "if this is text, put it in double quotes");
+    else if (value.len > 0)
         gs_problem_hint(l->problems, item, "if this is text, put it in single quotes: '%.*s'",
                         GS_SLICE_FMT(value));
 }
@@ -283,8 +285,10 @@ tag_plain(struct loader *l, const yaml_event_t *ev, bool *plain)
             return true;
         }
     }
-    (void)refuse(l, CODE_YAML_TAG, (unsigned)ev->start_mark.line + 1, column_of(&ev->start_mark),
-                 "tag \"%s\" is not supported", tag);
+    gs_problem_hint(l->problems,
+                    refuse(l, CODE_YAML_TAG, (unsigned)ev->start_mark.line + 1,
+                           column_of(&ev->start_mark), "tag \"%s\" is not supported", tag),
+                    "if this is text, put it in single quotes");
     return false;
 }
 

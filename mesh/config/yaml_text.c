@@ -131,11 +131,29 @@ may_be_text(struct gs_slice value)
     for (size_t i = 0; i < value.len && depth >= 0; i++) {
         char c = value.ptr[i];
 
-        if (c == '\'' || c == '"' || gs_slice_control(gs_slice_from(value, i)))
+        if ((c == '\'' && (i == 0 || strchr(" ,[{", value.ptr[i - 1]))) || c == '"' ||
+            gs_slice_control(gs_slice_from(value, i)))
             return false;
         depth += (c == '[' || c == '{') - (c == ']' || c == '}');
     }
     return depth == 0 && !(strchr("[{", value.ptr[0]) && gs_slice_find(value, ' ') >= 0);
+}
+
+/* In [*.a, *.b], each item needs quotes of its own. */
+static struct gs_slice
+first_item(struct gs_slice value, struct gs_slice rest)
+{
+    int depth = 0;
+
+    rest = gs_slice_trim(rest);
+    for (size_t i = 0; rest.len > 0 && strchr(",]}", rest.ptr[0]) && i < value.len; i++) {
+        char c = value.ptr[i];
+
+        depth += (c == '[' || c == '{') - (c == ']' || c == '}');
+        if (c == ',' && depth == 0)
+            return gs_slice_head(value, i);
+    }
+    return value;
 }
 
 struct gs_slice
@@ -164,7 +182,7 @@ yaml_text_find_unquoted(struct gs_slice text, size_t number, bool (*is_valid)(st
             if (snprintf(quoted, sizeof(quoted), "%.*s'x'%.*s", (int)at, line.ptr,
                          GS_SLICE_FMT(rest)) < (int)sizeof(quoted) &&
                 is_valid(gs_slice_str(quoted)))
-                return value;
+                return value.len < len ? value : first_item(value, rest);
         }
     }
     return GS_SLICE_NONE;

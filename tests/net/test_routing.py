@@ -294,16 +294,20 @@ def test_a_folder_with_other_files(node, tmp_path):
     others = {"values": "proxy: { replicas: 3 }", "Chart": "{ apiVersion: v2, name: tools }",
               "patch": "[{ op: remove, path: /spec }]", "template": "{{- if .Values.x }}\nkind: Job",
               "kustomization": "patches: [{ target: { kind: VirtualService } }]",
+              "pod": "kind: Pod\n{{- x }}\nsidecar.istio.io/inject: a", "stack": "AWS::EC2::InternetGateway: !Ref X",
+              "mkdocs": "VirtualService: !x OpenTelemetry", "tasks": "{ // c\n kind: build }", "lock": "a: b\n" * 300000,
               "istio": "{ apiVersion: install.istio.io/v1alpha1, kind: IstioOperator }"}
     for name, text in others.items():
         (tmp_path / f"{name}.yaml").write_text(text)
     (tmp_path / "rule.yaml").write_bytes(documents(RULE))
     node.cli("analyze", str(tmp_path), code=1)
-    assert "6 skipped" in node.cli("analyze", "--allow-unsupported", str(tmp_path))[0]
-    assert node.cli("apply", "--allow-unsupported", str(tmp_path))[0].count(": skipped") == 6
+    assert "11 skipped" in node.cli("analyze", "--allow-unsupported", str(tmp_path))[0]
+    assert node.cli("apply", "--allow-unsupported", str(tmp_path))[0].count(": skipped") == 11
     for text in ("kind: AuthorizationPolicy", "apiVersion: security.istio.io/v1", "[{ kind: PeerAuthentication }]",
                  "{ apiVersion: security.istio.io/v1, kind: RequestAuthentication }",
                  "{ apiVersion: networking.istio.io/v1, kind: VirtualServce }", "{ kind: VirtualServce, spec: {} }",
+                 "{ apiVersion: security.isto.io/v1, kind: RequestAuthentication }", "{ apiVersion: v1, kind: VirtualServce }",
+                 "{ apiVersion: gosamer.dev/v1, kind: RateLimit }", "{ ApiVersion: v1, Kind: AuthorizationPolicy }",
                  "kind: AuthorizationPolicy\n  spec: {"):
         node.cli("analyze", "--allow-unsupported", "-", stdin=text, code=1)
 

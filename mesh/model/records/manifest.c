@@ -54,6 +54,7 @@ static const char *const mesh_kinds[] = {
     "AuthorizationPolicy",
     "PeerAuthentication",
     "GRPCRoute",
+    "RequestAuthentication", /* not supported */
     /* Istio's other kinds. Other projects use some of these names, too. */
     "Gateway",
     "Sidecar",
@@ -63,9 +64,8 @@ static const char *const mesh_kinds[] = {
     "ProxyConfig",
     "WasmPlugin",
     "Telemetry",
-    "RequestAuthentication",
 };
-#define DISTINCT_KINDS 7 /* the first ones, whose names mean a mesh in any group */
+#define DISTINCT_KINDS 8 /* the first ones, whose names mean a mesh in any group */
 
 /* Unsupported kinds that are known not to be about security. */
 #define SKIPPABLE_KINDS                                                                            \
@@ -558,7 +558,7 @@ read_head(struct loading *l, const struct tree *doc, const struct head *implied,
     return GS_E_OK;
 }
 
-/* The kind is supported, but in another API group. */
+/* The kind belongs to another API group, or one of the two is misspelled. */
 static void
 refuse_group(struct loading *l, const struct head *h)
 {
@@ -594,15 +594,33 @@ contains(struct gs_slice text, const char *word)
 }
 
 static bool
-mentions_mesh(struct gs_slice text)
+resembles_mesh_kind(struct gs_slice word)
 {
-    bool found = false;
+    for (size_t i = 0; i < DISTINCT_KINDS; i++) {
+        struct gs_slice kind = gs_slice_str(mesh_kinds[i]);
 
-    for (size_t i = 0; i < GS_COUNT(mesh_groups); i++)
-        found = found || contains(text, mesh_groups[i]);
-    for (size_t i = 0; i < GS_COUNT(mesh_kinds); i++)
-        found = found || contains(text, mesh_kinds[i]);
-    return found;
+        if (gs_slice_eq_nocase(word, kind) || gs_slice_distance(word, kind, 1) <= 1)
+            return true;
+    }
+    return false;
+}
+
+/* "security.isto.io/v1" does, but the label "sidecar.istio.io/inject" does not. */
+static bool
+resembles_mesh_api(struct gs_slice word)
+{
+    static const char *const groups[] = { ISTIO_GROUP, "security.istio.io", OWN_GROUP,
+                                          "gateway.networking.k8s.io" };
+    struct gs_slice group;
+
+    if (!gs_slice_cut(&word, '/', &group) || word.len < 2 || word.ptr[0] != 'v' ||
+        word.ptr[1] < '0' || word.ptr[1] > '9')
+        return false;
+    for (size_t i = 0; i < GS_COUNT(groups); i++) {
+        if (gs_slice_distance(group, gs_slice_str(groups[i]), 2) <= 2)
+            return true;
+    }
+    return is_mesh_group(group);
 }
 
 /* An object with a missing or misspelt apiVersion or kind must remain an error. */
@@ -610,15 +628,21 @@ static bool
 resembles_object(const struct tree *doc)
 {
     const struct tree *api = tree_find(doc, "apiVersion"), *kind = tree_find(doc, "kind");
-    const struct tree *either = api ? api : kind, *items = tree_find(doc, "items");
+    const struct tree *items = tree_find(doc, "items");
 
     for (size_t i = 0; doc->kind == TREE_SEQ && i < doc->count; i++) {
         if (resembles_object(doc->items[i]))
             return true;
     }
+    for (size_t i = 0; doc->kind == TREE_MAP && i < doc->count; i++) {
+        const struct tree_pair *p = &doc->pairs[i];
+
+        if (resembles_mesh_api(p->value->text) ||
+            (gs_slice_eq_nocase(p->key, GS_SLICE("kind")) && resembles_mesh_kind(p->value->text)))
+            return true;
+    }
     return (api && kind) || tree_find(doc, "spec") || tree_at(doc, "metadata.name") ||
-           (items && resembles_object(items)) ||
-           (either && either->kind == TREE_SCALAR && mentions_mesh(either->text));
+           (items && resembles_object(items));
 }
 
 static void
@@ -629,15 +653,38 @@ skip_other(struct loading *l, const struct tree *doc)
     skip(l, doc, &(struct head){ GS_SLICE(""), GS_SLICE("") });
 }
 
+/* The file need not be valid YAML, so this looks at whole words. */
+static bool
+may_have_policy(struct gs_slice text)
+{
+    bool has_kind = false, has_other_key = false, names_kind = false;
+
+    for (size_t at = 0, end = 0; at < text.len; at = ++end) {
+        struct gs_slice word;
+
+        while (end < text.len && (unsigned char)text.ptr[end] < 0x80 &&
+               !strchr(" \t\r\n\"':,[]{}", text.ptr[end]))
+            end++;
+        word = gs_slice(text.ptr + at, end - at);
+        if (word.len == 0)
+            continue;
+        if (resembles_mesh_api(word))
+            return true;
+        has_kind = has_kind || gs_slice_eq_nocase(word, GS_SLICE("kind"));
+        has_other_key = has_other_key || is_among(word, "apiVersion metadata spec");
+        names_kind = names_kind || resembles_mesh_kind(word);
+    }
+    return has_kind && (names_kind || (has_other_key && !contains(text, "{{")));
+}
+
 bool
 manifest_skip_file(struct manifest *m, struct gs_slice text, const struct manifest_options *o,
                    struct gs_problems *problems)
 {
     struct loading l = { m, o, { .file = o->file, .problems = problems } };
-    bool is_template = contains(text, "{{");
 
     if (!o->allow_unsupported || text.len == 0 || memchr(text.ptr, '\0', text.len) /* UTF-16 */ ||
-        mentions_mesh(text) || (!is_template && contains(text, "kind")))
+        may_have_policy(text))
         return false;
     skip_other(&l, &(struct tree){ .kind = TREE_MAP, .line = 1, .column = 1 });
     return true;
@@ -671,7 +718,7 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
         skip_kind(l, doc, &h, CODE_POLICY_KIND, "not supported in this version");
     else if (is_mesh_group(h.group))
         refuse_kind(l, &h);
-    else if (is_one_of(h.kind, mesh_kinds, DISTINCT_KINDS))
+    else if (resembles_mesh_kind(h.kind) || resembles_mesh_api(h.api_version))
         refuse_group(l, &h);
     else
         skip(l, doc, &h);

@@ -146,11 +146,15 @@ report_type(struct reader *r, const struct tree *t, const char *expected, enum f
                                              "must be %s, is %s", expected, found_text(t));
     struct scalar s = { .type = SCALAR_NULL };
 
+    if (t->kind != TREE_SCALAR && type == TYPE_policy_text)
+        gs_problem_hint(r->problems, item, "text that begins with [ or { needs quotes");
     if (t->kind != TREE_SCALAR)
         return;
     s = scalar_read(t);
     if (s.type == SCALAR_NULL)
-        gs_problem_hint(r->problems, item, "leave the field out, or give it a value");
+        gs_problem_hint(r->problems, item, "leave the field out, or give it a value%s",
+                        type == TYPE_policy_text ? "; text that begins with & or # needs quotes"
+                                                 : "");
     else if (type == TYPE_policy_time && s.type != SCALAR_BOOL)
         gs_problem_hint(r->problems, item, "add a unit: %.*ss", GS_SLICE_FMT(t->text));
     else if (field_is_message(type))
