@@ -47,6 +47,11 @@ what_gets_no_request_is_reported(void **state)
         { TWO("sourceLabels: { a: b }", "sourceLabels: { c: d, a: b }"), "never used" },
         { TWO("sourceLabels: { c: d, a: b }", "sourceLabels: { a: b }") },
         { TWO("uri: { regex: 'api/.+' }", "uri: { prefix: /a }"), "every path begins" },
+        { TWO("uri: { regex: '/a/[0-9]+' }", "uri: { exact: /a/1 }"), "never used" },
+        { TWO("uri: { regex: '/a/[0-9]+' }", "uri: { exact: /a/b }") },
+        { RULES("{ fault: { abort: { httpStatus: 500, percentage: { value: 100 } } }, " TO " }"),
+          "aborts all" },
+        { RULES("{ fault: { abort: { httpStatus: 500, percentage: { value: 99 } } }, " TO " }") },
         { TCP("10.0.0.0/8", "10.1.0.0/16"), "never used" },
         { RULES(
               "{ route: [{ destination: { host: a }, weight: 9 }, { destination: { host: b } }] }"),
@@ -74,6 +79,13 @@ settings_that_undo_others_are_reported(void **state)
         { POLICY("a", EJECT) "---\n" POLICY("b", HASH("")), "default/a" },
         { RULES("{ timeout: 2s, retries: { attempts: 2, perTryTimeout: 3s }, " TO " }"),
           "timeout ends" },
+        { RULES("{ timeout: 1s, retries: { attempts: 2, backoff: 2s }, " TO " }"),
+          "before a retry" },
+        { "{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: a}, spec: "
+          "{parentRefs: [{group: '', kind: Service, name: a}], rules: [{timeouts: {request: 1s}, "
+          "retry: {backoff: 2s}}]}}",
+          "before a retry" },
+        { RULES("{ headers: { request: { set: { a: b }, remove: [A] } }, " TO " }"), "also set" },
         { RULES("{ timeout: 9s, retries: { attempts: 2, perTryTimeout: 3s }, " TO " }") },
     };
 
@@ -87,6 +99,11 @@ quotes_are_suggested_if_they_help(void **state)
     static const struct row rows[] = {
         { "hosts:\n- *.example.com\n", "'*.example.com'" },
         { "hosts: [a, *]\n", "'*'" },
+        { "hosts: [*.a.com, *.b.com]\n", "'*.a.com'" },
+        { "a: b: it's\n", "double quotes" },
+        { "a: !b\n", "quotes" },
+        { RULES("{ name: [abc], " TO " }"), "quotes" },
+        { RULES("{ name: &a , " TO " }"), "quotes" },
         { "host: *web # all\n", "'*web'" },
         { "a: b\nregex: [a-z]+\nc: d\n", "'[a-z]+'" },
         { "- text: note: this\n", "'note: this'" },

@@ -317,6 +317,9 @@ the_backends_of_an_http_route_are_changed(void **state)
 #define PATH(prefix) "{match: [{uri: {prefix: " prefix "}}], "
 #define TESTERS "{match: [{headers: {x: {exact: a}}}], "
 #define REST "{"
+#define ANY "route: [{destination: {host: web}}]},"
+#define ALIAS(name, version)                                                                       \
+    DR_HEAD(name) "  host: web\n  subsets: [{name: " name ", labels: {version: " version "}}]\n"
 #define BACKENDS(a, b) "{backendRefs: [" B("web-v1", a) "," B("web-v2", b) "]},"
 
 static void
@@ -348,7 +351,13 @@ other_rules_follow_or_are_named(void **state)
           "yyyyy" },
         { VS("web", TESTERS TO("v2") REST MIX("90", "10")), "ny" },
         { VS("web", TESTERS TO("v1") PATH("/a") TO("v1") REST TO("v1")), "nyy", "web http[0]" },
-        { VS("web", TESTERS MIX("100", "0") REST TO("v1")), "yn", "web http[1]" },
+        { VS("web", TESTERS MIX("100", "0") REST TO("v1")), "yy" },
+        { VS("web", TESTERS MIX("0", "100") PATH("/a") TO("v1") REST TO("v1")), "yyy" },
+        { VS("web", PATH("/a") ANY REST TO("v1")), "ny", "web http[0]" },
+        { VS("web", PATH("/a") TO("v1") REST ANY), "n", "web http[0]" },
+        { VS("web", PATH("/a") TO("v2") REST ANY), "n" },
+        { VS("shop", REST TO("v1")), "", "shop http[0]" },
+        { VS("web", PATH("/a") TO("old") REST TO("v1")) ALIAS("old", "v1"), "ny", "web http[0]" },
         { VS("web", PATH("/a") TO("v1") REST MIX("90", "10")), "ny", "web http[0]" },
         { VS("web", PATH("/2") TO("v2") PATH("/1") TO("v1") REST TO("v1")), "nny", "web http[1]" },
         { VS("web", REST TO("v1")) VS("shop", REST TO("v1")), "y", "default/shop http[0]" },
@@ -371,7 +380,8 @@ other_rules_follow_or_are_named(void **state)
                                      &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena, &o,
                                      &problems),
                          GS_E_OK);
-        put_object(&w, i % 2 ? model_override(w.model, o, &arena) : o, (struct deed){ 2 });
+        put_object(&w, i % 2 && moved[0] ? model_override(w.model, o, &arena) : o,
+                   (struct deed){ 2 });
         (void)model_flush(w.model, 1000);
         for (size_t k = 0; moved[k]; k++) {
             const struct route_rule *r = &find_routes(&w, "web", 80)->rules[k];
@@ -392,6 +402,7 @@ other_rules_follow_or_are_named(void **state)
 static void
 requests_do_not_move_to_a_version_that_is_down(void **state)
 {
+#define ONLY(path, name) "{matches: [{path: {value: " path "}}], backendRefs: [" B(name, "1") "]},"
 #define GONE(a, b) HTTP_ROUTE("web", "{backendRefs: [" B("gone", a) "," B("web-v2", b) "]}")
     static const struct {
         const char *before, *after;
@@ -411,6 +422,28 @@ requests_do_not_move_to_a_version_that_is_down(void **state)
         { HTTP_ROUTE("web", BACKENDS("0", "1")), HTTP_ROUTE("web", BACKENDS("1", "0")), true },
         { GONE("0", "1"), GONE("1", "0"), true },
         { GONE("1", "1"), GONE("1", "1"), false },
+        { VS("web", TESTERS TO("v1") REST TO("v2")), VS("web", REST TO("v1")), true },
+        { VS("web", PATH("/a") TO("v2") REST TO("v1")), VS("web", REST TO("v1")), true },
+        { VS("web", PATH("/a") TO("v2") PATH("/b") TO("v1")),
+          VS("web", PATH("/b") TO("v1") PATH("/a") TO("v2")), false },
+        { VS("web", PATH("/a") TO("v1") REST TO("v2")),
+          VS("web", PATH("/a/b") TO("v1") REST TO("v2")), false },
+        { WEB_VS("0", "100"), VS("web", PATH("/a") TO("v4") REST TO("v2")) ALIAS("v4", "v4"),
+          true },
+        { "", VS("web", PATH("/a") TO("v4") REST TO("v2")) ALIAS("v4", "v4"), false },
+        { WEB_VS("0", "100"),
+          VS("web",
+             "{route: [{destination: {host: a.example.com}}]}") "{apiVersion: "
+                                                                "networking.istio.io/v1, kind: "
+                                                                "ServiceEntry, metadata: {name: "
+                                                                "a}, spec: {hosts: "
+                                                                "[a.example.com], resolution: DNS, "
+                                                                "ports: [{number: 80, name: http, "
+                                                                "protocol: HTTP}]}}",
+          false },
+        { HTTP_ROUTE("web", ONLY("/", "web-v2")), HTTP_ROUTE("web", ONLY("/", "gone")), true },
+        { HTTP_ROUTE("web", ONLY("/", "web-v1") ONLY("/a", "web-v2")),
+          HTTP_ROUTE("web", ONLY("/", "web-v1")), true },
     };
 
     (void)state;

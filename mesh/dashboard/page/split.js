@@ -26,7 +26,10 @@ function weightsOf(service, objects, endpoints) {
   if (backends) return { names: backends.map((b) => b.name), weights: backends.map((b) => b.weight ?? 1) };
   const { http = [], tls = [], tcp = [] } = objects.find((o) => keyOf(o) === service.policy)?.spec ?? {};
   const rules = (http.length > 0 ? http : [...tls, ...tcp]).filter((r) => r.route);
-  const { route = [] } = rules.findLast((r) => r.route.length > 1) ?? rules.find((r) => !r.match) ?? {};
+  const weighted = rules.filter((r) => r.route.length > 1);
+  const selectsCallers = (r) => r.match?.some((m) => m.headers ?? m.queryParams ?? m.sourceLabels ?? m.sourceNamespace);
+  const { route = [] } = weighted.findLast((r) => !selectsCallers(r))
+    ?? rules.find((r) => !r.match && r.route[0].destination.host.split('.')[0] === service.service) ?? weighted.at(-1) ?? {};
   const weightOf = (subset) => route.filter((d) => d.destination.subset === subset)
     .reduce((sum, d) => sum + (route.length === 1 ? 1 : d.weight ?? 0), 0);
   const names = subsetsOf(service, objects, endpoints);

@@ -56,6 +56,11 @@ void analyze_run(const struct analyze_set *s, struct gs_problems *problems);
 void analyze_reader(struct reader *r, const struct policy_object *o, struct gs_problems *problems);
 /* analyze_match.c: rules of a VirtualService that no request reaches. The path of r is "spec". */
 void analyze_matches(struct reader *r, const struct virtual_service *vs);
+/* The rule of `o` that gets the requests of a match of `of`, apart from those that narrower matches
+ * take. Both routes are of one kind. SIZE_MAX: there is no such rule. */
+typedef size_t analyze_rule_fn(const struct policy_object *o, const struct policy_object *of,
+                               size_t rule, size_t match);
+analyze_rule_fn analyze_vs_rule_for, analyze_route_rule_for;
 /* Warns if no service has the host. effect: ends the message. needed false: only if it looks like a
  * typo. */
 void analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_object *o,
@@ -77,6 +82,10 @@ const struct policy_object *analyze_next_http_route(const struct analyze_set *s,
                                                     struct gs_slice host, size_t *at);
 /* analyze_settings.c: settings that undo others, in a rule and in a DestinationRule */
 void analyze_rule_settings(struct reader *r, const struct vs_rule *rule);
+void analyze_backoff(struct reader *r, const char *field, struct policy_place at,
+                     uint64_t backoff_ms, uint64_t timeout_ms);
+void analyze_removal(struct reader *r, const struct policy_text *removed, size_t count,
+                     struct gs_slice set);
 void analyze_traffic_settings(const struct analyze_set *s, struct reader *r,
                               const struct analyze_object *a);
 /* analyze_maint.c: findings about Maintenances */

@@ -1,9 +1,10 @@
 /* analyze_match.c - the first match wins, so a rule has no effect if earlier rules match all of its
  * requests. A match may also ask for what no request has. Only certain cases are reported:
- * of a regular expression, only the literal beginning is compared. */
+ * a regular expression is compared with exact values, and otherwise by its literal beginning. */
 #include "mesh/model/operator/analyze.h"
 
 #include <gossamer/base/pulse.h>
+#include <gossamer/base/regex.h>
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/checks.h"
@@ -42,6 +43,21 @@ literal_of(const struct vs_text_match *m)
 }
 
 static bool
+regex_matches(struct gs_slice pattern, struct gs_slice value)
+{
+    const struct gs_regex *re;
+    struct gs_arena a;
+    bool matches;
+
+    gs_pulse_beat();
+    gs_arena_init(&a, NULL, 0, 1024);
+    matches =
+        gs_regex_compile(pattern, &a, &re, NULL) == GS_E_OK && gs_regex_match(re, value, NULL);
+    gs_arena_fini(&a);
+    return matches;
+}
+
+static bool
 text_covers_by(const struct vs_text_match *a, const struct vs_text_match *b,
                bool (*is_same)(struct gs_slice, struct gs_slice))
 {
@@ -50,6 +66,8 @@ text_covers_by(const struct vs_text_match *a, const struct vs_text_match *b,
     if (wide.kind == MATCH_PREFIX)
         return narrow.text.len >= wide.text.len &&
                is_same(gs_slice_head(narrow.text, wide.text.len), wide.text);
+    if (wide.kind == MATCH_REGEX && narrow.kind == MATCH_EXACT)
+        return gs_slice_starts(narrow.text, wide.text) && regex_matches(a->regex.text, narrow.text);
     if (wide.kind == MATCH_REGEX)
         return gs_slice_eq(a->regex.text, b->regex.text);
     return wide.kind == MATCH_PRESENT ||
@@ -165,13 +183,13 @@ covers(const struct vs_match *a, const struct vs_match *b)
     return true;
 }
 
-/* The first rule before `end`, and of its sort, that has a match covering m; SIZE_MAX: none. */
-static size_t
-covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *m)
-{
-    static const struct vs_match everything;
+static const struct vs_match everything;
 
-    for (size_t i = end < vs->rules.count ? 0 : vs->rules.count; i < end; i++) {
+/* The first of these rules that has a match covering m; SIZE_MAX: none. */
+static size_t
+find_cover(const struct virtual_service *vs, size_t first, size_t end, const struct vs_match *m)
+{
+    for (size_t i = first; i < end && vs_rule_at(vs, i); i++) {
         const struct vs_rule *r = vs_rule_at(vs, i);
 
         if (r->matches.count == 0 && covers(&everything, m))
@@ -182,6 +200,24 @@ covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *
         }
     }
     return SIZE_MAX;
+}
+
+/* Searches the rules before `end` that are of its sort. */
+static size_t
+covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *m)
+{
+    return find_cover(vs, end < vs->rules.count ? 0 : vs->rules.count, end, m);
+}
+
+size_t
+analyze_vs_rule_for(const struct policy_object *o, const struct policy_object *of, size_t rule,
+                    size_t match)
+{
+    const struct vs_rule *r = vs_rule_at(&of->vs, rule);
+    const struct vs_match *m = r->matches.count > 0 ? &r->matches.items[match] : &everything;
+
+    return rule < of->vs.rules.count ? find_cover(&o->vs, 0, o->vs.rules.count, m)
+                                     : find_cover(&o->vs, o->vs.rules.count, SIZE_MAX, m);
 }
 
 static void
@@ -200,7 +236,6 @@ report(struct reader *r, const struct virtual_service *vs, struct policy_place a
 static void
 check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
 {
-    static const struct vs_match everything;
     const struct vs_rule *rule = vs_rule_at(vs, at);
     size_t covered = 0, by = SIZE_MAX;
 

@@ -217,6 +217,24 @@ rule_with(const struct http_route *route, size_t end, const struct hr_match *m)
     return SIZE_MAX;
 }
 
+/* Without an equal match, the longest path prefix that has no other condition applies. */
+size_t
+analyze_route_rule_for(const struct policy_object *o, const struct policy_object *of, size_t rule,
+                       size_t match)
+{
+    const struct hr_rule *r = &of->route.rules.items[rule];
+    const struct hr_match *m = r->matches.count > 0 ? &r->matches.items[match] : &every_request;
+    struct hr_match wider = { .path.value = { path_of(&m->path), { .given = true } } };
+    size_t found = rule_with(&o->route, o->route.rules.count, m);
+
+    for (ptrdiff_t len = (ptrdiff_t)wider.path.value.text.len; found == SIZE_MAX && len >= 0;
+         len = gs_slice_rfind(wider.path.value.text, '/')) {
+        wider.path.value.text.len = (size_t)len;
+        found = rule_with(&o->route, o->route.rules.count, &wider);
+    }
+    return found;
+}
+
 /* Does b come before a, wherever a applies? The order of two new routes is not known yet. */
 static bool
 precedes(const struct analyze_object *b, const struct analyze_object *a)
@@ -300,6 +318,8 @@ check_rule(const struct analyzing *z, struct reader *r, const struct hr_rule *ru
         check_hidden(z, r, rule,
                      rule->matches.count > 0 ? &rule->matches.items[i] : &every_request);
     check_cors(r, rule);
+    analyze_backoff(r, "retry.backoff", rule->retry.backoff.place,
+                    http_route_ms(&rule->retry.backoff), http_route_ms(&rule->timeouts.request));
     if (rule->backends.count > 1)
         analyze_split_by_source(z->s, r, "backendRefs", rule->place,
                                 http_route_host(&rule->backends.items[0].to, z->a->o->ns, text));
@@ -310,7 +330,10 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
 {
     const struct hr_ref *to = http_route_backend(type, message);
     const struct policy_place *at = message;
+    const struct hr_edits *edits = type == TYPE_hr_edits ? message : NULL;
 
+    for (size_t i = 0; edits && i < edits->set.count; i++)
+        analyze_removal(r, edits->remove.items, edits->remove.count, edits->set.items[i].name.text);
     if (field_base(type) == TYPE_hr_rule)
         check_rule(arg, r, message);
     if (to)

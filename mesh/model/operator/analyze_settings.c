@@ -22,9 +22,49 @@ check_cors_headers(struct reader *r, const struct vs_rule *rule)
 }
 
 void
+analyze_backoff(struct reader *r, const char *field, struct policy_place at, uint64_t backoff_ms,
+                uint64_t timeout_ms)
+{
+    if (timeout_ms > 0 && backoff_ms >= timeout_ms)
+        (void)reader_warning(r, field, CODE_POLICY_PARTLY, at,
+                             "the timeout can end the request before a retry begins");
+}
+
+void
+analyze_removal(struct reader *r, const struct policy_text *removed, size_t count,
+                struct gs_slice set)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (gs_slice_eq_nocase(removed[i].text, set))
+            (void)reader_problem(r, GS_SEV_WARNING, CODE_POLICY_NO_EFFECT, removed[i].place,
+                                 "the header %.*s is removed and also set", GS_SLICE_FMT(set));
+    }
+}
+
+static void
+check_edits(struct reader *r, const struct vs_headers *h)
+{
+    for (int side = 0; side < 2; side++) {
+        const struct vs_edits *e = side == 0 ? &h->request : &h->response;
+
+        for (size_t i = 0; i < e->set.count; i++)
+            analyze_removal(r, e->remove.items, e->remove.count, e->set.items[i].name);
+    }
+}
+
+void
 analyze_rule_settings(struct reader *r, const struct vs_rule *rule)
 {
     check_cors_headers(r, rule);
+    check_edits(r, &rule->headers);
+    for (size_t i = 0; i < rule->destinations.count; i++)
+        check_edits(r, &rule->destinations.items[i].headers);
+    analyze_backoff(r, "retries.backoff", rule->retries.backoff.place, rule->retries.backoff.ms,
+                    rule->timeout.ms);
+    if (rule->destinations.count > 0 &&
+        rule->fault.abort.percentage.value.millionths == 100 * 1000000)
+        (void)reader_warning(r, "route", CODE_POLICY_UNREACHED, rule->destinations.place,
+                             "gets no requests: the fault aborts all of them");
     if (rule->timeout.ms > 0 && rule->retries.attempt.ms > rule->timeout.ms)
         gs_problem_hint(r->problems,
                         reader_warning(r, "retries.perTryTimeout", CODE_POLICY_NO_EFFECT,

@@ -249,6 +249,8 @@ main_rule(const struct start *s)
         if (rule->backend_count == 1 && rule->match_count == 0 && !general)
             general = rule;
     }
+    if (s->promotion.is_plain && general)
+        return general;
     return both ? both : weighted ? weighted : general;
 }
 

@@ -64,6 +64,19 @@ shares_same_target(const struct route_share *a, const struct route_share *b)
     return gs_slice_eq(a->subset, b->subset) && gs_slice_eq(a->host, b->host);
 }
 
+const struct dr_subset *
+shares_find_subset(const struct analyze_set *s, const struct route_share *to)
+{
+    const struct dr_subset *d;
+
+    for (struct analyze_cursor at = { 0 };
+         to->subset.len > 0 && (d = analyze_next_subset(s, to->host, &at));) {
+        if (gs_slice_eq(d->name.text, to->subset))
+            return d;
+    }
+    return NULL;
+}
+
 const char *
 shares_rule_text(const struct policy_object *o, size_t rule, struct gs_arena *a)
 {
@@ -81,6 +94,7 @@ enum health { HEALTHY, UNHEALTHY, NO_INSTANCE, NO_SUBSET, HEALTHS };
 struct routing { /* of one route, before or after the change */
     const struct analyze_set *set;
     struct gs_slice ns;
+    const struct policy_object *o; /* NULL: the route did not exist */
     struct route_shares shares;
     double parts[HEALTHS]; /* the sums over all rules */
 };
@@ -89,16 +103,13 @@ static enum health
 health_of(const struct routing *r, const struct route_share *to)
 {
     struct service_range range = { 0 };
-    const struct dr_subset *subset = NULL;
+    const struct dr_subset *subset = shares_find_subset(r->set, to);
     enum health health = NO_INSTANCE;
     const struct catalog_instance *e;
 
     gs_pulse_beat();
-    for (struct analyze_cursor at = { 0 };
-         to->subset.len > 0 && !(subset && gs_slice_eq(subset->name.text, to->subset));) {
-        if (!(subset = analyze_next_subset(r->set, to->host, &at)))
-            return NO_SUBSET;
-    }
+    if (to->subset.len > 0 && !subset)
+        return NO_SUBSET;
     if (to->host.len > 0)
         range = catalog_host(&r->set->m->catalog, to->host, r->ns);
     for (size_t i = 0; i < range.count; i++) {
@@ -144,13 +155,16 @@ read_former(struct routing *was, const struct analyze_object *route, struct gs_a
     struct model_object stored;
 
     if (model_find_object(was->set->m, o->kind, o->ns, o->name, &stored) && stored.active)
-        shares_add(&was->shares, stored.active, a);
+        was->o = stored.active;
+    if (was->o)
+        shares_add(&was->shares, was->o, a);
     else if (route->host_count > 0)
         *GS_VEC_PUSH(&was->shares) = (struct route_share){ .host = route->hosts[0], .part = 1 };
     add_up(was);
 }
 
-/* A new destination without any instance has its own warning: it may be deployed later. */
+/* Compares the sums over all rules. A new route may have a destination without any instance, which
+ * may be deployed later. */
 static bool
 is_harmful(const struct routing *was, const struct routing *is, const struct route_share *to)
 {
@@ -168,12 +182,86 @@ is_harmful(const struct routing *was, const struct routing *is, const struct rou
                                    is->parts[HEALTHY] < was->parts[HEALTHY] - ROUNDING);
 }
 
+/* The instances of a ServiceEntry are not known before the entry is applied. */
+static bool
+has_entry(const struct analyze_set *s, struct gs_slice host)
+{
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; i < s->count; i++) {
+        const struct policy_object *o = s->items[i].o;
+
+        for (size_t k = 0; o->kind == POLICY_SERVICE_ENTRY && k < o->entry.hosts.count; k++) {
+            if (host_includes(host_canonical(o->entry.hosts.items[k].text, o->ns, text), host))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Requests go from one rule to another. Returns a destination that fails more of them, or NULL. */
+static const struct route_share *
+compare_rules(const struct routing *was, size_t from, const struct routing *is, size_t to)
+{
+    const struct route_share *old = was->shares.items, *new = is->shares.items;
+    double failing = 1;
+
+    for (size_t i = GS_VEC_LOWER_BOUND(&was->shares, s, s->rule < from);
+         i < was->shares.count && old[i].rule == from; i++)
+        failing -= health_of(was, &old[i]) == HEALTHY ? old[i].part : 0;
+    for (size_t i = GS_VEC_LOWER_BOUND(&is->shares, s, s->rule < to);
+         i < is->shares.count && new[i].rule == to; i++) {
+        enum health health = health_of(is, &new[i]);
+
+        if (health == UNHEALTHY || (health == NO_INSTANCE && !has_entry(is->set, new[i].host)))
+            failing -= new[i].part;
+        if (failing < -ROUNDING)
+            return &new[i];
+    }
+    return NULL;
+}
+
+/* Follows the requests of each match of `o` through the route, before and after the change. */
+static const struct route_share *
+follow_matches(const struct routing *was, const struct routing *is, const struct policy_object *o)
+{
+    bool is_vs = o->kind == POLICY_VIRTUAL_SERVICE;
+    analyze_rule_fn *rule_for = is_vs ? analyze_vs_rule_for : analyze_route_rule_for;
+    const struct route_share *found = NULL;
+
+    for (size_t i = 0; is_vs ? vs_rule_at(&o->vs, i) != NULL : i < o->route.rules.count; i++) {
+        size_t count =
+            is_vs ? vs_rule_at(&o->vs, i)->matches.count : o->route.rules.items[i].matches.count;
+
+        gs_pulse_beat();
+        for (size_t k = 0; !found && (k == 0 || k < count); k++)
+            found = compare_rules(was, rule_for(was->o, o, i, k), is, rule_for(is->o, o, i, k));
+    }
+    return found;
+}
+
+static const struct route_share *
+find_harmful(const struct routing *was, const struct routing *is)
+{
+    const struct route_share *found;
+
+    for (size_t i = 0; i < is->shares.count; i++) {
+        if (is_harmful(was, is, &is->shares.items[i]))
+            return &is->shares.items[i];
+    }
+    if (!was->o)
+        return NULL;
+    found = follow_matches(was, is, was->o);
+    return found ? found : follow_matches(was, is, is->o);
+}
+
 void
 shares_check_health(const struct model_change *c, const struct analyze_set *before,
                     const struct analyze_set *after, const struct analyze_object *route,
                     struct gs_problems *problems)
 {
-    struct routing was = { before, route->o->ns }, is = { after, route->o->ns };
+    struct routing was = { before, route->o->ns }, is = { after, route->o->ns, route->o };
+    const struct route_share *to;
     struct gs_arena a;
 
     gs_arena_init(&a, NULL, 0, 1024);
@@ -181,21 +269,16 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     add_up(&is);
     if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0)
         read_former(&was, route, &a);
-    for (size_t i = 0; i < is.shares.count && was.shares.count > 0; i++) {
-        const struct route_share *to = &is.shares.items[i];
-        struct gs_problem *item;
-
-        if (!is_harmful(&was, &is, to))
-            continue;
-        item =
+    if (was.shares.count > 0 && (to = find_harmful(&was, &is))) {
+        struct gs_problem *item =
             gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
                             route->o->file, to->name.place.line, to->name.place.column, NULL,
                             "%s moves requests to %.*s, which has no healthy instance",
                             shares_rule_text(route->o, to->rule, &a), GS_SLICE_FMT(to->name.text));
+
         if (!c->force)
             gs_problem_hint(problems, item,
                             "start an instance, correct the weights, or use --force");
-        break;
     }
     gs_free(was.shares.items);
     gs_free(is.shares.items);

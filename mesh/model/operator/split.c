@@ -380,6 +380,8 @@ change_rules(struct splitting s, const struct policy_object *stored, struct poli
         refuse_alone(&s);
         return false;
     }
+    if (sort == FOR_REQUESTS || first == 0)
+        s.plan->is_plain = vs_rule_at(&o->vs, at)->destinations.count == 1;
     for (size_t i = all.first; i < all.end; i++) {
         struct vs_rule *r = (struct vs_rule *)(uintptr_t)vs_rule_at(&o->vs, i);
         size_t before = r->destinations.count;

@@ -6,6 +6,7 @@
 struct split_plan {
     struct gs_slice stable; /* of a rollout; else empty */
     /* The results. */
+    bool is_plain;          /* the main rule has one destination and no match */
     bool adds_destinations; /* a rule did not have all versions yet */
     const char *left_alone; /* names the rules that keep the former version; NULL: none does */
 };

@@ -23,20 +23,26 @@ split_rules_has_other_host(const struct split_rules *all, const struct vs_rule *
     return false;
 }
 
-/* The last weighted rule, which is the most general one; or else the rule without a match. */
+/* The last weighted rule, which is the most general one; or else the rule without a match.
+ * A rule for certain callers is the last choice, because it gets no ordinary requests. */
 size_t
 split_rules_main(const struct split_rules *all)
 {
-    size_t weighted = SIZE_MAX, general = SIZE_MAX;
+    size_t weighted = SIZE_MAX, general = SIZE_MAX, special = SIZE_MAX;
 
     for (size_t i = all->first; i < all->end; i++) {
         const struct vs_rule *r = vs_rule_at(&all->o->vs, i);
 
-        if (r->destinations.count > 1)
+        if (r->destinations.count > 1 && overrides_selects_callers(r))
+            special = i;
+        else if (r->destinations.count > 1)
             weighted = i;
         else if (r->destinations.count == 1 && r->matches.count == 0 && general == SIZE_MAX)
             general = i;
     }
+    if (special != SIZE_MAX &&
+        (general == SIZE_MAX || split_rules_has_other_host(all, vs_rule_at(&all->o->vs, general))))
+        general = special;
     return weighted != SIZE_MAX ? weighted : general;
 }
 
@@ -135,43 +141,78 @@ find_former(const struct route_shares *was, const struct route_shares *is)
     return found;
 }
 
+/* Does `to` lead to an instance of `former`, by whatever name? Instances of `next` do not count if
+ * they now get all requests. */
+static bool
+leads_to_former(const struct analyze_set *set, const struct route_share *to,
+                const struct route_share *former, const struct route_share *next)
+{
+    const struct dr_subset *own, *old, *new;
+    const struct catalog_instance *e;
+    struct service_range range;
+
+    if (shares_same_target(to, former))
+        return true;
+    if (to->host.len == 0 || !gs_slice_eq(to->host, former->host))
+        return false;
+    own = shares_find_subset(set, to);
+    old = shares_find_subset(set, former);
+    new = next && next->part == 1 ? shares_find_subset(set, next) : NULL;
+    range = catalog_host(&set->m->catalog, to->host, GS_SLICE_NONE);
+    for (size_t i = 0; i < range.count && (own || to->subset.len == 0); i++) {
+        for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
+            if (catalog_selects(own, e->labels, e->label_count) &&
+                catalog_selects(old, e->labels, e->label_count) &&
+                !(new &&catalog_selects(new, e->labels, e->label_count)))
+                return true;
+        }
+    }
+    return false;
+}
+
 const char *
 split_rules_left_alone(const struct analyze_set *stored, const struct policy_object *changed,
                        struct gs_arena *a)
 {
     struct route_shares was = { 0 }, is = { 0 }, other = { 0 };
     const struct policy_object *own = NULL;
-    const struct route_share *former;
+    const struct route_share *former, *next;
+    struct gs_slice name = GS_SLICE("a former version");
     struct model_object found;
     const char *text = "";
     size_t count = 0;
 
     if (model_find_object(stored->m, changed->kind, changed->ns, changed->name, &found))
         own = found.object ? found.object : found.active;
-    if (!own)
-        return NULL;
-    shares_add(&was, own, a);
     shares_add(&is, changed, a);
+    if (own)
+        shares_add(&was, own, a);
+    else /* all instances got requests */
+        *GS_VEC_PUSH(&was) = (struct route_share){ .host = is.items[0].host, .part = 1 };
     former = find_former(&was, &is);
+    next = find_former(&is, &was);
+    if (former && (former->subset.len > 0 || changed->kind != POLICY_VIRTUAL_SERVICE))
+        name = former->name.text;
     for (size_t i = 0; former && i < stored->count; i++, other.count = 0) {
         const struct policy_object *o = stored->items[i].o;
 
         gs_pulse_beat();
         shares_add(&other, o, a);
-        for (size_t k = 0; k < other.count; k++) {
+        for (size_t k = 0, named = SIZE_MAX; k < other.count; k++) {
             const struct route_share *to = &other.items[k];
 
-            if (to->part > 0 && shares_same_target(to, former) &&
-                (o != own || (part_in(&is, to) == to->part && to->part != part_in(&is, former))) &&
-                ++count <= NAMED_MAX)
+            if (to->part == 0 || to->rule == named || !leads_to_former(stored, to, former, next) ||
+                (o == own && (part_in(&is, to) != to->part || to->part == part_in(&is, former))))
+                continue;
+            named = to->rule;
+            if (++count <= NAMED_MAX)
                 text = gs_arena_printf(a, "%s%s%s", text, count > 1 ? ", " : "",
                                        shares_rule_text(o, to->rule, a));
         }
     }
     if (count > NAMED_MAX)
         text = gs_arena_printf(a, "%s and %zu more", text, count - NAMED_MAX);
-    text = count > 0 ? gs_arena_printf(a, "%.*s keeps the requests of %s",
-                                       GS_SLICE_FMT(former->name.text), text)
+    text = count > 0 ? gs_arena_printf(a, "%.*s keeps the requests of %s", GS_SLICE_FMT(name), text)
                      : NULL;
     gs_free(was.items);
     gs_free(is.items);
