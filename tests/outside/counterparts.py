@@ -15,6 +15,7 @@ from lib.wait import BIN  # noqa: E402
 FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).parent / "outside")
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
 GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
+AGENT_PACKAGES = ["openai==3.76.1", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.8.0"]
 
 
 class Missing(Exception):
@@ -69,14 +70,25 @@ def java():
     return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath.read_text()]
 
 
-def python():
-    """A Python that has grpcio."""
-    venv = _cached("venv", " ".join(PYTHON_PACKAGES))
+def python(packages=PYTHON_PACKAGES):
+    """A Python that has these packages."""
+    venv = _cached("venv", " ".join(packages))
     if not (venv / "complete").exists():
         _run(sys.executable, "-m", "venv", venv)
-        _run(str(venv / "bin" / "pip"), "install", "-q", *PYTHON_PACKAGES)
+        _run(str(venv / "bin" / "pip"), "install", "-q", *packages)
         (venv / "complete").touch()
     return str(venv / "bin" / "python")
+
+
+def llama_server():
+    """The command that runs llama.cpp's server with a small model."""
+    program = conda("llama.cpp=9222=cpu*") / "bin" / "llama-server"
+    name, converter = "HuggingFaceTB/SmolLM2-135M-Instruct", HERE / "agents_model.py"
+    model = _cached("model", name + converter.read_text())
+    if not model.exists():
+        _run(python(AGENT_PACKAGES), converter, name, model.with_suffix(".part"))
+        model.with_suffix(".part").rename(model)
+    return [program, "--model", model]
 
 
 def guest_files():

@@ -1,0 +1,22 @@
+#!/usr/bin/python3
+"""Installs the SDKs, and runs agents_scenarios.py with them. All parts together take about 5 minutes.
+
+    errors, silence   the first target fails, hangs or stalls; after 20 calls, 95 of 100 must succeed
+    tokens            the node's counts equal those of llama.cpp
+    conversations     follow-ups with previous_response_id
+    replies           the node's own errors, and a long Retry-After
+    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`
+
+The first four parts need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
+"""
+import os
+import sys
+
+import counterparts
+
+try:
+    python = counterparts.python(counterparts.AGENT_PACKAGES)
+except counterparts.Missing as e:
+    print(f"SKIPPED {e}")
+    sys.exit(77)
+os.execv(python, [python, "-B", counterparts.HERE / "agents_scenarios.py", *sys.argv[1:]])
