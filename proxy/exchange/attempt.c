@@ -421,6 +421,10 @@ decide(struct exchange *x, const struct failure *why)
 
     retries_end(x);
     d = retry_decide(&f);
+    /* llama.cpp closes its connection after each stream, although it announces keep-alive. */
+    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->failover &&
+        !failover_has_usable(x))
+        d.action = RETRY_SAME;
     if (d.action == RETRY_OTHER && !retries_spend(x)) {
         f.over_budget = true;
         d = retry_decide(&f);

@@ -167,14 +167,21 @@ failover_pick(struct exchange *x, const struct endpoint *picked)
     return e;
 }
 
+bool
+failover_has_usable(const struct exchange *x)
+{
+    const struct endpoint *next = find_next(x);
+
+    return next && !balance_avoids(x->worker, next, &x->tried);
+}
+
 /* A slow response is better than none. So the time is limited only if another target can serve. */
 static uint64_t
 first_token_ms(const struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
-    const struct endpoint *next = o && o->first_token_ms > 0 ? find_next(x) : NULL;
 
-    if (!next || balance_avoids(x->worker, next, &x->tried) || names_stored_object(&x->head))
+    if (!o || o->first_token_ms == 0 || !failover_has_usable(x) || names_stored_object(&x->head))
         return 0;
     return o->first_token_ms;
 }

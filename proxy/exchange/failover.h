@@ -11,6 +11,7 @@ bool failover_on_refusal(struct exchange *x, unsigned status, enum reason r);
 
 /* Returns `picked`, or another target if that one has been silent for this caller. */
 const struct endpoint *failover_pick(struct exchange *x, const struct endpoint *picked);
+bool failover_has_usable(const struct exchange *x); /* a target: not tried, silent or ejected */
 /* The request is being sent. Returns the side that receives the response. */
 struct side *failover_open(struct exchange *x);
 /* Judges a final response. True: the request is retried, or the caller got an earlier error. */

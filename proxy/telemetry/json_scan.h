@@ -1,4 +1,4 @@
-/* json_scan.h - skips the text of a JSON string, for the lexers that read bodies while they pass. */
+/* json_scan.h - skips the text of a JSON string, for the lexers of streamed bodies. */
 #pragma once
 
 #ifdef __SSE2__

@@ -289,7 +289,7 @@ feed_json(struct tokens *t, char c)
     }
 }
 
-/* ---- the fast way: it has the effect of feed_json(), and stops before any control character ---- */
+/* ---- the fast way: like feed_json(), but it stops before any control character ---- */
 
 static const char *
 skim_string(struct tokens *t, const char *p, const char *end)

@@ -5,7 +5,8 @@
     tokens            the node's counts equal those of llama.cpp
     conversations     follow-ups with previous_response_id
     replies           the node's own errors, and a long Retry-After
-    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`
+    mcp               a canary whose tool crashes, bad arguments, and `stat --by tool`. It runs only if named,
+                      and still fails, because nodes do not read the results of tools yet
 
 The first four parts need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
 """

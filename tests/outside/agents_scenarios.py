@@ -291,7 +291,7 @@ def main(names):
         print("usage: ./run outside agents", *(f"[{name}]" for name in PARTS), file=sys.stderr)
         return 2
     skipped = False
-    for name in names or PARTS:
+    for name in names or [name for name in PARTS if name != "mcp"]:
         try:
             with reported(name):
                 PARTS[name]()

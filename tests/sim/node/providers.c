@@ -67,6 +67,19 @@ an_empty_account_is_ejected(struct mesh *m)
 }
 
 static void
+a_stale_connection_leads_to_no_ejected_target(struct mesh *m)
+{
+    uint32_t asked;
+
+    use_providers(m, "0s");
+    set_moods(m, "no_credit:400", "ok");
+    expect(m, repeat(m, 30, (struct ask){ CHAT }) == 30);
+    asked = m->instances[0].asked;
+    expect(m, repeat(m, 1, (struct ask){ CHAT, .how = "close", .then = "ok" }) == 1);
+    expect(m, m->instances[0].asked == asked);
+}
+
+static void
 no_caller_ejects_a_target(struct mesh *m)
 {
     static const struct ask asks[] = {
@@ -213,6 +226,7 @@ anything_at_any_time(struct mesh *m)
 
 const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(an_empty_account_is_ejected, "", WORKLOAD_HTTP),
+    SCENARIO(a_stale_connection_leads_to_no_ejected_target, "", WORKLOAD_HTTP),
     SCENARIO(no_caller_ejects_a_target, "", WORKLOAD_HTTP),
     SCENARIO(the_caller_gets_the_useful_error, "", WORKLOAD_HTTP),
     SCENARIO(the_caller_gets_the_useful_error, "_h2", WORKLOAD_HTTP2),
