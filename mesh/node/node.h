@@ -88,11 +88,12 @@ struct node {
     bool (*hides_record)(struct node *n, const struct model_record *r);
     struct collisions collisions;
     struct refusals refusals[UNSERVED_SCOPES];
-    uint64_t started_ms;                /* monotonic */
-    struct gs_fsm phase;                /* enum node_phase */
-    bool policy_lost;                   /* why it is not ready: mesh.state was damaged */
-    struct gs_list edits;               /* queue of edit.c; the first one is being applied */
-    struct gs_list confirms;            /* api/confirm.c: requests of other nodes that wait */
+    struct gs_wake *adopted; /* makes `records` check the changes that wait for adoption */
+    uint64_t started_ms;     /* monotonic */
+    struct gs_fsm phase;     /* enum node_phase */
+    bool policy_lost;        /* why it is not ready: mesh.state was damaged */
+    struct gs_list edits;    /* queue of edit.c; the first one is being applied */
+    struct gs_list confirms; /* api/confirm.c: requests of other nodes that wait */
     void (*on_flushed)(struct node *n); /* called after each flush of the model */
     unsigned port_tests;                /* api/check_network.c: in progress for other nodes */
     struct log_level *log;
@@ -160,8 +161,7 @@ void node_when_adopted(struct node *n, struct node_commit *c);
 /* Call c->done when no request of this node to a draining instance of `owner` is in flight; maybe
  * before this returns. Remove c->link from its list to stop this. */
 void node_when_drained(struct node *n, const struct gs_id *owner, struct node_commit *c);
-/* A worker has adopted a newer snapshot or ended a request to a draining instance, or the refusals
- * have advanced. Any thread. */
+/* A worker has adopted a newer snapshot, or ended a request to a draining instance. Any thread. */
 void node_records_adopted(void *records);
 void node_use_changed(struct node *n);                    /* calls instance_watch.use_changed */
 void node_meta(const struct node *n, struct gs_buf *out); /* appends this node's metadata */

@@ -37,7 +37,6 @@ struct node_records {
     struct gs_list commits;     /* saved, not yet adopted */
     struct gs_list drains;      /* node_when_drained() */
     struct gs_list watches;     /* struct own_watch */
-    struct gs_wake *adopted;    /* sent by workers: node_records_adopted() */
     struct gs_timer reap;       /* armed while there are old snapshots */
     struct gs_timer flush;      /* a change waits because of FLUSHES_PER_S */
     struct gs_timer due;        /* the next flush that is due without a change: model_due_ms() */
@@ -523,7 +522,7 @@ node_records_adopted(void *records)
 {
     struct node_records *r = records;
 
-    gs_wake_send(r->adopted);
+    gs_wake_send(r->node->adopted);
 }
 
 static void
@@ -553,7 +552,7 @@ node_when_adopted(struct node *n, struct node_commit *c)
     c->node = n;
     c->seq = snapshot_current(n->hub)->seq;
     gs_list_push_back(&n->records->commits, &c->link);
-    gs_wake_send(n->records->adopted); /* they may have adopted it before */
+    gs_wake_send(n->adopted); /* they may have adopted it before */
 }
 
 void
@@ -584,7 +583,7 @@ node_records_new(struct node *n)
     gs_list_init(&r->commits);
     gs_list_init(&r->drains);
     gs_list_init(&r->watches);
-    r->adopted = gs_wake_new(n->loop, on_worker, r);
+    n->adopted = gs_wake_new(n->loop, on_worker, r);
     external_lookups_init(&r->lookups, n, on_addresses);
     gs_timer_init(&r->reap, on_reap);
     gs_timer_init(&r->flush, on_flush);
@@ -599,7 +598,7 @@ node_records_stop(struct node_records *r)
     struct gs_loop *loop = r->node->loop;
 
     GS_ASSERT(gs_list_empty(&r->commits));
-    gs_wake_close(r->adopted);
+    gs_wake_close(r->node->adopted);
     external_lookups_stop(&r->lookups);
     gs_loop_disarm(loop, &r->reap);
     gs_loop_disarm(loop, &r->flush);

@@ -127,7 +127,7 @@ refusals_on_applied(struct refusals *r)
     r->state = REFUSALS_APPLIED;
     r->applied_seq = r->seq;
     gs_loop_disarm(r->node->loop, &r->timer);
-    node_records_adopted(r->node->records);
+    gs_wake_send(r->node->adopted);
 }
 
 static void
@@ -137,7 +137,7 @@ on_timer(struct gs_timer *t)
 
     if (r->state == REFUSALS_SENT)
         r->state = REFUSALS_OVERDUE;
-    node_records_adopted(r->node->records);
+    gs_wake_send(r->node->adopted);
 }
 
 void
@@ -158,7 +158,7 @@ refusals_stop(struct refusals *r)
     if (r->state == REFUSALS_STOPPED)
         return;
     gs_loop_disarm(r->node->loop, &r->timer);
-    node_records_adopted(r->node->records);
+    gs_wake_send(r->node->adopted);
     unserved_free(r->list);
     *r = (struct refusals){ NULL };
 }

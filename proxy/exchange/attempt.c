@@ -666,8 +666,13 @@ attempt_judge_status(struct exchange *x, const struct head *h)
     enum reason grpc = x->head.is_grpc && h->status == 200 ? call_read_status(x, h) : REASON_NONE;
     unsigned status = grpc != REASON_NONE ? reason_grpc_equivalent(grpc) : h->status;
 
-    if (status == 401 && x->attempt.has_key)
-        return failover_on_refusal(x, status, REASON_KEY_REFUSED);
+    if (status == 401 && x->attempt.has_key) {
+        failover_record_refusal(x, status, REASON_KEY_REFUSED);
+        if (attempt_fail_over(x, REASON_KEY_REFUSED))
+            return true;
+        x->reason = REASON_KEY_REFUSED;
+        return false;
+    }
     x->attempt.grpc = grpc;
     if (grpc != REASON_NONE)
         x->attempt.caller_erred = call_is_overdue(x);

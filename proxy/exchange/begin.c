@@ -10,6 +10,11 @@
 #include "proxy/telemetry/llm.h"
 #include "proxy/telemetry/trace.h"
 
+static const struct failover_actions failover_actions = {
+    attempt_fail_over, attempt_judge_status,    attempt_cancel,
+    exchange_fail,     exchange_begin_response, exchange_end_response,
+};
+
 static void
 count_request(struct exchange *x, const struct exchange_route *route, uint32_t stat)
 {
@@ -149,7 +154,7 @@ exchange_begin(struct worker *w, struct side *downstream, struct head *h,
     else if (!h->idempotent)
         llm_on_request(x);
     if (route->service->kind == SERVICE_TARGETS)
-        failover_begin(x);
+        failover_begin(x, &failover_actions);
     fault = rule_fault(route->rule, &w->loop->rng);
     x->fault = fault.status;
     if (fault.delay_ms > 0) {

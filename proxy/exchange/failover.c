@@ -30,6 +30,7 @@ struct failover {            /* in the arena of the exchange */
     uint64_t key;            /* of the caller and the current target, for silence.h */
     bool has_callers_key;    /* the current target got it */
     struct kept_error kept;
+    const struct failover_actions *actions;
 };
 
 /* ---- which requests ---- */
@@ -95,7 +96,7 @@ hash_caller(const struct exchange *x)
 }
 
 void
-failover_begin(struct exchange *x)
+failover_begin(struct exchange *x, const struct failover_actions *actions)
 {
     struct head *h = &x->head;
 
@@ -103,6 +104,7 @@ failover_begin(struct exchange *x)
         h->upgrade.len > 0 || !failover_is_model_call(h))
         return;
     x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
+    x->failover->actions = actions;
     if (x->route.subset->count > 1 && !h->idempotent)
         x->failover->caller = hash_caller(x);
     if (!x->llm && !llm_is_signed(h))
@@ -190,7 +192,7 @@ struct side *
 failover_open(struct exchange *x)
 {
     x->failover->has_callers_key = origin_has_callers_key(x);
-    x->failover->preview = preview_new(x, first_token_ms(x));
+    x->failover->preview = preview_new(x, first_token_ms(x), x->failover->actions->fail_over);
     return &x->failover->preview->side;
 }
 
@@ -258,19 +260,20 @@ send_kept(struct exchange *x, enum reason r)
     struct head *h = e.response ? &e.response->head : NULL;
 
     x->failover->kept.rank = RANK_NONE;
-    attempt_cancel(x, r);
+    x->failover->actions->cancel(x, r);
     x->to.origin = e.target;
     if (!h) {
-        exchange_fail(x, e.reason,
-                      gs_arena_printf(&x->arena, "%s, endpoint %s, and no fallback could serve",
-                                      reason_info(e.reason)->text, e.target));
+        x->failover->actions->fail(x, e.reason,
+                                   gs_arena_printf(&x->arena,
+                                                   "%s, endpoint %s, and no fallback could serve",
+                                                   reason_info(e.reason)->text, e.target));
         return;
     }
     if (!side_accepts(x->downstream, h)) {
-        exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+        x->failover->actions->fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
         return;
     }
-    exchange_begin_response(x, e.reason);
+    x->failover->actions->begin_response(x, e.reason);
     x->is_own_response = false;
     x->status = h->status;
     x->sent = e.response->len;
@@ -285,7 +288,7 @@ send_kept(struct exchange *x, enum reason r)
     if (e.response->len > 0)
         side_data(x->downstream, gs_slice(e.response->body, e.response->len));
     side_end(x->downstream);
-    exchange_end_response(x);
+    x->failover->actions->end_response(x);
 }
 
 bool
@@ -301,22 +304,12 @@ failover_on_own_error(struct exchange *x, enum reason r)
     return true;
 }
 
-static void
-record_refusal(struct exchange *x, unsigned status, enum reason r)
+void
+failover_record_refusal(struct exchange *x, unsigned status, enum reason r)
 {
     x->status = status;
     x->attempt.caller_erred = origin_has_callers_key(x);
     result_response(x, status, r);
-}
-
-bool
-failover_on_refusal(struct exchange *x, unsigned status, enum reason r)
-{
-    record_refusal(x, status, r);
-    if (attempt_fail_over(x, r))
-        return true;
-    x->reason = r;
-    return false;
 }
 
 static bool
@@ -354,7 +347,7 @@ record_error(struct exchange *x, const struct preview *p)
     enum reason r = refusal_of(x, p->blame);
 
     if (r != REASON_NONE) {
-        record_refusal(x, p->head.status, r);
+        failover_record_refusal(x, p->head.status, r);
         return r;
     }
     r = p->head.status < 400 ? REASON_STREAM_ERROR : REASON_NONE;
@@ -373,16 +366,16 @@ failover_on_response(struct exchange *x, const struct head *h)
     enum reason r = REASON_NONE;
 
     if (p->blame == BLAME_NOBODY)
-        return attempt_judge_status(x, h);
+        return x->failover->actions->judge_status(x, h);
     if (h->status == 404 && names_stored_object(&x->head))
         p->blame = BLAME_STORED;
     if (h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST) &&
         (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
-        if (attempt_judge_status(x, h)) /* `retries` of the rule decides */
+        if (x->failover->actions->judge_status(x, h)) /* `retries` of the rule decides */
             return true;
     } else {
         r = record_error(x, p);
-        if (wants_next(x, p) && attempt_fail_over(x, r))
+        if (wants_next(x, p) && x->failover->actions->fail_over(x, r))
             return true;
     }
     x->status = h->status;

@@ -4,10 +4,20 @@
 
 #include "proxy/exchange/exchange.h"
 
+struct failover_actions { /* how the exchange carries out the decisions; see exchange.h */
+    bool (*fail_over)(struct exchange *x, enum reason r);
+    bool (*judge_status)(struct exchange *x, const struct head *h);
+    void (*cancel)(struct exchange *x, enum reason r);
+    void (*fail)(struct exchange *x, enum reason r, const char *details);
+    void (*begin_response)(struct exchange *x, enum reason r);
+    void (*end_response)(struct exchange *x);
+};
+
 bool failover_is_model_call(const struct head *request);
-void failover_begin(struct exchange *x); /* sets x->failover for a model call */
-/* A target has refused the key or the account. True: the request goes to the next target. */
-bool failover_on_refusal(struct exchange *x, unsigned status, enum reason r);
+/* Sets x->failover for a model call. `actions` must outlive the exchange. */
+void failover_begin(struct exchange *x, const struct failover_actions *actions);
+/* A target has refused the key or the account. */
+void failover_record_refusal(struct exchange *x, unsigned status, enum reason r);
 
 /* Returns `picked`, or another target if that one has been silent for this caller. */
 const struct endpoint *failover_pick(struct exchange *x, const struct endpoint *picked);

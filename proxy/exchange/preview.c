@@ -229,12 +229,12 @@ on_timer(struct gs_timer *t)
     if (p->head.status < 400 && waited_ms < p->limit_ms)
         gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
     else if (p->head.status >= 400 || is_follow_up(p->exchange) ||
-             !attempt_fail_over(p->exchange, REASON_RESPONSE_TIMEOUT))
+             !p->on_late(p->exchange, REASON_RESPONSE_TIMEOUT))
         (void)release(p);
 }
 
 struct preview *
-preview_new(struct exchange *x, uint64_t limit_ms)
+preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
 {
     static const struct side_ops ops = { .head = on_head,
                                          .data = on_data,
@@ -249,6 +249,7 @@ preview_new(struct exchange *x, uint64_t limit_ms)
     p->side.ops = &ops;
     p->exchange = x;
     p->limit_ms = limit_ms;
+    p->on_late = on_late;
     p->content_ms = loop_of(p)->now_ms;
     gs_timer_init(&p->timer, on_timer);
     if (limit_ms > 0)

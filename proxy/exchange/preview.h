@@ -9,6 +9,9 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/telemetry/tokens.h"
 
+/* The first content is overdue. True: the attempt has ended. */
+typedef bool (*preview_late_cb)(struct exchange *x, enum reason r);
+
 struct preview { /* of one attempt; in the arena of the exchange */
     struct side side;
     struct exchange *exchange;
@@ -22,10 +25,11 @@ struct preview { /* of one attempt; in the arena of the exchange */
     uint64_t limit_ms;   /* for the first content; 0: none */
     uint64_t content_ms; /* when content last arrived, or else when the attempt began */
     uint64_t longest_ms; /* wait for content */
+    preview_late_cb on_late;
     struct gs_timer timer;
     struct tokens tokens; /* up to the first content */
 };
 
-struct preview *preview_new(struct exchange *x, uint64_t limit_ms);
+struct preview *preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late);
 void preview_stop(struct preview *p);
 uint64_t preview_waited_ms(const struct preview *p); /* for content, since the request was sent */
