@@ -252,7 +252,8 @@ deregister_waits_for_requests(struct mesh *m)
         struct call *held, *other;
 
         expect(m, add(old) == 200);
-        held = ask_start(m, &(struct ask){ "POST", "hold", .node = &m->nodes[round % 2] });
+        held = ask_start(
+            m, &(struct ask){ .method = "POST", .how = "hold", .node = &m->nodes[round % 2] });
         mesh_until(m, held->arrived > 0);
         expect(m, add(new) == 200);
         for (uint32_t i = 0; i < round / 2; i++)
@@ -260,7 +261,7 @@ deregister_waits_for_requests(struct mesh *m)
         start_removing(&a, old);
         mesh_run(m, 10 * SECOND);
         expect(m, !a.over && !held->over && all_reach(m, new));
-        other = ask_start(m, &(struct ask){ "POST", "hold" }); /* does not count */
+        other = ask_start(m, &(struct ask){ .method = "POST", .how = "hold" }); /* does not count */
         mesh_until(m, other->arrived > 0);
         instance_release(old);
         mesh_run(m, 200 * MS);
