@@ -15,8 +15,8 @@ import time
 import grpc
 from lib.wait import wait_for
 from parity_grpc import KEEP_ALIVE
-from parity_servers import (GO, GRPCIO, PATIENCE_S, GrpcGo, Grpcio, Http, HttpSocket, Mariadb, Nghttpd, Postgres,
-                            Redis, SharedGrpcio, Socket)
+from parity_servers import (GO, GRPCIO, PATIENCE_S, GrpcGo, Grpcio, GrpcSocket, Http, HttpSocket, Mariadb, Nghttpd,
+                            Postgres, Redis, SharedGrpcio, Socket)
 
 Scenario = collections.namedtuple("Scenario", "name kind expected run")
 SCENARIOS = []
@@ -76,8 +76,7 @@ def endings(who, order):
             results.add(rest(b))
         return results
 
-    @scenario(Socket, "complete", f"tcp_{who}_resets_slow_reader")
-    def _(server, to):
+    def resets_slow_reader(server, to, pause_s=0):
         a, b = ends(server, to)
         a.settimeout(2)
         sent = 0
@@ -86,7 +85,12 @@ def endings(who, order):
                 sent += a.send(bytes(1 << 16))
         acknowledged = sent - struct.unpack("i", fcntl.ioctl(a, termios.TIOCOUTQ, bytes(4)))[0]
         reset(a)
+        time.sleep(pause_s)
         return "complete" if int(rest(b, 0.1).split()[0]) >= acknowledged else "incomplete"
+
+    scenario(Socket, "complete", f"tcp_{who}_resets_slow_reader")(resets_slow_reader)
+    if who == "client":
+        scenario(Socket, "complete", "tcp_reader_pauses_after_reset")(lambda *args: resets_slow_reader(*args, 45))
 
 
 endings("client", 1)
@@ -119,6 +123,16 @@ def tcp_refuses(server, to):
 def tcp_vanishes(server, to):
     client, _ = server.connect(to), server.accept()
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
+    server.vanish()
+    client.sendall(b"query")
+    return rest(client)
+
+
+@scenario(Socket, "0 bytes, broken")
+def tcp_user_timeout(server, to):
+    client, _ = server.connect(to), server.accept()
+    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000)
+    client.settimeout(10)
     server.vanish()
     client.sendall(b"query")
     return rest(client)
@@ -169,6 +183,8 @@ request("http_offers_tls_to_http2", "200", *OFFER, kind=Nghttpd, expected="curl 
 request("http_offers_h2c", "text", "--http2", "-d", "text")
 request("http_1_0", "GET /", "--http1.0")
 request("http_host", "mine.example", "-H", "Host: mine.example")
+scenario(Http, False, "http_added_fields")(lambda server, to: "x-request-id" in output(*curl(to)))
+request("http_removed_fields", "Keep-Alive", "-H", "Keep-Alive: timeout=5")
 request("http_dots_in_path", "/a/../b//c%2F", path="/a/../b//c%2F")
 request("http_url_of_20_kb", "x" * 20000, path="/" + "x" * 20000)
 # https://github.com/istio/istio/issues/41881
@@ -195,6 +211,7 @@ response("http_chunked_204", "204", "HTTP/1.1 204 No Content\n" + CHUNKED + "\n"
 response("http_server_timing", "intid;desc=0a", OK + "Server-Timing: intid;desc=0a\nContent-Length: 0\n\n")
 response("http_reason_phrase", "200 Fine", "HTTP/1.1 200 Fine\nContent-Length: 0\n\n")
 response("http_body_until_close", "text", "HTTP/1.0 200 OK\n\ntext")
+response("http_cut_response", "", OK + "Content-Length: 9\n\ntext", expected="curl error 18")
 response("http_no_response", "", "", expected="curl error 52")
 
 
@@ -202,6 +219,18 @@ response("http_no_response", "", "", expected="curl error 52")
 def http_refuses(server, to):
     server.listener.close()
     return verdict(output(*curl(to)), "")
+
+
+@scenario(HttpSocket, b"rest")
+def http_upload_after_last_response(server, to):
+    client = server.connect(to)
+    client.sendall(b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\n")
+    s = server.accept()
+    s.recv(1 << 16)
+    s.sendall(b"HTTP/1.1 202 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+    client.recv(1 << 16)
+    client.sendall(b"rest")
+    return s.recv(4) or "lost"
 
 
 @scenario(HttpSocket, "0 bytes, closed; 0 bytes, closed")
@@ -248,6 +277,26 @@ def grpc_server_freezes(server, to):
 def grpc_patient_keep_alive(server, to):
     call = opened(method(server, to, "hold", [(k, 600000 if "timeout" in k else v) for k, v in KEEP_ALIVE])())
     server.process.send_signal(signal.SIGSTOP)
+    return call.code().name
+
+
+@scenario(Grpcio, "waits")
+def grpc_neighbour_has_keep_alive(server, to):
+    """Several clients, so that two share a worker."""
+    calls = [opened(method(server, to, "hold", KEEP_ALIVE if i % 3 else ())()) for i in range(48)]
+    server.process.send_signal(signal.SIGSTOP)
+    return "ends" if any(call.code().name == "UNAVAILABLE" for call in calls[::3]) else "waits"
+
+
+@scenario(GrpcSocket, "CANCELLED")
+def grpc_server_resets(server, to):
+    call, s = method(server, to, "hold")(), server.accept()
+    s.sendall(b"\0\0\0\4\0\0\0\0\0")  # SETTINGS
+    reader = s.makefile("rb")
+    reader.read(24)
+    while (header := reader.read(9))[3] != 1:
+        reader.read(int.from_bytes(header[:3], "big"))
+    s.sendall(b"\0\0\4\3\0" + header[5:] + b"\0\0\0\x08")  # RST_STREAM with CANCEL
     return call.code().name
 
 

@@ -76,6 +76,10 @@ class HttpSocket(Socket):
     protocol = "http"
 
 
+class GrpcSocket(Socket):
+    protocol = "grpc"
+
+
 class Http(Server):
     """Responds with the request."""
     protocol, is_shared = "http", True
