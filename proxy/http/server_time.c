@@ -288,7 +288,7 @@ waits_for_client(struct conn *base)
         return false;
     if (c->conn.stream->queue.bytes > 0)
         return stream_stalled_ms(base->stream) >= BUDGET_CHECK_MS;
-    return !gs_fsm_is(&c->fsm, CONN_BUSY) ||
+    return !gs_fsm_is(&c->fsm, CONN_BUSY) || (c->eof && stream_peer_left(base->stream)) ||
            (c->request_state == REQUEST_RECEIVING && !c->switched &&
             c->loop->now_ms - c->input_ms >= BUDGET_CHECK_MS);
 }

@@ -273,7 +273,9 @@ request_reset(struct side *to, enum reason why)
 {
     struct client_conn *c = conn_of(to);
 
-    (void)why;
+    /* If the node ends the connection, such as one to a former primary, no more bytes arrive. */
+    if (c->switched && why != REASON_CLIENT_LEFT && why != REASON_NONE)
+        stream_end_on_exit(c->up.stream, STREAM_EOF);
     c->response = NULL;
     upstream_close(&c->up);
 }

@@ -171,6 +171,20 @@ def test_connections_follow_the_primary(mesh):
     expect_reset(b"2", lambda: n.cli("deregister", "db", new.address, "--close", "--no-wait"))
 
 
+def test_close_resets_a_server_that_does_not_read(mesh):
+    host = new_address()
+    n = mesh.node(proxy={"forward": forward(host, db=7001)})
+    with socket.create_server((new_address(), 5181)) as listener:
+        address = "%s:%d" % listener.getsockname()
+        n.cli("register", "--port", "7001", "--protocol", "tcp", "--health", "off", "db", address)
+        with connect(host, 7001) as client, listener.accept()[0] as server:
+            client.settimeout(0.2)  # a pause that is too short only makes the case easier
+            with contextlib.suppress(TimeoutError):
+                client.sendall(bytes(64 << 20))
+            n.cli("deregister", "db", address, "--close", "--no-wait")
+            wait_for("the reset", lambda: server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+
+
 def test_close_does_not_wait_for_another_instance(mesh):
     host, apps = new_address(), {"one": (7001, Echo(b"1")), "two": (7002, Echo(b"2"))}
     there = mesh.node()

@@ -306,6 +306,29 @@ closed_sockets_leave_descriptors_for_others(void **state)
     assert_int_equal(close(first_peer), 0);
 }
 
+static void
+closed_sockets_get_a_quarter_of_the_descriptors(void **state)
+{
+    struct rlimit usual;
+    int count = 0;
+
+    (void)state;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    for (int i = 0; i < 30; i++) {
+        assert_int_equal(dup2(peer, 200 + i), 200 + i); /* keeps the numbers of the loop low */
+        assert_int_equal(close(peer), 0);
+        assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 100, usual.rlim_max }), 0);
+        (void)reset_with_output();
+        assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+        assert_int_equal(connect_peer(), 0);
+    }
+    GS_LIST_EACH(n, &loop->remains)
+        count++;
+    assert_in_range(count, 1, 25);
+    for (int i = 0; i < 30; i++)
+        assert_int_equal(close(200 + i), 0);
+}
+
 /* The handshake never ends, so OpenSSL keeps its buffers. */
 static void
 openssl_is_counted(void **state)
@@ -341,6 +364,7 @@ main(void)
         TEST(a_reset_does_not_wait_for_a_peer_that_only_writes),
         TEST(a_reset_does_not_wait_while_memory_is_tight),
         TEST(closed_sockets_leave_descriptors_for_others),
+        TEST(closed_sockets_get_a_quarter_of_the_descriptors),
         TEST(openssl_is_counted),
     };
 

@@ -25,6 +25,8 @@ struct closed_socket {
     int unacknowledged;      /* bytes, at remains.moved_ms */
 };
 
+static _Atomic size_t closed_count; /* in all loops, because they share the descriptors */
+
 static int
 queued_bytes(int fd, unsigned long which)
 {
@@ -81,6 +83,7 @@ free_closed(struct closed_socket *c)
     gs_list_remove(&c->remains.link);
     gs_blocks_clear(&c->output, &c->loop->blocks);
     (void)close(c->memory.fd);
+    closed_count--;
     gs_free(c);
 }
 
@@ -218,11 +221,14 @@ keep_closed(struct gs_loop *l, int fd, struct gs_blocks output)
     struct closed_socket *c;
     struct rlimit files;
 
-    /* The kernel assigns the lowest free number, so half of all descriptors are in use. During
-     * an overrun, the budget holds pointers to the remains, and closes them itself. */
+    /* These sockets get a quarter of the descriptors. The kernel assigns the lowest free number, so
+     * a high one shows that others need them. During an overrun, the budget holds pointers to the
+     * remains, and closes them itself. */
     if (!gs_list_empty(&l->remains) && !l->blocks.overrun &&
-        getrlimit(RLIMIT_NOFILE, &files) == 0 && (rlim_t)fd >= files.rlim_cur / 2)
+        getrlimit(RLIMIT_NOFILE, &files) == 0 &&
+        ((rlim_t)fd >= files.rlim_cur / 2 || closed_count >= files.rlim_cur / 4))
         reset_closed(l->remains.next);
+    closed_count++;
     c = gs_alloc(sizeof(*c));
     *c = (struct closed_socket){
         .remains = { .moved_ms = l->now_ms, .peer_hash = hash_peer, .shed = reset_closed },
