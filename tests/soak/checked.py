@@ -4,17 +4,14 @@ The hostile peers can keep their event loop busy for seconds. A client in that l
 meanwhile, so it would not be a well-behaved one.
 """
 import asyncio
-import contextlib
 import logging
 import multiprocessing
-import os
 import types
 
 import clients
 import ledger
 
 REPORT_S = 0.5
-NOBODY = 65534
 
 
 async def run(seed, count, nodes, stop):
@@ -39,8 +36,6 @@ async def run(seed, count, nodes, stop):
 
 
 def main(*args):
-    with contextlib.suppress(OSError):  # needs root
-        os.setuid(NOBODY)
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
     asyncio.run(call(*args))
 
