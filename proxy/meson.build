@@ -117,6 +117,7 @@ proxy_sources = files(
     'telemetry/access.c',
     'telemetry/access_format.c',
     'telemetry/details.c',
+    'telemetry/estimate.c',
     'telemetry/llm.c',
     'telemetry/relayed.c',
     'telemetry/tap.c',

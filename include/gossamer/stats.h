@@ -45,6 +45,9 @@ enum stat_tokens {
     TOKENS_RELAYED, /* input and output that a later hop has counted instead */
     TOKENS_UNKNOWN, /* responses without a count */
     TOKENS_PARTIAL, /* responses that ended before their final count */
+    /* What those two kinds of responses have not reported. No exact count includes these. */
+    TOKENS_ESTIMATED_INPUT,
+    TOKENS_ESTIMATED_OUTPUT,
     TOKENS
 };
 enum stat_timing { TIME_FIRST_TOKEN, TIME_GAP, TIME_TOTAL, TIMINGS };

@@ -124,11 +124,13 @@ static void
 write_models(struct metrics_row *r, unsigned which)
 {
     static const struct metrics_buckets buckets = { many, GS_COUNT(many), 1e6 };
-    static const char *const types[TOKENS] = { "input",   "output",  "cached",
-                                               "relayed", "unknown", "partial" };
+    static const char *const types[TOKENS] = { "input",   "output",  "cached", "relayed",
+                                               "unknown", "partial", "input",  "output" };
     static const unsigned families[TOKENS] = { [TOKENS_RELAYED] = TOKENS_RELAYED,
                                                [TOKENS_UNKNOWN] = TOKENS_UNKNOWN,
-                                               [TOKENS_PARTIAL] = TOKENS_UNKNOWN };
+                                               [TOKENS_PARTIAL] = TOKENS_UNKNOWN,
+                                               [TOKENS_ESTIMATED_INPUT] = TOKENS_ESTIMATED_INPUT,
+                                               [TOKENS_ESTIMATED_OUTPUT] = TOKENS_ESTIMATED_INPUT };
     size_t common = r->labels.len;
 
     for (size_t i = 0; i < r->key->models.count; i++) {
@@ -196,6 +198,9 @@ static const struct metrics_streamed families[] = {
     { "gossamer_llm_uncounted_responses_total", "counter",
       "Responses of language models whose token count is unknown or partial.", write_models,
       TIMINGS + TOKENS_UNKNOWN },
+    { "gossamer_llm_estimated_tokens_total", "counter",
+      "An estimate of the tokens that language models have not reported.", write_models,
+      TIMINGS + TOKENS_ESTIMATED_INPUT },
     { "gossamer_llm_time_to_first_token_seconds", "histogram",
       "Time from the request to the first event with generated text.", write_models,
       TIME_FIRST_TOKEN },

@@ -33,6 +33,18 @@ bytes_text(struct gs_arena *arena, double bytes)
     return gs_arena_printf(arena, "%.*f %s", unit > 0, bytes, units[unit]);
 }
 
+static const char *
+tokens_text(struct gs_arena *arena, const struct tree *row, const char *key)
+{
+    double exact = ask_number(row, key);
+    double estimated = ask_number(row, gs_arena_printf(arena, "estimated_%s", key));
+
+    if (estimated == 0)
+        return gs_arena_printf(arena, "%.0f", exact);
+    return exact == 0 ? gs_arena_printf(arena, "~%.0f", estimated)
+                      : gs_arena_printf(arena, "%.0f + ~%.0f", exact, estimated);
+}
+
 static double
 wall_seconds(void)
 {
@@ -96,6 +108,8 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         return gs_arena_printf(arena, "%.1f", number);
     case LIST_BYTES:
         return bytes_text(arena, number);
+    case LIST_TOKENS:
+        return tokens_text(arena, row, c->key);
     case LIST_SPAN_MS:
         return number < 1000 ? gs_arena_printf(arena, "%.1f ms", number)
                              : list_age_text(arena, number / 1000);

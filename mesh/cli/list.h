@@ -25,6 +25,7 @@ enum list_form {
     LIST_MS,      /* 1.234 is "1.2 ms" */
     LIST_RATE,    /* one decimal */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */
+    LIST_TOKENS,  /* with the field estimated_KEY, if that is not 0: "1200 + ~340" */
     LIST_SPAN_MS, /* 200000 is "3m20s"; less than a second: as LIST_MS */
     LIST_AGE,     /* seconds since 1970: how long ago, "3m20s" */
     LIST_AGE_MS,  /* the same in milliseconds */

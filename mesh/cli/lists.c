@@ -181,6 +181,50 @@ print_table(const struct listing *l, size_t rows_max)
     print_without_effect(l->ask.root);
 }
 
+/* A second table of `stat`, for the services that are language models. */
+static void
+print_tokens(struct listing *l)
+{
+    static const struct list_column all[] = {
+        { "SERVICE", "service", LIST_TEXT, false },
+        { "NAMESPACE", "namespace", LIST_TEXT, false },
+        { "SUBSET", "subset", LIST_TEXT, false },
+        { "VERSION", "version", LIST_TEXT, false },
+        { "CALLER", "caller", LIST_TEXT, false },
+        { "NODE", "node", LIST_TEXT, false },
+        { "INPUT TOKENS", "input_tokens", LIST_TOKENS, false },
+        { "OUTPUT TOKENS", "output_tokens", LIST_TOKENS, false },
+        { "UNKNOWN", "usage_unknown", LIST_TEXT, true },
+        { "PARTIAL", "usage_partial", LIST_TEXT, false },
+        { "FIRST TOKEN P50", "first_token_p50_ms", LIST_MS, false },
+        { "P99", "first_token_p99_ms", LIST_MS, false },
+    };
+    const struct tree *list = ask_list(l->ask.root, "stat");
+    struct list_column columns[GS_COUNT(all)];
+    struct tree models = { .items = gs_arena_alloc(&l->ask.arena, list->count * sizeof(void *)) };
+    double uncounted = 0;
+    size_t n = 0;
+
+    for (size_t i = 0; i < list->count; i++) {
+        struct tree *row = list->items[i];
+        double marked = ask_number(row, "usage_unknown") + ask_number(row, "usage_partial");
+
+        if (ask_number(row, "input_tokens") + ask_number(row, "output_tokens") + marked > 0)
+            models.items[models.count++] = row;
+        uncounted += marked;
+    }
+    if (models.count == 0)
+        return;
+    for (size_t i = 0; i < GS_COUNT(all); i++) {
+        if (any_row_has(&models, all[i].key))
+            columns[n++] = all[i];
+    }
+    (void)printf("\n");
+    list_print(columns, n, models.items, models.count, l->ask.format);
+    if (uncounted > 0)
+        (void)printf("\n~ marks an estimate. Responses without a final count: %.0f.\n", uncounted);
+}
+
 /* Redraws the terminal every second, until a signal or an error ends it. */
 static int
 watch(const struct listing *first)
@@ -254,6 +298,8 @@ run(const struct list_command *command, int argc, char **argv)
     code = has_service ? fetch_list(&l) : fetch(&l, command->name, NULL, l.operand);
     if (code == CLI_GO_ON && !ask_print_json(&l.ask)) {
         print_table(&l, SIZE_MAX);
+        if (command->kind == LIST_STAT && count(&l) > 0)
+            print_tokens(&l);
         if (command->kind != LIST_PLAIN)
             print_period(&l);
     }
@@ -365,6 +411,8 @@ cmd_stat(int argc, char **argv)
         "There, a 429 is no success either.\n"
         "TCP: a connection is a request once it has ended or failed, and its latency is the time\n"
         "to connect. RECEIVED is from clients. DURATION is the mean of the closed connections.\n"
+        "Language models get a second table, with their tokens and the time to the first one.\n"
+        "~ marks an estimate for responses without a final count. PARTIAL: streams that broke.\n"
         "With -o wide, json or yaml, the default is --by node.",
         columns,
         GS_COUNT(columns),
@@ -402,8 +450,8 @@ static const struct list_column edge_columns[] = {
     { "CODES", "codes", LIST_ITEMS, true },
     { "FLAGS", "flags", LIST_ITEMS, true },
     { "GRPC ERRORS", "grpc_errors", LIST_ITEMS, true },
-    { "INPUT TOKENS", "input_tokens", LIST_TEXT, true },
-    { "OUTPUT TOKENS", "output_tokens", LIST_TEXT, true },
+    { "INPUT TOKENS", "input_tokens", LIST_TOKENS, true },
+    { "OUTPUT TOKENS", "output_tokens", LIST_TOKENS, true },
     { "UNKNOWN", "usage_unknown", LIST_TEXT, true },
     { "PARTIAL", "usage_partial", LIST_TEXT, true },
     { "RELAYED TOKENS", "relayed_tokens", LIST_TEXT, true },
@@ -420,6 +468,7 @@ cmd_edges(int argc, char **argv)
         "process, and the rest covers the last minute. With --since or --until, all figures cover\n"
         "that period. SECURED: no request crossed the network without TLS.\n"
         "UNKNOWN and PARTIAL: responses of models with no token count, or with an incomplete one.\n"
+        "~ marks an estimate of the tokens that these responses have not reported.\n"
         "RELAYED TOKENS: the service has passed them on; they count at its own call to the model.",
         edge_columns,
         GS_COUNT(edge_columns),

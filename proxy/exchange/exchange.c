@@ -311,6 +311,8 @@ request_data(struct side *to, struct gs_slice bytes)
 
     if (x->received == 0 && bytes.len > 0 && bytes.ptr[0] == '{')
         llm_on_body(x, bytes);
+    if (x->llm || x->has_prompt)
+        estimate_feed(&x->prompt, x->received, bytes);
     x->received += bytes.len;
     x->uploaded_ns = x->worker->loop->now_ns;
     x->moved_ms = x->worker->loop->now_ms;

@@ -8,6 +8,7 @@
 #include "proxy/route/affinity.h"
 #include "proxy/mesh.h"
 #include "proxy/telemetry/access.h"
+#include "proxy/telemetry/estimate.h"
 #include "proxy/upstream/balance.h"
 #include "proxy/upstream/knock.h"
 #include "proxy/upstream/pool.h"
@@ -105,6 +106,7 @@ struct exchange {
     const char *details;              /* of the error response; NULL: none */
     unsigned fault;                   /* status of an injected fault; 0: none */
     uint64_t received, sent;          /* bytes of the bodies */
+    struct estimate prompt;           /* of the request's body, if that may be a prompt */
     struct gs_fsm fsm;
     enum request_body body_state; /* can the body that arrived so far be sent again? */
     bool request_ended, response_ended;

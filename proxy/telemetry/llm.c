@@ -16,6 +16,7 @@ struct llm_watch { /* in the arena of the exchange */
     bool is_unreadable, is_complete;
     struct relayed_usage announced; /* the last usage that relayed_put() got */
     uint64_t token_ns;              /* the last one */
+    uint64_t text_events;
 };
 
 /* These are never written. They spare most requests the memory of a watch. */
@@ -290,6 +291,7 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
             gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->started_ns) / 1000);
         }
         l->token_ns = now_ns;
+        l->text_events++;
     }
     if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
         announce(x); /* before the relay gets these bytes */
@@ -334,6 +336,36 @@ expects_usage(const struct exchange *x)
            (x->reason == REASON_CLIENT_LEFT || x->reason == REASON_RESPONSE_TIMEOUT);
 }
 
+/* Without a usage, a caller that leaves looks like an SDK that does not wait for the last chunk. */
+static bool
+is_partial(const struct exchange *x)
+{
+    const struct llm_watch *l = x->llm;
+    const struct tokens *t = &l->tokens;
+
+    if (t->has_usage)
+        return t->is_first_count || (t->is_running_count && (!l->is_complete || t->has_error));
+    return l->text_events > 0 &&
+           (t->has_error || (!l->is_complete && x->reason != REASON_CLIENT_LEFT));
+}
+
+/* An event has about one token. */
+static void
+count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens mark)
+{
+    const struct llm_watch *l = x->llm;
+    uint64_t output = tokens_count(&l->tokens, TOKENS_OUTPUT);
+
+    stat_add(&m->tokens[mark], 1);
+    counter_add(&x->worker->counters.llm_no_usage, 1);
+    if (!l->is_model && !x->has_prompt) /* an agent may pass on the events of its own call */
+        return;
+    if (tokens_count(&l->tokens, TOKENS_INPUT) == 0)
+        stat_add(&m->tokens[TOKENS_ESTIMATED_INPUT], estimate_tokens(&x->prompt, x->received));
+    if (l->text_events > output)
+        stat_add(&m->tokens[TOKENS_ESTIMATED_OUTPUT], l->text_events - output);
+}
+
 void
 llm_end(struct exchange *x)
 {
@@ -357,11 +389,10 @@ llm_end(struct exchange *x)
             stat_add(&m->tokens[kind], tokens_count(t, kind));
         for (enum stat_tokens kind = 0; kind < GS_COUNT(m->squares); kind++)
             stat_add(&m->squares[kind], tokens_count(t, kind) * tokens_count(t, kind));
-        stat_add(&m->tokens[TOKENS_PARTIAL],
-                 t->is_first_count || (t->is_running_count && !x->llm->is_complete));
+        if (is_partial(x))
+            count_estimate(x, m, TOKENS_PARTIAL);
     } else if (expects_usage(x)) {
-        stat_add(&m->tokens[TOKENS_UNKNOWN], 1);
-        counter_add(&w->counters.llm_no_usage, 1);
+        count_estimate(x, m, is_partial(x) ? TOKENS_PARTIAL : TOKENS_UNKNOWN);
     }
     if (t->has_usage)
         announce(x);

@@ -1,6 +1,7 @@
 """Language-model providers and MCP: paths, model names, corporate proxies, tokens and sessions."""
 import gzip
 import json
+import re
 import select
 import socket
 
@@ -213,6 +214,23 @@ def test_counts_that_are_unknown_or_partial(mesh):
     wait_for("the edge", lambda: [(e["input_tokens"], e["output_tokens"], e["usage_unknown"], e["usage_partial"])
                                   for e in n.json("edges")["edges"] if e["requests"] == 5] == [(114, 24, 1, 1)])
     assert n.counter("gossamer_llm_uncounted_responses_total", type="partial") == 1
+
+
+def test_stat_shows_tokens_and_marks_estimates(mesh):
+    app = Canned("a")
+    mesh.apps.append(app)
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}"]}])
+    text = {"model": "m", "choices": [{"delta": {"content": "a"}}]}
+    prompt = b'{"model": "m", "messages": "%s", "image": "%s"}' % (b"word " * 196 + b"end", b"AbC+" * 64000)
+    for app.raw in response(text, USAGE), response(text, text, text):
+        n.ask("POST", "/v1/chat/completions", host="llm", body=prompt)
+    wait_for("both responses", lambda: n.counter("gossamer_llm_uncounted_responses_total", type="unknown") == 1)
+    assert [n.counter(f"gossamer_llm_{name}_total", type=kind)
+            for name in ("tokens", "estimated_tokens") for kind in ("input", "output")] == [100, 20, 256, 3]
+    header, row = (re.split("  +", line) for line in n.cli("stat")[0].split("\n\n")[1].splitlines())
+    cells = dict(zip(header, row))
+    assert (cells["INPUT TOKENS"], cells["OUTPUT TOKENS"]) == ("100 + ~256", "20 + ~3")
+    assert cells["FIRST TOKEN P50"].endswith(" ms")
 
 
 class Canned(App):

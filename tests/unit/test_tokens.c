@@ -8,6 +8,7 @@
 
 #include <gossamer/base/check.h>
 
+#include "proxy/telemetry/estimate.h"
 #include "proxy/telemetry/tokens.h"
 
 static const struct row {
@@ -146,11 +147,52 @@ errors_are_found(void **state)
     }
 }
 
+/* Each body has 4,096 bytes of text, 65,536 of a repeated part, and 4,096 of text again. */
+static void
+estimates_leave_out_base64(void **state)
+{
+    static const struct {
+        const char *part;
+        bool is_data;
+    } cases[] = {
+        { "Some plain words, and more of them. ", false },
+        { "iVBORw0KGgoAAAANSUhEUgAAB+AAAAQ/CAYAAADo08FDAAAABHNCSVQICAgIfAhkiA", true },
+        { "iVBORw0KGgoAAAANSUhEUgAAB\\u002BAAAAQ\\/CAYAAADo08FDAAAABHNCSVQICAg\\n", true },
+        { "iVBORw0KGgoAAAANSUhEUgAAB-AAAAQ_CAYAAADo08FDAAAABHNCSVQICAgIfAhkiA", true },
+        { "\\u4f60\\u597d", false },
+        { "\xe4\xbd\xa0\xe5\xa5\xbd", false },
+        { "1234,567,", false },
+    };
+    static const size_t pieces[] = { 1, 7, 64, 255, 256, 1000, 73728 };
+    static char body[73728];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        for (size_t at = 0; at < sizeof(body); at++) {
+            const char *part = cases[at < 4096 || at >= 4096 + 65536 ? 0 : i].part;
+
+            body[at] = part[at % strlen(part)];
+        }
+        for (size_t k = 0; k < GS_COUNT(pieces); k++) {
+            struct estimate e = { 0 };
+
+            for (size_t at = 0, left = sizeof(body); left > 0; left = sizeof(body) - at) {
+                size_t len = left < pieces[k] ? left : pieces[k];
+
+                estimate_feed(&e, at, gs_slice(body + at, len));
+                at += len;
+            }
+            assert_int_equal(estimate_tokens(&e, sizeof(body)), cases[i].is_data ? 2048 : 18432);
+        }
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
-                                        cmocka_unit_test(errors_are_found) };
+                                        cmocka_unit_test(errors_are_found),
+                                        cmocka_unit_test(estimates_leave_out_base64) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

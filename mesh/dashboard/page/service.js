@@ -129,8 +129,12 @@ function endpointPanel(endpoints) {
 }
 
 function tokenPanel(rows) {
-  const models = [...sumBy(rows, (row) => row.model)].filter(([, r]) => r.input_tokens + r.output_tokens + r.usage_unknown > 0);
-  const tokens = (title, name) => ({ title, number: true, cell: ([, row]) => `${short(row[name])} tokens` });
+  const models = [...sumBy(rows, (row) => row.model)]
+    .filter(([, r]) => r.input_tokens + r.output_tokens + r.usage_unknown + r.usage_partial > 0);
+  const amount = (exact, estimated) => [(exact || !estimated) && short(exact), estimated && `about ${short(estimated)}`]
+    .filter(Boolean).join(' + ');
+  const tokens = (title, name) => (
+    { title, number: true, cell: ([, row]) => `${amount(row[name], row[`estimated_${name}`])} tokens` });
   return models.length > 0 && panel('Tokens by model', {}, table([
     { title: 'Model', cell: ([name]) => h('strong', name || 'unknown') },
     tokens('Input', 'input_tokens'), tokens('Output', 'output_tokens'),

@@ -9,7 +9,8 @@ const DEGRADED_SHARE = 0.001;
 
 const COUNTS = ['requests', 'failed', 'cancelled', 'client_errors', 'retries', 'first_attempts',
   'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
-  'open_connections', 'active', 'usage_unknown', 'usage_partial'];
+  'open_connections', 'active', 'usage_unknown', 'usage_partial', 'estimated_input_tokens',
+  'estimated_output_tokens'];
 const QUANTILES = ['p50_ms', 'p95_ms', 'p99_ms', 'first_token_p95_ms'];
 const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
 

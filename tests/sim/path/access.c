@@ -174,6 +174,66 @@ events_for_hours(struct mesh *m)
     expect(m, got.times[TIME_TOTAL].sum_us / 60000000 == 360);
 }
 
+#define TEXT_EVENT "data: {\"model\":\"m\",\"delta\":{\"content\":\"a\"}}\n\n"
+#define FIRST_COUNT                                                                                \
+    "data: {\"message\":{\"model\":\"m\",\"usage\":{\"input_tokens\":9,\"output_tokens\":2}}}\n\n"
+#define FINAL_COUNT "data: {\"usage\":{\"input_tokens\":9,\"output_tokens\":4}}\n\n"
+#define ERROR_EVENT "data: {\"error\":{\"message\":\"overloaded\"}}\n\n"
+
+/* A prompt of 40 bytes gets a stream with five events of text. */
+static void
+counts_are_complete_or_marked(struct mesh *m)
+{
+    enum ending { ENDS, BREAKS, CALLER_LEAVES };
+    static const struct {
+        const char *first, *last;
+        enum ending ending;
+        uint64_t tokens[TOKENS]; /* input, output, -, -, unknown, partial, and the two estimates */
+    } rows[] = {
+        { NULL, FINAL_COUNT, ENDS, { 9, 4 } },
+        { FIRST_COUNT, FINAL_COUNT, BREAKS, { 9, 4 } },
+        { NULL, NULL, ENDS, { 0, 0, 0, 0, 1, 0, 10, 5 } },
+        { NULL, NULL, CALLER_LEAVES, { 0, 0, 0, 0, 1, 0, 10, 5 } },
+        { NULL, NULL, BREAKS, { 0, 0, 0, 0, 0, 1, 10, 5 } },
+        { NULL, ERROR_EVENT, ENDS, { 0, 0, 0, 0, 0, 1, 10, 5 } },
+        { FIRST_COUNT, NULL, BREAKS, { 9, 2, 0, 0, 0, 1, 0, 3 } },
+        { FIRST_COUNT, NULL, CALLER_LEAVES, { 9, 2, 0, 0, 0, 1, 0, 3 } },
+    };
+    struct stat_model_sum before = { .name = "" }, got = before;
+    char request[256], body[40];
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++, before = got) {
+        struct call *c = call_new(m, &(struct ask){ "POST", .how = "hold", .body = sizeof(body) });
+        struct line *l = line_open(m, &m->nodes[0]);
+
+        body_fill(body, sizeof(body), c->id * 8, 0);
+        (void)snprintf(request, sizeof(request),
+                       "POST /v1/chat/completions HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n"
+                       "content-length: 40\r\n\r\n%.40s",
+                       (unsigned long long)c->id, body);
+        line_say(l, request);
+        mesh_until(m, m->instances[0].held == i + 1);
+        instance_say(&m->instances[0], "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n"
+                                       "connection: close\r\ntransfer-encoding: chunked\r\n\r\n");
+        if (rows[i].first)
+            send_event(m, l, rows[i].first, SECOND);
+        for (int k = 0; k < 5; k++)
+            send_event(m, l, TEXT_EVENT, SECOND);
+        if (rows[i].last)
+            send_event(m, l, rows[i].last, SECOND);
+        if (rows[i].ending != CALLER_LEAVES)
+            instance_say(&m->instances[0], rows[i].ending == ENDS ? "0\r\n\r\n" : "no chunk\r\n");
+        mesh_run(m, SECOND);
+        line_close(l);
+        mesh_run(m, 5 * SECOND);
+        proxy_stat_callers(m->nodes[0].proxy,
+                           snapshot_current(m->nodes[0].hub)->services[0]->subsets[0].stat_out,
+                           copy_model, &got);
+        for (size_t k = 0; k < TOKENS; k++)
+            expect(m, got.tokens[k] - before.tokens[k] == rows[i].tokens[k]);
+    }
+}
+
 const struct scenario_of_path access_scenarios[] = {
     { "access.every_request_has_a_line", every_request_has_a_line,
       .setup = { .timeouts = { .response_ms = 1000,
@@ -188,5 +248,7 @@ const struct scenario_of_path access_scenarios[] = {
     { "access.both_sides_measure_alike", both_sides_measure_alike, .setup = { .instances = 1 } },
     { "access.events_for_hours", events_for_hours,
       .setup = { .instances = 1, .timeouts = { .response_ms = 1000 } } },
+    { "access.counts_are_complete_or_marked", counts_are_complete_or_marked,
+      .setup = { .instances = 1, NO_EJECTION } },
     { NULL },
 };
