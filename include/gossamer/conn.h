@@ -15,6 +15,7 @@ struct conn_usage {
     uint64_t quiet_ms;   /* how long nothing has moved, maybe because of the server */
     bool idle;           /* no request is in flight */
     bool shared;         /* it carries the requests of many clients */
+    uintptr_t endpoint;  /* see side_endpoint() */
 };
 
 typedef void (*conn_shed_cb)(struct gs_list *link);

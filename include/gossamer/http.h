@@ -22,8 +22,9 @@ struct side_ops {
     size_t (*room)(struct side *to);                   /* how many bytes of data it accepts now */
     /* The other side has room again: send more. NULL: it never waits for room. */
     void (*resume)(struct side *to);
-    size_t (*held)(struct side *to);       /* bytes that a reset would free; NULL: none */
-    struct conn *(*conn)(struct side *to); /* of the client that gets a response; NULL: none */
+    size_t (*held)(struct side *to);        /* bytes that a reset would free; NULL: none */
+    uintptr_t (*endpoint)(struct side *to); /* see side_endpoint(); may be NULL */
+    struct conn *(*conn)(struct side *to);  /* of the client that gets a response; NULL: none */
     /* Is this head, or are these trailers, within the limit of the client? NULL: it has none. */
     bool (*accepts)(struct side *to, const struct head *h);
     /* The other end has sent a keep-alive ping: reset the message if this end is frozen. No event
@@ -84,6 +85,13 @@ static inline size_t
 side_held(struct side *to)
 {
     return to && to->ops->held ? to->ops->held(to) : 0;
+}
+
+/* A number that is the same for all requests to one endpoint; 0: the request has none. */
+static inline uintptr_t
+side_endpoint(struct side *to)
+{
+    return to && to->ops->endpoint ? to->ops->endpoint(to) : 0;
 }
 
 static inline void

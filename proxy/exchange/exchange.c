@@ -434,6 +434,12 @@ request_held(struct side *to)
     return x->charged + side_held(x->attempt.upstream);
 }
 
+static uintptr_t
+request_endpoint(struct side *to)
+{
+    return (uintptr_t)of_request(to)->attempt.slot;
+}
+
 static void
 request_probe(struct side *to)
 {
@@ -448,6 +454,7 @@ static const struct side_ops request_ops = {
     .room = request_room,
     .resume = request_resume,
     .held = request_held,
+    .endpoint = request_endpoint,
     .probe = request_probe,
 };
 

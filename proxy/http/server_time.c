@@ -257,6 +257,7 @@ usage(struct conn *base)
     if (gs_fsm_is(&c->fsm, CONN_CLOSING))
         return (struct conn_usage){ 0 };
     u.bytes = c->charged + h1_held(&c->codec) + stream_held(s) + side_held(c->request);
+    u.endpoint = side_endpoint(c->request);
     u.stalled_ms = stream_stalled_ms(s);
     u.quiet_ms = stream_quiet_ms(s, c->input_ms);
     if (u.idle && u.bytes > 0 && u.stalled_ms < u.quiet_ms) /* no server is involved */

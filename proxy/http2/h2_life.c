@@ -48,7 +48,7 @@ h2_charge(struct h2 *m)
     bool is_in_use = !m->conn;
 
     for (struct gs_list *n = m->streams.next; n != &m->streams && !is_in_use; n = n->next)
-        is_in_use = h2_request_has_peer(GS_LIST_ENTRY(n, struct h2_stream, link));
+        is_in_use = h2_request_peer(GS_LIST_ENTRY(n, struct h2_stream, link));
     gs_block_pool_charge_library(&m->loop->blocks, &m->library, is_in_use ? usual : 0);
 }
 

@@ -230,10 +230,9 @@ void h2_head_free(struct h2 *m, struct h2_head *h); /* accepts NULL */
 void h2_request_response(struct h2_stream *hs); /* hs->head is a response, maybe an interim one */
 /* Servers: end the request now. Its handler may still respond, if it has not begun to. */
 void h2_request_cancel(struct h2_stream *hs, enum reason why);
-bool h2_request_has_peer(const struct h2_stream *hs);
+struct side *h2_request_peer(const struct h2_stream *hs); /* NULL: it has none */
 void h2_request_on_ping(struct h2 *m); /* passes it on to the other end of each quiet stream */
-void h2_request_on_silence(struct gs_timer *t);     /* h2.probe */
-size_t h2_request_held(const struct h2_stream *hs); /* by its handler, in bytes */
+void h2_request_on_silence(struct gs_timer *t); /* h2.probe */
 /* Which side keeps a stream from moving, as the reason for a timeout. REASON_NONE: the request is
  * complete, and the response is up to the service. */
 enum reason h2_request_stalled_by(const struct h2_stream *hs);

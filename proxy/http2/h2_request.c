@@ -408,16 +408,10 @@ h2_request_cancel(struct h2_stream *hs, enum reason why)
         stream_abort(&hs->base);
 }
 
-size_t
-h2_request_held(const struct h2_stream *hs)
+struct side *
+h2_request_peer(const struct h2_stream *hs)
 {
-    return hs->request ? side_held(hs->request->peer) : 0;
-}
-
-bool
-h2_request_has_peer(const struct h2_stream *hs)
-{
-    return hs->request && hs->request->peer;
+    return hs->request ? hs->request->peer : NULL;
 }
 
 enum reason

@@ -227,7 +227,7 @@ abort_conn(struct conn *base, enum reason why)
 static size_t
 held_by(const struct h2_stream *hs)
 {
-    return h2_stream_held(hs) + h2_request_held(hs);
+    return h2_stream_held(hs) + side_held(h2_request_peer(hs));
 }
 
 /* Resets could not be sent to this client. Another node always reads, so it is only slow. */
@@ -288,7 +288,9 @@ list_streams(struct conn *base, conn_stream_cb on_stream, void *arg)
         return;
     GS_LIST_EACH(n, &m->streams) {
         struct h2_stream *hs = stream_of_link(n);
-        struct conn_usage u = { .bytes = held_by(hs), .quiet_ms = m->loop->now_ms - hs->moved_ms };
+        struct conn_usage u = { .bytes = held_by(hs),
+                                .quiet_ms = m->loop->now_ms - hs->moved_ms,
+                                .endpoint = side_endpoint(h2_request_peer(hs)) };
 
         if (!m->shared || !h2_wire_has_window(hs))
             u.stalled_ms = stream_stalled_ms(&hs->base);

@@ -43,29 +43,35 @@ holders_add_conn(struct holders *to, struct conn *c, struct conn_usage u,
 }
 
 static uint64_t
+quiet_ms_of(const struct conn_usage *u)
+{
+    return u->quiet_ms < QUIET_MAX_MS ? u->quiet_ms : QUIET_MAX_MS;
+}
+
+static uint64_t
 rank_of(const struct conn_usage *u)
 {
     uint64_t wait_ms = u->stalled_ms < WAIT_MAX_MS ? u->stalled_ms : WAIT_MAX_MS;
 
     if (u->bytes > BUDGET_WAITING_BYTES && u->quiet_ms >= BUDGET_CHECK_MS)
-        wait_ms += (u->quiet_ms < QUIET_MAX_MS ? u->quiet_ms : QUIET_MAX_MS) / QUIET_DIVISOR;
+        wait_ms += quiet_ms_of(u) / QUIET_DIVISOR;
     return u->bytes * (WAIT_MIN_MS + wait_ms) / (u->shared ? SHARED_DIVISOR : 1);
 }
 
 static int
-by_caller(const void *a, const void *b)
+by_caller_and_endpoint(const void *a, const void *b)
 {
     const struct holder *x = a, *y = b;
 
-    return COMPARE(x->caller, y->caller) ?: COMPARE(x->order, y->order);
+    return COMPARE(x->caller, y->caller) ?: COMPARE(x->usage.endpoint, y->usage.endpoint);
 }
 
 static int
-by_caller_bytes(const void *a, const void *b)
+by_set_bytes(const void *a, const void *b)
 {
     const struct holder *x = a, *y = b;
 
-    return COMPARE(x->caller_bytes, y->caller_bytes) ?: COMPARE(x->caller_order, y->caller_order);
+    return COMPARE(x->set_bytes, y->set_bytes) ?: COMPARE(x->set_order, y->set_order);
 }
 
 static int
@@ -79,23 +85,54 @@ by_rank(const void *a, const void *b)
     return COMPARE(y_rank, x_rank) ?: COMPARE(x->order, y->order);
 }
 
-static void
-sum_by_caller(struct holder *items, size_t count)
-{
-    qsort(items, count, sizeof(*items), by_caller);
-    for (size_t first = 0, end; first < count; first = end) {
-        size_t bytes = 0, stalled = 0;
+enum set_key { SAME_CALLER, SAME_ENDPOINT };
 
+static void
+sum_set(struct holder *set, size_t count, enum set_key key)
+{
+    size_t bytes = 0, stalled = 0, order = SIZE_MAX;
+    uint64_t waited = 0; /* bytes times milliseconds */
+
+    for (const struct holder *h = set; h < set + count; h++) {
+        bytes += h->usage.bytes;
+        stalled += h->usage.stalled_ms > 0 ? h->usage.bytes : 0;
+        waited += h->usage.bytes * quiet_ms_of(&h->usage);
+        order = h->order < order ? h->order : order;
+    }
+    for (struct holder *h = set; h < set + count; h++) {
+        h->set_bytes = bytes;
+        h->set_order = order;
+        if (h->usage.stalled_ms > 0)
+            continue;
+        if (key == SAME_CALLER && stalled > bytes / 2)
+            h->usage.quiet_ms = 0;
+        else if (key == SAME_ENDPOINT && h->usage.endpoint != 0)
+            h->usage.quiet_ms = waited / bytes;
+    }
+}
+
+/* Spares the smallest sets that are not spared yet, as long as they hold at most so many bytes. */
+static void
+spare_small_sets(struct holder *items, size_t count, enum set_key key, size_t most)
+{
+    size_t so_far = 0;
+
+    qsort(items, count, sizeof(*items), by_caller_and_endpoint);
+    for (size_t first = 0, end; first < count; first = end) {
         for (end = first; end < count && items[end].caller == items[first].caller; end++) {
-            bytes += items[end].usage.bytes;
-            stalled += items[end].usage.stalled_ms > 0 ? items[end].usage.bytes : 0;
+            if (key == SAME_ENDPOINT && items[end].usage.endpoint != items[first].usage.endpoint)
+                break;
         }
-        for (size_t i = first; i < end; i++) {
-            items[i].caller_bytes = bytes;
-            items[i].caller_order = items[first].order;
-            if (stalled > bytes / 2 && items[i].usage.stalled_ms == 0)
-                items[i].usage.quiet_ms = 0;
-        }
+        sum_set(items + first, end - first, key);
+    }
+    qsort(items, count, sizeof(*items), by_set_bytes);
+    for (struct holder *h = items; h < items + count; h++) {
+        if (h->group != GROUP_LARGE || (key == SAME_ENDPOINT && h->usage.endpoint == 0))
+            continue;
+        if (h == items || h->set_order != h[-1].set_order)
+            so_far += h->set_bytes;
+        if (so_far <= most)
+            h->group = GROUP_SMALL;
     }
 }
 
@@ -103,20 +140,16 @@ size_t
 holders_sort(struct holders *h, size_t held_bytes)
 {
     struct holder *items = h->all.items;
-    size_t count = h->all.count, spared = 0, so_far = 0;
+    size_t count = h->all.count, spared = 0;
 
     if (count == 0)
         return 0;
-    sum_by_caller(items, count);
-    qsort(items, count, sizeof(*items), by_caller_bytes);
-    for (size_t i = 0; i < count; i++) {
-        if (i == 0 || items[i].caller != items[i - 1].caller)
-            so_far += items[i].caller_bytes;
-        items[i].group = items[i].caller == HOLDER_STRANGER ? GROUP_STRANGERS
-                         : so_far > held_bytes / 4          ? GROUP_LARGE
-                                                            : GROUP_SMALL;
-        spared += items[i].group == GROUP_SMALL;
-    }
+    for (size_t i = 0; i < count; i++)
+        items[i].group = items[i].caller == HOLDER_STRANGER ? GROUP_STRANGERS : GROUP_LARGE;
+    spare_small_sets(items, count, SAME_CALLER, held_bytes / 4);
+    spare_small_sets(items, count, SAME_ENDPOINT, held_bytes / 8);
     qsort(items, count, sizeof(*items), by_rank);
+    for (size_t i = 0; i < count; i++)
+        spared += items[i].group == GROUP_SMALL;
     return count - spared;
 }

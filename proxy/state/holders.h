@@ -3,12 +3,16 @@
  *     1. those of strangers at the port for nodes
  *     2. those of the callers that hold most of the memory
  *
- * The smallest callers are spared, as long as they hold at most a quarter together.
+ * The smallest callers are spared, as long as they hold at most a quarter together. The same rule
+ * then applies to what each remaining caller sends to one endpoint, up to an eighth. So a flood to
+ * one endpoint does not end its caller's requests to others.
  *
  * Within each group, the rank is the bytes times the time that they have waited. So a flood is
  * recognized after a few milliseconds, and a large transfer that moves ranks low. Tor also closes
  * by the age of queued data (Jansen et al., "The Sniper Attack", NDSS 2014).
- * If most of a caller's bytes wait for the caller itself, its waits for servers do not count. */
+ * A caller's requests to one endpoint all get their mean wait for it, because the oldest is no more
+ * to blame than the newest. If most of a caller's bytes wait for the caller itself, these waits do
+ * not count. */
 #pragma once
 
 #include <gossamer/base/vec.h>
@@ -25,7 +29,8 @@ struct holder {
     struct gs_list *link;
     conn_shed_cb shed; /* gets `link` */
     /* Private to holders.c. */
-    size_t order, caller_order, caller_bytes;
+    size_t order;
+    size_t set_order, set_bytes; /* of all with its caller, or with its caller and endpoint */
     enum { GROUP_STRANGERS, GROUP_LARGE, GROUP_SMALL } group;
 };
 

@@ -592,6 +592,7 @@ usage(struct conn *base)
         .stalled_ms = stream_stalled_ms(base->stream),
         .quiet_ms = stream_quiet_ms(base->stream, c->last_byte_ms),
         .idle = !c->request,
+        .endpoint = side_endpoint(c->request),
     };
 }
 

@@ -323,6 +323,29 @@ another_caller_may_pause(struct mesh *m)
         line_close(lines[i]);
 }
 
+/* The upload is the largest holder, and waits for its server. The flood has the same caller. */
+static void
+an_upload_outlasts_a_flood_elsewhere(struct mesh *m)
+{
+    struct call *upload =
+        ask_start(m, &(struct ask){ .method = "POST", .body = 900000, .how = "slow_read:3000" });
+    struct line *lines[3 * HOARDERS];
+    static char text[40000];
+
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nx: %030000d", 0);
+    mesh_run(m, 2 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(lines); i++) {
+        lines[i] = line_open(m, &m->nodes[0]);
+        line_say(lines[i], text);
+    }
+    mesh_run(m, 100 * MS);
+    expect(m, node_counters(&m->nodes[0]).shed > 0 && !upload->over);
+    for (size_t i = 0; i < GS_COUNT(lines); i++)
+        line_close(lines[i]);
+    mesh_until(m, upload->over);
+    expect(m, upload->status == 200);
+}
+
 /* Each holds little more than its state. Together they use up the budget. */
 static void
 small_streams_cost_no_other_caller(struct mesh *m)
@@ -502,6 +525,10 @@ const struct scenario_of_path limit_scenarios[] = {
       .setup = { .timeouts.buffer_mb = 1, .clients = HTTP2_CLIENTS } },
     { "budget.another_caller_may_pause", another_caller_may_pause,
       .setup = { .timeouts.buffer_mb = 4, .two_callers = true, NO_EJECTION } },
+    { "budget.an_upload_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8 } },
+    { "budget.a_stream_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .clients = HTTP2_CLIENTS } },
     { "budget.hoarders_make_room_for_requests", hoarders_make_room_for_requests, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 4 } },
     { "budget.small_streams_cost_no_other_caller", small_streams_cost_no_other_caller,
