@@ -36,7 +36,132 @@ static const struct {
     { BLAME_STORED, 400, INVALID("The encrypted content gAAA could not be verified.") },
     { BLAME_SERVER, 429, "" },
     { BLAME_NOBODY, 200, "{'error':null,'code':'insufficient_quota'}" },
+    /* OpenAI. From here on, the bodies are from the sources in blame.def. Some are shortened. */
+    { BLAME_CREDIT, 429,
+      "{'error':{'message':'Your account is not active, please check your billing details on "
+      "our website.','type':'billing_not_active','code':'billing_not_active'}}" },
+    { BLAME_ACCOUNT, 401,
+      "{'error':{'message':'The OpenAI account associated with this API key has been "
+      "deactivated.','type':'invalid_request_error','code':'account_deactivated'}}" },
+    { BLAME_MODEL, 401,
+      "{'error':{'message':'You have insufficient permissions for this operation. Missing "
+      "scopes: api.responses.write.','type':'invalid_request_error','code':null}}" },
+    { BLAME_MODEL, 429,
+      "{'error':{'message':'Request too large for gpt-4o in organization org-1 on tokens per "
+      "min (TPM): Limit 30000, Requested 36278.','type':'tokens','code':'rate_limit_exceeded'}}" },
+    { BLAME_STORED, 400,
+      "{'error':{'message':'The encrypted content for item rs_1 could not be verified. Reason: "
+      "Encrypted content could not be decrypted or "
+      "parsed.','type':'invalid_request_error','code':null}}" },
+    { BLAME_STORED, 404,
+      "{'error':{'message':'Item with id \\u0027rs_1\\u0027 not "
+      "found.','type':'invalid_request_error','code':null}}" },
+    { BLAME_STORED, 404,
+      "{'error':{'message':'Conversation with id \\u0027conv_1\\u0027 not "
+      "found.','type':'invalid_request_error','code':null}}" },
+    /* Anthropic */
+    { BLAME_ACCOUNT, 400,
+      "{'type':'error','error':{'type':'invalid_request_error','message':'This organization has"
+      " been disabled.'}}" },
+    { BLAME_CREDIT, 400,
+      "{'type':'error','error':{'type':'invalid_request_error','message':'You have reached your"
+      " specified workspace API usage limits. You will regain access on 2026-06-01 at 00:00 "
+      "UTC.'}}" },
+    { BLAME_CREDIT, 429,
+      "{'type':'error','error':{'type':'rate_limit_error','message':'You have reached your API "
+      "usage limits: your organization has crossed its monthly API usage threshold'}}" },
+    { BLAME_MODEL, 401,
+      "{'type':'error','error':{'type':'authentication_error','message':'CORS requests must set"
+      " \\u0027anthropic-dangerous-direct-browser-access\\u0027 header'}}" },
+    { BLAME_MODEL, 404,
+      "{'type':'error','error':{'type':'not_found_error','message':'model: "
+      "claude-3-5-sonnet-20241022'}}" },
+    { BLAME_STORED, 400,
+      "{'type':'error','error':{'type':'invalid_request_error','message':'messages.1.content.7:"
+      " Invalid `signature` in `thinking` block'}}" },
+    /* Gemini */
+    { BLAME_KEY, 400,
+      "[{'error':{'code':400,'message':'Please pass a valid API "
+      "key','status':'INVALID_ARGUMENT'}}]" },
+    { BLAME_KEY, 403,
+      "{'error':{'code':403,'message':'Your API key was reported as leaked. Please use another "
+      "API key.','status':'PERMISSION_DENIED'}}" },
+    { BLAME_ACCOUNT, 403,
+      "{'error':{'code':403,'message':'Your project has been denied access. Please contact "
+      "support.','status':'PERMISSION_DENIED'}}" },
+    { BLAME_ACCOUNT, 400,
+      "{'error':{'code':400,'message':'Gemini API free tier is not available in your "
+      "country.','status':'FAILED_PRECONDITION'}}" },
+    { BLAME_MODEL, 404,
+      "{'error':{'code':404,'message':'models/gemini-pro is not found for API version "
+      "v1beta','status':'NOT_FOUND'}}" },
+    { BLAME_MODEL, 404,
+      "{'error':{'code':404,'message':'This model models/gemini-2.0-flash is no longer "
+      "available to new users.','status':'NOT_FOUND'}}" },
+    { BLAME_MODEL, 503,
+      "{'error':{'code':503,'message':'This model is currently experiencing high "
+      "demand.','status':'UNAVAILABLE'}}" },
+    /* Azure */
+    { BLAME_ACCOUNT, 403,
+      "{'error':{'code':'403','message':'Public access is disabled. Please configure private "
+      "endpoint.'}}" },
+    { BLAME_ACCOUNT, 403,
+      "{'error':{'code':'AuthenticationTypeDisabled','message':'Key based authentication is "
+      "disabled for this resource.'}}" },
+    { BLAME_MODEL, 404,
+      "{'error':{'code':'DeploymentNotFound','message':'The API deployment for this resource "
+      "does not exist.'}}" },
+    /* Bedrock */
+    { BLAME_KEY, 403,
+      "{'Message':'Authentication failed: Please make sure your API Key is valid.'}" },
+    { BLAME_KEY, 403, "{'Message':'Bearer Token has expired'}" },
+    { BLAME_MODEL, 400, "{'message':'The provided model identifier is invalid.'}" },
+    /* OpenRouter and DeepSeek */
+    { BLAME_CREDIT, 403, "{'error':{'message':'Key limit exceeded (total limit).','code':403}}" },
+    { BLAME_MODEL, 402,
+      "{'error':{'message':'This request would exceed your available credits given your current"
+      " in-flight requests.','code':402}}" },
+    { BLAME_MODEL, 404,
+      "{'error':{'message':'No endpoints available matching your guardrail restrictions and "
+      "data policy.','code':404}}" },
+    { BLAME_MODEL, 404,
+      "{'error':{'message':'No allowed providers are available for the selected "
+      "model.','code':404}}" },
+    { BLAME_REQUEST, 400, "{'error':{'message':'Provider returned error','code':400}}" },
+    { BLAME_MODEL, 400,
+      "{'error':{'message':'Model Not "
+      "Exist','type':'invalid_request_error','code':'invalid_request_error'}}" },
+    /* llama.cpp */
+    { BLAME_REQUEST, 400,
+      "{'error':{'code':400,'message':'request (831 tokens) exceeds the available context size "
+      "(256 tokens)','type':'exceed_context_size_error'}}" },
+    { BLAME_MODEL, 501,
+      "{'error':{'code':501,'message':'This server does not support "
+      "embeddings.','type':'not_supported_error'}}" },
+    { BLAME_STORED, 400,
+      "{'error':{'code':400,'message':'llama.cpp does not support "
+      "\\u0027previous_response_id\\u0027.','type':'invalid_request_error'}}" },
+    { BLAME_MODEL, 500,
+      "{'error':{'code':500,'message':'input (81 tokens) is too large to process. increase the "
+      "physical batch size (current batch size: 32)','type':'server_error'}}" },
+    { BLAME_MODEL, 500,
+      "{'error':{'code':500,'message':'\\'prompt\\' must not be empty','type':'server_error'}}" },
+    { BLAME_MODEL, 500,
+      "{'error':{'code':500,'message':'\\u0027messages\\u0027 is "
+      "required','type':'server_error'}}" },
+    { BLAME_MODEL, 500,
+      "{'error':{'code':500,'message':'Cannot use both json_schema and "
+      "grammar','type':'server_error'}}" },
+    { BLAME_MODEL, 500,
+      "{'error':{'code':500,'message':'\\n------------\\nWhile executing CallExpression at line"
+      " 47, column 32','type':'server_error'}}" },
+    /* A server's own failure still counts against it. */
+    { BLAME_SERVER, 500,
+      "{'error':{'message':'The server had an error while processing your "
+      "request.','type':'server_error','code':null}}" },
     /* Echoes of a request. */
+    { BLAME_REQUEST, 400, INVALID("You have reached your API usage limits: x") },
+    { BLAME_REQUEST, 400, INVALID("Bearer Token has expired") },
     { BLAME_REQUEST, 400,
       INVALID("Your credit balance is too low.: Extra inputs are not permitted") },
     { BLAME_REQUEST, 400, INVALID("x\\',\\'code\\':\\'insufficient_quota") },
@@ -52,9 +177,10 @@ each_error_blames_its_cause(void **state)
 {
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        char body[256];
+        char body[512];
         size_t len = strlen(rows[i].body);
 
+        assert_true(len <= sizeof(body));
         for (size_t k = 0; k < len; k++)
             body[k] = rows[i].body[k] == '\'' ? '"' : rows[i].body[k];
         if (blame_error(rows[i].status, gs_slice(body, len)) != rows[i].blame)
