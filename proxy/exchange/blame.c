@@ -186,5 +186,7 @@ blame_error(unsigned status, struct gs_slice body)
             (!s->message || matches(message, s->message)))
             return s->blame;
     }
+    if (status == 403 && !is_json(body)) /* a firewall objects to the node, or to this prompt */
+        return BLAME_MODEL;
     return status / 100 == 4 && status != 429 ? BLAME_REQUEST : BLAME_SERVER;
 }

@@ -64,7 +64,10 @@ failover_is_model_call(const struct head *h)
     static const char *const ends[] = { ":generateContent",      ":streamGenerateContent",
                                         ":rawPredict",           ":streamRawPredict",
                                         "/images/generations",   "/audio/speech",
-                                        "/audio/transcriptions", "/responses/compact" };
+                                        "/audio/transcriptions", "/responses/compact",
+                                        ":embedContent",         ":batchEmbedContents",
+                                        "/images/edits",         "/audio/translations",
+                                        "/v1/moderations",       "/rerank" };
     struct gs_slice path = path_of(h);
 
     if (llm_is_model_path(path) || gs_slice_eq(path, GS_SLICE("/responses")))
@@ -193,6 +196,8 @@ failover_open(struct exchange *x)
 {
     x->failover->has_callers_key = origin_has_callers_key(x);
     x->failover->preview = preview_new(x, first_token_ms(x), x->failover->actions->fail_over);
+    x->failover->preview->has_alternative =
+        x->failover->kept.rank == RANK_RETRYABLE || failover_has_usable(x);
     return &x->failover->preview->side;
 }
 
@@ -399,6 +404,9 @@ failover_on_attempt_end(struct exchange *x, enum reason r)
     preview_stop(p);
     if (r == REASON_STREAM_ERROR && p->blame != BLAME_NOBODY && p->blame != BLAME_SERVER)
         x->attempt.caller_erred = refusal_of(x, p->blame) == REASON_NONE || f->has_callers_key;
+    if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->caller != 0 && x->responded_ns)
+        silence_on_error(&x->worker->proxy->silences, f->key, preview_waited_ms(p),
+                         x->worker->loop->now_ms);
     if (p->head.status >= 300 || p->blame != BLAME_NOBODY)
         return;
     if (f->caller != 0)

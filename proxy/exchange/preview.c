@@ -1,9 +1,12 @@
 /* preview.c - see preview.h. Each call to the exchange may end the attempt, and so stop this. */
 #include "proxy/exchange/preview.h"
 
+#include "proxy/exchange/origin.h"
+
 #define HELD_BYTES_MAX (128 * 1024) /* the first events of a response may repeat all its tools */
 #define ERROR_BODY_MS 1000          /* after that, an error is judged by what has arrived */
-#define ERROR_KEY_BYTES 64          /* an error in a 200 response shows within its first bytes */
+#define ERROR_EVENT_MS 100  /* the same for a stream, whose client may wait for the headers */
+#define ERROR_KEY_BYTES 512 /* an error in a 200 response shows within its first bytes */
 
 static struct preview *
 of_side(struct side *s)
@@ -63,8 +66,10 @@ release(struct preview *p)
         return p->state != PREVIEW_STOPPED;
     p->state = PREVIEW_PASSING;
     gs_loop_disarm(loop_of(p), &p->timer);
-    if (p->head.status >= 400 || p->tokens.has_error)
+    if (p->head.status >= 400 || p->tokens.has_error) {
         judge(p, gs_slice(p->body, p->len));
+        origin_mask_key(p->exchange, p->body, p->len);
+    }
     side_head(&p->exchange->response, &p->head);
     if (p->state == PREVIEW_PASSING && p->len > 0)
         side_data(&p->exchange->response, gs_slice(p->body, p->len));
@@ -93,7 +98,9 @@ on_head(struct side *to, struct head *h)
     p->is_compressed = coding && !field_starts(coding, GS_SLICE("identity"));
     p->tokens.events =
         field_starts(head_find(h, GS_SLICE("content-type")), GS_SLICE("text/event-stream"));
-    if (h->status < 400 && (h->status != 200 || !gs_timer_armed(&p->timer))) {
+    if (!gs_timer_armed(&p->timer))
+        p->limit_ms = 0;
+    if (h->status < 400 && (h->status != 200 || (p->limit_ms == 0 && !p->has_alternative))) {
         p->state = PREVIEW_PASSING;
         gs_loop_disarm(loop_of(p), &p->timer);
         side_head(&x->response, h);
@@ -104,8 +111,9 @@ on_head(struct side *to, struct head *h)
     head_keep(&p->head, &x->arena);
     exchange_charge(x);
     gs_loop_disarm(loop_of(p), &x->attempt.timer);
-    if (h->status >= 400)
-        gs_loop_arm(loop_of(p), &p->timer, ERROR_BODY_MS);
+    if (h->status >= 400 || p->limit_ms == 0)
+        gs_loop_arm(loop_of(p), &p->timer,
+                    h->status == 200 && p->tokens.events ? ERROR_EVENT_MS : ERROR_BODY_MS);
 }
 
 /* Providers keep a connection alive with comments, empty events, or blanks before a document. */
@@ -124,6 +132,19 @@ find_content(struct preview *p, struct gs_slice bytes)
     return bytes.len > 0 && !p->tokens.has_error;
 }
 
+/* For a response that passes. An error may arrive in pieces, so an incomplete event is kept. */
+static void
+follow_event(struct preview *p, struct gs_slice bytes)
+{
+    if (!p->tokens.has_error && gs_slice_ends(bytes, GS_SLICE("\n\n"))) {
+        p->len = 0;
+        return;
+    }
+    (void)hold(p, bytes);
+    if (p->tokens.has_error)
+        judge(p, gs_slice(p->body, p->len));
+}
+
 static void
 on_data(struct side *to, struct gs_slice bytes)
 {
@@ -131,8 +152,8 @@ on_data(struct side *to, struct gs_slice bytes)
 
     if (!p->has_content && p->head.status < 400 && !p->tokens.has_error && bytes.len > 0) {
         p->has_content = find_content(p, bytes);
-        if (p->tokens.has_error)
-            judge(p, bytes);
+        if (p->state == PREVIEW_PASSING && !p->has_content)
+            follow_event(p, bytes);
     }
     if (p->has_content) {
         if (loop_of(p)->now_ms - p->content_ms > p->longest_ms &&
@@ -204,16 +225,29 @@ probe(struct side *to)
     side_probe(&of_side(to)->exchange->response);
 }
 
+/* Is the key in the body, with a value other than null? */
+static bool
+has_field(struct gs_slice body, struct gs_slice key)
+{
+    const char *at;
+
+    while (body.len > 0 && (at = memmem(body.ptr, body.len, key.ptr, key.len))) {
+        body = gs_slice_trim(gs_slice_from(body, (size_t)(at - body.ptr) + key.len));
+        if (!gs_slice_starts(body, GS_SLICE("null")))
+            return true;
+    }
+    return false;
+}
+
 /* Only this target has the conversation, or it would have refused the request at once. */
 static bool
 is_follow_up(const struct exchange *x)
 {
-    static const char *const fields[] = { "\"previous_response_id\":\"",
-                                          "\"previous_response_id\": \"", "\"conv_",
-                                          "\"encrypted_content\":" };
+    static const char *const keys[] = { "\"previous_response_id\":", "\"conversation\":",
+                                        "\"encrypted_content\":", "\"item_reference\"" };
 
-    for (size_t i = 0; x->body.len > 0 && i < GS_COUNT(fields); i++) {
-        if (memmem(x->body.ptr, x->body.len, fields[i], strlen(fields[i])))
+    for (size_t i = 0; i < GS_COUNT(keys); i++) {
+        if (has_field(gs_buf_slice(&x->body), gs_slice_str(keys[i])))
             return true;
     }
     return false;
@@ -228,7 +262,7 @@ on_timer(struct gs_timer *t)
 
     if (p->head.status < 400 && waited_ms < p->limit_ms)
         gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
-    else if (p->head.status >= 400 || is_follow_up(p->exchange) ||
+    else if (p->head.status >= 400 || p->limit_ms == 0 || is_follow_up(p->exchange) ||
              !p->on_late(p->exchange, REASON_RESPONSE_TIMEOUT))
         (void)release(p);
 }

@@ -1,6 +1,6 @@
 /* preview.h - reads the beginning of a target's response before the exchange gets it. An error is
  * held until its body shows whom it blames. With `first_token`, a good response is held until it
- * has content. Any other response passes at once.
+ * has content. Otherwise its headers wait only briefly, in case an error follows them.
  *
  *     upstream connection ─▶ struct preview ─▶ exchange */
 #pragma once
@@ -22,9 +22,10 @@ struct preview { /* of one attempt; in the arena of the exchange */
     enum blame blame;
     bool has_content, has_ended;
     bool is_compressed;
-    uint64_t limit_ms;   /* for the first content; 0: none */
-    uint64_t content_ms; /* when content last arrived, or else when the attempt began */
-    uint64_t longest_ms; /* wait for content */
+    bool has_alternative; /* to an error: another target, or an earlier error */
+    uint64_t limit_ms;    /* for the first content; 0: none */
+    uint64_t content_ms;  /* when content last arrived, or else when the attempt began */
+    uint64_t longest_ms;  /* wait for content */
     preview_late_cb on_late;
     struct gs_timer timer;
     struct tokens tokens; /* up to the first content */

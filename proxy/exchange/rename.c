@@ -1,5 +1,6 @@
-/* rename.c - see rename.h. A JSON lexer that finds each "model" of the outer object. It reads
- * keys and names as leniently as any server does, so that a caller cannot avoid the map. */
+/* rename.c - see rename.h. A JSON lexer that finds each "model" of the outer object, and each name
+ * in OpenRouter's list "models". It reads keys and names as leniently as any server does, so that a
+ * caller cannot avoid the map. */
 #include "proxy/exchange/rename.h"
 
 #include <stdlib.h>
@@ -21,6 +22,7 @@ struct rename {
     enum { SEARCHING, BEFORE_NAME, IN_NAME } state;
     enum { BODY_NEW, BODY_BRACE, BODY_JSON, BODY_OTHER } body; /* see sniff() */
     bool in_string, is_escaped;
+    bool in_list; /* of names */
     uint64_t depth;
     size_t len;
     char text[ESCAPED_MAX + 1]; /* the beginning of the last string; IN_NAME: it is held back */
@@ -57,8 +59,10 @@ static bool
 is_model_key(const struct rename *r)
 {
     char plain[ESCAPED_MAX + 1];
+    struct gs_slice key = unescape(r, plain);
 
-    return gs_slice_eq_nocase(unescape(r, plain), GS_SLICE("model"));
+    return gs_slice_eq_nocase(key, GS_SLICE("model")) ||
+           gs_slice_eq_nocase(key, GS_SLICE("models"));
 }
 
 static struct gs_slice
@@ -113,10 +117,13 @@ send_name(struct rename *r)
     r->in_string = false;
 }
 
-/* For a name that is too long for any model, or that is cut off. */
+/* For a name that is too long for any model, or that is cut off. A server may trim it, so it is
+ * made invalid if the map should have replaced it. */
 static void
-send_unchanged(struct rename *r)
+send_unmapped(struct rename *r)
 {
+    if (name_for(r).ptr != r->text)
+        memset(r->text, '\1', r->len);
     pass(r, gs_slice(r->text, r->len));
     r->state = SEARCHING;
 }
@@ -141,10 +148,11 @@ search(struct rename *r, char c)
     } else if (c == '"') {
         r->in_string = true;
         r->len = 0;
-        r->state = r->state == BEFORE_NAME ? IN_NAME : SEARCHING;
+        r->state = r->state == BEFORE_NAME || r->in_list ? IN_NAME : SEARCHING;
     } else if (c == ':' && r->depth == 1 && is_model_key(r)) {
         r->state = BEFORE_NAME;
     } else if ((unsigned char)c > ' ') {
+        r->in_list = c == '[' ? r->state == BEFORE_NAME : r->in_list && c != ']' && c != '{';
         r->depth += c == '{' || c == '[';
         r->depth -= c == '}' || c == ']';
         r->state = SEARCHING;
@@ -159,7 +167,7 @@ hold_name(struct rename *r, struct gs_slice bytes)
 
     while (at < bytes.len && r->state == IN_NAME) {
         if (r->len == sizeof(r->text))
-            send_unchanged(r);
+            send_unmapped(r);
         else if (read_string(r, bytes.ptr[at++]))
             send_name(r);
     }
@@ -243,7 +251,7 @@ static void
 finish(struct rename *r)
 {
     if (r->state == IN_NAME)
-        send_unchanged(r);
+        send_unmapped(r);
     pad(r, 0);
 }
 

@@ -1,6 +1,7 @@
 /* llm.c - see llm.h. */
 #include "proxy/telemetry/llm.h"
 
+#include "proxy/exchange/blame.h"
 #include "proxy/telemetry/tokens.h"
 
 #define PROMPT_BYTES 256
@@ -295,9 +296,10 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
     }
     if (l->tokens.has_usage && !l->tokens.is_first_count && !l->tokens.is_running_count)
         announce(x); /* before the relay gets these bytes */
-    if (l->tokens.has_error && l->is_provider) {
+    if (l->tokens.has_error && l->is_provider && x->reason != REASON_STREAM_ERROR) {
         x->reason = REASON_STREAM_ERROR;
-        x->attempt.caller_erred = l->tokens.blames_request;
+        x->attempt.caller_erred =
+            l->tokens.blames_request || blame_error(200, bytes) == BLAME_MODEL;
     }
 }
 

@@ -65,14 +65,10 @@ silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint6
 }
 
 /* Calls that are cancelled together prove nothing. So one must begin after another has ended. */
-void
-silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms)
+static void
+count_call(struct silence *s, uint64_t began_ms, uint64_t now_ms)
 {
-    uint64_t began_ms = now_ms - waited_ms;
-    struct silence *s = put(all, key);
-
-    if (s->trial_ms > 0 || began_ms < s->content_ms ||
-        (waited_ms <= s->slowest_ms && began_ms < s->content_ms + OUTLIER_MAX_MS))
+    if (s->trial_ms > 0 || began_ms < s->content_ms)
         return;
     if (s->calls == 0)
         s->round_ms = now_ms;
@@ -80,6 +76,22 @@ silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint6
         s->calls++;
     if (s->calls >= CALLS_MIN && began_ms >= s->round_ms)
         s->trial_ms = now_ms + OUTLIER_BASE_MS;
+}
+
+void
+silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms)
+{
+    uint64_t began_ms = now_ms - waited_ms;
+    struct silence *s = put(all, key);
+
+    if (waited_ms > s->slowest_ms || began_ms >= s->content_ms + OUTLIER_MAX_MS)
+        count_call(s, began_ms, now_ms);
+}
+
+void
+silence_on_error(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms)
+{
+    count_call(put(all, key), now_ms - waited_ms, now_ms);
 }
 
 bool

@@ -29,6 +29,8 @@ struct silences { /* of a node; any thread; initially all zero */
 /* A call has ended. waited_ms: its longest wait for content, or else its final wait. */
 void silence_on_content(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
 void silence_on_nothing(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
+/* The call has got an error instead of content, which could neither fail over nor eject. */
+void silence_on_error(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
 bool silence_passes_over(struct silences *all, uint64_t key, uint64_t now_ms);
 /* A call goes to the target. If a trial is due, this call is that trial. */
 void silence_on_call(struct silences *all, uint64_t key, uint64_t now_ms);

@@ -80,6 +80,10 @@ def test_a_caller_cannot_avoid_the_map_of_models(mesh):
                         (",".join(['"model":"%s"' % ("x" * 200)] * 20), ["small"] * 20)):
         seen = json.loads(n.ask("POST", host="llm", fields=JSON, body=b"{%b}" % sent.encode()).body)["body"]
         assert [name for _, name in json.loads(seen, object_pairs_hook=list)] == names
+    sent = {"models": ["meta/big", "expensive"], "stop": ["dear"], "model": "dear"}
+    seen = json.loads(n.ask("POST", host="llm", fields=JSON, body=json.dumps(sent).encode()).body)["body"]
+    assert json.loads(seen) == {"models": ["B", "small"], "stop": ["dear"], "model": "small"}
+    assert b"dear" not in n.ask("POST", host="llm", fields=JSON, body=b'{"model":"%-2000b"}' % b"dear").body
 
 
 @pytest.mark.parametrize("has_key", [False, True])
@@ -243,6 +247,17 @@ class Canned(App):
         stream.body(m)
         stream.sock.sendall(self.raw)
         return False
+
+
+def test_an_error_does_not_reveal_the_key(mesh):
+    app, headers, key = Canned("a"), mesh.folder / "headers", "k" * 39
+    mesh.apps.append(app)
+    headers.touch(0o600)
+    headers.write_text(f"Authorization: Bearer {key}\n")
+    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}", "headers_file": str(headers)}]}])
+    app.raw = response({"error": {"message": f"api_key:{key} is suspended"}}).replace(b"200", b"403", 1)
+    r = n.ask("POST", "/v1/images/edits", host="llm", body=b"{}")
+    assert (r.status, json.loads(r.body)) == (403, {"error": {"message": f"api_key:{'*' * 39} is suspended"}})
 
 
 def test_only_a_prompt_has_an_unknown_count(mesh):

@@ -155,6 +155,7 @@ static const struct {
     { BLAME_MODEL, 500,
       "{'error':{'code':500,'message':'\\n------------\\nWhile executing CallExpression at line"
       " 47, column 32','type':'server_error'}}" },
+    { BLAME_MODEL, 403, "<html>You have been blocked</html>" },
     /* A server's own failure still counts against it. */
     { BLAME_SERVER, 500,
       "{'error':{'message':'The server had an error while processing your "

@@ -85,6 +85,8 @@ no_caller_ejects_a_target(struct mesh *m)
     static const struct ask asks[] = {
         { CHAT, .how = "no_model:404" },
         { CHAT, .how = "no_model:503" },
+        { CHAT, .how = "no_model:200" },
+        { CHAT, .how = "model_event:50" },
         { CHAT, .how = "not_stored:400" },
         { CHAT, .how = "402", .fields = "authorization: mine\r\n" },
         { CHAT, .how = "no_credit:429", .fields = "openai-project: empty\r\n" },
@@ -109,6 +111,7 @@ the_caller_gets_the_useful_error(struct mesh *m)
                  { "500", "not_stored:400", 500 },
                  { "reset", "401", 503 },
                  { "429", "402", 429 },
+                 { "529", "error_event", 529 },
                  { "not_stored:400", "429", 429 },
                  { "not_stored:400", "422", 422 },
                  { "not_stored:400", "reset", 503 },
@@ -140,6 +143,19 @@ a_silent_target_is_passed_over(struct mesh *m)
         mesh_run(m, OUTLIER_MAX_MS * MS);
         expect(m, first_is_used(m));
     }
+}
+
+/* A late error of a stream cannot fail over. It ejects nothing either. */
+static void
+a_broken_model_moves_only_its_caller(struct mesh *m)
+{
+    use_providers(m, "0s");
+    set_moods(m, "model_event:0", "ok");
+    (void)repeat(m, 20, (struct ask){ CHAT, .fields = IMPATIENT });
+    expect(m, m->instances[0].asked == 20 && first_is_used(m));
+    set_moods(m, "model_event:500", "ok");
+    (void)repeat(m, 20, (struct ask){ CHAT, .fields = IMPATIENT });
+    expect(m, m->instances[1].asked == 17 && first_is_used(m));
 }
 
 static void
@@ -193,12 +209,29 @@ a_late_first_token_fails_over(struct mesh *m)
 static void
 anything_at_any_time(struct mesh *m)
 {
-    static const char *const moods[] = {
-        "ok",       "400",         "429",           "503",           "no_credit:400",
-        "reset",    "early_reset", "impatient:429", "impatient:400", "not_stored:400",
-        "hang",     "error_event", "no_token:200",  "no_token:500",  "impatient:500",
-        "body_cut", "goodbye",     "interim",       "chunked",       "bytes:200000"
-    };
+    static const char *const moods[] = { "ok",
+                                         "400",
+                                         "429",
+                                         "503",
+                                         "no_credit:400",
+                                         "reset",
+                                         "early_reset",
+                                         "impatient:429",
+                                         "impatient:400",
+                                         "not_stored:400",
+                                         "hang",
+                                         "error_event",
+                                         "no_token:200",
+                                         "no_token:500",
+                                         "impatient:500",
+                                         "body_cut",
+                                         "goodbye",
+                                         "interim",
+                                         "chunked",
+                                         "bytes:200000",
+                                         "no_model:200",
+                                         "model_event:0",
+                                         "model_event:200" };
 
     use_providers(m, gs_rng_below(&m->rng, 2) ? "1s" : "0s");
     for (int i = 0; i < 200; i++) {
@@ -231,6 +264,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(the_caller_gets_the_useful_error, "", WORKLOAD_HTTP),
     SCENARIO(the_caller_gets_the_useful_error, "_h2", WORKLOAD_HTTP2),
     SCENARIO(a_silent_target_is_passed_over, "", WORKLOAD_HTTP),
+    SCENARIO(a_broken_model_moves_only_its_caller, "", WORKLOAD_HTTP),
     SCENARIO(a_silent_target_is_the_last_resort, "", WORKLOAD_HTTP),
     SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),
     SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),

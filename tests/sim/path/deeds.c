@@ -321,6 +321,37 @@ do_one_token(struct visit *v)
     visit_write(v, "14\r\ndata: {\"text\":\"a\"}\n\n\r\n");
 }
 
+static void
+write_model_event(struct visit *v)
+{
+    static const char *const pieces[][2] = {
+        { "data: {\"error\":{\"code\":\"model_", "not_found\"}}\n\n" },
+        { "data: {\"text\":\"a\"}\n\n", "data: {\"error\":{\"code\":\"model_not_found\"}}\n\n" },
+    };
+    char chunk[128];
+
+    v->arrival->answered = true;
+    v->arrival->length = 0;
+    for (size_t i = 0; i < 2; i++) {
+        const char *piece = pieces[v->deed.number == 0][i];
+
+        v->arrival->length += strlen(piece);
+        (void)snprintf(chunk, sizeof(chunk), "%zx\r\n%s\r\n", strlen(piece), piece);
+        visit_write(v, chunk);
+    }
+    visit_write(v, "0\r\n\r\n");
+    visit_next(v);
+}
+
+/* An error about one model in a stream: in two chunks after so many ms. With 0, after a token. */
+static void
+do_model_event(struct visit *v)
+{
+    v->arrival->is_text = true;
+    write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    visit_later(v, v->deed.number);
+}
+
 /* Announces keep-alive, but closes after the response: the next request may be in transit. */
 static void
 do_goodbye(struct visit *v)
@@ -479,6 +510,7 @@ static const struct deed_kind kinds[] = {
     { "body_reset", do_body_reset, false, true, true },
     { "chunked", do_chunked, false, true },
     { "error_event", do_error_event, false, true },
+    { "model_event", do_model_event, false, true, true },
     { "no_credit", do_no_credit, false, true }, /* these five have a status */
     { "no_model", do_no_model, false, true },
     { "not_stored", do_not_stored, false, true },
@@ -544,6 +576,10 @@ deed_on_timer(struct gs_timer *t)
     }
     if (v->deed.kind->run == do_impatient) {
         give_up(v);
+        return;
+    }
+    if (v->deed.kind->run == do_model_event) {
+        write_model_event(v);
         return;
     }
     if (v->deed.kind->run == do_late) {
