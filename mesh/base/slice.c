@@ -19,16 +19,36 @@ lower(char c)
     return c >= 'A' && c <= 'Z' ? (char)(c - 'A' + 'a') : c;
 }
 
-bool
-gs_slice_eq_nocase(struct gs_slice a, struct gs_slice b)
+#define EACH_BYTE(c) (UINT64_C(0x0101010101010101) * (c))
+
+/* lower() for eight bytes. The top bit of each sum shows whether the byte has reached a bound. */
+static uint64_t
+lower_word(const char *p)
 {
-    if (a.len != b.len)
-        return false;
-    for (size_t i = 0; i < a.len; i++) {
-        if (lower(a.ptr[i]) != lower(b.ptr[i]))
+    uint64_t w, ascii;
+
+    memcpy(&w, p, sizeof(w));
+    ascii = w & EACH_BYTE(0x7f);
+    return w | ((ascii + EACH_BYTE(0x80 - 'A')) & ~(ascii + EACH_BYTE(0x7f - 'Z')) & ~w &
+                EACH_BYTE(0x80)) >>
+                   2;
+}
+
+bool
+gs_mem_eq_nocase(const char *a, const char *b, size_t len)
+{
+    size_t i = 0;
+
+    if (len < 8) {
+        while (i < len && lower(a[i]) == lower(b[i]))
+            i++;
+        return i == len;
+    }
+    for (; i + 8 < len; i += 8) {
+        if (lower_word(a + i) != lower_word(b + i))
             return false;
     }
-    return true;
+    return lower_word(a + len - 8) == lower_word(b + len - 8);
 }
 
 bool
@@ -68,22 +88,6 @@ gs_slice_rfind(struct gs_slice s, char c)
     const char *at = s.len > 0 ? memrchr(s.ptr, c, s.len) : NULL;
 
     return at ? at - s.ptr : -1;
-}
-
-static bool
-blank(char c)
-{
-    return c == ' ' || c == '\t';
-}
-
-struct gs_slice
-gs_slice_trim(struct gs_slice s)
-{
-    while (s.len > 0 && blank(s.ptr[0]))
-        s = gs_slice_from(s, 1);
-    while (s.len > 0 && blank(s.ptr[s.len - 1]))
-        s.len--;
-    return s;
 }
 
 bool

@@ -728,7 +728,7 @@ allocate(const struct worker *w, const struct head *h)
     if (w->counters.exchanges_open > MANY_EXCHANGES) {
         bytes = ARENA_SPARE_BYTES + h->target.len + h->authority.len + h->path.len;
         for (size_t i = 0; i < h->count; i++)
-            bytes += sizeof(struct field) + h->fields[i].name.len + h->fields[i].value.len;
+            bytes += sizeof(struct field) + h->fields[i].name.len + h->fields[i].value.len + 4;
         if (bytes > 2 * EXCHANGE_ARENA_BYTES) /* then the budget has to count it */
             bytes = ARENA_SPARE_BYTES;
     }

@@ -31,6 +31,12 @@ struct h1_pool {
     unsigned free_count;
     struct gs_block_pool *account; /* NULL: none */
     struct gs_buf buf;             /* see h1_pool_buf() */
+    llhttp_t after_line[2];        /* by enum h1_role: the state after usual_lines[] */
+};
+
+/* llhttp gets the first one instead of any request line. */
+static const char *const usual_lines[] = {
+    [H1_REQUESTS] = "GET / HTTP/1.1\r\n", [H1_RESPONSES] = "HTTP/1.1 200 OK\r\n"
 };
 
 #define POOL_BUF_KEPT 16384
@@ -67,9 +73,18 @@ codec_of(struct h1 *c)
 struct h1_pool *
 h1_pool_new(void)
 {
+    static const llhttp_settings_t no_callbacks;
     struct h1_pool *p = gs_zalloc(sizeof(*p));
 
     gs_buf_init(&p->buf, HEAD_WRITTEN_MAX);
+    for (size_t role = 0; role < GS_COUNT(usual_lines); role++) {
+        llhttp_t *parser = &p->after_line[role];
+        llhttp_errno_t e;
+
+        llhttp_init(parser, role == H1_REQUESTS ? HTTP_REQUEST : HTTP_RESPONSE, &no_callbacks);
+        e = llhttp_execute(parser, usual_lines[role], strlen(usual_lines[role]));
+        GS_ASSERT(e == HPE_OK);
+    }
     return p;
 }
 
@@ -522,11 +537,19 @@ head_done(struct codec *c, size_t rest)
     return REASON_NONE;
 }
 
+/* Has the effect of parse() on the usual first line. */
+static enum reason
+skip_usual_line(struct codec *c)
+{
+    c->parser = c->pool->after_line[c->role];
+    c->parser.settings = (void *)(uintptr_t)&settings;
+    return REASON_NONE;
+}
+
 /* Bytes of a request line, which the guard has accepted. */
 static enum reason
 feed_request_line(struct codec *c, struct gs_slice bytes)
 {
-    static const struct gs_slice substitute = { "GET / HTTP/1.1\r\n", 16 };
     struct h1_store *s = c->store;
     struct gs_slice rest;
 
@@ -539,7 +562,19 @@ feed_request_line(struct codec *c, struct gs_slice bytes)
     (void)gs_slice_cut(&rest, ' ', &s->head.method);
     (void)gs_slice_cut(&rest, ' ', &s->head.target);
     s->line = GS_SLICE_NONE;
-    return parse(c, substitute.ptr, substitute.len);
+    return skip_usual_line(c);
+}
+
+/* Bytes of any other line, which the guard has accepted. */
+static enum reason
+feed_line(struct codec *c, struct gs_slice bytes, size_t patch)
+{
+    if (c->role != H1_RESPONSES || c->guard.head_bytes != bytes.len ||
+        !gs_slice_eq(bytes, gs_slice_str(usual_lines[H1_RESPONSES])))
+        return parse_patched(c, bytes, patch);
+    h1_store_add(c->store, &c->store->head.phrase, bytes.ptr + strlen("HTTP/1.1 200 "),
+                 strlen("OK"));
+    return skip_usual_line(c);
 }
 
 /* For all other fields, llhttp checks only what the guard has checked. */
@@ -581,7 +616,7 @@ feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
         r = parse_framing(c);
     } else if ((r = h1_guard_head(&c->guard, bytes, used, &done, &patch, c->why)) == REASON_NONE) {
         r = request_line ? feed_request_line(c, gs_slice_head(bytes, *used))
-                         : parse_patched(c, gs_slice_head(bytes, *used), patch);
+                         : feed_line(c, gs_slice_head(bytes, *used), patch);
     }
     if (r != REASON_NONE)
         return r;

@@ -10,6 +10,9 @@
 
 #include <endian.h>
 #include <stdio.h>
+#ifdef __SSE2__
+#include <emmintrin.h>
+#endif
 
 #include <gossamer/base/contain.h>
 #include <gossamer/head.h>
@@ -97,12 +100,55 @@ text_run(const char *p, size_t len)
     return i;
 }
 
+#ifdef __SSE2__
+static inline __m128i
+is_between(__m128i v, char low, char high)
+{
+    v = _mm_sub_epi8(v, _mm_set1_epi8(low));
+    return _mm_cmpeq_epi8(v, _mm_min_epu8(v, _mm_set1_epi8((char)(high - low))));
+}
+
+/* Like field_line(), for names of letters, digits and dashes, and values without a tab. */
+static inline size_t
+usual_field_line(const char *p, size_t len, size_t *colon)
+{
+    unsigned stops = 0;
+    size_t i = 0;
+
+    for (; stops == 0 && i + 16 <= len; i += 16) {
+        __m128i v = _mm_loadu_si128((const void *)(p + i));
+
+        stops = 0xffff ^ (unsigned)_mm_movemask_epi8(is_between(v | _mm_set1_epi8(32), 'a', 'z') |
+                                                     is_between(v, '0', '9') |
+                                                     _mm_cmpeq_epi8(v, _mm_set1_epi8('-')));
+    }
+    if (stops == 0 || (i -= 16 - (size_t)__builtin_ctz(stops)) == 0 || p[i] != ':')
+        return 0;
+    *colon = i;
+    for (; i + 17 <= len; i += 16) {
+        __m128i v = _mm_loadu_si128((const void *)(p + i));
+
+        stops = (unsigned)_mm_movemask_epi8(is_between(v, 0, 0x1f) |
+                                            _mm_cmpeq_epi8(v, _mm_set1_epi8(0x7f)));
+        if (stops != 0) {
+            i += (size_t)__builtin_ctz(stops);
+            return memcmp(p + i, "\r\n", 2) == 0 ? i + 2 : 0;
+        }
+    }
+    return 0;
+}
+#endif
+
 /* The length of a complete, valid field line; 0: head_byte() decides about it. */
 static inline size_t
 field_line(const char *p, size_t len, size_t *colon)
 {
     size_t i = 0;
 
+#ifdef __SSE2__
+    if ((i = usual_field_line(p, len, colon)) > 0)
+        return i;
+#endif
     while (i + 4 <= len && (token_char[(uint8_t)p[i]] & token_char[(uint8_t)p[i + 1]] &
                             token_char[(uint8_t)p[i + 2]] & token_char[(uint8_t)p[i + 3]]))
         i += 4;

@@ -115,21 +115,48 @@ keep_text(char **to, struct gs_slice text)
     return gs_slice(start, text.len);
 }
 
+#define GAP_BYTES_MAX 2 /* between texts that are copied together: ": " or CR LF */
+
+struct copier { /* texts that follow each other in the input, and where they will be copied */
+    const char *start, *end;
+    char *to;
+};
+
+static inline void
+finish_run(struct copier *c)
+{
+    (void)keep_text(&c->to, gs_slice(c->start, (uintptr_t)c->end - (uintptr_t)c->start));
+}
+
+/* The result is valid after finish_run(). */
+static inline struct gs_slice
+keep_in_run(struct copier *c, struct gs_slice text)
+{
+    if (text.len == 0)
+        return gs_slice(c->to, 0);
+    if ((uintptr_t)text.ptr - (uintptr_t)c->end > GAP_BYTES_MAX) {
+        finish_run(c);
+        c->start = text.ptr;
+    }
+    c->end = text.ptr + text.len;
+    return gs_slice(c->to + (text.ptr - c->start), text.len);
+}
+
 void
 head_keep(struct head *h, struct gs_arena *arena)
 {
-    struct field *fields = gs_arena_alloc(arena, (h->count + 2) * sizeof(*fields));
+    struct field *fields = gs_arena_alloc(arena, (h->count + 2) * sizeof(*fields)), *end = fields;
     size_t bytes = h->method.len + h->target.len + h->authority.len + h->path.len + h->phrase.len +
                    h->upgrade.len;
-    size_t count = 0;
+    struct copier c = { NULL };
     char *text;
 
     for (size_t i = 0; i < h->count; i++) {
-        if (!h->fields[i].dropped)
-            fields[count++] = h->fields[i];
+        if (h->fields[i].dropped)
+            continue;
+        *end++ = h->fields[i];
+        bytes += h->fields[i].name.len + h->fields[i].value.len + 2 * GAP_BYTES_MAX;
     }
-    for (size_t i = 0; i < count; i++)
-        bytes += fields[i].name.len + fields[i].value.len;
     text = gs_arena_bytes(arena, bytes + 1);
     h->method = keep_text(&text, h->method);
     h->target = keep_text(&text, h->target);
@@ -137,12 +164,14 @@ head_keep(struct head *h, struct gs_arena *arena)
     h->path = keep_text(&text, h->path);
     h->phrase = keep_text(&text, h->phrase);
     h->upgrade = keep_text(&text, h->upgrade);
-    for (size_t i = 0; i < count; i++) {
-        fields[i].name = keep_text(&text, fields[i].name);
-        fields[i].value = keep_text(&text, fields[i].value);
+    c.to = text;
+    for (struct field *f = fields; f < end; f++) {
+        f->name = keep_in_run(&c, f->name);
+        f->value = keep_in_run(&c, f->value);
     }
+    finish_run(&c);
     h->fields = fields;
-    h->count = count;
+    h->count = (size_t)(end - fields);
 }
 
 /* ---- authority ---- */
@@ -214,7 +243,7 @@ head_split_authority(struct gs_slice a, char *out, size_t *len, uint16_t *port)
 struct facts { /* the fields that decide framing and routing */
     const struct field *host, *length, *coding, *upgrade;
     unsigned hosts, lengths, codings, options;
-    bool variant;
+    bool variant, has_connection;
 };
 
 static bool
@@ -326,6 +355,8 @@ read_field(struct head *h, struct field *f, struct facts *facts)
         f->dropped = true;
         break;
     case FIELD_CONNECTION:
+        facts->has_connection = f->dropped = true;
+        break;
     case FIELD_KEEP_ALIVE:
     case FIELD_PROXY_CONNECTION:
     case FIELD_PROXY_AUTHORIZATION:
@@ -350,8 +381,12 @@ read_fields(struct head *h, struct facts *facts)
     bool valid = true;
 
     h->keep_alive = h->minor >= 1;
-    for (size_t i = 0; i < h->count; i++)
-        read_field(h, &h->fields[i], facts);
+    for (size_t i = 0; i < h->count; i++) {
+        if (h->fields[i].id != FIELD_OTHER)
+            read_field(h, &h->fields[i], facts);
+    }
+    if (!facts->has_connection)
+        return true;
     for (size_t i = 0; i < h->count; i++) {
         if (h->fields[i].id == FIELD_CONNECTION)
             valid = read_connection(h, h->fields[i].value, facts) && valid;

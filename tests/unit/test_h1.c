@@ -417,6 +417,30 @@ feed_all(enum h1_role role, const struct gs_buf *in)
     return r;
 }
 
+/* A whole field is read in blocks, and one that is split is read byte by byte. */
+static void
+each_byte_of_a_field_is_checked(void **state)
+{
+    (void)state;
+    for (size_t at = 25; at < 25 + 44; at++) {
+        for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
+            char in[] =
+                "GET / HTTP/1.1\r\nhost: a\r\nX-A-Long-Field-Name-1: a value of some size\r\n"
+                "x-last: more than sixteen bytes\r\n\r\n";
+            struct seen whole, split;
+
+            in[at] = (char)byte;
+            seen_init(&whole);
+            seen_init(&split);
+            assert_int_equal(feed_split(&whole, H1_REQUESTS, false, in, sizeof(in) - 1, 0),
+                             feed_split(&split, H1_REQUESTS, false, in, sizeof(in) - 1, at + 1));
+            assert_true(gs_slice_eq(gs_buf_slice(&whole.text), gs_buf_slice(&split.text)));
+            gs_buf_fini(&whole.text);
+            gs_buf_fini(&split.text);
+        }
+    }
+}
+
 static void
 test_limits(void **state)
 {
@@ -600,6 +624,7 @@ main(void)
         cmocka_unit_test(test_refused_requests),
         cmocka_unit_test(test_refused_responses),
         cmocka_unit_test(test_data_after_response),
+        cmocka_unit_test(each_byte_of_a_field_is_checked),
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_one_byte_at_a_time),
         cmocka_unit_test(test_writing),

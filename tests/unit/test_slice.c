@@ -1,5 +1,7 @@
 /* test_slice.c - comparing, cutting, numbers, edit distance, and the published test vectors of both
  * hashes. */
+#include <ctype.h>
+
 #include "panics.h"
 
 #include <gossamer/base/check.h>
@@ -172,6 +174,24 @@ test_crc32c(void **state)
     }
 }
 
+/* Long texts are compared by words. */
+static void
+case_is_ignored_at_each_position(void **state)
+{
+    (void)state;
+    for (size_t at = 0; at < 19; at++) {
+        for (unsigned pair = 0; pair <= UINT16_MAX; pair++) {
+            char a[] = "Some-Header-Name-19", b[] = "sOME-hEADER-nAME-19";
+
+            a[at] = (char)(pair >> 8);
+            b[at] = (char)pair;
+            if (gs_slice_eq_nocase(gs_slice(a, 19), gs_slice(b, 19)) !=
+                (tolower((int)(pair >> 8)) == tolower((int)(pair & 255))))
+                fail_msg("bytes %04x at %zu", pair, at);
+        }
+    }
+}
+
 int
 main(void)
 {
@@ -179,7 +199,7 @@ main(void)
         cmocka_unit_test(test_compare),  cmocka_unit_test(test_find_and_trim),
         cmocka_unit_test(test_cut),      cmocka_unit_test(test_to_u64),
         cmocka_unit_test(test_distance), cmocka_unit_test(test_siphash_vectors),
-        cmocka_unit_test(test_crc32c),
+        cmocka_unit_test(test_crc32c),   cmocka_unit_test(case_is_ignored_at_each_position),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

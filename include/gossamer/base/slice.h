@@ -66,13 +66,29 @@ gs_hex_value(char c) /* -1: not a hex digit */
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-bool gs_slice_eq_nocase(struct gs_slice a, struct gs_slice b); /* ASCII letters only */
+bool gs_mem_eq_nocase(const char *a, const char *b, size_t len);
+
+static inline bool
+gs_slice_eq_nocase(struct gs_slice a, struct gs_slice b) /* ASCII letters only */
+{
+    return a.len == b.len && gs_mem_eq_nocase(a.ptr, b.ptr, a.len);
+}
+
+static inline struct gs_slice
+gs_slice_trim(struct gs_slice s) /* spaces and tabs at both ends */
+{
+    while (s.len > 0 && (s.ptr[0] == ' ' || s.ptr[0] == '\t'))
+        s = gs_slice_from(s, 1);
+    while (s.len > 0 && (s.ptr[s.len - 1] == ' ' || s.ptr[s.len - 1] == '\t'))
+        s.len--;
+    return s;
+}
+
 bool gs_slice_starts(struct gs_slice s, struct gs_slice prefix);
 bool gs_slice_ends(struct gs_slice s, struct gs_slice suffix);
 int gs_slice_cmp(struct gs_slice a, struct gs_slice b); /* memcmp order, shorter first */
 ptrdiff_t gs_slice_find(struct gs_slice s, char c);     /* index or -1 */
 ptrdiff_t gs_slice_rfind(struct gs_slice s, char c);    /* index or -1 */
-struct gs_slice gs_slice_trim(struct gs_slice s);       /* spaces and tabs at both ends */
 /* Get the text before the first `sep` and remove it from *rest; without a `sep`, take all of it.
  * False when nothing is left (*rest has a NULL ptr). */
 bool gs_slice_cut(struct gs_slice *rest, char sep, struct gs_slice *part);

@@ -30,6 +30,7 @@
 #include "mesh/base/os/socket_memory.h"
 
 #define WRITE_PIECES 16
+#define JOINED_BYTES_MAX 2048 /* copying so many costs less than a second piece */
 
 struct tcp {
     struct stream base;
@@ -145,11 +146,18 @@ tcp_flush(struct stream *s)
 
     while (s->queue.bytes > 0 && !t->connecting) {
         struct iovec iov[WRITE_PIECES];
+        char joined[JOINED_BYTES_MAX];
         struct msghdr m = { .msg_iov = iov };
         int flags = MSG_NOSIGNAL | (t->shut_asked ? MSG_MORE : 0); /* the FIN joins the data */
         ssize_t n;
 
         m.msg_iovlen = (size_t)gs_blocks_iov(&s->queue, iov, WRITE_PIECES);
+        if (m.msg_iovlen == 2 && s->queue.bytes <= sizeof(joined)) {
+            memcpy(mempcpy(joined, iov[0].iov_base, iov[0].iov_len), iov[1].iov_base,
+                   iov[1].iov_len);
+            iov[0] = (struct iovec){ joined, s->queue.bytes };
+            m.msg_iovlen = 1;
+        }
         before_send(t);
         /* send() saves the kernel two copies from user space: 2 % of a small request. */
         n = m.msg_iovlen == 1 ? send(t->poll.fd, iov[0].iov_base, iov[0].iov_len, flags)
