@@ -602,8 +602,11 @@ static size_t
 response_room(struct side *to)
 {
     struct exchange *x = of_response(to);
-    size_t room = side_room(x->downstream);
+    size_t room;
 
+    if (x->llm)
+        llm_prefetch(x);
+    room = side_room(x->downstream);
     if (room == 0 && x->blocked_since_ms == 0)
         x->blocked_since_ms = x->worker->loop->now_ms;
     return room;

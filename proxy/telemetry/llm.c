@@ -269,6 +269,18 @@ announce(struct exchange *x)
 }
 
 void
+llm_prefetch(const struct exchange *x)
+{
+    if (!is_watching(x))
+        return;
+    __builtin_prefetch(&x->moved_ms);
+    __builtin_prefetch(&x->sent);
+    __builtin_prefetch(&x->affinity.announcement);
+    gs_cache_prefetch(x->llm, sizeof(*x->llm));
+    gs_cache_prefetch(x->llm->tokens.prefix, sizeof(*x->llm->tokens.prefix));
+}
+
+void
 llm_on_data(struct exchange *x, struct gs_slice bytes)
 {
     uint64_t now_ns = x->worker->loop->now_ns;

@@ -17,5 +17,7 @@ void llm_on_response(struct exchange *x, struct head *h);
 bool llm_on_trailers(struct exchange *x, const struct head *t);
 void llm_before_end(struct exchange *x);                     /* of the response; only with x->llm */
 void llm_on_data(struct exchange *x, struct gs_slice bytes); /* only with x->llm */
-void llm_end(struct exchange *x);                            /* the same */
-const struct tokens *llm_tokens(const struct exchange *x);   /* NULL: no usage was found */
+/* The same. Call before a read: a stream's memory is cold, and can be loaded meanwhile. */
+void llm_prefetch(const struct exchange *x);
+void llm_end(struct exchange *x);                          /* the same */
+const struct tokens *llm_tokens(const struct exchange *x); /* NULL: no usage was found */

@@ -363,6 +363,7 @@ sink_room(void *sink)
 {
     struct client_conn *c = sink;
 
+    gs_cache_prefetch(&c->codec, sizeof(c->codec));
     if (c->busy && c->response)
         return side_room(c->response);
     return 1; /* idle: detect a close, or data that was not requested */

@@ -100,6 +100,8 @@ poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
     int count = epoll_wait(uv->epoll_fd, events, EVENTS_MAX, wait_ms);
 
     for (int i = 0; i < count; i++) {
+        if (i + 1 < count)
+            __builtin_prefetch(events[i + 1].data.ptr);
         gs_pulse_beat();
         if (events[i].data.ptr)
             report(&uv->loop, events[i].data.ptr, events[i].events);

@@ -545,7 +545,8 @@ on_readable(struct tcp *t)
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
         GS_ASSERT((size_t)n <= room);
-        socket_memory_moved(s->loop, &t->memory, (size_t)n);
+        if ((size_t)n == room || n > BUDGET_SMALL_BYTES) /* else the kernel's buffer is empty */
+            socket_memory_moved(s->loop, &t->memory, (size_t)n);
         s->sink_ops->data(s->sink, gs_slice(s->loop->scratch, (size_t)n));
         return;
     }
