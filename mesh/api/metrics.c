@@ -9,6 +9,7 @@
 #include <gossamer/base/log_queue.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/dropped.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/server.h"
@@ -212,6 +213,20 @@ static const struct metrics_streamed families[] = {
 };
 
 static void
+put_dropped(struct gs_buf *o)
+{
+    static const char *const causes[DROPPED_CAUSES] = { [DROPPED_MEMORY] = "memory",
+                                                        [DROPPED_UNREAD] = "unread",
+                                                        [DROPPED_DESCRIPTORS] = "descriptors" };
+
+    metrics_family(o, "gossamer_last_bytes_dropped_total", "counter",
+                   "Connections that lost the bytes before their end to a limit of this node.");
+    for (enum dropped_cause i = 0; i < DROPPED_CAUSES; i++)
+        (void)gs_buf_printf(o, "gossamer_last_bytes_dropped_total{cause=\"%s\"} %" PRIu64 "\n",
+                            causes[i], dropped_total(i));
+}
+
+static void
 put_causes(struct gs_buf *o, const struct proxy_counters *c)
 {
     metrics_family(o, "gossamer_retries_total", "counter", "Retries, by cause.");
@@ -292,6 +307,7 @@ put_proxy(struct node *n, struct gs_buf *o)
                   "Failed assertions that ended one connection instead of the process.",
                   (double)gs_contained().count);
     put_causes(o, &c);
+    put_dropped(o);
     put_usable(n, o);
     metrics_value(o, "gossamer_endpoint_ejections_shared_total", "counter",
                   "Ejections of endpoints because of failures that other nodes reported.",

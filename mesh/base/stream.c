@@ -1,6 +1,8 @@
 /* stream.c - shared by all kinds of streams. */
 #include <gossamer/base/stream.h>
 
+#include <gossamer/base/dropped.h>
+
 #include <gossamer/limits.h>
 
 static void
@@ -152,9 +154,13 @@ stream_end_on_exit(struct stream *s, enum stream_end how)
 bool
 stream_read_rest(struct stream *s, struct gs_slice *bytes)
 {
-    if (s->closing || s->failed || !s->ops->rest || s->loop->blocks.pressure != GS_PRESSURE_NONE)
+    if (s->closing || s->failed || !s->ops->rest)
         return false;
     *bytes = gs_slice(s->loop->scratch, s->ops->rest(s));
+    if (bytes->len > 0 && s->loop->blocks.pressure != GS_PRESSURE_NONE) {
+        dropped_count(DROPPED_MEMORY);
+        return false;
+    }
     return bytes->len > 0;
 }
 
@@ -213,4 +219,20 @@ uint64_t
 stream_quiet_ms(const struct stream *s, uint64_t input_ms)
 {
     return s->loop->now_ms - (input_ms > s->due_ms ? input_ms : s->due_ms);
+}
+
+/* ---- see dropped.h ---- */
+
+static _Atomic uint64_t dropped_totals[DROPPED_CAUSES];
+
+void
+dropped_count(enum dropped_cause cause)
+{
+    dropped_totals[cause]++;
+}
+
+uint64_t
+dropped_total(enum dropped_cause cause)
+{
+    return dropped_totals[cause];
 }

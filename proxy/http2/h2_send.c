@@ -6,6 +6,8 @@
  * only h2_wire_flush takes frames out of the queue. */
 #include <nghttp2/nghttp2.h>
 
+#include <gossamer/base/dropped.h>
+
 #include <gossamer/tls.h>
 
 #include "proxy/http2/h2_parts.h"
@@ -257,6 +259,9 @@ h2_wire_reset(struct h2_stream *hs, uint32_t code)
     if (!hs->in_session || !h2_running(hs->h2) || hs->is_reset)
         return;
     hs->is_reset = true;
+    if (hs->reset_due && hs->base.queue.bytes > 0)
+        dropped_count(hs->base.loop->blocks.pressure == GS_PRESSURE_NONE ? DROPPED_UNREAD
+                                                                         : DROPPED_MEMORY);
     /* The frame may have to wait for the peer. The memory must not. */
     gs_blocks_clear(&hs->base.queue, &hs->base.loop->blocks);
     h2_head_free(hs->h2, hs->trailers);

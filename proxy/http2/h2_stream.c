@@ -374,10 +374,9 @@ hs_abort(struct stream *s)
 {
     struct h2_stream *hs = h2_stream_of(s);
 
-    hs->reset_due =
-        hs->is_unframed && s->queue.bytes > 0 && pool_of(hs)->pressure == GS_PRESSURE_NONE;
+    hs->reset_due = hs->is_unframed && s->queue.bytes > 0;
     end(hs);
-    if (!hs->reset_due)
+    if (!hs->reset_due || pool_of(hs)->pressure != GS_PRESSURE_NONE)
         h2_wire_reset(hs, hs->h2->conn ? H2_CODE_INTERNAL : H2_CODE_CANCEL);
     else if (hs->in.bytes > 0) /* a blocked writer continues, and gets the reset for that */
         h2_wire_consumed(hs, hs->in.bytes);

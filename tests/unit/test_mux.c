@@ -3,6 +3,8 @@
  * peers). */
 #include "tests/unit/mux_pair.h"
 
+#include <gossamer/base/dropped.h>
+
 /* Given  a client and a server
  * When   a stream is opened, accepted and written to from both sides
  * Then   the server learns its purpose, all bytes arrive in order, and a clean close leaves nothing
@@ -558,6 +560,54 @@ test_half_closed(void **state)
     pair_free(p);
 }
 
+/* The stream has window, but other output blocks its connection. */
+static void
+test_a_writer_does_not_prolong_a_reset(void **state)
+{
+    uint64_t dropped = dropped_total(DROPPED_UNREAD);
+    struct tap t;
+    struct pair *p = pair_opened(&t);
+    struct stream *below = &p->client.end->base;
+    static char other[2 * LOOP_SCRATCH_BYTES];
+
+    (void)state;
+    p->client.end->window = 0;
+    stream_write_slice(below, gs_slice(other, sizeof(other)));
+    tap_write(&t, "last words");
+    stream_end_on_exit(t.s, STREAM_RESET);
+    stream_abort(t.s);
+    for (uint64_t ms = 0; ms < H2_STALLED_MS; ms += 1000) {
+        assert_int_equal(dropped_total(DROPPED_UNREAD), dropped);
+        tap_write(&p->taps[0], "x");
+        pair_run(p);
+        below->sent++; /* the connection itself is not dead */
+        mem_loop_advance(&p->loop, 1000);
+        h2_sweep(p->client.mux, MUX_IDLE_MS, 1000);
+    }
+    assert_int_equal(dropped_total(DROPPED_UNREAD), dropped + 1);
+    gs_buf_fini(&t.got);
+    pair_free(p);
+}
+
+static void
+test_a_reset_does_not_wait_while_memory_is_tight(void **state)
+{
+    uint64_t dropped = dropped_total(DROPPED_MEMORY);
+    struct tap t;
+    struct pair *p = pair_opened(&t);
+
+    (void)state;
+    tap_write(&t, "last words");
+    p->loop.blocks.pressure = GS_PRESSURE_TIGHT;
+    stream_end_on_exit(t.s, STREAM_RESET);
+    stream_abort(t.s);
+    pair_run(p);
+    assert_int_equal(p->taps[0].reset, 1);
+    assert_int_equal(dropped_total(DROPPED_MEMORY), dropped + 1);
+    gs_buf_fini(&t.got);
+    pair_free(p);
+}
+
 int
 main(void)
 {
@@ -578,6 +628,8 @@ main(void)
         cmocka_unit_test(test_congested),
         cmocka_unit_test(test_drain),
         cmocka_unit_test(test_half_closed),
+        cmocka_unit_test(test_a_writer_does_not_prolong_a_reset),
+        cmocka_unit_test(test_a_reset_does_not_wait_while_memory_is_tight),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/dropped.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/tls.h>
 
@@ -29,6 +30,7 @@ static struct gs_timer tick;
 static struct stream *stream; /* NULL: closed */
 static int peer;
 static size_t room;
+static uint64_t dropped_before[DROPPED_CAUSES];
 static char bytes[LOOP_SCRATCH_BYTES];
 
 static void
@@ -97,6 +99,8 @@ setup(void **state)
     loop->blocks.on_change = on_nothing;
     gs_timer_init(&tick, on_tick);
     room = 0;
+    for (enum dropped_cause i = 0; i < DROPPED_CAUSES; i++)
+        dropped_before[i] = dropped_total(i);
     return connect_peer();
 }
 
@@ -110,6 +114,12 @@ teardown(void **state)
     gs_loop_run(loop);
     gs_loop_free(loop); /* aborts if anything is still charged */
     return close(peer);
+}
+
+static uint64_t
+dropped(enum dropped_cause cause)
+{
+    return dropped_total(cause) - dropped_before[cause];
 }
 
 static size_t
@@ -257,6 +267,7 @@ a_reset_follows_the_output(void **state)
         run_one_turn();
     assert_int_equal(errno, ECONNRESET);
     assert_int_equal(got, total);
+    assert_int_equal(dropped(DROPPED_UNREAD) + dropped(DROPPED_MEMORY), 0);
     assert_int_equal(loop->blocks.held_bytes, 0);
 }
 
@@ -266,6 +277,7 @@ a_reset_does_not_wait_for_a_peer_that_only_writes(void **state)
     (void)state;
     (void)reset_with_output();
     RUN_UNTIL(send(peer, "x", 1, MSG_NOSIGNAL) < 0);
+    assert_int_equal(dropped(DROPPED_UNREAD), 1);
 }
 
 static void
@@ -275,6 +287,20 @@ a_reset_does_not_wait_while_memory_is_tight(void **state)
     loop->blocks.pressure = GS_PRESSURE_TIGHT;
     (void)reset_with_output();
     assert_int_equal(loop->blocks.held_bytes, 0);
+    assert_int_equal(dropped(DROPPED_MEMORY), 1);
+}
+
+static void
+input_before_a_reset_is_dropped_while_memory_is_tight(void **state)
+{
+    struct gs_slice rest;
+
+    (void)state;
+    loop->blocks.pressure = GS_PRESSURE_TIGHT;
+    assert_false(stream_read_rest(stream, &rest));
+    assert_int_equal(dropped(DROPPED_MEMORY), 0);
+    assert_int_equal(send(peer, "x", 1, 0), 1);
+    RUN_UNTIL(!stream_read_rest(stream, &rest) && dropped(DROPPED_MEMORY) == 1);
 }
 
 static void
@@ -325,8 +351,39 @@ closed_sockets_get_a_quarter_of_the_descriptors(void **state)
     GS_LIST_EACH(n, &loop->remains)
         count++;
     assert_in_range(count, 1, 25);
+    assert_int_equal(dropped(DROPPED_DESCRIPTORS), 30 - count);
     for (int i = 0; i < 30; i++)
         assert_int_equal(close(200 + i), 0);
+}
+
+static uint64_t
+another_peer(struct gs_list *link)
+{
+    (void)link;
+    return 1;
+}
+
+static void
+a_flood_of_closed_sockets_spares_other_peers(void **state)
+{
+    int slow_peer = peer;
+    size_t got = 0;
+    struct rlimit usual;
+    ssize_t end = 1;
+
+    (void)state;
+    close_with_output()->peer_hash = another_peer;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(connect_peer(), 0);
+        assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 8, usual.rlim_max }), 0);
+        (void)reset_with_output();
+        assert_int_equal(setrlimit(RLIMIT_NOFILE, &usual), 0);
+        assert_int_equal(close(peer), 0);
+    }
+    peer = slow_peer;
+    RUN_UNTIL((got += read_available(&end), end == 0));
+    assert_int_equal(got, SOCKET_UNSENT_BYTES);
 }
 
 /* The handshake never ends, so OpenSSL keeps its buffers. */
@@ -365,6 +422,8 @@ main(void)
         TEST(a_reset_does_not_wait_while_memory_is_tight),
         TEST(closed_sockets_leave_descriptors_for_others),
         TEST(closed_sockets_get_a_quarter_of_the_descriptors),
+        TEST(a_flood_of_closed_sockets_spares_other_peers),
+        TEST(input_before_a_reset_is_dropped_while_memory_is_tight),
         TEST(openssl_is_counted),
     };
 

@@ -12,9 +12,12 @@
 #include <unistd.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/dropped.h>
 #include <gossamer/base/stream.h>
 
 #include "mesh/base/os/peer.h"
+
+#define VICTIM_SAMPLE 64 /* closed sockets whose peers are compared */
 
 struct closed_socket {
     struct stream_remains remains;
@@ -125,8 +128,9 @@ send_output(struct closed_socket *c)
     }
 }
 
-/* A peer that writes may be blocked, and read only after it has got the reset. */
-static void
+/* A peer that writes may be blocked, and read only after it has got the reset.
+ * False: the socket is freed. */
+static bool
 check_closed(struct closed_socket *c)
 {
     int unacknowledged = queued_bytes(c->memory.fd, SIOCOUTQ) + (int)c->output.bytes;
@@ -136,11 +140,16 @@ check_closed(struct closed_socket *c)
         c->remains.moved_ms = now_ms;
     c->unacknowledged = unacknowledged;
     c->remains.bytes = c->memory.charged + gs_blocks_held(&c->output);
-    if (c->remains.bytes == 0 || unacknowledged == 0)
+    if (c->remains.bytes == 0 || unacknowledged == 0) {
         free_closed(c);
-    else if (now_ms - c->remains.moved_ms >=
-             (queued_bytes(c->memory.fd, SIOCINQ) > 0 ? BUDGET_CHECK_MS : SOCKET_CLOSED_MS))
-        reset_closed(&c->remains.link);
+        return false;
+    }
+    if (now_ms - c->remains.moved_ms <
+        (queued_bytes(c->memory.fd, SIOCINQ) > 0 ? BUDGET_CHECK_MS : SOCKET_CLOSED_MS))
+        return true;
+    reset_closed(&c->remains.link);
+    dropped_count(DROPPED_UNREAD);
+    return false;
 }
 
 /* ---- measuring ---- */
@@ -176,7 +185,7 @@ on_timer(struct gs_timer *t)
             send_output(GS_CONTAINER(m, struct closed_socket, memory));
         measure(l, m);
         if (m->is_closed)
-            check_closed(GS_CONTAINER(m, struct closed_socket, memory));
+            (void)check_closed(GS_CONTAINER(m, struct closed_socket, memory));
         else if (m->charged == 0)
             gs_list_remove(n);
     }
@@ -215,19 +224,51 @@ socket_memory_forget(struct gs_loop *l, struct socket_memory *m)
         charge(l, m, 0);
 }
 
+static uint64_t
+peer_of(struct gs_list *link)
+{
+    return GS_LIST_ENTRY(link, struct stream_remains, link)->peer_hash(link);
+}
+
+/* The oldest socket of the peer that has most of the newest ones, so that a flood ends only its own
+ * connections. This is the majority vote of Boyer and Moore. */
+static struct gs_list *
+pick_victim(struct gs_loop *l)
+{
+    struct gs_list *n = l->remains.prev;
+    uint64_t peer = 0;
+
+    for (int lead = 0, i = 0; i < VICTIM_SAMPLE && n != &l->remains; i++, n = n->prev) {
+        if (lead == 0)
+            peer = peer_of(n);
+        lead += peer_of(n) == peer ? 1 : -1;
+    }
+    for (n = l->remains.next; peer_of(n) != peer;)
+        n = n->next;
+    return n;
+}
+
+/* These sockets get a quarter of the descriptors, but each loop may keep one. The kernel assigns
+ * the lowest free number, so a high newest_fd shows that others need them. During an overrun, the
+ * budget holds pointers to the remains, and closes them itself. */
+static void
+limit_closed(struct gs_loop *l, int newest_fd)
+{
+    struct rlimit files;
+
+    if (l->remains.next == l->remains.prev || l->blocks.overrun ||
+        getrlimit(RLIMIT_NOFILE, &files) != 0 ||
+        ((rlim_t)newest_fd < files.rlim_cur / 2 && closed_count <= files.rlim_cur / 4))
+        return;
+    reset_closed(pick_victim(l));
+    dropped_count(DROPPED_DESCRIPTORS);
+}
+
 static void
 keep_closed(struct gs_loop *l, int fd, struct gs_blocks output)
 {
     struct closed_socket *c;
-    struct rlimit files;
 
-    /* These sockets get a quarter of the descriptors. The kernel assigns the lowest free number, so
-     * a high one shows that others need them. During an overrun, the budget holds pointers to the
-     * remains, and closes them itself. */
-    if (!gs_list_empty(&l->remains) && !l->blocks.overrun &&
-        getrlimit(RLIMIT_NOFILE, &files) == 0 &&
-        ((rlim_t)fd >= files.rlim_cur / 2 || closed_count >= files.rlim_cur / 4))
-        reset_closed(l->remains.next);
     closed_count++;
     c = gs_alloc(sizeof(*c));
     *c = (struct closed_socket){
@@ -241,7 +282,8 @@ keep_closed(struct gs_loop *l, int fd, struct gs_blocks output)
     c->memory.is_closed = true;
     socket_memory_watch(l, &c->memory);
     measure(l, &c->memory);
-    check_closed(c);
+    if (check_closed(c))
+        limit_closed(l, fd);
 }
 
 /* With unread input, close() resets the connection, which frees everything. After SHUT_RDWR, later
@@ -264,8 +306,12 @@ socket_memory_close(struct gs_loop *l, struct socket_memory *m)
 void
 socket_memory_reset(struct gs_loop *l, int fd, struct gs_blocks *output)
 {
-    if (!l->blocks.on_change || l->blocks.pressure != GS_PRESSURE_NONE || l->blocks.overrun ||
-        (output->bytes == 0 && queued_bytes(fd, SIOCOUTQNSD) == 0)) {
+    bool has_output =
+        l->blocks.on_change && (output->bytes > 0 || queued_bytes(fd, SIOCOUTQNSD) > 0);
+
+    if (!has_output || l->blocks.pressure != GS_PRESSURE_NONE || l->blocks.overrun) {
+        if (has_output)
+            dropped_count(DROPPED_MEMORY);
         (void)close(fd);
         return;
     }
