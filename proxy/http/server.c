@@ -97,6 +97,8 @@ server_close(struct server_conn *c, enum reason why, bool abort)
     gs_defer_cancel(&c->next);
     if (c->switched) /* a server may send an error message just before its reset */
         stream_flush(c->conn.stream);
+    if (server_resets_at_once(why))
+        stream_end_on_exit(c->conn.stream, STREAM_EOF);
     if (abort)
         stream_abort(c->conn.stream);
     else

@@ -44,6 +44,7 @@ struct server_conn {
     bool feeding;            /* inside h1_feed */
     bool shut;               /* the client has sent FIN, and waits for responses */
     bool eof;                /* and all of its input was read */
+    bool has_left;           /* it closed the whole connection right after its request */
     bool switched;           /* to another protocol */
     bool relays;             /* that is a TCP connection, which has no timeouts here */
     bool fin_sent;           /* or queued */
@@ -52,6 +53,14 @@ struct server_conn {
     struct body_writer body; /* of the response */
     struct h1 codec;
 };
+
+/* A reset usually follows the queued output. But a client that policy forbids gets no more bytes,
+ * and an evicted connection must free its descriptor. */
+static inline bool
+server_resets_at_once(enum reason why)
+{
+    return why == REASON_DENIED || why == REASON_PLAINTEXT || why == REASON_LIMIT;
+}
 
 /* server.c */
 /* why: for the handler, if a request is in flight. */

@@ -35,6 +35,7 @@ has_just_sent(const struct server_conn *c)
 void
 server_watch_leaving(struct server_conn *c)
 {
+    c->has_left = has_just_sent(c) && stream_peer_left(c->conn.stream);
     server_arm(c, has_just_sent(c) ? LEFT_CHECK_MS : LEFT_FIRST_MS);
 }
 
@@ -289,7 +290,7 @@ waits_for_client(struct conn *base)
         return false;
     if (c->conn.stream->queue.bytes > 0)
         return stream_stalled_ms(base->stream) >= BUDGET_CHECK_MS;
-    return !gs_fsm_is(&c->fsm, CONN_BUSY) || (c->eof && stream_peer_left(base->stream)) ||
+    return !gs_fsm_is(&c->fsm, CONN_BUSY) || c->has_left ||
            (c->request_state == REQUEST_RECEIVING && !c->switched &&
             c->loop->now_ms - c->input_ms >= BUDGET_CHECK_MS);
 }

@@ -113,6 +113,8 @@ reset(struct tcp_conn *c, enum reason why)
         return;
     stop(c, why);
     stream_flush(c->conn.stream);
+    if (server_resets_at_once(why))
+        stream_end_on_exit(c->conn.stream, STREAM_EOF);
     stream_abort(c->conn.stream);
 }
 

@@ -185,6 +185,23 @@ def test_close_resets_a_server_that_does_not_read(mesh):
             wait_for("the reset", lambda: server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
 
 
+@pytest.mark.parametrize("protocol", ["tcp", "http"])
+def test_policy_resets_a_client_that_does_not_read(mesh, protocol):
+    host, upgrade = new_address(), b"Connection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+    n = mesh.node(proxy={"forward": forward(host, db=7001)})
+    with socket.create_server((new_address(), 5181)) as listener:
+        n.cli("register", "--port", "7001", "--protocol", protocol, "--health", "off", "db", "%s:%d" % listener.getsockname())
+        with connect(host, 7001) as client:
+            client.sendall(b"GET / HTTP/1.1\r\nHost: db\r\n" + upgrade if protocol == "http" else b"\0")
+            with listener.accept()[0] as server:
+                server.recv(4096)
+                server.settimeout(0.2)  # a pause that is too short only makes the case easier
+                with contextlib.suppress(TimeoutError):
+                    server.sendall(b"HTTP/1.1 101 OK\r\n" + upgrade + bytes(64 << 20))
+                mesh.apply(n, manifest("AuthorizationPolicy", "deny", {}))
+                wait_for("the reset", lambda: client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+
+
 def test_close_does_not_wait_for_another_instance(mesh):
     host, apps = new_address(), {"one": (7001, Echo(b"1")), "two": (7002, Echo(b"2"))}
     there = mesh.node()

@@ -509,7 +509,34 @@ a_client_that_needs_no_response(struct mesh *m)
     expect(m, c->arrived == 1 && node_counters(&m->nodes[0]).exchanges_open == 0);
 }
 
+/* Its request has a second to arrive. A client that only sends a FIN still waits for a response. */
+static void
+a_client_that_has_left_is_evicted(struct mesh *m)
+{
+    struct worker *w = m->nodes[0].proxy->workers[0];
+
+    for (int leaves = 1; leaves >= 0; leaves--) {
+        struct call *c = call_new(m, &(struct ask){ .method = "POST", .how = "hold" });
+        struct line *l = line_open(m, &m->nodes[0]);
+        char text[100];
+
+        (void)snprintf(text, sizeof(text), "POST / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                       (unsigned long long)c->id);
+        line_say(l, text);
+        stream_flush(l->stream);
+        (leaves ? stream_close : stream_shutdown)(l->stream);
+        mesh_run(m, 100 * MS);
+        expect(m, w->counters.exchanges_open == 1);
+        loop_touch(w->loop);
+        expect(m, conn_evict(&w->conns, NULL) == leaves);
+        mesh_run(m, 10 * MS);
+        expect(m, w->counters.exchanges_open == !leaves);
+        line_close(l);
+    }
+}
+
 const struct scenario_of_path limit_scenarios[] = {
+    { "limit.a_client_that_has_left_is_evicted", a_client_that_has_left_is_evicted },
     { "limit.many_fields_avoid_a_broken_instance", many_fields_avoid_a_broken_instance },
     { "limit.a_client_that_needs_no_response", a_client_that_needs_no_response },
     { "budget.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
