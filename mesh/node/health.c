@@ -46,6 +46,7 @@ struct probe {
     bool known, healthy;       /* the status; unknown before the first result */
     bool was_healthy;          /* it was healthy at least once */
     bool removed;              /* freed after the current check */
+    bool has_logged_cut;       /* see cut_body() */
     char failure[RESULT_TEXT]; /* the last one */
     uint64_t logged_ms;        /* when a failure was logged last */
 };
@@ -265,6 +266,21 @@ on_head(void *arg, const struct head *h)
     probe_finish(p, h->status < 400, NULL, status);
 }
 
+/* The server may log a broken pipe for each check. One line explains that. */
+static void
+cut_body(struct probe *p, const char *why)
+{
+    char address[GS_ADDR_TEXT];
+
+    fetch_cancel(p->fetch);
+    if (!p->has_logged_cut)
+        LOG_INFO("instance.check_cut",
+                 "service=%s.%s:%u endpoint=%s reason=\"%s\" hint=\"only the status counts\"",
+                 p->check.service, p->check.ns, p->check.port,
+                 gs_addr_text(&p->check.address, address), why);
+    p->has_logged_cut = true;
+}
+
 static void
 on_data(void *arg, struct gs_slice bytes)
 {
@@ -272,7 +288,7 @@ on_data(void *arg, struct gs_slice bytes)
 
     p->body_bytes += bytes.len;
     if (p->body_bytes > LINGER_BYTES)
-        fetch_cancel(p->fetch);
+        cut_body(p, "the body is larger than 1 MiB");
 }
 
 /* on_closed() reports the result. */
@@ -434,10 +450,11 @@ on_timer(struct gs_timer *t)
         on_closed(p, &(struct fetch_result){ .connected = true });
     } else if (gs_fsm_is(&p->fsm, PROBE_WAITING)) {
         probe_start(p);
-    } else {
+    } else if (gs_fsm_is(&p->fsm, PROBE_CHECKING)) {
         fetch_cancel(p->fetch);
-        if (gs_fsm_is(&p->fsm, PROBE_CHECKING))
-            probe_finish(p, false, NULL, "the response did not end in time");
+        probe_finish(p, false, NULL, "the response did not end in time");
+    } else {
+        cut_body(p, "the body takes longer than half of the interval");
     }
 }
 

@@ -1,11 +1,12 @@
 """Servers that respond early, slowly, or with very large headers."""
+import contextlib
 import socket
 
 import pytest
 
 from lib.addresses import new_address
 from lib.http1 import request
-from lib.wait import DEADLINE_S
+from lib.wait import DEADLINE_S, wait_for
 
 UPLOAD = b"POST / HTTP/1.1\r\nHost: web\r\nContent-Length: %d\r\n\r\n"
 
@@ -90,6 +91,18 @@ def test_a_health_check_reads_the_body(mesh, listener):
             mesh.wait_endpoints("web", {address: "healthy"})
             server.sendall(b"x")
         assert server.recv(1) == b""
+
+
+@pytest.mark.parametrize("size, interval, why", [(2 << 20, "5m", "larger than 1 MiB"), (1, "1s", "half of the interval")])
+def test_a_health_check_logs_that_it_cuts_a_body(mesh, listener, size, interval, why):
+    address, health = "%s:%d" % listener.getsockname(), {"http": "/", "interval": interval, "timeout": "5m"}
+    node = mesh.node([{"name": "web", "instances": [{"address": address, "health": health}]}], start=False)
+    node.spawn()
+    with accept(listener) as server:
+        server.recv(4096)
+        with contextlib.suppress(ConnectionError):
+            server.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + bytes(size))
+        assert why in wait_for("the line", lambda: node.logged("instance.check_cut", endpoint=address))[0]["reason"]
 
 
 def test_a_huge_field_fails_only_its_stream(mesh, listener):
