@@ -144,16 +144,26 @@ asks_http2_for_upgrade(const struct exchange *x, const struct endpoint *e)
 }
 
 static void
-record_fault(struct exchange *x, enum outlier_fault f)
+blame_endpoint(struct exchange *x, enum outlier_fault f)
 {
     struct observation o = { .kind = OBSERVED_FAILURE, .subset = x->attempt.subset_stat };
     struct subject to;
 
-    if (!exchange_is_balanced(x) || !find_subject(x, &to) || asks_http2_for_upgrade(x, to.endpoint))
+    if (!exchange_is_balanced(x) || !find_subject(x, &to))
         return;
     outlier_counts(to.subset, x->attempt.slot, f, o.failures);
     count_fault(x, &to, f);
     observe_put(x->worker, to.endpoint, o);
+}
+
+/* For a fault that the endpoint shows after it has accepted the connection. */
+static void
+record_fault(struct exchange *x, enum outlier_fault f)
+{
+    struct subject to;
+
+    if (find_subject(x, &to) && !asks_http2_for_upgrade(x, to.endpoint))
+        blame_endpoint(x, f);
 }
 
 static void
@@ -551,7 +561,10 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:
     case REASON_DNS:
-    case REASON_TLS:
+        record_connection(x, r);
+        blame_endpoint(x, OUTLIER_LOCAL);
+        break;
+    case REASON_TLS: /* a server may refuse the handshake for HTTP/1.1 */
     case REASON_UPSTREAM_NOT_HTTP2:
         record_connection(x, r);
         record_fault(x, OUTLIER_LOCAL);

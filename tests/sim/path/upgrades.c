@@ -1,6 +1,7 @@
 /* upgrades.c - connections that have switched to another protocol (101). The instance sends back
  * what it gets. */
 #include "tests/sim/path/scenarios.h"
+#include "tests/sim/path/visit.h"
 
 static struct line *
 switched(struct mesh *m)
@@ -65,6 +66,42 @@ the_end_of_a_drain_does(struct mesh *m)
     line_close(l);
 }
 
+/* Many servers respond to the client's FIN with a reset. */
+static void
+only_a_reset_before_the_fin_is_a_failure(struct mesh *m)
+{
+    for (unsigned failed = 0; failed < 2; failed++) {
+        struct line *l = switched(m);
+        struct instance *at = call_find(m, m->call_count)->arrivals[0].at;
+
+        loop_freeze(at->loop, true);
+        loop_touch(l->loop);
+        if (failed == 0)
+            stream_shutdown(l->stream);
+        mesh_run(m, 10 * MS);
+        loop_touch(at->loop);
+        stream_abort(GS_LIST_ENTRY(at->conns.next, struct visit, link)->stream);
+        loop_freeze(at->loop, false);
+        mesh_until(m, l->ended);
+        line_close(l);
+        mesh_run(m, 10 * MS);
+        expect(m, node_stat(&m->nodes[0]).active == 0 && node_stat(&m->nodes[0]).failed == failed);
+    }
+}
+
+/* An HTTP/2 endpoint may fail the upgrade, but it must accept the connection. */
+static void
+a_refused_connection_ejects(struct mesh *m)
+{
+    instance_listen(&m->instances[0], false);
+    for (int i = 0; i < 400 && !node_ejects(&m->nodes[0], &m->instances[0]); i++) {
+        (void)ask(m, &(struct ask){ .fields = "connection: upgrade\r\nupgrade: echo\r\n" });
+        mesh_run(m, 100 * MS);
+    }
+    expect(m, node_ejects(&m->nodes[0], &m->instances[0]));
+    expect(m, !node_ejects(&m->nodes[0], &m->instances[1]));
+}
+
 #define PIECES 500
 
 /* What the client does not read waits in the instance, and not in the nodes. */
@@ -103,5 +140,9 @@ const struct scenario_of_path upgrade_scenarios[] = {
                  .rule_timeout_ms = 1000 } },
     { "upgrade.the_end_of_a_drain_does", the_end_of_a_drain_does },
     { "upgrade.a_slow_reader_slows_the_sender", a_slow_reader_slows_the_sender },
+    { "upgrade.only_a_reset_before_the_fin_is_a_failure",
+      only_a_reset_before_the_fin_is_a_failure },
+    { "upgrade.a_refused_connection_ejects", a_refused_connection_ejects,
+      .setup = { .protocol = WORKLOAD_HTTP2 } },
     { NULL },
 };
