@@ -70,6 +70,8 @@ struct side *h2_request(struct h2 *m, const struct head *h, struct side *reply);
 struct side *h2_forward(struct h2 *m, const struct head *h, const struct field *extra,
                         struct side *reply);
 bool h2_has_responded(struct side *request); /* the final head has arrived */
+/* 1 + the error code (RFC 9113 7) with which the server has reset the request; 0: it has not. */
+uint8_t h2_reset_code(struct side *request);
 /* How many streams the peer allows at a time; 0 before its SETTINGS, and while closing. */
 uint32_t h2_streams_allowed(const struct h2 *m);
 /* Send CONNECT with the authority and the fields of h. sink.connected reports a 2xx response, and

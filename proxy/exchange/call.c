@@ -1,7 +1,10 @@
 /* call.c - see call.h. */
 #include "proxy/exchange/call.h"
 
+#include <gossamer/h2.h>
+
 #include "proxy/exchange/exchange.h"
+#include "proxy/exchange/rename.h"
 #include "proxy/http/grpc.h"
 
 #define TIMEOUT_US_MAX (UINT64_C(365) * 86400 * 1000000) /* a longer one counts as none */
@@ -93,10 +96,16 @@ call_on_head(struct exchange *x, struct head *h)
 bool
 call_on_trailers(struct exchange *x, const struct head *t)
 {
-    if (x->attempt.mesh && !x->head.http2 && head_find(t, GS_SLICE("gossamer-outcome")))
+    const struct field *outcome =
+        x->attempt.mesh ? head_find(t, GS_SLICE("gossamer-outcome")) : NULL;
+
+    if (outcome && !x->head.http2)
         return false; /* see call_end_with(); HTTP/1 clients may ignore trailers */
-    if (x->status == 200 && x->reason == REASON_NONE)
-        x->reason = call_read_status(x, t);
+    if (x->status != 200 || x->reason != REASON_NONE)
+        return true;
+    x->reason = call_read_status(x, t);
+    if (outcome && mux_outcome_parse(outcome->value) == OUTCOME_UNKNOWN)
+        x->reason = REASON_UPSTREAM_CUT; /* a reset is a failure, whatever its status */
     return true;
 }
 
@@ -109,15 +118,40 @@ call_on_end(struct exchange *x)
     x->details = "the response has no grpc-status";
 }
 
-/* After a reset, the client would report INTERNAL or CANCELLED, which nobody retries. */
+/* The resets of another node are its own. It reports those of its instance as a status. */
+void
+call_on_reset(struct exchange *x)
+{
+    struct attempt *a = &x->attempt;
+
+    a->reset_code = a->upstream && a->protocol == &upstream_http2 && !a->mesh
+                        ? h2_reset_code(rename_unwrap(a->upstream))
+                        : 0;
+}
+
+static bool
+is_servers_reset(const struct exchange *x, enum reason r)
+{
+    return x->attempt.reset_code > 0 && (r == REASON_UPSTREAM_RESET || r == REASON_UPSTREAM_CUT);
+}
+
+struct gs_slice
+call_status_for(const struct exchange *x, enum reason r, unsigned http_status)
+{
+    return is_servers_reset(x, r) ? grpc_status_of_reset(x->attempt.reset_code - 1u)
+                                  : grpc_status_for(r, http_status);
+}
+
+/* After our own reset, the client would report INTERNAL or CANCELLED, which nobody retries. */
 bool
 call_end_with(struct exchange *x, enum reason r)
 {
+    enum mux_outcome outcome = is_servers_reset(x, r) ? OUTCOME_UNKNOWN : OUTCOME_PROCESSED;
     struct field fields[] = { { .name = GS_SLICE("grpc-status"),
-                                .value = grpc_status_for(r, reason_info(r)->status) },
+                                .value = call_status_for(x, r, reason_info(r)->status) },
                               { .name = GS_SLICE("grpc-message") },
                               { .name = GS_SLICE("gossamer-outcome"),
-                                .value = gs_slice_str(mux_outcome_text(OUTCOME_PROCESSED)),
+                                .value = gs_slice_str(mux_outcome_text(outcome)),
                                 .dropped = !exchange_is_for_node(x) } };
     struct gs_buf text;
 

@@ -18,6 +18,9 @@ enum reason call_read_status(struct exchange *x, const struct head *h);
 void call_on_head(struct exchange *x, struct head *h); /* before it goes to the client */
 /* False: another node has cut the response, and the client must get a reset instead. */
 bool call_on_trailers(struct exchange *x, const struct head *t);
-void call_on_end(struct exchange *x); /* of the response */
+void call_on_end(struct exchange *x);   /* of the response */
+void call_on_reset(struct exchange *x); /* the attempt's stream or connection is lost */
+/* The grpc-status for an error of the proxy. A server's reset gives what the client makes of it. */
+struct gs_slice call_status_for(const struct exchange *x, enum reason r, unsigned http_status);
 /* End a response that has begun with trailers that give the reason. False: that is not possible. */
 bool call_end_with(struct exchange *x, enum reason r);

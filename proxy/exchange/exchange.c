@@ -263,7 +263,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
     if (grpc.len > 0 && reason_grpc_equivalent(grpc_status_reason(grpc)) > 0)
         x->status = reason_grpc_equivalent(grpc_status_reason(grpc));
     else if (grpc.len == 0 && x->head.is_grpc)
-        grpc = grpc_status_for(r, x->status);
+        grpc = call_status_for(x, r, x->status);
     local_reply_send(x->downstream, &(struct local_reply){ .reason = r,
                                                            .status = x->status,
                                                            .details = details,
@@ -578,6 +578,8 @@ response_reset(struct side *to, enum reason why)
 {
     struct exchange *x = of_response(to);
 
+    if (x->head.is_grpc)
+        call_on_reset(x);
     x->attempt.upstream = NULL;
     if (x->response_ended) { /* the rest of the request was not read */
         x->request_ended = true;

@@ -37,11 +37,12 @@ struct attempt {
     struct dial_peer peer;  /* of a connection to an origin */
     const char *proxied_to; /* "HOST:PORT", if a corporate proxy reads the request; else NULL */
     bool reused;            /* the connection has carried another exchange */
-    bool got_interim;  /* so the endpoint has read the request, but not begun the final response */
-    bool is_full;      /* the upload waits for room in the connection */
-    bool has_key;      /* the request carries the headers of a target */
-    bool caller_erred; /* the request itself may have caused the provider's error */
-    bool mesh;         /* through another node, which reports whether the request was processed */
+    bool got_interim;   /* so the endpoint has read the request, but not begun the final response */
+    bool is_full;       /* the upload waits for room in the connection */
+    bool has_key;       /* the request carries the headers of a target */
+    bool caller_erred;  /* the request itself may have caused the provider's error */
+    bool mesh;          /* through another node, which reports whether the request was processed */
+    uint8_t reset_code; /* of a gRPC call: see h2_reset_code() */
 };
 
 struct exchange {

@@ -115,6 +115,24 @@ grpc_status_for(enum reason why, unsigned http_status)
     }
 }
 
+/* Source: "gRPC over HTTP2", section "Errors". */
+struct gs_slice
+grpc_status_of_reset(uint32_t code)
+{
+    switch (code) {
+    case 0x7:                  /* REFUSED_STREAM */
+        return GS_SLICE("14"); /* UNAVAILABLE */
+    case 0x8:                  /* CANCEL */
+        return GS_SLICE("1");  /* CANCELLED */
+    case 0xb:                  /* ENHANCE_YOUR_CALM */
+        return GS_SLICE("8");  /* RESOURCE_EXHAUSTED */
+    case 0xc:                  /* INADEQUATE_SECURITY */
+        return GS_SLICE("7");  /* PERMISSION_DENIED */
+    default:
+        return GS_SLICE("13"); /* INTERNAL */
+    }
+}
+
 void
 grpc_message_encode(struct gs_buf *out, struct gs_slice text)
 {

@@ -267,6 +267,13 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
         break;
     case NGHTTP2_PRIORITY:
         return check_priority(m, &frame->priority.pri_spec);
+    case NGHTTP2_RST_STREAM:
+        hs = find_stream(m, frame->hd.stream_id);
+        if (hs && !hs->is_reset) /* RFC 9113 7: an unknown code may count as INTERNAL_ERROR */
+            hs->reset_code = (uint8_t)(1 + (frame->rst_stream.error_code < UINT8_MAX
+                                                ? frame->rst_stream.error_code
+                                                : NGHTTP2_INTERNAL_ERROR));
+        break;
     case NGHTTP2_PING:
         on_ping(m, &frame->ping);
         break;

@@ -65,6 +65,7 @@ struct h2_stream {
     enum reason failure;  /* why we have reset it: the response is invalid, or we cannot send */
     enum stream_end lost; /* HS_LOST: how */
     uint32_t interim;     /* responses so far */
+    uint8_t reset_code;   /* 1 + the code of the peer's RST_STREAM; 0: it has sent none */
     enum h2_input input;
     enum h2_reported reported; /* REPORTED_CLOSED also if there was no sink */
     bool in_session;           /* the HTTP/2 session has this stream */

@@ -503,6 +503,12 @@ h2_has_responded(struct side *request)
     return request_of(request)->head_done;
 }
 
+uint8_t
+h2_reset_code(struct side *request)
+{
+    return request_of(request)->hs->reset_code;
+}
+
 void
 h2_request_response(struct h2_stream *hs)
 {

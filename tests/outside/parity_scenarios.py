@@ -5,6 +5,7 @@ A URL names the report about another proxy from which the scenario is derived.
 import collections
 import contextlib
 import fcntl
+import itertools
 import signal
 import socket
 import struct
@@ -288,16 +289,26 @@ def grpc_neighbour_has_keep_alive(server, to):
     return "ends" if any(call.code().name == "UNAVAILABLE" for call in calls[::3]) else "waits"
 
 
-@scenario(GrpcSocket, "CANCELLED")
+@scenario(GrpcSocket, ["CANCELLED", "RESOURCE_EXHAUSTED", "PERMISSION_DENIED", "INTERNAL", "INTERNAL"] * 2)
 def grpc_server_resets(server, to):
-    call, s = method(server, to, "hold")(), server.accept()
-    s.sendall(b"\0\0\0\4\0\0\0\0\0")  # SETTINGS
-    reader = s.makefile("rb")
-    reader.read(24)
-    while (header := reader.read(9))[3] != 1:
-        reader.read(int.from_bytes(header[:3], "big"))
-    s.sendall(b"\0\0\4\3\0" + header[5:] + b"\0\0\0\x08")  # RST_STREAM with CANCEL
-    return call.code().name
+    hold, s, statuses = method(server, to, "hold"), None, []
+    for has_head, code in itertools.product((False, True), (8, 11, 12, 2, 0)):
+        call = hold()
+        if not s:
+            s = server.accept()
+            s.sendall(b"\0\0\0\4\0\0\0\0\0")  # SETTINGS
+            reader = s.makefile("rb")
+            reader.read(24)
+        while True:
+            header = reader.read(9)
+            reader.read(int.from_bytes(header[:3], "big"))
+            if header[3] == 1:
+                break
+        if has_head:
+            s.sendall(b"\0\0\x14\1\4" + header[5:] + b"\x88\x0f\x10\x10application/grpc")
+        s.sendall(b"\0\0\4\3\0" + header[5:] + code.to_bytes(4, "big"))  # RST_STREAM
+        statuses.append(call.code().name)
+    return statuses
 
 
 @scenario(Grpcio, True)

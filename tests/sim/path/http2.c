@@ -109,8 +109,11 @@ callers_eject_nobody(struct mesh *m)
 static void
 own_errors_have_a_status(struct mesh *m)
 {
-    struct call *c = call(m, "body_cut");
+    struct call *c = ask_start(m, &(struct ask){ .method = "POST", .how = "dribble:1000" });
 
+    mesh_run(m, 1500 * MS);
+    translator_abort(c->arrivals[0].at);
+    mesh_until(m, c->over);
     expect(m, c->status == 200 && c->cut && c->grpc_status == 14);
     instance_listen(&m->instances[0], false);
     instance_listen(&m->instances[1], false);
@@ -120,6 +123,20 @@ own_errors_have_a_status(struct mesh *m)
     expect(m, gs_slice_starts(message_field(&m->last_response, "grpc-message"),
                               GS_SLICE("gossamer: connection refused")));
     expect(m, stat_now(m).failed == 2);
+}
+
+static void
+a_reset_keeps_its_meaning(struct mesh *m)
+{
+    static const uint32_t statuses[][2] = { { 0x1, 13 }, { 0x2, 13 }, { 0x8, 1 },
+                                            { 0xb, 8 },  { 0xc, 7 },  { 0x107, 13 } };
+
+    for (size_t i = 0; i < GS_COUNT(statuses); i++) {
+        m->instances[0].reset_code = m->instances[1].reset_code = statuses[i][0];
+        expect(m, call(m, "reset")->grpc_status == statuses[i][1]);
+        expect(m, call(m, "body_cut")->grpc_status == statuses[i][1]);
+    }
+    expect(m, stat_now(m).failed == 2 * GS_COUNT(statuses));
 }
 
 static const struct retry_policy on_unavailable = { .count = 2,
@@ -710,6 +727,7 @@ const struct scenario_of_path http2_scenarios[] = {
     { "grpc.a_status_in_the_trailers_ejects", a_status_in_the_trailers_ejects, .setup = { GRPC } },
     { "grpc.callers_eject_nobody", callers_eject_nobody, .setup = { GRPC } },
     { "grpc.own_errors_have_a_status", own_errors_have_a_status, .setup = { GRPC } },
+    { "grpc.a_reset_keeps_its_meaning", a_reset_keeps_its_meaning, .setup = { GRPC, NO_EJECTION } },
     { "grpc.unavailable_is_retried", unavailable_is_retried,
       .setup = { GRPC, .retries = &on_unavailable } },
     { "grpc.each_call_is_balanced", each_call_is_balanced, .setup = { GRPC } },

@@ -52,6 +52,7 @@ struct instance {
     bool nowhere;              /* the address of its node is not known */
     bool keeps_windows_closed; /* its next HTTP/2 connections send no WINDOW_UPDATE */
     bool refuses_streams;      /* its resets have the code REFUSED_STREAM */
+    uint32_t reset_code;       /* of its other resets; 0: CANCEL, or INTERNAL_ERROR in a body */
     struct deed mood;          /* for requests without a deed */
     struct gs_listener *listener;
     struct gs_list conns, parties; /* of HTTP; of flow.h */

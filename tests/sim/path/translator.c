@@ -63,6 +63,12 @@ padding(uint64_t bytes)
     return nv(GS_SLICE("x-padding"), gs_slice(memset(text, '~', bytes), bytes));
 }
 
+static uint32_t
+chosen_code(const struct hop *h)
+{
+    return h->session->instance ? h->session->instance->reset_code : 0;
+}
+
 static ssize_t
 on_read(nghttp2_session *h2, int32_t id, uint8_t *buf, size_t length, uint32_t *flags,
         nghttp2_data_source *source, void *arg)
@@ -80,6 +86,8 @@ on_read(nghttp2_session *h2, int32_t id, uint8_t *buf, size_t length, uint32_t *
         touch(arg);
         return (ssize_t)length;
     }
+    if (h->output.state != MESSAGE_WHOLE && h->cuts && chosen_code(h) != 0)
+        (void)nghttp2_submit_rst_stream(h2, 0, id, chosen_code(h));
     if (h->output.state != MESSAGE_WHOLE)
         return h->cuts ? NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE : NGHTTP2_ERR_DEFERRED;
     *flags |= NGHTTP2_DATA_FLAG_EOF;
@@ -158,6 +166,8 @@ cut(struct hop *h)
 
     if (h->session->instance && h->session->instance->refuses_streams)
         code = NGHTTP2_REFUSED_STREAM;
+    else if (chosen_code(h) != 0)
+        code = chosen_code(h);
     h->cuts = true;
     if (h->id > 0 && (!h->output.response || h->output.state == MESSAGE_HEAD ||
                       h->output.state == MESSAGE_WRONG))
