@@ -205,6 +205,31 @@ a_late_first_token_fails_over(struct mesh *m)
     expect(m, m->instances[0].asked == 3 && first_is_used(m));
 }
 
+/* Only the first target has the conversation. */
+static void
+a_follow_up_waits_for_its_first_token(struct mesh *m)
+{
+    static const struct {
+        const char *path, *text;
+        uint32_t arrivals;
+    } rows[] = { { "/v1/responses", "{\"previous_response_id\":\"resp_1\"}", 1 },
+                 { "/v1/responses", "{\"previous_response_id\": \"resp_1\"}", 1 },
+                 { "/v1/responses", "{\"conversation\":\"conv_1\"}", 1 },
+                 { "/v1/responses", "{\"input\":[{\"encrypted_content\":\"x\"}]}", 1 },
+                 { "/v1/responses/resp_1/cancel", "{}", 1 },
+                 { "/v1/responses", "{\"previous_response_id\":null}", 2 } };
+
+    use_providers(m, "2s");
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const struct call *c = ask(m, &(struct ask){ .method = "POST",
+                                                     .path = rows[i].path,
+                                                     .text = rows[i].text,
+                                                     .how = "late:5000" });
+
+        expect(m, c->status == 200 && c->arrived == rows[i].arrivals);
+    }
+}
+
 /* Only the oracles judge this. */
 static void
 anything_at_any_time(struct mesh *m)
@@ -268,6 +293,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(a_silent_target_is_the_last_resort, "", WORKLOAD_HTTP),
     SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),
     SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),
+    SCENARIO(a_follow_up_waits_for_its_first_token, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "_h2", WORKLOAD_HTTP2),
     { NULL },

@@ -120,7 +120,10 @@ send_part(struct stream *s, const struct call *c, uint64_t from, uint64_t to)
         size_t n = to - at < sizeof(body) ? (size_t)(to - at) : sizeof(body);
         char size[16];
 
-        body_fill(body, n, c->id * 8, at);
+        if (c->text)
+            memcpy(body, c->text + at, n);
+        else
+            body_fill(body, n, c->id * 8, at);
         (void)snprintf(size, sizeof(size), "%zx\r\n", n);
         if (c->chunked)
             stream_write_slice(s, gs_slice_str(size));
@@ -309,7 +312,8 @@ call_new(struct mesh *m, const struct ask *a)
                         .method = a->method ? a->method : "GET",
                         .first = deed_parse(a->how),
                         .then = deed_parse(a->then),
-                        .body = a->body,
+                        .body = a->text ? strlen(a->text) : a->body,
+                        .text = a->text,
                         .chunked = a->chunked,
                         .ruled = has_rule(n),
                         .asked_ns = machines.now_ns,

@@ -82,7 +82,7 @@ request_came(struct visit *v)
 {
     struct call *c = v->call;
 
-    if (v->request.length != c->body || v->request.spoilt ||
+    if (v->request.length != c->body || (v->request.spoilt && !c->text) ||
         v->request.trailer != (c->chunked ? c->id : 0))
         mesh_fail(v->at->mesh, PATH_TRUNCATED, "%s got another body than %llu bytes of %llu",
                   v->at->name, (unsigned long long)c->body, (unsigned long long)c->id);

@@ -107,6 +107,7 @@ struct call {
     const char *method;
     struct deed first, then; /* for the first instance that receives it; for all others */
     uint64_t body;           /* bytes */
+    const char *text;        /* of the body; NULL: the usual pattern */
     bool chunked;
     uint32_t counts; /* it and its copies for mirrors, at most; 0: no client.c has sent it */
     bool ruled;      /* a rule chooses the version */
@@ -131,6 +132,7 @@ struct ask {
     const char *path;       /* NULL: /call */
     const char *how, *then; /* deeds; NULL: the instance's mood */
     uint64_t body;
+    const char *text; /* is sent as the body, instead of so many bytes of a pattern */
     bool chunked;
     struct node *node;  /* NULL: the first one */
     uint64_t leaves_ms; /* the client resets its connection after that; 0: it does not */
